@@ -9,6 +9,7 @@
  */
 #include "base/prng.h"
 #include "base/test.h"
+#include "data/replica/call.h"
 #include "data/replica/replica_note.h"
 #include "sim/sim.h"
 
@@ -50,19 +51,19 @@ struct layer {
 };
 
 enum verb {
-	VERB_NONE,
-	VERB_OPEN,
-	VERB_CREATE,
-	VERB_DATA,
-	VERB_FLUSH,
-	VERB_INTENTS,
-	VERB_SEAL,
-	VERB_DELETE,
-	VERB_REVERT,
-	VERB_JOIN_BEGIN,
-	VERB_FILL,
-	VERB_FILL_SEAL,
-	VERB_JOIN_END
+	DOING_NONE,
+	DOING_OPEN,
+	DOING_CREATE,
+	DOING_DATA,
+	DOING_FLUSH,
+	DOING_INTENTS,
+	DOING_SEAL,
+	DOING_DELETE,
+	DOING_REVERT,
+	DOING_JOIN_BEGIN,
+	DOING_FILL,
+	DOING_FILL_SEAL,
+	DOING_JOIN_END
 };
 
 struct model {
@@ -250,7 +251,8 @@ static uint8_t *read_of(struct life *l, unsigned layer)
 {
 	uint8_t *data = aligned_alloc(BLOCK, BLOCKS * BLOCK);
 	struct uuid id = an_id(layer);
-	must(l, "layer_read", l->r->ops->layer_read(l->r, layer ? &id : NULL, data, 0, BLOCKS * BLOCK));
+	must(l, "layer_read",
+	     replica_run(l->r, call_layer_read(layer ? &id : NULL, data, 0, BLOCKS * BLOCK)));
 	return data;
 }
 
@@ -271,7 +273,7 @@ static void check_intents(struct life *l, const struct replica_state *s)
 		regions_or(&wanted, &m->left);
 		regions_or(&new_wanted, &m->left);
 	}
-	bool old = has(&s->intents, &wanted), new = m->verb == VERB_INTENTS &&has(&s->intents, &new_wanted);
+	bool old = has(&s->intents, &wanted), new = m->verb == DOING_INTENTS &&has(&s->intents, &new_wanted);
 	if (!old && !new)
 		differ(l, "intents are lost (V6)");
 	if (m->intents_exact && !m->join && !(old && has(&wanted, &s->intents)) &&
@@ -286,23 +288,23 @@ static void check_intents(struct life *l, const struct replica_state *s)
 static void check_state(struct life *l, const struct replica_state *s)
 {
 	struct model *m = l->m;
-	uint64_t pending = m->verb == VERB_OPEN || m->verb == VERB_SEAL ? m->new_epoch : m->epoch;
-	if (s->exists != m->exists && m->verb != VERB_CREATE)
+	uint64_t pending = m->verb == DOING_OPEN || m->verb == DOING_SEAL ? m->new_epoch : m->epoch;
+	if (s->exists != m->exists && m->verb != DOING_CREATE)
 		differ(l, "exists: %d", s->exists);
 	if (!s->exists)
 		return;
-	bool created = m->verb == VERB_CREATE && s->epoch_before == 0;
+	bool created = m->verb == DOING_CREATE && s->epoch_before == 0;
 	if (s->epoch_before != m->epoch && s->epoch_before != pending && !created)
 		differ(l, "the epoch is %llu, wanted %llu (V4)", (unsigned long long)s->epoch_before,
 		       (unsigned long long)m->epoch);
 	struct uuid old = an_id(m->join), new = an_id(m->id);
 	bool is_old = s->is_joining ? m->join && uuid_equal(&s->join_id, &old) : !m->join;
-	bool is_new = m->verb == VERB_JOIN_BEGIN ? !s->is_joining || uuid_equal(&s->join_id, &new)
-						 : m->verb == VERB_JOIN_END && !s->is_joining;
+	bool is_new = m->verb == DOING_JOIN_BEGIN ? !s->is_joining || uuid_equal(&s->join_id, &new)
+						  : m->verb == DOING_JOIN_END && !s->is_joining;
 	if (!is_old && !is_new)
 		differ(l, "joining: %d", s->is_joining);
-	bool fill_begun = m->fill_begun && !(m->verb == VERB_JOIN_END && !s->is_joining);
-	if (s->fill_begun != fill_begun && !(m->verb == VERB_FILL && s->fill_begun))
+	bool fill_begun = m->fill_begun && !(m->verb == DOING_JOIN_END && !s->is_joining);
+	if (s->fill_begun != fill_begun && !(m->verb == DOING_FILL && s->fill_begun))
 		differ(l, "fill_begun: %d", s->fill_begun);
 	check_intents(l, s);
 }
@@ -324,14 +326,14 @@ static void check_new_layer(struct life *l, const struct replica_layer *found, b
 {
 	struct model *m = l->m;
 	struct uuid id = an_id(m->id);
-	enum verb verb = of_top || !m->join ? VERB_SEAL : VERB_FILL_SEAL;
+	enum verb verb = of_top || !m->join ? DOING_SEAL : DOING_FILL_SEAL;
 	if (m->verb != verb || !uuid_equal(&found->id, &id))
 		differ(l, "a layer %s that was never sealed", found->name);
 	if (of_top)
 		return;
 	uint8_t *data = read_of(l, m->id);
 	struct face current_only = m->face;
-	if (verb == VERB_FILL_SEAL)
+	if (verb == DOING_FILL_SEAL)
 		face_flushed(&current_only);
 	expect_face(l, "the new layer's", data, &current_only, NULL);
 	free(data);
@@ -347,7 +349,7 @@ static void check_layers(struct life *l, const struct layer *wanted, const struc
 			check_new_layer(l, &found[i], of_top);
 			continue;
 		}
-		if (l->m->verb == VERB_DELETE && wanted[next].id == l->m->id && layer != &wanted[next])
+		if (l->m->verb == DOING_DELETE && wanted[next].id == l->m->id && layer != &wanted[next])
 			next++;
 		if (layer != &wanted[next++])
 			differ(l, "layer %s is in another place", found[i].name);
@@ -357,7 +359,7 @@ static void check_layers(struct life *l, const struct layer *wanted, const struc
 		expect_values(l, "a layer's", data, layer->values);
 		free(data);
 	}
-	if (l->m->verb == VERB_DELETE && next < LAYERS && wanted[next].id == l->m->id)
+	if (l->m->verb == DOING_DELETE && next < LAYERS && wanted[next].id == l->m->id)
 		next++;
 	if (next < LAYERS && wanted[next].id)
 		differ(l, "layer %u is lost", wanted[next].id);
@@ -368,12 +370,12 @@ static void check_all_layers(struct life *l, bool is_joining)
 	struct model *m = l->m;
 	struct replica_layer *found = mem_zalloc(2 * LAYERS * sizeof(*found));
 	size_t count, filled;
-	must(l, "layers", l->r->ops->layers(l->r, found, 2 * LAYERS, &count, &filled));
-	bool ended = m->verb == VERB_JOIN_END && !is_joining;
+	must(l, "layers", replica_run(l->r, call_layers(found, 2 * LAYERS, &count, &filled)));
+	bool ended = m->verb == DOING_JOIN_END && !is_joining;
 	if (ended)
 		filled = layer_count(m->layers);
 	check_layers(l, m->layers, found, filled, false);
-	bool dropped = m->verb == VERB_JOIN_BEGIN && m->join;
+	bool dropped = m->verb == DOING_JOIN_BEGIN && m->join;
 	if (m->join && !(dropped && count == filled))
 		check_layers(l, m->top_layers, found + filled, count - filled, true);
 	free(found);
@@ -385,42 +387,41 @@ static struct replica_state *open_copy(struct life *l, uint64_t epoch)
 {
 	struct replica_state *s = mem_zalloc(sizeof(*s));
 	struct uuid engine = an_id(ENGINE);
-	must(l, "open", l->r->ops->open(l->r, epoch, &engine, s));
+	must(l, "open", replica_run(l->r, call_open(epoch, &engine, s)));
 	return s;
 }
 
 static int create_copy(struct life *l)
 {
 	struct volume_spec spec = {.id = an_id(2), .name = "v", .size_bytes = BLOCKS * BLOCK};
-	return l->r->ops->create(l->r, &spec);
+	return replica_run(l->r, call_create(&spec));
 }
 
 static int do_verb(struct life *l)
 {
 	struct model *m = l->m;
-	const struct replica_ops *o = l->r->ops;
 	struct uuid id = an_id(m->id), head = an_id(m->head);
 	char name[16];
 	name_of(m->id, name);
 	switch (m->verb) {
-	case VERB_CREATE:
+	case DOING_CREATE:
 		return create_copy(l);
-	case VERB_FLUSH:
-		return o->flush(l->r);
-	case VERB_INTENTS:
-		return o->intents_set(l->r, &m->new_intents);
-	case VERB_SEAL:
-		return o->seal(l->r, m->new_epoch, &id, name, 0);
-	case VERB_DELETE:
-		return o->layer_delete(l->r, &id);
-	case VERB_REVERT:
-		return o->revert(l->r, &id, &head);
-	case VERB_JOIN_BEGIN:
-		return o->join_begin(l->r, &id, BLOCKS * BLOCK);
-	case VERB_FILL_SEAL:
-		return o->fill_seal(l->r, &id, name, 0);
-	case VERB_JOIN_END:
-		return o->join_end(l->r);
+	case DOING_FLUSH:
+		return replica_run(l->r, call_flush());
+	case DOING_INTENTS:
+		return replica_run(l->r, call_intents_set(&m->new_intents));
+	case DOING_SEAL:
+		return replica_run(l->r, call_seal(m->new_epoch, &id, name, 0));
+	case DOING_DELETE:
+		return replica_run(l->r, call_layer_delete(&id));
+	case DOING_REVERT:
+		return replica_run(l->r, call_revert(&id, &head));
+	case DOING_JOIN_BEGIN:
+		return replica_run(l->r, call_join_begin(&id, BLOCKS * BLOCK));
+	case DOING_FILL_SEAL:
+		return replica_run(l->r, call_fill_seal(&id, name, 0));
+	case DOING_JOIN_END:
+		return replica_run(l->r, call_join_end());
 	default:
 		return 0;
 	}
@@ -480,51 +481,51 @@ static void join_ended(struct model *m)
 /* The verb was answered with 0. All that change more than data end with a flush. */
 static void verb_done(struct model *m)
 {
-	if (m->verb != VERB_DATA && m->verb != VERB_FILL && m->verb != VERB_OPEN)
+	if (m->verb != DOING_DATA && m->verb != DOING_FILL && m->verb != DOING_OPEN)
 		all_flushed(m);
 	switch (m->verb) {
-	case VERB_OPEN:
+	case DOING_OPEN:
 		m->epoch = m->new_epoch;
 		break;
-	case VERB_CREATE:
+	case DOING_CREATE:
 		m->exists = m->intents_exact = true;
 		break;
-	case VERB_INTENTS:
+	case DOING_INTENTS:
 		m->intents = m->new_intents;
 		m->intents_exact = !m->join;
 		break;
-	case VERB_SEAL:
+	case DOING_SEAL:
 		m->epoch = m->new_epoch;
 		layer_add(m->join ? m->top_layers : m->layers, m->id, writable(m));
 		break;
-	case VERB_DELETE:
+	case DOING_DELETE:
 		layer_drop(m->layers, m->id);
 		layer_drop(m->top_layers, m->id);
 		break;
-	case VERB_REVERT:
+	case DOING_REVERT:
 		reverted(m);
 		break;
-	case VERB_JOIN_BEGIN:
+	case DOING_JOIN_BEGIN:
 		m->join = m->id;
 		regions_or(&m->left, &m->intents);
 		m->intents = (struct replica_regions){{0}};
 		face_set(&m->top, NULL, UNSAID);
 		memset(m->top_layers, 0, sizeof(m->top_layers));
 		break;
-	case VERB_FILL:
+	case DOING_FILL:
 		m->fill_begun = true;
 		break;
-	case VERB_FILL_SEAL:
+	case DOING_FILL_SEAL:
 		layer_add(m->layers, m->id, &m->face);
 		m->left = (struct replica_regions){{0}};
 		break;
-	case VERB_JOIN_END:
+	case DOING_JOIN_END:
 		join_ended(m);
 		break;
 	default:
 		break;
 	}
-	m->verb = VERB_NONE;
+	m->verb = DOING_NONE;
 }
 
 /* ---- after a crash --------------------------------------------------------------------------------------------------------- */
@@ -565,7 +566,7 @@ static void check_fence(struct life *l)
 	struct replica_state *s = mem_zalloc(sizeof(*s));
 	struct uuid engine = an_id(ENGINE);
 	if (l->m->exists && l->m->epoch > 1 &&
-	    l->r->ops->open(l->r, l->m->epoch - 1, &engine, s) != OXE_FENCED)
+	    replica_run(l->r, call_open(l->m->epoch - 1, &engine, s)) != OXE_FENCED)
 		differ(l, "an older engine got in (V4)");
 	free(s);
 }
@@ -576,8 +577,8 @@ static void join_to_the_end(struct life *l, const struct face *top, const struct
 	struct uuid id = an_id(l->m->join);
 	char name[16];
 	name_of(l->m->join, name);
-	must(l, "fill_seal", l->r->ops->fill_seal(l->r, &id, name, 0));
-	int err = l->r->ops->join_end(l->r);
+	must(l, "fill_seal", replica_run(l->r, call_fill_seal(&id, name, 0)));
+	int err = replica_run(l->r, call_join_end());
 	if (err == OXE_INVAL && layer_find(l->m->layers, &id))
 		return; /* it had been filled further */
 	must(l, "join_end", err);
@@ -590,7 +591,7 @@ static void check_content(struct life *l, bool is_joining)
 {
 	struct model *m = l->m;
 	uint8_t *data = read_of(l, 0);
-	if (m->verb == VERB_JOIN_END && !is_joining)
+	if (m->verb == DOING_JOIN_END && !is_joining)
 		expect_face(l, "joined", data, &m->top, &m->face);
 	else
 		expect_face(l, "head", data, &m->face, NULL);
@@ -602,7 +603,7 @@ static bool has_reverted(const struct life *l)
 {
 	struct volume_info info;
 	struct uuid volume = an_id(2), head = an_id(l->m->head);
-	return l->m->verb == VERB_REVERT && volume_get_any(l->pool, &volume, &info) == 0 &&
+	return l->m->verb == DOING_REVERT && volume_get_any(l->pool, &volume, &info) == 0 &&
 	       uuid_equal(&info.head_id, &head);
 }
 
@@ -620,11 +621,11 @@ static void check_found(struct life *l, const struct replica_state *s)
 	check_content(l, s->is_joining);
 	/* Again: it is then as if it had happened once. */
 	struct face top = m->top, below = m->face;
-	bool is_new = m->verb == VERB_JOIN_BEGIN;
+	bool is_new = m->verb == DOING_JOIN_BEGIN;
 	must(l, "the verb again", do_verb(l));
-	if (m->verb == VERB_FILL || m->verb == VERB_DATA)
-		m->verb = VERB_NONE;
-	unsigned join = is_new ? m->id : m->verb == VERB_JOIN_END ? 0 : m->join;
+	if (m->verb == DOING_FILL || m->verb == DOING_DATA)
+		m->verb = DOING_NONE;
+	unsigned join = is_new ? m->id : m->verb == DOING_JOIN_END ? 0 : m->join;
 	if (is_new)
 		face_set(&top, NULL, UNSAID);
 	m->join = join;
@@ -687,7 +688,7 @@ static void crash_try(struct life *outer, struct sim_disk *disk)
 static void watch(void *ctx, struct sim_disk *disk)
 {
 	struct life *l = ctx;
-	bool rare = l->m->verb > VERB_INTENTS; /* and has more to lose */
+	bool rare = l->m->verb > DOING_INTENTS; /* and has more to lose */
 	if (l->r && prng_one_in(&l->rng, rare ? DIE_ONE_IN_RARE : DIE_ONE_IN))
 		crash_try(l, disk);
 }
@@ -738,12 +739,12 @@ static void write_main(void *arg)
 	for (unsigned i = 0; i < w->count; i++)
 		fill_block(data + i * BLOCK, w->first + i, w->value);
 	if (w->fill)
-		err = r->ops->fill(r, w->value ? data : NULL, at, len_bytes);
+		err = replica_run(r, call_fill(w->value ? data : NULL, at, len_bytes));
 	else if (w->value)
-		err = r->ops->write(r, data, at, len_bytes, 0);
+		err = replica_run(r, call_write(data, at, len_bytes, 0));
 	else
-		err = w->how ? r->ops->zero(r, at, len_bytes, w->how == 1 ? VOL_NO_HOLE : 0)
-			     : r->ops->trim(r, at, len_bytes);
+		err = w->how ? replica_run(r, call_zero(at, len_bytes, w->how == 1 ? VOL_NO_HOLE : 0))
+			     : replica_run(r, call_trim(at, len_bytes));
 	must(w->l, "write", err);
 	free(data);
 	for (unsigned b = w->first; b < w->first + w->count; b++)
@@ -759,7 +760,7 @@ static void step_write(struct life *l, bool fill)
 	struct rt_group group;
 	unsigned share = BLOCKS / WRITES;
 	bool any = false;
-	m->verb = fill ? VERB_FILL : VERB_DATA;
+	m->verb = fill ? DOING_FILL : DOING_DATA;
 	group_init(&group);
 	for (unsigned i = 0; i < WRITES; i++) {
 		unsigned first = (unsigned)below(l, share), count = 1 + (unsigned)below(l, share - first);
@@ -781,7 +782,7 @@ static void step_write(struct life *l, bool fill)
 	}
 	group_wait(&group);
 	m->fill_begun |= fill && any;
-	m->verb = VERB_NONE;
+	m->verb = DOING_NONE;
 }
 
 static void step(struct life *l, enum verb verb)
@@ -802,7 +803,7 @@ static void step_delete(struct life *l)
 	struct model *m = l->m;
 	m->id = pick_layer(l, m->join && below(l, 2) ? m->top_layers : m->layers);
 	if (m->id && m->id != m->join)
-		step(l, VERB_DELETE);
+		step(l, DOING_DELETE);
 }
 
 static void step_seal(struct life *l)
@@ -812,7 +813,7 @@ static void step_seal(struct life *l)
 		return;
 	m->id = m->next_id++;
 	m->new_epoch = m->epoch + below(l, 2);
-	step(l, VERB_SEAL);
+	step(l, DOING_SEAL);
 }
 
 static void step_intents(struct life *l)
@@ -821,14 +822,14 @@ static void step_intents(struct life *l)
 	m->new_intents = (struct replica_regions){{0}};
 	for (unsigned i = (unsigned)below(l, 40); i > 0; i--)
 		m->new_intents.bits[below(l, sizeof(m->new_intents.bits))] |= (uint8_t)(1u << below(l, 8));
-	step(l, VERB_INTENTS);
+	step(l, DOING_INTENTS);
 }
 
 static void step_reopen(struct life *l)
 {
 	struct model *m = l->m;
 	struct uuid volume_id = an_id(2);
-	m->verb = VERB_OPEN;
+	m->verb = DOING_OPEN;
 	m->new_epoch = m->epoch + below(l, 3);
 	struct replica *older = l->r;
 	l->r = replica_local_new(l->door, &volume_id);
@@ -847,13 +848,13 @@ static void step_joining(struct life *l)
 	struct model *m = l->m;
 	unsigned count = layer_count(m->layers);
 	if (count && m->layers[count - 1].id == m->join) {
-		step(l, VERB_JOIN_END);
+		step(l, DOING_JOIN_END);
 	} else if (below(l, 3)) {
 		step_write(l, true);
 	} else if (count + layer_count(m->top_layers) < LAYERS - 2 || below(l, 2)) {
 		m->id = below(l, 2) || count + layer_count(m->top_layers) >= LAYERS - 2 ? m->join
 											: m->next_id++;
-		step(l, VERB_FILL_SEAL);
+		step(l, DOING_FILL_SEAL);
 	}
 }
 
@@ -863,13 +864,13 @@ static void step_revert(struct life *l)
 	m->id = pick_layer(l, m->layers);
 	m->head = m->next_id++;
 	if (m->id)
-		step(l, VERB_REVERT);
+		step(l, DOING_REVERT);
 }
 
 static void step_join(struct life *l)
 {
 	l->m->id = l->m->next_id++;
-	step(l, VERB_JOIN_BEGIN);
+	step(l, DOING_JOIN_BEGIN);
 }
 
 /* What lies below one of a new head is not there yet: what is read of that is not looked at, but it may be remembered. */
@@ -894,7 +895,7 @@ static void step_any(struct life *l)
 	if (pick < 35)
 		step_write(l, false);
 	else if (pick < 45)
-		step(l, VERB_FLUSH);
+		step(l, DOING_FLUSH);
 	else if (pick < 55)
 		step_intents(l);
 	else if (pick < 62)
@@ -920,11 +921,11 @@ static void life_main(void *arg)
 	struct life *l = arg;
 	struct model *m = l->m;
 	pool_up(l);
-	m->verb = VERB_OPEN;
+	m->verb = DOING_OPEN;
 	m->new_epoch = 1;
 	free(open_copy(l, 1));
 	verb_done(m);
-	step(l, VERB_CREATE);
+	step(l, DOING_CREATE);
 	for (unsigned i = 0; i < STEPS; i++)
 		step_any(l);
 	check_pool(l);

@@ -8,6 +8,7 @@
  * are interleaved. DIRECTORY on tmpfs shows our own cost; on a disk, what is left of it there.
  */
 #include "base/prng.h"
+#include "data/replica/call.h"
 #include "data/replica/service/copy_service.h"
 #include "data/export/engine.h"
 #include "data/replica/replica_remote.h"
@@ -125,11 +126,11 @@ static void copy_up(struct replica *r)
 	struct replica_state state;
 	struct volume_spec spec = {.id = w.volume_id, .name = "~copy", .size_bytes = VOLUME_BYTES};
 	memset(data, 5, sizeof(data));
-	must(r->ops->open(r, 1, &engine_id, &state), "open");
-	must(r->ops->create(r, &spec), "create");
+	must(replica_run(r, call_open(1, &engine_id, &state)), "open");
+	must(replica_run(r, call_create(&spec)), "create");
 	for (uint64_t at = 0; at < VOLUME_BYTES; at += MiB)
-		must(r->ops->write(r, data, at, MiB, 0), "fill");
-	must(r->ops->flush(r), "flush");
+		must(replica_run(r, call_write(data, at, MiB, 0)), "fill");
+	must(replica_run(r, call_flush()), "flush");
 }
 
 static void world_up(void)
@@ -158,11 +159,11 @@ static int operate(struct load *l, void *data, uint64_t at)
 {
 	switch (l->operation) {
 	case WRITE:
-		return l->r->ops->write(l->r, data, at, l->len_bytes, 0);
+		return replica_run(l->r, call_write(data, at, l->len_bytes, 0));
 	case READ:
-		return l->r->ops->read(l->r, data, at, l->len_bytes);
+		return replica_run(l->r, call_read(data, at, l->len_bytes));
 	default:
-		return l->r->ops->layer_read(l->r, NULL, data, at, l->len_bytes);
+		return replica_run(l->r, call_layer_read(NULL, data, at, l->len_bytes));
 	}
 }
 

@@ -1,7 +1,7 @@
 /* mirror_double.c: see mirror_double.h. */
 #include "doubles/mirror_double.h"
 
-#include "data/replica/replica.h"
+#include "data/replica/call.h"
 
 #include <stdio.h>
 
@@ -27,192 +27,17 @@ static bool is_cut(const struct replica *r)
 	return mirrored.is_cut[way_of((struct replica *)r)->index];
 }
 
-/* What was under way when it was cut off may have happened. */
-static int after(const struct replica *r, int err)
+static int way_call(struct replica *r, const struct replica_call *call)
 {
-	return is_cut(r) ? OXE_INDOUBT : err;
-}
-
-#define CALL(r, verb, ...)                                                                                   \
-	({                                                                                                   \
-		struct replica *copy_ = way_of(r)->copy;                                                     \
-		is_cut(r) ? OXE_CLOSED : after(r, copy_->ops->verb(copy_, ##__VA_ARGS__));                   \
-	})
-
-static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
-		    struct replica_state *out)
-{
-	return CALL(r, open, epoch, engine_id, out);
-}
-
-static int way_ping(struct replica *r, uint64_t lease_ns)
-{
-	return CALL(r, ping, lease_ns);
-}
-
-static int way_create(struct replica *r, const struct volume_spec *spec)
-{
-	return CALL(r, create, spec);
-}
-
-static int way_clone(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id)
-{
-	return CALL(r, clone, spec, layer_id);
-}
-
-static int way_flatten(struct replica *r, bool start)
-{
-	return CALL(r, flatten, start);
-}
-
-static int way_erase(struct replica *r)
-{
-	return CALL(r, erase);
-}
-
-static int way_space(struct replica *r, enum replica_space *out)
-{
-	return CALL(r, space, out);
-}
-
-static int way_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
-{
-	return CALL(r, layer_usage, layer_id, out);
-}
-
-static int way_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return CALL(r, read, data, offset_bytes, len_bytes);
-}
-
-static int way_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-		     unsigned flags)
-{
-	if (mirrored.write_ns[way_of(r)->index])
-		fiber_sleep(mirrored.write_ns[way_of(r)->index]);
-	mirrored.durable += (flags & VOL_FUA) != 0;
-	return CALL(r, write, data, offset_bytes, len_bytes, flags);
-}
-
-static int way_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
-{
-	mirrored.durable += (flags & VOL_FUA) != 0;
-	return CALL(r, zero, offset_bytes, len_bytes, flags);
-}
-
-static int way_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return CALL(r, trim, offset_bytes, len_bytes);
-}
-
-static int way_flush(struct replica *r)
-{
-	mirrored.durable++;
-	return CALL(r, flush);
-}
-
-static int way_intents_set(struct replica *r, const struct replica_regions *regions)
-{
-	return CALL(r, intents_set, regions);
-}
-
-static int way_made_good(struct replica *r)
-{
-	return CALL(r, made_good);
-}
-
-static int way_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
-{
-	return CALL(r, keep, kind, data, len_bytes);
-}
-
-static int way_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
-		    uint64_t created_wall_ns)
-{
-	return CALL(r, seal, epoch, layer_id, name, created_wall_ns);
-}
-
-static int way_layer_delete(struct replica *r, const struct uuid *layer_id)
-{
-	return CALL(r, layer_delete, layer_id);
-}
-
-static int way_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
-{
-	return CALL(r, layer_rename, layer_id, name);
-}
-
-static int way_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
-{
-	return CALL(r, revert, layer_id, head_id);
-}
-
-static int way_grow(struct replica *r, uint64_t size_bytes)
-{
-	return CALL(r, grow, size_bytes);
-}
-
-static int way_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
-		      size_t *filled_count)
-{
-	return CALL(r, layers, layers, max, count, filled_count);
-}
-
-static int way_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
-			  uint64_t len_bytes)
-{
-	return CALL(r, layer_read, layer_id, data, offset_bytes, len_bytes);
-}
-
-static int way_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			     size_t max_extents, size_t *extent_count)
-{
-	return CALL(r, layer_extents, layer_id, since_id, offset_bytes, len_bytes, extents, max_extents,
-		    extent_count);
-}
-
-static int way_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-			       uint64_t len_bytes, uint32_t *crcs)
-{
-	return CALL(r, layer_checksums, layer_id, offset_bytes, len_bytes, crcs);
-}
-
-static int way_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
-			    uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
-{
-	return CALL(r, layer_hashes, layer_id, seed, offset_bytes, len_bytes, hashes);
-}
-
-static int way_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes)
-{
-	return CALL(r, join_begin, join_id, size_bytes);
-}
-
-static int way_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
-{
-	return CALL(r, lose, offset_bytes, len_bytes, is_fill);
-}
-
-static int way_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return CALL(r, fill, data, offset_bytes, len_bytes);
-}
-
-static int way_fill_grow(struct replica *r, uint64_t size_bytes)
-{
-	return CALL(r, fill_grow, size_bytes);
-}
-
-static int way_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
-			 uint64_t created_wall_ns)
-{
-	return CALL(r, fill_seal, layer_id, name, created_wall_ns);
-}
-
-static int way_join_end(struct replica *r)
-{
-	return CALL(r, join_end);
+	const struct way *w = way_of(r);
+	const bool is_change = call->verb == VERB_WRITE || call->verb == VERB_ZERO;
+	if (call->verb == VERB_WRITE && mirrored.write_ns[w->index])
+		fiber_sleep(mirrored.write_ns[w->index]);
+	mirrored.durable += call->verb == VERB_FLUSH || (is_change && (call->flags & VOL_FUA));
+	if (is_cut(r))
+		return OXE_CLOSED;
+	const int err = replica_run(w->copy, call);
+	return is_cut(r) ? OXE_INDOUBT : err; /* what was under way when it was cut off may have happened */
 }
 
 static void way_close(struct replica *r)
@@ -222,41 +47,7 @@ static void way_close(struct replica *r)
 	free(w);
 }
 
-static const struct replica_ops way_ops = {
-	.open = way_open,
-	.ping = way_ping,
-	.create = way_create,
-	.clone = way_clone,
-	.flatten = way_flatten,
-	.erase = way_erase,
-	.space = way_space,
-	.layer_usage = way_layer_usage,
-	.read = way_read,
-	.write = way_write,
-	.zero = way_zero,
-	.trim = way_trim,
-	.flush = way_flush,
-	.lose = way_lose,
-	.intents_set = way_intents_set,
-	.made_good = way_made_good,
-	.keep = way_keep,
-	.seal = way_seal,
-	.layer_delete = way_layer_delete,
-	.layer_rename = way_layer_rename,
-	.revert = way_revert,
-	.grow = way_grow,
-	.layers = way_layers,
-	.layer_read = way_layer_read,
-	.layer_extents = way_layer_extents,
-	.layer_checksums = way_layer_checksums,
-	.layer_hashes = way_layer_hashes,
-	.join_begin = way_join_begin,
-	.fill = way_fill,
-	.fill_grow = way_fill_grow,
-	.fill_seal = way_fill_seal,
-	.join_end = way_join_end,
-	.close = way_close,
-};
+static const struct replica_ops way_ops = {.call = way_call, .close = way_close};
 
 static struct replica *way_new(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
 {
@@ -390,7 +181,7 @@ void mirror_double_usurp(void)
 	for (unsigned i = 0; i < mirrored.view.replica_count; i++) {
 		struct replica_state *state = mem_alloc(sizeof(*state));
 		struct replica *r = replica_local_new(mirrored.doors[i], &mirrored.volume);
-		CHECK_OK(r->ops->open(r, mirrored.view.epoch, &mirrored.view.engine_id, state));
+		CHECK_OK(replica_run(r, call_open(mirrored.view.epoch, &mirrored.view.engine_id, state)));
 		r->ops->close(r);
 		free(state);
 	}

@@ -38,18 +38,20 @@ static int told(struct replica *r, enum verb verb)
 	return p->away || (p->only && p->only != r) ? OXE_CLOSED : p->answer[verb];
 }
 
-#define TOLD(verb, ...)                                                                                      \
-	int err = told(r, verb);                                                                             \
-	return err ? err : real_ops->__VA_ARGS__
-
-static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
-		     struct replica_state *out)
+static int told_or_real(struct replica *r, enum verb verb, const struct replica_call *call)
 {
+	return told(r, verb) ?: real_ops->call(r, call);
+}
+
+static int told_open(struct replica *r, const struct replica_call *call)
+{
+	uint64_t epoch = call->number;
+	struct replica_state *out = call->out;
 	struct place *p = place_of(&r->pool_id);
 	fiber_sleep(p->open_ns);
 	int err = told(r, OPEN);
 	if (!err)
-		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->open(r, epoch, engine_id, out);
+		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->call(r, call);
 	out->is_refused = err && p->refuses;
 	if (p->is_blank)
 		out->exists = false;
@@ -69,28 +71,6 @@ static int told_open(struct replica *r, uint64_t epoch, const struct uuid *engin
 	return 0;
 }
 
-static int told_space(struct replica *r, enum replica_space *out)
-{
-	const int err = real_ops->space(r, out);
-	if (!err && *out == REPLICA_HAS_SPACE)
-		*out = place_of(&r->pool_id)->told_space;
-	return err;
-}
-
-static int told_made_good(struct replica *r)
-{
-	struct place *p = place_of(&r->pool_id);
-	if (p->away)
-		return OXE_CLOSED;
-	p->lost_power = false;
-	return real_ops->made_good(r);
-}
-
-static int told_ping(struct replica *r, uint64_t lease_ns)
-{
-	TOLD(PING, ping(r, lease_ns));
-}
-
 /* V5. */
 static void lease_check(const struct world *w)
 {
@@ -104,199 +84,130 @@ static bool is_bad(const struct replica *r, uint64_t offset_bytes, uint64_t len_
 	return bad_end > offset_bytes && bad_end <= offset_bytes + len_bytes;
 }
 
-static int told_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+static int told_read(struct replica *r, const struct replica_call *call)
 {
 	lease_check(the_world);
-	if (is_bad(r, offset_bytes, len_bytes))
+	if (is_bad(r, call->offset_bytes, call->len_bytes))
 		return OXE_IO;
 	struct place *p = place_of(&r->pool_id);
 	if (p->read_errors && *p->read_errors)
 		return *p->read_errors++;
 	if (p->garbles_reads) {
-		memset(data, 0x66, len_bytes);
+		memset(call->out, 0x66, call->len_bytes);
 		return 0;
 	}
-	TOLD(READ, read(r, data, offset_bytes, len_bytes));
+	return told_or_real(r, READ, call);
 }
 
-static int told_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-		      unsigned vol_flags)
+static void delay(uint64_t ns)
+{
+	if (ns)
+		fiber_sleep(ns);
+}
+
+/* A seal or a growth, whose answer may be lost. */
+static int told_unheard(struct replica *r, enum verb verb, const struct replica_call *call)
 {
 	struct place *p = place_of(&r->pool_id);
-	p->cached_changes += !(vol_flags & VOL_FUA);
-	CHECK(!the_world->checks_first_intent || regions_has(&p->noted, 0));
-	while (p->is_stuck && !p->away)
-		fiber_sleep(NS_PER_MS);
-	TOLD(WRITE, write(r, data, offset_bytes, len_bytes, vol_flags));
+	if (!p->is_unheard)
+		return told_or_real(r, verb, call);
+	p->is_unheard = false;
+	CHECK_OK(real_ops->call(r, call));
+	return OXE_INDOUBT;
 }
 
-static int told_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
-{
-	place_of(&r->pool_id)->cached_changes += !(vol_flags & VOL_FUA);
-	return real_ops->zero(r, offset_bytes, len_bytes, vol_flags);
-}
-
-static int told_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	place_of(&r->pool_id)->cached_changes++;
-	return real_ops->trim(r, offset_bytes, len_bytes);
-}
-
-static int told_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
-{
-	TOLD(KEEP, keep(r, kind, data, len_bytes));
-}
-
-static int told_flush(struct replica *r)
-{
-	TOLD(FLUSH, flush(r));
-}
-
-static int told_intents_set(struct replica *r, const struct replica_regions *regions)
-{
-	place_of(&r->pool_id)->noted = *regions;
-	TOLD(INTENTS, intents_set(r, regions));
-}
-
-static int told_list_cut(struct replica *r, const struct replica_cut *cut)
-{
-	TOLD(LIST_CUT, list_cut(r, cut));
-}
-
-static int told_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
-		     uint64_t created_wall_ns)
+static int told_call(struct replica *r, const struct replica_call *call)
 {
 	struct place *p = place_of(&r->pool_id);
-	if (p->seal_ns)
-		fiber_sleep(p->seal_ns);
-	if (p->is_unheard) {
-		p->is_unheard = false;
-		CHECK_OK(real_ops->seal(r, epoch, layer_id, name, created_wall_ns));
-		return OXE_INDOUBT;
+	switch (call->verb) {
+	case VERB_OPEN:
+		return told_open(r, call);
+	case VERB_READ:
+		return told_read(r, call);
+	case VERB_WRITE:
+		p->cached_changes += !(call->flags & VOL_FUA);
+		CHECK(!the_world->checks_first_intent || regions_has(&p->noted, 0));
+		while (p->is_stuck && !p->away)
+			fiber_sleep(NS_PER_MS);
+		return told_or_real(r, WRITE, call);
+	case VERB_ZERO:
+	case VERB_TRIM:
+		p->cached_changes += !(call->flags & VOL_FUA);
+		return real_ops->call(r, call);
+	case VERB_SPACE: {
+		enum replica_space *space = call->out;
+		const int err = real_ops->call(r, call);
+		if (!err && *space == REPLICA_HAS_SPACE)
+			*space = p->told_space;
+		return err;
 	}
-	TOLD(SEAL, seal(r, epoch, layer_id, name, created_wall_ns));
-}
-
-static int told_layer_delete(struct replica *r, const struct uuid *layer_id)
-{
-	struct place *p = place_of(&r->pool_id);
-	const uint64_t delete_ns = p->next_delete_ns;
-	p->next_delete_ns = 0;
-	if (delete_ns)
-		fiber_sleep(delete_ns);
-	TOLD(DELETE, layer_delete(r, layer_id));
-}
-
-static int told_grow(struct replica *r, uint64_t size_bytes)
-{
-	struct place *p = place_of(&r->pool_id);
-	if (p->is_unheard) {
-		p->is_unheard = false;
-		CHECK_OK(real_ops->grow(r, size_bytes));
-		return OXE_INDOUBT;
+	case VERB_MADE_GOOD:
+		if (p->away)
+			return OXE_CLOSED;
+		p->lost_power = false;
+		return real_ops->call(r, call);
+	case VERB_INTENTS_SET:
+		p->noted = *(const struct replica_regions *)call->in;
+		return told_or_real(r, INTENTS, call);
+	case VERB_SEAL:
+		delay(p->seal_ns);
+		return told_unheard(r, SEAL, call);
+	case VERB_GROW:
+		return told_unheard(r, GROW, call);
+	case VERB_LAYER_DELETE: {
+		const uint64_t delete_ns = p->next_delete_ns;
+		p->next_delete_ns = 0;
+		delay(delete_ns);
+		return told_or_real(r, DELETE, call);
 	}
-	TOLD(GROW, grow(r, size_bytes));
-}
-
-static int told_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
-{
-	TOLD(RENAME, layer_rename(r, layer_id, name));
-}
-
-static int told_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
-{
-	TOLD(REVERT, revert(r, layer_id, head_id));
-}
-
-static int told_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
-		       size_t *filled_count)
-{
-	if (place_of(&r->pool_id)->layers_ns)
-		fiber_sleep(place_of(&r->pool_id)->layers_ns);
-	TOLD(LAYERS, layers(r, layers, max, count, filled_count));
-}
-
-static int told_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
-			   uint64_t len_bytes)
-{
-	TOLD(LAYER_READ, layer_read(r, layer_id, data, offset_bytes, len_bytes));
-}
-
-static int told_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				uint64_t len_bytes, uint32_t *crcs)
-{
-	if (is_bad(r, offset_bytes, len_bytes))
-		return OXE_IO;
-	if (place_of(&r->pool_id)->sums_ns)
-		fiber_sleep(place_of(&r->pool_id)->sums_ns);
-	TOLD(SUMS, layer_checksums(r, layer_id, offset_bytes, len_bytes, crcs));
-}
-
-static int told_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
-			     uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
-{
-	if (is_bad(r, offset_bytes, len_bytes))
-		return OXE_IO;
-	if (place_of(&r->pool_id)->sums_ns)
-		fiber_sleep(place_of(&r->pool_id)->sums_ns);
-	TOLD(SUMS, layer_hashes(r, layer_id, seed, offset_bytes, len_bytes, hashes));
-}
-
-static int told_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			      size_t max, size_t *count)
-{
-	while (place_of(&r->pool_id)->holds_extents)
-		fiber_sleep(NS_PER_MS);
-	TOLD(EXTENTS, layer_extents(r, layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
-}
-
-static int told_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			      size_t max_extents, size_t *extent_count)
-{
-	TOLD(CHANGES, layer_changes(r, layer_id, since_id, offset_bytes, len_bytes, extents, max_extents,
-				    extent_count));
-}
-
-static int told_create(struct replica *r, const struct volume_spec *spec)
-{
-	TOLD(CREATE, create(r, spec));
-}
-
-static int told_erase(struct replica *r)
-{
-	struct place *p = place_of(&r->pool_id);
-	if (!p->answer[ERASE]) {
-		p->is_damaged = false;
-		p->answer[SUMS] = p->answer[WRITE] = 0;
+	case VERB_LAYERS:
+		delay(p->layers_ns);
+		return told_or_real(r, LAYERS, call);
+	case VERB_LAYER_CHECKSUMS:
+	case VERB_LAYER_HASHES:
+		if (is_bad(r, call->offset_bytes, call->len_bytes))
+			return OXE_IO;
+		delay(p->sums_ns);
+		return told_or_real(r, SUMS, call);
+	case VERB_LAYER_EXTENTS:
+		while (p->holds_extents)
+			fiber_sleep(NS_PER_MS);
+		return told_or_real(r, EXTENTS, call);
+	case VERB_ERASE:
+		if (!p->answer[ERASE]) {
+			p->is_damaged = false;
+			p->answer[SUMS] = p->answer[WRITE] = 0;
+		}
+		return told_or_real(r, ERASE, call);
+	case VERB_FILL:
+		return p->is_damaged ? OXE_CORRUPT : told_or_real(r, FILL, call);
+	case VERB_PING:
+		return told_or_real(r, PING, call);
+	case VERB_KEEP:
+		return told_or_real(r, KEEP, call);
+	case VERB_FLUSH:
+		return told_or_real(r, FLUSH, call);
+	case VERB_LIST_CUT:
+		return told_or_real(r, LIST_CUT, call);
+	case VERB_LAYER_RENAME:
+		return told_or_real(r, RENAME, call);
+	case VERB_REVERT:
+		return told_or_real(r, REVERT, call);
+	case VERB_LAYER_READ:
+		return told_or_real(r, LAYER_READ, call);
+	case VERB_LAYER_CHANGES:
+		return told_or_real(r, CHANGES, call);
+	case VERB_CREATE:
+		return told_or_real(r, CREATE, call);
+	case VERB_STORED_CHECKSUMS:
+		return told_or_real(r, STORED_SUMS, call);
+	case VERB_REPLACE:
+		return told_or_real(r, REPLACE, call);
+	case VERB_LOSE_WITH_CHECKSUMS:
+		return told_or_real(r, LOSE_WITH_SUMS, call);
+	default:
+		return real_ops->call(r, call);
 	}
-	TOLD(ERASE, erase(r));
-}
-
-static int told_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	if (place_of(&r->pool_id)->is_damaged)
-		return OXE_CORRUPT;
-	TOLD(FILL, fill(r, data, offset_bytes, len_bytes));
-}
-
-static int told_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				 uint64_t len_bytes, uint32_t *sums)
-{
-	TOLD(STORED_SUMS, stored_checksums(r, layer_id, offset_bytes, len_bytes, sums));
-}
-
-static int told_replace(struct replica *r, const struct uuid *layer_id, const void *data,
-			uint64_t offset_bytes, uint64_t len_bytes)
-{
-	TOLD(REPLACE, replace(r, layer_id, data, offset_bytes, len_bytes));
-}
-
-static int told_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-				    uint64_t len_bytes, bool is_fill)
-{
-	TOLD(LOSE_WITH_SUMS, lose_with_checksums(r, sums, offset_bytes, len_bytes, is_fill));
 }
 
 struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uuid *volume_id)
@@ -306,35 +217,7 @@ struct replica *copy_find(void *ctx, const struct uuid *pool_id, const struct uu
 	(void)ctx;
 	real_ops = r->ops == &ops ? real_ops : r->ops;
 	ops = *real_ops;
-	ops.open = told_open;
-	ops.ping = told_ping;
-	ops.read = told_read;
-	ops.write = told_write;
-	ops.zero = told_zero;
-	ops.trim = told_trim;
-	ops.keep = told_keep;
-	ops.flush = told_flush;
-	ops.intents_set = told_intents_set;
-	ops.list_cut = told_list_cut;
-	ops.space = told_space;
-	ops.made_good = told_made_good;
-	ops.seal = told_seal;
-	ops.layer_delete = told_layer_delete;
-	ops.grow = told_grow;
-	ops.layer_rename = told_layer_rename;
-	ops.revert = told_revert;
-	ops.layers = told_layers;
-	ops.layer_read = told_layer_read;
-	ops.layer_checksums = told_layer_checksums;
-	ops.layer_hashes = told_layer_hashes;
-	ops.layer_extents = told_layer_extents;
-	ops.layer_changes = told_layer_changes;
-	ops.create = told_create;
-	ops.erase = told_erase;
-	ops.fill = told_fill;
-	ops.stored_checksums = told_stored_checksums;
-	ops.replace = told_replace;
-	ops.lose_with_checksums = told_lose_with_checksums;
+	ops.call = told_call;
 	r->ops = &ops;
 	place_of(pool_id)->replica = r;
 	r->is_local = !all_are_far || place_of(pool_id) == &the_world->places[1];

@@ -9,6 +9,7 @@
 #include "base/test.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
+#include "data/replica/call.h"
 #include "data/store/checksum_impl.h"
 #include "data/store/either_format_test.h"
 #include "data/store/pool_checksums.h"
@@ -50,7 +51,7 @@ enum verb {
 	REPLACE,
 	LOSE_WITH_SUMS,
 	CREATE,
-	VERBS
+	TOLD_VERBS
 };
 
 struct place {
@@ -68,14 +69,14 @@ struct place {
 	bool was_lost;			/* the same, and nobody has opened it since */
 	uint64_t lost_epoch;
 	unsigned losses;
-	bool is_blank;	    /* it answers as a disk without the volume does */
-	bool is_stuck;	    /* it answers, but no write, until it is away */
-	bool is_unheard;    /* when it is told to grow or to seal next it does, and the answer is lost */
-	bool is_damaged;    /* nothing can be filled into what it has, until that is erased */
-	bool holds_extents; /* a question about its extents waits meanwhile */
-	bool garbles_reads; /* of the head; its checksums are right */
-	int answer[VERBS];  /* instead of its own; 0: its own */
-	uint64_t calls[VERBS];
+	bool is_blank;		/* it answers as a disk without the volume does */
+	bool is_stuck;		/* it answers, but no write, until it is away */
+	bool is_unheard;	/* when it is told to grow or to seal next it does, and the answer is lost */
+	bool is_damaged;	/* nothing can be filled into what it has, until that is erased */
+	bool holds_extents;	/* a question about its extents waits meanwhile */
+	bool garbles_reads;	/* of the head; its checksums are right */
+	int answer[TOLD_VERBS]; /* instead of its own; 0: its own */
+	uint64_t calls[TOLD_VERBS];
 	const int *read_errors;	      /* of its next reads, up to a 0 */
 	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
 	bool stays_up;		      /* in a power cut only its daemon is killed, and loses its log */

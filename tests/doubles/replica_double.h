@@ -3,7 +3,7 @@
 #ifndef OXBOW_DATA_REPLICA_REPLICA_DOUBLE_H
 #define OXBOW_DATA_REPLICA_REPLICA_DOUBLE_H
 
-#include "data/replica/replica.h"
+#include "data/replica/call.h"
 
 /* `next` is asked before each answer: an OXE_ code or 0. It may suspend. */
 struct replica *replica_double_new(int (*next)(void *ctx), void *ctx);

@@ -177,7 +177,7 @@ static int volume_open(struct volume *v)
 		v->remote->on_lost = count_loss;
 		v->remote->on_lost_ctx = v;
 	}
-	return v->remote->ops->open(v->remote, 1, &engine_id, &state);
+	return replica_run(v->remote, call_open(1, &engine_id, &state));
 }
 
 static void open_first(unsigned count)
@@ -188,13 +188,13 @@ static void open_first(unsigned count)
 
 static int volume_write(struct volume *v, uint64_t len_bytes)
 {
-	return v->remote->ops->write(v->remote, payload, 0, len_bytes, 0);
+	return replica_run(v->remote, call_write(payload, 0, len_bytes, 0));
 }
 
 static void write_main(void *arg)
 {
 	struct volume *v = arg;
-	int err = v->is_fill ? v->remote->ops->fill(v->remote, payload, 0, v->write_bytes)
+	int err = v->is_fill ? replica_run(v->remote, call_fill(payload, 0, v->write_bytes))
 			     : volume_write(v, v->write_bytes);
 	v->written += err == 0;
 	v->in_doubt += err == OXE_INDOUBT;
@@ -307,7 +307,7 @@ static void all_hang(void)
 		v->remote->ops->abort(v->remote);
 	}
 	CHECK_EQ(hanging * MiB, CHANNEL_WINDOW_MAX_BYTES);
-	CHECK_OK(last->remote->ops->ping(last->remote, 0));
+	CHECK_OK(replica_run(last->remote, call_ping(0)));
 	CHECK_ERR(volume_write(last, 4096), OXE_CLOSED);
 
 	for (struct volume *v = w.volumes; v < last; v++)
@@ -409,7 +409,7 @@ static void large_packets_dropped(void)
 	open_first(2);
 	sim_net_degrade(w.there, 1500, 0);
 	writes_start(&w.volumes[0], 1, MiB);
-	CHECK_OK(w.volumes[0].remote->ops->ping(w.volumes[0].remote, 0));
+	CHECK_OK(replica_run(w.volumes[0].remote, call_ping(0)));
 	fiber_sleep(4 * NS_PER_S);
 	CHECK_EQ(w.volumes[0].in_doubt, 1);
 	CHECK_EQ(w.volumes[1].losses, 1);
@@ -497,7 +497,7 @@ static void write_and_keep(void)
 	struct replica *r = w.volumes[1].remote;
 	fiber_sleep(NS_PER_S);
 	CHECK_OK(volume_write(&w.volumes[1], MiB));
-	CHECK_OK(r->ops->keep(r, POOL_NOTE_ACCESS, "a list", 6));
+	CHECK_OK(replica_run(r, call_keep(POOL_NOTE_ACCESS, "a list", 6)));
 	CHECK_EQ(w.volumes[1].losses, 0);
 }
 

@@ -9,6 +9,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/test.h"
+#include "data/replica/call.h"
 #include "data/replica/service/copy_service.h"
 #include "data/export/engine.h"
 #include "base/prng.h"
@@ -185,7 +186,7 @@ static int open_as(struct replica *r, uint64_t epoch, unsigned engine, struct re
 {
 	struct replica_state unused;
 	struct uuid id = an_id(engine);
-	return r->ops->open(r, epoch, &id, state ? state : &unused);
+	return replica_run(r, call_open(epoch, &id, state ? state : &unused));
 }
 
 OX_PRINTF(1, 2) static void tell(const char *format, ...)
@@ -254,7 +255,7 @@ static uint8_t *answer_room(size_t len_bytes)
 static void tell_read(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	uint8_t *data = answer_room(len_bytes);
-	int err = r->ops->read(r, data, offset_bytes, len_bytes);
+	int err = replica_run(r, call_read(data, offset_bytes, len_bytes));
 	tell("read %llu %llu: %s %08x\n", (unsigned long long)offset_bytes, (unsigned long long)len_bytes,
 	     err_name(err), err ? 0 : crc32c(0, data, len_bytes));
 }
@@ -263,7 +264,7 @@ static void tell_layer_read(struct replica *r, unsigned layer, uint64_t offset_b
 {
 	struct uuid id = an_id(layer);
 	uint8_t *data = answer_room(len_bytes);
-	int err = r->ops->layer_read(r, layer ? &id : NULL, data, offset_bytes, len_bytes);
+	int err = replica_run(r, call_layer_read(layer ? &id : NULL, data, offset_bytes, len_bytes));
 	tell("layer_read %u %llu %llu: %s %08x\n", layer, (unsigned long long)offset_bytes,
 	     (unsigned long long)len_bytes, err_name(err), err ? 0 : crc32c(0, data, len_bytes));
 }
@@ -272,7 +273,7 @@ static int write_pattern(struct replica *r, uint64_t offset_bytes, uint64_t len_
 			 unsigned flags)
 {
 	uint8_t *data = pattern(len_bytes, seed);
-	int err = r->ops->write(r, data, offset_bytes, len_bytes, flags);
+	int err = replica_run(r, call_write(data, offset_bytes, len_bytes, flags));
 	free(data);
 	return err;
 }
@@ -280,7 +281,7 @@ static int write_pattern(struct replica *r, uint64_t offset_bytes, uint64_t len_
 static int fill_pattern(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, uint8_t seed)
 {
 	uint8_t *data = pattern(len_bytes, seed);
-	int err = r->ops->fill(r, data, offset_bytes, len_bytes);
+	int err = replica_run(r, call_fill(data, offset_bytes, len_bytes));
 	free(data);
 	return err;
 }
@@ -289,7 +290,7 @@ static void tell_layers(struct replica *r, size_t max)
 {
 	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 	size_t count = 0, filled = 0;
-	int err = r->ops->layers(r, layers, max, &count, &filled);
+	int err = replica_run(r, call_layers(layers, max, &count, &filled));
 	tell("layers %zu: %s", max, err_name(err));
 	for (size_t i = 0; !err && i < count; i++)
 		tell(" %02x=%s/%llu/%llu%s", layers[i].id.b[2], layers[i].name,
@@ -303,7 +304,7 @@ static void tell_usage(struct replica *r, unsigned layer)
 {
 	struct uuid id = an_id(layer);
 	struct snapshot_usage usage = {0};
-	int err = r->ops->layer_usage(r, &id, &usage);
+	int err = replica_run(r, call_layer_usage(&id, &usage));
 	tell("usage %u: %s %llu %llu %llu\n", layer, err_name(err),
 	     (unsigned long long)usage.referenced_bytes, (unsigned long long)usage.exclusive_bytes,
 	     (unsigned long long)usage.shared_bytes);
@@ -315,8 +316,8 @@ static void tell_extents(struct replica *r, unsigned layer, unsigned since, uint
 	struct vol_extent extents[16];
 	struct uuid id = an_id(layer), since_id = an_id(since);
 	size_t count = 0;
-	int err = r->ops->layer_extents(r, layer ? &id : NULL, since ? &since_id : NULL, offset_bytes,
-					len_bytes, extents, max, &count);
+	int err = replica_run(r, call_layer_extents(layer ? &id : NULL, since ? &since_id : NULL,
+						    offset_bytes, len_bytes, extents, max, &count));
 	tell("extents %u %u: %s", layer, since, err_name(err));
 	for (size_t i = 0; !err && i < count; i++)
 		tell(" %llu+%llu:%x", (unsigned long long)extents[i].offset_bytes,
@@ -328,59 +329,60 @@ static void tell_checksums(struct replica *r, unsigned layer, uint64_t offset_by
 {
 	uint32_t crcs[VOLUME_BYTES / REPLICA_CHECKSUM_BYTES * 2] = {0};
 	struct uuid id = an_id(layer);
-	int err = r->ops->layer_checksums(r, layer ? &id : NULL, offset_bytes, len_bytes, crcs);
+	int err = replica_run(r, call_layer_checksums(layer ? &id : NULL, offset_bytes, len_bytes, crcs));
 	tell("checksums %u: %s %08x\n", layer, err_name(err), err ? 0 : crc32c(0, crcs, sizeof(crcs)));
 	struct block_hash *hashes = mem_zalloc(ARRAY_COUNT(crcs) * sizeof(*hashes));
-	err = replica_layer_hashes(r, layer ? &id : NULL, UINT64_MAX - 7, offset_bytes, len_bytes, hashes);
+	err = replica_run(
+		r, call_layer_hashes(layer ? &id : NULL, UINT64_MAX - 7, offset_bytes, len_bytes, hashes));
 	tell("hashes: %s %08x\n", err_name(err),
 	     err ? 0 : crc32c(0, hashes, ARRAY_COUNT(crcs) * sizeof(*hashes)));
 	free(hashes);
 	uint8_t block[POOL_BLOCK_BYTES];
-	err = replica_raw_read(r, layer ? &id : NULL, block, offset_bytes);
+	err = replica_run(r, call_raw_read(layer ? &id : NULL, block, offset_bytes));
 	tell("raw: %s %08x\n", err_name(err), err ? 0 : crc32c(0, block, sizeof(block)));
 }
 
 static int seal(struct replica *r, uint64_t epoch, unsigned layer, const char *name)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->seal(r, epoch, &id, name, 1000 + layer);
+	return replica_run(r, call_seal(epoch, &id, name, 1000 + layer));
 }
 
 static int layer_delete(struct replica *r, unsigned layer)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->layer_delete(r, &id);
+	return replica_run(r, call_layer_delete(&id));
 }
 
 static int rename_layer(struct replica *r, unsigned layer, const char *name)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->layer_rename(r, &id, name);
+	return replica_run(r, call_layer_rename(&id, name));
 }
 
 static int revert(struct replica *r, unsigned layer, unsigned head)
 {
 	struct uuid id = an_id(layer), head_id = an_id(head);
-	return r->ops->revert(r, &id, &head_id);
+	return replica_run(r, call_revert(&id, &head_id));
 }
 
 static int join_begin(struct replica *r, unsigned join, uint64_t size_bytes)
 {
 	struct uuid id = an_id(join);
-	return r->ops->join_begin(r, &id, size_bytes);
+	return replica_run(r, call_join_begin(&id, size_bytes));
 }
 
 static int fill_seal(struct replica *r, unsigned layer, const char *name)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->fill_seal(r, &id, name, 2000 + layer);
+	return replica_run(r, call_fill_seal(&id, name, 2000 + layer));
 }
 
 static int create(struct replica *r, unsigned id, const char *name, uint64_t size_bytes)
 {
 	struct volume_spec spec = {.id = an_id(id), .size_bytes = size_bytes};
 	snprintf(spec.name, sizeof(spec.name), "%s", name);
-	return r->ops->create(r, &spec);
+	return replica_run(r, call_create(&spec));
 }
 
 static int clone(struct replica *r, unsigned id, const char *name, unsigned layer)
@@ -388,7 +390,7 @@ static int clone(struct replica *r, unsigned id, const char *name, unsigned laye
 	struct volume_spec spec = {.id = an_id(id), .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
 	struct uuid layer_id = an_id(layer);
 	snprintf(spec.name, sizeof(spec.name), "%s", name);
-	return r->ops->clone(r, &spec, &layer_id);
+	return replica_run(r, call_clone(&spec, &layer_id));
 }
 
 static int intents(struct replica *r, unsigned first, unsigned count)
@@ -396,18 +398,18 @@ static int intents(struct replica *r, unsigned first, unsigned count)
 	struct replica_regions regions = {{0}};
 	for (unsigned i = first; i < first + count; i++)
 		regions.bits[i / 8] |= (uint8_t)(1 << i % 8);
-	return r->ops->intents_set(r, &regions);
+	return replica_run(r, call_intents_set(&regions));
 }
 
 static void tell_births(struct replica *r)
 {
-	TELL(r->ops->ping(r, 0));
+	TELL(replica_run(r, call_ping(0)));
 	TELL(write_pattern(r, 0, 4096, 1, 0));
 	tell_layers(r, 4);
 	tell_open(r, 3, ENGINE);
-	TELL(r->ops->ping(r, 0));
+	TELL(replica_run(r, call_ping(0)));
 	tell_read(r, 0, 4096);
-	TELL(r->ops->flush(r));
+	TELL(replica_run(r, call_flush()));
 	TELL(create(r, VOLUME_ID + 7, "~copy", VOLUME_BYTES));
 	TELL(clone(r, VOLUME_ID, "~copy", LAYER));
 	TELL(create(r, VOLUME_ID, "..", VOLUME_BYTES));
@@ -439,20 +441,20 @@ static void tell_head(struct replica *r)
 	tell_read(r, 3 * 512, 5 * 512);
 	tell_read(r, VOLUME_BYTES - 512, 1024);
 	tell_read(r, 1, 512);
-	TELL(r->ops->zero(r, 8192, 4096, 0));
-	TELL(r->ops->zero(r, 65536, 65536, VOL_FUA | VOL_NO_HOLE));
-	TELL(r->ops->zero(r, VOLUME_BYTES, 512, 0));
-	TELL(r->ops->zero(r, 100, 512, 0));
-	TELL(r->ops->trim(r, MiB, 64 * KiB));
-	TELL(r->ops->trim(r, MiB + 512, 512));
-	TELL(r->ops->trim(r, VOLUME_BYTES, 4096));
-	TELL(r->ops->flush(r));
-	TELL(r->ops->ping(r, 0));
+	TELL(replica_run(r, call_zero(8192, 4096, 0)));
+	TELL(replica_run(r, call_zero(65536, 65536, VOL_FUA | VOL_NO_HOLE)));
+	TELL(replica_run(r, call_zero(VOLUME_BYTES, 512, 0)));
+	TELL(replica_run(r, call_zero(100, 512, 0)));
+	TELL(replica_run(r, call_trim(MiB, 64 * KiB)));
+	TELL(replica_run(r, call_trim(MiB + 512, 512)));
+	TELL(replica_run(r, call_trim(VOLUME_BYTES, 4096)));
+	TELL(replica_run(r, call_flush()));
+	TELL(replica_run(r, call_ping(0)));
 	tell_read(r, 0, VOLUME_BYTES);
-	TELL(r->ops->lose(r, 12288, 512, false));
-	TELL(r->ops->lose(r, 12288, 4096, false));
-	TELL(r->ops->lose(r, VOLUME_BYTES, 4096, false));
-	TELL(r->ops->lose(r, 12288, 4096, true)); /* it does not join */
+	TELL(replica_run(r, call_lose(12288, 512, false)));
+	TELL(replica_run(r, call_lose(12288, 4096, false)));
+	TELL(replica_run(r, call_lose(VOLUME_BYTES, 4096, false)));
+	TELL(replica_run(r, call_lose(12288, 4096, true))); /* it does not join */
 	tell_read(r, 0, VOLUME_BYTES);
 	tell_read(r, 16384, 4096);
 	TELL(write_pattern(r, 12288, 4096, 8, 0));
@@ -461,7 +463,7 @@ static void tell_head(struct replica *r)
 	TELL(intents(r, 1, 1));
 	tell_open(r, 6, ENGINE);
 	TELL(intents(r, 0, 0));
-	TELL(r->ops->made_good(r));
+	TELL(replica_run(r, call_made_good()));
 }
 
 static void tell_chain(struct replica *r)
@@ -496,8 +498,8 @@ static void tell_chain(struct replica *r)
 	tell_checksums(r, 0, 8192, 65536);
 	tell_checksums(r, 0, 512, 4096);
 	tell_checksums(r, LAYER, 0, VOLUME_BYTES * 2);
-	TELL(r->ops->grow(r, VOLUME_BYTES * 2));
-	TELL(r->ops->grow(r, VOLUME_BYTES));
+	TELL(replica_run(r, call_grow(VOLUME_BYTES * 2)));
+	TELL(replica_run(r, call_grow(VOLUME_BYTES)));
 	TELL(write_pattern(r, VOLUME_BYTES, 4096, 11, 0));
 	tell_read(r, 0, 2 * VOLUME_BYTES);
 	TELL(revert(r, LAYER + 9, 300));
@@ -510,11 +512,11 @@ static void tell_chain(struct replica *r)
 	tell_layers(r, 8);
 	tell_usage(r, LAYER);
 	tell_usage(r, LAYER + 9);
-	TELL(r->ops->keep(r, POOL_NOTE_LIMITS, "kept!", 5));
-	TELL(r->ops->keep(r, POOL_NOTE_REPLICA, "kept!", 5));
-	TELL(r->ops->keep(r, POOL_NOTE_LIMITS, NULL, 0));
-	TELL(r->ops->flatten(r, true));
-	TELL(r->ops->flatten(r, false));
+	TELL(replica_run(r, call_keep(POOL_NOTE_LIMITS, "kept!", 5)));
+	TELL(replica_run(r, call_keep(POOL_NOTE_REPLICA, "kept!", 5)));
+	TELL(replica_run(r, call_keep(POOL_NOTE_LIMITS, NULL, 0)));
+	TELL(replica_run(r, call_flatten(true)));
+	TELL(replica_run(r, call_flatten(false)));
 	tell_open(r, 7, ENGINE);
 }
 
@@ -526,30 +528,30 @@ static void tell_joining(struct replica *r)
 	tell_read(r, 0, 4096);
 	TELL(write_pattern(r, 4096, 8192, 12, 0));
 	TELL(write_pattern(r, 4096, 512, 12, 0));
-	TELL(r->ops->zero(r, 65536, 8192, 0));
-	TELL(r->ops->trim(r, 131072, 8192));
+	TELL(replica_run(r, call_zero(65536, 8192, 0)));
+	TELL(replica_run(r, call_trim(131072, 8192)));
 	TELL(revert(r, LAYER, 301));
-	TELL(r->ops->join_end(r));
-	TELL(r->ops->fill_grow(r, VOLUME_BYTES * 2));
+	TELL(replica_run(r, call_join_end()));
+	TELL(replica_run(r, call_fill_grow(VOLUME_BYTES * 2)));
 	TELL(fill_pattern(r, 0, 4096, 13));
 	TELL(fill_pattern(r, MiB, 2 * MiB + 4096, 14));
-	TELL(r->ops->fill(r, NULL, 65536, 3 * MiB));
-	TELL(r->ops->fill(r, NULL, VOLUME_BYTES * 2, 4096));
+	TELL(replica_run(r, call_fill(NULL, 65536, 3 * MiB)));
+	TELL(replica_run(r, call_fill(NULL, VOLUME_BYTES * 2, 4096)));
 	TELL(fill_pattern(r, VOLUME_BYTES * 2 - 4096, 8192, 14));
-	TELL(r->ops->lose(r, 0, 4096, true));
+	TELL(replica_run(r, call_lose(0, 4096, true)));
 	TELL(fill_pattern(r, 0, 4096, 13));
 	TELL(intents(r, 2, 4));
 	TELL(fill_seal(r, LAYER + 10, "wednesday"));
 	TELL(layer_delete(r, LAYER + 20));
 	TELL(fill_pattern(r, 4096, 4096, 15));
-	TELL(r->ops->join_end(r));
+	TELL(replica_run(r, call_join_end()));
 	tell_layers(r, 16);
 	TELL(seal(r, 8, LAYER + 11, "thursday"));
 	TELL(fill_seal(r, LAYER + 20, "~join"));
 	tell_layers(r, 16);
 	tell_checksums(r, 0, 0, VOLUME_BYTES);
-	TELL(r->ops->join_end(r));
-	TELL(r->ops->join_end(r));
+	TELL(replica_run(r, call_join_end()));
+	TELL(replica_run(r, call_join_end()));
 	tell_layers(r, 16);
 	tell_read(r, 0, VOLUME_BYTES * 2);
 	tell_open(r, 8, ENGINE);
@@ -558,8 +560,8 @@ static void tell_joining(struct replica *r)
 
 static void tell_erased(struct replica *r)
 {
-	TELL(r->ops->erase(r));
-	TELL(r->ops->erase(r));
+	TELL(replica_run(r, call_erase()));
+	TELL(replica_run(r, call_erase()));
 	TELL(write_pattern(r, 0, 4096, 16, 0));
 	TELL(create(r, VOLUME_ID, "~copy", VOLUME_BYTES));
 	tell_open(r, 9, ENGINE);
@@ -629,16 +631,17 @@ static void checksums_cross(void)
 	uint32_t sums[2] = {0, crc32c(0, data, 4096)}, stored[2];
 	tell_open(r, 3, ENGINE);
 	CHECK_OK(create(r, VOLUME_ID, "~copy", VOLUME_BYTES));
-	CHECK_ERR(replica_lose_with_checksums(r, sums, 4096, 8192, true),
+	CHECK_ERR(replica_run(r, call_lose_with_checksums(sums, 4096, 8192, true)),
 		  OXE_INVAL); /* it is not rebuilding */
-	CHECK_ERR(replica_lose_with_checksums(r, sums, VOLUME_BYTES - 4096, 8192, false), OXE_RANGE);
-	CHECK_OK(replica_lose_with_checksums(r, sums, 4096, 8192, false));
-	CHECK_OK(replica_stored_checksums(r, NULL, 4096, 8192, stored));
+	CHECK_ERR(replica_run(r, call_lose_with_checksums(sums, VOLUME_BYTES - 4096, 8192, false)),
+		  OXE_RANGE);
+	CHECK_OK(replica_run(r, call_lose_with_checksums(sums, 4096, 8192, false)));
+	CHECK_OK(replica_run(r, call_stored_checksums(NULL, 4096, 8192, stored)));
 	CHECK(stored[0] == 0 && stored[1] == sums[1]);
-	CHECK_ERR(replica_replace(r, NULL, other, 8192, 4096), OXE_DIFFERS);
-	CHECK_ERR(r->ops->read(r, other, 8192, 4096), OXE_IO);
-	CHECK_OK(replica_replace(r, NULL, data, 8192, 4096));
-	CHECK_OK(r->ops->read(r, other, 8192, 4096));
+	CHECK_ERR(replica_run(r, call_replace(NULL, other, 8192, 4096)), OXE_DIFFERS);
+	CHECK_ERR(replica_run(r, call_read(other, 8192, 4096)), OXE_IO);
+	CHECK_OK(replica_run(r, call_replace(NULL, data, 8192, 4096)));
+	CHECK_OK(replica_run(r, call_read(other, 8192, 4096)));
 	CHECK(memcmp(data, other, 4096) == 0);
 	free(data);
 	free(other);
@@ -682,7 +685,7 @@ static void reopen(struct replica *r)
 {
 	struct replica_state state;
 	int err;
-	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_CLOSED);
 	CHECK_ERR(write_pattern(r, 0, 4096, 77, 0), OXE_CLOSED);
 	while (is_broken(err = open_as(r, the_epoch, ENGINE, &state)))
 		fiber_sleep(NS_PER_MS);
@@ -703,7 +706,7 @@ static int layers_count(struct replica *r, size_t wanted)
 {
 	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 	size_t count = 0, filled;
-	int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled);
+	int err = replica_run(r, call_layers(layers, REPLICA_LAYERS_MAX, &count, &filled));
 	free(layers);
 	return err ? err : count == wanted ? 0 : OXE_DIFFERS;
 }
@@ -713,22 +716,22 @@ static int extents_all(struct replica *r, unsigned layer)
 	struct vol_extent extents[16];
 	struct uuid id = an_id(layer);
 	size_t count;
-	return r->ops->layer_extents(r, &id, NULL, 0, VOLUME_BYTES, extents, 16, &count);
+	return replica_run(r, call_layer_extents(&id, NULL, 0, VOLUME_BYTES, extents, 16, &count));
 }
 
 static int checksums_all(struct replica *r, unsigned layer)
 {
 	uint32_t crcs[VOLUME_BYTES / REPLICA_CHECKSUM_BYTES];
 	struct uuid id = an_id(layer);
-	return r->ops->layer_checksums(r, &id, 0, VOLUME_BYTES, crcs);
+	return replica_run(r, call_layer_checksums(&id, 0, VOLUME_BYTES, crcs));
 }
 
 static int read_some(struct replica *r, unsigned layer, uint64_t len_bytes)
 {
 	struct uuid id = an_id(layer);
 	uint8_t *data = pattern(len_bytes, 0);
-	int err =
-		layer ? r->ops->layer_read(r, &id, data, 0, len_bytes) : r->ops->read(r, data, 0, len_bytes);
+	int err = layer ? replica_run(r, call_layer_read(&id, data, 0, len_bytes))
+			: replica_run(r, call_read(data, 0, len_bytes));
 	free(data);
 	return err;
 }
@@ -741,13 +744,13 @@ static void every_verb_once(void)
 	DO(create(r, VOLUME_ID, "~copy", VOLUME_BYTES));
 	DO(write_pattern(r, 0, 4096, 1, 0));
 	DO(write_pattern(r, MiB - 4096, 2 * MiB + 8192, 2, VOL_FUA));
-	DO(r->ops->zero(r, 2 * MiB, 65536, 0));
-	DO(r->ops->trim(r, 2 * MiB + 65536, 65536));
-	DO(r->ops->flush(r));
+	DO(replica_run(r, call_zero(2 * MiB, 65536, 0)));
+	DO(replica_run(r, call_trim(2 * MiB + 65536, 65536)));
+	DO(replica_run(r, call_flush()));
 	DO(intents(r, 0, 2));
-	DO(r->ops->made_good(r));
+	DO(replica_run(r, call_made_good()));
 	DO(read_some(r, 0, 2 * MiB));
-	DO(r->ops->ping(r, 0));
+	DO(replica_run(r, call_ping(0)));
 	DO(seal(r, 3, LAYER, "monday"));
 	DO(write_pattern(r, 8192, 4096, 3, 0));
 	DO(seal(r, 3, LAYER + 1, "tuesday"));
@@ -757,17 +760,17 @@ static void every_verb_once(void)
 	DO(checksums_all(r, LAYER));
 	DO(read_some(r, LAYER, 2 * MiB));
 	DO(write_pattern(r, 0, 8192, 4, 0));
-	DO(r->ops->grow(r, VOLUME_BYTES * 2));
+	DO(replica_run(r, call_grow(VOLUME_BYTES * 2)));
 	DO(revert(r, LAYER + 1, 300));
 	DO(layer_delete(r, LAYER));
 	DO(join_begin(r, LAYER + 20, VOLUME_BYTES * 2));
 	DO(write_pattern(r, 4096, 8192, 5, 0));
-	DO(r->ops->fill_grow(r, VOLUME_BYTES * 2));
+	DO(replica_run(r, call_fill_grow(VOLUME_BYTES * 2)));
 	DO(fill_pattern(r, 65536, MiB + 65536, 6));
-	DO(r->ops->fill(r, NULL, 3 * MiB, 65536));
+	DO(replica_run(r, call_fill(NULL, 3 * MiB, 65536)));
 	DO(fill_seal(r, LAYER + 20, "~join"));
-	DO(r->ops->join_end(r));
-	DO(r->ops->flush(r));
+	DO(replica_run(r, call_join_end()));
+	DO(replica_run(r, call_flush()));
 	r->ops->close(r);
 }
 
@@ -868,11 +871,11 @@ static void silent_peer(void)
 		net_cut(way);
 		bg_start(bg_write);
 		fiber_sleep(NS_PER_MS);
-		CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
+		CHECK_ERR(replica_run(r, call_ping(0)), OXE_CLOSED);
 		bg_wait();
 		CHECK_ERR(bg.err, OXE_INDOUBT);
 		CHECK(bg.ended_ns - began_ns < 5 * NS_PER_S);
-		CHECK_ERR(r->ops->flush(r), OXE_CLOSED);
+		CHECK_ERR(replica_run(r, call_flush()), OXE_CLOSED);
 		CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_CLOSED);
 		CHECK(strlen(replica_remote_why(r)) > 0);
 		sim_net_heal_all(w.sim);
@@ -915,7 +918,7 @@ static void dead_peer(void)
 	bg_wait();
 	CHECK_ERR(bg.err, OXE_INDOUBT);
 	CHECK(bg.ended_ns - began_ns < 200 * NS_PER_MS);
-	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_CLOSED);
 	began_ns = rt_now_ns(rt_current());
 	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_CLOSED); /* nobody listens there */
 	CHECK(rt_now_ns(rt_current()) - began_ns < 200 * NS_PER_MS);
@@ -936,7 +939,7 @@ static void slow_disk(void)
 	w.options.command_timeout_ns = NS_PER_S;
 	struct replica *r = opened(3, ENGINE);
 	sim_disk_faults(sim_disk_find(w.there, DISK))->flush_ns = 3 * NS_PER_S;
-	CHECK_OK(r->ops->seal(r, 3, &layer_id, "s", 0));
+	CHECK_OK(replica_run(r, call_seal(3, &layer_id, "s", 0)));
 	r->ops->close(r);
 }
 
@@ -971,15 +974,16 @@ static void long_ranges(void)
 	struct replica *r = opened(3, ENGINE);
 	struct vol_extent extent;
 	size_t count;
-	CHECK_ERR(r->ops->layer_extents(r, NULL, NULL, (uint64_t)1 << 62, 4096, &extent, 1, &count),
+	CHECK_ERR(replica_run(r, call_layer_extents(NULL, NULL, (uint64_t)1 << 62, 4096, &extent, 1, &count)),
 		  OXE_RANGE);
-	CHECK_OK(r->ops->grow(r, 8 * GiB));
+	CHECK_OK(replica_run(r, call_grow(8 * GiB)));
 	for (unsigned is_trim = 0; is_trim < 2; is_trim++) {
 		CHECK_OK(write_pattern(r, 6 * GiB - 4096, 8192, 1, 0));
-		CHECK_OK(is_trim ? r->ops->trim(r, 0, 6 * GiB) : r->ops->zero(r, 0, 6 * GiB, 0));
-		CHECK_OK(r->ops->read(r, data, 6 * GiB - 4096, 4096));
+		CHECK_OK(is_trim ? replica_run(r, call_trim(0, 6 * GiB))
+				 : replica_run(r, call_zero(0, 6 * GiB, 0)));
+		CHECK_OK(replica_run(r, call_read(data, 6 * GiB - 4096, 4096)));
 		CHECK(bytes_are_zero(data, 4096));
-		CHECK_OK(r->ops->read(r, data, 6 * GiB, 4096));
+		CHECK_OK(replica_run(r, call_read(data, 6 * GiB, 4096)));
 		CHECK(!bytes_are_zero(data, 4096));
 	}
 	r->ops->close(r);
@@ -1001,7 +1005,7 @@ static void pool_fails(void)
 	CHECK_ERR(write_pattern(r, 0, 4096, 1, VOL_FUA), OXE_INDOUBT);
 	uint64_t began_ns = rt_now_ns(rt_current());
 	sim_net_cut(w.sim, w.here, w.there);
-	CHECK_ERR(r->ops->flush(r), OXE_CLOSED); /* not in doubt: it was never sent */
+	CHECK_ERR(replica_run(r, call_flush()), OXE_CLOSED); /* not in doubt: it was never sent */
 	CHECK_EQ(rt_now_ns(rt_current()), began_ns);
 	r->ops->close(r);
 	sim_at(w.sim, sim_now_ns(w.sim), kill_it, NULL);
@@ -1022,13 +1026,13 @@ static void two_engines(void)
 {
 	struct replica *r = opened(3, ENGINE), *newer = opened(4, ENGINE + 1);
 	CHECK_ERR(write_pattern(r, 0, 4096, 1, 0), OXE_FENCED);
-	CHECK_ERR(r->ops->ping(r, 0), OXE_FENCED);
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_FENCED);
 	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_FENCED);
 	CHECK_OK(write_pattern(newer, 0, 4096, 2, 0));
 	CHECK_OK(open_as(r, 5, ENGINE + 2, NULL));
-	CHECK_ERR(newer->ops->ping(newer, 0), OXE_FENCED);
+	CHECK_ERR(replica_run(newer, call_ping(0)), OXE_FENCED);
 	newer->ops->close(newer);
-	CHECK_OK(r->ops->ping(r, 0));
+	CHECK_OK(replica_run(r, call_ping(0)));
 	r->ops->close(r);
 }
 
@@ -1045,9 +1049,9 @@ static void keepsake_is_reported(void)
 	struct replica *r = opened(3, ENGINE), *other = opened(3, ENGINE);
 	CHECK_OK(open_as(r, 4, ENGINE, &state));
 	CHECK(state.keepsake_is_known && state.keepsake_bytes == 0);
-	CHECK_OK(r->ops->keep(r, REPLICA_KEEPSAKE_NOTE, "marks", 5));
+	CHECK_OK(replica_run(r, call_keep(REPLICA_KEEPSAKE_NOTE, "marks", 5)));
 
-	CHECK_OK(other->ops->open(other, 0, &(struct uuid){0}, &state));
+	CHECK_OK(replica_run(other, call_open(0, &(struct uuid){0}, &state)));
 	CHECK(state.exists && state.epoch_before == 4 && state.keepsake_is_known);
 	CHECK(state.keepsake_bytes == 5 && memcmp(state.keepsake, "marks", 5) == 0);
 	CHECK(write_pattern(other, 0, 4096, 1, 0) != 0); /* it has no session, */
@@ -1077,21 +1081,21 @@ static void ghosts(void)
 		net_cut(false);
 		bg_start(bg_write);
 		fiber_sleep(rt_random_u64(rt_current()) % NS_PER_S);
-		(void)!r->ops->ping(r, 0);
+		(void)!replica_run(r, call_ping(0));
 		bg_wait();
 		CHECK_ERR(bg.err, OXE_INDOUBT);
 		sim_net_heal_all(w.sim);
 		while (is_broken(err = open_as(r, 3, ENGINE, NULL)))
 			fiber_sleep(10 * NS_PER_MS);
 		CHECK_OK(err); /* nor is it fenced by an open of its own that comes late */
-		CHECK_OK(r->ops->write(r, wanted, 0, 4096, 0));
+		CHECK_OK(replica_run(r, call_write(wanted, 0, 4096, 0)));
 		fiber_sleep(rt_random_u64(rt_current()) % (8 * NS_PER_S));
-		err = r->ops->read(r, data, 0, 4096);
+		err = replica_run(r, call_read(data, 0, 4096));
 		if (is_broken(err))
 			continue;
 		CHECK_OK(err);
 		CHECK(memcmp(data, wanted, 4096) == 0);
-		CHECK_OK(r->ops->ping(r, 0));
+		CHECK_OK(replica_run(r, call_ping(0)));
 	}
 	free(wanted);
 	free(data);
@@ -1132,7 +1136,7 @@ static void after_eviction(void)
 	struct replica *r = bg.r;
 	CHECK_ERR(write_pattern(r, 0, 4096, 2, 0), OXE_CLOSED);
 	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_NOTREADY);
-	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_CLOSED);
 	CHECK_ERR(open_as(bg.other, 3, ENGINE, NULL), OXE_NOTREADY);
 	w.pool_is_away = false;
 	CHECK_OK(open_as(r, 3, ENGINE, NULL));
@@ -1168,7 +1172,7 @@ static void may_not_connect(void)
 	CHECK(strlen(replica_remote_why(r)) > 0);
 	if (getenv("TELL"))
 		puts(replica_remote_why(r));
-	CHECK_ERR(r->ops->ping(r, 0), OXE_CLOSED);
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_CLOSED);
 	r->ops->close(r);
 }
 
@@ -1319,7 +1323,7 @@ static void nonsense_client(void)
 			test_fail(__FILE__, __LINE__, "command %02x with %llu bytes: %s", e.opcode,
 				  (unsigned long long)len_bytes, err_name(err));
 	}
-	CHECK_OK(r->ops->ping(r, 0)); /* nobody noticed */
+	CHECK_OK(replica_run(r, call_ping(0))); /* nobody noticed */
 	CHECK_OK(write_pattern(r, 0, 4096, 1, 0));
 	nvme_host_close(h);
 	r->ops->close(r);
@@ -1489,15 +1493,15 @@ static void believe_nothing(void)
 		CHECK(err || liar.opens_well);
 		if (err)
 			continue;
-		err = r->ops->layers(r, layers, 8, &count, &filled);
+		err = replica_run(r, call_layers(layers, 8, &count, &filled));
 		CHECK(err || (count <= 8 && filled <= count));
-		err = r->ops->layer_extents(r, NULL, NULL, 4096, MiB, extents, 8, &count);
+		err = replica_run(r, call_layer_extents(NULL, NULL, 4096, MiB, extents, 8, &count));
 		CHECK(err || (count > 0 && count <= 8 && extents[0].offset_bytes == 4096));
-		(void)!r->ops->layer_checksums(r, NULL, 0, 8 * 4096, crcs);
+		(void)!replica_run(r, call_layer_checksums(NULL, 0, 8 * 4096, crcs));
 		(void)!read_some(r, LAYER, 65536);
 		(void)!read_some(r, 0, 65536);
-		(void)!r->ops->ping(r, 0);
-		(void)!r->ops->flush(r);
+		(void)!replica_run(r, call_ping(0));
+		(void)!replica_run(r, call_flush());
 		(void)!write_pattern(r, 0, 65536, 1, 0);
 	}
 	r->ops->close(r);

@@ -65,7 +65,7 @@ int mirror_copy_erase(struct copy *c)
 	uint64_t session = c->session_number;
 	mirror_copy_session_end(c, MIRROR_LOST);
 	mirror_kick(c->m);
-	int err = c->replica->ops->erase(c->replica);
+	int err = replica_run(c->replica, call_erase());
 	(void)mirror_copy_judge(c, session, err);
 	c->has_answered |= mirror_copy_answered(c, session, err);
 	if (!err)

@@ -169,10 +169,12 @@ static uint64_t agreed_end(struct filling *f, const struct replica_layer *layer,
 		if (c->session != MIRROR_OPEN)
 			return at;
 		mirror_copy_hold(c);
-		const struct replica_ops *ops = c->replica->ops;
-		const int err = (minds_holes || !c->state.can_list ? ops->layer_extents : ops->layer_changes)(
-			c->replica, uuid_is_nil(&reader_id) ? NULL : &reader_id, &layer->id, at, end - at,
-			extents, EXTENTS_MAX, &count);
+		struct replica_call call =
+			*call_layer_changes(uuid_is_nil(&reader_id) ? NULL : &reader_id, &layer->id, at,
+					    end - at, extents, EXTENTS_MAX, &count);
+		if (minds_holes || !c->state.can_list)
+			call.verb = VERB_LAYER_EXTENTS;
+		const int err = replica_run(c->replica, &call);
 		const bool has_answered = mirror_copy_answered(c, session, err);
 		mirror_copy_release(c);
 		if (!has_answered || err || count == 0 || holds != m->holds)

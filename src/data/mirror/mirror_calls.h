@@ -16,7 +16,7 @@
 #define OXBOW_DATA_MIRROR_MIRROR_CALLS_H
 
 #include "data/mirror/mirror_window.h"
-#include "data/replica/replica.h"
+#include "data/replica/call.h"
 
 struct calls {
 	struct replica

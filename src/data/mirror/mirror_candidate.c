@@ -52,8 +52,8 @@ void mirror_candidate_unpack(struct copy *c, struct wanted_block *w, const struc
 	if (w->candidate_from || c->session != MIRROR_OPEN || !placeholder_has_candidate(raw))
 		return;
 	mirror_copy_read_begin(c);
-	const int err =
-		replica_stored_checksums(c->replica, layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &sum);
+	const int err = replica_run(c->replica,
+				    call_stored_checksums(layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &sum));
 	mirror_copy_read_end(c);
 	if (mirror_copy_answered(c, session, err) && !err && sum) {
 		placeholder_unpack(raw, sum);
@@ -77,7 +77,7 @@ static int candidate_send(struct copy *c, const struct uuid *layer_id, uint64_t 
 {
 	uint8_t *data = memcpy(mem_alloc(POOL_BLOCK_BYTES), candidate, POOL_BLOCK_BYTES);
 	placeholder_pack(data);
-	const int err = replica_repair(c->replica, layer_id, data, offset_bytes, POOL_BLOCK_BYTES);
+	const int err = replica_run(c->replica, call_repair(layer_id, data, offset_bytes, POOL_BLOCK_BYTES));
 	free(data);
 	/* OXE_DIFFERS: its own bytes are worth keeping, or it runs 0.3.0. */
 	return err == OXE_DIFFERS || err == OXE_UNSUPPORTED ? 0 : err;

@@ -602,7 +602,7 @@ void mirror_step_admit(struct mirror *m, uint32_t copies)
 		return;
 	/* No member has this layer, and the next rebuild would have to compare the whole volume. After an error the janitor merges it. */
 	if (forgoes_seal &&
-	    !mirror_copy_answered(c, session, c->replica->ops->layer_delete(c->replica, &m->view.seals[0])))
+	    !mirror_copy_answered(c, session, replica_run(c->replica, call_layer_delete(&m->view.seals[0]))))
 		return;
 	struct view *next = mirror_change_begin(m, true);
 	struct view_replica *e = &next->replicas[i];

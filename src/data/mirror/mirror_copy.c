@@ -290,13 +290,13 @@ static int volume_create_there(struct copy *c)
 	uuid_format(&spec.id, spec.name);
 	bool may_share = !c->is_damaged; /* what was may be what it shared */
 	if (may_share && !uuid_is_nil(&m->options.origin_layer_id)) {
-		int err = c->replica->ops->clone(c->replica, &spec, &m->options.origin_layer_id);
+		int err = replica_run(c->replica, call_clone(&spec, &m->options.origin_layer_id));
 		c->rebuild.is_new = !err;
 		c->rebuild.is_empty = false;
 		if (!err || way_is_broken(err) || err == OXE_FENCED)
 			return err;
 	}
-	int err = c->replica->ops->create(c->replica, &spec); /* and all of it is filled */
+	int err = replica_run(c->replica, call_create(&spec)); /* and all of it is filled */
 	c->rebuild.is_new = c->rebuild.is_empty = !err;
 	return err;
 }
@@ -306,7 +306,7 @@ static int copy_find_or_make(struct copy *c, struct replica_state *state)
 {
 	struct mirror *m = c->m;
 	uint64_t epoch = m->view.epoch;
-	int err = c->replica->ops->open(c->replica, epoch, &m->options.engine_id, state);
+	int err = replica_run(c->replica, call_open(epoch, &m->options.engine_id, state));
 	if (err || c->is_forgotten || state->exists || view_role_is_in(mirror_copy_entry(c)->role))
 		return err;
 	/* V22, V23: no empty replica is made where the store of views names one that is in sync. */
@@ -317,7 +317,7 @@ static int copy_find_or_make(struct copy *c, struct replica_state *state)
 	/* An earlier open of this engine may have arrived late, and ended the session. The next open tells that from a newer engine. */
 	if (err == OXE_FENCED)
 		return OXE_CLOSED;
-	return err ? err : c->replica->ops->open(c->replica, epoch, &m->options.engine_id, state);
+	return err ? err : replica_run(c->replica, call_open(epoch, &m->options.engine_id, state));
 }
 
 /* V3: its machine was off, and another member has what it may lack. One that failed and is the only such now is needed again. */
@@ -558,7 +558,7 @@ static void copy_ask(struct copy *c)
 {
 	uint64_t session = c->session_number, asked_ns = rt_now_ns(c->m->rt);
 	const uint64_t lease_ns = mirror_lease_wanted_ns(c);
-	int err = c->replica->ops->ping(c->replica, lease_ns);
+	int err = replica_run(c->replica, call_ping(lease_ns));
 	if (!mirror_copy_answered(c, session, err))
 		return;
 	if (rt_now_ns(c->m->rt) - asked_ns >= TCP_RESEND_NS)

@@ -1228,7 +1228,7 @@ MIRROR_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_whose_deletion_is_sti
 	const struct uuid layer_id = an_id(LAYER);
 	second_is_about_to_be_erased(w);
 	int err;
-	while ((err = real_ops->layer_delete(w->places[0].replica, &layer_id)) == OXE_BUSY)
+	while ((err = real_ops->call(w->places[0].replica, call_layer_delete(&layer_id))) == OXE_BUSY)
 		fiber_sleep(NS_PER_MS);
 	CHECK_OK(err);
 	waits_for(w, all_are_members);
@@ -1271,7 +1271,7 @@ MIRROR_TEST(2, a_scrub_misses_no_block_of_a_snapshot_that_only_one_replica_has_d
 	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
 	snapshot(w, LAYER, "s");
 	disk_rots(w, 0, 0xa7);
-	CHECK_OK(real_ops->layer_delete(w->places[0].replica, &layer_id));
+	CHECK_OK(real_ops->call(w->places[0].replica, call_layer_delete(&layer_id)));
 	const uint64_t sums_before = w->places[1].calls[SUMS];
 	mirror_scrub_start(w->m, 0);
 	waits_for(w, scrub_is_over);

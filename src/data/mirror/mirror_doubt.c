@@ -106,7 +106,7 @@ void mirror_doubts_search(struct copy *c)
 		uint64_t len_bytes = mirror_skip(&skip, &(struct skip_side){c, NULL}, 1, at);
 		if (len_bytes == 0 && search_goes_on(c, session)) {
 			len_bytes = u64_min(STEP_BYTES, skip.end_bytes - at);
-			const int err = replica_unverified(c->replica, NULL, at, len_bytes, sums);
+			const int err = replica_run(c->replica, call_unverified(NULL, at, len_bytes, sums));
 			const bool is_known = mirror_copy_answered(c, session, err) && !err;
 			for (uint64_t b = 0; is_known && b < len_bytes / POOL_BLOCK_BYTES; b++)
 				if (sums[b] && search_goes_on(c, session))

@@ -143,7 +143,7 @@ static int source_read(struct filling *f, uint64_t offset_bytes, uint64_t len_by
 	if (!id)
 		mirror_range_lock(&f->m->ranges, &range, offset_bytes, offset_bytes + len_bytes, false);
 	int err = sums ? mirror_hashes(f->from, id, offset_bytes, len_bytes, sums)
-		       : from->ops->layer_read(from, id, f->data, offset_bytes, len_bytes);
+		       : replica_run(from, call_layer_read(id, f->data, offset_bytes, len_bytes));
 	if (!id)
 		mirror_range_unlock(&f->m->ranges, &range);
 	return fill_read_said(f, f->next, offset_bytes, len_bytes, err);
@@ -157,12 +157,13 @@ static int layers_look(struct filling *f)
 	const bool defers_seal = f->to->rebuild.defers_seal;
 	f->lists_head = false;
 	int said = fill_from_said(
-		f, from->ops->layers(from, f->there, REPLICA_LAYERS_MAX, &f->there_count, NULL));
+		f, replica_run(from, call_layers(f->there, REPLICA_LAYERS_MAX, &f->there_count, NULL)));
 	if (said == FILL_OK && defers_seal)
 		said = f->there_count < REPLICA_LAYERS_MAX ? head_list(f) : seal_ask(f);
 	if (said != FILL_OK)
 		return said;
-	return fill_to_said(f, to->ops->layers(to, f->here, REPLICA_LAYERS_MAX, &all, &f->here_count));
+	return fill_to_said(f,
+			    replica_run(to, call_layers(f->here, REPLICA_LAYERS_MAX, &all, &f->here_count)));
 }
 
 /* 1: none, the chain is whole. */
@@ -196,7 +197,7 @@ static void write_behind_run(void *arg)
 	struct write_behind *w = arg;
 	struct filling *f = w->f;
 	struct replica *to = f->to->replica;
-	int err = to->ops->fill(to, w->data, w->offset_bytes, w->len_bytes);
+	int err = replica_run(to, call_fill(w->data, w->offset_bytes, w->len_bytes));
 	f->has_failed_write |= fill_to_said(f, err) != FILL_OK;
 	rt_buf_put(f->m->buffers, w->data, WINDOW_BYTES);
 	free(w);
@@ -251,7 +252,8 @@ static int undecided_lose(struct filling *f, const struct vote *vote)
 			 "neither version",
 			 F_UUID("volume", &f->m->options.volume_id), F_UUID("pool", &f->to->pool_id),
 			 F_U64("offset", offset_bytes), F_U64("blocks", run));
-		said = fill_to_said(f, to->ops->lose(to, offset_bytes, run * REPLICA_CHECKSUM_BYTES, true));
+		said = fill_to_said(
+			f, replica_run(to, call_lose(offset_bytes, run * REPLICA_CHECKSUM_BYTES, true)));
 	}
 	return said;
 }
@@ -291,7 +293,7 @@ static int run_copy(struct filling *f, struct fill_window *w, uint64_t first, ui
 	bool is_decided = !memchr(vote.is_undecided, true, WINDOW_BLOCKS);
 	if (!zero && is_decided && write_behind_start(f, offset_bytes, len_bytes))
 		return writes_behind_wait(f, WRITES_BEHIND_MAX - 1);
-	said = fill_to_said(f, to->ops->fill(to, zero ? NULL : f->data, offset_bytes, len_bytes));
+	said = fill_to_said(f, replica_run(to, call_fill(zero ? NULL : f->data, offset_bytes, len_bytes)));
 	return said == FILL_OK ? undecided_lose(f, &vote) : said;
 }
 
@@ -337,8 +339,8 @@ int fill_touched_by(struct copy *c, const struct uuid *layer_id, const struct re
 	uint64_t at = w->offset_bytes, end = w->offset_bytes + w->len_bytes;
 	while (at < end) {
 		size_t count = 0;
-		int err = c->replica->ops->layer_extents(c->replica, layer_id, base ? &base->id : NULL, at,
-							 end - at, extents, EXTENTS_MAX, &count);
+		int err = replica_run(c->replica, call_layer_extents(layer_id, base ? &base->id : NULL, at,
+								     end - at, extents, EXTENTS_MAX, &count));
 		if (err)
 			return err;
 		for (size_t i = 0; i < count; i++) {
@@ -358,10 +360,11 @@ int fill_changes_ask(struct copy *c, const struct uuid *layer_id, const struct r
 		     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 		     size_t max_extents, size_t *extent_count)
 {
-	const struct replica_ops *ops = c->replica->ops;
-	return (base && c->state.can_list ? ops->layer_changes : ops->layer_extents)(
-		c->replica, layer_id, base ? &base->id : NULL, offset_bytes, len_bytes, extents, max_extents,
-		extent_count);
+	struct replica_call call = *call_layer_extents(layer_id, base ? &base->id : NULL, offset_bytes,
+						       len_bytes, extents, max_extents, extent_count);
+	if (base && c->state.can_list)
+		call.verb = VERB_LAYER_CHANGES;
+	return replica_run(c->replica, &call);
 }
 
 /* Members may have sealed the layer below while they differed, and the copy have another's. What is right there is in a later layer of each
@@ -721,7 +724,7 @@ static int layer_fill(struct filling *f, uint64_t offset_bytes)
 			    may_have_surplus(f)};
 	struct scatter scatter = {f->next->size_bytes};
 	const bool makes_twin = offset_bytes == 0 && (f->has_all_lists || !goes_by_regions(f));
-	int said = fill_to_said(f, to->ops->fill_grow(to, f->next->size_bytes));
+	int said = fill_to_said(f, replica_run(to, call_fill_grow(f->next->size_bytes)));
 	const bool is_head = !fill_source_id(f, f->next);
 	for (w.offset_bytes = offset_bytes;
 	     said == FILL_OK && !head_is_past(f) && w.offset_bytes < f->next->size_bytes;
@@ -764,7 +767,8 @@ static int layer_fill(struct filling *f, uint64_t offset_bytes)
 		return said;
 	f->twin_id = makes_twin && !is_head ? f->next->id : (struct uuid){0};
 	f->to->rebuild.has_sealed_head |= is_head;
-	return fill_to_said(f, to->ops->fill_seal(to, &f->next->id, f->next->name, f->next->created_wall_ns));
+	return fill_to_said(
+		f, replica_run(to, call_fill_seal(&f->next->id, f->next->name, f->next->created_wall_ns)));
 }
 
 /* ---- the whole ------------------------------------------------------------------------------------------------------------------ */
@@ -773,7 +777,7 @@ static int layer_fill(struct filling *f, uint64_t offset_bytes)
 static int stray_delete(struct copy *c, const struct uuid *id, bool *busy)
 {
 	c->stray_id = *id;
-	int err = c->replica->ops->layer_delete(c->replica, id);
+	int err = replica_run(c->replica, call_layer_delete(id));
 	c->stray_id = (struct uuid){0};
 	*busy |= err == OXE_BUSY; /* somebody reads it: the next round sees */
 	return err == OXE_BUSY ? 0 : err;
@@ -875,8 +879,8 @@ static int names_even(struct filling *f, bool out_of_the_way)
 		const struct uuid spread = uuid_derive(&f->here[i].id); /* users' ids may begin alike */
 		mirror_seal_name(&spread, name);
 		const char *wanted = f->there[twin_index(f, i)].name;
-		said = fill_to_said(
-			f, to->ops->layer_rename(to, &f->here[i].id, out_of_the_way ? name : wanted));
+		said = fill_to_said(f, replica_run(to, call_layer_rename(&f->here[i].id,
+									 out_of_the_way ? name : wanted)));
 	}
 	return said;
 }

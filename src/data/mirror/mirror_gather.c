@@ -22,9 +22,10 @@ static int list_fetch(struct copy *c, const struct uuid *layer_id, struct recent
 	list->count = 0;
 	for (size_t count = REPLICA_LIST_PIECE; !err && count == REPLICA_LIST_PIECE;) {
 		list->entries = mem_realloc(list->entries, (list->count + count) * sizeof(*list->entries));
-		err = c->state.can_list ? c->replica->ops->list_read(c->replica, layer_id, list->count,
-								     list->entries + list->count, &count)
-					: OXE_UNSUPPORTED;
+		err = c->state.can_list
+			      ? replica_run(c->replica, call_list_read(layer_id, list->count,
+								       list->entries + list->count, &count))
+			      : OXE_UNSUPPORTED;
 		if (!mirror_copy_answered(c, session, err) || session != c->session_number)
 			err = OXE_CLOSED;
 		if (!err && list->count + count > RECENT_ENTRIES_MAX)

@@ -17,13 +17,13 @@ int mirror_hashes(struct copy *c, const struct uuid *layer_id, uint64_t offset_b
 {
 	struct replica *r = c->replica;
 	assert(len_bytes <= WINDOW_BYTES && u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES));
-	int err = replica_layer_hashes(r, layer_id, seed_of(c->m), offset_bytes, len_bytes, hashes);
+	int err = replica_run(r, call_layer_hashes(layer_id, seed_of(c->m), offset_bytes, len_bytes, hashes));
 	if (err != OXE_UNSUPPORTED)
 		return err;
 
 	/* A replica of 0.3.0 or older sends the data instead. Callers hold buffers of m->buffers, so waiting for another could deadlock. */
 	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, len_bytes);
-	err = r->ops->layer_read(r, layer_id, data, offset_bytes, len_bytes);
+	err = replica_run(r, call_layer_read(layer_id, data, offset_bytes, len_bytes));
 	for (uint64_t at = 0; !err && at < len_bytes; at += POOL_BLOCK_BYTES)
 		*hashes++ = mirror_hash(c->m, data + at);
 	free(data);

@@ -81,8 +81,8 @@ struct listing {
 
 static int layers_ask(struct replica *r, struct reading *reading)
 {
-	return r->ops->layers(r, container_of(reading, struct listing, reading)->layers, REPLICA_LAYERS_MAX,
-			      reading->count, NULL);
+	return replica_run(r, call_layers(container_of(reading, struct listing, reading)->layers,
+					  REPLICA_LAYERS_MAX, reading->count, NULL));
 }
 
 struct replica_layer *mirror_layers_list(struct mirror *m, size_t *count)
@@ -98,9 +98,9 @@ int mirror_copy_layer_hold(struct copy *c, const struct request *q)
 {
 	struct block_hash hash;
 	/* A replica of 0.3.0 or older, under a primary of its own release, would take the layer for a new snapshot with that id. */
-	int err = replica_layer_hashes(c->replica, q->layer_id, 0, 0, POOL_BLOCK_BYTES, &hash);
+	int err = replica_run(c->replica, call_layer_hashes(q->layer_id, 0, 0, POOL_BLOCK_BYTES, &hash));
 	if (!err || mirror_is_unreadable(err))
-		err = c->replica->ops->layer_rename(c->replica, q->layer_id, q->name);
+		err = replica_run(c->replica, call_layer_rename(q->layer_id, q->name));
 	mirror_names_changed(c->m);
 	c->m->hold.is_refused |=
 		err == OXE_UNSUPPORTED || (err == OXE_NOENT && mirror_copy_entry(c)->role == VIEW_MEMBER);

@@ -133,14 +133,14 @@ bool mirror_may_read_yet(struct copy *c, const struct uuid *layer_id, uint64_t o
 	size_t count = 0;
 	if (err != OXE_IO)
 		return false;
-	err = c->replica->ops->layer_extents(c->replica, layer_id, NULL, offset_bytes, len_bytes, &extent, 1,
-					     &count);
+	err = replica_run(c->replica,
+			  call_layer_extents(layer_id, NULL, offset_bytes, len_bytes, &extent, 1, &count));
 	return err || count == 0 || !(extent.flags & VOL_EXTENT_LOST);
 }
 
 static int read_ask(struct replica *r, struct reading *reading)
 {
-	return r->ops->read(r, reading->data, reading->offset_bytes, reading->len_bytes);
+	return replica_run(r, call_read(reading->data, reading->offset_bytes, reading->len_bytes));
 }
 
 /* What must hold of a replica that answers a client. */
@@ -721,7 +721,7 @@ static int flush_outside(struct mirror *m, struct request *q)
 static int ping_ask(struct replica *r, struct reading *reading)
 {
 	(void)reading;
-	return r->ops->ping(r, 0);
+	return replica_run(r, call_ping(0));
 }
 
 bool mirror_owes_flush_error(const struct mirror *m)

@@ -136,10 +136,10 @@ static size_t layers_not_needed(struct mirror *m, uint32_t index, struct replica
 		return SIZE_MAX;
 	uint64_t session = c->session_number;
 	struct replica_layer *layers = *list = mem_realloc(*list, LAYERS_FEW * sizeof(*layers));
-	int err = c->replica->ops->layers(c->replica, layers, LAYERS_FEW, &count, NULL);
+	int err = replica_run(c->replica, call_layers(layers, LAYERS_FEW, &count, NULL));
 	if (err == OXE_TOOBIG) {
 		layers = *list = mem_realloc(*list, REPLICA_LAYERS_MAX * sizeof(*layers));
-		err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &count, NULL);
+		err = replica_run(c->replica, call_layers(layers, REPLICA_LAYERS_MAX, &count, NULL));
 	}
 	if (!mirror_copy_answered(c, session, err) || err)
 		return SIZE_MAX;

@@ -20,7 +20,7 @@ bool mirror_join_begin(struct copy *c, const struct uuid *join_id)
 	const struct replica_state *s = &c->state;
 	if (s->is_joining && uuid_equal(&s->join_id, join_id))
 		return true;
-	int err = c->replica->ops->join_begin(c->replica, join_id, c->m->size_bytes);
+	int err = replica_run(c->replica, call_join_begin(join_id, c->m->size_bytes));
 	if (!mirror_copy_answered(c, session, err))
 		return false;
 	if (err)
@@ -38,7 +38,7 @@ bool mirror_join_end(struct copy *c)
 {
 	const uint64_t session = c->session_number;
 	c->was_grafted = true;
-	const int err = c->replica->ops->join_end(c->replica);
+	const int err = replica_run(c->replica, call_join_end());
 	if (!mirror_copy_answered(c, session, err))
 		return false;
 	if (err)
@@ -55,7 +55,7 @@ int mirror_join_end_if_whole(struct copy *c)
 	if (!c->state.is_joining)
 		return 0;
 	c->was_grafted = true;
-	int err = c->replica->ops->join_end(c->replica);
+	int err = replica_run(c->replica, call_join_end());
 	if (!mirror_copy_answered(c, session, err) || c->session == MIRROR_STALE)
 		return OXE_NOTREADY;
 	mirror_copy_join_set(c, err != 0, NULL);
@@ -68,7 +68,7 @@ bool mirror_copy_has_layer(struct copy *c, const struct uuid *id, bool *has)
 	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 	uint64_t session = c->session_number;
 	size_t count = 0;
-	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &count, NULL);
+	int err = replica_run(c->replica, call_layers(layers, REPLICA_LAYERS_MAX, &count, NULL));
 	bool answered = mirror_copy_answered(c, session, err);
 	*has = answered && !err && mirror_layer_index(layers, count, id) < count;
 	if (answered && err)

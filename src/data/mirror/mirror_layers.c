@@ -33,7 +33,7 @@ static int list_ask(struct copy *c, uint32_t index, size_t max, struct lists *ls
 {
 	free(ls->layers[index]);
 	ls->layers[index] = mem_zalloc(max * sizeof(struct replica_layer));
-	return c->replica->ops->layers(c->replica, ls->layers[index], max, &ls->count[index], filled);
+	return replica_run(c->replica, call_layers(ls->layers[index], max, &ls->count[index], filled));
 }
 
 static bool list_get(struct mirror *m, uint32_t index, struct lists *ls)

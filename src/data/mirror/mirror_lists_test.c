@@ -127,7 +127,8 @@ static unsigned next_number(void)
 /* A write of the primary's that reaches only this replica. */
 static void one_gets(struct world *w, uint32_t index, uint64_t offset_bytes, int value, unsigned flags)
 {
-	CHECK_OK(real_ops->write(w->places[index].replica, block_of(value), offset_bytes, BLOCK, flags));
+	CHECK_OK(real_ops->call(w->places[index].replica,
+				call_write(block_of(value), offset_bytes, BLOCK, flags)));
 }
 
 /* Returns the number of the new cut. The flag stays as it is. */
@@ -137,15 +138,15 @@ static uint64_t one_cuts(struct world *w, uint32_t index, uint64_t floor)
 	const struct replica_cut cut = {.floor = le64_of(floor),
 					.number = le64_of(++last_number),
 					.flags = le32_of(flag | REPLICA_CUT_FLUSH)};
-	CHECK_OK(real_ops->list_cut(w->places[index].replica, &cut));
+	CHECK_OK(real_ops->call(w->places[index].replica, call_list_cut(&cut)));
 	return last_number;
 }
 
 static void list_grows(struct world *w, uint32_t index, uint32_t count)
 {
 	while (count-- > 0)
-		CHECK_OK(real_ops->trim(w->places[index].replica, SCRATCH, BLOCK));
-	CHECK_OK(real_ops->flush(w->places[index].replica));
+		CHECK_OK(real_ops->call(w->places[index].replica, call_trim(SCRATCH, BLOCK)));
+	CHECK_OK(real_ops->call(w->places[index].replica, call_flush()));
 }
 
 static void held_write_main(void *arg)
@@ -350,9 +351,9 @@ LIST_TEST(2, every_kind_of_change_that_reaches_one_replica_is_resynced)
 {
 	struct replica *r = w->places[1].replica;
 	one_gets(w, 1, 0, NEW, next_number());
-	CHECK_OK(real_ops->zero(r, 2 * BLOCK, BLOCK, next_number()));
-	CHECK_OK(real_ops->trim(r, 4 * BLOCK, BLOCK));
-	CHECK_OK(real_ops->lose(r, 6 * BLOCK, BLOCK, false));
+	CHECK_OK(real_ops->call(r, call_zero(2 * BLOCK, BLOCK, next_number())));
+	CHECK_OK(real_ops->call(r, call_trim(4 * BLOCK, BLOCK)));
+	CHECK_OK(real_ops->call(r, call_lose(6 * BLOCK, BLOCK, false)));
 	primary_changes(w);
 	for (uint64_t at = 0; at <= 6 * BLOCK; at += 2 * BLOCK)
 		ALL_AGREE(w, at);
@@ -389,7 +390,7 @@ LIST_TEST(2, a_new_list_begins_with_the_intents_that_it_replaces)
 	struct replica_regions intents = {{0}};
 	regions_add_range(&intents, replica_region_shift(VOLUME_BYTES), 0, VOLUME_BYTES);
 	for (uint32_t i = 0; i < w->copies; i++)
-		CHECK_OK(real_ops->intents_set(w->places[i].replica, &intents));
+		CHECK_OK(real_ops->call(w->places[i].replica, call_intents_set(&intents)));
 	one_gets(w, 1, 3 * MiB, NEW, 0);
 	w->places[1].sums_ns = 400 * NS_PER_MS;
 	primary_changes(w);
@@ -403,7 +404,7 @@ LIST_TEST(2, a_replica_reports_its_list_as_intents)
 	struct replica_state *state = mem_alloc(sizeof(*state));
 	struct replica *r = replica_local_new(w->places[1].door, &w->view.volume_id);
 	one_gets(w, 1, 2 * MiB, NEW, next_number());
-	CHECK_OK(r->ops->open(r, 0, &(struct uuid){{0}}, state));
+	CHECK_OK(replica_run(r, call_open(0, &(struct uuid){{0}}, state)));
 	CHECK_EQ(regions_count(&state->intents), 1);
 	CHECK(regions_has(&state->intents, 2 * MiB >> replica_region_shift(VOLUME_BYTES)));
 	r->ops->close(r);
@@ -712,7 +713,7 @@ LIST_TEST(3, the_recorded_regions_stand_in_for_a_list_that_could_not_be_kept)
 	for (unsigned layer = LAYER; layer < LAYER + 2; layer++) {
 		const struct uuid id = an_id(layer);
 		for (uint32_t i = 0; i < PLACES; i++)
-			CHECK_OK(real_ops->list_keep(w->places[i].replica, &id));
+			CHECK_OK(real_ops->call(w->places[i].replica, call_list_keep(&id)));
 		snapshot(w, layer, layer == LAYER ? "one" : "two");
 	}
 	third_misses_a_write(w);
@@ -951,15 +952,15 @@ LIST_TEST(2, what_a_progress_mark_has_flushed_without_a_number_is_never_rejected
 {
 	caching_starts(w);
 	one_gets(w, 1, 0, NEW, 0);
-	CHECK_OK(real_ops->keep(w->places[1].replica, KEEPSAKE_NOTE, "mark", 4));
+	CHECK_OK(real_ops->call(w->places[1].replica, call_keep(KEEPSAKE_NOTE, "mark", 4)));
 	rot_is_damage(w, 1, NEW);
 }
 
 LIST_TEST(1, what_a_rebuild_has_copied_before_a_bookmark_is_never_rejected)
 {
 	second_joins(w);
-	CHECK_OK(real_ops->fill(w->places[1].replica, block_of(NEW), 0, BLOCK));
-	CHECK_OK(real_ops->keep(w->places[1].replica, KEEPSAKE_NOTE, "mark", 4));
+	CHECK_OK(real_ops->call(w->places[1].replica, call_fill(block_of(NEW), 0, BLOCK)));
+	CHECK_OK(real_ops->call(w->places[1].replica, call_keep(KEEPSAKE_NOTE, "mark", 4)));
 	rot_is_damage(w, 1, NEW);
 }
 

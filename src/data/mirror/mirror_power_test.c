@@ -680,8 +680,8 @@ static void one_gets(struct world *w, uint32_t index, uint64_t offset_bytes, int
 {
 	static _Alignas(BLOCK) uint8_t data[BLOCK];
 	memset(data, value, BLOCK);
-	CHECK_OK(real_ops->write(w->places[index].replica, data, offset_bytes, BLOCK,
-				 (unsigned)number << REPLICA_TAG_SHIFT));
+	CHECK_OK(real_ops->call(w->places[index].replica, call_write(data, offset_bytes, BLOCK,
+								     (unsigned)number << REPLICA_TAG_SHIFT)));
 }
 
 static uint64_t flushes_of_commit(struct world *w, uint64_t offset_bytes, int value)
@@ -881,8 +881,8 @@ LISTS_TEST(2, 7, lists_that_overflow_still_name_every_change)
 	lists_begin(w);
 	one_gets(w, 1, MiB + BLOCK, 2, ++w->m->lists.number);
 	for (uint32_t i = 0; i < RECENT_ENTRIES_MAX; i++)
-		CHECK_OK(real_ops->trim(w->places[1].replica, 0, BLOCK));
-	CHECK_OK(real_ops->flush(w->places[1].replica));
+		CHECK_OK(real_ops->call(w->places[1].replica, call_trim(0, BLOCK)));
+	CHECK_OK(real_ops->call(w->places[1].replica, call_flush()));
 	power_goes(w, 0, 0);
 	all_have(w, MiB + BLOCK, 1);
 	all_have(w, 0, 1);

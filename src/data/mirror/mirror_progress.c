@@ -148,7 +148,7 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	const unsigned flags = q->kind != REQUEST_MARK ? REPLICA_KEEP_FLUSH
 			       : has_only_floor	       ? REPLICA_KEEP_CACHED
 						       : 0;
-	int err = c->replica->ops->keep(c->replica, KEEPSAKE_NOTE | flags, bytes, len_bytes);
+	int err = replica_run(c->replica, call_keep(KEEPSAKE_NOTE | flags, bytes, len_bytes));
 	if (!mirror_copy_answered(c, session, err))
 		return err;
 	if (session != c->session_number)
@@ -156,7 +156,7 @@ int mirror_progress_write(struct copy *c, const struct request *q)
 	if (!err || !c->cache.is_known)
 		c->cache_told = progress.cache;
 	if (err && flags == REPLICA_KEEP_FLUSH)
-		return c->replica->ops->flush(c->replica);
+		return replica_run(c->replica, call_flush());
 	mirror_tell_keepsake_written(c, version);
 	c->kept_epoch = epoch;
 	if (!err) {

@@ -19,7 +19,7 @@ static void ahead_run(void *arg)
 {
 	struct read_ahead *a = arg;
 	struct replica *from = a->from->replica;
-	a->err = from->ops->layer_read(from, &a->layer_id, a->data, a->offset_bytes, WINDOW_BYTES);
+	a->err = replica_run(from, call_layer_read(&a->layer_id, a->data, a->offset_bytes, WINDOW_BYTES));
 	group_done(&a->done);
 }
 
@@ -73,7 +73,7 @@ int fill_read_sealed(struct filling *f, uint64_t offset_bytes, uint64_t len_byte
 			memcpy(f->data, a->data, len_bytes);
 	} else {
 		struct replica *from = f->from->replica;
-		err = from->ops->layer_read(from, &f->next->id, f->data, offset_bytes, len_bytes);
+		err = replica_run(from, call_layer_read(&f->next->id, f->data, offset_bytes, len_bytes));
 	}
 	fill_read_ahead_end(f);
 	f->ahead = next;

@@ -379,8 +379,8 @@ MIRROR_TEST(1, a_joining_copy_whose_join_layer_differs_joins_anew_and_is_not_wai
 	second_joins(w);
 	mirror_close(w->m);
 	struct replica *r = copy_find(w, &w->places[1].pool_id, &id);
-	CHECK_OK(r->ops->open(r, w->view.epoch, &w->view.engine_id, &state));
-	CHECK_OK(r->ops->fill_seal(r, &w->view.replicas[1].join_id, "~empty", 0));
+	CHECK_OK(replica_run(r, call_open(w->view.epoch, &w->view.engine_id, &state)));
+	CHECK_OK(replica_run(r, call_fill_seal(&w->view.replicas[1].join_id, "~empty", 0)));
 	r->ops->close(r);
 	w->places[0].answer[LAYER_READ] = 0;
 	mirror_up(w);

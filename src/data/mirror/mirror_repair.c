@@ -56,8 +56,8 @@ uint32_t mirror_ballot_decide(struct mirror *m, const struct ballot *b, const st
 	for (uint32_t left = b->readers; left; left &= left - 1, count++) {
 		struct copy *c = m->copies[__builtin_ctz(left)];
 		const uint64_t session = c->session_number;
-		const int err = c->replica->ops->layer_checksums(c->replica, layer_id, offset_bytes,
-								 POOL_BLOCK_BYTES, &crcs[count]);
+		const int err = replica_run(c->replica, call_layer_checksums(layer_id, offset_bytes,
+									     POOL_BLOCK_BYTES, &crcs[count]));
 		if (!mirror_copy_answered(c, session, err) || err)
 			return 0;
 		if (crcs[count] != crcs[0])
@@ -106,7 +106,7 @@ static bool block_decide(struct vote *v, const struct voter *voters, struct ball
 	if (block_hash_equal(mirror_hash(who->copy->m, data), who->hashes[block]))
 		return true;
 	struct replica *r = who->copy->replica;
-	int err = r->ops->layer_read(r, v->layer_id, data, offset_bytes, REPLICA_CHECKSUM_BYTES);
+	int err = replica_run(r, call_layer_read(v->layer_id, data, offset_bytes, REPLICA_CHECKSUM_BYTES));
 	v->has_changed = true;
 	return voter_answered(who, err) && !err &&
 	       block_hash_equal(mirror_hash(who->copy->m, data), who->hashes[block]);
@@ -154,7 +154,7 @@ uint32_t mirror_repair(struct mirror *m, uint32_t set, const struct uuid *layer_
 		if (!((set & mirror_copies_members(m)) >> i & 1) || c->session != MIRROR_OPEN)
 			continue;
 		uint64_t session = c->session_number;
-		int err = replica_repair(c->replica, layer_id, data, offset_bytes, len_bytes);
+		int err = replica_run(c->replica, call_repair(layer_id, data, offset_bytes, len_bytes));
 		if (mirror_copy_answered(c, session, err) && !err)
 			repaired |= 1u << i;
 	}
@@ -170,15 +170,15 @@ bool mirror_damage_accept(struct copy *c, const struct uuid *layer_id, uint64_t 
 	uint32_t found = 0;
 	if (c->session != MIRROR_OPEN)
 		return false;
-	int err = replica_unverified(r, layer_id, offset_bytes, POOL_BLOCK_BYTES, &found);
+	int err = replica_run(r, call_unverified(layer_id, offset_bytes, POOL_BLOCK_BYTES, &found));
 	if (!mirror_copy_answered(c, session, err))
 		return false;
 	if (err || !found)
 		return mirror_repair(c->m, mirror_copy_bit(c), layer_id, NULL, offset_bytes,
 				     POOL_BLOCK_BYTES) != 0;
-	err = replica_replace(r, layer_id, zeroes, offset_bytes, POOL_BLOCK_BYTES);
+	err = replica_run(r, call_replace(layer_id, zeroes, offset_bytes, POOL_BLOCK_BYTES));
 	if (!layer_id && (err == OXE_DIFFERS || err == OXE_UNSUPPORTED)) /* C10: another volume shares it */
-		err = r->ops->zero(r, offset_bytes, POOL_BLOCK_BYTES, VOL_FUA);
+		err = replica_run(r, call_zero(offset_bytes, POOL_BLOCK_BYTES, VOL_FUA));
 	return mirror_copy_answered(c, session, err) && !err;
 }
 
@@ -199,8 +199,8 @@ bool mirror_stored_checksums(struct mirror *m, uint32_t set, const struct uuid *
 		struct copy *c = copies[i];
 		const uint64_t session = c->session_number;
 		int err = ok && c->session == MIRROR_OPEN
-				  ? replica_stored_checksums(c->replica, layer_id, offset_bytes, len_bytes,
-							     theirs)
+				  ? replica_run(c->replica, call_stored_checksums(layer_id, offset_bytes,
+										  len_bytes, theirs))
 				  : OXE_BUSY;
 		ok = err != OXE_BUSY && mirror_copy_answered(c, session, err) &&
 		     session == c->session_number && (mirror_copies_members(m) & mirror_copy_bit(c)) &&
@@ -261,7 +261,7 @@ uint32_t mirror_repair_verified(struct mirror *m, uint32_t set, const struct uui
 		    !members_hold_the_same(m, layer_id, offset_bytes, len_bytes))
 			continue;
 		const uint64_t session = c->session_number;
-		int err = replica_replace(c->replica, layer_id, data, offset_bytes, len_bytes);
+		int err = replica_run(c->replica, call_replace(layer_id, data, offset_bytes, len_bytes));
 		if (mirror_copy_answered(c, session, err) && !err)
 			repaired |= 1u << i;
 	}
@@ -273,14 +273,15 @@ static int blocks_lose(struct copy *c, const uint32_t *sums, uint64_t offset_byt
 {
 	int err = OXE_UNSUPPORTED;
 	if (!bytes_are_zero(sums, len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums)))
-		err = replica_lose_with_checksums(c->replica, sums, offset_bytes, len_bytes, is_fill);
+		err = replica_run(c->replica,
+				  call_lose_with_checksums(sums, offset_bytes, len_bytes, is_fill));
 	/* The volume's id names the new head of a replica that is being rebuilt. */
 	const struct uuid *head_id = !is_fill && c->state.is_joining ? &c->m->options.volume_id : NULL;
 	if (!err)
 		err = mirror_candidate_store(c, head_id, offset_bytes, sums[0]);
 	/* A mark needs no space, so a full pool costs an in-sync replica only the proof. */
 	return err == OXE_UNSUPPORTED || (err == OXE_NOSPC && !is_fill)
-		       ? c->replica->ops->lose(c->replica, offset_bytes, len_bytes, is_fill)
+		       ? replica_run(c->replica, call_lose(offset_bytes, len_bytes, is_fill))
 		       : err;
 }
 

@@ -105,16 +105,16 @@ void mirror_gate_open(struct mirror *m)
 
 static int copy_lose(struct replica *r, const struct request *q)
 {
-	int err = r->ops->lose(r, q->offset_bytes, q->len_bytes, false);
-	return err || !(q->flags & VOL_FUA) ? err : r->ops->flush(r);
+	int err = replica_run(r, call_lose(q->offset_bytes, q->len_bytes, false));
+	return err || !(q->flags & VOL_FUA) ? err : replica_run(r, call_flush());
 }
 
 /* The mark follows the data, and one flush makes both durable. */
 static int copy_write_marked(struct copy *c, const struct request *q)
 {
 	const uint64_t session = c->session_number;
-	int err = c->replica->ops->write(c->replica, q->data, q->offset_bytes, q->len_bytes,
-					 (q->flags & ~VOL_FUA) | mirror_lists_tag(c->m, q));
+	int err = replica_run(c->replica, call_write(q->data, q->offset_bytes, q->len_bytes,
+						     (q->flags & ~VOL_FUA) | mirror_lists_tag(c->m, q)));
 	if (!err && session != c->session_number)
 		return OXE_INDOUBT; /* its machine may have lost power in between */
 	return err ? err : mirror_progress_write(c, q);
@@ -129,29 +129,30 @@ static int copy_call(struct copy *c, struct request *q)
 	case REQUEST_WRITE:
 		if (unlikely(q->mark))
 			return copy_write_marked(c, q);
-		return r->ops->write(r, q->data, q->offset_bytes, q->len_bytes, q->flags | alone | tag);
+		return replica_run(
+			r, call_write(q->data, q->offset_bytes, q->len_bytes, q->flags | alone | tag));
 	case REQUEST_ZERO:
 		if (q->flags & REQUEST_ZERO_LOSES)
 			return copy_lose(r, q);
-		return r->ops->zero(r, q->offset_bytes, q->len_bytes, q->flags | tag);
+		return replica_run(r, call_zero(q->offset_bytes, q->len_bytes, q->flags | tag));
 	case REQUEST_TRIM:
-		return r->ops->trim(r, q->offset_bytes, q->len_bytes);
+		return replica_run(r, call_trim(q->offset_bytes, q->len_bytes));
 	case REQUEST_FLUSH:
-		return q->mark ? mirror_progress_write(c, q) : r->ops->flush(r);
+		return q->mark ? mirror_progress_write(c, q) : replica_run(r, call_flush());
 	case REQUEST_INTENTS:
-		return c->m->lists.is_on ? 0 : r->ops->intents_set(r, q->regions);
+		return c->m->lists.is_on ? 0 : replica_run(r, call_intents_set(q->regions));
 	case REQUEST_LIST_CUT:
-		return c->state.can_list ? r->ops->list_cut(r, q->data) : OXE_UNSUPPORTED;
+		return c->state.can_list ? replica_run(r, call_list_cut(q->data)) : OXE_UNSUPPORTED;
 	case REQUEST_LIST_KEEP:
-		return r->ops->list_keep(r, q->layer_id);
+		return replica_run(r, call_list_keep(q->layer_id));
 	case REQUEST_LAYER_DELETE:
 		return mirror_copy_layer_delete(c, q);
 	case REQUEST_SEAL:
-		return r->ops->seal(r, q->epoch, q->layer_id, q->name, q->created_wall_ns);
+		return replica_run(r, call_seal(q->epoch, q->layer_id, q->name, q->created_wall_ns));
 	case REQUEST_GROW:
-		return r->ops->grow(r, q->len_bytes);
+		return replica_run(r, call_grow(q->len_bytes));
 	case REQUEST_RENAME:
-		return r->ops->layer_rename(r, q->layer_id, q->name);
+		return replica_run(r, call_layer_rename(q->layer_id, q->name));
 	case REQUEST_REVERT:
 		return mirror_copy_revert(r, q);
 	case REQUEST_MARK:

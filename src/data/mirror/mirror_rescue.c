@@ -111,7 +111,8 @@ int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes
 static int sums_ask(struct replica *r, struct reading *reading)
 {
 	uint32_t crcs[WINDOW_BLOCKS];
-	return r->ops->layer_checksums(r, reading->layer_id, reading->offset_bytes, reading->len_bytes, crcs);
+	return replica_run(
+		r, call_layer_checksums(reading->layer_id, reading->offset_bytes, reading->len_bytes, crcs));
 }
 
 /* Can an in-sync replica that has every write there read the range? It takes no lock, because a write that waits for space may be waiting for us. */
@@ -154,8 +155,8 @@ static uint64_t new_head_skip(struct copy *c, uint64_t offset_bytes, uint64_t le
 	uint64_t len_bytes = u64_min(left_bytes, STRIDE_BYTES);
 	int err = OXE_RANGE;
 	for (; err == OXE_RANGE && len_bytes > 0; len_bytes = u64_align_down(len_bytes / 2, POOL_BLOCK_BYTES))
-		err = c->replica->ops->layer_extents(c->replica, &c->m->options.volume_id, NULL, offset_bytes,
-						     len_bytes, &extent, 1, &count);
+		err = replica_run(c->replica, call_layer_extents(&c->m->options.volume_id, NULL, offset_bytes,
+								 len_bytes, &extent, 1, &count));
 	/* Up to release 0.2.0 a replica cannot be asked for its new head, and has nothing to offer. */
 	if (!mirror_copy_answered(c, session, err) || err == OXE_RANGE || err == OXE_NOENT)
 		return left_bytes;
@@ -179,9 +180,9 @@ static uint64_t shared_skip(struct mirror *m, const struct replica_layer *layer,
 		struct vol_extent extent;
 		size_t count = 0;
 		if (c->session == MIRROR_OPEN) {
-			const int err =
-				c->replica->ops->layer_extents(c->replica, &above->id, &layer->id,
-							       offset_bytes, len_bytes, &extent, 1, &count);
+			const int err = replica_run(c->replica,
+						    call_layer_extents(&above->id, &layer->id, offset_bytes,
+								       len_bytes, &extent, 1, &count));
 			count = mirror_copy_answered(c, session, err) && !err ? count : 0;
 		}
 		len_bytes = count && !(extent.flags & VOL_EXTENT_CHANGED) ? extent.len_bytes : 0;
@@ -297,7 +298,7 @@ static bool new_writes_rescue(struct copy *c)
 	struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 	size_t count = 0, filled_count = 0;
 	const uint64_t session = c->session_number;
-	int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &filled_count);
+	int err = replica_run(r, call_layers(layers, REPLICA_LAYERS_MAX, &count, &filled_count));
 	bool goes_on = mirror_copy_answered(c, session, err) &&
 		       (err || layer_rescue(c, NULL, NULL, NULL, true) == 0);
 	size_t chain_count = 0;

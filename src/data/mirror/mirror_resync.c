@@ -69,7 +69,7 @@ static bool joining_zero(struct mirror *m, uint64_t offset_bytes, uint64_t len_b
 			continue;
 		if (c->session != MIRROR_OPEN)
 			return false;
-		const int err = c->replica->ops->zero(c->replica, offset_bytes, len_bytes, 0);
+		const int err = replica_run(c->replica, call_zero(offset_bytes, len_bytes, 0));
 		if (!mirror_copy_answered(c, session, err) || err)
 			return false;
 	}
@@ -228,7 +228,7 @@ static bool copy_make_good(struct copy *c)
 {
 	assert(regions_empty(&c->m->unsettled)); /* V6 */
 	uint64_t session = c->session_number;
-	int err = c->replica->ops->made_good(c->replica);
+	int err = replica_run(c->replica, call_made_good());
 	/* Until now it kept the intents of what it may lack, whatever it was told. A call that fails may have been done, too. */
 	bool has_answered = mirror_copy_answered(c, session, err);
 	mirror_intents_resend(c->m, err && has_answered ? c->m->options.intent_idle_ns : 0);

@@ -177,7 +177,7 @@ void mirror_rollback_fenced(struct copy *c)
 	/* Nearly always there is a newer engine, and the replica need not be asked. */
 	if (store->get(store, &m->options.volume_id, &k->view, &revision) == 0 &&
 	    (uuid_equal(&k->view.engine_id, &m->options.engine_id) || is_own_repair(m, &k->view))) {
-		if (c->replica->ops->open(c->replica, 0, &(struct uuid){0}, state))
+		if (replica_run(c->replica, call_open(0, &(struct uuid){0}, state)))
 			memset(state, 0, sizeof(*state));
 		(void)kept_view(m, state, k);
 		store_repair(m, &c->pool_id, &k->view, state->epoch_before, REPAIR_FROM_MEMBER);

@@ -51,13 +51,13 @@ static bool says_nothing(struct copy *c)
 {
 	struct replica_layer layers[1];
 	struct vol_extent extents[2];
-	struct replica_ops const *ops = c->replica->ops;
 	uint64_t session = c->session_number;
 	size_t count = 0;
-	int err = ops->layers(c->replica, layers, 1, &count, NULL);
+	int err = replica_run(c->replica, call_layers(layers, 1, &count, NULL));
 	if (!mirror_copy_answered(c, session, err) || err || count > 0)
 		return false;
-	err = ops->layer_extents(c->replica, NULL, NULL, 0, c->state.size_bytes, extents, 2, &count);
+	err = replica_run(c->replica,
+			  call_layer_extents(NULL, NULL, 0, c->state.size_bytes, extents, 2, &count));
 	return mirror_copy_answered(c, session, err) && !err && count == 1 &&
 	       (extents[0].flags & VOL_EXTENT_HOLE);
 }

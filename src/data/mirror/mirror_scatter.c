@@ -117,13 +117,14 @@ static void run_main(void *arg)
 	bool is_done = true;
 	if (!(e->flags & VOL_EXTENT_HOLE)) {
 		data = rt_buf_try(f->m->buffers, len_bytes);
-		is_done = data &&
-			  fill_from_said(f, from->ops->layer_read(from, &f->next->id, data, e->offset_bytes,
-								  len_bytes)) == FILL_OK;
+		is_done = data && fill_from_said(f, replica_run(from, call_layer_read(&f->next->id, data,
+										      e->offset_bytes,
+										      len_bytes))) == FILL_OK;
 	}
 	is_done = is_done && fill_goes_on(f) &&
-		  fill_to_said(f, to->ops->fill(to, data && !bytes_are_zero(data, len_bytes) ? data : NULL,
-						e->offset_bytes, len_bytes)) == FILL_OK;
+		  fill_to_said(
+			  f, replica_run(to, call_fill(data && !bytes_are_zero(data, len_bytes) ? data : NULL,
+						       e->offset_bytes, len_bytes))) == FILL_OK;
 	if (data)
 		rt_buf_put(f->m->buffers, data, len_bytes);
 	b->copied_bytes += data && is_done ? len_bytes : 0;

@@ -277,7 +277,7 @@ static bool block_write(struct scrub *s, uint32_t i, uint64_t offset_bytes, uint
 {
 	struct copy *c = s->m->copies[i];
 	uint64_t session = c->session_number;
-	int err = c->replica->ops->write(c->replica, s->data, offset_bytes, len_bytes, VOL_FUA);
+	int err = replica_run(c->replica, call_write(s->data, offset_bytes, len_bytes, VOL_FUA));
 	mirror_lists_written(c->m);
 	mirror_progress_changed(s->m);
 	mirror_recent_note(s->m, offset_bytes, len_bytes);
@@ -298,9 +298,9 @@ static bool block_fetch(struct scrub *s, uint64_t block, uint32_t right)
 	struct replica *r = good->replica;
 	uint64_t offset_bytes = s->offset_bytes + block * REPLICA_CHECKSUM_BYTES,
 		 session = good->session_number;
-	int err =
-		s->layer ? r->ops->layer_read(r, &s->layer->id, s->data, offset_bytes, REPLICA_CHECKSUM_BYTES)
-			 : r->ops->read(r, s->data, offset_bytes, REPLICA_CHECKSUM_BYTES);
+	int err = s->layer ? replica_run(r, call_layer_read(&s->layer->id, s->data, offset_bytes,
+							    REPLICA_CHECKSUM_BYTES))
+			   : replica_run(r, call_read(s->data, offset_bytes, REPLICA_CHECKSUM_BYTES));
 	return mirror_copy_answered(good, session, err) && !err &&
 	       block_hash_equal(mirror_hash(s->m, s->data), s->sums[__builtin_ctz(right)].hashes[block]);
 }

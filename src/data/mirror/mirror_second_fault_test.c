@@ -671,7 +671,7 @@ static bool no_intent_is_stored(struct world *w)
 	bool none = true;
 	for (uint32_t i = 0; i < w->copies; i++) {
 		struct replica *r = replica_local_new(w->places[i].door, &volume_id);
-		CHECK_OK(r->ops->open(r, 0, &(struct uuid){0}, &state));
+		CHECK_OK(replica_run(r, call_open(0, &(struct uuid){0}, &state)));
 		r->ops->close(r);
 		none &= regions_empty(&state.intents);
 	}

@@ -51,8 +51,8 @@ static int blocks_write(const struct window *w, struct copy *c, uint64_t first, 
 		 len_bytes = u64_min(count * REPLICA_CHECKSUM_BYTES, w->len_bytes - at);
 	struct replica *r = c->replica;
 	if (bytes_are_zero(w->data + at, len_bytes))
-		return r->ops->zero(r, w->offset_bytes + at, len_bytes, 0);
-	return r->ops->write(r, w->data + at, w->offset_bytes + at, len_bytes, 0);
+		return replica_run(r, call_zero(w->offset_bytes + at, len_bytes, 0));
+	return replica_run(r, call_write(w->data + at, w->offset_bytes + at, len_bytes, 0));
 }
 
 static uint64_t block_count(const struct window *w)
@@ -303,7 +303,7 @@ static int read_from_any(struct window *w, uint32_t region, uint64_t at, uint64_
 	struct copy *c;
 	while ((c = source_choose(w->m, region, except))) {
 		uint64_t session = c->session_number;
-		int err = c->replica->ops->read(c->replica, w->data + at, w->offset_bytes + at, len_bytes);
+		int err = replica_run(c->replica, call_read(w->data + at, w->offset_bytes + at, len_bytes));
 		if (!err)
 			return 0;
 		if (!mirror_copy_answered(c, session, err))
@@ -346,7 +346,7 @@ static bool window_read(struct window *w, uint32_t region)
 	assert(mirror_copy_entry(c)->role == VIEW_MEMBER && c->session == MIRROR_OPEN);	      /* V8, V14 */
 	assert(!regions_has(&c->state.may_lack, region) || !members_that_have(w->m, region)); /* V3, V10 */
 	uint64_t session = c->session_number;
-	int err = c->replica->ops->read(c->replica, w->data, w->offset_bytes, w->len_bytes);
+	int err = replica_run(c->replica, call_read(w->data, w->offset_bytes, w->len_bytes));
 	w->source = c;
 	if (!err)
 		memset(w->unread, 0, sizeof(w->unread));
@@ -411,8 +411,8 @@ static bool newest_take(struct window *w, uint32_t region)
 			const uint64_t session = c->session_number;
 			const int err =
 				c->session == MIRROR_OPEN
-					? c->replica->ops->read(c->replica, block, w->offset_bytes + at,
-								POOL_BLOCK_BYTES)
+					? replica_run(c->replica, call_read(block, w->offset_bytes + at,
+									    POOL_BLOCK_BYTES))
 					: OXE_CLOSED;
 			has_answers = mirror_copy_answered(c, session, err);
 			if (!err)
@@ -446,8 +446,8 @@ static bool may_have_rotted(const struct window *w, struct copy *c, uint64_t b)
 	if (c->state.has_checksums || !copies_are_majority(members & ~(uint32_t)w->lacking[b], members))
 		return false;
 	const int err =
-		c->replica->ops->layer_extents(c->replica, NULL, NULL, w->offset_bytes + b * POOL_BLOCK_BYTES,
-					       POOL_BLOCK_BYTES, &extent, 1, &count);
+		replica_run(c->replica, call_layer_extents(NULL, NULL, w->offset_bytes + b * POOL_BLOCK_BYTES,
+							   POOL_BLOCK_BYTES, &extent, 1, &count));
 	return err || !count || !(extent.flags & VOL_EXTENT_ZERO);
 }
 
@@ -488,8 +488,8 @@ static bool refused_blocks_replace(struct window *w, uint8_t *tried, bool *has_c
 			struct copy *c = w->m->copies[__builtin_ctz(set)];
 			const uint64_t session = c->session_number;
 			int err = c->session == MIRROR_OPEN
-					  ? c->replica->ops->read(c->replica, block, offset_bytes,
-								  POOL_BLOCK_BYTES)
+					  ? replica_run(c->replica,
+							call_read(block, offset_bytes, POOL_BLOCK_BYTES))
 					  : OXE_CLOSED;
 			if (!err && session == c->session_number && c->session == MIRROR_OPEN &&
 			    version_may_stand(w, c, b) && session == c->session_number) {
@@ -501,8 +501,8 @@ static bool refused_blocks_replace(struct window *w, uint8_t *tried, bool *has_c
 			}
 			/* It has no version to keep. A mark that the block is lost there needs no space, and sends reads to the others. */
 			if (mirror_is_unreadable(err)) {
-				err = c->replica->ops->lose(c->replica, offset_bytes, POOL_BLOCK_BYTES,
-							    false);
+				err = replica_run(c->replica,
+						  call_lose(offset_bytes, POOL_BLOCK_BYTES, false));
 				w->no_space[b] &= (uint8_t) ~(err ? 0 : mirror_copy_bit(c));
 			}
 			has_answers = mirror_copy_answered(c, session, err) && session == c->session_number;
@@ -711,7 +711,7 @@ static bool window_undo(struct window *w, struct copy *refuser)
 	const uint64_t session = refuser->session_number;
 	if (in_view & ~mirror_copies_open(m))
 		return false;
-	const int err = refuser->replica->ops->read(refuser->replica, w->data, w->offset_bytes, w->len_bytes);
+	const int err = replica_run(refuser->replica, call_read(w->data, w->offset_bytes, w->len_bytes));
 	w->source = refuser;
 	memset(w->differs, 0, sizeof(w->differs));
 	return mirror_copy_answered(refuser, session, err) && !err && undo_is_safe(w) && members_compare(w) &&

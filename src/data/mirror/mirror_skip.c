@@ -21,9 +21,9 @@ static void extents_ask(struct skip *s, const struct skip_side *side, uint64_t o
 	a->count = 0;
 	if (c->session != MIRROR_OPEN)
 		return;
-	int err =
-		c->replica->ops->layer_extents(c->replica, side->layer_id, s->since_id, offset_bytes,
-					       end_bytes - offset_bytes, a->extents, EXTENTS_MAX, &a->count);
+	int err = replica_run(c->replica, call_layer_extents(side->layer_id, s->since_id, offset_bytes,
+							     end_bytes - offset_bytes, a->extents,
+							     EXTENTS_MAX, &a->count));
 	s->lacks_since |= err == OXE_NOENT;
 	if (!mirror_copy_answered(c, session, err) || err)
 		a->count = 0;

@@ -120,7 +120,7 @@ int mirror_copy_layer_delete(struct copy *c, struct request *q)
 	    !c->rebuild.is_new && !c->is_rescued && !c->has_chain) {
 		struct replica_layer *layers = mem_alloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 		size_t count = 0, old_count = 0;
-		int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, &old_count);
+		int err = replica_run(r, call_layers(layers, REPLICA_LAYERS_MAX, &count, &old_count));
 		const size_t at = err ? old_count : mirror_layer_index(layers, old_count, q->layer_id);
 		const bool is_old_snapshot = at < old_count && !layer_may_differ(&layers[at]);
 		free(layers);
@@ -132,7 +132,7 @@ int mirror_copy_layer_delete(struct copy *c, struct request *q)
 			return 0;
 		}
 	}
-	const int err = r->ops->layer_delete(r, q->layer_id);
+	const int err = replica_run(r, call_layer_delete(q->layer_id));
 	if (c->is_filling) /* the id is free, so the rebuild must not delete it by its old list */
 		c->m->renames++;
 	/* Calls take effect in any order, so the rebuild's own deletion could still hit a new snapshot with that id. */
@@ -172,8 +172,8 @@ int mirror_layer_delete(struct mirror *m, const struct uuid *layer_id)
 
 int mirror_layer_ask(struct replica *r, struct reading *reading)
 {
-	return r->ops->layer_read(r, reading->layer_id, reading->data, reading->offset_bytes,
-				  reading->len_bytes);
+	return replica_run(r, call_layer_read(reading->layer_id, reading->data, reading->offset_bytes,
+					      reading->len_bytes));
 }
 
 int mirror_layer_read(struct mirror *m, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
@@ -194,7 +194,7 @@ int mirror_layer_read(struct mirror *m, const struct uuid *layer_id, void *data,
 
 static int usage_ask(struct replica *r, struct reading *reading)
 {
-	return r->ops->layer_usage(r, reading->layer_id, reading->usage);
+	return replica_run(r, call_layer_usage(reading->layer_id, reading->usage));
 }
 
 int mirror_layer_usage(struct mirror *m, const struct uuid *layer_id, struct snapshot_usage *out)
@@ -212,8 +212,8 @@ int mirror_layer_usage(struct mirror *m, const struct uuid *layer_id, struct sna
 
 static int skip_ask(struct replica *r, struct reading *reading)
 {
-	return replica_unchanged_skip(r, reading->layer_id, reading->since_id, reading->offset_bytes,
-				      reading->data);
+	return replica_run(r, call_unchanged_skip(reading->layer_id, reading->since_id, reading->offset_bytes,
+						  reading->data));
 }
 
 int mirror_unchanged_skip(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
@@ -232,8 +232,9 @@ int mirror_unchanged_skip(struct mirror *m, const struct uuid *layer_id, const s
 
 static int extents_ask(struct replica *r, struct reading *reading)
 {
-	return r->ops->layer_extents(r, reading->layer_id, reading->since_id, reading->offset_bytes,
-				     reading->len_bytes, reading->extents, reading->max, reading->count);
+	return replica_run(r, call_layer_extents(reading->layer_id, reading->since_id, reading->offset_bytes,
+						 reading->len_bytes, reading->extents, reading->max,
+						 reading->count));
 }
 
 /* Of the head no more than is settled, and nothing that is just being written. */
@@ -363,15 +364,15 @@ int mirror_copy_revert(struct replica *r, struct request *q)
 {
 	struct replica_layer *layers = mem_zalloc(REPLICA_LAYERS_MAX * sizeof(*layers));
 	size_t count = 0;
-	int err = r->ops->layers(r, layers, REPLICA_LAYERS_MAX, &count, NULL);
+	int err = replica_run(r, call_layers(layers, REPLICA_LAYERS_MAX, &count, NULL));
 	size_t at = err ? 0 : mirror_layer_index(layers, count, q->layer_id);
 	if (!err && at == count)
 		err = OXE_NOENT;
 	for (size_t i = at + 1; !err && i < count; i++)
 		if (pool_name_is_system(layers[i].name))
-			err = r->ops->layer_delete(r, &layers[i].id);
+			err = replica_run(r, call_layer_delete(&layers[i].id));
 	if (!err)
-		err = r->ops->revert(r, q->layer_id, q->head_id);
+		err = replica_run(r, call_revert(q->layer_id, q->head_id));
 	if (!err)
 		q->len_bytes = layers[at].size_bytes;
 	free(layers);

@@ -643,7 +643,7 @@ MIRROR_TEST(1, a_joining_copy_whose_machine_was_off_while_the_member_sealed_does
 	w->places[0].seal_ns = NS_PER_S;
 	fiber_spawn(rt_current(), "snapshot", snapshot_is_tried, w);
 	fiber_sleep(NS_PER_MS);
-	CHECK_OK(real_ops->zero(p->replica, BLOCK, BLOCK, 0));
+	CHECK_OK(real_ops->call(p->replica, call_zero(BLOCK, BLOCK, 0)));
 	loses_power(w, 1, 0, 0);
 	replica_tell_lost(p->replica);
 	fiber_sleep(NS_PER_MS);

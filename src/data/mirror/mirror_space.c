@@ -138,7 +138,7 @@ static bool space_ask(struct copy *c, enum replica_space *out)
 	const uint64_t session = c->session_number;
 	if (c->session != MIRROR_OPEN)
 		return false;
-	const int err = replica_space(c->replica, out);
+	const int err = replica_run(c->replica, call_space(out));
 	if (err) /* releases up to 0.3.0 do not say */
 		*out = space_of(c).is_full ? REPLICA_POOL_FULL : REPLICA_HAS_SPACE;
 	return mirror_copy_answered(c, session, err == OXE_UNSUPPORTED ? 0 : err);
@@ -418,7 +418,7 @@ void mirror_space_release(struct copy *c)
 	} else if (is_incomplete) {
 		/* Beginning another join discards the layer of the last one, as the next rebuild would. */
 		struct uuid join_id = rt_random_uuid(m->rt);
-		int err = c->replica->ops->join_begin(c->replica, &join_id, m->size_bytes);
+		int err = replica_run(c->replica, call_join_begin(&join_id, m->size_bytes));
 		if (mirror_copy_answered(c, session, err))
 			mirror_copy_join_set(c, c->state.is_joining, &join_id);
 	}

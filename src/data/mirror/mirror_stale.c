@@ -29,8 +29,8 @@ int mirror_block_is_changed(struct copy *c, const struct uuid *layer_id, const s
 	*is_changed = true;
 	if (c->session != MIRROR_OPEN)
 		return OXE_CLOSED;
-	int err = c->replica->ops->layer_extents(c->replica, layer_id, since_id, offset_bytes,
-						 POOL_BLOCK_BYTES, &extent, 1, &count);
+	int err = replica_run(c->replica, call_layer_extents(layer_id, since_id, offset_bytes,
+							     POOL_BLOCK_BYTES, &extent, 1, &count));
 	if (!mirror_copy_answered(c, session, err))
 		return OXE_CLOSED;
 	if (!err && count)
@@ -73,7 +73,7 @@ static size_t places_list(struct copy *c, const struct wanted_block *w, struct p
 	size_t count = 0, layer_count = 0;
 	const uint64_t session = c->session_number;
 	mirror_copy_read_begin(c);
-	int err = c->replica->ops->layers(c->replica, layers, REPLICA_LAYERS_MAX, &layer_count, NULL);
+	int err = replica_run(c->replica, call_layers(layers, REPLICA_LAYERS_MAX, &layer_count, NULL));
 	mirror_copy_read_end(c);
 	const bool is_listed = mirror_copy_answered(c, session, err) && !err;
 	layer_count = is_listed ? layer_count : 0;
@@ -159,7 +159,7 @@ static bool parts_combine(struct copy *c, struct wanted_block *w, const struct u
 	struct mirror *m = c->m;
 	const uint64_t session = c->session_number;
 	mirror_copy_read_begin(c);
-	const int err = replica_raw_read(c->replica, layer_id, data, w->offset_bytes);
+	const int err = replica_run(c->replica, call_raw_read(layer_id, data, w->offset_bytes));
 	mirror_copy_read_end(c);
 	if (!mirror_copy_answered(c, session, err) || err)
 		return false;
@@ -206,7 +206,7 @@ bool mirror_stale_offer(struct copy *c, struct wanted_block *w)
 		const struct uuid *id = uuid_is_nil(&p->id) ? NULL : &p->id;
 		mirror_copy_read_begin(c);
 		int err =
-			c->replica->ops->layer_read(c->replica, id, data, w->offset_bytes, POOL_BLOCK_BYTES);
+			replica_run(c->replica, call_layer_read(id, data, w->offset_bytes, POOL_BLOCK_BYTES));
 		mirror_copy_read_end(c);
 		if (!mirror_copy_answered(c, session, err))
 			break;

@@ -26,7 +26,7 @@ static bool tell_flatten(struct copy *c)
 	struct mirror *m = c->m;
 	uint64_t session = c->session_number;
 	enum mirror_flatten wanted = m->flatten;
-	int err = c->replica->ops->flatten(c->replica, wanted == MIRROR_FLATTEN_START);
+	int err = replica_run(c->replica, call_flatten(wanted == MIRROR_FLATTEN_START));
 	bool answered = mirror_copy_answered(c, session, err);
 	bool is_done = answered && (!err || err == OXE_UNSUPPORTED);
 	if (is_done)
@@ -57,7 +57,7 @@ static bool keep(struct copy *c, enum pool_note_kind kind)
 	uint32_t len_bytes = kept->len_bytes;
 	if (len_bytes)
 		memcpy(bytes, kept->bytes, len_bytes);
-	int err = c->replica->ops->keep(c->replica, kind, bytes, len_bytes);
+	int err = replica_run(c->replica, call_keep(kind, bytes, len_bytes));
 	if (!mirror_copy_answered(c, session, err))
 		return false;
 	c->kept[kind] = version;

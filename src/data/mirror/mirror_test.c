@@ -524,7 +524,7 @@ MIRROR_TEST(3, a_member_on_this_node_is_read_before_all_others)
 FORMAT_3_TEST(2, an_overwrite_of_what_is_warm_costs_each_copy_one_device_write_and_nothing_else)
 {
 	char path[20];
-	uint64_t writes_before[2], calls_before[2][VERBS], count = 200;
+	uint64_t writes_before[2], calls_before[2][TOLD_VERBS], count = 200;
 	writes(w, 0, MiB, 1);
 	CHECK_OK(mirror_flush(w->m));
 	for (uint32_t i = 0; i < 2; i++) {
@@ -629,7 +629,7 @@ MIRROR_TEST(1, a_copy_that_joins_when_the_engine_dies_is_told_of_holes_and_none_
 	second_joins(w);
 	CHECK_OK(mirror_trim(w->m, 41 * GiB, 256 * MiB));
 	_Alignas(BLOCK) static const uint8_t nobody_else_got[BLOCK] = {3};
-	CHECK_OK(real_ops->write(w->places[1].replica, nobody_else_got, FAR_BYTES, BLOCK, 0));
+	CHECK_OK(real_ops->call(w->places[1].replica, call_write(nobody_else_got, FAR_BYTES, BLOCK, 0)));
 	mirror_again(w);
 	snapshot(w, LAYER + 1, "settled");
 	CHECK(w->places[0].calls[READ] < 20);
@@ -648,9 +648,9 @@ MIRROR_TEST(1, a_resync_gives_a_rebuilding_replica_only_what_it_would_have_wrong
 	for (uint64_t at = 0; at < VOLUME_BYTES; at += MiB)
 		writes(w, at, BLOCK, 4);
 	/* Requests that the crash cuts short. */
-	CHECK_OK(real_ops->write(w->places[1].replica, data, BLOCK, BLOCK, 0));
-	CHECK_OK(real_ops->trim(w->places[1].replica, 2 * BLOCK, BLOCK));
-	CHECK_OK(real_ops->trim(w->places[0].replica, 3 * BLOCK, BLOCK));
+	CHECK_OK(real_ops->call(w->places[1].replica, call_write(data, BLOCK, BLOCK, 0)));
+	CHECK_OK(real_ops->call(w->places[1].replica, call_trim(2 * BLOCK, BLOCK)));
+	CHECK_OK(real_ops->call(w->places[0].replica, call_trim(3 * BLOCK, BLOCK)));
 	copy_diverges(w, 0, 4 * BLOCK, 5);
 	copy_diverges(w, 0, 0, 6);
 	const uint64_t before_bytes = data_bytes(w, 1);

@@ -72,8 +72,8 @@ static bool evidence_gather(struct mirror *m, struct wanted_block *w)
 		const uint64_t session = c->session_number;
 		if (!(members >> i & 1) || c->session != MIRROR_OPEN)
 			continue;
-		int err = replica_unverified(c->replica, w->layer_id, w->offset_bytes, POOL_BLOCK_BYTES,
-					     &w->found[i]);
+		int err = replica_run(c->replica, call_unverified(w->layer_id, w->offset_bytes,
+								  POOL_BLOCK_BYTES, &w->found[i]));
 		if (!mirror_copy_answered(c, session, err))
 			return false;
 		w->found[i] = err ? 0 : w->found[i];
@@ -107,7 +107,8 @@ void mirror_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set)
 		w->raw_asked |= 1u << i;
 		if (c->session != MIRROR_OPEN)
 			continue;
-		const int err = replica_raw_read(c->replica, w->layer_id, w->raw[i], w->offset_bytes);
+		const int err =
+			replica_run(c->replica, call_raw_read(w->layer_id, w->raw[i], w->offset_bytes));
 		w->raw_read |= (uint32_t)(mirror_copy_answered(c, session, err) && !err) << i;
 		w->raw_failed |= (uint32_t)(err && err != OXE_UNSUPPORTED) << i;
 	}
@@ -123,8 +124,8 @@ static bool block_accept(struct mirror *m, const struct wanted_block *w, uint32_
 	     set &= set - 1) {
 		struct copy *c = m->copies[__builtin_ctz(set)];
 		const uint64_t session = c->session_number;
-		const int err =
-			replica_replace(c->replica, w->layer_id, data, w->offset_bytes, POOL_BLOCK_BYTES);
+		const int err = replica_run(
+			c->replica, call_replace(w->layer_id, data, w->offset_bytes, POOL_BLOCK_BYTES));
 		/* OXE_DIFFERS: it may have become readable, and then the next must not take another version. */
 		if (!mirror_copy_answered(c, session, err) || err == OXE_DIFFERS)
 			break;
@@ -201,8 +202,8 @@ static bool one_reads_by_now(struct mirror *m, const struct wanted_block *w)
 		uint32_t crc;
 		if (c->session != MIRROR_OPEN)
 			continue;
-		int err = c->replica->ops->layer_checksums(c->replica, w->layer_id, w->offset_bytes,
-							   POOL_BLOCK_BYTES, &crc);
+		int err = replica_run(c->replica, call_layer_checksums(w->layer_id, w->offset_bytes,
+								       POOL_BLOCK_BYTES, &crc));
 		if (mirror_copy_answered(c, session, err) && !err)
 			return true;
 	}

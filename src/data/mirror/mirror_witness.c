@@ -47,7 +47,7 @@ static void question_fiber(void *arg)
 	struct replica *r = &q->calls->base;
 	timer_init(&q->deadline, question_abort);
 	timer_arm(m->rt, &q->deadline, rt_now_ns(m->rt) + ANSWER_NS);
-	q->answer->err = r->ops->open(r, 0, &(struct uuid){0}, &q->answer->state);
+	q->answer->err = replica_run(r, call_open(0, &(struct uuid){0}, &q->answer->state));
 	timer_cancel(m->rt, &q->deadline);
 	group_done(q->answered);
 	r->ops->close(r); /* this can take seconds */

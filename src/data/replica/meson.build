@@ -1,5 +1,5 @@
 # A copy of a volume in a pool of this process.
-replica_sources = files('call.c', 'replica_copy.c', 'replica_join.c', 'replica_list.c', 'replica_local.c', 'replica_note.c', 'replica_shutdown.c')
+replica_sources = files('replica_copy.c', 'replica_join.c', 'replica_list.c', 'replica_local.c', 'replica_note.c', 'replica_shutdown.c')
 replica_lib = static_library('replica', replica_sources, include_directories: inc, c_args: lto, dependencies: [base_dep, rt_dep],
   override_options: busy)
 replica_dep = declare_dependency(link_with: replica_lib, dependencies: [base_dep, rt_dep])

@@ -1,5 +1,5 @@
 /*
- * replica.h: one copy of a volume, as the engine sees it, wherever it lies: a call away or behind a network.
+ * replica.h: one copy of a volume, as the engine sees it, wherever it lies: a call away or behind a network. Its verbs are in call.h.
  *
  *     replica            a volume in a pool, of the same id in each pool that has a copy; so a pool's id names it
  *       head             takes every write of the engine that holds it
@@ -162,140 +162,11 @@ enum replica_space {
 
 struct replica; /* a copy, and how to reach it */
 
+struct replica_call;
+
 struct replica_ops {
-	/* Open, and thereby fence. The same engine may open again under the same epoch. With `exists` false everything but create and
-	 * close is OXE_NOENT. With epoch 0 and a nil engine it only reports its state: no session begins or ends, and nothing is stored. Release 0.1.0
-	 * answers that with OXE_FENCED. */
-	int (*open)(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
-		    struct replica_state *out);
-	/* Is the session alive? Answered by the copy itself, so that an answer proves that at the time of asking nobody newer had it. The
-	 * caller may rely on that for lease_ns, at most REPLICA_LEASE_NS, and the next open says what is left of that time. */
-	int (*ping)(struct replica *r, uint64_t lease_ns);
-	/* An empty copy, where there is none. 0 if there is one of the same facts. The name is what the volume is called in that pool, and
-	 * may be a system's (pool.h). */
-	int (*create)(struct replica *r, const struct volume_spec *spec);
-	/* The same, upon a sealed layer of another volume in that pool: O(1), copies nothing. OXE_NOENT: there is none of this id with a name.
-	 * OXE_UNSUPPORTED: the other node runs an older program. */
-	int (*clone)(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id);
-	/* Begin, or stop, to copy what it reads of another volume's layers, in the background and across restarts, until it needs none. 0 if it
-	 * needs none, or is at it. OXE_BUSY: it is joining. OXE_UNSUPPORTED as above. */
-	int (*flatten)(struct replica *r, bool start);
-	/* For a copy whose own metadata is damaged: all there is of the volume in that pool is deleted, a new head that it had begun included. The
-	 * session goes on as where there is no volume; create is next. 0 if there is none. OXE_CORRUPT: the pool's own list is damaged, nothing could be made
-	 * in place of it, and it is left. OXE_UNSUPPORTED as above. */
-	int (*erase)(struct replica *r);
-
-	int (*read)(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes);
-	int (*write)(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-		     unsigned vol_flags);
-	int (*zero)(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags);
-	int (*trim)(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes);
-	int (*flush)(struct replica *r);
-	/* What was there nobody can say any more: whole blocks become an error to whoever reads them, until they are written (vol_lose). With
-	 * `is_fill` in the old head of a joining copy, as fill; else in the head that takes the writes. OXE_UNSUPPORTED as above. */
-	int (*lose)(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill);
-	/* The set becomes this one. Of calls under way at once the one made last decides, and they share one write: that costs a record in
-	 * the journal (96 bytes and 2 for each region set, at most 3,072) and a device flush, which it shares with all others that
-	 * wait for one. It waits for no control operation. A full pool has room for it. */
-	int (*intents_set)(struct replica *r, const struct replica_regions *regions);
-	/* Where it may lack something, as this session's open said, it has been made equal to a copy that does not, or to one that is as good
-	 * as any. What it was given need not be flushed: the intents are still there. Costs and waits like intents_set. */
-	int (*made_good)(struct replica *r);
-
-	/* Only for a replica whose state says can_list. The first makes a list if there is none, or returns OXE_NOSPC. */
-	int (*list_cut)(struct replica *r, const struct replica_cut *cut);
-	/* As vol_recent_keep; the seal makes it durable. It does nothing without a list, or once the layer is sealed. */
-	int (*list_keep)(struct replica *r, const struct uuid *layer_id);
-	/* Up to REPLICA_LIST_PIECE entries from the `first` on: of its list, or of the one kept for a layer. A joining replica has instead the list with
-	 * which it left, until the first fill. OXE_NOENT: there is none. */
-	int (*list_read)(struct replica *r, const struct uuid *layer_id, uint64_t first,
-			 struct recent_entry *entries, size_t *count);
-
-	/* Keep these bytes with the copy, in place of those of the kind before; 0 bytes: none. For who comes when all records of the volume are lost: they
-	 * are found as the notes of the volume in the pool, of any kind but POOL_NOTE_REPLICA. OXE_UNSUPPORTED as above: it keeps nothing.
-	 * `kind` is an enum pool_note_kind, with at most one REPLICA_KEEP_ flag. */
-	int (*keep)(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes);
-
-	/* Seal the head as a layer (S6); from then on the copy's epoch is at least `epoch`. A joining replica seals its new head. 0 if the chain
-	 * has the layer. The caller has no write under way. created_wall_ns: what the layer says of its age, the same in every copy; 0: now. An
-	 * older program takes its own time. A layer that is there after a power cut has all that was written before it.
-	 * OXE_EXISTS: it is joining, and its old chain has a snapshot with that id. */
-	int (*seal)(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
-		    uint64_t created_wall_ns);
-	/* The layer is merged into the one above, in the background. 0 if there is none. OXE_BUSY while it is being read, or if it is the join
-	 * layer of a joining copy; OXE_INVAL if it is another volume's, as for rename. */
-	int (*layer_delete)(struct replica *r, const struct uuid *layer_id);
-	int (*layer_rename)(struct replica *r, const struct uuid *layer_id, const char *name);
-	/* Go on from a layer; the new head is called head_id. OXE_BUSY on a joining replica. The caller has nothing under way. */
-	int (*revert)(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id);
-	int (*grow)(struct replica *r, uint64_t size_bytes); /* the head that takes the writes */
-
-	/* The sealed layers of the chain, the root first; of a joining replica those below its new head and those of the chain that is
-	 * being filled, in `filled_count` (NULL: not wanted): the first filled_count of them. At most REPLICA_LAYERS_MAX. OXE_TOOBIG if there are more than max. */
-	int (*layers)(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
-		      size_t *filled_count);
-	/* Of a sealed layer, or with NULL of the head (of a joining replica: the one that is filled). The volume's own id stands for the new head of a
-	 * joining replica, in which what was not written reads as zeroes; up to release 0.2.0 that is OXE_NOENT. */
-	int (*layer_read)(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
-			  uint64_t len_bytes);
-	int (*layer_extents)(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			     size_t max_extents, size_t *extent_count);
-	/* As vol_changes. Only for a replica whose state has can_list. */
-	int (*layer_changes)(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			     size_t max_extents, size_t *extent_count);
-	/* As vol_unchanged_skip, from offset_bytes to *next_bytes. Optional: NULL skips nothing. */
-	int (*unchanged_skip)(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			      uint64_t offset_bytes, uint64_t *next_bytes);
-	/* CRC-32C of every REPLICA_CHECKSUM_BYTES of the range, both multiples of it (the last may be shorter, at the volume's end). */
-	int (*layer_checksums)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-			       uint64_t len_bytes, uint32_t *crcs);
-	/* The same with block_hash, which alone tells whether two replicas hold the same. Optional, like repair. */
-	int (*layer_hashes)(struct replica *r, const struct uuid *layer_id, uint64_t seed,
-			    uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes);
-
-	/* As vol_repair, of a layer or (NULL) the head. Optional: NULL is OXE_UNSUPPORTED, as from an older program. */
-	int (*repair)(struct replica *r, const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
-		      uint64_t len_bytes);
-
-	/* As vol_unverified, which the replica's reads refuse. Optional, like repair. */
-	int (*unverified)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-			  uint64_t len_bytes, uint32_t *sums);
-	/* As vol_raw_read. Optional, like repair. */
-	int (*raw_read)(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes);
-
-	/* As vol_replace, vol_stored_checksums and vol_lose_with_checksums; the last takes 4 KiB to 32 MiB, and `is_fill` as lose does. Optional, like
-	 * repair. A replacement changes the block for every layer and clone that shares it, so it is only for verified data (mirror_repair_verified). */
-	int (*replace)(struct replica *r, const struct uuid *layer_id, const void *data,
-		       uint64_t offset_bytes, uint64_t len_bytes);
-	int (*stored_checksums)(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				uint64_t len_bytes, uint32_t *sums);
-	int (*lose_with_checksums)(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-				   uint64_t len_bytes, bool is_fill);
-
-	/* Answered from memory. Optional, like repair. */
-	int (*space)(struct replica *r, enum replica_space *out);
-
-	/* What the layer takes in this copy's pool. Takes time in proportion to what is allocated (pool.h). OXE_UNSUPPORTED as above. */
-	int (*layer_usage)(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out);
-
-	/* Joining. begin: a new, empty head of this size beside the chain, for the join layer `join_id`; 0 if it is so already, and a new head
-	 * begun for another is thrown away first. From then on read..flush, seal and intents_set mean the new head. */
-	int (*join_begin)(struct replica *r, const struct uuid *join_id, uint64_t size_bytes);
-	/* Into the old head. With data == NULL zeroes. */
-	int (*fill)(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
-	/* The old head becomes this large. Of a larger one the rest is zeroed: should the volume grow again, it is zeroes. No layer may stand on
-	 * a larger one: join_end is OXE_INVAL then. The caller fills nothing beyond meanwhile. */
-	int (*fill_grow)(struct replica *r, uint64_t size_bytes);
-	/* What was filled is flushed, and the old head sealed as this layer, as by seal. 0 if the old chain has it. */
-	int (*fill_seal)(struct replica *r, const struct uuid *layer_id, const char *name,
-			 uint64_t created_wall_ns);
-	/* The new head goes upon the chain, whose newest layer is the join layer (else OXE_INVAL, as if anything has been filled since). The
-	 * caller has no write under way. 0 if it has been done, or the copy is not joining. OXE_EXISTS if a layer of each chain has the same name:
-	 * rename or delete the old one first. */
-	int (*join_end)(struct replica *r);
-
+	/* Carries out any verb of call.h. Callers use replica_run. */
+	int (*call)(struct replica *r, const struct replica_call *call);
 	/* Ends the session as if the connection had broken: calls in flight return soon. Does not suspend; a timer may call it. NULL: it cannot. */
 	void (*abort)(struct replica *r);
 	/* Ends the session and frees. No call is under way. */
@@ -347,68 +218,5 @@ void replica_door_free(struct replica_door *door);
 OX_CHECKED int replica_local_delete(struct replica_door *door, const struct uuid *volume_id);
 /* Does not suspend. Not opened yet. */
 struct replica *replica_local_new(struct replica_door *door, const struct uuid *volume_id);
-
-static inline int replica_repair(struct replica *r, const struct uuid *layer_id, const void *data,
-				 uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return r->ops->repair ? r->ops->repair(r, layer_id, data, offset_bytes, len_bytes) : OXE_UNSUPPORTED;
-}
-
-static inline int replica_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
-				       uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
-{
-	return r->ops->layer_hashes ? r->ops->layer_hashes(r, layer_id, seed, offset_bytes, len_bytes, hashes)
-				    : OXE_UNSUPPORTED;
-}
-
-static inline int replica_space(struct replica *r, enum replica_space *out)
-{
-	return r->ops->space ? r->ops->space(r, out) : OXE_UNSUPPORTED;
-}
-
-static inline int replica_raw_read(struct replica *r, const struct uuid *layer_id, void *data,
-				   uint64_t offset_bytes)
-{
-	return r->ops->raw_read ? r->ops->raw_read(r, layer_id, data, offset_bytes) : OXE_UNSUPPORTED;
-}
-
-static inline int replica_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				     uint64_t len_bytes, uint32_t *sums)
-{
-	return r->ops->unverified ? r->ops->unverified(r, layer_id, offset_bytes, len_bytes, sums)
-				  : OXE_UNSUPPORTED;
-}
-
-static inline int replica_replace(struct replica *r, const struct uuid *layer_id, const void *data,
-				  uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return r->ops->replace ? r->ops->replace(r, layer_id, data, offset_bytes, len_bytes)
-			       : OXE_UNSUPPORTED;
-}
-
-static inline int replica_stored_checksums(struct replica *r, const struct uuid *layer_id,
-					   uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
-{
-	return r->ops->stored_checksums ? r->ops->stored_checksums(r, layer_id, offset_bytes, len_bytes, sums)
-					: OXE_UNSUPPORTED;
-}
-
-static inline int replica_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-					      uint64_t len_bytes, bool is_fill)
-{
-	return r->ops->lose_with_checksums
-		       ? r->ops->lose_with_checksums(r, sums, offset_bytes, len_bytes, is_fill)
-		       : OXE_UNSUPPORTED;
-}
-
-static inline int replica_unchanged_skip(struct replica *r, const struct uuid *layer_id,
-					 const struct uuid *since_id, uint64_t offset_bytes,
-					 uint64_t *next_bytes)
-{
-	*next_bytes = offset_bytes;
-	return r->ops->unchanged_skip
-		       ? r->ops->unchanged_skip(r, layer_id, since_id, offset_bytes, next_bytes)
-		       : 0;
-}
 
 #endif

@@ -529,13 +529,14 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	return err;
 }
 
-int local_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id, struct replica_state *out)
+int local_open(struct replica *r, const struct replica_call *call)
 {
+	struct replica_state *out = call->out;
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
 	*out = (struct replica_state){0};
 	fmutex_lock(&c->control);
-	int err = open_locked(l, epoch, engine_id, out);
+	int err = open_locked(l, call->number, call->id, out);
 	if (!c->current)
 		copy_unload(c);
 	if (err == OXE_FAILED || err == OXE_SHUTDOWN)
@@ -568,8 +569,9 @@ static int create_locked(struct copy *c, const struct volume_spec *spec, const s
 
 /* A death between the volume and its note leaves a volume in which nothing was written, that no view names, and that an engine of any epoch may
  * open. */
-static int create(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id)
+int local_create(struct replica *r, const struct replica_call *call)
 {
+	const struct volume_spec *spec = call->in;
 	struct local *l = local_of(r);
 	int err = session_check(l);
 	if (err && err != OXE_NOENT)
@@ -580,18 +582,8 @@ static int create(struct replica *r, const struct volume_spec *spec, const struc
 	fmutex_lock(&l->copy->control);
 	err = l->serial == serial ? session_check(l) : OXE_FENCED;
 	if (!err || err == OXE_NOENT)
-		err = create_locked(l->copy, spec, layer_id);
+		err = create_locked(l->copy, spec, call->id);
 	return control_leave(l, err, true);
-}
-
-int local_create(struct replica *r, const struct volume_spec *spec)
-{
-	return create(r, spec, NULL);
-}
-
-int local_clone(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id)
-{
-	return create(r, spec, layer_id);
 }
 
 /* The epoch stays in memory, as where there never was a volume (epoch_raise), and create writes it down. */
@@ -609,8 +601,9 @@ static int erase(struct local *l)
 	return err;
 }
 
-int local_erase(struct replica *r)
+int local_erase(struct replica *r, const struct replica_call *call)
 {
+	(void)call;
 	struct local *l = local_of(r);
 	int err = control_enter(l);
 	if (err)

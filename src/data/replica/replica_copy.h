@@ -12,6 +12,7 @@
 #define OXBOW_DATA_REPLICA_REPLICA_COPY_H
 
 #include "base/htab.h"
+#include "data/replica/call.h"
 #include "data/replica/replica_note.h"
 
 enum session { SESSION_NONE, SESSION_OPEN, SESSION_FENCED, SESSION_OVER };
@@ -100,18 +101,16 @@ bool copy_has_failed(const struct copy *c); /* its pool has */
 /* Is it a named layer that the volume, or the new head of a joining one, stands on? With `own` only its own, no origin's. */
 bool copy_has_layer(const struct copy *c, const struct uuid *id, bool own);
 
-int local_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id, struct replica_state *out);
-int local_create(struct replica *r, const struct volume_spec *spec);
-int local_clone(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id);
-int local_erase(struct replica *r);
-int local_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes);
+int local_open(struct replica *r, const struct replica_call *call);
+int local_create(struct replica *r, const struct replica_call *call); /* or clone */
+int local_erase(struct replica *r, const struct replica_call *call);
+int local_join_begin(struct replica *r, const struct replica_call *call);
 /* Would this write of a rebuilding replica take the last space of a pool that other volumes use? Suspends. */
 bool copy_would_crowd(const struct copy *c, struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes);
-int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes);
-int local_fill_grow(struct replica *r, uint64_t size_bytes);
-int local_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
-		    uint64_t created_wall_ns);
-int local_join_end(struct replica *r);
+int local_fill(struct replica *r, const struct replica_call *call);
+int local_fill_grow(struct replica *r, const struct replica_call *call);
+int local_fill_seal(struct replica *r, const struct replica_call *call);
+int local_join_end(struct replica *r, const struct replica_call *call);
 /* The extents of the new head since the join layer, which is not below it yet: whole blocks, at most 1 MiB, and no flag but VOL_EXTENT_CHANGED. */
 int copy_fresh_extents(struct copy *c, uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 		       size_t max_extents, size_t *extent_count);
@@ -136,10 +135,9 @@ void copy_lacks_end(struct copy *c);
 OX_CHECKED int copy_list_tell(const struct copy *c, struct replica_state *out);
 /* Once intents that cover the list are durable. */
 OX_CHECKED int copy_list_end(struct copy *c);
-int local_list_cut(struct replica *r, const struct replica_cut *cut);
-int local_list_keep(struct replica *r, const struct uuid *layer_id);
-int local_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
-		    struct recent_entry *entries, size_t *count);
+int local_list_cut(struct replica *r, const struct replica_call *call);
+int local_list_keep(struct replica *r, const struct replica_call *call);
+int local_list_read(struct replica *r, const struct replica_call *call);
 
 extern const struct replica_ops replica_local_ops;
 

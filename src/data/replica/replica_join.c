@@ -36,8 +36,9 @@ static int join_anew(struct copy *c, const struct uuid *join_id, uint64_t size_b
 	return err ? err : fresh_create(c, size_bytes);
 }
 
-int local_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes)
+int local_join_begin(struct replica *r, const struct replica_call *call)
 {
+	const struct uuid *join_id = call->id;
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
 	if (uuid_is_nil(join_id))
@@ -47,7 +48,7 @@ int local_join_begin(struct replica *r, const struct uuid *join_id, uint64_t siz
 		return err;
 	if (!c->fresh || !uuid_equal(&c->note.join_id, join_id)) {
 		copy_hold(c);
-		err = join_anew(c, join_id, size_bytes);
+		err = join_anew(c, join_id, call->len_bytes);
 		copy_release(c);
 	}
 	return control_leave(l, err, true);
@@ -116,22 +117,23 @@ bool copy_would_crowd(const struct copy *c, struct vol *vol, uint64_t offset_byt
 	return !err && (count > 1 || (extents[0].flags & VOL_EXTENT_HOLE));
 }
 
-int local_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+int local_fill(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = fill_enter(l);
 	if (err)
 		return err;
-	if (data && copy_would_crowd(l->copy, l->copy->vol, offset_bytes, len_bytes))
+	if (call->in && copy_would_crowd(l->copy, l->copy->vol, call->offset_bytes, call->len_bytes))
 		return call_leave(l, OXE_NOSPC, true);
 	/* The same data may take a little more space here than in a pool of the same size that was written by clients. */
-	err = data ? vol_write(l->copy->vol, data, offset_bytes, len_bytes, VOL_IS_REBUILD)
-		   : vol_zero(l->copy->vol, offset_bytes, len_bytes, 0);
+	err = call->in
+		      ? vol_write(l->copy->vol, call->in, call->offset_bytes, call->len_bytes, VOL_IS_REBUILD)
+		      : vol_zero(l->copy->vol, call->offset_bytes, call->len_bytes, 0);
 	l->copy->fills.changes++;
 	return call_leave(l, err, true);
 }
 
-int local_fill_grow(struct replica *r, uint64_t size_bytes)
+int local_fill_grow(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
@@ -139,10 +141,10 @@ int local_fill_grow(struct replica *r, uint64_t size_bytes)
 	if (err)
 		return err;
 	err = fill_begin(c);
-	if (!err && vol_info(c->vol)->size_bytes < size_bytes)
-		err = volume_grow(c->pool, &c->volume_id, size_bytes);
+	if (!err && vol_info(c->vol)->size_bytes < call->len_bytes)
+		err = volume_grow(c->pool, &c->volume_id, call->len_bytes);
 	else if (!err)
-		err = volume_shrink(c->pool, &c->volume_id, size_bytes);
+		err = volume_shrink(c->pool, &c->volume_id, call->len_bytes);
 	return control_leave(l, err, true);
 }
 
@@ -160,15 +162,14 @@ static int fill_seal(struct copy *c, const struct uuid *layer_id, const char *na
 	return err ?: vol_recent_end(c->vol, true);
 }
 
-int local_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
-		    uint64_t created_wall_ns)
+int local_fill_seal(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = control_enter(l);
 	if (err)
 		return err;
-	if (!copy_has_layer(l->copy, layer_id, true))
-		err = fill_seal(l->copy, layer_id, name, created_wall_ns);
+	if (!copy_has_layer(l->copy, call->id, true))
+		err = fill_seal(l->copy, call->id, call->name, call->created_wall_ns);
 	return control_leave(l, err, true);
 }
 
@@ -214,8 +215,9 @@ static int join_end(struct copy *c)
 	return copy_note_store(c);
 }
 
-int local_join_end(struct replica *r)
+int local_join_end(struct replica *r, const struct replica_call *call)
 {
+	(void)call;
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
 	int err = control_enter(l);

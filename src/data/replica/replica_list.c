@@ -130,43 +130,43 @@ static int list_cut(struct copy *c, const struct replica_cut *cut)
 	return copy_note_store(c);
 }
 
-int local_list_cut(struct replica *r, const struct replica_cut *cut)
+int local_list_cut(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
-	return call_enter(l) ?: call_leave(l, list_cut(l->copy, cut), true);
+	return call_enter(l) ?: call_leave(l, list_cut(l->copy, call->in), true);
 }
 
-int local_list_keep(struct replica *r, const struct uuid *layer_id)
+int local_list_keep(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
 	int err = control_enter(l);
 	if (err)
 		return err;
-	if (!c->fresh && !copy_has_layer(c, layer_id, true))
-		err = vol_recent_keep(c->vol, layer_id);
+	if (!c->fresh && !copy_has_layer(c, call->id, true))
+		err = vol_recent_keep(c->vol, call->id);
 	return control_leave(l, err == OXE_NOENT ? 0 : err, true);
 }
 
-int local_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
-		    struct recent_entry *entries, size_t *count)
+int local_list_read(struct replica *r, const struct replica_call *call)
 {
+	struct recent_entry *entries = call->out;
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
 	struct recent_list list = {0};
 	int err = call_enter(l);
-	*count = 0;
+	*call->count = 0;
 	if (err)
 		return err;
-	if (layer_id && c->fresh)
-		err = c->note.fill_begun || copy_has_layer(c, layer_id, true)
+	if (call->id && c->fresh)
+		err = c->note.fill_begun || copy_has_layer(c, call->id, true)
 			      ? OXE_NOENT
 			      : vol_recent_read(c->vol, NULL, &list);
 	else
-		err = vol_recent_read(copy_top(c), layer_id, &list);
-	if (first < list.count) {
-		*count = u64_min(list.count - first, REPLICA_LIST_PIECE);
-		memcpy(entries, list.entries + first, *count * sizeof(*entries));
+		err = vol_recent_read(copy_top(c), call->id, &list);
+	if (call->number < list.count) {
+		*call->count = u64_min(list.count - call->number, REPLICA_LIST_PIECE);
+		memcpy(entries, list.entries + call->number, *call->count * sizeof(*entries));
 	}
 	free(list.entries);
 	return call_leave(l, err, false);

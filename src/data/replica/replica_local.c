@@ -1,5 +1,5 @@
 /*
- * replica_local.c: a copy in a pool of this process: the verbs of replica.h upon those of pool.h. How they are fenced is told in
+ * replica_local.c: a copy in a pool of this process: the verbs of call.h upon those of pool.h. How they are fenced is told in
  * replica_copy.h, what a joining copy does in replica_join.c.
  */
 #include "base/crc32c.h"
@@ -12,7 +12,7 @@
 #define EXTENTS	     16u
 #define SUMS_A_YIELD 65536u
 
-static int local_ping(struct replica *r, uint64_t lease_ns)
+static int local_ping(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	if (l->session == SESSION_OPEN && !l->can_list && pool_is_cow(l->copy->pool))
@@ -20,20 +20,20 @@ static int local_ping(struct replica *r, uint64_t lease_ns)
 	int err = call_enter(l);
 	/* A primary takes OXE_NOENT for an answer too. */
 	if (!err || err == OXE_NOENT)
-		copy_lease_grant(l->copy, lease_ns);
+		copy_lease_grant(l->copy, call->number);
 	return err ? err : call_leave(l, copy_has_failed(l->copy) ? OXE_FAILED : 0, false);
 }
 
 /* ---- data ------------------------------------------------------------------------------------------------------------------ */
 
-static int local_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+static int local_read(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
 	int err = call_enter(l);
 	if (err)
 		return err;
-	err = c->fresh ? OXE_INVAL : vol_read(c->vol, data, offset_bytes, len_bytes);
+	err = c->fresh ? OXE_INVAL : vol_read(c->vol, call->out, call->offset_bytes, call->len_bytes);
 	return call_leave(l, err, false);
 }
 
@@ -51,80 +51,75 @@ static unsigned store_flags(unsigned flags)
 						       : flags | VOL_WITH_CHECKSUMS;
 }
 
-static int local_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-		       unsigned vol_flags)
+static int local_write(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	if (err)
 		return err;
-	err = joins_whole_blocks(l->copy, offset_bytes, len_bytes);
-	if (!err && l->copy->fresh && copy_would_crowd(l->copy, l->copy->fresh, offset_bytes, len_bytes))
+	err = joins_whole_blocks(l->copy, call->offset_bytes, call->len_bytes);
+	if (!err && l->copy->fresh &&
+	    copy_would_crowd(l->copy, l->copy->fresh, call->offset_bytes, call->len_bytes))
 		err = OXE_NOSPC;
 	struct copy_change change;
-	err = err ?: copy_change_begin(l->copy, &change, offset_bytes, len_bytes, vol_flags);
+	err = err ?: copy_change_begin(l->copy, &change, call->offset_bytes, call->len_bytes, call->flags);
 	if (err)
 		return call_leave(l, err, true);
-	err = vol_write(copy_top(l->copy), data, offset_bytes, len_bytes,
-			store_flags(vol_flags) | (change.is_resync ? VOL_USE_RESERVE : 0));
+	err = vol_write(copy_top(l->copy), call->in, call->offset_bytes, call->len_bytes,
+			store_flags(call->flags) | (change.is_resync ? VOL_USE_RESERVE : 0));
 	err = copy_change_end(l->copy, &change, err);
 	return call_leave(l, err, true);
 }
 
-static int local_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+static int local_zero(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	if (err)
 		return err;
-	err = joins_whole_blocks(l->copy, offset_bytes, len_bytes);
+	err = joins_whole_blocks(l->copy, call->offset_bytes, call->len_bytes);
 	struct copy_change change;
-	err = err ?: copy_change_begin(l->copy, &change, offset_bytes, len_bytes, vol_flags);
+	err = err ?: copy_change_begin(l->copy, &change, call->offset_bytes, call->len_bytes, call->flags);
 	if (err)
 		return call_leave(l, err, true);
-	err = vol_zero(copy_top(l->copy), offset_bytes, len_bytes, store_flags(vol_flags));
+	err = vol_zero(copy_top(l->copy), call->offset_bytes, call->len_bytes, store_flags(call->flags));
 	err = copy_change_end(l->copy, &change, err);
 	return call_leave(l, err, true);
 }
 
-static int local_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+static int local_trim(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	if (err)
 		return err;
 	struct copy_change change; /* it has no data that recovery could reject, so it needs no end */
-	err = copy_change_begin(l->copy, &change, offset_bytes, len_bytes, 0);
+	err = copy_change_begin(l->copy, &change, call->offset_bytes, call->len_bytes, 0);
 	if (!err)
-		err = vol_trim(copy_top(l->copy), offset_bytes, len_bytes);
+		err = vol_trim(copy_top(l->copy), call->offset_bytes, call->len_bytes);
 	return call_leave(l, err, true);
 }
 
-/* `sums` may be NULL. */
-static int local_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-				     uint64_t len_bytes, bool is_fill)
+/* With checksums or without. */
+static int local_lose(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
-	int err = is_fill ? fill_enter(l) : call_enter(l);
+	int err = call->flags ? fill_enter(l) : call_enter(l);
 	if (err)
 		return err;
-	struct vol *vol = is_fill ? l->copy->vol : copy_top(l->copy);
+	struct vol *vol = call->flags ? l->copy->vol : copy_top(l->copy);
 	struct copy_change change = {0};
-	err = is_fill ? 0 : copy_change_begin(l->copy, &change, offset_bytes, len_bytes, 0);
+	err = call->flags ? 0 : copy_change_begin(l->copy, &change, call->offset_bytes, call->len_bytes, 0);
 	if (!err)
-		err = sums ? vol_lose_with_checksums(vol, sums, offset_bytes, len_bytes)
-			   : vol_lose(vol, offset_bytes, len_bytes);
-	l->copy->fills.changes += is_fill;
+		err = call->in ? vol_lose_with_checksums(vol, call->in, call->offset_bytes, call->len_bytes)
+			       : vol_lose(vol, call->offset_bytes, call->len_bytes);
+	l->copy->fills.changes += call->flags != 0;
 	return call_leave(l, copy_change_end(l->copy, &change, err), true);
 }
 
-static int local_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
+static int local_flush(struct replica *r, const struct replica_call *call)
 {
-	return local_lose_with_checksums(r, NULL, offset_bytes, len_bytes, is_fill);
-}
-
-static int local_flush(struct replica *r)
-{
+	(void)call;
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	return err ? err
@@ -132,8 +127,9 @@ static int local_flush(struct replica *r)
 				true);
 }
 
-static int local_intents_set(struct replica *r, const struct replica_regions *regions)
+static int local_intents_set(struct replica *r, const struct replica_call *call)
 {
+	const struct replica_regions *regions = call->in;
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
 	int err = call_enter(l);
@@ -146,8 +142,9 @@ static int local_intents_set(struct replica *r, const struct replica_regions *re
 	return call_leave(l, copy_note_store(c) ?: copy_list_end(c), true);
 }
 
-static int local_made_good(struct replica *r)
+static int local_made_good(struct replica *r, const struct replica_call *call)
 {
+	(void)call;
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	if (err)
@@ -158,7 +155,7 @@ static int local_made_good(struct replica *r)
 }
 
 /* With the old head, which stays the volume when the new one is put upon it. */
-static int local_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
+static int local_keep(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
@@ -167,16 +164,16 @@ static int local_keep(struct replica *r, unsigned kind, const void *data, uint32
 	err = l->copy->fresh ? copy_settle(l->copy, &l->copy->fills) : 0; /* the note may have a bookmark */
 	if (err)
 		return call_leave(l, err, true);
-	const unsigned note = kind & ~REPLICA_KEEP_FLAGS;
+	const unsigned note = call->flags & ~REPLICA_KEEP_FLAGS;
 	if (note >= POOL_NOTE_REPLICA)
 		err = OXE_INVAL;
-	else if (kind & REPLICA_KEEP_FLAGS)
-		err = vol_note_write(l->copy->vol, note, data, len_bytes);
+	else if (call->flags & REPLICA_KEEP_FLAGS)
+		err = vol_note_write(l->copy->vol, note, call->in, (uint32_t)call->len_bytes);
 	else
-		err = vol_note_set(l->copy->vol, note, data, len_bytes);
-	if (!err && (kind & REPLICA_KEEP_FLUSH))
+		err = vol_note_set(l->copy->vol, note, call->in, (uint32_t)call->len_bytes);
+	if (!err && (call->flags & REPLICA_KEEP_FLUSH))
 		err = vol_flush(copy_top(l->copy));
-	if (!err && !(kind & REPLICA_KEEP_CACHED))
+	if (!err && !(call->flags & REPLICA_KEEP_CACHED))
 		err = copy_settle(l->copy, &l->copy->unnumbered);
 	return call_leave(l, err, true);
 }
@@ -210,12 +207,14 @@ static int seal(struct copy *c, uint64_t epoch, const struct uuid *layer_id, con
 	return err ? err : layer_seal(c->pool, copy_top_id(c), layer_id, name, created_wall_ns, NULL);
 }
 
-static int local_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
-		      uint64_t created_wall_ns)
+static int local_seal(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = control_enter(l);
-	return err ? err : control_leave(l, seal(l->copy, epoch, layer_id, name, created_wall_ns), true);
+	return err ? err
+		   : control_leave(l,
+				   seal(l->copy, call->number, call->id, call->name, call->created_wall_ns),
+				   true);
 }
 
 /* 0: it is a layer of this copy; OXE_NOENT; OXE_INVAL: another volume's. */
@@ -238,22 +237,22 @@ static int layer_delete(struct copy *c, const struct uuid *layer_id)
 	return snapshot_delete(c->pool, layer_id) ?: vol_recent_prune(c->vol);
 }
 
-static int local_layer_delete(struct replica *r, const struct uuid *layer_id)
+static int local_layer_delete(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = control_enter(l);
-	return err ? err : control_leave(l, layer_delete(l->copy, layer_id), true);
+	return err ? err : control_leave(l, layer_delete(l->copy, call->id), true);
 }
 
-static int local_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
+static int local_layer_rename(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = control_enter(l);
 	if (err)
 		return err;
-	err = own_layer(l->copy, layer_id);
+	err = own_layer(l->copy, call->id);
 	if (!err)
-		err = layer_rename(l->copy->pool, layer_id, name);
+		err = layer_rename(l->copy->pool, call->id, call->name);
 	return control_leave(l, err, true);
 }
 
@@ -269,7 +268,7 @@ static int revert(struct copy *c, const struct uuid *layer_id, const struct uuid
 	return again ? OXE_FAILED : err;
 }
 
-static int local_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
+static int local_revert(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct copy *c = l->copy;
@@ -279,29 +278,30 @@ static int local_revert(struct replica *r, const struct uuid *layer_id, const st
 	if (c->fresh)
 		return control_leave(l, OXE_BUSY, true);
 	copy_hold(c);
-	err = revert(c, layer_id, head_id);
+	err = revert(c, call->id, call->other_id);
 	copy_release(c);
 	return control_leave(l, err, true);
 }
 
 /* What is being filled is left alone: it is filled with what it would copy. */
-static int local_flatten(struct replica *r, bool start)
+static int local_flatten(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = control_enter(l);
 	if (err)
 		return err;
-	err = l->copy->fresh && start ? OXE_BUSY : volume_flatten(l->copy->pool, &l->copy->volume_id, start);
+	err = l->copy->fresh && call->flags ? OXE_BUSY
+					    : volume_flatten(l->copy->pool, &l->copy->volume_id, call->flags);
 	return control_leave(l, err, true);
 }
 
-static int local_grow(struct replica *r, uint64_t size_bytes)
+static int local_grow(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = control_enter(l);
 	if (err)
 		return err;
-	err = volume_grow(l->copy->pool, copy_top_id(l->copy), size_bytes);
+	err = volume_grow(l->copy->pool, copy_top_id(l->copy), call->len_bytes);
 	if (!err)
 		copy_follow_size(l->copy);
 	return control_leave(l, err, true);
@@ -338,16 +338,15 @@ static int layers(struct copy *c, struct layer_list *list, size_t *filled_count)
 	return err ? err : list->full ? OXE_TOOBIG : 0;
 }
 
-static int local_layers(struct replica *r, struct replica_layer *out, size_t max, size_t *count,
-			size_t *filled_count)
+static int local_layers(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
-	struct layer_list list = {.layers = out, .max = max};
+	struct layer_list list = {.layers = call->out, .max = call->max};
 	int err = call_enter(l);
 	if (err)
 		return err;
-	err = layers(l->copy, &list, filled_count);
-	*count = list.count;
+	err = layers(l->copy, &list, call->filled_count);
+	*call->count = list.count;
 	return call_leave(l, err, false);
 }
 
@@ -385,107 +384,108 @@ static int layer_leave(struct local *l, struct vol *vol, int err)
 	return call_leave(l, err, false);
 }
 
-static int local_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
-			    uint64_t len_bytes)
+static int local_layer_read(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
+	int err = layer_enter(l, call->id, &vol);
 	if (err)
 		return err;
 	/* A sealed layer is opened for this call alone, so whatever it read ahead would be dropped. */
 	const bool is_exact =
-		layer_id && u64_is_aligned((uintptr_t)data | offset_bytes | len_bytes, POOL_BLOCK_BYTES);
+		call->id &&
+		u64_is_aligned((uintptr_t)call->out | call->offset_bytes | call->len_bytes, POOL_BLOCK_BYTES);
 	return layer_leave(l, vol,
-			   (is_exact ? vol_read_exactly : vol_read)(vol, data, offset_bytes, len_bytes));
+			   (is_exact ? vol_read_exactly : vol_read)(vol, call->out, call->offset_bytes,
+								    call->len_bytes));
 }
 
-static int local_repair(struct replica *r, const struct uuid *layer_id, const void *data,
-			uint64_t offset_bytes, uint64_t len_bytes)
+static int local_repair(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
-	return err ? err : layer_leave(l, vol, vol_repair(vol, data, offset_bytes, len_bytes));
+	int err = layer_enter(l, call->id, &vol);
+	return err ? err
+		   : layer_leave(l, vol, vol_repair(vol, call->in, call->offset_bytes, call->len_bytes));
 }
 
-static int local_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-			    uint64_t len_bytes, uint32_t *sums)
+static int local_unverified(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
-	return err ? err : layer_leave(l, vol, vol_unverified(vol, offset_bytes, len_bytes, sums));
+	int err = layer_enter(l, call->id, &vol);
+	return err ? err
+		   : layer_leave(l, vol, vol_unverified(vol, call->offset_bytes, call->len_bytes, call->out));
 }
 
-static int local_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
+static int local_raw_read(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
-	return err ? err : layer_leave(l, vol, vol_raw_read(vol, data, offset_bytes));
+	int err = layer_enter(l, call->id, &vol);
+	return err ? err : layer_leave(l, vol, vol_raw_read(vol, call->out, call->offset_bytes));
 }
 
-static int local_replace(struct replica *r, const struct uuid *layer_id, const void *data,
-			 uint64_t offset_bytes, uint64_t len_bytes)
+static int local_replace(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
-	return err ? err : layer_leave(l, vol, vol_replace(vol, data, offset_bytes, len_bytes));
+	int err = layer_enter(l, call->id, &vol);
+	return err ? err
+		   : layer_leave(l, vol, vol_replace(vol, call->in, call->offset_bytes, call->len_bytes));
 }
 
-static int local_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				  uint64_t len_bytes, uint32_t *sums)
+static int local_stored_checksums(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
-	return err ? err : layer_leave(l, vol, vol_stored_checksums(vol, offset_bytes, len_bytes, sums));
+	int err = layer_enter(l, call->id, &vol);
+	return err ? err
+		   : layer_leave(l, vol,
+				 vol_stored_checksums(vol, call->offset_bytes, call->len_bytes, call->out));
 }
 
-static int local_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			       size_t max_extents, size_t *extent_count)
+static int local_layer_extents(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
+	int err = layer_enter(l, call->id, &vol);
 	if (err)
 		return err;
-	if (vol == l->copy->fresh && since_id && uuid_equal(since_id, &l->copy->note.join_id))
-		err = copy_fresh_extents(l->copy, offset_bytes, len_bytes, extents, max_extents,
-					 extent_count);
+	if (vol == l->copy->fresh && call->other_id && uuid_equal(call->other_id, &l->copy->note.join_id))
+		err = copy_fresh_extents(l->copy, call->offset_bytes, call->len_bytes, call->out, call->max,
+					 call->count);
 	else
-		err = vol_extents(vol, since_id, offset_bytes, len_bytes, extents, max_extents, extent_count);
+		err = vol_extents(vol, call->other_id, call->offset_bytes, call->len_bytes, call->out,
+				  call->max, call->count);
 	return layer_leave(l, vol, err);
 }
 
-static int local_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			       uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			       size_t max_extents, size_t *extent_count)
+static int local_layer_changes(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
+	int err = layer_enter(l, call->id, &vol);
 	if (err)
 		return err;
-	err = vol_changes(vol, since_id, offset_bytes, len_bytes, extents, max_extents, extent_count);
+	err = vol_changes(vol, call->other_id, call->offset_bytes, call->len_bytes, call->out, call->max,
+			  call->count);
 	return layer_leave(l, vol, err);
 }
 
-static int local_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-				uint64_t offset_bytes, uint64_t *next_bytes)
+static int local_unchanged_skip(struct replica *r, const struct replica_call *call)
 {
+	uint64_t *next_bytes = call->out;
 	struct local *l = local_of(r);
 	struct vol *vol;
-	int err = layer_enter(l, layer_id, &vol);
-	*next_bytes = offset_bytes;
-	return err ? err : layer_leave(l, vol, vol_unchanged_skip(vol, since_id, next_bytes));
+	int err = layer_enter(l, call->id, &vol);
+	*next_bytes = call->offset_bytes;
+	return err ? err : layer_leave(l, vol, vol_unchanged_skip(vol, call->other_id, next_bytes));
 }
 
-static int local_space(struct replica *r, enum replica_space *out)
+static int local_space(struct replica *r, const struct replica_call *call)
 {
+	enum replica_space *out = call->out;
 	struct local *l = local_of(r);
 	struct pool_stats s;
 	int err = call_enter(l);
@@ -499,13 +499,13 @@ static int local_space(struct replica *r, enum replica_space *out)
 	return call_leave(l, 0, false);
 }
 
-static int local_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
+static int local_layer_usage(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	if (err)
 		return err;
-	err = copy_has_layer(l->copy, layer_id, true) ? snapshot_usage(l->copy->pool, layer_id, out)
+	err = copy_has_layer(l->copy, call->id, true) ? snapshot_usage(l->copy->pool, call->id, call->out)
 						      : OXE_NOENT;
 	return call_leave(l, err, false);
 }
@@ -592,62 +592,67 @@ static int sum_all(struct local *l, const struct uuid *layer_id, uint64_t offset
 	return layer_leave(l, vol, err);
 }
 
-static int local_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				 uint64_t len_bytes, uint32_t *crcs)
+static int local_layer_checksums(struct replica *r, const struct replica_call *call)
 {
-	return sum_all(local_of(r), layer_id, offset_bytes, len_bytes, (struct sums){.crcs = crcs});
+	return sum_all(local_of(r), call->id, call->offset_bytes, call->len_bytes,
+		       (struct sums){.crcs = call->out});
 }
 
-static int local_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
-			      uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
+static int local_layer_hashes(struct replica *r, const struct replica_call *call)
 {
-	return sum_all(local_of(r), layer_id, offset_bytes, len_bytes,
-		       (struct sums){.hashes = hashes, .seed = seed});
+	return sum_all(local_of(r), call->id, call->offset_bytes, call->len_bytes,
+		       (struct sums){.hashes = call->out, .seed = call->number});
 }
 
-const struct replica_ops replica_local_ops = {
-	.open = local_open,
-	.ping = local_ping,
-	.create = local_create,
-	.clone = local_clone,
-	.flatten = local_flatten,
-	.erase = local_erase,
-	.read = local_read,
-	.write = local_write,
-	.zero = local_zero,
-	.trim = local_trim,
-	.flush = local_flush,
-	.lose = local_lose,
-	.intents_set = local_intents_set,
-	.made_good = local_made_good,
-	.list_cut = local_list_cut,
-	.list_keep = local_list_keep,
-	.list_read = local_list_read,
-	.keep = local_keep,
-	.seal = local_seal,
-	.layer_delete = local_layer_delete,
-	.layer_rename = local_layer_rename,
-	.revert = local_revert,
-	.grow = local_grow,
-	.layers = local_layers,
-	.layer_read = local_layer_read,
-	.layer_extents = local_layer_extents,
-	.layer_changes = local_layer_changes,
-	.unchanged_skip = local_unchanged_skip,
-	.layer_checksums = local_layer_checksums,
-	.layer_hashes = local_layer_hashes,
-	.raw_read = local_raw_read,
-	.repair = local_repair,
-	.unverified = local_unverified,
-	.replace = local_replace,
-	.stored_checksums = local_stored_checksums,
-	.lose_with_checksums = local_lose_with_checksums,
-	.space = local_space,
-	.layer_usage = local_layer_usage,
-	.join_begin = local_join_begin,
-	.fill = local_fill,
-	.fill_grow = local_fill_grow,
-	.fill_seal = local_fill_seal,
-	.join_end = local_join_end,
-	.close = local_close,
+static int (*const handlers[VERBS])(struct replica *r, const struct replica_call *call) = {
+	[VERB_OPEN] = local_open,
+	[VERB_PING] = local_ping,
+	[VERB_CREATE] = local_create,
+	[VERB_CLONE] = local_create,
+	[VERB_FLATTEN] = local_flatten,
+	[VERB_ERASE] = local_erase,
+	[VERB_READ] = local_read,
+	[VERB_WRITE] = local_write,
+	[VERB_ZERO] = local_zero,
+	[VERB_TRIM] = local_trim,
+	[VERB_FLUSH] = local_flush,
+	[VERB_LOSE] = local_lose,
+	[VERB_INTENTS_SET] = local_intents_set,
+	[VERB_MADE_GOOD] = local_made_good,
+	[VERB_LIST_CUT] = local_list_cut,
+	[VERB_LIST_KEEP] = local_list_keep,
+	[VERB_LIST_READ] = local_list_read,
+	[VERB_KEEP] = local_keep,
+	[VERB_SEAL] = local_seal,
+	[VERB_LAYER_DELETE] = local_layer_delete,
+	[VERB_LAYER_RENAME] = local_layer_rename,
+	[VERB_REVERT] = local_revert,
+	[VERB_GROW] = local_grow,
+	[VERB_LAYERS] = local_layers,
+	[VERB_LAYER_READ] = local_layer_read,
+	[VERB_LAYER_EXTENTS] = local_layer_extents,
+	[VERB_LAYER_CHANGES] = local_layer_changes,
+	[VERB_UNCHANGED_SKIP] = local_unchanged_skip,
+	[VERB_LAYER_CHECKSUMS] = local_layer_checksums,
+	[VERB_LAYER_HASHES] = local_layer_hashes,
+	[VERB_REPAIR] = local_repair,
+	[VERB_UNVERIFIED] = local_unverified,
+	[VERB_RAW_READ] = local_raw_read,
+	[VERB_REPLACE] = local_replace,
+	[VERB_STORED_CHECKSUMS] = local_stored_checksums,
+	[VERB_LOSE_WITH_CHECKSUMS] = local_lose,
+	[VERB_SPACE] = local_space,
+	[VERB_LAYER_USAGE] = local_layer_usage,
+	[VERB_JOIN_BEGIN] = local_join_begin,
+	[VERB_FILL] = local_fill,
+	[VERB_FILL_GROW] = local_fill_grow,
+	[VERB_FILL_SEAL] = local_fill_seal,
+	[VERB_JOIN_END] = local_join_end,
 };
+
+static int local_call(struct replica *r, const struct replica_call *call)
+{
+	return handlers[call->verb](r, call);
+}
+
+const struct replica_ops replica_local_ops = {.call = local_call, .close = local_close};

@@ -5,6 +5,7 @@
 #include "base/bytes.h"
 #include "base/crc32c.h"
 #include "base/test.h"
+#include "data/replica/call.h"
 #include "data/replica/replica_note.h"
 #include "data/replica/replica_shutdown.h"
 #include "data/store/page_format.h"
@@ -107,7 +108,7 @@ static int open_as(struct replica *r, uint64_t epoch, unsigned engine, struct re
 {
 	struct replica_state unused;
 	struct uuid id = an_id(engine);
-	return r->ops->open(r, epoch, &id, state ? state : &unused);
+	return replica_run(r, call_open(epoch, &id, state ? state : &unused));
 }
 
 static struct volume_spec a_spec(void)
@@ -118,7 +119,7 @@ static struct volume_spec a_spec(void)
 static void create(struct replica *r)
 {
 	struct volume_spec spec = a_spec();
-	CHECK_OK(r->ops->create(r, &spec));
+	CHECK_OK(replica_run(r, call_create(&spec)));
 }
 
 /* An open copy with the volume. */
@@ -169,14 +170,14 @@ static uint8_t *a_pattern(uint64_t offset_bytes, uint64_t len_bytes, uint64_t ve
 static void write_at(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, uint64_t version)
 {
 	uint8_t *data = a_pattern(offset_bytes, len_bytes, version);
-	CHECK_OK(r->ops->write(r, data, offset_bytes, len_bytes, 0));
+	CHECK_OK(replica_run(r, call_write(data, offset_bytes, len_bytes, 0)));
 	free(data);
 }
 
 static void fill_at(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, uint64_t version)
 {
 	uint8_t *data = a_pattern(offset_bytes, len_bytes, version);
-	CHECK_OK(r->ops->fill(r, version ? data : NULL, offset_bytes, len_bytes));
+	CHECK_OK(replica_run(r, call_fill(version ? data : NULL, offset_bytes, len_bytes)));
 	free(data);
 }
 
@@ -184,7 +185,7 @@ static void expect_at(struct replica *r, uint64_t offset_bytes, uint64_t len_byt
 {
 	uint8_t *wanted = a_pattern(offset_bytes, len_bytes, version),
 		*data = aligned_alloc(BLOCK, len_bytes);
-	CHECK_OK(r->ops->read(r, data, offset_bytes, len_bytes));
+	CHECK_OK(replica_run(r, call_read(data, offset_bytes, len_bytes)));
 	CHECK(memcmp(data, wanted, len_bytes) == 0);
 	free(data);
 	free(wanted);
@@ -196,7 +197,7 @@ static void expect_layer(struct replica *r, unsigned layer, uint64_t offset_byte
 	struct uuid id = an_id(layer);
 	uint8_t *wanted = a_pattern(offset_bytes, len_bytes, version),
 		*data = aligned_alloc(BLOCK, len_bytes);
-	CHECK_OK(r->ops->layer_read(r, layer ? &id : NULL, data, offset_bytes, len_bytes));
+	CHECK_OK(replica_run(r, call_layer_read(layer ? &id : NULL, data, offset_bytes, len_bytes)));
 	CHECK(memcmp(data, wanted, len_bytes) == 0);
 	free(data);
 	free(wanted);
@@ -205,25 +206,25 @@ static void expect_layer(struct replica *r, unsigned layer, uint64_t offset_byte
 static int seal_as(struct replica *r, uint64_t epoch, unsigned layer, const char *name)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->seal(r, epoch, &id, name, 0);
+	return replica_run(r, call_seal(epoch, &id, name, 0));
 }
 
 static int fill_seal_as(struct replica *r, unsigned layer, const char *name)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->fill_seal(r, &id, name, 0);
+	return replica_run(r, call_fill_seal(&id, name, 0));
 }
 
 static int delete_layer(struct replica *r, unsigned layer)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->layer_delete(r, &id);
+	return replica_run(r, call_layer_delete(&id));
 }
 
 static int join_as(struct replica *r, unsigned layer, uint64_t size_bytes)
 {
 	struct uuid id = an_id(layer);
-	return r->ops->join_begin(r, &id, size_bytes);
+	return replica_run(r, call_join_begin(&id, size_bytes));
 }
 
 static struct replica_regions regions_of(unsigned first, unsigned count, unsigned step)
@@ -245,7 +246,7 @@ static void expect_layers(struct replica *r, const char *wanted)
 	struct replica_layer layers[16];
 	size_t count, filled;
 	char text[512] = "";
-	CHECK_OK(r->ops->layers(r, layers, ARRAY_COUNT(layers), &count, &filled));
+	CHECK_OK(replica_run(r, call_layers(layers, ARRAY_COUNT(layers), &count, &filled)));
 	for (size_t i = 0; i <= count; i++) {
 		size_t used = strlen(text);
 		snprintf(text + used, sizeof(text) - used, "%s%s%s",
@@ -266,16 +267,16 @@ REPLICA_TEST(a_copy_that_is_not_there_is_made_and_is_there_after)
 	uint8_t *data = a_pattern(0, BLOCK, 1);
 	CHECK_OK(open_as(r, 5, ENGINE, &state));
 	CHECK(!state.exists && r->is_local);
-	CHECK_ERR(r->ops->ping(r, 0), OXE_NOENT);
-	CHECK_ERR(r->ops->write(r, data, 0, BLOCK, 0), OXE_NOENT);
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_NOENT);
+	CHECK_ERR(replica_run(r, call_write(data, 0, BLOCK, 0)), OXE_NOENT);
 	CHECK_ERR(seal_as(r, 5, LAYER, "~a"), OXE_NOENT);
 	create(r);
 	create(r);
 	spec.size_bytes *= 2;
-	CHECK_ERR(r->ops->create(r, &spec), OXE_EXISTS);
+	CHECK_ERR(replica_run(r, call_create(&spec)), OXE_EXISTS);
 	spec.id = an_id(77);
-	CHECK_ERR(r->ops->create(r, &spec), OXE_INVAL);
-	CHECK_OK(r->ops->ping(r, 0));
+	CHECK_ERR(replica_run(r, call_create(&spec)), OXE_INVAL);
+	CHECK_OK(replica_run(r, call_ping(0)));
 	write_at(r, 8 * BLOCK, 64 * KiB, 1);
 	r = copy_again(w, r, 6, &state);
 	CHECK(state.exists && !state.is_joining && !state.fill_begun);
@@ -295,7 +296,7 @@ REPLICA_TEST(an_open_of_an_older_epoch_is_fenced_also_after_a_restart)
 		other = new_replica(w);
 		CHECK_ERR(open_as(other, 4, ENGINE, NULL), OXE_FENCED);
 		CHECK_ERR(open_as(other, 4, ENGINE + 1, NULL), OXE_FENCED);
-		CHECK_ERR(other->ops->ping(other, 0), OXE_CLOSED);
+		CHECK_ERR(replica_run(other, call_ping(0)), OXE_CLOSED);
 		close_it(other);
 		r = copy_again(w, r, 5, NULL);
 	}
@@ -319,10 +320,10 @@ REPLICA_TEST(an_open_says_how_long_the_leases_of_earlier_sessions_may_last)
 	struct replica *r = a_copy(w, 1);
 	fiber_sleep(3 * NS_PER_S);
 	CHECK_EQ(lease_wait_ms(w, &r, 2), 0);
-	CHECK_OK(r->ops->ping(r, NS_PER_S));
+	CHECK_OK(replica_run(r, call_ping(NS_PER_S)));
 	CHECK(lease_wait_ms(w, &r, 3) > 2400); /* that of the open */
 	fiber_sleep(3 * NS_PER_S);
-	CHECK_OK(r->ops->ping(r, NS_PER_S));
+	CHECK_OK(replica_run(r, call_ping(NS_PER_S)));
 	uint64_t wait_ms = lease_wait_ms(w, &r, 4);
 	CHECK(wait_ms > 1200 && wait_ms <= 1250);
 	fiber_sleep(3 * NS_PER_S);
@@ -338,13 +339,13 @@ REPLICA_TEST(an_open_of_the_same_epoch_is_fenced_for_another_engine_and_not_for_
 {
 	struct replica *r = a_copy(w, 5), *other = new_replica(w);
 	CHECK_ERR(open_as(other, 5, ENGINE + 1, NULL), OXE_FENCED);
-	CHECK_OK(r->ops->ping(r, 0)); /* who is fenced ends nobody's session */
+	CHECK_OK(replica_run(r, call_ping(0))); /* who is fenced ends nobody's session */
 	CHECK_OK(open_as(other, 5, ENGINE, NULL));
-	CHECK_ERR(r->ops->ping(r, 0), OXE_FENCED);
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_FENCED);
 	CHECK_OK(open_as(r, 6, ENGINE + 1, NULL));
-	CHECK_ERR(other->ops->ping(other, 0), OXE_FENCED);
+	CHECK_ERR(replica_run(other, call_ping(0)), OXE_FENCED);
 	close_it(other);
-	CHECK_OK(r->ops->ping(r, 0));
+	CHECK_OK(replica_run(r, call_ping(0)));
 	close_it(r);
 	pool_again(w);
 	r = new_replica(w);
@@ -374,30 +375,29 @@ static void expect_everything_is(struct replica *r, int err)
 	struct replica_layer layer;
 	size_t count;
 	uint32_t crc;
-	const struct replica_ops *o = r->ops;
-	CHECK_ERR(o->ping(r, 0), err);
-	CHECK_ERR(o->create(r, &spec), err);
-	CHECK_ERR(o->read(r, data, 0, BLOCK), err);
-	CHECK_ERR(o->write(r, data, 0, BLOCK, 0), err);
-	CHECK_ERR(o->zero(r, 0, BLOCK, 0), err);
-	CHECK_ERR(o->trim(r, 0, BLOCK), err);
-	CHECK_ERR(o->flush(r), err);
-	CHECK_ERR(o->intents_set(r, &regions), err);
-	CHECK_ERR(o->made_good(r), err);
-	CHECK_ERR(o->seal(r, 9, &id, "~x", 0), err);
-	CHECK_ERR(o->layer_delete(r, &id), err);
-	CHECK_ERR(o->layer_rename(r, &id, "~y"), err);
-	CHECK_ERR(o->revert(r, &id, &id), err);
-	CHECK_ERR(o->grow(r, 2 * VOLUME_BYTES), err);
-	CHECK_ERR(o->layers(r, &layer, 1, &count, NULL), err);
-	CHECK_ERR(o->layer_read(r, NULL, data, 0, BLOCK), err);
-	CHECK_ERR(o->layer_extents(r, NULL, NULL, 0, BLOCK, &extent, 1, &count), err);
-	CHECK_ERR(o->layer_checksums(r, NULL, 0, BLOCK, &crc), err);
-	CHECK_ERR(o->join_begin(r, &id, VOLUME_BYTES), err);
-	CHECK_ERR(o->fill(r, data, 0, BLOCK), err);
-	CHECK_ERR(o->fill_grow(r, 2 * VOLUME_BYTES), err);
-	CHECK_ERR(o->fill_seal(r, &id, "~x", 0), err);
-	CHECK_ERR(o->join_end(r), err);
+	CHECK_ERR(replica_run(r, call_ping(0)), err);
+	CHECK_ERR(replica_run(r, call_create(&spec)), err);
+	CHECK_ERR(replica_run(r, call_read(data, 0, BLOCK)), err);
+	CHECK_ERR(replica_run(r, call_write(data, 0, BLOCK, 0)), err);
+	CHECK_ERR(replica_run(r, call_zero(0, BLOCK, 0)), err);
+	CHECK_ERR(replica_run(r, call_trim(0, BLOCK)), err);
+	CHECK_ERR(replica_run(r, call_flush()), err);
+	CHECK_ERR(replica_run(r, call_intents_set(&regions)), err);
+	CHECK_ERR(replica_run(r, call_made_good()), err);
+	CHECK_ERR(replica_run(r, call_seal(9, &id, "~x", 0)), err);
+	CHECK_ERR(replica_run(r, call_layer_delete(&id)), err);
+	CHECK_ERR(replica_run(r, call_layer_rename(&id, "~y")), err);
+	CHECK_ERR(replica_run(r, call_revert(&id, &id)), err);
+	CHECK_ERR(replica_run(r, call_grow(2 * VOLUME_BYTES)), err);
+	CHECK_ERR(replica_run(r, call_layers(&layer, 1, &count, NULL)), err);
+	CHECK_ERR(replica_run(r, call_layer_read(NULL, data, 0, BLOCK)), err);
+	CHECK_ERR(replica_run(r, call_layer_extents(NULL, NULL, 0, BLOCK, &extent, 1, &count)), err);
+	CHECK_ERR(replica_run(r, call_layer_checksums(NULL, 0, BLOCK, &crc)), err);
+	CHECK_ERR(replica_run(r, call_join_begin(&id, VOLUME_BYTES)), err);
+	CHECK_ERR(replica_run(r, call_fill(data, 0, BLOCK)), err);
+	CHECK_ERR(replica_run(r, call_fill_grow(2 * VOLUME_BYTES)), err);
+	CHECK_ERR(replica_run(r, call_fill_seal(&id, "~x", 0)), err);
+	CHECK_ERR(replica_run(r, call_join_end()), err);
 	free(data);
 }
 
@@ -453,7 +453,7 @@ static void start(struct background *b, size_t count, struct rt_group *group, ui
 static int write_one(struct replica *r, unsigned n)
 {
 	uint8_t *data = a_pattern(n * BLOCK, BLOCK, 2);
-	int err = r->ops->write(r, data, n * BLOCK, BLOCK, 0);
+	int err = replica_run(r, call_write(data, n * BLOCK, BLOCK, 0));
 	free(data);
 	return err;
 }
@@ -473,7 +473,7 @@ static int seal_one(struct replica *r, unsigned n)
 static int set_one_intent(struct replica *r, unsigned n)
 {
 	struct replica_regions regions = regions_of(n, 1, 1);
-	return r->ops->intents_set(r, &regions);
+	return replica_run(r, call_intents_set(&regions));
 }
 
 REPLICA_TEST(an_open_waits_for_what_the_session_before_it_has_under_way)
@@ -534,7 +534,7 @@ REPLICA_TEST(a_session_that_is_closed_while_another_opens_takes_the_volume_from_
 		close_it(r);
 		group_wait(&group);
 		CHECK_OK(b.err);
-		CHECK_OK(newer->ops->ping(newer, 0));
+		CHECK_OK(replica_run(newer, call_ping(0)));
 		write_at(newer, 0, BLOCK, 3);
 		close_it(newer);
 	}
@@ -586,7 +586,7 @@ REPLICA_TEST(a_copy_in_a_pool_that_has_failed_ends_its_session_in_doubt)
 	uint8_t *data = a_pattern(0, BLOCK, 1);
 	sim_disk_faults(w->disk)->write_error_one_in = 1;
 	CHECK_ERR(seal_as(r, 5, LAYER, "~a"), OXE_INDOUBT);
-	CHECK_ERR(r->ops->write(r, data, 0, BLOCK, 0), OXE_CLOSED);
+	CHECK_ERR(replica_run(r, call_write(data, 0, BLOCK, 0)), OXE_CLOSED);
 	CHECK_ERR(open_as(r, 5, ENGINE, NULL), OXE_INDOUBT);
 	sim_disk_faults(w->disk)->write_error_one_in = 0;
 	close_it(r);
@@ -607,7 +607,7 @@ REPLICA_TEST(intents_are_there_after_a_restart_few_or_many)
 	struct replica_state state;
 	for (unsigned i = 0; i < ARRAY_COUNT(counts); i++) {
 		struct replica_regions regions = regions_of(0, counts[i], counts[i] > 2048 ? 1 : 7);
-		CHECK_OK(r->ops->intents_set(r, &regions));
+		CHECK_OK(replica_run(r, call_intents_set(&regions)));
 		r = copy_again(w, r, 5, &state);
 		CHECK(regions_equal(&regions, &state.intents));
 	}
@@ -651,10 +651,10 @@ REPLICA_TEST(a_volume_that_grows_keeps_its_intents_in_regions_of_its_new_size)
 	struct replica *r = a_copy(w, 5);
 	struct replica_state state;
 	struct replica_regions regions = regions_of(0, 2, 1);
-	CHECK_OK(r->ops->grow(r, 16 * GiB));
+	CHECK_OK(replica_run(r, call_grow(16 * GiB)));
 	regions.bits[REPLICA_REGIONS / 8 - 1] |= 0x80;
-	CHECK_OK(r->ops->intents_set(r, &regions));
-	CHECK_OK(r->ops->grow(r, 64 * GiB));
+	CHECK_OK(replica_run(r, call_intents_set(&regions)));
+	CHECK_OK(replica_run(r, call_grow(64 * GiB)));
 	for (unsigned i = 0; i < 2; i++) {
 		r = copy_again(w, r, 5, &state);
 		CHECK_EQ(state.size_bytes, 64 * GiB);
@@ -678,17 +678,17 @@ REPLICA_TEST(a_copy_whose_machine_was_off_may_lack_what_it_had_intents_for_until
 	struct replica *r = a_copy(w, 5);
 	struct replica_state state;
 	struct replica_regions regions = regions_of(3, 4, 2), none = {{0}};
-	CHECK_OK(r->ops->intents_set(r, &regions));
+	CHECK_OK(replica_run(r, call_intents_set(&regions)));
 	r = copy_again(w, r, 6, &state);
 	CHECK(lacks_nothing(&state)); /* a killed process lost nothing */
 	w->boot++;
 	r = copy_again(w, r, 7, &state);
 	CHECK(regions_equal(&state.may_lack, &regions));
-	CHECK_OK(r->ops->intents_set(r, &none)); /* an engine that knows nothing of it */
+	CHECK_OK(replica_run(r, call_intents_set(&none))); /* an engine that knows nothing of it */
 	r = copy_again(w, r, 8, &state);
 	CHECK(regions_equal(&state.may_lack, &regions) && regions_equal(&state.intents, &regions));
-	CHECK_OK(r->ops->made_good(r));
-	CHECK_OK(r->ops->intents_set(r, &none));
+	CHECK_OK(replica_run(r, call_made_good()));
+	CHECK_OK(replica_run(r, call_intents_set(&none)));
 	r = copy_again(w, r, 9, &state);
 	CHECK(lacks_nothing(&state) && regions_empty(&state.intents));
 	w->boot++;
@@ -725,10 +725,10 @@ REPLICA_TEST(what_a_copy_may_lack_gathers_from_one_loss_of_power_to_the_next)
 	struct replica *r = a_copy(w, 5);
 	struct replica_state state;
 	struct replica_regions first = regions_of(3, 1, 1), second = regions_of(9, 1, 1);
-	CHECK_OK(r->ops->intents_set(r, &first));
+	CHECK_OK(replica_run(r, call_intents_set(&first)));
 	w->boot++;
 	r = copy_again(w, r, 6, &state);
-	CHECK_OK(r->ops->intents_set(r, &second));
+	CHECK_OK(replica_run(r, call_intents_set(&second)));
 	r = copy_again(w, r, 7, &state);
 	CHECK(regions_equal(&state.may_lack, &first));
 	w->boot++;
@@ -750,7 +750,7 @@ REPLICA_TEST(a_clean_shutdown_covers_one_reboot_and_keeps_the_intents)
 	struct replica *r = a_copy(w, 5);
 	struct replica_state state;
 	struct replica_regions regions = regions_of(3, 4, 2);
-	CHECK_OK(r->ops->intents_set(r, &regions));
+	CHECK_OK(replica_run(r, call_intents_set(&regions)));
 	close_it(r);
 	r = shut_down_and_reboot(w, 5, &state); /* the same epoch: only the boot id has to be stored */
 	CHECK(lacks_nothing(&state) && regions_equal(&state.intents, &regions));
@@ -765,7 +765,7 @@ REPLICA_TEST(a_clean_shutdown_does_not_hide_an_earlier_power_loss)
 	struct replica *r = a_copy(w, 5);
 	struct replica_state state;
 	struct replica_regions regions = regions_of(3, 4, 2);
-	CHECK_OK(r->ops->intents_set(r, &regions));
+	CHECK_OK(replica_run(r, call_intents_set(&regions)));
 	close_it(r);
 	w->boot++;
 	pool_again(w);
@@ -782,7 +782,7 @@ REPLICA_TEST(a_copy_that_begins_to_join_lacks_nothing_more_than_its_intents_say)
 	struct replica *r = a_copy(w, 5);
 	struct replica_state state;
 	struct replica_regions regions = regions_of(3, 1, 1);
-	CHECK_OK(r->ops->intents_set(r, &regions));
+	CHECK_OK(replica_run(r, call_intents_set(&regions)));
 	w->boot++;
 	r = copy_again(w, r, 6, &state);
 	CHECK(!lacks_nothing(&state));
@@ -877,17 +877,17 @@ REPLICA_TEST(layers_are_renamed_and_deleted_once_and_what_is_read_stays)
 	write_at(r, 0, BLOCK, 1);
 	CHECK_OK(seal_as(r, 5, LAYER, "~a"));
 	CHECK_OK(seal_as(r, 5, LAYER + 1, "s"));
-	CHECK_OK(r->ops->layer_rename(r, &id, "t"));
-	CHECK_OK(r->ops->layer_rename(r, &id, "t"));
-	CHECK_ERR(r->ops->layer_rename(r, &id, "s"), OXE_EXISTS);
+	CHECK_OK(replica_run(r, call_layer_rename(&id, "t")));
+	CHECK_OK(replica_run(r, call_layer_rename(&id, "t")));
+	CHECK_ERR(replica_run(r, call_layer_rename(&id, "s")), OXE_EXISTS);
 	expect_layers(r, "t s");
-	CHECK_ERR(r->ops->layers(r, &layer, 1, &count, NULL), OXE_TOOBIG);
+	CHECK_ERR(replica_run(r, call_layers(&layer, 1, &count, NULL)), OXE_TOOBIG);
 	CHECK_OK(vol_open(w->pool, &id, &reader));
 	CHECK_ERR(delete_layer(r, LAYER), OXE_BUSY);
 	vol_close(reader);
 	CHECK_OK(delete_layer(r, LAYER));
 	CHECK_OK(delete_layer(r, LAYER));
-	CHECK_ERR(r->ops->layer_rename(r, &id, "u"), OXE_NOENT);
+	CHECK_ERR(replica_run(r, call_layer_rename(&id, "u")), OXE_NOENT);
 	expect_layers(r, "s");
 	CHECK_OK(pool_jobs_wait(w->pool));
 	expect_layer(r, LAYER + 1, 0, BLOCK, 1);
@@ -915,9 +915,9 @@ static struct replica *a_clone(struct world *w)
 	struct uuid layer = an_id(LAYER), none = an_id(LAYER + 1);
 	struct replica *r = new_replica(w);
 	CHECK_OK(open_as(r, 5, ENGINE, NULL));
-	CHECK_ERR(r->ops->clone(r, &clone, &none), OXE_NOENT);
-	CHECK_OK(r->ops->clone(r, &clone, &layer));
-	CHECK_OK(r->ops->clone(r, &clone, &layer));
+	CHECK_ERR(replica_run(r, call_clone(&clone, &none)), OXE_NOENT);
+	CHECK_OK(replica_run(r, call_clone(&clone, &layer)));
+	CHECK_OK(replica_run(r, call_clone(&clone, &layer)));
 	return r;
 }
 
@@ -927,11 +927,11 @@ REPLICA_TEST(a_copy_that_begins_on_another_volume_s_layer_reads_it_and_never_cha
 	struct replica_layer layers[2];
 	size_t count;
 	struct replica *o = an_origin(w), *r = a_clone(w);
-	CHECK_OK(r->ops->layers(r, layers, 2, &count, NULL));
+	CHECK_OK(replica_run(r, call_layers(layers, 2, &count, NULL)));
 	CHECK_EQ(count, 0);
 	expect_at(r, 0, BLOCK, 1);
 	CHECK_ERR(delete_layer(r, LAYER), OXE_INVAL);
-	CHECK_ERR(r->ops->layer_rename(r, &layer, "~b"), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_layer_rename(&layer, "~b")), OXE_INVAL);
 	write_at(r, 0, BLOCK, 2);
 	expect_at(o, 0, BLOCK, 1);
 	CHECK_OK(delete_layer(o, LAYER));
@@ -950,11 +950,11 @@ REPLICA_TEST(a_copy_that_is_flattened_needs_nothing_of_another_volume)
 	struct replica *o = an_origin(w), *r = a_clone(w);
 	CHECK_OK(volume_get_any(w->pool, &id, &info));
 	CHECK(info.is_clone);
-	CHECK_OK(r->ops->flatten(r, true));
+	CHECK_OK(replica_run(r, call_flatten(true)));
 	CHECK_OK(pool_jobs_wait(w->pool));
 	CHECK_OK(volume_get_any(w->pool, &id, &info));
 	CHECK(!info.is_clone);
-	CHECK_OK(r->ops->flatten(r, true));
+	CHECK_OK(replica_run(r, call_flatten(true)));
 	close_it(o);
 	CHECK_OK(volume_delete(w->pool, &origin));
 	expect_at(r, 0, BLOCK, 1);
@@ -968,14 +968,14 @@ REPLICA_TEST(a_copy_goes_back_to_a_layer_and_grows)
 	struct replica_state state;
 	write_at(r, 0, BLOCK, 1);
 	CHECK_OK(seal_as(r, 5, LAYER, "s"));
-	CHECK_OK(r->ops->grow(r, 2 * VOLUME_BYTES));
-	CHECK_OK(r->ops->grow(r, 2 * VOLUME_BYTES));
-	CHECK_ERR(r->ops->grow(r, VOLUME_BYTES), OXE_INVAL);
+	CHECK_OK(replica_run(r, call_grow(2 * VOLUME_BYTES)));
+	CHECK_OK(replica_run(r, call_grow(2 * VOLUME_BYTES)));
+	CHECK_ERR(replica_run(r, call_grow(VOLUME_BYTES)), OXE_INVAL);
 	write_at(r, VOLUME_BYTES, BLOCK, 2);
 	write_at(r, 0, BLOCK, 2);
-	CHECK_ERR(r->ops->revert(r, &none, &head), OXE_NOENT);
-	CHECK_OK(r->ops->revert(r, &layer, &head));
-	CHECK_OK(r->ops->revert(r, &layer, &head));
+	CHECK_ERR(replica_run(r, call_revert(&none, &head)), OXE_NOENT);
+	CHECK_OK(replica_run(r, call_revert(&layer, &head)));
+	CHECK_OK(replica_run(r, call_revert(&layer, &head)));
 	expect_at(r, 0, BLOCK, 1);
 	write_at(r, BLOCK, BLOCK, 3);
 	r = copy_again(w, r, 5, &state);
@@ -989,8 +989,8 @@ static void expect_sums(struct replica *r, unsigned layer, uint64_t offset_bytes
 	struct uuid id = an_id(layer);
 	uint8_t *data = aligned_alloc(BLOCK, len_bytes);
 	uint32_t *crcs = mem_zalloc(len_bytes / BLOCK * sizeof(*crcs));
-	CHECK_OK(r->ops->layer_read(r, layer ? &id : NULL, data, offset_bytes, len_bytes));
-	CHECK_OK(r->ops->layer_checksums(r, layer ? &id : NULL, offset_bytes, len_bytes, crcs));
+	CHECK_OK(replica_run(r, call_layer_read(layer ? &id : NULL, data, offset_bytes, len_bytes)));
+	CHECK_OK(replica_run(r, call_layer_checksums(layer ? &id : NULL, offset_bytes, len_bytes, crcs)));
 	for (uint64_t i = 0; i < len_bytes / BLOCK; i++)
 		CHECK_EQ(crcs[i], crc32c(0, data + i * BLOCK, BLOCK));
 	free(crcs);
@@ -1004,19 +1004,19 @@ REPLICA_TEST(checksums_are_those_of_what_is_read_of_data_and_holes_in_a_layer_an
 	for (unsigned i = 0; i < 40; i++)
 		write_at(r, i * 12 * BLOCK, (1 + i % 5) * BLOCK, i + 1);
 	write_at(r, MiB + 512 * KiB, 400 * KiB, 9);
-	CHECK_OK(r->ops->zero(r, 24 * BLOCK, 3 * BLOCK, VOL_NO_HOLE));
+	CHECK_OK(replica_run(r, call_zero(24 * BLOCK, 3 * BLOCK, VOL_NO_HOLE)));
 	CHECK_OK(seal_as(r, 5, LAYER, "~a"));
-	CHECK_OK(r->ops->trim(r, 12 * BLOCK, 8 * BLOCK));
+	CHECK_OK(replica_run(r, call_trim(12 * BLOCK, 8 * BLOCK)));
 	write_at(r, 2 * BLOCK, 3 * BLOCK, 50);
 	for (unsigned layer = 0; layer <= LAYER; layer += LAYER) {
 		expect_sums(r, layer, 0, VOLUME_BYTES);
 		expect_sums(r, layer, 3 * BLOCK, 100 * BLOCK);
 		expect_sums(r, layer, VOLUME_BYTES - BLOCK, BLOCK);
 	}
-	CHECK_ERR(r->ops->layer_checksums(r, NULL, 512, BLOCK, crcs), OXE_ALIGN);
-	CHECK_ERR(r->ops->layer_checksums(r, NULL, VOLUME_BYTES, BLOCK, crcs), OXE_RANGE);
+	CHECK_ERR(replica_run(r, call_layer_checksums(NULL, 512, BLOCK, crcs)), OXE_ALIGN);
+	CHECK_ERR(replica_run(r, call_layer_checksums(NULL, VOLUME_BYTES, BLOCK, crcs)), OXE_RANGE);
 	struct uuid none = an_id(99);
-	CHECK_ERR(r->ops->layer_checksums(r, &none, 0, BLOCK, crcs), OXE_NOENT);
+	CHECK_ERR(replica_run(r, call_layer_checksums(&none, 0, BLOCK, crcs)), OXE_NOENT);
 	close_it(r);
 }
 
@@ -1051,7 +1051,7 @@ REPLICA_TEST(what_the_head_has_itself_has_checksums_though_a_layer_below_cannot_
 	pool_up(w);
 	r = a_copy(w, 6);
 	expect_sums(r, 0, 0, 4 * BLOCK);
-	CHECK_ERR(r->ops->layer_checksums(r, NULL, 4 * BLOCK, BLOCK, &crc), OXE_IO);
+	CHECK_ERR(replica_run(r, call_layer_checksums(NULL, 4 * BLOCK, BLOCK, &crc)), OXE_IO);
 	close_it(r);
 }
 
@@ -1064,12 +1064,12 @@ REPLICA_TEST(extents_tell_what_changed_since_a_layer)
 	write_at(r, 0, 4 * BLOCK, 1);
 	CHECK_OK(seal_as(r, 5, LAYER, "~a"));
 	write_at(r, BLOCK, BLOCK, 2);
-	CHECK_OK(r->ops->layer_extents(r, NULL, &layer, 0, 4 * BLOCK, e, 4, &count));
+	CHECK_OK(replica_run(r, call_layer_extents(NULL, &layer, 0, 4 * BLOCK, e, 4, &count)));
 	CHECK(count == 3 && e[1].offset_bytes == BLOCK && e[1].flags == VOL_EXTENT_CHANGED &&
 	      e[0].flags == 0);
-	CHECK_OK(r->ops->layer_extents(r, &layer, NULL, 0, 5 * BLOCK, e, 4, &count));
+	CHECK_OK(replica_run(r, call_layer_extents(&layer, NULL, 0, 5 * BLOCK, e, 4, &count)));
 	CHECK(count == 2 && e[1].flags & VOL_EXTENT_HOLE);
-	CHECK_ERR(r->ops->layer_extents(r, NULL, &none, 0, BLOCK, e, 4, &count), OXE_NOENT);
+	CHECK_ERR(replica_run(r, call_layer_extents(NULL, &none, 0, BLOCK, e, 4, &count)), OXE_NOENT);
 	close_it(r);
 }
 
@@ -1083,7 +1083,7 @@ static struct replica *copy_left_behind(struct world *w)
 	write_at(r, 0, 64 * KiB, 1);
 	CHECK_OK(seal_as(r, 5, LAYER, "a"));
 	write_at(r, 64 * KiB, MiB - 64 * KiB, 1);
-	CHECK_OK(r->ops->intents_set(r, &regions));
+	CHECK_OK(replica_run(r, call_intents_set(&regions)));
 	return r;
 }
 
@@ -1095,8 +1095,8 @@ REPLICA_TEST(a_copy_joins_it_takes_writes_above_while_it_is_filled_below_and_the
 	CHECK_OK(join_as(r, LAYER + 9, 2 * VOLUME_BYTES));
 	CHECK_OK(join_as(r, LAYER + 9, 2 * VOLUME_BYTES));
 	write_at(r, 128 * KiB, 64 * KiB, 7);
-	CHECK_OK(r->ops->zero(r, 256 * KiB, 64 * KiB, 0));
-	CHECK_OK(r->ops->trim(r, 320 * KiB, 64 * KiB));
+	CHECK_OK(replica_run(r, call_zero(256 * KiB, 64 * KiB, 0)));
+	CHECK_OK(replica_run(r, call_trim(320 * KiB, 64 * KiB)));
 	r = copy_again(w, r, 6, &state);
 	CHECK(state.is_joining && !state.fill_begun && uuid_equal(&state.join_id, &join));
 	CHECK_EQ(state.size_bytes, 2 * VOLUME_BYTES);
@@ -1110,14 +1110,14 @@ REPLICA_TEST(a_copy_joins_it_takes_writes_above_while_it_is_filled_below_and_the
 	CHECK(state.is_joining && state.fill_begun);
 	CHECK_OK(fill_seal_as(r, LAYER + 8, "~b"));
 	CHECK_OK(fill_seal_as(r, LAYER + 8, "~b"));
-	CHECK_OK(r->ops->fill_grow(r, 2 * VOLUME_BYTES));
+	CHECK_OK(replica_run(r, call_fill_grow(2 * VOLUME_BYTES)));
 	fill_at(r, 2 * VOLUME_BYTES - BLOCK, BLOCK, 2);
-	CHECK_ERR(r->ops->join_end(r), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_join_end()), OXE_INVAL);
 	CHECK_OK(fill_seal_as(r, LAYER + 9, "~join"));
 	expect_layers(r, "a ~b ~join | s");
 	write_at(r, 0, BLOCK, 8);
-	CHECK_OK(r->ops->join_end(r));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_join_end()));
+	CHECK_OK(replica_run(r, call_join_end()));
 	for (unsigned i = 0; i < 3; i++) {
 		expect_layers(r, "a ~b ~join s");
 		expect_at(r, 0, BLOCK, 8);
@@ -1146,7 +1146,7 @@ REPLICA_TEST(a_join_that_is_asked_for_again_keeps_what_was_written_since)
 	write_at(r, 0, BLOCK, 7);
 	CHECK_OK(join_as(r, LAYER + 9, VOLUME_BYTES));
 	CHECK_OK(fill_seal_as(r, LAYER + 9, "~join"));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_join_end()));
 	expect_at(r, 0, BLOCK, 7);
 	close_it(r);
 }
@@ -1158,7 +1158,7 @@ REPLICA_TEST(an_empty_copy_joins_too)
 	write_at(r, 0, BLOCK, 2);
 	fill_at(r, 0, 64 * KiB, 1);
 	CHECK_OK(fill_seal_as(r, LAYER, "~join"));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_join_end()));
 	expect_at(r, 0, BLOCK, 2);
 	expect_at(r, BLOCK, 15 * BLOCK, 1);
 	expect_layers(r, "~join");
@@ -1180,7 +1180,7 @@ REPLICA_TEST(a_join_for_another_layer_throws_the_new_head_away_and_knows_that_fi
 	CHECK(state.is_joining && state.fill_begun && uuid_equal(&state.join_id, &other));
 	fill_at(r, 2 * BLOCK, BLOCK, 2);
 	CHECK_OK(fill_seal_as(r, LAYER + 10, "~join"));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_join_end()));
 	expect_at(r, 0, BLOCK, 1);
 	expect_at(r, BLOCK, 2 * BLOCK, 2);
 	expect_at(r, 3 * BLOCK, BLOCK, 1);
@@ -1194,9 +1194,9 @@ REPLICA_TEST(a_copy_that_is_erased_is_made_anew_and_an_older_epoch_is_still_fenc
 	struct replica_state state;
 	CHECK_OK(join_as(r, LAYER + 9, VOLUME_BYTES));
 	fill_at(r, BLOCK, BLOCK, 2);
-	CHECK_OK(r->ops->erase(r));
-	CHECK_OK(r->ops->erase(r));
-	CHECK_ERR(r->ops->ping(r, 0), OXE_NOENT);
+	CHECK_OK(replica_run(r, call_erase()));
+	CHECK_OK(replica_run(r, call_erase()));
+	CHECK_ERR(replica_run(r, call_ping(0)), OXE_NOENT);
 	CHECK_ERR(open_as(other, 4, ENGINE + 1, NULL), OXE_FENCED);
 	create(r);
 	CHECK_ERR(open_as(other, 4, ENGINE + 1, NULL), OXE_FENCED);
@@ -1214,19 +1214,19 @@ REPLICA_TEST(a_joining_copy_takes_whole_blocks_and_is_not_read_or_reverted)
 	struct replica *r = copy_left_behind(w);
 	uint8_t *data = a_pattern(0, 2 * BLOCK, 1);
 	struct uuid layer = an_id(LAYER), head = an_id(50);
-	CHECK_ERR(r->ops->fill(r, data, 0, BLOCK), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_fill(data, 0, BLOCK)), OXE_INVAL);
 	CHECK_ERR(fill_seal_as(r, LAYER + 1, "~x"), OXE_INVAL);
-	CHECK_ERR(r->ops->fill_grow(r, 2 * VOLUME_BYTES), OXE_INVAL);
-	CHECK_ERR(r->ops->join_begin(r, &(struct uuid){{0}}, VOLUME_BYTES), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_fill_grow(2 * VOLUME_BYTES)), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_join_begin(&(struct uuid){{0}}, VOLUME_BYTES)), OXE_INVAL);
 	CHECK_OK(join_as(r, LAYER + 9, VOLUME_BYTES));
-	CHECK_ERR(r->ops->read(r, data, 0, BLOCK), OXE_INVAL);
-	CHECK_ERR(r->ops->write(r, data, 0, 512, 0), OXE_ALIGN);
-	CHECK_ERR(r->ops->write(r, data, 512, BLOCK, 0), OXE_ALIGN);
-	CHECK_ERR(r->ops->zero(r, 512, BLOCK, 0), OXE_ALIGN);
-	CHECK_ERR(r->ops->revert(r, &layer, &head), OXE_BUSY);
-	CHECK_OK(r->ops->write(r, data, 0, BLOCK, VOL_FUA));
-	CHECK_OK(r->ops->flush(r));
-	CHECK_OK(r->ops->fill(r, data, 512, 512));
+	CHECK_ERR(replica_run(r, call_read(data, 0, BLOCK)), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_write(data, 0, 512, 0)), OXE_ALIGN);
+	CHECK_ERR(replica_run(r, call_write(data, 512, BLOCK, 0)), OXE_ALIGN);
+	CHECK_ERR(replica_run(r, call_zero(512, BLOCK, 0)), OXE_ALIGN);
+	CHECK_ERR(replica_run(r, call_revert(&layer, &head)), OXE_BUSY);
+	CHECK_OK(replica_run(r, call_write(data, 0, BLOCK, VOL_FUA)));
+	CHECK_OK(replica_run(r, call_flush()));
+	CHECK_OK(replica_run(r, call_fill(data, 512, 512)));
 	close_it(r);
 	free(data);
 }
@@ -1243,7 +1243,7 @@ REPLICA_TEST(the_join_layer_is_not_deleted_and_others_of_both_chains_are)
 	CHECK_OK(delete_layer(r, LAYER + 20));
 	expect_layers(r, "~join | t");
 	CHECK_OK(pool_jobs_wait(w->pool));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_join_end()));
 	expect_layers(r, "~join t");
 	CHECK_OK(delete_layer(r, LAYER + 9));
 	CHECK_OK(pool_jobs_wait(w->pool));
@@ -1259,16 +1259,16 @@ REPLICA_TEST(a_join_does_not_end_over_what_was_filled_since_or_two_layers_of_one
 	CHECK_OK(seal_as(r, 5, LAYER + 20, "a")); /* the old one of that name was deleted elsewhere */
 	write_at(r, 0, BLOCK, 7);
 	CHECK_OK(fill_seal_as(r, LAYER + 9, "~join"));
-	CHECK_ERR(r->ops->join_end(r), OXE_EXISTS);
-	CHECK_OK(r->ops->layer_rename(r, &old, "~old"));
+	CHECK_ERR(replica_run(r, call_join_end()), OXE_EXISTS);
+	CHECK_OK(replica_run(r, call_layer_rename(&old, "~old")));
 	fill_at(r, 0, BLOCK, 2);
-	CHECK_ERR(r->ops->join_end(r), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_join_end()), OXE_INVAL);
 	write_at(r, BLOCK, BLOCK, 7); /* nothing has changed */
 	r = copy_again(w, r, 6, NULL);
 	expect_layers(r, "~old ~join | a");
 	CHECK_OK(join_as(r, LAYER + 10, VOLUME_BYTES));
 	CHECK_OK(fill_seal_as(r, LAYER + 10, "~join2"));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_join_end()));
 	expect_at(r, 0, BLOCK, 2);
 	expect_at(r, BLOCK, BLOCK, 1);
 	close_it(r);
@@ -1283,15 +1283,15 @@ REPLICA_TEST(a_copy_that_is_larger_than_what_it_joins_is_cut_and_shows_nothing_o
 	write_at(r, VOLUME_BYTES - BLOCK, BLOCK, 6);
 	CHECK_OK(join_as(r, LAYER + 9, VOLUME_BYTES / 2));
 	CHECK_OK(fill_seal_as(r, LAYER + 8, "~large"));
-	CHECK_OK(r->ops->fill_grow(r, VOLUME_BYTES / 2));
-	CHECK_OK(r->ops->fill_grow(r, VOLUME_BYTES / 2));
+	CHECK_OK(replica_run(r, call_fill_grow(VOLUME_BYTES / 2)));
+	CHECK_OK(replica_run(r, call_fill_grow(VOLUME_BYTES / 2)));
 	CHECK_OK(fill_seal_as(r, LAYER + 9, "~join"));
 	CHECK_OK(delete_layer(r, LAYER + 8));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_join_end()));
 	r = copy_again(w, r, 6, &state);
 	CHECK_EQ(state.size_bytes, VOLUME_BYTES / 2);
 	CHECK_OK(pool_jobs_wait(w->pool));
-	CHECK_OK(r->ops->grow(r, 2 * VOLUME_BYTES));
+	CHECK_OK(replica_run(r, call_grow(2 * VOLUME_BYTES)));
 	expect_at(r, VOLUME_BYTES / 2, 3 * VOLUME_BYTES / 2, 0);
 	expect_at(r, 0, MiB, 1);
 	close_it(r);
@@ -1302,7 +1302,7 @@ REPLICA_TEST(a_join_upon_a_layer_that_is_larger_does_not_end)
 	struct replica *r = copy_left_behind(w);
 	CHECK_OK(join_as(r, LAYER + 9, VOLUME_BYTES / 2));
 	CHECK_OK(fill_seal_as(r, LAYER + 9, "~join"));
-	CHECK_ERR(r->ops->join_end(r), OXE_INVAL);
+	CHECK_ERR(replica_run(r, call_join_end()), OXE_INVAL);
 	close_it(r);
 }
 
@@ -1313,16 +1313,17 @@ REPLICA_TEST(intents_that_were_left_stay_until_they_are_filled_over)
 	struct replica_regions nine = regions_of(9, 1, 1), both = nine, none = {{0}};
 	both.bits[0] |= 1 << 3;
 	CHECK_OK(join_as(r, LAYER + 9, VOLUME_BYTES));
-	CHECK_OK(r->ops->intents_set(r, &nine));
+	CHECK_OK(replica_run(r, call_intents_set(&nine)));
 	r = copy_again(w, r, 6, &state);
 	CHECK(regions_equal(&state.intents, &both));
-	CHECK_OK(r->ops->intents_set(r, &none)); /* by another engine, which cannot tell them apart */
+	CHECK_OK(replica_run(r,
+			     call_intents_set(&none))); /* by another engine, which cannot tell them apart */
 	CHECK_OK(join_as(r, LAYER + 10, VOLUME_BYTES));
 	r = copy_again(w, r, 7, &state);
 	CHECK(regions_equal(&state.intents, &both));
 	CHECK_OK(fill_seal_as(r, LAYER + 10, "~join"));
-	CHECK_OK(r->ops->intents_set(r, &nine));
-	CHECK_OK(r->ops->join_end(r));
+	CHECK_OK(replica_run(r, call_intents_set(&nine)));
+	CHECK_OK(replica_run(r, call_join_end()));
 	r = copy_again(w, r, 8, &state);
 	CHECK(regions_equal(&state.intents, &nine));
 	close_it(r);

@@ -1,5 +1,5 @@
 /*
- * replica_remote.c: the verbs of replica.h as NVMe commands. A session is on a shared channel or, with a 0.1.0 node, an NVMe host of its own.
+ * replica_remote.c: the verbs of call.h as NVMe commands. A session is on a shared channel or, with a 0.1.0 node, an NVMe host of its own.
  *
  *     open ---> the host before is closed ---> a new one, live ---> OPEN ---> is_open
  *                 what was in flight ends                                        |
@@ -15,6 +15,7 @@
 #include "data/nvme/nvme_nqn.h"
 #include "data/nvme/nvme_secret.h"
 #include "data/nvme/host/nvme_host.h"
+#include "data/replica/call.h"
 #include "data/replica/channel_client.h"
 #include "data/replica/replica_wire.h"
 #include "rt/pacer.h"
@@ -176,14 +177,29 @@ static int do_control(struct remote *m, const struct replica_wire_sqe *w, const 
 	return do_io(m, &io, true);
 }
 
-static int do_named(struct remote *m, struct replica_wire_sqe *w, const char *name)
+/* Of a verb whose encoder serves several. */
+static uint8_t opcode_of(const struct replica_call *call);
+
+/* A command without data: at most two ids and a size. */
+static int remote_plain(struct replica *r, const struct replica_call *call)
 {
+	struct replica_wire_sqe w = entry_of(opcode_of(call), call->id, call->len_bytes);
+	if (call->other_id)
+		memcpy(w.other_id, call->other_id->b, sizeof(w.other_id));
+	return do_control(remote_of(r), &w, NULL, 0);
+}
+
+/* A command whose data is a layer's name. */
+static int remote_named(struct replica *r, const struct replica_call *call)
+{
+	struct replica_wire_sqe w = entry_of(opcode_of(call), call->id, call->number);
 	struct replica_wire_name named = {{0}};
-	size_t len_bytes = strlen(name);
+	size_t len_bytes = strlen(call->name);
 	if (len_bytes >= sizeof(named.name))
 		return OXE_INVAL;
-	memcpy(named.name, name, len_bytes);
-	return do_control(m, w, &named, sizeof(named));
+	w.created_wall_ns = le64_of(call->created_wall_ns);
+	memcpy(named.name, call->name, len_bytes);
+	return do_control(remote_of(r), &w, &named, sizeof(named));
 }
 
 /* ---- pieces ------------------------------------------------------------------------------------------------------------------- */
@@ -280,153 +296,116 @@ static int do_ranged(struct remote *m, const struct ranged *c)
 
 /* ---- the head ------------------------------------------------------------------------------------------------------------------ */
 
-static int remote_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
+static int remote_read(struct replica *r, const struct replica_call *call)
 {
-	struct ranged c = {
-		.op = NVME_HOST_READ, .data = data, .offset_bytes = offset_bytes, .len_bytes = len_bytes};
+	struct ranged c = {.op = NVME_HOST_READ,
+			   .data = call->out,
+			   .offset_bytes = call->offset_bytes,
+			   .len_bytes = call->len_bytes};
 	return do_ranged(remote_of(r), &c);
 }
 
-static int remote_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-			unsigned vol_flags)
+static int remote_write(struct replica *r, const struct replica_call *call)
 {
 	struct ranged c = {.op = NVME_HOST_WRITE,
-			   .flags = vol_flags & VOL_FUA ? NVME_HOST_FUA : 0,
-			   .tag = (vol_flags & REPLICA_TAG_FLAGS) >> REPLICA_TAG_SHIFT,
-			   .data = (uint8_t *)data,
-			   .offset_bytes = offset_bytes,
-			   .len_bytes = len_bytes,
+			   .flags = call->flags & VOL_FUA ? NVME_HOST_FUA : 0,
+			   .tag = (call->flags & REPLICA_TAG_FLAGS) >> REPLICA_TAG_SHIFT,
+			   .data = (uint8_t *)call->in,
+			   .offset_bytes = call->offset_bytes,
+			   .len_bytes = call->len_bytes,
 			   .changes = true};
 	return do_ranged(remote_of(r), &c);
 }
 
-static int remote_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
+static int remote_zero(struct replica *r, const struct replica_call *call)
 {
 	struct ranged c = {.op = NVME_HOST_ZERO,
-			   .flags = (vol_flags & VOL_FUA ? NVME_HOST_FUA : 0) |
-				    (vol_flags & VOL_NO_HOLE ? NVME_HOST_NO_HOLE : 0),
-			   .tag = (vol_flags & REPLICA_TAG_FLAGS) >> REPLICA_TAG_SHIFT,
-			   .offset_bytes = offset_bytes,
-			   .len_bytes = len_bytes,
+			   .flags = (call->flags & VOL_FUA ? NVME_HOST_FUA : 0) |
+				    (call->flags & VOL_NO_HOLE ? NVME_HOST_NO_HOLE : 0),
+			   .tag = (call->flags & REPLICA_TAG_FLAGS) >> REPLICA_TAG_SHIFT,
+			   .offset_bytes = call->offset_bytes,
+			   .len_bytes = call->len_bytes,
 			   .changes = true};
 	return do_ranged(remote_of(r), &c);
 }
 
-static int remote_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
+static int remote_trim(struct replica *r, const struct replica_call *call)
 {
-	struct ranged c = {
-		.op = NVME_HOST_TRIM, .offset_bytes = offset_bytes, .len_bytes = len_bytes, .changes = true};
+	struct ranged c = {.op = NVME_HOST_TRIM,
+			   .offset_bytes = call->offset_bytes,
+			   .len_bytes = call->len_bytes,
+			   .changes = true};
 	return do_ranged(remote_of(r), &c);
 }
 
-static int remote_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
+static int remote_lose(struct replica *r, const struct replica_call *call)
 {
-	struct uuid old_head = {.b = {is_fill}};
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LOSE, &old_head, offset_bytes);
-	w.len_bytes = le64_of(len_bytes);
+	struct uuid old_head = {.b = {call->flags != 0}};
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LOSE, &old_head, call->offset_bytes);
+	w.len_bytes = le64_of(call->len_bytes);
 	return do_control(remote_of(r), &w, NULL, 0);
 }
 
-static int remote_flush(struct replica *r)
+static int remote_flush(struct replica *r, const struct replica_call *call)
 {
+	(void)call;
 	struct nvme_host_io io = {.op = NVME_HOST_FLUSH};
 	return do_io(remote_of(r), &io, true);
 }
 
-static int remote_intents_set(struct replica *r, const struct replica_regions *regions)
+static int remote_intents_set(struct replica *r, const struct replica_call *call)
 {
+	const struct replica_regions *regions = call->in;
 	struct remote *m = remote_of(r);
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_INTENTS_SET, NULL, ++m->intents_count);
 	return do_control(m, &w, regions, sizeof(*regions));
 }
 
-static int remote_list_cut(struct replica *r, const struct replica_cut *cut)
+static int remote_list_cut(struct replica *r, const struct replica_call *call)
 {
+	const struct replica_cut *cut = call->in;
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LIST_CUT, NULL, 0);
 	return do_control(remote_of(r), &w, cut, sizeof(*cut));
 }
 
-static int remote_list_keep(struct replica *r, const struct uuid *layer_id)
+static int remote_list_read(struct replica *r, const struct replica_call *call)
 {
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LIST_KEEP, layer_id, 0);
-	return do_control(remote_of(r), &w, NULL, 0);
-}
-
-static int remote_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
-			    struct recent_entry *entries, size_t *count)
-{
+	struct recent_entry *entries = call->out;
 	struct remote *m = remote_of(r);
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LIST_READ, layer_id, first);
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LIST_READ, call->id, call->number);
 	struct nvme_host_io io = io_of(&w, entries, REPLICA_LIST_PIECE * sizeof(*entries));
 	const uint64_t session = m->session;
 	int err = do_io(m, &io, false);
 	if (!err && (io.value > REPLICA_LIST_PIECE || io.got_bytes != io.value * sizeof(*entries)))
 		err = said(m, session, OXE_PROTO, false);
-	*count = err ? 0 : io.value;
+	*call->count = err ? 0 : io.value;
 	return err;
 }
 
-static int remote_made_good(struct replica *r)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_MADE_GOOD, NULL, 0);
-	return do_control(remote_of(r), &w, NULL, 0);
-}
-
 /* Data is whole words, padded with zeroes: how long it is goes with the kind. */
-static int remote_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
+static int remote_keep(struct replica *r, const struct replica_call *call)
 {
+	uint32_t len_bytes = (uint32_t)call->len_bytes;
 	struct remote *m = remote_of(r);
 	uint8_t words[POOL_NOTE_BYTES_MAX + sizeof(struct nvme_wrap)] = {0};
-	const unsigned unknown = m->minor < REPLICA_WIRE_MINOR_KEEP_FLAGS ? kind & REPLICA_KEEP_FLAGS : 0;
+	const unsigned unknown =
+		m->minor < REPLICA_WIRE_MINOR_KEEP_FLAGS ? call->flags & REPLICA_KEEP_FLAGS : 0;
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_KEEP, NULL,
-					     (uint64_t)len_bytes << 32 | (kind & ~unknown) |
+					     (uint64_t)len_bytes << 32 | (call->flags & ~unknown) |
 						     (m->wraps ? REPLICA_WIRE_KEEP_WRAPPED : 0));
 	if (len_bytes > POOL_NOTE_BYTES_MAX)
 		return OXE_INVAL;
 	if (len_bytes)
-		memcpy(words, data, len_bytes);
+		memcpy(words, call->in, len_bytes);
 	if (m->wraps) {
 		nvme_wrap(m->rt, &m->key, words, len_bytes, (struct nvme_wrap *)(words + len_bytes));
 		len_bytes += sizeof(struct nvme_wrap);
 	}
 	int err = do_control(m, &w, words, u64_align_up(len_bytes, sizeof(le32)));
-	return !err && (unknown & REPLICA_KEEP_FLUSH) ? remote_flush(r) : err;
+	return !err && (unknown & REPLICA_KEEP_FLUSH) ? remote_flush(r, call_flush()) : err;
 }
 
 /* ---- layers --------------------------------------------------------------------------------------------------------------------- */
-
-static int remote_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
-		       uint64_t created_wall_ns)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_SEAL, layer_id, epoch);
-	w.created_wall_ns = le64_of(created_wall_ns);
-	return do_named(remote_of(r), &w, name);
-}
-
-static int remote_layer_delete(struct replica *r, const struct uuid *layer_id)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LAYER_DELETE, layer_id, 0);
-	return do_control(remote_of(r), &w, NULL, 0);
-}
-
-static int remote_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LAYER_RENAME, layer_id, 0);
-	return do_named(remote_of(r), &w, name);
-}
-
-static int remote_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_REVERT, layer_id, 0);
-	memcpy(w.other_id, head_id->b, sizeof(w.other_id));
-	return do_control(remote_of(r), &w, NULL, 0);
-}
-
-static int remote_grow(struct replica *r, uint64_t size_bytes)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_GROW, NULL, size_bytes);
-	return do_control(remote_of(r), &w, NULL, 0);
-}
 
 /* What came in place of the list becomes the list. */
 static int layers_take(struct replica_layer *layers, size_t count)
@@ -446,9 +425,11 @@ static int layers_take(struct replica_layer *layers, size_t count)
 	return 0;
 }
 
-static int remote_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
-			 size_t *filled_count)
+static int remote_layers(struct replica *r, const struct replica_call *call)
 {
+	struct replica_layer *layers = call->out;
+	size_t max = call->max;
+	size_t *count = call->count;
 	struct remote *m = remote_of(r);
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LAYERS, NULL, 0);
 	uint64_t session = m->session;
@@ -463,19 +444,18 @@ static int remote_layers(struct replica *r, struct replica_layer *layers, size_t
 	err = *count > max || filled > *count || io.got_bytes != *count * sizeof(*layers) ? OXE_PROTO : 0;
 	if (!err)
 		err = layers_take(layers, *count);
-	if (filled_count)
-		*filled_count = filled;
+	if (call->filled_count)
+		*call->filled_count = filled;
 	return said(m, session, err, false);
 }
 
-static int remote_layer_read(struct replica *r, const struct uuid *layer_id, void *data,
-			     uint64_t offset_bytes, uint64_t len_bytes)
+static int remote_layer_read(struct replica *r, const struct replica_call *call)
 {
 	struct ranged c = {.op = NVME_HOST_OTHER,
-			   .entry = entry_of(REPLICA_WIRE_LAYER_READ, layer_id, 0),
-			   .data = data,
-			   .offset_bytes = offset_bytes,
-			   .len_bytes = len_bytes};
+			   .entry = entry_of(REPLICA_WIRE_LAYER_READ, call->id, 0),
+			   .data = call->out,
+			   .offset_bytes = call->offset_bytes,
+			   .len_bytes = call->len_bytes};
 	return do_ranged(remote_of(r), &c);
 }
 
@@ -512,24 +492,25 @@ static int extents_some(struct remote *m, struct replica_wire_sqe *w, uint64_t o
 	return said(m, session, extents_take(extents, *count, offset_bytes, offset_bytes + len_bytes), false);
 }
 
-static int extents_ask(struct replica *r, uint8_t opcode, const struct uuid *layer_id,
-		       const struct uuid *since_id, uint64_t offset_bytes, uint64_t len_bytes,
-		       struct vol_extent *extents, size_t max_extents, size_t *extent_count)
+static int remote_extents(struct replica *r, const struct replica_call *call)
 {
-	struct replica_wire_sqe w = entry_of(opcode, layer_id, 0);
+	uint64_t offset_bytes = call->offset_bytes;
+	struct vol_extent *extents = call->out;
+	size_t *extent_count = call->count;
+	struct replica_wire_sqe w = entry_of(opcode_of(call), call->id, 0);
 	uint64_t end_bytes;
 	size_t count = 0;
 	int err = 0;
 	*extent_count = 0;
-	if ((offset_bytes | len_bytes) % REPLICA_WIRE_LBA)
+	if ((offset_bytes | call->len_bytes) % REPLICA_WIRE_LBA)
 		return OXE_ALIGN;
-	if (!u64_add_checked(offset_bytes, len_bytes, &end_bytes) || end_bytes > VOLUME_SIZE_MAX)
+	if (!u64_add_checked(offset_bytes, call->len_bytes, &end_bytes) || end_bytes > VOLUME_SIZE_MAX)
 		return OXE_RANGE;
-	if (since_id)
-		memcpy(w.other_id, since_id->b, sizeof(w.other_id));
-	while (!err && offset_bytes < end_bytes && *extent_count < max_extents) {
+	if (call->other_id)
+		memcpy(w.other_id, call->other_id->b, sizeof(w.other_id));
+	while (!err && offset_bytes < end_bytes && *extent_count < call->max) {
 		uint64_t n = u64_min(end_bytes - offset_bytes, REPLICA_WIRE_RANGE_MAX);
-		size_t max = u64_min(max_extents - *extent_count, REPLICA_WIRE_EXTENTS_MAX);
+		size_t max = u64_min(call->max - *extent_count, REPLICA_WIRE_EXTENTS_MAX);
 		err = extents_some(remote_of(r), &w, offset_bytes, n, extents + *extent_count, max, &count);
 		if (err)
 			break;
@@ -537,22 +518,6 @@ static int extents_ask(struct replica *r, uint8_t opcode, const struct uuid *lay
 		offset_bytes = extents[*extent_count - 1].offset_bytes + extents[*extent_count - 1].len_bytes;
 	}
 	return err;
-}
-
-static int remote_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-				uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-				size_t max_extents, size_t *extent_count)
-{
-	return extents_ask(r, REPLICA_WIRE_EXTENTS, layer_id, since_id, offset_bytes, len_bytes, extents,
-			   max_extents, extent_count);
-}
-
-static int remote_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-				uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-				size_t max_extents, size_t *extent_count)
-{
-	return extents_ask(r, REPLICA_WIRE_CHANGES, layer_id, since_id, offset_bytes, len_bytes, extents,
-			   max_extents, extent_count);
 }
 
 static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t offset_bytes, void *answer,
@@ -569,58 +534,31 @@ static int checksums_some(struct remote *m, struct replica_wire_sqe *w, uint64_t
 	return err;
 }
 
-/* The answer has `item_bytes` for each block. */
-static int blocks_ask(struct replica *r, struct replica_wire_sqe w, uint64_t offset_bytes, uint64_t len_bytes,
-		      void *answer, size_t item_bytes)
+/* A verb that answers with an item for each block. */
+static int remote_blocks(struct replica *r, const struct replica_call *call)
 {
+	struct remote *m = remote_of(r);
+	struct replica_wire_sqe w = entry_of(opcode_of(call), call->id, 0);
+	const size_t item_bytes =
+		call->verb == VERB_RAW_READ ? POOL_BLOCK_BYTES : verb_data(call->verb).item_bytes;
 	int err = 0;
-	if (!u64_is_aligned(offset_bytes | len_bytes, REPLICA_CHECKSUM_BYTES))
+	if (call->verb == VERB_LAYER_HASHES && m->is_open && m->minor < REPLICA_WIRE_MINOR_HASHES)
+		return OXE_UNSUPPORTED; /* without a round trip for each window */
+	if (!u64_is_aligned(call->offset_bytes | call->len_bytes, REPLICA_CHECKSUM_BYTES))
 		return OXE_ALIGN;
-	for (uint64_t at = 0; !err && at < len_bytes; at += REPLICA_WIRE_CHECKED_MAX) {
-		uint64_t n = u64_min(len_bytes - at, REPLICA_WIRE_CHECKED_MAX);
-		err = checksums_some(remote_of(r), &w, offset_bytes + at,
-				     (uint8_t *)answer + at / REPLICA_CHECKSUM_BYTES * item_bytes,
+	w.seed = le64_of(call->number);
+	for (uint64_t at = 0; !err && at < call->len_bytes; at += REPLICA_WIRE_CHECKED_MAX) {
+		uint64_t n = u64_min(call->len_bytes - at, REPLICA_WIRE_CHECKED_MAX);
+		err = checksums_some(m, &w, call->offset_bytes + at,
+				     (uint8_t *)call->out + at / REPLICA_CHECKSUM_BYTES * item_bytes,
 				     n / REPLICA_CHECKSUM_BYTES * item_bytes);
 	}
 	return err;
 }
 
-static int checksums_ask(struct replica *r, uint8_t opcode, const struct uuid *layer_id,
-			 uint64_t offset_bytes, uint64_t len_bytes, uint32_t *crcs)
+static int remote_space(struct replica *r, const struct replica_call *call)
 {
-	return blocks_ask(r, entry_of(opcode, layer_id, 0), offset_bytes, len_bytes, crcs, sizeof(*crcs));
-}
-
-static int remote_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				  uint64_t len_bytes, uint32_t *crcs)
-{
-	return checksums_ask(r, REPLICA_WIRE_CHECKSUMS, layer_id, offset_bytes, len_bytes, crcs);
-}
-
-static int remote_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
-			       uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_HASHES, layer_id, 0);
-	if (remote_of(r)->is_open && remote_of(r)->minor < REPLICA_WIRE_MINOR_HASHES)
-		return OXE_UNSUPPORTED; /* without a round trip for each window */
-	w.seed = le64_of(seed);
-	return blocks_ask(r, w, offset_bytes, len_bytes, hashes, sizeof(*hashes));
-}
-
-static int remote_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
-{
-	return blocks_ask(r, entry_of(REPLICA_WIRE_RAW_READ, layer_id, 0), offset_bytes, POOL_BLOCK_BYTES,
-			  data, POOL_BLOCK_BYTES);
-}
-
-static int remote_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-			     uint64_t len_bytes, uint32_t *sums)
-{
-	return checksums_ask(r, REPLICA_WIRE_UNVERIFIED, layer_id, offset_bytes, len_bytes, sums);
-}
-
-static int remote_space(struct replica *r, enum replica_space *out)
-{
+	enum replica_space *out = call->out;
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_SPACE, NULL, 0);
 	struct nvme_host_io io = io_of(&w, NULL, 0);
 	int err = do_io(remote_of(r), &io, false);
@@ -629,10 +567,11 @@ static int remote_space(struct replica *r, enum replica_space *out)
 	return err;
 }
 
-static int remote_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
+static int remote_layer_usage(struct replica *r, const struct replica_call *call)
 {
+	struct snapshot_usage *out = call->out;
 	struct remote *m = remote_of(r);
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_USAGE, layer_id, 0);
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_USAGE, call->id, 0);
 	struct replica_wire_usage usage = {0};
 	uint64_t session = m->session;
 	struct nvme_host_io io = io_of(&w, &usage, sizeof(usage));
@@ -649,103 +588,66 @@ static int remote_layer_usage(struct replica *r, const struct uuid *layer_id, st
 
 /* ---- joining -------------------------------------------------------------------------------------------------------------------- */
 
-static int remote_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_JOIN_BEGIN, join_id, size_bytes);
-	return do_control(remote_of(r), &w, NULL, 0);
-}
-
 /* With data it is sent in pieces under `opcode`; without, the whole range is one command, `bare_opcode`. */
-static int do_range_change(struct replica *r, uint8_t opcode, uint8_t bare_opcode,
-			   const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
-			   uint64_t len_bytes)
+static int do_range_change(struct replica *r, const struct replica_call *call, uint8_t opcode,
+			   uint8_t bare_opcode)
 {
 	struct ranged c = {.op = NVME_HOST_OTHER,
-			   .entry = entry_of(opcode, layer_id, 0),
-			   .data = (uint8_t *)data,
-			   .offset_bytes = offset_bytes,
-			   .len_bytes = len_bytes,
+			   .entry = entry_of(opcode, call->id, 0),
+			   .data = (uint8_t *)call->in,
+			   .offset_bytes = call->offset_bytes,
+			   .len_bytes = call->len_bytes,
 			   .changes = true};
-	if (data)
+	if (call->in)
 		return do_ranged(remote_of(r), &c);
-	struct replica_wire_sqe w = entry_of(bare_opcode, layer_id, offset_bytes);
-	w.len_bytes = le64_of(len_bytes);
+	struct replica_wire_sqe w = entry_of(bare_opcode, call->id, call->offset_bytes);
+	w.len_bytes = le64_of(call->len_bytes);
 	return do_control(remote_of(r), &w, NULL, 0);
 }
 
-static int remote_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
+static int remote_fill(struct replica *r, const struct replica_call *call)
 {
-	return do_range_change(r, REPLICA_WIRE_FILL, REPLICA_WIRE_FILL_ZEROES, NULL, data, offset_bytes,
-			       len_bytes);
+	return do_range_change(r, call, REPLICA_WIRE_FILL, REPLICA_WIRE_FILL_ZEROES);
 }
 
-static int remote_repair(struct replica *r, const struct uuid *layer_id, const void *data,
-			 uint64_t offset_bytes, uint64_t len_bytes)
+static int remote_repair(struct replica *r, const struct replica_call *call)
 {
-	return do_range_change(r, REPLICA_WIRE_REPAIR, REPLICA_WIRE_ACCEPT, layer_id, data, offset_bytes,
-			       len_bytes);
+	return do_range_change(r, call, REPLICA_WIRE_REPAIR, REPLICA_WIRE_ACCEPT);
 }
 
-static int remote_replace(struct replica *r, const struct uuid *layer_id, const void *data,
-			  uint64_t offset_bytes, uint64_t len_bytes)
+static int remote_replace(struct replica *r, const struct replica_call *call)
 {
-	assert(data);
-	return do_range_change(r, REPLICA_WIRE_REPLACE, 0, layer_id, data, offset_bytes, len_bytes);
+	assert(call->in);
+	return do_range_change(r, call, REPLICA_WIRE_REPLACE, 0);
 }
 
-static int remote_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				   uint64_t len_bytes, uint32_t *sums)
+static int remote_lose_with_checksums(struct replica *r, const struct replica_call *call)
 {
-	return checksums_ask(r, REPLICA_WIRE_STORED_CHECKSUMS, layer_id, offset_bytes, len_bytes, sums);
-}
-
-static int remote_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-				      uint64_t len_bytes, bool is_fill)
-{
-	struct uuid old_head = {.b = {is_fill}};
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LOSE_WITH_CHECKSUMS, &old_head, offset_bytes);
-	assert(len_bytes > 0 && len_bytes <= REPLICA_WIRE_CHECKED_MAX);
-	if (!u64_is_aligned(len_bytes, REPLICA_CHECKSUM_BYTES))
+	const uint32_t *sums = call->in;
+	struct uuid old_head = {.b = {call->flags != 0}};
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_LOSE_WITH_CHECKSUMS, &old_head, call->offset_bytes);
+	assert(call->len_bytes > 0 && call->len_bytes <= REPLICA_WIRE_CHECKED_MAX);
+	if (!u64_is_aligned(call->len_bytes, REPLICA_CHECKSUM_BYTES))
 		return OXE_ALIGN;
-	return do_control(remote_of(r), &w, sums, len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
-}
-
-static int remote_fill_grow(struct replica *r, uint64_t size_bytes)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_FILL_GROW, NULL, size_bytes);
-	return do_control(remote_of(r), &w, NULL, 0);
-}
-
-static int remote_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
-			    uint64_t created_wall_ns)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_FILL_SEAL, layer_id, 0);
-	w.created_wall_ns = le64_of(created_wall_ns);
-	return do_named(remote_of(r), &w, name);
-}
-
-static int remote_join_end(struct replica *r)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_JOIN_END, NULL, 0);
-	return do_control(remote_of(r), &w, NULL, 0);
+	return do_control(remote_of(r), &w, sums, call->len_bytes / REPLICA_CHECKSUM_BYTES * sizeof(*sums));
 }
 
 /* ---- sessions --------------------------------------------------------------------------------------------------------------------- */
 
-static int remote_ping(struct replica *r, uint64_t lease_ns)
+static int remote_ping(struct replica *r, const struct replica_call *call)
 {
 	struct remote *m = remote_of(r);
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_PING, NULL, u64_max(lease_ns, 1));
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_PING, NULL, u64_max(call->number, 1));
 	struct nvme_host_io io = io_of(&w, NULL, 0);
 	io.timeout_ns = m->options.ping_timeout_ns;
 	io.is_urgent = true;
 	return do_io(m, &io, false);
 }
 
-static int do_create(struct replica *r, uint8_t opcode, const struct volume_spec *spec,
-		     const struct uuid *layer_id)
+static int remote_create(struct replica *r, const struct replica_call *call)
 {
-	struct replica_wire_sqe w = entry_of(opcode, layer_id, 0);
+	const struct volume_spec *spec = call->in;
+	struct replica_wire_sqe w = entry_of(opcode_of(call), call->id, 0);
 	struct replica_wire_spec wire = {.size_bytes = le64_of(spec->size_bytes),
 					 .lba_bytes = le32_of(spec->lba_bytes)};
 	memcpy(wire.id, spec->id.b, sizeof(wire.id));
@@ -753,25 +655,9 @@ static int do_create(struct replica *r, uint8_t opcode, const struct volume_spec
 	return do_control(remote_of(r), &w, &wire, sizeof(wire));
 }
 
-static int remote_create(struct replica *r, const struct volume_spec *spec)
+static int remote_flatten(struct replica *r, const struct replica_call *call)
 {
-	return do_create(r, REPLICA_WIRE_CREATE, spec, NULL);
-}
-
-static int remote_clone(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id)
-{
-	return do_create(r, REPLICA_WIRE_CLONE, spec, layer_id);
-}
-
-static int remote_flatten(struct replica *r, bool start)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_FLATTEN, NULL, start);
-	return do_control(remote_of(r), &w, NULL, 0);
-}
-
-static int remote_erase(struct replica *r)
-{
-	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_ERASE, NULL, 0);
+	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_FLATTEN, NULL, call->flags);
 	return do_control(remote_of(r), &w, NULL, 0);
 }
 
@@ -960,9 +846,9 @@ static void tell(struct remote *m, int err)
 			 F_STR("address", m->address));
 }
 
-static int remote_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
-		       struct replica_state *out)
+static int remote_open(struct replica *r, const struct replica_call *call)
 {
+	struct replica_state *out = call->out;
 	struct remote *m = remote_of(r);
 	*out = (struct replica_state){0};
 	fmutex_lock(&m->opening);
@@ -970,7 +856,7 @@ static int remote_open(struct replica *r, uint64_t epoch, const struct uuid *eng
 	int err = session_start(m);
 	out->is_refused = err && m->peer && channel_peer_refused(m->peer);
 	if (!err)
-		err = ask_open(m, epoch, engine_id, out);
+		err = ask_open(m, call->number, call->id, out);
 	tell(m, err);
 	if (err) {
 		host_end(m);
@@ -1006,52 +892,73 @@ static void remote_close(struct replica *r)
 	free(m);
 }
 
-static const struct replica_ops remote_ops = {
-	.open = remote_open,
-	.ping = remote_ping,
-	.create = remote_create,
-	.clone = remote_clone,
-	.flatten = remote_flatten,
-	.erase = remote_erase,
-	.read = remote_read,
-	.write = remote_write,
-	.zero = remote_zero,
-	.trim = remote_trim,
-	.flush = remote_flush,
-	.lose = remote_lose,
-	.intents_set = remote_intents_set,
-	.made_good = remote_made_good,
-	.list_cut = remote_list_cut,
-	.list_keep = remote_list_keep,
-	.list_read = remote_list_read,
-	.keep = remote_keep,
-	.seal = remote_seal,
-	.layer_delete = remote_layer_delete,
-	.layer_rename = remote_layer_rename,
-	.revert = remote_revert,
-	.grow = remote_grow,
-	.layers = remote_layers,
-	.layer_read = remote_layer_read,
-	.layer_extents = remote_layer_extents,
-	.layer_changes = remote_layer_changes,
-	.layer_checksums = remote_layer_checksums,
-	.layer_hashes = remote_layer_hashes,
-	.raw_read = remote_raw_read,
-	.repair = remote_repair,
-	.unverified = remote_unverified,
-	.replace = remote_replace,
-	.stored_checksums = remote_stored_checksums,
-	.lose_with_checksums = remote_lose_with_checksums,
-	.space = remote_space,
-	.layer_usage = remote_layer_usage,
-	.join_begin = remote_join_begin,
-	.fill = remote_fill,
-	.fill_grow = remote_fill_grow,
-	.fill_seal = remote_fill_seal,
-	.join_end = remote_join_end,
-	.abort = remote_abort,
-	.close = remote_close,
+static int remote_lacks(struct replica *r, const struct replica_call *call)
+{
+	(void)r;
+	return call_unsupported(call);
+}
+
+static const struct {
+	int (*run)(struct replica *r, const struct replica_call *call);
+	uint8_t opcode; /* only where `run` serves several verbs */
+} encoders[VERBS] = {
+	[VERB_OPEN] = {.run = remote_open},
+	[VERB_PING] = {.run = remote_ping},
+	[VERB_CREATE] = {remote_create, REPLICA_WIRE_CREATE},
+	[VERB_CLONE] = {remote_create, REPLICA_WIRE_CLONE},
+	[VERB_FLATTEN] = {.run = remote_flatten},
+	[VERB_ERASE] = {remote_plain, REPLICA_WIRE_ERASE},
+	[VERB_READ] = {.run = remote_read},
+	[VERB_WRITE] = {.run = remote_write},
+	[VERB_ZERO] = {.run = remote_zero},
+	[VERB_TRIM] = {.run = remote_trim},
+	[VERB_FLUSH] = {.run = remote_flush},
+	[VERB_LOSE] = {.run = remote_lose},
+	[VERB_INTENTS_SET] = {.run = remote_intents_set},
+	[VERB_MADE_GOOD] = {remote_plain, REPLICA_WIRE_MADE_GOOD},
+	[VERB_LIST_CUT] = {.run = remote_list_cut},
+	[VERB_LIST_KEEP] = {remote_plain, REPLICA_WIRE_LIST_KEEP},
+	[VERB_LIST_READ] = {.run = remote_list_read},
+	[VERB_KEEP] = {.run = remote_keep},
+	[VERB_SEAL] = {remote_named, REPLICA_WIRE_SEAL},
+	[VERB_LAYER_DELETE] = {remote_plain, REPLICA_WIRE_LAYER_DELETE},
+	[VERB_LAYER_RENAME] = {remote_named, REPLICA_WIRE_LAYER_RENAME},
+	[VERB_REVERT] = {remote_plain, REPLICA_WIRE_REVERT},
+	[VERB_GROW] = {remote_plain, REPLICA_WIRE_GROW},
+	[VERB_LAYERS] = {.run = remote_layers},
+	[VERB_LAYER_READ] = {.run = remote_layer_read},
+	[VERB_LAYER_EXTENTS] = {remote_extents, REPLICA_WIRE_EXTENTS},
+	[VERB_LAYER_CHANGES] = {remote_extents, REPLICA_WIRE_CHANGES},
+	[VERB_UNCHANGED_SKIP] = {.run = remote_lacks},
+	[VERB_LAYER_CHECKSUMS] = {remote_blocks, REPLICA_WIRE_CHECKSUMS},
+	[VERB_LAYER_HASHES] = {remote_blocks, REPLICA_WIRE_HASHES},
+	[VERB_REPAIR] = {.run = remote_repair},
+	[VERB_UNVERIFIED] = {remote_blocks, REPLICA_WIRE_UNVERIFIED},
+	[VERB_RAW_READ] = {remote_blocks, REPLICA_WIRE_RAW_READ},
+	[VERB_REPLACE] = {.run = remote_replace},
+	[VERB_STORED_CHECKSUMS] = {remote_blocks, REPLICA_WIRE_STORED_CHECKSUMS},
+	[VERB_LOSE_WITH_CHECKSUMS] = {.run = remote_lose_with_checksums},
+	[VERB_SPACE] = {.run = remote_space},
+	[VERB_LAYER_USAGE] = {.run = remote_layer_usage},
+	[VERB_JOIN_BEGIN] = {remote_plain, REPLICA_WIRE_JOIN_BEGIN},
+	[VERB_FILL] = {.run = remote_fill},
+	[VERB_FILL_GROW] = {remote_plain, REPLICA_WIRE_FILL_GROW},
+	[VERB_FILL_SEAL] = {remote_named, REPLICA_WIRE_FILL_SEAL},
+	[VERB_JOIN_END] = {remote_plain, REPLICA_WIRE_JOIN_END},
 };
+
+static uint8_t opcode_of(const struct replica_call *call)
+{
+	return encoders[call->verb].opcode;
+}
+
+static int remote_call(struct replica *r, const struct replica_call *call)
+{
+	return encoders[call->verb].run(r, call);
+}
+
+static const struct replica_ops remote_ops = {
+	.call = remote_call, .abort = remote_abort, .close = remote_close};
 
 /* ---- birth ---------------------------------------------------------------------------------------------------------------------- */
 

@@ -9,6 +9,7 @@
  */
 #include "base/fuzz.h"
 #include "data/export/engine.h"
+#include "data/replica/call.h"
 #include "doubles/engine_testrt.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/replica/replica_remote.h"
@@ -96,7 +97,7 @@ static void check_layers(struct replica *r)
 {
 	struct replica_layer *layers = mem_zalloc(LAYERS * sizeof(*layers)); /* no more than it says */
 	size_t count = 0, filled = 0;
-	int err = r->ops->layers(r, layers, LAYERS, &count, &filled);
+	int err = replica_run(r, call_layers(layers, LAYERS, &count, &filled));
 	if (!err && (count > LAYERS || filled > count))
 		abort();
 	for (size_t i = 0; !err && i < count; i++)
@@ -110,7 +111,7 @@ static void check_extents(struct replica *r)
 	struct vol_extent *extents = mem_zalloc(EXTENTS * sizeof(*extents));
 	uint64_t at = 4096;
 	size_t count = 0;
-	int err = r->ops->layer_extents(r, NULL, NULL, at, MiB, extents, EXTENTS, &count);
+	int err = replica_run(r, call_layer_extents(NULL, NULL, at, MiB, extents, EXTENTS, &count));
 	if (!err && (count == 0 || count > EXTENTS))
 		abort();
 	for (size_t i = 0; !err && i < count; i++) {
@@ -130,17 +131,18 @@ static void ask_all(struct replica *r)
 	struct uuid id = {{1}};
 	check_layers(r);
 	check_extents(r);
-	(void)!r->ops->layer_checksums(r, &id, 0, 16 * REPLICA_CHECKSUM_BYTES, crcs);
-	(void)!r->ops->layer_read(r, &id, data, 0, BYTES);
-	(void)!r->ops->read(r, data, 512, BYTES);
-	(void)!r->ops->write(r, data, 0, BYTES, 0);
-	(void)!r->ops->ping(r, 0);
-	(void)!r->ops->seal(r, 1, &id, "~x", 0);
-	(void)!replica_layer_hashes(r, &id, 1, 0, 4 * REPLICA_CHECKSUM_BYTES, (struct block_hash *)crcs);
-	(void)!replica_raw_read(r, &id, data, 0);
+	(void)!replica_run(r, call_layer_checksums(&id, 0, 16 * REPLICA_CHECKSUM_BYTES, crcs));
+	(void)!replica_run(r, call_layer_read(&id, data, 0, BYTES));
+	(void)!replica_run(r, call_read(data, 512, BYTES));
+	(void)!replica_run(r, call_write(data, 0, BYTES, 0));
+	(void)!replica_run(r, call_ping(0));
+	(void)!replica_run(r, call_seal(1, &id, "~x", 0));
+	(void)!replica_run(
+		r, call_layer_hashes(&id, 1, 0, 4 * REPLICA_CHECKSUM_BYTES, (struct block_hash *)crcs));
+	(void)!replica_run(r, call_raw_read(&id, data, 0));
 	struct recent_entry *entries = mem_alloc(REPLICA_LIST_PIECE * sizeof(*entries));
 	size_t listed = 0;
-	(void)!r->ops->list_read(r, &id, 0, entries, &listed);
+	(void)!replica_run(r, call_list_read(&id, 0, entries, &listed));
 	assert(listed <= REPLICA_LIST_PIECE);
 	free(entries);
 	free(crcs);
@@ -172,7 +174,7 @@ static void main_fiber(void *arg)
 	if (!r || nvmf_server_listen(f.server, ADDRESS, NULL))
 		abort();
 	for (unsigned i = 0; i < ROUNDS_MAX && f.in.at < f.in.end; i++) {
-		if (r->ops->open(r, 1, &engine_id, &state))
+		if (replica_run(r, call_open(1, &engine_id, &state)))
 			continue;
 		check_state(&state);
 		ask_all(r);

@@ -7,6 +7,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "data/nvme/nvme_nqn.h"
+#include "data/replica/call.h"
 #include "data/replica/replica_server_impl.h"
 #include "data/replica/replica_wire.h"
 #include "rt/pacer.h"
@@ -90,7 +91,7 @@ static int verb_read(struct asked *a)
 	if (!range_of(nvme_rw_lba(a->sqe), nvme_rw_blocks(a->sqe), &at))
 		return OXE_RANGE;
 	a->answer_bytes = a->data_bytes;
-	return a->replica->ops->read(a->replica, a->data, at.offset_bytes, at.len_bytes);
+	return replica_run(a->replica, call_read(a->data, at.offset_bytes, at.len_bytes));
 }
 
 static unsigned flags_of(const struct asked *a)
@@ -106,7 +107,7 @@ static int verb_write(struct asked *a)
 		return malformed(a);
 	if (!range_of(nvme_rw_lba(a->sqe), nvme_rw_blocks(a->sqe), &at))
 		return OXE_RANGE;
-	return a->replica->ops->write(a->replica, a->data, at.offset_bytes, at.len_bytes, flags_of(a));
+	return replica_run(a->replica, call_write(a->data, at.offset_bytes, at.len_bytes, flags_of(a)));
 }
 
 static int verb_zero(struct asked *a)
@@ -115,7 +116,7 @@ static int verb_zero(struct asked *a)
 	unsigned no_hole = le32_get(a->sqe->cdw12) & NVME_RW_DEALLOCATE ? 0 : VOL_NO_HOLE;
 	if (!range_of(nvme_rw_lba(a->sqe), nvme_rw_blocks(a->sqe), &at))
 		return OXE_RANGE;
-	return a->replica->ops->zero(a->replica, at.offset_bytes, at.len_bytes, flags_of(a) | no_hole);
+	return replica_run(a->replica, call_zero(at.offset_bytes, at.len_bytes, flags_of(a) | no_hole));
 }
 
 static int verb_trim(struct asked *a)
@@ -131,14 +132,14 @@ static int verb_trim(struct asked *a)
 	for (uint32_t i = 0; !err && i < count; i++) {
 		if (!range_of(le64_get(ranges[i].lba), le32_get(ranges[i].blocks), &at))
 			return OXE_RANGE;
-		err = a->replica->ops->trim(a->replica, at.offset_bytes, at.len_bytes);
+		err = replica_run(a->replica, call_trim(at.offset_bytes, at.len_bytes));
 	}
 	return err;
 }
 
 static int verb_flush(struct asked *a)
 {
-	return a->replica->ops->flush(a->replica);
+	return replica_run(a->replica, call_flush());
 }
 
 /* ---- sessions' own ------------------------------------------------------------------------------------------------------------- */
@@ -146,7 +147,7 @@ static int verb_flush(struct asked *a)
 /* Older releases name no lease, and take the longest. */
 static int verb_ping(struct asked *a)
 {
-	return a->replica->ops->ping(a->replica, u64_min(u64_or(value_of(a), UINT64_MAX), REPLICA_LEASE_NS));
+	return replica_run(a->replica, call_ping(u64_min(u64_or(value_of(a), UINT64_MAX), REPLICA_LEASE_NS)));
 }
 
 /* As both have it; layer_id NULL: the copy is empty. */
@@ -159,8 +160,8 @@ static int create(struct asked *a, const struct uuid *layer_id)
 	if (!name_of(&w->name))
 		return malformed(a);
 	memcpy(spec.name, w->name.name, sizeof(spec.name));
-	int err = layer_id ? a->replica->ops->clone(a->replica, &spec, layer_id)
-			   : a->replica->ops->create(a->replica, &spec);
+	int err = layer_id ? replica_run(a->replica, call_clone(&spec, layer_id))
+			   : replica_run(a->replica, call_create(&spec));
 	if (!err)
 		a->session->size_bytes = spec.size_bytes;
 	return err;
@@ -179,12 +180,12 @@ static int verb_clone(struct asked *a)
 
 static int verb_flatten(struct asked *a)
 {
-	return a->replica->ops->flatten(a->replica, value_of(a) != 0);
+	return replica_run(a->replica, call_flatten(value_of(a) != 0));
 }
 
 static int verb_erase(struct asked *a)
 {
-	return a->replica->ops->erase(a->replica);
+	return replica_run(a->replica, call_erase());
 }
 
 static void state_put(const struct replica_state *state, struct replica_wire_state *w)
@@ -219,7 +220,7 @@ static int verb_open(struct asked *a)
 	struct uuid engine_id = id_of(a->wire->id);
 	struct replica_state state;
 	a->replica->accepts_unverified = le16_get(a->wire->version.minor) < REPLICA_WIRE_MINOR_UNVERIFIED;
-	int err = a->replica->ops->open(a->replica, value_of(a), &engine_id, &state);
+	int err = replica_run(a->replica, call_open(value_of(a), &engine_id, &state));
 	if (err)
 		return err;
 	s->size_bytes = state.size_bytes;
@@ -251,12 +252,12 @@ static int verb_intents_set(struct asked *a)
 		s->intents_number = value_of(a);
 		memcpy(&s->intents, a->data, sizeof(s->intents));
 	}
-	return a->replica->ops->intents_set(a->replica, &s->intents);
+	return replica_run(a->replica, call_intents_set(&s->intents));
 }
 
 static int verb_made_good(struct asked *a)
 {
-	return a->replica->ops->made_good(a->replica);
+	return replica_run(a->replica, call_made_good());
 }
 
 static int verb_keep(struct asked *a)
@@ -270,7 +271,7 @@ static int verb_keep(struct asked *a)
 	if (wrap_bytes && nvme_unwrap(&a->session->secret, a->data, len_bytes,
 				      (const struct nvme_wrap *)((uint8_t *)a->data + len_bytes)))
 		return OXE_PROTO;
-	return a->replica->ops->keep(a->replica, kind, a->data, len_bytes);
+	return replica_run(a->replica, call_keep(kind, a->data, len_bytes));
 }
 
 /* ---- layers ---------------------------------------------------------------------------------------------------------------------- */
@@ -281,32 +282,32 @@ static int verb_seal(struct asked *a)
 	const char *name = name_of(a->data);
 	if (!name)
 		return malformed(a);
-	return a->replica->ops->seal(a->replica, value_of(a), &layer_id, name,
-				     le64_get(a->wire->created_wall_ns));
+	return replica_run(a->replica,
+			   call_seal(value_of(a), &layer_id, name, le64_get(a->wire->created_wall_ns)));
 }
 
 static int verb_layer_delete(struct asked *a)
 {
 	struct uuid layer_id = id_of(a->wire->id);
-	return a->replica->ops->layer_delete(a->replica, &layer_id);
+	return replica_run(a->replica, call_layer_delete(&layer_id));
 }
 
 static int verb_layer_rename(struct asked *a)
 {
 	struct uuid layer_id = id_of(a->wire->id);
 	const char *name = name_of(a->data);
-	return name ? a->replica->ops->layer_rename(a->replica, &layer_id, name) : malformed(a);
+	return name ? replica_run(a->replica, call_layer_rename(&layer_id, name)) : malformed(a);
 }
 
 static int verb_revert(struct asked *a)
 {
 	struct uuid layer_id = id_of(a->wire->id), head_id = id_of(a->wire->other_id);
-	return a->replica->ops->revert(a->replica, &layer_id, &head_id);
+	return replica_run(a->replica, call_revert(&layer_id, &head_id));
 }
 
 static int verb_grow(struct asked *a)
 {
-	int err = a->replica->ops->grow(a->replica, value_of(a));
+	int err = replica_run(a->replica, call_grow(value_of(a)));
 	if (!err)
 		a->session->size_bytes = value_of(a);
 	return err;
@@ -333,7 +334,7 @@ static int verb_layers(struct asked *a)
 {
 	size_t max = u64_min(a->data_bytes / sizeof(struct replica_wire_layer), REPLICA_LAYERS_MAX);
 	size_t count = 0, filled_count = 0;
-	int err = a->replica->ops->layers(a->replica, a->data, max, &count, &filled_count);
+	int err = replica_run(a->replica, call_layers(a->data, max, &count, &filled_count));
 	if (err)
 		return err;
 	layers_put(a->data, count);
@@ -353,8 +354,8 @@ static int verb_layer_read(struct asked *a)
 {
 	struct uuid id;
 	a->answer_bytes = a->data_bytes;
-	return a->replica->ops->layer_read(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a),
-					   a->data_bytes);
+	return replica_run(a->replica, call_layer_read(layer_or_head(a->wire->id, &id), a->data, value_of(a),
+						       a->data_bytes));
 }
 
 static void extents_put(void *data, size_t count)
@@ -380,10 +381,12 @@ static int verb_extents(struct asked *a)
 	uint64_t sectors = (value_of(a) >> REPLICA_WIRE_SECTOR_BITS) + 1;
 	if (max == 0)
 		return malformed(a);
-	const struct replica_ops *ops = a->replica->ops;
-	int err = (a->wire->opcode == REPLICA_WIRE_CHANGES ? ops->layer_changes : ops->layer_extents)(
-		a->replica, layer_or_head(a->wire->id, &id), layer_or_head(a->wire->other_id, &since_id),
+	struct replica_call call = *call_layer_extents(
+		layer_or_head(a->wire->id, &id), layer_or_head(a->wire->other_id, &since_id),
 		first * REPLICA_WIRE_LBA, sectors * REPLICA_WIRE_LBA, a->data, max, &count);
+	if (a->wire->opcode == REPLICA_WIRE_CHANGES)
+		call.verb = VERB_LAYER_CHANGES;
+	int err = replica_run(a->replica, &call);
 	if (err)
 		return err;
 	extents_put(a->data, count);
@@ -400,13 +403,14 @@ static int verb_checksums(struct asked *a)
 		return malformed(a);
 	a->answer_bytes = a->data_bytes;
 	if (a->sqe->opcode == REPLICA_WIRE_UNVERIFIED)
-		return replica_unverified(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
-					  count * REPLICA_CHECKSUM_BYTES, a->data);
+		return replica_run(a->replica, call_unverified(layer_or_head(a->wire->id, &id), value_of(a),
+							       count * REPLICA_CHECKSUM_BYTES, a->data));
 	if (a->sqe->opcode == REPLICA_WIRE_STORED_CHECKSUMS)
-		return replica_stored_checksums(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
-						count * REPLICA_CHECKSUM_BYTES, a->data);
-	return a->replica->ops->layer_checksums(a->replica, layer_or_head(a->wire->id, &id), value_of(a),
-						count * REPLICA_CHECKSUM_BYTES, a->data);
+		return replica_run(a->replica,
+				   call_stored_checksums(layer_or_head(a->wire->id, &id), value_of(a),
+							 count * REPLICA_CHECKSUM_BYTES, a->data));
+	return replica_run(a->replica, call_layer_checksums(layer_or_head(a->wire->id, &id), value_of(a),
+							    count * REPLICA_CHECKSUM_BYTES, a->data));
 }
 
 static int verb_hashes(struct asked *a)
@@ -416,30 +420,28 @@ static int verb_hashes(struct asked *a)
 	if (a->data_bytes % sizeof(struct block_hash) || len_bytes > REPLICA_WIRE_CHECKED_MAX)
 		return malformed(a);
 	a->answer_bytes = a->data_bytes;
-	return replica_layer_hashes(a->replica, layer_or_head(a->wire->id, &id), le64_get(a->wire->seed),
-				    value_of(a), len_bytes, a->data);
+	return replica_run(a->replica,
+			   call_layer_hashes(layer_or_head(a->wire->id, &id), le64_get(a->wire->seed),
+					     value_of(a), len_bytes, a->data));
 }
 
 static int verb_raw_read(struct asked *a)
 {
 	struct uuid id;
 	a->answer_bytes = POOL_BLOCK_BYTES;
-	return replica_raw_read(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a));
+	return replica_run(a->replica, call_raw_read(layer_or_head(a->wire->id, &id), a->data, value_of(a)));
 }
 
 static int verb_list(struct asked *a)
 {
-	const struct replica_ops *ops = a->replica->ops;
 	struct uuid id;
 	const struct uuid *layer_id = layer_or_head(a->wire->id, &id);
 	size_t count = 0;
-	if (!ops->list_cut)
-		return OXE_UNSUPPORTED;
 	if (a->sqe->opcode == REPLICA_WIRE_LIST_CUT)
-		return ops->list_cut(a->replica, a->data);
+		return replica_run(a->replica, call_list_cut(a->data));
 	if (a->sqe->opcode == REPLICA_WIRE_LIST_KEEP)
-		return ops->list_keep(a->replica, &id);
-	const int err = ops->list_read(a->replica, layer_id, value_of(a), a->data, &count);
+		return replica_run(a->replica, call_list_keep(&id));
+	const int err = replica_run(a->replica, call_list_read(layer_id, value_of(a), a->data, &count));
 	a->answer_bytes = (uint32_t)(count * sizeof(struct recent_entry));
 	a->result = count;
 	return err;
@@ -448,7 +450,7 @@ static int verb_list(struct asked *a)
 static int verb_space(struct asked *a)
 {
 	enum replica_space space = REPLICA_HAS_SPACE;
-	int err = replica_space(a->replica, &space);
+	int err = replica_run(a->replica, call_space(&space));
 	a->result = space;
 	return err;
 }
@@ -457,7 +459,7 @@ static int verb_usage(struct asked *a)
 {
 	struct uuid layer_id = id_of(a->wire->id);
 	struct snapshot_usage usage;
-	int err = a->replica->ops->layer_usage(a->replica, &layer_id, &usage);
+	int err = replica_run(a->replica, call_layer_usage(&layer_id, &usage));
 	if (err)
 		return err;
 	struct replica_wire_usage w = {.referenced_bytes = le64_of(usage.referenced_bytes),
@@ -473,7 +475,7 @@ static int verb_usage(struct asked *a)
 static int verb_join_begin(struct asked *a)
 {
 	struct uuid join_id = id_of(a->wire->id);
-	int err = a->replica->ops->join_begin(a->replica, &join_id, value_of(a));
+	int err = replica_run(a->replica, call_join_begin(&join_id, value_of(a)));
 	if (!err)
 		a->session->size_bytes = value_of(a);
 	return err;
@@ -481,34 +483,34 @@ static int verb_join_begin(struct asked *a)
 
 static int verb_fill(struct asked *a)
 {
-	return a->replica->ops->fill(a->replica, a->data, value_of(a), a->data_bytes);
+	return replica_run(a->replica, call_fill(a->data, value_of(a), a->data_bytes));
 }
 
 static int verb_fill_zeroes(struct asked *a)
 {
-	return a->replica->ops->fill(a->replica, NULL, value_of(a), le64_get(a->wire->len_bytes));
+	return replica_run(a->replica, call_fill(NULL, value_of(a), le64_get(a->wire->len_bytes)));
 }
 
 /* An id that is not nil says that it is the old head's. */
 static int verb_lose(struct asked *a)
 {
 	struct uuid is_fill = id_of(a->wire->id);
-	return a->replica->ops->lose(a->replica, value_of(a), le64_get(a->wire->len_bytes),
-				     !uuid_is_nil(&is_fill));
+	return replica_run(a->replica,
+			   call_lose(value_of(a), le64_get(a->wire->len_bytes), !uuid_is_nil(&is_fill)));
 }
 
 static int verb_repair(struct asked *a)
 {
 	struct uuid id;
-	return replica_repair(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a),
-			      a->data_bytes);
+	return replica_run(a->replica,
+			   call_repair(layer_or_head(a->wire->id, &id), a->data, value_of(a), a->data_bytes));
 }
 
 static int verb_replace(struct asked *a)
 {
 	struct uuid id;
-	return replica_replace(a->replica, layer_or_head(a->wire->id, &id), a->data, value_of(a),
-			       a->data_bytes);
+	return replica_run(a->replica, call_replace(layer_or_head(a->wire->id, &id), a->data, value_of(a),
+						    a->data_bytes));
 }
 
 static int verb_lose_with_checksums(struct asked *a)
@@ -517,8 +519,8 @@ static int verb_lose_with_checksums(struct asked *a)
 	uint64_t len_bytes = a->data_bytes / sizeof(uint32_t) * REPLICA_CHECKSUM_BYTES;
 	if (a->data_bytes % sizeof(uint32_t) || len_bytes > REPLICA_WIRE_CHECKED_MAX)
 		return malformed(a);
-	return replica_lose_with_checksums(a->replica, a->data, value_of(a), len_bytes,
-					   !uuid_is_nil(&is_fill));
+	return replica_run(a->replica,
+			   call_lose_with_checksums(a->data, value_of(a), len_bytes, !uuid_is_nil(&is_fill)));
 }
 
 static int verb_accept(struct asked *a)
@@ -526,13 +528,13 @@ static int verb_accept(struct asked *a)
 	struct uuid id;
 	if (le64_get(a->wire->len_bytes) > REPLICA_WIRE_CHECKED_MAX)
 		return malformed(a);
-	return replica_repair(a->replica, layer_or_head(a->wire->id, &id), NULL, value_of(a),
-			      le64_get(a->wire->len_bytes));
+	return replica_run(a->replica, call_repair(layer_or_head(a->wire->id, &id), NULL, value_of(a),
+						   le64_get(a->wire->len_bytes)));
 }
 
 static int verb_fill_grow(struct asked *a)
 {
-	return a->replica->ops->fill_grow(a->replica, value_of(a));
+	return replica_run(a->replica, call_fill_grow(value_of(a)));
 }
 
 static int verb_fill_seal(struct asked *a)
@@ -541,12 +543,12 @@ static int verb_fill_seal(struct asked *a)
 	const char *name = name_of(a->data);
 	if (!name)
 		return malformed(a);
-	return a->replica->ops->fill_seal(a->replica, &layer_id, name, le64_get(a->wire->created_wall_ns));
+	return replica_run(a->replica, call_fill_seal(&layer_id, name, le64_get(a->wire->created_wall_ns)));
 }
 
 static int verb_join_end(struct asked *a)
 {
-	return a->replica->ops->join_end(a->replica);
+	return replica_run(a->replica, call_join_end());
 }
 
 /* ---- which ----------------------------------------------------------------------------------------------------------------------- */

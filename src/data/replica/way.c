@@ -1,6 +1,8 @@
 /* way.c: see way.h. */
 #include "data/replica/way.h"
 
+#include "data/replica/call.h"
+
 #include <stdio.h>
 
 /* A node behind an address. */
@@ -94,264 +96,34 @@ static void behind_return(struct rt *caller)
 		fiber_move(caller);
 }
 
-/* A call of what is behind, which it names as `behind_`. */
-#define THROUGH_CALL(r, call)                                                                                \
-	({                                                                                                   \
-		struct way *way_ = way_of(r);                                                                \
-		RT_VISIT(way_->ways->rt);                                                                    \
-		int err_ = way_enter(way_);                                                                  \
-		if (!err_) {                                                                                 \
-			struct replica *behind_ = way_->behind;                                              \
-			struct rt *caller_ = behind_visit(way_);                                             \
-			err_ = call;                                                                         \
-			behind_return(caller_);                                                              \
-			err_ = way_leave(way_, err_);                                                        \
-		}                                                                                            \
-		err_;                                                                                        \
-	})
-
-/* A verb with its arguments, carried to what is behind. */
-#define THROUGH(r, verb, ...) THROUGH_CALL(r, behind_->ops->verb(behind_, ##__VA_ARGS__))
-
-static int way_ping(struct replica *r, uint64_t lease_ns)
+static inline int way_pass(struct way *w, const struct replica_call *call)
 {
-	return THROUGH(r, ping, lease_ns);
+	RT_VISIT(w->ways->rt);
+	int err = way_enter(w);
+	if (err)
+		return err;
+	struct replica *behind = w->behind;
+	struct rt *caller = behind_visit(w);
+	err = replica_run(behind, call);
+	behind_return(caller);
+	return way_leave(w, err);
 }
 
-static struct volume_spec named_there(const struct volume_spec *spec)
+/* A create or a clone: the volume gets the name that replicas have in their pool. */
+__attribute__((noinline)) static int way_create(struct way *w, const struct replica_call *call)
 {
-	struct volume_spec named = *spec;
-	way_copy_name(&spec->id, named.name);
-	return named;
+	struct volume_spec spec = *(const struct volume_spec *)call->in;
+	struct replica_call named = *call;
+	way_copy_name(&spec.id, spec.name);
+	named.in = &spec;
+	return way_pass(w, &named);
 }
 
-static int way_create(struct replica *r, const struct volume_spec *spec)
+/* The caller's reactor may go on changing the regions. */
+__attribute__((noinline)) static int way_intents_set(struct way *w, const struct replica_call *call)
 {
-	struct volume_spec named = named_there(spec);
-	return THROUGH(r, create, &named);
-}
-
-static int way_clone(struct replica *r, const struct volume_spec *spec, const struct uuid *layer_id)
-{
-	struct volume_spec named = named_there(spec);
-	return THROUGH(r, clone, &named, layer_id);
-}
-
-static int way_flatten(struct replica *r, bool start)
-{
-	return THROUGH(r, flatten, start);
-}
-
-static int way_erase(struct replica *r)
-{
-	return THROUGH(r, erase);
-}
-
-static int way_read(struct replica *r, void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return THROUGH(r, read, data, offset_bytes, len_bytes);
-}
-
-static int way_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-		     unsigned vol_flags)
-{
-	return THROUGH(r, write, data, offset_bytes, len_bytes, vol_flags);
-}
-
-static int way_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
-{
-	return THROUGH(r, zero, offset_bytes, len_bytes, vol_flags);
-}
-
-static int way_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return THROUGH(r, trim, offset_bytes, len_bytes);
-}
-
-static int way_flush(struct replica *r)
-{
-	return THROUGH(r, flush);
-}
-
-static int way_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
-{
-	return THROUGH(r, lose, offset_bytes, len_bytes, is_fill);
-}
-
-static int way_repair(struct replica *r, const struct uuid *layer_id, const void *data, uint64_t offset_bytes,
-		      uint64_t len_bytes)
-{
-	return THROUGH(r, repair, layer_id, data, offset_bytes, len_bytes);
-}
-
-static int way_intents_set(struct replica *r, const struct replica_regions *regions)
-{
-	const struct replica_regions asked = *regions; /* the caller's reactor may go on changing them */
-	return THROUGH(r, intents_set, &asked);
-}
-
-static int way_list_cut(struct replica *r, const struct replica_cut *cut)
-{
-	return THROUGH(r, list_cut, cut);
-}
-
-static int way_list_keep(struct replica *r, const struct uuid *layer_id)
-{
-	return THROUGH(r, list_keep, layer_id);
-}
-
-static int way_list_read(struct replica *r, const struct uuid *layer_id, uint64_t first,
-			 struct recent_entry *entries, size_t *count)
-{
-	return THROUGH(r, list_read, layer_id, first, entries, count);
-}
-
-static int way_made_good(struct replica *r)
-{
-	return THROUGH(r, made_good);
-}
-
-static int way_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
-{
-	return THROUGH(r, keep, kind, data, len_bytes);
-}
-
-static int way_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
-		    uint64_t created_wall_ns)
-{
-	return THROUGH(r, seal, epoch, layer_id, name, created_wall_ns);
-}
-
-static int way_layer_delete(struct replica *r, const struct uuid *layer_id)
-{
-	return THROUGH(r, layer_delete, layer_id);
-}
-
-static int way_layer_rename(struct replica *r, const struct uuid *layer_id, const char *name)
-{
-	return THROUGH(r, layer_rename, layer_id, name);
-}
-
-static int way_revert(struct replica *r, const struct uuid *layer_id, const struct uuid *head_id)
-{
-	return THROUGH(r, revert, layer_id, head_id);
-}
-
-static int way_grow(struct replica *r, uint64_t size_bytes)
-{
-	return THROUGH(r, grow, size_bytes);
-}
-
-static int way_layers(struct replica *r, struct replica_layer *layers, size_t max, size_t *count,
-		      size_t *filled_count)
-{
-	return THROUGH(r, layers, layers, max, count, filled_count);
-}
-
-static int way_layer_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes,
-			  uint64_t len_bytes)
-{
-	return THROUGH(r, layer_read, layer_id, data, offset_bytes, len_bytes);
-}
-
-static int way_layer_extents(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			     size_t max_extents, size_t *extent_count)
-{
-	return THROUGH(r, layer_extents, layer_id, since_id, offset_bytes, len_bytes, extents, max_extents,
-		       extent_count);
-}
-
-static int way_layer_changes(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			     uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
-			     size_t max_extents, size_t *extent_count)
-{
-	return THROUGH(r, layer_changes, layer_id, since_id, offset_bytes, len_bytes, extents, max_extents,
-		       extent_count);
-}
-
-static int way_layer_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-			       uint64_t len_bytes, uint32_t *crcs)
-{
-	return THROUGH(r, layer_checksums, layer_id, offset_bytes, len_bytes, crcs);
-}
-
-static int way_layer_hashes(struct replica *r, const struct uuid *layer_id, uint64_t seed,
-			    uint64_t offset_bytes, uint64_t len_bytes, struct block_hash *hashes)
-{
-	return THROUGH_CALL(r,
-			    replica_layer_hashes(behind_, layer_id, seed, offset_bytes, len_bytes, hashes));
-}
-
-static int way_raw_read(struct replica *r, const struct uuid *layer_id, void *data, uint64_t offset_bytes)
-{
-	return THROUGH_CALL(r, replica_raw_read(behind_, layer_id, data, offset_bytes));
-}
-
-static int way_unverified(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-			  uint64_t len_bytes, uint32_t *sums)
-{
-	return THROUGH_CALL(r, replica_unverified(behind_, layer_id, offset_bytes, len_bytes, sums));
-}
-
-static int way_replace(struct replica *r, const struct uuid *layer_id, const void *data,
-		       uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return THROUGH_CALL(r, replica_replace(behind_, layer_id, data, offset_bytes, len_bytes));
-}
-
-static int way_stored_checksums(struct replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
-				uint64_t len_bytes, uint32_t *sums)
-{
-	return THROUGH_CALL(r, replica_stored_checksums(behind_, layer_id, offset_bytes, len_bytes, sums));
-}
-
-static int way_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-				   uint64_t len_bytes, bool is_fill)
-{
-	return THROUGH_CALL(r, replica_lose_with_checksums(behind_, sums, offset_bytes, len_bytes, is_fill));
-}
-
-static int way_unchanged_skip(struct replica *r, const struct uuid *layer_id, const struct uuid *since_id,
-			      uint64_t offset_bytes, uint64_t *next_bytes)
-{
-	return THROUGH_CALL(r, replica_unchanged_skip(behind_, layer_id, since_id, offset_bytes, next_bytes));
-}
-
-static int way_space(struct replica *r, enum replica_space *out)
-{
-	return THROUGH_CALL(r, replica_space(behind_, out));
-}
-
-static int way_layer_usage(struct replica *r, const struct uuid *layer_id, struct snapshot_usage *out)
-{
-	return THROUGH(r, layer_usage, layer_id, out);
-}
-
-static int way_join_begin(struct replica *r, const struct uuid *join_id, uint64_t size_bytes)
-{
-	return THROUGH(r, join_begin, join_id, size_bytes);
-}
-
-static int way_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return THROUGH(r, fill, data, offset_bytes, len_bytes);
-}
-
-static int way_fill_grow(struct replica *r, uint64_t size_bytes)
-{
-	return THROUGH(r, fill_grow, size_bytes);
-}
-
-static int way_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
-			 uint64_t created_wall_ns)
-{
-	return THROUGH(r, fill_seal, layer_id, name, created_wall_ns);
-}
-
-static int way_join_end(struct replica *r)
-{
-	return THROUGH(r, join_end);
+	const struct replica_regions asked = *(const struct replica_regions *)call->in;
+	return way_pass(w, call_intents_set(&asked));
 }
 
 /* ---- where it leads ------------------------------------------------------------------------------------------------------- */
@@ -463,8 +235,7 @@ static int way_find(struct way *w)
 }
 
 /* Thousands of handshakes at once would all time out on a busy node, and be tried again for ever. */
-static int open_in_turn(struct way *w, uint64_t epoch, const struct uuid *engine_id,
-			struct replica_state *out)
+static int open_in_turn(struct way *w, const struct replica_call *call)
 {
 	struct open_queue *q = NULL, *other;
 	list_for_each (other, &w->ways->open_queues, link)
@@ -483,7 +254,7 @@ static int open_in_turn(struct way *w, uint64_t epoch, const struct uuid *engine
 	int err = OXE_NOTREADY;
 	if (q->running < WAY_OPENS_MAX) {
 		q->running++;
-		err = THROUGH(&w->base, open, epoch, engine_id, out);
+		err = way_pass(w, call);
 		q->running--;
 		waitq_wake_one(&q->turn);
 	}
@@ -494,21 +265,34 @@ static int open_in_turn(struct way *w, uint64_t epoch, const struct uuid *engine
 	return err;
 }
 
-static int way_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
-		    struct replica_state *out)
+__attribute__((noinline)) static int way_open(struct way *w, const struct replica_call *call)
 {
-	struct way *w = way_of(r);
-	*out = (struct replica_state){0};
+	*(struct replica_state *)call->out = (struct replica_state){0};
 	RT_VISIT(w->ways->rt);
 	int err = way_find(w);
 	if (!err)
-		err = w->peer ? open_in_turn(w, epoch, engine_id, out)
-			      : THROUGH(r, open, epoch, engine_id, out);
+		err = w->peer ? open_in_turn(w, call) : way_pass(w, call);
 	if (!err)
 		w->lost_since_wall_ns = 0;
 	else if (!w->lost_since_wall_ns)
 		w->lost_since_wall_ns = rt_wall_ns(w->ways->rt);
 	return err;
+}
+
+/* The three special cases are not inlined, so that a write does not pay for their stack frames. */
+static int way_call(struct replica *r, const struct replica_call *call)
+{
+	switch (call->verb) {
+	case VERB_OPEN:
+		return way_open(way_of(r), call);
+	case VERB_CREATE:
+	case VERB_CLONE:
+		return way_create(way_of(r), call);
+	case VERB_INTENTS_SET:
+		return way_intents_set(way_of(r), call);
+	default:
+		return way_pass(way_of(r), call);
+	}
 }
 
 static void way_abort(struct replica *r)
@@ -532,53 +316,7 @@ static void way_close(struct replica *r)
 		free(w);
 }
 
-static const struct replica_ops way_ops = {
-	.open = way_open,
-	.ping = way_ping,
-	.create = way_create,
-	.clone = way_clone,
-	.flatten = way_flatten,
-	.erase = way_erase,
-	.read = way_read,
-	.write = way_write,
-	.zero = way_zero,
-	.trim = way_trim,
-	.flush = way_flush,
-	.lose = way_lose,
-	.repair = way_repair,
-	.unverified = way_unverified,
-	.replace = way_replace,
-	.stored_checksums = way_stored_checksums,
-	.lose_with_checksums = way_lose_with_checksums,
-	.intents_set = way_intents_set,
-	.made_good = way_made_good,
-	.list_cut = way_list_cut,
-	.list_keep = way_list_keep,
-	.list_read = way_list_read,
-	.keep = way_keep,
-	.seal = way_seal,
-	.layer_delete = way_layer_delete,
-	.layer_rename = way_layer_rename,
-	.revert = way_revert,
-	.grow = way_grow,
-	.layers = way_layers,
-	.layer_read = way_layer_read,
-	.layer_extents = way_layer_extents,
-	.layer_changes = way_layer_changes,
-	.unchanged_skip = way_unchanged_skip,
-	.layer_checksums = way_layer_checksums,
-	.layer_hashes = way_layer_hashes,
-	.raw_read = way_raw_read,
-	.space = way_space,
-	.layer_usage = way_layer_usage,
-	.join_begin = way_join_begin,
-	.fill = way_fill,
-	.fill_grow = way_fill_grow,
-	.fill_seal = way_fill_seal,
-	.join_end = way_join_end,
-	.abort = way_abort,
-	.close = way_close,
-};
+static const struct replica_ops way_ops = {.call = way_call, .abort = way_abort, .close = way_close};
 
 /* ---- all of them ------------------------------------------------------------------------------------------------------------ */
 

@@ -1,5 +1,6 @@
 /* way_test.c: a way to a copy leads where the copy is now, and lets go of where it was. */
 #include "base/test.h"
+#include "data/replica/call.h"
 #include "data/replica/way.h"
 #include "sim/sim.h"
 
@@ -23,33 +24,16 @@ static struct {
 	bool done;
 } w;
 
-static int far_call(void)
+static int far_call(struct replica *r, const struct replica_call *call)
 {
+	(void)r;
+	if (call->verb == VERB_CREATE)
+		snprintf(w.name, sizeof(w.name), "%s", ((const struct volume_spec *)call->in)->name);
 	w.calls++;
 	w.most_running = (uint32_t)u64_max(w.most_running, ++w.running);
 	fiber_sleep(10 * NS_PER_MS + w.extra_ns);
 	w.running--;
 	return w.answer;
-}
-
-static int far_open(struct replica *r, uint64_t epoch, const struct uuid *engine, struct replica_state *out)
-{
-	(void)r, (void)epoch, (void)engine, (void)out;
-	return far_call();
-}
-
-static int far_ping(struct replica *r, uint64_t lease_ns)
-{
-	(void)lease_ns;
-	(void)r;
-	return far_call();
-}
-
-static int far_create(struct replica *r, const struct volume_spec *spec)
-{
-	(void)r;
-	snprintf(w.name, sizeof(w.name), "%s", spec->name);
-	return far_call();
 }
 
 static void far_close(struct replica *r)
@@ -59,8 +43,7 @@ static void far_close(struct replica *r)
 	free(f);
 }
 
-static const struct replica_ops far_ops = {
-	.open = far_open, .ping = far_ping, .create = far_create, .close = far_close};
+static const struct replica_ops far_ops = {.call = far_call, .close = far_close};
 
 static struct replica *far_new(void *ctx, struct ways *ways, const char *address, const struct uuid *pool,
 			       const struct uuid *volume)
@@ -85,7 +68,7 @@ static void look(void *ctx, const struct uuid *pool, struct way_place *out)
 static int open_it(struct replica *r)
 {
 	struct replica_state *state = mem_zalloc(sizeof(*state));
-	int err = r->ops->open(r, 1, &engine_id, state);
+	int err = replica_run(r, call_open(1, &engine_id, state));
 	free(state);
 	return err;
 }
@@ -121,13 +104,13 @@ static void unknown(struct replica *r)
 	struct way_status s;
 	snprintf(w.place.why, sizeof(w.place.why), "no node has it");
 	CHECK(open_it(r) == OXE_NOTREADY);
-	CHECK(r->ops->ping(r, 0) == OXE_CLOSED);
+	CHECK(replica_run(r, call_ping(0)) == OXE_CLOSED);
 	way_status(&w.ways, &pool_id, &volume_id, &s);
 	CHECK(s.is_there && s.lost_since_wall_ns != 0);
 	CHECK_STR(s.why, "no node has it");
 	snprintf(w.place.address, sizeof(w.place.address), "tcp:b:1");
 	CHECK_OK(open_it(r));
-	CHECK_OK(r->ops->ping(r, 0));
+	CHECK_OK(replica_run(r, call_ping(0)));
 	way_status(&w.ways, &pool_id, &volume_id, &s);
 	CHECK(s.lost_since_wall_ns == 0);
 	CHECK(w.made == 1);
@@ -145,7 +128,7 @@ static void moves(struct replica *r)
 	CHECK_OK(open_it(r));
 	CHECK(w.made == 1);
 	snprintf(w.place.address, sizeof(w.place.address), "tcp:c:1");
-	CHECK_OK(r->ops->ping(r, 0)); /* a session goes on where it is */
+	CHECK_OK(replica_run(r, call_ping(0))); /* a session goes on where it is */
 	CHECK(w.made == 1);
 	CHECK_OK(open_it(r));
 	CHECK(w.made == 2 && w.left == 1);
@@ -198,7 +181,7 @@ static int under_way_err = -1;
 static void ping_main(void *arg)
 {
 	struct replica *r = arg;
-	under_way_err = r->ops->ping(r, 0);
+	under_way_err = replica_run(r, call_ping(0));
 }
 
 static void waits(struct replica *r)
@@ -225,13 +208,13 @@ static void named(struct replica *r)
 	char wanted[POOL_NAME_MAX + 1], text[UUID_TEXT_LEN + 1];
 	snprintf(w.place.address, sizeof(w.place.address), "tcp:b:1");
 	CHECK_OK(open_it(r));
-	CHECK_OK(r->ops->create(r, &spec));
+	CHECK_OK(replica_run(r, call_create(&spec)));
 	snprintf(wanted, sizeof(wanted), "~copy-%s", uuid_format(&volume_id, text));
 	CHECK_STR(w.name, wanted);
 	CHECK_OK(pool_system_name_check(w.name));
 	w.answer = OXE_INDOUBT;
 	struct way_status s;
-	CHECK(r->ops->ping(r, 0) == OXE_INDOUBT);
+	CHECK(replica_run(r, call_ping(0)) == OXE_INDOUBT);
 	way_status(&w.ways, &pool_id, &volume_id, &s);
 	CHECK(s.lost_since_wall_ns != 0);
 }

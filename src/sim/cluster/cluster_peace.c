@@ -70,8 +70,8 @@ static bool range_next(const struct cluster_volume *v, struct lost_range *range,
 static int layer_read(void *ctx, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct layer_of *l = ctx;
-	return l->copy->ops->layer_read(l->copy, l->layer ? &l->layer->id : NULL, data, offset_bytes,
-					len_bytes);
+	return replica_run(l->copy,
+			   call_layer_read(l->layer ? &l->layer->id : NULL, data, offset_bytes, len_bytes));
 }
 
 /* What only one of them has lost differs from nothing. */
@@ -122,8 +122,8 @@ static int gap_check(struct run *r, struct layer_of *l, uint64_t at, uint64_t en
 	while (at < end && !r->cluster.failed) {
 		struct vol_extent extent;
 		size_t count = 0;
-		int err = l->copy->ops->layer_extents(l->copy, l->layer ? &l->layer->id : NULL, NULL, at,
-						      end - at, &extent, 1, &count);
+		int err = replica_run(l->copy, call_layer_extents(l->layer ? &l->layer->id : NULL, NULL, at,
+								  end - at, &extent, 1, &count));
 		if (err || count == 0)
 			return err ? err : OXE_PROTO;
 		if (!(extent.flags & VOL_EXTENT_ZERO)) {
@@ -300,13 +300,13 @@ static int copies_compare(struct run *r, struct cluster_volume *v)
 		if (!e)
 			continue;
 		struct replica *c = copies[copy_count++] = replica_local_new(n->door, &v->id);
-		err = c->ops->open(c, v->view.epoch + 1, &me, state);
+		err = replica_run(c, call_open(v->view.epoch + 1, &me, state));
 		if (!err)
 			state_check(r, v, n, state);
 	}
 	for (uint32_t i = 0; !err && i < copy_count && !r->cluster.failed; i++) {
-		err = copies[i]->ops->layers(copies[i], layers[i > 0], REPLICA_LAYERS_MAX, &counts[i > 0],
-					     NULL);
+		err = replica_run(copies[i],
+				  call_layers(layers[i > 0], REPLICA_LAYERS_MAX, &counts[i > 0], NULL));
 		if (!err)
 			names_check(r, v, layers[i > 0], counts[i > 0]);
 		if (!err)

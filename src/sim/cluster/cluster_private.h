@@ -10,6 +10,7 @@
 
 #include "base/log.h"
 #include "data/export/engine.h"
+#include "data/replica/call.h"
 #include "sim/cluster/cluster.h"
 #include "sim/cluster/cluster_run.h"
 #include "sim/cluster/cluster_shape.h"
@@ -152,7 +153,7 @@ struct cluster_engine {
 
 /* Between an engine and one of its replicas (cluster_probe.c). */
 struct replica_probe {
-	struct replica_ops ops; /* the replica's own, but for those that are watched */
+	struct replica_ops ops; /* the replica's own, but for `call` */
 	const struct replica_ops *real;
 	struct cluster_engine *engine;
 	const struct cluster_node *node;
@@ -371,9 +372,8 @@ uint32_t quorum_needed(const struct run *r, const struct cluster_engine *e, cons
 
 /* ---- cluster_refuse.c ---- */
 
-void refusals_attach(struct replica_ops *ops);
-/* 0: the seal goes on to the replica. Suspends. */
-OX_CHECKED int refusal_of_seal(struct replica *r, const struct uuid *layer_id);
+/* 0: the call goes on to the replica. Suspends. */
+OX_CHECKED int refusal_of_call(struct replica *r, const struct replica_call *call);
 
 /* ---- cluster_hosts.c ---- */
 

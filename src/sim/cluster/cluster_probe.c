@@ -15,14 +15,19 @@
 
 #define WINDOW_BYTES (256 * KiB) /* of a rebuild */
 
-static int probe_open(struct replica *r, uint64_t epoch, const struct uuid *engine_id,
-		      struct replica_state *out)
+static int probe_pass(struct replica *r, const struct replica_call *call)
 {
+	return refusal_of_call(r, call) ?: probe_of(r)->real->call(r, call);
+}
+
+static int probe_open(struct replica *r, const struct replica_call *call)
+{
+	struct replica_state *out = call->out;
 	struct replica_probe *p = probe_of(r);
 	struct cluster_volume *v = p->engine->volume;
 	uint64_t asked = history_now(v->history);
-	int err = p->real->open(r, epoch, engine_id, out);
-	if (!err && epoch) { /* without an epoch it only looks */
+	int err = probe_pass(r, call);
+	if (!err && call->number) { /* without an epoch it only looks */
 		p->incarnation = p->node->incarnation;
 		p->opened = history_now(v->history);
 		v->open_asked[p->node->index] = u64_max(v->open_asked[p->node->index], asked);
@@ -33,14 +38,15 @@ static int probe_open(struct replica *r, uint64_t epoch, const struct uuid *engi
 	return err;
 }
 
-static int probe_intents_set(struct replica *r, const struct replica_regions *regions)
+static int probe_intents_set(struct replica *r, const struct replica_call *call)
 {
+	const struct replica_regions *regions = call->in;
 	struct replica_probe *p = probe_of(r);
 	struct replica_regions asked = *regions;
 	unsigned shift = replica_region_shift(mirror_size_bytes(p->engine->mirror));
 	p->engine->replica_changes++;
 	p->has_list = false;
-	int err = p->real->intents_set(r, regions);
+	int err = probe_pass(r, call);
 	if (!err) {
 		p->intents = asked;
 		p->shift = shift;
@@ -48,12 +54,12 @@ static int probe_intents_set(struct replica *r, const struct replica_regions *re
 	return err;
 }
 
-static int probe_list_cut(struct replica *r, const struct replica_cut *cut)
+static int probe_list_cut(struct replica *r, const struct replica_call *call)
 {
 	struct replica_probe *p = probe_of(r);
 	p->engine->replica_changes++;
 	p->intents = (struct replica_regions){{0}};
-	const int err = p->real->list_cut(r, cut);
+	const int err = probe_pass(r, call);
 	p->has_list |= !err;
 	return err;
 }
@@ -106,9 +112,12 @@ static bool session_is_over(const struct replica *r)
 	return p->engine->volume->open_asked[p->node->index] > p->opened;
 }
 
-static int fence_check(const struct replica *r, bool was_over, int err)
+/* A change must fail once another engine has opened the replica. */
+static int probe_change(struct replica *r, const struct replica_call *call)
 {
 	const struct replica_probe *p = probe_of(r);
+	const bool was_over = session_is_over(r);
+	const int err = probe_pass(r, call);
 	p->engine->replica_changes++;
 	if (was_over && !err)
 		cluster_fail(
@@ -118,80 +127,15 @@ static int fence_check(const struct replica *r, bool was_over, int err)
 	return err;
 }
 
-static int probe_seal(struct replica *r, uint64_t epoch, const struct uuid *layer_id, const char *name,
-		      uint64_t created_wall_ns)
-{
-	bool was_over = session_is_over(r);
-	int err = refusal_of_seal(r, layer_id);
-	if (!err)
-		err = probe_of(r)->real->seal(r, epoch, layer_id, name, created_wall_ns);
-	return fence_check(r, was_over, err);
-}
-
-static int probe_write(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
-		       unsigned vol_flags)
-{
-	change_check(r, offset_bytes, len_bytes);
-	ailment_write(probe_of(r)->engine, probe_of(r)->node->index);
-	bool was_over = session_is_over(r);
-	return fence_check(r, was_over,
-			   probe_of(r)->real->write(r, data, offset_bytes, len_bytes, vol_flags));
-}
-
-static int probe_zero(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags)
-{
-	change_check(r, offset_bytes, len_bytes);
-	bool was_over = session_is_over(r);
-	return fence_check(r, was_over, probe_of(r)->real->zero(r, offset_bytes, len_bytes, vol_flags));
-}
-
-static int probe_trim(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	change_check(r, offset_bytes, len_bytes);
-	bool was_over = session_is_over(r);
-	return fence_check(r, was_over, probe_of(r)->real->trim(r, offset_bytes, len_bytes));
-}
-
-static int probe_lose(struct replica *r, uint64_t offset_bytes, uint64_t len_bytes, bool is_fill)
+static int probe_repair(struct replica *r, const struct replica_call *call)
 {
 	struct replica_probe *p = probe_of(r);
-	bool was_over = session_is_over(r);
-	if (p->node->is_old)
-		lost_marked(p->engine->volume, p->node, offset_bytes, len_bytes);
-	return fence_check(r, was_over, p->real->lose(r, offset_bytes, len_bytes, is_fill));
-}
-
-static int probe_lose_with_checksums(struct replica *r, const uint32_t *sums, uint64_t offset_bytes,
-				     uint64_t len_bytes, bool is_fill)
-{
-	bool was_over = session_is_over(r);
-	return fence_check(r, was_over,
-			   probe_of(r)->real->lose_with_checksums(r, sums, offset_bytes, len_bytes, is_fill));
-}
-
-static int probe_repair(struct replica *r, const struct uuid *layer_id, const void *data,
-			uint64_t offset_bytes, uint64_t len_bytes)
-{
-	struct replica_probe *p = probe_of(r);
-	if (!data && view_count(&p->engine->volume->view, VIEW_MEMBER) == 1)
-		decay_accepted(the_run, p->engine, p->node, offset_bytes);
-	const int err = p->real->repair(r, layer_id, data, offset_bytes, len_bytes);
-	if (!err && data && len_bytes == POOL_BLOCK_BYTES && placeholder_has_candidate(data))
-		lost_unproven(p->engine->volume, p->node, offset_bytes);
+	if (!call->in && view_count(&p->engine->volume->view, VIEW_MEMBER) == 1)
+		decay_accepted(the_run, p->engine, p->node, call->offset_bytes);
+	const int err = probe_pass(r, call);
+	if (!err && call->in && call->len_bytes == POOL_BLOCK_BYTES && placeholder_has_candidate(call->in))
+		lost_unproven(p->engine->volume, p->node, call->offset_bytes);
 	return err;
-}
-
-static int probe_flush(struct replica *r)
-{
-	bool was_over = session_is_over(r);
-	return fence_check(r, was_over, probe_of(r)->real->flush(r));
-}
-
-static int probe_keep(struct replica *r, unsigned kind, const void *data, uint32_t len_bytes)
-{
-	probe_of(r)->was_sent_note |= kind == POOL_NOTE_ACCESS;
-	bool was_over = session_is_over(r);
-	return fence_check(r, was_over, probe_of(r)->real->keep(r, kind, data, len_bytes));
 }
 
 /* False: the replica is no longer one of the volume's. */
@@ -208,21 +152,13 @@ static bool replica_status_get(const struct replica *r, struct mirror_copy_statu
 }
 
 /* The first call for each layer. */
-static int probe_fill_grow(struct replica *r, uint64_t size_bytes)
+static int probe_fill_grow(struct replica *r, const struct replica_call *call)
 {
 	struct replica_probe *p = probe_of(r);
 	p->fill_begin_ns = rt_now_exact_ns(rt_current());
 	p->fill_sent_bytes = 0;
 	(void)replica_status_get(r, &p->fill_before);
-	return p->real->fill_grow(r, size_bytes);
-}
-
-static int probe_fill(struct replica *r, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	struct replica_probe *p = probe_of(r);
-	bool was_over = session_is_over(r);
-	p->fill_sent_bytes += data ? len_bytes : 0;
-	return fence_check(r, was_over, p->real->fill(r, data, offset_bytes, len_bytes));
+	return probe_pass(r, call);
 }
 
 static void fill_check(const struct replica *r)
@@ -249,12 +185,50 @@ static void fill_check(const struct replica *r)
 			     (unsigned long long)(took_ns / NS_PER_MS), wrong);
 }
 
-static int probe_fill_seal(struct replica *r, const struct uuid *layer_id, const char *name,
-			   uint64_t created_wall_ns)
+static int probe_call(struct replica *r, const struct replica_call *call)
 {
-	fill_check(r);
-	int err = refusal_of_seal(r, layer_id);
-	return err ? err : probe_of(r)->real->fill_seal(r, layer_id, name, created_wall_ns);
+	struct replica_probe *p = probe_of(r);
+	switch (call->verb) {
+	case VERB_OPEN:
+		return probe_open(r, call);
+	case VERB_INTENTS_SET:
+		return probe_intents_set(r, call);
+	case VERB_LIST_CUT:
+		return probe_list_cut(r, call);
+	case VERB_REPAIR:
+		return probe_repair(r, call);
+	case VERB_FILL_GROW:
+		return probe_fill_grow(r, call);
+	case VERB_WRITE:
+	case VERB_ZERO:
+	case VERB_TRIM:
+		change_check(r, call->offset_bytes, call->len_bytes);
+		if (call->verb == VERB_WRITE)
+			ailment_write(p->engine, p->node->index);
+		return probe_change(r, call);
+	case VERB_LOSE:
+		if (p->node->is_old)
+			lost_marked(p->engine->volume, p->node, call->offset_bytes, call->len_bytes);
+		return probe_change(r, call);
+	case VERB_KEEP:
+		p->was_sent_note |= call->flags == POOL_NOTE_ACCESS;
+		return probe_change(r, call);
+	case VERB_FILL:
+		p->fill_sent_bytes += call_data_bytes(call);
+		return probe_change(r, call);
+	case VERB_SEAL:
+	case VERB_FLUSH:
+	case VERB_LOSE_WITH_CHECKSUMS:
+		return probe_change(r, call);
+	case VERB_FILL_SEAL:
+		fill_check(r);
+		return probe_pass(r, call);
+	case VERB_FLATTEN:
+		p->engine->replica_changes++;
+		return probe_pass(r, call);
+	default:
+		return probe_pass(r, call);
+	}
 }
 
 uint64_t probe_incarnation(const struct cluster_engine *e, const struct cluster_node *n)
@@ -273,22 +247,7 @@ struct replica *probe_attach(struct cluster_engine *e, const struct cluster_node
 	p->node = n;
 	p->real = replica->ops;
 	p->ops = *replica->ops;
-	p->ops.open = probe_open;
-	p->ops.intents_set = probe_intents_set;
-	p->ops.list_cut = probe_list_cut;
-	p->ops.seal = probe_seal;
-	p->ops.write = probe_write;
-	p->ops.zero = probe_zero;
-	p->ops.trim = probe_trim;
-	p->ops.lose = probe_lose;
-	p->ops.lose_with_checksums = probe_lose_with_checksums;
-	p->ops.repair = probe_repair;
-	p->ops.flush = probe_flush;
-	p->ops.keep = probe_keep;
-	p->ops.fill_grow = probe_fill_grow;
-	p->ops.fill = probe_fill;
-	p->ops.fill_seal = probe_fill_seal;
-	refusals_attach(&p->ops);
+	p->ops.call = probe_call;
 	replica->ops = &p->ops;
 	return replica;
 }

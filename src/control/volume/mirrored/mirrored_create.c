@@ -11,6 +11,7 @@
 #include "control/record/key_record.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_encryption.h"
+#include "data/replica/call.h"
 
 #include <stdio.h>
 
@@ -231,7 +232,7 @@ enum pool_probe mirrored_pool_probe(struct node *n, const struct uuid *pool_id, 
 	enum pool_probe found = PROBE_SILENT;
 	for (;;) {
 		struct replica *r = pool_way_new(n, n->options.rt, pool_id, volume_id);
-		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
+		int err = replica_run(r, call_open(0, &(struct uuid){0}, state));
 		r->ops->close(r);
 		if (!err && !state->exists)
 			found = PROBE_NOTHING;

@@ -20,6 +20,7 @@
 #include "control/record/document.h"
 #include "control/record/key_record.h"
 #include "data/export/engine_encryption.h"
+#include "data/replica/call.h"
 
 static int kept_key_decode(const struct keepsake *kept, struct mirrored_key *out)
 {
@@ -57,7 +58,7 @@ static bool replica_key_find(struct mirrored *v, const struct fact_volume *f, st
 	for (size_t i = 0; i < view.count + all_count && !is_found; i++) {
 		const struct uuid *pool_id = i < view.count ? &view.pools[i] : &all[i - view.count];
 		struct replica *r = pool_way_new(n, n->options.rt, pool_id, &v->id);
-		int err = r->ops->open(r, 0, &(struct uuid){0}, state);
+		int err = replica_run(r, call_open(0, &(struct uuid){0}, state));
 		r->ops->close(r);
 		may_exist |= err ? i < view.count : state->exists;
 		/* The restore undid a move of this replica too, so any pool may have it. */

@@ -7,6 +7,7 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "control/context/node_impl.h"
+#include "data/replica/call.h"
 #include "data/store/pool_trash.h"
 
 #define LOOK_NS (250 * NS_PER_MS) /* at the pool's record */
@@ -28,9 +29,9 @@ struct making {
 static int undelete(const struct making *m, struct replica_state *state)
 {
 	struct replica *r = m->replica;
-	int err = state->exists ? 0 : r->ops->clone(r, &m->spec, &m->entry_id);
+	int err = state->exists ? 0 : replica_run(r, call_clone(&m->spec, &m->entry_id));
 	if (!err && !state->exists)
-		err = r->ops->open(r, m->epoch, &m->spec.id, state);
+		err = replica_run(r, call_open(m->epoch, &m->spec.id, state));
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	if (!err && keepsake_decode(state->keepsake, state->keepsake_bytes, k) == 0 &&
 	    !uuid_equal(&k->view.volume_id, &m->spec.id)) {
@@ -40,7 +41,7 @@ static int undelete(const struct making *m, struct replica_state *state)
 		k->view.volume_id = m->spec.id;
 		const uint32_t len_bytes =
 			keepsake_encode(&k->view, k->record, k->record_bytes, state->keepsake);
-		err = r->ops->keep(r, KEEPSAKE_NOTE, state->keepsake, len_bytes);
+		err = replica_run(r, call_keep(KEEPSAKE_NOTE, state->keepsake, len_bytes));
 	}
 	free(k);
 	return err;
@@ -53,11 +54,12 @@ static void making_main(void *arg)
 	struct node *n = m->node;
 	struct replica *r = m->replica;
 	struct replica_state *state = mem_zalloc(sizeof(*state));
-	m->err = r->ops->open(r, m->epoch, &m->spec.id, state);
+	m->err = replica_run(r, call_open(m->epoch, &m->spec.id, state));
 	if (!m->err && !m->is_abandoned) /* else the volume may have been deleted meanwhile */
-		m->err = !uuid_is_nil(&m->entry_id)	    ? undelete(m, state)
-			 : uuid_is_nil(&m->origin_layer_id) ? r->ops->create(r, &m->spec)
-							    : r->ops->clone(r, &m->spec, &m->origin_layer_id);
+		m->err = !uuid_is_nil(&m->entry_id) ? undelete(m, state)
+			 : uuid_is_nil(&m->origin_layer_id)
+				 ? replica_run(r, call_create(&m->spec))
+				 : replica_run(r, call_clone(&m->spec, &m->origin_layer_id));
 	m->replica = NULL;
 	r->ops->close(r);
 	free(state);

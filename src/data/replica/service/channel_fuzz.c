@@ -177,11 +177,11 @@ static void call_main(void *arg)
 	size_t len_bytes = how & 4 ? DATA_MAX_BYTES : 4096;
 	void *data = mem_zalloc(len_bytes); /* freed on return, so that a late use is seen */
 	if (how % 4 == 0)
-		(void)!r->ops->ping(r, 0);
+		(void)!replica_run(r, call_ping(0));
 	else if (how % 4 == 1)
-		(void)!r->ops->write(r, data, 0, len_bytes, 0);
+		(void)!replica_run(r, call_write(data, 0, len_bytes, 0));
 	else
-		(void)!r->ops->read(r, data, 0, len_bytes);
+		(void)!replica_run(r, call_read(data, 0, len_bytes));
 	free(data);
 	group_done(&f.fibers);
 }
@@ -198,7 +198,7 @@ static void any_server(void)
 		uint8_t what = (uint8_t)take(&f.in, 1);
 		struct replica *r = replicas[what % REPLICAS];
 		if (what < 64) {
-			(void)!r->ops->open(r, 1, &pool_id, &state);
+			(void)!replica_run(r, call_open(1, &pool_id, &state));
 		} else if (what < 80) {
 			r->ops->abort(r);
 		} else if (what < 128) {
