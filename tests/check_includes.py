@@ -1,5 +1,6 @@
 #!/usr/bin/python3
 """Each room includes only the rooms the design lets it (docs/internals/architecture.md, "Source layout"), and nothing runs in circles.
+Only src/base/peer_features.h says which release or protocol level has a feature.
 
     tests/check_includes.py [ROOT]        complain as `file:line: rule`, status 1 if there is anything
     tests/check_includes.py --self-test   plant each fault in a scratch tree and see that it is named
@@ -164,6 +165,24 @@ MADE = {"src/control/csi/csi.pb-c.h": "src/control/csi/csi.proto"}
 
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^">]+)[">]')
 
+# A release or a protocol level, compared with a constant.
+LEVEL = r"(RELEASE_\d\w*|REPLICA_WIRE_MINOR\b|(WIRE_)?FEATURE_\w+)"
+LEVEL_COMPARISON = re.compile(rf"( [<>]=?|[=!]=)\s+{LEVEL}|\b{LEVEL}\s+([<>]=?|[=!]=)\s"
+                              r"| [<>]=?\s+RELEASE_CURRENT|(\brelease|[>.]minor)\)?\s+([<>]=?|[=!]=)\s+\d")
+ASKS_FOR_FEATURES = ("src/control/", "src/data/", "src/daemon/")
+FINDS_RELEASES = "src/control/api/api_releases.c"  # it works out which release a node runs
+
+def level_complaints(root, path):
+    if not path.startswith(ASKS_FOR_FEATURES) or path == FINDS_RELEASES or OUTSIDE.search(path):
+        return
+    with open(os.path.join(root, path), encoding="utf-8") as source:
+        text = source.read()
+    if not any(word in text for word in ("RELEASE_", "release", "MINOR", "minor")):
+        return
+    for match in LEVEL_COMPARISON.finditer(text):
+        number = text.count("\n", 0, match.start()) + 1
+        yield f"{path}:{number}: this compares a release or protocol level; ask src/base/peer_features.h for a feature"
+
 def source_files(root):
     for top in ("src", "cmd", "tests"):
         for folder, _, names in os.walk(os.path.join(root, top)):
@@ -246,6 +265,7 @@ def circles(graph):
 def check(root):
     complaints, files, rooms = [], {}, {}
     for path in source_files(root):
+        complaints += level_complaints(root, path)
         for number, is_system, header in includes_of(root, path):
             if complaint := complaint_about(root, path, is_system, header):
                 complaints.append(f"{path}:{number}: {complaint}")
@@ -291,6 +311,10 @@ SAMPLES = (
     ({"cmd/m.c": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "cmd/ may not include control/node/"),
     ({"src/data/store/s.c": '#include "rt/rt_platform.h"\n', "src/rt/rt_platform.h": ""}, "is for rt, host, sim only"),
     ({"src/base/a.h": '#include "base/b.h"\n', "src/base/b.h": '#include "base/a.h"\n'}, "includes run in a circle"),
+    ({"src/control/a.c": "\nif (f->release < RELEASE_0_4)\n"}, "src/control/a.c:2: this compares a release"),
+    ({"src/control/a.c": "if (RELEASE_0_1 == f->release)\n"}, "compares a release"),
+    ({"src/data/replica/r.c": "if (le16_get(w->minor) >= 9)\n"}, "compares a release"),
+    ({"src/control/a.c": "if (!release_has(f->release, FEATURE_TRASH))\n"}, None),
     ({"src/stray/a.c": '#include "base/b.h"\n', "src/base/b.h": ""}, "in no room"),
     ({"src/base/a.c": '#include "base/gone.h"\n'}, "no file of the project"),
     ({"src/base/a.c": '#include "base/test.h"\n', "src/base/test.h": ""}, "for tests only"),

@@ -124,7 +124,7 @@ static int attachment_prepare(struct node *n, struct access *a, struct node_why 
 		return 0;
 	/* An older node would take the entry for another host's, and refuse everybody. */
 	list_for_each (f, &facts->nodes, link)
-		if (f->release < RELEASE_0_3 && !uuid_equal(&f->id, &n->id))
+		if (!release_has(f->release, FEATURE_AUTOMATIC_HOSTS) && !uuid_equal(&f->id, &n->id))
 			return why_set(why, OXE_INVAL,
 				       "hosts are added automatically once node %s runs 0.3.0 or later",
 				       f->name);

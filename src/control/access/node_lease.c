@@ -43,7 +43,7 @@ bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char
 	struct text names = {0};
 	bool is_unenforced = false;
 	list_for_each (node, &n->meta->facts.nodes, link) {
-		if (!f || node->release >= RELEASE_0_2 || uuid_equal(&node->id, &n->id))
+		if (!f || release_has(node->release, FEATURE_LEASES) || uuid_equal(&node->id, &n->id))
 			continue;
 		text_printf(&names, "%s%s", names.len_bytes ? ", " : "", node->name);
 		is_unenforced |= uuid_equal(&node->id, &f->home_id);
@@ -255,7 +255,7 @@ static int volume_look(struct node *n, const struct uuid *volume_id, char name[P
 static bool primary_enforces(const struct node *n, const struct fact_volume *f)
 {
 	const struct fact_node *primary = facts_node(&n->meta->facts, &f->home_id);
-	return primary && primary->release >= RELEASE_0_2;
+	return primary && release_has(primary->release, FEATURE_LEASES);
 }
 
 /* 0 if this node may grant the lease: it serves the volume, or the node that does knows nothing of leases. */
@@ -307,7 +307,7 @@ static int primary_release_check(const struct node *n, const struct uuid *volume
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct fact_node *primary = f ? facts_node(&n->meta->facts, &f->home_id) : NULL;
 	if ((!request->is_incoming && !request->is_forced) || lease_is_served_here(n, volume_id) ||
-	    !primary || primary->release >= RELEASE_0_3)
+	    !primary || release_has(primary->release, FEATURE_LEASE_HANDOVER))
 		return 0;
 	why_set(why, OXE_UNSUPPORTED, "the lease on %s cannot be %s: its primary, %s, runs 0.2.0 or older",
 		f->name, request->is_forced ? "taken by force" : "handed over", primary->name);
@@ -321,7 +321,7 @@ static int node_releases_check(const struct node *n, const struct uuid *volume_i
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct fact_node *node;
 	list_for_each (node, &n->meta->facts.nodes, link) {
-		if (!f || node->release >= RELEASE_0_3 || uuid_equal(&node->id, &n->id))
+		if (!f || release_has(node->release, FEATURE_LEASE_HANDOVER) || uuid_equal(&node->id, &n->id))
 			continue;
 		why_set(why, OXE_UNSUPPORTED,
 			"the lease on %s cannot be handed over: node %s runs 0.2.0 or older", f->name,

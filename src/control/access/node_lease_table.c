@@ -204,7 +204,7 @@ struct uuid node_lease_unleased_token(struct node *n, const struct uuid *volume_
 	const struct fact_node *node;
 	if (facts && facts_volume(facts, volume_id))
 		list_for_each (node, &facts->nodes, link)
-			if (node->release < RELEASE_0_4)
+			if (!release_has(node->release, FEATURE_UNLEASED_TOKENS))
 				return (struct uuid){0};
 	return lease_token_make_unleased(node_lease(n, volume_id)->generation);
 }

@@ -733,7 +733,7 @@ static void call_answer(struct call *c, struct api_reply *reply)
 			break;
 		const struct facts *facts = node_facts(c->api->node);
 		const struct fact_node *asked = facts ? facts_node(facts, &asked_id) : NULL;
-		c->is_recorded = asked && asked->release >= RELEASE_0_3;
+		c->is_recorded = asked && release_has(asked->release, FEATURE_AUDIT_TRAIL);
 		if (reply->status != 503 || hops == HOPS_MAX)
 			return;
 		call_reset(c);

@@ -148,7 +148,7 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	char node[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 120];
 	uint8_t first_digest[DIGEST_BYTES];
 	node_call(c->api->node, &node_id, node);
-	if (c->route->role == API_ADMIN && release < RELEASE_0_3) {
+	if (c->route->role == API_ADMIN && !release_has(release, FEATURE_FORWARDED_ADMIN)) {
 		snprintf(message, sizeof(message),
 			 "this is for node %s, whose older version of Oxbow takes no admin requests from "
 			 "other nodes",
@@ -169,7 +169,7 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	if (c->route->reaches_other_nodes || strstr(c->route->path, "/{pool}") ||
 	    strstr(c->route->path, "/{job}"))
 		query_remove(target, "all=");
-	if (release < RELEASE_0_4) /* it has no trash */
+	if (!release_has(release, FEATURE_TRASH)) /* it has no trash */
 		query_remove(target, "purge=");
 	request.target = target;
 	int err = ask(c->api, &node_id, !c->is_for_a_node, &request,
@@ -179,7 +179,8 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	if (!err && reason_add(reply)) {
 		snprintf(message, sizeof(message),
 			 "node %s has the volume, but runs %s, which cannot do this", node,
-			 release < RELEASE_0_2 ? "Oxbow 0.1.0" : "an older version of Oxbow");
+			 !release_has(release, FEATURE_LATER_THAN_FIRST) ? "Oxbow 0.1.0"
+									 : "an older version of Oxbow");
 		api_reply_free(reply);
 		api_reply_error(reply, 409, OXE_UNSUPPORTED, message, "upgrade that node");
 	}

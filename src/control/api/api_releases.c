@@ -47,7 +47,8 @@ static enum release release_running(struct releases *r, struct fact_sign sign)
 		return release;
 	}
 	const struct fact_node *f = facts_node(node_facts(r->api->node), &sign.id);
-	bool is_downgraded = f && f->release > RELEASE_0_2 && f->revision < sign.revision;
+	bool is_downgraded =
+		f && release_has(f->release, FEATURE_NAMED_RELEASE) && f->revision < sign.revision;
 	return is_downgraded ? RELEASE_0_1 : RELEASE_CURRENT;
 }
 

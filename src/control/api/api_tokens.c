@@ -173,7 +173,7 @@ static void older_nodes_warn(struct call *c)
 	if (!facts)
 		return;
 	list_for_each (f, &facts->nodes, link)
-		if (f->release < RELEASE_0_4)
+		if (!release_has(f->release, FEATURE_ATTACH_ROLE))
 			result_warn(c,
 				    "node %s runs a release before 0.4.0: it refuses this token, and cannot "
 				    "list or revoke it",

@@ -21,7 +21,7 @@ static int versions_check(const struct node *n, struct node_why *why)
 	if (!node_facts(n))
 		return 0;
 	list_for_each (node, &node_facts(n)->nodes, link) {
-		if (node->release >= RELEASE_0_2 || uuid_equal(&node->id, node_id(n)))
+		if (release_has(node->release, FEATURE_ENCRYPTION) || uuid_equal(&node->id, node_id(n)))
 			continue;
 		why_set(why, OXE_UNSUPPORTED,
 			"node %s runs Oxbow 0.1.0, which cannot manage encrypted volumes", node->name);
@@ -290,8 +290,8 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 				: js_get(elsewhere_answer(all->survey.nodes, &node->id), "master_keys");
 		if (js_true(js_get(report, "is_loading")))
 			report = NULL;
-		all->holders[all->holder_count++] =
-			(struct key_holder){node, report, report || node->release < RELEASE_0_2};
+		all->holders[all->holder_count++] = (struct key_holder){
+			node, report, report || !release_has(node->release, FEATURE_ENCRYPTION)};
 	}
 	qsort(all->holders, all->holder_count, sizeof(*all->holders), by_node_name);
 	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++) {

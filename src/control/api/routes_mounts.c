@@ -177,7 +177,7 @@ static int trim_route(struct call *c, struct uuid *volume_id)
 	const struct lease *lease = mount_lease(n, volume_id);
 	if (lease && !is_leased_here(n, volume_id)) {
 		const struct fact_node *holder = facts_node(node_facts(n), &lease->holders[0].node_id);
-		if (holder && holder->release < RELEASE_0_4)
+		if (holder && !release_has(holder->release, FEATURE_MOUNT_TRIM))
 			return why_set(
 				&c->why, OXE_BUSY,
 				"cannot trim %s: it is attached to node %s, which must be upgraded first",

@@ -87,7 +87,7 @@ static void older_node_warn(struct call *c)
 {
 	const struct fact_node *node;
 	list_for_each (node, &node_facts(c->api->node)->nodes, link) {
-		if (node->release < RELEASE_0_4) {
+		if (!release_has(node->release, FEATURE_BACKGROUND_SETTINGS)) {
 			result_warn(c,
 				    "node %s ignores the background share and the number of rebuilds until "
 				    "it is upgraded",

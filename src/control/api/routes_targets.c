@@ -33,7 +33,7 @@ static void check_elsewhere(struct node_check *check)
 	struct js *answer = NULL;
 	check->state = "unknown";
 	snprintf(path, sizeof(path), "/v1/targets/%s/check", check->target);
-	if (f && f->release < RELEASE_0_2) {
+	if (f && !release_has(f->release, FEATURE_BACKUPS)) {
 		why_set(&check->why, OXE_UNSUPPORTED, "it runs Oxbow 0.1.0, which has no backups");
 	} else if (!node_is_alive(n, &check->node_id)) {
 		why_set(&check->why, OXE_NOTREADY, "it is offline");

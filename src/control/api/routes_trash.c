@@ -10,7 +10,7 @@ static struct elsewhere *nodes_with_trash(const struct node *n)
 	const struct fact_node *f;
 	if (node_facts(n))
 		list_for_each (f, &node_facts(n)->nodes, link)
-			if (f->release >= RELEASE_0_4)
+			if (release_has(f->release, FEATURE_TRASH))
 				elsewhere_put(e, &f->id);
 	return e;
 }

@@ -188,7 +188,7 @@ static int lockers_check(const struct node *n, struct node_why *why)
 {
 	const struct fact_node *f;
 	list_for_each (f, &node_facts(n)->nodes, link)
-		if (!uuid_equal(&f->id, node_id(n)) && f->release < RELEASE_0_3)
+		if (!uuid_equal(&f->id, node_id(n)) && !release_has(f->release, FEATURE_BACKUP_LOCKS))
 			return why_set(why, OXE_UNSUPPORTED,
 				       "node %.60s runs a release before 0.3.0, which cannot lock backups",
 				       f->name);

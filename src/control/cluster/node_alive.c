@@ -205,7 +205,7 @@ static bool has_older_node(const struct node *n)
 {
 	const struct fact_sign *sign;
 	list_for_each (sign, &n->meta->facts.signs, link)
-		if (sign->is_there && sign->release < RELEASE_0_3)
+		if (sign->is_there && !release_has(sign->release, FEATURE_LATE_HEARTBEATS))
 			return true;
 	return false;
 }

@@ -328,7 +328,7 @@ static int node_register(struct node *n)
 	is.upgraded_ms = was ? was->upgraded_ms : 0;
 	const struct fact_node *any;
 	list_for_each (any, &n->meta->facts.nodes, link)
-		if (any->release < RELEASE_0_4)
+		if (!release_has(any->release, FEATURE_BLOCK_HASHES))
 			is.upgraded_ms = rt_wall_ns(n->options.rt) / NS_PER_MS;
 	is.ask_key = was && !uuid_is_nil(&was->ask_key) ? was->ask_key : rt_random_uuid(n->options.rt);
 	fact_key(key, "node", &n->id);

@@ -167,7 +167,7 @@ int group_nodes_check(struct node *n, const struct fact_group *g, struct node_wh
 			continue;
 		node_call(n, &member->node_id, node);
 		group_volume_name(n, &member->volume_id, volume);
-		if (f && f->release < RELEASE_0_2) {
+		if (f && !release_has(f->release, FEATURE_GROUP_SNAPSHOTS)) {
 			why_set(why, OXE_UNSUPPORTED,
 				"volume \"%s\" is served by node %s, which runs Oxbow 0.1.0 and cannot take "
 				"part in a group snapshot",

@@ -19,7 +19,8 @@ uint32_t primary_obstacles(const struct fitness_evidence *e, const struct fact_v
 	if (!node)
 		return UNFIT_OFFLINE;
 	/* Just after a downgrade, only the heartbeat shows it. */
-	if (node->release < RELEASE_0_3 || (sign && sign->is_there && sign->release < RELEASE_0_3))
+	if (!release_has(node->release, FEATURE_FORWARDED_CLIENTS) ||
+	    (sign && sign->is_there && !release_has(sign->release, FEATURE_FORWARDED_CLIENTS)))
 		set |= UNFIT_OLD;
 	if (node->duty != DUTY_SERVES)
 		set |= node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE ? UNFIT_LEAVING

@@ -20,7 +20,7 @@ uint32_t cluster_pool_format(const struct node *n)
 		return 3;
 	if (facts)
 		list_for_each (node, &facts->nodes, link)
-			if (node->release < RELEASE_0_4 || node->upgraded_ms)
+			if (!release_has(node->release, FEATURE_FORMAT_4) || node->upgraded_ms)
 				return 3;
 	return POOL_FORMAT_COW;
 }

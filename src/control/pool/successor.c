@@ -119,7 +119,7 @@ void successor_prepare(struct node *n, struct uuid volume_id, struct uuid succes
 	const struct fact_view *view = facts_view(facts, &volume_id);
 	const struct fact_node *successor = facts_node(facts, &successor_id);
 	/* Without a working primary, the clients are waiting already. */
-	if (!f || !view || !successor || successor->release < RELEASE_0_4 ||
+	if (!f || !view || !successor || !release_has(successor->release, FEATURE_SUCCESSOR_HINTS) ||
 	    is_out_of_reach(n, &f->home_id) || is_out_of_reach(n, &successor_id))
 		return;
 

@@ -109,8 +109,8 @@ static void nodes_observe(struct primaries *p)
 	p->rewinds = n->meta->rewinds;
 	list_for_each (node, &facts->nodes, link) {
 		const struct fact_sign *sign = facts_sign(facts, &node->id);
-		may_move &= node->release >= RELEASE_0_3 &&
-			    (!sign || !sign->is_there || sign->release >= RELEASE_0_3);
+		may_move &= release_has(node->release, FEATURE_PRIMARY_MOVES) &&
+			    (!sign || !sign->is_there || release_has(sign->release, FEATURE_PRIMARY_MOVES));
 	}
 	list_for_each_safe (s, next, &p->nodes.all, link)
 		if (!may_move || !is_in_service(n, &s->id) || facts_sign(facts, &s->id)->lease != s->lease)
@@ -337,7 +337,7 @@ static bool fetch_find(const struct primaries *p, const struct uuid *volume_id, 
 	const struct facts *facts = node_facts(n);
 	const struct fact_volume *v = facts_volume(facts, volume_id);
 	const struct fact_node *primary = v ? facts_node(facts, &v->home_id) : NULL;
-	if (!primary || primary->release >= RELEASE_0_3 || v->state != FACT_LIVE ||
+	if (!primary || release_has(primary->release, FEATURE_FORWARDED_CLIENTS) || v->state != FACT_LIVE ||
 	    uuid_equal(&primary->id, &n->id) || !is_in_service(p->node, &n->id) ||
 	    primary_refusals(MOVE_PLANNED, node_obstacles(p->node, v, &n->id)))
 		return false;

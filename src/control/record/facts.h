@@ -53,6 +53,7 @@
 
 #include "base/htab.h"
 #include "base/list.h"
+#include "base/peer_features.h"
 #include "control/meta/meta.h"
 #include "data/export/engine.h"
 #include "data/export/keyring.h"
@@ -64,16 +65,6 @@
 #define FACT_TEXT_MAX	   128 /* with the NUL: a node's name, an address, a zone */
 #define FACT_ADDRESSES_MAX 4
 #define FACT_FREE_PARTS	   16 /* a pool's free space is recorded when it has changed by this part of its size */
-
-/* What a daemon can do: that of the release, and of all before it. Stored as numbers, so only add to it. */
-enum release {
-	RELEASE_0_1,
-	RELEASE_0_2,
-	RELEASE_0_3,
-	RELEASE_0_4,
-	RELEASE_0_5,
-	RELEASE_CURRENT = RELEASE_0_5
-};
 
 struct fact_node {
 	struct list link;

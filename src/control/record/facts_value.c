@@ -53,8 +53,9 @@ char *fact_node_value(const struct fact_node *node)
 		js_set_bool(o, "is_lost", true);
 	js_set_uuid(o, "ask_key", &node->ask_key);
 	js_set_uuid(o, "boot", &node->boot_id);
-	js_set_bool(o, "enforces_leases", node->release >= RELEASE_0_2); /* by which 0.2.0 knows its like */
-	if (node->release > RELEASE_0_2)
+	js_set_bool(o, "enforces_leases",
+		    release_has(node->release, FEATURE_LEASES)); /* by which 0.2.0 knows its like */
+	if (release_has(node->release, FEATURE_NAMED_RELEASE))
 		js_set_u64(o, "release", node->release);
 	if (node->upgraded_ms)
 		js_set_u64(o, "upgraded_ms", node->upgraded_ms);

@@ -23,7 +23,7 @@ static uint64_t channels_max(const struct facts *f, const struct uuid *node_id)
 	const struct fact_pool *pool;
 	uint64_t own_reactors = 1, other_reactors = 0, channels = 0;
 	list_for_each (node, &f->nodes, link) {
-		if (node->release < RELEASE_0_2)
+		if (!release_has(node->release, FEATURE_SHARED_CHANNELS))
 			return UINT32_MAX;
 		if (uuid_equal(&node->id, node_id))
 			own_reactors = u64_or(node->reactors, 1);

@@ -7,7 +7,7 @@ const struct fact_node *quorum_old_node(const struct facts *facts)
 {
 	const struct fact_node *node;
 	list_for_each (node, &facts->nodes, link)
-		if (node->release < RELEASE_0_3)
+		if (!release_has(node->release, FEATURE_QUORUM))
 			return node;
 	return NULL;
 }
@@ -16,7 +16,7 @@ bool quorum_is_refused_by(const struct facts *facts, const struct fact_volume *v
 			  const struct uuid *node_id)
 {
 	const struct fact_node *node = facts_node(facts, node_id);
-	if (!node || node->release >= RELEASE_0_3)
+	if (!node || release_has(node->release, FEATURE_QUORUM))
 		return false;
 	const struct fact_view *view = facts_view(facts, &volume->id);
 	return volume->wish.min_in_sync > 1 || (view && view->has_majority_rule);

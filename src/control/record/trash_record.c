@@ -7,7 +7,7 @@ const struct fact_node *trash_older_node(const struct facts *facts)
 {
 	const struct fact_node *node;
 	list_for_each (node, &facts->nodes, link)
-		if (node->release < RELEASE_0_4)
+		if (!release_has(node->release, FEATURE_TRASH))
 			return node;
 	return NULL;
 }

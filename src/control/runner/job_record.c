@@ -169,7 +169,7 @@ static int job_load(struct jobs *js, const struct uuid *id, struct job *out, str
 int job_node_check(struct node *n, const struct job *job, const struct uuid *place, struct node_why *why)
 {
 	const struct fact_node *f = facts_node(node_facts(n), place);
-	if (!f || f->release >= RELEASE_0_2 || uuid_equal(place, node_id(n)))
+	if (!f || release_has(f->release, FEATURE_BACKUPS) || uuid_equal(place, node_id(n)))
 		return 0;
 	why_set(why, OXE_UNSUPPORTED,
 		"the %s of %s needs a newer primary: node %.100s runs Oxbow 0.1.0, which has no backups",

@@ -24,7 +24,7 @@ int schedule_group_check(struct node *n, const struct schedule *s, struct node_w
 	if (!node_facts(n))
 		return node_meta_away(n, why);
 	list_for_each (f, &node_facts(n)->nodes, link)
-		if (!uuid_equal(&f->id, node_id(n)) && f->release < RELEASE_0_4)
+		if (!uuid_equal(&f->id, node_id(n)) && !release_has(f->release, FEATURE_GROUP_SCHEDULES))
 			return why_set(
 				why, OXE_INVAL,
 				"node %.60s runs a release before 0.4.0, whose schedules take no groups",

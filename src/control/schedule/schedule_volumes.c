@@ -169,7 +169,7 @@ static bool is_blocked(struct schedules *ss, const struct schedule *s, const str
 	char node[NODE_NAME_SIZE];
 	const struct fact_node *record = facts_node(node_facts(ss->node), &v->node_id);
 	const char *trouble = !node_is_alive(ss->node, &v->node_id) ? "is offline"
-			      : record && record->release < RELEASE_0_2
+			      : record && !release_has(record->release, FEATURE_SCHEDULES)
 				      ? "runs Oxbow 0.1.0, which has no schedules"
 			      : !v->is_served ? "does not have its pool open"
 					      : NULL;

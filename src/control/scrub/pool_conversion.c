@@ -44,7 +44,7 @@ static const struct fact_node *old_node_find(const struct node *n)
 {
 	const struct fact_node *node;
 	list_for_each (node, &node_facts(n)->nodes, link)
-		if (node->release < RELEASE_0_4)
+		if (!release_has(node->release, FEATURE_FORMAT_4))
 			return node;
 	return NULL;
 }
@@ -94,8 +94,10 @@ static const struct fact_pool *turn_holder(const struct node *n)
 	const struct uuid id = d ? document_uuid(d->value, "pool") : (struct uuid){{0}};
 	const struct fact_pool *f = d ? facts_pool(node_facts(n), &id) : NULL;
 	const struct fact_node *node = f ? facts_node(node_facts(n), &f->node_id) : NULL;
-	return node && node->release >= RELEASE_0_4 && node_is_alive(n, &node->id) && !f->is_stalled ? f
-												     : NULL;
+	return node && release_has(node->release, FEATURE_FORMAT_4) && node_is_alive(n, &node->id) &&
+			       !f->is_stalled
+		       ? f
+		       : NULL;
 }
 
 /* What a look shows, so that the pool need not take the turn to find out. */

@@ -100,7 +100,7 @@ static int unverified_request(struct node_pool *p, const struct fact_pool *f, co
 	struct scrub_record record;
 	const struct fact_node *node;
 	list_for_each (node, &node_facts(n)->nodes, link) {
-		if (node->release >= RELEASE_0_4)
+		if (release_has(node->release, FEATURE_VOLUME_SCRUB_REQUESTS))
 			continue;
 		struct fact_pool next = *f; /* as a primary it would hear only a request for the whole pool */
 		next.scrub_request_ms = request_time_ms(n, f);
@@ -120,7 +120,7 @@ static const struct fact_node *old_node_find(const struct node *n)
 {
 	const struct fact_node *node;
 	list_for_each (node, &node_facts(n)->nodes, link)
-		if (node->release < RELEASE_0_2)
+		if (!release_has(node->release, FEATURE_POOL_CHECKSUMS))
 			return node;
 	return NULL;
 }

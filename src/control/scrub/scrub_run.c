@@ -28,7 +28,7 @@ static uint64_t upgrade_end_ms(const struct facts *facts)
 	const struct fact_node *node;
 	uint64_t end_ms = 0;
 	list_for_each (node, &facts->nodes, link) {
-		if (node->release < RELEASE_0_4)
+		if (!release_has(node->release, FEATURE_BLOCK_HASHES))
 			return 0;
 		end_ms = u64_max(end_ms, node->upgraded_ms);
 	}

@@ -110,7 +110,7 @@ int volume_io_versions_check(const struct node *n, struct node_why *why)
 {
 	const struct fact_node *node;
 	list_for_each (node, &n->meta->facts.nodes, link) {
-		if (node->release >= RELEASE_0_2 || uuid_equal(&node->id, &n->id))
+		if (release_has(node->release, FEATURE_INCOMPLETE_VOLUMES) || uuid_equal(&node->id, &n->id))
 			continue;
 		why_set(why, OXE_UNSUPPORTED,
 			"node %s runs Oxbow 0.1.0, which cannot serve a replicated volume while its content "

@@ -302,8 +302,9 @@ void managed_rotation_obstacles(struct text *out)
 	list_for_each (node, &facts->nodes, link) {
 		const char *obstacle = !node_is_alive(managed.node, &node->id) ? "offline"
 				       : node->duty == DUTY_MAINTENANCE	       ? "in maintenance"
-				       : node->release < RELEASE_0_4	       ? "older than 0.4.0"
-									       : NULL;
+				       : !release_has(node->release, FEATURE_MANAGED_ETCD)
+					       ? "older than 0.4.0"
+					       : NULL;
 		if (obstacle)
 			text_printf(out, ", %s (%s)", node->name, obstacle);
 	}

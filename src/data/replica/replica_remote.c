@@ -389,7 +389,7 @@ static int remote_keep(struct replica *r, const struct replica_call *call)
 	struct remote *m = remote_of(r);
 	uint8_t words[POOL_NOTE_BYTES_MAX + sizeof(struct nvme_wrap)] = {0};
 	const unsigned unknown =
-		m->minor < REPLICA_WIRE_MINOR_KEEP_FLAGS ? call->flags & REPLICA_KEEP_FLAGS : 0;
+		!wire_has(m->minor, WIRE_FEATURE_KEEP_FLAGS) ? call->flags & REPLICA_KEEP_FLAGS : 0;
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_KEEP, NULL,
 					     (uint64_t)len_bytes << 32 | (call->flags & ~unknown) |
 						     (m->wraps ? REPLICA_WIRE_KEEP_WRAPPED : 0));
@@ -542,7 +542,7 @@ static int remote_blocks(struct replica *r, const struct replica_call *call)
 	const size_t item_bytes =
 		call->verb == VERB_RAW_READ ? POOL_BLOCK_BYTES : verb_data(call->verb).item_bytes;
 	int err = 0;
-	if (call->verb == VERB_LAYER_HASHES && m->is_open && m->minor < REPLICA_WIRE_MINOR_HASHES)
+	if (call->verb == VERB_LAYER_HASHES && m->is_open && !wire_has(m->minor, WIRE_FEATURE_HASHES))
 		return OXE_UNSUPPORTED; /* without a round trip for each window */
 	if (!u64_is_aligned(call->offset_bytes | call->len_bytes, REPLICA_CHECKSUM_BYTES))
 		return OXE_ALIGN;

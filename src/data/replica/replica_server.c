@@ -219,7 +219,7 @@ static int verb_open(struct asked *a)
 	struct replica_session *s = a->session;
 	struct uuid engine_id = id_of(a->wire->id);
 	struct replica_state state;
-	a->replica->accepts_unverified = le16_get(a->wire->version.minor) < REPLICA_WIRE_MINOR_UNVERIFIED;
+	a->replica->accepts_unverified = !wire_has(le16_get(a->wire->version.minor), WIRE_FEATURE_UNVERIFIED);
 	int err = replica_run(a->replica, call_open(value_of(a), &engine_id, &state));
 	if (err)
 		return err;
@@ -228,7 +228,7 @@ static int verb_open(struct asked *a)
 	state_put(&state, a->data);
 	a->answer_bytes = sizeof(struct replica_wire_state);
 	const bool wraps = nvme_secret_is_set(&s->secret) &&
-			   le16_get(a->wire->version.minor) >= REPLICA_WIRE_MINOR_WRAP &&
+			   wire_has(le16_get(a->wire->version.minor), WIRE_FEATURE_WRAP) &&
 			   a->data_bytes >= sizeof(struct replica_wire_open_wrapped);
 	if (wraps)
 		((struct replica_wire_state *)a->data)->flags |= REPLICA_WIRE_WRAPS;

@@ -11,17 +11,14 @@
 #ifndef OXBOW_DATA_REPLICA_REPLICA_WIRE_H
 #define OXBOW_DATA_REPLICA_REPLICA_WIRE_H
 
+#include "base/peer_features.h"
 #include "data/nvme/nvme_vendor.h"
 #include "data/nvme/nvme_wrap.h"
 #include "data/replica/replica.h"
 
-/* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved. */
-#define REPLICA_WIRE_MAJOR	      1u
-#define REPLICA_WIRE_MINOR	      10u
-#define REPLICA_WIRE_MINOR_UNVERIFIED 7u  /* from here on a primary decides about unverified blocks */
-#define REPLICA_WIRE_MINOR_WRAP	      8u  /* from here on notes cross wrapped, where there is a secret */
-#define REPLICA_WIRE_MINOR_KEEP_FLAGS 9u  /* from here on the kind of a keep may have REPLICA_KEEP_FLAGS */
-#define REPLICA_WIRE_MINOR_HASHES     10u /* from here on blocks are compared by block_hash */
+/* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved: see base/peer_features.h. */
+#define REPLICA_WIRE_MAJOR 1u
+#define REPLICA_WIRE_MINOR 10u
 
 /* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {

@@ -65,7 +65,7 @@ struct js *exposures_of(const struct survey *s, const struct uuid *id)
 	/* It does not say whether it uses TLS, but it must if this node requires that. */
 	struct nvmf_stats nvme = {0};
 	node_nvme_admission(n, &nvme);
-	if (is_reachable && f->release < RELEASE_0_3 &&
+	if (is_reachable && !release_has(f->release, FEATURE_EXPOSURE_REPORTS) &&
 	    (nvme.takes_clear_replication || !node_cluster_tls(n)))
 		js_push_text(names, "older-release");
 	return names;

@@ -209,10 +209,10 @@ static bool is_sender(const struct node *n)
 	if (!node_meta_is_usable(n))
 		return false;
 	const struct fact_node *f, *leader = facts_node(node_facts(n), &node_facts(n)->leader_id);
-	if (!leader || leader->release >= RELEASE_0_4)
+	if (!leader || release_has(leader->release, FEATURE_NOTIFICATIONS))
 		return node_leads(n);
 	list_for_each (f, &node_facts(n)->nodes, link)
-		if (f->release >= RELEASE_0_4 && node_is_alive(n, &f->id) &&
+		if (release_has(f->release, FEATURE_NOTIFICATIONS) && node_is_alive(n, &f->id) &&
 		    memcmp(&f->id, node_id(n), sizeof(f->id)) < 0)
 			return false;
 	return true;

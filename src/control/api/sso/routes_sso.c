@@ -207,7 +207,7 @@ int sso_patch(struct call *c)
 			result_warn(
 				c, "no group has a role, so nobody can log in yet: oxbow sso set GROUP=ROLE");
 		list_for_each (f, &node_facts(n)->nodes, link)
-			has_older |= f->release < RELEASE_0_3;
+			has_older |= !release_has(f->release, FEATURE_SINGLE_SIGN_ON);
 		if (has_older)
 			result_warn(c,
 				    "some nodes run an older version of Oxbow, and offer no single sign-on");

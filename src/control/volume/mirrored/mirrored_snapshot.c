@@ -340,7 +340,7 @@ static bool has_node_before_0_4(const struct node *n)
 {
 	const struct fact_node *f;
 	list_for_each (f, &n->meta->facts.nodes, link)
-		if (f->release < RELEASE_0_4 && !uuid_equal(&f->id, &n->id))
+		if (!release_has(f->release, FEATURE_REVERT_DIGESTS) && !uuid_equal(&f->id, &n->id))
 			return true;
 	return false;
 }
