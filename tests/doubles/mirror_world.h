@@ -9,7 +9,7 @@
 #include "base/test.h"
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/either_format_test.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"

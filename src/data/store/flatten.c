@@ -9,7 +9,7 @@
  */
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"

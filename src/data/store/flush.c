@@ -1,8 +1,8 @@
 /* flush.c: see flush.h for the rules. */
 #include "data/store/flush.h"
 
-#include "data/store/checksum.h"
-#include "data/store/inplace_unsettled.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/inplace_unsettled.h"
 #include "data/store/journal.h"
 #include "data/store/space.h"
 

@@ -20,7 +20,7 @@
 #include "base/log.h"
 #include "data/store/cow/cow.h"
 #include "data/store/held_layer.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
 #include "data/store/trash.h"
 

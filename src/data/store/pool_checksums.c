@@ -3,9 +3,9 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 
 void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums)
 {

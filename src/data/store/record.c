@@ -7,7 +7,7 @@
 #include "base/log.h"
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/resolve.h"
 #include "data/store/store.h"

@@ -12,11 +12,11 @@
  * the next recovery could take for something else, and after it the records in question are not looked at again.
  */
 #include "base/log.h"
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/super.h"
 #include "data/store/metapage.h"

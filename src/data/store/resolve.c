@@ -11,7 +11,7 @@
 
 #include "base/budget.h"
 #include "base/prng.h"
-#include "data/store/cluster_op.h"
+#include "data/store/format3/cluster_op.h"
 #include "data/store/cow/cow.h"
 
 #define WAYS	    8u

@@ -6,7 +6,7 @@
 #include "data/store/vol_changes.h"
 
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 
 /* ---- handles -------------------------------------------------------------------------------------------------------------- */
 

@@ -1,7 +1,7 @@
 /* vol_repair.c: finds the damaged blocks of a volume or snapshot, and has the pool's format repair them. See pool_checksums.h. */
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"

@@ -1,7 +1,7 @@
 /* vol_write.c: the calls that change a volume's data. They check, pass its gate, and leave the rest to the pool's format. */
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/trash.h"
 #include "data/store/vol.h"
 

@@ -5,7 +5,7 @@
  * The exception is a block that an engine accepts unverified from the only in-sync replica (V19): it gets its right bytes back just before.
  */
 #include "base/bytes.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "sim/cluster/cluster_private.h"
 
 #define SAMPLES	   48u

@@ -1,6 +1,6 @@
 /* pool_checksum_test.c: what data checksums find (S10), when they find it, and that they never raise a false alarm. */
 #include "data/store/either_format_test.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/pool_cache.h"

@@ -1,6 +1,6 @@
 /* pool_cow_hurt_test.c: what damage costs in pool format 4: to the latest commits (V19), to copies, and during a conversion (S9). */
 #include "base/log.h"
-#include "data/store/checksum_format.h"
+#include "data/store/format3/checksum_format.h"
 #include "data/store/cow/cow_recent.h"
 #include "data/store/flush.h"
 #include "sim/pool/pool_cow_test.h"

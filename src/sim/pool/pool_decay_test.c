@@ -7,7 +7,7 @@
  * Format 4 interrupts no write. There a write that was hit just before a crash may read as an earlier version, which recovery counts.
  */
 #include "data/store/either_format_test.h"
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/pool_checksums.h"
 #include "sim/mutant.h"
 #include "sim/sim.h"

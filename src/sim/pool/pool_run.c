@@ -9,7 +9,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/flush.h"
-#include "data/store/inplace_unsettled.h"
+#include "data/store/format3/inplace_unsettled.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
 #include "sim/pool/pool_value.h"

@@ -10,7 +10,7 @@
 #include "base/array.h"
 #include "base/log.h"
 #include "data/store/backing.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"

@@ -4,7 +4,7 @@
  * A copy keeps its source's checksum, so damage stays damage that can be repaired. The read ticket keeps the source's
  * address from being used again, so an unchanged address means unchanged data.
  */
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/job.h"
 

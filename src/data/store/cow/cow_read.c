@@ -1,6 +1,6 @@
 /* cow_read.c: reading blocks, and verifying them (S10). Nobody writes a block that is being read, so a mismatch is damage. */
 #include "base/log.h"
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 #include "data/store/placeholder.h"

@@ -1,5 +1,5 @@
 /* cow_repair.c: repairing or accepting one damaged block, by the rules C9 to C11 of checksum.h. It gets a new place, in the layer that has it. */
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 #include "data/store/placeholder.h"

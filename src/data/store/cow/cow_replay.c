@@ -5,7 +5,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "base/u32map.h"
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/cow/cow_recent.h"
 

@@ -3,7 +3,7 @@
  *
  *     lock its blocks, and fill partial ones; take free blocks; send the data; commit a record for each cluster; wait for both
  */
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 

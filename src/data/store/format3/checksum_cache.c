@@ -2,7 +2,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "base/prng.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/vol.h"
 
 #define WRITE_PAGES   NARROW(64u, 2u) /* at a time */

@@ -1,5 +1,5 @@
 /* cluster_op.c: see cluster_op.h. */
-#include "data/store/cluster_op.h"
+#include "data/store/format3/cluster_op.h"
 
 #include "base/prng.h"
 

@@ -1,7 +1,7 @@
 /* checksum_io.c: checksums on the data path. See checksum.h. */
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/job.h"
 #include "data/store/vol.h"
 

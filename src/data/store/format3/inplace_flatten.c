@@ -1,7 +1,7 @@
 /* inplace_flatten.c: one step of a flatten in pool format 3. See flatten.c. */
-#include "data/store/checksum.h"
-#include "data/store/cluster_op.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/cluster_op.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
 #include "data/store/vol.h"
 

@@ -1,6 +1,6 @@
 /* inplace_reap.c: drops or merges a nameless layer in pool format 3. job.c says when. */
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
 

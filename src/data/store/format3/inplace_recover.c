@@ -3,9 +3,9 @@
 #include "base/array.h"
 #include "base/crc32c.h"
 #include "base/prng.h"
-#include "data/store/checksum.h"
-#include "data/store/inplace.h"
-#include "data/store/sector_hash.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/inplace.h"
+#include "data/store/format3/sector_hash.h"
 
 #define VERIFY_FIBERS 32u
 

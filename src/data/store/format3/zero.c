@@ -6,9 +6,9 @@
  * something that does not. A cluster whose last data block goes is given back, so it is held alone: no write in place may land in it
  * later.
  */
-#include "data/store/cluster_op.h"
+#include "data/store/format3/cluster_op.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"
 

@@ -1,5 +1,5 @@
 /* checksum_state.c: whether a block is right, unverified or damaged (C5 to C7, C9), and the marks in its page that remember it. */
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 
 #define EVIDENCE_PAGES_MAX 1024u /* 4 MiB, for up to 4 GiB of data: more than a disk caches */
 

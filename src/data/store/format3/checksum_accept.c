@@ -1,7 +1,7 @@
 /* checksum_accept.c: finds the unverified blocks that volumes use, and accepts a local volume's, without reading other data. See pool_checksums.h. */
 #include "base/array.h"
 #include "base/text.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
 #include "rt/pacer.h"

@@ -1,5 +1,5 @@
 /* inplace_unsettled.c: see inplace_unsettled.h for the rules. */
-#include "data/store/inplace_unsettled.h"
+#include "data/store/format3/inplace_unsettled.h"
 
 #include "base/prng.h"
 #include "data/store/flush.h"

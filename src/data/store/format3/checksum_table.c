@@ -5,9 +5,9 @@
  * falls back to a checkpoint from before, they are free again. A run that is taken anew has another nonce, so old pages in it are invalid.
  */
 #include "base/log.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"

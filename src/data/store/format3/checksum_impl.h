@@ -13,7 +13,7 @@
 
 #include "data/store/placeholder.h"
 #include "data/store/cache_quota.h"
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 
 #define CHECKSUM_ERRORS_REMEMBERED 64u
 

@@ -28,7 +28,7 @@
 #ifndef OXBOW_DATA_STORE_CHECKSUM_H
 #define OXBOW_DATA_STORE_CHECKSUM_H
 
-#include "data/store/checksum_format.h"
+#include "data/store/format3/checksum_format.h"
 #include "data/store/store.h"
 
 struct cache_reserve;

@@ -17,13 +17,13 @@
  *     finish    unsettled blocks noted, holds released: readers see the new data
  */
 #include "base/crc32c.h"
-#include "data/store/checksum.h"
-#include "data/store/cluster_op.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/cluster_op.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
-#include "data/store/inplace_unsettled.h"
+#include "data/store/format3/inplace.h"
+#include "data/store/format3/inplace_unsettled.h"
 #include "data/store/journal.h"
-#include "data/store/sector_hash.h"
+#include "data/store/format3/sector_hash.h"
 #include "data/store/vol.h"
 
 #define BATCH 16u

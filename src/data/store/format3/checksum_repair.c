@@ -1,8 +1,8 @@
 /* checksum_repair.c: in format 3, damaged blocks are repaired or accepted where they lie. See pool_checksums.h. */
 #include "base/crc32c.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
 

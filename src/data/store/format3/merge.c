@@ -11,10 +11,10 @@
  * Both clusters are held alone meanwhile: readers see the old entries until the records are written, writers wait. Copies are
  * flushed before the record that makes them the only ones.
  */
-#include "data/store/checksum.h"
-#include "data/store/cluster_op.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/cluster_op.h"
 #include "data/store/flush.h"
-#include "data/store/inplace_unsettled.h"
+#include "data/store/format3/inplace_unsettled.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"

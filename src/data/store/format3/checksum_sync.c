@@ -1,6 +1,6 @@
 /* checksum_sync.c: the header of the checksum table, and when pages are written back and regions become clean (C1, C2). */
 #include "base/crc32c.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 
 #define TICK_NS NS_PER_S
 #define SYNC_NS NARROW(2 * NS_PER_S, NS_PER_S)

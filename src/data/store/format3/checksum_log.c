@@ -4,7 +4,7 @@
  * The log is a ring in scratch memory. A process can die between any two stores, so an entry is complete before `head` includes it. It is read
  * only on the machine that wrote it, so it is in that machine's byte order.
  */
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 
 #include "base/budget.h"
 #include "base/crc32c.h"

@@ -1,6 +1,6 @@
 /* checksum_scan.c: reads data that is on the disk already, to mark what is unverified in a suspect region (C5) and to sum what never was (C7). */
 #include "base/log.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "rt/pacer.h"
 
 /* A cluster that was freed counts until that is durable. If the bitmap cannot be read, every cluster counts. */

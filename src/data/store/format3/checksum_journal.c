@@ -8,7 +8,7 @@
  * It is apart from the pool's journal because it needs no order with other records, and must never wait for a checkpoint.
  */
 #include "base/crc32c.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/flush.h"
 #include "data/store/super_format.h"
 

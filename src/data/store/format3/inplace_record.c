@@ -1,5 +1,5 @@
 /* inplace_record.c: the records that change the maps of pool format 3. See record.c and record_check.c for the others. */
-#include "data/store/inplace.h"
+#include "data/store/format3/inplace.h"
 
 static int pin_leaf(struct pool *pool, uint64_t layer_number, uint32_t index, struct pins *pins,
 		    struct page **leaf)

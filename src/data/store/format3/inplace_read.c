@@ -4,8 +4,8 @@
  * A read resolves its clusters, gathers what lies side by side on disk into single requests, sends them together and fills
  * the rest with zeroes. A ticket (space_read_enter) keeps what it found from being reused until it has been read (S4).
  */
-#include "data/store/checksum.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/vol.h"
 
 #define READ_CLUSTERS 16u /* of one request resolved and read together */
