@@ -92,6 +92,13 @@ OFFERED_HEADERS = {
     "control/cluster": ("cluster.h", "ticket.h"),
 }
 
+# A pool format's folder -> each header that it offers, and how the paths that may include it begin. The store reaches the rest through
+# format_ops.h. The simulator damages pools and checks their insides, so it may include any.
+FENCES = {
+    "data/store/format3/": {"format3.h": ("data/store/",), "checksum_format.h": ("data/store/cow/cow_legacy.c",)},
+    "data/store/cow/": {"cow.h": ("data/store/",), "cow_leaf.h": ("data/store/cache.c",)},
+}
+
 TEST_HEADERS = ("src/base/test.h", "src/base/fuzz.h")
 
 # A room that runs in the simulator includes, of the system, only what computes: no clock, syscall, thread or ring.
@@ -199,6 +206,15 @@ def foreign_complaint(path, header):
         return None
     return f"{room}/ runs in the simulator and may not include <{header}>; foreign libraries live in host/"
 
+def fence_complaint(path, target):
+    inside, header = path.removeprefix("src/"), target.removeprefix("src/")
+    if inside.startswith("data/store/format3/") and header.startswith("data/store/cow/"):
+        return "format 3 may not include format 4"
+    for folder, offered in FENCES.items():
+        if header.startswith(folder) and not inside.startswith((folder, "sim/", *offered.get(header.removeprefix(folder), ()))):
+            return f"{header} is private to its pool format; add an operation to data/store/format_ops.h"
+    return None
+
 def room_complaint(path, target):
     room, other = room_of(path), room_of(target)
     header = target.removeprefix("src/")
@@ -223,7 +239,7 @@ def complaint_about(root, path, is_system, header):
     if is_system:
         return foreign_complaint(path, header)
     target = resolve(root, path, header)
-    return room_complaint(path, target) if target else f'"{header}" is no file of the project'
+    return room_complaint(path, target) or fence_complaint(path, target) if target else f'"{header}" is no file of the project'
 
 def circles(graph):
     """Each circle once, as a list of nodes."""
@@ -291,6 +307,11 @@ SAMPLES = (
     ({"cmd/m.c": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "cmd/ may not include control/node/"),
     ({"src/data/store/s.c": '#include "rt/rt_platform.h"\n', "src/rt/rt_platform.h": ""}, "is for rt, host, sim only"),
     ({"src/base/a.h": '#include "base/b.h"\n', "src/base/b.h": '#include "base/a.h"\n'}, "includes run in a circle"),
+    ({"src/data/store/s.c": '#include "data/store/format3/format3.h"\n', "src/data/store/format3/format3.h": ""}, None),
+    ({"src/data/store/s.c": '#include "format3/inplace.h"\n', "src/data/store/format3/inplace.h": ""}, "private to its pool format"),
+    ({"src/data/store/s.c": '#include "cow/cow_impl.h"\n', "src/data/store/cow/cow_impl.h": ""}, "private to its pool format"),
+    ({"src/data/replica/r.c": '#include "data/store/format3/format3.h"\n', "src/data/store/format3/format3.h": ""}, "private to its pool format"),
+    ({"src/data/store/format3/w.c": '#include "data/store/cow/cow.h"\n', "src/data/store/cow/cow.h": ""}, "format 3 may not include format 4"),
     ({"src/stray/a.c": '#include "base/b.h"\n', "src/base/b.h": ""}, "in no room"),
     ({"src/base/a.c": '#include "base/gone.h"\n'}, "no file of the project"),
     ({"src/base/a.c": '#include "base/test.h"\n', "src/base/test.h": ""}, "for tests only"),

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "data/store/cache_quota.h"
-#include "data/store/format3/checksum.h"
+#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
 #include "data/store/cow/cow_leaf.h"
 #include "data/store/space.h"

@@ -835,8 +835,9 @@ static bool entry_is_sane(const struct catalog *c, const struct catalog_entry_di
 		return false;
 	if (e->kind == CATALOG_VOLUME)
 		return le32_get(e->lba_bytes) == 512 || le32_get(e->lba_bytes) == 4096;
-	if (c->pool->is_cow && (le32_get(e->blocks.height) > PAGE_LEVELS_MAX ||
-				le64_get(e->blocks.page) >= c->pool->cluster_count * PAGES_PER_CLUSTER))
+	if (c->pool->format == &cow_ops &&
+	    (le32_get(e->blocks.height) > PAGE_LEVELS_MAX ||
+	     le64_get(e->blocks.page) >= c->pool->cluster_count * PAGES_PER_CLUSTER))
 		return false;
 	return e->kind == CATALOG_LAYER && le64_get(e->link) < c->next_number &&
 	       (!named || (le64_get(e->volume) && (e->flags & LAYER_SEALED)));
@@ -878,7 +879,7 @@ static int layer_decode(struct catalog *c, const struct loaded *at)
 	l->created_wall_ns = le64_get(e->created_wall_ns);
 	layer_count_clusters(l, (int64_t)le64_get(e->cluster_count));
 	l->map.root = root_from_disk(&e->map);
-	if (c->pool->is_cow) {
+	if (c->pool->format == &cow_ops) {
 		l->blocks->root = root_from_disk(&e->blocks);
 		l->blocks->root.aux = le32_get(e->blocks_end);
 		l->blocks->owner = u64_or(le64_get(e->blocks_owner), l->number);

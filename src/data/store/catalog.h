@@ -77,7 +77,7 @@ struct volume {
 		uint64_t seen_ns, age_then_ns, held_bytes;
 		bool is_going;
 	} trash; /* only in memory (trash.c). Of other volumes than entries, held_bytes is what only the trash needs */
-	/* Writers pass the gate; sealing the head waits until none is inside (write.c). */
+	/* Writers pass the gate; sealing the head waits until none is inside (vol.c). */
 	uint32_t writers;
 	uint64_t changes; /* writers that have left the gate */
 	bool gate_closed;

@@ -454,9 +454,10 @@ static int check_run(struct check *c, struct pool *pool)
 	*c->out = (struct pool_check_result){0};
 	c->pool = pool;
 	c->owned = calloc(1, pool->cluster_count / 8 + 1);
-	c->census.used =
-		c->owned && pool->is_cow ? calloc(pool->cluster_count, sizeof(*c->census.used)) : NULL;
-	if (!c->owned || (pool->is_cow && !c->census.used)) {
+	c->census.used = c->owned && pool->format == &cow_ops
+				 ? calloc(pool->cluster_count, sizeof(*c->census.used))
+				 : NULL;
+	if (!c->owned || (pool->format == &cow_ops && !c->census.used)) {
 		free(c->owned);
 		return OXE_NOMEM;
 	}

@@ -218,7 +218,7 @@ static void freeze(struct pool *pool, struct freeze *f)
 	f->super.bitmap = space_bitmap_root(pool->space);
 	f->super.catalog = catalog_root(pool->catalog);
 	f->super.holes = holes_tree(pool)->root;
-	f->super.version = pool->stores_cow ? POOL_FORMAT_COW : SUPER_FORMAT_VERSION;
+	f->super.version = pool->stored_version;
 	f->super.features = pool->features;
 	f->super.table = pool->table;
 }
@@ -373,19 +373,21 @@ void checkpoint_ask(struct pool *pool)
 	waitq_wake_one(&pool->checkpoint->work);
 }
 
+void checkpoint_ask_spread(struct pool *pool)
+{
+	checkpoint_ask(pool);
+	pool->checkpoint->is_spread = true;
+}
+
 /* A quarter of the ring since the last one, twice over, leaves half the ring for what comes while one is written. */
 void checkpoint_poll(struct pool *pool)
 {
 	struct checkpoint *c = pool->checkpoint;
 	uint64_t since = journal_open_seq(pool->journal) - c->replay_seq;
-	/* In format 4 every write dirties pages, and the longer they wait, the more writes share one. */
-	const uint64_t dirty_eighths = pool->is_cow ? 7 : 4;
 	if (!c->asked && c->started == c->finished &&
 	    (since > pool->journal_blocks / 4 ||
-	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) * dirty_eighths / 8)) {
-		checkpoint_ask(pool);
-		c->is_spread = pool->is_cow;
-	}
+	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) * pool->format->dirty_eighths / 8))
+		pool->format->checkpoint_due(pool);
 }
 
 /* Data that overtook the larder could take the file system's last space, and leave none for the pages that describe it. */

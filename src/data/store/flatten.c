@@ -9,7 +9,6 @@
  */
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
 #include "data/store/vol.h"
@@ -26,10 +25,11 @@ bool pool_is_full(const struct pool *pool)
 {
 	struct space_numbers n;
 	space_numbers(pool->space, &n);
-	return pool_space_is_full(
-		pool->ident.size_bytes,
-		n.free_clusters * POOL_CLUSTER_BYTES + cow_hole_blocks(pool) * POOL_BLOCK_BYTES,
-		n.reserve_clusters * POOL_CLUSTER_BYTES + cow_reserve_blocks(pool) * POOL_BLOCK_BYTES);
+	return pool_space_is_full(pool->ident.size_bytes,
+				  n.free_clusters * POOL_CLUSTER_BYTES +
+					  cow_hole_blocks(pool) * POOL_BLOCK_BYTES,
+				  n.reserve_clusters * POOL_CLUSTER_BYTES +
+					  pool->format->reserve(pool).blocks * POOL_BLOCK_BYTES);
 }
 
 /* The volume may be renamed, grown, or gone, until the record that says it is not to be flattened any more commits. */
@@ -59,8 +59,8 @@ static int flatten_finish(struct pool *pool, uint64_t number, struct layer *l)
 					  .number = number_of(l->number)};
 	/* Blocks that an earlier life, or a cancelled try, left unsettled count too. */
 	int err = flush_settle(pool->flush, journal_open_seq(pool->journal) - 1);
-	if (!err && pool->is_cow) /* its copies do not wait for the journal */
-		err = flush_settle_changes(pool->flush);
+	if (!err)
+		err = pool->format->copies_settle(pool);
 	if (!err && l->parent)
 		err = record_do(pool, &detach.head, false);
 	return err ? err : flatten_unmark(pool, number);
@@ -79,8 +79,7 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 	int err = l->parent ? resolve_next(pool, resolve_from, l->parent, NULL, *index, index) : OXE_NOENT;
 	j->done_clusters = *index;
 	if (!err) {
-		err = pool->is_cow ? cow_flatten_step(j, l, index)
-				   : inplace_flatten_step(j, l, (*index)++, buffer);
+		err = pool->format->flatten_step(j, l, index, buffer);
 		*has_skipped |= err == OXE_IO;
 		return err == OXE_IO ? 0 : err;
 	}

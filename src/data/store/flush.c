@@ -1,8 +1,7 @@
 /* flush.c: see flush.h for the rules. */
 #include "data/store/flush.h"
 
-#include "data/store/format3/checksum.h"
-#include "data/store/format3/inplace_unsettled.h"
+#include "data/store/format3/format3.h"
 #include "data/store/journal.h"
 #include "data/store/space.h"
 
@@ -197,7 +196,7 @@ static void flush_run(struct flush *f)
 		journal_set_mark(pool->journal, f->flushed_seq);
 		settled_advance(f, mark);
 		f->durable_seq = u64_max(f->durable_seq, written);
-		space_durable(pool->space, pool->is_cow ? f->settled_seq : written); /* W2 */
+		space_durable(pool->space, pool->format->reusable_seq(f)); /* W2 */
 		if (f->settled_seq >= u64_min(f->sample_seq, f->changed_seq)) {
 			f->work_settled = f->settled_seq >= f->changed_seq ? f->work_added : f->sample_work;
 			f->sample_seq = complete;
@@ -235,14 +234,19 @@ int flush_wait_first(struct flush *f)
 	return flush_wait_for(f, 1);
 }
 
-static bool has_unsettled(const struct flush *f)
+bool flush_has_changes(const struct pool *pool)
 {
-	return f->pool->is_cow ? f->changed_seq > f->settled_seq : !unsettled_is_empty(f->pool->unsettled);
+	return pool->flush->changed_seq > pool->flush->settled_seq;
 }
 
 void flush_changed(struct flush *f, uint64_t seq)
 {
-	if (f->pool->is_cow && !has_unsettled(f))
+	f->changed_seq = seq;
+}
+
+void flush_changed_unsettled(struct flush *f, uint64_t seq)
+{
+	if (f->changed_seq <= f->settled_seq)
 		flush_settle_later(f);
 	f->changed_seq = seq;
 }
@@ -282,11 +286,14 @@ void flush_damage_found(struct flush *f)
 int flush_promise(struct flush *f, uint64_t wanted)
 {
 	const uint64_t seq = u64_min(f->changed_seq, journal_written_seq(f->pool->journal));
-	int err = flush_wait_for(f, wanted);
-	if (err || !f->pool->is_cow)
-		return err ?: unsettled_promise(f->pool, seq);
+	return flush_wait_for(f, wanted) ?: f->pool->format->promise(f->pool, seq);
+}
+
+int flush_promise_later(struct pool *pool, uint64_t seq)
+{
+	struct flush *f = pool->flush;
 	/* V19: the mark passes no unfinished write, of any volume. */
-	err = flush_defines_wait(f, seq);
+	int err = flush_defines_wait(f, seq);
 	if (err)
 		return err;
 	promise_add(f, seq);
@@ -327,18 +334,23 @@ static int settle_locked(struct flush *f, uint64_t seq)
 	return err;
 }
 
-int flush_settle(struct flush *f, uint64_t seq)
+int flush_settle_in_turn(struct flush *f, uint64_t seq)
 {
-	if (f->settled_seq >= seq)
-		return 0;
-	/* Under the lock, a write that stalls would hold up earlier promises. None joins a block that is written. */
-	int err = f->pool->is_cow ? journal_wait(f->pool->journal, seq) ?: flush_defines_wait(f, seq) : 0;
-	if (err)
-		return err;
 	fmutex_lock(&f->settle_lock);
-	err = settle_locked(f, seq);
+	int err = settle_locked(f, seq);
 	fmutex_unlock(&f->settle_lock);
 	return err;
+}
+
+/* Under the lock, a write that stalls would hold up earlier promises. None joins a block that is written. */
+int flush_settle_when_written(struct flush *f, uint64_t seq)
+{
+	return journal_wait(f->pool->journal, seq) ?: flush_defines_wait(f, seq) ?: flush_settle_in_turn(f, seq);
+}
+
+int flush_settle(struct flush *f, uint64_t seq)
+{
+	return f->settled_seq >= seq ? 0 : f->pool->format->settle(f, seq);
 }
 
 uint64_t flush_settled_seq(const struct flush *f)
@@ -399,7 +411,7 @@ static enum due settler_look(const struct flush *f)
 	if (f->mark_at_ns && rt_now_ns(f->pool->rt) >= f->mark_at_ns)
 		return DUE_MARK;
 	bool is_time = rt_now_ns(f->pool->rt) >= settle_due_ns(f);
-	return is_time && has_unsettled(f) ? DUE_SETTLE : DUE_NOTHING;
+	return is_time && f->pool->format->has_unsettled(f->pool) ? DUE_SETTLE : DUE_NOTHING;
 }
 
 /* Woken by the first unsettled block, by enough of them, by flush_ask, or when it is time. */
@@ -407,7 +419,7 @@ static enum due settler_wait(struct flush *f)
 {
 	enum due due;
 	while (!f->stopping && !f->pool->failed && (due = settler_look(f)) == DUE_NOTHING) {
-		if (!has_unsettled(f) && !f->mark_at_ns)
+		if (!f->pool->format->has_unsettled(f->pool) && !f->mark_at_ns)
 			waitq_wait(&f->work); /* idle is idle */
 		else
 			(void)waitq_wait_until(&f->work, u64_or(f->mark_at_ns, settle_due_ns(f)));
@@ -415,9 +427,16 @@ static enum due settler_wait(struct flush *f)
 	return f->stopping || f->pool->failed ? DUE_NOTHING : due;
 }
 
-/* Format 4. Promises that fall due are kept meanwhile, since the disk may hold back a later write. */
-static int settle_punctually(struct flush *f, uint64_t seq)
+int flush_settle_complete(struct flush *f, bool is_asked)
 {
+	(void)is_asked;
+	return flush_settle(f, complete_seq(f));
+}
+
+/* Promises that fall due are kept meanwhile, since the disk may hold back a later write. */
+int flush_settle_punctually(struct flush *f, bool is_asked)
+{
+	const uint64_t seq = u64_or(is_asked ? 0 : f->promises[0].seq, f->changed_seq);
 	int err = journal_wait(f->pool->journal, seq);
 	while (!err && awaits_data(f, seq)) {
 		const uint64_t now_ns = rt_now_ns(f->pool->rt);
@@ -448,10 +467,8 @@ static void settler(void *arg)
 		f->asked = false;
 		settle_later(f); /* also when there is nothing yet that could be */
 		int err = 0;
-		if (due == DUE_SETTLE && has_unsettled(f))
-			err = f->pool->is_cow ? settle_punctually(f, u64_or(asked ? 0 : f->promises[0].seq,
-									    f->changed_seq))
-					      : flush_settle(f, complete_seq(f));
+		if (due == DUE_SETTLE && f->pool->format->has_unsettled(f->pool))
+			err = f->pool->format->settle_due(f, asked);
 		if (!err && (asked || due == DUE_FLUSH))
 			err = flush_wait(f);
 		(void)err; /* a failed flush has already failed the pool, which logged it */

@@ -7,7 +7,6 @@
 #ifndef OXBOW_DATA_STORE_FLUSH_H
 #define OXBOW_DATA_STORE_FLUSH_H
 
-#include "data/store/resolve.h"
 #include "data/store/store.h"
 
 struct flush *flush_new(struct pool *pool);
@@ -28,11 +27,9 @@ uint64_t flush_next(struct flush *f);
 OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
 /* Recovery would take a damaged block past the mark for an interrupted write. So the next promise waits for its mark. Does not suspend. */
 void flush_damage_found(struct flush *f);
-/* Record `seq` changes what some volume reads, or where its data lies. Does not suspend. */
-void flush_changed(struct flush *f, uint64_t seq);
 /* Format 4: a record has added so much to what recovery would verify, or to the quarantine, counted in blocks. Does not suspend. */
 void flush_work_add(struct flush *f, uint32_t work);
-/* flush_settle, of all such records so far. */
+/* flush_settle, of all records so far that change what some volume reads, or where its data lies. */
 OX_CHECKED int flush_settle_changes(struct flush *f);
 /* Every record up to `seq` is on stable storage when it returns 0; no flush if one has covered it already. Suspends. */
 OX_CHECKED int flush_records(struct flush *f, uint64_t seq);
@@ -54,7 +51,18 @@ struct define_op {
 void flush_define_begin(struct flush *f, struct define_op *op, uint64_t seq);
 void flush_define_end(struct flush *f, struct define_op *op);
 
-/* For inplace_unsettled.c. None suspends. */
+/* For format_ops.h. Format 4 settles every change, and keeps promises in the background. */
+void flush_changed_unsettled(struct flush *f, uint64_t seq);
+bool flush_has_changes(const struct pool *pool);
+OX_CHECKED int flush_promise_later(struct pool *pool, uint64_t seq);
+OX_CHECKED int flush_settle_when_written(struct flush *f, uint64_t seq);
+OX_CHECKED int flush_settle_punctually(struct flush *f, bool is_asked);
+/* Format 3 has to settle only first writes, and keeps its own table of them. */
+void flush_changed(struct flush *f, uint64_t seq);
+OX_CHECKED int flush_settle_in_turn(struct flush *f, uint64_t seq);
+OX_CHECKED int flush_settle_complete(struct flush *f, bool is_asked);
+
+/* For the formats. None suspends. */
 uint64_t flush_settled_seq(const struct flush *f);
 uint64_t flush_durable_seq(const struct flush *f);
 bool flush_is_running(const struct flush *f);

@@ -144,16 +144,17 @@ static void plan_free(struct plan *p)
 /* ---- counting. The tree of layers must stand still ---- */
 
 /* Puts `lower` under a run, and returns by how much the run's space grows. */
-static uint64_t run_extend(struct layer_masks *run, const struct layer_masks *lower, bool counts_blocks)
+static uint64_t run_extend(struct layer_masks *run, const struct layer_masks *lower, uint32_t unit_bytes)
 {
 	uint64_t units = 0;
 	for (unsigned i = 0; i < PAGE_FANOUT; i++) {
 		const uint16_t seen = lower->data[i] & (uint16_t)~run->defined[i];
-		units += counts_blocks ? (unsigned)__builtin_popcount(seen) : seen && !run->data[i];
+		units += unit_bytes == POOL_BLOCK_BYTES ? (unsigned)__builtin_popcount(seen)
+							: seen && !run->data[i];
 		run->defined[i] |= lower->defined[i];
 		run->data[i] |= seen;
 	}
-	return units * (counts_blocks ? POOL_BLOCK_BYTES : POOL_CLUSTER_BYTES);
+	return units * unit_bytes;
 }
 
 static int window_count(const struct plan *p, uint64_t window, uint64_t *freed_bytes)
@@ -169,7 +170,8 @@ static int window_count(const struct plan *p, uint64_t window, uint64_t *freed_b
 			if (m->fate[o].ends_in == p->order[i])
 				runs[o] = (struct layer_masks){0};
 			if (m->fate[o].ends_in != NONE)
-				bytes[o] += run_extend(&runs[o], &masks, m->layer->map.pool->is_cow);
+				bytes[o] +=
+					run_extend(&runs[o], &masks, m->layer->map.pool->format->unit_bytes);
 		}
 		if (i % LAYERS_A_TURN == LAYERS_A_TURN - 1)
 			fiber_yield();
@@ -247,11 +249,11 @@ static int lower_window_next(struct layer *top, const struct layer *floor, uint6
 	return 0;
 }
 
-static bool masks_cover(const struct layer_masks *lower, const struct layer_masks *upper, bool counts_blocks)
+static bool masks_cover(const struct layer_masks *lower, const struct layer_masks *upper, uint32_t unit_bytes)
 {
 	for (unsigned i = 0; i < PAGE_FANOUT; i++)
 		if (upper->defined[i] &&
-		    ((counts_blocks ? upper->defined[i] : UINT16_MAX) & ~lower->defined[i]))
+		    ((unit_bytes == POOL_BLOCK_BYTES ? upper->defined[i] : UINT16_MAX) & ~lower->defined[i]))
 			return false;
 	return true;
 }
@@ -259,7 +261,7 @@ static bool masks_cover(const struct layer_masks *lower, const struct layer_mask
 int layers_overlap_step(struct layer *child, const struct layer *floor, uint64_t *window, uint64_t *bytes,
 			uint64_t *reads)
 {
-	const bool counts_blocks = child->map.pool->is_cow;
+	const uint32_t unit_bytes = child->map.pool->format->unit_bytes;
 	struct layer_masks upper, lower = {0}, masks;
 	int err = layer_window_next(child, true, window);
 	if (err == OXE_NOENT) {
@@ -272,14 +274,14 @@ int layers_overlap_step(struct layer *child, const struct layer *floor, uint64_t
 		return err;
 	err = layer_masks_get(child, *window, &upper);
 	uint64_t lower_bytes = 0;
-	for (struct layer *l = child->parent;
-	     !err && l != floor && !masks_cover(&lower, &upper, counts_blocks); l = l->parent) {
+	for (struct layer *l = child->parent; !err && l != floor && !masks_cover(&lower, &upper, unit_bytes);
+	     l = l->parent) {
 		err = layer_masks_get(l, *window, &masks);
-		lower_bytes += err ? 0 : run_extend(&lower, &masks, counts_blocks);
+		lower_bytes += err ? 0 : run_extend(&lower, &masks, unit_bytes);
 		if (++*reads % LAYERS_A_TURN == 0)
 			fiber_yield();
 	}
-	*bytes += err ? 0 : lower_bytes - run_extend(&upper, &lower, counts_blocks);
+	*bytes += err ? 0 : lower_bytes - run_extend(&upper, &lower, unit_bytes);
 	++*window;
 	return err;
 }
@@ -301,7 +303,7 @@ static struct frees_memo *memo_of(struct layer *snapshot, const struct plan *p)
 		const struct member *m = &p->members[p->order[i]];
 		const struct layer *l = m->layer;
 		const uint64_t facts[] = {fresh.shape,
-					  l->map.pool->is_cow,
+					  l->map.pool->format->unit_bytes,
 					  l->number,
 					  l->parent ? l->parent->number : 0,
 					  l->sealed ? layer_bytes(l) : UINT64_MAX,

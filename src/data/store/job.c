@@ -20,8 +20,8 @@
 #include "base/log.h"
 #include "data/store/cow/cow.h"
 #include "data/store/held_layer.h"
-#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
+#include "data/store/pool_upkeep.h"
 #include "data/store/trash.h"
 
 #define LOW_SPACE_PARTS 8u
@@ -106,18 +106,6 @@ bool layer_may_be_reaped(const struct layer *l)
 	       l->child_count <= 1;
 }
 
-static int reap(struct jobs *j, uint64_t number)
-{
-	struct pool *pool = j->pool;
-	if (pool->is_cow) {
-		struct layer *l = catalog_layer(pool->catalog, number);
-		j->number = number;
-		j->done_clusters = 0;
-		return l && layer_may_be_reaped(l) ? cow_reap(j, l) : 0;
-	}
-	return inplace_reap(j, number);
-}
-
 /* ---- the fiber ---------------------------------------------------------------------------------------------------------------------- */
 
 struct todo {
@@ -179,7 +167,8 @@ static bool pass(struct jobs *j)
 		j->pool->may_have_flattens = volumes.count > 0;
 	}
 	for (size_t i = 0; i < layers.count && !j->stopping; i++)
-		progress = job_ended(j, layers.numbers[i], reap(j, layers.numbers[i])) || progress;
+		progress = job_ended(j, layers.numbers[i], j->pool->format->reap(j, layers.numbers[i])) ||
+			   progress;
 	for (size_t i = 0; i < volumes.count && !j->stopping; i++)
 		progress = job_ended(j, volumes.numbers[i], flatten(j, volumes.numbers[i])) || progress;
 	if (!progress && !j->stopping)
@@ -271,6 +260,12 @@ int pool_jobs_wait(struct pool *pool)
 	while (pool_has_jobs(pool))
 		waitq_wait(&j->changed);
 	return pool->failed ? OXE_FAILED : j->stuck_err;
+}
+
+int pool_defragment(struct pool *pool)
+{
+	RT_VISIT(pool->rt);
+	return pool->format->defragment(pool);
 }
 
 const char *pool_job_kind_name(enum pool_job_kind kind)

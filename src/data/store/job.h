@@ -1,5 +1,5 @@
 /*
- * job.h: the background worker from inside: what job.c (which job, when), merge.c and flatten.c (one step of one) share.
+ * job.h: the background worker from inside: what job.c (which job, when) and the steps of the jobs share.
  */
 #ifndef OXBOW_DATA_STORE_JOB_H
 #define OXBOW_DATA_STORE_JOB_H
@@ -29,12 +29,7 @@ void jobs_step_end(struct jobs *j);
 void jobs_spend(struct jobs *j, uint64_t bytes);
 /* Is it to be dropped or merged? */
 bool layer_may_be_reaped(const struct layer *l);
-/* The next run of clusters of the layer that have something, at or after *index; OXE_NOENT at the end. Suspends. */
-OX_CHECKED int layer_next_run(struct layer *l, uint32_t *index, uint32_t max, uint32_t *count);
 
-/* Move the next clusters of a layer, at or after *index, into its only child; moves *index on. OXE_NOENT: none is left.
- * Sets *has_skipped if it left a cluster that it cannot read. */
-OX_CHECKED int merge_step(struct jobs *j, struct layer *l, uint32_t *index, bool *has_skipped);
 /* Give back what a layer that nobody reads counts and cannot name; then it counts none, for good. OXE_CORRUPT: there is more damage, and it
  * stays. Suspends. */
 OX_CHECKED int sweep(struct jobs *j, uint64_t layer_number);

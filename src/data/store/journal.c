@@ -13,7 +13,7 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/store/format3/checksum.h"
+#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
 #include "data/store/store.h"
 

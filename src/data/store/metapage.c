@@ -9,7 +9,6 @@
 #include "base/log.h"
 #include "base/u32map.h"
 #include "data/store/space.h"
-#include "data/store/cow/cow.h"
 #include "data/store/store.h"
 
 struct cluster_list {
@@ -230,7 +229,7 @@ uint64_t metapages_larder(const struct metapages *m)
 	struct space_numbers n;
 	space_numbers(m->pool->space, &n);
 	return 2 * (m->pool->dirty_limit + 128 + 2 * (uint64_t)metapages_table_pages(m)) +
-	       cow_map_growth_pages(m->pool, m->pool->cluster_count - n.free_clusters);
+	       (m->pool->cluster_count - n.free_clusters) * m->pool->format->growth_permille / 1000;
 }
 
 int metapages_reserve(struct metapages *m, uint64_t pages)

@@ -1,15 +1,12 @@
 /* pool.c: format, identify, open, close, grow, and what the pool says about itself. See pool.h; the parts are in store.h. */
 #include "base/log.h"
 #include "data/store/backing.h"
-#include "data/store/format3/checksum.h"
-#include "data/store/format3/cluster_op.h"
+#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
-#include "data/store/format3/inplace_unsettled.h"
 #include "data/store/journal.h"
 #include "data/store/readahead.h"
-#include "data/store/resolve.h"
 #include "data/store/super.h"
 #include "data/store/trash.h"
 #include "data/store/vol.h"
@@ -169,7 +166,7 @@ int pool_identify(struct rt_disk *disk, struct pool_ident *out)
 
 void pool_size_limits(struct pool *pool)
 {
-	uint64_t maps = pool->cluster_count / (pool->is_cow ? LEAF_CLUSTERS : PAGE_FANOUT) +
+	uint64_t maps = pool->cluster_count / pool->format->leaf_clusters() +
 			64; /* pages that the map of a full pool takes, and a few */
 	pool->dirty_limit =
 		u64_min(maps, u64_min(DIRTY_PAGES_MAX, pool->options.cache_bytes / PAGE_BYTES / 2));
@@ -201,6 +198,7 @@ static struct pool *pool_new(struct rt_disk *disk, const struct pool_options *op
 	struct pool *pool = mem_zalloc(sizeof(*pool));
 	pool->rt = rt_disk_reactor(disk);
 	pool->disk = disk;
+	pool->format = &format3_ops; /* until a superblock is read */
 	if (options)
 		pool->options = *options;
 	if (pool->options.cache_bytes == 0)
@@ -538,19 +536,16 @@ void pool_stats_with_trash(const struct pool *pool, struct pool_stats *out)
 	};
 	const uint64_t hole_bytes = u64_min(cow_hole_blocks(pool) * POOL_BLOCK_BYTES, out->data_bytes);
 	out->data_bytes -= hole_bytes;
-	out->reserve_bytes += cow_reserve_blocks(pool) * POOL_BLOCK_BYTES;
-	const uint64_t kept_bytes = out->reserve_bytes - cow_backed_reserve_blocks(pool) * POOL_BLOCK_BYTES;
+	const struct format_reserve reserve = pool->format->reserve(pool);
+	out->reserve_bytes += reserve.blocks * POOL_BLOCK_BYTES;
+	const uint64_t kept_bytes = out->reserve_bytes - reserve.backed_blocks * POOL_BLOCK_BYTES;
 	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, kept_bytes);
 	const struct backing_space below = backing_space(pool);
 	uint64_t room_bytes = below.room_bytes;
 	out->lacking_bytes = below.lacking_bytes;
 	out->negligible_bytes = below.negligible_bytes;
-	if (pool->is_cow &&
-	    room_bytes != UINT64_MAX) { /* its larder is large, and is filled in the background */
-		const uint64_t pages = metapages_larder(pool->metapages);
-		room_bytes -= u64_min(room_bytes, (pages - u64_min(pages, metapages_ready(pool->metapages))) *
-							  PAGE_BYTES);
-	}
+	if (room_bytes != UINT64_MAX)
+		room_bytes -= u64_min(room_bytes, reserve.unbacked_pages * PAGE_BYTES);
 	out->unbacked_bytes = usable_bytes - u64_min(usable_bytes, room_bytes);
 	out->free_bytes -= out->unbacked_bytes;
 	out->free_bytes += hole_bytes; /* they have space under them */

@@ -3,21 +3,19 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/store/format3/checksum.h"
+#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
-#include "data/store/format3/inplace.h"
 
 void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums)
 {
 	crc32c_each(data, POOL_BLOCK_BYTES, count, sums);
 	for (unsigned i = 0; i < count; i++)
-		if (sums[i] == CHECKSUM_UNKNOWN)
+		if (sums[i] == 0) /* that means "unknown" */
 			sums[i] = 1;
 }
 
 int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes)
 {
-	static_assert(CHECKSUM_SLOT_BYTES == POOL_BLOCK_BYTES, "it reads either");
 	int err = OXE_IO;
 	for (unsigned tries = 0; err && tries < READ_TRIES; tries++)
 		err = rt_disk_read(pool->disk, data, POOL_BLOCK_BYTES, offset_bytes);
@@ -59,12 +57,10 @@ int pool_checksums_enable(struct pool *pool)
 	if (pool->options.read_only)
 		return OXE_ROFS;
 	fmutex_lock(&pool->control);
-	bool was_enabled = pool->checksums || pool->features & SUPER_VERIFIES;
-	int err = pool->failed	 ? OXE_FAILED
-		  : pool->is_cow ? cow_checksums_enable(pool)
-				 : inplace_checksums_enable(pool);
+	bool was_enabled = pool_verifies(pool);
+	int err = pool->failed ? OXE_FAILED : pool->format->checksums_enable(pool);
 	fmutex_unlock(&pool->control);
-	if ((pool->checksums || pool->features & SUPER_VERIFIES) && !was_enabled)
+	if (pool_verifies(pool) && !was_enabled)
 		LOG_INFO("pool.checksums_enabled", "data checksums are enabled",
 			 F_UUID("pool", &pool->ident.id));
 	return err;

@@ -3,7 +3,7 @@
  *
  * Once they are enabled, every read of a block is verified, and a block that does not match is OXE_IO, like an unreadable sector, until it is
  * written. A write of less than a block reads that block first. After a crash, a block that may have been written just before it is
- * *unverified* instead (checksum.h, C5): a read accepts it and logs `block.unverified`, unless the handle refuses that.
+ * *unverified* instead (format3/checksum.h, C5): a read accepts it and logs `block.unverified`, unless the handle refuses that.
  */
 #ifndef OXBOW_DATA_STORE_POOL_CHECKSUMS_H
 #define OXBOW_DATA_STORE_POOL_CHECKSUMS_H

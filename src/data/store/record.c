@@ -7,9 +7,8 @@
 #include "base/log.h"
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/format3/inplace.h"
+#include "data/store/format3/format3.h"
 #include "data/store/journal.h"
-#include "data/store/resolve.h"
 #include "data/store/store.h"
 #include "data/store/trash.h"
 
@@ -120,7 +119,7 @@ static void layer_orphan(struct pool *pool, struct layer *l)
 static int bring_notes(struct volume *v, struct pins *pins)
 {
 	int err = v ? 0 : OXE_CORRUPT;
-	for (unsigned kind = 0; !err && kind < (v->notes.pool->is_cow ? NOTE_LEAVES : NOTE_KINDS); kind++) {
+	for (unsigned kind = 0; !err && kind < v->notes.pool->format->note_leaves; kind++) {
 		err = page_get(&v->notes, 0, kind, false, &pins->pages[pins->count]);
 		pins->count += !err;
 		if (err == OXE_NOENT || err == OXE_CORRUPT)
@@ -446,7 +445,8 @@ static int apply_volume_move(struct pool *pool, uint64_t seq, const void *record
 static int prepare_note_patch(struct pool *pool, const void *record, struct pins *pins)
 {
 	const struct record_note_patch *r = record;
-	return pool->is_cow ? pin_note(pool, r->volume, r->leaf, r->replaces, pins) : OXE_CORRUPT;
+	return r->leaf < pool->format->note_leaves ? pin_note(pool, r->volume, r->leaf, r->replaces, pins)
+						   : OXE_CORRUPT;
 }
 
 static int apply_note_patch(struct pool *pool, uint64_t seq, const void *record)
@@ -542,7 +542,7 @@ uint64_t record_commit(struct pool *pool, const struct record_head *record)
 	int err = record_apply(pool, seq, record);
 	assert(!err); /* the operation that made the record checked what it says */
 	if (record->type != RECORD_NOTE_SET && record->type != RECORD_NOTE_PATCH)
-		flush_changed(pool->flush, seq);
+		pool->format->changed(pool->flush, seq);
 	checkpoint_poll(pool);
 	return seq;
 }

@@ -4,7 +4,7 @@
  * For every type there is a row: its least length, how much may follow, and what must hold of its fields.
  */
 #include "data/store/cow/cow.h"
-#include "data/store/format3/inplace.h"
+#include "data/store/format3/format3.h"
 #include "data/store/store.h"
 
 static bool size_is_sane(struct number_disk size)

@@ -5,18 +5,17 @@
  *     space, catalog  as of its checkpoint
  *     scan            how far the journal goes, and the newest flush mark in it
  *     replay          every record: prepare and apply, exactly as the live pool did
- *     verify          writes past the mark count only if their data matches: cow_replay.c, inplace_recover.c
+ *     verify          writes past the mark count only if their data matches: cow/cow_replay.c, format3/inplace_recover.c
  *     start           journal, flusher, checkpointer; make the verdict durable; jobs
  *
  * Being interrupted anywhere and starting again gives the same result: until the verdict is durable nothing is written that
  * the next recovery could take for something else, and after it the records in question are not looked at again.
  */
 #include "base/log.h"
-#include "data/store/format3/checksum.h"
+#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
-#include "data/store/format3/inplace.h"
 #include "data/store/journal.h"
 #include "data/store/super.h"
 #include "data/store/metapage.h"
@@ -60,7 +59,8 @@ static void adopt(struct pool *pool, const struct super *s)
 	memcpy(pool->ident.name, s->name, sizeof(pool->ident.name));
 	pool->ident.generation = s->generation;
 	pool->ident.format_version = s->version;
-	pool->is_cow = pool->stores_cow = s->version == POOL_FORMAT_COW;
+	pool->format = s->version == POOL_FORMAT_COW ? &cow_ops : &format3_ops;
+	pool->stored_version = pool->format->version;
 	pool->created_wall_ns = s->created_wall_ns;
 	pool->cluster_count = s->cluster_count;
 	pool->ident.size_bytes = s->cluster_count * POOL_CLUSTER_BYTES;
@@ -150,7 +150,8 @@ static int start(struct recovery *r, const struct journal_position *at, const st
 	if (err)
 		return err;
 	checkpoint_larder_start(pool->checkpoint);
-	cow_start(pool);
+	if (pool->format->start)
+		pool->format->start(pool);
 	jobs_start(pool->jobs);
 	discard_start(pool->discard);
 	return 0;
@@ -224,8 +225,7 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 		err = cow_replay_end(r->pool);
 	}
 	if (!err) {
-		checksums_load(r->pool, at.last_seq);
-		cow_journal_end_open(r->pool, at.last_seq);
+		r->pool->format->replayed(r->pool, at.last_seq);
 		err = doubts_verify(r->doubts);
 	}
 	if (!err && unreadable)

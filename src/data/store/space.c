@@ -643,7 +643,7 @@ static bool will_drain(const struct space *s)
 }
 
 /* Try to have an ordinary cluster available: reclaim quarantine and other writers' windows before saying the pool is full. */
-static int make_usable(struct space *s)
+static int make_usable(struct space *s, bool may_flush)
 {
 	if (!checkpoint_is_affordable(s->pool))
 		return OXE_NOSPC;
@@ -651,9 +651,7 @@ static int make_usable(struct space *s)
 		windows_take_back(s);
 		if (usable(s, s->reserve_clusters) > 0)
 			return 0;
-		if (s->pool->is_cow) /* cow_alloc.c waits for the quarantine itself */
-			return OXE_NOSPC;
-		if (!space_has_quarantine(s) && s->held == 0)
+		if (!may_flush || (!space_has_quarantine(s) && s->held == 0))
 			return OXE_NOSPC;
 		int err = space_has_quarantine(s) ? flush_wait(s->pool->flush) : 0;
 		if (err)
@@ -678,13 +676,13 @@ static void expect_ahead(struct space *s, uint64_t start)
 			       from * POOL_CLUSTER_BYTES);
 }
 
-int space_window_fill(struct space *s, struct space_window *w)
+int space_window_fill(struct space *s, struct space_window *w, bool may_flush)
 {
 	struct page *page;
 	uint64_t start;
 	uint32_t length;
 	while (w->next == w->end) {
-		int err = make_usable(s);
+		int err = make_usable(s, may_flush);
 		if (err)
 			return err;
 		w->want = (uint32_t)u64_min(w->want ? w->want * 2 : 1, WINDOW_MAX);
@@ -714,8 +712,7 @@ int space_window_fill(struct space *s, struct space_window *w)
 		if (!below.supply_bytes && start * POOL_CLUSTER_BYTES >= below.allocated_bytes) {
 			page_unpin(page);
 			/* As in make_usable. */
-			err = s->pool->is_cow || !space_has_quarantine(s) ? OXE_NOSPC
-									  : flush_wait(s->pool->flush);
+			err = !may_flush || !space_has_quarantine(s) ? OXE_NOSPC : flush_wait(s->pool->flush);
 			if (err)
 				return err;
 			if (will_drain(s))
@@ -855,7 +852,7 @@ void space_cluster_usable(struct space *s, uint32_t cluster)
 static int admit_above(const struct space *s, uint64_t kept_clusters)
 {
 	const uint64_t for_overwrites =
-		cow_map_growth_pages(s->pool, s->pool->cluster_count) / PAGES_PER_CLUSTER;
+		s->pool->cluster_count * s->pool->format->growth_permille / 1000 / PAGES_PER_CLUSTER;
 	bool has_room = s->free_bits + s->held > s->blocked.count + kept_clusters + for_overwrites;
 	return has_room && checkpoint_is_affordable(s->pool) ? 0 : OXE_NOSPC;
 }
@@ -877,13 +874,7 @@ int space_admit_metadata_wait(struct space *s)
 	int err = space_admit_metadata(s);
 	if (!err || !space_has_quarantine(s))
 		return err;
-	if (!q->count)
-		err = 0;
-	else if (pool->is_cow)
-		err = flush_settle_changes(pool->flush);
-	else
-		err = journal_wait(pool->journal, q->items[q->first + q->count - 1].seq)
-			      ?: flush_wait(pool->flush);
+	err = q->count ? pool->format->reusable_wait(pool, q->items[q->first + q->count - 1].seq) : 0;
 	if (!err && s->draining[0].count + s->draining[1].count > 0)
 		space_readers_wait(s);
 	return err ? err : space_admit_metadata(s);

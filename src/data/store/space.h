@@ -41,8 +41,9 @@ struct space_window {
 	struct list link;    /* among all windows that are not empty: taken back when space runs out */
 };
 
-/* Make the window non-empty, and keep the bitmap page of its clusters resident. OXE_NOSPC at the reserve. Suspends. */
-OX_CHECKED int space_window_fill(struct space *s, struct space_window *w);
+/* Make the window non-empty, and keep the bitmap page of its clusters resident. OXE_NOSPC at the reserve. Without `may_flush` the caller
+ * waits for the quarantine itself. Suspends. */
+OX_CHECKED int space_window_fill(struct space *s, struct space_window *w, bool may_flush);
 /* The next cluster of a non-empty window. Does not suspend. */
 uint32_t space_window_take(struct space_window *w);
 /* Give back what was not taken. */

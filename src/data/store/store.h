@@ -1,16 +1,16 @@
 /*
  * store.h: the pool from inside: what the files of this room share. Everything outside uses pool.h.
  *
- *     pool.c        format, identify, open, close, grow, stats         vol.c       open handles; reads
- *     recover.c     superblock -> replay -> verify -> ready            write.c     writes, zeroes: first touch and in place
- *     checkpoint.c  freeze, write, superblock                          resolve.c   which layer says what a block is
- *     record.c      the fold: what each record makes true              volume.c    create, clone, snapshot, revert, delete ...
- *     catalog.c     volumes and layers in memory and in pages          job.c       background work: merge.c, flatten.c, and drop
- *     journal.c     the ring                                           check.c     everything reachable against what is marked
- *     flush.c       shared flushes, the flush mark
- *     space.c       clusters            metapage.c   metadata pages on disk
- *     checksum.h    data checksums                                     inplace.h   how format 3 writes; cow/ has format 4
- *     cache.c       metadata pages in memory             discard.c   free clusters go back to the device
+ *     pool.c        format, identify, open, close, grow, stats         vol.c         open handles; reads
+ *     recover.c     superblock -> replay -> verify -> ready            vol_write.c   writes and zeroes, up to the format
+ *     checkpoint.c  freeze, write, superblock                          volume.c      create, clone, snapshot, revert, delete ...
+ *     record.c      the fold: what each record makes true              job.c         background work: merge, flatten and drop
+ *     catalog.c     volumes and layers in memory and in pages          check.c       everything reachable against what is marked
+ *     journal.c     the ring                                           flush.c       shared flushes, the flush mark
+ *     space.c       clusters                                           discard.c     free clusters go back to the device
+ *     cache.c       metadata pages in memory                           metapage.c    metadata pages on disk
+ *
+ * Data and maps belong to the pool's format, behind format_ops.h. Format 4 writes in cow/cow_write.c, and format 3 in format3/write.c.
  *
  * The state of a pool is the fold of its records over its last checkpoint. A live operation does:
  *
@@ -26,6 +26,7 @@
 #include "base/htab.h"
 #include "data/store/cache.h"
 #include "data/store/catalog.h"
+#include "data/store/format_ops.h"
 #include "data/store/journal_format.h"
 #include "data/store/pool.h"
 #include "data/store/space.h"
@@ -43,14 +44,15 @@ struct metapages;
 struct pool {
 	struct rt *rt;
 	struct rt_disk *disk;
+	const struct format_ops *format;
+	uint32_t stored_version; /* of the next superblock: a conversion stores it before it switches */
 	struct pool_options options;
 	struct pool_ident ident; /* generation: of the newest durable superblock */
 	uint64_t created_wall_ns, cluster_count, first_cluster, journal_blocks;
 	uint64_t features;    /* of the next superblock */
 	uint64_t dirty_limit; /* pages that may be dirty before writers wait for a checkpoint */
 	bool failed, closing;
-	bool is_cow, stores_cow; /* it has format 4; its next superblock has */
-	bool has_lost_writes;	 /* see pool_checksum_stats */
+	bool has_lost_writes; /* see pool_checksum_stats */
 	uint64_t
 		disk_full_ns; /* when the file system below last refused a write for lack of space; 0: it has space */
 	uint64_t
@@ -140,6 +142,12 @@ static inline bool pool_is_thin(const struct pool *pool)
 	return disk_is_thin(pool->disk);
 }
 
+/* Has its data checksums, in a table (format 3) or in the maps (format 4)? */
+static inline bool pool_verifies(const struct pool *pool)
+{
+	return pool->checksums || pool->features & SUPER_VERIFIES;
+}
+
 /* A user's name or a system's. */
 static inline int pool_any_name_check(const char *name)
 {
@@ -214,6 +222,7 @@ void checkpoint_start(struct checkpoint *c, uint64_t replay_seq);
 void checkpoint_larder_start(struct checkpoint *c);
 void checkpoint_stop(struct checkpoint *c); /* waits for a running one to end. Suspends. */
 void checkpoint_ask(struct pool *pool);
+void checkpoint_ask_spread(struct pool *pool); /* its writes take their time, unless somebody waits */
 /* Called after each commit: asks when the journal or the dirty pages call for it. Does not suspend. */
 void checkpoint_poll(struct pool *pool);
 /* Are there pages for what is dirty, and a little more? Only a cramped pool has to ask. */
@@ -228,19 +237,24 @@ uint64_t checkpoint_count(const struct checkpoint *c);
 /* After checkpoint_wait. Does not suspend. */
 const struct super *checkpoint_newest(const struct checkpoint *c);
 
-/* ---- write.c ---- */
-/* For flatten: define blocks of a layer that it does not define yet, from the right places of `cluster_data` (one cluster).
- * `mask` is one run of neighbours. OXE_EXISTS, and nothing has happened, if the layer defines any of them by now. *seq is the record's block, 0 if
- * none. `copy` is NULL, or what checksum_copy_read gave for blocks that may be damaged. Suspends. */
-struct checksum_write;
-OX_CHECKED int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_t mask,
-			    const uint8_t *cluster_data, const struct checksum_write *copy, uint64_t *seq);
+/* ---- vol.c ---- */
+/* A resolve_top_fn for a chain whose top stands still: ctx is the layer. */
+struct layer *resolve_from(void *ctx);
+/* The first cluster index >= index of which some layer of the chain, from the top down to but without `stop` (NULL: to the
+ * root), may define something; OXE_NOENT if none. Suspends. */
+OX_CHECKED int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
+			    uint32_t index, uint32_t *found);
 
-/* ---- zero.c ---- */
-/* Blocks of one cluster are lost (page_format.h); with `only_undefined` those that the layer does not define yet. Suspends. */
-OX_CHECKED int blocks_lose(struct pool *pool, struct layer *layer, uint32_t index, uint16_t mask,
-			   bool only_undefined);
-
+/* ---- pool_checksums.c ---- */
+/* Of `count` consecutive blocks. */
+void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
+/* C11, for the difference of two checksums. */
+bool checksum_is_one_flipped_bit(uint32_t difference);
+/* C10. Is the layer, or one that stands on it, of a replica other than `own`? Does not suspend. */
+bool layer_serves_other_replica(const struct layer *root, const struct volume *own);
+/* Reads 4 KiB, also in a pool without checksums, and tries again at once: a passing error would leave sound blocks unverified for good, or keep
+ * a write that never arrived. Suspends. */
+OX_CHECKED int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes);
 /* ---- check.c ---- */
 /* A cluster, or some pages of a metadata cluster, or some blocks of another. Does not suspend. */
 typedef void garbage_fn(void *ctx, uint32_t cluster, uint16_t pages);

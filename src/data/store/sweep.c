@@ -46,9 +46,8 @@ static int garbage_collect(struct jobs *j)
 	struct garbage g = {0};
 	jobs_step_end(j);
 	int err = garbage_walk(j->pool, garbage_add, &g);
-	if (!err &&
-	    j->pool->is_cow) /* blocks are freed by records, which the older superblock would replay too */
-		err = checkpoint_wait(j->pool);
+	if (!err)
+		err = j->pool->format->before_sweep(j->pool);
 	if (!err && !jobs_step_begin(j))
 		err = OXE_SHUTDOWN;
 	for (size_t i = 0; !err && i < g.count; i++)

@@ -1,12 +1,10 @@
 /*
  * vol.c: open handles, and reading through them.
  */
-#include "data/store/cow/cow.h"
 #include "data/store/vol.h"
 #include "data/store/vol_changes.h"
 
 #include "data/store/flush.h"
-#include "data/store/format3/inplace.h"
 
 /* ---- handles -------------------------------------------------------------------------------------------------------------- */
 
@@ -198,10 +196,7 @@ int io_batch_run(struct io_batch *b)
 
 int vol_read_stored(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	struct pool *pool = vol->pool;
-	if (pool->is_cow)
-		return cow_read(pool, vol_top, vol, data, offset_bytes, len_bytes);
-	return inplace_read(vol, data, offset_bytes, len_bytes);
+	return vol->pool->format->read(vol, data, offset_bytes, len_bytes);
 }
 
 /* The device wants whole sectors and aligned memory; the caller may have neither. */
@@ -234,8 +229,9 @@ int vol_read(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_by
 	uint32_t lba_bytes = rt_disk_info(vol->pool->disk)->lba_bytes;
 	group_add(&vol->calls, 1);
 	vol->reading++;
-	bool is_verifiable = !(vol->pool->checksums || vol->pool->is_cow) ||
-			     u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES);
+	const uint32_t unit_bytes =
+		vol->pool->checksums ? POOL_BLOCK_BYTES : vol->pool->format->read_unit_bytes;
+	bool is_verifiable = u64_is_aligned(offset_bytes | len_bytes, unit_bytes);
 	if (is_verifiable && u64_is_aligned((uintptr_t)data | offset_bytes | len_bytes, lba_bytes))
 		err = readahead_read(vol, data, offset_bytes, len_bytes)
 			      ? 0
@@ -275,18 +271,18 @@ bool extent_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_by
 	return true;
 }
 
-bool extents_of_cluster(struct extent_list *list, const struct cut *c, uint64_t offset_bytes,
-			const struct resolved *r, uint16_t changed)
+bool extents_of_cluster(struct extent_list *list, const struct cut *c, uint64_t offset_bytes, uint16_t empty,
+			uint16_t lost, uint16_t changed)
 {
-	if (!r->lost && (r->hole | r->zero) == UINT16_MAX && (changed == 0 || changed == UINT16_MAX))
+	if (!lost && empty == UINT16_MAX && (changed == 0 || changed == UINT16_MAX))
 		return extent_add(list, offset_bytes, c->len_bytes,
 				  VOL_EXTENT_HOLE | VOL_EXTENT_ZERO | (changed ? VOL_EXTENT_CHANGED : 0));
 	for (unsigned block = c->offset_bytes / POOL_BLOCK_BYTES;
 	     block * POOL_BLOCK_BYTES < c->offset_bytes + c->len_bytes; block++) {
 		uint32_t start, end;
-		unsigned flags = r->lost >> block & 1		    ? VOL_EXTENT_LOST
-				 : (r->hole | r->zero) >> block & 1 ? VOL_EXTENT_HOLE | VOL_EXTENT_ZERO
-								    : 0;
+		unsigned flags = lost >> block & 1    ? VOL_EXTENT_LOST
+				 : empty >> block & 1 ? VOL_EXTENT_HOLE | VOL_EXTENT_ZERO
+						      : 0;
 		flags |= changed >> block & 1 ? VOL_EXTENT_CHANGED : 0;
 		block_clip(block, c->offset_bytes, c->offset_bytes + c->len_bytes, &start, &end);
 		if (!extent_add(list, offset_bytes + start - c->offset_bytes, end - start, flags))
@@ -295,33 +291,22 @@ bool extents_of_cluster(struct extent_list *list, const struct cut *c, uint64_t 
 	return true;
 }
 
-static int spans_walk(struct vol *vol, const struct layer *since, uint64_t offset_bytes, uint64_t len_bytes,
-		      struct extent_list *list)
+struct layer *resolve_from(void *ctx)
 {
-	for (uint64_t end_bytes = offset_bytes + len_bytes, steps = 1; offset_bytes < end_bytes; steps++) {
-		const struct cut c = cut_at(offset_bytes, end_bytes - offset_bytes);
-		struct cow_span s = {.end = c.len_bytes == POOL_CLUSTER_BYTES
-						    ? (uint32_t)(end_bytes / POOL_CLUSTER_BYTES)
-						    : 0};
-		s.stops_at_since = list->is_of_changes;
-		int err = cow_span_get(vol, since, c.index, c.mask, &s);
-		const struct resolved r = {.zero = (uint16_t)~s.data &
-						   (list->is_of_changes ? s.changed : UINT16_MAX),
-					   .lost = s.lost};
-		if (err || !extents_of_cluster(list, &c, offset_bytes, &r, s.changed))
-			return err;
-		offset_bytes += c.len_bytes;
-		struct vol_extent *last = &list->items[list->count - 1];
-		if (last->len_bytes >=
-		    POOL_CLUSTER_BYTES) { /* the cluster is of one kind, and so are those like it */
-			const uint64_t more_bytes = (uint64_t)(s.end - c.index - 1) * POOL_CLUSTER_BYTES;
-			last->len_bytes += more_bytes;
-			offset_bytes += more_bytes;
-		}
-		if (steps % PAGE_FANOUT == 0)
-			fiber_yield();
-	}
-	return 0;
+	return ctx;
+}
+
+int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop, uint32_t index,
+		 uint32_t *found)
+{
+	const struct format_ops *format;
+	int err;
+	do {
+		format = pool->format;
+		*found = index;
+		err = format->chain_next(pool, top, ctx, stop, found);
+	} while (err > 0 || format != pool->format); /* the chain or the format changed meanwhile */
+	return err;
 }
 
 static struct layer *ancestor(struct vol *vol, const struct uuid *id)
@@ -344,12 +329,12 @@ static int extents_list(struct vol *vol, const struct uuid *since, uint64_t offs
 	group_add(&vol->calls, 1);
 	if (base)
 		base->open_count++; /* it must not be merged away under our feet */
-	if (!vol->pool->is_cow)
-		err = inplace_extents(vol, base, offset_bytes, len_bytes, &list);
-	if (vol->pool->is_cow) { /* also if it was converted meanwhile */
+	const struct format_ops *format;
+	do {
+		format = vol->pool->format;
 		list.count = 0;
-		err = spans_walk(vol, base, offset_bytes, len_bytes, &list);
-	}
+		err = format->extents(vol, base, offset_bytes, len_bytes, &list);
+	} while (format != vol->pool->format); /* it was converted meanwhile */
 	if (base)
 		base->open_count--;
 	group_done(&vol->calls);
@@ -396,11 +381,7 @@ int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offs
 
 int vol_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask)
 {
-	struct resolved r = {0};
-	struct cow_span s = {0};
-	int err = vol->pool->is_cow ? 0 : resolve_scan(vol->pool, vol_top, vol, index, UINT16_MAX, &r);
-	if (vol->pool->is_cow) /* also if it was converted meanwhile */
-		err = cow_span_get(vol, NULL, index, UINT16_MAX, &s);
-	*mask = vol->pool->is_cow ? s.defined : (uint16_t)~r.hole;
-	return err;
+	const struct format_ops *format = vol->pool->format;
+	const int err = format->defined_blocks(vol, index, mask);
+	return format == vol->pool->format ? err : vol->pool->format->defined_blocks(vol, index, mask);
 }

@@ -1,10 +1,9 @@
-/* vol.h: what vol.c, write.c, zero.c and volume.c share about open handles. */
+/* vol.h: what the store's files share about open handles. */
 #ifndef OXBOW_DATA_STORE_VOL_H
 #define OXBOW_DATA_STORE_VOL_H
 
 #include "data/store/flush_early.h"
 #include "data/store/readahead.h"
-#include "data/store/resolve.h"
 #include "data/store/store.h"
 
 /* A handle is on a volume (reads and writes its head, whichever that is) or on a sealed layer. */
@@ -65,8 +64,8 @@ struct extent_list {
 
 /* Both are false when the list is full. */
 bool extent_add(struct extent_list *list, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags);
-bool extents_of_cluster(struct extent_list *list, const struct cut *c, uint64_t offset_bytes,
-			const struct resolved *r, uint16_t changed);
+bool extents_of_cluster(struct extent_list *list, const struct cut *c, uint64_t offset_bytes, uint16_t empty,
+			uint16_t lost, uint16_t changed);
 
 /* Several device requests, waited for together. */
 struct batch_io {
@@ -87,11 +86,6 @@ void io_batch_submit(struct io_batch *b);
 int io_batch_wait(struct io_batch *b); /* Suspends. Each io's own result is in ios[].io. */
 /* Both, for who has nothing to do in between. Suspends, unless the disk can do it at once (rt_io_try). */
 OX_CHECKED int io_batch_run(struct io_batch *b);
-
-/* Read blocks of one cluster as readers of the chain see them, into cluster-relative places of `data` (a whole cluster).
- * Suspends. */
-OX_CHECKED int cluster_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
-			    uint8_t *data);
 
 /* Read what is stored, aligned for the device and in range. Suspends. */
 OX_CHECKED int vol_read_stored(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes);

@@ -1,7 +1,5 @@
 /* vol_repair.c: finds the damaged blocks of a volume or snapshot, and has the pool's format repair them. See pool_checksums.h. */
 #include "data/store/cow/cow.h"
-#include "data/store/flush.h"
-#include "data/store/format3/inplace.h"
 #include "data/store/job.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
@@ -14,7 +12,7 @@ static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes
 	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
 	if (err)
 		return err;
-	if (!(vol->pool->checksums || vol->pool->features & SUPER_VERIFIES) || vol->pool->options.read_only)
+	if (!pool_verifies(vol->pool) || vol->pool->options.read_only)
 		return OXE_UNSUPPORTED;
 	uint8_t *buffer = io_alloc(POOL_BLOCK_BYTES);
 	if (!buffer)
@@ -26,14 +24,12 @@ static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes
 		if (may_write)
 			gate_enter(vol->volume);
 		cow_switch_wait(vol->pool);
-		int one = vol->pool->is_cow
-				  ? cow_block_repair(vol, block, offset_bytes + at, is_verified)
-				  : inplace_block_repair(vol, block, offset_bytes + at, is_verified, buffer);
+		int one = vol->pool->format->repair(vol, block, offset_bytes + at, is_verified, buffer);
 		if (may_write)
 			gate_leave(vol->volume);
 		err = err ? err : one;
 	}
-	if (vol->pool->is_cow && flush_settle_changes(vol->pool->flush) != 0)
+	if (vol->pool->format->copies_settle(vol->pool) != 0)
 		err = OXE_FAILED;
 	if (!err && is_verified) /* the replica that verified the data may be removed next */
 		err = pool_checksums_settle(vol->pool);
@@ -63,20 +59,20 @@ int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_by
 		return err;
 	group_add(&vol->calls, 1);
 	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES)
-		*sums++ = cow_verifies(vol->pool) ? cow_stored_sum(vol, offset_bytes + at)
-			  : vol->pool->checksums  ? inplace_stored_sum(vol, offset_bytes + at)
-						  : 0;
+		*sums++ =
+			pool_verifies(vol->pool) ? vol->pool->format->stored_sum(vol, offset_bytes + at) : 0;
 	group_done(&vol->calls);
 	return vol->pool->failed ? OXE_FAILED : 0;
 }
 
 int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	int err = vol->pool->is_cow ? OXE_UNSUPPORTED
-				    : inplace_lose_with_checksums(vol, sums, offset_bytes, len_bytes);
-	return err == OXE_UNSUPPORTED && cow_verifies(vol->pool)
-		       ? cow_lose_with_checksums(vol, sums, offset_bytes, len_bytes)
-		       : err;
+	const struct format_ops *format = vol->pool->format;
+	int err = pool_verifies(vol->pool) ? format->lose_with_checksums(vol, sums, offset_bytes, len_bytes)
+					   : OXE_UNSUPPORTED;
+	if (err == OXE_UNSUPPORTED && format != vol->pool->format) /* it was converted meanwhile */
+		err = vol->pool->format->lose_with_checksums(vol, sums, offset_bytes, len_bytes);
+	return err;
 }
 
 /* ---- finding damage ---- */
@@ -90,7 +86,7 @@ int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes)
 	uint8_t *buffer = page_image_alloc();
 	group_add(&vol->calls, 1);
 	const uint32_t ticket = space_read_enter(pool->space);
-	err = (pool->is_cow ? cow_raw_read : inplace_raw_read)(vol, buffer, offset_bytes);
+	err = pool->format->raw_read(vol, buffer, offset_bytes);
 	if (!err)
 		memcpy(data, buffer, POOL_BLOCK_BYTES);
 	space_read_leave(pool->space, ticket);

@@ -1,7 +1,5 @@
 /* vol_write.c: the calls that change a volume's data. They check, pass its gate, and leave the rest to the pool's format. */
-#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/format3/inplace.h"
 #include "data/store/trash.h"
 #include "data/store/vol.h"
 
@@ -18,8 +16,7 @@ int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t
 	do {
 		gate_enter(vol->volume);
 		readahead_changing(vol, offset_bytes, len_bytes);
-		err = (vol->pool->is_cow ? cow_write : inplace_write)(vol, data, offset_bytes, len_bytes,
-								      flags);
+		err = vol->pool->format->write(vol, data, offset_bytes, len_bytes, flags);
 		gate_leave(vol->volume);
 	} while (unlikely(err) && trash_retry(vol->pool, &retry, err));
 	if (!err && !(flags & VOL_FUA))
@@ -35,7 +32,7 @@ static int blocks_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 	do {
 		gate_enter(vol->volume);
 		readahead_changing(vol, offset_bytes, len_bytes);
-		err = (vol->pool->is_cow ? cow_zero : inplace_zero)(vol, offset_bytes, len_bytes, is_lost);
+		err = vol->pool->format->zero(vol, offset_bytes, len_bytes, is_lost);
 		gate_leave(vol->volume);
 	} while (trash_retry(vol->pool, &retry, err));
 	return err;

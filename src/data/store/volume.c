@@ -7,7 +7,6 @@
 #include "base/array.h"
 #include "base/log.h"
 #include "base/text.h"
-#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
@@ -459,11 +458,10 @@ static int move(struct pool *pool, const struct volume *v, const struct uuid *id
 	return err;
 }
 
-/* Releases up to 0.3.0 open a pool of format 3, but could not replay the record. To them an entry is a system's volume like any other. */
 static int move_leave(struct pool *pool, int err)
 {
 	jobs_kick(pool->jobs);
-	return control_leave(pool, err) || pool->is_cow ? err : checkpoint_wait(pool);
+	return control_leave(pool, err) ? err : pool->format->after_move(pool);
 }
 
 int volume_trash(struct pool *pool, const struct uuid *volume_id, const struct trash_spec *spec)
@@ -748,10 +746,8 @@ static bool sizes_fit(const struct layer *base, const struct volume *fresh)
 /* Does it define no block at all? */
 static int layer_is_empty(struct layer *l)
 {
-	uint32_t index = 0, count;
-	int err = layer_bytes(l)	? 0
-		  : l->map.pool->is_cow ? cow_next(l->map.pool, resolve_from, l, l->parent, &index)
-					: layer_next_run(l, &index, 1, &count);
+	uint32_t index = 0;
+	int err = layer_bytes(l) ? 0 : l->map.pool->format->layer_next(l, true, &index);
 	return err == OXE_NOENT ? 0 : err ? err : OXE_INVAL;
 }
 

@@ -105,13 +105,14 @@ static void decay_main(void *arg)
 		/* Recovery takes a damaged first write that was never flushed for an interrupted one. */
 		const uint64_t since_ns = has_changed ? second_ns : first_ns;
 		struct cluster_volume *v = &r->volumes[history_value(samples[i].later) % CLUSTER_VOLUMES];
-		if ((pool->is_cow || !(since_ns < v->flushed_ns && is_member(v, n))) &&
+		if ((pool->format == &cow_ops || !(since_ns < v->flushed_ns && is_member(v, n))) &&
 		    pool_checkpoint(pool) != 0)
 			break;
 		struct checksum_page *p =
-			pool->is_cow ? NULL
-				     : checksum_page_get(pool->checksums, (uint32_t)(at / POOL_CLUSTER_BYTES /
-										     CHECKSUM_PAGE_CLUSTERS));
+			pool->format == &cow_ops
+				? NULL
+				: checksum_page_get(pool->checksums, (uint32_t)(at / POOL_CLUSTER_BYTES /
+										CHECKSUM_PAGE_CLUSTERS));
 		sim_disk_peek(disk, now, sizeof(now), at);
 		if (!r->faults_are_over && r->decayed_count < DECAYED_MAX && history_is_data(now) &&
 		    memcmp(samples[i].later, now, sizeof(now)) == 0 && (!p || is_protected(p, at, now))) {

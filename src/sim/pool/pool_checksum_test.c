@@ -318,7 +318,7 @@ static void overwrite_and_rest(void)
 static void overwrite_and_settle(void)
 {
 	overwrite_some();
-	if (w.pool->is_cow) /* V19: rot before the flush mark passes for an interrupted write */
+	if (pool_is_cow(w.pool)) /* V19: rot before the flush mark passes for an interrupted write */
 		CHECK_OK(flush_settle_changes(w.pool->flush));
 	CHECK_OK(pool_checksums_settle(w.pool));
 }

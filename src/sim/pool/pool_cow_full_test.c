@@ -158,7 +158,7 @@ TEST(overwrites_go_on_in_a_file_system_that_the_pool_has_filled_also_after_a_res
 static void sparse_writer_main(void *arg)
 {
 	(void)arg;
-	for (uint64_t block = 64 * MIB_BLOCKS; !w.pool->is_cow; block += COW_BLOCKS)
+	for (uint64_t block = 64 * MIB_BLOCKS; !pool_is_cow(w.pool); block += COW_BLOCKS)
 		CHECK_OK(blocks_write(block, 1, VOL_FUA));
 	group_done(&w.clients);
 }

@@ -661,7 +661,7 @@ static void life_point(struct life *l, struct sim_disk *disk)
 	if (early)
 		draw /= 4;
 	if (run->profile.merges && l->pool &&
-	    !l->pool->is_cow) /* most crashes come just after a merge's record */
+	    l->pool->format == &format3_ops) /* most crashes come just after a merge's record */
 		draw = unsettled_moves_are_durable(l->pool->unsettled) ? draw * 4 : draw / 8;
 	if (!exhaustive && draw * 3 >= run->states_aim) /* a burst makes about three, with what is nested */
 		return;

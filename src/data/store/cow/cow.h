@@ -1,5 +1,5 @@
 /*
- * cow.h: pool format 4, as the rest of the store calls it. Data is copied on write, block by block.
+ * cow.h: pool format 4, and what the store calls in it besides its operations (format_ops.h). Data is copied on write, block by block.
  *
  *   W1  Data goes only to free blocks. Its record has a hash of each, and past the flush mark recovery leaves out a block that does not match.
  *   W2  A freed block is used again only when a durable mark covers the record that freed it, and earlier readers have left. So the version
@@ -9,26 +9,24 @@
  *       before a mark can cover it.
  *   W5  The pool keeps a reserve of free blocks with space under them, for writes that free as much as they take.
  *
- * Unless it says otherwise a call suspends, and does for such a pool what its namesake does for format 3.
+ * Unless it says otherwise a call suspends.
  */
 #ifndef OXBOW_DATA_STORE_COW_COW_H
 #define OXBOW_DATA_STORE_COW_COW_H
 
 #include "data/store/cow/cow_format.h"
-#include "data/store/resolve.h"
+#include "data/store/store.h"
 
 struct cache_reserve;
 struct journal_position;
 struct pool_checksum_stats;
 
-/* ---- the pool. These do nothing in format 3 ---- */
+/* ---- the pool. Every pool has this state, since it may be converted ---- */
 
 struct cow *cow_new(struct pool *pool);
 void cow_free(struct cow *cow);
 void cow_cache_share(struct pool *pool, struct cache_reserve *reserve);
 OX_CHECKED int cow_load(struct pool *pool, struct root holes);
-/* Once what recovery found is durable. */
-void cow_start(struct pool *pool);
 void cow_stop(struct pool *pool);
 /* Holds the changes that pass neither a gate nor the jobs' pause, and waits for those under way. */
 void cow_pause(struct pool *pool);
@@ -40,21 +38,8 @@ void cow_volume_forget(struct pool *pool, const struct volume *v);
 /* While a conversion switches the format. */
 void cow_switch_wait(struct pool *pool);
 
-static inline bool cow_verifies(const struct pool *pool)
-{
-	return pool->is_cow && (pool->features & SUPER_VERIFIES);
-}
-
-/* Free blocks inside used clusters, and how many of the pool's free blocks new data cannot have. Neither suspends. */
+/* Free blocks inside used clusters. Does not suspend. */
 uint64_t cow_hole_blocks(const struct pool *pool);
-uint64_t cow_reserve_blocks(const struct pool *pool);
-uint64_t cow_backed_reserve_blocks(const struct pool *pool); /* the part of it that is holes (W5) */
-/* The pages by which maps may grow when overwrites scatter so much data: a leaf of contiguous clusters becomes two. */
-static inline uint64_t cow_map_growth_pages(const struct pool *pool, uint64_t clusters)
-{
-	return pool->is_cow ? clusters / 40 : 0;
-}
-OX_CHECKED int cow_checksums_enable(struct pool *pool);
 void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out);
 
 /* ---- for the page cache, checkpoints and the quarantine. None suspends ---- */
@@ -78,8 +63,7 @@ OX_CHECKED int cow_writes_verify(struct pool *pool, const struct journal_positio
 OX_CHECKED int cow_replay(struct pool *pool, uint64_t seq, const struct record_head *record);
 /* After the replay that counts: logs what it left out, and adds that to the recent lists. */
 OX_CHECKED int cow_replay_end(struct pool *pool);
-/* Sets pool->has_lost_writes if an earlier process of this boot wrote more of the journal, and keeps count for the next. None suspends. */
-void cow_journal_end_open(struct pool *pool, uint64_t seq);
+/* Keep count of the journal for cow_journal_end_open. Neither suspends. */
 void cow_journal_written(struct pool *pool, uint64_t seq);
 void cow_journal_end_close(struct pool *pool);
 /* Sets the bit of each cluster that has data or holes. OXE_CORRUPT: not all are known. */
@@ -102,49 +86,11 @@ OX_CHECKED int holes_leaf_renew(struct pool *pool, uint64_t leaf);
 /* Neither superblock may have a map that names them. */
 OX_CHECKED int cow_garbage_free(struct pool *pool, uint32_t cluster, uint16_t mask);
 
-/* ---- data. Writers are inside the volume's gate ---- */
-
-/* Whole blocks, into aligned memory. */
-OX_CHECKED int cow_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t *data,
-			uint64_t offset_bytes, uint64_t len_bytes);
-OX_CHECKED int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
-			 unsigned flags);
-/* Whole blocks become zeroes, or lost. */
-OX_CHECKED int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost);
-
-/* What a handle reads in a cluster, and in those after it up to `end`. */
-struct cow_span {
-	uint32_t end;	     /* set it to the most that is of interest */
-	bool stops_at_since; /* set it to leave out that layer, and those below */
-	uint16_t defined, data, lost, changed;
-};
-OX_CHECKED int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uint16_t mask,
-			    struct cow_span *span);
-/* Advances *index to the next cluster of which a layer above `stop` defines anything. OXE_NOENT. */
-OX_CHECKED int cow_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
-			uint32_t *index);
-/* Of one layer, which must stay meanwhile: the next cluster with data; the masks of some clusters. */
-OX_CHECKED int cow_layer_next(struct layer *l, uint32_t *index);
-OX_CHECKED int cow_layer_masks(struct layer *l, uint32_t first, uint32_t count, uint16_t *defined,
-			       uint16_t *data);
-
-/* One block. A repair is durable once it is settled. */
-OX_CHECKED int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes,
-				bool is_verified);
-uint32_t cow_stored_sum(struct vol *vol, uint64_t offset_bytes);
-OX_CHECKED int cow_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes);
-OX_CHECKED int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
-				       uint64_t len_bytes);
-
 /* ---- jobs ---- */
 
 /* Goes on with a conversion, if there is one, until the worker is kicked. */
 OX_CHECKED int cow_convert(struct jobs *j);
 /* The same for defragmenting, if that is due. Returns when it is next; 0: the worker is woken for that. */
 uint64_t cow_defrag_run(struct jobs *j);
-/* Merges or drops a nameless layer, and removes it. */
-OX_CHECKED int cow_reap(struct jobs *j, struct layer *l);
-/* Copies into the layer what it reads from below in cluster *index, and advances that. */
-OX_CHECKED int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index);
 
 #endif

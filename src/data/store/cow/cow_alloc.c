@@ -17,6 +17,7 @@
 #include "data/store/backing.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
+#include "data/store/metapage.h"
 
 #define RESERVE_CLUSTERS_MIN 5u /* a write of 256 KiB is refused whole or not at all */
 #define RESERVE_CLUSTERS_MAX 64u
@@ -82,12 +83,17 @@ uint32_t alloc_clusters_max(const struct pool *pool)
 
 uint64_t cow_reserve_blocks(const struct pool *pool)
 {
-	return pool->is_cow ? (alloc_clusters_max(pool) + pool->cluster_count / MAP_PARTS) * COW_BLOCKS : 0;
+	return (alloc_clusters_max(pool) + pool->cluster_count / MAP_PARTS) * COW_BLOCKS;
 }
 
-uint64_t cow_backed_reserve_blocks(const struct pool *pool)
+/* The larder of pages is large, and is filled in the background. */
+struct format_reserve cow_reserve(const struct pool *pool)
 {
-	return pool->is_cow ? (uint64_t)alloc_clusters_max(pool) * COW_BLOCKS : 0;
+	const uint64_t pages = metapages_larder(pool->metapages);
+	return (struct format_reserve){.blocks = cow_reserve_blocks(pool),
+				       .backed_blocks = (uint64_t)alloc_clusters_max(pool) * COW_BLOCKS,
+				       .unbacked_pages =
+					       pages - u64_min(pages, metapages_ready(pool->metapages))};
 }
 
 /* Holes beyond the reserve. */
@@ -172,7 +178,7 @@ static void stock_record(struct pool *pool, uint32_t cluster, bool is_kept)
 	const uint64_t seq = journal_append_lazily(pool->journal, &r.head);
 	journal_unreserve(pool->journal, (struct journal_room){.blocks = 1});
 	if (!is_kept) /* it is flushed while the cluster rests for its discard */
-		flush_changed(pool->flush, seq);
+		flush_changed_unsettled(pool->flush, seq);
 }
 
 /* Makes a run of free clusters empty ones. Those of the large window get no space under them, so they must be taken at once. */
@@ -183,7 +189,7 @@ static int clusters_add(struct allocator *a, struct space_window *w, uint64_t mo
 	struct fetch f = {.pool = pool};
 	uint32_t count = 1;
 	most = u64_min(most, free_clusters(pool) ?: free_clusters_for(pool, flags) > 0);
-	int err = most ? space_window_fill(pool->space, w) : OXE_NOSPC;
+	int err = most ? space_window_fill(pool->space, w, false) : OXE_NOSPC;
 	if (err)
 		return err;
 	for (*first = space_window_take(w); count < most && w->next < w->end; count++)
@@ -289,8 +295,6 @@ static void stocker_main(void *arg)
 void cow_start(struct pool *pool)
 {
 	struct allocator *a = pool->cow->allocator;
-	if (!pool->is_cow)
-		return;
 	/* On a device, a reserve that no checkpoint has stored is forgotten in a crash. */
 	a->wants_stock = catalog_layer_count(pool->catalog) && spare_blocks(pool) < 0;
 	defrag_expect(pool);
@@ -416,7 +420,8 @@ static void window_align(struct allocator *a)
 {
 	struct space_window *w = &a->large;
 	for (unsigned i = 1;
-	     i < ZONE_CLUSTERS && space_window_fill(a->pool->space, w) == 0 && w->next % ZONE_CLUSTERS; i++)
+	     i < ZONE_CLUSTERS && space_window_fill(a->pool->space, w, false) == 0 && w->next % ZONE_CLUSTERS;
+	     i++)
 		space_untake(a->pool->space, space_window_take(w));
 }
 

@@ -8,6 +8,7 @@
  */
 #include "base/block_hash.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/format3/format3.h"
 #include "data/store/flush.h"
 
 #define STEPS_MAX      NARROW(256u, 3u) /* of one record, so that others run */
@@ -373,7 +374,7 @@ static void append(const struct change *c, const struct record_head *record, str
 			  (struct journal_room){RECORD_COST - journal_room_of(record).records, 1});
 	room->records -= RECORD_COST;
 	room->blocks--;
-	flush_changed(pool->flush, seq);
+	flush_changed_unsettled(pool->flush, seq);
 	flush_work_add(pool->flush, c->work);
 	if (!c->is_copy)
 		defrag_expect(pool);

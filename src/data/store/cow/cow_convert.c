@@ -10,7 +10,7 @@
 #include "base/array.h"
 #include "base/log.h"
 #include "data/store/backing.h"
-#include "data/store/format3/checksum_impl.h"
+#include "data/store/format3/format3.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
@@ -176,14 +176,15 @@ static int format_switch(struct pool *pool, uint64_t doubts)
 		return err ?: OXE_BUSY;
 
 	/* A start from the first of these replaces the other superblock before it appends anything. */
-	pool->overruling = pool->stores_cow = true;
+	pool->overruling = true;
+	pool->stored_version = cow_ops.version;
 	pool->features |= SUPER_VERIFIES;
 	err = checkpoint_wait(pool);
 	pool->overruling = false;
 	err = err ?: checkpoint_wait(pool);
 	if (err)
 		return err;
-	pool->is_cow = true;
+	pool->format = &cow_ops;
 	space_readers_wait(pool->space); /* they go by the old maps alone */
 	list_for_each (l, catalog_layers(pool->catalog), age)
 		space_window_release(pool->space, &l->window);
@@ -196,8 +197,8 @@ static int format_switch(struct pool *pool, uint64_t doubts)
 int pool_convert(struct pool *pool)
 {
 	RT_VISIT(pool->rt);
-	if (pool->is_cow || pool->options.read_only)
-		return pool->is_cow ? 0 : OXE_ROFS;
+	if (pool->format == &cow_ops || pool->options.read_only)
+		return pool->format == &cow_ops ? 0 : OXE_ROFS;
 	int err = pool->cow->is_deciding ? OXE_BUSY : obstacle_find(pool);
 	if (err && err != OXE_NOSPC)
 		return err;
@@ -230,7 +231,9 @@ int pool_convert(struct pool *pool)
 		LOG_INFO("pool.converting",
 			 "the pool has format 4 now; its maps are rewritten in the background",
 			 F_UUID("pool", &pool->ident.id));
-		pool->cow->errors += pool->checksums->errors;
+		struct pool_checksum_stats old = {0};
+		inplace_checksum_stats(pool, &old);
+		pool->cow->errors += old.errors;
 		checksums_close(pool);
 		if (!pool->failed) /* else the log of checksums may still be attached */
 			cow_journal_end_open(pool, journal_written_seq(pool->journal));
@@ -336,7 +339,8 @@ void pool_upkeep_stats(const struct pool *pool, struct pool_upkeep_stats *out)
 {
 	RT_CLAIM(pool->rt);
 	const struct layer *l;
-	*out = (struct pool_upkeep_stats){.conversion_needs_bytes = pool->is_cow ? 0 : needed_bytes(pool),
+	*out = (struct pool_upkeep_stats){.conversion_needs_bytes =
+						  pool->format == &cow_ops ? 0 : needed_bytes(pool),
 					  .is_converting = cow_is_converting(pool),
 					  .conversion_err = pool->cow->conversion_err,
 					  .is_defragmenting = pool->cow->defrag.is_running,

@@ -4,7 +4,6 @@
  * A copy keeps its source's checksum, so damage stays damage that can be repaired. The read ticket keeps the source's
  * address from being used again, so an unchanged address means unchanged data.
  */
-#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/job.h"
 
@@ -130,8 +129,9 @@ static int lost_copy(struct pool *pool, struct layer *l, struct lookup *q)
 	return err;
 }
 
-int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index)
+int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index, uint8_t *buffer)
 {
+	(void)buffer;
 	struct lookup q = {.top = resolve_from,
 			   .ctx = l,
 			   .since = l->parent,

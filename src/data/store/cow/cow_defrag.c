@@ -318,12 +318,11 @@ uint64_t cow_defrag_run(struct jobs *j)
 	return d->asked > d->answered ? rt_now_ns(pool->rt) : d->due_ns;
 }
 
-int pool_defragment(struct pool *pool)
+int cow_defragment(struct pool *pool)
 {
-	RT_VISIT(pool->rt);
 	struct defrag *d = &pool->cow->defrag;
-	if (!pool->is_cow || pool->options.read_only)
-		return pool->is_cow ? OXE_ROFS : 0;
+	if (pool->options.read_only)
+		return OXE_ROFS;
 	const uint64_t asked = ++d->asked;
 	waitq_wake_all(&pool->jobs->work);
 	while (d->answered < asked && !pool->jobs->stopped)

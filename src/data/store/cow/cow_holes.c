@@ -416,7 +416,7 @@ static int census_take(struct pool *pool, struct census *c)
 int cow_owners_collect(struct pool *pool, uint8_t *bits)
 {
 	struct census c;
-	if (!pool->is_cow)
+	if (pool->format != &cow_ops)
 		return 0;
 	uint16_t *masks = mem_zalloc(PAGE_PAYLOAD_BYTES);
 	int err = census_take(pool, &c);

@@ -49,12 +49,40 @@ struct cow {
 
 static inline bool cow_is_converting(const struct pool *pool)
 {
-	return pool->is_cow && pool->table.run_count;
+	return pool->format == &cow_ops && pool->table.run_count;
 }
 
 /* Around such a change. The first suspends. */
 void ungated_enter(struct pool *pool);
 void ungated_leave(struct pool *pool);
+
+/* ---- the operations: see format_ops.h ---- */
+
+OX_CHECKED int cow_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes);
+OX_CHECKED int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
+			 unsigned flags);
+OX_CHECKED int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost);
+OX_CHECKED int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
+				       uint64_t len_bytes);
+OX_CHECKED int cow_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes);
+OX_CHECKED int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
+				uint8_t *buffer);
+uint32_t cow_stored_sum(struct vol *vol, uint64_t offset_bytes);
+OX_CHECKED int cow_extents(struct vol *vol, const struct layer *since, uint64_t offset_bytes,
+			   uint64_t len_bytes, struct extent_list *list);
+OX_CHECKED int cow_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask);
+OX_CHECKED int cow_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
+			uint32_t *index);
+OX_CHECKED int cow_layer_next(struct layer *l, bool with_zeroes, uint32_t *index);
+OX_CHECKED int cow_layer_masks(struct layer *l, uint64_t window, struct layer_masks *out);
+OX_CHECKED int cow_reap(struct jobs *j, uint64_t number);
+OX_CHECKED int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index, uint8_t *buffer);
+OX_CHECKED int cow_defragment(struct pool *pool);
+/* Sets pool->has_lost_writes if an earlier process of this boot wrote more of the journal, and keeps count for the next. */
+void cow_journal_end_open(struct pool *pool, uint64_t seq);
+void cow_start(struct pool *pool);
+struct format_reserve cow_reserve(const struct pool *pool);
+uint64_t cow_reserve_blocks(const struct pool *pool);
 
 /* ---- cow_fetch.c ---- */
 

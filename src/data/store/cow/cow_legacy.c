@@ -4,7 +4,8 @@
  * A cluster is in a layer's old map or in its new one, never in both. The first record about it moves it, and makes its unused blocks holes.
  */
 #include "base/crc32c.h"
-#include "data/store/format3/checksum_impl.h"
+#include "data/store/format3/checksum_format.h"
+#include "data/store/format3/format3.h"
 #include "data/store/cow/cow_impl.h"
 
 struct sums_page {

@@ -1,6 +1,7 @@
 /* cow_lookup.c: what a chain of layers says about a cluster, and the locks that hide unfinished changes from that (W4). */
 #include "base/prng.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/format3/format3.h"
 
 #define SHORTCUTS	NARROW(65536u, 64u)
 #define SHORTCUT_LAYERS NARROW(8u, 1u) /* fewer are passed as fast one by one */
@@ -132,24 +133,45 @@ int lookup_run(struct pool *pool, struct lookup *q)
 	return err;
 }
 
-int cow_span_get(struct vol *vol, const struct layer *since, uint32_t index, uint16_t mask,
-		 struct cow_span *span)
+int cow_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask)
 {
-	struct lookup q = {.top = vol_top,
-			   .ctx = vol,
-			   .since = since,
-			   .stops_at_since = span->stops_at_since,
-			   .skips_sums = true,
-			   .index = index,
-			   .mask = mask,
-			   .limit = span->end};
-	int err = lookup_run(vol->pool, &q);
-	*span = (struct cow_span){.end = q.end,
-				  .defined = q.found.defined,
-				  .data = entry_data(&q.found),
-				  .lost = q.found.lost,
-				  .changed = q.changed};
+	struct lookup q = {
+		.top = vol_top, .ctx = vol, .skips_sums = true, .index = index, .mask = UINT16_MAX};
+	const int err = lookup_run(vol->pool, &q);
+	*mask = q.found.defined;
 	return err;
+}
+
+int cow_extents(struct vol *vol, const struct layer *since, uint64_t offset_bytes, uint64_t len_bytes,
+		struct extent_list *list)
+{
+	for (uint64_t end_bytes = offset_bytes + len_bytes, steps = 1; offset_bytes < end_bytes; steps++) {
+		const struct cut c = cut_at(offset_bytes, end_bytes - offset_bytes);
+		struct lookup q = {.top = vol_top,
+				   .ctx = vol,
+				   .since = since,
+				   .stops_at_since = list->is_of_changes,
+				   .skips_sums = true,
+				   .index = c.index,
+				   .mask = c.mask};
+		q.limit = c.len_bytes == POOL_CLUSTER_BYTES ? (uint32_t)(end_bytes / POOL_CLUSTER_BYTES) : 0;
+		int err = lookup_run(vol->pool, &q);
+		const uint16_t empty =
+			(uint16_t)~entry_data(&q.found) & (list->is_of_changes ? q.changed : UINT16_MAX);
+		if (err || !extents_of_cluster(list, &c, offset_bytes, empty, q.found.lost, q.changed))
+			return err;
+		offset_bytes += c.len_bytes;
+		struct vol_extent *last = &list->items[list->count - 1];
+		if (last->len_bytes >=
+		    POOL_CLUSTER_BYTES) { /* the cluster is of one kind, and so are those like it */
+			const uint64_t more_bytes = (uint64_t)(q.end - c.index - 1) * POOL_CLUSTER_BYTES;
+			last->len_bytes += more_bytes;
+			offset_bytes += more_bytes;
+		}
+		if (steps % PAGE_FANOUT == 0)
+			fiber_yield();
+	}
+	return 0;
 }
 
 int cow_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop, uint32_t *index)

@@ -7,6 +7,7 @@
  * S9: the page above says where the entries under a page end. Nothing after that needs the page, so damage to it has a fixed reach.
  */
 #include "data/store/cow/cow_impl.h"
+#include "data/store/layer_masks.h"
 
 uint32_t map_page_end(const struct page *p)
 {
@@ -184,8 +185,10 @@ static int map_read(struct layer *l, uint32_t index, uint32_t *end, struct cow_e
 	return err;
 }
 
-int cow_layer_next(struct layer *l, uint32_t *index)
+int cow_layer_next(struct layer *l, bool with_zeroes, uint32_t *index)
 {
+	if (with_zeroes)
+		return cow_next(l->map.pool, resolve_from, l, l->parent, index);
 	while (*index < COW_INDEX_END) {
 		struct cow_entry e;
 		uint32_t end = COW_INDEX_END;
@@ -197,8 +200,9 @@ int cow_layer_next(struct layer *l, uint32_t *index)
 	return OXE_NOENT;
 }
 
-int cow_layer_masks(struct layer *l, uint32_t first, uint32_t count, uint16_t *defined, uint16_t *data)
+int cow_layer_masks(struct layer *l, uint64_t window, struct layer_masks *out)
 {
+	const uint32_t count = PAGE_FANOUT, first = (uint32_t)window * count;
 	for (uint32_t i = 0; i < count;) {
 		struct cow_entry e = {0};
 		uint32_t end = first + count;
@@ -206,8 +210,8 @@ int cow_layer_masks(struct layer *l, uint32_t first, uint32_t count, uint16_t *d
 		if (err)
 			return err;
 		for (; first + i < end; i++) {
-			defined[i] = e.defined;
-			data[i] = entry_data(&e);
+			out->defined[i] = e.defined;
+			out->data[i] = entry_data(&e);
 		}
 	}
 	return 0;

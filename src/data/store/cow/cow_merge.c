@@ -169,9 +169,14 @@ static int merge(struct jobs *j, struct layer *l, struct layer *child)
 	return map_empty(j, l, child, false);
 }
 
-int cow_reap(struct jobs *j, struct layer *l)
+int cow_reap(struct jobs *j, uint64_t number)
 {
 	struct pool *pool = j->pool;
+	struct layer *l = catalog_layer(pool->catalog, number);
+	j->number = number;
+	j->done_clusters = 0;
+	if (!l || !layer_may_be_reaped(l))
+		return 0;
 	struct layer *child = l->child_count ? list_first(&l->children, struct layer, sibling) : NULL;
 	int err = child ? merge(j, l, child) : map_empty(j, l, NULL, false);
 	if (!err && layer_bytes(l))

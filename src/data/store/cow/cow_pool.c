@@ -1,5 +1,6 @@
-/* cow_pool.c: what a pool keeps in memory for format 4. */
+/* cow_pool.c: what a pool keeps in memory for format 4, and the table of its operations. */
 #include "data/store/cow/cow_impl.h"
+#include "data/store/flush.h"
 #include "data/store/pool_checksums.h"
 
 #define SPAN_BUFFERS_BYTES (32 * MiB)
@@ -59,10 +60,10 @@ void cow_resume(struct pool *pool)
 bool pool_is_cow(const struct pool *pool)
 {
 	RT_CLAIM(pool->rt);
-	return pool->is_cow;
+	return pool->format == &cow_ops;
 }
 
-int cow_checksums_enable(struct pool *pool)
+static int checksums_enable(struct pool *pool)
 {
 	if (pool->features & SUPER_VERIFIES)
 		return 0;
@@ -74,8 +75,66 @@ int cow_checksums_enable(struct pool *pool)
 void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
 {
 	out->has_lost_writes = pool->has_lost_writes;
-	if (!cow_verifies(pool))
+	if (!(pool->features & SUPER_VERIFIES))
 		return;
 	out->is_enabled = out->survives_kill = out->is_complete = true;
 	out->errors += pool->cow->errors;
 }
+
+static int changes_settle(struct pool *pool)
+{
+	return flush_settle_changes(pool->flush);
+}
+
+static int reusable_wait(struct pool *pool, uint64_t seq)
+{
+	(void)seq;
+	return changes_settle(pool);
+}
+
+static uint32_t leaf_clusters(void)
+{
+	return LEAF_CLUSTERS;
+}
+
+const struct format_ops cow_ops = {
+	.version = POOL_FORMAT_COW,
+	.unit_bytes = POOL_BLOCK_BYTES,
+	.read_unit_bytes = POOL_BLOCK_BYTES,
+	.growth_permille = 25, /* a leaf of contiguous clusters becomes two */
+	.note_leaves = NOTE_LEAVES,
+	/* Every write dirties pages, and the longer they wait, the more writes share one. */
+	.dirty_eighths = 7,
+	.leaf_clusters = leaf_clusters,
+	.read = cow_read,
+	.write = cow_write,
+	.zero = cow_zero,
+	.lose_with_checksums = cow_lose_with_checksums,
+	.raw_read = cow_raw_read,
+	.repair = cow_block_repair,
+	.stored_sum = cow_stored_sum,
+	.extents = cow_extents,
+	.defined_blocks = cow_defined_blocks,
+	.chain_next = cow_next,
+	.layer_next = cow_layer_next,
+	.layer_masks = cow_layer_masks,
+	.reap = cow_reap,
+	.flatten_step = cow_flatten_step,
+	.defragment = cow_defragment,
+	.changed = flush_changed_unsettled,
+	.has_unsettled = flush_has_changes,
+	.reusable_seq = flush_settled_seq, /* W2 */
+	.reusable_wait = reusable_wait,
+	.promise = flush_promise_later,
+	.settle = flush_settle_when_written,
+	.settle_due = flush_settle_punctually,
+	.copies_settle = changes_settle,
+	.replayed = cow_journal_end_open,
+	.start = cow_start,
+	.checksums_enable = checksums_enable,
+	/* Blocks are freed by records, which the older superblock would replay too. */
+	.before_sweep = checkpoint_wait,
+	.after_move = format_nothing,
+	.checkpoint_due = checkpoint_ask_spread,
+	.reserve = cow_reserve,
+};

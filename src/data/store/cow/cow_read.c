@@ -1,6 +1,5 @@
 /* cow_read.c: reading blocks, and verifying them (S10). Nobody writes a block that is being read, so a mismatch is damage. */
 #include "base/log.h"
-#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 #include "data/store/placeholder.h"
@@ -104,14 +103,13 @@ static int read_some(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t 
 	return err;
 }
 
-int cow_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t *data, uint64_t offset_bytes,
-	     uint64_t len_bytes)
+int cow_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	const uint64_t step_bytes = (uint64_t)READ_BLOCKS * POOL_BLOCK_BYTES;
 	int err = 0;
 	assert(u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES));
 	for (uint64_t done = 0; !err && done < len_bytes; done += step_bytes)
-		err = read_some(pool, top, ctx, data + done, offset_bytes + done,
+		err = read_some(vol->pool, vol_top, vol, data + done, offset_bytes + done,
 				u64_min(len_bytes - done, step_bytes));
 	return err;
 }

@@ -231,10 +231,15 @@ int recent_rank_find(struct volume *v, uint64_t offset_bytes, uint64_t *rank)
 
 /* ---- calls ---- */
 
+static bool can_list(const struct vol *vol)
+{
+	return vol->pool->format->note_leaves > RECENT_HEADER_LEAF;
+}
+
 /* As a writer, so that a check of the pool waits for it. */
 static struct volume *call_begin(struct vol *vol)
 {
-	assert(vol->volume && vol->pool->is_cow);
+	assert(vol->volume && can_list(vol));
 	group_add(&vol->calls, 1);
 	fmutex_lock(&vol->recent_lock);
 	gate_enter(vol->volume);
@@ -252,12 +257,12 @@ static int call_end(struct vol *vol, int err)
 
 int vol_settle(struct vol *vol)
 {
-	return vol->pool->is_cow ? flush_settle_changes(vol->pool->flush) : 0;
+	return vol->pool->format->copies_settle(vol->pool);
 }
 
 int vol_recent_begin(struct vol *vol, const uint8_t *regions, uint32_t region_count, unsigned shift)
 {
-	if (!vol->pool->is_cow)
+	if (!can_list(vol))
 		return OXE_UNSUPPORTED;
 	struct volume *v = call_begin(vol);
 	struct recent_header_disk *h = mem_alloc(sizeof(*h));
@@ -275,7 +280,7 @@ int vol_recent_begin(struct vol *vol, const uint8_t *regions, uint32_t region_co
 
 int vol_recent_end(struct vol *vol, bool kept_too)
 {
-	if (!vol->pool->is_cow)
+	if (!can_list(vol))
 		return 0;
 	struct volume *v = call_begin(vol);
 	const int err = leaves_free(v, RECENT_HEADER_LEAF, kept_too ? NOTE_LEAVES : RECENT_KEPT_LEAF);
@@ -284,7 +289,7 @@ int vol_recent_end(struct vol *vol, bool kept_too)
 
 int vol_recent_add(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t tag, bool *flag)
 {
-	if (!vol->pool->is_cow)
+	if (!can_list(vol))
 		return OXE_NOENT;
 	int err = vol_check(vol, offset_bytes, len_bytes, len_bytes > 0);
 	if (err)
@@ -394,12 +399,12 @@ static int kept_prune(struct volume *v, unsigned *unused)
 int vol_recent_prune(struct vol *vol)
 {
 	unsigned unused;
-	return vol->pool->is_cow ? call_end(vol, kept_prune(call_begin(vol), &unused)) : 0;
+	return can_list(vol) ? call_end(vol, kept_prune(call_begin(vol), &unused)) : 0;
 }
 
 int vol_recent_keep(struct vol *vol, const struct uuid *layer_id)
 {
-	if (!vol->pool->is_cow)
+	if (!can_list(vol))
 		return OXE_NOENT;
 	struct volume *v = call_begin(vol);
 	struct recent_list list = {0};
@@ -445,7 +450,7 @@ static int kept_read(struct volume *v, const struct uuid *layer_id, struct recen
 int vol_recent_read(struct vol *vol, const struct uuid *layer_id, struct recent_list *out)
 {
 	*out = (struct recent_list){0};
-	if (!vol->pool->is_cow)
+	if (!can_list(vol))
 		return OXE_NOENT;
 	struct volume *v = call_begin(vol);
 	const int err = layer_id ? kept_read(v, layer_id, out) : list_read(v, out);

@@ -1,5 +1,4 @@
-/* cow_repair.c: repairing or accepting one damaged block, by the rules C9 to C11 of checksum.h. It gets a new place, in the layer that has it. */
-#include "data/store/format3/checksum.h"
+/* cow_repair.c: repairing or accepting one damaged block, by the rules C9 to C11 of format3/checksum.h. It gets a new place, in the layer that has it. */
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 #include "data/store/placeholder.h"
@@ -100,8 +99,10 @@ static int repair(struct vol *vol, struct block_copy *c, const uint8_t *data, bo
 	return err ?: mask ? 0 : COW_AGAIN;
 }
 
-int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified)
+int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
+		     uint8_t *buffer)
 {
+	(void)buffer;
 	const bool may_write = !data && vol->volume;
 	int err = COW_AGAIN;
 	ungated_enter(vol->pool);

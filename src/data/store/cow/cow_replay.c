@@ -5,7 +5,6 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "base/u32map.h"
-#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/cow/cow_recent.h"
 
@@ -142,7 +141,7 @@ static void verifier_main(void *arg)
 int cow_writes_verify(struct pool *pool, const struct journal_position *from,
 		      const struct journal_position *to)
 {
-	if (!pool->is_cow)
+	if (pool->format != &cow_ops)
 		return 0;
 	struct verdicts *v = pool->cow->verdicts = mem_zalloc(sizeof(*v));
 	struct journal_position at = *from;

@@ -3,7 +3,6 @@
  *
  *     lock its blocks, and fill partial ones; take free blocks; send the data; commit a record for each cluster; wait for both
  */
-#include "data/store/format3/checksum.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 
@@ -48,11 +47,9 @@ static int blocks_fill(struct write *w, uint64_t offset_bytes, uint64_t len_byte
 		return OXE_NOMEM;
 	const bool lacks_front = offset_bytes > begin_bytes,
 		   lacks_back = (offset_bytes + len_bytes) % POOL_BLOCK_BYTES;
-	int err = lacks_front ? cow_read(w->pool, vol_top, w->vol, w->bounce, begin_bytes, POOL_BLOCK_BYTES)
-			      : 0;
+	int err = lacks_front ? cow_read(w->vol, w->bounce, begin_bytes, POOL_BLOCK_BYTES) : 0;
 	if (!err && lacks_back && (last_bytes || !lacks_front))
-		err = cow_read(w->pool, vol_top, w->vol, w->bounce + last_bytes, begin_bytes + last_bytes,
-			       POOL_BLOCK_BYTES);
+		err = cow_read(w->vol, w->bounce + last_bytes, begin_bytes + last_bytes, POOL_BLOCK_BYTES);
 	memcpy(w->bounce + (offset_bytes - begin_bytes), w->data, len_bytes);
 	w->data = w->bounce;
 	return err;

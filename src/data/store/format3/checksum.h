@@ -29,17 +29,11 @@
 #define OXBOW_DATA_STORE_CHECKSUM_H
 
 #include "data/store/format3/checksum_format.h"
-#include "data/store/store.h"
+#include "data/store/format3/format3.h"
 
-struct cache_reserve;
 struct checksum_page;
 
-/* Of `count` consecutive blocks. */
-void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
-/* C11, for the difference of two checksums. */
-bool checksum_is_one_flipped_bit(uint32_t difference);
-/* C10. Is the layer, or one that stands on it, of a replica other than `own`? Does not suspend. */
-bool layer_serves_other_replica(const struct layer *root, const struct volume *own);
+static_assert(CHECKSUM_SLOT_BYTES == POOL_BLOCK_BYTES, "checksum_evidence_read reads either");
 
 /* One write inside one physical cluster: prepare, begin, the device write, end. Zero-fill is one that is not prepared. */
 struct checksum_write {
@@ -94,36 +88,11 @@ OX_CHECKED int checksum_verify(struct pool *pool, uint64_t offset_bytes, uint8_t
 OX_CHECKED int checksum_copy_read(struct pool *pool, uint32_t cluster, uint16_t mask, uint8_t *data,
 				  struct checksum_write *w);
 
-/* C8, for what has been written by now. Only a flush makes it durable. Suspends. */
-void checksums_store(struct pool *pool);
-
 /* In recovery, once the journal is replayed up to this block. Writes nothing to the disk. Suspends. */
 void checksums_load(struct pool *pool, uint64_t journal_seq);
-/* So that a start after a kill can tell a damaged end of the journal from one that was never written. Does not suspend. */
-void checksums_journal_written(struct pool *pool, uint64_t seq);
-/* Reads 4 KiB, also in a pool without checksums, and tries again at once: a passing error would leave sound blocks unverified for good, or keep
- * a write that never arrived. Suspends. */
-OX_CHECKED int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes);
 /* Recovery has found that this block holds what a journal record says. Suspends. */
 void checksum_recovered(struct pool *pool, uint32_t cluster, unsigned block, const uint8_t *data);
 /* The checksum of the last write of this block, if that is known to have reached the disk; else CHECKSUM_UNKNOWN. Suspends. */
 uint32_t checksum_of_last_write(struct pool *pool, uint32_t cluster, unsigned block);
-/* Before recovery first writes. A log that this start did not find may come back, and must not be replayed over what changes from now on.
- * An error fails the pool. Suspends. */
-void checksums_old_log_retire(struct pool *pool);
-/* At the end of recovery, before any data is written. Suspends. */
-OX_CHECKED int checksums_open(struct pool *pool);
-/* Makes the table reach the end of the pool, if there is a table and space for it. With pool->control. Suspends. */
-OX_CHECKED int checksums_extend(struct pool *pool);
-/* Lets the cached pages borrow from the reserve (pool_cache.h), if there is one. Does not suspend. */
-void checksums_cache_share(struct pool *pool, struct cache_reserve *reserve);
-/* Grows whenever a block may have become unverified. Does not suspend. */
-uint64_t checksum_doubts(const struct pool *pool);
-/* Accepts the unverified blocks of local volumes. OXE_DIFFERS: some are left. Jobs wait meanwhile. Suspends. */
-OX_CHECKED int checksum_doubts_resolve(struct pool *pool, const bool *is_cancelled);
-/* The pool has failed, and its disk may have lost its cache. Does not suspend. */
-void checksums_fail(struct pool *pool);
-/* No data is read or written any more; flushes still work. Suspends. */
-void checksums_close(struct pool *pool);
 
 #endif

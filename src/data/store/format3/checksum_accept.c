@@ -2,6 +2,7 @@
 #include "base/array.h"
 #include "base/text.h"
 #include "data/store/format3/checksum_impl.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
 #include "rt/pacer.h"
@@ -54,7 +55,7 @@ static bool layer_accept_step(const struct vol *vol, uint64_t number, uint64_t *
 	struct pool *pool = vol->pool;
 	struct layer *l = catalog_layer(pool->catalog, number);
 	struct page *leaf;
-	if (!l || pool->is_cow || layer_serves_other_replica(l, vol->volume) ||
+	if (!l || is_converted(pool) || layer_serves_other_replica(l, vol->volume) ||
 	    page_next_leaf(&l->map, leaf_index, &leaf) != 0)
 		return false;
 	struct map_entry *entries = mem_alloc(PAGE_FANOUT * sizeof(*entries));

@@ -276,9 +276,4 @@ void checksum_scan_fiber(void *arg);
 /* Empties `unowned`. It reads the maps, and no data. */
 void checksum_owners_find(struct checksums *cs);
 
-/* ---- checksum_table.c ---- */
-
-/* Where a slot of the table lies on the disk, and the nonce of its run. */
-uint64_t checksum_slot_offset(const struct pool *pool, uint64_t slot, uint64_t *nonce);
-
 #endif

@@ -2,6 +2,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/format3/checksum_impl.h"
+#include "data/store/format3/resolve.h"
 #include "data/store/job.h"
 #include "data/store/vol.h"
 

@@ -245,20 +245,19 @@ int inplace_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t 
 {
 	struct pool *pool = vol->pool;
 	const struct checksums *cs = pool->checksums;
-	if (!cs)
-		return OXE_UNSUPPORTED;
 	/* Flushed first, or a torn placeholder could lie in a block that a power cut makes data again. */
 	int err = vol_lose(vol, offset_bytes, len_bytes);
 	if (!err)
 		err = vol_flush(vol);
-	if (!err && !pool->is_cow && cs->stored_summed_pages < cs->summed_pages)
+	if (!err && !is_converted(pool) && cs->stored_summed_pages < cs->summed_pages)
 		err = pool_checksums_settle(pool);
 	if (err)
 		return err;
 	group_add(&vol->calls, 1);
 	/* The head is not sealed meanwhile. Nor does the pool grow beyond its table, where a placeholder would read as data. */
 	fmutex_lock(&pool->control);
-	err = pool->is_cow || (uint64_t)cs->stored_summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count
+	err = is_converted(pool) ||
+			      (uint64_t)cs->stored_summed_pages * CHECKSUM_PAGE_CLUSTERS < pool->cluster_count
 		      ? OXE_UNSUPPORTED
 		      : placeholders_define(vol, sums, offset_bytes, len_bytes);
 	fmutex_unlock(&pool->control);
@@ -326,7 +325,7 @@ int vol_unverified(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, u
 	memset(sums, 0, len_bytes / POOL_BLOCK_BYTES * sizeof(*sums));
 	uint8_t *buffer = page_image_alloc();
 	group_add(&vol->calls, 1);
-	for (uint64_t at = 0; !err && vol->pool->checksums && !vol->pool->is_cow && at < len_bytes;) {
+	for (uint64_t at = 0; !err && vol->pool->checksums && !is_converted(vol->pool) && at < len_bytes;) {
 		const struct cut c = cut_at(offset_bytes + at, len_bytes - at);
 		err = cut_unverified(vol, &c, buffer, &sums[at / POOL_BLOCK_BYTES]);
 		at += c.len_bytes;

@@ -81,7 +81,7 @@ static void checksums_start(struct checksums *cs)
 
 void checksums_load(struct pool *pool, uint64_t journal_seq)
 {
-	if (pool->table.run_count && !pool->is_cow)
+	if (pool->table.run_count)
 		checksums_new(pool, TABLE_FOUND, journal_seq);
 }
 
@@ -191,7 +191,7 @@ static int table_grow(struct pool *pool)
 
 int checksums_extend(struct pool *pool)
 {
-	if (!pool->checksums || pool->is_cow || !clusters_missing(pool))
+	if (!pool->checksums || is_converted(pool) || !clusters_missing(pool))
 		return 0;
 	int err = table_grow(pool);
 	if (err)

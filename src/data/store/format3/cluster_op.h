@@ -13,7 +13,7 @@
 #ifndef OXBOW_DATA_STORE_CLUSTER_OP_H
 #define OXBOW_DATA_STORE_CLUSTER_OP_H
 
-#include "data/store/store.h"
+#include "data/store/format3/format3.h"
 
 struct cluster_op; /* one for each cluster with holds */
 
@@ -24,9 +24,6 @@ struct cluster_hold {
 	bool changed; /* `old` is what readers see for the blocks in mask */
 	struct map_entry old;
 };
-
-struct cluster_ops *cluster_ops_new(void);
-void cluster_ops_free(struct cluster_ops *ops);
 
 /* Hold the blocks, waiting for others to let go. Several clusters are taken in ascending order of index. Suspends. */
 void cluster_hold(struct cluster_ops *ops, struct cluster_hold *h, struct layer *layer, uint32_t index,

@@ -1,38 +1,24 @@
-/* inplace.h: pool format 3, which overwrites blocks in place, as the rest of the store calls it. A call is like its namesake in cow/cow.h. */
+/* inplace.h: what the files of format 3 share. The inplace_ calls are its operations: see format_ops.h. */
 #ifndef OXBOW_DATA_STORE_INPLACE_H
 #define OXBOW_DATA_STORE_INPLACE_H
 
-#include "data/store/resolve.h"
-
-struct extent_list;
-struct pool_checksum_stats;
+#include "data/store/format3/resolve.h"
 
 OX_CHECKED int inplace_checksums_enable(struct pool *pool);
-void inplace_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out);
 
-/* ---- records and recovery ---- */
-
-bool record_is_inplace(const struct record_head *record);
-bool inplace_record_is_sane(const struct record_head *record);
-/* As record_prepare and record_apply. */
-OX_CHECKED int inplace_record_prepare(struct pool *pool, const struct record_head *record, struct pins *pins);
-OX_CHECKED int inplace_record_apply(struct pool *pool, uint64_t seq, const struct record_head *record);
-
-/* The blocks that recovery does not believe yet. */
-struct doubts *doubts_new(struct pool *pool);
-void doubts_free(struct doubts *r);
-void doubts_clear(struct doubts *r);
-/* Between a record's prepare and its apply. */
-void doubts_follow(struct doubts *r, const struct record_head *record, bool is_past_mark);
-/* After the replay: read them; then take back, in memory, those that did not match. Both suspend. */
-OX_CHECKED int doubts_verify(struct doubts *r);
-OX_CHECKED int doubts_reject(struct doubts *r);
+/* For calls that were under way when a conversion switched the format. */
+static inline bool is_converted(const struct pool *pool)
+{
+	return pool->format != &format3_ops;
+}
 
 /* ---- jobs ---- */
 
 OX_CHECKED int inplace_reap(struct jobs *j, uint64_t number);
-/* `buffer` is an aligned cluster. */
-OX_CHECKED int inplace_flatten_step(struct jobs *j, struct layer *l, uint32_t index, uint8_t *buffer);
+OX_CHECKED int inplace_flatten_step(struct jobs *j, struct layer *l, uint32_t *next, uint8_t *buffer);
+/* Move the next clusters of a layer, at or after *index, into its only child; moves *index on. OXE_NOENT: none is left.
+ * Sets *has_skipped if it left a cluster that it cannot read. */
+OX_CHECKED int merge_step(struct jobs *j, struct layer *l, uint32_t *index, bool *has_skipped);
 
 /* ---- data ---- */
 
@@ -44,13 +30,29 @@ OX_CHECKED int inplace_write(struct vol *vol, const uint8_t *data, uint64_t offs
 			     unsigned flags);
 OX_CHECKED int inplace_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost);
 
-/* `buffer` is an aligned block. */
 OX_CHECKED int inplace_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes,
 				    bool is_verified, uint8_t *buffer);
 uint32_t inplace_stored_sum(struct vol *vol, uint64_t offset_bytes);
 OX_CHECKED int inplace_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes);
-/* OXE_UNSUPPORTED also if the pool is converted meanwhile. */
 OX_CHECKED int inplace_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
 					   uint64_t len_bytes);
+
+/* Read blocks of one cluster as readers of the chain see them, into cluster-relative places of `data` (a whole cluster).
+ * Suspends. */
+OX_CHECKED int cluster_read(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
+			    uint8_t *data);
+
+/* ---- write.c ---- */
+/* For flatten: define blocks of a layer that it does not define yet, from the right places of `cluster_data` (one cluster).
+ * `mask` is one run of neighbours. OXE_EXISTS, and nothing has happened, if the layer defines any of them by now. *seq is the record's block, 0 if
+ * none. `copy` is NULL, or what checksum_copy_read gave for blocks that may be damaged. Suspends. */
+struct checksum_write;
+OX_CHECKED int layer_define(struct pool *pool, struct layer *layer, uint32_t index, uint16_t mask,
+			    const uint8_t *cluster_data, const struct checksum_write *copy, uint64_t *seq);
+
+/* ---- zero.c ---- */
+/* Blocks of one cluster are lost (page_format.h); with `only_undefined` those that the layer does not define yet. Suspends. */
+OX_CHECKED int blocks_lose(struct pool *pool, struct layer *layer, uint32_t index, uint16_t mask,
+			   bool only_undefined);
 
 #endif

@@ -46,9 +46,10 @@ static int damaged_cluster_copy(struct jobs *j, struct layer *l, uint32_t index,
 	return first_err;
 }
 
-int inplace_flatten_step(struct jobs *j, struct layer *l, uint32_t index, uint8_t *buffer)
+int inplace_flatten_step(struct jobs *j, struct layer *l, uint32_t *next, uint8_t *buffer)
 {
 	struct pool *pool = j->pool;
+	const uint32_t index = (*next)++;
 	struct resolved r;
 	uint16_t wanted = 0;
 	int err = resolve_blocks(pool, resolve_from, l->parent, index, UINT16_MAX, &r);

@@ -203,7 +203,7 @@ int inplace_extents(struct vol *vol, const struct layer *since, uint64_t offset_
 			err = changed_blocks(vol, since, c.index, &changed);
 		if (err)
 			return err;
-		if (!extents_of_cluster(list, &c, offset_bytes, &r, changed))
+		if (!extents_of_cluster(list, &c, offset_bytes, r.hole | r.zero, r.lost, changed))
 			return 0;
 		follows_hole = r.hole == c.mask;
 		offset_bytes += c.len_bytes;

@@ -121,7 +121,7 @@ int inplace_reap(struct jobs *j, uint64_t number)
 			return OXE_SHUTDOWN;
 		struct layer *l = catalog_layer(pool->catalog, number);
 		if (!l || !layer_may_be_reaped(l) ||
-		    pool->is_cow) /* after a conversion, the next pass goes on with it */
+		    is_converted(pool)) /* after a conversion, the next pass goes on with it */
 			return 0;
 		j->total_clusters = j->done_clusters + l->cluster_count;
 		err = l->child_count ? merge_step(j, l, &index, &has_skipped) : drop_step(j, l, &index);

@@ -167,9 +167,9 @@ void unsettled_forget(struct unsettled_table *t, uint64_t settled_seq)
 	}
 }
 
-bool unsettled_is_empty(const struct unsettled_table *t)
+bool unsettled_exist(const struct pool *pool)
 {
-	return list_empty(&t->unsettled);
+	return !list_empty(&pool->unsettled->unsettled);
 }
 
 bool unsettled_needs_flush(const struct unsettled_table *t)

@@ -19,10 +19,7 @@
 #ifndef OXBOW_DATA_STORE_INPLACE_UNSETTLED_H
 #define OXBOW_DATA_STORE_INPLACE_UNSETTLED_H
 
-#include "data/store/resolve.h"
-
-struct unsettled_table *unsettled_new(struct flush *f);
-void unsettled_free(struct unsettled_table *t);
+#include "data/store/format3/resolve.h"
 
 /* Record `seq` says that settled blocks are elsewhere now. Until it is durable, no write in place there is, whatever the
  * device was asked: a power cut would take the blocks back to where they were. Neither suspends. */
@@ -48,15 +45,9 @@ uint16_t unsettled_get(struct unsettled_table *t, uint64_t layer, uint32_t index
 bool unsettled_ahead_enter(struct unsettled_table *t, uint64_t layer, uint32_t index);
 void unsettled_ahead_leave(struct unsettled_table *t);
 
-/* ---- for flush.c ---- */
+/* ---- for format_ops.h ---- */
 
-/* Waits for the ahead writes. Suspends. */
-void unsettled_flush_begin(struct unsettled_table *t);
-/* None of these suspends. */
-void unsettled_forget(struct unsettled_table *t, uint64_t settled_seq);
-bool unsettled_is_empty(const struct unsettled_table *t);
-bool unsettled_needs_flush(const struct unsettled_table *t);
-bool unsettled_is_full(const struct unsettled_table *t);
+bool unsettled_exist(const struct pool *pool);
 /* After a client's flush, a pool with checksums settles the records so far. Recovery would else take damage to a first touch, or to the end of the
  * journal, for an interrupted write, and bring older data back (V19). Suspends. */
 OX_CHECKED int unsettled_promise(struct pool *pool, uint64_t seq);

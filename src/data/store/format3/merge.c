@@ -13,6 +13,7 @@
  */
 #include "data/store/format3/checksum.h"
 #include "data/store/format3/cluster_op.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/flush.h"
 #include "data/store/format3/inplace_unsettled.h"
 #include "data/store/job.h"

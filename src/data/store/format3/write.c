@@ -210,7 +210,7 @@ static int piece_set_aside(struct write *w, struct piece *p)
 	struct space *space = w->pool->space;
 	if (!lacks_cluster(p))
 		return 0;
-	int err = space_window_fill(space, &w->head->window);
+	int err = space_window_fill(space, &w->head->window, true);
 	if (err)
 		return err;
 	p->cluster = space_window_take(&w->head->window);

@@ -8,7 +8,7 @@
 #ifndef OXBOW_DATA_STORE_RESOLVE_H
 #define OXBOW_DATA_STORE_RESOLVE_H
 
-#include "data/store/store.h"
+#include "data/store/format3/format3.h"
 
 #define BLOCKS_PER_CLUSTER (POOL_CLUSTER_BYTES / POOL_BLOCK_BYTES)
 static_assert(BLOCKS_PER_CLUSTER == 16, "masks are 16 bits");
@@ -23,32 +23,17 @@ struct resolved {
 	uint32_t clusters[BLOCKS_PER_CLUSTER];
 };
 
-struct resolve_cache *resolve_cache_new(uint64_t limit_bytes);
-void resolve_cache_free(struct resolve_cache *c);
-
-/* The top of a chain may change while the answer is being found (a snapshot, a merge): it is asked for again each time. */
-typedef struct layer *resolve_top_fn(void *ctx);
-/* For a chain whose top stands still: ctx is the layer. */
-struct layer *resolve_from(void *ctx);
-
 /* OXE_CORRUPT or OXE_IO if a map page in the way cannot be read. Suspends if a page is not resident. */
 OX_CHECKED int resolve_blocks(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index,
 			      uint16_t mask, struct resolved *out);
 /* The same, for a pass over many clusters: it would only push out of the cache what clients need. */
 OX_CHECKED int resolve_scan(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
 			    struct resolved *out);
-/* The first cluster index >= index for which some layer of the chain, from the top down to but without `stop` (NULL: to the
- * root), has a leaf page; OXE_NOENT if none. Suspends. */
-OX_CHECKED int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
-			    uint32_t index, uint32_t *found);
+/* See chain_next in format_ops.h. It finds the next leaf page. */
+OX_CHECKED int resolve_next_once(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
+				 uint32_t *index);
 /* A cluster index in the same leaf, up to which (exclusively) no layer of the chain defines anything from `index` on. It goes by the pages in
  * memory, so it may stop early. Does not suspend. */
 uint32_t resolve_holes_end(struct pool *pool, struct layer *top, uint32_t index);
-
-/* The fold changed cluster `index` of a layer / the shape of a chain. Neither suspends. */
-void resolve_forget(struct pool *pool, const struct layer *layer, uint32_t index);
-void resolve_forget_all(struct pool *pool);
-/* Counts those changes: layers that were looked at before it moved may be gone. */
-uint64_t resolve_generation(const struct pool *pool);
 
 #endif

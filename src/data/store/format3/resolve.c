@@ -7,12 +7,11 @@
  *
  * `generation` counts changes of shape: a walk that suspended starts over if it has moved, since the layer it stands on may be gone.
  */
-#include "data/store/resolve.h"
+#include "data/store/format3/resolve.h"
 
 #include "base/budget.h"
 #include "base/prng.h"
 #include "data/store/format3/cluster_op.h"
-#include "data/store/cow/cow.h"
 
 #define WAYS	    8u
 #define SETS_FIRST  64u /* 64 KiB */
@@ -257,11 +256,6 @@ static int resolve_once(struct pool *pool, struct layer *top, uint32_t index, ui
 	return 0;
 }
 
-struct layer *resolve_from(void *ctx)
-{
-	return ctx;
-}
-
 static int resolve(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t index, uint16_t mask,
 		   bool remembers, struct resolved *out)
 {
@@ -285,12 +279,12 @@ int resolve_scan(struct pool *pool, resolve_top_fn *top, void *ctx, uint32_t ind
 	return resolve(pool, top, ctx, index, mask, false, out);
 }
 
-static int next_once(struct pool *pool, struct layer *top, const struct layer *stop, uint32_t index,
-		     uint32_t *found)
+int resolve_next_once(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
+		      uint32_t *index)
 {
 	uint64_t generation = pool->resolved->generation, best = UINT64_MAX;
-	for (struct layer *l = top; l && l != stop; l = l->parent) {
-		uint64_t leaf_index = index / PAGE_FANOUT;
+	for (struct layer *l = top(ctx); l && l != stop; l = l->parent) {
+		uint64_t leaf_index = *index / PAGE_FANOUT;
 		struct page *leaf;
 		int err = page_next_leaf(&l->map, &leaf_index, &leaf);
 		if (!err)
@@ -304,20 +298,8 @@ static int next_once(struct pool *pool, struct layer *top, const struct layer *s
 	}
 	if (best == UINT64_MAX)
 		return OXE_NOENT;
-	*found = (uint32_t)u64_max(index, best * PAGE_FANOUT);
+	*index = (uint32_t)u64_max(*index, best * PAGE_FANOUT);
 	return 0;
-}
-
-int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop, uint32_t index,
-		 uint32_t *found)
-{
-	int err = 1;
-	while (err > 0 && !pool->is_cow)
-		err = next_once(pool, top(ctx), stop, index, found);
-	if (!pool->is_cow)
-		return err;
-	*found = index; /* also if it was converted meanwhile */
-	return cow_next(pool, top, ctx, stop, found);
 }
 
 uint32_t resolve_holes_end(struct pool *pool, struct layer *top, uint32_t index)
