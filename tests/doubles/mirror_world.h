@@ -10,7 +10,7 @@
 #include "data/mirror/incomplete.h"
 #include "data/mirror/mirror_repair.h"
 #include "data/replica/call.h"
-#include "data/store/checksum_impl.h"
+#include "data/store/format3/checksum_impl.h"
 #include "data/store/either_format_test.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"

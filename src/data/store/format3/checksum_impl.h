@@ -13,7 +13,7 @@
 
 #include "data/store/placeholder.h"
 #include "data/store/cache_quota.h"
-#include "data/store/checksum.h"
+#include "data/store/format3/checksum.h"
 
 #define CHECKSUM_ERRORS_REMEMBERED 64u
 
@@ -275,10 +275,5 @@ void checksum_sync_poll(struct checksums *cs);
 void checksum_scan_fiber(void *arg);
 /* Empties `unowned`. It reads the maps, and no data. */
 void checksum_owners_find(struct checksums *cs);
-
-/* ---- checksum_table.c ---- */
-
-/* Where a slot of the table lies on the disk, and the nonce of its run. */
-uint64_t checksum_slot_offset(const struct pool *pool, uint64_t slot, uint64_t *nonce);
 
 #endif

@@ -17,13 +17,13 @@
  *     finish    unsettled blocks noted, holds released: readers see the new data
  */
 #include "base/crc32c.h"
-#include "data/store/checksum.h"
-#include "data/store/cluster_op.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/cluster_op.h"
 #include "data/store/flush.h"
-#include "data/store/inplace.h"
-#include "data/store/inplace_unsettled.h"
+#include "data/store/format3/inplace.h"
+#include "data/store/format3/inplace_unsettled.h"
 #include "data/store/journal.h"
-#include "data/store/sector_hash.h"
+#include "data/store/format3/sector_hash.h"
 #include "data/store/vol.h"
 
 #define BATCH 16u
@@ -210,7 +210,7 @@ static int piece_set_aside(struct write *w, struct piece *p)
 	struct space *space = w->pool->space;
 	if (!lacks_cluster(p))
 		return 0;
-	int err = space_window_fill(space, &w->head->window);
+	int err = space_window_fill(space, &w->head->window, true);
 	if (err)
 		return err;
 	p->cluster = space_window_take(&w->head->window);

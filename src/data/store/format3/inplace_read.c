@@ -4,8 +4,8 @@
  * A read resolves its clusters, gathers what lies side by side on disk into single requests, sends them together and fills
  * the rest with zeroes. A ticket (space_read_enter) keeps what it found from being reused until it has been read (S4).
  */
-#include "data/store/checksum.h"
-#include "data/store/inplace.h"
+#include "data/store/format3/checksum.h"
+#include "data/store/format3/inplace.h"
 #include "data/store/vol.h"
 
 #define READ_CLUSTERS 16u /* of one request resolved and read together */
@@ -203,7 +203,7 @@ int inplace_extents(struct vol *vol, const struct layer *since, uint64_t offset_
 			err = changed_blocks(vol, since, c.index, &changed);
 		if (err)
 			return err;
-		if (!extents_of_cluster(list, &c, offset_bytes, &r, changed))
+		if (!extents_of_cluster(list, &c, offset_bytes, r.hole | r.zero, r.lost, changed))
 			return 0;
 		follows_hole = r.hole == c.mask;
 		offset_bytes += c.len_bytes;

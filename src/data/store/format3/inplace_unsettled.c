@@ -1,5 +1,5 @@
 /* inplace_unsettled.c: see inplace_unsettled.h for the rules. */
-#include "data/store/inplace_unsettled.h"
+#include "data/store/format3/inplace_unsettled.h"
 
 #include "base/prng.h"
 #include "data/store/flush.h"
@@ -167,9 +167,9 @@ void unsettled_forget(struct unsettled_table *t, uint64_t settled_seq)
 	}
 }
 
-bool unsettled_is_empty(const struct unsettled_table *t)
+bool unsettled_exist(const struct pool *pool)
 {
-	return list_empty(&t->unsettled);
+	return !list_empty(&pool->unsettled->unsettled);
 }
 
 bool unsettled_needs_flush(const struct unsettled_table *t)
