@@ -32,7 +32,7 @@ TREE = WORK / "tree"
 BUILD = TREE / "build/release"
 LABELS = ROOT / "tests/mutation/equivalent.txt"
 
-TARGETS = ("src/data/mirror/mirror*.c", "src/data/mirror/view.c", "src/data/replica/replica_*.c")
+TARGETS = ("src/data/replication/*/*.c", "src/data/replica/replica_*.c")
 NOT_TARGETS = re.compile(r"_(test|fuzz|double)\.c$")
 PROTOCOL = ("replica_remote.c", "replica_server.c")
 SIMULATOR = "cmd/oxbow-sim"

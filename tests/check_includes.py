@@ -16,7 +16,7 @@ BELOW = ("base", "rt")
 # The folders of a node, bottom up: each may use those before it.
 NODE = ("control/context", "control/record", "control/peer", "control/pool", "control/volume/common", "control/volume/local",
         "control/volume/mirrored", "control/volume", "control/access", "control/cluster", "control/node")
-UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "data/store", "data/replica", "data/mirror", "data/export", "data/forward", "data/frontend",
+UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "data/store", "data/replica", "data/replication", "data/export", "data/forward", "data/frontend",
                       "data/nvme")
 UNDER_BACKUP = UNDER_NODE + NODE + ("backup", "backup/objects", "control/runner")
 
@@ -30,8 +30,8 @@ ROOMS = {
     "data/nvme/host": BELOW + ("data/nvme", "data/tls"),
     "data/replica": BELOW + ("data/store", "data/nvme", "data/nvme/host", "data/tls"),
     "data/replica/service": BELOW + ("data/replica", "data/nvme", "data/frontend"),  # replicas behind the NVMe/TCP target
-    "data/mirror": BELOW + ("data/store", "data/replica"),
-    "data/export": BELOW + ("data/store", "data/replica", "data/mirror"),
+    "data/replication": BELOW + ("data/store", "data/replica"),
+    "data/export": BELOW + ("data/store", "data/replica", "data/replication"),
     "data/frontend": BELOW + ("data/export", "data/nvme", "data/tls"),
     "data/forward": BELOW + ("data/export", "data/frontend", "data/nvme", "data/nvme/host", "data/replica", "data/store"),  # clients of another node's volumes
     "control": BELOW,  # the files that lie there themselves: what all of control/ shares
@@ -43,7 +43,7 @@ ROOMS = {
     "control/peer": BELOW + ("control", "control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
     "control/manager": BELOW + ("control", "control/health", "control/meta") + NODE,
     "control/runner": UNDER_NODE + NODE,
-    "control/group": BELOW + ("control", "control/meta", "control/runner", "data/export", "data/mirror", "data/store") + NODE,
+    "control/group": BELOW + ("control", "control/meta", "control/runner", "data/export", "data/replication", "data/store") + NODE,
     "control/backup": UNDER_BACKUP,
     "control/restore": UNDER_BACKUP + ("control/backup", "control/manager", "control/scrub"),
     "control/scrub": UNDER_NODE + NODE + ("control/runner",),
@@ -57,7 +57,7 @@ ROOMS = {
     "host": BELOW,
     "host/objects": BELOW + ("backup/objects", "host"),
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
-    "sim": BELOW + ("data/store", "data/replica", "data/mirror", "data/export"),  # its model of a pool and its workload speak the store's interface
+    "sim": BELOW + ("data/store", "data/replica", "data/replication", "data/export"),  # its model of a pool and its workload speak the store's interface
     "sim/nodes": UNDER_NODE + NODE + ("backup", "backup/objects", "control/api", "control/events", "control/manager", "control/primaries", "data/nvme/host", "data/replica/service", "sim"),
     # The programs. They run on a real machine only.
     "sim/run": BELOW + ("sim", "sim/nodes", "data/export", "data/replica", "data/replica/service"),
@@ -99,6 +99,14 @@ FENCES = {
     "data/store/format3/": {"format3.h": ("data/store/",), "checksum_format.h": ("data/store/cow/cow_legacy.c",)},
     "data/store/cow/": {"cow.h": ("data/store/",), "cow_leaf.h": ("data/store/cache.c",)},
 }
+
+# The parts of the replication engine, bottom up: each may include and call only those before it. "" is the engine's own folder.
+ENGINE = "src/data/replication/"
+ENGINE_PARTS = ("record", "plan", "", "set", "gate", "session", "trust", "request", "marks", "changes", "repair", "format3", "rebuild", "resync",
+                "io", "scrub", "stall", "layers", "rollback", "membership", "loop")
+ENGINE_OFFERS = re.compile(r"record/|plan/|mirror\w*\.h|incomplete\.h|scrub_order\.h")
+FUNCTION = re.compile(r"^(?!static)\w[^\n(;]*\b(\w+)\([^;{]*\)\n\{", re.M)
+COMMENT = re.compile(r"/\*.*?\*/", re.S)
 
 TEST_HEADERS = ("src/base/test.h", "src/base/fuzz.h")
 
@@ -234,6 +242,37 @@ def fence_complaint(path, target):
             return f"{header} is private to its pool format; add an operation to data/store/format_ops.h"
     return None
 
+def part_of(path):
+    return os.path.dirname(path.removeprefix(ENGINE))
+
+def part_complaint(path, target):
+    header = target.removeprefix(ENGINE)
+    if not path.startswith(ENGINE):
+        return None if header == target or ENGINE_OFFERS.match(header) else f"{header} is private to the replication engine"
+    part, other = part_of(path), part_of(target)
+    if part not in ENGINE_PARTS:
+        return f"{part}/ is not in ENGINE_PARTS"
+    if header == target or other == part:
+        return None
+    if other not in ENGINE_PARTS[:ENGINE_PARTS.index(part)]:
+        return f"{part}/ may not include the later part {other}/"
+    if other == "format3" and part != "loop":
+        return f"{header} is private to format 3; add an operation to format3_ops.h"
+    return f"{header} is private to its part" if other and os.path.basename(header) in ("private.h", "copier.h") else None
+
+def upward_calls(root, paths):
+    """The public headers declare functions of every part, so includes alone do not show these."""
+    code = {}
+    for path in paths:
+        if path.startswith(ENGINE) and part_of(path) in ENGINE_PARTS and not OUTSIDE.search(path):
+            with open(os.path.join(root, path), encoding="utf-8") as source:
+                code[path] = COMMENT.sub("", source.read())
+    rank = {name: ENGINE_PARTS.index(part_of(path)) for path, text in code.items() for name in FUNCTION.findall(text)}
+    for path, text in code.items():
+        for name in sorted(set(re.findall(r"\b(mirror_\w+)\(", "".join(re.findall(r"^\t.*", text, re.M)))) & rank.keys()):
+            if rank[name] > ENGINE_PARTS.index(part_of(path)):
+                yield f"{path}:1: this calls {name} of the later part {ENGINE_PARTS[rank[name]]}/"
+
 def room_complaint(path, target):
     room, other = room_of(path), room_of(target)
     header = target.removeprefix("src/")
@@ -258,7 +297,9 @@ def complaint_about(root, path, is_system, header):
     if is_system:
         return foreign_complaint(path, header)
     target = resolve(root, path, header)
-    return room_complaint(path, target) or fence_complaint(path, target) if target else f'"{header}" is no file of the project'
+    if not target:
+        return f'"{header}" is no file of the project'
+    return room_complaint(path, target) or fence_complaint(path, target) or part_complaint(path, target)
 
 def circles(graph):
     """Each circle once, as a list of nodes."""
@@ -290,6 +331,7 @@ def check(root):
                 files.setdefault(path, set()).add(target)
                 if not OUTSIDE.search(path) and room_of(path) != room_of(target):
                     rooms.setdefault(room_of(path) or path, set()).add(room_of(target) or target)
+    complaints += upward_calls(root, source_files(root))
     for circle in circles(files):
         complaints.append(f"{circle[0]}:1: includes run in a circle: {' -> '.join(circle)}")
     for circle in circles(rooms):
@@ -323,7 +365,7 @@ SAMPLES = (
      "control/volume/mirrored/ may not include control/volume/"),
     ({"src/control/access/a.c": '#include "control/pool/keeper.h"\n', "src/control/pool/keeper.h": ""}, "offers only pools.h"),
     ({"src/control/api/a.c": '#include "control/context/node_impl.h"\n', "src/control/context/node_impl.h": ""}, "node_impl.h is for"),
-    ({"src/daemon/d.c": '#include <unistd.h>\n#include "data/mirror/m.h"\n', "src/data/mirror/m.h": ""}, "daemon/ may not include data/mirror/"),
+    ({"src/daemon/d.c": '#include <unistd.h>\n#include "data/replication/m.h"\n', "src/data/replication/m.h": ""}, "daemon/ may not include data/replication/"),
     ({"cmd/m.c": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "cmd/ may not include control/node/"),
     ({"src/data/store/s.c": '#include "rt/rt_platform.h"\n', "src/rt/rt_platform.h": ""}, "is for rt, host, sim only"),
     ({"src/base/a.h": '#include "base/b.h"\n', "src/base/b.h": '#include "base/a.h"\n'}, "includes run in a circle"),
@@ -336,6 +378,12 @@ SAMPLES = (
     ({"src/data/store/s.c": '#include "cow/cow_impl.h"\n', "src/data/store/cow/cow_impl.h": ""}, "private to its pool format"),
     ({"src/data/replica/r.c": '#include "data/store/format3/format3.h"\n', "src/data/store/format3/format3.h": ""}, "private to its pool format"),
     ({"src/data/store/format3/w.c": '#include "data/store/cow/cow.h"\n', "src/data/store/cow/cow.h": ""}, "format 3 may not include format 4"),
+    ({ENGINE + "io/i.c": '#include "data/replication/set/set.h"\n', ENGINE + "set/set.h": ""}, None),
+    ({ENGINE + "set/s.c": '#include "data/replication/io/io.h"\n', ENGINE + "io/io.h": ""}, "set/ may not include the later part io/"),
+    ({ENGINE + "io/i.c": '#include "data/replication/marks/private.h"\n', ENGINE + "marks/private.h": ""}, "private to its part"),
+    ({ENGINE + "io/i.c": '#include "data/replication/format3/format3.h"\n', ENGINE + "format3/format3.h": ""}, "private to format 3"),
+    ({"src/data/export/e.c": '#include "data/replication/core.h"\n', ENGINE + "core.h": ""}, "private to the replication engine"),
+    ({ENGINE + "set/s.c": "void f(void)\n{\n\tmirror_flush();\n}\n", ENGINE + "io/i.c": "int mirror_flush(void)\n{\n}\n"}, "calls mirror_flush of the later part io/"),
     ({"src/stray/a.c": '#include "base/b.h"\n', "src/base/b.h": ""}, "in no room"),
     ({"src/base/a.c": '#include "base/gone.h"\n'}, "no file of the project"),
     ({"src/base/a.c": '#include "base/test.h"\n', "src/base/test.h": ""}, "for tests only"),

@@ -12,7 +12,7 @@ sys.dont_write_bytecode = True
 from check_includes import self_test  # noqa: E402
 
 SOURCE = pathlib.Path(__file__).resolve().parent.parent / "src"
-INSIDE, OUTSIDE = ("data/store", "data/mirror"), ("control", "daemon", "data/export", "data/frontend")
+INSIDE, OUTSIDE = ("data/store", "data/replication"), ("control", "daemon", "data/export", "data/frontend")
 CONSTANT = {"pool_ident", "pool_reactor", "mirror_reactor", "mirror_volume_id"}
 DEFINITION = re.compile(r"^(static )?\w[^\n(;]*\b(\w+)\((?:const )?struct (?:pool|vol|mirror) \*[^;{]*\)\n\{\n(.*?)^\}", re.M | re.S)
 GUARD = re.compile(r"\bRT_CLAIM\(|\bRT_VISIT\(|\bassert\(rt_may_change\(")

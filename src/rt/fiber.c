@@ -239,6 +239,7 @@ void rt_core_init(struct rt *rt, const struct rt_ops *ops)
 	list_init(&rt->fibers);
 	list_init(&rt->trimmed);
 	list_init(&rt->loans);
+	list_init(&rt->invariants);
 	list_init(&rt->free_stacks[0]);
 	list_init(&rt->free_stacks[1]);
 }
@@ -281,7 +282,22 @@ void rt_core_abandon(struct rt *rt)
 		fiber_recycle(rt, f);
 	}
 	list_init(&rt->run_queue);
+	list_init(&rt->invariants);
 	rt->timer_count = 0;
+}
+
+void rt_invariant_add(struct rt *rt, struct rt_invariant *invariant,
+		      void (*check)(const struct rt_invariant *))
+{
+	invariant->check = check;
+	list_init(&invariant->link);
+	if (rt->ops->checks_invariants)
+		list_add_tail(&rt->invariants, &invariant->link);
+}
+
+void rt_invariant_remove(struct rt_invariant *invariant)
+{
+	list_del(&invariant->link);
 }
 
 #define TRIM_BACKOFF_MAX 6u /* then every 64th round */
@@ -361,6 +377,9 @@ bool rt_core_run(struct rt *rt, uint64_t max_switches)
 		if (!f)
 			break;
 		fiber_run(rt, f);
+		const struct rt_invariant *invariant;
+		list_for_each (invariant, &rt->invariants, link)
+			invariant->check(invariant);
 		if (unlikely(rt->is_wanted))
 			break;
 	}

@@ -115,6 +115,17 @@ void timer_init(struct rt_timer *t, void (*fn)(struct rt_timer *timer));
 void timer_arm(struct rt *rt, struct rt_timer *t, uint64_t deadline_ns); /* re-arms if armed */
 void timer_cancel(struct rt *rt, struct rt_timer *t);			 /* harmless if not armed */
 
+/* ---- invariants ---- */
+
+/* The simulator calls `check` after each run of a fiber of that reactor. A real runtime never does. */
+struct rt_invariant {
+	struct list link;
+	void (*check)(const struct rt_invariant *invariant);
+};
+void rt_invariant_add(struct rt *rt, struct rt_invariant *invariant,
+		      void (*check)(const struct rt_invariant *));
+void rt_invariant_remove(struct rt_invariant *invariant);
+
 /* ---- between reactors and threads ---------------------------------------------------------------------------------- */
 
 /* Run `fn(arg)` in a new fiber of `target`. Safe from any thread; never suspends; messages from one thread keep order. */

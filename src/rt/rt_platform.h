@@ -70,6 +70,7 @@ struct rt_ops {
 	void (*claim)(struct rt *data);
 	void (*release)(struct rt *data);
 	struct rt_reactor_stats (*stats)(struct rt *rt); /* or NULL */
+	bool checks_invariants;				 /* see struct rt_invariant */
 	void (*offload)(struct rt *rt, void (*fn)(void *arg), void *arg);
 	void (*offload_bulk)(struct rt *rt, void (*fn)(void *arg), void *arg);	  /* NULL: offload */
 	void (*offload_request)(struct rt *rt, void (*fn)(void *arg), void *arg); /* NULL: offload */
@@ -129,6 +130,7 @@ struct rt {
 	struct list fibers;    /* all that have not ended, except */
 	struct list trimmed;   /* those that have not run since rt_core_trim took their spare stack */
 	uint64_t trimmed_count;
+	struct list invariants;
 	struct list loans;	    /* of payload buffers (bufpool.c) */
 	struct list free_stacks[2]; /* pooled: normal, big */
 	uint32_t free_stack_count[2];

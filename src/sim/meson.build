@@ -88,15 +88,15 @@ test('replica_local',
     dependencies: [replica_dep, store_dep, sim_dep, test_dep]),
   suite: 'unit')
 test('mirror_range',
-  executable('mirror_range_test', '../data/mirror/mirror_range_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
+  executable('mirror_range_test', '../data/replication/mirror_range_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
   suite: 'unit')
 test('mirror_window',
-  executable('mirror_window_test', '../data/mirror/mirror_window_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
+  executable('mirror_window_test', '../data/replication/session/mirror_window_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
   suite: 'unit')
 # A volume on several copies, each of which does as a test says.
-mirror_tests = files('../../tests/doubles/mirror_world.c', '../data/mirror/mirror_test.c', '../data/mirror/mirror_power_test.c',
-  '../data/mirror/mirror_snapshot_test.c', '../data/mirror/mirror_rebuild_test.c', '../data/mirror/mirror_rollback_test.c',
-  '../data/mirror/mirror_second_fault_test.c', '../data/mirror/mirror_damage_test.c', '../data/mirror/mirror_space_test.c')
+mirror_tests = files('../../tests/doubles/mirror_world.c', '../data/replication/io/mirror_test.c', '../data/replication/trust/mirror_power_test.c',
+  '../data/replication/layers/mirror_snapshot_test.c', '../data/replication/rebuild/mirror_rebuild_test.c', '../data/replication/rollback/mirror_rollback_test.c',
+  '../data/replication/membership/mirror_second_fault_test.c', '../data/replication/repair/mirror_damage_test.c', '../data/replication/rebuild/mirror_space_test.c')
 program = executable('mirror_test', mirror_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep])
 test('mirror', program, suite: 'unit', timeout: 120)
 test('mirror_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)
@@ -107,7 +107,7 @@ executable('replica_mutants_test', '../data/replica/replica_local_test.c', 'muta
   build_by_default: false,
   dependencies: [replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])
 # The rules of recent lists. The second program also plants a bug in each rule.
-lists_tests = files('../../tests/doubles/mirror_world.c', '../../tests/doubles/replica_restart.c', '../data/mirror/mirror_lists_test.c')
+lists_tests = files('../../tests/doubles/mirror_world.c', '../../tests/doubles/replica_restart.c', '../data/replication/changes/mirror_lists_test.c')
 test('mirror_lists', executable('mirror_lists_test', lists_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
   suite: ['unit', 'solo'], timeout: 120)
 if products
@@ -129,11 +129,11 @@ mirror_double_dep = declare_dependency(
     include_directories: inc, dependencies: [engine_dep, replica_dep, sim_dep, test_dep]),
   dependencies: [engine_dep, replica_dep, store_dep, sim_dep, test_dep])
 
-test('mirror_stall', executable('mirror_stall_test', '../data/mirror/mirror_stall_test.c',
+test('mirror_stall', executable('mirror_stall_test', '../data/replication/stall/mirror_stall_test.c',
   dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
 test('engine_mirror', executable('engine_mirror_test', '../data/export/engine_mirror_test.c',
   dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
-test('mirror_catalogue', executable('mirror_catalogue_test', '../data/mirror/mirror_catalogue_test.c',
+test('mirror_catalogue', executable('mirror_catalogue_test', '../data/replication/loop/mirror_catalogue_test.c',
   dependencies: mirror_double_dep), suite: 'unit', timeout: 60)
 test('nbd_mirror', executable('nbd_mirror_test', '../data/frontend/nbd/nbd_mirror_test.c',
   dependencies: [mirror_double_dep, nbd_dep, nbd_test_dep]), suite: ['unit', 'heavy'], timeout: 120)

@@ -131,6 +131,7 @@ static void op_offload(struct rt *rt, void (*fn)(void *arg), void *arg)
 }
 
 static const struct rt_ops sim_ops = {
+	.checks_invariants = true,
 	.now_exact_ns = op_now_exact_ns,
 	.wall_ns = op_wall_ns,
 	.random = op_random,

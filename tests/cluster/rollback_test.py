@@ -95,14 +95,14 @@ def metastore(directory):
 
 
 def stored_floor(directory, volume_id):
-    """The progress floor of the stored view (src/data/mirror/view_format.h)."""
+    """The progress floor of the stored view (src/data/replication/record/view_format.h)."""
     with metastore(directory) as db:
         rows = db.execute("SELECT value FROM version WHERE CAST(key AS TEXT) = ? ORDER BY revision DESC", (f"view/{volume_id}",))
         return int.from_bytes(rows.fetchone()[0][160:168], "little")
 
 
 def kept_mark(node):
-    """The highest progress mark of any keepsake in the pool's file (src/data/mirror/keepsake.c)."""
+    """The highest progress mark of any keepsake in the pool's file (src/data/replication/record/keepsake.c)."""
     with open(node.pool_path, "rb") as file:
         pieces = file.read(32 * MIB).split(b"OXBV")[1:]
     return max(int.from_bytes(piece[168:176], "little") for piece in pieces)

@@ -516,7 +516,7 @@ void waits_for(struct world *w, bool (*is_so)(struct world *w))
 bool writes_are_cached(struct world *w)
 {
 	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 1);
-	return w->m->lists.has_flag;
+	return changes_of(w->m)->lists.has_flag;
 }
 
 void caching_begins(struct world *w)
@@ -527,7 +527,7 @@ void caching_begins(struct world *w)
 
 static bool lists_are_empty(struct world *w)
 {
-	return !w->m->lists.has_grown && !w->m->lists.cut.number;
+	return !changes_of(w->m)->lists.has_grown && !changes_of(w->m)->lists.cut.number;
 }
 
 void lists_are_trimmed(struct world *w)

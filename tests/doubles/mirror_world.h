@@ -7,8 +7,10 @@
 
 #include "base/prng.h"
 #include "base/test.h"
-#include "data/mirror/incomplete.h"
-#include "data/mirror/mirror_repair.h"
+#include "data/replication/incomplete.h"
+#include "data/replication/changes/private.h"
+#include "data/replication/rebuild/private.h"
+#include "data/replication/resync/resync.h"
 #include "data/replica/call.h"
 #include "data/store/format3/checksum_impl.h"
 #include "data/store/either_format_test.h"

@@ -10,7 +10,7 @@
 #include "control/volume/volume_io.h"
 #include "data/export/engine_incomplete.h"
 #include "data/export/engine_route.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 #include "doubles/scenario.h"
 #include "sim/mutant.h"
 #include "sim/sim_wall.h"

@@ -1,5 +1,5 @@
 /*
- * majority.pml: the majority rule (V22, src/data/mirror/mirror_majority.c), for spin. tests/model/check runs it.
+ * majority.pml: the majority rule (V22, src/data/replication/membership/membership.h), for spin. tests/model/check runs it.
  *
  * Any step may happen at any time, or never. That covers crashes, partitions, stopped processes and outages of the metastore.
  * A primary may never learn that its swap has landed. One that lands late needs no step of its own: only the next primary reads the stored

@@ -1,5 +1,5 @@
 /*
- * power.pml: serving after a power loss (V6, V11; src/data/mirror/mirror_owed.c), for spin. tests/model/check runs it.
+ * power.pml: serving after a power loss (V6, V11; src/data/replication/trust/trust.h), for spin. tests/model/check runs it.
  *
  * One block lies on three machines. Any of them may lose power at any time, the primary may change, and any replica may be unreachable.
  * A write matters if it was flushed, or its client is still running. Sets of replicas are bit masks.

@@ -1,5 +1,5 @@
 /*
- * recent.pml: recent lists (V6, V19; src/data/mirror/mirror_lists.c), for spin. tests/model/check runs it.
+ * recent.pml: recent lists (V6, V19; src/data/replication/changes/changes.h), for spin. tests/model/check runs it.
  *
  * One block lies on two replicas, and its versions are the numbers of its writes. At any time the primary may be replaced, and a replica be killed or
  * lose power. Recovery may then find any write rotten that no durable flush mark covers. A client of cached writes runs on the machine of replica 0.

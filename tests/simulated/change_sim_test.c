@@ -5,7 +5,7 @@
 #include "backup/objects/objects_memory.h"
 #include "base/log.h"
 #include "base/test.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 #include "doubles/nodes_double.h"
 
 #include <stdarg.h>

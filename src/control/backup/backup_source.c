@@ -10,7 +10,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "control/runner/paced_io.h"
-#include "data/mirror/mirror_changes.h"
+#include "data/replication/mirror_changes.h"
 #include "data/store/vol_changes.h"
 
 #include <stdio.h>

@@ -12,7 +12,7 @@
 #ifndef OXBOW_CONTROL_NODE_REBUILD_H
 #define OXBOW_CONTROL_NODE_REBUILD_H
 
-#include "data/mirror/keepsake.h"
+#include "data/replication/record/keepsake.h"
 
 /* A copy that was found. */
 struct rebuild_claim {

@@ -11,7 +11,7 @@
 #include "control/pool/keeper.h"
 #include "control/pool/reap_order.h"
 #include "control/record/record.h"
-#include "data/mirror/keepsake.h"
+#include "data/replication/record/keepsake.h"
 #include "data/replica/way.h"
 #include "data/store/pool_cache.h"
 #include "data/store/pool_checksums.h"

@@ -12,7 +12,7 @@
 #ifndef OXBOW_CONTROL_NODE_REAP_ORDER_H
 #define OXBOW_CONTROL_NODE_REAP_ORDER_H
 
-#include "data/mirror/keepsake.h"
+#include "data/replication/record/keepsake.h"
 
 #define REAP_DEPARTED_MAX 4096u /* orders that are kept for pools that have left the cluster */
 

@@ -59,7 +59,7 @@
 #include "data/export/keyring.h"
 #include "control/record/lease.h"
 #include "control/record/wish.h"
-#include "data/mirror/view.h"
+#include "data/replication/record/view.h"
 
 #define FACT_FORMAT	   1
 #define FACT_TEXT_MAX	   128 /* with the NUL: a node's name, an address, a zone */

@@ -12,7 +12,7 @@
 #define OXBOW_CONTROL_NODE_VIEWS_H
 
 #include "control/meta/meta.h"
-#include "data/mirror/view.h"
+#include "data/replication/record/view.h"
 
 struct views {
 	struct view_store store;

@@ -1,7 +1,7 @@
 /*
  * restore.h: replaces a volume's content with a backup or with one of its own snapshots, and keeps standby volumes up to date.
  *
- * The request gives the volume its marker (data/mirror/incomplete.h), which keeps clients out, and then submits a job. The job does the
+ * The request gives the volume its marker (data/replication/incomplete.h), which keeps clients out, and then submits a job. The job does the
  * writing on the volume's primary, stores its position in the marker, and deletes the marker at the end. A job never creates a marker, and
  * writes only while the marker names its source. So a job that a restored metastore brings back cannot harm a volume that is in use (V16).
  *

@@ -3,7 +3,7 @@
 
 #include "base/array.h"
 #include "base/log.h"
-#include "data/mirror/scrub_order.h"
+#include "data/replication/scrub_order.h"
 #include "rt/pacer.h"
 
 struct layers {

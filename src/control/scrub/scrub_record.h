@@ -10,7 +10,7 @@
 #define OXBOW_CONTROL_SCRUB_SCRUB_RECORD_H
 
 #include "control/record/document.h"
-#include "data/mirror/mirror.h"
+#include "data/replication/mirror.h"
 
 #define SCRUB_DAY_S	     UINT64_C(86400)
 #define SCRUB_DURATION_MAX_S (3650 * SCRUB_DAY_S)

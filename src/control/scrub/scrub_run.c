@@ -4,7 +4,7 @@
 #include "base/log.h"
 #include "control/context/node_impl.h"
 #include "control/record/volume_document.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 
 #include <stdio.h>
 

@@ -11,7 +11,7 @@
 #include "control/record/labels.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_encryption.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 #include "data/store/pool_trash.h"
 
 #include <stdio.h>

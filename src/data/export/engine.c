@@ -8,7 +8,7 @@
 #include "data/export/engine.h"
 
 #include "data/export/engine_internal.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 
 #define IN_FLIGHT_MAX                                                                                        \
 	1024 /* calls of one engine; the next waits its turn, and with it whoever reads the client's socket */

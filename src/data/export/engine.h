@@ -16,7 +16,7 @@
 #define OXBOW_DATA_ENGINE_ENGINE_H
 
 #include "base/hist.h"
-#include "data/mirror/mirror.h"
+#include "data/replication/mirror.h"
 #include "data/store/pool.h"
 
 #define ENGINE_EXPORT_NAME_MAX (3 * POOL_NAME_MAX + 2)

@@ -1,5 +1,5 @@
 /*
- * engine_incomplete.h: keeps clients out of a volume that has a marker (data/mirror/incomplete.h, V16).
+ * engine_incomplete.h: keeps clients out of a volume that has a marker (data/replication/incomplete.h, V16).
  *
  * engine_open, engine_open_volume, engine_open_id and engine_wait answer OXE_BUSY for such a volume and for the marker. Its other snapshots are
  * served, and so is a volume under an instant restore (engine_instant.h). Nothing here suspends.
@@ -8,7 +8,7 @@
 #define OXBOW_DATA_EXPORT_ENGINE_INCOMPLETE_H
 
 #include "data/export/engine.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 
 /* False: it has no marker, is not served here, or is replicated and has not served yet. */
 bool engines_incomplete_get(struct engines *set, const struct uuid *volume_id, struct incomplete *out);

@@ -9,7 +9,7 @@
  *     the tombstone        zeroes that a client wrote          the same
  *     anything else        itself                              itself
  *
- * The tombstone is 512 bytes derived from the random id of the volume's marker (data/mirror/incomplete.h). A first pass fills the absent
+ * The tombstone is 512 bytes derived from the random id of the volume's marker (data/replication/incomplete.h). A first pass fills the absent
  * sectors from the backup, a second one turns tombstones back into zeroes, and then the marker is deleted. The marker's name holds the pass
  * (INCOMPLETE_INSTANT, then INCOMPLETE_INSTANT_CLEANUP) and its position. So handles find all they need when they open the volume.
  *

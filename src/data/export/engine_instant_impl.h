@@ -6,7 +6,7 @@
 #include "data/export/engine_incomplete.h"
 #include "data/export/engine_instant.h"
 #include "data/export/engine_internal.h"
-#include "data/mirror/mirror_range.h"
+#include "data/replication/mirror_range.h"
 
 #define INSTANT_SECTOR_BYTES 512u
 #define INSTANT_PIECE_BYTES  MiB    /* the most that is locked, read or written at once */

@@ -8,7 +8,7 @@
 #include "data/export/engine_internal.h"
 
 #include "base/prng.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 
 #include <stdio.h>
 

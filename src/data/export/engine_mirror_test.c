@@ -2,7 +2,7 @@
 #include "doubles/mirror_double.h"
 
 #include "data/export/engine_internal.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 
 #include <stdio.h>
 

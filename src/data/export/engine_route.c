@@ -20,7 +20,7 @@
 
 #include "base/log.h"
 #include "base/prng.h"
-#include "data/mirror/mirror_lost.h"
+#include "data/replication/mirror_lost.h"
 #include "base/bytes.h"
 
 #include <stdio.h>

@@ -1,4 +1,4 @@
-/* held_layer.h: the name of a deleted snapshot whose merge is put off, because a rebuild is copying it (mirror_hold.c). */
+/* held_layer.h: the name of a deleted snapshot whose merge is put off, because a rebuild is copying it (replication/rebuild/kept.c). */
 #ifndef OXBOW_DATA_STORE_HELD_LAYER_H
 #define OXBOW_DATA_STORE_HELD_LAYER_H
 

@@ -13,7 +13,7 @@
 #define OXBOW_SIM_CLUSTER_H
 
 #include "data/replica/channel_peers.h"
-#include "data/mirror/mirror.h"
+#include "data/replication/mirror.h"
 #include "data/replica/replica.h"
 #include "sim/sim.h"
 

@@ -1,4 +1,4 @@
-/* cluster_mutants.h: the bugs that can be planted in the mirror to see them caught (data/engine/mirror_impl.h). */
+/* cluster_mutants.h: the bugs that can be planted in the mirror to see them caught (tests/planted/mirror.patch). */
 #ifndef OXBOW_SIM_CLUSTER_MUTANTS_H
 #define OXBOW_SIM_CLUSTER_MUTANTS_H
 

@@ -194,7 +194,7 @@ static void engine_close_down(struct cluster_engine *e)
 	e->closing_ns = 0;
 }
 
-/* Rebuilds beside such a pool copy from the heads (mirror_seal.c). */
+/* Rebuilds beside such a pool copy from the heads (replication/layers/layers.h). */
 static void pool_is_low(void *ctx, const struct uuid *pool_id, struct mirror_pool_space *out)
 {
 	(void)ctx;

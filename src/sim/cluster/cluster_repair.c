@@ -10,7 +10,7 @@
  *     somebody moves       copies that are well, or half filled, or being filled from, amid all faults
  */
 #include "base/log.h"
-#include "data/mirror/keepsake.h"
+#include "data/replication/record/keepsake.h"
 #include "sim/cluster/cluster_private.h"
 
 #define LOOK_NS		   (3 * NS_PER_S)

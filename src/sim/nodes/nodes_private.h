@@ -23,7 +23,7 @@
 #include "base/liveness.h"
 #include "base/log.h"
 #include "control/js.h"
-#include "data/mirror/mirror.h"
+#include "data/replication/mirror.h"
 #include "sim/nodes/nodes_run.h"
 #include "sim/nodes/nodes_world.h"
 

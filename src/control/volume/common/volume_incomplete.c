@@ -1,4 +1,4 @@
-/* volume_incomplete.c: what is refused while a volume has a marker (data/mirror/incomplete.h, V16), and why. */
+/* volume_incomplete.c: what is refused while a volume has a marker (data/replication/incomplete.h, V16), and why. */
 #include "control/volume/common/volume_ops.h"
 
 #include "control/context/node_impl.h"

@@ -7,8 +7,8 @@
 
 #include "control/health/health.h"
 #include "control/pool/pools.h"
-#include "data/mirror/incomplete.h"
-#include "data/mirror/mirror.h"
+#include "data/replication/incomplete.h"
+#include "data/replication/mirror.h"
 #include "data/store/pool_usage.h"
 
 /* One copy of a mirrored volume. */

@@ -7,7 +7,7 @@
 #define OXBOW_CONTROL_VOLUME_COMMON_VOLUME_STATUS_H
 
 #include "control/volume/common/volume_ops.h"
-#include "data/mirror/mirror_lost.h"
+#include "data/replication/mirror_lost.h"
 
 /* Zeroed, with its id, before the calls below fill it in. */
 struct volume_status {

@@ -7,7 +7,7 @@
 #include "control/record/limits.h"
 #include "control/record/trash_record.h"
 #include "data/export/engine_incomplete.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 #include "data/store/pool_trash.h"
 
 /* ---- volumes ------------------------------------------------------------------------------------------- */

@@ -13,7 +13,7 @@
 #include "control/pool/successor.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_incomplete.h"
-#include "data/mirror/incomplete.h"
+#include "data/replication/incomplete.h"
 
 #include <stdio.h>
 

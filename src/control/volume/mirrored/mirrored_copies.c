@@ -9,7 +9,7 @@
 #include "control/context/node_impl.h"
 #include "control/record/node_bounds.h"
 #include "control/record/pool_ref.h"
-#include "data/mirror/mirror_lost.h"
+#include "data/replication/mirror_lost.h"
 
 #define ERRAND_WAIT_NS (3 * NS_PER_S)
 #define REAP_WAIT_NS   (2 * NS_PER_S) /* less than a request waits for an errand */

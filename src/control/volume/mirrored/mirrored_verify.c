@@ -25,7 +25,7 @@
 #include "control/record/document.h"
 #include "control/record/pool_ref.h"
 #include "control/record/volume_document.h"
-#include "data/mirror/mirror_lost.h"
+#include "data/replication/mirror_lost.h"
 
 #include <stdio.h>
 

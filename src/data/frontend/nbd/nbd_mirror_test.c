@@ -2,7 +2,7 @@
 #include "doubles/mirror_double.h"
 #include "data/export/engine_route.h"
 #include "data/frontend/nbd/nbd.h"
-#include "data/mirror/mirror_impl.h"
+#include "data/replication/trust/trust.h"
 #include "doubles/nbd_client_double.h"
 
 #define ADDRESS	    "tcp:10.0.0.1:10809"
@@ -141,7 +141,7 @@ WITH_COPIES(a_client_outlives_its_engine_and_still_hears_of_the_writes_that_it_l
 	struct client c = client_begin(ADDRESS, "disk", FORM_STRUCTURED);
 	for (unsigned losses = 0; losses < 2; losses++) {
 		CHECK_EQ(client_write(&c, 0, 0, block, sizeof(block)), 0);
-		mirrored.mirror->cache_losses += losses;
+		((struct trust *)mirrored.mirror->trust)->cache_losses += losses;
 		mirror_double_down(evict);
 		mirror_double_up();
 		CHECK_EQ(client_call(&c, 0, NBD_CMD_FLUSH, 0, 0), losses ? NBD_EIO : 0);

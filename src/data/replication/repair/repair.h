@@ -1,0 +1,141 @@
+/*
+ * repair.h: blocks that a replica cannot read, or has wrong (V10, V20).
+ *
+ *     repair        a pool takes a block in place if it matches the stored checksum. That also works in sealed
+ *                   layers, and cannot change what was written
+ *     vote          where in-sync replicas differ, more than half of them decide
+ *     rescue        no in-sync replica can read the block, so the others are asked (rescue.c)
+ *     lost          nobody can supply it. It is an error until it is written, or a replica returns with it
+ *     placeholder   what a replica stores for a lost block: fixed bytes, under the checksum that the in-sync
+ *                   replicas have stored. So it can still be repaired when those are gone
+ *     candidate     a version of a lost block that matches its checksum, but may be old. Placeholders carry
+ *                   it, and only a person has it served
+ *
+ * Invariants: a good block is never overwritten or dropped for a bad one. A replica that may be older is never
+ * trusted without proof, and nothing waits for it. A block is not given up for a replica that is only unreachable.
+ *
+ * Everything suspends, unless it says otherwise. A `layer_id` of NULL is the head.
+ */
+#ifndef OXBOW_DATA_REPLICATION_REPAIR_H
+#define OXBOW_DATA_REPLICATION_REPAIR_H
+
+#include "data/replication/changes/changes.h"
+#include "data/replication/mirror_lost.h"
+
+struct repair {
+	enum lost_blocks lost_blocks;
+	uint64_t losses;	      /* how often blocks were found lost */
+	uint64_t unverified_accepted; /* blocks (V19) */
+	bool accepts_damage;	      /* a scrub that does so is running */
+	bool has_differences;	      /* the present scrub, or the last, has left some */
+};
+
+/* None of these suspends. */
+void repair_init(struct mirror *m);
+void repair_free(struct mirror *m);
+void repair_scrub_report(struct mirror *m, bool accepts_damage, bool has_differences);
+/* A whole scrub has found no lost block. */
+void repair_loss_rule_out(struct mirror *m);
+
+/* ---- reading ---- */
+
+/* From outside the gate, until an in-sync replica has answered. Those that could not read are repaired. */
+OX_CHECKED int reading_run(struct mirror *m, struct reading *reading);
+OX_CHECKED int reading_call(struct mirror *m, const struct replica_call *call);
+/* The same for data, which may have to be put together block by block, or rescued. */
+OX_CHECKED int reading_data(struct mirror *m, struct reading *reading);
+
+/* ---- votes ---- */
+
+/* What the replicas hold in one block. */
+struct ballot {
+	uint32_t voters, readers; /* that were asked; of these, that can read it */
+	uint32_t verifiers;	  /* whose pools have checksums */
+	struct block_hash hashes[VIEW_REPLICAS_MAX];
+};
+
+/* Neither suspends. The winners are all readers if they agree, or else more than half of the voters; 0: nobody
+ * knows. Replicas without checksums never outvote one that has them. */
+uint32_t replicas_verifying(const struct mirror *m);
+uint32_t ballot_winners(const struct ballot *b);
+/* The same for a repair, inside the gate. Blocks that differ under one CRC are not damaged: they are versions that
+ * a release up to 0.3.0 took for equal, and most replicas may have the older one. Then only the layers can tell. */
+uint32_t ballot_decide(struct mirror *m, const struct ballot *b, const struct uuid *layer_id,
+		       uint64_t offset_bytes);
+
+struct vote {
+	const struct uuid *layer_id;
+	uint64_t offset_bytes, len_bytes; /* at most a window */
+	uint8_t *data;			  /* as one replica has it; blocks that are outvoted are replaced */
+	bool has_changed;
+	bool is_undecided[WINDOW_BLOCKS]; /* the replicas differ, and nobody knows which is right */
+};
+
+/* Inside or outside the gate. False: a voter did not answer, or changed its answer. */
+bool vote_run(struct mirror *m, uint32_t voters, struct vote *v);
+
+/* ---- repairs. Inside the gate. Each returns the replicas that can read the range now ---- */
+
+/* Offers whole blocks to the in-sync replicas of `set`. With NULL, they accept what their disks hold. */
+uint32_t repair_offer(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
+		      uint64_t offset_bytes, uint64_t len_bytes);
+/* The same for data from an in-sync replica; in the head, with the range locked since that read. If the others
+ * have stored the checksums of this data, it also replaces blocks whose own checksums are unusable. */
+uint32_t repair_verified(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
+			 uint64_t offset_bytes, uint64_t len_bytes);
+/* Gives up a block that no replica can read, at a user's word. True: this one can read it now. */
+bool repair_damage_accept(struct mirror_replica *r, const struct uuid *layer_id, uint64_t offset_bytes);
+/* The in-sync replicas on which that would restore a candidate. */
+uint32_t repair_candidate_keepers(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
+/* As mirror_block_offer, with the block locked. */
+OX_CHECKED int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes);
+
+/* ---- lost blocks ---- */
+
+/* For each block, the checksum that the in-sync replicas of `set` have stored; 0 if none has one, or they
+ * disagree. False: one did not answer, or is no longer in sync. Inside or outside the gate. */
+bool stored_checksums_ask(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes,
+			  uint64_t len_bytes, uint32_t *sums);
+/* Gives the replica placeholders, or else plain marks. `is_fill` is as for call_lose. */
+OX_CHECKED int repair_lose(struct mirror_replica *r, const uint32_t *sums, uint64_t offset_bytes,
+			   uint64_t len_bytes, bool is_fill);
+
+/* ---- rescues ---- */
+
+/* Inside the gate. None of the in-sync replicas `damaged` can read this block. True: one of them can now.
+ * `blocks_others`: requests for other blocks wait for the caller, and whoever reads this one will try again. That is
+ * never so for a scrub, on whose word a replica may be removed. */
+bool rescue_block(struct mirror *m, uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes,
+		  bool blocks_others);
+/* The same for all in-sync replicas, from outside the gate. */
+bool rescue_for_all(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
+
+/* One rescue. format3/ takes part in it, and fills in what concerns unverified blocks. */
+struct wanted_block {
+	const struct uuid *layer_id;
+	uint64_t offset_bytes;
+	uint32_t damaged;
+	uint32_t unverified; /* of those, where it is unverified */
+	uint32_t written;    /* of those, where a write may have been under way */
+	uint32_t
+		may_be_newer; /* where the disk may hold an acknowledged write that is newer than its checksum */
+	uint64_t sessions;    /* of `damaged`, in which all this was found */
+	uint32_t found[VIEW_REPLICAS_MAX],
+		stored[VIEW_REPLICAS_MAX];	  /* by call_unverified and call_stored_checksums */
+	uint32_t raw_asked, raw_read, raw_failed; /* an older replica is asked, and is neither */
+	uint8_t raw[VIEW_REPLICAS_MAX][POOL_BLOCK_BYTES];
+	bool is_last_resort;	   /* the bytes of a single disk would be accepted otherwise */
+	bool may_hurry;		   /* a slow offline replica may be left for later */
+	bool is_damaged_elsewhere; /* on an in-sync replica that lost power, and no write explains that */
+	bool is_accepted;	   /* as unverified */
+	uint32_t sum;		   /* that `damaged` have stored; 0: not known yet */
+	const struct mirror_replica *candidate_from; /* NULL: there is no candidate */
+	uint8_t candidate[POOL_BLOCK_BYTES];
+};
+
+/* Into w->raw. Each disk is asked once, because a bad sector can take it seconds. */
+void rescue_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set);
+/* Looks for the block on a replica that may lack writes. True: one of w->damaged can read it now. */
+bool rescue_from(struct mirror_replica *r, struct wanted_block *w);
+
+#endif

@@ -1,0 +1,48 @@
+/*
+ * resync.h: makes the active replicas equal in the unsettled regions (V6): after an engine crashed, after a replica
+ * lost power, after a write that only some took, and after a read that one could not answer.
+ *
+ * One fiber does that in the background, and locks one window at a time. A request in such a region does it for its
+ * own blocks first, each time. One of a region's size or more waits for its regions, which then go first.
+ *
+ *     IDLE  <--->  REPAYING     the writes that a replica is owed, because flushes wait for those
+ *           <--->  COMPARING    the unsettled regions
+ *           <--->  RESTORING    none is left, and each replica is told that it lacks nothing any more
+ *           <--->  SEARCHING    for unverified blocks that no resync has read (format 3)
+ *
+ * Invariants: no block of an unsettled region is read or written for a client before it is equal. A source has every
+ * acknowledged write there, or as many as any. What differed is flushed before a client sees it (V11). A power loss
+ * during a region's comparison begins that again.
+ */
+#ifndef OXBOW_DATA_REPLICATION_RESYNC_H
+#define OXBOW_DATA_REPLICATION_RESYNC_H
+
+#include "data/replication/rebuild/rebuild.h"
+
+enum resync_stage { RESYNC_IDLE, RESYNC_REPAYING, RESYNC_COMPARING, RESYNC_RESTORING, RESYNC_SEARCHING };
+
+struct resync {
+	enum resync_stage stage;
+	bool is_queued; /* behind other volumes, which ends when somebody waits for the engine */
+};
+
+void resync_init(struct mirror *m);
+void resync_fiber(void *arg);
+/* A replica has lost power, so its progress counts from nothing again. */
+void resync_restart(struct mirror *m);
+
+/* The rest suspends. Locks the blocks that a range touches, and makes them equal. They stay so until they are
+ * unlocked, or trust->generation changes. */
+void resync_blocks_lock(struct mirror *m, struct range *range, uint64_t offset_bytes, uint64_t len_bytes,
+			bool changes);
+/* As reading_run or reading_data, of the head: nothing that is unsettled, or just being written. */
+OX_CHECKED int resync_head_read(struct mirror *m, const struct replica_call *call);
+/* A call_layer_extents, of a snapshot or of the head. */
+OX_CHECKED int resync_extents_read(struct mirror *m, const struct replica_call *call);
+/* For a moment, as a request that waits for the resync. */
+void resync_await(struct mirror *m, uint64_t until_ns);
+/* V24, inside the gate: undoes a write that this in-sync replica has refused for space. The replicas were equal
+ * there before it. False: they may still differ. */
+bool resync_undo(struct mirror_replica *refuser, uint64_t offset_bytes, uint64_t len_bytes);
+
+#endif

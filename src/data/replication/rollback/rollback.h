@@ -1,0 +1,59 @@
+/*
+ * rollback.h: notices a replica, or the metastore, that went back in time (V14). marks/ writes the evidence.
+ *
+ *     seen when a replica is opened                                   means                   then
+ *     it is active, and its mark is below a floor or what it took     it went back            it is stale: removed and compared
+ *                                                                                             whole, or waited for
+ *     an in-sync replica's floor is above another's mark              that one went back      the same
+ *     it is offline, and its mark is below that at which it left      it went back            it is compared whole when it joins
+ *     it is offline, and its floor is above that mark                 all others went back    all are stale, until a salvage
+ *     its mark is above all that this serving engine gave out         the engine went back    the engine ends
+ *     it stores a later set, or refuses the epoch, and the            the metastore went      the metastore gets that set and
+ *     metastore knows of no newer engine                              back                    epoch, and the engine ends
+ *     it stores other replicas, of an epoch that only claims used     the same                the same
+ *     it is offline and stores a later set, while every in-sync one   the same                the same
+ *     is deleted or below the recorded floor, or has not served since
+ *     the set does not name it, and it is later than an in-sync       either side may be      it is listed as offline, and all
+ *     replica that is not provably old                                right                   others are stale
+ *
+ * After such a repair, the next engine waits for every in-sync replica.
+ *
+ * A restored metastore accepts the changes of an engine that was deposed, and names replicas that were deleted. So replicas are
+ * also asked outside their sessions, as *witnesses*: one that is about to be removed and has not been heard for long, and every
+ * other pool once an in-sync replica is gone from its own, or stale.
+ *
+ * Invariants: a stale replica is never read. An open in-sync replica's mark is not below the floor. Only an engine that is over
+ * repairs the metastore.
+ *
+ * Everything may suspend, unless it says otherwise.
+ */
+#ifndef OXBOW_DATA_REPLICATION_ROLLBACK_H
+#define OXBOW_DATA_REPLICATION_ROLLBACK_H
+
+#include "data/replication/changes/changes.h"
+
+/* None of these suspends. The last: it is judged again after a salvage. */
+void rollback_init(struct mirror *m);
+void rollback_replica_init(struct mirror_replica *r);
+void rollback_salvaged(struct mirror_replica *r);
+
+/* It has answered an open under that epoch. False: it is not to be used, because it is stale or the engine is over. */
+bool rollback_check(struct mirror_replica *r, const struct replica_state *state, uint64_t epoch);
+/* It has refused an open with OXE_FENCED, and the engine is over. */
+void rollback_fenced(struct mirror_replica *r);
+
+/* For a swap in which replicas leave the set. */
+struct witnesses {
+	uint32_t to_ask;    /* not heard for so long that another engine may have served */
+	bool has_forgotten; /* one cannot say whether a later set had other replicas */
+};
+
+/* Does not suspend. */
+struct witnesses witnesses_choose(const struct mirror *m, uint32_t leaving);
+/* Just before that swap. If there is anybody to ask, the metastore must have confirmed this engine first. False: the swap must
+ * not be made now. */
+bool witnesses_ask(struct mirror *m, struct witnesses w);
+/* Before each step of the loop. Returns when to call it again at the latest. */
+uint64_t rollback_review(struct mirror *m);
+
+#endif
