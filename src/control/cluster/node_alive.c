@@ -100,17 +100,26 @@ static bool lacks_leader(struct node *n)
 	return uuid_is_nil(id) || reach_is_dead(n, id);
 }
 
+bool node_heartbeat_is_of_another_release(const struct node *n)
+{
+	const struct fact_sign *sign = facts_sign(&n->meta->facts, &n->id);
+	return n->options.meta_is_shared && sign && sign->is_there && sign->release != RELEASE_CURRENT;
+}
+
 static int signs_put(struct node *n)
 {
 	char key[FACT_KEY_SIZE];
 	const struct facts *f = &n->meta->facts;
 	const struct fact_sign *sign = facts_sign(f, &n->id);
+	const bool holds_up_registrar = node_heartbeat_is_of_another_release(n);
 	int err = 0;
 	fact_key(key, "alive", &n->id);
 	starts_count(n, sign);
 	if (!sign || !sign->is_there || sign->lease != n->cluster->lease ||
 	    sign->starts != n->cluster->starts)
 		err = sign_put(n, key, sign ? sign->revision : 0);
+	if (!err && holds_up_registrar)
+		node_register_kick(n);
 	if (!err && !identity_is_held(n))
 		err = OXE_NOTREADY;
 	if (!err)

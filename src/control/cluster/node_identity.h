@@ -50,5 +50,7 @@ void data_dir_review_start(struct node *n);
 /* Is the lease of this daemon's heartbeat certain to be alive? Does not suspend. */
 bool node_has_lease(const struct node *n);
 void node_alive_start(struct node *n);
+/* The metastore still has the heartbeat that a daemon of another release has left here. The registrar is woken when that is replaced. */
+bool node_heartbeat_is_of_another_release(const struct node *n);
 
 #endif

@@ -438,8 +438,9 @@ static int register_all(struct node *n)
 	pools_review(n);
 	mirrored_review(n);
 	int err = pool_format_register(n) ?: identity_register(n);
+	/* The other nodes would take an older heartbeat beside this daemon's record for a downgrade (api/api_releases.c). */
 	if (!err)
-		err = node_register(n);
+		err = node_heartbeat_is_of_another_release(n) ? OXE_NOTREADY : node_register(n);
 	if (!err && identity_is_held(n))
 		err = node_number_claim(n);
 	const uint64_t revision = node_facts_revision(n);
