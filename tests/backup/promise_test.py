@@ -339,6 +339,24 @@ def a_scrub_that_runs_while_a_standby_repairs_itself_is_followed_by_another():
             wait_until(lambda n=name: node.api.volume(n)["health"] == "healthy", f"healthy {name} standby", 30, 0.2)
 
 
+def a_standby_counts_as_unprotected_only_once_it_is_promoted():
+    with site() as node:
+
+        def unprotected():
+            protection = node.api.call("GET", "/v1/health/cluster")["protection"]
+            return protection["with_one_replica"], protection["without_backup"]
+
+        node.oxbow("target", "add", "t", node.folder)
+        Disk(node, size_bytes=MIB).fill().back_up("one")
+        standbys = {"replicated": ("--replicas", "1"), "local": ()}
+        for name, more in standbys.items():
+            node.oxbow("backup", "restore", "db", name, "--standby", "--wait", *more)
+        expect(unprotected() == (1, 0), f"with two standbys: {unprotected()}")
+        for name in standbys:
+            node.oxbow("volume", "promote", name)
+        expect(unprotected() == (3, 2), f"after their promotion: {unprotected()}")
+
+
 def a_damaged_standby_is_promoted_with_a_warning():
     with site() as node:
         node.oxbow("target", "add", "t", node.folder)
@@ -406,6 +424,7 @@ TESTS = (
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
     a_standby_fetches_its_damaged_blocks_again,
     a_scrub_that_runs_while_a_standby_repairs_itself_is_followed_by_another,
+    a_standby_counts_as_unprotected_only_once_it_is_promoted,
     a_damaged_standby_is_promoted_with_a_warning,
     a_schedule_says_that_its_backup_was_deleted,
     a_schedule_whose_target_is_made_read_only_is_failing,

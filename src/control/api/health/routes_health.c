@@ -540,12 +540,13 @@ static void import_add(struct census *census, const struct volume_report *volume
 	free(message);
 }
 
-/* What is unprotected by choice or by neglect. It needs no attention. */
+/* What is unprotected by choice or by neglect. It needs no attention. A standby is itself a copy of a backup. */
 static void protection_add(struct census *census, const struct volume_report *volume)
 {
 	const struct facts *facts = node_facts(census->api->node);
 	const struct fact_volume *f = facts ? facts_volume(facts, &volume->id) : NULL;
-	if (!facts || document_find_id(facts, DOCUMENT_STANDBY, &volume->id))
+	const struct restore_status *restore = volume_as_served(census->s, volume)->restore;
+	if (!facts || (restore && restore->is_standby))
 		return;
 	const uint64_t replicas = f ? u64_or(f->wish.replicas, volume->replica_count) : 1;
 	census->with_one_replica += replicas == 1;
