@@ -367,6 +367,8 @@ static int page_load(struct page *p)
 		return OXE_CORRUPT;
 	}
 	int err = metapage_read(pool, is_expendable(p), p->address, p->data);
+	if (!err && pool->failed) /* a checkpoint that has failed may not have written the page */
+		err = OXE_FAILED;
 	if (!err)
 		err = page_believe(pool, p->data, p->tree->kind, p->tree->owner, p->level, p->index,
 				   p->address, p->generation);
