@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Mutation testing of the mirror and replica code: change one thing, and see whether a test fails (docs/internals/testing.md).
+"""Mutation testing of the replication engine and the replicas: change one thing, and see whether a test fails (docs/internals/testing.md).
 
 Works on a copy of the tree in build/mutate. An interrupted run goes on where it stopped.
 Exit status: 0, or 1 if the tests catch less than --at-least of the mutants that change behaviour.
@@ -32,7 +32,7 @@ TREE = WORK / "tree"
 BUILD = TREE / "build/release"
 LABELS = ROOT / "tests/mutation/equivalent.txt"
 
-TARGETS = ("src/data/replication/*/*.c", "src/data/replica/replica_*.c")
+TARGETS = ("src/data/replication/*.c", "src/data/replication/*/*.c", "src/data/replica/replica_*.c")
 NOT_TARGETS = re.compile(r"_(test|fuzz|double)\.c$")
 PROTOCOL = ("replica_remote.c", "replica_server.c")
 SIMULATOR = "cmd/oxbow-sim"
