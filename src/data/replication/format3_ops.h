@@ -1,8 +1,9 @@
 /*
  * format3_ops.h: all that the engine does only for pools of format 3. format3/format3.h explains each part.
  *
- * This table is the fence around that format: no other part includes a header of format3/, and this is the only
- * way in which an earlier part calls a later one. With pools of format 4 every entry returns at once.
+ * This table is the fence around that format. Only loop/ includes a header of format3/, to set the table up, and
+ * earlier parts call format3/ through it. With pools of format 4 the entries find nothing to do, except that
+ * unverified_prove still asks the replicas, and bitmap_update still ends a changes_regions_resend.
  */
 #ifndef OXBOW_DATA_REPLICATION_FORMAT3_OPS_H
 #define OXBOW_DATA_REPLICATION_FORMAT3_OPS_H

@@ -45,7 +45,7 @@ struct changes {
 		size_bytes; /* of the volume, which decides that of a region. 0 until a replica has said it */
 	struct replica_regions active, used; /* the second: since regions were last cleared */
 	struct replica_regions unsettled;
-	bool is_marked_again; /* a region that changes_compare_begin named */
+	bool is_marked_again; /* the region that is being compared, since changes_compare_begin */
 	bool has_lists;	      /* every active replica keeps one, and no bitmap */
 	bool must_gather, has_rejections;
 	uint64_t written_bytes, trimmed_bytes; /* by clients, so far */

@@ -78,13 +78,19 @@ static int change_widen(struct mirror *m, struct change *c)
 /* ---- one round ---- */
 
 /* V11: whatever takes the cache of a replica on this machine also takes the clients that were told of it. */
-static bool may_be_cached(const struct mirror *m)
+static struct mirror_replica *local_replica(const struct mirror *m)
 {
 	for_each_replica (r, m, m->set->in_sync)
 		if (r->session->is_local && session_is_open(r) && !r->trust->failed &&
 		    !r->trust->has_lost_cache)
-			return marks_cache_allow(r);
-	return false;
+			return r;
+	return NULL;
+}
+
+static bool may_be_cached(const struct mirror *m)
+{
+	struct mirror_replica *r = local_replica(m);
+	return r && marks_cache_allow(r);
 }
 
 /* Inside the gate. OXE_BUSY: change_wait has to come first. */
@@ -110,6 +116,9 @@ static int change_prepare(struct mirror *m, struct change *c)
 		if (call->verb == VERB_TRIM)
 			call->verb = VERB_ZERO; /* the same, and it can be written through */
 	}
+	assert(((call->flags & VOL_FUA) && call->verb != VERB_TRIM) ||
+	       (!c->is_staggered && local_replica(m)));				    /* V11, V19 */
+	assert(!(replicas_rebuilding(m) || c->must_widen) || !is_partial(m, call)); /* V8, V20 */
 	return 0;
 }
 

@@ -37,7 +37,7 @@ OX_CHECKED int client_request_begin(struct mirror *m, struct client_wait *wait);
 int client_request_end(struct mirror *m, struct client_wait *wait, int err);
 
 /* Before a planned removal: lets requests end and clears the regions, so that the replica returns cheaply. Suspends for
- * a moment at most, and closes the gate. */
+ * a moment at most. If it drains, the gate is closed afterwards. */
 void io_drain_briefly(struct mirror *m);
 
 /* Has a write failed lately because the pool of one of these replicas was full? */

@@ -41,7 +41,9 @@ bool seal_may_wait(const struct mirror *m)
 	/* Another rebuild, or one that must not wait for its turn. */
 	const uint32_t others =
 		(s->active | (s->is_below_minimum ? replicas_open(m) : 0)) & ~s->in_sync & ~r->bit;
-	return set_is_calm && !others && !gate_order_first(m) && m->layers->chains_are_equal;
+	const bool may_wait = set_is_calm && !others && !gate_order_first(m) && m->layers->chains_are_equal;
+	assert(!may_wait || uuid_equal(&s->view.seals[0], &replica_entry(r)->join_id)); /* V8 */
+	return may_wait;
 }
 
 static bool seal_make(struct mirror *m, const struct uuid *seal_id)

@@ -109,6 +109,7 @@ static void step_serve(struct mirror *m)
 	set_notes_end(m); /* every in-sync replica has answered, and none was dropped */
 	if (!layers_agree(m))
 		return;
+	assert(m->layers->seals_are_done); /* V2 */
 	mirror_gate_open(m);
 	trust_gate_opened(m);
 	rebuilds_start(m);

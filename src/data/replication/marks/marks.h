@@ -87,7 +87,7 @@ void marks_written(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes, 
 void marks_recent_add(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* A mark that is due does not wait for its interval. */
 void marks_hurry(struct mirror *m);
-/* Both suspend, outside the gate: until a mark follows every change so far; and one more change. */
+/* Both suspend, outside the gate, until a mark follows every change so far. The second counts a change first. */
 void marks_wait(struct mirror *m);
 void marks_change_wait(struct mirror *m);
 

@@ -16,10 +16,10 @@
  *       +------------------------------> ENDED <---------------------------+
  *                  it has another role, and its copier has yet to notice
  *
- * Invariants: a replica has a rebuild exactly while its role is rebuilding or a copier runs for it. It is never
- * read. An interrupted rebuild never leaves it less useful than before: before it loses a layer that nobody has
- * compared, the in-sync replicas get from it what they cannot read (V20). No layer is merged during a rebuild, but
- * for held ones. A failed rebuild backs off, so it cannot loop.
+ * Invariants: a replica has a rebuild exactly while its role is rebuilding or a copier runs for it. It is read
+ * only for a rescue (V20). An interrupted rebuild never leaves it less useful than before: before it loses a layer
+ * that nobody has compared, the in-sync replicas get from it what they cannot read. They merge no internal layer
+ * during a rebuild, but for held ones. A failed rebuild backs off, so it cannot loop.
  *
  * Recovery gives way when a pool runs out of space:
  *

@@ -29,6 +29,9 @@ int reading_run(struct mirror *m, struct reading *reading)
 		const int err = mirror_gate_enter(m);
 		if (err)
 			return err;
+		for_each_replica (r, m, m->set->in_sync)
+			assert(r->marks->mark >= m->marks->floor || !r->marks->is_known ||
+			       !session_is_open(r) || !r->session->state.exists); /* V14 */
 		reading_try(m, reading);
 		if (unlikely(reading->could_not) && reading->is_done && !reading->err && has_data)
 			read_repair(m, reading);

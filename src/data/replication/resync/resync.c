@@ -99,6 +99,8 @@ int resync_head_read(struct mirror *m, const struct replica_call *call)
 	do {
 		struct reading reading = {call};
 		resync_blocks_lock(m, &range, call->offset_bytes, call->len_bytes, false);
+		assert(mirror_over(m) || range.changes ||
+		       !is_unsettled(m, call->offset_bytes, call->len_bytes)); /* V6 */
 		generation = m->trust->generation;
 		err = call->verb == VERB_READ ? reading_data(m, &reading) : reading_run(m, &reading);
 		gate_range_unlock(m, &range);

@@ -145,7 +145,8 @@ void session_reopen(struct mirror_replica *r);
 /* Ends the session, and releases the callers of its calls in flight. A timer may call it. */
 void session_abort(struct mirror_replica *r);
 
-/* The replica has gone offline, is now in sync, or was removed from the set. */
+/* The replica has gone offline, is now in sync, or was removed from the set. The last suspends if the
+ * engine is over. */
 void session_left(struct mirror_replica *r, bool pings_now);
 void session_admitted(struct mirror_replica *r);
 void session_removed(struct mirror_replica *r);
@@ -157,7 +158,7 @@ void session_witness_note(struct mirror_replica *r, uint64_t asked_ns);
 
 /* ---- evidence for the verdict (plan/mirror_verdict.h) ---- */
 
-/* In place of the last. True: other replicas' nodes have now announced a stop. */
+/* Replaces the last testimony. True: the set of replicas whose nodes announce a stop has changed. */
 bool sessions_testify(struct mirror *m, const struct mirror_testimony *testimony);
 bool replica_is_stopping(const struct mirror_replica *r);
 /* It took so long for a request that another replica did in fastest_ns. */
