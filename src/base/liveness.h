@@ -1,7 +1,8 @@
 /*
  * liveness.h: the times after which a replica, a primary or a node is suspected or given up, and the relations that they must keep.
  *
- * They add up to the Progress bound, so none can be changed alone. docs/internals/replication.md#progress has the rules that use them.
+ * They add up to the Progress bound, so none can be changed alone. docs/internals/replication.md#progress
+ * states it, and data/replication/stall/stall.h and control/peer/reach.h have the rules that use them.
  */
 #ifndef OXBOW_BASE_LIVENESS_H
 #define OXBOW_BASE_LIVENESS_H

@@ -12,6 +12,14 @@
  *
  * A volume that stays slow for a second takes that as its usual latency, since its neighbours are then not the cause.
  *
+ * A light volume's requests have up to 32 KiB. A busy volume also cuts large requests into pieces. Once the
+ * pieces of a request to a replicated volume have taken a second, the rest goes whole, so that a replica
+ * which delays each piece is found stalled. Every 10 s a narrowed volume runs freely for one period of 10 ms
+ * or 8 requests, to measure its full speed.
+ *
+ * This cannot make a light volume as fast as it is alone. It still shares the processors with its neighbour,
+ * and each flush of a disk also writes the neighbour's data.
+ *
  *   which reactor     a struct fairness belongs to its volume's. The signal is the node's, and any reactor may use it
  */
 #ifndef OXBOW_RT_FAIRNESS_H

@@ -13,6 +13,40 @@
  * safety does not need. A daemon that systemd restarts is back sooner. A node whose link drops large frames must deny its death likewise: the metastore
  * may take its heartbeat and tell it nothing, and then it cannot hand its volumes over. For the same reason, a denial lapses unless it is repeated.
  *
+ * There are four referees. Large frames have 16 KiB, and a link counts as down once they are lost twice just
+ * after prompt small ones. A node also probes a primary as soon as a channel from it ends. A denial is
+ * repeated every 2 s, and lapses after 8 s.
+ *
+ * A dead daemon's volumes fail over and it is replaced as leader, although its heartbeat lasts. The read
+ * lease is still waited out. No daemon counts as dead with --fail-over, up to release 0.2.0, after an
+ * announced stop, or from a volume's fourth recent fail-over.
+ *
+ * What a primary does about a silent or late replica (control/volume/mirrored/mirrored_cut_off.c):
+ *
+ *   - If no node can connect to the primary, or it can connect to none and they reach each other, it is *cut
+ *     off*. It hands its volumes over after 3 s, or after --fail-over, even to a node whose probes are late.
+ *   - If all its probes fail or are late, and those of other nodes are not, it hands a volume over once a
+ *     request has waited for 4.5 s.
+ *   - If another node reaches the replica, that stays in sync while no request, scrub, resync or rebuild
+ *     needs it. If a hand-over may follow, a request waits up to 7 s for that, or 9 s once the primary is cut
+ *     off. No removal begins once the metastore names the new primary.
+ *   - If the primary reaches no node, and the metastore does not answer or has not shown its report for 1 s,
+ *     it sends no removal until a request has waited for 7 s. The removal could arrive when the network is
+ *     back.
+ *   - If nobody has reported on the replica yet, and the primary reaches none of the two or more nodes that
+ *     it probes, the replica stays in sync until a request has waited for 4.5 s, or as above if a hand-over
+ *     may follow.
+ *   - If nobody reaches the replica, or there is no answer, the primary removes it at the usual time.
+ *
+ * A volume that is being written from the primary's own machine is not handed over, because that client would
+ * need the storage network to follow. Without a minimum it goes on with its own replica alone, as it does in
+ * a cluster of two nodes.
+ *
+ * A volume that has not served since returns to a node that gave it up only after 8 s, doubling each time,
+ * unless it needs several replicas and its primary is now cut off. A node that is draining or in maintenance
+ * takes over if no other can, and the manager does not send the volume back for 15 s. Nodes of 0.2.0 and
+ * older are probed, but report nothing and do not hand over.
+ *
  * All of it runs on the control reactor, and no function suspends.
  */
 #ifndef OXBOW_CONTROL_PEER_REACH_H

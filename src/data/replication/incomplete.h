@@ -7,6 +7,9 @@
  *     oxbow.incomplete.K.SOURCE.DONE     K: a letter for the kind. SOURCE: 32 hex digits. DONE: MiB, in hex
  *
  * Any other name with that prefix is a marker too, of a kind that this version does not know.
+ *
+ * A standby's SOURCE is the backup's id with the backup's time XORed in, because a deleted backup's id can be
+ * used again. The plain id that 0.2.0 stores is understood too.
  */
 #ifndef OXBOW_DATA_MIRROR_INCOMPLETE_H
 #define OXBOW_DATA_MIRROR_INCOMPLETE_H

@@ -32,6 +32,31 @@
  *        rejected nothing. It also gives way to a later entry of a replica that is owed nothing.
  *     7  No write is cached while a list has a rejection.
  *
+ * The limits of the lists:
+ *
+ *   - A replica reports the regions of its list as intents, so a primary of any release can take over. But a
+ *     primary of 0.3.0 or older knows nothing of rejections. After its pool is converted, a replica ends its
+ *     session, and the engine chooses between lists and the bitmap again.
+ *   - Beyond 23,040 entries, and in a full pool, the oldest entries are kept by region. So the progress mark
+ *     that a cut waits for comes early after 8,192 changes.
+ *   - A replica that lost power while it had the flag of rule 2 may lack writes anywhere.
+ *   - In a region where a request has failed, the resync compares all blocks, and not only the listed ones.
+ *   - An entry that is kept by region has no number. In rule 6 its replica wins over every rejection, unless
+ *     it has a rejection itself or is owed a write of that block. If the winner cannot read the block, the
+ *     next replica is asked.
+ *   - A flush of changes without a number waits for their flush mark too. Those are the changes of resyncs
+ *     and rebuilds, writes that are repeated after a power loss, and all writes under the bitmap.
+ *
+ * A replica's return (departure.c). By rule 4, a returning replica is compared in its own list and in those
+ * that the others have kept, under any primary. They keep none while a block that a replica could not read
+ * awaits its resync. The regions in the recorded set stand in then. They also do for a third offline replica,
+ * beside a full pool, and if the primary changes during the comparison.
+ *
+ * In either format, the primary also has up to 65,536 extents in memory: those written since the last mark
+ * that all replicas stored. A replica that returns with that mark as its floor is compared only there. That
+ * does not hold if the extents overflowed, if a resync or a change of replicas followed the mark, or under
+ * another primary.
+ *
  * Invariants: a region is not cleared while it is pinned or unsettled, nor while a replica is reserved (V23).
  * Nothing is read or resynced while must_gather is set.
  */

@@ -10,6 +10,11 @@
  *     over       the engine was fenced or stopped. That is final, and ends every wait
  *     turn       a place in a queue that the engines of one reactor share
  *
+ * Work that no client waits for takes turns: the removal of an idle volume's unreachable replica, the start
+ * of a rebuild, rebuilds and resyncs. Volumes in use go first, and a turn lapses after 10 s without progress.
+ * Moves, degraded volumes and volumes with one replica left each have their own queue for rebuilds. While a
+ * replica's node has a heartbeat but drops all packets, each batch of queued work takes 2 s.
+ *
  * Invariants: the set changes only in a hold (V2). Overlapping requests, of which one is a change, take the
  * range lock in the order of their arrival (V7). At most MIRROR_REQUESTS_MAX requests of clients are admitted.
  */

@@ -15,6 +15,19 @@
  * does not help, it is undone (V24), and the client gets OXE_NOSPC. Later writes get that at once. Without trims they
  * stop no rebuild, which may be what moves the replica away.
  *
+ * That wait lasts up to 8 s, and ends sooner if the pool says that no merge is under way. The undone blocks
+ * are flushed, and their region needs no resync. Each further stop of a rebuild takes twice as many trims.
+ *
+ * Reads go to a replica on this node, or else to the least busy one. Every change is written through while
+ * this node has no usable in-sync replica, or while any in-sync replica may lack writes (V11). So are
+ * *commits*: while at least two of three writes are followed by a flush and a replica is remote, writes are
+ * made durable at once. A flush after durable writes asks no remote replica, so a commit takes one round
+ * trip.
+ *
+ * Before a move, the old primary drains its requests and clears its regions, so that the new one has nothing
+ * to compare. The same precedes a planned removal, so that the replica's return copies only what it missed
+ * (drain.c).
+ *
  * Invariants: a write stays in a volatile cache only while an in-sync replica on this machine holds it (V11). No write
  * begins below the minimum, and nothing is answered while a replica is reserved (V23). After a write that failed, the
  * replicas are equal there, or its regions are unsettled.

@@ -21,6 +21,22 @@
  * the rebuild goes on by comparing what it has copied. Otherwise the swap that admits or removes the replica drops the seal. A
  * second rebuild waits for the first, unless the volume is below its minimum.
  *
+ * The running primary also makes the seal before a snapshot, growth, a revert or another change of replicas,
+ * and when it cannot read a block or the replicas differ. A rebuild from kept layers defers nothing. Before
+ * the replica is admitted, all replicas are flushed, so that the copied layer holds nothing that a power loss
+ * could take from the others. If the rebuild fails before the replica has made that layer, no seal is added,
+ * and the next attempt compares in full. So beside a full pool, a fail-over, a power loss, growth or a lost
+ * node during a rebuild can make overwrites wait or fail.
+ *
+ * A snapshot for which an in-sync replica has no space fails, and is deleted on the others (V24). A full pool
+ * still admits the seals that a change of replicas needs.
+ *
+ * A revert names its layer and the new head's id in the set first, so a successor can tell which replicas
+ * have done it. That id is the request's, XORed with a digest of the snapshot, so a repeat that names another
+ * snapshot is refused. Only the latest snapshot qualifies, because the layers of a newer one would be in no
+ * chain and could not be rebuilt. To reach an older one, control/restore writes the difference into the head,
+ * behind a marker (V16).
+ *
  * Invariants: the gate opens only when the seals are done and the replicas agree. All this happens in a hold, and any of it
  * may be done twice. Replicas never shrink, except by a revert.
  */

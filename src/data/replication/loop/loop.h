@@ -11,6 +11,9 @@
  *
  * Others run for as long as their job: a mark, a copier, a scrub, or a set that is recorded in the background.
  *
+ * Three rules prevent crash loops. Nothing is done while a swap is in doubt. Work that must precede the next
+ * write is named in the set and is idempotent, so any successor finishes it. And a failed rebuild backs off.
+ *
  * Invariants: the plan answers from the facts alone, so a step that fails or is interrupted leaves nothing that has to be
  * remembered. A step that fails backs off. mirror_check (check.c) has the invariants that hold between any two fibers.
  */

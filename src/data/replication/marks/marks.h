@@ -21,6 +21,15 @@
  * serves both. The second is then written without a flush: it survives a kill, and the next commit or a flush after
  * 2 s makes it durable. The floor also goes to the metastore, the only witness if every reachable replica went back.
  *
+ * Marks exist because a disk that was restored from an image looks healthy, and writes do not change epochs.
+ * A mark costs each replica two journal records and two flushes, hence the budget: a burst of 16 flushes or 8
+ * durable writes, and then one a second. The flush after 2 s is left out if the metastore has the floor by
+ * then. If a power cut takes that floor, the marks still differ: a replica that is a mark behind another is
+ * no resync source where only the other has an intent.
+ *
+ * The metastore gets the floor with each change of the set, when the volume turns quiet, and once a minute
+ * under load. For an offline replica, the id of the layer that was sealed at its departure carries its mark.
+ *
  * Invariants: the floor never falls, except in a salvage. While a replica is reserved, neither marks nor the floor
  * rise (V23). Every active replica stores a set before anything is acknowledged under it.
  */

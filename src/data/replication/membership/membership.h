@@ -32,6 +32,24 @@
  *     changes nothing on that replica, and raises neither the marks nor their floor (V14)
  *     has flushed the others, and removed those that may lack writes, unless the last that has them all has failed too (V3)
  *
+ * The majority rule is a flag of the recorded set, so a successor knows of it.
+ *
+ *   - The engine does not try the metastore before a drop, so an outage costs no timeout. A replica whose
+ *     session timed out under a request gets half the grace, so a dead machine pauses writes for about 4 s.
+ *   - Until step 3 has ended, there is no rebuild or revert, no internal layer is merged, and going below a
+ *     majority waits.
+ *   - A replica that is empty or was rolled back has forgotten its notes, and does not count as heard. A new
+ *     engine waits out the read lease from the moment at which it has heard enough replicas. A replica that a
+ *     note names is compared in full.
+ *   - A swap that only tidies the set, adds a replica or starts a rebuild is given up once it keeps a client
+ *     waiting for a second, and step 3 overwrites it. That time doubles with each such call, up to 32 s, so
+ *     that a slow metastore gets its changes made. Any other swap is sent only after the metastore has
+ *     answered a read. If the metastore fails just then, requests wait (V2).
+ *
+ * If a reserved replica returns, a new engine takes it back. A replica that fails requests, is empty or was
+ * rolled back is not in sync, and leaves the set whatever the minimum. So do the others in a salvage, and one
+ * that holds up a revert once another can be rebuilt. Writes then wait for a rebuild.
+ *
  * Invariants: roles change only in a hold, and under a new epoch or by a drop. A replica becomes in sync only by a rebuild or a
  * salvage. One leaves only while another stays that answers and has every write, if any has (V3, V12), and after that one was
  * flushed (V11). Whenever the active replicas change, they seal a layer first (V8).

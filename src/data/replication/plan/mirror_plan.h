@@ -52,7 +52,7 @@ struct mirror_copy_facts {
 	enum mirror_session session;
 	struct replica_verdict verdict;
 	bool failed;	     /* it answers, and can not be used: it refuses writes, or is empty */
-	bool may_lack;	     /* what was acknowledged and not flushed: see mirror_copy_is_incomplete */
+	bool may_lack;	     /* what was acknowledged and not flushed: see replica_is_incomplete */
 	bool has_chain;	     /* joining: all layers below its new head are there */
 	bool is_empty;	     /* it is open, and the volume is not there */
 	bool is_partial;     /* its chain was being filled: it is of no moment */

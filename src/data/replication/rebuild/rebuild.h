@@ -16,6 +16,57 @@
  *       +------------------------------> ENDED <---------------------------+
  *                  it has another role, and its copier has yet to notice
  *
+ * What is copied. Layers go from the lowest up, to two replicas of a volume at a time. Ranges that no replica
+ * has touched, or that are holes in all, are skipped. A replica with checksums is the preferred source. While
+ * a scrub has left differences, the rebuild follows the majority, and marks a block lost if there is none. A
+ * clone starts on its origin's snapshot in each pool that has that. Sharing is each pool's own business, so
+ * clones are compared and rebuilt by what they read.
+ *
+ * Layers that both sides have are compared first (compare.c). A snapshot's id can be used again, so a
+ * snapshot with another time or size is replaced. If an id comes back while a rebuilding replica still has
+ * the older snapshot, that rebuild begins again. A lost block is marked only on the replicas that lack it, so
+ * above an internal layer the rebuild looks at what any in-sync replica has changed. If one of those leaves,
+ * or the primary changes, the rebuild compares its internal layers again before it seals another on top.
+ *
+ * Between pools of format 4, scattered changes are copied 512 KiB at a time, and only the maps of the layer
+ * itself are read (scatter.c). Above an internal layer, that needs the same attempt to have copied all of
+ * that layer from the same source. Otherwise the rebuild walks the maps of all layers, to compare holes.
+ *
+ * Resuming. Up to twice a second a rebuild stores a bookmark, by the rules in bookmark.c. The bookmark's
+ * layer and the one below it are not merged, and are held if they are deleted snapshots. Nothing is held
+ * while a pool is full, or beside a replica of 0.3.0 or older. A new snapshot with a held layer's id releases
+ * that layer. Two steps keep a held layer's space from growing with the length of the rebuild:
+ *
+ *   - Catching up (rule 5 of bookmark.c). If another rebuild needs the held layer, this waits until a pool is
+ *     low, and then only the furthest rebuild keeps its place.
+ *   - Joining again. Once retention reaches the join layer, there is no snapshot to catch up with. If an
+ *     earlier attempt under this primary ran out of space, the replica then leaves with its bookmark, and
+ *     joins above the newest snapshot. It must have gained a 32nd of the volume since the last time.
+ *
+ * The layers that are kept or held for an offline replica are merged after a day, once clients have written
+ * the volume's size, or when a pool runs low (kept.c).
+ *
+ * The last good copy (V20). The volume and its snapshots are verified on the in-sync replicas, and repaired
+ * from another replica, before that replica
+ *
+ *   - is deleted for damaged metadata (offline.c), or rebuilt from one of its lower layers;
+ *   - joins while blocks are lost, or deletes a snapshot before its rebuild is complete, if it may have
+ *     missed a revert;
+ *   - starts an interrupted rebuild again, which discards the writes that it took meanwhile. Only those are
+ *     verified.
+ *
+ * If a replica with damaged metadata is the last complete one, it stays until the others have what it can
+ * read.
+ *
+ * Backing off. A failed rebuild waits for up to 4 s if its replica was unreachable, and up to 3 minutes if
+ * that refused. Each join adds layers that cannot be merged during another replica's rebuild. So an engine
+ * allows 24 joins meanwhile, or 40 if writes wait (V23), and the next join waits for the end of that rebuild.
+ *
+ * A rebuild stops when its own pool is full, and already before the last 2 % (at most 64 MiB) of a pool that
+ * has other volumes. It starts again as soon as a pool has more space, and otherwise backs off. After three
+ * attempts in a full pool, it also waits until clients have not written for 10 s. Writes that wait for it
+ * (V23) fail meanwhile. A half-built replica that does not fit keeps its space if its primary restarts.
+ *
  * Invariants: a replica has a rebuild exactly while its role is rebuilding or a copier runs for it. It is read
  * only for a rescue (V20). An interrupted rebuild never leaves it less useful than before: before it loses a layer
  * that nobody has compared, the in-sync replicas get from it what they cannot read. They merge no internal layer

@@ -11,6 +11,38 @@
  *     candidate     a version of a lost block that matches its checksum, but may be old. Placeholders carry
  *                   it, and only a person has it served
  *
+ * If a block's checksum is lost or the block is unverified, a read or a scrub *replaces* it with data that
+ * matches the checksums of the other in-sync replicas. Older snapshots and clones may share the block. So
+ * that never happens while a replica may lack writes, in a region that waits for its resync, or in an
+ * internal layer. A block that another volume's replica shares changes only to what its own checksum proves,
+ * because that volume may have it right elsewhere. Accepted bytes go to the accepting volume's head instead.
+ *
+ * A rescue begins when a read, a resync, a rebuild or a scrub finds that no in-sync replica can read a block.
+ * Every other connected replica offers the block: from its head, from the writes that it took during a
+ * rebuild, and from its layers. A replica that is marked failed keeps its data, so it takes part too.
+ * rescue.c lists what proves that such a version is the latest. If that version is damaged too, a mixture of
+ * the two disks' bytes takes its place (torn_block.h). Once a request has waited for 5 s, a resync asks no
+ * slow offline replica, unless the block is unverified. A scrub, a rebuild or a read of the block still does,
+ * and waits for it.
+ *
+ * A rebuild or a resync gives its target a placeholder for each lost block. That reads as an error, and is
+ * repaired like any damaged block; once the damaged replica is gone, that takes proof from the layers. A
+ * placeholder is no checksum error of the pool, and `accept-damage` leaves it alone unless it carries a
+ * candidate. An unreadable block of an internal layer gets one too, but is not lost if it was overwritten
+ * before the next snapshot. If its region waits for a resync, the resync decides.
+ *
+ * The target gets only a mark without a checksum if the sources have no checksum or disagree, if its own pool
+ * has none yet or is too full for a resync, or if either side runs 0.2.0 or older. Once the damaged replica
+ * is gone, only a shared layer can then prove another replica's version.
+ *
+ * A candidate is logged as block.unproven. The damaged replicas get a placeholder with it at once, unless
+ * their sector is unreadable, shared with another volume, or wrong in just one bit.
+ *
+ * While blocks are lost and a replica is not in sync, the manager removes no replica, unless the set is full.
+ * The layer that was sealed when that replica left stays too, unless a pool needs the space. The primary
+ * stores in the scrub record that blocks are lost, just after it finds out. If it crashes in between, the
+ * next read or scrub of those blocks finds out again.
+ *
  * Invariants: a good block is never overwritten or dropped for a bad one. A replica that may be older is never
  * trusted without proof, and nothing waits for it. A block is not given up for a replica that is only unreachable.
  *

@@ -11,6 +11,14 @@
  * no longer counts. One that refuses what others accept has failed, unless the mistake is the caller's or its
  * pool is full.
  *
+ * Replicas are compared by 128-bit XXH3, under a seed of the engine. A CRC only finds damage: a block that
+ * carries its own CRC32C has the same one in every version. A replica of 0.3.0 or older sends its data
+ * instead of hashes.
+ *
+ * Rebuilds and scrubs work in windows of 256 KiB, under the pacer (rt/pacer.h). Beside clients they take
+ * 64 KiB, except for a rebuild in its slice, or on a disk or link so slow that small pieces would not reach
+ * the pacer's floor.
+ *
  * Invariants: a request succeeds only when every active replica has done it (V1). An offline replica gets
  * nothing. A read is answered only by an in-sync replica, under the lease (V5, V8).
  *

@@ -22,6 +22,23 @@
  * also asked outside their sessions, as *witnesses*: one that is about to be removed and has not been heard for long, and every
  * other pool once an in-sync replica is gone from its own, or stale.
  *
+ * A replica that is about to be removed is asked once more if it has not been heard for 6 s, after the
+ * primary has read the set. A replica that the set does not name gives the metastore its set if every in-sync
+ * replica is deleted or below the recorded floor. Otherwise a person chooses.
+ *
+ * After a metastore restore, a running primary writes its set again, even if the restored record names
+ * another primary. A new primary knows a forgotten set by its epoch. Primaries that end before they reach a
+ * replica use those epochs up, so the record also says since which epoch its in-sync replicas are the same.
+ *
+ * An offline replica that stores a forgotten set is *ahead* of the others, unless that set provably never
+ * served: it is the only forgotten one, another of its replicas never stored it, and the offline replica has
+ * no higher mark. Its set is taken if an in-sync replica still stores the restored set, and one engine made
+ * both sets, because then no other engine has served with that replica in sync. Its replicas that the
+ * restored set lists must answer first, because a deleted one proves a still later set.
+ *
+ * docs/recovery.md lists the rollbacks that cannot be detected. A local volume has no other replica as a
+ * witness, so its node's data directory saves each pool's checkpoint number, at most once a minute.
+ *
  * Invariants: a stale replica is never read. An open in-sync replica's mark is not below the floor. Only an engine that is over
  * repairs the metastore.
  *

@@ -17,6 +17,17 @@
  * Internal layers are not compared by themselves, because replicas may have sealed them while they differed. What they hold
  * is seen through the layer above.
  *
+ * Only the blocks that a snapshot or the head has changed are read there. All layers advance together, so a
+ * scrub's position is one offset (scrub_order.h). control/scrub starts scrubs, and stores their position and
+ * result. A scrub that found lost blocks runs again when the set of in-sync replicas changes.
+ *
+ * Blocks that differ under one CRC are versions that an older release took for equal, so no majority decides
+ * them. The version that lies above a snapshot wins over one that lies in it, unless a majority is against
+ * that, or the volume was ever reverted.
+ *
+ * Blocks that all replicas have lost do not count against a replica's being right everywhere. If none was
+ * right everywhere, scrub.left is logged.
+ *
  * Invariants: nothing is guessed. What differs in the head is compared again, with writes locked out, before anything is
  * written. A replica that is rebuilt loses all that it had from that layer on. So that is decided when all has been compared,
  * and only if another one was right everywhere.

@@ -25,6 +25,18 @@
  * A successor that has fenced any of them waits out lease_ns, by rule 1. If it has fenced all but one, it has
  * fenced one of any two. By rule 2 it then waits only for what those have granted, which each says when it is
  * opened. So one slow replica stalls no read for the sake of a short lease.
+ *
+ * A long lease lasts 2 s, and a short one 1.2 s. A successor that has to wait out a long one waits 2.5 s.
+ *
+ * A local disk does not give a request back. So a call to a local replica runs in a fiber of its own, on a
+ * private copy of the data, unless that is the volume's only replica (calls.c). A write of 32 KiB or more
+ * borrows its request's buffer instead, and the request gets the copy only if the call is aborted.
+ *
+ * Back-pressure (V12). The engines of a reactor share one window for each pool (mirror_window.h). Further
+ * reads and writes queue, volumes take turns, and a request that is larger than the window goes in pieces.
+ * Time behind other calls counts neither for a call's age nor for a request's wait, as long as the pool
+ * completes 512 KiB or 32 requests a second. The replica is then reported as slow, and stays in sync. Below
+ * that rate, or if one call hangs while others pass it, the replica stalls (stall/stall.h).
  */
 #ifndef OXBOW_DATA_REPLICATION_SESSION_H
 #define OXBOW_DATA_REPLICATION_SESSION_H

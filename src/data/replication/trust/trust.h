@@ -20,6 +20,33 @@
  * One that is owed nothing may still differ from the others, but no flush waits for its resync. No write is
  * cached while an in-sync replica waits for a resync, so the order of whole marks tells the best source.
  *
+ * Power loss. An acknowledged write that was not flushed is on every in-sync replica, but not certainly on
+ * any disk. A replica that is opened under another boot id durably adds its intents to may_lack before it
+ * answers (data/replica/replica.h). Then:
+ *
+ *   - Reads and comparisons in flight are repeated, and so are the requests that were not answered yet.
+ *   - If all reachable replicas are owed writes and others are unreachable, the volume waits.
+ *   - If all reachable replicas lost power, the others get time to start: 16 s if the primary has a majority
+ *     of the set, and else 2 minutes.
+ *   - If all in-sync replicas may lack writes, each region gets one source: a replica that lacks nothing
+ *     there, else the one that was last flushed while it had every write, else the one that lost power first
+ *     (changes/sources.c).
+ *   - A flush is answered only when no in-sync replica is owed anything. The owed extents are resynced first.
+ *   - may_lack is cleared durably once all its regions are resynced, and only as a whole. So a new primary
+ *     compares them all again.
+ *
+ * Before the first cached write, each in-sync replica stores the pool and the boot id of the clients'
+ * machine. Until then, writes are written through. A primary of 0.3.0 or older stores nothing, so its
+ * replicas are owed UNKNOWN. A flush thus does not cover the cached writes of a client whose machine has lost
+ * power since, unless they were read afterwards.
+ *
+ * A replica flushes before it seals. A new engine flushes every replica before it serves.
+ *
+ * A pool that failed and was reopened counts as having lost power. If no replica kept its cache and writes
+ * were unflushed, the next flush fails (volume.cache_lost). Only the process that saw the pool fail knows
+ * this. A replica that was closed on SIGTERM counts as having stayed up, unless it was not opened since a
+ * real power loss (data/replica/replica_shutdown.h).
+ *
  * Invariants: the last complete replica never fails; its errors go to the client (V12). A replica is neither
  * read nor a resync's source where it may lack writes, while an in-sync one exists that does not (V3).
  */
