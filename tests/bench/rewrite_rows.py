@@ -61,7 +61,7 @@ def text(quick: bool, table: Callable[[list[str], list[list[str]]], str]) -> str
     header = ["with checksums against without", *(f"{count} replicas" for count in REPLICAS)]
     return f"""## Repeated overwrites
 
-With checksums, a replicated volume [flushes before a block is overwritten again](replication.md#after-a-crash):
+With checksums, a replicated volume flushes before a block is overwritten again (`src/data/replication/format3/rewrite.c`):
 before its second write without a flush, or its third with three replicas.
 That costs a client on a node with a replica, if it keeps writing the same blocks and does not flush.
 Other clients' writes are durable at once anyway.

@@ -1,5 +1,5 @@
 /*
- * mirror_lists_test.c: the rules of recent lists (docs/internals/replication.md), in pools of format 4.
+ * mirror_lists_test.c: the rules of recent lists (changes.h), in pools of format 4.
  *
  * Crashes are real: each pool recovers from an image of its disk. The tests look at the replicas and at the mirror's interface, not at its state.
  * Built with the bugs of tests/planted/lists.patch, the last test requires each of them to fail the test of its rule.
