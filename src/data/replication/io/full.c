@@ -54,9 +54,9 @@ bool space_may_return(struct mirror *m, uint32_t refusers, struct space_wait *wa
 	const bool was_full = io_has_met_full_pool(m, refusers);
 	/* What trims have freed may lie in a layer that a rebuild holds. Each stop for that takes twice the trims, so the
 	 * rebuild still ends. */
-	const bool was_trimmed = m->changes->trimmed_bytes > io->trimmed_due_bytes;
+	const bool was_trimmed = replicas_rebuilding(m) && m->changes->trimmed_bytes > io->trimmed_due_bytes;
 	const bool gives_back = rebuilds_give_way(m, !was_full || was_trimmed);
-	if (gives_back && was_full && was_trimmed && replicas_rebuilding(m))
+	if (gives_back && was_full && was_trimmed)
 		io->trimmed_due_bytes = m->changes->trimmed_bytes + (MiB << u64_min(io->trim_stops++, 32));
 	for_each_replica (r, m, gives_back ? refusers : 0)
 		io_of(r)->full_ns = 0;

@@ -324,6 +324,27 @@ MIRROR_TEST(3, overwrites_go_on_when_a_replica_leaves_pools_that_have_long_been_
 	writes(w, 0, MiB, NEW);
 }
 
+/* No layer is merged until the metastore has the set (V22), and writes to the same blocks would wait one after another. */
+MIRROR_TEST(3, after_a_trim_refused_writes_do_not_each_wait_for_a_merge_that_needs_the_metastore)
+{
+	w->skips_grace_if_refused = true; /* and the majority rule */
+	marks_begin(w);
+	writes(w, 0, MiB, OLD);
+	fiber_sleep(60 * NS_PER_S); /* the floor is recorded */
+	CHECK_OK(mirror_trim(w->m, 0, CHUNK));
+	w->swaps_are_in_doubt = w->places[2].away = true;
+	writes(w, CHUNK, BLOCK, OLD);
+	fiber_sleep(10 * NS_PER_S);
+	CHECK(set_is_recording(w->m));
+	pools_fill(w);
+	CHECK_ERR(write_try(w, 2 * MiB, CHUNK, NEW), OXE_NOSPC);
+
+	const uint64_t calls = w->places[0].calls[WRITE];
+	CHECK_ERR(write_try(w, 2 * MiB, CHUNK, NEW), OXE_NOSPC);
+	CHECK_EQ(w->places[0].calls[WRITE], calls + 1);
+	w->swaps_are_in_doubt = false;
+}
+
 static void metadata_fills(struct world *w, uint32_t index)
 {
 	static const uint8_t note[100] = {1};
