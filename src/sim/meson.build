@@ -94,9 +94,24 @@ test('mirror_window',
   executable('mirror_window_test', '../data/replication/session/mirror_window_test.c', dependencies: [mirror_dep, sim_dep, test_dep]),
   suite: 'unit')
 # A volume on several copies, each of which does as a test says.
-mirror_tests = files('../../tests/doubles/mirror_world.c', '../data/replication/io/mirror_test.c', '../data/replication/trust/mirror_power_test.c',
-  '../data/replication/layers/mirror_snapshot_test.c', '../data/replication/rebuild/mirror_rebuild_test.c', '../data/replication/rollback/mirror_rollback_test.c',
-  '../data/replication/membership/mirror_second_fault_test.c', '../data/replication/repair/mirror_damage_test.c', '../data/replication/rebuild/mirror_space_test.c')
+mirror_tests = files(
+  '../../tests/doubles/mirror_world.c',
+  '../data/replication/set/set_test.c',
+  '../data/replication/gate/gate_test.c',
+  '../data/replication/session/session_test.c',
+  '../data/replication/trust/mirror_power_test.c',
+  '../data/replication/request/request_test.c',
+  '../data/replication/marks/marks_test.c',
+  '../data/replication/repair/mirror_damage_test.c',
+  '../data/replication/format3/format3_test.c',
+  '../data/replication/rebuild/mirror_rebuild_test.c',
+  '../data/replication/rebuild/mirror_space_test.c',
+  '../data/replication/resync/resync_test.c',
+  '../data/replication/io/mirror_test.c',
+  '../data/replication/scrub/scrub_test.c',
+  '../data/replication/layers/mirror_snapshot_test.c',
+  '../data/replication/rollback/mirror_rollback_test.c',
+  '../data/replication/membership/mirror_second_fault_test.c')
 program = executable('mirror_test', mirror_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep])
 test('mirror', program, suite: 'unit', timeout: 120)
 test('mirror_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)

@@ -992,3 +992,113 @@ void checksums_enable(struct world *w, uint32_t first)
 	fiber_sleep(NS_PER_S);
 	mirror_again(w);
 }
+
+uint64_t again_ns(struct world *w)
+{
+	uint64_t begin_ns = rt_now_ns(rt_current());
+	mirror_again(w);
+	return rt_now_ns(rt_current()) - begin_ns;
+}
+
+uint64_t looks(const struct world *w)
+{
+	uint64_t count = 0;
+	for (const struct place *p = w->places; p < w->places + PLACES; p++)
+		count += p->calls[READ] + p->calls[LAYER_READ] + p->calls[SUMS] + p->calls[EXTENTS];
+	return count;
+}
+
+void thin_make(struct world *w)
+{
+	CHECK_OK(mirror_grow(w->m, THIN_BYTES));
+	writes(w, 0, BLOCK, 1);
+	snapshot(w, LAYER, "s");
+	writes(w, FAR_BYTES, BLOCK, 2);
+}
+
+bool writers_are_paced;
+uint64_t writes_done;
+static bool writers_stop;
+static unsigned writers;
+
+static void writer(void *arg)
+{
+	uint8_t *data = aligned_alloc(BLOCK, BLOCK);
+	struct world *w = arg;
+	struct pacer_client client = {0};
+	for (unsigned i = 0; !writers_stop; i++, writes_done++) {
+		const uint64_t arrival_ns = pacer_arrival_ns(rt_current());
+		memset(data, (int)i, BLOCK);
+		CHECK_OK(mirror_write(w->m, data, i % 61 * BLOCK, BLOCK, 0));
+		if (writers_are_paced)
+			pacer_request_end(&client, arrival_ns, rt_now_ns(rt_current()));
+	}
+	free(data);
+	writers--;
+}
+
+void writers_begin(struct world *w)
+{
+	writers_stop = false;
+	writes_done = 0;
+	for (writers = 0; writers < 4; writers++)
+		fiber_spawn(rt_current(), "writer", writer, w);
+}
+
+void writers_end(void)
+{
+	writers_stop = true;
+	while (writers > 0)
+		fiber_sleep(NS_PER_MS);
+}
+
+void pool_fills_up(struct world *w, uint32_t index, uint64_t left_bytes)
+{
+	static const uint8_t data[CHUNK] = {1};
+	struct volume_spec spec = {.id = an_id(99), .name = "other", .size_bytes = DISK_BYTES};
+	struct vol *vol;
+	CHECK_OK(volume_create(w->places[index].pool, &spec));
+	CHECK_OK(vol_open(w->places[index].pool, &spec.id, &vol));
+	for (uint64_t at = 0; vol_write(vol, data, at, CHUNK, 0) == 0;)
+		at += CHUNK;
+	CHECK_OK(vol_trim(vol, 0, left_bytes));
+	vol_close(vol);
+}
+
+int read_err(struct world *w, uint64_t offset_bytes)
+{
+	uint8_t data[BLOCK];
+	return mirror_read(w->m, data, offset_bytes, sizeof(data));
+}
+
+bool nothing_is_unsettled(struct world *w)
+{
+	struct mirror_status status;
+	mirror_status(w->m, &status);
+	return status.serves && status.unsettled_count == 0;
+}
+
+void both_have_it(struct world *w, int value)
+{
+	waits_for(w, all_are_members);
+	waits_for(w, nobody_may_lack);
+	CHECK(copy_reads_as(w, 0, 0, value) && copy_reads_as(w, 1, 0, value));
+}
+
+void all_is_written(struct world *w, unsigned vol_flags)
+{
+	static uint8_t data[BLOCK];
+	w->has_keepsakes = all_are_far = true;
+	mirror_again(w);
+	for (uint64_t end = WINDOW_BYTES; end <= VOLUME_BYTES; end += WINDOW_BYTES)
+		CHECK_OK(mirror_write(w->m, memset(data, 7, BLOCK), end - BLOCK, BLOCK, vol_flags));
+	all_are_far = false;
+	w->places[0].sums_ns = w->places[2].sums_ns = SLOW_SUMS_NS;
+}
+
+uint64_t device_flushes(const struct world *w, uint32_t index)
+{
+	struct pool_stats stats;
+	pool_stats(w->places[index].pool, &stats);
+	return stats.device_flushes;
+}

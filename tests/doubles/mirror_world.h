@@ -278,5 +278,32 @@ void is_resynced(struct world *w, uint32_t index, int value);
 void write_and_count(void *arg);
 /* Pools from `first` on get them, and the next engine hears of it. */
 void checksums_enable(struct world *w, uint32_t first);
+/* How long mirror_again takes. */
+uint64_t again_ns(struct world *w);
+
+#define THIN_BYTES     (64 * GiB)
+#define FAR_BYTES      (41 * GiB + 5 * BLOCK)
+#define THIN_CALLS_MAX 1000u /* a layer has 262,144 windows */
+void thin_make(struct world *w);
+/* Reads, sums and questions about extents, of all places. */
+uint64_t looks(const struct world *w);
+
+extern bool writers_are_paced;
+extern uint64_t writes_done;
+void writers_begin(struct world *w);
+void writers_end(void);
+
+/* Another volume takes all but this much of the pool. */
+void pool_fills_up(struct world *w, uint32_t index, uint64_t left_bytes);
+int read_err(struct world *w, uint64_t offset_bytes);
+bool nothing_is_unsettled(struct world *w);
+void both_have_it(struct world *w, int value);
+
+#define SLOW_SUMS_NS                                                                                         \
+	(450 * NS_PER_MS) /* a resync of the whole volume then takes longer than a request may wait */
+
+/* With the second place on the engine's machine. The last write is to the last block. */
+void all_is_written(struct world *w, unsigned vol_flags);
+uint64_t device_flushes(const struct world *w, uint32_t index);
 
 #endif

@@ -77,23 +77,6 @@ MIRROR_TEST(3, a_joining_copy_gets_from_another_member_what_one_cannot_read)
 
 /* ---- snapshots -------------------------------------------------------------------------------------------------------------- */
 
-MIRROR_TEST(3, snapshots_are_listed_oldest_first_without_the_system_s_and_after_a_start_as_before)
-{
-	struct uuid id = an_id(LAYER);
-	snapshot(w, LAYER, "one");
-	goes_away(w, 2);
-	snapshot(w, LAYER + 1, "two");
-	comes_back(w, 2);
-	snapshot(w, LAYER + 2, "three");
-	CHECK_STR(snapshots(w), "one two three");
-	mirror_again(w);
-	CHECK_STR(snapshots(w), "one two three");
-	CHECK_OK(mirror_layer_delete(w->m, &id));
-	CHECK_STR(snapshots(w), "two three");
-	mirror_again(w);
-	CHECK_STR(snapshots(w), "two three");
-}
-
 MIRROR_TEST(3, a_snapshot_is_as_old_in_a_copy_that_was_away_when_it_was_taken)
 {
 	struct snapshot_info s[3];
@@ -408,47 +391,6 @@ MIRROR_TEST(1, a_joining_copy_grows_with_the_member_whose_answer_was_lost)
 	CHECK_OK(mirror_grow(w->m, 2 * VOLUME_BYTES));
 	writes(w, VOLUME_BYTES, BLOCK, 3);
 	CHECK(reads_as(w, VOLUME_BYTES, BLOCK, 3));
-}
-
-/* ---- keepsakes -------------------------------------------------------------------------------------------------------------- */
-
-/* Of the last view that the copy was told. */
-static uint32_t members_by_keepsake(struct world *w, uint32_t index)
-{
-	static struct keepsake keepsake;
-	uint8_t bytes[KEEPSAKE_BYTES_MAX];
-	uint32_t len_bytes;
-	struct uuid id = an_id(VOLUME_ID);
-	CHECK_OK(pool_note_get(w->places[index].pool, &id, KEEPSAKE_NOTE, bytes, &len_bytes));
-	CHECK_OK(keepsake_decode(bytes, len_bytes, &keepsake));
-	return view_count(&keepsake.view, VIEW_MEMBER);
-}
-
-/* Or, with all records lost, the one that was put out would be taken for one that has everything. */
-MIRROR_TEST(2, when_a_write_is_answered_each_copy_that_has_it_keeps_a_view_without_those_that_have_not)
-{
-	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
-	writes(w, 0, BLOCK, 1);
-	fiber_sleep(NS_PER_S);
-	CHECK_EQ(members_by_keepsake(w, 0), 2);
-	w->places[1].away = true;
-	writes(w, 0, BLOCK, 2);
-	CHECK_EQ(members_by_keepsake(w, 0), 1);
-	CHECK_EQ(members_by_keepsake(w, 1), 2);
-}
-
-MIRROR_TEST(2, a_copy_whose_older_program_kept_no_view_is_told_it_when_a_newer_one_serves)
-{
-	w->places[1].answer[KEEP] = OXE_UNSUPPORTED;
-	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
-	fiber_sleep(NS_PER_S);
-	w->places[1].answer[KEEP] = 0;
-	w->places[1].away = true;
-	replica_tell_lost(w->places[1].replica);
-	fiber_sleep(NS_PER_MS);
-	w->places[1].away = false;
-	fiber_sleep(NS_PER_S);
-	CHECK_EQ(members_by_keepsake(w, 1), 2);
 }
 
 /* ---- layers that no user named ---------------------------------------------------------------------------------------------- */

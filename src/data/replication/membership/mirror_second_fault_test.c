@@ -1,51 +1,6 @@
 /* mirror_second_fault_test.c: a second fault in the middle of a repair. */
 #include "doubles/mirror_world.h"
 
-MIRROR_TEST(3, a_scrub_repairs_nothing_from_a_read_that_does_not_match_its_checksum)
-{
-	writes(w, 0, CHUNK, 1);
-	copy_changes(w, 2, 0, 9);
-	w->places[0].garbles_reads = true;
-	scrubs(w);
-	CHECK(scrubbed.finding_count == 1 && !scrubbed.findings[0].is_repaired);
-	CHECK(copy_reads_as(w, 2, 0, 9));
-}
-
-MIRROR_TEST(3, a_scrub_repeats_a_repair_that_a_lost_connection_interrupted)
-{
-	writes(w, 0, CHUNK, 1);
-	copy_changes(w, 2, 0, 9);
-	w->places[2].answer[WRITE] = OXE_INDOUBT;
-	const uint64_t calls = w->places[2].calls[WRITE];
-	mirror_scrub_start(w->m, 0);
-	while (w->places[2].calls[WRITE] == calls)
-		fiber_sleep(NS_PER_MS);
-	w->places[2].answer[WRITE] = 0;
-	waits_for(w, scrub_is_over);
-	CHECK(scrubbed.repaired_bytes && !scrubbed.left_bytes);
-	CHECK(copy_reads_as(w, 2, 0, 1));
-}
-
-static void resync_is_refused(struct world *w, int err)
-{
-	writes(w, 0, BLOCK, 2);
-	mirror_close(w->m);
-	copy_changes(w, 1, 0, 9);
-	w->places[1].answer[WRITE] = err;
-	mirror_up(w);
-	CHECK(reads_as(w, 0, BLOCK, 2));
-	fiber_sleep(5 * NS_PER_S);
-	w->places[1].answer[WRITE] = 0;
-	waits_for(w, all_are_members);
-	CHECK(copy_reads_as(w, 1, 0, 2));
-}
-
-MIRROR_TEST(2, a_replica_that_differs_and_refuses_its_resync_does_not_stay_in_sync_as_it_is)
-{
-	resync_is_refused(w, OXE_IO);
-	resync_is_refused(w, OXE_CORRUPT);
-}
-
 MIRROR_TEST(2, no_replica_is_marked_failed_while_the_one_that_stays_cannot_be_flushed)
 {
 	writes(w, 0, BLOCK, 1);
@@ -85,31 +40,6 @@ MIRROR_TEST(2, a_replica_that_made_a_snapshot_before_it_lost_power_is_not_rebuil
 	waits_for(w, nobody_may_lack);
 	CHECK_EQ(w->view.epoch, epoch);
 	CHECK(snapshot_is(w, 1, LAYER, 2));
-}
-
-MIRROR_TEST(3, an_offline_replica_that_lost_power_causes_no_resync_of_the_others)
-{
-	writes(w, 0, BLOCK, 1);
-	loses_power(w, 2, 0, 0);
-	waits_for(w, one_is_out);
-	uint64_t reads = w->places[0].calls[READ];
-	comes_back(w, 2);
-	CHECK_EQ(w->places[0].calls[READ], reads);
-	CHECK(copy_reads_as(w, 2, 0, 1));
-}
-
-MIRROR_TEST(1, no_more_requests_are_inside_than_the_bound_and_the_rest_follow)
-{
-	struct mirror_status status;
-	w->places[0].away = true;
-	for (uint32_t i = 0; i < MIRROR_REQUESTS_MAX + 2; i++)
-		fiber_spawn(rt_current(), "write", write_and_count, w);
-	fiber_sleep(5 * NS_PER_S);
-	mirror_status(w->m, &status);
-	CHECK_EQ(status.held_requests, MIRROR_REQUESTS_MAX);
-	w->places[0].away = false;
-	fiber_sleep(30 * NS_PER_S);
-	CHECK_EQ(w->alone, MIRROR_REQUESTS_MAX + 2);
 }
 
 MIRROR_TEST(2, writes_that_wait_for_the_minimum_do_not_keep_a_damaged_replica_from_being_rebuilt)
@@ -318,21 +248,6 @@ MIRROR_TEST(3, a_write_that_waits_for_the_minimum_is_done_again_after_a_salvage)
 	w->places[1].away = false;
 	waits_for(w, one_alone_is_done);
 	CHECK(reads_as(w, 0, BLOCK, 2));
-}
-
-/* A restore that is under way has to begin again then. */
-MIRROR_TEST(1, the_salvage_of_a_stale_member_changes_the_history)
-{
-	static struct image image;
-	image_take(w, 0, &image);
-	image_restore(w, 0, &image);
-	replica_tell_lost(w->places[0].replica);
-	fiber_sleep(NS_PER_MS);
-	w->places[0].away = false;
-	fiber_sleep(10 * NS_PER_S);
-	const uint64_t history = mirror_history(w->m);
-	CHECK_OK(salvage(w, 0));
-	CHECK(reads_as(w, 0, BLOCK, 1) && mirror_history(w->m) != history);
 }
 
 /* The layers that are kept for the dropped replica cannot be merged until the store has the view. */
@@ -644,83 +559,6 @@ MIRROR_TEST(3, a_replica_that_stalls_during_a_step_is_removed_without_a_pause)
 	waits_for(w, all_are_members);
 }
 
-FORMAT_3_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that_one)
-{
-	uint64_t calls = w->places[0].calls[INTENTS];
-	w->places[1].answer[INTENTS] = OXE_CLOSED;
-	fiber_spawn(rt_current(), "write", write_and_count, w);
-	fiber_sleep(200 * NS_PER_MS);
-	w->places[1].answer[INTENTS] = w->places[1].away = false;
-	waits_for(w, one_alone_is_done);
-	CHECK_EQ(w->places[0].calls[INTENTS], calls + 1);
-	CHECK(regions_has(&w->places[1].noted, 0));
-}
-
-FORMAT_3_TEST(2, a_write_whose_intent_no_replica_has_room_for_gets_that_error)
-{
-	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
-	w->places[0].answer[INTENTS] = w->places[1].answer[INTENTS] = OXE_NOSPC;
-	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
-	w->places[0].answer[INTENTS] = w->places[1].answer[INTENTS] = 0;
-	CHECK(reads_as(w, 0, BLOCK, 0));
-}
-
-static bool no_intent_is_stored(struct world *w)
-{
-	static struct replica_state state;
-	const struct uuid volume_id = an_id(VOLUME_ID);
-	bool none = true;
-	for (uint32_t i = 0; i < w->copies; i++) {
-		struct replica *r = replica_local_new(w->places[i].door, &volume_id);
-		CHECK_OK(replica_run(r, call_open(0, &(struct uuid){0}, &state)));
-		r->ops->close(r);
-		none &= regions_empty(&state.intents);
-	}
-	return none;
-}
-
-MIRROR_TEST(2, a_revert_that_a_power_cut_interrupted_leaves_no_write_intent)
-{
-	snapshot(w, LAYER, "s");
-	writes(w, 0, CHUNK, 2);
-	w->places[1].answer[REVERT] = OXE_BUSY;
-	fiber_spawn(rt_current(), "revert", revert_alone, w);
-	waits_for(w, view_goes_back);
-	power_goes(w, 0, 0);
-	w->places[1].answer[REVERT] = 0;
-	serves(w);
-	waits_for(w, no_intent_is_stored);
-}
-
-FORMAT_3_TEST(2, a_write_intent_that_one_replica_refused_is_cleared_on_the_other)
-{
-	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
-	w->places[1].answer[INTENTS] = OXE_NOSPC;
-	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
-	w->places[1].answer[INTENTS] = 0;
-	waits_for(w, no_intent_is_stored);
-}
-
-MIRROR_TEST(2, an_idle_volume_tries_again_to_clear_its_last_write_intent)
-{
-	writes(w, 0, BLOCK, 1);
-	w->places[0].answer[FLUSH] = w->places[1].answer[FLUSH] = OXE_IO;
-	fiber_sleep(60 * NS_PER_S);
-	w->places[0].answer[FLUSH] = w->places[1].answer[FLUSH] = 0;
-	fiber_sleep(5 * NS_PER_S);
-	CHECK(no_intent_is_stored(w));
-}
-
-MIRROR_TEST(2, a_region_keeps_its_write_intent_while_it_cannot_be_flushed)
-{
-	struct mirror_status status;
-	writes(w, 0, BLOCK, 1);
-	w->places[0].answer[FLUSH] = w->places[1].answer[FLUSH] = OXE_IO;
-	fiber_sleep(10 * NS_PER_S);
-	mirror_status(w->m, &status);
-	CHECK(w->places[0].calls[FLUSH] > 0 && status.intent_count == 1);
-}
-
 MIRROR_TEST(3, internal_layers_are_looked_for_again_when_a_replica_could_not_list_them)
 {
 	struct uuid volume_id = an_id(VOLUME_ID), layer_id = an_id(LAYER);
@@ -731,29 +569,4 @@ MIRROR_TEST(3, internal_layers_are_looked_for_again_when_a_replica_could_not_lis
 	fiber_sleep(5 * NS_PER_S);
 	w->places[1].answer[LAYERS] = 0;
 	waits_for(w, none_is_left);
-}
-
-static void write_until_the_close(void *arg)
-{
-	_Alignas(BLOCK) static const uint8_t data[BLOCK] = {1};
-	struct world *w = arg;
-	CHECK_OK(mirror_write(w->m, data, 0, BLOCK, 0));
-	w->alone++;
-}
-
-static void first_is_unstuck(void *arg)
-{
-	struct world *w = arg;
-	w->places[0].is_stuck = false;
-}
-
-MIRROR_TEST(1, a_close_waits_for_a_write_that_a_replica_is_carrying_out)
-{
-	w->places[0].is_stuck = true;
-	fiber_spawn(rt_current(), "write", write_until_the_close, w);
-	fiber_sleep(100 * NS_PER_MS);
-	sim_at(w->sim, sim_now_ns(w->sim) + NS_PER_S, first_is_unstuck, w);
-	mirror_close(w->m);
-	CHECK_EQ(w->alone, 1);
-	mirror_up(w);
 }

@@ -1,23 +1,7 @@
-/* mirror_power_test.c: power cuts, volatile caches (V11), and the resyncs that follow. */
+/* mirror_power_test.c: power cuts, volatile caches (V11), and which replicas are trusted afterwards. */
 #include "doubles/mirror_world.h"
 
 /* ---- power ------------------------------------------------------------------------------------------------------------------ */
-
-MIRROR_TEST(2, a_new_engine_makes_a_copy_that_lost_power_equal_to_the_one_that_did_not)
-{
-	writes(w, 0, BLOCK, 1);
-	CHECK_OK(mirror_flush(w->m));
-	writes(w, 0, BLOCK, 2);
-	mirror_close(w->m);
-	loses_power(w, 0, 0, 1);
-	w->places[0].away = false;
-	mirror_up(w);
-	serves(w);
-	CHECK(reads_as(w, 0, BLOCK, 2));
-	waits_for(w, nobody_may_lack);
-	CHECK(!w->places[0].lost_power);
-	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
-}
 
 MIRROR_TEST(2, a_copy_that_lost_power_is_not_gone_on_with_while_the_other_may_come_back)
 {
@@ -37,22 +21,6 @@ MIRROR_TEST(2, a_copy_that_lost_power_is_not_gone_on_with_while_the_other_may_co
 	CHECK(reads_as(w, 0, BLOCK, 2));
 }
 
-MIRROR_TEST(2, copies_that_all_lost_power_are_made_equal_and_serve)
-{
-	writes(w, 0, BLOCK, 1);
-	CHECK_OK(mirror_flush(w->m));
-	writes(w, BLOCK, BLOCK, 2);
-	mirror_close(w->m);
-	loses_power(w, 0, BLOCK, 0);
-	loses_power(w, 1, BLOCK, 3);
-	w->places[0].away = w->places[1].away = false;
-	mirror_up(w);
-	serves(w);
-	CHECK(reads_as(w, 0, BLOCK, 1));
-	waits_for(w, nobody_may_lack);
-	CHECK(copy_reads_as(w, 0, BLOCK, 0) == copy_reads_as(w, 1, BLOCK, 0));
-}
-
 MIRROR_TEST(2, a_copy_that_lost_power_is_put_out_like_any_when_the_other_has_everything)
 {
 	writes(w, 0, BLOCK, 2);
@@ -62,16 +30,6 @@ MIRROR_TEST(2, a_copy_that_lost_power_is_put_out_like_any_when_the_other_has_eve
 	comes_back(w, 0);
 	waits_for(w, nobody_may_lack);
 	CHECK(copy_reads_as(w, 0, 0, 2));
-}
-
-MIRROR_TEST(2, a_flush_is_not_answered_before_what_a_copy_lost_has_been_given_back_to_it)
-{
-	writes(w, 0, BLOCK, 2);
-	loses_power(w, 0, 0, 1);
-	fiber_spawn_big(rt_current(), "flush", flush_alone, w);
-	fiber_sleep(100 * NS_PER_MS);
-	w->places[0].away = false;
-	waits_for(w, one_alone_is_done);
 }
 
 MIRROR_TEST(2, those_that_stay_are_flushed_before_a_copy_is_put_out)
@@ -99,42 +57,6 @@ MIRROR_TEST(2, nobody_is_put_out_when_the_one_that_was_to_stay_is_lost_before_it
 	CHECK(reads_as(w, 0, BLOCK, 2));
 }
 
-MIRROR_TEST(2, what_differed_is_written_also_where_it_is_right_already)
-{
-	writes(w, 0, BLOCK, 2);
-	mirror_close(w->m);
-	loses_power(w, 0, 0, 1);
-	w->places[0].away = false;
-	uint64_t written = w->places[1].calls[WRITE];
-	mirror_up(w);
-	serves(w);
-	waits_for(w, nobody_may_lack);
-	CHECK_EQ(w->places[1].calls[WRITE], written + 1);
-	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
-}
-
-static void read_alone(void *arg)
-{
-	struct world *w = arg;
-	CHECK(reads_as(w, 2 * MiB, BLOCK, 0));
-	w->alone++;
-}
-
-MIRROR_TEST(2, a_read_is_not_answered_when_one_member_has_not_been_heard_for_a_lease)
-{
-	writes(w, 0, BLOCK, 2);
-	loses_power(w, 1, 0, 1);
-	w->places[0].away = true;
-	fiber_sleep(NS_PER_S);
-	w->places[1].away = false; /* it answers, and may lack something: the other is waited for */
-	fiber_sleep(4 * NS_PER_S);
-	fiber_spawn_big(rt_current(), "read", read_alone, w);
-	fiber_sleep(4 * NS_PER_S);
-	CHECK_EQ(w->alone, 0);
-	w->places[0].away = false;
-	waits_for(w, one_alone_is_done);
-}
-
 MIRROR_TEST(2, what_was_written_through_is_there_after_power_was_lost_everywhere)
 {
 	uint8_t data[BLOCK];
@@ -143,69 +65,6 @@ MIRROR_TEST(2, what_was_written_through_is_there_after_power_was_lost_everywhere
 	CHECK_OK(mirror_write(w->m, data, 0, BLOCK, VOL_FUA));
 	power_goes(w, 0, 0);
 	CHECK(reads_as(w, 0, BLOCK, 2));
-}
-
-/* A disk may keep a younger write and lose an older one. */
-FORMAT_3_TEST(2, what_was_written_is_flushed_before_a_copy_forgets_that_it_may_lack_it)
-{
-	char path[20];
-	writes(w, 0, BLOCK, 1);
-	CHECK_OK(mirror_flush(w->m));
-	writes(w, 0, BLOCK, 2);
-	disk_path(0, path);
-	sim_disk_faults(sim_disk_find(w->node, path))->flush_ns = NS_PER_S;
-	uint64_t noted = w->places[0].calls[INTENTS];
-	while (w->places[0].calls[INTENTS] == noted)
-		fiber_sleep(10 * NS_PER_MS);
-	fiber_sleep(100 * NS_PER_MS); /* the note is written, and its flush under way */
-	power_goes(w, 1, SIZE_MAX);
-	waits_for(w, nobody_may_lack);
-	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
-}
-
-static void write_alone_into_both(void *arg)
-{
-	struct world *w = arg;
-	writes(w, 0, BLOCK, 2);
-	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
-	w->alone++;
-}
-
-/* It did it, and was off before the other one did: should that one be lost next, nobody would have it. */
-MIRROR_TEST(2, a_copy_whose_machine_was_off_before_a_write_was_answered_has_it_when_it_is)
-{
-	writes(w, 0, BLOCK, 1);
-	w->places[1].is_stuck = true;
-	fiber_spawn_big(rt_current(), "write", write_alone_into_both, w);
-	fiber_sleep(10 * NS_PER_MS);
-	CHECK(copy_reads_as(w, 0, 0, 2));
-	loses_power(w, 0, 0, 1);
-	fiber_sleep(NS_PER_S);
-	w->places[0].away = false;
-	fiber_sleep(NS_PER_S);
-	w->places[1].is_stuck = false;
-	waits_for(w, one_alone_is_done);
-}
-
-static void process_stops(void *arg)
-{
-	sim_node_pause(((struct world *)arg)->node);
-}
-
-static void process_goes_on(void *arg)
-{
-	sim_node_resume(((struct world *)arg)->node);
-}
-
-MIRROR_TEST(2, a_process_that_was_stopped_answers_no_read_by_the_lease_it_had_before)
-{
-	writes(w, 0, BLOCK, 2);
-	uint64_t now_ns = sim_now_ns(w->sim);
-	sim_at(w->sim, now_ns + 100 * NS_PER_MS, process_stops, w);
-	sim_at(w->sim, now_ns + 5 * NS_PER_S, process_goes_on, w);
-	w->reads_have_a_lease = true;
-	while (sim_now_ns(w->sim) < now_ns + 6 * NS_PER_S)
-		CHECK(reads_as(w, 0, BLOCK, 2));
 }
 
 /* ---- power, twice ----------------------------------------------------------------------------------------------------------------- */
@@ -250,23 +109,6 @@ MIRROR_TEST(2, a_write_that_both_copies_have_when_it_is_answered_outlives_the_po
 	mirror_up(w);
 	waits_for(w, nobody_may_lack);
 	CHECK(reads_as(w, 0, BLOCK, 2));
-}
-
-MIRROR_TEST(2, what_a_copy_loses_while_its_region_is_given_back_is_given_back_again)
-{
-	disks_become_slow(w);
-	writes(w, 0, MiB, 2);
-	loses_power(w, 1, 0, 1);
-	fiber_sleep(NS_PER_S);
-	w->places[1].away = false;
-	while (!copy_reads_as(w, 1, 0, 2))
-		;
-	CHECK(w->places[1].lost_power);
-	loses_power(w, 1, 0, 1);
-	fiber_sleep(NS_PER_S);
-	w->places[1].away = false;
-	waits_for(w, nobody_may_lack);
-	CHECK(copy_reads_as(w, 1, 0, 2));
 }
 
 /* ---- requests that wait while a machine is off --------------------------------------------------------------------------------- */
@@ -430,18 +272,6 @@ MIRROR_TEST(3, what_a_replica_held_when_it_was_put_out_survives_the_power_cut_of
 	second_outlives_the_first(w);
 }
 
-MIRROR_TEST(2, a_region_that_differed_is_flushed_before_it_is_read)
-{
-	writes(w, 0, BLOCK, 1);
-	mirror_close(w->m);
-	copy_changes(w, 0, 0, 2);
-	uint64_t flushes = w->places[1].calls[FLUSH];
-	mirror_up(w);
-	serves(w);
-	CHECK(reads_as(w, 0, BLOCK, 2));
-	CHECK(w->places[1].calls[FLUSH] > flushes);
-}
-
 /* Its disk failed and came back, say: the machine, and the client on it, stayed up. */
 MIRROR_TEST(1, a_flush_fails_once_when_the_only_cache_that_held_a_write_was_lost)
 {
@@ -459,22 +289,7 @@ MIRROR_TEST(1, a_flush_fails_once_when_the_only_cache_that_held_a_write_was_lost
 	CHECK_OK(mirror_flush(w->m));
 }
 
-/* ---- serving during a resync ---- */
-
-#define SLOW_SUMS_NS                                                                                         \
-	(450 * NS_PER_MS) /* a resync of the whole volume then takes longer than a request may wait */
-
-/* With the second place on the engine's machine. The last write is to the last block. */
-static void all_is_written(struct world *w, unsigned vol_flags)
-{
-	static uint8_t data[BLOCK];
-	w->has_keepsakes = all_are_far = true;
-	mirror_again(w);
-	for (uint64_t end = WINDOW_BYTES; end <= VOLUME_BYTES; end += WINDOW_BYTES)
-		CHECK_OK(mirror_write(w->m, memset(data, 7, BLOCK), end - BLOCK, BLOCK, vol_flags));
-	all_are_far = false;
-	w->places[0].sums_ns = w->places[2].sums_ns = SLOW_SUMS_NS;
-}
+/* ---- who serves after a power cut ---- */
 
 static bool serves_without(struct world *w, uint32_t index)
 {
@@ -482,85 +297,6 @@ static bool serves_without(struct world *w, uint32_t index)
 	power_goes(w, 0, 0);
 	CHECK_ERR(mirror_wait(w->m, rt_now_ns(rt_current()) + 10 * NS_PER_S), OXE_TIMEOUT);
 	return mirror_wait(w->m, rt_now_ns(rt_current()) + (w->copies == 3 ? 20 : 150) * NS_PER_S) == 0;
-}
-
-MIRROR_TEST(3, a_commit_after_a_power_cut_waits_only_for_its_own_block)
-{
-	all_is_written(w, 0);
-	power_goes(w, SIZE_MAX, 0);
-	serves(w);
-	const uint64_t sums = w->places[2].calls[SUMS];
-	writes(w, VOLUME_BYTES - 2 * BLOCK, BLOCK, 8);
-	CHECK_OK(mirror_flush(w->m));
-	CHECK(w->places[2].calls[SUMS] <= sums + 3 &&
-	      regions_count(&w->m->changes->unsettled) == VOLUME_BYTES / MiB);
-	power_goes(w, 0, 0);
-	for (uint32_t i = 0; i < w->copies; i++)
-		CHECK(copy_reads_as(w, i, VOLUME_BYTES - 2 * BLOCK, 8));
-}
-
-MIRROR_TEST(3, what_is_read_during_a_resync_is_on_every_disk)
-{
-	all_is_written(w, 0);
-	power_goes(w, SIZE_MAX, 0);
-	CHECK(copy_reads_as(w, 0, VOLUME_BYTES - BLOCK, 7) && copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 0));
-	serves(w);
-	const int value = reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 7) ? 7 : 0;
-	CHECK(regions_has(&w->m->changes->unsettled, region_of(w->m, VOLUME_BYTES - BLOCK)));
-	power_goes(w, 0, 0);
-	for (uint32_t i = 0; i < w->copies; i++)
-		CHECK(copy_reads_as(w, i, VOLUME_BYTES - BLOCK, value));
-}
-
-MIRROR_TEST(3, a_flush_waits_only_for_the_writes_that_a_replica_has_lost)
-{
-	all_is_written(w, 0);
-	CHECK_OK(mirror_flush(w->m));
-	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 8);
-	loses_power(w, 2, VOLUME_BYTES - BLOCK, 7);
-	w->places[2].away = false;
-	session_reopen(w->m->set->replicas[2]);
-	CHECK_OK(mirror_flush(w->m));
-	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 8));
-	CHECK_EQ(regions_count(&w->m->changes->unsettled), VOLUME_BYTES / MiB);
-}
-
-static void flushes_alone(void *arg)
-{
-	CHECK_OK(mirror_flush(((struct world *)arg)->m));
-	the_world->alone++;
-}
-
-FORMAT_3_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_replica)
-{
-	all_is_written(w, 0);
-	mirror_close(w->m);
-	loses_power(w, 2, VOLUME_BYTES - BLOCK, 0);
-	w->places[2].away = false;
-	mirror_up(w);
-	serves(w);
-	fiber_spawn(rt_current(), "flush", flushes_alone, w);
-	fiber_sleep(8 * SLOW_SUMS_NS + SLOW_SUMS_NS / 2);
-	const struct mirror_resync_status s = mirror_resync_status(w->m);
-	CHECK(s.holds_requests && s.done_bytes == VOLUME_BYTES / 2 && s.total_bytes == VOLUME_BYTES);
-	CHECK_EQ(s.left_s, 4);
-	while (!w->alone)
-		fiber_sleep(NS_PER_MS);
-	CHECK(copy_reads_as(w, 2, VOLUME_BYTES - BLOCK, 7));
-	CHECK(w->m->set->departures == 0 && mirror_resync_status(w->m).total_bytes == 0);
-}
-
-MIRROR_TEST(3, a_resync_keeps_its_place_when_a_replica_reconnects)
-{
-	all_is_written(w, 0);
-	power_goes(w, SIZE_MAX, 0);
-	serves(w);
-	while (regions_count(&w->m->changes->unsettled) > 1)
-		fiber_sleep(NS_PER_MS);
-	session_reopen(w->m->set->replicas[2]);
-	while (w->m->set->replicas[2]->session->stage != MIRROR_OPEN)
-		fiber_sleep(NS_PER_MS);
-	CHECK_EQ(regions_count(&w->m->changes->unsettled), 1);
 }
 
 MIRROR_TEST(3, a_running_primary_gives_machines_that_lost_power_together_time_to_start)
@@ -574,24 +310,6 @@ MIRROR_TEST(3, a_running_primary_gives_machines_that_lost_power_together_time_to
 	}
 	writes(w, 0, BLOCK, 8);
 	CHECK_EQ(w->m->set->departures, 0);
-}
-
-MIRROR_TEST(3, a_snapshot_that_waits_for_a_resync_costs_no_replica)
-{
-	all_is_written(w, 0);
-	mirror_again(w);
-	snapshot(w, LAYER, "one");
-	CHECK_EQ(w->m->set->departures, 0);
-}
-
-MIRROR_TEST(3, a_replica_that_fails_during_the_resync_after_a_power_cut_stops_no_client)
-{
-	all_is_written(w, 0);
-	power_goes(w, 0, 0);
-	serves(w);
-	w->places[1].away = true;
-	writes(w, 0, BLOCK, 8);
-	CHECK_OK(mirror_flush(w->m));
 }
 
 MIRROR_TEST(3, two_serve_after_a_power_cut_if_the_clients_machine_has_started_again)
