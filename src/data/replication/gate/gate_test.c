@@ -165,3 +165,66 @@ MIRROR_TEST(1, a_close_waits_for_a_write_that_a_replica_is_carrying_out)
 	CHECK_EQ(w->alone, 1);
 	mirror_up(w);
 }
+
+/* ---- the invariants of gate.h, directly ---- */
+
+static void second_is_forgotten(void *arg)
+{
+	struct world *w = arg;
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[1].pool_id, 1));
+	w->alone++;
+}
+
+MIRROR_TEST(2, the_set_does_not_change_while_somebody_is_inside_the_gate)
+{
+	const uint64_t epoch = w->view.epoch;
+	CHECK_OK(mirror_gate_enter(w->m));
+	fiber_spawn_big(rt_current(), "forget", second_is_forgotten, w);
+	fiber_sleep(NS_PER_S);
+	CHECK(!w->m->gate->is_open && w->view.epoch == epoch);
+	mirror_gate_leave(w->m);
+	waits_for(w, one_alone_is_done);
+	CHECK_EQ(w->view.replica_count, 1);
+}
+
+MIRROR_TEST(2, a_write_waits_for_a_reader_of_its_range_and_other_requests_do_not)
+{
+	struct range range;
+	gate_range_lock(w->m, &range, 0, BLOCK, false);
+	CHECK(reads_as(w, 0, BLOCK, 0));
+	fiber_spawn_big(rt_current(), "write", write_alone, w);
+	writes(w, BLOCK, BLOCK, 3);
+	fiber_sleep(NS_PER_S);
+	CHECK_EQ(w->alone, 0);
+	gate_range_unlock(w->m, &range);
+	waits_for(w, one_alone_is_done);
+}
+
+MIRROR_TEST(2, a_drain_keeps_new_requests_out_until_it_ends)
+{
+	gate_drain_begin(w->m, false);
+	fiber_spawn_big(rt_current(), "write", write_alone, w);
+	fiber_sleep(NS_PER_S);
+	CHECK(w->alone == 0 && w->m->gate->requests == 0);
+	gate_drain_end(w->m);
+	mirror_kick(w->m);
+	waits_for(w, one_alone_is_done);
+}
+
+static void flush_is_fenced(void *arg)
+{
+	struct world *w = arg;
+	CHECK_ERR(mirror_flush(w->m), OXE_FENCED);
+	w->alone++;
+}
+
+MIRROR_TEST(2, a_fence_ends_the_wait_for_a_drain_and_is_final)
+{
+	gate_drain_begin(w->m, true);
+	fiber_spawn_big(rt_current(), "flush", flush_is_fenced, w);
+	fiber_sleep(NS_PER_MS);
+	gate_fence(w->m, NULL);
+	waits_for(w, one_alone_is_done);
+	mirror_stop(w->m);
+	CHECK_ERR(mirror_gate_enter(w->m), OXE_FENCED);
+}

@@ -171,3 +171,55 @@ MIRROR_TEST(2, a_new_engine_on_a_volume_at_rest_costs_one_swap_and_one_keepsake)
 	CHECK_EQ(w->places[0].calls[KEEP], keeps + 1);
 	CHECK_EQ(w->revision, revision + 1);
 }
+
+/* ---- the invariants of marks.h, directly ---- */
+
+MIRROR_TEST(2, nothing_is_stored_until_the_owner_has_given_a_record)
+{
+	is_written(w, 1);
+	marks_change_wait(w->m);
+	CHECK(w->m->marks->last == 0 && w->places[0].calls[KEEP] == 0);
+	mirror_keep(w->m, KEEPSAKE_NOTE, "record", 6);
+	marks_change_wait(w->m);
+	CHECK(w->m->marks->floor > 0 && marks_record_is_stored(w->m));
+}
+
+static uint64_t mark_of(const struct world *w, uint32_t index)
+{
+	return replica_in_pool(w->m, &w->places[index].pool_id)->marks->mark;
+}
+
+MIRROR_TEST(2, the_floor_does_not_pass_a_replica_that_refuses_its_mark)
+{
+	marks_begin(w);
+	marks_change_wait(w->m);
+	const uint64_t floor = w->m->marks->floor;
+	w->places[1].answer[KEEP] = OXE_NOSPC;
+	marks_change_wait(w->m);
+	CHECK(mark_of(w, 0) > floor && mark_of(w, 1) == floor);
+	CHECK_EQ(w->m->marks->floor, floor);
+	w->places[1].answer[KEEP] = 0;
+	marks_change_wait(w->m);
+	CHECK(w->m->marks->floor > floor);
+}
+
+MIRROR_TEST(2, a_mark_has_its_epoch_in_its_high_half)
+{
+	for (unsigned i = 0; i < 2; i++) {
+		marks_begin(w);
+		marks_change_wait(w->m);
+		CHECK_EQ(mark_of(w, 0) >> 32, w->view.epoch);
+	}
+}
+
+MIRROR_TEST(3, the_mark_at_which_a_replica_left_is_known_to_the_next_engine)
+{
+	uint64_t left_at;
+	marks_begin(w);
+	marks_change_wait(w->m);
+	const uint64_t mark = mark_of(w, 2);
+	goes_away(w, 2);
+	mirror_again(w);
+	CHECK(marks_departure_mark(replica_first(w->m, 4), &left_at));
+	CHECK_EQ(left_at, mark);
+}

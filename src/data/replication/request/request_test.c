@@ -129,3 +129,49 @@ MIRROR_TEST(2, a_copy_whose_machine_was_off_before_a_write_was_answered_has_it_w
 	w->places[1].is_stuck = false;
 	waits_for(w, one_alone_is_done);
 }
+
+/* ---- the invariants of request.h, directly ---- */
+
+MIRROR_TEST(1, a_request_goes_to_a_rebuilding_replica_too)
+{
+	struct request q = {.call = call_flush()};
+	writes(w, 0, BLOCK, 1);
+	second_joins(w);
+	const uint64_t flushes = w->places[1].calls[FLUSH];
+	CHECK_OK(request_run(w->m, &q));
+	CHECK(q.done == 3 && w->places[1].calls[FLUSH] > flushes);
+}
+
+static bool all_answer(struct world *w)
+{
+	return replicas_open(w->m) == w->m->set->all;
+}
+
+MIRROR_TEST(3, an_offline_replica_gets_no_request_although_it_answers)
+{
+	struct request q = {.call = call_flush()};
+	goes_away(w, 2);
+	rebuild_delay(replica_first(w->m, 4), rt_now_ns(rt_current()) + ALWAYS_NS);
+	w->places[2].away = false;
+	waits_for(w, all_answer);
+	const uint64_t flushes = w->places[2].calls[FLUSH];
+	CHECK_OK(request_run(w->m, &q));
+	CHECK(q.done == 3 && w->places[2].calls[FLUSH] == flushes);
+}
+
+MIRROR_TEST(2, a_replica_that_refuses_what_the_other_accepts_is_offline_before_the_answer)
+{
+	w->places[1].answer[FLUSH] = OXE_IO;
+	CHECK_OK(request_flush(w->m));
+	CHECK(w->view.replicas[1].role == VIEW_ABSENT);
+}
+
+MIRROR_TEST(2, a_mistake_of_the_caller_is_its_answer_and_fails_no_replica)
+{
+	const int mistakes[] = {OXE_RANGE, OXE_ALIGN, OXE_BUSY, OXE_INVAL};
+	for (size_t i = 0; i < ARRAY_COUNT(mistakes); i++) {
+		w->places[1].answer[FLUSH] = mistakes[i];
+		CHECK_ERR(request_flush(w->m), mistakes[i]);
+		CHECK(!replicas_failed(w->m) && all_are_members(w));
+	}
+}

@@ -61,3 +61,53 @@ MIRROR_TEST(3, snapshots_are_listed_oldest_first_without_the_system_s_and_after_
 	mirror_again(w);
 	CHECK_STR(snapshots(w), "two three");
 }
+
+/* ---- the invariants of set.h, directly ---- */
+
+static bool one_is_rebuilding(struct world *w)
+{
+	return replicas_rebuilding(w->m) != 0;
+}
+
+MIRROR_TEST(3, each_entry_has_one_replica_and_the_sets_of_replicas_follow_its_role)
+{
+	const struct set *s = w->m->set;
+	for (uint32_t i = 0; i < PLACES; i++)
+		CHECK_EQ(replica_in_pool(w->m, &w->places[i].pool_id)->bit, 1u << i);
+	writes(w, 0, BLOCK, 1);
+	goes_away(w, 1);
+	CHECK(s->all == 7 && s->active == 5 && s->in_sync == 5);
+
+	writes(w, 0, BLOCK, 2);
+	w->places[0].answer[LAYER_READ] = w->places[2].answer[LAYER_READ] = OXE_BUSY;
+	w->places[1].away = false;
+	waits_for(w, one_is_rebuilding);
+	CHECK(s->all == 7 && s->active == 7 && s->in_sync == 5);
+	CHECK_EQ(s->departures, 1);
+}
+
+MIRROR_TEST(3, a_removed_replica_counts_as_offline_and_not_as_the_one_that_has_its_place)
+{
+	struct mirror_replica *first = replica_hold(replica_first(w->m, 1));
+	CHECK_OK(mirror_copy_forget(w->m, &w->places[0].pool_id, 1));
+	CHECK(w->m->set->all == 3 && !replica_in_pool(w->m, &w->places[0].pool_id));
+	CHECK(!replica_is_active(first) && replica_entry(first)->role == VIEW_ABSENT);
+	replica_release(first);
+}
+
+static bool has_the_stored_revision(struct world *w)
+{
+	return set_is_recorded(w->m) && w->m->set->revision == w->revision;
+}
+
+MIRROR_TEST(2, a_floor_that_meets_another_revision_is_not_taken_and_the_set_is_read_again)
+{
+	static struct view next;
+	next = w->m->set->view;
+	next.progress.floor++;
+	w->revision++;
+	set_floor_store(w->m, &next);
+	CHECK(w->m->set->view.progress.floor < next.progress.floor);
+	CHECK(!set_is_recorded(w->m));
+	waits_for(w, has_the_stored_revision);
+}
