@@ -133,7 +133,7 @@ static int told_call(struct replica *r, const struct replica_call *call)
 	case VERB_ZERO:
 	case VERB_TRIM:
 		p->cached_changes += !(call->flags & VOL_FUA);
-		return real_ops->call(r, call);
+		return p->answer[TRIM] ?: real_ops->call(r, call);
 	case VERB_SPACE: {
 		enum replica_space *space = call->out;
 		const int err = real_ops->call(r, call);

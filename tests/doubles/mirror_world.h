@@ -33,6 +33,7 @@ enum verb {
 	PING,
 	READ,
 	WRITE,
+	TRIM,
 	FLUSH,
 	INTENTS,
 	LIST_CUT,

@@ -43,13 +43,15 @@ static bool program_fails(const char *program, int len, uint32_t mutant, const c
 			  char name[SIM_TEST_NAME_SIZE])
 {
 	char command[600], line[400];
-	bool is_named = false;
+	bool is_named = false, lacks_test = false;
 	snprintf(command, sizeof(command), "exec 2>&1; ulimit -t %u; OXBOW_MUTANT=%u '%.*s' %s", TEST_LIMIT_S,
 		 mutant, len, program, only);
 	FILE *out = popen(command, "r");
-	while (out && fgets(line, sizeof(line), out))
+	while (out && fgets(line, sizeof(line), out)) {
 		is_named = is_named || sscanf(line, "FAILED " SIM_TEST_NAME_SCAN, name) == 1;
-	return out && pclose(out) != 0;
+		lacks_test |= strstr(line, "no test has") != NULL; /* it is another program's */
+	}
+	return out && pclose(out) != 0 && !lacks_test;
 }
 
 static bool test_fails(uint32_t mutant, const char *only, char name[SIM_TEST_NAME_SIZE])

@@ -160,6 +160,25 @@ MIRROR_TEST(2, a_snapshot_waits_until_what_a_full_pool_refused_is_settled)
 	CHECK(layer_reads_as(w, 0, LAYER, 1) && layer_reads_as(w, 1, LAYER, 1));
 }
 
+static void trim_refused(void *arg)
+{
+	struct world *w = arg;
+	CHECK_ERR(mirror_trim(w->m, 0, CHUNK), OXE_NOSPC);
+	w->alone++;
+}
+
+/* Unlike a write, a trim is not undone, and leaves the replicas different until their resync. */
+MIRROR_TEST(2, a_snapshot_waits_for_the_resync_of_a_trim_that_one_pool_refuses_meanwhile)
+{
+	writes(w, 0, CHUNK, 1);
+	w->places[1].answer[TRIM] = OXE_NOSPC;
+	fiber_spawn_big(rt_current(), "trim", trim_refused, w);
+	fiber_yield();
+	snapshot(w, LAYER, "s");
+	CHECK_EQ(w->alone, 1);
+	CHECK(layer_reads_as(w, 0, LAYER, 1) && layer_reads_as(w, 1, LAYER, 1));
+}
+
 MIRROR_TEST(2, what_changed_since_a_snapshot_is_told_of_the_volume_and_of_a_later_one)
 {
 	struct vol_extent extents[4];
