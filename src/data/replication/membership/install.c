@@ -77,6 +77,8 @@ static void set_changed(struct mirror *m, const struct view *view, uint64_t revi
 		rebuild_replica_removed(removed[i]);
 		session_removed(removed[i]);
 	}
+	/* Last, so that the status at each removal's event still tells when that was decided. */
+	set_metastore_wait(m, false);
 }
 
 void view_restored_log(const struct mirror *m, uint64_t stored_epoch)

@@ -112,7 +112,6 @@ void set_install(struct mirror *m, const struct view *view, uint64_t revision,
 	s->installs++;
 	s->departures += had_in_sync - staying;
 	s->salvages += is_salvage;
-	s->metastore_wait_since_ns = 0;
 	set_policy_change(m, s->policy);
 }
 
