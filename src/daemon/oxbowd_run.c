@@ -138,6 +138,7 @@ static void start_main(void *arg)
 	api_cleanup_start(d->api);
 	api_releases_start(d->api);
 	api_history_start(d->api);
+	api_past_start(d->api);
 	api_backups_start(d->api, host_objects_factory());
 	api_backup_roster_start(d->api, files_load, files_save);
 	api_schedules_start(d->api, zone_file_read);

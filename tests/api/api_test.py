@@ -316,7 +316,7 @@ def walk_daemon(check):
 def walk_console(check):
     session = check.call("GET", "/v1/session")
     volumes = check.call("GET", "/v1/volumes?sort=protection&limit=100")["volumes"]
-    for target in ("/v1/health/cluster?cached=true", "/v1/history", "/v1/support", "/v1/reboot-check", f"/v1/nodes/{session['node']}/what-if",
+    for target in ("/v1/health/cluster?cached=true", "/v1/history", "/v1/history/cluster", "/v1/support", "/v1/reboot-check", f"/v1/nodes/{session['node']}/what-if",
                    f"/v1/events?last=3&node={session['node']}", f"/v1/health/report?ids={volumes[0]['id']},{new_id()}"):
         check.call("GET", target)
     for target in ("/v1/nodes/none/what-if", "/v1/reboot-check?node=none", "/v1/events?node=none"):

@@ -52,6 +52,8 @@ void api_hand_over(struct api *api);
 
 /* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
 void api_history_start(struct api *api);
+/* Starts storing past problems, messages and capacity (console/past.h), until the node stops. Does not suspend. */
+void api_past_start(struct api *api);
 /* The API and the console are served at this URL too. For login links. */
 void api_url_add(struct api *api, const char *url);
 

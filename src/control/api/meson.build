@@ -9,7 +9,7 @@ api_lib = static_library('api', openapi,
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c', 'health/exposure.c', 'health/machine.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/standby_health.c', 'health/survey.c',
   'health/census.c', 'health/report.c', 'health/routes_reboot.c', 'health/volume_entries.c', 'health/volume_pages.c',
-  'console/history.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',
+  'console/history.c', 'console/past.c', 'console/past_record.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',
   'api_memory.c', 'metrics/metrics_health.c', 'routes_balance.c', 'routes_settings.c',
   'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'resources.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
   'repeated_creation.c', 'restored_settings.c', 'routes_backups.c', 'routes_durable_jobs.c', 'routes_restore.c', 'routes_targets.c', 'routes_transfer.c',
@@ -40,9 +40,11 @@ api_double_dep = declare_dependency(
 test('api', executable('api_test', 'api_test.c', dependencies: [test_dep, api_double_dep]), suite: 'unit')
 test('guard', executable('guard_test', 'guard_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 test('messages', executable('messages_test', 'notify/messages_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
+test('past_record', executable('past_record_test', 'console/past_record_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 if fuzzing
   executable('tokens_fuzz', 'tokens_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('messages_fuzz', 'notify/messages_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
+  executable('past_record_fuzz', 'console/past_record_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('jwt_fuzz', 'sso/jwt_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('report_fuzz', 'health/report_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('api_fuzz', 'api_fuzz.c', dependencies: api_double_dep, link_args: '-fsanitize=fuzzer')

@@ -439,6 +439,7 @@ const struct route api_routes[] = {
 		   {"before", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}}, .statuses = "200"},
 	{"POST",   "/v1/audit-copies", audit_copies_post, API_ADMIN, .is_report = true, .body = {{"copy", FIELD_OBJECT, true}}, .statuses = "200 403"},
 	{"GET",    "/v1/history", history_get, API_READ, .query = {{"volume", FIELD_UUID, false}, {"since_s", FIELD_BYTES, false}}, .statuses = "200"},
+	{"GET",    "/v1/history/cluster", cluster_history_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/support", support_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/events/stream", events_stream_get, API_READ,
 	 .query = {{"after", FIELD_BYTES, false}, {"about", FIELD_REF, false}, {"node", FIELD_REF, false}, ALL, {"cursor", FIELD_CURSOR, false}},

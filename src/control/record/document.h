@@ -37,6 +37,7 @@
 	X(SSO, "sso/")                                                                                       \
 	X(CHANNEL, "channel/")                                                                               \
 	X(OUTBOX, "outbox/")                                                                                 \
+	X(PAST, "past/")                                                                                     \
 	X(BROKEN_MOUNT, "broken-mount/")                                                                     \
 	X(SCRUB, "scrub/")                                                                                   \
 	X(SCRUB_SETTINGS, "scrub-settings/")                                                                 \

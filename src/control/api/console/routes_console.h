@@ -17,6 +17,9 @@ bool caller_has_session(const struct api *api, const struct api_caller *caller);
 /* history.c */
 int history_get(struct call *c);
 
+/* past.c */
+int cluster_history_get(struct call *c);
+
 /* what_if.c */
 int node_what_if_get(struct call *c);
 

@@ -579,8 +579,15 @@ static struct js *show_capacity(const struct api *api, const struct js *pools)
 	}
 	const struct manager_default_capacity capacity =
 		manager_default_capacity(api->manager, list, js_length(pools));
-	free(list);
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *space = js_get(js_at(pools, i), "space");
+		list[i].bytes = pool_usable_bytes(document_u64(space, "total_bytes"),
+						  document_u64(space, "reserve_bytes"));
+	}
 	struct js *o = js_object();
+	js_set_u64(o, "usable_bytes",
+		   manager_default_capacity(api->manager, list, js_length(pools)).storable_bytes);
+	free(list);
 	js_set_u64(o, "free_bytes", free_bytes);
 	js_set_u64(o, "default_replicas", capacity.replicas);
 	js_set_u64(o, "storable_bytes", capacity.storable_bytes);
