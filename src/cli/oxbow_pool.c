@@ -178,6 +178,10 @@ static const struct column pool_details[] = {
 	{"  message", "conditions.1.message", COLUMN_TEXT},
 	{"  since", "conditions.1.since", COLUMN_TIME},
 	{"  hint", "conditions.1.hint", COLUMN_TEXT},
+	{"Condition", "conditions.2.reason", COLUMN_TEXT},
+	{"  message", "conditions.2.message", COLUMN_TEXT},
+	{"  since", "conditions.2.since", COLUMN_TIME},
+	{"  hint", "conditions.2.hint", COLUMN_TEXT},
 	{"Size", "space.total_bytes", COLUMN_SIZE},
 	{"Data", "space.data_bytes", COLUMN_SIZE},
 	{"Metadata", "space.metadata_bytes", COLUMN_SIZE},
@@ -201,6 +205,10 @@ static const struct column pool_details[] = {
 	{"  note", "format.note", COLUMN_TEXT},
 	{"  left to convert", "format.unconverted_bytes", COLUMN_SIZE},
 	{"  defragmented", "format.defragmented_bytes", COLUMN_SIZE},
+	{"Disk model", "disk.model", COLUMN_TEXT},
+	{"Disk serial number", "disk.serial", COLUMN_TEXT},
+	{"Disk wear (%)", "disk.wear_percent", COLUMN_COUNT},
+	{"Disk temperature (C)", "disk.temperature_celsius", COLUMN_COUNT},
 };
 
 /* By name, NODE/POOL or id. */

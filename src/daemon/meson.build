@@ -25,6 +25,7 @@ daemon_sources = files(
   'oxbowd_keys.c',
   'oxbowd_kube.c',
   'oxbowd_limits.c', 'oxbowd_memory.c', 'oxbowd_listen.c',
+  'oxbowd_load.c',
   'oxbowd_log.c',
   'oxbowd_meta.c',
   'oxbowd_nbd.c',

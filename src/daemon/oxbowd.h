@@ -10,6 +10,7 @@
  *     oxbowd_files.c    the data directory: lock, list of pools, the look around; what /proc says about us
  *     oxbowd_disks.c    what sysfs and udev say about block devices (oxbowd_disks.h)
  *     oxbowd_disk_watch.c  free space of the system disk; what smartctl says of the pools' disks (smart_report.h)
+ *     oxbowd_load.c        the machine's use of CPU, memory and network
  *     oxbowd_listen.c   what the addresses that are served have in common: patience
  *     oxbowd_api.c      the API over TCP, and who may come in there
  *     oxbowd_audit.c    the audit trail's file

@@ -16,6 +16,7 @@
 
 #define TICK_NS		  (2 * NS_PER_S)
 #define CHECK_NS	  (3600 * NS_PER_S)
+#define HOT_CHECK_NS	  (300 * NS_PER_S) /* so that the warning ends soon after the heat */
 #define SMARTCTL_LIMIT_MS 30000
 #define OUTPUT_MAX_BYTES  (256 * KiB)
 
@@ -81,10 +82,15 @@ static void *check_main(void *arg)
 		if (strcmp(device, h->device) != 0) {
 			*h = (struct disk_health){0};
 			memcpy(h->device, device, sizeof(device));
+			memcpy(h->model, drives[i].model, sizeof(h->model));
+			memcpy(h->serial, drives[i].serial, sizeof(h->serial));
 		}
-		char *text = mem_printf(
-			"exec smartctl --json --nocheck=standby --device=%s --health --attributes%s %s",
-			drives[i].type, strcmp(drives[i].type, "scsi") == 0 ? " --log=error" : "", device);
+		const char *log = strcmp(drives[i].type, "scsi") == 0  ? " --log=error"
+				  : strcmp(drives[i].type, "sat") == 0 ? " --log=devstat,7"
+								       : "";
+		char *text = mem_printf("exec smartctl --json --nocheck=standby --device=%s --info --health "
+					"--attributes%s %s",
+					drives[i].type, log, device);
 		struct host_command command = {text, SMARTCTL_LIMIT_MS, output, OUTPUT_MAX_BYTES};
 		host_command_run(&command);
 		(void)smart_report_decode(output, command.len_bytes, h);
@@ -97,16 +103,27 @@ static void *check_main(void *arg)
 
 static uint64_t urgency_of(const struct disk_health *h)
 {
-	return h->is_failing ? UINT64_MAX : h->wear_percent >= DISK_WORN_PERCENT ? UINT64_MAX - 1 : h->errors;
+	if (h->is_failing || h->wear_percent >= DISK_WORN_PERCENT)
+		return UINT64_MAX - !h->is_failing;
+	return h->errors * DISK_WORN_PERCENT + h->wear_percent;
 }
 
-/* The worst drive speaks for the pool. */
+/* The worst drive speaks for the pool. Heat is a condition of its own, which any drive can raise. */
 static void news_tell(struct pool_watch *w)
 {
 	struct disk_health worst = {0};
 	for (size_t i = 0; i < w->drive_count; i++)
 		if (!i || urgency_of(&w->drives[i]) > urgency_of(&worst))
 			worst = w->drives[i];
+	for (size_t i = 0; i < w->drive_count && !worst.is_hot; i++) {
+		if (!w->drives[i].is_hot)
+			continue;
+		worst.is_hot = true;
+		worst.temperature_celsius = w->drives[i].temperature_celsius;
+		memcpy(worst.hot_device, w->drives[i].device, sizeof(worst.hot_device));
+	}
+	if (worst.is_hot)
+		w->due_ns -= CHECK_NS - HOT_CHECK_NS;
 	node_pool_disk_health_set(watch.node, &w->id, &worst);
 	w->has_news = false;
 }

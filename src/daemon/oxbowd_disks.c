@@ -1,6 +1,8 @@
 /* oxbowd_disks.c: what sysfs and udev's links say about block devices. No device is opened here, so none can hang it. */
 #include "daemon/oxbowd_disks.h"
 
+#include "base/text.h"
+
 #include <glob.h>
 #include <stdio.h>
 #include <sys/stat.h>
@@ -189,6 +191,23 @@ struct drives {
 	size_t count;
 };
 
+/* NVMe has it as text. SCSI and SATA have the kernel's copy of VPD page 0x80, with a header of 4 bytes. */
+static void serial_read(const char *dir, struct drive *d)
+{
+	char text[256] = "";
+	char *path = mem_printf("%s/device/vpd_pg80", dir);
+	FILE *page = fopen(path, "re");
+	free(path);
+	if (page) {
+		const bool has_header = fread(text, 1, 4, page) == 4;
+		text[has_header ? fread(text, 1, sizeof(text) - 1, page) : 0] = '\0';
+		fclose(page);
+	} else {
+		attribute_read(dir, "device/serial", text);
+	}
+	(void)text_value_trim(d->serial, sizeof(d->serial), text);
+}
+
 /* Finding out the type can spin a disk up, so smartctl is told. It knows a USB bridge by its id. */
 static void drive_add(void *ctx, const char *dir)
 {
@@ -207,6 +226,9 @@ static void drive_add(void *ctx, const char *dir)
 		  : strstr(dir, "/usb")						      ? "auto"
 		  : starts_with(attribute_read(dir, "device/vendor", vendor), "ATA ") ? "sat"
 										      : "scsi";
+	(void)text_value_trim(d->model, sizeof(d->model),
+			      attribute_read(dir, "device/model", (char[256]){0}));
+	serial_read(dir, d);
 }
 
 size_t drives_under(const char *path, struct drive out[DRIVES_MAX])

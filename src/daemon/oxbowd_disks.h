@@ -17,8 +17,9 @@ struct node_system_disk system_disk_get(void);
 
 /* A disk that smartctl can ask. */
 struct drive {
-	char name[32];	  /* as in /dev; letters and digits */
-	const char *type; /* static: for smartctl --device */
+	char name[32];		    /* as in /dev; letters and digits */
+	const char *type;	    /* static: for smartctl --device */
+	char model[64], serial[64]; /* from sysfs, which cuts a SATA model to 16 characters; "": not known */
 };
 
 /* These two block, but never open the device. */

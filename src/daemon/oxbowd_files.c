@@ -6,6 +6,7 @@
 
 #include "base/log.h"
 #include "daemon/oxbowd_disks.h"
+#include "daemon/oxbowd_load.h"
 #include "host/host_text.h"
 
 #include <dirent.h>
@@ -401,6 +402,7 @@ struct node_platform files_platform(const struct daemon_options *o)
 				      .disk_slow_seek_ns = disk_slow_seek_ns,
 				      .disks_like = disks_like,
 				      .system_disk = system_disk_get,
+				      .load = load_get,
 				      .data_dir_lock = *lock_name ? lock_name : NULL,
 				      .data_dir_was_copied = was_copied,
 				      .neighbours_scan = neighbours_scan,

@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "daemon/oxbowd_disks.h"
+#include "daemon/oxbowd_load.h"
 #include "daemon/oxbowd_notify.h"
 #include "control/api/http/http_server.h"
 #include "daemon/etcd/managed.h"
@@ -135,6 +136,7 @@ static void start_main(void *arg)
 		node_recovery_start(d->node);
 	pools_start(d->rt);
 	disk_watch_start(d->node, d->options.data_dir);
+	load_watch_start(node_rt(d->node));
 	api_cleanup_start(d->api);
 	api_releases_start(d->api);
 	api_history_start(d->api);

@@ -4,7 +4,7 @@
 
 #include "control/pool/pools.h"
 
-/* Sets all but out->device. False, and `out` stays: the text has no health, as when the disk sleeps or cannot be asked. */
+/* Leaves the devices' names, and the model and serial number if the text has none. False, and `out` stays: the text has no health, as when the disk sleeps or cannot be asked. */
 bool smart_report_decode(const char *text, size_t len_bytes, struct disk_health *out);
 
 #endif

@@ -6,6 +6,7 @@
 The disks are loop devices. The daemon sees them in a /dev and a /sys/dev/block of its own, and its smartctl is a script.
 """
 import contextlib
+import itertools
 import json
 import os
 import pathlib
@@ -24,6 +25,7 @@ from harness import MIB, Gone, Refused, expect, wait_until  # noqa: E402
 
 DECADE_S = 3650 * 86400
 OWN_DEVICES = 'mount --bind /dev/shm "$0/dev/shm" && mount --rbind "$0/dev" /dev && mount --bind "$0/block" /sys/dev/block && exec "$@"'
+OWN_COUNTERS = 'for f in stat meminfo $$/net; do mount --bind "$0/${f##*/}" /proc/$f || exit; done; exec "$@"'
 
 
 def preloaded(library, *settings):
@@ -77,7 +79,8 @@ class Machine:
             device = self.root / "sys" / name / "device"
             device.mkdir(parents=True)
             (device / "vendor").write_text("ATA     \n")
-            (device / "model").write_text("Oxbow volume\n" if disk == "volume" else "Example\n")
+            (device / "model").write_text("Oxbow volume\n" if disk == "volume" else "Example         \n")
+            (device / "vpd_pg80").write_bytes(b"\0\x80\0\x0a    SN-123")
             (self.root / f"block/{os.major(number)}:{os.minor(number)}").symlink_to(device.parent)
         self.daemon.process = self.daemon.spawn()
         return wait_until(self.pools, "first attempt at each pool")["pools"]
@@ -173,11 +176,64 @@ def a_disk_that_reports_errors_needs_attention_until_they_are_cleared_and_again_
         wait_until(lambda: "its disk, /dev/sdb, reports 8 media errors" in attention(m.daemon), "warning", every_s=0.2)
         expect('reason="DiskReportsErrors"} 1' in m.daemon.cli("metrics").stdout, "no metric")
         asked = set((m.root / "asked").read_text().splitlines())
-        expect(asked == {"--json --nocheck=standby --device=sat --health --attributes /dev/sdb"}, f"{asked}")
+        expect(asked == {"--json --nocheck=standby --device=sat --info --health --attributes --log=devstat,7 /dev/sdb"}, f"{asked}")
         m.daemon.cli("pool", "clear-errors", "p")
         wait_until(lambda: not attention(m.daemon), "end of the warning", every_s=0.2)
         boot_with(9)
         wait_until(lambda: "reports 9 media errors" in attention(m.daemon), "second warning", every_s=0.2)
+
+
+def a_pool_shows_its_disk_and_a_hot_one_is_not_called_failing():
+    def boot_with(warnings, wear_percent, celsius):
+        (m.root / "answer").write_text(json.dumps({
+            "model_name": "Example SSD 1 TB", "smart_status": {"passed": not warnings, "nvme": {"value": warnings}},
+            "temperature": {"current": celsius}, "nvme_smart_health_information_log": {"percentage_used": wear_percent}}))
+        m.boot(sdb="ours")
+        return wait_until(lambda: (p := m.pools()["pools"][0])["disk"]["temperature_celsius"] == celsius and p, "report", every_s=0.2)
+
+    with machine() as m:
+        from_sysfs = {"model": "Example", "serial": "SN-123", "wear_percent": None, "temperature_celsius": None}
+        wait_until(lambda: m.pools()["pools"][0]["disk"] == from_sysfs, "model from sysfs", every_s=0.2)
+        pool = boot_with(2, 0, 84)
+        expect([c["reason"] for c in pool["conditions"]] == ["DiskHot"] and pool["health"] == "healthy", f"{pool}")
+        said = attention(m.daemon)
+        expect("its disk, /dev/sdb, is too hot (84 C)" in said and "ool it" in said and "replace" not in said, said)
+        expect('reason="DiskHot"} 1' in m.daemon.cli("metrics").stdout, "no metric")
+        shown = m.daemon.cli("pool", "show", "p").stdout
+        expect(re.findall(r"^Disk .*?  +(.*)", shown, re.M) == ["Example SSD 1 TB", "SN-123", "0", "84"], shown)
+        expect(api_test.Checker(m.daemon.api).call("GET", "/v1/health/cluster")["pools"][0]["disk"] == pool["disk"], "another disk")
+        expect([c["reason"] for c in boot_with(2, 95, 85)["conditions"]] == ["DiskWorn", "DiskHot"], "one condition hides the other")
+        expect(not boot_with(0, 0, 40)["conditions"], "it is still hot")
+
+
+def every_node_shows_the_load_of_each_machine_and_nulls_for_one_that_is_away():
+    def machines(path="/v1/nodes"):
+        return {n["name"]: n["machine"] for n in api_test.Checker(first.api).call("GET", path)["nodes"]}
+
+    def counters_write():
+        """Three quarters of the time are busy. Only the ratios are certain, whenever the daemon looks."""
+        step = next(steps)
+        for name, text in (("stat", f"cpu  {20 * step} 0 {10 * step} {5 * step} {5 * step} 0 0 0 {step} 0\ncpu0 1\ncpu1 1\ncpu2 1\nintr 5\n"),
+                           ("net/dev", f"Inter-|\n lo: {step << 40} 0 0 0 0 0 0 0 {step << 40}\n fake0:{step << 20} 1 0 0 0 0 0 0 0 1\n")):
+            with open(f"{directory}/{name}", "r+" if step > 1 else "w") as file:
+                file.write(text)
+
+    steps = itertools.count(1)
+    with harness.scratch_dir() as directory:
+        os.mkdir(f"{directory}/net")
+        counters_write()
+        pathlib.Path(directory, "meminfo").write_text("MemTotal:  4194304 kB\nMemFree:  1 kB\nMemAvailable:  1048576 kB\n")
+        other = clusters.Node(directory, 1)
+        other.started_by = ["unshare", "--mount", "sh", "-c", OWN_COUNTERS, directory]
+        with harness.running(clusters.Node(directory, 0)) as first:
+            with harness.running(other):
+                load = wait_until(lambda: counters_write() or (m := machines().get("n1")) and m["network_received_bytes_per_s"] and m,
+                                  "rates", every_s=0.2)
+                del load["network_received_bytes_per_s"]
+                expect(load == {"cpu_count": 3, "cpu_percent": 75, "memory_bytes": 4096 * MIB, "memory_available_bytes": 1024 * MIB,
+                                "network_sent_bytes_per_s": 0}, f"{load}")
+                expect(machines("/v1/health/cluster")["n0"]["cpu_count"] == os.cpu_count(), "another number of CPUs")
+            wait_until(lambda: set(machines()["n1"].values()) == {None}, "nulls", every_s=0.2)
 
 
 def a_system_disk_that_fills_up_needs_attention_on_every_node():
@@ -291,6 +347,8 @@ TESTS = [
     without_links_neither_a_volume_nor_an_older_clone_nor_one_of_two_is_taken,
     a_pool_file_works_on_zfs,
     a_disk_that_reports_errors_needs_attention_until_they_are_cleared_and_again_when_they_grow,
+    a_pool_shows_its_disk_and_a_hot_one_is_not_called_failing,
+    every_node_shows_the_load_of_each_machine_and_nulls_for_one_that_is_away,
     a_system_disk_that_fills_up_needs_attention_on_every_node,
     every_node_names_the_one_whose_clock_is_wrong,
     events_are_kept_and_followed_after_the_clock_was_set_back,

@@ -189,6 +189,7 @@ OX_CHECKED int volumes_in_turns(struct api *api, const char *pool_ref, unsigned 
 struct js *show_condition(const char *pool_name, const struct node_condition *condition);
 /* Without their health; health/ has them with it. */
 struct js *show_pool_bare(const struct node_pool_info *pool);
+struct js *show_disk(const struct disk_health *disk);
 struct js *show_volume_bare(struct api *api, const struct node_volume *volume);
 /* The same for who asks: whoever asked another node has no use for this one's unix sockets, and it is not "here". */
 struct js *show_volume_to(const struct call *c, const struct node_volume *volume);

@@ -85,6 +85,17 @@ static struct js *show_check(const struct pool_stats *s)
 	return o;
 }
 
+struct js *show_disk(const struct disk_health *disk)
+{
+	struct js *o = js_object();
+	js_set_text(o, "model", *disk->model ? disk->model : NULL);
+	js_set_text(o, "serial", *disk->serial ? disk->serial : NULL);
+	js_set(o, "wear_percent", disk->has_wear ? js_number(disk->wear_percent) : js_null());
+	js_set(o, "temperature_celsius",
+	       disk->temperature_celsius ? js_number(disk->temperature_celsius) : js_null());
+	return o;
+}
+
 struct js *show_pool_bare(const struct node_pool_info *pool)
 {
 	struct js *o = js_object(), *conditions = js_array();
@@ -99,7 +110,10 @@ struct js *show_pool_bare(const struct node_pool_info *pool)
 		js_push(conditions, show_condition("", &pool->condition));
 	if (pool->disk_warning.reason)
 		js_push(conditions, show_condition("", &pool->disk_warning));
+	if (pool->disk_heat.reason)
+		js_push(conditions, show_condition("", &pool->disk_heat));
 	js_set(o, "conditions", conditions);
+	js_set(o, "disk", show_disk(&pool->disk));
 	js_set_u64(o, "opens", pool->opens);
 	js_set_u64(o, "attempts", pool->attempts);
 	if (!pool->has_stats)

@@ -63,6 +63,14 @@ struct node_system_disk {
 	uint64_t total_inodes, free_inodes; /* total 0: it has no limit */
 };
 
+/* The whole machine's, over the last seconds. Zeroed memory: nothing is known. */
+struct node_load {
+	bool has_cpu_percent, has_network;
+	uint64_t cpu_count, cpu_percent; /* 100: all CPUs are busy */
+	uint64_t memory_bytes, memory_available_bytes;
+	uint64_t received_bytes_per_s, sent_bytes_per_s;
+};
+
 /* What the node needs of the host beside rt: a place for its list, and a look around. Supplied by cmd/, or by a test. All
  * may suspend. */
 struct node_platform {
@@ -81,6 +89,7 @@ struct node_platform {
 	uint64_t (*disk_slow_seek_ns)(const char *path);
 	/* As it was a moment ago. Does not suspend. NULL: it is not known. */
 	struct node_system_disk (*system_disk)(void);
+	struct node_load (*load)(void); /* likewise */
 	void (*process_stats)(void *ctx, struct node_process *out);
 	/* Make clients that hold this pool's volumes go away, so that a failed pool can be closed; NULL: nobody can. */
 	void (*pool_evict)(void *ctx, const char *pool_name);
@@ -180,6 +189,7 @@ const struct uuid *node_id(const struct node *n);
 size_t node_certificates(const struct node *n, struct node_certificate out[NODE_CERTIFICATES_MAX]);
 void node_process_stats(struct node *n, struct node_process *out);
 struct node_system_disk node_system_disk(const struct node *n);
+struct node_load node_load(const struct node *n);
 /* How far that time is from now. It stands for an age, because a time in the future came from a wrong clock, and must not be waited for. */
 uint64_t node_wall_distance_ns(const struct node *n, uint64_t wall_ns);
 

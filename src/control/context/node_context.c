@@ -97,6 +97,11 @@ struct node_system_disk node_system_disk(const struct node *n)
 					       : (struct node_system_disk){0};
 }
 
+struct node_load node_load(const struct node *n)
+{
+	return n->options.platform.load ? n->options.platform.load() : (struct node_load){0};
+}
+
 uint64_t node_wall_distance_ns(const struct node *n, uint64_t wall_ns)
 {
 	const uint64_t now_ns = rt_wall_ns(n->options.rt);

@@ -173,6 +173,7 @@ static void pool_info(struct node_pool *p, struct node_pool_info *out)
 				       .state = pool_state(p),
 				       .has_condition = p->has_condition,
 				       .has_stats = pool_is_open(p),
+				       .disk = p->disk_health,
 				       .open_ns = p->open_ns,
 				       .opens = p->opens,
 				       .attempts = p->attempts,
@@ -186,6 +187,7 @@ static void pool_info(struct node_pool *p, struct node_pool_info *out)
 	out->file_deleted = p->file_deleted;
 	out->is_block_device = rt_disk_info(p->disk)->is_block_device;
 	disk_condition(p, &out->disk_warning);
+	disk_heat_condition(p, &out->disk_heat);
 	pool_stats(p->pool, &out->stats);
 	pool_checksum_stats(p->pool, &out->checksums);
 	if (!p->has_condition && p->damage_since_wall_ns) {

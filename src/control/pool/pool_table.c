@@ -161,21 +161,48 @@ void damage_look(struct node_pool *p, const struct pool_stats *stats)
 		 F_STR("reason", c.reason), F_STR("hint", c.hint));
 }
 
+static void disk_condition_log(const struct node_pool *p, const struct node_condition *c)
+{
+	if (c->reason)
+		LOG_WARN("pool.condition", c->message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
+			 F_STR("reason", c->reason), F_STR("hint", c->hint));
+}
+
 void node_pool_disk_health_set(struct node *n, const struct uuid *pool_id, const struct disk_health *health)
 {
 	struct node_pool *p = pool_by_id(n, pool_id);
-	struct node_condition c = {0};
-	if (!p ||
-	    (p->disk_health.is_failing == health->is_failing && p->disk_health.errors == health->errors &&
-	     p->disk_health.wear_percent == health->wear_percent))
+	struct node_condition warning = {0}, heat = {0};
+	if (!p)
 		return;
+	const struct disk_health was = p->disk_health;
 	p->disk_health = *health;
+	if (health->is_hot && !was.is_hot) {
+		p->disk_hot_wall_ns = rt_wall_ns(n->options.rt);
+		disk_heat_condition(p, &heat);
+		disk_condition_log(p, &heat);
+	}
+	if (was.is_failing == health->is_failing && was.errors == health->errors &&
+	    was.wear_percent == health->wear_percent)
+		return;
 	p->disk_health_wall_ns = rt_wall_ns(n->options.rt);
 	node_register_kick(n);
-	disk_condition(p, &c);
-	if (c.reason)
-		LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name), F_UUID("pool", &p->id),
-			 F_STR("reason", c.reason), F_STR("hint", c.hint));
+	disk_condition(p, &warning);
+	disk_condition_log(p, &warning);
+}
+
+void disk_heat_condition(const struct node_pool *p, struct node_condition *out)
+{
+	const struct disk_health *h = &p->disk_health;
+	const char *device = *h->hot_device ? h->hot_device : h->device;
+	char degrees[40] = "";
+	if (!h->is_hot)
+		return;
+	if (h->temperature_celsius)
+		snprintf(degrees, sizeof(degrees), " (%llu C)", (unsigned long long)h->temperature_celsius);
+	out->reason = "DiskHot";
+	snprintf(out->message, sizeof(out->message), "its disk, %s, is too hot%s", device, degrees);
+	snprintf(out->hint, sizeof(out->hint), "cool it: check the fans, the airflow and its heat sink");
+	out->since_wall_ns = p->disk_hot_wall_ns;
 }
 
 void disk_condition(const struct node_pool *p, struct node_condition *out)

@@ -25,10 +25,12 @@ const char *node_pool_state_name(enum node_pool_state state); /* "recovering" ..
 
 /* What a pool's disk says of itself. Zeroed memory: nothing is wrong, or nothing is known. */
 struct disk_health {
-	char device[48];
-	bool is_failing;
-	uint64_t wear_percent; /* of its rated endurance */
-	uint64_t errors;       /* in all its life */
+	char device[48], model[64], serial[64];
+	bool is_failing, is_hot, has_wear;
+	uint64_t wear_percent;	      /* of its rated endurance */
+	uint64_t errors;	      /* in all its life */
+	uint64_t temperature_celsius; /* 0: not known */
+	char hot_device[48];	      /* if the heat is that of another of the pool's disks; else "" */
 };
 #define DISK_WORN_PERCENT 90u
 
@@ -41,6 +43,8 @@ struct node_pool_info {
 	struct node_condition condition;
 	struct node_condition file_deleted; /* beside any other; reason NULL: it was not */
 	struct node_condition disk_warning; /* beside any other; reason NULL: there is none */
+	struct node_condition disk_heat;    /* beside any other; reason NULL: it is not hot */
+	struct disk_health disk;	    /* as last seen, also if the pool has closed since */
 	struct pool_stats stats;
 	struct pool_checksum_stats checksums;
 	uint64_t open_ns;     /* how long opening took the last time; 0: never opened */
@@ -172,7 +176,8 @@ struct node_pool {
 	struct node_condition condition;
 	struct node_condition file_deleted; /* while it is open; reason NULL: it was not */
 	struct disk_health disk_health;
-	uint64_t disk_health_wall_ns; /* when it last changed */
+	uint64_t disk_health_wall_ns; /* when its warning last changed */
+	uint64_t disk_hot_wall_ns;    /* when it became hot */
 	uint64_t
 		damage_since_wall_ns; /* open, and part of its metadata is lost; 0: as far as is known it is whole */
 };
@@ -227,6 +232,7 @@ void damage_look(struct node_pool *p, const struct pool_stats *stats);
 void damage_condition(const struct node_pool *p, const struct pool_stats *stats, struct node_condition *out);
 /* Leaves `out` alone if the disk has reported nothing that needs attention. */
 void disk_condition(const struct node_pool *p, struct node_condition *out);
+void disk_heat_condition(const struct node_pool *p, struct node_condition *out);
 /* Every known pool has had its first attempt at opening. */
 bool pools_are_tried(const struct node *n);
 /* Of an open pool: some that are in it alone, or may be in the part of its list that is lost. */

@@ -76,6 +76,8 @@ struct js *show_pools_assessed(const struct survey *s, const struct pool_verdict
 			show_pool_provisioned(s->api, &p->report.id, pool);
 			pool_health_set(s->api->node, &p->report, pool);
 		}
+		if (!js_get(pool, "disk")) /* its node is away, or of an older release */
+			js_set(pool, "disk", show_disk(&(struct disk_health){0}));
 		if (p->has_record)
 			js_set(pool, "record", show_record_assessed(p));
 		js_push(list, pool);
@@ -182,6 +184,7 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 	const bool has_warnings = js_length(warnings) > 0;
 	if (shown) {
 		js_set_also(shown, "warnings", warnings);
+		js_set(shown, "machine", machine_show(s, &node->id));
 		struct js *delays = node->is_this ? api_delays(s->api, NULL) : js_array();
 		js_push_all(delays, report.delays);
 		if (node->leads && f.contact == CONTACT_UNREACHABLE && etcd_lacks_majority(n))

@@ -11,15 +11,50 @@
 #define LOW_BYTES  (4 * GiB)
 #define LOW_INODES 1000u
 
+/* ---- load ---- */
+
+/* Of this node if `said` is NULL. Only numbers are taken from another node's report. */
+static struct js *load_show(const struct node_load *own, const struct js *said)
+{
+	const struct {
+		const char *key;
+		bool is_known;
+		uint64_t value;
+	} fields[] = {{"cpu_count", own->cpu_count > 0, own->cpu_count},
+		      {"cpu_percent", own->has_cpu_percent, own->cpu_percent},
+		      {"memory_bytes", own->memory_bytes > 0, own->memory_bytes},
+		      {"memory_available_bytes", own->memory_bytes > 0, own->memory_available_bytes},
+		      {"network_received_bytes_per_s", own->has_network, own->received_bytes_per_s},
+		      {"network_sent_bytes_per_s", own->has_network, own->sent_bytes_per_s}};
+	struct js *o = js_object();
+	for (size_t i = 0; i < ARRAY_COUNT(fields); i++) {
+		uint64_t value = fields[i].value;
+		const bool is_known = fields[i].is_known || js_u64(js_get(said, fields[i].key), &value);
+		js_set(o, fields[i].key, is_known ? js_number(value) : js_null());
+	}
+	return o;
+}
+
+struct js *machine_show(const struct survey *s, const struct uuid *id)
+{
+	const bool is_this = uuid_equal(id, node_id(s->api->node));
+	const struct node_load own = is_this ? node_load(s->api->node) : (struct node_load){0};
+	return load_show(&own, is_this ? NULL : js_get(elsewhere_answer(s->nodes, id), "machine"));
+}
+
+/* ---- the report ---- */
+
 void machine_report(const struct node *n, struct js *report)
 {
 	const struct node_system_disk disk = node_system_disk(n);
+	const struct node_load load = node_load(n);
 	struct js *o = js_object();
 	js_set_u64(o, "total_bytes", disk.total_bytes);
 	js_set_u64(o, "free_bytes", disk.free_bytes);
 	js_set_u64(o, "total_inodes", disk.total_inodes);
 	js_set_u64(o, "free_inodes", disk.free_inodes);
 	js_set(report, "system_disk", o);
+	js_set(report, "machine", load_show(&load, NULL));
 	js_set_u64(report, "clock_ms", rt_wall_ns(node_rt(n)) / NS_PER_MS);
 }
 

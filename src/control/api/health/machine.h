@@ -1,7 +1,7 @@
 /*
- * machine.h: what is wrong with a node's machine before anything has failed: its clock, and the disk of its data directory.
+ * machine.h: what is wrong with a node's machine before anything has failed: its clock, and the disk of its data directory; and its load.
  *
- * Each node says both in its health report, so the metastore stores neither. Nothing here suspends.
+ * Each node says these in its health report, so the metastore stores none. Nothing here suspends.
  */
 #ifndef OXBOW_CONTROL_API_HEALTH_MACHINE_H
 #define OXBOW_CONTROL_API_HEALTH_MACHINE_H
@@ -14,6 +14,8 @@
 void machine_report(const struct node *n, struct js *report);
 /* Any node's, as an array of objects with a reason, a message and a hint. */
 struct js *machine_warnings(const struct survey *s, const struct uuid *id);
+/* Any node's CPUs, memory and network, with null for what is not known. */
+struct js *machine_show(const struct survey *s, const struct uuid *id);
 /* By how much its clock is at least ahead of the median of all; negative: behind. False: it has not said. */
 bool machine_clock_skew(const struct survey *s, const struct uuid *id, int64_t *skew_ms);
 /* "space", "inodes", or NULL if it has enough of both. */

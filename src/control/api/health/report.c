@@ -306,7 +306,7 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 				.node_id = *node_id(n),
 				.disk_stalled_ms = s->disk_stalled_ns / NS_PER_MS,
 				.has_condition = info->has_condition || info->file_deleted.reason ||
-						 info->disk_warning.reason};
+						 info->disk_warning.reason || info->disk_heat.reason};
 	memcpy(r.name, info->name, sizeof(r.name));
 	r.facts = (struct pool_health_facts){.contact = CONTACT_RESPONDS,
 					     .is_open = info->state == NODE_POOL_OPEN,

@@ -205,6 +205,9 @@ static bool pool_add(void *ctx, const struct node_pool_info *p)
 	if (p->disk_warning.reason)
 		FLAG(m, METRIC_CONDITION, {"kind", "pool"}, {"name", p->name},
 		     {"reason", p->disk_warning.reason});
+	if (p->disk_heat.reason)
+		FLAG(m, METRIC_CONDITION, {"kind", "pool"}, {"name", p->name},
+		     {"reason", p->disk_heat.reason});
 	if (p->has_stats) {
 		pool_stats_add(m, labels, &p->stats);
 		metric_add(m, METRIC_POOL_CHECKSUMS, labels, p->checksums.is_enabled);
