@@ -1,5 +1,6 @@
 // An event as a person reads it: with names in place of UUIDs.
 import { type Schemas, read, source } from "./api";
+import { callText } from "./call_text";
 import { useCluster } from "./cluster";
 
 export type LoggedEvent = Schemas["Event"] & Record<string, unknown>;
@@ -13,6 +14,13 @@ export function isInternal({ event, level }: LoggedEvent): boolean {
     /^(copy\.open|nbd\.(at|de)tached|nvme\.host_(live|lost|waits)|nvmf\.(arrived|authenticated|connected|left)|replica\.(reached|remote_lost))$/.test(event) ||
     (level === "info" && /^(engine\.(claimed|settled)|view\.(copy_added|copy_forgotten|settled))$/.test(event))
   );
+}
+
+/** The daemon's message about an API call has the names of that time, which `what` lacks. */
+export function messageOf({ event, message, who, status }: LoggedEvent): string {
+  const end = message.lastIndexOf(` by ${String(who)}`);
+  const action = /^api\.(change|read)$/.test(event) && end > 0 && callText(message.slice(0, end));
+  return action ? `${String(who).replace(/, uid \d+, process \d+/, "")} ${Number(status) >= 400 ? "failed" : "asked"} to ${action}` : message;
 }
 
 const IDS_AT_ONCE = 100;

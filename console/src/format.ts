@@ -37,12 +37,16 @@ export function relative(time: string): string {
 }
 
 const TIME = new Intl.DateTimeFormat(undefined, { timeStyle: "medium", hourCycle: "h23" });
-const DAY = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
+export const DAY = new Intl.DateTimeFormat(undefined, { month: "short", day: "numeric" });
+const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
+
+/** With the year unless that is this one. */
+export const day = (time: number | Date) => (new Date(time).getFullYear() === new Date().getFullYear() ? DAY : DATE).format(time);
 
 /** With the day unless that is today. */
 export function clock(time: string | number): string {
   const date = new Date(time);
-  return `${date.toDateString() === new Date().toDateString() ? "" : `${DAY.format(date)}, `}${TIME.format(date)}`;
+  return `${date.toDateString() === new Date().toDateString() ? "" : `${day(date)}, `}${TIME.format(date)}`;
 }
 
 /** A first word that may be a name, such as node-a, keeps its case. */

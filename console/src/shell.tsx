@@ -7,6 +7,7 @@ import { pageTimes, refresh, useLive, useLoad } from "./live";
 import { type Place, usePlace } from "./location";
 import { Audit } from "./pages/audit";
 import { Events } from "./pages/events";
+import { HistoryPage } from "./pages/history";
 import { JobsPage } from "./pages/jobs";
 import { Nodes } from "./pages/nodes";
 import { Notifications } from "./pages/notifications";
@@ -15,7 +16,8 @@ import { Protection } from "./pages/protection";
 import { Settings } from "./pages/settings";
 import { VolumePage } from "./pages/volume";
 import { Volumes } from "./pages/volumes";
-import { Badge, HEALTH_TONES, HealthBadge, Notice, PageHead } from "./parts/basics";
+import { Badge, HealthBadge, Notice, PageHead } from "./parts/basics";
+import { severityTone } from "./parts/conditions";
 import { Actions } from "./parts/dialog";
 import { Icon } from "./parts/icon";
 import { toggleTheme } from "./theme";
@@ -25,17 +27,44 @@ const PAGES = [
   { path: "volumes", title: "Volumes", icon: "volume", View: Volumes },
   { path: "nodes", title: "Nodes", icon: "node", View: Nodes },
   { path: "protection", title: "Protection", icon: "shield", View: Protection },
+  { path: "history", title: "History", icon: "history", View: HistoryPage },
   { path: "jobs", title: "Jobs", icon: "busy", View: JobsPage },
   { path: "events", title: "Events", icon: "events", View: Events },
+  { path: "notifications", title: "Notifications", icon: "bell", View: Notifications },
   { path: "settings", title: "Settings", icon: "settings", View: Settings },
 ] as const;
+/** The rest are behind More on a phone. */
+const PHONE_PAGES = 4;
 
 function Page({ place }: { place: Place }) {
   const View = PAGES.find(({ path }) => path === place.page)?.View;
   if (place.page === "volumes" && place.id) return <VolumePage key={place.id} place={place} id={place.id} />;
   if (place.page === "events" && place.id === "audit") return <Audit place={place} />;
-  if (place.page === "settings" && place.id === "notifications") return <Notifications />;
+  if (place.page === "settings" && place.id === "notifications") return <Notifications />; // for bookmarks
   return View ? <View place={place} /> : <PageHead title="No such page" about={<a href="#/">Go to the overview</a>} />;
+}
+
+function StateBadge({ health }: { health: Schemas["ClusterHealth"] }) {
+  if (!health.needs_attention) return <HealthBadge health={health.health} />;
+  return <Badge tone={severityTone(health.conditions?.[0]?.severity ?? "")}>{health.needs_person === false ? "planned work" : "needs attention"}</Badge>;
+}
+
+function Navigation({ page }: { page: string }) {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <nav aria-label="Main" class={isOpen ? "open" : undefined}>
+      {PAGES.map(({ path, title, icon }, i) => (
+        <a href={`#/${path}`} class={i < PHONE_PAGES ? undefined : "further"} aria-current={path === page ? "page" : undefined} onClick={() => setOpen(false)}>
+          <Icon name={icon} />
+          {title}
+        </a>
+      ))}
+      <button class="plain" aria-label="More pages" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>
+        <Icon name={isOpen ? "down" : "up"} />
+        More
+      </button>
+    </nav>
+  );
 }
 
 /** In one order, whichever node answers. */
@@ -87,18 +116,11 @@ export function Shell({ session, onLogout }: { session: Schemas["Session"]; onLo
               <small>{name}</small>
             </span>
           </a>
-          <nav aria-label="Main">
-            {PAGES.map(({ path, title, icon }) => (
-              <a href={`#/${path}`} aria-current={path === place.page ? "page" : undefined}>
-                <Icon name={icon} />
-                {title}
-              </a>
-            ))}
-          </nav>
+          <Navigation page={place.page} />
           <div class="account">
             {health && (
               <a href="#/">
-                {error ? <Badge tone="unknown">stale</Badge> : health.needs_attention ? <Badge tone={HEALTH_TONES[health.health] === "bad" ? "bad" : "warn"}>needs attention</Badge> : <HealthBadge health={health.health} />}
+                {error ? <Badge tone="unknown">stale</Badge> : <StateBadge health={health} />}
               </a>
             )}
             <small>

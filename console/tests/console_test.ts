@@ -6,6 +6,7 @@ import { Skipped, withBrowser } from "./cluster";
 import { tests as access } from "./suites/access";
 import { tests as audit } from "./suites/audit";
 import { tests as backups } from "./suites/backups";
+import { tests as history } from "./suites/history";
 import { tests as jobs } from "./suites/jobs";
 import { tests as network } from "./suites/network";
 import { tests as nodes } from "./suites/nodes";
@@ -18,7 +19,7 @@ import { tests as usability } from "./suites/usability";
 import { tests as volumes } from "./suites/volumes";
 import { inWorld } from "./world";
 
-const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ...jobs, ...nodes, ...settings, ...sso, ...audit, ...network, ...usability };
+const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ...jobs, ...nodes, ...settings, ...sso, ...audit, ...history, ...network, ...usability };
 
 const words = process.argv.slice(2).filter((word) => word !== "--quick");
 const chosen = Object.entries({ ...quick, ...(!process.argv.includes("--quick") && LONG) }).filter(([name]) => !words.length || words.some((word) => name.includes(word)));

@@ -45,7 +45,7 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     }
     const page = pages.light as Page;
     const tour = async (state: string) => {
-      const views = { overview: "", volumes: "volumes", volume: `volumes/${id}`, nodes: "nodes?what-if=node-b", protection: "protection?target=nas", jobs: "jobs", events: "events", settings: "settings" };
+      const views = { overview: "", volumes: "volumes", volume: `volumes/${id}`, nodes: "nodes?what-if=node-b", protection: "protection?target=nas", history: "history", jobs: "jobs", notifications: "notifications", events: "events", settings: "settings" };
       for (const [name, view] of Object.entries(folder ? views : {})) {
         await Promise.all(
           Object.entries(pages).map(async ([look, page]) => {

@@ -4,7 +4,7 @@ import { durationWord, option, oxbow, parseDuration, parseSize, plural, typedDur
 import { action, rateField } from "../parts/dialog";
 import { replicaOptions } from "./volumes";
 
-export const editSettings = (now: Schemas["Settings"]) =>
+export const editSettings = (now: Schemas["Settings"], hasOldPools: boolean) =>
   action({
     title: "Edit the cluster's settings",
     verb: "Save",
@@ -14,7 +14,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
       trash: { label: "Keep deleted volumes for", kind: "duration", isOptional: true, initial: durationWord(now.trash_s), help: "Like 1d. Empty: no trash." },
       every: { label: "Scrub each volume every", kind: "duration", isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
       limit: rateField("Limit of those scrubs", now.scrub_bytes_per_s),
-      checksums: { label: "Add checksums to old pools after", kind: "duration", isOptional: true, initial: now.add_checksums ? durationWord(now.add_checksums_after_s) || "1s" : "", help: "Counted from the upgrade of the last node. Empty: never." },
+      checksums: { label: "Add checksums to old pools after", shownIf: () => hasOldPools, kind: "duration", isOptional: true, initial: now.add_checksums ? durationWord(now.add_checksums_after_s) || "1s" : "", help: "Counted from the upgrade of the last node. Empty: never." },
     },
     isEdit: true,
     warning(v, changed) {

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { read, source } from "../api";
 import { useCluster } from "../cluster";
-import { type LoggedEvent, detailsOf, isInternal, learnVolumeNames, useNames } from "../event_text";
+import { type LoggedEvent, detailsOf, isInternal, learnVolumeNames, messageOf, useNames } from "../event_text";
 import { clock } from "../format";
 import { useLoad } from "../live";
 import type { Place } from "../location";
@@ -43,7 +43,7 @@ export function Events({ place: { query } }: { place: Place }) {
 
   const isWanted = (event: LoggedEvent) => {
     const hasLevel = level === "all" || (level === "error" ? event.level === "error" : !isInternal(event) && (level !== "warn" || event.level !== "info"));
-    const text = words.length ? named(Object.values(event).join(" ")).toLowerCase() : "";
+    const text = words.length ? named([messageOf(event), ...Object.values(event)].join(" ")).toLowerCase() : "";
     return hasLevel && (!node || event.reported_by === node) && words.every((word) => text.includes(word));
   };
   const row = (event: LoggedEvent) => (
@@ -54,7 +54,7 @@ export function Events({ place: { query } }: { place: Place }) {
       </td>
       <td class="nowrap">{event.reported_by}</td>
       <td class="long">
-        {named(event.message)}
+        {named(messageOf(event))}
         <small>{[event.event, ...detailsOf(event, named).map(([key, value]) => `${key}=${value}`)].join("  ·  ")}</small>
       </td>
     </tr>

@@ -31,6 +31,28 @@ function fullIn(pool: Pool, growth?: Growth) {
   );
 }
 
+function Disk({ disk }: Pick<Pool, "disk">) {
+  const state = [typeof disk?.wear_percent === "number" && `${disk.wear_percent}% worn`, typeof disk?.temperature_celsius === "number" && `${disk.temperature_celsius}\u00a0°C`].filter(Boolean);
+  return (
+    <>
+      {disk?.model ?? <span class="muted">unknown model</span>}
+      {disk?.serial && <small>serial {disk.serial}</small>}
+      {state.length > 0 && <small>{state.join(" · ")}</small>}
+    </>
+  );
+}
+
+function machineText({ machine }: Node): string {
+  if (!machine) return "";
+  const { cpu_count, cpu_percent, memory_bytes, memory_available_bytes, network_received_bytes_per_s: received, network_sent_bytes_per_s: sent } = machine;
+  const facts = [
+    cpu_count && `${plural(cpu_count, "CPU")}${cpu_percent === null ? "" : `, ${cpu_percent}% busy`}`,
+    memory_bytes && memory_available_bytes !== null && `memory ${size(memory_bytes - memory_available_bytes)} used of ${size(memory_bytes)}`,
+    received !== null && sent !== null && `network ${size(received)}/s in, ${size(sent)}/s out`,
+  ];
+  return facts.filter(Boolean).join(" · ");
+}
+
 function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
   const space = spaceOf(pool);
   const name = `${pool.node}/${pool.name}`;
@@ -44,13 +66,17 @@ function PoolRow({ pool, growth }: { pool: Pool; growth?: Growth }) {
         <HealthBadge health={pool.health} /> {pool.record?.is_evacuating && <Badge tone="busy">{pool.record.copy_count ? "evacuating" : "evacuated"}</Badge>}
         {pool.health !== "healthy" && <small>{pool.health_message}</small>}
       </td>
-      <td data-label="Space">
+      <td class="space" data-label="Space">
         {size(space.used)} of {size(space.total)}
         <SpaceMeter label={`Space used in ${name}`} {...space} />
+        {pool.space && <small>{size(pool.space.data_bytes)} of that is data</small>}
         {pool.provisioned_bytes !== undefined && <small>{size(pool.provisioned_bytes)} provisioned</small>}
       </td>
       <td data-label="Full in">{fullIn(pool, growth)}</td>
       <td data-label="Replicas">{pool.record?.copy_count ?? "–"}</td>
+      <td class="disk" data-label="Disk">
+        <Disk disk={pool.disk} />
+      </td>
       <td class="actions">
         <div class="buttons">
           {pool.record?.is_evacuating ? (
@@ -89,6 +115,7 @@ function NodeCard({ node, pools, growths, isAsked }: { node: Node; pools: Pool[]
             {node.duty !== "serves" && <Badge tone="info">{DUTIES[node.duty]}</Badge>}
           </div>
           <small>{facts.filter(Boolean).join(" · ")}</small>
+          <small>{machineText(node)}</small>
           {node.health !== "healthy" && <p>{sentence(node.health_message ?? "")}</p>}
         </div>
         <div class="buttons">
@@ -114,7 +141,7 @@ function NodeCard({ node, pools, growths, isAsked }: { node: Node; pools: Pool[]
       </div>
       {isAsked && <WhatIf node={node} />}
       {pools.length ? (
-        <Table label={`Pools of ${node.name}`} head={["Pool", "Health", "Space", "Full in", "Replicas", "Actions"]}>
+        <Table label={`Pools of ${node.name}`} head={["Pool", "Health", "Space", "Full in", "Replicas", "Disk", "Actions"]}>
           {pools.map((pool) => (
             <PoolRow key={pool.id} pool={pool} growth={growths?.find(({ id }) => id === pool.id)} />
           ))}
@@ -137,7 +164,7 @@ export function Nodes({ place }: { place: Place }) {
   const growths = useLive(source("/v1/history", { query: { since_s: Number.MAX_SAFE_INTEGER } }), 30_000).data?.pools;
   return (
     <>
-      <PageHead title="Nodes and pools" about={health && `${plural(health.nodes.length, "node")}, ${plural(health.pools.length, "pool")}`}>
+      <PageHead title="Nodes, pools and disks" about={health && `${plural(health.nodes.length, "node")}, ${plural(health.pools.length, "pool")}`}>
         <ActionButton opens={downloadSupport}>Support bundle</ActionButton>
       </PageHead>
       {!health && <p class="loading">Loading…</p>}

@@ -1,11 +1,11 @@
 // Where the cluster reports its problems.
-import { KINDS, addChannel, removeChannel, testChannel } from "../actions/channels";
+import { KINDS, addChannel, editChannel, endSilence, removeChannel, silenceChannel, testChannel } from "../actions/channels";
 import { type Schemas, source } from "../api";
 import { byName } from "../cluster";
-import { duration } from "../format";
+import { clock, duration } from "../format";
 import { useLive } from "../live";
 import { Badge, Card, Empty, Loaded, PageHead, Table } from "../parts/basics";
-import { ActionButton } from "../parts/dialog";
+import { ActionButton, Menu } from "../parts/dialog";
 
 const TONES = { ok: "good", warning: "warn", failing: "bad" } as const;
 
@@ -21,16 +21,25 @@ function Row({ channel }: { channel: Schemas["Channel"] }) {
         <Badge tone={TONES[channel.state]}>{channel.state}</Badge>
         {channel.error && <small>{channel.error}</small>}
       </td>
+      <td data-label="Sends">
+        {channel.silenced_until ? <Badge tone="warn">silenced</Badge> : channel.kind === "ping" ? "pings" : channel.urgent_only ? "urgent news" : "all news"}
+        {channel.silenced_until && <small>until {clock(channel.silenced_until)}</small>}
+      </td>
       <td data-label="Delay">{duration(channel.delay_s)}</td>
       <td data-label="Queued">{channel.queued_count}</td>
       <td class="actions">
         <div class="buttons">
-          <ActionButton role="admin" label={`Test ${channel.name}`} opens={() => testChannel(channel)}>
-            Test
+          <ActionButton role="admin" label={`Edit ${channel.name}`} opens={() => editChannel(channel)}>
+            Edit
           </ActionButton>
-          <ActionButton role="admin" look="risky" label={`Remove ${channel.name}`} opens={() => removeChannel(channel)}>
-            Remove
-          </ActionButton>
+          <Menu role="admin" label={`More for ${channel.name}`}>
+            <ActionButton opens={() => testChannel(channel)}>Test</ActionButton>
+            {channel.kind !== "ping" && <ActionButton opens={() => silenceChannel(channel)}>Silence</ActionButton>}
+            {channel.silenced_until && <ActionButton opens={() => endSilence(channel)}>End silence</ActionButton>}
+            <ActionButton look="risky" opens={() => removeChannel(channel)}>
+              Remove
+            </ActionButton>
+          </Menu>
         </div>
       </td>
     </tr>
@@ -46,18 +55,20 @@ export function Notifications() {
   );
   return (
     <>
-      <PageHead title="Notifications" about="One message when a problem begins, and one when it ends." />
+      <PageHead title="Notifications" about="One message when a problem begins, one a day while it lasts, and one when it ends.">
+        <a href="#/history">Messages sent</a>
+      </PageHead>
       <Card title="Channels" tools={add}>
         <Loaded from={list}>
           {({ channels }) =>
             channels.length ? (
-              <Table label="Channels" head={["Name", "Kind", "State", "Delay", "Queued", "Actions"]}>
+              <Table label="Channels" head={["Name", "Kind", "State", "Sends", "Delay", "Queued", "Actions"]}>
                 {channels.toSorted(byName).map((channel) => (
                   <Row key={channel.name} channel={channel} />
                 ))}
               </Table>
             ) : (
-              <Empty icon="events" title="There are no channels">
+              <Empty icon="bell" title="There are no channels">
                 Add one to hear of a dead disk or a failed backup.
               </Empty>
             )

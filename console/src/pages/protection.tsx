@@ -5,6 +5,7 @@ import { hasEnded } from "../actions/jobs";
 import { createSchedule, deleteSchedule, editSchedule, pauseSchedule, runSchedule } from "../actions/schedules";
 import { addTarget, checkTarget, editTarget, removeTarget } from "../actions/targets";
 import { type Job, type Schemas, type Volume, read, source } from "../api";
+import { cronText } from "../cron_text";
 import { plural, sentence, size } from "../format";
 import { type Live, useLive, useLoad } from "../live";
 import { type Place, setQuery } from "../location";
@@ -118,7 +119,7 @@ function Schedules() {
         {schedule.problem && <small>{schedule.problem.message}</small>}
       </td>
       <td data-label="When">
-        <code>{schedule.cron}</code>
+        <span title={schedule.cron}>{cronText(schedule.cron) ?? <code>{schedule.cron}</code>}</span>
         <small>{schedule.time_zone}</small>
       </td>
       <td data-label="Covers">

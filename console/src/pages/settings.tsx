@@ -10,10 +10,11 @@ import { Tokens } from "../parts/tokens";
 
 export function Settings() {
   const settings = useLive(source("/v1/cluster/settings", {}), 30_000);
-  const { session } = useCluster();
+  const { session, health } = useCluster();
   const now = settings.data;
+  const hasOldPools = !!health?.pools.some(({ checksums }) => checksums?.is_enabled === false);
   const edit = now && (
-    <ActionButton role="admin" opens={() => editSettings(now)}>
+    <ActionButton role="admin" opens={() => editSettings(now, hasOldPools)}>
       Edit settings
     </ActionButton>
   );
@@ -28,16 +29,16 @@ export function Settings() {
               <dd>{automatic_replicas ? "a replica on each node, up to 3" : default_replicas ? plural(default_replicas, "replica") : "local, not replicated"}, unless a replica count is given</dd>
               <dt>Rebalancing</dt>
               <dd>{rebalance === false ? "only on request" : "automatic"}</dd>
-              <dt>Notifications</dt>
-              <dd>
-                <a href="#/settings/notifications">Channels for web hooks and mail</a>
-              </dd>
               <dt>Trash</dt>
               <dd>{now?.has_trash ? `keeps deleted volumes for ${duration(now.trash_s ?? 0)}` : "off"}</dd>
               <dt>Scrubs</dt>
               <dd>{scrub_interval_s ? `every ${duration(scrub_interval_s)}, ${scrub_bytes_per_s ? "at most " : "with "}${rate(scrub_bytes_per_s)}` : "never by themselves"}</dd>
-              <dt>Old pools</dt>
-              <dd>{add_checksums ? `gain checksums ${duration(add_checksums_after_s)} after all nodes are upgraded` : "do not gain checksums"}</dd>
+              {hasOldPools && (
+                <>
+                  <dt>Pools without checksums</dt>
+                  <dd>{add_checksums ? `gain them ${duration(add_checksums_after_s)} after all nodes are upgraded` : "stay without"}</dd>
+                </>
+              )}
             </dl>
           )}
         </Loaded>

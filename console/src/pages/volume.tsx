@@ -7,7 +7,7 @@ import { isProtected, setProtection } from "../actions/trash";
 import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, renameVolume, scrubVolume, setLabels, setLimits, setReplicas, takeSnapshots } from "../actions/volumes";
 import { type Volume, read, source } from "../api";
 import { useCluster } from "../cluster";
-import { type LoggedEvent, isInternal, useNames } from "../event_text";
+import { type LoggedEvent, isInternal, messageOf, useNames } from "../event_text";
 import { clock, sentence, size } from "../format";
 import { useLive, useLoad } from "../live";
 import type { Place } from "../location";
@@ -34,7 +34,7 @@ function History({ id }: { id: string }) {
           ...(events as LoggedEvent[])
             // A request that was passed on is logged by both nodes.
             .filter((event) => !isInternal(event) && !(event.event === "api.change" && event.via === "node"))
-            .map((event) => ({ time: event.time ?? "", text: named(`${event.message}${typeof event.pool === "string" ? ` (${event.pool})` : ""}`), where: String(event.on_node), level: event.level })),
+            .map((event) => ({ time: event.time ?? "", text: named(`${messageOf(event)}${typeof event.pool === "string" ? ` (${event.pool})` : ""}`), where: String(event.on_node), level: event.level })),
         ].sort((a, b) => b.time.localeCompare(a.time));
         if (!entries.length) return <Empty icon="events" title="Nothing has happened lately" />;
         return (

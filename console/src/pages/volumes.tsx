@@ -1,5 +1,6 @@
 // All volumes, a page at a time. The daemon searches and sorts.
 import { useEffect, useState } from "preact/hooks";
+import { holderName } from "../actions/access";
 import { backUp } from "../actions/backups";
 import { takeGroupSnapshot } from "../actions/groups";
 import { createSchedule } from "../actions/schedules";
@@ -21,6 +22,9 @@ const ORDERS: [string, string][] = [
   ["-size", "Largest first"],
   ["node", "By primary"],
 ];
+
+/** As `oxbow volume list`: a client without a lease need not say who it is. */
+const attachedText = ({ lease, open_count }: Volume) => lease?.holders.map(holderName).join(", ") || (open_count ? plural(open_count, "client") : "–");
 
 function SortHead({ label, by, sort }: { label: string; by: string; sort: string }) {
   const order = sort === by ? "ascending" : sort === `-${by}` ? "descending" : undefined;
@@ -62,6 +66,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
       <td data-label="Size">{size(volume.size_bytes)}</td>
       <td data-label="Used">{size(volume.own_bytes)}</td>
       <td data-label="Primary">{volume.node}</td>
+      <td data-label="Attached to">{attachedText(volume)}</td>
       <td class="optional">
         {volume.encrypted && <span class="tag">encrypted</span>}
         {Object.entries(volume.labels ?? {}).map(([key, value]) => (
@@ -119,7 +124,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
               {lacks_records && <Notice tone="unknown">This node has not read the metastore yet, so the list lacks the replicated volumes.</Notice>}
               {left_out.length > 0 && <Notice tone="unknown">The local volumes in {left_out.join(", ")} cannot be listed from here.</Notice>}
               {volumes.length > 0 ? (
-                <Table label="Volumes" head={[mayChange && selectAll, sorted("Name", "name"), sorted("Health", "health"), "Replicas", sorted("Size", "size"), "Used", sorted("Primary", "node"), "Labels"]}>
+                <Table label="Volumes" head={[mayChange && selectAll, sorted("Name", "name"), sorted("Health", "health"), "Replicas", sorted("Size", "size"), "Used", sorted("Primary", "node"), "Attached to", "Labels"]}>
                   {volumes.map(row)}
                 </Table>
               ) : lacks_records ? null : search || health ? (

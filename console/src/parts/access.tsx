@@ -47,10 +47,17 @@ export function Lease({ volume }: { volume: Volume }) {
 
 const proofsOf = (host: Schemas["Host"]) => [host.has_secret && "a secret", host.has_tls_key && "a TLS key"].filter(Boolean).join(" and ");
 
+function unlistedText({ is_served, requires_listing, is_open_on_loopback }: Schemas["Nvme"]): string {
+  if (!is_served) return "NVMe/TCP is turned off.";
+  if (!requires_listing) return "Any host may connect over NVMe/TCP.";
+  return `Only listed hosts may connect over NVMe/TCP${is_open_on_loopback ? ", except through a node's loopback address" : ""}. A host is listed while oxbow attach has it attached.`;
+}
+
 export function AllowedHosts({ volume }: { volume: Volume }) {
   const list = useLive(source("/v1/volumes/{volume}/hosts", { path: { volume: volume.id }, query: ANY_NODE }), 30_000);
   const listed = list.data?.hosts;
-  const requiresListing = useLive(source("/v1/nvme", { query: { volume: volume.id } }), 30_000).data?.requires_listing ?? false;
+  const nvme = useLive(source("/v1/nvme", {}), 30_000).data;
+  const requiresListing = nvme?.requires_listing ?? false;
   const allow = listed && (
     <ActionButton role="admin" opens={() => allowHost(volume, listed, requiresListing)}>
       Allow a host
@@ -75,7 +82,7 @@ export function AllowedHosts({ volume }: { volume: Volume }) {
               ))}
             </ul>
           ) : (
-            <p class="muted">None is listed. Any host may connect over NVMe/TCP, unless the cluster admits only listed hosts.</p>
+            <p class="muted">None is listed. {nvme && unlistedText(nvme)}</p>
           )
         }
       </Loaded>

@@ -1,17 +1,14 @@
 // IOPS, throughput and latency, from the daemons' own history.
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import uPlot from "uplot";
 import { type Schemas, read, source } from "../api";
-import { clock, count, latency, size } from "../format";
+import { count, latency, size } from "../format";
 import { useLoad } from "../live";
 import { Card, Filter, Loaded } from "./basics";
+import { BINARY_STEPS, Graph, type Values } from "./graph";
 
 type History = Schemas["History"];
-type Values = (number | null)[];
 
 const SERIES = ["read_ops", "write_ops", "read_bytes", "write_bytes", "read_us", "write_us"] as const;
 const OVERLAP = 2; // intervals that are asked for again, in case a node was late with them
-const HEIGHT = 150;
 
 /** After the first request, only the latest intervals are fetched. */
 async function extend(last: History | undefined, volume: string | undefined, windowS: number): Promise<History> {
@@ -29,71 +26,23 @@ async function extend(last: History | undefined, volume: string | undefined, win
   return next;
 }
 
-function Graph({ title, times, reads, writes, format, steps }: { title: string; times: number[]; reads: Values; writes: Values; format: (value: number) => string; steps?: number[] }) {
-  const box = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
-  const [pointed, setPointed] = useState<number | null>(null);
-  useLayoutEffect(() => {
-    const element = box.current as HTMLDivElement;
-    const colour = (name: string) => () => getComputedStyle(element).getPropertyValue(name);
-    const axis = { stroke: colour("--muted"), font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
-    // A value between two gaps has no line.
-    const points: uPlot.Series.Points = {
-      show: false,
-      size: 4,
-      filter: ({ data }, series) => Array.from(data[series] ?? []).flatMap((value, i, all) => (value !== null && (all[i - 1] ?? all[i + 1] ?? null) === null ? [i] : [])),
-    };
-    plot.current = new uPlot(
-      {
-        width: element.clientWidth,
-        height: HEIGHT,
-        padding: [8, 14, 0, 0],
-        legend: { show: false },
-        cursor: { y: false, drag: { x: false, y: false } },
-        scales: { y: { range: (_plot, _least, most) => [0, Math.max(1, (most || 0) * 1.1)] } },
-        axes: [
-          { ...axis, size: 24, space: 70, grid: { show: false }, incrs: [60, 120, 300, 600, 900, 1800], values: (_plot, ticks) => ticks.map((s) => new Date(s * 1000).toTimeString().slice(0, 5)) },
-          { ...axis, size: 66, space: 32, incrs: steps, grid: { stroke: colour("--line"), width: 1 }, values: (_plot, ticks) => ticks.map((value) => (Number.isInteger(value) ? format(value) : "")) },
-        ],
-        series: [{}, { stroke: colour("--reads"), fill: colour("--reads-fill"), width: 1.5, points }, { stroke: colour("--writes"), width: 1.5, dash: [6, 3], points }],
-        hooks: { setCursor: [(moved) => setPointed(moved.cursor.idx ?? null)] },
-      },
-      [[], [], []],
-      element,
-    );
-    const sizes = new ResizeObserver(() => plot.current?.setSize({ width: element.clientWidth, height: HEIGHT }));
-    const themes = new MutationObserver(() => plot.current?.redraw(false));
-    sizes.observe(element);
-    themes.observe(document.documentElement, { attributeFilter: ["data-theme"] });
-    return () => {
-      sizes.disconnect();
-      themes.disconnect();
-      plot.current?.destroy();
-    };
-  }, []);
-  useEffect(() => plot.current?.setData([times, reads, writes]), [times, reads, writes]);
-
-  const index = pointed ?? times.length - 1;
-  const text = (values: Values) => (typeof values[index] === "number" ? format(values[index]) : "–");
+/** `sums` are over as many `seconds` as each point covers. */
+export function IoGraphs({ times, seconds, sums }: { times: number[]; seconds: (index: number) => number; sums: (name: (typeof SERIES)[number]) => number[] }) {
+  const lines = (of: (kind: "read" | "write") => Values) => [
+    { name: "read", look: "solid" as const, values: of("read") },
+    { name: "write", look: "dashed" as const, values: of("write") },
+  ];
+  const rates = (amounts: number[]) => amounts.map((sum, i) => (seconds(i) ? sum / seconds(i) : null));
+  const means = (amounts: number[], ops: number[]) => amounts.map((sum, i) => (ops[i] ? sum / ops[i] : null));
   return (
-    <figure class="graph">
-      <figcaption>
-        <h3>
-          {title} {pointed !== null && <span class="muted">at {clock((times[index] ?? 0) * 1000)}</span>}
-        </h3>
-        <span class="key reads">
-          read <b>{text(reads)}</b>
-        </span>
-        <span class="key writes">
-          write <b>{text(writes)}</b>
-        </span>
-      </figcaption>
-      <div ref={box} aria-hidden="true" />
-    </figure>
+    <div class="graphs">
+      <Graph title="IOPS" times={times} lines={lines((kind) => rates(sums(`${kind}_ops`)))} format={count} />
+      <Graph title="Throughput" times={times} lines={lines((kind) => rates(sums(`${kind}_bytes`)))} format={(bytes) => `${size(bytes)}/s`} steps={BINARY_STEPS} />
+      <Graph title="Mean latency" times={times} lines={lines((kind) => means(sums(`${kind}_us`), sums(`${kind}_ops`)))} format={latency} />
+    </div>
   );
 }
 
-const BINARY_STEPS = Array.from({ length: 45 }, (_, power) => 2 ** power);
 const WINDOWS: Record<string, number> = { "15m": 900, "1h": 3600 };
 
 export function Graphs({ volume, query }: { volume?: string; query: URLSearchParams }) {
@@ -106,20 +55,7 @@ export function Graphs({ volume, query }: { volume?: string; query: URLSearchPar
   ];
   return (
     <Card title="Performance" tools={<Filter label="Time shown" name="window" options={windows} query={query} />}>
-      <Loaded from={history}>
-        {(h) => {
-          const times = h.read_ops.map((_, i) => h.start_s + (i + 1) * h.interval_s);
-          const rates = (sums: number[]) => sums.map((sum) => sum / h.interval_s);
-          const means = (sums: number[], ops: number[]) => sums.map((sum, i) => (ops[i] ? sum / ops[i] : null));
-          return (
-            <div class="graphs">
-              <Graph title="IOPS" times={times} reads={rates(h.read_ops)} writes={rates(h.write_ops)} format={count} />
-              <Graph title="Throughput" times={times} reads={rates(h.read_bytes)} writes={rates(h.write_bytes)} format={(bytes) => `${size(bytes)}/s`} steps={BINARY_STEPS} />
-              <Graph title="Mean latency" times={times} reads={means(h.read_us, h.read_ops)} writes={means(h.write_us, h.write_ops)} format={latency} />
-            </div>
-          );
-        }}
-      </Loaded>
+      <Loaded from={history}>{(h) => <IoGraphs times={h.read_ops.map((_, i) => h.start_s + (i + 1) * h.interval_s)} seconds={() => h.interval_s} sums={(name) => h[name]} />}</Loaded>
     </Card>
   );
 }

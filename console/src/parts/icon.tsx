@@ -12,6 +12,8 @@ const SHAPES = {
   node: "M3 4h18v7H3zM3 13h18v7H3zM7 7.5h.1M7 16.5h.1",
   shield: "M12 3l8 3v6c0 4.5-3.5 7.5-8 9-4.5-1.5-8-4.5-8-9V6z",
   events: "M9 6h12M9 12h12M9 18h12M4 6h.1M4 12h.1M4 18h.1",
+  history: `${CIRCLE}M12 7v5l3.5 2`,
+  bell: "M4 17c1.5-1.5 2-3 2-7a6 6 0 0 1 12 0c0 4 .5 5.5 2 7zM10 20.5h4",
   settings: "M4 7h9M17 7h3M15 4.5v5M4 17h3M11 17h9M9 14.5v5",
   host: "M3 4h18v12H3zM8 20h8M12 16v4",
   snapshot: "M3 8h4l2-3h6l2 3h4v11H3zM12 10a3 3 0 1 0 0 6 3 3 0 0 0 0-6z",

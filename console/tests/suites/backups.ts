@@ -61,8 +61,8 @@ export const tests: Tests = {
     const row = page.getByRole("row", { name: /^solo / });
     const isSafe = () => go(page, "", "Your data is safe");
     const isUnprotected = async (mark: string) => {
-      await go(page, "", "without a usable backup: solo");
-      assert.match(await page.locator("h1").innerText(), /not all are protected/);
+      await go(page, "", "Capacity");
+      await page.getByRole("heading", { level: 1, name: /not all are backed up|needs your attention/ }).waitFor();
       await go(page, "protection?target=nas", "unprotected");
       await row.getByText(mark, { exact: true }).waitFor();
     };

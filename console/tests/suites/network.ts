@@ -21,7 +21,7 @@ export const tests: Tests = {
     await c.kill();
     await go(page, "protection", "bare");
     await page.getByRole("table", { name: "Protection of volumes" }).getByRole("row").nth(1).filter({ hasText: /zed\s*unavailable/ }).waitFor();
-    await go(page, "", "not counting 1 unavailable");
+    await go(page, "", "free in 2 pools");
     await go(page, "nodes", "node-a");
     await page.getByLabel("More for node-a", { exact: true }).click();
     await button(page, "Start maintenance").click();

@@ -33,7 +33,7 @@ export const tests: Tests = {
       assert.deepEqual(await actionsOn(page), [], view);
       assert.equal(await page.locator("main :is(img, b:not(.key b))").count(), 0, view);
     }
-    await page.getByText("DELETE /v1/volumes/<b>bold").waitFor();
+    await page.getByText("failed to delete volume <b>bold").waitFor();
     await go(page, "nodes", `zone ${MARKUP}a`);
     await go(page, "protection", "<b>share");
     await go(page, `protection?target=${encodeURIComponent(MARKUP)}`, `Backups in ${MARKUP}`);

@@ -17,12 +17,20 @@ export const tests: Tests = {
     const becomes = (expected: unknown[]) => until(`the settings ${expected.join()}`, async () => isDeepStrictEqual(await settings(), expected));
     const page = await visit(await b.link());
     await go(page, "settings", "every 30 days");
+    await page.locator("header").getByText("healthy").waitFor();
+    assert.equal(await page.getByText("checksums").count(), 0, "a new cluster has no old pools");
+    await page.route("**/v1/health/cluster*", async (route) => {
+      const health = await a.api<Schemas["ClusterHealth"]>("GET", "/v1/health/cluster");
+      await route.fulfill({ json: { ...health, pools: health.pools.map((pool) => ({ ...pool, checksums: { ...pool.checksums, is_enabled: false } })) } });
+    });
     const some = { "Default replicas": "2 replicas", "Automatic rebalancing": "Off", "Scrub each volume every": "1 week", "Limit of those scrubs": "20M", "Add checksums to old pools after": "1h30m" };
     const none = { "Default replicas": "None: a local volume", "Automatic rebalancing": "On", "Scrub each volume every": "", "Limit of those scrubs": "", "Add checksums to old pools after": "" };
     for (const carryOut of [(fields: typeof some) => act(page, ["Edit settings"], fields), (fields: typeof some) => actByCommand(page, b, ["Edit settings"], fields)]) {
+      await page.getByText("Pools without checksums").waitFor();
       await carryOut(some);
       await becomes([2, false, 7 * 86400, 20 << 20, true, 5400]);
       await page.getByText("every 7 days, at most 20 MiB/s").waitFor();
+      await page.getByText("Pools without checksums").waitFor();
       await carryOut(none);
       await becomes([0, true, 0, 0, false, 5400]);
       await page.getByText("never by themselves").waitFor();
@@ -30,6 +38,7 @@ export const tests: Tests = {
     await openAction(page, ["Edit settings"], { "Default replicas": "5 replicas" });
     await page.getByText("The cluster has only 3 nodes").waitFor();
     await inspect(page, "edit-settings");
+    await page.unrouteAll({ behavior: "ignoreErrors" });
     await page.keyboard.press("Escape");
 
     const operator = await visit(await b.link("--role", "operate"));
@@ -38,18 +47,33 @@ export const tests: Tests = {
     assert.equal(await operator.getByText("API tokens").count(), 0);
   },
 
-  async "a notification channel is added, tested and removed"({ nodes: [a], visit }) {
+  async "a notification channel is added, edited, silenced, tested and removed"({ nodes: [a], visit }) {
     const paths: (string | undefined)[] = [];
     const server = createServer((request, response) => response.end(String(paths.push(request.url))));
     await once(server.listen(0, "127.0.0.1").unref(), "listening");
+    const channel = () => a.api<Schemas["Channel"]>("GET", "/v1/channels/ops");
     const page = await visit(await a.link());
-    await go(page, "settings", "New volumes");
-    await page.getByRole("link", { name: "Channels for web hooks and mail" }).click();
+    await page.getByRole("navigation").getByRole("link", { name: "Notifications" }).click();
     await act(page, ["Add channel"], { Name: "ops", URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}/hush`, Delay: "1h" });
-    await act(page, ["Test ops"]);
-    assert.deepEqual(paths, ["/hush"]);
+    await page.getByText("Its server accepted a test message.").waitFor();
+
+    const urgent = "Send only critical problems, such as stopped volumes";
+    await openAction(page, ["Edit ops"], { Delay: "2h", [urgent]: "yes" });
+    await inspect(page, "edit-channel");
+    assert.equal(await submit(page), "oxbow notify update ops --delay 2h --urgent-only");
+    await page.getByText("urgent news").waitFor();
+    await actByCommand(page, a, ["Edit ops"], { [urgent]: "" });
+    assert.deepEqual([(await channel()).delay_s, (await channel()).urgent_only], [7200, false]);
+    for (const carryOut of [(buttons: string[]) => act(page, buttons), (buttons: string[]) => actByCommand(page, a, buttons)]) {
+      await carryOut(["More for ops", "Silence"]);
+      await page.getByText("silenced", { exact: true }).waitFor();
+      await carryOut(["More for ops", "End silence"]);
+      await page.getByText("all news").waitFor();
+    }
+    await act(page, ["More for ops", "Test"]);
+    assert.deepEqual(paths, ["/hush", "/hush"], "an edit keeps the URL");
     await inspect(page, "notifications");
-    await openAction(page, ["Remove ops"]);
+    await openAction(page, ["More for ops", "Remove"]);
     await submit(page, "ops");
     await page.getByText("There are no channels").waitFor();
     server.close();
