@@ -38,6 +38,7 @@ ROOMS = {
     "control/meta": BELOW + ("control",),
     "control/events": BELOW,
     "control/health": ("base",),
+    "control/conditions": ("base", "control"),
     "control/context": BELOW,
     **{room: UNDER_NODE + NODE[:i] for i, room in enumerate(NODE) if i},
     "control/peer": BELOW + ("control", "control/context", "control/record", "data/frontend", "data/nvme", "data/nvme/host", "data/replica"),
@@ -50,7 +51,7 @@ ROOMS = {
     "control/primaries": UNDER_NODE + NODE + ("control/runner",),
     "control/schedule": UNDER_BACKUP + ("control/backup", "control/group", "control/manager", "control/restore", "control/scrub"),
     "control/csi": BELOW + ("control",),
-    "control/api": BELOW + ("control", "control/events", "control/group", "control/health", "control/manager") + NODE +
+    "control/api": BELOW + ("control", "control/conditions", "control/events", "control/group", "control/health", "control/manager") + NODE +
                    ("backup", "backup/objects", "control/backup", "control/primaries", "control/restore", "control/runner", "control/schedule", "control/scrub"),
     "backup/objects": BELOW,
     "backup": BELOW + ("backup/objects",),  # with its formats, repo/ and longhorn/
@@ -62,7 +63,7 @@ ROOMS = {
     # The programs. They run on a real machine only.
     "sim/run": BELOW + ("sim", "sim/nodes", "data/export", "data/replica", "data/replica/service"),
     "client": ("base", "control", "host"),
-    "cli": ("base", "backup", "client", "control", "control/cluster", "data/nvme", "host", "host/attach"),
+    "cli": ("base", "backup", "client", "control", "control/cluster", "control/conditions", "data/nvme", "host", "host/attach"),
     "cli/offline": BELOW + ("backup", "backup/objects", "cli", "data/export", "data/frontend", "host", "host/objects"),  # backups without a daemon
     "bench": BELOW + ("client", "control", "data/nvme", "data/nvme/host", "host"),
     "csi_server": ("base", "client", "control/csi", "data/nvme", "host"),

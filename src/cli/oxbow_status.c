@@ -1,14 +1,16 @@
-/* oxbow_status.c: one screen: the cluster's health, the daemon that was asked, each problem, and all nodes and pools. */
+/* oxbow_status.c: one screen: the cluster's health, the daemon that was asked, each condition, and all nodes and pools. */
+#include "control/conditions/conditions.h"
 #include "health_output.h"
-#include "schedules.h"
 
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
-#define PROBLEMS_MAX   10
-#define NAMES_MAX      5 /* of nodes in one line */
-#define ORPHAN_WAIT_S  2
-#define ORPHAN_POLL_US 250000u
+#define PROBLEMS_MAX	 10
+#define SHARED_LINES_MAX 3 /* volumes that get a line each under their cause */
+#define NAMES_MAX	 5 /* of nodes in one line */
+#define ORPHAN_WAIT_S	 2
+#define ORPHAN_POLL_US	 250000u
 
 /* The members of -o json. The first ones are all that the screen needs. */
 static const struct {
@@ -84,19 +86,14 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	if (*js_path_text(stats->body, "process.io_backend"))
 		printf("I/O back end: %s (%s)\n", js_path_text(stats->body, "process.io_backend"),
 		       js_path_text(stats->body, "process.io_backend_reason"));
-	const struct js *fault = js_get(stats->body, "metastore_fault");
-	if (js_is_object(fault) && !js_path_is(fault, "reason", "MetastoreAway"))
-		printf("the metastore is unusable, so no fail-over, rebuild or other change can start: %s\n  "
-		       "hint: %s\n",
-		       js_path_text(fault, "message"), js_path_text(fault, "hint"));
-	else if (js_is_object(fault))
-		printf("the metastore is unreachable: no failover, rebuild or other change can start\n"
-		       "  cause: %s\n  hint: %s\n",
-		       js_path_text(fault, "message"), js_path_text(fault, "hint"));
-	else if (js_true(js_get(stats->body, "metastore_is_away")))
-		printf("the metastore is unreachable: no failover, rebuild or other change can start\n"
-		       "  hint: 'oxbow cluster status' shows which etcd members respond\n");
-	reasons_print(js_get(ready->body, "reasons"));
+	/* A pool that is not open is a condition. */
+	const struct js *reasons = js_get(ready->body, "reasons");
+	struct js *others = js_array();
+	for (size_t i = 0; i < js_length(reasons); i++)
+		if (all[HEALTH].status != 200 || !*js_path_text(js_at(reasons, i), "pool"))
+			js_push_also(others, js_at(reasons, i));
+	reasons_print(others);
+	js_free(others);
 }
 
 /* What the daemon found out about its own data directory since it started. An older one gives only that time, which compares as text. */
@@ -134,152 +131,7 @@ static void managed_etcd_print(struct cli *cli, const struct answer *stats)
 	answer_free(&cluster);
 }
 
-/* ---- problems ------------------------------------------------------------------------------------------------------------ */
-
-static void members_problems_print(const struct js *members)
-{
-	size_t up = 0;
-	for (size_t i = 0; i < js_length(members); i++) {
-		const struct js *m = js_at(members, i);
-		if (js_true(js_get(m, "answers")))
-			up++;
-		else
-			printf("etcd member %s is unreachable: %s\n", js_path_text(m, "endpoint"),
-			       js_path_text(m, "message"));
-	}
-	if (up < js_length(members))
-		printf("  hint: %zu of %zu members respond, and etcd needs %zu. Start or replace it before "
-		       "you reboot another; see 'oxbow cluster status'. After replacing a member of your own "
-		       "etcd, repeat 'oxbow cluster init' and 'oxbow cluster join'\n",
-		       up, js_length(members), js_length(members) / 2 + 1);
-}
-
-static bool is_any_online_named(const struct js *nodes, const char *name)
-{
-	for (size_t i = 0; i < js_length(nodes); i++) {
-		const struct js *n = js_at(nodes, i);
-		if (js_true(js_get(n, "is_alive")) && strcmp(js_path_text(n, "name"), name) == 0)
-			return true;
-	}
-	return false;
-}
-
-/* Is that cause printed once, with its volumes under it? */
-static bool is_shared(const struct js *cause)
-{
-	return js_path_u64(cause, "volume_count") > 1;
-}
-
-static void unreachable_explain(const struct js *n, bool has_metastore)
-{
-	if (js_true(js_get(n, "is_cut_off")))
-		printf("  %s\n", js_path_text(n, "health_message"));
-	else if (has_metastore && js_true(js_get(n, "is_alive")) && !*js_path_text(n, "limit_reached"))
-		printf("  hint: its heartbeat has not ended. If this lasts, it is running: check "
-		       "that %s leads to it from here (--nvme, --advertise), and firewalls and the "
-		       "MTU\n",
-		       js_path_text(n, "address"));
-}
-
-static void nodes_problems_print(const struct js *nodes, const struct js *causes, bool has_metastore)
-{
-	for (size_t i = 0; i < js_length(nodes); i++) {
-		const struct js *n = js_at(nodes, i);
-		struct text since = {0};
-		clock_add(&since, js_get(n, "unreachable_since"));
-		char *cause_id = mem_printf("NodeUnreachable/%s/", js_path_text(n, "name"));
-		const bool is_shown_later = is_shared(js_find(causes, "id", cause_id));
-		free(cause_id);
-		if (since.len_bytes && !is_shown_later)
-			printf("node %s is unreachable since %s\n", js_path_text(n, "name"),
-			       text_get(&since));
-		if (has_metastore && !js_true(js_get(n, "is_alive")) &&
-		    is_any_online_named(nodes, js_path_text(n, "name")))
-			printf("two nodes are named %s, and one of them is offline\n"
-			       "  hint: if the other one replaces it, run 'oxbow node forget %s --yes'\n",
-			       js_path_text(n, "name"), js_path_text(n, "id"));
-		if (since.len_bytes && !is_shown_later)
-			unreachable_explain(n, has_metastore);
-		if (*js_path_text(n, "limit_reached"))
-			printf("node %s refuses new connections: it has reached its limit on %s\n"
-			       "  hint: raise LimitNOFILE or the memory of its oxbowd, or add nodes\n",
-			       js_path_text(n, "name"), js_path_text(n, "limit_reached"));
-		else if (!since.len_bytes && *js_path_text(n, "health_message") &&
-			 !js_true(js_get(n, "is_this")))
-			printf("node %s is %s: %s\n", js_path_text(n, "name"), health_of(n),
-			       js_path_text(n, "health_message"));
-		delays_print(js_get(n, "delays"));
-		for (size_t k = 0; k < js_length(js_get(n, "warnings")); k++) {
-			const struct js *warning = js_at(js_get(n, "warnings"), k);
-			printf("node %s: %s\n  hint: %s\n", js_path_text(n, "name"),
-			       js_path_text(warning, "message"), js_path_text(warning, "hint"));
-		}
-		if (*js_path_text(n, "master_key_error"))
-			printf("node %s: %s\n"
-			       "  hint: repair that now; the keys that oxbowd read before last only until it "
-			       "restarts\n",
-			       js_path_text(n, "name"), terminal_line(js_path_text(n, "master_key_error")));
-		if (js_true(js_get(n, "lacks_address")))
-			printf("node %s has the address %s, which other nodes cannot reach\n"
-			       "  hint: start its oxbowd with --advertise IP, or with its own address in "
-			       "--nvme\n",
-			       js_path_text(n, "name"), js_path_text(n, "address"));
-		text_free(&since);
-	}
-}
-
-static size_t certificates_problems(const struct js *certificates, bool print)
-{
-	size_t count = 0;
-	for (size_t i = 0; i < js_length(certificates); i++) {
-		const struct js *c = js_at(certificates, i);
-		const char *use = js_path_text(c, "use"), *state = js_path_text(c, "state");
-		bool is_valid = strcmp(state, "valid") == 0, has_failed = js_true(js_get(c, "reload_failed"));
-		count += !is_valid || has_failed;
-		if (print && !is_valid)
-			printf("the %s certificate %s on %.10s\n  hint: %s\n", use,
-			       strcmp(state, "expired") == 0 ? "expired" : "expires",
-			       js_path_text(c, "expires"),
-			       strcmp(use, "etcd-server") == 0 ? "replace it on each etcd member"
-			       : strncmp(use, "etcd", 4) == 0
-				       ? "repeat 'oxbow cluster init' and 'oxbow cluster join' with a new "
-					 "one, or replace the --metastore files"
-				       : "replace its files; oxbowd reloads them without a restart");
-		if (print && has_failed)
-			printf("the changed files of the %s certificate are unusable, so the old one is "
-			       "still in use\n"
-			       "  hint: check that they are PEM files, and that the key belongs to the "
-			       "certificate\n",
-			       use);
-	}
-	return count;
-}
-
-/* This node's closed pools are among the reasons why it is not ready, and an unreachable node's need no line each. */
-static void pools_problems_print(const struct js *pools, const struct js *nodes)
-{
-	const char *own_id = js_path_text(own_node(nodes), "id");
-	for (size_t i = 0; i < js_length(pools); i++) {
-		const struct js *p = js_at(pools, i);
-		const struct js *conditions = js_get(p, "conditions");
-		const char *node = js_path_text(p, "node"), *name = js_path_text(p, "name"),
-			   *state = js_path_text(p, "state");
-		bool is_own = !*own_id || strcmp(js_path_text(p, "node_id"), own_id) == 0;
-		bool is_among_reasons = is_own && strcmp(state, "open") != 0 && *js_path_text(p, "path");
-		if (strcmp(state, "unknown") == 0 || is_among_reasons)
-			continue;
-		if (!js_length(conditions) && *js_path_text(p, "health_message"))
-			printf("pool %s/%s: %s\n", node, name, js_path_text(p, "health_message"));
-		for (size_t k = 0; k < js_length(conditions); k++) {
-			const char *hint = js_path_text(js_at(conditions, k), "hint");
-			printf("pool %s/%s: %s\n", node, name, js_path_text(js_at(conditions, k), "message"));
-			if (*hint && is_own)
-				printf("  hint: %s\n", hint);
-			else if (*hint)
-				printf("  hint: on %s, %s\n", node, hint);
-		}
-	}
-}
+/* ---- conditions ---------------------------------------------------------------------------------------------------------- */
 
 static void volume_problem_print(const struct js *v)
 {
@@ -302,30 +154,20 @@ static void volume_problem_print(const struct js *v)
 }
 
 /* A few volumes get a line each, and many only their names. */
-static void shared_cause_print(const struct js *health, const struct js *cause)
+static void affected_print(const struct js *health, const struct js *condition, uint64_t lines_max)
 {
-	static const char *const worst_first[] = {"faulted", "unavailable", "unknown", "degraded",
-						  "rebuilding"};
-	const struct js *problems = js_get(health, "problems"), *volumes = js_get(cause, "volumes");
-	const uint64_t count = js_path_u64(cause, "volume_count");
-	struct text since = {0};
+	static const char *const worst_first[] = {"faulted",  "unavailable", "unknown",
+						  "degraded", "rebuilding",  "healthy"};
+	const struct js *problems = js_get(health, "problems"), *volumes = js_get(condition, "volumes");
+	const uint64_t count = js_path_u64(condition, "volume_count");
 	uint64_t described = 0;
-	const struct js *node =
-		js_path_is(cause, "reason", "NodeUnreachable")
-			? js_find(js_get(health, "nodes"), "name", js_path_text(cause, "node"))
-			: NULL;
-	clock_add(&since, js_get(node, "unreachable_since"));
-	printf("%s%s%s, which affects %llu volumes:\n", js_path_text(cause, "message"),
-	       since.len_bytes ? " since " : "", text_get(&since), (unsigned long long)count);
-	text_free(&since);
-	for (size_t i = 0; i < js_length(problems); i++)
-		described += js_equal(js_get(js_at(problems, i), "cause"), js_get(cause, "id"));
-	const bool are_few = count <= PROBLEMS_MAX && described == count;
-	for (size_t i = 0; are_few && i < js_length(problems); i++)
-		if (js_equal(js_get(js_at(problems, i), "cause"), js_get(cause, "id")))
-			volume_problem_print(js_at(problems, i));
+	for (size_t i = 0; i < js_length(volumes); i++)
+		described += js_find(problems, "id", js_path_text(js_at(volumes, i), "id")) != NULL;
+	const bool are_few = count <= lines_max && described == count;
+	for (size_t i = 0; are_few && i < js_length(volumes); i++)
+		volume_problem_print(js_find(problems, "id", js_path_text(js_at(volumes, i), "id")));
 	for (size_t h = 0; !are_few && h < ARRAY_COUNT(worst_first); h++) {
-		const uint64_t total = js_path_u64(js_get(cause, "volume_counts"), worst_first[h]);
+		const uint64_t total = js_path_u64(js_get(condition, "volume_counts"), worst_first[h]);
 		uint64_t named = 0;
 		if (!total)
 			continue;
@@ -337,44 +179,48 @@ static void shared_cause_print(const struct js *health, const struct js *cause)
 			printf(" and %llu more", (unsigned long long)(total - named));
 		printf("\n");
 	}
-	if (js_text(js_get(node, "unreachable_since")))
-		unreachable_explain(node, js_true(js_get(health, "has_metastore")));
-	printf("  hint: %s: %s\n", js_path_text(cause, "advice"), js_path_text(cause, "command"));
 }
 
-static void volumes_problems_print(const struct js *health)
+static void finding_print(const struct js *finding, const char *end)
 {
-	const struct js *problems = js_get(health, "problems"), *causes = js_get(health, "causes");
-	uint64_t left = js_path_u64(health, "problem_count"), shown = 0;
-	for (size_t i = 0; i < js_length(causes); i++) {
-		if (!is_shared(js_at(causes, i)))
-			continue;
-		shared_cause_print(health, js_at(causes, i));
-		left -= u64_min(left, js_path_u64(js_at(causes, i), "volume_count"));
-	}
-	for (size_t i = 0; i < js_length(problems) && shown < PROBLEMS_MAX; i++) {
-		if (is_shared(js_find(causes, "id", js_path_text(js_at(problems, i), "cause"))))
-			continue;
-		volume_problem_print(js_at(problems, i));
-		shown++;
-	}
-	if (left > shown)
-		printf("and %llu more: see 'oxbow volume list'\n", (unsigned long long)(left - shown));
-	const char *first_pool = js_path_text(js_at(problems, 0), "pool");
-	if (js_length(problems))
-		printf("  hint: 'oxbow volume why %s%s%s' says what happens next and what you can do\n",
-		       first_pool, *first_pool ? "/" : "", js_path_text(js_at(problems, 0), "name"));
+	struct text since = {0};
+	clock_add(&since, js_get(finding, "since"));
+	printf("%s", terminal_line(js_path_text(finding, "message")));
+	if (since.len_bytes)
+		printf(js_path_is(finding, "name", "NodeUnreachable") ? " since %s" : " (since %s)",
+		       text_get(&since));
+	printf("%s\n", end);
+	text_free(&since);
 }
 
-static void messages_print(const struct js *problems, uint64_t count, const char *more)
+static void condition_print(const struct js *health, const struct js *c)
 {
-	const uint64_t shown = u64_min(js_length(problems), PROBLEMS_MAX);
-	for (size_t i = 0; i < shown; i++) {
-		printf("%s\n", terminal_line(js_path_text(js_at(problems, i), "message")));
-		printf("  hint: %s\n", terminal_line(js_path_text(js_at(problems, i), "hint")));
+	const struct js *details = js_get(c, "details");
+	const unsigned long long volumes = js_path_u64(c, "volume_count");
+	const bool is_of_volumes = *js_path_text(c, "volume_id");
+	const char *hint = js_path_text(c, "hint");
+	char end[64] = "";
+	if (volumes > 1)
+		snprintf(end, sizeof(end), ", which affects %llu volumes:", volumes);
+	if (!is_of_volumes || volumes > PROBLEMS_MAX)
+		finding_print(c, is_of_volumes ? "; and others like it:" : end);
+	affected_print(health, c, is_of_volumes ? PROBLEMS_MAX : SHARED_LINES_MAX);
+	for (size_t i = 0; i < js_length(details); i++) {
+		const struct js *detail = js_at(details, i);
+		if (*js_path_text(detail, "volume_id"))
+			continue;
+		if (!js_path_is(detail, "hint", hint))
+			printf("  hint: %s\n", terminal_line(hint));
+		hint = js_path_text(detail, "hint");
+		finding_print(detail, "");
 	}
-	if (count > shown)
-		printf("and %llu more: see %s\n", (unsigned long long)(count - shown), more);
+	if (!is_of_volumes && js_path_u64(c, "detail_count") > js_length(details))
+		printf("and %llu more\n",
+		       (unsigned long long)(js_path_u64(c, "detail_count") - js_length(details)));
+	printf("  hint: %s\n", terminal_line(hint));
+	if (is_of_volumes && !text_has_prefix_any_case(js_path_text(c, "command"), "oxbow volume why"))
+		printf("  hint: 'oxbow volume why %s' says what happens next and what you can do\n",
+		       js_path_text(c, "volume"));
 }
 
 static void conversions_print(const struct js *pools)
@@ -392,41 +238,6 @@ static void conversions_print(const struct js *pools)
 	}
 	if (count > PROBLEMS_MAX)
 		printf("and %zu more to convert: see 'oxbow pool show POOL'\n", count - PROBLEMS_MAX);
-}
-
-static size_t attachments_waiting(const struct js *attachments, bool print)
-{
-	size_t waiting = 0;
-	for (size_t i = 0; i < js_length(attachments); i++) {
-		const struct js *a = js_at(attachments, i);
-		const char *message = js_path_text(a, "conditions.0.message");
-		if (*message && ++waiting <= PROBLEMS_MAX && print)
-			printf("attachment of %s on %s: %s\n", js_path_text(a, "volume"),
-			       js_path_text(a, "node"), message);
-	}
-	if (waiting && print)
-		printf("  hint: 'oxbow attachment list --all' shows requested and actual attachments\n");
-	return waiting;
-}
-
-static void protection_print(const struct js *protection, size_t node_count)
-{
-	static const struct {
-		const char *key, *lack, *hint;
-		size_t nodes_min;
-	} gaps[] = {{"with_one_replica", "only one replica", "oxbow volume set VOLUME --replicas auto", 2},
-		    {"without_minimum", "no minimum of in-sync replicas",
-		     "oxbow volume set VOLUME --min-in-sync 2", 3},
-		    {"without_backup", "no backup", "oxbow schedule create --help", 1}};
-	for (size_t i = 0; i < ARRAY_COUNT(gaps); i++) {
-		const unsigned long long count = js_path_u64(protection, gaps[i].key);
-		if (count && node_count >= gaps[i].nodes_min)
-			printf("unprotected: %llu %s %s; use '%s'\n", count,
-			       count == 1 ? "volume has" : "volumes have", gaps[i].lack, gaps[i].hint);
-	}
-	if (protection && node_count > 1 && !js_true(js_get(protection, "has_safe_defaults")))
-		printf("unprotected: this cluster lacks the safe defaults of a new one; use 'oxbow cluster "
-		       "set --safe-defaults'\n");
 }
 
 /* One line for each thing that nodes leave open. It is their configuration, and no problem. */
@@ -484,30 +295,15 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	summary_print(health, needs_attention);
 	capacity_print(&all[HEALTH]);
 	daemon_print(ready, all);
-	managed_etcd_print(cli, &all[STATS]);
 	notices_print(cli, &all[STATS]);
-	certificates_problems(js_get(all[STATS].body, "certificates"), true);
 	if (all[HEALTH].status != 200)
 		return;
 	list_sort(health, "nodes", "name", "id");
 	nodes_scheduling_set(js_get(health, "nodes"));
-	if (js_true(js_get(health, "has_metastore")))
-		members_problems_print(js_get(health, "metastore_members"));
-	nodes_problems_print(js_get(health, "nodes"), js_get(health, "causes"),
-			     js_true(js_get(health, "has_metastore")));
-	pools_problems_print(js_get(health, "pools"), js_get(health, "nodes"));
-	volumes_problems_print(health);
-	messages_print(js_get(health, "backup_problems"), js_path_u64(health, "backup_problem_count"),
-		       "'oxbow volume list', 'oxbow job list' and 'oxbow backup list'");
-	messages_print(js_get(health, "imports"), js_path_u64(health, "import_count"), "'oxbow volume list'");
-	messages_print(js_get(health, "at_snapshot_cap"), js_path_u64(health, "at_snapshot_cap_count"),
-		       "the snapshot-cap labels in 'oxbow volume list'");
-	messages_print(js_get(health, "failing_channels"), js_length(js_get(health, "failing_channels")),
-		       "'oxbow notify list'");
-	failing_schedules_print(js_get(health, "failing_schedules"));
-	attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), true);
+	for (size_t i = 0; i < js_length(js_get(health, "conditions")); i++)
+		condition_print(health, js_at(js_get(health, "conditions"), i));
+	managed_etcd_print(cli, &all[STATS]);
 	exposures_print(js_get(health, "nodes"));
-	protection_print(js_get(health, "protection"), js_length(js_get(health, "nodes")));
 	conversions_print(js_get(health, "pools"));
 	if (js_true(js_get(health, "can_convert_pools")))
 		printf("pools can be converted to format 4, which has atomic writes and smaller snapshots\n"
@@ -539,6 +335,27 @@ static bool has_orphans(const struct js *health)
 	return false;
 }
 
+/* A daemon of 0.4.0 or older has the facts, but no conditions. */
+static void older_daemon_judge(const struct answer *all)
+{
+	struct js *health = all[HEALTH].body;
+	const struct js *nodes = js_get(health, "nodes"),
+			*attachments = js_get(all[ATTACHMENTS].body, "attachments");
+	const bool needs_attention = js_true(js_get(health, "needs_attention"));
+	struct findings found = {js_array(), (uint64_t)time(NULL) * NS_PER_S};
+	js_set_also(health, "metastore_fault", js_get(all[STATS].body, "metastore_fault") ?: js_null());
+	for (size_t i = 0; i < js_length(nodes); i++)
+		if (js_at(nodes, i) == own_node(nodes))
+			js_set_also(js_at(nodes, i), "certificates",
+				    js_get(all[STATS].body, "certificates") ?: js_null());
+	health_findings(&found, health);
+	for (size_t i = 0; i < js_length(attachments); i++)
+		attachment_findings(&found, js_at(attachments, i));
+	conditions_set(health, &found);
+	js_set_bool(health, "needs_attention", needs_attention || js_true(js_get(health, "needs_attention")));
+	js_free(found.list);
+}
+
 int status_run(struct cli *cli)
 {
 	struct answer ready = ready_ask(cli, 0), all[PARTS];
@@ -563,10 +380,10 @@ int status_run(struct cli *cli)
 		if (all[HEALTH].status != 200)
 			fail_answer(cli, &all[HEALTH]);
 	}
+	if (all[HEALTH].status == 200 && !js_get(all[HEALTH].body, "conditions"))
+		older_daemon_judge(all);
 	bool needs_attention = ready.status != 200 || all[HEALTH].status != 200 ||
-			       js_true(js_get(all[HEALTH].body, "needs_attention")) ||
-			       certificates_problems(js_get(all[STATS].body, "certificates"), false) ||
-			       attachments_waiting(js_get(all[ATTACHMENTS].body, "attachments"), false);
+			       js_true(js_get(all[HEALTH].body, "needs_attention"));
 	if (cli->json)
 		json_print(&ready, all);
 	else if (!(check && cli->quiet))

@@ -6,8 +6,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define POLL_US	     (200 * 1000)
-#define FAILURES_MAX 10u /* that are printed one by one */
+#define POLL_US (200 * 1000)
 
 static const struct {
 	enum verb_option option;
@@ -194,28 +193,6 @@ static void cells_set(struct js *s)
 	cell_set(s, "keep_text", keep_add);
 	cell_set(s, "selection_text", selection_add);
 	cell_set(s, "limit_text", limit_add);
-}
-
-void failing_schedules_print(const struct js *schedules)
-{
-	for (size_t i = 0; i < js_length(schedules) && i < FAILURES_MAX; i++) {
-		const struct js *s = js_at(schedules, i);
-		if (!js_path_u64(s, "volume_count"))
-			printf("schedule %s is failing: all its volumes are gone. Give it others, pause it "
-			       "or delete it\n",
-			       js_path_text(s, "name"));
-		else
-			printf("schedule %s is failing on %llu of %llu volumes: %s: %s\n",
-			       js_path_text(s, "name"),
-			       (unsigned long long)js_path_u64(s, "volume_counts.failing"),
-			       (unsigned long long)js_path_u64(s, "volume_count"),
-			       js_path_text(s, "problem.volume"), js_path_text(s, "problem.message"));
-	}
-	if (js_length(schedules) > FAILURES_MAX)
-		printf("and %zu more: see 'oxbow schedule list'\n", js_length(schedules) - FAILURES_MAX);
-	if (js_length(schedules))
-		printf("  hint: 'oxbow schedule show %s' has the result for each volume\n",
-		       js_path_text(schedules, "0.name"));
 }
 
 /* ---- verbs ---- */

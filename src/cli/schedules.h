@@ -13,7 +13,4 @@ int schedule_resume(struct cli *cli);
 int schedule_run(struct cli *cli);
 int schedule_delete(struct cli *cli);
 
-/* For `oxbow status`: a line for each of them, and a hint. */
-void failing_schedules_print(const struct js *schedules);
-
 #endif

@@ -8,6 +8,7 @@ test('js', executable('js_test', 'js_test.c', dependencies: [test_dep, js_dep]),
 subdir('meta')
 subdir('events')
 subdir('health')
+subdir('conditions')
 subdir('context')
 subdir('record')
 subdir('peer')

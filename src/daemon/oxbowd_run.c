@@ -143,6 +143,8 @@ static void start_main(void *arg)
 	api_schedules_start(d->api, zone_file_read);
 	api_scrubs_start(d->api);
 	api_primaries_start(d->api);
+	static const struct api_files files = {files_load, files_save};
+	api_watch_start(d->api, &files);
 	notify_start(d->api);
 	const struct etcd_tls *etcd = &d->options.metastore_tls;
 	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,
@@ -175,6 +177,7 @@ static void stop_main(void *arg)
 	struct daemon *d = arg;
 	api_hand_over(d->api);
 	fiber_spawn(d->rt, "stop-limit", stop_limit_main, d);
+	api_watch_note_stop(d->api);
 	node_shutdown(d->node);
 	nvmf_stop(d->rt);
 	host_rt_stop(d->rt);

@@ -52,6 +52,15 @@ void api_hand_over(struct api *api);
 
 /* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
 void api_history_start(struct api *api);
+/* Small files in the data directory, as state_load and state_save of struct node_platform. Both suspend. */
+struct api_files {
+	int (*load)(const char *name, char **text);
+	int (*save)(const char *name, const char *text);
+};
+/* Starts looking for the conditions that only this node can see (health/watch.h), until it stops. Does not suspend. */
+void api_watch_start(struct api *api, const struct api_files *files);
+/* The daemon is stopping on request, so its next start follows no crash. Suspends. */
+void api_watch_note_stop(struct api *api);
 /* The API and the console are served at this URL too. For login links. */
 void api_url_add(struct api *api, const char *url);
 

@@ -8,7 +8,8 @@ api_lib = static_library('api', openapi,
   'sso/jwt.c', 'sso/login.c', 'sso/provider.c', 'sso/routes_sso.c',
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c', 'health/exposure.c', 'health/machine.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/standby_health.c', 'health/survey.c',
-  'health/census.c', 'health/report.c', 'health/routes_reboot.c', 'health/volume_entries.c', 'health/volume_pages.c',
+  'health/census.c', 'health/census_take.c', 'health/crashes.c', 'health/schedule_findings.c', 'health/watch.c',
+  'health/report.c', 'health/routes_reboot.c', 'health/volume_entries.c', 'health/volume_pages.c',
   'console/history.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',
   'api_memory.c', 'metrics/metrics_health.c', 'routes_balance.c', 'routes_settings.c',
   'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'resources.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
@@ -20,8 +21,8 @@ api_lib = static_library('api', openapi,
   'placement_warnings.c',
   'routes_freezes.c', 'routes_mounts.c', 'routes_groups.c', 'routes_keys.c', 'routes_labels.c', 'routes_schedules.c', 'routes_share.c', 'metrics/metrics_backups.c',
   'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'salvage_hosts.c', 'show.c', 'tokens.c',
-  include_directories: inc, dependencies: [manager_dep, group_dep, schedule_dep, control_backup_dep, primaries_dep, restore_dep, ticket_dep, openssl_dep])
-api_dep = declare_dependency(link_with: api_lib, dependencies: [manager_dep, group_dep, schedule_dep, control_backup_dep, primaries_dep, restore_dep, ticket_dep])
+  include_directories: inc, dependencies: [conditions_dep, manager_dep, group_dep, schedule_dep, control_backup_dep, primaries_dep, restore_dep, ticket_dep, openssl_dep])
+api_dep = declare_dependency(link_with: api_lib, dependencies: [conditions_dep, manager_dep, group_dep, schedule_dep, control_backup_dep, primaries_dep, restore_dep, ticket_dep])
 # Only the daemon has the web console.
 console_files = custom_target('console', output: 'console_files.c', depfile: 'console_files.d', build_by_default: false,
   command: [find_program('../../../scripts/console'), 'embed', '@OUTPUT@', '@DEPFILE@'])

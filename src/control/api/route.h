@@ -113,6 +113,7 @@ struct api {
 	struct waitq large_reply_ended;
 	struct js *urls;	     /* api_url_add; NULL: none */
 	struct history *history;     /* NULL: it was not started */
+	struct watch *watch;	     /* the same */
 	struct census_cache *census; /* NULL until it is first needed */
 	struct repeats repeats;
 	struct logged_read {

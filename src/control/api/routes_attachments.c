@@ -4,7 +4,7 @@
  *     /v1/attachments         for people: what is wanted anywhere, and what there is, told by each node of its own host
  *     /v1/host/attachments    for the host of this node, which does it: `oxbow attachment keep`
  */
-#include "control/api/route.h"
+#include "control/api/health/watch.h"
 
 #include <stdio.h>
 
@@ -47,6 +47,25 @@ static struct js *attachments_here(struct call *c, const struct elsewhere *other
 	}
 	free(ids);
 	return list;
+}
+
+void attachments_find(struct api *api, const struct uuid *node_id, struct findings *all)
+{
+	struct node_attachment_id *ids;
+	struct node_attachment a;
+	unsigned shown = 0, found = 0;
+	size_t count = node_attachment_ids(api->node, &ids);
+	for (size_t i = 0; i < count && found < WATCH_FINDINGS_MAX - 1; i++) {
+		if (node_attachment_get(api->node, &ids[i], &a) && a.has_condition &&
+		    uuid_equal(&a.node_id, node_id)) {
+			struct js *one = show_attachment(&a);
+			attachment_findings(all, one);
+			js_free(one);
+			found++;
+		}
+		turn_take(&shown, 1);
+	}
+	free(ids);
 }
 
 /* By any of its names. A volume that is gone may still be wanted, so it is not looked up. */

@@ -293,6 +293,7 @@ struct js *show_node(const struct node_info *node)
 	js_set_bool(o, "is_alive", node->is_alive);
 	js_set_u64(o, "pool_count", node->pool_count);
 	js_set_u64(o, "volume_count", node->volume_count);
+	js_set_time(o, "maintenance_since", node->maintenance_wall_ns);
 	return o;
 }
 

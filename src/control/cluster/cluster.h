@@ -80,6 +80,7 @@ struct node_info {
 	char name[NODE_NAME_SIZE], address[NODE_NAME_SIZE]; /* address of its copies; "" it serves none */
 	char zone[NODE_NAME_SIZE];
 	const char *duty;		   /* "serves" ... (wish.h); static */
+	uint64_t maintenance_wall_ns;	   /* when that duty began; 0: not known */
 	bool is_this, is_alive, leads;	   /* leads: its manager is the one that acts */
 	bool zone_is_fixed;		   /* no other can be assigned */
 	bool is_outdated, is_lost;	   /* as in struct fact_node */

@@ -324,6 +324,8 @@ static int node_register(struct node *n)
 	if (!was)
 		n->access->number_opens = 0; /* if it was forgotten, another may have its number */
 	is.duty = was ? was->duty : DUTY_SERVES;
+	if (is.duty == DUTY_MAINTENANCE) /* one that an older release has begun counts from here */
+		is.maintenance_ms = u64_or(was->maintenance_ms, rt_wall_ns(n->options.rt) / NS_PER_MS);
 	is.is_outdated = was && was->is_outdated;
 	is.upgraded_ms = was ? was->upgraded_ms : 0;
 	const struct fact_node *any;

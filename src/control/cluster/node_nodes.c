@@ -28,6 +28,7 @@ static void node_describe(const struct node *n, const struct fact_node *f, struc
 	out->zone_is_fixed = zone_is_fixed(f);
 	out->is_outdated = f->is_outdated;
 	out->duty = node_duty_name(f->duty);
+	out->maintenance_wall_ns = u64_min(f->maintenance_ms, UINT64_MAX / NS_PER_MS / 2) * NS_PER_MS;
 	out->leads = node_meta_is_usable(n) && uuid_equal(&n->meta->facts.leader_id, &f->id);
 	out->is_alive = node_is_alive(n, &f->id);
 	out->is_lost = f->is_lost && !out->is_alive;
@@ -63,6 +64,8 @@ static int change_record(struct node *n, const struct uuid *id, const struct nod
 	const struct fact_sign *sign = facts_sign(&n->meta->facts, id);
 	if (change->duty)
 		next.duty = *change->duty;
+	if (next.duty == DUTY_MAINTENANCE && change->duty) /* asking again gives more time */
+		next.maintenance_ms = rt_wall_ns(n->options.rt) / NS_PER_MS;
 	if (next.duty == DUTY_MAINTENANCE && f->duty != DUTY_MAINTENANCE && sign && sign->is_there)
 		next.stopping_lease = sign->lease;
 	if (change->zone && strlen(change->zone) >= sizeof(next.zone))

@@ -78,6 +78,8 @@ struct fact_node {
 	bool zone_is_assigned; /* through the API or by --default-zone; else it is that of --zone */
 	bool is_outdated;      /* it will be replaced, so other nodes are preferred for new replicas */
 	bool is_lost;	       /* its machine was deleted. Its daemon clears this if it starts again */
+	uint64_t
+		maintenance_ms; /* when its maintenance began; 0: it is in none, or an older release began it */
 	uint64_t maintenance_ended_ns; /* when that was last seen; 0: never */
 	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
 	struct uuid ask_key;

@@ -45,6 +45,8 @@ char *fact_node_value(const struct fact_node *node)
 	js_set_text(o, "duty", node_duty_name(node->duty == DUTY_MAINTENANCE ? DUTY_CORDONED : node->duty));
 	if (node->duty == DUTY_MAINTENANCE)
 		js_set_bool(o, "in_maintenance", true);
+	if (node->duty == DUTY_MAINTENANCE && node->maintenance_ms)
+		js_set_u64(o, "maintenance_ms", node->maintenance_ms);
 	if (node->zone_is_assigned)
 		js_set_bool(o, "zone_is_assigned", true);
 	if (node->is_outdated)
@@ -404,6 +406,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->is_outdated = js_true(js_get(o, "is_outdated"));
 	n->is_lost = js_true(js_get(o, "is_lost"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
+	(void)!js_u64(js_get(o, "maintenance_ms"), &n->maintenance_ms);
 	(void)!js_u64(js_get(o, "upgraded_ms"), &n->upgraded_ms);
 	(void)!js_u64(js_get(o, "stopping_lease"), &n->stopping_lease);
 	n->volumes_max = limit_member(o, "volumes_max");

@@ -129,6 +129,9 @@ struct schedule_status {
 /* False: the schedule does not cover the volume. */
 bool schedule_status_get(struct schedules *ss, const struct schedule *s, const struct schedule_clock *clock,
 			 const struct scheduled_volume *v, struct schedule_status *out);
+/* The first slot after the last good run on that volume. */
+int64_t schedule_due_s(const struct schedule *s, const struct schedule_clock *clock,
+		       const struct schedule_status *status);
 /* For a schedule that covers no volume: how many it has named or run on, if all of them are gone; else 0. *one is one of them. */
 uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct uuid *one);
 int64_t schedule_now_s(const struct node *n);

@@ -131,6 +131,15 @@ void schedule_run_load(struct node *n, const struct uuid *schedule_id, const str
 				    out);
 }
 
+int64_t schedule_due_s(const struct schedule *s, const struct schedule_clock *clock,
+		       const struct schedule_status *status)
+{
+	const uint64_t from_s =
+		u64_max((uint64_t)status->run.good_slot_s,
+			u64_max((uint64_t)(status->selected_ms / MS_PER_S), (uint64_t)s->since_s));
+	return cron_next(&s->cron, &s->zone, (int64_t)u64_min(from_s, (uint64_t)clock->now_s));
+}
+
 uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct uuid *one)
 {
 	char id[UUID_TEXT_LEN + 1];

@@ -10,11 +10,12 @@
 
 #include <stdio.h>
 
-#define SLOT_S	     5u
-#define SLOTS	     (3600 / SLOT_S)
-#define VOLUMES_MAX  512u /* with a ring of 17 KiB; further ones count only in the node's total */
-#define POOL_STEP_NS (300 * NS_PER_S)
-#define POOL_SAMPLES 288u /* a day */
+#define SLOT_S		 5u
+#define SLOTS		 (3600 / SLOT_S)
+#define VOLUMES_MAX	 512u /* with a ring of 17 KiB; further ones count only in the node's total */
+#define POOL_STEP_NS	 (300 * NS_PER_S)
+#define POOL_SAMPLES	 288u /* a day */
+#define FORECAST_WINDOWS 5u   /* a forecast reaches so many times as far ahead as it has looked back */
 
 enum series { READ_OPS, WRITE_OPS, READ_BYTES, WRITE_BYTES, READ_US, WRITE_US, SERIES };
 static const char *const series_names[SERIES] = {"read_ops",	"write_ops", "read_bytes",
@@ -173,6 +174,47 @@ void api_history_start(struct api *api)
 	list_init(&h->watched);
 	list_init(&h->pools);
 	fiber_spawn_big(node_rt(api->node), "history", history_main, h);
+}
+
+/* ---- the forecast ---- */
+
+/* Between the samples that are `first` and `last` places before the newest. */
+static uint64_t growth_per_day(const struct pool_usage *p, size_t first, size_t last)
+{
+	const size_t from = (p->sample_count - 1 - first) % POOL_SAMPLES,
+		     to = (p->sample_count - 1 - last) % POOL_SAMPLES;
+	const uint64_t grown_bytes =
+		u64_max(p->samples[to].used_bytes, p->samples[from].used_bytes) - p->samples[from].used_bytes;
+	return (uint64_t)((double)grown_bytes / (double)(p->samples[to].ns - p->samples[from].ns) * 86400 *
+			  NS_PER_S);
+}
+
+/* A burst is no trend, so growth counts only as far as each quarter of a window has had it. The whole day may have one quiet quarter. */
+uint64_t history_pool_fills_up(const struct history *h, const struct uuid *pool_id, uint64_t left_bytes)
+{
+	static const struct {
+		size_t quarter_samples, quiet_quarters;
+	} windows[] = {{6, 0}, {24, 0}, {(POOL_SAMPLES - 1) / 4, 1}};
+	const struct pool_usage *p, *found = NULL;
+	if (!h)
+		return 0;
+	list_for_each (p, &h->pools, link)
+		if (uuid_equal(&p->id, pool_id))
+			found = p;
+	for (size_t w = 0;
+	     found && w < ARRAY_COUNT(windows) && 4 * windows[w].quarter_samples < found->sample_count; w++) {
+		const size_t step = windows[w].quarter_samples;
+		const double days_ahead =
+			(double)(FORECAST_WINDOWS * 4 * step * POOL_STEP_NS) / (86400.0 * NS_PER_S);
+		const uint64_t enough = (uint64_t)((double)left_bytes / days_ahead),
+			       whole = growth_per_day(found, 4 * step, 0);
+		size_t quiet = 0;
+		for (size_t q = 0; q < 4; q++)
+			quiet += growth_per_day(found, (q + 1) * step, q * step) <= enough / 2;
+		if (whole > enough && quiet <= windows[w].quiet_quarters)
+			return whole;
+	}
+	return 0;
 }
 
 /* ---- GET /v1/history ---- */

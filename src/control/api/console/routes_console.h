@@ -16,6 +16,8 @@ bool caller_has_session(const struct api *api, const struct api_caller *caller);
 
 /* history.c */
 int history_get(struct call *c);
+/* The bytes a day by which one of this node's pools grows, if that is steady and will soon take `left_bytes`; else 0. `h` may be NULL. */
+uint64_t history_pool_fills_up(const struct history *h, const struct uuid *pool_id, uint64_t left_bytes);
 
 /* what_if.c */
 int node_what_if_get(struct call *c);

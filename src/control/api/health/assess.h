@@ -55,13 +55,11 @@ struct pool_verdicts pools_assess(const struct survey *s, bool all);
 struct js *show_pools_assessed(const struct survey *s, const struct pool_verdicts *pools);
 struct js *show_record_assessed(const struct pool_verdict *pool);
 
-struct node_verdict {
-	enum health health;
-	bool needs_attention;
-};
 /* `pools` is from pools_assess with `all`. Adds the health to `shown`, which is from show_node(), or NULL. */
-struct node_verdict node_assess(const struct survey *s, const struct pool_verdicts *pools,
-				const struct node_info *node, struct js *shown);
+enum health node_assess(const struct survey *s, const struct pool_verdicts *pools,
+			const struct node_info *node, struct js *shown);
+/* All of them, shown. */
+struct js *nodes_assess(const struct survey *s, const struct pool_verdicts *pools);
 
 /* ---- other_volumes.c: local volumes that are not in an open pool of this node ---- */
 

@@ -155,8 +155,8 @@ static bool etcd_lacks_majority(const struct node *n)
 	return cluster.member_count && 2 * answering <= cluster.member_count;
 }
 
-struct node_verdict node_assess(const struct survey *s, const struct pool_verdicts *pools,
-				const struct node_info *node, struct js *shown)
+enum health node_assess(const struct survey *s, const struct pool_verdicts *pools,
+			const struct node_info *node, struct js *shown)
 {
 	const struct node *n = s->api->node;
 	const struct node_report report = survey_node(s, &node->id);
@@ -176,12 +176,9 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 	f.refuses_connections = *limit;
 	f.keeps_restarting = node_facts(n) && facts_keeps_restarting(node_facts(n), &node->id);
 	const struct health_summary summary = health_of_node(&f);
-	struct node_delay own[NODE_DELAYS_MAX];
-	const size_t delay_count = node->is_this ? node_delays(n, NULL, own) : js_length(report.delays);
-	struct js *warnings = machine_warnings(s, &node->id);
-	const bool has_warnings = js_length(warnings) > 0;
 	if (shown) {
-		js_set_also(shown, "warnings", warnings);
+		js_set(shown, "warnings", machine_warnings(s, &node->id));
+		js_set_bool(shown, "keeps_restarting", f.keeps_restarting);
 		struct js *delays = node->is_this ? api_delays(s->api, NULL) : js_array();
 		js_push_all(delays, report.delays);
 		if (node->leads && f.contact == CONTACT_UNREACHABLE && etcd_lacks_majority(n))
@@ -198,7 +195,56 @@ struct node_verdict node_assess(const struct survey *s, const struct pool_verdic
 		js_set_time(shown, "unreachable_since",
 			    f.contact == CONTACT_UNREACHABLE ? survey_unreachable_since(s, &node->id) : 0);
 	}
-	js_free(warnings);
-	return (struct node_verdict){summary.health,
-				     delay_count > 0 || *report.master_key_error || has_warnings};
+	return summary.health;
+}
+
+struct node_list {
+	const struct survey *s;
+	const struct pool_verdicts *pools;
+	struct js *list;
+};
+
+/* From what the pools say now. Their records follow only large changes, and stand in for a pool that says nothing. */
+static uint64_t node_used_bytes(const struct node_list *l, const struct uuid *id)
+{
+	const struct facts *facts = node_facts(l->s->api->node);
+	uint64_t used_bytes = 0;
+	for (size_t i = 0; facts && i < l->pools->count; i++) {
+		const struct pool_verdict *p = &l->pools->of[i];
+		const struct fact_pool *record = p->has_record ? facts_pool(facts, &p->record.id) : NULL;
+		if (!record || !uuid_equal(&record->node_id, id))
+			continue;
+		const struct js *space = js_get(p->report.shown, "space");
+		uint64_t size_bytes = record->size_bytes,
+			 unused_bytes = record->free_bytes + record->unbacked_bytes;
+		if (p->is_own && p->own.has_stats) {
+			size_bytes = p->own.stats.total_bytes;
+			unused_bytes = p->own.stats.free_bytes + p->own.stats.unbacked_bytes;
+		} else if (js_is_object(space)) {
+			size_bytes = document_u64(space, "total_bytes");
+			unused_bytes =
+				document_u64(space, "free_bytes") + document_u64(space, "unbacked_bytes");
+		}
+		used_bytes += size_bytes - u64_min(unused_bytes, size_bytes);
+	}
+	return used_bytes;
+}
+
+static bool node_push(void *ctx, const struct node_info *i)
+{
+	struct node_list *l = ctx;
+	struct js *shown = show_node(i);
+	show_node_space(l->s->api, &i->id, shown);
+	if (js_get(shown, "size_bytes"))
+		js_set_u64(shown, "used_bytes", node_used_bytes(l, &i->id));
+	node_assess(l->s, l->pools, i, shown);
+	js_push(l->list, shown);
+	return true;
+}
+
+struct js *nodes_assess(const struct survey *s, const struct pool_verdicts *pools)
+{
+	struct node_list l = {s, pools, js_array()};
+	node_walk(s->api->node, node_push, &l);
+	return l.list;
 }

@@ -13,13 +13,15 @@
 #define WAITING_GRACE_NS (10 * NS_PER_S) /* from a job's creation */
 
 /* Takes both texts. */
-static void problem_add(struct backup_problems *p, const char *kind, char *message, char *hint)
+static void problem_add(struct backup_problems *p, const char *kind, const char *target, char *message,
+			char *hint)
 {
 	if (p->count++ < LISTED_MAX) {
 		struct js *o = js_object();
 		js_set_text(o, "kind", kind);
 		js_set_text(o, "message", message);
 		js_set_text(o, "hint", hint);
+		js_set_text(o, "target", target);
 		js_push(p->list, o);
 	}
 	free(message);
@@ -37,7 +39,7 @@ static void damage_add(void *ctx, const struct backup_damage *d)
 {
 	const struct problem_search *s = ctx;
 	char id[UUID_TEXT_LEN + 1];
-	problem_add(s->problems, "damaged",
+	problem_add(s->problems, "damaged", d->target,
 		    mem_printf("volume %s has %llu damaged backup%s in target %s", d->volume_name,
 			       (unsigned long long)d->count, d->count == 1 ? "" : "s", d->target),
 		    job_volume_exists(s->api->node, &d->volume_id)
@@ -62,7 +64,7 @@ static bool waiting_add(void *ctx, const struct job *job)
 	char id[UUID_TEXT_LEN + 1];
 	if (job->state == JOB_WAITING && strcmp(job->kind, "backup") == 0 &&
 	    node_wall_distance_ns(s->node, job->created_wall_ns) >= WAITING_GRACE_NS)
-		problem_add(s->problems, "waiting",
+		problem_add(s->problems, "waiting", job->target,
 			    mem_printf("backup %s is waiting: %s", job->subject, job->why.message),
 			    mem_printf("%s%sit retries until 'oxbow job cancel %s'", job->why.hint,
 				       *job->why.hint ? "; " : "", uuid_format(&job->id, id)));
@@ -87,7 +89,7 @@ static void unreadable_add(struct backup_problems *p, const struct node *n, cons
 {
 	const char *verdict =
 		is_one_nodes_fault(n, last) ? "could not be checked in" : "cannot be restored from";
-	problem_add(p, "unreadable",
+	problem_add(p, "unreadable", last->target,
 		    mem_printf("volume %s %s target %s: %s", volume, verdict, last->target,
 			       stored_error_without_target(last->check_error, last->target)),
 		    mem_printf("%s%s'oxbow backup verify --quick --target %s' checks the backups again",
@@ -115,7 +117,7 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	if (is_unreadable)
 		unreadable_add(p, s->api->node, volume, last);
 	if (last->missing_wall_ns)
-		problem_add(p, "missing",
+		problem_add(p, "missing", last->target,
 			    mem_printf("the last backup of volume %s has vanished from target %s, and this "
 				       "cluster did not delete it",
 				       volume, last->target),
@@ -123,14 +125,14 @@ static bool last_add(void *ctx, const struct backup_last *last)
 				       "and back the volume up again",
 				       volume));
 	if (*last->foreign_name)
-		problem_add(p, "foreign",
+		problem_add(p, "foreign", last->target,
 			    mem_printf("backup %s@%s in target %s was made by another cluster, which may run "
 				       "from a copy of this one",
 				       volume, last->foreign_name, last->target),
 			    mem_strdup("stop the copy's backups, and delete those that it made. This ends "
 				       "with the next backup that finds no new ones"));
 	if (is_overdue)
-		problem_add(p, "unchecked",
+		problem_add(p, "unchecked", last->target,
 			    mem_printf("the backups of volume %s in target %s have not been checked for more "
 				       "than a day",
 				       volume, last->target),
@@ -145,7 +147,7 @@ static bool lost_add(void *problems, const char *key, struct js *value)
 	const char *name = strchr(key, '/') + 1, *detail = js_text(value);
 	const bool is_target = strncmp(key, "target/", strlen("target/")) == 0;
 	problem_add(
-		problems, "missing",
+		problems, "missing", NULL,
 		mem_printf("%s %s was lost with the metastore", is_target ? "backup target" : "schedule",
 			   name),
 		is_target ? mem_printf("add it again, with its options: oxbow target add %s %s. To do "
@@ -168,7 +170,7 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 	{
 		if (backup_locks_are_overdue(api->node, d))
 			problem_add(
-				p, "unlocked",
+				p, "unlocked", d->name,
 				mem_printf("not all backups in target %s are locked for its immutable period",
 					   d->name),
 				mem_strdup("a 'check' job renews the locks; see 'oxbow job list --all'"));
@@ -184,7 +186,7 @@ void backup_problems_add_volume(struct backup_problems *p, const struct survey *
 {
 	struct standby_health standby;
 	if (standby_health_get(s, volume, &standby) && standby.verdict)
-		problem_add(p, "standby",
+		problem_add(p, "standby", NULL,
 			    mem_printf("standby %s %s: %s", volume->name, standby.verdict, standby.reason),
 			    mem_strdup(standby.hint));
 	/* Only the primary has the marker. A stopped instant restore is part of the volume's health. */
@@ -192,7 +194,7 @@ void backup_problems_add_volume(struct backup_problems *p, const struct survey *
 	if (!restore || strcmp(restore->state, "stopped") != 0 ||
 	    (strcmp(restore->kind, "restore") != 0 && strcmp(restore->kind, "revert") != 0))
 		return;
-	problem_add(p, "incomplete",
+	problem_add(p, "incomplete", NULL,
 		    mem_printf("volume %s is incomplete and refuses clients, because its %s has stopped: %s",
 			       volume->name, restore->kind, restore->message),
 		    mem_strdup(restore->hint));

@@ -5,7 +5,7 @@
 #include "control/api/health/survey.h"
 
 struct backup_problems {
-	struct js *list; /* the first of them, each {kind, message, hint} */
+	struct js *list; /* the first of them, each {kind, message, hint, target} */
 	uint64_t count;
 	uint64_t
 		checked_wall_ns; /* the oldest of the last checks of volumes that have a good backup; 0: none, or one has failed */

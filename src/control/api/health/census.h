@@ -8,6 +8,7 @@
 #define OXBOW_CONTROL_API_HEALTH_CENSUS_H
 
 #include "control/api/health/assess.h"
+#include "control/conditions/conditions.h"
 
 struct census_entry {
 	struct uuid id;
@@ -22,7 +23,11 @@ struct census_cache {
 	uint64_t taken_ns, changes; /* facts.changes when it began */
 };
 
-/* routes_health.c. Appends each volume to `entries_to`, unless that is NULL. Suspends. */
+/* census_take.c. `s` has asked all nodes for REPORT_BRIEF. Appends each volume to `entries_to`, unless that is NULL. Suspends. */
+struct js *census_of(const struct survey *s, struct census_cache *entries_to);
+/* schedule_findings.c. Suspends. */
+void schedule_findings(struct api *api, struct findings *all);
+/* routes_health.c. With a survey of its own. Suspends. */
 struct js *census_take(struct call *c, struct census_cache *entries_to);
 void census_entry_add(struct census_cache *cache, const struct uuid *id, enum health health);
 

@@ -1,23 +1,18 @@
 /* routes_health.c: the routes that show health: of the cluster, and of its volumes, pools and nodes. */
 #include "control/api/health/assess.h"
-#include "control/api/health/backup_problems.h"
 #include "control/api/health/census.h"
 #include "control/api/health/exposure.h"
 #include "control/api/health/machine.h"
-#include "control/api/notify/notify.h"
+#include "control/api/health/watch.h"
 #include "control/api/routes_balance.h"
 #include "control/api/routes_caps.h"
 #include "control/api/routes_keys.h"
-#include "control/api/routes_schedules.h"
-#include "control/backup/backup_protection.h"
 #include "control/record/document.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
 
-#define PROBLEMS_MAX 20 /* volumes of each health in GET /v1/health/cluster */
-#define CAUSES_MAX   32
 /* From the start of a diagnosis. They leave `why` time for the events, within SURVEY_PROMPT_NS. */
 #define VOLUME_REPLY_NS (3000 * NS_PER_MS)
 #define POOLS_REPLY_NS	(3750 * NS_PER_MS)
@@ -99,8 +94,12 @@ int health_report_get(struct call *c)
 	survey_free(&s);
 	if (strcmp(detail, "none") == 0)
 		return 0;
-	if (!r.is_full && !arg_is_set(c, "ids"))
+	if (!r.is_full && !arg_is_set(c, "ids")) {
+		struct findings own = {js_array(), rt_wall_ns(node_rt(c->api->node))};
 		snapshot_caps_report(c->api->node, NULL, c->result);
+		watch_findings(c->api, &own);
+		js_set(c->result, "findings", own.list);
+	}
 	r.volumes = js_array();
 	js_set(c->result, "volumes", r.volumes);
 	int err =
@@ -404,65 +403,11 @@ int pool_records_list(struct call *c)
 	return 0;
 }
 
-struct node_list {
-	const struct survey *s;
-	const struct pool_verdicts *pools;
-	struct js *list;
-	bool has_unhealthy, needs_attention;
-};
-
-/* From what the pools say now. Their records follow only large changes, and stand in for a pool that says nothing. */
-static uint64_t node_used_bytes(const struct node_list *l, const struct uuid *id)
-{
-	const struct facts *facts = node_facts(l->s->api->node);
-	uint64_t used_bytes = 0;
-	for (size_t i = 0; facts && i < l->pools->count; i++) {
-		const struct pool_verdict *p = &l->pools->of[i];
-		const struct fact_pool *record = p->has_record ? facts_pool(facts, &p->record.id) : NULL;
-		if (!record || !uuid_equal(&record->node_id, id))
-			continue;
-		const struct js *space = js_get(p->report.shown, "space");
-		uint64_t size_bytes = record->size_bytes,
-			 unused_bytes = record->free_bytes + record->unbacked_bytes;
-		if (p->is_own && p->own.has_stats) {
-			size_bytes = p->own.stats.total_bytes;
-			unused_bytes = p->own.stats.free_bytes + p->own.stats.unbacked_bytes;
-		} else if (js_is_object(space)) {
-			size_bytes = document_u64(space, "total_bytes");
-			unused_bytes =
-				document_u64(space, "free_bytes") + document_u64(space, "unbacked_bytes");
-		}
-		used_bytes += size_bytes - u64_min(unused_bytes, size_bytes);
-	}
-	return used_bytes;
-}
-
-static bool node_push(void *ctx, const struct node_info *i)
-{
-	struct node_list *l = ctx;
-	struct js *shown = show_node(i);
-	show_node_space(l->s->api, &i->id, shown);
-	if (js_get(shown, "size_bytes"))
-		js_set_u64(shown, "used_bytes", node_used_bytes(l, &i->id));
-	const struct node_verdict verdict = node_assess(l->s, l->pools, i, shown);
-	l->has_unhealthy |= verdict.health != HEALTH_HEALTHY;
-	l->needs_attention |= verdict.needs_attention;
-	js_push(l->list, shown);
-	return true;
-}
-
-static struct node_list nodes_assess(const struct survey *s, const struct pool_verdicts *pools)
-{
-	struct node_list l = {s, pools, js_array()};
-	node_walk(s->api->node, node_push, &l);
-	return l;
-}
-
 int nodes_list(struct call *c)
 {
 	struct survey s = survey_of_all(c, REPORT_NO_VOLUMES);
 	struct pool_verdicts pools = pools_assess(&s, true);
-	result_list(c, "nodes", nodes_assess(&s, &pools).list);
+	result_list(c, "nodes", nodes_assess(&s, &pools));
 	free(pools.of);
 	survey_free(&s);
 	return 0;
@@ -470,225 +415,12 @@ int nodes_list(struct call *c)
 
 /* ---- the cluster ---- */
 
-struct census {
-	const struct survey *s;
-	uint64_t counts[HEALTH_COUNT], problem_count;
-	struct js *problems[HEALTH_COUNT], *causes;
-	struct backup_problems backups;
-	struct js *imports;
-	uint64_t import_count, healthy_import_count;
-	const struct api *api;
-	uint64_t with_one_replica, without_minimum, without_backup;
-	struct census_cache *entries_to; /* or NULL */
-	bool needs_attention;
-};
-
-/* Counts the volume under the fault that it has in common with others. Returns that one's id; NULL: it has none, or there are too many. */
-static const char *cause_add(struct js *causes, const struct volume_report *volume,
-			     const struct volume_verdict *verdict)
-{
-	const struct shared_cause *shared = &verdict->shared;
-	const char *health = health_name(verdict->health);
-	char id[sizeof(*shared) + 32];
-	snprintf(id, sizeof(id), "%s/%s/%s", shared_fault_name(shared->fault), shared->node, shared->pool);
-	struct js *cause = document_element(causes, "id", id);
-	if (!shared->fault || (!cause && js_length(causes) == CAUSES_MAX))
-		return NULL;
-	if (!cause) {
-		struct health_explanation e;
-		health_shared_explain(shared, &e);
-		cause = js_object();
-		js_set_text(cause, "id", id);
-		js_set_text(cause, "reason", shared_fault_name(shared->fault));
-		js_set_text(cause, "node", shared->node);
-		js_set_text(cause, "pool", shared->pool);
-		js_set_text(cause, "message", e.message);
-		js_set_text(cause, "advice", e.advice);
-		js_set_text(cause, "command", e.command);
-		js_set(cause, "volume_counts", js_object());
-		js_set(cause, "volumes", js_array());
-		js_push(causes, cause);
-	}
-	struct js *counts = js_get(cause, "volume_counts");
-	js_set_u64(cause, "volume_count", document_u64(cause, "volume_count") + 1);
-	js_set_u64(counts, health, document_u64(counts, health) + 1);
-	if (document_u64(counts, health) <= PROBLEMS_MAX) {
-		struct js *entry = js_object();
-		js_set_uuid(entry, "id", &volume->id);
-		js_set_text(entry, "name", volume->name);
-		js_set_text(entry, "health", health);
-		js_push(js_get(cause, "volumes"), entry);
-	}
-	return document_text(cause, "id");
-}
-
-/* Only its client knows whether an import goes on, so it is named without needing attention. */
-static void import_add(struct census *census, const struct volume_report *volume, enum health health)
-{
-	const struct restore_status *restore = volume_as_served(census->s, volume)->restore;
-	if (!restore || strcmp(restore->kind, "import") != 0)
-		return;
-	census->healthy_import_count += health == HEALTH_HEALTHY;
-	if (census->import_count++ >= PROBLEMS_MAX)
-		return;
-	struct js *o = js_object();
-	char *message = mem_printf("volume %s is incomplete and refuses clients: its import has not finished",
-				   volume->name);
-	js_set_text(o, "message", message);
-	js_set_text(o, "hint", restore->hint);
-	js_push(census->imports, o);
-	free(message);
-}
-
-/* What is unprotected by choice or by neglect. It needs no attention. A standby is itself a copy of a backup. */
-static void protection_add(struct census *census, const struct volume_report *volume)
-{
-	const struct facts *facts = node_facts(census->api->node);
-	const struct fact_volume *f = facts ? facts_volume(facts, &volume->id) : NULL;
-	const struct restore_status *restore = volume_as_served(census->s, volume)->restore;
-	if (!facts || (restore && restore->is_standby))
-		return;
-	const uint64_t replicas = f ? u64_or(f->wish.replicas, volume->replica_count) : 1;
-	census->with_one_replica += replicas == 1;
-	census->without_minimum += f && replicas >= AUTOMATIC_REPLICAS_MAX &&
-				   f->wish.min_in_sync < AUTOMATIC_MINIMUM && !f->wish.has_automatic_minimum;
-	census->without_backup += !backup_protection_of(census->api->backups, &volume->id).wall_ns;
-}
-
-static struct js *show_protection(const struct census *census, const struct facts *facts)
-{
-	struct js *o = js_object();
-	js_set_u64(o, "with_one_replica", census->with_one_replica);
-	js_set_u64(o, "without_minimum", census->without_minimum);
-	js_set_u64(o, "without_backup", census->without_backup);
-	js_set_bool(o, "has_safe_defaults", manager_has_safe_defaults(&facts->settings));
-	return o;
-}
-
-/* From the pools' own reports, which are more recent than their records. */
-static struct js *show_capacity(const struct api *api, const struct js *pools)
-{
-	struct pool_free_space *list = mem_zalloc((js_length(pools) + 1) * sizeof(*list));
-	uint64_t free_bytes = 0;
-	for (size_t i = 0; i < js_length(pools); i++) {
-		const struct js *space = js_get(js_at(pools, i), "space");
-		free_bytes += document_u64(space, "free_bytes");
-		list[i].id = document_uuid(js_at(pools, i), "id");
-		list[i].bytes = pool_usable_bytes(document_u64(space, "free_bytes"),
-						  document_u64(space, "reserve_bytes"));
-	}
-	const struct manager_default_capacity capacity =
-		manager_default_capacity(api->manager, list, js_length(pools));
-	free(list);
-	struct js *o = js_object();
-	js_set_u64(o, "free_bytes", free_bytes);
-	js_set_u64(o, "default_replicas", capacity.replicas);
-	js_set_u64(o, "storable_bytes", capacity.storable_bytes);
-	if (capacity.replicas)
-		js_set_u64(o, "provisionable_bytes", capacity.provisionable_bytes);
-	return o;
-}
-
-static void census_add(void *ctx, const struct volume_report *volume)
-{
-	struct census *census = ctx;
-	const struct volume_verdict verdict = volume_assess(census->s, volume, NULL);
-	census->counts[verdict.health]++;
-	if (census->entries_to)
-		census_entry_add(census->entries_to, &volume->id, verdict.health);
-	backup_problems_add_volume(&census->backups, census->s, volume);
-	import_add(census, volume, verdict.health);
-	protection_add(census, volume);
-	census->needs_attention |= verdict.needs_attention;
-	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
-		return;
-	census->problem_count++;
-	const char *cause_id = cause_add(census->causes, volume, &verdict);
-	if (js_length(census->problems[verdict.health]) == PROBLEMS_MAX)
-		return;
-	struct js *problem = js_object();
-	js_set_text(problem, "pool", volume->pool);
-	js_set_uuid(problem, "id", &volume->id);
-	js_set_text(problem, "name", volume->name);
-	if (cause_id)
-		js_set_text(problem, "cause", cause_id);
-	volume_assess(census->s, volume, problem);
-	js_push(census->problems[verdict.health], problem);
-}
-
 struct js *census_take(struct call *c, struct census_cache *entries_to)
 {
-	struct node_meta_info meta;
 	struct survey s = survey_of_all(c, REPORT_BRIEF);
-	struct census census = {.s = &s,
-				.api = c->api,
-				.entries_to = entries_to,
-				.backups.list = js_array(),
-				.imports = js_array(),
-				.causes = js_array()};
-	for (int h = 0; h < HEALTH_COUNT; h++)
-		census.problems[h] = js_array();
-	all_volumes_walk(&s, census_add, &census);
-
-	struct pool_verdicts pools = pools_assess(&s, true);
-	const struct node_list nodes = nodes_assess(&s, &pools);
-	struct js *counts = js_object(), *problems = js_array();
-	bool lacks_metastore = node_meta_look(c->api->node, &meta) && !meta.answers;
-	bool has_fault = lacks_metastore || nodes.has_unhealthy;
-	for (size_t i = 0; i < pools.count; i++) {
-		has_fault |= pools.of[i].summary.health != HEALTH_HEALTHY;
-		census.needs_attention |= pools.of[i].report.has_condition;
-	}
-	census.needs_attention |= nodes.needs_attention;
-	enum health worst = has_fault ? HEALTH_DEGRADED : HEALTH_HEALTHY;
-	for (int h = HEALTH_COUNT - 1; h >= 0; h--) {
-		if (census.counts[h] && h > (int)worst)
-			worst = (enum health)h;
-		js_set_u64(counts, health_name((enum health)h), census.counts[h]);
-		js_push_all(problems, census.problems[h]);
-		js_free(census.problems[h]);
-	}
-	struct js *schedules = show_failing_schedules(c->api);
-	backup_problems_find(&census.backups, c->api);
-	census.needs_attention |= js_length(schedules) > 0 || census.backups.count > 0;
-	struct js *channels = show_failing_channels(c->api);
-	census.needs_attention |= js_length(channels) > 0;
-	struct js *members = show_metastore_members(c->api->node);
-	for (size_t i = 0; i < js_length(members); i++)
-		census.needs_attention |= !js_true(js_get(js_at(members, i), "answers"));
-	const struct node_managed_etcd *managed = node_managed_etcd(c->api->node);
-	census.needs_attention |= managed && managed->lacks_voter();
-	struct js *o = js_object();
-	js_set_text(o, "health", health_name(worst));
-	js_set_bool(o, "needs_attention", has_fault || census.needs_attention);
-	js_set_bool(o, "has_metastore", !lacks_metastore);
-	js_set(o, "metastore_members", members);
-	js_set(o, "volume_counts", counts);
-	js_set_u64(o, "problem_count", census.problem_count);
-	js_set(o, "problems", problems);
-	js_set(o, "causes", census.causes);
-	js_set(o, "failing_schedules", schedules);
-	js_set(o, "failing_channels", channels);
-	js_set_u64(o, "backup_problem_count", census.backups.count);
-	js_set(o, "backup_problems", census.backups.list);
-	js_set_u64(o, "import_count", census.import_count);
-	js_set_u64(o, "healthy_import_count", census.healthy_import_count);
-	js_set(o, "imports", census.imports);
-	if (node_facts(c->api->node))
-		js_set(o, "protection", show_protection(&census, node_facts(c->api->node)));
-	js_set_time(o, "backups_checked", census.backups.checked_wall_ns);
-	js_set(o, "left_out", other_volumes_left_out(&s));
-	js_set(o, "nodes", nodes.list);
-	js_set(o, "pools", show_pools_assessed(&s, &pools));
-	if (node_facts(c->api->node))
-		js_set(o, "capacity", show_capacity(c->api, js_get(o, "pools")));
-	js_set_bool(o, "can_convert_pools",
-		    !lacks_metastore && pool_conversion_is_suggested(c->api->node, js_get(o, "pools")));
-	if (snapshot_caps_report(c->api->node, s.nodes, o))
-		js_set_bool(o, "needs_attention", true);
-	free(pools.of);
+	struct js *health = census_of(&s, entries_to);
 	survey_free(&s);
-	return o;
+	return health;
 }
 
 int health_cluster_get(struct call *c)

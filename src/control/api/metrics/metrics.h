@@ -18,6 +18,7 @@
 #define METRICS(X) \
 	X(BUILD_INFO, "oxbow_build_info", GAUGE, "Always 1; the label is the running version.") \
 	X(READY, "oxbow_ready", GAUGE, "1 if this node is ready: all its pools and volumes are being served.") \
+	X(CLUSTER_CONDITION, "oxbow_cluster_condition", GAUGE, "Always 1; one series for each condition that `oxbow status` shows, with its severity and cause. Every node exports all.") \
 	X(CONDITION, "oxbow_condition", GAUGE, "Always 1; one series for each problem with a node, pool, volume or attachment, labelled with the reason.") \
 	X(FAILED_ATTEMPTS, "oxbow_failed_attempts", GAUGE, "Consecutive failed attempts of an operation that is being retried with backoff.") \
 	X(EVENTS, "oxbow_events_total", COUNTER, "Events logged.") \

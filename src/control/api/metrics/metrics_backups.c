@@ -73,13 +73,9 @@ static void schedule_add(void *ctx, const struct schedule *s)
 		size_t labels = LABELS(c->m, {"schedule", s->name}, {"action", action}, {"volume", v->name},
 				       {"node", node_label(c, v, node)});
 		metric_add(c->m, METRIC_SCHEDULE_FAILURES, labels, (double)status.run.failure_count);
-		uint64_t from_s =
-			u64_max((uint64_t)status.run.good_slot_s,
-				u64_max((uint64_t)(status.selected_ms / MS_PER_S), (uint64_t)s->since_s));
 		if (!s->is_paused)
 			metric_add(c->m, METRIC_SCHEDULE_DUE, labels,
-				   (double)cron_next(&s->cron, &s->zone,
-						     (int64_t)u64_min(from_s, (uint64_t)clock.now_s)));
+				   (double)schedule_due_s(s, &clock, &status));
 		if (s->action == SCHEDULE_BACKUP) /* so that a volume without any backup has the series too */
 			metric_add(c->m, METRIC_BACKUP_LAST_SUCCESS, backup_labels(c, v, s->target), 0);
 		turn_take(&c->shown, 1);

@@ -1,5 +1,5 @@
 /* metrics_health.c: the health of every volume, pool and node of the cluster. Each node exports all of them, so a dead node's are not missing. */
-#include "control/api/health/assess.h"
+#include "control/api/health/census.h"
 #include "control/api/health/machine.h"
 #include "control/api/health/standby_health.h"
 #include "control/api/metrics/metrics.h"
@@ -40,7 +40,7 @@ static void volume_add(void *ctx, const struct volume_report *volume)
 static bool node_add(void *ctx, const struct node_info *info)
 {
 	const struct collect *c = ctx;
-	enum health health = node_assess(c->s, c->pools, info, NULL).health;
+	enum health health = node_assess(c->s, c->pools, info, NULL);
 	metric_add(c->m, METRIC_NODE_HEALTH,
 		   LABELS(c->m, {"node", info->name}, {"health", health_name(health)}), 1);
 	int64_t skew_ms;
@@ -48,6 +48,21 @@ static bool node_add(void *ctx, const struct node_info *info)
 		metric_add(c->m, METRIC_NODE_CLOCK_SKEW, LABELS(c->m, {"node", info->name}),
 			   (double)skew_ms / 1000);
 	return true;
+}
+
+static void conditions_add(const struct survey *s, struct metrics *m)
+{
+	struct js *health = census_of(s, NULL);
+	const struct js *conditions = js_get(health, "conditions");
+	for (size_t i = 0; i < js_length(conditions); i++) {
+		const struct js *c = js_at(conditions, i);
+		metric_add(m, METRIC_CLUSTER_CONDITION,
+			   LABELS(m, {"condition", document_text(c, "name")},
+				  {"severity", document_text(c, "severity")},
+				  {"cause", document_text(c, "cause")}),
+			   1);
+	}
+	js_free(health);
 }
 
 void metrics_collect_health(struct api *api, struct metrics *m)
@@ -69,6 +84,7 @@ void metrics_collect_health(struct api *api, struct metrics *m)
 	}
 	node_walk(api->node, node_add, &c);
 	all_volumes_walk(&s, volume_add, &c);
+	conditions_add(&s, m);
 	metric_add(m, METRIC_MASTER_KEY_LOAD_FAILED, NO_LABELS, *master_keys_error(api->node) != '\0');
 	const struct node_system_disk disk = node_system_disk(api->node);
 	if (disk.total_bytes) {

@@ -22,8 +22,8 @@
 
 /* ---- causes.c ---- */
 
-/* From the answers to GET /v1/health/cluster and /v1/attachments. */
-struct js *causes_find(const struct js *health, const struct js *attachments);
+/* The conditions of GET /v1/health/cluster that need a person. */
+struct js *causes_find(const struct js *health);
 /* For a node without the metastore. `silent` names the nodes that it cannot reach either. */
 struct js *causes_of_outage(const char *node, const char *fault, const char *hint, const char *silent);
 

@@ -1,12 +1,20 @@
 /* messages_fuzz.c: any report, record and outbox gives a bounded queue, and a message with only its own headers. */
 #include "control/api/notify/messages.h"
+#include "control/conditions/conditions.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 {
 	struct js *input = js_load((const char *)data, len_bytes), *timers = NULL;
-	struct js *causes = causes_find(input, input);
+	struct js *health = js_is_object(input) ? js_copy(input) : js_object();
+	struct findings all = {js_array(), UINT64_MAX / 2};
+	health_findings(&all, health);
+	js_push_all(all.list, js_get(input, "findings"));
+	conditions_set(health, &all);
+	struct js *causes = causes_find(health);
+	js_free(all.list);
+	js_free(health);
 	struct js *first = outbox_plan(input, &timers, &(struct outbox_look){causes, "c", 1, 1, 1});
 	struct js *second = outbox_plan(first, &timers, &(struct outbox_look){causes, "c", 1, 2, 2});
 	struct message m = message_compose(input, document_text(input, "name"), second);

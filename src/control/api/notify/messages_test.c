@@ -2,6 +2,7 @@
 #include "control/api/notify/messages.h"
 
 #include "base/test.h"
+#include "control/conditions/conditions.h"
 
 #define WELL	     "{}"
 #define NODE(health) "'nodes':[{'id':'1','name':'a','address':'tcp:192.0.2.1:4420','health':'" health "'}]"
@@ -27,7 +28,12 @@ static struct js *parsed(const char *quoted)
 /* With a delay of 10 s. Returns the number of events so far. */
 static uint64_t live(struct story *s, const char *health_text, unsigned seconds)
 {
-	struct js *health = parsed(health_text), *causes = causes_find(health, NULL);
+	struct js *health = parsed(health_text);
+	struct findings all = {js_array(), s->now_ns};
+	health_findings(&all, health);
+	conditions_set(health, &all);
+	js_free(all.list);
+	struct js *causes = causes_find(health);
 	while (seconds--) {
 		s->now_ns += NS_PER_S;
 		struct js *next = outbox_plan(s->outbox, &s->timers,

@@ -234,11 +234,8 @@ static struct js *cluster_causes(struct api *api, struct js **health)
 	if (!is_sender(api->node))
 		return NULL;
 	*health = own_get(api, "/v1/health/cluster");
-	struct js *attachments = own_get(api, "/v1/attachments");
-	struct js *causes = *health && is_sender(api->node) && !node_is_stopping(api->node)
-				    ? causes_find(*health, attachments)
-				    : NULL;
-	js_free(attachments);
+	struct js *causes =
+		*health && is_sender(api->node) && !node_is_stopping(api->node) ? causes_find(*health) : NULL;
 	return causes;
 }
 
