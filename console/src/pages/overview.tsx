@@ -18,7 +18,8 @@ const CAPACITY_WINDOW_S = 183 * 86400;
 const are = (amount: number) => `${plural(amount, "volume")} ${amount === 1 ? "is" : "are"}`;
 
 function verdictOf(health: ClusterHealth, total: number): [Tone, string, string] {
-  const { conditions: [worst] = [], stopped, volume_counts: counts } = health;
+  const { conditions = [], stopped, volume_counts: counts } = health;
+  const [worst] = conditions;
   if (stopped?.count) {
     const names = stopped.names.toSorted().slice(0, NAMES_SHOWN);
     const which = `${names.join(", ")}${stopped.count > names.length ? ` and ${(stopped.count - names.length).toLocaleString("en")} more` : ""}`;
@@ -30,8 +31,8 @@ function verdictOf(health: ClusterHealth, total: number): [Tone, string, string]
   if (total > counts.healthy) return ["busy", "Your data is available, and being rebuilt", `${are(total - counts.healthy)} short of a replica. Reads and writes are being served.`];
   if (!health.pools.length) return ["info", "Welcome to Oxbow", "Add a pool on the Nodes page, and then create a volume."];
   if (!total) return ["info", "There are no volumes yet", "Create one on the Volumes page."];
-  const withoutBackup = health.protection?.without_backup;
-  if (withoutBackup) return ["info", "Every volume is healthy, but not all are backed up", `${are(withoutBackup)} without a usable backup.`];
+  const noBackup = conditions.find(({ name }) => name === "NoBackup");
+  if (noBackup) return ["info", "Every volume is healthy, but not all are backed up", sentence(noBackup.message)];
   return ["good", "Your data is safe", `${are(total)} healthy and backed up.`];
 }
 

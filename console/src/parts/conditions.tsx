@@ -5,21 +5,21 @@ import { clock, sentence } from "../format";
 import { Command, type Tone } from "./basics";
 import { Icon } from "./icon";
 
-export type Condition = NonNullable<Schemas["ClusterHealth"]["conditions"]>[number];
+type Condition = Schemas["ClusterCondition"];
 
 const TONES: Record<string, Tone> = { advice: "info", planned: "info", error: "bad", critical: "bad" };
 
 export const severityTone = (severity: string) => TONES[severity] ?? "warn";
 
-/** By the first part of a cause. */
-const PAGES: Record<string, string> = { node: "nodes", pool: "nodes", schedule: "protection", target: "protection", backup: "protection", channel: "notifications" };
+/** By cause, or by its first part. */
+const PAGES: Record<string, string> = { node: "nodes", pool: "nodes", schedule: "protection", target: "protection", backups: "protection", channel: "notifications", "unprotected/channel": "notifications", "unprotected/backup": "protection" };
 
 function linkOf({ cause, volume_id, node }: Condition): string | undefined {
-  const page = PAGES[cause.split("/")[0] ?? ""] ?? (volume_id ? `volumes/${volume_id}` : node && "nodes");
+  const page = PAGES[cause] ?? PAGES[cause.split("/")[0] ?? ""] ?? (volume_id ? `volumes/${volume_id}` : node && "nodes");
   return page ? `#/${page}` : undefined;
 }
 
-function Volumes({ condition: { volumes = [], volume_counts = {} } }: { condition: Condition }) {
+function Volumes({ condition: { volumes, volume_counts } }: { condition: Condition }) {
   return (["faulted", "unavailable", "unknown", "degraded", "rebuilding"] as const)
     .filter((state) => volume_counts[state])
     .map((state) => {
@@ -41,7 +41,7 @@ function Volumes({ condition: { volumes = [], volume_counts = {} } }: { conditio
 }
 
 function Row({ condition }: { condition: Condition }) {
-  const { name, severity, since, message, impact, advice, command, details = [], detail_count = 0 } = condition;
+  const { name, severity, since, message, impact, advice, command, details, detail_count } = condition;
   const [tone, href, title] = [severityTone(severity), linkOf(condition), sentence(message).replace(/\.$/, "")];
   return (
     <li class={`problem ${tone}`}>
@@ -50,14 +50,20 @@ function Row({ condition }: { condition: Condition }) {
         <h3>{href ? <a href={href}>{title}</a> : title}</h3>
         {severity !== "advice" && <small>{[severity, since && `since ${clock(since)}`, name].filter(Boolean).join(" · ")}</small>}
         <Volumes condition={condition} />
-        {details.map((detail) => (
-          <p>{sentence(detail.message)}</p>
-        ))}
-        {detail_count > details.length && <p>And {(detail_count - details.length).toLocaleString("en")} more.</p>}
         <p>
           {sentence(impact)} {command ? sentence(advice).replace(/\.$/, ":") : sentence(advice)}
         </p>
         {command && <Command text={command} />}
+        {details.length > 0 && (
+          <ul class="findings" aria-label="With the same cause">
+            {details.map((detail) => (
+              <li>
+                {detail.volume_id ? <a href={`#/volumes/${detail.volume_id}`}>{sentence(detail.message)}</a> : sentence(detail.message)} {detail.name !== name && sentence(detail.hint)}
+              </li>
+            ))}
+            {detail_count > details.length && <li>And {(detail_count - details.length).toLocaleString("en")} more.</li>}
+          </ul>
+        )}
       </div>
     </li>
   );

@@ -43,7 +43,7 @@ export const tests: Tests = {
 
     await c.kill();
     await page.getByRole("heading", { name: /^1 of 2 volumes (has|may have) stopped$/ }).waitFor();
-    const entries = page.getByRole("region", { name: "Needs attention" }).getByRole("listitem");
+    const entries = page.getByRole("region", { name: "Needs attention" }).locator(".problem");
     await entries.getByRole("link", { name: "solo" }).waitFor();
     await until("one entry for one cause", async () => (await entries.count()) === 1);
     assert.doesNotMatch(await entries.innerText(), /node forget/);

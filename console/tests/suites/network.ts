@@ -102,7 +102,7 @@ export const tests: Tests = {
 
     await a.kill();
     await page.getByText(/The latest events of node-a.* cannot be read now/).waitFor();
-    await go(page, "", "Node node-a is unavailable");
+    await go(page, "", "Node node-a is unreachable");
     front.nodes = [b, c];
     // The balancer's last mistakes hit the request that finds out who is logged in.
     await page.route("**/v1/session", (route) => route.fulfill({ status: 502, body: "Bad gateway" }), { times: 2 });
