@@ -106,9 +106,15 @@ int volume_create(struct cli *cli)
 		 is_in_a_cluster(cli))
 		show_remark(cli,
 			    "%s is not replicated: it is unavailable whenever %s is down.\n"
-			    "To replicate it: oxbow volume set %s/%s --replicas 2",
+			    "To replicate it: oxbow volume set %s/%s --replicas auto",
 			    cli->args[0], js_path_text(a.body, "node"), js_path_text(a.body, "pool"),
 			    cli->args[0]);
+	if (replicas >= 3 && js_path_u64(a.body, "mirror.min_in_sync") == 1 &&
+	    !cli->values[OPT_MIN_IN_SYNC] && !js_true(js_path(a.body, "mirror.wish.is_automatic")))
+		show_remark(cli,
+			    "%s accepts writes with only 1 replica in sync.\nTo require 2, as --replicas "
+			    "auto does: oxbow volume set %s --min-in-sync 2",
+			    cli->args[0], cli->args[0]);
 	return answer_done(&a);
 }
 
@@ -161,6 +167,24 @@ static bool layer_follow(struct cli *cli, const struct layers *l)
 	return found;
 }
 
+/* The reply to a deletion has no body that could warn. */
+static void schedules_remark(struct cli *cli, const char *id, const char *name)
+{
+	if (cli->json || cli->quiet)
+		return;
+	struct answer a = daemon_get_any(cli, "/v1/schedules", "", "");
+	const struct js *schedules = js_get(a.body, "schedules");
+	for (size_t i = 0; i < js_length(schedules); i++) {
+		const struct js *s = js_at(schedules, i);
+		if (js_find(js_get(s, "volumes"), "id", id) && !js_true(js_get(s, "all_volumes")))
+			show_remark(cli,
+				    "Schedule %s lists this volume, and will not cover a new one named "
+				    "%s.\nTo cover a new one: oxbow volume label %s schedule/%s",
+				    js_path_text(s, "name"), name, name, js_path_text(s, "name"));
+	}
+	answer_free(&a);
+}
+
 int volume_delete(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -179,6 +203,7 @@ int volume_delete(struct cli *cli)
 			      js_path_text(found.body, "name"), answer_size(&found, "size_bytes"), count);
 	if (agreed && is_known && cli->values[OPT_WAIT])
 		layers = layers_of(cli, &found);
+	char *name = agreed ? mem_strdup(js_path_text(found.body, "name")) : NULL;
 	answer_free(&found);
 	if (!agreed)
 		return EXIT_FAILED;
@@ -191,6 +216,8 @@ int volume_delete(struct cli *cli)
 	show_done(cli, &a, "volume %s deleted", cli->args[0]);
 	if (has_undo)
 		undo_tell(cli, strchr(cli->args[0], '/') ? id : cli->args[0], false);
+	schedules_remark(cli, id, *name ? name : cli->args[0]);
+	free(name);
 	return answer_done(&a);
 }
 

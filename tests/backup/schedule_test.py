@@ -179,7 +179,62 @@ def any_node_runs_a_schedule_on_all_primaries_and_an_offline_node_is_named():
             expect(names == [made["db"]["last_made"]], f"{volume} has {names}")
 
 
+def a_volume_that_takes_a_listed_volumes_name_is_told_how_to_join_the_schedule():
+    def mend_of(*words):
+        return re.findall(r"schedule s does not cover .*: oxbow (.*)", node.text(*words))
+
+    with clusters.cluster(alive=True) as (directory, (first, node, _)):
+        first.cli("cluster", "set", "--safe-defaults")
+        small = ("--size", "1M")
+        for name in ("db", "wal"):
+            first.cli("volume", "create", name, *small)
+        first.cli("volume", "create", "solo", *small, "--pool", "p0")
+        first.cli("schedule", "create", "s", *NEVER, "--snapshot", "--volume", "db,wal,solo", "--keep-last", "1")
+        wait_until(lambda: node.oxbow("schedule", "list")["schedules"], "the schedule")
+        expect(not mend_of("volume", "create", "other", *small) and not mend_of("volume", "rename", "db", "db-old"), "a false warning")
+        expect("Schedule" not in node.text("volume", "delete", "other", "--yes"), "a false remark")
+        mend = ["volume label db schedule/s"]
+        expect(mend_of("volume", "create", "db", *small) == mend, "create")
+        expect("oxbow volume label db-old schedule/s" in node.text("volume", "delete", "db-old", "--yes"), "delete")
+        expect(mend_of("volume", "rename", "db", "db-old") == ["volume label db-old schedule/s"], "a name that it got later")
+        node.cli("volume", "delete", "db-old", "--yes")
+        gone = node.oxbow("trash", "list")["entries"][0]["id"]
+        expect(mend_of("volume", "undelete", gone, "db") == mend, "undelete")
+        node.cli("snapshot", "create", "db", "x")
+        node.cli("volume", "rename", "db", "spare")
+        expect(mend_of("volume", "clone", "spare@x", "db") == mend, "clone")
+        node.cli("volume", "delete", "db", "--yes")
+        pathlib.Path(directory, "image").write_bytes(b"x" * MIB)
+        expect(mend_of("volume", "import", f"{directory}/image", "db") == mend, "import")
+        node.cli("target", "add", "t", f"{directory}/t")
+        node.cli("backup", "create", "spare", "b", "--wait")
+        node.cli("volume", "delete", "db", "--yes")
+        expect(mend_of("backup", "restore", "spare", "db", "--wait") == mend, "restore")
+        expect(mend_of("schedule", "list") == mend, "the list")
+        node.cli(*mend[0].split())
+        expect(not mend_of("schedule", "list"), "the warning stays")
+        expect(set(run(node, "s")) == {"db", "wal", "p0/solo"}, "the command does not mend it")
+
+        node.cli("volume", "delete", "wal", "--yes")
+        expect(not mend_of("volume", "undelete", "wal"), "it is the listed volume")
+        first.cli("volume", "rename", "solo", "solo-old")
+        expect(not mend_of("volume", "create", "solo", *small, "--pool", "p1"), "another pool's volume")
+        expect("oxbow volume label p0/solo schedule/s" in first.text("volume", "create", "solo", *small, "--pool", "p0"), "a local volume")
+        wait_until(lambda: mend_of("schedule", "list") == ["volume label p0/solo schedule/s"], "another node's local volume in the list")
+        node.cli("schedule", "update", "s", "--volume", "wal")
+        expect(not mend_of("volume", "create", "db-old", *small), "a name that is no longer listed")
+
+        # A restored volume joins the list without a name, as if an older release had listed it.
+        node.cli("backup", "create", "wal", "b", "--wait")
+        node.cli("volume", "rename", "wal", "wal-old")
+        expect(not mend_of("backup", "restore", "wal", "wal", "--wait"), "it has not joined")
+        node.cli("volume", "rename", "wal", "log")
+        node.cli("volume", "delete", "log", "--yes")
+        expect(mend_of("volume", "create", "log", *small) == ["volume label log schedule/s"], "an entry that had no name")
+
+
 TESTS = (
+    a_volume_that_takes_a_listed_volumes_name_is_told_how_to_join_the_schedule,
     snapshots_follow_labels_and_retention_deletes_only_the_schedules_own,
     times_are_in_the_zone_and_mistakes_are_named,
     backups_expire_and_a_failing_schedule_shows_in_status_and_metrics_until_it_recovers,

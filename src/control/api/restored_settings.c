@@ -125,7 +125,7 @@ static void placement_warn(struct call *c, const struct job *job, const struct b
 		else if (!f && was->is_longhorns && domains_count(facts, SPREAD_NODE) > 1)
 			result_warn(c,
 				    "%s is not replicated: Longhorn's backups have no replica count. "
-				    "Once it is complete: oxbow volume set %s --replicas 2",
+				    "Once it is complete: oxbow volume set %s --replicas auto",
 				    name, name);
 	}
 	if (!f)
@@ -236,6 +236,16 @@ static void coverage_add(void *ctx, const struct schedule *s)
 	coverage->is_backed_up |= s->action == SCHEDULE_BACKUP;
 }
 
+/* It may have the name of a scheduled volume that is not its original. */
+static void restored_name_warn(struct call *c, const struct uuid *id, const char *name)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct node_volume v;
+	struct node_why why;
+	if (node_volume_get(c->api->node, uuid_format(id, text), &v, &why) == 0)
+		scheduled_name_warn(c, id, v.is_mirrored ? "" : v.pool_name, name);
+}
+
 void restored_schedules_join(struct call *c, const struct job *job)
 {
 	struct node *n = c->api->node;
@@ -279,6 +289,8 @@ void restored_schedules_join(struct call *c, const struct job *job)
 		 text_has_prefix_any_case(document_text(job->spec, "origin"), "schedule/"))
 		result_warn(c, "no schedule backs %s up, and one did its original. See 'oxbow schedule list'",
 			    name);
+	if (!missing.len_bytes)
+		restored_name_warn(c, &heir.id, name);
 	if (was.lacks_schedules)
 		result_warn(c,
 			    "the backup could not name all schedules of the original of %s. See "

@@ -195,6 +195,32 @@ void schedules_walk(struct api *api, void (*fn)(void *ctx, const struct schedule
 	js_free(names);
 }
 
+static void name_taker_warn(void *ctx, const struct schedule *s, const struct scheduled_volume *v)
+{
+	struct call *c = ctx;
+	if (js_length(js_get(c->result, "warnings")) >= 2 * WARNINGS_MAX)
+		return;
+	result_warn(c,
+		    "schedule %s does not cover %s: it lists an earlier volume of that name. To cover this "
+		    "one: oxbow volume label %s " SCHEDULE_LABEL_PREFIX "%s",
+		    s->name, v->name, v->name, s->name);
+}
+
+void scheduled_name_warn(struct call *c, const struct uuid *id, const char *pool, const char *name)
+{
+	struct scheduled_volume v = {.id = *id, .is_replicated = !*pool};
+	snprintf(v.name, sizeof(v.name), "%s%s%s", pool, *pool ? "/" : "", name);
+	schedule_name_takers_walk(c->api->node, &v, name_taker_warn, c);
+}
+
+void scheduled_result_warn(struct call *c)
+{
+	const struct uuid id = document_uuid(c->result, "id");
+	const bool is_replicated = js_is_object(js_get(c->result, "mirror"));
+	scheduled_name_warn(c, &id, is_replicated ? "" : document_text(c->result, "pool"),
+			    document_text(c->result, "name"));
+}
+
 static void schedule_push(void *ctx, const struct schedule *s)
 {
 	const struct report *r = ctx;
@@ -268,6 +294,7 @@ int schedules_list(struct call *c)
 	result_list(c, "schedules", show_schedules(c->api, &c->shown));
 	js_set(c->result, "warnings", js_array());
 	unknown_schedules_warn(c);
+	schedule_name_takers_walk(c->api->node, NULL, name_taker_warn, c);
 	return 0;
 }
 

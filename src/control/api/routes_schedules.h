@@ -18,6 +18,11 @@ struct js *show_failing_schedules(struct api *api);
 /* The schedule that made the snapshot; NULL: none did, or it was renamed. */
 const char *snapshot_schedule_name(const struct snapshot_info *snapshot, char out[POOL_NAME_MAX + 1]);
 
+/* Warns of each schedule that lists an earlier volume of this name, and does not cover this one. `pool` is "" if it is replicated. */
+void scheduled_name_warn(struct call *c, const struct uuid *id, const char *pool, const char *name);
+/* The same for the volume that is the call's result. */
+void scheduled_result_warn(struct call *c);
+
 /* Each schedule, sorted by name. `fn` may suspend. */
 void schedules_walk(struct api *api, void (*fn)(void *ctx, const struct schedule *s), void *ctx);
 

@@ -6,6 +6,7 @@
 #include "control/api/routes_transfer.h"
 
 #include "base/base64.h"
+#include "control/api/routes_schedules.h"
 #include "control/api/repeated_creation.h"
 #include "control/api/routes_restore.h"
 #include "control/cluster/cluster.h"
@@ -159,6 +160,7 @@ int imports_create(struct call *c)
 		return err;
 	repeated_creation_warn(c, &differences);
 	namesakes_warn(c, false);
+	scheduled_result_warn(c);
 	restored_volume_warn(c, &volume.spec.id);
 	return 0;
 }

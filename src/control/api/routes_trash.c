@@ -2,6 +2,7 @@
 #include "control/api/routes_trash.h"
 
 #include "control/api/placement_warnings.h"
+#include "control/api/routes_schedules.h"
 #include "control/volume/trash.h"
 
 static struct elsewhere *nodes_with_trash(const struct node *n)
@@ -150,6 +151,7 @@ int trash_undelete_post(struct call *c)
 	if (!node_facts(n) || !facts_volume(node_facts(n), &v.info.id))
 		inventory_await(n, &v.pool_id, &v.info.id);
 	c->result = show_volume(c->api, &v);
+	scheduled_result_warn(c);
 	size_warn(c, &v, v.info.size_bytes);
 	return 0;
 }

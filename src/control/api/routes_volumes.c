@@ -6,6 +6,7 @@
 #include "control/api/routes_groups.h"
 #include "control/api/routes_keys.h"
 #include "control/api/routes_restore.h"
+#include "control/api/routes_schedules.h"
 #include "control/backup/backup_history.h"
 #include "control/api/routes_usage.h"
 #include "control/api/salvage_hosts.h"
@@ -228,6 +229,7 @@ int volumes_create(struct call *c)
 	result_created(c, created, show_volume(c->api, &v));
 	repeated_creation_warn(c, &differences);
 	namesakes_warn(c, arg_bool(c, "all"));
+	scheduled_result_warn(c);
 	encryption_warn(c, &v);
 	move_obstacle_warn(c, &v);
 	size_warn(c, &v, v.info.size_bytes);
@@ -254,6 +256,7 @@ int snapshot_clone(struct call *c)
 		inventory_await(c->api->node, &v.pool_id, &spec.id);
 	result_created(c, created, show_volume(c->api, &v));
 	namesakes_warn(c, false);
+	scheduled_result_warn(c);
 	if (!created && arg_bool(c, "full_copy") && v.info.is_clone && !v.info.is_flattening)
 		result_warn(
 			c,
@@ -277,11 +280,15 @@ int volume_patch(struct call *c)
 {
 	struct node_volume v;
 	uint64_t size_bytes = arg_number(c, "size_bytes", 0);
+	if (arg_is_set(c, "name"))
+		schedules_name_keep(c->api->node, param(c, 0));
 	int err = manager_volume_change(c->api->manager, param(c, 0), arg_text_or_null(c, "name"), size_bytes,
 					&v, &c->why);
 	err = volume_result(c, err, &v);
-	if (!err && arg_is_set(c, "name"))
+	if (!err && arg_is_set(c, "name")) {
 		namesakes_warn(c, false);
+		scheduled_result_warn(c);
+	}
 	if (!err && size_bytes)
 		size_warn(c, &v, size_bytes);
 	return err;
@@ -316,9 +323,11 @@ int volume_delete_call(struct call *c)
 		err = backed_up_volume_refuse(c, param(c, 0));
 	if (!err)
 		err = history_note_deletion(n, param(c, 0), &c->why);
-	if (!err)
-		restore_delete_prepare(c->api->restores, param(c, 0));
-	return result_none(c, err ? err : node_volume_dispose(n, param(c, 0), &how, &c->why));
+	if (err)
+		return result_none(c, err);
+	schedules_name_keep(n, param(c, 0));
+	restore_delete_prepare(c->api->restores, param(c, 0));
+	return result_none(c, node_volume_dispose(n, param(c, 0), &how, &c->why));
 }
 
 int volume_flatten_post(struct call *c)

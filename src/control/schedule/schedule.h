@@ -10,6 +10,7 @@
  *
  *     schedule_change.c    creating, changing and deleting
  *     schedule_volumes.c   which volumes a schedule covers, and how it is doing on each
+ *     schedule_names.c     volumes that have taken the name of one that a schedule lists
  *     scheduler.c          finding what is due
  *     schedule_action.c    one run on one volume
  *     schedule_group.c     the group snapshots that the runs of a slot share
@@ -95,8 +96,8 @@ OX_CHECKED int schedules_inherit(struct schedules *ss, const struct schedule_hei
 
 struct scheduled_volume {
 	struct uuid id;
-	struct uuid node_id;		  /* that serves it */
-	char name[2 * POOL_NAME_MAX + 2]; /* POOL/NAME of a local one */
+	struct uuid node_id; /* that serves it */
+	char name[SCHEDULE_VOLUME_NAME_SIZE];
 	int64_t created_ms;
 	bool is_replicated, is_encrypted;
 	bool is_served; /* false: its pool is not open */
@@ -132,5 +133,19 @@ bool schedule_status_get(struct schedules *ss, const struct schedule *s, const s
 /* For a schedule that covers no volume: how many it has named or run on, if all of them are gone; else 0. *one is one of them. */
 uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct uuid *one);
 int64_t schedule_now_s(const struct node *n);
+
+/* ---- schedule_names.c ---- */
+
+/* Before a volume is renamed or deleted: the schedules that list it store its name. Without the metastore they do not. */
+void schedules_name_keep(struct node *n, const char *volume_ref);
+/*
+ * Calls `fn` for each schedule, paused ones too, and each volume that it does not cover although that has a name which a listed volume has lost.
+ * `only`: of this volume, or NULL for all. The label schedule/NAME mends it; listing the schedule's volumes again makes it forget the name.
+ * Does not suspend, nor may `fn`.
+ */
+void schedule_name_takers_walk(struct node *n, const struct scheduled_volume *only,
+			       void (*fn)(void *ctx, const struct schedule *s,
+					  const struct scheduled_volume *v),
+			       void *ctx);
 
 #endif

@@ -206,8 +206,10 @@ static int reference_resolve(struct node *n, const char *ref, struct scheduled_v
 	struct uuid id = {0};
 	size_t count, matches = 0;
 	int err = volume_resolve(n, ref, &v, why);
-	if (!err)
+	if (!err) {
 		*out = (struct scheduled_volume){.id = v.id, .is_replicated = v.ops->is_cluster_wide};
+		snprintf(out->name, sizeof(out->name), "%s", out->is_replicated ? v.name : v.full_name);
+	}
 	if (err != OXE_NOENT && err != OXE_NOTREADY)
 		return err;
 	bool is_id = uuid_parse(ref, &id) == 0;
@@ -292,9 +294,11 @@ static int selection_apply(struct node *n, const struct schedule_spec *spec, con
 			return why_set(why, OXE_INVAL,
 				       "\"%.140s\" is a local volume, so it has no replicas to compare", ref);
 		const struct schedule_volume *before = listed(was, &v.id);
-		if (!listed(s, &v.id))
-			s->volumes[s->volume_count++] =
-				before ? *before : (struct schedule_volume){v.id, now_ms(n)};
+		if (listed(s, &v.id))
+			continue;
+		struct schedule_volume *entry = &s->volumes[s->volume_count++];
+		*entry = (struct schedule_volume){v.id, before ? before->since_ms : now_ms(n)};
+		memcpy(entry->name, v.name, sizeof(entry->name));
 	}
 	return 0;
 }
@@ -358,6 +362,8 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		*how = CREATION_DIFFERS;
 		err = 0;
 	}
+	for (uint32_t i = 0; is_repeat && i < s->volume_count; i++) /* names are no settings */
+		s->volumes[i] = *(listed(was, &s->volumes[i].id) ?: &s->volumes[i]);
 	if (!err && s->is_group && (spec->is_group || spec->action))
 		err = schedule_group_check(n, s, why);
 	if (err)

@@ -22,6 +22,8 @@ void schedule_run_load(struct node *n, const struct uuid *schedule_id, const str
 		       struct schedule_run *out);
 /* False: this node does not serve it, or no schedule applies to it. Does not suspend. */
 bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);
+/* Of any node. False: it is gone, or no schedule applies to it. Does not suspend. */
+bool scheduled_volume_find(struct node *n, const struct uuid *id, struct scheduled_volume *out);
 /* Does what is due on the volume, if anything. Its outcome is in the record; without the metastore it stays due. Suspends.
  * A backup that is stuck is left to its job, and stays due. */
 void schedule_volume_run(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id,

@@ -75,10 +75,20 @@ struct js *schedule_encode(const struct schedule *s)
 		struct js *volume = js_object();
 		js_set_uuid(volume, "id", &s->volumes[i].id);
 		time_set(volume, "since_ms", s->volumes[i].since_ms);
+		if (*s->volumes[i].name)
+			js_set_text(volume, "name", s->volumes[i].name);
+		if (*s->volumes[i].later_name)
+			js_set_text(volume, "later_name", s->volumes[i].later_name);
 		js_push(volumes, volume);
 	}
 	js_set(o, "volumes", volumes);
 	return o;
+}
+
+/* One that does not fit is no volume's. */
+static void name_take(char to[SCHEDULE_VOLUME_NAME_SIZE], const char *name)
+{
+	snprintf(to, SCHEDULE_VOLUME_NAME_SIZE, "%s", strlen(name) < SCHEDULE_VOLUME_NAME_SIZE ? name : "");
 }
 
 int schedule_decode(const char *name, const struct js *value, uint64_t revision, struct schedule *out)
@@ -118,8 +128,10 @@ int schedule_decode(const char *name, const struct js *value, uint64_t revision,
 			return OXE_CORRUPT; /* as 0 it could delete what that rule keeps */
 	for (; out->volume_count < js_length(volumes); out->volume_count++) {
 		const struct js *volume = js_at(volumes, out->volume_count);
-		out->volumes[out->volume_count] =
-			(struct schedule_volume){document_uuid(volume, "id"), time_ms_of(volume, "since_ms")};
+		struct schedule_volume *v = &out->volumes[out->volume_count];
+		*v = (struct schedule_volume){document_uuid(volume, "id"), time_ms_of(volume, "since_ms")};
+		name_take(v->name, document_text(volume, "name"));
+		name_take(v->later_name, document_text(volume, "later_name"));
 	}
 	return 0;
 }

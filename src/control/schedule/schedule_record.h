@@ -13,11 +13,12 @@
 #include "control/record/labels.h"
 #include "control/schedule/retention.h"
 
-#define SCHEDULE_NAME_MAX	46u /* leaves space for the time in the name of a snapshot */
-#define SCHEDULE_VOLUMES_MAX	100u
-#define SCHEDULE_PARALLEL_MAX	16u
-#define SCHEDULE_VERIFY_PERCENT 3u /* by default: nightly runs read everything in about a month */
-#define SCHEDULE_SPANS_MAX	8u
+#define SCHEDULE_NAME_MAX	  46u /* leaves space for the time in the name of a snapshot */
+#define SCHEDULE_VOLUMES_MAX	  100u
+#define SCHEDULE_VOLUME_NAME_SIZE (2 * POOL_NAME_MAX + 2) /* POOL/NAME of a local one */
+#define SCHEDULE_PARALLEL_MAX	  16u
+#define SCHEDULE_VERIFY_PERCENT	  3u /* by default: nightly runs read everything in about a month */
+#define SCHEDULE_SPANS_MAX	  8u
 /* Clocks that differ by less are taken to be about right. */
 #define SCHEDULE_SKEW_S S_PER_HOUR
 
@@ -55,6 +56,8 @@ struct schedule {
 	struct schedule_volume {
 		struct uuid id;
 		int64_t since_ms;
+		/* When it was listed, and before it was last renamed or deleted. "": not known; older releases drop both. */
+		char name[SCHEDULE_VOLUME_NAME_SIZE], later_name[SCHEDULE_VOLUME_NAME_SIZE];
 	} volumes[SCHEDULE_VOLUMES_MAX];
 };
 

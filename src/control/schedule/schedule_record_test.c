@@ -4,6 +4,8 @@
 #include "base/prng.h"
 #include "base/test.h"
 
+#include <stdio.h>
+
 #define START_S 1800000000 /* a whole minute */
 
 static struct schedule s = {.id = {{1}}, .name = "nightly", .since_s = START_S};
@@ -40,6 +42,23 @@ TEST(with_more_outages_than_spans_no_slot_runs_twice_and_a_corrected_clock_runs_
 		if (i % 50 == 10)
 			CHECK(runs_at(1000000 + (int64_t)i, &run));
 	}
+}
+
+TEST(the_names_of_listed_volumes_are_stored_and_a_record_without_them_opens)
+{
+	static struct schedule read;
+	char message[CRON_MESSAGE_SIZE];
+	CHECK_OK(cron_parse("* * * * *", &s.cron, message));
+	s.parallel = 1;
+	s.volume_count = 2;
+	s.volumes[0] = (struct schedule_volume){{{2}}, 5, "p/db", "db-old"};
+	s.volumes[1] = (struct schedule_volume){{{3}}, 6};
+	snprintf(s.zone.name, sizeof(s.zone.name), "UTC");
+	struct js *value = schedule_encode(&s);
+	CHECK_EQ(js_length(js_at(js_get(value, "volumes"), 1)), 2);
+	CHECK_OK(schedule_decode("nightly", value, 1, &read));
+	CHECK(memcmp(read.volumes, s.volumes, sizeof(s.volumes)) == 0);
+	js_free(value);
 }
 
 /* Another id would orphan every snapshot that is stored. */

@@ -24,8 +24,11 @@ static bool volume_add(struct node *n, const struct schedule_heir *heir, struct 
 			   (is_listed || tags_cover(heir->schedules, s->name));
 	if (place_of(s, &heir->id) < s->volume_count || !(replaces || joins))
 		return false;
-	s->volumes[replaces ? original : s->volume_count++] =
-		(struct schedule_volume){heir->id, (int64_t)(rt_wall_ns(node_rt(n)) / NS_PER_MS)};
+	if (!replaces)
+		s->volumes[s->volume_count++] = (struct schedule_volume){0};
+	struct schedule_volume *entry = &s->volumes[replaces ? original : s->volume_count - 1];
+	entry->id = heir->id;
+	entry->since_ms = (int64_t)(rt_wall_ns(node_rt(n)) / NS_PER_MS);
 	return true;
 }
 

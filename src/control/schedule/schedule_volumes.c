@@ -71,6 +71,20 @@ static bool listed_describe(struct node *n, const struct fact_local *local, stru
 	return true;
 }
 
+bool scheduled_volume_find(struct node *n, const struct uuid *id, struct scheduled_volume *out)
+{
+	const struct fact_volume *f = facts_volume(node_facts(n), id);
+	const struct fact_pool *pool;
+	if (f)
+		return replicated_describe(f, out);
+	list_for_each (pool, &node_facts(n)->pools, link) {
+		const struct fact_local *local = facts_local(node_facts(n), &pool->id, id);
+		if (local && listed_describe(n, local, out))
+			return true;
+	}
+	return scheduled_volume_here(n, id, out);
+}
+
 struct scheduled_volume *scheduled_volumes(struct node *n, bool only_here, size_t *count)
 {
 	const struct facts *facts = node_facts(n);
