@@ -5,7 +5,8 @@
 
 #include <strings.h>
 
-#define DURATION_MAX_S (UINT64_C(3650) * 86400)
+#define DURATION_MAX_S	      (UINT64_C(3650) * 86400)
+#define ADD_CHECKSUMS_AFTER_S 86400u /* the default */
 
 static void duration_add(struct text *t, uint64_t seconds)
 {
@@ -54,6 +55,13 @@ static void checksums_add(struct text *t, const struct js *settings)
 	text_add(t, " after every node is upgraded");
 }
 
+/* Every pool of format 4 has checksums. A setting that somebody has changed is shown all the same. */
+static bool checksums_matter(const struct js *settings)
+{
+	return js_path_u64(settings, "pool_format") < 4 || !js_true(js_get(settings, "add_checksums")) ||
+	       js_path_u64(settings, "add_checksums_after_s") != ADD_CHECKSUMS_AFTER_S;
+}
+
 static void rebalance_add(struct text *t, const struct js *settings)
 {
 	text_printf(t, "automatic rebalancing: %s", js_true(js_get(settings, "rebalance")) ? "on" : "off");
@@ -91,8 +99,10 @@ int cluster_settings(struct cli *cli)
 	text_add(&t, "\n");
 	scrubs_add(&t, a.body);
 	text_add(&t, "\n");
-	checksums_add(&t, a.body);
-	text_add(&t, "\n");
+	if (checksums_matter(a.body)) {
+		checksums_add(&t, a.body);
+		text_add(&t, "\n");
+	}
 	rebalance_add(&t, a.body);
 	background_add(&t, a.body);
 	trash_add(&t, a.body);

@@ -2,6 +2,7 @@
 #include "health_output.h"
 #include "oxbow_verbs.h"
 
+#include <stdio.h>
 #include <unistd.h>
 
 #define PAUSE_MS   100u
@@ -47,6 +48,15 @@ static struct answer check_wait(struct cli *cli, const char *node_id)
 	}
 }
 
+/* For fail(), which ends the program. */
+static const char *staying_hint(const char *name, const char *hint)
+{
+	static char text[1024];
+	snprintf(text, sizeof(text), "%s stays in maintenance until you run 'oxbow node uncordon %s'%s%s",
+		 name, name, *hint ? ". To go on instead: " : "", hint);
+	return text;
+}
+
 int node_maintenance(struct cli *cli)
 {
 	if (cli->values[OPT_CANCEL])
@@ -60,8 +70,8 @@ int node_maintenance(struct cli *cli)
 	const struct js *node = js_path(check.body, "nodes.0"), *obstacles = js_get(node, "obstacles");
 	if (!node && waits)
 		fail(EXIT_FAILED,
-		     "run this command on a node that is already upgraded, or with the 'oxbow' of this "
-		     "oxbowd's release",
+		     staying_hint(name, "run this command on a node that is already upgraded, or with the "
+					"'oxbow' of this oxbowd's release"),
 		     "node %s is in maintenance, but this oxbowd is too old to say whether it can be "
 		     "rebooted",
 		     name);
@@ -80,8 +90,8 @@ int node_maintenance(struct cli *cli)
 			show_remark(cli, "hint: %s", js_path_text(o, "hint"));
 	}
 	if (has_failed)
-		fail(EXIT_FAILED, js_path_text(obstacles, "0.hint"), "node %s is in maintenance, but %s",
-		     name, js_path_text(obstacles, "0.message"));
+		fail(EXIT_FAILED, staying_hint(name, js_path_text(obstacles, "0.hint")),
+		     "node %s is in maintenance, but %s", name, js_path_text(obstacles, "0.message"));
 	show_done(cli, &a, "node %s is in maintenance: %s", name,
 		  !waits ? "its primaries are moving away, and its replicas stay"
 		  : has_clients

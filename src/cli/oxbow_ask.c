@@ -200,7 +200,15 @@ char *path_absolute(const char *path)
 static uint64_t size_option(const struct cli *cli, const char *text)
 {
 	struct quantity_form form = {QUANTITY_SIZE, 0, INT64_MAX};
-	return u64_align_up(quantity_value(cli, text, "--size", form), 4096);
+	const uint64_t bytes = quantity_value(cli, text, "--size", form),
+		       rounded_bytes = u64_align_up(bytes, 4096);
+	/* Scripts give exact numbers of bytes. One that is so small and so odd has lost its unit. */
+	if (!text[strspn(text, "0123456789")] && bytes != rounded_bytes && bytes < MiB)
+		show_remark(cli,
+			    "--size: %s has no unit, so it means bytes, and is rounded up to %llu KiB. For "
+			    "MiB or GiB, write %sM or %sG.",
+			    text, (unsigned long long)(rounded_bytes / KiB), text, text);
+	return rounded_bytes;
 }
 
 void body_set_size(struct cli *cli, struct js *body)

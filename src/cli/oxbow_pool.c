@@ -115,6 +115,12 @@ static void pool_complete(struct js *pool)
 {
 	struct js *space = js_get(pool, "space"), *record = js_get(pool, "record");
 	js_set_text(pool, "health", health_of(pool));
+	if (js_is_object(space)) { /* with metadata and the journal, as a node's */
+		const uint64_t total_bytes = js_path_u64(space, "total_bytes");
+		const uint64_t unused_bytes =
+			js_path_u64(space, "free_bytes") + js_path_u64(space, "unbacked_bytes");
+		js_set_u64(space, "used_bytes", total_bytes - u64_min(unused_bytes, total_bytes));
+	}
 	if (space || !record)
 		return;
 	space = js_object();
@@ -130,11 +136,12 @@ void pools_table(const struct cli *cli, struct answer *answer)
 						{"NODE", "node", COLUMN_TEXT},
 						{"HEALTH", "health", COLUMN_TEXT},
 						{"SIZE", "space.total_bytes", COLUMN_SIZE},
-						{"USED", "space.data_bytes", COLUMN_SIZE},
+						{"USED", "space.used_bytes", COLUMN_SIZE},
 						{"FREE", "space.free_bytes", COLUMN_SIZE},
 						{"PROVISIONED", "provisioned_bytes", COLUMN_SIZE},
 						{"REPLICAS", "record.copy_count", COLUMN_COUNT},
-						{"LOCAL VOLUMES", "volume_count", COLUMN_COUNT}};
+						{"LOCAL VOLUMES", "volume_count", COLUMN_COUNT},
+						{"DATA", "space.data_bytes", COLUMN_SIZE}};
 	if (!cli->quiet)
 		list_sort(answer->body, "pools", "node", "name");
 	const struct js *pools = js_get(answer->body, "pools");

@@ -106,10 +106,10 @@ static void replicated_check(const struct cli *cli, const struct js *volume)
 	if (js_is_object(js_get(volume, "mirror")))
 		return;
 	if (pool_name_is_shadowed(cli, volume))
-		snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s --replicas 2",
+		snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s --replicas auto",
 			 js_path_text(volume, "id"));
 	else
-		snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s/%s --replicas 2",
+		snprintf(hint, sizeof(hint), "to replicate it: oxbow volume set %s/%s --replicas auto",
 			 js_path_text(volume, "pool"), name);
 	fail(EXIT_FAILED, hint, "%s is a local volume in pool %s, and has no replicas", name,
 	     js_path_text(volume, "pool"));

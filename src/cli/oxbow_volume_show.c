@@ -208,14 +208,13 @@ static const struct column volume_details[] = {
 	{"Encryption", "encryption.cipher", COLUMN_TEXT},
 	{"  master key", "encryption.master_key_id", COLUMN_TEXT},
 	{"Limits", "limits_text", COLUMN_TEXT},
-	{"Replica count", "mirror.wish.replicas", COLUMN_COUNT},
+	{"Replica count", "replica_count_text", COLUMN_TEXT},
 	{"  spread", "mirror.wish.spread", COLUMN_TEXT},
 	{"  locality", "mirror.wish.locality", COLUMN_TEXT},
 	{"  pool tags", "mirror.wish.tags", COLUMN_TEXT},
 	{"Min in sync", "mirror.min_in_sync", COLUMN_COUNT},
 	{"Quorum", "mirror.quorum", COLUMN_TEXT},
 	{"  setting", "mirror.quorum_setting", COLUMN_TEXT},
-	{"Epoch", "mirror.epoch", COLUMN_COUNT},
 	{"Scrub", "scrub_progress", COLUMN_TEXT},
 	{"Last scrub", "scrub_result", COLUMN_TEXT},
 	{"Next scrub", "scrub.next_due", COLUMN_TIME},
@@ -271,6 +270,8 @@ static struct js *reservation_as_text(const struct js *r)
 {
 	struct js *lines = js_array();
 	const struct js *registrants = js_get(r, "registrants");
+	if (js_path_is(r, "type", "none") && !js_length(registrants) && !js_true(js_get(r, "is_unreadable")))
+		return lines;
 	js_push_text(lines,
 		     js_true(js_get(r, "is_unreadable"))
 			     ? "unreadable, so every host is refused; clear it with 'oxbow volume unreserve'"
@@ -367,6 +368,14 @@ static void volume_add_health(struct js *volume)
 	js_set(volume, "replica_lines", lines);
 }
 
+static void wanted_count_add(struct text *t, const struct js *volume)
+{
+	const uint64_t count = js_path_u64(volume, "mirror.wish.replicas");
+	if (count)
+		text_printf(t, "%llu%s", (unsigned long long)count,
+			    js_true(js_path(volume, "mirror.wish.is_automatic")) ? " (auto)" : "");
+}
+
 int volume_show(struct cli *cli)
 {
 	/* `oxbow -q volume show NAME` is how scripts ask whether this node has a volume. */
@@ -384,6 +393,9 @@ int volume_show(struct cli *cli)
 			js_set(a.body, "snapshot_delta_bytes", js_null());
 		if (!js_path_u64(a.body, "deleted_origin_bytes"))
 			js_set(a.body, "deleted_origin_bytes", js_null());
+		if (!js_true(js_get(a.body, "is_flattening")))
+			js_set(a.body, "is_flattening", js_null());
+		cell_set(a.body, "replica_count_text", wanted_count_add);
 		volume_add_scrub(a.body);
 		volume_add_limits(a.body);
 		cell_set(a.body, "labels_text", labels_add);

@@ -175,6 +175,15 @@ static char *work_describe(const struct js *plan, char *out, size_t size_bytes)
 	return out;
 }
 
+static void channels_remark(struct cli *cli)
+{
+	struct answer a = daemon_get_any(cli, "/v1/channels", "", "");
+	if (a.status == 200 && !js_length(js_get(a.body, "channels")))
+		show_remark(cli, "Backups hold no notification channels, and this cluster has none. To add "
+				 "one: oxbow notify add NAME URL");
+	answer_free(&a);
+}
+
 int backup_restore_all(struct cli *cli)
 {
 	char work[80];
@@ -209,6 +218,7 @@ int backup_restore_all(struct cli *cli)
 		  work_describe(plan.body, work, sizeof(work)));
 	if (is_running)
 		show_remark(cli, "hint: 'oxbow job list' shows the progress");
+	channels_remark(cli);
 	const size_t problem_count = js_length(problems);
 	for (size_t i = 0; !cli->json && i < problem_count; i++)
 		fprintf(stderr, "oxbow: %s\n", terminal_line(js_text(js_at(problems, i))));

@@ -86,7 +86,7 @@ def hosts_and_reservations_are_listed_and_taken_away(daemon):
         expect(daemon.cli("-q", "nvme", "list").stdout.strip() == wire.host_nqn(wire.HOST_ID), "names only")
         shown = daemon.cli("volume", "show", "data").stdout
         expect(re.search(rf"hosts connected +{wire.host_nqn(wire.HOST_ID)}, from 127.0.0.1:", shown), shown)
-        expect(re.search(r"reservation +none", shown), shown)
+        expect("reservation" not in shown, shown)
     daemon.api.close_wait("volume", "data")
     expect(re.search(r"hosts connected +none", daemon.cli("volume", "show", "data").stdout), "it left")
     daemon.cli("nvme", "list", "nobody", status=1)

@@ -88,6 +88,7 @@ def a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_dele
         new.oxbow("volume", "delete", "logs", "--yes")
         expect(planned(new)["db"] == "resume", f"{planned(new)}")
         refused(new, "restored 2 volumes and 0 schedules", *ALL, "--yes", "--wait", status=0)
+        refused(new, "Backups hold no notification channels", *ALL, "--yes", status=0)
         refused(new, "restored 0 volumes and 0 schedules", *ALL, status=0)
         expect(sorted(v["name"] for v in new.api.volumes()) == ["db", "logs"], "other volumes came back")
         expect(read(new, "db") == db.content and read(new, "logs") == logs.content, "the data differs")

@@ -7,6 +7,7 @@ tests/cluster/defaults_test.py [NAME ...]
 import contextlib
 import os
 import pathlib
+import re
 import sys
 import unittest.mock
 
@@ -183,7 +184,36 @@ def the_trash_and_automatic_replicas_outlast_the_metastore():
         expect(not first.oxbow("cluster", "settings")["trash_s"], "an old copy has undone a change")
 
 
+def commands_say_what_is_surprising_and_leave_out_what_is_not():
+    with clusters.cluster(alive=True) as (_, (first, *_)):
+        first.cli("cluster", "set", "--safe-defaults")
+
+        def create(name, *options, size="16M"):
+            return first.cli("volume", "create", name, "--size", size, *options).stderr
+
+        expect("oxbow volume set three --min-in-sync 2" in create("three", "--replicas", "3"), "no word of the minimum")
+        expect("min-in-sync" not in create("db") + create("bold", "--replicas", "3", "--min-in-sync", "1"), "a needless word")
+        expect("10 has no unit, so it means bytes, and is rounded up to 4 KiB" in create("tiny", size="10"), "no word of the unit")
+        expect("unit" not in create("exact", size="8192") + create("odd", size="10K"), "a needless word")
+        expect("oxbow volume set p0/loc --replicas auto" in create("loc", "--pool", "p0"), "other advice than that of status")
+        first.cli("volume", "set", "p0/loc", "--replicas", "auto")
+
+        shown = first.cli("volume", "show", "db").stdout
+        expect(re.search(r"^Replica count +3 \(auto\)$", shown, re.M) and not re.search("Epoch|flattened|reservation", shown), shown)
+        expect(re.search(r"^Replica count +3$", first.cli("volume", "show", "three").stdout, re.M), "a fixed count")
+
+        def used(noun):
+            header, *rows = (re.split(r"  +", line) for line in first.cli(noun, "list").stdout.splitlines())
+            return sorted(row[header.index("USED") - len(header)] for row in rows)
+        wait_until(lambda: used("pool") == used("node"), "the same USED for a node and its only pool", 20, 0.2)
+
+        expect("checksums" not in first.cli("cluster", "settings").stdout, "a new cluster speaks of old pools")
+        first.cli("cluster", "set", "--add-checksums-after", "2d")
+        expect("checksums get them: 2d" in first.cli("cluster", "settings").stdout, "a changed setting is hidden")
+
+
 TESTS = (
+    commands_say_what_is_surprising_and_leave_out_what_is_not,
     volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster,
     a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
     another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults,

@@ -161,6 +161,7 @@ def a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes():
         oxbow(primary, "node", "maintenance", other.name, "--wait")
         said = oxbow(primary, "node", "maintenance", primary.name, "--wait", status=1)
         expect("unavailable while it is down: db" in said, said)
+        expect(f"stays in maintenance until you run 'oxbow node uncordon {primary.name}'" in said, said)
         for node in (primary, other):  # in the other order the volume may move to `other`
             said = oxbow(primary, "node", "maintenance", node.name, "--cancel", "--wait")
             expect("is uncordoned" in said and "is empty" not in said, said)

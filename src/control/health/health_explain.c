@@ -220,6 +220,15 @@ static bool advise_pause(const struct volume_health_facts *f, struct health_expl
 	return false;
 }
 
+/* It is out of the set although its node and pool are up, so there is nothing to bring back. */
+static bool is_failed_in_place(const struct volume_health_facts *f, const struct volume_health *h,
+			       const struct replica_health_facts *r)
+{
+	return r && (h->states[r - f->replicas] == REPLICA_FAILED ||
+		     (r->contact == CONTACT_RESPONDS && r->pool_is_open && !r->is_cut_off &&
+		      !r->is_about_to_stop));
+}
+
 static void explain_too_few(const struct volume_health_facts *f, const struct volume_health *h,
 			    enum health_next next, struct health_explanation *out)
 {
@@ -258,13 +267,13 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 		uint32_t possible = 0;
 		for (uint32_t i = 0; i < f->replica_count; i++)
 			possible += h->states[i] != REPLICA_OFFLINE && h->states[i] != REPLICA_FAILED;
-		if (bad && h->states[bad - f->replicas] == REPLICA_FAILED && bad->pool_is_full)
+		if (is_failed_in_place(f, h, bad) && (bad->pool_is_full || bad->file_system_is_full))
 			PUT(out->advice,
 			    "Oxbow rebuilds %s/%s once that pool has space. Free some, or add a node or "
 			    "pool. "
 			    "To run with fewer replicas instead",
 			    bad->node, bad->pool);
-		else if (bad && h->states[bad - f->replicas] == REPLICA_FAILED)
+		else if (is_failed_in_place(f, h, bad))
 			PUT(out->advice,
 			    "Oxbow keeps retrying %s/%s. Remove the cause, or add a node or pool. To run "
 			    "with fewer replicas instead",
@@ -337,10 +346,15 @@ static void explain_minimum(const struct volume_health_facts *f, const struct vo
 	    f->min_in_sync, in_sync, in_sync == 1 ? "is" : "are");
 	if (h->is_rebuilding || first(f, h, REPLICA_WAITING))
 		PUT(out->advice, "They resume when the rebuild ends. To write to fewer replicas now");
-	else if (bad && bad->pool_is_full && h->states[bad - f->replicas] == REPLICA_FAILED)
+	else if (is_failed_in_place(f, h, bad) && (bad->pool_is_full || bad->file_system_is_full))
 		PUT(out->advice,
 		    "Pool %s/%s has too little space for its replica. Free some there, grow it, or add a "
 		    "node or pool. To write to fewer replicas instead",
+		    bad->node, bad->pool);
+	else if (is_failed_in_place(f, h, bad))
+		PUT(out->advice,
+		    "Oxbow keeps retrying %s/%s. Remove the cause, or add a node or pool. To write to fewer "
+		    "replicas instead",
 		    bad->node, bad->pool);
 	else if (bad)
 		PUT(out->advice, "Bring %s/%s back. To write to fewer replicas instead", bad->node,

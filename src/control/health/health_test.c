@@ -247,6 +247,26 @@ TEST(after_a_metastore_restore_no_salvage_is_advised_while_the_awaited_replicas_
 	CHECK(advises(&f, NEXT_NOTHING, "oxbow volume salvage db --pool p0 --accept-loss"));
 }
 
+TEST(nobody_is_told_to_bring_back_a_pool_that_is_online)
+{
+	for (unsigned i = 0; i < 4; i++) {
+		struct volume_health_facts f = whole();
+		const bool is_below_minimum = i & 1;
+		f.replicas[2].role = ROLE_OUT_OF_SET;
+		f.replicas[2].link = i & 2 ? LINK_LOST : LINK_FAILED;
+		f.min_in_sync = is_below_minimum ? 3 : 1;
+		f.wait = is_below_minimum ? WAIT_MINIMUM : WAIT_OTHER;
+		f.serves = !is_below_minimum;
+		CHECK_EQ(health_of_volume(&f).cause,
+			 is_below_minimum ? WHY_BELOW_MINIMUM : WHY_TOO_FEW_REPLICAS);
+		CHECK(strstr(explained(&f, NEXT_NO_POOL).advice, "Oxbow keeps retrying n2/p2"));
+		f.replicas[2].pool_is_full = true;
+		CHECK(strstr(explained(&f, NEXT_NO_POOL).advice, "Free some"));
+		lose(&f, 2, ROLE_OUT_OF_SET);
+		CHECK(strstr(explained(&f, NEXT_NO_POOL).advice, "Bring n2/p2 back"));
+	}
+}
+
 TEST(a_primary_that_has_heard_from_every_replica_does_not_claim_to_wait_for_one)
 {
 	struct volume_health_facts f = whole();
