@@ -59,7 +59,7 @@ TEST(each_family_of_sata_disks_has_its_own_way_to_count_wear)
 	enum { UNKNOWN = 999 };
 	static const char phison[] = "{'id':218,'name':'CRC_Error_Count'},";
 	static const struct {
-		unsigned id;
+		size_t id;
 		const char *name;
 		unsigned value, raw, wear_percent;
 		const char *before;
@@ -89,7 +89,7 @@ TEST(each_family_of_sata_disks_has_its_own_way_to_count_wear)
 	for (size_t i = 0; i < ARRAY_COUNT(disks); i++) {
 		char text[400];
 		snprintf(text, sizeof(text),
-			 ATA "%s{'id':%u,'name':'%s','value':%u,'raw':{'string':'%u'}}]},'endurance_used':{'"
+			 ATA "%s{'id':%zu,'name':'%s','value':%u,'raw':{'string':'%u'}}]},'endurance_used':{'"
 			     "current_percent':55}}",
 			 disks[i].before ?: "", disks[i].id, disks[i].name, disks[i].value, disks[i].raw);
 		CHECK(decodes(text) && !h.is_failing);

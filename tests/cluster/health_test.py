@@ -296,7 +296,7 @@ def creating_says_what_is_not_replicated_and_warns_of_a_name_in_use():
         done = run(nodes[2], "-q volume create quiet --size 8M")
         expect(not done.stdout + done.stderr, f"{done}")
         run(nodes[1], advised(run(nodes[0], "volume create later --size 8M").stderr))
-        wait_until(lambda: listed(nodes[2])["later"]["status"]["in_sync"] == 2, "the second replica")
+        wait_until(lambda: listed(nodes[2])["later"]["status"]["in_sync"] == 3, "a replica on each node")
 
         run(nodes[0], "cluster set --default-replicas 8", 1)
         says(run(nodes[0], "cluster set --default-replicas 4").stderr, "^warning: ")

@@ -213,7 +213,8 @@ def every_node_shows_the_load_of_each_machine_and_nulls_for_one_that_is_away():
     def counters_write():
         """Three quarters of the time are busy. Only the ratios are certain, whenever the daemon looks."""
         step = next(steps)
-        for name, text in (("stat", f"cpu  {20 * step} 0 {10 * step} {5 * step} {5 * step} 0 0 0 {step} 0\ncpu0 1\ncpu1 1\ncpu2 1\nintr 5\n"),
+        cpu = f"cpu  {20 * step} 0 {10 * step} {5 * step} {5 * step} 0 0 0 {step} 0\ncpu0 1\ncpu1 1\ncpu2 1\nintr 5\n"
+        for name, text in (("stat", cpu),
                            ("net/dev", f"Inter-|\n lo: {step << 40} 0 0 0 0 0 0 0 {step << 40}\n fake0:{step << 20} 1 0 0 0 0 0 0 0 1\n")):
             with open(f"{directory}/{name}", "r+" if step > 1 else "w") as file:
                 file.write(text)
