@@ -87,6 +87,11 @@ static void schedule_look(void *ctx, const struct schedule *schedule)
 		FIND(s->all, "SchedulePaused", paused_ns, .name = schedule->name);
 }
 
+static void name_taker_look(void *all, const struct schedule *schedule, const struct scheduled_volume *v)
+{
+	FIND(all, "ScheduleMissesVolume", .volume = v->name, .name = schedule->name);
+}
+
 void schedule_findings(struct api *api, struct findings *all)
 {
 	const struct facts *facts = node_facts(api->node);
@@ -97,6 +102,7 @@ void schedule_findings(struct api *api, struct findings *all)
 	s.volumes = scheduled_volumes(api->node, false, &s.count);
 	s.of = mem_zalloc((s.count + 1) * sizeof(*s.of));
 	qsort(s.volumes, s.count, sizeof(*s.volumes), id_compare);
+	schedule_name_takers_walk(api->node, NULL, name_taker_look, all);
 	backup_last_walk(api->node, last_backup_look, &s);
 	schedules_walk(api, schedule_look, &s);
 	for (size_t i = 0; i < s.count; i++) {
