@@ -228,6 +228,7 @@ format:             ## format every C file with clang-format-14
 
 docs:               ## regenerate docs/cli.md, the man page and the bash completion from the CLI's table of commands, and copy the version
 	@scripts/version --write
+	@tests/check_conditions.py --write
 	@scripts/build release --quiet cmd/oxbow
 	@build/release/cmd/oxbow generate markdown >docs/cli.md
 	@build/release/cmd/oxbow generate man >dist/oxbow.1

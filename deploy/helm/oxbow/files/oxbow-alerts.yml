@@ -143,11 +143,11 @@ groups:
           runbook: "troubleshooting.md#oxbowdiskstalled"
 
       - alert: OxbowDiskUnhealthy
-        expr: oxbow_condition{kind="pool",reason=~"DiskPredictsFailure|DiskWorn|DiskReportsErrors"} == 1
+        expr: oxbow_condition{kind="pool",reason=~"DiskPredictsFailure|DiskWorn|DiskReportsErrors|DiskHot"} == 1
         labels: {severity: warning}
         annotations:
-          summary: "The disk of pool {{ $labels.name }} on {{ $labels.instance }} reports wear or errors: {{ $labels.reason }}"
-          action: "'oxbow status' names the disk. Move its data with 'oxbow pool replace' before it fails."
+          summary: "The disk of pool {{ $labels.name }} on {{ $labels.instance }} reports wear, errors or heat: {{ $labels.reason }}"
+          action: "'oxbow status' names the disk. Unless it is only hot, move its data with 'oxbow pool replace' before it fails."
           runbook: "troubleshooting.md#oxbowdiskunhealthy"
 
       - alert: OxbowSystemDiskNearlyFull

@@ -1,0 +1,80 @@
+#!/usr/bin/env python3
+"""Fails if the table of conditions disagrees with the Prometheus rules, the manual, the code or the tests.
+
+    tests/check_conditions.py               check the tree
+    tests/check_conditions.py --write       write the list in docs/conditions.md
+    tests/check_conditions.py --self-test   take each part away in turn, and see that it is reported
+"""
+
+import pathlib
+import re
+import sys
+
+ROOT = pathlib.Path(__file__).resolve().parent.parent
+TABLE = ROOT / "src/control/conditions/table.c"
+PAGE = ROOT / "docs/conditions.md"
+ROW = re.compile(r'^\t\{"(\w+)", SEVERITY_(\w+), ([^,]+), "([\w ]+)",', re.M)
+LIST = re.compile(r"(?<=<!-- conditions -->\n).*?(?=<!-- end -->)", re.S)
+
+
+def hold_text(hold):
+    count, _, unit = hold.lower().partition(" * ")
+    return "" if count == "0" else f"{count} {(unit or 'seconds')[:-1 if count == '1' else None]}"
+
+
+def listing(rows):
+    lines = ["| condition | severity | after | what to do |", "|---|---|---|---|"]
+    for name, severity, hold, sections in rows:
+        section = sections.split()[0]
+        lines.append(f"| `{name}` | {severity.lower()} | {hold_text(hold)} | [{section}](troubleshooting.md#{section.lower()}) |")
+    return "\n".join(lines) + "\n"
+
+
+def texts(folder, *patterns):
+    return "\n".join(path.read_text(errors="replace") for pattern in patterns for path in sorted((ROOT / folder).rglob(pattern))
+                     if path not in (TABLE, pathlib.Path(__file__).resolve()))
+
+
+def tree():
+    return {"table": TABLE.read_text(), "page": PAGE.read_text(),
+            "alerts": (ROOT / "deploy/helm/oxbow/files/oxbow-alerts.yml").read_text(),
+            "manual": (ROOT / "docs/troubleshooting.md").read_text(),
+            "code": texts("src/control", "*.c"), "tests": texts("tests", "*.c", "*.py")}
+
+
+def faults(table, page, alerts, manual, code, tests):
+    rows = ROW.findall(table)
+    names = [row[0] for row in rows]
+    headings = set(re.findall(r"^#+ (\w+)$", manual, re.M))
+    covered = {section for row in rows for section in row[3].split()}
+    tested = {name for call in re.findall(r"\bcondition_\w+\([^;\n]*(?:,\n[^;\n]*)*", tests) for name in re.findall(r'"(\w+)"', call)}
+    if len(rows) != len(re.findall(r'^\t\{"', table, re.M)) or len(set(names)) != len(names):
+        yield "a row of the table cannot be read, or has the name of another"
+    yield from (f"the alert {name} has no row" for name in re.findall(r"- alert: (\w+)", alerts) if name not in covered)
+    yield from (f"docs/troubleshooting.md has no section {name}" for name in sorted(covered - headings))
+    yield from (f"the code finds {name}, which is no row" for name in re.findall(r'FIND\([^,]+, "(\w+)"', code) if name not in names)
+    yield from (f"nothing finds {name}" for name in names if f'"{name}"' not in code)
+    yield from (f"no test sees {name} begin and end" for name in names if name not in tested)
+    if LIST.search(page).group() != listing(rows):
+        yield "docs/conditions.md is out of date: run 'make docs'"
+
+
+def self_test():
+    whole = tree()
+    for part, old, new, expected in (("alerts", "- alert: OxbowPoolFull", "- alert: OxbowNew", "OxbowNew has no row"),
+                                     ("manual", "### OxbowPoolFull", "", "no section OxbowPoolFull"),
+                                     ("code", '"PoolNearlyFull"', '"Misspelt"', "finds Misspelt"),
+                                     ("code", '"PoolNearlyFull"', '"Misspelt"', "nothing finds PoolNearlyFull"),
+                                     ("tests", '"PoolNearlyFull"', "", "no test sees PoolNearlyFull"),
+                                     ("page", "`PoolNearlyFull`", "", "out of date")):
+        found = faults(**{**whole, part: whole[part].replace(old, new)})
+        assert any(expected in fault for fault in found), f"not reported: {expected}"
+
+
+if __name__ == "__main__":
+    if sys.argv[1:] == ["--write"]:
+        PAGE.write_text(LIST.sub(lambda _: listing(ROW.findall(TABLE.read_text())), PAGE.read_text()))
+    elif sys.argv[1:] == ["--self-test"]:
+        self_test()
+    else:
+        sys.exit("\n".join(faults(**tree())) or None)
