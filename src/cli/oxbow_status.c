@@ -217,10 +217,25 @@ static void condition_print(const struct js *health, const struct js *c)
 	if (!is_of_volumes && js_path_u64(c, "detail_count") > js_length(details))
 		printf("and %llu more\n",
 		       (unsigned long long)(js_path_u64(c, "detail_count") - js_length(details)));
-	printf("  hint: %s\n", terminal_line(hint));
-	if (is_of_volumes && !text_has_prefix_any_case(js_path_text(c, "command"), "oxbow volume why"))
-		printf("  hint: 'oxbow volume why %s' says what happens next and what you can do\n",
-		       js_path_text(c, "volume"));
+	if (!is_of_volumes || !text_has_prefix_any_case(js_path_text(c, "command"), "oxbow volume why"))
+		printf("  hint: %s\n", terminal_line(hint));
+}
+
+static void conditions_print(const struct js *health)
+{
+	const struct js *conditions = js_get(health, "conditions"),
+			*first = js_at(js_get(health, "problems"), 0);
+	const char *pool = js_path_text(first, "pool");
+	bool is_why_told = !first;
+	for (size_t i = 0; i < js_length(conditions); i++) {
+		const struct js *c = js_at(conditions, i);
+		condition_print(health, c);
+		if (is_why_told || !js_path_u64(c, "volume_count"))
+			continue;
+		is_why_told = true;
+		printf("  hint: 'oxbow volume why %s%s%s' says what happens next and what you can do\n", pool,
+		       *pool ? "/" : "", js_path_text(first, "name"));
+	}
 }
 
 static void conversions_print(const struct js *pools)
@@ -300,8 +315,7 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 		return;
 	list_sort(health, "nodes", "name", "id");
 	nodes_scheduling_set(js_get(health, "nodes"));
-	for (size_t i = 0; i < js_length(js_get(health, "conditions")); i++)
-		condition_print(health, js_at(js_get(health, "conditions"), i));
+	conditions_print(health);
 	managed_etcd_print(cli, &all[STATS]);
 	exposures_print(js_get(health, "nodes"));
 	conversions_print(js_get(health, "pools"));

@@ -166,8 +166,9 @@ def a_node_with_more_volumes_than_its_limit_serves_as_many_and_names_the_limit()
 
 def expect_delay_named(nodes, limit):
     line = re.compile(rf"^node \S+ delays requests since .*: it has reached its limit on {limit}$", re.M)
+    condition = re.compile(rf"^node \S+ delays requests: it has reached its limit on {limit} \(since .*\)$", re.M)
     for node in nodes:
-        wait_until(lambda node=node: line.search(status_of(node)), f"{limit} in the status", every_s=0.2)
+        wait_until(lambda node=node: condition.search(status_of(node)), f"{limit} in the status", every_s=0.2)
         wait_until(lambda node=node: line.search(why_of(node, "db")), f"{limit} in 'volume why'", every_s=0.2)
     metric = f'oxbow_resource_delay_seconds{{resource="{limit}"}}'
     wait_until(lambda: metric in nodes[0].api.call("GET", "/metrics")["text"], "the metric", every_s=0.2)

@@ -297,8 +297,11 @@ static void pool_add(struct findings *all, const struct js *health, const struct
 				  js_true(js_get(node, "is_this")) ? "" : f.node);
 	}
 
-	const uint64_t total_bytes = field_u64(space, "total_bytes"),
-		       free_bytes = field_u64(space, "free_bytes");
+	/* What the file system under a pool's file has no space for is neither used nor free. */
+	const uint64_t total_bytes =
+		field_u64(space, "total_bytes") -
+		u64_min(field_u64(space, "unbacked_bytes"), field_u64(space, "total_bytes"));
+	const uint64_t free_bytes = field_u64(space, "free_bytes");
 	const uint64_t left_bytes = free_bytes - u64_min(field_u64(space, "reserve_bytes"), free_bytes);
 	const uint64_t percent = left_bytes / u64_max(total_bytes / 100, 1);
 	if (is_healthy && total_bytes && percent < LOW_PERCENT)
