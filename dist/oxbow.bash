@@ -19,7 +19,7 @@ _oxbow_verbs() {
 	libvirt) echo "disk attach snapshot hook" ;;
 	key) echo "list rotate" ;;
 	token) echo "create list revoke" ;;
-	notify) echo "add list test remove" ;;
+	notify) echo "add update show list test remove" ;;
 	sso) echo "set show disable" ;;
 	job) echo "list watch cancel throttle" ;;
 	esac
@@ -156,7 +156,9 @@ _oxbow_options() {
 	"token create") echo "--help --role --expires --volume" ;;
 	"token list") echo "--help" ;;
 	"token revoke") echo "--help --yes" ;;
-	"notify add") echo "--help --kind --url-file --from --to --user --password-file --server-ca --delay --owner --replace" ;;
+	"notify add") echo "--help --kind --url-file --from --to --user --password-file --server-ca --delay --owner --replace --console-url --urgent-only" ;;
+	"notify update") echo "--help --kind --url-file --from --to --user --password-file --server-ca --delay --owner --console-url --urgent-only --no-urgent-only --silence" ;;
+	"notify show") echo "--help" ;;
 	"notify list") echo "--help --owner" ;;
 	"notify test") echo "--help" ;;
 	"notify remove") echo "--help --yes" ;;

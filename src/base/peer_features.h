@@ -67,6 +67,9 @@ enum release_feature {
 	FEATURE_BLOCK_HASHES = RELEASE_0_4,	     /* compares replicas by block_hash, not by CRC */
 	FEATURE_REVERT_DIGESTS = RELEASE_0_4, /* recognises a head id that has the digest of its revert */
 	FEATURE_MANAGED_ETCD = RELEASE_0_4,
+
+	FEATURE_CHANNEL_OPTIONS =
+		RELEASE_0_5, /* more kinds of notification channels, silences and urgent news */
 };
 
 /* Of the other end of a replica's session. Each value is the first minor version of the replication protocol that has the feature. */

@@ -20,12 +20,19 @@ struct sending {
 	struct text mail;
 	size_t sent_bytes;
 	size_t recipient_count; /* named to the server so far; 0 again once it is asked for the text */
+	bool is_refusing;	/* more lines of the server's refusal follow */
 };
+
+static void answer_add(struct delivery *d, const char *data, size_t len_bytes)
+{
+	const size_t used = strlen(d->answer);
+	snprintf(d->answer + used, sizeof(d->answer) - used, "%.*s",
+		 (int)u64_min(len_bytes, sizeof(d->answer)), data);
+}
 
 static size_t on_answer(const char *data, size_t size, size_t count, void *ctx)
 {
-	(void)data;
-	(void)ctx;
+	answer_add(ctx, data, size * count);
 	return size * count;
 }
 
@@ -38,7 +45,7 @@ static size_t on_upload(char *data, size_t size, size_t count, void *ctx)
 	return len_bytes;
 }
 
-/* libcurl tells which SMTP command has failed only in its trace. */
+/* libcurl tells which SMTP command has failed, and why, only in its trace. */
 static int on_trace(CURL *curl, curl_infotype type, const char *data, size_t len_bytes, void *ctx)
 {
 	struct sending *s = ctx;
@@ -47,6 +54,12 @@ static int on_trace(CURL *curl, curl_infotype type, const char *data, size_t len
 		s->recipient_count++;
 	if (type == CURLINFO_HEADER_OUT && len_bytes >= 5 && memcmp(data, "DATA\r", 5) == 0)
 		s->recipient_count = 0;
+	if (type == CURLINFO_HEADER_IN && len_bytes > 4 && (*data == '4' || *data == '5')) {
+		if (!s->is_refusing)
+			*s->delivery->answer = '\0';
+		s->is_refusing = data[3] == '-';
+		answer_add(s->delivery, data + 4, len_bytes - 4);
+	}
 	return 0;
 }
 
@@ -78,6 +91,54 @@ static struct curl_slist *list_of(const char *text, const char *separators)
 	return list;
 }
 
+/* What to change, where libcurl's own words do not say it. NULL: they do. */
+static const char *failure_explain(const struct delivery *d, CURLcode code)
+{
+	const bool is_mail = *d->to != '\0';
+	if (code == CURLE_USE_SSL_FAILED)
+		return "the server offers no STARTTLS, which a login or a CA requires";
+	if (code == CURLE_PEER_FAILED_VERIFICATION)
+		return *d->ca ? "the server's certificate is not from the CA in --server-ca, is for another "
+				"name, or has expired"
+			      : "the server's certificate is not trusted, is for another name, or has "
+				"expired; if it is from a "
+				"private CA, give that with --server-ca";
+	if (code == CURLE_SSL_CONNECT_ERROR && text_has_prefix_any_case(d->url, "smtps:"))
+		return "the TLS handshake failed; smtps:// is for port 465, so use smtp:// for ports 25 and "
+		       "587";
+	if (code == CURLE_SSL_CONNECT_ERROR && !is_mail)
+		return "the TLS handshake failed; if the server has no TLS on this port, use http://";
+	if (code == CURLE_OPERATION_TIMEDOUT && text_has_prefix_any_case(d->url, "smtp:") &&
+	    strstr(d->url, ":465"))
+		return "the server did not answer in time; use smtps:// for port 465";
+	if (code == CURLE_OPERATION_TIMEDOUT)
+		return "the server did not answer in time";
+	if (code == CURLE_LOGIN_DENIED)
+		return "the server refused the login";
+	return NULL;
+}
+
+static void error_set(struct delivery *d, CURLcode code, long status)
+{
+	const bool is_mail = *d->to != '\0', is_redirect = !is_mail && status >= 300 && status < 400;
+	const bool is_refused = status >= 400;
+	const char *explained = failure_explain(d, code);
+	if (explained)
+		snprintf(d->error, sizeof(d->error), "%s", explained);
+	else if (is_redirect)
+		snprintf(d->error, sizeof(d->error),
+			 "the server answered with status %ld, a redirect, which Oxbow does not follow; give "
+			 "the final "
+			 "URL, often the same with https://",
+			 status);
+	else if (is_refused)
+		snprintf(d->error, sizeof(d->error), "the server answered with status %ld", status);
+	else
+		snprintf(d->error, sizeof(d->error), "%s", code == CURLE_OK ? "" : curl_easy_strerror(code));
+	if (!is_refused && (*d->error || !*d->rejected))
+		*d->answer = '\0';
+}
+
 static void perform(CURL *curl, void *arg)
 {
 	struct sending *s = arg;
@@ -90,6 +151,7 @@ static void perform(CURL *curl, void *arg)
 	curl_easy_setopt(curl, CURLOPT_PROTOCOLS_STR, is_mail ? "smtp,smtps" : "http,https");
 	curl_easy_setopt(curl, CURLOPT_TIMEOUT_MS, is_mail ? SMTP_MS : HTTP_MS);
 	curl_easy_setopt(curl, CURLOPT_WRITEFUNCTION, on_answer);
+	curl_easy_setopt(curl, CURLOPT_WRITEDATA, d);
 	if (*d->user) {
 		curl_easy_setopt(curl, CURLOPT_USERNAME, d->user);
 		curl_easy_setopt(curl, CURLOPT_PASSWORD, d->password);
@@ -125,13 +187,7 @@ static void perform(CURL *curl, void *arg)
 		code = curl_easy_perform(curl);
 		curl_easy_getinfo(curl, CURLINFO_RESPONSE_CODE, &status);
 	}
-	if (code == CURLE_USE_SSL_FAILED)
-		snprintf(d->error, sizeof(d->error),
-			 "the server offers no STARTTLS, which a login or a CA requires");
-	else if (code != CURLE_LOGIN_DENIED && status >= (is_mail ? 400 : 300))
-		snprintf(d->error, sizeof(d->error), "the server answered with status %ld", status);
-	else
-		snprintf(d->error, sizeof(d->error), "%s", code == CURLE_OK ? "" : curl_easy_strerror(code));
+	error_set(d, code, status);
 	curl_slist_free_all(list);
 }
 

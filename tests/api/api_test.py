@@ -442,7 +442,9 @@ def walk_mirrored(check, daemon, directory):
     for body, status in ((channel, 201), (channel, 200), ({**channel, "kind": "ntfy"}, 409)):
         check.call("PUT", "/v1/channels/c", body, status=status)
     check.call("GET", "/v1/channels")
-    for tested, deleted in ((409, 204), (404, 404)):
+    for shown, tested, deleted in ((200, 409, 204), (404, 404, 404)):
+        check.call("GET", "/v1/channels/c", status=shown)
+        check.call("PATCH", "/v1/channels/c", {"urgent_only": True, "silence_s": 60}, status=shown)
         check.call("POST", "/v1/channels/c/test", status=tested)
         check.call("DELETE", "/v1/channels/c", status=deleted)
     check.call("GET", "/v1/sso")
@@ -1201,6 +1203,7 @@ NEVER_HERE = {
        for path in ("/v1/token-changes", "/v1/audit-copies")},
     **{key: "needs an identity provider, which tests/api/sso_test.py has" for key in (
         ("patch", "/v1/sso", "200"), ("post", "/v1/sso/login", "200"), ("post", "/v1/sso/session", "201"), ("post", "/v1/sso/session", "403"))},
+    ("patch", "/v1/channels/{channel}", "409"): "needs a lost master key, which tests/cluster/notify_test.py has",
     ("post", "/v1/channels/{channel}/test", "204"): "needs a server, which tests/cluster/notify_test.py has",
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",
     ("patch", "/v1/targets/{target}", "409"): "needs another change at the same moment",

@@ -36,9 +36,10 @@ class Hook(http.server.BaseHTTPRequestHandler):
         is_broken = name in self.server.broken
         if not is_broken:
             self.server.got.append((name, self.headers, body))
-        self.send_response(500 if is_broken else 200)
+        status, answer = self.server.refusals.get(name, (500 if is_broken else 200, self.path))
+        self.send_response(status)
         self.end_headers()
-        self.wfile.write(self.path.encode())
+        self.wfile.write(answer.encode())
 
     def do_GET(self):
         self.do_POST()
@@ -95,13 +96,16 @@ class Server(socketserver.ThreadingTCPServer):
         return f"http://{self.address}/{SECRET}/{name}"
 
     def add(self, node, name, *options, delay="1s"):
-        node.oxbow("notify", "add", name, self.url(name), "--delay", delay, *options)
+        return node.oxbow("notify", "add", name, self.url(name), "--delay", delay, *options)
 
     def of(self, name):
         return [request[1:] for request in self.got if request[0] == name]
 
-    def events(self, name="hook"):
-        return [event for _, body in self.of(name) for event in json.loads(body)["events"]]
+    def events(self, name="hook", tests=False):
+        return [event for _, body in self.of(name) for event in json.loads(body)["events"] if (event["state"] == "test") == tests]
+
+    def test_count(self, name="hook"):
+        return len(self.events(name, tests=True))
 
     def story(self, name="hook"):
         return [f"{event['state']} {event['cause']}" for event in self.events(name)]
@@ -132,10 +136,19 @@ def each_format_arrives_and_a_password_is_mailed_only_through_tls():
           harness.running_daemon(directory, "--node", name) as node):
         password = pathlib.Path(directory, "password")
         password.write_text(SECRET + "\n")
-        for kind in ("webhook", "slack", "ntfy"):
-            web.add(node, kind, "--kind", kind, "--password-file", password, delay="1h")
-            node.cli("notify", "test", kind)
-        expect(web.story("webhook") == ["test test"], web.got)
+        console = "https://example.test/oxbow/"
+        for kind in ("webhook", "slack", "ntfy", "discord", "teams", "gotify", "telegram"):
+            chat = ("--to=-100123",) if kind == "telegram" else ()
+            web.add(node, kind, "--kind", kind, "--password-file", password, "--console-url", console, *chat, delay="1h")
+            expect(len(web.of(kind)) == 1 and console.encode() in web.of(kind)[0][1], web.of(kind))
+        expect(web.test_count("webhook") == 1, web.got)
+        discord, teams, gotify, telegram = (json.loads(web.of(kind)[0][1]) for kind in ("discord", "teams", "gotify", "telegram"))
+        expect(discord["content"].startswith(r"\[Oxbow \<!here\>&ü\] test") and discord["allowed_mentions"] == {"parse": []}, discord)
+        card, = teams["attachments"]
+        expect(teams["type"] == "message" and card["contentType"] == "application/vnd.microsoft.card.adaptive", teams)
+        expect(card["content"]["body"][0]["inlines"] == [{"type": "TextRun", "text": f"[Oxbow {name}] test: this channel works"}], teams)
+        expect(gotify["title"].endswith("works") and gotify["message"].startswith("test: ") and gotify["priority"] == 5, gotify)
+        expect(telegram["chat_id"] == "-100123" and "works" in telegram["text"] and "parse_mode" not in telegram, telegram)
         expect(json.loads(web.of("slack")[0][1])["text"].startswith("[Oxbow &lt;!here&gt;&amp;ü] test"), web.got)
         headers = web.of("ntfy")[0][0]
         title = email.policy.strict.header_factory("Title", headers["Title"])
@@ -145,8 +158,7 @@ def each_format_arrives_and_a_password_is_mailed_only_through_tls():
         login = ("--user", "u", "--password-file", password, "--replace")
         node.cli(*add)
         node.cli(*add)
-        node.cli("notify", "test", "mail")
-        envelope, message = mail.got.pop()
+        (envelope, message), mail.got = *mail.got, []
         expect(envelope == [b"MAIL FROM:<o@a.test>", b"RCPT TO:<b@a.test>", b"RCPT TO:<c@a.test>"], envelope)
         expect(message["Subject"] == title and message["Date"].datetime and "this channel works" in message.get_content(), message)
         node.refuses("--replace", *add, "--to", "d@a.test")
@@ -154,16 +166,85 @@ def each_format_arrives_and_a_password_is_mailed_only_through_tls():
         node.refuses("no STARTTLS", "notify", "test", "mail")
         mail.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         mail.tls.load_cert_chain(certificate(directory, "mail"))
-        node.refuses("certificate", "notify", "test", "mail")
+        node.refuses("--server-ca", "notify", "test", "mail")
         node.cli(*add, *login, "--server-ca", f"{directory}/mail.crt")
-        node.cli("notify", "test", "mail")
         expect([envelope[0] for envelope, _ in mail.got] == [f"\0u\0{SECRET}".encode()], mail.got)
 
         good = {"url": f"smtp://{mail.address}", "from": "o@a.test", "to": "b@a.test"}
         for body in ({"url": f"file://{directory}/{SECRET}"}, {"url": web.url("x\r\nA:b")}, {"url": "http://"}, {**good, "delay_s": 0},
-                     {"url": web.url("x"), "password": f"{SECRET}\r\nA: b"}, {**good, "to": "b@a.test>\r\nDATA"}, {**good, "kind": "ntfy"}):
+                     {"url": web.url("x"), "password": f"{SECRET}\r\nA: b"}, {**good, "to": "b@a.test>\r\nDATA"}, {**good, "kind": "ntfy"},
+                     {**good, "from": "A\r\nBcc: x\x01 <o@a.test>"}, {"url": web.url("x"), "kind": "telegram"},
+                     {**good, "console_url": f"https://u:{SECRET}@a.test/"}, {**good, "console_url": "javascript:x"}):
             said = str(harness.refusal(node.api.call, "PUT", "/v1/channels/bad", body))
             expect(said.startswith("400") and SECRET not in said, said)
+
+
+def a_new_or_changed_channel_is_tested_and_a_failure_gives_the_reason():
+    with harness.scratch_dir() as directory, Server(Hook) as web, Server(Mail) as mail, harness.running_daemon(directory) as node:
+        def warning(*words):
+            said = node.cli("notify", *words).stderr
+            shown = node.oxbow("notify", "show", words[1])
+            expect(shown["state"] == "warning" and SECRET not in said + str(shown), (said, shown))
+            return said
+
+        add = ("add", "hook", web.url("hook"), "--delay", "1h")
+        web.refusals = {"hook": (403, f"invalid_token for %2F{SECRET.upper()}%2Fhook")}
+        expect("status 403: invalid_token for [removed]" in warning(*add), "the reason is lost")
+        expect("not known to work" in node.text("notify", *add) and web.test_count() == 1, "an unchanged channel was tested")
+        warning("update", "hook", "--delay", "2h", "--urgent-only", "--silence", "1h")
+        shown = channels(node)["hook"]
+        expect(shown["delay_s"] == 7200 and shown["urgent_only"] and shown["silenced_until"] and web.test_count() == 1, shown)
+        expect("nothing until" in node.text("notify", "show", "hook") and "nothing until" in node.text("notify", "list"), "no silence")
+        web.refusals = {"hook": (308, "")}
+        expect("a redirect" in warning(*add, "--replace") and channels(node)["hook"]["silenced_until"], channels(node))
+        expect("use http://" in warning("update", "hook", f"https://{web.address}/{SECRET}"), "no advice")
+        web.refusals = {}
+        expect("accepted a test" in node.text("notify", "update", "hook", web.url("hook"), "--silence", "0"), "no test")
+        shown = channels(node)["hook"]
+        expect(shown["state"] == "ok" and shown["last_sent"] and not shown["silenced_until"] and web.test_count() == 3, shown)
+
+        password = pathlib.Path(directory, "password")
+        password.write_text(SECRET)
+        node.cli("notify", "update", "hook", "--password-file", password)
+        node.cli("notify", "update", "hook", "--kind", "gotify")
+        node.cli("notify", "update", "hook", "--password-file", "")
+        expect([headers["Authorization"] for headers, _ in web.of("hook")[-3:]] == [f"Bearer {SECRET}"] * 2 + [None], web.got)
+        node.refuses("notify update", "notify", "add", "hook", "--delay", "5m", "--replace")
+        node.refuses("a setting", "notify", "update", "hook")
+        node.refuses("not found", "notify", "update", "other", "--delay", "5m")
+        node.refuses("cannot be silenced", "notify", "update", "hook", "--kind", "ping", "--silence", "1h")
+
+        mail.refusals = {b"RCPT TO:<root>": b"554-5.7.1 Relay access\r\n554 denied"}
+        said = warning("add", "mail", f"smtps://{mail.address}", "--from", "Öxbow Inc. <o@a.test>", "--to", "root")
+        expect("use smtp://" in said, said)
+        expect("status 554: 5.7.1 Relay access denied" in (said := warning("update", "mail", f"smtp://{mail.address}")), said)
+        node.cli("notify", "update", "mail", "--to", '"Doe, J" <j@a.test>', "--to", "admin@a.test")
+        (envelope, message), = mail.got
+        expect(envelope == [b"MAIL FROM:<o@a.test>", b"RCPT TO:<j@a.test>", b"RCPT TO:<admin@a.test>"], envelope)
+        expect(message["From"].addresses[0].display_name == "Öxbow Inc.", message["From"])
+
+
+def a_problem_waits_out_a_silence_and_only_urgent_news_reaches_an_urgent_channel():
+    with harness.scratch_dir() as directory, Server(Hook) as web, harness.running(clusters.Node(directory, 0)) as node:
+        node.pool_make(harness.GIB)
+        node.api.volume_create("db", harness.MIB)
+        for name, *options in (("hook",), ("quiet",), ("urgent", "--urgent-only")):
+            web.add(node, name, *options)
+        node.cli("notify", "update", "quiet", "--silence", "1h")
+        web.broken = {"ping"}
+        web.add(node, "ping", "--kind", "ping")
+        web.wait("problem channel/ping")
+        node.kill()
+        os.rename(node.pool_path, f"{directory}/unplugged")
+        node.process = node.spawn()
+        web.wait("problem pool/n0/p0", "urgent")
+        web.wait("problem pool/n0/p0")
+        expect(web.story("urgent") == ["problem pool/n0/p0"] and not web.story("quiet"), web.got)
+        node.cli("notify", "remove", "ping")
+        web.wait("resolved channel/ping")
+        node.cli("notify", "update", "quiet", "--silence", "0")
+        web.wait("problem pool/n0/p0", "quiet")
+        expect(web.story("quiet") == ["problem pool/n0/p0"], web.events("quiet"))
 
 
 def a_closed_mailbox_does_not_keep_a_mail_from_the_others():
@@ -171,6 +252,7 @@ def a_closed_mailbox_does_not_keep_a_mail_from_the_others():
         first, gone, stays = (b"RCPT TO:<%s@a.test>" % name for name in (b"first", b"gone", b"ops"))
         node.cli("notify", "add", "mail", f"smtp://{mail.address}", "--from", "o@a.test", "--delay", "1s",
                  "--to=first@a.test,gone@a.test,ops@a.test")
+        mail.got.clear()
         for replies in ((b"450 later", b"250 ok"), (b"550 no such user", b"450 later")):
             mail.refusals = dict(zip((gone, stays), replies))
             node.refuses("status 450", "notify", "test", "mail")
@@ -206,7 +288,7 @@ def a_failing_channel_shows_and_is_retried_and_no_secret_is_readable():
         web.broken = {"ping", "hook"}
         web.add(node, "hook")
         web.add(node, "ping", "--kind", "ping")
-        wait_until(lambda: channels(node)["hook"]["error"], "a failure", 60, 0.1)
+        wait_until(lambda: channels(node)["hook"]["state"] == "failing", "a failure", 60, 0.1)
         said = node.text("status", "--check", status=1) + node.text("notify", "test", "hook", status=1)
         expect("channel hook is failing" in said and "status 500" in said, said)
         node.cli("support", f"{directory}/bundle.tar.gz")
@@ -219,6 +301,9 @@ def a_failing_channel_shows_and_is_retried_and_no_secret_is_readable():
 
         encryption.keys_put(encryption.key_file(node), encryption.NEW, encryption.OLD)
         node.cli("key", "rotate")
+        encryption.keys_put(encryption.key_file(node), encryption.OLD)
+        node.restart()
+        node.refuses("add that key", "notify", "update", "hook", "--delay", "2s")
         encryption.keys_put(encryption.key_file(node), encryption.NEW)
         node.restart()
         web.broken = set()
@@ -242,7 +327,7 @@ def a_lost_metastore_gets_its_channels_back_but_not_a_removed_one():
         node.start()
         wait_until(lambda: node.logged("notify.restored"), "the channel's return")
         node.cli("notify", "test", "hook")
-        expect(list(channels(node)) == ["hook"] and web.story() == ["test test"], channels(node))
+        expect(list(channels(node)) == ["hook"] and web.test_count() == 2, channels(node))
 
 
 def a_restored_metastore_does_not_undo_a_change_and_a_pool_is_one_cause():
@@ -317,12 +402,14 @@ def an_outage_of_etcd_is_one_message_also_across_restarts():
             nodes[1].cli("notify", "test", early)
             etcd.start()
             web.wait("resolved metastore", late)
-            expect(story(early) == ["problem metastore", "test test", "resolved metastore"], web.events(early))
+            expect(story(early) == ["problem metastore", "resolved metastore"] and web.test_count(early) == 2, web.events(early))
             expect(story(late) == ["problem metastore", "resolved metastore"], web.events(late))
 
 
 TESTS = (
     each_format_arrives_and_a_password_is_mailed_only_through_tls,
+    a_new_or_changed_channel_is_tested_and_a_failure_gives_the_reason,
+    a_problem_waits_out_a_silence_and_only_urgent_news_reaches_an_urgent_channel,
     a_closed_mailbox_does_not_keep_a_mail_from_the_others,
     a_failing_channel_shows_and_is_retried_and_no_secret_is_readable,
     a_lost_metastore_gets_its_channels_back_but_not_a_removed_one,

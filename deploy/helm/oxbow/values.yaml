@@ -117,7 +117,7 @@ restore:
 # Where problems are reported (docs/notifications.md). Each Secret has the key url, and may have password and ca.crt.
 #   - {name: chat, secret: slack-hook}
 #   - {name: mail, secret: mail-server, from: oxbow@example.com, to: [ops@example.com], user: oxbow}
-# Also kind and delay.
+# Also kind, delay, urgentOnly and consoleUrl.
 notifications: []
 
 # Holds back `kubectl drain` while a node has the last in-sync replica of a volume.

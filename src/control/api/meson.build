@@ -5,6 +5,7 @@ api_lib = static_library('api', openapi,
   'api.c', 'api_attach_role.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_releases.c',
   'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c', 'audit_trail.c', 'cluster_events.c', 'routes_jobs.c', 'token_sharing.c',
   'notify/causes.c', 'notify/compose.c', 'notify/notifier.c', 'notify/outage.c', 'notify/outbox.c', 'notify/routes_notify.c',
+  'notify/refusal.c', 'notify/settings.c', 'notify/wording.c',
   'sso/jwt.c', 'sso/login.c', 'sso/provider.c', 'sso/routes_sso.c',
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c', 'health/exposure.c', 'health/machine.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/standby_health.c', 'health/survey.c',
@@ -40,6 +41,7 @@ api_double_dep = declare_dependency(
 test('api', executable('api_test', 'api_test.c', dependencies: [test_dep, api_double_dep]), suite: 'unit')
 test('guard', executable('guard_test', 'guard_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 test('messages', executable('messages_test', 'notify/messages_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
+test('news', executable('news_test', 'notify/news_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 if fuzzing
   executable('tokens_fuzz', 'tokens_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('messages_fuzz', 'notify/messages_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')

@@ -656,11 +656,15 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/session", session_create, API_ADMIN, .also_permits = caller_has_login_link, .statuses = "201"},
 	{"DELETE", "/v1/session", session_delete, API_ADMIN, .also_permits = caller_has_session, .statuses = "204"},
 
+#define CHANNEL_SETTINGS {"kind", FIELD_TEXT, false}, {"from", FIELD_TEXT, false}, {"to", FIELD_TEXT, false}, {"user", FIELD_TEXT, false}, \
+	{"password", FIELD_LONG_TEXT, false}, {"ca", FIELD_LONG_TEXT, false}, {"delay_s", FIELD_BYTES, false}, {"owner", FIELD_TEXT, false}, \
+	{"urgent_only", FIELD_BOOL, false}, {"console_url", FIELD_TEXT, false}
 	{"GET",    "/v1/channels", channels_list, API_READ, .statuses = "200"},
+	{"GET",    "/v1/channels/{channel}", channel_show, API_READ, .statuses = "200 404"},
 	{"PUT",    "/v1/channels/{channel}", channel_put, API_ADMIN,
-	 .body = {{"url", FIELD_LONG_TEXT, true}, {"kind", FIELD_TEXT, false}, {"from", FIELD_TEXT, false}, {"to", FIELD_TEXT, false},
-		  {"user", FIELD_TEXT, false}, {"password", FIELD_LONG_TEXT, false}, {"ca", FIELD_LONG_TEXT, false}, {"delay_s", FIELD_BYTES, false},
-		  {"owner", FIELD_TEXT, false}, {"replace", FIELD_BOOL, false}}, .statuses = "200 201 409"},
+	 .body = {{"url", FIELD_LONG_TEXT, true}, CHANNEL_SETTINGS, {"replace", FIELD_BOOL, false}}, .statuses = "200 201 409"},
+	{"PATCH",  "/v1/channels/{channel}", channel_patch, API_ADMIN,
+	 .body = {{"url", FIELD_LONG_TEXT, false}, CHANNEL_SETTINGS, {"silence_s", FIELD_BYTES, false}}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/channels/{channel}", channel_delete, API_ADMIN, .statuses = "204 404"},
 	{"POST",   "/v1/channels/{channel}/test", channel_test_post, API_ADMIN, .statuses = "204 404 409"},
 

@@ -108,7 +108,7 @@ spec:
             - name: OXBOW_CHANNELS
               value: |
                 {{- range $channels }}
-                {{ .name }} --kind={{ .kind }} --from={{ .from }} --user={{ .user }} --delay={{ .delay | default "60s" }}{{ range .to }} --to={{ . }}{{ end }}
+                {{ .name }} --kind={{ .kind }} --from={{ .from }} --user={{ .user }} --delay={{ .delay | default "60s" }}{{ range .to }} --to={{ . }}{{ end }}{{ if .urgentOnly }} --urgent-only{{ end }}{{ with .consoleUrl }} --console-url={{ . }}{{ end }}
                 {{- end }}
           readinessProbe:
             exec: {command: [test, -e, /run/oxbow-backups/applied]}

@@ -1,63 +1,25 @@
-/* compose.c: events as a web hook's request or as a mail, in which no name can become a header, markup or a command. See messages.h. */
+/* compose.c: news as each service takes it, so that no name can become a header, markup or a command. See messages.h. */
 #include "control/api/notify/messages.h"
 
 #include "base/base64.h"
 
-#define TITLE_SIZE	 160
-#define SHORT_BODY_BYTES 2600u /* one more event still fits into the 4,096 bytes of an ntfy message */
-#define WORD_BYTES	 36u   /* with one more character, a header's line stays within the 76 of RFC 2047 */
-#define MAIL_LINE_BYTES	 57u
+#define WORD_BYTES		36u /* with one more character, a header's line stays within the 76 of RFC 2047 */
+#define MAIL_LINE_BYTES		57u
+#define DISCORD_SUPPRESS_EMBEDS 4u
 
-static void escaped_add(struct text *out, const char *text)
-{
-	char line[480];
-	text_add(out, text_escape(line, sizeof(line), text, ""));
-}
+struct draft {
+	const struct js *channel;
+	const struct news *news;
+	const char *title, *text;
+	struct message *message;
+	struct js *json; /* the body, unless it stays empty */
+};
 
-static void headline_add(struct text *out, const struct js *event)
-{
-	const bool is_worse = document_is(event, "state", "worse");
-	text_add(out, is_worse ? "worse, " : "");
-	escaped_add(out, document_text(event, is_worse || document_is(event, "state", "problem") ? "severity"
-												 : "state"));
-	text_add(out, ": ");
-	escaped_add(out, document_text(event, "message"));
-	if (document_u64(event, "count") > 1)
-		text_add(out, " (and others like it)");
-}
-
-static struct text plain_text(const struct js *outbox, size_t enough_bytes)
-{
-	const struct js *queue = js_get(outbox, "queue");
-	struct text out = {0};
-	size_t i = 0;
-	if (document_u64(outbox, "dropped"))
-		text_printf(&out, "%llu older events could not be delivered.\n\n",
-			    (unsigned long long)document_u64(outbox, "dropped"));
-	for (; i < js_length(queue) && out.len_bytes < enough_bytes; i++) {
-		const struct js *event = js_at(queue, i);
-		text_add(&out, i ? "\n" : "");
-		headline_add(&out, event);
-		text_add(&out, *document_text(event, "hint") ? "\nWhat to do: " : "");
-		escaped_add(&out, document_text(event, "hint"));
-		text_add(&out, "\nTime: ");
-		escaped_add(&out, document_text(event, "time"));
-		text_add(&out, "\n");
-	}
-	if (i < js_length(queue))
-		text_printf(&out, "\nand %zu more: see 'oxbow status'\n", js_length(queue) - i);
-	return out;
-}
-
-/* What is not plain ASCII becomes encoded words (RFC 2047), with `gap` between them. */
-static void header_add(struct text *out, const char *name, const char *value, const char *gap)
+/* The encoded words of RFC 2047, with `gap` between them. */
+static void words_add(struct text *out, const char *value, const char *gap)
 {
 	char word[BASE64_TEXT_SIZE(WORD_BYTES + 4)];
-	bool is_plain = !strstr(value, "=?");
-	for (const unsigned char *p = (const unsigned char *)value; *p; p++)
-		is_plain &= *p >= ' ' && *p <= '~';
-	text_printf(out, "%s: %s", name, is_plain ? value : "");
-	while (!is_plain && *value) {
+	while (*value) {
 		size_t len_bytes = 0;
 		while (value[len_bytes] && len_bytes < WORD_BYTES)
 			len_bytes += u64_or(text_utf8_length(value + len_bytes), 1);
@@ -65,33 +27,52 @@ static void header_add(struct text *out, const char *name, const char *value, co
 			    value[len_bytes] ? gap : "");
 		value += len_bytes;
 	}
+}
+
+static void header_add(struct text *out, const char *name, const char *value, const char *gap)
+{
+	bool is_plain = !strstr(value, "=?");
+	for (const unsigned char *p = (const unsigned char *)value; *p; p++)
+		is_plain &= *p >= ' ' && *p <= '~';
+	text_printf(out, "%s: %s", name, is_plain ? value : "");
+	words_add(out, is_plain ? "" : value, gap);
 	text_add(out, "\r\n");
 }
 
-static void replaced_add(struct text *out, const char *text, const char *characters,
-			 const char *const *replacements)
+static void from_add(struct text *out, const struct js *channel)
 {
-	for (; *text; text++) {
-		const char *found = strchr(characters, *text);
-		if (found)
-			text_add(out, replacements[found - characters]);
-		else
-			text_add_bytes(out, text, 1);
+	const char *name = document_text(channel, "from_name");
+	struct text address = {0};
+	if (!*name) {
+		header_add(out, "From", document_text(channel, "from"), "\r\n ");
+		return;
 	}
+	const bool is_phrase =
+		!name[strspn(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789 -")];
+	text_add(out, "From: ");
+	if (is_phrase)
+		text_add(out, name);
+	else
+		words_add(out, name, "\r\n ");
+	line_add_shortened(&address, document_text(channel, "from"), SIZE_MAX);
+	text_printf(out, "\r\n <%s>\r\n", text_get(&address));
+	text_free(&address);
 }
 
 /* In base64, no line is too long, has eight bits or begins with a dot. */
-static void mail_fill(struct message *m, const struct js *channel, const char *title, const char *text)
+static void mail_fill(const struct draft *d)
 {
+	struct message *m = d->message;
 	char line[BASE64_TEXT_SIZE(MAIL_LINE_BYTES)];
 	struct text lines = {0};
-	header_add(&m->headers, "From", document_text(channel, "from"), "\r\n ");
-	header_add(&m->headers, "To", document_text(channel, "to"), "\r\n ");
-	header_add(&m->headers, "Subject", title, "\r\n ");
+	from_add(&m->headers, d->channel);
+	header_add(&m->headers, "To", document_text(d->channel, "to"), "\r\n ");
+	header_add(&m->headers, "Subject", d->title, "\r\n ");
 	text_add(&m->headers,
 		 "Auto-Submitted: auto-generated\r\nMIME-Version: 1.0\r\n"
 		 "Content-Type: text/plain; charset=utf-8\r\nContent-Transfer-Encoding: base64\r\n");
-	replaced_add(&lines, text, "\n", (const char *[]){"\r\n"});
+	for (const char *p = d->text; *p; p++)
+		text_add_bytes(&lines, *p == '\n' ? "\r\n" : p, *p == '\n' ? 2 : 1);
 	for (size_t at = 0; at < lines.len_bytes; at += MAIL_LINE_BYTES)
 		text_printf(
 			&m->body, "%s\r\n",
@@ -99,57 +80,143 @@ static void mail_fill(struct message *m, const struct js *channel, const char *t
 	text_free(&lines);
 }
 
-struct message message_compose(const struct js *channel, const char *cluster, const struct js *outbox)
+static void webhook_fill(const struct draft *d)
 {
-	const struct js *queue = js_get(outbox, "queue");
-	const bool is_slack = document_is(channel, "kind", "slack"),
-		   is_ntfy = document_is(channel, "kind", "ntfy");
-	struct text text = plain_text(outbox, is_slack || is_ntfy ? SHORT_BODY_BYTES : SIZE_MAX), head = {0};
-	struct message m = {0};
-	struct js *json = js_object();
-	char title[TITLE_SIZE], sender[80];
-	text_escape(sender, sizeof(sender), cluster, "");
-	text_printf(&head, "[Oxbow %s] ", sender);
-	if (js_length(queue) > 1)
-		text_printf(&head, "%zu events; ", js_length(queue));
-	headline_add(&head, js_at(queue, 0));
-	text_utf8(title, sizeof(title), text_get(&head));
-
-	if (document_is(channel, "kind", "smtp")) {
-		mail_fill(&m, channel, title, text_get(&text));
-	} else if (is_ntfy) {
-		bool is_urgent = false;
-		for (size_t i = 0; i < js_length(queue); i++)
-			is_urgent |= document_is(js_at(queue, i), "severity", "critical") &&
-				     !document_is(js_at(queue, i), "state", "resolved");
-		header_add(&m.headers, "Title", title, " ");
-		text_printf(&m.headers, "Priority: %d\r\nContent-Type: text/plain; charset=utf-8\r\n",
-			    is_urgent ? 5 : 3);
-		text_add(&m.body, text_get(&text));
-	} else if (is_slack) {
-		struct text safe = {0};
-		char *whole = mem_printf("[Oxbow %s] %s", sender, text_get(&text));
-		replaced_add(&safe, whole, "&<>", (const char *[]){"&amp;", "&lt;", "&gt;"});
-		js_set_text(json, "text", text_get(&safe));
-		js_set_bool(json, "mrkdwn", false);
-		js_set_bool(json, "unfurl_links", false);
-		text_free(&safe);
-		free(whole);
-	} else if (!document_is(channel, "kind", "ping")) {
-		js_set_text(json, "cluster", cluster);
-		js_set_text(json, "title", title);
-		js_set(json, "events", js_array());
-		js_push_all(js_get(json, "events"), queue);
-		js_set_u64(json, "dropped", document_u64(outbox, "dropped"));
+	const struct js *queue = js_get(d->news->outbox, "queue");
+	struct js *events = js_array();
+	for (size_t i = 0; i < js_length(queue); i++) {
+		struct js *event = js_is_object(js_at(queue, i)) ? js_copy(js_at(queue, i)) : js_object();
+		struct text message = event_message(event);
+		js_set_text(event, "message", text_get(&message));
+		js_push(events, event);
+		text_free(&message);
 	}
-	if (js_length(json)) {
-		char *printed = js_print(json, false);
+	js_set_text(d->json, "cluster", d->news->cluster);
+	js_set_text(d->json, "title", d->title);
+	js_set(d->json, "events", events);
+	js_set_u64(d->json, "dropped", document_u64(d->news->outbox, "dropped"));
+	js_set(d->json, "stopped", js_is_object(d->news->stopped) ? js_copy(d->news->stopped) : js_null());
+	js_set_text(d->json, "console_url", d->news->console_url);
+	js_set_text(d->json, "text", d->text);
+}
+
+static void ntfy_fill(const struct draft *d)
+{
+	header_add(&d->message->headers, "Title", d->title, " ");
+	text_printf(&d->message->headers, "Priority: %d\r\nContent-Type: text/plain; charset=utf-8\r\n",
+		    news_is_urgent(d->news) ? 5 : 3);
+	text_add(&d->message->body, d->text);
+}
+
+static void slack_fill(const struct draft *d)
+{
+	js_set_text(d->json, "text", d->text);
+	js_set_bool(d->json, "mrkdwn", false);
+	js_set_bool(d->json, "unfurl_links", false);
+}
+
+static void discord_fill(const struct draft *d)
+{
+	js_set_text(d->json, "content", d->text);
+	js_set(d->json, "allowed_mentions", js_object());
+	js_set(js_get(d->json, "allowed_mentions"), "parse", js_array());
+	js_set_u64(d->json, "flags", DISCORD_SUPPRESS_EMBEDS);
+}
+
+static void telegram_fill(const struct draft *d)
+{
+	js_set_text(d->json, "chat_id", document_text(d->channel, "to"));
+	js_set_text(d->json, "text", d->text);
+	js_set_bool(d->json, "disable_web_page_preview", true);
+}
+
+static void gotify_fill(const struct draft *d)
+{
+	js_set_text(d->json, "title", d->title);
+	js_set_text(d->json, "message", d->text);
+	js_set_u64(d->json, "priority", news_is_urgent(d->news) ? 8 : 5);
+}
+
+/* Appends an object to the list under `key`, which it makes if need be. */
+static struct js *element_add(struct js *parent, const char *key, const char *type)
+{
+	struct js *element = js_object();
+	if (type)
+		js_set_text(element, "type", type);
+	if (!js_get(parent, key))
+		js_set(parent, key, js_array());
+	js_push(js_get(parent, key), element);
+	return element;
+}
+
+/* An Adaptive Card with a block for each line. Unlike a TextBlock, a TextRun is not read as Markdown. */
+static void teams_fill(const struct draft *d)
+{
+	struct js *attachment = element_add(d->json, "attachments", NULL), *card = js_object();
+	js_set_text(d->json, "type", "message");
+	js_set_text(attachment, "contentType", "application/vnd.microsoft.card.adaptive");
+	js_set(attachment, "contentUrl", js_null());
+	js_set(attachment, "content", card);
+	js_set_text(card, "$schema", "http://adaptivecards.io/schemas/adaptive-card.json");
+	js_set_text(card, "type", "AdaptiveCard");
+	js_set_text(card, "version", "1.2");
+	for (const char *p = d->text; *p; p += strspn(p, "\n")) {
+		char *line = mem_printf("%.*s", (int)strcspn(p, "\n"), p);
+		struct js *block = element_add(card, "body", "RichTextBlock");
+		js_set_text(element_add(block, "inlines", "TextRun"), "text", line);
+		p += strlen(line);
+		free(line);
+	}
+	if (*d->news->console_url) {
+		struct js *action = element_add(card, "actions", "Action.OpenUrl");
+		js_set_text(action, "title", "Open the console");
+		js_set_text(action, "url", d->news->console_url);
+	}
+}
+
+/* A limit in characters is taken as one in bytes, which is never more. */
+static const struct channel_kind kinds[] = {
+	{"webhook", webhook_fill, 16 * KiB, .has_title = true},
+	{"smtp", mail_fill, 256 * KiB, .has_title = true},
+	{"ping", NULL, 2000},
+	{"ntfy", ntfy_fill, 4000, .has_title = true},
+	{"slack", slack_fill, 2000, MARKUP_SLACK}, /* Discord takes this format too, with its own limit */
+	{"discord", discord_fill, 2000, MARKUP_MARKDOWN, .needs_options = true},
+	{"teams", teams_fill, 4000, .needs_options = true}, /* as a card, that stays below 28 KB */
+	{"telegram", telegram_fill, 4096, .needs_options = true},
+	{"gotify", gotify_fill, 16 * KiB, .has_title = true, .needs_options = true},
+};
+
+const struct channel_kind *channel_kind_find(const struct js *channel)
+{
+	for (size_t i = 0; i < ARRAY_COUNT(kinds); i++)
+		if (document_is(channel, "kind", kinds[i].name))
+			return &kinds[i];
+	return NULL;
+}
+
+struct message message_compose(const struct js *channel, const struct news *news)
+{
+	const struct channel_kind *kind = channel_kind_find(channel) ? channel_kind_find(channel) : &kinds[0];
+	struct message m = {.title = news_title(news)};
+	struct text text = news_text(news, kind);
+	const struct draft d = {channel, news, text_get(&m.title), text_get(&text), &m, js_object()};
+	if (kind->fill)
+		kind->fill(&d);
+	if (js_length(d.json)) {
+		char *printed = js_print(d.json, false);
 		text_add(&m.headers, "Content-Type: application/json\r\n");
 		text_add(&m.body, printed);
 		free(printed);
 	}
-	js_free(json);
-	text_free(&head);
+	js_free(d.json);
 	text_free(&text);
 	return m;
+}
+
+void message_free(struct message *m)
+{
+	text_free(&m->title);
+	text_free(&m->headers);
+	text_free(&m->body);
 }

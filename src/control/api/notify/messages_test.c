@@ -50,9 +50,9 @@ static void story_end(struct story *s)
 TEST(a_node_with_its_pool_and_etcd_member_is_one_cause_and_a_blip_is_none)
 {
 	struct story s = {0};
-	live(&s, DOWN, 9);
+	live(&s, DOWN, 7);
 	CHECK(live(&s, WELL, 30) == 0);
-	CHECK(live(&s, DOWN, 9) == 0);
+	CHECK(live(&s, DOWN, 7) == 0);
 	CHECK(live(&s, DOWN, 100) == 1);
 	CHECK(live(&s, "{'causes':[{'node':'a','volume_counts':{'unavailable':1}}]," NODE("unavailable") "}",
 		   50) == 2);
@@ -127,12 +127,12 @@ TEST(a_name_stays_text_in_every_format)
 	CHECK(live(&s, "{'failing_schedules':[{'name':'x\\r\\nBcc: y\\r\\n.\\r\\n<!channel>'}]}", 12) == 1);
 	struct js *channels = parsed("[{'kind':'slack'},{'kind':'ntfy'},{'kind':'smtp'},{'kind':'webhook'}]");
 	for (size_t i = 0; i < js_length(channels); i++) {
-		struct message m = message_compose(js_at(channels, i), "<c>\r\nBcc: z", s.outbox);
+		struct message m =
+			message_compose(js_at(channels, i), &(struct news){"<c>\r\nBcc: z", "", s.outbox});
 		CHECK(!strstr(text_get(&m.headers), "\nBcc") && !strstr(text_get(&m.body), "\n."));
 		CHECK(i ||
 		      (!strchr(text_get(&m.body), '<') && strstr(text_get(&m.body), "&lt;!channel&gt;")));
-		text_free(&m.headers);
-		text_free(&m.body);
+		message_free(&m);
 	}
 	js_free(channels);
 	story_end(&s);

@@ -1,6 +1,7 @@
 /* notifier.c: the loop that looks at the cluster, and fills and empties the channels' outboxes. See notify.h. */
 #include "control/api/notify/notify.h"
 
+#include "base/address.h"
 #include "base/log.h"
 #include "control/volume/master_keys.h"
 #include "control/volume/target_secrets.h"
@@ -17,8 +18,7 @@ static uint64_t delay_ns_of(const struct js *record)
 	       NS_PER_S;
 }
 
-/* A copy with the secrets. NULL: `why` says why not. */
-static struct js *channel_unwrap(const struct node *n, const struct js *record, struct node_why *why)
+struct js *channel_unwrap(const struct node *n, const struct js *record, struct node_why *why)
 {
 	char node[NODE_NAME_SIZE];
 	struct js *channel = js_copy(record);
@@ -31,37 +31,70 @@ static struct js *channel_unwrap(const struct node *n, const struct js *record, 
 	return NULL;
 }
 
-int channel_send(struct api *api, const struct js *record, const struct js *outbox, bool *is_partial,
-		 struct node_why *why)
+/* Where a browser finds this node's console, best from another machine. "": it serves none. */
+static void console_url_add(struct text *out, const struct api *api)
 {
-	char name[NODE_NAME_SIZE];
+	const struct fact_node *own =
+		node_facts(api->node) ? facts_node(node_facts(api->node), node_id(api->node)) : NULL;
+	char name[NODE_NAME_SIZE], text[ADDRESS_TEXT_SIZE];
+	struct net_address a, peer;
+	for (size_t i = 0; i < js_length(api->urls); i++) {
+		const struct address_form form = {.schemes = "http https", .is_listener = true};
+		if (address_read(js_text(js_at(api->urls, i)), form, &a) != 0 ||
+		    (out->len_bytes && address_is_loopback(&a)))
+			continue;
+		if (strcmp(a.host, "0.0.0.0") == 0 || strcmp(a.host, "::") == 0) {
+			const bool has_address =
+				own && own->address_count &&
+				address_read(own->addresses[0], (struct address_form){0}, &peer) == 0 &&
+				!address_is_loopback(&peer);
+			text_utf8(a.host, sizeof(a.host),
+				  has_address ? peer.host : node_call(api->node, node_id(api->node), name));
+		}
+		text_free(out);
+		text_printf(out, "%s://%s/", a.scheme, address_format(&a, "", text));
+	}
+}
+
+int channel_send(struct api *api, const char *name, const struct js *record, const struct js *outbox,
+		 const struct js *stopped, bool *is_partial, struct node_why *why)
+{
+	char node[NODE_NAME_SIZE];
 	struct node_cluster cluster = {0};
 	struct js *channel = channel_unwrap(api->node, record, why);
+	struct text console = {0}, reason = {0};
+	(void)name;
 	*is_partial = false;
 	if (!channel)
 		return OXE_NOKEY;
 	const bool has_name = node_cluster_look(api->node, &cluster) && cluster.name && *cluster.name;
+	text_add(&console, document_text(channel, "console_url"));
+	if (!console.len_bytes)
+		console_url_add(&console, api);
+	const struct news news = {has_name ? cluster.name : node_call(api->node, node_id(api->node), node),
+				  text_get(&console), outbox, stopped};
 	struct delivery d = {.url = document_text(channel, "credentials"),
 			     .user = document_text(channel, "user"),
 			     .password = document_text(channel, "passphrase"),
 			     .ca = document_text(channel, "ca"),
 			     .from = document_text(channel, "from"),
-			     .to = document_text(channel, "to"),
-			     .message = message_compose(
-				     channel,
-				     has_name ? cluster.name : node_call(api->node, node_id(api->node), name),
-				     outbox)};
+			     .to = document_is(channel, "kind", "smtp") ? document_text(channel, "to") : "",
+			     .message = message_compose(channel, &news)};
 	api->notifier->platform->deliver(&d);
 	*is_partial = !*d.error && *d.rejected;
+	refusal_reason_add(&reason, d.answer, channel);
 	if (*is_partial)
-		why_set(why, OXE_IO, "the mail server rejects %s; the other recipients got the mail",
-			d.rejected);
-	text_free(&d.message.headers);
-	text_free(&d.message.body);
+		why_set(why, OXE_IO, "the mail server rejects %s; the other recipients got the mail%s%s",
+			d.rejected, reason.len_bytes ? ". It said: " : "", text_get(&reason));
+	else if (*d.error)
+		why_set(why, OXE_IO, "node %s cannot deliver: %s%s%s",
+			node_call(api->node, node_id(api->node), node), d.error, reason.len_bytes ? ": " : "",
+			text_get(&reason));
+	message_free(&d.message);
+	text_free(&console);
+	text_free(&reason);
 	js_free(channel);
-	return *d.error ? why_set(why, OXE_IO, "node %s cannot deliver: %s",
-				  node_call(api->node, node_id(api->node), name), d.error)
-			: 0;
+	return *d.error ? OXE_IO : 0;
 }
 
 struct js *channel_outbox(const struct node *n, const char *name, const struct js *record)
@@ -73,7 +106,7 @@ struct js *channel_outbox(const struct node *n, const char *name, const struct j
 void outbox_warn(struct js *outbox, const struct js *record, const char *warning)
 {
 	js_set_text(outbox, "warning", warning);
-	js_set_u64(outbox, "warned_version", document_u64(record, "version"));
+	js_set_u64(outbox, "warned_version", channel_delivery_version(record));
 }
 
 /* ---- one channel ---- */
@@ -86,6 +119,7 @@ struct turn {
 	const struct js *health;	  /* from which `causes` are */
 	struct js *memory;
 	struct rt_group *all;
+	uint64_t *due_ns; /* of the next look */
 };
 
 static struct js *child_of(struct js *parent, const char *key)
@@ -104,7 +138,9 @@ static struct js *outbox_fill(const struct turn *t, const struct js *outbox, con
 	struct js *next =
 		outbox_plan(outbox, &timers,
 			    &(struct outbox_look){causes, t->name, delay_ns_of(t->record), rt_now_ns(rt),
-						  rt_wall_ns(rt), js_get(t->health, "problems")});
+						  rt_wall_ns(rt), js_get(t->health, "problems"),
+						  js_true(js_get(t->record, "urgent_only")),
+						  channel_silence_end_wall_ns(t->record), t->due_ns});
 	js_set(memory, "timers", timers);
 	js_set_text(next, "id", document_text(t->record, "id"));
 	outbox_delivered(next, document_text(memory, "delivered")); /* in case that could not be stored */
@@ -130,14 +166,16 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 	if (!js_equal(js_get(memory, "version"), js_get(t->record, "version")))
 		js_set_u64(memory, "due_ns", 0);
 	js_set_u64(memory, "version", document_u64(t->record, "version"));
-	if (now_ns < document_u64(memory, "due_ns"))
+	if (now_ns < document_u64(memory, "due_ns") ||
+	    rt_wall_ns(node_rt(n)) < channel_silence_end_wall_ns(t->record))
 		return;
 	/* Two failing ping channels must not hold each other back for ever. */
 	if (is_ping && js_length(js_get(outbox, "open")) && !*document_text(outbox, "error"))
 		return;
 
 	bool is_partial;
-	const int err = channel_send(t->api, t->record, outbox, &is_partial, &why);
+	const int err = channel_send(t->api, t->name, t->record, outbox, js_get(t->health, "stopped"),
+				     &is_partial, &why);
 	const uint64_t retry_ns =
 		err ? u64_min(u64_or(2 * document_u64(memory, "retry_ns"), NS_PER_S), RETRY_MAX_NS) : 0;
 	js_set_u64(memory, "retry_ns", retry_ns);
@@ -150,6 +188,7 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 		outbox_warn(outbox, t->record, is_partial ? why.message : "");
 	if (err || is_ping)
 		return;
+	js_set_time(outbox, "last_sent", rt_wall_ns(node_rt(n)));
 	LOG_INFO("notify.sent", "sent a notification", F_STR("channel", t->name),
 		 F_U64("event_count", js_length(queue)));
 	if (is_partial)
@@ -249,7 +288,7 @@ static uint64_t channels_look(struct api *api)
 	struct js *channels = channels_known(api), *memory = js_object(), *outboxes = js_object();
 	struct turn *turns = mem_zalloc((js_length(channels) + 1) * sizeof(*turns));
 	struct rt_group all;
-	uint64_t pause_ns = LOOK_MAX_NS;
+	uint64_t pause_ns = LOOK_MAX_NS, due_ns = UINT64_MAX;
 	size_t count = 0;
 	for (size_t i = 0; i < js_length(channels) && count < CHANNEL_RECORDS_MAX; i++) {
 		const struct js *record = js_get(js_at(channels, i), "record");
@@ -259,8 +298,9 @@ static uint64_t channels_look(struct api *api)
 		js_set_also(memory, id, child_of(t->memory, id));
 		if (!document_is(record, "kind", "ping"))
 			js_set_also(outboxes, id, child_of(t->outboxes, id));
-		turns[count++] = (struct turn){api, document_text(js_at(channels, i), "name"), record,
-					       .memory = js_get(memory, id), .all = &all};
+		turns[count++] = (struct turn){api,	    document_text(js_at(channels, i), "name"),
+					       record,	    .memory = js_get(memory, id),
+					       .all = &all, .due_ns = &due_ns};
 		pause_ns = u64_min(pause_ns, delay_ns_of(record) / 4);
 	}
 	js_free(t->memory);
@@ -279,6 +319,8 @@ static uint64_t channels_look(struct api *api)
 		fiber_spawn_big(node_rt(api->node), "notify-channel", turn_main, &turns[i]);
 	}
 	group_wait(&all);
+	const uint64_t now_ns = rt_now_ns(node_rt(api->node));
+	pause_ns = u64_min(pause_ns, u64_max(due_ns, now_ns + 1) - now_ns);
 	if (causes)
 		pause_ns = u64_max(pause_ns, api_object_counts(api).replicated * LOOK_PER_VOLUME_NS);
 	js_free(outage);

@@ -1,10 +1,13 @@
 /*
  * notify.h: tells people when the cluster needs them.
  *
- *     channel/NAME    {"id", "version", "kind", "from", "to", "user", "ca", "delay_s", "owner", "credentials", "passphrase"}
- *     outbox/NAME     an outbox of messages.h, the channel's "id", and {"warning", "warned_version"}
+ *     channel/NAME    {"id", "version", "kind", "from", "to", "user", "ca", "delay_s", "owner", "credentials", "passphrase",
+ *                      "from_name", "console_url", "urgent_only", "silence_end_ms", "delivery_version"}
+ *     outbox/NAME     an outbox of messages.h, the channel's "id", and {"warning", "warned_version", "last_sent"}
  *
  * "credentials" is the URL and "passphrase" the password, so that both are wrapped as a target's are (volume/target_secrets.h).
+ *
+ * "delivery_version" is the "version" that last changed how messages are delivered. A record of 0.4.0 has none.
  *
  * The leader sends. It stores an event before it sends it, and removes it afterwards, so only a failure between the two repeats one.
  *
@@ -22,13 +25,13 @@
 
 #define CHANNELS_MAX	    16u
 #define CHANNEL_RECORDS_MAX 256u /* including removed channels */
-#define CHANNEL_DELAY_S	    60u
-#define CHANNEL_DELAY_MAX_S 86400u
+#define SILENCE_MAX_S	    (30 * 86400u)
 
 struct delivery {
 	const char *url, *user, *password, *ca, *from, *to; /* "": none. With `to`, it is a mail */
 	struct message message;				    /* without a body, it is a GET */
-	char error[200]; /* "": it was accepted. Has no part of the URL or the answer */
+	char error[200];   /* "": it was accepted. Has no part of the URL or the answer */
+	char answer[2048]; /* the start of a refusal, as the server sent it. It may echo secrets */
 	/* Recipients that the server refused for good. Without an error, the others got the mail. */
 	char rejected[200];
 };
@@ -57,16 +60,30 @@ static inline bool channel_exists(const struct js *record)
 	return *document_text(record, "kind") != '\0';
 }
 
+static inline uint64_t channel_delivery_version(const struct js *record)
+{
+	return u64_or(document_u64(record, "delivery_version"), document_u64(record, "version"));
+}
+
+/* It may be in the past. 0: it was never silenced. */
+static inline uint64_t channel_silence_end_wall_ns(const struct js *record)
+{
+	return u64_min(document_u64(record, "silence_end_ms"), INT64_MAX / NS_PER_MS) * NS_PER_MS;
+}
+
 /* ---- notifier.c ---- */
 
 /* Runs until the process ends. Does not suspend. */
 void notifier_start(struct api *api, const struct notify_platform *platform);
-/* Sends the outbox's queue now. *is_partial: a mail was sent, but `why` names recipients that did not get it. Suspends. */
-OX_CHECKED int channel_send(struct api *api, const struct js *record, const struct js *outbox,
-			    bool *is_partial, struct node_why *why);
+/* Sends the outbox's queue now. `stopped` is as in struct news. *is_partial: a mail was sent, but `why` names recipients that did not get it. Suspends. */
+OX_CHECKED int channel_send(struct api *api, const char *name, const struct js *record,
+			    const struct js *outbox, const struct js *stopped, bool *is_partial,
+			    struct node_why *why);
+/* A copy with the secrets. NULL: `why` says why not. */
+struct js *channel_unwrap(const struct node *n, const struct js *record, struct node_why *why);
 /* The one in the metastore, or NULL. Good until the caller suspends. */
 struct js *channel_outbox(const struct node *n, const char *name, const struct js *record);
-/* Notes a fault that no retry follows: a failed test, or a rejected recipient. "": there is none. A change of the channel ends it too. */
+/* Notes a fault that no retry follows: a failed test, or a rejected recipient. "": there is none. A change of the delivery ends it too. */
 void outbox_warn(struct js *outbox, const struct js *record, const char *warning);
 
 /* ---- outage.c ---- */
@@ -85,7 +102,9 @@ bool outage_answer(const struct api *api, const char *text, size_t len_bytes, st
 /* ---- routes_notify.c ---- */
 
 int channels_list(struct call *c);
+int channel_show(struct call *c);
 int channel_put(struct call *c);
+int channel_patch(struct call *c);
 int channel_delete(struct call *c);
 int channel_test_post(struct call *c);
 struct js *show_failing_channels(const struct api *api);

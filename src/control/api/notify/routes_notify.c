@@ -1,25 +1,32 @@
-/* routes_notify.c: adding, listing, testing and removing channels. A URL or password goes in here, and is in no answer. See notify.h. */
+/* routes_notify.c: adding, changing, listing, testing and removing channels. A URL or password goes in here, and is in no answer. See notify.h. */
 #include "control/api/notify/notify.h"
 
 #include "control/volume/target_secrets.h"
 
 #include <stdio.h>
 
-#define SECRET_MAX_BYTES   4096u
-#define TESTS_MAX	   4u
-#define STORE_TRIES	   4u
-#define ADDRESS_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_+='"
+#define TESTS_MAX   4u
+#define STORE_TRIES 4u
+
+/* A channel is not "ok" before a message has reached it. One that 0.4.0 stored cannot tell. */
+static const char *warning_of(const struct js *record, const struct js *outbox)
+{
+	if (document_u64(outbox, "warned_version") == channel_delivery_version(record))
+		return document_text(outbox, "warning");
+	return js_get(record, "delivery_version")
+		       ? "no message is known to have reached it; try 'oxbow notify test'"
+		       : "";
+}
 
 static struct js *show_channel(const struct api *api, const char *name, const struct js *record)
 {
-	static const char *const texts[] = {"kind", "from", "to", "owner"};
+	static const char *const texts[] = {"kind", "from", "to", "owner", "from_name", "console_url"};
 	const struct js *shared = channel_outbox(api->node, name, record),
 			*own = api->notifier ? js_get(api->notifier->outboxes, document_text(record, "id"))
 					     : NULL;
 	const char *error = document_text(*document_text(own, "error") ? own : shared, "error");
-	const char *warning = document_u64(shared, "warned_version") == document_u64(record, "version")
-				      ? document_text(shared, "warning")
-				      : "";
+	const char *warning = warning_of(record, shared);
+	const uint64_t silence_end_ns = channel_silence_end_wall_ns(record);
 	struct js *o = js_object();
 	js_set_text(o, "name", name);
 	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
@@ -29,6 +36,12 @@ static struct js *show_channel(const struct api *api, const char *name, const st
 	js_set_text(o, "error", *error ? error : warning);
 	js_set_u64(o, "open_count", js_length(js_get(shared, "open")) + js_length(js_get(own, "open")));
 	js_set_u64(o, "queued_count", js_length(js_get(shared, "queue")) + js_length(js_get(own, "queue")));
+	js_set_bool(o, "urgent_only", js_true(js_get(record, "urgent_only")));
+	js_set_time(o, "silenced_until",
+		    silence_end_ns > rt_wall_ns(node_rt(api->node)) ? silence_end_ns : 0);
+	js_set_text(o, "last_sent", js_text(js_get(shared, "last_sent")));
+	js_set_bool(o, "has_password", target_secret_is_set(record, "passphrase"));
+	js_set_bool(o, "has_ca", *document_text(record, "ca"));
 	return o;
 }
 
@@ -50,7 +63,7 @@ struct js *show_failing_channels(const struct api *api)
 	for (size_t i = 0; i < js_length(all); i++) {
 		const char *name = document_text(js_at(all, i), "name"),
 			   *error = document_text(js_at(all, i), "error");
-		char line[600];
+		char line[700];
 		if (!document_is(js_at(all, i), "state", "failing"))
 			continue;
 		struct js *o = js_object();
@@ -59,7 +72,7 @@ struct js *show_failing_channels(const struct api *api)
 		js_set_text(o, "message", line);
 		snprintf(line, sizeof(line),
 			 "Oxbow keeps trying. Check it with 'oxbow notify test %s', or correct it with "
-			 "'oxbow notify add %s URL --replace'",
+			 "'oxbow notify update %s'",
 			 name, name);
 		js_set_text(o, "hint", line);
 		js_push(failing, o);
@@ -76,97 +89,93 @@ int channels_list(struct call *c)
 	return 0;
 }
 
-/* NAME@HOST, or several between commas. */
-static bool are_addresses(const char *text)
+static int not_found(struct call *c)
 {
-	for (;; text++) {
-		const size_t name = strspn(text, ADDRESS_CHARACTERS);
-		const size_t host = text[name] == '@' ? strspn(text + name + 1, ADDRESS_CHARACTERS) : 0;
-		if (!name || !host)
-			return false;
-		text += name + 1 + host;
-		if (*text != ',')
-			return !*text;
+	why_set(&c->why, OXE_NOENT, "notification channel \"%.80s\" not found", param(c, 0));
+	why_hint(&c->why, "see 'oxbow notify list'");
+	return OXE_NOENT;
+}
+
+int channel_show(struct call *c)
+{
+	if (node_meta_is_usable(c->api->node))
+		node_facts_catch_up(c->api->node);
+	struct js *all = show_channels(c->api);
+	const struct js *channel = document_element(all, "name", param(c, 0));
+	c->result = channel ? js_copy(channel) : NULL;
+	js_free(all);
+	return c->result ? 0 : not_found(c);
+}
+
+/* ---- tests ---- */
+
+/* Keeps the outcome of a test for the list. The caller has it either way, so a failure to store it is not reported. */
+static void test_outcome_store(struct node *n, const char *name, const struct js *record, const char *fault)
+{
+	struct node_why ignored;
+	int err = OXE_DIFFERS;
+	for (unsigned i = 0; err == OXE_DIFFERS && i < STORE_TRIES && node_meta_is_usable(n); i++) {
+		const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
+				      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
+		const struct js *stored = channel_outbox(n, name, record);
+		if (!channel || channel_delivery_version(channel->value) != channel_delivery_version(record))
+			return;
+		struct js *next = stored ? js_copy(stored) : js_object();
+		js_set_text(next, "id", document_text(record, "id"));
+		outbox_warn(next, record, fault);
+		if (!*fault)
+			js_set_time(next, "last_sent", rt_wall_ns(node_rt(n)));
+		err = document_put(n, DOCUMENT_OUTBOX, name, next, d ? d->revision : 0, &ignored);
 	}
 }
 
-static bool is_mail_url(const char *url)
+/* OXE_BUSY: it was not delivered to all. */
+static int test_send(struct api *api, const char *name, const struct js *record, struct node_why *why)
 {
-	return text_has_prefix_any_case(url, "smtp://") || text_has_prefix_any_case(url, "smtps://");
+	struct notifier *t = api->notifier;
+	char id[UUID_TEXT_LEN + 1];
+	if (!t || t->tests == TESTS_MAX)
+		return why_set(why, OXE_NOTREADY, "this node is starting, or busy with other tests");
+	struct js *outbox = js_object(), *event = js_object();
+	const struct uuid event_id = rt_random_uuid(node_rt(api->node));
+	js_set_text(event, "id", uuid_format(&event_id, id));
+	js_set_time(event, "time", rt_wall_ns(node_rt(api->node)));
+	js_set_text(event, "state", "test");
+	js_set_text(event, "cause", "test");
+	js_set_text(event, "severity", "warning");
+	js_set_text(event, "message", "this channel works");
+	js_set_text(event, "hint", "");
+	js_set_u64(event, "count", 1);
+	js_set(outbox, "queue", js_array());
+	js_push(js_get(outbox, "queue"), event);
+	t->tests++;
+	bool is_partial;
+	const bool has_failed =
+		channel_send(api, name, record, outbox, NULL, &is_partial, why) != 0 || is_partial;
+	char *fault = mem_printf("the last test failed: %s", why->message);
+	test_outcome_store(api->node, name, record, has_failed ? fault : "");
+	t->tests--;
+	free(fault);
+	js_free(outbox);
+	return has_failed ? OXE_BUSY : 0;
 }
 
-/* NULL: nothing is wrong. No answer quotes a value, since a secret may have been given in its place. */
-static const char *settings_fault(const struct js *r)
+int channel_test_post(struct call *c)
 {
-	const char *url = document_text(r, "credentials"), *password = document_text(r, "passphrase"),
-		   *from = document_text(r, "from"), *to = document_text(r, "to"),
-		   *user = document_text(r, "user");
-	const bool is_mail = document_is(r, "kind", "smtp");
-	const bool is_web =
-		text_has_prefix_any_case(url, "http://") || text_has_prefix_any_case(url, "https://");
-	if (!is_mail && !document_is(r, "kind", "webhook") && !document_is(r, "kind", "slack") &&
-	    !document_is(r, "kind", "ntfy") && !document_is(r, "kind", "ping"))
-		return "the kind must be webhook, slack, ntfy, smtp or ping";
-	if (is_mail ? !is_mail_url(url) : !is_web)
-		return "the URL must begin with https:// or http://, or for mail with smtp:// or smtps://";
-	if (!text_is_printable(url) || strchr(url, ' ') || strchr("/:?#", strstr(url, "//")[2]))
-		return "the URL must name a host, and have no spaces or control characters";
-	if (strlen(url) > SECRET_MAX_BYTES || strlen(password) > SECRET_MAX_BYTES)
-		return "the URL and the password can have at most 4,096 bytes each";
-	if (!text_is_printable(password) || !text_is_printable(user))
-		return "the user and the password must be one line each, without control characters";
-	if (is_mail && (strchr(url, '@') || !*user != !*password))
-		return "a mail server's login needs both --user and --password-file, and cannot be in the "
-		       "URL";
-	if (is_mail && (!are_addresses(to) || !are_addresses(from) || strchr(from, ',')))
-		return "mail needs --from and --to, as plain addresses like ops@example.com";
-	if (!is_mail && (*from || *to))
-		return "--from and --to are only for mail";
-	if (*document_text(r, "ca") && !strstr(document_text(r, "ca"), "-----BEGIN CERTIFICATE-----"))
-		return "the server's CA is not a certificate in PEM form";
-	if (!document_u64(r, "delay_s") || document_u64(r, "delay_s") > CHANNEL_DELAY_MAX_S)
-		return "the delay must be between a second and a day";
-	return NULL;
+	if (node_meta_is_usable(c->api->node))
+		node_facts_catch_up(c->api->node);
+	struct js *known = channels_known(c->api);
+	const struct js *record = js_get(document_element(known, "name", param(c, 0)), "record");
+	const int err =
+		channel_exists(record) ? test_send(c->api, param(c, 0), record, &c->why) : not_found(c);
+	if (err == OXE_BUSY)
+		why_hint(&c->why, "check the server, or correct the channel with 'oxbow notify update %s'",
+			 param(c, 0));
+	js_free(known);
+	return result_none(c, err);
 }
 
-static struct js *settings_of(const struct call *c)
-{
-	struct js *body = js_load(c->tidy_body, strlen(c->tidy_body)), *r = js_object();
-	const char *url = document_text(body, "url");
-	struct text to = {0};
-	text_list_tidy(&to, arg_text(c, "to"));
-	js_set_text(r, "kind",
-		    *arg_text(c, "kind")					? arg_text(c, "kind")
-		    : is_mail_url(url)						? "smtp"
-		    : text_has_prefix_any_case(url, "https://hooks.slack.com/") ? "slack"
-		    : text_has_prefix_any_case(url, "https://ntfy.sh/")		? "ntfy"
-										: "webhook");
-	js_set_text(r, "credentials", url);
-	js_set_text(r, "passphrase", document_text(body, "password"));
-	js_set_text(r, "ca", document_text(body, "ca"));
-	js_set_text(r, "to", text_get(&to));
-	js_set_text(r, "from", arg_text(c, "from"));
-	js_set_text(r, "user", arg_text(c, "user"));
-	js_set_text(r, "owner", arg_text(c, "owner"));
-	js_set_u64(r, "delay_s", arg_number(c, "delay_s", CHANNEL_DELAY_S));
-	text_free(&to);
-	js_free(body);
-	return r;
-}
-
-static bool has_settings(const struct node *n, const struct js *record, const struct js *settings)
-{
-	static const char *const texts[] = {"kind", "credentials", "passphrase", "ca",
-					    "to",   "from",	   "user",	 "owner"};
-	struct js *old = js_copy(record);
-	struct node_why why;
-	bool is_same = target_secrets_unwrap(n, "", old, &why) == 0 &&
-		       document_u64(old, "delay_s") == document_u64(settings, "delay_s");
-	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
-		is_same &= document_is(old, texts[i], document_text(settings, texts[i]));
-	js_free(old);
-	return is_same;
-}
+/* ---- changes ---- */
 
 /* From the clock, so that it also exceeds the versions that a lost metastore had. */
 static void version_set(const struct node *n, struct js *record, const struct document *old)
@@ -191,65 +200,152 @@ static void oldest_removal_forget(struct node *n)
 		return; /* the next change tries again */
 }
 
-static int channel_store(struct call *c, const char *name, struct js *record)
+/* One that may become the sender, and then ignores what 0.4.0 lacks. NULL: there is none. */
+static const struct fact_node *older_sender(const struct node *n)
+{
+	const struct fact_node *f;
+	list_for_each (f, &node_facts(n)->nodes, link)
+		if (release_has(f->release, FEATURE_NOTIFICATIONS) &&
+		    !release_has(f->release, FEATURE_CHANNEL_OPTIONS) && !uuid_equal(&f->id, node_id(n)))
+			return f;
+	return NULL;
+}
+
+struct change {
+	const struct document
+		*stored;      /* may be a removal; NULL: there is none. Good until the caller suspends */
+	const struct js *old; /* its record, if the channel exists */
+	struct js *unwrapped; /* the same with its secrets; NULL also if this node cannot read them */
+	struct js *record;
+	bool is_tested;
+};
+
+/* Completes the record of a PUT or a PATCH, and stores it unless nothing has changed. */
+static int change_store(struct call *c, struct change *change, bool is_patch)
 {
 	struct node *n = c->api->node;
-	node_facts_catch_up(n);
-	if (!node_meta_is_usable(n))
-		return node_meta_away(n, &c->why);
-	const struct document *old = document_find(node_facts(n), DOCUMENT_CHANNEL, name);
-	const bool exists = old && channel_exists(old->value);
-	const struct uuid id = exists ? document_uuid(old->value, "id") : rt_random_uuid(node_rt(n));
+	const char *name = param(c, 0), *fault = channel_settings_fault(change->record);
+	const uint64_t now_ms = rt_wall_ns(node_rt(n)) / NS_PER_MS;
+	const bool sets_silence = is_patch && arg_is_set(c, "silence_s");
+	const uint64_t silence_s = sets_silence ? arg_number(c, "silence_s", 0) : 0;
+	const bool is_ping = document_is(change->record, "kind", "ping");
+	if (fault)
+		return why_set(&c->why, OXE_INVAL, "%s", fault);
+	if (silence_s > SILENCE_MAX_S)
+		return why_set(&c->why, OXE_INVAL, "a silence can last at most 30 days");
+	if (silence_s && is_ping)
+		return why_set(&c->why, OXE_INVAL,
+			       "a ping channel cannot be silenced, because missing pings are its alarm; "
+			       "pause the check at its service");
+	const bool is_same =
+		change->unwrapped && channel_settings_equal(change->unwrapped, change->record, false);
+	c->status = change->old ? 200 : 201;
+	if (is_same && !sets_silence)
+		return 0;
+	if (change->old && !is_patch && !arg_bool(c, "replace")) {
+		why_set(&c->why, OXE_EXISTS, "notification channel %s already exists, with other settings",
+			name);
+		why_hint(&c->why,
+			 "change it with 'oxbow notify update %s', choose another name, or add --replace",
+			 name);
+		return OXE_EXISTS;
+	}
 	size_t count = 0;
 	document_for_each(d, node_facts(n), DOCUMENT_CHANNEL)
 	{
 		count += channel_exists(d->value);
 	}
-	js_set_uuid(record, "id", &id);
-	version_set(n, record, old);
-	c->status = exists ? 200 : 201;
-	if (exists && has_settings(n, old->value, record))
-		return 0;
-	if (exists && !arg_bool(c, "replace")) {
-		why_set(&c->why, OXE_EXISTS, "notification channel %s already exists, with other settings",
-			name);
-		why_hint(&c->why, "choose another name, or add --replace");
-		return OXE_EXISTS;
-	}
-	if (!exists && count >= CHANNELS_MAX)
+	if (!change->old && count >= CHANNELS_MAX)
 		return why_set(&c->why, OXE_INVAL, "a cluster can have at most %u notification channels",
 			       CHANNELS_MAX);
-	return channel_secrets_put(n, name, js_copy(record), old ? old->revision : 0, &c->why);
+	if (older_sender(n) && channel_kind_find(change->record)->needs_options)
+		return why_set(&c->why, OXE_INVAL,
+			       "node %.60s runs 0.4.0, which cannot send to %s; upgrade it first",
+			       older_sender(n)->name, document_text(change->record, "kind"));
+
+	const struct uuid id = change->old ? document_uuid(change->old, "id") : rt_random_uuid(node_rt(n));
+	uint64_t silence_end_ms = is_ping ? 0 : document_u64(change->old, "silence_end_ms");
+	if (sets_silence)
+		silence_end_ms = silence_s ? now_ms + silence_s * 1000 : u64_min(silence_end_ms, now_ms);
+	js_set_uuid(change->record, "id", &id);
+	js_set_u64(change->record, "silence_end_ms", silence_end_ms);
+	version_set(n, change->record, change->stored);
+	change->is_tested = !is_patch || !channel_settings_equal(change->unwrapped, change->record, true);
+	js_set_u64(change->record, "delivery_version",
+		   change->is_tested ? document_u64(change->record, "version")
+				     : channel_delivery_version(change->old));
+	return channel_secrets_put(n, name, js_copy(change->record),
+				   change->stored ? change->stored->revision : 0, &c->why);
+}
+
+/* Tests what was stored, and makes it the result. */
+static void change_report(struct call *c, const struct change *change)
+{
+	struct node *n = c->api->node;
+	const char *name = param(c, 0);
+	struct node_why why = {0}, obstacle;
+	const bool has_failed = change->is_tested && test_send(c->api, name, change->record, &why) != 0;
+	const struct document *d = document_find(node_facts(n), DOCUMENT_CHANNEL, name);
+	c->result = show_channel(c->api, name, d && channel_exists(d->value) ? d->value : change->record);
+	if (change->is_tested)
+		js_set_text(c->result, "test", has_failed ? "failed" : "passed");
+	if (has_failed)
+		result_warn(c, "the test failed: %s", why.message);
+	if (d && target_secrets_are_exposed(n, d->value, &obstacle))
+		result_warn(c, "the channel's secrets are stored in clear text, because %s",
+			    obstacle.message);
+	if (node_facts(n) && older_sender(n) &&
+	    (js_true(js_get(c->result, "urgent_only")) || !js_is_null(js_get(c->result, "silenced_until"))))
+		result_warn(c,
+			    "node %.60s runs 0.4.0, and ignores --urgent-only and --silence while it is the "
+			    "leader",
+			    older_sender(n)->name);
+	oldest_removal_forget(n);
+}
+
+static int channel_change(struct call *c, bool is_patch)
+{
+	struct node *n = c->api->node;
+	struct change change = {0};
+	struct node_why locked;
+	if (pool_name_check(param(c, 0)) != 0)
+		return why_set(&c->why, OXE_INVAL,
+			       "a channel's name has up to 63 letters, digits, dots, dashes and underscores");
+	node_facts_catch_up(n);
+	if (!node_meta_is_usable(n))
+		return node_meta_away(n, &c->why);
+	change.stored = document_find(node_facts(n), DOCUMENT_CHANNEL, param(c, 0));
+	change.old = change.stored && channel_exists(change.stored->value) ? change.stored->value : NULL;
+	change.unwrapped = change.old ? channel_unwrap(n, change.old, &locked) : NULL;
+	if (is_patch && !change.old)
+		return not_found(c);
+	if (is_patch && !change.unwrapped) {
+		why_set(&c->why, OXE_NOKEY, "%s", locked.message);
+		why_hint(&c->why,
+			 "add that key to the node, or give all settings again with 'oxbow notify add %s URL "
+			 "--replace'",
+			 param(c, 0));
+		return OXE_NOKEY;
+	}
+	struct js *body = c->tidy_body ? js_load(c->tidy_body, strlen(c->tidy_body)) : NULL;
+	change.record = channel_settings_merge(is_patch ? change.unwrapped : NULL, body);
+	const int err = change_store(c, &change, is_patch);
+	if (!err)
+		change_report(c, &change);
+	js_free(change.unwrapped);
+	js_free(change.record);
+	js_free(body);
+	return err;
 }
 
 int channel_put(struct call *c)
 {
-	struct node *n = c->api->node;
-	const char *name = param(c, 0);
-	struct js *record = settings_of(c);
-	const char *fault =
-		pool_name_check(name) != 0
-			? "a channel's name has up to 63 letters, digits, dots, dashes and underscores"
-			: settings_fault(record);
-	const int err = fault ? why_set(&c->why, OXE_INVAL, "%s", fault) : channel_store(c, name, record);
-	if (!err) {
-		const struct document *d = document_find(node_facts(n), DOCUMENT_CHANNEL, name);
-		struct node_why obstacle;
-		c->result = show_channel(c->api, name, record);
-		if (d && target_secrets_are_exposed(n, d->value, &obstacle))
-			result_warn(c, "the channel's secrets are stored in clear text, because %s",
-				    obstacle.message);
-		oldest_removal_forget(n);
-	}
-	js_free(record);
-	return err;
+	return channel_change(c, false);
 }
 
-static int not_found(struct call *c)
+int channel_patch(struct call *c)
 {
-	why_set(&c->why, OXE_NOENT, "notification channel \"%.80s\" not found", param(c, 0));
-	why_hint(&c->why, "see 'oxbow notify list'");
-	return OXE_NOENT;
+	return channel_change(c, true);
 }
 
 int channel_delete(struct call *c)
@@ -276,65 +372,5 @@ int channel_delete(struct call *c)
 		n, &(struct meta_txn){compares, ARRAY_COUNT(compares), writes, ARRAY_COUNT(writes)}, key,
 		&c->why);
 	free(value);
-	return result_none(c, err);
-}
-
-/* Keeps the outcome of a test for the list. The caller has it either way, so a failure to store it is not reported. */
-static void test_outcome_store(struct node *n, const char *name, const struct js *record, const char *fault)
-{
-	struct node_why ignored;
-	int err = OXE_DIFFERS;
-	for (unsigned i = 0; err == OXE_DIFFERS && i < STORE_TRIES && node_meta_is_usable(n); i++) {
-		const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
-				      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
-		const struct js *stored = channel_outbox(n, name, record);
-		if (!channel || document_u64(channel->value, "version") != document_u64(record, "version") ||
-		    (!*fault && !*document_text(stored, "warning")))
-			return;
-		struct js *next = stored ? js_copy(stored) : js_object();
-		js_set_text(next, "id", document_text(record, "id"));
-		outbox_warn(next, record, fault);
-		err = document_put(n, DOCUMENT_OUTBOX, name, next, d ? d->revision : 0, &ignored);
-	}
-}
-
-int channel_test_post(struct call *c)
-{
-	struct notifier *t = c->api->notifier;
-	char id[UUID_TEXT_LEN + 1];
-	if (node_meta_is_usable(c->api->node))
-		node_facts_catch_up(c->api->node);
-	if (!t || t->tests == TESTS_MAX)
-		return why_set(&c->why, OXE_NOTREADY, "this node is starting, or busy with other tests");
-	struct js *known = channels_known(c->api), *outbox = js_object(), *event = js_object();
-	const struct js *record = js_get(document_element(known, "name", param(c, 0)), "record");
-	const struct uuid event_id = rt_random_uuid(node_rt(c->api->node));
-	js_set_text(event, "id", uuid_format(&event_id, id));
-	js_set_time(event, "time", rt_wall_ns(node_rt(c->api->node)));
-	js_set_text(event, "state", "test");
-	js_set_text(event, "cause", "test");
-	js_set_text(event, "severity", "warning");
-	js_set_text(event, "message", "this channel works");
-	js_set_text(event, "hint", "");
-	js_set_u64(event, "count", 1);
-	js_set(outbox, "queue", js_array());
-	js_push(js_get(outbox, "queue"), event);
-	int err = channel_exists(record) ? 0 : not_found(c);
-	t->tests++;
-	bool is_partial;
-	if (!err && (channel_send(c->api, record, outbox, &is_partial, &c->why) != 0 || is_partial)) {
-		why_hint(&c->why,
-			 "check the server, or correct the channel with 'oxbow notify add %s URL --replace'",
-			 param(c, 0));
-		err = OXE_BUSY;
-	}
-	if (channel_exists(record)) {
-		char *fault = mem_printf("the last test failed: %s", c->why.message);
-		test_outcome_store(c->api->node, param(c, 0), record, err ? fault : "");
-		free(fault);
-	}
-	t->tests--;
-	js_free(outbox);
-	js_free(known);
 	return result_none(c, err);
 }
