@@ -9,6 +9,7 @@
 
 #include "base/log.h"
 #include "daemon/oxbowd_disks.h"
+#include "daemon/oxbowd_load.h"
 #include "daemon/oxbowd_notify.h"
 #include "control/api/http/http_server.h"
 #include "daemon/etcd/managed.h"
@@ -135,6 +136,7 @@ static void start_main(void *arg)
 		node_recovery_start(d->node);
 	pools_start(d->rt);
 	disk_watch_start(d->node, d->options.data_dir);
+	load_watch_start(node_rt(d->node));
 	api_cleanup_start(d->api);
 	api_releases_start(d->api);
 	api_history_start(d->api);
@@ -144,6 +146,8 @@ static void start_main(void *arg)
 	api_schedules_start(d->api, zone_file_read);
 	api_scrubs_start(d->api);
 	api_primaries_start(d->api);
+	static const struct api_files files = {files_load, files_save};
+	api_watch_start(d->api, &files);
 	notify_start(d->api);
 	const struct etcd_tls *etcd = &d->options.metastore_tls;
 	certificates_watch(&(struct certificate_files){"etcd-client", "etcd-ca", etcd->cert_file,
@@ -176,6 +180,7 @@ static void stop_main(void *arg)
 	struct daemon *d = arg;
 	api_hand_over(d->api);
 	fiber_spawn(d->rt, "stop-limit", stop_limit_main, d);
+	api_watch_note_stop(d->api);
 	node_shutdown(d->node);
 	nvmf_stop(d->rt);
 	host_rt_stop(d->rt);

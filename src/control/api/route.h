@@ -114,6 +114,7 @@ struct api {
 	struct js *urls;	     /* api_url_add; NULL: none */
 	struct history *history;     /* NULL: it was not started */
 	struct past *past;	     /* the same */
+	struct watch *watch;	     /* the same */
 	struct census_cache *census; /* NULL until it is first needed */
 	struct repeats repeats;
 	struct logged_read {
@@ -190,6 +191,7 @@ OX_CHECKED int volumes_in_turns(struct api *api, const char *pool_ref, unsigned 
 struct js *show_condition(const char *pool_name, const struct node_condition *condition);
 /* Without their health; health/ has them with it. */
 struct js *show_pool_bare(const struct node_pool_info *pool);
+struct js *show_disk(const struct disk_health *disk);
 struct js *show_volume_bare(struct api *api, const struct node_volume *volume);
 /* The same for who asks: whoever asked another node has no use for this one's unix sockets, and it is not "here". */
 struct js *show_volume_to(const struct call *c, const struct node_volume *volume);

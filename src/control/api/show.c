@@ -85,6 +85,17 @@ static struct js *show_check(const struct pool_stats *s)
 	return o;
 }
 
+struct js *show_disk(const struct disk_health *disk)
+{
+	struct js *o = js_object();
+	js_set_text(o, "model", *disk->model ? disk->model : NULL);
+	js_set_text(o, "serial", *disk->serial ? disk->serial : NULL);
+	js_set(o, "wear_percent", disk->has_wear ? js_number(disk->wear_percent) : js_null());
+	js_set(o, "temperature_celsius",
+	       disk->temperature_celsius ? js_number(disk->temperature_celsius) : js_null());
+	return o;
+}
+
 struct js *show_pool_bare(const struct node_pool_info *pool)
 {
 	struct js *o = js_object(), *conditions = js_array();
@@ -99,7 +110,10 @@ struct js *show_pool_bare(const struct node_pool_info *pool)
 		js_push(conditions, show_condition("", &pool->condition));
 	if (pool->disk_warning.reason)
 		js_push(conditions, show_condition("", &pool->disk_warning));
+	if (pool->disk_heat.reason)
+		js_push(conditions, show_condition("", &pool->disk_heat));
 	js_set(o, "conditions", conditions);
+	js_set(o, "disk", show_disk(&pool->disk));
 	js_set_u64(o, "opens", pool->opens);
 	js_set_u64(o, "attempts", pool->attempts);
 	if (!pool->has_stats)
@@ -293,6 +307,7 @@ struct js *show_node(const struct node_info *node)
 	js_set_bool(o, "is_alive", node->is_alive);
 	js_set_u64(o, "pool_count", node->pool_count);
 	js_set_u64(o, "volume_count", node->volume_count);
+	js_set_time(o, "maintenance_since", node->maintenance_wall_ns);
 	return o;
 }
 
