@@ -17,6 +17,7 @@ import ssl
 import sys
 import tarfile
 import threading
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -239,6 +240,8 @@ def a_problem_waits_out_a_silence_and_only_urgent_news_reaches_an_urgent_channel
         node.process = node.spawn()
         web.wait("problem pool/n0/p0", "urgent")
         web.wait("problem pool/n0/p0")
+        message = json.loads(web.of("urgent")[-1][1])
+        expect(message["text"].startswith("1 volume has stopped (db).") and message["events"][0]["stopped"]["names"] == ["db"], message)
         expect(web.story("urgent") == ["problem pool/n0/p0"] and not web.story("quiet"), web.got)
         node.cli("notify", "remove", "ping")
         web.wait("resolved channel/ping")
@@ -364,16 +367,49 @@ def the_death_of_the_leader_is_one_message_and_stops_the_pings():
         dead.kill()
         web.wait(f"problem node/{dead.name}")
         wait_until(lambda: not channels(others[0])["hook"]["queued_count"], "the record of the delivery")
-        expect("volumes affected: 3" in web.events()[0]["message"] and "oxbow node forget" in web.events()[0]["hint"], web.events())
+        told, message = web.events()[0], json.loads(web.of("hook")[-1][1])
+        expect(told["condition"] == "NodeUnreachable" and told["volume_count"] == 3 and "forget" not in message["text"], message)
+        expect(message["text"].startswith("No volume has stopped.") and told["since"] < told["time"], message)
         pings = len(web.of("ping"))
         leader_of(others).restart()
-        web.add(others[0], "later", delay="10s")  # by the time that this one is told, a repetition would have come
+        web.add(others[0], "later", delay="40s")  # it is told after 10 s, and by then a repetition would have come
         web.wait(f"problem node/{dead.name}", "later")
         expect(len(web.of("ping")) == pings, "pings during a problem")
+        others[0].cli("notify", "update", "later", "--delay", "10s")
         dead.start()
         web.wait(f"resolved node/{dead.name}", "later")
         expect(web.story() == [f"problem node/{dead.name}", f"resolved node/{dead.name}"], web.events())
+        ended = web.events()[1]
+        expect(ended["message"].startswith("NodeUnreachable ended after ") and ended["duration_s"] > told["duration_s"], ended)
         wait_until(lambda: len(web.of("ping")) > pings, "pings")
+
+
+def the_default_delay_tells_of_a_dead_leader_within_a_minute():
+    with Server(Hook) as web, clusters.cluster(alive=True) as (_, nodes):
+        nodes[0].oxbow("volume", "create", "db", "--size", "8M", "--replicas", "3")
+        nodes[0].oxbow("notify", "add", "hook", web.url("hook"))
+        dead = leader_of(nodes)
+        died = time.monotonic()
+        dead.kill()
+        web.wait(f"problem node/{dead.name}")
+        expect(time.monotonic() - died < 60, f"it took {time.monotonic() - died:.0f} s")
+
+
+def a_reminder_follows_the_wall_clock_and_outlasts_a_restart():
+    with harness.scratch_dir() as directory, Server(Hook) as web, harness.running(clusters.Node(directory, 0, tcp_api=True)) as node:
+        web.broken = {"ping"}
+        web.add(node, "hook")
+        web.add(node, "ping", "--kind", "ping")
+        web.wait("problem channel/ping")
+        wait_until(lambda: not channels(node)["hook"]["queued_count"], "the record of the delivery")
+        node.started_by = ["env", f"LD_PRELOAD={harness.BUILD}/tests/platform/libother_clock.so", f"OXBOW_CLOCK_S={25 * 3600}"]
+        node.restart()
+        reminder, = wait_until(lambda: [event for event in web.events() if event.get("is_reminder")], "a reminder")
+        expect(reminder["cause"] == "channel/ping" and reminder["duration_s"] >= 25 * 3600, reminder)
+        message = json.loads(web.of("hook")[-1][1])
+        expect("(1 day 1 hour)" in message["text"] and message["console_url"].startswith("http://127.0.0.1:"), message)
+        past = node.api.call("GET", "/v1/history/cluster")
+        expect(message["title"] in [sent["title"] for sent in past["messages"]], past["messages"])
 
 
 def an_outage_of_etcd_is_one_message_also_across_restarts():
@@ -415,6 +451,8 @@ TESTS = (
     a_lost_metastore_gets_its_channels_back_but_not_a_removed_one,
     a_restored_metastore_does_not_undo_a_change_and_a_pool_is_one_cause,
     the_death_of_the_leader_is_one_message_and_stops_the_pings,
+    the_default_delay_tells_of_a_dead_leader_within_a_minute,
+    a_reminder_follows_the_wall_clock_and_outlasts_a_restart,
     an_outage_of_etcd_is_one_message_also_across_restarts,
 )
 

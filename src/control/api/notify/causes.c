@@ -1,88 +1,83 @@
-/* causes.c: what makes 'oxbow status --check' fail, with each fault once. See messages.h. */
+/* causes.c: the health's conditions that need a person, as causes that are safe to hand on. See messages.h. */
 #include "control/api/notify/messages.h"
 
 #include "base/redact.h"
 
-#include <stdio.h>
-
-#define CAUSES_MAX 1024u
-#define ID_SIZE	   200
-#define LINE_SIZE  480
-
-enum severity { SEVERITY_WARNING, SEVERITY_ERROR, SEVERITY_CRITICAL };
-
-struct cause {
-	char id[ID_SIZE], message[2 * LINE_SIZE], hint[2 * LINE_SIZE];
-	const char *node; /* which must answer before the cause is known to have ended; or NULL */
-	enum severity severity;
-	const char *volume; /* the same: which must need no attention; or NULL */
-};
-
-#define PUT(field, ...) snprintf(field, sizeof(field), __VA_ARGS__)
+#define LINE_BYTES	480u
+#define CRITICAL_WEIGHT 129u /* as control/conditions gives it */
 
 static void line_set(struct js *o, const char *key, const char *text)
 {
-	char line[LINE_SIZE];
-	struct text clean = {0};
+	struct text clean = {0}, line = {0};
 	redact(text, &clean);
-	js_set_text(o, key, text_escape(line, sizeof(line), text_get(&clean), ""));
+	line_add_shortened(&line, text_get(&clean), LINE_BYTES);
+	js_set_text(o, key, text_get(&line));
 	text_free(&clean);
+	text_free(&line);
 }
 
-/* The first with an id speaks for the others. A cause gains weight with its severity, and each time that their number doubles. */
-static void cause_add(struct js *causes, const struct cause *c)
+/* A cause gets worse when it stops its first volume, and each time that their number doubles. */
+static void stopped_set(struct js *cause, const struct js *stopped, uint64_t weight)
 {
-	static const char *const severities[] = {"warning", "error", "critical"};
-	struct js *o = document_element(causes, "cause", c->id);
-	if (o) {
-		const uint64_t count = document_u64(o, "count") + 1;
-		js_set_u64(o, "count", count);
-		js_set_u64(o, "weight", document_u64(o, "weight") + !(count & (count - 1)));
-	} else if (js_length(causes) < CAUSES_MAX) {
-		o = js_object();
-		js_set_text(o, "cause", c->id);
-		js_set_text(o, "node", c->node);
-		js_set_text(o, "volume", c->volume);
-		js_set_text(o, "severity", severities[c->severity]);
-		js_set_u64(o, "count", 1);
-		js_set_u64(o, "weight", 1 + 64 * (uint64_t)c->severity);
-		line_set(o, "message", c->message);
-		line_set(o, "hint", c->hint);
-		js_push(causes, o);
-	}
+	for (uint64_t count = document_u64(stopped, "count"); count; count /= 2)
+		weight++;
+	js_set_u64(cause, "weight", weight);
+	js_set(cause, "stopped", js_is_object(stopped) ? js_copy(stopped) : js_null());
+}
+
+static struct js *cause_of(const struct js *condition)
+{
+	static const char *const names[] = {"cause", "name", "severity", "doc"};
+	static const char *const lines[] = {"message", "impact", "hint", "command"};
+	const struct js *details = js_get(condition, "details");
+	const bool is_node = strncmp(document_text(condition, "cause"), "node/", strlen("node/")) == 0;
+	struct js *o = js_object();
+	struct text others = {0};
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+		js_set_text(o, names[i], document_text(condition, names[i]));
+	for (size_t i = 0; i < ARRAY_COUNT(lines); i++)
+		line_set(o, lines[i], document_text(condition, lines[i]));
+	for (size_t i = 0; js_at(details, i); i++)
+		text_printf(&others, "%s%s", i ? "; " : "", document_text(js_at(details, i), "message"));
+	line_set(o, "also", text_get(&others));
+	js_set_text(o, "since", js_text(js_get(condition, "since")));
+	js_set_text(o, "node", is_node ? "" : document_text(condition, "node"));
+	js_set_text(o, "volume", document_text(condition, "volume_id"));
+	js_set_u64(o, "count", document_u64(condition, "count"));
+	js_set_u64(o, "volume_count", document_u64(condition, "volume_count"));
+	stopped_set(o, js_get(condition, "stopped"), document_u64(condition, "weight"));
+	text_free(&others);
+	return o;
 }
 
 struct js *causes_find(const struct js *health)
 {
 	const struct js *conditions = js_get(health, "conditions");
 	struct js *causes = js_array();
-	for (size_t i = 0; js_is_object(js_at(conditions, i)); i++) {
-		const struct js *c = js_at(conditions, i);
-		if (!document_u64(c, "weight"))
-			continue;
-		struct js *o = js_object();
-		js_set_text(o, "cause", document_text(c, "cause"));
-		js_set_text(o, "node",
-			    strncmp(document_text(c, "cause"), "node/", 5) == 0 ? NULL
-										: document_text(c, "node"));
-		js_set_text(o, "volume", document_text(c, "volume_id"));
-		js_set_text(o, "severity", document_text(c, "severity"));
-		js_set_u64(o, "count", document_u64(c, "count"));
-		js_set_u64(o, "weight", document_u64(c, "weight"));
-		line_set(o, "message", document_text(c, "message"));
-		line_set(o, "hint", document_text(c, "hint"));
-		js_push(causes, o);
-	}
+	for (size_t i = 0; js_at(conditions, i); i++)
+		if (document_u64(js_at(conditions, i), "weight"))
+			js_push(causes, cause_of(js_at(conditions, i)));
 	return causes;
 }
 
-struct js *causes_of_outage(const char *node, const char *fault, const char *hint, const char *silent)
+struct js *causes_of_outage(const struct js *health, const struct outage *outage)
 {
-	struct js *causes = js_array();
-	struct cause c = {"metastore", .severity = SEVERITY_CRITICAL};
-	PUT(c.message, "node %s cannot use the metastore, so no fail-over or rebuild can start: %.240s%s%s",
-	    node, fault, *silent ? ". Unreachable nodes:" : "", silent);
-	PUT(c.hint, "%s", *hint ? hint : "see 'oxbow cluster status'");
-	cause_add(causes, &c);
+	const struct js *condition = document_element(js_get(health, "conditions"), "cause", "metastore");
+	struct js *causes = js_array(), *o = cause_of(condition);
+	char *message = mem_printf("%.300s (seen from node %s%s%s)",
+				   condition ? document_text(condition, "message") : "the metastore is unreachable",
+				   outage->node, *outage->unreachable ? ". Unreachable nodes:" : "", outage->unreachable);
+	js_set_text(o, "cause", "metastore");
+	js_set_text(o, "severity", "critical");
+	js_set_time(o, "since", outage->since_wall_ns);
+	line_set(o, "message", message);
+	if (outage->hint || !condition) {
+		line_set(o, "hint", outage->hint ? outage->hint : "see 'oxbow cluster status'");
+		js_set_text(o, "command", "");
+	}
+	/* No other cause is told meanwhile, so this one has all stopped volumes. */
+	stopped_set(o, js_get(health, "stopped"), CRITICAL_WEIGHT);
+	js_push(causes, o);
+	free(message);
 	return causes;
 }

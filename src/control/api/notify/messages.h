@@ -3,7 +3,7 @@
  *
  *     health -> causes_find -> outbox_plan -> message_compose
  *
- *     a cause      {"cause", "node", "volume", "severity", "weight", "message", "hint"}    "cause" is the same for as long as it lasts
+ *     a cause      {"cause", "node", "volume", "severity", "weight", "message", "hint", ...}    "cause" is the same for as long as it lasts
  *     an event     {"id", "time", "state", "cause", "severity", "message", "hint", ...}    as docs/notifications.md lists them
  *     an outbox    {"open": [cause], "queue": [event], "serial", "dropped", "error"}
  *
@@ -26,8 +26,15 @@
 
 /* The conditions of GET /v1/health/cluster that need a person. */
 struct js *causes_find(const struct js *health);
-/* For a node without the metastore. `silent` names the nodes that it cannot reach either. */
-struct js *causes_of_outage(const char *node, const char *fault, const char *hint, const char *silent);
+
+struct outage {
+	const char *node;	 /* that lacks the metastore */
+	const char *unreachable; /* the nodes that it cannot reach either, each after a space */
+	const char *hint;	 /* in place of the condition's, or NULL */
+	uint64_t since_wall_ns;
+};
+/* One cause. `health` is what that node sees, or NULL. */
+struct js *causes_of_outage(const struct js *health, const struct outage *outage);
 
 /* ---- outbox.c ---- */
 

@@ -3,6 +3,7 @@
 
 #include "base/address.h"
 #include "base/log.h"
+#include "control/api/console/past.h"
 #include "control/volume/master_keys.h"
 #include "control/volume/target_secrets.h"
 
@@ -63,7 +64,6 @@ int channel_send(struct api *api, const char *name, const struct js *record, con
 	struct node_cluster cluster = {0};
 	struct js *channel = channel_unwrap(api->node, record, why);
 	struct text console = {0}, reason = {0};
-	(void)name;
 	*is_partial = false;
 	if (!channel)
 		return OXE_NOKEY;
@@ -90,6 +90,8 @@ int channel_send(struct api *api, const char *name, const struct js *record, con
 		why_set(why, OXE_IO, "node %s cannot deliver: %s%s%s",
 			node_call(api->node, node_id(api->node), node), d.error, reason.len_bytes ? ": " : "",
 			text_get(&reason));
+	if (!document_is(channel, "kind", "ping"))
+		past_note_message(api, name, text_get(&d.message.title), *d.error || *is_partial ? why->message : "");
 	message_free(&d.message);
 	text_free(&console);
 	text_free(&reason);
@@ -149,6 +151,13 @@ static struct js *outbox_fill(const struct turn *t, const struct js *outbox, con
 	return next;
 }
 
+/* NULL: not known. A node that has not read the metastore since it started knows only its local volumes. */
+static const struct js *stopped_of(const struct turn *t)
+{
+	const struct js *stopped = js_get(t->health, "stopped");
+	return node_facts(t->api->node) || document_u64(stopped, "count") ? stopped : NULL;
+}
+
 /* Sends what is due, and notes the outcome in `outbox`. */
 static void outbox_empty(const struct turn *t, struct js *outbox, struct js *memory)
 {
@@ -174,7 +183,7 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 		return;
 
 	bool is_partial;
-	const int err = channel_send(t->api, t->name, t->record, outbox, js_get(t->health, "stopped"),
+	const int err = channel_send(t->api, t->name, t->record, outbox, stopped_of(t),
 				     &is_partial, &why);
 	const uint64_t retry_ns =
 		err ? u64_min(u64_or(2 * document_u64(memory, "retry_ns"), NS_PER_S), RETRY_MAX_NS) : 0;
@@ -257,29 +266,34 @@ static bool is_sender(const struct node *n)
 	return true;
 }
 
-static struct js *own_get(struct api *api, const char *target)
+struct js *notifier_health(struct api *api)
 {
 	static const struct api_caller caller = {API_READ, "oxbowd"};
 	struct api_reply reply = {0};
-	api_handle(api, &(struct api_request){&caller, "GET", target}, &reply);
+	api_handle(api, &(struct api_request){&caller, "GET", "/v1/health/cluster"}, &reply);
 	struct js *answer = reply.status == 200 ? js_load(reply.body, reply.body_len_bytes) : NULL;
 	api_reply_free(&reply);
 	return answer;
 }
 
-/* NULL: it is not for this node to say. The caller frees *health either way. */
+/* NULL: it is not for this node to say. May replace *health, which the caller frees either way. */
 static struct js *cluster_causes(struct api *api, struct js **health)
 {
 	if (!is_sender(api->node))
 		return NULL;
-	*health = own_get(api, "/v1/health/cluster");
-	struct js *causes =
-		*health && is_sender(api->node) && !node_is_stopping(api->node) ? causes_find(*health) : NULL;
-	return causes;
+	js_free(*health);
+	*health = notifier_health(api);
+	if (!*health || !is_sender(api->node) || node_is_stopping(api->node))
+		return NULL;
+	past_note_health(api, *health);
+	return causes_find(*health);
 }
 
-/* All channels at once, so that servers that hang cost one timeout together. Returns the time until the next look; 0: there is no channel. */
-static uint64_t channels_look(struct api *api)
+/*
+ * All channels at once, so that servers that hang cost one timeout together. Returns the time until the next look.
+ * Without a channel, only the cluster's past needs the health, and only when a look `is_due`.
+ */
+static uint64_t channels_look(struct api *api, bool is_due)
 {
 	struct notifier *t = api->notifier;
 	struct js *channels = channels_known(api), *memory = js_object(), *outboxes = js_object();
@@ -305,8 +319,8 @@ static uint64_t channels_look(struct api *api)
 	t->memory = memory;
 	t->outboxes = outboxes;
 
-	struct js *outage = count ? outage_causes(api) : NULL, *health = NULL;
-	struct js *causes = count ? cluster_causes(api, &health) : NULL;
+	struct js *health = NULL, *outage = count ? outage_causes(api, &health) : NULL;
+	struct js *causes = count || is_due ? cluster_causes(api, &health) : NULL;
 	group_init(&all);
 	for (size_t i = 0; i < count; i++) {
 		turns[i].outage = outage;
@@ -325,26 +339,32 @@ static uint64_t channels_look(struct api *api)
 	js_free(health);
 	js_free(channels);
 	free(turns);
-	return count ? pause_ns : 0;
+	return pause_ns;
 }
 
 static void notifier_main(void *arg)
 {
 	struct api *api = arg;
 	struct node *n = api->node;
-	uint64_t due_ns = 0, pause_ns = 0, changes = 0;
-	notifier_load(api->notifier);
+	struct notifier *t = api->notifier;
+	uint64_t due_ns = 0, changes = 0;
+	bool was_sender = false;
+	notifier_load(t);
 	while (!node_is_stopping(n)) {
 		const uint64_t changes_now = document_changes(node_facts(n), DOCUMENT_CHANNEL);
-		if (changes_now != changes || rt_now_ns(node_rt(n)) >= due_ns) {
+		const bool is_outage = !node_meta_is_usable(n), is_due = due_ns && rt_now_ns(node_rt(n)) >= due_ns;
+		if (!due_ns || is_due || changes_now != changes || is_sender(n) != was_sender ||
+		    is_outage != (t->outage_since_wall_ns != 0)) {
 			changes = changes_now;
+			was_sender = is_sender(n);
+			t->outage_since_wall_ns = is_outage ? u64_or(t->outage_since_wall_ns, rt_wall_ns(node_rt(n))) : 0;
 			notifier_copy_update(api);
-			notifier_save(api->notifier);
-			pause_ns = channels_look(api);
-			notifier_save(api->notifier);
+			notifier_save(t);
+			const uint64_t pause_ns = channels_look(api, is_due);
+			notifier_save(t);
 			due_ns = rt_now_ns(node_rt(n)) + pause_ns;
 		}
-		fiber_sleep(pause_ns ? TICK_NS : IDLE_TICK_NS);
+		fiber_sleep(js_length(t->memory) ? TICK_NS : IDLE_TICK_NS);
 	}
 }
 

@@ -51,6 +51,7 @@ struct notifier {
 	struct js *outboxes; /* about the metastore, by channel id */
 	struct js *saved;    /* both, as the file has them */
 	struct js *memory;   /* by channel id: timers and retries */
+	uint64_t outage_since_wall_ns; /* 0: this node has the metastore */
 	uint32_t tests;	     /* under way */
 	bool is_unsaved;
 };
@@ -79,6 +80,8 @@ void notifier_start(struct api *api, const struct notify_platform *platform);
 OX_CHECKED int channel_send(struct api *api, const char *name, const struct js *record,
 			    const struct js *outbox, const struct js *stopped, bool *is_partial,
 			    struct node_why *why);
+/* This node's answer to GET /v1/health/cluster, for js_free(); or NULL. Suspends. */
+struct js *notifier_health(struct api *api);
 /* A copy with the secrets. NULL: `why` says why not. */
 struct js *channel_unwrap(const struct node *n, const struct js *record, struct node_why *why);
 /* The one in the metastore, or NULL. Good until the caller suspends. */
@@ -94,8 +97,8 @@ struct js *channels_known(const struct api *api);
 void notifier_load(struct notifier *t);
 void notifier_save(struct notifier *t);
 void notifier_copy_update(struct api *api);
-/* The metastore's outage, if there is one and this node is to tell of it; else no cause. Suspends. */
-struct js *outage_causes(struct api *api);
+/* The metastore's outage, if there is one and this node is to tell of it; else no cause. Sets *health, for js_free(), only then. Suspends. */
+struct js *outage_causes(struct api *api, struct js **health);
 /* Answers another node's question about that; false if `text` is another one. It needs no key, which a node has only from the metastore. */
 bool outage_answer(const struct api *api, const char *text, size_t len_bytes, struct text *answer);
 

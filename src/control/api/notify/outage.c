@@ -189,7 +189,7 @@ static void peer_main(void *arg)
 	group_done(&e->asked);
 }
 
-struct js *outage_causes(struct api *api)
+struct js *outage_causes(struct api *api, struct js **health)
 {
 	struct election e = {api->node, js_get(api->notifier->copy, "peers")};
 	struct told told = {0};
@@ -204,16 +204,16 @@ struct js *outage_causes(struct api *api)
 		fiber_spawn_big(node_rt(e.node), "notify-ask", peer_main, &e);
 	}
 	group_wait(&e.asked);
-	const bool is_known = node_meta_fault(e.node, &fault);
+	const bool tells = !e.is_lost || told.has_begun;
+	if (tells)
+		*health = notifier_health(api);
+	struct outage outage = {node_call(e.node, node_id(e.node), name), text_get(&e.silent),
+				.since_wall_ns = api->notifier->outage_since_wall_ns};
 	/* A node cannot know that it was forgotten, and its message must not have people repair a sound cluster. */
-	if (is_known && fault.kind == META_FAULT_TLS && e.silent.len_bytes)
-		fault.hint = "if this node was forgotten, the cluster is not affected: stop its oxbowd, or "
-			     "join it again. Otherwise see 'oxbow status' there";
-	struct js *causes = e.is_lost && !told.has_begun
-				    ? js_array()
-				    : causes_of_outage(node_call(e.node, node_id(e.node), name),
-						       is_known ? fault.message : "it has not been read",
-						       is_known ? fault.hint : "", text_get(&e.silent));
+	if (node_meta_fault(e.node, &fault) && fault.kind == META_FAULT_TLS && e.silent.len_bytes)
+		outage.hint = "if this node was forgotten, the cluster is not affected: stop its oxbowd, or "
+			      "join it again. Otherwise see 'oxbow status' there";
+	struct js *causes = tells ? causes_of_outage(*health, &outage) : js_array();
 	text_free(&e.silent);
 	return causes;
 }

@@ -61,7 +61,7 @@ static struct js *event_add(struct plan *p, const char *state, const struct js *
 static void problem_tell(struct plan *p, const struct js *cause, const struct js *told, bool is_reminder,
 			 uint64_t seen_ns)
 {
-	static const char *const fields[] = {"cause", "name", "severity", "node", "volume", "volume_id"};
+	static const char *const fields[] = {"cause", "name", "severity", "node", "volume"};
 	const uint64_t wall_ns = p->look->wall_ns;
 	const uint64_t since_wall_ns = u64_or(u64_or(time_of(told, "since"), time_of(cause, "since")),
 					      wall_ns - u64_min(seen_ns, wall_ns));
@@ -70,9 +70,11 @@ static void problem_tell(struct plan *p, const struct js *cause, const struct js
 	char *manual = mem_printf("troubleshooting.md#%s", document_text(cause, "doc"));
 	js_set_bool(e, "is_reminder", is_reminder);
 	js_set_text(e, "impact", document_text(cause, "impact"));
+	js_set_text(e, "also", document_text(cause, "also"));
+	js_set_u64(e, "volume_count", document_u64(cause, "volume_count"));
 	js_set_text(e, "command", document_text(cause, "command"));
 	js_set_text(e, "manual", *document_text(cause, "doc") ? manual : "");
-	if (js_get(cause, "stopped"))
+	if (js_is_object(js_get(cause, "stopped")))
 		js_set_also(e, "stopped", js_get(cause, "stopped"));
 	free(manual);
 

@@ -75,6 +75,8 @@ static void stopped_add(struct text *out, const struct js *stopped, size_t names
 		line_add_shortened(&list, js_text(js_at(names, i)), SENDER_BYTES);
 	}
 	text_printf(out, "%llu %s stopped", count, count == 1 ? "volume has" : "volumes have");
+	if (document_u64(stopped, "unknown_count"))
+		text_add(out, " or cannot be reached");
 	if (i && i < count)
 		text_printf(&list, " and %llu more", count - i);
 	if (i)
@@ -117,7 +119,10 @@ static void details_add(struct text *out, const struct js *event, bool is_alone)
 		stopped_add(out, js_get(event, "stopped"), NAMES_BYTES);
 		text_add(out, ".");
 	}
+	field_add(out, "\nAlso: ", event, "also");
 	field_add(out, "\nImpact: ", event, "impact");
+	if (document_u64(event, "volume_count"))
+		text_printf(out, "\nVolumes affected: %llu", (unsigned long long)document_u64(event, "volume_count"));
 	uint64_t wall_ns;
 	char when[JS_TIME_MAX];
 	if (*since && js_time(js_get(event, "since"), &wall_ns)) {
