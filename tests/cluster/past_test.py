@@ -7,6 +7,7 @@ tests/cluster/past_test.py [NAME ...]
 import datetime
 import os
 import sys
+import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -59,17 +60,19 @@ def a_problem_and_its_messages_outlive_the_leader_and_a_restart():
 
 def an_outage_of_the_metastore_is_listed_once_afterwards():
     with Server(Hook) as web, etcd_running(1) as etcd, clusters.joined(etcd) as nodes:
-        web.add(nodes[0], "hook", delay="20s")
+        web.add(nodes[0], "hook", delay="30s")
         wait_until(lambda: all(os.path.exists(f"{node.data_dir}/notifications.json") for node in nodes), "the copies of the channel")
         etcd.members[0].kill()
+        killed = time.monotonic()
         web.wait("problem metastore")
+        down_s = time.monotonic() - killed
         etcd.members[0].start()
         for node in nodes:
             wait_until(lambda node=node: node.api.call("GET", "/v1/health/cluster")["has_metastore"], "the metastore", 60)
             wait_until(lambda node=node: problems(node, "metastore"), "the outage")
             wait_until(lambda node=node: any("metastore" in m["title"] for m in past(node)["messages"]), "the message about it")
             found = problems(node, "metastore")
-            expect(len(found) == 1 and found[0]["times"] == 1 and 19 <= lasted_s(found[0]) < 120, found)
+            expect(len(found) == 1 and found[0]["times"] == 1 and down_s - 10 < lasted_s(found[0]) < time.monotonic() - killed + 2, found)
 
 
 def capacity_is_usable_not_raw_and_gives_a_forecast():
@@ -80,8 +83,7 @@ def capacity_is_usable_not_raw_and_gives_a_forecast():
             clusters.wait_primary(nodes).qemu_io("db", f"write -P 1 {day * 64 * MIB} {64 * MIB}", "flush")
             clusters.kill_all(nodes)
             for node in nodes:
-                node.environment = {"LD_PRELOAD": f"{harness.BUILD}/tests/platform/libother_clock.so", "OXBOW_CLOCK_S": str(day * DAY_S),
-                                    "ASAN_OPTIONS": "verify_asan_link_order=0"}
+                node.started_by = ["env", f"LD_PRELOAD={harness.BUILD}/tests/platform/libother_clock.so", f"OXBOW_CLOCK_S={day * DAY_S}"]
             clusters.start_all(nodes)
             wait_until(lambda: (now := past(nodes[0]))["samples"] and now["forecast"]["time_s"] - now["samples"][-1]["time_s"] < 3600,
                        "that day's sample", 60)
