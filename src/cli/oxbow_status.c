@@ -179,6 +179,15 @@ static void affected_print(const struct js *health, const struct js *condition, 
 			printf(" and %llu more", (unsigned long long)(total - named));
 		printf("\n");
 	}
+	size_t alone = 0;
+	for (size_t i = 0; !are_few && i < js_length(volumes) && alone < PROBLEMS_MAX; i++) {
+		const struct js *v = js_find(problems, "id", js_path_text(js_at(volumes, i), "id"));
+		if (js_true(js_path(v, "status.writes_to_one_replica")))
+			printf("%s%s", alone++ ? ", " : "  writes are stored on one replica only: ",
+			       js_path_text(v, "name"));
+	}
+	if (alone)
+		printf("\n");
 }
 
 static void finding_print(const struct js *finding, const char *end)

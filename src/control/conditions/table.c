@@ -61,7 +61,7 @@ const struct condition_row condition_table[] = {
 	{"NodeInMaintenance", SEVERITY_PLANNED, 0, "OxbowMaintenanceLasts", "node/{node}",
 	 "node {node} is in maintenance",
 	 LESS_REDUNDANCY,
-	 "To end it, once the node runs again", "oxbow node uncordon {node}"},
+	 "Start it if it is down. To end the maintenance once it runs", "oxbow node uncordon {node}"},
 	{"MaintenanceLasts", SEVERITY_WARNING, 2 * HOURS, "OxbowMaintenanceLasts", "node/{node}",
 	 "node {node} has been in maintenance for {amount}",
 	 NOT_YET " If the node fails, its replicas are not rebuilt elsewhere.",
