@@ -412,6 +412,22 @@ def a_reminder_follows_the_wall_clock_and_outlasts_a_restart():
         expect(message["title"] in [sent["title"] for sent in past["messages"]], past["messages"])
 
 
+def an_outage_names_the_volumes_that_it_has_stopped_and_stops_the_pings():
+    with Server(Hook) as web, etcd_running(1) as etcd, clusters.joined(etcd) as nodes:
+        nodes[0].oxbow("volume", "create", "db", "--size", "8M", "--replicas", "3", "--min-in-sync", "2")
+        web.add(nodes[0], "hook")
+        web.add(nodes[0], "ping", "--kind", "ping", "--urgent-only")  # etcd's certificate is a warning
+        wait_until(lambda: len(web.of("ping")) > 1 and '"ping"' in copy_of(nodes[0]), "pings")
+        etcd.members[0].kill()
+        clusters.kill_all(nodes[1:])
+        told = wait_until(lambda: [event for event in web.events() if "(db)" in event["message"]], "news of db", 90)[0]
+        expect(told["cause"] == "metastore" and told["condition"] == "MetastoreUnreachable" and told["stopped"]["count"] == 1, told)
+        pings = len(web.of("ping"))
+        etcd.start()
+        web.wait("resolved metastore")
+        expect(len(web.of("ping")) == pings, "pings while a volume was stopped")
+
+
 def an_outage_of_etcd_is_one_message_also_across_restarts():
     with Server(Hook) as web, etcd_running(1) as etcd, clusters.joined(etcd) as nodes:
         def restart_all():
@@ -453,6 +469,7 @@ TESTS = (
     the_death_of_the_leader_is_one_message_and_stops_the_pings,
     the_default_delay_tells_of_a_dead_leader_within_a_minute,
     a_reminder_follows_the_wall_clock_and_outlasts_a_restart,
+    an_outage_names_the_volumes_that_it_has_stopped_and_stops_the_pings,
     an_outage_of_etcd_is_one_message_also_across_restarts,
 )
 

@@ -178,6 +178,8 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 	if (now_ns < document_u64(memory, "due_ns") ||
 	    rt_wall_ns(node_rt(n)) < channel_silence_end_wall_ns(t->record))
 		return;
+	if (is_ping && document_element(t->causes, "severity", "critical")) /* without a delay */
+		return;
 	/* Two failing ping channels must not hold each other back for ever. */
 	if (is_ping && js_length(js_get(outbox, "open")) && !*document_text(outbox, "error"))
 		return;
