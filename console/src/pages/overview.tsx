@@ -17,7 +17,7 @@ const NAMES_SHOWN = 5;
 const CAPACITY_WINDOW_S = 183 * 86400;
 const are = (amount: number) => `${plural(amount, "volume")} ${amount === 1 ? "is" : "are"}`;
 
-function verdictOf(health: ClusterHealth, total: number): [Tone, string, string] {
+function verdictOf(health: ClusterHealth, total: number, failingTargets?: Schemas["VolumeList"]["failing_targets"]): [Tone, string, string] {
   const { conditions = [], stopped, volume_counts: counts } = health;
   const [worst] = conditions;
   if (stopped?.count) {
@@ -26,13 +26,16 @@ function verdictOf(health: ClusterHealth, total: number): [Tone, string, string]
     const verb = stopped.unknown_count ? "may have" : stopped.count === 1 ? "has" : "have";
     return ["bad", `${stopped.count.toLocaleString("en")} of ${plural(total, "volume")} ${verb} stopped`, `No writes are served for ${which}.`];
   }
-  if (health.needs_person ?? health.needs_attention) return [severityTone(worst?.severity ?? ""), "Something needs your attention", `${sentence(worst?.message ?? "see oxbow status")} ${total ? "No volume has stopped." : ""}`];
+  if (health.needs_person ?? health.needs_attention) return [severityTone(worst?.severity ?? ""), "Something needs your attention", `${total ? "No volume has stopped. " : ""}${worst ? "The list below says what to do." : "See oxbow status."}`];
   if (health.needs_attention) return ["info", "Planned work is under way", sentence(worst?.message ?? "")];
   if (total > counts.healthy) return ["busy", "Your data is available, and being rebuilt", `${are(total - counts.healthy)} short of a replica. Reads and writes are being served.`];
   if (!health.pools.length) return ["info", "Welcome to Oxbow", "Add a pool on the Nodes page, and then create a volume."];
   if (!total) return ["info", "There are no volumes yet", "Create one on the Volumes page."];
+  const [failing] = failingTargets ?? [];
+  if (failing) return ["warn", "Every volume is healthy, but not all are backed up", `Backup target ${failing.name} is failing: ${failing.message}. Its backups do not count.`];
   const noBackup = conditions.find(({ name }) => name === "NoBackup");
   if (noBackup) return ["info", "Every volume is healthy, but not all are backed up", sentence(noBackup.message)];
+  if (!failingTargets) return ["good", "Every volume is healthy", `${are(total)} being served.`];
   return ["good", "Your data is safe", `${are(total)} healthy and backed up.`];
 }
 
@@ -56,13 +59,15 @@ function Capacity({ health: { pools, capacity } }: { health: ClusterHealth }) {
 
 export function Overview({ place }: { place: Place }) {
   const { health } = useCluster();
+  // An idle daemon does not try its targets, so no condition tells of one that has just failed. This request makes it try them.
+  const failingTargets = useLive(source("/v1/volumes", { query: { sort: "protection", limit: 1 } }), 30_000).data?.failing_targets;
   const past = usePast(60_000).data;
   const jobs = useLive(source("/v1/jobs", { query: { all: true } }), 5000).data?.jobs ?? [];
   if (!health) return <p class="loading">Checking every volume…</p>;
 
   const counts = Object.entries(health.volume_counts).filter(([, amount]) => amount) as [Health, number][];
   const total = counts.reduce((sum, [, amount]) => sum + amount, 0);
-  const [tone, verdict, reason] = verdictOf(health, total);
+  const [tone, verdict, reason] = verdictOf(health, total, failingTargets);
   const problems = health.conditions?.filter(({ severity }) => severity !== "advice") ?? [];
   const advice = health.conditions?.filter(({ severity }) => severity === "advice") ?? [];
   const down = health.nodes.filter((node) => node.health === "unavailable").length;

@@ -62,7 +62,7 @@ export const tests: Tests = {
     const isSafe = () => go(page, "", "Your data is safe");
     const isUnprotected = async (mark: string) => {
       await go(page, "", "Capacity");
-      await page.getByRole("heading", { level: 1, name: /not all are backed up|needs your attention/ }).waitFor();
+      await page.getByRole("heading", { level: 1, name: mark === "backup damaged" ? "Something needs your attention" : "not all are backed up" }).waitFor();
       await go(page, "protection?target=nas", "unprotected");
       await row.getByText(mark, { exact: true }).waitFor();
     };

@@ -14,7 +14,7 @@ export const tests: Tests = {
     const duties = async () => (await a.oxbow<Schemas["NodeList"]>("node", "list")).nodes.map(({ name, duty }) => `${name} ${duty}`);
     await a.oxbow("volume", "create", "db2", "--size", "1M", "--replicas", "3");
     await go(page, "nodes?what-if=node-a", "1 volume unavailable");
-    for (const [action, duty, overview] of [["Start maintenance", "maintenance", "1 in maintenance"], ["Drain", "draining", "2 volumes need attention"]] as const) {
+    for (const [action, duty, overview] of [["Start maintenance", "maintenance", "1 in maintenance"], ["Drain", "draining", "no pool is eligible for its replica on node-c"]] as const) {
       await act(page, ["More for node-c", action]);
       await until(`node-c ${duty}`, async () => (await duties()).includes(`node-c ${duty}`));
       await go(page, "", overview);
@@ -33,7 +33,7 @@ export const tests: Tests = {
     assert.equal((JSON.parse(stdout) as Schemas["VolumeList"]).volumes.filter(({ name }) => name === "db").length, 1);
 
     writeFileSync(join(world.folder, "master.key"), "no key");
-    await go(page, "", "Node node-a cannot load its master keys");
+    await go(page, "", "MasterKeyUnreadable");
   },
 
   async "a healthy pool with orphaned replicas is among the problems"({ nodes: [a, b], visit }) {
@@ -45,7 +45,7 @@ export const tests: Tests = {
       await a.oxbow("pool", "import", disk);
     });
     const page = await visit(await b.link());
-    await go(page, "", "Pool node-a/foreign needs attention");
+    await go(page, "", "Pool node-a/foreign: ");
     await page.getByText("1 orphaned replica").first().waitFor();
   },
 
