@@ -29,7 +29,7 @@ function settingFields(old?: Channel) {
     to: { label: "Recipients", shownIf: (v) => isMail(v) || v.kind === "telegram", initial: old?.to, help: "Addresses separated by commas, or a Telegram chat's id." },
     user: { label: "User", isOptional: true, help: kept },
     password: { label: "Password or token", kind: "secret", isOptional: true, help: kept },
-    delay: { label: "Delay", kind: "duration", isOptional: !old, initial: durationWord(old?.delay_s), help: `How long a problem must last, and the time between pings.${old ? "" : " Empty: a minute."}` },
+    delay: { label: "Delay", kind: "duration", isOptional: !old, initial: durationWord(old?.delay_s), help: `A problem that lasts is told within this time. It is also the time between pings.${old ? "" : " Empty: a minute."}` },
     console_url: { label: "Link to the console", isOptional: true, initial: old?.console_url, help: "Empty: the address of the node that sends." },
     urgent: { label: "Send only critical problems, such as stopped volumes", kind: "checkbox", shownIf: (v) => v.kind !== "ping", initial: old?.urgent_only ? "yes" : "" },
   } satisfies Record<string, Field>;

@@ -25,7 +25,7 @@ function fullIn(pool: Pool, growth?: Growth) {
   const seconds = (spaceOf(pool).free * growth.window_s) / growth.grown_bytes;
   return (
     <>
-      {!growth.grown_bytes ? "not growing" : seconds > YEAR_S ? "over a year" : seconds < 7 * 86400 ? <Badge tone="warn">{duration(seconds)}</Badge> : duration(seconds)}
+      {!growth.grown_bytes ? "not growing" : seconds > YEAR_S ? "over a year" : duration(seconds)}
       <small>by the last {duration(growth.window_s)}</small>
     </>
   );

@@ -62,6 +62,7 @@ export const tests: Tests = {
     const page = await visit(await a.link());
     await go(page, "history", "The forecast needs a day of history.");
     await go(page, "nodes", "CPU");
+    await page.getByText(/\d+% busy · memory .* used of .* · network .*\/s in, .*\/s out/).first().waitFor();
     await page.route("**/v1/history/cluster", (route) => route.fulfill({ json: longPast() }));
     await page.route("**/v1/health/cluster*", async (route) => {
       const health = await a.api<Schemas["ClusterHealth"]>("GET", "/v1/health/cluster");
