@@ -177,14 +177,12 @@ static void seed_play(void (*plot)(void), uint64_t seed, bool is_sweep)
 				     .store = objects_memory_new(seed)};
 	*objects_memory_faults(scenario.store) =
 		(struct objects_faults){.latency_max_ns = 60 * NS_PER_MS, .hook = target_request_see};
-	world_new(
-		&(struct world_options){.seed = seed,
-					.machine_count = (uint32_t)u64_or(scenario.options.machine_count, 3),
-					.disk_bytes = scenario.options.disk_bytes,
-					.pool_format = scenario.options.pool_format,
-					.fail_over_ns = FAIL_OVER_NS,
-					.objects = objects_memory_factory(scenario.store),
-					.master_keys_load = scenario.options.master_keys_load});
+	struct world_options options = scenario.options;
+	options.seed = seed;
+	options.machine_count = (uint32_t)u64_or(options.machine_count, 3);
+	options.fail_over_ns = u64_or(options.fail_over_ns, FAIL_OVER_NS);
+	options.objects = objects_memory_factory(scenario.store);
+	world_new(&options);
 	fiber_spawn_big(sim_node_rt(w.host), "plot", plot_main, NULL);
 	world_end(w.host);
 	objects_memory_free(scenario.store);

@@ -49,9 +49,9 @@ enum moments {
 };
 
 extern struct scenario {
-	struct world_options
-		options; /* a test may set machine_count [3], disk_bytes, pool_format and master_keys_load */
-	bool is_local;	 /* a test may set it: v is a local volume of node a */
+	/* A test may set all but the seed and the objects. machine_count [3], fail_over_ns [FAIL_OVER_NS] */
+	struct world_options options;
+	bool is_local; /* a test may set it: v is a local volume of node a */
 	uint32_t variant;
 	enum fault fault;
 	bool has_struck; /* the moment has come */

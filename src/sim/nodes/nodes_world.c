@@ -290,6 +290,7 @@ static void shutdown_main(void *arg)
 	struct machine *m = arg;
 	api_hand_over(m->api);
 	power_off_after(m, SHUTDOWN_NS);
+	api_watch_note_stop(m->api);
 	node_shutdown(m->node);
 	m->was_shut_down = true;
 	power_off_after(m, 0);
