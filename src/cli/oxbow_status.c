@@ -371,7 +371,7 @@ static void older_daemon_judge(const struct answer *all)
 		if (js_at(nodes, i) == own_node(nodes))
 			js_set_also(js_at(nodes, i), "certificates",
 				    js_get(all[STATS].body, "certificates") ?: js_null());
-	health_findings(&found, health);
+	health_findings(&found, health, NULL);
 	for (size_t i = 0; i < js_length(attachments); i++)
 		attachment_findings(&found, js_at(attachments, i));
 	conditions_set(health, &found);

@@ -16,6 +16,7 @@ import harness  # noqa: E402
 from backup.backup_site import PASSPHRASE, Disk, expect_backups, file_with, listed, refused, site  # noqa: E402
 from backup.s3_server import s3_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 DAY_S = 86400
 
@@ -155,10 +156,13 @@ def a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_s
         node.oxbow("target", "update", "t", "--immutable", "30d")
         wait_until(lambda: node.oxbow("target", "show", "t")["locked_until"], "a renewal", 120, 0.05)
         refused(node, "not all backups in target t are locked", "status", "--check")
+        outputs = Outputs(node)
+        outputs.condition_begins("BackupUnlocked")
         node.api.call("PATCH", f"/v1/jobs/{job}", {"limit_bytes_per_s": 0})
         jobs_wait(node)
         node.oxbow("target", "update", "t", "--timeout", "0")  # so that the next renewal need not wait for its minute
         wait_until(lambda: not node.api.call("GET", "/v1/health/cluster")["backup_problems"], "another renewal", 120, 0.05)
+        outputs.condition_ends("BackupUnlocked")
         days = [days_locked(s3, bucket, key, version) for key, version in versions(s3, bucket) if "/packs/" in key]
         expect(days and min(days) > 30, f"{days}")
 

@@ -19,6 +19,7 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from clusters import cluster, volume_make, wait_healthy  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
 
@@ -193,8 +194,11 @@ def nvme_requests_that_wait_at_a_limit_are_named_on_every_node():
             expect("delays" not in why_of(nodes[1], "other"), "an idle volume is said to be delayed")
         with bench(nodes[0], "--queues", "1", "--depth", "64", "--block", "512K"):
             expect_delay_named(nodes[:2], "nvme_payload_bytes")
+            outputs = Outputs(nodes[1])
+            outputs.condition_begins("RequestsDelayed")
         nodes[0].oxbow("volume", "limit", "db", "--none")
         wait_until(lambda: "delays" not in status_of(nodes[1]), "status without a delay", every_s=0.1)
+        outputs.condition_ends("RequestsDelayed")
 
 
 def nbd_requests_beyond_the_limit_wait_and_are_all_answered():

@@ -13,6 +13,7 @@ import harness  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from machines import cluster_init, site  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 
 def image_make(s, options, with_pool):
@@ -136,8 +137,11 @@ def a_clone_of_a_running_node_leaves_it_alone_and_says_what_to_do():
         clusters.wait_healthy(clone)
         clone.qemu_io("db", "read -P 2 0 1M")
 
+        outputs = Outputs(primary)
+        outputs.condition_begins("PoolUnhealthy")
         clone.oxbow("pool", "export", "p1")
         clone.oxbow("pool", "create", clone.disk, "--name", "p2", "--force")
+        outputs.condition_ends("PoolUnhealthy")
         are_separate_nodes(s, [primary, original, clone], pools=3)
         still_owns(original, node_id, primary)
 

@@ -22,6 +22,7 @@ import harness  # noqa: E402
 import machines as machine_tools  # noqa: E402
 from cluster.managed_test import recover, volume_make, wait_offline, writing  # noqa: E402
 from harness import expect, wait_until  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 LIBC = ctypes.CDLL(None)
 
@@ -248,9 +249,13 @@ def two_voters_fail_the_check_although_all_nodes_are_well():
         wait_until(lambda: a.cluster()["managed"]["voter_count"] == 2, "a second voter", 60, 0.2)
         wait_until(lambda: a.api.call("GET", "/v1/health/cluster")["health"] == "healthy", "healthy nodes", every_s=0.2)
         expect("does not survive the loss of" in a.cli("status", "--check", status=1).stdout, "the status does not say why")
+        must("ip", "address", "replace", "10.3.0.254/24", "dev", "switch")
+        outputs = Outputs(a, "10.3.0.254")
+        outputs.condition_begins("EtcdLacksVoter")
         c.program_put("etcd", '#!/bin/sh\n[ "$1" = --version ] && echo "etcd Version: 3.3.0"\n')  # as the real one, it cannot join
         wait_voters((a, b, c), 1)
         expect("c has etcd 3.3" in a.cluster()["managed"]["hint"], a.cluster()["managed"]["hint"])
+        outputs.condition_ends("EtcdLacksVoter")
 
 
 def recovery_asks_a_node_whose_member_serves_no_client():

@@ -24,6 +24,7 @@ from cluster.etcd_test import reasons  # noqa: E402
 from clusters import Pulse, cluster_init, joined  # noqa: E402
 from etcd import certificate, etcd_running  # noqa: E402
 from harness import GIB, MIB, expect, free_port, run_tests, running, scratch_dir, wait_until  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 
 def fault_of(node):
@@ -163,13 +164,16 @@ def an_idle_volume_that_cannot_serve_without_the_metastore_is_unavailable():
 
 def authentication_in_etcd_is_named():
     with etcd_running(1) as etcd, joined(etcd, 1) as (node,):
+        outputs = Outputs(node)
         etcd.ctl("user", "add", "root:secret")
         etcd.ctl("auth", "enable")
         expect_named(node, "MetastoreDenied", "authentication is enabled")
+        outputs.condition_begins("MetastoreUnusable")
         with running(clusters.Node(os.path.dirname(node.directory), 1, metastore=None)) as other:
             refusal = other.cli("cluster", "join", stdin=node.cli("cluster", "ticket").stdout, status=1).stderr
             expect("authentication is enabled" in refusal, refusal)
         etcd.ctl("--user", "root:secret", "auth", "disable")
+        outputs.condition_ends("MetastoreUnusable")
         expect_recovery(node)
 
 

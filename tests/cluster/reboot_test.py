@@ -24,6 +24,7 @@ from clusters import joined, role_of, wait_healthy  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from machines import site  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 
 def verdicts(node, query=""):
@@ -66,10 +67,13 @@ def no_reboot_is_approved_that_ends_the_majority_of_etcd():
         said = oxbow(n0, "status", "--check", status=1)
         expect(f"etcd member {dead.client} is unreachable" in said and "2 of 3 members respond" in said, said)
         expect(f'oxbow_metastore_member_up{{endpoint="{dead.client}"}} 0' in metrics(n0), "the metric")
+        outputs = Outputs(n0)
+        outputs.condition_begins("EtcdMemberDown")
         said = oxbow(n0, "cluster", "status")
         expect(f"n2 {version} in service no" in said and f"({dead.client} is unreachable)" in said, said)
         dead.start()
         wait_until(lambda: may_go(n2) == may_go(n0) == ["n0", "n1", "n2"], "every node may go again", every_s=0.2)
+        outputs.condition_ends("EtcdMemberDown")
         oxbow(n0, "status", "--check")
 
 

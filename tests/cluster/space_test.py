@@ -17,6 +17,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, expect  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 
 @contextlib.contextmanager
@@ -381,6 +382,8 @@ def a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss():
             said = daemon.text("status")
             expect("was deleted" in said and "oxbow pool replace default NEW_PATH" in said, said)
             expect('reason="PoolFileDeleted"' in daemon.text("metrics"), "no metric for the alert")
+            outputs = Outputs(daemon)
+            outputs.condition_begins("PoolFileDeleted")
             said = daemon.text("volume", "why", "v")
             expect("v is degraded" in said and "--replicas 1" in said and "oxbow pool replace default NEW_PATH" in said, said)
             replace = ("pool", "replace", "default", "--size", "256M")
@@ -390,6 +393,7 @@ def a_pool_whose_file_was_deleted_is_named_and_can_be_replaced_without_loss():
             expect("oxbow volume set VOLUME --replicas N" in said, said)
             daemon.oxbow("volume", "set", "v", "--replicas", "1")
             daemon.oxbow(*replace, path + "2")
+            outputs.condition_ends("PoolFileDeleted")
             daemon.kill()
             daemon.start()
             expect(daemon.nbd_client("v").pread(8 * MIB, 0) == b"\1" * 8 * MIB, "the data")

@@ -16,6 +16,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 from harness import expect, free_port, run_tests, running_daemon, scratch_dir, wait_until  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 NBD_OPTION, NBD_OPT_LIST, NBD_OPT_STARTTLS, NBD_REP_ACK = b"IHAVEOPT", 3, 5, 1
 
@@ -87,6 +88,8 @@ def replace_under(use, client_class, options):
                 return ssl.cert_time_to_seconds(text.strip().split("=")[1])
 
             wait_until(lambda: metric("expiry_time_seconds") == expiry_of(old), "the expiry in the metrics", 30, 0.1)
+            outputs = Outputs(daemon)
+            outputs.condition_begins("CertificateExpires")
             status = run("status", "--check")
             expect(status.returncode == 1 and f"the {use} certificate expires on" in status.stdout, status.stdout)
             early = client_class(port, context(old, old))
@@ -103,6 +106,12 @@ def replace_under(use, client_class, options):
             expect(not works(new, old), "a client of the old CA is still admitted")
             expect(early.is_served(), "a connection from before was ended")
             expect(run("status", "--check").returncode == 0, "the status still complains")
+            outputs.condition_ends("CertificateExpires")
+            if use == "api":  # once is enough
+                shutil.copy(old + ".crt", served + ".crt")
+                outputs.condition_begins("CertificateNotReloaded")
+                shutil.copy(new + ".crt", served + ".crt")
+                outputs.condition_ends("CertificateNotReloaded")
 
 
 def the_certificate_of_the_api_is_replaced():

@@ -10,6 +10,7 @@
 #define DELAY_S	    8u
 #define PATIENCE_NS (1300 * NS_PER_S) /* two windows of the watch */
 #define BLOCK_BYTES 4096u
+#define FILL_SEEDS  (1ull << 40)
 
 struct heard heard;
 
@@ -68,7 +69,8 @@ static void deliver(struct delivery *d)
 static void services_main(void *machine)
 {
 	static const struct api_files files = {.load = file_load, .save = file_save};
-	static const struct notify_platform platform = {.deliver = deliver, .load = file_load, .save = file_save};
+	static const struct notify_platform platform = {
+		.deliver = deliver, .load = file_load, .save = file_save};
 	struct machine *m = machine;
 	while (!m->is_ready)
 		fiber_sleep(10 * NS_PER_MS);
@@ -97,9 +99,11 @@ void channels_add(uint32_t delay_s)
 	char body[200], delay[32] = "";
 	if (delay_s)
 		snprintf(delay, sizeof(delay), ",\"delay_s\":%u", delay_s);
-	snprintf(body, sizeof(body), "{\"url\":\"http://hook/\",\"kind\":\"webhook\",\"replace\":true%s}", delay);
+	snprintf(body, sizeof(body), "{\"url\":\"http://hook/\",\"kind\":\"webhook\",\"replace\":true%s}",
+		 delay);
 	request("PUT", "/v1/channels/hook", body);
-	snprintf(body, sizeof(body), "{\"url\":\"http://ping/\",\"kind\":\"ping\",\"replace\":true%s}", delay);
+	snprintf(body, sizeof(body), "{\"url\":\"http://ping/\",\"kind\":\"ping\",\"replace\":true%s}",
+		 delay);
 	request("PUT", "/v1/channels/ping", body);
 }
 
@@ -116,8 +120,24 @@ void watched_prepare(const struct world_options *options, void (*plot)(void))
 	world_limit_ns = 2ull * DAY_S * NS_PER_S;
 }
 
+void lead_give(struct machine *to)
+{
+	machines_for_each (m) {
+		if (m == to || node_leads(to->node))
+			continue;
+		machine_shut_down(m);
+		AWAIT(!m->rt);
+	}
+	AWAIT(node_leads(to->node));
+	machines_for_each (m)
+		if (!m->rt)
+			machine_start(m);
+	fiber_sleep(30 * NS_PER_S);
+}
+
 void watched_plot(void)
 {
+	lead_give(&w.machines[w.machine_count - 1]);
 	channels_add(DELAY_S);
 	watched.plot();
 }
@@ -153,10 +173,13 @@ static bool needs_person(void)
 
 static bool metric_has(const char *row, const struct js *condition)
 {
-	char *metrics, *sample = condition ? mem_printf("\noxbow_cluster_condition{condition=\"%s\",severity=\"%s\",cause=\"%s\"} 1\n",
-							row, document_text(condition, "severity"), document_text(condition, "cause"))
+	char *metrics, *sample = condition ? mem_printf("\noxbow_cluster_condition{condition=\"%s\",severity="
+							"\"%s\",cause=\"%s\"} 1\n",
+							row, document_text(condition, "severity"),
+							document_text(condition, "cause"))
 					   : mem_printf("\noxbow_cluster_condition{condition=\"%s\"", row);
-	EXPECT(world_call_end(world_call_begin(observer(), "GET", "/metrics", NULL), UINT64_MAX, &metrics) == 200);
+	EXPECT(world_call_end(world_call_begin(observer(), "GET", "/metrics", NULL), UINT64_MAX, &metrics) ==
+	       200);
 	const bool has = strstr(metrics, sample);
 	free(metrics);
 	free(sample);
@@ -176,7 +199,8 @@ static bool hook_knows(const struct js *condition)
 
 static bool is_told(const struct js *condition)
 {
-	return !document_is(condition, "severity", "advice") && !document_is(condition, "severity", "planned");
+	return !document_is(condition, "severity", "advice") &&
+	       !document_is(condition, "severity", "planned");
 }
 
 static void outputs_fail(const char *row, const char *what)
@@ -213,11 +237,13 @@ void condition_begins(const char *row)
 	const size_t before = js_length(heard.events);
 	SEE_SOON(row, health_has(row));
 	/* It may still get worse, or be one of several that the fault passes through. */
-	SEE_SOON(row, health_has(row) && metric_has(row, replied_condition(row)));
+	SEE_SOON(row,
+		 health_has(row) &&
+			 js_true(js_get(scenario.json, "needs_person")) == is_told(replied_condition(row)) &&
+			 metric_has(row, replied_condition(row)));
 	struct js *c = js_copy(replied_condition(row));
 	js_set(watched.begun, row, c);
 	SEE(row, js_true(js_get(scenario.json, "needs_attention")) || document_is(c, "severity", "advice"));
-	SEE(row, js_true(js_get(scenario.json, "needs_person")) == is_told(c));
 	SEE(row, *document_text(c, "impact") && *document_text(c, "hint") && *document_text(c, "doc"));
 	if (getenv("OXBOW_VERBOSE"))
 		printf("%s (%s): %s\n    %s\n", row, document_text(c, "cause"), document_text(c, "message"),
@@ -248,6 +274,11 @@ void all_stays_quiet(void)
 		SEE("quiet", ping_comes() && !needs_person() && js_length(heard.events) == before);
 }
 
+void messages_were(uint32_t messages, size_t events)
+{
+	SEE("one cause", heard.messages == messages && js_length(heard.events) == events);
+}
+
 static int line_compare(const void *a, const void *b)
 {
 	return strcmp(a, b);
@@ -261,8 +292,8 @@ static bool conditions_are(const char *wanted)
 	struct text found = {0};
 	for (size_t i = 0; i < js_length(all) && count < ARRAY_COUNT(lines); i++)
 		if (!document_is(js_at(all, i), "severity", "advice"))
-			snprintf(lines[count++], sizeof(*lines), "%s %s", document_text(js_at(all, i), "name"),
-				 document_text(js_at(all, i), "cause"));
+			snprintf(lines[count++], sizeof(*lines), "%s %s",
+				 document_text(js_at(all, i), "name"), document_text(js_at(all, i), "cause"));
 	qsort(lines, count, sizeof(*lines), line_compare);
 	for (size_t i = 0; i < count; i++)
 		text_printf(&found, "%s%s", i ? ", " : "", lines[i]);
@@ -271,13 +302,17 @@ static bool conditions_are(const char *wanted)
 	return are;
 }
 
+static bool conditions_stay(const char *wanted)
+{
+	for (int i = 0; i < 12; i++, fiber_sleep(5 * NS_PER_S))
+		if (!conditions_are(wanted))
+			return false;
+	return conditions_are(wanted);
+}
+
 void conditions_become(const char *wanted)
 {
-	SEE_SOON(wanted, conditions_are(wanted));
-	for (int i = 0; i < 12; i++) {
-		fiber_sleep(5 * NS_PER_S);
-		SEE(wanted, conditions_are(wanted));
-	}
+	SEE_SOON(wanted, conditions_stay(wanted));
 }
 
 /* ---- what plots do ---- */
@@ -324,9 +359,11 @@ static int range_write(struct engine *e, void *range)
 {
 	const uint64_t *r = range;
 	int err = 0;
-	memset(written, 0x5a, sizeof(written));
-	for (uint64_t done = 0; !err && done < r[1]; done += sizeof(written))
+	for (uint64_t done = 0; !err && done < r[1]; done += sizeof(written)) {
+		for (size_t i = 0; i < ARRAY_COUNT(written); i++)
+			sim_block_generate(written[i], FILL_SEEDS + world_chance(FILL_SEEDS));
 		err = engine_write(e, written, r[0] + done, u64_min(sizeof(written), r[1] - done), 0);
+	}
 	return err ?: engine_flush(e);
 }
 
@@ -338,10 +375,10 @@ int volume_fill(struct machine *m, const char *name, uint64_t offset_bytes, uint
 void blocks_damage(const struct machine *m, uint32_t count)
 {
 	uint8_t block[BLOCK_BYTES];
-	for (uint64_t at = 0; count; at += BLOCK_BYTES) {
+	for (uint64_t at = 0, seed; count; at += BLOCK_BYTES) {
 		EXPECT(at < u64_or(w.options.disk_bytes, DISK_BYTES));
 		sim_disk_peek(disk_of(m), block, sizeof(block), at);
-		if (memcmp(block, written, sizeof(block)) == 0 && block[0]) {
+		if (sim_block_seed(block, &seed) && seed >= FILL_SEEDS) {
 			sim_disk_flip_bit(disk_of(m), at, 7);
 			count--;
 		}
@@ -358,8 +395,9 @@ static void load_main(void *arg)
 		fiber_sleep(NS_PER_S);
 	for (uint64_t at = 0; l->volume; at = (at + l->step_bytes) % u64_or(l->span_bytes, UINT64_MAX)) {
 		block[0] = 1;
-		const int err = l->writes ? engine_write(e, block, l->offset_bytes + at, sizeof(block), VOL_FUA)
-					  : engine_read(e, block, l->offset_bytes + at, sizeof(block));
+		const int err = l->writes
+					? engine_write(e, block, l->offset_bytes + at, sizeof(block), VOL_FUA)
+					: engine_read(e, block, l->offset_bytes + at, sizeof(block));
 		fiber_sleep(err ? NS_PER_S / 2 : l->pause_ns);
 	}
 	engine_close(e);

@@ -38,8 +38,8 @@ void watched_prepare(const struct world_options *options, void (*plot)(void));
 void watched_plot(void);
 
 extern struct heard {
-	struct js *events;  /* of the web hook's messages, but for tests */
-	uint32_t messages;  /* that had any */
+	struct js *events; /* of the web hook's messages, but for tests */
+	uint32_t messages; /* that had any */
 	uint64_t pings;
 	uint64_t ping_ns, ping_gap_ns; /* the last one's time, and the longest wait for one */
 } heard;
@@ -57,11 +57,15 @@ void condition_ends(const char *row);
 void all_stays_quiet(void);
 /* The conditions that are more than advice, as "Row cause, Row cause", sorted, become these and stay so for a minute. */
 void conditions_become(const char *wanted);
+/* So many have been sent, with so many events in all. */
+void messages_were(uint32_t messages, size_t events);
 /* The condition with that name in the last reply, or NULL. */
 const struct js *replied_condition(const char *row);
 
 /* ---- what plots do ---- */
 
+/* Stops the other nodes until this one leads, and so sends the messages. At first, the last machine does. */
+void lead_give(struct machine *to);
 /* Moves the wall clock of every machine. */
 void clocks_advance(int64_t seconds);
 struct sim_disk *disk_of(const struct machine *m);

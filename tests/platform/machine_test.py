@@ -22,6 +22,7 @@ from api import api_test  # noqa: E402
 from daemon import checksum_test  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, Gone, Refused, expect, wait_until  # noqa: E402
+from outputs import Outputs  # noqa: E402
 
 DECADE_S = 3650 * 86400
 OWN_DEVICES = 'mount --bind /dev/shm "$0/dev/shm" && mount --rbind "$0/dev" /dev && mount --bind "$0/block" /sys/dev/block && exec "$@"'
@@ -175,9 +176,12 @@ def a_disk_that_reports_errors_needs_attention_until_they_are_cleared_and_again_
         boot_with(8)
         wait_until(lambda: "its disk, /dev/sdb, reports 8 media errors" in attention(m.daemon), "warning", every_s=0.2)
         expect('reason="DiskReportsErrors"} 1' in m.daemon.cli("metrics").stdout, "no metric")
+        outputs = Outputs(m.daemon)
+        outputs.condition_begins("DiskUnhealthy")
         asked = set((m.root / "asked").read_text().splitlines())
         expect(asked == {"--json --nocheck=standby --device=sat --info --health --attributes --log=devstat,7 /dev/sdb"}, f"{asked}")
         m.daemon.cli("pool", "clear-errors", "p")
+        outputs.condition_ends("DiskUnhealthy")
         wait_until(lambda: not attention(m.daemon), "end of the warning", every_s=0.2)
         boot_with(9)
         wait_until(lambda: "reports 9 media errors" in attention(m.daemon), "second warning", every_s=0.2)
@@ -199,11 +203,14 @@ def a_pool_shows_its_disk_and_a_hot_one_is_not_called_failing():
         said = attention(m.daemon)
         expect("its disk, /dev/sdb, is too hot (84 C)" in said and "ool it" in said and "replace" not in said, said)
         expect('reason="DiskHot"} 1' in m.daemon.cli("metrics").stdout, "no metric")
+        outputs = Outputs(m.daemon)
+        outputs.condition_begins("DiskHot")
         shown = m.daemon.cli("pool", "show", "p").stdout
         expect(re.findall(r"^Disk .*?  +(.*)", shown, re.M) == ["Example SSD 1 TB", "SN-123", "0", "84"], shown)
         expect(api_test.Checker(m.daemon.api).call("GET", "/v1/health/cluster")["pools"][0]["disk"] == pool["disk"], "another disk")
         expect([c["reason"] for c in boot_with(2, 95, 85)["conditions"]] == ["DiskWorn", "DiskHot"], "one condition hides the other")
         expect(not boot_with(0, 0, 40)["conditions"], "it is still hot")
+        outputs.condition_ends("DiskHot")
 
 
 def every_node_shows_the_load_of_each_machine_and_nulls_for_one_that_is_away():
@@ -248,7 +255,10 @@ def a_system_disk_that_fills_up_needs_attention_on_every_node():
                            "warning", every_s=0.2)
             expect("oxbow_system_disk_nearly_full 1" in full.cli("metrics").stdout, "no metric")
             expect("oxbow_system_disk_nearly_full 0" in other.cli("metrics").stdout, "a metric for the wrong node")
+            outputs = Outputs(other)
+            outputs.condition_begins("SystemDiskNearlyFull")
             os.unlink(f"{small}/log")
+            outputs.condition_ends("SystemDiskNearlyFull")
             wait_until(lambda: not attention(other), "end of the warning", every_s=0.2)
 
 

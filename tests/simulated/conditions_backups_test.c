@@ -139,11 +139,13 @@ WATCHED(a_missing_backup_folder_is_one_condition_and_one_message)
 	condition_begins("BackupUnreadable");
 	clocks_advance_to_hour(2);
 	fiber_sleep(300 * NS_PER_S);
-	clocks_advance(7 * HOUR_S);
-	fiber_sleep(60 * NS_PER_S);
 	EXPECT(shows("/v1/health/cluster", "") && js_length(js_get(scenario.json, "failing_schedules")) == 1);
 	conditions_become("BackupUnreadable target/t");
-	EXPECT(heard.messages == 1 && js_length(heard.events) == 1);
+	messages_were(1, 1);
+	/* Once the night's backup is overdue, the same cause has become worse. */
+	clocks_advance(7 * HOUR_S);
+	conditions_become("BackupUnreadable target/t");
+	messages_were(2, 2);
 	objects_put_back(true);
 	condition_ends("BackupUnreadable");
 }
@@ -168,8 +170,10 @@ static void backup_fail(void)
 	fiber_sleep(30 * NS_PER_S);
 	blocks_damage(A, 1);
 	backup_begin("one");
-	AWAIT(shows("/v1/jobs?all=true", "\"state\":\"failed\""));
+	AWAIT(shows("/v1/jobs?ended=true", "\"state\":\"failed\""));
 	EXPECT(volume_fill(A, "v", 0, 256 * KiB) == 0);
+	must("POST", VOLUME "/scrub", "{}");
+	must("DELETE", "/v1/pool-records/a/errors", "%s", "");
 	clocks_advance(10 * MINUTE_S);
 }
 
@@ -245,14 +249,13 @@ WATCHED(a_standby_that_cannot_follow_is_told, ALONE)
 
 WATCHED(a_restore_that_has_stopped_is_told, ALONE)
 {
-	char job[64];
 	volume_and_target_make();
 	backup_make("one");
 	must("POST", "/v1/backups/v/restore", "{\"name\":\"back\",\"limit_bytes_per_s\":4096}");
-	snprintf(job, sizeof(job), "/v1/jobs/%s", replied("id"));
 	objects_take("/packs/");
 	condition_begins("RestoreStopped");
-	objects_put_back(true);
+	objects_put_back(false);
+	must("DELETE", "/v1/backups/v@one", "%s", "");
 	volume_remove("back");
 	condition_ends("RestoreStopped");
 }
@@ -262,8 +265,9 @@ WATCHED(a_restore_that_has_stopped_is_told, ALONE)
 WATCHED(a_backup_that_takes_until_morning_is_overdue, ALONE)
 {
 	volume_and_target_make();
-	EXPECT(volume_fill(A, "v", 0, MiB) == 0);
-	nightly_add("\"all_volumes\":true,\"limit_bytes_per_s\":4096");
+	must("PATCH", VOLUME, "{\"size_bytes\":33554432}");
+	EXPECT(volume_fill(A, "v", 0, 32 * MiB) == 0);
+	nightly_add("\"all_volumes\":true,\"limit_bytes_per_s\":65536");
 	clocks_advance_to_hour(2);
 	all_stays_quiet();
 	clocks_advance(7 * HOUR_S);

@@ -22,19 +22,18 @@ static void metastore_cut(struct machine *m, bool is_cut)
 	machine_faults_set(m);
 }
 
-static struct nvme_host *host_connect(const char *secret)
+static struct nvme_host *host_connect(const char *host_nqn, const char *secret)
 {
 	static char nqn[NVMF_NQN_SIZE];
 	struct uuid id;
 	struct nvme_host *host;
 	CHECK_OK(uuid_parse(ID(1), &id));
 	nvmf_volume_nqn(&id, nqn);
-	CHECK_OK(nvme_host_new(rt_current(),
-			       &(struct nvme_host_options){.address = A->address,
-							   .subsystem_nqn = nqn,
-							   .host_nqn = "nqn.2026-11.test:host",
-							   .secret = secret},
-			       &host));
+	CHECK_OK(nvme_host_new(
+		rt_current(),
+		&(struct nvme_host_options){
+			.address = A->address, .subsystem_nqn = nqn, .host_nqn = host_nqn, .secret = secret},
+		&host));
 	return host;
 }
 
@@ -64,7 +63,7 @@ WATCHED(a_primary_that_cannot_admit_a_host_without_the_metastore_is_told)
 	volume_add("v", MiB, "\"id\":\"" ID(1) "\",\"copies\":\"a\"");
 	metastore_cut(A, true);
 	fiber_sleep(10 * NS_PER_S);
-	struct nvme_host *host = host_connect(NULL);
+	struct nvme_host *host = host_connect(NULL, NULL);
 	condition_begins("PrimariesLackMetastore");
 	metastore_cut(A, false);
 	condition_ends("PrimariesLackMetastore");
@@ -73,7 +72,7 @@ WATCHED(a_primary_that_cannot_admit_a_host_without_the_metastore_is_told)
 
 /* ---- nodes that are away ---- */
 
-WATCHED(a_dead_node_with_nine_volumes_is_one_condition_and_one_message_within_a_minute, .fail_over_ns = 20 * NS_PER_S)
+WATCHED(a_dead_node_with_nine_volumes_is_one_condition_and_one_message, .fail_over_ns = 20 * NS_PER_S)
 {
 	nine_volumes_add();
 	channels_add(0);
@@ -85,10 +84,10 @@ WATCHED(a_dead_node_with_nine_volumes_is_one_condition_and_one_message_within_a_
 	const struct js *c = replied_condition("NodeUnreachable");
 	EXPECT(document_u64(c, "volume_count") == 9 && document_u64(js_get(c, "stopped"), "count") == 0);
 	EXPECT(!strstr(document_text(c, "hint"), "forget") && !strstr(document_text(c, "hint"), "salvage"));
-	clocks_advance(2 * HOUR_S);
+	fiber_sleep(HOUR_S * NS_PER_S);
 	conditions_become("NodeUnreachable node/b");
 	EXPECT(strstr(document_text(replied_condition("NodeUnreachable"), "command"), "node forget b"));
-	EXPECT(heard.messages == 1 && js_length(heard.events) == 1);
+	messages_were(1, 1);
 }
 
 WATCHED(a_dead_primary_is_one_condition_and_one_message)
@@ -98,7 +97,7 @@ WATCHED(a_dead_primary_is_one_condition_and_one_message)
 	machine_power_cut(A, 0);
 	conditions_become("NodeUnreachable node/a");
 	fiber_sleep(60 * NS_PER_S);
-	EXPECT(heard.messages == 1 && js_length(heard.events) == 1);
+	messages_were(1, 1);
 	channels_add(8);
 	condition_begins("NodeUnreachable");
 	machine_start(A);
@@ -114,7 +113,7 @@ WATCHED(two_dead_nodes_of_three_are_one_message_that_counts_all_stopped_volumes)
 	conditions_become("NodeUnreachable node/a, NodeUnreachable node/b");
 	EXPECT(document_u64(js_get(scenario.json, "stopped"), "count") == 9);
 	EXPECT(document_is(replied_condition("NodeUnreachable"), "severity", "critical"));
-	EXPECT(heard.messages == 1 && js_length(heard.events) == 2);
+	messages_were(1, 2);
 }
 
 /* As where each node has a member of etcd. */
@@ -128,13 +127,16 @@ WATCHED(two_dead_nodes_that_take_the_metastore_along_are_one_condition_that_says
 	meta_memory_outage(w.store, 3600 * NS_PER_S);
 	conditions_become("MetastoreUnreachable metastore");
 	const struct js *c = replied_condition("MetastoreUnreachable");
-	EXPECT(strstr(document_text(c, "hint"), "Start a or b") || strstr(document_text(c, "hint"), "Start b or a"));
+	EXPECT(strstr(document_text(c, "hint"), "Start a or b") ||
+	       strstr(document_text(c, "hint"), "Start b or a"));
 	EXPECT(document_u64(js_get(c, "stopped"), "count") == 9);
-	EXPECT(heard.messages == 1 && js_length(heard.events) == 1);
+	messages_were(1, 1);
 }
 
-WATCHED(a_node_that_is_cut_off_is_told)
+WATCHED(a_node_that_is_cut_off_is_told_and_blames_no_other_although_it_leads)
 {
+	lead_give(B);
+	channels_add(30);
 	volume_add("v", MiB, ON_ALL);
 	load_start(&(struct load){A, "v", .writes = true});
 	machines_for_each (m) {
@@ -143,8 +145,10 @@ WATCHED(a_node_that_is_cut_off_is_told)
 			sim_net_cut(w.sim, B->sim_node, m->sim_node);
 		}
 	}
-	condition_begins("NodeCutOff");
 	conditions_become("NodeCutOff node/b");
+	messages_were(1, 1);
+	channels_add(8);
+	condition_begins("NodeCutOff");
 	sim_net_heal_all(w.sim);
 	condition_ends("NodeCutOff");
 }
@@ -155,11 +159,12 @@ WATCHED(a_reboot_in_maintenance_is_planned_until_it_takes_too_long)
 	must("PATCH", "/v1/nodes/b", "{\"duty\":\"maintenance\"}");
 	machine_shut_down(B);
 	condition_begins("NodeInMaintenance");
-	clocks_advance(HOUR_S);
+	fiber_sleep(25 * MINUTE_S * NS_PER_S);
+	messages_were(0, 0);
 	condition_begins("NodeUnreachable");
 	machine_start(B);
 	condition_ends("NodeUnreachable");
-	clocks_advance(HOUR_S);
+	clocks_advance(2 * HOUR_S);
 	condition_begins("MaintenanceLasts");
 	must("PATCH", "/v1/nodes/b", "{\"duty\":\"serves\"}");
 	condition_ends("MaintenanceLasts");
@@ -179,13 +184,26 @@ static void crashes_main(void *arg)
 	}
 }
 
-WATCHED(a_crash_loop_is_told)
+WATCHED(a_crash_loop_is_told_also_of_the_node_that_sends_the_messages)
 {
+	lead_give(B);
 	b_crashes = true;
 	fiber_spawn_big(rt_current(), "crashes", crashes_main, NULL);
 	condition_begins("NodeRestarting");
 	b_crashes = false;
 	condition_ends("NodeRestarting");
+}
+
+WATCHED(crashes_of_the_node_that_sends_the_messages_are_told_although_they_come_within_the_delay)
+{
+	lead_give(B);
+	channels_add(60);
+	for (int i = 0; i < 10; i++, fiber_sleep(40 * NS_PER_S)) {
+		machine_kill(B, 0);
+		machine_start(B);
+	}
+	messages_were(1, 1);
+	conditions_become("CrashesRepeat node/b");
 }
 
 WATCHED(five_crashes_are_told_and_orderly_restarts_are_not)
@@ -281,14 +299,19 @@ WATCHED(a_master_key_that_is_unreadable_or_gone_is_told, .master_keys_load = key
 	condition_ends("MasterKeyMissing");
 }
 
-WATCHED(a_host_with_an_outdated_secret_is_told, .machine_count = 1)
+/* Several, because the target delays each host's repeated failures. */
+WATCHED(hosts_with_an_outdated_secret_are_told, .machine_count = 1)
 {
 	volume_make(MiB);
-	must("PUT", VOLUME "/hosts/nqn.2026-11.test:host",
-	     "{\"secret\":\"DHHC-1:00:ICcuNTxDSlFYX2ZtdHuCiZCXnqWss7rByM/W3eTr8vmMpzdS:\"}");
-	for (int i = 0; i < 30; i++) {
-		struct nvme_host *host = host_connect("DHHC-1:01:tOVlODJmo6wvuXBE40yX8W05nDfezspkES7I+UI0HaULVs0T:");
-		fiber_sleep(2 * NS_PER_S);
+	for (unsigned i = 0; i < 24; i++) {
+		char nqn[32], path[100];
+		snprintf(nqn, sizeof(nqn), "nqn.2026-11.test:host%u", i % 12);
+		snprintf(path, sizeof(path), VOLUME "/hosts/%s", nqn);
+		must("PUT", path,
+		     "{\"secret\":\"DHHC-1:00:ICcuNTxDSlFYX2ZtdHuCiZCXnqWss7rByM/W3eTr8vmMpzdS:\"}");
+		struct nvme_host *host =
+			host_connect(nqn, "DHHC-1:01:tOVlODJmo6wvuXBE40yX8W05nDfezspkES7I+UI0HaULVs0T:");
+		fiber_sleep(NS_PER_S);
 		nvme_host_close(host);
 	}
 	condition_begins("AuthenticationsFail");

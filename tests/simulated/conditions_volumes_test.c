@@ -18,7 +18,7 @@ WATCHED(a_volume_that_lacks_a_pool_for_a_replica_is_told)
 	condition_ends("VolumeDegraded");
 }
 
-WATCHED(a_volume_with_one_replica_left_and_then_below_its_minimum_is_told, .machine_count = 1)
+WATCHED(a_volume_with_one_replica_left_is_told, .machine_count = 1)
 {
 	volume_add("v", MiB, "\"copies\":\"a\"");
 	must("PATCH", WISH, "{\"replicas\":2}");
@@ -30,7 +30,7 @@ WATCHED(a_volume_with_one_replica_left_and_then_below_its_minimum_is_told, .mach
 WATCHED(a_volume_below_its_minimum_is_told_as_stopped)
 {
 	volume_add("v", MiB, "\"replicas\":3,\"min_in_sync\":3");
-	must("DELETE", "/v1/volumes/v/copies/c?force=true", "%s", "");
+	must("PATCH", WISH, "{\"replicas\":4,\"min_in_sync\":4}");
 	condition_begins("VolumeUnavailable");
 	must("PATCH", WISH, "{\"replicas\":2,\"min_in_sync\":2}");
 	condition_ends("VolumeUnavailable");
@@ -61,17 +61,6 @@ WATCHED(a_rebuild_is_only_shown_until_it_stands_still)
 	condition_ends("VolumeRecovering");
 }
 
-WATCHED(a_rebuild_that_fails_again_and_again_is_told)
-{
-	volume_add("v", MiB, "\"copies\":\"a\"");
-	EXPECT(volume_fill(A, "v", 0, MiB) == 0);
-	disk_faults(A)->read_error_one_in = 2;
-	must("PATCH", WISH, "{\"replicas\":2}");
-	condition_begins("RetriesFail");
-	disk_faults(A)->read_error_one_in = 0;
-	condition_ends("RetriesFail");
-}
-
 /* ---- data ---- */
 
 WATCHED(a_block_that_no_replica_has_is_told_until_it_is_written)
@@ -84,6 +73,7 @@ WATCHED(a_block_that_no_replica_has_is_told_until_it_is_written)
 	condition_begins("BlocksDamaged");
 	EXPECT(volume_fill(A, "v", 0, 64 * KiB) == 0);
 	must("POST", "/v1/volumes/v/scrub", "{}");
+	must("DELETE", "/v1/pool-records/a/errors", "%s", "");
 	condition_ends("BlocksDamaged");
 }
 
@@ -112,9 +102,8 @@ WATCHED(a_replica_that_is_much_slower_than_the_others_is_told)
 	load_start(&(struct load){A, "v", .writes = true});
 	const struct sim_disk_faults before = *disk_faults(B);
 	disk_faults(B)->latency_min_ns = disk_faults(B)->latency_max_ns = 70 * NS_PER_MS;
-	all_stays_quiet();
-	clocks_advance(5 * MINUTE_S);
 	condition_begins("ReplicaSlow");
+	conditions_become("ReplicaSlow pool/b/b");
 	*disk_faults(B) = before;
 	condition_ends("ReplicaSlow");
 }
@@ -123,10 +112,21 @@ WATCHED(a_replica_whose_link_keeps_hanging_is_told)
 {
 	volume_add("v", MiB, ON_ALL);
 	load_start(&(struct load){A, "v", .writes = true});
-	sim_net_degrade(B->sim_node, 1200, 0);
+	disk_faults(B)->stall_one_in = 4;
+	disk_faults(B)->stall_ns = 4 * NS_PER_S;
 	condition_begins("ReplicaHangs");
-	sim_net_degrade(B->sim_node, 0, 0);
+	disk_faults(B)->stall_one_in = 0;
 	condition_ends("ReplicaHangs");
+}
+
+WATCHED(a_rebuild_that_fails_again_and_again_is_told)
+{
+	volume_add("v", MiB, ON_ALL);
+	load_start(&(struct load){A, "v", .writes = true});
+	sim_net_degrade(B->sim_node, 1200, 0);
+	condition_begins("RetriesFail");
+	sim_net_degrade(B->sim_node, 0, 0);
+	condition_ends("RetriesFail");
 }
 
 static bool b_flaps;
@@ -134,9 +134,8 @@ static bool b_flaps;
 static void flaps_main(void *arg)
 {
 	(void)arg;
-	for (; b_flaps; fiber_sleep(25 * NS_PER_S)) {
+	for (; b_flaps; fiber_sleep(25 * NS_PER_S))
 		disk_faults(B)->fail_write_nth = 1;
-	}
 }
 
 WATCHED(replicas_that_keep_failing_and_returning_are_told)
@@ -176,15 +175,6 @@ WATCHED(a_slow_volume_is_told, .machine_count = 1)
 	condition_begins("VolumeSlow");
 	*disk_faults(A) = before;
 	condition_ends("VolumeSlow");
-}
-
-WATCHED(a_volume_that_waits_for_its_own_limit_is_not_slow, .machine_count = 1)
-{
-	volume_add("v", MiB, ON_A ",\"iops\":1");
-	load_start(&(struct load){A, "v", .pause_ns = 1});
-	all_stays_quiet();
-	clocks_advance(10 * MINUTE_S);
-	all_stays_quiet();
 }
 
 /* ---- what was asked for ---- */

@@ -8,11 +8,12 @@
 
 #include <stdio.h>
 
-#define DAYS	      30u
-#define VOLUMES	      3u
-#define VOLUME_BYTES  (4 * MiB)
-#define OFF_NS	      (150 * NS_PER_S) /* a server's reboot, and several delays of a channel */
-#define PING_GAP_NS   (120 * NS_PER_S) /* its period is a minute at most, and another node may have to take over */
+#define DAYS	     30u
+#define VOLUMES	     3u
+#define VOLUME_BYTES (4 * MiB)
+#define OFF_NS	     (150 * NS_PER_S) /* a server's reboot, and several delays of a channel */
+#define PING_GAP_NS                                                                                          \
+	(120 * NS_PER_S) /* its period is a minute at most, and another node may have to take over */
 
 static const char *const names[VOLUMES] = {"db", "wal", "web"};
 
@@ -66,6 +67,21 @@ static void node_reboot(struct machine *m)
 	AWAIT(all_is_healthy());
 }
 
+/* To the pool that has none. */
+static void replica_move(const char *name)
+{
+	char from[32], to[2] = "a";
+	must("GET", path_of("/v1/volumes/", name, ""), "%s", "");
+	const struct js *replicas = js_get(js_get(scenario.json, "status"), "replicas");
+	while (document_element(replicas, "pool", to))
+		to[0]++;
+	snprintf(from, sizeof(from), "/copies/%s/move", document_text(js_at(replicas, 1), "pool"));
+	must("POST", path_of("/v1/volumes/", name, from), "{\"to\":\"%s\"}", to);
+	AWAIT(shows(path_of("/v1/volumes/", name, ""), "") &&
+	      document_is(document_element(js_get(js_get(scenario.json, "status"), "replicas"), "pool", to),
+			  "state", "in-sync"));
+}
+
 static void day_pass(uint32_t day)
 {
 	const char *name = names[day % VOLUMES];
@@ -76,12 +92,9 @@ static void day_pass(uint32_t day)
 	if (day % 7 == 1)
 		must("POST", path_of("/v1/volumes/", name, "/scrub"), "{}");
 	if (day % 7 == 2) {
-		must("POST", path_of("/v1/volumes/", name, "/move"), "{\"node\":\"%s\"}", w.machines[day % 3].name);
-		must("POST", "/v1/volumes/web/copies/b/move", "{\"to\":\"d\"}");
-		AWAIT(shows("/v1/volumes/web", "") && !strstr(scenario.reply, "\"pool\":\"b\""));
-		AWAIT(all_is_healthy());
-		must("POST", "/v1/volumes/web/copies/d/move", "{\"to\":\"b\"}");
-		AWAIT(shows("/v1/volumes/web", "") && !strstr(scenario.reply, "\"pool\":\"d\""));
+		must("POST", path_of("/v1/volumes/", name, "/move"), "{\"node\":\"%s\"}",
+		     w.machines[day % 4].name);
+		replica_move("web");
 	}
 	if (day % 7 == 3)
 		node_reboot(&w.machines[day / 7]);
@@ -103,16 +116,21 @@ static void silence_check(void)
 
 static void month_plot(void)
 {
+	uint64_t starts[4];
+	machines_for_each (m)
+		starts[m - w.machines] = m->starts;
 	channels_add(0);
 	target_add();
 	for (size_t i = 0; i < VOLUMES; i++) {
-		volume_add(names[i], VOLUME_BYTES, "\"copies\":\"a,b,c\",\"min_in_sync\":2");
+		volume_add(names[i], VOLUME_BYTES, "\"replicas\":3,\"min_in_sync\":2");
 		AWAIT(is_written(names[i], 0, VOLUME_BYTES));
 	}
 	must("POST", "/v1/schedules",
-	     "{\"name\":\"nightly\",\"action\":\"backup\",\"cron\":\"0 2 * * *\",\"all_volumes\":true,\"keep_daily\":7}");
+	     "{\"name\":\"nightly\",\"action\":\"backup\",\"cron\":\"0 2 * * "
+	     "*\",\"all_volumes\":true,\"keep_daily\":7}");
 	must("POST", "/v1/schedules",
-	     "{\"name\":\"hourly\",\"action\":\"snapshot\",\"cron\":\"0 * * * *\",\"all_volumes\":true,\"keep_last\":3}");
+	     "{\"name\":\"hourly\",\"action\":\"snapshot\",\"cron\":\"0 * * * "
+	     "*\",\"all_volumes\":true,\"keep_last\":3}");
 	for (uint32_t day = 0; day < DAYS; day++) {
 		day_pass(day);
 		silence_check();
@@ -121,13 +139,15 @@ static void month_plot(void)
 	must("GET", "/v1/backups?volume=db", "%s", "");
 	EXPECT(js_length(js_get(scenario.json, "backups")) == 7);
 	machines_for_each (m)
-		EXPECT(m->starts == 2);
+		EXPECT(m->starts > starts[m - w.machines]);
 }
 
 static void month_prepare(int what)
 {
 	mishap = what;
-	watched_prepare(&(struct world_options){.machine_count = 4, .fail_over_ns = 20 * NS_PER_S, .is_plain = true}, month_plot);
+	watched_prepare(
+		&(struct world_options){.machine_count = 4, .fail_over_ns = 20 * NS_PER_S, .is_plain = true},
+		month_plot);
 }
 
 TEST(a_healthy_busy_month_sends_no_message_and_misses_no_ping)

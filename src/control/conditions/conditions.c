@@ -84,8 +84,10 @@ void finding_add(struct findings *all, const struct finding *f)
 						       f->severity != SEVERITY_ADVICE
 					       ? SEVERITY_CRITICAL
 					       : f->severity ?: row->severity;
-	if (js_length(all->list) >= FINDINGS_MAX / (severity == SEVERITY_ADVICE ? 2 : 1))
+	uint16_t *count = &all->of_row[row - condition_table];
+	if (*count >= u64_or(all->of_row_max, FINDINGS_OF_ROW_MAX))
 		return;
+	++*count;
 
 	struct js *o = js_object();
 	char doc[64] = "";
@@ -122,6 +124,15 @@ void finding_add(struct findings *all, const struct finding *f)
 	js_push(all->list, o);
 }
 
+const struct js *finding_of_cause(const struct findings *all, const char *cause)
+{
+	for (size_t i = 0; js_at(all->list, i); i++)
+		if (field_is(js_at(all->list, i), "cause", cause) &&
+		    !field_is(js_at(all->list, i), "severity", "advice"))
+			return js_at(all->list, i);
+	return NULL;
+}
+
 /* ---- conditions ---- */
 
 static struct js *show_stopped(const struct js *counts, const struct js *volumes)
@@ -150,6 +161,21 @@ static bool total_add(void *total, const char *health, struct js *count)
 	(void)health;
 	*(uint64_t *)total += js_u64(count, &n) ? n : 0;
 	return true;
+}
+
+/* The warnings of one node or pool need not be related: a disk that wears out is news although its pool has long been nearly full. */
+static uint64_t other_warnings_weight(const struct js *group, const struct js *head)
+{
+	struct js *rows = js_object();
+	for (size_t i = 0; i < js_length(group); i++)
+		if (severity_of(js_at(group, i)) == SEVERITY_WARNING)
+			js_set_bool(rows, field(js_at(group, i), "name"), true);
+	const bool may_be_unrelated =
+		severity_of(head) == SEVERITY_WARNING && (strncmp(field(head, "cause"), "pool/", 5) == 0 ||
+							  strncmp(field(head, "cause"), "node/", 5) == 0);
+	const uint64_t others = may_be_unrelated ? js_length(rows) - 1 : 0;
+	js_free(rows);
+	return 8 * u64_min(others, 5);
 }
 
 /* `group` has the findings of one cause. Findings that say the same count once. */
@@ -188,9 +214,11 @@ static struct js *condition_of(const struct js *group)
 	js_set_u64(c, "count", count);
 	/* Stored outboxes have these weights: it grows with the severity, and each time that the count doubles. */
 	js_set_u64(c, "weight",
-		   worst < SEVERITY_WARNING ? 0
-					    : 64 * (uint64_t)(worst - SEVERITY_WARNING) + 64 -
-						      (uint64_t)__builtin_clzll(count));
+		   worst < SEVERITY_WARNING
+			   ? 0
+			   : 64 * (uint64_t)(worst - SEVERITY_WARNING) + 64 -
+				     (uint64_t)__builtin_clzll(count) +
+				     (worst == SEVERITY_WARNING ? other_warnings_weight(group, head) : 0));
 	js_set_u64(c, "detail_count", detail_count);
 	js_set(c, "details", details);
 	js_set_u64(c, "volume_count", volume_count);

@@ -6,9 +6,9 @@
  *     a finding    a row that holds for one object now. A row's sentences, filled in
  *     a condition  the findings that have one cause. The worst speaks for them, and the others are its "details"
  *
- *     the cluster's health  -> health_findings() --+
- *     schedules and backups -> finding_add() ------+-> conditions_set()
- *     each node's watch     -> finding_add() ------+
+ *     each node's watch -> finding_add() -+
+ *     the cluster's health ---------------+-> health_findings() -+
+ *     schedules and backups -> finding_add() --------------------+-> conditions_set()
  *
  * docs/openapi.json has the fields of a condition. These are pure functions of JSON and the time. Their input may come from another node.
  */
@@ -51,17 +51,23 @@ struct finding {
 	const char *cause, *advice, *command;
 };
 
-#define FINDINGS_MAX 4096u
+/* The bound is for each row, so that thousands of volumes with one fault hide no other. */
+#define CONDITION_ROWS_MAX  128u
+#define FINDINGS_OF_ROW_MAX 512u
 struct findings {
 	struct js *list;
-	uint64_t wall_ns; /* now */
+	uint64_t wall_ns;    /* now */
+	uint16_t of_row_max; /* [FINDINGS_OF_ROW_MAX] */
+	uint16_t of_row[CONDITION_ROWS_MAX];
 };
 /* Does nothing if it has not lasted for its row's hold. */
 void finding_add(struct findings *all, const struct finding *f);
+/* The first with that cause that is more than advice, or NULL. */
+const struct js *finding_of_cause(const struct findings *all, const char *cause);
 #define FIND(all, ...) finding_add(all, &(struct finding){__VA_ARGS__})
 
-/* Adds what follows from an answer to GET /v1/health/cluster, also one of an older release. */
-void health_findings(struct findings *all, const struct js *health);
+/* Adds what follows from an answer to GET /v1/health/cluster, also one of an older release, and the nodes' own findings, which may be NULL. */
+void health_findings(struct findings *all, const struct js *health, const struct js *watched);
 /* Adds those of elements of GET /v1/attachments. */
 void attachment_findings(struct findings *all, const struct js *attachment);
 

@@ -192,24 +192,17 @@ static void certificate_add(struct findings *all, const char *node, const struct
 static void node_add(struct findings *all, const struct js *health, const struct js *node)
 {
 	const char *name = field(node, "name");
-	const struct js *pools = js_get(health, "pools"), *list;
-	const size_t before = js_length(all->list);
+	const struct js *list;
 	char age[AGE_TEXT_SIZE];
-	bool is_explained = lacks_metastore(health);
-	if (health_is_stopped(node))
-		down_node_add(all, health, node);
+	/* These three may be why it is unreachable, so they come first. */
 	if (*field(node, "limit_reached"))
 		FIND(all, "NodeRefusesConnections", .node = name, .name = field(node, "limit_reached"));
 	if (js_true(js_get(node, "lacks_address")))
 		FIND(all, "NodeLacksAddress", .node = name, .name = field(node, "address"));
 	if (js_true(js_get(node, "keeps_restarting")))
 		FIND(all, "NodeRestarting", .node = name);
-	for (size_t i = 0; js_at(pools, i); i++)
-		is_explained |= field_is(js_at(pools, i), "node_id", field(node, "id")) &&
-				!field_is(js_at(pools, i), "health", "healthy");
-	if (!field_is(node, "health", "healthy") && !is_explained && js_length(all->list) == before)
-		FIND(all, "NodeNotReady", .node = name, .detail = field(node, "health_message"),
-		     .severity = is_rebooting(all, node) ? SEVERITY_PLANNED : 0);
+	if (health_is_stopped(node))
+		down_node_add(all, health, node);
 	if (field_is(node, "duty", "maintenance"))
 		FIND(all, "MaintenanceLasts", field_time(node, "maintenance_since"), .node = name,
 		     .amount = age_format(age_ns(all, node, "maintenance_since"), age));
@@ -231,6 +224,27 @@ static void node_add(struct findings *all, const struct js *health, const struct
 	list = js_get(node, "certificates");
 	for (size_t i = 0; js_at(list, i); i++)
 		certificate_add(all, name, js_at(list, i));
+}
+
+/* A degraded node that nothing else explains. Volumes that have stopped keep it from being ready, so it comes after them. */
+static void degraded_node_add(struct findings *all, const struct js *health, const struct js *node)
+{
+	const struct js *pools = js_get(health, "pools");
+	const char *cause = NULL;
+	bool is_explained = field_is(node, "health", "healthy") || health_is_stopped(node) ||
+			    lacks_metastore(health) || *field(node, "limit_reached") ||
+			    js_true(js_get(node, "lacks_address")) ||
+			    js_true(js_get(node, "keeps_restarting"));
+	for (size_t i = 0; js_at(pools, i); i++)
+		is_explained |= field_is(js_at(pools, i), "node_id", field(node, "id")) &&
+				!field_is(js_at(pools, i), "health", "healthy");
+	if (field_is(node, "health_message", "it is not ready") &&
+	    element_with(all->list, "severity", "critical"))
+		cause = field(element_with(all->list, "severity", "critical"), "cause");
+	if (!is_explained)
+		FIND(all, "NodeNotReady", .node = field(node, "name"),
+		     .detail = field(node, "health_message"), .cause = cause,
+		     .severity = is_rebooting(all, node) ? SEVERITY_PLANNED : 0);
 }
 
 /* ---- pools ---- */
@@ -317,16 +331,6 @@ static void pool_add(struct findings *all, const struct js *health, const struct
 
 /* ---- volumes ---- */
 
-/* The finding about a node or a pool that is there already, so that its volumes add nothing but their names. */
-static const struct js *finding_of_cause(const struct findings *all, const char *cause)
-{
-	for (size_t i = 0; js_at(all->list, i); i++)
-		if (field_is(js_at(all->list, i), "cause", cause) &&
-		    !field_is(js_at(all->list, i), "severity", "advice"))
-			return js_at(all->list, i);
-	return NULL;
-}
-
 static void shared_cause_add(struct findings *all, const struct js *health, const struct js *shared)
 {
 	static const char *const rows[][3] = {
@@ -391,10 +395,21 @@ static const char *replica_cause(const struct findings *all, const struct js *he
 	     i++) {
 		const struct js *r = js_at(replicas, i);
 		snprintf(cause, CAUSE_SIZE, "pool/%s/%s", field(r, "node"), field(r, "pool"));
-		if ((is_of_pool || !field_is(r, "state", "in-sync")) && finding_of_cause(all, cause) &&
-		    !field_is(finding_of_cause(all, cause), "severity", "warning"))
+		const struct js *first = finding_of_cause(all, cause);
+		if ((is_of_pool || !field_is(r, "state", "in-sync")) && first &&
+		    (!field_is(first, "severity", "warning") || field_is(first, "name", "ReplicaHangs")))
 			return cause;
 	}
+	return NULL;
+}
+
+/* A replica that is in sync has a reason only if it is in trouble. */
+static const struct js *slow_replica(const struct js *status)
+{
+	const struct js *replicas = js_get(status, "replicas");
+	for (size_t i = 0; js_at(replicas, i); i++)
+		if (field_is(js_at(replicas, i), "state", "in-sync") && *field(js_at(replicas, i), "reason"))
+			return js_at(replicas, i);
 	return NULL;
 }
 
@@ -422,13 +437,26 @@ static void volume_add(struct findings *all, const struct js *health, const stru
 	js_set(one, "volumes", volumes);
 	char *detail = mem_printf("%s: %s%s%s", field(v, "health"), field(status, "message"),
 				  *note ? "; " : "", note);
-	FIND(all, row, field_time(status, "since"), .node = field(v, "node"),
-	     .volume = PUT(name, "%s%s%s", pool, *pool ? "/" : "", field(v, "name")),
-	     .volume_id = field(v, "id"), .name = field(status, "reason"), .detail = detail, .volumes = one,
-	     .severity = needs_attention ? 0 : SEVERITY_ADVICE,
-	     .cause = needs_attention ? replica_cause(all, health, status, cause) : NULL,
-	     .advice = *field(status, "command") ? field(status, "advice") : NULL,
-	     .command = field(status, "command"));
+	struct finding f = {row,
+			    field_time(status, "since"),
+			    .node = field(v, "node"),
+			    .volume = PUT(name, "%s%s%s", pool, *pool ? "/" : "", field(v, "name")),
+			    .volume_id = field(v, "id"),
+			    .name = field(status, "reason"),
+			    .detail = detail,
+			    .volumes = one,
+			    .severity = needs_attention ? 0 : SEVERITY_ADVICE,
+			    .cause = needs_attention ? replica_cause(all, health, status, cause) : NULL,
+			    .advice = *field(status, "command") ? field(status, "advice") : NULL,
+			    .command = field(status, "command")};
+	const struct js *slow =
+		needs_attention && field_is(v, "health", "healthy") ? slow_replica(status) : NULL;
+	if (slow)
+		f = (struct finding){
+			"ReplicaSlow",	.node = field(slow, "node"), .pool = field(slow, "pool"),
+			.volume = name, .volume_id = f.volume_id,    .detail = field(slow, "reason"),
+			.volumes = one};
+	finding_add(all, &f);
 	free(detail);
 	js_free(one);
 }
@@ -439,6 +467,44 @@ void attachment_findings(struct findings *all, const struct js *attachment)
 	if (condition)
 		FIND(all, "NotAttached", field_time(condition, "since"), .node = field(attachment, "node"),
 		     .volume = field(attachment, "volume"), .detail = field(condition, "message"));
+}
+
+/* ---- what the nodes' watches have found ---- */
+
+/* `name` may begin with its pool. */
+static const struct js *fault_of_volume(const struct findings *all, const char *name)
+{
+	const char *bare = strchr(name, '/') ? strchr(name, '/') + 1 : name;
+	for (size_t i = 0; js_at(all->list, i); i++) {
+		const struct js *f = js_at(all->list, i);
+		if (!field_is(f, "severity", "advice") && !field_is(f, "severity", "planned") &&
+		    element_with(js_get(f, "volumes"), "name", bare))
+			return f;
+	}
+	return NULL;
+}
+
+/*
+ * Those about a pool may explain volumes, and the others may be explained by them. A node that is down explains all about itself. What clients
+ * suffer goes under the volume's fault if it has one.
+ */
+static void watched_add(struct findings *all, const struct js *health, const struct js *watched,
+			bool of_pools)
+{
+	for (size_t i = 0; js_at(watched, i); i++) {
+		const struct js *f = js_at(watched, i),
+				*node = element_with(js_get(health, "nodes"), "name", field(f, "node"));
+		if (of_pools != (*field(f, "pool") != '\0') ||
+		    (health_is_stopped(node) && !field_is(f, "name", "CrashesRepeat")))
+			continue;
+		const bool is_effect =
+			field_is(f, "name", "ClientsGetErrors") || field_is(f, "name", "VolumeSlow");
+		const struct js *fault = is_effect ? fault_of_volume(all, field(f, "volume")) : NULL;
+		struct js *copy = js_copy(f);
+		if (fault)
+			js_set_text(copy, "cause", field(fault, "cause"));
+		js_push(all->list, copy);
+	}
 }
 
 /* ---- backups, and the rest ---- */
@@ -509,7 +575,7 @@ static void protection_add(struct findings *all, const struct js *protection, si
 		FIND(all, "NoSafeDefaults");
 }
 
-void health_findings(struct findings *all, const struct js *health)
+void health_findings(struct findings *all, const struct js *health, const struct js *watched)
 {
 	const struct js *nodes = js_get(health, "nodes"), *list;
 	metastore_add(all, health);
@@ -519,6 +585,7 @@ void health_findings(struct findings *all, const struct js *health)
 	list = js_get(health, "pools");
 	for (size_t i = 0; js_at(list, i); i++)
 		pool_add(all, health, js_at(list, i));
+	watched_add(all, health, watched, true);
 	list = js_get(health, "causes");
 	for (size_t i = 0; js_at(list, i); i++)
 		shared_cause_add(all, health, js_at(list, i));
@@ -526,6 +593,9 @@ void health_findings(struct findings *all, const struct js *health)
 	for (size_t i = 0; js_at(list, i); i++)
 		if (!js_get(js_at(list, i), "cause"))
 			volume_add(all, health, js_at(list, i));
+	for (size_t i = 0; js_at(nodes, i); i++)
+		degraded_node_add(all, health, js_at(nodes, i));
+	watched_add(all, health, watched, false);
 	list = js_get(health, "backup_problems");
 	for (size_t i = 0; js_at(list, i); i++)
 		backup_problem_add(all, js_at(list, i));

@@ -82,11 +82,11 @@ const struct condition_row condition_table[] = {
 	 "node {node} has the address {name}, which other nodes cannot reach",
 	 "It can hold no replica for another node.",
 	 "start its oxbowd with --advertise IP, or with its own address in --nvme", ""},
-	{"NodeRefusesConnections", SEVERITY_WARNING, 0, "OxbowConnectionLimit", "node/{node}",
+	{"NodeRefusesConnections", SEVERITY_ERROR, 0, "OxbowConnectionLimit", "node/{node}",
 	 "node {node} refuses new connections: it has reached its limit on {name}",
 	 "Clients that are connected go on, and new ones are refused.",
 	 "raise LimitNOFILE or the memory of its oxbowd, or add nodes", ""},
-	{"NodeNearLimit", SEVERITY_WARNING, 5 * MINUTES, "OxbowVolumeLimit OxbowConnectionLimit", "limits/{node}",
+	{"NodeNearLimit", SEVERITY_WARNING, 5 * MINUTES, "OxbowVolumeLimit OxbowConnectionLimit", "node/{node}",
 	 "node {node} is near its limit on {name}: {amount}",
 	 NOT_YET " At the limit, new clients or volumes are refused.",
 	 "raise LimitNOFILE or the memory of its oxbowd, or add nodes", ""},
@@ -226,8 +226,8 @@ const struct condition_row condition_table[] = {
 	 "the replica of {volume} in {node}/{pool} is {detail}",
 	 "Writes pause whenever they have to wait for it.",
 	 "On {node}, look for a hung disk, packet loss or a wrong MTU. To see more", "oxbow volume why {volume}"},
-	{"ReplicaSlow", SEVERITY_WARNING, 5 * MINUTES, "OxbowReplicaSlow", OF_POOL,
-	 "the replica of {volume} in {node}/{pool} is much slower than the others",
+	{"ReplicaSlow", SEVERITY_WARNING, 0, "OxbowReplicaSlow", OF_POOL,
+	 "the replica of {volume} in {node}/{pool} is slow: {detail}",
 	 "Every write waits for it.",
 	 "Check the disk and the network of {node}. To see more", "oxbow volume why {volume}"},
 	{"RebuildStalled", SEVERITY_WARNING, 15 * MINUTES, "OxbowFillingStands", OF_POOL,
@@ -358,4 +358,5 @@ const struct condition_row condition_table[] = {
 };
 /* clang-format on */
 
+static_assert(ARRAY_COUNT(condition_table) <= CONDITION_ROWS_MAX, "struct findings counts each row");
 const size_t condition_table_count = ARRAY_COUNT(condition_table);

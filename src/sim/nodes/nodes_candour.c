@@ -164,6 +164,27 @@ static bool metrics_have(const char *metrics, const char *begin, const char *end
 	return false;
 }
 
+/* Uses only an answer that was asked for anyway, so it changes no run. */
+void conditions_check_stopped(const struct js *status)
+{
+	const struct js *conditions = js_get(status, "conditions"), *problems = js_get(status, "problems");
+	uint64_t stopped = 0, told = 0;
+	for (size_t i = 0; i < js_length(problems); i++) {
+		const char *health = json_text(js_at(problems, i), "health");
+		stopped += js_true(js_get(js_get(js_at(problems, i), "status"), "needs_attention")) &&
+			   (strcmp(health, "unavailable") == 0 || strcmp(health, "faulted") == 0 ||
+			    strcmp(health, "unknown") == 0);
+	}
+	for (size_t i = 0; i < js_length(conditions); i++) {
+		uint64_t count = 0;
+		js_u64(js_get(js_get(js_at(conditions, i), "stopped"), "count"), &count);
+		told += strcmp(json_text(js_at(conditions, i), "severity"), "critical") == 0 ? count : 0;
+	}
+	if (told < stopped || (stopped && !js_true(js_get(status, "needs_person"))))
+		nodes_fail("Candour: %llu volumes have stopped, and critical conditions tell of %llu",
+			   (unsigned long long)stopped, (unsigned long long)told);
+}
+
 static bool answer_is_true(struct probe *p, const char *command, const struct js *volume)
 {
 	const struct js *status = js_get(volume, "status");
@@ -224,6 +245,8 @@ static bool outage_is_explained(struct probe *p)
 {
 	if (js_true(js_get(p->status, "has_metastore")))
 		return complain(p, "status says that the metastore is reachable");
+	if (strcmp(json_text(js_at(js_get(p->status, "conditions"), 0), "severity"), "critical") != 0)
+		return complain(p, "no condition is critical");
 	return metrics_have(p->metrics, "\noxbow_metastore_up 0", "") ||
 	       complain(p, "oxbow_metastore_up is not 0");
 }
@@ -265,6 +288,7 @@ static bool is_explained(struct probe *p)
 		p->client ? json_take(world_call_begin(p->observer, "GET", target, NULL), deadline_ns) : NULL;
 	p->status = json_take(status, deadline_ns);
 	world_call_end(metrics, deadline_ns, &p->metrics);
+	conditions_check_stopped(p->status);
 	bool is_right;
 	if (!p->status || !*p->metrics || (p->client && !p->why))
 		is_right = complain(p, "%s has not answered after 5 s",

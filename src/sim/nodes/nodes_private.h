@@ -471,6 +471,8 @@ bool machine_is_sound(const struct machine *m);
 /* V22, V23 (nodes_quorum.c): do enough in-sync replicas work for `server` to serve the volume? `s` is its present primary's, or all zero. */
 bool quorum_is_met(const struct volume *v, const struct machine *server, const struct mirror_status *s,
 		   bool has_metastore);
+/* Fails the seed unless each stopped volume in that answer to GET /v1/health/cluster is in a critical condition. */
+void conditions_check_stopped(const struct js *status);
 void candour_check(struct volume *v);
 void candour_check_metastore(void);
 /* That primary has logged "copy.out". Does not suspend. */

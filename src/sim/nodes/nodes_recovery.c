@@ -206,6 +206,22 @@ static void delete_again_if_restored(const struct js *problem)
 	api(NULL, "DELETE", NULL, "/v1/volumes/%s", name);
 }
 
+/* Warnings may outlast the faults: wrong clocks, checksum errors, damaged backups. Nothing worse may, but for damage and lack of space. */
+static void conditions_check_settled(const struct js *status, bool has_damage)
+{
+	const struct js *conditions = js_get(status, "conditions");
+	if (has_damage && !js_true(js_get(status, "needs_person")))
+		nodes_fail("Candour: a volume is damaged, and no condition needs a person");
+	for (size_t i = 0; !has_damage && i < js_length(conditions); i++) {
+		const struct js *c = js_at(conditions, i);
+		if (strcmp(json_text(c, "severity"), "advice") != 0 &&
+		    strcmp(json_text(c, "severity"), "warning") != 0 &&
+		    strcmp(json_text(c, "name"), "PoolNearlyFull") != 0)
+			nodes_fail("Candour: the cluster has settled, and %s lasts: %s", json_text(c, "name"),
+				   json_text(c, "message"));
+	}
+}
+
 static const char *cluster_is_unsettled(void)
 {
 	changes_check();
@@ -217,6 +233,7 @@ static const char *cluster_is_unsettled(void)
 			return complaint("%s %s", v->name, text);
 	struct js *status;
 	api(&status, "GET", NULL, "/v1/health/cluster");
+	conditions_check_stopped(status);
 	const struct js *problems = js_get(status, "problems");
 	const struct js *problem = NULL;
 	const char *expected = "healthy";
@@ -230,6 +247,8 @@ static const char *cluster_is_unsettled(void)
 	if (problem || strcmp(json_text(status, "health"), expected) != 0)
 		text = complaint("status says that the cluster is %s: %s %s", json_text(status, "health"),
 				 json_text(problem, "name"), json_text(js_get(problem, "status"), "message"));
+	else
+		conditions_check_settled(status, strcmp(expected, "healthy") != 0);
 	js_free(status);
 	return text;
 }

@@ -201,18 +201,20 @@ static void judge(const struct survey *s, struct js *health)
 	struct api *api = s->api;
 	struct findings all = {js_array(), rt_wall_ns(node_rt(api->node))};
 	const struct node_managed_etcd *managed = node_managed_etcd(api->node);
-	health_findings(&all, health);
-	if (managed && managed->lacks_voter())
-		FIND(&all, "EtcdLacksVoter");
-	watch_findings(api, &all);
+	struct findings watched = {js_array(), all.wall_ns};
+	watch_findings(api, &watched);
 	for (const struct elsewhere_node *other = s->nodes->of; other < s->nodes->of + s->nodes->count;
 	     other++) {
 		const struct js *theirs = js_get(other->answer, "findings");
 		for (size_t i = 0; i < 2 * (size_t)WATCH_FINDINGS_MAX && js_is_object(js_at(theirs, i)); i++)
-			js_push_also(all.list, js_at(theirs, i));
+			js_push_also(watched.list, js_at(theirs, i));
 		if (!theirs && survey_contact(s, &other->id) != CONTACT_UNREACHABLE) /* an older release */
-			attachments_find(api, &other->id, &all);
+			attachments_find(api, &other->id, &watched);
 	}
+	health_findings(&all, health, watched.list);
+	js_free(watched.list);
+	if (managed && managed->lacks_voter())
+		FIND(&all, "EtcdLacksVoter");
 	schedule_findings(api, &all);
 	if (api->notifier && node_facts(api->node) && !has_channel(api))
 		FIND(&all, "NoChannel");

@@ -39,7 +39,8 @@ static bool last_backup_look(void *ctx, const struct backup_last *last)
 		return true;
 	struct protection *p = &s->of[v - s->volumes];
 	p->backup_wall_ns = u64_max(p->backup_wall_ns, last->usable_wall_ns);
-	if (last->failed_wall_ns > last->good_wall_ns)
+	if (last->failed_wall_ns > last->good_wall_ns &&
+	    document_find(node_facts(s->api->node), DOCUMENT_TARGET, last->target))
 		FIND(s->all, "BackupFailed", last->failed_wall_ns, .volume = v->name, .name = last->target,
 		     .detail = last->error);
 	return true;
@@ -52,6 +53,7 @@ static void schedule_look(void *ctx, const struct schedule *schedule)
 	char age[AGE_TEXT_SIZE], target[POOL_NAME_MAX + 8];
 	bool covers_any = false;
 	snprintf(target, sizeof(target), "target/%s", schedule->target);
+	const bool has_bad_target = finding_of_cause(s->all, target);
 	schedule_clock_set(&clock, schedule, schedule_now_s(s->api->node));
 	for (size_t i = 0; i < s->count; i++) {
 		struct schedule_status status;
@@ -74,7 +76,7 @@ static void schedule_look(void *ctx, const struct schedule *schedule)
 			FIND(s->all, "BackupOverdue", (uint64_t)due_s * NS_PER_S,
 			     .volume = s->volumes[i].name, .name = schedule->name,
 			     .amount = age_format(age_ns(s, (uint64_t)due_s * NS_PER_S), age),
-			     .cause = status.health == SCHEDULE_FAILING ? target : NULL);
+			     .cause = status.health == SCHEDULE_FAILING || has_bad_target ? target : NULL);
 	}
 	if (!schedule->is_paused)
 		return;
@@ -106,6 +108,7 @@ void schedule_findings(struct api *api, struct findings *all)
 	backup_last_walk(api->node, last_backup_look, &s);
 	schedules_walk(api, schedule_look, &s);
 	for (size_t i = 0; i < s.count; i++) {
+		turn_take(&s.shown, 1);
 		snprintf(cause, sizeof(cause), "schedule/%s", s.of[i].paused);
 		if (!s.of[i].is_scheduled)
 			FIND(all, "BackupOld", s.of[i].backup_wall_ns, .volume = s.volumes[i].name,

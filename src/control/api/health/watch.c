@@ -121,8 +121,8 @@ static void volume_look(void *ctx, const struct node_volume *v)
 		struct finding f = {
 			.node = c->node_name, .pool = c->pool_name, .volume = name, .detail = c->trouble};
 		retries_look(w, c->joins_failed, "rebuild a replica of ", name);
-		if (*c->trouble)
-			f.row = strcmp(c->trouble, "slow") == 0 ? "ReplicaSlow" : "ReplicaHangs";
+		if (*c->trouble && strcmp(c->trouble, "slow") != 0) /* the volume's health says that */
+			f.row = "ReplicaHangs";
 		else if (strcmp(c->role, "joining") == 0 &&
 			 !growth(w, key_of("progress/%s", replica.text), progress))
 			f.row = "RebuildStalled";
@@ -259,7 +259,7 @@ static void look(struct watch *w)
 	struct node_why why;
 	w->before = w->memory;
 	w->memory = js_object();
-	w->all = (struct findings){js_array(), rt_wall_ns(node_rt(n))};
+	w->all = (struct findings){js_array(), rt_wall_ns(node_rt(n)), .of_row_max = WATCH_FINDINGS_MAX / 8};
 	w->is_new_window = rt_now_ns(node_rt(n)) >= w->window_ns + WINDOW_NS;
 	if (w->is_new_window)
 		w->window_ns = rt_now_ns(node_rt(n));

@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	struct js *input = js_load((const char *)data, len_bytes), *timers = NULL;
 	struct js *health = js_is_object(input) ? js_copy(input) : js_object();
 	struct findings all = {js_array(), UINT64_MAX / 2};
-	health_findings(&all, health);
+	health_findings(&all, health, NULL);
 	js_push_all(all.list, js_get(input, "findings"));
 	conditions_set(health, &all);
 	struct js *causes = causes_find(health);

@@ -30,7 +30,7 @@ static uint64_t live(struct story *s, const char *health_text, unsigned seconds)
 {
 	struct js *health = parsed(health_text);
 	struct findings all = {js_array(), s->now_ns};
-	health_findings(&all, health);
+	health_findings(&all, health, NULL);
 	conditions_set(health, &all);
 	js_free(all.list);
 	struct js *causes = causes_find(health);

@@ -2,6 +2,7 @@
 #include "control/api/notify/notify.h"
 
 #include "base/log.h"
+#include "control/peer/reach.h"
 #include "control/volume/master_keys.h"
 #include "control/volume/target_secrets.h"
 
@@ -203,19 +204,27 @@ static void turn_main(void *arg)
 
 /* ---- all channels ---- */
 
-/* The leader; or, while that runs an older release, the running node with the lowest id that does not. */
+/* One that keeps restarting would never see a delay end, and one that is cut off would blame the others. */
+static bool can_send(const struct node *n, const struct fact_node *f)
+{
+	return release_has(f->release, FEATURE_NOTIFICATIONS) &&
+	       !facts_keeps_restarting(node_facts(n), &f->id) && !reach_is_cut_off(n, &f->id);
+}
+
+/* The leader; or, while that cannot send, the running node with the lowest id that can. */
 static bool is_sender(const struct node *n)
 {
 	if (!node_meta_is_usable(n))
 		return false;
-	const struct fact_node *f, *leader = facts_node(node_facts(n), &node_facts(n)->leader_id);
-	if (!leader || release_has(leader->release, FEATURE_NOTIFICATIONS))
+	const struct fact_node *f, *chosen = NULL,
+				   *leader = facts_node(node_facts(n), &node_facts(n)->leader_id);
+	if (!leader || can_send(n, leader))
 		return node_leads(n);
 	list_for_each (f, &node_facts(n)->nodes, link)
-		if (release_has(f->release, FEATURE_NOTIFICATIONS) && node_is_alive(n, &f->id) &&
-		    memcmp(&f->id, node_id(n), sizeof(f->id)) < 0)
-			return false;
-	return true;
+		if (can_send(n, f) && node_is_alive(n, &f->id) &&
+		    (!chosen || memcmp(&f->id, &chosen->id, sizeof(f->id)) < 0))
+			chosen = f;
+	return chosen ? uuid_equal(&chosen->id, node_id(n)) : node_leads(n);
 }
 
 static struct js *own_get(struct api *api, const char *target)
