@@ -1301,6 +1301,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
         daemon.api.snapshot_create("v", "s")
         daemon.oxbow("target", "add", "x", f"{directory}/backups")
         daemon.oxbow("backup", "create", "v", "b", "--wait")
+        daemon.oxbow("notify", "add", "x", f"http://127.0.0.1:{harness.free_port()}")
         document = without_nullable(daemon.api.call("GET", "/v1/openapi.json"))
         for name, schema in document["components"]["schemas"].items():
             jsonschema.Draft4Validator.check_schema(schema)

@@ -65,9 +65,10 @@ struct js *causes_of_outage(const struct js *health, const struct outage *outage
 	const struct js *condition = document_element(js_get(health, "conditions"), "cause", "metastore");
 	struct js *causes = js_array(), *o = cause_of(condition);
 	const char *unreachable = *document_text(o, "also") ? "" : outage->unreachable;
-	char *message = mem_printf("%.300s. Node %s reports this%s%s",
-				   condition ? document_text(condition, "message") : "the metastore is unreachable",
-				   outage->node, *unreachable ? ", and cannot reach" : "", unreachable);
+	char *message =
+		mem_printf("%.300s. Node %s reports this%s%s",
+			   condition ? document_text(condition, "message") : "the metastore is unreachable",
+			   outage->node, *unreachable ? ", and cannot reach" : "", unreachable);
 	js_set_text(o, "cause", "metastore");
 	js_set_text(o, "severity", "critical");
 	js_set_time(o, "since", outage->since_wall_ns);

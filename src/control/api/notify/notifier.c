@@ -91,7 +91,8 @@ int channel_send(struct api *api, const char *name, const struct js *record, con
 			node_call(api->node, node_id(api->node), node), d.error, reason.len_bytes ? ": " : "",
 			text_get(&reason));
 	if (!document_is(channel, "kind", "ping"))
-		past_note_message(api, name, text_get(&d.message.title), *d.error || *is_partial ? why->message : "");
+		past_note_message(api, name, text_get(&d.message.title),
+				  *d.error || *is_partial ? why->message : "");
 	message_free(&d.message);
 	text_free(&console);
 	text_free(&reason);
@@ -185,8 +186,7 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 		return;
 
 	bool is_partial;
-	const int err = channel_send(t->api, t->name, t->record, outbox, stopped_of(t),
-				     &is_partial, &why);
+	const int err = channel_send(t->api, t->name, t->record, outbox, stopped_of(t), &is_partial, &why);
 	const uint64_t retry_ns =
 		err ? u64_min(u64_or(2 * document_u64(memory, "retry_ns"), NS_PER_S), RETRY_MAX_NS) : 0;
 	js_set_u64(memory, "retry_ns", retry_ns);
@@ -354,12 +354,14 @@ static void notifier_main(void *arg)
 	notifier_load(t);
 	while (!node_is_stopping(n)) {
 		const uint64_t changes_now = document_changes(node_facts(n), DOCUMENT_CHANNEL);
-		const bool is_outage = !node_meta_is_usable(n), is_due = due_ns && rt_now_ns(node_rt(n)) >= due_ns;
+		const bool is_outage = !node_meta_is_usable(n),
+			   is_due = due_ns && rt_now_ns(node_rt(n)) >= due_ns;
 		if (!due_ns || is_due || changes_now != changes || is_sender(n) != was_sender ||
 		    is_outage != (t->outage_since_wall_ns != 0)) {
 			changes = changes_now;
 			was_sender = is_sender(n);
-			t->outage_since_wall_ns = is_outage ? u64_or(t->outage_since_wall_ns, rt_wall_ns(node_rt(n))) : 0;
+			t->outage_since_wall_ns =
+				is_outage ? u64_or(t->outage_since_wall_ns, rt_wall_ns(node_rt(n))) : 0;
 			notifier_copy_update(api);
 			notifier_save(t);
 			const uint64_t pause_ns = channels_look(api, is_due);

@@ -48,11 +48,11 @@ struct notifier {
 	const struct notify_platform *platform;
 	struct js *
 		copy; /* {"cluster", "channels": [{"name", "record"}], "peers": [{"id", "name", "address"}]} */
-	struct js *outboxes; /* about the metastore, by channel id */
-	struct js *saved;    /* both, as the file has them */
-	struct js *memory;   /* by channel id: timers and retries */
+	struct js *outboxes;	       /* about the metastore, by channel id */
+	struct js *saved;	       /* both, as the file has them */
+	struct js *memory;	       /* by channel id: timers and retries */
 	uint64_t outage_since_wall_ns; /* 0: this node has the metastore */
-	uint32_t tests;	     /* under way */
+	uint32_t tests;		       /* under way */
 	bool is_unsaved;
 };
 

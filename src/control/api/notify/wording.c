@@ -122,7 +122,8 @@ static void details_add(struct text *out, const struct js *event, bool is_alone)
 	field_add(out, "\nAlso: ", event, "also");
 	field_add(out, "\nImpact: ", event, "impact");
 	if (document_u64(event, "volume_count"))
-		text_printf(out, "\nVolumes affected: %llu", (unsigned long long)document_u64(event, "volume_count"));
+		text_printf(out, "\nVolumes affected: %llu",
+			    (unsigned long long)document_u64(event, "volume_count"));
 	uint64_t wall_ns;
 	char when[JS_TIME_MAX];
 	if (*since && js_time(js_get(event, "since"), &wall_ns)) {
