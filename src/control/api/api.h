@@ -52,6 +52,8 @@ void api_hand_over(struct api *api);
 
 /* Starts sampling I/O and pool usage for GET /v1/history, until the process ends. Does not suspend. */
 void api_history_start(struct api *api);
+/* Starts storing past problems, messages and capacity (console/past.h), until the node stops. Does not suspend. */
+void api_past_start(struct api *api);
 /* Small files in the data directory, as state_load and state_save of struct node_platform. Both suspend. */
 struct api_files {
 	int (*load)(const char *name, char **text);
