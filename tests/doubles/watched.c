@@ -80,8 +80,19 @@ static void services_main(void *machine)
 	notifier_start(m->api, &platform);
 }
 
+static void world_begins(void)
+{
+	js_free(watched.files);
+	js_free(watched.begun);
+	js_free(heard.events);
+	watched = (struct watched){watched.plot, watched.process_begin, js_object(), js_object()};
+	heard = (struct heard){js_array()};
+}
+
 static void process_begin(struct machine *m)
 {
+	if (m == A && m->starts == 1)
+		world_begins();
 	if (watched.process_begin)
 		watched.process_begin(m);
 	if (m != &w.other)
@@ -109,11 +120,8 @@ void channels_add(uint32_t delay_s)
 
 void watched_prepare(const struct world_options *options, void (*plot)(void))
 {
-	js_free(watched.files);
-	js_free(watched.begun);
-	js_free(heard.events);
-	watched = (struct watched){plot, options->process_begin, js_object(), js_object()};
-	heard = (struct heard){js_array()};
+	watched.plot = plot;
+	watched.process_begin = options->process_begin;
 	scenario.options = *options;
 	scenario.options.process_begin = process_begin;
 	scenario.is_local = options->machine_count && options->machine_count < 3;

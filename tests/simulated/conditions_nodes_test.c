@@ -72,14 +72,15 @@ WATCHED(a_primary_that_cannot_admit_a_host_without_the_metastore_is_told)
 
 /* ---- nodes that are away ---- */
 
-WATCHED(a_dead_node_with_nine_volumes_is_one_condition_and_one_message, .fail_over_ns = 20 * NS_PER_S)
+WATCHED(a_dead_node_with_nine_volumes_is_one_message_within_a_minute, .fail_over_ns = 20 * NS_PER_S)
 {
 	nine_volumes_add();
 	channels_add(0);
 	load_start(&(struct load){A, "v1", .writes = true});
 	fiber_sleep(5 * NS_PER_S);
 	machine_power_cut(B, 0);
-	fiber_sleep(120 * NS_PER_S);
+	fiber_sleep(60 * NS_PER_S);
+	messages_were(1, 1);
 	conditions_become("NodeUnreachable node/b");
 	const struct js *c = replied_condition("NodeUnreachable");
 	EXPECT(document_u64(c, "volume_count") == 9 && document_u64(js_get(c, "stopped"), "count") == 0);
@@ -198,12 +199,12 @@ WATCHED(crashes_of_the_node_that_sends_the_messages_are_told_although_they_come_
 {
 	lead_give(B);
 	channels_add(60);
-	for (int i = 0; i < 10; i++, fiber_sleep(40 * NS_PER_S)) {
+	for (int i = 0; i < 20; i++, fiber_sleep(8 * NS_PER_S)) {
 		machine_kill(B, 0);
 		machine_start(B);
 	}
 	messages_were(1, 1);
-	conditions_become("CrashesRepeat node/b");
+	EXPECT(document_is(js_at(heard.events, 0), "cause", "node/b"));
 }
 
 WATCHED(five_crashes_are_told_and_orderly_restarts_are_not)

@@ -12,8 +12,9 @@ static uint64_t flaps;
 /* In place of the notifier. */
 static void looker_main(void *arg)
 {
-	static const char well[] = "{\"pools\":[{\"space\":{}}],\"conditions\":[]}",
-			  ill[] = "{\"pools\":[{\"space\":{}}],\"conditions\":[{\"cause\":\"x\",\"severity\":\"error\"}]}";
+	static const char well
+		[] = "{\"pools\":[{\"space\":{}}],\"conditions\":[]}",
+	    ill[] = "{\"pools\":[{\"space\":{}}],\"conditions\":[{\"cause\":\"x\",\"severity\":\"error\"}]}";
 	struct machine *m = arg;
 	while (!m->is_ready)
 		fiber_sleep(10 * NS_PER_MS);
@@ -68,7 +69,8 @@ static void writes_plot(void)
 	state = WELL;
 	EXPECT(writes_within(HOUR_NS / 4) <= 2);
 	const struct js *problem = listed(node_that(false), "problems", 0);
-	EXPECT(flaps > 150 && document_u64(problem, "times") == flaps + 1 && !js_is_null(js_get(problem, "ended")));
+	EXPECT(flaps > 150 && document_u64(problem, "times") == flaps + 1 &&
+	       !js_is_null(js_get(problem, "ended")));
 }
 
 TEST(a_lasting_problem_is_written_once_and_a_flapping_one_seldom_but_in_full)
@@ -94,7 +96,8 @@ static void io_plot(void)
 			machine_kill(m, 60 * NS_PER_S);
 	EXPECT(listed(survivor, "samples", 1) && js_length(js_get(scenario.json, "samples")) == 2);
 	const struct js *samples = js_get(scenario.json, "samples");
-	EXPECT(document_u64(js_at(samples, 0), "write_bytes") + document_u64(js_at(samples, 1), "write_bytes") ==
+	EXPECT(document_u64(js_at(samples, 0), "write_bytes") +
+		       document_u64(js_at(samples, 1), "write_bytes") ==
 	       100 * 4096ull);
 	EXPECT(document_u64(js_at(samples, 1), "io_s") > PAST_SAMPLE_S - 600);
 }

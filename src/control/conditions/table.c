@@ -233,7 +233,7 @@ const struct condition_row condition_table[] = {
 	{"RebuildStalled", SEVERITY_WARNING, 15 * MINUTES, "OxbowFillingStands", OF_POOL,
 	 "the rebuild of {volume} in {node}/{pool} is making no progress",
 	 "The volume has less redundancy meanwhile.",
-	 "Check the pool's free space and 'oxbow job throttle'. To see its last error", "oxbow volume why {volume}"},
+	 "Check the pool's free space, and lift a throttle with 'oxbow job throttle none'. To see its last error", "oxbow volume why {volume}"},
 	{"ReplicasFlap", SEVERITY_WARNING, 15 * MINUTES, "OxbowViewChangesOften", "flapping",
 	 "the replicas of volume {volume} keep failing and returning: {amount} changes in ten minutes",
 	 "Each change pauses its clients for a moment.",

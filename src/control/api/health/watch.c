@@ -17,6 +17,7 @@
 
 #define LOOK_NS		   (10 * NS_PER_S)
 #define LOOK_PER_VOLUME_NS (9 * NS_PER_MS) /* as in census.h */
+#define CALM_NS		   (120 * NS_PER_S)
 #define KEY_SIZE	   (4 * POOL_NAME_MAX + 32)
 
 /* As in the Prometheus rules. */
@@ -97,6 +98,23 @@ static void retries_look(struct watch *w, uint32_t failures, const char *action,
 
 /* ---- volumes ---- */
 
+/* Such trouble comes and goes, so once it has been found, it takes a calm to end. The volume's health tells of a replica that is only slow. */
+static void hangs_look(struct watch *w, const char *volume, const struct node_copy_info *c,
+		       const char *replica)
+{
+	const bool hangs = *c->trouble && strcmp(c->trouble, "slow") != 0;
+	const struct key found = key_of("found/%s", replica);
+	const uint64_t now_ns = rt_now_ns(node_rt(w->api->node)),
+		       found_ns = document_u64(w->before, found.text);
+	if (!hangs && !(found_ns && now_ns < found_ns + CALM_NS))
+		return;
+	const size_t before = js_length(w->all.list);
+	FIND(&w->all, "ReplicaHangs", since(w, key_of("hangs/%s", replica)), .node = c->node_name,
+	     .pool = c->pool_name, .volume = volume, .detail = hangs ? c->trouble : "flapping");
+	if (js_length(w->all.list) > before)
+		js_set_u64(w->memory, found.text, hangs ? now_ns : found_ns);
+}
+
 static void volume_look(void *ctx, const struct node_volume *v)
 {
 	struct watch *w = ctx;
@@ -118,18 +136,12 @@ static void volume_look(void *ctx, const struct node_volume *v)
 		progress += c->fill_done_bytes + c->compared_bytes;
 	for (const struct node_copy_info *c = m->copies; c < m->copies + m->copy_count; c++) {
 		const struct key replica = key_of("%s/%s/%s", id, c->node_name, c->pool_name);
-		struct finding f = {
-			.node = c->node_name, .pool = c->pool_name, .volume = name, .detail = c->trouble};
 		retries_look(w, c->joins_failed, "rebuild a replica of ", name);
-		if (*c->trouble && strcmp(c->trouble, "slow") != 0) /* the volume's health says that */
-			f.row = "ReplicaHangs";
-		else if (strcmp(c->role, "joining") == 0 &&
-			 !growth(w, key_of("progress/%s", replica.text), progress))
-			f.row = "RebuildStalled";
-		else
-			continue;
-		f.since_wall_ns = since(w, key_of("%s/%s", f.row, replica.text));
-		finding_add(&w->all, &f);
+		hangs_look(w, name, c, replica.text);
+		if (!*c->trouble && strcmp(c->role, "joining") == 0 &&
+		    !growth(w, key_of("progress/%s", replica.text), progress))
+			FIND(&w->all, "RebuildStalled", since(w, key_of("stalled/%s", replica.text)),
+			     .node = c->node_name, .pool = c->pool_name, .volume = name);
 	}
 }
 

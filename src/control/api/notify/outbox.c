@@ -132,6 +132,9 @@ static uint64_t wait_ns_of(const struct outbox_look *look, const struct js *caus
 		       wait_ns = look->delay_ns - margin_ns;
 	const uint64_t since_wall_ns = is_told ? 0 : time_of(cause, "since");
 	const uint64_t age_ns = since_wall_ns ? look->wall_ns - u64_min(since_wall_ns, look->wall_ns) : 0;
+	/* That is no blip, and the sender itself may be what crashes before any wait ends. */
+	if (!is_told && document_is(cause, "name", "CrashesRepeat"))
+		return 0;
 	return wait_ns - u64_min(age_ns - u64_min(seen_ns, age_ns), wait_ns - margin_ns);
 }
 
