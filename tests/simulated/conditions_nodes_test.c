@@ -329,6 +329,14 @@ WATCHED(a_failing_channel_is_told_through_the_others, .machine_count = 1)
 	condition_ends("ChannelFailing");
 }
 
+WATCHED(a_channel_whose_test_has_failed_is_named_before_a_message_needs_it, .machine_count = 1)
+{
+	must("PUT", "/v1/channels/other", "{\"url\":\"http://broken/\"}");
+	condition_begins("ChannelUnproven");
+	must("PATCH", "/v1/channels/other", "{\"url\":\"http://hook/\"}");
+	condition_ends("ChannelUnproven");
+}
+
 WATCHED(a_cluster_without_a_channel_is_advised_to_add_one, .machine_count = 1)
 {
 	must("DELETE", "/v1/channels/hook", "%s", "");

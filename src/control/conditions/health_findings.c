@@ -85,9 +85,8 @@ static void metastore_add(struct findings *all, const struct js *health)
 	char *advice = start.len_bytes ? mem_printf("%s, or repair the network. %s", text_get(&start),
 						    field(fault, "hint"))
 				       : mem_strdup(field(fault, "hint"));
-	const char *why =
-		field_is(fault, "message", "the metastore is unreachable") ? "" : field(fault, "message");
-	char *cause = mem_printf("%s%s", *why ? ". Cause: " : "", why);
+	const char *why = strchr(field(fault, "message"), ':'); /* what stands before it, the row says too */
+	char *cause = mem_printf("%s%s", why ? ". Cause" : "", why ?: "");
 	FIND(all, "MetastoreUnreachable", .detail = cause, .advice = advice);
 	free(cause);
 	free(advice);

@@ -192,16 +192,6 @@ static void census_add(void *ctx, const struct volume_report *volume)
 	js_push(census->problems[verdict.health], problem);
 }
 
-static bool has_channel(const struct api *api)
-{
-	struct js *channels = channels_known(api);
-	bool has_one = false;
-	for (size_t i = 0; i < js_length(channels); i++)
-		has_one |= channel_exists(js_get(js_at(channels, i), "record"));
-	js_free(channels);
-	return has_one;
-}
-
 /* Suspends. */
 static void judge(const struct survey *s, struct js *health)
 {
@@ -223,8 +213,7 @@ static void judge(const struct survey *s, struct js *health)
 	if (managed && managed->lacks_voter())
 		FIND(&all, "EtcdLacksVoter");
 	schedule_findings(api, &all);
-	if (api->notifier && node_facts(api->node) && !has_channel(api))
-		FIND(&all, "NoChannel");
+	channel_findings(api, &all);
 	conditions_set(health, &all);
 	js_free(all.list);
 }

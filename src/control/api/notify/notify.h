@@ -22,6 +22,7 @@
 
 #include "control/api/notify/messages.h"
 #include "control/api/route.h"
+#include "control/conditions/conditions.h"
 
 #define CHANNELS_MAX	    16u
 #define CHANNEL_RECORDS_MAX 256u /* including removed channels */
@@ -111,5 +112,7 @@ int channel_patch(struct call *c);
 int channel_delete(struct call *c);
 int channel_test_post(struct call *c);
 struct js *show_failing_channels(const struct api *api);
+/* That there is none, or one that no message has reached. */
+void channel_findings(const struct api *api, struct findings *all);
 
 #endif

@@ -81,6 +81,18 @@ struct js *show_failing_channels(const struct api *api)
 	return failing;
 }
 
+void channel_findings(const struct api *api, struct findings *all)
+{
+	struct js *channels = show_channels(api);
+	if (!js_length(channels) && api->notifier && node_facts(api->node))
+		FIND(all, "NoChannel");
+	for (size_t i = 0; i < js_length(channels); i++)
+		if (document_is(js_at(channels, i), "state", "warning"))
+			FIND(all, "ChannelUnproven", .name = document_text(js_at(channels, i), "name"),
+			     .detail = document_text(js_at(channels, i), "error"));
+	js_free(channels);
+}
+
 int channels_list(struct call *c)
 {
 	if (node_meta_is_usable(c->api->node))
