@@ -4,6 +4,7 @@
 #include "base/address.h"
 #include "base/log.h"
 #include "control/api/console/past.h"
+#include "control/peer/reach.h"
 #include "control/volume/master_keys.h"
 #include "control/volume/target_secrets.h"
 
@@ -91,7 +92,8 @@ int channel_send(struct api *api, const char *name, const struct js *record, con
 			node_call(api->node, node_id(api->node), node), d.error, reason.len_bytes ? ": " : "",
 			text_get(&reason));
 	if (!document_is(channel, "kind", "ping"))
-		past_note_message(api, name, text_get(&d.message.title), *d.error || *is_partial ? why->message : "");
+		past_note_message(api, name, text_get(&d.message.title),
+				  *d.error || *is_partial ? why->message : "");
 	message_free(&d.message);
 	text_free(&console);
 	text_free(&reason);
@@ -185,8 +187,7 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 		return;
 
 	bool is_partial;
-	const int err = channel_send(t->api, t->name, t->record, outbox, stopped_of(t),
-				     &is_partial, &why);
+	const int err = channel_send(t->api, t->name, t->record, outbox, stopped_of(t), &is_partial, &why);
 	const uint64_t retry_ns =
 		err ? u64_min(u64_or(2 * document_u64(memory, "retry_ns"), NS_PER_S), RETRY_MAX_NS) : 0;
 	js_set_u64(memory, "retry_ns", retry_ns);
@@ -253,19 +254,27 @@ static void turn_main(void *arg)
 
 /* ---- all channels ---- */
 
-/* The leader; or, while that runs an older release, the running node with the lowest id that does not. */
+/* One that keeps restarting would never see a delay end, and one that is cut off would blame the others. */
+static bool can_send(const struct node *n, const struct fact_node *f)
+{
+	return release_has(f->release, FEATURE_NOTIFICATIONS) &&
+	       !facts_keeps_restarting(node_facts(n), &f->id) && !reach_is_cut_off(n, &f->id);
+}
+
+/* The leader; or, while that cannot send, the running node with the lowest id that can. */
 static bool is_sender(const struct node *n)
 {
 	if (!node_meta_is_usable(n))
 		return false;
-	const struct fact_node *f, *leader = facts_node(node_facts(n), &node_facts(n)->leader_id);
-	if (!leader || release_has(leader->release, FEATURE_NOTIFICATIONS))
+	const struct fact_node *f, *chosen = NULL,
+				   *leader = facts_node(node_facts(n), &node_facts(n)->leader_id);
+	if (!leader || can_send(n, leader))
 		return node_leads(n);
 	list_for_each (f, &node_facts(n)->nodes, link)
-		if (release_has(f->release, FEATURE_NOTIFICATIONS) && node_is_alive(n, &f->id) &&
-		    memcmp(&f->id, node_id(n), sizeof(f->id)) < 0)
-			return false;
-	return true;
+		if (can_send(n, f) && node_is_alive(n, &f->id) &&
+		    (!chosen || memcmp(&f->id, &chosen->id, sizeof(f->id)) < 0))
+			chosen = f;
+	return chosen ? uuid_equal(&chosen->id, node_id(n)) : node_leads(n);
 }
 
 struct js *notifier_health(struct api *api)
@@ -354,12 +363,14 @@ static void notifier_main(void *arg)
 	notifier_load(t);
 	while (!node_is_stopping(n)) {
 		const uint64_t changes_now = document_changes(node_facts(n), DOCUMENT_CHANNEL);
-		const bool is_outage = !node_meta_is_usable(n), is_due = due_ns && rt_now_ns(node_rt(n)) >= due_ns;
+		const bool is_outage = !node_meta_is_usable(n),
+			   is_due = due_ns && rt_now_ns(node_rt(n)) >= due_ns;
 		if (!due_ns || is_due || changes_now != changes || is_sender(n) != was_sender ||
 		    is_outage != (t->outage_since_wall_ns != 0)) {
 			changes = changes_now;
 			was_sender = is_sender(n);
-			t->outage_since_wall_ns = is_outage ? u64_or(t->outage_since_wall_ns, rt_wall_ns(node_rt(n))) : 0;
+			t->outage_since_wall_ns =
+				is_outage ? u64_or(t->outage_since_wall_ns, rt_wall_ns(node_rt(n))) : 0;
 			notifier_copy_update(api);
 			notifier_save(t);
 			const uint64_t pause_ns = channels_look(api, is_due);

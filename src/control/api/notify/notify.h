@@ -22,6 +22,7 @@
 
 #include "control/api/notify/messages.h"
 #include "control/api/route.h"
+#include "control/conditions/conditions.h"
 
 #define CHANNELS_MAX	    16u
 #define CHANNEL_RECORDS_MAX 256u /* including removed channels */
@@ -48,11 +49,11 @@ struct notifier {
 	const struct notify_platform *platform;
 	struct js *
 		copy; /* {"cluster", "channels": [{"name", "record"}], "peers": [{"id", "name", "address"}]} */
-	struct js *outboxes; /* about the metastore, by channel id */
-	struct js *saved;    /* both, as the file has them */
-	struct js *memory;   /* by channel id: timers and retries */
+	struct js *outboxes;	       /* about the metastore, by channel id */
+	struct js *saved;	       /* both, as the file has them */
+	struct js *memory;	       /* by channel id: timers and retries */
 	uint64_t outage_since_wall_ns; /* 0: this node has the metastore */
-	uint32_t tests;	     /* under way */
+	uint32_t tests;		       /* under way */
 	bool is_unsaved;
 };
 
@@ -111,5 +112,7 @@ int channel_patch(struct call *c);
 int channel_delete(struct call *c);
 int channel_test_post(struct call *c);
 struct js *show_failing_channels(const struct api *api);
+/* That there is none, or one that no message has reached. */
+void channel_findings(const struct api *api, struct findings *all);
 
 #endif
