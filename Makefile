@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image release debtest rpmtest releasetest workflows install uninstall clean
+.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes sidecars delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image release debtest rpmtest releasetest workflows install uninstall clean
 
 FIRST := run build check test deb image install bench clean help-all
 DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -89,6 +89,12 @@ fifty-nodes: deps   ## run 50 daemons with 2,000 volumes on a real kube-apiserve
 	@scripts/build release cmd/oxbowd
 	@tests/kubernetes/fifty_nodes $(if $(NODES),--nodes $(NODES)) $(if $(VOLUMES),--volumes $(VOLUMES))
 
+sidecars:           ## test the driver with the real CSI sidecars: those in OXBOW_SIDECARS, or else those of the chart's images
+	@scripts/deps build test image
+	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
+	@scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
+	@OXBOW_SIDECARS=$${OXBOW_SIDECARS:-$$(tests/kubernetes/sidecars_pull)} tests/kubernetes/sidecars_test.py
+
 DELETIONS ?= 50
 delete50: lab-parts ## in such a cluster, delete the storage pod DELETIONS (50) times under a writing pod, with 1 replica and with 3
 	@tests/kubernetes/delete50 --deletions $(DELETIONS)
@@ -109,7 +115,7 @@ kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then
 	@tests/kubernetes/csi_nfs_test.py
 	@tests/kubernetes/csi_many_test.py
 	@tests/kubernetes/csi_sanity_test.py || [ $$? = 77 ]
-	@tests/kubernetes/csi_sidecars_test.py || [ $$? = 77 ]
+	@tests/kubernetes/sidecars_test.py || [ $$? = 77 ]
 	@tests/kubernetes/metastore_test.py thousands
 	@tests/kubernetes/operator_test.py
 	@tests/kubernetes/kubernetes_test.py

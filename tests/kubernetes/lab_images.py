@@ -75,6 +75,13 @@ def archive_write(path, layer, settings):
         path.write_bytes(written.getvalue())
 
 
+def descriptors():
+    """The protocols as lab_sidecar.py reads them, by their paths in its image."""
+    return {f"/sidecar/{os.path.basename(proto)}": subprocess.run(
+        ["protoc-c", f"--proto_path={os.path.dirname(proto)}", "--descriptor_set_out=/proc/self/fd/1", proto],
+        capture_output=True, check=True).stdout for proto in (f"{harness.ROOT}/src/control/csi/csi.proto", f"{HERE}/registration.proto")}
+
+
 def stand_in_layer():
     """This machine's Python, with gRPC."""
     library = sysconfig.get_path("stdlib")
@@ -82,12 +89,8 @@ def stand_in_layer():
     unused = re.compile(rf"{library}/(config-|test/|lib2to3|pydoc_data|unittest|distutils|tkinter|idlelib|ensurepip|venv)")
     files = {path: path for pattern in wanted for path in glob.glob(pattern, recursive=True)
              if os.path.isfile(path) and not unused.match(path)}
-    for proto in (f"{harness.ROOT}/src/control/csi/csi.proto", f"{HERE}/registration.proto"):
-        files[f"/sidecar/{os.path.basename(proto)}"] = subprocess.run(
-            ["protoc-c", f"--proto_path={os.path.dirname(proto)}", "--descriptor_set_out=/proc/self/fd/1", proto],
-            capture_output=True, check=True).stdout
     files |= {f"/sidecar/{name}": f"{HERE}/{name}" for name in ("lab_sidecar.py", "lab_api.py")}
-    return layer_of({**files, "/usr/bin/python3": "/usr/bin/python3"})
+    return layer_of({**files, **descriptors(), "/usr/bin/python3": "/usr/bin/python3"})
 
 
 def write_all(folder):

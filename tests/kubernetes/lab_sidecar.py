@@ -3,7 +3,14 @@
     lab_sidecar.py PROGRAM [--FLAG=VALUE ...]
 
 The registrar, provisioner, attacher and resizer make the calls that the lab's tests need, by polling and one at a time. Every other program
-only sleeps, so there are no snapshots.
+only sleeps, so there are no snapshots. They have no back-off. sidecars_test.py holds them and the real programs to the same rules:
+
+- Only a final code ends a call. Until then the provisioner repeats it for a claim that was deleted, and the resizer ignores a correction.
+- A restart makes the provisioner forget such a claim, and the resizer forget that a code was final.
+- RESOURCE_EXHAUSTED is final for the provisioner, which has the pod scheduled again, and not for the resizer.
+- The attacher publishes again what ListVolumes lacks.
+
+Outside a pod, $POD_ROOT names a folder with the pod's files.
 """
 import concurrent.futures
 import hashlib
@@ -21,7 +28,12 @@ import uuid
 from lab_api import Api, Refused, path_of
 
 DRIVER = "csi.oxbow.storage"
-ACCOUNT = pathlib.Path("/var/run/secrets/kubernetes.io/serviceaccount")
+ROOT = pathlib.Path(os.environ.get("POD_ROOT", "/"))
+ACCOUNT = ROOT / "var/run/secrets/kubernetes.io/serviceaccount"
+SELECTED_NODE = "volume.kubernetes.io/selected-node"
+PROVISIONER_NOT_FINAL = ("CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "ABORTED")  # checkError in external-provisioner v6.3.0
+RESIZER_NOT_FINAL = (*PROVISIONER_NOT_FINAL, "RESOURCE_EXHAUSTED")  # IsFinalError in external-resizer v2.2.1
+RESIZER_INFEASIBLE = ("INVALID_ARGUMENT", "OUT_OF_RANGE", "NOT_FOUND")
 ACCESS_MODES = {"ReadWriteOnce": 7, "ReadWriteOncePod": 6, "ReadOnlyMany": 3, "ReadWriteMany": 5}
 UNITS = {"": 1, "k": 10**3, "M": 10**6, "G": 10**9, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30, "Ti": 1 << 40}
 FINALIZER = "external-attacher/csi-oxbow-storage"
@@ -32,7 +44,7 @@ FLAGS = dict(word.lstrip("-").partition("=")[::2] for word in sys.argv[2:])
 def messages(name):
     from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
     pool = descriptor_pool.DescriptorPool()
-    file = descriptor_pb2.FileDescriptorSet.FromString(pathlib.Path("/sidecar", name).read_bytes()).file[0]
+    file = descriptor_pb2.FileDescriptorSet.FromString((ROOT / "sidecar" / name).read_bytes()).file[0]
     pool.Add(file)
     factory = message_factory.MessageFactory(pool)
     return {m.name: factory.GetPrototype(pool.FindMessageTypeByName(f"{file.package}.{m.name}")) for m in file.message_type}
@@ -91,7 +103,9 @@ class Controller:
         self.namespace = (ACCOUNT / "namespace").read_text()
         self.api = Api(os.environ["KUBERNETES_SERVICE_HOST"], int(os.environ["KUBERNETES_SERVICE_PORT"]), str(ACCOUNT / "ca.crt"),
                        (ACCOUNT / "token").read_text)
-        self.lease_seen, self.lease_seen_at, self.capacity_at = None, 0.0, 0.0
+        self.lease_seen, self.lease_seen_at, self.capacity_at, self.listed_at = None, 0.0, 0.0, 0.0
+        self.in_progress = {}  # claims by UID, whose CreateVolume has had no final code
+        self.is_final = {}  # by method and UID, whether the resizer's last refusal was
 
     def run(self, step):
         while True:
@@ -137,18 +151,17 @@ class Controller:
         driver, labels = self.driver_on(node), self.api.get("nodes", node)["metadata"]["labels"]
         return {key: labels[key] for key in (driver or {}).get("topologyKeys") or []}
 
-    def attributes_of(self, claim):
-        name = claim["spec"].get("volumeAttributesClassName")
+    def attributes_of(self, name):
         return pairs(self.api.get("volumeattributesclasses", name)["parameters"]) if name else []
 
     # The provisioner
 
     def provision(self):
-        volumes = self.volumes()
-        for claim in self.api.items("persistentvolumeclaims", None):
+        volumes, claims = self.volumes(), {c["metadata"]["uid"]: c for c in self.api.items("persistentvolumeclaims", None)}
+        for claim in (self.in_progress | claims).values():
             meta = claim["metadata"]
             is_ours = meta.get("annotations", {}).get("volume.kubernetes.io/storage-provisioner") == DRIVER
-            if is_ours and not claim["spec"].get("volumeName") and f"pvc-{meta['uid']}" not in volumes and "deletionTimestamp" not in meta:
+            if is_ours and not claim["spec"].get("volumeName") and f"pvc-{meta['uid']}" not in volumes:
                 self.attempt(self.create, claim)
         for name, volume in volumes.items():
             if volume["status"].get("phase") == "Released" and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
@@ -169,17 +182,24 @@ class Controller:
                            "csi.storage.k8s.io/pv/name": name}
         request = {"name": name, "capacity_range": {"required_bytes": size_of(spec["resources"]["requests"]["storage"])},
                    "volume_capabilities": [capability(spec, fs_type)], "parameters": pairs(parameters),
-                   "mutable_parameters": self.attributes_of(claim)}
-        if node := meta["annotations"].get("volume.kubernetes.io/selected-node"):
-            nodes = sorted((n["metadata"]["name"] for n in self.api.items("csinodes")), key=lambda other: other != node)
-            topologies = [{"segments": pairs(segments)} for segments in map(self.segments_of, nodes) if segments]
+                   "mutable_parameters": self.attributes_of(spec.get("volumeAttributesClassName"))}
+        if node := meta["annotations"].get(SELECTED_NODE):
+            topologies = [{"segments": pairs(self.segments_of(node))}]  # as with --strict-topology
             request["accessibility_requirements"] = {"requisite": topologies, "preferred": topologies}
+        elif storage_class["volumeBindingMode"] == "WaitForFirstConsumer":
+            return
         if source := spec.get("dataSource"):
             origin = self.api.get("persistentvolumeclaims", source["name"], meta["namespace"])["spec"]["volumeName"]
             request["volume_content_source"] = {"volume": {"id": self.volumes()[origin]["spec"]["csi"]["volumeHandle"]}}
+        self.in_progress[meta["uid"]] = claim
         try:
             volume = self.ask("CreateVolume", **request).volume
         except grpc.RpcError as why:
+            if why.code().name not in PROVISIONER_NOT_FINAL:
+                del self.in_progress[meta["uid"]]
+            if node and why.code().name == "RESOURCE_EXHAUSTED":
+                self.api.call("PUT", path_of("persistentvolumeclaims", meta["name"], meta["namespace"]), {**claim, "metadata": {
+                    **meta, "annotations": {key: value for key, value in meta["annotations"].items() if key != SELECTED_NODE}}})
             digest = hashlib.sha256((name + why.details()).encode()).hexdigest()[:16]
             self.api.create("events", f"{meta['name']}.{digest}", meta["namespace"],
                             involvedObject=reference, type="Warning", reason="ProvisioningFailed", message=why.details())
@@ -192,6 +212,7 @@ class Controller:
             "claimRef": reference, "nodeAffinity": {"required": {"nodeSelectorTerms": terms}} if terms else None,
             "csi": {"driver": DRIVER, "volumeHandle": volume.volume_id, "volumeAttributes": {p.key: p.value for p in volume.volume_context},
                     "fsType": "" if spec["volumeMode"] == "Block" else fs_type}})
+        del self.in_progress[meta["uid"]]
 
     def delete(self, name, volume):
         self.ask("DeleteVolume", volume_id=volume["spec"]["csi"]["volumeHandle"])
@@ -219,13 +240,26 @@ class Controller:
     # The attacher
 
     def attach(self):
-        for attachment in self.api.items("volumeattachments"):
+        attachments = [a for a in self.api.items("volumeattachments") if a["spec"]["attacher"] == DRIVER]
+        for attachment in attachments:
             meta = attachment["metadata"]
             is_due = meta.get("finalizers") if "deletionTimestamp" in meta else not attachment["status"]["attached"]
-            if attachment["spec"]["attacher"] == DRIVER and is_due:
+            if is_due:
+                self.attempt(self.attachment_update, attachment)
+        if time.monotonic() > self.listed_at + int(FLAGS.get("reconcile-sync", "60s").removesuffix("s")):
+            self.listed_at = time.monotonic()
+            self.publish_again([a for a in attachments if a["status"]["attached"] and "deletionTimestamp" not in a["metadata"]])
+
+    def publish_again(self, attachments):
+        published = {(e.volume.volume_id, node) for e in self.ask("ListVolumes").entries for node in e.status.published_node_ids}
+        volumes = self.volumes()
+        for attachment in attachments:
+            handle = volumes[attachment["spec"]["source"]["persistentVolumeName"]]["spec"]["csi"]["volumeHandle"]
+            if (handle, attachment["metadata"]["annotations"]["node-id"]) not in published:
                 self.attempt(self.attachment_update, attachment)
 
     def attachment_update(self, attachment):
+        import grpc
         meta, spec = attachment["metadata"], attachment["spec"]
         volume = self.api.get("persistentvolumes", spec["source"]["persistentVolumeName"])["spec"]
         if "deletionTimestamp" in meta:  # the node may be gone by now
@@ -234,9 +268,13 @@ class Controller:
             return
         node_id = self.driver_on(spec["nodeName"])["nodeID"]
         self.api.patch("volumeattachments", meta["name"], metadata={"finalizers": [FINALIZER], "annotations": {"node-id": node_id}})
-        self.ask("ControllerPublishVolume", volume_id=volume["csi"]["volumeHandle"], node_id=node_id,
-                 volume_capability=capability(volume, volume["csi"].get("fsType", "")))
-        self.api.patch("volumeattachments", f"{meta['name']}/status", status={"attached": True})
+        try:
+            self.ask("ControllerPublishVolume", volume_id=volume["csi"]["volumeHandle"], node_id=node_id,
+                     volume_capability=capability(volume, volume["csi"].get("fsType", "")))
+        except grpc.RpcError as why:
+            self.api.patch("volumeattachments", f"{meta['name']}/status", status={"attachError": {"message": why.details()}})
+            raise
+        self.api.patch("volumeattachments", f"{meta['name']}/status", status={"attached": True, "attachError": None})
 
     # The resizer
 
@@ -244,23 +282,59 @@ class Controller:
         volumes = self.volumes()
         for claim in self.api.items("persistentvolumeclaims", None):
             if claim["status"]["phase"] == "Bound" and claim["spec"]["volumeName"] in volumes:
-                self.attempt(self.claim_update, claim, volumes[claim["spec"]["volumeName"]]["spec"])
+                self.attempt(self.expand, claim, volumes[claim["spec"]["volumeName"]]["spec"])
+                self.attempt(self.modify, claim, volumes[claim["spec"]["volumeName"]]["spec"])
 
-    def claim_update(self, claim, volume):
-        meta, spec, handle = claim["metadata"], claim["spec"], volume["csi"]["volumeHandle"]
-        wanted, status = size_of(spec["resources"]["requests"]["storage"]), {}
-        if wanted > size_of(volume["capacity"]["storage"]):
-            grown = self.ask("ControllerExpandVolume", volume_id=handle, capacity_range={"required_bytes": wanted})
-            size = {"storage": str(grown.capacity_bytes)}
-            self.api.patch("persistentvolumes", spec["volumeName"], spec={"capacity": size})
-            status = {"allocatedResources": size, "allocatedResourceStatuses": {"storage": "NodeResizePending"}}
-            status = status if grown.node_expansion_required else {"capacity": size}
-        elif (attributes := spec.get("volumeAttributesClassName")) != claim["status"].get("currentVolumeAttributesClassName"):
-            self.ask("ControllerModifyVolume", volume_id=handle, mutable_parameters=self.attributes_of(claim))
-            self.api.patch("persistentvolumes", spec["volumeName"], spec={"volumeAttributesClassName": attributes})
-            status = {"currentVolumeAttributesClassName": attributes}
-        if status:
-            self.api.patch("persistentvolumeclaims", f"{meta['name']}/status", meta["namespace"], status=status)
+    def status_set(self, claim, **status):
+        self.api.patch("persistentvolumeclaims", f"{claim['metadata']['name']}/status", claim["metadata"]["namespace"], status=status)
+
+    def expand(self, claim, volume):
+        import grpc
+        key, wanted = ("expand", claim["metadata"]["uid"]), claim["spec"]["resources"]["requests"]["storage"]
+        state, begun = (claim["status"].get(field, {}).get("storage") for field in ("allocatedResourceStatuses", "allocatedResources"))
+        if state == "ControllerResizeInProgress":
+            wanted = wanted if self.is_final.get(key) else begun
+        elif state in ("NodeResizePending", "NodeResizeInProgress") or size_of(wanted) <= size_of(volume["capacity"]["storage"]):
+            return
+        if wanted != begun:
+            self.status_set(claim, allocatedResources={"storage": wanted},
+                            allocatedResourceStatuses={"storage": "ControllerResizeInProgress"})
+        self.is_final.pop(key, None)
+        try:
+            grown = self.ask("ControllerExpandVolume", volume_id=volume["csi"]["volumeHandle"],
+                             capacity_range={"required_bytes": size_of(wanted)})
+        except grpc.RpcError as why:
+            self.is_final[key] = why.code().name not in RESIZER_NOT_FINAL
+            if why.code().name in RESIZER_INFEASIBLE:
+                self.status_set(claim, allocatedResourceStatuses={"storage": "ControllerResizeInfeasible"})
+            raise
+        size = {"storage": str(grown.capacity_bytes)}
+        self.api.patch("persistentvolumes", claim["spec"]["volumeName"], spec={"capacity": size})
+        if grown.node_expansion_required:
+            self.status_set(claim, allocatedResourceStatuses={"storage": "NodeResizePending"})
+        else:
+            self.status_set(claim, allocatedResourceStatuses=None, capacity=size)
+
+    def modify(self, claim, volume):
+        import grpc
+        key, wanted = ("modify", claim["metadata"]["uid"]), claim["spec"].get("volumeAttributesClassName")
+        begun = claim["status"].get("modifyVolumeStatus", {})
+        if begun.get("status") == "InProgress" and not (wanted and self.is_final.get(key)):
+            wanted = begun["targetVolumeAttributesClassName"]
+        elif not wanted or (not begun and wanted == claim["status"].get("currentVolumeAttributesClassName")):
+            return
+        parameters = self.attributes_of(wanted)
+        self.status_set(claim, modifyVolumeStatus={"status": "InProgress", "targetVolumeAttributesClassName": wanted})
+        self.is_final.pop(key, None)
+        try:
+            self.ask("ControllerModifyVolume", volume_id=volume["csi"]["volumeHandle"], mutable_parameters=parameters)
+        except grpc.RpcError as why:
+            self.is_final[key] = why.code().name not in RESIZER_NOT_FINAL
+            if why.code().name == "INVALID_ARGUMENT":
+                self.status_set(claim, modifyVolumeStatus={"status": "Infeasible"})
+            raise
+        self.api.patch("persistentvolumes", claim["spec"]["volumeName"], spec={"volumeAttributesClassName": wanted})
+        self.status_set(claim, currentVolumeAttributesClassName=wanted, modifyVolumeStatus=None)
 
 
 class Healthy(http.server.BaseHTTPRequestHandler):

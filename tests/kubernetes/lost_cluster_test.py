@@ -45,6 +45,7 @@ class Provisioner(lab_sidecar.Controller):
 
     def __init__(self, server, driver):
         self.api, self.ask = lab_sidecar.Api("127.0.0.1", server.port, server.ca_file, lambda: server.admin_token), driver.controller
+        self.in_progress = {}
         lab_sidecar.FLAGS["extra-create-metadata"] = ""
 
     def attempt(self, function, *arguments):
