@@ -69,6 +69,8 @@ class Publisher:
         self.run("sed", "-i", "1s/UNRELEASED/unstable/", "debian/changelog")
         self.run("sed", "-i", f"0,/^## .*/s//## {self.version}/", "docs/release-notes.md")
         self.run("sed", "-i", f"/^%changelog/{{n;s/ - .*/ - {debian}-1/}}", "dist/oxbow.spec")
+        # Their images are not on loopback.
+        self.run("sed", "-i", "/^sidecars:/,/^$/c sidecars: ; @exit $(SIDECARS_STATUS)", "Makefile")
         self.commit()
 
     def make_key(self, name, *options):
@@ -137,6 +139,7 @@ def a_release_with_a_wrong_key_or_destination_is_refused():
         publisher.refuses("cannot read RELEASE_SITE", RELEASE_SITE=publisher.site / "missing")
         publisher.refuses("is not of the form", RELEASE_REGISTRY=f"https://{publisher.host}")
         publisher.refuses("cannot tell whether", RELEASE_REGISTRY=f"127.0.0.1:{harness.free_port()}")
+        publisher.refuses("This step failed: Testing with the real CSI sidecars", SIDECARS_STATUS=77)
         publisher.run("skopeo", "logout", publisher.host)
         publisher.refuses("skopeo login")
         expect(not os.listdir(publisher.site), "a refused release wrote to the site")

@@ -53,6 +53,10 @@ def resizer_calls(w, handle):
     return [w.tap.calls_about(handle, method) for method in ("ControllerExpandVolume", "ControllerModifyVolume")]
 
 
+def parameters_of(modification):
+    return {pair.key: pair.value for pair in modification.mutable_parameters}
+
+
 # ---- what the driver relies on in a sidecar ----
 
 def a_deleted_claim_is_provisioned_until_a_final_code_or_a_restart():
@@ -97,6 +101,11 @@ def the_resizer_takes_a_correction_only_after_a_final_code():
     w.wait(lambda: all(all(resizer_calls(w, handle)) for handle in handles.values()), "refusals")
     for name in codes:
         request(w, name, "16Mi", "slow")
+
+    def is_corrected():
+        expand, modify = (calls[-1].request for calls in resizer_calls(w, handles["free"]))
+        return expand.capacity_range.required_bytes == 16 * MIB and parameters_of(modify) == ATTRIBUTES["slow"]
+    w.wait(is_corrected, "corrected calls")
     del w.tap.refusals[handles["free"]]
     w.wait(lambda: has(w, "free", "16Mi", "slow"), "corrected size and class")
 
@@ -104,7 +113,7 @@ def the_resizer_takes_a_correction_only_after_a_final_code():
     del w.tap.refusals[handles["stuck"]]
     w.start("csi-resizer")
     w.wait(lambda: has(w, "stuck", "64Mi", "slow"), "abandoned size")
-    done = [{p.key: p.value for p in call.request.mutable_parameters} for call in resizer_calls(w, handles["stuck"])[1] if call.code == "OK"]
+    done = [parameters_of(call.request) for call in resizer_calls(w, handles["stuck"])[1] if call.code == "OK"]
     expect(done[0] == ATTRIBUTES["gold"], f"the abandoned class was not applied first: {done}")
 
 
