@@ -154,7 +154,8 @@ static void down_node_add(struct findings *all, const struct js *health, const s
 		f.command = PUT(command, "oxbow node forget %s --yes", field(node, "id"));
 	} else if (has_heartbeat && !*field(node, "limit_reached")) {
 		f.advice = PUT(advice,
-			       "its heartbeat has not ended. If this lasts, it is running: check that %s "
+			       "start it if it is down; its heartbeat has not ended. If this lasts, it is "
+			       "running: check that %s "
 			       "leads to it "
 			       "from here (--nvme, --advertise), and firewalls and the MTU",
 			       field(node, "address"));
@@ -435,8 +436,10 @@ static void volume_add(struct findings *all, const struct js *health, const stru
 	js_set_u64(counts, field(v, "health"), 1);
 	js_set(one, "volume_counts", counts);
 	js_set(one, "volumes", volumes);
-	char *detail = mem_printf("%s: %s%s%s", field(v, "health"), field(status, "message"),
-				  *note ? "; " : "", note);
+	char *detail = strcmp(row, "PlacementUnmet") == 0
+			       ? mem_strdup(*note ? note : field(status, "message"))
+			       : mem_printf("%s: %s%s%s", field(v, "health"), field(status, "message"),
+					    *note ? "; " : "", note);
 	struct finding f = {row,
 			    field_time(status, "since"),
 			    .node = field(v, "node"),

@@ -215,7 +215,7 @@ const struct condition_row condition_table[] = {
 	 "It is served, and Oxbow cannot make it healthy by itself.",
 	 WHY},
 	{"PlacementUnmet", SEVERITY_WARNING, 0, "OxbowVolumeUnmet", "volumes/{name}",
-	 VOLUME_SAYS,
+	 "volume {volume}: {detail}",
 	 NOT_AFFECTED,
 	 WHY},
 	{"VolumeRecovering", SEVERITY_ADVICE, 0, "OxbowVolumeDegraded", "recovering",
