@@ -41,7 +41,8 @@ def holders(w, volume):
 
 
 def request(w, claim, size, attributes):
-    w.api.patch("persistentvolumeclaims", claim, spec={"resources": {"requests": {"storage": size}}, "volumeAttributesClassName": attributes})
+    w.api.patch("persistentvolumeclaims", claim,
+                spec={"resources": {"requests": {"storage": size}}, "volumeAttributesClassName": attributes})
 
 
 def has(w, claim, size, attributes):

@@ -5,7 +5,7 @@
         w.bound("db")
 
 The containers have the chart's arguments and its service account's token. Only the paths and ports in them change. The sidecars are the
-programs in $OXBOW_SIDECARS, or lab_sidecar.py. Three daemons and the volume controllers run. The test chooses nodes and asks for attachments.
+programs in $OXBOW_SIDECARS, or lab_sidecar.py. Three daemons and the volume controllers run. The test schedules and attaches.
 """
 import base64
 import collections
@@ -86,7 +86,8 @@ class World:
         """What Helm and the kubelets would create. Returns the controller's pod."""
         for node in self.nodes:
             self.api.create("nodes", node.name, metadata={"labels": {TOPOLOGY_KEY: node.name}})
-            self.api.create("csinodes", node.name, spec={"drivers": [{"name": DRIVER, "nodeID": node.name, "topologyKeys": [TOPOLOGY_KEY]}]})
+            self.api.create("csinodes", node.name,
+                            spec={"drivers": [{"name": DRIVER, "nodeID": node.name, "topologyKeys": [TOPOLOGY_KEY]}]})
         values = {"controller": {"replicas": 1}, "snapshots": {"enabled": self.is_real, "metadata": self.is_real}, **values}
         install = ("upgrade", "--install", "oxbow", chart_test.CHART, chart_test.IMAGE, "--no-hooks")
         chart_test.helm(*install, values=values, api=self.server)
