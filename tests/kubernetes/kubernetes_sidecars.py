@@ -5,63 +5,14 @@ The registrar tells kubelet of the driver. The provisioner makes a volume for a 
 rights that dist/kubernetes.yaml gives them, and no others.
 """
 import concurrent.futures
-import http.client
-import json
-import os
-import re
-import ssl
 import threading
 import time
 import traceback
 
 from harness import expect
+from kubernetes import lab_sidecar
 from kubernetes.kubernetes_node import CONTROL
-
-DRIVER = "csi.oxbow.storage"
-IDENTITY = "storage.kubernetes.io/csiProvisionerIdentity"
-UNITS = {"": 1, "Ki": 1 << 10, "Mi": 1 << 20, "Gi": 1 << 30}
-WRITERS_OF_ONE_NODE = 7  # what ReadWriteOnce is to a driver that knows the difference
-
-
-def size_of(quantity):
-    number, unit = re.fullmatch(r"(\d+)(\w*)", quantity).groups()
-    return int(number) * UNITS[unit]
-
-
-def is_to_grow(claim, volume):
-    """Its disk; or that has, and the claim does not say so yet."""
-    wanted, is_said = size_of(claim["spec"]["resources"]["requests"]["storage"]), claim["status"].get("conditions")
-    has = volume["spec"]["capacity"]["storage"] if is_said else claim["status"].get("capacity", {}).get("storage", "0")
-    return claim["status"]["phase"] == "Bound" and wanted > size_of(has)
-
-
-class Refused(Exception):
-    """The API server said no."""
-
-
-class Api:
-    """The API server, for the bearer of a token."""
-
-    def __init__(self, certificate, token):
-        self.context, self.token = ssl.create_default_context(cafile=certificate), token
-
-    def call(self, method, path, body=None, kind="application/json"):
-        connection = http.client.HTTPSConnection(CONTROL, 6443, timeout=30, context=self.context)
-        try:
-            connection.request(method, path, json.dumps(body) if body else None, {"Authorization": f"Bearer {self.token}", "Content-Type": kind})
-            response = connection.getresponse()
-            answer = json.loads(response.read())
-        finally:
-            connection.close()
-        if response.status >= 400:
-            raise Refused(f"{method} {path}: {response.status} {answer.get('message')}")
-        return answer
-
-    def items(self, path):
-        return self.call("GET", path)["items"]
-
-    def patch(self, path, body):
-        return self.call("PATCH", path, body, "application/merge-patch+json")
+from kubernetes.lab_sidecar import DRIVER
 
 
 # ---- the registrar ------------------------------------------------------------------------------------------------------------------------------
@@ -105,74 +56,30 @@ class Registrar:
 
 # ---- the provisioner and the resizer ----------------------------------------------------------------------------------------------------------------
 
-class Volumes:
-    """Looks at claims and volumes again and again, and does for each what is due. What fails is said in `log`, and comes again: so it is with the real ones."""
+class Volumes(lab_sidecar.Controller):
+    """The lab's stand-ins, in a thread. What fails is written to `log`, and tried again."""
 
-    def __init__(self, api, driver, log):
-        self.api, self.driver, self.log = api, driver, log
-        self.forbidden = []
+    def __init__(self, certificate, token, driver, log):
+        self.api, self.ask, self.log = lab_sidecar.Api(CONTROL, 6443, certificate, lambda: token), driver.controller, log
+        self.in_progress, self.is_final, self.forbidden = {}, {}, []
+        lab_sidecar.FLAGS["default-fstype"] = "ext4"
         self.is_over = threading.Event()
-        self.thread = threading.Thread(target=self.run, daemon=True)
+        self.thread = threading.Thread(target=self.work, daemon=True)
         self.thread.start()
 
     def stop(self):
         self.is_over.set()
         self.thread.join()
 
-    def run(self):
+    def work(self):
         while not self.is_over.wait(0.2):
-            self.attempt(self.look)
+            self.attempt(self.provision)
+            self.attempt(self.resize)
 
     def attempt(self, function, *arguments):
         try:
             function(*arguments)
         except Exception as why:  # any: the next one still has its turn  # noqa: BLE001
-            self.forbidden += [str(why)] if isinstance(why, Refused) and " 403 " in str(why) else []
+            self.forbidden += [str(why)] if isinstance(why, lab_sidecar.Refused) and why.status == 403 else []
             with open(self.log, "a", encoding="utf-8") as log:
                 log.write(f"{time.strftime('%H:%M:%S')} {function.__name__}: {''.join(traceback.format_exception_only(why))}")
-
-    def look(self):
-        volumes = {v["metadata"]["name"]: v for v in self.api.items("/api/v1/persistentvolumes")}
-        for claim in self.api.items("/api/v1/persistentvolumeclaims"):
-            volume = volumes.get(claim["spec"].get("volumeName"))
-            if claim["metadata"].get("annotations", {}).get("volume.beta.kubernetes.io/storage-provisioner") != DRIVER or "deletionTimestamp" in claim["metadata"]:
-                continue
-            if claim["status"]["phase"] == "Pending" and f"pvc-{claim['metadata']['uid']}" not in volumes:
-                self.attempt(self.provide, claim)
-            elif volume and is_to_grow(claim, volume):
-                self.attempt(self.grow, claim, volume)
-        for volume in volumes.values():
-            if volume["status"].get("phase") == "Released" and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete" and "deletionTimestamp" not in volume["metadata"]:
-                self.attempt(self.delete, volume)
-
-    def provide(self, claim):
-        meta, spec = claim["metadata"], claim["spec"]
-        storage = self.api.call("GET", f"/apis/storage.k8s.io/v1/storageclasses/{spec['storageClassName']}")
-        parameters = storage.get("parameters", {})
-        is_disk, kind = spec["volumeMode"] == "Block", parameters.get("csi.storage.k8s.io/fstype", "ext4")
-        how = {"block": {}} if is_disk else {"mount": {"fs_type": kind, "mount_flags": storage.get("mountOptions", [])}}
-        name = f"pvc-{meta['uid']}"
-        volume = self.driver.controller(
-            "CreateVolume", name=name, capacity_range={"required_bytes": size_of(spec["resources"]["requests"]["storage"])},
-            volume_capabilities=[{**how, "access_mode": {"mode": WRITERS_OF_ONE_NODE}}],
-            parameters=[{"key": key, "value": value} for key, value in parameters.items() if not key.startswith("csi.storage.k8s.io/")]).volume
-        self.api.call("POST", "/api/v1/persistentvolumes", {
-            "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name, "annotations": {"pv.kubernetes.io/provisioned-by": DRIVER}},
-            "spec": {"capacity": {"storage": str(volume.capacity_bytes)}, "accessModes": spec["accessModes"], "volumeMode": spec["volumeMode"],
-                     "persistentVolumeReclaimPolicy": storage["reclaimPolicy"], "storageClassName": spec["storageClassName"], "mountOptions": storage.get("mountOptions", []),
-                     "claimRef": {"apiVersion": "v1", "kind": "PersistentVolumeClaim", **{key: meta[key] for key in ("name", "namespace", "uid", "resourceVersion")}},
-                     "csi": {"driver": DRIVER, "volumeHandle": volume.volume_id, "volumeAttributes": {IDENTITY: f"{os.getpid()}-{DRIVER}"},
-                             **({} if is_disk else {"fsType": kind})}}})
-
-    def delete(self, volume):
-        self.driver.controller("DeleteVolume", volume_id=volume["spec"]["csi"]["volumeHandle"])
-        self.api.call("DELETE", f"/api/v1/persistentvolumes/{volume['metadata']['name']}")
-
-    def grow(self, claim, volume):
-        """The disk; what is on it kubelet has the driver grow, when the claim says that this is left to do."""
-        wanted = size_of(claim["spec"]["resources"]["requests"]["storage"])
-        grown = self.driver.controller("ControllerExpandVolume", volume_id=volume["spec"]["csi"]["volumeHandle"], capacity_range={"required_bytes": wanted})
-        self.api.patch(f"/api/v1/persistentvolumes/{volume['metadata']['name']}", {"spec": {"capacity": {"storage": str(grown.capacity_bytes)}}})
-        expect(grown.node_expansion_required, "the driver has nothing to do on the node")
-        left = {"type": "FileSystemResizePending", "status": "True", "lastTransitionTime": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())}
-        self.api.patch(f"/api/v1/namespaces/{claim['metadata']['namespace']}/persistentvolumeclaims/{claim['metadata']['name']}/status", {"status": {"conditions": [left]}})

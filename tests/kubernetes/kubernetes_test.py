@@ -63,8 +63,7 @@ class Installation:
     def sidecars_start(self):
         """Once the API server is ready: until then it refuses everybody."""
         token = self.wait(lambda: self.node.token_of("oxbow", "oxbow-csi"), "account of the driver")
-        api = kubernetes_sidecars.Api(f"{self.node.shared}/apiserver.crt", token)
-        self.volumes = kubernetes_sidecars.Volumes(api, self.driver, f"{self.node.directory}/sidecars.log")
+        self.volumes = kubernetes_sidecars.Volumes(f"{self.node.shared}/apiserver.crt", token, self.driver, f"{self.node.directory}/sidecars.log")
 
     def wait(self, condition, what, limit_s=60):
         return self.node.wait(condition, what, limit_s)

@@ -30,6 +30,7 @@ from lab_api import Api, Refused, path_of
 DRIVER = "csi.oxbow.storage"
 ROOT = pathlib.Path(os.environ.get("POD_ROOT", "/"))
 ACCOUNT = ROOT / "var/run/secrets/kubernetes.io/serviceaccount"
+IDENTITY = "storage.kubernetes.io/csiProvisionerIdentity"
 SELECTED_NODE = "volume.kubernetes.io/selected-node"
 PROVISIONER_NOT_FINAL = ("CANCELLED", "DEADLINE_EXCEEDED", "UNAVAILABLE", "ABORTED")  # checkError in external-provisioner v6.3.0
 RESIZER_NOT_FINAL = (*PROVISIONER_NOT_FINAL, "RESOURCE_EXHAUSTED")  # IsFinalError in external-resizer v2.2.1
@@ -181,7 +182,7 @@ class Controller:
             parameters |= {"csi.storage.k8s.io/pvc/name": meta["name"], "csi.storage.k8s.io/pvc/namespace": meta["namespace"],
                            "csi.storage.k8s.io/pv/name": name}
         request = {"name": name, "capacity_range": {"required_bytes": size_of(spec["resources"]["requests"]["storage"])},
-                   "volume_capabilities": [capability(spec, fs_type)], "parameters": pairs(parameters),
+                   "volume_capabilities": [capability({**storage_class, **spec}, fs_type)], "parameters": pairs(parameters),
                    "mutable_parameters": self.attributes_of(spec.get("volumeAttributesClassName"))}
         if node := meta["annotations"].get(SELECTED_NODE):
             topologies = [{"segments": pairs(self.segments_of(node))}]  # as with --strict-topology
@@ -210,7 +211,9 @@ class Controller:
             **{key: spec.get(key) for key in ("accessModes", "volumeMode", "storageClassName", "volumeAttributesClassName")},
             "capacity": {"storage": str(volume.capacity_bytes)}, "persistentVolumeReclaimPolicy": storage_class["reclaimPolicy"],
             "claimRef": reference, "nodeAffinity": {"required": {"nodeSelectorTerms": terms}} if terms else None,
-            "csi": {"driver": DRIVER, "volumeHandle": volume.volume_id, "volumeAttributes": {p.key: p.value for p in volume.volume_context},
+            "mountOptions": storage_class.get("mountOptions"),
+            "csi": {"driver": DRIVER, "volumeHandle": volume.volume_id,
+                    "volumeAttributes": {IDENTITY: f"{os.getpid()}-{DRIVER}", **{p.key: p.value for p in volume.volume_context}},
                     "fsType": "" if spec["volumeMode"] == "Block" else fs_type}})
         del self.in_progress[meta["uid"]]
 

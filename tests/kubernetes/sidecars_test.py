@@ -19,7 +19,7 @@ from kubernetes import chart_test, lab_images, sidecars_world  # noqa: E402
 from kubernetes.lab_sidecar import DRIVER, SELECTED_NODE, size_of  # noqa: E402
 
 IS_REAL = "--stand-ins" not in sys.argv
-GROUP = ("pg-data", "pg-wal")
+GROUP, GROUP_API = ("pg-data", "pg-wal"), "groupsnapshot.storage.k8s.io/v1"
 ATTRIBUTES = {"gold": {"replicas": "3", "iops": "900"}, "slow": {"iops": "100"}, "five": {"replicas": "5"}}
 
 
@@ -144,10 +144,19 @@ def a_request_for_too_much_can_be_corrected():
     w.wait(lambda: has(w, "typo", "100Mi", "slow"), "corrected size and class")
 
 
-def group_take(w, name):
+@functools.cache
+def group_make(w):
+    """The names of its volumes."""
+    volumes = [w.claim_make(name, labels={"app": "postgres"}) for name in GROUP]
+    for name in GROUP:
+        w.bound(name)
+    return volumes
+
+
+def group_take(w, name, group_class="oxbow"):
     """The VolumeSnapshot of each claim."""
-    w.apply("groupsnapshot.storage.k8s.io/v1", "VolumeGroupSnapshot", name,
-            spec={"volumeGroupSnapshotClassName": "oxbow", "source": {"selector": {"matchLabels": {"app": "postgres"}}}})
+    w.apply(GROUP_API, "VolumeGroupSnapshot", name,
+            spec={"volumeGroupSnapshotClassName": group_class, "source": {"selector": {"matchLabels": {"app": "postgres"}}}})
 
     def members():
         snapshots = w.server.call("GET", "/apis/snapshot.storage.k8s.io/v1/volumesnapshots")["items"]
@@ -171,9 +180,7 @@ def backup_ranges(w, service, call, *texts):
 
 def a_group_snapshot_is_taken_compared_restored_and_deleted():
     w = world()
-    daemon, (data, _) = w.nodes[0], [w.claim_make(name, labels={"app": "postgres"}) for name in GROUP]
-    for name in GROUP:
-        w.bound(name)
+    daemon, (data, _) = w.nodes[0], group_make(w)
     with daemon.connected(data) as client:
         client.pwrite(b"x" * MIB, 0)
         monday = group_take(w, "monday")["pg-data"]
@@ -201,6 +208,43 @@ def a_group_snapshot_is_taken_compared_restored_and_deleted():
     w.server.kubectl("delete", "volumegroupsnapshots", "--all", "--timeout=180s")
     w.wait(lambda: not daemon.api.call("GET", "/v1/snapshot-groups")["groups"], "end of the groups")
     expect(not daemon.api.call("GET", "/v1/snapshots")["snapshots"], "a snapshot is left")
+
+
+def velero_back_up(w, name, group_class):
+    """Velero keeps the members' handles, and no object."""
+    contents = [w.get("volumesnapshotcontent", s["status"]["boundVolumeSnapshotContentName"])
+                for s in group_take(w, name, group_class).values()]
+    group_content = w.get("volumegroupsnapshot", name)["status"]["boundVolumeGroupSnapshotContentName"]
+    for item in (f"volumegroupsnapshotcontent/{group_content}", *(f"volumesnapshotcontent/{c['metadata']['name']}" for c in contents)):
+        w.server.kubectl("patch", item, "--type=merge", '-p={"spec": {"deletionPolicy": "Retain"}}')
+    w.server.kubectl("delete", f"volumegroupsnapshotcontent/{group_content}", f"volumegroupsnapshot/{name}", "--timeout=180s")
+    w.server.kubectl("delete", "volumesnapshots,volumesnapshotcontents", "--all", "--timeout=180s")
+    return [c["status"]["snapshotHandle"] for c in contents]
+
+
+def velero_expire(w, handle):
+    """It creates a content from its copy of the first, with that one's finalizer, and deletes it."""
+    w.apply("snapshot.storage.k8s.io/v1", "VolumeSnapshotContent", "expired",
+            metadata={"name": "expired", "finalizers": ["snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"]},
+            spec={"driver": DRIVER, "deletionPolicy": "Delete", "source": {"snapshotHandle": handle},
+                  "volumeSnapshotRef": {"namespace": "ns-none", "name": "name-none"}})
+    w.wait(lambda: w.get("volumesnapshotcontent", "expired").get("status"), "status of the content")
+    w.server.kubectl("delete", "volumesnapshotcontent", "expired", "--timeout=180s")
+
+
+def velero_expires_the_members_one_by_one_and_nothing_is_left():
+    w = world()
+    group_make(w)
+    w.nodes[0].oxbow("target", "add", "t", f"file://{w.root}/backups")
+    w.apply(GROUP_API, "VolumeGroupSnapshotClass", "oxbow-backup", driver=DRIVER, deletionPolicy="Retain", parameters={"target": "t"})
+    for group_class in ("oxbow", "oxbow-backup"):
+        handles = velero_back_up(w, f"velero-{group_class}", group_class)
+        expect({e.snapshot.snapshot_id for e in w.driver.controller("ListSnapshots").entries} == set(handles)
+               and handles[0].startswith("backup://") == (group_class == "oxbow-backup"), f"{handles}")
+        for handle in handles:
+            velero_expire(w, handle)
+        expect(not w.driver.controller("ListSnapshots").entries and not w.nodes[0].api.call("GET", "/v1/snapshot-groups")["groups"],
+               f"Velero's group of the class {group_class} has not expired")
 
 
 def claims_are_provisioned_attached_and_modified():
@@ -252,7 +296,8 @@ if __name__ == "__main__":
             the_resizer_takes_a_correction_only_after_a_final_code,
             the_attacher_brings_back_a_revoked_lease,
             a_request_for_too_much_can_be_corrected,
-            *([a_group_snapshot_is_taken_compared_restored_and_deleted] if IS_REAL else []),
+            *([a_group_snapshot_is_taken_compared_restored_and_deleted,
+               velero_expires_the_members_one_by_one_and_nothing_is_left] if IS_REAL else []),
             claims_are_provisioned_attached_and_modified,
             the_charts_rights_were_enough,
         ], [word for word in sys.argv[1:] if word != "--stand-ins"])
