@@ -22,7 +22,7 @@ from kubernetes import csi_test  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from kubernetes import kubernetes_node  # noqa: E402
-from kubernetes import kubernetes_sidecars  # noqa: E402
+from kubernetes import kubernetes_sidecars, lab_sidecar  # noqa: E402
 from harness import GIB, MIB, expect  # noqa: E402
 
 PLUGIN = f"{kubernetes_node.KUBELET_DIR}/plugins/csi.oxbow.storage"
@@ -122,7 +122,7 @@ class Installation:
 
     def size_of(self, claim):
         """As Kubernetes has it: when the volume has grown, and all that is on it."""
-        return self.node.get("pvc", claim)["status"]["capacity"]["storage"]
+        return lab_sidecar.size_of(self.node.get("pvc", claim)["status"]["capacity"]["storage"])
 
 
 POD = {"hostNetwork": True, "terminationGracePeriodSeconds": 1}
@@ -229,7 +229,7 @@ def a_claim_grows_and_the_next_pod_has_the_room(it):
             it.grow(claim, "200Mi")
             it.wait(lambda: it.volume_of(claim)["size_bytes"] == 200 * MIB, "larger volume")
         with Pod(it, "large", claim) as pod:
-            it.wait(lambda: it.size_of(claim) == str(200 * MIB), "larger claim")
+            it.wait(lambda: it.size_of(claim) == 200 * MIB, "larger claim")
             expect(room_in(pod) > 150, "room in the file system")
 
 
@@ -273,14 +273,14 @@ def killed_drivers_and_kubelets_are_nothing_to_a_pod_that_writes(it):
 def a_claim_grows_while_its_pod_runs(it):
     with it.claim("growing") as claim, Pod(it, "growing", claim) as pod:
         it.grow(claim, "200Mi")
-        it.wait(lambda: it.size_of(claim) == str(200 * MIB), "larger claim")
+        it.wait(lambda: it.size_of(claim) == 200 * MIB, "larger claim")
         expect(room_in(pod) > 150, "room in the file system")
 
 
 def a_disk_grows_while_its_pod_runs(it):
     with it.claim("growing-disk", mode="Block") as claim, Pod(it, "growing", claim, device="/dev/data") as pod:
         it.grow(claim, "200Mi")
-        it.wait(lambda: it.size_of(claim) == str(200 * MIB), "larger claim")
+        it.wait(lambda: it.size_of(claim) == 200 * MIB, "larger claim")
         expect(int(pod.sh("blockdev --getsize64 /dev/data")) == 200 * MIB, "its size")
 
 
