@@ -252,7 +252,7 @@ def claims_are_provisioned_attached_and_modified():
     w.wait(lambda: sum(c.get("maximumVolumeSize", "0") != "0" for c in w.api.items("csistoragecapacities", "oxbow")) == 3,
            "capacity for each node")
     db = w.claim_make("db", "n2", volumeMode="Filesystem")
-    expect(sidecars_world.TOPOLOGY_KEY not in str(w.bound("db").get("nodeAffinity")), "the volume ties its pod to a node")
+    expect("n2" not in str(w.bound("db").get("nodeAffinity")), "the volume ties its pod to a node")
     expect([copy["node"] for copy in shown(w, db)["mirror"]["copies"]] == ["n2"], f"{shown(w, db)['mirror']}")
     w.attach(db, "n2")
     w.attach(db, "n1", until="attachError")
