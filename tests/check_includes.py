@@ -67,7 +67,7 @@ ROOMS = {
     "cli/offline": BELOW + ("backup", "backup/objects", "cli", "data/export", "data/frontend", "host", "host/objects"),  # backups without a daemon
     "bench": BELOW + ("client", "control", "data/nvme", "data/nvme/host", "host"),
     "csi_server": ("base", "client", "control/csi", "data/nvme", "host"),
-    "operator": BELOW + ("client", "control", "control/meta", "host"),
+    "operator": BELOW + ("client", "control", "control/csi", "control/meta", "host"),
     "daemon": BELOW + ("control", "control/api", "control/cluster", "control/context", "control/meta", "control/node", "control/peer", "control/record",
                        "control/pool", "data/export", "data/frontend", "data/nvme", "data/replica/service", "data/tls", "host", "host/objects"),
     "cmd": ("base", "bench", "cli", "control/csi", "csi_server", "daemon", "host", "operator", "sim/run"),

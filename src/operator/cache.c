@@ -54,6 +54,8 @@ static void on_event(void *ctx, const struct js *event)
 		js_set(c->objects, key_of(c, object), js_null());
 	else if (!field_is(event, "type", "BOOKMARK"))
 		c->is_current = false;
+	if (c == &c->op->caches[KIND_PV] && field_is(event, "type", "ADDED"))
+		affinity_pv_added(c->op, object);
 	if (c->wakes) {
 		c->op->has_news = true;
 		waitq_wake_all(&c->op->wake);

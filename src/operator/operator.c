@@ -39,6 +39,9 @@ static uint32_t pass_run(struct kube_operator *op)
 		claims_record(&p);
 		schedules_reconcile(&p);
 		statuses_publish(&p);
+		affinities_set(&p);
+		leftovers_collect(&p);
+		profiles_fill(&p);
 		nodes_remove(&p);
 		op->has_news |= p.is_unfinished;
 		js_free(op->notices);
@@ -57,7 +60,9 @@ static void term_end(struct kube_operator *op)
 		cache_drop(&op->caches[kind]);
 	js_free(op->node_states);
 	js_free(op->forecasts);
-	op->node_states = op->forecasts = NULL;
+	js_free(op->leftovers);
+	op->node_states = op->forecasts = op->leftovers = NULL;
+	op->sets_affinity = false;
 }
 
 static void daemon_probe(struct kube_operator *op)
@@ -73,6 +78,7 @@ static void operator_main(void *arg)
 	struct kube_operator *op = arg;
 	uint64_t passed_ns = 0, probed_ns, volumes = 0;
 	op->kube = kube_client_new(&op->options.kube);
+	fiber_spawn_big(op->rt, "affinity", affinity_main, op);
 	daemon_probe(op);
 	probed_ns = rt_now_exact_ns(op->rt);
 	fiber_spawn_big(op->rt, "leader", leader_main, op);

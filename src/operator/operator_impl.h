@@ -78,6 +78,13 @@ struct kube_operator {
 	struct js *kubelets;	     /* by node name; NULL while they are not observed */
 	uint64_t kubelets_read_ns;
 
+	struct js *leftovers; /* by volume id: since when nothing has needed it, as far as is known */
+	uint64_t profiles_read_ns;
+
+	/* affinity.c */
+	bool sets_affinity; /* as the last pass found the nodes */
+	struct js *new_pvs; /* an array, or NULL */
+
 	/* Kept between the passes of one term. */
 	uint64_t pass_term;
 	struct js *node_states; /* by node id */
@@ -130,6 +137,13 @@ bool daemon_write(struct kube_operator *op, const char *method, const char *targ
 bool kube_write(struct kube_operator *op, const char *method, const char *path, struct js *body);
 /* Without a grace period, and never a newer object of the same name. `collection` is a path. */
 bool kube_delete(struct pass *p, const char *collection, const struct js *object);
+
+/* ---- affinity.c ---- */
+
+/* A fiber, which does not wait for a pass, so that it is ahead of the scheduler. */
+void affinity_main(void *arg);
+/* Does not suspend. */
+void affinity_pv_added(struct kube_operator *op, struct js *pv);
 
 /* ---- cache.c ---- */
 
@@ -224,6 +238,9 @@ void nodes_remove(struct pass *p);	  /* nodes.c */
 void claims_record(struct pass *p);	  /* status.c */
 void schedules_reconcile(struct pass *p); /* schedules.c */
 void statuses_publish(struct pass *p);	  /* status.c */
+void affinities_set(struct pass *p); /* affinity.c */
+void leftovers_collect(struct pass *p); /* leftovers.c */
+void profiles_fill(struct pass *p); /* profiles.c */
 
 /* status.c: adds "health" and the condition Healthy, and sends the event. `noun` starts the event's reason. */
 void health_publish(struct pass *p, enum kind kind, const char *name, struct js *status, const char *noun,

@@ -239,8 +239,7 @@ void statuses_publish(struct pass *p)
 	for (size_t i = 0; i < js_length(p->pools); i++)
 		pool_publish(p, js_at(p->pools, i));
 	for (uint32_t i = 0; i < p->facts.volume_count; i++)
-		if (!text_has_prefix_any_case(field_text(js_at(p->volumes, i), "name"), CSI_UNFINISHED))
-			volume_publish(p, i);
+		volume_publish(p, i);
 	for (size_t i = 0; i < js_length(p->orphaned_pvs); i++)
 		orphan_publish(p, js_at(p->orphaned_pvs, i));
 	objects_prune(p, KIND_OXBOW_POOL);

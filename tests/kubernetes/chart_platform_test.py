@@ -445,36 +445,6 @@ def an_upgrade_can_move_the_cluster_secret_and_cannot_change_it():
         expect(base64.b64decode(chart_test.secret_of(api)).decode() == secret, "the restored secret was replaced")
 
 
-def cdis_empty_storage_profile_is_filled_in_once():
-    api, profiles = server(), "/apis/cdi.kubevirt.io/v1beta1/storageprofiles"
-    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    api.call(
-        "POST",
-        chart_test.CRDS,
-        {
-            "metadata": {"name": "storageprofiles.cdi.kubevirt.io"},
-            "spec": {
-                "group": "cdi.kubevirt.io",
-                "scope": "Cluster",
-                "names": {"kind": "StorageProfile", "plural": "storageprofiles"},
-                "versions": [{"name": "v1beta1", "served": True, "storage": True, "schema": schema}],
-            },
-        },
-    )
-    wait_until(lambda: "cdi.kubevirt.io/v1beta1" in api.kubectl("api-versions"), "discovery of the CRD", 120, 0.5)
-    api.call(
-        "POST", profiles, {"apiVersion": "cdi.kubevirt.io/v1beta1", "kind": "StorageProfile", "metadata": {"name": "oxbow"}, "spec": {}}
-    )
-    with installed():
-        chart_test.run_the_job(api)
-        spec = api.call("GET", f"{profiles}/oxbow")["spec"]
-        expect(spec["claimPropertySets"][0] == {"accessModes": ["ReadWriteMany"], "volumeMode": "Block"}, f"{spec}")
-        expect(
-            "storageprofiles/" not in helm("upgrade", "oxbow", CHART, *PLAIN, "--dry-run=server", api=api),
-            "a filled profile is overwritten",
-        )
-
-
 TESTS = (
     the_values_of_the_last_release_give_what_the_present_defaults_give,
     without_a_cluster_the_image_is_checked_before_a_sync,
@@ -489,7 +459,6 @@ TESTS = (
     with_pod_fail_over_turned_off_the_controller_can_still_remove_its_taint_and_change_no_other_node,
     master_keys_are_read_from_their_own_namespace_and_none_is_left_behind,
     an_upgrade_can_move_the_cluster_secret_and_cannot_change_it,
-    cdis_empty_storage_profile_is_filled_in_once,
 )
 
 if __name__ == "__main__":

@@ -255,7 +255,7 @@ def a_volume_is_modified_and_reports_its_health():
             ("INVALID_ARGUMENT", pairs(iops=5, colour="red")),
             ("INVALID_ARGUMENT", pairs(allow_degraded="true")),
             ("INVALID_ARGUMENT", pairs(iops=5, spread="rack")),
-            ("RESOURCE_EXHAUSTED", pairs(iops=5, replicas=4)),
+            ("INVALID_ARGUMENT", pairs(iops=5, replicas=4)),
         ):
             expect_code(it, wanted, it.controller, "ControllerModifyVolume", **one, mutable_parameters=parameters)
         expect(settings() == (1, 900, 10 * MIB), f"after refusals: {settings()}")

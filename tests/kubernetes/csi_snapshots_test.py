@@ -79,7 +79,9 @@ def a_group_is_taken_restored_and_deleted_after_its_volumes_and_each_call_may_co
                                    ("INVALID_ARGUMENT", "Get", {**whole, "snapshot_ids": whole["snapshot_ids"][:1] * 2}),
                                    ("INVALID_ARGUMENT", "Delete", {**whole, "snapshot_ids": whole["snapshot_ids"][:1]})):
             expect_refusal(code, group_call, it, verb, **fields)
-        expect_refusal("INVALID_ARGUMENT", it.controller, "DeleteSnapshot", snapshot_id=whole["snapshot_ids"][0])
+        theirs = nodes[0].api.call("POST", "/v1/snapshot-groups", {"name": "by-hand", "volumes": ids})
+        expect_refusal("INVALID_ARGUMENT", it.controller, "DeleteSnapshot", snapshot_id="{volume_id}@{id}".format(**theirs["snapshots"][0]))
+        nodes[0].api.call("DELETE", "/v1/snapshot-groups/by-hand")
 
         for node, volume_id in zip(nodes[1:], ids, strict=True):
             node.api.close_wait("volume", volume_id)

@@ -70,7 +70,7 @@ storageClass:
   reclaimPolicy: Delete
   # More parameters (docs/csi.md).
   parameters: {}
-  # If the cluster has KubeVirt's CDI, fills in the class's empty StorageProfile, so that virtual machines can migrate.
+  # If the cluster has KubeVirt's CDI, fills in the empty StorageProfile of each of Oxbow's classes, so that virtual machines can migrate.
   storageProfile: true
 
 encryption:
@@ -95,12 +95,12 @@ backups:
   #   - {name: nas, url: "file:///mnt/nas/oxbow"}
   # Also region, addressing, proxy and readOnly. A folder must be mounted on every host.
   targets: []
-  # With a target: a VolumeSnapshotClass whose snapshots are backups in it.
+  # With a target: a VolumeSnapshotClass and a VolumeGroupSnapshotClass whose snapshots are backups in it.
   snapshotClass:
     target: ""
     name: oxbow-backup
     deletionPolicy: Retain
-    # Labels it as the class that Velero uses.
+    # Labels them as the classes that Velero uses. Set it to false for Velero's data mover.
     velero: true
 #   - {name: nightly, action: backup, target: offsite, cron: "0 2 * * *", timeZone: Europe/Berlin, allVolumes: true, keep: {daily: 7, weekly: 4}}
 # Also selector, group, parallel, bytesPerSecond and paused. A schedule covers the volumes whose StorageClass names it in `schedules` too,

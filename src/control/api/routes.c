@@ -547,7 +547,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/snapshot-groups", groups_create, API_OPERATE, .creates = true, .body = {NAME, {"volumes", FIELD_REFS, true}, ID},
 	 .statuses = "200 201 404 409 507"},
 	{"GET",    "/v1/snapshot-groups/{group}", group_show, API_READ, .statuses = "200 404"},
-	{"DELETE", "/v1/snapshot-groups/{group}", group_delete_call, API_OPERATE, .statuses = "204 404 409"},
+	{"DELETE", "/v1/snapshot-groups/{group}", group_delete_call, API_OPERATE, .query = {{"keep_snapshots", FIELD_BOOL, false}}, .statuses = "204 404 409"},
 	{"POST",   "/v1/snapshot-group-orders", group_order_post, API_OPERATE, .is_report = true,
 	 .body = {{"step", FIELD_REF, true}, NAME, {"attempt", FIELD_UUID, true}, {"volume", FIELD_UUID, false}},
 	 .statuses = "204 403"},

@@ -4,6 +4,7 @@
 #include "base/wording.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
+#include "control/schedule/schedule_record.h"
 
 #include <stdio.h>
 
@@ -79,7 +80,7 @@ int group_show(struct call *c)
 
 int group_delete_call(struct call *c)
 {
-	return result_none(c, group_delete(c->api->groups, param(c, 0), &c->why));
+	return result_none(c, (arg_bool(c, "keep_snapshots") ? group_dissolve : group_delete)(c->api->groups, param(c, 0), &c->why));
 }
 
 /* ---- snapshots that are members ---- */
@@ -98,6 +99,7 @@ struct js *show_group_of(const struct node *n, const struct uuid *snapshot_id)
 	js_set_uuid(o, "id", &g->id);
 	js_set_text(o, "name", g->name);
 	js_set_text(o, "state", group_state_name(g->state));
+	js_set_bool(o, "is_scheduled", schedule_item_is_scheduled(&g->id, g->name));
 	return o;
 }
 
@@ -108,6 +110,8 @@ int group_member_refuse(struct call *c, const char *snapshot_ref)
 	if (!node_facts(c->api->node) || list_empty(&node_facts(c->api->node)->groups) ||
 	    node_snapshot_get(c->api->node, snapshot_ref, &s, &why) != 0)
 		return 0;
+	if (group_of(c->api->node, &s.info.id))
+		node_facts_catch_up(c->api->node); /* another node may just have dissolved it */
 	const struct fact_group *g = group_of(c->api->node, &s.info.id);
 	if (!g || g->state == GROUP_DELETING)
 		return 0;

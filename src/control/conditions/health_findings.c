@@ -535,5 +535,6 @@ void health_findings(struct findings *all, const struct js *health)
 	listed_add(all, js_get(health, "at_snapshot_cap"), "SnapshotCapReached");
 	listed_add(all, js_get(health, "failing_channels"), "ChannelFailing");
 	listed_add(all, js_get(health, "imports"), "ImportUnfinished");
+	listed_add(all, js_get(health, "leftovers"), "VolumeLeftOver");
 	protection_add(all, js_get(health, "protection"), js_length(nodes));
 }

@@ -258,6 +258,10 @@ const struct condition_row condition_table[] = {
 	 "{detail}",
 	 "The volume refuses clients until its import ends.",
 	 "Repeat the import, or delete the volume", ""},
+	{"VolumeLeftOver", SEVERITY_ADVICE, 0, "Conditions", "leftovers",
+	 "volume {name} {detail}",
+	 NOT_AFFECTED " The volume takes space.",
+	 "Once no snapshot or claim needs it, the operator moves it to the trash, if that is on. To see its snapshots", "oxbow snapshot list {name}"},
 
 	/* ---- backups. Whatever a failing target can bring about has that target as its cause ---- */
 	{"TargetUnreachable", SEVERITY_WARNING, 0, "OxbowBackupUnreadable", "target/{name}",

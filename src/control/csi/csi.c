@@ -99,6 +99,7 @@ void csi_cleanup_end(struct csi_call *c, struct csi_failure failure)
 {
 	if (!failure.code)
 		return;
+	c->has_leftovers |= c->code != CSI_OK;
 	const char *also = c->code ? csi_text(c, " (cleaning up failed too: %s)", c->message) : "";
 	c->code = CSI_OK;
 	csi_fail(c, failure.code, "%s%s", failure.message, also);
@@ -143,6 +144,7 @@ static const struct js *ask(struct csi_call *c, const char *method, const char *
 		*status = c->outside->ask(c->outside->ctx, method, target, body, &answer);
 	}
 	js_free(body);
+	c->has_changed |= *status / 100 == 2 && strcmp(method, "GET") != 0;
 	return js_keep(c, answer ? answer : js_object());
 }
 
@@ -544,5 +546,7 @@ void csi_call_run(struct csi_call *c, const struct csi_verb *verb, const void *i
 {
 	list_init(&c->memory);
 	c->code = CSI_OK;
+	c->has_changed = c->has_leftovers = false;
 	verb->run(c, in, out);
+	c->code = csi_code_for_caller(c, verb);
 }

@@ -8,12 +8,14 @@
  *     csi_backup.c       snapshots that are backups
  *     csi_claim.c        claims that restore themselves
  *     csi_group.c        group snapshots
+ *     csi_group_backup.c group snapshots that are backups
  *     csi_metadata.c     allocated and changed ranges of snapshots
  *     csi_freeze.c       file systems frozen around a snapshot
  *     csi_lease.c        which node may use a volume
  *     csi_list.c         lists, health and capacity
  *     csi_admit.c        a volume's list of allowed NVMe hosts
  *     csi_request.c      capabilities, sizes and parameters, checked
+ *     csi_codes.c        the code that makes each caller do the right thing
  *     csi_node.c         stage, publish, expand, statistics                  node: on the node where the pod is
  *     csi_host.c         a volume's device and mounts on this host
  *     csi_luks.c         LUKS containers, opened and closed
@@ -105,6 +107,8 @@ struct csi_call {
 	/* Sends one message of a streamed answer, ahead of the last. False: the caller is gone. NULL: they are dropped. */
 	bool (*send)(struct csi_call *c, const ProtobufCMessage *message);
 	struct list memory; /* initialised by csi_call_run */
+	bool has_changed;   /* the daemon has carried out a request other than GET */
+	bool has_leftovers; /* it has failed, and what it or an earlier call began may still be there */
 	enum csi_code code;
 	char message[800];
 };
@@ -195,6 +199,23 @@ struct uuid csi_id_of(const char *kind, const char *name);
 /* A name that the daemon takes: this one, or one made of the id. */
 const char *csi_name_of(struct csi_call *c, const char *name, const struct uuid *id);
 
+/* ---- csi_codes.c ---- */
+
+/* What a call that has ended answers. */
+enum csi_code csi_code_for_caller(const struct csi_call *c, const struct csi_verb *verb);
+
+/* ---- csi_group.c ---- */
+
+/* Did CreateVolumeGroupSnapshot make it? `group` is a group, or a snapshot's "group". */
+bool csi_group_is_ours(struct csi_call *c, const struct js *group);
+/* The daemon's group snapshot for this request, taken now unless it exists. NULL: the call has failed. */
+struct Csi__CreateVolumeGroupSnapshotRequest;
+const struct js *csi_group_take(struct csi_call *c, const struct Csi__CreateVolumeGroupSnapshotRequest *q);
+/* NULL: there is none, and the call has not failed; or it has. */
+const struct js *csi_group_find(struct csi_call *c, const char *group_id);
+/* With its snapshots, and the deleted volumes that only those have kept. NULL is harmless. */
+void csi_group_drop(struct csi_call *c, const struct js *group);
+
 /* ---- csi_lease.c ---- */
 
 /* This node; NULL: the call has failed. */
@@ -235,6 +256,8 @@ void csi_snapshot_drop(struct csi_call *c, const char *volume_id, const char *na
 struct Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapshot);
 /* How many of them outlive their volume: not the driver's own, nor those that Oxbow takes by itself. */
 size_t csi_snapshots_of_users(const struct js *snapshots);
+/* As DeleteSnapshot. */
+void csi_snapshot_delete(struct csi_call *c, const char *handle);
 /* Removes the volume if it is deleted and has no user's snapshot left. */
 void csi_deleted_collect(struct csi_call *c, const char *volume_id);
 

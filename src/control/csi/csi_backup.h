@@ -26,4 +26,14 @@ void csi_backup_delete(struct csi_call *c, const char *handle);
 /* As the daemon shows it, if it can be restored. NULL: the call has failed. */
 const struct js *csi_backup_source(struct csi_call *c, const char *handle);
 
+/* ---- csi_group_backup.c ---- */
+
+/* Begins the backups, and fails with CSI_ABORTED until all are complete. NULL: the call has failed. */
+Csi__VolumeGroupSnapshot *csi_group_backup_create(struct csi_call *c, const char *target,
+						  const Csi__CreateVolumeGroupSnapshotRequest *q);
+/* `count` is at least 1. NULL: the call has failed. */
+Csi__VolumeGroupSnapshot *csi_group_backup_get(struct csi_call *c, const char *group_id, char *const *handles, size_t count);
+/* Is that a handle that csi_group_backup_create gives for this group? `group_id` is in lower case. */
+bool csi_group_backup_has(struct csi_call *c, const char *group_id, const char *handle);
+
 #endif

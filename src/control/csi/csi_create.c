@@ -363,8 +363,10 @@ static const struct js *create(struct csi_call *c, struct creation *w)
 	bool is_restore = w->snapshot_id && csi_is_backup_handle(w->snapshot_id), is_pending = false;
 	if (!is_restore)
 		leftovers_remove(c, w);
-	if (c->code)
+	if (c->code) {
+		c->has_leftovers = c->code == CSI_INTERNAL; /* an earlier call's volume was not looked at, or not removed */
 		return NULL;
+	}
 	struct js *limits = csi_class_limits(&w->class);
 	if (!w->snapshot_id && !w->volume_id && w->class.replicas && !limits && !w->class.labels &&
 	    !w->class.schedules)
@@ -390,11 +392,7 @@ static const struct js *create(struct csi_call *c, struct creation *w)
 		c->code = CSI_ABORTED;
 	const struct csi_failure failure = csi_cleanup_begin(c);
 	leftovers_remove(c, w);
-	/* A final code would tell the provisioner that nothing is left, and it might not ask again. */
-	bool is_clean = !c->code;
 	csi_cleanup_end(c, failure);
-	if (!is_clean)
-		c->code = CSI_UNAVAILABLE;
 	return NULL;
 }
 
@@ -412,9 +410,7 @@ static const struct js *creation_finish(struct csi_call *c, const struct creatio
 	csi_class_policy(&w->class, body);
 	csi_class_encryption(&w->class, body);
 	volume = csi_ask(c, "POST", "/v1/volumes?cancel_if_stuck=true", body);
-	/* A final code, such as from a daemon before 0.3.0, would tell the provisioner that nothing is left. */
-	if (c->code)
-		c->code = CSI_UNAVAILABLE;
+	c->has_leftovers = !volume;
 	return volume;
 }
 

@@ -1,6 +1,5 @@
 /* csi_group.c: the GroupController service, on the daemon's group snapshots. A group's id follows from its name, so a repeat finds it. */
-#include "control/csi/csi.h"
-#include "control/csi/csi.pb-c.h"
+#include "control/csi/csi_backup.h"
 
 #include <strings.h>
 
@@ -11,11 +10,31 @@ static const char *member_id(struct csi_call *c, const struct js *member)
 	return csi_text(c, "%s@%s", csi_field(member, "volume_id"), csi_field(member, "id"));
 }
 
-/* NULL: there is none, and the call has not failed; or it has. */
-static const struct js *group_find(struct csi_call *c, const char *group_id)
+const struct js *csi_group_find(struct csi_call *c, const char *group_id)
 {
 	const char *id = csi_uuid_canonical(c, group_id);
 	return id ? csi_find(c, csi_text(c, "/v1/snapshot-groups/%s", id)) : NULL;
+}
+
+/* A group's snapshots have its name, which csi_name_of has made of the request's. */
+static bool is_name_of(struct csi_call *c, const char *name, const char *group_id)
+{
+	const struct uuid id = csi_id_of("group", name);
+	return strcmp(csi_uuid_text(c, &id), group_id) == 0 || strcmp(name, csi_text(c, "csi-%s", group_id)) == 0;
+}
+
+bool csi_group_is_ours(struct csi_call *c, const struct js *group)
+{
+	return js_is_object(group) && is_name_of(c, csi_field(group, "name"), csi_field(group, "id"));
+}
+
+void csi_group_drop(struct csi_call *c, const struct js *group)
+{
+	const struct js *members = js_get(group, "snapshots");
+	if (group)
+		csi_ask(c, "DELETE", csi_text(c, "/v1/snapshot-groups/%s", csi_field(group, "id")), NULL);
+	for (size_t i = 0; i < js_length(members); i++)
+		csi_deleted_collect(c, csi_field(js_at(members, i), "volume_id"));
 }
 
 static bool is_ready(const struct js *group)
@@ -67,26 +86,11 @@ static Csi__VolumeGroupSnapshot *group_describe(struct csi_call *c, const struct
 	return out;
 }
 
-CSI_VERB(create_group_snapshot)
+const struct js *csi_group_take(struct csi_call *c, const Csi__CreateVolumeGroupSnapshotRequest *q)
 {
-	const Csi__CreateVolumeGroupSnapshotRequest *q = in;
-	Csi__CreateVolumeGroupSnapshotResponse *r = out;
 	const size_t count = q->n_source_volume_ids;
-	if (!csi_name_check(c, q->name))
-		return;
-	if (count < 1 || count > VOLUMES_MAX)
-		csi_fail(c, CSI_INVALID, "a group snapshot takes 1 to %u source volumes; got %zu",
-			 VOLUMES_MAX, count);
-	for (size_t i = 0; i < q->n_parameters; i++)
-		if (!csi_has_prefix(q->parameters[i]->key, "csi.storage.k8s.io/"))
-			csi_fail(c, CSI_INVALID,
-				 "unknown parameter \"%s\": group snapshots take no parameters",
-				 q->parameters[i]->key);
-	if (c->code)
-		return;
-
 	const struct uuid id = csi_id_of("group", q->name);
-	const struct js *group = group_find(c, csi_uuid_text(c, &id));
+	const struct js *group = csi_group_find(c, csi_uuid_text(c, &id));
 	const char **volumes = csi_memory(c, count * sizeof(*volumes));
 	/* A repeat freezes nothing, and succeeds although a source volume was deleted since. */
 	bool is_repeat = is_ready(group);
@@ -105,7 +109,33 @@ CSI_VERB(create_group_snapshot)
 	const char *freeze = is_repeat ? NULL : csi_freeze(c, volumes, count);
 	group = csi_ask(c, "POST", "/v1/snapshot-groups", body);
 	csi_thaw(c, freeze);
+	return group;
+}
+
+CSI_VERB(create_group_snapshot)
+{
+	const Csi__CreateVolumeGroupSnapshotRequest *q = in;
+	Csi__CreateVolumeGroupSnapshotResponse *r = out;
+	if (!csi_name_check(c, q->name))
+		return;
+	if (q->n_source_volume_ids < 1 || q->n_source_volume_ids > VOLUMES_MAX)
+		csi_fail(c, CSI_INVALID, "a group snapshot takes 1 to %u source volumes; got %zu",
+			 VOLUMES_MAX, q->n_source_volume_ids);
+	const char *target = csi_backup_target(c, q->parameters, q->n_parameters);
+	if (c->code)
+		return;
+	if (target) {
+		r->group_snapshot = csi_group_backup_create(c, target, q);
+		return;
+	}
+	const struct js *group = csi_group_take(c, q);
 	r->group_snapshot = group_describe(c, group);
+	c->has_leftovers = group && c->code == CSI_INTERNAL;
+}
+
+static bool is_of_backups(char *const *ids, size_t count)
+{
+	return count && count <= VOLUMES_MAX && csi_is_backup_handle(ids[0]);
 }
 
 CSI_VERB(get_group_snapshot)
@@ -114,7 +144,11 @@ CSI_VERB(get_group_snapshot)
 	Csi__GetVolumeGroupSnapshotResponse *r = out;
 	if (!*q->group_snapshot_id)
 		csi_fail(c, CSI_INVALID, "a group snapshot id is required");
-	const struct js *group = group_find(c, q->group_snapshot_id);
+	if (is_of_backups(q->snapshot_ids, q->n_snapshot_ids)) {
+		r->group_snapshot = csi_group_backup_get(c, q->group_snapshot_id, q->snapshot_ids, q->n_snapshot_ids);
+		return;
+	}
+	const struct js *group = csi_group_find(c, q->group_snapshot_id);
 	if (!is_ready(group))
 		csi_fail(c, CSI_NOT_FOUND, "group snapshot %s does not exist", q->group_snapshot_id);
 	if (members_check(c, group, q->snapshot_ids, q->n_snapshot_ids))
@@ -127,16 +161,23 @@ CSI_VERB(delete_group_snapshot)
 	(void)out;
 	if (!*q->group_snapshot_id)
 		csi_fail(c, CSI_INVALID, "a group snapshot id is required");
-	const struct js *group = group_find(c, q->group_snapshot_id), *members = js_get(group, "snapshots");
-	if (group && members_check(c, group, q->snapshot_ids, q->n_snapshot_ids))
-		csi_ask(c, "DELETE", csi_text(c, "/v1/snapshot-groups/%s", csi_field(group, "id")), NULL);
-	for (size_t i = 0; i < js_length(members); i++)
-		csi_deleted_collect(c, csi_field(js_at(members, i), "volume_id"));
-	/* An earlier call may have been killed between the group and its deleted volumes. */
-	for (size_t i = 0; !group && i < q->n_snapshot_ids && i < VOLUMES_MAX; i++) {
-		const char *volume =
-			csi_uuid_canonical(c, csi_text(c, "%.*s", UUID_TEXT_LEN, q->snapshot_ids[i]));
-		if (volume)
+	const struct js *group = csi_group_find(c, q->group_snapshot_id);
+	const char *id = csi_uuid_canonical(c, q->group_snapshot_id), *volume, *own_id;
+	if (group && !is_of_backups(q->snapshot_ids, q->n_snapshot_ids)) {
+		if (members_check(c, group, q->snapshot_ids, q->n_snapshot_ids))
+			csi_group_drop(c, group);
+		return;
+	}
+	/* Its members are backups, or have become single snapshots; or an earlier call was killed between the group and its deleted volumes. */
+	for (size_t i = 0; id && i < q->n_snapshot_ids && i < VOLUMES_MAX; i++) {
+		const char *member = q->snapshot_ids[i];
+		if (csi_is_backup_handle(member) ? csi_group_backup_has(c, id, member)
+						 : is_name_of(c, csi_field(csi_snapshot_find(c, member), "name"), id))
+			csi_snapshot_delete(c, member);
+		else if (csi_is_backup_handle(member))
+			csi_fail(c, CSI_INVALID, "backup %s is not of group snapshot %s", member, id);
+		else if (csi_snapshot_id_split(c, member, &volume, &own_id))
 			csi_deleted_collect(c, volume);
 	}
+	csi_group_drop(c, group);
 }

@@ -93,6 +93,19 @@ static void volume_count_check(struct csi_call *c, const char *node)
 			 node, count);
 }
 
+/* The daemon advises 'oxbow lease revoke'. But while the holder has a VolumeAttachment, the attacher publishes to it again within a minute. */
+static void assigned_hint_replace(struct csi_call *c, const struct js *volume)
+{
+	const struct js *holder = js_at(js_get(js_get(volume, "lease"), "holders"), 0);
+	if (c->code != CSI_PRECONDITION || !js_true(js_get(holder, "is_assigned")))
+		return;
+	c->code = CSI_OK;
+	csi_fail(c, CSI_PRECONDITION,
+		 "volume %s is in use elsewhere: it is attached to node %s; delete its pod there, and then its "
+		 "VolumeAttachment if that stays",
+		 csi_field(volume, "id"), csi_field(holder, "node"));
+}
+
 CSI_VERB(controller_publish)
 {
 	const Csi__ControllerPublishVolumeRequest *q = in;
@@ -133,6 +146,7 @@ CSI_VERB(controller_publish)
 	if (q->readonly)
 		js_set_bool(body, "read_only", true);
 	lease_take(c, q->volume_id, q->node_id, is_shared, body);
+	assigned_hint_replace(c, volume);
 }
 
 /* The node is cut off even if it still has the volume mounted: Kubernetes asks for this when it has given the node up. */

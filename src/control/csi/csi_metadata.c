@@ -4,8 +4,7 @@
  * The daemon's extents are fetched a page at a time and sent on, so memory does not grow with the volume. The driver keeps no state between calls:
  * a caller resumes with an offset.
  */
-#include "control/csi/csi.h"
-#include "control/csi/csi.pb-c.h"
+#include "control/csi/csi_backup.h"
 
 #define BLOCK_BYTES  4096u /* the unit in which the store tracks changes */
 #define PAGE_EXTENTS 4096u
@@ -23,9 +22,14 @@ static const struct js *snapshot_get(struct csi_call *c, const char *id, const c
 {
 	if (!*id)
 		csi_fail(c, CSI_INVALID, "a %s id is required", role);
+	if (csi_is_backup_handle(id))
+		csi_fail(c, CSI_PRECONDITION,
+			 "%s %s is a backup, and changed blocks are known only between snapshots in the pools: use a "
+			 "VolumeSnapshotClass without the parameter target", role, id);
 	const struct js *snapshot = csi_snapshot_reach(c, id);
 	if (!snapshot)
-		csi_fail(c, CSI_NOT_FOUND, "%s %s does not exist", role, id);
+		csi_fail(c, CSI_NOT_FOUND, "%s %s does not exist%s", role, id,
+			 csi_has_prefix(role, "base") ? ": keep each snapshot until the next backup has read its changes" : "");
 	return snapshot;
 }
 
@@ -47,6 +51,25 @@ static void range_add(struct csi_call *c, struct listing *l, uint64_t begin_byte
 	Csi__BlockMetadata *range = m->block_metadata[m->n_block_metadata++];
 	range->byte_offset = (int64_t)begin_bytes;
 	range->size_bytes = (int64_t)(end_bytes - begin_bytes);
+}
+
+/* A backup's page has only the ranges with data. */
+static uint64_t backup_page_list(struct csi_call *c, struct listing *l, uint64_t at_bytes)
+{
+	const struct js *page = csi_ask(c, "GET", csi_text(c, "%slimit=1000&offset_bytes=%llu", l->target, (unsigned long long)at_bytes), NULL);
+	const struct js *extents = js_get(page, "extents");
+	const uint64_t next_bytes = js_is_null(js_get(page, "next_offset_bytes")) ? l->size_bytes : csi_number(page, "next_offset_bytes");
+	bool is_sound = js_is_array(extents) && next_bytes > at_bytes && next_bytes <= l->size_bytes;
+	for (size_t i = 0; is_sound && !c->code && i < js_length(extents); i++) {
+		const uint64_t begin_bytes = csi_number(js_at(extents, i), "offset_bytes"), len_bytes = csi_number(js_at(extents, i), "length_bytes");
+		is_sound = begin_bytes >= at_bytes && begin_bytes < next_bytes && len_bytes && len_bytes <= next_bytes - begin_bytes;
+		at_bytes = begin_bytes + len_bytes;
+		if (is_sound)
+			range_add(c, l, begin_bytes, at_bytes);
+	}
+	if (!is_sound)
+		csi_fail(c, CSI_INTERNAL, "oxbowd returned malformed extents of the backup");
+	return next_bytes;
 }
 
 /* Returns where the next page begins. */
@@ -76,7 +99,7 @@ static uint64_t page_list(struct csi_call *c, struct listing *l, uint64_t at_byt
 	return at_bytes;
 }
 
-/* `base` is NULL for the allocated ranges. The last message is left in `out`, and may have no ranges. */
+/* `base` is NULL for the allocated ranges, and then `snapshot` may be a backup. The last message is left in `out`, and may have no ranges. */
 static void ranges_list(struct csi_call *c, const struct js *snapshot, const struct js *base,
 			int64_t start_bytes, int32_t max_results, Csi__GetMetadataResponse *out)
 {
@@ -93,7 +116,10 @@ static void ranges_list(struct csi_call *c, const struct js *snapshot, const str
 			 (unsigned long long)l.size_bytes);
 	if (c->code)
 		return;
-	l.target = csi_text(c, "/v1/volumes/%s@%s/extents?%s", csi_field(snapshot, "volume_id"),
+	const bool is_backup = *csi_field(snapshot, "target");
+	l.target = is_backup ? csi_text(c, "/v1/backups/%s@%s/extents?target=%s&created=%s&", csi_field(snapshot, "volume_id"), csi_field(snapshot, "id"),
+				csi_escape(c, csi_field(snapshot, "target")), csi_escape(c, csi_field(snapshot, "created")))
+			: csi_text(c, "/v1/volumes/%s@%s/extents?%s", csi_field(snapshot, "volume_id"),
 			    csi_field(snapshot, "id"),
 			    base ? csi_text(c, "since=%s&", csi_field(base, "id")) : "");
 	out->block_metadata_type = CSI__GET_METADATA_RESPONSE__TYPE__VARIABLE_LENGTH;
@@ -105,7 +131,7 @@ static void ranges_list(struct csi_call *c, const struct js *snapshot, const str
 	uint64_t at_bytes = (uint64_t)start_bytes / BLOCK_BYTES * BLOCK_BYTES;
 	while (!c->code && at_bytes < l.size_bytes) {
 		const struct list *mark = csi_memory_mark(c);
-		at_bytes = page_list(c, &l, at_bytes);
+		at_bytes = is_backup ? backup_page_list(c, &l, at_bytes) : page_list(c, &l, at_bytes);
 		csi_memory_release(c, mark);
 	}
 }
@@ -113,7 +139,8 @@ static void ranges_list(struct csi_call *c, const struct js *snapshot, const str
 CSI_VERB(metadata_allocated)
 {
 	const Csi__GetMetadataAllocatedRequest *q = in;
-	ranges_list(c, snapshot_get(c, q->snapshot_id, "snapshot"), NULL, q->starting_offset, q->max_results,
+	const struct js *snapshot = csi_is_backup_handle(q->snapshot_id) ? csi_backup_source(c, q->snapshot_id) : snapshot_get(c, q->snapshot_id, "snapshot");
+	ranges_list(c, snapshot, NULL, q->starting_offset, q->max_results,
 		    out);
 }
 

@@ -7,7 +7,6 @@
 #include <stdio.h>
 
 #define SIZE_DEFAULT_BYTES (1 * GiB)
-#define SIZE_UNIT_BYTES	   4096u
 #define BURST_DEFAULT_MS   1000u
 
 /* ---- capabilities ---- */
@@ -123,8 +122,8 @@ uint64_t csi_size_choose(struct csi_call *c, const Csi__CapacityRange *range, ui
 	uint64_t limit = range && range->limit_bytes ? (uint64_t)range->limit_bytes : CSI_SIZE_MAX_BYTES;
 	limit = u64_min(limit, CSI_SIZE_MAX_BYTES);
 	if (!required && !least_bytes)
-		required = u64_max(u64_min(limit, SIZE_DEFAULT_BYTES) / SIZE_UNIT_BYTES, 1) * SIZE_UNIT_BYTES;
-	uint64_t size_bytes = u64_align_up(u64_max(required, least_bytes), SIZE_UNIT_BYTES);
+		required = u64_max(u64_min(limit, SIZE_DEFAULT_BYTES) / CSI_SIZE_UNIT_BYTES, 1) * CSI_SIZE_UNIT_BYTES;
+	uint64_t size_bytes = u64_align_up(u64_max(required, least_bytes), CSI_SIZE_UNIT_BYTES);
 	if (size_bytes <= limit)
 		return size_bytes;
 	csi_fail(c, CSI_OUT_OF_RANGE, "the volume needs %llu bytes, but the limit is %llu",

@@ -22,6 +22,7 @@ const char *csi_pair_find(Csi__Pair *const *pairs, size_t count, const char *key
 Csi__Pair **csi_pair_list(struct csi_call *c, const char *key, const char *value);
 
 /* A node's only topology segment, whose value is its name. */
+#define CSI_SIZE_UNIT_BYTES 4096u
 #define CSI_TOPOLOGY_KEY "topology." CSI_DRIVER_NAME "/node"
 /* The node that a topology (which may be NULL) names, or NULL. */
 const char *csi_topology_node(const Csi__Topology *topology);

@@ -23,13 +23,20 @@ const struct js *csi_snapshots(struct csi_call *c, const char *volume_id)
 	return js_get(answer, "snapshots");
 }
 
-/* One that a backup reads or is kept for the next one, "backup-TARGET-" and the start of its id; or the marker of a restore. */
-static bool is_of_daemon(const struct js *snapshot)
+/* A job names its snapshot with a prefix that ends in '-', and ends the name with the start of the snapshot's id. */
+static bool is_of_job(const struct js *snapshot, const char *prefix)
 {
 	const char *name = csi_field(snapshot, "name"), *last = strrchr(name, '-');
-	return csi_has_prefix(name, "oxbow.incomplete.") ||
-	       (csi_has_prefix(name, "backup-") && strlen(last + 1) == 8 &&
-		csi_has_prefix(csi_field(snapshot, "id"), last + 1));
+	return csi_has_prefix(name, prefix) && strlen(last + 1) == 8 &&
+	       csi_has_prefix(csi_field(snapshot, "id"), last + 1);
+}
+
+/* One that a backup or an export reads, or that is kept for the next backup; or a marker. */
+static bool is_of_daemon(const struct js *snapshot)
+{
+	const char *name = csi_field(snapshot, "name");
+	return csi_has_prefix(name, "oxbow.incomplete.") || strcmp(name, "oxbow.before-revert") == 0 ||
+	       is_of_job(snapshot, "backup-") || is_of_job(snapshot, "export-");
 }
 
 bool csi_snapshot_is_of_user(const struct js *snapshot)
@@ -43,9 +50,11 @@ bool csi_snapshot_is_of_user(const struct js *snapshot)
 size_t csi_snapshots_of_users(const struct js *snapshots)
 {
 	size_t count = 0;
-	for (size_t i = 0; i < js_length(snapshots); i++)
-		count += csi_snapshot_is_of_user(js_at(snapshots, i)) &&
-			 !*csi_field(js_at(snapshots, i), "schedule");
+	for (size_t i = 0; i < js_length(snapshots); i++) {
+		const struct js *s = js_at(snapshots, i);
+		count += csi_snapshot_is_of_user(s) && !is_of_job(s, "before-restore-") &&
+			 !*csi_field(s, "schedule") && !js_true(js_get(js_get(s, "group"), "is_scheduled"));
+	}
 	return count;
 }
 
@@ -140,6 +149,13 @@ static const struct js *snapshot_create(struct csi_call *c, const char *volume_i
 	return snapshot;
 }
 
+/* The provisioner refuses a claim that asks for less than this. A claim of "10M" was rounded up to whole blocks, and its like will be again. */
+static uint64_t restore_size(uint64_t size_bytes)
+{
+	const uint64_t rounding_bytes = size_bytes % 1000000;
+	return size_bytes > rounding_bytes && rounding_bytes < CSI_SIZE_UNIT_BYTES && size_bytes % CSI_SIZE_UNIT_BYTES == 0 ? size_bytes - rounding_bytes : size_bytes;
+}
+
 Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapshot)
 {
 	Csi__Snapshot *out = CSI_NEW(c, snapshot);
@@ -147,9 +163,11 @@ Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapsh
 	js_time(js_get(snapshot, "created"), &wall_ns);
 	out->source_volume_id = csi_text(c, "%s", csi_field(snapshot, "volume_id"));
 	out->snapshot_id = csi_text(c, "%s@%s", out->source_volume_id, csi_field(snapshot, "id"));
-	out->size_bytes = (int64_t)csi_number(snapshot, "size_bytes");
+	out->size_bytes = (int64_t)restore_size(csi_number(snapshot, "size_bytes"));
 	out->ready_to_use = strcmp(csi_field(js_get(snapshot, "group"), "state"), "creating") != 0;
-	out->group_snapshot_id = csi_text(c, "%s", csi_field(js_get(snapshot, "group"), "id"));
+	/* The snapshotter never deletes a snapshot that names a group, and Velero expires a group's snapshots one by one. */
+	if (!csi_group_is_ours(c, js_get(snapshot, "group")))
+		out->group_snapshot_id = csi_text(c, "%s", csi_field(js_get(snapshot, "group"), "id"));
 	out->creation_time = CSI_NEW(c, moment);
 	out->creation_time->seconds = (int64_t)(wall_ns / NS_PER_S);
 	out->creation_time->nanos = (int32_t)(wall_ns % NS_PER_S);
@@ -174,18 +192,12 @@ CSI_VERB(create_snapshot)
 	r->snapshot->source_volume_id = q->source_volume_id;
 }
 
-CSI_VERB(delete_snapshot)
+void csi_snapshot_delete(struct csi_call *c, const char *handle)
 {
-	const Csi__DeleteSnapshotRequest *q = in;
 	const char *volume_id, *snapshot_id;
-	(void)out;
-	if (!*q->snapshot_id) {
-		csi_fail(c, CSI_INVALID, "a snapshot id is required");
-		return;
-	}
-	if (csi_is_backup_handle(q->snapshot_id))
-		csi_backup_delete(c, q->snapshot_id);
-	if (!csi_snapshot_id_split(c, q->snapshot_id, &volume_id, &snapshot_id))
+	if (csi_is_backup_handle(handle))
+		csi_backup_delete(c, handle);
+	if (!csi_snapshot_id_split(c, handle, &volume_id, &snapshot_id))
 		return;
 	/* The snapshot went with its nodes. */
 	const struct js *lost = csi_lost_take_over(c, volume_id);
@@ -196,7 +208,9 @@ CSI_VERB(delete_snapshot)
 	const struct js *snapshots = csi_snapshots(c, volume_id);
 	const struct js *snapshot = csi_element(snapshots, "id", snapshot_id);
 	const struct js *group = js_get(snapshot, "group");
-	if (js_is_object(group) && strcmp(csi_field(group, "state"), "deleting") != 0)
+	if (csi_group_is_ours(c, group))
+		csi_ask(c, "DELETE", csi_text(c, "/v1/snapshot-groups/%s?keep_snapshots=true", csi_field(group, "id")), NULL);
+	else if (js_is_object(group) && strcmp(csi_field(group, "state"), "deleting") != 0)
 		csi_fail(c, CSI_INVALID,
 			 "the snapshot is part of group snapshot %s: use DeleteVolumeGroupSnapshot",
 			 csi_field(group, "id"));
@@ -204,4 +218,14 @@ CSI_VERB(delete_snapshot)
 		csi_snapshot_drop(c, volume_id, csi_field(snapshot, "name"));
 	/* Also when the snapshot was gone already: an earlier call may have been killed between the two. */
 	csi_deleted_collect(c, volume_id);
+}
+
+CSI_VERB(delete_snapshot)
+{
+	const Csi__DeleteSnapshotRequest *q = in;
+	(void)out;
+	if (*q->snapshot_id)
+		csi_snapshot_delete(c, q->snapshot_id);
+	else
+		csi_fail(c, CSI_INVALID, "a snapshot id is required");
 }

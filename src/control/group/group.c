@@ -271,7 +271,7 @@ int group_create(struct groups *gs, const struct group_spec *spec, struct group_
 
 /* ---- deleting ---- */
 
-int group_delete(struct groups *gs, const char *ref, struct node_why *why)
+static int group_end(struct groups *gs, const char *ref, bool keeps_snapshots, struct node_why *why)
 {
 	struct fact_group g;
 	struct claim claim;
@@ -288,6 +288,8 @@ int group_delete(struct groups *gs, const char *ref, struct node_why *why)
 		err = group_read(gs->node, claim.name, &g, why);
 		if (err == OXE_NOENT || (!err && !uuid_equal(&g.id, &id)))
 			err = 0;
+		else if (!err && keeps_snapshots && g.state == GROUP_READY)
+			err = record_delete(gs->node, &g, why);
 		else if (!err)
 			err = remove_group(gs, &g, why);
 	}
@@ -300,6 +302,16 @@ int group_delete(struct groups *gs, const char *ref, struct node_why *why)
 	}
 	claim_end(&claim);
 	return err;
+}
+
+int group_delete(struct groups *gs, const char *ref, struct node_why *why)
+{
+	return group_end(gs, ref, false, why);
+}
+
+int group_dissolve(struct groups *gs, const char *ref, struct node_why *why)
+{
+	return group_end(gs, ref, true, why);
 }
 
 /* ---- the cleanup ---- */

@@ -15,7 +15,7 @@
  *                    |                     ^
  *                    +---- any failure ----+
  *
- * Each arrow is one compare-and-swap. In `deleting`, every member's snapshot is discarded by the node that serves the volume now. A record that
+ * Each arrow is one compare-and-swap, and so is dissolving a ready group. In `deleting`, every member's snapshot is discarded by the node that serves the volume now. A record that
  * is not ready, and that its coordinator is not working on, is cleaned up in the background: by that node, or by any other once it is dead.
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
@@ -75,6 +75,8 @@ OX_CHECKED int group_create(struct groups *gs, const struct group_spec *spec, st
 OX_CHECKED int group_get(struct groups *gs, const char *ref, struct fact_group *out, struct node_why *why);
 /* With its snapshots. An id that names none counts as deleted. After OXE_NOTREADY a deletion that has begun is finished in the background. */
 OX_CHECKED int group_delete(struct groups *gs, const char *ref, struct node_why *why);
+/* Ends the group, and its members become single snapshots. One that is not ready is deleted as above. */
+OX_CHECKED int group_dissolve(struct groups *gs, const char *ref, struct node_why *why);
 
 OX_CHECKED int group_order_run(struct groups *gs, const struct group_order *order, struct node_why *why);
 

@@ -44,6 +44,9 @@
 - {apiGroups: [snapshot.storage.k8s.io], resources: [volumesnapshotcontents], verbs: [get, list]}
 # The operator.
 - {apiGroups: [oxbow.storage], resources: [oxbowvolumes, oxbowreplicas, oxbownodes, oxbowpools], verbs: [list, watch, create, update, delete]}
+{{- if dig "storageProfile" true .Values.storageClass }}
+- {apiGroups: [cdi.kubevirt.io], resources: [storageprofiles], verbs: [list, patch]}
+{{- end }}
 {{- if ne (include "oxbow.onOff" .Values.podFailOver) "off" }}
 # It taints a dead node, deletes its pods, and detaches the volumes of a deleted one.
 - {apiGroups: [storage.k8s.io], resources: [volumeattachments], verbs: [delete]}

@@ -1,4 +1,4 @@
-{{- /* The snapshot classes, the SnapshotMetadata service, and KubeVirt's StorageProfile. */}}
+{{- /* The snapshot classes and the SnapshotMetadata service. */}}
 {{- $snapshots := .Values.snapshots }}
 {{- $objects := dict }}
 {{- $class := dict "driver" "csi.oxbow.storage" "deletionPolicy" $snapshots.deletionPolicy }}
@@ -14,8 +14,25 @@
   {{- end }}
 {{- end }}
 {{- if include "oxbow.hasGroupSnapshots" . }}
+  {{- $api := "groupsnapshot.storage.k8s.io/v1" }}
+  {{- $backup := .Values.backups.snapshotClass }}
+  {{- /* Velero needs exactly one group class with its label, and has no default. It gets the one that matches its class of single snapshots. */}}
+  {{- $label := "velero.io/csi-volumegroupsnapshot-class" }}
+  {{- $velero := ternary $backup.name $snapshots.className (not (empty (and $backup.target $backup.velero))) }}
+  {{- if .Capabilities.APIVersions.Has $api }}
+    {{- range (lookup $api "VolumeGroupSnapshotClass" "" "").items }}
+      {{- if and (eq .driver "csi.oxbow.storage") (eq (dig "metadata" "labels" $label "" .) "true") (not (has .metadata.name (list $backup.name $snapshots.className))) }}
+        {{- $velero = "" }}
+      {{- end }}
+    {{- end }}
+  {{- end }}
   {{- $metadata := dict "name" $snapshots.className "annotations" (dict "groupsnapshot.storage.kubernetes.io/is-default-class" "true") }}
-  {{- $_ := set $objects "volumegroupsnapshotclasses" (merge (dict "apiVersion" "groupsnapshot.storage.k8s.io/v1" "kind" "VolumeGroupSnapshotClass" "metadata" $metadata) $class) }}
+  {{- if eq $velero $snapshots.className }}{{ $_ := set $metadata "labels" (dict $label "true") }}{{ end }}
+  {{- $_ := set $objects "volumegroupsnapshotclasses" (merge (dict "apiVersion" $api "kind" "VolumeGroupSnapshotClass" "metadata" $metadata) $class) }}
+  {{- if $backup.target }}
+    {{- $metadata := dict "name" $backup.name "labels" (ternary (dict $label "true") dict (eq $velero $backup.name)) }}
+    {{- $_ := set $objects "volumegroupsnapshotclasses/backup" (dict "apiVersion" $api "kind" "VolumeGroupSnapshotClass" "metadata" $metadata "driver" "csi.oxbow.storage" "deletionPolicy" $backup.deletionPolicy "parameters" (dict "target" $backup.target)) }}
+  {{- end }}
 {{- end }}
 
 {{- if $snapshots.metadata }}
@@ -59,28 +76,11 @@ does not have yet. It marks them as Helm's, and the next upgrade takes them over
 {{- end }}
 {{- end }}
 
-{{- /* CDI creates an empty profile for each StorageClass, so Helm cannot own it. The Job fills it in, unless somebody has. */}}
-{{- $storageClass := .Values.storageClass }}
-{{- if and $storageClass.create (dig "storageProfile" true $storageClass) (.Capabilities.APIVersions.Has "cdi.kubevirt.io/v1beta1") }}
-  {{- $found := dig "spec" dict (lookup "cdi.kubevirt.io/v1beta1" "StorageProfile" "" $storageClass.name) }}
-  {{- if not $found.claimPropertySets }}
-    {{- /* CDI takes the first that fits. Live migration needs ReadWriteMany, and a block device needs no NFS server. */}}
-    {{- $sets := list }}
-    {{- range list "Block ReadWriteMany" "Block ReadWriteOnce" "Filesystem ReadWriteOnce" "Filesystem ReadWriteMany" }}
-      {{- $sets = append $sets (dict "volumeMode" (splitList " " . | first) "accessModes" (splitList " " . | rest)) }}
-    {{- end }}
-    {{- $spec := dict "claimPropertySets" $sets "cloneStrategy" ($found.cloneStrategy | default "csi-clone") }}
-    {{- $profile := dict "apiVersion" "cdi.kubevirt.io/v1beta1" "kind" "StorageProfile" "metadata" (dict "name" $storageClass.name) "spec" $spec }}
-    {{- $arguments = concat $arguments (list (printf "/apis/cdi.kubevirt.io/v1beta1/storageprofiles/%s" $storageClass.name) (toJson $profile)) }}
-  {{- end }}
-{{- end }}
-
 {{- define "oxbow.rules.classes" -}}
 - apiGroups: [snapshot.storage.k8s.io, groupsnapshot.storage.k8s.io, cbt.storage.k8s.io]
   resources: [volumesnapshotclasses, volumegroupsnapshotclasses, snapshotmetadataservices]
   resourceNames: [{{ quote .Values.snapshots.className }}, {{ quote .Values.backups.snapshotClass.name }}, csi.oxbow.storage]
   verbs: [create, patch]
-- {apiGroups: [cdi.kubevirt.io], resources: [storageprofiles], resourceNames: [{{ quote .Values.storageClass.name }}], verbs: [create, patch]}
 {{- end }}
 
 {{- if $arguments }}

@@ -7,6 +7,7 @@
 #include "control/api/routes_caps.h"
 #include "control/api/routes_schedules.h"
 #include "control/backup/backup_protection.h"
+#include "control/csi_names.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
@@ -21,7 +22,7 @@ struct census {
 	uint64_t counts[HEALTH_COUNT], problem_count, own_problems[HEALTH_COUNT];
 	struct js *problems[HEALTH_COUNT], *causes;
 	struct backup_problems backups;
-	struct js *imports;
+	struct js *imports, *leftovers;
 	uint64_t import_count, healthy_import_count;
 	const struct api *api;
 	uint64_t with_one_replica, without_minimum, without_backup;
@@ -86,6 +87,20 @@ static void import_add(struct census *census, const struct volume_report *volume
 	js_set_text(o, "hint", restore->hint);
 	js_push(census->imports, o);
 	free(message);
+}
+
+/* No claim shows these. One that is being restored has its job to show for it. */
+static void leftover_add(struct census *census, const struct volume_report *volume)
+{
+	const bool is_deleted = strncmp(volume->name, CSI_DELETED, strlen(CSI_DELETED)) == 0;
+	const bool is_unfinished = strncmp(volume->name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) == 0;
+	if ((!is_deleted && (!is_unfinished || volume_as_served(census->s, volume)->restore)) ||
+	    js_length(census->leftovers) >= PROBLEMS_MAX)
+		return;
+	struct js *o = js_object();
+	js_set_text(o, "name", volume->name);
+	js_set_text(o, "message", is_deleted ? "is what remains of a deleted claim" : "was made for a claim that has not taken it");
+	js_push(census->leftovers, o);
 }
 
 static bool example_add(struct census *census, const char *key, const struct volume_report *volume,
@@ -164,6 +179,7 @@ static void census_add(void *ctx, const struct volume_report *volume)
 		census_entry_add(census->entries_to, &volume->id, verdict.health);
 	backup_problems_add_volume(&census->backups, census->s, volume);
 	import_add(census, volume, verdict.health);
+	leftover_add(census, volume);
 	protection_add(census, volume);
 	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
 		return;
@@ -229,6 +245,7 @@ struct js *census_of(const struct survey *s, struct census_cache *entries_to)
 				.entries_to = entries_to,
 				.backups.list = js_array(),
 				.imports = js_array(),
+				.leftovers = js_array(),
 				.examples = js_object(),
 				.causes = js_array()};
 	for (int h = 0; h < HEALTH_COUNT; h++)
@@ -269,6 +286,7 @@ struct js *census_of(const struct survey *s, struct census_cache *entries_to)
 	js_set_u64(o, "import_count", census.import_count);
 	js_set_u64(o, "healthy_import_count", census.healthy_import_count);
 	js_set(o, "imports", census.imports);
+	js_set(o, "leftovers", census.leftovers);
 	if (node_facts(api->node))
 		js_set(o, "protection", show_protection(&census, node_facts(api->node)));
 	js_set_time(o, "backups_checked", census.backups.checked_wall_ns);
