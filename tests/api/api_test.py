@@ -316,7 +316,7 @@ def walk_daemon(check):
 def walk_console(check):
     session = check.call("GET", "/v1/session")
     volumes = check.call("GET", "/v1/volumes?sort=protection&limit=100")["volumes"]
-    for target in ("/v1/health/cluster?cached=true", "/v1/history", "/v1/support", "/v1/reboot-check", f"/v1/nodes/{session['node']}/what-if",
+    for target in ("/v1/health/cluster?cached=true", "/v1/history", "/v1/history/cluster", "/v1/support", "/v1/reboot-check", f"/v1/nodes/{session['node']}/what-if",
                    f"/v1/events?last=3&node={session['node']}", f"/v1/health/report?ids={volumes[0]['id']},{new_id()}"):
         check.call("GET", target)
     for target in ("/v1/nodes/none/what-if", "/v1/reboot-check?node=none", "/v1/events?node=none"):
@@ -442,7 +442,9 @@ def walk_mirrored(check, daemon, directory):
     for body, status in ((channel, 201), (channel, 200), ({**channel, "kind": "ntfy"}, 409)):
         check.call("PUT", "/v1/channels/c", body, status=status)
     check.call("GET", "/v1/channels")
-    for tested, deleted in ((409, 204), (404, 404)):
+    for shown, tested, deleted in ((200, 409, 204), (404, 404, 404)):
+        check.call("GET", "/v1/channels/c", status=shown)
+        check.call("PATCH", "/v1/channels/c", {"urgent_only": True, "silence_s": 60}, status=shown)
         check.call("POST", "/v1/channels/c/test", status=tested)
         check.call("DELETE", "/v1/channels/c", status=deleted)
     check.call("GET", "/v1/sso")
@@ -1201,6 +1203,7 @@ NEVER_HERE = {
        for path in ("/v1/token-changes", "/v1/audit-copies")},
     **{key: "needs an identity provider, which tests/api/sso_test.py has" for key in (
         ("patch", "/v1/sso", "200"), ("post", "/v1/sso/login", "200"), ("post", "/v1/sso/session", "201"), ("post", "/v1/sso/session", "403"))},
+    ("patch", "/v1/channels/{channel}", "409"): "needs a lost master key, which tests/cluster/notify_test.py has",
     ("post", "/v1/channels/{channel}/test", "204"): "needs a server, which tests/cluster/notify_test.py has",
     ("post", "/v1/ublk", "403"): "needs a driver, and no right to use it",
     ("patch", "/v1/targets/{target}", "409"): "needs another change at the same moment",
@@ -1298,6 +1301,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
         daemon.api.snapshot_create("v", "s")
         daemon.oxbow("target", "add", "x", f"{directory}/backups")
         daemon.oxbow("backup", "create", "v", "b", "--wait")
+        daemon.oxbow("notify", "add", "x", f"http://127.0.0.1:{harness.free_port()}")
         document = without_nullable(daemon.api.call("GET", "/v1/openapi.json"))
         for name, schema in document["components"]["schemas"].items():
             jsonschema.Draft4Validator.check_schema(schema)

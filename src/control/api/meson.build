@@ -5,12 +5,13 @@ api_lib = static_library('api', openapi,
   'api.c', 'api_attach_role.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_releases.c',
   'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c', 'audit_trail.c', 'cluster_events.c', 'routes_jobs.c', 'token_sharing.c',
   'notify/causes.c', 'notify/compose.c', 'notify/notifier.c', 'notify/outage.c', 'notify/outbox.c', 'notify/routes_notify.c',
+  'notify/refusal.c', 'notify/settings.c', 'notify/wording.c',
   'sso/jwt.c', 'sso/login.c', 'sso/provider.c', 'sso/routes_sso.c',
   'health/assess_nodes.c', 'health/assess_volume.c', 'health/backup_problems.c', 'health/exposure.c', 'health/machine.c',
   'health/other_volumes.c', 'health/routes_health.c', 'health/standby_health.c', 'health/survey.c',
   'health/census.c', 'health/census_take.c', 'health/crashes.c', 'health/schedule_findings.c', 'health/watch.c',
   'health/report.c', 'health/routes_reboot.c', 'health/volume_entries.c', 'health/volume_pages.c',
-  'console/history.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',
+  'console/history.c', 'console/past.c', 'console/past_record.c', 'console/sessions.c', 'console/support.c', 'console/what_if.c',
   'api_memory.c', 'metrics/metrics_health.c', 'routes_balance.c', 'routes_settings.c',
   'digest.c', 'guard.c', 'metrics/metrics.c', 'metrics/metrics_collect.c', 'resources.c', 'routes.c', 'routes_attachments.c', 'routes_cluster.c',
   'repeated_creation.c', 'restored_settings.c', 'routes_backups.c', 'routes_durable_jobs.c', 'routes_restore.c', 'routes_targets.c', 'routes_transfer.c',
@@ -41,9 +42,12 @@ api_double_dep = declare_dependency(
 test('api', executable('api_test', 'api_test.c', dependencies: [test_dep, api_double_dep]), suite: 'unit')
 test('guard', executable('guard_test', 'guard_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 test('messages', executable('messages_test', 'notify/messages_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
+test('news', executable('news_test', 'notify/news_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
+test('past_record', executable('past_record_test', 'console/past_record_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 if fuzzing
   executable('tokens_fuzz', 'tokens_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('messages_fuzz', 'notify/messages_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
+  executable('past_record_fuzz', 'console/past_record_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('jwt_fuzz', 'sso/jwt_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('report_fuzz', 'health/report_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('api_fuzz', 'api_fuzz.c', dependencies: api_double_dep, link_args: '-fsanitize=fuzzer')
