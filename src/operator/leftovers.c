@@ -56,9 +56,14 @@ static void collect(struct pass *p, const struct js *volume)
 {
 	const char *name = field_text(volume, "name"), *path = pass_text(p, "/v1/volumes/%s", name);
 	const struct js *own = js_get(pass_keep(p, daemon_read(p->op, pass_text(p, "%s/snapshots", path))), "snapshots");
-	if (!js_is_array(own) || csi_snapshots_of_users(own) ||
-	    !js_true(js_get(pass_keep(p, daemon_read(p->op, "/v1/cluster/settings")), "has_trash")))
+	if (!js_is_array(own) || csi_snapshots_of_users(own))
 		return;
+	const struct js *settings = pass_keep(p, daemon_read(p->op, "/v1/cluster/settings"));
+	if (!js_true(js_get(settings, "has_trash"))) {
+		if (settings)
+			LOG_INFO("operator.leftover_kept", "no claim or snapshot needs this volume, but the cluster has no trash to move it to", F_STR("volume_name", name));
+		return;
+	}
 	if (is_named(volume, CSI_UNFINISHED)) {
 		const char *query = pass_text(p, "/v1/snapshots?name=" CSI_CLONING "%s", name + strlen(CSI_UNFINISHED));
 		const struct js *source = js_at(js_get(pass_keep(p, daemon_read(p->op, query)), "snapshots"), 0);

@@ -156,6 +156,11 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     made = objects["VolumeSnapshotClass", "oxbow-backup"]
     expect((made["parameters"], made["deletionPolicy"], made["metadata"]["labels"])
            == ({"target": "nas"}, "Retain", {"velero.io/csi-volumesnapshot-class": "true"}), f"{made}")
+    for velero, labelled in ((True, "oxbow-backup"), (False, "oxbow")):
+        chosen = rendered("--api-versions=groupsnapshot.storage.k8s.io/v1", f"--set=backups.snapshotClass.velero={str(velero).lower()}", values=values)
+        classes = {name: made for (kind, name), made in chosen.items() if kind == "VolumeGroupSnapshotClass"}
+        expect([name for name, made in classes.items() if "velero.io/csi-volumegroupsnapshot-class" in made["metadata"].get("labels", {})]
+               == [labelled] and classes["oxbow-backup"]["parameters"] == {"target": "nas"}, f"{classes}")
     expect("/mnt/nas" in [m["mountPath"] for m in containers(objects["DaemonSet", "oxbow-node"])["daemon"]["volumeMounts"]], "the folder")
     restore = {"fromTarget": "nas", "before": "2026-01-31T08:00:00+01:00", "except": ["ci/*", "shop/db"]}
     flags = containers(rendered(values={"restore": restore})["Deployment", "oxbow-controller"])["driver"]["args"]

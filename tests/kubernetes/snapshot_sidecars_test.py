@@ -47,16 +47,39 @@ def claim_bind(server, it, name):
         server.call("PATCH", f"/api/v1/{path}/status", {"status": {"phase": "Bound"}}, "application/merge-patch+json")
 
 
-def group_take(server, name):
+def group_take(server, name, group_class="oxbow"):
     """The VolumeSnapshot of each claim."""
     apply(server, GROUP_API, "VolumeGroupSnapshot", name,
-          spec={"volumeGroupSnapshotClassName": "oxbow", "source": {"selector": {"matchLabels": {"app": "postgres"}}}})
+          spec={"volumeGroupSnapshotClassName": group_class, "source": {"selector": {"matchLabels": {"app": "postgres"}}}})
 
     def members():
         ready = [s for s in get(server, "volumesnapshots")["items"] if s.get("status", {}).get("readyToUse")]
         return {s["spec"]["source"]["persistentVolumeClaimName"]: s for s in ready if s["status"].get("volumeGroupSnapshotName") == name}
     wait_until(lambda: len(members()) == len(CLAIMS), f"the members of {name}", 180, 1)
     return members()
+
+
+def velero_back_up(server, name, group_class):
+    """Velero keeps the members' handles, and no object."""
+    members = group_take(server, name, group_class).values()
+    contents = [get(server, "volumesnapshotcontent", s["status"]["boundVolumeSnapshotContentName"]) for s in members]
+    group_content = get(server, "volumegroupsnapshot", name)["status"]["boundVolumeGroupSnapshotContentName"]
+    for item in (f"volumegroupsnapshotcontent/{group_content}", *(f"volumesnapshotcontent/{c['metadata']['name']}" for c in contents)):
+        server.kubectl("patch", item, "--type=merge", '-p={"spec": {"deletionPolicy": "Retain"}}')
+    server.kubectl("delete", f"volumegroupsnapshotcontent/{group_content}", f"volumegroupsnapshot/{name}", "--timeout=180s")
+    server.kubectl("delete", "volumesnapshots,volumesnapshotcontents", "--all", "--timeout=180s")
+    return [c["status"]["snapshotHandle"] for c in contents]
+
+
+def velero_expire(server, handle):
+    """It creates a content from its copy of the first, with that one's finalizer, and deletes it."""
+    server.call("POST", "/apis/snapshot.storage.k8s.io/v1/volumesnapshotcontents", {
+        "apiVersion": "snapshot.storage.k8s.io/v1", "kind": "VolumeSnapshotContent",
+        "metadata": {"name": "expired", "finalizers": ["snapshot.storage.kubernetes.io/volumesnapshotcontent-bound-protection"]},
+        "spec": {"driver": DRIVER, "deletionPolicy": "Delete", "source": {"snapshotHandle": handle},
+                 "volumeSnapshotRef": {"namespace": "ns-none", "name": "name-none"}}})
+    wait_until(lambda: get(server, "volumesnapshotcontent", "expired").get("status"), "status of the content", 120, 0.5)
+    server.kubectl("delete", "volumesnapshotcontent", "expired", "--timeout=180s")
 
 
 def backup_ranges(server, it, port, call, *texts):
@@ -123,6 +146,17 @@ def a_volume_group_snapshot_is_taken_compared_and_deleted():
         server.kubectl("delete", "volumegroupsnapshots", "--all", "--timeout=180s")
         wait_until(lambda: not daemon.api.call("GET", "/v1/snapshot-groups")["groups"], "the end of the groups", 120, 0.5)
         expect(not daemon.api.call("GET", "/v1/snapshots")["snapshots"], "a snapshot is left")
+
+        daemon.oxbow("target", "add", "t", f"file://{directory}/backups")
+        apply(server, GROUP_API, "VolumeGroupSnapshotClass", "oxbow-backup", driver=DRIVER, deletionPolicy="Retain", parameters={"target": "t"})
+        for group_class in ("oxbow", "oxbow-backup"):
+            handles = velero_back_up(server, f"velero-{group_class}", group_class)
+            expect({e.snapshot.snapshot_id for e in it.controller("ListSnapshots").entries} == set(handles)
+                   and handles[0].startswith("backup://") == (group_class == "oxbow-backup"), f"{handles}")
+            for handle in handles:
+                velero_expire(server, handle)
+            expect(not it.controller("ListSnapshots").entries and not daemon.api.call("GET", "/v1/snapshot-groups")["groups"],
+                   f"Velero's group of the class {group_class} has not expired")
 
 
 if __name__ == "__main__":

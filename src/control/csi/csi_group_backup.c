@@ -134,9 +134,14 @@ Csi__VolumeGroupSnapshot *csi_group_backup_create(struct csi_call *c, const char
 
 	/* Kubernetes has no handle of any of this. A backup that is complete stays: it is good data, and its target may be immutable. */
 	const struct csi_failure failure = csi_cleanup_begin(c);
-	for (const struct member *m = members; m < members + count; m++)
-		if (is_running(csi_find(c, csi_text(c, "/v1/jobs/%s", m->backup_id))))
-			csi_backup_delete(c, m->handle);
+	for (const struct member *m = members; m < members + count; m++) {
+		const struct js *job = csi_find(c, csi_text(c, "/v1/jobs/%s", m->backup_id));
+		if (!job || strcmp(csi_field(job, "state"), "done") == 0)
+			continue;
+		csi_backup_delete(c, m->handle);
+		if (c->code != CSI_ABORTED) /* a target that refuses this must not keep the group in the pools */
+			c->code = CSI_OK;
+	}
 	csi_group_drop(c, csi_group_find(c, group_id));
 	csi_cleanup_end(c, failure);
 	return NULL;

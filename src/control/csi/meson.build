@@ -5,6 +5,7 @@ csi_lib = static_library('csi', 'csi.c', 'csi_admit.c', 'csi_backup.c', 'csi_cla
   'csi_lease.c', 'csi_list.c', 'csi_lost.c', 'csi_metadata.c', 'csi_node.c', 'csi_request.c', 'csi_share.c', 'csi_snapshot.c', csi_proto,
   include_directories: inc, dependencies: [js_dep, protobuf_dep])
 csi_dep = declare_dependency(link_with: csi_lib, sources: csi_proto[1], dependencies: [js_dep, protobuf_dep])
+test('csi_codes', executable('csi_codes_test', 'csi_codes_test.c', dependencies: [test_dep, csi_dep]), suite: 'unit')
 if fuzzing
   executable('csi_fuzz', 'csi_fuzz.c', dependencies: csi_dep, link_args: '-fsanitize=fuzzer')
 endif
