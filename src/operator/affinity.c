@@ -8,18 +8,21 @@
 #include "operator/operator_impl.h"
 
 #define NODE_LABEL "topology." DRIVER "/node" /* the kubelet's, once the driver has registered */
-#define POOL_LABEL GROUP "/storage-node"      /* a person's, which tells an autoscaler that a new node will run Oxbow */
-#define NEW_PVS_MAX 1024u		      /* more are left to a pass */
+#define POOL_LABEL                                                                                           \
+	GROUP "/storage-node" /* a person's, which tells an autoscaler that a new node will run Oxbow */
+#define NEW_PVS_MAX 1024u     /* more are left to a pass */
 
 static bool lacks_affinity(const struct js *pv)
 {
-	return field_is(pv, "spec.csi.driver", DRIVER) && !field(pv, "spec.nodeAffinity") && !*kube_metadata(pv, "deletionTimestamp");
+	return field_is(pv, "spec.csi.driver", DRIVER) && !field(pv, "spec.nodeAffinity") &&
+	       !*kube_metadata(pv, "deletionTimestamp");
 }
 
 static struct js *patch_for(const struct js *pv)
 {
 	/* Either will do. Karpenter reads only the first. */
-	static const char affinity[] = "{\"required\": {\"nodeSelectorTerms\": ["
+	static const char affinity[] =
+		"{\"required\": {\"nodeSelectorTerms\": ["
 		"{\"matchExpressions\": [{\"key\": \"" POOL_LABEL "\", \"operator\": \"Exists\"}]},"
 		"{\"matchExpressions\": [{\"key\": \"" NODE_LABEL "\", \"operator\": \"Exists\"}]}]}}";
 	struct js *patch = js_object();
@@ -37,7 +40,8 @@ static bool nodes_allow_it(struct pass *p)
 		const struct js *node = js_at(nodes, i), *labels = field(node, "metadata.labels");
 		const bool has_label = js_get(labels, NODE_LABEL);
 		if (has_label ? js_get(labels, "karpenter.sh/nodepool") && !js_get(labels, POOL_LABEL)
-			      : strstr(note_of(node, "annotations", "csi.volume.kubernetes.io/nodeid"), "\"" DRIVER "\"") != NULL)
+			      : strstr(note_of(node, "annotations", "csi.volume.kubernetes.io/nodeid"),
+				       "\"" DRIVER "\"") != NULL)
 			return false;
 		any_has_label |= has_label;
 	}
@@ -51,7 +55,10 @@ void affinities_set(struct pass *p)
 	for (size_t i = 0; p->op->sets_affinity && i < js_length(pvs); i++) {
 		const struct js *pv = js_at(pvs, i);
 		if (lacks_affinity(pv) && pass_has_time(p))
-			kube_write(p->op, "PATCH", pass_text(p, "%s/%s", p->op->caches[KIND_PV].path, kube_metadata(pv, "name")), patch_for(pv));
+			kube_write(
+				p->op, "PATCH",
+				pass_text(p, "%s/%s", p->op->caches[KIND_PV].path, kube_metadata(pv, "name")),
+				patch_for(pv));
 	}
 }
 
@@ -74,9 +81,13 @@ void affinity_main(void *arg)
 		if (!pvs)
 			(void)waitq_wait_until(&op->wake, rt_now_exact_ns(op->rt) + TICK_NS);
 		for (size_t i = 0; i < js_length(pvs) && leader_is_here(op); i++) {
-			char *path = mem_printf("%s/%s", op->caches[KIND_PV].path, kube_metadata(js_at(pvs, i), "name"));
+			char *path = mem_printf("%s/%s", op->caches[KIND_PV].path,
+						kube_metadata(js_at(pvs, i), "name"));
 			struct js *patch = patch_for(js_at(pvs, i));
-			const struct kube_request request = {.method = "PATCH", .path = path, .body = patch, .content_type = KUBE_MERGE_PATCH};
+			const struct kube_request request = {.method = "PATCH",
+							     .path = path,
+							     .body = patch,
+							     .content_type = KUBE_MERGE_PATCH};
 			struct kube_reply reply = {0};
 			(void)!kube_call(op->kube, &request, &reply);
 			js_free(reply.body);

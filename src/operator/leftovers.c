@@ -19,7 +19,8 @@ static bool is_named(const struct js *volume, const char *prefix)
 	const char *name = field_text(volume, "name");
 	struct uuid in_name, id;
 	return csi_has_prefix(name, prefix) && uuid_parse(name + strlen(prefix), &in_name) == 0 &&
-	       uuid_parse(field_text(volume, "id"), &id) == 0 && memcmp(&in_name, &id, CSI_ID_NAME_BYTES) == 0;
+	       uuid_parse(field_text(volume, "id"), &id) == 0 &&
+	       memcmp(&in_name, &id, CSI_ID_NAME_BYTES) == 0;
 }
 
 static bool unfinished_name_add(void *names, const char *claim_uid, struct js *claim)
@@ -55,24 +56,36 @@ static bool is_busy(const struct js *volume)
 static void collect(struct pass *p, const struct js *volume)
 {
 	const char *name = field_text(volume, "name"), *path = pass_text(p, "/v1/volumes/%s", name);
-	const struct js *own = js_get(pass_keep(p, daemon_read(p->op, pass_text(p, "%s/snapshots", path))), "snapshots");
+	const struct js *own =
+		js_get(pass_keep(p, daemon_read(p->op, pass_text(p, "%s/snapshots", path))), "snapshots");
 	if (!js_is_array(own) || csi_snapshots_of_users(own))
 		return;
 	const struct js *settings = pass_keep(p, daemon_read(p->op, "/v1/cluster/settings"));
 	if (!js_true(js_get(settings, "has_trash"))) {
 		if (settings)
-			LOG_INFO("operator.leftover_kept", "no claim or snapshot needs this volume, but the cluster has no trash to move it to", F_STR("volume_name", name));
+			LOG_INFO("operator.leftover_kept",
+				 "no claim or snapshot needs this volume, but the cluster has no trash to "
+				 "move it to",
+				 F_STR("volume_name", name));
 		return;
 	}
 	if (is_named(volume, CSI_UNFINISHED)) {
-		const char *query = pass_text(p, "/v1/snapshots?name=" CSI_CLONING "%s", name + strlen(CSI_UNFINISHED));
-		const struct js *source = js_at(js_get(pass_keep(p, daemon_read(p->op, query)), "snapshots"), 0);
-		if (source && !daemon_write(p->op, "DELETE", pass_text(p, "/v1/snapshots/%s@%s", field_text(source, "volume_id"), field_text(source, "name")), NULL))
+		const char *query =
+			pass_text(p, "/v1/snapshots?name=" CSI_CLONING "%s", name + strlen(CSI_UNFINISHED));
+		const struct js *source =
+			js_at(js_get(pass_keep(p, daemon_read(p->op, query)), "snapshots"), 0);
+		if (source &&
+		    !daemon_write(p->op, "DELETE",
+				  pass_text(p, "/v1/snapshots/%s@%s", field_text(source, "volume_id"),
+					    field_text(source, "name")),
+				  NULL))
 			return;
 	}
 	/* By name, so that a volume that was handed out meanwhile is not hit. */
 	if (daemon_write(p->op, "DELETE", path, NULL))
-		LOG_INFO("operator.leftover_deleted", "moved a volume that no claim or snapshot needs to the trash", F_STR("volume_name", name));
+		LOG_INFO("operator.leftover_deleted",
+			 "moved a volume that no claim or snapshot needs to the trash",
+			 F_STR("volume_name", name));
 }
 
 void leftovers_collect(struct pass *p)

@@ -238,9 +238,9 @@ void nodes_remove(struct pass *p);	  /* nodes.c */
 void claims_record(struct pass *p);	  /* status.c */
 void schedules_reconcile(struct pass *p); /* schedules.c */
 void statuses_publish(struct pass *p);	  /* status.c */
-void affinities_set(struct pass *p); /* affinity.c */
-void leftovers_collect(struct pass *p); /* leftovers.c */
-void profiles_fill(struct pass *p); /* profiles.c */
+void affinities_set(struct pass *p);	  /* affinity.c */
+void leftovers_collect(struct pass *p);	  /* leftovers.c */
+void profiles_fill(struct pass *p);	  /* profiles.c */
 
 /* status.c: adds "health" and the condition Healthy, and sends the event. `noun` starts the event's reason. */
 void health_publish(struct pass *p, enum kind kind, const char *name, struct js *status, const char *noun,

@@ -80,7 +80,8 @@ int group_show(struct call *c)
 
 int group_delete_call(struct call *c)
 {
-	return result_none(c, (arg_bool(c, "keep_snapshots") ? group_dissolve : group_delete)(c->api->groups, param(c, 0), &c->why));
+	return result_none(c, (arg_bool(c, "keep_snapshots") ? group_dissolve : group_delete)(
+				      c->api->groups, param(c, 0), &c->why));
 }
 
 /* ---- snapshots that are members ---- */

@@ -35,10 +35,12 @@ static const struct {
 
 enum csi_code csi_code_for_caller(const struct csi_call *c, const struct csi_verb *verb)
 {
-	const bool holds[] = {[ALWAYS] = true, [AFTER_A_CHANGE] = c->has_changed, [WITH_LEFTOVERS] = c->has_leftovers};
+	const bool holds[] = {
+		[ALWAYS] = true, [AFTER_A_CHANGE] = c->has_changed, [WITH_LEFTOVERS] = c->has_leftovers};
 	enum csi_code code = c->code;
 	for (size_t i = 0; code && i < ARRAY_COUNT(rules); i++)
-		if (rules[i].verb == verb->run && holds[rules[i].when] && (rules[i].cause == ANY || rules[i].cause == code))
+		if (rules[i].verb == verb->run && holds[rules[i].when] &&
+		    (rules[i].cause == ANY || rules[i].cause == code))
 			code = rules[i].answer;
 	return code;
 }

@@ -13,9 +13,12 @@ struct refusals {
 	bool has_made;
 };
 
-static int daemon_ask(void *ctx, const char *method, const char *target, const struct js *body, struct js **answer)
+static int daemon_ask(void *ctx, const char *method, const char *target, const struct js *body,
+		      struct js **answer)
 {
-	static const char volume[] = "{\"id\": \"" ID "\", \"name\": \"v\", \"size_bytes\": 4096, \"mirror\": {\"wish\": {\"replicas\": 1}}}";
+	static const char volume[] =
+		"{\"id\": \"" ID
+		"\", \"name\": \"v\", \"size_bytes\": 4096, \"mirror\": {\"wish\": {\"replicas\": 1}}}";
 	struct refusals *r = ctx;
 	const size_t len = strlen(target), ending_len = strlen(r->ending);
 	(void)body;
@@ -68,7 +71,8 @@ TEST(a_class_is_infeasible_only_if_nothing_of_it_was_applied)
 {
 	static const char path[] = "/csi.v1.Controller/ControllerModifyVolume";
 	Csi__ControllerModifyVolumeRequest q = CSI__CONTROLLER_MODIFY_VOLUME_REQUEST__INIT;
-	Csi__Pair replicas = pair_of("replicas", "2"), iops = pair_of("iops", "900"), *both[] = {&replicas, &iops};
+	Csi__Pair replicas = pair_of("replicas", "2"), iops = pair_of("iops", "900"),
+		  *both[] = {&replicas, &iops};
 	q.volume_id = (char *)ID;
 	q.mutable_parameters = both;
 	q.n_mutable_parameters = 2;
@@ -92,5 +96,6 @@ TEST(a_creation_fails_for_good_only_if_it_leaves_nothing)
 	q.parameters = &parameters;
 	q.n_volume_capabilities = q.n_parameters = 1;
 	CHECK(code_of(path, &q, (struct refusals){"/limits", 507}) == CSI_NO_ROOM);
-	CHECK(code_of(path, &q, (struct refusals){"/limits", 507, .keeps_what_it_made = true}) == CSI_UNAVAILABLE);
+	CHECK(code_of(path, &q, (struct refusals){"/limits", 507, .keeps_what_it_made = true}) ==
+	      CSI_UNAVAILABLE);
 }

@@ -364,7 +364,9 @@ static const struct js *create(struct csi_call *c, struct creation *w)
 	if (!is_restore)
 		leftovers_remove(c, w);
 	if (c->code) {
-		c->has_leftovers = c->code == CSI_INTERNAL; /* an earlier call's volume was not looked at, or not removed */
+		c->has_leftovers =
+			c->code ==
+			CSI_INTERNAL; /* an earlier call's volume was not looked at, or not removed */
 		return NULL;
 	}
 	struct js *limits = csi_class_limits(&w->class);

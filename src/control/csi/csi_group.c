@@ -20,7 +20,8 @@ const struct js *csi_group_find(struct csi_call *c, const char *group_id)
 static bool is_name_of(struct csi_call *c, const char *name, const char *group_id)
 {
 	const struct uuid id = csi_id_of("group", name);
-	return strcmp(csi_uuid_text(c, &id), group_id) == 0 || strcmp(name, csi_text(c, "csi-%s", group_id)) == 0;
+	return strcmp(csi_uuid_text(c, &id), group_id) == 0 ||
+	       strcmp(name, csi_text(c, "csi-%s", group_id)) == 0;
 }
 
 bool csi_group_is_ours(struct csi_call *c, const struct js *group)
@@ -145,7 +146,8 @@ CSI_VERB(get_group_snapshot)
 	if (!*q->group_snapshot_id)
 		csi_fail(c, CSI_INVALID, "a group snapshot id is required");
 	if (is_of_backups(q->snapshot_ids, q->n_snapshot_ids)) {
-		r->group_snapshot = csi_group_backup_get(c, q->group_snapshot_id, q->snapshot_ids, q->n_snapshot_ids);
+		r->group_snapshot =
+			csi_group_backup_get(c, q->group_snapshot_id, q->snapshot_ids, q->n_snapshot_ids);
 		return;
 	}
 	const struct js *group = csi_group_find(c, q->group_snapshot_id);
@@ -171,8 +173,9 @@ CSI_VERB(delete_group_snapshot)
 	/* Its members are backups, or have become single snapshots; or an earlier call was killed between the group and its deleted volumes. */
 	for (size_t i = 0; id && i < q->n_snapshot_ids && i < VOLUMES_MAX; i++) {
 		const char *member = q->snapshot_ids[i];
-		if (csi_is_backup_handle(member) ? csi_group_backup_has(c, id, member)
-						 : is_name_of(c, csi_field(csi_snapshot_find(c, member), "name"), id))
+		if (csi_is_backup_handle(member)
+			    ? csi_group_backup_has(c, id, member)
+			    : is_name_of(c, csi_field(csi_snapshot_find(c, member), "name"), id))
 			csi_snapshot_delete(c, member);
 		else if (csi_is_backup_handle(member))
 			csi_fail(c, CSI_INVALID, "backup %s is not of group snapshot %s", member, id);

@@ -31,7 +31,8 @@ bool csi_group_backup_has(struct csi_call *c, const char *group_id, const char *
 	       strcmp(backup_id, backup_id_of(c, group_id, volume_id)) == 0;
 }
 
-Csi__VolumeGroupSnapshot *csi_group_backup_get(struct csi_call *c, const char *group_id, char *const *handles, size_t count)
+Csi__VolumeGroupSnapshot *csi_group_backup_get(struct csi_call *c, const char *group_id, char *const *handles,
+					       size_t count)
 {
 	const char *id = csi_uuid_canonical(c, group_id);
 	Csi__VolumeGroupSnapshot *out = CSI_NEW(c, volume_group_snapshot);
@@ -39,9 +40,11 @@ Csi__VolumeGroupSnapshot *csi_group_backup_get(struct csi_call *c, const char *g
 	out->snapshots = csi_memory(c, count * sizeof(*out->snapshots));
 	out->ready_to_use = true;
 	for (size_t i = 0; i < count; i++) {
-		Csi__Snapshot *s = id && csi_group_backup_has(c, id, handles[i]) ? csi_backup_get(c, handles[i]) : NULL;
+		Csi__Snapshot *s =
+			id && csi_group_backup_has(c, id, handles[i]) ? csi_backup_get(c, handles[i]) : NULL;
 		if (!s) {
-			csi_fail(c, CSI_NOT_FOUND, "group snapshot %s has no backup %s", group_id, handles[i]);
+			csi_fail(c, CSI_NOT_FOUND, "group snapshot %s has no backup %s", group_id,
+				 handles[i]);
 			return NULL;
 		}
 		s->group_snapshot_id = out->group_snapshot_id;
@@ -61,25 +64,29 @@ static void member_read(struct csi_call *c, struct member *m)
 {
 	m->job = csi_find(c, csi_text(c, "/v1/jobs/%s", m->backup_id));
 	if (strcmp(csi_field(m->job, "state"), "failed") == 0)
-		csi_fail(c, CSI_INTERNAL, "backup %s failed: %s; " TAKE_ANOTHER, csi_field(m->job, "subject"), csi_field(m->job, "message"));
+		csi_fail(c, CSI_INTERNAL, "backup %s failed: %s; " TAKE_ANOTHER, csi_field(m->job, "subject"),
+			 csi_field(m->job, "message"));
 	const Csi__Snapshot *backup = is_running(m->job) ? NULL : csi_backup_get(c, m->handle);
 	m->is_complete = backup && backup->ready_to_use;
 }
 
-static void member_start(struct csi_call *c, const char *target, const struct js *group, const struct member *m)
+static void member_start(struct csi_call *c, const char *target, const struct js *group,
+			 const struct member *m)
 {
 	struct js *body = js_object();
 	js_set_text(body, "id", m->backup_id);
 	js_set_text(body, "name", csi_field(group, "name"));
 	js_set_text(body, "target", target);
 	js_set_text(body, "origin", "csi");
-	js_set_text(body, "snapshot", csi_field(csi_element(js_get(group, "snapshots"), "volume_id", m->volume_id), "id"));
+	js_set_text(body, "snapshot",
+		    csi_field(csi_element(js_get(group, "snapshots"), "volume_id", m->volume_id), "id"));
 	csi_ask(c, "POST", csi_text(c, "/v1/volumes/%s/backups?all=true", m->volume_id), body);
 }
 
 /* Returns how many are complete. */
-static size_t backups_advance(struct csi_call *c, const char *target, const Csi__CreateVolumeGroupSnapshotRequest *q,
-			      const char *group_id, struct member *members)
+static size_t backups_advance(struct csi_call *c, const char *target,
+			      const Csi__CreateVolumeGroupSnapshotRequest *q, const char *group_id,
+			      struct member *members)
 {
 	const size_t count = q->n_source_volume_ids;
 	size_t begun = 0, complete = 0;
@@ -90,11 +97,13 @@ static size_t backups_advance(struct csi_call *c, const char *target, const Csi_
 	}
 	for (const struct member *m = members; m < members + count; m++)
 		if (m->job && !is_running(m->job) && !m->is_complete)
-			csi_fail(c, CSI_INTERNAL, "backup %s was cancelled or deleted; " TAKE_ANOTHER, csi_field(m->job, "subject"));
+			csi_fail(c, CSI_INTERNAL, "backup %s was cancelled or deleted; " TAKE_ANOTHER,
+				 csi_field(m->job, "subject"));
 	if (begun == count)
 		return complete;
 	if (begun && !csi_group_find(c, group_id))
-		csi_fail(c, CSI_INTERNAL, "group snapshot %s ended before all its backups began; " TAKE_ANOTHER, group_id);
+		csi_fail(c, CSI_INTERNAL,
+			 "group snapshot %s ended before all its backups began; " TAKE_ANOTHER, group_id);
 	const struct js *group = csi_group_take(c, q);
 	for (const struct member *m = members; m < members + count; m++)
 		if (!m->job && !m->is_complete)
@@ -102,7 +111,8 @@ static size_t backups_advance(struct csi_call *c, const char *target, const Csi_
 	return complete;
 }
 
-Csi__VolumeGroupSnapshot *csi_group_backup_create(struct csi_call *c, const char *target, const Csi__CreateVolumeGroupSnapshotRequest *q)
+Csi__VolumeGroupSnapshot *csi_group_backup_create(struct csi_call *c, const char *target,
+						  const Csi__CreateVolumeGroupSnapshotRequest *q)
 {
 	const struct uuid id = csi_id_of("group", q->name);
 	const char *group_id = csi_uuid_text(c, &id);
@@ -117,12 +127,15 @@ Csi__VolumeGroupSnapshot *csi_group_backup_create(struct csi_call *c, const char
 			return NULL;
 		}
 		m->backup_id = backup_id_of(c, group_id, m->volume_id);
-		m->handle = handles[i] = csi_text(c, "%s", csi_backup_handle(c, target, csi_text(c, "%s@%s", m->volume_id, m->backup_id)));
+		m->handle = handles[i] = csi_text(
+			c, "%s",
+			csi_backup_handle(c, target, csi_text(c, "%s@%s", m->volume_id, m->backup_id)));
 	}
 
 	const size_t complete = backups_advance(c, target, q, group_id, members);
 	if (complete < count)
-		csi_fail(c, CSI_ABORTED, "%zu of %zu backups to target %s are complete: see 'oxbow job list'", complete, count, target);
+		csi_fail(c, CSI_ABORTED, "%zu of %zu backups to target %s are complete: see 'oxbow job list'",
+			 complete, count, target);
 	if (!c->code) {
 		csi_group_drop(c, csi_group_find(c, group_id));
 		Csi__VolumeGroupSnapshot *out = csi_group_backup_get(c, group_id, handles, count);
@@ -139,7 +152,8 @@ Csi__VolumeGroupSnapshot *csi_group_backup_create(struct csi_call *c, const char
 		if (!job || strcmp(csi_field(job, "state"), "done") == 0)
 			continue;
 		csi_backup_delete(c, m->handle);
-		if (c->code != CSI_ABORTED) /* a target that refuses this must not keep the group in the pools */
+		if (c->code !=
+		    CSI_ABORTED) /* a target that refuses this must not keep the group in the pools */
 			c->code = CSI_OK;
 	}
 	csi_group_drop(c, csi_group_find(c, group_id));

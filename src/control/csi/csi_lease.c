@@ -101,7 +101,8 @@ static void assigned_hint_replace(struct csi_call *c, const struct js *volume)
 		return;
 	c->code = CSI_OK;
 	csi_fail(c, CSI_PRECONDITION,
-		 "volume %s is in use elsewhere: it is attached to node %s; delete its pod there, and then its "
+		 "volume %s is in use elsewhere: it is attached to node %s; delete its pod there, and then "
+		 "its "
 		 "VolumeAttachment if that stays",
 		 csi_field(volume, "id"), csi_field(holder, "node"));
 }

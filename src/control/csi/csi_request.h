@@ -23,7 +23,7 @@ Csi__Pair **csi_pair_list(struct csi_call *c, const char *key, const char *value
 
 /* A node's only topology segment, whose value is its name. */
 #define CSI_SIZE_UNIT_BYTES 4096u
-#define CSI_TOPOLOGY_KEY "topology." CSI_DRIVER_NAME "/node"
+#define CSI_TOPOLOGY_KEY    "topology." CSI_DRIVER_NAME "/node"
 /* The node that a topology (which may be NULL) names, or NULL. */
 const char *csi_topology_node(const Csi__Topology *topology);
 Csi__Topology *csi_topology_of(struct csi_call *c, const char *node);

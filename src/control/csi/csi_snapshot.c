@@ -153,7 +153,10 @@ static const struct js *snapshot_create(struct csi_call *c, const char *volume_i
 static uint64_t restore_size(uint64_t size_bytes)
 {
 	const uint64_t rounding_bytes = size_bytes % 1000000;
-	return size_bytes > rounding_bytes && rounding_bytes < CSI_SIZE_UNIT_BYTES && size_bytes % CSI_SIZE_UNIT_BYTES == 0 ? size_bytes - rounding_bytes : size_bytes;
+	return size_bytes > rounding_bytes && rounding_bytes < CSI_SIZE_UNIT_BYTES &&
+			       size_bytes % CSI_SIZE_UNIT_BYTES == 0
+		       ? size_bytes - rounding_bytes
+		       : size_bytes;
 }
 
 Csi__Snapshot *csi_snapshot_describe(struct csi_call *c, const struct js *snapshot)
@@ -209,7 +212,9 @@ void csi_snapshot_delete(struct csi_call *c, const char *handle)
 	const struct js *snapshot = csi_element(snapshots, "id", snapshot_id);
 	const struct js *group = js_get(snapshot, "group");
 	if (csi_group_is_ours(c, group))
-		csi_ask(c, "DELETE", csi_text(c, "/v1/snapshot-groups/%s?keep_snapshots=true", csi_field(group, "id")), NULL);
+		csi_ask(c, "DELETE",
+			csi_text(c, "/v1/snapshot-groups/%s?keep_snapshots=true", csi_field(group, "id")),
+			NULL);
 	else if (js_is_object(group) && strcmp(csi_field(group, "state"), "deleting") != 0)
 		csi_fail(c, CSI_INVALID,
 			 "the snapshot is part of group snapshot %s: use DeleteVolumeGroupSnapshot",
