@@ -157,7 +157,8 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     expect((made["parameters"], made["deletionPolicy"], made["metadata"]["labels"])
            == ({"target": "nas"}, "Retain", {"velero.io/csi-volumesnapshot-class": "true"}), f"{made}")
     for velero, labelled in ((True, "oxbow-backup"), (False, "oxbow")):
-        chosen = rendered("--api-versions=groupsnapshot.storage.k8s.io/v1", f"--set=backups.snapshotClass.velero={str(velero).lower()}", values=values)
+        chosen = rendered("--api-versions=groupsnapshot.storage.k8s.io/v1",
+                          f"--set=backups.snapshotClass.velero={str(velero).lower()}", values=values)
         classes = {name: made for (kind, name), made in chosen.items() if kind == "VolumeGroupSnapshotClass"}
         expect([name for name, made in classes.items() if "velero.io/csi-volumegroupsnapshot-class" in made["metadata"].get("labels", {})]
                == [labelled] and classes["oxbow-backup"]["parameters"] == {"target": "nas"}, f"{classes}")

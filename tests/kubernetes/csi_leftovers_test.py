@@ -89,7 +89,8 @@ def a_groups_snapshots_expire_one_by_one_or_the_rest_with_the_group():
         expect(not groups(node) and {s.snapshot_id for s in listed(it)} == {other, *(g.snapshots[1].snapshot_id for g in taken)},
                f"{listed(it)}")
         for group in taken:
-            group_call(it, "Delete", group_snapshot_id=group.group_snapshot_id, snapshot_ids=[other, *(s.snapshot_id for s in group.snapshots)])
+            group_call(it, "Delete", group_snapshot_id=group.group_snapshot_id,
+                       snapshot_ids=[other, *(s.snapshot_id for s in group.snapshots)])
         expect([s.snapshot_id for s in listed(it)] == [other], f"{listed(it)}")
         it.controller("DeleteSnapshot", snapshot_id=other)
         wait_until(lambda: not volume_names(it), "the end of the volumes")

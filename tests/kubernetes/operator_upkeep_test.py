@@ -82,7 +82,8 @@ def a_pod_goes_only_to_a_node_with_oxbow_unless_that_could_strand_it():
             w.node_set(node, {"place": name})
             path = "/api/v1/namespaces/affinity/pods"
             SERVER.call("POST", path, {"metadata": {"name": name}, "spec": {
-                "nodeSelector": {"place": name}, "containers": CONTAINERS, "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "a"}}]}})
+                "nodeSelector": {"place": name}, "containers": CONTAINERS,
+                "volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "a"}}]}})
 
             def outcome():
                 pod = SERVER.call("GET", f"{path}/{name}")
@@ -107,7 +108,8 @@ def a_pod_goes_only_to_a_node_with_oxbow_unless_that_could_strand_it():
         wait(lambda: all(map(has_affinity, "abcdef")), "the affinity of the claims that exist")
         w.claim_make("new", "p0")
         wait(lambda: has_affinity("new"), "the affinity of a new claim")
-        w.patch("/api/v1/namespaces/affinity/persistentvolumeclaims/a", {"metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}})
+        w.patch("/api/v1/namespaces/affinity/persistentvolumeclaims/a",
+                {"metadata": {"annotations": {"pv.kubernetes.io/bind-completed": "yes"}}})
         w.node_register("plain")
         expect(pod_place("first", "plain") == "refused", "a pod went to a node without Oxbow")
         expect(pod_place("second", "n0") == "n0", "a node with only the label of 0.4.0 was refused")

@@ -148,7 +148,8 @@ def a_volume_group_snapshot_is_taken_compared_and_deleted():
         expect(not daemon.api.call("GET", "/v1/snapshots")["snapshots"], "a snapshot is left")
 
         daemon.oxbow("target", "add", "t", f"file://{directory}/backups")
-        apply(server, GROUP_API, "VolumeGroupSnapshotClass", "oxbow-backup", driver=DRIVER, deletionPolicy="Retain", parameters={"target": "t"})
+        apply(server, GROUP_API, "VolumeGroupSnapshotClass", "oxbow-backup", driver=DRIVER, deletionPolicy="Retain",
+              parameters={"target": "t"})
         for group_class in ("oxbow", "oxbow-backup"):
             handles = velero_back_up(server, f"velero-{group_class}", group_class)
             expect({e.snapshot.snapshot_id for e in it.controller("ListSnapshots").entries} == set(handles)

@@ -100,7 +100,8 @@ struct js *show_group_of(const struct node *n, const struct uuid *snapshot_id)
 	js_set_uuid(o, "id", &g->id);
 	js_set_text(o, "name", g->name);
 	js_set_text(o, "state", group_state_name(g->state));
-	js_set_bool(o, "is_scheduled", schedule_item_is_scheduled(&g->id, g->name));
+	if (schedule_item_is_scheduled(&g->id, g->name))
+		js_set_bool(o, "is_scheduled", true);
 	return o;
 }
 
