@@ -280,7 +280,8 @@ def a_closed_mailbox_does_not_keep_a_mail_from_the_others():
         expect([envelope[1:] for envelope, _ in mail.got] == [[first, stays]], mail.got)
         expect("channel ping is failing" in mail.got[0][1].get_content(), mail.got[0][1])
         wait_until(lambda: "rejects gone@a.test;" in channels(node)["mail"]["error"], "the recipient in the list")
-        expect("channel mail" not in node.text("status", "--check", status=1), "a mail that was delivered fails the check")
+        severities = {c["cause"]: c["severity"] for c in node.api.call("GET", "/v1/health/cluster")["conditions"]}
+        expect(severities["channel/mail"] == "advice", "a mail that was delivered fails the check")
         node.cli("notify", "add", "mail", f"smtp://{mail.address}", "--from", "o@a.test", "--to=ops@a.test", "--replace")
         expect(channels(node)["mail"]["state"] == "ok", channels(node))
 
