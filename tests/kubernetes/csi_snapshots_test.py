@@ -95,6 +95,27 @@ def a_group_is_taken_restored_and_deleted_after_its_volumes_and_each_call_may_co
         expect(content(primary, "restored")[:2] == b"n2", "the restored volume")
 
 
+def a_group_of_other_nodes_volumes_is_backed_up_and_another_expires_one_by_one():
+    import grpc
+    with cluster_and_driver() as (nodes, it):
+        ids = [clusters.volume_make(node, name=f"v{node.index}", size_bytes=SIZE) for node in nodes[1:]]
+        nodes[0].oxbow("target", "add", "t", f"file://{nodes[0].directory}/backups")
+        for node in nodes[1:]:
+            clusters.wait_known(nodes[0], f"v{node.index}")
+
+        def attempt():
+            try:
+                return group_call(it, "Create", name="monday", source_volume_ids=ids, parameters=[{"key": "target", "value": "t"}])
+            except grpc.RpcError as why:
+                expect(why.code().name == "ABORTED", f"{why.code().name}: {why.details()}")
+                return None
+        backups = wait_until(attempt, "the backups").group_snapshot.snapshots
+        expect(len(backups) == 2 and all(s.ready_to_use and s.snapshot_id.startswith("backup://t/") for s in backups), f"{backups}")
+        for s in (*backups, *group_call(it, "Create", name="tuesday", source_volume_ids=ids).group_snapshot.snapshots):
+            it.controller("DeleteSnapshot", snapshot_id=s.snapshot_id)
+        expect(not it.controller("ListSnapshots").entries and not nodes[0].api.call("GET", "/v1/snapshot-groups")["groups"], "leftovers")
+
+
 # ---- metadata ----
 
 def stream(it, channel, **fields):
@@ -270,6 +291,7 @@ def a_large_fragmented_volume_is_streamed_and_stalled_readers_block_no_other_cal
 
 TESTS = [
     a_group_is_taken_restored_and_deleted_after_its_volumes_and_each_call_may_come_twice,
+    a_group_of_other_nodes_volumes_is_backed_up_and_another_expires_one_by_one,
     the_ranges_restore_every_snapshot_byte_for_byte_after_trims_growth_merges_and_in_clones,
     a_stream_resumes_anywhere_and_mistakes_have_the_specified_codes,
     a_large_fragmented_volume_is_streamed_and_stalled_readers_block_no_other_call,
