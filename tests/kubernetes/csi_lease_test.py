@@ -200,6 +200,7 @@ def a_published_volume_is_one_nodes_until_it_is_unpublished():
             it.controller("ControllerPublishVolume", **publish)
         said = expect_code(it, "FAILED_PRECONDITION", it.controller, "ControllerPublishVolume", **{**publish, "node_id": "n1"})
         expect("node n0" in said, said)
+        expect("VolumeAttachment" in said and "lease revoke" not in said, f"the attacher would undo this advice: {said}")
         a.begin()
         a.end()
         for fields in ({**one, "node_id": "n1"}, {**one, "node_id": "no such node"}, {"volume_id": harness.new_id(), "node_id": "n0"}):
