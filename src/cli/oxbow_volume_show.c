@@ -109,12 +109,17 @@ static const char *sort_field(const char *key)
 
 int volume_list(struct cli *cli)
 {
-	static const struct column columns[] = {
-		{"NAME", "label", COLUMN_TEXT},		  {"SIZE", "size_bytes", COLUMN_SIZE},
-		{"USED", "own_bytes", COLUMN_SIZE},	  {"HEALTH", "health", COLUMN_TEXT},
-		{"REPLICAS", "replicas", COLUMN_TEXT},	  {"PRIMARY", "node", COLUMN_TEXT},
-		{"ATTACHED TO", "attached", COLUMN_TEXT}, {"CLAIM", "claim", COLUMN_TEXT},
-		{"LIMITS", "limits_text", COLUMN_TEXT},	  {"LABELS", "labels_text", COLUMN_TEXT}};
+	static const struct column columns[] = {{"NAME", "label", COLUMN_TEXT},
+						{"SIZE", "size_bytes", COLUMN_SIZE},
+						{"USED", "own_bytes", COLUMN_SIZE},
+						{"HEALTH", "health", COLUMN_TEXT},
+						{"REPLICAS", "replicas", COLUMN_TEXT},
+						{"PRIMARY", "node", COLUMN_TEXT},
+						{"ATTACHED TO", "attached", COLUMN_TEXT},
+						{"CLAIM", "claim", COLUMN_TEXT},
+						{"LIMITS", "limits_text", COLUMN_TEXT},
+						{"LABELS", "labels_text", COLUMN_TEXT},
+						{"FORMER CLAIM", "former_claim", COLUMN_TEXT}};
 	const char *pool = cli->values[OPT_POOL], *order = sort_field(cli->values[OPT_VOLUME_SORT]);
 	struct answer a;
 	if (cli->values[OPT_SELECTOR])
@@ -127,7 +132,7 @@ int volume_list(struct cli *cli)
 	if (!cli->quiet)
 		list_sort(a.body, "volumes", "name", "node");
 	struct js *volumes = js_get(a.body, "volumes");
-	bool has_claims = false, has_limits = false, has_labels = false;
+	bool has_claims = false, has_former_claims = false, has_limits = false, has_labels = false;
 	for (size_t i = 0; !cli->json && i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);
 		js_set_also(v, "label", js_get(v, "name"));
@@ -141,6 +146,7 @@ int volume_list(struct cli *cli)
 		cell_set(v, "labels_text", labels_add);
 		has_labels |= js_length(js_get(v, "labels")) > 0;
 		has_claims |= *js_path_text(v, "claim") != '\0';
+		has_former_claims |= *js_path_text(v, "former_claim") != '\0';
 		has_limits |= *js_path_text(v, "limits_text") != '\0';
 	}
 	if (order) {
@@ -151,6 +157,7 @@ int volume_list(struct cli *cli)
 	size_t count = 0;
 	for (size_t i = 0; i < ARRAY_COUNT(columns); i++)
 		if ((has_claims || strcmp(columns[i].title, "CLAIM") != 0) &&
+		    (has_former_claims || strcmp(columns[i].title, "FORMER CLAIM") != 0) &&
 		    (has_labels || strcmp(columns[i].title, "LABELS") != 0) &&
 		    (has_limits || strcmp(columns[i].title, "LIMITS") != 0))
 			shown[count++] = columns[i];
@@ -185,6 +192,7 @@ static const struct column volume_details[] = {
 	{"Name", "name", COLUMN_TEXT},
 	{"UUID", "id", COLUMN_TEXT},
 	{"Claim", "claim", COLUMN_TEXT},
+	{"Former claim", "former_claim", COLUMN_TEXT},
 	{"Labels", "labels_text", COLUMN_TEXT},
 	{"Health", "health_text", COLUMN_TEXT},
 	{"Content", "restore_lines", COLUMN_LIST},

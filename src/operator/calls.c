@@ -141,6 +141,17 @@ struct js *daemon_read(struct kube_operator *op, const char *target)
 	return daemon_call(op, "GET", target, NULL);
 }
 
+struct js *daemon_read_with(struct kube_operator *op, struct client *daemon, const char *target)
+{
+	struct daemon_request r = {.client = daemon, .method = "GET", .target = target};
+	rt_offload(daemon_request_run, &r);
+	struct js *result = r.answer.status == 200 && r.answer.body ? js_copy(r.answer.body) : NULL;
+	if (!result)
+		complain(op, target, r.answer.status ? field_text(r.answer.body, "message") : r.answer.why);
+	answer_free(&r.answer);
+	return result;
+}
+
 bool daemon_write(struct kube_operator *op, const char *method, const char *target, struct js *body)
 {
 	struct js *result = may_write(op) ? daemon_call(op, method, target, body) : NULL;

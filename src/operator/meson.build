@@ -1,6 +1,7 @@
 operator_sources = files(
   'cache.c',
   'calls.c',
+  'empty_claims.c',
   'facts.c',
   'fail_over.c',
   'forecast.c',
@@ -12,6 +13,7 @@ operator_sources = files(
   'operator.c',
   'options.c',
   'plan.c',
+  'reclaim.c',
   'restart.c',
   'schedules.c',
   'status.c',

@@ -37,6 +37,8 @@ static uint32_t pass_run(struct kube_operator *op)
 
 		p.publish_until_ns = rt_now_exact_ns(op->rt) + PUBLISH_NS;
 		claims_record(&p);
+		volumes_reclaim(&p);
+		empty_claims_warn(&p);
 		schedules_reconcile(&p);
 		statuses_publish(&p);
 		nodes_remove(&p);
@@ -76,6 +78,7 @@ static void operator_main(void *arg)
 	daemon_probe(op);
 	probed_ns = rt_now_exact_ns(op->rt);
 	fiber_spawn_big(op->rt, "leader", leader_main, op);
+	fiber_spawn_big(op->rt, "empty-claims", empty_claims_main, op);
 	while (!op->is_stopping) {
 		if (rt_now_exact_ns(op->rt) - probed_ns >= TICK_NS) {
 			daemon_probe(op);
@@ -115,8 +118,9 @@ static void stop_main(void *arg)
 int operator_run(const struct operator_options *options)
 {
 	static struct kube_operator op;
-	op = (struct kube_operator){.options = *options,
-				    .rt = host_rt_new(&(struct host_options){.ring_entries = 64})};
+	op = (struct kube_operator){
+		.options = *options,
+		.rt = host_rt_new(&(struct host_options){.ring_entries = 64, .worker_threads = 3})};
 	if (!op.rt) {
 		fprintf(stderr, "oxbow-csi: cannot start the operator: %s\n", host_rt_refusal());
 		return 1;

@@ -1,7 +1,7 @@
 /*
  * operator_impl.h: what the operator's files share.
  *
- * Two fibers on one reactor. leader.c keeps the Lease and observes the kubelets. operator.c makes passes: it reads the daemon and the
+ * Three fibers on one reactor. leader.c keeps the Lease and observes the kubelets, and empty_claims.c asks targets. operator.c makes passes: it reads the daemon and the
  * cached Kubernetes objects, asks plan.h, and carries the answer out. A step that fails is logged and left to the next pass.
  */
 #ifndef OXBOW_OPERATOR_OPERATOR_IMPL_H
@@ -80,9 +80,10 @@ struct kube_operator {
 
 	/* Kept between the passes of one term. */
 	uint64_t pass_term;
-	struct js *node_states; /* by node id */
-	struct js *forecasts;	/* the same */
-	struct js *notices;	/* the last event of each subject */
+	struct js *node_states;	 /* by node id */
+	struct js *forecasts;	 /* the same */
+	struct js *notices;	 /* the last event of each subject */
+	struct js *empty_claims; /* shared with the fiber of empty_claims.c */
 };
 
 /* What one pass knows. It owns all of it, so nothing changes while it is suspended. */
@@ -124,6 +125,8 @@ const char *pass_text(struct pass *p, const char *format, ...) OX_PRINTF(2, 3);
 void complain(struct kube_operator *op, const char *what, const char *why);
 /* The caller frees the result. NULL: it failed. These suspend. */
 struct js *daemon_read(struct kube_operator *op, const char *target);
+struct js *daemon_read_with(struct kube_operator *op, struct client *daemon,
+			    const char *target); /* for another fiber */
 struct js *kube_read_list(struct kube_operator *op, const char *path);
 /* These take `body`, which may be NULL, and do nothing unless this process has led since the pass began. They suspend. */
 bool daemon_write(struct kube_operator *op, const char *method, const char *target, struct js *body);
@@ -215,6 +218,17 @@ void notice_send(struct pass *p, const struct notice *n);
 const struct js *node_reference(struct pass *p, const char *name);
 const struct js *pod_reference(struct pass *p, const struct js *pod);
 
+/* ---- reclaim.c ---- */
+
+/* Does it have this label of csi_names.h, with its own id? */
+bool volume_is_marked(const struct js *volume, const char *label);
+/* The first in this array, in any phase. NULL: none does. */
+const struct js *pv_naming(const struct js *pvs, const struct js *volume);
+
+/* ---- empty_claims.c ---- */
+
+void empty_claims_main(void *arg); /* a fiber */
+
 /* ---- the steps of a pass, in order ---- */
 
 void nodes_reconcile(struct pass *p);	  /* nodes.c */
@@ -222,6 +236,8 @@ void pods_fail_over(struct pass *p);	  /* fail_over.c */
 void pods_restart(struct pass *p);	  /* restart.c */
 void nodes_remove(struct pass *p);	  /* nodes.c */
 void claims_record(struct pass *p);	  /* status.c */
+void volumes_reclaim(struct pass *p);	  /* reclaim.c */
+void empty_claims_warn(struct pass *p);	  /* empty_claims.c */
 void schedules_reconcile(struct pass *p); /* schedules.c */
 void statuses_publish(struct pass *p);	  /* status.c */
 

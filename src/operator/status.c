@@ -171,6 +171,7 @@ static void volume_publish(struct pass *p, uint32_t index)
 	struct js *status = js_object();
 	text_set(status, "id", id);
 	text_set(status, "claim", field_text(volume, "claim"));
+	text_set(status, "formerClaim", field_text(volume, "former_claim"));
 	text_set(status, "persistentVolume", kube_metadata(pv, "name"));
 	text_set(status, "primary", field_text(volume, "node"));
 	text_set(status, "reason", field_text(volume, "status.message"));

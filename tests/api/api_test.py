@@ -832,9 +832,13 @@ def walk_backups(check, daemon, directory):
         check.call(method, f"/v1/targets/t{path}", status=404)
     source = "/v1/targets/t/claim-source?claim=shop%2Fdb"
     check.call("GET", source, status=404)
+    latest = "/v1/targets/t/claim-backup?claim=shop%2Fdb"
+    check.call("GET", latest, status=404)
     check.call("GET", "/v1/restore-plan?target=t", status=404)
     check.call("POST", "/v1/targets", target, status=201)
     check.call("GET", source, status=409)
+    expect(check.call("GET", f"{latest}&except_volume={new_id()}") == {}, "a backup in an empty target")
+    check.call("GET", "/v1/targets/t/claim-backup?claim=saved", status=400)
     check.call("POST", "/v1/targets", target)
     check.call("POST", "/v1/targets", {**target, "id": new_id()}, status=409)
     check.call("POST", "/v1/targets", {**target, "passphrase": "x" * 32769}, status=400)
@@ -1308,6 +1312,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
             expect("anyOf" in schema or schema["type"] == "object", f"{name} is no object")
         queries = {"/v1/snapshot-space": f"?volumes={daemon.api.call('GET', '/v1/volumes/v')['id']}",
                    "/v1/targets/{target}/claim-source": "?claim=shop%2Fdb",
+                   "/v1/targets/{target}/claim-backup": "?claim=shop%2Fdb",
                    "/v1/volumes/{volume}/snapshot-space": "?first=s&last=s"}
         resolver = jsonschema.RefResolver("", document)
         for path, item in document["paths"].items():

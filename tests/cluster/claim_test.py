@@ -60,6 +60,9 @@ def a_claim_names_one_volume_and_never_hides_a_local_one():
         claim_set(nodes, old, "p1/data")
         claim_set(nodes, new, "p1/data")
         expect(nodes[0].api.volume(old)["claim"] is None and id_of(nodes[2], "p1/data") == new, "the claim still names its former volume")
+        expect([nodes[0].api.volume(v)["former_claim"] for v in (old, new)] == ["p1/data", None], "the former claim")
+        expect("FORMER CLAIM" in nodes[0].cli("volume", "list").stdout and "p1/data" in nodes[0].cli("volume", "show", "old").stdout,
+               "the former claim is not shown")
         local = nodes[1].api.call("POST", "/v1/volumes", {"name": "data", "pool": "p1", "size_bytes": MIB})["id"]
         expect(id_of(nodes[1], "p1/data") == local, "the claim hides a local volume")
         harness.wait_until(lambda: id_of(nodes[2], "p1/data") == local, "the local volume, from another node")

@@ -10,6 +10,7 @@ import contextlib
 import os
 import pathlib
 import shutil
+import subprocess
 import sys
 import time
 
@@ -66,6 +67,12 @@ class Cluster:
         self.node.oxbow("backup", "create", claim, name, "--wait")
         return data
 
+    def attach(self, claim):
+        """For a moment, as a pod that only reads."""
+        where = {"volume_id": self.id_of(claim), "node_id": self.node.api.call("GET", "/v1/nodes")["nodes"][0]["name"]}
+        self.driver.controller("ControllerPublishVolume", **where, volume_capability=DISK)
+        self.driver.controller("ControllerUnpublishVolume", **where)
+
     def delete(self, claim):
         self.node.api.close_wait("volume", self.volumes[claim])
         self.driver.controller("DeleteVolume", volume_id=self.id_of(claim))
@@ -119,10 +126,150 @@ def a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted():
         with cluster(folder, ON) as it:
             expect(it.claim("shop/db") == data, "not the second cluster's backup")
             it.delete("shop/db")
+            expect(it.claim("shop/db") == data, "deleting a claim that no pod had seen gave up its backups")
+            it.attach("shop/db")
+            it.delete("shop/db")
             expect(it.claim("shop/db") == EMPTY, "it was restored twice")
             data = it.back_up("shop/db")
         with cluster(folder, ON) as it:
             expect(it.claim("shop/db") == data, "not the backup of the claim that started again")
+
+
+def a_deletion_counts_only_once_the_restored_claim_was_attached_or_written():
+    claims = ("a/instant", "a/snapshot", "a/backed-up", "a/written", "a/attached", "a/hidden")
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            data = {claim: it.claim(claim) and it.back_up(claim) for claim in claims}
+        with cluster(folder, ON) as it:
+            for claim in claims:
+                it.claim(claim, instant_restore=str(claim == "a/instant").lower())
+            it.node.api.jobs_wait()
+            it.node.oxbow("backup", "create", "a/backed-up", "nightly", "--wait")
+            for claim in ("a/snapshot", "a/hidden"):  # DeleteVolume only renames these
+                it.driver.controller("CreateSnapshot", name=claim[2:], source_volume_id=it.id_of(claim))
+            it.delete("a/instant")
+            it.back_up("a/written")
+            for claim in ("a/attached", "a/hidden"):
+                it.attach(claim)
+            it.node.wait_clients_forgotten()
+            it.node.kill()
+            it.node.start()
+            for claim in claims[1:]:
+                it.delete(claim)
+            got = {claim: it.claim(claim) for claim in claims}
+            expect([got[c] == data[c] for c in claims[:3]] + [got[c] == EMPTY for c in claims[3:]] == [True] * 6,
+                   f"empty: {[claim for claim in claims if got[claim] == EMPTY]}")
+            deletions_wait(folder, 1)
+        with cluster(folder, ON) as it:
+            expect(it.claim("a/backed-up") == data["a/backed-up"], "in a later cluster")
+
+
+def a_claim_that_came_from_a_deleted_volume_survives_a_lost_cluster_before_its_first_backup():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            data = {claim: it.claim(claim) and it.back_up(claim) for claim in ("a/restored", "a/cloned", "a/in-place", "a/gone")}
+            old = it.id_of("a/restored")
+            snapshot = it.driver.controller("CreateSnapshot", name="s", source_volume_id=it.id_of("a/cloned")).snapshot.snapshot_id
+            it.delete("a/cloned")
+            deletions_wait(folder, 1)
+            it.claim("a/cloned", source=snapshot)
+            deletions_wait(folder, 0)
+            emptied = it.id_of("a/in-place")
+            it.delete("a/in-place")
+            deletions_wait(folder, 1)
+            it.claim("a/in-place")
+            it.node.api.close_wait("volume", it.volumes["a/in-place"])
+            it.node.oxbow("backup", "restore", f"{emptied}@b", "--into=a/in-place", "--wait", "--yes")
+            deletions_wait(folder, 0)
+            it.claim("a/restored", source=f"backup://t/{old}@b")
+            it.driver.controller("DeleteVolume", volume_id=old)  # only after its successor is there
+            gone = it.id_of("a/gone")
+            it.delete("a/gone")
+            wait_until(pathlib.Path(folder, "names", f"{gone}.deleted").exists, "the last deletion in the target", 120, 0.1)
+            with cluster(None, ON) as later:
+                later.node.oxbow("target", "add", "t", f"file://{folder}", "--read-only")
+                expect({claim: later.claim(claim) for claim in data} == data | {"a/gone": EMPTY}, "a claim is empty")
+            for claim in ("a/restored", "a/cloned", "a/in-place"):
+                it.back_up(claim, "own")
+            deletions_wait(folder, 4)
+
+
+def the_claims_of_a_group_come_from_one_run_or_wait():
+    claims = ("shop/journal", "shop/tables", "shop/index")
+    with harness.scratch_dir() as folder, cluster(folder) as first:
+        def run(number):
+            for claim in claims:
+                first.node.qemu_io(first.volumes[claim], f"write -P {number} 0 4k")
+            first.node.oxbow("schedule", "run", "nightly", "--wait")
+            return first.node.oxbow("backup", "list", claims[0])["backups"][-1]["name"]
+
+        for claim in claims:
+            first.claim(claim)
+        first.node.oxbow("schedule", "create", "nightly", "--cron", "0 2 1 1 *", "--backup", "t", "--keep-last", "9", "--group",
+                         *(f"--volume={name}" for name in first.volumes.values()))
+        runs = [run(1), run(2)]
+        first.node.oxbow("backup", "delete", f"{first.id_of('shop/tables')}@{runs[1]}", "--yes")
+        with cluster(None, ON) as it:
+            it.node.oxbow("target", "add", "t", f"file://{folder}", "--read-only")
+            expect(it.claim("shop/journal")[0] == 1, "it is from a run that lacks a member")
+            runs.append(run(3))
+            it.node.kill()
+            it.node.start()
+            expect([it.claim(claim)[0] for claim in claims[1:]] == [1, 1], "a later run has split the group")
+        with cluster(folder, ON) as it:
+            expect([it.claim(claim)[0] for claim in claims] == [3, 3, 3], "not the latest whole run")
+        for name in runs[::2]:
+            first.node.oxbow("backup", "delete", f"{first.id_of('shop/index')}@{name}", "--yes")
+        with cluster(folder, ON) as it:
+            it.expect_pending("shop/journal", "no recent run")
+
+
+def claims_that_other_programs_make_up_wait_for_no_target_and_give_up_no_backup():
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            it.claim("vm/disk")
+            data = it.back_up("vm/disk")
+        with cluster(None, ON) as it:
+            prime = f"vm/prime-{new_id()}"
+            for claim in (prime, "velero/monday-x7k2p"):
+                expect(it.claim(claim) == EMPTY, claim)
+            for claim in ("velero/minio-cache", "shop/monday-x7k2p", "vm/prime-numbers"):
+                it.expect_pending(claim, "not found")
+            it.node.oxbow("target", "add", "t", f"file://{folder}")
+            for claim in (prime, "vm/disk"):  # as the operator does, before and after CDI has bound the volume anew
+                it.node.api.call("PUT", f"/v1/volumes/{it.id_of(prime)}/claim", {"claim": claim})
+            it.attach(prime)
+            it.delete(prime)
+            expect(it.claim("vm/disk") == data, "deleting a fresh import gave up the backups")
+
+
+def a_claim_waits_for_a_volume_that_has_survived_the_metastore():
+    with harness.scratch_dir() as folder, cluster(folder) as it:
+        for claim in ("shop/db", "shop/web"):
+            it.claim(claim)
+        it.back_up("shop/db")
+        old = it.volumes["shop/db"]
+        wait_until(lambda: subprocess.run(["grep", "-rqF", "--exclude=metastore.db*", '"claim":"shop/web"', it.node.directory],
+                                          check=False).returncode == 0, "the claim in the replica", 60, 0.2)
+        it.node.stop()
+        for path in pathlib.Path(it.node.directory).rglob("metastore.db*"):
+            path.unlink()
+        it.node.process = it.node.spawn()
+        wait_until(lambda: old in (plan := it.node.oxbow("cluster", "rebuild-meta", check=False)).stdout + plan.stderr,
+                   "the replicas", 60, 0.2)
+        it.node.oxbow("target", "add", "t", f"file://{folder}")
+        it.driver_restart(ON)
+        it.expect_pending("shop/db", "is not recovered yet")
+        wait_until(lambda: it.node.oxbow("cluster", "rebuild-meta", "--yes", check=False) and len(it.node.api.volumes()) == 2,
+                   "volumes", 60, 0.2)
+        for claim in ("shop/db", "shop/web"):
+            it.expect_pending(claim, "waits for its previous volume")
+
+        it.driver_restart()
+        expect(it.claim("shop/db") == EMPTY and it.node.api.volume(old)["former_claim"] == "shop/db", "the old volume is nameless")
+        it.delete("shop/db")
+        it.driver_restart(ON)
+        it.expect_pending("shop/db", "kubectl oxbow reclaim shop/db")
 
 
 def a_claim_comes_back_from_the_trash_and_a_protected_one_stays():
@@ -192,6 +339,7 @@ def a_claim_that_was_deleted_without_a_reachable_replica_comes_back():
         it.claim("shop/db")
         data, volume_id = it.back_up("shop/db"), it.id_of("shop/db")
         clusters.pools_make(it.node, 64 * MIB, ("q",))
+        it.node.wait_clients_forgotten()
         pool_lose(it.node)
         it.driver_restart(ON)
         it.node.oxbow("volume", "delete", volume_id, "--yes")
@@ -328,9 +476,11 @@ def a_restore_keeps_its_backup_through_kills_and_a_later_backup():
         first.claim("shop/db", size_bytes=SIZE)
         data = filled(first.node, first.volumes["shop/db"])
         first.node.oxbow("backup", "create", "shop/db", "chosen", "--wait")
-        it.expect_pending("shop/db", "at least 17Mi")
+        limited = request_for("shop/db") | {"capacity_range": {"required_bytes": 2 * MIB, "limit_bytes": 4 * MIB}}
+        code, said = it.driver.refused(it.driver.controller, "CreateVolume", **limited)
+        expect(code == "FAILED_PRECONDITION" and "the limit is" in said, f"{code}: {said}")
         it.node.oxbow("job", "throttle", "64K")
-        request = request_for("shop/db", size_bytes=SIZE)
+        request = request_for("shop/db")  # as a StatefulSet's template, from before an expansion
         for name in ("second", "third"):
             code, said = it.driver.refused(it.driver.controller, "CreateVolume", **request)
             expect(code == "ABORTED" and "@chosen" in said, f"{code}: {said}")
@@ -342,6 +492,7 @@ def a_restore_keeps_its_backup_through_kills_and_a_later_backup():
         it.node.api.jobs_wait()
         volume = restored(it.driver, request)
         expect(content(it.node, request["name"]) == data and len(it.node.api.volumes()) == 1, "the content differs, or something is left")
+        expect(volume.capacity_bytes == SIZE, f"{volume}")
         it.driver_restart()
         expect(it.driver.controller("CreateVolume", **request).volume == volume, "a repeat without the option differs")
 
@@ -393,6 +544,7 @@ def longhorns_backups_fill_the_claims_that_they_fit():
                 it.expect_pending("a/luks", "restore_luks", how=how, size_bytes=12 * MIB)
             expect(it.claim("a/luks", how=FILES, size_bytes=12 * MIB, restore_luks="true") == luks, "a container is larger than its claim")
             expect([it.claim("a/ext4", how=FILES), it.claim("a/xfs", how=XFS), it.claim("b/raw")] == [ext4, xfs, EMPTY], "wrong data")
+            it.attach("a/ext4")
             it.delete("a/ext4")
             expect(it.claim("a/ext4") == EMPTY, "it came back from a read-only target")
             it.claim("a/temporary")
@@ -445,6 +597,11 @@ def a_volume_that_is_restored_under_its_name_continues_that_names_history():
 
 TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
+    a_deletion_counts_only_once_the_restored_claim_was_attached_or_written,
+    a_claim_that_came_from_a_deleted_volume_survives_a_lost_cluster_before_its_first_backup,
+    the_claims_of_a_group_come_from_one_run_or_wait,
+    claims_that_other_programs_make_up_wait_for_no_target_and_give_up_no_backup,
+    a_claim_waits_for_a_volume_that_has_survived_the_metastore,
     a_claim_comes_back_from_the_trash_and_a_protected_one_stays,
     an_undeleted_claim_is_not_empty_because_its_replacement_was_deleted,
     an_undeleted_volume_leaves_its_claim_to_the_volume_that_has_it_now,

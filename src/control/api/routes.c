@@ -698,6 +698,8 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/targets/{target}/check", target_check_post, API_OPERATE, .is_report = true, .statuses = "200 404"},
 	{"GET",    "/v1/targets/{target}/claim-source", target_claim_source_get, API_READ,
 	 .query = {{"claim", FIELD_TEXT, true}, {"before_s", FIELD_BYTES, false}, {"request_id", FIELD_UUID, false}}, .statuses = "200 404 409"},
+	{"GET",    "/v1/targets/{target}/claim-backup", target_claim_backup_get, API_READ,
+	 .query = {{"claim", FIELD_TEXT, true}, {"except_volume", FIELD_UUID, false}}, .statuses = "200 404"},
 	{"POST",   "/v1/volumes/{volume}/backups", volume_backups_create, API_OPERATE, ANY_NODE,
 	 .body = {NAME, ID, TARGET, {"snapshot", FIELD_REF, false}, {"origin", FIELD_TEXT, false}, {"keep_snapshot", FIELD_BOOL, false},
 		  {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT},

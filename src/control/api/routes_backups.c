@@ -298,6 +298,22 @@ int target_claim_source_get(struct call *c)
 	return 0;
 }
 
+int target_claim_backup_get(struct call *c)
+{
+	char target[POOL_NAME_MAX + 1];
+	struct backup_info backup;
+	int err = backup_target_resolve(c->api->backups, param(c, 0), target, &c->why);
+	if (!err)
+		err = backup_claim_latest(c->api->backups, target, arg_text(c, "claim"),
+					  &arg(c, "except_volume")->uuid, &backup, &c->why);
+	if (err)
+		return err;
+	c->result = js_object();
+	if (backup.is_complete)
+		js_set(c->result, "backup", show_backup(target, &backup));
+	return 0;
+}
+
 int restore_plan_get(struct call *c)
 {
 	return restore_plan(c->api->restores, arg_text(c, "target"), &c->result, &c->why);

@@ -22,6 +22,7 @@ int backup_show(struct call *c);
 int backup_extents_get(struct call *c);
 int backup_data_get(struct call *c);
 int target_claim_source_get(struct call *c);
+int target_claim_backup_get(struct call *c);
 int restore_plan_get(struct call *c);
 int backup_delete_call(struct call *c);
 int backup_verifications_create(struct call *c);

@@ -280,10 +280,13 @@ int volume_patch(struct call *c)
 {
 	struct node_volume v;
 	uint64_t size_bytes = arg_number(c, "size_bytes", 0);
+	int err = arg_is_set(c, "name") ? history_note_use(c->api->node, param(c, 0), &c->why) : 0;
+	if (err)
+		return err;
 	if (arg_is_set(c, "name"))
 		schedules_name_keep(c->api->node, param(c, 0));
-	int err = manager_volume_change(c->api->manager, param(c, 0), arg_text_or_null(c, "name"), size_bytes,
-					&v, &c->why);
+	err = manager_volume_change(c->api->manager, param(c, 0), arg_text_or_null(c, "name"), size_bytes, &v,
+				    &c->why);
 	err = volume_result(c, err, &v);
 	if (!err && arg_is_set(c, "name")) {
 		namesakes_warn(c, false);

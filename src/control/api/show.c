@@ -366,6 +366,7 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set_text(o, "name", v->info.name);
 	const struct fact_volume *record = node_facts(n) ? facts_volume(node_facts(n), &v->info.id) : NULL;
 	js_set_text(o, "claim", record && *record->claim ? record->claim : NULL);
+	js_set_text(o, "former_claim", record && *record->former_claim ? record->former_claim : NULL);
 	js_set(o, "labels", show_labels(n, &v->info.id));
 	js_set_text(o, "pool", v->pool_name);
 	js_set_uuid(o, "pool_id", &v->pool_id);

@@ -36,6 +36,7 @@ void backups_free(struct backups *b)
 	job_service_free(b->jobs);
 	target_key_cache_free(b->keys);
 	js_free(b->survey.claims);
+	js_free(b->survey.runs);
 	js_free(b->roster.copy);
 	free(b);
 }

@@ -8,6 +8,7 @@
 
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
+#include "control/cluster/cluster.h"
 
 #define SURVEY_KEEP_NS	       (60 * NS_PER_S)
 #define SURVEY_INDEXED_KEEP_NS (3600 * NS_PER_S) /* the index has all that came since */
@@ -65,7 +66,7 @@ static int survey_refresh(struct open_target *t, const char *claim, uint64_t ask
 }
 
 /* All backups of the volumes that may have had the claim, each volume's together and by age. Free `out` in any case. */
-static int backups_gather(struct open_target *t, const char *claim, uint64_t asked_ns,
+static int backups_gather(struct open_target *t, const char *claim, uint64_t asked_ns, bool may_be_empty,
 			  struct backup_list *out, struct node_why *why)
 {
 	struct claim_survey *s = &t->backups->survey;
@@ -100,7 +101,7 @@ static int backups_gather(struct open_target *t, const char *claim, uint64_t ask
 		backup_list_free(&more);
 	}
 	js_free(ids);
-	if (err || !is_empty)
+	if (err || !is_empty || may_be_empty)
 		return target_failed(t, err, &said, why);
 	/* Adding a target at a mistyped URL, or on a mount point with nothing mounted, makes an empty one. */
 	why_set(why, OXE_BUSY,
@@ -213,22 +214,32 @@ static int usable_check(struct open_target *t, const struct backup_info *b, stru
 	return 0;
 }
 
+/* Its data is newer than any backup. `volume` may be NULL. */
+static int previous_refuse(const struct fact_volume *volume, const char *claim, struct node_why *why)
+{
+	if (!volume)
+		return 0;
+	why_set(why, OXE_BUSY, "this cluster still has the claim's previous volume, %s", volume->name);
+	why_hint(why, "to use that volume, run 'kubectl oxbow reclaim %.200s'", claim);
+	return OXE_BUSY;
+}
+
 static int backup_choose(struct open_target *t, const struct claim_query *q, const struct backup_list *all,
 			 struct claim_source *out, struct node_why *why)
 {
-	/* Its data is newer than any backup, and only a person knows whether it is still wanted. */
-	const struct fact_volume *holder =
-		all->count ? history_claim_holder(t->backups->node, q->claim) : NULL;
-	if (holder) {
-		why_set(why, OXE_BUSY, "this cluster still has the claim's previous volume, %s",
-			holder->name);
-		why_hint(why, "bind the claim to that volume, or delete the volume");
-		return OXE_BUSY;
-	}
 	const struct backup_info *chosen = NULL;
 	struct backup_list earlier = {0}, holders = {0}, later_holders = {0};
 	struct objects_why said = {""};
-	int err = 0;
+	struct node *n = t->backups->node;
+	int err = previous_refuse(history_claim_holder(n, q->claim), q->claim, why);
+	/* A volume that has survived a lost cluster loses its claim to one that comes up empty by mistake. */
+	for (size_t i = 0; !err && i < all->count; i++) {
+		const struct backup_info *b = &all->backups[i];
+		const struct fact_volume *former =
+			strcmp(b->claim, q->claim) == 0 ? history_claim_former_holder(n, b) : NULL;
+		if (former && !history_claim_has_ended(n, b))
+			err = previous_refuse(former, q->claim, why);
+	}
 	for (size_t i = 0; !err && i < all->count; i++)
 		if (all->backups[i].created_wall_ns < q->before_wall_ns)
 			err = target_failed(t, backup_list_add(&earlier, &all->backups[i], &said), &said,
@@ -245,6 +256,8 @@ static int backup_choose(struct open_target *t, const struct claim_query *q, con
 		assert(strcmp(chosen->claim, q->claim) == 0);
 		*out = (struct claim_source){.is_found = true, .backup = *chosen};
 		err = usable_check(t, chosen, why);
+		if (!err)
+			err = backup_run_choose(t, q->before_wall_ns, all, &out->backup, why);
 	}
 	backup_list_free(&later_holders);
 	backup_list_free(&holders);
@@ -271,20 +284,49 @@ static int content_probe(struct open_target *t, struct claim_source *source, str
 	return target_failed(t, err, &said, why);
 }
 
+struct survivor {
+	const char *claim;
+	struct node_why *why;
+	int err;
+};
+
+static void survivor_note(void *ctx, const struct node_rebuilt *v)
+{
+	struct survivor *s = ctx;
+	if (strcmp(v->claim, s->claim) != 0)
+		return;
+	s->err =
+		why_set(s->why, OXE_BUSY,
+			"the claim's previous volume, %s, is on the disks but is not recovered yet", v->name);
+	why_hint(s->why, "start all nodes, or see 'oxbow cluster rebuild-meta'");
+}
+
+static int claim_check(const char *claim, struct node_why *why)
+{
+	return claim_is_valid(claim)
+		       ? 0
+		       : why_set(why, OXE_INVAL, "\"%.80s\" is not a claim; use NAMESPACE/NAME in lower case",
+				 claim);
+}
+
 int backup_claim_find(struct backups *b, const struct claim_query *query, struct claim_source *out,
 		      struct node_why *why)
 {
 	struct backup_list all = {0};
 	struct open_target *t;
 	*out = (struct claim_source){0};
-	if (!claim_is_valid(query->claim))
-		return why_set(why, OXE_INVAL, "\"%.80s\" is not a claim; use NAMESPACE/NAME in lower case",
-			       query->claim);
+	struct survivor survivor = {query->claim, why};
+	int err = claim_check(query->claim, why);
+	/* Before the look for a recorded volume, so that one that is recovered in between is not missed. */
+	if (!err)
+		err = node_rebuild(b->node, 0, survivor_note, &survivor, why);
+	if (err || survivor.err)
+		return err ? err : survivor.err;
 	const uint64_t asked_ns = first_asked_ns(&b->survey, &query->request_id, rt_now_ns(node_rt(b->node)));
-	int err = target_visit(b, query->target, 0, &t, why);
+	err = target_visit(b, query->target, 0, &t, why);
 	if (err)
 		return err;
-	err = backups_gather(t, query->claim, asked_ns, &all, why);
+	err = backups_gather(t, query->claim, asked_ns, false, &all, why);
 	/* Another node may have deleted the claim a moment ago. */
 	if (!err && (node_facts_catch_up(b->node) != 0 || !node_facts(b->node)))
 		err = node_meta_away(b->node, why);
@@ -295,4 +337,28 @@ int backup_claim_find(struct backups *b, const struct claim_query *query, struct
 	backup_list_free(&all);
 	target_leave(t);
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err == OXE_CORRUPT ? OXE_BUSY : err;
+}
+
+int backup_claim_latest(struct backups *b, const char *target, const char *claim,
+			const struct uuid *except_volume_id, struct backup_info *out, struct node_why *why)
+{
+	struct backup_list all = {0};
+	struct open_target *t;
+	*out = (struct backup_info){0};
+	int err = claim_check(claim, why);
+	if (!err)
+		err = target_visit(b, target, 0, &t, why);
+	if (err)
+		return err;
+	err = backups_gather(t, claim, 0, true, &all, why);
+	for (size_t i = 0; !err && i < all.count; i++) {
+		const struct backup_info *each = &all.backups[i];
+		if (each->is_complete && strcmp(each->claim, claim) == 0 &&
+		    !uuid_equal(&each->volume_id, except_volume_id) &&
+		    each->created_wall_ns >= out->created_wall_ns)
+			*out = *each;
+	}
+	backup_list_free(&all);
+	target_leave(t);
+	return err == OXE_DIFFERS || err == OXE_CORRUPT ? OXE_NOTREADY : err;
 }

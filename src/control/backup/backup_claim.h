@@ -27,5 +27,9 @@ struct claim_source {
 /* OXE_BUSY: a person must decide, or repair the target. */
 OX_CHECKED int backup_claim_find(struct backups *b, const struct claim_query *query, struct claim_source *out,
 				 struct node_why *why);
+/* The latest backup under this claim's name, even if the claim was deleted. Without one, out->is_complete is false. */
+OX_CHECKED int backup_claim_latest(struct backups *b, const char *target, const char *claim,
+				   const struct uuid *except_volume_id, struct backup_info *out,
+				   struct node_why *why);
 
 #endif

@@ -2,9 +2,12 @@
 #include "control/backup/backup_history.h"
 
 #include "base/log.h"
+#include "control/access/access.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_protection.h"
+#include "control/backup/backup_settings.h"
 #include "control/csi_names.h"
+#include "control/volume/volume.h"
 
 #include <stdio.h>
 
@@ -55,10 +58,17 @@ static bool is_witness(const struct node *n, const struct js *record)
 									: pool && pool_is_open(pool);
 }
 
+/* Helm and Flux delete a claim whose restore takes too long. Nobody has seen its data then, so nobody has given it up. */
+static bool is_unseen_claim(const struct js *record)
+{
+	return *document_text(record, "claim") && js_true(js_get(record, "is_unused"));
+}
+
 bool history_volume_was_deleted(struct node *n, const struct uuid *volume_id)
 {
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
-	return d && js_is_array(js_get(d->value, "targets")) && !exists(n, volume_of(d)) &&
+	return d && !is_unseen_claim(d->value) && js_is_array(js_get(d->value, "targets")) &&
+	       !exists(n, volume_of(d)) &&
 	       (document_u64(d->value, "deleted_wall_ns") || !*document_text(d->value, "pool") ||
 		is_witness(n, d->value));
 }
@@ -83,17 +93,36 @@ const struct fact_volume *history_claim_holder(const struct node *n, const char 
 	return NULL;
 }
 
+const struct fact_volume *history_claim_former_holder(const struct node *n, const struct backup_info *backup)
+{
+	const struct fact_volume *f = facts_volume(node_facts(n), &backup->volume_id);
+	return is_live(f) && strcmp(f->former_claim, backup->claim) == 0 ? f : NULL;
+}
+
+bool history_has_run(struct node *n, const struct backup_info *backup)
+{
+	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+	{
+		const struct js *run = js_get(d->value, "run");
+		if (document_is(run, "schedule", backup->schedule) &&
+		    document_is(run, "name", backup->name) &&
+		    !document_is(d->value, "claim", backup->claim) && exists(n, volume_of(d)))
+			return true;
+	}
+	return false;
+}
+
 bool history_claim_has_ended(const struct node *n, const struct backup_info *backup)
 {
 	const struct document *own = document_find_id(node_facts(n), DOCUMENT_RESTORE, &backup->volume_id);
-	if (own && *document_text(own->value, "claim"))
+	if (own && *document_text(own->value, "claim") && !is_unseen_claim(own->value))
 		return true;
 	/* What another cluster has backed up since is not what was deleted here, as after a rehearsal. Nor does
 	 * deleting a claim that came up empty by mistake give up the backups that it should have had. */
 	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
 	{
 		if (document_is(d->value, "claim", backup->claim) &&
-		    js_true(js_get(d->value, "was_filled")) &&
+		    js_true(js_get(d->value, "was_filled")) && !is_unseen_claim(d->value) &&
 		    (backup->created_wall_ns <=
 			     u64_or(document_u64(d->value, "deleted_wall_ns"), UINT64_MAX) ||
 		     backup->created_wall_ns / NS_PER_MS < document_u64(d->value, "since_ms")))
@@ -146,7 +175,14 @@ int history_note_restore(struct node *n, const struct uuid *volume_id, const cha
 	history.since_ms = u64_max(history.since_ms, backup->created_wall_ns / NS_PER_MS);
 	take_over(n, record, history);
 	js_set_bool(record, "was_filled", true);
+	js_set_bool(record, "is_unused", true);
 	js_set_uuid(record, "original", &backup->volume_id);
+	if (backup_option_get(backup, BACKUP_OPTION_GROUP, (char[24]){0}, 24)) {
+		struct js *run = js_object();
+		js_set_text(run, "schedule", backup->schedule);
+		js_set_text(run, "name", backup->name);
+		js_set(record, "run", run);
+	}
 	if (claim_is_valid(backup->claim)) {
 		struct js *source = js_object();
 		js_set_text(source, "target", target);
@@ -175,7 +211,7 @@ static void claim_set(const struct node *n, struct js *record, const char *claim
 		return;
 	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
 	{
-		if (document_is(d->value, "claim", claim) &&
+		if (document_is(d->value, "claim", claim) && !is_unseen_claim(d->value) &&
 		    document_u64(d->value, "since_ms") >= document_u64(previous, "since_ms"))
 			previous = d->value;
 	}
@@ -203,10 +239,24 @@ int history_note_claim(struct node *n, const char *volume_ref, const char *claim
 	if (!is_rebound && !record_of(n, &v.id))
 		return 0;
 	struct js *record = record_edit(n, &v.id);
-	if (is_rebound)
+	/* What a populator has imported is no copy of what the claim had before. */
+	if (is_rebound && !claim_is_populators(previous))
 		js_set_bool(record, "was_filled", true);
 	claim_set(n, record, claim);
 	return record_store(n, &v.id, record, why);
+}
+
+int history_note_restore_into(struct node *n, const struct uuid *volume_id, const char *target,
+			      const struct backup_info *backup, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), volume_id) : NULL;
+	if (!f || !*f->claim || strcmp(f->claim, backup->claim) != 0 ||
+	    uuid_equal(volume_id, &backup->volume_id) ||
+	    js_length(js_get(record_of(n, volume_id), "targets")))
+		return 0;
+	const int err = history_note_restore(n, volume_id, target, backup, why);
+	return err ? err : history_note_claim(n, uuid_format(volume_id, id), backup->claim, why);
 }
 
 /* The record shares its lists with the table of facts, so this replaces the list. */
@@ -222,6 +272,27 @@ static void name_add(struct js *record, const char *list, const char *name)
 	js_set(record, list, names);
 }
 
+/* A lease's record outlives its holders. Writes without a lease are known only until the primary restarts or moves, and restoring too much
+ * is the lesser harm. */
+static void use_set(struct node *n, const struct uuid *volume_id, struct js *record)
+{
+	if (js_true(js_get(record, "is_unused")) &&
+	    (node_lease(n, volume_id)->generation || engines_was_written(node_engines(n), volume_id)))
+		js_set_bool(record, "is_unused", false);
+}
+
+int history_note_use(struct node *n, const char *volume_ref, struct node_why *why)
+{
+	struct volume_ref v;
+	struct node_why ignored;
+	if (!node_facts(n) || volume_resolve(n, volume_ref, &v, &ignored) != 0 ||
+	    !is_unseen_claim(record_of(n, &v.id)))
+		return 0;
+	struct js *record = record_edit(n, &v.id);
+	use_set(n, &v.id, record);
+	return record_store(n, &v.id, record, why);
+}
+
 int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
 			struct node_why *why)
 {
@@ -233,6 +304,7 @@ int history_note_backup(struct node *n, const char *target, const struct backup_
 	struct js *record = record_edit(n, &backup->volume_id);
 	js_set_uuid(record, "pool", v.ops->is_cluster_wide ? &(struct uuid){0} : &v.local.p->id);
 	name_add(record, "targets", target);
+	use_set(n, &backup->volume_id, record);
 	if (*backup->claim)
 		claim_set(n, record, backup->claim);
 	return record_store(n, &backup->volume_id, record, why);
@@ -256,7 +328,7 @@ int history_note_deletion(struct node *n, const char *volume_ref, struct node_wh
 		return 0;
 	const struct fact_view *view = facts_view(node_facts(n), &v.id);
 	if (!view || !is_live(facts_volume(node_facts(n), &v.id)) || has_reachable_replica(n, view))
-		return 0;
+		return history_note_use(n, volume_ref, why);
 	/* Without these two, the record goes with the volume and tells no target. If the deletion fails, the next backup sets them again. */
 	struct js *record = record_edit(n, &v.id);
 	js_set(record, "targets", js_null());
@@ -275,20 +347,37 @@ enum step {
 	STEP_UNMARK_SOURCE
 };
 
-/* {ID: true} of the volumes whose backups are all that a volume restored from them has so far. For js_free. */
+/* The backups of a claim's volume are of use only to a later claim of the same name. */
+static void need_add(struct backups *b, struct uuid original_id, const struct uuid *heir_id,
+		     struct js *needed)
+{
+	const struct facts *facts = node_facts(b->node);
+	const struct document *original = document_find_id(facts, DOCUMENT_RESTORE, &original_id);
+	const struct fact_volume *heir = facts_volume(facts, heir_id);
+	if (!original || (*document_text(original->value, "claim") &&
+			  !(heir && document_is(original->value, "claim", heir->claim))))
+		return;
+	const struct backup_protection own = backup_protection_of(b, heir_id);
+	if (!own.wall_ns && !own.is_unreadable)
+		js_set_bool(needed, original->name, true);
+}
+
+/* {ID: true} of the volumes whose backups are all that a volume restored from them, or a claim cloned from them, has so far. For js_free. */
 static struct js *originals_needed(struct backups *b)
 {
 	struct js *needed = js_object();
+	const struct fact_volume *f;
+	if (!document_count(node_facts(b->node), DOCUMENT_RESTORE))
+		return needed;
 	document_for_each(d, node_facts(b->node), DOCUMENT_RESTORE)
 	{
-		const char *original = document_text(d->value, "original");
 		const struct incarnation heir = volume_of(d);
-		if (!*original || !exists(b->node, heir))
-			continue;
-		const struct backup_protection own = backup_protection_of(b, &heir.id);
-		if (!own.wall_ns && !own.is_unreadable)
-			js_set_bool(needed, original, true);
+		if (*document_text(d->value, "original") && exists(b->node, heir))
+			need_add(b, document_uuid(d->value, "original"), &heir.id, needed);
 	}
+	list_for_each (f, &node_facts(b->node)->volumes, link)
+		if (*f->claim && !uuid_is_nil(&f->origin_volume_id) && is_live(f))
+			need_add(b, f->origin_volume_id, &f->id, needed);
 	return needed;
 }
 
@@ -315,7 +404,7 @@ static enum step step_of(struct node *n, const struct document *d, const struct 
 	}
 	if (!is_witness(n, d->value))
 		return STEP_NONE;
-	if (exists(n, volume) || may_be_undeleted(n, &volume.id) || (!*claim && js_get(needed, d->name))) {
+	if (exists(n, volume) || may_be_undeleted(n, &volume.id) || js_get(needed, d->name)) {
 		if (document_u64(d->value, "deleted_wall_ns"))
 			return STEP_UNDELETE;
 		return *claim && document_is(js_get(d->value, "source"), "claim", claim) ? STEP_UNMARK_SOURCE
@@ -323,7 +412,8 @@ static enum step step_of(struct node *n, const struct document *d, const struct 
 	}
 	if (!document_u64(d->value, "deleted_wall_ns"))
 		return STEP_DATE_DELETION;
-	return js_length(js_get(d->value, "targets")) ? STEP_MARK_DELETED : STEP_NONE;
+	return js_length(js_get(d->value, "targets")) && !is_unseen_claim(d->value) ? STEP_MARK_DELETED
+										    : STEP_NONE;
 }
 
 /* As repo_deletion_set. False: it is to be tried again. `failed` has the targets that this round does not wait for again. */

@@ -7,6 +7,8 @@
  *                        "pool"                       of a local volume
  *                        "claim"                      the last that it had
  *                        "was_filled"                 it came to that claim with data, by a restore or from another claim
+ *                        "is_unused"                  it was restored, and is not known to have been attached or written since
+ *                        "run": {"schedule", "name"}  of a restore from a group's backup
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
  *                        "told": [NAME]               those that do, in case it is undone
@@ -26,6 +28,9 @@
 /* A new volume continues the history of this backup. */
 OX_CHECKED int history_note_restore(struct node *n, const struct uuid *volume_id, const char *target,
 				    const struct backup_info *backup, struct node_why *why);
+/* The same for an existing one, if it has the backup's claim and no backup of its own, as when the claim had started empty. */
+OX_CHECKED int history_note_restore_into(struct node *n, const struct uuid *volume_id, const char *target,
+					 const struct backup_info *backup, struct node_why *why);
 /* A standby takes over only now. */
 OX_CHECKED int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* Before a volume gets a claim. A reference or claim that is not valid is left for the caller to refuse. */
@@ -34,6 +39,8 @@ OX_CHECKED int history_note_claim(struct node *n, const char *volume_ref, const 
 /* Before a backup is sent. */
 OX_CHECKED int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
 				   struct node_why *why);
+/* Before a volume is renamed, which can be a deletion. Deleting a claim that is still unused gives up no backup. */
+OX_CHECKED int history_note_use(struct node *n, const char *volume_ref, struct node_why *why);
 /* Before a volume is deleted. One without a reachable in-sync replica counts as lost instead, so its backups are still wanted. */
 OX_CHECKED int history_note_deletion(struct node *n, const char *volume_ref, struct node_why *why);
 
@@ -47,6 +54,10 @@ bool history_volume_was_deleted(struct node *n, const struct uuid *volume_id);
 struct js *history_heirs(struct node *n);
 /* The volume that has this claim and is not deleted, or NULL. */
 const struct fact_volume *history_claim_holder(const struct node *n, const char *claim);
+/* The backup's own volume, if it is still here and has lost the backup's claim to another; else NULL. */
+const struct fact_volume *history_claim_former_holder(const struct node *n, const struct backup_info *backup);
+/* Does this cluster have another volume that was restored from the same run of the backup's group? */
+bool history_has_run(struct node *n, const struct backup_info *backup);
 /* For a claim without a holder: has this cluster given up the backup's claim since the backup was made? */
 bool history_claim_has_ended(const struct node *n, const struct backup_info *backup);
 void history_upkeep_start(struct backups *b);

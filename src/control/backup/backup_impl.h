@@ -9,6 +9,7 @@
  *     backup_catalog.c   listing, finding and deleting backups
  *     backup_read.c      a backup's content for the API
  *     backup_claim.c     the backup that a new claim is filled from
+ *     backup_run.c       the run that the claims of a group are filled from
  *     backup_history.c   the records of restored and deleted volumes
  *     backup_schedules.c the copy of the schedules in a target
  *     backup_roster.c    targets and schedules that were lost with the metastore
@@ -41,6 +42,9 @@ struct claim_survey {
 	size_t volume_count; /* 0: there is nothing to reuse */
 	bool has_unreadable;
 	struct objects_why unreadable_why;
+	struct js *
+		runs; /* for backup_run.c: {"SCHEDULE NAME": its usable backups}; NULL: there is nothing to reuse */
+	uint64_t runs_target_revision, runs_ended_ns;
 	/* When recent requests first came: a ring, which needs no lock. */
 	struct claim_request {
 		struct uuid id;
@@ -233,5 +237,13 @@ OX_CHECKED int abandoned_delete(struct open_target *t, const struct uuid *volume
 OX_CHECKED int collect_request(struct backups *b, const char *target, const struct uuid *volume_id,
 			       const char *volume_name, const struct uuid *abandoned_id,
 			       struct node_why *why);
+
+/* ---- backup_run.c ---- */
+
+/* `backup` is a volume's latest from before that time, and `all` has the volume's backups by age. If the volume is in a group, this replaces
+ * it by the one of the group's latest whole run. OXE_BUSY: no recent run is whole. */
+OX_CHECKED int backup_run_choose(struct open_target *t, uint64_t before_wall_ns,
+				 const struct backup_list *all, struct backup_info *backup,
+				 struct node_why *why);
 
 #endif

@@ -181,6 +181,16 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 		out->schedules[0] = '\0';
 }
 
+bool backup_group_is_current(const struct backup_info *grouped, const struct backup_info *last)
+{
+	const uint64_t paused_run_s =
+		86400; /* for how long a paused schedule's run counts as the current one */
+	const uint64_t overdue_s =
+		u64_or(number_read(grouped, BACKUP_OPTION_OVERDUE, 1, INT64_MAX / NS_PER_S),
+		       grouped->created_wall_ns / NS_PER_S + paused_run_s);
+	return last->created_wall_ns / NS_PER_S <= overdue_s || uuid_equal(&grouped->id, &last->id);
+}
+
 struct js *backup_labels_read(const struct backup_info *info)
 {
 	struct js *labels = js_object();

@@ -26,6 +26,7 @@
 #define BACKUP_SCHEDULES_SIZE 200
 #define BACKUP_OPTION_GROUP   "group_size"
 #define BACKUP_OPTION_OVERDUE "overdue_s"
+#define BACKUP_RUNS_MAX	      3u /* backups of a volume among which a whole group is sought */
 
 struct backup_settings {
 	struct volume_wish wish; /* no replicas: it was a local volume, or Longhorn's */
@@ -43,6 +44,9 @@ void backup_option_add(struct backup_info *info, char *line);
 /* These two take any text, leave out what is not valid, and do not suspend. The labels are an object for labels_change and js_free. */
 void backup_settings_read(const struct backup_info *info, struct backup_settings *out);
 struct js *backup_labels_read(const struct backup_info *info);
+/* `grouped` is a volume's newest backup in a group, and `last` its newest of all. The backups of a schedule stay after it has stopped, and must
+ * not displace those of the years since. Does not suspend. */
+bool backup_group_is_current(const struct backup_info *grouped, const struct backup_info *last);
 
 /* Gives a volume the backup's labels and limits. Repeating it is harmless. */
 OX_CHECKED int backup_settings_apply(struct node *n, const struct backup_info *info,

@@ -141,6 +141,7 @@ bool node_meta_look(const struct node *n, struct node_meta_info *out);
 struct node_rebuilt {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1]; /* "": not known */
+	char claim[CLAIM_SIZE];
 	uint64_t size_bytes;
 	uint32_t copy_count, member_count; /* found; and up to date, as the newest of them knows */
 	bool can, is_done;		   /* its records can be, or were, made anew */

@@ -158,6 +158,7 @@ static void describe(struct node *n, const struct rebuild_claim *claim, const st
 	int err = plan->newest ? record_of(n, plan->newest->keepsake, record) : OXE_NOENT;
 	if (!err) {
 		memcpy(out->name, record->name, sizeof(out->name));
+		memcpy(out->claim, record->claim, sizeof(out->claim));
 		out->size_bytes = record->size_bytes;
 	}
 	out->member_count = view_count(&plan->view, VIEW_MEMBER);

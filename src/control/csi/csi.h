@@ -7,6 +7,7 @@
  *     csi_snapshot.c     snapshots, and the deleted volumes that hold them
  *     csi_backup.c       snapshots that are backups
  *     csi_claim.c        claims that restore themselves
+ *     csi_reclaim.c      claims that get their surviving volume back
  *     csi_group.c        group snapshots
  *     csi_metadata.c     allocated and changed ranges of snapshots
  *     csi_freeze.c       file systems frozen around a snapshot

@@ -1,26 +1,32 @@
 /* csi_claim.c: see csi_claim.h. The daemon chooses the backup (control/backup/backup_claim.h), and this checks that it fits the claim. */
 #include "control/csi/csi_claim.h"
 
-/* Longhorn gives a claim more than it asks for. */
-#define LONGHORN_UNIT_BYTES (2 * MiB)
-#define LONGHORN_MIN_BYTES  (10 * MiB)
-#define LUKS_HEADER_BYTES   (16 * MiB)
-
 struct csi_restore_settings csi_restore_settings;
 
-const char *csi_claim_to_restore(struct csi_call *c, const Csi__CreateVolumeRequest *q)
+/* Velero's data mover restores into a claim in its own namespace, with a name whose end Kubernetes has generated. */
+static bool is_data_movers(const char *space, const char *name)
 {
-	if (!csi_restore_settings.target || q->volume_content_source)
+	const char *end = strrchr(name, '-');
+	return (strcmp(space, "velero") == 0 || strcmp(space, "openshift-adp") == 0) && end &&
+	       strlen(end + 1) == 5 && strspn(end + 1, "bcdfghjklmnpqrstvwxz2456789") == 5;
+}
+
+const char *csi_claim_of(struct csi_call *c, const Csi__CreateVolumeRequest *q)
+{
+	if (q->volume_content_source)
 		return NULL;
 	const char *space = csi_pair_find(q->parameters, q->n_parameters, "csi.storage.k8s.io/pvc/namespace");
 	const char *name = csi_pair_find(q->parameters, q->n_parameters, "csi.storage.k8s.io/pvc/name");
 	if (!space || !name) {
-		csi_fail(c, CSI_INVALID,
-			 "--restore-from needs the claim's name: run the provisioner with "
-			 "--extra-create-metadata");
+		if (csi_restore_settings.target)
+			csi_fail(c, CSI_INVALID,
+				 "--restore-from needs the claim's name: run the provisioner with "
+				 "--extra-create-metadata");
 		return NULL;
 	}
 	const char *claim = csi_text(c, "%s/%s", space, name);
+	if (claim_is_populators(claim) || is_data_movers(space, name))
+		return NULL;
 	char *rest,
 		*patterns = csi_text(c, "%s", csi_restore_settings.except ? csi_restore_settings.except : "");
 	for (char *pattern = strtok_r(patterns, ",", &rest); pattern; pattern = strtok_r(NULL, ",", &rest)) {
@@ -37,15 +43,12 @@ static void fit_check(struct csi_call *c, const Csi__CreateVolumeRequest *q, con
 {
 	const char *name = csi_field(backup, "reference");
 	const bool is_luks = strcmp(content, "luks") == 0, is_empty = strcmp(content, "empty") == 0;
-	uint64_t allowed_bytes = u64_max(csi_size_choose(c, q->capacity_range, 0), LONGHORN_MIN_BYTES);
 	bool needs_opening = false;
 	for (size_t i = 0; i < q->n_volume_capabilities; i++) {
 		if (csi_is_block(q->volume_capabilities[i]))
 			continue;
 		const char *wanted = q->volume_capabilities[i]->mount->fs_type;
 		needs_opening = is_luks;
-		if (strcmp(wanted, "xfs") == 0)
-			allowed_bytes = u64_max(allowed_bytes, CSI_XFS_MIN_BYTES);
 		if (strcmp(content, "other") == 0)
 			csi_fail(c, CSI_PRECONDITION,
 				 "backup %s holds neither ext4 nor xfs; use volumeMode: Block", name);
@@ -66,10 +69,8 @@ static void fit_check(struct csi_call *c, const Csi__CreateVolumeRequest *q, con
 			 "backup %s is a LUKS container; use a StorageClass that names its Secret and has "
 			 "restore_luks: \"true\"",
 			 name);
-	const uint64_t size_bytes = csi_number(backup, "size_bytes");
-	if (size_bytes > u64_align_up(allowed_bytes, LONGHORN_UNIT_BYTES) + (is_luks ? LUKS_HEADER_BYTES : 0))
-		csi_fail(c, CSI_PRECONDITION, "backup %s is larger than the claim; request at least %lluMi",
-			 name, (unsigned long long)((size_bytes + MiB - 1) / MiB));
+	/* A volume may be larger than its claim asks, unless there is a limit. A StatefulSet's template keeps its size when a claim is expanded. */
+	(void)csi_size_choose(c, q->capacity_range, csi_number(backup, "size_bytes"));
 }
 
 const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const Csi__CreateVolumeRequest *q,
@@ -100,8 +101,8 @@ const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const C
 	const char *cause = csi_text(c, "%s", c->message);
 	c->code = CSI_OK;
 	csi_fail(c, CSI_PRECONDITION,
-		 "claim %s waits for its backup: %s (to go on without it, give the claim a dataSource, or "
+		 "claim %s waits%s: %s (to go on without it, give the claim a dataSource, or "
 		 "list it in restore.except)",
-		 claim, cause);
+		 claim, strstr(cause, "previous volume") ? "" : " for its backup", cause);
 	return NULL;
 }

@@ -1,6 +1,6 @@
 /* csi_controller.c: volumes validated, expanded, modified and deleted, for whoever provides them to a cluster of Kubernetes. */
 #include "control/csi/csi_lost.h"
-#include "control/csi/csi_request.h"
+#include "control/csi/csi_reclaim.h"
 
 CSI_VERB(validate_capabilities)
 {
@@ -71,7 +71,7 @@ CSI_VERB(delete_volume)
 		return;
 	}
 	const struct js *volume = csi_find(c, csi_text(c, "%s?home=true", target));
-	if (!volume)
+	if (!volume || csi_is_reserved(volume))
 		return;
 	bool is_going = strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") == 0;
 	const struct js *snapshots = is_going ? NULL : csi_snapshots(c, id);

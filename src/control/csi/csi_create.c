@@ -11,6 +11,7 @@
  */
 #include "control/csi/csi_backup.h"
 #include "control/csi/csi_claim.h"
+#include "control/csi/csi_reclaim.h"
 
 #define SOURCE_BYTES   5u /* of an id, after those of the name */
 #define RESTORE_WAIT_S 2
@@ -26,7 +27,7 @@ struct creation {
 	const char *snapshot_id;  /* the source, or */
 	const char *volume_id;	  /* the source; both NULL: none */
 	const char *node;	  /* that is to be its primary; NULL: this one */
-	const char *claim;	  /* NAMESPACE/NAME, if it is to restore itself */
+	const char *claim;	  /* NAMESPACE/NAME, if it may get back what it had */
 	const char *announcement; /* of the backup that this call has chosen for the claim */
 };
 
@@ -67,7 +68,7 @@ static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, 
 	out->name = csi_name_of(c, q->name, &out->name_id);
 	out->temporary = csi_text(c, CSI_UNFINISHED "%s", csi_uuid_text(c, &out->name_id));
 	const Csi__VolumeContentSource *source = q->volume_content_source;
-	out->claim = csi_claim_to_restore(c, q);
+	out->claim = csi_claim_of(c, q);
 	if (!source)
 		return !c->code;
 	bool is_snapshot = source->type_case == CSI__VOLUME_CONTENT_SOURCE__TYPE_SNAPSHOT;
@@ -77,6 +78,14 @@ static bool request_read(struct csi_call *c, const Csi__CreateVolumeRequest *q, 
 	*(is_snapshot ? &out->snapshot_id : &out->volume_id) = from;
 	out->id = id_with_source(out->name_id, from);
 	return true;
+}
+
+/* It was created for an earlier claim of the same name, and the operator has given it this request's name. */
+static bool is_reclaimed(const struct creation *w, const struct js *volume)
+{
+	struct uuid id;
+	return strcmp(csi_field(volume, "claim"), w->claim) == 0 && csi_volume_is_visible(volume) &&
+	       uuid_parse(csi_field(volume, "id"), &id) == 0 && memcmp(&id, &w->id, CSI_ID_NAME_BYTES) != 0;
 }
 
 /* Fails the call unless the volume of that name is the one that is asked for. */
@@ -359,6 +368,8 @@ static const struct js *create(struct csi_call *c, struct creation *w)
 			js_true(js_get(csi_find(c, "/v1/cluster/settings"), "automatic_replicas"));
 	w->node = primary_choose(c, w);
 	if (w->claim)
+		csi_reclaim_ask(c, w->claim, w->name, &w->class);
+	if (w->claim && csi_restore_settings.target)
 		own_backup_choose(c, w);
 	bool is_restore = w->snapshot_id && csi_is_backup_handle(w->snapshot_id), is_pending = false;
 	if (!is_restore)
@@ -442,12 +453,15 @@ CSI_VERB(create_volume)
 	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s", w.name));
 	if (strcmp(csi_field(js_get(volume, "mirror"), "state"), "creating") == 0)
 		volume = creation_finish(c, &w, volume);
-	if (volume)
+	if (w.claim && is_reclaimed(&w, volume))
+		volume = csi_reclaim_finish(c, volume, q->capacity_range);
+	else if (volume)
 		existing_check(c, &w, volume);
 	else
 		volume = create(c, &w);
 	/* The operator does this too, but the claim may be backed up or deleted before then. */
-	if (w.claim && js_is_object(js_get(volume, "mirror")) && !*csi_field(volume, "claim") && !c->code) {
+	if (w.claim && csi_restore_settings.target && js_is_object(js_get(volume, "mirror")) &&
+	    !*csi_field(volume, "claim") && !c->code) {
 		struct js *body = js_object();
 		js_set_text(body, "claim", w.claim);
 		if (!csi_ask(c, "PUT", csi_text(c, "/v1/volumes/%s/claim", csi_field(volume, "id")), body))
@@ -455,4 +469,11 @@ CSI_VERB(create_volume)
 	}
 	r->volume = csi_volume_describe(c, volume);
 	r->volume->content_source = q->volume_content_source;
+	struct uuid id;
+	if (csi_pair_find(q->parameters, q->n_parameters, "csi.storage.k8s.io/pvc/name") &&
+	    !q->volume_content_source && uuid_parse(csi_field(volume, "id"), &id) == 0 &&
+	    memcmp(&id, &w.name_id, CSI_ID_NAME_BYTES + SOURCE_BYTES) == 0) {
+		r->volume->n_volume_context = 1;
+		r->volume->volume_context = csi_pair_list(c, CSI_STARTED_EMPTY_KEY, "true");
+	}
 }

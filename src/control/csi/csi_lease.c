@@ -8,6 +8,7 @@
  * system is published by listing the node as its client, and its lease goes to whichever client serves it (csi_share.h).
  */
 #include "control/csi/csi_lost.h"
+#include "control/csi/csi_reclaim.h"
 #include "control/csi/csi_share.h"
 
 #include "base/log.h"
@@ -101,6 +102,8 @@ CSI_VERB(controller_publish)
 		csi_fail(c, CSI_INVALID, "a volume id and a node id are required");
 	csi_capability_check(c, q->volume_capability, CSI_INVALID);
 	const struct js *volume = csi_volume(c, q->volume_id);
+	if (csi_is_reserved(volume))
+		volume = csi_reservation_end(c, volume);
 	if (!volume)
 		return;
 	if (!csi_leases_exist(volume))

@@ -21,7 +21,7 @@
  *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns",
  *                             "first_placement", "size_revert", "trash", "undeleted_from", "growing_to_bytes";
  *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
- *                             of adopted ones "first_pool"; in Kubernetes "claim";
+ *                             of adopted ones "first_pool"; in Kubernetes "claim" or "former_claim";
  *                             of an automatic count "automatic_from", "automatic_minimum";
  *                             of encrypted ones "encryption" (key_record.h)}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
@@ -247,6 +247,7 @@ struct fact_volume {
 	char name[POOL_NAME_MAX + 1];
 	char first_pool[POOL_NAME_MAX + 1]; /* it was a volume of that pool alone; "": it never was */
 	char claim[CLAIM_SIZE];		    /* its PersistentVolumeClaim, as NAMESPACE/NAME; "": none */
+	char former_claim[CLAIM_SIZE]; /* without a claim: the one that another volume has taken from it */
 	struct uuid origin_volume_id, origin_layer_id; /* of a clone: the snapshot it began as; else nil */
 	uint32_t origin_stamp;			       /* incarnation_stamp of that snapshot */
 	uint32_t first_placement;		       /* wish_digest when it was created; 0: not known */

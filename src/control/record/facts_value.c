@@ -246,6 +246,8 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_text(o, "first_pool", v->first_pool);
 	if (*v->claim)
 		js_set_text(o, "claim", v->claim);
+	else if (*v->former_claim)
+		js_set_text(o, "former_claim", v->former_claim);
 	if (!uuid_is_nil(&v->origin_layer_id)) {
 		js_set_uuid(o, "origin", &v->origin_volume_id);
 		js_set_uuid(o, "origin_snapshot", &v->origin_layer_id);
@@ -634,6 +636,9 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	(void)!uuid_member(o, "full_pool", &v->full_pool_id);
 	if (text_member(o, "claim", v->claim, sizeof(v->claim)) || !claim_is_valid(v->claim))
 		v->claim[0] = '\0'; /* only another name, and no reason to stop serving the volume */
+	if (*v->claim || text_member(o, "former_claim", v->former_claim, sizeof(v->former_claim)) ||
+	    !claim_is_valid(v->former_claim))
+		v->former_claim[0] = '\0';
 	deeds_decode(o, v);
 	if (!js_get(o, "pinned_home"))
 		v->pinned_home_id = last_asked_home(v);

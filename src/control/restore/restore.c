@@ -625,6 +625,8 @@ static int into_locked(struct restores *r, const struct restore_request *request
 		err = resume_prepare(&io, &source->info, why);
 	if (!err)
 		err = absent_hosts_fence(r->node, &io.id, why);
+	if (!err)
+		err = history_note_restore_into(r->node, &io.id, source->target, &source->info, why);
 	/* What an unfinished restore left is not worth keeping, and the snapshot from before that is still there. */
 	if (!err && !volume_io_is_marked(&io))
 		err = safety_snapshot_take(r, &io, &request->job_id, safety, why);

@@ -10,9 +10,7 @@
 
 #include <stdio.h>
 
-#define READ_WIDTH   16u
-#define RECENT_MAX   3u	    /* backups of a volume among which a whole group is sought */
-#define PAUSED_RUN_S 86400u /* for how long a paused schedule's run counts as its group's current one */
+#define READ_WIDTH 16u
 
 /* What a plan needs of a backup. */
 struct choice {
@@ -25,9 +23,9 @@ struct choice {
 struct candidate {
 	struct backup_info first, last; /* complete ones, if it has any */
 	struct history history;
-	char group[BACKUP_NAME_SIZE];	   /* the origin of its newest backup in a group; "": it has none */
-	struct choice recent[RECENT_MAX];  /* undamaged, from that origin; newest first */
-	const struct choice *run;	   /* the newest of those that the whole group has, or NULL */
+	char group[BACKUP_NAME_SIZE]; /* the origin of its newest backup in a group; "": it has none */
+	struct choice recent[BACKUP_RUNS_MAX]; /* undamaged, from that origin; newest first */
+	const struct choice *run;	       /* the newest of those that the whole group has, or NULL */
 	const struct candidate *successor; /* it took this one's place; a deleted one only if no other did */
 	bool can_join_group;		   /* a backup in `recent` may be chosen */
 	bool is_unreadable, is_deleted;
@@ -71,18 +69,14 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 		if (!v->first.is_complete)
 			v->last = *b;
 		v->first = *b;
-		if (recent_count == RECENT_MAX || b->damaged_bytes ||
+		if (recent_count == BACKUP_RUNS_MAX || b->damaged_bytes ||
 		    (recent_count && strcmp(b->schedule, v->group) != 0))
 			continue;
 		backup_settings_read(b, &settings);
 		if (!settings.group_size)
 			continue;
 		if (!recent_count) {
-			/* The backups of a schedule stay after it has stopped, and must not displace those of the years since. */
-			const uint64_t overdue_s =
-				u64_or(settings.overdue_s, b->created_wall_ns / NS_PER_S + PAUSED_RUN_S);
-			v->can_join_group = v->last.created_wall_ns / NS_PER_S <= overdue_s ||
-					    uuid_equal(&b->id, &v->last.id);
+			v->can_join_group = backup_group_is_current(b, &v->last);
 			memcpy(v->group, b->schedule, sizeof(v->group));
 		}
 		v->recent[recent_count++] = choice_of(b, settings.group_size);
@@ -149,10 +143,10 @@ static bool is_in_group(const struct candidate *v, const struct candidate *membe
 /* The newest backup that all volumes of its group have. NULL: no recent one is. */
 static const struct choice *common_run_find(const struct plan *p, const struct candidate *v)
 {
-	for (const struct choice *r = v->recent; r < v->recent + RECENT_MAX && r->group_size; r++) {
+	for (const struct choice *r = v->recent; r < v->recent + BACKUP_RUNS_MAX && r->group_size; r++) {
 		uint64_t count = 0;
 		for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
-			for (size_t i = 0; i < RECENT_MAX && is_in_group(v, other); i++)
+			for (size_t i = 0; i < BACKUP_RUNS_MAX && is_in_group(v, other); i++)
 				count += strcmp(other->recent[i].name, r->name) == 0;
 		if (count >= r->group_size)
 			return r;

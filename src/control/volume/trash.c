@@ -372,8 +372,11 @@ static int replicated_undelete(struct undeletion *u, struct node_why *why)
 	if (!view_count(&u->kept.view, VIEW_MEMBER))
 		return why_set(why, OXE_NOTREADY, "no pool that has \"%s\" in its trash is ready", u->name);
 	const struct uuid old_id = document_uuid(u->entry.note, "volume");
-	if (!uuid_equal(&old_id, &u->id) || claim_is_taken(&n->meta->facts, f->claim))
+	if (!uuid_equal(&old_id, &u->id) || claim_is_taken(&n->meta->facts, f->claim)) {
+		if (*f->claim && uuid_equal(&old_id, &u->id))
+			memcpy(f->former_claim, f->claim, sizeof(f->claim));
 		f->claim[0] = '\0';
+	}
 	snprintf(f->name, sizeof(f->name), "%s", u->name);
 	f->id = u->id;
 	f->home_id = n->id;

@@ -271,6 +271,8 @@ struct engine_stats {
 		yielded_ns; /* that requests waited for the sake of a light neighbour; part of their latency */
 	uint32_t in_flight, held, open_count;
 };
+/* Has a client changed the volume through this node, as far as its statistics go back? Does not suspend. */
+bool engines_was_written(struct engines *set, const struct uuid *volume_id);
 /* Statistics outlive engine_close, per export name, until the volume, or its mirror, is gone. Does not suspend. */
 void engines_stats_walk(struct engines *set,
 			bool (*fn)(void *ctx, const char *name, const struct engine_stats *s), void *ctx);

@@ -153,6 +153,19 @@ void engine_records_adopt(struct engines *set, const struct pool *pool, struct e
 		engine_target_adopt(&r->target, pool, m);
 }
 
+bool engines_was_written(struct engines *set, const struct uuid *volume_id)
+{
+	const struct record *r;
+	list_for_each (r, &set->records, link) {
+		if (!uuid_equal(&r->target.id, volume_id))
+			continue;
+		RT_CLAIM(r->stats.open_count ? engine_target_reactor(&r->target) : set->rt);
+		if (r->stats.ops[ENGINE_WRITE] || r->stats.ops[ENGINE_ZERO] || r->stats.ops[ENGINE_TRIM])
+			return true;
+	}
+	return false;
+}
+
 void engines_stats_walk(struct engines *set,
 			bool (*fn)(void *ctx, const char *name, const struct engine_stats *s), void *ctx)
 {

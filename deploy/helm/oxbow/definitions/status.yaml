@@ -22,6 +22,7 @@ spec:
         - {name: Attached, type: string, jsonPath: .status.attachedTo}
         - {name: Reason, type: string, jsonPath: .status.reason, priority: 1}
         - {name: Age, type: date, jsonPath: .metadata.creationTimestamp}
+        - {name: Former claim, type: string, jsonPath: .status.formerClaim, priority: 1}
       schema:
         openAPIV3Schema:
           type: object
@@ -33,6 +34,7 @@ spec:
               properties:
                 id: {type: string, description: "The volume's UUID."}
                 claim: {type: string, description: "The PersistentVolumeClaim, as NAMESPACE/NAME."}
+                formerClaim: {type: string, description: "The claim that it had until another volume got it."}
                 persistentVolume: {type: string, description: "The bound PersistentVolume."}
                 health: {type: string, description: "healthy, rebuilding, degraded, unavailable, faulted or unknown."}
                 reason: {type: string, description: "Why it is not healthy."}

@@ -54,6 +54,17 @@ static int edit_claim(struct fact_volume *f, const void *claim, struct node_why 
 {
 	(void)why;
 	snprintf(f->claim, sizeof(f->claim), "%s", (const char *)claim);
+	f->former_claim[0] = '\0';
+	return 0;
+}
+
+static int edit_former_claim(struct fact_volume *f, const void *claim, struct node_why *why)
+{
+	(void)why;
+	if (strcmp(f->claim, claim) == 0) {
+		memcpy(f->former_claim, f->claim, sizeof(f->claim));
+		f->claim[0] = '\0';
+	}
 	return 0;
 }
 
@@ -68,11 +79,12 @@ int node_volume_claim_set(struct node *n, const char *ref, const char *claim, st
 		return mirrored_missing(n, ref, why);
 	const struct uuid id = f->id;
 
-	/* A claim that was deleted and created again names only its new volume. */
+	/* A claim that was deleted and created again names only its new volume. The data may still be wanted, so the old one remembers it. */
 	const struct fact_volume *previous = volume_claimed(n, claim);
 	const struct uuid previous_id = previous ? previous->id : id;
-	int err = uuid_equal(&previous_id, &id) ? 0
-						: mirrored_record_edit(n, &previous_id, edit_claim, "", why);
+	int err = uuid_equal(&previous_id, &id)
+			  ? 0
+			  : mirrored_record_edit(n, &previous_id, edit_former_claim, claim, why);
 	if (!err)
 		err = mirrored_record_edit(n, &id, edit_claim, claim, why);
 	if (!err)
