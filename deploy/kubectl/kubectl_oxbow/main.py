@@ -6,10 +6,10 @@ import os
 import signal
 import sys
 
-from . import adopt, console, rollback
+from . import adopt, console, reclaim, rollback
 from .cluster import Failure, connected
 
-VERBS = {"adopt": adopt.run, "console": console.run, "restore": rollback.run, "rollback": rollback.run}
+VERBS = {"adopt": adopt.run, "console": console.run, "reclaim": reclaim.run, "restore": rollback.run, "rollback": rollback.run}
 KUBECTL_OPTIONS = ("--context", "--kubeconfig", "--as", "--as-group")
 EPILOG = """Any other command runs in a storage pod, such as `kubectl oxbow volume list`. `kubectl oxbow help` lists those.
 Every command takes kubectl's --context, --kubeconfig, --as and --as-group, and --on NODE to choose the storage pod.
@@ -44,8 +44,14 @@ def parser_make() -> argparse.ArgumentParser:
     restore.add_argument("source", nargs="?", default="", metavar="BACKUP", help="its name, or VOLUME@NAME [the claim's latest]")
     restore.add_argument("--target", help="look only in this backup target")
 
-    for verb in (move, revert, restore):
-        verb.add_argument("-n", "--namespace", help="all claims of this namespace, or those named" if verb is move else "of the claim")
+    rebind = verb_add("reclaim", "give claims the volumes that had their names, as after Kubernetes was installed again")
+    rebind.add_argument("claims", nargs="*", metavar="NAMESPACE/CLAIM")
+    rebind.add_argument("--all", action="store_true", help="the claims of all namespaces")
+    rebind.add_argument("--volume", metavar="NAME", help="which volume, if several had the claim")
+
+    for verb in (move, revert, restore, rebind):
+        verb.add_argument("-n", "--namespace",
+                          help="all claims of this namespace, or those named" if verb in (move, rebind) else "of the claim")
         verb.add_argument("--dry-run", action="store_true", help="only show the plan")
         verb.add_argument("-y", "--yes", action="store_true", help="do not ask for confirmation")
         verb.add_argument("--timeout", type=int, default=600, metavar="SECONDS", help="for each wait, except for copying [%(default)s]")
