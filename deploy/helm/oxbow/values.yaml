@@ -107,7 +107,8 @@ backups:
 # and the claims with the label schedule.oxbow.storage/NAME=true.
 schedules: []
 restore:
-  # A target's name. Each new claim is filled from the latest backup of its namespace and name there (docs/kubernetes-backups.md).
+  # A target's name. Each new claim is filled from the latest backup of its namespace and name there (docs/kubernetes-backups.md),
+  # unless its volume has survived (docs/kubernetes-reinstall.md).
   fromTarget: ""
   # Only from backups before this time, as "2026-01-31T08:00:00Z".
   before: ""
