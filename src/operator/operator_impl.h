@@ -2,8 +2,8 @@
  * operator_impl.h: what the operator's files share.
  *
  * Four fibers on one reactor. leader.c keeps the Lease and observes the kubelets, empty_claims.c asks targets, and affinity.c follows new volumes.
- * operator.c makes passes: it reads the daemon and the
- * cached Kubernetes objects, asks plan.h, and carries the answer out. A step that fails is logged and left to the next pass.
+ * operator.c makes passes: it reads the daemon and the cached Kubernetes objects, asks plan.h, and carries the answer out.
+ * A step that fails is logged and left to the next pass.
  */
 #ifndef OXBOW_OPERATOR_OPERATOR_IMPL_H
 #define OXBOW_OPERATOR_OPERATOR_IMPL_H
