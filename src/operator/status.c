@@ -171,6 +171,7 @@ static void volume_publish(struct pass *p, uint32_t index)
 	struct js *status = js_object();
 	text_set(status, "id", id);
 	text_set(status, "claim", field_text(volume, "claim"));
+	text_set(status, "formerClaim", field_text(volume, "former_claim"));
 	text_set(status, "persistentVolume", kube_metadata(pv, "name"));
 	text_set(status, "primary", field_text(volume, "node"));
 	text_set(status, "reason", field_text(volume, "status.message"));
@@ -239,8 +240,7 @@ void statuses_publish(struct pass *p)
 	for (size_t i = 0; i < js_length(p->pools); i++)
 		pool_publish(p, js_at(p->pools, i));
 	for (uint32_t i = 0; i < p->facts.volume_count; i++)
-		if (!text_has_prefix_any_case(field_text(js_at(p->volumes, i), "name"), CSI_UNFINISHED))
-			volume_publish(p, i);
+		volume_publish(p, i);
 	for (size_t i = 0; i < js_length(p->orphaned_pvs); i++)
 		orphan_publish(p, js_at(p->orphaned_pvs, i));
 	objects_prune(p, KIND_OXBOW_POOL);
