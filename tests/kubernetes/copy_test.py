@@ -18,9 +18,9 @@ import harness  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
 
-def copy(copy_pass, old, new, status=0):
-    done = subprocess.run([f"{harness.ROOT}/deploy/image/oxbow-copy", copy_pass, old, new], capture_output=True, text=True, check=False,
-                          env={"PATH": f"{old.parent}:{os.environ['PATH']}"})
+def copy(copy_pass, old, new, *digest, status=0):
+    done = subprocess.run([f"{harness.ROOT}/deploy/image/oxbow-copy", copy_pass, old, new, *digest], capture_output=True, text=True,
+                          check=False, env={"PATH": f"{old.parent}:{os.environ['PATH']}"})
     expect(done.returncode == status, f"{copy_pass} ended with {done.returncode}: {done.stdout}{done.stderr}")
     return done.stdout + done.stderr
 
@@ -110,7 +110,43 @@ def a_device_is_copied_thinly_and_never_cut_short():
         expect("verification failed" in copy("final", old, new, status=1), "damage went unnoticed")
 
 
+def a_check_notices_every_change_of_the_old_volume_and_lists_the_losses():
+    with places() as (old, new):
+        (old / "folder").mkdir(parents=True)
+        new.mkdir()
+        for name in ("quiet", "same", "gone"):
+            (old / name).write_text("old")
+        (old / "link").symlink_to("same")
+        digest = copy("final", old, new).split()[-1]
+        (new / "added").touch()
+        copy("check", new, old, digest)
+        copy("check", new, old, "unknown")
+        for change, loss in ((lambda: change_quietly(old / "quiet"), "overwrite quiet "), ((old / "gone").unlink, ""),
+                             (lambda: (old / "folder/ä\n\x1b").touch(), "delete folder/ä\\x0a\\x1b "),
+                             ((old / "empty").mkdir, "delete empty "),
+                             (lambda: ((old / "link").unlink(), (old / "link").symlink_to("gone")), "overwrite link ")):
+            change()
+            before, said = tree(old), copy("check", new, old, digest, status=1)
+            expect(loss in said and "same" not in said, said)
+            expect("has changed" in copy("back", new, old, digest, status=1) and tree(old) == before, "it was overwritten")
+            digest = said.split()[-1]
+        expect("4 to delete or overwrite" in copy("check", new, old, "unknown", status=1), "an unknown digest allows losses")
+        copy("check", new, old, copy("back", new, old, digest).split()[-1])
+        expect(tree(old) == tree(new), "it was not copied back")
+    with places() as (old, new):
+        old.write_bytes(os.urandom(8192))
+        new.write_bytes(bytes(MIB))
+        digest = copy("final", old, new).split()[-1]
+        copy("check", new, old, "unknown")
+        change_quietly(new)
+        copy("check", new, old, digest)
+        copy("check", new, old, "unknown", status=1)
+        change_quietly(old)
+        expect("whole device" in copy("check", new, old, digest, status=1), "a device's change went unnoticed")
+
+
 if __name__ == "__main__":
     sys.exit(harness.run_tests([the_last_pass_reads_only_what_changed_and_misses_nothing,
                                 a_wrong_copy_or_a_late_writer_fails_the_verification,
-                                a_device_is_copied_thinly_and_never_cut_short], sys.argv[1:]))
+                                a_device_is_copied_thinly_and_never_cut_short,
+                                a_check_notices_every_change_of_the_old_volume_and_lists_the_losses], sys.argv[1:]))

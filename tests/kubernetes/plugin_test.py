@@ -138,7 +138,8 @@ def commands_get_their_input_and_return_their_status(world):
     world.plugin("volume", "frob", status=2)
     expect_in(world.plugin("status", "--on", "elsewhere", status=1), "no daemon is running on elsewhere")
     expect_in(world.plugin("console", status=1), "console.port")
-    for words in (["adopt"], ["adopt", "data"], ["adopt", "a/b", "-n", "c"], ["adopt", "a/b", "--discard-changes"], ["rollback", "a/b"]):
+    for words in (["adopt"], ["adopt", "data"], ["adopt", "a/b", "-n", "c"], ["adopt", "a/b", "--discard-changes"], ["rollback", "a/b"],
+                  ["adopt", "a/b", "--overwrite"], ["restore", "a/b", "a/c", "v@b"]):
         world.plugin(*words, status=2)
 
 
@@ -268,18 +269,6 @@ def a_claim_is_rolled_back_and_restored(world):
             expect(app.pod_uid() != uid, "the pod was not restarted")
             app.expect_tidy()
 
-        def declare(title, handle):
-            group, common = "/apis/snapshot.storage.k8s.io/v1", {"apiVersion": "snapshot.storage.k8s.io/v1", "metadata": {"name": title}}
-            snapshots, contents = f"{group}/namespaces/{app.namespace}/volumesnapshots", f"{group}/volumesnapshotcontents"
-            made = world.api.call("POST", snapshots, {**common, "kind": "VolumeSnapshot",
-                                                      "spec": {"source": {"volumeSnapshotContentName": title}}})
-            world.api.call("POST", contents, {**common, "kind": "VolumeSnapshotContent", "spec": {
-                "driver": DRIVER, "deletionPolicy": "Retain", "source": {"snapshotHandle": handle},
-                "volumeSnapshotRef": {key: made["metadata"][key] for key in ("namespace", "name", "uid")}}})
-            world.api.call("PATCH", f"{contents}/{title}/status", {"status": {"snapshotHandle": handle}})
-            world.api.call("PATCH", f"{snapshots}/{title}/status",
-                           {"status": {"readyToUse": True, "boundVolumeSnapshotContentName": title}})
-
         daemon.cli("target", "add", "t", f"file://{daemon.folder}")
         for pattern in (1, 2):
             daemon.qemu_io(name, f"write -P {pattern} 0 1M")
@@ -293,25 +282,224 @@ def a_claim_is_rolled_back_and_restored(world):
         gives(1, "restore", claim, "b1")
 
         snapshot_api_install(world)
-        declare("s1", f"{volume_id}@{snapshot['id']}")
-        declare("offsite", f"backup://t/{name}@b1")
+        snapshot_declare(world, app.namespace, "s1", f"{volume_id}@{snapshot['id']}")
+        snapshot_declare(world, app.namespace, "offsite", f"backup://t/{name}@b1")
         gives(2, "rollback", claim, "volumesnapshot/s1")
         gives(1, "rollback", claim, "offsite")
         for text, *words in (("two snapshots", "rollback", claim, "s1"), ("no snapshot", "rollback", claim, "Missing"),
                              ("no snapshot", "rollback", f"{app.namespace}/data-db-0", "s1"), ("no backup b3", "restore", claim, "b3"),
+                             ("To use it anyway", "rollback", f"{app.namespace}/data-db-0", "offsite"),
                              ("error: ", "restore", claim, "other@b3")):
             expect_in(world.plugin(*words, "-y", status=1, kills=bool) or "it changed something", text)
 
-        for step in itertools.count(1):
-            if world.plugin("rollback", claim, "s2", "-y", kills=lambda changes: len(changes) == step):
-                break
-            daemon.qemu_io(name, "write -P 9 0 1M")
-            world.plugin("rollback", claim, "s2", "-y")
-            daemon.qemu_io(name, "read -P 2 0 1M")
+
+def snapshot_declare(world, namespace, title, handle, **meta):
+    group, common = "/apis/snapshot.storage.k8s.io/v1", {"apiVersion": "snapshot.storage.k8s.io/v1", "metadata": {"name": title}}
+    snapshots, contents = f"{group}/namespaces/{namespace}/volumesnapshots", f"{group}/volumesnapshotcontents"
+    made = world.api.call("POST", snapshots, {**common, "kind": "VolumeSnapshot", "metadata": {"name": title, **meta},
+                                              "spec": {"source": {"volumeSnapshotContentName": title}}})
+    world.api.call("POST", contents, {**common, "kind": "VolumeSnapshotContent", "spec": {
+        "driver": DRIVER, "deletionPolicy": "Retain", "source": {"snapshotHandle": handle},
+        "volumeSnapshotRef": {key: made["metadata"][key] for key in ("namespace", "name", "uid")}}})
+    world.api.call("PATCH", f"{contents}/{title}/status", {"status": {"snapshotHandle": handle}})
+    world.api.call("PATCH", f"{snapshots}/{title}/status", {"status": {"readyToUse": True, "boundVolumeSnapshotContentName": title}})
+
+
+class Group:
+    """The claims of some applications on Oxbow, whose volumes begin with one byte each. It notes what each starting pod would find."""
+
+    def __init__(self, *apps):
+        self.apps, self.world, self.daemon, self.name = apps, apps[0].world, apps[0].world.daemon, f"g-{apps[0].namespace}"
+        self.titles = [f"{app.namespace}/{claim}" for app in apps for claim in app.claims]
+        self.volumes = [self.world.volume_of(*title.split("/"))["metadata"]["name"] for title in self.titles]
+        self.starts = []
+        self.world.starting = lambda pod: self.starts.append(self.read())
+        self.write(1)
+        self.daemon.cli("snapshot", "create-group", self.name, *self.volumes)
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.world.starting = lambda pod: None
+        self.world.fault.unlink(missing_ok=True)
+
+    def write(self, byte):
+        for volume in self.volumes:
+            self.daemon.qemu_io(volume, f"write -P {byte} 0 4k")
+
+    def read(self):
+        found = []
+        for volume in self.volumes:
+            client = self.daemon.nbd_client(volume)
+            found.append(client.pread(4096, 0)[0])
+            client.shutdown()
+        return found
+
+    def expect(self, *wanted):
+        """Also of every pod that has started since the last call."""
+        for app in self.apps:
             app.expect_tidy()
-        expect(step > 5, f"only {step} steps")
+        with self.world.lock:
+            found, self.starts = [self.read(), *self.starts], []
+        expect(all(one == list(wanted) for one in found), f"expected {wanted}. The claims have, and pods started on: {found}")
+
+    def gives(self, wanted, *words):
+        self.write(9)
+        output = self.world.plugin(*words, "-y")
+        self.expect(*wanted)
+        return output
+
+    def refuses(self, text, *words):
+        expect_in(self.world.plugin(*words, "-y", status=1, kills=bool) or "it changed something", text)
+
+    def schedule(self):
+        self.daemon.cli("target", "add", self.name, f"file://{self.daemon.folder}-{self.name}")
+        self.daemon.cli("schedule", "create", self.name, "--cron=@yearly", f"--backup={self.name}", "--group", "--keep-last=9",
+                        *(f"--volume={volume}" for volume in self.volumes))
+
+    def back_up(self, byte):
+        """The run's name."""
+        def runs():
+            return {b["name"] for b in self.daemon.api.call("GET", f"/v1/backups?target={self.name}")["backups"]}
+
+        self.write(byte)
+        before = runs()
+        self.daemon.cli("schedule", "run", self.name, "--wait")
+        return min(runs() - before)
 
 
+def a_group_is_rolled_back_whole_or_not_at_all(world):
+    with App(world, storageClassName="oxbow") as app, App(world, storageClassName="oxbow") as other, Group(app, other) as group:
+        first, second, third, _ = group.titles
+        group.refuses(f"rollback {first} {third} {other.namespace}/disk {group.name}", "rollback", first, group.name)
+        expect_in(group.gives([1, 1, 1, 1], "rollback", second, third, group.name), *group.titles)
+        expect_in(group.gives([9, 1, 9, 9], "rollback", second, group.name, "--only"), "Warning: of the group snapshot")
+
+        group.write(2)
+        for volume in group.volumes:
+            world.daemon.api.snapshot_create(volume, "single")
+        group.gives([2, 2, 9, 9], "rollback", "-n", app.namespace, *app.claims, "single")
+
+        group.write(3)
+        snapshot_api_install(world)
+        owner = {"apiVersion": "groupsnapshot.storage.k8s.io/v1", "kind": "VolumeGroupSnapshot", "name": "monday", "uid": "1"}
+        made = world.daemon.api.call("POST", "/v1/snapshot-groups", {"name": "declared", "volumes": group.volumes[:2]})
+        for number, member in enumerate(made["snapshots"]):
+            snapshot_declare(world, app.namespace, f"member-{number}", f"{member['volume_id']}@{member['id']}", ownerReferences=[owner])
+        group.gives([3, 3, 9, 9], "rollback", second, "monday")
+        group.gives([3, 3, 9, 9], "rollback", first, "member-0")
+
+        world.daemon.api.volume_create("outside", MIB)
+        world.daemon.cli("snapshot", "create-group", "wider", "outside", *group.volumes[:2])
+        group.refuses("volume outside has no claim", "rollback", first, "wider")
+
+
+def a_group_is_restored_from_one_run(world):
+    with App(world, storageClassName="oxbow") as app, App(world, storageClassName="oxbow") as other, Group(app) as group:
+        first, second = group.titles
+        group.schedule()
+        runs = [group.back_up(byte) for byte in (2, 3, 4)]
+        target = f"--target={group.name}"
+        group.gives([4, 4], "restore", first)
+        group.gives([2, 2], "restore", first, second, runs[0])
+        group.gives([2, 2], "restore", second, f"{group.volumes[1]}@{runs[0]}", target)
+        world.daemon.cli("backup", "delete", f"{group.volumes[1]}@{runs[2]}", target, "--yes", "--wait")
+        group.refuses("1 complete backups of 2", "restore", first, runs[2])
+        group.gives([4, 3], "restore", first, second, "--only")
+        world.daemon.cli("backup", "create", group.volumes[0], "alone", target, "--wait")
+        expect_in(group.gives([3, 3], "restore", first), "alone, is not part of a whole run")
+
+        stranger, reference = f"{other.namespace}/disk", f"{group.volumes[0]}@{runs[0]}"
+        group.refuses("is of another claim", "restore", stranger, reference, target)
+        expect_in(world.plugin("restore", stranger, reference, target, "--only", "--dry-run"), "of ANOTHER")
+
+
+def pods_stay_stopped_while_half_of_a_group_is_changed(world):
+    with App(world, storageClassName="oxbow") as app, Group(app) as group:
+        def fails(member, script):
+            group.write(9)
+            volume_id = world.daemon.api.volume(group.volumes[member])["id"]
+            world.fault.write_text(f'case "$*" in "volume revert {volume_id}"*) {script}; exit 1 ;; esac')
+            output = world.plugin(*words, status=1)
+            world.fault.unlink()
+            return output
+
+        words = ("rollback", group.titles[0], group.name, "-y")
+        fails(0, "true")
+        group.expect(9, 9)
+        for member, script in ((1, "true"), (0, f'{harness.OXBOW} -s {world.daemon.socket} "$@"')):  # only the answer is lost
+            expect_in(fails(member, script), "The pods stay stopped")
+            expect(app.holds() and group.read() == [1, 9], f"holds {app.holds()}, content {group.read()}")
+            group.refuses("has begun to change", *words, "--only")
+            world.plugin(*words)
+            group.expect(1, 1)
+
+        group.write(2)
+        world.daemon.cli("snapshot", "create-group", "another", *group.volumes)
+        fails(1, "true")
+        world.plugin("rollback", group.titles[1], "another", "-y")
+        group.expect(2, 2)
+
+        fails(1, "true")
+        hold, = app.holds()
+        world.api.call("DELETE", f"{ADMISSION}/validatingadmissionpolicybindings/{hold}")
+        group.refuses("may have written since", *words)
+        world.api.call("DELETE", f"{ADMISSION}/validatingadmissionpolicies/{hold}")
+
+
+def a_second_rollback_takes_over(world):
+    with App(world, storageClassName="oxbow") as app, Group(app) as group:
+        def overtakes(changes):
+            if after("DELETE", "/db-0")(changes):
+                world.plugin(*words)
+                group.expect(1, 1)
+                group.write(7)
+
+        words = ("rollback", group.titles[0], group.name, "-y")
+        group.write(9)
+        expect_in(world.plugin(*words, kills=overtakes, status=1), "another command has taken over")
+        group.expect(7, 7)
+
+
+def a_repeat_after_a_kill_at_every_step_keeps_the_writes_of_started_pods(world):
+    def scene(words, step):
+        """Whether the command had so many steps."""
+        def kills(changes):
+            seen[:] = changes
+            return len(changes) == step
+
+        seen = []
+        group.write(9)
+        world.plugin(*words, "-y", kills=kills)
+        if seen[-1].startswith("DELETE") and "policies/" in seen[-1]:  # it had said that it is done
+            group.expect(1, 1)
+            return False
+        is_lifted = any(change.startswith("DELETE") and "bindings/" in change for change in seen)
+        if is_lifted:
+            world.api.patch("statefulsets", "db", app.namespace, metadata={"annotations": {"step": str(seen)}})  # ends its back-off
+            app.expect_intact()
+            group.write(7)
+        if words[0] == "restore" and is_lifted:
+            group.back_up(7)  # the repeat must not take it for a new request
+        world.plugin(*words, "-y")
+        expect(group.starts and all(found == [1, 1] for found in group.starts), f"after {seen}, pods started on {group.starts}")
+        group.starts.clear()
+        group.expect(*[7 if is_lifted else 1] * 2)
+        if words[0] == "restore" and is_lifted:
+            group.back_up(1)
+        return True
+
+    with App(world, storageClassName="oxbow") as app, Group(app) as group:
+        group.schedule()
+        group.back_up(1)
+        for command in (("rollback", group.titles[0], group.name), ("restore", group.titles[1])):
+            count = next(step for step in itertools.count(1) if not scene(command, step))
+            expect(count > 8, f"only {count} steps")
+            print(f"  {command[0]}: killed after each of {count} changes")
+
+
+@functools.cache
 def snapshot_api_install(world):
     for kind, scope in (("VolumeSnapshot", "Namespaced"), ("VolumeSnapshotContent", "Cluster")):
         schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
@@ -320,6 +508,73 @@ def snapshot_api_install(world):
             "spec": {"group": "snapshot.storage.k8s.io", "scope": scope, "names": {"kind": kind, "plural": f"{kind.lower()}s"},
                      "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema, "subresources": {"status": {}}}]}})
     world.server.kubectl("wait", "--for=condition=Established", "crd", "--all")
+
+
+def an_undo_destroys_only_what_it_has_listed(world):
+    with App(world) as app:
+        folder, device = (world.folder / world.volume_of(app.namespace, claim)["metadata"]["name"] for claim in app.claims)
+        app.adopt()
+        app.expect_intact()
+        (folder / "theirs").write_text("new")
+        before = device.read_bytes()
+        expect_in(app.adopt("--undo", "--overwrite", status=1), "delete theirs", "has changed since the switch", "--discard-changes")
+        app.expect_adopted()
+        expect(device.read_bytes() == before, "one claim was copied back, although the other was refused")
+        (folder / "later").write_text("new")
+        expect_in(app.adopt("--undo", "--overwrite", status=1), "delete later")
+        device.write_bytes(before[:-1] + b"x")
+        expect_in(app.adopt("--undo", status=1), "delete later", "overwrite the whole device")
+        expect((folder / "theirs").exists() and device.read_bytes().endswith(b"x"), "a refused undo has written")
+        expect_in(app.adopt("--undo", "--overwrite"), "there is no trash")
+        app.expect_undone()
+
+
+def an_undo_without_a_digest_or_after_a_kill_lists_its_losses_too(world):
+    with App(world) as app:
+        folder = world.folder / world.volume_of(app.namespace, "data-db-0")["metadata"]["name"]
+        app.adopt()
+        name, = app.mentioned_in("/api/v1/namespaces/storage/configmaps")
+        path = f"/api/v1/namespaces/storage/configmaps/{name}"
+        record = json.loads(world.api.call("GET", path)["data"]["record"])
+        for move in record["moves"]:  # as release 0.4.0 stores it
+            del move["digest"], move["shown"]
+        world.api.call("PATCH", path, {"metadata": {"labels": {"oxbow.storage/adoption": "1"}}, "data": {"record": json.dumps(record)}})
+        (folder / "theirs").write_text("new")
+        expect_in(app.adopt("--undo", status=1), "delete theirs", "kept no digest")
+        expect(not app.adopt("--undo", "--overwrite", kills=lambda changes: sum(c.endswith("/pods") for c in changes) == 4), "not killed")
+        wait_until(lambda: all(pod["status"]["phase"] == "Succeeded" for pod in world.api.items("pods", app.namespace)), "copy", 60, 0.1)
+        (folder / "meanwhile").write_text("new")
+        expect_in(app.adopt("--undo", "--overwrite", status=1), "delete meanwhile")
+        app.adopt("--undo", "--overwrite")
+        app.expect_undone()
+
+
+def a_plan_names_those_who_share_the_old_volume(world):
+    def on(node):
+        return {"required": {"nodeSelectorTerms": [{"matchExpressions": [{"key": "host", "operator": "In", "values": [node]}]}]}}
+
+    with App(world) as app:
+        sources = {
+            "export": {"nfs": {"server": "nas.example.com", "path": "/photos/"}},
+            "below": {"csi": {"driver": "nfs.csi.k8s.io", "volumeHandle": "1",
+                              "volumeAttributes": {"server": "NAS.example.com", "share": "/photos", "subDir": "raw"}}},
+            "beside": {"nfs": {"server": "nas.example.com", "path": "/photos2"}},
+            "away": {"nfs": {"server": "other.example.com", "path": "/photos"}},
+            "here": {"local": {"path": "/mnt/disk"}, "nodeAffinity": on("a")},
+            "there": {"local": {"path": "/mnt/disk"}, "nodeAffinity": on("b")},
+            "anywhere": {"hostPath": {"path": "/mnt"}}}
+        for name, source in sources.items():
+            world.api.create(VOLUMES, name, spec={**source, "capacity": {"storage": "1Mi"}, "storageClassName": "old",
+                                                  "accessModes": ["ReadWriteOnce"], "claimRef": {"namespace": app.namespace, "name": name}})
+        for name, path in (("filler", "/mnt/disk/in"), ("agent", "/")):
+            world.api.create("pods", name, app.namespace, spec={
+                **pod_spec("missing"), "volumes": [*pod_spec("missing")["volumes"], {"name": "host", "hostPath": {"path": path}}]})
+        for name, others in (("export", f"below (claim {app.namespace}/below)"),
+                             ("here", f"anywhere (claim {app.namespace}/anywhere), pod {app.namespace}/filler")):
+            world.api.create(CLAIMS, name, app.namespace, spec=claim_spec(volumeName=name))
+            wait_until(lambda: world.api.get(CLAIMS, name, app.namespace)["status"]["phase"] == "Bound", "bound claim", 60, 0.1)
+            expect_in(app.adopt(name, "--dry-run"), f"{name} shares its files with PersistentVolume {others}. ")
+        expect("Warning" not in app.adopt("disk", "--dry-run"), "a volume of its own counts as shared")
 
 
 def an_adoption_killed_at_every_step_is_resumed(world):
@@ -361,7 +616,15 @@ TESTS = [
     a_running_job_is_not_stopped,
     a_second_command_takes_over,
     writes_after_a_hold_was_removed_by_hand_are_kept,
+    an_undo_destroys_only_what_it_has_listed,
+    an_undo_without_a_digest_or_after_a_kill_lists_its_losses_too,
+    a_plan_names_those_who_share_the_old_volume,
     a_claim_is_rolled_back_and_restored,
+    a_group_is_rolled_back_whole_or_not_at_all,
+    a_group_is_restored_from_one_run,
+    pods_stay_stopped_while_half_of_a_group_is_changed,
+    a_second_rollback_takes_over,
+    a_repeat_after_a_kill_at_every_step_keeps_the_writes_of_started_pods,
     an_adoption_killed_at_every_step_is_resumed,
     an_adoption_killed_at_every_step_is_undone,
     an_undo_killed_at_every_step_is_resumed,

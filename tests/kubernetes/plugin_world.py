@@ -28,6 +28,7 @@ KUBECTL = """#!/bin/sh
 case " $* " in *" exec "*) ;; *) exec {programs}/kubectl "$@" ;; esac
 while [ "$1" != -- ]; do shift; done
 shift 2
+[ ! -f {fault} ] || . {fault}
 exec {oxbow} -s {socket} "$@"
 """
 
@@ -72,8 +73,11 @@ class World:
         self.git = {}  # the claims that are created whenever they are missing
         self.failing = set()  # the namespaces and passes whose copying pods fail
         self.copiers = {}
+        self.fault = self.folder / "fault"  # shell commands that `kubectl exec` runs first, with the words after `oxbow`
+        self.starting = lambda pod: None
         self.folder.mkdir()
-        (self.folder / "kubectl").write_text(KUBECTL.format(programs=PROGRAMS, oxbow=harness.OXBOW, socket=daemon.socket))
+        (self.folder / "kubectl").write_text(KUBECTL.format(programs=PROGRAMS, oxbow=harness.OXBOW, socket=daemon.socket,
+                                                            fault=self.fault))
         (self.folder / "kubectl").chmod(0o755)
         subprocess.run([f"{harness.ROOT}/deploy/kubectl/pack", self.folder / "kubectl-oxbow"], check=True)
         server.namespace("storage")
@@ -138,7 +142,7 @@ class World:
                 self.api.delete(VOLUMES, volume["metadata"]["name"])
         for pod in pods:
             self.pod_step(pod, [claims.get((pod["metadata"]["namespace"], volume["persistentVolumeClaim"]["claimName"]))
-                                for volume in pod["spec"].get("volumes", [])])
+                                for volume in pod["spec"].get("volumes", []) if "persistentVolumeClaim" in volume])
 
     def provision(self, meta, spec):
         name, driver = f"pvc-{meta['uid']}", self.api.get("storageclasses", spec["storageClassName"])["provisioner"]
@@ -174,6 +178,7 @@ class World:
             if not copier or copier.poll() is not None:
                 self.api.call("DELETE", path, {"gracePeriodSeconds": 0, "preconditions": {"uid": meta["uid"]}})
         elif phase == "Pending" and all(c and c["status"]["phase"] == "Bound" and "deletionTimestamp" not in c["metadata"] for c in claims):
+            self.starting(pod)
             self.api.call("POST", f"{path}/binding", {"metadata": {"name": meta["name"], "uid": meta["uid"]}, "target": {"name": "node"}})
             status_set("Running", conditions=[{"type": "Ready", "status": "True"}],
                        containerStatuses=[{"name": container["name"], "state": {"running": {}}}])

@@ -4,9 +4,12 @@ from __future__ import annotations
 import argparse
 import re
 
-from .adoption import UNDOING, Adoption, Move, Record, deletion_command, nodes_of, stored
+from .adoption import UNDOING, Adoption, Move, OldChanged, Record, deletion_command, nodes_of, stored
 from .cluster import CLAIMS, DRIVER, VOLUMES, Cluster, Failure, Object, Refused, bytes_of, confirm, is_deleted, name_of, oxbow_id, say
 from .hold import POLICIES, application_pods, check_restartable, claims_of, controller_of, describe
+from .sharing import sharers
+
+SHARERS_SHOWN = 5
 
 
 def is_selected(options: argparse.Namespace, namespace: str, name: str, storage_class: str) -> bool:
@@ -114,7 +117,11 @@ def check(cluster: Cluster, options: argparse.Namespace, adoption: Adoption) -> 
                           f"{why}") from None
 
 
-def plan_show(options: argparse.Namespace, adoptions: list[Adoption]) -> None:
+def plan_show(cluster: Cluster, options: argparse.Namespace, adoptions: list[Adoption]) -> None:
+    shared = sharers(cluster, {move.old: move.node for adoption in adoptions for move in adoption.moves})
+    danger = "Deleting the old volume may delete their files" if options.finish else "" if options.discard_changes else \
+        "Stop their writes first, or the copy back may destroy them" if options.undo else \
+        "After the move, they and this claim no longer see each other's writes"
     for number, adoption in enumerate(adoptions, 1):
         record = adoption.record
         is_quiet = options.finish or record.phase == ("copying" if options.undo else "adopted")
@@ -126,10 +133,15 @@ def plan_show(options: argparse.Namespace, adoptions: list[Adoption]) -> None:
                 "  (block: all of it is read during the stop)" if spec["volumeMode"] == "Block" else ""
             say(f"   {adoption.namespace}/{move.name}  {move.size}  {' -> '.join(classes[::-1] if options.undo else classes)}"
                 f"{'' if is_quiet else warning}")
+            if danger and (others := shared[move.old]):
+                more = f" and {len(others) - SHARERS_SHOWN} more" * (len(others) > SHARERS_SHOWN)
+                say(f"   Warning: {move.old} shares its files with {', '.join(others[:SHARERS_SHOWN])}{more}. {danger}.")
     if options.finish:
         say("After this, --undo no longer works, and the new volumes get their class's reclaim policy.")
     elif options.undo:
         say(f"What the pods have written to Oxbow is {'NOT ' if options.discard_changes else ''}copied back.")
+        if options.overwrite and (shown := [move.old for adoption in adoptions for move in adoption.moves if move.shown]):
+            say(f"What the last undo listed in {', '.join(shown)} is deleted or overwritten, and there is no trash for it.")
 
 
 def advice_show(cluster: Cluster, adoptions: list[Adoption]) -> None:
@@ -175,7 +187,7 @@ def run(cluster: Cluster, options: argparse.Namespace) -> None:
             problems.append(str(why))
     if problems:
         raise Failure("\n".join(problems))
-    plan_show(options, adoptions)
+    plan_show(cluster, options, adoptions)
     if options.dry_run:
         return
     due = [a for a in adoptions if options.undo or options.finish or a.record.phase != "adopted"]
@@ -186,9 +198,11 @@ def run(cluster: Cluster, options: argparse.Namespace) -> None:
             if options.finish:
                 adoption.finish()
             elif options.undo:
-                adoption.undo(options.discard_changes)
+                adoption.undo(options.discard_changes, options.overwrite)
             else:
                 adoption.adopt(options.verify_all)
+        except OldChanged:
+            raise
         except (Failure, KeyboardInterrupt) as why:
             raise Failure(f"{str(why) or 'interrupted'}\nRepeat the command to resume"
                           f"{'' if options.undo or options.finish else ', or add --undo'}.") from None

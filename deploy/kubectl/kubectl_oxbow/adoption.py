@@ -12,9 +12,11 @@ A1  Both volumes are set to Retain before any claim is deleted, and stay so unti
 A2  The hold stands from before the last copy until all claims are switched, in either direction.
 A3  The old volume is written only by "copying back". The new one is deleted only if no application has had it.
 A4  A command stops before its next change once another has written the record.
+A5  No old volume is written unless each has the digest that the last verified copy left it with, or that the user was shown and gave up.
 """
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import json
 import time
@@ -26,6 +28,11 @@ from .hold import EXEMPT, Hold, claims_of
 LABEL = "oxbow.storage/adoption"  # its value is the version of the record's format
 BINDING_ANNOTATIONS = ("pv.kubernetes.io/", "volume.kubernetes.io/", "volume.beta.kubernetes.io/")
 UNDOING = ("switching back", "cleaning up")
+VERSION = "2"  # 1 has no digests
+
+
+class OldChanged(Failure):
+    """A5 forbids the copy back. A plain repeat does not help."""
 
 
 @dataclasses.dataclass
@@ -38,6 +45,8 @@ class Move:
     old_policy: str
     old_class: str
     new: str = ""
+    digest: str = ""  # of the old volume, for A5; empty if it is unknown
+    shown: str = ""  # its digest when an undo last listed what it would destroy
 
     @property
     def name(self) -> str:
@@ -63,7 +72,7 @@ def stored(cluster: Cluster) -> list[Adoption]:
     adoptions = []
     for item in cluster.items("configmaps", cluster.namespace, f"labelSelector={LABEL}"):
         try:
-            if item["metadata"]["labels"][LABEL] != "1":
+            if item["metadata"]["labels"][LABEL] not in ("1", VERSION):
                 raise ValueError("it needs a newer plugin")
             fields = json.loads(item["data"]["record"])
             fields["moves"] = [Move(**move) for move in fields["moves"]]
@@ -112,7 +121,7 @@ class Adoption:
             self.save("adopted")
             say(f"  adopted{stop}")
 
-    def undo(self, discards_changes: bool) -> None:
+    def undo(self, discards_changes: bool, overwrites: bool) -> None:
         record = self.record
         first = {"copying": "cleaning up", "stopping": "cleaning up", "switching": "switching back"}
         first |= dict.fromkeys(("starting", "adopted", "copying back"), "switching back" if discards_changes else "copying back")
@@ -122,10 +131,18 @@ class Adoption:
             for move in self.moves:
                 if record.phase == "adopted" and self.volume_of(move.name) == move.new:
                     self.claim_refresh(move, move.new)
+        for move in self.moves:
+            if overwrites and move.shown:
+                move.digest, move.shown = move.shown, ""
         self.save(first.get(record.phase, record.phase))
         if record.phase == "copying back":
             try:
                 self.copy_stopped("back", self.moves)
+            except OldChanged:
+                self.copy_abandon("starting")
+                self.temporaries_remove()
+                self.save("adopted")
+                raise
             except (Failure, KeyboardInterrupt):
                 self.copy_abandon("starting")
                 raise
@@ -168,10 +185,11 @@ class Adoption:
         if self.config_map:
             cluster.check_owner = self.check_owner
             self.config_map = cluster.patch("configmaps", name, cluster.namespace, data=data,
-                                            metadata={"resourceVersion": self.config_map["metadata"]["resourceVersion"]})
+                                            metadata={"resourceVersion": self.config_map["metadata"]["resourceVersion"],
+                                                      "labels": {LABEL: VERSION}})
         else:
             cluster.check_owner = lambda: None
-            self.config_map = cluster.create("configmaps", {"metadata": {"name": name, "labels": {LABEL: "1"}}, "data": data},
+            self.config_map = cluster.create("configmaps", {"metadata": {"name": name, "labels": {LABEL: VERSION}}, "data": data},
                                              cluster.namespace)
             cluster.check_owner = self.check_owner
             for other in stored(cluster):  # planned at the same time, from another selection of claims
@@ -204,16 +222,57 @@ class Adoption:
         spec = move.claim["spec"]
         is_closed = copy_pass == "live" and "ReadWriteOncePod" in spec["accessModes"]
         # By the time of an undo, the node may be gone. The scheduler knows where else a CSI volume works.
-        node = "" if copy_pass == "back" and "csi" in self.cluster.get(VOLUMES, move.old)["spec"] else move.node
+        node = "" if copy_pass in ("check", "back") and "csi" in self.cluster.get(VOLUMES, move.old)["spec"] else move.node
         shared = copier.template(self.cluster.storage_pod(), self.hold.name, node, self.record.selinux_label)
-        return copier.pod(shared, move.temporary, copy_pass, "" if is_closed else move.name, move.temporary, spec["volumeMode"] == "Block")
+        return copier.pod(shared, move.temporary, copy_pass, "" if is_closed else move.name, move.temporary, spec["volumeMode"] == "Block",
+                          move.digest)
 
-    def copy(self, copy_pass: str, moves: list[Move]) -> None:
+    def copiers_start(self, copy_pass: str, moves: list[Move]) -> None:
         for move in moves:
             if not self.cluster.find("pods", move.temporary, self.namespace):
                 self.cluster.create("pods", self.copier_pod(move, copy_pass), self.namespace)
+
+    def copy(self, copy_pass: str, moves: list[Move]) -> None:
+        self.copiers_start(copy_pass, moves)
         for move in moves:
             copier.wait(self.cluster, self.namespace, move.temporary, move.name)
+        self.digests_collect()
+
+    def digests_collect(self) -> None:
+        """From the pods that have succeeded, also after the command that started them was killed."""
+        for move in self.moves:
+            pod = self.cluster.find("pods", move.temporary, self.namespace)
+            if pod and pod["status"]["phase"] == "Succeeded" and copier.pass_of(pod) in ("final", "full", "check", "back"):
+                digest = copier.digest_in(copier.report_of(self.cluster, pod))
+                if digest not in ("", move.digest):
+                    move.digest, move.shown = digest, ""
+                    self.save(self.record.phase)
+
+    def old_check(self, moves: list[Move]) -> None:
+        """A5. All are checked before any is written, so that --discard-changes remains possible after a refusal."""
+        say("  checking that the old volumes have not changed")
+        self.copiers_start("check", moves)
+        refusals = []
+        for move in moves:
+            try:
+                copier.wait(self.cluster, self.namespace, move.temporary, move.name)
+            except Failure as why:
+                report = copier.report_of(self.cluster, self.cluster.get("pods", move.temporary, self.namespace))
+                if "usage: oxbow-copy" in str(why):
+                    raise OldChanged("Oxbow's image is older than this plugin, and cannot check the old volumes. Upgrade the chart") from None
+                if not copier.digest_in(report):
+                    raise
+                say(f"  The copy back would destroy this in {move.old}:\n    " + "\n    ".join(report.splitlines()))
+                move.shown = copier.digest_in(report)
+                refusals.append(f"{move.old}, the old volume of {self.namespace}/{move.name}, " + (
+                    "may have changed since the switch, of which an older release kept no digest" if not move.digest else
+                    "was changed by an unfinished undo, or by others" if self.record.is_old_changed else "has changed since the switch"))
+        if refusals:
+            self.save(self.record.phase)
+            other_way = "" if self.record.is_old_changed else "\nOr add --discard-changes, to use the old volumes as they are now."
+            raise OldChanged("\n".join(refusals) + "\nNothing was copied back. Stop whatever writes there, save the listed files that you "
+                             f"need, and repeat the command with --overwrite.{other_way}")
+        self.copiers_remove()
 
     def copy_live(self) -> None:
         say("  copying, while the pods run")
@@ -233,6 +292,10 @@ class Adoption:
 
     def copy_stopped(self, copy_pass: str, moves: list[Move]) -> None:
         is_back = copy_pass == "back"
+        for move in moves:  # a copy back that is cut short leaves no digest
+            if is_back and copier.pass_of(self.cluster.find("pods", move.temporary, self.namespace)) == "back":
+                with contextlib.suppress(Failure):
+                    copier.wait(self.cluster, self.namespace, move.temporary, move.name)
         self.copiers_remove()  # only a pod that starts under the hold proves anything
         for move in moves:
             source, destination = (move.new, move.old) if is_back else (move.old, move.new)
@@ -242,6 +305,7 @@ class Adoption:
                       destination)
         self.hold.stop_pods(f"kubectl oxbow adopt {'--undo ' if is_back else ''}{self.title}")
         if is_back:
+            self.old_check(moves)
             self.record.is_old_changed = True
             self.save(self.record.phase)
         say("  copying the difference, and verifying")
@@ -255,6 +319,7 @@ class Adoption:
         say("  the pods may run again, on the volumes that they had")
 
     def copiers_remove(self) -> None:
+        self.digests_collect()
         for move in self.moves:
             self.cluster.remove("pods", move.temporary, self.namespace)
 

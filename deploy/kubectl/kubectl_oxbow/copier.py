@@ -1,7 +1,10 @@
 """The pod that copies one claim to another, with deploy/image/oxbow-copy. It goes on while the user's laptop sleeps."""
 from __future__ import annotations
 
-from .cluster import Cluster, Failure, Object, Refused, path_of, say
+import contextlib
+import re
+
+from .cluster import Cluster, Failure, Object, Refused, name_of, path_of, say
 from .hold import EXEMPT, has_ended
 
 
@@ -30,17 +33,39 @@ def template(storage_pod: Object, hold: str, node: str, label: Object | None) ->
             "spec": spec}
 
 
-def pod(shared: Object, name: str, copy_pass: str, source: str, destination: str, is_block: bool) -> Object:
-    """Without a source it only mounts the destination."""
+def pod(shared: Object, name: str, copy_pass: str, source: str, destination: str, is_block: bool, digest: str) -> Object:
+    """Without a source it only mounts the destination. `digest` is the old volume's, or empty."""
     claims = {role: claim for role, claim in (("from", source), ("to", destination)) if claim}
     container = dict(shared["spec"]["containers"][0])
     container["command"] = ["oxbow-copy", copy_pass, "/from", "/to"] if source else ["echo", "created"]
+    if copy_pass in ("check", "back"):
+        container["command"].append(digest or "unknown")
     if is_block:
         container["volumeDevices"] = [{"name": role, "devicePath": f"/{role}"} for role in claims]
     else:
-        container["volumeMounts"] = [{"name": role, "mountPath": f"/{role}", "readOnly": role == "from"} for role in claims]
+        container["volumeMounts"] = [{"name": role, "mountPath": f"/{role}", "readOnly": role == "from" or copy_pass == "check"}
+                                     for role in claims]
     volumes = [{"name": role, "persistentVolumeClaim": {"claimName": claim}} for role, claim in claims.items()]
     return {"metadata": {**shared["metadata"], "name": name}, "spec": {**shared["spec"], "containers": [container], "volumes": volumes}}
+
+
+def pass_of(copying: Object) -> str:
+    return copying["spec"]["containers"][0]["command"][1] if copying else ""
+
+
+def report_of(cluster: Cluster, ended: Object) -> str:
+    """The end of its output. The status has less of it than the log, but needs no kubelet."""
+    with contextlib.suppress(Refused):
+        log = cluster.send("GET", path_of("pods", name_of(ended), ended["metadata"]["namespace"]) + "/log?tailLines=250")
+        if digest_in(log):
+            return log.strip()
+    ends = [ended["status"], *(c["state"].get("terminated", {}) for c in ended["status"].get("containerStatuses", []))]
+    return "\n".join(end.get("message", "") for end in ends).strip()
+
+
+def digest_in(report: str) -> str:
+    """Of the old volume. Empty if the pod did not get so far, or has the image of release 0.4.0."""
+    return match[1] if (match := re.search(r"; digest ([0-9a-f]{32})\s*\Z", report)) else ""
 
 
 def wait(cluster: Cluster, namespace: str, name: str, title: str) -> None:

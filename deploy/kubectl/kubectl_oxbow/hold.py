@@ -49,16 +49,19 @@ def describe(pods: list[Object]) -> str:
 
 
 class Hold:
-    """Every method may be repeated, also after a kill."""
+    """Every method may be repeated, also after a kill. The first claim is in `namespace`; others may be elsewhere."""
 
     def __init__(self, cluster: Cluster, name: str, namespace: str, claims: list[Object]) -> None:
         self.cluster, self.name, self.namespace = cluster, name, namespace
         self.claims = [name_of(claim) for claim in claims]
+        self.titles = [f"{claim['metadata'].get('namespace', namespace)}/{name_of(claim)}" for claim in claims]
+        self.namespaces = sorted({title.partition("/")[0] for title in self.titles})
         # Like a real claim, so that no other policy refuses it first.
         self.trial = {"metadata": {"name": self.claims[0], "labels": claims[0]["metadata"].get("labels")}, "spec": claims[0]["spec"]}
 
     def pods(self) -> list[Object]:
-        return [pod for pod in application_pods(self.cluster, self.namespace) if claims_of(pod).intersection(self.claims)]
+        return [pod for namespace in self.namespaces for pod in application_pods(self.cluster, namespace)
+                if any(f"{namespace}/{claim}" in self.titles for claim in claims_of(pod))]
 
     def is_enforced(self) -> bool:
         """The API server takes about a second to notice a policy. Policies are asked before quotas and before the name is looked up."""
@@ -71,20 +74,26 @@ class Hold:
         return False
 
     def policy(self, command: str, pods: list[Object]) -> Object:
-        claims = json.dumps(self.claims)
-        stopped = {"controllers": sorted({controller_of(pod) for pod in pods}), "ready": sum(is_ready(p) and not is_job(p) for p in pods)}
+        def is_held(name: str) -> str:
+            return f"request.namespace + '/' + {name} in {json.dumps(self.titles)}"
+
+        controllers = {namespace: sorted({controller_of(pod) for pod in pods if pod["metadata"]["namespace"] == namespace})
+                       for namespace in self.namespaces}
+        stopped = {"controllers": controllers.pop(self.namespace), "elsewhere": controllers,
+                   "ready": sum(is_ready(p) and not is_job(p) for p in pods)}
+        mounted = "v.?persistentVolumeClaim.?claimName.orValue('')"
         return {
             "metadata": {"name": self.name, "annotations": {STOPPED: json.dumps(stopped)}},
             "spec": {
                 "matchConstraints": {
-                    "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": self.namespace}},
+                    "namespaceSelector": {"matchExpressions": [{"key": "kubernetes.io/metadata.name", "operator": "In", "values": self.namespaces}]},
                     "resourceRules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods", CLAIMS], "operations": ["CREATE"]}]},
                 "validations": [{
                     "reason": "Forbidden",
                     "message": f"`{command}` is working on this claim. If that command was interrupted, repeat it.",
                     "expression": f"object.metadata.?annotations[?'{EXEMPT}'].orValue('') == '{self.name}' || "
                                   "!(request.kind.kind == 'Pod' ? dyn(object.spec).?volumes.orValue([]).exists(v, "
-                                  f"v.?persistentVolumeClaim.?claimName.orValue('') in {claims}) : object.metadata.name in {claims})"}]}}
+                                  f"{is_held(mounted)}) : {is_held('object.metadata.name')})"}]}}
 
     def stop_pods(self, command: str) -> None:
         """Afterwards no pod refers to the claims. Even one that has ended would keep a claim from being deleted."""
@@ -108,7 +117,8 @@ class Hold:
             say("  stopping the pods")
             self.cluster.wait(obstacle)
 
-    def start_pods(self, waits_until_ready: bool = True) -> None:
+    def start_pods(self, waits_until_ready: bool = True, last_words: str = "") -> None:
+        """`last_words` come before the policy goes, so a user who has not seen them can count on its record."""
         def obstacle() -> str:
             ready = sum(map(is_ready, self.pods()))
             return f"{ready} of {stopped['ready']} pods are ready" if ready < stopped["ready"] else ""
@@ -119,11 +129,12 @@ class Hold:
             return
         self.cluster.wait(lambda: f"the admission policy {self.name} is still enforced" if self.is_enforced() else "")
         stopped = json.loads(policy["metadata"]["annotations"][STOPPED])
-        for kind, _, name in (controller.partition("/") for controller in stopped["controllers"]):
-            if kind in ("DaemonSet", "ReplicaSet", "StatefulSet"):  # any change ends their back-off, which grows to 17 minutes
-                with ignoring(404):
-                    self.cluster.patch(f"{kind.lower()}s", name, self.namespace,
-                                       metadata={"annotations": {"oxbow.storage/started": str(time.time())}})
+        for namespace, controllers in {self.namespace: stopped["controllers"], **stopped.get("elsewhere", {})}.items():
+            for kind, _, name in (controller.partition("/") for controller in controllers):
+                if kind in ("DaemonSet", "ReplicaSet", "StatefulSet"):  # any change ends their back-off, which grows to 17 minutes
+                    with ignoring(404):
+                        self.cluster.patch(f"{kind.lower()}s", name, namespace,
+                                           metadata={"annotations": {"oxbow.storage/started": str(time.time())}})
         if waits_until_ready and stopped["ready"]:
             say("  starting the pods")
             try:
@@ -131,4 +142,6 @@ class Hold:
             except Failure as why:  # a repeat must get past this, since the workload may have been scaled down
                 self.cluster.delete(POLICIES, policy)
                 raise Failure(f"the data is in place, but {why}. See: kubectl -n {self.namespace} get pods") from None
+        if last_words:
+            say(last_words)
         self.cluster.delete(POLICIES, policy)

@@ -34,15 +34,18 @@ def parser_make() -> argparse.ArgumentParser:
     end.add_argument("--finish", action="store_true", help="give up the way back, and end the protection of the new volumes")
     end.add_argument("--undo", action="store_true", help="move the claims back to their old volumes")
     move.add_argument("--discard-changes", action="store_true", help="with --undo: do not copy back what was written to Oxbow")
+    move.add_argument("--overwrite", action="store_true", help="with --undo: give up the files that the last undo refused to overwrite")
 
-    revert = verb_add("rollback", "stop a claim's pods, revert it to a snapshot, and start them")
-    revert.add_argument("claims", nargs=1, metavar="NAMESPACE/CLAIM")
-    revert.add_argument("source", metavar="SNAPSHOT", help="the name of a VolumeSnapshot, or of a snapshot in Oxbow")
+    revert = verb_add("rollback", "stop the pods of claims, revert the claims to a snapshot, and start the pods")
+    revert.add_argument("claims", nargs="+", metavar="NAMESPACE/CLAIM")
+    revert.add_argument("source", metavar="SNAPSHOT", help="the name of a VolumeSnapshot, a VolumeGroupSnapshot, or a snapshot in Oxbow")
 
-    restore = verb_add("restore", "stop a claim's pods, restore a backup into it, and start them")
-    restore.add_argument("claims", nargs=1, metavar="NAMESPACE/CLAIM")
+    restore = verb_add("restore", "stop the pods of claims, restore backups into the claims, and start the pods")
+    restore.add_argument("claims", nargs="+", metavar="NAMESPACE/CLAIM")
     restore.add_argument("source", nargs="?", default="", metavar="BACKUP", help="its name, or VOLUME@NAME [the claim's latest]")
     restore.add_argument("--target", help="look only in this backup target")
+    for verb in (revert, restore):
+        verb.add_argument("--only", action="store_true", help="change only the named claims, although their group has more")
 
     for verb in (move, revert, restore):
         verb.add_argument("-n", "--namespace", help="all claims of this namespace, or those named" if verb is move else "of the claim")
@@ -64,6 +67,12 @@ def options_parse(words: list[str]) -> argparse.Namespace:
         parser.error("name claims, a namespace with -n, or a StorageClass with --class")
     if options.verb == "adopt" and options.discard_changes and not options.undo:
         parser.error("--discard-changes needs --undo")
+    if options.verb == "adopt" and options.overwrite and (options.discard_changes or not options.undo):
+        parser.error("--overwrite needs --undo, without --discard-changes")
+    if options.verb == "restore" and len(options.claims) > 1 and ("/" not in options.claims[-1] or "@" in options.claims[-1]):
+        options.source = options.claims.pop()
+    if options.verb == "restore" and "@" in options.source and len(set(options.claims)) > 1:
+        parser.error("VOLUME@NAME is the backup of one claim. For several, give only its NAME")
     for i, word in enumerate(getattr(options, "claims", [])):
         namespace, _, name = word.rpartition("/")
         namespace = namespace or options.namespace

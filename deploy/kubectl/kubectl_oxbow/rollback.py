@@ -1,106 +1,222 @@
-"""`kubectl oxbow rollback` and `kubectl oxbow restore`: give a claim an earlier content, with its pods stopped meanwhile."""
+"""`kubectl oxbow rollback` and `kubectl oxbow restore`: give claims an earlier content, with their pods stopped meanwhile.
+
+The record is an annotation of the hold's policy, so whoever deletes the hold gives up the command too. It names a phase:
+
+    stopping -> changing -> starting
+
+R1  From "changing" on, the hold stands until every claim has its new content, unless it is certain that none has changed.
+R2  "starting" is stored before the hold is lifted. A repeat then changes no content, since pods may have written.
+R3  A command stops before its next change once another has written the record.
+"""
 from __future__ import annotations
 
 import argparse
-import re
-import shlex
+import contextlib
+import dataclasses
+import json
 import subprocess
+import uuid
 
-from .cluster import CLAIMS, DRIVER, VOLUMES, Cluster, Failure, Object, bytes_of, confirm, name_of, oxbow_id, say
-from .hold import Hold, check_restartable, describe
+from .cluster import CLAIMS, Cluster, Failure, Object, bytes_of, confirm, name_of, oxbow_id, say
+from .hold import BINDINGS, POLICIES, Hold, check_restartable, describe
+from .rollback_plan import Change, Planner, bound_volume, command_of
 
-Change = tuple[str, list[str]]  # what it does, and the words of the command
-
-
-def backup_find(cluster: Cluster, volume_id: str, claim: str, wanted: str, target: str | None) -> Object:
-    """The volume's own backups come before those of the claim's earlier volumes."""
-    where = [f"--target={target}"] if target else []
-    if "@" in wanted:
-        return cluster.oxbow("backup", "show", wanted, *where)
-    for owner in (volume_id, claim):
-        listed = cluster.oxbow("backup", "list", owner, *where)
-        found = [b for b in listed["backups"] if b["state"] != "unfinished" and wanted in ("", b["name"])]
-        if listed["is_partial"] or len({b["volume_id"] for b in found}) > 1:
-            why = "some backups cannot be read" if listed["is_partial"] else f"several volumes were backed up as {claim}"
-            raise Failure(f"{why}. Name a backup as VOLUME@NAME, from: kubectl oxbow backup list {owner}")
-        if found:
-            return max(found, key=lambda backup: backup["created"])
-    raise Failure(f"{claim} has no backup {wanted}".rstrip())
+PREFIX = "oxbow-rollback-"  # of the hold's name, before the uid of its first claim
+RECORD = "oxbow.storage/rollback"
 
 
-def from_backup(volume_id: str, backup: Object) -> Change:
-    if backup["state"] != "complete":
-        raise Failure(f"backup {backup['reference']} is {backup['state']}")
-    return (f"gets the content of backup {backup['reference']}, of {backup['created']}. Its present content is kept in a snapshot",
-            ["backup", "restore", f"{backup['volume_id']}@{backup['id']}", f"--target={backup['target']}", f"--into={volume_id}", "--wait"])
+@dataclasses.dataclass
+class Record:
+    command: str
+    request: list[object]  # its options, without the claims
+    changes: list[Change]
+    phase: str = "stopping"
+    done: int = 0  # how many of the changes
+    writer: str = ""
+
+    @property
+    def titles(self) -> list[str]:
+        return [change.title for change in self.changes]
 
 
-def handle_of(cluster: Cluster, snapshot: Object) -> str:
-    status = snapshot.get("status", {})
-    if not status.get("readyToUse"):
-        raise Failure(f"VolumeSnapshot {name_of(snapshot)} is not ready")
-    content = cluster.get("volumesnapshotcontents", status["boundVolumeSnapshotContentName"])
-    if content["spec"]["driver"] != DRIVER or content["spec"]["volumeSnapshotRef"].get("uid") != snapshot["metadata"]["uid"]:
-        raise Failure(f"VolumeSnapshot {name_of(snapshot)} is not bound to a snapshot of Oxbow")
-    return content["status"]["snapshotHandle"]
+def text_of(policy: Object) -> str:
+    return policy.get("metadata", {}).get("annotations", {}).get(RECORD, "")
 
 
-def from_snapshot(cluster: Cluster, volume_id: str, namespace: str, claim: str, wanted: str) -> Change:
-    snapshots = cluster.oxbow("snapshot", "list", "--all", volume_id)["snapshots"]
-    own = [s for s in snapshots if wanted in (s["name"], s["id"])]
-    name = wanted.removeprefix("volumesnapshot/")
-    if re.fullmatch(r"[a-z0-9][a-z0-9.-]*", name) and (declared := cluster.find("volumesnapshots", name, namespace)):
-        if own:
-            raise Failure(f"two snapshots are named {name}. Write volumesnapshot/{name}, or {own[0]['id']} for Oxbow's")
-        handle = handle_of(cluster, declared)
-        if backup := re.fullmatch(r"backup://([^/]+)/(.+@.+)", handle):
-            return from_backup(volume_id, backup_find(cluster, volume_id, "", backup[2], backup[1]))
-        if longhorn := re.fullmatch(r"(?:bak|bs)://([^/]+)/(.+)", handle):
-            raise Failure(f"VolumeSnapshot {name} is a backup of Longhorn. "
-                          f"Run: kubectl oxbow restore {namespace}/{claim} {longhorn[1]}@{longhorn[2]}")
-        own = [s for s in snapshots if handle == f"{volume_id}@{s['id']}"]
-    if not own:
-        raise Failure(f"{namespace}/{claim} has no snapshot {wanted}. See: kubectl oxbow snapshot list {volume_id}")
-    return (f"goes back to snapshot {name}, of {own[0]['created']}. Everything written since is discarded",
-            ["volume", "revert", f"{volume_id}@{own[0]['id']}"])
+def giving_up(name: str) -> str:
+    return f"kubectl delete --ignore-not-found validatingadmissionpolicy,validatingadmissionpolicybinding {name}"
+
+
+def stored(cluster: Cluster) -> list[tuple[Record, Object]]:
+    """With their policies."""
+    records = []
+    for policy in filter(text_of, cluster.items(POLICIES)):
+        try:
+            fields = json.loads(text_of(policy))
+            records.append((Record(**{**fields, "changes": [Change(**change) for change in fields["changes"]]}), policy))
+        except (KeyError, TypeError, ValueError) as why:
+            raise Failure(f"cannot read the admission policy {name_of(policy)}, which may need a newer plugin: {why}") from None
+    return records
+
+
+class Rollback:
+    def __init__(self, cluster: Cluster, record: Record, policy: Object) -> None:
+        """`policy` is empty if there is no hold yet."""
+        self.cluster, self.record, self.text = cluster, record, text_of(policy)
+        found = (cluster.find(CLAIMS, name, namespace) for namespace, name in (title.split("/") for title in record.titles))
+        self.claims = list(filter(None, found))
+        self.hold = Hold(cluster, name_of(policy) if policy else PREFIX + self.claims[0]["metadata"]["uid"],
+                         self.claims[0]["metadata"]["namespace"], self.claims)
+        self.has_changed = record.phase == "changing"
+
+    def check_owner(self) -> None:
+        if text_of(self.cluster.find(POLICIES, self.hold.name)) != self.text:
+            raise Failure(f"another command has taken over {' '.join(self.record.titles)}, or its admission policy was deleted")
+
+    def save(self, phase: str) -> None:
+        self.cluster.check_owner = self.check_owner
+        self.record.phase, self.record.writer = phase, str(uuid.uuid4())  # always a change, for R3
+        text, policy = json.dumps(dataclasses.asdict(self.record)), self.hold.policy(self.record.command, self.hold.pods())
+        if self.cluster.find(POLICIES, self.hold.name):
+            self.cluster.patch(POLICIES, self.hold.name, metadata={"annotations": {RECORD: text}}, spec=policy["spec"])
+        else:
+            policy["metadata"]["annotations"][RECORD] = text
+            self.cluster.create(POLICIES, policy)
+        self.text = text
+
+    def volume_show(self, change: Change) -> Object:
+        return self.cluster.oxbow("volume", "show", change.volume_id)
+
+    def wait_idle(self, change: Change) -> None:
+        def obstacle() -> str:
+            volume = self.volume_show(change)
+            if volume["restore"] and volume["restore"]["state"] != "stopped":
+                return f"an earlier restore of {change.title} is still running"
+            return f"{change.title} still has a client" if volume["open_count"] else ""
+
+        persistent = bound_volume(self.cluster, change.title)
+        if oxbow_id(persistent) != change.volume_id:
+            raise Failure(f"{change.title} has got another volume meanwhile")
+        self.cluster.wait_detached(name_of(persistent))
+        self.cluster.wait(obstacle)
+
+    def is_unchanged(self, change: Change, before: Object, job_id: str) -> bool:
+        """After a failure, which may be only that of the connection. A job that fails gives the previous content back."""
+        with contextlib.suppress(Failure):
+            jobs = self.cluster.oxbow("job", "list", "--all")["jobs"]
+            volume, states = self.volume_show(change), [job["state"] for job in jobs if job.get("id") == job_id]
+            return not volume["restore"] and (states[0] in ("failed", "cancelled") if states else volume["head_id"] == before["head_id"])
+        return False
+
+    def apply(self, change: Change) -> None:
+        cluster, before, job_id, had_changed = self.cluster, self.volume_show(change), str(uuid.uuid4()), self.has_changed
+        command = cluster.oxbow_command([*change.words, f"--id={job_id}", "--yes"])
+        self.check_owner()
+        self.has_changed = True
+        if subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode:
+            self.has_changed = had_changed or not self.is_unchanged(change, before, job_id)
+            raise Failure(f"the {self.record.request[0]} of {change.title} did not complete. See: kubectl oxbow volume why {change.volume_id}")
+        # A revert can bring back a smaller size than Kubernetes has recorded.
+        size = bytes_of(bound_volume(cluster, change.title)["spec"]["capacity"]["storage"])
+        if self.volume_show(change)["size_bytes"] < size:
+            cluster.oxbow("volume", "grow", change.volume_id, f"--size={size}")
+
+    def change_all(self) -> None:
+        record = self.record
+        self.save(record.phase)
+        try:
+            self.hold.stop_pods(record.command)
+            for change in record.changes[record.done:]:
+                self.wait_idle(change)
+            for change in record.changes[record.done:]:
+                self.save("changing")
+                self.apply(change)
+                record.done += 1
+            self.save("starting")
+        except (Failure, KeyboardInterrupt) as why:
+            self.check_owner()
+            if not self.has_changed:
+                self.save("stopping")
+                self.hold.start_pods(waits_until_ready=False)
+                raise
+            raise Failure(f"{str(why) or 'interrupted'}\nThe pods stay stopped, so that none starts on unfinished data. "
+                          f"Repeat the command, or name another snapshot or backup.\nTo start the pods on the claims as they are: "
+                          f"{giving_up(self.hold.name)}") from None
+
+    def complete(self) -> None:
+        if self.record.phase == "starting":
+            self.save("starting")
+        else:
+            self.change_all()
+        titles = self.record.titles
+        self.hold.start_pods(last_words=f"{', '.join(titles)} {'is' if len(titles) == 1 else 'are'} "
+                                        f"{'rolled back' if self.record.request[0] == 'rollback' else 'restored'}.")
+
+
+def check_held(cluster: Cluster, name: str) -> None:
+    if not cluster.find(BINDINGS, name):
+        raise Failure(f"an earlier command was interrupted and holds no pods back, so they may have written since. "
+                      f"To discard those writes too, repeat this command after: {giving_up(name)}")
+
+
+def prepared(cluster: Cluster, options: argparse.Namespace) -> tuple[Rollback, list[Rollback]]:
+    """What is to be done, and the interrupted commands whose holds are to be lifted first."""
+    request: list[object] = [options.verb, options.source, getattr(options, "target", None), options.only]
+    named, begun = list(dict.fromkeys(map("/".join, options.claims))), stored(cluster)
+    # A repeat keeps its sources, although there may be a later backup by now.
+    repeated = [record.changes for record, _ in begun if record.phase != "stopping" and record.request == request and
+                set(named) <= set(record.titles) and (len(named) == len(record.titles) or not options.only) and
+                all(oxbow_id(bound_volume(cluster, c.title)) == c.volume_id for c in record.changes if c.title in named)]
+    record = Record(command_of(options, named, options.source, options.only), request,
+                    repeated[0] if repeated else Planner(cluster, options).changes())
+    own: Object = {}
+    obsolete = []
+    for earlier, policy in begun:
+        if not set(earlier.titles) & set(record.titles):
+            continue
+        is_same = [change.words for change in earlier.changes] == [change.words for change in record.changes]
+        if earlier.phase == "changing":
+            check_held(cluster, name_of(policy))
+            if earlier.titles != record.titles:
+                raise Failure(f"an interrupted command has begun to change {' '.join(earlier.titles)}. Complete it with: {earlier.command}\n"
+                              f"Or start the pods on the claims as they are: {giving_up(name_of(policy))}")
+        if earlier.titles == record.titles and (is_same or earlier.phase != "starting"):
+            own, record.phase, record.done = policy, earlier.phase, earlier.done if is_same else 0
+        else:
+            obsolete.append(Rollback(cluster, earlier, policy))
+    rollback = Rollback(cluster, record, own)
+    for name in (PREFIX + claim["metadata"]["uid"] for claim in rollback.claims):
+        if (policy := cluster.find(POLICIES, name)) and not text_of(policy):  # of release 0.4.0, which holds one claim, and has no record
+            check_held(cluster, name)
+            if len(rollback.claims) > 1:
+                raise Failure(f"an older plugin was interrupted on one of these claims. Repeat this command after: {giving_up(name)}")
+            record.phase, rollback.has_changed = "changing", True
+    return rollback, obsolete
+
+
+def plan_show(rollback: Rollback, is_only: bool) -> None:
+    record = rollback.record
+    if record.phase == "starting":
+        say(f"An interrupted command has already changed {', '.join(record.titles)}. Only its pods are started, and what they have written "
+            "since is kept. To discard that too, run the command once more.")
+        return
+    pods = rollback.hold.pods()
+    check_restartable(pods)
+    for group in dict.fromkeys(change.group for change in record.changes if change.group):
+        members = ", ".join(change.title for change in record.changes if change.group == group)
+        say(f"Warning: of {group}, only {members} will change." if is_only else f"All claims of {group} change together: {members}.")
+    for number, change in enumerate(record.changes):
+        say(f"{change.title} is done already." if number < record.done else f"{change.title} {change.effect}.")
+    say(f"Pods: {describe(pods)}.")
 
 
 def run(cluster: Cluster, options: argparse.Namespace) -> None:
-    def why_busy() -> str:
-        volume = cluster.oxbow("volume", "show", volume_id)
-        if volume["restore"] and volume["restore"]["state"] != "stopped":
-            return f"an earlier restore of {title} is still running"
-        return f"{title} still has a client" if volume["open_count"] else ""
-
-    (namespace, name), = options.claims
-    title, claim = f"{namespace}/{name}", cluster.get(CLAIMS, name, namespace)
-    persistent = cluster.get(VOLUMES, claim["spec"]["volumeName"]) if claim["status"]["phase"] == "Bound" else {}
-    volume_id = oxbow_id(persistent) if persistent else ""
-    if not volume_id:
-        raise Failure(f"{title} is not bound to a volume of Oxbow")
-    if options.verb == "rollback":
-        effect, words = from_snapshot(cluster, volume_id, namespace, name, options.source)
-    else:
-        effect, words = from_backup(volume_id, backup_find(cluster, volume_id, title, options.source, options.target))
-    hold = Hold(cluster, f"oxbow-rollback-{claim['metadata']['uid']}", namespace, [claim])
-    pods = hold.pods()
-    check_restartable(pods)
-    say(f"{title} {effect} ({describe(pods)}).")
+    rollback, obsolete = prepared(cluster, options)
+    plan_show(rollback, options.only)
     if options.dry_run:
         return
     confirm(options.yes)
-    try:
-        hold.stop_pods(shlex.join(filter(None, ("kubectl", "oxbow", options.verb, title, options.source))))
-        cluster.wait_detached(name_of(persistent))
-        cluster.wait(why_busy)
-        if subprocess.run(cluster.oxbow_command([*words, "--yes"]), stdin=subprocess.DEVNULL, check=False).returncode:
-            raise Failure(f"the {options.verb} of {title} did not complete. See: kubectl oxbow volume why {volume_id}")
-        # A revert can bring back a smaller size than Kubernetes has recorded.
-        size = bytes_of(persistent["spec"]["capacity"]["storage"])
-        if cluster.oxbow("volume", "show", volume_id)["size_bytes"] < size:
-            cluster.oxbow("volume", "grow", volume_id, f"--size={size}")
-    except (Failure, KeyboardInterrupt):
-        hold.start_pods(waits_until_ready=False)  # safe, because a volume refuses clients while its content is incomplete
-        raise
-    hold.start_pods()
-    say(f"{title} is {'rolled back' if options.verb == 'rollback' else 'restored'}.")
+    for earlier in obsolete:
+        cluster.check_owner = earlier.check_owner
+        earlier.hold.start_pods(waits_until_ready=False)
+    rollback.complete()

@@ -4,6 +4,7 @@
 #include "control/backup/backup_claim.h"
 #include "control/backup/backup_read.h"
 #include "control/backup/backup_roster.h"
+#include "control/backup/backup_settings.h"
 #include "control/record/document.h"
 #include "control/restore/restore.h"
 #include "control/restore/restore_plan.h"
@@ -56,6 +57,9 @@ static struct js *show_backup(const char *target, const struct backup_info *info
 	js_set_text(o, "origin", *info->schedule ? info->schedule : NULL);
 	js_set_text(o, "claim", *info->claim ? info->claim : NULL);
 	js_set_text(o, "labels", *info->labels ? info->labels : NULL);
+	struct backup_settings settings;
+	backup_settings_read(info, &settings);
+	js_set_u64(o, "group_size", settings.group_size);
 	return o;
 }
 

@@ -1,0 +1,218 @@
+"""Which content each claim gets from `kubectl oxbow rollback` or `restore`. A snapshot or backup of a group brings in the other members."""
+from __future__ import annotations
+
+import argparse
+import dataclasses
+import re
+import shlex
+
+from .cluster import CLAIMS, DRIVER, VOLUMES, Cluster, Failure, Object, ignoring, name_of, oxbow_id, say
+
+
+@dataclasses.dataclass
+class Change:
+    title: str  # NAMESPACE/CLAIM
+    volume_id: str
+    effect: str
+    words: list[str]  # of the command that does it
+    group: str = ""  # the group snapshot or the run, as the plan names it
+
+
+def command_of(options: argparse.Namespace, titles: list[str], source: str, is_only: bool) -> str:
+    target = getattr(options, "target", None)
+    return shlex.join(filter(None, ("kubectl", "oxbow", options.verb, *titles, source, target and f"--target={target}", "--only" * is_only)))
+
+
+def bound_volume(cluster: Cluster, title: str) -> Object:
+    """The PersistentVolume."""
+    namespace, name = title.split("/")
+    claim = cluster.get(CLAIMS, name, namespace)
+    persistent = cluster.get(VOLUMES, claim["spec"]["volumeName"]) if claim["status"]["phase"] == "Bound" else {}
+    if not persistent or not oxbow_id(persistent):
+        raise Failure(f"{title} is not bound to a volume of Oxbow")
+    return persistent
+
+
+def handle_of(cluster: Cluster, snapshot: Object) -> str:
+    status = snapshot.get("status", {})
+    if not status.get("readyToUse"):
+        raise Failure(f"VolumeSnapshot {name_of(snapshot)} is not ready")
+    content = cluster.get("volumesnapshotcontents", status["boundVolumeSnapshotContentName"])
+    if content["spec"]["driver"] != DRIVER or content["spec"]["volumeSnapshotRef"].get("uid") != snapshot["metadata"]["uid"]:
+        raise Failure(f"VolumeSnapshot {name_of(snapshot)} is not bound to a snapshot of Oxbow")
+    return content["status"]["snapshotHandle"]
+
+
+def is_grouped(backup: Object) -> bool:
+    return (backup.get("group_size") or 0) > 1
+
+
+def is_own(backup: Object, title: str, volume_id: str) -> bool:
+    return backup["volume_id"] == volume_id or backup["claim"] == title
+
+
+def backup_change(title: str, volume_id: str, backup: Object) -> Change:
+    if backup["state"] != "complete":
+        raise Failure(f"backup {backup['reference']} is {backup['state']}")
+    whose = "" if is_own(backup, title, volume_id) else f" of ANOTHER {'claim, ' + backup['claim'] if backup['claim'] else 'volume'}"
+    return Change(title, volume_id,
+                  f"gets the content of backup {backup['reference']}{whose}, of {backup['created']}. Its present content is kept in a snapshot",
+                  ["backup", "restore", f"{backup['volume_id']}@{backup['id']}", f"--target={backup['target']}", f"--into={volume_id}", "--wait"],
+                  f"the group's run {backup['name']}" if is_grouped(backup) else "")
+
+
+def snapshot_change(title: str, volume_id: str, snapshot: Object, name: str) -> Change:
+    return Change(title, volume_id, f"goes back to snapshot {name}, of {snapshot['created']}. Everything written since is discarded",
+                  ["volume", "revert", f"{volume_id}@{snapshot['id']}"],
+                  f"the group snapshot {snapshot['group']['name']}" if snapshot.get("group") else "")
+
+
+class Planner:
+    def __init__(self, cluster: Cluster, options: argparse.Namespace) -> None:
+        self.cluster, self.options = cluster, options
+        self.named = {title: oxbow_id(bound_volume(cluster, title)) for title in map("/".join, options.claims)}
+        self.bound = {oxbow_id(v): "{namespace}/{name}".format(**v["spec"]["claimRef"])  # titles by volume
+                      for v in cluster.items(VOLUMES) if oxbow_id(v) and v["status"]["phase"] == "Bound"}
+        self.listings: dict[str, Object] = {}  # by target
+
+    def changes(self) -> list[Change]:
+        """Sorted by claim."""
+        chosen: dict[str, Change] = {}
+        for title, volume_id in self.named.items():
+            if title in chosen:
+                continue
+            find = self.from_snapshot if self.options.verb == "rollback" else self.from_backup
+            for change in find(title, volume_id):
+                other = chosen.get(change.title, change)
+                if other.group and other.words != change.words:
+                    raise Failure(f"{change.title} is in both {other.group} and {change.group}. Name the one that you want")
+                chosen[change.title] = change
+        return [chosen[title] for title in sorted(chosen)]
+
+    def check_whole(self, group: str, source: str, titles: list[str], lacks: list[str]) -> None:
+        """A schedule's group may span applications, so a namespace is touched only if the user has named it."""
+        if lacks:
+            raise Failure(f"{group} cannot be used as a whole: {'; '.join(lacks)}. To change only a part of it, run:\n"
+                          f"  {command_of(self.options, sorted(titles), source, True)}")
+        namespaces = {namespace for namespace, _ in self.options.claims}
+        if others := sorted(title for title in titles if title.partition("/")[0] not in namespaces):
+            raise Failure(f"{group} also has claims of other namespaces. Add --only to leave them out, or run:\n"
+                          f"  {command_of(self.options, [*self.named, *others], source, False)}")
+
+    # ---- snapshots ----
+
+    def snapshots_of(self, volume_id: str) -> list[Object]:
+        return self.cluster.oxbow("snapshot", "list", "--all", volume_id)["snapshots"]
+
+    def declared(self, namespace: str, wanted: str) -> dict[str, list[Object]]:
+        """The VolumeSnapshots that the name may stand for, by its unambiguous form."""
+        kind, _, name = wanted.rpartition("/")
+        found: dict[str, list[Object]] = {}
+        with ignoring(404):  # the cluster has no snapshot API
+            for item in self.cluster.items("volumesnapshots", namespace):
+                owners = [(owner["kind"], owner["name"]) for owner in item["metadata"].get("ownerReferences", [])]
+                if kind in ("", "volumesnapshot") and name_of(item) == name:
+                    found[f"volumesnapshot/{name}"] = [item]
+                if kind in ("", "volumegroupsnapshot") and ("VolumeGroupSnapshot", name) in owners:
+                    found.setdefault(f"volumegroupsnapshot/{name}", []).append(item)
+        return found
+
+    def from_snapshot(self, title: str, volume_id: str) -> list[Change]:
+        wanted, (namespace, claim) = self.options.source, title.split("/")
+        name, snapshots, declared = wanted.rpartition("/")[2], self.snapshots_of(volume_id), self.declared(namespace, wanted)
+        own = [s for s in snapshots if wanted in (s["name"], s["id"])]
+        if len(forms := [*declared, *(f"{s['id']} for Oxbow's" for s in own)]) > 1:
+            raise Failure(f"two snapshots are named {name}. Write {', or '.join(forms)}")
+        why = f"{title} has no snapshot {wanted}. See: kubectl oxbow snapshot list {volume_id}"
+        for item in sum(declared.values(), []):
+            handle = handle_of(self.cluster, item)
+            if longhorn := re.fullmatch(r"(?:bak|bs)://([^/]+)/(.+)", handle):
+                raise Failure(f"VolumeSnapshot {name} is a backup of Longhorn. Run: kubectl oxbow restore {title} {longhorn[1]}@{longhorn[2]}")
+            if match := re.fullmatch(r"backup://([^/]+)/(.+@.+)", handle):
+                backup = self.cluster.oxbow("backup", "show", match[2], f"--target={match[1]}")
+                if is_own(backup, title, volume_id) or item["spec"]["source"].get("persistentVolumeClaimName") == claim:
+                    return self.with_run(title, volume_id, backup)
+                why = (f"VolumeSnapshot {name_of(item)} is a backup of {backup['claim'] or 'volume ' + backup['volume']}, not of {title}. "
+                       f"To use it anyway: kubectl oxbow restore {title} {backup['reference']} --target={match[1]}")
+            own += [s for s in snapshots if handle == f"{volume_id}@{s['id']}"]
+        if not own:
+            raise Failure(why)
+        changes = [snapshot_change(title, volume_id, own[0], name)]
+        if not own[0].get("group") or self.options.only:
+            return changes
+
+        group = next((g for g in self.cluster.oxbow("snapshot", "list-groups")["groups"] if g["id"] == own[0]["group"]["id"]), {})
+        lacks = [] if group.get("state") == "ready" else [f"its state is {group.get('state', 'deleted')}"]
+        for member in group.get("snapshots", []):
+            other = self.bound.get(member["volume_id"])
+            if not other:
+                lacks.append(f"volume {member['volume'] or member['volume_id']} has no claim")
+            elif other != title:
+                found = [snapshot_change(other, member["volume_id"], s, name) for s in self.snapshots_of(member["volume_id"])
+                         if s["id"] == member["id"]]
+                changes += [dataclasses.replace(change, group=changes[0].group) for change in found]
+                lacks += [] if found else [f"the snapshot of {other} was deleted"]
+        self.check_whole(changes[0].group, own[0]["name"], [change.title for change in changes], lacks)
+        return changes
+
+    # ---- backups ----
+
+    def backups_of(self, title: str, volume_id: str) -> list[Object]:
+        """Latest first. The volume's own backups come before those of the claim's earlier volumes."""
+        wanted, where = self.options.source, [f"--target={self.options.target}"] if self.options.target else []
+        if "@" in wanted:
+            return [self.cluster.oxbow("backup", "show", wanted, *where)]
+        for owner in (volume_id, title):
+            listed = self.cluster.oxbow("backup", "list", owner, *where)
+            found = [b for b in listed["backups"] if b["state"] != "unfinished" and wanted in ("", b["name"])]
+            if listed["is_partial"] or len({b["volume_id"] for b in found}) > 1:
+                why = "some backups cannot be read" if listed["is_partial"] else f"several volumes were backed up as {title}"
+                raise Failure(f"{why}. Name a backup as VOLUME@NAME, from: kubectl oxbow backup list {owner}")
+            if found:
+                return sorted(found, key=lambda backup: backup["created"], reverse=True)
+        raise Failure(f"{title} has no backup {wanted}".rstrip())
+
+    def run_of(self, backup: Object) -> list[Object]:
+        """The complete backups that were taken at the same instant. A backup does not name them, so the whole target is listed."""
+        target = backup["target"]
+        if target not in self.listings:
+            self.listings[target] = self.cluster.oxbow("backup", "list", f"--target={target}")
+        return [b for b in self.listings[target]["backups"]
+                if b["state"] == "complete" and all(b.get(key) == backup[key] for key in ("origin", "name", "group_size"))]
+
+    def latest_of(self, title: str, backups: list[Object]) -> Object:
+        """A group's latest whole run comes first, unless its schedule is gone and the claim was backed up since."""
+        runs = [backup for backup in backups if is_grouped(backup)]
+        if not runs or self.options.only or self.options.source:
+            return backups[0]
+        if runs[0] is not backups[0] and not any(s["is_group"] and runs[0]["origin"].endswith(s["id"])
+                                                 for s in self.cluster.oxbow("schedule", "list")["schedules"]):
+            return backups[0]
+        whole = next((b for b in runs if b["state"] == "complete" and len(self.run_of(b)) >= b["group_size"]), runs[0])
+        if whole is not backups[0]:
+            say(f"The latest backup of {title}, {backups[0]['name']}, is not part of a whole run of its group, and is skipped.")
+        return whole
+
+    def from_backup(self, title: str, volume_id: str) -> list[Change]:
+        return self.with_run(title, volume_id, self.latest_of(title, self.backups_of(title, volume_id)))
+
+    def with_run(self, title: str, volume_id: str, backup: Object) -> list[Change]:
+        changes = [backup_change(title, volume_id, backup)]
+        if backup["origin"] and "group_size" not in backup:
+            say(f"Warning: this node's release cannot tell whether {backup['reference']} is part of a group. If it is, name all claims.")
+        if not is_grouped(backup) or self.options.only:
+            return changes
+        if not is_own(backup, title, volume_id):  # its siblings would overwrite the claims that they were taken from
+            raise Failure(f"backup {backup['reference']} is of another claim, and part of a group. "
+                          f"To restore it alone into {title}, add --only")
+
+        run, volumes = self.run_of(backup), {claim: volume for volume, claim in self.bound.items()}
+        lacks = [] if len(run) == backup["group_size"] else [f"it has {len(run)} complete backups of {backup['group_size']} volumes"]
+        for member in (b for b in run if b["id"] != backup["id"]):
+            other = self.bound.get(member["volume_id"], member["claim"])
+            if other in volumes and all(change.title != other for change in changes):
+                changes.append(backup_change(other, volumes[other], member))
+            else:
+                lacks.append(f"backup {member['reference']} has no claim to go to")
+        self.check_whole(changes[0].group, backup["name"], [change.title for change in changes], lacks)
+        return changes
