@@ -404,7 +404,7 @@ def a_group_is_restored_from_one_run(world):
         group.gives([4, 4], "restore", first)
         group.gives([2, 2], "restore", first, second, runs[0])
         group.gives([2, 2], "restore", second, f"{group.volumes[1]}@{runs[0]}", target)
-        world.daemon.cli("backup", "delete", f"{group.volumes[1]}@{runs[2]}", target, "--yes", "--wait")
+        world.daemon.cli("backup", "delete", f"{group.volumes[1]}@{runs[2]}", target, "--yes")
         group.refuses("1 complete backups of 2", "restore", first, runs[2])
         group.gives([4, 3], "restore", first, second, "--only")
         world.daemon.cli("backup", "create", group.volumes[0], "alone", target, "--wait")

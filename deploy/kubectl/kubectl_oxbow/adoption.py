@@ -259,7 +259,7 @@ class Adoption:
             except Failure as why:
                 report = copier.report_of(self.cluster, self.cluster.get("pods", move.temporary, self.namespace))
                 if "usage: oxbow-copy" in str(why):
-                    raise OldChanged("Oxbow's image is older than this plugin, and cannot check the old volumes. Upgrade the chart") from None
+                    raise OldChanged("Oxbow's image is too old to check the old volumes. Upgrade the chart") from None
                 if not copier.digest_in(report):
                     raise
                 say(f"  The copy back would destroy this in {move.old}:\n    " + "\n    ".join(report.splitlines()))

@@ -86,7 +86,8 @@ class Hold:
             "metadata": {"name": self.name, "annotations": {STOPPED: json.dumps(stopped)}},
             "spec": {
                 "matchConstraints": {
-                    "namespaceSelector": {"matchExpressions": [{"key": "kubernetes.io/metadata.name", "operator": "In", "values": self.namespaces}]},
+                    "namespaceSelector": {"matchExpressions": [
+                        {"key": "kubernetes.io/metadata.name", "operator": "In", "values": self.namespaces}]},
                     "resourceRules": [{"apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods", CLAIMS], "operations": ["CREATE"]}]},
                 "validations": [{
                     "reason": "Forbidden",

@@ -41,7 +41,7 @@ def parser_make() -> argparse.ArgumentParser:
     revert.add_argument("source", metavar="SNAPSHOT", help="the name of a VolumeSnapshot, a VolumeGroupSnapshot, or a snapshot in Oxbow")
 
     restore = verb_add("restore", "stop the pods of claims, restore backups into the claims, and start the pods")
-    restore.add_argument("claims", nargs="+", metavar="NAMESPACE/CLAIM")
+    restore.add_argument("claims", nargs="+", metavar="NAMESPACE/CLAIM", help="a last word without a namespace is taken for the backup")
     restore.add_argument("source", nargs="?", default="", metavar="BACKUP", help="its name, or VOLUME@NAME [the claim's latest]")
     restore.add_argument("--target", help="look only in this backup target")
     for verb in (revert, restore):

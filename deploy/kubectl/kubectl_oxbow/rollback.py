@@ -53,7 +53,8 @@ def stored(cluster: Cluster) -> list[tuple[Record, Object]]:
     for policy in filter(text_of, cluster.items(POLICIES)):
         try:
             fields = json.loads(text_of(policy))
-            records.append((Record(**{**fields, "changes": [Change(**change) for change in fields["changes"]]}), policy))
+            fields["changes"] = [Change(**change) for change in fields["changes"]]
+            records.append((Record(**fields), policy))
         except (KeyError, TypeError, ValueError) as why:
             raise Failure(f"cannot read the admission policy {name_of(policy)}, which may need a newer plugin: {why}") from None
     return records
@@ -115,7 +116,8 @@ class Rollback:
         self.has_changed = True
         if subprocess.run(command, stdin=subprocess.DEVNULL, check=False).returncode:
             self.has_changed = had_changed or not self.is_unchanged(change, before, job_id)
-            raise Failure(f"the {self.record.request[0]} of {change.title} did not complete. See: kubectl oxbow volume why {change.volume_id}")
+            raise Failure(f"the {self.record.request[0]} of {change.title} did not complete. "
+                          f"See: kubectl oxbow volume why {change.volume_id}")
         # A revert can bring back a smaller size than Kubernetes has recorded.
         size = bytes_of(bound_volume(cluster, change.title)["spec"]["capacity"]["storage"])
         if self.volume_show(change)["size_bytes"] < size:
@@ -178,7 +180,8 @@ def prepared(cluster: Cluster, options: argparse.Namespace) -> tuple[Rollback, l
         if earlier.phase == "changing":
             check_held(cluster, name_of(policy))
             if earlier.titles != record.titles:
-                raise Failure(f"an interrupted command has begun to change {' '.join(earlier.titles)}. Complete it with: {earlier.command}\n"
+                raise Failure(f"an interrupted command has begun to change {' '.join(earlier.titles)}.\n"
+                              f"Complete it with: {earlier.command}\n"
                               f"Or start the pods on the claims as they are: {giving_up(name_of(policy))}")
         if earlier.titles == record.titles and (is_same or earlier.phase != "starting"):
             own, record.phase, record.done = policy, earlier.phase, earlier.done if is_same else 0

@@ -20,7 +20,8 @@ class Change:
 
 def command_of(options: argparse.Namespace, titles: list[str], source: str, is_only: bool) -> str:
     target = getattr(options, "target", None)
-    return shlex.join(filter(None, ("kubectl", "oxbow", options.verb, *titles, source, target and f"--target={target}", "--only" * is_only)))
+    words = ("kubectl", "oxbow", options.verb, *titles, source, target and f"--target={target}", "--only" * is_only)
+    return shlex.join(filter(None, words))
 
 
 def bound_volume(cluster: Cluster, title: str) -> Object:
@@ -56,8 +57,10 @@ def backup_change(title: str, volume_id: str, backup: Object) -> Change:
         raise Failure(f"backup {backup['reference']} is {backup['state']}")
     whose = "" if is_own(backup, title, volume_id) else f" of ANOTHER {'claim, ' + backup['claim'] if backup['claim'] else 'volume'}"
     return Change(title, volume_id,
-                  f"gets the content of backup {backup['reference']}{whose}, of {backup['created']}. Its present content is kept in a snapshot",
-                  ["backup", "restore", f"{backup['volume_id']}@{backup['id']}", f"--target={backup['target']}", f"--into={volume_id}", "--wait"],
+                  f"gets the content of backup {backup['reference']}{whose}, of {backup['created']}. "
+                  "Its present content is kept in a snapshot",
+                  ["backup", "restore", f"{backup['volume_id']}@{backup['id']}", f"--target={backup['target']}",
+                   f"--into={volume_id}", "--wait"],
                   f"the group's run {backup['name']}" if is_grouped(backup) else "")
 
 
@@ -127,7 +130,8 @@ class Planner:
         for item in sum(declared.values(), []):
             handle = handle_of(self.cluster, item)
             if longhorn := re.fullmatch(r"(?:bak|bs)://([^/]+)/(.+)", handle):
-                raise Failure(f"VolumeSnapshot {name} is a backup of Longhorn. Run: kubectl oxbow restore {title} {longhorn[1]}@{longhorn[2]}")
+                raise Failure(f"VolumeSnapshot {name} is a backup of Longhorn. "
+                              f"Run: kubectl oxbow restore {title} {longhorn[1]}@{longhorn[2]}")
             if match := re.fullmatch(r"backup://([^/]+)/(.+@.+)", handle):
                 backup = self.cluster.oxbow("backup", "show", match[2], f"--target={match[1]}")
                 if is_own(backup, title, volume_id) or item["spec"]["source"].get("persistentVolumeClaimName") == claim:
@@ -141,7 +145,8 @@ class Planner:
         if not own[0].get("group") or self.options.only:
             return changes
 
-        group = next((g for g in self.cluster.oxbow("snapshot", "list-groups")["groups"] if g["id"] == own[0]["group"]["id"]), {})
+        groups = self.cluster.oxbow("snapshot", "list-groups")["groups"]
+        group: Object = next((g for g in groups if g["id"] == own[0]["group"]["id"]), {})
         lacks = [] if group.get("state") == "ready" else [f"its state is {group.get('state', 'deleted')}"]
         for member in group.get("snapshots", []):
             other = self.bound.get(member["volume_id"])

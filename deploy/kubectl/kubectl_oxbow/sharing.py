@@ -53,7 +53,8 @@ def sharers(cluster: Cluster, nodes: dict[str, str]) -> dict[str, list[str]]:
             is_near = not hosts or not other_hosts or bool(hosts & other_hosts)
             if other is not own and (is_within(other_places, places, is_near) or is_within(places, other_places, is_near)):
                 claim = other["spec"].get("claimRef")
-                found[name].append(f"PersistentVolume {name_of(other)}" + (f" (claim {claim['namespace']}/{claim['name']})" if claim else ""))
+                user = f" (claim {claim['namespace']}/{claim['name']})" if claim else ""
+                found[name].append(f"PersistentVolume {name_of(other)}{user}")
         # Not those that mount a folder above it, as many agents do with the host's root.
         found[name] += [f"pod {pod['metadata']['namespace']}/{name_of(pod)}" for pod, mounted in pods
                         if is_within(mounted, places, nodes[name] in ("", pod["spec"].get("nodeName")))]
