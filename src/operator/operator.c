@@ -37,8 +37,13 @@ static uint32_t pass_run(struct kube_operator *op)
 
 		p.publish_until_ns = rt_now_exact_ns(op->rt) + PUBLISH_NS;
 		claims_record(&p);
+		volumes_reclaim(&p);
+		empty_claims_warn(&p);
 		schedules_reconcile(&p);
 		statuses_publish(&p);
+		affinities_set(&p);
+		leftovers_collect(&p);
+		profiles_fill(&p);
 		nodes_remove(&p);
 		op->has_news |= p.is_unfinished;
 		js_free(op->notices);
@@ -57,7 +62,9 @@ static void term_end(struct kube_operator *op)
 		cache_drop(&op->caches[kind]);
 	js_free(op->node_states);
 	js_free(op->forecasts);
-	op->node_states = op->forecasts = NULL;
+	js_free(op->leftovers);
+	op->node_states = op->forecasts = op->leftovers = NULL;
+	op->sets_affinity = false;
 }
 
 static void daemon_probe(struct kube_operator *op)
@@ -73,9 +80,11 @@ static void operator_main(void *arg)
 	struct kube_operator *op = arg;
 	uint64_t passed_ns = 0, probed_ns, volumes = 0;
 	op->kube = kube_client_new(&op->options.kube);
+	fiber_spawn_big(op->rt, "affinity", affinity_main, op);
 	daemon_probe(op);
 	probed_ns = rt_now_exact_ns(op->rt);
 	fiber_spawn_big(op->rt, "leader", leader_main, op);
+	fiber_spawn_big(op->rt, "empty-claims", empty_claims_main, op);
 	while (!op->is_stopping) {
 		if (rt_now_exact_ns(op->rt) - probed_ns >= TICK_NS) {
 			daemon_probe(op);
@@ -115,8 +124,9 @@ static void stop_main(void *arg)
 int operator_run(const struct operator_options *options)
 {
 	static struct kube_operator op;
-	op = (struct kube_operator){.options = *options,
-				    .rt = host_rt_new(&(struct host_options){.ring_entries = 64})};
+	op = (struct kube_operator){
+		.options = *options,
+		.rt = host_rt_new(&(struct host_options){.ring_entries = 64, .worker_threads = 3})};
 	if (!op.rt) {
 		fprintf(stderr, "oxbow-csi: cannot start the operator: %s\n", host_rt_refusal());
 		return 1;

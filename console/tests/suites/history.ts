@@ -43,7 +43,7 @@ export const tests: Tests = {
 
     await c.kill();
     await page.getByRole("heading", { name: /^1 of 2 volumes (has|may have) stopped$/ }).waitFor();
-    const entries = page.getByRole("region", { name: "Needs attention" }).getByRole("listitem");
+    const entries = page.getByRole("region", { name: "Needs attention" }).locator(".problem");
     await entries.getByRole("link", { name: "solo" }).waitFor();
     await until("one entry for one cause", async () => (await entries.count()) === 1);
     assert.doesNotMatch(await entries.innerText(), /node forget/);
@@ -62,6 +62,7 @@ export const tests: Tests = {
     const page = await visit(await a.link());
     await go(page, "history", "The forecast needs a day of history.");
     await go(page, "nodes", "CPU");
+    await page.getByText(/\d+% busy · memory .* used of .* · network .*\/s in, .*\/s out/).first().waitFor();
     await page.route("**/v1/history/cluster", (route) => route.fulfill({ json: longPast() }));
     await page.route("**/v1/health/cluster*", async (route) => {
       const health = await a.api<Schemas["ClusterHealth"]>("GET", "/v1/health/cluster");

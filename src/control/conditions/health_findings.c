@@ -85,9 +85,8 @@ static void metastore_add(struct findings *all, const struct js *health)
 	char *advice = start.len_bytes ? mem_printf("%s, or repair the network. %s", text_get(&start),
 						    field(fault, "hint"))
 				       : mem_strdup(field(fault, "hint"));
-	const char *why =
-		field_is(fault, "message", "the metastore is unreachable") ? "" : field(fault, "message");
-	char *cause = mem_printf("%s%s", *why ? ". Cause: " : "", why);
+	const char *why = strchr(field(fault, "message"), ':'); /* what stands before it, the row says too */
+	char *cause = mem_printf("%s%s", why ? ". Cause" : "", why ?: "");
 	FIND(all, "MetastoreUnreachable", .detail = cause, .advice = advice);
 	free(cause);
 	free(advice);
@@ -155,7 +154,8 @@ static void down_node_add(struct findings *all, const struct js *health, const s
 		f.command = PUT(command, "oxbow node forget %s --yes", field(node, "id"));
 	} else if (has_heartbeat && !*field(node, "limit_reached")) {
 		f.advice = PUT(advice,
-			       "its heartbeat has not ended. If this lasts, it is running: check that %s "
+			       "start it if it is down; its heartbeat has not ended. If this lasts, it is "
+			       "running: check that %s "
 			       "leads to it "
 			       "from here (--nvme, --advertise), and firewalls and the MTU",
 			       field(node, "address"));
@@ -436,8 +436,10 @@ static void volume_add(struct findings *all, const struct js *health, const stru
 	js_set_u64(counts, field(v, "health"), 1);
 	js_set(one, "volume_counts", counts);
 	js_set(one, "volumes", volumes);
-	char *detail = mem_printf("%s: %s%s%s", field(v, "health"), field(status, "message"),
-				  *note ? "; " : "", note);
+	char *detail = strcmp(row, "PlacementUnmet") == 0
+			       ? mem_strdup(*note ? note : field(status, "message"))
+			       : mem_printf("%s: %s%s%s", field(v, "health"), field(status, "message"),
+					    *note ? "; " : "", note);
 	struct finding f = {row,
 			    field_time(status, "since"),
 			    .node = field(v, "node"),
@@ -606,5 +608,6 @@ void health_findings(struct findings *all, const struct js *health, const struct
 	listed_add(all, js_get(health, "at_snapshot_cap"), "SnapshotCapReached");
 	listed_add(all, js_get(health, "failing_channels"), "ChannelFailing");
 	listed_add(all, js_get(health, "imports"), "ImportUnfinished");
+	listed_add(all, js_get(health, "leftovers"), "VolumeLeftOver");
 	protection_add(all, js_get(health, "protection"), js_length(nodes));
 }

@@ -215,7 +215,7 @@ const struct condition_row condition_table[] = {
 	 "It is served, and Oxbow cannot make it healthy by itself.",
 	 WHY},
 	{"PlacementUnmet", SEVERITY_WARNING, 0, "OxbowVolumeUnmet", "volumes/{name}",
-	 VOLUME_SAYS,
+	 "volume {volume}: {detail}",
 	 NOT_AFFECTED,
 	 WHY},
 	{"VolumeRecovering", SEVERITY_ADVICE, 0, "OxbowVolumeDegraded", "recovering",
@@ -258,6 +258,10 @@ const struct condition_row condition_table[] = {
 	 "{detail}",
 	 "The volume refuses clients until its import ends.",
 	 "Repeat the import, or delete the volume", ""},
+	{"VolumeLeftOver", SEVERITY_ADVICE, 0, "Conditions", "leftovers",
+	 "volume {name} {detail}",
+	 NOT_AFFECTED " The volume takes space.",
+	 "Once no snapshot or claim needs it, the operator moves it to the trash, if that is on. To see its snapshots", "oxbow snapshot list {name}"},
 
 	/* ---- backups. Whatever a failing target can bring about has that target as its cause ---- */
 	{"TargetUnreachable", SEVERITY_WARNING, 0, "OxbowBackupUnreadable", "target/{name}",
@@ -332,6 +336,10 @@ const struct condition_row condition_table[] = {
 	/* ---- protection ---- */
 	{"ChannelFailing", SEVERITY_WARNING, 0, "Conditions", "channel/{name}",
 	 "{detail}",
+	 "Clients are not affected, but you may not hear of a problem.",
+	 "To try it", "oxbow notify test {name}"},
+	{"ChannelUnproven", SEVERITY_ADVICE, 0, "Conditions", "channel/{name}",
+	 "notification channel {name} may not work: {detail}",
 	 "Clients are not affected, but you may not hear of a problem.",
 	 "To try it", "oxbow notify test {name}"},
 	{"NoChannel", SEVERITY_ADVICE, 0, "Conditions", "unprotected/channel",
