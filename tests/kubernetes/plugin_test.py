@@ -410,6 +410,19 @@ def a_group_is_restored_from_one_run(world):
         world.daemon.cli("backup", "create", group.volumes[0], "alone", target, "--wait")
         expect_in(group.gives([3, 3], "restore", first), "alone, is not part of a whole run")
 
+        snapshot_api_install(world)
+        owner = {"apiVersion": "groupsnapshot.storage.k8s.io/v1", "kind": "VolumeGroupSnapshot", "name": "offsite", "uid": "1"}
+        group.write(5)
+        for volume in group.volumes:  # as the driver backs up a VolumeGroupSnapshot
+            job = world.daemon.api.call("POST", f"/v1/volumes/{volume}/backups",
+                                        {"name": "groupsnapshot-1", "origin": "csi", "target": group.name})
+            wait_until(lambda: world.daemon.api.call("GET", f"/v1/jobs/{job['id']}")["state"] == "done", "backup", 60, 0.1)
+            snapshot_declare(world, app.namespace, volume, f"backup://{group.name}/{volume}@groupsnapshot-1", ownerReferences=[owner])
+        group.gives([5, 5], "rollback", second, "offsite")
+        group.gives([5, 5], "restore", first, "groupsnapshot-1")
+        world.daemon.cli("backup", "delete", f"{group.volumes[1]}@groupsnapshot-1", target, "--yes")
+        expect_in(world.plugin("rollback", first, "offsite", "-y", status=1, kills=bool) or "it changed something", "error: ")
+
         stranger, reference = f"{other.namespace}/disk", f"{group.volumes[0]}@{runs[0]}"
         group.refuses("is of another claim", "restore", stranger, reference, target)
         expect_in(world.plugin("restore", stranger, reference, target, "--only", "--dry-run"), "of ANOTHER")

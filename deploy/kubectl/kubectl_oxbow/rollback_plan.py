@@ -48,6 +48,11 @@ def is_grouped(backup: Object) -> bool:
     return (backup.get("group_size") or 0) > 1
 
 
+def is_csi_group(backup: Object) -> bool:
+    """Of a VolumeGroupSnapshot. It records no group size, but only the members have its name."""
+    return backup["origin"] == "csi" and backup["name"].startswith("groupsnapshot-")
+
+
 def is_own(backup: Object, title: str, volume_id: str) -> bool:
     return backup["volume_id"] == volume_id or backup["claim"] == title
 
@@ -127,7 +132,8 @@ class Planner:
         if len(forms := [*declared, *(f"{s['id']} for Oxbow's" for s in own)]) > 1:
             raise Failure(f"two snapshots are named {name}. Write {', or '.join(forms)}")
         why = f"{title} has no snapshot {wanted}. See: kubectl oxbow snapshot list {volume_id}"
-        for item in sum(declared.values(), []):
+        items: list[Object] = sum(declared.values(), [])
+        for item in items:
             handle = handle_of(self.cluster, item)
             if longhorn := re.fullmatch(r"(?:bak|bs)://([^/]+)/(.+)", handle):
                 raise Failure(f"VolumeSnapshot {name} is a backup of Longhorn. "
@@ -135,7 +141,7 @@ class Planner:
             if match := re.fullmatch(r"backup://([^/]+)/(.+@.+)", handle):
                 backup = self.cluster.oxbow("backup", "show", match[2], f"--target={match[1]}")
                 if is_own(backup, title, volume_id) or item["spec"]["source"].get("persistentVolumeClaimName") == claim:
-                    return self.with_run(title, volume_id, backup)
+                    return self.with_run(title, volume_id, backup, len(items))
                 why = (f"VolumeSnapshot {name_of(item)} is a backup of {backup['claim'] or 'volume ' + backup['volume']}, not of {title}. "
                        f"To use it anyway: kubectl oxbow restore {title} {backup['reference']} --target={match[1]}")
             own += [s for s in snapshots if handle == f"{volume_id}@{s['id']}"]
@@ -177,18 +183,22 @@ class Planner:
                 return sorted(found, key=lambda backup: backup["created"], reverse=True)
         raise Failure(f"{title} has no backup {wanted}".rstrip())
 
-    def run_of(self, backup: Object) -> list[Object]:
-        """The complete backups that were taken at the same instant. A backup does not name them, so the whole target is listed."""
+    def siblings_of(self, backup: Object) -> list[Object]:
+        """Those of its name and origin, with itself. A backup does not name them, so the whole target is listed."""
         target = backup["target"]
         if target not in self.listings:
             self.listings[target] = self.cluster.oxbow("backup", "list", f"--target={target}")
-        return [b for b in self.listings[target]["backups"]
-                if b["state"] == "complete" and all(b.get(key) == backup[key] for key in ("origin", "name", "group_size"))]
+        return [b for b in self.listings[target]["backups"] if (b["origin"], b["name"]) == (backup["origin"], backup["name"])]
+
+    def run_of(self, backup: Object) -> list[Object]:
+        return [{**b, "group_size": backup["group_size"]} for b in self.siblings_of(backup) if b["state"] == "complete"]
 
     def latest_of(self, title: str, backups: list[Object]) -> Object:
         """A group's latest whole run comes first, unless its schedule is gone and the claim was backed up since."""
         runs = [backup for backup in backups if is_grouped(backup)]
         if not runs or self.options.only or self.options.source:
+            return backups[0]
+        if is_csi_group(backups[0]):
             return backups[0]
         if runs[0] is not backups[0] and not any(s["is_group"] and runs[0]["origin"].endswith(s["id"])
                                                  for s in self.cluster.oxbow("schedule", "list")["schedules"]):
@@ -201,9 +211,12 @@ class Planner:
     def from_backup(self, title: str, volume_id: str) -> list[Change]:
         return self.with_run(title, volume_id, self.latest_of(title, self.backups_of(title, volume_id)))
 
-    def with_run(self, title: str, volume_id: str, backup: Object) -> list[Change]:
+    def with_run(self, title: str, volume_id: str, backup: Object, declared_count: int = 0) -> list[Change]:
+        """`declared_count` is how many VolumeSnapshots its VolumeGroupSnapshot has, if that is known."""
+        if is_csi_group(backup):
+            backup = {**backup, "group_size": max(declared_count, len(self.siblings_of(backup)))}
         changes = [backup_change(title, volume_id, backup)]
-        if backup["origin"] and "group_size" not in backup:
+        if backup["origin"] not in (None, "csi") and "group_size" not in backup:
             say(f"Warning: this node's release cannot tell whether {backup['reference']} is part of a group. If it is, name all claims.")
         if not is_grouped(backup) or self.options.only:
             return changes
