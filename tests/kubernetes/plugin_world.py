@@ -28,7 +28,8 @@ KUBECTL = """#!/bin/sh
 case " $* " in *" exec "*) ;; *) exec {programs}/kubectl "$@" ;; esac
 while [ "$1" != -- ]; do shift; done
 shift 2
-[ ! -f {fault} ] || . {fault}
+fault=$(dirname "$0")/fault
+[ ! -f "$fault" ] || . "$fault"
 exec {oxbow} -s {socket} "$@"
 """
 
@@ -76,8 +77,7 @@ class World:
         self.fault = self.folder / "fault"  # shell commands that `kubectl exec` runs first, with the words after `oxbow`
         self.starting = lambda pod: None
         self.folder.mkdir()
-        (self.folder / "kubectl").write_text(KUBECTL.format(programs=PROGRAMS, oxbow=harness.OXBOW, socket=daemon.socket,
-                                                            fault=self.fault))
+        (self.folder / "kubectl").write_text(KUBECTL.format(programs=PROGRAMS, oxbow=harness.OXBOW, socket=daemon.socket))
         (self.folder / "kubectl").chmod(0o755)
         subprocess.run([f"{harness.ROOT}/deploy/kubectl/pack", self.folder / "kubectl-oxbow"], check=True)
         server.namespace("storage")
