@@ -210,10 +210,14 @@ static void condition_print(const struct js *health, const struct js *c)
 	const char *hint = js_path_text(c, "hint");
 	char end[64] = "";
 	if (volumes > 1)
-		snprintf(end, sizeof(end), ", which affects %llu volumes:", volumes);
+		snprintf(end, sizeof(end), ", which affects %llu volumes%s", volumes,
+			 volumes > SHARED_LINES_MAX ? ":" : "");
 	if (!is_of_volumes || volumes > PROBLEMS_MAX)
 		finding_print(c, is_of_volumes ? "; and others like it:" : end);
-	affected_print(health, c, is_of_volumes ? PROBLEMS_MAX : SHARED_LINES_MAX);
+	/* A hint must stand under its own line, so volumes that get a line each come after those of their cause. */
+	const bool has_lines_last = !is_of_volumes && volumes <= SHARED_LINES_MAX;
+	if (!has_lines_last)
+		affected_print(health, c, is_of_volumes ? PROBLEMS_MAX : SHARED_LINES_MAX);
 	for (size_t i = 0; i < js_length(details); i++) {
 		const struct js *detail = js_at(details, i);
 		if (*js_path_text(detail, "volume_id"))
@@ -228,6 +232,8 @@ static void condition_print(const struct js *health, const struct js *c)
 		       (unsigned long long)(js_path_u64(c, "detail_count") - js_length(details)));
 	if (!is_of_volumes || !text_has_prefix_any_case(js_path_text(c, "command"), "oxbow volume why"))
 		printf("  hint: %s\n", terminal_line(hint));
+	if (has_lines_last)
+		affected_print(health, c, SHARED_LINES_MAX);
 }
 
 static void conditions_print(const struct js *health)

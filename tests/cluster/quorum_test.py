@@ -122,7 +122,7 @@ def a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum():
         with Pulse(primary, "db") as pulse:
             writes_go_on(pulse)
             lost.kill()
-            says(primary, r"^node n1 is .*, which affects 2 volumes:$", "status")
+            says(primary, r"^node n1 is .*, which affects 2 volumes$", "status")
             wait_until(lambda: not clusters.all_are_alive([primary]), "the end of n1's heartbeat", 60)
             primary.oxbow("node", "forget", "n1", "--yes")
             writes_go_on(pulse)

@@ -12,9 +12,9 @@ static uint64_t flaps;
 /* In place of the notifier. */
 static void looker_main(void *arg)
 {
-	static const char well
-		[] = "{\"pools\":[{\"space\":{}}],\"conditions\":[]}",
-	    ill[] = "{\"pools\":[{\"space\":{}}],\"conditions\":[{\"cause\":\"x\",\"severity\":\"error\"}]}";
+#define HEALTH(conditions)                                                                                   \
+	"{\"capacity\":{\"usable_bytes\":1},\"pools\":[{\"space\":{}}],\"conditions\":[" conditions "]}"
+	static const char well[] = HEALTH(""), ill[] = HEALTH("{\"cause\":\"x\",\"severity\":\"error\"}");
 	struct machine *m = arg;
 	while (!m->is_ready)
 		fiber_sleep(10 * NS_PER_MS);

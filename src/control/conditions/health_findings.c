@@ -78,15 +78,22 @@ static void metastore_add(struct findings *all, const struct js *health)
 	if (!lacks_metastore(health) && !js_is_object(fault))
 		return;
 	struct text start = {0};
-	for (size_t i = 0; js_at(nodes, i); i++)
+	size_t reached = 0;
+	for (size_t i = 0; js_at(nodes, i); i++) {
+		reached += !health_is_stopped(js_at(nodes, i));
 		if (health_is_stopped(js_at(nodes, i)) && start.len_bytes < CAUSE_SIZE)
 			text_printf(&start, "%s%s", start.len_bytes ? " or " : "Start ",
 				    field(js_at(nodes, i), "name"));
-	char *advice = start.len_bytes ? mem_printf("%s, or repair the network. %s", text_get(&start),
-						    field(fault, "hint"))
+	}
+	const char *alone =
+		reached > 1 ? ""
+			    : "If the others run, only this node is cut off, and they serve their volumes. ";
+	char *advice = start.len_bytes ? mem_printf("%s, or repair the network. %s%s", text_get(&start),
+						    alone, field(fault, "hint"))
 				       : mem_strdup(field(fault, "hint"));
-	const char *why = strchr(field(fault, "message"), ':'); /* what stands before it, the row says too */
-	char *cause = mem_printf("%s%s", why ? ". Cause" : "", why ?: "");
+	const char *why =
+		field_is(fault, "message", "the metastore is unreachable") ? "" : field(fault, "message");
+	char *cause = mem_printf("%s%s", *why ? ". Cause: " : "", why);
 	FIND(all, "MetastoreUnreachable", .detail = cause, .advice = advice);
 	free(cause);
 	free(advice);
@@ -364,6 +371,8 @@ static void shared_cause_add(struct findings *all, const struct js *health, cons
 		f.cause = "metastore";
 	if (!has_stopped && (field_is(shared, "reason", "NodeInMaintenance") || is_rebooting(all, node)))
 		f.severity = js_true(js_get(shared, "needs_attention")) ? SEVERITY_PLANNED : SEVERITY_ADVICE;
+	else if (field_is(shared, "reason", "PoolFull")) /* their writes fail, which is as urgent as a stop */
+		f.severity = SEVERITY_CRITICAL;
 
 	const struct js *first = f.cause ? finding_of_cause(all, f.cause) : NULL;
 	const size_t before = js_length(all->list);

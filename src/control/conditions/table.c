@@ -323,7 +323,7 @@ const struct condition_row condition_table[] = {
 	{"ScheduleMissesVolume", SEVERITY_WARNING, 0, "Conditions", "schedule/{name}",
 	 "schedule {name} does not cover volume {volume}, which has taken the name of one that it covered",
 	 "Clients are not affected, but that volume is not protected as planned.",
-	 "If it should not, give the schedule its volumes again. To cover it", "oxbow volume label {volume} schedule/{name}"},
+	 "If that is intended, list the schedule's volumes again with 'oxbow schedule update {name} --volume VOLUME'. To cover it", "oxbow volume label {volume} schedule/{name}"},
 	{"SchedulePaused", SEVERITY_ADVICE, 0, "OxbowBackupOld", "schedule/{name}",
 	 "schedule {name} is paused",
 	 NOT_AFFECTED,

@@ -111,7 +111,7 @@ void past_note_health(struct api *api, const struct js *health)
 	js_free(problems);
 
 	capacity_take(&p->next, health, wall_s(api));
-	p->is_fresh = js_length(pools) > 0;
+	p->is_fresh = p->next.of[SAMPLE_TOTAL_BYTES] > 0; /* it is 0 while too few pools take replicas */
 	p->is_whole = true;
 	for (size_t i = 0; i < js_length(pools); i++)
 		p->is_whole &= js_is_object(js_get(js_at(pools, i), "space"));

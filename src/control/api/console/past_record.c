@@ -122,7 +122,13 @@ static void condition_observe(struct js *changes, const struct js *problems, con
 	const struct js *entry = latest_with(problems, "cause", cause);
 	const uint64_t ended_s = document_u64(entry, "ended_s");
 	const uint64_t stopped = document_u64(js_get(condition, "stopped"), "count");
-	if (ended_s && ended_s + PAST_RETURN_S < now_s)
+	/* Another condition of that node or pool is another problem, unless it is this one that has got worse. */
+	const bool is_other = entry && !document_is(entry, "name", document_text(condition, "name")) &&
+			      (ended_s || severity_rank(condition) < severity_rank(entry));
+	if (is_other && !ended_s)
+		js_set_u64(change_add(changes, entry, "", now_s * NS_PER_S), "ended_s",
+			   u64_max(now_s, document_u64(entry, "began_s")));
+	if (is_other || (ended_s && ended_s + PAST_RETURN_S < now_s))
 		entry = NULL;
 	const bool is_worse = severity_rank(condition) > severity_rank(entry) ||
 			      stopped > document_u64(entry, "stopped_count");

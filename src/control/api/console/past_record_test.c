@@ -40,6 +40,28 @@ static size_t look(struct js **list, const char *severity, const char *message, 
 	return count;
 }
 
+TEST(another_condition_of_the_same_node_is_another_problem)
+{
+	static const char *const looks[][2] = {{"NodeInMaintenance", "planned"},
+					       {NULL},
+					       {"NodeUnreachable", "error"},
+					       {"CrashesRepeat", "warning"}};
+	struct js *list = NULL;
+	for (size_t i = 0; i < ARRAY_COUNT(looks); i++) {
+		struct js *conditions = js_array();
+		if (looks[i][0]) {
+			condition_add(conditions, "node/a", looks[i][1], "");
+			js_set_text(js_at(conditions, 0), "name", looks[i][0]);
+		}
+		apply(&list, past_problems_observe(list, conditions, START_S + 10 * i));
+		js_free(conditions);
+	}
+	CHECK(js_length(list) == 3 && document_u64(js_at(list, 1), "ended_s") == START_S + 30);
+	CHECK(document_is(js_at(list, 2), "name", "CrashesRepeat") &&
+	      !document_u64(js_at(list, 2), "ended_s"));
+	js_free(list);
+}
+
 TEST(a_problem_changes_the_list_when_it_begins_worsens_and_ends)
 {
 	struct js *list = NULL;

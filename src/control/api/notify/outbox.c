@@ -5,6 +5,7 @@
  *     it has weighed more than was told for a delay  "worse"
  *     it was told a day ago, or before a silence     "problem" again, as a reminder
  *     it has been gone for a delay                   "resolved". That wait doubles each time that the cause comes back soon
+ *     a milder condition has taken its place         "resolved" in the same way, and "problem" for that one
  *
  * The delay is an upper bound, and the cluster needs some seconds to notice a fault. So bad news leaves a margin early.
  * During a silence the timers run, and nothing is told.
@@ -157,10 +158,27 @@ static bool is_hidden(const struct outbox_look *look, const struct js *told)
 		return true;
 	if (document_is(told, "cause", "other"))
 		return js_length(causes) > 0;
+	/* Release 0.4.0 stored no name, and told of each effect of a failing target apart. */
+	const char *cause = document_text(told, "cause");
+	const bool may_be_of_target =
+		!*document_text(told, "name") && (strncmp(cause, "schedule/", strlen("schedule/")) == 0 ||
+						  strncmp(cause, "backups/", strlen("backups/")) == 0);
+	for (size_t i = 0; may_be_of_target && js_at(causes, i); i++)
+		if (strncmp(document_text(js_at(causes, i), "cause"), "target/", strlen("target/")) == 0)
+			return true;
 	char *id = mem_printf("node/%s", document_text(told, "node"));
 	const struct js *node = document_element(causes, "cause", id);
 	free(id);
 	return node && !document_is(node, "severity", "warning");
+}
+
+/* As when a node is back, but has crashed too often; or a pool is no longer full, but nearly. */
+static bool is_replaced(const struct js *told, const struct js *cause)
+{
+	return cause && *document_text(told, "name") &&
+	       !document_is(cause, "name", document_text(told, "name")) &&
+	       !document_is(cause, "severity", document_text(told, "severity")) &&
+	       document_u64(cause, "weight") < document_u64(told, "weight");
 }
 
 static void cause_step(struct plan *p, const char *id, struct js *told, const struct js *old_timer)
@@ -173,7 +191,8 @@ static void cause_step(struct plan *p, const char *id, struct js *told, const st
 	const bool is_wanted =
 		cause && (!p->look->is_urgent_only || document_is(cause, "severity", "critical"));
 	const bool is_news = is_wanted && document_u64(cause, "weight") > document_u64(told, "weight");
-	const uint64_t gone_ns = timer_run(timer, "gone", !cause && !is_hidden(p->look, told), now_ns);
+	const uint64_t gone_ns = timer_run(
+		timer, "gone", cause ? is_replaced(told, cause) : !is_hidden(p->look, told), now_ns);
 	const bool is_gap = !told && !cause && gone_ns < delay_ns && document_u64(timer, "news");
 	const uint64_t news_ns = timer_run(timer, "news", is_news || is_gap, now_ns);
 	const uint64_t wait_ns = wait_ns_of(p->look, cause, told, news_ns);
@@ -188,6 +207,8 @@ static void cause_step(struct plan *p, const char *id, struct js *told, const st
 	} else if (!is_silent && told && gone_ns >= delay_ns << u64_min(endings, DOUBLINGS_MAX)) {
 		js_set_u64(timer, "endings", endings + 1);
 		end_tell(p, told, gone_ns);
+		if (is_wanted)
+			problem_tell(p, cause, NULL, false, gone_ns);
 	} else if (told) {
 		open_keep(p, told);
 	}
