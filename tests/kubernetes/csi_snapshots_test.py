@@ -111,6 +111,7 @@ def a_group_of_other_nodes_volumes_is_backed_up_and_another_expires_one_by_one()
                 return None
         backups = wait_until(attempt, "the backups").group_snapshot.snapshots
         expect(len(backups) == 2 and all(s.ready_to_use and s.snapshot_id.startswith("backup://t/") for s in backups), f"{backups}")
+        expect([b["group_size"] for b in nodes[0].oxbow("backup", "list")["backups"]] == [2, 2], "the backups are no run of a group")
         for s in (*backups, *group_call(it, "Create", name="tuesday", source_volume_ids=ids).group_snapshot.snapshots):
             it.controller("DeleteSnapshot", snapshot_id=s.snapshot_id)
         expect(not it.controller("ListSnapshots").entries and not nodes[0].api.call("GET", "/v1/snapshot-groups")["groups"], "leftovers")

@@ -413,11 +413,14 @@ def a_group_is_restored_from_one_run(world):
         snapshot_api_install(world)
         owner = {"apiVersion": "groupsnapshot.storage.k8s.io/v1", "kind": "VolumeGroupSnapshot", "name": "offsite", "uid": "1"}
         group.write(5)
+        world.daemon.cli("snapshot", "create-group", "groupsnapshot-1", *group.volumes)
         for volume in group.volumes:  # as the driver backs up a VolumeGroupSnapshot
+            snapshot_id = world.daemon.api.call("GET", f"/v1/snapshots/{volume}@groupsnapshot-1")["id"]
             job = world.daemon.api.call("POST", f"/v1/volumes/{volume}/backups",
-                                        {"name": "groupsnapshot-1", "origin": "csi", "target": group.name})
+                                        {"name": "groupsnapshot-1", "origin": "csi", "target": group.name, "snapshot": snapshot_id})
             wait_until(lambda: world.daemon.api.call("GET", f"/v1/jobs/{job['id']}")["state"] == "done", "backup", 60, 0.1)
             snapshot_declare(world, app.namespace, volume, f"backup://{group.name}/{volume}@groupsnapshot-1", ownerReferences=[owner])
+        world.daemon.cli("snapshot", "delete-group", "groupsnapshot-1", "--yes")
         group.gives([5, 5], "rollback", second, "offsite")
         group.gives([5, 5], "restore", first, "groupsnapshot-1")
         world.daemon.cli("backup", "delete", f"{group.volumes[1]}@groupsnapshot-1", target, "--yes")

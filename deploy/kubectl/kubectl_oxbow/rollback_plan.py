@@ -48,11 +48,6 @@ def is_grouped(backup: Object) -> bool:
     return (backup.get("group_size") or 0) > 1
 
 
-def is_csi_group(backup: Object) -> bool:
-    """Of a VolumeGroupSnapshot. It records no group size, but only the members have its name."""
-    return backup["origin"] == "csi" and backup["name"].startswith("groupsnapshot-")
-
-
 def is_own(backup: Object, title: str, volume_id: str) -> bool:
     return backup["volume_id"] == volume_id or backup["claim"] == title
 
@@ -141,7 +136,7 @@ class Planner:
             if match := re.fullmatch(r"backup://([^/]+)/(.+@.+)", handle):
                 backup = self.cluster.oxbow("backup", "show", match[2], f"--target={match[1]}")
                 if is_own(backup, title, volume_id) or item["spec"]["source"].get("persistentVolumeClaimName") == claim:
-                    return self.with_run(title, volume_id, backup, len(items))
+                    return self.with_run(title, volume_id, backup)
                 why = (f"VolumeSnapshot {name_of(item)} is a backup of {backup['claim'] or 'volume ' + backup['volume']}, not of {title}. "
                        f"To use it anyway: kubectl oxbow restore {title} {backup['reference']} --target={match[1]}")
             own += [s for s in snapshots if handle == f"{volume_id}@{s['id']}"]
@@ -198,8 +193,6 @@ class Planner:
         runs = [backup for backup in backups if is_grouped(backup)]
         if not runs or self.options.only or self.options.source:
             return backups[0]
-        if is_csi_group(backups[0]):
-            return backups[0]
         if runs[0] is not backups[0] and not any(s["is_group"] and runs[0]["origin"].endswith(s["id"])
                                                  for s in self.cluster.oxbow("schedule", "list")["schedules"]):
             return backups[0]
@@ -211,10 +204,7 @@ class Planner:
     def from_backup(self, title: str, volume_id: str) -> list[Change]:
         return self.with_run(title, volume_id, self.latest_of(title, self.backups_of(title, volume_id)))
 
-    def with_run(self, title: str, volume_id: str, backup: Object, declared_count: int = 0) -> list[Change]:
-        """`declared_count` is how many VolumeSnapshots its VolumeGroupSnapshot has, if that is known."""
-        if is_csi_group(backup):
-            backup = {**backup, "group_size": max(declared_count, len(self.siblings_of(backup)))}
+    def with_run(self, title: str, volume_id: str, backup: Object) -> list[Change]:
         changes = [backup_change(title, volume_id, backup)]
         if backup["origin"] not in (None, "csi") and "group_size" not in backup:
             say(f"Warning: this node's release cannot tell whether {backup['reference']} is part of a group. If it is, name all claims.")

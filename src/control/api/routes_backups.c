@@ -6,6 +6,8 @@
 #include "control/backup/backup_roster.h"
 #include "control/backup/backup_settings.h"
 #include "control/record/document.h"
+#include "control/record/group_record.h"
+#include "control/record/record.h"
 #include "control/restore/restore.h"
 #include "control/restore/restore_plan.h"
 
@@ -71,6 +73,19 @@ static const char *ref_tidy(const char *ref, char out[REF_TEXT_MAX])
 	return out;
 }
 
+/* The CSI driver backs up every member of a group snapshot under the group's name, which makes them a run. 0: this is no such backup. */
+static uint32_t csi_group_size(struct call *c)
+{
+	struct uuid snapshot_id;
+	if (strcmp(arg_text(c, "origin"), "csi") != 0 ||
+	    uuid_parse(arg_text(c, "snapshot"), &snapshot_id) != 0)
+		return 0;
+	node_facts_catch_up(c->api->node); /* another node has just taken the group */
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_group *g = facts ? facts_group_of_snapshot(facts, &snapshot_id) : NULL;
+	return g && strcmp(g->name, arg_text(c, "name")) == 0 ? g->count : 0;
+}
+
 int volume_backups_create(struct call *c)
 {
 	const struct backup_request request = {.id = arg_uuid_or_new(c, "id"),
@@ -81,6 +96,7 @@ int volume_backups_create(struct call *c)
 					       .origin = arg_text_or_null(c, "origin"),
 					       .drops_snapshot = arg_is_set(c, "keep_snapshot") &&
 								 !arg_bool(c, "keep_snapshot"),
+					       .group_size = csi_group_size(c),
 					       .skips_damage = arg_bool(c, "skip_damaged"),
 					       .limit_bytes_per_s = arg_number(c, "limit_bytes_per_s", 0)};
 	bool created;

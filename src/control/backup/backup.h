@@ -112,7 +112,7 @@ struct backup_request {
 	uint32_t
 		verify_percent; /* of the earlier backups' data to read first; each backup takes the next share */
 	uint64_t limit_bytes_per_s;
-	uint64_t overdue_s, group_size; /* of a schedule's, as in backup_settings.h; 0: none */
+	uint64_t overdue_s, group_size; /* as in backup_settings.h; 0: none */
 };
 
 /* Submits the job; follow it with jobs_get or jobs_wait. Call it on the volume's primary: elsewhere it is OXE_NOTREADY with why->elsewhere_id.
