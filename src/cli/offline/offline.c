@@ -214,6 +214,12 @@ struct js *offline_backup_describe(const struct target *target, const struct bac
 	js_set_text(o, "origin", info->schedule[0] ? info->schedule : NULL);
 	js_set_text(o, "claim", info->claim[0] ? info->claim : NULL);
 	js_set_text(o, "labels", info->labels[0] ? info->labels : NULL);
+	char members[10]; /* 9 digits cannot overflow */
+	js_set_u64(o, "group_size",
+		   backup_option_get(info, "group_size", members, sizeof(members)) &&
+				   !members[strspn(members, "0123456789")]
+			   ? strtoull(members, NULL, 10)
+			   : 0);
 	return o;
 }
 
