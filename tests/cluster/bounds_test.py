@@ -97,8 +97,8 @@ def a_node_with_more_replicas_than_connections_starts_and_names_the_limit():
         nodes[0].kill()
         nodes[0].started_by = usual
         nodes[0].start()
-        for i in range(12):
-            wait_healthy(nodes[0], name=f"v{i}")
+        for name in (f"v{i}" for i in range(12)):  # one that has lacked its connections for 5 s has gone to another node
+            wait_until(lambda name=name: any(clusters.is_healthy(node, name) for node in nodes), f"a healthy {name}", 60, 0.05)
 
 
 def expect_refusal(node, words, *arguments):
