@@ -9,6 +9,7 @@
 import pathlib
 import re
 import sys
+from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 TABLE = ROOT / "src/control/conditions/table.c"
@@ -17,12 +18,12 @@ ROW = re.compile(r'^\t\{"(\w+)", SEVERITY_(\w+), ([^,]+), "([\w ]+)",', re.M)
 LIST = re.compile(r"(?<=<!-- conditions -->\n).*?(?=<!-- end -->)", re.S)
 
 
-def hold_text(hold):
+def hold_text(hold: str) -> str:
     count, _, unit = hold.lower().partition(" * ")
     return "" if count == "0" else f"{count} {(unit or 'seconds')[:-1 if count == '1' else None]}"
 
 
-def listing(rows):
+def listing(rows: list[tuple[str, ...]]) -> str:
     lines = ["| condition | severity | after | what to do |", "|---|---|---|---|"]
     for name, severity, hold, sections in rows:
         section = sections.split()[0]
@@ -30,19 +31,19 @@ def listing(rows):
     return "\n".join(lines) + "\n"
 
 
-def texts(folder, *patterns):
+def texts(folder: str, *patterns: str) -> str:
     return "\n".join(path.read_text(errors="replace") for pattern in patterns for path in sorted((ROOT / folder).rglob(pattern))
                      if path not in (TABLE, pathlib.Path(__file__).resolve()))
 
 
-def tree():
+def tree() -> dict[str, str]:
     return {"table": TABLE.read_text(), "page": PAGE.read_text(),
             "alerts": (ROOT / "deploy/helm/oxbow/files/oxbow-alerts.yml").read_text(),
             "manual": (ROOT / "docs/troubleshooting.md").read_text(),
             "code": texts("src/control", "*.c"), "tests": texts("tests", "*.c", "*.py")}
 
 
-def faults(table, page, alerts, manual, code, tests):
+def faults(table: str, page: str, alerts: str, manual: str, code: str, tests: str) -> Iterator[str]:
     rows = ROW.findall(table)
     names = [row[0] for row in rows]
     headings = set(re.findall(r"^#+ (\w+)$", manual, re.M))
@@ -55,11 +56,11 @@ def faults(table, page, alerts, manual, code, tests):
     yield from (f"the code finds {name}, which is no row" for name in re.findall(r'FIND\([^,]+, "(\w+)"', code) if name not in names)
     yield from (f"nothing finds {name}" for name in names if f'"{name}"' not in code)
     yield from (f"no test sees {name} begin and end" for name in names if name not in tested)
-    if LIST.search(page).group() != listing(rows):
+    if LIST.findall(page) != [listing(rows)]:
         yield "docs/conditions.md is out of date: run 'make docs'"
 
 
-def self_test():
+def self_test() -> None:
     whole = tree()
     for part, old, new, expected in (("alerts", "- alert: OxbowPoolFull", "- alert: OxbowNew", "OxbowNew has no row"),
                                      ("manual", "### OxbowPoolFull", "", "no section OxbowPoolFull"),

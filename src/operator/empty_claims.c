@@ -6,8 +6,11 @@
  */
 #include "operator/operator_impl.h"
 
+#include "base/text.h"
 #include "client/oxbow_client.h"
 #include "control/csi_names.h"
+
+#include <stdio.h>
 
 #define NEW_NS	      (3600 * NS_PER_S) /* as long as Kubernetes keeps an event */
 #define PAUSE_NS      (6 * NS_PER_S)
@@ -42,17 +45,36 @@ static void claim_look(struct kube_operator *op, struct client *daemon, const st
 		       struct js *look)
 {
 	const char *claim = field_text(look, "claim");
-	struct js *answer = place_ask(op, daemon, look, "/trash", mem_printf("/v1/trash?volume=%s", claim));
-	const struct js *entries = js_get(answer, "entries");
+	/* A claim that was given a backup since is empty no longer, and the advice would undo its writes. */
+	struct js *answer = place_ask(op, daemon, look, "/own",
+				      mem_printf("/v1/volumes/%s/snapshots", field_text(look, "volume")));
+	for (size_t i = 0; i < js_length(js_get(answer, "snapshots")); i++)
+		if (text_has_prefix_any_case(field_text(js_at(js_get(answer, "snapshots"), i), "name"),
+					     "before-restore-"))
+			js_set_text(look, "found", "");
+	js_free(answer);
+	if (js_get(look, "found"))
+		return;
+
+	/* Of a deleted claim that has snapshots, only the writes since the last one go to the trash, as a revert's do. */
+	answer = place_ask(op, daemon, look, "/trash", mem_printf("/v1/trash?volume=%s", claim));
+	const struct js *entries = js_get(answer, "entries"), *latest = NULL;
 	for (size_t i = 0; i < js_length(entries); i++) {
 		const struct js *entry = js_at(entries, i);
-		if (field_is(entry, "claim", claim) && field_is(entry, "cause", "delete"))
-			found_set(
-				op, look,
-				mem_printf(
-					"its previous volume is in the trash. To get that back, run: kubectl "
-					"oxbow volume undelete %s, and then: kubectl oxbow reclaim %s",
-					field_text(entry, "id"), claim));
+		if (field_is(entry, "claim", claim) &&
+		    (field_is(entry, "cause", "delete") ||
+		     text_has_prefix_any_case(field_text(entry, "name"), CSI_DELETED)) &&
+		    strcmp(field_text(entry, "deleted"), field_text(latest, "deleted")) > 0)
+			latest = entry;
+	}
+	if (latest) {
+		char name[32] = "";
+		if (text_has_prefix_any_case(field_text(latest, "name"), CSI_DELETED))
+			snprintf(name, sizeof(name), " earlier-%.8s", field_text(latest, "id"));
+		found_set(op, look,
+			  mem_printf("its previous volume is in the trash. To get that back, run: kubectl "
+				     "oxbow volume undelete %s%s, and then: kubectl oxbow reclaim %s",
+				     field_text(latest, "id"), name, claim));
 	}
 	js_free(answer);
 	for (size_t i = 0; i < js_length(targets) && !js_get(look, "found"); i++) {
@@ -103,15 +125,15 @@ static bool started_empty(const struct js *pv, const struct js *claim)
 	       (strstr(name, uid) || field_is(claim, "spec.dataSourceRef.apiGroup", "cdi.kubevirt.io"));
 }
 
-/* {CLAIM: the newest volume that has lost it}, for as long as the pass. */
-static const struct js *former_holders(struct pass *p)
+/* {CLAIM: the newest volume that has lost it}, for as long as the pass. `are_deleted`: of those that only their snapshots keep. */
+static const struct js *former_holders(struct pass *p, bool are_deleted)
 {
 	struct js *holders = pass_keep(p, js_object());
 	for (size_t i = 0; i < js_length(p->volumes); i++) {
 		struct js *volume = js_at(p->volumes, i);
 		const char *claim = field_text(volume, "former_claim");
 		if (*claim && !volume_is_marked(volume, CSI_REPLACED_LABEL) &&
-		    strncmp(field_text(volume, "name"), CSI_DELETED, strlen(CSI_DELETED)) != 0 &&
+		    text_has_prefix_any_case(field_text(volume, "name"), CSI_DELETED) == are_deleted &&
 		    !field_is(volume, "mirror.state", "deleting") &&
 		    strcmp(field_text(volume, "created"), field_text(js_get(holders, claim), "created")) > 0)
 			js_set_also(holders, claim, volume);
@@ -121,7 +143,8 @@ static const struct js *former_holders(struct pass *p)
 
 void empty_claims_warn(struct pass *p)
 {
-	const struct js *holders = former_holders(p), *pvs = pass_keep(p, values_of(p->kube[KIND_PV]));
+	const struct js *holders = former_holders(p, false), *remains = former_holders(p, true),
+			*pvs = pass_keep(p, values_of(p->kube[KIND_PV]));
 	struct js *looks = js_object();
 	for (size_t i = 0; i < js_length(p->volumes); i++) {
 		const struct js *volume = js_at(p->volumes, i);
@@ -155,6 +178,12 @@ void empty_claims_warn(struct pass *p)
 			}
 			js_set_also(looks, id, look);
 			found = pass_text(p, "%s", field_text(look, "found"));
+			if (!js_get(look, "found") && js_get(js_get(look, "asked"), "/trash") &&
+			    js_get(remains, name))
+				found = pass_text(p,
+						  "snapshots of its previous volume remain. To see them, "
+						  "run: kubectl oxbow snapshot list %s",
+						  field_text(js_get(remains, name), "name"));
 		}
 		if (*found)
 			notice_send(p, &(struct notice){.subject = pass_text(p, "%s %s empty", id,

@@ -389,6 +389,8 @@ def a_group_is_rolled_back_whole_or_not_at_all(world):
             snapshot_declare(world, app.namespace, f"member-{number}", f"{member['volume_id']}@{member['id']}", ownerReferences=[owner])
         group.gives([3, 3, 9, 9], "rollback", second, "monday")
         group.gives([3, 3, 9, 9], "rollback", first, "member-0")
+        world.daemon.api.call("DELETE", f"/v1/snapshot-groups/{made['id']}?keep_snapshots=true")  # as a lost metastore leaves them
+        group.gives([3, 3, 9, 9], "rollback", first, "declared")
 
         world.daemon.api.volume_create("outside", MIB)
         world.daemon.cli("snapshot", "create-group", "wider", "outside", *group.volumes[:2])

@@ -194,6 +194,23 @@ def an_empty_claim_hears_where_its_data_is_and_the_plugin_brings_it_back():
         expect(it.bound("shop/bound") == empty, "there is no way back")
 
 
+def the_advice_leads_to_the_latest_data_also_if_snapshots_kept_the_deleted_volume():
+    with site() as it:
+        it.node.oxbow("cluster", "set", "--trash-for", "1d")
+        it.filled("shop/db")
+        it.delete("shop/db", "Delete")
+        latest = it.filled("shop/db")
+        it.node.oxbow("snapshot", "create", latest, "keep")
+        it.node.qemu_io(latest, "write -P 8 0 4k")
+        it.delete("shop/db", "Delete")
+        (entry,) = (e["id"] for e in it.node.oxbow("trash", "list")["entries"] if e["volume_id"] == latest)
+        it.create("shop/db")
+        it.event_wait("shop/db", f"volume undelete {entry} earlier-{entry[:8]}, and then")
+        it.node.oxbow("volume", "undelete", entry, f"earlier-{entry[:8]}")
+        it.plugin("shop/db")
+        it.node.qemu_io(it.bound("shop/db"), "read -P 8 0 4k")
+
+
 def the_plugin_can_be_killed_after_each_change_and_starts_no_pod_on_half_of_the_data():
     with plugin_world.world_running() as world:
         def handles():
@@ -226,6 +243,7 @@ def the_plugin_can_be_killed_after_each_change_and_starts_no_pod_on_half_of_the_
 
 TESTS = (a_claim_gets_its_own_volume_unless_a_persistent_volume_names_it,
          an_empty_claim_hears_where_its_data_is_and_the_plugin_brings_it_back,
+         the_advice_leads_to_the_latest_data_also_if_snapshots_kept_the_deleted_volume,
          the_plugin_can_be_killed_after_each_change_and_starts_no_pod_on_half_of_the_data)
 
 if __name__ == "__main__":

@@ -143,11 +143,18 @@ class Planner:
         if not own:
             raise Failure(why)
         changes = [snapshot_change(title, volume_id, own[0], name)]
-        if not own[0].get("group") or self.options.only:
+        if self.options.only:
             return changes
 
-        groups = self.cluster.oxbow("snapshot", "list-groups")["groups"]
-        group: Object = next((g for g in groups if g["id"] == own[0]["group"]["id"]), {})
+        if own[0].get("group"):
+            groups = self.cluster.oxbow("snapshot", "list-groups")["groups"]
+            group: Object = next((g for g in groups if g["id"] == own[0]["group"]["id"]), {})
+        else:  # a lost metastore forgets the groups, but the ids of a group's snapshots differ only in their last byte
+            members = [s for s in self.cluster.oxbow("snapshot", "list", "--all")["snapshots"]
+                       if (s["id"][:-2], s["name"]) == (own[0]["id"][:-2], own[0]["name"])]
+            if len(members) < 2:
+                return changes
+            group, changes[0].group = {"state": "ready", "snapshots": members}, f"the group snapshot {own[0]['name']}"
         lacks = [] if group.get("state") == "ready" else [f"its state is {group.get('state', 'deleted')}"]
         for member in group.get("snapshots", []):
             other = self.bound.get(member["volume_id"])

@@ -4,6 +4,7 @@
 #include "base/base64.h"
 #include "base/log.h"
 #include "base/prng.h"
+#include "control/csi_names.h"
 #include "control/context/node_impl.h"
 #include "control/csi_names.h"
 #include "control/record/facts_value.h"
@@ -373,7 +374,9 @@ static int replicated_undelete(struct undeletion *u, struct node_why *why)
 		return why_set(why, OXE_NOTREADY, "no pool that has \"%s\" in its trash is ready", u->name);
 	const struct uuid old_id = document_uuid(u->entry.note, "volume");
 	if (!uuid_equal(&old_id, &u->id) || claim_is_taken(&n->meta->facts, f->claim)) {
-		if (*f->claim && uuid_equal(&old_id, &u->id))
+		/* What a revert discarded is no earlier volume of the claim, unless that revert was part of deleting the claim. */
+		if (*f->claim &&
+		    (uuid_equal(&old_id, &u->id) || strncmp(f->name, CSI_DELETED, strlen(CSI_DELETED)) == 0))
 			memcpy(f->former_claim, f->claim, sizeof(f->claim));
 		f->claim[0] = '\0';
 	}

@@ -113,7 +113,7 @@ struct mark_request {
 /* As request_ask. In the first round it may set q->mark meanwhile. Then the replicas' `send` must end with
  * marks_send, which stands for the flush. Both suspend. */
 void marks_carry(struct mirror *m, struct mark_request *q);
-int marks_send(struct mirror_replica *r, struct request *q);
+int marks_send(struct mirror_replica *r, struct request *request);
 /* Before a flush or a durable write is answered: suspends for its mark, if the budget allows. For a flush,
  * `flushed_writes` is what cached_writes was when it began. */
 void marks_promise(struct mirror *m, const struct mark_request *q, uint64_t flushed_writes);

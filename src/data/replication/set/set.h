@@ -73,8 +73,8 @@ static inline struct mirror_replica *replica_next(const struct set *s, struct mi
 /* `bits` is evaluated again for each replica. The body may suspend inside the gate or a hold. Elsewhere it must
  * hold `r` to do so, and replicas may be skipped. */
 #define for_each_replica(r, m, bits)                                                                         \
-	for (struct mirror_replica *const *r##_cursor = (m)->set->replicas, *r;                              \
-	     (r = replica_next((m)->set, &r##_cursor, bits));)
+	for (struct mirror_replica *const *r##_cursor = (m)->set->replicas, *(r);                            \
+	     ((r) = replica_next((m)->set, &r##_cursor, bits));)
 
 /* The set must not be empty. */
 static inline struct mirror_replica *replica_first(const struct mirror *m, uint32_t set)
