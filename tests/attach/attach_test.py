@@ -536,6 +536,16 @@ def a_spoilt_record_is_told_and_nothing_is_touched():
         host.detach("disk")
 
 
+def an_nbdfuse_that_ignores_the_request_to_end_is_killed_and_the_detach_succeeds():
+    with host_and_daemon("disk") as (host, _):
+        mountpoint = f"{host.state}/mnt-{host.attach('disk')['id']}"
+        with subprocess.Popen(["nbdfuse", "-c", "trap '' TERM; echo; read -r line", mountpoint], executable="sh",
+                              stdin=subprocess.PIPE, stdout=subprocess.PIPE) as deaf:
+            deaf.stdout.readline()
+            host.detach("disk")
+            expect(deaf.wait(60) == -signal.SIGKILL, f"it ended with {deaf.returncode}")
+
+
 def an_nbdfuse_that_has_not_mounted_yet_is_ended_too():
     with host_and_daemon("disk") as (host, daemon):
         done = host.attach("disk")
@@ -627,6 +637,7 @@ TESTS = [
     what_has_no_record_and_is_in_use_is_left_and_told,
     a_spoilt_record_is_told_and_nothing_is_touched,
     an_nbdfuse_that_has_not_mounted_yet_is_ended_too,
+    an_nbdfuse_that_ignores_the_request_to_end_is_killed_and_the_detach_succeeds,
     who_was_about_to_leave_is_no_owner_when_another_comes,
     two_at_once_make_one_device,
     a_forced_detach_takes_it_away_from_its_users,

@@ -402,18 +402,20 @@ static int unmount(struct attach *a, const char *mountpoint, bool force)
 	return 0;
 }
 
+/* nbdfuse can hang once its FUSE connection was aborted. Its disk is gone by now, so killing it loses nothing. */
 static int servers_end(struct attach *a, const char *mountpoint)
 {
-	struct deadline end = deadline_in(END_TIMEOUT_MS);
-	while (servers_signal(mountpoint, SIGTERM)) {
-		while (waitpid(-1, NULL, WNOHANG) > 0) /* ours, if this process made it */
-			;
-		if (!deadline_wait(&end))
-			break;
+	static const int signals[] = {SIGTERM, SIGKILL};
+	for (size_t i = 0; i < ARRAY_COUNT(signals); i++) {
+		struct deadline end = deadline_in(END_TIMEOUT_MS);
+		do {
+			while (waitpid(-1, NULL, WNOHANG) > 0) /* ours, if this process made it */
+				;
+			if (!servers_signal(mountpoint, signals[i]))
+				return 0;
+		} while (deadline_wait(&end));
 	}
-	return servers_signal(mountpoint, SIGKILL)
-		       ? attach_why(a, OXE_TIMEOUT, "", "nbdfuse on %s does not exit", mountpoint)
-		       : 0;
+	return attach_why(a, OXE_TIMEOUT, "", "nbdfuse on %s does not exit", mountpoint);
 }
 
 static int unmake(struct attach *a, const struct attach_record *r, int claim, bool force)
