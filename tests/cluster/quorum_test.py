@@ -93,7 +93,8 @@ def writes_wait_for_the_minimum_and_say_so():
             expect(all("Waiting, because db is unavailable: writes wait until 3" in line for line in said), f"{said}")
             writes_go_on(pulse)
             # It stands under either of its two lost nodes, and only one of those has other volumes.
-            says(primary, r"^volume db is degraded: .*writes are stored on one replica only|^  writes are stored on one replica only: db$", "status")
+            alone = "writes are stored on one replica only"
+            says(primary, rf"^volume db is degraded: .*{alone}|^  {alone}: db$", "status")
 
 
 def an_idle_volume_below_its_minimum_grants_no_lease_and_a_scrub_says_why_it_waits():

@@ -6,7 +6,6 @@
 #include "base/prng.h"
 #include "control/csi_names.h"
 #include "control/context/node_impl.h"
-#include "control/csi_names.h"
 #include "control/record/facts_value.h"
 #include "control/record/key_record.h"
 #include "control/record/labels.h"
