@@ -39,6 +39,12 @@ static size_t wire_make(struct tls_records *peer, const uint8_t *data, size_t si
 	return wire_bytes;
 }
 
+/* RFC 8446, 5.4, bounds a record with its padding, so we refuse one by its header. libssl waits for the rest, and bounds only the content. */
+static bool is_overlong(const uint8_t *head)
+{
+	return ((size_t)head[3] << 8 | head[4]) > TLS_RECORD_BYTES + 1 + TAG_BYTES;
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
 	static uint8_t wire[WIRE_BYTES], ours[WIRE_BYTES], theirs[WIRE_BYTES];
@@ -64,6 +70,10 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	} while (got_bytes);
 	/* A record that has not come whole is not judged yet, and neither is a message. */
 	may_differ |= r->message_bytes || (!err && !r->has_ended && at < wire_bytes);
+	size_t head = 0;
+	while (head + HEAD_BYTES <= wire_bytes && !is_overlong(wire + head))
+		head += HEAD_BYTES + ((size_t)wire[head + 3] << 8 | wire[head + 4]);
+	may_differ |= err && head + HEAD_BYTES <= wire_bytes && our_bytes <= their_bytes;
 	err = r->has_ended ? OXE_CLOSED : err;
 	if (memcmp(ours, theirs, u64_min(our_bytes, their_bytes)) != 0 ||
 	    (!may_differ && (our_bytes != their_bytes || err != their_err)))
