@@ -104,6 +104,8 @@ struct scheduled_volume {
 };
 /* The cluster's volumes, or with `only_here` those that this node serves; to be free()d. */
 struct scheduled_volume *scheduled_volumes(struct node *n, bool only_here, size_t *count);
+/* By id, for qsort() and bsearch(). An id alone is a key. */
+int scheduled_volume_compare(const void *a, const void *b);
 /* Finds an encrypted volume that the schedule would back up to a target without a passphrase. `only_listed`: of those that it names. */
 bool schedule_finds_refused_volume(struct node *n, const struct schedule *s, bool only_listed,
 				   struct scheduled_volume *out);

@@ -71,6 +71,12 @@ static bool listed_describe(struct node *n, const struct fact_local *local, stru
 	return true;
 }
 
+int scheduled_volume_compare(const void *a, const void *b)
+{
+	static_assert(offsetof(struct scheduled_volume, id) == 0, "an id is a key");
+	return memcmp(a, b, sizeof(struct uuid));
+}
+
 bool scheduled_volume_find(struct node *n, const struct uuid *id, struct scheduled_volume *out)
 {
 	const struct fact_volume *f = facts_volume(node_facts(n), id);

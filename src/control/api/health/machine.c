@@ -2,6 +2,7 @@
 #include "control/api/health/machine.h"
 
 #include "base/size.h"
+#include "control/conditions/conditions.h"
 #include "control/record/document.h"
 
 #include <stdio.h>
@@ -149,18 +150,11 @@ struct js *machine_warnings(const struct survey *s, const struct uuid *id)
 	int64_t skew_ms;
 	if (!machine_clock_skew(s, id, &skew_ms) || llabs(skew_ms) <= MACHINE_SKEW_MS)
 		return warnings;
-	static const struct {
-		long long s;
-		const char *name;
-	} units[] = {{86400, "days"}, {3600, "hours"}, {60, "minutes"}, {1, "seconds"}};
-	const long long skew_s = (llabs(skew_ms) + 500) / 1000;
-	size_t unit = 0;
-	while (skew_s < 2 * units[unit].s)
-		unit++;
+	char skew[AGE_TEXT_SIZE];
 	warning_add(
 		warnings, "ClockSkew",
-		mem_printf("its clock is %lld %s %s the other nodes",
-			   (skew_s + units[unit].s / 2) / units[unit].s, units[unit].name,
+		mem_printf("its clock is %s %s the other nodes",
+			   age_format((uint64_t)llabs(skew_ms) * NS_PER_MS, skew),
 			   skew_ms > 0 ? "ahead of" : "behind"),
 		"check each node's time with 'timedatectl'; schedules, tokens and S3 targets depend on it");
 	return warnings;

@@ -302,11 +302,8 @@ struct pool_report pool_report_of(const struct node *n, const struct node_pool_i
 {
 	static const struct pool_stats none;
 	const struct pool_stats *s = info->has_stats ? &info->stats : &none;
-	struct pool_report r = {.id = info->id,
-				.node_id = *node_id(n),
-				.disk_stalled_ms = s->disk_stalled_ns / NS_PER_MS,
-				.has_condition = info->has_condition || info->file_deleted.reason ||
-						 info->disk_warning.reason || info->disk_heat.reason};
+	struct pool_report r = {
+		.id = info->id, .node_id = *node_id(n), .disk_stalled_ms = s->disk_stalled_ns / NS_PER_MS};
 	memcpy(r.name, info->name, sizeof(r.name));
 	r.facts = (struct pool_health_facts){.contact = CONTACT_RESPONDS,
 					     .is_open = info->state == NODE_POOL_OPEN,
@@ -331,7 +328,6 @@ struct pool_report pool_report_decode(struct js *pool, const struct uuid *from)
 	struct pool_report r = {.id = document_uuid(pool, "id"),
 				.node_id = *from,
 				.disk_stalled_ms = document_u64(pool, "disk_stalled_ms"),
-				.has_condition = js_length(js_get(pool, "conditions")) > 0,
 				.shown = pool};
 	snprintf(r.name, sizeof(r.name), "%s", document_text(pool, "name"));
 	r.facts = (struct pool_health_facts){

@@ -60,8 +60,7 @@ struct pool_report {
 	char name[POOL_NAME_MAX + 1];
 	struct pool_health_facts facts;
 	uint64_t disk_stalled_ms;
-	bool has_condition; /* a healthy pool may have one too, such as replicas that nobody serves */
-	struct js *shown;   /* as in a volume's */
+	struct js *shown; /* as in a volume's */
 };
 
 struct node_report {

@@ -19,12 +19,6 @@ struct search {
 	unsigned shown;
 };
 
-static int id_compare(const void *a, const void *b)
-{
-	static_assert(offsetof(struct scheduled_volume, id) == 0, "an id is a key");
-	return memcmp(a, b, sizeof(struct uuid));
-}
-
 static uint64_t age_ns(const struct search *s, uint64_t wall_ns)
 {
 	return s->all->wall_ns - u64_min(wall_ns, s->all->wall_ns);
@@ -34,7 +28,7 @@ static bool last_backup_look(void *ctx, const struct backup_last *last)
 {
 	struct search *s = ctx;
 	const struct scheduled_volume *v =
-		bsearch(&last->volume_id, s->volumes, s->count, sizeof(*v), id_compare);
+		bsearch(&last->volume_id, s->volumes, s->count, sizeof(*v), scheduled_volume_compare);
 	if (!v)
 		return true;
 	struct protection *p = &s->of[v - s->volumes];
@@ -103,7 +97,7 @@ void schedule_findings(struct api *api, struct findings *all)
 		return;
 	s.volumes = scheduled_volumes(api->node, false, &s.count);
 	s.of = mem_zalloc((s.count + 1) * sizeof(*s.of));
-	qsort(s.volumes, s.count, sizeof(*s.volumes), id_compare);
+	qsort(s.volumes, s.count, sizeof(*s.volumes), scheduled_volume_compare);
 	schedule_name_takers_walk(api->node, NULL, name_taker_look, all);
 	backup_last_walk(api->node, last_backup_look, &s);
 	schedules_walk(api, schedule_look, &s);

@@ -14,12 +14,6 @@ struct collect {
 	unsigned shown;
 };
 
-static int id_compare(const void *a, const void *b)
-{
-	static_assert(offsetof(struct scheduled_volume, id) == 0, "an id is a key");
-	return memcmp(a, b, sizeof(struct uuid));
-}
-
 /* Local volumes of two nodes can have the same name. A replicated volume's series do not change with its primary. */
 static const char *node_label(const struct collect *c, const struct scheduled_volume *v,
 			      char out[NODE_NAME_SIZE])
@@ -37,7 +31,7 @@ static bool backup_add(void *ctx, const struct backup_last *last)
 {
 	struct collect *c = ctx;
 	const struct scheduled_volume *v =
-		bsearch(&last->volume_id, c->volumes, c->volume_count, sizeof(*v), id_compare);
+		bsearch(&last->volume_id, c->volumes, c->volume_count, sizeof(*v), scheduled_volume_compare);
 	if (!v)
 		return true;
 	size_t labels = backup_labels(c, v, last->target);
@@ -114,7 +108,7 @@ void metrics_collect_backups(struct api *api, struct metrics *m)
 	if (!document_count(facts, DOCUMENT_SCHEDULE) && !document_count(facts, DOCUMENT_LAST_BACKUP))
 		return;
 	c.volumes = scheduled_volumes(api->node, false, &c.volume_count);
-	qsort(c.volumes, c.volume_count, sizeof(*c.volumes), id_compare);
+	qsort(c.volumes, c.volume_count, sizeof(*c.volumes), scheduled_volume_compare);
 	backup_last_walk(api->node, backup_add, &c);
 	schedules_walk(api, schedule_add, &c);
 	free(c.volumes);
