@@ -2,6 +2,7 @@
 #include "control/api/notify/messages.h"
 
 #include "base/test.h"
+#include "control/api/notify/parsed_test.h"
 #include "control/conditions/conditions.h"
 
 #define WELL	     "{}"
@@ -13,17 +14,6 @@ struct story {
 	struct js *outbox, *timers;
 	uint64_t now_ns;
 };
-
-static struct js *parsed(const char *quoted)
-{
-	char *text = mem_strdup(quoted);
-	for (char *p = strchr(text, '\''); p; p = strchr(p, '\''))
-		*p = '"';
-	struct js *value = js_load(text, strlen(text));
-	free(text);
-	CHECK(value);
-	return value;
-}
 
 /* With a delay of 10 s. Returns the number of events so far. */
 static uint64_t live(struct story *s, const char *health_text, unsigned seconds)

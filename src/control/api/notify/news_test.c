@@ -2,6 +2,7 @@
 #include "control/api/notify/messages.h"
 
 #include "base/test.h"
+#include "control/api/notify/parsed_test.h"
 
 #define DAY_S	   86400u
 #define START_NS   (1800000000 * NS_PER_S) /* 2027-01-15T08:00:00Z */
@@ -17,17 +18,6 @@ struct channel {
 	uint64_t at_s, silence_end_s;
 	bool is_urgent_only;
 };
-
-static struct js *parsed(const char *quoted)
-{
-	char *text = mem_strdup(quoted);
-	for (char *p = strchr(text, '\''); p; p = strchr(p, '\''))
-		*p = '"';
-	struct js *value = js_load(text, strlen(text));
-	free(text);
-	CHECK(value);
-	return value;
-}
 
 /* Looks as the sender does with the default delay: every 15 s, and when a cause is due. Returns the number of events so far. */
 static uint64_t live_until(struct channel *c, const char *causes_text, uint64_t end_s)
