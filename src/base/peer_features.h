@@ -68,6 +68,8 @@ enum release_feature {
 	FEATURE_REVERT_DIGESTS = RELEASE_0_4, /* recognises a head id that has the digest of its revert */
 	FEATURE_MANAGED_ETCD = RELEASE_0_4,
 
+	FEATURE_KEPT_DECISIONS = RELEASE_0_5, /* as a primary, corrects a restored access list */
+
 	FEATURE_CHANNEL_OPTIONS =
 		RELEASE_0_5, /* more kinds of notification channels, silences and urgent news */
 };

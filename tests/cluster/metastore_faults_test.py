@@ -3,6 +3,7 @@
 
     tests/cluster/metastore_faults_test.py [NAME ...]
 """
+import base64
 import contextlib
 import http.client
 import http.server
@@ -23,7 +24,7 @@ from api import api_test  # noqa: E402
 from cluster.etcd_test import reasons  # noqa: E402
 from clusters import Pulse, cluster_init, joined  # noqa: E402
 from etcd import certificate, etcd_running  # noqa: E402
-from harness import GIB, MIB, expect, free_port, run_tests, running, scratch_dir, wait_until  # noqa: E402
+from harness import BUILD, GIB, MIB, expect, free_port, run_tests, running, scratch_dir, wait_until  # noqa: E402
 from outputs import Outputs  # noqa: E402
 
 
@@ -88,6 +89,52 @@ def after_a_restore_all_nodes_have_the_same_records_and_fail_over():
         wait_until(lambda: tags(late) == tags(second) == tags(first) == before, "the snapshot's records on every node", 30, 0.1)
         first.kill()
         wait_until(lambda: second.api.volume("db")["mirror"]["home"] != first.name, "fail-over", 60, 0.1)
+
+
+def is_admitted(nodes, host):
+    primary = clusters.wait_primary(nodes)
+    command = [os.path.join(BUILD, "cmd", "oxbow-bench"), "--address", f"tcp:{primary.address}", "--host-nqn", host, "--nqn",
+               primary.api.volume("db")["nqn"], "--time", "0.1", "--depth", "1", "--connect", "2"]
+    return subprocess.run(command, capture_output=True, check=False, timeout=60).returncode == 0
+
+
+def a_snapshot_of_etcd_undoes_neither_a_salvage_nor_the_removal_of_a_host():
+    friend, rogue = "nqn.2026-01.test:friend", "nqn.2026-01.test:rogue"
+    with etcd_running(1) as etcd, joined(etcd) as nodes:
+        first, second, last = nodes
+        clusters.volume_make(first)
+        clusters.wait_healthy(first)
+        for host in (friend, rogue):
+            first.cli("volume", "allow", "db", host)
+        expect(is_admitted(nodes, rogue), "a listed host was refused")
+        first.qemu_io("db", "write -P 1 0 1M", "flush")
+        last.kill()
+        first.qemu_io("db", "write -P 2 0 1M", "flush")
+
+        def has_floor():
+            """Until the stored set has a progress floor of its own epoch, a person would have to repeat the salvage."""
+            view = base64.b64decode(json.loads(etcd.ctl("get", "--prefix", "oxbow/view/", "-w", "json").stdout)["kvs"][0]["value"])
+            return view[48:52] == view[164:168]
+        wait_until(has_floor, "the progress floor in etcd", 90, 0.5)
+        snapshot = os.path.join(etcd.folder, "snapshot")
+        etcd.ctl("snapshot", "save", snapshot)
+
+        clusters.kill_all([first, second])
+        last.start()
+        wait_until(lambda: last.cli("volume", "move", "db", "--to", last.name, status=None).returncode == 0, "the move", 60, 0.2)
+        wait_until(lambda: last.cli("volume", "salvage", "db", "--pool", last.pool, "--accept-loss", status=None).returncode == 0, "the salvage", 60, 0.2)
+        last.qemu_io("db", "read -P 1 0 1M", "write -P 3 0 1M", "flush")
+        last.cli("volume", "disallow", "db", rogue)
+        last.kill()
+
+        etcd.restore(snapshot)
+        last.start()
+        clusters.start_all([first, second])
+        clusters.wait_primary(nodes).qemu_io("db", "read -P 3 0 1M")
+        expect(not is_admitted(nodes, rogue), "the host that was removed is admitted again")
+        expect(is_admitted(nodes, friend), "a listed host was refused")
+        expect(any("volume.hosts_restored" in node.log_text() for node in nodes), "the correction was not logged")
+        clusters.wait_healthy(clusters.wait_primary(nodes))
 
 
 def a_restart_of_etcd_is_not_taken_for_a_restore():
@@ -428,6 +475,7 @@ def a_node_that_has_not_read_the_metastore_says_so_in_lists_and_to_other_nodes()
 TESTS = [
     a_node_that_has_not_read_the_metastore_says_so_in_lists_and_to_other_nodes,
     after_a_restore_all_nodes_have_the_same_records_and_fail_over,
+    a_snapshot_of_etcd_undoes_neither_a_salvage_nor_the_removal_of_a_host,
     a_restart_of_etcd_is_not_taken_for_a_restore,
     an_etcd_that_is_out_of_space_is_named_until_it_has_space,
     a_full_etcd_and_not_the_dead_replica_is_blamed_for_a_write_that_waits,

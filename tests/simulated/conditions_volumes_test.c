@@ -220,3 +220,15 @@ WATCHED(what_is_unprotected_gets_advice)
 	must("PATCH", "/v1/cluster/settings", "{\"safe_defaults\":true}");
 	condition_ends("NoSafeDefaults");
 }
+
+/* ---- access lists ---- */
+
+/* The entry is what a primary adds when it cannot decide; decisions_sim_test.c has how that comes about. */
+WATCHED(an_access_list_that_waits_for_a_person_is_told)
+{
+	volume_add("v", MiB, ON_ALL);
+	must("PUT", "/v1/volumes/v/hosts/nqn.2026-11.dev.oxbow:undecided", "%s", "");
+	condition_begins("AccessListUndecided");
+	must("DELETE", "/v1/volumes/v/hosts/nqn.2026-11.dev.oxbow:undecided?to_anyone=true", "%s", "");
+	condition_ends("AccessListUndecided");
+}

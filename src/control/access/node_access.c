@@ -227,6 +227,11 @@ int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool 
 	fmutex_lock(&n->pools->notes_lock);
 	int err = disallow(n, ref, nqn, to_anyone, why);
 	fmutex_unlock(&n->pools->notes_lock);
+	/* V25. A host that detaches is not cut off. */
+	const struct fact_volume *f =
+		err || nvme_nqn_to_attachment(nqn, NULL) ? NULL : mirrored_by_ref(n, ref);
+	if (f)
+		mirrored_hosts_kept_wait(n, f->id);
 	return err;
 }
 

@@ -72,6 +72,8 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 	const struct mirrored *here = mirrored_find(n, volume_id);
 	out->incarnation =
 		here && here->mirror ? incarnation_of(f->id, here->key.created_wall_ns) : INCARNATION_OF(f);
+	if (here && here->decided.latest.created_wall_ns == f->created_wall_ns) /* V25 */
+		out->replaced_ns = u64_max(out->replaced_ns, here->decided.latest.replaced_wall_ns);
 	const char *cause;
 	int err = OXE_NOTREADY;
 	if (uuid_equal(&f->home_id, &n->id)) {

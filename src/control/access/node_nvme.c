@@ -135,7 +135,7 @@ int reservation_fence_get(void *node, struct engine *e, enum engine_fence *out)
 		return 0;
 	/* So that only the clients of a volume with a reservation need the metastore to connect. */
 	const bool is_replicated = facts_volume(facts, id) && !facts_is_adopting(facts, id);
-	if (is_replicated && !facts_has_reservation(facts, id))
+	if (is_replicated && !facts_has_reservation(facts, id) && !mirrored_notes_are_behind(n, id))
 		return 0;
 
 	const struct uuid boot_id = is_replicated ? (struct uuid){0} : n->options.boot_id;

@@ -138,12 +138,14 @@ static int record_of(struct node *n, const struct keepsake *k, struct fact_volum
 static void missing_tell(struct node *n, const struct rebuild_plan *plan, struct node_rebuilt *out)
 {
 	char id[UUID_TEXT_LEN + 1];
-	size_t used = (size_t)snprintf(out->message, sizeof(out->message),
-				       "replicas that may have newer data are missing: pool");
+	size_t used = (size_t)snprintf(
+		out->message, sizeof(out->message),
+		plan->missing ? "replicas that may have newer data are missing: pool"
+			      : "offline replicas are missing, and it may have been salvaged from one: pool");
 	for (uint32_t i = 0; i < plan->view.replica_count && used < sizeof(out->message); i++) {
 		const struct uuid *pool_id = &plan->view.replicas[i].pool_id;
 		const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
-		if (plan->missing >> i & 1)
+		if ((plan->missing ?: plan->unheard) >> i & 1)
 			used += (size_t)snprintf(out->message + used, sizeof(out->message) - used, " %s",
 						 p ? p->name : uuid_format(pool_id, id));
 	}
@@ -266,6 +268,18 @@ static void unregistered_miss(const struct node *n, struct rebuild_plan *plan)
 	}
 }
 
+/* A pool that is registered has reported its replicas, so it has none of this volume. */
+static void registered_hear(const struct node *n, struct rebuild_plan *plan)
+{
+	for (uint32_t i = 0; i < plan->view.replica_count; i++) {
+		const struct fact_pool *pool = facts_pool(&n->meta->facts, &plan->view.replicas[i].pool_id);
+		if (pool && pool_is_served(n, pool))
+			plan->unheard &= ~(1u << i);
+	}
+	if (plan->verdict == REBUILD_MISSING && !plan->missing && !plan->unheard)
+		plan->verdict = REBUILD_CAN;
+}
+
 int node_rebuild(struct node *n, unsigned flags, void (*fn)(void *ctx, const struct node_rebuilt *v),
 		 void *ctx, struct node_why *why)
 {
@@ -287,6 +301,7 @@ int node_rebuild(struct node *n, unsigned flags, void (*fn)(void *ctx, const str
 			continue;
 		}
 		rebuild_plan(f->claims, f->count, &claim->volume_id, plan);
+		registered_hear(n, plan);
 		if (flags & NODE_REBUILD_WAIT)
 			unregistered_miss(n, plan);
 		if (plan->newest && (flags & NODE_REBUILD_WAIT || plan->verdict == REBUILD_MISSING))

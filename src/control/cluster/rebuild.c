@@ -57,8 +57,8 @@ void rebuild_plan(const struct rebuild_claim *claims, size_t count, const struct
 	out->view = out->newest->keepsake->view;
 	view_begin(&out->view);
 	for (uint32_t i = 0; i < out->view.replica_count; i++)
-		if (out->view.replicas[i].role == VIEW_MEMBER &&
-		    !was_found(claims, count, volume_id, &out->view.replicas[i].pool_id))
-			out->missing |= 1u << i;
-	out->verdict = out->missing ? REBUILD_MISSING : REBUILD_CAN;
+		if (!was_found(claims, count, volume_id, &out->view.replicas[i].pool_id))
+			*(out->view.replicas[i].role == VIEW_MEMBER ? &out->missing : &out->unheard) |= 1u
+													<< i;
+	out->verdict = out->missing || out->unheard ? REBUILD_MISSING : REBUILD_CAN;
 }

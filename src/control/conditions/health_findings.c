@@ -429,14 +429,15 @@ static void volume_add(struct findings *all, const struct js *health, const stru
 	const char *note = field(status, "note"), *pool = field(v, "pool");
 	const bool needs_attention = js_true(js_get(status, "needs_attention"));
 	char cause[CAUSE_SIZE], name[CAUSE_SIZE];
-	const char *row = !needs_attention				     ? "VolumeRecovering"
-			  : field_is(status, "reason", "BlocksDamaged")	     ? "BlocksDamaged"
-			  : field_is(status, "reason", "ReplicasDiffer")     ? "ReplicasDiffer"
-			  : field_is(v, "health", "faulted")		     ? "VolumeFaulted"
-			  : health_is_stopped(v)			     ? "VolumeUnavailable"
-			  : field_is(v, "health", "healthy")		     ? "PlacementUnmet"
-			  : js_true(js_get(status, "writes_to_one_replica")) ? "LastReplica"
-									     : "VolumeDegraded";
+	const char *row = !needs_attention				      ? "VolumeRecovering"
+			  : field_is(status, "reason", "BlocksDamaged")	      ? "BlocksDamaged"
+			  : field_is(status, "reason", "ReplicasDiffer")      ? "ReplicasDiffer"
+			  : field_is(status, "reason", "AccessListUndecided") ? "AccessListUndecided"
+			  : field_is(v, "health", "faulted")		      ? "VolumeFaulted"
+			  : health_is_stopped(v)			      ? "VolumeUnavailable"
+			  : field_is(v, "health", "healthy")		      ? "PlacementUnmet"
+			  : js_true(js_get(status, "writes_to_one_replica"))  ? "LastReplica"
+									      : "VolumeDegraded";
 	struct js *one = js_object(), *counts = js_object(), *volumes = js_array(), *entry = js_object();
 	js_set_text(entry, "id", field(v, "id"));
 	js_set_text(entry, "name", field(v, "name"));

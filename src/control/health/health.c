@@ -50,6 +50,7 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_POOL_FULL] = "PoolFull",
 					    [WHY_KEY_MISSING] = "MasterKeyMissing",
 					    [WHY_FILE_SYSTEM_BROKEN] = "FileSystemBroken",
+					    [WHY_ACCESS_LIST] = "AccessListUndecided",
 					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer",
 					    [WHY_BLOCKS_DAMAGED] = "BlocksDamaged"};
 	return names[cause];
@@ -64,6 +65,7 @@ const char *volume_wait_name(enum volume_wait wait)
 							[WAIT_REPLICA_DATA] = "replica-data",
 							[WAIT_CONFIRMATION] = "confirmation",
 							[WAIT_ADMISSION] = "admission",
+							[WAIT_ACCESS_LIST] = "access-list",
 							[WAIT_CLAIM] = "claim",
 							[WAIT_PREVIOUS_PRIMARY] = "previous-primary",
 							[WAIT_OLD_REQUESTS] = "old-requests",
@@ -292,6 +294,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		       t.full			  ? WHY_POOL_FULL
 		       : f->resync.holds_requests ? WHY_RESYNC
 						  : WHY_REQUESTS_WAIT);
+	else if (f->wait == WAIT_ACCESS_LIST)
+		decide(&h, HEALTH_DEGRADED, WHY_ACCESS_LIST);
 	else if (f->missing_key)
 		decide(&h, HEALTH_DEGRADED, WHY_KEY_MISSING);
 	else if (h.in_sync < h.wanted || !h.in_sync)

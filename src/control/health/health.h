@@ -146,6 +146,7 @@ enum volume_wait {
 	WAIT_REPLICA_DATA, /* no pool of the in-sync set has the volume */
 	WAIT_CONFIRMATION, /* of the replica set, after the metastore was restored from a backup */
 	WAIT_ADMISSION,	   /* it serves, but needs the metastore to admit hosts that connect */
+	WAIT_ACCESS_LIST,  /* it serves, but a person has to say which hosts it admits (V25) */
 	/* Steps of a start. */
 	WAIT_NEWS,	       /* the node has not heard that it is the primary */
 	WAIT_CLAIM,	       /* the metastore, not yet for long */
@@ -245,6 +246,7 @@ enum health_cause {
 	WHY_POOL_FULL,
 	WHY_FILE_SYSTEM_BROKEN,
 	WHY_KEY_MISSING,
+	WHY_ACCESS_LIST,
 	WHY_REPLICAS_DIFFER,
 	WHY_BLOCKS_DAMAGED,
 	WHY_RESYNC

@@ -691,6 +691,13 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		    "restore a backup. To take the best copy left, which may be zeroes or wrong data");
 		PUT(out->command, "oxbow volume accept-damage %s", f->ref);
 		break;
+	case WHY_ACCESS_LIST:
+		PUT(out->message, "a restored metastore and the replicas had different access lists, so only "
+				  "the hosts on both are admitted");
+		PUT(out->advice,
+		    "Check the list, and add the missing hosts with 'oxbow volume allow'. Then confirm it");
+		PUT(out->command, "oxbow volume disallow %s nqn.2026-11.dev.oxbow:undecided", f->ref);
+		break;
 	case WHY_REPLICAS_DIFFER:
 		PUT(out->message,
 		    "the last scrub found blocks that differ between replicas, and could not repair them");

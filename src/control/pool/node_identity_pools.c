@@ -24,13 +24,16 @@
 
 /* ---- a metastore file from before the cluster ------------------------------------------------------------------------ */
 
-char *kept_record_encode(const struct node *n, const struct fact_volume *volume, const struct lease *lease)
+char *kept_record_encode(const struct node *n, const struct fact_volume *volume, const struct lease *lease,
+			 const struct notes_version *notes)
 {
 	/* A record that is too long would not be kept at all, so its parts give way in this order. Labels displace only the history. */
 	enum { WHOLE, NO_HISTORY, BRIEF_LEASE, NO_LEASE, NO_CLUSTER };
 	struct node_cluster cluster;
 	struct fact_volume lasting = *volume; /* the primary finds these out again */
-	lasting.used_bytes = lasting.replaced_wall_ns = 0;
+	lasting.used_bytes = 0;
+	if (lasting.replaced_wall_ns == lasting.created_wall_ns) /* no client is older */
+		lasting.replaced_wall_ns = 0;
 	lasting.first_placement = lasting.origin_stamp = 0; /* only repeated requests need these */
 	lasting.has_local_client = false;
 	lasting.full_pool_id = lasting.size_revert_id = lasting.undeleted_from = (struct uuid){0};
@@ -47,6 +50,8 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 		free(text);
 		if (has_cluster && cut < NO_CLUSTER)
 			js_set_uuid(record, "cluster", &cluster.id);
+		if (notes->serial)
+			js_set(record, "notes", notes_version_encode(notes));
 		if (lease->generation && cut < NO_LEASE) {
 			js_set(record, "lease", js_object());
 			(cut < BRIEF_LEASE ? lease_encode : lease_encode_brief)(lease,

@@ -296,7 +296,8 @@ void pool_rollback_check(struct node_pool *p);
 /* A person says that this is the real pool, which no other node has open. With n->membership. */
 OX_CHECKED int pool_hold_override(struct node_pool *p, struct node_why *why);
 /* A volume's record as its replicas keep it: with its lease, and the cluster that it belongs to. To be free()d. Does not suspend. */
-char *kept_record_encode(const struct node *n, const struct fact_volume *volume, const struct lease *lease);
+char *kept_record_encode(const struct node *n, const struct fact_volume *volume, const struct lease *lease,
+			 const struct notes_version *notes);
 /* What the replica in an open pool keeps. OXE_NOENT, OXE_CORRUPT, OXE_VERSION, and the pool's errors. */
 OX_CHECKED int keepsake_read(struct pool *pool, const struct uuid *volume_id, struct keepsake *out);
 

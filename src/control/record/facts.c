@@ -30,6 +30,11 @@ IS_FACT(fact_reap, volume_id);
 IS_FACT(fact_group, attempt);
 IS_FACT(fact_attachment, volume_id); /* of which there may be several of one id */
 
+struct fact_notes {
+	struct fact fact;
+	struct notes_version version;
+};
+
 enum fact_kind {
 	NODE,
 	SIGN,
@@ -43,14 +48,16 @@ enum fact_kind {
 	REAP,
 	GROUP,
 	RESERVATION,
+	NOTES_VERSION,
 	FACT_KINDS
 };
 
 static struct list *list_of(struct facts *f, enum fact_kind kind)
 {
-	struct list *const lists[FACT_KINDS] = {&f->nodes,  &f->signs, &f->pools,	&f->volumes,
-						&f->views,  &f->loads, &f->attachments, &f->leases,
-						&f->locals, &f->reaps, &f->groups,	&f->reservations};
+	struct list *const lists[FACT_KINDS] = {
+		&f->nodes,  &f->signs,	      &f->pools,	 &f->volumes, &f->views,
+		&f->loads,  &f->attachments,  &f->leases,	 &f->locals,  &f->reaps,
+		&f->groups, &f->reservations, &f->notes_versions};
 	return lists[kind];
 }
 
@@ -152,6 +159,12 @@ const struct fact_load *facts_load(const struct facts *f, const struct uuid *id)
 const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id)
 {
 	return fact_find(f, LEASE, volume_id);
+}
+
+const struct notes_version *facts_notes_version(const struct facts *f, const struct uuid *volume_id)
+{
+	const struct fact_notes *notes = (const void *)fact_find(f, NOTES_VERSION, volume_id);
+	return notes ? &notes->version : NULL;
 }
 
 bool facts_has_reservation(const struct facts *f, const struct uuid *volume_id)
@@ -806,12 +819,28 @@ static int group_apply(struct facts *f, const struct meta_entry *e, const char *
 	return err;
 }
 
+static void notes_version_apply(struct facts *f, const struct meta_entry *e, const struct uuid *id)
+{
+	free(fact_take(f, fact_find(f, NOTES_VERSION, id)));
+	if (e->deleted)
+		return;
+	struct js *o = js_load(e->value, e->value_len_bytes);
+	struct fact_notes *is = mem_zalloc(sizeof(*is));
+	is->fact.id = *id;
+	is->version = notes_version_decode(o);
+	js_free(o);
+	fact_insert(f, NOTES_VERSION, is);
+}
+
 static void note_apply(struct facts *f, const struct meta_entry *e)
 {
 	char key[FACT_KEY_SIZE];
 	struct uuid id;
 	if (fact_scope(e->key, &id) != FACT_OF_VOLUME)
 		return;
+	fact_note_key(key, &id, NOTES_VERSION_KIND);
+	if (strcmp(key, e->key) == 0)
+		notes_version_apply(f, e, &id);
 	fact_note_key(key, &id, POOL_NOTE_RESERVATION);
 	if (strcmp(key, e->key) != 0)
 		return;

@@ -20,6 +20,7 @@
  *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
  *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns",
  *                             "first_placement", "size_revert", "trash", "undeleted_from", "growing_to_bytes";
+ *                             after a salvage "overruled", "overruled_epoch";
  *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim" or "former_claim";
  *                             of an automatic count "automatic_from", "automatic_minimum";
@@ -27,6 +28,7 @@
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
  *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
  *     note/VOLUME/KIND       bytes (pool_note_kind by number)                              its frontends
+ *     note/VOLUME/3          {"serial", "hosts", "reservation", "is_kept"} (decisions.h)   its primary
  *     number/N               {"format", "node"}                                            the node that has this number (node_paths.c)
  *     reap/POOL/VOLUME       {"format", "begun"}                                           a copy that is none any more, and whose
  *                                                                                          space is to be freed by who has the pool open
@@ -57,6 +59,7 @@
 #include "control/meta/meta.h"
 #include "data/export/engine.h"
 #include "data/export/keyring.h"
+#include "control/record/decisions.h"
 #include "control/record/lease.h"
 #include "control/record/wish.h"
 #include "data/replication/record/view.h"
@@ -238,6 +241,7 @@ struct fact_volume {
 	uint64_t growing_to_bytes;  /* reserved for a growth under way; 0: there is none */
 	struct uuid size_revert_id; /* mirror_last_revert when the size was stored; nil: none, or not known */
 	uint64_t replaced_wall_ns;  /* of its creation, or the last restore or the like; 0: not known */
+	struct overruled overruled; /* by the last salvage */
 	uint32_t lba_bytes;
 	uint64_t home_ns;    /* since when that is its home */
 	uint32_t homes_lost; /* in a row, none of them for long */
@@ -367,7 +371,8 @@ struct facts {
 		attachments; /* volumes: what changed last is last */
 	struct list
 		arriving; /* volumes that are to have a copy somewhere, and have none there that is up to date */
-	struct list groups;	     /* group_record.h */
+	struct list groups; /* group_record.h */
+	struct list notes_versions;
 	struct list reservations;    /* only which volumes have that note */
 	struct documents *documents; /* document.h; NULL until there is one */
 	struct htab by_id;
@@ -407,6 +412,8 @@ const struct fact_reap *facts_reap(const struct facts *f, const struct uuid *poo
 const struct fact_lease *facts_lease(const struct facts *f, const struct uuid *volume_id);
 /* Is an NVMe reservation or registration stored for the replicated volume? */
 bool facts_has_reservation(const struct facts *f, const struct uuid *volume_id);
+/* NULL: it has none. */
+const struct notes_version *facts_notes_version(const struct facts *f, const struct uuid *volume_id);
 const struct fact_local *facts_local(const struct facts *f, const struct uuid *pool_id,
 				     const struct uuid *volume_id);
 /* node_id NULL: to be attached anywhere. */

@@ -1,6 +1,7 @@
 record_deps = [context_dep, js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, store_dep]
 record_sources = files(
   'background.c',
+  'decisions.c',
   'document.c',
   'facts.c',
   'facts_key.c',

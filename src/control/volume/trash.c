@@ -392,26 +392,35 @@ static int replicated_undelete(struct undeletion *u, struct node_why *why)
 	if (err)
 		return err;
 
-	char keys[4][FACT_KEY_SIZE];
+	char keys[5][FACT_KEY_SIZE];
 	char *volume = fact_volume_value(f), *name = fact_name_value(&f->id);
 	fact_key(keys[0], "volume", &f->id);
 	fact_name_key(keys[1], f->name);
 	fact_key(keys[2], "view", &f->id);
-	fact_note_key(keys[3], &f->id, POOL_NOTE_ACCESS);
+	fact_note_key(keys[3], &f->id, NOTES_VERSION_KIND);
+	fact_note_key(keys[4], &f->id, POOL_NOTE_ACCESS);
+	/* Later than any that the replicas keep, whose reservation has ended. */
+	struct js *o = notes_version_encode(
+		&(struct notes_version){.serial = f->replaced_wall_ns,
+					.digests[POOL_NOTE_ACCESS] = note_digest(u->hosts, hosts_bytes)});
+	char *version = js_print(o, false);
+	js_free(o);
 	const struct meta_compare compares[] = {
-		{.key = keys[0]}, {.key = keys[1]}, {.key = keys[2]}, {.key = keys[3]}};
+		{.key = keys[0]}, {.key = keys[1]}, {.key = keys[2]}, {.key = keys[3]}, {.key = keys[4]}};
 	const struct meta_write writes[] = {
 		{.key = keys[0], .value = volume, .value_len_bytes = strlen(volume)},
 		{.key = keys[1], .value = name, .value_len_bytes = strlen(name)},
 		{.key = keys[2], .value = u->bytes, .value_len_bytes = view_encode(&u->kept.view, u->bytes)},
-		{.key = keys[3], .value = u->hosts, .value_len_bytes = hosts_bytes}};
+		{.key = keys[3], .value = version, .value_len_bytes = strlen(version)},
+		{.key = keys[4], .value = u->hosts, .value_len_bytes = hosts_bytes}};
 	const struct meta_txn txn = {.compares = compares,
-				     .compare_count = hosts_bytes ? 4 : 3,
+				     .compare_count = hosts_bytes ? 5 : 4,
 				     .writes = writes,
-				     .write_count = hosts_bytes ? 4 : 3};
+				     .write_count = hosts_bytes ? 5 : 4};
 	err = node_meta_commit(n, &txn, "the undeleted volume", why);
 	free(volume);
 	free(name);
+	free(version);
 	return err;
 }
 

@@ -95,6 +95,10 @@ struct mirror_options { /* 0 means the default in brackets */
 	/* Is shown each in-sync replica's keepsake before the engine first serves, unless it has the engine's own record. False stops the engine, and
 	 * the keepsake stays as it is (V18). May suspend. [it goes on] */
 	bool (*accepts_keepsake)(void *ctx, const struct keepsake *kept);
+	/* Does the record in `later` tell of a salvage that gave up all that a replica with the set `kept` has (V25)? May suspend. [no] */
+	bool (*has_overruled)(void *ctx, const struct keepsake *later, const struct view *kept);
+	/* Is this pool open on a node that runs? Its replica is then heard before the engine first serves. Does not suspend. [no] */
+	bool (*is_online)(void *ctx, const struct uuid *pool_id);
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */
 	struct uuid origin_layer_id;
@@ -198,6 +202,8 @@ void mirror_flatten(struct mirror *m, bool start);
 void mirror_keep(struct mirror *m, enum pool_note_kind kind, const void *data, uint32_t len_bytes);
 /* Has the engine served, and has every in-sync replica been given that record? If not, it is hurried. Does not suspend. */
 bool mirror_record_hurry(struct mirror *m);
+/* The same for all notes, but the caller does not count as a client: no replica is removed for its sake. */
+bool mirror_notes_hurry(struct mirror *m);
 /* As vol_extents, of a snapshot, or with NULL of the volume as it is. Copies need not agree in what they call changed: one that was
  * filled knows of no write that changed nothing. */
 OX_CHECKED int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
@@ -227,8 +233,10 @@ struct mirror_loss {
 	uint64_t epoch_before; /* under which it was opened before this engine's */
 	uint32_t region_count; /* MEMBER: where something may be missing */
 	uint64_t region_bytes;
-	bool is_stale; /* it went back in time, or may have: what it lacks is not known (V14) */
-	bool is_alone; /* it is the only one already, and answers */
+	uint64_t floor_epoch,
+		members_hash; /* every in-sync replica has stored that epoch; 0: none is known */
+	bool is_stale;	      /* it went back in time, or may have: what it lacks is not known (V14) */
+	bool is_alone;	      /* it is the only one already, and answers */
 };
 /* What would be lost, as far as this is known now; or why not, as above. Does not suspend. */
 OX_CHECKED int mirror_salvage_look(const struct mirror *m, const struct uuid *pool_id,

@@ -160,8 +160,7 @@ static int nvme_open(struct path *p, const struct uuid *id, bool is_snapshot)
 	const struct nvme_host_options options = {
 		.address = p->m->address,
 		.subsystem_nqn = nqn,
-		.host_nqn = uuid_is_nil(&p->token) ? NULL
-						   : name_with_token(p, "nqn.2026-11.dev.oxbow:host", host),
+		.host_nqn = name_with_token(p, p->host_nqn ?: PATH_HOST_NQN, host),
 		.host_id = p->token,
 		.queue_depth = 4,
 		.lost = NVME_HOST_REPORT,

@@ -86,8 +86,11 @@ struct fault {
 	uint32_t fillers;		     /* created so far */
 };
 
+#define PATH_HOST_NQN "nqn.2026-11.dev.oxbow:host"
+
 struct path {
-	struct machine *m; /* NULL: closed */
+	const char *host_nqn; /* [PATH_HOST_NQN] */
+	struct machine *m;    /* NULL: closed */
 	uint64_t starts, size_bytes;
 	struct rt_conn *nbd;
 	struct nvme_host *nvme;
@@ -242,8 +245,8 @@ struct feature {
 };
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_balance, feature_bulk, feature_clocks, feature_damage,
-	feature_groups, feature_ids, feature_keys, feature_leases, feature_primaries, feature_quorum,
-	feature_restores, feature_space, feature_tokens, feature_trash;
+	feature_groups, feature_hosts, feature_ids, feature_keys, feature_leases, feature_primaries,
+	feature_quorum, feature_restores, feature_space, feature_tokens, feature_trash;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */

@@ -7,6 +7,7 @@ volume_mirrored_sources = files(
   'mirrored_copies.c',
   'mirrored_create.c',
   'mirrored_cut_off.c',
+  'mirrored_decisions.c',
   'mirrored_erase.c',
   'mirrored_key.c',
   'mirrored_lease.c',

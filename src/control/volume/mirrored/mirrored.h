@@ -13,6 +13,7 @@
  *     mirrored_wish.c       what is wanted of its copies
  *     mirrored_key.c        the data key of an encrypted one
  *     mirrored_notes.c      notes, for whoever serves
+ *     mirrored_decisions.c  what a restored metastore must not undo
  *     mirrored_snapshot.c   snapshots, extents, ids
  *     mirrored_erase.c      the record of a deleted one, for its keeper (node_mirror.c)
  *     mirrored_start.c      how many engines start at once, for the same
@@ -143,6 +144,17 @@ struct mirrored_key {
 	bool needs_new_engine;	     /* the engine has another key, and was stopped before it served */
 };
 
+/* What the keeper knows to be decided, which may be more than the metastore does (mirrored_decisions.c). */
+struct mirrored_decided {
+	struct decisions latest;
+	struct held_note {
+		void *bytes;
+		uint32_t len_bytes;
+	} held[NOTES_VERSIONED]; /* as the replicas were given them last */
+	uint64_t numbered_ns;	 /* when the keeper last gave the notes a version */
+	bool needs_new_engine;	 /* a replica knew more, and the engine was stopped before it served */
+};
+
 /* A mirrored volume whose home is this node, or was a moment ago. */
 struct mirrored {
 	struct list link;
@@ -188,7 +200,8 @@ struct mirrored {
 	uint64_t kept_revision; /* of the record that its copies keep; and whether they keep the notes */
 	bool are_notes_kept;
 	uint64_t kept_lease_serial; /* of the lease in that record */
-	uint64_t kept_labels_revision;
+	uint64_t kept_labels_revision, kept_notes_serial;
+	struct mirrored_decided decided;
 	struct lease *later_lease;   /* that a replica has, and this node is yet to enforce; else NULL */
 	uint64_t usage_retry_ns;     /* its usage is not recorded before */
 	struct engine_limits limits; /* that its engine has */
@@ -523,15 +536,52 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 
 /* ---- mirrored_notes.c ---------------------------------------------------------------------------------------------- */
 
-/* Its copies are to keep its notes, as they are now; later changes they are told by whoever makes them. With v->lock, and an engine. False: they cannot be
- * read now. Suspends. */
-bool mirrored_notes_keep(struct mirrored *v);
+/* A volume's notes in the metastore, read at one moment. */
+struct volume_notes {
+	struct volume_note {
+		uint32_t len_bytes; /* 0: there is none */
+		uint8_t bytes[POOL_NOTE_BYTES_MAX];
+	} of[NOTES_VERSIONED];
+	struct notes_version version;
+	uint64_t revisions[POOL_NOTE_KINDS];
+	bool is_changed[NOTES_VERSIONED]; /* by the caller */
+};
+/* OXE_NOTREADY. */
+OX_CHECKED int volume_notes_read(struct node *n, const struct uuid *volume_id, struct volume_notes **out);
+/* Stores the changed ones and that version, if all is still as it was read and this node is the primary. OXE_DIFFERS, OXE_NOTREADY. */
+OX_CHECKED int volume_notes_write(struct node *n, const struct uuid *volume_id,
+				  const struct volume_notes *notes, const struct notes_version *version);
+void volume_notes_free(struct volume_notes *notes);
 /* As note_replace in volume_ops.h. */
 OX_CHECKED int mirrored_note_replace(const struct volume_ref *v, enum pool_note_kind kind, const void *was,
 				     uint32_t was_bytes, const void *data, uint32_t len_bytes);
 /* As node_note_set, into the metastore and nowhere else. */
 OX_CHECKED int mirrored_note_put(struct node *n, const struct uuid *volume_id, enum pool_note_kind kind,
 				 const void *data, uint32_t len_bytes);
+
+/* ---- mirrored_decisions.c. The steps need v->lock, and only they and the wait suspend ------------------------------ */
+
+/* Gives a copy of the volume's record what the keeper knows better. */
+void mirrored_decisions_apply(struct mirrored *v, struct fact_volume *f);
+/* As accepts_keepsake of struct mirror_options. If it refuses, the keeper has a step to take. */
+bool mirrored_decisions_accept(const struct node *n, const struct keepsake *kept);
+/* The metastore lacks some, and no engine starts before the step has succeeded. */
+bool mirrored_decisions_are_due(struct mirrored *v, const struct fact_volume *f);
+OX_CHECKED int mirrored_decisions_step(struct mirrored *v, const struct fact_volume *f);
+void mirrored_decisions_free(struct mirrored *v);
+/* A step: corrects the metastore's notes or gives them a version, and has the replicas keep them. */
+OX_CHECKED int mirrored_notes_keep(struct mirrored *v);
+/* The metastore does not say yet that the replicas keep them; and the step that records it, once they do. */
+bool mirrored_notes_are_unconfirmed(const struct mirrored *v);
+OX_CHECKED int mirrored_notes_confirm(struct mirrored *v);
+/* Does this node know later notes than the metastore? */
+bool mirrored_notes_are_behind(const struct node *n, const struct uuid *id);
+/* Replaces a note that was read from a restored metastore with the later one. OXE_NOTREADY: that takes a step. */
+OX_CHECKED int mirrored_note_correct(const struct mirrored *v, struct volume_notes *stored,
+				     enum pool_note_kind kind);
+bool mirrored_hosts_are_undecided(const struct mirrored *v);
+/* On any node: waits until the in-sync replicas keep the present access list, but only for some seconds, and not for a primary that is offline. */
+void mirrored_hosts_kept_wait(struct node *n, struct uuid id);
 
 /* ---- mirrored_erase.c ------------------------------------------------------------------------------------------------ */
 
@@ -554,7 +604,7 @@ void mirrored_start_forget(struct mirrored *v);
 
 /* As accepts_keepsake of struct mirror_options. If it refuses, the keeper has a step to take. */
 bool mirrored_lease_accepts(const struct node *n, const struct keepsake *kept);
-void mirrored_lease_step(struct mirrored *v);
+void mirrored_lease_learn(struct mirrored *v);
 /* On the primary: waits until it knows the replicas' lease, and they have its own. Does nothing for a local volume. OXE_NOTREADY. */
 OX_CHECKED int mirrored_lease_wait(struct node *n, const struct uuid *id, struct node_why *why);
 

@@ -19,7 +19,7 @@ struct published_pool {
 	struct uuid id;
 	struct mirror_pool_space space;
 	uint8_t recovering; /* volumes, counted up to 2: one may be the asker's */
-	bool knows_space, is_shut_down;
+	bool knows_space, is_shut_down, is_online;
 };
 
 /* Never changed, and shared by all reactors. */
@@ -48,6 +48,7 @@ void mirrored_pools_publish(struct node *n)
 		out->space.file_system_is_full = p->is_file_system_full;
 		out->space.is_full = p->is_full;
 		out->recovering = load ? (uint8_t)u64_min(load->recovering, 2) : 0;
+		out->is_online = pool_is_served(n, p);
 		out->is_shut_down = node && node->is_restarting && !n->options.replaces_soon;
 	}
 	if (before && before->count == next->count && memcmp(before, next, size_bytes) == 0) {
@@ -95,6 +96,11 @@ static bool others_recover_in(void *keeper, const struct uuid *pool_id, const st
 static bool is_shut_down(void *keeper, const struct uuid *pool_id)
 {
 	return pool_find(keeper, pool_id).is_shut_down;
+}
+
+static bool is_online(void *keeper, const struct uuid *pool_id)
+{
+	return pool_find(keeper, pool_id).is_online;
 }
 
 static bool is_known_to_differ(void *keeper, const struct uuid *volume_id)
@@ -173,7 +179,17 @@ static bool accepts_keepsake(void *keeper, const struct keepsake *kept)
 {
 	struct node *n = ((const struct mirrored *)keeper)->node;
 	RT_VISIT(n->options.rt);
-	return mirrored_accepts_keepsake(n, kept) && mirrored_lease_accepts(n, kept);
+	if (!mirrored_accepts_keepsake(n, kept))
+		return false;
+	const bool has_lease = mirrored_lease_accepts(n, kept); /* one new start serves for both */
+	return mirrored_decisions_accept(n, kept) && has_lease;
+}
+
+static bool has_overruled(void *keeper, const struct keepsake *later, const struct view *kept)
+{
+	RT_VISIT(((const struct mirrored *)keeper)->node->options.rt);
+	const struct decisions decided = decisions_of_keepsake(later);
+	return overruled_covers(&decided.overruled, kept);
 }
 
 void mirrored_callbacks_set(struct mirrored *v, struct mirror_options *o)
@@ -190,4 +206,6 @@ void mirrored_callbacks_set(struct mirrored *v, struct mirror_options *o)
 	o->pools_list = mirrored_pools_list;
 	o->is_own_keepsake = is_own_keepsake;
 	o->accepts_keepsake = accepts_keepsake;
+	o->has_overruled = has_overruled;
+	o->is_online = is_online;
 }

@@ -37,13 +37,12 @@ bool mirrored_lease_accepts(const struct node *n, const struct keepsake *kept)
 	return false;
 }
 
-void mirrored_lease_step(struct mirrored *v)
+void mirrored_lease_learn(struct mirrored *v)
 {
-	v->node->signals->lease_learn(v->node, &v->id, v->later_lease);
+	if (v->later_lease)
+		v->node->signals->lease_learn(v->node, &v->id, v->later_lease);
 	free(v->later_lease);
 	v->later_lease = NULL;
-	(void)mirrored_engine_stop(v, true);
-	mirrored_poke(v);
 }
 
 int mirrored_lease_wait(struct node *n, const struct uuid *id, struct node_why *why)

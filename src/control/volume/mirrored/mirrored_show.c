@@ -488,6 +488,15 @@ static void info_here(struct node *n, const struct mirrored *v, const struct vol
 			.message = "is unavailable to NVMe hosts that connect now: admitting them needs the "
 				   "metastore",
 			.hint = "bring the metastore back; see 'oxbow cluster status'"};
+	} else if (mirrored_hosts_are_undecided(v)) {
+		out->wait = WAIT_ACCESS_LIST;
+		out->has_condition = true;
+		out->condition =
+			(struct node_condition){.reason = "AccessListUndecided",
+						.message = "is closed to some hosts: a restored metastore "
+							   "and the replicas had different access lists"};
+		snprintf(out->condition.hint, sizeof(out->condition.hint), "see 'oxbow volume why %s'",
+			 v->name);
 	} else if (status->has_lost_blocks && mirrored_loss_describe(v, &out->condition)) {
 		out->has_condition = true;
 	} else {

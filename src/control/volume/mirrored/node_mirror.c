@@ -4,7 +4,8 @@
  *     on record                          here                        to do
  *     creating, home here                                            make the copies, and record that it is live
  *     adopting, home here                                            take it over from its pool (mirrored_adopt.c), and the same
- *     live, home here                    no engine                   start one, and serve it
+ *     live, home here                    later decisions             record them (mirrored_decisions.c)
+ *                                        no engine                   start one, and serve it
  *                                        fenced                      stop it; after a pause start another
  *                                        under another name          rename it
  *                                        smaller, and never reverted grow it: a salvage was cut short
@@ -41,6 +42,7 @@
 #define LOOK_REST_NS	 (60 * NS_PER_S) /* nothing is, but time alone may change that */
 #define RETRY_MIN_NS	 (50 * NS_PER_MS)
 #define RETRY_MAX_NS	 (5 * NS_PER_S)
+#define CONFIRM_MIN_NS	 (2 * NS_PER_MS)
 #define EVICT_NS	 (20 * NS_PER_MS)
 #define HAND_OVER_NS	 NS_PER_S
 #define TURNS_MAX	 64u
@@ -226,16 +228,20 @@ bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f)
 	struct lease lease;
 	v->node->signals->lease_get(v->node, &v->id, &lease);
 	const uint64_t labels = labels_revision(v->node, &v->id);
+	struct fact_volume decided = *f;
+	mirrored_decisions_apply(v, &decided);
+	const struct notes_version *notes = &v->decided.latest.notes;
 	if (v->kept_revision == f->revision && v->kept_lease_serial == lease.serial &&
-	    v->kept_labels_revision == labels)
+	    v->kept_labels_revision == labels && v->kept_notes_serial == notes->serial)
 		return true;
 	if (!mirrored_key_is_recorded(v, f))
 		return false;
-	char *value = kept_record_encode(v->node, f, &lease);
+	char *value = kept_record_encode(v->node, &decided, &lease, notes);
 	mirror_keep(v->mirror, KEEPSAKE_NOTE, value, (uint32_t)strlen(value));
 	v->kept_revision = f->revision;
 	v->kept_lease_serial = lease.serial;
 	v->kept_labels_revision = labels;
+	v->kept_notes_serial = notes->serial;
 	free(value);
 	return true;
 }
@@ -353,14 +359,6 @@ static void step_key_seek(struct mirrored *v, const struct fact_volume *f)
 			  "is unavailable: it is encrypted, and node %s lacks its master key, %s",
 			  v->node->name, id);
 	if (err)
-		retry_later(v);
-	else
-		mirrored_poke(v);
-}
-
-static void step_key(struct mirrored *v, const struct fact_volume *f)
-{
-	if (mirrored_key_step(v, f))
 		retry_later(v);
 	else
 		mirrored_poke(v);
@@ -580,10 +578,19 @@ static void serving_note(struct mirrored *v, const struct mirror_status *s)
 static void notes_keep(struct mirrored *v)
 {
 	v->are_notes_kept = true;
-	if (mirrored_notes_keep(v))
+	if (mirrored_notes_keep(v) == 0)
 		mirrored_poke(v);
 	else
 		v->are_notes_kept = false;
+}
+
+/* The step that follows a success is due at once. */
+static void step_end(struct mirrored *v, int err)
+{
+	if (err)
+		retry_later(v);
+	else
+		mirrored_poke(v);
 }
 
 /* A restore has undone the fail-over that made this node the primary. The next primary must not start from the set of before (views_rewrite). */
@@ -618,8 +625,11 @@ static bool step(struct mirrored *v)
 	}
 	if (!is_ours)
 		return false;
-	if (v->later_lease) {
-		mirrored_lease_step(v);
+	if (v->later_lease || v->decided.needs_new_engine) {
+		v->decided.needs_new_engine = false;
+		mirrored_lease_learn(v);
+		(void)mirrored_engine_stop(v, true);
+		mirrored_poke(v);
 		return true;
 	}
 	struct mirror_status s = {0};
@@ -649,6 +659,8 @@ static bool step(struct mirrored *v)
 		step_create(v, f);
 	else if (f->state == FACT_ADOPTING)
 		step_adopt(v, f);
+	else if (mirrored_decisions_are_due(v, f))
+		step_end(v, mirrored_decisions_step(v, f));
 	else if (!v->mirror && mirrored_key_is_missing(n, f))
 		step_key_seek(v, f);
 	else if (!v->mirror && (must_wait(v, f) || is_beyond_bound(v) || !mirrored_start_take(v)))
@@ -656,7 +668,7 @@ static bool step(struct mirrored *v)
 	else if (!v->mirror)
 		step_start(v, f);
 	else if (mirrored_key_step_is_due(v, f))
-		step_key(v, f);
+		step_end(v, mirrored_key_step(v, f));
 	else if (!uuid_is_nil(&f->leaving_id))
 		(void)!let_go(v, &f->leaving_id); /* it did not, and is fenced */
 	else if (strcmp(v->name, f->name) != 0)
@@ -666,8 +678,10 @@ static bool step(struct mirrored *v)
 		step_size(v, f);
 	else if (!mirrored_incomplete_is_recorded(v, f))
 		step_incomplete(v);
-	else if (!v->are_notes_kept)
+	else if (!v->are_notes_kept && s.has_served) /* V25: until then a replica may know later ones */
 		notes_keep(v);
+	else if (mirrored_notes_are_unconfirmed(v) && node_meta_is_usable(n) && mirror_notes_hurry(v->mirror))
+		step_end(v, mirrored_notes_confirm(v));
 	else if (!mirrored_cut_off_step(v, f, &s) && !mirrored_loss_record(v) &&
 		 !mirrored_usage_record(v, f, &s)) {
 		mirrored_place(v, f, &s);
@@ -696,16 +710,25 @@ static bool is_settled(const struct mirrored *v, const struct fact_volume *f)
 	       node_meta_is_usable(v->node);
 }
 
+static bool has_served(const struct mirrored *v)
+{
+	struct mirror_status s;
+	mirror_status(v->mirror, &s);
+	return s.has_served;
+}
+
 /* Its engine tells of whatever it is waited for (engine_changed). */
 static uint64_t look_next_ns(const struct mirrored *v, uint64_t now_ns)
 {
 	const struct fact_volume *f = facts_volume(&v->node->meta->facts, &v->id);
 	if (!is_at_rest(v))
 		return v->retry_ns > now_ns ? v->retry_ns : now_ns + LOOK_NS;
-	RT_CLAIM(v->rt); /* one for the calls below */
+	RT_CLAIM(v->rt);		       /* one for the calls below */
+	if (mirrored_notes_are_unconfirmed(v)) /* the engine does not tell when the replicas have them */
+		return now_ns + u64_min(LOOK_NS, CONFIRM_MIN_NS + (now_ns - v->decided.numbered_ns) / 2);
 	bool is_done = uuid_is_nil(&f->leaving_id) && has_limits(v, f) && has_size(v, f) &&
-		       v->are_notes_kept && mirrored_incomplete_is_recorded(v, f) &&
-		       mirrored_key_is_recorded(v, f);
+		       (v->are_notes_kept || !has_served(v)) && !mirrored_notes_are_behind(v->node, &v->id) &&
+		       mirrored_incomplete_is_recorded(v, f) && mirrored_key_is_recorded(v, f);
 	if (!is_done || !uuid_is_nil(&f->full_pool_id) || v->usage_retry_ns > now_ns)
 		return now_ns + LOOK_NS;
 	if (v->errand_retry_ns > now_ns)
@@ -737,6 +760,7 @@ static void mirrored_free(struct mirrored *v)
 	list_del(&v->link);
 	htab_remove(&v->node->mirrors->by_id, &v->by_id);
 	free(v->later_lease);
+	mirrored_decisions_free(v);
 	free(v);
 }
 

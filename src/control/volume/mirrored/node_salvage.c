@@ -203,16 +203,22 @@ static int loss_look(struct mirrored *v, const struct uuid *pool_id, uint64_t wa
 static int edit_replaced(struct fact_volume *f, const void *arg, struct node_why *why)
 {
 	(void)why;
-	f->replaced_wall_ns = u64_max(f->replaced_wall_ns + 1, *(const uint64_t *)arg);
+	const struct decisions *salvage = arg;
+	f->replaced_wall_ns = u64_max(f->replaced_wall_ns + 1, salvage->replaced_wall_ns);
+	if (salvage->overruled.epoch > f->overruled.epoch)
+		f->overruled = salvage->overruled;
 	return 0;
 }
 
-static int routes_outdate(struct mirrored *v, struct node_why *why)
+static int salvage_record(struct mirrored *v, const struct mirror_loss *loss, struct node_why *why)
 {
 	struct node *n = v->node;
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
-	const uint64_t before_ns = f ? f->replaced_wall_ns : 0, wall_ns = rt_wall_ns(n->options.rt);
-	int err = mirrored_record_edit(n, &v->id, edit_replaced, &wall_ns, why);
+	const uint64_t before_ns = f ? f->replaced_wall_ns : 0;
+	const struct decisions salvage = {
+		.replaced_wall_ns = rt_wall_ns(n->options.rt),
+		.overruled = {loss->floor_epoch, overruled_members(loss->members_hash)}};
+	int err = mirrored_record_edit(n, &v->id, edit_replaced, &salvage, why);
 	if (err)
 		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 	/* Routes are told what this node has read back. */
@@ -236,7 +242,7 @@ static int salvage(struct mirrored *v, const struct salvage_request *request, st
 			return loss_tell(v, pool_ref, &loss, why);
 		err = request->hosts_fence(request->ctx, &v->id, v->name);
 		if (!err)
-			err = routes_outdate(v, why);
+			err = salvage_record(v, &loss, why);
 		if (err)
 			return err;
 		err = v->mirror ? mirror_salvage_and_stop(v->mirror, &pool_id) : OXE_SHUTDOWN;

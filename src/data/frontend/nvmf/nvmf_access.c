@@ -300,3 +300,39 @@ int nvmf_access_decode(const void *note, size_t len_bytes, struct nvmf_access *o
 	nvmf_access_wipe(out);
 	return OXE_CORRUPT;
 }
+
+/* ---- two lists of which neither is known to be the later ---------------------------------------------------------------------- */
+
+uint32_t nvmf_access_undecide(uint8_t note[NVMF_ACCESS_NOTE_MAX], size_t len_bytes, const void *other,
+			      size_t other_bytes, const uint8_t secret[NVMF_UNDECIDED_SECRET_BYTES])
+{
+	struct nvmf_access *lists = mem_zalloc(3 * sizeof(*lists)), *both = &lists[2];
+	(void)!nvmf_access_decode(note, len_bytes, &lists[0]);
+	(void)!nvmf_access_decode(other, other_bytes, &lists[1]);
+	both->count = 1;
+	nvme_nqn_put(both->hosts[0].nqn, NVMF_UNDECIDED_NQN);
+	both->hosts[0].secret.len_bytes = NVMF_UNDECIDED_SECRET_BYTES;
+	memcpy(both->hosts[0].secret.key, secret, NVMF_UNDECIDED_SECRET_BYTES);
+	for (const struct nvmf_access_host *h = lists[0].hosts; h < lists[0].hosts + lists[0].count; h++) {
+		const uint32_t i = index_of(&lists[1], h->nqn);
+		bool is_new;
+		if (i < lists[1].count && memcmp(h, &lists[1].hosts[i], sizeof(*h)) == 0)
+			(void)!nvmf_access_put(both, h, &is_new); /* what does not fit stays out */
+	}
+	const uint32_t both_bytes = nvmf_access_encode(both, note);
+	explicit_bzero(lists, 3 * sizeof(*lists));
+	free(lists);
+	return both_bytes;
+}
+
+bool nvmf_access_is_undecided(const void *note, size_t len_bytes)
+{
+	if (!len_bytes || !memmem(note, len_bytes, NVMF_UNDECIDED_NQN, strlen(NVMF_UNDECIDED_NQN)))
+		return false;
+	struct nvmf_access *list = mem_alloc(sizeof(*list));
+	const bool has_entry = nvmf_access_decode(note, len_bytes, list) == 0 &&
+			       index_of(list, NVMF_UNDECIDED_NQN) < list->count;
+	nvmf_access_wipe(list);
+	free(list);
+	return has_entry;
+}

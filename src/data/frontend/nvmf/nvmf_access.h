@@ -53,4 +53,12 @@ uint32_t nvmf_access_encode(const struct nvmf_access *a, uint8_t note[NVMF_ACCES
 /* OXE_CORRUPT, OXE_VERSION; `out` is empty then. */
 OX_CHECKED int nvmf_access_decode(const void *note, size_t len_bytes, struct nvmf_access *out);
 
+/* A list is *undecided* while it has this entry, whose secret nobody knows. So it is never empty, and no attachment is added to it. */
+#define NVMF_UNDECIDED_NQN	    "nqn.2026-11.dev.oxbow:undecided"
+#define NVMF_UNDECIDED_SECRET_BYTES 32u
+/* Leaves in `note` only the entries that `other` has too, and adds that one. A note that cannot be read has none. Returns the length. */
+uint32_t nvmf_access_undecide(uint8_t note[NVMF_ACCESS_NOTE_MAX], size_t len_bytes, const void *other,
+			      size_t other_bytes, const uint8_t secret[NVMF_UNDECIDED_SECRET_BYTES]);
+bool nvmf_access_is_undecided(const void *note, size_t len_bytes);
+
 #endif

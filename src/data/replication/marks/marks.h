@@ -80,6 +80,12 @@ static inline uint64_t epoch_mark(uint64_t epoch)
 	return epoch << 32;
 }
 
+/* A floor at the start of an epoch is no mark: it was raised because a replica is ahead. */
+static inline bool floor_is_mark(uint64_t floor)
+{
+	return (uint32_t)floor != 0;
+}
+
 /* False until the owner has given a record (mirror_keep). Until then nothing is stored. */
 bool marks_are_kept(const struct mirror *m);
 bool marks_record_differs(const struct mirror *m, const struct keepsake *kept);

@@ -58,6 +58,18 @@ bool marks_record_is_stored(const struct mirror *m)
 	return true;
 }
 
+bool mirror_notes_hurry(struct mirror *m)
+{
+	RT_CLAIM(m->rt);
+	bool are_stored = m->gate->has_served && !mirror_over(m);
+	for_each_replica (r, m, m->set->in_sync)
+		for (unsigned kind = 0; kind < POOL_NOTE_REPLICA; kind++)
+			are_stored &= !lacks_note(r, kind);
+	if (!are_stored)
+		marks_hurry(m);
+	return are_stored;
+}
+
 static bool lacks_flatten(const struct mirror_replica *r)
 {
 	const enum flatten wanted = marks_of(r->m)->flatten;

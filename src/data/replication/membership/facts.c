@@ -24,22 +24,26 @@ static struct mirror_copy_facts replica_facts(const struct mirror_replica *r)
 				    !r->marks->is_ahead && !e->is_reserved;
 	const bool is_shut_down = is_replacement && replica_is_stopping(r) && o->is_shut_down &&
 				  o->is_shut_down(o->ctx, &r->pool_id);
-	return (struct mirror_copy_facts){.session = r->session->stage,
-					  .verdict = stall_verdict(r),
-					  .failed = r->trust->failed != 0,
-					  .may_lack = replica_is_incomplete(r),
-					  .is_empty = replica_is_empty(r),
-					  .is_partial = e->role == VIEW_JOINING
-								? state->fill_begun && !state->is_joining
-								: state->is_joining || state->fill_begun,
-					  .has_chain = r->rebuild && r->rebuild->stage == REBUILD_COPIED &&
-						       !has_unsettled(m) && !replica_may_lack(r),
-					  .hides_view = exists && !state->keepsake_is_known,
-					  .is_replacement = is_replacement,
-					  .may_join = is_replacement && !is_shut_down &&
-						      !rebuild_has_chores(r) && rebuilds_may_begin(m),
-					  .must_let_go = r->history->must_let_go && entry_keeps_layers(e),
-					  .join_not_before_ns = rebuild_not_before_ns(r)};
+	const bool is_unheard = e->role == VIEW_ABSENT && !m->gate->has_served &&
+				r->session->stage == MIRROR_NEVER && !r->session->last_err && o->is_online &&
+				o->is_online(o->ctx, &r->pool_id);
+	return (struct mirror_copy_facts){
+		.session = r->session->stage,
+		.verdict = stall_verdict(r),
+		.failed = r->trust->failed != 0,
+		.may_lack = replica_is_incomplete(r),
+		.is_empty = replica_is_empty(r),
+		.is_partial = e->role == VIEW_JOINING ? state->fill_begun && !state->is_joining
+						      : state->is_joining || state->fill_begun,
+		.has_chain = r->rebuild && r->rebuild->stage == REBUILD_COPIED && !has_unsettled(m) &&
+			     !replica_may_lack(r),
+		.hides_view = exists && !state->keepsake_is_known,
+		.is_replacement = is_replacement,
+		.may_join =
+			is_replacement && !is_shut_down && !rebuild_has_chores(r) && rebuilds_may_begin(m),
+		.must_let_go = r->history->must_let_go && entry_keeps_layers(e),
+		.first_answer_ns = is_unheard ? r->session->silent_since_ns + PROBE_NS : 0,
+		.join_not_before_ns = rebuild_not_before_ns(r)};
 }
 
 void membership_facts(const struct mirror *m, struct mirror_facts *f)

@@ -114,6 +114,8 @@ int mirror_salvage_look(const struct mirror *m, const struct uuid *pool_id, stru
 				    .epoch_before = state->epoch_before,
 				    .region_count = regions_count(&state->intents),
 				    .region_bytes = (uint64_t)1 << replica_region_shift(state->size_bytes),
+				    .floor_epoch = floor_is_mark(m->marks->floor) ? m->marks->floor >> 32 : 0,
+				    .members_hash = view_members_hash(&m->set->view),
 				    .is_stale = r->session->stage == MIRROR_STALE || r->marks->is_ahead ||
 						m->set->view.progress.restored_epoch || f.unheard,
 				    .is_alone = is_alone(r)};

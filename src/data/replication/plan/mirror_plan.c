@@ -341,6 +341,9 @@ static struct mirror_step plan_step(const struct mirror_facts *f)
 				f->now_ns < f->power_wait_until_ns ? f->power_wait_until_ns : UINT64_MAX);
 	if (is_unconfirmed)
 		return wait_for(MIRROR_AWAITS_CONFIRMATION, members_unheard(f), UINT64_MAX);
+	for (uint32_t i = 0; i < copies_count(f); i++)
+		if (f->now_ns < f->copies[i].first_answer_ns)
+			return wait_for(MIRROR_AWAITS_GRACE, 1u << i, f->copies[i].first_answer_ns);
 	if (!have_all) /* all are here, and nobody has more: each is as good as any */
 		have_all = members & open;
 	/* V12: a member goes only while another is left that has everything. One that has failed is better than none. */

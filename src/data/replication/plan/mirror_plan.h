@@ -13,6 +13,7 @@
  *     the members that were not heard yet are a majority, under that rule   -> WAIT       V22: they may have gone on by themselves
  *     those that answer may lack something, and there are others            -> WAIT       V3, V9: one of them may have it
  *     the store of views went back in time, and a member does not answer    -> WAIT       V14: it may know a later view
+ *     it has never served, and an absent copy is about to answer            -> WAIT       V25: it may have been salvaged
  *     without the silent members there would be fewer than the minimum,
  *     and no other replica can be rebuilt                                   -> WAIT       V23
  *     nobody uses the volume, the silent members' nodes were shut down,
@@ -60,7 +61,8 @@ struct mirror_copy_facts {
 	bool is_replacement; /* absent: it is open, and can join once the engine serves */
 	bool may_join;	     /* absent: it is open and nothing speaks against it */
 	uint64_t join_not_before_ns;
-	bool must_let_go; /* absent, and the layers kept for it are to be merged */
+	uint64_t first_answer_ns; /* absent: until then its first answer is waited for; 0: it is not */
+	bool must_let_go;	  /* absent, and the layers kept for it are to be merged */
 };
 
 struct mirror_facts {

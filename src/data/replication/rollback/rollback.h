@@ -13,6 +13,8 @@
  *     it stores other replicas, of an epoch that only claims used     the same                the same
  *     it is offline and stores a later set, while every in-sync one   the same                the same
  *     is deleted or below the recorded floor, or has not served since
+ *     it is offline and stores a salvage, and every in-sync one       the same                the same
+ *     still stores the set that was given up (V25)
  *     the set does not name it, and it is later than an in-sync       either side may be      it is listed as offline, and all
  *     replica that is not provably old                                right                   others are stale
  *

@@ -6,12 +6,12 @@
 #define SEARCH_MAX_NS (30 * NS_PER_S)
 
 /* Is every in-sync replica deleted, or older than the metastore knew it to be before this engine began? Then none holds a write
- * that a later replica lacks. A floor at the start of an epoch is no mark: it was raised because a replica is ahead. */
+ * that a later replica lacks. */
 static bool all_are_outdated(const struct mirror *m)
 {
 	const uint64_t floor = m->marks->claim_floor;
 	for_each_replica (r, m, m->set->in_sync) {
-		const bool is_below = r->session->stage == MIRROR_STALE && (uint32_t)floor != 0 &&
+		const bool is_below = r->session->stage == MIRROR_STALE && floor_is_mark(floor) &&
 				      r->rollback->stale_mark < floor;
 		if (!is_below && !replica_is_empty(r))
 			return false;
@@ -87,14 +87,28 @@ static bool has_only_fallen_behind(const struct mirror *m, struct view *later)
 	return is_behind;
 }
 
+/* V25: a person gave up what the in-sync replicas have, and none of them has served since. */
+static bool were_overruled(const struct mirror *m, const struct keepsake *later)
+{
+	const struct mirror_options *o = &m->options;
+	struct keepsake *k = mem_alloc(sizeof(*k));
+	bool are_all = o->has_overruled && !m->gate->has_served;
+	for_each_replica (r, m, m->set->in_sync)
+		are_all = are_all && (replica_is_empty(r) || (r->session->stage == MIRROR_STALE &&
+							      keepsake_of(m, &r->session->state, k) &&
+							      o->has_overruled(o->ctx, later, &k->view)));
+	free(k);
+	return are_all;
+}
+
 /* If it stores a later view, and the in-sync replicas have nothing that it lacks, the metastore gets that view. */
 static void ahead_follow(struct mirror_replica *r, bool are_outdated)
 {
 	struct mirror *m = r->m;
 	struct keepsake *k = mem_alloc(sizeof(*k));
 	if (keepsake_of(m, &r->session->state, k) && view_is_later(m, &k->view) &&
-	    k->view.progress.mark >= m->marks->claim_floor &&
-	    (are_outdated || has_only_fallen_behind(m, &k->view)))
+	    (k->view.progress.mark >= m->marks->claim_floor || !floor_is_mark(m->marks->claim_floor)) &&
+	    (are_outdated || has_only_fallen_behind(m, &k->view) || were_overruled(m, k)))
 		metastore_restore(m, "a replica's metadata copy", &r->pool_id, &k->view,
 				  r->rollback->opened_epoch, RESTORE_ADOPT);
 	free(k);
