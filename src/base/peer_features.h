@@ -70,6 +70,7 @@ enum release_feature {
 
 	FEATURE_CHANNEL_OPTIONS =
 		RELEASE_0_5, /* more kinds of notification channels, silences and urgent news */
+	FEATURE_HASHED_CHECKSUMS = RELEASE_0_5, /* opens pools that store hashes, and repairs by them */
 };
 
 /* Of the other end of a replica's session. Each value is the first minor version of the replication protocol that has the feature. */

@@ -204,6 +204,8 @@ static const struct column pool_details[] = {
 	{"Metadata pages lost", "damage.metadata_pages_lost", COLUMN_COUNT},
 	{"Checksums", "checksums.is_enabled", COLUMN_YES},
 	{"  because", "checksums.note", COLUMN_TEXT},
+	{"  hashes", "checksums.stores_hashes", COLUMN_YES},
+	{"    because", "checksums.hashes_note", COLUMN_TEXT},
 	{"  errors", "checksums.uncleared_errors", COLUMN_COUNT},
 	{"  left to sum", "checksums.unverified_bytes", COLUMN_SIZE},
 	{"  accepted unverified", "checksums.accepted_blocks", COLUMN_COUNT},

@@ -309,9 +309,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_SCRUB_EVERY] = {"scrub-every", "DURATION", "how often each volume is scrubbed, or never [30d]"},
 	[OPT_SCRUB_LIMIT] = {"scrub-limit", "RATE",
 			     "bytes per second for automatic scrubs; 0: no limit [64M]"},
-	[OPT_ADD_CHECKSUMS_AFTER] =
-		{"add-checksums-after", "DURATION",
-		 "when pools of 0.1.0 gain checksums, once every node is upgraded; or never [1d]"},
+	[OPT_ADD_CHECKSUMS_AFTER] = {"add-checksums-after", "DURATION",
+				     "when older pools gain checksums or stronger ones, once every node is "
+				     "upgraded; or never [1d]"},
 	[OPT_BACKGROUND_SHARE] =
 		{"background-share", "PERCENT",
 		 "share of the disks for rebuilds beside clients; backups get half of it [50]"},

@@ -47,7 +47,7 @@ static int scrub_settings_patch(struct call *c)
 			       s.interval_s > SCRUB_DURATION_MAX_S ? "scrub_interval_s"
 								   : "add_checksums_after_s",
 			       (unsigned long long)SCRUB_DURATION_MAX_S);
-	return document_put(c->api->node, DOCUMENT_SCRUB_SETTINGS, SCRUB_SETTINGS_NAME,
+	return document_put(c->api->node, DOCUMENT_SCRUB_SETTINGS, DOCUMENT_SCRUB_SETTINGS_NAME,
 			    scrub_settings_encode(&s), s.revision, &c->why);
 }
 

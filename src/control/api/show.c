@@ -68,6 +68,7 @@ static struct js *show_checksums(const struct pool_checksum_stats *s)
 {
 	struct js *o = js_object();
 	js_set_bool(o, "is_enabled", s->is_enabled);
+	js_set_bool(o, "stores_hashes", s->stores_hashes);
 	js_set_bool(o, "survives_kill", s->survives_kill);
 	js_set_u64(o, "errors", s->errors);
 	js_set_u64(o, "unverified_bytes", s->unverified_bytes + s->uncovered_bytes);

@@ -1,5 +1,5 @@
 /*
- * format_choice.c: which format a new pool gets.
+ * format_choice.c: which format, and which kind of checksums, a new pool gets.
  *
  * Older releases cannot open format 4. So where one has run, pools get format 3 until a user gives up the way back (scrub/pool_conversion.c).
  * Both the metastore and pools.json remember that one has run, because a cluster can lose either: its records, or by and by all its nodes.
@@ -46,6 +46,27 @@ uint32_t pool_format_choose(struct node *n, const char *name)
 {
 	n->pools->is_upgraded |= node_facts(n) && cluster_pool_format(n) == 3;
 	return pool_keeps_format_3(n, name) ? 3 : n->options.pool_format ?: cluster_pool_format(n);
+}
+
+bool new_pool_stores_hashes(const struct node *n)
+{
+	const struct facts *facts = node_facts(n);
+	const struct node_pool *p;
+	/* While another pool can still be opened by 0.4.0, a new disk does not end this node's way back. */
+	list_for_each (p, &n->pools->list, link) {
+		struct pool_checksum_stats stats;
+		if (!pool_is_open(p))
+			return false;
+		pool_checksum_stats(p->pool, &stats);
+		if (pool_is_cow(p->pool) && !stats.stores_hashes)
+			return false;
+	}
+	if (!facts)
+		return !n->options.platform.meta_open;
+	const struct document *settings =
+		document_find(facts, DOCUMENT_SCRUB_SETTINGS, DOCUMENT_SCRUB_SETTINGS_NAME);
+	return !facts_node_without(facts, FEATURE_HASHED_CHECKSUMS) &&
+	       document_adds_checksums(settings ? settings->value : NULL);
 }
 
 const char *pool_ahead_of_cluster(const struct node *n)

@@ -298,6 +298,8 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 		return why_failed(why, err, "cannot open the pool on %s", path);
 	uint64_t open_ns = rt_now_exact_ns(n->options.rt) - start_ns;
 	err = adds_checksums ? pool_checksums_enable(pool) : 0;
+	if (!err && adds_checksums && pool_is_cow(pool) && new_pool_stores_hashes(n))
+		err = pool_hashes_enable(pool);
 	if (err) {
 		int close_err = pool_close(pool);
 		assert(close_err != OXE_BUSY);

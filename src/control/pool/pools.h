@@ -70,6 +70,8 @@ bool pool_keeps_format_3(const struct node *n, const char *name);
 bool pool_format_is_unknown(const struct node *n, const char *name);
 /* For a pool that is made now. The caller then saves the pool list. */
 uint32_t pool_format_choose(struct node *n, const char *name);
+/* May a new pool store hashes from its first write? Otherwise it gets them with the cluster's older pools (scrub/scrub_pools.c). */
+bool new_pool_stores_hashes(const struct node *n);
 /* The name of a pool here that has format 4, though the cluster keeps format 3. NULL: there is none. */
 const char *pool_ahead_of_cluster(const struct node *n);
 

@@ -199,6 +199,11 @@ bool document_scrub_differs(const struct facts *facts, const struct uuid *volume
 	return v && document_u64(volume_document_value(d, INCARNATION_OF(v)), "differing_bytes");
 }
 
+bool document_adds_checksums(const struct js *value)
+{
+	return !js_get(value, "add_checksums") || js_true(js_get(value, "add_checksums"));
+}
+
 uint32_t document_pool_format(const struct facts *facts)
 {
 	const struct document *d = document_find(facts, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME);

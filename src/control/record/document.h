@@ -110,6 +110,9 @@ void documents_free(struct facts *f);
 #define DOCUMENT_POOL_FORMAT_NAME "cluster"
 /* The format that the cluster's pools are to have (scrub/pool_conversion.c): 3 or 4. */
 uint32_t document_pool_format(const struct facts *facts);
+#define DOCUMENT_SCRUB_SETTINGS_NAME "cluster"
+/* May pools gain checksums, or stronger ones, which older releases cannot open? `value` is that of the scrub settings, or NULL. */
+bool document_adds_checksums(const struct js *value);
 /* Did the volume's last stored scrub leave blocks that differ between its replicas (scrub/scrub_record.h)? */
 bool document_scrub_differs(const struct facts *facts, const struct uuid *volume_id);
 

@@ -119,6 +119,15 @@ const struct fact_node *facts_node(const struct facts *f, const struct uuid *id)
 	return fact_find(f, NODE, id);
 }
 
+const struct fact_node *facts_node_without(const struct facts *f, enum release_feature feature)
+{
+	const struct fact_node *node;
+	list_for_each (node, &f->nodes, link)
+		if (!release_has(node->release, feature))
+			return node;
+	return NULL;
+}
+
 const struct fact_group *facts_group(const struct facts *f, const struct uuid *attempt)
 {
 	return fact_find(f, GROUP, attempt);

@@ -17,7 +17,7 @@ struct scrub_pool {
 	uint64_t opens, errors_recorded; /* of the errors since that opening, how many its record has */
 	size_t unverified_asked; /* how many of its volumes with unverified blocks have their request */
 	uint64_t requested_ns;	 /* when its errors last asked for a scrub; 0: not since the daemon started */
-	char note[160];		 /* why it has no checksums */
+	char note[160];		 /* why it has no checksums, or no hashes */
 	int conversion_err;
 	uint64_t conversion_due_ns, conversion_pause_ns;
 };
@@ -29,7 +29,8 @@ struct scrubs {
 	struct node_pool *converting_pool; /* inside pool_convert */
 	struct owned_records records;
 	uint64_t started_ns;
-	uint64_t upgraded_since_ns; /* no node has run 0.1.0 since then; 0: one does */
+	uint64_t upgraded_since_ns;	/* no node has run 0.1.0 since then; 0: one does */
+	uint64_t hashes_known_since_ns; /* the same for 0.4.0 and older */
 };
 
 struct scrub_run {

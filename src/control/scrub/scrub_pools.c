@@ -3,7 +3,7 @@
  *
  * A pool with checksums adds its errors to its record, and asks for a scrub, because a disk seldom damages only the blocks that were read.
  * A pool without them asks for a scrub too, and gains them once that is done: summing makes whatever is on the disk the truth, so replicas
- * are compared first.
+ * are compared first. A pool of format 4 that stores CRCs goes over to hashes, which needs no scrub: its blocks keep their CRCs until they are written.
  */
 #include "control/scrub/scrub_impl.h"
 
@@ -116,20 +116,11 @@ static int unverified_request(struct node_pool *p, const struct fact_pool *f, co
 
 #define NOTE(state, ...) snprintf((state)->note, sizeof((state)->note), __VA_ARGS__)
 
-static const struct fact_node *old_node_find(const struct node *n)
-{
-	const struct fact_node *node;
-	list_for_each (node, &node_facts(n)->nodes, link)
-		if (!release_has(node->release, FEATURE_POOL_CHECKSUMS))
-			return node;
-	return NULL;
-}
-
 /* False, and the pool's note says why. */
 static bool adding_is_allowed(const struct scrubs *ss, struct scrub_pool *state,
 			      const struct scrub_settings *settings, bool is_to_convert)
 {
-	const struct fact_node *old = old_node_find(ss->node);
+	const struct fact_node *old = facts_node_without(node_facts(ss->node), FEATURE_POOL_CHECKSUMS);
 	if (ss->node->options.no_checksums && !is_to_convert)
 		NOTE(state, "its daemon runs with --no-checksums");
 	else if (!settings->adds_checksums && !is_to_convert)
@@ -195,6 +186,40 @@ static void checksums_add(struct scrubs *ss, struct node_pool *p, struct scrub_p
 		(void)!node_pool_record_swap(n, &next, &why);
 }
 
+static void hashes_add(struct scrubs *ss, struct node_pool *p, struct scrub_pool *state,
+		       const struct scrub_settings *settings)
+{
+	const struct fact_node *old = facts_node_without(node_facts(ss->node), FEATURE_HASHED_CHECKSUMS);
+	const uint64_t now_ns = rt_now_ns(node_rt(ss->node));
+	const uint64_t allowed_ns =
+		u64_or(ss->hashes_known_since_ns, now_ns) + settings->add_after_s * NS_PER_S;
+	if (!settings->adds_checksums) {
+		NOTE(state, "adding them is turned off for the cluster");
+	} else if (old) {
+		NOTE(state, "node %.100s still runs Oxbow 0.4.0 or older", old->name);
+	} else if (now_ns < allowed_ns) {
+		NOTE(state, "it gets them in %llu min, and then 0.4.0 cannot open the pool",
+		     (unsigned long long)u64_div_up(allowed_ns - now_ns, 60 * NS_PER_S));
+	} else {
+		const int err = pool_hashes_enable(p->pool);
+		NOTE(state, "%s", err ? err_text(err) : "");
+		if (!err)
+			LOG_INFO(
+				"pool.hashes_enabled",
+				"the pool stores hashes as checksums from now on; Oxbow 0.4.0 cannot open it",
+				F_UUID("pool", &p->id), F_STR("pool_name", p->name));
+	}
+}
+
+/* Keeps *since_ns at the time from which every node has had the feature; 0 while one lacks it. */
+static void upgrade_follow(const struct node *n, enum release_feature feature, uint64_t *since_ns)
+{
+	if (facts_node_without(node_facts(n), feature))
+		*since_ns = 0;
+	else if (!*since_ns)
+		*since_ns = rt_now_ns(node_rt(n));
+}
+
 /* ---- each pool ---- */
 
 struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *pool_id)
@@ -229,6 +254,8 @@ void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info,
 	js_set_u64(checksums, "uncleared_errors", errors);
 	js_set_bool(checksums, "is_failing", is_failing);
 	js_set_text(checksums, "note", state && !info->checksums.is_enabled ? state->note : "");
+	js_set_text(checksums, "hashes_note",
+		    state && info->checksums.is_enabled && !info->checksums.stores_hashes ? state->note : "");
 	if (!errors)
 		return;
 	char text[300];
@@ -251,10 +278,8 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 {
 	struct node *n = ss->node;
 	struct id_list pools = {0};
-	if (old_node_find(n))
-		ss->upgraded_since_ns = 0;
-	else if (!ss->upgraded_since_ns)
-		ss->upgraded_since_ns = rt_now_ns(node_rt(n));
+	upgrade_follow(n, FEATURE_POOL_CHECKSUMS, &ss->upgraded_since_ns);
+	upgrade_follow(n, FEATURE_HASHED_CHECKSUMS, &ss->hashes_known_since_ns);
 	states_prune(ss);
 	const struct node_pool *each;
 	list_for_each (each, &n->pools->list, link)
@@ -288,6 +313,8 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 			errors_record(p, state, f, stats.errors, settings);
 		else
 			checksums_add(ss, p, state, f, settings);
+		if (stats.is_enabled && !stats.stores_hashes && pool_is_cow(p->pool) && node_facts(n))
+			hashes_add(ss, p, state, settings);
 		pool_leave(p, pool_has_failed(p->pool) ? OXE_FAILED : 0);
 	}
 	free(pools.ids);

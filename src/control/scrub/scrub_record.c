@@ -13,8 +13,7 @@ struct scrub_settings scrub_settings_decode(const struct js *value)
 {
 	struct scrub_settings s = {.interval_s = 30 * SCRUB_DAY_S,
 				   .bytes_per_s = 64 * MiB,
-				   .adds_checksums = !js_get(value, "add_checksums") ||
-						     js_true(js_get(value, "add_checksums")),
+				   .adds_checksums = document_adds_checksums(value),
 				   .add_after_s = SCRUB_DAY_S};
 	uint64_t number;
 	if (js_u64(js_get(value, "scrub_interval_s"), &number))
@@ -38,7 +37,8 @@ struct js *scrub_settings_encode(const struct scrub_settings *s)
 
 struct scrub_settings scrub_settings_load(const struct node *n)
 {
-	const struct document *d = document_find(node_facts(n), DOCUMENT_SCRUB_SETTINGS, SCRUB_SETTINGS_NAME);
+	const struct document *d =
+		document_find(node_facts(n), DOCUMENT_SCRUB_SETTINGS, DOCUMENT_SCRUB_SETTINGS_NAME);
 	struct scrub_settings s = scrub_settings_decode(d ? d->value : NULL);
 	s.revision = d ? d->revision : 0;
 	return s;

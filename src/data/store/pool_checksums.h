@@ -13,6 +13,9 @@
 /* For good: 0.1.0 cannot open the pool afterwards. It takes a thousandth of the pool. Writes are verified from now on, and existing data is
  * summed in the background, as it is. 0 if they are enabled already. OXE_NOSPC, OXE_ROFS. */
 OX_CHECKED int pool_checksums_enable(struct pool *pool);
+/* From now on the checksum of each block that is written or copied is a hash (block_checksum.h). For good: no release before 0.5.0 can open the
+ * pool afterwards. 0 if that is so already. OXE_UNSUPPORTED: it has format 3, or no checksums. OXE_ROFS. */
+OX_CHECKED int pool_hashes_enable(struct pool *pool);
 /* Stores all checksums, so that a power cut leaves nothing unprotected but what is written after this call began. */
 OX_CHECKED int pool_checksums_settle(struct pool *pool);
 
@@ -75,6 +78,7 @@ OX_CHECKED int pool_verify_step(struct pool *pool, const struct uuid *id, struct
 
 struct pool_checksum_stats {
 	bool is_enabled;
+	bool stores_hashes; /* pool_hashes_enable */
 	bool survives_kill; /* else a kill leaves as much unprotected as a power cut: there is no rt_scratch.h */
 	bool was_interrupted;	 /* it was opened after a crash that left blocks in doubt */
 	bool is_after_power_cut; /* the last crash that did so was a power cut, perhaps several starts ago */

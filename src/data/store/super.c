@@ -83,8 +83,8 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 	if (le32_get(d->crc) != crc || d->name[sizeof(d->name) - 1] != 0)
 		return OXE_CORRUPT;
 	uint32_t version = le32_get(d->version);
-	const uint64_t known =
-		SUPER_HAS_LOST | SUPER_HAS_KEYS | (version == POOL_FORMAT_COW ? SUPER_VERIFIES : 0);
+	const uint64_t known = SUPER_HAS_LOST | SUPER_HAS_KEYS |
+			       (version == POOL_FORMAT_COW ? SUPER_VERIFIES | SUPER_HAS_HASHES : 0);
 	if (version < SUPER_FORMAT_OLDEST || version > POOL_FORMAT_COW ||
 	    (le64_get(d->features) & ~(known | SUPER_HAS_CHECKSUMS)))
 		return OXE_VERSION;

@@ -80,6 +80,8 @@ static_assert(SUPER_HOLES_OFFSET + sizeof(struct root_disk) <= SUPER_BYTES, "lay
 #define SUPER_HAS_KEYS 16u
 /* Format 4 always stores checksums. With this, reads verify them. */
 #define SUPER_VERIFIES 32u
+/* Some checksums of format 4 are hashes (block_checksum.h): a program that does not know of them would take those blocks for damaged. */
+#define SUPER_HAS_HASHES 64u
 
 /* Recovery had rejected records when it wrote this: they may still be in the journal after the superblock before, and no flush mark may
  * vouch for them. Until that superblock is overwritten no mark is written. Or clusters went back to data that the superblock

@@ -59,6 +59,8 @@ struct cluster_node {
 	struct sim_node *machine;
 	struct uuid pool_id, boot_id;
 	uint32_t pool_format;
+	bool has_only_hashes; /* its pool has stored them from its first write */
+	bool gains_hashes;    /* at some time, once it has format 4 */
 	bool converts;	      /* to format 4, at some time */
 	uint64_t incarnation; /* of the process; 0: none has started */
 	bool is_up;	      /* the process runs */

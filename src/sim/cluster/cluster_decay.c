@@ -49,12 +49,14 @@ static void block_hit(struct run *r, struct cluster_node *n, const struct sample
 	const bool is_misdirected = !is_lost_write && chance(r, 2) && other != earlier;
 	d->source_bytes = is_misdirected ? other->offset_bytes : d->offset_bytes;
 	memcpy(d->wrong, is_misdirected ? other->data : earlier->data, sizeof(d->wrong));
-	if ((!is_lost_write && !is_misdirected) || has_own_crc(d->wrong)) { /* or no checksum could show it */
+	/* A CRC cannot show another version of data that has its own, so there a bit rots too. Under hashes it does half of the time. */
+	const bool only_rots = !is_lost_write && !is_misdirected;
+	if (only_rots || (has_own_crc(d->wrong) && (!n->has_only_hashes || chance(r, 2)))) {
 		const uint8_t bit = (uint8_t)(1u << chance(r, 8));
 		const uint64_t at = chance(r, sizeof(d->wrong));
 		d->wrong[at] ^= bit;
-		/* With one bit, the disk would be exactly as if the write had never been made and the old version had rotted. */
-		if (is_lost_write)
+		/* With one bit, a CRC would be exactly as if the write had never been made and the old version had rotted. */
+		if (is_lost_write && !n->has_only_hashes)
 			d->wrong[(at + sizeof(d->wrong) / 2) % sizeof(d->wrong)] ^= bit;
 	}
 	/* copies_heal() knows a block by its wrong bytes, so no two on a disk may have the same. */

@@ -6,7 +6,7 @@
  * damaged, or its replica is removed. A block without holders may be lost for good, in the volume or in a snapshot. So what is judged in the end is
  * read block by block where need be, and an error is believed for such blocks, and for no others.
  *
- * A holder's copy must not be served if no record shows that it is the latest. The engine must then report it, and store it for accept-damage.
+ * A holder's copy must not be served if only a CRC shows that it is the latest. The engine must then report it, and store it for accept-damage.
  */
 #include "sim/cluster/cluster_private.h"
 
@@ -55,6 +55,12 @@ void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_byt
 void lost_unproven(struct cluster_volume *v, const struct cluster_node *keeper, uint64_t offset_bytes)
 {
 	struct lost_block *b = block_find(v, offset_bytes / POOL_BLOCK_BYTES);
+	bool has_crcs = false;
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
+		has_crcs |= !the_run->cluster.nodes[i].has_only_hashes;
+	if (!has_crcs)
+		cluster_fail(&the_run->cluster, "V20: block %llu is called unproven, although it has a hash",
+			     (unsigned long long)(offset_bytes / POOL_BLOCK_BYTES));
 	if (b && keeper)
 		b->keepers |= 1u << keeper->index;
 	else if (b)

@@ -19,6 +19,7 @@ static int pool_make_fresh(struct cluster_node *n, struct rt_disk *disk)
 	struct pool_format_spec spec = {.id = n->pool_id, .name = "fresh", .version = n->pool_format};
 	int err = pool_format(disk, &spec, true);
 	n->is_fresh = err != 0;
+	n->has_only_hashes = false;
 	return err;
 }
 
@@ -60,6 +61,11 @@ static void process_main(void *arg)
 		fiber_sleep(chance(the_run, 20 * NS_PER_S));
 		if (!the_run->faults_are_over && replicas_name(pool) == 0)
 			(void)!pool_convert(pool); /* it has many reasons to refuse */
+	}
+	if (n->gains_hashes && pool_is_cow(pool)) {
+		fiber_sleep(chance(the_run, 20 * NS_PER_S));
+		if (!the_run->faults_are_over && n->pool == pool)
+			(void)!pool_hashes_enable(pool); /* a replaced pool has no checksums */
 	}
 }
 

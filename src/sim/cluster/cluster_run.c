@@ -54,6 +54,8 @@ static void pool_make(void *arg)
 		err = pool_open(disk, NULL, &pool);
 	if (!err && the_run->has_checksums)
 		err = pool_checksums_enable(pool);
+	if (!err && n->has_only_hashes)
+		err = pool_hashes_enable(pool);
 	volumes_for_each (v, the_run)
 		err = err ? err : replica_make(v, n, pool);
 	if (!err && the_run->climate == SMALL_POOLS && (the_run->fills || chance(the_run, 2)))
@@ -95,8 +97,12 @@ static void run_live(struct run *r, uint64_t seed)
 {
 	plan_draw(r);
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
-		r->cluster.nodes[i].pool_format = run_pool_format(seed, i);
-		r->cluster.nodes[i].converts = run_converts_pools(seed);
+		struct cluster_node *n = &r->cluster.nodes[i];
+		const enum run_hashes hashes = r->has_checksums ? run_pool_hashes(seed) : HASHES_NEVER;
+		n->pool_format = run_pool_format(seed, i);
+		n->converts = run_converts_pools(seed);
+		n->has_only_hashes = hashes == HASHES_AT_ONCE && n->pool_format == POOL_FORMAT_COW;
+		n->gains_hashes = hashes != HASHES_NEVER && !n->has_only_hashes;
 	}
 	volumes_for_each (v, r)
 		history_begin(v);

@@ -6,11 +6,12 @@
  * is overwritten or dropped fails the seed. So do wrong bytes, unless the product reported the block as unverified while none was connected, or
  * while it was being written (V19). So does the version before, unless none was spared and a crash followed the commit within 200 ms (V19).
  *
- * A good copy must not be served if no record shows that it is the latest. The product must then have reported it, and a replica must keep it for accept-damage.
+ * A good copy must not be served if only a CRC shows that it is the latest. The product must then have reported it, and a replica must keep it for accept-damage.
  */
 #include "data/store/placeholder.h"
 #include "data/export/engine_encryption.h"
 #include "sim/nodes/nodes_private.h"
+#include "sim/pool/pool_run.h"
 
 #define REPORT_NS (10 * NS_PER_S)
 #define PROMPT_NS (5 * NS_PER_S)    /* from the end of a verification to the order to remove a replica */
@@ -207,10 +208,19 @@ static void removal_note(const struct log_event *event)
 	}
 }
 
-/* V20: only the layers that are kept for an offline replica prove its version, and a full pool has to give them up. */
+/* Pools that are made in format 4 store hashes, which prove a version. Those that are converted keep CRCs for a day. */
+static bool some_pool_has_crcs(void)
+{
+	for (uint32_t i = 0; i < w.machine_count; i++)
+		if (run_pool_format(w.options.seed, i) != POOL_FORMAT_COW)
+			return true;
+	return false;
+}
+
+/* V20: under a CRC only the layers that are kept for an offline replica prove its version, and a full pool has to give them up. */
 static void layers_gone_note(const struct log_event *event)
 {
-	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
+	for (struct hit *h = damage.hits; some_pool_has_crcs() && h < damage.hits + damage.count; h++) {
 		const struct machine *primary = primary_of(h->v);
 		struct mirror_status s;
 		if (!uuid_equal(event_field(event, "volume")->uuid, &h->v->id) || !primary ||
@@ -289,6 +299,8 @@ static void report_note(const struct log_event *event)
 
 static void unproven_note(const struct log_event *event)
 {
+	if (!some_pool_has_crcs())
+		nodes_fail("damage: a block is called unproven, although it has a hash");
 	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
 		h->is_unproven |= uuid_equal(event_field(event, "volume")->uuid, &h->v->id) &&
 				  event_field(event, "offset")->u64 == h->cell * CELL_STRIDE;

@@ -2,6 +2,7 @@
 #include "sim/pool/pool_damage.h"
 
 #include "base/crc32c.h"
+#include "data/store/block_checksum.h"
 #include "data/store/cow/cow_leaf.h"
 #include "data/store/journal_format.h"
 #include "data/store/store.h"
@@ -26,6 +27,7 @@ struct survey {
 	struct place places[PLACES_MAX];
 	size_t count;
 	uint64_t data_page, data_pages_seen; /* one of them, drawn */
+	uint32_t data_sum;		     /* its checksum in format 4 */
 };
 
 static void page_peek_at(const struct sim_disk *disk, uint64_t page, uint8_t *image)
@@ -86,8 +88,10 @@ static void survey_map_leaf(struct survey *s, const uint8_t *image)
 	for (uint32_t i = 0; i < PAGE_FANOUT; i++) {
 		uint16_t data = entries[i].defined & (uint16_t)~entries[i].zero;
 		for (unsigned block = 0; data && block < PAGES_PER_CLUSTER; block++) {
-			if (data >> block & 1 && prng_one_in(s->rng, ++s->data_pages_seen))
+			if (data >> block & 1 && prng_one_in(s->rng, ++s->data_pages_seen)) {
 				s->data_page = (uint64_t)entries[i].cluster * PAGES_PER_CLUSTER + block;
+				s->data_sum = 0;
+			}
 		}
 	}
 }
@@ -96,8 +100,10 @@ static void survey_blocks_leaf(struct survey *s, const uint8_t *image)
 {
 	for (struct leaf_cursor c = {0}; leaf_next((const void *)(image + PAGE_HEADER_BYTES), &c);)
 		FOR_EACH_BLOCK (b, entry_data(&c.entry))
-			if (prng_one_in(s->rng, ++s->data_pages_seen))
+			if (prng_one_in(s->rng, ++s->data_pages_seen)) {
 				s->data_page = c.entry.address[b];
+				s->data_sum = c.entry.sum[b];
+			}
 }
 
 static enum damage_target target_of(enum page_kind kind)
@@ -397,8 +403,8 @@ bool damage_data_silently(struct damage *d, struct sim_disk *disk, struct prng *
 	else if (d->kind == DAMAGE_BIT)
 		image_damage(s, d);
 	/* Else its first write was lost, and left zeroes. */
-	/* No checksum shows another block with the same CRC (docs/integrity.md), so that becomes a lost write. */
-	if (crc32c(0, d->before, PAGE_BYTES) == crc32c(0, d->after, PAGE_BYTES)) {
+	/* Only a hash shows another block with the same CRC (docs/integrity.md). Without one, that becomes a lost write. */
+	if (s->data_sum != checksum_hash(d->before) && checksum_crc(d->before) == checksum_crc(d->after)) {
 		d->kind = DAMAGE_STALE;
 		memset(d->after, 0, PAGE_BYTES);
 	}

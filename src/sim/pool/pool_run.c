@@ -759,6 +759,11 @@ static void life_main(void *arg)
 		/* Every other seed gets them only in its second life, when the pool has data. */
 		if (run_has_checksums && l->run->report->lives > l->run->spec->seed % 2) {
 			int err = pool_checksums_enable(pool);
+			const enum run_hashes hashes = run_pool_hashes(l->run->spec->seed);
+			if (!err && pool_is_cow(pool) &&
+			    (hashes == HASHES_AT_ONCE ||
+			     (hashes == HASHES_LATER && l->run->report->lives > 2)))
+				err = pool_hashes_enable(pool);
 			life_says(l, "pool_checksums_enable", err == OXE_NOSPC ? 0 : err);
 		}
 		bool failed = life_work(l, pool);
@@ -1062,6 +1067,11 @@ bool run_converts_pools(uint64_t seed)
 	const uint32_t first = run_pool_format(seed, 0);
 	return run_converts ||
 	       (seed % 2 && (first != run_pool_format(seed, 1) || first != run_pool_format(seed, 2)));
+}
+
+enum run_hashes run_pool_hashes(uint64_t seed)
+{
+	return (enum run_hashes)u64_min(hash_u64(seed * 3) % 5, HASHES_AT_ONCE);
 }
 
 bool run_fills;

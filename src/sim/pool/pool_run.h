@@ -45,6 +45,9 @@ extern bool run_is_mixed;
 uint32_t run_pool_format(uint64_t seed, uint32_t machine);
 /* Are that cluster's pools converted while they serve? */
 bool run_converts_pools(uint64_t seed);
+/* When a pool of format 4 with checksums goes over to hashes. Most seeds do so at once, as new clusters do. */
+enum run_hashes { HASHES_NEVER, HASHES_LATER, HASHES_AT_ONCE };
+enum run_hashes run_pool_hashes(uint64_t seed);
 /* All pools of a cluster fill up together. Without that option, they do in a quarter of the seeds from 10,000,000 on. */
 extern bool run_fills;
 bool run_fills_pools(uint64_t seed);

@@ -128,14 +128,7 @@ static struct torn_block *torn_block_read(struct mirror *m, struct wanted_block 
 {
 	if (!at_most_one(set))
 		rescue_raw_read(m, w, set);
-	if (at_most_one(set & w->raw_read))
-		return NULL;
-	struct torn_block *t = mem_zalloc(sizeof(*t));
-	for_each_replica (r, m, set & w->raw_read) {
-		memcpy(t->found[t->count], w->raw[replica_index(r)], POOL_BLOCK_BYTES);
-		t->stored[t->count++] = w->stored[replica_index(r)];
-	}
-	return t;
+	return at_most_one(set & w->raw_read) ? NULL : torn_block_gather(m, w, set);
 }
 
 bool unverified_prove(struct mirror *m, struct wanted_block *w)

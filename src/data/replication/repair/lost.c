@@ -7,6 +7,7 @@
  */
 #include "base/crc32c.h"
 #include "data/replication/repair/private.h"
+#include "data/replication/repair/torn_block.h"
 #include "data/store/placeholder.h"
 
 #define CANDIDATES_MAX 1024u /* 4 MiB; then the oldest goes */
@@ -56,9 +57,20 @@ struct wanted_block *wanted_new(uint32_t damaged, const struct uuid *layer_id, u
 
 uint32_t wanted_sum(struct mirror *m, struct wanted_block *w)
 {
-	if (!w->sum &&
-	    !stored_checksums_ask(m, w->damaged, w->layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &w->sum))
-		w->sum = 0;
+	uint32_t agreed = 0;
+	bool is_disputed = false;
+	if (w->has_sums || (w->damaged & ~replicas_open(m)))
+		return w->sum;
+	for_each_replica (r, m, w->damaged) {
+		uint32_t sum;
+		if (!stored_checksums_ask(m, r->bit, w->layer_id, w->offset_bytes, POOL_BLOCK_BYTES, &sum))
+			return 0;
+		w->stored[replica_index(r)] = sum;
+		is_disputed |= agreed && sum && sum != agreed;
+		agreed = agreed ?: sum;
+	}
+	w->has_sums = true;
+	w->sum = is_disputed ? 0 : agreed;
 	return w->sum;
 }
 
@@ -73,6 +85,16 @@ void rescue_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set)
 		w->raw_read |= err ? 0 : r->bit;
 		w->raw_failed |= err && err != OXE_UNSUPPORTED ? r->bit : 0;
 	}
+}
+
+struct torn_block *torn_block_gather(struct mirror *m, const struct wanted_block *w, uint32_t set)
+{
+	struct torn_block *t = mem_zalloc(sizeof(*t));
+	for_each_replica (r, m, set & w->raw_read) {
+		memcpy(t->found[t->count], w->raw[replica_index(r)], POOL_BLOCK_BYTES);
+		t->stored[t->count++] = w->stored[replica_index(r)];
+	}
+	return t;
 }
 
 /* ---- candidates ---- */

@@ -785,17 +785,29 @@ static bool copy_has_version(struct world *w, uint32_t index, int value)
 	return memcmp(data, version_of(value), BLOCK) == 0;
 }
 
+static uint64_t version_find(struct sim_disk *disk, int value)
+{
+	uint8_t found[BLOCK] = {0};
+	uint64_t at = 0;
+	while (memcmp(found, version_of(value), BLOCK) != 0)
+		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
+	return at;
+}
+
+static struct sim_disk *disk_of(struct world *w, uint32_t index)
+{
+	char path[20];
+	disk_path(index, path);
+	return sim_disk_find(w->node, path);
+}
+
 /* Replaces so many bytes at the start of that version. */
 static void version_rots(struct world *w, uint32_t index, int value, size_t len_bytes)
 {
-	char path[20];
-	uint8_t found[BLOCK] = {0};
-	uint64_t at = 0;
-	disk_path(index, path);
-	struct sim_disk *disk = sim_disk_find(w->node, path);
-	while (memcmp(found, version_of(value), BLOCK) != 0)
-		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
-	sim_disk_poke(disk, memset(found, 1 + (int)index, len_bytes), BLOCK, at);
+	uint8_t block[BLOCK];
+	const uint64_t at = version_find(disk_of(w, index), value);
+	memcpy(block, version_of(value), BLOCK);
+	sim_disk_poke(disk_of(w, index), memset(block, 1 + (int)index, len_bytes), BLOCK, at);
 }
 
 static void second_misses_a_version(struct world *w)
@@ -931,6 +943,115 @@ MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_writt
 	comes_back(w, 1);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
+
+/* ---- pools that store hashes ---- */
+
+#define HASHES_TEST(copies, name)                                                                            \
+	static void name##_body(struct world *w);                                                            \
+	FORMAT_TEST(POOL_FORMAT_COW, name)                                                                   \
+	{                                                                                                    \
+		world_run(copies, name##_body);                                                              \
+	}                                                                                                    \
+	static void name##_body(struct world *w)
+
+/* In the places of the mask. */
+static void hashes_enable(struct world *w, uint32_t places)
+{
+	checksums_enable(w, 0);
+	for (uint32_t i = 0; i < PLACES; i++)
+		if (places >> i & 1)
+			CHECK_OK(pool_hashes_enable(w->places[i].pool));
+}
+
+/* Where the disk has that version, it gets the one before. */
+static void version_is_lost(struct world *w, uint32_t index, int value)
+{
+	const uint64_t at = version_find(disk_of(w, index), value);
+	sim_disk_poke(disk_of(w, index), version_of(value - 1), BLOCK, at);
+}
+
+static bool reads_version(struct world *w, int value)
+{
+	uint8_t data[BLOCK];
+	return mirror_read(w->m, data, 0, BLOCK) == 0 && memcmp(data, version_of(value), BLOCK) == 0;
+}
+
+HASHES_TEST(2, a_lost_write_of_a_block_with_its_own_crc_is_noticed_and_repaired)
+{
+	hashes_enable(w, ~0u);
+	writes_version(w, 1);
+	writes_version(w, 2);
+	version_is_lost(w, 0, 2);
+	CHECK(reads_version(w, 2));
+	CHECK(copy_has_version(w, 0, 2));
+}
+
+HASHES_TEST(2, a_stale_replica_does_not_repair_a_lost_write_that_has_also_rotted)
+{
+	hashes_enable(w, ~0u);
+	second_misses_a_version(w);
+	const uint64_t at = version_find(disk_of(w, 0), 2);
+	version_is_lost(w, 0, 2);
+	bit_flips(disk_of(w, 0), at);
+	comes_back(w, 1);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+HASHES_TEST(2, a_hash_proves_a_version_that_was_written_just_before_its_replica_left)
+{
+	hashes_enable(w, ~0u);
+	second_leaves_without_a_proof(w);
+	comes_back(w, 1);
+	CHECK(reads_version(w, 1));
+	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
+}
+
+HASHES_TEST(2, a_placeholder_in_a_pool_with_crcs_is_repaired_by_the_hash_that_it_was_given)
+{
+	hashes_enable(w, 1);
+	second_leaves_without_a_proof(w);
+	third_replaces_the_first(w);
+	comes_back(w, 1);
+	CHECK(reads_version(w, 1));
+	CHECK(copy_has_version(w, 2, 1));
+}
+
+static void both_rot_in_other_sectors(struct world *w)
+{
+	writes_version(w, 1);
+	fiber_sleep(60 * NS_PER_S);
+	for (uint32_t i = 0; i < 2; i++) {
+		static const uint8_t garbage[512] = {1};
+		sim_disk_poke(disk_of(w, i), garbage, sizeof(garbage),
+			      version_find(disk_of(w, i), 1) + 512 * i);
+	}
+}
+
+HASHES_TEST(2, two_in_sync_replicas_with_different_damage_in_one_block_repair_it)
+{
+	hashes_enable(w, ~0u);
+	both_rot_in_other_sectors(w);
+	CHECK(reads_version(w, 1));
+	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
+}
+
+HASHES_TEST(2, one_hash_is_enough_to_put_a_block_together)
+{
+	hashes_enable(w, 2);
+	both_rot_in_other_sectors(w);
+	CHECK(reads_version(w, 1));
+	scrubs(w);
+	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
+}
+
+MIRROR_TEST(2, a_crc_alone_proves_no_mixture_of_two_damaged_blocks)
+{
+	checksums_enable(w, 0);
+	both_rot_in_other_sectors(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+/* ---- more of replicas that are not in sync ---- */
 
 MIRROR_TEST(2, a_stale_replica_repairs_a_block_that_was_not_written_since_it_left)
 {

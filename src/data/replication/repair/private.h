@@ -19,7 +19,7 @@ static inline struct repair_private *repair_of(const struct mirror *m)
 
 /* The caller frees it. */
 struct wanted_block *wanted_new(uint32_t damaged, const struct uuid *layer_id, uint64_t offset_bytes);
-/* Sets and returns w->sum. */
+/* Fills in w->stored if all of w->damaged answer, and returns w->sum. */
 uint32_t wanted_sum(struct mirror *m, struct wanted_block *w);
 /* Into w->candidate, if it matches: that data; or what the raw bytes carry if they are a placeholder, which
  * changes them. */

@@ -1,6 +1,6 @@
 /* repair.c: votes, and repairs in place. See repair.h. */
-#include "base/crc32c.h"
 #include "data/replication/repair/private.h"
+#include "data/store/block_checksum.h"
 
 void repair_init(struct mirror *m)
 {
@@ -189,7 +189,7 @@ bool stored_checksums_ask(struct mirror *m, uint32_t set, const struct uuid *lay
 		return false;
 	struct mirror_replica *held[VIEW_REPLICAS_MAX];
 	uint32_t held_count = 0, *theirs = mem_alloc(count * sizeof(*theirs));
-	bool ok = true, *is_disputed = mem_zalloc(count * sizeof(*is_disputed));
+	bool ok = true;
 	memset(sums, 0, count * sizeof(*sums));
 	for_each_replica (r, m, set)
 		held[held_count++] = replica_hold(r);
@@ -198,13 +198,10 @@ bool stored_checksums_ask(struct mirror *m, uint32_t set, const struct uuid *lay
 										 len_bytes, theirs))
 				   : OXE_BUSY;
 		ok = replica_is_in_sync(held[i]) && (!err || err == OXE_UNSUPPORTED || is_unreadable(err));
-		for (uint64_t b = 0; ok && !err && b < count; b++) {
-			is_disputed[b] |= sums[b] && theirs[b] && sums[b] != theirs[b];
-			sums[b] = is_disputed[b] ? 0 : sums[b] ?: theirs[b];
-		}
+		for (uint64_t b = 0; ok && !err && b < count; b++)
+			sums[b] = sums[b] ?: theirs[b];
 		replica_release(held[i]);
 	}
-	free(is_disputed);
 	free(theirs);
 	return ok;
 }
@@ -221,23 +218,36 @@ static bool all_mean_the_same(const struct mirror *m, const struct uuid *layer_i
 			: !range_has_unsettled_region(m, offset_bytes, len_bytes);
 }
 
+/* Has one of `set` stored a checksum for each block of `data`, and none the checksum of something else? */
+static bool checksums_confirm(struct mirror *m, uint32_t set, const struct uuid *layer_id,
+			      const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	const uint64_t count = len_bytes / POOL_BLOCK_BYTES;
+	uint32_t *sums = mem_alloc(count * sizeof(*sums));
+	bool *is_confirmed = mem_zalloc(count * sizeof(*is_confirmed));
+	bool ok = !(set & ~replicas_open(m));
+	for_each_replica (r, m, set) {
+		ok = ok && stored_checksums_ask(m, r->bit, layer_id, offset_bytes, len_bytes, sums);
+		for (uint64_t b = 0; ok && b < count; b++) {
+			ok = !sums[b] || checksum_matches(sums[b], data + b * POOL_BLOCK_BYTES);
+			is_confirmed[b] |= sums[b] != 0;
+		}
+	}
+	ok = ok && !memchr(is_confirmed, false, count);
+	free(is_confirmed);
+	free(sums);
+	return ok;
+}
+
 uint32_t repair_verified(struct mirror *m, uint32_t set, const struct uuid *layer_id, const void *data,
 			 uint64_t offset_bytes, uint64_t len_bytes)
 {
 	uint32_t repaired = repair_offer(m, set, layer_id, data, offset_bytes, len_bytes);
 	const uint32_t left = set & m->set->in_sync & ~repaired;
-	const uint64_t count = len_bytes / POOL_BLOCK_BYTES;
-	if (!left || !count)
+	if (!left || !len_bytes ||
+	    !checksums_confirm(m, m->set->in_sync & ~set, layer_id, data, offset_bytes, len_bytes))
 		return repaired;
-	uint32_t *sums = mem_alloc(count * sizeof(*sums));
-	bool is_verified =
-		stored_checksums_ask(m, m->set->in_sync & ~set, layer_id, offset_bytes, len_bytes, sums);
-	for (uint64_t b = 0; is_verified && b < count; b++) /* a pool stores a CRC of 0 as 1 */
-		is_verified =
-			sums[b] ==
-			(crc32c(0, (const uint8_t *)data + b * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES) ?: 1);
-	free(sums);
-	for_each_replica (r, m, is_verified ? left : 0)
+	for_each_replica (r, m, left)
 		if (all_mean_the_same(m, layer_id, offset_bytes, len_bytes) &&
 		    session_call(r, call_replace(layer_id, data, offset_bytes, len_bytes)) == 0)
 			repaired |= r->bit;

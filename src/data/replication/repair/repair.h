@@ -8,8 +8,8 @@
  *     lost          nobody can supply it. It is an error until it is written, or a replica returns with it
  *     placeholder   what a replica stores for a lost block: fixed bytes, under the checksum that the in-sync
  *                   replicas have stored. So it can still be repaired when those are gone
- *     candidate     a version of a lost block that matches its checksum, but may be old. Placeholders carry
- *                   it, and only a person has it served
+ *     candidate     a version of a lost block that matches its CRC, but may be old. Placeholders carry it, and
+ *                   only a person has it served. There are none where the checksum is a hash
  *
  * If a block's checksum is lost or the block is unverified, a read or a scrub *replaces* it with data that
  * matches the checksums of the other in-sync replicas. Older snapshots and clones may share the block. So
@@ -21,7 +21,7 @@
  * Every other connected replica offers the block: from its head, from the writes that it took during a
  * rebuild, and from its layers. A replica that is marked failed keeps its data, so it takes part too.
  * rescue.c lists what proves that such a version is the latest. If that version is damaged too, a mixture of
- * the two disks' bytes takes its place (torn_block.h). Once a request has waited for 5 s, a resync asks no
+ * the two disks' bytes takes its place (torn_block.h); so does one of the in-sync replicas' own, under a hash. Once a request has waited for 5 s, a resync asks no
  * slow offline replica, unless the block is unverified. A scrub, a rebuild or a read of the block still does,
  * and waits for it.
  *
@@ -31,7 +31,7 @@
  * candidate. An unreadable block of an internal layer gets one too, but is not lost if it was overwritten
  * before the next snapshot. If its region waits for a resync, the resync decides.
  *
- * The target gets only a mark without a checksum if the sources have no checksum or disagree, if its own pool
+ * The target gets only a mark without a checksum if the sources have no checksum, if its own pool
  * has none yet or is too full for a resync, or if either side runs 0.2.0 or older. Once the damaged replica
  * is gone, only a shared layer can then prove another replica's version.
  *
@@ -124,8 +124,8 @@ OX_CHECKED int repair_block_offer(struct mirror *m, const void *data, uint64_t o
 
 /* ---- lost blocks ---- */
 
-/* For each block, the checksum that the in-sync replicas of `set` have stored; 0 if none has one, or they
- * disagree. False: one did not answer, or is no longer in sync. Inside or outside the gate. */
+/* For each block, the first checksum that an in-sync replica of `set` has stored; 0 if none has one. Those of the
+ * others may be of another kind (block_checksum.h). False: one did not answer, or is no longer in sync. Inside or outside the gate. */
 bool stored_checksums_ask(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes,
 			  uint64_t len_bytes, uint32_t *sums);
 /* Gives the replica placeholders, or else plain marks. `is_fill` is as for call_lose. */
@@ -160,13 +160,16 @@ struct wanted_block {
 	bool may_hurry;		   /* a slow offline replica may be left for later */
 	bool is_damaged_elsewhere; /* on an in-sync replica that lost power, and no write explains that */
 	bool is_accepted;	   /* as unverified */
-	uint32_t sum;		   /* that `damaged` have stored; 0: not known yet */
+	bool has_sums;		   /* `stored` is filled in for `damaged` */
+	uint32_t sum;		   /* then: the one that they all have; 0: there is none */
 	const struct mirror_replica *candidate_from; /* NULL: there is no candidate */
 	uint8_t candidate[POOL_BLOCK_BYTES];
 };
 
 /* Into w->raw. Each disk is asked once, because a bad sector can take it seconds. */
 void rescue_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set);
+/* What those of `set` have returned there, with their checksums. The caller frees it. Does not suspend. */
+struct torn_block *torn_block_gather(struct mirror *m, const struct wanted_block *w, uint32_t set);
 /* Looks for the block on a replica that may lack writes. True: one of w->damaged can read it now. */
 bool rescue_from(struct mirror_replica *r, struct wanted_block *w);
 

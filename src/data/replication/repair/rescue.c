@@ -2,7 +2,8 @@
  * rescue.c: a block that no in-sync replica can read, taken from one that may lack writes (V20).
  *
  * Such a replica may hold any version of the block, and each matches its own checksums. A repair takes only data
- * that matches the stored checksum. But an older version can have the same one, so one of these must hold too:
+ * that matches the stored checksum. Where that is a hash, the match is the proof. But an older version can have the
+ * same CRC, so then one of these must hold too:
  *
  *     the block has not changed since a layer that the replica has right
  *     it has not changed since the replica left, and was not being written then
@@ -15,10 +16,10 @@
  * or lost power. If a crash interrupted that write, the version before it is valid. If none did, the bytes that
  * would be accepted instead are damaged for certain.
  */
-#include "base/crc32c.h"
 #include "data/replication/format3_ops.h"
 #include "data/replication/repair/private.h"
 #include "data/replication/repair/torn_block.h"
+#include "data/store/block_checksum.h"
 #include "data/store/placeholder.h"
 
 #define SLOW_CALL_NS (100 * NS_PER_MS)
@@ -98,20 +99,35 @@ static uint32_t comparable_set(const struct mirror *m, const struct wanted_block
 	return w->written && !at_most_one(m->set->in_sync) ? w->damaged : w->damaged & ~w->may_be_newer;
 }
 
-static bool is_proven(const struct mirror_replica *r, const struct wanted_block *w, const struct place *place,
-		      const uint8_t *data)
+/* The damaged replicas that have stored the hash of `data`. In format 3 that is a placeholder's, and counts only
+ * while no write may have replaced the placeholder. */
+static uint32_t hash_proves(struct mirror *m, struct wanted_block *w, const uint8_t *data)
+{
+	const uint32_t hash = checksum_hash(data);
+	uint32_t set = 0;
+	(void)wanted_sum(m, w);
+	for_each_replica (r, m, w->has_sums ? w->damaged & ~w->unverified & ~w->may_be_newer : 0)
+		set |= w->stored[replica_index(r)] == hash ? r->bit : 0;
+	return set;
+}
+
+/* The damaged replicas for which `data` is the right version, if it matches their checksum. */
+static uint32_t proven_set(const struct mirror_replica *r, struct wanted_block *w, const struct place *place,
+			   const uint8_t *data)
 {
 	/* What a rebuilding replica was not given reads as zeroes. */
 	const bool may_be_absent = r->session->state.is_joining && bytes_are_zero(data, POOL_BLOCK_BYTES) &&
 				   !uuid_is_nil(&place->id);
+	uint32_t set = 0;
 	for_each_replica (damaged, r->m, w->damaged) {
+		/* That rests on this disk's own checksum, so it says nothing about the others. */
 		if ((w->raw_read & comparable_set(r->m, w) & damaged->bit) &&
 		    differs_by_a_burst(w->raw[replica_index(damaged)], data))
-			return true;
-		if (!may_be_absent && layers_prove(w, damaged, place))
-			return true;
+			set |= damaged->bit;
+		if (set == w->damaged || (!may_be_absent && layers_prove(w, damaged, place)))
+			return w->damaged;
 	}
-	return false;
+	return set | hash_proves(r->m, w, data);
 }
 
 /* The replica cannot read the block either. True: its bytes and those of a damaged disk make up `data`, which
@@ -125,17 +141,42 @@ static bool parts_combine(struct mirror_replica *r, struct wanted_block *w, cons
 		candidate_unpack(r, w, layer_id, data);
 		return false;
 	}
-	if (!w->raw_read || !wanted_sum(r->m, w))
+	if (!w->raw_read)
+		return false;
+	const uint32_t first = (uint32_t)__builtin_ctz(w->raw_read), agreed = wanted_sum(r->m, w);
+	if (!w->has_sums)
 		return false;
 	struct torn_block *t = mem_zalloc(sizeof(*t));
 	t->count = 2;
-	t->stored[0] = w->sum;
-	memcpy(t->found[0], w->raw[__builtin_ctz(w->raw_read)], POOL_BLOCK_BYTES);
+	t->stored[0] = agreed ?: w->stored[first];
+	memcpy(t->found[0], w->raw[first], POOL_BLOCK_BYTES);
 	memcpy(t->found[1], data, POOL_BLOCK_BYTES);
 	const bool matches = torn_block_merge(t) == TORN_VERIFIED;
 	memcpy(data, t->merged, POOL_BLOCK_BYTES);
 	free(t);
 	return matches;
+}
+
+/* Disks that are damaged in different places still have the block between them. Only a hash proves the result: a
+ * CRC also fits a mixture of versions, if each sector has its own. */
+static bool damaged_combine(struct mirror *m, struct wanted_block *w)
+{
+	if (at_most_one(w->damaged))
+		return false;
+	rescue_raw_read(m, w, w->damaged);
+	if (at_most_one(w->raw_read))
+		return false;
+	(void)wanted_sum(m, w);
+	struct torn_block *t = torn_block_gather(m, w, w->damaged);
+	const uint32_t proven = torn_block_merge(t) == TORN_VERIFIED ? hash_proves(m, w, t->merged) : 0;
+	const bool is_repaired =
+		repair_offer(m, proven, w->layer_id, t->merged, w->offset_bytes, POOL_BLOCK_BYTES);
+	if (is_repaired)
+		LOG_INFO("block.rescued",
+			 "repaired a block that no in-sync replica could read, from their undamaged parts",
+			 F_VOLUME(m), F_POOL(replica_first(m, proven)), F_U64("offset", w->offset_bytes));
+	free(t);
+	return is_repaired;
 }
 
 /* Progress: an offline replica may be slow, nothing removes it for that, and it is asked layer by layer. */
@@ -168,9 +209,10 @@ bool rescue_from(struct mirror_replica *r, struct wanted_block *w)
 			err == OXE_IO && !id && replica_is_in_sync(r) && !w->found[replica_index(r)];
 		if (err && !(err == OXE_IO && parts_combine(r, w, id, data)))
 			continue;
-		if (is_proven(r, w, p, data))
-			is_rescued = repair_offer(m, w->damaged, w->layer_id, data, w->offset_bytes,
-						  POOL_BLOCK_BYTES);
+		const uint32_t proven = proven_set(r, w, p, data);
+		if (proven)
+			is_rescued =
+				repair_offer(m, proven, w->layer_id, data, w->offset_bytes, POOL_BLOCK_BYTES);
 		else
 			candidate_offer(r, w, data);
 	}
@@ -195,7 +237,7 @@ bool rescue_block(struct mirror *m, uint32_t damaged, const struct uuid *layer_i
 				 "repaired a block that no in-sync replica could read, from another replica",
 				 F_VOLUME(m), F_POOL(r), F_U64("offset", offset_bytes));
 	}
-	is_rescued = is_rescued || m->format3->unverified_accept(m, w);
+	is_rescued = is_rescued || damaged_combine(m, w) || m->format3->unverified_accept(m, w);
 	if (!is_rescued)
 		candidate_keep(m, w);
 	repair_of(m)->pub.unverified_accepted += w->is_accepted;
@@ -225,7 +267,7 @@ int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes
 	const bool is_readable = m->format3->unverified_prove(m, w);
 	/* A repair would take equal bytes as confirming an unverified block. But a lost write leaves them too. */
 	uint32_t set = w->damaged & ~w->may_be_newer;
-	const uint32_t crc = crc32c(0, data, POOL_BLOCK_BYTES);
+	const uint32_t crc = checksum_crc(data);
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
 		set &= ~((uint32_t)(w->found[i] == crc) << i);
 	repair_of(m)->pub.unverified_accepted += w->is_accepted;

@@ -7,7 +7,7 @@
 #include "data/replication/repair/torn_block.h"
 
 #include "base/bytes.h"
-#include "base/crc32c.h"
+#include "data/store/block_checksum.h"
 
 #define SECTOR_BYTES 512u
 #define SECTORS	     (POOL_BLOCK_BYTES / SECTOR_BYTES)
@@ -16,9 +16,9 @@
 
 static bool is_verified(const struct torn_block *t)
 {
-	const uint32_t sum = crc32c(0, t->merged, POOL_BLOCK_BYTES) ?: 1; /* as a pool stores it */
+	const uint32_t crc = checksum_crc(t->merged), hash = checksum_hash(t->merged);
 	for (uint32_t i = 0; i < t->count; i++)
-		if (t->stored[i] == sum)
+		if (t->stored[i] == crc || t->stored[i] == hash)
 			return true;
 	return false;
 }

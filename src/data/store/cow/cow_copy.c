@@ -1,7 +1,7 @@
 /*
  * cow_copy.c: copying blocks to new places, and flattening with that.
  *
- * A copy keeps its source's checksum, so damage stays damage that can be repaired. The read ticket keeps the source's
+ * A damaged block keeps its checksum in a copy, so damage stays damage that can be repaired. The read ticket keeps the source's
  * address from being used again, so an unchanged address means unchanged data.
  */
 #include "data/store/cow/cow_impl.h"
@@ -28,9 +28,12 @@ uint16_t block_copy_read(struct block_copy *c, uint16_t mask)
 	const struct cow_entry *e = &c->source.found;
 	mask = entry_io(c->pool, RT_IO_READ, e, mask, c->data) == 0 ? mask & entry_data(e) : 0;
 	FOR_EACH_BLOCK (b, mask) {
-		uint32_t sum;
-		checksums_compute(c->data + (size_t)b * POOL_BLOCK_BYTES, 1, &sum);
-		mask ^= (uint16_t)((sum != e->sum[b]) << b);
+		const uint8_t *block = c->data + (size_t)b * POOL_BLOCK_BYTES;
+		const uint32_t sum = cow_checksum(c->pool, block);
+		if (sum == e->sum[b] || checksum_matches(e->sum[b], block))
+			c->place.entry.sum[b] = sum;
+		else
+			mask &= (uint16_t) ~(1u << b);
 	}
 	return mask;
 }

@@ -173,6 +173,7 @@ int cow_load(struct pool *pool, struct root holes)
 {
 	struct holes *h = pool->cow->holes;
 	h->tree.root = holes;
+	pool->cow->stores_hashes = pool->features & SUPER_HAS_HASHES;
 	for (uint64_t first = 0; holes.height && first < pool_leaves(pool); first += PAGE_FANOUT) {
 		struct page *p = NULL;
 		int err = page_get(&h->tree, 1, first / PAGE_FANOUT, false, &p);

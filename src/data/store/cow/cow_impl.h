@@ -9,6 +9,7 @@
 #ifndef OXBOW_DATA_STORE_COW_COW_IMPL_H
 #define OXBOW_DATA_STORE_COW_COW_IMPL_H
 
+#include "data/store/block_checksum.h"
 #include "data/store/cow/cow.h"
 #include "data/store/cow/cow_leaf.h"
 #include "data/store/journal.h"
@@ -42,7 +43,9 @@ struct cow {
 	int conversion_err;
 	bool is_deciding, is_switching; /* pool_convert is under way; it has paused the pool */
 	bool is_cancelled, is_paused;
-	uint32_t ungated; /* changes under way that cow_pause waits for */
+	bool stores_hashes;  /* a durable superblock has SUPER_HAS_HASHES */
+	bool expects_hashes; /* the block that was verified last had one */
+	uint32_t ungated;    /* changes under way that cow_pause waits for */
 	struct waitq fetch_ended, pause_changed;
 	uint64_t errors, error_addresses[COW_ERRORS_REMEMBERED], error_logged_ns;
 };
@@ -50,6 +53,12 @@ struct cow {
 static inline bool cow_is_converting(const struct pool *pool)
 {
 	return pool->format == &cow_ops && pool->table.run_count;
+}
+
+/* Of the kind that new data gets. */
+static inline uint32_t cow_checksum(const struct pool *pool, const uint8_t *block)
+{
+	return pool->cow->stores_hashes ? checksum_hash(block) : checksum_crc(block);
 }
 
 /* Around such a change. The first suspends. */
@@ -359,7 +368,7 @@ struct block_copy {
 };
 /* Takes places for source.mask, and then looks the source up. Needs block_copy_end also if it fails. Suspends. */
 OX_CHECKED int block_copy_begin(struct block_copy *c, unsigned alloc_flags);
-/* Reads blocks of the source, and returns those that match their checksums. Suspends. */
+/* Reads blocks of the source, and returns those that match their checksums. Their copies get the pool's kind of checksum. Suspends. */
 uint16_t block_copy_read(struct block_copy *c, uint16_t mask);
 /* Stores the blocks of *mask in `into`, or if that is NULL in the layer that has them. *mask becomes those that counted. It does not wait for the
  * journal. Suspends. */

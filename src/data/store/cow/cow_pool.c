@@ -63,13 +63,33 @@ bool pool_is_cow(const struct pool *pool)
 	return pool->format == &cow_ops;
 }
 
-static int checksums_enable(struct pool *pool)
+static int feature_store(struct pool *pool, uint64_t feature)
 {
-	if (pool->features & SUPER_VERIFIES)
-		return 0;
-	pool->features |= SUPER_VERIFIES;
+	pool->features |= feature;
 	int err = checkpoint_wait(pool);
 	return err ?: checkpoint_wait(pool); /* either superblock says so */
+}
+
+static int checksums_enable(struct pool *pool)
+{
+	return pool->features & SUPER_VERIFIES ? 0 : feature_store(pool, SUPER_VERIFIES);
+}
+
+int pool_hashes_enable(struct pool *pool)
+{
+	RT_VISIT(pool->rt);
+	if (pool->options.read_only)
+		return OXE_ROFS;
+	fmutex_lock(&pool->control);
+	int err = pool->failed							   ? OXE_FAILED
+		  : pool->format != &cow_ops || !(pool->features & SUPER_VERIFIES) ? OXE_UNSUPPORTED
+										   : 0;
+	if (!err && !pool->cow->stores_hashes) {
+		err = feature_store(pool, SUPER_HAS_HASHES);
+		pool->cow->stores_hashes = !err;
+	}
+	fmutex_unlock(&pool->control);
+	return err;
 }
 
 void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
@@ -78,6 +98,7 @@ void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out
 	if (!(pool->features & SUPER_VERIFIES))
 		return;
 	out->is_enabled = out->survives_kill = out->is_complete = true;
+	out->stores_hashes = pool->cow->stores_hashes;
 	out->errors += pool->cow->errors;
 }
 

@@ -48,22 +48,27 @@ static void damage_note(struct pool *pool, uint64_t address)
 static int verify(struct pool *pool, const struct lookup *q, uint8_t *data)
 {
 	const unsigned first = (unsigned)__builtin_ctz(q->mask);
-	uint32_t sums[COW_BLOCKS];
+	const bool expects_hashes = pool->cow->expects_hashes;
+	uint32_t crcs[COW_BLOCKS];
 	if (!entry_data(&q->found))
 		return 0;
-	checksums_compute(data, mask_count(q->mask), sums + first);
+	if (!expects_hashes)
+		checksums_compute(data, mask_count(q->mask), crcs + first);
 	FOR_EACH_BLOCK (b, entry_data(&q->found)) {
 		uint8_t *block = data + (size_t)(b - first) * POOL_BLOCK_BYTES;
-		if (sums[b] == q->found.sum[b])
+		if (q->found.sum[b] == (expects_hashes ? checksum_hash(block) : crcs[b]))
 			continue;
-		if (checksum_is_placeholder(sums[b]))
+		if (q->found.sum[b] == (expects_hashes ? checksum_crc(block) : checksum_hash(block))) {
+			pool->cow->expects_hashes = !expects_hashes;
+			continue;
+		}
+		if (checksum_is_placeholder(checksum_crc(block)))
 			return OXE_IO;
 		int err = rt_disk_read(pool->disk, block, POOL_BLOCK_BYTES,
 				       q->found.address[b] * POOL_BLOCK_BYTES);
 		if (err)
 			return err;
-		checksums_compute(block, 1, &sums[b]);
-		if (sums[b] != q->found.sum[b]) {
+		if (!checksum_matches(q->found.sum[b], block)) {
 			damage_note(pool, q->found.address[b]);
 			flush_damage_found(pool->flush);
 			return OXE_IO;

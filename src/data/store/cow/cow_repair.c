@@ -3,6 +3,8 @@
 #include "data/store/flush.h"
 #include "data/store/placeholder.h"
 
+#define BITS_AT_ONCE 2048u /* that are tried before others run */
+
 static struct lookup block_lookup(struct vol *vol, uint64_t offset_bytes)
 {
 	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
@@ -13,12 +15,9 @@ uint32_t cow_stored_sum(struct vol *vol, uint64_t offset_bytes)
 {
 	static const uint8_t zeroes[POOL_BLOCK_BYTES];
 	struct lookup q = block_lookup(vol, offset_bytes);
-	uint32_t *sum = &q.found.sum[__builtin_ctz(q.mask)];
 	if (lookup_run(vol->pool, &q) != 0 || q.found.lost)
 		return 0;
-	if (!entry_data(&q.found))
-		checksums_compute(zeroes, 1, sum);
-	return *sum;
+	return entry_data(&q.found) ? q.found.sum[__builtin_ctz(q.mask)] : cow_checksum(vol->pool, zeroes);
 }
 
 int cow_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes)
@@ -37,36 +36,51 @@ static bool is_shared(struct vol *vol, const struct layer *owner)
 	return owner && layer_serves_other_replica(owner, vol_top(vol)->volume);
 }
 
-/* `block` has what the disk holds, with the checksum `found`, or 0 if it is unreadable. It and *sum become what is to be stored. */
-static int replacement_choose(uint8_t *block, uint32_t found, uint32_t *sum, const uint8_t *data,
-			      bool is_verified, bool is_shared)
+/* `block` has what the disk holds, with the CRC `found`, or 0 if it is unreadable. It and *sum become what is to be stored. */
+static int replacement_choose(const struct pool *pool, uint8_t *block, uint32_t found, uint32_t *sum,
+			      const uint8_t *data, bool is_verified, bool is_shared)
 {
-	uint32_t offered;
-	checksums_compute(data, 1, &offered);
+	const uint32_t offered = checksum_crc(data);
 	const bool is_there = found && memcmp(block, data, POOL_BLOCK_BYTES) == 0;
 	const bool is_vouched_for = *sum ? is_verified && is_there : is_verified || is_there;
 	/* A placeholder replaces another, or bytes that would not be accepted. A sector that cannot be read may yet recover. */
 	const bool stays_lost =
 		*sum && checksum_is_placeholder(offered) &&
 		(found == offered || (found && !is_shared && !checksum_is_one_flipped_bit(found ^ *sum)));
-	if (!stays_lost && offered != *sum && (is_shared || !is_vouched_for))
+	if (!stays_lost && !checksum_matches(*sum, data) && (is_shared || !is_vouched_for))
 		return *sum ? OXE_DIFFERS : OXE_UNSUPPORTED;
 	if (!stays_lost)
-		*sum = offered;
+		*sum = cow_checksum(pool, data);
 	memcpy(block, data, POOL_BLOCK_BYTES);
 	return 0;
 }
 
-/* The same for damage that is accepted. */
-static int remains_choose(uint8_t *block, uint32_t found, uint32_t *sum)
+/* C11 for a hash, which does not show where a block differs. Trying every bit takes some milliseconds. */
+static bool hash_is_one_flipped_bit(uint8_t *block, uint32_t sum)
+{
+	bool is_found = false;
+	for (size_t bit = 0; !is_found && bit < 8 * POOL_BLOCK_BYTES; bit++) {
+		if (bit % BITS_AT_ONCE == BITS_AT_ONCE - 1)
+			fiber_yield();
+		block[bit / 8] ^= (uint8_t)(1u << bit % 8);
+		is_found = checksum_hash(block) == sum;
+		block[bit / 8] ^= (uint8_t)(1u << bit % 8);
+	}
+	return is_found;
+}
+
+/* As replacement_choose, for damage that is accepted. */
+static int remains_choose(const struct pool *pool, uint8_t *block, uint32_t found, uint32_t *sum)
 {
 	if (!found || (checksum_is_placeholder(found) && (!*sum || !placeholder_has_candidate(block))))
 		return OXE_IO;
 	if (checksum_is_placeholder(found))
 		placeholder_unpack(block, *sum);
-	else if (*sum && !checksum_is_one_flipped_bit(found ^ *sum))
+	else if (*sum && !bytes_are_zero(block, POOL_BLOCK_BYTES) &&
+		 !checksum_is_one_flipped_bit(found ^ *sum) &&
+		 !(pool->cow->stores_hashes && hash_is_one_flipped_bit(block, *sum)))
 		memset(block, 0, POOL_BLOCK_BYTES);
-	checksums_compute(block, 1, sum);
+	*sum = cow_checksum(pool, block);
 	return 0;
 }
 
@@ -83,14 +97,14 @@ static int repair(struct vol *vol, struct block_copy *c, const uint8_t *data, bo
 	if (!entry_data(&c->source.found))
 		return !data || bytes_are_zero(data, POOL_BLOCK_BYTES) ? 0 : OXE_DIFFERS;
 	if (entry_io(c->pool, RT_IO_READ, &c->source.found, mask, c->data) == 0)
-		checksums_compute(block, 1, &found);
-	if (found && found == *sum)
+		found = checksum_crc(block);
+	if (found && checksum_matches(*sum, block))
 		return !data || memcmp(block, data, POOL_BLOCK_BYTES) == 0 ? 0 : OXE_DIFFERS;
 	if (!data && shared && !vol->volume)
 		return OXE_IO;
 
-	int err = data ? replacement_choose(block, found, sum, data, is_verified, shared)
-		       : remains_choose(block, found, sum);
+	int err = data ? replacement_choose(c->pool, block, found, sum, data, is_verified, shared)
+		       : remains_choose(c->pool, block, found, sum);
 	err = err ?: block_copy_commit(c, !data && shared ? vol->volume->head : NULL, &mask);
 	for (unsigned i = 0; !err && i < COW_ERRORS_REMEMBERED; i++)
 		if (c->pool->cow->error_addresses[i] == c->source.found.address[b])

@@ -113,8 +113,12 @@ static int piece_commit(struct write *w, uint32_t i, const uint8_t *data)
 	struct placement *p = &w->places[i];
 	struct record_blocks_set r;
 	int err;
-	checksums_compute(data, mask_count(p->mask), p->entry.sum + __builtin_ctz(p->mask));
+	const bool stores_hashes = w->pool->cow->stores_hashes;
+	if (!stores_hashes)
+		checksums_compute(data, mask_count(p->mask), p->entry.sum + __builtin_ctz(p->mask));
 	record_set_init(&r, w->index + i, p->mask, &p->entry, data);
+	for (unsigned b = 0; stores_hashes && b < mask_count(p->mask); b++)
+		r.blocks[b].sum = checksum_from_hash(r.blocks[b].hash);
 	do {
 		err = piece_find(w, i);
 		r.range.layer = number_of(w->pieces[i].layer->number);

@@ -1,5 +1,6 @@
 /* checksum_repair.c: in format 3, damaged blocks are repaired or accepted where they lie. See pool_checksums.h. */
 #include "base/crc32c.h"
+#include "data/store/block_checksum.h"
 #include "data/store/format3/checksum_impl.h"
 #include "data/store/flush.h"
 #include "data/store/format3/inplace.h"
@@ -13,7 +14,7 @@ static bool sum_is_known(uint32_t sum)
 
 /* The checksum changes only once the data is durable, so the region does not become dirty: after a torn repair the block still does not match. */
 static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block, const uint8_t *data,
-			 bool is_verified, bool is_shared, uint8_t *buffer)
+			 bool is_verified, bool is_shared, uint8_t *buffer, bool *had_hash)
 {
 	const uint64_t number = (uint64_t)cluster * CHECKSUM_BLOCKS + block;
 	struct rt_disk *disk = cs->pool->disk;
@@ -21,6 +22,10 @@ static int block_rewrite(struct checksums *cs, uint32_t cluster, unsigned block,
 	checksum_blocks_lock(p, cluster, block_mask(block, block));
 	uint32_t expected = checksum_block_evidence(p, cluster, block), offered, found = CHECKSUM_UNKNOWN;
 	checksums_compute(data, 1, &offered);
+	/* A placeholder may have its checksum from a pool that stores hashes. */
+	*had_hash = sum_is_known(expected) && expected == checksum_hash(data);
+	if (*had_hash)
+		expected = offered;
 	if (rt_disk_read(disk, buffer, POOL_BLOCK_BYTES, number * POOL_BLOCK_BYTES) == 0)
 		checksums_compute(buffer, 1, &found);
 	const bool is_there = found == offered && memcmp(buffer, data, POOL_BLOCK_BYTES) == 0;
@@ -169,7 +174,7 @@ int inplace_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_b
 	const struct cut c = cut_at(offset_bytes, POOL_BLOCK_BYTES);
 	const unsigned block = c.offset_bytes / POOL_BLOCK_BYTES;
 	const bool may_write = !data && vol->volume;
-	bool is_shared = false;
+	bool is_shared = false, had_hash = false;
 	struct resolved r;
 
 	uint32_t ticket = space_read_enter(pool->space);
@@ -182,7 +187,8 @@ int inplace_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_b
 		err = OXE_UNSUPPORTED;
 	else if (!err && data)
 		err = block_rewrite(pool->checksums, r.clusters[0], block, data, is_verified,
-				    checksum_block_is_shared(vol, offset_bytes, r.clusters[0]), buffer);
+				    checksum_block_is_shared(vol, offset_bytes, r.clusters[0]), buffer,
+				    &had_hash);
 	else if (!err && (is_shared = checksum_block_is_shared(vol, offset_bytes, r.clusters[0])))
 		err = may_write ? block_sanitize(pool, r.clusters[0], block, true, buffer) : OXE_IO;
 	else if (!err)
@@ -190,8 +196,8 @@ int inplace_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_b
 	space_read_leave(pool->space, ticket);
 	if (!err && is_shared)
 		err = block_copy_to_head(vol, &c, buffer);
-
-	return err;
+	/* Reads verify only CRCs, so the repair is durable only with the new checksum. */
+	return !err && had_hash ? pool_checksums_settle(pool) : err;
 }
 
 /* ---- passing checksums from one pool to another ---- */
