@@ -149,10 +149,12 @@ def replicas_decide(is_late):
             handle.pwrite(block(501), 3 * MIB)
         for node in pair:
             crash(node, node.pool_path)
-        # A scrub that meets the late replica before its rebuild mends a block from both disks, unless their damage overlaps.
-        for node, own, damage in zip(pair, (7, 9), ((1600,), (1600, b"BB") if is_late else (3200,)), strict=True):
+        # A block is mended from both disks, unless their damage overlaps.
+        for node, own, wrong in zip(pair, (7, 9), (b"B", b"BB"), strict=True):
             flip(node.pool_path, own)
-            flip(node.pool_path, 11, *damage)
+            flip(node.pool_path, 11, wrong=wrong)
+            if not is_late:
+                flip(node.pool_path, 13, at=1600 * (1 + node.index))
         if is_late:
             nodes[0].start()
             harness.wait_until(lambda: "copy.out" in nodes[0].log_tail(10000), "the other replica to be marked failed", every_s=0.05)
@@ -161,7 +163,8 @@ def replicas_decide(is_late):
         if not is_late:
             nodes[0].start()
         clusters.wait_healthy(nodes[0])
-        expect(unreadable(nodes[0]) == [11], "not exactly the block that is damaged on both replicas is an error")
+        lost = [11] if is_late or checksums(nodes[0], "p0")["stores_hashes"] else [11, 13]  # a CRC proves no mixture
+        expect(unreadable(nodes[0]) == lost, "not exactly the blocks that no disk has are errors")
         with nodes[0].connected("db") as handle:
             expect(handle.pread(BLOCK, 3 * MIB) == block(501), "the write that was not flushed is lost")
         expect(is_late or "block.unverified" not in nodes[0].log_tail(10000), "a block was accepted although the replicas could decide")

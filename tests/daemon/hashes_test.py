@@ -1,0 +1,142 @@
+#!/usr/bin/python3
+"""Pools that store hashes as checksums: a lost write is noticed also in a block that ends with its own CRC32C.
+
+    tests/daemon/hashes_test.py [NAME ...]      only the tests whose names contain NAME
+"""
+import contextlib
+import lzma
+import os
+import sys
+
+import nbd
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import harness  # noqa: E402
+from crc32c import with_own_crc  # noqa: E402
+from daemon.checksum_test import BLOCK, checksums  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+# Release 0.4.0 made it, and wrote version(n, 1) to the first 16 blocks of "db". Once it stored hashes, the odd ones got version 2.
+# Its daemon was then killed with those records in the journal.
+FIXTURE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fixtures", "pool-hashes.xz")
+
+
+def version(number, count):
+    return with_own_crc((b"block %4d, version %4d\n" % (number, count)).ljust(BLOCK - 4))
+
+
+def write(daemon, number, count):
+    with daemon.connected("db") as handle:
+        handle.pwrite(version(number, count), number * BLOCK)
+        handle.flush()
+
+
+def read(daemon, number):
+    """None: an I/O error."""
+    with daemon.connected("db") as handle, contextlib.suppress(nbd.Error):
+        return handle.pread(BLOCK, number * BLOCK)
+    return None
+
+
+def write_lose(path, number, count):
+    """The disk holds the version before, wherever it should have that one."""
+    with open(path, "r+b") as file:
+        image = file.read()
+        places = [place for place in range(0, len(image), BLOCK) if image.startswith(version(number, count), place)]
+        expect(places, f"{path} lacks version {count} of block {number}")
+        for place in places:
+            os.pwrite(file.fileno(), version(number, count - 1), place)
+        os.fsync(file.fileno())
+
+
+def a_lost_write_is_an_error_alone_and_is_repaired_from_another_replica():
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
+        clusters.wait_healthy(nodes[0])
+        for number in (3, 4):
+            write(nodes[0], number, 1)
+            write(nodes[0], number, 2)
+            write_lose(nodes[0].pool_path, number, 2)
+        write_lose(nodes[1].pool_path, 4, 2)
+        expect(read(nodes[0], 3) == version(3, 2), "the version before was served")
+        expect(checksums(nodes[0], "p0")["errors"] >= 1, "the lost write was not counted")
+        expect(read(nodes[0], 4) is None, "a write that both disks have lost is no error")
+
+
+def the_stored_pool_with_both_kinds_opens_whole_and_its_hashes_count():
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
+        with lzma.open(FIXTURE) as stored, open(f"{directory}/pool", "wb") as pool:
+            pool.write(stored.read())
+        daemon.oxbow("pool", "import", f"{directory}/pool")
+        expect(checksums(daemon, "p")["stores_hashes"], "it stores no hashes")
+        expect([read(daemon, n) for n in range(16)] == [version(n, 1 + n % 2) for n in range(16)], "a block has changed")
+        daemon.oxbow("pool", "check", "p")
+        daemon.restart()
+        write_lose(f"{directory}/pool", 5, 2)
+        expect(read(daemon, 5) is None, "the version before was served")
+
+
+def pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_back():
+    old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
+
+    def install(node, program):
+        expect(node.stop() == 0, f"{node.name} did not stop cleanly")
+        node.program = program
+        node.start()
+        wait_until(lambda: any(map(clusters.is_healthy, nodes)), "a healthy volume", 60)
+
+    def wait_note(node, pool, words):
+        wait_until(lambda: words in checksums(node, pool)["hashes_note"], f'"{words}" of {pool}', every_s=0.1)
+        expect(not checksums(node, pool)["stores_hashes"], f"{pool} stores hashes too early")
+
+    def pool_add(node, name):
+        node.oxbow("pool", "create", f"{node.directory}/{name}", "--name", name, "--size", "16M")
+
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3, program=old) as (_, nodes):
+        first, second, last = nodes
+        clusters.volume_make(first, "p0,p1", size_bytes=MIB)
+        clusters.wait_healthy(first)
+        write(first, 1, 1)
+        install(first, harness.OXBOWD)
+        install(second, harness.OXBOWD)
+        first.oxbow("cluster", "set", "--add-checksums-after", "0")
+        pool_add(first, "early")
+        for pool in ("p0", "early"):
+            wait_note(first, pool, "n2 still runs Oxbow 0.4.0")
+
+        first.oxbow("cluster", "set", "--add-checksums-after", "1d")
+        wait_until(lambda: all(node.api.call("GET", "/v1/cluster/settings")["add_checksums_after_s"] for node in nodes), "the setting")
+        install(last, harness.OXBOWD)
+        pool_add(last, "late")
+        for pool in ("p2", "late"):
+            wait_note(last, pool, "and then 0.4.0 cannot open the pool")
+        first.oxbow("cluster", "set", "--add-checksums-after", "never")
+        wait_note(last, "p2", "turned off")
+        install(last, old)
+        wait_until(lambda: all(pool["state"] == "open" for pool in last.api.pools()), "its pools under 0.4.0")
+        install(last, harness.OXBOWD)
+
+        first.oxbow("cluster", "set", "--add-checksums-after", "0")
+        wait_until(lambda: all(checksums(node, node.pool)["stores_hashes"] for node in nodes), "hashes", every_s=0.1)
+        write(first, 2, 1)
+        write(first, 2, 2)
+        for node in (first, second):
+            write_lose(node.pool_path, 2, 2)
+        expect((read(first, 1), read(first, 2)) == (version(1, 1), None), "an old block is lost, or a lost write is not noticed")
+
+        last.stop()
+        last.program = old
+        last.process = last.spawn()
+        expect("FormatTooNew" in last.wait_logged("pool.condition"), "0.4.0 does not refuse the pool for its format")
+
+
+TESTS = [
+    a_lost_write_is_an_error_alone_and_is_repaired_from_another_replica,
+    the_stored_pool_with_both_kinds_opens_whole_and_its_hashes_count,
+    pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_back,
+]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
