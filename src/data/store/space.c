@@ -466,10 +466,15 @@ void space_quarantine_cancel(struct space *s, uint64_t address)
 	}
 }
 
-void space_drain(struct space *s)
+static void draining_wait(struct space *s)
 {
 	if (s->draining[0].count + s->draining[1].count > 0)
 		space_readers_wait(s);
+}
+
+void space_drain(struct space *s)
+{
+	draining_wait(s);
 	while (s->held > 0)
 		waitq_wait(&s->drained);
 }
@@ -875,9 +880,10 @@ int space_admit_metadata_wait(struct space *s)
 	if (!err || !space_has_quarantine(s))
 		return err;
 	err = q->count ? pool->format->reusable_wait(pool, q->items[q->first + q->count - 1].seq) : 0;
-	if (!err && s->draining[0].count + s->draining[1].count > 0)
-		space_readers_wait(s);
-	return err ? err : space_admit_metadata(s);
+	if (err)
+		return err;
+	draining_wait(s);
+	return space_admit_metadata(s);
 }
 
 /* ---- discards -------------------------------------------------------------------------------------------------------- */

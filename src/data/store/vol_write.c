@@ -3,6 +3,8 @@
 #include "data/store/trash.h"
 #include "data/store/vol.h"
 
+#define ZERO_TRIES 8u
+
 static const _Alignas(RT_IO_ALIGN) uint8_t zeroes[POOL_CLUSTER_BYTES];
 
 int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
@@ -32,7 +34,12 @@ static int blocks_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 	do {
 		gate_enter(vol->volume);
 		readahead_changing(vol, offset_bytes, len_bytes);
-		err = vol->pool->format->zero(vol, offset_bytes, len_bytes, is_lost);
+		/* Space that was freed a moment ago, perhaps by this call, may be enough for a map page that was refused. */
+		unsigned tries = 0;
+		do
+			err = vol->pool->format->zero(vol, offset_bytes, len_bytes, is_lost);
+		while (err == OXE_NOSPC && ++tries < ZERO_TRIES && space_has_quarantine(vol->pool->space) &&
+		       space_admit_metadata_wait(vol->pool->space) == 0);
 		gate_leave(vol->volume);
 	} while (trash_retry(vol->pool, &retry, err));
 	return err;

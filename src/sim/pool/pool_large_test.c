@@ -187,7 +187,7 @@ static void leaves_fill(struct vol *vol, unsigned leaf)
 	CHECK_ERR(err, OXE_NOSPC);
 }
 
-/* To hide what the snapshot has takes more new pages than there is room for. What the head has lies behind that. */
+/* To hide what the snapshot has takes more new pages than there is room for. What the head has lies behind that, and pays for them. */
 static bool trims_a_full_pool(struct life *l)
 {
 	const unsigned shared_count = 800;
@@ -197,9 +197,9 @@ static bool trims_a_full_pool(struct life *l)
 	CHECK_OK(snapshot_create(l->pool, &volume_id, &snapshot_id, "s", NULL));
 	CHECK_OK(vol_open(l->pool, &volume_id, &vol));
 	leaves_fill(vol, shared_count);
-	CHECK_ERR(vol_trim(vol, 0, 64 * GiB), OXE_NOSPC);
+	const int err = vol_trim(vol, 0, 64 * GiB);
 	vol_close(vol);
-	return data_bytes(l) == shared_count * POOL_CLUSTER_BYTES;
+	return !err && data_bytes(l) == shared_count * POOL_CLUSTER_BYTES;
 }
 
 FORMAT_TEST(3, a_trim_gives_space_back_however_full_the_pool_is)

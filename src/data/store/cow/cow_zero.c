@@ -77,7 +77,7 @@ static int zero_some(struct zero *z)
 	return journal_err ?: err;
 }
 
-static int zero_range(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost)
+int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost)
 {
 	struct zero z = {.vol = vol, .is_lost = is_lost};
 	int err = 0;
@@ -94,14 +94,4 @@ static int zero_range(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes
 		len_bytes -= clusters * c.len_bytes;
 	}
 	return err ?: z.was_refused ? OXE_NOSPC : 0;
-}
-
-int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost)
-{
-	struct space *space = vol->pool->space;
-	const int err = zero_range(vol, offset_bytes, len_bytes, is_lost);
-	/* Space that was freed a moment ago may be enough for the map page that was refused. */
-	if (err == OXE_NOSPC && space_has_quarantine(space) && space_admit_metadata_wait(space) == 0)
-		return zero_range(vol, offset_bytes, len_bytes, is_lost);
-	return err;
 }

@@ -71,7 +71,7 @@ static int run_admit(const struct zero_run *z)
 	if (!err)
 		page_unpin(leaf);
 	if (err == OXE_NOENT)
-		return space_admit_metadata_wait(z->pool->space);
+		return space_admit_metadata(z->pool->space);
 	return err || checkpoint_is_affordable(z->pool) ? err : OXE_NOSPC;
 }
 
