@@ -77,10 +77,11 @@ enum release_feature {
 
 /* Of the other end of a replica's session. Each value is the first minor version of the replication protocol that has the feature. */
 enum wire_feature {
-	WIRE_FEATURE_UNVERIFIED = 7, /* a primary decides about unverified blocks */
-	WIRE_FEATURE_WRAP = 8,	     /* notes cross wrapped, where there is a secret */
-	WIRE_FEATURE_KEEP_FLAGS = 9, /* the kind of a keep may have REPLICA_KEEP_FLAGS */
-	WIRE_FEATURE_HASHES = 10,    /* blocks are compared by block_hash */
+	WIRE_FEATURE_UNVERIFIED = 7,	   /* a primary decides about unverified blocks */
+	WIRE_FEATURE_WRAP = 8,		   /* notes cross wrapped, where there is a secret */
+	WIRE_FEATURE_KEEP_FLAGS = 9,	   /* the kind of a keep may have REPLICA_KEEP_FLAGS */
+	WIRE_FEATURE_HASHES = 10,	   /* blocks are compared by block_hash */
+	WIRE_FEATURE_MADE_GOOD_BELOW = 11, /* made_good takes an offset */
 };
 
 static inline bool release_has(enum release release, enum release_feature feature)

@@ -499,7 +499,7 @@ const struct verb verbs[] = {
 	 "For a cluster whose etcd Oxbow manages. Run it with the same list on every node whose address has changed, in any order. "
 	 "If etcd has stopped, the last command starts it from the latest records.", OPTIONS(OPT_ADDRESS), 0, 1, INT_MAX, cluster_readdress},
 	{"cluster", "rebuild-meta", "", "rebuild a lost metastore from the replicas",
-	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recorded with --incomplete stays unavailable until its missing replicas return, or until 'oxbow volume salvage'.",
+	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recorded with --incomplete stays unavailable until its missing in-sync replicas return, or until 'oxbow volume salvage'.",
 	 OPTIONS(OPT_YES, OPT_INCOMPLETE), 0, 0, 0, cluster_rebuild_meta},
 
 	{"snapshot", "create", "VOLUME NAME", "take a snapshot", NULL, OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},

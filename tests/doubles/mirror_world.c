@@ -144,7 +144,7 @@ static int told_call(struct replica *r, const struct replica_call *call)
 	case VERB_MADE_GOOD:
 		if (p->away)
 			return OXE_CLOSED;
-		p->lost_power = false;
+		p->lost_power &= call->len_bytes != 0;
 		return real_ops->call(r, call);
 	case VERB_INTENTS_SET:
 		p->noted = *(const struct replica_regions *)call->in;

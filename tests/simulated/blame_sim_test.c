@@ -155,6 +155,21 @@ static void write_within(uint64_t limit_ns, bool is_near)
 	} while (io.err);
 }
 
+/* The same, but a write is given up as soon as the volume has another primary. */
+static void write_follows_within(uint64_t limit_ns)
+{
+	static struct write ios[32];
+	const uint64_t deadline_ns = now_ns() + limit_ns;
+	for (struct write *io = ios;; io++, fiber_sleep(10 * POLL_NS)) {
+		CHECK(io < ios + ARRAY_COUNT(ios) && now_ns() < deadline_ns);
+		*io = (struct write){.len_bytes = BLOCK};
+		write_start(io);
+		AWAIT(deadline_ns - now_ns(), io->is_done || primary() != io->m);
+		if (io->is_done && !io->err)
+			return;
+	}
+}
+
 /* With a as its primary. */
 static void volume_make(const char *pools)
 {
@@ -432,12 +447,47 @@ STORY(a_volume_that_is_moved_to_a_node_that_is_cut_off_leaves_it_again, 3, 4)
 	struct machine *d = &w.machines[3];
 	volume_make("a,b,c");
 	storage_cut(d);
-	(void)world_call_end(world_call_begin(a, "POST", "/v1/volumes/v/move", "{\"node\":\"d\"}"),
+	(void)world_call_end(world_call_begin(d, "POST", "/v1/volumes/v/move", "{\"node\":\"d\"}"),
 			     now_ns() + NS_PER_S, NULL);
-	CHECK(primary() == d);
+	AWAIT(NS_PER_S / 10, primary() == d);
 	AWAIT(PROGRESS_NS, primary() != d);
 	write_within(PROGRESS_NS, false);
 	CHECK_STR(removed, "");
+}
+
+STORY(a_move_to_a_node_that_has_just_died_is_refused, 6, 3)
+{
+	volume_make("a,b,c");
+	(variant % 2 ? machine_kill : machine_power_cut)(c, 0);
+	CHECK_EQ(world_call_end(world_call_begin(variant % 3 ? a : b, "POST", "/v1/volumes/v/move",
+						 "{\"node\":\"c\"}"),
+				UINT64_MAX, NULL),
+		 409);
+	CHECK(primary() == a);
+	CHECK_EQ(facts_volume(node_facts(b->node), &volume_id)->deed_count, 0);
+}
+
+/* Only b can gather a majority, because it reaches c and c does not reach it. */
+STORY(a_volume_whose_primary_dies_goes_to_the_node_behind_a_firewall_in_time, 12, 3)
+{
+	volume_make("a,b,c");
+	const uint64_t deadline_ns = now_ns() + PROGRESS_NS;
+	machine_power_cut(a, 0);
+	sim_net_firewall(b->sim_node, true);
+	AWAIT(deadline_ns - now_ns(), primary() == b);
+	write_within(deadline_ns - now_ns(), false);
+}
+
+/* With c's disk hung, only a can gather a majority. */
+STORY(a_primary_behind_a_firewall_keeps_a_volume_that_no_other_node_can_serve, 6, 3)
+{
+	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(c->sim_node, WORLD_DISK_PATH));
+	volume_make("a,b,c");
+	sim_net_firewall(a->sim_node, true);
+	disk->stall_one_in = 1;
+	disk->stall_ns = 2 * SETTLE_NS;
+	write_follows_within(2 * PROGRESS_NS);
+	CHECK_STR(removed, "c");
 }
 
 STORY(a_move_to_a_node_that_is_known_to_be_cut_off_is_refused, 1, 4)

@@ -345,3 +345,16 @@ WATCHED(a_cluster_without_a_channel_is_advised_to_add_one, .machine_count = 1)
 	channels_add(8);
 	condition_ends("NoChannel");
 }
+
+WATCHED(a_volume_is_listed_under_each_of_its_dead_nodes, .machine_count = 4)
+{
+	volume_add("v", MiB, "\"copies\":\"a,b,c,d\",\"quorum\":\"metastore\"");
+	machine_kill(B, 0);
+	machine_kill(C, 0);
+	conditions_become("NodeUnreachable node/b, NodeUnreachable node/c");
+	EXPECT(call(A, "GET", "/v1/health/cluster", "%s", "") == 200);
+	const struct js *causes = js_get(scenario.json, "causes");
+	EXPECT(js_length(causes) == 2);
+	for (size_t i = 0; i < js_length(causes); i++)
+		EXPECT(document_u64(js_at(causes, i), "volume_count") == 1);
+}

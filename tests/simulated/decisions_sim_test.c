@@ -358,6 +358,23 @@ TEST(a_replica_that_is_ahead_is_followed_by_whichever_primary_finds_the_others_d
 	scenario_play(deleted_members_plot, 1);
 }
 
+static void never_written_plot(void)
+{
+	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	AWAIT(export_holds("v", &(struct content){.block_count = BLOCKS}));
+	machine_power_cut(c, 0);
+	AWAIT(says(a, WHY, "\"in_sync\":2") && export_holds("v", &(struct content){.block_count = BLOCKS}));
+	fiber_sleep(FAULT_NS);
+	story = (struct story){0};
+	c_is_salvaged();
+	EXPECT(export_holds("v", &story.content));
+}
+
+TEST(a_replica_that_went_offline_before_the_first_write_can_be_salvaged)
+{
+	scenario_play(never_written_plot, 1);
+}
+
 static void old_client_main(void *machine)
 {
 	const struct machine *m = machine;

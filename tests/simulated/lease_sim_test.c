@@ -500,3 +500,26 @@ TEST(a_restored_metastore_and_a_new_primary_do_not_admit_a_revoked_host_again)
 {
 	scenario_play(restore_plot, 12);
 }
+
+/* The holders are the same before and after. */
+static void cut_off_list_plot(void)
+{
+	struct uuid token;
+	volume_make(MiB);
+	AWAIT(lease_ask(a, b, &token) / 100 == 2);
+	must("DELETE", VOLUME "/lease", "%s", "");
+	const uint64_t revision = meta_memory_revision(w.store);
+	EXPECT(shows(VOLUME "/lease", "0b000000"));
+	must("POST", VOLUME "/lease/release", "{\"claim\":\"0b000000-0000-4000-8000-000000000000\"}");
+	fiber_sleep(NS_PER_S);
+	machine_power_cut(a, 0);
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	fiber_sleep(FAULT_NS);
+	AWAIT(call(b, "GET", VOLUME "/lease", "%s", "") == 200 && !strstr(scenario.reply, "0b000000"));
+}
+
+TEST(the_replicas_correct_a_restored_list_of_hosts_that_were_cut_off)
+{
+	scenario_play(cut_off_list_plot, 1);
+}

@@ -1,5 +1,6 @@
 /* resume_sim_test.c: long work is listed, and goes on from where it was after each kind of interruption. It is judged by what the disks read. */
 #include "base/prng.h"
+#include "control/volume/mirrored/mirrored.h"
 #include "doubles/scenario.h"
 
 #include <stdio.h>
@@ -302,4 +303,51 @@ TEST(a_power_cut_scrubs_only_the_volume_with_an_unverified_block)
 	scenario_play(power_cut_plot, 1);
 	scenario.options.pool_format = NULL;
 	scenario.is_local = false;
+}
+
+/* 0 unless it is the primary. */
+static uint64_t unsettled_bytes(const struct machine *m)
+{
+	struct mirror_status s = {0};
+	struct uuid id;
+	EXPECT(uuid_parse(ID(1), &id) == 0);
+	const struct mirrored *v = mirrored_find(m->node, &id);
+	if (v && v->mirror)
+		mirror_status(v->mirror, &s);
+	return (uint64_t)s.unsettled_count << replica_region_shift(DATA_BYTES);
+}
+
+static void latency_set(uint64_t ns)
+{
+	machines_for_each (m) {
+		struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH));
+		disk->latency_min_ns = disk->latency_max_ns = ns;
+	}
+}
+
+/* Every region has an intent at the power cut. In format 4 only the last writes would be compared. */
+static void resync_plot(void)
+{
+	uint64_t left_bytes;
+	volume_age(NULL, 0, 64);
+	pages_change();
+	fiber_sleep(2 * NS_PER_S);
+	machines_for_each (m) {
+		machine_power_cut(m, 0);
+		machine_start(m);
+	}
+	latency_set(200 * NS_PER_MS);
+	AWAIT(A->is_ready && unsettled_bytes(A) && unsettled_bytes(A) <= DATA_BYTES / 6);
+	machine_kill(A, 0);
+	AWAIT((left_bytes = unsettled_bytes(B) ?: unsettled_bytes(C)) != 0);
+	EXPECT(left_bytes < DATA_BYTES * 5 / 6);
+	latency_set(NS_PER_MS);
+	client_insist("v", pages_check, NULL);
+}
+
+TEST(a_resync_after_a_power_cut_keeps_its_place)
+{
+	scenario.options.pool_format = world_format_3;
+	scenario_play(resync_plot, 1);
+	scenario.options.pool_format = NULL;
 }

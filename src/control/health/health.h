@@ -117,6 +117,7 @@ enum replica_link {
 };
 
 struct replica_health_facts {
+	bool is_missing; /* its pool answers, and does not have it */
 	const char *node, *pool;
 	const char *pool_ref; /* for commands: the pool's name, or its id if the name is not unique */
 	const char *error;    /* the primary's last one */
@@ -301,8 +302,10 @@ struct shared_cause {
 	enum shared_fault fault;
 	char node[128], pool[128]; /* "": it concerns none */
 };
-/* The one that is behind a volume's health (health_shared.c). */
-struct shared_cause health_shared_cause(const struct volume_health_facts *f, const struct volume_health *h);
+#define SHARED_CAUSES_MAX (1 + HEALTH_REPLICAS_MAX)
+/* Those that are behind a volume's health (health_shared.c). Returns how many. The first matters most, and may be SHARED_NONE. */
+size_t health_shared_causes(const struct volume_health_facts *f, const struct volume_health *h,
+			    struct shared_cause out[SHARED_CAUSES_MAX]);
 /* Its message is a whole sentence, and its command helps all those volumes. */
 void health_shared_explain(const struct shared_cause *cause, struct health_explanation *out);
 

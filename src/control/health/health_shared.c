@@ -29,18 +29,33 @@ static struct shared_cause cause_of(enum shared_fault fault, const char *node, c
 	return cause;
 }
 
-struct shared_cause health_shared_cause(const struct volume_health_facts *f, const struct volume_health *h)
+static bool lacks_replica(const struct volume_health *h)
 {
-	const bool lacks_replica = h->cause == WHY_TOO_FEW_REPLICAS || h->cause == WHY_REPLICAS_OFFLINE ||
-				   h->cause == WHY_NO_MAJORITY || h->cause == WHY_BELOW_MINIMUM ||
-				   h->cause == WHY_POOL_NOT_OPEN;
+	return h->cause == WHY_TOO_FEW_REPLICAS || h->cause == WHY_REPLICAS_OFFLINE ||
+	       h->cause == WHY_NO_MAJORITY || h->cause == WHY_BELOW_MINIMUM || h->cause == WHY_POOL_NOT_OPEN;
+}
+
+static struct shared_cause offline_cause(const struct replica_health_facts *r)
+{
+	if (r->is_cut_off)
+		return cause_of(SHARED_NODE_CUT_OFF, r->node, "");
+	if (r->in_maintenance)
+		return cause_of(SHARED_NODE_IN_MAINTENANCE, r->node, "");
+	if (r->contact == CONTACT_UNREACHABLE)
+		return cause_of(SHARED_NODE_UNREACHABLE, r->node, "");
+	return r->pool_is_open ? cause_of(SHARED_NONE, "", "")
+			       : cause_of(SHARED_POOL_NOT_OPEN, r->node, r->pool);
+}
+
+static struct shared_cause main_cause(const struct volume_health_facts *f, const struct volume_health *h)
+{
 	if (h->cause == WHY_METASTORE)
 		return cause_of(f->metastore_fault ? SHARED_NONE : SHARED_METASTORE, "", "");
 	if (h->cause == WHY_PRIMARY_RESTARTING)
 		return cause_of(SHARED_NODE_RESTARTING, f->primary, "");
 	if (h->cause == WHY_KEY_MISSING)
 		return cause_of(SHARED_NODE_LACKS_KEY, f->primary, "");
-	if (f->is_cut_off && (lacks_replica || h->cause == WHY_PRIMARY_UNREACHABLE))
+	if (f->is_cut_off && (lacks_replica(h) || h->cause == WHY_PRIMARY_UNREACHABLE))
 		return cause_of(SHARED_NODE_CUT_OFF, f->primary, "");
 	if (h->cause == WHY_PRIMARY_UNREACHABLE)
 		return cause_of(SHARED_NODE_UNREACHABLE, f->primary, "");
@@ -56,18 +71,31 @@ struct shared_cause health_shared_cause(const struct volume_health_facts *f, con
 		if (h->cause == WHY_REPLICA_STALLED && r->blocks_requests &&
 		    r->contact != CONTACT_UNREACHABLE)
 			return cause_of(SHARED_POOL_STALLED, r->node, r->pool);
-		if (lacks_replica && state == REPLICA_OFFLINE && (!missing || r->role < missing->role))
+		if (lacks_replica(h) && state == REPLICA_OFFLINE && (!missing || r->role < missing->role))
 			missing = r;
 	}
-	if (missing && missing->is_cut_off)
-		return cause_of(SHARED_NODE_CUT_OFF, missing->node, "");
-	if (missing && missing->in_maintenance)
-		return cause_of(SHARED_NODE_IN_MAINTENANCE, missing->node, "");
-	if (missing && missing->contact == CONTACT_UNREACHABLE)
-		return cause_of(SHARED_NODE_UNREACHABLE, missing->node, "");
-	if (missing && !missing->pool_is_open)
-		return cause_of(SHARED_POOL_NOT_OPEN, missing->node, missing->pool);
-	return cause_of(SHARED_NONE, "", "");
+	return missing ? offline_cause(missing) : cause_of(SHARED_NONE, "", "");
+}
+
+size_t health_shared_causes(const struct volume_health_facts *f, const struct volume_health *h,
+			    struct shared_cause out[SHARED_CAUSES_MAX])
+{
+	size_t count = 1;
+	out[0] = main_cause(f, h);
+	if (!lacks_replica(h) && h->cause != WHY_PRIMARY_UNREACHABLE)
+		return count;
+	/* To a primary that is cut off, all replicas look offline. */
+	for (uint32_t i = 0; out[0].fault && !f->is_cut_off && i < f->replica_count; i++) {
+		if (h->states[i] != REPLICA_OFFLINE)
+			continue;
+		out[count] = offline_cause(&f->replicas[i]);
+		bool is_new = out[count].fault;
+		for (size_t k = 0; k < count; k++)
+			is_new &= strcmp(out[k].node, out[count].node) != 0 ||
+				  (*out[k].pool && strcmp(out[k].pool, out[count].pool) != 0);
+		count += is_new;
+	}
+	return count;
 }
 
 void health_shared_explain(const struct shared_cause *cause, struct health_explanation *out)

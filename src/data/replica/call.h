@@ -213,6 +213,9 @@ static inline int call_unsupported(const struct replica_call *call)
  * nothing there, or the best one there is. The resynced data need not be flushed, because the intents remain.
  * It costs and waits like intents_set. */
 #define call_made_good() CALL_OF(VERB_MADE_GOOD)
+/* The same only for the regions that end at or below this offset, which is not 0, so that the next engine goes
+ * on from there. It does nothing in a replica with a recent list, or of release 0.4.0 or older. */
+#define call_made_good_below(offset) CALL_OF(VERB_MADE_GOOD, .len_bytes = (offset))
 
 /* Cuts the recent list. The first cut creates the list, or returns OXE_NOSPC. The three list verbs are only
  * for a replica whose state has can_list. */

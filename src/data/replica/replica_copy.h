@@ -131,6 +131,7 @@ OX_CHECKED int copy_settle(struct copy *c, struct unsettled_count *count);
 /* These two change may_lack in `note`, and do not store it. */
 OX_CHECKED int copy_list_lost_power(struct copy *c);
 void copy_lacks_end(struct copy *c);
+void copy_lacks_end_below(struct copy *c, uint64_t offset_bytes);
 /* Adds to a state that has the note's intents. */
 OX_CHECKED int copy_list_tell(const struct copy *c, struct replica_state *out);
 /* Once intents that cover the list are durable. */

@@ -79,6 +79,20 @@ void copy_lacks_end(struct copy *c)
 	c->note.may_lack = (struct replica_regions){{0}};
 }
 
+/* The last region stays, because a replica that lacks nothing counts as having kept its cache. */
+void copy_lacks_end_below(struct copy *c, uint64_t offset_bytes)
+{
+	const struct replica_regions lacking = c->note.may_lack;
+	if (c->fresh || has_list(c->vol))
+		return;
+	uint32_t left = regions_count(&lacking);
+	regions_for_each (region, &lacking) {
+		if (region >= offset_bytes >> c->note.shift || left-- == 1)
+			break;
+		regions_remove(&c->note.may_lack, region);
+	}
+}
+
 int copy_list_tell(const struct copy *c, struct replica_state *out)
 {
 	out->can_list = pool_is_cow(c->pool);

@@ -144,13 +144,16 @@ static int local_intents_set(struct replica *r, const struct replica_call *call)
 
 static int local_made_good(struct replica *r, const struct replica_call *call)
 {
-	(void)call;
 	struct local *l = local_of(r);
 	int err = call_enter(l);
 	if (err)
 		return err;
-	copy_lacks_end(l->copy);
-	copy_doubts_end(l->copy);
+	if (call->len_bytes) {
+		copy_lacks_end_below(l->copy, call->len_bytes);
+	} else {
+		copy_lacks_end(l->copy);
+		copy_doubts_end(l->copy);
+	}
 	return call_leave(l, copy_note_store(l->copy), true);
 }
 

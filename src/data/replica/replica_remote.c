@@ -189,6 +189,14 @@ static int remote_plain(struct replica *r, const struct replica_call *call)
 	return do_control(remote_of(r), &w, NULL, 0);
 }
 
+/* An older server would ignore the offset. */
+static int remote_made_good(struct replica *r, const struct replica_call *call)
+{
+	return call->len_bytes && !wire_has(remote_of(r)->minor, WIRE_FEATURE_MADE_GOOD_BELOW)
+		       ? 0
+		       : remote_plain(r, call);
+}
+
 /* A command whose data is a layer's name. */
 static int remote_named(struct replica *r, const struct replica_call *call)
 {
@@ -915,7 +923,7 @@ static const struct {
 	[VERB_FLUSH] = {.run = remote_flush},
 	[VERB_LOSE] = {.run = remote_lose},
 	[VERB_INTENTS_SET] = {.run = remote_intents_set},
-	[VERB_MADE_GOOD] = {remote_plain, REPLICA_WIRE_MADE_GOOD},
+	[VERB_MADE_GOOD] = {remote_made_good, REPLICA_WIRE_MADE_GOOD},
 	[VERB_LIST_CUT] = {.run = remote_list_cut},
 	[VERB_LIST_KEEP] = {remote_plain, REPLICA_WIRE_LIST_KEEP},
 	[VERB_LIST_READ] = {.run = remote_list_read},

@@ -257,7 +257,7 @@ static int verb_intents_set(struct asked *a)
 
 static int verb_made_good(struct asked *a)
 {
-	return replica_run(a->replica, call_made_good());
+	return replica_run(a->replica, value_of(a) ? call_made_good_below(value_of(a)) : call_made_good());
 }
 
 static int verb_keep(struct asked *a)

@@ -18,7 +18,7 @@
 
 /* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved: see base/peer_features.h. */
 #define REPLICA_WIRE_MAJOR 1u
-#define REPLICA_WIRE_MINOR 10u
+#define REPLICA_WIRE_MINOR 11u
 
 /* What each takes and answers is a table of docs/internals/protocol.md. */
 enum replica_wire_opcode {

@@ -194,8 +194,7 @@ static void delete_again_if_restored(const struct js *problem)
 	const struct js *replicas = js_get(js_get(problem, "status"), "replicas");
 	size_t gone_count = 0;
 	for (size_t i = 0; i < js_length(replicas); i++)
-		gone_count +=
-			strcmp(json_text(js_at(replicas, i), "reason"), "its pool does not have it") == 0;
+		gone_count += js_true(js_get(js_at(replicas, i), "is_missing"));
 	const bool is_mostly_gone = strcmp(reason, "NoMajority") == 0 && 2 * gone_count > js_length(replicas);
 	if (!run.was_restored || (strcmp(reason, "ReplicasMissing") != 0 &&
 				  strcmp(reason, "ReplicasDiverged") != 0 && !is_mostly_gone))

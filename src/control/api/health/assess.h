@@ -29,7 +29,8 @@ struct volume_state volume_state(const struct survey *s, const struct volume_rep
 struct volume_verdict {
 	enum health health;
 	bool needs_attention, is_verifying;
-	struct shared_cause shared;
+	struct shared_cause shared[SHARED_CAUSES_MAX];
+	size_t shared_count;
 	bool is_from_peer;			   /* the report was another node's reply */
 	struct uuid pool_ids[HEALTH_REPLICAS_MAX]; /* of its replicas, and then nil */
 };

@@ -128,6 +128,7 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 		const bool is_empty = v->facts.wait == WAIT_MAJORITY && copy->is_open && copy->has_error;
 		if ((v->facts.wait == WAIT_REPLICA_DATA || is_empty) && r->role == ROLE_IN_SET) {
 			r->link = LINK_FAILED;
+			r->is_missing = true;
 			r->error = "its pool does not have it";
 		}
 		/* A primary that waits for the minimum has given up on the replicas that it could not open. */
@@ -412,6 +413,8 @@ static struct js *show_replicas(const struct subject *v, const struct volume_hea
 		js_set_time(o, "since", h->states[i] == REPLICA_IN_SYNC ? 0 : r->since_ns);
 		percent_set(o, h->states[i] == REPLICA_REBUILDING,
 			    health_percent(r->done_bytes, r->total_bytes));
+		if (r->is_missing)
+			js_set_bool(o, "is_missing", true);
 		js_push(list, o);
 	}
 	return list;
@@ -518,10 +521,10 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 	}
 	struct volume_verdict verdict = {.health = h.health,
 					 .needs_attention = e.needs_attention,
-					 .shared = health_shared_cause(&v->facts, &h),
 					 .is_from_peer = volume->shown != NULL,
 					 .is_verifying = unmet.reason &&
 							 strcmp(unmet.reason, "VerifyingReplicas") == 0};
+	verdict.shared_count = health_shared_causes(&v->facts, &h, verdict.shared);
 	memcpy(verdict.pool_ids, v->pool_ids, sizeof(verdict.pool_ids));
 	if (!shown) {
 		free(v);

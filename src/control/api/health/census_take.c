@@ -32,9 +32,8 @@ struct census {
 
 /* Counts the volume under the fault that it has in common with others. Returns that one's id; NULL: it has none, or there are too many. */
 static const char *cause_add(struct js *causes, const struct volume_report *volume,
-			     const struct volume_verdict *verdict)
+			     const struct volume_verdict *verdict, const struct shared_cause *shared)
 {
-	const struct shared_cause *shared = &verdict->shared;
 	const char *health = health_name(verdict->health);
 	char id[sizeof(*shared) + 32];
 	snprintf(id, sizeof(id), "%s/%s/%s", shared_fault_name(shared->fault), shared->node, shared->pool);
@@ -193,7 +192,9 @@ static void census_add(void *ctx, const struct volume_report *volume)
 	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
 		return;
 	census->problem_count++;
-	const char *cause_id = cause_add(census->causes, volume, &verdict);
+	const char *cause_id = cause_add(census->causes, volume, &verdict, &verdict.shared[0]);
+	for (size_t i = 1; i < verdict.shared_count; i++)
+		(void)cause_add(census->causes, volume, &verdict, &verdict.shared[i]);
 	/* Volumes that need nobody, or have a cause that is listed, must not hide one that has neither. */
 	const bool is_own_problem = verdict.needs_attention && !cause_id;
 	if (js_length(census->problems[verdict.health]) >= PROBLEMS_MAX &&

@@ -187,6 +187,7 @@ struct mirrored {
 	uint64_t retry_ns; /* not before */
 	uint64_t
 		hand_over_until_ns; /* the home before has until then to let go; 0: there is none, or it was not looked at yet */
+	uint64_t started_ns;	      /* of its engine */
 	uint64_t waits_since_wall_ns; /* 0: it serves */
 	bool has_condition;
 	struct node_condition condition;

@@ -9,7 +9,9 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/peer/peer.h"
 #include "control/peer/primary_fitness.h"
+#include "control/peer/reach.h"
 #include "control/pool/successor.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_incomplete.h"
@@ -17,9 +19,10 @@
 
 #include <stdio.h>
 
-#define SIGN_WAIT_NS (3 * NS_PER_S)
-#define REAP_WAIT_NS (5 * NS_PER_S)
-#define GONE_WAIT_NS (15 * NS_PER_S) /* for which a call waits for a deleted volume to be off the record */
+#define SIGN_WAIT_NS  (3 * NS_PER_S)
+#define DEATH_WAIT_NS (5 * NS_PER_S) /* longer than a heartbeat lasts */
+#define REAP_WAIT_NS  (5 * NS_PER_S)
+#define GONE_WAIT_NS  (15 * NS_PER_S) /* for which a call waits for a deleted volume to be off the record */
 
 /* At which revision this key is on record; 0: it is not. */
 static int key_revision(struct node *n, const char *key, uint64_t *revision, struct node_why *why)
@@ -319,6 +322,14 @@ static int home_check(struct node *n, const struct uuid *volume_id, const struct
 	const uint64_t began_ns = rt_now_ns(n->options.rt);
 	const struct fact_volume *f;
 	uint32_t refusals = 0;
+	/* A node that has just died still has its heartbeat. If it does not answer, that is given time to end. */
+	f = facts_volume(&n->meta->facts, volume_id);
+	const bool is_in_doubt =
+		f && !uuid_equal(id, &n->id) && node_is_alive(n, id) &&
+		!(node_obstacles(n, f, &f->home_id) & (UNFIT_OFFLINE | UNFIT_DEAD | UNFIT_CUT_OFF));
+	const int probe_err = is_in_doubt ? node_probe(n, id, REACH_TIMEOUT_NS, false) : 0;
+	if (probe_err)
+		reach_ask(n, id);
 	while ((f = facts_volume(&n->meta->facts, volume_id))) {
 		const bool is_rescue = node_obstacles(n, f, &f->home_id) & (UNFIT_OFFLINE | UNFIT_CUT_OFF);
 		refusals = primary_refusals(is_rescue ? MOVE_RESCUE : MOVE_ASKED, node_obstacles(n, f, id));
@@ -327,7 +338,10 @@ static int home_check(struct node *n, const struct uuid *volume_id, const struct
 		const bool may_loop = !is_rescue && !refusals && sign && sign->is_there && sign->starts > 1;
 		refusals |= may_loop ? UNFIT_CRASH_LOOP : 0;
 		const uint64_t wait_ns = SIGN_WAIT_NS + (may_loop ? NODE_STEADY_NS : 0);
-		if (!(refusals & ~lasting) || rt_now_ns(n->options.rt) >= began_ns + wait_ns)
+		const bool may_be_dead =
+			probe_err && !refusals && rt_now_ns(n->options.rt) < began_ns + DEATH_WAIT_NS;
+		if (!may_be_dead &&
+		    (!(refusals & ~lasting) || rt_now_ns(n->options.rt) >= began_ns + wait_ns))
 			break;
 		waitq_wait_until(&n->meta->facts_changed, rt_now_ns(n->options.rt) + REACH_HURRY_NS);
 	}

@@ -4,6 +4,7 @@
  *     the reports (peer/reach.h) have called this node cut off for PRIMARY_CUT_OFF_NS       hand over
  *     they blame it in any way, and a request has waited for PRIMARY_OVERDUE_NS            hand over
  *     a request is overdue, and no in-sync replica works from here (Progress)      hand over
+ *     it lacks a majority or its minimum, and a replica's node may not          hand over
  *     another node reaches a replica that is silent or late here                   spare it while the volume is idle, or a hand-over may follow
  *
  * The manager cannot see this, because both nodes have heartbeats. The other node may do no better, so a volume that has not served since
@@ -33,6 +34,16 @@ static bool may_return_to(const struct mirrored *v, const struct fact_volume *f,
 		gave_up |= f->deeds[i].kind == DEED_HOME_CUT_OFF && uuid_equal(&f->deeds[i].from_id, node_id);
 	return is_new_fault || !gave_up ||
 	       rt_now_ns(v->node->options.rt) >= f->home_ns + (PRIMARY_RETURN_NS << (in_a_row - 1));
+}
+
+/* It was known to be cut off when it got the volume from a node that could do no better. */
+static bool is_last_resort(const struct mirrored *v, const struct fact_volume *f)
+{
+	const struct reach_self self = reach_self(v->node);
+	const struct fact_deed *last = f->deed_count ? &f->deeds[f->deed_count - 1] : NULL;
+	return last && last->kind == DEED_HOME_CUT_OFF && self.verdict == REACH_CUT_OFF &&
+	       self.verdict_ns > rt_now_ns(v->node->options.rt) - f->home_ns &&
+	       !may_return_to(v, f, &last->from_id, false);
 }
 
 static const struct fact_node *successor_find(const struct mirrored *v, const struct fact_volume *f,
@@ -122,7 +133,7 @@ static struct remotes remotes_ask(struct node *n, const struct mirror_status *s)
 static const struct fact_node *successor_on_network(const struct mirrored *v, const struct fact_volume *f,
 						    const struct mirror_status *s, const struct remotes *r)
 {
-	if (s->view_was_restored || has_block_device(v) ||
+	if (s->view_was_restored || has_block_device(v) || is_last_resort(v, f) ||
 	    engines_has_near_client(v->node->options.engines, &v->id))
 		return NULL;
 	return successor_find(v, f, s, r->reached & r->whole, DEED_HOME_NO_NETWORK);
@@ -135,8 +146,18 @@ static uint64_t given_fail_over_ns(const struct node *n)
 
 static bool must_leave(const struct node *n, const struct reach_self *self)
 {
-	return self->verdict == REACH_CUT_OFF &&
-	       self->verdict_ns >= u64_or(given_fail_over_ns(n), PRIMARY_CUT_OFF_NS);
+	/* That verdict has taken two probes in a row already. */
+	const uint64_t wait_ns =
+		reach_drops_large_frames(reach_reports(n), &n->id) ? REACH_PROBE_NS : PRIMARY_CUT_OFF_NS;
+	return self->verdict == REACH_CUT_OFF && self->verdict_ns >= u64_or(given_fail_over_ns(n), wait_ns);
+}
+
+/* Its clients have waited for the hand-over already, and that node's replica would keep them waiting as long again. */
+static bool has_given_up(const struct node *n, const struct fact_volume *f, const struct uuid *node_id)
+{
+	const struct fact_deed *last = f->deed_count ? &f->deeds[f->deed_count - 1] : NULL;
+	return last && last->kind == DEED_HOME_NO_NETWORK && uuid_equal(&last->from_id, node_id) &&
+	       reach_is_cut_off(n, node_id) && reach_link(reach_reports(n), &n->id, node_id) == REACH_DOWN;
 }
 
 void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
@@ -179,13 +200,15 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 			.is_vouched_for = vouched >> i & 1,
 			.is_stopping = facts_is_about_to_stop(facts, &pool->node_id) &&
 				       !facts_is_about_to_stop(facts, &n->id),
-			.is_dead = s->copies[i].session != MIRROR_OPEN && reach_is_dead(n, &pool->node_id)};
-		if (said.is_vouched_for || said.is_stopping || said.is_dead) {
+			.is_dead = s->copies[i].session != MIRROR_OPEN && reach_is_dead(n, &pool->node_id),
+			.has_given_up =
+				s->copies[i].session == MIRROR_NEVER && has_given_up(n, f, &pool->node_id)};
+		if (said.is_vouched_for || said.is_stopping || said.is_dead || said.has_given_up) {
 			testimony.pool_ids[testimony.count] = pool->id;
 			testimony.of[testimony.count++] = said;
 		}
 	}
-	static_assert(sizeof(testimony) == 16 + VIEW_REPLICAS_MAX * 19, "no padding");
+	static_assert(sizeof(testimony) == 16 + VIEW_REPLICAS_MAX * 20, "no padding");
 	if (memcmp(&testimony, &v->testimony, sizeof(testimony)) != 0) {
 		v->testimony = testimony;
 		mirror_testify(v->mirror, &testimony);
@@ -242,6 +265,33 @@ void mirrored_blame_review(struct node *n)
 	}
 }
 
+/* The in-sync replicas that this primary cannot do without and cannot connect to, if their nodes may connect to it. Nothing is served meanwhile, so
+ * there is no reason to wait until a request is overdue. If neither reaches the other, a primary that has never served lets the other try. */
+static uint32_t better_connected(const struct mirrored *v, const struct mirror_status *s)
+{
+	const struct node *n = v->node;
+	const bool is_starting =
+		!s->lacks_minimum && rt_now_ns(n->options.rt) < v->started_ns + REPLICA_GRACE_NS;
+	uint32_t set = 0;
+	if (!(s->lacks_majority || s->lacks_minimum) || s->view_was_restored || given_fail_over_ns(n))
+		return 0;
+	for (uint32_t i = 0; i < s->copy_count; i++) {
+		const struct mirror_copy_status *c = &s->copies[i];
+		const struct fact_pool *pool = pool_of_another(n, &n->meta->facts, &c->pool_id);
+		if (c->role != VIEW_MEMBER || c->session == MIRROR_OPEN || c->session == MIRROR_STALE ||
+		    (pool && !pool_is_served(n, pool)))
+			continue;
+		if (!pool || reach_link(reach_reports(n), &n->id, &pool->node_id) != REACH_DOWN) {
+			if (is_starting) /* every start lacks a majority until this one answers */
+				return 0;
+			continue;
+		}
+		const enum reach_link back = reach_link(reach_reports(n), &pool->node_id, &n->id);
+		set |= (uint32_t)(back == REACH_GOOD || (back != REACH_UNKNOWN && s->lacks_majority)) << i;
+	}
+	return set;
+}
+
 bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s)
 {
 	struct node *n = v->node;
@@ -264,6 +314,10 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 	if (!successor && s->cut_off_from && s->cut_off_ns >= given_fail_over_ns(n)) {
 		kind = DEED_HOME_CUT_OFF;
 		successor = successor_find(v, f, s, s->cut_off_from, kind);
+	}
+	if (!successor && better_connected(v, s)) {
+		kind = DEED_HOME_CUT_OFF;
+		successor = successor_find(v, f, s, better_connected(v, s), kind);
 	}
 	if (!successor)
 		return false;

@@ -23,7 +23,8 @@ bool mirrored_lease_accepts(const struct node *n, const struct keepsake *kept)
 		       lease_decode(js_get(record, "lease"), theirs) == 0;
 	if (is_news) {
 		n->signals->lease_get(n, &v->id, known);
-		is_news = lease_merge(known, theirs);
+		is_news = theirs->serial > known->serial; /* also if only its lists of other hosts differ */
+		is_news |= lease_merge(known, theirs);
 	}
 	js_free(record);
 	free(known);

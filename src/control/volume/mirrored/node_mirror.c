@@ -308,6 +308,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	n->mirrors->engine_count++;
 	n->mirrors->engines_on[rt_index(v->rt)]++;
 	v->hand_over_until_ns = 0;
+	v->started_ns = rt_now_ns(n->options.rt);
 	v->kept_revision = 0;
 	v->are_notes_kept = false;
 	mirrored_record_keep(v, f);

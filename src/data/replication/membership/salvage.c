@@ -16,6 +16,19 @@ static bool is_alone(const struct mirror_replica *r)
 	       !s->view.progress.restored_epoch;
 }
 
+/* If so, it is empty only because the volume was. */
+static bool was_in_sync(const struct mirror_replica *r)
+{
+	const struct replica_state *state = &r->session->state;
+	struct keepsake *k = mem_alloc(sizeof(*k));
+	const struct view_replica *own = keepsake_decode(state->keepsake, state->keepsake_bytes, k) == 0
+						 ? view_find(&k->view, &r->pool_id)
+						 : NULL;
+	const bool was = own && own->role == VIEW_MEMBER;
+	free(k);
+	return was;
+}
+
 /* Was it created, and never given anything? */
 static bool holds_nothing(struct mirror_replica *r)
 {
@@ -33,7 +46,7 @@ static int salvage_prepare(struct mirror_replica *r)
 	struct mirror_facts facts;
 	membership_facts(r->m, &facts);
 	int err = mirror_salvage_check(&facts);
-	if (!err && !replica_is_active(r) && holds_nothing(r))
+	if (!err && !replica_is_active(r) && !was_in_sync(r) && holds_nothing(r))
 		err = OXE_NOENT;
 	if (!err && replica_entry(r)->role == VIEW_JOINING)
 		err = rebuild_attach_if_whole(r);

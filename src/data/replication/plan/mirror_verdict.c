@@ -83,11 +83,12 @@ struct replica_verdict replica_verdict(const struct replica_evidence *e, const s
 		v.kind = VERDICT_STOPPING;
 	else if (e->stalled_until_ns && !v.is_spared)
 		v.kind = VERDICT_STALLED;
-	else if (e->is_refused && !v.is_spared && (e->session == MIRROR_LOST || e->testimony.is_dead))
+	else if (!v.is_spared && (e->is_refused ? e->session == MIRROR_LOST || e->testimony.is_dead
+						: e->session == MIRROR_NEVER && e->testimony.has_given_up))
 		v.kind = VERDICT_DEAD;
 	else
 		v.kind = !is_open || is_late ? VERDICT_SUSPECT : VERDICT_WORKING;
-	v.is_confirmed = v.kind == VERDICT_DEAD && e->testimony.is_dead;
+	v.is_confirmed = v.kind == VERDICT_DEAD && (e->testimony.is_dead || e->testimony.has_given_up);
 
 	const uint64_t began_ns = grace_began_ns(e, t, v.is_spared, now_ns);
 	const bool has_no_grace = v.kind == VERDICT_STOPPING || v.kind == VERDICT_STALLED;

@@ -42,6 +42,7 @@ struct node_testimony {
 	bool is_vouched_for; /* another node reaches it, or nobody can tell yet */
 	bool is_stopping;    /* it has announced that */
 	bool is_dead;	     /* its daemon was found dead, and has not denied that */
+	bool has_given_up;   /* it has handed this volume over because it is cut off, and still is */
 };
 
 struct replica_evidence {

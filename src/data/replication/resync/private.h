@@ -8,6 +8,7 @@
 
 struct resync_private {
 	struct resync pub;
+	uint64_t stored_ns; /* when the replicas last stored its position */
 	struct turn turn;
 	uint32_t waiters; /* requests that need more than a window of it */
 	bool has_first;	  /* one of them waits for this region: */

@@ -289,6 +289,24 @@ static void replicas_restore(struct mirror *m, uint32_t *tries)
 	mirror_kick(m);
 }
 
+/* Without lists, every region with an intent is compared after a power loss, which takes long. So the replicas store how far that has got. */
+static void position_store(struct mirror *m)
+{
+	struct resync_private *s = resync_of(m);
+	if (m->changes->has_lists || m->set->has_reserved || !replicas_lacking(m) ||
+	    mirror_now_ns(m) < u64_max(s->began_ns, s->stored_ns) + m->options.intent_idle_ns)
+		return;
+	const uint64_t generation = m->trust->generation;
+	const uint64_t offset_bytes = (uint64_t)regions_next(&m->changes->unsettled, 0) << region_shift(m);
+	s->stored_ns = mirror_now_ns(m);
+	if (!offset_bytes || mirror_gate_enter(m))
+		return;
+	for_each_replica (r, m, replicas_lacking(m))
+		if (m->trust->generation == generation && r->trust->owed == OWED_NOTHING)
+			(void)!session_call(r, call_made_good_below(offset_bytes));
+	mirror_gate_leave(m);
+}
+
 /* ---- the fiber ---- */
 
 static void resync_move(struct mirror *m, enum resync_stage stage)
@@ -342,7 +360,9 @@ void resync_fiber(void *arg)
 			break;
 		case RESYNC_COMPARING:
 			region_resync(m);
-			if (!has_unsettled(m))
+			if (has_unsettled(m))
+				position_store(m);
+			else
 				LOG_INFO("engine.settled", "resync finished", F_VOLUME(m), F_EPOCH(m));
 			mirror_kick(m);
 			break;

@@ -32,8 +32,8 @@
  *     there, else the one that was last flushed while it had every write, else the one that lost power first
  *     (changes/sources.c).
  *   - A flush is answered only when no in-sync replica is owed anything. The owed extents are resynced first.
- *   - may_lack is cleared durably once all its regions are resynced, and only as a whole. So a new primary
- *     compares them all again.
+ *   - may_lack is cleared durably once all its regions are resynced. A replica without a list that is owed
+ *     nothing also drops the resynced regions every 5 s, but for the last, so that a new primary goes on.
  *
  * Before the first cached write, each in-sync replica stores the pool and the boot id of the clients'
  * machine. Until then, writes are written through. A primary of 0.3.0 or older stores nothing, so its
