@@ -275,6 +275,11 @@ bool js_true(const struct js *value)
 	return json_is_true(unwrap(value));
 }
 
+void js_unset(struct js *object, const char *key)
+{
+	json_object_del(unwrap(object), key);
+}
+
 size_t js_length(const struct js *value)
 {
 	return js_is_object(value) ? json_object_size(unwrap(value)) : json_array_size(unwrap(value));

@@ -32,6 +32,7 @@ void js_set_bool(struct js *object, const char *key, bool value);
 void js_set_uuid(struct js *object, const char *key, const struct uuid *id); /* nil: null */
 /* A time since 1970 as RFC 3339, UTC: "2024-05-01T10:00:00.123Z". 0: null. */
 void js_set_time(struct js *object, const char *key, uint64_t wall_ns);
+void js_unset(struct js *object, const char *key);
 void js_push(struct js *array, struct js *value);
 /* The same with a value that somebody else has and keeps. */
 void js_set_also(struct js *object, const char *key, struct js *value);

@@ -471,7 +471,21 @@ def an_outage_of_etcd_is_one_message_also_across_restarts():
             expect(story(late) == ["problem metastore", "resolved metastore"], web.events(late))
 
 
+def a_test_without_the_metastore_shows_in_the_list():
+    with Server(Hook) as web, etcd_running(1) as etcd, clusters.joined(etcd) as nodes:
+        web.add(nodes[0], "hook", delay="1h")
+        wait_until(lambda: '"hook"' in copy_of(nodes[1]) and channels(nodes[1])["hook"]["state"] == "ok", "the copy")
+        etcd.members[0].kill()
+        wait_until(lambda: "metastore is unreachable" in nodes[1].text("status", status=None), "the loss of the metastore", 60, 0.2)
+        web.broken = {"hook"}
+        nodes[1].cli("notify", "test", "hook", status=1)
+        expect("the last test failed" in channels(nodes[1])["hook"]["error"], channels(nodes[1]))
+        etcd.start()
+        wait_until(lambda: "the last test failed" in channels(nodes[2])["hook"]["error"], "the outcome on another node", 60, 0.2)
+
+
 TESTS = (
+    a_test_without_the_metastore_shows_in_the_list,
     each_format_arrives_and_a_password_is_mailed_only_through_tls,
     a_new_or_changed_channel_is_tested_and_a_failure_gives_the_reason,
     a_problem_waits_out_a_silence_and_only_urgent_news_reaches_an_urgent_channel,

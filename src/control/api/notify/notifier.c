@@ -371,6 +371,7 @@ static void notifier_main(void *arg)
 			was_sender = is_sender(n);
 			t->outage_since_wall_ns =
 				is_outage ? u64_or(t->outage_since_wall_ns, rt_wall_ns(node_rt(n))) : 0;
+			test_outcomes_store(api);
 			notifier_copy_update(api);
 			notifier_save(t);
 			const uint64_t pause_ns = channels_look(api, is_due);
@@ -384,6 +385,7 @@ static void notifier_main(void *arg)
 void notifier_start(struct api *api, const struct notify_platform *platform)
 {
 	api->notifier = mem_alloc(sizeof(*api->notifier));
-	*api->notifier = (struct notifier){platform, .outboxes = js_object(), .memory = js_object()};
+	*api->notifier = (struct notifier){platform, .outboxes = js_object(), .memory = js_object(),
+					   .tested = js_object()};
 	fiber_spawn_big(node_rt(api->node), "notifier", notifier_main, api);
 }

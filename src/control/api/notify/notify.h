@@ -49,9 +49,10 @@ struct notifier {
 	const struct notify_platform *platform;
 	struct js *
 		copy; /* {"cluster", "channels": [{"name", "record"}], "peers": [{"id", "name", "address"}]} */
-	struct js *outboxes;	       /* about the metastore, by channel id */
-	struct js *saved;	       /* both, as the file has them */
-	struct js *memory;	       /* by channel id: timers and retries */
+	struct js *outboxes; /* about the metastore, by channel id */
+	struct js *saved;    /* both, as the file has them */
+	struct js *memory;   /* by channel id: timers and retries */
+	struct js *tested;   /* by channel name: the outcome of a test that the metastore lacks so far */
 	uint64_t outage_since_wall_ns; /* 0: this node has the metastore */
 	uint32_t tests;		       /* under way */
 	bool is_unsaved;
@@ -72,6 +73,11 @@ static inline uint64_t channel_silence_end_wall_ns(const struct js *record)
 {
 	return u64_min(document_u64(record, "silence_end_ms"), INT64_MAX / NS_PER_MS) * NS_PER_MS;
 }
+
+/* ---- routes_notify.c ---- */
+
+/* Moves what it can of `tested` to the metastore. Suspends. */
+void test_outcomes_store(struct api *api);
 
 /* ---- notifier.c ---- */
 

@@ -18,6 +18,16 @@ static const char *warning_of(const struct js *record, const struct js *outbox)
 		       : "";
 }
 
+/* Of the channel as it is now. NULL: there is none. */
+static const struct js *unstored_outcome(const struct api *api, const char *name, const struct js *record)
+{
+	const struct js *outcome = api->notifier ? js_get(api->notifier->tested, name) : NULL;
+	return document_is(outcome, "id", document_text(record, "id")) &&
+			       document_u64(outcome, "warned_version") == channel_delivery_version(record)
+		       ? outcome
+		       : NULL;
+}
+
 static struct js *show_channel(const struct api *api, const char *name, const struct js *record)
 {
 	static const char *const texts[] = {"kind", "from", "to", "owner", "from_name", "console_url"};
@@ -25,7 +35,8 @@ static struct js *show_channel(const struct api *api, const char *name, const st
 			*own = api->notifier ? js_get(api->notifier->outboxes, document_text(record, "id"))
 					     : NULL;
 	const char *error = document_text(*document_text(own, "error") ? own : shared, "error");
-	const char *warning = warning_of(record, shared);
+	const struct js *tested = unstored_outcome(api, name, record);
+	const char *warning = warning_of(record, tested ?: shared);
 	const uint64_t silence_end_ns = channel_silence_end_wall_ns(record);
 	struct js *o = js_object();
 	js_set_text(o, "name", name);
@@ -39,7 +50,7 @@ static struct js *show_channel(const struct api *api, const char *name, const st
 	js_set_bool(o, "urgent_only", js_true(js_get(record, "urgent_only")));
 	js_set_time(o, "silenced_until",
 		    silence_end_ns > rt_wall_ns(node_rt(api->node)) ? silence_end_ns : 0);
-	js_set_text(o, "last_sent", js_text(js_get(shared, "last_sent")));
+	js_set_text(o, "last_sent", js_text(js_get(tested, "last_sent") ?: js_get(shared, "last_sent")));
 	js_set_bool(o, "has_password", target_secret_is_set(record, "passphrase"));
 	js_set_bool(o, "has_ca", *document_text(record, "ca"));
 	return o;
@@ -121,24 +132,53 @@ int channel_show(struct call *c)
 
 /* ---- tests ---- */
 
-/* Keeps the outcome of a test for the list. The caller has it either way, so a failure to store it is not reported. */
-static void test_outcome_store(struct node *n, const char *name, const struct js *record, const char *fault)
+/* 0 also if the channel has changed since. */
+static int outcome_store(const struct api *api, const char *name)
 {
-	struct node_why ignored;
+	struct node *n = api->node;
+	const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
+			      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
+	const struct js *outcome = channel ? unstored_outcome(api, name, channel->value) : NULL;
+	if (!outcome)
+		return 0;
+	const struct js *stored = channel_outbox(n, name, channel->value);
+	struct js *next = stored ? js_copy(stored) : js_object();
+	js_set_text(next, "id", document_text(outcome, "id"));
+	outbox_warn(next, channel->value, document_text(outcome, "warning"));
+	if (js_get(outcome, "last_sent"))
+		js_set_text(next, "last_sent", document_text(outcome, "last_sent"));
+	return document_put(n, DOCUMENT_OUTBOX, name, next, d ? d->revision : 0, &(struct node_why){0});
+}
+
+static bool outcome_try(void *ctx, const char *name, struct js *outcome)
+{
+	const struct api *api = ctx;
 	int err = OXE_DIFFERS;
-	for (unsigned i = 0; err == OXE_DIFFERS && i < STORE_TRIES && node_meta_is_usable(n); i++) {
-		const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
-				      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
-		const struct js *stored = channel_outbox(n, name, record);
-		if (!channel || channel_delivery_version(channel->value) != channel_delivery_version(record))
-			return;
-		struct js *next = stored ? js_copy(stored) : js_object();
-		js_set_text(next, "id", document_text(record, "id"));
-		outbox_warn(next, record, fault);
-		if (!*fault)
-			js_set_time(next, "last_sent", rt_wall_ns(node_rt(n)));
-		err = document_put(n, DOCUMENT_OUTBOX, name, next, d ? d->revision : 0, &ignored);
-	}
+	for (unsigned i = 0; err == OXE_DIFFERS && i < STORE_TRIES && node_meta_is_usable(api->node); i++)
+		err = outcome_store(api, name);
+	if (!err && js_equal(js_get(api->notifier->tested, name),
+			     outcome)) /* else another test has ended meanwhile */
+		js_unset(api->notifier->tested, name);
+	return true;
+}
+
+void test_outcomes_store(struct api *api)
+{
+	struct js *all = js_copy(api->notifier->tested);
+	js_walk(all, outcome_try, api);
+	js_free(all);
+}
+
+/* Keeps the outcome of a test for the list. The caller has it either way, so a failure to store it is not reported. */
+static void test_outcome_keep(struct api *api, const char *name, const struct js *record, const char *fault)
+{
+	struct js *outcome = js_object();
+	js_set_text(outcome, "id", document_text(record, "id"));
+	outbox_warn(outcome, record, fault);
+	if (!*fault)
+		js_set_time(outcome, "last_sent", rt_wall_ns(node_rt(api->node)));
+	js_set(api->notifier->tested, name, outcome);
+	test_outcomes_store(api);
 }
 
 /* OXE_BUSY: it was not delivered to all. */
@@ -165,7 +205,7 @@ static int test_send(struct api *api, const char *name, const struct js *record,
 	const bool has_failed =
 		channel_send(api, name, record, outbox, NULL, &is_partial, why) != 0 || is_partial;
 	char *fault = mem_printf("the last test failed: %s", why->message);
-	test_outcome_store(api->node, name, record, has_failed ? fault : "");
+	test_outcome_keep(api, name, record, has_failed ? fault : "");
 	t->tests--;
 	free(fault);
 	js_free(outbox);
