@@ -41,6 +41,13 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 	if (access(socket, F_OK) == 0 && access(socket, W_OK) != 0)
 		fail(EXIT_UNREACHED, "run it as root, or as a user with write access to the socket",
 		     "no permission to reach oxbowd at %s", socket);
+	if (answer->has_bad_ca)
+		fail(EXIT_UNREACHED,
+		     "check the file that --ca-file or $OXBOW_CA_FILE names: it must hold a certificate in "
+		     "PEM format",
+		     "cannot verify the certificate of oxbowd at %s: the CA file is missing, empty or "
+		     "unreadable",
+		     socket);
 	if (answer->is_unverified)
 		fail(EXIT_UNREACHED,
 		     "give its CA with --ca-file, and use a name or address that its certificate has. 'oxbow "

@@ -106,6 +106,7 @@ static void failure_note(struct answer *out, CURLcode code)
 	snprintf(out->why, sizeof(out->why), "%s", curl_easy_strerror(code));
 	out->is_unverified = code == CURLE_PEER_FAILED_VERIFICATION ||
 			     code == CURLE_SSL_PINNEDPUBKEYNOTMATCH || code == CURLE_SSL_CACERT_BADFILE;
+	out->has_bad_ca = code == CURLE_SSL_CACERT_BADFILE && proof.ca_file;
 }
 
 void client_on_wait(struct client *c, void (*fn)(void *ctx), void *ctx)

@@ -25,6 +25,7 @@ struct answer {
 	struct js *body; /* NULL if there is none, or it is not JSON */
 	char why[256];
 	bool is_unverified; /* it was not reached because of its certificate, or has another key than the pinned one */
+	bool has_bad_ca; /* and that is because the CA file is unusable */
 };
 
 /* What a daemon elsewhere has to be shown, and is believed by. */

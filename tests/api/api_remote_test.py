@@ -197,6 +197,9 @@ def the_command_line_asks_a_daemon_elsewhere_and_believes_its_certificate_alone(
         authority(place.directory, "stranger")
         unverified = oxbow("volume", "list", ca="stranger.pem")
         expect(unverified.returncode == 3 and "--ca-file" in unverified.stderr, f"a certificate that nobody vouches for: {unverified}")
+        with open(os.path.join(place.directory, "empty.pem"), "w", encoding="ascii"):
+            empty = oxbow("volume", "list", ca="empty.pem")
+        expect(empty.returncode == 3 and "the CA file is missing, empty" in empty.stderr, f"an empty CA file: {empty}")
 
 
 def the_api_in_the_clear_is_for_this_host_unless_that_is_waived_out_loud():
