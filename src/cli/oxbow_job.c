@@ -60,6 +60,15 @@ int job_list(struct cli *cli)
 				    js_path_text(job, "subject"), js_path_text(job, "state"),
 				    js_path_text(job, "message"));
 	}
+	const struct js *scrubs = js_get(a.body, "automatic_scrubs");
+	for (size_t i = 0; i < js_length(scrubs); i++) {
+		const struct js *job = js_at(scrubs, i);
+		char total[SIZE_TEXT_MAX];
+		show_remark(cli, "An automatic scrub of %s on %s has read %s of %s (job %s).",
+			    js_path_text(job, "subject"), js_path_text(job, "node"),
+			    size_format(js_path_u64(job, "done_bytes"), size),
+			    size_format(js_path_u64(job, "total_bytes"), total), js_path_text(job, "id"));
+	}
 	for (size_t i = 0; i < js_length(rates); i++)
 		if (js_path_u64(js_at(rates, i), "bytes_per_s"))
 			show_remark(cli, "Background copying on %s is throttled to %s/s.",
@@ -141,7 +150,7 @@ static int job_watch_all(struct cli *cli)
 		struct answer a = answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/jobs")));
 		const struct js *jobs = js_get(a.body, "jobs");
 		size_t i = 0;
-		/* A standby never ends by itself, and automatic scrubs may follow each other for days. */
+		/* A standby never ends by itself, and 0.4.0 lists automatic scrubs, which may follow each other for days. */
 		while (js_path_is(js_at(jobs, i), "kind", "standby") ||
 		       js_path_is(js_at(jobs, i), "kind", "scrub"))
 			i++;

@@ -19,6 +19,8 @@ static struct js *own_job_show(const struct api *api, const struct node_job *job
 	char node[NODE_NAME_SIZE], pool[POOL_REF_SIZE];
 	struct js *o = show_job(job, state);
 	js_set_text(o, "node", node_call(api->node, node_id(api->node), node));
+	if (strcmp(job->kind, "scrub") == 0)
+		js_set_bool(o, "is_automatic", job->is_automatic);
 	if (strcmp(job->kind, "resync") == 0) {
 		const struct resync_health_facts resync = {job->done_bytes, job->total_bytes, job->left_s};
 		js_set_uuid(o, "volume_id", &job->volume_id);
@@ -80,39 +82,49 @@ static void rates_show(struct call *c, const struct elsewhere *nodes, const char
 	js_set(c->result, "left_out", elsewhere_left_out(c->api, nodes));
 }
 
-struct job_list {
-	const struct api *api;
-	struct js *list;
-};
+/* Scripts wait until "jobs" is empty, and automatic scrubs may follow each other for days. 0.4.0 does not say which are automatic. */
+static struct js *list_for(const struct call *c, const struct js *job)
+{
+	const struct js *is_automatic = js_get(job, "is_automatic");
+	const bool is_apart = document_is(job, "kind", "scrub") && (!is_automatic || js_true(is_automatic));
+	return js_get(c->result, is_apart ? "automatic_scrubs" : "jobs");
+}
 
 static bool push_job(void *ctx, const struct node_job *job)
 {
-	const struct job_list *l = ctx;
-	js_push(l->list, own_job_show(l->api, job, "running"));
+	const struct call *c = ctx;
+	struct js *shown = own_job_show(c->api, job, "running");
+	js_push(list_for(c, shown), shown);
 	return true;
+}
+
+static void node_jobs_push(const struct call *c, const struct js *jobs, const struct uuid *node_id)
+{
+	for (size_t i = 0; i < js_length(jobs); i++) {
+		struct js *job = js_at(jobs, i);
+		if (js_is_object(job) && !js_get(job, "spec")) /* else durable */
+			js_push_also(list_for(c, job), job_complete(c->api, job, node_id));
+	}
 }
 
 int jobs_list(struct call *c)
 {
 	struct js *list = js_array();
 	result_list(c, "jobs", list);
+	js_set(c->result, "automatic_scrubs", js_array());
 	if (arg_bool(c, "all")) {
 		struct elsewhere *nodes = nodes_to_ask(c);
 		elsewhere_fetch(c->api, c->request->caller, nodes, "/v1/jobs", 0);
 		for (uint32_t i = 0; i < nodes->count; i++) {
-			const struct js *jobs = js_get(nodes->of[i].answer, "jobs");
-			for (size_t k = 0; k < js_length(jobs); k++)
-				if (js_is_object(js_at(jobs, k)) &&
-				    !js_get(js_at(jobs, k), "spec")) /* else durable */
-					js_push_also(list,
-						     job_complete(c->api, js_at(jobs, k), &nodes->of[i].id));
+			node_jobs_push(c, js_get(nodes->of[i].answer, "jobs"), &nodes->of[i].id);
+			node_jobs_push(c, js_get(nodes->of[i].answer, "automatic_scrubs"), &nodes->of[i].id);
 		}
 		rates_show(c, nodes, "rate_bytes_per_s");
 		elsewhere_unknown_add(c->api, js_get(c->result, "left_out"));
 		elsewhere_free(nodes);
 	} else {
-		node_job_walk(c->api->node, push_job, &(struct job_list){c->api, list});
-		scrub_job_walk(c->api->scrubs, push_job, &(struct job_list){c->api, list});
+		node_job_walk(c->api->node, push_job, c);
+		scrub_job_walk(c->api->scrubs, push_job, c);
 	}
 	durable_jobs_push(c, NULL, arg_bool(c, "ended"), list);
 	js_set_u64(c->result, "rate_bytes_per_s", node_job_rate(c->api->node));

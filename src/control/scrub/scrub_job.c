@@ -8,7 +8,8 @@
 
 /* False: `fn` wants no more. */
 static bool job_tell(struct node *n, const struct uuid *volume_id, uint64_t done_bytes, uint64_t total_bytes,
-		     bool is_cancellable, bool (*fn)(void *ctx, const struct node_job *j), void *ctx)
+		     bool is_cancellable, bool is_by_hand, bool (*fn)(void *ctx, const struct node_job *j),
+		     void *ctx)
 {
 	char text[UUID_TEXT_LEN + 1];
 	struct volume_ref ref;
@@ -23,6 +24,7 @@ static bool job_tell(struct node *n, const struct uuid *volume_id, uint64_t done
 			       .done_bytes = done_bytes,
 			       .total_bytes = total_bytes,
 			       .is_cancellable = is_cancellable,
+			       .is_automatic = !is_by_hand,
 			       .volume_id = *volume_id};
 	snprintf(job.subject, sizeof(job.subject), "%s", ref.name);
 	if (!ref.ops->is_cluster_wide)
@@ -42,7 +44,7 @@ void scrub_job_walk(const struct scrubs *ss, bool (*fn)(void *ctx, const struct 
 	const struct mirrored *v;
 	list_for_each (run, &ss->runs, link)
 		if (!job_tell(n, &run->volume_id, run->progress.done_bytes, run->progress.total_bytes, true,
-			      fn, ctx))
+			      run->progress.is_by_hand, fn, ctx))
 			return;
 	/* A replica's removal waits for these, and would start them again. */
 	list_for_each (v, &n->mirrors->list, link) {
@@ -50,7 +52,7 @@ void scrub_job_walk(const struct scrubs *ss, bool (*fn)(void *ctx, const struct 
 		if (!is_verifying(v) || scrub_run_find(ss, &v->id))
 			continue;
 		mirror_scrub_status(v->mirror, &s);
-		if (!job_tell(n, &v->id, s.done_bytes, s.todo_bytes, false, fn, ctx))
+		if (!job_tell(n, &v->id, s.done_bytes, s.todo_bytes, false, false, fn, ctx))
 			return;
 	}
 	document_for_each(d, node_facts(n), DOCUMENT_SCRUB)
@@ -61,7 +63,7 @@ void scrub_job_walk(const struct scrubs *ss, bool (*fn)(void *ctx, const struct 
 		if (js_is_object(stored) && uuid_parse(d->name, &id) == 0 && !scrub_run_find(ss, &id) &&
 		    !is_verifying(mirrored_find(n, &id)) && scrub_subject_here(n, &id, &subject) &&
 		    !job_tell(n, &id, document_u64(stored, "done_bytes"), document_u64(stored, "total_bytes"),
-			      true, fn, ctx))
+			      true, js_true(js_get(stored, "is_by_hand")), fn, ctx))
 			return;
 	}
 }

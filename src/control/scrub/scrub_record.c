@@ -64,6 +64,7 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 			 .replicas = document_u64(value, "replicas"),
 			 .is_partial = js_true(js_get(value, "is_partial"))},
 		.progress = {.is_running = js_is_object(run),
+			     .is_by_hand = js_true(js_get(run, "is_by_hand")),
 			     .position_bytes = uuid_is_nil(&done_id) && uuid_is_nil(&layer_id)
 						       ? document_u64(run, "offset_bytes")
 						       : 0,
@@ -129,6 +130,8 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 	js_set_u64(run, "total_bytes", r->progress.total_bytes);
 	js_set_u64(run, "repaired_bytes", r->progress.repaired_bytes);
 	js_set_u64(run, "request_ms", r->progress.request_ms);
+	if (r->progress.is_by_hand)
+		js_set_bool(run, "is_by_hand", true);
 	js_set(o, "run", run);
 	return o;
 }

@@ -48,6 +48,7 @@ struct scrub_result {
 
 struct scrub_progress {
 	bool is_running;
+	bool is_by_hand;	 /* a person asked for it */
 	uint64_t position_bytes; /* as in struct scrub_order */
 	uint64_t bytes_per_s, done_bytes, total_bytes;
 	uint64_t repaired_bytes, request_ms; /* so far, and as in the result */

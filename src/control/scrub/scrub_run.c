@@ -370,6 +370,8 @@ static int scrub_order(struct scrubs *ss, const char *text, const struct scrub_o
 		err = accept_check(ss, &ref, why);
 	if (!err && options)
 		run = run_begin(ss, &ref.id, v ? v->mirror : NULL, v ? NULL : ref.local.p, options);
+	if (!err && options && !runs_before) /* which only a schedule asks for */
+		run->progress.is_by_hand = true;
 	if (!err && runs_before)
 		*runs_before = run->runs_before;
 	if (!options && run)

@@ -71,6 +71,7 @@ struct node_job {
 	char subject[2 * POOL_NAME_MAX + 2]; /* volume or layer, for people */
 	uint64_t done_bytes, total_bytes;
 	bool is_cancellable;
+	bool is_automatic;     /* a scrub that no person asked for */
 	int blocked_err;       /* as in struct pool_job */
 	struct uuid volume_id; /* of a fill or a resync */
 	uint64_t left_s;       /* of a resync; 0: not known */
