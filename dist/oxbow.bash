@@ -62,7 +62,7 @@ _oxbow_options() {
 	"volume disallow") echo "--help --yes --all" ;;
 	"volume unreserve") echo "--help --yes" ;;
 	"volume extents") echo "--help --since" ;;
-	"volume set") echo "--help --replicas --spread --locality --tags --min-in-sync --quorum" ;;
+	"volume set") echo "--help --replicas --spread --locality --tags --min-in-sync --quorum --writers" ;;
 	"volume clients") echo "--help" ;;
 	"volume why") echo "--help" ;;
 	"volume move") echo "--help --to" ;;
@@ -86,7 +86,7 @@ _oxbow_options() {
 	"cluster leave") echo "--help --yes" ;;
 	"cluster status") echo "--help" ;;
 	"cluster settings") echo "--help" ;;
-	"cluster set") echo "--help --safe-defaults --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after --background-share --max-rebuilds --trash-for" ;;
+	"cluster set") echo "--help --safe-defaults --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after --background-share --max-rebuilds --trash-for --second-writer" ;;
 	"cluster rebalance") echo "--help --dry-run --cancel --wait" ;;
 	"cluster ticket") echo "--help --expires" ;;
 	"cluster rotate-secret") echo "--help" ;;

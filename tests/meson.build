@@ -61,6 +61,8 @@ nodes_double_dep = declare_dependency(dependencies: [sim_nodes_dep, facts_double
 test('attached_sim', executable('attached_sim_test', 'simulated/attached_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', env: killed_processes)
 lease_sim = executable('lease_sim_test', 'simulated/lease_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep)
 test('lease_sim', lease_sim, suite: ['unit', 'heavy', 'sweep'], timeout: 240, env: killed_processes)
+test('writers_sim', executable('writers_sim_test', 'simulated/writers_sim_test.c', 'doubles/watched.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy', 'sweep'], timeout: 240, env: killed_processes)
 test('lease_sim_revocations', lease_sim, args: 'a_revocation', suite: 'unit', timeout: 240, env: killed_processes) # also under ASan
 if products
   # Its own copies of these sources have the planted bugs.

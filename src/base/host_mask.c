@@ -91,6 +91,18 @@ bool host_name_matches(const char *shown, const char *name)
 	return matches;
 }
 
+bool host_name_is_masked(const char *name)
+{
+	char *guess = mem_strdup(name);
+	for (char *at = guess; (at = strstr(at, "xxxx"));)
+		memset(at, '0', strspn(at, "x"));
+	const bool has_changed = strcmp(guess, name) != 0;
+	host_mask(guess, strlen(guess));
+	const bool is_masked = has_changed && strcmp(guess, name) == 0;
+	free(guess);
+	return is_masked;
+}
+
 bool host_token_matches(const char *shown, const char *token)
 {
 	return strcmp(shown, token) == 0 ||

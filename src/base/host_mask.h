@@ -16,7 +16,9 @@
 void host_mask(char *text, size_t len_bytes);
 /* Is `shown` this host's name, whole or masked? */
 bool host_name_matches(const char *shown, const char *name);
-/* The same of a lease token. */
+/* Is it what host_mask has left of a name? */
+bool host_name_is_masked(const char *name);
+/* As host_name_matches, of a lease token. */
 bool host_token_matches(const char *shown, const char *token);
 
 #endif

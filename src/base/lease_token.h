@@ -69,6 +69,11 @@ static inline bool lease_token_is_unleased(const struct uuid *token)
 	return uuid_equal(token, &unleased);
 }
 
+static inline bool lease_token_grants_nothing(const struct uuid *token)
+{
+	return uuid_is_nil(token) || lease_token_is_unleased(token);
+}
+
 /* Linux wants another host identifier for each host NQN, but reservations know a host by its own. So the host applies its unleased token to the
  * identifier, and the target applies it again, which undoes that. */
 static inline void lease_token_mask_host_id(const struct uuid *token, uint8_t host_id[16])

@@ -309,6 +309,7 @@ static void volume_close(struct volume *v)
 	nvme_host_status(v->host, &status);
 	v->load->result->associations += status.associations;
 	v->load->result->replayed += status.replayed;
+	nvme_host_shut_down(v->host);
 	nvme_host_close(v->host);
 	for (uint32_t i = 0; v->slots && i < v->load->options->depth; i++)
 		free(v->slots[i].io.data);

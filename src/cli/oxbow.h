@@ -148,6 +148,8 @@ enum verb_option {
 	OPT_BACKGROUND_SHARE,
 	OPT_MAX_REBUILDS,
 	OPT_TRASH_FOR,
+	OPT_SECOND_WRITER,
+	OPT_WRITERS,
 	OPT_PURGE,
 	OPT_CAP_COUNT,
 	OPT_CAP_SIZE,
@@ -346,6 +348,8 @@ void bar_clear(const struct cli *cli);
 void show_remark(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
 /* "warning: ..." as a remark. With -o json it joins the "warnings" array of the result, so call it before that is printed. */
 void show_warning(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
+/* After that: this one reaches standard error with -q and -o json too. */
+void warning_insist(const struct cli *cli, const char *text);
 /* show_warning for each text in the object's "warnings". daemon_ask does this for every answer to a change. Its "placement_warnings"
  * reach standard error with -q and -o json too. */
 void show_warnings_of(const struct cli *cli, const struct js *object);

@@ -34,6 +34,15 @@ struct js *lease_lines(const struct js *lease)
 		host_line_add(lines, js_get(lease, "incoming"), "incoming", "passes at its first write to");
 	for (size_t i = 0; cut_off_host(lease, i); i++)
 		host_line_add(lines, cut_off_host(lease, i), "cut off", "but not yet detached from");
+	const struct js *writers = js_get(lease, "unleased_writers");
+	for (size_t i = 0; i < js_length(writers); i++) {
+		char *text =
+			mem_printf("%s without a lease: %s",
+				   js_true(js_get(js_at(writers, i), "is_cut_off")) ? "cut off" : "writes",
+				   js_path_text(js_at(writers, i), "name"));
+		js_push_text(lines, text);
+		free(text);
+	}
 	const struct js *clients = js_get(lease, "shared_with");
 	for (size_t i = 0; js_length(holders) && i < js_length(clients); i++)
 		text_printf(&line, "%s%s", i ? ", " : "shared over NFS with ", js_text(js_at(clients, i)));
@@ -114,6 +123,9 @@ int lease_revoke(struct cli *cli)
 	const char *volume = cli->args[0], *node = cli->values[OPT_HOLDER];
 	struct answer before = daemon_get(cli, "/v1/volumes/", volume, "/lease");
 	bool is_held = js_length(js_get(before.body, "holders")) > 0;
+	const struct js *writers = js_get(before.body, "unleased_writers");
+	for (size_t i = 0; !node && i < js_length(writers); i++)
+		is_held |= !js_true(js_get(js_at(writers, i), "is_cut_off"));
 	answer_free(&before);
 	if (is_held &&
 	    !confirm(cli, "Cut %s off from %s? Its I/O will fail, and its unwritten data will be lost.",
@@ -130,6 +142,17 @@ int lease_revoke(struct cli *cli)
 	else
 		show_done(cli, &a, "No host holds a lease on %s now.", volume);
 	return answer_done(&a);
+}
+
+static void claim_forget(struct cli *cli, const struct js *host, bool can_forget)
+{
+	struct js *body = js_object();
+	js_set_text(body, "claim", js_path_text(host, "claim"));
+	if (can_forget)
+		js_set_bool(body, "only_cut_off", true);
+	struct answer a =
+		daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/lease/release"), body);
+	answer_free(&a);
 }
 
 int lease_forget(struct cli *cli)
@@ -150,15 +173,20 @@ int lease_forget(struct cli *cli)
 		const bool can_forget = js_get(now.body, "cut_off_hosts") != NULL;
 		const bool is_listed = js_path_is(now.body, "cut_off.claim", js_path_text(h, "claim"));
 		answer_free(&now);
-		if (!can_forget && !is_listed)
+		if (can_forget || is_listed)
+			claim_forget(cli, h, can_forget);
+	}
+	const struct js *writers = js_get(before.body, "unleased_writers");
+	for (size_t i = 0; i < js_length(writers); i++) {
+		const struct js *h = js_at(writers, i);
+		if (!js_true(js_get(h, "is_cut_off")))
 			continue;
-		struct js *body = js_object();
-		js_set_text(body, "claim", js_path_text(h, "claim"));
-		if (can_forget)
-			js_set_bool(body, "only_cut_off", true);
-		struct answer released =
-			daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/lease/release"), body);
-		answer_free(&released);
+		if (!confirm(cli,
+			     "Has %s disconnected from %s for good? If its old client returns, it will "
+			     "corrupt the volume.",
+			     js_path_text(h, "name"), volume))
+			return EXIT_FAILED;
+		claim_forget(cli, h, true);
 	}
 	answer_free(&before);
 	struct answer a = daemon_get(cli, "/v1/volumes/", volume, "/lease");

@@ -3,6 +3,7 @@
  * this once, with the answer.
  */
 #include "health_output.h"
+#include "base/host_mask.h"
 #include "oxbow_verbs.h"
 
 #include "data/nvme/nvme_nqn.h"
@@ -104,7 +105,7 @@ static const char *secret_left_out(struct cli *cli, const char *id, const struct
 	const struct js *hosts = js_get(a.body, "hosts");
 	for (size_t i = 0; i < js_length(hosts); i++)
 		for (size_t k = 0; !left_out && k < ARRAY_COUNT(kinds); k++)
-			if (js_path_is(js_at(hosts, i), "nqn", cli->args[1]) &&
+			if (host_name_matches(cli->args[1], js_path_text(js_at(hosts, i), "nqn")) &&
 			    js_true(js_get(js_at(hosts, i), kinds[k][0])) && !js_get(request, kinds[k][1]))
 				left_out = kinds[k][2];
 	answer_free(&a);

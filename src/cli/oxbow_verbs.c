@@ -318,6 +318,12 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_TRASH_FOR] =
 		{"trash-for", "DURATION",
 		 "how long the trash keeps what is deleted or reverted from now on, such as 1d; 0: no trash"},
+	[OPT_SECOND_WRITER] =
+		{"second-writer", "warn|refuse",
+		 "what to do when a second host would write to a volume that is not declared shared [warn]"},
+	[OPT_WRITERS] =
+		{"writers", "one|many",
+		 "declare whether several hosts may write at once, as with a cluster file system [one]"},
 	[OPT_PURGE] = {"purge", NULL, "skip the trash, so that this cannot be undone"},
 	[OPT_MAX_REBUILDS] = {"max-rebuilds", "N",
 			      "volumes in the cluster that get a new replica at once, 1 to 256 [8]"},
@@ -417,9 +423,9 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_YES), 0, 1, 1, volume_unreserve},
 	{"volume", "extents", "VOLUME", "list the allocated extents of a volume or VOLUME@SNAPSHOT", NULL, OPTIONS(OPT_SINCE), 0, 1, 1, volume_extents},
 
-	{"volume", "set", "VOLUME", "change a volume's replica count or placement policy",
+	{"volume", "set", "VOLUME", "change a volume's replica count or placement policy, or declare it shared",
 	 "Settings that you omit are unchanged. A replica is removed only once enough others are in sync. --replicas converts a local volume to a replicated one while it is in use.",
-	 OPTIONS(OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM), 0, 1, 1, volume_set},
+	 OPTIONS(OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_WRITERS), 0, 1, 1, volume_set},
 	{"volume", "clients", "[VOLUME]", "list the clients of volumes and snapshots on all nodes", NULL, 0, 0, 0, 1, volume_clients},
 	{"volume", "why", "VOLUME", "explain a volume's health, what to do about it, and its recent history", NULL, 0, 0, 1, 1, volume_why},
 
@@ -482,7 +488,7 @@ const struct verb verbs[] = {
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums.",
-	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR), 0,
+	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR, OPT_SECOND_WRITER), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command goes on to 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "
@@ -626,7 +632,7 @@ const struct verb verbs[] = {
 	 "The holders' I/O fails from then on. A dead holder does not need revoking: the next 'oxbow attach --exclusive' displaces it.",
 	 OPTIONS(OPT_HOLDER, OPT_YES), 0, 1, 1, lease_revoke},
 	{"lease", "forget", "VOLUME", "declare that no guest runs on the hosts that were cut off from a volume",
-	 "Live migrations are refused while 'oxbow lease show' lists a host as cut off. Use this when that host is switched off, and so cannot detach the volume.",
+	 "Live migrations are refused while 'oxbow lease show' lists a host as cut off. Use this when that host is switched off, and so cannot detach the volume. It also admits hosts without a lease again that were cut off.",
 	 OPTIONS(OPT_YES), 0, 1, 1, lease_forget},
 
 	{"libvirt", "disk", "VOLUME [TARGET]", "print the XML that makes a volume a disk of a libvirt guest",

@@ -5,6 +5,7 @@
 #include "oxbow_verbs.h"
 
 #include <stdio.h>
+#include <strings.h>
 #include <unistd.h>
 
 /* ---- volumes ------------------------------------------------------------------------------------------------------------ */
@@ -31,11 +32,34 @@ void body_set_wish(struct cli *cli, struct js *body)
 	}
 }
 
+static struct answer writers_set(struct cli *cli, const char *writers)
+{
+	const bool is_shared = strcasecmp(writers, "many") == 0;
+	if (!is_shared && strcasecmp(writers, "one") != 0)
+		fail(EXIT_USAGE, "", "--writers must be one or many, not \"%s\"", writers);
+	struct js *body = js_object();
+	js_set(body, "labels", js_object());
+	js_set_text(js_get(body, "labels"), "writers/shared", is_shared ? "true" : NULL);
+	return daemon_ask(cli, "PATCH", target_of("/v1/volumes/", cli->args[0], "/labels"), body);
+}
+
 int volume_set(struct cli *cli)
 {
 	reach_other_nodes(cli);
 	struct js *body = js_object();
 	body_set_wish(cli, body);
+	if (cli->values[OPT_WRITERS]) {
+		struct answer labelled = writers_set(cli, cli->values[OPT_WRITERS]);
+		if (js_length(body) == 0) {
+			js_free(body);
+			show_done(cli, &labelled, "volume %s is %s", cli->args[0],
+				  js_get(js_get(labelled.body, "labels"), "writers/shared")
+					  ? "declared shared: several hosts may write to it"
+					  : "for one writer");
+			return answer_done(&labelled);
+		}
+		answer_free(&labelled);
+	}
 	if (js_length(body) == 0)
 		fail(EXIT_USAGE, "see 'oxbow volume set --help'", "no settings were given");
 	struct answer a = daemon_ask(cli, "PATCH", target_of("/v1/volumes/", cli->args[0], "/wish"), body);

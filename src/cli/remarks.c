@@ -7,7 +7,7 @@
 static struct js *warnings;  /* each one given so far, once */
 static size_t printed_count; /* with -o json: how many of them a result has carried */
 static bool printed_result;
-static struct js *placement_warnings; /* those that reach standard error in every output form */
+static struct js *insistent; /* those that reach standard error in every output form */
 
 static bool list_contains(const struct js *list, const char *text)
 {
@@ -46,6 +46,17 @@ void show_warning(const struct cli *cli, const char *format, ...)
 	show_remark(cli, "warning: %s", text);
 }
 
+void warning_insist(const struct cli *cli, const char *text)
+{
+	if (list_contains(insistent, text))
+		return;
+	if (!insistent)
+		insistent = js_array();
+	js_push_text(insistent, text);
+	if (cli->quiet && !cli->json)
+		fprintf(stderr, "warning: %s\n", terminal_line(text));
+}
+
 void show_warnings_of(const struct cli *cli, const struct js *object)
 {
 	const struct js *list = js_get(object, "warnings");
@@ -54,16 +65,8 @@ void show_warnings_of(const struct cli *cli, const struct js *object)
 			show_warning(cli, "%s", js_text(js_at(list, i)));
 	}
 	list = js_get(object, "placement_warnings");
-	for (size_t i = 0; i < js_length(list); i++) {
-		const char *text = js_path_text(js_at(list, i), "message");
-		if (list_contains(placement_warnings, text))
-			continue;
-		if (!placement_warnings)
-			placement_warnings = js_array();
-		js_push_text(placement_warnings, text);
-		if (cli->quiet && !cli->json)
-			fprintf(stderr, "warning: %s\n", terminal_line(text));
-	}
+	for (size_t i = 0; i < js_length(list); i++)
+		warning_insist(cli, js_path_text(js_at(list, i), "message"));
 }
 
 /* `json` with the warnings that no result has carried yet, to be free()d. NULL if it is no object. */
@@ -105,17 +108,17 @@ void show_finish(const struct cli *cli)
 	if (cli->json && !printed_result && printed_count < js_length(warnings))
 		show_json("{}");
 	/* Standard output holds one JSON document, so a late warning cannot go there. Standard error gets one at most, too. */
-	if (cli->json && (placement_warnings || printed_count < js_length(warnings))) {
+	if (cli->json && (insistent || printed_count < js_length(warnings))) {
 		struct js *object = js_object();
-		js_set(object, "warnings", placement_warnings ? js_copy(placement_warnings) : js_array());
+		js_set(object, "warnings", insistent ? js_copy(insistent) : js_array());
 		char *given = js_print(object, false), *text = with_warnings(given);
 		fprintf(stderr, "%s\n", text);
 		free(text);
 		free(given);
 		js_free(object);
 	}
-	js_free(placement_warnings);
-	placement_warnings = NULL;
+	js_free(insistent);
+	insistent = NULL;
 	js_free(warnings);
 	warnings = NULL;
 	printed_count = 0;

@@ -266,6 +266,18 @@ def jobs_and_waits_cover_scrubs_and_every_replica_s_merge():
         c.oxbow("job", "cancel", scrub["id"])
         wait_until(lambda: not jobs(), "the end of the scrub", every_s=0.1)
 
+        a.oxbow("volume", "create", "other", "--size", "4M", "--pools", "p0,p1")
+        clusters.wait_healthy(a, name="other")
+        a.qemu_io("other", "write -P 1 0 4M")
+        a.oxbow("cluster", "set", "--scrub-every", "1s", "--scrub-limit", "4K")
+        scrub, = wait_until(lambda: c.oxbow("job", "list", "--all-nodes")["automatic_scrubs"], "an automatic scrub", 60, 0.2)
+        expect(not jobs() and not a.api.jobs() and not c.text("-q", "job", "list"), "a script would wait for an automatic scrub")
+        expect("automatic scrub of other" in c.text("job", "list"), "a person is not told of it")
+        a.oxbow("cluster", "set", "--scrub-every", "never")
+        c.oxbow("job", "cancel", scrub["id"])
+        wait_until(lambda: not c.oxbow("job", "list", "--all-nodes")["automatic_scrubs"], "the end of the automatic scrub", every_s=0.1)
+        a.oxbow("volume", "delete", "other", "--yes", "--purge")
+
         a.oxbow("snapshot", "create", "db", "s")
         a.qemu_io("db", "write -P 2 0 32K")
         b.oxbow("job", "throttle", "16K", "--node", "n1")
@@ -411,7 +423,7 @@ def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
         routes = [(route["method"], route["path"]) for route in routes if route["role"] != "nobody"]
         expect(let_in(other) == {"GET /v1/host/paths"}, f"for another volume: {let_in(other)}")
         changes = {route.rpartition("}")[2] for route in let_in(own) if not route.startswith("GET")}
-        expect(changes == {"/lease", "/lease/release", "/attached", "/detached"} and len(let_in(own)) == 9, f"{let_in(own)}")
+        expect(changes == {"/lease", "/lease/release", "/attached", "/detached"} and len(let_in(own)) == 10, f"{let_in(own)}")
 
         a.api.volume_rename("own", "renamed")
         a.api.volume_rename("other", "own")

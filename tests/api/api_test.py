@@ -1001,6 +1001,8 @@ def walk_leases(check):
         check.call("POST", f"/v1/volumes/l/lease{rest}", body, status=400)
     token = check.call("POST", "/v1/volumes/l/lease", {"claim": claim, "host": "h"})["token"]
     expect(check.call("GET", "/v1/volumes/l/lease")["holders"][0]["token"] == token, "another holds it")
+    expect(check.call("GET", "/v1/volumes/l/writers")["writers"] == [], "a holder counts as a host without a lease")
+    check.call("GET", "/v1/volumes/nobody/writers", status=404)
     check.call("POST", "/v1/volumes/l/lease", {"node": node}, status=409)
     check.call("PUT", f"/v1/attachments/l/{node}", {"exclusive": True}, status=409)
     check.call("POST", "/v1/volumes/l/lease/release", {"claim": claim}, status=204)

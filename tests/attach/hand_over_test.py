@@ -169,6 +169,8 @@ def qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected():
                 wait_until(lambda: not nodes[0].api.volume("db")["open_count"], "the end of its connection")
                 nodes[1].start()  # an idle QEMU reconnects only with its next request
                 wait_healthy(nodes[0])
+                idle = [(c["node"], c["from"], c["connections"]) for c in nodes[0].oxbow("volume", "clients", "db")["clients"]]
+                expect(idle == [("n1", f"unix:pid={running.process.pid}", 0)], f"the clients are {idle}")
                 nodes[0].cli("volume", "revert", f"db@{snapshot}", "--yes")
                 expect(not running.writes(3), "it goes on with other data")
                 nodes[1].restart()

@@ -7,7 +7,9 @@ tests/attach/lease_kernel_test.py has NVMe/TCP and ublk. Needs root, FUSE and lo
 """
 import concurrent.futures
 import contextlib
+import json
 import os
+import socket
 import sqlite3
 import struct
 import subprocess
@@ -18,6 +20,7 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
 from clusters import cluster, copies_found, metastore_lose, volume_make, wait_healthy, wait_known  # noqa: E402
@@ -440,6 +443,118 @@ def attach_on_a_node_takes_the_lease_too():
             keeper.kill()
 
 
+def conditions_of(node):
+    return {c["name"]: c["severity"] for c in node.api.call("GET", "/v1/health/cluster")["conditions"]}
+
+
+def a_second_attach_warns_and_is_refused_once_the_cluster_says_so():
+    with three_nodes(60) as (directory, nodes):
+        first, second = (Host(os.path.join(directory, f"host-{node.name}"), node.socket) for node in nodes[1:])
+        try:
+            done = first.run("attach", "db")
+            expect(done.returncode == 0 and "several hosts" not in done.stderr, f"{done}")
+            expect(device_writes(json.loads(done.stdout)["device"]), "the device is not writable")
+            done = second.run("attach", "db")
+            expect(done.returncode == 0 and "several hosts can now write to db: node n1, node n2" in done.stderr, f"{done}")
+            expect(device_writes(json.loads(done.stdout)["device"]), "a call that used to succeed has failed")
+            status = nodes[2].text("status", "--check", status=1)
+            expect("several hosts write to volume db" in status and "cluster set --second-writer refuse" in status, status)
+            second.detach("db")
+            expect(conditions_of(nodes[0]).keys() & {"SeveralWriters", "SecondWriterAllowed"} == {"SecondWriterAllowed"}, "no advice")
+            nodes[0].cli("status", "--check")
+
+            expect("second writer: refuse" in nodes[2].text("cluster", "set", "--second-writer", "refuse"), "the setting is not shown")
+            refusal = second.refused("attach", "db")
+            expect(refusal["error"] == "BUSY" and "in use by node n1" in refusal["message"], f"{refusal}")
+            second.expect_nothing("refused")
+            wait_until(lambda: "writes without a lease: node n1" in nodes[0].text("lease", "show", "db"), "the record of the first")
+            expect(connect(nodes[2]).is_read_only(), "a second NBD client can write")
+            first.detach("db")
+            expect(device_writes(second.attach("db")["device"]), "the volume is not free after a detach")
+            nodes[0].cli("volume", "set", "db", "--writers", "many")
+            done = first.run("attach", "db")
+            expect(done.returncode == 0 and "several hosts" not in done.stderr, f"{done}")
+            expect(device_writes(json.loads(done.stdout)["device"]), "the device is not writable")
+            expect("SeveralWriters" not in conditions_of(nodes[0]), "a shared volume has the condition")
+        finally:
+            for host in (first, second):
+                host.run("detach", "db", "--force")
+
+
+def an_nbd_client_over_tcp_that_was_cut_off_stays_out_until_it_is_forgotten():
+    port = harness.free_port("127.0.0.2")
+
+    def client_at(address):
+        client, link = nbd.NBD(), socket.create_connection(("127.0.0.2", port), source_address=(address, 0))
+        client.set_export_name("db")
+        client.connect_socket(link.detach())
+        return client
+
+    def make(directory, index):
+        return clusters.Node(directory, index, options=["--nbd", f"unix:{directory}/nbd", "--nbd", f"tcp:127.0.0.2:{port}"] * (index == 0))
+
+    with cluster(make, alive=True) as (_, nodes):
+        volume_make(nodes[1], "p1,p2,p0")
+        wait_healthy(nodes[1])
+        wait_known(nodes[0])
+        nodes[1].cli("snapshot", "create", "db", "s")
+        nodes[1].cli("cluster", "set", "--second-writer", "refuse")
+        client = client_at("127.0.0.8")
+        expect(can_write(client) and client_at("127.0.0.9").is_read_only(), "two addresses are one host")
+        client.shutdown()
+        client = client_at("127.0.0.9")
+        expect(can_write(client), "the volume is not free after a disconnection")
+        del client  # it only hangs up
+        nodes[1].cli("volume", "revert", "db@s", "--yes")
+        for _ in range(2):
+            try:
+                client_at("127.0.0.9")
+                expect(False, "it is back as a new client")
+            except nbd.Error:
+                nodes[0].restart()
+                wait_known(nodes[0])
+        expect("cut off without a lease" in nodes[2].text("lease", "show", "db"), "nothing tells of it")
+        nodes[2].cli("lease", "forget", "db", "--yes")
+        expect(can_write(client_at("127.0.0.9")), "it stays out")
+
+
+def a_local_volume_keeps_an_nvme_host_out_that_a_revert_has_cut_off():
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
+        def bench(host, seconds):
+            return subprocess.Popen([os.path.join(os.path.dirname(harness.OXBOW), "oxbow-bench"), "--address", f"tcp:{node.address}",
+                                     "--nqn", nqn, "--host-nqn", f"nqn.2026-01.com.example:{host}", "--depth", "1", "--connect", "1",
+                                     "--rw", "randwrite", "--time", str(seconds)], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+
+        node.pool_make(64 * harness.MIB)
+        nqn = node.oxbow("volume", "create", "db", "--size", "4M", "--pool", node.pool)["nqn"]
+        node.cli("snapshot", "create", "db", "s")
+        node.cli("cluster", "set", "--second-writer", "refuse")
+        with bench("first", 600) as first:
+            try:
+                wait_until(lambda: node.api.call("GET", LEASE)["unleased_writers"], "its record")
+                expect(bench("second", 1).wait() != 0, "a second host has written")
+            finally:
+                first.kill()
+        node.cli("volume", "revert", "db@s", "--yes")
+        node.restart()
+        expect(bench("first", 1).wait() != 0, "it is back as a new host")
+        expect(bench("second", 1).wait() == 0, "the host that was cut off keeps others out")
+        wait_until(lambda: len(node.api.call("GET", LEASE)["unleased_writers"]) == 1, "the end of the second one's record")
+
+
+def a_deletion_waits_for_a_client_that_is_leaving():
+    with three_nodes(60) as (_, nodes), concurrent.futures.ThreadPoolExecutor(1) as threads:
+        client = connect(nodes[1])
+        expect(can_write(client), "it cannot write")
+        expect(harness.refusal(nodes[0].api.volume_delete, "db").body["error"] == "BUSY", "a volume in use was deleted")
+        nodes[1].freeze()  # so that the primary hears late of the client's end
+        del client
+        deletion = threads.submit(nodes[0].api.volume_delete, "db")
+        concurrent.futures.wait([deletion], 0.05)
+        nodes[1].thaw()
+        deletion.result()
+
+
 TESTS = [
     of_hosts_that_ask_at_once_exactly_one_wins,
     only_the_holder_writes_through_restarts_and_changes_of_primary,
@@ -458,6 +573,10 @@ TESTS = [
     a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device,
     an_exclusive_attach_or_detach_that_is_killed_leaves_no_lease_once_it_is_reaped,
     attach_on_a_node_takes_the_lease_too,
+    a_second_attach_warns_and_is_refused_once_the_cluster_says_so,
+    an_nbd_client_over_tcp_that_was_cut_off_stays_out_until_it_is_forgotten,
+    a_local_volume_keeps_an_nvme_host_out_that_a_revert_has_cut_off,
+    a_deletion_waits_for_a_client_that_is_leaving,
 ]
 
 if __name__ == "__main__":

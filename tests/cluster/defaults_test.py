@@ -108,6 +108,8 @@ def another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults():
         expect(first.oxbow("volume", "set", "placed", "--replicas", "auto")["mirror"]["wish"]["replicas"] == 3, "it would lose replicas")
         for name in ("new", "old", "placed"):
             wait_policy(first, name, 3, 2, 3)
+        status_says(first, "cluster set --second-writer refuse")
+        first.cli("cluster", "set", "--second-writer", "refuse")
         expect(first.cli("status").stdout.count("unprotected:") == 2, "more than backups and a channel are missing")
         first.cli("cluster", "set", "--trash-for", "0")
         status_says(first, "cluster set --safe-defaults")

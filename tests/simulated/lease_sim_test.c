@@ -347,6 +347,36 @@ TEST(a_request_that_fails_late_does_not_release_the_lease_that_its_repeat_has_go
 	scenario_play(overtaken_grant_plot, 1);
 }
 
+static void refused_ask_main(void *status)
+{
+	*(int *)status = lease_ask(a, a, &story.first);
+}
+
+/* The grant waits for disks that hang, and the volume gets a limit meanwhile. */
+static void changed_record_plot(void)
+{
+	int status = 0;
+	story = (struct story){0};
+	volume_make(MiB);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}"); /* from now on it serves */
+	machines_for_each (m) {
+		struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH));
+		disk->stall_one_in = 1;
+		disk->stall_ns = 60 * NS_PER_S;
+	}
+	fiber_spawn_big(rt_current(), "first", refused_ask_main, &status);
+	AWAIT(call(a, "GET", VOLUME "/lease", "%s", "") == 200 && strcmp(replied("mode"), "exclusive") == 0);
+	EXPECT(call(a, "PUT", VOLUME "/limits", "{\"iops\":1000}") == 200 && !status);
+	AWAIT(status);
+	EXPECT(status == 503);
+	EXPECT(call(a, "GET", VOLUME "/lease", "%s", "") == 200 && strcmp(replied("mode"), "none") == 0);
+}
+
+TEST(a_refused_host_has_no_lease_even_if_the_volume_was_changed_during_the_grant)
+{
+	scenario_play(changed_record_plot, 1);
+}
+
 static void unserved_revert_plot(void)
 {
 	struct uuid token;

@@ -92,10 +92,10 @@ export function JobsPage({ place: { query } }: { place: Place }) {
         {rates && <ActionButton opens={() => throttleCopying(rates)}>Throttle copying</ActionButton>}
       </PageHead>
       <Loaded from={list}>
-        {({ jobs, left_out = [] }) => (
+        {({ jobs, automatic_scrubs = [], left_out = [] }) => (
           <>
             {left_out.length > 0 && <Notice tone="unknown">The rebuilds and merges of {left_out.toSorted().join(", ")} cannot be listed now.</Notice>}
-            <JobTable title="In progress" head={["Progress", "Actions"]} jobs={matching(jobs.filter((job) => !hasEnded(job))).sort(byTitle)} none={words.length ? "No job matches" : "No job is running"} />
+            <JobTable title="In progress" head={["Progress", "Actions"]} jobs={matching([...jobs, ...automatic_scrubs].filter((job) => !hasEnded(job))).sort(byTitle)} none={words.length ? "No job matches" : "No job is running"} />
             <JobTable title="Ended within a day" head={["Ended"]} jobs={matching(ended).sort((a, b) => (b.ended ?? "").localeCompare(a.ended ?? ""))} none={words.length ? "No job matches" : "No backup, restore or verification has ended"} />
           </>
         )}

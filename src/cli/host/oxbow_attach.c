@@ -931,6 +931,9 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		else if (!r->lease && !r->read_only && !(has_record && have.lease) &&
 			 attach_unleased_check(&w->attach, r))
 			err = OXE_BUSY;
+		else if (!r->lease && !r->read_only && !has_record &&
+			 attach_second_writer_check(&w->attach, r))
+			err = OXE_BUSY;
 		else if (w->cli->values[OPT_BY])
 			err = one_way_make(w, &f, r, owner);
 		else if (has_record && have.phase == ATTACH_MADE) {
@@ -967,6 +970,16 @@ static void hints_give(struct work *w, const struct attach_record *r)
 		on_note(&w->attach,
 			"using the NBD fallback (nbdfuse and a loop device): it is slower, does not grow "
 			"with the volume, and fails and must be reattached if the daemon is killed");
+}
+
+static void writers_warn(struct work *w, struct attach_record *r)
+{
+	char id[UUID_TEXT_LEN + 1];
+	const char *volume = r->volume + (*r->volume == '/');
+	if (r->lease || r->read_only || second_writer_look(w->cli, uuid_format(&r->id, id), volume))
+		return;
+	if (r->by == ATTACH_BY_NVME && attach_has_other_writer(&w->attach, r))
+		second_writer_warn(w->cli, volume, "");
 }
 
 /* Nothing else can be said of what another host does. */
@@ -1008,6 +1021,7 @@ int attach_run(struct cli *cli)
 		fail_attach(&w, err);
 	audit_tell(&w, &r, owner, "/attached");
 	hints_give(&w, &r);
+	writers_warn(&w, &r);
 	show_attached(&w, &r);
 	return work_end(&w, EXIT_DONE);
 }

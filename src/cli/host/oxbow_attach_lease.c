@@ -3,12 +3,14 @@
 
 #include "base/host_mask.h"
 #include "base/lease_token.h"
+#include "cli/oxbow_verbs.h"
 
 #include <limits.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #define LOOK_TIMEOUT_MS	 3000
+#define LEAVING_US	 500000
 #define TOKEN_TIMEOUT_MS 15000 /* the daemon asks the metastore first */
 
 /* Takes the body, which may be NULL. */
@@ -151,4 +153,77 @@ int attach_unleased_check(struct attach *a, const struct attach_record *r)
 	}
 	answer_free(&answer);
 	return is_held ? OXE_BUSY : 0;
+}
+
+/* The attachment must not depend on it, so it is waited for briefly. */
+static void writers_ask(struct client *client, const char *volume_id, struct answer *out)
+{
+	char *target = target_of("/v1/volumes/", volume_id, "/writers");
+	client_time_limit_set(client, LOOK_TIMEOUT_MS);
+	client_call(client, "GET", target, NULL, CLIENT_ONCE, out);
+	client_time_limit_set(client, 0);
+	free(target);
+}
+
+static int second_writer_check(struct attach *a, const struct attach_record *r)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct answer answer;
+	const char *other = NULL;
+	writers_ask(attach_client(a), uuid_format(&r->id, id), &answer);
+	const struct js *writers = js_get(answer.body, "writers");
+	const bool is_refused = js_true(js_get(answer.body, "refuses_second_writer")) &&
+				!js_true(js_get(answer.body, "is_shared")) && js_length(writers);
+	struct js *own = js_object();
+	if (is_refused)
+		(void)node_add(a, own);
+	for (size_t i = 0; is_refused && i < js_length(writers); i++)
+		if (!js_get(own, "node") ||
+		    !js_path_is(js_at(writers, i), "node_id", js_path_text(own, "node")))
+			other = js_path_text(js_at(writers, i), "name");
+	const int err = other ? attach_second_writer_why(a, r, other) : 0;
+	js_free(own);
+	answer_free(&answer);
+	return err;
+}
+
+/* A host that has just detached takes a moment to go. */
+int attach_second_writer_check(struct attach *a, const struct attach_record *r)
+{
+	const struct attach before = *a;
+	if (second_writer_check(a, r) == 0)
+		return 0;
+	*a = before;
+	usleep(LEAVING_US);
+	return second_writer_check(a, r);
+}
+
+void second_writer_warn(const struct cli *cli, const char *volume, const char *hosts)
+{
+	char *text = mem_printf(
+		"several hosts can now write to %s%s%s. That destroys a file system such as ext4 or XFS. "
+		"Attach it with --exclusive, or declare it shared: oxbow volume set %s --writers many",
+		volume, *hosts ? ": " : "", hosts, volume);
+	show_warning(cli, "%s", text);
+	warning_insist(cli, text);
+	free(text);
+}
+
+bool second_writer_look(const struct cli *cli, const char *volume_id, const char *volume)
+{
+	struct answer answer;
+	struct text names = {0};
+	size_t count = 0;
+	writers_ask(cli->client, volume_id, &answer);
+	const struct js *writers = js_get(answer.body, "writers");
+	for (size_t i = 0; i < js_length(writers); i++)
+		if (js_true(js_get(js_at(writers, i), "is_connected")))
+			text_printf(&names, "%s%s", count++ ? ", " : "",
+				    js_path_text(js_at(writers, i), "name"));
+	if (count > 1 && !js_true(js_get(answer.body, "is_shared")))
+		second_writer_warn(cli, volume, text_get(&names));
+	const bool is_known = answer.status == 200;
+	text_free(&names);
+	answer_free(&answer);
+	return is_known;
 }

@@ -4,6 +4,7 @@
  */
 #include "cli/oxbow_verbs.h"
 #include "host/attach/attach.h"
+#include "oxbow_attach_lease.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -108,6 +109,8 @@ int attach_on(struct cli *cli)
 	struct answer a = daemon_ask(cli, "PUT", target(cli), body);
 	place_take(a.body, &place);
 	host_wait(cli, &place, true);
+	if (!cli->values[OPT_EXCLUSIVE])
+		(void)second_writer_look(cli, place.volume_id, cli->args[0]);
 	return answer_done(&a);
 }
 

@@ -168,6 +168,15 @@ int engine_wait(struct engine *e, uint64_t deadline_ns)
 	return 0;
 }
 
+void engine_sign_off(struct engine *e)
+{
+}
+
+uint32_t engine_host_id(const char *name, size_t len_bytes)
+{
+	return 1;
+}
+
 void engine_use_note(struct engine *e, enum engine_use use)
 {
 }

@@ -23,6 +23,9 @@ struct node_host {
 	bool has_secret, has_controller_secret, has_tls_key;
 };
 
+/* The NQN within the entry of an attachment; NULL for any other entry. */
+const char *node_host_attached(const struct node_host *host);
+
 /* "": none. */
 struct node_host_secrets {
 	const char *secret, *controller_secret; /* text as `nvme gen-dhchap-key` makes it */
@@ -58,10 +61,16 @@ struct node_client { /* pointers are good for the call */
 	const char *host;	/* its NQN; "": it has not said who it is */
 	const char *from;	/* where its connection comes from, or the device it is here */
 	uint64_t since_wall_ns; /* 0: not known */
+	bool is_away;		/* it has no connection now, and will make one with its next request */
 };
 /* All that this node serves, whatever frontend they came by; those of NVMe that only know the way here, should the volume's home fail, are not
  * among them. Does not suspend, nor may fn. */
 void node_client_walk(struct node *n, void (*fn)(void *ctx, const struct node_client *c), void *ctx);
+
+/* The processes that lost their connection with an earlier daemon, and still run. Suspends, but `fn` may not. */
+void node_absent_client_walk(struct node *n, void (*fn)(void *ctx, const struct node_client *c), void *ctx);
+/* As nvmf_server_refused_walk. */
+void node_refused_hosts_walk(const struct node *n, void (*fn)(void *ctx, const char *hostnqn), void *ctx);
 
 /* The NBD server; not the node's to free. */
 void node_nbd_set(struct node *n, const struct nbd_server *server);
@@ -168,6 +177,8 @@ struct node_leases {
 	struct fmutex changing, saving;
 	struct list users; /* node_lease_users.c */
 	struct fmutex users_lock;
+	struct list recordings;	 /* node_writers.c */
+	uint64_t quiet_until_ns; /* a recording that fails is not logged before */
 	bool is_restarting;
 };
 

@@ -93,6 +93,11 @@ static struct node_host host_out(const struct nvmf_access_host *h)
 	return out;
 }
 
+const char *node_host_attached(const struct node_host *host)
+{
+	return nvme_nqn_to_attachment(host->nqn, NULL);
+}
+
 static void tell_frontend(struct node *n, const struct access *a, const char *event, const char *nqn)
 {
 	const struct node_platform *platform = &n->options.platform;

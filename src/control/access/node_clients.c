@@ -61,6 +61,12 @@ void node_client_walk(struct node *n, void (*fn)(void *ctx, const struct node_cl
 	node_ublk_walk(n, ublk_client, &w);
 }
 
+void node_refused_hosts_walk(const struct node *n, void (*fn)(void *ctx, const char *hostnqn), void *ctx)
+{
+	if (n->access->nvmf)
+		nvmf_server_refused_walk(n->access->nvmf, fn, ctx);
+}
+
 void node_nbd_set(struct node *n, const struct nbd_server *server)
 {
 	n->access->nbd = server;

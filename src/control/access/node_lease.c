@@ -183,7 +183,7 @@ bool node_lease_is_attached(struct node *n, const struct uuid *volume_id)
 	lease_for_each (i, l)
 		if (!uuid_is_nil(&lease_host(l, i)->claim) && !lease_is_nodes_own(lease_host(l, i)))
 			return true;
-	return false;
+	return writers_are_recorded(n, volume_id);
 }
 
 /* ---- granting ----------------------------------------------------------------------------------------------------------- */
@@ -449,6 +449,8 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	/* An incoming host that is replaced never had the guest, but a holder that makes way for one had. */
 	if (index != LEASE_INCOMING || (was.count && !lease_holder_of(&next, &was.holders[0].token)))
 		cut_off_update(n, &next, &was);
+	if (next.exclusive_generation != was.exclusive_generation)
+		(void)writers_cut_off(n, volume_id, &next);
 	(void)lease_cut_off_forget(&next, own->claim); /* a node that takes its own lease again */
 	if (!err && next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
@@ -497,25 +499,54 @@ static int holder_resolve(const struct node *n, const char *ref, const struct le
 	return online == 1 ? 0 : err;
 }
 
+/* What this node knew of a volume's primary at some moment. */
+struct tenure {
+	uint64_t revision, home_ns, change_of_table;
+};
+
+static struct tenure tenure_of(const struct node *n, const struct fact_volume *f)
+{
+	return f ? (struct tenure){f->revision, f->home_ns, n->meta->facts.change_of_table}
+		 : (struct tenure){0};
+}
+
+/* A table that was read again may have missed another primary in between. */
+static bool tenure_lasts(const struct node *n, const struct fact_volume *f, const struct tenure *was)
+{
+	const struct tenure is = tenure_of(n, f);
+	return is.revision == was->revision ||
+	       (is.home_ns == was->home_ns && is.change_of_table == was->change_of_table);
+}
+
 /* A host that was refused must not keep others out. But a repeat of its request may have got the token, here or from another primary.
- * So this is one swap against the records of the grant, and is not tried again. */
-static void grant_undo(struct node *n, const struct uuid *volume_id, const struct lease_holder *added,
-		       uint64_t volume_revision, uint64_t serial)
+ * So the lease must be that of the grant, and this node the primary ever since. */
+static int grant_undo_once(struct node *n, const struct uuid *volume_id, const struct lease_holder *added,
+			   const struct tenure *granted, uint64_t serial)
 {
 	struct node_why ignored;
 	char name[POOL_NAME_MAX + 1];
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	const struct lease was = *node_lease(n, volume_id);
-	if (!f || f->revision != volume_revision || was.serial != serial || lease_was_told(n, volume_id))
-		return;
+	if (!f || !tenure_lasts(n, f, granted) || was.serial != serial || lease_was_told(n, volume_id))
+		return 0;
 	memcpy(name, f->name, sizeof(name));
 	struct lease next = was;
 	if (added->is_assigned && !uuid_is_nil(&added->node_id))
 		lease_release(&next, LEASE_UNASSIGNED, &added->node_id, rt_random_uuid(n->options.rt));
 	if (!uuid_is_nil(&added->claim))
 		lease_release(&next, LEASE_DETACHED, &added->claim, rt_random_uuid(n->options.rt));
-	if (next.serial != was.serial && lease_store(n, volume_id, &next, &ignored) == 0)
+	const int err = next.serial == was.serial ? 0 : lease_store(n, volume_id, &next, &ignored);
+	if (!err)
 		changes_log(n, volume_id, name, &was, &next, "lease.released", "was released");
+	return err;
+}
+
+static void grant_undo(struct node *n, const struct uuid *volume_id, const struct lease_holder *added,
+		       const struct tenure *granted, uint64_t serial)
+{
+	for (unsigned i = 0; i < SWAP_TRIES; i++)
+		if (grant_undo_once(n, volume_id, added, granted, serial) != OXE_DIFFERS)
+			return;
 }
 
 /* Taking its own lease again ends a node's time as a cut-off host. So the process that lost the lease must have ended before a guest arrives. */
@@ -561,8 +592,7 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	if (err)
 		return err;
 	fmutex_lock(&n->access->leases.changing);
-	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
-	const uint64_t volume_revision = f ? f->revision : 0;
+	const struct tenure tenure = tenure_of(n, facts_volume(&n->meta->facts, volume_id));
 	struct lease_holder added = {0};
 	err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
@@ -574,7 +604,7 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 		fmutex_lock(&n->access->leases.changing);
 		/* An idle volume may only now have found out that it is unavailable. */
 		if (err && lease_is_served_here(n, volume_id) && !node_is_stopping(n))
-			grant_undo(n, volume_id, &added, volume_revision, serial);
+			grant_undo(n, volume_id, &added, &tenure, serial);
 		else if (!err && lease_check(node_lease(n, volume_id), &out->token) != 0)
 			err = why_set(why, OXE_NOTREADY, "the lease was released while it was being granted");
 		else if (!err)
@@ -660,6 +690,10 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 		       (!uuid_is_nil(id) && !uuid_equal(&lease_host(&next, i)->node_id, id)));
 	if (how == LEASE_REVOKED)
 		cut_off_update(n, &next, &was);
+	if (how == LEASE_REVOKED && uuid_is_nil(id) && writers_cut_off(n, volume_id, &next)) {
+		next.exclusive_generation = next.generation += next.generation < UINT32_MAX;
+		next.serial = was.serial + 1;
+	}
 	if (next.serial != was.serial)
 		err = lease_store(n, volume_id, &next, why);
 	if (!err && how == LEASE_REVOKED)

@@ -34,11 +34,33 @@ OX_CHECKED int node_lease_release(struct node *n, const struct uuid *volume_id, 
 				  const char *ref, struct node_why *why);
 /* On the primary of an unavailable volume: revokes every lease, and does not wait for the holders' writes or for the replicas. */
 OX_CHECKED int node_lease_revoke_all(struct node *n, const struct uuid *volume_id, struct node_why *why);
-/* Does this node serve the volume, and has a host attached it under a lease, however long it has been unreachable? A node's own lease does not
+/* Does this node serve the volume, and has a host attached it under a lease or as a recorded writer, however long it has been unreachable? A node's own lease does not
  * count, because it outlasts its clients. Does not suspend. */
 bool node_lease_is_attached(struct node *n, const struct uuid *volume_id);
 /* Would a revocation keep this NVMe host out? Does not suspend. */
 bool node_lease_can_fence(struct node *n, const struct uuid *volume_id, const char *hostnqn);
+
+/* ---- hosts that write without a lease (node_writers.c). None of these suspends ---- */
+
+#define NODE_WRITERS_MAX 16u /* further ones are left out */
+
+struct node_writers {
+	bool is_shared; /* by its label, or by a shared lease */
+	uint32_t count;
+	struct node_writer {
+		uint32_t host;	     /* as in struct lease_writer */
+		struct uuid node_id; /* nil unless the host is a node with clients of its own daemon */
+		bool is_connected;   /* else it is recorded, and may be about to reconnect */
+		bool has_written;    /* on its present connections */
+		char name[LEASE_WRITER_NAME_SIZE];
+	} hosts[NODE_WRITERS_MAX];
+};
+
+/* Each host once. False: another node serves the volume. */
+bool node_writers_get(struct node *n, const struct uuid *volume_id, struct node_writers *out);
+/* The volumes to which several hosts without a lease are connected here. */
+void node_volumes_with_several_writers(struct node *n, struct id_list *out);
+bool node_refuses_second_writer(const struct node *n);
 
 /* The daemon is about to stop on request. The other nodes are told, so that they wait longer for its host's leases and its replicas. */
 void node_announce_restart(struct node *n, uint64_t deadline_ns);

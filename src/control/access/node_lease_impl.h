@@ -27,6 +27,20 @@ OX_CHECKED int lease_hand_over_try(struct node *n, const struct uuid *volume_id,
 /* After that, records it, so that a later primary need not make the holder wait. A failure costs only that wait. Suspends. */
 void lease_hand_over_end(struct node *n, const struct uuid *volume_id, const struct uuid *token);
 
+/* ---- node_writers.c ---- */
+
+/* As in struct engine_lease_policy, whose ctx is the node. */
+enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
+				  const struct engine_client *client);
+void writer_refresh(void *node, const struct uuid *volume_id, const struct engine_client *client);
+void writer_record(void *node, const struct uuid *volume_id, const struct engine_client *client);
+void writer_closed(void *node, const struct uuid *volume_id, const struct engine_client *client,
+		   bool has_left);
+/* Is a host recorded that is not cut off? */
+bool writers_are_recorded(struct node *n, const struct uuid *volume_id);
+/* Cuts off in `next` every host that is recorded or connected. False: there is none, or the rule is off. The caller revokes the unleased tokens. */
+bool writers_cut_off(struct node *n, const struct uuid *volume_id, struct lease *next);
+
 /* ---- node_nvme.c ---- */
 
 /* As in struct engine_lease_policy, whose ctx is the node. */

@@ -329,6 +329,8 @@ static bool outlives_its_record(const struct node *n, const struct uuid *volume_
 void leases_hear(struct node *n, const struct meta_entry *e)
 {
 	struct uuid id;
+	if (strcmp(e->key, "settings") == 0)
+		engines_lease_changed(n->options.engines, NULL);
 	const char *rest = fact_key_after(e->key, "volume/");
 	if (rest && uuid_parse(rest, &id) == 0 && facts_volume(&n->meta->facts, &id) &&
 	    lease_is_served_here(n, &id)) {
@@ -473,6 +475,7 @@ static void policy_hand_over(void *ctx, const struct uuid *volume_id, const stru
 void leases_init(struct node *n)
 {
 	list_init(&n->access->leases.users);
+	list_init(&n->access->leases.recordings);
 	fmutex_init(&n->access->leases.users_lock);
 	list_init(&n->access->leases.served);
 	fmutex_init(&n->access->leases.changing);
@@ -494,6 +497,10 @@ void leases_start(struct node *n)
 						   .has_lost_name = lease_user_has_lost_name,
 						   .node_token_use = lease_user_note,
 						   .unleased_token = policy_unleased_token,
+						   .writer_verdict = writer_verdict,
+						   .writer_refresh = writer_refresh,
+						   .writer_record = writer_record,
+						   .writer_closed = writer_closed,
 						   .fence_get = reservation_fence_get};
 	int err = table_load(n);
 	if (err)

@@ -8,7 +8,7 @@
  *   - until it has closed its connections itself, as when a disk is unplugged, or has ended.
  *
  * A process without a lease likewise keeps its unleased token, but only for connections that the end of a daemon has broken: while this one runs,
- * it stays connected, and gets errors.
+ * it stays connected, and gets errors. Where second writers are refused, it keeps it for any connection that this side has broken.
  *
  * Nor does a process that reconnects get another volume, which has taken the name or the id of its own meanwhile. That has no time limit,
  * because an idle guest reconnects only with its next request. If its own was reverted, restored or salvaged meanwhile, it gets errors, as if it
@@ -22,12 +22,14 @@
 #include "control/context/node_impl.h"
 #include "control/record/lease_user.h"
 
+#include <stdio.h>
+
 /* The list changes only under `users_lock`, or before the node starts. */
 struct user {
 	struct list link;
 	struct lease_user stored;
 	uint32_t connections;
-	bool is_earlier; /* than this daemon */
+	bool is_earlier; /* than this daemon, or than its broken connection */
 };
 
 static uint64_t process_started(const struct node *n, uint32_t pid)
@@ -150,6 +152,30 @@ int absent_guest_check(struct node *n, const struct uuid *volume_id, const char 
 	return OXE_BUSY;
 }
 
+void node_absent_client_walk(struct node *n, void (*fn)(void *ctx, const struct node_client *c), void *ctx)
+{
+	char id[UUID_TEXT_LEN + 1], from[32], name[2 * POOL_NAME_MAX + 2];
+	struct user *u, *next;
+	struct volume_ref v;
+	fmutex_lock(&n->access->leases.users_lock);
+	list_for_each_safe (u, next, &n->access->leases.users, link) {
+		if (u->connections || !u->stored.has_content || !user_review(n, u) ||
+		    volume_resolve(n, uuid_format(&u->stored.volume_id, id), &v, &(struct node_why){0}) ||
+		    incarnation_stamps_differ(u->stored.volume_stamp, volume_stamp(n, &v.id)))
+			continue;
+		snprintf(from, sizeof(from), "unix:pid=%u", u->stored.pid);
+		snprintf(name, sizeof(name), "%s%s%s", v.ops->is_cluster_wide ? "" : v.local.p->name,
+			 v.ops->is_cluster_wide ? "" : "/", v.name);
+		fn(ctx, &(struct node_client){.volume_id = v.id,
+					      .volume = name,
+					      .by = "nbd",
+					      .host = "",
+					      .from = from,
+					      .is_away = true});
+	}
+	fmutex_unlock(&n->access->leases.users_lock);
+}
+
 /* Of several, the first is the oldest, which is the safe side. */
 struct uuid lease_user_earlier_token(void *node, const struct uuid *volume_id, uint32_t pid)
 {
@@ -200,8 +226,10 @@ void lease_user_note(void *node, const struct uuid *volume_id, uint32_t pid, uin
 	struct user *u = user_find(n, volume_id, pid, token);
 	if (use != ENGINE_USE_BEGINS) {
 		assert(u && u->connections > 0);
-		const bool is_over =
-			use == ENGINE_USE_ENDS || (lease_token_is_unleased(token) && !node_is_stopping(n));
+		const bool must_return = use == ENGINE_USE_BREAKS && node_refuses_second_writer(n);
+		const bool is_over = use == ENGINE_USE_ENDS ||
+				     (lease_token_is_unleased(token) && !node_is_stopping(n) && !must_return);
+		u->is_earlier |= must_return;
 		if (--u->connections == 0 && is_over) {
 			user_drop(u);
 			lease_table_save(n);

@@ -13,6 +13,7 @@
 #include "base/prng.h"
 #include "control/access/node_lease.h"
 #include "control/context/node_impl.h"
+#include "data/nvme/nvme_directory.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_route.h"
 #include "data/frontend/where.h"
@@ -243,6 +244,17 @@ static void path_host_waits(void *ctx, const struct uuid *volume_id, const char 
 	snprintf(v->unleased_host.peer, sizeof(v->unleased_host.peer), "%s", peer);
 }
 
+static uint8_t path_writer_flags(void *ctx, const struct uuid *volume_id, uint32_t host_id)
+{
+	struct node_writers writers;
+	if (!node_writers_get(ctx, volume_id, &writers))
+		return 0;
+	const bool has_other = writers.count > 1 || (writers.count && writers.hosts[0].host != host_id);
+	return NVME_VOLUME_IS_SERVED_HERE |
+	       (node_refuses_second_writer(ctx) ? NVME_VOLUME_REFUSES_SECOND_WRITER : 0) |
+	       (has_other && !writers.is_shared ? NVME_VOLUME_HAS_OTHER_WRITER : 0);
+}
+
 static struct uuid path_unleased_token(void *ctx, const struct uuid *volume_id)
 {
 	struct node_why why;
@@ -262,6 +274,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .replication_connections = path_replication_connections,
 				   .host_waits = path_host_waits,
 				   .unleased_token = path_unleased_token,
+				   .writer_flags = path_writer_flags,
 				   .note_get = path_note_get};
 }
 

@@ -2,7 +2,6 @@
  * api.c: finds a call's row, decodes what it brings by the row's fields, runs it, and turns the outcome into a reply.
  * Everything that comes from outside passes here first (api_fuzz.c).
  */
-#include "base/host_mask.h"
 #include "base/secret_text.h"
 #include "control/api/audit_refusals.h"
 #include "control/api/health/census.h"
@@ -22,9 +21,11 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define LONG_OBJECTS (4 * API_TURN_OBJECTS)
-#define CONFLICTS_NS (20 * NS_PER_S) /* for so long a call that meets other changes is made again */
-#define HOPS_MAX     4u		     /* nodes that one call is forwarded to, while its volume keeps moving */
+#define LEAVING_NS	(500 * NS_PER_MS)
+#define LEAVING_LOOK_NS (5 * NS_PER_MS)
+#define LONG_OBJECTS	(4 * API_TURN_OBJECTS)
+#define CONFLICTS_NS	(20 * NS_PER_S) /* for so long a call that meets other changes is made again */
+#define HOPS_MAX	4u /* nodes that one call is forwarded to, while its volume keeps moving */
 
 static struct js *other_node_get(void *api, const struct uuid *node_id, const char *target)
 {
@@ -681,6 +682,43 @@ static bool may_be_news(const struct call *c)
 	       uuid_parse(param(c, 0), &id) != 0;
 }
 
+struct open_count {
+	const struct uuid *volume_id;
+	uint32_t handles;
+};
+
+static void handle_count(void *ctx, const struct uuid *volume_id)
+{
+	struct open_count *o = ctx;
+	o->handles += uuid_equal(volume_id, o->volume_id);
+}
+
+static uint32_t handles_of(const struct call *c)
+{
+	struct open_count o = {&c->volume_id};
+	engines_open_walk(node_engines(c->api->node), handle_count, &o);
+	return o.handles;
+}
+
+/* A client's process can end before the daemon has closed its handle, so a script's next command would find the volume in use. */
+static int route_run_after_clients(struct call *c)
+{
+	struct rt *rt = node_rt(c->api->node);
+	uint32_t handles = c->route->needs_no_clients ? handles_of(c) : 0;
+	int err = route_run(c);
+	for (const uint64_t until_ns = rt_now_ns(rt) + LEAVING_NS;
+	     err == OXE_BUSY && handles && rt_now_ns(rt) < until_ns;) {
+		fiber_sleep(LEAVING_LOOK_NS);
+		const uint32_t before = handles;
+		handles = handles_of(c);
+		if (handles < before) {
+			call_reset(c);
+			err = route_run(c);
+		}
+	}
+	return err;
+}
+
 static int call_run(struct call *c)
 {
 	int err = c->route->reaches_other_nodes ? other_volume_route(c) : 0;
@@ -691,7 +729,7 @@ static int call_run(struct call *c)
 	const bool lacks_records =
 		lists_records && !c->request->is_passed_on && !node_records_wait(c->api->node);
 	if (!err)
-		err = route_run(c);
+		err = route_run_after_clients(c);
 	if (!err && lacks_records)
 		js_set_bool(c->result, "lacks_records", true);
 	if (err == OXE_NOENT && may_be_news(c) && node_facts_have_news(c->api->node)) {
@@ -768,15 +806,6 @@ static void call_answer_once(struct call *c, struct api_reply *reply)
 	repeat_end(repeats, first, reply);
 }
 
-/* The role "read" may not reach volumes' data. Events and the audit trail may come from an earlier release, and are masked for everybody.
- * The node that the caller has asked does it, whichever node has made the reply. */
-static bool is_masked(const struct call *c)
-{
-	const struct api_caller *caller = c->request->caller;
-	return !c->request->is_passed_on && ((caller && caller->role == API_READ) ||
-					     c->route->fn == events_get || c->route->fn == audit_get);
-}
-
 static void call_permitted(struct call *c, struct api_reply *reply)
 {
 	bool is_change = strcmp(c->route->method, "GET") != 0;
@@ -789,8 +818,7 @@ static void call_permitted(struct call *c, struct api_reply *reply)
 		call_answer_once(c, reply);
 	else
 		call_answer(c, reply);
-	if (is_masked(c))
-		host_mask(reply->body, reply->body_len_bytes);
+	reply_conceal(c, reply);
 	api_audit(c, reply->status);
 }
 

@@ -18,6 +18,7 @@ static const struct permitted {
 	{"GET", "/v1/snapshots/{snapshot}"},
 	{"GET", "/v1/volumes/{volume}/hosts"},
 	{"GET", "/v1/volumes/{volume}/lease"},
+	{"GET", "/v1/volumes/{volume}/writers"},
 	{"POST", "/v1/volumes/{volume}/lease", true},
 	{"POST", "/v1/volumes/{volume}/lease/release", true},
 	{"POST", "/v1/volumes/{volume}/attached"},

@@ -66,7 +66,8 @@ struct route {
 	bool creates; /* something that goes on using memory, so it is refused when that is full */
 	/* When its list is partial until the metastore has been read. */
 	enum { LISTS_NO_RECORDS, LISTS_RECORDS, LISTS_RECORDS_WITH_ALL } lists;
-	bool is_report;		  /* it tells what is so, and asks for nothing: no event */
+	bool is_report;	       /* it tells what is so, and asks for nothing: no event */
+	bool needs_no_clients; /* it is refused while its volume is open, so it waits for clients that are leaving */
 	bool returns_data;	  /* of a volume, so it is logged although it is a GET */
 	bool returns_credentials; /* so it is recorded as a change although it is a GET */
 	bool takes_bytes;	  /* its body is no JSON, and the function reads it from the request */
@@ -172,6 +173,17 @@ bool arg_bool(const struct call *c, const char *name); /* false if not given */
 struct uuid arg_uuid_or_new(struct call *c, const char *name);
 const char *param(const struct call *c, unsigned index); /* from the path */
 uint64_t arg_deadline_ns(const struct call *c);		 /* now + "wait" */
+
+/* api_conceal.c: hides what the caller may not see. */
+void reply_conceal(const struct call *c, struct api_reply *reply);
+
+/* masked_hosts.c: the host that `shown` means, which may be masked as in an event. One to remove is looked for on the volume's list, and any other
+ * among all that the cluster knows. OXE_NOENT, OXE_INVAL: no host matches, or several do. Suspends. */
+OX_CHECKED int masked_host_resolve(struct call *c, const char *volume_ref, const char *shown,
+				   bool is_to_remove, char out[REF_TEXT_MAX]);
+
+/* routes_writers.c */
+int volume_writers_get(struct call *c);
 
 /* api_tidy.c: lists with spaces, words in any case, secrets with their label, snapshot names with a time of day. */
 char *tidy_field(const struct route *route, const struct field *f,

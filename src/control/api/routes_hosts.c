@@ -30,9 +30,9 @@ static void host_search_step(void *ctx, const struct node_host *host)
 }
 
 /* Without a body a host may be added, but it does not lose its secrets. */
-static int secrets_kept_check(struct call *c)
+static int secrets_kept_check(struct call *c, const char *nqn)
 {
-	struct host_search search = {.nqn = param(c, 1)};
+	struct host_search search = {.nqn = nqn};
 	int err = node_volume_hosts(c->api->node, param(c, 0), host_search_step, &search, &c->why);
 	if (err || !search.has_secrets)
 		return err;
@@ -49,10 +49,12 @@ int volume_host_put(struct call *c)
 	const struct node_host_secrets secrets = {.secret = arg_text(c, "secret"),
 						  .controller_secret = arg_text(c, "controller_secret"),
 						  .tls_key = arg_text(c, "tls_key")};
-	int err = c->request->body_len_bytes ? 0 : secrets_kept_check(c);
+	char nqn[REF_TEXT_MAX];
+	int err = masked_host_resolve(c, param(c, 0), param(c, 1), false, nqn);
+	if (!err && !c->request->body_len_bytes)
+		err = secrets_kept_check(c, nqn);
 	if (!err)
-		err = node_volume_allow(c->api->node, param(c, 0), param(c, 1), &secrets, &created, &host,
-					&c->why);
+		err = node_volume_allow(c->api->node, param(c, 0), nqn, &secrets, &created, &host, &c->why);
 	if (!err)
 		result_created(c, created, show_host(&host));
 	return err;
@@ -60,8 +62,11 @@ int volume_host_put(struct call *c)
 
 int volume_host_delete(struct call *c)
 {
-	return result_none(c, node_volume_disallow(c->api->node, param(c, 0), param(c, 1),
-						   arg_bool(c, "to_anyone"), &c->why));
+	char nqn[REF_TEXT_MAX];
+	int err = masked_host_resolve(c, param(c, 0), param(c, 1), true, nqn);
+	if (!err)
+		err = node_volume_disallow(c->api->node, param(c, 0), nqn, arg_bool(c, "to_anyone"), &c->why);
+	return result_none(c, err);
 }
 
 int volume_hosts_delete(struct call *c)
@@ -76,6 +81,11 @@ static bool push_association(void *ctx, const struct nvmf_association *a)
 {
 	js_push(ctx, show_association(a));
 	return true;
+}
+
+static void push_refused(void *ctx, const char *hostnqn)
+{
+	js_push_text(ctx, hostnqn);
 }
 
 int nvme_get(struct call *c)
@@ -98,6 +108,8 @@ int nvme_get(struct call *c)
 	js_set_bool(c->result, "requires_listing", stats.requires_listing);
 	js_set_bool(c->result, "is_open_on_loopback", stats.is_open_on_loopback);
 	js_set(c->result, "stats", show_nvme_stats(&stats));
+	js_set(c->result, "refused_hosts", js_array());
+	node_refused_hosts_walk(c->api->node, push_refused, js_get(c->result, "refused_hosts"));
 	return 0;
 }
 
@@ -164,7 +176,7 @@ static bool is_counted(const struct client_list *l, const struct node_client *c)
 static void push_client(void *ctx, const struct node_client *c)
 {
 	struct client_list *l = ctx;
-	if (is_counted(l, c))
+	if (!c->is_away && is_counted(l, c))
 		return;
 	struct js *o = js_object();
 	js_set_text(o, "volume", c->volume);
@@ -173,7 +185,7 @@ static void push_client(void *ctx, const struct node_client *c)
 	js_set_text(o, "host", c->host);
 	js_set_text(o, "from", c->from);
 	js_set_text(o, "node", l->node_name);
-	js_set_u64(o, "connections", 1);
+	js_set_u64(o, "connections", !c->is_away);
 	js_set_time(o, "since", c->since_wall_ns);
 	js_push(l->list, o);
 }
@@ -221,6 +233,7 @@ int clients_list(struct call *c)
 	struct client_list l = {js_array(), here};
 	struct silent silent = {others, js_array()};
 	node_client_walk(c->api->node, push_client, &l);
+	node_absent_client_walk(c->api->node, push_client, &l);
 	elsewhere_get(c, others, "/v1/clients");
 	for (uint32_t i = 0; i < others->count; i++)
 		js_push_all(l.list, js_get(others->of[i].answer, "clients"));

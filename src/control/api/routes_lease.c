@@ -22,6 +22,20 @@ static struct js *show_holder(const struct node *n, const struct lease_holder *h
 	return o;
 }
 
+static struct js *show_recorded_writers(const struct node *n, const struct lease_writers *all)
+{
+	struct js *list = js_array();
+	for (uint32_t i = 0; node_refuses_second_writer(n) && i < all->count; i++) {
+		const struct uuid claim = lease_writer_claim(&all->hosts[i]);
+		struct js *o = js_object();
+		js_set_text(o, "name", *all->hosts[i].name ? all->hosts[i].name : "an earlier host");
+		js_set_uuid(o, "claim", &claim);
+		js_set_bool(o, "is_cut_off", all->hosts[i].is_cut_off);
+		js_push(list, o);
+	}
+	return list;
+}
+
 struct js *show_lease(struct node *n, const struct uuid *volume_id)
 {
 	char warning[480];
@@ -49,6 +63,7 @@ struct js *show_lease(struct node *n, const struct uuid *volume_id)
 	js_set(o, "shared_with", show_share_names(n, volume_id));
 	js_set(o, "warnings", warnings);
 	js_set_u64(o, "exclusive_generation", l->exclusive_generation);
+	js_set(o, "unleased_writers", show_recorded_writers(n, &l->writers));
 	return o;
 }
 

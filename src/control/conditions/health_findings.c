@@ -585,6 +585,8 @@ static void protection_add(struct findings *all, const struct js *protection, si
 	}
 	if (protection && node_count > 1 && !js_true(js_get(protection, "has_safe_defaults")))
 		FIND(all, "NoSafeDefaults");
+	if (node_count > 1 && js_true(js_get(protection, "allows_second_writer")))
+		FIND(all, "SecondWriterAllowed");
 }
 
 void health_findings(struct findings *all, const struct js *health, const struct js *watched)

@@ -358,8 +358,9 @@ struct fact_local {
 struct fact_settings {
 	bool has_automatic_replicas; /* in place of default_replicas */
 	uint64_t revision;
-	uint32_t default_replicas; /* of a volume that is created without a placement; 0: it is local */
-	uint32_t trash_s;	   /* for which deleted volumes are kept; ask trash_keep_s() */
+	uint32_t default_replicas;  /* of a volume that is created without a placement; 0: it is local */
+	uint32_t trash_s;	    /* for which deleted volumes are kept; ask trash_keep_s() */
+	bool refuses_second_writer; /* control/access/node_writers.c */
 };
 
 struct facts {

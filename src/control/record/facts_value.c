@@ -296,6 +296,8 @@ char *fact_settings_value(const struct fact_settings *settings)
 	js_set_u64(o, "default_replicas", settings->default_replicas);
 	if (settings->trash_s)
 		js_set_u64(o, "trash_s", settings->trash_s);
+	if (settings->refuses_second_writer)
+		js_set_bool(o, "refuse_second_writer", true);
 	return record_end(o);
 }
 
@@ -446,6 +448,7 @@ int fact_settings_decode(const struct js *o, struct fact_settings *settings)
 	settings->has_automatic_replicas = !replicas && js_true(js_get(o, "automatic_replicas"));
 	settings->default_replicas = (uint32_t)replicas;
 	settings->trash_s = (uint32_t)u64_min(document_u64(o, "trash_s"), UINT32_MAX);
+	settings->refuses_second_writer = js_true(js_get(o, "refuse_second_writer"));
 	return 0;
 }
 

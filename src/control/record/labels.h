@@ -24,6 +24,8 @@
 #define LABEL_CAP_SIZE	"snapshot-cap/size"
 /* With any value but "false", the volume cannot be deleted. A label for the same reason. */
 #define LABEL_PROTECTED "deletion/protected"
+/* With any value but "false", several hosts may write to the volume at once. */
+#define LABEL_SHARED "writers/shared"
 /* The value of one of these. 0: it is missing or invalid. `labels` may be NULL. */
 uint64_t label_number(const struct js *labels, const char *key);
 

@@ -181,7 +181,8 @@ int lease_acquire(struct lease *l, const struct lease_request *request, uint32_t
 			     .exclusive_generation = is_shared(&granted)
 							     ? l->exclusive_generation
 							     : lease_token_generation(&granted.token),
-			     .cut_off = l->cut_off};
+			     .cut_off = l->cut_off,
+			     .writers = l->writers};
 	/* If the holder is gone and the incoming host is not, the guest may be running there, without having written yet. */
 	const bool is_holder_gone = stale & 1u;
 	const bool has_live_incoming = lease_host(l, LEASE_INCOMING) && !(stale >> LEASE_INCOMING & 1u);
@@ -257,12 +258,46 @@ void lease_cut_off_note(struct lease *l, const struct lease *was)
 	}
 }
 
+struct uuid lease_writer_claim(const struct lease_writer *w)
+{
+	return lease_token_make(w->host, w->is_anonymous, (struct uuid){0});
+}
+
+void lease_writer_remove(struct lease_writers *writers, uint32_t index)
+{
+	assert(index < writers->count);
+	memmove(writers->hosts + index, writers->hosts + index + 1,
+		(--writers->count - index) * sizeof(*writers->hosts));
+}
+
+void lease_writers_cut_off(struct lease_writers *writers)
+{
+	for (uint32_t i = writers->count; i-- > 0;) {
+		if (writers->hosts[i].is_anonymous)
+			writers->hosts[i].is_cut_off = true;
+		else
+			lease_writer_remove(writers, i);
+	}
+}
+
+static bool writer_forget(struct lease_writers *writers, const struct uuid *claim)
+{
+	for (uint32_t i = 0; i < writers->count; i++) {
+		const struct uuid its = lease_writer_claim(&writers->hosts[i]);
+		if (writers->hosts[i].is_cut_off && uuid_equal(&its, claim)) {
+			lease_writer_remove(writers, i);
+			return true;
+		}
+	}
+	return false;
+}
+
 void lease_release(struct lease *l, enum lease_end how, const struct uuid *id, struct uuid random)
 {
 	uint32_t kept = 0;
 	assert(how == LEASE_REVOKED || !uuid_is_nil(id));
 	if (how == LEASE_FORGOTTEN) {
-		l->serial += lease_cut_off_forget(l, *id);
+		l->serial += lease_cut_off_forget(l, *id) || writer_forget(&l->writers, id);
 		return;
 	}
 	bool is_changed = how == LEASE_DETACHED && lease_cut_off_forget(l, *id);
@@ -325,7 +360,8 @@ bool lease_merge(struct lease *l, const struct lease *other)
 			     .generation = later->generation,
 			     .exclusive_generation =
 				     (uint32_t)u64_max(l->exclusive_generation, other->exclusive_generation),
-			     .cut_off = later->cut_off};
+			     .cut_off = later->cut_off,
+			     .writers = later->writers};
 	for (uint32_t i = 0; i < later->count; i++)
 		if (lease_check(earlier, &later->holders[i].token) != OXE_REVOKED)
 			next.holders[next.count++] = later->holders[i];
@@ -366,6 +402,22 @@ static struct js *host_encode(const struct lease_holder *h, bool is_brief)
 	return o;
 }
 
+static struct js *writers_encode(const struct lease_writers *writers, bool is_brief)
+{
+	struct js *list = js_array();
+	for (const struct lease_writer *w = writers->hosts; w < writers->hosts + writers->count; w++) {
+		struct js *o = js_object();
+		js_set_u64(o, "host", w->host);
+		js_set_u64(o, "generation", w->generation);
+		if (w->is_anonymous)
+			js_set_bool(o, "is_cut_off", w->is_cut_off);
+		if (!is_brief)
+			js_set_text(o, "name", w->name);
+		js_push(list, o);
+	}
+	return list;
+}
+
 static void encode(const struct lease *l, bool is_brief, struct js *object)
 {
 	struct js *holders = js_array();
@@ -376,6 +428,8 @@ static void encode(const struct lease *l, bool is_brief, struct js *object)
 	if (l->exclusive_generation)
 		js_set_u64(object, "exclusive", l->exclusive_generation);
 	js_set(object, "holders", holders);
+	if (l->writers.count)
+		js_set(object, "writers", writers_encode(&l->writers, is_brief));
 	if (lease_host(l, LEASE_INCOMING))
 		js_set(object, "incoming", host_encode(&l->incoming, is_brief));
 	if (is_brief || !l->cut_off.count)
@@ -419,6 +473,28 @@ static bool host_decode(const struct js *o, struct lease_holder *h)
 	return true;
 }
 
+static bool writers_decode(const struct js *list, struct lease_writers *out)
+{
+	if (js_length(list) > LEASE_WRITERS_MAX)
+		return false;
+	for (; out->count < js_length(list); out->count++) {
+		const struct js *o = js_at(list, out->count);
+		const char *name = js_text(js_get(o, "name")) ?: "";
+		struct lease_writer *w = &out->hosts[out->count];
+		uint64_t host, generation;
+		if (!js_u64(js_get(o, "host"), &host) || !host || host > UINT32_MAX ||
+		    !js_u64(js_get(o, "generation"), &generation) || generation > UINT32_MAX ||
+		    strlen(name) >= sizeof(w->name))
+			return false;
+		*w = (struct lease_writer){.host = (uint32_t)host,
+					   .generation = (uint32_t)generation,
+					   .is_anonymous = js_get(o, "is_cut_off") != NULL,
+					   .is_cut_off = js_true(js_get(o, "is_cut_off"))};
+		memcpy(w->name, name, strlen(name));
+	}
+	return true;
+}
+
 int lease_decode(const struct js *object, struct lease *out)
 {
 	const struct js *holders = js_get(object, "holders");
@@ -436,6 +512,8 @@ int lease_decode(const struct js *object, struct lease *out)
 	for (; out->count < js_length(holders); out->count++)
 		if (!host_decode(js_at(holders, out->count), &out->holders[out->count]))
 			return OXE_CORRUPT;
+	if (!writers_decode(js_get(object, "writers"), &out->writers))
+		return OXE_CORRUPT;
 	const struct js *incoming = js_get(object, "incoming");
 	if (!js_is_null(incoming) && !host_decode(incoming, &out->incoming))
 		return OXE_CORRUPT;

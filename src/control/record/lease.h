@@ -22,10 +22,12 @@
 #include "base/lease_token.h"
 #include "control/js.h"
 
-#define LEASE_HOLDERS_MAX 8u
-#define LEASE_INCOMING	  LEASE_HOLDERS_MAX /* the index of the incoming host, also in sets of bits */
-#define LEASE_CUT_OFF_MAX 4u
-#define LEASE_HOST_SIZE	  72u
+#define LEASE_HOLDERS_MAX      8u
+#define LEASE_INCOMING	       LEASE_HOLDERS_MAX /* the index of the incoming host, also in sets of bits */
+#define LEASE_CUT_OFF_MAX      4u
+#define LEASE_HOST_SIZE	       72u
+#define LEASE_WRITERS_MAX      8u
+#define LEASE_WRITER_NAME_SIZE 56u
 
 struct lease_holder {
 	struct uuid token;
@@ -47,6 +49,20 @@ struct lease_cut_off {
 	struct lease_holder hosts[LEASE_CUT_OFF_MAX];
 };
 
+/* A host that writes without a lease. They are recorded only while the cluster refuses second writers (control/access/node_writers.c). */
+struct lease_writer {
+	uint32_t host;	     /* as in struct engine_host, but never 0 */
+	uint32_t generation; /* that its recording began: a device that is older has missed its writes */
+	bool is_anonymous;   /* as in struct engine_host. A host may be listed with and without */
+	bool is_cut_off;     /* only an anonymous one: the tokens of the others are revoked instead */
+	char name[LEASE_WRITER_NAME_SIZE]; /* for people */
+};
+
+struct lease_writers {
+	uint32_t count;
+	struct lease_writer hosts[LEASE_WRITERS_MAX];
+};
+
 /* All zero: never held. */
 struct lease {
 	uint64_t serial;     /* counts changes, so that a record that went back in time is recognised */
@@ -57,6 +73,7 @@ struct lease {
 	struct lease_holder holders[LEASE_HOLDERS_MAX]; /* one exclusive, or any number of shared */
 	struct lease_holder incoming;			/* its token is nil if there is none */
 	struct lease_cut_off cut_off;
+	struct lease_writers writers; /* releases up to 0.4.0 drop them */
 };
 
 struct lease_request {
@@ -99,6 +116,12 @@ void lease_hand_over(struct lease *l);
 void lease_cut_off_note(struct lease *l, const struct lease *was);
 /* False: no host with this claim is cut off. Leaves the serial alone. */
 bool lease_cut_off_forget(struct lease *l, struct uuid claim);
+
+/* What stands for a writer where a lease has its claim. */
+struct uuid lease_writer_claim(const struct lease_writer *w);
+/* Marks the anonymous writers and drops the others. The caller revokes their tokens, and sees to the serial. */
+void lease_writers_cut_off(struct lease_writers *writers);
+void lease_writer_remove(struct lease_writers *writers, uint32_t index);
 
 enum lease_end {
 	LEASE_DETACHED,	  /* the host with this claim has removed its device */

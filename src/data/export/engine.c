@@ -452,6 +452,8 @@ static int write_begin(struct engine *e)
 	assert(err ||
 	       (e->gate == ENGINE_GATE_OPEN && e->is_writer && !engine_target_is_snapshot(&e->target)));
 	e->writes_in_flight++;
+	if (unlikely(!e->has_written) && !err)
+		e->has_written = true;
 	return !err && unlikely(e->fence != ENGINE_FENCE_NONE) ? OXE_PERM : err;
 }
 

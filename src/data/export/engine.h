@@ -95,6 +95,25 @@ enum engine_use {
 /* What an NVMe reservation refuses, with OXE_PERM, to clients of routes (NBD and ublk), which cannot register. */
 enum engine_fence { ENGINE_FENCE_NONE, ENGINE_FENCE_WRITES, ENGINE_FENCE_ALL };
 
+/* Tells the hosts of clients without a lease apart. */
+struct engine_host {
+	bool is_set;	   /* else the handle is the daemon's own */
+	bool is_anonymous; /* it shows no token when it reconnects, and so looks like a new client */
+	uint32_t id;	   /* engine_host_id of its NQN or its address; 0: it is the client's node */
+	char address[48];  /* for people; "": not known */
+};
+uint32_t engine_host_id(const char *name, size_t len_bytes);
+
+/* What the rule against second writers says of a client that the lease admits. */
+enum engine_writer {
+	ENGINE_WRITER_ADMITTED,
+	ENGINE_WRITER_UNRECORDED, /* it may read, and its writes wait until its host is recorded */
+	ENGINE_WRITER_SECOND,	  /* another host writes: OXE_BUSY */
+	ENGINE_WRITER_CUT_OFF,	  /* OXE_REVOKED */
+};
+
+struct engine_client;
+
 /* A client that has no lease has a nil token or an unleased one (base/lease_token.h). */
 struct engine_lease_policy {
 	void *ctx;
@@ -118,6 +137,16 @@ struct engine_lease_policy {
 			       const struct uuid *token, enum engine_use use);
 	/* Optional. For a client without a lease that is admitted now. */
 	struct uuid (*unleased_token)(void *ctx, const struct uuid *volume_id);
+	/* Optional, all or none. Only for clients whose host is set. */
+	enum engine_writer (*writer_verdict)(void *ctx, const struct uuid *volume_id,
+					     const struct engine_client *client);
+	/* Before an admission: brings the verdict up to date. Suspends. */
+	void (*writer_refresh)(void *ctx, const struct uuid *volume_id, const struct engine_client *client);
+	/* As `hand_over`, for an unrecorded client. */
+	void (*writer_record)(void *ctx, const struct uuid *volume_id, const struct engine_client *client);
+	/* Its handle was closed. `has_left`: after engine_sign_off. */
+	void (*writer_closed)(void *ctx, const struct uuid *volume_id, const struct engine_client *client,
+			      bool has_left);
 	/* Optional. The fence of the volume's stored reservation. OXE_NOTREADY. Suspends. */
 	int (*fence_get)(void *ctx, struct engine *e, enum engine_fence *out);
 };
@@ -127,6 +156,11 @@ OX_CHECKED int engines_lease_check(const struct engines *set, const struct uuid 
 				   const struct uuid *token);
 /* Call before admitting a client, so that it is not refused on old information. Suspends. */
 void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, const struct uuid *token);
+/* The same for the rule against second writers. Suspends. */
+void engines_writer_refresh(struct engines *set, const struct uuid *volume_id,
+			    const struct engine_client *client);
+enum engine_writer engines_writer_verdict(const struct engines *set, const struct uuid *volume_id,
+					  const struct engine_client *client);
 /* Revokes the handles of this volume (NULL: of all) that the policy now refuses. */
 void engines_lease_changed(struct engines *set, const struct uuid *volume_id);
 /* Waits until no revoked handle of the volume has a write in flight. OXE_TIMEOUT. Suspends. */
@@ -139,7 +173,9 @@ void engines_writers_walk(const struct engines *set, const struct uuid *volume_i
 
 struct engine_client {
 	struct uuid token;
-	struct uuid node_id;	/* of the node that it runs on or comes through; nil: not known */
+	struct uuid node_id; /* of the node that it runs on or comes through; nil: not known */
+	struct engine_host host;
+	bool has_written;	/* only in engines_clients_walk */
 	bool is_near;		/* it runs on this machine */
 	bool accepts_read_only; /* instead of OXE_BUSY */
 	bool is_read_only;	/* it will not write, so the lease does not concern it */
@@ -157,6 +193,8 @@ struct engine_client {
 OX_CHECKED int engine_admit(struct engine *e, const struct engine_client *client);
 /* Instead of engine_admit: every request fails with OXE_REVOKED. */
 void engine_refuse(struct engine *e);
+/* Before engine_close, on any reactor: the client has ended its use in order, and will not reconnect. */
+void engine_sign_off(struct engine *e);
 bool engine_is_read_only(const struct engine *e);
 /* Is a client on this machine admitted to the volume? */
 bool engines_has_near_client(const struct engines *set, const struct uuid *volume_id);

@@ -152,7 +152,7 @@ struct engine {
 	struct engine_content content;	/* of a route, or of engine_open_wanted */
 	struct engine_instant *instant; /* shared; NULL unless the volume was being fetched from a backup */
 	bool is_job;			/* engine_instant_open */
-	_Atomic bool is_abandoned;
+	_Atomic bool is_abandoned, has_left, has_written;
 	struct incarnation snapshot;	       /* that it reads; nil for a volume */
 	struct list calls;		       /* the oldest first */
 	uint64_t slow_since_ns, slow_until_ns; /* the last run of slow calls; 0: there was none */

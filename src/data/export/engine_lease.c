@@ -8,6 +8,7 @@
  *         +---------------------+------ the policy refuses its token ----+---------------------------------------------------+--> REFUSED, for good
  *
  * INCOMING lets reads and flushes pass. A write there asks for the hand-over, and waits.
+ * A client without a lease passes through INCOMING too while its host has yet to be recorded as a writer.
  * Nothing suspends between passing the gate and counting a write as in flight, so a drain misses none.
  *
  * Behind the gate, the handle of a route has a fence, which follows the volume's NVMe reservation. Unlike a refusal, it can be lifted.
@@ -15,6 +16,7 @@
 #include "data/export/engine_internal.h"
 
 #include "base/lease_token.h"
+#include "base/prng.h"
 
 #define HAND_OVER_LOOK_NS                                                                                    \
 	(100 * NS_PER_MS) /* how late a waiting write notices that its handle is of no use */
@@ -35,6 +37,36 @@ void engines_lease_refresh(struct engines *set, const struct uuid *volume_id, co
 		set->lease.refresh(set->lease.ctx, volume_id);
 }
 
+uint32_t engine_host_id(const char *name, size_t len_bytes)
+{
+	return (uint32_t)hash_bytes(name, len_bytes) ?: 1;
+}
+
+static bool is_unleased_writer(const struct engines *set, const struct engine_client *client)
+{
+	return set->lease.writer_verdict && client->host.is_set && !client->is_read_only &&
+	       lease_token_grants_nothing(&client->token);
+}
+
+enum engine_writer engines_writer_verdict(const struct engines *set, const struct uuid *volume_id,
+					  const struct engine_client *client)
+{
+	return is_unleased_writer(set, client) ? set->lease.writer_verdict(set->lease.ctx, volume_id, client)
+					       : ENGINE_WRITER_ADMITTED;
+}
+
+void engines_writer_refresh(struct engines *set, const struct uuid *volume_id,
+			    const struct engine_client *client)
+{
+	if (is_unleased_writer(set, client))
+		set->lease.writer_refresh(set->lease.ctx, volume_id, client);
+}
+
+static enum engine_writer verdict_of(const struct engine *e)
+{
+	return engines_writer_verdict(e->set, &e->target.volume_id, &e->client);
+}
+
 static bool is_admitted_to(const struct engine *e, const struct uuid *volume_id)
 {
 	return e->is_writer && uuid_equal(&e->target.volume_id, volume_id);
@@ -49,6 +81,22 @@ static void gate_set(struct engine *e, enum engine_gate gate, int refusal)
 	e->is_writer = !refusal;
 }
 
+static void handle_revoke(struct engine *e, int refusal)
+{
+	gate_set(e, ENGINE_GATE_REFUSED, refusal);
+	waitq_wake_all(&e->set->drained); /* its requests may be waiting at the gate */
+	if (e->client.revoked)
+		e->client.revoked(e->client.ctx);
+}
+
+/* It was admitted before the rule applied to it, or its host's record has gone meanwhile. */
+static void record_late(struct engine *e)
+{
+	gate_set(e, ENGINE_GATE_INCOMING, 0);
+	if (e->has_written)
+		e->set->lease.writer_record(e->set->lease.ctx, &e->target.volume_id, &e->client);
+}
+
 void engines_lease_changed(struct engines *set, const struct uuid *volume_id)
 {
 	struct engine *e;
@@ -56,14 +104,13 @@ void engines_lease_changed(struct engines *set, const struct uuid *volume_id)
 		if (!e->is_writer || (volume_id && !is_admitted_to(e, volume_id)))
 			continue;
 		int err = engines_lease_check(set, &e->target.volume_id, &e->client.token);
-		if (!err && e->gate == ENGINE_GATE_INCOMING)
+		const enum engine_writer verdict = verdict_of(e);
+		if (err || verdict == ENGINE_WRITER_CUT_OFF)
+			handle_revoke(e, err ?: OXE_REVOKED);
+		else if (e->gate == ENGINE_GATE_INCOMING)
 			waitq_wake_all(&set->drained);
-		if (!err)
-			continue;
-		gate_set(e, ENGINE_GATE_REFUSED, err);
-		waitq_wake_all(&set->drained); /* its requests may be waiting at the gate */
-		if (e->client.revoked)
-			e->client.revoked(e->client.ctx);
+		else if (e->gate == ENGINE_GATE_OPEN && verdict == ENGINE_WRITER_UNRECORDED)
+			record_late(e);
 	}
 }
 
@@ -96,6 +143,11 @@ int engine_admit(struct engine *e, const struct engine_client *client)
 	/* V13: predecessors are refused first, even if the change that admits this client was not announced yet. */
 	engines_lease_changed(e->set, &e->target.volume_id);
 	int err = engines_lease_check(e->set, &e->target.volume_id, &client->token);
+	const enum engine_writer verdict = verdict_of(e);
+	if (verdict == ENGINE_WRITER_CUT_OFF)
+		err = OXE_REVOKED;
+	else if (!err && verdict == ENGINE_WRITER_SECOND)
+		err = OXE_BUSY;
 	if (client->is_read_only || (err == OXE_BUSY && client->accepts_read_only)) {
 		RT_CLAIM(e->rt);
 		e->read_only = true;
@@ -104,7 +156,7 @@ int engine_admit(struct engine *e, const struct engine_client *client)
 	}
 	/* Opened here if it can be, so that the first request does not need the control reactor. */
 	bool must_drain = has_refused_writes(e->set, &e->target.volume_id);
-	if (!err && is_incoming(e))
+	if (!err && (is_incoming(e) || verdict == ENGINE_WRITER_UNRECORDED))
 		gate_set(e, ENGINE_GATE_INCOMING, 0);
 	else
 		gate_set(e,
@@ -122,6 +174,11 @@ void engine_refuse(struct engine *e)
 		engine_route_refuse(e, OXE_REVOKED);
 	else
 		gate_set(e, ENGINE_GATE_REFUSED, OXE_REVOKED);
+}
+
+void engine_sign_off(struct engine *e)
+{
+	e->has_left = true;
 }
 
 bool engine_is_read_only(const struct engine *e)
@@ -145,8 +202,11 @@ void engines_clients_walk(const struct engines *set, const struct uuid *volume_i
 {
 	const struct engine *e;
 	list_for_each (e, &set->open, link)
-		if (volume_id ? is_admitted_to(e, volume_id) : e->is_writer)
-			fn(ctx, &e->target.volume_id, &e->client);
+		if (volume_id ? is_admitted_to(e, volume_id) : e->is_writer) {
+			struct engine_client client = e->client;
+			client.has_written = e->has_written;
+			fn(ctx, &e->target.volume_id, &client);
+		}
 }
 
 int engines_lease_drain(struct engines *set, const struct uuid *volume_id, uint64_t deadline_ns)
@@ -213,7 +273,12 @@ static int hand_over_wait(struct engine *e)
 	struct engines *set = e->set;
 	const uint64_t since_ns = rt_now_ns(set->rt);
 	while (e->gate == ENGINE_GATE_INCOMING) {
-		if (!is_incoming(e)) {
+		const enum engine_writer verdict = verdict_of(e);
+		if (verdict == ENGINE_WRITER_SECOND) {
+			handle_revoke(e, OXE_BUSY);
+			break;
+		}
+		if (!is_incoming(e) && verdict != ENGINE_WRITER_UNRECORDED) {
 			/* V13: the former holder is refused first. So is this handle, if it is no longer incoming because it was revoked. */
 			engines_lease_changed(set, &e->target.volume_id);
 			if (e->gate == ENGINE_GATE_INCOMING)
@@ -225,7 +290,10 @@ static int hand_over_wait(struct engine *e)
 			err = OXE_SHUTDOWN;
 		if (err)
 			return err;
-		set->lease.hand_over(set->lease.ctx, &e->target.volume_id, &e->client.token);
+		if (verdict == ENGINE_WRITER_UNRECORDED)
+			set->lease.writer_record(set->lease.ctx, &e->target.volume_id, &e->client);
+		else
+			set->lease.hand_over(set->lease.ctx, &e->target.volume_id, &e->client.token);
 		waitq_wait_until(&set->drained, rt_now_ns(set->rt) + HAND_OVER_LOOK_NS);
 	}
 	return 0;
@@ -263,10 +331,12 @@ void engine_gate_close(struct engine *e)
 {
 	const struct engine_lease_policy *policy = &e->set->lease;
 	assert(e->writes_in_flight == 0); /* V13: a drain would miss them */
-	if (e->is_writer && !uuid_is_nil(&e->client.token) && !lease_token_is_unleased(&e->client.token) &&
-	    policy->disconnected)
-		policy->disconnected(policy->ctx, &e->target.volume_id);
+	const bool was_writer = e->is_writer;
 	e->is_writer = false;
+	if (was_writer && !lease_token_grants_nothing(&e->client.token) && policy->disconnected)
+		policy->disconnected(policy->ctx, &e->target.volume_id);
+	else if (was_writer && is_unleased_writer(e->set, &e->client))
+		policy->writer_closed(policy->ctx, &e->target.volume_id, &e->client, e->has_left);
 }
 
 void engines_writers_walk(const struct engines *set, const struct uuid *volume_id,

@@ -105,6 +105,8 @@ int engine_route_request(struct engine *e, const struct engine_request *q)
 	RT_VISIT(e->rt);
 	assert(r->was_served);
 	r->writes += is_write;
+	if (unlikely(is_write && !e->has_written))
+		e->has_written = true;
 	for (;;) {
 		struct path *p = r->current;
 		if (unlikely(r->end || !p || p->is_lost)) {
@@ -404,17 +406,23 @@ static void path_drain(struct path *p)
 
 static void path_close(struct path *p)
 {
+	const struct engine *handle = p->route->handle;
+	/* A client that has only read says nothing about a writer on the same host, which may be about to reconnect. */
+	const bool has_left = handle->has_left && handle->has_written;
 	struct engine *local;
 	{
 		RT_VISIT(p->route->pin.rt);
 		struct engine_remote *remote = p->remote;
 		local = p->local;
 		p->remote = NULL;
-		if (remote)
+		if (remote) {
+			remote->has_left = has_left;
 			remote->close(remote);
+		}
 	}
 	if (!local)
 		return;
+	local->has_left = has_left;
 	local->client.revoked = local->client.lost = NULL;
 	{
 		RT_CLAIM(p->route->pin.rt);
@@ -718,9 +726,30 @@ int engine_route_wait(struct engine *e, uint64_t deadline_ns)
 	return e->refusal ? 0 : r->end;
 }
 
+static bool are_of_one_client(const struct engine_route *a, const struct engine_route *b)
+{
+	return uuid_equal(&a->wanted.volume_id, &b->wanted.volume_id) &&
+	       a->wanted.client.pid == b->wanted.client.pid &&
+	       a->wanted.client.host.id == b->wanted.client.host.id;
+}
+
+/* A client may have several connections, and the last to close need not be one that has written. */
+static void writing_share(struct engine_route *r)
+{
+	struct engine_route *other;
+	list_for_each (other, &r->handle->set->routes, link)
+		if (are_of_one_client(r, other) && other->handle->has_written)
+			r->handle->has_written = true;
+	list_for_each (other, &r->handle->set->routes, link)
+		if (are_of_one_client(r, other) && r->handle->has_written)
+			other->handle->has_written = true;
+}
+
 void engine_route_close(struct engine *e)
 {
 	struct engine_route *r = e->route;
+	if (e->has_left)
+		writing_share(r);
 	{
 		RT_CLAIM(e->rt);
 		assert(r->writes == 0);

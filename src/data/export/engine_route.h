@@ -146,6 +146,7 @@ struct engine_remote {
 	void (*abort)(struct engine_remote *remote);
 	/* Frees it. No other call is running. */
 	void (*close)(struct engine_remote *remote);
+	bool has_left; /* `close` passes engine_sign_off on */
 };
 
 struct engine_primary {

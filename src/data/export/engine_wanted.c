@@ -113,6 +113,9 @@ int engine_open_wanted(struct engines *set, const struct engine_wanted *wanted, 
 	if (!err && !wanted->client.is_read_only)
 		engines_lease_refresh(set, &wanted->volume_id, &wanted->client.token);
 	struct engine_client client = wanted->client;
+	client.host.is_set = true;
+	if (!err && !engine_target_is_snapshot(&e->target))
+		engines_writer_refresh(set, &wanted->volume_id, &client);
 	if (uuid_is_nil(&client.token) && !client.is_read_only && set->lease.unleased_token)
 		client.token = set->lease.unleased_token(set->lease.ctx, &wanted->volume_id);
 	if (!err && engine_admit(e, &client) == OXE_NOTREADY)

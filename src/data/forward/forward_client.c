@@ -124,8 +124,10 @@ static void client_close(struct engine_remote *remote)
 {
 	struct client *c = client_of(remote);
 	/* The end of the connection would close the handle too, but only after the caller has gone on, perhaps to delete the volume. */
+	const struct forward_command command = {.opcode = FORWARD_CLOSE,
+						.flags = remote->has_left ? FORWARD_LEFT : 0};
 	if (c->is_open)
-		(void)command_run(c, &(struct forward_command){.opcode = FORWARD_CLOSE}, NULL, 0, NULL);
+		(void)command_run(c, &command, NULL, 0, NULL);
 	if (c->host)
 		nvme_host_close(c->host);
 	if (c->options.secret)

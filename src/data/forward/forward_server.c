@@ -67,9 +67,11 @@ static void session_end(void *session)
 	fiber_spawn(s->server->rt, "forward-close", close_main, s);
 }
 
-static void session_close(struct session *s)
+static void session_close(struct session *s, bool has_left)
 {
 	RT_VISIT(s->server->rt);
+	if (has_left && s->handle && !s->is_ended)
+		engine_sign_off(s->handle);
 	session_end(s);
 	while (list_linked(&s->link))
 		waitq_wait(&s->server->closed);
@@ -277,7 +279,7 @@ static void *attach(void *ctx, const char *subnqn, struct uuid *id)
 static void detach(void *session)
 {
 	struct session *s = session;
-	session_close(s);
+	session_close(s, false);
 	engines_unpin(&s->pin);
 	explicit_bzero(&s->secret, sizeof(s->secret));
 	free(s);
@@ -291,7 +293,7 @@ static uint16_t run(void *session, const struct nvme_sqe *sqe, void *data, uint3
 	if (!err && c.opcode == FORWARD_OPEN)
 		err = session_open(session, data, data_bytes);
 	else if (!err && c.opcode == FORWARD_CLOSE)
-		session_close(session);
+		session_close(session, c.flags & FORWARD_LEFT);
 	else if (!err)
 		err = request_run(session, &c, data, data_bytes, answer_bytes);
 	if (err)

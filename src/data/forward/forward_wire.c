@@ -96,7 +96,9 @@ void forward_open_encode(const struct engine_wanted *wanted, const struct uuid *
 {
 	*out = (struct forward_open_wire){.accepts_read_only = wanted->client.accepts_read_only,
 					  .is_read_only = wanted->client.is_read_only,
-					  .unleased = unleased_encode(&wanted->client.token)};
+					  .unleased = unleased_encode(&wanted->client.token),
+					  .host_id = le32_of(wanted->client.host.id),
+					  .is_anonymous = wanted->client.host.is_anonymous};
 	memcpy(out->key, key->b, sizeof(out->key));
 	memcpy(out->node_id, wanted->client.node_id.b, sizeof(out->node_id));
 	memcpy(out->generation, wanted->generation.b, sizeof(out->generation));
@@ -110,7 +112,9 @@ void forward_open_encode(const struct engine_wanted *wanted, const struct uuid *
 int forward_open_decode(const struct forward_open_wire *w, struct engine_wanted *out, struct uuid *key)
 {
 	*out = (struct engine_wanted){
-		.client = {.accepts_read_only = w->accepts_read_only, .is_read_only = w->is_read_only}};
+		.client = {.accepts_read_only = w->accepts_read_only,
+			   .is_read_only = w->is_read_only,
+			   .host = {.id = le32_get(w->host_id), .is_anonymous = w->is_anonymous}}};
 	memcpy(key->b, w->key, sizeof(w->key));
 	memcpy(out->client.node_id.b, w->node_id, sizeof(w->node_id));
 	memcpy(out->generation.b, w->generation, sizeof(w->generation));

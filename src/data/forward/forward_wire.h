@@ -23,7 +23,7 @@ enum forward_opcode {
 	FORWARD_SNAPSHOTS = 0x8e,
 };
 
-enum { FORWARD_NO_HOLE = 1, FORWARD_ABANDONED = 2 };
+enum { FORWARD_NO_HOLE = 1, FORWARD_ABANDONED = 2, FORWARD_LEFT = 4 };
 
 struct forward_command {
 	enum forward_opcode opcode;
@@ -44,7 +44,8 @@ struct forward_open_wire {
 	char snapshot[POOL_NAME_MAX + 1];
 	uint8_t accepts_read_only, is_read_only;
 	struct forward_unleased_wire unleased;
-	uint8_t reserved[8];
+	le32 host_id; /* these two are of struct engine_host; releases up to 0.4.0 send zeroes */
+	uint8_t is_anonymous, reserved[3];
 };
 
 /* Where there is a cluster secret. */

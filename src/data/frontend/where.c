@@ -24,7 +24,7 @@ struct where where_of(const char *address)
 	return w;
 }
 
-static bool where_is_host(const struct where *w, const char *host)
+bool where_is_host(const struct where *w, const char *host)
 {
 	return w->host_bytes == strlen(host) && memcmp(w->host, host, w->host_bytes) == 0;
 }

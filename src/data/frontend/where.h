@@ -15,6 +15,7 @@ struct where {
 struct where where_of(const char *address);
 bool where_is_loopback(const struct where *w);
 bool where_is_wildcard(const struct where *w); /* every address of the machine */
+bool where_is_host(const struct where *w, const char *host);
 bool where_is_same_host(const struct where *a, const struct where *b);
 
 /* Does the peer come from an address of ours (rt_conn_local, rt_conn_peer)? It may be a proxy for a client elsewhere. */

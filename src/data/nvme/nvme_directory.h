@@ -23,6 +23,10 @@ enum {
 	NVME_NODE_IS_ALIVE = 1,
 	NVME_NODE_IS_THIS = 2,		      /* it is the one that answers */
 	NVME_VOLUME_TAKES_UNLEASED_TOKEN = 4, /* all its nodes know such tokens (base/lease_token.h) */
+	NVME_VOLUME_IS_SERVED_HERE = 8,
+	NVME_VOLUME_HAS_OTHER_WRITER =
+		16, /* than the host that asks, and is not declared shared; only where it is served */
+	NVME_VOLUME_REFUSES_SECOND_WRITER = 32,
 };
 
 struct nvme_directory_entry {

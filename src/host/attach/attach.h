@@ -125,6 +125,10 @@ OX_CHECKED int attach_nbd_probe(struct attach *a);
 
 /* Asks the nodes in r->at which volume is called r->volume, and fills r->id. OXE_NOENT: none that this host may use. */
 OX_CHECKED int attach_name_resolve(struct attach *a, struct attach_record *r);
+/* Asks the nodes in r->at, for a host without the API. False also if the volume is declared shared, or none of them can tell. Changes a->why. */
+bool attach_has_other_writer(struct attach *a, struct attach_record *r);
+/* Says that the cluster refuses the device because `other` writes. Returns OXE_BUSY. */
+int attach_second_writer_why(struct attach *a, const struct attach_record *r, const char *other);
 
 /* `r` says id, by, volume, link, at and so on; it becomes what is on record, which counts where there is one already. Again, it is
  * the same device. OXE_EXISTS: it is attached by another way (`any_way` false) or the link leads elsewhere. */

@@ -120,37 +120,89 @@ int attach_name_resolve(struct attach *a, struct attach_record *r)
 	return err;
 }
 
-/* ---- the token of a device without a lease ---- */
+/* ---- a device without a lease ---- */
 
-/* False: this node cannot tell, and another may. */
-static bool token_ask(struct attach *a, struct attach_record *r, const char *at)
+/* What one node says of the volume. OXE_UNSUPPORTED: it is an older one. */
+static int entry_ask(struct attach *a, struct attach_record *r, const char *at,
+		     struct nvme_directory_entry *out)
 {
 	char host[ATTACH_NAME_SIZE], port[8], controller[NVME_CONTROLLER_SIZE], id[UUID_TEXT_LEN + 1];
 	struct page volumes;
 	if (nvme_address_split(at, host, port) || nvme_host_resolve(a, host) || !is_reachable(host, port) ||
 	    nvme_discovery_connect(a, r, at, controller))
-		return false;
+		return OXE_CLOSED;
 	const int err = page_read(a, controller, NVME_LOG_NAMES, nvme_directory_key(uuid_format(&r->id, id)),
 				  &volumes);
 	nvme_disconnect(a, controller);
 	for (unsigned i = 0; !err && i < volumes.count; i++) {
-		const struct nvme_directory_entry *v = &volumes.entries[i];
-		if (!uuid_equal(&v->id, &r->id))
-			continue;
-		if (v->flags & NVME_VOLUME_TAKES_UNLEASED_TOKEN)
-			r->unleased_token = lease_token_make_unleased(le32_get(v->lease_generation));
-		return true;
+		*out = volumes.entries[i];
+		if (uuid_equal(&out->id, &r->id))
+			return 0;
 	}
-	return err == OXE_UNSUPPORTED; /* an older node, which would take the token for a lease */
+	return err ? err : OXE_NOENT;
 }
 
 bool nvme_unleased_token_ask(struct attach *a, struct attach_record *r)
 {
 	char at[ATTACH_NAME_SIZE];
-	for (const char *list = r->at; paths_next(&list, at);)
-		if (token_ask(a, r, at))
+	struct nvme_directory_entry v;
+	for (const char *list = r->at; paths_next(&list, at);) {
+		const int err = entry_ask(a, r, at, &v);
+		if (!err && v.flags & NVME_VOLUME_TAKES_UNLEASED_TOKEN)
+			r->unleased_token = lease_token_make_unleased(le32_get(v.lease_generation));
+		if (!err || err == OXE_UNSUPPORTED) /* an older node would take the token for a lease */
 			return true;
+	}
 	return false;
+}
+
+/* The flags that its primary gives the volume. 0: that is none of the nodes in r->at, nor of those that a connected one names. */
+static uint8_t primary_flags(struct attach *a, struct attach_record *r)
+{
+	char at[ATTACH_NAME_SIZE];
+	struct nvme_directory_entry v;
+	struct nvme_found f;
+	struct page nodes = {0};
+	for (const char *list = r->at; paths_next(&list, at);)
+		if (entry_ask(a, r, at, &v) == 0 && v.flags & NVME_VOLUME_IS_SERVED_HERE)
+			return v.flags;
+	nvme_find(a, &r->id, &f);
+	for (unsigned i = 0; i < f.controller_count && !nodes.count; i++)
+		if (f.is_live[i] && page_read(a, f.controllers[i], NVME_LOG_NODES, 0, &nodes))
+			nodes.count = 0;
+	for (const struct nvme_directory_entry *node = nodes.entries; node < nodes.entries + nodes.count;
+	     node++)
+		if (node->flags & NVME_NODE_IS_ALIVE && *node->text && !paths_has(r->at, node->text) &&
+		    entry_ask(a, r, node->text, &v) == 0 && v.flags & NVME_VOLUME_IS_SERVED_HERE)
+			return v.flags;
+	return 0;
+}
+
+bool attach_has_other_writer(struct attach *a, struct attach_record *r)
+{
+	return primary_flags(a, r) & NVME_VOLUME_HAS_OTHER_WRITER;
+}
+
+int attach_second_writer_why(struct attach *a, const struct attach_record *r, const char *other)
+{
+	const char *volume = r->volume + (*r->volume == '/');
+	snprintf(a->why, sizeof(a->why), "%s is in use by %s, and this cluster refuses a second writer",
+		 volume, other);
+	snprintf(a->hint, sizeof(a->hint),
+		 "detach it there. If that host is gone, try again in a minute, or cut it off: oxbow lease "
+		 "revoke %.128s",
+		 volume);
+	snprintf(a->reason, sizeof(a->reason), "SecondWriter");
+	return OXE_BUSY;
+}
+
+int nvme_second_writer_check(struct attach *a, struct attach_record *r)
+{
+	const uint8_t both = NVME_VOLUME_HAS_OTHER_WRITER | NVME_VOLUME_REFUSES_SECOND_WRITER;
+	const struct attach before = *a;
+	const bool is_refused = !r->lease && !r->read_only && (primary_flags(a, r) & both) == both;
+	*a = before;
+	return is_refused ? attach_second_writer_why(a, r, "another host") : 0;
 }
 
 /* ---- following the nodes ---- */

@@ -119,6 +119,8 @@ void paths_refresh(struct attach *a, struct attach_record *r, struct attach_path
 void paths_follow_nodes(struct attach *a, struct attach_record *r, struct attach_paths *paths);
 /* attach_directory.c: sets r->unleased_token, unless the nodes in r->at say that they take none. False: none of them could tell. */
 bool nvme_unleased_token_ask(struct attach *a, struct attach_record *r);
+/* NVMe cannot tell a host why it is refused, so this asks. OXE_BUSY: it is a second writer. Otherwise `a` keeps what it says. */
+OX_CHECKED int nvme_second_writer_check(struct attach *a, struct attach_record *r);
 /* A connection to a node that is none any more. */
 bool path_is_left_over(const struct attach_paths *paths, const char *at, bool is_live);
 /* Is this controller's node unable to serve the volume, while another path works? */

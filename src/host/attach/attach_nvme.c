@@ -19,6 +19,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#define READY_USUAL_MS	  1000
 #define READY_TIMEOUT_MS  30000
 #define GONE_TIMEOUT_MS	  30000
 #define SECRET_SIZE	  256
@@ -567,8 +568,14 @@ static int make(struct attach *a, struct attach_record *r)
 	if (!err)
 		err = connect_all(a, r);
 	if (err)
+		return err == OXE_IO ? nvme_second_writer_check(a, r) ?: err : err;
+	struct deadline end = deadline_in(READY_TIMEOUT_MS), usual = deadline_in(READY_USUAL_MS);
+	while (look(a, r, &d) != 0 && deadline_wait(&usual))
+		;
+	/* Only the primary refuses a second writer. The other paths connect, and lead to no device. */
+	err = look(a, r, &d) == 0 ? 0 : nvme_second_writer_check(a, r);
+	if (err)
 		return err;
-	struct deadline end = deadline_in(READY_TIMEOUT_MS);
 	while (look(a, r, &d) != 0) {
 		if (!deadline_wait(&end))
 			return attach_why(a, OXE_TIMEOUT, "see 'dmesg' for the kernel's message",

@@ -145,6 +145,7 @@ static struct js *show_protection(const struct census *census, const struct fact
 	js_set_u64(o, "without_backup", census->without_backup);
 	js_set_also(o, "examples", census->examples);
 	js_set_bool(o, "has_safe_defaults", manager_has_safe_defaults(&facts->settings));
+	js_set_bool(o, "allows_second_writer", !facts->settings.refuses_second_writer);
 	return o;
 }
 

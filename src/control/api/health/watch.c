@@ -322,6 +322,7 @@ void watch_findings(struct api *api, struct findings *all)
 	char node[NODE_NAME_SIZE];
 	if (w && w->crashes)
 		crashes_find(w->crashes, node_call(api->node, node_id(api->node), node), all);
+	writers_find(api, all);
 	for (size_t i = 0; w && i < WATCH_FINDINGS_MAX && js_at(w->findings, i); i++)
 		js_push_also(all->list, js_at(w->findings, i));
 	attachments_find(api, node_id(api->node), all);

@@ -17,6 +17,11 @@ void watch_findings(struct api *api, struct findings *all);
 /* Of the attachments on one node, by what this node knows. At most WATCH_FINDINGS_MAX. Suspends. */
 void attachments_find(struct api *api, const struct uuid *node_id, struct findings *all);
 
+/* ---- routes_writers.c ---- */
+
+/* Of the volumes that this node serves. Does not suspend. */
+void writers_find(struct api *api, struct findings *all);
+
 /* ---- crashes.c ---- */
 
 struct crashes;

@@ -9,6 +9,7 @@
 #include "data/frontend/nbd/nbd_conn.h"
 
 #include "base/lease_token.h"
+#include "data/frontend/where.h"
 #include "data/frontend/nbd/nbd_tls.h"
 
 #include <stdio.h>
@@ -159,6 +160,19 @@ static uint32_t peer_pid(const struct nbd_conn *c)
 	return pid;
 }
 
+/* A client at the node's own address is on the node's host, like one on its socket. */
+static struct engine_host host_of(const struct nbd_conn *c, const struct engine_client *client)
+{
+	struct engine_host host = {.is_anonymous = uuid_is_nil(&client->token) && !client->pid};
+	const struct where local = where_of(rt_conn_local(c->link.conn)),
+			   peer = where_of(rt_conn_peer(c->link.conn));
+	if (c->is_unix || where_is_same_host(&local, &peer) || where_is_host(&peer, "127.0.0.1"))
+		return host;
+	host.id = engine_host_id(peer.host, peer.host_bytes);
+	snprintf(host.address, sizeof(host.address), "%.*s", (int)peer.host_bytes, peer.host);
+	return host;
+}
+
 static bool may_wait(const struct nbd_conn *c)
 {
 	return !c->is_broken && rt_now_ns(c->server->rt) < c->link.overall_deadline_ns;
@@ -196,6 +210,7 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 	}
 	if (uuid_is_nil(&client.token) && c->is_unix)
 		client.pid = peer_pid(c);
+	client.host = host_of(c, &client);
 	/* If it were disconnected, QEMU would hold its guest's requests, and come back as a new client. They are to fail. */
 	if (uuid_is_nil(&client.token))
 		client.revoked = NULL;
@@ -227,6 +242,10 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 		snprintf(c->refusal, sizeof(c->refusal),
 			 "a host has held the volume exclusively since this process first connected; restart "
 			 "it");
+	else if (err == OXE_REVOKED && client.host.is_anonymous)
+		snprintf(c->refusal, sizeof(c->refusal),
+			 "this host was cut off from the volume; stop its clients, then run 'oxbow lease "
+			 "forget'");
 	else if (err && err != OXE_NOENT && engine_trouble(*out))
 		snprintf(c->refusal, sizeof(c->refusal), "this node cannot serve the volume: %s",
 			 engine_trouble(*out));

@@ -169,6 +169,12 @@ struct nvmf_association {
 void nvmf_server_walk(const struct nvmf_server *server,
 		      bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx);
 
+/* The last hosts that an access list has refused, so that a person can allow one by the masked name in the event. One whose masked name another
+ * may have had is told twice: once as it is, and once masked. Does not suspend, nor may `fn`. */
+#define NVMF_REFUSED_HOSTS_MAX 64u
+void nvmf_server_refused_walk(const struct nvmf_server *server, void (*fn)(void *ctx, const char *hostnqn),
+			      void *ctx);
+
 /* Who is registered with a volume, and who holds it: with hosts connected as they see it, otherwise as the pool has noted it.
  * OXE_CORRUPT, OXE_VERSION: the note cannot be believed, and keeps every host out. Suspends. */
 OX_CHECKED int nvmf_server_reservation(struct nvmf_server *server, const struct uuid *volume_id,

@@ -85,6 +85,9 @@ struct nvmf_server {
 	uint32_t node_connections;    /* of other nodes; the listeners do not count them */
 	uint64_t full_quiet_until_ns; /* a refusal for lack of connections is not logged before */
 	struct nvmf_refusal refusals[64];
+	char refused_hosts[NVMF_REFUSED_HOSTS_MAX][NVME_NQN_FIELD]; /* a ring; "": not used yet */
+	uint64_t refused_host_count;
+	uint8_t forgotten_hosts[1024]; /* a bit for the masked name of each host that has left the ring */
 	uint16_t last_cntlid;
 	uint64_t discovery_generation, discovery_hash;
 	struct nvmf_auth_failures auth_failures[NVMF_AUTH_FAILURES_KEPT]; /* by key; a newcomer displaces */
@@ -147,6 +150,7 @@ struct nvmf_controller {
 	struct rt *rt; /* the control reactor while it has no volume here */
 	struct list link_in_server, link_in_subsystem;
 	struct hnode by_name;
+	char address[sizeof((struct engine_host){0}.address)]; /* of the host, without a port */
 	struct nvmf_server *server;
 	struct nvmf_subsystem *subsystem; /* NULL: of the discovery subsystem, or foreign */
 	struct engine *engine;		  /* NULL: the same, or the volume is served by another node: */

@@ -189,6 +189,8 @@ static void shut_down(struct nvmf_controller *ctrl)
 {
 	int err = ctrl->engine ? engine_flush(ctrl->engine) : 0;
 	ctrl->csts |= err ? NVME_CSTS_CFS : NVME_CSTS_SHST_DONE;
+	if (ctrl->engine)
+		engine_sign_off(ctrl->engine);
 }
 
 static void control(struct nvmf_controller *ctrl, uint32_t cc)

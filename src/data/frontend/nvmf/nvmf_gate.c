@@ -8,7 +8,12 @@
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
+#include "base/host_mask.h"
+#include "base/lease_token.h"
 #include "base/log.h"
+#include "base/prng.h"
+
+#include <stdio.h>
 
 int nvmf_gate_read(struct nvmf_server *server, const struct uuid *volume_id, struct nvmf_access **out)
 {
@@ -53,7 +58,9 @@ static struct admission admission_of(const struct nvmf_controller *ctrl, const s
 	struct admission a = {.because = "the host is not on the volume's access list",
 			      .must_prove = host && nvme_secret_is_set(&host->secret),
 			      .by_tls = host && nvme_secret_is_set(&host->tls_key)};
-	if (a.by_tls && !is_tls)
+	if (host_name_is_masked(ctrl->hostnqn)) /* 0.4.0 has listed such names, which every log shows */
+		a.because = "the host's name is a masked one";
+	else if (a.by_tls && !is_tls)
 		a.because = server->options.tls == NVMF_TLS_OFF
 				    ? "this host must use TLS, which is disabled on this node (--nvme-tls)"
 				    : "this host must use TLS";
@@ -71,6 +78,42 @@ static void log_refusal(const struct nvmf_controller *ctrl, const char *peer, co
 		 F_STR("host", ctrl->hostnqn), F_STR("volume", nvmf_name(ctrl)), F_STR("because", because));
 }
 
+static uint32_t forgotten_bit(const struct nvmf_server *server, const char *host, char masked[NVME_NQN_FIELD])
+{
+	snprintf(masked, NVME_NQN_FIELD, "%s", host);
+	host_mask(masked, strlen(masked));
+	return (uint32_t)(hash_bytes(masked, strlen(masked)) % (8 * sizeof(server->forgotten_hosts)));
+}
+
+static void refused_host_note(struct nvmf_server *server, const char *hostnqn)
+{
+	char host[NVME_NQN_FIELD], masked[NVME_NQN_FIELD];
+	struct uuid token;
+	snprintf(host, sizeof(host), "%.*s", (int)lease_token_split(hostnqn, &token), hostnqn);
+	if (host_name_is_masked(host))
+		return;
+	for (uint32_t i = 0; i < NVMF_REFUSED_HOSTS_MAX; i++)
+		if (strcmp(server->refused_hosts[i], host) == 0)
+			return;
+	/* Else whoever has read the event could push that host out, and leave a name of their own that looks the same. */
+	char *oldest = server->refused_hosts[server->refused_host_count++ % NVMF_REFUSED_HOSTS_MAX];
+	const uint32_t bit = forgotten_bit(server, oldest, masked);
+	server->forgotten_hosts[bit / 8] |= (uint8_t)((*oldest != '\0') << bit % 8);
+	memcpy(oldest, host, sizeof(host));
+}
+
+void nvmf_server_refused_walk(const struct nvmf_server *server, void (*fn)(void *ctx, const char *hostnqn),
+			      void *ctx)
+{
+	char masked[NVME_NQN_FIELD];
+	for (uint32_t i = 0; i < NVMF_REFUSED_HOSTS_MAX && *server->refused_hosts[i]; i++) {
+		const uint32_t bit = forgotten_bit(server, server->refused_hosts[i], masked);
+		fn(ctx, server->refused_hosts[i]);
+		if (server->forgotten_hosts[bit / 8] >> bit % 8 & 1)
+			fn(ctx, masked);
+	}
+}
+
 uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer)
 {
 	struct nvmf_access *access;
@@ -85,6 +128,7 @@ uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer)
 	if (a.is_admitted)
 		return 0;
 	ctrl->server->stats.hosts_refused++;
+	refused_host_note(ctrl->server, ctrl->hostnqn);
 	log_refusal(ctrl, peer, a.because);
 	return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 }

@@ -452,6 +452,8 @@ static void put_names(struct nvmf_controller *ctrl, struct nvmf_page *out)
 {
 	const struct nvmf_paths *paths = &ctrl->server->paths;
 	struct names n = {.server = ctrl->server, .key = out->key};
+	struct uuid own_token;
+	const uint32_t host_id = engine_host_id(ctrl->hostnqn, lease_token_split(ctrl->hostnqn, &own_token));
 	bool by_tls;
 	engines_walk(ctrl->server->engines, local_name_add, &n);
 	if (paths->find)
@@ -466,6 +468,8 @@ static void put_names(struct nvmf_controller *ctrl, struct nvmf_page *out)
 			w->flags = NVME_VOLUME_TAKES_UNLEASED_TOKEN;
 			w->lease_generation = le32_of(lease_token_unleased_since(&token));
 		}
+		if (paths->writer_flags)
+			w->flags |= paths->writer_flags(paths->ctx, &w->id, host_id);
 		nvmf_page_add(out, w, sizeof(*w));
 	}
 	free(n.entries);

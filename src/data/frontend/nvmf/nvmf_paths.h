@@ -42,6 +42,8 @@ struct nvmf_paths {
 	void (*host_waits)(void *ctx, const struct uuid *volume_id, const char *hostnqn, const char *peer);
 	/* For a new device of any volume, without a lease (base/lease_token.h). Nil: it must do without. May be NULL. */
 	struct uuid (*unleased_token)(void *ctx, const struct uuid *volume_id);
+	/* NVME_VOLUME_IS_SERVED_HERE and the flags after it, for the host with this engine_host_id. May be NULL. */
+	uint8_t (*writer_flags)(void *ctx, const struct uuid *volume_id, uint32_t host_id);
 	/* As engine_note_get, of a volume that is served elsewhere. */
 	int (*note_get)(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 			uint32_t *len_bytes);

@@ -651,6 +651,8 @@ static void go_down(struct attachment *a)
 		let_be(a);
 		return;
 	}
+	if (a->device.engine)
+		engine_sign_off(a->device.engine);
 	engine_let_go(a);
 	list_del(&a->link);
 	if (record_save(a->server) == 0 && !a->trial_err)

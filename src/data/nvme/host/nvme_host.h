@@ -118,6 +118,8 @@ void nvme_host_cancel(struct nvme_host *h);
 /* Ends what is in flight or waits (as when a connection ends under NVME_HOST_REPORT), takes the association down, and frees.
  * No other fiber may be inside a call of it but those whose requests this ends. Suspends, connect_timeout_ns at most. */
 void nvme_host_close(struct nvme_host *h);
+/* Before that, once no request is left: tells a connected target that this host will not come back. */
+void nvme_host_shut_down(struct nvme_host *h);
 
 struct nvme_host_stream {
 	struct rt_conn *conn;

@@ -54,6 +54,13 @@ static int property_set(struct nvme_host *h, uint32_t offset, uint32_t value)
 	return admin_call(h, &call) ? refused(h, &call, "Property Set") : 0;
 }
 
+void nvme_host_shut_down(struct nvme_host *h)
+{
+	uint64_t cc;
+	if (nvme_host_wait(h, 0) == 0 && property_get(h, NVME_PROPERTY_CC, false, &cc) == 0)
+		(void)property_set(h, NVME_PROPERTY_CC, (uint32_t)cc | NVME_CC_SHN_NORMAL);
+}
+
 /* Its errors are the caller's to judge. */
 static int identify(struct nvme_host *h, enum nvme_cns cns, uint32_t nsid, void *page, struct nvme_call *call)
 {

@@ -1,0 +1,374 @@
+/*
+ * writers_sim_test.c: hosts without a lease on whole simulated nodes: the condition, and the rule against a second writer
+ * (control/access/node_writers.c). The volume's primary is node a.
+ */
+#include "data/export/engine_route.h"
+#include "data/nvme/host/nvme_host.h"
+#include "doubles/watched.h"
+
+#include <stdio.h>
+
+#define TRY_NS (5 * NS_PER_S)
+
+/* How a host connects. The last two stand for NBD and ublk, whose clients all have a route. */
+enum way { BY_NVME, BY_TCP_ROUTE, BY_OWN_ROUTE, WAYS };
+
+struct host {
+	enum way way;
+	const char *name;
+	struct machine *m; /* that its route runs on; NVMe finds the primary */
+	struct uuid token; /* that the first primary has given its device */
+	struct nvme_host *nvme;
+	struct engine *route;
+	uint64_t starts;
+	void (*step)(struct host *h);
+	bool is_done, leaves;
+	int err;
+};
+
+static _Alignas(RT_IO_ALIGN) uint8_t block[POOL_BLOCK_BYTES];
+
+static void step_main(void *arg)
+{
+	struct host *h = arg;
+	h->step(h);
+	h->is_done = true;
+}
+
+static int route_do(struct host *h, void (*step)(struct host *h))
+{
+	if (!h->m->rt || h->m->starts != h->starts)
+		return OXE_CLOSED;
+	h->step = step;
+	h->is_done = false;
+	fiber_spawn_big(h->m->rt, "client", step_main, h);
+	AWAIT(h->is_done || !h->m->rt || h->m->starts != h->starts);
+	return h->is_done ? h->err : OXE_CLOSED;
+}
+
+static void route_open(struct host *h)
+{
+	struct engine_client client = {.token = h->token};
+	if (h->way == BY_TCP_ROUTE)
+		client.host = (struct engine_host){.is_anonymous = true,
+						   .id = engine_host_id(h->name, strlen(h->name))};
+	h->err = engine_connect(h->m->engines, &(struct engine_ref){.name = "v"}, &client, &h->route);
+	if (h->err)
+		return;
+	h->err = engine_wait(h->route, sim_now_ns(w.sim) + TRY_NS) ?: engine_refusal(h->route);
+	if (h->err)
+		engine_close(h->route);
+	else if (h->way == BY_OWN_ROUTE)
+		h->token = *engine_token(h->route);
+}
+
+static void route_write(struct host *h)
+{
+	h->err = engine_write(h->route, block, 0, sizeof(block), VOL_FUA);
+}
+
+static void route_close(struct host *h)
+{
+	if (h->leaves)
+		engine_sign_off(h->route);
+	engine_close(h->route);
+}
+
+static int nvme_open(struct host *h, const struct machine *m)
+{
+	char nqn[NVMF_NQN_SIZE], host[NVMF_NQN_SIZE];
+	struct uuid id;
+	EXPECT(uuid_parse(ID(1), &id) == 0);
+	nvmf_volume_nqn(&id, nqn);
+	snprintf(host, sizeof(host), "nqn.2026-01.com.example:%s", h->name);
+	const struct nvme_host_options options = {.address = m->address,
+						  .subsystem_nqn = nqn,
+						  .host_nqn = host,
+						  .queue_depth = 4,
+						  .lost = NVME_HOST_REPORT,
+						  .connect_timeout_ns = 2 * NS_PER_S,
+						  .command_timeout_ns = TRY_NS,
+						  .reconnect_min_ns = 3600 * NS_PER_S,
+						  .reconnect_max_ns = 3600 * NS_PER_S};
+	EXPECT(nvme_host_new(rt_current(), &options, &h->nvme) == 0);
+	const int err = nvme_host_wait(h->nvme, sim_now_ns(w.sim) + 2 * NS_PER_S);
+	if (err)
+		nvme_host_close(h->nvme);
+	return err;
+}
+
+static struct machine *primary(void)
+{
+	machines_for_each (asked) {
+		if (call(asked, "GET", VOLUME, "%s", "") != 200)
+			continue;
+		machines_for_each (m)
+			if (strcmp(replied("node"), m->name) == 0)
+				return m;
+	}
+	return A;
+}
+
+static bool connects(struct host *h)
+{
+	if (h->way == BY_NVME)
+		return nvme_open(h, primary()) == 0;
+	h->starts = h->m->starts;
+	return route_do(h, route_open) == 0;
+}
+
+static bool writes(struct host *h)
+{
+	return (h->way == BY_NVME ? nvme_host_write(h->nvme, block, 0, sizeof(block), NVME_HOST_FUA)
+				  : route_do(h, route_write)) == 0;
+}
+
+/* `leaves`: in order. Else its connection breaks, and it keeps its device. */
+static void disconnect(struct host *h, bool leaves)
+{
+	h->leaves = leaves;
+	if (h->way == BY_NVME && leaves)
+		nvme_host_shut_down(h->nvme);
+	if (h->way == BY_NVME)
+		nvme_host_close(h->nvme);
+	else
+		(void)route_do(h, route_close);
+	if (leaves)
+		h->token = (struct uuid){0};
+}
+
+static bool returns_and_writes(struct host *h)
+{
+	if (!connects(h))
+		return false;
+	const bool has_written = writes(h);
+	disconnect(h, false);
+	return has_written;
+}
+
+static void rule_set(bool is_on)
+{
+	must("PATCH", "/v1/cluster/settings", "{\"refuse_second_writer\":%s}", is_on ? "true" : "false");
+	machines_for_each (m)
+		AWAIT(call(m, "GET", "/v1/cluster/settings", "%s", "") == 200 &&
+		      js_true(js_get(scenario.json, "refuse_second_writer")) == is_on);
+}
+
+static void shared_set(bool is_shared)
+{
+	must("PATCH", VOLUME "/labels", "{\"labels\":{\"writers/shared\":%s}}",
+	     is_shared ? "\"true\"" : "null");
+}
+
+static struct host first, second;
+
+/* The variant chooses both ways. Neither host is on the primary. */
+static void hosts_make(void)
+{
+	first = (struct host){.way = scenario.variant % WAYS, .name = "first", .m = B};
+	second = (struct host){.way = scenario.variant / WAYS % WAYS, .name = "second", .m = C};
+	volume_make(MiB);
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}"); /* from now on it serves */
+}
+
+WATCHED(two_writers_are_told_until_the_volume_is_declared_shared)
+{
+	hosts_make();
+	second.way = BY_OWN_ROUTE;
+	condition_begins("SecondWriterAllowed");
+	EXPECT(connects(&first) && writes(&first) && connects(&second));
+	EXPECT(shows("/v1/health/cluster", "several hosts can write"));
+	all_stays_quiet(); /* it may be a reader */
+	EXPECT(writes(&second));
+	condition_begins("SeveralWriters");
+	shared_set(true);
+	condition_ends("SeveralWriters");
+	shared_set(false);
+	rule_set(true);
+	EXPECT(writes(&first) && writes(&second)); /* the rule cuts off nobody who is there */
+	condition_begins("SeveralWriters");
+	disconnect(&second, true);
+	condition_ends("SeveralWriters");
+	condition_ends("SecondWriterAllowed");
+	disconnect(&first, true);
+}
+
+static void second_plot(void)
+{
+	hosts_make();
+	rule_set(true);
+	EXPECT(connects(&first) && !connects(&second));
+	EXPECT(writes(&first) && !connects(&second));
+	struct host same = first; /* another path or process of the same host */
+	same.token = (struct uuid){0};
+	EXPECT(connects(&same) && writes(&same) && writes(&first));
+	disconnect(&same, true);
+	EXPECT(!connects(&second));
+	EXPECT(connects(&same));
+	disconnect(&first, true);
+	disconnect(&same, true); /* this connection has not written */
+	EXPECT(connects(&second) && writes(&second) && !connects(&first)); /* at once, after an orderly end */
+	shared_set(true);
+	EXPECT(connects(&first) && writes(&first) && writes(&second));
+	disconnect(&first, true);
+	disconnect(&second, true);
+}
+
+TEST(a_second_host_is_refused_whichever_way_either_connects)
+{
+	scenario_play(second_plot, WAYS * WAYS);
+}
+
+/* The second host tries all the time, and the first is slow to return. */
+static void gap_plot(void)
+{
+	hosts_make();
+	rule_set(true);
+	EXPECT(connects(&first) && writes(&first));
+	fault_inject(scenario.variant / (WAYS * WAYS) ? KILL : RESTART, A);
+	disconnect(&first, false);
+	AWAIT(call(C, "GET", VOLUME "/writers", "%s", "") == 200 &&
+	      js_length(js_get(scenario.json, "writers")) == 1);
+	EXPECT(!returns_and_writes(&second));
+	AWAIT(returns_and_writes(&first));
+}
+
+TEST(a_restart_or_a_fail_over_does_not_let_the_second_host_in_first)
+{
+	scenario.options.fail_over_ns = 20 * NS_PER_S;
+	scenario_play(gap_plot, 2 * WAYS * WAYS);
+	scenario.options.fail_over_ns = 0;
+}
+
+static void lease_pass(void)
+{
+	AWAIT(call(A, "POST", VOLUME "/lease", "{\"node\":\"c\",\"claim\":\"" ID(c) "\"}") / 100 == 2);
+	must("POST", VOLUME "/lease/release", "{\"claim\":\"" ID(c) "\"}");
+}
+
+static void revert(void)
+{
+	AWAIT(call(A, "POST", VOLUME "/revert", "{\"snapshot\":\"s\"}") / 100 == 2);
+}
+
+static void revocation(void)
+{
+	must("DELETE", VOLUME "/lease", "%s", "");
+}
+
+static void displacement(void)
+{
+	AWAIT(connects(&second));
+	EXPECT(writes(&second));
+	disconnect(&second, true);
+}
+
+/* Only c's replica is left, and it has missed a write. */
+static void salvage(void)
+{
+	machine_kill(C, 0);
+	AWAIT(returns_and_writes(&first));
+	AWAIT(shows(VOLUME, "degraded"));
+	machine_kill(A, 0);
+	machine_kill(B, 0);
+	machine_start(C);
+	AWAIT(call(C, "POST", VOLUME "/move", "{\"node\":\"c\"}") / 100 == 2 || primary() == C);
+	AWAIT(call(C, "POST", VOLUME "/salvage", "{\"pool\":\"c\",\"accept_loss\":true,\"force\":true}") /
+		      100 ==
+	      2);
+	machine_start(A);
+	machine_start(B);
+	AWAIT(shows(VOLUME, "\"health\":\"healthy\""));
+}
+
+static void (*const causes[])(void) = {lease_pass, revert, revocation, displacement, salvage};
+
+static void stays_out(void)
+{
+	for (unsigned i = 0; i < 3; i++, fiber_sleep(FAIL_OVER_NS))
+		EXPECT(!returns_and_writes(&first));
+}
+
+static void cut_off_plot(void)
+{
+	hosts_make();
+	second.way = BY_OWN_ROUTE;
+	rule_set(true);
+	EXPECT(connects(&first) && writes(&first));
+	disconnect(&first, false);
+	causes[scenario.variant / WAYS]();
+	stays_out();
+	fault_inject(RESTART, primary());
+	fault_await_end();
+	stays_out();
+	fault_inject(KILL, primary());
+	fault_await_end();
+	stays_out();
+
+	/* A new device shows that it is new. For any other client, a person says so. */
+	first.token = (struct uuid){0};
+	must("GET", VOLUME "/lease", "%s", "");
+	const struct js *listed = js_at(js_get(scenario.json, "unleased_writers"), 0);
+	EXPECT(js_true(js_get(listed, "is_cut_off")) == (first.way != BY_OWN_ROUTE));
+	if (listed) {
+		char claim[UUID_TEXT_LEN + 1];
+		snprintf(claim, sizeof(claim), "%s", document_text(listed, "claim"));
+		must("POST", VOLUME "/lease/release", "{\"claim\":\"%s\",\"only_cut_off\":true}", claim);
+	}
+	AWAIT(returns_and_writes(&first));
+}
+
+TEST(a_host_that_was_cut_off_stays_out_through_a_restart_and_a_fail_over)
+{
+	scenario_play(cut_off_plot, WAYS * ARRAY_COUNT(causes));
+}
+
+static void unruled_plot(void)
+{
+	hosts_make();
+	EXPECT(connects(&first) && writes(&first));
+	disconnect(&first, false);
+	lease_pass();
+	EXPECT(returns_and_writes(&first));
+	EXPECT(shows(VOLUME "/lease", "\"generation\":1,")); /* nothing was recorded */
+}
+
+TEST(without_the_rule_such_a_host_returns_as_it_always_has)
+{
+	scenario_play(unruled_plot, 2);
+}
+
+static void earlier_plot(void)
+{
+	hosts_make();
+	EXPECT(connects(&first) && writes(&first));
+	rule_set(true);
+	AWAIT(shows(VOLUME "/lease", "\"is_cut_off\":false"));
+	disconnect(&first, false);
+	revert();
+	stays_out();
+}
+
+TEST(a_host_that_wrote_before_the_rule_was_set_is_covered_too)
+{
+	scenario_play(earlier_plot, WAYS);
+}
+
+static void recording_plot(void)
+{
+	hosts_make();
+	first.way = BY_TCP_ROUTE;
+	rule_set(true);
+	moments_begin(AT_RECORDS, A);
+	AWAIT(returns_and_writes(&first));
+	revocation();
+	moments_end();
+	fault_await_end();
+	stays_out();
+}
+
+TEST(a_first_write_and_a_revocation_that_meet_a_fault_at_any_step_leave_the_host_out)
+{
+	scenario_sweep(recording_plot, NO_FAULT | RESTART | KILL | POWER_CUT | PAUSE | CUT | NO_METASTORE |
+					       FLAKY_METASTORE | MOVE);
+}
