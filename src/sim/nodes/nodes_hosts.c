@@ -7,7 +7,7 @@
 #include "data/frontend/nvmf/nvmf_access.h"
 #include "sim/nodes/nodes_private.h"
 
-#define GUESTS	  4u
+#define GUESTS	  24u
 #define GUEST_NQN "nqn.2026-11.dev.oxbow:guest-%u"
 #define TRY_NS	  (2 * NS_PER_S)
 
@@ -83,11 +83,16 @@ static void hosts_order(struct volume *any)
 static void guests_main(void *unused)
 {
 	(void)unused;
-	fiber_sleep(world_chance(4 * NS_PER_S));
-	hosts_order(NULL);
-	for (; !run.is_calm; fiber_sleep(NS_PER_S / 4 + world_chance(NS_PER_S)))
-		if (run.was_restored && hosts.asked_count)
-			guest_try((uint32_t)world_chance(hosts.asked_count));
+	/* Removals go on until the restore, so that it undoes the latest. */
+	for (; !run.is_calm; fiber_sleep(NS_PER_S / 4 + world_chance(NS_PER_S))) {
+		if (!run.was_restored)
+			hosts_order(NULL);
+		uint32_t guest = hosts.asked_count;
+		while (guest && !hosts.is_cut_off[guest - 1])
+			guest--;
+		if (run.was_restored && guest)
+			guest_try(guest - 1);
+	}
 	group_done(&run.orders);
 }
 
