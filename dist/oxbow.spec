@@ -18,7 +18,7 @@ ExclusiveArch:  x86_64 aarch64
 
 BuildRequires:  gcc meson >= 1.0 python3 /usr/bin/protoc-c
 BuildRequires:  pkgconfig(blkid) pkgconfig(cjose) pkgconfig(expat) pkgconfig(gnutls) pkgconfig(grpc) pkgconfig(jansson)
-BuildRequires:  pkgconfig(libcurl) >= 7.80 pkgconfig(liblz4) pkgconfig(libmicrohttpd) pkgconfig(libprotobuf-c) pkgconfig(liburing)
+BuildRequires:  pkgconfig(libcurl) >= 7.85 pkgconfig(liblz4) pkgconfig(libmicrohttpd) pkgconfig(libprotobuf-c) pkgconfig(liburing)
 BuildRequires:  pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl) >= 3.0 pkgconfig(sqlite3) pkgconfig(zlib)
 %if %{with console}
 BuildRequires:  nodejs >= 18 /usr/bin/npm

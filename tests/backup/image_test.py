@@ -12,6 +12,7 @@ import os
 import pathlib
 import random
 import signal
+import struct
 import subprocess
 import sys
 import tarfile
@@ -210,12 +211,75 @@ def published_images_go_in_unless_they_are_cut_off_or_name_other_files():
         expect(names(node) == [*"abcde", "e.vmdk.zst"], f"refused imports left {names(node)}")
 
 
+def zstd_repeating(byte, size_bytes, head=b"", window_log=20):
+    """One frame (RFC 8878): `head` as it is, then blocks that repeat one byte."""
+    def block(kind, length, is_last=False):
+        return struct.pack("<I", length << 3 | kind << 1 | is_last)[:3]
+
+    return (b"\x28\xb5\x2f\xfd\x00" + bytes([window_log - 10 << 3]) + block(0, len(head)) + head
+            + (block(1, 128 * KIB) + byte) * (size_bytes // (128 * KIB)) + block(0, 0, True))
+
+
+def a_published_image_takes_no_more_space_than_its_size_allows_and_little_memory():
+    def imported(file_max_bytes, *words, stdin=b""):
+        done = subprocess.run(["prlimit", f"--fsize={file_max_bytes}", harness.OXBOW, "-s", node.socket, "volume", "import", *words],
+                              input=stdin, capture_output=True, env={"PATH": os.environ["PATH"]}, timeout=120, check=False)
+        return done.returncode, done.stderr.decode()
+
+    with site() as node, http.server.HTTPServer(("127.0.0.1", 0), Mirror) as server:
+        server.image = b"x" * 64 * KIB
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        raw, heads = raw_file(node, "disk.raw", MIB, (0, MIB)), {}
+        for kind in ("qcow2", "vmdk", "vhdx"):
+            made = pathlib.Path(node.directory, kind)
+            qemu_img("convert", "-f", "raw", "-O", kind, raw, made)
+            expect(imported(GIB, "-", kind, "--size", "1M", stdin=gzip.compress(made.read_bytes(), 1))[0] == 0, f"{kind} of just that size")
+            heads[kind] = made.read_bytes()[:16 * KIB]
+        expect(imported(MIB, "-", "raw", "--size", "1M", stdin=b"x" * MIB)[0] == 0, "a raw image of just that size")
+        for file_max_bytes, size, source, stdin, *more in (
+                (MIB, "1M", file_with(node, "raw.zst", zstd_repeating(b"x", GIB)), b""),
+                (MIB, "1M", file_with(node, "zeroes.zst", zstd_repeating(b"\0", GIB)), b""),
+                (MIB, "512K", file_with(node, "qcow2.zst", zstd_repeating(b"x", GIB, heads["qcow2"])), b""),
+                (MIB, "512K", file_with(node, "vmdk.zst", zstd_repeating(b"x", GIB, heads["vmdk"])), b""),
+                (70 * MIB, "1M", file_with(node, "padded.zst", zstd_repeating(b"\0", GIB, heads["qcow2"])), b""),
+                (MIB, "1M", "-", b"x" * 2 * MIB), (MIB, "1M", "-", heads["qcow2"] + b"x" * 2 * MIB, "--image-format", "raw"),
+                (MIB, "1M", f"http://127.0.0.1:{server.server_port}/huge", b"")):
+            status, said = imported(file_max_bytes, source, "large", "--size", size, *more, stdin=stdin)
+            expect(status == 2 and "more than --size" in said, f"{source}: {status}, {said}")
+        server.shutdown()
+        status, said = imported(GIB, file_with(node, "wide.zst", zstd_repeating(b"\0", 512 * MIB, window_log=31)))
+        expect(status == 1 and "256 MiB of memory" in said, f"a window of 2 GiB: {status}, {said}")
+        expect(names(node) == ["qcow2", "raw", "vhdx", "vmdk"], f"refused imports left {names(node)}")
+
+
+def a_published_image_that_is_shorter_than_its_content_says_is_refused_or_warned_of():
+    with site() as node:
+        made = os.path.join(node.directory, "made")
+        for kind, options in (("vhdx", "block_size=1M"), ("vmdk", "subformat=monolithicSparse")):
+            qemu_img("convert", "-f", "raw", "-O", kind, "-o", options, raw_file(node, "full.raw", 2 * MIB, (0, 2 * MIB)), made)
+            whole = pathlib.Path(made).read_bytes()
+            for missing in (1, 100, 511, 512, 4 * KIB):
+                refused(node, "cut", "volume", "import", file_with(node, "cut", whole[:-missing]))
+        subprocess.run(["mkfs.ext4", "-qF", ext4 := raw_file(node, "ext4", 4 * MIB)], capture_output=True, check=True)
+        for name, head in (("mbr", struct.pack("<450xB3xII48xH", 0x83, 2048, 6144, 0xaa55)),
+                           ("gpt", struct.pack("<450xB3xII48xH8s24xQ", 0xee, 1, 2**32 - 1, 0xaa55, b"EFI PART", 8191)),
+                           ("xfs", struct.pack(">4sIQ", b"XFSB", 4096, 1024)), ("ext4", pathlib.Path(ext4).read_bytes())):
+            whole = head.ljust(4 * MIB, b"\0")
+            # Like pzstd's, these frames are each complete.
+            frames = [subprocess.run(["zstd", "-1"], input=half, capture_output=True, check=True).stdout
+                      for half in (whole[:3 * MIB], whole[3 * MIB:])]
+            said = node.text("volume", "import", file_with(node, f"{name}-whole.zst", b"".join(frames)))
+            expect("cut off" not in said, said)
+            said = node.text("volume", "import", file_with(node, f"{name}-cut.zst", frames[0]))
+            expect("may be cut off" in said and "needs 4 MiB, and it lacks 1 MiB" in said, said)
+
+
 class Mirror(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response({"/moved": 302, "/none": 404, "/part": 206}.get(self.path, 200))
         self.send_header("Location", "/disk")
         self.send_header("Content-Type", "text/html" if self.path == "/page" else "application/gzip")
-        self.send_header("Content-Length", len(self.server.image) + (self.path == "/cut"))
+        self.send_header("Content-Length", len(self.server.image) + {"/cut": 1, "/huge": 1024 * GIB}.get(self.path, 0))
         self.end_headers()
         with contextlib.suppress(ConnectionError):
             self.wfile.write(self.server.image)
@@ -386,6 +450,8 @@ TESTS = [
     a_qcow2_image_that_is_cut_off_anywhere_is_refused_by_name,
     published_images_go_in_unless_they_are_cut_off_or_name_other_files,
     published_images_come_from_urls_and_pipes_and_must_match_their_checksum,
+    a_published_image_takes_no_more_space_than_its_size_allows_and_little_memory,
+    a_published_image_that_is_shorter_than_its_content_says_is_refused_or_warned_of,
     both_work_from_elsewhere_with_a_token_that_may_operate,
     both_work_on_any_node_and_follow_the_primary,
     an_interrupted_import_never_looks_complete_and_one_outlasts_its_daemon,

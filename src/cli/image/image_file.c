@@ -248,18 +248,41 @@ _Noreturn static void fail_truncated(const char *path)
 	     path);
 }
 
-void image_file_open(struct image_file *f, int fd, const char *path, const enum image_format *format)
+/* A raw image has no length of its own, and neither has a series of compressed frames. Some are published without their empty end. */
+static void shortness_warn(const struct cli *cli, struct image_file *f)
 {
+	char size[SIZE_TEXT_MAX], needed[SIZE_TEXT_MAX];
+	uint8_t *head = mem_alloc(IMAGE_HEAD_BYTES);
+	image_file_read(f, head, 0, IMAGE_HEAD_BYTES);
+	const uint64_t needed_bytes = image_format_needed_bytes(head);
+	free(head);
+	if (needed_bytes > f->size_bytes)
+		show_warning(cli,
+			     "%s may be cut off: its partition table or file system needs %s, and it lacks "
+			     "%s of that.",
+			     f->path, size_format(needed_bytes, needed),
+			     size_format(needed_bytes - f->size_bytes, size));
+}
+
+void image_file_open(struct image_file *f, const struct cli *cli, const char *source, const char *path,
+		     const enum image_format *format)
+{
+	const bool is_said_raw = format && *format == IMAGE_RAW;
+	const int fd = image_source_open(cli, source, path, is_said_raw);
 	*f = (struct image_file){.path = path, .fd = fd, .server_messages_fd = -1};
 	struct image_probe probe = file_probe(f);
-	f->is_left_compressed = is_compressed(probe.format) && format && *format == IMAGE_RAW;
-	if (is_compressed(probe.format) && !f->is_left_compressed) {
-		f->fd = image_source_decompress(fd, image_format_name(probe.format), path);
+	if (is_compressed(probe.format) && is_said_raw) {
+		show_warning(
+			cli,
+			"%s looks compressed, and --image-format raw imports it without decompressing it.",
+			path);
+	} else if (is_compressed(probe.format)) {
+		f->fd = image_source_decompress(cli, fd, image_format_name(probe.format), path);
 		probe = file_probe(f);
 		if (is_compressed(probe.format))
 			probe = (struct image_probe){IMAGE_PACKED, "compressed twice"};
 	}
-	f->format = format && *format == IMAGE_RAW ? IMAGE_RAW : probe.format;
+	f->format = is_said_raw ? IMAGE_RAW : probe.format;
 	if (f->format == IMAGE_CONVERTIBLE)
 		fail(EXIT_FAILED,
 		     "convert it first: qemu-img convert -O qcow2 FILE NEW.qcow2; or, to import its bytes as "
@@ -274,10 +297,14 @@ void image_file_open(struct image_file *f, int fd, const char *path, const enum 
 		     image_format_name(*format));
 	if (f->format == IMAGE_QCOW2 && qcow2_is_cut_off(&(struct qcow2_file){f->size_bytes, raw_read, f}))
 		fail_truncated(path);
+	/* QEMU rounds the file's length up to a sector before it compares that with the blocks of a VHDX image. */
+	if (f->format == IMAGE_VHDX && f->size_bytes % 512)
+		fail_truncated(path);
 	if (f->format != IMAGE_RAW)
 		server_start(f, true);
 	if (f->size_bytes == 0)
 		fail(EXIT_FAILED, "", "%s is empty", path);
+	shortness_warn(cli, f);
 }
 
 /* qemu-img prints one extent on each line. They must cover the disk, so that a line which is not understood loses no data. */

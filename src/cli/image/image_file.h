@@ -30,11 +30,13 @@ struct image_file {
 		server_messages_fd; /* unless raw: the connection to qemu-nbd, and its standard error */
 	pid_t server_pid;
 	bool may_replace;
-	bool is_left_compressed; /* because it was said to be raw */
 };
 
-/* Takes `fd`; `path` is for messages. `format` NULL: by its content. It is decompressed first, unless `format` is raw. */
-void image_file_open(struct image_file *f, int fd, const char *path, const enum image_format *format);
+struct cli;
+
+/* `source` is as in image_source.h, and `path` its name. `format` NULL: by its content. It is decompressed first, unless `format` is raw. */
+void image_file_open(struct image_file *f, const struct cli *cli, const char *source, const char *path,
+		     const enum image_format *format);
 void image_file_runs(struct image_file *f, struct data_runs *out);
 /* Beyond the disk's end it gives zeroes. */
 void image_file_read(struct image_file *f, void *data, uint64_t offset_bytes, uint64_t len_bytes);

@@ -109,3 +109,70 @@ struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
 		return (struct image_probe){IMAGE_CONVERTIBLE, "a DMG image"};
 	return (struct image_probe){IMAGE_RAW, "a raw image"};
 }
+
+/* ---- sizes ---- */
+
+#define SECTOR_BYTES	     512u
+#define TABLES_MAX_BYTES     (64 * MiB) /* of a container, beyond those that grow with its disk */
+#define VHDX_BLOCK_MAX_BYTES (256 * MiB)
+
+static uint64_t little(const uint8_t *at, size_t len_bytes)
+{
+	uint64_t value = 0;
+	memcpy(&value, at, len_bytes);
+	return value;
+}
+
+static uint64_t big(const uint8_t *at, size_t len_bytes)
+{
+	return __builtin_bswap64(little(at, len_bytes)) >> (64 - 8 * len_bytes);
+}
+
+static uint64_t product(uint64_t a, uint64_t b)
+{
+	uint64_t result;
+	return __builtin_mul_overflow(a, b, &result) ? UINT64_MAX : result;
+}
+
+uint64_t image_format_file_max_bytes(const uint8_t head[IMAGE_HEAD_BYTES], uint64_t disk_bytes)
+{
+	const enum image_format format = image_format_probe(head, (uint8_t[IMAGE_TAIL_BYTES]){0}).format;
+	if (format == IMAGE_RAW)
+		return disk_bytes;
+	if ((format == IMAGE_QCOW2 && big(head + 24, 8) > disk_bytes) ||
+	    (format == IMAGE_VMDK && little(head + 12, 8) > disk_bytes / SECTOR_BYTES))
+		return 0;
+	/* Twice the disk allows for tables and unused space. Each snapshot can hold it again. */
+	const uint64_t snapshot_count = format == IMAGE_QCOW2 ? big(head + 60, 4) : 0;
+	return u64_min(product(disk_bytes, 2 + snapshot_count), INT64_MAX) + TABLES_MAX_BYTES +
+	       (format == IMAGE_VHDX ? VHDX_BLOCK_MAX_BYTES : 0);
+}
+
+/* The boot sectors of FAT and NTFS end like an MBR, but have code in place of its entries. */
+static uint64_t mbr_end_bytes(const uint8_t *head)
+{
+	uint64_t end = 0;
+	for (const uint8_t *entry = head + 446; entry < head + 510; entry += 16) {
+		if (entry[0] & 0x7f)
+			return 0;
+		if (entry[4] && entry[4] != 0xee) /* that one only protects a GPT */
+			end = u64_max(end, little(entry + 8, 4) + little(entry + 12, 4));
+	}
+	return end * SECTOR_BYTES;
+}
+
+uint64_t image_format_needed_bytes(const uint8_t head[IMAGE_HEAD_BYTES])
+{
+	const uint8_t *ext = head + KiB;
+	for (size_t sector_bytes = SECTOR_BYTES; sector_bytes <= 4 * KiB; sector_bytes *= 8)
+		if (memcmp(head + sector_bytes, "EFI PART", 8) == 0) /* up to its backup header */
+			return product(little(head + sector_bytes + 32, 8) + 1, sector_bytes);
+	if (memcmp(head, "XFSB", 4) == 0)
+		return product(big(head + 8, 8), big(head + 4, 4));
+	if (little(head + 510, 2) == 0xaa55)
+		return mbr_end_bytes(head);
+	if (little(ext + 0x38, 2) != 0xef53 || little(ext + 0x18, 4) > 6)
+		return 0;
+	const uint64_t high = ext[0x60] & 0x80 ? little(ext + 0x150, 4) : 0; /* the feature "64bit" */
+	return product(high << 32 | little(ext + 4, 4), KiB << ext[0x18]);
+}

@@ -27,6 +27,10 @@ struct image_probe {
 /* `head` and `tail` are the file's first and last bytes, filled up with zeroes if it is shorter. */
 struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
 				      const uint8_t tail[IMAGE_TAIL_BYTES]);
+/* The longest file that begins with `head` and has a disk of at most `disk_bytes`. 0: its header names a larger disk. */
+uint64_t image_format_file_max_bytes(const uint8_t head[IMAGE_HEAD_BYTES], uint64_t disk_bytes);
+/* The size that the partition table, ext4 or XFS in a disk's first bytes needs. 0: it has none of them. */
+uint64_t image_format_needed_bytes(const uint8_t head[IMAGE_HEAD_BYTES]);
 /* As QEMU names it, or the program that decompresses it. For formats before IMAGE_CONVERTIBLE. */
 const char *image_format_name(enum image_format format);
 

@@ -3,10 +3,12 @@
 
 #include "base/bytes.h"
 #include "cli/oxbow_verbs.h"
+#include "image_format.h"
 
 #include <curl/curl.h>
 #include <fcntl.h>
 #include <openssl/evp.h>
+#include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <strings.h>
@@ -16,15 +18,20 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define BUFFER_BYTES (64 * KiB)
-#define STALL_S	     60L
+#define BUFFER_BYTES	     (64 * KiB)
+#define STALL_S		     60L
+#define DECOMPRESSOR_MAX_MIB 256u /* the presets of xz need up to 65 MiB, and zstd's 128 MiB */
 
 /* ---- the temporary file ---- */
 
 struct spool {
-	const char *directory;
+	const char *name, *directory;
 	int fd;
 	uint64_t size_bytes;
+	uint64_t disk_bytes; /* of --size, or 0 */
+	uint64_t max_bytes;  /* that follow from it; UINT64_MAX until the head tells the format */
+	uint8_t head[IMAGE_HEAD_BYTES];
+	pid_t decompressor; /* that fills it, or 0 */
 };
 
 _Noreturn static void spool_fail(const struct spool *s, int error)
@@ -33,10 +40,15 @@ _Noreturn static void spool_fail(const struct spool *s, int error)
 	     "cannot write a temporary file in %s: %s", s->directory, strerror(error));
 }
 
-static struct spool spool_new(void)
+static struct spool spool_new(const struct cli *cli, const char *name, bool is_raw)
 {
 	const char *chosen = getenv("TMPDIR");
-	struct spool s = {.directory = chosen && *chosen ? chosen : "/var/tmp"};
+	struct spool s = {.name = name, .directory = chosen && *chosen ? chosen : "/var/tmp"};
+	const struct quantity_form form = {QUANTITY_SIZE, 0, INT64_MAX};
+	if (cli->values[OPT_SIZE])
+		s.disk_bytes =
+			u64_align_up(quantity_value(NULL, cli->values[OPT_SIZE], "--size", form), 4 * KiB);
+	s.max_bytes = is_raw && s.disk_bytes ? s.disk_bytes : UINT64_MAX;
 	char *path = mem_printf("%s/oxbow-import-XXXXXX", s.directory);
 	s.fd = mkostemp(path, O_CLOEXEC);
 	if (s.fd < 0 || unlink(path) != 0)
@@ -45,10 +57,23 @@ static struct spool spool_new(void)
 	return s;
 }
 
+static void spool_length_check(const struct spool *s, uint64_t len_bytes)
+{
+	if (len_bytes > s->max_bytes)
+		fail(EXIT_USAGE, "leave out --size, or give a larger one", "%s holds more than --size",
+		     s->name);
+}
+
 /* A small download can expand without end, and a daemon may share the file system. So 5 % of that, up to 1 GiB, stay free. */
 static void spool_add(struct spool *s, const char *data, size_t len_bytes)
 {
 	struct statvfs fs;
+	if (s->disk_bytes && s->max_bytes == UINT64_MAX) {
+		memcpy(s->head + s->size_bytes, data, u64_min(len_bytes, sizeof(s->head) - s->size_bytes));
+		if (s->size_bytes + len_bytes >= sizeof(s->head))
+			s->max_bytes = image_format_file_max_bytes(s->head, s->disk_bytes);
+	}
+	spool_length_check(s, s->size_bytes + len_bytes);
 	for (size_t done = bytes_are_zero(data, len_bytes) ? len_bytes : 0; done < len_bytes;) {
 		if (fstatvfs(s->fd, &fs) == 0 && fs.f_bavail < fs.f_blocks / 20 &&
 		    fs.f_bavail * fs.f_frsize < GiB)
@@ -68,18 +93,37 @@ static int spool_finish(const struct spool *s)
 	return s->fd;
 }
 
+/* A small image can name a huge window and not use it, so this goes by the memory that is used. That grows no faster than the output. */
+static void decompressor_check(const struct spool *s)
+{
+	char *path = mem_printf("/proc/%d/statm", (int)s->decompressor), line[128] = "";
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	const char *resident = fd >= 0 && read(fd, line, sizeof(line) - 1) > 0 ? strchr(line, ' ') : NULL;
+	if (fd >= 0)
+		close(fd);
+	free(path);
+	if (!resident || strtoull(resident, NULL, 10) * (uint64_t)getpagesize() <= DECOMPRESSOR_MAX_MIB * MiB)
+		return;
+	kill(s->decompressor, SIGKILL);
+	fail(EXIT_FAILED,
+	     "if this host has the memory, decompress it yourself, as in: zstd -dc --long=31 FILE | oxbow "
+	     "volume import - NAME",
+	     "decompressing %s takes more than %u MiB of memory", s->name, DECOMPRESSOR_MAX_MIB);
+}
+
 /* Closes `fd`. */
-static int spool_from_stream(int fd, const char *name)
+static int spool_from_stream(struct spool *s, int fd)
 {
 	static char buffer[BUFFER_BYTES];
-	struct spool s = spool_new();
 	for (ssize_t got; (got = read(fd, buffer, sizeof(buffer))) != 0;) {
 		if (got < 0)
-			fail(EXIT_FAILED, "", "cannot read %s: %s", name, strerror(errno));
-		spool_add(&s, buffer, (size_t)got);
+			fail(EXIT_FAILED, "", "cannot read %s: %s", s->name, strerror(errno));
+		spool_add(s, buffer, (size_t)got);
+		if (s->decompressor && s->size_bytes % MiB < (uint64_t)got)
+			decompressor_check(s);
 	}
 	close(fd);
-	return spool_finish(&s);
+	return spool_finish(s);
 }
 
 /* ---- URLs ---- */
@@ -117,26 +161,22 @@ static size_t download_take(char *data, size_t one, size_t len_bytes, void *arg)
 	assert(one == 1);
 	spool_add(&d->spool, data, len_bytes);
 	curl_easy_getinfo(d->curl, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &total_bytes);
+	spool_length_check(&d->spool, total_bytes > 0 ? (uint64_t)total_bytes : 0);
 	if (total_bytes > 0 && d->spool.size_bytes % MiB < len_bytes)
 		bar_draw(d->cli, "download", d->spool.size_bytes, (uint64_t)total_bytes);
 	return len_bytes;
 }
 
-static int download(const struct cli *cli, const char *url, const char *name)
+static int download(const struct cli *cli, const char *url, const char *name, bool is_raw)
 {
 	char said[CURL_ERROR_SIZE] = "", *type = NULL;
 	long status = 0;
-	struct download d = {cli, curl_easy_init(), spool_new()};
+	struct download d = {cli, curl_easy_init(), spool_new(cli, name, is_raw)};
 	if (!d.curl)
 		mem_exhausted("a download");
 	/* Mirrors redirect to plain HTTP, which only a checksum makes as safe as what was asked for. */
 	const bool needs_tls = is_https(url) && !cli->values[OPT_CHECKSUM];
-#if CURL_AT_LEAST_VERSION(7, 85, 0)
 	curl_easy_setopt(d.curl, CURLOPT_REDIR_PROTOCOLS_STR, needs_tls ? "https" : "http,https");
-#else
-	curl_easy_setopt(d.curl, CURLOPT_REDIR_PROTOCOLS,
-			 (long)CURLPROTO_HTTPS | (needs_tls ? 0 : CURLPROTO_HTTP));
-#endif
 	curl_easy_setopt(d.curl, CURLOPT_URL, url);
 	curl_easy_setopt(d.curl, CURLOPT_USERAGENT, "oxbow/" OXBOW_VERSION);
 	curl_easy_setopt(d.curl, CURLOPT_FOLLOWLOCATION, 1L);
@@ -216,11 +256,11 @@ static void checksum_verify(struct checksum wanted, int fd, const char *name)
 
 /* ---- opening ---- */
 
-int image_source_open(const struct cli *cli, const char *source, const char *name)
+int image_source_open(const struct cli *cli, const char *source, const char *name, bool is_raw)
 {
 	const struct checksum checksum = checksum_parse(cli->values[OPT_CHECKSUM]);
 	struct stat st;
-	int fd = is_url(source)		    ? download(cli, source, name)
+	int fd = is_url(source)		    ? download(cli, source, name, is_raw)
 		 : strcmp(source, "-") == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
 					    : open(source, O_RDONLY | O_CLOEXEC | O_NOCTTY);
 	if (fd < 0 || fstat(fd, &st) != 0)
@@ -229,17 +269,23 @@ int image_source_open(const struct cli *cli, const char *source, const char *nam
 	if (S_ISDIR(st.st_mode) || S_ISCHR(st.st_mode))
 		fail(EXIT_FAILED, "", "%s is %s", name,
 		     S_ISDIR(st.st_mode) ? "a directory" : "not a file, a block device or a pipe");
-	if (lseek(fd, 0, SEEK_CUR) != 0)
-		fd = spool_from_stream(fd, name);
+	if (lseek(fd, 0, SEEK_CUR) != 0) {
+		struct spool s = spool_new(cli, name, is_raw);
+		fd = spool_from_stream(&s, fd);
+	}
 	if (checksum.algorithm)
 		checksum_verify(checksum, fd, name);
 	return fd;
 }
 
-int image_source_decompress(int fd, const char *program, const char *name)
+int image_source_decompress(const struct cli *cli, int fd, const char *program, const char *name)
 {
-	/* By default, zstd refuses windows over 128 MiB. It takes only the memory that the image needs. */
-	const char *const args[] = {program, "-dc", strcmp(program, "zstd") == 0 ? "--long=31" : NULL, NULL};
+	/* By default, zstd refuses even a small image whose window is over 128 MiB, and each thread of xz takes memory. */
+	const char *option = strcmp(program, "zstd") == 0 ? "--long=31"
+			     : strcmp(program, "xz") == 0 ? "-T1"
+							  : NULL;
+	const char *const args[] = {program, "-dc", option, NULL};
+	struct spool s = spool_new(cli, name, false);
 	char said[300] = "";
 	int ends[2], status, messages_fd = memfd_create(program, MFD_CLOEXEC);
 	pid_t pid;
@@ -258,7 +304,8 @@ int image_source_decompress(int fd, const char *program, const char *name)
 	close(ends[1]);
 	close(fd);
 
-	const int result = spool_from_stream(ends[0], name);
+	s.decompressor = pid;
+	const int result = spool_from_stream(&s, ends[0]);
 	/* gzip ends with 2 if all was well but other bytes follow. Those may be a damaged second member, so that fails too. */
 	if (waitpid(pid, &status, 0) != pid || status != 0) {
 		const char *line = pread(messages_fd, said, sizeof(said) - 1, 0) > 0

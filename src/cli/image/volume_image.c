@@ -242,12 +242,7 @@ int volume_import(struct cli *cli)
 	struct answer reached =
 		daemon_ask(cli, "GET", mem_strdup("/v1/version"), NULL); /* before a long download */
 	answer_free(&reached);
-	image_file_open(&file, image_source_open(cli, cli->args[0], source), source, format);
-	if (file.is_left_compressed)
-		show_warning(
-			cli,
-			"%s looks compressed, and --image-format raw imports it without decompressing it.",
-			source);
+	image_file_open(&file, cli, cli->args[0], source, format);
 	if (cli->arg_count < 2)
 		name_from_file(source, format && *format == IMAGE_RAW, derived);
 	const char *name = cli->arg_count < 2 ? derived : cli->args[1];
