@@ -5,6 +5,7 @@
 #include "host/host.h"
 
 #include <stdio.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -29,6 +30,9 @@ int main(int argc, char **argv)
 	if (options.check_path)
 		return check_run(&options);
 	limits_init(options.reactors);
+	/* By every transport, a block device of this host can wait for any thread, so the kernel must not find memory for one by writing to a
+	 * device. Threads inherit this. It needs CAP_SYS_RESOURCE, and a daemon without that serves all the same. */
+	prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
 	if (host_survivor_start())
 		fprintf(stderr, "oxbowd: cannot start oxbow-survivor: connections may close late if this "
 				"process is killed\n");

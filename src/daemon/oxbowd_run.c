@@ -178,6 +178,7 @@ static void stop_limit_main(void *arg)
 static void stop_main(void *arg)
 {
 	struct daemon *d = arg;
+	host_nbd_resizes_end(d->rt);
 	api_hand_over(d->api);
 	fiber_spawn(d->rt, "stop-limit", stop_limit_main, d);
 	api_watch_note_stop(d->api);

@@ -56,6 +56,9 @@ void host_rt_run(struct rt *rt);
 void host_rt_stop(struct rt *rt);
 /* From a fiber of the control reactor, every few seconds: frees the stack memory that waiting fibers once used. Suspends. */
 void host_rt_trim(struct rt *rt);
+/* Before the process ends, while it still serves: waits for a resize of an NBD device, and lets no other begin. The driver would otherwise
+ * wait for good for the requests of that device, under the lock that the next daemon needs. From a fiber of the control reactor. */
+void host_nbd_resizes_end(struct rt *rt);
 struct host_usage {
 	uint64_t connections, connections_refused;
 	bool is_refusing; /* it is full, or refused one in the last seconds: attempts that fail halfway keep the count below the limit */

@@ -87,6 +87,7 @@ struct host {
 	uint32_t connections_at_trim;
 	struct host_ublk *ublk;		       /* the way to the ublk driver; NULL until asked for */
 	struct fmutex nbd_calling, nbd_making; /* host_nbd_control.c */
+	bool nbd_resizes_have_ended;
 
 	struct bet spin[3];	    /* [1]: while the disk is at work; [2]: while it flushes */
 	uint32_t flushes_in_flight; /* and writes that are to be durable */

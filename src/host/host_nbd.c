@@ -255,6 +255,8 @@ static void resizer_main(void *arg)
 			b->driver_size_bytes = d.spec.size_bytes;
 			continue;
 		}
+		if (err == OXE_SHUTDOWN)
+			break; /* the next daemon finds the device too small */
 		if (++failures == RESIZE_TRIES) {
 			LOG_ERROR("ublk.resize_failed",
 				  "the NBD driver keeps refusing the device's new size; attach the volume "

@@ -25,7 +25,8 @@ OX_CHECKED int nbd_driver_connect(struct rt *rt, const struct nbd_device *d, int
 /* A new socket for the device d->spec.number, whose other fields are filled. OXE_BUSY: its last one still lives. OXE_NOENT: it was
  * disconnected. */
 OX_CHECKED int nbd_driver_reconnect(struct rt *rt, struct nbd_device *d, int *fd);
-/* Since Linux 6.10 this waits until the device's requests are answered, and no other call is served meanwhile. */
+/* Since Linux 6.10 this waits until the device's requests are answered, and no other call is served meanwhile. OXE_SHUTDOWN: see
+ * host_nbd_resizes_end. */
 OX_CHECKED int nbd_driver_resize(struct rt *rt, const struct nbd_device *d);
 /* Its requests fail, and it disappears once nobody has it open. */
 OX_CHECKED int nbd_driver_remove(struct rt *rt, uint32_t number);

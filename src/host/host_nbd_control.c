@@ -33,6 +33,7 @@
 #define BUSY_PAUSE_NS	       (5 * NS_PER_MS)
 #define BUSY_TRIES	       400 /* udev opens a new device for a moment */
 #define GONE_TRIES	       100
+#define WAKING_MS	       500
 
 /* ---- sysfs ------------------------------------------------------------------------------------------------------------- */
 
@@ -251,15 +252,19 @@ static int result_of(int failed)
 
 /* ---- devices ----------------------------------------------------------------------------------------------------------- */
 
+static bool linux_is_before(unsigned long major, unsigned long minor)
+{
+	struct utsname system = {0};
+	char *rest;
+	uname(&system);
+	const unsigned long own = strtoul(system.release, &rest, 10);
+	return own < major || (own == major && strtoul(rest + 1, NULL, 10) < minor);
+}
+
 int nbd_driver_probe(struct rt *rt, bool *can_grow)
 {
-	struct utsname system;
-	char *minor;
 	*can_grow = true;
-	if (uname(&system) != 0)
-		return err_from_errno(errno);
-	const unsigned long major = strtoul(system.release, &minor, 10);
-	if (major < 5 || (major == 5 && strtoul(minor + 1, NULL, 10) < 14)) /* no backend identifier */
+	if (linux_is_before(5, 14)) /* no backend identifier */
 		return OXE_UNSUPPORTED;
 	return result_of(call(rt, NULL));
 }
@@ -288,6 +293,9 @@ int nbd_driver_make(struct rt *rt, struct nbd_device *d)
 	const int err = nbd_driver_probe(rt, &can_grow); /* the module makes its own devices first */
 	if (err)
 		return err;
+	/* A device that was disconnected stays until it is closed, and the driver refuses it with the same error as a missing socket. */
+	if (*number != RT_NBD_ANY_NUMBER && has_attribute(*number, "backend"))
+		return OXE_EXISTS;
 	fmutex_lock(lock);
 	if (*number == RT_NBD_ANY_NUMBER) {
 		for (*number = RT_NBD_FIRST; has_attribute(*number, "dev");)
@@ -374,12 +382,42 @@ int nbd_driver_resize(struct rt *rt, const struct nbd_device *d)
 	command_begin(&m, NBD_CMD_RECONFIGURE, d->spec.number);
 	put_backend(&m, d);
 	put_u64(&m, NBD_ATTR_SIZE_BYTES, d->spec.size_bytes);
-	return result_of(call(rt, &m));
+	return host_control(rt)->nbd_resizes_have_ended ? OXE_SHUTDOWN : result_of(call(rt, &m));
+}
+
+void host_nbd_resizes_end(struct rt *rt)
+{
+	struct host *h = host_control(rt);
+	h->nbd_resizes_have_ended = true;
+	fmutex_lock(&h->nbd_calling); /* after the calls that have asked for it */
+	fmutex_unlock(&h->nbd_calling);
+}
+
+/*
+ * Before Linux 5.19, a disconnect does not wake the requests that wait for a socket, and then waits for them. So they get a socket that
+ * ends again, and no time to wait for another. Nothing tells when all have woken. If the last socket lives, the driver drops this one.
+ */
+static void waiters_fail(void *number)
+{
+	struct nbd_device d;
+	struct message m;
+	int pair[2];
+	if (!linux_is_before(5, 19) || !device_read(*(const uint32_t *)number, &d) || pair_make(pair) != 0)
+		return;
+	command_begin(&m, NBD_CMD_RECONFIGURE, d.spec.number);
+	put_backend(&m, &d);
+	put_u64(&m, NBD_ATTR_DEAD_CONN_TIMEOUT, 0);
+	put_socket(&m, pair[1]);
+	call_work(&(struct call){.message = &m});
+	close(pair[1]);
+	poll(&(struct pollfd){.fd = pair[0]}, 1, WAKING_MS);
+	close(pair[0]);
 }
 
 int nbd_driver_remove(struct rt *rt, uint32_t number)
 {
 	struct message m;
+	host_offload(rt, waiters_fail, &number);
 	command_begin(&m, NBD_CMD_DISCONNECT, number);
 	const int failed = call(rt, &m);
 	for (unsigned i = 0; !failed && i < GONE_TRIES && has_attribute(number, "dev"); i++)
@@ -391,6 +429,7 @@ int nbd_driver_disconnect(uint32_t number)
 {
 	struct message m;
 	struct call c = {.message = &m};
+	waiters_fail(&number);
 	command_begin(&m, NBD_CMD_DISCONNECT, number);
 	call_work(&c);
 	return c.failed == EINVAL ? 0 : result_of(c.failed);

@@ -11,7 +11,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <sys/eventfd.h>
-#include <sys/prctl.h>
 #include <unistd.h>
 
 #define CONTROL_ENTRIES 32
@@ -152,12 +151,6 @@ static int control_open(int *fd)
 								      : err_from_errno(errno);
 }
 
-/* From now on memory this thread asks for is not found by writing to a disk that waits for this thread. */
-static void io_flusher_become(void)
-{
-	prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0);
-}
-
 static int ublk_new(struct host *h)
 {
 	struct host_ublk *u = mem_zalloc(sizeof(*u));
@@ -174,7 +167,6 @@ static int ublk_new(struct host *h)
 		return err;
 	}
 	bell_arm(u);
-	io_flusher_become();
 	h->ublk = u;
 	return 0;
 }

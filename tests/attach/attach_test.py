@@ -335,6 +335,9 @@ def a_disk_whose_daemon_was_killed_is_made_anew_once_nobody_uses_it():
         call("fsck.ext4", "-f", "-n", again["link"])
 
 
+LOOP_SET_STATUS64, LOOP_GET_STATUS64 = 0x4C04, 0x4C05
+
+
 def a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known():
     with host_and_daemon("disk", "stale") as (host, daemon):
         call("losetup", "--detach", host.attach("stale")["device"])  # its record keeps the number that the next device gets
@@ -352,6 +355,16 @@ def a_disk_whose_nbdfuse_has_unmounted_and_exited_is_still_known():
                 expect(refusal["error"] == "BUSY", f"{refusal}")
         host.detach("disk")
         expect(not loop_column("BACK-FILE").startswith("/nbd"), f"{done['device']} was not released")
+
+        done = host.attach("disk")
+        file = loop_column("BACK-FILE")
+        with open(done["device"], "rb") as loop:  # 0.2.0 set no size limit
+            status = fcntl.ioctl(loop, LOOP_GET_STATUS64, bytes(232))
+            fcntl.ioctl(loop, LOOP_SET_STATUS64, status[:32] + bytes(8) + status[40:])
+        call("umount", "--force", "--lazy", os.path.dirname(file))
+        wait_until(lambda: not loop_column("BACK-INO"), "expiry of the file's cached attributes")
+        host.detach("disk")
+        expect(not loop_column("BACK-FILE").startswith("/nbd"), f"{done['device']} of 0.2.0 was not released")
 
         done = host.attach("disk")
         with open(done["device"], "rb"):

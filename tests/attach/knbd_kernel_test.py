@@ -29,6 +29,7 @@ from kubernetes import csi_test  # noqa: E402
 
 KNBD = ("--by", "knbd")
 BLOCK = 4096
+PF_MEMALLOC_NOIO = 0x80000
 
 
 def attribute(device, name):
@@ -174,6 +175,52 @@ def a_device_that_lost_its_lease_or_was_forced_away_never_writes_again():
             expect(get(fd) == b"a" * BLOCK, "the old device wrote")
 
 
+def a_forced_detach_ends_the_wait_of_writers_without_the_daemon():
+    with host_and_daemon("disk") as (host, daemon), concurrent.futures.ThreadPoolExecutor() as pool:
+        for leave, come_back in ((daemon.kill, daemon.start), (daemon.freeze, daemon.thaw)):
+            device = host.attach("disk", *KNBD, "--exclusive")["device"]
+            with opened(device) as fd:
+                leave()
+                write = pool.submit(expect_write_fails, fd)
+                try:
+                    refusal = host.refused("detach", "disk", "--force")
+                    write.result(30)
+                finally:
+                    come_back()
+                expect("is disconnected" in refusal["message"], f"{refusal}")
+                host.detach("disk", "--force")
+                expect_write_fails(fd)
+            host.expect_nothing("after the second detach")
+            expect(not daemon.api.call("GET", "/v1/ublk")["devices"], "the daemon has kept its device")
+
+
+def a_stop_waits_for_a_resize_that_waits_for_requests():
+    def driver_is_resizing():
+        return any("blk_mq_freeze_queue_wait" in read(path) for path in glob.glob(f"/proc/{daemon.process.pid}/task/*/stack"))
+
+    with host_and_daemon("disk") as (host, daemon), concurrent.futures.ThreadPoolExecutor(41) as pool:
+        device = host.attach("disk", *KNBD)["device"]
+        daemon.api.call("PUT", "/v1/volumes/disk/limits", {"iops": 10})
+        with opened(device) as fd:
+            writes = [pool.submit(put, fd, b"a" * BLOCK) for _ in range(40)]
+            wait_until(lambda: int(attribute(device, "inflight").split()[1]) > 20, "a queue of writes")
+            pool.submit(daemon.api.volume_grow, "disk", 2 * VOLUME_BYTES)
+            wait_until(driver_is_resizing, "the resize")
+            daemon.stop()
+            daemon.start()
+            for write in writes:
+                write.result(30)
+            expect(size_of(device) == 2 * VOLUME_BYTES and get(fd) == b"a" * BLOCK, "the device has not grown, or lost a write")
+
+
+def every_thread_of_the_daemon_is_an_io_flusher():
+    with host_and_daemon("disk") as (host, daemon), opened(host.attach("disk", *KNBD)["device"]) as fd:
+        put(fd, bytes(BLOCK))
+        threads = [read(path) for path in glob.glob(f"/proc/{daemon.process.pid}/task/*/stat")]
+        others = [stat for stat in threads if not int(stat.rpartition(")")[2].split()[6]) & PF_MEMALLOC_NOIO]
+        expect(threads and not others, f"{others}")
+
+
 def a_device_that_is_gone_is_made_again_and_leaves_its_number_to_another_program():
     with host_and_daemon("disk") as (host, daemon), harness.running_daemon("/tmp/other", "--init-pool=/tmp/other/pool,256M") as other:
         first = host.attach("disk", *KNBD)["device"]
@@ -265,6 +312,9 @@ TESTS = [
     a_request_outlasts_its_timer_and_is_repeated_after_a_kill,
     a_device_that_lost_its_lease_or_was_forced_away_never_writes_again,
     a_device_that_is_gone_is_made_again_and_leaves_its_number_to_another_program,
+    a_forced_detach_ends_the_wait_of_writers_without_the_daemon,
+    a_stop_waits_for_a_resize_that_waits_for_requests,
+    every_thread_of_the_daemon_is_an_io_flusher,
     many_volumes_are_attached_at_once,
     it_is_chosen_without_multipath_and_ublk_and_follows_a_fail_over,
     the_csi_driver_chooses_it_and_a_pod_outlasts_a_restart_and_grows,

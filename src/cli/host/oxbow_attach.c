@@ -164,6 +164,8 @@ static int why_not(struct attach *a, const char *hint, const char *why)
 
 /* ---- by ublk and knbd: the daemon's own ------------------------------------------------------------------------------- */
 
+#define FORCED_TIMEOUT_MS 10000
+
 static bool is_gone(const char *state)
 {
 	return strcmp(state, "leaving") == 0;
@@ -246,11 +248,27 @@ static int ublk_unmake(struct attach *a, const struct attach_record *r, int clai
 	if (claim >= 0)
 		close(claim);
 	js_set_bool(body, "force", force);
+	const bool needs_no_daemon = force && r->by == ATTACH_BY_KNBD;
+	if (needs_no_daemon)
+		client_time_limit_set(work_of(a)->cli->client, FORCED_TIMEOUT_MS);
 	ask(work_of(a), "POST", "/v1/ublk/", uuid_format(&r->id, id), "/detach", body, &answer);
+	if (needs_no_daemon)
+		client_time_limit_set(work_of(a)->cli->client, 0);
 	js_free(body);
 	int err = answer.status / 100 == 2 || answer.status == 404 ? 0 : attach_answer_failed(a, &answer);
 	answer_free(&answer);
-	return err;
+	if (err != OXE_CLOSED || !needs_no_daemon)
+		return err;
+	err = attach_knbd_disconnect(a, r);
+	if (err)
+		return err;
+	snprintf(a->why, sizeof(a->why),
+		 "the device of %s is disconnected, and its I/O fails now; but oxbowd is unreachable, and "
+		 "may make a new one",
+		 r->volume);
+	snprintf(a->hint, sizeof(a->hint),
+		 "once oxbowd runs, repeat the command, or run 'oxbow attachment reap'");
+	return OXE_CLOSED;
 }
 
 static const struct attach_way way_ublk = {.look = ublk_look, .make = ublk_make, .unmake = ublk_unmake};

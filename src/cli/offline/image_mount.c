@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <sys/mman.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
@@ -153,6 +154,8 @@ static int image_mount(struct cli *cli, const char *kind, int (*image_run)(struc
 	if (geteuid() != 0)
 		fail(EXIT_FAILED, "run it with sudo", "only root can mount a %s", kind);
 	directory_check(directory);
+	prctl(PR_SET_IO_FLUSHER, 1, 0, 0,
+	      0); /* the server and nbdfuse inherit it, and a loop device waits for them */
 
 	const pid_t server = socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, ends) == 0 ? fork() : -1;
 	if (server < 0)

@@ -371,7 +371,8 @@ static int bring_up(struct attach *a, struct attach_record *r)
 static int take_down(struct attach *a, struct attach_record *r, bool force)
 {
 	struct attach_device d;
-	int claim = -1, err = look(a, r, &d);
+	/* A forced detach ends the device's I/O even if the daemon is dead or stuck. */
+	int claim = -1, err = force && r->by == ATTACH_BY_KNBD ? knbd_look(a, r, &d) : look(a, r, &d);
 	if (err && err != OXE_NOENT && err != OXE_FAILED)
 		return err;
 	if (*d.path)
@@ -769,7 +770,7 @@ bool attach_hang_end(struct attach *a, const struct attach_record *r, unsigned t
 	/* Without the volume's lock, whose holder may be waiting for this device. */
 	attach_note(a, "%s does not respond, so %s is disconnected; any unwritten data is lost", r->volume,
 		    d.path);
-	if ((is_knbd ? knbd_disconnect(a, r) : way_of(a, r)->unmake(a, r, -1, true)) == 0)
+	if ((is_knbd ? attach_knbd_disconnect(a, r) : way_of(a, r)->unmake(a, r, -1, true)) == 0)
 		return true;
 	attach_note(a, "%s", a->why);
 	return false;

@@ -115,6 +115,8 @@ bool attach_multipath_is_off(const struct attach *a);
 OX_CHECKED int attach_knbd_probe(struct attach *a);
 /* Does the kernel say that `device` is this volume's, by knbd? A recorded number may be another program's by now. */
 bool attach_knbd_is_of(const struct attach *a, const char *device, const struct uuid *id);
+/* Fails the I/O of the recorded knbd device, if it is there. The daemon keeps its record, and makes another device when it can. */
+OX_CHECKED int attach_knbd_disconnect(struct attach *a, const struct attach_record *r);
 /* Until way->look finds the device that the daemon is making, or 15 s have passed. Returns what that said last. */
 OX_CHECKED int attach_device_wait(struct attach *a, const struct attach_record *r);
 /* Sets a->hint to the 'oxbow volume allow' command for this attachment, between two texts. `after` closes the quote. */

@@ -49,8 +49,6 @@ void module_load(const char *name);
 
 /* The recorded knbd device, by the kernel alone. OXE_NOENT: it is gone, or another's by now. */
 OX_CHECKED int knbd_look(struct attach *a, const struct attach_record *r, struct attach_device *out);
-/* Fails the I/O of that device. The daemon keeps its record, and makes another device when it can. */
-OX_CHECKED int knbd_disconnect(struct attach *a, const struct attach_record *r);
 
 /* Is there a mount or a loop device of this volume? */
 bool nbd_is_there(const struct attach *a, const struct uuid *id);

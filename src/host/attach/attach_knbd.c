@@ -36,7 +36,7 @@ int knbd_look(struct attach *a, const struct attach_record *r, struct attach_dev
 	return 0;
 }
 
-int knbd_disconnect(struct attach *a, const struct attach_record *r)
+int attach_knbd_disconnect(struct attach *a, const struct attach_record *r)
 {
 	const char *name = strstr(r->device, "/nbd");
 	if (!name || !attach_knbd_is_of(a, r->device, &r->id))

@@ -18,6 +18,7 @@
 #include <stdio.h>
 #include <sys/ioctl.h>
 #include <sys/mount.h>
+#include <sys/prctl.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -174,13 +175,36 @@ static bool loop_find(const struct attach *a, const struct uuid *id, char device
 	return *device;
 }
 
+/* 0.2.0 set no size limit, so without its nbdfuse only the record says whose "loop3" is. If the record is wrong, a device is taken for ours
+ * that can only fail anyway. */
+static bool loop_is_dead_and_unmarked(const struct attach *a, const char *name, char device[ATTACH_NAME_SIZE])
+{
+	static const char *const wanted[][2] = {
+		{"backing_file", "/nbd"}, {"sizelimit", "0"}, {"autoclear", "0"}};
+	char path[ATTACH_PATH_SIZE], text[ATTACH_PATH_SIZE];
+	struct loop_info64 info;
+	for (size_t i = 0; i < ARRAY_COUNT(wanted); i++) {
+		path_format(path, "%s/block/%s/loop/%s", a->sys, name, wanted[i][0]);
+		if (text_read(path, text, sizeof(text)) != 0 || strcmp(text, wanted[i][1]) != 0)
+			return false;
+	}
+	path_format(path, "%s/%s", a->dev, name);
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	const bool is_dead = fd >= 0 && ioctl(fd, LOOP_GET_STATUS64, &info) != 0 && errno == ENOTCONN;
+	if (fd >= 0)
+		close(fd);
+	if (is_dead)
+		snprintf(device, ATTACH_NAME_SIZE, "%s/%.32s", a->dev, name);
+	return is_dead;
+}
+
 /* Where it was when last seen, or anywhere: with many disks, looking for each among all takes long. */
 static bool loop_seek(const struct attach *a, const struct attach_record *r, char device[ATTACH_NAME_SIZE])
 {
 	const char *slash = strrchr(r->device, '/');
 	struct uuid id;
 	return (slash && loop_read(a, slash + 1, &r->id, &id, device) && uuid_equal(&id, &r->id)) ||
-	       loop_find(a, &r->id, device);
+	       loop_find(a, &r->id, device) || (slash && loop_is_dead_and_unmarked(a, slash + 1, device));
 }
 
 static int loop_configure(const struct attach *a, const struct attach_record *r, int control, int file,
@@ -302,6 +326,7 @@ static _Noreturn void child_serve(const struct attach_record *r, const char *mou
 	snprintf(uri, sizeof(uri), "%.*s%s%s%s", export_end, r->at, *r->lease_token ? LEASE_SUFFIX : "",
 		 r->lease_token, r->at + export_end);
 	setsid();
+	prctl(PR_SET_IO_FLUSHER, 1, 0, 0, 0); /* as the daemon; nbdfuse inherits it */
 	dup2(null, STDIN_FILENO);
 	dup2(out, STDOUT_FILENO);
 	dup2(out, STDERR_FILENO);
@@ -371,7 +396,7 @@ static int look(struct attach *a, const struct attach_record *r, struct attach_d
 static int loop_clear(struct attach *a, const struct attach_record *r, int claim, bool force)
 {
 	char device[ATTACH_NAME_SIZE];
-	bool is_there = loop_find(a, &r->id, device);
+	bool is_there = loop_seek(a, r, device);
 	if (!is_there && claim >= 0)
 		close(claim);
 	if (!is_there)
@@ -381,7 +406,7 @@ static int loop_clear(struct attach *a, const struct attach_record *r, int claim
 	if (fd >= 0)
 		close(fd);
 	struct deadline end = deadline_in(END_TIMEOUT_MS);
-	while (!failed && !force && loop_find(a, &r->id, device)) {
+	while (!failed && !force && loop_seek(a, r, device)) {
 		if (!deadline_wait(&end))
 			failed = EBUSY;
 	}
