@@ -32,7 +32,7 @@ cli_sources = files(
   'offline/api_image.c',
   'offline/backup_export.c',
   'offline/backup_serve.c',
-  'offline/disk_mount.c',
+  'offline/btrfs_super.c', 'offline/disk_mount.c',
   'offline/image_mount.c',
   'offline/image_nbd.c',
   'offline/offline.c',
@@ -81,6 +81,8 @@ cli_sources = files(
 
 if fuzzing
   executable('image_format_fuzz', 'image/image_format_fuzz.c', 'image/image_format.c', dependencies: base_dep, link_args: '-fsanitize=fuzzer')
+  executable('btrfs_super_fuzz', 'offline/btrfs_super_fuzz.c', 'offline/btrfs_super.c', dependencies: [base_dep, dependency('libcrypto'), dependency('libxxhash')],
+    link_args: '-fsanitize=fuzzer')
   executable('libvirt_xml_fuzz', 'libvirt/libvirt_xml_fuzz.c', 'libvirt/libvirt_xml.c', dependencies: [base_dep, dependency('expat')],
     link_args: '-fsanitize=fuzzer')
 endif

@@ -8,6 +8,7 @@ import json
 import os
 import pathlib
 import random
+import shutil
 import struct
 import subprocess
 import sys
@@ -91,6 +92,35 @@ def a_file_that_is_only_in_the_journal_is_found_beside_the_mounted_original():
                         expect(os.statvfs(place).f_flag & flags == flags, f"{words}: the mount's flags")
             finally:
                 run("umount", live)
+
+
+def btrfs_is_mounted_under_another_uuid_than_its_mounted_original():
+    def uuid_of(place):
+        return run("blkid", "-p", "-o", "value", "-s", "UUID", run("findmnt", "-no", "SOURCE", place).strip())
+
+    if not shutil.which("mkfs.btrfs"):
+        return "needs mkfs.btrfs"
+    with site() as node:
+        for checksum in ("crc32c", "xxhash", "sha256"):
+            disk, live = file_with(node, checksum, b""), folder(node, "live")
+            os.truncate(disk, 128 * MIB)
+            run("mkfs.btrfs", "-q", "--checksum", checksum, disk)
+            if checksum == "sha256":  # it has a second UUID already
+                run("btrfstune", "-m", disk)
+            if subprocess.run(["mount", disk, live], capture_output=True, check=False).returncode:
+                return "this kernel cannot mount btrfs"
+            try:
+                with (live / "invoice").open("wb", buffering=0) as file:
+                    file.write(CONTENT)
+                    os.fsync(file.fileno())
+                node.oxbow("volume", "import", disk)
+                node.api.snapshot_create(checksum, "s")
+                with mounted(node, "snapshot", "mount", f"{checksum}@s") as place:
+                    expect((place / "invoice").read_bytes() == CONTENT, f"{checksum}: other content")
+                    expect(uuid_of(place) != uuid_of(live), f"{checksum}: Linux 6.1 would refuse it")
+            finally:
+                run("umount", live)
+    return None
 
 
 def a_partition_is_chosen_and_a_refusal_leaves_nothing():
@@ -209,6 +239,7 @@ def a_target_of_the_cluster_is_served_and_an_overlay_is_discarded():
 
 TESTS = [
     a_file_that_is_only_in_the_journal_is_found_beside_the_mounted_original,
+    btrfs_is_mounted_under_another_uuid_than_its_mounted_original,
     a_partition_is_chosen_and_a_refusal_leaves_nothing,
     a_mount_outlasts_its_daemon_and_never_shows_what_took_its_place,
     a_token_that_may_operate_mounts_from_elsewhere_and_is_audited,

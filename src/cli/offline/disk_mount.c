@@ -1,8 +1,8 @@
 /* disk_mount.c: see disk_mount.h. */
 #include "cli/offline/disk_mount.h"
 
-#include "base/bytes.h"
 #include "base/size.h"
+#include "cli/offline/btrfs_super.h"
 
 #include <blkid.h>
 #include <fcntl.h>
@@ -12,8 +12,7 @@
 #include <sys/mount.h>
 #include <unistd.h>
 
-#define BTRFS_DEVICE_COUNT_OFFSET (64 * KiB + 0x88)
-#define OTHER_WAY		  "restore the backup or clone the snapshot, and attach that volume"
+#define OTHER_WAY "restore the backup or clone the snapshot, and attach that volume"
 
 static blkid_probe probe_new(int fd, uint64_t offset_bytes, uint64_t size_bytes, const char *name)
 {
@@ -25,10 +24,28 @@ static blkid_probe probe_new(int fd, uint64_t offset_bytes, uint64_t size_bytes,
 	return probe;
 }
 
+static bool btrfs_read(int fd, const struct disk_part *part, struct btrfs_super *out)
+{
+	return pread(fd, out, sizeof(*out), (off_t)(part->offset_bytes + BTRFS_SUPER_OFFSET)) == sizeof(*out);
+}
+
+/* Linux 6.1 refuses the UUID of a mounted original, and has no option against that. The new one goes only to the overlay. */
+static void btrfs_rename(int fd, const struct disk_part *part, const char *name)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct btrfs_super super;
+	struct uuid id;
+	if (uuid_parse(new_id(text), &id) == 0 && btrfs_read(fd, part, &super) &&
+	    btrfs_super_rename(&super, id.b) &&
+	    pwrite(fd, &super, sizeof(super), (off_t)(part->offset_bytes + BTRFS_SUPER_OFFSET)) !=
+		    sizeof(super))
+		fail(EXIT_FAILED, "", "cannot prepare %s for mounting: %s", name, strerror(errno));
+}
+
 static void part_identify(int fd, struct disk_part *part, const char *name)
 {
 	const char *type = "", *usage = "";
-	le64 device_count;
+	struct btrfs_super super;
 	blkid_probe probe = probe_new(fd, part->offset_bytes, part->size_bytes, name);
 	blkid_probe_set_superblocks_flags(probe, BLKID_SUBLKS_DEFAULT | BLKID_SUBLKS_USAGE);
 	if (blkid_do_fullprobe(probe) < 0)
@@ -39,10 +56,7 @@ static void part_identify(int fd, struct disk_part *part, const char *name)
 	part->is_file_system = strcmp(usage, "filesystem") == 0;
 	part->needs_other_disks = blkid_probe_has_value(probe, "EXT_JOURNAL");
 	if (strcmp(type, "btrfs") == 0)
-		part->needs_other_disks = pread(fd, &device_count, sizeof(device_count),
-						(off_t)(part->offset_bytes + BTRFS_DEVICE_COUNT_OFFSET)) !=
-						  sizeof(device_count) ||
-					  le64_get(device_count) != 1;
+		part->needs_other_disks = !btrfs_read(fd, part, &super) || le64_get(super.device_count) != 1;
 	blkid_free_probe(probe);
 }
 
@@ -101,6 +115,8 @@ void disk_part_mount(int fd, const struct disk_part *part, const char *directory
 						    .lo_sizelimit = part->size_bytes,
 						    .lo_flags = LO_FLAGS_AUTOCLEAR}};
 	char device[32];
+	if (strcmp(part->type, "btrfs") == 0)
+		btrfs_rename(fd, part, name);
 	int control = open("/dev/loop-control", O_RDWR | O_CLOEXEC), loop;
 	for (int tries = 0;; tries++) { /* another program may take the free device first */
 		const int number = control < 0 ? -1 : ioctl(control, LOOP_CTL_GET_FREE);
@@ -126,7 +142,9 @@ void disk_part_mount(int fd, const struct disk_part *part, const char *directory
 								   : NULL;
 	if (mount(device, directory, strcmp(part->type, "ntfs") == 0 ? "ntfs3" : part->type,
 		  MS_RDONLY | MS_NOSUID | MS_NODEV, options) != 0)
-		fail(EXIT_FAILED, "'dmesg' may say more; or " OTHER_WAY,
+		fail(EXIT_FAILED,
+		     errno == EEXIST ? "unmount the original, or run this on another host"
+				     : "'dmesg' may say more; or " OTHER_WAY,
 		     "cannot mount the %s file system of %s on %s: %s", part->type, name, directory,
 		     errno == ENODEV ? "this kernel has no driver for it" : strerror(errno));
 	close(holder);
