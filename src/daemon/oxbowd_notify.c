@@ -9,8 +9,10 @@
 #include "oxbowd.h"
 #include "oxbowd_curl.h"
 
+#include <netdb.h>
 #include <stdio.h>
 #include <time.h>
+#include <unistd.h>
 
 #define HTTP_MS 10000L
 #define SMTP_MS 30000L /* many servers delay their greeting */
@@ -139,6 +141,56 @@ static void error_set(struct delivery *d, CURLcode code, long status)
 		*d->answer = '\0';
 }
 
+/* RFC 5321, 4.1.4: this host's full name, or else its address on the way to `server`. To be free()d; NULL: neither is known. */
+static char *greeting_name(const char *server)
+{
+	char name[NI_MAXHOST] = "";
+	if (gethostname(name, sizeof(name) - 1) == 0 && strchr(name, '.') &&
+	    !text_has_prefix_any_case(name, "localhost"))
+		return mem_strdup(name);
+	struct addrinfo *found = NULL;
+	struct sockaddr_storage own;
+	char *result = NULL;
+	snprintf(name, sizeof(name), "%.*s", (int)strcspn(server, "]") - (*server == '['),
+		 server + (*server == '['));
+	if (getaddrinfo(name, "25", &(struct addrinfo){.ai_socktype = SOCK_DGRAM}, &found) != 0)
+		return NULL;
+	for (const struct addrinfo *a = found; a && !result; a = a->ai_next) {
+		socklen_t len_bytes = sizeof(own);
+		const int fd = socket(a->ai_family, SOCK_DGRAM | SOCK_CLOEXEC, 0); /* it sends nothing */
+		if (fd < 0)
+			continue;
+		if (connect(fd, a->ai_addr, a->ai_addrlen) == 0 &&
+		    getsockname(fd, (struct sockaddr *)&own, &len_bytes) == 0 &&
+		    getnameinfo((struct sockaddr *)&own, len_bytes, name, sizeof(name), NULL, 0,
+				NI_NUMERICHOST) == 0)
+			result = mem_printf("[%s%.*s]", a->ai_family == AF_INET6 ? "IPv6:" : "",
+					    (int)strcspn(name, "%"), name);
+		close(fd);
+	}
+	freeaddrinfo(found);
+	return result;
+}
+
+/* libcurl greets with the URL's path, or without one with the bare host name, which strict servers refuse. */
+static void greeting_set(CURL *curl, const char *text)
+{
+	CURLU *url = curl_url();
+	char *server = NULL, *path = NULL, *name = NULL, *whole = NULL;
+	if (url && !curl_url_set(url, CURLUPART_URL, text, 0) &&
+	    !curl_url_get(url, CURLUPART_HOST, &server, 0) && !curl_url_get(url, CURLUPART_PATH, &path, 0) &&
+	    strcmp(path, "/") == 0)
+		name = greeting_name(server);
+	if (name && !curl_url_set(url, CURLUPART_PATH, name, CURLU_URLENCODE) &&
+	    !curl_url_get(url, CURLUPART_URL, &whole, 0))
+		curl_easy_setopt(curl, CURLOPT_URL, whole);
+	free(name);
+	curl_free(whole);
+	curl_free(path);
+	curl_free(server);
+	curl_url_cleanup(url);
+}
+
 static void perform(CURL *curl, void *arg)
 {
 	struct sending *s = arg;
@@ -165,6 +217,7 @@ static void perform(CURL *curl, void *arg)
 		curl_easy_setopt(curl, CURLOPT_USE_SSL, (long)(needs_tls ? CURLUSESSL_ALL : CURLUSESSL_TRY));
 		curl_easy_setopt(curl, CURLOPT_SSL_VERIFYPEER, needs_tls ? 1L : 0L);
 		curl_easy_setopt(curl, CURLOPT_SSL_VERIFYHOST, needs_tls ? 2L : 0L);
+		greeting_set(curl, d->url);
 		curl_easy_setopt(curl, CURLOPT_MAIL_FROM, d->from);
 		curl_easy_setopt(curl, CURLOPT_MAIL_RCPT, list);
 		curl_easy_setopt(curl, CURLOPT_UPLOAD, 1L);

@@ -59,7 +59,9 @@ class Mail(socketserver.BaseRequestHandler):
         lines, envelope = peer.makefile("rb"), []
         for line in lines:
             reply = b"250 ok"
-            if line.startswith(b"EHLO"):
+            if line.startswith((b"EHLO", b"HELO")) and b"." not in line:
+                reply = b"504 5.5.2 need fully-qualified hostname"
+            elif line.startswith(b"EHLO"):
                 reply = b"250-test\r\n" + (b"250-STARTTLS\r\n" if tls else b"") + b"250 AUTH PLAIN"
             elif line.startswith(b"STARTTLS"):
                 peer.sendall(b"220 go\r\n")
@@ -215,6 +217,8 @@ def a_new_or_changed_channel_is_tested_and_a_failure_gives_the_reason():
         node.refuses("not found", "notify", "update", "other", "--delay", "5m")
         node.refuses("cannot be silenced", "notify", "update", "hook", "--kind", "ping", "--silence", "1h")
 
+        said = warning("add", "bare", f"smtp://{mail.address}/bare", "--from", "o@a.test", "--to", "root")
+        expect("status 504: 5.5.2 need fully-qualified" in said, said)
         mail.refusals = {b"RCPT TO:<root>": b"554-5.7.1 Relay access\r\n554 denied"}
         said = warning("add", "mail", f"smtps://{mail.address}", "--from", "Öxbow Inc. <o@a.test>", "--to", "root")
         expect("use smtp://" in said, said)

@@ -210,19 +210,18 @@ static void outbox_empty(const struct turn *t, struct js *outbox, struct js *mem
 	outbox_delivered(outbox, document_text(memory, "delivered"));
 }
 
-/* Replaces `was`, unless another sender has changed that or the channel is gone. Returns whether `next` is stored. */
-static bool outbox_swap(const struct turn *t, const struct js *was, struct js *next)
+int outbox_swap(struct node *n, const char *name, const struct js *was, struct js *next)
 {
-	struct node *n = t->api->node;
 	struct node_why why;
-	const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, t->name),
-			      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, t->name);
+	const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
+			      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
 	js_set_u64(next, "format", FACT_FORMAT);
 	if (!channel || !document_is(channel->value, "id", document_text(next, "id")) ||
 	    (was && !(d && js_equal(d->value, was))))
-		return false;
-	return js_equal(was, next) ||
-	       document_put(n, DOCUMENT_OUTBOX, t->name, js_copy(next), d ? d->revision : 0, &why) == 0;
+		return OXE_DIFFERS;
+	return js_equal(was, next)
+		       ? 0
+		       : document_put(n, DOCUMENT_OUTBOX, name, js_copy(next), d ? d->revision : 0, &why);
 }
 
 static void turn_main(void *arg)
@@ -239,10 +238,10 @@ static void turn_main(void *arg)
 	if (t->causes) {
 		const struct js *stored = channel_outbox(t->api->node, t->name, t->record);
 		struct js *filled = outbox_fill(t, stored, t->causes, shared);
-		if (outbox_swap(t, stored, filled)) {
+		if (outbox_swap(t->api->node, t->name, stored, filled) == 0) {
 			struct js *emptied = js_copy(filled);
 			outbox_empty(t, emptied, shared);
-			outbox_swap(t, filled, emptied);
+			outbox_swap(t->api->node, t->name, filled, emptied);
 			js_free(emptied);
 		}
 		js_free(filled);

@@ -87,6 +87,8 @@ struct js *notifier_health(struct api *api);
 struct js *channel_unwrap(const struct node *n, const struct js *record, struct node_why *why);
 /* The one in the metastore, or NULL. Good until the caller suspends. */
 struct js *channel_outbox(const struct node *n, const char *name, const struct js *record);
+/* Stores `next`, which stays the caller's, in place of `was`. OXE_DIFFERS: another sender has changed that, or the channel is gone. Suspends. */
+int outbox_swap(struct node *n, const char *name, const struct js *was, struct js *next);
 /* Notes a fault that no retry follows: a failed test, or a rejected recipient. "": there is none. A change of the delivery ends it too. */
 void outbox_warn(struct js *outbox, const struct js *record, const char *warning);
 

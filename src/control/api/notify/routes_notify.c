@@ -124,11 +124,9 @@ int channel_show(struct call *c)
 /* Keeps the outcome of a test for the list. The caller has it either way, so a failure to store it is not reported. */
 static void test_outcome_store(struct node *n, const char *name, const struct js *record, const char *fault)
 {
-	struct node_why ignored;
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < STORE_TRIES && node_meta_is_usable(n); i++) {
-		const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
-				      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
+		const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name);
 		const struct js *stored = channel_outbox(n, name, record);
 		if (!channel || channel_delivery_version(channel->value) != channel_delivery_version(record))
 			return;
@@ -137,7 +135,8 @@ static void test_outcome_store(struct node *n, const char *name, const struct js
 		outbox_warn(next, record, fault);
 		if (!*fault)
 			js_set_time(next, "last_sent", rt_wall_ns(node_rt(n)));
-		err = document_put(n, DOCUMENT_OUTBOX, name, next, d ? d->revision : 0, &ignored);
+		err = outbox_swap(n, name, stored, next);
+		js_free(next);
 	}
 }
 
