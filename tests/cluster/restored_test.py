@@ -4,6 +4,7 @@
     tests/cluster/restored_test.py [NAME ...]
 """
 import base64
+import concurrent.futures
 import contextlib
 import glob
 import json
@@ -263,6 +264,16 @@ def a_new_replica_is_not_logged_as_an_orphan():
         expect("CopiesUnknown" not in nodes[2].log_text(), nodes[2].log_tail())
 
 
+def a_new_replica_is_not_shown_as_an_orphan():
+    with clusters.cluster(alive=True) as (_, nodes), concurrent.futures.ThreadPoolExecutor() as pool:
+        making = pool.submit(lambda: [clusters.volume_make(nodes[0], name=f"db{i}", size_bytes=MIB) for i in range(10)])
+        while not making.done():
+            for node in nodes[1:]:
+                conditions = node.api.call("GET", f"/v1/pools/{node.pool}")["conditions"]
+                expect(not conditions, f"{conditions}")
+        making.result()
+
+
 def orphaned_replicas_fail_the_check_on_a_node_that_has_none():
     with site() as s:
         primary, other = machines = s.cluster(2)
@@ -319,6 +330,7 @@ TESTS = [
     a_volume_that_was_being_created_keeps_what_was_written_since,
     a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back,
     a_new_replica_is_not_logged_as_an_orphan,
+    a_new_replica_is_not_shown_as_an_orphan,
     orphaned_replicas_fail_the_check_on_a_node_that_has_none,
     a_pool_that_moved_since_the_backup_stays_with_its_new_node,
     running_nodes_keep_their_ids_when_etcd_gets_its_old_records_back,

@@ -10,7 +10,6 @@
 #define VOLUMES_NAMED_MAX 10u
 #define KEYS_SHOWN_MAX	  256u
 #define LOOK_NS		  (250 * NS_PER_MS)
-#define ORPHAN_WAIT_NS	  (2 * NS_PER_S)
 
 /* ---- volumes ---- */
 
@@ -435,23 +434,6 @@ static int rotation_request(struct node *n, const struct js *keys, struct node_w
 	return err;
 }
 
-/* A node gets a new replica a moment before it hears of the volume, and takes it for an orphan until then. Suspends. */
-static struct cluster_keys *cluster_keys_gather_settled(struct api *api)
-{
-	const uint64_t end_ns = rt_now_ns(node_rt(api->node)) + ORPHAN_WAIT_NS;
-	for (;;) {
-		const bool is_last = rt_now_ns(node_rt(api->node)) >= end_ns;
-		struct cluster_keys *all = node_meta_is_usable(api->node) ? cluster_keys_gather(api) : NULL;
-		bool has_orphans = false;
-		for (size_t i = 0; all && i < all->holder_count; i++)
-			has_orphans |= *document_text(all->holders[i].report, "pool_with_orphans") != '\0';
-		if (!has_orphans || is_last || node_is_stopping(api->node))
-			return all;
-		cluster_keys_free(all);
-		fiber_sleep(LOOK_NS);
-	}
-}
-
 /* Clears is_complete in a rotation's result, unless this target's secrets are under a current key. */
 static void stored_target_check(void *result, const struct meta_entry *stored)
 {
@@ -476,7 +458,7 @@ int master_keys_rotate_post(struct call *c)
 	uint64_t deadline_ns = arg_deadline_ns(c);
 	master_keys_reload(n);
 	for (bool is_requested = false;;) {
-		struct cluster_keys *all = cluster_keys_gather_settled(c->api);
+		struct cluster_keys *all = node_meta_is_usable(n) ? cluster_keys_gather(c->api) : NULL;
 		if (!all)
 			return node_meta_away(n, &c->why);
 		char name[NODE_NAME_SIZE];

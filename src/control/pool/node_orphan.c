@@ -79,6 +79,13 @@ bool orphans_condition(struct node_pool *p, struct node_condition *out)
 		p->no_orphans = stamp;
 		return false;
 	}
+	/* Only orphans_collect can wait for the records of a new replica. What a pool had when it was opened is not new. */
+	if (!p->identity.orphans_logged && p->orphans_counted_opens == p->opens) {
+		p->node->pools->has_suspected_orphans = true;
+		reaper_kick(p->node);
+		free(o.volumes.ids);
+		return false;
+	}
 	*out = (struct node_condition){.reason = "CopiesUnknown"};
 	snprintf(out->message, sizeof(out->message),
 		 "%u orphaned %s (%s) in this pool %s in the metastore and cannot be served: volume %s%s",
@@ -157,10 +164,12 @@ int orphans_publish(struct node *n)
 			continue;
 		struct uuid *ids = orphans_collect(p, &count);
 		struct node_condition c;
-		if (count > p->identity.orphans_logged && orphans_condition(p, &c))
+		const bool has_more = count > p->identity.orphans_logged;
+		p->identity.orphans_logged = count;
+		p->orphans_counted_opens = p->opens;
+		if (has_more && orphans_condition(p, &c))
 			LOG_WARN("pool.condition", c.message, F_STR("pool_name", p->name),
 				 F_UUID("pool", &p->id), F_STR("reason", c.reason), F_STR("hint", c.hint));
-		p->identity.orphans_logged = count;
 		for (size_t i = 0; !err && i < count; i++)
 			err = copy_publish(p, &ids[i]);
 		free(ids);

@@ -228,8 +228,9 @@ static bool departed_trim(struct node *n)
 static bool publish(struct node *n)
 {
 	uint64_t kicks = n->signals->register_kicks;
-	if (!n->meta->is_known || n->pools->published_kicks == kicks)
+	if (!n->meta->is_known || (n->pools->published_kicks == kicks && !n->pools->has_suspected_orphans))
 		return true;
+	n->pools->has_suspected_orphans = false;
 	int err = orphans_publish(n);
 	n->pools->published_kicks = err ? 0 : kicks;
 	return !err;

@@ -172,7 +172,8 @@ struct node_pool {
 	uint64_t open_ns, opens, attempts;
 	struct orphan_stamp {
 		uint64_t opens, volume_changes, revision, fact_changes;
-	} no_orphans; /* when the last search found none */
+	} no_orphans;			/* when the last search found none */
+	uint64_t orphans_counted_opens; /* `opens`, when orphans_logged was set */
 
 	bool has_condition; /* why it is not open */
 	struct node_condition condition;
@@ -203,6 +204,7 @@ struct node_pools {
 	struct ways ways[RT_REACTORS_MAX]; /* by reactor */
 	uint32_t reap_failures;		   /* in a row */
 	uint64_t published_kicks;	   /* register_kicks, when orphans were published last */
+	bool has_suspected_orphans;	   /* so they are to be counted again */
 
 	/* In pools.json. */
 	char *places[NODE_PLACES_MAX];
@@ -311,7 +313,8 @@ int pool_volume_limits_load(struct node_pool *p, const struct uuid *id);
 
 /* ---- node_orphan.c ---- */
 
-/* The pool is open, and has copies that nothing on record names. False: it has none. Does not suspend. */
+/* The pool is open, and has copies that nothing on record names. False: it has none, or only new ones, whose records may be on their
+ * way. Does not suspend. */
 bool orphans_condition(struct node_pool *p, struct node_condition *out);
 
 /* What copies in pools here keep that nothing on record names is put there, for whoever makes records anew. Suspends. */
