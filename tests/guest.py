@@ -32,6 +32,9 @@ LINUX = next((path for path in (os.environ.get("OXBOW_GUEST_KERNEL", ""), os.pat
 INIT = os.path.join(harness.ROOT, "tests/uml/init")
 XSTATE = os.path.join(harness.BUILD, "tests/libxstate.so")  # tests/uml/xstate.c
 IN_GUEST = "--in-guest"
+# The kernel keeps its memory in a file, by default in /dev/shm, and refuses a file system that is noexec, as Docker's is.
+IS_SHM_NOEXEC = os.path.isdir("/dev/shm") and os.statvfs("/dev/shm").f_flag & os.ST_NOEXEC
+KERNEL = ("env", f"LD_PRELOAD={XSTATE}", *(["TMPDIR=/var/tmp"] if IS_SHM_NOEXEC else []), LINUX)
 
 
 # ---- outside ------------------------------------------------------------------------------------------------------------
@@ -99,7 +102,7 @@ def boot_of(shared, limit_s, words):
     with open(os.path.join(shared, "arguments"), "w", encoding="utf-8") as file:
         file.writelines(word + "\n" for word in words[1:])
     return ["taskset", "-c", cores(), "timeout", "-k", "5", str(limit_s),
-            "env", f"LD_PRELOAD={XSTATE}", LINUX, "mem=2G",
+            *KERNEL, "mem=2G",
             "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", f"init={INIT}", f"guest_out={shared}", f"guest_root={harness.ROOT}",
             f"guest_script={words[0]}", "con=null", "con0=fd:0,fd:1", "quiet", "vec0:transport=tap,ifname=tap0,depth=128,gro=1"]
 

@@ -15,7 +15,8 @@ jobs:
     container:
       image: debian:12
       # The tests make namespaces, mounts and loop devices, keep files in /dev/shm, and need their orphans reaped.
-      options: --privileged --init --shm-size 8g
+      # Docker's own /dev lacks loop devices that are made later, and its /dev/shm is noexec, which user-mode Linux refuses.
+      options: --privileged --init --volume /dev:/dev --tmpfs /dev/shm:exec,size=8g
     steps:
       - name: Install git and make
         run: |

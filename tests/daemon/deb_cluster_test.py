@@ -81,7 +81,7 @@ class Machine:
     def boot(self):
         cores = sorted(os.sched_getaffinity(0))  # a guest's processes take turns, which is much faster on one core
         command = ["unshare", "--pid", "--fork", "--kill-child", "sh", "-c", '"$@"; exit', "sh", "taskset", "-c",
-                   str(cores[self.number % len(cores)]), "env", f"LD_PRELOAD={guest.XSTATE}", guest.LINUX, "mem=1G",
+                   str(cores[self.number % len(cores)]), *guest.KERNEL, "mem=1G",
                    f"uml_dir={self.directory}", f"ubd0={self.directory}/root.img", f"ubd1={self.directory}/disk.img",
                    "root=/dev/ubda", "rw", "con=null", "con0=null,fd:1",
                    f"vec0:transport=tap,ifname={self.name},depth=128,gro=1,mac=02:00:00:00:00:0{self.number}",

@@ -90,7 +90,7 @@ def node_connect(d, node, is_guest):
         call("ip", "tuntap", "add", node, "mode", "tap")
         cores = sorted(os.sched_getaffinity(0))  # a guest's processes take turns, which is much faster on one core
         command = [*contained, "sh", "-c", '"$@"; exit', "sh", "taskset", "-c", str(cores[(os.stat(d).st_ino + int(number)) % len(cores)]),
-                   "env", f"LD_PRELOAD={guest.XSTATE}", guest.LINUX, "mem=2G",
+                   *guest.KERNEL, "mem=2G",
                    f"uml_dir={d}/{node}", "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", f"init={NODE_INIT}",
                    f"ubd0={d}/{node}/disk.img", f"ubd1={d}/{node}/spare.img", "con=null", "con0=null,fd:1",
                    f"vec0:transport=tap,ifname={node},depth=128,gro=1", *settings]
