@@ -38,7 +38,7 @@ _oxbow_options() {
 	"pool evacuate") echo "--help --cancel --wait" ;;
 	"pool replace") echo "--help --name --size --force" ;;
 	"pool clear-errors") echo "--help" ;;
-	"pool convert") echo "--help --yes" ;;
+	"pool convert") echo "--help --dry-run --yes" ;;
 	"pool check") echo "--help" ;;
 	"volume create") echo "--help --size --pool --block-size --iops --read-iops --write-iops --bandwidth --read-bandwidth --write-bandwidth --burst --id --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --label --encrypt --master-key" ;;
 	"volume list") echo "--help --pool --sort --all --label" ;;

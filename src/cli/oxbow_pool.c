@@ -141,7 +141,8 @@ void pools_table(const struct cli *cli, struct answer *answer)
 						{"PROVISIONED", "provisioned_bytes", COLUMN_SIZE},
 						{"REPLICAS", "record.copy_count", COLUMN_COUNT},
 						{"LOCAL VOLUMES", "volume_count", COLUMN_COUNT},
-						{"DATA", "space.data_bytes", COLUMN_SIZE}};
+						{"DATA", "space.data_bytes", COLUMN_SIZE},
+						{"FORMAT", "format.version", COLUMN_COUNT}};
 	if (!cli->quiet)
 		list_sort(answer->body, "pools", "node", "name");
 	const struct js *pools = js_get(answer->body, "pools");
@@ -212,6 +213,7 @@ static const struct column pool_details[] = {
 	{"Opened in (us)", "recovery.open_us", COLUMN_COUNT},
 	{"Format", "format.version", COLUMN_COUNT},
 	{"  note", "format.note", COLUMN_TEXT},
+	{"  hint", "format.hint", COLUMN_TEXT},
 	{"  left to convert", "format.unconverted_bytes", COLUMN_SIZE},
 	{"  defragmented", "format.defragmented_bytes", COLUMN_SIZE},
 	{"Disk model", "disk.model", COLUMN_TEXT},

@@ -265,6 +265,10 @@ static void conversions_print(const struct js *pools)
 					js_path_text(pool, "name"), note);
 		printf("%s\n", terminal_line(line));
 		free(line);
+		line = mem_strdup(js_path_text(pool, "format.hint"));
+		if (*line)
+			printf("  hint: %s\n", terminal_line(line));
+		free(line);
 	}
 	if (count > PROBLEMS_MAX)
 		printf("and %zu more to convert: see 'oxbow pool show POOL'\n", count - PROBLEMS_MAX);

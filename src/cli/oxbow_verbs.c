@@ -360,9 +360,10 @@ const struct verb verbs[] = {
 	 "The old pool is kept if anything is left in it. If the command is interrupted, repeat it. Without --name, ssd1 is replaced by ssd1-r2.",
 	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE), 0, 2, 2, pool_replace},
 	{"pool", "clear-errors", "POOL", "forget a pool's checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
-	{"pool", "convert", "", "convert all pools of the cluster to format 4, for good",
+	{"pool", "convert", "[POOL]", "convert one pool, or all pools of the cluster, to format 4, for good",
+	 "Without POOL, new pools get format 4 too. A dry run reads all maps, says what to do about a pool that is damaged or too full, and then fails. "
 	 "Volumes stay in use. Pools without checksums get them first. 0.3.0 and older cannot open format 4. oxbowd(8) says how to keep hard disks in format 3.",
-	 OPTIONS(OPT_YES), 0, 0, 0, pools_convert},
+	 OPTIONS(OPT_YES, OPT_DRY_RUN), 0, 0, 1, pools_convert},
 	{"pool", "check", "POOL", "verify all metadata of an open pool",
 	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 

@@ -8,12 +8,16 @@ import lzma
 import os
 import pathlib
 import random
+import re
+import shlex
 import sys
+import uuid
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
+from daemon.catalogue_test import PAGE_BYTES, newest_pages  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 
@@ -156,6 +160,134 @@ def a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other():
         expect("its conversion needs" in nodes[1].text("status"), "status does not say that it waits")
 
 
+def old_cluster():
+    return clusters.cluster(lambda *place: upgraded(clusters.Node(*place)), (32 * MIB,) * 3, alive=True)
+
+
+def dry_run(node, *pool, status=0):
+    """By pool."""
+    done = node.cli("-o", "json", "pool", "convert", "--dry-run", *pool, status=status)
+    return {row["name"]: row for row in json.loads(done.stdout)["pools"]}
+
+
+def advice_follow(node, pool, reason, verb, *more):
+    """Runs the command that the dry run and the refusal both name."""
+    row = dry_run(node, pool, status=1)[pool]
+    expect((row["result"], row["reason"]) == ("blocked", reason), f"{row}")
+    node.refuses(row["hint"], "pool", "convert", pool, "--yes")
+    commands = re.findall(f"'oxbow ({verb} [^']*)'", row["hint"])
+    expect(commands, f"no '{verb}' in {row}")
+    node.cli(*shlex.split(commands[0]), *more)
+
+
+def convert(node, pool):
+    harness.wait_until(lambda: node.api.call("POST", f"/v1/pools/{pool}/check-conversion")["can_convert"], "a clear check", 60, 0.1)
+    node.cli("pool", "convert", pool, "--yes")
+    harness.wait_until(lambda: (it := format_of(node, pool))["version"] == 4 and not it["is_converting"], "the conversion", 120, 0.1)
+
+
+def pages_damage(node, kind, choose):
+    """`choose` gets the leaves of that kind, by owner and index."""
+    for _ in range(3):
+        node.api.pool_check()  # begins with a checkpoint, so that none is left to fall back to
+    pool_id = uuid.UUID(node.api.pools()[0]["id"])
+    node.stop()
+    with open(node.pool_path, "r+b") as file:
+        for page in choose(sorted(page for page in newest_pages(node.pool_path, pool_id) if page.kind == kind and page.level == 0)):
+            file.seek(page.address * PAGE_BYTES + 200)
+            file.write(b"damage")
+    node.start()
+
+
+def salvaged(node, volume):
+    path = f"{node.directory}/{volume}.raw"
+    harness.run("qemu-img", "convert", "--salvage", "-q", "-f", "raw", node.uri(volume), path)
+    return path
+
+
+def one_pool_is_converted_alone_and_a_dry_run_converts_none():
+    with old_cluster() as (_, nodes):
+        clusters.volume_make(nodes[0], size_bytes=4 * MIB)
+        nodes[0].qemu_io("db", "write -P 1 0 1M")
+        expect([row["result"] for row in dry_run(nodes[0]).values()] == ["ready"] * 3, "the dry run")
+        nodes[0].refuses("not found", "pool", "convert", "p9", "--yes")
+        nodes[0].cli("pool", "convert", "p1", "--yes")
+        nodes[1].restart()
+        harness.wait_until(lambda: is_converted(nodes[1]), "the conversion", 120)
+        expect("has format 4 already" in nodes[0].text("pool", "convert", "n1/p1"), "the repeat")
+        table = [line.split()[-1] for line in nodes[0].cli("pool", "list").stdout.splitlines()]
+        expect(table == ["FORMAT", "3", "4", "3"], f"{table}")
+        expect(not format_of(nodes[0])["note"] and new_pool_format(nodes[1], "new") == 3, "more than one pool was ordered")
+        nodes[2].arguments += ["--keep-format-3", "p2"]
+        nodes[2].restart()
+        nodes[0].refuses("--keep-format-3", "pool", "convert", "p2", "--yes")
+        expect([row["result"] for row in dry_run(nodes[0]).values()] == ["ready", "ready", "converted", "kept"], "the second dry run")
+        nodes[0].qemu_io("db", "read -P 1 0 1M")
+        nodes[2].kill()
+        expect(dry_run(nodes[0], status=1)["p2"]["result"] == "unknown", "a pool whose node is down")
+
+
+def the_advice_for_a_full_pool_gets_its_data_out_of_format_3():
+    with old_cluster() as (_, nodes):
+        for node in nodes[:2]:
+            node.api.volume_create(f"on-{node.name}", 32 * MIB)
+            node.qemu_io(f"on-{node.name}", *(f"write -P 1 {at * 256}k 256k" for at in range(128)), check=False)
+        advice_follow(nodes[0], "p0", "PoolTooFull", "pool grow")
+        convert(nodes[0], "p0")
+        nodes[0].qemu_io("on-n0", "read -P 1 0 24M")
+        expect("oxbow pool grow n1/p1" in nodes[0].text("pool", "convert", "--yes"), "the order for all pools does not warn")
+        nodes[1].wait_logged("pool.conversion_waits")
+        expect("oxbow pool grow n1/p1" in nodes[0].text("status") and "pool grow" in nodes[0].text("pool", "show", "p1"), "no advice later")
+        advice_follow(nodes[0], "p1", "PoolTooFull", "pool grow")
+        harness.wait_until(lambda: is_converted(nodes[1]), "the conversion that waited", 120)
+
+
+def the_advice_for_damaged_maps_gets_the_data_out_of_format_3():
+    with old_cluster() as (_, nodes):
+        node = nodes[2]
+        node.cli("cluster", "set", "--trash", "1h")
+        clusters.volume_make(nodes[0], size_bytes=4 * MIB)
+        nodes[0].qemu_io("db", "write -P 1 0 1M")
+        nodes[0].oxbow("snapshot", "create", "db", "s")
+        for name in ("local", "deleted"):
+            node.api.volume_create(name, 16132 * harness.KIB)
+            node.qemu_io(name, "write -P 2 0 1M")
+        node.qemu_io("local", "write -P 3 16128k 4k")  # under a second leaf, which covers little: a salvage tries each sector
+        node.api.close_wait("volume", "deleted")
+        node.cli("volume", "delete", "deleted", "--yes")
+        pages_damage(node, "MAP", lambda leaves: {leaf.owner: leaf for leaf in leaves}.values())
+        clusters.wait_healthy(nodes[0])  # it is rebuilt unasked
+        copy = salvaged(node, "local")
+        for verb, *more in (("volume delete", "--yes"), ("trash purge", "--yes")):
+            advice_follow(node, "p2", "MetadataDamaged", verb, *more)
+        convert(node, "p2")
+        node.cli("volume", "import", copy, "--pool", "p2")
+        node.qemu_io("local", "read -P 2 0 1M")
+        nodes[0].qemu_io("db", "read -P 1 0 1M")
+
+
+def the_advice_for_a_damaged_catalog_gets_the_data_out_of_format_3():
+    with old_cluster() as (directory, nodes):
+        node = nodes[2]
+        node.cli("volume", "create", "db", "--size", "4M", "--replicas", "3")
+        node.qemu_io("db", "write -P 1 0 1M")
+        for number in range(20):
+            node.api.volume_create(f"v{number}", MIB)
+        node.qemu_io("v19", "write -P 2 0 1M")
+        pages_damage(node, "CATALOG", lambda leaves: leaves[1:2])
+        copy = salvaged(node, "v19")
+        node.api.close_wait("volume", "v19")
+        node.cli("pool", "create", f"{directory}/new", "--name", "new", "--size", "32M")
+        convert(node, "new")
+        advice_follow(node, "p2", "MetadataDamaged", "pool evacuate")
+        harness.wait_until(lambda: "p2" not in node.text("replica", "list"), "the move of the replica")
+        node.cli("pool", "export", "p2")
+        node.cli("volume", "import", copy, "--pool", "new")
+        node.qemu_io("v19", "read -P 2 0 1M")
+        harness.wait_until(lambda: re.search("n2/new +in-sync", node.text("replica", "list")), "the new replica")
+        node.qemu_io("db", "read -P 1 0 1M")
+
+
 def a_stored_pool_of_format_4_opens_whole():
     with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
         with lzma.open(FIXTURE) as stored, open(f"{directory}/pool", "wb") as pool:
@@ -208,6 +340,10 @@ TESTS = [
     a_stored_half_converted_pool_opens_whole_and_its_conversion_goes_on,
     pools_are_converted_under_a_writer_and_new_ones_get_the_format,
     a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other,
+    one_pool_is_converted_alone_and_a_dry_run_converts_none,
+    the_advice_for_a_full_pool_gets_its_data_out_of_format_3,
+    the_advice_for_damaged_maps_gets_the_data_out_of_format_3,
+    the_advice_for_a_damaged_catalog_gets_the_data_out_of_format_3,
 ]
 
 if __name__ == "__main__":

@@ -3,6 +3,7 @@
  * routes_*.c. A function takes decoded arguments (route.h), asks the node, and shows what came of it; it holds no policy of its own.
  */
 #include "control/api/route.h"
+#include "control/scrub/scrub.h"
 #include "control/api/console/routes_console.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_balance.h"
@@ -265,6 +266,35 @@ static int pool_measure_post(struct call *c)
 	return 0;
 }
 
+static int pool_convert_post(struct call *c)
+{
+	struct node_pool_info pool;
+	int err = pool_route(c, true);
+	if (!err)
+		err = pool_conversion_order(c->api->scrubs, param(c, 0), &c->why);
+	if (!err)
+		err = node_pool_get(c->api->node, param(c, 0), &pool, &c->why);
+	if (!err)
+		c->result = show_pool(c->api, &pool);
+	return err;
+}
+
+static int pool_check_conversion_post(struct call *c)
+{
+	struct node_why obstacle = {0};
+	int err = pool_route(c, true);
+	if (!err)
+		err = pool_conversion_check(c->api->scrubs, param(c, 0), &obstacle, &c->why);
+	if (err)
+		return err;
+	c->result = js_object();
+	js_set_bool(c->result, "can_convert", !*obstacle.message);
+	js_set_text(c->result, "reason", obstacle.reason ? obstacle.reason : "");
+	js_set_text(c->result, "message", obstacle.message);
+	js_set_text(c->result, "hint", obstacle.hint);
+	return 0;
+}
+
 #define PROBLEMS_SHOWN_MAX 1000
 
 static void push_problem(void *ctx, const struct pool_problem *problem)
@@ -457,6 +487,8 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
 	{"POST",   "/v1/pools/{pool}/measure", pool_measure_post, API_OPERATE, .statuses = "200 404"},
+	{"POST",   "/v1/pools/{pool}/check-conversion", pool_check_conversion_post, API_OPERATE, .statuses = "200 404"},
+	{"POST",   "/v1/pools/{pool}/convert", pool_convert_post, API_ADMIN, .statuses = "200 404 409"},
 
 	{"GET",    "/v1/volumes", volumes_list, API_READ, .lists = LISTS_RECORDS, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
 		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},

@@ -51,7 +51,12 @@ OX_CHECKED int pool_errors_clear(struct node *n, const char *pool_ref, struct no
 
 /* Has all pools of the cluster converted, for good. OXE_INVAL, also while a node runs an older release. */
 OX_CHECKED int pool_format_set(struct node *n, uint64_t version, struct node_why *why);
-/* Would that succeed, and change anything? `pools`: those of the cluster, as the API shows them. Does not suspend. */
+/* Has one of this node's pools converted, for good. OXE_BUSY: it cannot be, and `why` says what to do. Reads all its maps first. */
+OX_CHECKED int pool_conversion_order(struct scrubs *ss, const char *ref, struct node_why *why);
+/* The same without the order. What would refuse it is no error here, but goes to `obstacle`, whose message is otherwise "". */
+OX_CHECKED int pool_conversion_check(struct scrubs *ss, const char *ref, struct node_why *obstacle,
+				     struct node_why *why);
+/* Would pool_format_set succeed, and change anything? `pools`: those of the cluster, as the API shows them. Does not suspend. */
 bool pool_conversion_is_suggested(const struct node *n, const struct js *pools);
 
 #endif

@@ -19,6 +19,7 @@ struct scrub_pool {
 	uint64_t requested_ns;	 /* when its errors last asked for a scrub; 0: not since the daemon started */
 	char note[160];		 /* why it has no checksums, or no hashes */
 	int conversion_err;
+	bool had_obstacle; /* conversion_obstacle explained that, so its end is seen at once */
 	uint64_t conversion_due_ns, conversion_pause_ns;
 };
 
@@ -75,6 +76,11 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings);
 
 /* NULL until the pool is registered and open. Valid until the caller suspends. */
 struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *pool_id);
+
+/* ---- conversion_advice.c ---- */
+
+/* OXE_CORRUPT or OXE_NOSPC, with advice, if what the open pool knows now keeps it in format 3. Does not suspend. */
+OX_CHECKED int conversion_obstacle(const struct node_pool *p, struct node_why *why);
 
 /* ---- pool_conversion.c ---- */
 

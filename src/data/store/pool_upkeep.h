@@ -17,7 +17,9 @@
  *     OXE_CORRUPT       some of its metadata is damaged
  */
 OX_CHECKED int pool_convert(struct pool *pool);
-/* Makes that return OXE_SHUTDOWN soon, unless it is holding the writers already. Does not suspend. */
+/* Reads all maps as that does, so that the pool knows their damage, and changes nothing. OXE_BUSY: that or this is running. */
+OX_CHECKED int pool_convert_probe(struct pool *pool);
+/* Makes pool_convert return OXE_SHUTDOWN soon, unless it is holding the writers already. Does not suspend. */
 void pool_convert_cancel(struct pool *pool);
 
 /* Has the defragmenter look at everything now, whether or not it has rested, and waits for that. Nothing in format 3. */
@@ -25,6 +27,7 @@ OX_CHECKED int pool_defragment(struct pool *pool);
 
 struct pool_upkeep_stats {
 	uint64_t conversion_needs_bytes; /* of free_bytes beyond reserve_bytes; 0 in format 4 */
+	bool is_damaged;		 /* as far as it knows, so it cannot be converted */
 	bool is_converting;
 	uint64_t unconverted_bytes; /* of data whose maps are still to be rewritten */
 	int conversion_err;	    /* what has stopped that, until it is tried again */

@@ -53,6 +53,12 @@ static void trash_shrink(struct pool *pool)
 		 trash_retry(pool, &retry, OXE_NOSPC));
 }
 
+static bool is_damaged(const struct pool *pool)
+{
+	return pool->pages_lost || pool->contradictions || catalog_is_damaged(pool->catalog) ||
+	       catalog_damaged_volumes(pool->catalog);
+}
+
 static int obstacle_find(struct pool *pool)
 {
 	struct pool_checksum_stats sums;
@@ -61,7 +67,7 @@ static int obstacle_find(struct pool *pool)
 	pool_stats_with_trash(pool, &s);
 	if (pool->failed || pool->closing)
 		return pool->failed ? OXE_FAILED : OXE_SHUTDOWN;
-	if (s.metadata_pages_lost || s.catalog_damaged || s.damaged_volume_count || pool->contradictions)
+	if (is_damaged(pool))
 		return OXE_CORRUPT;
 	if (!sums.is_enabled || sums.uncovered_bytes)
 		return OXE_UNSUPPORTED;
@@ -75,7 +81,7 @@ static int maps_verify(struct pool *pool)
 {
 	struct layer *l;
 	uint64_t leaves = 0;
-	int err = 0;
+	int err = 0, damage = 0;
 	jobs_pause(pool->jobs); /* so that no layer goes */
 	list_for_each (l, catalog_layers(pool->catalog), age) {
 		for (uint64_t leaf = 0; !err && !layer_is_unread(l); leaf++) {
@@ -86,10 +92,12 @@ static int maps_verify(struct pool *pool)
 			if (++leaves % PAGE_ENTRIES == 0)
 				fiber_yield();
 		}
-		err = err == OXE_NOENT ? 0 : err;
+		damage = err == OXE_CORRUPT ? err
+					    : damage; /* it goes on, so that every damaged volume is known */
+		err = err == OXE_NOENT || err == OXE_CORRUPT ? 0 : err;
 	}
 	jobs_resume(pool->jobs);
-	return err;
+	return err ?: damage;
 }
 
 /* ---- space under the future holes ---- */
@@ -244,6 +252,20 @@ int pool_convert(struct pool *pool)
 	return err;
 }
 
+int pool_convert_probe(struct pool *pool)
+{
+	RT_VISIT(pool->rt);
+	if (pool->format == &cow_ops || pool->cow->is_deciding)
+		return pool->format == &cow_ops ? 0 : OXE_BUSY;
+	pool->cow->is_deciding = true;
+	pool->cow->is_cancelled = false;
+	pool->open_handles++;
+	const int err = maps_verify(pool);
+	pool->cow->is_deciding = false;
+	pool->open_handles--;
+	return err;
+}
+
 void pool_convert_cancel(struct pool *pool)
 {
 	RT_CLAIM(pool->rt);
@@ -341,6 +363,7 @@ void pool_upkeep_stats(const struct pool *pool, struct pool_upkeep_stats *out)
 	const struct layer *l;
 	*out = (struct pool_upkeep_stats){.conversion_needs_bytes =
 						  pool->format == &cow_ops ? 0 : needed_bytes(pool),
+					  .is_damaged = is_damaged(pool),
 					  .is_converting = cow_is_converting(pool),
 					  .conversion_err = pool->cow->conversion_err,
 					  .is_defragmenting = pool->cow->defrag.is_running,
