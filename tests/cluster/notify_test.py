@@ -59,7 +59,7 @@ class Mail(socketserver.BaseRequestHandler):
         lines, envelope = peer.makefile("rb"), []
         for line in lines:
             reply = b"250 ok"
-            if line.startswith((b"EHLO", b"HELO")) and b"." not in line:
+            if self.server.is_strict and line.startswith((b"EHLO", b"HELO")) and b"." not in line:
                 reply = b"504 5.5.2 need fully-qualified hostname"
             elif line.startswith(b"EHLO"):
                 reply = b"250-test\r\n" + (b"250-STARTTLS\r\n" if tls else b"") + b"250 AUTH PLAIN"
@@ -88,7 +88,7 @@ class Server(socketserver.ThreadingTCPServer):
     def __init__(self, handler):
         super().__init__(("127.0.0.1", 0), handler)
         self.got, self.broken, self.tls, self.address = [], set(), None, f"127.0.0.1:{self.server_address[1]}"
-        self.refusals = {}
+        self.refusals, self.is_strict = {}, False
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def __exit__(self, *_):
@@ -217,6 +217,7 @@ def a_new_or_changed_channel_is_tested_and_a_failure_gives_the_reason():
         node.refuses("not found", "notify", "update", "other", "--delay", "5m")
         node.refuses("cannot be silenced", "notify", "update", "hook", "--kind", "ping", "--silence", "1h")
 
+        mail.is_strict = True
         said = warning("add", "bare", f"smtp://{mail.address}/bare", "--from", "o@a.test", "--to", "root")
         expect("status 504: 5.5.2 need fully-qualified" in said, said)
         mail.refusals = {b"RCPT TO:<root>": b"554-5.7.1 Relay access\r\n554 denied"}
@@ -475,7 +476,21 @@ def an_outage_of_etcd_is_one_message_also_across_restarts():
             expect(story(late) == ["problem metastore", "resolved metastore"], web.events(late))
 
 
+def a_test_without_the_metastore_shows_in_the_list():
+    with Server(Hook) as web, etcd_running(1) as etcd, clusters.joined(etcd) as nodes:
+        web.add(nodes[0], "hook", delay="1h")
+        wait_until(lambda: '"hook"' in copy_of(nodes[1]) and channels(nodes[1])["hook"]["state"] == "ok", "the copy")
+        etcd.members[0].kill()
+        wait_until(lambda: "metastore is unreachable" in nodes[1].text("status", status=None), "the loss of the metastore", 60, 0.2)
+        web.broken = {"hook"}
+        nodes[1].cli("notify", "test", "hook", status=1)
+        expect("the last test failed" in channels(nodes[1])["hook"]["error"], channels(nodes[1]))
+        etcd.start()
+        wait_until(lambda: "the last test failed" in channels(nodes[2])["hook"]["error"], "the outcome on another node", 60, 0.2)
+
+
 TESTS = (
+    a_test_without_the_metastore_shows_in_the_list,
     each_format_arrives_and_a_password_is_mailed_only_through_tls,
     a_new_or_changed_channel_is_tested_and_a_failure_gives_the_reason,
     a_problem_waits_out_a_silence_and_only_urgent_news_reaches_an_urgent_channel,
