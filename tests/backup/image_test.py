@@ -250,6 +250,9 @@ def a_published_image_takes_no_more_space_than_its_size_allows_and_little_memory
         status, said = imported(GIB, file_with(node, "wide.zst", zstd_repeating(b"\0", 512 * MIB, window_log=31)))
         expect(status == 1 and "256 MiB of memory" in said, f"a window of 2 GiB: {status}, {said}")
         expect(names(node) == ["qcow2", "raw", "vhdx", "vmdk"], f"refused imports left {names(node)}")
+        skippable = (0x184D2A50).to_bytes(4, "little") + (6 * MIB).to_bytes(4, "little") + bytes(6 * MIB)
+        status, said = imported(GIB, file_with(node, "long.zst", zstd_repeating(b"\0", 320 * MIB, window_log=31) + skippable))
+        expect(status == 0, f"a larger file with such a window: {status}, {said}")
 
 
 def a_published_image_that_is_shorter_than_its_content_says_is_refused_or_warned_of():

@@ -18,9 +18,11 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define BUFFER_BYTES	     (64 * KiB)
-#define STALL_S		     60L
-#define DECOMPRESSOR_MAX_MIB 256u /* the presets of xz need up to 65 MiB, and zstd's 128 MiB */
+#define BUFFER_BYTES (64 * KiB)
+#define STALL_S	     60L
+#define DECOMPRESSOR_BYTES                                                                                   \
+	(256 * MiB)	       /* for any image: the presets of xz need up to 65 MiB, and zstd's 128 MiB */
+#define DECOMPRESSOR_RATIO 64u /* to the compressed size, up to a quarter of the host's memory */
 
 /* ---- the temporary file ---- */
 
@@ -32,6 +34,7 @@ struct spool {
 	uint64_t max_bytes;  /* that follow from it; UINT64_MAX until the head tells the format */
 	uint8_t head[IMAGE_HEAD_BYTES];
 	pid_t decompressor; /* that fills it, or 0 */
+	uint64_t decompressor_max_bytes;
 };
 
 _Noreturn static void spool_fail(const struct spool *s, int error)
@@ -102,13 +105,14 @@ static void decompressor_check(const struct spool *s)
 	if (fd >= 0)
 		close(fd);
 	free(path);
-	if (!resident || strtoull(resident, NULL, 10) * (uint64_t)getpagesize() <= DECOMPRESSOR_MAX_MIB * MiB)
+	if (!resident || strtoull(resident, NULL, 10) * (uint64_t)getpagesize() <= s->decompressor_max_bytes)
 		return;
 	kill(s->decompressor, SIGKILL);
 	fail(EXIT_FAILED,
 	     "if this host has the memory, decompress it yourself, as in: zstd -dc --long=31 FILE | oxbow "
 	     "volume import - NAME",
-	     "decompressing %s takes more than %u MiB of memory", s->name, DECOMPRESSOR_MAX_MIB);
+	     "decompressing %s takes more than %llu MiB of memory", s->name,
+	     (unsigned long long)(s->decompressor_max_bytes / MiB));
 }
 
 /* Closes `fd`. */
@@ -285,7 +289,10 @@ int image_source_decompress(const struct cli *cli, int fd, const char *program, 
 			     : strcmp(program, "xz") == 0 ? "-T1"
 							  : NULL;
 	const char *const args[] = {program, "-dc", option, NULL};
+	const uint64_t host_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)getpagesize();
+	const uint64_t own_bytes = u64_min((uint64_t)lseek(fd, 0, SEEK_END), host_bytes) * DECOMPRESSOR_RATIO;
 	struct spool s = spool_new(cli, name, false);
+	s.decompressor_max_bytes = u64_max(DECOMPRESSOR_BYTES, u64_min(own_bytes, host_bytes / 4));
 	char said[300] = "";
 	int ends[2], status, messages_fd = memfd_create(program, MFD_CLOEXEC);
 	pid_t pid;
