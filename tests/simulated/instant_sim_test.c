@@ -763,10 +763,32 @@ static void rotted(struct engine *e, uint8_t *data)
 
 TEST(a_block_that_rots_in_the_volume_is_waited_for_even_if_the_backup_has_a_version_with_the_same_crc)
 {
-	aimed_pass = INCOMPLETE_INSTANT;
-	directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
-	aimed_pass = INCOMPLETE_INSTANT_CLEANUP;
-	directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
+	for (unsigned i = 0; i < 4; i++) {
+		world_has_format_3 = i < 2; /* whose checksums are CRCs */
+		aimed_pass = i % 2 ? INCOMPLETE_INSTANT_CLEANUP : INCOMPLETE_INSTANT;
+		directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
+	}
+}
+
+/* The block has the backup's data, as after a read by a client. */
+static void rotted_unchanged(struct engine *e, uint8_t *data)
+{
+	uint32_t fetched = BLOCK_SECTORS;
+	while (backup_value(fetched) != BACKUP)
+		fetched += BLOCK_SECTORS;
+	for (uint32_t i = 0; i < BLOCK_SECTORS; i++)
+		sector_fill(data + (size_t)i * SECTOR, fetched + i, backup_value(fetched + i));
+	CHECK_OK(instant_stored(e)->write(e, data, (uint64_t)fetched * SECTOR, POOL_BLOCK_BYTES, VOL_FUA));
+	block_rot(data);
+	story.has_no_job = false;
+	UNTIL(marker_now().kind == INCOMPLETE_UNKNOWN);
+	result_check(home);
+	CHECK(story.is_restored);
+}
+
+TEST(a_block_that_rots_in_a_plain_volume_is_repaired_from_the_backup_if_a_hash_proves_it)
+{
+	directed_run(rotted_unchanged, VOLUME_BYTES, UINT64_MAX);
 }
 
 static void neighbour_read(void *e)

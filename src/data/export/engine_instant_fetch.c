@@ -7,6 +7,7 @@
 
 #include "base/log.h"
 #include "data/export/volume_cipher.h"
+#include "data/store/block_checksum.h"
 #include "data/store/pool_checksums.h"
 #include "rt/bulk.h"
 
@@ -48,28 +49,34 @@ static bool is_damage(int err)
 	return err == OXE_IO || err == OXE_CORRUPT;
 }
 
+/* Two versions of a plain block can have the same CRC by design, so that takes a hash. */
 static int block_offer(void *engine, const void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct engine *e = engine;
+	uint32_t sum;
 	assert(len_bytes == POOL_BLOCK_BYTES);
-	return e->target.mirror ? mirror_block_offer(e->target.mirror->mirror, data, offset_bytes)
-				: vol_repair(e->vol, data, offset_bytes, len_bytes);
+	if (e->target.mirror)
+		return mirror_block_offer(e->target.mirror->mirror, data, offset_bytes, !e->cipher);
+	if (!e->cipher &&
+	    (vol_stored_checksums(e->vol, offset_bytes, len_bytes, &sum) != 0 || sum != checksum_hash(data)))
+		return OXE_DIFFERS;
+	return vol_repair(e->vol, data, offset_bytes, len_bytes);
 }
 
 /*
  * Returns whether a block that gave an error can be read now, perhaps with the help of `backup` (may be NULL). If not, the position stays below it.
  *
- * It may hold a client's write, so only its checksum can show that the backup's data belongs there, and only in an encrypted volume: two versions
- * of a plain block can have the same CRC by design. And it may become readable again, so it can neither be marked as lost, nor be left behind
- * with its absent sectors and tombstones (V17).
+ * It may hold a client's write, so only its checksum can show that the backup's data belongs there. And it may become readable again, so it can
+ * neither be marked as lost, nor be left behind with its absent sectors and tombstones (V17).
  */
 static bool block_recover(struct pass *p, const uint8_t *backup, uint8_t *scratch, uint64_t offset_bytes)
 {
 	struct engine *e = p->e;
 	if (!is_damage(instant_stored(e)->read(e, scratch, offset_bytes, POOL_BLOCK_BYTES)))
 		return true;
-	if (backup && e->cipher &&
-	    volume_cipher_write(e->cipher, backup, offset_bytes, POOL_BLOCK_BYTES, block_offer, e) == 0) {
+	if (backup && (e->cipher ? volume_cipher_write(e->cipher, backup, offset_bytes, POOL_BLOCK_BYTES,
+						       block_offer, e)
+				 : block_offer(e, backup, offset_bytes, POOL_BLOCK_BYTES)) == 0) {
 		LOG_INFO("block.repaired", "repaired unreadable data from the backup",
 			 F_UUID("volume", &e->target.volume_id), F_U64("offset", offset_bytes),
 			 F_U64("bytes", POOL_BLOCK_BYTES));
@@ -302,7 +309,7 @@ static int range_clean(struct engine *e, uint8_t *scratch, uint64_t offset_bytes
 
 static int window_clean(struct pass *p, uint8_t *scratch, uint64_t offset_bytes, uint64_t len_bytes)
 {
-	const struct instant_source *source = p->e->cipher ? p->e->instant->source : NULL;
+	const struct instant_source *source = p->e->instant->source;
 	pacer_yield(PACER_JOB, len_bytes);
 	pacer_piece_begin();
 	int err = range_clean(p->e, scratch, offset_bytes, len_bytes);

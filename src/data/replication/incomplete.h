@@ -65,7 +65,7 @@ uint64_t mirror_history(const struct mirror *m);
 /* As vol_lose, on every replica. */
 OX_CHECKED int mirror_lose(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* As vol_repair, for one block of the head that no in-sync replica can read: `data` is taken only if a stored checksum proves it (V20).
- * OXE_DIFFERS: no replica took it. */
-OX_CHECKED int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes);
+ * With `needs_hash` a CRC is no proof. OXE_DIFFERS: no replica took it. */
+OX_CHECKED int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes, bool needs_hash);
 
 #endif

@@ -116,7 +116,7 @@ int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct u
 		m, call_layer_extents(layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
 }
 
-int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes)
+int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes, bool needs_hash)
 {
 	RT_VISIT(m->rt);
 	struct client_wait wait;
@@ -128,7 +128,7 @@ int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes
 	resync_blocks_lock(m, &range, offset_bytes, POOL_BLOCK_BYTES, false);
 	err = mirror_gate_enter(m);
 	if (!err) {
-		err = repair_block_offer(m, data, offset_bytes);
+		err = repair_block_offer(m, data, offset_bytes, needs_hash);
 		mirror_gate_leave(m);
 	}
 	gate_range_unlock(m, &range);

@@ -120,7 +120,7 @@ bool repair_damage_accept(struct mirror_replica *r, const struct uuid *layer_id,
 /* The in-sync replicas on which that would restore a candidate. */
 uint32_t repair_candidate_keepers(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
 /* As mirror_block_offer, with the block locked. */
-OX_CHECKED int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes);
+OX_CHECKED int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes, bool needs_hash);
 
 /* ---- lost blocks ---- */
 

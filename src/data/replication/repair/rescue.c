@@ -261,7 +261,7 @@ bool rescue_for_all(struct mirror *m, const struct uuid *layer_id, uint64_t offs
 	return false;
 }
 
-int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes)
+int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes, bool needs_hash)
 {
 	struct wanted_block *w = wanted_new(sources_next(m, offset_bytes, 0), NULL, offset_bytes);
 	const bool is_readable = m->format3->unverified_prove(m, w);
@@ -272,6 +272,13 @@ int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes
 		set &= ~((uint32_t)(w->found[i] == crc) << i);
 	repair_of(m)->pub.unverified_accepted += w->is_accepted;
 	free(w);
+	for_each_replica (r, m, needs_hash && !is_readable ? set : 0) {
+		const uint32_t bit = r->bit;
+		uint32_t sum;
+		if (!stored_checksums_ask(m, bit, NULL, offset_bytes, POOL_BLOCK_BYTES, &sum) ||
+		    sum != checksum_hash(data))
+			set &= ~bit;
+	}
 	return is_readable || !repair_offer(m, set, NULL, data, offset_bytes, POOL_BLOCK_BYTES) ? OXE_DIFFERS
 												: 0;
 }
