@@ -39,9 +39,14 @@ struct backup_info {
 	uint64_t rank; /* set by a listing, for backup_age_compare() */
 };
 
-/* For is_log_damaged. Takes the volume's name. */
+/* In `options`: it was the volume's last backup when a verification gave up a damaged record after it. */
+#define BACKUP_OPTION_RECORD_LOST "record_lost"
+
+/* Of a volume's latest backup: a newer one may have been in a record that is damaged, or was. */
+bool backup_may_lack_successor(const struct backup_info *info);
+/* For that, and for is_log_damaged. Takes the volume's name. */
 #define BACKUP_LOG_DAMAGED_FORMAT                                                                            \
-	"the target's newest record of volume %s is damaged, so its last backup may be lost"
+	"the target's newest record of volume %s is or was damaged, so its last backup may be lost"
 
 /* In `options`: the backup took its own snapshot, so its data is newer than that of all backups that began before it, whatever the clocks say. */
 #define BACKUP_OPTION_NEW_SNAPSHOT "new_snapshot"

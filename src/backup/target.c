@@ -27,6 +27,13 @@ bool backup_option_get(const struct backup_info *info, const char *key, char *va
 	return false;
 }
 
+bool backup_may_lack_successor(const struct backup_info *info)
+{
+	char value[2];
+	return info->is_log_damaged ||
+	       backup_option_get(info, BACKUP_OPTION_RECORD_LOST, value, sizeof(value));
+}
+
 int backup_list_add(struct backup_list *list, const struct backup_info *info, struct objects_why *why)
 {
 	if (list->count == TARGET_BACKUPS_MAX)

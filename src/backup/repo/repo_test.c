@@ -782,7 +782,11 @@ STORY(a_damaged_log_record_costs_at_most_its_change)
 	CHECK(strstr(why.text, "oxbow backup verify"));
 	CHECK_ERR(repo_collect(target, NULL, NULL, NULL, &why), OXE_CORRUPT);
 	CHECK(verify(false) == 0 && verified.was_log_damaged);
+	struct backup_info latest = find("secret-volume");
+	CHECK(!latest.is_log_damaged && backup_may_lack_successor(&latest));
 	MUST(backup(2, &snapshots[1]));
+	latest = find("secret-volume");
+	CHECK(!backup_may_lack_successor(&latest));
 	MUST(restore(2));
 }
 

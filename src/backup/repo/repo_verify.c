@@ -41,6 +41,12 @@ static int log_repair(void *ctx, struct volume_state *state, struct objects_why 
 		if (!state->backups[i].info.is_complete)
 			volume_state_remove(state, &state->backups[i]);
 	}
+	/* Other clusters have only the target to tell them. */
+	static const char mark[] = BACKUP_OPTION_RECORD_LOST "=1\n";
+	struct backup_record *newest = state_newest(state);
+	const size_t used_bytes = newest ? strlen(newest->info.options) : 0;
+	if (newest && !strstr(newest->info.options, mark) && used_bytes + sizeof(mark) <= BACKUP_OPTIONS_SIZE)
+		memcpy(newest->info.options + used_bytes, mark, sizeof(mark));
 	return 0;
 }
 

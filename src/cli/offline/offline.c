@@ -178,7 +178,7 @@ struct image *offline_image_open(const struct cli *cli, struct target *target, c
 		     err == OXE_NOENT || err == OXE_BUSY ? "'oxbow backup list --from URL' shows the backups"
 							 : "",
 		     "%s", why.text);
-	if (image->info.is_log_damaged && !strchr(reference, '@'))
+	if (backup_may_lack_successor(&image->info) && !strchr(reference, '@'))
 		show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, image->info.volume_name);
 	char value[BACKUP_NAME_SIZE];
 	if (backup_option_get(&image->info, "encrypted", value, sizeof(value)))
@@ -244,7 +244,7 @@ static int list(struct cli *cli, struct target *target)
 	for (size_t i = 0; i < found.count; i++) {
 		const struct backup_info *b = &found.backups[i];
 		js_push(backups, offline_backup_describe(target, b));
-		if (b->is_log_damaged &&
+		if (backup_may_lack_successor(b) &&
 		    (i + 1 == found.count || !uuid_equal(&b[1].volume_id, &b->volume_id)))
 			show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, b->volume_name);
 	}

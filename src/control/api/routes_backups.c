@@ -129,7 +129,7 @@ static int target_backups_push(struct call *c, const char *target, struct js *ba
 	for (size_t i = 0; !err && i < list.count; i++) {
 		const struct backup_info *b = &list.backups[i];
 		js_push(backups, show_backup(target, b));
-		if (b->is_log_damaged &&
+		if (backup_may_lack_successor(b) &&
 		    (i + 1 == list.count || !uuid_equal(&b[1].volume_id, &b->volume_id))) {
 			snprintf(text, sizeof(text), "target %s: " BACKUP_LOG_DAMAGED_FORMAT, target,
 				 b->volume_name);
@@ -248,7 +248,7 @@ static int extents_answer(void *call, const char *target, struct image *image, s
 		js_set(c->result, "next_offset_bytes",
 		       end_bytes < size_bytes ? js_number(end_bytes) : js_null());
 		js_set(c->result, "backup", show_backup(target, &image->info));
-		if (image->info.is_log_damaged && !strchr(param(c, 0), '@'))
+		if (backup_may_lack_successor(&image->info) && !strchr(param(c, 0), '@'))
 			result_warn(c, BACKUP_LOG_DAMAGED_FORMAT, image->info.volume_name);
 	}
 	free(ranges);
