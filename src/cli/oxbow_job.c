@@ -52,6 +52,7 @@ int job_list(struct cli *cli)
 	for (size_t i = 0; i < js_length(jobs); i++)
 		throttle_set(js_at(jobs, i), rates);
 	nodes_left_out_warn(cli, a.body, "its rebuilds and merges are not listed");
+	show_warnings_of(cli, a.body);
 	show_list(cli, &a, "jobs", job_columns, ARRAY_COUNT(job_columns));
 	for (size_t i = 0; i < js_length(jobs); i++) {
 		const struct js *job = js_at(jobs, i);
@@ -73,7 +74,7 @@ static struct answer job_find(struct cli *cli, const char *id)
 {
 	struct answer a;
 	char *target = target_of("/v1/jobs/", id, "");
-	for (;; answer_free(&a)) {
+	for (bool has_told = false;; has_told = true, answer_free(&a)) {
 		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &a);
 		if (a.status == 404) {
 			answer_free(&a);
@@ -81,6 +82,9 @@ static struct answer job_find(struct cli *cli, const char *id)
 		}
 		if (a.status != 503)
 			break;
+		if (!has_told)
+			show_remark(cli, "Waiting to look up job %s: %s", id,
+				    js_path_text(a.body, "message"));
 		usleep(200 * 1000);
 	}
 	free(target);

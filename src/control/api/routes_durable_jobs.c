@@ -57,7 +57,13 @@ static int job_order_compare(const void *a_arg, const void *b_arg)
 
 void durable_jobs_push(struct call *c, const char *kind, bool with_ended, struct js *list)
 {
-	const struct facts *facts = node_facts(c->api->node);
+	struct node *n = c->api->node;
+	/* A job can run again under its id, so an end that this node has seen may be that of an earlier run. */
+	if (with_ended && node_facts(n) && !(node_meta_is_usable(n) && node_facts_are_current(n)))
+		result_warn(c,
+			    "this node cannot read the metastore, so jobs may have begun, ended or run again "
+			    "since it last could");
+	const struct facts *facts = node_facts(n);
 	struct job_order *order = mem_alloc((document_count(facts, DOCUMENT_JOB) + 1) * sizeof(*order));
 	size_t count = 0;
 	document_for_each(d, facts, DOCUMENT_JOB)
