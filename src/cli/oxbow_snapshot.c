@@ -18,6 +18,8 @@ char *split_at(const char *ref, char **snapshot)
 static void name_change_tell(const struct cli *cli, const char *given, const struct answer *a)
 {
 	const char *stored = js_path_text(a->body, "name");
+	if (js_get(a->body, "differences")) /* it was renamed, and the daemon warns of that */
+		return;
 	if (strcmp(given, stored) != 0 && !strpbrk(given, ":+"))
 		fail(EXIT_FAILED, "use a new id",
 		     "this id belongs to snapshot %s, so no snapshot %s was created", stored,
@@ -40,9 +42,13 @@ int snapshot_create(struct cli *cli)
 	body_set_id(cli, body, "id");
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/snapshots"), body);
 	name_change_tell(cli, name, &a);
-	show_done(cli, &a, "snapshot %s@%s created, writes paused for %llu us",
-		  js_path_text(a.body, "volume"), js_path_text(a.body, "name"),
-		  (unsigned long long)js_path_u64(a.body, "pause_us"));
+	if (js_get(a.body, "differences"))
+		show_done(cli, &a, "snapshot %s@%s already exists", js_path_text(a.body, "volume"),
+			  js_path_text(a.body, "name"));
+	else
+		show_done(cli, &a, "snapshot %s@%s created, writes paused for %llu us",
+			  js_path_text(a.body, "volume"), js_path_text(a.body, "name"),
+			  (unsigned long long)js_path_u64(a.body, "pause_us"));
 	free(volume);
 	return answer_done(&a);
 }

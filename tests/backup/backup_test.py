@@ -10,6 +10,7 @@ import functools
 import json
 import os
 import pty
+import select
 import subprocess
 import sys
 import tarfile
@@ -156,6 +157,16 @@ def a_node_without_the_metastore_does_not_vouch_for_the_end_of_a_job():
         etcd.members[0].kill()
         shown = job_of(node, job)
         expect(shown["state"] == "done" and "cannot confirm" in str(shown.get("warnings")), f"{shown}")
+        expect("may have begun, ended or run again" in (said := node.text("job", "list", "--all")), said)
+        node.kill()
+        node.process = node.spawn()
+        wait_until(lambda: node.cli("volume", "list", status=None).returncode != 3, "the daemon's socket")
+        with subprocess.Popen([harness.OXBOW, "-s", node.socket, "job", "watch", job], stderr=subprocess.STDOUT, stdout=subprocess.PIPE,
+                              text=True) as watching:
+            has_spoken = select.select([watching.stdout], [], [], 30)[0]
+            watching.kill()
+            said = watching.stdout.read()
+        expect(has_spoken and "Waiting to look up job" in said and "metastore" in said, f"'job watch' said: {said}")
 
 
 def a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar():
@@ -579,6 +590,27 @@ def a_primary_of_the_released_version_is_refused_and_a_job_waits_for_a_newer_one
         expect(listed(a) == {"db@one": "complete"}, f"{listed(a)}")
 
 
+@harness.pool_format(3)
+def every_release_removes_the_right_one_of_two_targets_that_0_3_0_gave_one_id():
+    programs = (harness.OXBOW, *(os.path.join(harness.released_bin(release), "oxbow") for release in ("0.3.0", "0.4.0")))
+    with harness.scratch_dir() as directory:
+        node = harness.Daemon(os.path.join(directory, "node"), program=os.path.join(harness.released_bin("0.3.0"), "oxbowd"))
+        with harness.running(node):
+            shared = new_id()
+            for name in "abcdef":
+                node.api.call("POST", "/v1/targets", {"name": name, "id": shared, "url": f"{directory}/{name}"})
+            left = set("abcdef")
+            for program, name in ((harness.OXBOW, "f"), *zip(programs, "edc"), (programs[1], "b")):
+                subprocess.run([program, "-s", node.socket, "target", "remove", name, "--yes"], check=True, capture_output=True)
+                left.remove(name)
+                found = {target["name"] for target in node.api.call("GET", "/v1/targets")["targets"]}
+                expect(found == left, f"{program} was to remove {name}, and has left {sorted(found)}")
+                if node.program != harness.OXBOWD:
+                    node.program = harness.OXBOWD
+                    node.restart()
+            expect(node.oxbow("target", "show", "a")["id"] == shared, "the last one has not got its id back")
+
+
 TESTS = (
     an_incremental_backup_reads_only_the_changes_and_misses_none_after_trim_growth_and_revert,
     mistakes_are_named_and_a_repeated_request_changes_nothing,
@@ -604,5 +636,7 @@ LONG_TESTS = (
 )
 
 if __name__ == "__main__":
+    if "--released" in sys.argv:
+        sys.exit(harness.run_tests([every_release_removes_the_right_one_of_two_targets_that_0_3_0_gave_one_id], []))
     with SERVERS:
         sys.exit(harness.run_tests(TESTS + LONG_TESTS * ("--long" in sys.argv), [a for a in sys.argv[1:] if a != "--long"]))

@@ -14,7 +14,7 @@ test('years_sim', executable('years_sim_test', '../simulated/years_sim_test.c', 
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
 test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_test.c', '../simulated/restore_repeat_sim_test.c',
-  '../doubles/restore_story.c', '../../src/sim/mutant_choice.c',
+  '../simulated/request_sim_test.c', '../doubles/restore_story.c', '../../src/sim/mutant_choice.c',
   plant.process(restore_sources, '../../src/data/export/engine_incomplete.c'),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)

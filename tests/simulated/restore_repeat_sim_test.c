@@ -670,7 +670,7 @@ static void dense_backup_make(void)
 }
 
 /* Node a is down meanwhile. Another cluster deletes the backup, so this one cannot refuse that. */
-static void backup_replace(bool is_job_of_0_2_0)
+static void backup_replace(bool is_job_of_0_2_0, const char *name)
 {
 	machine_kill(w.machines, 0);
 	scenario.is_local = false; /* so that requests go to the other nodes */
@@ -685,7 +685,7 @@ static void backup_replace(bool is_job_of_0_2_0)
 	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
 	EXPECT(call(&w.other, "DELETE", "/v1/backups/src@b0", "%s", "") == 204);
 	content_write("src", &story.versions[1]);
-	must("POST", "/v1/volumes/src/backups", "{\"name\":\"b0\",\"id\":\"" ID(3) "\"}");
+	must("POST", "/v1/volumes/src/backups", "{\"name\":\"%s\",\"id\":\"" ID(3) "\"}", name);
 	job_await_done(ID(3));
 	scenario.is_local = true;
 	machine_start(w.machines);
@@ -710,7 +710,7 @@ static void undated_volume_make(enum incomplete_kind kind)
 	AWAIT(kind == INCOMPLETE_UNKNOWN);
 }
 
-/* In the variant the source's clock hides that the backup is a later one. */
+/* In the variants the source's clock hides that the backup is a later one. In the second, its name shows it. */
 static void replaced_backup_plot(void)
 {
 	dense_backup_make();
@@ -719,16 +719,16 @@ static void replaced_backup_plot(void)
 	AWAIT(first_backup_has_checkpoint());
 	if (scenario.variant)
 		sim_node_set_wall(w.machines[2].sim_node, rt_wall_ns(w.machines[2].rt) - 3600 * NS_PER_S);
-	backup_replace(true);
+	backup_replace(true, scenario.variant == 2 ? "other" : "b0");
 	AWAIT(shows("/v1/jobs/" JOB, "\"ended\":\""));
-	EXPECT(strcmp(replied("state"), scenario.variant ? "done" : "failed") == 0);
-	EXPECT(!scenario.variant || export_holds("v", &story.versions[1]));
+	EXPECT(strcmp(replied("state"), scenario.variant == 1 ? "done" : "failed") == 0);
+	EXPECT(scenario.variant != 1 || export_holds("v", &story.versions[1]));
 }
 
 TEST(a_restore_that_release_0_2_0_began_does_not_mix_two_backups_with_one_id)
 {
 	scenario.is_local = true;
-	scenario_play(replaced_backup_plot, 2);
+	scenario_play(replaced_backup_plot, 3);
 	scenario.is_local = false;
 }
 
@@ -757,7 +757,7 @@ static void replaced_instant_plot(void)
 		undated_volume_make(INCOMPLETE_INSTANT);
 	must("POST", restore, "{" NEW ",\"instant\":true,\"limit_bytes_per_s\":200000,%s}", placement());
 	AWAIT(first_backup_has_checkpoint());
-	backup_replace(scenario.variant == 1);
+	backup_replace(scenario.variant == 1, "b0");
 	AWAIT(shows("/v1/jobs/" JOB, "--instant --skip-damaged"));
 	client_insist("v", sector_write, NULL); /* the rest of its block is nowhere */
 	if (scenario.variant == 2) {

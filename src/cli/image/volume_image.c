@@ -198,9 +198,10 @@ static bool import_is_done(struct cli *cli, const struct js *request, struct ans
 	if (volume->status != 409 || js_path_is(volume->body, "reason", "OtherSettings"))
 		return false;
 	struct answer has = daemon_get_any(cli, "/v1/volumes/", js_path_text(request, "id"), "?all=true");
+	const bool is_alike = js_path_is(has.body, "name", js_path_text(request, "name")) &&
+			      js_path_u64(has.body, "size_bytes") == js_path_u64(request, "size_bytes");
 	const bool is_done = has.status == 200 && !js_is_object(js_get(has.body, "restore")) &&
-			     js_path_is(has.body, "name", js_path_text(request, "name")) &&
-			     js_path_u64(has.body, "size_bytes") == js_path_u64(request, "size_bytes");
+			     (is_alike || js_path_is(volume->body, "reason", "AlreadyImported"));
 	answer_free(is_done ? volume : &has);
 	if (is_done)
 		*volume = has;

@@ -3,9 +3,9 @@
 
 #include "base/size.h"
 #include "control/api/placement_warnings.h"
-#include "control/api/repeated_creation.h"
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
+#include "control/api/volume_requests.h"
 #include "control/csi_names.h"
 
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
@@ -60,9 +60,9 @@ void restored_volume_warn(struct call *c, const struct uuid *id)
 int backup_restore_post(struct call *c)
 {
 	struct restore_request request = request_of(c, param(c, 0));
-	const struct restore_volume volume = restore_volume_of(c);
+	struct restore_volume volume = restore_volume_of(c);
 	bool is_standby = arg_bool(c, "standby"), created = false;
-	struct differences differences;
+	struct volume_repeat repeat;
 	struct job job;
 	request.mode = is_standby ? RESTORE_STANDBY : arg_bool(c, "instant") ? RESTORE_INSTANT : RESTORE_FULL;
 	request.interval_s = arg_number(c, "interval_s", 0);
@@ -88,13 +88,13 @@ int backup_restore_post(struct call *c)
 	if (!err && facts && !document_find_id(facts, DOCUMENT_JOB, &request.job_id))
 		err = volume_repeat_route(c, &volume.spec);
 	if (!err)
-		err = repeated_creation_check(c, &volume.spec, false, &differences);
+		err = volume_request_check(c, VOLUME_RESTORED, &volume.spec, &repeat);
 	if (!err)
 		err = restore_new(c->api->restores, &request, &volume, &created, &job, &c->why);
 	if (err)
 		return err;
 	result_created(c, created, show_durable_job(c->api, &job));
-	repeated_creation_warn(c, &differences);
+	volume_repeat_warn(c, &repeat);
 	restored_settings_warn(c, &job);
 	restored_volume_warn(c, &job.volume_id);
 	if (!is_standby)
@@ -153,8 +153,11 @@ int volume_revert_post(struct call *c)
 	struct node_volume v;
 	struct job job;
 	uint64_t damaged_bytes = 0;
-	int err = restore_revert(c->api->restores, param(c, 0), arg_text(c, "snapshot"), &head_id,
-				 arg_bool(c, "purge"), &job, &c->why);
+	char volume[REF_TEXT_MAX];
+	int err = revert_request_check(c, &head_id, volume);
+	if (!err)
+		err = restore_revert(c->api->restores, volume, arg_text(c, "snapshot"), &head_id,
+				     arg_bool(c, "purge"), &job, &c->why);
 	if (!err && !uuid_is_nil(&job.id)) {
 		const bool had_ended = job_has_ended(&job);
 		job_clear(&job);
@@ -177,7 +180,7 @@ int volume_revert_post(struct call *c)
 		job_clear(&job);
 	}
 	if (!err)
-		err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
+		err = node_volume_get(c->api->node, volume, &v, &c->why);
 	if (err)
 		return err;
 	c->result = show_volume(c->api, &v);

@@ -1,7 +1,7 @@
 /* routes_schedules.c: see routes_schedules.h. */
 #include "control/api/routes_schedules.h"
+#include "control/api/volume_requests.h"
 
-#include "control/api/repeated_creation.h"
 #include "control/backup/backup.h"
 
 #include <stdio.h>
@@ -371,7 +371,7 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 		return err;
 	result_schedule(c, &s, false);
 	if (how == CREATION_DIFFERS)
-		repeated_creation_warn_of(c, "schedule", s.name);
+		settings_repeat_warn(c, "schedule", s.name);
 	c->status = how == CREATION_NEW ? 201 : 200;
 	return 0;
 }

@@ -1,7 +1,7 @@
 /* routes_targets.c: /v1/targets, and testing a target from every node. */
 #include "control/api/routes_backups.h"
+#include "control/api/volume_requests.h"
 
-#include "control/api/repeated_creation.h"
 #include "control/volume/target_secrets.h"
 
 #include <stdio.h>
@@ -223,7 +223,7 @@ int targets_create(struct call *c)
 	if (!err)
 		volume_count_set(c, name);
 	if (!err && how == CREATION_DIFFERS)
-		repeated_creation_warn_of(c, "target", name);
+		settings_repeat_warn(c, "target", name);
 	return err;
 }
 

@@ -7,8 +7,8 @@
 
 #include "base/base64.h"
 #include "control/api/routes_schedules.h"
-#include "control/api/repeated_creation.h"
 #include "control/api/routes_restore.h"
+#include "control/api/volume_requests.h"
 #include "control/cluster/cluster.h"
 #include "control/peer/peer.h"
 #include "control/restore/transfer.h"
@@ -136,7 +136,7 @@ static int pass_on(struct call *c, struct uuid node_id, const char *target, char
 int imports_create(struct call *c)
 {
 	struct restore_volume volume = restore_volume_of(c);
-	struct differences differences;
+	struct volume_repeat repeat;
 	enum import_state state;
 	volume.spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	if (arg_is_set(c, "id"))
@@ -145,7 +145,7 @@ int imports_create(struct call *c)
 	if (!err)
 		err = local_repeat_route(c, &volume.spec);
 	if (!err)
-		err = repeated_creation_check(c, &volume.spec, false, &differences);
+		err = volume_request_check(c, VOLUME_IMPORTED, &volume.spec, &repeat);
 	if (!err)
 		err = import_begin(c->api->restores, &volume, arg_bool(c, "restart"), &state, &c->why);
 	if (!err && state == IMPORT_FINISHED) {
@@ -158,7 +158,7 @@ int imports_create(struct call *c)
 		err = volume_answer(c, &volume.spec.id, state == IMPORT_CREATED);
 	if (err)
 		return err;
-	repeated_creation_warn(c, &differences);
+	volume_repeat_warn(c, &repeat);
 	namesakes_warn(c, false);
 	scheduled_result_warn(c);
 	restored_volume_warn(c, &volume.spec.id);

@@ -1,6 +1,5 @@
 /* routes_volumes.c: volumes and snapshots one by one, made, changed and deleted; and of mirrored volumes their copies and homes. */
 #include "control/api/placement_warnings.h"
-#include "control/api/repeated_creation.h"
 #include "control/api/route.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_groups.h"
@@ -10,6 +9,7 @@
 #include "control/backup/backup_history.h"
 #include "control/api/routes_usage.h"
 #include "control/api/salvage_hosts.h"
+#include "control/api/volume_requests.h"
 #include "control/cluster/cluster.h"
 #include "control/record/labels.h"
 #include "control/record/limits.h"
@@ -199,14 +199,24 @@ int volume_repeat_route(struct call *c, const struct volume_spec *spec)
 	return arg_is_set(c, "replicas") || arg_is_set(c, "copies") ? 0 : local_repeat_route(c, spec);
 }
 
+/* The volume that an earlier attempt has made, once it is served if `waits`, and in any case once it is complete. */
+static int repeat_finish(struct call *c, const struct uuid *id, bool waits, struct node_volume *out)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct node *n = c->api->node;
+	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), id) : NULL;
+	const int err = f && (waits || f->state == FACT_CREATING) ? mirrored_serve_wait(n, id, &c->why) : 0;
+	return err ? err : node_volume_get(n, uuid_format(id, text), out, &c->why);
+}
+
 int volumes_create(struct call *c)
 {
 	struct volume_spec spec = volume_spec_of(c);
-	struct differences differences;
+	struct volume_repeat repeat;
 	struct engine_limits limits;
 	struct node_volume v;
 	char id[UUID_TEXT_LEN + 1];
-	bool created;
+	bool created = false;
 	spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	if (arg_is_set(c, "id") && !arg_is_set(c, "replicas") && !arg_is_set(c, "copies"))
 		inventory_refresh(c->api->node);
@@ -214,9 +224,10 @@ int volumes_create(struct call *c)
 	if (!err)
 		err = volume_repeat_route(c, &spec);
 	if (!err)
-		err = repeated_creation_check(c, &spec, true, &differences);
+		err = volume_request_check(c, VOLUME_EMPTY, &spec, &repeat);
 	if (!err)
-		err = volume_create_somewhere(c, &spec, "", NULL, &created, &v);
+		err = *repeat.name ? repeat_finish(c, &spec.id, true, &v)
+				   : volume_create_somewhere(c, &spec, "", NULL, &created, &v);
 	/* A repeat does not know whether the pools were empty, so it takes the caller's word that nothing was stored. */
 	if (err == OXE_NOTREADY && arg_bool(c, "cancel_if_stuck"))
 		mirrored_create_cancel(c->api->node, &spec.id, &c->why);
@@ -227,7 +238,7 @@ int volumes_create(struct call *c)
 	if (err)
 		return err;
 	result_created(c, created, show_volume(c->api, &v));
-	repeated_creation_warn(c, &differences);
+	volume_repeat_warn(c, &repeat);
 	namesakes_warn(c, arg_bool(c, "all"));
 	scheduled_result_warn(c);
 	encryption_warn(c, &v);
@@ -241,13 +252,17 @@ int snapshot_clone(struct call *c)
 {
 	struct volume_spec spec = volume_spec_of(c);
 	struct node_volume v;
-	bool created;
+	struct volume_repeat repeat;
+	bool created = false;
 	if (arg_is_set(c, "id"))
 		inventory_refresh(c->api->node);
 	int err = local_repeat_route(c, &spec);
 	if (!err)
-		err = node_volume_clone(c->api->node, param(c, 0), &spec, arg_bool(c, "full_copy"), &created,
-					&v, &c->why);
+		err = clone_request_check(c, &spec, &repeat);
+	if (!err)
+		err = *repeat.name ? repeat_finish(c, &spec.id, false, &v)
+				   : node_volume_clone(c->api->node, param(c, 0), &spec,
+						       arg_bool(c, "full_copy"), &created, &v, &c->why);
 	if (err)
 		return err;
 	if (created)
@@ -255,6 +270,7 @@ int snapshot_clone(struct call *c)
 	if (!v.is_mirrored)
 		inventory_await(c->api->node, &v.pool_id, &spec.id);
 	result_created(c, created, show_volume(c->api, &v));
+	volume_repeat_warn(c, &repeat);
 	namesakes_warn(c, false);
 	scheduled_result_warn(c);
 	if (!created && arg_bool(c, "full_copy") && v.info.is_clone && !v.info.is_flattening)
@@ -471,22 +487,26 @@ int volume_snapshots_create(struct call *c)
 	uint64_t pause_ns;
 	bool created;
 	struct snapshot_permit permit = {0};
-	const char *name = arg_text(c, "name");
+	char volume[REF_TEXT_MAX], name[POOL_NAME_MAX + 1];
+	memcpy(name, arg_text(c, "name"), sizeof(name));
 	int err = snapshot_name_check(name, &c->why);
-	if (!err && !is_exempt_from_cap(name))
-		err = snapshot_permit_take(c->api->node, param(c, 0), &id, name, &permit, &c->why);
 	if (!err)
-		err = node_snapshot_create(c->api->node, param(c, 0), &id, name, &created, &pause_ns, &s,
-					   &c->why);
+		err = snapshot_request_check(c, &id, volume, name);
+	if (!err && !is_exempt_from_cap(name))
+		err = snapshot_permit_take(c->api->node, volume, &id, name, &permit, &c->why);
+	if (!err)
+		err = node_snapshot_create(c->api->node, volume, &id, name, &created, &pause_ns, &s, &c->why);
 	snapshot_permit_return(c->api->node, &permit);
-	if (!err && !created && strcmp(s.info.name, name) != 0) {
-		err = why_set(&c->why, OXE_EXISTS, "this id belongs to snapshot \"%s@%s\"", s.volume_name,
-			      s.info.name);
-		why_hint(&c->why, "use a new id");
-	}
+	if (!err && !created && strcmp(s.info.name, name) != 0) /* its volume was not served a moment ago */
+		err = snapshot_request_check(c, &id, volume, name);
 	if (err)
 		return err;
 	result_created(c, created, show_snapshot(c->api->node, &s));
+	if (strcmp(s.info.name, arg_text(c, "name")) != 0) {
+		js_set_text(c->result, "differences", "it was renamed");
+		result_warn(c, "snapshot %s exists already, and has been renamed to %s", arg_text(c, "name"),
+			    s.info.name);
+	}
 	js_set_u64(c->result, "pause_us", pause_ns / NS_PER_US);
 	return 0;
 }

@@ -10,12 +10,9 @@ struct backups *backups_new(struct node *n)
 	fmutex_init(&b->survey.lock);
 	b->keys = target_key_cache_new();
 	b->jobs = job_service_new(n);
-	static const char *const backup_keys[] = {"takes_snapshot", NULL};
-	static const char *const verify_keys[] = {"backup", "backup_created_ms", "is_quick", NULL};
-	jobs_kind_add(b->jobs, &(struct job_kind){"backup", b, backup_job_run, backup_job_finish, backup_keys,
-						  .is_routine = true});
-	jobs_kind_add(b->jobs, &(struct job_kind){"verify", b, verify_job_run, .request_keys = verify_keys,
-						  .is_routine = true});
+	jobs_kind_add(b->jobs,
+		      &(struct job_kind){"backup", b, backup_job_run, backup_job_finish, .is_routine = true});
+	jobs_kind_add(b->jobs, &(struct job_kind){"verify", b, verify_job_run, .is_routine = true});
 	jobs_kind_add(b->jobs, &(struct job_kind){"check", b, check_job_run, .is_routine = true});
 	jobs_kind_add(b->jobs, &(struct job_kind){"collect", b, collect_job_run, .is_routine = true});
 	return b;

@@ -124,8 +124,10 @@ OX_CHECKED int backup_create(struct backups *b, const struct backup_request *req
 /* OXE_EXISTS if the target says promptly that another backup has the request's name or id; otherwise the job finds out. */
 OX_CHECKED int backup_name_check(struct backups *b, const struct backup_request *request,
 				 struct node_why *why);
-/* True if the target says promptly that `ref` names another backup than this one by now. */
-bool backup_was_replaced(struct backups *b, const char *target, const char *ref, struct incarnation backup);
+/* False unless the target says promptly which backup `ref` names. */
+bool backup_find_promptly(struct backups *b, const char *target, const char *ref, struct backup_info *out);
+/* The name of the target that a request gives, or its words if there is none. "" for NULL and "". Does not suspend. */
+void backup_target_name(struct backups *b, const char *ref, char out[POOL_NAME_MAX + 1]);
 /* OXE_BUSY while an unfinished backup reads this volume, or (unless it is NULL) this snapshot of it. Does not suspend. */
 OX_CHECKED int backup_source_check(struct backups *b, const struct uuid *volume_id,
 				   const struct uuid *snapshot_id, struct node_why *why);

@@ -2,7 +2,7 @@
  * backup_create.c: the job that makes a backup. See backup.h.
  *
  *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure,
- *                  overdue_s, group_size
+ *                  overdue_s, group_size, request_digest
  *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
  *                  and what its check has found for the last-backup record
  *
@@ -146,33 +146,55 @@ static const struct backup_info *listed_backup(const struct backup_list *list, c
 	return NULL;
 }
 
+/* `earlier` is the job that it may repeat, or one with only a volume. Returns the error of finding its snapshot. */
+static int request_describe(struct node *n, const struct backup_request *request, const struct job *earlier,
+			    struct request_match *r, struct node_why *why)
+{
+	const char *snapshot = request->snapshot;
+	struct node_snapshot found;
+	*r = REQUEST_EMPTY;
+	request_text(r, REQUEST_IDENTITY, "name", request->name, NULL, NULL);
+	request_number(r, REQUEST_IDENTITY, "takes_snapshot", !snapshot, true, !snapshot);
+	request_volume(r, n, request->volume, job_volume(earlier));
+	return snapshot ? request_snapshot(r, n, &earlier->volume_id,
+					   strchr(snapshot, '@') ? strchr(snapshot, '@') + 1 : snapshot,
+					   job_snapshot(earlier), &found, why)
+			: 0;
+}
+
 /* V21: a repeat gets the earlier job, whose record outlasts its backup. */
-static int repeat_check(struct backups *b, const struct backup_request *request, struct node_why *why)
+static int repeat_answer(struct backups *b, const struct backup_request *request, struct node_why *why)
 {
 	char volume[UUID_TEXT_LEN + 1];
 	struct backup_list list = {0};
-	struct incarnation snapshot;
-	struct node_why ignored;
-	struct job job;
+	struct job job, like = {.kind = "backup"};
+	struct request_match asked;
 	int err = jobs_get(b->jobs, &request->id, &job, why);
-	if (!err && request->snapshot &&
-	    snapshot_find_named(b->node, &job.volume_id, request->snapshot, &snapshot, &ignored) == 0 &&
-	    incarnation_differs(snapshot, job_snapshot(&job)))
-		err = why_set(why, OXE_EXISTS, "this id belongs to backup %s, which is of another snapshot",
-			      job.subject);
+	if (err)
+		return err;
+	backup_target_name(b, request->target, like.target);
+	snprintf(like.subject, sizeof(like.subject), "%.*s@%s", (int)strcspn(job.subject, "@"), job.subject,
+		 request->name);
+	err = request_describe(b->node, request, &job, &asked, why);
+	if (!err || snapshot_is_out_of_reach(b->node, err, why)) {
+		*why = (struct node_why){0};
+		err = job_request_check(&job, &like, &asked, why);
+	}
 	if (!err && job.state == JOB_DONE) {
 		err = backup_list_infos(b, job.target, uuid_format(&job.volume_id, volume), &list, why);
 		const struct backup_info *info = listed_backup(&list, &job.id);
 		if (!err && (!info || !info->is_complete ||
-			     incarnation_differs(INCARNATION_OF(info), job_backup(&job))))
+			     incarnation_differs(INCARNATION_OF(info), job_backup(&job)))) {
 			err = why_set(why, OXE_EXISTS,
 				      "this id belongs to backup %s, which was deleted from target %s",
 				      job.subject, job.target);
+			why_hint(why, "use a new id");
+		}
 	}
-	if (err == OXE_EXISTS)
-		why_hint(why, "use a new id");
 	backup_list_free(&list);
 	job_clear(&job);
+	if (!err)
+		snapshot_wait(b->node, &request->id);
 	return err;
 }
 
@@ -190,6 +212,9 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	if (!err && request->origin && strlen(request->origin) >= BACKUP_ORIGIN_SIZE)
 		err = why_set(why, OXE_INVAL, "a backup's origin may have %u bytes at most",
 			      BACKUP_ORIGIN_SIZE - 1);
+	const struct document *earlier = document_find_id(node_facts(n), DOCUMENT_JOB, &job.id);
+	if (!err && earlier && !job_volume_is_gone(n, job_document_volume(earlier)))
+		return repeat_answer(b, request, why);
 	if (!err)
 		err = backup_target_resolve(b, request->target, job.target, why);
 	if (!err)
@@ -204,7 +229,10 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	if (err)
 		return err;
 
+	struct request_match asked;
+	(void)request_describe(n, request, &job, &asked, &(struct node_why){0});
 	job.spec = js_object();
+	request_digest_set(job.spec, &asked.digest);
 	js_set_text(job.spec, "name", request->name);
 	js_set_text(job.spec, "origin", request->origin);
 	js_set_uuid(job.spec, "snapshot", &snapshot.id);
@@ -225,7 +253,7 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	err = rivals.err ? rivals.err : jobs_submit(b->jobs, &job, created, why);
 	job_clear(&job);
 	if (!err && !*created)
-		err = repeat_check(b, request, why);
+		return repeat_answer(b, request, why);
 	if (!err)
 		snapshot_wait(n, &request->id);
 	return err;
@@ -278,16 +306,15 @@ int backup_name_check(struct backups *b, const struct backup_request *request, s
 	return err;
 }
 
-bool backup_was_replaced(struct backups *b, const char *target, const char *ref, struct incarnation backup)
+bool backup_find_promptly(struct backups *b, const char *target, const char *ref, struct backup_info *out)
 {
-	struct backup_info info;
 	struct node_why ignored;
 	struct open_target *t;
 	if (target_visit(b, target, NAME_PATIENCE_NS, &t, &ignored) != 0)
 		return false;
-	const bool is_found = catalog_find(t, ref, &info, &ignored) == 0;
+	const bool is_found = backup_target_find(&t->public, ref, out, &(struct objects_why){""}) == 0;
 	target_leave(t);
-	return is_found && incarnation_differs(INCARNATION_OF(&info), backup);
+	return is_found;
 }
 
 struct reader_search {
@@ -448,6 +475,11 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 			backup_option_add(
 				info, mem_printf("%s=%llu\n", numbers[i],
 						 (unsigned long long)document_u64(job->spec, numbers[i])));
+	const struct request_digest request = request_digest_get(job->spec);
+	if (!err && !is_scheduled(job) && request_digest_is_known(&request))
+		backup_option_add(info,
+				  mem_printf(BACKUP_OPTION_REQUEST "=%s\n",
+					     request_digest_format(&request, (char[REQUEST_TEXT_SIZE]){0})));
 	free(v);
 	return err;
 }
@@ -490,9 +522,16 @@ static void progress_copy(struct repo_control *control)
 }
 
 /* The target keeps the complete backup that has the job's id. Is that what the job was to make, or did make before its record expired? */
-static bool is_wanted(struct node *n, const struct backup_info *found, const struct backup_info *wanted)
+static bool is_wanted(struct node *n, const struct job *job, const struct backup_info *found,
+		      const struct backup_info *wanted)
 {
-	/* A target knows volumes by their ids alone, so only its age shows that a backup is of a deleted one. */
+	char text[REQUEST_TEXT_SIZE];
+	const struct request_digest asked = request_digest_get(job->spec);
+	const struct request_digest made = request_digest_parse(
+		backup_option_get(found, BACKUP_OPTION_REQUEST, text, sizeof(text)) ? text : "");
+	if (request_digest_is_known(&asked) && request_digest_is_known(&made))
+		return request_digests_agree(&asked, &made);
+	/* Of an older release's backup, only its age shows that it is of a deleted volume with this id. */
 	const bool is_of_volume =
 		uuid_equal(&found->snapshot_id, &wanted->snapshot_id) ||
 		found->created_wall_ns >= job_volume_find(n, &found->volume_id).created_wall_ns;
@@ -547,7 +586,7 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 		return is_scheduled(job) ? twin_refuse(job, why) : name_taken(job->subject, job->target, why);
 	if (err)
 		return target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
-	if (!is_scheduled(job) && !is_wanted(n, info, &wanted))
+	if (!is_scheduled(job) && !is_wanted(n, job, info, &wanted))
 		return id_taken(info, job->target, why);
 
 	/* A user's id names one request. A schedule's follows from the time, so a copy of this cluster has it too. */

@@ -12,6 +12,7 @@
  *               more_labels=1, more_schedules=1    some did not fit
  *               group_size=N                       so many volumes' backups of this name and origin are of one instant
  *               overdue_s=SECONDS                  since 1970: if its schedule has made no other by then, it has stopped
+ *               request=DIGEST                     of the request that made it, unless a schedule did (record/request.h)
  *               schedule_set=ID                    backup_schedules.h
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
@@ -26,6 +27,7 @@
 #define BACKUP_SCHEDULES_SIZE 200
 #define BACKUP_OPTION_GROUP   "group_size"
 #define BACKUP_OPTION_OVERDUE "overdue_s"
+#define BACKUP_OPTION_REQUEST "request"
 #define BACKUP_RUNS_MAX	      3u /* backups of a volume among which a whole group is sought */
 
 struct backup_settings {

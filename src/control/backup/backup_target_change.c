@@ -253,52 +253,64 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	return err;
 }
 
-/* Secrets that this node cannot unwrap count as the same. */
-static bool has_other_details(const struct node *n, const struct document *d, const struct target_settings *s)
+/*
+ * `record` NULL: there is none yet. How the target is reached does not make a request another one: a script may have got new credentials, which
+ * the digest must not have anyway. Such differences are only told. Secrets that this node cannot unwrap count as the same.
+ */
+static struct request_match target_describe(const struct node *n, const char *name, const struct js *record,
+					    const struct target_settings *s)
 {
+	struct request_match r = REQUEST_EMPTY;
+	struct objects_url url;
+	const bool is_url = s->url && objects_url_parse(s->url, &url, &(struct objects_why){""}) == 0;
+	const uint64_t immutable_s = document_u64(record, "immutable_s");
+	request_text(&r, REQUEST_SETTINGS, "its URL", is_url ? url.canonical : "valid", NULL,
+		     document_text(record, "url"));
+	request_text(&r, REQUEST_SETTINGS, "its endpoint",
+		     s->endpoint && !strchr(s->endpoint, '@') ? s->endpoint : NULL, "",
+		     document_text(record, "endpoint"));
+	if (s->is_read_only && *s->is_read_only)
+		request_text(&r, REQUEST_SETTINGS, "read-only", "true", NULL,
+			     js_true(js_get(record, "is_read_only")) ? "true" : "false");
+	if (s->immutable_s) {
+		request_number(&r, REQUEST_SETTINGS, "immutable_s", *s->immutable_s, 0, *s->immutable_s);
+		request_number(&r, REQUEST_IDENTITY, "immutable_s", *s->immutable_s, 0, *s->immutable_s);
+		if (*s->immutable_s != immutable_s)
+			request_differs(&r, REQUEST_SETTINGS, "it has another period of immutability");
+		/* Also without a digest, a warning is too little for a protection that the target lacks. */
+		r.differs[REQUEST_IDENTITY] |= *s->immutable_s > immutable_s;
+	}
+	if (s->passphrase && *s->passphrase)
+		request_text(&r, REQUEST_IDENTITY, "encrypted", "true", NULL,
+			     js_true(js_get(record, "is_encrypted")) ? "true" : "false");
+	if (!record)
+		return r;
 	const struct text_settings texts = text_settings_of(s);
-	struct js *record = js_copy(d->value);
-	const bool has_secrets = target_secrets_unwrap(n, d->name, record, &(struct node_why){0}) == 0;
-	bool differs = s->timeout_s && *s->timeout_s != document_u64(record, "timeout_s");
+	struct js *plain = js_copy(record);
+	const bool has_secrets = target_secrets_unwrap(n, name, plain, &(struct node_why){0}) == 0;
+	bool differs = s->timeout_s && *s->timeout_s != document_u64(plain, "timeout_s");
 	for (const struct text_setting *t = texts.all; t < texts.all + ARRAY_COUNT(texts.all); t++)
-		differs |= t->value && (has_secrets || !t->is_secret) &&
-			   !document_is(record, t->field, t->value);
-	js_free(record);
-	return differs;
+		differs |=
+			t->value && (has_secrets || !t->is_secret) && !document_is(plain, t->field, t->value);
+	js_free(plain);
+	if (differs)
+		request_differs(&r, REQUEST_PARTS, "it is reached in another way");
+	return r;
 }
 
-/* 0 for what may be a repeat of the request that added it. */
+/* 0 for a repeat of the request that added it. */
 static int name_taken(const struct node *n, const struct document *d, const struct uuid *id,
 		      const struct target_settings *settings, enum creation *how, struct node_why *why)
 {
 	const struct uuid stored_id = document_uuid(d->value, "id");
-	const bool lacks_encryption =
-		settings->passphrase && *settings->passphrase && !js_true(js_get(d->value, "is_encrypted"));
-	const bool has_other_locks =
-		settings->immutable_s && *settings->immutable_s != document_u64(d->value, "immutable_s");
-	const char *difference =
-		lacks_encryption  ? ", and is not encrypted"
-		: has_other_locks ? ", and another period of immutability"
-		: settings->endpoint && strcmp(settings->endpoint, document_text(d->value, "endpoint")) != 0
-			? ", and another endpoint"
-		: settings->is_read_only && *settings->is_read_only &&
-				!js_true(js_get(d->value, "is_read_only"))
-			? ", and is not read-only"
-			: "";
-	struct objects_why ignored;
-	struct objects_url url;
-	const bool is_url = settings->url && objects_url_parse(settings->url, &url, &ignored) == 0;
-	const bool is_same = is_url && !*difference && document_is(d->value, "url", url.canonical);
-	/* Whoever asks for a protection that the target lacks must not get away with a warning. */
-	const bool lacks_locks =
-		has_other_locks && *settings->immutable_s > document_u64(d->value, "immutable_s");
-	const bool may_have_changed =
-		is_url && !lacks_encryption && !lacks_locks && !js_true(js_get(d->value, "is_as_created"));
-	*how = is_same && !has_other_details(n, d, settings) ? CREATION_FOUND : CREATION_DIFFERS;
-	if (uuid_equal(&stored_id, id) && (is_same || may_have_changed))
+	const struct request_digest made = request_digest_get(d->value);
+	const struct request_match r = target_describe(n, d->name, d->value, settings);
+	const bool has_id = uuid_equal(&stored_id, id);
+	*how = *r.differences ? CREATION_DIFFERS : CREATION_FOUND;
+	if (has_id && request_is_repeat(&r, &made))
 		return 0;
-	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.300s%s", d->name,
-		document_text(d->value, "url"), difference);
+	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.150s%s%.220s", d->name,
+		document_text(d->value, "url"), has_id ? ": " : "", has_id ? r.differences : "");
 	why_hint(why, "change it with 'oxbow target update %s'", d->name);
 	return OXE_EXISTS;
 }
@@ -324,7 +336,8 @@ int backup_target_register(struct backups *b, const struct uuid *id, const char 
 			       BACKUP_TARGETS_MAX);
 	struct js *record = js_object();
 	js_set_uuid(record, "id", id);
-	js_set_bool(record, "is_as_created", true);
+	const struct request_match asked = target_describe(n, name, NULL, settings);
+	request_digest_set(record, &asked.digest);
 	js_set_u64(record, "created_wall_ns", rt_wall_ns(node_rt(n)));
 	int err = record_store(b, name, record, 0, settings, why);
 	if (err == OXE_DIFFERS && target_document(b, name))
@@ -344,7 +357,9 @@ int backup_target_change(struct backups *b, const char *ref, const struct target
 		return err;
 	const struct document *d = target_document(b, name);
 	struct js *record = js_copy(d->value);
-	js_set_bool(record, "is_as_created", false);
+	if (js_get(record,
+		   "is_as_created")) /* or a node of release 0.4.0 would refuse the request that made it */
+		js_set_bool(record, "is_as_created", false);
 	err = record_store(b, name, record, d->revision, settings, why);
 	if (!err)
 		LOG_INFO("target.updated", "backup target updated", F_STR("target", name));

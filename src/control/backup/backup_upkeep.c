@@ -132,6 +132,12 @@ int backup_verify(struct backups *b, const struct uuid *id, const char *target, 
 	js_set_uuid(job.spec, "backup", &info.id);
 	js_set_u64(job.spec, "backup_created_ms", incarnation_ms(INCARNATION_OF(&info)));
 	js_set_bool(job.spec, "is_quick", is_quick);
+	struct request_match asked = REQUEST_EMPTY;
+	request_number(&asked, REQUEST_IDENTITY, "quick", is_quick, false, is_quick);
+	request_text(&asked, REQUEST_IDENTITY, "volume", uuid_is_nil(&info.id) ? ref : "one backup", NULL,
+		     NULL);
+	request_origin(&asked, REQUEST_SOURCE, INCARNATION_OF(&info), (struct incarnation){0});
+	request_digest_set(job.spec, &asked.digest);
 	err = jobs_submit(b->jobs, &job, created, why);
 	job_clear(&job);
 	return err;

@@ -129,16 +129,6 @@ static bool is_abandoned(const struct node *n, const struct fact_group *g)
 
 /* ---- creating ---- */
 
-static bool is_same_request(const struct fact_group *a, const struct fact_group *b)
-{
-	uint32_t shared = 0;
-	for (uint32_t i = 0; i < a->count; i++)
-		for (uint32_t k = 0; k < b->count; k++)
-			shared += uuid_equal(&a->members[i].volume_id, &b->members[k].volume_id);
-	return uuid_equal(&a->id, &b->id) && shared == a->count && shared == b->count &&
-	       !incarnation_stamps_differ(a->volumes_stamp, b->volumes_stamp);
-}
-
 /* Waits for, or cleans up, earlier attempts under this name. 0: `out` is a ready group. OXE_NOENT: the name is free. */
 static int name_settle(struct groups *gs, const char *name, struct fact_group *out, struct node_why *why)
 {
@@ -222,10 +212,7 @@ static int create_claimed(struct groups *gs, const struct group_spec *spec, stru
 				 .coordinator_id = *node_id(n),
 				 .created_wall_ns = rt_wall_ns(node_rt(n))};
 	snprintf(g->name, sizeof(g->name), "%s", spec->name);
-	err = group_members_resolve(n, spec, g, why);
-	if (err)
-		return err;
-	if (!is_free && !is_same_request(g, &earlier)) {
+	if (!is_free && !(uuid_equal(&spec->id, &earlier.id) && group_is_repeat(n, spec, &earlier))) {
 		why_set(why, OXE_EXISTS, "a group snapshot named \"%s\" already exists", g->name);
 		why_hint(why, "choose another name; see 'oxbow snapshot list-groups'");
 		return OXE_EXISTS;
@@ -234,7 +221,9 @@ static int create_claimed(struct groups *gs, const struct group_spec *spec, stru
 		*g = earlier;
 		return 0;
 	}
-	err = admission_check(n, g, why);
+	err = group_members_resolve(n, spec, g, why);
+	if (!err)
+		err = admission_check(n, g, why);
 	if (!err)
 		err = record_swap(n, g, why);
 	if (err)

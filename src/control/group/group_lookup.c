@@ -130,6 +130,30 @@ static int member_resolve(struct node *n, const char *ref, struct group_member *
 	return other_err == OXE_NOENT ? err : other_err;
 }
 
+/* Its name and id are the record's own. */
+static struct request_match group_describe(struct node *n, const struct group_spec *spec,
+					   const struct fact_group *g)
+{
+	struct request_match r = REQUEST_EMPTY;
+	r.differs[REQUEST_VOLUME] = spec->count != g->count;
+	for (uint32_t i = 0; i < spec->count; i++) {
+		struct group_member named;
+		const bool is_resolved =
+			member_resolve(n, spec->volumes[i], &named, &(struct node_why){0}) == 0;
+		bool is_member = false;
+		for (uint32_t k = 0; is_resolved && k < g->count; k++)
+			is_member |= uuid_equal(&g->members[k].volume_id, &named.volume_id);
+		request_reference(&r, spec->volumes[i], is_resolved);
+		r.differs[REQUEST_VOLUME] |= is_resolved && !is_member;
+	}
+	for (uint32_t k = 0; k < g->count; k++) {
+		const struct incarnation found = job_volume_find(n, &g->members[k].volume_id);
+		request_origin(&r, REQUEST_VOLUME, found, (struct incarnation){0});
+		r.differs[REQUEST_VOLUME] |= uuid_is_nil(&found.id); /* its snapshot is gone too */
+	}
+	return r;
+}
+
 int group_members_resolve(struct node *n, const struct group_spec *spec, struct fact_group *g,
 			  struct node_why *why)
 {
@@ -152,9 +176,20 @@ int group_members_resolve(struct node *n, const struct group_spec *spec, struct 
 		for (uint32_t i = 0; i < g->count; i++)
 			if (uuid_equal(&g->members[i].volume_id, &member->volume_id))
 				return why_set(why, OXE_INVAL, "volume \"%.140s\" is listed twice", ref);
-		g->volumes_stamp += incarnation_stamp(job_volume_find(n, &member->volume_id));
 	}
+	g->request = group_describe(n, spec, g).digest;
 	return 0;
+}
+
+bool group_is_repeat(struct node *n, const struct group_spec *spec, const struct fact_group *earlier)
+{
+	node_facts_catch_up(n);
+	if (!node_facts(n))
+		return false;
+	const struct request_match r = group_describe(n, spec, earlier);
+	/* Without a digest, nothing says what a name meant that is gone. */
+	return request_is_repeat(&r, &earlier->request) &&
+	       (request_digest_is_known(&earlier->request) || !r.differs[REQUEST_REFERENCES]);
 }
 
 int group_nodes_check(struct node *n, const struct fact_group *g, struct node_why *why)

@@ -31,7 +31,6 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 	struct node_cluster cluster;
 	struct fact_volume lasting = *volume; /* the primary finds these out again */
 	lasting.used_bytes = lasting.replaced_wall_ns = 0;
-	lasting.first_placement = lasting.origin_stamp = 0; /* only repeated requests need these */
 	lasting.has_local_client = false;
 	lasting.full_pool_id = lasting.size_revert_id = lasting.undeleted_from = (struct uuid){0};
 	const bool has_cluster =
@@ -39,8 +38,11 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 	for (int cut = WHOLE;; cut++) {
 		if (cut >= NO_HISTORY) {
 			lasting.deed_count = 0;
+			lasting.requests.former_count = 0;
 			memset(lasting.is_pinned, 0, sizeof(lasting.is_pinned));
 		}
+		if (cut >= BRIEF_LEASE)
+			lasting.requests.made = (struct request_digest){0};
 		char *text = fact_volume_value(&lasting);
 		struct js *record = js_load(text, strlen(text));
 		assert(record);

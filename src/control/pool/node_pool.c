@@ -283,9 +283,10 @@ static bool keeper_may_have_held(struct node *n, uint64_t seen, uint64_t deadlin
 }
 
 /* Takes the disk. The list is written before the pool is shown: what was answered is remembered. */
-static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bool adds_checksums,
-		      struct node_pool_info *out, struct node_why *why)
+static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
+		      const struct request_digest *made, struct node_pool_info *out, struct node_why *why)
 {
+	const bool adds_checksums = made && !n->options.no_checksums; /* NULL: it is imported */
 	struct pool_options options = {.cache_bytes = n->options.cache_bytes,
 				       .no_discard = n->options.no_discard,
 				       .boot_id = n->options.boot_id};
@@ -306,6 +307,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path, bo
 		return why_file_failed(why, err, "cannot create the checksum table of the pool on %s", path);
 	}
 	struct node_pool *p = node_pool_new(n, &pool_ident(pool)->id, pool_ident(pool)->name, path);
+	p->request = made ? *made : (struct request_digest){0};
 	p->rt = pool_reactor(pool);
 	p->keeper.state = KEEPER_OPENING;
 	p->identity.generation = pool_generation(pool);
@@ -494,6 +496,31 @@ static int disk_take(struct node *n, const struct node_pool_spec *spec, struct r
 	return err;
 }
 
+/* `p` is the pool that has its id, or NULL. */
+static struct request_match spec_describe(const struct node_pool_spec *spec, const struct node_pool *p)
+{
+	struct request_match r = REQUEST_EMPTY;
+	request_text(&r, REQUEST_IDENTITY, "name", spec->name, NULL, p ? p->name : NULL);
+	request_text(&r, REQUEST_IDENTITY, "path", spec->path, NULL, p ? p->path : NULL);
+	if (spec->size_bytes)
+		request_number(&r, REQUEST_SETTINGS, "size_bytes", spec->size_bytes, 0,
+			       p && p->pool ? rt_disk_info(p->disk)->size_bytes : spec->size_bytes);
+	return r;
+}
+
+/* Replicas are recorded by their pool's id, so a second pool with it would be held as a clone of the first. */
+static int other_node_check(struct node *n, const struct uuid *id, struct node_why *why)
+{
+	char name[NODE_NAME_SIZE];
+	const struct fact_pool *f = node_facts(n) ? pool_of_another(n, node_facts(n), id) : NULL;
+	if (!f || !pool_is_served(n, f))
+		return 0;
+	why_set(why, OXE_EXISTS, "this id belongs to pool \"%s\" on node %s", f->name,
+		node_call(n, &f->node_id, name));
+	why_hint(why, "use a new id, or repeat the command on that node");
+	return OXE_EXISTS;
+}
+
 static int pool_make(struct node *n, const struct node_pool_spec *spec, struct node_pool_info *out,
 		     struct node_why *why)
 {
@@ -501,6 +528,8 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 	struct rt_disk *disk;
 	memcpy(format.name, spec->name, sizeof(format.name));
 	int err = create_check(n, spec, why);
+	if (!err)
+		err = other_node_check(n, &spec->id, why);
 	if (!err)
 		err = disk_take(n, spec, &disk, why);
 	if (err)
@@ -523,7 +552,8 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 			 "the pool's disk seeks slowly, like a hard disk; see --keep-format-3 in oxbowd(8)",
 			 F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
 			 F_U64("seek_us", seek_ns / NS_PER_US));
-	err = pool_adopt(n, disk, spec->path, !n->options.no_checksums, out, why);
+	const struct request_match asked = spec_describe(spec, NULL);
+	err = pool_adopt(n, disk, spec->path, &asked.digest, out, why);
 	out->slow_seek_ns = seek_ns;
 	return err;
 }
@@ -532,8 +562,10 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 static int pool_made_before(struct node_pool *p, const struct node_pool_spec *spec,
 			    struct node_pool_info *out, struct node_why *why)
 {
-	if (strcmp(p->name, spec->name) != 0 || strcmp(p->path, spec->path) != 0) {
-		why_set(why, OXE_EXISTS, "this id belongs to pool \"%s\" on %s", p->name, p->path);
+	const struct request_match asked = spec_describe(spec, p);
+	if (!request_is_repeat(&asked, &p->request)) {
+		why_set(why, OXE_EXISTS, "this id belongs to pool \"%s\" on %.150s: %.200s", p->name, p->path,
+			asked.differences);
 		why_hint(why, "use a new id");
 		return OXE_EXISTS;
 	}
@@ -620,7 +652,7 @@ static int import_identified(struct node *n, struct rt_disk *disk, const struct 
 {
 	struct node_pool *p = pool_by_id(n, &ident->id);
 	if (!p)
-		return pool_adopt(n, disk, path, false, out, why);
+		return pool_adopt(n, disk, path, NULL, out, why);
 	rt_disk_close(disk);
 	return p->pool && strcmp(p->path, path) != 0 ? duplicate(p, path, why)
 						     : pool_retry_at(p, path, out, why);

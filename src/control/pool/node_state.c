@@ -60,6 +60,7 @@ static int pool_entry_load(struct node *n, const struct js *entry)
 		return OXE_CORRUPT;
 	struct node_pool *p = node_pool_new(n, &id, name, path);
 	p->identity.is_duplicate = js_true(js_get(entry, "is_duplicate"));
+	p->request = request_digest_get(entry);
 	js_u64(js_get(entry, "checkpoint"), &p->identity.generation);
 	snprintf(p->identity.link, sizeof(p->identity.link), "%s", js_text(js_get(entry, "link")) ?: "");
 	list_add_tail(&n->pools->list, &p->link);
@@ -134,6 +135,7 @@ static struct js *pool_entry(const struct node_pool *p)
 	js_set_text(entry, "name", p->name);
 	js_set_text(entry, "path", p->path);
 	js_set_u64(entry, "checkpoint", p->identity.generation);
+	request_digest_set(entry, &p->request);
 	if (*p->identity.link)
 		js_set_text(entry, "link", p->identity.link);
 	if (p->identity.is_duplicate)

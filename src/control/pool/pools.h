@@ -153,6 +153,7 @@ struct node_pool {
 	struct rt *rt; /* that it is opened on, always */
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1], path[NODE_PATH_MAX];
+	struct request_digest request; /* that made it, if that came to this node */
 
 	struct pool_identity identity;
 	struct keeper keeper;

@@ -54,7 +54,7 @@ enum document_kind {
 enum creation {
 	CREATION_NEW,
 	CREATION_FOUND,
-	CREATION_DIFFERS, /* it has this id and other settings, but may have been changed since this request made it */
+	CREATION_DIFFERS, /* this request made it, and it has other settings by now */
 };
 
 struct document {

@@ -19,8 +19,8 @@
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
  *                             "homes_lost", "leaving", "used_bytes", "full_pool", "has_local_client",
  *                             "pinned", "min_in_sync", "quorum", "pinned_home", "replaced_wall_ns",
- *                             "first_placement", "size_revert", "trash", "undeleted_from", "growing_to_bytes";
- *                             of clones "origin", "origin_snapshot", "origin_stamp", "is_flat";
+ *                             "request_digest", "former_names", "size_revert", "trash", "undeleted_from", "growing_to_bytes";
+ *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim" or "former_claim";
  *                             of an automatic count "automatic_from", "automatic_minimum";
  *                             of encrypted ones "encryption" (key_record.h)}
@@ -58,6 +58,7 @@
 #include "data/export/engine.h"
 #include "data/export/keyring.h"
 #include "control/record/lease.h"
+#include "control/record/request.h"
 #include "control/record/wish.h"
 #include "data/replication/record/view.h"
 
@@ -249,10 +250,9 @@ struct fact_volume {
 	char claim[CLAIM_SIZE];		    /* its PersistentVolumeClaim, as NAMESPACE/NAME; "": none */
 	char former_claim[CLAIM_SIZE]; /* without a claim: the one that another volume has taken from it */
 	struct uuid origin_volume_id, origin_layer_id; /* of a clone: the snapshot it began as; else nil */
-	uint32_t origin_stamp;			       /* incarnation_stamp of that snapshot */
-	uint32_t first_placement;		       /* wish_digest when it was created; 0: not known */
-	bool is_flat;				       /* it is to need nothing of its origin */
-	bool is_incomplete;			       /* a restore has not filled it yet */
+	struct volume_requests requests;
+	bool is_flat;	    /* it is to need nothing of its origin */
+	bool is_incomplete; /* a restore has not filled it yet */
 	uint64_t
 		used_bytes; /* roughly what one replica holds, without a clone's origin; 0: little, or not known */
 	struct uuid full_pool_id; /* of an in-sync replica that refuses writes for lack of space; else nil */

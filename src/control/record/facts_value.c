@@ -236,10 +236,7 @@ char *fact_volume_value(const struct fact_volume *v)
 		js_set_uuid(o, "size_revert", &v->size_revert_id);
 	if (v->replaced_wall_ns)
 		js_set_u64(o, "replaced_wall_ns", v->replaced_wall_ns);
-	if (v->first_placement)
-		js_set_u64(o, "first_placement", v->first_placement);
-	if (v->origin_stamp)
-		js_set_u64(o, "origin_stamp", v->origin_stamp);
+	volume_requests_encode(o, &v->requests);
 	if (v->has_local_client)
 		js_set_bool(o, "has_local_client", true);
 	if (*v->first_pool)
@@ -621,8 +618,7 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	v->used_bytes = u64_min(v->used_bytes, 1024 * VOLUME_SIZE_MAX); /* sums of these must not overflow */
 	v->growing_to_bytes = u64_min(document_u64(o, "growing_to_bytes"), VOLUME_SIZE_MAX);
 	(void)!js_u64(js_get(o, "replaced_wall_ns"), &v->replaced_wall_ns);
-	v->first_placement = (uint32_t)document_u64(o, "first_placement");
-	v->origin_stamp = (uint32_t)document_u64(o, "origin_stamp");
+	volume_requests_decode(o, &v->requests);
 	v->has_local_client = js_true(js_get(o, "has_local_client"));
 	const struct js *trash = js_get(o, "trash");
 	uint64_t keep_s;

@@ -29,8 +29,7 @@ char *group_value(const struct fact_group *g)
 	js_set_text(o, "state", group_state_name(g->state));
 	js_set_uuid(o, "coordinator", &g->coordinator_id);
 	js_set_u64(o, "created_wall_ns", g->created_wall_ns);
-	if (g->volumes_stamp)
-		js_set_u64(o, "volumes_stamp", g->volumes_stamp);
+	request_digest_set(o, &g->request);
 	for (uint32_t i = 0; i < g->count; i++) {
 		struct js *member = js_object();
 		js_set_uuid(member, "volume", &g->members[i].volume_id);
@@ -76,9 +75,7 @@ int group_decode(const struct meta_entry *e, struct fact_group *out)
 	for (size_t i = 0; is_good && i < count; i++)
 		is_good = id_read(js_at(members, i), "volume", &out->members[i].volume_id) &&
 			  id_read(js_at(members, i), "node", &out->members[i].node_id);
-	uint64_t stamp = 0;
-	(void)!js_u64(js_get(o, "volumes_stamp"), &stamp);
-	out->volumes_stamp = (uint32_t)stamp;
+	out->request = request_digest_get(o);
 	js_free(o);
 	return is_good ? 0 : OXE_CORRUPT;
 }

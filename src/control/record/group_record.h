@@ -1,7 +1,7 @@
 /*
  * group_record.h: the metastore's record of a group snapshot (control/group).
  *
- *     group/NAME    {"format", "id", "attempt", "state", "coordinator", "created_wall_ns", "members": [{"volume", "node"}, ...], "volumes_stamp"}
+ *     group/NAME    {"format", "id", "attempt", "state", "coordinator", "created_wall_ns", "members": [{"volume", "node"}, ...], "request_digest"}
  *
  * `attempt` is new each time the record is created, and the ids of the snapshots follow from it. So a snapshot of a failed attempt is never
  * taken for one of a later attempt, and a snapshot's id leads to its group.
@@ -26,7 +26,7 @@ struct fact_group {
 	uint64_t revision, created_wall_ns;
 	enum group_state state;
 	char name[POOL_NAME_MAX + 1]; /* also that of each snapshot */
-	uint32_t volumes_stamp;	      /* the sum of its volumes' incarnation_stamp; 0: not known */
+	struct request_digest request;
 	uint32_t count;
 	struct group_member {
 		struct uuid volume_id;

@@ -50,9 +50,9 @@ TEST(the_stamp_that_0_4_0_added_is_read)
 	/* clang-format off */
 	CHECK_OK(apply(&f, "group/monday",
 		       "{\"format\":1,\"id\":" ID("11") ",\"attempt\":" ID("00") ",\"state\":\"ready\",\"coordinator\":" ID("22")
-		       ",\"created_wall_ns\":1,\"volumes_stamp\":4000000000,\"members\":[" MEMBER("33") "]}"));
+		       ",\"created_wall_ns\":1,\"volumes_stamp\":4000000000,\"request_digest\":\"0000000100000002000000030000000400000005\",\"members\":[" MEMBER("33") "]}"));
 	/* clang-format on */
-	CHECK_EQ(facts_group_named(&f, "monday")->volumes_stamp, 4000000000u);
+	CHECK_EQ(facts_group_named(&f, "monday")->request.parts[REQUEST_VOLUME], 4);
 	facts_clear(&f);
 }
 

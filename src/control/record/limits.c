@@ -62,11 +62,12 @@ int limits_read(const struct js *o, struct engine_limits *out)
 	return 0;
 }
 
-char *limits_note_encode(const struct engine_limits *l)
+char *limits_note_encode(const struct engine_limits *l, const struct volume_requests *requests)
 {
 	struct js *o = js_object();
 	js_set_u64(o, "format", NOTE_FORMAT);
 	members_set(o, l);
+	volume_requests_encode(o, requests);
 	char *text = js_print(o, false);
 	js_free(o);
 	return text;

@@ -5,7 +5,7 @@
 #ifndef OXBOW_CONTROL_NODE_LIMITS_H
 #define OXBOW_CONTROL_NODE_LIMITS_H
 
-#include "control/js.h"
+#include "control/record/request.h"
 #include "data/export/engine.h"
 
 #define LIMITS_BURST_MS 1000 /* where nothing is said */
@@ -26,8 +26,8 @@ struct js *limits_show(const struct engine_limits *l);
 /* Of null, or of an object with other members beside. OXE_CORRUPT: a limit that cannot be. */
 OX_CHECKED int limits_read(const struct js *o, struct engine_limits *out);
 
-/* The note, to be free()d. */
-char *limits_note_encode(const struct engine_limits *l);
+/* The note, to be free()d. It also holds a local volume's requests. */
+char *limits_note_encode(const struct engine_limits *l, const struct volume_requests *requests);
 /* OXE_CORRUPT, OXE_VERSION. */
 OX_CHECKED int limits_note_decode(const void *note, size_t len_bytes, struct engine_limits *out);
 

@@ -8,7 +8,7 @@ TEST(limits_come_back_from_their_note)
 	struct engine_limits l = {.burst_ms = 250}, found;
 	for (unsigned i = 0; i + 1 < LIMIT_MEMBERS; i++)
 		limit_put(&l, &limit_members[i], (i + 1) * MiB);
-	char *note = limits_note_encode(&l);
+	char *note = limits_note_encode(&l, &(struct volume_requests){0});
 	CHECK_OK(limits_note_decode(note, strlen(note), &found));
 	CHECK(memcmp(&l, &found, sizeof(l)) == 0);
 	CHECK_EQ(found.iops[ENGINE_WRITES], 3 * MiB);

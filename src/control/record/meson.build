@@ -15,6 +15,7 @@ record_sources = files(
   'node_bounds.c', 'pool_ref.c',
   'record_client.c',
   'record_lookup.c',
+  'request.c',
   'share.c',
   'trash_record.c', 'views.c',
   'planned_stop.c',
@@ -31,6 +32,7 @@ test('group_record', executable('group_record_test', 'group_record_test.c', depe
 test('lease', executable('lease_test', 'lease_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('limits', executable('limits_test', 'limits_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('quorum', executable('quorum_test', 'quorum_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
+test('request', executable('request_test', 'request_test.c', dependencies: [test_dep, record_dep]), suite: 'unit')
 test('views', executable('views_test', 'views_test.c', dependencies: [test_dep, record_dep, sim_dep]), suite: 'unit')
 if fuzzing
   executable('labels_fuzz', 'labels_fuzz.c', dependencies: record_dep, link_args: '-fsanitize=fuzzer')

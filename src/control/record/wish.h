@@ -56,7 +56,4 @@ struct volume_wish {
 	bool has_automatic_minimum;
 };
 
-/* Of a policy and, if replicas are placed by hand, their pools in any order. It is stored, so every release must compute the same. Never 0. */
-uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count);
-
 #endif

@@ -128,10 +128,13 @@ static int absent_hosts_fence(struct node *n, const struct uuid *volume_id, stru
 	return node_lease_release(n, volume_id, LEASE_REVOKED, NULL, why);
 }
 
-/* Takes job->spec. */
-static int job_submit(struct restores *r, struct job *job, struct job *out, struct node_why *why)
+/* Takes job->spec. `wanted` NULL: nobody has chosen its id. */
+static int job_submit(struct restores *r, const struct restore_wanted *wanted, struct job *job,
+		      struct job *out, struct node_why *why)
 {
 	bool created;
+	if (wanted)
+		restore_request_store(r, wanted, job);
 	int err = jobs_submit(r->jobs, job, &created, why);
 	js_free(job->spec);
 	return err ? err : jobs_get(r->jobs, &job->id, out, why);
@@ -205,7 +208,7 @@ static struct job job_for(const struct restore_request *request, const struct so
 	js_set_text(job.spec, "requested_backup", request->backup);
 	if (source->newer_has_vanished)
 		js_set_bool(job.spec, "newer_has_vanished", true);
-	else if (info->is_log_damaged && !strchr(request->backup, '@'))
+	else if (backup_may_lack_successor(info) && !strchr(request->backup, '@'))
 		js_set_bool(job.spec, "is_log_damaged", true);
 	if (is_standby) {
 		js_set_u64(job.spec, "interval_s", u64_or(request->interval_s, STANDBY_INTERVAL_S));
@@ -363,10 +366,12 @@ int restore_earlier_volume_open(struct restores *r, const struct restore_volume 
 	const struct volume_spec *spec = &volume->spec;
 	char id[UUID_TEXT_LEN + 1];
 	struct volume_ref v;
+	struct volume_requests requests;
+	node_volume_requests(r->node, &spec->id, &requests);
 	int err = volume_resolve(r->node, uuid_format(&spec->id, id), &v, why);
 	if (!err && incomplete_name_is(v.name))
-		return OXE_NOENT; /* its creation is repeated */
-	if (!err && strcmp(v.name, spec->name) != 0) {
+		return OXE_NOENT;					      /* its creation is repeated */
+	if (!err && !request_digests_agree(&requests.made, &spec->request)) { /* made since the API looked */
 		why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"", v.name);
 		why_hint(why, "use a new id");
 		return OXE_EXISTS;
@@ -429,9 +434,9 @@ static int resume_prepare(struct volume_io *io, const struct backup_info *backup
 	return err ? restore_volume_failed(io, err, why) : 0;
 }
 
-static int new_locked(struct restores *r, const struct restore_request *request,
-		      const struct restore_volume *volume, const struct source *source, bool *created,
-		      struct job *out, struct node_why *why)
+static int new_locked(struct restores *r, const struct restore_wanted *wanted,
+		      const struct restore_request *request, const struct restore_volume *volume,
+		      const struct source *source, bool *created, struct job *out, struct node_why *why)
 {
 	struct volume_io io = {0};
 	int err = restore_earlier_volume_open(r, volume, &io, why);
@@ -476,7 +481,28 @@ static int new_locked(struct restores *r, const struct restore_request *request,
 	struct job job = job_for(request, source, &io);
 	safety_snapshot_inherit(r, &job);
 	*created = true;
-	return job_submit(r, &job, out, why);
+	return job_submit(r, wanted, &job, out, why);
+}
+
+/* Whether the request names the job's target and backup, by any words. */
+static bool source_is(struct restores *r, const struct job *job, const struct restore_wanted *wanted)
+{
+	char target[POOL_NAME_MAX + 1];
+	struct node_why ignored;
+	if (wanted->target && *wanted->target && strcmp(wanted->target, job->target) != 0 &&
+	    (backup_target_resolve(r->backups, wanted->target, target, &ignored) ||
+	     strcmp(target, job->target) != 0))
+		return false;
+	const char *ref = wanted->backup;
+	const char *backup = document_text(job->spec, "backup"),
+		   *backup_id = document_text(job->spec, "backup_id");
+	const char *volume_id = document_text(job->spec, "source_volume_id");
+	const char *at = strchr(ref, '@'), *own_at = strchr(backup, '@');
+	const size_t len = strcspn(ref, "@");
+	bool is_volume = (len == strcspn(backup, "@") && strncmp(ref, backup, len) == 0) ||
+			 (len == strlen(volume_id) && strncmp(ref, volume_id, len) == 0);
+	return document_is(job->spec, "requested_backup", ref) ||
+	       (is_volume && (!at || !own_at || strcmp(at, own_at) == 0 || strcmp(at + 1, backup_id) == 0));
 }
 
 /* The backup of an instant restore is gone, so only its job says what the request names. `refusal` stands if there is no such job. */
@@ -488,8 +514,7 @@ static int lost_backup_give_up(struct restores *r, const struct restore_wanted *
 	struct volume_io io;
 	if (volume_resolve(r->node, wanted->new_name, &v, &ignored) || !restore_job_find(r, &v.id, out))
 		return refusal;
-	if (strcmp(out->kind, wanted->kind) != 0 || out->state == JOB_DONE ||
-	    !restore_source_is(r, out, wanted)) {
+	if (strcmp(out->kind, wanted->kind) != 0 || out->state == JOB_DONE || !source_is(r, out, wanted)) {
 		job_clear(out);
 		return refusal;
 	}
@@ -506,7 +531,7 @@ static int lost_backup_give_up(struct restores *r, const struct restore_wanted *
 	int err = volume_io_open(r->node, &v.id, &io, why);
 	*created = !err && incomplete_is_instant(io.marker.kind);
 	if (*created)
-		return job_submit(r, &job, out, why);
+		return job_submit(r, wanted, &job, out, why);
 	js_free(job.spec);
 	return err ? err : refusal;
 }
@@ -515,11 +540,11 @@ static int new_or_repeat(struct restores *r, const struct restore_request *reque
 			 const struct restore_volume *volume, bool *created, struct job *out,
 			 struct node_why *why)
 {
-	const struct restore_wanted wanted = {.job_id = &request->job_id,
-					      .kind = modes[request->mode].job,
-					      .new_name = volume->spec.name,
-					      .target = request->target,
-					      .backup = request->backup};
+	struct restore_wanted wanted = {.job_id = &request->job_id,
+					.kind = modes[request->mode].job,
+					.new_name = volume->spec.name,
+					.target = request->target,
+					.backup = request->backup};
 	const bool may_give_up = request->mode == RESTORE_INSTANT && request->skips_damage;
 	struct source source;
 	*created = false;
@@ -535,10 +560,13 @@ static int new_or_repeat(struct restores *r, const struct restore_request *reque
 	if (source_err && !(source_err == OXE_NOENT && may_give_up))
 		return source_err;
 	const struct node_why source_why = *why;
+	wanted.has_sought_source = true;
+	wanted.source = source_err ? NULL : &source.info;
 	err = request_lock(r, &wanted, out, why);
 	if (err == OXE_NOENT) {
 		*why = source_why;
-		err = source_err ? source_err : new_locked(r, request, volume, &source, created, out, why);
+		err = source_err ? source_err
+				 : new_locked(r, &wanted, request, volume, &source, created, out, why);
 		if (err == OXE_EXISTS && !*created &&
 		    restore_finished_find(r, &wanted, &volume->spec.id, out))
 			err = 0; /* it has finished meanwhile */
@@ -561,8 +589,6 @@ int restore_new(struct restores *r, const struct restore_request *request,
 	if (request->mode != RESTORE_INSTANT || !request->skips_damage)
 		snprintf(backup.options, sizeof(backup.options), "%s", document_text(out->spec, "settings"));
 	err = repeat_encryption_check(r, volume, &backup, &out->volume_id, why);
-	if (!err)
-		err = restore_repeat_source_check(r, out, request->backup, why);
 	if (err)
 		job_clear(out);
 	return err;
@@ -603,9 +629,9 @@ static int safety_snapshot_take(struct restores *r, const struct volume_io *io, 
 					  &snapshot, why);
 }
 
-static int into_locked(struct restores *r, const struct restore_request *request,
-		       const struct uuid *volume_id, const struct source *source, struct job *out,
-		       struct node_why *why)
+static int into_locked(struct restores *r, const struct restore_wanted *wanted,
+		       const struct restore_request *request, const struct uuid *volume_id,
+		       const struct source *source, struct job *out, struct node_why *why)
 {
 	char safety[POOL_NAME_MAX + 1] = "";
 	struct volume_io io;
@@ -640,26 +666,24 @@ static int into_locked(struct restores *r, const struct restore_request *request
 		js_set_bool(job.spec, "was_encrypted", true);
 	if (!*safety)
 		safety_snapshot_inherit(r, &job);
-	return job_submit(r, &job, out, why);
+	return job_submit(r, wanted, &job, out, why);
 }
 
 int restore_into(struct restores *r, const struct restore_request *request, const char *volume_ref,
 		 int (*may_grow)(void *ctx, uint64_t size_bytes, struct node_why *why), void *ctx,
 		 bool *created, struct job *out, struct node_why *why)
 {
-	const struct restore_wanted wanted = {.job_id = &request->job_id,
-					      .kind = "restore",
-					      .volume_ref = volume_ref,
-					      .target = request->target,
-					      .backup = request->backup};
+	struct restore_wanted wanted = {.job_id = &request->job_id,
+					.kind = "restore",
+					.volume_ref = volume_ref,
+					.target = request->target,
+					.backup = request->backup};
 	struct source source;
 	struct volume_ref v;
 	struct volume_io io;
 	assert(request->mode == RESTORE_FULL);
 	*created = false;
 	int err = restore_repeat_find(r, &wanted, out, why);
-	if (!err && (err = restore_repeat_source_check(r, out, request->backup, why)) != 0)
-		job_clear(out);
 	if (err != OXE_NOENT)
 		return err;
 	err = volume_resolve(r->node, volume_ref, &v, why);
@@ -677,10 +701,12 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 		err = may_grow(ctx, source.info.size_bytes, why);
 	if (err)
 		return err;
+	wanted.has_sought_source = true;
+	wanted.source = &source.info;
 	err = request_lock(r, &wanted, out, why);
 	*created = err == OXE_NOENT;
 	if (*created)
-		err = into_locked(r, request, &io.id, &source, out, why);
+		err = into_locked(r, &wanted, request, &io.id, &source, out, why);
 	fmutex_unlock(&r->lock);
 	return err;
 }
@@ -733,7 +759,7 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 	job_clear(&stopped);
 	js_set(job.spec, "promotion", promotion);
 	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
-	return job_submit(r, &job, out, why);
+	return job_submit(r, NULL, &job, out, why);
 }
 
 int restore_promote(struct restores *r, const char *volume_ref, struct job *out, struct node_why *why)
@@ -767,14 +793,14 @@ static int snapshot_of_volume(struct node *n, const struct volume_io *io, const 
 	return err ? err : snapshot_marker_check(io->name, out->info.name, why);
 }
 
-static int revert_locked(struct restores *r, const struct uuid *volume_id, const char *snapshot,
-			 const struct uuid *head_id, struct job *out, struct node_why *why)
+static int revert_locked(struct restores *r, const struct restore_wanted *wanted,
+			 const struct uuid *volume_id, struct job *out, struct node_why *why)
 {
 	struct node_snapshot s;
 	struct volume_io io;
 	int err = volume_io_open(r->node, volume_id, &io, why);
 	if (!err)
-		err = snapshot_of_volume(r->node, &io, snapshot, &s, why);
+		err = snapshot_of_volume(r->node, &io, wanted->snapshot, &s, why);
 	if (!err)
 		err = volume_free_check(r, &io, why);
 	if (err)
@@ -794,12 +820,12 @@ static int revert_locked(struct restores *r, const struct uuid *volume_id, const
 	err = volume_io_mark_undoable(&io, INCOMPLETE_REVERT, &s.info.id, why);
 	if (err)
 		return err;
-	struct job job = {.id = *head_id, .kind = "revert", .volume_id = io.id, .spec = js_object()};
+	struct job job = {.id = *wanted->job_id, .kind = "revert", .volume_id = io.id, .spec = js_object()};
 	snprintf(job.subject, sizeof(job.subject), "%s@%s", io.name, s.info.name);
 	js_set_text(job.spec, "snapshot", s.info.name);
 	js_set_uuid(job.spec, "snapshot_id", &s.info.id);
 	js_set_u64(job.spec, "snapshot_created_ms", incarnation_ms(INCARNATION_OF(&s.info)));
-	return job_submit(r, &job, out, why);
+	return job_submit(r, wanted, &job, out, why);
 }
 
 /* A mistyped command is to cost no host its lease, so the snapshot must be known to exist. */
@@ -859,12 +885,18 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 	if (earlier && document_is(earlier->value, "kind", wanted.kind))
 		return restore_repeat_find(r, &wanted, out, why);
 	*out = (struct job){0};
+	struct volume_requests requests = {0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
-	if (!err && !v.ops->is_cluster_wide && revert_discards(r->node, &v, head_id))
+	if (!err) {
+		node_volume_requests(r->node, &v.id, &requests);
+		err = volume_resolve(r->node, volume_ref, &v, why);
+	}
+	const bool is_new = uuid_is_nil(&requests.revert_id) || !uuid_equal(&requests.revert_id, head_id);
+	if (!err && is_new && !v.ops->is_cluster_wide && revert_discards(r->node, &v, head_id))
 		err = absent_guest_check(r->node, &v.id, v.name, why);
-	if (!err && node_lease_is_attached(r->node, &v.id))
+	if (!err && is_new && node_lease_is_attached(r->node, &v.id))
 		err = revert_hosts_fence(r->node, &v.id, snapshot, why);
-	if (!err && !purges && node_facts(r->node) && trash_keep_s(node_facts(r->node)))
+	if (!err && is_new && !purges && node_facts(r->node) && trash_keep_s(node_facts(r->node)))
 		err = discarded_keep(r, &v, snapshot, head_id, why);
 	if (err)
 		return err;
@@ -882,7 +914,7 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		return err;
 	err = request_lock(r, &wanted, out, why);
 	if (err == OXE_NOENT)
-		err = revert_locked(r, &v.id, snapshot, head_id, out, why);
+		err = revert_locked(r, &wanted, &v.id, out, why);
 	fmutex_unlock(&r->lock);
 	return err;
 }

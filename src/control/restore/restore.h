@@ -14,7 +14,7 @@
  *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "promotion"}
  *     revert      {"snapshot", "snapshot_id"}
  *
- * A new volume's job also has the backup's "settings" (its options) and "origin", unless it restores the content only.
+ * Each also has its "request_digest" (record/request.h). A new volume's job has the backup's "settings" (its options) and "origin", unless it restores the content only.
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  *   errors            OXE_NOTREADY with why->elsewhere_id: call it on the volume's primary

@@ -2,7 +2,7 @@
  * restore_impl.h: what the files of this folder share.
  *
  *     restore.c           the requests
- *     restore_repeat.c    tells a repeated request from another with its id
+ *     restore_repeat.c    finds the job of a repeated request
  *     restore_plan.c      what it takes to restore all of a target
  *     restore_job.c       the jobs that run once: restore and revert
  *     restore_undo.c      takes back those that cannot finish
@@ -56,6 +56,8 @@ struct restore_wanted {
 	const char *kind;
 	const char *new_name, *volume_ref; /* of a new volume, or an existing one */
 	const char *target, *backup, *snapshot;
+	bool has_sought_source; /* so the target is not asked again, as it must not be under r->lock */
+	const struct backup_info *source; /* what that found */
 };
 
 /* The job of an earlier request with that id, even if its volume is complete by now. OXE_NOENT: the request is a new one. OXE_EXISTS. */
@@ -64,11 +66,8 @@ OX_CHECKED int restore_repeat_find(struct restores *r, const struct restore_want
 /* V21: a repeat may share only the volume's id with the first request. If that volume is complete, gives the job that filled it. */
 bool restore_finished_find(struct restores *r, const struct restore_wanted *wanted,
 			   const struct uuid *volume_id, struct job *out);
-/* Whether the request names the job's target and backup. The target is not asked, because the backup may be gone. */
-bool restore_source_is(struct restores *r, const struct job *job, const struct restore_wanted *wanted);
-/* OXE_EXISTS if the job is done, and `backup` names another backup by now. Not with r->lock, because it asks the target. */
-OX_CHECKED int restore_repeat_source_check(struct restores *r, const struct job *job, const char *backup,
-					   struct node_why *why);
+/* Puts its digest into the spec of the job that it makes. */
+void restore_request_store(struct restores *r, const struct restore_wanted *wanted, struct job *job);
 
 /* ---- restore_instant.c, transfer.c ---- */
 

@@ -22,7 +22,13 @@ int restore_backup_pin(struct restores *r, struct job_run *run, const struct bac
 			     js_number(incarnation_ms(INCARNATION_OF(backup))), why);
 }
 
-/* Where release 0.2.0 has stored only an id, the clocks are all the evidence that there is: only a complete backup can be restored. */
+static bool has_other_name(const struct backup_info *backup, const struct job *job)
+{
+	const char *at = strrchr(document_text(job->spec, "backup"), '@');
+	return at && strcmp(at + 1, backup->name) != 0;
+}
+
+/* Release 0.2.0 has stored only an id and a name, so beyond those the clocks are all the evidence: only a complete backup can be restored. */
 static bool was_finished_after(const struct backup_info *backup, uint64_t wall_ns)
 {
 	return backup->finished_wall_ns > wall_ns + CLOCKS_DIFFER_NS;
@@ -48,7 +54,7 @@ int restore_image_open(struct job_run *run, const struct volume_io *io, struct t
 		return err;
 	const struct backup_info *found = &(*out)->info;
 	if (backup.created_wall_ns ? incarnation_equal(backup, INCARNATION_OF(found))
-				   : !restore_backup_is_another(io, found) &&
+				   : !has_other_name(found, job) && !restore_backup_is_another(io, found) &&
 					     !was_finished_after(found, job->created_wall_ns))
 		return 0;
 	image_close(*out);

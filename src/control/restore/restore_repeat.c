@@ -1,86 +1,96 @@
 /*
- * restore_repeat.c: tells a repeated request from another one with the same id (V21).
+ * restore_repeat.c: describes a restore, a revert or an export to the rule for repeated requests (request.h), and finds the job of a repeat.
  *
- * A job's record outlasts its volume, its backup and its snapshot by up to a day. A repeat gets that job only while it is a true answer.
+ * A job's record outlasts its volume by up to a day. A repeat gets that job only while it is a true answer.
  */
 #include "control/restore/restore_impl.h"
 
-bool restore_source_is(struct restores *r, const struct job *job, const struct restore_wanted *wanted)
+#include <stdio.h>
+
+/* `source` NULL: the reference names no backup now. One for the latest backup names a volume, and is answered with the backup that it got. */
+static void source_describe(const char *ref, const struct backup_info *source, const struct job *earlier,
+			    struct request_match *r)
 {
-	char target[POOL_NAME_MAX + 1];
-	struct node_why ignored;
-	if (wanted->target && *wanted->target && strcmp(wanted->target, job->target) != 0 &&
-	    (backup_target_resolve(r->backups, wanted->target, target, &ignored) ||
-	     strcmp(target, job->target) != 0))
-		return false;
-	const char *ref = wanted->backup;
-	const char *backup = document_text(job->spec, "backup"),
-		   *backup_id = document_text(job->spec, "backup_id");
-	const char *volume_id = document_text(job->spec, "source_volume_id");
-	const char *at = strchr(ref, '@'), *own_at = strchr(backup, '@');
-	const size_t len = strcspn(ref, "@");
-	bool is_volume = (len == strcspn(backup, "@") && strncmp(ref, backup, len) == 0) ||
-			 (len == strlen(volume_id) && strncmp(ref, volume_id, len) == 0);
-	return document_is(job->spec, "requested_backup", ref) ||
-	       (is_volume && (!at || !own_at || strcmp(at, own_at) == 0 || strcmp(at + 1, backup_id) == 0));
+	const struct uuid volume_id = document_uuid(earlier->spec, "source_volume_id");
+	request_reference(r, ref, source != NULL);
+	if (source && strchr(ref, '@'))
+		request_origin(r, REQUEST_SOURCE, INCARNATION_OF(source), restore_job_backup(earlier));
+	r->differs[REQUEST_SOURCE] |=
+		source && !uuid_is_nil(&volume_id) && !uuid_equal(&volume_id, &source->volume_id);
 }
 
-/* Only a volume's own node can tell that a reference names a local volume. */
-static bool volume_is(struct node *n, const struct job *job, const char *ref)
+/* `earlier` is the job that it may repeat, or one with only a volume. Returns the error of finding its snapshot. */
+static int wanted_describe(struct node *n, const struct restore_wanted *wanted, const struct job *earlier,
+			   struct request_match *r, struct node_why *why)
 {
-	char id[UUID_TEXT_LEN + 1];
-	struct node_why ignored;
-	struct volume_ref v;
-	if (volume_resolve(n, ref, &v, &ignored) == 0)
-		return uuid_equal(&v.id, &job->volume_id);
-	return volume_resolve(n, uuid_format(&job->volume_id, id), &v, &ignored) != 0;
+	const struct incarnation snapshot =
+		incarnation_of_ms(document_uuid(earlier->spec, "snapshot_id"),
+				  document_u64(earlier->spec, "snapshot_created_ms"));
+	struct node_snapshot found;
+	*r = REQUEST_EMPTY;
+	request_text(r, REQUEST_IDENTITY, "name", wanted->new_name, NULL, NULL);
+	if (wanted->volume_ref)
+		request_volume(r, n, wanted->volume_ref, job_volume(earlier));
+	if (wanted->backup)
+		source_describe(wanted->backup, wanted->source, earlier, r);
+	return wanted->snapshot
+		       ? request_snapshot(r, n, &earlier->volume_id, wanted->snapshot, snapshot, &found, why)
+		       : 0;
 }
 
-/* OXE_EXISTS without a message. One that is gone, or whose primary is, may have been the job's. */
-static int snapshot_check(struct node *n, const struct job *job, const char *snapshot, struct node_why *why)
+void restore_request_store(struct restores *r, const struct restore_wanted *wanted, struct job *job)
 {
-	char id[UUID_TEXT_LEN + 1];
-	struct node_snapshot s;
-	char *ref = strchr(snapshot, '@') ? mem_strdup(snapshot)
-					  : mem_printf("%s@%s", uuid_format(&job->volume_id, id), snapshot);
-	const int err = node_snapshot_get(n, ref, &s, why);
-	free(ref);
-	if (err)
-		return err == OXE_NOTREADY && !uuid_is_nil(&why->elsewhere_id) &&
-				       node_is_alive(n, &why->elsewhere_id)
-			       ? err
-			       : 0;
-	const struct incarnation own = incarnation_of_ms(document_uuid(job->spec, "snapshot_id"),
-							 document_u64(job->spec, "snapshot_created_ms"));
-	return incarnation_differs(INCARNATION_OF(&s.info), own) ? OXE_EXISTS : 0;
+	struct request_match asked;
+	(void)wanted_describe(r->node, wanted, &(struct job){.volume_id = job->volume_id}, &asked,
+			      &(struct node_why){0});
+	request_digest_set(job->spec, &asked.digest);
+}
+
+/* `is_by_id`: the request has the job's id, and not only that of its volume, whose name the API has judged. */
+static int wanted_check(struct restores *r, struct restore_wanted wanted, const struct job *job,
+			bool is_by_id, struct node_why *why)
+{
+	const struct request_digest made = request_digest_get(job->spec);
+	struct job like = {0};
+	struct backup_info source;
+	struct request_match asked;
+	snprintf(like.kind, sizeof(like.kind), "%s", wanted.kind);
+	snprintf(like.subject, sizeof(like.subject), "%s",
+		 is_by_id && wanted.new_name ? wanted.new_name : "");
+	backup_target_name(r->backups, wanted.target, like.target);
+	if (wanted.backup && !wanted.has_sought_source)
+		wanted.source = backup_find_promptly(r->backups, job->target, wanted.backup, &source)
+					? &source
+					: NULL;
+	/* That request has given up a backup that is gone, whatever has its name now. */
+	if (js_true(js_get(job->spec, "loses_partial_blocks")))
+		wanted.source = NULL;
+	const int err = wanted_describe(r->node, &wanted, job, &asked, why);
+	if (err && !snapshot_is_out_of_reach(r->node, err, why))
+		return err;
+	*why = (struct node_why){0};
+	if (!is_by_id && request_digest_is_known(&made))
+		asked.digest.parts[REQUEST_IDENTITY] = made.parts[REQUEST_IDENTITY];
+	/* Release 0.4.0 stored the words in place of a digest. */
+	asked.differs[REQUEST_SOURCE] |= wanted.backup && !wanted.source && !request_digest_is_known(&made) &&
+					 js_get(job->spec, "requested_backup") &&
+					 !document_is(job->spec, "requested_backup", wanted.backup);
+	return job_request_check(job, &like, &asked, why);
 }
 
 int restore_repeat_find(struct restores *r, const struct restore_wanted *wanted, struct job *out,
 			struct node_why *why)
 {
-	struct node *n = r->node;
-	const char *difference = NULL;
 	*out = (struct job){0};
 	int err = jobs_get(r->jobs, wanted->job_id, out, why);
 	if (err)
 		return err;
-	if (strcmp(out->kind, wanted->kind) != 0)
-		difference = "";
+	err = wanted_check(r, *wanted, out, true, why);
 	/* A job that has failed says so itself. */
-	else if (out->error ? job_volume_was_replaced(n, job_volume(out))
-			    : job_volume_is_gone(n, job_volume(out)))
-		difference = " of a volume that was deleted";
-	else if (wanted->new_name ? strcmp(wanted->new_name, out->subject) != 0
-				  : !volume_is(n, out, wanted->volume_ref))
-		difference = " of another volume";
-	/* Releases up to 0.3.0 did not store the request's words, which may be a claim or part of an id. */
-	else if (wanted->backup && js_get(out->spec, "requested_backup") &&
-		 !restore_source_is(r, out, wanted))
-		difference = " from another backup";
-	else if (wanted->snapshot && (err = snapshot_check(n, out, wanted->snapshot, why)) == OXE_EXISTS)
-		difference = " to another snapshot";
-	if (difference) {
-		err = why_set(why, OXE_EXISTS, "this id belongs to a %s job%s", out->kind, difference);
+	if (!err && (out->error ? job_volume_was_replaced(r->node, job_volume(out))
+				: job_volume_is_gone(r->node, job_volume(out)))) {
+		err = why_set(why, OXE_EXISTS, "this id belongs to a %s job of a volume that was deleted",
+			      out->kind);
 		why_hint(why, "use a new id");
 	}
 	if (err)
@@ -89,19 +99,18 @@ int restore_repeat_find(struct restores *r, const struct restore_wanted *wanted,
 }
 
 struct finished_search {
-	struct restores *restores;
-	const struct restore_wanted *wanted;
+	const char *kind;
 	struct incarnation volume;
-	struct uuid job_id;
+	struct id_list jobs;
 };
 
-static bool finished_consider(void *ctx, const struct job *job)
+static bool finished_add(void *ctx, const struct job *job)
 {
 	struct finished_search *s = ctx;
 	if (!incarnation_differs(job_volume(job), s->volume) && !job->error &&
-	    strcmp(job->kind, s->wanted->kind) == 0 && restore_source_is(s->restores, job, s->wanted))
-		s->job_id = job->id;
-	return uuid_is_nil(&s->job_id);
+	    strcmp(job->kind, s->kind) == 0)
+		id_push(&s->jobs, &job->id);
+	return true;
 }
 
 bool restore_finished_find(struct restores *r, const struct restore_wanted *wanted,
@@ -110,24 +119,17 @@ bool restore_finished_find(struct restores *r, const struct restore_wanted *want
 	struct node_why ignored;
 	struct volume_io io;
 	if (volume_io_open(r->node, volume_id, &io, &ignored) || volume_io_is_marked(&io) ||
-	    strcmp(io.name, wanted->new_name) != 0)
+	    !node_facts(r->node))
 		return false;
-	struct finished_search s = {.restores = r, .wanted = wanted, .volume = INCARNATION_OF(&io)};
-	if (node_facts(r->node))
-		jobs_walk(r->jobs, finished_consider, &s);
-	return !uuid_is_nil(&s.job_id) && jobs_get(r->jobs, &s.job_id, out, &ignored) == 0;
-}
-
-int restore_repeat_source_check(struct restores *r, const struct job *job, const char *backup,
-				struct node_why *why)
-{
-	/* A request for the latest backup is answered with the name of the one that it got. */
-	if (job->state != JOB_DONE || !js_get(job->spec, "backup_id") || !strchr(backup, '@') ||
-	    !backup_was_replaced(r->backups, job->target, backup, restore_job_backup(job)))
-		return 0;
-	why_set(why, OXE_EXISTS,
-		"volume \"%s\" was restored from an earlier backup %.200s, which has been replaced since",
-		job->subject, backup);
-	why_hint(why, "to restore the present one, use --into %s with a new id", job->subject);
-	return OXE_EXISTS;
+	struct finished_search s = {.kind = wanted->kind, .volume = INCARNATION_OF(&io)};
+	bool is_found = false;
+	jobs_walk(r->jobs, finished_add, &s);
+	for (size_t i = 0; i < s.jobs.count && !is_found; i++) {
+		is_found = jobs_get(r->jobs, &s.jobs.ids[i], out, &ignored) == 0 &&
+			   wanted_check(r, *wanted, out, false, &ignored) == 0;
+		if (!is_found)
+			job_clear(out);
+	}
+	free(s.jobs.ids);
+	return is_found;
 }

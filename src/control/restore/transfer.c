@@ -50,9 +50,7 @@ int import_begin(struct restores *r, const struct restore_volume *volume, bool r
 	if (*state == IMPORT_CREATED)
 		err = restore_volume_create(r, volume, INCOMPLETE_IMPORT, NULL, &io, why);
 	const bool is_ours = !err && (*state == IMPORT_FINISHED || io.marker.kind == INCOMPLETE_IMPORT) &&
-			     uuid_equal(&io.id, &volume->spec.id) &&
-			     io.size_bytes == volume->spec.size_bytes &&
-			     io.lba_bytes == volume->spec.lba_bytes;
+			     uuid_equal(&io.id, &volume->spec.id);
 	if (is_ours && restarts &&
 	    *state == IMPORT_UNFINISHED) /* the marker is a snapshot of the empty volume */
 		err = import_failed(&io, volume_io_revert(&io, &io.marker.snapshot_id), why);
@@ -190,15 +188,13 @@ static int export_find(struct restores *r, const struct uuid *id, struct job *ou
 		       : why_set(why, OXE_NOENT, "this id belongs to a %s job", out->kind);
 }
 
-int export_begin(struct restores *r, const struct uuid *id, const char *volume_ref, struct node_snapshot *out,
-		 struct node_why *why)
+static int export_submit(struct restores *r, const struct restore_wanted *wanted, struct node_why *why)
 {
-	struct job job = {.id = *id, .kind = "export"};
+	struct job job = {.id = *wanted->job_id, .kind = "export"};
 	struct volume_ref v;
 	struct volume_io io;
-	struct export_snapshot s;
 	bool created;
-	int err = volume_resolve(r->node, volume_ref, &v, why);
+	int err = volume_resolve(r->node, wanted->volume_ref, &v, why);
 	if (!err)
 		err = volume_io_open(r->node, &v.id, &io, why);
 	if (!err)
@@ -208,7 +204,21 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 	job.volume_id = io.id;
 	job.spec = js_object();
 	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
+	restore_request_store(r, wanted, &job);
 	err = jobs_submit(r->jobs, &job, &created, why);
+	job_clear(&job);
+	return err;
+}
+
+int export_begin(struct restores *r, const struct uuid *id, const char *volume_ref, struct node_snapshot *out,
+		 struct node_why *why)
+{
+	const struct restore_wanted wanted = {.job_id = id, .kind = "export", .volume_ref = volume_ref};
+	struct export_snapshot s;
+	struct job job = {0};
+	int err = document_find_id(node_facts(r->node), DOCUMENT_JOB, id)
+			  ? restore_repeat_find(r, &wanted, &job, why)
+			  : export_submit(r, &wanted, why);
 	for (uint64_t until_ns = rt_now_ns(node_rt(r->node)) + WAIT_NS; !err; fiber_sleep(WAIT_STEP_NS)) {
 		job_clear(&job);
 		err = export_find(r, id, &job, why);
@@ -221,7 +231,7 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 			break;
 		} else if (!err && rt_now_ns(node_rt(r->node)) > until_ns) {
 			err = why_set(why, OXE_NOTREADY, "the snapshot of volume \"%s\" is not taken yet",
-				      io.name);
+				      job.subject);
 		}
 	}
 	if (!err)

@@ -78,8 +78,6 @@ struct job_kind {
 	/* Optional. Cleans up after any outcome (job_of(run)->error), also if `run` was never called or the volume is gone. It is repeated
 	 * after a temporary error or a crash. */
 	int (*finish)(void *ctx, struct job_run *run, struct node_why *why);
-	const char *const *
-		request_keys; /* optional: the members of the spec that a repeat must have too; ends with NULL */
 	bool is_routine; /* such jobs have turns of their own, so that a restore never waits behind backups */
 };
 /* OXE_NOTREADY, TIMEOUT, CLOSED, INDOUBT, FENCED, SHUTDOWN and FAILED. */
@@ -95,9 +93,13 @@ void job_service_free(struct jobs *js); /* nothing may be under way */
 
 /* ---- for whoever wants work done, on any node ---- */
 
-/* Stores the first part of `job`, which stays the caller's. With the id of an existing job of the same kind, subject, volume, target and
- * request_keys, nothing changes and *created is false; of another, OXE_EXISTS. OXE_UNSUPPORTED: the volume's primary runs 0.1.0. */
+/* Stores the first part of `job`, which stays the caller's. If a job has its id, nothing changes: *created is false, and the result is that of
+ * job_request_check. OXE_UNSUPPORTED: the volume's primary runs 0.1.0. */
 OX_CHECKED int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why);
+/* OXE_EXISTS unless `asked` repeats the request whose digest is in the spec of `earlier`, because older releases keep only that whole. `like` has
+ * the request's kind, and its target and subject unless they are not known; the subject stands in for a missing digest. Does not suspend. */
+OX_CHECKED int job_request_check(const struct job *earlier, const struct job *like,
+				 const struct request_match *asked, struct node_why *why);
 /* Progress is current on the node that runs the job, and a few seconds old elsewhere. OXE_NOENT, OXE_NOTREADY. Does not suspend. */
 OX_CHECKED int jobs_get(struct jobs *js, const struct uuid *id, struct job *out, struct node_why *why);
 /* As jobs_get, once the job has ended or the deadline has passed. */

@@ -296,29 +296,40 @@ static int metastore_behind(struct node_why *why)
 	return OXE_NOTREADY;
 }
 
-static int repeat_check(const struct jobs *js, const struct job *job, const struct document *d,
-			struct node_why *why)
+int job_request_check(const struct job *earlier, const struct job *like, const struct request_match *asked,
+		      struct node_why *why)
 {
-	const char *kind = document_text(d->value, "kind"), *subject = document_text(d->value, "subject");
-	const struct job_kind *known = jobs_kind_find(js, job->kind);
-	const char *difference = NULL;
-	for (const char *const *key = known ? known->request_keys : NULL; key && *key; key++) {
-		/* An older release may have stored none. */
-		const struct js *stored = js_get(js_get(d->value, "spec"), *key);
-		if (stored && !js_equal(stored, js_get(job->spec, *key)))
-			difference = ", with other arguments";
-	}
-	if (incarnation_differs(job_document_volume(d), job_volume(job)))
-		difference = ", of another volume with that name";
-	if (strcmp(kind, job->kind) != 0 || strcmp(subject, job->subject) != 0 ||
-	    !document_is(d->value, "target", job->target))
-		difference = "";
-	if (!difference)
+	char id[UUID_TEXT_LEN + 1];
+	const struct request_digest made = request_digest_get(earlier->spec);
+	struct request_match r = *asked;
+	/* Nothing updates a job, so no other request than its own is true of it. */
+	r.differs[REQUEST_IDENTITY] = request_digest_is_known(&made) ||
+				      (*like->subject && strcmp(like->subject, earlier->subject) != 0);
+	if (strcmp(like->kind, earlier->kind) == 0 &&
+	    (!*like->target || strcmp(like->target, earlier->target) == 0) && request_is_repeat(&r, &made))
 		return 0;
-	why_set(why, OXE_EXISTS, "id %s already belongs to another job: %.30s %.140s%s", d->name, kind,
-		subject, difference);
+	why_set(why, OXE_EXISTS, "id %s already belongs to another job: %.30s %.140s%s",
+		uuid_format(&earlier->id, id), earlier->kind, earlier->subject,
+		r.differs[REQUEST_VOLUME]   ? ", of another volume"
+		: r.differs[REQUEST_SOURCE] ? ", from another backup or snapshot"
+					    : "");
 	why_hint(why, "use a new id");
 	return OXE_EXISTS;
+}
+
+static int rival_check(const struct job *job, const struct document *d, struct node_why *why)
+{
+	const struct request_digest digest = request_digest_get(job->spec);
+	struct request_match asked = REQUEST_EMPTY;
+	struct job earlier;
+	if (request_digest_is_known(&digest))
+		asked.digest = digest;
+	asked.differs[REQUEST_VOLUME] = incarnation_differs(job_document_volume(d), job_volume(job));
+	if (!job_decode(d, &earlier))
+		earlier.id = job->id;
+	const int err = job_request_check(&earlier, job, &asked, why);
+	job_clear(&earlier);
+	return err;
 }
 
 static int room_check(struct node *n, struct node_why *why)
@@ -341,7 +352,7 @@ static int first_store(struct jobs *js, const struct job *job, bool *created, st
 	bool is_volume_gone;
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_JOB, &job->id);
 	if (d)
-		return repeat_check(js, job, d, why);
+		return rival_check(job, d, why);
 
 	struct job first = {.id = job->id,
 			    .volume_id = job->volume_id,
@@ -366,7 +377,7 @@ static int first_store(struct jobs *js, const struct job *job, bool *created, st
 	if (err == OXE_DIFFERS)
 		node_facts_catch_up(n);
 	if (err == OXE_DIFFERS && (d = document_find_id(node_facts(n), DOCUMENT_JOB, &job->id)))
-		return repeat_check(js, job, d, why);
+		return rival_check(job, d, why);
 	if (err == OXE_DIFFERS)
 		return metastore_behind(why);
 	if (!err && !document_find_id(node_facts(n), DOCUMENT_JOB, &job->id)) {

@@ -121,6 +121,8 @@ bool schedule_zone_is_outdated(struct schedules *ss, const struct schedule *s)
 
 /* ---- from a spec to a schedule ---- */
 
+static const uint32_t default_parallel[SCHEDULE_ACTIONS] = {4, JOBS_RUNNING_MAX, 1};
+
 static int times_apply(struct schedules *ss, const struct schedule_spec *spec, const struct schedule *was,
 		       struct schedule *s, struct node_why *why)
 {
@@ -146,7 +148,6 @@ static int times_apply(struct schedules *ss, const struct schedule_spec *spec, c
 static int action_apply(struct schedules *ss, const struct schedule_spec *spec, struct schedule *s,
 			struct node_why *why)
 {
-	static const uint32_t default_parallel[SCHEDULE_ACTIONS] = {4, JOBS_RUNNING_MAX, 1};
 	const bool was_backup = s->action == SCHEDULE_BACKUP;
 	if (spec->action ? !schedule_action_parse(spec->action, &s->action) : s->action == SCHEDULE_ACTIONS)
 		return why_set(why, OXE_INVAL, "a schedule's action must be snapshot, backup or scrub");
@@ -326,18 +327,92 @@ static int name_taken(const struct schedule *s, const char *detail, struct node_
 	return OXE_EXISTS;
 }
 
+/* A schedule does not come from its volumes, so they are settings: their names may be gone, or be those of others, by now. */
+static void volumes_describe(struct node *n, const struct js *refs, const struct schedule *now,
+			     struct request_match *r)
+{
+	bool is_named[SCHEDULE_VOLUMES_MAX] = {0}, differs = false;
+	for (size_t i = 0; i < js_length(refs); i++) {
+		const char *ref = js_text(js_at(refs, i));
+		struct scheduled_volume v;
+		request_text(r, REQUEST_SETTINGS, "volume", ref, NULL, NULL);
+		const bool is_found =
+			now->revision && reference_resolve(n, ref, &v, &(struct node_why){0}) == 0;
+		const struct schedule_volume *entry = is_found ? listed(now, &v.id) : NULL;
+		if (entry)
+			is_named[entry - now->volumes] = true;
+		differs |= !entry;
+	}
+	for (uint32_t i = 0; i < now->volume_count; i++)
+		differs |= !is_named[i];
+	if (differs)
+		request_differs(r, REQUEST_SETTINGS, "it has other volumes");
+}
+
+/* What the spec leaves out is the default, except for a pause and the target. */
+static struct request_match spec_describe(struct schedules *ss, const struct schedule_spec *spec,
+					  const struct schedule *now)
+{
+	char message[CRON_MESSAGE_SIZE], target[POOL_NAME_MAX + 1], selector[LABEL_SELECTOR_SIZE];
+	enum schedule_action action = SCHEDULE_SNAPSHOT;
+	struct request_match r = REQUEST_EMPTY;
+	struct cron cron;
+	const bool has_action = spec->action && schedule_action_parse(spec->action, &action);
+	const bool has_cron = spec->cron && cron_parse(spec->cron, &cron, message) == 0;
+	const char *zone = spec->time_zone ? spec->time_zone : "UTC",
+		   *words = spec->selector ? spec->selector : "";
+	const bool has_selector = *words && label_selector_parse(words, selector, &(struct node_why){0}) == 0;
+	backup_target_name(ss->backups, spec->target, target);
+	request_text(&r, REQUEST_SETTINGS, "action", has_action ? schedule_action_name(action) : "", NULL,
+		     schedule_action_name(now->action));
+	request_text(&r, REQUEST_SETTINGS, "cron", has_cron ? cron.text : "", NULL, now->cron.text);
+	request_text(&r, REQUEST_SETTINGS, "time_zone", zone, "UTC",
+		     strcasecmp(zone, now->zone.name) == 0 ? zone : now->zone.name);
+	request_text(&r, REQUEST_SETTINGS, "target", *target ? spec->target : NULL, NULL,
+		     strcmp(target, now->target) == 0 ? spec->target : now->target);
+	request_text(&r, REQUEST_SETTINGS, "selector", has_selector ? selector : words, "", now->selector);
+	const struct {
+		const char *field;
+		const uint64_t *asked;
+		uint64_t usual, now;
+	} numbers[] = {{"all_volumes", spec->selects_all, false, now->selects_all},
+		       {"is_group", spec->is_group, false, now->is_group},
+		       {"is_paused", spec->is_paused, false, spec->is_paused && now->is_paused},
+		       {"parallel", spec->parallel, default_parallel[action], now->parallel},
+		       {"verify_percent", spec->verify_percent,
+			action == SCHEDULE_BACKUP ? SCHEDULE_VERIFY_PERCENT : 0, now->verify_percent},
+		       {"limit_bytes_per_s", spec->bytes_per_s, 0, now->bytes_per_s}};
+	for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
+		request_number(&r, REQUEST_SETTINGS, numbers[i].field,
+			       numbers[i].asked ? *numbers[i].asked : numbers[i].usual, numbers[i].usual,
+			       numbers[i].now);
+	for (enum keep_rule rule = 0; rule < KEEP_RULES; rule++)
+		request_number(&r, REQUEST_SETTINGS, keep_rule_name(rule),
+			       spec->keep[rule] ? *spec->keep[rule] : 0, 0, now->retention.keep[rule]);
+	volumes_describe(ss->node, spec->volumes, now, &r);
+	return r;
+}
+
+static int repeat_answer(struct schedules *ss, const struct schedule *was, const struct uuid *id,
+			 const struct schedule_spec *spec, enum creation *how, struct node_why *why)
+{
+	if (!uuid_equal(&was->id, id))
+		return name_taken(was, "", why);
+	const struct request_match r = spec_describe(ss, spec, was);
+	*how = *r.differences ? CREATION_DIFFERS : CREATION_FOUND;
+	return request_is_repeat(&r, &was->made) ? 0 : name_taken(was, ", with other settings", why);
+}
+
 /* `was` is the present record, or zeroed but for what identifies a new schedule. */
 static int change_store(struct schedules *ss, const struct schedule *was, enum schedule_mode mode,
-			const struct schedule_spec *spec, enum creation *how, struct schedule *s,
-			struct node_why *why)
+			const struct schedule_spec *spec, struct schedule *s, struct node_why *why)
 {
 	struct node *n = ss->node;
-	const bool is_repeat = was->revision && mode == SCHEDULE_CREATE;
 	*s = (struct schedule){.id = was->id,
 			       .action = SCHEDULE_ACTIONS,
 			       .zone.name = "UTC",
 			       .is_paused = was->is_paused,
-			       .is_as_created = was->is_as_created,
+			       .made = was->made,
 			       .created_s = was->created_s,
 			       .request_s = was->request_s,
 			       .request_ms = was->request_ms};
@@ -353,17 +428,8 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 	int err = times_apply(ss, spec, was, s, why);
 	if (!err)
 		err = action_apply(ss, spec, s, why);
-	if (err)
-		return err;
-	err = selection_apply(n, spec, was, s, why);
-	if (err == OXE_NOENT && is_repeat) { /* a volume that it names may have been renamed since */
-		s->volume_count = was->volume_count;
-		memcpy(s->volumes, was->volumes, sizeof(s->volumes));
-		*how = CREATION_DIFFERS;
-		err = 0;
-	}
-	for (uint32_t i = 0; is_repeat && i < s->volume_count; i++) /* names are no settings */
-		s->volumes[i] = *(listed(was, &s->volumes[i].id) ?: &s->volumes[i]);
+	if (!err)
+		err = selection_apply(n, spec, was, s, why);
 	if (!err && s->is_group && (spec->is_group || spec->action))
 		err = schedule_group_check(n, s, why);
 	if (err)
@@ -375,16 +441,10 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		why_hint(why, "use a target that was added with --passphrase-file");
 		return OXE_INVAL;
 	}
-	if (is_repeat &&
-	    strcmp(s->zone.name, was->zone.name) == 0) /* this node may know other rules of that zone */
-		s->zone = was->zone;
 	s->since_s =
 		has_same_times(s, was) && s->is_paused == was->is_paused ? was->since_s : schedule_now_s(n);
 	if (was->revision && is_same_record(s, was))
 		return 0;
-	if (is_repeat)
-		return name_taken(was, ", with other settings", why);
-	s->is_as_created = !was->revision;
 	err = document_put(n, DOCUMENT_SCHEDULE, s->name, schedule_encode(s), was->revision, why);
 	if (!err)
 		LOG_INFO(was->revision ? "schedule.changed" : "schedule.created",
@@ -428,19 +488,16 @@ int schedule_put(struct schedules *ss, const char *name, const struct uuid *id, 
 		if (*how == CREATION_NEW) {
 			*was = (struct schedule){.id = *id, .created_s = schedule_now_s(ss->node)};
 			snprintf(was->name, sizeof(was->name), "%s", name);
+			if (mode == SCHEDULE_CREATE)
+				was->made = spec_describe(ss, spec, was).digest;
 			err = admission_check(ss->node, name, id, why);
-		} else if (!err && mode == SCHEDULE_CREATE && !uuid_equal(&was->id, id)) {
-			err = name_taken(was, "", why);
-		}
-		if (err)
-			continue;
-		err = change_store(ss, was, mode, spec, how, out, why);
-		/* After an update, the original request may differ in anything, and name what is gone. */
-		if (err && mode == SCHEDULE_CREATE && was->revision && !was->is_as_created) {
-			*how = CREATION_DIFFERS;
+		} else if (!err && mode == SCHEDULE_CREATE) {
+			err = repeat_answer(ss, was, id, spec, how, why);
 			*out = *was;
-			err = 0;
+			break;
 		}
+		if (!err)
+			err = change_store(ss, was, mode, spec, out, why);
 	}
 	free(was);
 	return err;

@@ -40,7 +40,7 @@ struct schedule {
 	uint32_t parallel;	 /* volumes at a time, on each node */
 	uint32_t verify_percent; /* of the backups' data that each run reads */
 	uint64_t bytes_per_s;
-	bool is_as_created; /* its settings are known to be the first ones */
+	struct request_digest made;
 	bool is_paused;
 	bool is_group; /* all its volumes are taken at one instant */
 	int64_t created_s;

@@ -47,7 +47,6 @@ int schedules_inherit(struct schedules *ss, const struct schedule_heir *heir, st
 			if (!d || schedule_decode(d->name, d->value, d->revision, s) != 0 ||
 			    !volume_add(n, heir, s))
 				break;
-			s->is_as_created = false;
 			err = document_put(n, DOCUMENT_SCHEDULE, s->name, schedule_encode(s), s->revision,
 					   why);
 			if (!err)

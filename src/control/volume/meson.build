@@ -14,6 +14,7 @@ volume_sources = files(
   'target_secrets.c',
   'trash.c',
   'volume_io.c',
+  'volume_requests.c',
   'volume_resolve.c',
 )
 volume_dep = declare_dependency(dependencies: volume_deps,

@@ -5,8 +5,6 @@
 #include "control/context/node_impl.h"
 #include "data/frontend/nvmf/nvmf.h"
 
-#include <stdio.h>
-
 void node_volume_nqn(const struct uuid *volume_id, char nqn[NODE_NQN_SIZE])
 {
 	static_assert(NODE_NQN_SIZE == NVMF_NQN_SIZE, "a name's field");
@@ -52,30 +50,13 @@ int node_volume_create(struct node *n, const char *pool_ref, const struct volume
 	*created = volume_get(p->pool, &spec->id, &before) != 0;
 	err = volume_create(p->pool, spec);
 	if (!err && *created)
+		local_request_store(p, spec);
+	if (!err && *created)
 		LOG_INFO("volume.created", "volume created", F_UUID("volume", &spec->id),
 			 F_STR("volume_name", spec->name), F_UUID("pool", &p->id),
 			 F_U64("size_bytes", spec->size_bytes));
 	why_failed(why, err, "cannot create volume \"%s\"", spec->name);
 	return volume_reread(p, err, &spec->id, out, why);
-}
-
-/* Whether the clone that a request asks for is there, as far as can be told without its snapshot. */
-static bool clone_exists(struct node *n, const char *snapshot_ref, const struct volume_spec *spec,
-			 struct node_volume *out)
-{
-	char id[UUID_TEXT_LEN + 1], origin_ref[CLAIM_SIZE];
-	struct volume_ref origin;
-	struct node_why why;
-	if (node_volume_get(n, uuid_format(&spec->id, id), out, &why) ||
-	    strcmp(out->info.name, spec->name) != 0 ||
-	    (spec->size_bytes && spec->size_bytes != out->info.size_bytes))
-		return false;
-	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
-	if (!f) /* a pool forgets the origin once the snapshot is deleted, but an empty volume must not pass */
-		return out->info.is_clone || out->info.own_bytes;
-	snprintf(origin_ref, sizeof(origin_ref), "%.*s", (int)strcspn(snapshot_ref, "@"), snapshot_ref);
-	return f->state == FACT_LIVE && !uuid_is_nil(&f->origin_volume_id) &&
-	       (volume_resolve(n, origin_ref, &origin, &why) || uuid_equal(&origin.id, &f->origin_volume_id));
 }
 
 int node_volume_clone(struct node *n, const char *snapshot_ref, const struct volume_spec *spec,
@@ -85,33 +66,9 @@ int node_volume_clone(struct node *n, const char *snapshot_ref, const struct vol
 	int err = volume_name_check(spec->name, why);
 	if (!err && spec->size_bytes)
 		err = volume_size_check(spec->size_bytes, why);
-	if (err)
-		return err;
-	for (bool has_caught_up = false;; has_caught_up = true) {
+	if (!err)
 		err = snapshot_resolve(n, snapshot_ref, &v, why);
-		if (!err)
-			err = v.ops->clone(&v, spec, full_copy, created, out, why);
-		/* V21: a repeat succeeds although the snapshot has been deleted since, or its volume is unavailable. */
-		bool is_out_of_reach =
-			err == OXE_NOENT || (err == OXE_NOTREADY && (uuid_is_nil(&why->elsewhere_id) ||
-								     !node_is_alive(n, &why->elsewhere_id)));
-		if (!is_out_of_reach || !clone_exists(n, snapshot_ref, spec, out))
-			return err;
-		if (!out->is_mirrored || has_caught_up)
-			break;
-		/* Records that lag may lack a new snapshot of this name, of which that volume is no clone. */
-		if (!node_facts_are_current(n)) {
-			*why = (struct node_why){0};
-			why_set(why, OXE_NOTREADY,
-				"this node cannot read the metastore, so it cannot confirm that \"%s\" is a "
-				"clone of \"%s\"",
-				spec->name, snapshot_ref);
-			why_hint(why, "try again, or ask another node");
-			return OXE_NOTREADY;
-		}
-	}
-	*created = false;
-	return 0;
+	return err ? err : v.ops->clone(&v, spec, full_copy, created, out, why);
 }
 
 int node_volume_get(struct node *n, const char *ref, struct node_volume *out, struct node_why *why)

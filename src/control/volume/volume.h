@@ -62,6 +62,21 @@ OX_CHECKED int node_snapshot_walk(struct node *n, const char *volume_ref,
 				  bool (*fn)(void *ctx, const struct node_snapshot *s), void *ctx,
 				  struct node_why *why);
 
+/* ---- for repeated requests (volume_requests.c) ----------------------------------------------------------------------- */
+
+/* Empty for a volume that this node does not know. Suspends. */
+void node_volume_requests(struct node *n, const struct uuid *id, struct volume_requests *out);
+/* The volume of this node whose head comes from the revert with this id. May be nil unless it was renamed. Does not suspend. */
+struct uuid node_revert_volume(struct node *n, const struct uuid *head_id);
+/* Each adds a reference to `r`, and what it names now. `own` is as for request_origin. */
+void request_volume(struct request_match *r, struct node *n, const char *ref, struct incarnation own);
+/* Unless `volume_id` is NULL, `ref` may leave the volume out. Returns what node_snapshot_get does. Suspends. */
+OX_CHECKED int request_snapshot(struct request_match *r, struct node *n, const struct uuid *volume_id,
+				const char *ref, struct incarnation own, struct node_snapshot *out,
+				struct node_why *why);
+/* After such an error: it is gone, or its primary is, so no other node can say more. */
+bool snapshot_is_out_of_reach(const struct node *n, int err, const struct node_why *why);
+
 /* ---- jobs ---------------------------------------------------------------------------------------------------------- */
 
 /* Of a pool that is open here (struct pool_job), or a copy that is being filled, wherever it is, by the engine of its volume, which is here. */

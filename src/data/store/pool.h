@@ -25,6 +25,7 @@
 #ifndef OXBOW_DATA_STORE_POOL_H
 #define OXBOW_DATA_STORE_POOL_H
 
+#include "base/request_digest.h"
 #include "rt/reactors.h"
 
 #define POOL_BLOCK_BYTES   4096u  /* the unit of copy-on-write */
@@ -155,6 +156,7 @@ struct volume_spec {
 		lba_bytes; /* 512 or 4096: the logical block size clients see; 0: 512 (a clone: the snapshot's) */
 	struct volume_key
 		key; /* a clone takes its origin's; of a repeated call it counts only whether there is one */
+	struct request_digest request; /* for the node to store; a pool ignores it */
 };
 
 struct volume_info {

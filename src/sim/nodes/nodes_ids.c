@@ -1,12 +1,14 @@
 /*
  * nodes_ids.c: a script that runs again and again with the same names and ids (V21). Each round deletes what the last one made, creates a
  * volume, writes the round's number, and makes a snapshot, a clone, a group snapshot, a backup and a restore of it, and reverts it. It also
- * makes an import and a schedule, and in half of these seeds an export, a standby, a verification and a restore into the volume.
+ * makes an import and a schedule, and in half of these seeds an export, a standby, a verification, a restore into the volume and a target.
+ * Those also rename and resize the volume and the clone, and ask for them again.
  * The last clone and the last jobs are sometimes left, and a request may be refused because of them. The seed fails if
  *
  *     something that is reported as made holds the data of another round
  *     a backup is reported as done, and cannot be found
  *     the verification of an earlier round's backup passes for this one's
+ *     the request that made a renamed volume is refused, or another with its id is not
  */
 #include "control/record/document.h"
 #include "sim/nodes/nodes_private.h"
@@ -34,6 +36,7 @@ enum object {
 	EXPORT = FIRST_OPTIONAL,
 	VERIFICATION,
 	OVERWRITE,
+	TARGET,
 	OBJECTS
 };
 
@@ -310,16 +313,63 @@ static void schedule_make(uint32_t set)
 	js_free(schedule);
 }
 
+/* The request that has just succeeded must do so after a rename and a resize, and no other with its id may. */
+static void retry_check(uint32_t set, const char *what, const char *id, const char *path, const char *body)
+{
+	char change[120], other[240];
+	snprintf(change, sizeof(change), "{\"name\":\"id%u-%s-renamed\",\"size_bytes\":2097152}", set, what);
+	if (ids.is_unsure || ask(NULL, "PATCH", change, "/v1/volumes/%s", id) != 200)
+		return;
+	const int status = ask(NULL, "POST", body, "%s", path);
+	snprintf(other, sizeof(other), "{\"name\":\"id%u-another\",\"id\":\"%s\",\"size_bytes\":1048576}",
+		 set, id);
+	const int other_status = ask(NULL, "POST", other, "%s", path);
+	if (run.was_restored || ids.is_unsure)
+		return;
+	if (status != 200 || other_status / 100 == 2)
+		nodes_fail("ids: once the %s of round %llu is renamed, its request gets %d, and another %d",
+			   what, (unsigned long long)ids.round, status, other_status);
+	LOG_INFO("world.round_checked", "retry", F_U64("round", ids.round));
+}
+
+static bool run_has_backups(void)
+{
+	bool is_drawn = false;
+	features_for_each(f) is_drawn |= *f == &feature_backups;
+	return is_drawn;
+}
+
+/* Its endpoint has the round's number. Backups rely on having the only target, so it is made only in seeds without them. */
+static void target_make(uint32_t set)
+{
+	char body[240], endpoint[40];
+	struct js *target;
+	if (world_chance(2) && !is_gone(ask(NULL, "DELETE", NULL, "/v1/targets/%s", ids.sets[set][TARGET])))
+		return;
+	snprintf(endpoint, sizeof(endpoint), "http://round-%llu", (unsigned long long)ids.round);
+	snprintf(body, sizeof(body),
+		 "{\"name\":\"id%u\",\"id\":\"%s\",\"url\":\"s3://bucket/sim\",\"endpoint\":\"%s\"}", set,
+		 ids.sets[set][TARGET], endpoint);
+	if (ask(&target, "POST", body, "/v1/targets") / 100 == 2) {
+		if (strcmp(json_text(target, "endpoint"), endpoint) != 0)
+			nodes_fail("ids: the target that round %llu has made is that of %s",
+				   (unsigned long long)ids.round, json_text(target, "endpoint"));
+		LOG_INFO("world.round_checked", "target", F_U64("round", ids.round));
+		ask(NULL, "PATCH", "{\"timeout_s\":50}", "/v1/targets/id%u", set);
+	}
+	js_free(target);
+}
+
 static void set_make(uint32_t set)
 {
 	_Alignas(RT_IO_ALIGN) uint64_t block[CELL_WORDS] = {++ids.round};
 	char(*id)[UUID_TEXT_LEN + 1] = ids.sets[set];
-	char body[240], name[24];
+	char creation[240], body[240], name[24], path[48];
 	struct js *group;
-	snprintf(body, sizeof(body),
+	snprintf(creation, sizeof(creation),
 		 "{\"name\":\"id%u\",\"id\":\"%s\",\"size_bytes\":1048576,\"replicas\":%u}", set, id[VOLUME],
 		 1 + (unsigned)world_chance(3));
-	if (ask(NULL, "POST", body, "/v1/volumes") / 100 != 2)
+	if (ask(NULL, "POST", creation, "/v1/volumes") / 100 != 2)
 		return;
 	if (!cell_io(PATH_WRITE_FUA, id[VOLUME], id[VOLUME], NULL, block)) {
 		ids.is_unsure = true;
@@ -330,8 +380,12 @@ static void set_make(uint32_t set)
 	if (ask(NULL, "POST", body, "/v1/volumes/%s/snapshots", id[VOLUME]) / 100 == 2) {
 		round_check("snapshot", id[VOLUME], id[SNAPSHOT], name);
 		snprintf(body, sizeof(body), "{\"name\":\"id%u-clone\",\"id\":\"%s\"}", set, id[CLONE]);
-		if (ask(NULL, "POST", body, "/v1/snapshots/%s/clone", name) / 100 == 2)
+		snprintf(path, sizeof(path), "/v1/snapshots/%s/clone", name);
+		const bool has_clone = ask(NULL, "POST", body, "%s", path) / 100 == 2;
+		if (has_clone)
 			round_check("clone", id[CLONE], id[CLONE], NULL);
+		if (has_clone && uses_all_kinds())
+			retry_check(set, "clone", id[CLONE], path, body);
 	}
 	snprintf(body, sizeof(body), "{\"name\":\"id%u\",\"id\":\"%s\",\"volumes\":[\"%s\"]}", set, id[GROUP],
 		 id[VOLUME]);
@@ -348,6 +402,10 @@ static void set_make(uint32_t set)
 		backup_verify_and_write_back(set);
 	import_make(set);
 	schedule_make(set);
+	if (uses_all_kinds())
+		retry_check(set, "volume", id[VOLUME], "/v1/volumes", creation);
+	if (uses_all_kinds() && !run_has_backups())
+		target_make(set);
 }
 
 static void round_play(void)

@@ -26,3 +26,20 @@ int volume_spec_check(const struct volume_spec *spec, struct node_why *why)
 	int err = volume_name_check(spec->name, why);
 	return err ? err : volume_size_check(spec->size_bytes, why);
 }
+
+struct request_match revert_request(const char *snapshot, const struct incarnation *found,
+				    struct incarnation own)
+{
+	struct request_match r = REQUEST_EMPTY;
+	request_reference(&r, strchr(snapshot, '@') ? strchr(snapshot, '@') + 1 : snapshot, found != NULL);
+	if (found)
+		request_origin(&r, REQUEST_SOURCE, *found, own);
+	return r;
+}
+
+int revert_refuse(const char *volume_name, struct node_why *why)
+{
+	why_set(why, OXE_EXISTS, "this id belongs to a revert of \"%s\" to another snapshot", volume_name);
+	why_hint(why, "use a new id");
+	return OXE_EXISTS;
+}

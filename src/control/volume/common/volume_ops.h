@@ -168,11 +168,17 @@ struct volume_ops {
 			    uint32_t was_bytes, const void *data, uint32_t len_bytes);
 };
 
-/* ---- volume_check.c: is it a name and a size that a volume can have? --------------------------------------------------------- */
+/* ---- volume_check.c: is it a name, a size or a revert that a volume can have? ------------------------------------------------ */
 
 OX_CHECKED int volume_spec_check(const struct volume_spec *spec, struct node_why *why);
 OX_CHECKED int volume_name_check(const char *name, struct node_why *why);
 OX_CHECKED int volume_size_check(uint64_t size_bytes, struct node_why *why);
+
+/* A revert, for request_is_repeat. `found` NULL: `snapshot` names none now. `own` is as for request_origin. */
+struct request_match revert_request(const char *snapshot, const struct incarnation *found,
+				    struct incarnation own);
+/* OXE_EXISTS: its id is that of another. */
+OX_CHECKED int revert_refuse(const char *volume_name, struct node_why *why);
 
 /* ---- volume_incomplete.c (V16). None suspends ---------------------------------------------------------------------------------- */
 

@@ -39,4 +39,15 @@ void volume_out(const struct node_pool *p, const struct volume_info *info, struc
 void snapshot_out(const struct node_pool *p, const struct snapshot_info *info, const char *volume_name,
 		  struct node_snapshot *out);
 
+/* ---- local_note.c. The pool must be entered. All suspend ---- */
+
+/* With pools->notes_lock. */
+OX_CHECKED int local_limits_store(struct node_pool *p, const struct uuid *id,
+				  const struct engine_limits *limits);
+void local_requests_get(struct node_pool *p, const struct uuid *id, struct volume_requests *out);
+/* These two cannot fail the change that they go with, so a full pool or a crash leaves the volume as an older release would. */
+void local_requests_edit(struct node_pool *p, const struct uuid *id,
+			 void (*edit)(struct volume_requests *r, const void *arg), const void *arg);
+void local_request_store(struct node_pool *p, const struct volume_spec *spec);
+
 #endif

@@ -4,7 +4,6 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
-#include "control/record/limits.h"
 #include "control/record/trash_record.h"
 #include "data/export/engine_incomplete.h"
 #include "data/replication/incomplete.h"
@@ -28,9 +27,20 @@ static int local_get(const struct volume_ref *v, struct node_volume *out, struct
 	return 0;
 }
 
+static void name_keep(struct volume_requests *r, const void *found)
+{
+	const struct found *f = found;
+	if (f->is_snapshot)
+		former_name_add(r, &INCARNATION_OF(&f->snapshot), f->snapshot.name);
+	else
+		former_name_add(r, NULL, f->volume.name);
+}
+
 static int volume_change(const struct found *f, const char *name, uint64_t size_bytes, struct node_why *why)
 {
 	int err = 0;
+	if (name && f->volume.snapshot_count && !incomplete_name_is(f->volume.name))
+		local_requests_edit(f->p, &f->volume.id, name_keep, f);
 	if (name) {
 		err = volume_rename(f->p->pool, &f->volume.id, name);
 		why_failed(why, err, "cannot rename \"%s\" to \"%s\"", f->volume.name, name);
@@ -72,12 +82,10 @@ static int local_limit(const struct volume_ref *v, const struct engine_limits *l
 {
 	struct node *n = v->node;
 	struct node_pool *p = v->local.p;
-	char *note = engine_limits_any(limits) ? limits_note_encode(limits) : NULL;
 	int err = pool_enter_to_change(p, why);
 	fmutex_lock(&n->pools->notes_lock); /* note and engine change in one order */
 	if (!err) {
-		err = pool_note_set(p->pool, &v->id, POOL_NOTE_LIMITS, note,
-				    note ? (uint32_t)strlen(note) : 0);
+		err = local_limits_store(p, &v->id, limits);
 		why_failed(why, err, "cannot store the I/O limits of \"%s\"", v->name);
 		if (!err)
 			err = why_failed(why, engines_limit_set(n->options.engines, &v->id, limits),
@@ -85,7 +93,6 @@ static int local_limit(const struct volume_ref *v, const struct engine_limits *l
 		pool_leave(p, err);
 	}
 	fmutex_unlock(&n->pools->notes_lock);
-	free(note);
 	return err;
 }
 
@@ -104,47 +111,62 @@ static int local_flatten(const struct volume_ref *v, bool start, struct node_vol
 	return volume_reread(f->p, err, &f->volume.id, out, why);
 }
 
+static void revert_keep(struct volume_requests *r, const void *arg)
+{
+	const struct volume_requests *done = arg;
+	r->revert_id = done->revert_id;
+	r->revert = done->revert;
+}
+
 static bool layer_note(void *id, const struct layer_info *layer)
 {
 	*(struct uuid *)id = layer->id;
 	return true;
 }
 
-/* A head keeps the id that a revert gave it until the next snapshot, so it still stands on the snapshot of that revert. */
-static int revert_repeat_check(const struct found *f, const struct uuid *snapshot_id, struct node_why *why)
+/* With its pool entered. */
+static int revert_entered(const struct volume_ref *v, const char *snapshot, const struct uuid *head_id,
+			  struct node_why *why)
 {
-	struct uuid below_id = {0};
-	const int err = volume_chain(f->p->pool, &f->volume.id, layer_note, &below_id);
-	if (err || uuid_equal(&below_id, snapshot_id))
+	const struct found *f = &v->local;
+	struct volume_requests requests;
+	struct snapshot_info s = {0};
+	struct incarnation own = {0};
+	local_requests_get(f->p, &f->volume.id, &requests);
+	const bool has_digest = uuid_equal(&requests.revert_id, head_id);
+	const bool is_used = has_digest || uuid_equal(&f->volume.head_id, head_id);
+	/* A head keeps the id that a revert gave it until the next snapshot, so it still stands on the snapshot of that revert. */
+	int err = is_used && !has_digest ? volume_chain(f->p->pool, &f->volume.id, layer_note, &own.id) : 0;
+	if (err)
 		return why_failed(why, err, "cannot revert \"%s\"", f->volume.name);
-	why_set(why, OXE_EXISTS, "this id belongs to a revert of \"%s\" to another snapshot", f->volume.name);
-	why_hint(why, "use a new id");
-	return OXE_EXISTS;
+	err = find_snapshot_of(v->node, f, snapshot, &s.id, why) ?: snapshot_get(f->p->pool, &s.id, &s);
+	const struct request_match r = revert_request(snapshot, err ? NULL : &INCARNATION_OF(&s), own);
+	if (is_used && (!err || err == OXE_NOENT) &&
+	    request_is_repeat(&r, has_digest ? &requests.revert : &(struct request_digest){0}))
+		return 0;
+	if (err || is_used)
+		return err ? err : revert_refuse(f->volume.name, why);
+
+	err = volume_complete_check(v->node, &v->id, v->name, "revert", why);
+	if (err)
+		return err;
+	err = volume_revert(f->p->pool, &f->volume.id, &s.id, head_id);
+	if (err)
+		return why_failed(why, err, "cannot revert \"%s\" to \"%.80s\"", f->volume.name, snapshot);
+	LOG_INFO("volume.reverted", "volume reverted to a snapshot", F_UUID("volume", &f->volume.id),
+		 F_STR("volume_name", f->volume.name), F_UUID("snapshot", &s.id), F_UUID("head", head_id));
+	local_requests_edit(f->p, &f->volume.id, revert_keep,
+			    &(struct volume_requests){.revert_id = *head_id, .revert = r.digest});
+	return 0;
 }
 
 static int local_revert(const struct volume_ref *v, const char *snapshot, const struct uuid *head_id,
 			struct node_volume *out, struct node_why *why)
 {
 	const struct found *f = &v->local;
-	struct uuid snapshot_id;
-	int err = find_snapshot_of(v->node, f, snapshot, &snapshot_id, why);
-	if (err == OXE_NOENT && uuid_equal(&f->volume.head_id, head_id))
-		return local_get(v, out, why); /* a repeat, after the snapshot was deleted */
-	if (!err && uuid_equal(&f->volume.head_id, head_id))
-		err = revert_repeat_check(f, &snapshot_id, why);
-	if (!err)
-		err = volume_complete_check(v->node, &v->id, v->name, "revert", why);
-	if (!err)
-		err = pool_enter_to_change(f->p, why);
-	if (err)
-		return err;
-	err = volume_revert(f->p->pool, &f->volume.id, &snapshot_id, head_id);
-	if (!err)
-		LOG_INFO("volume.reverted", "volume reverted to a snapshot", F_UUID("volume", &f->volume.id),
-			 F_STR("volume_name", f->volume.name), F_UUID("snapshot", &snapshot_id),
-			 F_UUID("head", head_id));
-	why_failed(why, err, "cannot revert \"%s\" to \"%.80s\"", f->volume.name, snapshot);
-	return volume_reread(f->p, err, &f->volume.id, out, why);
+	const int err = pool_enter_to_change(f->p, why);
+	return err ? err
+		   : volume_reread(f->p, revert_entered(v, snapshot, head_id, why), &f->volume.id, out, why);
 }
 
 static int local_delete_check(const struct volume_ref *v, bool *has_begun, struct node_why *why)
@@ -262,6 +284,7 @@ static int local_snapshot_rename(const struct volume_ref *v, const char *name, s
 		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
+	local_requests_edit(f->p, &f->volume.id, name_keep, f);
 	err = snapshot_rename(f->p->pool, &f->snapshot.id, name);
 	if (!err)
 		LOG_INFO("snapshot.renamed", "a snapshot was renamed", F_UUID("snapshot", &f->snapshot.id),
@@ -298,17 +321,6 @@ static int local_snapshot_usage(const struct volume_ref *v, struct node_snapshot
 	return snapshot_reread(f->p, err, &f->snapshot.id, out, why);
 }
 
-/* A pool forgets the origin of a flattened clone. Still, it is not older than the snapshot, nor empty unless that is. Suspends. */
-static bool may_be_clone_of(const struct found *f, const struct volume_info *volume)
-{
-	struct snapshot_usage usage;
-	if (volume->is_clone)
-		return uuid_equal(&volume->origin_id, &f->snapshot.id);
-	return volume->created_wall_ns >= f->snapshot.created_wall_ns &&
-	       (volume->own_bytes ||
-		(snapshot_usage(f->p->pool, &f->snapshot.id, &usage) == 0 && !usage.referenced_bytes));
-}
-
 static int local_clone(const struct volume_ref *v, const struct volume_spec *spec, bool full_copy,
 		       bool *created, struct node_volume *out, struct node_why *why)
 {
@@ -322,14 +334,9 @@ static int local_clone(const struct volume_ref *v, const struct volume_spec *spe
 	if (err)
 		return err;
 	*created = volume_get(f->p->pool, &spec->id, &before) != 0;
-	if (!*created && !may_be_clone_of(f, &before)) {
-		why_set(why, OXE_EXISTS,
-			"this id belongs to volume \"%s\", which is not a clone of this snapshot",
-			before.name);
-		why_hint(why, "use a new id");
-		return pool_leave(f->p, OXE_EXISTS);
-	}
 	err = volume_clone(f->p->pool, spec, &f->snapshot.id, full_copy);
+	if (!err && *created)
+		local_request_store(f->p, spec);
 	if (!err && *created)
 		LOG_INFO("volume.cloned", "volume cloned from a snapshot", F_UUID("volume", &spec->id),
 			 F_STR("volume_name", spec->name), F_UUID("snapshot", &f->snapshot.id),

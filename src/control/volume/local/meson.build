@@ -1,5 +1,6 @@
 volume_local_deps = [volume_common_dep]
 volume_local_sources = files(
+  'local_note.c',
   'local_ops.c',
   'node_find.c',
 )

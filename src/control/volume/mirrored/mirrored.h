@@ -417,6 +417,9 @@ OX_CHECKED int mirrored_name_is_free(struct node *n, const char *name, const str
 				     struct node_why *why);
 /* Of deletions that are not over nothing is made anew under the same id. OXE_BUSY. */
 OX_CHECKED int mirrored_reaps_are_over(struct node *n, const struct uuid *id, struct node_why *why);
+/* A creation has found the record `f` under its id, which the API had not seen. OXE_EXISTS unless the same request has made it. */
+OX_CHECKED int mirrored_rival_check(const struct fact_volume *f, const struct volume_spec *spec,
+				    struct node_why *why);
 /* Volume, name and first view: all of it or nothing; of a clone only while its origin's record is this one (NULL: none). OXE_DIFFERS: one of them is
  * there, or the origin was changed. */
 OX_CHECKED int mirrored_record_create(struct node *n, const struct fact_volume *f, const struct view *view,

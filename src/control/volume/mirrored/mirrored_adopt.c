@@ -115,7 +115,7 @@ static struct fact_volume record_of(struct node *n, const struct found *from, co
 }
 
 static int record_write(struct node *n, const struct found *from, const struct volume_wish *wish,
-			struct node_why *why)
+			const struct volume_requests *requests, struct node_why *why)
 {
 	if (!from->p->has_limits)
 		return why_set(why, OXE_NOTREADY, "pool \"%s\" is still being opened", from->p->name);
@@ -124,7 +124,9 @@ static int record_write(struct node *n, const struct found *from, const struct v
 		why_hint(why, "%s", from->p->condition.hint);
 		return OXE_BUSY;
 	}
-	const struct fact_volume f = record_of(n, from, wish);
+	struct fact_volume f = record_of(n, from, wish);
+	f.requests = *requests;
+	f.requests.revert_id = (struct uuid){0};
 	if (mirrored_key_is_missing(n, &f))
 		return why_failed(why, OXE_NOKEY, "cannot replicate \"%s\"", f.name);
 	struct view *view = mem_zalloc(sizeof(*view));
@@ -143,12 +145,17 @@ static int record_write(struct node *n, const struct found *from, const struct v
 int mirrored_adopt(struct node *n, const char *ref, const struct volume_wish *wish, struct uuid *id,
 		   struct node_why *why)
 {
+	struct volume_requests requests;
 	struct found from;
 	int err = n->meta->is_known ? volume_enter(n, ref, &from, why) : node_meta_away(n, why);
 	if (err)
 		return err;
 	*id = from.volume.id;
-	err = fitness_check(from.p->pool, id, why);
+	local_requests_get(from.p, id, &requests);
+	err = volume_get(from.p->pool, id, &from.volume); /* it may have changed meanwhile */
+	why_failed(why, err, "cannot replicate \"%s\"", ref);
+	if (!err)
+		err = fitness_check(from.p->pool, id, why);
 	if (!err)
 		err = volume_complete_check(n, id, from.volume.name, "replicate", why);
 	if (!err)
@@ -156,7 +163,7 @@ int mirrored_adopt(struct node *n, const char *ref, const struct volume_wish *wi
 	if (!err)
 		err = mirrored_reaps_are_over(n, id, why);
 	if (!err)
-		err = record_write(n, &from, wish, why);
+		err = record_write(n, &from, wish, &requests, why);
 	pool_leave(from.p, err);
 	return err ? err : mirrored_serve_wait(n, id, why);
 }

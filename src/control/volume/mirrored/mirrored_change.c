@@ -48,6 +48,8 @@ static int rename_record(struct node *n, const struct fact_volume *f, const char
 	fact_key(keys[0], "volume", &next.id);
 	fact_name_key(keys[1], name);
 	fact_name_key(keys[2], next.name);
+	if (!incomplete_name_is(next.name))
+		former_name_add(&next.requests, NULL, next.name);
 	snprintf(next.name, sizeof(next.name), "%s", name);
 	int err = key_revision(n, keys[2], &old_name_revision, why);
 	if (err)

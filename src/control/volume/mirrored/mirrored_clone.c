@@ -97,7 +97,7 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 				.created_wall_ns = rt_wall_ns(n->options.rt),
 				.origin_volume_id = origin->id,
 				.origin_layer_id = layer->id,
-				.origin_stamp = incarnation_stamp(INCARNATION_OF(layer)),
+				.requests.made = spec->request,
 				.is_flat = full_copy};
 	const struct fact_volume *from = facts_volume(&n->meta->facts, &origin->id);
 	if (from)
@@ -122,21 +122,6 @@ static int clone_anew(struct node *n, struct mirrored *origin, const struct repl
 	return err;
 }
 
-static int same_check(const struct fact_volume *f, const struct replica_layer *layer,
-		      const struct volume_spec *spec, struct node_why *why)
-{
-	const bool has_origin =
-		uuid_equal(&f->origin_layer_id, &layer->id) &&
-		!incarnation_stamps_differ(f->origin_stamp, incarnation_stamp(INCARNATION_OF(layer)));
-	if (strcmp(f->name, spec->name) == 0 && has_origin &&
-	    (!spec->size_bytes || f->size_bytes == spec->size_bytes) && f->state != FACT_DELETING)
-		return 0;
-	why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\"%s", f->name,
-		has_origin ? "" : ", which is not a clone of this snapshot");
-	why_hint(why, "use a new id");
-	return OXE_EXISTS;
-}
-
 /* While it is counted no snapshot of the origin is deleted. */
 static int clone_begun(struct node *n, struct mirrored *origin, const struct replica_layer *layer,
 		       const struct volume_spec *spec, bool full_copy, bool *created, struct node_why *why)
@@ -144,7 +129,7 @@ static int clone_begun(struct node *n, struct mirrored *origin, const struct rep
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
 	*created = !f;
 	if (f)
-		return same_check(f, layer, spec, why);
+		return mirrored_rival_check(f, spec, why);
 	if (origin->deletions_begun > 0)
 		return why_set(why, OXE_BUSY, "a snapshot of \"%s\" is being deleted", origin->name);
 	origin->clones_begun++;

@@ -132,6 +132,7 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 				.lba_bytes = spec->lba_bytes,
 				.state = FACT_CREATING,
 				.key = spec->key,
+				.requests.made = spec->request,
 				.created_wall_ns = rt_wall_ns(n->options.rt)};
 	struct view *view = mem_zalloc(sizeof(*view));
 	*view = (struct view){.volume_id = spec->id, .epoch = 1};
@@ -147,7 +148,6 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	struct list *own = &n->pools->list;
 	if (f.wish.automatic_from && !list_empty(own) && own->next == own->prev)
 		memcpy(f.first_pool, list_first(own, struct node_pool, link)->name, sizeof(f.first_pool));
-	f.first_placement = wish_digest(&f.wish, f.placed, view->replica_count);
 	if (!err)
 		err = node_quorum_check(n, &(struct volume_wish){0}, &f.wish,
 					(uint32_t)u64_or(f.wish.replicas, view->replica_count), why);
@@ -183,10 +183,9 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	return err;
 }
 
-static int same_check(const struct fact_volume *f, const struct volume_spec *spec, struct node_why *why)
+int mirrored_rival_check(const struct fact_volume *f, const struct volume_spec *spec, struct node_why *why)
 {
-	if (strcmp(f->name, spec->name) == 0 && f->size_bytes == spec->size_bytes &&
-	    f->lba_bytes == spec->lba_bytes && volume_key_is_set(&f->key) == volume_key_is_set(&spec->key) &&
+	if (strcmp(f->name, spec->name) == 0 && request_digests_agree(&f->requests.made, &spec->request) &&
 	    f->state != FACT_DELETING)
 		return 0;
 	why_set(why, OXE_EXISTS, "this id belongs to volume \"%s\" (%s)", f->name,
@@ -213,12 +212,12 @@ int node_volume_create_fenced(struct node *n, const char *pools, const struct vo
 		return node_meta_away(n, why);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &spec->id);
 	*created = !f;
-	err = f ? same_check(f, spec, why) : create_anew(n, pools, wish, spec, fence, why);
+	err = f ? mirrored_rival_check(f, spec, why) : create_anew(n, pools, wish, spec, fence, why);
 	if (err == OXE_EXISTS && *created) { /* this node may not have heard of the first attempt yet */
 		node_facts_catch_up(n);
 		f = facts_volume(&n->meta->facts, &spec->id);
 		*created = false;
-		err = f ? same_check(f, spec, why) : err;
+		err = f ? mirrored_rival_check(f, spec, why) : err;
 	}
 	if (!err)
 		err = mirrored_serve_wait(n, &spec->id, why);

@@ -37,6 +37,9 @@ static int key_record(struct mirrored *v, const struct fact_volume *f, const str
 	struct fact_volume next = *f;
 	next.key = key->key;
 	next.created_wall_ns = key->created_wall_ns;
+	if (next.created_wall_ns !=
+	    f->created_wall_ns) /* they were those of an earlier volume with this id */
+		next.requests = (struct volume_requests){0};
 	return node_volume_record_swap(v->node, &next, &why);
 }
 

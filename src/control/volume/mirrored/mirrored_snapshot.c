@@ -5,7 +5,6 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #include "base/bytes.h"
-#include "base/crc32c.h"
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
@@ -186,6 +185,14 @@ int mirrored_snapshot_get(struct node *n, const char *ref, struct node_snapshot 
 	return mirrored_engine_leave(v, 0);
 }
 
+static int edit_former_name(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	const struct replica_layer *layer = arg;
+	(void)why;
+	former_name_add(&f->requests, &INCARNATION_OF(layer), layer->name);
+	return 0;
+}
+
 int mirrored_snapshot_rename(struct node *n, const char *ref, const char *name, struct node_snapshot *out,
 			     struct node_why *why)
 {
@@ -196,6 +203,8 @@ int mirrored_snapshot_rename(struct node *n, const char *ref, const char *name, 
 		return err;
 	if (snapshot_marker_check(v->name, layer.name, why))
 		return mirrored_engine_leave(v, OXE_BUSY);
+	const struct replica_layer before = layer;
+	const struct uuid volume_id = v->id;
 	err = mirror_layer_rename(v->mirror, &layer.id, name);
 	err = mirrored_engine_said(why, err, v->name, "rename a snapshot of");
 	if (!err) {
@@ -205,7 +214,10 @@ int mirrored_snapshot_rename(struct node *n, const char *ref, const char *name, 
 		snapshot_describe(v, &layer, out);
 	}
 	node_volumes_changed(n);
-	return mirrored_engine_leave(v, err);
+	err = mirrored_engine_leave(v, err);
+	if (!err && node_meta_is_usable(n)) /* a rename does not need the metastore, so this cannot fail it */
+		(void)!mirrored_record_edit(n, &volume_id, edit_former_name, &before, &(struct node_why){0});
+	return err;
 }
 
 int mirrored_snapshot_delete(struct node *n, const char *ref, struct node_why *why)
@@ -290,8 +302,8 @@ int mirrored_snapshot_walk(struct node *n, const struct uuid *volume_id,
 }
 
 /*
- * The in-sync set remembers only the head's id of the last revert. So that id is the request's, XORed with a digest of the snapshot and with a
- * check of that digest. A repeat recognises it even if the snapshot is gone. This is stored: every release must compute the same.
+ * The in-sync set remembers only the head's id of the last revert. So that id is the request's, XORed with two parts of its digest and with a
+ * check of those. A repeat recognises it even if the snapshot is gone. This is stored: every release must compute the same.
  */
 static struct uuid revert_head_id(struct uuid request_id, uint64_t digest)
 {
@@ -299,20 +311,6 @@ static struct uuid revert_head_id(struct uuid request_id, uint64_t digest)
 	for (size_t i = 0; i < sizeof(request_id.b); i++)
 		request_id.b[i] ^= mask[i / sizeof(le64)].b[i % sizeof(le64)];
 	return request_id;
-}
-
-/* The digest's low half, which tells the snapshot under any name. */
-static uint32_t snapshot_digest(const struct replica_layer *layer)
-{
-	const struct uuid folded = incarnation_fold(INCARNATION_OF(layer));
-	return (uint32_t)uuid_hash(&folded);
-}
-
-/* Its high half, which tells a repeat from a request for a snapshot that never was, once neither is found. */
-static uint32_t reference_digest(const char *snapshot)
-{
-	const char *at = strchr(snapshot, '@'), *name = at ? at + 1 : snapshot;
-	return crc32c(0, name, strlen(name));
 }
 
 /* Whether the last revert had this id. *digest is then that of its snapshot, or 0 if it has stored the plain id. */
@@ -355,20 +353,21 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 		return err;
 	uint64_t digest;
 	const bool is_repeat = revert_is_repeated(v, head_id, &digest);
-	if (!own_layer_find(v, snapshot, &layer)) {
-		if (is_repeat &&
-		    (!digest || digest >> 32 == reference_digest(snapshot))) /* deleted or renamed since */
-			return mirrored_engine_leave(v, 0);
+	const bool is_found = own_layer_find(v, snapshot, &layer);
+	const struct request_match r =
+		revert_request(snapshot, is_found ? &INCARNATION_OF(&layer) : NULL, (struct incarnation){0});
+	const struct request_digest made = {
+		{[REQUEST_REFERENCES] = (uint32_t)(digest >> 32), [REQUEST_SOURCE] = (uint32_t)digest}};
+	const bool is_same = is_repeat && request_is_repeat(&r, &made);
+	if (!is_found && is_same) /* deleted or renamed since */
+		return mirrored_engine_leave(v, 0);
+	if (!is_found) {
 		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", v->name, snapshot);
 		why_hint(why, "see 'oxbow snapshot list %s'", v->name);
 		return mirrored_engine_leave(v, OXE_NOENT);
 	}
-	if (is_repeat && digest && (uint32_t)digest != snapshot_digest(&layer)) {
-		why_set(why, OXE_EXISTS, "this id belongs to a revert of \"%s\" to another snapshot",
-			v->name);
-		why_hint(why, "use a new id");
-		return mirrored_engine_leave(v, OXE_EXISTS);
-	}
+	if (is_repeat && !is_same)
+		return mirrored_engine_leave(v, revert_refuse(v->name, why));
 	err = volume_complete_check(n, &v->id, v->name, "revert", why);
 	if (err)
 		return mirrored_engine_leave(v, err);
@@ -380,7 +379,8 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 	if (!is_repeat)
 		digest = has_node_before_0_4(n) || uuid_is_nil(head_id)
 				 ? 0
-				 : (uint64_t)reference_digest(snapshot) << 32 | snapshot_digest(&layer);
+				 : (uint64_t)r.digest.parts[REQUEST_REFERENCES] << 32 |
+					   r.digest.parts[REQUEST_SOURCE];
 	const struct uuid stored_id = revert_head_id(*head_id, digest);
 	err = mirror_revert(v->mirror, &layer.id, &stored_id, NULL);
 	if (err == OXE_BUSY) /* control/restore reverts to an older one by copying */

@@ -1,0 +1,97 @@
+#!/usr/bin/python3
+"""A script with --id runs again: after renames, a rebuild of the metastore, an upgrade from 0.4.0, and the way back.
+
+tests/cluster/repeat_test.py [NAME ...]
+"""
+
+import os
+import pathlib
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from backup.backup_site import file_with, site  # noqa: E402
+from harness import MIB, expect, new_id, wait_until  # noqa: E402
+
+VOLUMES = {"local": ("--pool", "p"), "db": ("--replicas", "1")}
+
+
+def volume_script(node):
+    image = file_with(node, "image", b"x" * MIB)
+    script = []
+    for name, placement in VOLUMES.items():
+        script += [("volume", "create", name, "--size", "1M", *placement), ("snapshot", "create", name, "s"),
+                   ("volume", "clone", f"{name}@s", f"{name}-clone"), ("volume", "import", image, f"{name}-import", *placement)]
+    return [(*command, "--id", new_id()) for command in script]
+
+
+def run(node, script):
+    return "".join(node.text(*command) for command in script)
+
+
+def names(node):
+    return sorted(node.cli("-q", "volume", "list").stdout.split())
+
+
+def wait_healthy(node, count):
+    wait_until(lambda: [volume["health"] for volume in node.api.volumes()] == ["healthy"] * count, "the volumes")
+
+
+def a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore():
+    with site() as node:
+        script = volume_script(node)
+        run(node, script)
+        for name in VOLUMES:
+            node.cli("snapshot", "rename", f"{name}@s", "t")
+            for volume in (name, f"{name}-clone", f"{name}-import"):
+                node.cli("volume", "grow", volume, "--size", "2M")
+                node.cli("volume", "rename", volume, f"new-{volume}")
+        before = names(node)
+        said = run(node, script)
+        expect("name is new-db, not db" in said and "snapshot new-db@t already exists" in said, said)
+
+        node.restart()  # a replica's copy of the record follows a rename with a delay, but is stored before the volume is served
+        wait_healthy(node, len(before))
+        node.stop()
+        for path in pathlib.Path(node.data_dir).glob("metastore.db*"):
+            path.unlink()
+        node.start()
+        node.cli("cluster", "rebuild-meta", "--yes")
+        wait_healthy(node, len(before))
+        run(node, script)
+        expect(names(node) == before, f"{names(node)}")
+        for command in script:
+            if command[:2] == ("volume", "create"):
+                node.refuses("another request made", *(word.replace("1M", "4M") for word in command))
+
+
+def what_either_release_has_made_is_asked_for_again_under_the_other():
+    old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
+    for first, second in ((old, harness.OXBOWD), (harness.OXBOWD, old)):
+        with harness.scratch_dir() as directory, harness.running(harness.Daemon(f"{directory}/node", program=old)) as node:
+            node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
+            node.program = first
+            node.restart()
+            script = volume_script(node) + [(*command, "--id", new_id()) for command in (
+                ("volume", "revert", "db@s", "--yes"),
+                ("snapshot", "create-group", "g", "db", "local"), ("target", "add", "t", f"{directory}/t"),
+                ("backup", "create", "db", "one", "--wait"), ("backup", "restore", "db@one", "restored", "--wait"),
+                ("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db"))]
+            run(node, script)
+            node.cli("volume", "limit", "local", "--iops", "100")
+            node.cli("schedule", "update", "nightly", "--keep-last", "3")
+            before = names(node)
+            node.program = second
+            node.restart()
+            run(node, script)
+            expect(names(node) == before and node.api.volume("local")["limits"]["iops"] == 100, f"{names(node)}")
+            for command in script:
+                if command[:2] == ("volume", "create"):
+                    node.refuses("", *(word.replace("1M", "4M") for word in command))
+
+
+TESTS = [a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore, what_either_release_has_made_is_asked_for_again_under_the_other]
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
