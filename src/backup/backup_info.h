@@ -46,7 +46,8 @@ struct backup_info {
 bool backup_may_lack_successor(const struct backup_info *info);
 /* For that, and for is_log_damaged. Takes the volume's name. */
 #define BACKUP_LOG_DAMAGED_FORMAT                                                                            \
-	"the target's newest record of volume %s is or was damaged, so its last backup may be lost"
+	"the target's newest record of volume %s is damaged, or was before a repair, so its last backup "    \
+	"may be lost"
 
 /* In `options`: the backup took its own snapshot, so its data is newer than that of all backups that began before it, whatever the clocks say. */
 #define BACKUP_OPTION_NEW_SNAPSHOT "new_snapshot"

@@ -202,6 +202,8 @@ def another_cluster_is_warned_when_the_record_of_the_last_backup_is_damaged():
         expect(warning not in node.text("backup", "restore", "db@one", "named", "--wait"), "a named backup is not in doubt")
         said = refused(node, "its last change is lost", "backup", "verify", "db", status=0)
         expect("no damage" not in said and "no damage" in node.text("backup", "verify", "db"), said)
+        for command in (("restore", "db", "repaired", "--wait"), ("list", "db"), ("list", "--from", source.folder)):
+            refused(node, "or was before a repair", "backup", *command, status=0)
 
 
 def a_check_that_fails_fails_the_status_until_one_succeeds():

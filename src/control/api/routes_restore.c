@@ -90,7 +90,9 @@ int backup_restore_post(struct call *c)
 	if (!err)
 		err = volume_request_check(c, VOLUME_RESTORED, &volume.spec, &repeat);
 	if (!err)
-		err = restore_new(c->api->restores, &request, &volume, &created, &job, &c->why);
+		err = volume_request_end(
+			c, restore_new(c->api->restores, &request, &volume, &created, &job, &c->why),
+			&volume.spec, &repeat);
 	if (err)
 		return err;
 	result_created(c, created, show_durable_job(c->api, &job));

@@ -147,7 +147,9 @@ int imports_create(struct call *c)
 	if (!err)
 		err = volume_request_check(c, VOLUME_IMPORTED, &volume.spec, &repeat);
 	if (!err)
-		err = import_begin(c->api->restores, &volume, arg_bool(c, "restart"), &state, &c->why);
+		err = volume_request_end(
+			c, import_begin(c->api->restores, &volume, arg_bool(c, "restart"), &state, &c->why),
+			&volume.spec, &repeat);
 	if (!err && state == IMPORT_FINISHED) {
 		err = why_set(&c->why, OXE_EXISTS,
 			      "a volume named \"%s\" already exists with this id and these settings",

@@ -226,8 +226,11 @@ int volumes_create(struct call *c)
 	if (!err)
 		err = volume_request_check(c, VOLUME_EMPTY, &spec, &repeat);
 	if (!err)
-		err = *repeat.name ? repeat_finish(c, &spec.id, true, &v)
-				   : volume_create_somewhere(c, &spec, "", NULL, &created, &v);
+		err = *repeat.name
+			      ? repeat_finish(c, &spec.id, true, &v)
+			      : volume_request_end(c,
+						   volume_create_somewhere(c, &spec, "", NULL, &created, &v),
+						   &spec, &repeat);
 	/* A repeat does not know whether the pools were empty, so it takes the caller's word that nothing was stored. */
 	if (err == OXE_NOTREADY && arg_bool(c, "cancel_if_stuck"))
 		mirrored_create_cancel(c->api->node, &spec.id, &c->why);
@@ -261,8 +264,11 @@ int snapshot_clone(struct call *c)
 		err = clone_request_check(c, &spec, &repeat);
 	if (!err)
 		err = *repeat.name ? repeat_finish(c, &spec.id, false, &v)
-				   : node_volume_clone(c->api->node, param(c, 0), &spec,
-						       arg_bool(c, "full_copy"), &created, &v, &c->why);
+				   : volume_request_end(c,
+							node_volume_clone(c->api->node, param(c, 0), &spec,
+									  arg_bool(c, "full_copy"), &created,
+									  &v, &c->why),
+							&spec, &repeat);
 	if (err)
 		return err;
 	if (created)

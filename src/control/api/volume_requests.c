@@ -265,6 +265,15 @@ int clone_request_check(struct call *c, struct volume_spec *spec, struct volume_
 	return err;
 }
 
+int volume_request_end(struct call *c, int err, const struct volume_spec *spec,
+		       const struct volume_repeat *repeat)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_volume *f = err == OXE_EXISTS && facts ? facts_volume(facts, &spec->id) : NULL;
+	c->why.is_conflict |= f && f->state != FACT_DELETING && !*repeat->name;
+	return err;
+}
+
 void volume_repeat_warn(struct call *c, const struct volume_repeat *repeat)
 {
 	if (!*repeat->differences)

@@ -23,6 +23,11 @@ OX_CHECKED int volume_request_check(struct call *c, enum volume_kind kind, struc
 				    struct volume_repeat *out);
 OX_CHECKED int clone_request_check(struct call *c, struct volume_spec *spec, struct volume_repeat *out);
 
+/* Takes and returns the result of the creation that followed. If that has met a volume with the id, which this node had not heard of, the call
+ * is made again. Does not suspend. */
+int volume_request_end(struct call *c, int err, const struct volume_spec *spec,
+		       const struct volume_repeat *repeat);
+
 /* Add to the result of a repeat how its object differs from the request. `kind` is "schedule" or "target". */
 void volume_repeat_warn(struct call *c, const struct volume_repeat *repeat);
 void settings_repeat_warn(struct call *c, const char *kind, const char *name);
