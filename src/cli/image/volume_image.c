@@ -198,9 +198,10 @@ static bool import_is_done(struct cli *cli, const struct js *request, struct ans
 	if (volume->status != 409 || js_path_is(volume->body, "reason", "OtherSettings"))
 		return false;
 	struct answer has = daemon_get_any(cli, "/v1/volumes/", js_path_text(request, "id"), "?all=true");
+	const bool is_alike = js_path_is(has.body, "name", js_path_text(request, "name")) &&
+			      js_path_u64(has.body, "size_bytes") == js_path_u64(request, "size_bytes");
 	const bool is_done = has.status == 200 && !js_is_object(js_get(has.body, "restore")) &&
-			     js_path_is(has.body, "name", js_path_text(request, "name")) &&
-			     js_path_u64(has.body, "size_bytes") == js_path_u64(request, "size_bytes");
+			     (is_alike || js_path_is(volume->body, "reason", "AlreadyImported"));
 	answer_free(is_done ? volume : &has);
 	if (is_done)
 		*volume = has;
@@ -242,12 +243,7 @@ int volume_import(struct cli *cli)
 	struct answer reached =
 		daemon_ask(cli, "GET", mem_strdup("/v1/version"), NULL); /* before a long download */
 	answer_free(&reached);
-	image_file_open(&file, image_source_open(cli, cli->args[0], source), source, format);
-	if (file.is_left_compressed)
-		show_warning(
-			cli,
-			"%s looks compressed, and --image-format raw imports it without decompressing it.",
-			source);
+	image_file_open(&file, cli, cli->args[0], source, format);
 	if (cli->arg_count < 2)
 		name_from_file(source, format && *format == IMAGE_RAW, derived);
 	const char *name = cli->arg_count < 2 ? derived : cli->args[1];

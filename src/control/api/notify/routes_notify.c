@@ -136,8 +136,7 @@ int channel_show(struct call *c)
 static int outcome_store(const struct api *api, const char *name)
 {
 	struct node *n = api->node;
-	const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name),
-			      *d = document_find(node_facts(n), DOCUMENT_OUTBOX, name);
+	const struct document *channel = document_find(node_facts(n), DOCUMENT_CHANNEL, name);
 	const struct js *outcome = channel ? unstored_outcome(api, name, channel->value) : NULL;
 	if (!outcome)
 		return 0;
@@ -147,7 +146,9 @@ static int outcome_store(const struct api *api, const char *name)
 	outbox_warn(next, channel->value, document_text(outcome, "warning"));
 	if (js_get(outcome, "last_sent"))
 		js_set_text(next, "last_sent", document_text(outcome, "last_sent"));
-	return document_put(n, DOCUMENT_OUTBOX, name, next, d ? d->revision : 0, &(struct node_why){0});
+	const int err = outbox_swap(n, name, stored, next);
+	js_free(next);
+	return err;
 }
 
 static bool outcome_try(void *ctx, const char *name, struct js *outcome)
