@@ -404,6 +404,54 @@ TEST(a_pools_id_belongs_to_one_request_and_one_node_until_it_is_exported)
 	scenario_play(pool_plot, 1);
 }
 
+/* Node d dies with a replica, and may be forgotten. An empty pool of node c takes its pool's id, and gets a replica. Then d returns. */
+static void pool_again_plot(void)
+{
+	struct machine *heir = &w.machines[2], *owner = heir + 1;
+	struct content content = {0};
+	AWAIT(call(owner, "POST", "/v1/pools", POOL "100663296}") == 201);
+	must("POST", "/v1/volumes", CREATION ",\"copies\":\"%s\"}", scenario.variant % 2 ? "p,a,b" : "a,b,p");
+	content_set(&content, 0, 1, 1);
+	content_write("v", &content);
+	machine_power_cut(owner, 0);
+	fiber_sleep(FAULT_NS);
+	content_set(&content, 0, 1, 2);
+	content_write("v", &content);
+	if (scenario.variant / 2) {
+		must("DELETE", VOLUME "/copies/p?force=true", "%s", "");
+		AWAIT(call(heir, "DELETE", "/v1/nodes/d", "%s", "") == 204);
+	}
+
+	moments_begin(AT_RECORDS, heir);
+	AWAIT(call(heir, "POST", "/v1/pools", POOL "100663296}") / 100 == 2);
+	must("PUT", VOLUME "/copies/p", "%s", "");
+	AWAIT(shows(VOLUME "/why", "\"in_sync\":3"));
+	moments_end();
+	fault_await_end();
+	if (!owner->rt)
+		machine_start(owner);
+	fiber_sleep(FAULT_NS);
+	content_set(&content, 0, 1, 3);
+	content_write("v", &content);
+	AWAIT(shows(VOLUME "/why", "\"in_sync\":3"));
+	/* Whichever of the two pools has the id now must have the last write. */
+	must("DELETE", VOLUME "/copies/a", "%s", "");
+	must("DELETE", VOLUME "/copies/b", "%s", "");
+	for (struct machine *m = heir; m <= owner; m++) {
+		fault_inject(POWER_CUT, m);
+		fault_await_end();
+		AWAIT(export_holds("v", &content));
+	}
+}
+
+TEST(a_pool_that_takes_the_id_of_a_lost_one_is_never_mistaken_for_it)
+{
+	scenario.options.machine_count = 4;
+	scenario_play(pool_again_plot, 4);
+	scenario_sweep(pool_again_plot, CRASHES);
+	scenario.options.machine_count = 0;
+}
+
 /* ---- jobs ---- */
 
 /* Node b has the end of the first run, and misses the second. */
