@@ -488,7 +488,7 @@ const struct verb verbs[] = {
 	 cluster_leave},
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
-	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums.",
+	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums, nor 0.4.0 one that has gained stronger ones.",
 	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR, OPT_SECOND_WRITER), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
