@@ -358,6 +358,39 @@ TEST(a_replica_that_is_ahead_is_followed_by_whichever_primary_finds_the_others_d
 	scenario_play(deleted_members_plot, 1);
 }
 
+/* The restored set has a's replica, which is deleted, and b's, which went offline. One engine has since moved the volume to c. */
+static void unlisted_plot(void)
+{
+	story = (struct story){0};
+	must("POST", "/v1/volumes",
+	     "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":%u,\"copies\":\"a,b\"}",
+	     BLOCKS * POOL_BLOCK_BYTES);
+	version_write(1);
+	const uint64_t revision = meta_memory_revision(w.store);
+	machine_power_cut(b, 0);
+	version_write(2);
+	must("PUT", VOLUME "/copies/c", "%s", "");
+	AWAIT(says(a, WHY, "\"in_sync\":2"));
+	must("DELETE", VOLUME "/copies/b?force=true", "%s", "");
+	must("DELETE", VOLUME "/copies/a", "%s", "");
+	version_write(3);
+	fiber_sleep(FAULT_NS); /* until its data is deleted */
+	all_stop();
+	restore(revision);
+	for (unsigned i = 0; i < 2; i++) { /* each start uses up an epoch */
+		machine_start(a);
+		fiber_sleep(FAULT_NS);
+		machine_kill(a, 0);
+	}
+	all_start();
+	AWAIT(export_holds("v", &story.content));
+}
+
+TEST(a_replica_that_the_restored_set_does_not_name_is_followed_if_the_others_only_fell_behind)
+{
+	scenario_play(unlisted_plot, 1);
+}
+
 static void never_written_plot(void)
 {
 	volume_make(BLOCKS * POOL_BLOCK_BYTES);

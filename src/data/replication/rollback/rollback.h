@@ -26,7 +26,8 @@
  *
  * A replica that is about to be removed is asked once more if it has not been heard for 6 s, after the
  * primary has read the set. A replica that the set does not name gives the metastore its set if every in-sync
- * replica is deleted or below the recorded floor. Otherwise a person chooses.
+ * replica is deleted or below the recorded floor, or if every one that is left still stores an earlier set of
+ * the same engine. Otherwise a person chooses.
  *
  * After a metastore restore, a running primary writes its set again, even if the restored record names
  * another primary. A new primary knows a forgotten set by its epoch. Primaries that end before they reach a

@@ -21,6 +21,22 @@ static bool all_are_outdated(const struct mirror *m)
 
 /* ---- replicas that the set does not name ---- */
 
+/* The same holds if each that is not deleted still stores an earlier view of the engine that made the `later` one. */
+static bool all_are_earlier(const struct mirror *m, const struct view *later)
+{
+	struct keepsake *k = mem_alloc(sizeof(*k));
+	bool are_all = !m->gate->has_served && !uuid_is_nil(&later->engine_id);
+	for_each_replica (r, m, m->set->in_sync) {
+		const bool has_answered = session_is_open(r) || r->session->stage == MIRROR_STALE;
+		are_all = are_all &&
+			  (replica_is_empty(r) || (has_answered && keepsake_of(m, &r->session->state, k) &&
+						   uuid_equal(&k->view.engine_id, &later->engine_id) &&
+						   k->view.epoch < later->epoch));
+	}
+	free(k);
+	return are_all;
+}
+
 /* False: there is no result, as for sessions_probe. */
 static bool unlisted_search(struct mirror *m)
 {
@@ -56,7 +72,8 @@ static bool unlisted_search(struct mirror *m)
 		known_mark = u64_max(known_mark, r->marks->mark);
 	if (latest->progress.mark > known_mark && !mirror_over(m))
 		metastore_restore(m, "a replica's metadata copy", &latest_pool_id, latest, latest->epoch,
-				  all_are_outdated(m) ? RESTORE_ADOPT : RESTORE_DISPUTE);
+				  all_are_outdated(m) || all_are_earlier(m, latest) ? RESTORE_ADOPT
+										    : RESTORE_DISPUTE);
 	free(latest);
 	free(kept);
 	free(probes);

@@ -328,7 +328,7 @@ void stall_status(const struct mirror_replica *r, struct mirror_copy_status *out
 		return;
 	}
 	const struct replica_verdict v = stall_verdict(r);
-	if (v.blocks) {
+	if (v.blocks && r->session->stage != MIRROR_STALE) { /* that one has answered */
 		out->trouble = v.trouble ?: MIRROR_TROUBLE_HUNG;
 		out->blocked_ns = session_waited_ns(r);
 	}
