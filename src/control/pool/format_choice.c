@@ -39,7 +39,7 @@ bool pool_keeps_format_3(const struct node *n, const char *name)
 bool pool_format_is_unknown(const struct node *n, const char *name)
 {
 	return n->options.platform.meta_open && !node_facts(n) && !n->pools->is_upgraded &&
-	       !n->options.pool_format && !pool_keeps_format_3(n, name);
+	       n->options.pool_format != 3 && !pool_keeps_format_3(n, name);
 }
 
 uint32_t pool_format_choose(struct node *n, const char *name)

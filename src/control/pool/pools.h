@@ -66,7 +66,7 @@ struct node_pool_spec {
 /* The format of new pools, unless this daemon's options say otherwise (format_choice.c). None of these five suspends. */
 uint32_t cluster_pool_format(const struct node *n);
 bool pool_keeps_format_3(const struct node *n, const char *name);
-/* Only the metastore could tell, and it has not been read. A pool that is made now gets format 3. */
+/* Only the metastore could tell, and it has not been read. A pool that is made now gets format 3, or if told to use format 4, no hashes. */
 bool pool_format_is_unknown(const struct node *n, const char *name);
 /* For a pool that is made now. The caller then saves the pool list. */
 uint32_t pool_format_choose(struct node *n, const char *name);
