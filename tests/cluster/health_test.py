@@ -229,6 +229,29 @@ def volumes_lost_to_damaged_metadata_are_faulted():
         for node in nodes:
             expect({name for name, v in listed(node).items() if v["health"] == "faulted"} == lost, f"{node.name}: lost are {lost}")
             expect(healths(node, "pools?all=true")["p1"] == "faulted", "the damaged pool")
+            says(run(node, f"volume export {min(lost)} {hurt.pool_path}.raw", 1).stderr,
+                 f'volume "{min(lost)}" cannot be opened: it is in the lost part of the volume catalog of pool "p1"')
+
+
+def a_replica_in_the_lost_part_of_a_catalog_is_not_called_offline():
+    with cluster() as nodes:
+        hurt = nodes[1]
+        run(nodes[0], "volume create db --size 1M --copies p1")
+        catalogue_test.many_small_volumes(hurt, 20, 4096)
+        pool_id = uuid.UUID(hurt.api.pools()[0]["id"])
+        hurt.kill()
+        page = next(p for p in catalogue_test.newest_pages(hurt.pool_path, pool_id) if p.kind == "CATALOG" and p.level == 0
+                    and uuid.UUID(listed(nodes[0])["db"]["id"]).bytes in p.payload)
+        with open(hurt.pool_path, "r+b") as file:
+            file.seek(page.address * catalogue_test.PAGE_BYTES + catalogue_test.HEADER.size + 100)
+            file.write(bytes([page.payload[100] ^ 0x40]))
+        hurt.start()
+        wait_health(nodes, "db", "faulted")
+        why = expect_everywhere(nodes, "db", "faulted")
+        says(why, "n1/p1 cannot be opened: part of that pool's volume catalog is lost")
+        expect(advised(why) == "oxbow pool check n1/p1" and "Bring" not in why, why)
+        said = run(nodes[0], f"volume export db {hurt.pool_path}.raw", 1).stderr
+        expect("volume catalog is lost" in said and "bring" not in said, said)
 
 
 def without_the_metastore_health_comes_from_the_nodes_and_is_unknown_when_none_responds():
@@ -416,6 +439,7 @@ TESTS = [
     a_frozen_primary_is_unavailable_and_does_not_hold_up_the_answer,
     a_missing_pool_is_named_from_every_node,
     volumes_lost_to_damaged_metadata_are_faulted,
+    a_replica_in_the_lost_part_of_a_catalog_is_not_called_offline,
     without_the_metastore_health_comes_from_the_nodes_and_is_unknown_when_none_responds,
     scripts_reach_no_further_than_before,
     creating_says_what_is_not_replicated_and_warns_of_a_name_in_use,

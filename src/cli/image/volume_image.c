@@ -75,6 +75,8 @@ static void undo_clear(void)
 	undo.target = NULL;
 }
 
+static time_t patience_s = PATIENCE_S;
+
 /* Repeats a request until its answer is a good one. The routes .../data take and give bytes, and the others JSON. Takes target and body. */
 static struct answer ask(struct cli *cli, const char *method, char *target, struct js *body, const void *data,
 			 size_t len_bytes)
@@ -93,7 +95,7 @@ static struct answer ask(struct cli *cli, const char *method, char *target, stru
 		if (a.status >= 200 && a.status <= 299)
 			break;
 		if (!until_s)
-			until_s = clock_s() + PATIENCE_S;
+			until_s = clock_s() + patience_s;
 		if ((a.status != 0 && a.status != 503) || clock_s() >= until_s) {
 			bar_clear(cli);
 			if (a.status == 404 && undo.target && strcmp(method, "GET") == 0)
@@ -451,8 +453,11 @@ int volume_export(struct cli *cli)
 	image_file_create(&file, path, format,
 			  js_path_u64(snapshot_name ? snapshot.body : volume.body, "size_bytes"),
 			  cli->values[OPT_REPLACE_FILE] != NULL);
+	if (strcmp(js_path_text(volume.body, "health"), "faulted") == 0) /* it does not return by itself */
+		patience_s = 0;
 	if (!snapshot_name)
 		snapshot = export_begin(cli, volume_id, node_id);
+	patience_s = PATIENCE_S;
 	if (js_path_u64(snapshot.body, "size_bytes") != file.size_bytes)
 		fail(EXIT_FAILED, "repeat the command", "the size of volume \"%s\" has just changed",
 		     volume_ref);

@@ -212,6 +212,7 @@ static struct js *show_copy(const struct node_copy_info *c)
 	js_set_bool(o, "is_ahead", c->is_ahead);
 	js_set_bool(o, "is_needed", c->is_needed);
 	js_set_text(o, "rebuild_pause", rebuild_pause_name(c->pause));
+	js_set_bool(o, "is_empty", c->is_empty);
 	return o;
 }
 

@@ -117,7 +117,8 @@ enum replica_link {
 };
 
 struct replica_health_facts {
-	bool is_missing; /* its pool answers, and does not have it */
+	bool is_missing;  /* its pool answers, and does not have it */
+	bool is_unlisted; /* it is in the lost part of its pool's volume catalog */
 	const char *node, *pool;
 	const char *pool_ref; /* for commands: the pool's name, or its id if the name is not unique */
 	const char *error;    /* the primary's last one */

@@ -21,6 +21,8 @@ const char *health_replica_reason(const struct replica_health_facts *r, enum rep
 	case REPLICA_STALE:
 		return "rolled back: restored from an older image?";
 	case REPLICA_FAILED:
+		if (r->is_unlisted)
+			return "part of its pool's volume catalog is lost";
 		return r->link == LINK_DAMAGED ? "its metadata is damaged" : r->error;
 	case REPLICA_UNKNOWN:
 		return "its node is unreachable from this node";
@@ -116,6 +118,31 @@ static void advise_salvage(const struct volume_health_facts *f, const struct vol
 		PUT(out->advice, "To continue with %s/%s and lose the writes that it lacks", keep->node,
 		    keep->pool);
 	PUT(out->command, "oxbow volume salvage %s --pool %s --accept-loss", f->ref, keep->pool_ref);
+}
+
+/* False: some in-sync replica is still in its pool's catalog. */
+static bool explain_catalog(const struct volume_health_facts *f, const struct volume_health *h,
+			    struct health_explanation *out)
+{
+	const struct replica_health_facts *lost = NULL;
+	for (const struct replica_health_facts *r = f->replicas; r < f->replicas + f->replica_count; r++) {
+		if (r->role == ROLE_IN_SET && !r->is_unlisted)
+			return false;
+		lost = r->role == ROLE_IN_SET ? r : lost;
+	}
+	if (!lost)
+		return false;
+	PUT(out->message,
+	    "its in-sync replica in %s/%s cannot be opened: part of that pool's volume catalog is lost",
+	    lost->node, lost->pool);
+	if (salvageable(f, h)) {
+		advise_salvage(f, h, out);
+	} else {
+		PUT(out->advice,
+		    "Restore the volume from a backup, or the pool's disk from an image. To see the damage");
+		PUT(out->command, "oxbow pool check %s", lost->pool_ref);
+	}
+	return true;
 }
 
 /* V14. A salvage fences nobody, so it is no advice while the replicas that have not answered are on running nodes. */
@@ -542,6 +569,8 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		}
 		break;
 	case WHY_DATA_LOST:
+		if (explain_catalog(f, h, out))
+			break;
 		PUT(out->message, "part of its data is lost because metadata on disk is damaged");
 		PUT(out->advice, "Copy the readable data to another volume, and restore the rest from a "
 				 "backup. To see the damage");

@@ -210,6 +210,22 @@ static int export_submit(struct restores *r, const struct restore_wanted *wanted
 	return err;
 }
 
+static int export_waits(struct restores *r, const struct job *job, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct node_volume *v = mem_alloc(sizeof(*v));
+	const struct node_condition *c = &v->mirror.condition;
+	const bool is_down = node_volume_get(r->node, uuid_format(&job->volume_id, id), v, why) == 0 &&
+			     v->is_mirrored && !v->mirror.serves && v->mirror.has_condition &&
+			     strcmp(c->reason, "VolumeWaits") == 0;
+	why_set(why, OXE_NOTREADY, "the snapshot of volume \"%s\" is not taken yet%s%.380s", job->subject,
+		is_down ? ", because it " : "", is_down ? c->message : "");
+	if (is_down)
+		why_hint(why, "see 'oxbow volume why %s'", job->subject);
+	free(v);
+	return OXE_NOTREADY;
+}
+
 int export_begin(struct restores *r, const struct uuid *id, const char *volume_ref, struct node_snapshot *out,
 		 struct node_why *why)
 {
@@ -230,8 +246,7 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 		} else if (!err && job.checkpoint) {
 			break;
 		} else if (!err && rt_now_ns(node_rt(r->node)) > until_ns) {
-			err = why_set(why, OXE_NOTREADY, "the snapshot of volume \"%s\" is not taken yet",
-				      job.subject);
+			err = export_waits(r, &job, why);
 		}
 	}
 	if (!err)

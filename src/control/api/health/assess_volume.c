@@ -124,13 +124,16 @@ static void replicas_from_primary(const struct survey *s, struct subject *v, con
 		r->link = link_of(copy, r->role == ROLE_IN_SET && set_size == 1);
 		r->error = copy->why;
 		r->pause = copy->pause;
-		/* Before it has a majority, a primary has only opened its replicas, so one with an error is empty. */
-		const bool is_empty = v->facts.wait == WAIT_MAJORITY && copy->is_open && copy->has_error;
-		if ((v->facts.wait == WAIT_REPLICA_DATA || is_empty) && r->role == ROLE_IN_SET) {
+		if ((v->facts.wait == WAIT_REPLICA_DATA || copy->is_empty) && r->role == ROLE_IN_SET) {
 			r->link = LINK_FAILED;
 			r->is_missing = true;
 			r->error = "its pool does not have it";
 		}
+		const struct facts *facts = node_facts(s->api->node);
+		const struct fact_pool *pool = facts ? facts_pool(facts, &copy->pool_id) : NULL;
+		r->is_unlisted = !copy->is_open && copy->is_corrupt && pool && pool->is_damaged;
+		if (r->is_unlisted)
+			r->link = LINK_DAMAGED;
 		/* A primary that waits for the minimum has given up on the replicas that it could not open. */
 		if (v->facts.wait == WAIT_MINIMUM && r->link == LINK_NOT_REPORTED && r->role == ROLE_IN_SET)
 			r->link = LINK_LOST;

@@ -81,6 +81,7 @@ static struct replica_report replica_of(const struct node_copy_info *c)
 				       .blocks_requests = c->blocks_requests,
 				       .is_full = c->is_full,
 				       .is_needed = c->is_needed,
+				       .is_empty = c->is_empty,
 				       .pause = c->pause,
 				       .why = c->why,
 				       .done_bytes = c->fill_done_bytes,
@@ -88,7 +89,16 @@ static struct replica_report replica_of(const struct node_copy_info *c)
 				       .lost_wall_ns = c->lost_since_wall_ns};
 }
 
-static struct replica_report replica_decode(const struct js *copy)
+/* Releases up to 0.4.0 do not say. But before it has a majority, a primary has only opened its replicas, so one with an error is empty. */
+static bool is_empty_decode(const struct js *copy, enum volume_wait wait)
+{
+	if (js_get(copy, "is_empty"))
+		return js_true(js_get(copy, "is_empty"));
+	return wait == WAIT_MAJORITY && document_is(copy, "session", "open") &&
+	       *document_text(copy, "last_error");
+}
+
+static struct replica_report replica_decode(const struct js *copy, enum volume_wait wait)
 {
 	return (struct replica_report){.pool_id = document_uuid(copy, "pool_id"),
 				       .role = role_named(document_text(copy, "role")),
@@ -102,6 +112,7 @@ static struct replica_report replica_decode(const struct js *copy)
 				       .blocks_requests = js_true(js_get(copy, "blocks_requests")),
 				       .is_full = js_true(js_get(copy, "is_full")),
 				       .is_needed = js_true(js_get(copy, "is_needed")),
+				       .is_empty = is_empty_decode(copy, wait),
 				       .pause = pause_decode(document_text(copy, "rebuild_pause")),
 				       .why = document_text(copy, "why"),
 				       .done_bytes = document_u64(copy, "fill_done_bytes"),
@@ -210,7 +221,7 @@ void volume_report_decode(struct js *volume, const struct uuid *from, struct vol
 	out->condition.command_at = hint_command_at(document_text(condition, "command"), out->condition.hint);
 	out->condition.since_wall_ns = member_time(condition, "since");
 	for (size_t i = 0; i < js_length(copies) && out->replica_count < HEALTH_REPLICAS_MAX; i++)
-		out->replicas[out->replica_count++] = replica_decode(js_at(copies, i));
+		out->replicas[out->replica_count++] = replica_decode(js_at(copies, i), out->wait);
 	for (size_t i = 0; i < js_length(in_sync) && out->replica_count < HEALTH_REPLICAS_MAX; i++) {
 		struct uuid pool_id;
 		const char *text = js_text(js_at(in_sync, i));

@@ -18,7 +18,7 @@ struct replica_report {
 	enum replica_set_role role;
 	bool is_open, is_lost;	    /* its session; neither before the first attempt */
 	bool has_error, is_corrupt; /* its last error, which a repair does not clear */
-	bool is_ahead, is_stale, has_trouble, blocks_requests, is_full, is_needed;
+	bool is_ahead, is_stale, has_trouble, blocks_requests, is_full, is_needed, is_empty;
 	enum rebuild_pause pause;
 	const char *why;
 	uint64_t done_bytes, total_bytes, lost_wall_ns;

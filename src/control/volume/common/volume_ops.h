@@ -30,6 +30,7 @@ struct node_copy_info {
 	const char *trouble;	 /* "slow", "hung", "flapping" or ""; `why` then has it in words. Static */
 	bool blocks_requests;	 /* and a request has waited too long for it */
 	bool is_full;		 /* it has just refused a client's write for lack of space */
+	bool is_empty;		 /* it answers, and its pool does not have the volume */
 	bool is_stale, is_ahead; /* V14: it went back in time; it has writes that the members lack */
 };
 

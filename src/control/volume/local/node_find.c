@@ -76,15 +76,29 @@ static bool found_in_pool(struct node_pool *p, const struct ref *ref, struct fou
 
 /* With part of the list of volumes lost nobody knows that something is not there: it is not "deleted already", and a controller
  * shall not make it again (S9). */
-static int maybe_lost(const struct node_pool *p, const char *text, struct node_why *why)
+static int maybe_lost(const struct node_pool *p, const struct ref *ref, const char *text,
+		      struct node_why *why)
 {
 	struct pool_stats stats;
 	pool_stats(p->pool, &stats);
 	if (!stats.catalog_damaged)
 		return 0;
-	why_set(why, OXE_CORRUPT,
-		"\"%s\" not found, but it may be in the lost part of the volume catalog of pool \"%s\"", text,
-		p->name);
+	const struct fact_local *entry, *known = NULL;
+	list_for_each (entry, &p->node->meta->facts.locals, link)
+		if (uuid_equal(&entry->pool_id, &p->id) && !ref->has_snapshot &&
+		    (ref->is_id ? uuid_equal(&entry->volume_id, &ref->id)
+				: strcmp(entry->name, ref->volume) == 0))
+			known = entry;
+	if (known)
+		why_set(why, OXE_CORRUPT,
+			"volume \"%s\" cannot be opened: it is in the lost part of the volume catalog of "
+			"pool \"%s\"",
+			known->name, p->name);
+	else
+		why_set(why, OXE_CORRUPT,
+			"\"%s\" not found, but it may be in the lost part of the volume catalog of pool "
+			"\"%s\"",
+			text, p->name);
 	why_hint(why, "see 'oxbow pool show %s'", p->name);
 	return OXE_CORRUPT;
 }
@@ -117,7 +131,7 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 		return OXE_NOENT;
 	}
 	list_for_each (p, &n->pools->list, link) {
-		int err = pool_matches(p, ref->pool) ? maybe_lost(p, text, why) : 0;
+		int err = pool_matches(p, ref->pool) ? maybe_lost(p, ref, text, why) : 0;
 		if (err)
 			return err;
 	}
@@ -204,7 +218,7 @@ int find_snapshot_of(struct node *n, const struct found *volume, const char *tex
 	}
 	bool is_reference = strchr(text, '@') || uuid_parse(text, id) == 0;
 	if (!is_reference) {
-		int err = maybe_lost(volume->p, text, why);
+		int err = maybe_lost(volume->p, &(struct ref){.has_snapshot = true}, text, why);
 		if (err)
 			return err;
 		why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", volume->volume.name, text);

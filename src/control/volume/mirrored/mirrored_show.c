@@ -69,6 +69,7 @@ static void copy_from_engine(const struct mirror_copy_status *s, struct node_cop
 	out->joins_failed = s->joins_failed;
 	out->is_stale = s->session == MIRROR_STALE && !s->was_dropped;
 	out->is_ahead = s->is_ahead;
+	out->is_empty = s->is_empty;
 	if (s->role == VIEW_ABSENT && s->refused_err) {
 		out->last_err = s->refused_err;
 		out->refused_since_wall_ns = s->refused_since_wall_ns;
@@ -173,6 +174,13 @@ enum volume_wait volume_wait_of_step(enum mirror_todo todo)
 		       : WAIT_CHANGE;
 }
 
+/* Its pool does not open it, because it cannot tell whether it has it (S9). */
+static bool is_unlisted(const struct node *n, const struct mirror_copy_status *c)
+{
+	const struct fact_pool *pool = facts_pool(&n->meta->facts, &c->pool_id);
+	return c->session != MIRROR_OPEN && c->last_err == OXE_CORRUPT && pool && pool->is_damaged;
+}
+
 static void info_from_engine(struct node *n, const struct mirrored *v, const struct volume_status *status,
 			     struct node_mirror_info *out)
 {
@@ -198,6 +206,9 @@ static void info_from_engine(struct node *n, const struct mirrored *v, const str
 		copy_describe(n, &s.copies[i].pool_id, &out->copies[i]);
 		snprintf(out->copies[i].why, sizeof(out->copies[i].why), "%s", status->ways[i].why);
 		out->copies[i].lost_since_wall_ns = status->ways[i].lost_since_wall_ns;
+		if (is_unlisted(n, &s.copies[i]))
+			snprintf(out->copies[i].why, sizeof(out->copies[i].why),
+				 "part of the pool's volume catalog is lost");
 		copy_from_engine(&s.copies[i], &out->copies[i]);
 		out->copies[i].is_full = mirrored_has_just_refused(n, &s.copies[i]);
 	}
@@ -385,9 +396,14 @@ static void waiting_describe(const struct node *n, const struct mirrored *v, con
 		if (s->wait == MIRROR_AWAITS_LATER_WRITES)
 			out->wait = WAIT_POWER_LOSS;
 		snprintf(c->message, sizeof(c->message), "is unavailable: it waits for %s", names);
-		snprintf(c->hint, sizeof(c->hint),
-			 "bring the pool or its node back, and the volume resumes with all its data. If it "
-			 "is gone for good, see 'oxbow volume why %s'",
+		bool may_return = false;
+		for (uint32_t i = 0; i < s->copy_count; i++)
+			may_return |= (s->awaited >> i & 1) && !is_unlisted(n, &s->copies[i]);
+		snprintf(c->hint, sizeof(c->hint), "%ssee 'oxbow volume why %s'",
+			 may_return || !s->awaited ? "bring the pool or its node back, and the volume "
+						     "resumes with all its data. If it "
+						     "is gone for good, "
+						   : "",
 			 v->name);
 	} else {
 		snprintf(c->message, sizeof(c->message), "is starting (%s)", out->doing);
