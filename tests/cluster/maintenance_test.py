@@ -257,6 +257,9 @@ def a_volume_whose_replica_cannot_be_created_is_deleted_again():
     options = ("--fail-over", "120", "--log-level", "debug")
     with clusters.cluster(options=options, alive=True) as (directory, nodes):
         for _ in range(10):
+            # n0 keeps the placement lock from this. Taking it would meet the locked metastore before the pools are asked.
+            nodes[0].cli("volume", "create", "first", "--size", "4M", "--replicas", "1")
+            nodes[0].cli("volume", "delete", "first", "--yes")
             before = connections(nodes[0])
             with rollback_test.metastore(directory) as db:
                 db.execute("BEGIN IMMEDIATE")
