@@ -234,6 +234,22 @@ STORY(a_primary_behind_a_firewall_hands_over_in_a_cluster_of_more_nodes_than_ref
 	CHECK_STR(removed, "a");
 }
 
+/* As behind a lossy link, its probes work again while a write still waits. */
+STORY(a_primary_that_was_blamed_a_moment_ago_hands_over_instead_of_removing_a_replica, 3, 4)
+{
+	static struct write io;
+	volume_make("a,b");
+	storage_cut(a);
+	io = (struct write){.len_bytes = BLOCK};
+	write_start(&io);
+	AWAIT(PROGRESS_NS, reach_verdict(reach_reports(c->node), node_id(a->node)) != REACH_NOT_BLAMED);
+	sim_net_heal_all(w.sim);
+	link_cut(a, b);
+	AWAIT(PROGRESS_NS, io.is_done);
+	CHECK(primary() == b && !strchr(removed, 'b'));
+	write_within(PROGRESS_NS, false);
+}
+
 STORY(a_primary_behind_a_firewall_hands_over_to_the_only_other_node, 1, 2)
 {
 	volume_make("a,b");

@@ -4,6 +4,7 @@
  */
 #include "doubles/scenario.h"
 
+#include "control/context/node_impl.h"
 #include "data/export/engine_route.h"
 #include "data/frontend/nvmf/nvmf_access.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
@@ -16,7 +17,8 @@
 #define LATER  "nqn.2026-11.test:late"
 #define BLOCKS 8u
 
-static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2];
+static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2],
+			     *const d = &w.machines[3];
 
 static struct story {
 	struct content content;
@@ -160,7 +162,6 @@ TEST(a_correction_of_the_access_list_that_meets_a_fault_at_any_step_is_finished)
 
 static void no_replica_plot(void)
 {
-	struct machine *d = &w.machines[3];
 	volume_make(MiB);
 	must("POST", VOLUME "/move", "{\"node\":\"d\"}");
 	const uint64_t revision = rogue_cut_off(true);
@@ -391,6 +392,165 @@ TEST(a_replica_that_the_restored_set_does_not_name_is_followed_if_the_others_onl
 	scenario_play(unlisted_plot, 1);
 }
 
+/* Replica d takes the place of the salvaged one, whose data is deleted, or whose node dies. In variant 2 the restored set has all three in sync. */
+static void replaced_plot(void)
+{
+	uint64_t revision;
+	if (scenario.variant == 2) {
+		story = (struct story){0};
+		volume_make(BLOCKS * POOL_BLOCK_BYTES);
+		version_write(1);
+		fiber_sleep(FAULT_NS);
+		revision = meta_memory_revision(w.store);
+		machine_power_cut(c, 0);
+	} else {
+		revision = c_falls_behind();
+	}
+	c_is_salvaged();
+	must("PUT", VOLUME "/copies/d", "%s", "");
+	AWAIT(says(c, WHY, "\"in_sync\":2"));
+	must("POST", VOLUME "/move", "{\"node\":\"d\"}");
+	if (scenario.variant)
+		machine_power_cut(c, 0);
+	AWAIT(call(d, "DELETE", VOLUME "/copies/c?force=true", "%s", "") / 100 == 2);
+	version_write(4);
+	fiber_sleep(FAULT_NS);
+	machine_kill(d, 0);
+	restore(revision);
+	machine_start(d);
+	AWAIT(says(d, "/v1/pools/d", "\"name\":\"d\""));
+	machine_start(a);
+	machine_start(b);
+	readers_start();
+	if (scenario.variant == 2) { /* c may have writes that d lacks */
+		AWAIT(says(a, WHY, "oxbow volume salvage v --pool d"));
+		EXPECT(strstr(scenario.reply, "MetastoreRestored"));
+		must("POST", VOLUME "/salvage", "{\"pool\":\"d\",\"accept_loss\":true}");
+	}
+	AWAIT(export_holds("v", &story.content));
+}
+
+TEST(a_restored_metastore_follows_a_salvage_whose_replica_was_replaced_by_one_that_it_does_not_list)
+{
+	scenario.options.machine_count = 4;
+	scenario_play(replaced_plot, 3);
+	scenario.options.machine_count = 0;
+}
+
+/* Node d, which has no replica, claims the restored set again and again before the others return. */
+static void restore_and_use_epochs_up(uint64_t revision)
+{
+	const struct uuid id = facts_volume_named(node_facts(d->node), "v")->id;
+	const uint64_t last_epoch = facts_view(node_facts(d->node), &id)->epoch;
+	all_stop();
+	restore(revision);
+	machine_start(d);
+	AWAIT(says(d, WHY, "unavailable"));
+	(void)call(d, "POST", VOLUME "/move", "{\"node\":\"d\"}");
+	for (unsigned starts = 0; facts_view(node_facts(d->node), &id)->epoch <= last_epoch; starts++) {
+		EXPECT(starts < 40);
+		machine_kill(d, 0);
+		machine_start(d);
+		fiber_sleep(FAULT_NS);
+	}
+	machine_start(c);
+	fiber_sleep(FAULT_NS);
+	all_start();
+	readers_start();
+}
+
+static void used_up_salvage_plot(void)
+{
+	const uint64_t revision = c_falls_behind();
+	c_is_salvaged();
+	restore_and_use_epochs_up(revision);
+	AWAIT(export_holds("v", &story.content));
+}
+
+TEST(a_salvage_is_followed_although_later_claims_have_used_its_epochs_up)
+{
+	scenario.options.machine_count = 4;
+	scenario_play(used_up_salvage_plot, 1);
+	scenario.options.machine_count = 0;
+}
+
+static uint64_t reverting_revision;
+
+/* Notes a revision at which the stored set names a revert. */
+static void revert_watch_main(void *unused)
+{
+	struct view_store *store = &d->node->meta->views.store;
+	const struct uuid id = facts_volume_named(node_facts(d->node), "v")->id;
+	struct view view = {0};
+	uint64_t revision = 0;
+	(void)unused;
+	while (!view_is_reverting(&view))
+		EXPECT(store->get(store, &id, &view, &revision) == 0);
+	reverting_revision = revision;
+}
+
+enum { REVERT_WITHOUT_C, REVERT_WITH_C_ALONE, REVERT_TWICE, REVERT_VARIANTS };
+
+/* The restored set has c offline. With REVERT_TWICE it also names the first of two reverts as under way. */
+static void used_up_revert_plot(void)
+{
+	story = (struct story){0};
+	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	version_write(1);
+	const struct content first = story.content;
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
+	version_write(2);
+	fiber_sleep(FAULT_NS);
+	machine_power_cut(c, 0);
+	content_set(&story.content, 0, 1, 3);
+	content_write("v", &story.content);
+	fiber_sleep(FAULT_NS);
+	uint64_t revision = meta_memory_revision(w.store);
+	if (scenario.variant == REVERT_WITH_C_ALONE) {
+		machine_start(c);
+		AWAIT(says(a, WHY, "\"health\":\"healthy\""));
+		must("POST", VOLUME "/move", "{\"node\":\"c\"}");
+		machine_shut_down(a);
+		AWAIT(!a->rt);
+		machine_shut_down(b);
+		AWAIT(!b->rt);
+		version_write(4);
+	}
+	reverting_revision = 0;
+	if (scenario.variant == REVERT_TWICE)
+		fiber_spawn_big(d->rt, "watch", revert_watch_main, NULL);
+	must("POST", VOLUME "/revert", "{\"snapshot\":\"s\"}");
+	if (scenario.variant == REVERT_TWICE) {
+		AWAIT(reverting_revision);
+		revision = reverting_revision;
+		version_write(4);
+		must("POST", VOLUME "/revert", "{\"snapshot\":\"s\"}");
+	}
+	story.content = first;
+	content_set(&story.content, 1, 1, 5);
+	content_write("v", &story.content);
+	fiber_sleep(NS_PER_S);
+	restore_and_use_epochs_up(revision);
+	AWAIT(says(d, WHY, "\"health\":\"healthy\"") || strstr(scenario.reply, "ReplicasDiverged"));
+	if (strstr(scenario.reply, "ReplicasDiverged")) {
+		EXPECT(scenario.variant == REVERT_WITH_C_ALONE);
+		EXPECT(strstr(scenario.reply, "oxbow volume salvage v --pool c"));
+		must("POST", VOLUME "/salvage", "{\"pool\":\"c\",\"accept_loss\":true}");
+		AWAIT(says(d, WHY, "\"health\":\"healthy\""));
+	}
+	AWAIT(export_holds("v", &story.content));
+	must("DELETE", VOLUME "/copies/a?force=true", "%s", "");
+	must("DELETE", VOLUME "/copies/b?force=true", "%s", "");
+	AWAIT(export_holds("v", &story.content));
+}
+
+TEST(a_revert_is_not_undone_although_later_claims_have_used_its_epochs_up)
+{
+	scenario.options.machine_count = 4;
+	scenario_play(used_up_revert_plot, REVERT_VARIANTS);
+	scenario.options.machine_count = 0;
+}
+
 static void never_written_plot(void)
 {
 	volume_make(BLOCKS * POOL_BLOCK_BYTES);
@@ -429,7 +589,6 @@ static void old_client_main(void *machine)
 /* Its node, d, is paused during the salvage and the restore. The primary runs on, or restarts. */
 static void old_client_plot(void)
 {
-	struct machine *d = &w.machines[3];
 	const uint64_t revision = c_falls_behind();
 	fiber_spawn_big(d->rt, "client", old_client_main, d);
 	AWAIT(story.is_connected);
@@ -506,4 +665,40 @@ static void rebuilt_list_plot(void)
 TEST(a_rebuilt_metastore_does_not_admit_a_host_that_was_disallowed_a_moment_before_the_loss)
 {
 	scenario_play(rebuilt_list_plot, 1);
+}
+
+/* The nodes are shut down at once, or one by one from either end. */
+static void renamed_plot(void)
+{
+	const uint64_t empty = meta_memory_revision(w.store);
+	struct machine *const order[][3] = {{a, b, c}, {a, b, c}, {c, b, a}};
+	story = (struct story){0};
+	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	version_write(1);
+	for (unsigned i = 0; i < 3; i++) {
+		if (i == (scenario.variant ? 2 : 0)) {
+			AWAIT(call(order[scenario.variant][i], "PATCH", VOLUME, "{\"name\":\"before\"}") ==
+			      200);
+			fiber_sleep(100 * NS_PER_MS);
+			EXPECT(call(order[scenario.variant][i], "PATCH", VOLUME, "{\"name\":\"renamed\"}") ==
+			       200);
+			fiber_sleep(scenario.variant ? 0 : 50 * NS_PER_MS);
+		}
+		machine_shut_down(order[scenario.variant][i]);
+		AWAIT(!scenario.variant || !order[scenario.variant][i]->rt);
+		if (scenario.variant && i < 2) {
+			version_write(2 + i);
+			fiber_sleep(FAULT_NS);
+		}
+	}
+	AWAIT(!a->rt && !b->rt && !c->rt);
+	restore(empty);
+	all_start();
+	AWAIT(rebuild_is_done(""));
+	EXPECT(strcmp(replied("name"), "renamed") == 0);
+}
+
+TEST(an_orderly_stop_gives_the_replicas_a_name_that_was_changed_a_moment_before)
+{
+	scenario_play(renamed_plot, 3);
 }

@@ -106,6 +106,7 @@ static int follow(struct node *n, struct meta *m)
 	}
 	facts_take(&n->meta->facts, &fresh, rt_now_ns(n->options.rt));
 	n->meta->rewinds += revision < n->meta->revision;
+	n->meta->read_ns = rt_now_ns(n->options.rt);
 	n->meta->shift = meta_guard_shift(m);
 	n->meta->revision = revision;
 	struct node_pool *p;

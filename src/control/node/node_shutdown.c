@@ -7,6 +7,21 @@
 
 /* Short, because the other replicas' nodes may be shutting down too. */
 #define DRAIN_NS (250 * NS_PER_MS)
+#define LOOK_NS	 (5 * NS_PER_MS)
+
+/* No later primary may come to give the replicas a record that has just changed. Does not suspend. */
+static bool records_hurry(struct node *n)
+{
+	struct mirrored *v;
+	bool are_stored = true;
+	list_for_each (v, &n->mirrors->list, link) {
+		const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
+		if (v->mirror && !v->waits_since_wall_ns && f && f->state == FACT_LIVE &&
+		    uuid_equal(&f->home_id, &n->id) && mirrored_record_keep(v, f))
+			are_stored &= mirror_notes_hurry(v->mirror);
+	}
+	return are_stored;
+}
 
 /* A volume whose keeper is busy is skipped: that may be waiting for the metastore. The next primary compares whatever was not drained. */
 static void volumes_drain(struct node *n, uint64_t deadline_ns)
@@ -15,7 +30,7 @@ static void volumes_drain(struct node *n, uint64_t deadline_ns)
 	list_for_each (v, &n->mirrors->list, link) {
 		if (!v->mirror || v->lock.holder)
 			continue;
-		v->users++;
+		mirrored_hold(v);
 		fmutex_lock(&v->lock);
 		int err = v->mirror ? mirror_drain(v->mirror, deadline_ns) : 0;
 		fmutex_unlock(&v->lock);
@@ -53,6 +68,9 @@ void node_shutdown(struct node *n)
 	struct rt_group all;
 	struct node_pool *p;
 	struct node_why why;
+	for (const uint64_t until_ns = rt_now_exact_ns(rt) + DRAIN_NS;
+	     !records_hurry(n) && rt_now_exact_ns(rt) < until_ns;)
+		fiber_sleep(LOOK_NS);
 	volumes_drain(n, 0); /* all begin at once */
 	volumes_drain(n, rt_now_exact_ns(rt) + DRAIN_NS);
 

@@ -542,6 +542,7 @@ struct reach_self reach_self(const struct node *n)
 	}
 	return (struct reach_self){.verdict = r->verdict,
 				   .verdict_ns = now_of(n) - r->verdict_since_ns,
+				   .was_blamed = now_of(n) < r->in_doubt_until_ns,
 				   .is_in_doubt = now_of(n) < r->in_doubt_until_ns ||
 						  (r->probe_count && !reaches_any),
 				   .reaches_nobody = r->probe_count > 1 && !any_has_answered,

@@ -29,7 +29,8 @@
  *   - If it lacks a majority or its minimum, and cannot connect to a replica whose node may connect to it, it
  *     hands the volume to that node at once. That one keeps it for the pause below, even if it is cut off.
  *   - If all its probes fail or are late, and those of other nodes are not, it hands a volume over once a
- *     request has waited for 4.5 s.
+ *     request has waited for 4.5 s. Some probes get through a lossy link. So if that verdict ended less
+ *     than 5 s ago, it still hands over, once a request has waited for 6 s.
  *   - If another node reaches the replica, that stays in sync while no request, scrub, resync or rebuild
  *     needs it. If a hand-over may follow, a request waits up to 7 s for that, or 9 s once the primary is cut
  *     off. No removal begins once the metastore names the new primary.
@@ -81,6 +82,7 @@ bool reach_is_cut_off(const struct node *n, const struct uuid *node_id);
 struct reach_self {
 	enum reach_verdict verdict;
 	uint64_t verdict_ns;	/* for how long it has been that */
+	bool was_blamed;	/* now, or a moment ago */
 	uint32_t failing_count; /* of its own probes */
 	bool reaches_nobody;	/* it probes several nodes, and none has answered, however late */
 	bool is_in_doubt;   /* it is blamed, was so a moment ago, or has asked and has reached nobody yet */

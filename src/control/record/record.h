@@ -23,6 +23,7 @@ struct node_meta {
 	uint64_t revision, opens; /* of the facts; how often it was opened */
 	uint64_t shift;		  /* by which `revision` exceeds the store's own (meta_guard.h) */
 	uint64_t rewinds;	  /* how often `revision` went back */
+	uint64_t read_ns;	  /* when all records were last read, as they are after a restore */
 	struct uuid cluster_id;	  /* whose store was opened last; nil: a file, or what --metastore names */
 	uint64_t moved_ns;	  /* when it last became another cluster's; 0: never */
 	struct meta_fault fault;  /* the last that was logged; it outlives a client */

@@ -218,10 +218,8 @@ static void keys_take(struct node *n, const struct keyring *ring)
 	memcpy(n->keys->original_ids, original_ids, sizeof(original_ids));
 	engines_keyring_set(n->options.engines, ring);
 	list_for_each (v, &n->mirrors->list, link) {
-		if (v->mirror)
-			continue;
-		v->retry_ns = 0;
-		mirrored_poke(v);
+		if (!v->mirror)
+			mirrored_retry_now(v);
 	}
 	node_register_kick(n);
 	node_volumes_changed(n);

@@ -46,7 +46,7 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 		struct mirrored *v = mirrored_find(io->node, &io->id);
 		if (!v || !v->mirror || mirror_history(v->mirror) != io->history)
 			return OXE_FENCED;
-		v->users++;
+		mirrored_hold(v);
 		*e = (struct entered){.keeper = v, .mirror = v->mirror, .history = io->history};
 		return 0;
 	}

@@ -99,6 +99,8 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool (*has_overruled)(void *ctx, const struct keepsake *later, const struct view *kept);
 	/* Is this pool open on a node that runs? Its replica is then heard before the engine first serves. Does not suspend. [no] */
 	bool (*is_online)(void *ctx, const struct uuid *pool_id);
+	bool follows_hand_over;	   /* the previous primary has let go since the last possible restore */
+	bool may_follow_a_restore; /* of the store of views: it may be the first engine since one */
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */
 	struct uuid origin_layer_id;

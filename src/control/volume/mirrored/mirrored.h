@@ -257,6 +257,8 @@ struct mirrored *mirrored_find(const struct node *n, const struct uuid *id);
  * there are any. */
 int mirrored_engine_stop(struct mirrored *v, bool by_force);
 void mirrored_poke(struct mirrored *v);
+/* The keeper forgets its failures, and takes its next step at once. Does not suspend. */
+void mirrored_retry_now(struct mirrored *v);
 /* Gives its engine the record that replicas are to keep. False: its key has to be recorded first. Does not suspend. */
 bool mirrored_record_keep(struct mirrored *v, const struct fact_volume *f);
 /* The volume's notes are other ones: its copies are told. Does not suspend. */
@@ -339,6 +341,8 @@ OX_CHECKED int mirrored_elsewhere(struct node *n, const struct fact_volume *f, s
 /* Its engine runs here and serves: it may have paused for a change a moment ago. Leave it again. OXE_NOTREADY, OXE_NOENT. */
 OX_CHECKED int mirrored_engine_enter(struct node *n, const struct uuid *id, struct mirrored **out,
 				     struct node_why *why);
+/* Keeps `v` until mirrored_engine_leave, whether it serves or not. Does not suspend. */
+void mirrored_hold(struct mirrored *v);
 /* Returns err. */
 int mirrored_engine_leave(struct mirrored *v, int err);
 /* What the engine answered to `what` ("grow"), as a sentence; it may have been fenced, or stopped, in the middle of it. Returns err, or
@@ -454,6 +458,9 @@ OX_CHECKED int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_
 /* May the replica in that pool be removed? OXE_NOTREADY: the others are being verified from now on; ask again. OXE_BUSY: they could not be repaired. */
 OX_CHECKED int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s,
 				       const struct uuid *pool_id);
+/* The same, for a user who waits. */
+OX_CHECKED int mirrored_verify_request(struct mirrored *v, const struct mirror_status *s,
+				       const struct uuid *pool_id);
 /* A replica that the volume did not have was just added in that pool. */
 void mirrored_verify_by_rebuild(struct mirrored *v, const struct uuid *pool_id);
 /* Takes the scrub's result, and forgets what is too old or no longer wanted. Due whenever something has changed, and at mirrored_verify_next_ns. */
@@ -505,6 +512,8 @@ void mirrored_publish(struct mirrored *v);
 /* No engine can start here. The step returns 0 if it has changed the record; OXE_NOKEY if it can do nothing. */
 bool mirrored_key_is_missing(const struct node *n, const struct fact_volume *f);
 OX_CHECKED int mirrored_key_seek(struct mirrored *v, const struct fact_volume *f);
+/* For an engine that is about to start with that record. */
+void mirrored_key_take(struct mirrored *v, const struct fact_volume *f);
 /* With an engine. */
 bool mirrored_key_is_recorded(const struct mirrored *v, const struct fact_volume *f);
 bool mirrored_key_step_is_due(const struct mirrored *v, const struct fact_volume *f);
@@ -524,6 +533,8 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 void mirrored_suspects_poke(struct mirrored *v);
 /* Asks other nodes about the engine's suspects, and tells it what the cluster says of its replicas. Does not suspend. */
 void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
+/* A new engine has been told nothing. */
+void mirrored_testimony_forget(struct mirrored *v);
 /* For reach_start: wakes the keepers that news of the network concerns. */
 void mirrored_blame_review(struct node *n);
 
@@ -537,6 +548,10 @@ bool mirrored_errand_find(const struct fact_volume *f, const struct mirror_statu
 /* Begins the next step, if one is due, by which the copies of a volume with a wish come to be where its record places them. With v->lock, and an
  * engine. Does not suspend. */
 void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struct mirror_status *s);
+/* From the one to the other, no errand begins; none may be under way. These three do not suspend. */
+void mirrored_errand_begin(struct mirrored *v);
+void mirrored_errand_end(struct mirrored *v);
+void mirrored_errand_put_off(struct mirrored *v, uint64_t for_ns);
 
 /* ---- mirrored_notes.c ---------------------------------------------------------------------------------------------- */
 
@@ -569,6 +584,8 @@ OX_CHECKED int mirrored_note_put(struct node *n, const struct uuid *volume_id, e
 void mirrored_decisions_apply(struct mirrored *v, struct fact_volume *f);
 /* As accepts_keepsake of struct mirror_options. If it refuses, the keeper has a step to take. */
 bool mirrored_decisions_accept(const struct node *n, const struct keepsake *kept);
+/* Has it refused one since the last call? Then the engine has to be replaced. */
+bool mirrored_decisions_take_refusal(struct mirrored *v);
 /* The metastore lacks some, and no engine starts before the step has succeeded. */
 bool mirrored_decisions_are_due(struct mirrored *v, const struct fact_volume *f);
 OX_CHECKED int mirrored_decisions_step(struct mirrored *v, const struct fact_volume *f);

@@ -222,7 +222,7 @@ static int engine_give_up(struct node *n, const struct uuid *id, const struct di
 	struct mirrored *v = mirrored_find(n, id);
 	if (!v)
 		return 0;
-	v->users++;
+	mirrored_hold(v);
 	fmutex_lock(&v->lock);
 	/* One that is being adopted may have clients, and no engine yet. */
 	int err = engines_is_open(n->options.engines, id) ? OXE_BUSY : mirrored_engine_stop(v, false);

@@ -184,7 +184,7 @@ static int copy_add_by_hand(struct node *n, const char *ref, const char *pool_re
 	if (v && v->mirror)
 		mirror_status(v->mirror, &s);
 	if (!err && v && mirrored_lacks_only_minimum(&s))
-		v->users++;
+		mirrored_hold(v);
 	else if (!err)
 		err = mirrored_engine_enter(n, &f->id, &v, why);
 	return err ? err : copy_verb_leave(n, v, mirrored_copy_add(v, &pool_id, why), out, why);
@@ -264,7 +264,7 @@ static int placed_copy_remove(struct mirrored *v, const struct uuid *pool_id, st
 			 v->name);
 		return OXE_BUSY;
 	}
-	v->is_on_errand = true;
+	mirrored_errand_begin(v);
 	int err = mirrored_copy_forget(v, pool_id, 0, NULL, why);
 	r.left = (struct mirror_status){0};
 	if (!err && v->mirror)
@@ -273,8 +273,7 @@ static int placed_copy_remove(struct mirrored *v, const struct uuid *pool_id, st
 		err = r.left.copy_count
 			      ? mirrored_record_edit(n, &v->id, edit_removed, &r, why)
 			      : mirrored_engine_said(why, OXE_FENCED, v->name, "remove a replica of");
-	v->is_on_errand = false;
-	mirrored_poke(v);
+	mirrored_errand_end(v);
 	return err;
 }
 
@@ -302,10 +301,7 @@ static int removal_wait(struct mirrored *v, const struct uuid *pool_id, struct n
 			return OXE_BUSY;
 		}
 		mirrored_verify_review(v, f, &s);
-		const bool was_requested = v->verify.is_requested;
-		v->verify.is_requested = true;
-		err = mirrored_verify_removal(v, &s, pool_id);
-		v->verify.is_requested = was_requested || (err && v->verify.state != VERIFY_NONE);
+		err = mirrored_verify_request(v, &s, pool_id);
 		if (err != OXE_NOTREADY || rt_now_ns(n->options.rt) >= deadline_ns)
 			break;
 	}

@@ -274,9 +274,7 @@ int mirrored_create_degraded(struct node *n, const struct uuid *id, struct node_
 	if (!lacks_replica(v))
 		return OXE_NOTREADY;
 	v->may_start_degraded = true;
-	v->failures = 0;
-	v->retry_ns = 0;
-	mirrored_poke(v);
+	mirrored_retry_now(v);
 	int err = mirrored_serve_wait(n, id, why);
 	return err ? err : mirrored_get(n, id, out, why);
 }

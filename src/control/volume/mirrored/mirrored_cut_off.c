@@ -22,6 +22,8 @@
 #include "control/record/planned_stop.h"
 
 #define REVIEW_NS (3 * NS_PER_S)
+#define PRIMARY_LAPSED_NS                                                                                    \
+	(PRIMARY_SPARE_NS - REACH_PROBE_NS) /* leaves time to hand over before a spared replica is removed */
 
 static bool may_return_to(const struct mirrored *v, const struct fact_volume *f, const struct uuid *node_id,
 			  bool is_new_fault)
@@ -215,6 +217,11 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 	}
 }
 
+void mirrored_testimony_forget(struct mirrored *v)
+{
+	v->testimony = (struct mirror_testimony){0};
+}
+
 static void review_main(void *arg)
 {
 	struct mirrored *v = arg;
@@ -234,7 +241,7 @@ void mirrored_suspects_poke(struct mirrored *v)
 	if (!v->mirror || !v->lock.holder || v->has_reviewer)
 		return;
 	v->has_reviewer = true;
-	v->users++;
+	mirrored_hold(v);
 	fiber_spawn(v->node->options.rt, "mirrored.suspects", review_main, v);
 }
 
@@ -298,13 +305,16 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 	const struct reach_self self = reach_self(n);
 	const struct fact_node *successor = NULL;
 	enum fact_deed_kind kind = DEED_HOME_NO_NETWORK;
-	if (must_leave(n, &self) || (self.verdict && s->suspects &&
-				     s->waited_ns >= u64_or(given_fail_over_ns(n), PRIMARY_OVERDUE_NS))) {
+	const uint64_t overdue_ns = self.verdict ? u64_or(given_fail_over_ns(n), PRIMARY_OVERDUE_NS)
+						 : u64_max(given_fail_over_ns(n), PRIMARY_LAPSED_NS);
+	if (must_leave(n, &self) ||
+	    ((self.verdict || self.was_blamed) && s->suspects && s->waited_ns >= overdue_ns)) {
 		/* A successor may need a majority of the set, so a replica that has really failed is removed first. */
 		const struct remotes r = remotes_ask(n, s);
 		successor = successor_on_network(v, f, s, &r);
 		/* A node behind a saturated link counts as impaired, and is better only than one that is cut off. */
-		if (successor && reach_verdict(reach_reports(n), &successor->id) >= self.verdict)
+		if (successor &&
+		    reach_verdict(reach_reports(n), &successor->id) >= (self.verdict ?: REACH_IMPAIRED))
 			successor = NULL;
 		if (successor && (s->suspects & ~r.reached)) {
 			mirror_wake(v->mirror); /* it seems idle only because its clients cannot reach it */

@@ -52,6 +52,13 @@ bool mirrored_decisions_accept(const struct node *n, const struct keepsake *kept
 	return false;
 }
 
+bool mirrored_decisions_take_refusal(struct mirrored *v)
+{
+	const bool has_refused = v->decided.needs_new_engine;
+	v->decided.needs_new_engine = false;
+	return has_refused;
+}
+
 /* ---- the notes ---- */
 
 bool mirrored_notes_are_behind(const struct node *n, const struct uuid *id)

@@ -170,6 +170,11 @@ bool mirrored_accepts_keepsake(void *node, const struct keepsake *kept)
 	return false;
 }
 
+void mirrored_key_take(struct mirrored *v, const struct fact_volume *f)
+{
+	v->key = (struct mirrored_key){.key = f->key, .created_wall_ns = f->created_wall_ns};
+}
+
 bool mirrored_key_is_recorded(const struct mirrored *v, const struct fact_volume *f)
 {
 	return !v->key.needs_new_engine && volume_keys_equal(&v->key.key, &f->key);

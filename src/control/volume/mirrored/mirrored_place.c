@@ -102,11 +102,27 @@ static bool errand_is_due(struct mirrored *v, const struct fact_volume *f)
 	return rt_now_ns(v->node->options.rt) >= v->errand_retry_ns;
 }
 
+void mirrored_errand_begin(struct mirrored *v)
+{
+	assert(!v->is_on_errand);
+	v->is_on_errand = true;
+}
+
+void mirrored_errand_end(struct mirrored *v)
+{
+	v->is_on_errand = false;
+	mirrored_poke(v);
+}
+
+void mirrored_errand_put_off(struct mirrored *v, uint64_t for_ns)
+{
+	v->errand_retry_ns = rt_now_ns(v->node->options.rt) + for_ns;
+}
+
 static void errand_retry_later(struct mirrored *v)
 {
 	struct rt *rt = v->node->options.rt;
-	v->errand_retry_ns =
-		rt_now_ns(rt) + rt_backoff_ns(rt, RETRY_MIN_NS, RETRY_MAX_NS, v->errand_failures++);
+	mirrored_errand_put_off(v, rt_backoff_ns(rt, RETRY_MIN_NS, RETRY_MAX_NS, v->errand_failures++));
 }
 
 static void errand_main(void *arg)
@@ -127,8 +143,7 @@ static void errand_main(void *arg)
 		errand_retry_later(v);
 	else
 		v->errand_failures = 0;
-	v->is_on_errand = false;
-	mirrored_poke(v);
+	mirrored_errand_end(v);
 	(void)mirrored_engine_leave(v, err);
 	group_done(&n->keepers);
 }
@@ -159,8 +174,8 @@ void mirrored_place(struct mirrored *v, const struct fact_volume *f, const struc
 			return;
 	}
 	v->errand.is_new = v->errand.is_add && !mirrored_copy_in(s, &v->errand.pool_id);
-	v->is_on_errand = true;
-	v->users++;
+	mirrored_errand_begin(v);
+	mirrored_hold(v);
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "errand", errand_main, v);
 }

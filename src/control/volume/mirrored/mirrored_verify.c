@@ -98,7 +98,7 @@ bool mirrored_loss_record(struct mirrored *v)
 		js_set_bool(value, "wants_scrub", true);
 	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
 			 &why))
-		v->errand_retry_ns = rt_now_ns(v->node->options.rt) + QUEUED_NS;
+		mirrored_errand_put_off(v, QUEUED_NS);
 	else
 		mirrored_poke(v);
 	return true;
@@ -197,7 +197,7 @@ void mirrored_differing_record(struct mirrored *v, const struct fact_volume *f,
 	js_set_bool(value, "holds_removal", holds);
 	if (document_put(v->node, DOCUMENT_SCRUB, uuid_format(&v->id, name), value, d ? d->revision : 0,
 			 &why))
-		v->errand_retry_ns = rt_now_ns(v->node->options.rt) + QUEUED_NS;
+		mirrored_errand_put_off(v, QUEUED_NS);
 	else
 		mirrored_poke(v);
 }
@@ -422,6 +422,15 @@ int mirrored_verify_removal(struct mirrored *v, const struct mirror_status *s, c
 		return OXE_BUSY;
 	scrub_begin(v);
 	return OXE_NOTREADY;
+}
+
+int mirrored_verify_request(struct mirrored *v, const struct mirror_status *s, const struct uuid *pool_id)
+{
+	const bool was_requested = v->verify.is_requested;
+	v->verify.is_requested = true;
+	const int err = mirrored_verify_removal(v, s, pool_id);
+	v->verify.is_requested = was_requested || (err && v->verify.state != VERIFY_NONE);
+	return err;
 }
 
 uint64_t mirrored_verify_next_ns(const struct mirrored *v, uint64_t now_ns)

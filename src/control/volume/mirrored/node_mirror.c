@@ -38,13 +38,15 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-#define LOOK_NS		 NS_PER_S	 /* while something is still to be done */
-#define LOOK_REST_NS	 (60 * NS_PER_S) /* nothing is, but time alone may change that */
-#define RETRY_MIN_NS	 (50 * NS_PER_MS)
-#define RETRY_MAX_NS	 (5 * NS_PER_S)
-#define CONFIRM_MIN_NS	 (2 * NS_PER_MS)
-#define EVICT_NS	 (20 * NS_PER_MS)
-#define HAND_OVER_NS	 NS_PER_S
+#define LOOK_NS	       NS_PER_S	       /* while something is still to be done */
+#define LOOK_REST_NS   (60 * NS_PER_S) /* nothing is, but time alone may change that */
+#define RETRY_MIN_NS   (50 * NS_PER_MS)
+#define RETRY_MAX_NS   (5 * NS_PER_S)
+#define CONFIRM_MIN_NS (2 * NS_PER_MS)
+#define EVICT_NS       (20 * NS_PER_MS)
+#define HAND_OVER_NS   NS_PER_S
+#define AFTER_RESTORE_NS                                                                                     \
+	(600 * NS_PER_S) /* within which a volume gets a primary, once a node with its replica is back */
 #define TURNS_MAX	 64u
 #define ENGINES_SKEW_MAX 8u
 
@@ -284,10 +286,12 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					 .skips_grace_if_refused = !n->options.copy_grace_ns,
 					 .ping_timeout_ns = n->options.copy_timeout_ns,
 					 .fill_bytes_per_s = n->pools->background_bytes_per_s};
+	options.follows_hand_over = uuid_is_nil(&f->leaving_id) && f->home_ns > n->meta->read_ns;
+	options.may_follow_a_restore = rt_now_ns(n->options.rt) < n->meta->read_ns + AFTER_RESTORE_NS;
 	options.policy = v->policy = mirrored_policy(n, f);
 	mirrored_callbacks_set(v, &options);
 	memcpy(v->name, f->name, sizeof(v->name));
-	v->key = (struct mirrored_key){.key = f->key, .created_wall_ns = f->created_wall_ns};
+	mirrored_key_take(v, f);
 	*out = (struct engine_mirror_options){
 		.name = v->name, .first_pool = f->first_pool, .notes = &v->notes, .key = f->key};
 	return mirror_new(v->rt, &options, &out->mirror);
@@ -304,7 +308,7 @@ int mirrored_engine_keep(struct mirrored *v, const struct fact_volume *f, struct
 	v->had_engine = view && view->epoch > CREATE_EPOCH;
 	v->mirror = m;
 	v->was_fenced = v->was_incomplete = v->has_tried_regrowth = false;
-	v->testimony = (struct mirror_testimony){0};
+	mirrored_testimony_forget(v);
 	n->mirrors->engine_count++;
 	n->mirrors->engines_on[rt_index(v->rt)]++;
 	v->hand_over_until_ns = 0;
@@ -626,8 +630,7 @@ static bool step(struct mirrored *v)
 	}
 	if (!is_ours)
 		return false;
-	if (v->later_lease || v->decided.needs_new_engine) {
-		v->decided.needs_new_engine = false;
+	if (mirrored_decisions_take_refusal(v) || v->later_lease) {
 		mirrored_lease_learn(v);
 		(void)mirrored_engine_stop(v, true);
 		mirrored_poke(v);
@@ -806,6 +809,13 @@ void mirrored_poke(struct mirrored *v)
 {
 	v->is_poked = true;
 	waitq_wake_all(&v->changed);
+}
+
+void mirrored_retry_now(struct mirrored *v)
+{
+	v->failures = 0;
+	v->retry_ns = 0;
+	mirrored_poke(v);
 }
 
 void mirrored_notes_changed(struct mirrored *v)

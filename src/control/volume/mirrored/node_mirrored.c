@@ -158,7 +158,7 @@ int mirrored_engine_enter(struct node *n, const struct uuid *id, struct mirrored
 	while ((f = facts_volume(&n->meta->facts, &volume_id)) && uuid_equal(&f->home_id, &n->id)) {
 		if (serves(n, &volume_id)) {
 			*out = mirrored_find(n, &volume_id);
-			(*out)->users++;
+			mirrored_hold(*out);
 			return 0;
 		}
 		if (rt_now_ns(n->options.rt) >= node_meta_deadline_ns(n, deadline_ns))
@@ -166,6 +166,11 @@ int mirrored_engine_enter(struct node *n, const struct uuid *id, struct mirrored
 		fiber_sleep(LOOK_NS);
 	}
 	return f ? mirrored_elsewhere(n, f, why) : why_set(why, OXE_NOENT, "the volume was just deleted");
+}
+
+void mirrored_hold(struct mirrored *v)
+{
+	v->users++;
 }
 
 int mirrored_engine_leave(struct mirrored *v, int err)

@@ -183,7 +183,7 @@ static void serve_wait_main(void *arg)
 
 void mirrored_regrowth_begin(struct mirrored *v)
 {
-	v->users++;
+	mirrored_hold(v);
 	fiber_spawn(v->node->options.rt, "mirrored.salvaged", serve_wait_main, v);
 }
 
@@ -262,7 +262,7 @@ int node_volume_salvage(struct node *n, const char *ref, const struct salvage_re
 	if (!v || !v->mirror)
 		return no_engine(n, ref, why);
 	struct uuid id = v->id;
-	v->users++;
+	mirrored_hold(v);
 	int err = mirrored_engine_leave(v, salvage(v, request, why));
 	return err ? err : mirrored_get(n, &id, out, why);
 }

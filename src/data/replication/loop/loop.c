@@ -117,6 +117,10 @@ static void step_serve(struct mirror *m)
 
 static void step_take(struct mirror *m, const struct mirror_step *step)
 {
+	const bool is_change = step->todo == MIRROR_PUT_OUT || step->todo == MIRROR_REVERT ||
+			       step->todo == MIRROR_SEAL || step->todo == MIRROR_SERVE;
+	if (is_change && rollback_search_first(m))
+		return;
 	switch (step->todo) {
 	case MIRROR_ASK:
 		step_ask(m);

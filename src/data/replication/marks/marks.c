@@ -355,6 +355,7 @@ void marks_set_changed(struct mirror *m, bool is_claim, bool is_salvage)
 		p->in_sync_epoch =
 			is_salvage ? view->epoch : u64_or(view->progress.members_epoch, view->epoch - 1);
 		p->in_sync_hash = view_members_hash(view);
+		p->revert_head_id = view->revert_head_id;
 	}
 	/* A salvage accepts its replica as it is: what is known of later states no longer counts. */
 	p->floor = u64_max(is_salvage ? 0 : p->floor, view->progress.floor);

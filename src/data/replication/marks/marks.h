@@ -57,7 +57,8 @@ struct marks {
 	/* What the metastore had when this engine claimed the set, or salvaged it. */
 	uint64_t claim_epoch, claim_floor;
 	uint64_t in_sync_epoch,
-		in_sync_hash; /* since which the in-sync replicas were the same, and which those are */
+		in_sync_hash;	    /* since which the in-sync replicas were the same, and which those are */
+	struct uuid revert_head_id; /* of the last revert, which has not changed since then either */
 };
 
 struct replica_marks {

@@ -29,8 +29,10 @@ void mirror_keep(struct mirror *m, enum pool_note_kind kind, const void *data, u
 	*note = (struct kept_note){mem_alloc(len_bytes + 1), len_bytes, note->version + 1};
 	if (len_bytes)
 		memcpy(note->bytes, data, len_bytes);
-	if (kind == KEEPSAKE_NOTE && m->set->is_claimed) /* else it is stored before the gate opens */
+	if (kind == KEEPSAKE_NOTE && m->set->is_claimed) { /* else it is stored before the gate opens */
 		marks_changed(m);
+		marks_hurry(m); /* once other nodes have stopped, it is too late */
+	}
 	mirror_kick(m);
 }
 

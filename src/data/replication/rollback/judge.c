@@ -101,7 +101,7 @@ static bool is_ahead(const struct mirror_replica *r, const struct replica_state 
 	uint64_t left_at;
 	if (replica_is_in_sync(r) || !own || own->role != VIEW_MEMBER)
 		return false;
-	return (view_is_later(r->m, kept) && !was_never_served(r, state, kept)) ||
+	return (view_is_forgotten(r->m, kept) && !was_never_served(r, state, kept)) ||
 	       (marks_departure_mark(r, &left_at) && kept->progress.floor > left_at);
 }
 

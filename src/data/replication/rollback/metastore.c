@@ -18,19 +18,20 @@ uint64_t given_epoch(const struct mirror *m)
 	return u64_or(m->set->view.progress.restored_epoch, m->marks->claim_epoch - 1);
 }
 
-bool view_is_later(const struct mirror *m, const struct view *kept)
+static bool view_is_later(const struct mirror *m, const struct view *kept)
 {
 	return kept->epoch > given_epoch(m) && !uuid_equal(&kept->engine_id, &m->options.engine_id);
 }
 
 /* Engines that end before they open a replica use up the forgotten epochs. The view then still shows by having other in-sync
- * replicas, at an epoch since which the metastore knows of no change. With the same ones, it makes no difference. */
+ * replicas or another revert, at an epoch since which the metastore knows of no change. */
 bool view_is_forgotten(const struct mirror *m, const struct view *kept)
 {
 	const struct marks *marks = m->marks;
 	return view_is_later(m, kept) ||
 	       (kept->epoch > marks->in_sync_epoch && kept->epoch < marks->claim_epoch &&
-		view_members_hash(kept) != marks->in_sync_hash);
+		(view_members_hash(kept) != marks->in_sync_hash ||
+		 !uuid_equal(&kept->revert_head_id, &marks->revert_head_id)));
 }
 
 /* The metastore has what this engine took from the first replica that refused it. That one may have gone back too, and another

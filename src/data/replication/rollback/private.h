@@ -10,6 +10,7 @@ struct rollback {
 	uint64_t search_ns;   /* of the next search for replicas that the set does not name */
 	uint64_t searched_ns; /* the end of the last one before a removal; 0: there was none */
 	uint32_t searches;
+	bool has_searched_first;
 };
 
 struct replica_rollback {
@@ -23,8 +24,7 @@ struct replica_rollback {
 bool keepsake_of(const struct mirror *m, const struct replica_state *state, struct keepsake *out);
 /* The epoch as of which this engine was given the set. */
 uint64_t given_epoch(const struct mirror *m);
-/* Of a view that a replica stores: is it another engine's, and later than that; or else one that the metastore forgot? */
-bool view_is_later(const struct mirror *m, const struct view *kept);
+/* Of a view that a replica stores: is it another engine's, and later than that, or else one that the metastore forgot? */
 bool view_is_forgotten(const struct mirror *m, const struct view *kept);
 
 /* What the metastore is given besides the replica's epoch. */

@@ -10,7 +10,8 @@
  *     its mark is above all that this serving engine gave out         the engine went back    the engine ends
  *     it stores a later set, or refuses the epoch, and the            the metastore went      the metastore gets that set and
  *     metastore knows of no newer engine                              back                    epoch, and the engine ends
- *     it stores other replicas, of an epoch that only claims used     the same                the same
+ *     it stores other replicas or another revert, of an epoch that    the same                the same
+ *     only claims used
  *     it is offline and stores a later set, while every in-sync one   the same                the same
  *     is deleted or below the recorded floor, or has not served since
  *     it is offline and stores a salvage, and every in-sync one       the same                the same
@@ -23,6 +24,10 @@
  * A restored metastore accepts the changes of an engine that was deposed, and names replicas that were deleted. So replicas are
  * also asked outside their sessions, as *witnesses*: one that is about to be removed and has not been heard for long, and every
  * other pool once an in-sync replica is gone from its own, or stale.
+ *
+ * A replica that a new engine cannot hear may have been salvaged, and replaced since (V25). So the pools that are online are
+ * asked before the first change. An ordinary fail-over is spared that: only in-sync replicas are silent, and the node has
+ * followed the metastore for long. So is a hand-over by a primary that has served.
  *
  * A replica that is about to be removed is asked once more if it has not been heard for 6 s, after the
  * primary has read the set. A replica that the set does not name gives the metastore its set if every in-sync
@@ -73,6 +78,8 @@ struct witnesses witnesses_choose(const struct mirror *m, uint32_t leaving);
 /* Just before that swap. If there is anybody to ask, the metastore must have confirmed this engine first. False: the swap must
  * not be made now. */
 bool witnesses_ask(struct mirror *m, struct witnesses w);
+/* Before a step that changes a replica, or opens the gate. True: it has asked other pools, so the step must be chosen again. */
+bool rollback_search_first(struct mirror *m);
 /* Before each step of the loop. Returns when to call it again at the latest. */
 uint64_t rollback_review(struct mirror *m);
 

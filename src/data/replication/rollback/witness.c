@@ -37,8 +37,19 @@ static bool all_are_earlier(const struct mirror *m, const struct view *later)
 	return are_all;
 }
 
-/* False: there is no result, as for sessions_probe. */
-static bool unlisted_search(struct mirror *m)
+/* If that view has served, such a replica stores it too, and tells of it by itself. */
+static bool shares_a_member(const struct mirror *m, struct view *other)
+{
+	for_each_replica (r, m, m->set->in_sync & replicas_open(m)) {
+		const struct view_replica *e = view_find(other, &r->pool_id);
+		if (e && e->role == VIEW_MEMBER && r->session->state.exists)
+			return true;
+	}
+	return false;
+}
+
+/* False: there is no result, as for sessions_probe. `is_routine`: nothing suggests a rollback, so it does not wait for pools that are down. */
+static bool unlisted_search(struct mirror *m, bool is_routine)
 {
 	const struct mirror_options *o = &m->options;
 	if (!o->pools_list)
@@ -52,7 +63,8 @@ static bool unlisted_search(struct mirror *m)
 	for (size_t next = 0; next < pool_count && !mirror_over(m);) {
 		size_t count = 0;
 		for (; next < pool_count && count < PROBES_MAX; next++)
-			if (!replica_in_pool(m, &pools[next]))
+			if (!replica_in_pool(m, &pools[next]) &&
+			    (!is_routine || o->is_online(o->ctx, &pools[next])))
 				probes[count++].pool_id = pools[next];
 		is_conclusive &= sessions_probe(m, probes, count);
 		for (const struct probe *p = probes; p < probes + count; p++) {
@@ -61,6 +73,7 @@ static bool unlisted_search(struct mirror *m)
 				continue;
 			const struct view_replica *own = view_find(&kept->view, &p->pool_id);
 			if (own && own->role == VIEW_MEMBER &&
+			    !(is_routine && shares_a_member(m, &kept->view)) &&
 			    kept->view.progress.mark > latest->progress.mark) {
 				*latest = kept->view;
 				latest_pool_id = p->pool_id;
@@ -79,6 +92,31 @@ static bool unlisted_search(struct mirror *m)
 	free(probes);
 	free(pools);
 	return is_conclusive;
+}
+
+/* The engine that has handed over stored its view on a replica, so it has made the search. Clients are waiting meanwhile. */
+static bool predecessor_has_searched(const struct mirror *m)
+{
+	struct keepsake *k = mem_alloc(sizeof(*k));
+	bool has_stored = false;
+	for_each_replica (r, m, m->options.follows_hand_over ? m->set->in_sync & replicas_open(m) : 0)
+		has_stored |= keepsake_of(m, &r->session->state, k) && k->view.epoch == given_epoch(m);
+	free(k);
+	return has_stored;
+}
+
+bool rollback_search_first(struct mirror *m)
+{
+	const struct mirror_options *o = &m->options;
+	bool is_due = false;
+	if (m->gate->has_served || m->rollback->has_searched_first || !o->is_online)
+		return false;
+	for_each_replica (r, m, m->set->all)
+		is_due |= replica_is_empty(r) ||
+			  (!session_is_open(r) && (!replica_is_in_sync(r) || o->may_follow_a_restore));
+	if (is_due)
+		m->rollback->has_searched_first = predecessor_has_searched(m) || unlisted_search(m, true);
+	return is_due;
 }
 
 /* ---- offline replicas that are ahead ---- */
@@ -123,7 +161,7 @@ static void ahead_follow(struct mirror_replica *r, bool are_outdated)
 {
 	struct mirror *m = r->m;
 	struct keepsake *k = mem_alloc(sizeof(*k));
-	if (keepsake_of(m, &r->session->state, k) && view_is_later(m, &k->view) &&
+	if (keepsake_of(m, &r->session->state, k) && view_is_forgotten(m, &k->view) &&
 	    (k->view.progress.mark >= m->marks->claim_floor || !floor_is_mark(m->marks->claim_floor)) &&
 	    (are_outdated || has_only_fallen_behind(m, &k->view) || were_overruled(m, k)))
 		metastore_restore(m, "a replica's metadata copy", &r->pool_id, &k->view,
@@ -143,7 +181,7 @@ uint64_t rollback_review(struct mirror *m)
 	if (!are_outdated)
 		return UINT64_MAX;
 	if (!mirror_over(m) && mirror_now_ns(m) >= all->search_ns) {
-		(void)unlisted_search(m);
+		(void)unlisted_search(m, false);
 		all->search_ns = mirror_now_ns(m) +
 				 rt_backoff_ns(m->rt, SEARCH_MIN_NS, SEARCH_MAX_NS, all->searches++);
 	}
@@ -202,7 +240,7 @@ bool witnesses_ask(struct mirror *m, struct witnesses w)
 			      mirror_now_ns(m) >= r->session->silent_since_ns + PROBE_NS;
 	if (is_allowed && w.has_forgotten && !(all->searched_ns && is_recent(m, all->searched_ns)) &&
 	    !mirror_over(m)) {
-		is_allowed = unlisted_search(m);
+		is_allowed = unlisted_search(m, false);
 		all->searched_ns = is_allowed ? mirror_now_ns(m) : 0;
 	}
 	for_each_replica (r, m, is_allowed ? w.to_ask : 0)
