@@ -16,7 +16,8 @@ FOLDER = pathlib.Path(__file__).resolve().parent.parent / "src/control"
 INDEX = r"(?:\[(?:[^][]|\[[^]]*\])*\])"
 PLACE = rf"(?<![\w.>])(?:\(\*)?(?P<variable>\w+)\)?->(?P<path>\w+{INDEX}?(?:\.\w+{INDEX}?)*)"
 WRITES = [re.compile(pattern) for pattern in (
-    rf"{PLACE}\s*(?:=(?!=)|[-+*/|&^]=|<<=|>>=|\+\+|--)", rf"(?:\+\+|--){PLACE}", rf"\b(?:memset|memcpy|atomic_(?:store|exchange))\(&?{PLACE}")]
+    rf"{PLACE}\s*(?:=(?!=)|[-+*/|&^]=|<<=|>>=|\+\+|--)", rf"(?:\+\+|--){PLACE}",
+    rf"\b(?:memset|memcpy|atomic_(?:store|exchange))\(&?{PLACE}")]
 POINTER = re.compile(r"struct mirrored \*+(?:const )?(\w+)")
 ALIAS = re.compile(rf"\*(?P<alias>\w+) = &{PLACE}")
 FUNCTION = re.compile(r"^\S[^\n;]*\([^;{]*\n\{\n.*?^\}", re.M | re.S)
@@ -39,7 +40,8 @@ def check(files: dict[str, str]) -> list[str]:
 
 
 OWNER = "void f(struct mirrored *v)\n{\n\tv->a = 1;\n\tv->b.x++;\n}\n"
-SAMPLES = tuple((f"void g(struct mirrored *v, struct mirrored **out, struct job *j)\n{{\n\t{line}\n}}\n", complaint) for line, complaint in (
+SAMPLES = tuple((f"void g(struct mirrored *v, struct mirrored **out, struct job *j)\n{{\n\t{line}\n}}\n", complaint)
+                for line, complaint in (
     ("v->a += 2;", "a is written by"),
     ("(*out)->a++;", "a is written by"),
     ("v->b = (struct b){0};", "b.x is written by"),
