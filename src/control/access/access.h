@@ -14,6 +14,8 @@ OX_CHECKED int node_volume_delete(struct node *n, const char *ref, struct node_w
 /* The same, but maybe into the trash. */
 OX_CHECKED int node_volume_dispose(struct node *n, const char *ref, const struct disposal *how,
 				   struct node_why *why);
+/* How many clients on this node have the volume or one of its snapshots open. Does not suspend. */
+uint32_t node_volume_handles(struct node *n, const struct uuid *volume_id);
 
 /* ---- who may connect to a volume over NVMe (node_access.c) ------------------------------------------------------------- */
 

@@ -49,6 +49,24 @@ int node_volume_dispose(struct node *n, const char *ref, const struct disposal *
 	return err;
 }
 
+struct open_count {
+	const struct uuid *volume_id;
+	uint32_t handles;
+};
+
+static void handle_count(void *ctx, const struct uuid *volume_id)
+{
+	struct open_count *o = ctx;
+	o->handles += uuid_equal(volume_id, o->volume_id);
+}
+
+uint32_t node_volume_handles(struct node *n, const struct uuid *volume_id)
+{
+	struct open_count o = {volume_id};
+	engines_open_walk(node_engines(n), handle_count, &o);
+	return o.handles;
+}
+
 int node_volume_delete(struct node *n, const char *ref, struct node_why *why)
 {
 	return node_volume_dispose(n, ref, &(struct disposal){0}, why);

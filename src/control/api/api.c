@@ -682,35 +682,17 @@ static bool may_be_news(const struct call *c)
 	       uuid_parse(param(c, 0), &id) != 0;
 }
 
-struct open_count {
-	const struct uuid *volume_id;
-	uint32_t handles;
-};
-
-static void handle_count(void *ctx, const struct uuid *volume_id)
-{
-	struct open_count *o = ctx;
-	o->handles += uuid_equal(volume_id, o->volume_id);
-}
-
-static uint32_t handles_of(const struct call *c)
-{
-	struct open_count o = {&c->volume_id};
-	engines_open_walk(node_engines(c->api->node), handle_count, &o);
-	return o.handles;
-}
-
 /* A client's process can end before the daemon has closed its handle, so a script's next command would find the volume in use. */
 static int route_run_after_clients(struct call *c)
 {
 	struct rt *rt = node_rt(c->api->node);
-	uint32_t handles = c->route->needs_no_clients ? handles_of(c) : 0;
+	uint32_t handles = c->route->needs_no_clients ? node_volume_handles(c->api->node, &c->volume_id) : 0;
 	int err = route_run(c);
 	for (const uint64_t until_ns = rt_now_ns(rt) + LEAVING_NS;
 	     err == OXE_BUSY && handles && rt_now_ns(rt) < until_ns;) {
 		fiber_sleep(LEAVING_LOOK_NS);
 		const uint32_t before = handles;
-		handles = handles_of(c);
+		handles = node_volume_handles(c->api->node, &c->volume_id);
 		if (handles < before) {
 			call_reset(c);
 			err = route_run(c);
