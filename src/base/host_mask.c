@@ -64,8 +64,10 @@ void host_mask(char *text, size_t len_bytes)
 		/* in the API's answers */
 		{"\"token"},
 		{"\"host_id"},
+		{"\"claim"}, /* whoever repeats it is given the lease's token */
 		/* in the files of 'oxbow attach', and the kernel's messages */
 		{"lease-token"},
+		{"lease-claim"},
 		{"host-id"},
 		{"hostid"},
 	};

@@ -4,7 +4,8 @@
  *     ...oxbow:csi:NODE-ID:xxxxxxxx...
  *     ...nvmexpress:uuid:5f3c9a1e-xxxx-xxxx-xxxx-xxxxxxxxxxxx       also inside an attachment's entry
  *     ...:lease:00000007-xxxx-xxxx-xxxx-xxxxxxxxxxxx
- *     "token": "00000007-0000-0000-0000-000000000000"               and a host identifier, which repeats the name's UUID or the token
+ *     "token": "00000007-0000-0000-0000-000000000000"               and a host identifier, which repeats the name's UUID or the token,
+ *                                                                   and a lease's claim
  *
  * The first eight digits still tell hosts apart, and are a lease's generation. The text keeps its length, and a field that is a UUID stays one.
  */

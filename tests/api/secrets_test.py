@@ -140,6 +140,11 @@ def a_token_for_attaching_is_shown_its_own_lease_and_no_other():
         status, grant = b.ask("POST", f"/v1/volumes/{volume}/lease", token, {"claim": new_id(), "shared": True})
         whole = [holder["token"] for holder in a.api.call("GET", "/v1/volumes/db/lease")["holders"]]
         expect(status == 200 and whole == [other, grant["token"]] and other not in json.dumps(grant), f"{grant}, of {whole}")
+        shown = grant["holders"][0]["claim"]
+        status, grant = b.ask("POST", f"/v1/volumes/{volume}/lease", token, {"claim": shown, "shared": True})
+        expect(other not in json.dumps(grant), f"the claim that it was shown gave it another's lease: {grant}")
+        status, _ = b.ask("POST", f"/v1/volumes/{volume}/lease", token, {"claim": a.oxbow("node", "list")["nodes"][0]["id"], "shared": True})
+        expect(status == 403, f"a node's claim gets {status}")
 
 
 def a_masked_name_means_the_one_host_that_has_it_or_is_refused():

@@ -93,8 +93,11 @@ int attach_role_permit_fields(struct call *c)
 		char id[UUID_TEXT_LEN + 1];
 		return ref_permit(c, uuid_format(&arg(c, "volume")->uuid, id));
 	}
-	if ((c->route->fn == volume_lease_post || c->route->fn == volume_lease_release_post) &&
-	    arg_is_set(c, "node"))
+	if (c->route->fn != volume_lease_post && c->route->fn != volume_lease_release_post)
+		return 0;
+	/* A node's claim is its id, which is no secret. */
+	const struct facts *facts = node_facts(c->api->node);
+	if (arg_is_set(c, "node") || (facts && facts_node(facts, &arg(c, "claim")->uuid)))
 		return attach_role_refuse(c, "cannot act for a node");
 	return 0;
 }
