@@ -46,7 +46,7 @@ static void scrubs_add(struct text *t, const struct js *settings)
 
 static void checksums_add(struct text *t, const struct js *settings)
 {
-	text_add(t, "pools without checksums get them: ");
+	text_add(t, "older pools get checksums, or stronger ones: ");
 	if (!js_true(js_get(settings, "add_checksums"))) {
 		text_add(t, "never");
 		return;
@@ -186,6 +186,8 @@ int cluster_set(struct cli *cli)
 				   : duration_value(trash, "--trash-for", DURATION_MAX_S, NS_PER_S));
 	struct answer a = daemon_ask(cli, "PATCH", mem_strdup("/v1/cluster/settings"), body);
 	struct text t = {0};
+	if (after && !is_never(after))
+		show_warning(cli, "once a pool has stronger checksums, 0.4.0 and older cannot open it");
 	if (replicas || adopts) {
 		text_add(&t, "default replicas set to ");
 		replicas_add(&t, a.body);

@@ -172,6 +172,14 @@ static int volume_disallow_all(struct cli *cli, const char *id)
 	return answer_done(&a);
 }
 
+static size_t hosts_count(struct cli *cli, const char *id)
+{
+	struct answer a = daemon_get_all(cli, target_of("/v1/volumes/", id, "/hosts"));
+	const size_t count = js_length(js_get(a.body, "hosts"));
+	answer_free(&a);
+	return count;
+}
+
 int volume_disallow(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -186,7 +194,15 @@ int volume_disallow(struct cli *cli)
 	if (is_all)
 		return volume_disallow_all(cli, id);
 	const char *how = cli->values[OPT_YES] ? "?to_anyone=true" : "";
+	const size_t count = hosts_count(cli, id);
 	struct answer a = daemon_ask(cli, "DELETE", host_target(cli, id, how), NULL);
+	if (!count)
+		show_warning(cli, "volume %s has no access list, so nothing has changed", cli->args[0]);
+	else if (hosts_count(cli, id) == count)
+		show_warning(
+			cli,
+			"that host was not on the list, so nothing has changed; see 'oxbow volume hosts %s'",
+			cli->args[0]);
 	show_done(cli, &a, "%s may no longer connect to volume %s", cli->args[1], cli->args[0]);
 	return answer_done(&a);
 }

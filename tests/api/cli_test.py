@@ -66,6 +66,7 @@ def hosts_are_allowed_and_disallowed(daemon, directory):
     daemon.cli("volume", "disallow", "data", "nqn.x:a")
     daemon.cli("volume", "disallow", "data", "nqn.x:a")
     daemon.cli("volume", "disallow", "data", "nqn.x:b")
+    expect("was not on the list" in daemon.cli("volume", "disallow", "data", "nqn.x:typo").stderr, "a mistyped name")
     expect("--yes" in daemon.cli("volume", "disallow", "data", "nqn.x:c", status=1).stderr, "the last one")
     daemon.cli("volume", "disallow", "data", "nqn.x:c", "--yes")
     daemon.cli("volume", "allow", "data", "nqn.x:c")

@@ -144,7 +144,11 @@ static struct js *show_protection(const struct census *census, const struct fact
 	js_set_u64(o, "without_backup", census->without_backup);
 	js_set_also(o, "examples", census->examples);
 	js_set_bool(o, "has_safe_defaults", manager_has_safe_defaults(&facts->settings));
-	js_set_bool(o, "allows_second_writer", !facts->settings.refuses_second_writer);
+	const struct fact_node *node;
+	bool is_refused = facts->settings.refuses_second_writer;
+	list_for_each (node, &facts->nodes, link) /* one may have gone back since */
+		is_refused &= release_has(node->release, FEATURE_SINGLE_WRITER);
+	js_set_bool(o, "allows_second_writer", !is_refused);
 	return o;
 }
 
