@@ -27,7 +27,8 @@
  *     off*. It hands its volumes over after 3 s, or after --fail-over, even to a node whose probes are late.
  *     If its link drops large frames, it waits only 1 s. Its successor does not wait for its replica.
  *   - If it lacks a majority or its minimum, and cannot connect to a replica whose node may connect to it, it
- *     hands the volume to that node at once. That one keeps it for the pause below, even if it is cut off.
+ *     hands the volume to that node at once. Even if that one is cut off, it keeps the volume for the pause
+ *     below, or until another node reaches enough replicas without it.
  *   - If all its probes fail or are late, and those of other nodes are not, it hands a volume over once a
  *     request has waited for 4.5 s.
  *   - If another node reaches the replica, that stays in sync while no request, scrub, resync or rebuild

@@ -129,14 +129,38 @@ static struct remotes remotes_ask(struct node *n, const struct mirror_status *s)
 	return r;
 }
 
+/* Those of the connected replicas whose nodes reach enough of the others to serve without this node. */
+static uint32_t self_sufficient(const struct mirrored *v, const struct mirror_status *s,
+				const struct remotes *r)
+{
+	const struct node *n = v->node;
+	const uint32_t usable = r->connected & r->whole & ~s->suspects;
+	const struct fact_pool *pools[VIEW_REPLICAS_MAX];
+	uint32_t set = 0;
+	for (uint32_t i = 0; i < s->copy_count; i++)
+		pools[i] =
+			usable >> i & 1 ? pool_of_another(n, &n->meta->facts, &s->copies[i].pool_id) : NULL;
+	for (uint32_t i = 0; i < s->copy_count; i++) {
+		uint32_t count = 0;
+		for (uint32_t k = 0; pools[i] && k < s->copy_count; k++)
+			count += pools[k] && (k == i || reach_link(reach_reports(n), &pools[i]->node_id,
+								   &pools[k]->node_id) == REACH_GOOD);
+		set |= (uint32_t)mirror_plan_are_enough(count, copies_size(r->all) + r->local_count,
+							v->policy.min_in_sync)
+		       << i;
+	}
+	return set;
+}
+
 /* Who takes over if this node's network is at fault. NULL: the volume stays. A client on this machine would need that network to follow (Progress). */
 static const struct fact_node *successor_on_network(const struct mirrored *v, const struct fact_volume *f,
 						    const struct mirror_status *s, const struct remotes *r)
 {
-	if (s->view_was_restored || has_block_device(v) || is_last_resort(v, f) ||
+	if (s->view_was_restored || has_block_device(v) ||
 	    engines_has_near_client(v->node->options.engines, &v->id))
 		return NULL;
-	return successor_find(v, f, s, r->reached & r->whole, DEED_HOME_NO_NETWORK);
+	const uint32_t able = is_last_resort(v, f) ? self_sufficient(v, s, r) : r->whole;
+	return successor_find(v, f, s, r->reached & able, DEED_HOME_NO_NETWORK);
 }
 
 static uint64_t given_fail_over_ns(const struct node *n)
