@@ -98,9 +98,14 @@ static void guests_main(void *unused)
 
 static void hosts_begin(void)
 {
-	api_insist("PUT", NULL, "/v1/volumes/%s/hosts/" PATH_HOST_NQN, guarded()->name);
-	for (uint32_t guest = 0; guest < GUESTS; guest++)
-		api_insist("PUT", NULL, "/v1/volumes/%s/hosts/" GUEST_NQN, guarded()->name, guest);
+	char rest[80];
+	if (api_for(guarded(), NULL, "PUT", NULL, "/hosts/" PATH_HOST_NQN) / 100 != 2)
+		return;
+	for (uint32_t guest = 0; guest < GUESTS; guest++) {
+		snprintf(rest, sizeof(rest), "/hosts/" GUEST_NQN, guest);
+		if (api_for(guarded(), NULL, "PUT", NULL, rest) / 100 != 2)
+			break;
+	}
 	fiber_sleep(NS_PER_S); /* so that no backup of the metastore is older than the list's first version */
 	group_add(&run.orders, 1);
 	fiber_spawn_big(rt_current(), "guests", guests_main, NULL);
