@@ -114,6 +114,36 @@ static void list_expect_later(void)
 	       !strstr(scenario.reply, NVMF_UNDECIDED_NQN));
 }
 
+/* Three versions of the list: the restored one, a later one on a replica that went offline, and the latest on the others. The primary's own
+ * replica has the latest, or is the one that went offline. */
+static void three_lists_plot(void)
+{
+	struct machine *away = scenario.variant ? a : b;
+	volume_make(MiB);
+	must("PUT", HOSTS "/" FRIEND, "%s", "");
+	must("PUT", HOSTS "/" ROGUE, "%s", "");
+	AWAIT(writes(ROGUE));
+	fiber_sleep(NS_PER_S);
+	const uint64_t revision = meta_memory_revision(w.store);
+	must("PUT", HOSTS "/" LATER, "%s", "");
+	fiber_sleep(NS_PER_S);
+	machine_power_cut(away, 0);
+	AWAIT(writes(LATER));
+	must("DELETE", HOSTS "/" ROGUE, "%s", "");
+	all_stop();
+	restore(revision);
+	sim_disk_faults(sim_disk_find(a->sim_node, WORLD_DISK_PATH))->latency_min_ns = 20 * NS_PER_MS;
+	sim_disk_faults(sim_disk_find(a->sim_node, WORLD_DISK_PATH))->latency_max_ns = 20 * NS_PER_MS;
+	all_start();
+	rogues_start();
+	list_expect_later();
+}
+
+TEST(the_latest_of_three_lists_wins_whichever_replica_answers_first)
+{
+	scenario_play(three_lists_plot, 2);
+}
+
 /* The primary runs on, or loses power as soon as the command has returned: alone, or with all others. */
 static void disallow_plot(void)
 {

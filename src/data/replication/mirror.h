@@ -94,7 +94,7 @@ struct mirror_options { /* 0 means the default in brackets */
 	bool (*is_own_keepsake)(void *ctx, const struct keepsake *kept);
 	/* Is shown each in-sync replica's keepsake before the engine first serves, unless it has the engine's own record. False stops the engine, and
 	 * the keepsake stays as it is (V18). May suspend. [it goes on] */
-	bool (*accepts_keepsake)(void *ctx, const struct keepsake *kept);
+	bool (*accepts_keepsake)(void *ctx, const struct uuid *pool_id, const struct keepsake *kept);
 	/* Does the record in `later` tell of a salvage that gave up all that a replica with the set `kept` has (V25)? May suspend. [no] */
 	bool (*has_overruled)(void *ctx, const struct keepsake *later, const struct view *kept);
 	/* Is this pool open on a node that runs? Its replica is then heard before the engine first serves. Does not suspend. [no] */

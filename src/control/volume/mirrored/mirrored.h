@@ -147,6 +147,7 @@ struct mirrored_key {
 /* What the keeper knows to be decided, which may be more than the metastore does (mirrored_decisions.c). */
 struct mirrored_decided {
 	struct decisions latest;
+	struct uuid notes_pool_id; /* whose replica last showed a later version of the notes; else nil */
 	struct held_note {
 		void *bytes;
 		uint32_t len_bytes;
@@ -568,7 +569,7 @@ OX_CHECKED int mirrored_note_put(struct node *n, const struct uuid *volume_id, e
 /* Gives a copy of the volume's record what the keeper knows better. */
 void mirrored_decisions_apply(struct mirrored *v, struct fact_volume *f);
 /* As accepts_keepsake of struct mirror_options. If it refuses, the keeper has a step to take. */
-bool mirrored_decisions_accept(const struct node *n, const struct keepsake *kept);
+bool mirrored_decisions_accept(const struct node *n, const struct uuid *pool_id, const struct keepsake *kept);
 /* The metastore lacks some, and no engine starts before the step has succeeded. */
 bool mirrored_decisions_are_due(struct mirrored *v, const struct fact_volume *f);
 OX_CHECKED int mirrored_decisions_step(struct mirrored *v, const struct fact_volume *f);

@@ -175,14 +175,14 @@ static bool is_own_keepsake(void *keeper, const struct keepsake *kept)
 	return f && has_time && incarnation_equal(incarnation_of(f->id, created_wall_ns), INCARNATION_OF(f));
 }
 
-static bool accepts_keepsake(void *keeper, const struct keepsake *kept)
+static bool accepts_keepsake(void *keeper, const struct uuid *pool_id, const struct keepsake *kept)
 {
 	struct node *n = ((const struct mirrored *)keeper)->node;
 	RT_VISIT(n->options.rt);
 	if (!mirrored_accepts_keepsake(n, kept))
 		return false;
 	const bool has_lease = mirrored_lease_accepts(n, kept); /* one new start serves for both */
-	return mirrored_decisions_accept(n, kept) && has_lease;
+	return mirrored_decisions_accept(n, pool_id, kept) && has_lease;
 }
 
 static bool has_overruled(void *keeper, const struct keepsake *later, const struct view *kept)

@@ -7,7 +7,7 @@
  *     the metastore's version of the notes is older, and a note     then
  *     is the one that the keeper knows                              it stays
  *     is as that older version says                                 the later one replaces it, from memory or a replica here
- *     the same, and this node has no replica                        a node that has one becomes the primary
+ *     the same, and this node has no replica or an older one        a node that has one, or the later one, becomes the primary
  *     has changed too, or the later one is nowhere                  it is undecided: see note_undecided
  */
 #include "control/volume/mirrored/mirrored.h"
@@ -34,7 +34,7 @@ void mirrored_decisions_apply(struct mirrored *v, struct fact_volume *f)
 	(void)decisions_apply(&v->decided.latest, f);
 }
 
-bool mirrored_decisions_accept(const struct node *n, const struct keepsake *kept)
+bool mirrored_decisions_accept(const struct node *n, const struct uuid *pool_id, const struct keepsake *kept)
 {
 	struct mirrored *v = mirrored_find(n, &kept->view.volume_id);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &kept->view.volume_id);
@@ -45,6 +45,8 @@ bool mirrored_decisions_accept(const struct node *n, const struct keepsake *kept
 	struct decisions later = theirs;
 	later.created_wall_ns = u64_min(theirs.created_wall_ns, f->created_wall_ns);
 	decided_refresh(v, f);
+	if (later.notes.serial > v->decided.latest.notes.serial)
+		v->decided.notes_pool_id = *pool_id;
 	if (!decisions_merge(&v->decided.latest, &later))
 		return true;
 	v->decided.needs_new_engine = true;
@@ -98,10 +100,12 @@ void mirrored_decisions_free(struct mirrored *v)
 		held_set(v, kind, NULL, 0);
 }
 
-/* Only a primary that serves changes a reservation, and not while the metastore is behind. */
+/* Has it a change that the replicas may lack? Only a primary that serves changes a reservation, and not while the metastore is behind. */
 static bool has_diverged(const struct volume_notes *stored, enum pool_note_kind kind)
 {
-	return kind == POOL_NOTE_ACCESS && digest_of(&stored->of[kind]) != stored->version.digests[kind];
+	const struct volume_note *note = &stored->of[kind];
+	return kind == POOL_NOTE_ACCESS && (digest_of(note) != stored->version.digests[kind] ||
+					    nvmf_access_is_undecided(note->bytes, note->len_bytes));
 }
 
 int mirrored_note_correct(const struct mirrored *v, struct volume_notes *stored, enum pool_note_kind kind)
@@ -154,16 +158,40 @@ static void note_undecided(struct mirrored *v, enum pool_note_kind kind, struct 
 		nvmf_access_undecide(note->bytes, note->len_bytes, later->bytes, later->len_bytes, secret);
 }
 
-/* OXE_NOENT: no node with an in-sync replica can take the volume, or this is one. */
+/* An engine stops at the first replica that knows more, and one on this node may know still more. Returns whether an in-sync one knows the
+ * latest version. Suspends. */
+static bool own_replicas_ask(struct mirrored *v)
+{
+	const struct fact_view *known = facts_view(&v->node->meta->facts, &v->id);
+	const struct fact_view view = known ? *known : (struct fact_view){0}; /* the table may change */
+	struct keepsake *kept = mem_alloc(sizeof(*kept));
+	bool is_latest = false;
+	for (uint32_t i = 0; i < view.count; i++) {
+		struct node_pool *p = pool_by_id(v->node, &view.pools[i]);
+		if (view.roles[i] != VIEW_MEMBER || !p || pool_enter(p, &(struct node_why){0}) ||
+		    pool_leave(p, keepsake_read(p->pool, &v->id, kept)))
+			continue;
+		(void)mirrored_decisions_accept(v->node, &view.pools[i], kept);
+		is_latest |= decisions_of_keepsake(kept).notes.serial >= v->decided.latest.notes.serial;
+	}
+	free(kept);
+	return is_latest;
+}
+
+/* A node with a replica passes the volume only to a later one, so this ends. OXE_NOENT: no better node can take it. */
 static int primary_pass_on(struct mirrored *v)
 {
 	struct node *n = v->node;
 	struct node_why why;
+	const bool has_replica = mirrored_member_here(n, &v->id);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 	const struct fact_view *view = facts_view(&n->meta->facts, &v->id);
-	for (uint32_t i = 0; f && view && !mirrored_member_here(n, &v->id) && i < view->count; i++) {
+	for (uint32_t i = 0; f && view && i < view->count; i++) {
+		if (has_replica && !uuid_equal(&view->pools[i], &v->decided.notes_pool_id))
+			continue;
 		const struct fact_pool *pool = facts_pool(&n->meta->facts, &view->pools[i]);
-		if (view->roles[i] != VIEW_MEMBER || !pool || !pool_is_served(n, pool) ||
+		if (view->roles[i] != VIEW_MEMBER || !pool || uuid_equal(&pool->node_id, &n->id) ||
+		    !pool_is_served(n, pool) ||
 		    primary_refusals(MOVE_FOR_KEY, node_obstacles(n, f, &pool->node_id)) ||
 		    !release_has(facts_node(&n->meta->facts, &pool->node_id)->release,
 				 FEATURE_KEPT_DECISIONS))
@@ -182,7 +210,7 @@ static int primary_pass_on(struct mirrored *v)
 	return OXE_NOENT;
 }
 
-static int notes_correct(struct mirrored *v, struct volume_notes *notes)
+static int notes_correct(struct mirrored *v, struct volume_notes *notes, bool is_latest_here)
 {
 	struct volume_note *later = mem_alloc(sizeof(*later));
 	int err = 0;
@@ -190,7 +218,7 @@ static int notes_correct(struct mirrored *v, struct volume_notes *notes)
 		if (!is_outdated(v, notes, kind))
 			continue;
 		const bool is_found = later_note_find(v, kind, later);
-		err = is_found ? OXE_NOENT : primary_pass_on(v);
+		err = is_found || is_latest_here ? OXE_NOENT : primary_pass_on(v);
 		if (err != OXE_NOENT)
 			break;
 		err = 0;
@@ -209,19 +237,22 @@ int mirrored_notes_keep(struct mirrored *v)
 {
 	struct node *n = v->node;
 	struct volume_notes *notes;
+	const bool is_latest_here = mirrored_notes_are_behind(n, &v->id) && own_replicas_ask(v);
 	int err = volume_notes_read(n, &v->id, &notes);
 	if (err)
 		return err;
 	const uint64_t latest_serial = v->decided.latest.notes.serial;
 	const bool is_behind = notes->version.serial < latest_serial;
 	struct notes_version next = {.serial = u64_max(notes->version.serial, latest_serial)};
-	err = notes_correct(v, notes);
+	err = notes_correct(v, notes, is_latest_here);
 	bool is_new = is_behind;
 	for (unsigned kind = 0; kind < NOTES_VERSIONED; kind++) {
 		next.digests[kind] = digest_of(&notes->of[kind]);
 		is_new |= next.digests[kind] != notes->version.digests[kind];
 	}
-	if (is_new) /* above those of an earlier volume with this id */
+	/* A correction gets no new number, which would hide a still later version on a replica that has not answered yet. A new one is above
+	 * those of an earlier volume with this id. */
+	if (is_new && !is_behind)
 		next.serial = u64_max(next.serial, v->decided.latest.created_wall_ns) + 1;
 	if (!err && is_new) {
 		err = volume_notes_write(n, &v->id, notes, &next);

@@ -172,7 +172,8 @@ bool rollback_check(struct mirror_replica *r, const struct replica_state *state,
 		 * that engine again. */
 		const bool is_refused = o->accepts_keepsake && marks_record_differs(m, k) &&
 					!m->gate->has_served && replica_is_in_sync(r) &&
-					!view_is_forgotten(m, &k->view) && !o->accepts_keepsake(o->ctx, k);
+					!view_is_forgotten(m, &k->view) &&
+					!o->accepts_keepsake(o->ctx, &r->pool_id, k);
 		if (is_refused)
 			mirror_stop(m);
 		is_usable = !is_refused && r->bit && replica_judge(r, state, &k->view, is_known);
