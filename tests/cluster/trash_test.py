@@ -282,7 +282,29 @@ def release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off():
             holds(first, name, 2)
 
 
+def an_undeleted_volume_names_the_snapshots_that_have_lost_their_group():
+    def strays_of(*words):
+        warnings = node.oxbow("volume", "undelete", *words).get("warnings", [])
+        return sorted(text.split()[-1] for text in warnings if "no longer part of its group" in text)
+
+    with clusters.cluster(alive=True) as (_, (node, *_)):
+        node.oxbow("cluster", "set", "--trash-for", "1d")
+        ids = {name: make(node, name)[0] for name in PLACES}
+        for group in ("gone", "kept"):
+            node.oxbow("snapshot", "create-group", group, *PLACES)
+        node.cli("volume", "delete", *PLACES, "--yes")
+        node.cli("snapshot", "delete-group", "gone")
+        for name, prefix in (("db", ""), ("solo", "p0/")):
+            expect((strays := strays_of(name)) == [f"{prefix}{name}@gone"], f"{name}: {strays}")
+            node.cli("snapshot", "delete", *strays)
+            expect(node.api.snapshot(f"{name}@kept")["group"]["name"] == "kept", "it has left a group that exists")
+            node.cli("volume", "delete", name, "--yes")
+            node.cli("volume", "create", name, "--size", "8M", "--id", ids[name], *PLACES[name])
+            expect((strays := strays_of(name, f"{name}2")) == [f"{prefix}{name}2@kept"], f"{name} under another id: {strays}")
+
+
 TESTS = [
+    an_undeleted_volume_names_the_snapshots_that_have_lost_their_group,
     a_volume_comes_back_whole_and_replaces_nothing,
     a_revert_is_undone_and_its_repeat_keeps_nothing_more,
     the_trash_outlasts_a_key_the_metastore_and_a_node,

@@ -144,15 +144,27 @@ int trash_undelete_post(struct call *c)
 		return err;
 	if (!uuid_equal(&holder_id, node_id(n)))
 		return call_forward(c, &holder_id);
+	struct js *strays = js_array();
 	err = earlier ? node_volume_get(n, uuid_format(&earlier->id, id), &v, &c->why)
-		      : trash_undelete(n, &entry_id, name, &v, &c->why);
-	if (err)
+		      : trash_undelete(n, &entry_id, name, &v, strays, &c->why);
+	if (err) {
+		js_free(strays);
 		return err;
+	}
 	if (!node_facts(n) || !facts_volume(node_facts(n), &v.info.id))
 		inventory_await(n, &v.pool_id, &v.info.id);
 	c->result = show_volume(c->api, &v);
 	scheduled_result_warn(c);
 	size_warn(c, &v, v.info.size_bytes);
+	for (size_t i = 0; i < js_length(strays); i++)
+		result_warn(c,
+			    "snapshot %s is no longer part of its group, so no schedule or group deletion "
+			    "removes it. "
+			    "To delete it: oxbow snapshot delete %s%s%s@%s",
+			    js_text(js_at(strays, i)), document_text(c->result, "pool"),
+			    *document_text(c->result, "pool") ? "/" : "", v.info.name,
+			    js_text(js_at(strays, i)));
+	js_free(strays);
 	return 0;
 }
 

@@ -1,7 +1,7 @@
 /*
  * trash_record.h: the trash's setting, and the note that each pool keeps with a deleted volume (data/store/pool_trash.h).
  *
- *     {"format", "name", "volume", "is_revert", "is_incomplete", "labels", "labels_left_out";
+ *     {"format", "name", "volume", "is_revert", "is_incomplete", "labels", "labels_left_out", "group_snapshots";
  *      of a replicated volume "record", as in facts.h, and "view", a keepsake without a record in base64}
  *
  * Nothing here suspends.
@@ -23,5 +23,7 @@ struct js *trash_note_begin(const char *name, const struct uuid *volume_id, cons
 			    bool is_incomplete);
 /* Adds the volume's labels, and frees `note`. To be free()d. */
 char *trash_note_end(const struct node *n, struct js *note);
+/* Was that snapshot part of a group when its volume was deleted? The note has only the start of each id. */
+bool trash_note_has_group_snapshot(const struct js *note, const struct uuid *snapshot_id);
 
 #endif

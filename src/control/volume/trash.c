@@ -7,6 +7,7 @@
 #include "control/csi_names.h"
 #include "control/context/node_impl.h"
 #include "control/record/facts_value.h"
+#include "control/record/group_record.h"
 #include "control/record/key_record.h"
 #include "control/record/labels.h"
 #include "control/record/node_bounds.h"
@@ -240,6 +241,7 @@ struct undeletion {
 	const char *name;
 	struct uuid id;
 	bool is_replicated;
+	struct js *strays;
 	struct fact_volume record;
 	struct keepsake kept;
 	uint8_t bytes[VIEW_BYTES_MAX], hosts[POOL_NOTE_BYTES_MAX];
@@ -458,8 +460,19 @@ static int undelete(struct undeletion *u, const struct uuid *entry_id, const cha
 	return why_failed(why, err, "cannot undelete \"%s\"", u->name);
 }
 
+static bool stray_note(void *ctx, const struct node_snapshot *s)
+{
+	const struct undeletion *u = ctx;
+	const struct uuid old_volume_id = document_uuid(u->entry.note, "volume");
+	const struct uuid old_id = layer_id_follow(s->info.id, &u->id, &old_volume_id);
+	const struct fact_group *g = facts_group_of_snapshot(node_facts(u->node), &s->info.id);
+	if (trash_note_has_group_snapshot(u->entry.note, &old_id) && (!g || g->state == GROUP_DELETING))
+		js_push_text(u->strays, s->info.name);
+	return true;
+}
+
 int trash_undelete(struct node *n, const struct uuid *entry_id, const char *name, struct node_volume *out,
-		   struct node_why *why)
+		   struct js *strays, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct node_pool *p = pool_with(n, entry_id);
@@ -473,6 +486,7 @@ int trash_undelete(struct node *n, const struct uuid *entry_id, const char *name
 	struct undeletion *u = mem_zalloc(sizeof(*u));
 	u->node = n;
 	u->pool = p;
+	u->strays = strays;
 	err = pool_leave(p, undelete(u, entry_id, name, why));
 	if ((err == OXE_NOSPC || err == OXE_NOKEY) && !facts_volume(&n->meta->facts, &u->id))
 		labels_forget(n, &u->id);
@@ -483,6 +497,9 @@ int trash_undelete(struct node *n, const struct uuid *entry_id, const char *name
 		err = mirrored_serve_wait(n, &u->id, why);
 	if (!err)
 		err = node_volume_get(n, uuid_format(&u->id, id), out, why);
+	struct node_why ignored;
+	if (!err && node_facts(n))
+		(void)!node_snapshot_walk(n, id, stray_note, u, &ignored);
 	js_free(u->entry.note);
 	explicit_bzero(u->hosts, sizeof(u->hosts));
 	free(u);

@@ -24,9 +24,11 @@ OX_CHECKED int trash_purge(struct node *n, const struct uuid *entry_id, struct n
 
 /* The replicated volume that the entry has become, or NULL. Does not suspend. */
 const struct fact_volume *trash_undeleted_find(const struct node *n, const struct uuid *entry_id);
-/* `name` NULL: under its old name and id, or OXE_EXISTS. Else it gets a new id if the old one is taken. This node becomes the primary. */
+/* `name` NULL: under its old name and id, or OXE_EXISTS. Else it gets a new id if the old one is taken. This node becomes the primary.
+ * Appends to `strays` the names of its snapshots that were part of a group and are not now. They stay, because a missing record does not
+ * prove that anybody deleted the group: it may have been dissolved, or lost with the metastore. */
 OX_CHECKED int trash_undelete(struct node *n, const struct uuid *entry_id, const char *name,
-			      struct node_volume *out, struct node_why *why);
+			      struct node_volume *out, struct js *strays, struct node_why *why);
 
 /* What a revert makes for a moment (restore/revert_trash.c): a snapshot, and its clone, whose name has the volume's id. No client can open
  * a volume with such a name. */
