@@ -132,7 +132,27 @@ def pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_bac
         expect("FormatTooNew" in last.wait_logged("pool.condition"), "0.4.0 does not refuse the pool for its format")
 
 
+def the_only_pool_of_a_node_that_was_just_upgraded_can_go_back():
+    old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
+    with harness.scratch_dir() as directory:
+        daemon = harness.Daemon(directory)
+        daemon.program = old
+        with harness.running(daemon):
+            wait_until(lambda: daemon.oxbow("node", "list")["nodes"], "the node's record")
+            daemon.program = harness.OXBOWD
+            for _ in range(2):  # changing a disk takes another restart
+                daemon.restart()
+                wait_until(lambda: daemon.oxbow("cluster", "settings")["has_trash"] is not None, "the metastore")
+            daemon.oxbow("pool", "create", f"{directory}/pool", "--name", "p", "--size", "16M")
+            expect(daemon.api.pools()[0]["format"]["version"] == 4, "it has format 3")
+            expect(not checksums(daemon, "p")["stores_hashes"], "it stores hashes on the day of the upgrade")
+            daemon.program = old
+            daemon.restart()
+            wait_until(lambda: [pool["state"] for pool in daemon.api.pools()] == ["open"], "the pool under 0.4.0")
+
+
 TESTS = [
+    the_only_pool_of_a_node_that_was_just_upgraded_can_go_back,
     a_lost_write_is_an_error_alone_and_is_repaired_from_another_replica,
     the_stored_pool_with_both_kinds_opens_whole_and_its_hashes_count,
     pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_back,

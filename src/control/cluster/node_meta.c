@@ -327,6 +327,10 @@ static int node_register(struct node *n)
 	if (is.duty == DUTY_MAINTENANCE) /* one that an older release has begun counts from here */
 		is.maintenance_ms = u64_or(was->maintenance_ms, rt_wall_ns(n->options.rt) / NS_PER_MS);
 	is.is_outdated = was && was->is_outdated;
+	if (was)
+		is.left_0_4_ms = release_has(was->release, FEATURE_HASHED_CHECKSUMS)
+					 ? was->left_0_4_ms
+					 : rt_wall_ns(n->options.rt) / NS_PER_MS;
 	is.upgraded_ms = was ? was->upgraded_ms : 0;
 	const struct fact_node *any;
 	list_for_each (any, &n->meta->facts.nodes, link)

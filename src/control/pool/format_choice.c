@@ -65,8 +65,14 @@ bool new_pool_stores_hashes(const struct node *n)
 		return !n->options.platform.meta_open;
 	const struct document *settings =
 		document_find(facts, DOCUMENT_SCRUB_SETTINGS, DOCUMENT_SCRUB_SETTINGS_NAME);
-	return !facts_node_without(facts, FEATURE_HASHED_CHECKSUMS) &&
-	       document_adds_checksums(settings ? settings->value : NULL);
+	const struct js *value = settings ? settings->value : NULL;
+	const struct fact_node *node;
+	/* Nor does a node's only pool, such as a replaced disk, in the time that the cluster has for going back. */
+	list_for_each (node, &facts->nodes, link)
+		if (node->left_0_4_ms && node_wall_distance_ns(n, node->left_0_4_ms * NS_PER_MS) / NS_PER_S <
+						 document_adds_checksums_after_s(value))
+			return false;
+	return !facts_node_without(facts, FEATURE_HASHED_CHECKSUMS) && document_adds_checksums(value);
 }
 
 const char *pool_ahead_of_cluster(const struct node *n)

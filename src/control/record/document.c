@@ -204,6 +204,12 @@ bool document_adds_checksums(const struct js *value)
 	return !js_get(value, "add_checksums") || js_true(js_get(value, "add_checksums"));
 }
 
+uint64_t document_adds_checksums_after_s(const struct js *value)
+{
+	uint64_t after_s;
+	return js_u64(js_get(value, "add_checksums_after_s"), &after_s) ? after_s : 86400;
+}
+
 uint32_t document_pool_format(const struct facts *facts)
 {
 	const struct document *d = document_find(facts, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME);

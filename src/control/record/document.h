@@ -113,6 +113,8 @@ uint32_t document_pool_format(const struct facts *facts);
 #define DOCUMENT_SCRUB_SETTINGS_NAME "cluster"
 /* May pools gain checksums, or stronger ones, which older releases cannot open? `value` is that of the scrub settings, or NULL. */
 bool document_adds_checksums(const struct js *value);
+/* How long after the last upgrade they do. */
+uint64_t document_adds_checksums_after_s(const struct js *value);
 /* Did the volume's last stored scrub leave blocks that differ between its replicas (scrub/scrub_record.h)? */
 bool document_scrub_differs(const struct facts *facts, const struct uuid *volume_id);
 

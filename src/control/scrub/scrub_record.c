@@ -11,17 +11,16 @@
 
 struct scrub_settings scrub_settings_decode(const struct js *value)
 {
-	struct scrub_settings s = {.interval_s = 30 * SCRUB_DAY_S,
-				   .bytes_per_s = 64 * MiB,
-				   .adds_checksums = document_adds_checksums(value),
-				   .add_after_s = SCRUB_DAY_S};
+	struct scrub_settings s = {
+		.interval_s = 30 * SCRUB_DAY_S,
+		.bytes_per_s = 64 * MiB,
+		.adds_checksums = document_adds_checksums(value),
+		.add_after_s = u64_min(document_adds_checksums_after_s(value), SCRUB_DURATION_MAX_S)};
 	uint64_t number;
 	if (js_u64(js_get(value, "scrub_interval_s"), &number))
 		s.interval_s = u64_min(number, SCRUB_DURATION_MAX_S);
 	if (js_u64(js_get(value, "scrub_bytes_per_s"), &number))
 		s.bytes_per_s = number;
-	if (js_u64(js_get(value, "add_checksums_after_s"), &number))
-		s.add_after_s = u64_min(number, SCRUB_DURATION_MAX_S);
 	return s;
 }
 
