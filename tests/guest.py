@@ -3,7 +3,7 @@
 
 A test that needs it is one file that runs twice: outside, where it starts a daemon and the guest, and inside, as `FILE --in-guest`,
 where it does what it is asked for. Needs root, iproute2 and the guest's kernel: $OXBOW_GUEST_KERNEL, or what `make guest` has built, or
-shared/guest/linux.uml above the project.
+shared/guest/linux.uml above the project. $OXBOW_GUEST_OPTIONS is added to its command line.
 
     tests/guest.py      is there a kernel? Status 1: 'make guest' builds one
 """
@@ -104,7 +104,8 @@ def boot_of(shared, limit_s, words):
     return ["taskset", "-c", cores(), "timeout", "-k", "5", str(limit_s),
             *KERNEL, "mem=2G",
             "root=/dev/root", "rootfstype=hostfs", "rootflags=/", "ro", f"init={INIT}", f"guest_out={shared}", f"guest_root={harness.ROOT}",
-            f"guest_script={words[0]}", "con=null", "con0=fd:0,fd:1", "quiet", "vec0:transport=tap,ifname=tap0,depth=128,gro=1"]
+            f"guest_script={words[0]}", "con=null", "con0=fd:0,fd:1", "quiet", "vec0:transport=tap,ifname=tap0,depth=128,gro=1",
+            *os.environ.get("OXBOW_GUEST_OPTIONS", "").split()]
 
 
 def why_none(tools):
