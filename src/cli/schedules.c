@@ -6,7 +6,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define POLL_US (200 * 1000)
+#define POLL_US	  (200 * 1000)
+#define NAMED_MAX 7u /* volumes in a warning, which holds that many long names */
 
 static const struct {
 	enum verb_option option;
@@ -345,9 +346,47 @@ int schedule_run(struct cli *cli)
 	return answer_done(&a);
 }
 
+/* Of the volumes of a deleted schedule, those that no other schedule backs up. A paused one does not. */
+static void unprotected_warn(const struct cli *cli, const struct js *deleted)
+{
+	const struct js *volumes = js_get(deleted, "results");
+	if (!js_path_is(deleted, "action", "backup") || !js_length(volumes))
+		return;
+	struct answer all = daemon_get_any(cli, "/v1/schedules", "", "");
+	const struct js *others = js_get(all.body, "schedules");
+	struct js *covered = js_object();
+	for (size_t i = 0; i < js_length(others); i++) {
+		const struct js *s = js_at(others, i);
+		if (!js_path_is(s, "action", "backup") || js_true(js_get(s, "is_paused")))
+			continue;
+		struct answer a = daemon_get_any(cli, "/v1/schedules/", js_path_text(s, "id"), "");
+		const struct js *results = js_get(a.body, "results");
+		for (size_t k = 0; k < js_length(results); k++)
+			js_set_bool(covered, js_path_text(js_at(results, k), "volume_id"), true);
+		answer_free(&a);
+	}
+	struct text names = {0};
+	size_t count = 0;
+	for (size_t i = 0; all.status == 200 && i < js_length(volumes); i++)
+		if (!js_get(covered, js_path_text(js_at(volumes, i), "volume_id")) && count++ < NAMED_MAX)
+			text_printf(&names, "%s%s", count > 1 ? ", " : "",
+				    js_path_text(js_at(volumes, i), "volume"));
+	if (count > NAMED_MAX)
+		text_printf(&names, " and %zu more", count - NAMED_MAX);
+	if (count)
+		show_warning(cli, "no schedule backs up %s now; to add one: oxbow schedule create",
+			     text_get(&names));
+	text_free(&names);
+	js_free(covered);
+	answer_free(&all);
+}
+
 int schedule_delete(struct cli *cli)
 {
+	struct answer found = daemon_get_any(cli, "/v1/schedules/", cli->args[0], "");
 	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/schedules/", cli->args[0], ""), NULL);
+	unprotected_warn(cli, found.body);
+	answer_free(&found);
 	show_done(cli, &a, "schedule %s deleted; the snapshots and backups that it made are kept",
 		  cli->args[0]);
 	return answer_done(&a);

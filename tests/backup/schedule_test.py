@@ -233,7 +233,22 @@ def a_volume_that_takes_a_listed_volumes_name_is_told_how_to_join_the_schedule()
         expect(mend_of("volume", "create", "log", *small) == ["volume label log schedule/s"], "an entry that had no name")
 
 
+def deleting_a_schedule_names_the_volumes_that_it_leaves_without_backups():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        for name in "abcd":
+            node.api.volume_create(name, MIB)
+        for name, action, volumes in (("all", "--backup=t", "a,b,c,d"), ("other", "--backup=t", "a"), ("twin", "--backup=t", "a"),
+                                      ("paused", "--backup=t", "b"), ("local", "--snapshot", "c")):
+            node.oxbow("schedule", "create", name, *NEVER, action, "--volume", volumes)
+        node.oxbow("schedule", "pause", "paused")
+        expect("no schedule backs up p/b, p/c, p/d now" in (said := node.text("schedule", "delete", "all")), said)
+        expect("warning" not in (said := node.text("schedule", "delete", "twin", "local")), said)
+        expect("backs up p/a now" in (said := node.oxbow("schedule", "delete", "other"))["warnings"][0], f"{said}")
+
+
 TESTS = (
+    deleting_a_schedule_names_the_volumes_that_it_leaves_without_backups,
     a_volume_that_takes_a_listed_volumes_name_is_told_how_to_join_the_schedule,
     snapshots_follow_labels_and_retention_deletes_only_the_schedules_own,
     times_are_in_the_zone_and_mistakes_are_named,
