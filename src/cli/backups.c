@@ -2,6 +2,7 @@
 #include "backups.h"
 
 #include "base/size.h"
+#include "readers.h"
 
 #include <stdio.h>
 
@@ -223,6 +224,9 @@ int backup_delete_run(struct cli *cli)
 	struct answer found = daemon_ask(cli, "GET", backup_path(ref, cli->values[OPT_TARGET]), NULL);
 	const char *target = js_path_text(found.body, "target");
 	free(ref);
+	struct answer readers = readers_get(cli);
+	readers_warn(cli, &readers, "image_id", js_path_text(found.body, "id"), target);
+	answer_free(&readers);
 	if (!confirm(cli, "Delete backup %s from target %s?",
 		     terminal_line(js_path_text(found.body, "reference")), target)) {
 		answer_free(&found);

@@ -63,6 +63,7 @@ cli_sources = files(
   'oxbow_volume_show.c',
   'oxbow_wish.c',
   'pool_convert.c', 'pool_replace.c',
+  'readers.c',
   'remarks.c',
   'restore.c',
   'restore_all.c',

@@ -1,5 +1,6 @@
 /* oxbow_snapshot.c: snapshots taken, listed, shown, renamed, deleted, counted. */
 #include "health_output.h"
+#include "readers.h"
 #include "usage.h"
 
 #include "base/size.h"
@@ -182,7 +183,7 @@ int snapshot_delete(struct cli *cli)
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
-	struct answer a;
+	struct answer a, readers = readers_get(cli);
 	const bool is_replicated = !*js_path_text(found.body, "pool");
 	char volume_id[UUID_TEXT_LEN + 1];
 	snprintf(volume_id, sizeof(volume_id), "%s", js_path_text(found.body, "volume_id"));
@@ -195,6 +196,8 @@ int snapshot_delete(struct cli *cli)
 	if (a.status != 204 && a.status != 404)
 		fail_answer(cli, &a);
 	free(target);
+	readers_warn(cli, &readers, "image_id", id, "");
+	answer_free(&readers);
 	cli->reaches_other_nodes |= is_replicated;
 	if (cli->values[OPT_WAIT])
 		job_follow(cli, id, cli->args[0]);

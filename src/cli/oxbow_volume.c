@@ -6,6 +6,7 @@
 #include "health_output.h"
 
 #include "base/size.h"
+#include "readers.h"
 #include "trash.h"
 
 #include <stdio.h>
@@ -197,6 +198,11 @@ int volume_delete(struct cli *cli)
 	bool is_known = js_u64(js_get(found.body, "snapshot_count"), &snapshot_count);
 	if (is_known)
 		snprintf(count, sizeof(count), "%llu ", (unsigned long long)snapshot_count);
+	if (!is_known || snapshot_count) {
+		struct answer readers = readers_get(cli);
+		readers_warn(cli, &readers, "volume_id", id, "");
+		answer_free(&readers);
+	}
 	const bool has_undo = undo_foresee(cli, found.body, false);
 	bool agreed = confirm(cli, "Delete volume %s%s%s (%s) and its %ssnapshots?",
 			      js_path_text(found.body, "pool"), pool_slash(&found),

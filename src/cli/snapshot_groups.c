@@ -1,5 +1,6 @@
 /* snapshot_groups.c: group snapshots taken, listed and deleted. */
 #include "oxbow_verbs.h"
+#include "readers.h"
 
 int snapshot_create_group(struct cli *cli)
 {
@@ -49,7 +50,12 @@ int snapshot_delete_group(struct cli *cli)
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	daemon_resolve(cli, "/v1/snapshot-groups/", cli->args[0], id, &found);
+	struct answer readers = readers_get(cli);
 	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/snapshot-groups/", id, ""), NULL);
+	const struct js *members = js_get(found.body, "snapshots");
+	for (size_t i = 0; i < js_length(members); i++)
+		readers_warn(cli, &readers, "image_id", js_path_text(js_at(members, i), "id"), "");
+	answer_free(&readers);
 	show_done(cli, &a, "group snapshot %s deleted", js_path_text(found.body, "name"));
 	answer_free(&found);
 	return answer_done(&a);

@@ -915,6 +915,15 @@ def walk_groups(check, daemon):
     check.call("DELETE", f"{groups}/{group['id']}", status=204)
     check.call("DELETE", f"{groups}/g", status=404)
 
+    readers = [f"/v1/readers/{new_id()}" for _ in range(257)]
+    for number, reader in enumerate(readers):
+        report = {"volume_id": volume_id, "image_id": new_id(), "reference": "member@g", "host": "h", "place": str(number)}
+        check.call("PUT", reader, report, status=204)
+    check.call("PUT", "/v1/readers/r", report, status=400)
+    check.call("DELETE", readers[1], status=204)
+    places = sorted(int(reader["place"]) for reader in check.call("GET", "/v1/readers")["readers"])
+    expect(places == list(range(2, 257)), "the oldest report does not make room, or a deleted one stays")
+
     freeze, serial = f"/v1/freezes/{new_id()}", check.call("GET", "/v1/host/freezes")["serial"]
     with concurrent.futures.ThreadPoolExecutor(2) as threads:
         waiting = threads.submit(check.call, "GET", f"/v1/host/freezes?after={serial}&wait=30")

@@ -17,6 +17,7 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
 import harness  # noqa: E402
 import namespaces  # noqa: E402
 from api import api_remote_test  # noqa: E402
@@ -237,7 +238,39 @@ def a_target_of_the_cluster_is_served_and_an_overlay_is_discarded():
             expect(len(lost) == 1, f"one damaged chunk fails the reads at {lost}")
 
 
+def a_deletion_on_any_node_names_the_mounts_and_servers_that_it_breaks():
+    def warned(*words):
+        return [line for line in other.text(*words, "--yes").splitlines() if "is open on host" in line]
+
+    with clusters.cluster(alive=True) as (directory, (node, other, _)):
+        node.oxbow("target", "add", "t", f"{directory}/backups")
+        node.oxbow("volume", "import", ext4_with(node, CONTENT), "db", "--replicas", "2")
+        node.oxbow("snapshot", "create-group", "g", "db")
+        for name in ("a", "b", "unused", "unmounted"):
+            node.oxbow("snapshot", "create", "db", name)
+        for name in ("x", "y"):
+            node.oxbow("backup", "create", "db", name, "--wait")
+        with mounted(node, "snapshot", "mount", "db@unmounted"):
+            expect(not warned("snapshot", "delete", "db@unused"), "another snapshot's mount is named")
+        expect(not warned("snapshot", "delete", "db@unmounted"), "a mount that has ended is named")
+        with served(node, "db@y") as (_, uri):
+            node.restart()
+            wait_until(lambda: other.api.call("GET", "/v1/readers")["readers"], "the next report", every_s=0.2)
+            expect(uri in "".join(warned("backup", "delete", "db@y")), "the server is not named")
+        expect(not other.api.call("GET", "/v1/readers")["readers"], "a server that has ended is listed")
+        wait_until(lambda: other.api.volume("db")["health"] == "healthy", "a healthy volume", 60)
+        for noun, image, deletion in (("backup", "db@x", ("backup", "delete", "db@x")),
+                                      ("snapshot", "db@a", ("snapshot", "delete", "db@a")),
+                                      ("snapshot", "db@g", ("snapshot", "delete-group", "g")),
+                                      ("snapshot", "db@b", ("volume", "delete", "db"))):
+            with mounted(node, noun, "mount", image) as place:
+                said = warned(*deletion)
+                wanted = f"{noun} {image} is open on host {os.uname().nodename}, at {place};"
+                expect(len(said) == 1 and wanted in said[0], f"{deletion}: {said}")
+
+
 TESTS = [
+    a_deletion_on_any_node_names_the_mounts_and_servers_that_it_breaks,
     a_file_that_is_only_in_the_journal_is_found_beside_the_mounted_original,
     btrfs_is_mounted_under_another_uuid_than_its_mounted_original,
     a_partition_is_chosen_and_a_refusal_leaves_nothing,

@@ -3,6 +3,7 @@
 
 #include "base/address.h"
 #include "cli/offline/image_nbd.h"
+#include "cli/readers.h"
 #include "host/host.h"
 
 #include <signal.h>
@@ -50,6 +51,8 @@ static int serve(struct cli *cli, struct image *image, struct js *described)
 			     "Anybody who can reach %s can read this backup, without authentication or "
 			     "encryption.",
 			     uri.data);
+	if (!cli->values[OPT_FROM_URL])
+		reader_begin(cli, described, uri.data);
 	struct js *body = js_object();
 	js_set(body, "backup", described);
 	js_set_text(body, "uri", uri.data);
@@ -73,6 +76,7 @@ int backup_serve_run(struct cli *cli)
 	if (address_read(cli->values[OPT_LISTEN] ? cli->values[OPT_LISTEN] : "127.0.0.1", form, &address))
 		fail(EXIT_USAGE, "", "--listen: %s", address.message);
 	int status = backup_image_run(cli, serve);
+	reader_end();
 	if (is_listening && address_is_unix(&address))
 		unlink(address.host);
 	return status;

@@ -9,6 +9,7 @@
 #include "cli/offline/disk_mount.h"
 #include "cli/offline/image_nbd.h"
 #include "cli/offline/offline.h"
+#include "cli/readers.h"
 
 #include <dirent.h>
 #include <fcntl.h>
@@ -47,6 +48,7 @@ static void *command_watch(void *arg)
 		for (int fd = STDIN_FILENO; null >= 0 && fd <= STDERR_FILENO; fd++)
 			dup2(null, fd);
 	}
+	reader_end();
 	_exit(EXIT_DONE);
 }
 
@@ -57,11 +59,15 @@ static int serve(struct cli *cli, struct image *image, struct js *described)
 	uint8_t sector[512];
 	const char *bound;
 	pthread_t thread;
-	js_free(described);
 	show_finish(cli);
 	if (image_read(image, sector, 0, sizeof(sector), NULL, &why))
 		fail(EXIT_FAILED, "", "%s", why.text);
 	signal(SIGPIPE, SIG_IGN);
+	char *directory = path_absolute(cli->args[1]);
+	if (!cli->values[OPT_FROM_URL])
+		reader_begin(cli, described, directory);
+	free(directory);
+	js_free(described);
 	if (setsid() < 0 || pthread_create(&thread, NULL, command_watch, NULL) != 0 || !mkdtemp(s.folder))
 		fail(EXIT_FAILED, "", "cannot start a server in /tmp: %s", strerror(errno));
 	snprintf(s.socket, sizeof(s.socket), "%.31s/socket", s.folder);

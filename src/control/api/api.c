@@ -10,6 +10,7 @@
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_mounts.h"
+#include "control/api/routes_readers.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_schedules.h"
 #include "control/cluster/ticket.h"
@@ -49,6 +50,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->schedules = schedules_new(api->backups, api->scrubs, api->groups);
 	api->freezes = freezes_new(node_rt(node));
 	api->trims = trims_new(node_rt(node));
+	api->readers = readers_new();
 	volume_space_transport_set(node, other_node_get, api);
 	api->events = events;
 	api->refusals = refusals_new();
@@ -76,6 +78,7 @@ void api_free(struct api *api)
 	restores_free(api->restores);
 	freezes_free(api->freezes);
 	trims_free(api->trims);
+	readers_free(api->readers);
 	free(api->refusals);
 	free(api);
 }

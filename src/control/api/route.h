@@ -99,6 +99,7 @@ struct api {
 	struct scrubs *scrubs;
 	struct freezes *freezes;
 	struct trims *trims;
+	struct readers *readers;
 	struct notifier *notifier;   /* NULL: it was not started */
 	struct primaries *primaries; /* NULL: it was not started */
 	struct events *events;

@@ -11,6 +11,7 @@
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_mounts.h"
+#include "control/api/routes_readers.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_transfer.h"
 #include "control/api/routes_keys.h"
@@ -604,6 +605,13 @@ const struct route api_routes[] = {
 	 .body = {{"is_broken", FIELD_BOOL, true}, {"pods", FIELD_REFS, false}}, .statuses = "204 404"},
 	{"POST",   "/v1/host/trims", host_trim_post, API_OPERATE, .is_report = true,
 	 .body = {{"serial", FIELD_BYTES, true}, {"freed_bytes", FIELD_BYTES, false}, {"failure", FIELD_TEXT, false}}, .statuses = "204"},
+
+	{"GET",    "/v1/readers", readers_list, API_OPERATE, .statuses = "200"},
+	{"PUT",    "/v1/readers/{reader}", reader_put, API_OPERATE, .is_report = true,
+	 .body = {{"volume_id", FIELD_UUID, true}, {"image_id", FIELD_UUID, true}, {"target", FIELD_REF, false}, {"reference", FIELD_TEXT, true},
+		  {"host", FIELD_TEXT, true}, {"place", FIELD_TEXT, true}},
+	 .statuses = "204"},
+	{"DELETE", "/v1/readers/{reader}", reader_delete, API_OPERATE, .is_report = true, .statuses = "204"},
 
 	{"PUT",    "/v1/freezes/{freeze}", freeze_put, API_OPERATE, .body = {{"volumes", FIELD_REFS, true}}, .statuses = "200"},
 	{"DELETE", "/v1/freezes/{freeze}", freeze_delete, API_OPERATE, .is_report = true, .statuses = "204"},
