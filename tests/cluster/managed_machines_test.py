@@ -181,9 +181,10 @@ def etcd_3_7_founds_a_cluster_and_recovers_it_with_etcdutl():
 def a_join_is_refused_for_the_version_of_etcd_or_a_closed_port():
     with machines(2) as (a, b):
         form(a)
-        b.etcd_imitate("3.7")
+        too_new = f"3.{int(must('etcd', '--version').split('.')[1]) + 2}"
+        b.etcd_imitate(too_new)
         b.start()
-        b.refuses("this node has etcd 3.7, which cannot join the cluster's etcd 3.", "cluster", "join", a.token())
+        b.refuses(f"this node has etcd {too_new}, which cannot join the cluster's etcd 3.", "cluster", "join", a.token())
         b.etcd_imitate("3.3")
         b.refuses("this node has etcd 3.3, which cannot join", "cluster", "join", a.token())
         for program in b.programs.iterdir():
