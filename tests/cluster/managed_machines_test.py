@@ -311,7 +311,7 @@ def without_a_majority_the_status_names_no_leader_and_each_lost_node_once():
             expect(said.count("\nnode a is un") <= 1, said)
             is_known = "1 of 3 members respond" in said or "metastore is unreachable" in said
             expect(not is_known or not re.search(r"^a +un.* yes$", said, re.MULTILINE), said)
-            return "node a is unknown" in said
+            return "\nnode a is un" in said and re.search(r"^a +unknown ", said, re.MULTILINE)
         wait_until(has_given_up, "the outage in the status", 60, 0.2)
 
 
