@@ -33,7 +33,7 @@ for word; do
     case {version}:$word in
     *:--version) echo "etcd Version: {version}.1"; exit ;;
     3.7:--experimental-* | 3.[45]:--peer-skip-*) echo "flag provided but not defined: $word" >&2; exit 2 ;;
-    *:--peer-skip-*) words+=("--experimental-${{word#--}}") ;;
+    *:--peer-skip-*) words+=("--{prefix}${{word#--}}") ;;
     *) words+=("$word") ;;
     esac
 done
@@ -50,6 +50,10 @@ def must(*command, **options):
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60, **options)
     expect(done.returncode == 0, f"{command}: {done.stderr}")
     return done.stdout
+
+
+def etcd_minor():
+    return int(must("etcd", "--version").split(".")[1])
 
 
 class Machine(clusters.ManagedEtcdNode):
@@ -105,7 +109,7 @@ class Machine(clusters.ManagedEtcdNode):
         new.rename(self.programs / name)
 
     def etcd_imitate(self, version):
-        self.program_put("etcd", ETCD.format(version=version, real=shutil.which("etcd")))
+        self.program_put("etcd", ETCD.format(version=version, real=shutil.which("etcd"), prefix="experimental-" * (etcd_minor() < 6)))
         if version >= "3.6":
             self.program_put("etcdctl", ETCDCTL.format(real=shutil.which("etcdctl")))
 
@@ -181,7 +185,7 @@ def etcd_3_7_founds_a_cluster_and_recovers_it_with_etcdutl():
 def a_join_is_refused_for_the_version_of_etcd_or_a_closed_port():
     with machines(2) as (a, b):
         form(a)
-        too_new = f"3.{int(must('etcd', '--version').split('.')[1]) + 2}"
+        too_new = f"3.{etcd_minor() + 2}"
         b.etcd_imitate(too_new)
         b.start()
         b.refuses(f"this node has etcd {too_new}, which cannot join the cluster's etcd 3.", "cluster", "join", a.token())
