@@ -10,6 +10,7 @@ import itertools
 import json
 import os
 import sys
+import unittest.mock
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -212,6 +213,27 @@ def a_failed_copy_gives_the_pods_back(world):
         expect_in(app.adopt("--undo", "--discard-changes", status=1), "begun to overwrite")
         app.adopt()
         app.expect_adopted()
+
+
+def a_pending_copy_shows_no_warning_of_its_claim_once_that_is_bound(world):
+    def warn(kind, meta, second, message):
+        about = {"kind": kind, **{key: meta[key] for key in ("namespace", "name", "uid")}}
+        with contextlib.suppress(Refused):  # it exists after the first step
+            world.api.create("events", meta["uid"], meta["namespace"], involvedObject=about, type="Warning", message=message,
+                             lastTimestamp=f"2027-01-01T00:00:0{second}Z")
+
+    def stay_pending(pod, claims, usual_step=world.pod_step):
+        if pod["status"]["phase"] == "Pending" and "deletionTimestamp" not in pod["metadata"]:
+            warn("Pod", pod["metadata"], 1, "cannot mount")
+        else:
+            usual_step(pod, claims)
+
+    with App(world) as app:
+        with unittest.mock.patch.object(world, "provision", lambda meta, _: warn("PersistentVolumeClaim", meta, 2, "no free space")):
+            expect_in(app.adopt("--timeout=5", status=1), "has not started: no free space")
+        with unittest.mock.patch.object(world, "pod_step", stay_pending):
+            wait_until(lambda: all(c["status"]["phase"] == "Bound" for c in world.api.items(CLAIMS, app.namespace)), "binding", 60, 0.1)
+            expect_in(app.adopt("--timeout=5", status=1), "has not started: cannot mount")
 
 
 def discarding_changes_leaves_the_old_volumes_as_they_were(world):
@@ -630,6 +652,7 @@ TESTS = [
     a_plan_or_a_refusal_changes_nothing,
     a_class_is_adopted_and_finished,
     a_failed_copy_gives_the_pods_back,
+    a_pending_copy_shows_no_warning_of_its_claim_once_that_is_bound,
     discarding_changes_leaves_the_old_volumes_as_they_were,
     a_running_job_is_not_stopped,
     a_second_command_takes_over,

@@ -4,7 +4,7 @@ from __future__ import annotations
 import contextlib
 import re
 
-from .cluster import Cluster, Failure, Object, Refused, name_of, path_of, say
+from .cluster import CLAIMS, Cluster, Failure, Object, Refused, name_of, path_of, say
 from .hold import EXEMPT, has_ended
 
 
@@ -75,7 +75,10 @@ def wait(cluster: Cluster, namespace: str, name: str, title: str) -> None:
         if now["status"]["phase"] != "Pending":
             return ""
         events = cluster.items("events", namespace, f"fieldSelector=involvedObject.name={name},type=Warning")
-        events = [e for e in events if e["involvedObject"]["kind"] != "Pod" or e["involvedObject"].get("uid") == now["metadata"]["uid"]]
+        # The warnings of a bound claim may be long past. If one still keeps the pod from starting, the pod gets its own.
+        claim = cluster.find(CLAIMS, name, namespace)
+        pending = [item["metadata"]["uid"] for item in (now, claim) if item and item["status"]["phase"] == "Pending"]
+        events = [event for event in events if event["involvedObject"].get("uid") in pending]
         latest = sorted(events, key=lambda event: event.get("lastTimestamp") or event.get("eventTime") or "")[-1:]
         return ": ".join([f"pod {namespace}/{name} has not started", *(event.get("message", "") for event in latest)])
 
