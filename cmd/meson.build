@@ -36,7 +36,7 @@ if products
 endif
 
 plugin_modules = []
-foreach module : ['adopt', 'adoption', 'cluster', 'console', 'copier', 'hold', 'main', 'rollback']
+foreach module : ['adopt', 'adoption', 'cluster', 'console', 'copier', 'hold', 'main', 'reclaim', 'rollback', 'rollback_plan', 'sharing']
   plugin_modules += files('../deploy/kubectl/kubectl_oxbow' / module + '.py')
 endforeach
 custom_target(output: 'kubectl-oxbow', command: [find_program('../deploy/kubectl/pack'), '@OUTPUT@'], depend_files: plugin_modules,

@@ -201,7 +201,7 @@ int volume_disallow(struct cli *cli)
 	else if (hosts_count(cli, id) == count)
 		show_warning(
 			cli,
-			"that host was not on the list, so nothing has changed; see 'oxbow volume hosts %s'",
+			"that host was not on the list, so nothing has changed; see 'oxbow volume show %s'",
 			cli->args[0]);
 	show_done(cli, &a, "%s may no longer connect to volume %s", cli->args[1], cli->args[0]);
 	return answer_done(&a);
