@@ -240,8 +240,21 @@ const char *new_id(char text[UUID_TEXT_LEN + 1])
 	return uuid_format(&id, text);
 }
 
+bool answer_is_repeat(const struct cli *cli, const struct answer *a)
+{
+	return cli->values[OPT_ID] && a->status == 200;
+}
+
+void repeat_remark(const struct cli *cli, const struct answer *a, const char *kind)
+{
+	if (answer_is_repeat(cli, a) && !js_get(a->body, "differences"))
+		show_remark(cli, "This %s comes from an earlier request with this id.", kind);
+}
+
 void body_set_id(struct cli *cli, struct js *body, const char *key)
 {
 	char id[UUID_TEXT_LEN + 1];
 	js_set_text(body, key, cli->values[OPT_ID] ? cli->values[OPT_ID] : new_id(id));
+	if (!cli->values[OPT_ID])
+		client_ids_are_new(cli->client);
 }

@@ -45,6 +45,9 @@ int snapshot_create(struct cli *cli)
 	if (js_get(a.body, "differences"))
 		show_done(cli, &a, "snapshot %s@%s already exists", js_path_text(a.body, "volume"),
 			  js_path_text(a.body, "name"));
+	else if (answer_is_repeat(cli, &a))
+		show_done(cli, &a, "snapshot %s@%s created, by an earlier request with this id",
+			  js_path_text(a.body, "volume"), js_path_text(a.body, "name"));
 	else
 		show_done(cli, &a, "snapshot %s@%s created, writes paused for %llu us",
 			  js_path_text(a.body, "volume"), js_path_text(a.body, "name"),

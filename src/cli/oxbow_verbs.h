@@ -62,6 +62,10 @@ void body_set_id(struct cli *cli, struct js *body, const char *key);
 
 /* Random. Returns `text`. */
 const char *new_id(char text[UUID_TEXT_LEN + 1]);
+/* Whether the answer to a creation shows what an earlier command with this --id made. */
+bool answer_is_repeat(const struct cli *cli, const struct answer *a);
+/* Says so on standard error, unless the answer has a warning that does. */
+void repeat_remark(const struct cli *cli, const struct answer *a, const char *kind);
 /* A secret of 32 bytes in one of the forms of nvme_secret.h, to be free()d. */
 struct nvme_secret;
 char *secret_new(char *(*format)(const struct nvme_secret *s, char *text));

@@ -89,16 +89,18 @@ int volume_create(struct cli *cli)
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/volumes"), body);
 	uint64_t replicas = js_path_u64(a.body, "mirror.wish.replicas");
 	volume_done(cli, &a, js_get(a.body, "differences") ? "already exists" : "created");
+	repeat_remark(cli, &a, "volume");
+	const char *name = js_path_text(a.body, "name");
 	const struct js *copies = js_path(a.body, "mirror.copies");
 	size_t placed = 0;
 	for (size_t i = 0; i < js_length(copies); i++)
 		placed += strcmp(js_path_text(js_at(copies, i), "role"), "member") == 0;
 	if (cli->values[OPT_ALLOW_DEGRADED] && placed < replicas)
 		show_warning(cli, "%s has %zu of %llu replicas; Oxbow adds the rest when a pool is eligible",
-			     cli->args[0], placed, (unsigned long long)replicas);
+			     name, placed, (unsigned long long)replicas);
 	if (!cli->values[OPT_REPLICAS] && replicas &&
 	    !js_find(js_get(a.body, "placement_warnings"), "reason", "FewerReplicas"))
-		show_remark(cli, "%s has %llu replica%s, the cluster's default.", cli->args[0],
+		show_remark(cli, "%s has %llu replica%s, the cluster's default.", name,
 			    (unsigned long long)replicas, replicas == 1 ? "" : "s");
 	else if (!cli->values[OPT_REPLICAS] && !cli->json && !cli->quiet &&
 		 !js_is_object(js_get(a.body, "mirror")) &&
@@ -107,14 +109,13 @@ int volume_create(struct cli *cli)
 		show_remark(cli,
 			    "%s is not replicated: it is unavailable whenever %s is down.\n"
 			    "To replicate it: oxbow volume set %s/%s --replicas auto",
-			    cli->args[0], js_path_text(a.body, "node"), js_path_text(a.body, "pool"),
-			    cli->args[0]);
+			    name, js_path_text(a.body, "node"), js_path_text(a.body, "pool"), name);
 	if (replicas >= 3 && js_path_u64(a.body, "mirror.min_in_sync") == 1 &&
 	    !cli->values[OPT_MIN_IN_SYNC] && !js_true(js_path(a.body, "mirror.wish.is_automatic")))
 		show_remark(cli,
 			    "%s accepts writes with only 1 replica in sync.\nTo require 2, as --replicas "
 			    "auto does: oxbow volume set %s --min-in-sync 2",
-			    cli->args[0], cli->args[0]);
+			    name, name);
 	return answer_done(&a);
 }
 
@@ -308,8 +309,9 @@ int volume_clone(struct cli *cli)
 		js_set_bool(body, "full_copy", true);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/snapshots/", cli->args[0], "/clone"), body);
 	if (cli->values[OPT_FULL] && cli->values[OPT_WAIT])
-		flatten_follow(cli, js_path_text(a.body, "id"), cli->args[1]);
+		flatten_follow(cli, js_path_text(a.body, "id"), js_path_text(a.body, "name"));
 	volume_done(cli, &a, "cloned");
+	repeat_remark(cli, &a, "volume");
 	return answer_done(&a);
 }
 

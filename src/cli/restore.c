@@ -151,6 +151,7 @@ int backup_restore_run(struct cli *cli)
 	struct answer job = cli->values[OPT_INTO] ? into_ask(cli, body) : new_ask(cli, body);
 	const char *id = js_path_text(job.body, "id"), *backup = js_path_text(job.body, "spec.backup");
 	const char *safety = js_path_text(job.body, "spec.safety_snapshot");
+	repeat_remark(cli, &job, "restore");
 	if (*safety)
 		show_remark(cli, "The previous content is in snapshot %s@%s.", name, safety);
 	if (js_true(js_path(job.body, "spec.newer_has_vanished")))

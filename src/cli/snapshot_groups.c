@@ -16,9 +16,15 @@ int snapshot_create_group(struct cli *cli)
 	js_set(body, "volumes", volumes);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/snapshot-groups"), body);
 	size_t count = js_length(js_get(a.body, "snapshots"));
-	show_done(cli, &a, "group snapshot %s of %zu volume%s created, writes paused for at most %llu us",
-		  js_path_text(a.body, "name"), count, count == 1 ? "" : "s",
-		  (unsigned long long)js_path_u64(a.body, "pause_us"));
+	if (answer_is_repeat(cli, &a))
+		show_done(cli, &a,
+			  "group snapshot %s of %zu volume%s created, by an earlier request with this id",
+			  js_path_text(a.body, "name"), count, count == 1 ? "" : "s");
+	else
+		show_done(cli, &a,
+			  "group snapshot %s of %zu volume%s created, writes paused for at most %llu us",
+			  js_path_text(a.body, "name"), count, count == 1 ? "" : "s",
+			  (unsigned long long)js_path_u64(a.body, "pause_us"));
 	return answer_done(&a);
 }
 

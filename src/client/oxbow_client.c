@@ -2,6 +2,7 @@
 #include "oxbow_client.h"
 
 #include "base/address.h"
+#include "base/new_id_key.h"
 #include "base/wording.h"
 
 #include <curl/curl.h>
@@ -21,6 +22,7 @@ struct client {
 	void (*on_wait)(void *ctx);
 	void *on_wait_ctx;
 	long limit_ms;
+	bool has_new_ids;
 	char *pin, *token; /* in place of `proof`; NULL: none */
 };
 
@@ -198,7 +200,8 @@ static struct curl_slist *headers_new(const struct client *c, const char *method
 	/* No "Expect: 100-continue": bodies are small. */
 	struct curl_slist *headers = curl_slist_append(NULL, "Expect:");
 	uint8_t random[16];
-	char line[80] = "Idempotency-Key: ";
+	char line[80];
+	snprintf(line, sizeof(line), "Idempotency-Key: %s", c->has_new_ids ? NEW_ID_KEY_PREFIX : "");
 	headers = curl_slist_append(headers, "Content-Type: application/json");
 	if (strcmp(method, "GET") != 0 && getrandom(random, sizeof(random), 0) == sizeof(random)) {
 		struct uuid id = uuid_from_random(random);
@@ -247,6 +250,11 @@ static void call_with_retries(struct client *c, const char *method, const char *
 	curl_slist_free_all(headers);
 	if (code != CURLE_OK)
 		failure_note(out, code);
+}
+
+void client_ids_are_new(struct client *c)
+{
+	c->has_new_ids = true;
 }
 
 void client_time_limit_set(struct client *c, long limit_ms)

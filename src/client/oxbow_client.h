@@ -46,6 +46,8 @@ void client_free(struct client *client);
 void client_on_wait(struct client *client, void (*fn)(void *ctx), void *ctx);
 /* Calls that take longer than this fail as unreached. 0, the default: no limit. */
 void client_time_limit_set(struct client *client, long limit_ms);
+/* From now on its calls say that the ids which they give to new objects were never used (base/new_id_key.h). */
+void client_ids_are_new(struct client *client);
 const char *client_socket(const struct client *client);
 enum client_patience {
 	CLIENT_ONCE,	/* one try: the caller has a loop of its own */

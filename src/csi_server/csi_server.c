@@ -291,9 +291,13 @@ static void call_serve(struct worker *w, grpc_call *call, const char *path)
 static void *worker_main(void *arg)
 {
 	struct worker *w = arg;
-	if (!w->outside.ctx)
+	if (!w->outside.ctx) {
 		w->outside = (struct csi_outside){outside_ask, outside_run, outside_note_get,
 						  outside_note_set, client_new(daemon_socket)};
+		client_ids_are_new(
+			w->outside
+				.ctx); /* each comes from a kind and a name, which the driver keeps unique */
+	}
 	call_serve(w, w->call, w->path);
 	gpr_free(w->path);
 	grpc_call_unref(w->call);

@@ -751,7 +751,11 @@ def walk_transfers(check):
     marker = check.call("GET", "/v1/volumes/imported/snapshots")["snapshots"][0]["id"]
     check.call("GET", f"/v1/snapshots/{marker}/data?offset_bytes=0&length_bytes=4096", status=409)
     check.call("POST", "/v1/exports", export, status=409)
+    expect(check.call("GET", f"/v1/ids/{marker}")["kind"] == "snapshot", "the marker's id is not a snapshot's")
+    check.call("GET", f"/v1/ids/{unknown}", status=404)
+    check.call("POST", f"{path}/commit", {"image_hash": 1})
     check.call("POST", f"{path}/commit")
+    check.call("POST", f"{path}/commit", {"image_hash": 2}, status=409)
     expect(check.call("POST", "/v1/imports", new, status=409)["reason"] == "AlreadyImported", "a finished import is not named")
     check.call("POST", "/v1/imports", {**new, "id": new_id()}, status=409)
     for target, status in ((path, 409), (f"/v1/imports/{unknown}", 404)):

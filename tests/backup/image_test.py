@@ -247,12 +247,20 @@ def a_published_image_takes_no_more_space_than_its_size_allows_and_little_memory
             status, said = imported(file_max_bytes, source, "large", "--size", size, *more, stdin=stdin)
             expect(status == 2 and "more than --size" in said, f"{source}: {status}, {said}")
         server.shutdown()
+        for packed in (gzip.compress(os.urandom(4 * MIB), 1), lzma.compress(os.urandom(2 * MIB), preset=0), zstd_repeating(b"\0", 16 * GIB)):
+            command = [harness.OXBOW, "-s", node.socket, "volume", "import", "-", "large", "--size", "1M"]
+            with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as process:
+                with contextlib.suppress(BrokenPipeError):
+                    process.stdin.write(packed)  # and the pipe stays open
+                expect(process.wait(30) == 2 and b"more than --size" in process.stderr.read(), "a compressed pipe")
         status, said = imported(GIB, file_with(node, "wide.zst", zstd_repeating(b"\0", 512 * MIB, window_log=31)))
         expect(status == 1 and "256 MiB of memory" in said, f"a window of 2 GiB: {status}, {said}")
         expect(names(node) == ["qcow2", "raw", "vhdx", "vmdk"], f"refused imports left {names(node)}")
         skippable = (0x184D2A50).to_bytes(4, "little") + (6 * MIB).to_bytes(4, "little") + bytes(6 * MIB)
         status, said = imported(GIB, file_with(node, "long.zst", zstd_repeating(b"\0", 320 * MIB, window_log=31) + skippable))
         expect(status == 0, f"a larger file with such a window: {status}, {said}")
+        status, said = imported(GIB, "-", "piped", "--size", "320M", stdin=pathlib.Path(node.directory, "long.zst").read_bytes())
+        expect(status == 0, f"the same from a pipe: {status}, {said}")
 
 
 def a_published_image_that_is_shorter_than_its_content_says_is_refused_or_warned_of():
@@ -263,6 +271,12 @@ def a_published_image_that_is_shorter_than_its_content_says_is_refused_or_warned
             whole = pathlib.Path(made).read_bytes()
             for missing in (1, 100, 511, 512, 4 * KIB):
                 refused(node, "cut", "volume", "import", file_with(node, "cut", whole[:-missing]))
+        qemu_img("convert", "-f", "raw", "-O", "vmdk", "-o", "subformat=streamOptimized", raw_file(node, "full.raw", MIB, (0, MIB)), made)
+        whole = pathlib.Path(made).read_bytes()
+        for data in (whole[:3], whole[:len(whole) // 2], whole[:-128 * KIB], b"QFI", b"\x1f\x8b", b"\x28\xb5\x2f", gzip.compress(b"QF"),
+                     *(lzma.compress(b"x")[:length] for length in (1, 3, 5))):
+            refused(node, "is truncated", "volume", "import", file_with(node, "cut", data))
+        expect(names(node) == [], f"refused imports left {names(node)}")
         subprocess.run(["mkfs.ext4", "-qF", ext4 := raw_file(node, "ext4", 4 * MIB)], capture_output=True, check=True)
         for name, head in (("mbr", struct.pack("<450xB3xII48xH", 0x83, 2048, 6144, 0xaa55)),
                            ("gpt", struct.pack("<450xB3xII48xH8s24xQ", 0xee, 1, 2**32 - 1, 0xaa55, b"EFI PART", 8191)),

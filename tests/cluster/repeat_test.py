@@ -66,6 +66,34 @@ def a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore():
                 node.refuses("another request made", *(word.replace("1M", "4M") for word in command))
 
 
+def a_repeat_says_what_is_true_and_undoes_nothing():
+    with site() as node:
+        script = volume_script(node) + [("snapshot", "create-group", "g", "db", "local", "--id", new_id())]
+        run(node, script)
+        for command in script:
+            said = node.text(*command)
+            expect(("earlier request" in said or "nothing was copied" in said) and "paused" not in said, said)
+        node.cli("volume", "rename", "db", "db2")
+        said = node.text(*script[4])
+        expect("name is db2, not db" in said and "volume set" not in said, said)
+
+        other = file_with(node, "other", b"x" * (MIB - 1) + b"y")
+        for command in (script[3], script[7]):
+            node.cli("volume", "rename", command[3], f"new-{command[3]}")
+            expect(f"volume new-{command[3]} already exists" in node.text(*command), "it has the old name")
+            node.refuses("imported from another image", *command[:2], other, *command[3:])
+
+        node.cli("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db2", "--volume", "local")
+        node.cli("backup", "create", "db2", "one", "--wait")
+        node.cli("volume", "rename", "db2", "db3")
+        restore = ("backup", "restore", "db2@one", "db2", "--wait", "--id", new_id())
+        node.cli(*restore)
+        expect(len(node.oxbow("schedule", "show", "nightly")["volumes"]) == 3, "the restored volume is under no schedule")
+        node.cli("schedule", "update", "nightly", "--volume", "db3", "--volume", "local")
+        node.cli(*restore)
+        expect(len(node.oxbow("schedule", "show", "nightly")["volumes"]) == 2, "the repeat has changed the schedule")
+
+
 def what_either_release_has_made_is_asked_for_again_under_the_other():
     old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
     for first, second in ((old, harness.OXBOWD), (harness.OXBOWD, old)):
@@ -89,9 +117,13 @@ def what_either_release_has_made_is_asked_for_again_under_the_other():
             for command in script:
                 if command[:2] == ("volume", "create"):
                     node.refuses("", *(word.replace("1M", "4M") for word in command))
+            if first == old:
+                node.cli("volume", "rename", "local", "renamed")
+                node.refuses("so it is compared as it is now", *script[0])
 
 
-TESTS = [a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore, what_either_release_has_made_is_asked_for_again_under_the_other]
+TESTS = [a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore, a_repeat_says_what_is_true_and_undoes_nothing,
+         what_either_release_has_made_is_asked_for_again_under_the_other]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -115,7 +115,86 @@ TEST(a_volume_without_a_digest_is_compared_as_it_is_now)
 	scenario_play(older_record_plot, 1);
 }
 
+#define DRESSED(label) CREATION ",\"iops\":1000,\"labels\":{\"a\":\"" label "\",\"c\":\"d\"}"
+
+static void changed_limits_plot(void)
+{
+	ANSWERS(400, "/v1/volumes", placed(CREATION ",\"iops\":1"));
+	must("POST", "/v1/volumes", "%s", placed(DRESSED("b")));
+	ANSWERS(409, "/v1/volumes", placed(DRESSED("c")));
+	ANSWERS(409, "/v1/volumes", placed(CREATION ",\"iops\":2000"));
+	must("PUT", VOLUME "/limits", "%s", scenario.variant ? "{}" : "{\"iops\":5000}");
+	must("PATCH", VOLUME "/labels", "{\"labels\":{\"a\":\"prod\",\"c\":null}}");
+	ANSWERS(200, "/v1/volumes", placed(DRESSED("b")));
+	EXPECT(strstr(replied("differences"), "not 1000; label a is prod, not b; it has no label c"));
+	EXPECT(shows(VOLUME, "\"labels\":{\"a\":\"prod\"}"));
+	EXPECT(shows(VOLUME, scenario.variant ? "\"limits\":null" : "\"iops\":5000"));
+}
+
+TEST(a_repeat_leaves_limits_and_labels_as_they_were_changed_and_other_ones_are_refused)
+{
+	both_play(changed_limits_plot, 2);
+}
+
+/* A local volume needs no metastore, and its labels do. */
+static void cut_short_plot(void)
+{
+	fault_inject(NO_METASTORE, w.machines);
+	AWAIT(!node_meta_is_usable(w.machines->node));
+	EXPECT(call(w.machines, "POST", "/v1/volumes", "%s", placed(DRESSED("b"))) == 503);
+	fault_await_end();
+	must("PUT", VOLUME "/limits", "{\"iops\":5000}");
+	must("PATCH", VOLUME "/labels", "{\"labels\":{\"a\":\"prod\"}}");
+	ANSWERS(200, "/v1/volumes", placed(DRESSED("b")));
+	EXPECT(strcmp(replied("differences"), "iops is 5000, not 1000; label a is prod, not b") == 0);
+	EXPECT(shows(VOLUME, "\"c\":\"d\""));
+}
+
+TEST(a_repeat_adds_what_a_first_attempt_left_missing)
+{
+	scenario.is_local = true;
+	scenario_play(cut_short_plot, 1);
+	scenario.is_local = false;
+}
+
 /* ---- clones and snapshots ---- */
+
+/* The volumes share a primary, only a pool, or nothing. The last is local. */
+static void taken_id_plot(void)
+{
+	static const char *const places[] = {
+		"\"copies\":\"a,c\",\"node\":\"a\"", "\"copies\":\"c,b\",\"node\":\"c\"",
+		"\"copies\":\"c\",\"node\":\"c\"", "\"pool\":\"c\",\"node\":\"c\""};
+	static const char path[] = "/v1/volumes/" ID(2) "/snapshots";
+	struct machine *c = &w.machines[2];
+	must("POST", "/v1/volumes", CREATION ",\"copies\":\"a,b\",\"node\":\"a\"}");
+	must("POST", "/v1/volumes", "{\"name\":\"w\",\"id\":\"" ID(2) "\",\"size_bytes\":4096,%s}",
+	     places[scenario.variant]);
+	must("POST", VOLUME "/snapshots", SNAPSHOT);
+	AWAIT(call(c, "POST", path, "{\"name\":\"own\",\"id\":\"" ID(7) "\"}") / 100 == 2);
+	EXPECT(call(c, "POST", path, SNAPSHOT) == 409 && strstr(scenario.reply, "this id belongs to"));
+	EXPECT(call(c, "POST", path, "{\"name\":\"s\",\"id\":\"" ID(1) "\"}") == 409);
+	EXPECT(call(c, "POST", path, "{\"name\":\"s\",\"id\":\"" ID(2) "\"}") == 409);
+	EXPECT(call(c, "POST", "/v1/snapshots/" ID(2) "@own/clone",
+		    "{\"name\":\"x\",\"id\":\"" ID(5) "\"}") == 409);
+	ANSWERS(409, VOLUME "/snapshots", "{\"name\":\"t\",\"id\":\"" ID(2) "\"}");
+	ANSWERS(409, VOLUME "/snapshots", "{\"name\":\"own\",\"id\":\"" ID(7) "\"}");
+	ANSWERS(409, "/v1/volumes",
+		"{\"name\":\"x\",\"id\":\"" ID(7) "\",\"size_bytes\":4096,\"copies\":\"b\"}");
+	ANSWERS(409, "/v1/imports",
+		"{\"name\":\"x\",\"id\":\"" ID(7) "\",\"size_bytes\":4096,\"copies\":\"b\"}");
+	ANSWERS(200, VOLUME "/snapshots", SNAPSHOT);
+	must("DELETE", "/v1/snapshots/v@s", "%s", "");
+	EXPECT(call(c, "POST", path, SNAPSHOT) == 201);
+	fiber_sleep(FAULT_NS);
+	EXPECT(shows(VOLUME "/why", "\"in_sync\":2"));
+	EXPECT(scenario.variant > 1 || shows("/v1/volumes/w/why", "\"in_sync\":2"));
+}
+
+TEST(a_snapshot_shares_its_id_with_no_other_snapshot_and_no_volume)
+{
+	scenario_play(taken_id_plot, 4);
+}
 
 static void changed_clone_plot(void)
 {

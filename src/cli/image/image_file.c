@@ -189,6 +189,11 @@ static void server_request(struct image_file *f, uint16_t type, void *data, uint
 		return;
 	server_transfer(f, &reply, sizeof(reply), false);
 	errno = (int)be32_get(reply.error); /* NBD's error numbers are Linux's */
+	/* That is all that QEMU says of compressed data that it cannot find or decompress. */
+	if (type == NBD_READ && (errno == EINVAL || errno == EIO))
+		fail(EXIT_FAILED, "copy or download it again",
+		     "%s is truncated or damaged: QEMU cannot read %llu bytes at offset %llu of its disk",
+		     f->path, (unsigned long long)len_bytes, (unsigned long long)offset_bytes);
 	if (errno)
 		fail_errno(type == NBD_READ ? "read" : "write", f->path);
 	if (type == NBD_READ)
@@ -222,7 +227,7 @@ static void raw_read(void *file, void *data, uint64_t offset_bytes, uint64_t len
 }
 
 /* Also sets the size to the file's. */
-static struct image_probe file_probe(struct image_file *f)
+static struct image_probe file_probe(struct image_file *f, bool is_said_raw)
 {
 	uint8_t *head = mem_zalloc(IMAGE_HEAD_BYTES), tail[IMAGE_TAIL_BYTES] = {0};
 	off_t end = lseek(f->fd, 0, SEEK_END);
@@ -232,14 +237,13 @@ static struct image_probe file_probe(struct image_file *f)
 	const uint64_t tail_bytes = u64_min(f->size_bytes, IMAGE_TAIL_BYTES);
 	raw_read(f, head, 0, u64_min(f->size_bytes, IMAGE_HEAD_BYTES));
 	raw_read(f, tail, f->size_bytes - tail_bytes, tail_bytes);
+	if (!is_said_raw && image_format_is_cut_signature(head, f->size_bytes))
+		fail(EXIT_FAILED,
+		     "copy or download it again; or, to import its bytes as they are, add --image-format raw",
+		     "%s is truncated: it has only the first bytes of an image or an archive", f->path);
 	const struct image_probe probe = image_format_probe(head, tail);
 	free(head);
 	return probe;
-}
-
-static bool is_compressed(enum image_format format)
-{
-	return format == IMAGE_GZIP || format == IMAGE_XZ || format == IMAGE_ZSTD;
 }
 
 _Noreturn static void fail_truncated(const char *path)
@@ -270,17 +274,14 @@ void image_file_open(struct image_file *f, const struct cli *cli, const char *so
 	const bool is_said_raw = format && *format == IMAGE_RAW;
 	const int fd = image_source_open(cli, source, path, is_said_raw);
 	*f = (struct image_file){.path = path, .fd = fd, .server_messages_fd = -1};
-	struct image_probe probe = file_probe(f);
-	if (is_compressed(probe.format) && is_said_raw) {
+	struct image_probe probe = file_probe(f, is_said_raw);
+	if (image_format_is_compressed(probe.format) && is_said_raw) {
 		show_warning(
 			cli,
 			"%s looks compressed, and --image-format raw imports it without decompressing it.",
 			path);
-	} else if (is_compressed(probe.format)) {
-		f->fd = image_source_decompress(cli, fd, image_format_name(probe.format), path);
-		probe = file_probe(f);
-		if (is_compressed(probe.format))
-			probe = (struct image_probe){IMAGE_PACKED, "compressed twice"};
+	} else if (image_format_is_compressed(probe.format)) {
+		probe = (struct image_probe){IMAGE_PACKED, "compressed twice"};
 	}
 	f->format = is_said_raw ? IMAGE_RAW : probe.format;
 	if (f->format == IMAGE_CONVERTIBLE)

@@ -110,6 +110,22 @@ struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
 	return (struct image_probe){IMAGE_RAW, "a raw image"};
 }
 
+static bool is_cut_from(const uint8_t *head, uint64_t file_bytes, const char *signature, size_t len_bytes)
+{
+	return file_bytes && file_bytes < len_bytes && memcmp(head, signature, file_bytes) == 0;
+}
+
+bool image_format_is_cut_signature(const uint8_t head[IMAGE_HEAD_BYTES], uint64_t file_bytes)
+{
+	bool is_cut = is_cut_from(head, file_bytes, "QFI\xfb", 4) ||
+		      is_cut_from(head, file_bytes, "KDMV", 4) ||
+		      is_cut_from(head, file_bytes, "BZh91AY&SY", 10);
+	for (size_t i = 0; i < ARRAY_COUNT(signatures); i++)
+		is_cut |= !signatures[i].offset &&
+			  is_cut_from(head, file_bytes, signatures[i].bytes, signatures[i].len_bytes);
+	return is_cut;
+}
+
 /* ---- sizes ---- */
 
 #define SECTOR_BYTES	     512u

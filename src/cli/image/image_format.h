@@ -4,8 +4,9 @@
 
 #include "base/base.h"
 
-#define IMAGE_HEAD_BYTES (16 * KiB) /* more than QEMU searches for the parent of a VMDK image */
-#define IMAGE_TAIL_BYTES 512u
+#define IMAGE_HEAD_BYTES	     (16 * KiB) /* more than QEMU searches for the parent of a VMDK image */
+#define IMAGE_TAIL_BYTES	     512u
+#define IMAGE_COMPRESSED_MAGIC_BYTES 6u /* that tell gzip, xz and zstd */
 
 enum image_format {
 	IMAGE_RAW,
@@ -27,6 +28,12 @@ struct image_probe {
 /* `head` and `tail` are the file's first and last bytes, filled up with zeroes if it is shorter. */
 struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
 				      const uint8_t tail[IMAGE_TAIL_BYTES]);
+static inline bool image_format_is_compressed(enum image_format format)
+{
+	return format == IMAGE_GZIP || format == IMAGE_XZ || format == IMAGE_ZSTD;
+}
+/* Whether a file that consists of the first `file_bytes` of `head` ends within the signature of a format. */
+bool image_format_is_cut_signature(const uint8_t head[IMAGE_HEAD_BYTES], uint64_t file_bytes);
 /* The longest file that begins with `head` and has a disk of at most `disk_bytes`. 0: its header names a larger disk. */
 uint64_t image_format_file_max_bytes(const uint8_t head[IMAGE_HEAD_BYTES], uint64_t disk_bytes);
 /* The size that the partition table, ext4 or XFS in a disk's first bytes needs. 0: it has none of them. */

@@ -16,6 +16,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	assert(probe.what && *probe.what);
 	assert(probe.format != IMAGE_QCOW2 || bytes_are_zero(head + 8, 8));
 	assert(probe.format != IMAGE_VMDK || !memmem(head, sizeof(head), "parentFileNameHint", 18));
+	assert(!image_format_is_cut_signature(head, len_bytes) || len_bytes < IMAGE_TAIL_BYTES);
 	const uint64_t disk_bytes = image_format_needed_bytes(head),
 		       max_bytes = image_format_file_max_bytes(head, disk_bytes);
 	assert(!max_bytes || max_bytes >= u64_min(disk_bytes, INT64_MAX));

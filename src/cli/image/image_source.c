@@ -8,11 +8,13 @@
 #include <curl/curl.h>
 #include <fcntl.h>
 #include <openssl/evp.h>
+#include <poll.h>
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
 #include <strings.h>
 #include <sys/mman.h>
+#include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 #include <sys/wait.h>
@@ -33,8 +35,6 @@ struct spool {
 	uint64_t disk_bytes; /* of --size, or 0 */
 	uint64_t max_bytes;  /* that follow from it; UINT64_MAX until the head tells the format */
 	uint8_t head[IMAGE_HEAD_BYTES];
-	pid_t decompressor; /* that fills it, or 0 */
-	uint64_t decompressor_max_bytes;
 };
 
 _Noreturn static void spool_fail(const struct spool *s, int error)
@@ -96,46 +96,202 @@ static int spool_finish(const struct spool *s)
 	return s->fd;
 }
 
-/* A small image can name a huge window and not use it, so this goes by the memory that is used. That grows no faster than the output. */
-static void decompressor_check(const struct spool *s)
+/* ---- decompressing ---- */
+
+/* A child that is fed from a file, which may still be growing. Zeroed: there is none. */
+struct decompressor {
+	pid_t pid;
+	const char *program;
+	int source_fd, input_fd, output_fd, messages_fd; /* the middle two are -1 once they are closed */
+	uint64_t fed_bytes;
+	bool is_too_large; /* for the part of the image that has arrived, so its output is left waiting */
+	struct spool spool;
+};
+
+/* Does nothing unless the file begins like a compressed one. */
+static void decompressor_start(struct decompressor *d, const struct cli *cli, int fd, const char *name)
 {
-	char *path = mem_printf("/proc/%d/statm", (int)s->decompressor), line[128] = "";
+	uint8_t head[IMAGE_HEAD_BYTES] = {0};
+	if (pread(fd, head, sizeof(head), 0) < 0)
+		fail(EXIT_FAILED, "", "cannot read %s: %s", name, strerror(errno));
+	const enum image_format format = image_format_probe(head, (uint8_t[IMAGE_TAIL_BYTES]){0}).format;
+	if (!image_format_is_compressed(format))
+		return;
+	/* By default, zstd refuses even a small image whose window is over 128 MiB, and each thread of xz takes memory. */
+	const char *program = image_format_name(format);
+	const char *const args[] = {program, "-dc",
+				    format == IMAGE_ZSTD ? "--long=31"
+				    : format == IMAGE_XZ ? "-T1"
+							 : NULL,
+				    NULL};
+	int input[2], output[2];
+	posix_spawn_file_actions_t files;
+	*d = (struct decompressor){.program = program,
+				   .source_fd = fd,
+				   .messages_fd = memfd_create(program, MFD_CLOEXEC),
+				   .spool = spool_new(cli, name, false)};
+	if (d->messages_fd < 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, input) != 0 ||
+	    pipe2(output, O_CLOEXEC) != 0)
+		fail(EXIT_FAILED, "", "cannot run %s: %s", program, strerror(errno));
+	posix_spawn_file_actions_init(&files);
+	posix_spawn_file_actions_adddup2(&files, input[0], STDIN_FILENO);
+	posix_spawn_file_actions_adddup2(&files, output[1], STDOUT_FILENO);
+	posix_spawn_file_actions_adddup2(&files, d->messages_fd, STDERR_FILENO);
+	const int error = posix_spawnp(&d->pid, program, &files, NULL, (char *const *)args, environ);
+	posix_spawn_file_actions_destroy(&files);
+	if (error)
+		fail(EXIT_FAILED, "install it, or decompress the image elsewhere",
+		     "%s needs the program %s: %s", name, program, strerror(error));
+	close(input[0]);
+	close(output[1]);
+	d->input_fd = input[1];
+	d->output_fd = output[0];
+}
+
+static uint64_t decompressor_max_bytes(uint64_t source_bytes)
+{
+	const uint64_t host_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)getpagesize();
+	return u64_max(DECOMPRESSOR_BYTES,
+		       u64_min(u64_min(source_bytes, host_bytes) * DECOMPRESSOR_RATIO, host_bytes / 4));
+}
+
+/* A small image can name a huge window and not use it, so this goes by the memory that is used. That grows no faster than the output. */
+static bool decompressor_is_too_large(const struct decompressor *d, uint64_t source_bytes)
+{
+	char *path = mem_printf("/proc/%d/statm", (int)d->pid), line[128] = "";
 	const int fd = open(path, O_RDONLY | O_CLOEXEC);
 	const char *resident = fd >= 0 && read(fd, line, sizeof(line) - 1) > 0 ? strchr(line, ' ') : NULL;
 	if (fd >= 0)
 		close(fd);
 	free(path);
-	if (!resident || strtoull(resident, NULL, 10) * (uint64_t)getpagesize() <= s->decompressor_max_bytes)
-		return;
-	kill(s->decompressor, SIGKILL);
-	fail(EXIT_FAILED,
-	     "if this host has the memory, decompress it yourself, as in: zstd -dc --long=31 FILE | oxbow "
-	     "volume import - NAME",
-	     "decompressing %s takes more than %llu MiB of memory", s->name,
-	     (unsigned long long)(s->decompressor_max_bytes / MiB));
+	return resident &&
+	       strtoull(resident, NULL, 10) * (uint64_t)getpagesize() > decompressor_max_bytes(source_bytes);
+}
+
+static void end_close(int *fd)
+{
+	close(*fd);
+	*fd = -1;
+}
+
+/*
+ * Feeds it the first `source_bytes`, and stores its output. With `is_whole`, it returns at the end of that output. Otherwise it returns once
+ * all is fed and `next_fd` is readable, or without waiting for that if it is -1.
+ */
+static void decompressor_run(struct decompressor *d, uint64_t source_bytes, bool is_whole, int next_fd)
+{
+	static char buffer[BUFFER_BYTES];
+	d->is_too_large = d->is_too_large && decompressor_is_too_large(d, source_bytes);
+	while (d->output_fd >= 0 && !d->is_too_large) {
+		if (is_whole && d->input_fd >= 0 && d->fed_bytes == source_bytes)
+			end_close(&d->input_fd);
+		const bool feeds = d->input_fd >= 0 && d->fed_bytes < source_bytes,
+			   may_return = !feeds && !is_whole;
+		struct pollfd fds[] = {{d->output_fd, POLLIN, 0},
+				       {feeds ? d->input_fd : -1, POLLOUT, 0},
+				       {may_return ? next_fd : -1, POLLIN, 0}};
+		if (poll(fds, ARRAY_COUNT(fds), may_return && next_fd < 0 ? 0 : -1) < 0)
+			fail(EXIT_FAILED, "", "cannot wait for %s: %s", d->program, strerror(errno));
+		if (fds[0].revents) {
+			const ssize_t got = read(d->output_fd, buffer, sizeof(buffer));
+			if (got < 0)
+				fail(EXIT_FAILED, "", "cannot read from %s: %s", d->program, strerror(errno));
+			spool_add(&d->spool, buffer, (size_t)got);
+			if (!got)
+				end_close(&d->output_fd);
+			else if (d->spool.size_bytes % MiB < (uint64_t)got)
+				d->is_too_large = decompressor_is_too_large(d, source_bytes);
+		} else if (fds[1].revents) {
+			const ssize_t got = pread(d->source_fd, buffer,
+						  u64_min(sizeof(buffer), source_bytes - d->fed_bytes),
+						  (off_t)d->fed_bytes);
+			if (got <= 0)
+				fail(EXIT_FAILED, "", "cannot read %s: %s", d->spool.name,
+				     got ? strerror(errno) : "it became shorter");
+			const ssize_t sent =
+				send(d->input_fd, buffer, (size_t)got, MSG_NOSIGNAL | MSG_DONTWAIT);
+			if (sent >= 0)
+				d->fed_bytes += (uint64_t)sent;
+			else if (errno != EAGAIN) /* it has ended, and its status tells why */
+				end_close(&d->input_fd);
+		} else {
+			return;
+		}
+	}
+}
+
+/* Returns a file with all of its output, and closes the source. */
+static int decompressor_finish(struct decompressor *d)
+{
+	char said[300] = "";
+	int status;
+	const uint64_t source_bytes = (uint64_t)lseek(d->source_fd, 0, SEEK_END);
+	decompressor_run(d, source_bytes, true, -1);
+	if (d->is_too_large) {
+		kill(d->pid, SIGKILL);
+		fail(EXIT_FAILED,
+		     "if this host has the memory, decompress it yourself, as in: zstd -dc --long=31 FILE | "
+		     "oxbow "
+		     "volume import - NAME",
+		     "decompressing %s takes more than %llu MiB of memory", d->spool.name,
+		     (unsigned long long)(decompressor_max_bytes(source_bytes) / MiB));
+	}
+	if (d->input_fd >= 0)
+		close(d->input_fd);
+	/* gzip ends with 2 if all was well but other bytes follow. Those may be a damaged second member, so that fails too. */
+	if (waitpid(d->pid, &status, 0) != d->pid || status != 0) {
+		const char *line = pread(d->messages_fd, said, sizeof(said) - 1, 0) > 0
+					   ? said + strspn(said, "\n")
+					   : "it ended unexpectedly";
+		fail(EXIT_FAILED, "copy or download it again", "%s cannot decompress %s: %.*s", d->program,
+		     d->spool.name, (int)strcspn(line, "\n"), line);
+	}
+	close(d->messages_fd);
+	close(d->source_fd);
+	return spool_finish(&d->spool);
+}
+
+/* ---- what arrives piece by piece ---- */
+
+struct arrival {
+	const struct cli *cli;
+	bool is_raw;
+	struct decompressor *decompressor;
+	struct spool spool;
+};
+
+/* Only the decompressed bytes show whether the image exceeds --size, so with that they are made at once. `next_fd` is as for decompressor_run. */
+static void arrival_add(struct arrival *a, const char *data, size_t len_bytes, int next_fd)
+{
+	struct spool *s = &a->spool;
+	const bool lacked_magic = s->size_bytes < IMAGE_COMPRESSED_MAGIC_BYTES;
+	spool_add(s, data, len_bytes);
+	if (lacked_magic && s->size_bytes >= IMAGE_COMPRESSED_MAGIC_BYTES && s->disk_bytes && !a->is_raw)
+		decompressor_start(a->decompressor, a->cli, s->fd, s->name);
+	if (a->decompressor->pid) {
+		(void)spool_finish(s); /* zeroes at its end were not written */
+		decompressor_run(a->decompressor, s->size_bytes, false, next_fd);
+	}
 }
 
 /* Closes `fd`. */
-static int spool_from_stream(struct spool *s, int fd)
+static int stream_read(struct arrival a, int fd)
 {
 	static char buffer[BUFFER_BYTES];
 	for (ssize_t got; (got = read(fd, buffer, sizeof(buffer))) != 0;) {
 		if (got < 0)
-			fail(EXIT_FAILED, "", "cannot read %s: %s", s->name, strerror(errno));
-		spool_add(s, buffer, (size_t)got);
-		if (s->decompressor && s->size_bytes % MiB < (uint64_t)got)
-			decompressor_check(s);
+			fail(EXIT_FAILED, "", "cannot read %s: %s", a.spool.name, strerror(errno));
+		arrival_add(&a, buffer, (size_t)got, fd);
 	}
 	close(fd);
-	return spool_finish(s);
+	return spool_finish(&a.spool);
 }
 
 /* ---- URLs ---- */
 
 struct download {
-	const struct cli *cli;
 	CURL *curl;
-	struct spool spool;
+	struct arrival arrival;
 };
 
 static bool is_https(const char *source)
@@ -163,19 +319,21 @@ static size_t download_take(char *data, size_t one, size_t len_bytes, void *arg)
 	struct download *d = arg;
 	curl_off_t total_bytes = 0;
 	assert(one == 1);
-	spool_add(&d->spool, data, len_bytes);
+	arrival_add(&d->arrival, data, len_bytes, -1);
 	curl_easy_getinfo(d->curl, CURLINFO_CONTENT_LENGTH_DOWNLOAD_T, &total_bytes);
-	spool_length_check(&d->spool, total_bytes > 0 ? (uint64_t)total_bytes : 0);
-	if (total_bytes > 0 && d->spool.size_bytes % MiB < len_bytes)
-		bar_draw(d->cli, "download", d->spool.size_bytes, (uint64_t)total_bytes);
+	spool_length_check(&d->arrival.spool, total_bytes > 0 ? (uint64_t)total_bytes : 0);
+	if (total_bytes > 0 && d->arrival.spool.size_bytes % MiB < len_bytes)
+		bar_draw(d->arrival.cli, "download", d->arrival.spool.size_bytes, (uint64_t)total_bytes);
 	return len_bytes;
 }
 
-static int download(const struct cli *cli, const char *url, const char *name, bool is_raw)
+static int download(struct arrival arrival, const char *url)
 {
+	const struct cli *cli = arrival.cli;
+	const char *name = arrival.spool.name;
 	char said[CURL_ERROR_SIZE] = "", *type = NULL;
 	long status = 0;
-	struct download d = {cli, curl_easy_init(), spool_new(cli, name, is_raw)};
+	struct download d = {curl_easy_init(), arrival};
 	if (!d.curl)
 		mem_exhausted("a download");
 	/* Mirrors redirect to plain HTTP, which only a checksum makes as safe as what was asked for. */
@@ -209,7 +367,7 @@ static int download(const struct cli *cli, const char *url, const char *name, bo
 		fail(EXIT_FAILED, "give the URL of the image itself; if this is it, add --checksum",
 		     "%s is a web page", name);
 	curl_easy_cleanup(d.curl);
-	return spool_finish(&d.spool);
+	return spool_finish(&d.arrival.spool);
 }
 
 /* ---- checksums ---- */
@@ -263,8 +421,10 @@ static void checksum_verify(struct checksum wanted, int fd, const char *name)
 int image_source_open(const struct cli *cli, const char *source, const char *name, bool is_raw)
 {
 	const struct checksum checksum = checksum_parse(cli->values[OPT_CHECKSUM]);
+	struct decompressor d = {0};
 	struct stat st;
-	int fd = is_url(source)		    ? download(cli, source, name, is_raw)
+	int fd = is_url(source)
+			 ? download((struct arrival){cli, is_raw, &d, spool_new(cli, name, is_raw)}, source)
 		 : strcmp(source, "-") == 0 ? fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
 					    : open(source, O_RDONLY | O_CLOEXEC | O_NOCTTY);
 	if (fd < 0 || fstat(fd, &st) != 0)
@@ -273,54 +433,11 @@ int image_source_open(const struct cli *cli, const char *source, const char *nam
 	if (S_ISDIR(st.st_mode) || S_ISCHR(st.st_mode))
 		fail(EXIT_FAILED, "", "%s is %s", name,
 		     S_ISDIR(st.st_mode) ? "a directory" : "not a file, a block device or a pipe");
-	if (lseek(fd, 0, SEEK_CUR) != 0) {
-		struct spool s = spool_new(cli, name, is_raw);
-		fd = spool_from_stream(&s, fd);
-	}
+	if (lseek(fd, 0, SEEK_CUR) != 0)
+		fd = stream_read((struct arrival){cli, is_raw, &d, spool_new(cli, name, is_raw)}, fd);
 	if (checksum.algorithm)
 		checksum_verify(checksum, fd, name);
-	return fd;
-}
-
-int image_source_decompress(const struct cli *cli, int fd, const char *program, const char *name)
-{
-	/* By default, zstd refuses even a small image whose window is over 128 MiB, and each thread of xz takes memory. */
-	const char *option = strcmp(program, "zstd") == 0 ? "--long=31"
-			     : strcmp(program, "xz") == 0 ? "-T1"
-							  : NULL;
-	const char *const args[] = {program, "-dc", option, NULL};
-	const uint64_t host_bytes = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)getpagesize();
-	const uint64_t own_bytes = u64_min((uint64_t)lseek(fd, 0, SEEK_END), host_bytes) * DECOMPRESSOR_RATIO;
-	struct spool s = spool_new(cli, name, false);
-	s.decompressor_max_bytes = u64_max(DECOMPRESSOR_BYTES, u64_min(own_bytes, host_bytes / 4));
-	char said[300] = "";
-	int ends[2], status, messages_fd = memfd_create(program, MFD_CLOEXEC);
-	pid_t pid;
-	posix_spawn_file_actions_t files;
-	if (messages_fd < 0 || lseek(fd, 0, SEEK_SET) != 0 || pipe2(ends, O_CLOEXEC) != 0)
-		fail(EXIT_FAILED, "", "cannot run %s: %s", program, strerror(errno));
-	posix_spawn_file_actions_init(&files);
-	posix_spawn_file_actions_adddup2(&files, fd, STDIN_FILENO);
-	posix_spawn_file_actions_adddup2(&files, ends[1], STDOUT_FILENO);
-	posix_spawn_file_actions_adddup2(&files, messages_fd, STDERR_FILENO);
-	const int error = posix_spawnp(&pid, program, &files, NULL, (char *const *)args, environ);
-	posix_spawn_file_actions_destroy(&files);
-	if (error)
-		fail(EXIT_FAILED, "install it, or decompress the image elsewhere",
-		     "%s needs the program %s: %s", name, program, strerror(error));
-	close(ends[1]);
-	close(fd);
-
-	s.decompressor = pid;
-	const int result = spool_from_stream(&s, ends[0]);
-	/* gzip ends with 2 if all was well but other bytes follow. Those may be a damaged second member, so that fails too. */
-	if (waitpid(pid, &status, 0) != pid || status != 0) {
-		const char *line = pread(messages_fd, said, sizeof(said) - 1, 0) > 0
-					   ? said + strspn(said, "\n")
-					   : "it ended unexpectedly";
-		fail(EXIT_FAILED, "copy or download it again", "%s cannot decompress %s: %.*s", program, name,
-		     (int)strcspn(line, "\n"), line);
-	}
-	close(messages_fd);
-	return result;
+	if (!d.pid && !is_raw)
+		decompressor_start(&d, cli, fd, name);
+	return d.pid ? decompressor_finish(&d) : fd;
 }

@@ -13,9 +13,7 @@ struct cli;
 
 /* `source` is a path, an HTTP(S) URL, or "-" for standard input. The name is for messages, so a URL loses its password and query. To be free()d. */
 char *image_source_name(const char *source);
-/* Returns a file with the source's bytes, which match --checksum if that is given. `is_raw`: whatever they look like. */
+/* Returns a file with the source's bytes, which match --checksum if that is given. They are decompressed once, unless `is_raw`. */
 int image_source_open(const struct cli *cli, const char *source, const char *name, bool is_raw);
-/* Returns a file with what `program -dc` makes of `fd`, and closes that. */
-int image_source_decompress(const struct cli *cli, int fd, const char *program, const char *name);
 
 #endif

@@ -5,6 +5,7 @@
  */
 #include "volume_image.h"
 
+#include "base/block_hash.h"
 #include "base/bytes.h"
 #include "base/size.h"
 #include "cli/oxbow_verbs.h"
@@ -92,6 +93,12 @@ static struct answer ask(struct cli *cli, const char *method, char *target, stru
 			client_call_bytes(cli->client, method, target, data, len_bytes, &a);
 		if (a.status >= 200 && a.status <= 299)
 			break;
+		if (a.status == 400 && js_get(body, "image_hash")) { /* a daemon before 0.5.0 */
+			js_free(body);
+			body = js_object();
+			answer_free(&a);
+			continue;
+		}
 		if (!until_s)
 			until_s = clock_s() + PATIENCE_S;
 		if ((a.status != 0 && a.status != 503) || clock_s() >= until_s) {
@@ -230,6 +237,63 @@ static struct answer import_restart(struct cli *cli, const struct js *request)
 	}
 }
 
+/* Sends the image to the import `id`, unless that is NULL. Returns a hash of the disk, which is the same in every format, and is stored. */
+static uint32_t image_copy(struct cli *cli, struct image_file *file, const struct data_runs *data,
+			   const char *name, const char *id, uint64_t *sent_bytes)
+{
+	uint8_t *piece = mem_alloc(PIECE_BYTES);
+	uint64_t done_bytes = 0, hash = 0;
+	for (const struct data_run *run = data->runs; run < data->runs + data->count; run++) {
+		uint64_t end_bytes = u64_align_up(run->offset_bytes + run->len_bytes, BLOCK_BYTES);
+		for (uint64_t at = u64_align_down(run->offset_bytes, BLOCK_BYTES), step; at < end_bytes;
+		     at += step) {
+			bool has_data = false;
+			step = u64_min(PIECE_BYTES, end_bytes - at);
+			image_file_read(file, piece, at, step);
+			for (uint64_t i = 0; i < step; i += BLOCK_BYTES) {
+				if (bytes_are_zero(piece + i, BLOCK_BYTES))
+					continue;
+				hash += le64_get(block_hash(at + i, piece + i, BLOCK_BYTES).low);
+				has_data = true;
+			}
+			/* A piece of zeroes needs no request, unless an interruption is to be noticed. */
+			if (id && (has_data || is_interrupted)) {
+				struct answer a = ask(cli, "PUT",
+						      mem_printf("/v1/imports/%s/data?offset_bytes=%llu", id,
+								 (unsigned long long)at),
+						      NULL, piece, step);
+				answer_free(&a);
+				*sent_bytes += step;
+			}
+			bar_draw(cli, name, done_bytes += step, data->total_bytes);
+		}
+	}
+	free(piece);
+	return (uint32_t)u64_or((uint32_t)hash, 1);
+}
+
+static struct js *commit_request(uint32_t hash)
+{
+	struct js *body = js_object();
+	js_set_u64(body, "image_hash", hash);
+	return body;
+}
+
+/* Fails if the finished import is known to be of another image. A daemon before 0.5.0 cannot tell. */
+static void same_image_check(struct cli *cli, const char *id, uint32_t hash)
+{
+	struct answer a;
+	struct js *body = commit_request(hash);
+	char *target = target_of("/v1/imports/", id, "/commit");
+	client_call(cli->client, "POST", target, body, CLIENT_RESEND, &a);
+	bar_clear(cli);
+	if (a.status != 200 && a.status != 400)
+		fail_answer(cli, &a);
+	answer_free(&a);
+	free(target);
+	js_free(body);
+}
+
 int volume_import(struct cli *cli)
 {
 	static char otherwise[2 * NAME_MAX_BYTES + 120];
@@ -256,12 +320,15 @@ int volume_import(struct cli *cli)
 		a = import_restart(cli, request);
 	}
 	if (cli->values[OPT_ID] && import_is_done(cli, request, &a)) {
+		same_image_check(cli, js_path_text(request, "id"),
+				 image_copy(cli, &file, &data, name, NULL, NULL));
 		js_free(request);
 		free(data.runs);
 		image_file_close(&file);
 		free(source);
 		show_warnings_of(cli, a.body);
-		show_done(cli, &a, "volume %s already exists with this id; nothing was copied", name);
+		show_done(cli, &a, "volume %s already exists with this id; nothing was copied",
+			  js_path_text(a.body, "name"));
 		return answer_done(&a);
 	}
 	if (a.status != 200 && a.status != 201)
@@ -275,31 +342,12 @@ int volume_import(struct cli *cli)
 		 name, name);
 	undo_set(cli, target_of("/v1/imports/", id, ""), otherwise);
 
-	uint8_t *piece = mem_alloc(PIECE_BYTES);
-	uint64_t done_bytes = 0, sent_bytes = 0;
-	for (const struct data_run *run = data.runs; run < data.runs + data.count; run++) {
-		uint64_t end_bytes = u64_align_up(run->offset_bytes + run->len_bytes, BLOCK_BYTES);
-		for (uint64_t at = u64_align_down(run->offset_bytes, BLOCK_BYTES), step; at < end_bytes;
-		     at += step) {
-			step = u64_min(PIECE_BYTES, end_bytes - at);
-			image_file_read(&file, piece, at, step);
-			/* A piece of zeroes needs no request, unless an interruption is to be noticed. */
-			if (!bytes_are_zero(piece, step) || is_interrupted) {
-				a = ask(cli, "PUT",
-					mem_printf("/v1/imports/%s/data?offset_bytes=%llu", id,
-						   (unsigned long long)at),
-					NULL, piece, step);
-				answer_free(&a);
-				sent_bytes += step;
-			}
-			bar_draw(cli, name, done_bytes += step, data.total_bytes);
-		}
-	}
-	free(piece);
+	uint64_t sent_bytes = 0;
+	const uint32_t hash = image_copy(cli, &file, &data, name, id, &sent_bytes);
 	free(data.runs);
 	image_file_close(&file);
 
-	a = ask(cli, "POST", target_of("/v1/imports/", id, "/commit"), js_object(), NULL, 0);
+	a = ask(cli, "POST", target_of("/v1/imports/", id, "/commit"), commit_request(hash), NULL, 0);
 	undo_clear();
 	bar_clear(cli);
 	show_done(cli, &a, "volume %s%s%s imported from %s: %s, %s copied\n%s", js_path_text(a.body, "pool"),

@@ -5,6 +5,7 @@
 #include "base/secret_text.h"
 #include "control/api/audit_refusals.h"
 #include "control/api/health/census.h"
+#include "control/api/object_ids.h"
 #include "control/api/route.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_freezes.h"
@@ -874,6 +875,7 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	js_free(c->left_out);
 	js_free(c->refs);
 	js_free(c->labels);
+	object_id_release(c);
 	js_free(c->object);
 	free(c->cursor);
 	text_free(&c->audited);

@@ -4,6 +4,7 @@
 #include "control/api/placement_warnings.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_schedules.h"
+#include "control/api/volume_requests.h"
 #include "control/backup/backup_settings.h"
 #include "control/volume/volume_io.h"
 
@@ -259,8 +260,18 @@ void restored_schedules_join(struct call *c, const struct job *job)
 					   .has_its_name = strlen(name) == strcspn(backup, "@") &&
 							   strncmp(name, backup, strlen(name)) == 0,
 					   .schedules = was.schedules};
-	if (schedules_inherit(c->api->schedules, &heir, &why))
-		result_warn(c, "cannot put %s under its original's schedules: %s", name, why.message);
+	/* A repeat must not undo a removal from a schedule. Only its own node knows whether a local volume is set up. */
+	struct volume_requests requests;
+	struct volume_ref own;
+	node_volume_requests(n, &heir.id, &requests);
+	const bool is_known =
+		volume_resolve(n, uuid_format(&heir.id, (char[UUID_TEXT_LEN + 1]){0}), &own, &why) == 0;
+	if (!requests.is_set_up && (is_known || c->status == 201 || !job_has_ended(job))) {
+		if (schedules_inherit(c->api->schedules, &heir, &why))
+			result_warn(c, "cannot put %s under its original's schedules: %s", name, why.message);
+		else if (is_known && volume_set_up_end(c, &heir.id))
+			c->why = (struct node_why){0}; /* the restore has begun all the same */
+	}
 
 	struct coverage coverage = {
 		.node = n, .volume = {.id = heir.id, .is_replicated = true}, .names = js_object()};

@@ -118,6 +118,7 @@ struct api {
 	struct watch *watch;	     /* the same */
 	struct census_cache *census; /* NULL until it is first needed */
 	struct repeats repeats;
+	struct id_claim *id_claims;
 	struct logged_read {
 		uint64_t hash, until_ns; /* of caller and object; no other piece is logged before then */
 	} reads[LOGGED_READS_MAX];
@@ -131,6 +132,7 @@ struct api {
 /* One call under way. The function fills status (200 unless it says otherwise) and either result or text. */
 struct call {
 	struct api *api;
+	struct id_claim *id_claim; /* object_ids.h; NULL: it has none */
 	const struct api_request *request;
 	const struct route *route;
 	struct field_value params[ROUTE_PARAMS_MAX], query[ROUTE_FIELDS_MAX], body[ROUTE_FIELDS_MAX];

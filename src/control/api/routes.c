@@ -2,6 +2,7 @@
  * routes.c: the table of routes, and the functions of those about the daemon, pools, nodes and block devices; the others are in the
  * routes_*.c. A function takes decoded arguments (route.h), asks the node, and shows what came of it; it holds no policy of its own.
  */
+#include "control/api/object_ids.h"
 #include "control/api/route.h"
 #include "control/scrub/scrub.h"
 #include "control/api/console/routes_console.h"
@@ -577,6 +578,8 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/snapshots/{snapshot}/clone", snapshot_clone, API_OPERATE, .creates = true, ANY_NODE,
 	 .body = {NAME, ID, SIZE, {"full_copy", FIELD_BOOL, false}}, .statuses = "200 201 404 409 507"},
 
+	{"GET",    "/v1/ids/{object_id}", object_id_get, API_OPERATE, .statuses = "200 404"},
+
 	{"GET",    "/v1/snapshot-groups", groups_list, API_READ, .statuses = "200"},
 	{"POST",   "/v1/snapshot-groups", groups_create, API_OPERATE, .creates = true, .body = {NAME, {"volumes", FIELD_REFS, true}, ID},
 	 .statuses = "200 201 404 409 507"},
@@ -764,7 +767,8 @@ const struct route api_routes[] = {
 	 .statuses = "200 201 404 409 507"},
 	{"PUT",    "/v1/imports/{import_id}/data", import_data_put, API_OPERATE, .query = {{"offset_bytes", FIELD_BYTES, true}}, .takes_bytes = true,
 	 .is_report = true, .statuses = "204 404 409 507"},
-	{"POST",   "/v1/imports/{import_id}/commit", import_commit_post, API_OPERATE, .statuses = "200 404"},
+	{"POST",   "/v1/imports/{import_id}/commit", import_commit_post, API_OPERATE, .body = {{"image_hash", FIELD_BYTES, false}},
+	 .statuses = "200 404 409"},
 	{"DELETE", "/v1/imports/{import_id}", import_delete, API_OPERATE, .statuses = "204 404 409"},
 	{"POST",   "/v1/exports", exports_create, API_OPERATE, .body = {ID, {"volume", FIELD_REF, true}, {"node", FIELD_REF, false}}, .statuses = "200 404 409"},
 	{"PATCH",  "/v1/exports/{export_id}", export_patch, API_OPERATE, .body = {{"done_bytes", FIELD_BYTES, false}, {"total_bytes", FIELD_BYTES, false}},

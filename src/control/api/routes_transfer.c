@@ -153,7 +153,7 @@ int imports_create(struct call *c)
 	if (!err && state == IMPORT_FINISHED) {
 		err = why_set(&c->why, OXE_EXISTS,
 			      "a volume named \"%s\" already exists with this id and these settings",
-			      volume.spec.name);
+			      *repeat.name ? repeat.name : volume.spec.name);
 		c->why.reason = "AlreadyImported";
 	}
 	if (!err)
@@ -207,7 +207,9 @@ int import_commit_post(struct call *c)
 	struct uuid id;
 	int err = id_param(c, &id);
 	if (!err)
-		err = import_commit(c->api->restores, &id, &c->why);
+		err = local_repeat_route(c, &(struct volume_spec){.id = id});
+	if (!err)
+		err = import_commit(c->api->restores, &id, (uint32_t)arg_number(c, "image_hash", 0), &c->why);
 	return err ? err : volume_answer(c, &id, false);
 }
 

@@ -12,7 +12,6 @@
 #include "control/api/volume_requests.h"
 #include "control/cluster/cluster.h"
 #include "control/record/labels.h"
-#include "control/record/limits.h"
 #include "control/record/record.h"
 #include "control/scrub/scrub.h"
 #include "control/volume/mirrored/mirrored.h"
@@ -30,19 +29,6 @@ static struct volume_spec volume_spec_of(struct call *c)
 				   .size_bytes = arg_number(c, "size_bytes", 0)};
 	memcpy(spec.name, arg_text(c, "name"), sizeof(spec.name));
 	return spec;
-}
-
-/* False: the call names none. */
-static bool limits_of(struct call *c, struct engine_limits *out)
-{
-	bool any = false;
-	*out = (struct engine_limits){.burst_ms = LIMITS_BURST_MS};
-	for (unsigned i = 0; i < LIMIT_MEMBERS; i++) {
-		const struct limit_member *m = &limit_members[i];
-		any |= arg_is_set(c, m->name);
-		limit_put(out, m, arg_number(c, m->name, limit_get(out, m)));
-	}
-	return any;
 }
 
 /* The cluster's default applies unless the request places the volume itself, or repeats one that made a local volume. */
@@ -215,12 +201,13 @@ int volumes_create(struct call *c)
 	struct volume_repeat repeat;
 	struct engine_limits limits;
 	struct node_volume v;
-	char id[UUID_TEXT_LEN + 1];
 	bool created = false;
 	spec.lba_bytes = (uint32_t)arg_number(c, "block_size_bytes", 512);
 	if (arg_is_set(c, "id") && !arg_is_set(c, "replicas") && !arg_is_set(c, "copies"))
 		inventory_refresh(c->api->node);
-	int err = volume_placement_check(c, &spec);
+	int err = limits_of(c, &limits) ? node_limits_check(&limits, &c->why) : 0;
+	if (!err)
+		err = volume_placement_check(c, &spec);
 	if (!err)
 		err = volume_repeat_route(c, &spec);
 	if (!err)
@@ -234,10 +221,8 @@ int volumes_create(struct call *c)
 	/* A repeat does not know whether the pools were empty, so it takes the caller's word that nothing was stored. */
 	if (err == OXE_NOTREADY && arg_bool(c, "cancel_if_stuck"))
 		mirrored_create_cancel(c->api->node, &spec.id, &c->why);
-	if (!err && limits_of(c, &limits)) /* again with the same id if this is all that fails */
-		err = node_volume_limit(c->api->node, uuid_format(&v.info.id, id), &limits, &v, &c->why);
-	if (!err && js_length(c->labels))
-		err = labels_change(c->api->node, &v.info.id, c->labels, &c->why);
+	if (!err)
+		err = volume_set_up(c, &spec, &repeat, &v);
 	if (err)
 		return err;
 	result_created(c, created, show_volume(c->api, &v));

@@ -1,7 +1,10 @@
 /* volume_requests.c: see volume_requests.h. */
 #include "control/api/volume_requests.h"
 
+#include "control/api/object_ids.h"
 #include "control/record/document.h"
+#include "control/record/labels.h"
+#include "control/record/limits.h"
 #include "control/volume/master_keys.h"
 #include "control/volume/volume_io.h"
 
@@ -62,22 +65,51 @@ static struct earlier *earlier_find(struct node *n, const struct uuid *id)
 	return e;
 }
 
+/* The commands that can end some of the differences, to be free()d. NULL: there is none. */
+static char *commands_of(const struct volume_repeat *repeat, const char *name)
+{
+	const char *const verbs[] = {repeat->has_other_policy ? "set" : NULL,
+				     repeat->has_other_limits ? "limit" : NULL,
+				     repeat->has_other_labels ? "label" : NULL};
+	struct text commands = {0};
+	for (size_t i = 0; i < ARRAY_COUNT(verbs); i++)
+		if (verbs[i])
+			text_printf(&commands, "%s'oxbow volume %s %s'", commands.len_bytes ? " and " : "",
+				    verbs[i], name);
+	return commands.data;
+}
+
 static int earlier_judge(struct call *c, const struct earlier *e, const struct request_match *r,
 			 struct volume_spec *spec, struct volume_repeat *out)
 {
 	const char *name = e->volume.info.name;
 	spec->request = e->exists ? e->requests.made : r->digest;
 	if (!e->exists)
-		return 0;
+		return object_id_claim(c, &spec->id, NULL);
 	const int err = spec->size_bytes ? volume_size_check(spec->size_bytes, &c->why) : 0;
 	if (err)
 		return err;
 	if (request_is_repeat(r, &e->requests.made)) {
 		memcpy(out->name, name, sizeof(out->name));
 		memcpy(out->differences, r->differences, sizeof(out->differences));
+		out->is_set_up =
+			e->requests.is_set_up || !request_digests_agree(&r->digest, &e->requests.made);
 		return 0;
 	}
-	if (!*r->differences || (strcmp(name, spec->name) != 0 && !incomplete_name_is(name))) {
+	const bool has_other_name = strcmp(name, spec->name) != 0 && !incomplete_name_is(name);
+	if (!request_digest_is_known(&e->requests.made) &&
+	    (!*r->differences || has_other_name ||
+	     (spec->size_bytes && spec->size_bytes < e->volume.info.size_bytes))) {
+		why_set(&c->why, OXE_EXISTS,
+			"%s \"%s\"%s%s%s. It has no record of the request that made it, as with releases "
+			"before 0.5.0, "
+			"so it is compared as it is now",
+			has_other_name ? "this id belongs to volume" : "volume", name,
+			has_other_name ? "" : " already exists with this id", *r->differences ? ", and " : "",
+			r->differences);
+		why_hint(&c->why,
+			 "if this request made it, give its present name and size; otherwise use a new id");
+	} else if (!*r->differences || has_other_name) {
 		why_set(&c->why, OXE_EXISTS, "this id belongs to volume \"%s\", which another request made",
 			name);
 		why_hint(&c->why, "use a new id");
@@ -89,7 +121,12 @@ static int earlier_judge(struct call *c, const struct earlier *e, const struct r
 		why_set(&c->why, OXE_EXISTS,
 			"volume \"%s\" already exists with this id and other settings: %s", name,
 			r->differences);
-		why_hint(&c->why, "change it with 'oxbow volume set %s', or use another name and id", name);
+		char *commands = commands_of(out, name);
+		if (commands)
+			why_hint(&c->why, "change it with %s, or use another name and id", commands);
+		else
+			why_hint(&c->why, "use another name and id");
+		free(commands);
 	}
 	c->why.reason = "OtherSettings";
 	return OXE_EXISTS;
@@ -124,8 +161,9 @@ static int pools_describe(struct call *c, const char *refs, const struct node_vo
 	return 0;
 }
 
-/* Only what the call gives counts. Limits and labels do not, because a repeat applies its own. */
-static int settings_describe(struct call *c, const struct node_volume *v, struct request_match *r)
+/* Only what the call gives counts. */
+static int settings_describe(struct call *c, const struct node_volume *v, struct request_match *r,
+			     struct volume_repeat *out)
 {
 	struct node *n = c->api->node;
 	const struct volume_wish has = v->is_mirrored ? v->mirror.wish : (struct volume_wish){0};
@@ -147,13 +185,74 @@ static int settings_describe(struct call *c, const struct node_volume *v, struct
 		{"quorum", wish_quorum_name(QUORUM_AUTO), wish_quorum_name(has.quorum)},
 		{"spread", wish_spread_name(SPREAD_NODE), wish_spread_name(has.spread)},
 		{"locality", wish_locality_name(LOCALITY_NONE), wish_locality_name(has.locality)},
-		{"tags", "", has.tags},
-		{"master_key", MASTER_KEY_DEFAULT_NAME, master_key}};
+		{"tags", "", has.tags}};
 	for (size_t i = 0; i < ARRAY_COUNT(texts); i++)
 		request_text(r, REQUEST_SETTINGS, texts[i][0], arg_text_or_null(c, texts[i][0]), texts[i][1],
 			     texts[i][2]);
+	out->has_other_policy = r->differs[REQUEST_SETTINGS];
+	request_text(r, REQUEST_SETTINGS, "master_key", arg_text_or_null(c, "master_key"),
+		     MASTER_KEY_DEFAULT_NAME, master_key);
 	const char *refs = arg_is_set(c, "copies") ? arg_text(c, "copies") : arg_text(c, "pool");
 	return *refs ? pools_describe(c, refs, v, r) : 0;
+}
+
+bool limits_of(struct call *c, struct engine_limits *out)
+{
+	bool any = false;
+	*out = (struct engine_limits){.burst_ms = LIMITS_BURST_MS};
+	for (unsigned i = 0; i < LIMIT_MEMBERS; i++) {
+		const struct limit_member *m = &limit_members[i];
+		any |= arg_is_set(c, m->name);
+		limit_put(out, m, arg_number(c, m->name, limit_get(out, m)));
+	}
+	return any;
+}
+
+/* Returns whether the volume's differ. A burst counts only beside a limit. */
+static bool limits_describe(struct call *c, const struct node_volume *v, struct request_match *r)
+{
+	const struct engine_limits usual = {.burst_ms = LIMITS_BURST_MS};
+	struct engine_limits asked, has = v->limits;
+	bool differs = false;
+	(void)limits_of(c, &asked);
+	if (!engine_limits_any(&has))
+		has.burst_ms = asked.burst_ms;
+	for (const struct limit_member *m = limit_members; m < limit_members + LIMIT_MEMBERS; m++) {
+		if (!arg_is_set(c, m->name))
+			continue;
+		request_number(r, REQUEST_SETTINGS, m->name, limit_get(&asked, m), limit_get(&usual, m),
+			       limit_get(&has, m));
+		differs |= limit_get(&asked, m) != limit_get(&has, m);
+	}
+	return differs;
+}
+
+struct label_walk {
+	const struct js *has; /* may be NULL */
+	struct request_match *match;
+	struct js *missing;
+	bool differs;
+};
+
+static bool label_describe(void *ctx, const char *key, struct js *value)
+{
+	struct label_walk *w = ctx;
+	char field[LABEL_KEY_MAX + sizeof("label ")];
+	const char *asked = js_text(value), *now = js_text(js_get(w->has, key));
+	snprintf(field, sizeof(field), "label %s", key);
+	request_text(w->match, REQUEST_SETTINGS, field, asked, NULL, now);
+	if (asked && !now)
+		request_differs(w->match, REQUEST_SETTINGS, "it has no %s", field);
+	w->differs |= asked && (!now || strcmp(asked, now) != 0);
+	return true;
+}
+
+static bool label_add_missing(void *ctx, const char *key, struct js *value)
+{
+	struct label_walk *w = ctx;
+	if (js_text(value) && !js_get(w->has, key))
+		js_set_text(w->missing, key, js_text(value));
+	return true;
 }
 
 /* A restore takes from its backup what it does not say. It and an import have a reserved name at first, and may still grow then. */
@@ -184,13 +283,20 @@ int volume_request_check(struct call *c, enum volume_kind kind, struct volume_sp
 	struct request_match r = REQUEST_EMPTY;
 	*out = (struct volume_repeat){0};
 	identity_describe(c, kind, spec, &e->volume.info, &r);
-	int err = settings_describe(c, &e->volume, &r);
+	int err = settings_describe(c, &e->volume, &r, out);
 	/* A restore goes on with any volume whose marker names its backup. */
 	if (kind != VOLUME_RESTORED || !e->exists)
 		request_kind(&r, kinds[kind]);
 	if (!request_digest_is_known(&e->requests.made)) {
 		r.differs[REQUEST_SOURCE] = kind == VOLUME_EMPTY && !uuid_is_nil(&e->origin_snapshot_id);
 		r.differs[REQUEST_IDENTITY] |= r.differs[REQUEST_SETTINGS] && !e->volume.is_mirrored;
+	}
+	if (kind == VOLUME_EMPTY) {
+		struct label_walk labels = {.has = labels_of(c->api->node, &spec->id), .match = &r};
+		out->has_other_limits = limits_describe(c, &e->volume, &r);
+		if (c->labels)
+			js_walk(c->labels, label_describe, &labels);
+		out->has_other_labels = labels.differs;
 	}
 	/* The CSI driver repeats an unfinished creation with its own settings, to finish or cancel it, and then compares them itself. */
 	if (kind == VOLUME_EMPTY && e->is_unfinished && arg_bool(c, "cancel_if_stuck"))
@@ -199,6 +305,43 @@ int volume_request_check(struct call *c, enum volume_kind kind, struct volume_sp
 		err = earlier_judge(c, e, &r, spec, out);
 	free(e);
 	return err;
+}
+
+static void set_up_mark(struct volume_requests *r, const void *arg)
+{
+	(void)arg;
+	r->is_set_up = true;
+}
+
+int volume_set_up_end(struct call *c, const struct uuid *id)
+{
+	return node_volume_requests_edit(c->api->node, id, set_up_mark, NULL, &c->why);
+}
+
+int volume_set_up(struct call *c, struct volume_spec *spec, struct volume_repeat *repeat,
+		  struct node_volume *v)
+{
+	struct node *n = c->api->node;
+	char id[UUID_TEXT_LEN + 1];
+	struct engine_limits limits;
+	const bool has_limits = limits_of(c, &limits);
+	if (repeat->is_set_up || (!has_limits && !js_length(c->labels)))
+		return 0;
+	int err = has_limits && !engine_limits_any(&v->limits)
+			  ? node_volume_limit(n, uuid_format(&spec->id, id), &limits, v, &c->why)
+			  : 0;
+	if (!err && js_length(c->labels)) {
+		node_facts_catch_up(n);
+		/* A new volume may find the labels of a deleted one that had its id. */
+		struct label_walk labels = {.has = *repeat->name ? labels_of(n, &spec->id) : NULL,
+					    .missing = js_object()};
+		js_walk(c->labels, label_add_missing, &labels);
+		err = labels_change(n, &spec->id, labels.missing, &c->why);
+		js_free(labels.missing);
+	}
+	if (!err)
+		err = volume_set_up_end(c, &spec->id);
+	return !err && *repeat->name ? volume_request_check(c, VOLUME_EMPTY, spec, repeat) : err;
 }
 
 /* Returns the error of finding its snapshot. */
@@ -279,8 +422,10 @@ void volume_repeat_warn(struct call *c, const struct volume_repeat *repeat)
 	if (!*repeat->differences)
 		return;
 	js_set_text(c->result, "differences", repeat->differences);
-	result_warn(c, "%s exists already, and keeps its settings: %s. To change them: oxbow volume set %s",
-		    repeat->name, repeat->differences, repeat->name);
+	char *commands = commands_of(repeat, repeat->name);
+	result_warn(c, "%s exists already, and keeps its settings: %s%s%s", repeat->name, repeat->differences,
+		    commands ? ". See " : "", commands ? commands : "");
+	free(commands);
 }
 
 void settings_repeat_warn(struct call *c, const char *kind, const char *name)
@@ -361,6 +506,17 @@ static bool renamed_has_snapshot(struct call *c, const struct uuid *id)
 	return status == 200;
 }
 
+/* A primary that the call is passed on to asks the other nodes itself, if it is new enough. */
+static int snapshot_id_claim(struct call *c, const struct uuid *id, const struct uuid *volume_id)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_volume *f = facts ? facts_volume(facts, volume_id) : NULL;
+	const struct fact_node *primary = f ? facts_node(facts, &f->home_id) : NULL;
+	if (primary && !uuid_equal(&primary->id, node_id(c->api->node)) && primary->release >= RELEASE_0_5)
+		return 0;
+	return object_id_claim(c, id, volume_id);
+}
+
 int snapshot_request_check(struct call *c, const struct uuid *id, char volume[REF_TEXT_MAX],
 			   char name[POOL_NAME_MAX + 1])
 {
@@ -371,13 +527,16 @@ int snapshot_request_check(struct call *c, const struct uuid *id, char volume[RE
 	struct node_snapshot s;
 	const bool exists = node_snapshot_get(n, uuid_format(id, text), &s, &ignored) == 0;
 	int err = path_follow(c, exists ? &s.info.volume_id : &(struct uuid){0}, "snapshot", volume);
-	if (!err && !exists && arg_is_set(c, "id") &&
-	    volume_resolve(n, volume, &(struct volume_ref){0}, &ignored) == 0 && renamed_has_snapshot(c, id))
-		err = renamed_refuse(c, "snapshot");
-	if (err || !exists || strcmp(s.info.name, name) == 0)
+	struct volume_ref v;
+	const bool is_resolved = !err && volume_resolve(n, volume, &v, &ignored) == 0;
+	if (is_resolved && !exists)
+		return arg_is_set(c, "id") && renamed_has_snapshot(c, id) ? renamed_refuse(c, "snapshot")
+									  : snapshot_id_claim(c, id, &v.id);
+	const bool is_anothers = is_resolved && !uuid_equal(&v.id, &s.info.volume_id);
+	if (err || !exists || (!is_anothers && strcmp(s.info.name, name) == 0))
 		return err;
 	node_volume_requests(n, &s.info.volume_id, &requests);
-	if (former_name_is(&requests, &INCARNATION_OF(&s.info), name)) {
+	if (!is_anothers && former_name_is(&requests, &INCARNATION_OF(&s.info), name)) {
 		memcpy(name, s.info.name, POOL_NAME_MAX + 1);
 		return 0;
 	}

@@ -14,6 +14,8 @@ OX_CHECKED int local_repeat_route(struct call *c, const struct volume_spec *spec
 struct volume_repeat {
 	char name[POOL_NAME_MAX + 1]; /* that its volume has now; "": the request is a new one */
 	char differences[REQUEST_DIFFERENCES_SIZE];
+	bool has_other_policy, has_other_limits, has_other_labels; /* among those differences */
+	bool is_set_up; /* the request has nothing left to give to its volume */
 };
 
 enum volume_kind { VOLUME_EMPTY, VOLUME_IMPORTED, VOLUME_RESTORED };
@@ -27,6 +29,14 @@ OX_CHECKED int clone_request_check(struct call *c, struct volume_spec *spec, str
  * is made again. Does not suspend. */
 int volume_request_end(struct call *c, int err, const struct volume_spec *spec,
 		       const struct volume_repeat *repeat);
+
+/* False: the call names none. */
+bool limits_of(struct call *c, struct engine_limits *out);
+/* Gives `v` the call's limits and labels. A repeat adds only what a first attempt that was cut short has left missing, and updates `repeat`. */
+OX_CHECKED int volume_set_up(struct call *c, struct volume_spec *spec, struct volume_repeat *repeat,
+			     struct node_volume *v);
+/* From now on, repeats find `is_set_up`. */
+OX_CHECKED int volume_set_up_end(struct call *c, const struct uuid *id);
 
 /* Add to the result of a repeat how its object differs from the request. `kind` is "schedule" or "target". */
 void volume_repeat_warn(struct call *c, const struct volume_repeat *repeat);

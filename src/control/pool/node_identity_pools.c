@@ -45,7 +45,7 @@ char *kept_record_encode(const struct node *n, const struct fact_volume *volume,
 			memset(lasting.is_pinned, 0, sizeof(lasting.is_pinned));
 		}
 		if (cut >= BRIEF_LEASE)
-			lasting.requests.made = (struct request_digest){0};
+			lasting.requests = (struct volume_requests){0};
 		char *text = fact_volume_value(&lasting);
 		struct js *record = js_load(text, strlen(text));
 		assert(record);

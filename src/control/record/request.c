@@ -168,6 +168,10 @@ void volume_requests_encode(struct js *record, const struct volume_requests *r)
 	uint32_t words[FORMER_WORDS * FORMER_NAMES_MAX];
 	char text[WORD_DIGITS * ARRAY_COUNT(words) + 1];
 	request_digest_set(record, &r->made);
+	if (r->is_set_up)
+		js_set_bool(record, "is_set_up", true);
+	if (r->image_hash)
+		js_set_u64(record, "image_hash", r->image_hash);
 	if (!uuid_is_nil(&r->revert_id)) {
 		struct js *revert = js_object();
 		js_set_uuid(revert, "id", &r->revert_id);
@@ -186,6 +190,8 @@ void volume_requests_decode(const struct js *record, struct volume_requests *out
 	static_assert(sizeof(words) == sizeof(out->former), "two words each");
 	const struct js *revert = js_get(record, "revert");
 	*out = (struct volume_requests){.made = request_digest_get(record),
+					.is_set_up = js_true(js_get(record, "is_set_up")),
+					.image_hash = (uint32_t)document_u64(record, "image_hash"),
 					.revert_id = document_uuid(revert, "id")};
 	if (!uuid_is_nil(&out->revert_id))
 		out->revert = request_digest_get(revert);

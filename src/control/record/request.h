@@ -70,6 +70,8 @@ struct request_digest request_digest_get(const struct js *record);
 
 struct volume_requests {
 	struct request_digest made;
+	bool is_set_up; /* it has got that request's limits, labels and schedules, so a repeat leaves those alone */
+	uint32_t image_hash; /* of what an import copied, as its client computed it; 0: not known */
 	/* The last revert of a local volume. A replicated one's is in the id of its head. */
 	struct uuid revert_id;
 	struct request_digest revert;

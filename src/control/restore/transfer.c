@@ -85,13 +85,35 @@ int import_write(struct restores *r, const struct uuid *volume_id, const void *d
 	return import_failed(&io, err ? err : volume_io_flush(&io), why);
 }
 
-int import_commit(struct restores *r, const struct uuid *volume_id, struct node_why *why)
+static void image_hash_set(struct volume_requests *r, const void *hash)
 {
+	r->image_hash = *(const uint32_t *)hash;
+}
+
+int import_commit(struct restores *r, const struct uuid *volume_id, uint32_t image_hash, struct node_why *why)
+{
+	struct volume_requests requests;
 	struct volume_io io;
 	int err = import_open(r, volume_id, &io, why);
-	if (err)
-		return err == OXE_BUSY && !volume_io_is_marked(&io) ? 0 : err;
-	err = import_failed(&io, volume_io_complete(&io), why);
+	const bool is_complete = err == OXE_BUSY && !volume_io_is_marked(&io);
+	if (err && !is_complete)
+		return err;
+	node_volume_requests(r->node, volume_id, &requests);
+	if (is_complete && image_hash && requests.image_hash && image_hash != requests.image_hash) {
+		why_set(why, OXE_EXISTS,
+			"this id belongs to volume \"%s\", which was imported from another image", io.name);
+		why_hint(why, "use another name and id");
+		why->reason = "OtherSettings";
+		return OXE_EXISTS;
+	}
+	if (is_complete)
+		return 0;
+	/* The commit itself needs no metastore. */
+	if (image_hash != requests.image_hash && (node_meta_is_usable(r->node) || !node_facts(r->node) ||
+						  !facts_volume(node_facts(r->node), volume_id)))
+		err = node_volume_requests_edit(r->node, volume_id, image_hash_set, &image_hash, why);
+	if (!err)
+		err = import_failed(&io, volume_io_complete(&io), why);
 	if (!err)
 		LOG_INFO("volume.imported", "volume imported", F_UUID("volume", &io.id),
 			 F_STR("volume_name", io.name));

@@ -23,8 +23,9 @@ OX_CHECKED int import_begin(struct restores *r, const struct restore_volume *vol
 /* Whole 4 KiB blocks; zeroes take no space. OXE_BUSY: the volume is not being imported. */
 OX_CHECKED int import_write(struct restores *r, const struct uuid *volume_id, const void *data,
 			    uint64_t offset_bytes, uint64_t len_bytes, struct node_why *why);
-/* 0 also if the volume is complete already. */
-OX_CHECKED int import_commit(struct restores *r, const struct uuid *volume_id, struct node_why *why);
+/* 0 also if the volume is complete already, unless that was with another `image_hash` (OXE_EXISTS). A hash of 0 is not known. */
+OX_CHECKED int import_commit(struct restores *r, const struct uuid *volume_id, uint32_t image_hash,
+			     struct node_why *why);
 /* Deletes the volume, unless it is complete (OXE_BUSY). */
 OX_CHECKED int import_abort(struct restores *r, const struct uuid *volume_id, struct node_why *why);
 

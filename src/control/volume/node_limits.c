@@ -8,7 +8,7 @@
 #include "control/context/node_impl.h"
 #include "control/record/limits.h"
 
-static int limits_check(const struct engine_limits *l, struct node_why *why)
+int node_limits_check(const struct engine_limits *l, struct node_why *why)
 {
 	for (unsigned i = 0; i < LIMIT_MEMBERS; i++) {
 		const struct limit_member *m = &limit_members[i];
@@ -24,7 +24,7 @@ int node_volume_limit(struct node *n, const char *ref, const struct engine_limit
 		      struct node_volume *out, struct node_why *why)
 {
 	struct volume_ref v;
-	int err = limits_check(limits, why);
+	int err = node_limits_check(limits, why);
 	if (!err)
 		err = volume_resolve(n, ref, &v, why);
 	if (!err)

@@ -29,6 +29,8 @@ OX_CHECKED int node_volume_change(struct node *n, const char *ref, const char *n
 /* What it may be asked for a second, in place of what was set before; kept, and in force when it returns, on another node soon after. */
 OX_CHECKED int node_volume_limit(struct node *n, const char *ref, const struct engine_limits *limits,
 				 struct node_volume *out, struct node_why *why);
+/* Whether that would accept them. */
+OX_CHECKED int node_limits_check(const struct engine_limits *l, struct node_why *why);
 OX_CHECKED int node_volume_flatten(struct node *n, const char *ref, bool start, struct node_volume *out,
 				   struct node_why *why);
 /* As vol_extents, of a volume or snapshot. `since` "": none; else a snapshot's name, uuid or reference. A len_bytes of
@@ -66,6 +68,17 @@ OX_CHECKED int node_snapshot_walk(struct node *n, const char *volume_ref,
 
 /* Empty for a volume that this node does not know. Suspends. */
 void node_volume_requests(struct node *n, const struct uuid *id, struct volume_requests *out);
+/* A local volume's change is lost if its pool cannot store it. Suspends. */
+OX_CHECKED int node_volume_requests_edit(struct node *n, const struct uuid *id,
+					 void (*edit)(struct volume_requests *r, const void *arg),
+					 const void *arg, struct node_why *why);
+/* Volumes, their snapshots and their heads share one set of ids in a pool. */
+struct id_holder {
+	enum id_kind { ID_FREE, ID_VOLUME, ID_SNAPSHOT, ID_HEAD } kind;
+	struct uuid volume_id;
+};
+/* By the volumes' records and this node's pools. Only `with_heads` does it walk their volumes. Does not suspend. */
+struct id_holder node_id_holder(struct node *n, const struct uuid *id, bool with_heads);
 /* The volume of this node whose head comes from the revert with this id. May be nil unless it was renamed. Does not suspend. */
 struct uuid node_revert_volume(struct node *n, const struct uuid *head_id);
 /* Each adds a reference to `r`, and what it names now. `own` is as for request_origin. */

@@ -16,6 +16,34 @@ void node_volume_requests(struct node *n, const struct uuid *id, struct volume_r
 	(void)pool_leave(local.p, 0);
 }
 
+struct requests_edit {
+	void (*edit)(struct volume_requests *r, const void *arg);
+	const void *arg;
+};
+
+static int record_edit(struct fact_volume *f, const void *arg, struct node_why *why)
+{
+	const struct requests_edit *e = arg;
+	(void)why;
+	e->edit(&f->requests, e->arg);
+	return 0;
+}
+
+int node_volume_requests_edit(struct node *n, const struct uuid *id,
+			      void (*edit)(struct volume_requests *r, const void *arg), const void *arg,
+			      struct node_why *why)
+{
+	char text[UUID_TEXT_LEN + 1];
+	struct found local;
+	if (facts_volume(&n->meta->facts, id))
+		return mirrored_record_edit(n, id, record_edit, &(struct requests_edit){edit, arg}, why);
+	const int err = volume_enter(n, uuid_format(id, text), &local, why);
+	if (err)
+		return err;
+	local_requests_edit(local.p, id, edit, arg);
+	return pool_leave(local.p, 0);
+}
+
 struct head_search {
 	const struct uuid *head_id;
 	struct uuid volume_id;
@@ -27,6 +55,27 @@ static bool head_match(void *ctx, const struct volume_info *v)
 	if (uuid_equal(&v->head_id, s->head_id))
 		s->volume_id = v->id;
 	return uuid_is_nil(&s->volume_id);
+}
+
+struct id_holder node_id_holder(struct node *n, const struct uuid *id, bool with_heads)
+{
+	struct head_search s = {.head_id = id};
+	const struct node_pool *p;
+	struct snapshot_info snapshot;
+	struct volume_info volume;
+	if (facts_volume(&n->meta->facts, id))
+		return (struct id_holder){ID_VOLUME, *id};
+	list_for_each (p, &n->pools->list, link) {
+		if (!pool_is_open(p))
+			continue;
+		if (volume_get_any(p->pool, id, &volume) == 0)
+			return (struct id_holder){ID_VOLUME, *id};
+		if (layer_get_any(p->pool, id, &snapshot) == 0)
+			return (struct id_holder){ID_SNAPSHOT, snapshot.volume_id};
+		if (with_heads)
+			volume_walk_any(p->pool, head_match, &s);
+	}
+	return (struct id_holder){uuid_is_nil(&s.volume_id) ? ID_FREE : ID_HEAD, s.volume_id};
 }
 
 struct uuid node_revert_volume(struct node *n, const struct uuid *head_id)

@@ -29,7 +29,8 @@ static int note_write(struct node_pool *p, const struct uuid *id, const struct e
 		      const struct volume_requests *requests)
 {
 	const bool is_needed = engine_limits_any(limits) || request_digest_is_known(&requests->made) ||
-			       !uuid_is_nil(&requests->revert_id) || requests->former_count;
+			       !uuid_is_nil(&requests->revert_id) || requests->former_count ||
+			       requests->is_set_up || requests->image_hash;
 	char *note = is_needed ? limits_note_encode(limits, requests) : NULL;
 	const int err = pool_note_set(p->pool, id, POOL_NOTE_LIMITS, note, note ? (uint32_t)strlen(note) : 0);
 	free(note);
