@@ -73,6 +73,7 @@ enum release_feature {
 	FEATURE_CHANNEL_OPTIONS =
 		RELEASE_0_5, /* more kinds of notification channels, silences and urgent news */
 	FEATURE_SINGLE_WRITER = RELEASE_0_5,	/* can refuse a second writer without a lease */
+	FEATURE_ID_HOLDERS = RELEASE_0_5,	/* says what has an id, and asks that of the others */
 	FEATURE_HASHED_CHECKSUMS = RELEASE_0_5, /* opens pools that store hashes, and repairs by them */
 };
 

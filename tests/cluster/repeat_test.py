@@ -4,6 +4,7 @@
 tests/cluster/repeat_test.py [NAME ...]
 """
 
+import concurrent.futures
 import os
 import pathlib
 import sys
@@ -12,6 +13,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from backup.backup_site import file_with, site  # noqa: E402
+import clusters  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 
 VOLUMES = {"local": ("--pool", "p"), "db": ("--replicas", "1")}
@@ -84,6 +86,7 @@ def a_repeat_says_what_is_true_and_undoes_nothing():
             node.refuses("imported from another image", *command[:2], other, *command[3:])
 
         node.cli("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db2", "--volume", "local")
+        node.cli("target", "add", "t", os.path.join(node.directory, "target"))
         node.cli("backup", "create", "db2", "one", "--wait")
         node.cli("volume", "rename", "db2", "db3")
         restore = ("backup", "restore", "db2@one", "db2", "--wait", "--id", new_id())
@@ -92,6 +95,33 @@ def a_repeat_says_what_is_true_and_undoes_nothing():
         node.cli("schedule", "update", "nightly", "--volume", "db3", "--volume", "local")
         node.cli(*restore)
         expect(len(node.oxbow("schedule", "show", "nightly")["volumes"]) == 2, "the repeat has changed the schedule")
+
+
+def one_snapshot_gets_an_id_that_two_volumes_ask_for_at_once():
+    with clusters.cluster() as (_, nodes), concurrent.futures.ThreadPoolExecutor() as threads:
+        asked = {"a": nodes[0], "b": nodes[2]}
+        nodes[0].cli("volume", "create", "a", "--size", "8M", "--pools", "p0,p1")
+        nodes[2].cli("volume", "create", "b", "--size", "8M", "--pools", "p2,p1")
+
+        def is_taken(volume, body):
+            try:
+                return bool(asked[volume].api.call("POST", f"/v1/volumes/{volume}/snapshots", body))
+            except harness.Refused as refusal:
+                expect("this id belongs to" in str(refusal), str(refusal))
+                return False
+
+        for round_ in range(20):
+            body = {"name": f"s{round_}", "id": new_id()}
+            expect(sum(threads.map(is_taken, asked, [body] * 2)) <= 1, "both have the id")
+        same = new_id()
+        nodes[0].cli("snapshot", "create", "a", "last", "--id", same)
+        for node in nodes:
+            node.refuses("this id belongs to", "snapshot", "create", "b", "last", "--id", same)
+        node.cli("volume", "create", "l", "--size", "8M", "--pool", "p2", "--id", local := new_id())
+        node.cli("volume", "rename", "l", "l2")
+        said = node.text("volume", "create", "l", "--size", "8M", "--pool", "p2", "--id", local)
+        expect("volume set p2/l2 " in said, said)
+        wait_healthy(nodes[1], 2)
 
 
 def what_either_release_has_made_is_asked_for_again_under_the_other():
@@ -123,7 +153,7 @@ def what_either_release_has_made_is_asked_for_again_under_the_other():
 
 
 TESTS = [a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore, a_repeat_says_what_is_true_and_undoes_nothing,
-         what_either_release_has_made_is_asked_for_again_under_the_other]
+         one_snapshot_gets_an_id_that_two_volumes_ask_for_at_once, what_either_release_has_made_is_asked_for_again_under_the_other]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

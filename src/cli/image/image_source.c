@@ -112,10 +112,11 @@ struct decompressor {
 static void decompressor_start(struct decompressor *d, const struct cli *cli, int fd, const char *name)
 {
 	uint8_t head[IMAGE_HEAD_BYTES] = {0};
-	if (pread(fd, head, sizeof(head), 0) < 0)
+	const ssize_t got = pread(fd, head, sizeof(head), 0);
+	if (got < 0)
 		fail(EXIT_FAILED, "", "cannot read %s: %s", name, strerror(errno));
 	const enum image_format format = image_format_probe(head, (uint8_t[IMAGE_TAIL_BYTES]){0}).format;
-	if (!image_format_is_compressed(format))
+	if (!image_format_is_compressed(format) || image_format_is_cut_signature(head, (uint64_t)got))
 		return;
 	/* By default, zstd refuses even a small image whose window is over 128 MiB, and each thread of xz takes memory. */
 	const char *program = image_format_name(format);

@@ -70,9 +70,9 @@ static int others_check(struct call *c, const struct uuid *id, struct id_holder 
 	for (uint32_t i = 0; i < others->count; i++) {
 		const struct fact_node *f = facts_node(node_facts(n), &others->of[i].id);
 		/* An older node tells only of the snapshots that it serves. */
-		others->of[i].target =
-			mem_printf("/v1/%s/%s", f && f->release < RELEASE_0_5 ? "snapshots" : "ids",
-				   uuid_format(id, text));
+		others->of[i].target = mem_printf(
+			"/v1/%s/%s", f && !release_has(f->release, FEATURE_ID_HOLDERS) ? "snapshots" : "ids",
+			uuid_format(id, text));
 	}
 	others->deadline_ns = rt_now_ns(node_rt(n)) + ASK_NS;
 	elsewhere_fetch(c->api, &caller, others, NULL, 0);

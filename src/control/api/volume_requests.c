@@ -512,7 +512,8 @@ static int snapshot_id_claim(struct call *c, const struct uuid *id, const struct
 	const struct facts *facts = node_facts(c->api->node);
 	const struct fact_volume *f = facts ? facts_volume(facts, volume_id) : NULL;
 	const struct fact_node *primary = f ? facts_node(facts, &f->home_id) : NULL;
-	if (primary && !uuid_equal(&primary->id, node_id(c->api->node)) && primary->release >= RELEASE_0_5)
+	if (primary && !uuid_equal(&primary->id, node_id(c->api->node)) &&
+	    release_has(primary->release, FEATURE_ID_HOLDERS))
 		return 0;
 	return object_id_claim(c, id, volume_id);
 }
