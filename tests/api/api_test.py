@@ -1332,7 +1332,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
             answers = item.get("get", {}).get("responses", {}).get("200", {}).get("content", {})
             if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "{schedule}", "ublk/", "/ticket", "/trim")):
                 names = {"volume": "v", "pool": "default", "snapshot": "v@s", "backup": "v@b",
-                         "node": daemon.api.nodes()[0]["id"]}
+                         "node": daemon.api.nodes()[0]["id"], "object_id": daemon.api.volume("v")["id"]}
                 target = re.sub(r"{(\w+)}", lambda m, names=names: names.get(m[1], "x"), path) + queries.get(path, "")
                 validator = jsonschema.Draft4Validator(answers["application/json"]["schema"], resolver=resolver)
                 wrong = [f"{'.'.join(map(str, e.path))}: {e.message}" for e in validator.iter_errors(daemon.api.call("GET", target))]

@@ -80,6 +80,7 @@ class Place:
         """For the parameters of paths and the fields that are required, by name and then by type."""
         return {"volume": self.id, "snapshot": "db@s", "pool": self.node.pool, "node": self.node.name, "host": self.host, "target": "t",
                 "backup": self.backup, "job": self.backup, "channel": "hook", "schedule": "nightly", "token": "other", "group": "g",
+                "object_id": new_id(),
                 "entry": new_id(), "freeze": new_id(), "import_id": new_id(), "export_id": new_id(), "url": self.web.url("hook"),
                 "role": "read", "claim": self.claim,
                 "name:": "other", "reference:": "other", "path:": f"{self.directory}/other", "uuid:": new_id(), "bytes:": MIB,
