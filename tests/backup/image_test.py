@@ -247,7 +247,8 @@ def a_published_image_takes_no_more_space_than_its_size_allows_and_little_memory
             status, said = imported(file_max_bytes, source, "large", "--size", size, *more, stdin=stdin)
             expect(status == 2 and "more than --size" in said, f"{source}: {status}, {said}")
         server.shutdown()
-        for packed in (gzip.compress(os.urandom(4 * MIB), 1), lzma.compress(os.urandom(2 * MIB), preset=0), zstd_repeating(b"\0", 16 * GIB)):
+        for packed in (gzip.compress(os.urandom(4 * MIB), 1), lzma.compress(os.urandom(2 * MIB), preset=0),
+                       zstd_repeating(b"\0", 16 * GIB)):
             command = [harness.OXBOW, "-s", node.socket, "volume", "import", "-", "large", "--size", "1M"]
             with subprocess.Popen(command, stdin=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0) as process:
                 with contextlib.suppress(BrokenPipeError):

@@ -11,6 +11,7 @@
 #include "control/api/routes_freezes.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_mounts.h"
+#include "control/api/routes_readers.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_schedules.h"
 #include "control/cluster/ticket.h"
@@ -50,6 +51,7 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 	api->schedules = schedules_new(api->backups, api->scrubs, api->groups);
 	api->freezes = freezes_new(node_rt(node));
 	api->trims = trims_new(node_rt(node));
+	api->readers = readers_new();
 	volume_space_transport_set(node, other_node_get, api);
 	api->events = events;
 	api->refusals = refusals_new();
@@ -77,6 +79,7 @@ void api_free(struct api *api)
 	restores_free(api->restores);
 	freezes_free(api->freezes);
 	trims_free(api->trims);
+	readers_free(api->readers);
 	free(api->refusals);
 	free(api);
 }
@@ -683,35 +686,17 @@ static bool may_be_news(const struct call *c)
 	       uuid_parse(param(c, 0), &id) != 0;
 }
 
-struct open_count {
-	const struct uuid *volume_id;
-	uint32_t handles;
-};
-
-static void handle_count(void *ctx, const struct uuid *volume_id)
-{
-	struct open_count *o = ctx;
-	o->handles += uuid_equal(volume_id, o->volume_id);
-}
-
-static uint32_t handles_of(const struct call *c)
-{
-	struct open_count o = {&c->volume_id};
-	engines_open_walk(node_engines(c->api->node), handle_count, &o);
-	return o.handles;
-}
-
 /* A client's process can end before the daemon has closed its handle, so a script's next command would find the volume in use. */
 static int route_run_after_clients(struct call *c)
 {
 	struct rt *rt = node_rt(c->api->node);
-	uint32_t handles = c->route->needs_no_clients ? handles_of(c) : 0;
+	uint32_t handles = c->route->needs_no_clients ? node_volume_handles(c->api->node, &c->volume_id) : 0;
 	int err = route_run(c);
 	for (const uint64_t until_ns = rt_now_ns(rt) + LEAVING_NS;
 	     err == OXE_BUSY && handles && rt_now_ns(rt) < until_ns;) {
 		fiber_sleep(LEAVING_LOOK_NS);
 		const uint32_t before = handles;
-		handles = handles_of(c);
+		handles = node_volume_handles(c->api->node, &c->volume_id);
 		if (handles < before) {
 			call_reset(c);
 			err = route_run(c);
