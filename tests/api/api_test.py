@@ -751,7 +751,11 @@ def walk_transfers(check):
     marker = check.call("GET", "/v1/volumes/imported/snapshots")["snapshots"][0]["id"]
     check.call("GET", f"/v1/snapshots/{marker}/data?offset_bytes=0&length_bytes=4096", status=409)
     check.call("POST", "/v1/exports", export, status=409)
+    expect(check.call("GET", f"/v1/ids/{marker}")["kind"] == "snapshot", "the marker's id is not a snapshot's")
+    check.call("GET", f"/v1/ids/{unknown}", status=404)
+    check.call("POST", f"{path}/commit", {"image_hash": 1})
     check.call("POST", f"{path}/commit")
+    check.call("POST", f"{path}/commit", {"image_hash": 2}, status=409)
     expect(check.call("POST", "/v1/imports", new, status=409)["reason"] == "AlreadyImported", "a finished import is not named")
     check.call("POST", "/v1/imports", {**new, "id": new_id()}, status=409)
     for target, status in ((path, 409), (f"/v1/imports/{unknown}", 404)):
@@ -1337,7 +1341,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
             answers = item.get("get", {}).get("responses", {}).get("200", {}).get("content", {})
             if "application/json" in answers and not any(word in path for word in ("{job}", "{group}", "{schedule}", "ublk/", "/ticket", "/trim")):
                 names = {"volume": "v", "pool": "default", "snapshot": "v@s", "backup": "v@b",
-                         "node": daemon.api.nodes()[0]["id"]}
+                         "node": daemon.api.nodes()[0]["id"], "object_id": daemon.api.volume("v")["id"]}
                 target = re.sub(r"{(\w+)}", lambda m, names=names: names.get(m[1], "x"), path) + queries.get(path, "")
                 validator = jsonschema.Draft4Validator(answers["application/json"]["schema"], resolver=resolver)
                 wrong = [f"{'.'.join(map(str, e.path))}: {e.message}" for e in validator.iter_errors(daemon.api.call("GET", target))]

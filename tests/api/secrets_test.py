@@ -84,7 +84,7 @@ class Place:
                 "role": "read", "claim": self.claim,
                 "name:": "other", "reference:": "other", "path:": f"{self.directory}/other", "uuid:": new_id(), "bytes:": MIB,
                 "count:": 1, "bool:": False, "text:": "other", "long_text:": "other", "ticket:": "other", "references:": ["other"],
-                "labels:": {"a": "b"}, "object:": {}, "uuids:": self.id}
+                "labels:": {"a": "b"}, "object:": {}, "uuids:": self.id, "object_id": new_id()}
 
     def reply(self, route, role):
         values = self.values()
