@@ -294,9 +294,8 @@ static void *worker_main(void *arg)
 	if (!w->outside.ctx) {
 		w->outside = (struct csi_outside){outside_ask, outside_run, outside_note_get,
 						  outside_note_set, client_new(daemon_socket)};
-		client_ids_are_new(
-			w->outside
-				.ctx); /* each comes from a kind and a name, which the driver keeps unique */
+		/* Each comes from a kind and a name, which the driver keeps unique. */
+		client_ids_are_new(w->outside.ctx);
 	}
 	call_serve(w, w->call, w->path);
 	gpr_free(w->path);
