@@ -50,7 +50,7 @@ def replace_block(node, old, new):
 
 def replicas_with_equal_crcs_differ_and_a_swallowed_error_counts():
     right, wrong = (with_own_crc(letter * (BLOCK_BYTES - 4)) for letter in (b"r", b"w"))
-    with rig.cluster(2, 4 * MIB) as (_, nodes):
+    with rig.cluster(2, 4 * MIB, stores_crcs=True) as (_, nodes):  # a hash would notice the other block
         volume_id = nodes[0].api.volume(rig.VOLUME)["id"]
         with nodes[0].connected(rig.VOLUME) as handle:
             handle.pwrite(right, MIB)

@@ -215,7 +215,7 @@ static bool limits_describe(struct call *c, const struct node_volume *v, struct 
 	struct engine_limits asked, has = v->limits;
 	bool differs = false;
 	(void)limits_of(c, &asked);
-	if (!engine_limits_any(&has))
+	if (!limits_are_set(&has))
 		has.burst_ms = asked.burst_ms;
 	for (const struct limit_member *m = limit_members; m < limit_members + LIMIT_MEMBERS; m++) {
 		if (!arg_is_set(c, m->name))
@@ -327,7 +327,7 @@ int volume_set_up(struct call *c, struct volume_spec *spec, struct volume_repeat
 	const bool has_limits = limits_of(c, &limits);
 	if (repeat->is_set_up || (!has_limits && !js_length(c->labels)))
 		return 0;
-	int err = has_limits && !engine_limits_any(&v->limits)
+	int err = has_limits && !limits_are_set(&v->limits)
 			  ? node_volume_limit(n, uuid_format(&spec->id, id), &limits, v, &c->why)
 			  : 0;
 	if (!err && js_length(c->labels)) {

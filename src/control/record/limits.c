@@ -26,6 +26,11 @@ uint64_t limit_get(const struct engine_limits *l, const struct limit_member *m)
 	return *(const uint64_t *)((const char *)l + m->offset);
 }
 
+bool limits_are_set(const struct engine_limits *l)
+{
+	return engine_limits_any(l);
+}
+
 void limit_put(struct engine_limits *l, const struct limit_member *m, uint64_t value)
 {
 	*(uint64_t *)((char *)l + m->offset) = value;

@@ -19,6 +19,7 @@ struct limit_member {
 extern const struct limit_member limit_members[LIMIT_MEMBERS];
 
 uint64_t limit_get(const struct engine_limits *l, const struct limit_member *m);
+bool limits_are_set(const struct engine_limits *l);
 void limit_put(struct engine_limits *l, const struct limit_member *m, uint64_t value);
 
 /* null if there are none. */

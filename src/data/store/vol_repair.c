@@ -54,6 +54,7 @@ int vol_replace(struct vol *vol, const void *data, uint64_t offset_bytes, uint64
 
 int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
 {
+	RT_VISIT(vol->pool->rt);
 	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
 	if (err)
 		return err;
