@@ -367,7 +367,7 @@ static void changed_record_plot(void)
 	fiber_spawn_big(rt_current(), "first", refused_ask_main, &status);
 	AWAIT(call(a, "GET", VOLUME "/lease", "%s", "") == 200 && strcmp(replied("mode"), "exclusive") == 0);
 	EXPECT(call(a, "PUT", VOLUME "/limits", "{\"iops\":1000}") == 200 && !status);
-	AWAIT(status);
+	AWAIT(*(volatile int *)&status); /* another fiber sets it */
 	EXPECT(status == 503);
 	EXPECT(call(a, "GET", VOLUME "/lease", "%s", "") == 200 && strcmp(replied("mode"), "none") == 0);
 }

@@ -130,7 +130,7 @@ TEST(the_fields_that_0_4_0_added_to_volumes_are_read)
 	const struct fact_volume *v = facts_volume(&f, &an_id);
 	CHECK(uuid_equal(&v->disposal.entry_id, &another_id) && v->disposal.keep_s == 86400);
 	CHECK(uuid_equal(&v->disposal.reverted_id, &an_id));
-	CHECK(uuid_equal(&v->size_revert_id, &another_id));
+	CHECK(uuid_equal(&v->size_revert_id, &another_id) && v->requests.origin_stamp == 4000000000u);
 	facts_clear(&f);
 }
 

@@ -1,6 +1,8 @@
 /* wish.c: see wish.h. */
 #include "control/record/wish.h"
 
+#include "base/prng.h"
+
 static const char *const spreads[] = {"node", "zone", "pool"};
 static const char *const localities[] = {"none", "best-effort", "strict"};
 static const char *const quorums[] = {"auto", "majority", "metastore"};
@@ -111,4 +113,16 @@ bool tags_cover(const char *have, const char *want)
 		want += length + (want[length] == ',');
 	}
 	return true;
+}
+
+uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count)
+{
+	const uint64_t numbers[] = {wish->replicas, wish->spread, wish->locality,
+				    u64_max(wish->min_in_sync, 1), wish->quorum};
+	uint64_t hash = hash_bytes(wish->tags, strlen(wish->tags));
+	for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
+		hash = hash_u64(hash + numbers[i]);
+	for (uint32_t i = 0; !wish->replicas && i < pool_count; i++)
+		hash += uuid_hash(&pools[i]);
+	return (uint32_t)hash | 1;
 }

@@ -56,4 +56,7 @@ struct volume_wish {
 	bool has_automatic_minimum;
 };
 
+/* Of a policy and, if replicas are placed by hand, their pools in any order, as 0.4.0 stored it. Never 0. */
+uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count);
+
 #endif
