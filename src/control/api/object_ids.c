@@ -61,6 +61,19 @@ static int holder_check(struct call *c, struct id_holder found, struct id_holder
 	return OXE_EXISTS;
 }
 
+static void snapshot_name_tell(struct call *c, const struct uuid *id, const struct uuid *volume_id)
+{
+	char ref[2 * UUID_TEXT_LEN + 2], text[UUID_TEXT_LEN + 1];
+	struct node_snapshot s;
+	snprintf(ref, sizeof(ref), "%s@%s", uuid_format(volume_id, (char[UUID_TEXT_LEN + 1]){0}),
+		 uuid_format(id, text));
+	if (node_snapshot_get(c->api->node, ref, &s, &(struct node_why){0}) != 0)
+		return;
+	why_set(&c->why, OXE_EXISTS, "this id belongs to snapshot \"%s\" of volume \"%s\"", s.info.name,
+		s.volume_name);
+	why_hint(&c->why, "use a new id");
+}
+
 static int others_check(struct call *c, const struct uuid *id, struct id_holder wanted)
 {
 	static const struct api_caller caller = {API_OPERATE, "oxbowd"};
@@ -102,7 +115,10 @@ int object_id_claim(struct call *c, const struct uuid *id, const struct uuid *vo
 	const bool is_new = !arg_is_set(c, "id") ||
 			    (key && strncmp(key, NEW_ID_KEY_PREFIX, strlen(NEW_ID_KEY_PREFIX)) == 0);
 	object_id_release(c);
-	const int err = holder_check(c, holder_here(c->api, id, !is_new), wanted);
+	const struct id_holder here = holder_here(c->api, id, !is_new);
+	const int err = holder_check(c, here, wanted);
+	if (err && here.kind == ID_SNAPSHOT)
+		snapshot_name_tell(c, id, &here.volume_id);
 	if (err || is_new)
 		return err;
 	/* The claim comes before the questions, so of two calls at once at least one sees the other. */

@@ -307,7 +307,10 @@ static int name_taken(const struct node *n, const struct document *d, const stru
 	const struct request_match r = target_describe(n, d->name, d->value, settings);
 	const bool has_id = uuid_equal(&stored_id, id);
 	*how = *r.differences ? CREATION_DIFFERS : CREATION_FOUND;
-	if (has_id && request_is_repeat(&r, &made))
+	/* 0.4.0 stored no digest, but whether the target has changed since. */
+	const bool is_known_to_differ =
+		js_true(js_get(d->value, "is_as_created")) && r.differs[REQUEST_SETTINGS];
+	if (has_id && request_is_repeat(&r, &made) && !is_known_to_differ)
 		return 0;
 	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.150s%s%.220s", d->name,
 		document_text(d->value, "url"), has_id ? ": " : "", has_id ? r.differences : "");

@@ -60,6 +60,8 @@ struct js *schedule_encode(const struct schedule *s)
 	js_set_u64(o, "verify_percent", s->verify_percent);
 	js_set_u64(o, "bytes_per_s", s->bytes_per_s);
 	js_set_bool(o, "is_paused", s->is_paused);
+	if (s->is_as_created)
+		js_set_bool(o, "is_as_created", true);
 	request_digest_set(o, &s->made);
 	if (s->is_group)
 		js_set_bool(o, "is_group", true);
@@ -104,6 +106,7 @@ int schedule_decode(const char *name, const struct js *value, uint64_t revision,
 					 (uint32_t)u64_min(document_u64(value, "verify_percent"), 100),
 				 .bytes_per_s = document_u64(value, "bytes_per_s"),
 				 .is_paused = js_true(js_get(value, "is_paused")),
+				 .is_as_created = js_true(js_get(value, "is_as_created")),
 				 .made = request_digest_get(value),
 				 .is_group = js_true(js_get(value, "is_group")),
 				 .created_s = time_of(value, "created"),

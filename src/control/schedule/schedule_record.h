@@ -42,7 +42,8 @@ struct schedule {
 	uint64_t bytes_per_s;
 	struct request_digest made;
 	bool is_paused;
-	bool is_group; /* all its volumes are taken at one instant */
+	bool is_as_created; /* 0.4.0 made it, and stored this in place of a digest; any change ends it */
+	bool is_group;	    /* all its volumes are taken at one instant */
 	int64_t created_s;
 	int64_t since_s;   /* it was created or resumed, or got other times: no earlier slot is made up for */
 	int64_t request_s; /* the slot of the last run that was asked for; 0: none */
