@@ -46,7 +46,7 @@ static void scrubs_add(struct text *t, const struct js *settings)
 
 static void checksums_add(struct text *t, const struct js *settings)
 {
-	text_add(t, "older pools get checksums, or stronger ones: ");
+	text_add(t, "pools without the strongest checksums get them: ");
 	if (!js_true(js_get(settings, "add_checksums"))) {
 		text_add(t, "never");
 		return;

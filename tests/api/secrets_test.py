@@ -80,8 +80,8 @@ class Place:
         """For the parameters of paths and the fields that are required, by name and then by type."""
         return {"volume": self.id, "snapshot": "db@s", "pool": self.node.pool, "node": self.node.name, "host": self.host, "target": "t",
                 "backup": self.backup, "job": self.backup, "channel": "hook", "schedule": "nightly", "token": "other", "group": "g",
-                "entry": new_id(), "freeze": new_id(), "reader": new_id(), "import_id": new_id(), "export_id": new_id(), "url": self.web.url("hook"),
-                "role": "read", "claim": self.claim,
+                "entry": new_id(), "freeze": new_id(), "reader": new_id(), "import_id": new_id(), "export_id": new_id(),
+                "url": self.web.url("hook"), "role": "read", "claim": self.claim,
                 "name:": "other", "reference:": "other", "path:": f"{self.directory}/other", "uuid:": new_id(), "bytes:": MIB,
                 "count:": 1, "bool:": False, "text:": "other", "long_text:": "other", "ticket:": "other", "references:": ["other"],
                 "labels:": {"a": "b"}, "object:": {}, "uuids:": self.id, "object_id": new_id()}
@@ -143,7 +143,8 @@ def a_token_for_attaching_is_shown_its_own_lease_and_no_other():
         shown = grant["holders"][0]["claim"]
         status, grant = b.ask("POST", f"/v1/volumes/{volume}/lease", token, {"claim": shown, "shared": True})
         expect(other not in json.dumps(grant), f"the claim that it was shown gave it another's lease: {grant}")
-        status, _ = b.ask("POST", f"/v1/volumes/{volume}/lease", token, {"claim": a.oxbow("node", "list")["nodes"][0]["id"], "shared": True})
+        node_id = a.oxbow("node", "list")["nodes"][0]["id"]
+        status, _ = b.ask("POST", f"/v1/volumes/{volume}/lease", token, {"claim": node_id, "shared": True})
         expect(status == 403, f"a node's claim gets {status}")
 
 

@@ -46,8 +46,8 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 		struct mirrored *v = mirrored_find(io->node, &io->id);
 		if (!v || !v->mirror || mirror_history(v->mirror) != io->history)
 			return OXE_FENCED;
-		mirrored_hold(v);
 		*e = (struct entered){.keeper = v, .mirror = v->mirror, .history = io->history};
+		mirrored_hold(v);
 		return 0;
 	}
 	e->pool = pool_by_id(io->node, &io->pool_id);
