@@ -113,7 +113,7 @@ _oxbow_options() {
 	"backup create") echo "--help --id --wait --target --skip-damaged --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from" ;;
 	"backup show") echo "--help --target" ;;
-	"backup restore") echo "--help --size --pool --dry-run --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --target --into --standby --interval --skip-damaged --instant --content-only --all --limit --encrypt --no-encrypt --master-key" ;;
+	"backup restore") echo "--help --size --pool --dry-run --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --target --into --standby --interval --keep-id --skip-damaged --instant --content-only --all --limit --encrypt --no-encrypt --master-key" ;;
 	"backup verify") echo "--help --id --target --limit --quick" ;;
 	"backup delete") echo "--help --yes --target" ;;
 	"backup export") echo "--help --force --skip-damaged --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image" ;;

@@ -2,6 +2,7 @@
 #include "backup/target.h"
 
 #include "backup/history.h"
+#include "backup/term.h"
 #include "base/text.h"
 
 #include <stdio.h>
@@ -90,11 +91,19 @@ static int list_ranked(struct target *target, const struct target_query *query, 
 	qsort(out->backups, out->count, sizeof(out->backups[0]),
 	      by_id_and_age); /* no ranks yet: by sequence */
 	const struct backup_info *latest = NULL;
+	struct term log = {0};
 	for (struct backup_info *b = out->backups; b < out->backups + out->count; b++) {
 		char value[2];
 		if (latest && !uuid_equal(&latest->volume_id, &b->volume_id))
 			latest = NULL;
+		log = latest ? log : (struct term){0};
 		b->rank = b->created_wall_ns;
+		const struct term term = term_of_backup(b);
+		if (latest && !term_may_write(&term, &log)) { /* by a release that ignores terms */
+			b->rank = u64_min(b->rank, u64_max(latest->rank, 1) - 1);
+			continue;
+		}
+		term_raise(&log, b);
 		if (latest && b->created_wall_ns < latest->created_wall_ns &&
 		    !backup_option_get(b, BACKUP_OPTION_NEW_SNAPSHOT, value, sizeof(value)))
 			continue;

@@ -74,6 +74,7 @@ enum release_feature {
 		RELEASE_0_5, /* more kinds of notification channels, silences and urgent news */
 	FEATURE_SINGLE_WRITER = RELEASE_0_5,	/* can refuse a second writer without a lease */
 	FEATURE_HASHED_CHECKSUMS = RELEASE_0_5, /* opens pools that store hashes, and repairs by them */
+	FEATURE_TERMS = RELEASE_0_5, /* makes no backup of a volume that another cluster has taken over */
 };
 
 /* Of the other end of a replica's session. Each value is the first minor version of the replication protocol that has the feature. */

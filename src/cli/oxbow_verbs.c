@@ -95,6 +95,12 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_INTO] = {"into", "VOLUME", "replace the content of this volume, after taking a snapshot of it"},
 	[OPT_STANDBY] = {"standby", NULL,
 			 "keep applying the volume's new backups until 'oxbow volume promote'"},
+	[OPT_KEEP_ID] =
+		{"keep-id", NULL,
+		 "give it the id of the backup's volume, so that it can take over that volume's backups"},
+	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby of the cluster"},
+	[OPT_PROMOTE_AT] = {"at", "BACKUP",
+			    "use this backup, or the last one up to this time, instead of the latest"},
 	[OPT_STANDBY_INTERVAL] = {"interval", "DURATION", "how often a standby looks for a new backup [1m]"},
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
 	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2; for an import also vmdk or vhdx"},
@@ -552,7 +558,7 @@ const struct verb verbs[] = {
 	 "VOLUME alone means its latest backup. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
 	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted.",
-	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
+	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_KEEP_ID, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
 		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID, OPT_RESTORE_ALL, OPT_DRY_RUN), 0, 0, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",

@@ -19,7 +19,7 @@ static void options_check(const struct cli *cli)
 		OPT_STANDBY,	      OPT_INSTANT, OPT_SIZE,	       OPT_POOL,       OPT_COPIES,
 		OPT_REPLICAS,	      OPT_SPREAD,  OPT_ALLOW_DEGRADED, OPT_LOCALITY,   OPT_TAGS,
 		OPT_STANDBY_INTERVAL, OPT_ENCRYPT, OPT_NO_ENCRYPT,     OPT_MASTER_KEY, OPT_CONTENT_ONLY,
-		OPT_MIN_IN_SYNC,      OPT_QUORUM};
+		OPT_MIN_IN_SYNC,      OPT_QUORUM,  OPT_KEEP_ID};
 	const char *into = cli->values[OPT_INTO];
 	if (!cli->arg_count)
 		fail(EXIT_USAGE, "see 'oxbow backup list'", "name a backup, or give --all");
@@ -66,7 +66,10 @@ static struct answer new_ask(struct cli *cli, struct js *body)
 {
 	char id[UUID_TEXT_LEN + 1];
 	js_set_text(body, "name", cli->args[1]);
-	body_set_id(cli, body, "id");
+	if (cli->values[OPT_KEEP_ID])
+		js_set_bool(body, "keep_id", true);
+	if (!cli->values[OPT_KEEP_ID] || cli->values[OPT_ID])
+		body_set_id(cli, body, "id");
 	js_set_text(body, "job_id", new_id(id));
 	body_set_size(cli, body);
 	body_set_wish(cli, body);

@@ -78,7 +78,8 @@ static void volume_restore(struct cli *cli, const struct js *options, const char
 	struct answer a;
 	struct js *body = js_copy(options);
 	js_set_also(body, "name", js_get(step, "name"));
-	js_set_text(body, "id", js_get(step, "id") ? js_path_text(step, "id") : new_id(id));
+	if (!js_get(options, "keep_id"))
+		js_set_text(body, "id", js_get(step, "id") ? js_path_text(step, "id") : new_id(id));
 	js_set_text(body, "job_id", new_id(id));
 	if (node)
 		js_set_text(body, "node", node);
@@ -151,7 +152,7 @@ static struct js *options_read(struct cli *cli)
 	const enum verb_option *allowed =
 		OPTIONS(OPT_RESTORE_ALL, OPT_TARGET, OPT_DRY_RUN, OPT_YES, OPT_WAIT, OPT_LIMIT, OPT_POOL,
 			OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM,
-			OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY);
+			OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_KEEP_ID);
 	if (cli->arg_count)
 		fail(EXIT_USAGE, "", "give either a backup or --all");
 	for (int option = 0; option < OPT_COUNT; option++)
@@ -161,6 +162,8 @@ static struct js *options_read(struct cli *cli)
 	body_set_limit(cli, options);
 	body_set_wish(cli, options);
 	body_set_encryption(cli, options);
+	if (cli->values[OPT_KEEP_ID])
+		js_set_bool(options, "keep_id", true);
 	if (cli->values[OPT_POOL])
 		js_set_text(options, "pool", cli->values[OPT_POOL]);
 	return options;

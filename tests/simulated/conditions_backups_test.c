@@ -233,6 +233,29 @@ WATCHED(a_backup_by_a_copy_of_the_cluster_is_told, ALONE)
 	condition_ends("BackupForeign");
 }
 
+WATCHED(a_volume_that_another_cluster_has_taken_over_is_told_within_a_minute_of_the_start, ALONE)
+{
+	volume_and_target_make();
+	backup_make("one");
+	world_other_start();
+	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
+		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
+	machine_kill(A, 0);
+	AWAIT(call(&w.other, "POST", VOLUME "/promote", "%s", "") == 200 && *replied("ended"));
+	machine_start(A);
+	const uint64_t started_ns = sim_now_ns(w.sim);
+	AWAIT(shows("/v1/health/cluster", "was taken over by cluster other"));
+	EXPECT(sim_now_ns(w.sim) - started_ns < 60 * NS_PER_S);
+	condition_begins("VolumeTakenOver");
+	EXPECT(volume_fill(A, "v", 0, 256 * KiB) == 0); /* F3 */
+	EXPECT(call(A, "DELETE", "/v1/backups/v@one", "%s", "") == 409);
+	must("DELETE", VOLUME, "%s", "");
+	condition_ends("VolumeTakenOver");
+	for (size_t i = 0; i < objects_memory_count(scenario.store); i++)
+		EXPECT(!strstr(objects_memory_name(scenario.store, i), ".deleted"));
+}
+
 /* ---- restores ---- */
 
 WATCHED(a_standby_that_cannot_follow_is_told, ALONE)

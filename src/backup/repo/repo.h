@@ -9,7 +9,7 @@
 #ifndef OXBOW_BACKUP_REPO_REPO_H
 #define OXBOW_BACKUP_REPO_REPO_H
 
-#include "backup/target.h"
+#include "backup/term.h"
 
 #define REPO_CHUNK_BYTES 65536u
 #define REPO_BACKUPS_MAX 4096u /* of one volume in one target */
@@ -59,18 +59,38 @@ struct repo_source {
  *   OXE_EXISTS     a complete backup of the volume has this name and another id
  *   OXE_FENCED     another call has taken it over
  *   OXE_NOTREADY   also: it was deleted or collected as abandoned while it ran. Calling again begins anew
- *   OXE_TOOBIG     REPO_BACKUPS_MAX */
+ *   OXE_TOOBIG     REPO_BACKUPS_MAX
+ *   OXE_REVOKED    the log's term excludes the one in `info` (F1) */
 OX_CHECKED int repo_backup(struct target *target, const struct backup_info *info,
 			   const struct repo_source *source, struct repo_control *control,
 			   struct backup_info *result, struct objects_why *why);
 
-/* Removes backups of a volume, complete or not, in one step. An id that is not there is no error. repo_collect() frees the space. */
-OX_CHECKED int repo_delete(struct target *target, const struct uuid *volume_id, const struct uuid *backup_ids,
-			   size_t count, struct objects_why *why);
+/* Removes backups of a volume, complete or not, in one step. An id that is not there is no error. repo_collect() frees the space.
+ * `term` is the caller's, or NULL if it does not have the volume.
+ *   OXE_REVOKED    as above
+ *   OXE_BUSY       only backups of earlier terms would be left, so their cluster could write again */
+OX_CHECKED int repo_delete(struct target *target, const struct uuid *volume_id, const struct term *term,
+			   const struct uuid *backup_ids, size_t count, struct objects_why *why);
 
-/* When the volume or its Kubernetes claim was deleted; 0: it was not. Its backups stay as they are. */
-OX_CHECKED int repo_deletion_set(struct target *target, const struct uuid *volume_id, uint64_t wall_ns,
-				 struct objects_why *why);
+/* A backup that has the content of an earlier one, and a new term. */
+struct repo_take_over {
+	struct term term;
+	struct incarnation source;
+	struct uuid id, snapshot_id;
+	char name[32];
+	uint64_t wall_ns;
+};
+
+/* Stores it as the latest, unless it is there or an ordinary backup has that term already. OXE_REVOKED. OXE_NOENT: its source is gone. */
+OX_CHECKED int repo_take_over(struct target *target, const struct uuid *volume_id,
+			      const struct repo_take_over *record, struct objects_why *why);
+/* Sets BACKUP_OPTION_HANDED_OVER, which the backup has as 0. OXE_REVOKED. OXE_NOENT. */
+OX_CHECKED int repo_hand_over(struct target *target, const struct uuid *volume_id, const struct term *term,
+			      struct incarnation backup, struct objects_why *why);
+
+/* When the volume or its Kubernetes claim was deleted; 0: it was not. Its backups stay as they are. `term` and OXE_REVOKED: as in repo_delete. */
+OX_CHECKED int repo_deletion_set(struct target *target, const struct uuid *volume_id, const struct term *term,
+				 uint64_t wall_ns, struct objects_why *why);
 OX_CHECKED int repo_deletion_get(struct target *target, const struct uuid *volume_id, uint64_t *wall_ns,
 				 struct objects_why *why);
 

@@ -9,6 +9,7 @@ struct attempt {
 	struct repo_volume volume;
 	struct volume_state state;
 	struct backup_info info;
+	struct term term;
 	const struct repo_source *source;
 	uint64_t writer;
 	bool is_resumed;
@@ -51,6 +52,9 @@ static int begin_change(void *ctx, struct volume_state *state, struct objects_wh
 {
 	struct attempt *a = ctx;
 	struct backup_record *own = state_find(state, &a->info.id);
+	const int err = state_term_check(state, &a->term, why);
+	if (err)
+		return err;
 	if (own && (own->info.is_complete || own->writer == a->writer))
 		return LOG_UNCHANGED;
 
@@ -103,6 +107,9 @@ static int advance_change(void *ctx, struct volume_state *state, struct objects_
 				    a->info.volume_name, a->info.name);
 	if (own->info.is_complete && a->is_complete && entry_same_content(&own->root, &a->root))
 		return LOG_UNCHANGED;
+	const int err = state_term_check(state, &a->term, why);
+	if (err)
+		return err;
 	if (own->info.is_complete || own->writer != a->writer)
 		return objects_fail(why, OXE_FENCED, "Backup %s@%s was taken over by another node.",
 				    a->info.volume_name, a->info.name);
@@ -193,6 +200,7 @@ int repo_backup(struct target *target, const struct backup_info *info, const str
 	task_init(&task, control);
 	a->volume.id = info->volume_id;
 	a->source = source;
+	a->term = term_of_backup(info);
 	a->writer = rt_random_u64(rt_current()) | 1;
 
 	int err = info_accept(info, &a->info, why);
@@ -222,6 +230,7 @@ int repo_backup(struct target *target, const struct backup_info *info, const str
 }
 
 struct deletion {
+	const struct term *term;
 	const struct uuid *ids;
 	size_t count;
 };
@@ -230,17 +239,25 @@ static int delete_change(void *ctx, struct volume_state *state, struct objects_w
 {
 	const struct deletion *deletion = ctx;
 	size_t before = state->count;
-	(void)why;
+	const struct term log = state_term(state);
+	const int err = state_term_check(state, deletion->term, why);
+	if (err)
+		return err;
 	for (size_t i = 0; i < deletion->count; i++) {
 		struct backup_record *backup = state_find(state, &deletion->ids[i]);
 		if (backup)
 			volume_state_remove(state, backup);
 	}
+	if (log.number > 1 && state_newest(state) && state_term(state).number < log.number)
+		return objects_fail(why, OXE_BUSY,
+				    "No other backup says that cluster %s has taken the volume over. Make a "
+				    "newer one first, or delete the older ones.",
+				    log.cluster);
 	return state->count == before ? LOG_UNCHANGED : 0;
 }
 
-int repo_delete(struct target *target, const struct uuid *volume_id, const struct uuid *backup_ids,
-		size_t count, struct objects_why *why)
+int repo_delete(struct target *target, const struct uuid *volume_id, const struct term *term,
+		const struct uuid *backup_ids, size_t count, struct objects_why *why)
 {
 	struct repo_volume volume = {.id = *volume_id};
 	struct volume_state state = {0};
@@ -248,7 +265,8 @@ int repo_delete(struct target *target, const struct uuid *volume_id, const struc
 	if (!err)
 		err = log_load(&volume, &state, why);
 	if (!err)
-		err = log_commit(&volume, &state, delete_change, &(struct deletion){backup_ids, count}, why);
+		err = log_commit(&volume, &state, delete_change, &(struct deletion){term, backup_ids, count},
+				 why);
 	volume_state_free(&state);
 	return err;
 }

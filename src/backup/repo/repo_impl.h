@@ -110,6 +110,16 @@ struct backup_record *state_find(const struct volume_state *state, const struct 
 struct backup_record *state_newest(const struct volume_state *state); /* complete; NULL if there is none */
 void volume_state_remove(struct volume_state *state, struct backup_record *backup);
 
+/* ---- repo_term.c ---- */
+
+struct term state_term(const struct volume_state *state);
+/* F1: OXE_REVOKED unless the holder of `own` may change this state. NULL may. Does not suspend. */
+OX_CHECKED int state_term_check(const struct volume_state *state, const struct term *own,
+				struct objects_why *why);
+/* The same for the newest record. */
+OX_CHECKED int volume_term_check(const struct repo_volume *volume, const struct term *own,
+				 struct objects_why *why);
+
 /* ---- repo_blob.c ---- */
 
 enum blob_fault { BLOB_SOUND, BLOB_PACK_MISSING, BLOB_PACK_SHORT, BLOB_WRONG };

@@ -147,8 +147,8 @@ static size_t deletion_encode(const struct repo *repo, const char *key, uint64_t
 	return strlen(out);
 }
 
-int repo_deletion_set(struct target *target, const struct uuid *volume_id, uint64_t wall_ns,
-		      struct objects_why *why)
+int repo_deletion_set(struct target *target, const struct uuid *volume_id, const struct term *term,
+		      uint64_t wall_ns, struct objects_why *why)
 {
 	char key[OBJECTS_KEY_MAX], text[DELETION_SIZE];
 	struct repo *repo;
@@ -157,8 +157,13 @@ int repo_deletion_set(struct target *target, const struct uuid *volume_id, uint6
 	if (err)
 		return err;
 	deletion_key(volume_id, key);
-	if (wall_ns)
+	if (wall_ns) {
+		const struct repo_volume volume = {repo, *volume_id};
+		if ((err = volume_term_check(&volume, term, why)) != 0)
+			return err;
+		/* A promotion that comes between the two is later than `wall_ns`, and readers ignore a mark that is older than a backup. */
 		return objects_put(target->store, key, text, deletion_encode(repo, key, wall_ns, text), why);
+	}
 	err = objects_stat(target->store, key, &size_bytes,
 			   why); /* a bucket with versions keeps every deletion */
 	return err == OXE_NOENT ? 0 : err ? err : objects_delete(target->store, key, why);

@@ -195,7 +195,7 @@ static int delete_run(struct client *c, struct model_backup *b)
 	struct uuid id = uuid_of((uint64_t)(b - w.backups));
 	bool is_settled = b->is_acknowledged && !b->running; /* nobody will make it again */
 	b->may_be_deleted = true;
-	int err = repo_delete(c->target, &volume_id, &id, 1, &c->why);
+	int err = repo_delete(c->target, &volume_id, NULL, &id, 1, &c->why);
 	b->is_deleted |= !err && is_settled;
 	return err;
 }

@@ -133,7 +133,7 @@ static int restore(size_t n)
 static void delete_and_collect(size_t n)
 {
 	struct uuid id = uuid_of(n);
-	MUST(repo_delete(target, &volume_id, &id, 1, &why));
+	MUST(repo_delete(target, &volume_id, NULL, &id, 1, &why));
 	MUST(repo_collect(target, NULL, NULL, &collected, &why));
 }
 

@@ -749,7 +749,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE, .creates = true,
 	 .body = {NAME, ID, SIZE, {"pool", FIELD_REF, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false},
 		  {"node", FIELD_REF, false}, RESTORE, {"standby", FIELD_BOOL, false}, {"instant", FIELD_BOOL, false}, {"interval_s", FIELD_BYTES, false}, ENCRYPTION_FIELDS,
-		  {"content_only", FIELD_BOOL, false}},
+		  {"content_only", FIELD_BOOL, false}, {"keep_id", FIELD_BOOL, false}},
 	 .statuses = "200 201 404 409 507"},
 	{"POST",   "/v1/volumes/{volume}/restore", volume_restore_post, API_OPERATE, .needs_no_clients = true, ANY_NODE, .body = {{"backup", FIELD_REF, true}, RESTORE},
 	 .statuses = "200 201 404 409 507"},

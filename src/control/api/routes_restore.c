@@ -81,8 +81,14 @@ int backup_restore_post(struct call *c)
 	    (!request.interval_s || request.interval_s > STANDBY_INTERVAL_MAX_S))
 		return why_set(&c->why, OXE_INVAL, "the interval must be between 1 and %u seconds",
 			       STANDBY_INTERVAL_MAX_S);
+	request.keeps_id = arg_bool(c, "keep_id");
+	if (request.keeps_id && arg_is_set(c, "id"))
+		return why_set(&c->why, OXE_INVAL, "a volume that keeps its id cannot be given another");
 	node_facts_catch_up(c->api->node);
-	int err = volume_placement_check(c, &volume.spec);
+	int err = request.keeps_id ? restore_source_id(c->api->restores, &request, &volume.spec.id, &c->why)
+				   : 0;
+	if (!err)
+		err = volume_placement_check(c, &volume.spec);
 	const struct facts *facts = node_facts(c->api->node);
 	/* Any node can answer for a job that it knows. */
 	if (!err && facts && !document_find_id(facts, DOCUMENT_JOB, &request.job_id))

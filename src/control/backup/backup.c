@@ -26,6 +26,7 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 	last_cleanup_start(b);
 	checks_start(b);
 	history_upkeep_start(b);
+	terms_start(b);
 }
 
 void backups_free(struct backups *b)
@@ -35,6 +36,7 @@ void backups_free(struct backups *b)
 	js_free(b->survey.claims);
 	js_free(b->survey.runs);
 	js_free(b->roster.copy);
+	js_free(b->unread_terms);
 	free(b);
 }
 

@@ -2,6 +2,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
+#include "control/backup/backup_term.h"
 
 #include <stdio.h>
 
@@ -229,9 +230,12 @@ int backup_delete(struct backups *b, const char *target, const char *ref, struct
 		err = readers_check(b, &entry, true, why);
 	if (!err)
 		err = last_deletion_announce(t, &info, why);
-	if (!err)
-		err = target_failed(t, repo_delete(t->public.target, &info.volume_id, &info.id, 1, &said),
-				    &said, why);
+	if (!err) {
+		const struct term own = term_held(b->node, &info.volume_id);
+		const struct term *term = job_volume_exists(b->node, &info.volume_id) ? &own : NULL;
+		err = repo_delete(t->public.target, &info.volume_id, term, &info.id, 1, &said);
+		err = term_refused(&t->public, &info.volume_id, target_failed(t, err, &said, why), why);
+	}
 	if (!err && !is_repeated)
 		LOG_INFO("backup.deleted", "backup deleted", F_UUID("backup", &info.id),
 			 F_STR("backup_name", info.name), F_UUID("volume", &info.volume_id),

@@ -13,6 +13,7 @@
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"
+#include "control/backup/backup_term.h"
 #include "control/volume/master_keys.h"
 
 #include <stdio.h>
@@ -458,8 +459,14 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		const struct fact_volume *f = facts_volume(node_facts(n), &job->volume_id);
 		if (f)
 			snprintf(info->claim, sizeof(info->claim), "%s", f->claim);
+		const struct term term = term_held(n, &job->volume_id);
+		if (term.number) /* first, so that it always fits */
+			backup_option_add(
+				info, mem_printf("term=%s\n", term_format(&term, (char[TERM_TEXT_SIZE]){0})));
 		if (js_true(js_get(job->spec, "takes_snapshot")))
-			snprintf(info->options, sizeof(info->options), BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
+			backup_option_add(info, mem_strdup(BACKUP_OPTION_NEW_SNAPSHOT "=1\n"));
+		if (strcmp(info->schedule, BACKUP_ORIGIN_HAND_OVER) == 0)
+			backup_option_add(info, mem_strdup(BACKUP_OPTION_HANDED_OVER "=0\n"));
 		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);
 		size_t used = strlen(info->options);
 		if (volume_key_is_set(&v->info.key))
@@ -602,12 +609,26 @@ static int findings_report(struct backups *b, const struct job *job, const struc
 			   struct js *result, struct node_why *why)
 {
 	const struct document *d = last_document(b->node, &job->volume_id, job->target);
-	const uint64_t known_sequence = u64_or(document_u64(d ? d->value : NULL, "sequence"), UINT64_MAX);
-	uint64_t usable_ns = 0;
+	uint64_t known_sequence = u64_or(document_u64(d ? d->value : NULL, "sequence"), UINT64_MAX);
+	const bool has_sequence = known_sequence != UINT64_MAX;
+	const struct term own = term_held(b->node, &job->volume_id);
+	uint64_t usable_ns = 0, term_sequence = UINT64_MAX;
 	int err = 0;
+	for (const struct backup_info *info = all->backups;
+	     own.number > 1 && info < all->backups + all->count; info++) {
+		const struct term term = term_of_backup(info);
+		if (term_equal(&term, &own))
+			term_sequence = u64_min(term_sequence, info->sequence);
+	}
+	/* What precedes this cluster's term was another's to make. */
+	if (term_sequence != UINT64_MAX)
+		known_sequence = u64_max(has_sequence ? known_sequence : 0, term_sequence);
 	for (const struct backup_info *info = all->backups; !err && info < all->backups + all->count;
 	     info++) {
 		bool is_own = info->sequence <= known_sequence || uuid_equal(&info->id, &job->id);
+		const struct term term = term_of_backup(info);
+		/* Without a record, a backup that has the term may be from before the metastore was restored. */
+		is_own |= term_equal(&term, &own) && (backup_is_of_move(info) || !has_sequence);
 		if (!is_own)
 			err = backup_is_own(b, &job->volume_id, &info->id, &info->snapshot_id, job->target,
 					    &is_own, why);
@@ -636,6 +657,7 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 		.first_percent = (uint32_t)(document_u64(d ? d->value : NULL, "verified_percent") % 100),
 		.inventory = inventory_of(d ? d->value : NULL)};
 	const struct backup_info wanted = *info;
+	const struct term term = term_of_backup(info);
 	struct repo_verified found = {0};
 	struct objects_why said = {""};
 	int err = volume_backups_check(t, &job->volume_id, &check, &found, why);
@@ -667,11 +689,11 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 		if (!info->damaged_bytes || !uuid_equal(&info->snapshot_id, &wanted.snapshot_id) ||
 		    (js_true(js_get(job->spec, "skip_damaged")) && (!found.damaged_packs || !may_repeat)))
 			break;
-		err = may_repeat
-			      ? target_failed(
-					t, repo_delete(t->public.target, &job->volume_id, &job->id, 1, &said),
-					&said, why)
-			      : target_failed(t, OXE_CORRUPT, &found.first_damage, why);
+		err = may_repeat ? target_failed(t,
+						 repo_delete(t->public.target, &job->volume_id, &term,
+							     &job->id, 1, &said),
+						 &said, why)
+				 : target_failed(t, OXE_CORRUPT, &found.first_damage, why);
 	}
 	if (!err) {
 		job_volume_enter(run);
@@ -700,11 +722,13 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 		err = target_open_for_job(b, run, &t, why);
 	struct objects_why said = {""};
 	if (!err)
+		err = term_announce(&t->public, &job->volume_id, why);
+	if (!err)
 		err = target_failed(t, backup_schedules_store(b->node, t->public.target, &info, &said), &said,
 				    why);
 	struct js *result = err ? NULL : js_copy(job->checkpoint);
 	if (!err)
-		err = backup_make(t, run, &info, result, why);
+		err = term_refused(&t->public, &job->volume_id, backup_make(t, run, &info, result, why), why);
 	target_leave(t);
 	if (err) {
 		js_free(result);

@@ -6,6 +6,7 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_protection.h"
 #include "control/backup/backup_settings.h"
+#include "control/backup/backup_term.h"
 #include "control/csi_names.h"
 #include "control/volume/volume.h"
 
@@ -29,8 +30,7 @@ static bool is_live(const struct fact_volume *f)
 	return f && f->state != FACT_DELETING && strncmp(f->name, CSI_DELETED, strlen(CSI_DELETED)) != 0;
 }
 
-/* NULL also if the record is of an earlier volume with this id. */
-static const struct js *record_of(struct node *n, const struct uuid *volume_id)
+const struct js *history_record(struct node *n, const struct uuid *volume_id)
 {
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
 	return d && !job_volume_was_replaced(n, volume_of(d)) ? d->value : NULL;
@@ -38,7 +38,7 @@ static const struct js *record_of(struct node *n, const struct uuid *volume_id)
 
 bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out)
 {
-	const struct js *record = record_of(n, volume_id);
+	const struct js *record = history_record(n, volume_id);
 	*out = (struct history){document_uuid(record, "history"), document_u64(record, "since_ms")};
 	return !uuid_is_nil(&out->id);
 }
@@ -133,11 +133,10 @@ bool history_claim_has_ended(const struct node *n, const struct backup_info *bac
 
 /* ---- noting ---- */
 
-/* A copy of the volume's record, or a new one. Nothing may suspend between this and record_store. */
-static struct js *record_edit(struct node *n, const struct uuid *volume_id)
+struct js *history_record_edit(struct node *n, const struct uuid *volume_id)
 {
-	if (record_of(n, volume_id))
-		return js_copy(record_of(n, volume_id));
+	if (history_record(n, volume_id))
+		return js_copy(history_record(n, volume_id));
 	struct js *record = js_object();
 	js_set_u64(record, "volume_created_ms", incarnation_ms(job_volume_find(n, volume_id)));
 	js_set_uuid(record, "node", node_id(n));
@@ -145,8 +144,8 @@ static struct js *record_edit(struct node *n, const struct uuid *volume_id)
 	return record;
 }
 
-/* Frees `record`. */
-static int record_store(struct node *n, const struct uuid *volume_id, struct js *record, struct node_why *why)
+int history_record_store(struct node *n, const struct uuid *volume_id, struct js *record,
+			 struct node_why *why)
 {
 	char name[UUID_TEXT_LEN + 1];
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
@@ -170,7 +169,7 @@ int history_note_restore(struct node *n, const struct uuid *volume_id, const cha
 			 const struct backup_info *backup, struct node_why *why)
 {
 	struct history history;
-	struct js *record = record_edit(n, volume_id);
+	struct js *record = history_record_edit(n, volume_id);
 	history_read(backup, &history);
 	history.since_ms = u64_max(history.since_ms, backup->created_wall_ns / NS_PER_MS);
 	take_over(n, record, history);
@@ -190,7 +189,7 @@ int history_note_restore(struct node *n, const struct uuid *volume_id, const cha
 		js_set_text(source, "claim", backup->claim);
 		js_set(record, "source", source);
 	}
-	return record_store(n, volume_id, record, why);
+	return history_record_store(n, volume_id, record, why);
 }
 
 int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why)
@@ -198,9 +197,9 @@ int history_note_promotion(struct node *n, const struct uuid *volume_id, struct 
 	struct history history;
 	if (!history_of_volume(n, volume_id, &history))
 		return 0;
-	struct js *record = record_edit(n, volume_id);
+	struct js *record = history_record_edit(n, volume_id);
 	take_over(n, record, history);
-	return record_store(n, volume_id, record, why);
+	return history_record_store(n, volume_id, record, why);
 }
 
 /* A volume that was not restored continues the history of the claim's previous one, so that the two are not ambiguous. */
@@ -236,14 +235,14 @@ int history_note_claim(struct node *n, const char *volume_ref, const char *claim
 	/* A copy of another driver's claim is made under a temporary one, and that driver may have left backups. */
 	const char *previous = facts_volume(node_facts(n), &v.id)->claim;
 	const bool is_rebound = *previous && strcmp(previous, claim) != 0;
-	if (!is_rebound && !record_of(n, &v.id))
+	if (!is_rebound && !history_record(n, &v.id))
 		return 0;
-	struct js *record = record_edit(n, &v.id);
+	struct js *record = history_record_edit(n, &v.id);
 	/* What a populator has imported is no copy of what the claim had before. */
 	if (is_rebound && !claim_is_populators(previous))
 		js_set_bool(record, "was_filled", true);
 	claim_set(n, record, claim);
-	return record_store(n, &v.id, record, why);
+	return history_record_store(n, &v.id, record, why);
 }
 
 int history_note_restore_into(struct node *n, const struct uuid *volume_id, const char *target,
@@ -253,7 +252,7 @@ int history_note_restore_into(struct node *n, const struct uuid *volume_id, cons
 	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), volume_id) : NULL;
 	if (!f || !*f->claim || strcmp(f->claim, backup->claim) != 0 ||
 	    uuid_equal(volume_id, &backup->volume_id) ||
-	    js_length(js_get(record_of(n, volume_id), "targets")))
+	    js_length(js_get(history_record(n, volume_id), "targets")))
 		return 0;
 	const int err = history_note_restore(n, volume_id, target, backup, why);
 	return err ? err : history_note_claim(n, uuid_format(volume_id, id), backup->claim, why);
@@ -286,11 +285,11 @@ int history_note_use(struct node *n, const char *volume_ref, struct node_why *wh
 	struct volume_ref v;
 	struct node_why ignored;
 	if (!node_facts(n) || volume_resolve(n, volume_ref, &v, &ignored) != 0 ||
-	    !is_unseen_claim(record_of(n, &v.id)))
+	    !is_unseen_claim(history_record(n, &v.id)))
 		return 0;
-	struct js *record = record_edit(n, &v.id);
+	struct js *record = history_record_edit(n, &v.id);
 	use_set(n, &v.id, record);
-	return record_store(n, &v.id, record, why);
+	return history_record_store(n, &v.id, record, why);
 }
 
 int history_note_backup(struct node *n, const char *target, const struct backup_info *backup,
@@ -301,13 +300,13 @@ int history_note_backup(struct node *n, const char *target, const struct backup_
 	int err = volume_resolve(n, uuid_format(&backup->volume_id, id), &v, why);
 	if (err)
 		return err;
-	struct js *record = record_edit(n, &backup->volume_id);
+	struct js *record = history_record_edit(n, &backup->volume_id);
 	js_set_uuid(record, "pool", v.ops->is_cluster_wide ? &(struct uuid){0} : &v.local.p->id);
 	name_add(record, "targets", target);
 	use_set(n, &backup->volume_id, record);
 	if (*backup->claim)
 		claim_set(n, record, backup->claim);
-	return record_store(n, &backup->volume_id, record, why);
+	return history_record_store(n, &backup->volume_id, record, why);
 }
 
 static bool has_reachable_replica(const struct node *n, const struct fact_view *view)
@@ -324,16 +323,16 @@ int history_note_deletion(struct node *n, const char *volume_ref, struct node_wh
 {
 	struct volume_ref v;
 	struct node_why ignored;
-	if (!node_facts(n) || volume_resolve(n, volume_ref, &v, &ignored) != 0 || !record_of(n, &v.id))
+	if (!node_facts(n) || volume_resolve(n, volume_ref, &v, &ignored) != 0 || !history_record(n, &v.id))
 		return 0;
 	const struct fact_view *view = facts_view(node_facts(n), &v.id);
 	if (!view || !is_live(facts_volume(node_facts(n), &v.id)) || has_reachable_replica(n, view))
 		return history_note_use(n, volume_ref, why);
 	/* Without these two, the record goes with the volume and tells no target. If the deletion fails, the next backup sets them again. */
-	struct js *record = record_edit(n, &v.id);
+	struct js *record = history_record_edit(n, &v.id);
 	js_set(record, "targets", js_null());
 	js_set(record, "claim", js_null());
-	return record_store(n, &v.id, record, why);
+	return history_record_store(n, &v.id, record, why);
 }
 
 /* ---- upkeep ---- */
@@ -427,10 +426,13 @@ static bool target_tell(struct backups *b, const char *name, const struct uuid *
 		return true;
 	if (js_get(failed, name))
 		return false;
+	const struct term term = term_held(b->node, volume_id);
 	int err = target_visit(b, name, 0, &t, &why);
 	if (!err)
-		err = repo_deletion_set(t->public.target, volume_id, deleted_wall_ns, &said);
+		err = repo_deletion_set(t->public.target, volume_id, &term, deleted_wall_ns, &said);
 	target_leave(t);
+	if (err == OXE_REVOKED) /* F1: the volume lives on in another cluster */
+		return true;
 	if (err)
 		js_set_bool(failed, name, true);
 	else if (deleted_wall_ns)

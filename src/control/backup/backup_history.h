@@ -12,7 +12,7 @@
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
  *                        "told": [NAME]               those that do, in case it is undone
- *                        "deleted_wall_ns"}
+ *                        "deleted_wall_ns", and the members of backup_term.h}
  *
  * The record is stored before the backup or the claim that makes it matter. So a deletion needs no step of its own that a crash could lose: a
  * record whose volume is gone says it. The leader then tells the targets, for the sake of a later cluster.
@@ -44,8 +44,16 @@ OX_CHECKED int history_note_use(struct node *n, const char *volume_ref, struct n
 /* Before a volume is deleted. One without a reachable in-sync replica counts as lost instead, so its backups are still wanted. */
 OX_CHECKED int history_note_deletion(struct node *n, const char *volume_ref, struct node_why *why);
 
+/* Frees `record`, which is from history_record_edit. Nothing may suspend between the two. */
+OX_CHECKED int history_record_store(struct node *n, const struct uuid *volume_id, struct js *record,
+				    struct node_why *why);
+
 /* ---- these do not suspend ---- */
 
+/* NULL also if the record is of an earlier volume with this id. */
+const struct js *history_record(struct node *n, const struct uuid *volume_id);
+/* A copy of it, or a new one. */
+struct js *history_record_edit(struct node *n, const struct uuid *volume_id);
 /* False: the volume has no record. */
 bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out);
 /* Was it backed up by this cluster, and then deleted here? */

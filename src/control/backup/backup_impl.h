@@ -11,6 +11,7 @@
  *     backup_claim.c     the backup that a new claim is filled from
  *     backup_run.c       the run that the claims of a group are filled from
  *     backup_history.c   the records of restored and deleted volumes
+ *     backup_term.c      which cluster a volume's backups belong to
  *     backup_schedules.c the copy of the schedules in a target
  *     backup_roster.c    targets and schedules that were lost with the metastore
  *     backup_damage.c    what the cluster remembers of damaged backups
@@ -59,7 +60,9 @@ struct backups {
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	struct owned_records last_records;
-	struct duty checking, history_upkeep;
+	struct duty checking, history_upkeep, terms;
+	struct js *
+		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
 	struct claim_survey survey;
 	struct backup_roster roster;
 	uint64_t started_wall_ns;
@@ -187,6 +190,9 @@ OX_CHECKED int last_suspect_clear(struct open_target *t, const struct uuid *volu
 				  struct image_range checked, struct node_why *why);
 void inventory_set(struct js *o, const struct repo_inventory *inventory);
 struct repo_inventory inventory_of(const struct js *o);
+/* Deletes the record, and the snapshots that backups to the target have kept. */
+OX_CHECKED int last_forget(struct backups *b, const struct uuid *volume_id, const char *target,
+			   struct node_why *why);
 /* Removes what is left of deleted volumes and removed targets, until the node stops. */
 void last_cleanup_start(struct backups *b);
 
@@ -237,6 +243,10 @@ OX_CHECKED int abandoned_delete(struct open_target *t, const struct uuid *volume
 OX_CHECKED int collect_request(struct backups *b, const char *target, const struct uuid *volume_id,
 			       const char *volume_name, const struct uuid *abandoned_id,
 			       struct node_why *why);
+
+/* ---- backup_term.c ---- */
+
+void terms_start(struct backups *b);
 
 /* ---- backup_run.c ---- */
 

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/wording.h"
+#include "control/backup/backup_term.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -415,6 +416,9 @@ static int recount_try(struct open_target *t, const struct uuid *volume_id,
 	int err = catalog_list(t, uuid_format(volume_id, id), &list, why);
 	if (err)
 		last_check_failed(t->backups, t->run, t->public.name, volume_id, why);
+	else
+		err = term_observe(&t->public, volume_id, &list, why);
+	has_vanished &= !term_is_lost(n, volume_id, NULL); /* the other cluster's retention deletes them */
 	for (size_t i = 0; !err && i < list.count; i++) {
 		const struct backup_info *info = &list.backups[i];
 		uint64_t *best_ns =
@@ -473,6 +477,47 @@ bool backup_newer_has_vanished(struct backup_target *target, const struct uuid *
 		(void)!last_recount(t, volume_id, NULL, NULL, &why); /* the next check repeats it */
 	d = last_document(t->backups->node, volume_id, target->name);
 	return d && missing_of(d->value) > found_wall_ns;
+}
+
+/* ---- after a promotion or a demotion ---- */
+
+struct uuid backup_base_content(const char *target, struct incarnation snapshot)
+{
+	struct node_snapshot s = {.info = {.id = snapshot.id, .created_wall_ns = snapshot.created_wall_ns}};
+	own_snapshot_name(target, &snapshot.id, s.info.name);
+	return snapshot_content_id(&s, target);
+}
+
+int backup_base_adopt(struct backups *b, const struct uuid *volume_id, const char *target,
+		      const struct uuid *snapshot_id, struct node_why *why)
+{
+	char ref[SNAPSHOT_REF_SIZE], name[POOL_NAME_MAX + 1];
+	struct node *n = b->node;
+	struct node_snapshot s;
+	if (!last_document(n, volume_id, target)) { /* else a backup has come first, or this is a repeat */
+		struct js *record = js_object();
+		js_set_uuid(record, "volume", volume_id);
+		js_set_u64(record, "volume_created_ms", incarnation_ms(job_volume_find(n, volume_id)));
+		js_set_text(record, "target", target);
+		js_set_uuid(record, "node", node_id(n));
+		js_set_uuid(record, "kept_snapshot", snapshot_id);
+		const int err = last_put(n, volume_id, target, record, 0, why);
+		if (err)
+			return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+	}
+	own_snapshot_name(target, snapshot_id, name);
+	return node_snapshot_rename(n, snapshot_ref_of(n, volume_id, snapshot_id, ref), name, &s, why);
+}
+
+int last_forget(struct backups *b, const struct uuid *volume_id, const char *target, struct node_why *why)
+{
+	int err = last_document(b->node, volume_id, target)
+			  ? own_snapshots_sweep(b, volume_id, target, &(struct uuid){0}, why)
+			  : 0;
+	const struct document *d = last_document(b->node, volume_id, target);
+	if (!err && d)
+		err = last_put(b->node, volume_id, target, NULL, d->revision, why);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
 /* ---- after a volume or a target has gone ---- */

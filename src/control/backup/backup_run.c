@@ -86,6 +86,9 @@ int backup_run_choose(struct open_target *t, uint64_t before_wall_ns, const stru
 		    b->created_wall_ns < before_wall_ns && group_size_of(b) &&
 		    (!count || strcmp(b->schedule, recent[0]->schedule) == 0))
 			recent[count++] = b;
+		if (uuid_equal(&b->volume_id, &backup->volume_id) && b->is_complete &&
+		    b->created_wall_ns < before_wall_ns && backup_is_of_move(b))
+			break; /* the runs before it have other data */
 	}
 	if (!count || group_size_of(recent[0]) == 1 || !backup_group_is_current(recent[0], backup))
 		return 0;

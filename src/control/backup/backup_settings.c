@@ -9,6 +9,8 @@
 #include <stdio.h>
 
 #define MORE_SCHEDULES "more_schedules=1\n"
+/* A limit's value, and the lines that must fit after it. */
+#define LIMIT_TAIL_BYTES sizeof("=9223372036854775807\nmore_labels=1\nschedules=\n" MORE_SCHEDULES)
 
 /* ---- recording ---- */
 
@@ -80,7 +82,9 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 	struct js *limits = limits_show(&v->limits);
 	for (const struct limit_member *m = limit_members;
 	     js_is_object(limits) && m < limit_members + LIMIT_MEMBERS; m++)
-		if (limit_get(&v->limits, m))
+		/* Only limits beyond any disk are long enough to lack room. */
+		if (limit_get(&v->limits, m) &&
+		    options.len_bytes + strlen(m->name) + LIMIT_TAIL_BYTES <= sizeof(info->options))
 			text_printf(&options, "%s=%llu\n", m->name,
 				    (unsigned long long)limit_get(&v->limits, m));
 	js_free(limits);

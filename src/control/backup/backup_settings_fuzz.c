@@ -1,5 +1,6 @@
 /* backup_settings_fuzz.c: any texts as a backup's options and labels. What is read from them is fit to be given to a volume. */
 #include "backup/history.h"
+#include "backup/term.h"
 #include "base/fuzz.h"
 #include "control/backup/backup_settings.h"
 #include "control/record/labels.h"
@@ -20,6 +21,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	struct js *labels = backup_labels_read(&info);
 	assert(labels_check(labels, &why) == 0);
 	js_free(labels);
+	const struct term term = term_of_backup(&info),
+			  same = term_parse(term_format(&term, (char[TERM_TEXT_SIZE]){0}));
+	assert(term_equal(&term, &same) && strcmp(term.cluster, same.cluster) == 0);
 	struct history history, again;
 	history_read(&info, &history);
 	history_format(&history, info.options);

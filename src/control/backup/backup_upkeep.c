@@ -1,5 +1,6 @@
 /* backup_upkeep.c: the jobs that look after a target's content: "verify" and "collect". See backup.h. */
 #include "control/backup/backup_impl.h"
+#include "control/backup/backup_term.h"
 
 #include "base/log.h"
 #include "base/uuid_derive.h"
@@ -296,12 +297,13 @@ int abandoned_delete(struct open_target *t, const struct uuid *volume_id, const 
 		     struct objects_why *said)
 {
 	struct backup_list list = {0};
+	const struct term term = term_held(t->backups->node, volume_id);
 	int err = target_list(t->public.target, volume_id, &list, said);
 	for (size_t i = 0; !err && i < list.count; i++)
 		if (uuid_equal(&list.backups[i].id, id) && !list.backups[i].is_complete)
-			err = repo_delete(t->public.target, volume_id, id, 1, said);
+			err = repo_delete(t->public.target, volume_id, &term, id, 1, said);
 	backup_list_free(&list);
-	return err;
+	return err == OXE_REVOKED ? 0 : err; /* a later backup has overtaken it, so it is collected */
 }
 
 int collect_job_run(void *backups, struct job_run *run, struct node_why *why)

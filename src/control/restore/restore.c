@@ -6,6 +6,7 @@
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
+#include "control/backup/backup_term.h"
 #include "control/record/trash_record.h"
 
 #include <stdio.h>
@@ -146,7 +147,32 @@ struct source {
 	char target[POOL_NAME_MAX + 1];
 	struct backup_info info;
 	bool newer_has_vanished;
+	struct term term; /* of its log, if the request keeps the id */
 };
+
+/* Two clusters then write to one log, so both must heed its term. */
+static int source_term_find(struct restores *r, struct source *source, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct backup_list list;
+	struct term latest = {0};
+	int err = backup_list_infos(r->backups, source->target, uuid_format(&source->info.volume_id, id),
+				    &list, why);
+	for (size_t i = 0; i < list.count; i++)
+		if (list.backups[i].is_complete)
+			latest = term_of_backup(&list.backups[i]);
+	source->term = term_of_list(&list);
+	backup_list_free(&list);
+	if (err || latest.number)
+		return err ? err : term_nodes_check(r->node, why);
+	why_set(why, OXE_UNSUPPORTED,
+		"cannot keep the id of volume %s: its latest backup is from a cluster that would not notice "
+		"a promotion",
+		source->info.volume_name);
+	why_hint(why,
+		 "upgrade all nodes of that cluster and back the volume up again, or leave out --keep-id");
+	return OXE_UNSUPPORTED;
+}
 
 static int source_find(struct restores *r, const struct restore_request *request, struct source *out,
 		       struct node_why *why)
@@ -186,6 +212,20 @@ static int source_find(struct restores *r, const struct restore_request *request
 			"--skip-damaged; if the target was repaired, run 'oxbow backup verify --quick' first",
 			out->target);
 	}
+	return err || !request->keeps_id ? err : source_term_find(r, out, why);
+}
+
+int restore_source_id(struct restores *r, const struct restore_request *request, struct uuid *out,
+		      struct node_why *why)
+{
+	struct restore_request any = *request;
+	struct source source;
+	/* A repeat is answered without the target. */
+	const struct document *job = document_find_id(node_facts(r->node), DOCUMENT_JOB, &request->job_id);
+	any.keeps_id = false;
+	const int err = job ? 0 : source_find(r, &any, &source, why);
+	if (!err)
+		*out = job ? document_uuid(job->value, "volume") : source.info.volume_id;
 	return err;
 }
 
@@ -217,6 +257,8 @@ static struct job job_for(const struct restore_request *request, const struct so
 		js_set_u64(job.spec, "backup_created_ms", incarnation_ms(INCARNATION_OF(info)));
 		js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	}
+	if (request->keeps_id)
+		js_set_bool(job.spec, "keep_id", true);
 	if (request->takes_settings) {
 		char text[BACKUP_OPTIONS_SIZE];
 		text_utf8(text, sizeof(text), info->options);
@@ -476,6 +518,15 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		err = resume_prepare(&io, &source->info, why);
 	if (!err)
 		err = history_note_restore(r->node, &io.id, source->target, &source->info, why);
+	if (!err && request->keeps_id && !uuid_equal(&io.id, &source->info.volume_id)) {
+		err = why_set(why, OXE_EXISTS, "volume \"%s\" already exists, with an id of its own",
+			      io.name);
+		why_hint(why, "choose another name, or delete it: oxbow volume delete %s", io.name);
+	}
+	if (!err && request->keeps_id && request->mode != RESTORE_STANDBY) {
+		const struct term term = term_next(r->node, &io.id, &source->term, &request->job_id);
+		err = term_take(r->node, &io.id, &term, why);
+	}
 	if (err)
 		return err;
 	struct job job = job_for(request, source, &io);

@@ -11,7 +11,7 @@
  *     job kind    spec
  *     restore     {"backup", "backup_id", "backup_created_ms", "source_volume_id", "volume_created_ms", "skip_damaged", "safety_snapshot"}
  *     instant-restore   as restore
- *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "promotion"}
+ *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "keep_id", "promotion"}
  *     revert      {"snapshot", "snapshot_id"}
  *
  * Each also has its "request_digest" (record/request.h). A new volume's job has the backup's "settings" (its options) and "origin", unless it restores the content only.
@@ -49,6 +49,7 @@ struct restore_request {
 	const char *backup;  /* VOLUME@NAME, or VOLUME for its latest */
 	bool skips_damage;   /* damaged ranges become lost instead of failing the job */
 	bool takes_settings; /* a new volume gets what backup_settings.h records */
+	bool keeps_id;	     /* the new volume has the id of the backup's, and continues its backups */
 	uint64_t limit_bytes_per_s;
 	uint64_t interval_s; /* of a standby; 0: the default */
 };
@@ -65,6 +66,10 @@ struct restore_volume {
 	const struct backup_info *original; /* set for `create`: the backup whose settings it gets, or NULL */
 	void *ctx;
 };
+
+/* The id of the volume whose backup the request names. */
+OX_CHECKED int restore_source_id(struct restores *r, const struct restore_request *request, struct uuid *out,
+				 struct node_why *why);
 
 /* Each of these gives the job in *out, for job_clear. *created is false if the request repeats an earlier one. */
 

@@ -7,6 +7,7 @@
  *     restore_job.c       the jobs that run once: restore and revert
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
+ *     restore_take_over.c the promotion of one that has its source's id
  *     restore_instant.c   the job of an instant restore
  *     restore_memory.c    what all of those may use
  *     transfer.c          imports and exports
@@ -119,6 +120,17 @@ struct standby_snapshot {
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);
 int standby_run(void *restores, struct job_run *run, struct node_why *why);
+
+/* ---- restore_take_over.c ---- */
+
+/* Adds to a standby's status what this listing of its source's backups says about their term. Does not suspend. */
+void take_over_look(struct job_run *run, const struct backup_list *list);
+/* Before the marker goes. `result` is the standby's status, to which this adds. `is_reachable`: that is from a listing of just now. */
+OX_CHECKED int take_over_begin(struct restores *r, struct job_run *run, const char *target,
+			       const struct standby_snapshot *applied, bool is_reachable, struct js *result,
+			       struct node_why *why);
+/* After it has gone, for any standby. */
+OX_CHECKED int take_over_end(struct restores *r, struct job_run *run, struct node_why *why);
 
 /* ---- restore_copy.c ---- */
 

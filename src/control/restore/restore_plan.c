@@ -6,6 +6,7 @@
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"
+#include "control/backup/backup_term.h"
 #include "control/restore/restore_impl.h"
 
 #include <stdio.h>
@@ -61,6 +62,7 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 	struct backup_settings settings;
 	uint64_t deleted_ns = 0;
 	size_t recent_count = 0;
+	bool has_moved = false; /* the runs before a move have other data */
 	int err = target_list(target, &v->last.volume_id, &list, why);
 	for (size_t i = list.count; !err && i-- > 0;) {
 		const struct backup_info *b = &list.backups[i];
@@ -69,7 +71,8 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 		if (!v->first.is_complete)
 			v->last = *b;
 		v->first = *b;
-		if (recent_count == BACKUP_RUNS_MAX || b->damaged_bytes ||
+		has_moved |= backup_is_of_move(b);
+		if (has_moved || recent_count == BACKUP_RUNS_MAX || b->damaged_bytes ||
 		    (recent_count && strcmp(b->schedule, v->group) != 0))
 			continue;
 		backup_settings_read(b, &settings);
@@ -187,8 +190,11 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 	if (!err)
 		err = parallel_run(p->count, READ_WIDTH, candidate_read, p, why);
 	struct node *n = p->restores->node;
-	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++)
-		v->is_deleted |= history_volume_was_deleted(n, &v->last.volume_id);
+	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
+		const struct term own = term_held(n, &v->last.volume_id), log = term_of_backup(&v->last);
+		v->is_deleted |=
+			history_volume_was_deleted(n, &v->last.volume_id) && term_may_write(&own, &log);
+	}
 	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
 		err = successor_seek(p, v, why);
 		/* A volume that was replaced, or is still here, has left the instant of its group's backups. */
@@ -254,7 +260,9 @@ static struct js *existing_plan(const struct plan *p, const struct candidate *or
 	struct volume_ref v;
 	struct history history;
 	struct job job;
-	const bool is_heir = !uuid_equal(id, &original->last.volume_id);
+	const bool is_heir =
+		js_get(p->heirs, uuid_format(&original->last.volume_id, text)) &&
+		(!uuid_equal(id, &original->last.volume_id) || document_is(p->heirs, text, text));
 	const bool is_known = volume_resolve(n, uuid_format(id, text), &v, &ignored) == 0;
 	const bool has_job = restore_job_find(p->restores, id, &job),
 		   is_restore = strcmp(job.kind, "restore") == 0;

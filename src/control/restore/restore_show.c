@@ -68,11 +68,14 @@ static char *standby_behind(const struct job *job, uint64_t now_wall_ns)
 
 static struct js *standby_show(struct rt *rt, const struct job *job, const struct restore_status *status)
 {
-	static const char *const members[] = {"backup", "backup_id", "backup_created", "applying", "checked"};
+	static const char *const members[] = {"backup",	  "backup_id", "backup_created",
+					      "applying", "checked",   "active_cluster"};
 	struct js *o = js_object();
 	const uint64_t created_wall_ns = status->backup_wall_ns;
 	for (size_t i = 0; i < ARRAY_COUNT(members); i++)
 		js_set_text(o, members[i], js_text(js_get(job->checkpoint, members[i])));
+	js_set_bool(o, "keeps_id", js_true(js_get(job->spec, "keep_id")));
+	js_set_bool(o, "is_handed_over", *document_text(job->checkpoint, "handed_over_id"));
 	js_set_text(o, "behind", *status->behind ? status->behind : NULL);
 	js_set(o, "lag_s", js_null());
 	if (created_wall_ns)

@@ -35,6 +35,7 @@ struct standby {
 	struct backup_target *target; /* open during catch_up */
 	struct standby_snapshot applied;
 	bool is_target_at_fault; /* of the last error */
+	bool was_listed;	 /* by the last look */
 	uint32_t looks;
 	uint64_t repair_due_ns;
 	uint64_t repaired_scrub_ms; /* the end of the scrub whose findings were repaired */
@@ -207,7 +208,11 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	js_set_time(status, "checked", now_wall_ns);
 	if (js_get(before, "namesakes"))
 		js_set_also(status, "namesakes", js_get(before, "namesakes"));
-	js_set_text(status, "successor_id", js_text(js_get(before, "successor_id")));
+	static const char *const kept[] = {"successor_id",   "term",	   "active_cluster",
+					   "handed_over_id", "taken_from", "nothing_lost"};
+	for (size_t i = 0; i < ARRAY_COUNT(kept); i++)
+		js_set(status, kept[i],
+		       js_get(before, kept[i]) ? js_copy(js_get(before, kept[i])) : js_null());
 	if (due) /* neither a retry nor a still newer backup makes it less behind */
 		js_set_time(status, "applying_since",
 			    js_time(js_get(before, "applying_since"), &since_wall_ns) ? since_wall_ns
@@ -429,6 +434,9 @@ static int catch_up(struct standby *s, struct node_why *why)
 		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of the standby's source",
 			      s->target_name);
 	s->is_target_at_fault = err != 0;
+	s->was_listed = !err;
+	if (!err)
+		take_over_look(s->run, &list);
 	s->applied.sequence = applied_sequence(s, backup_in(&list, &s->applied.backup.id));
 	const bool has_news = !err && backup_due(&list, &s->applied, NULL);
 	for (const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied, NULL); due;
@@ -554,6 +562,13 @@ static int promote(struct standby *s, struct node_why *why)
 	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;
 	js_set_bool(result, "has_damaged_blocks",
 		    !was_repaired && (scrub.last.unreadable_bytes || scrub.has_lost_blocks));
+	if (has_target && uuid_equal(&s->source_id, &s->io.id))
+		err = take_over_begin(s->restores, s->run, s->target_name, &s->applied, s->was_listed, result,
+				      why);
+	if (err) {
+		js_free(result);
+		return err;
+	}
 	err = restore_volume_complete(s->run, &s->io, result, why);
 	if (!err)
 		LOG_AT(is_current ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "standby.promoted",
@@ -587,6 +602,8 @@ int standby_run(void *restores, struct job_run *run, struct node_why *why)
 		else if (!err && !is_to_be_promoted(&s))
 			err = job_sleep(run, u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S, why);
 	}
+	if (!err)
+		err = take_over_end(restores, run, why);
 	if (!err)
 		snapshots_delete(&s, &(struct uuid){0});
 	struct node_why stop;

@@ -6,6 +6,7 @@
 #include "control/api/health/standby_health.h"
 #include "control/backup/backup_damage.h"
 #include "control/backup/backup_roster.h"
+#include "control/backup/backup_term.h"
 #include "control/record/key_record.h"
 #include "control/volume/target_secrets.h"
 
@@ -142,6 +143,39 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	return true;
 }
 
+static void term_add(struct backup_problems *p, struct node *n, const struct uuid *volume_id)
+{
+	char id[UUID_TEXT_LEN + 1];
+	const char *target;
+	struct term_loss loss;
+	struct volume_ref v;
+	struct node_why why;
+	const bool is_lost = term_is_lost(n, volume_id, &loss);
+	const char *cause = term_pending(n, volume_id, &target);
+	if ((!is_lost && !cause) || !job_volume_exists(n, volume_id))
+		return;
+	const char *name = volume_resolve(n, uuid_format(volume_id, id), &v, &why) == 0 ? v.name : id;
+	if (is_lost)
+		problem_add(
+			p, "taken_over", loss.target,
+			mem_printf("volume %s was taken over by cluster %s at %s, and is no longer backed "
+				   "up here",
+				   name, loss.term.cluster,
+				   js_time_format(u64_align_down(loss.wall_ns, NS_PER_S),
+						  (char[JS_TIME_MAX]){0})),
+			mem_printf("stop its clients here. 'oxbow volume demote %s' keeps their later "
+				   "writes in a snapshot, and follows %s. If that promotion was a "
+				   "mistake, 'oxbow volume promote %s' takes the volume back",
+				   name, loss.term.cluster, name));
+	else
+		problem_add(
+			p, "waiting", target,
+			mem_printf("target %s does not know yet that volume %s was promoted, so the other "
+				   "cluster has not been told%s%s",
+				   target, name, *cause ? ": " : "", cause),
+			mem_strdup("this is retried until the target can be written"));
+}
+
 static bool lost_add(void *problems, const char *key, struct js *value)
 {
 	const char *name = strchr(key, '/') + 1, *detail = js_text(value);
@@ -165,6 +199,12 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 	struct js *lost = backup_roster_lost(api->backups);
 	js_walk(lost, lost_add, p);
 	js_free(lost);
+	document_for_each(d, node_facts(api->node), DOCUMENT_RESTORE)
+	{
+		struct uuid id;
+		if (uuid_parse(d->name, &id) == 0)
+			term_add(p, api->node, &id);
+	}
 	backup_damage_walk(api->node, damage_add, &search);
 	document_for_each(d, node_facts(api->node), DOCUMENT_TARGET)
 	{

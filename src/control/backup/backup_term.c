@@ -1,0 +1,355 @@
+/* backup_term.c: see backup_term.h. */
+#include "control/backup/backup_term.h"
+
+#include "backup/parallel.h"
+#include "base/log.h"
+#include "base/uuid_derive.h"
+#include "control/backup/backup_history.h"
+#include "control/backup/backup_impl.h"
+#include "control/cluster/cluster.h"
+
+#include <stdio.h>
+
+#define READ_WIDTH 16u
+#define REST_NS	   (15 * NS_PER_S)
+#define ERROR_SIZE 300
+
+/* ---- reading ---- */
+
+int term_nodes_check(struct node *n, struct node_why *why)
+{
+	const struct fact_node *f;
+	if (!node_facts(n))
+		return node_meta_away(n, why);
+	list_for_each (f, &node_facts(n)->nodes, link) {
+		if (release_has(f->release, FEATURE_TERMS) || uuid_equal(&f->id, node_id(n)))
+			continue;
+		why_set(why, OXE_UNSUPPORTED,
+			"node %s runs a release that cannot move a volume between clusters", f->name);
+		why_hint(why, "upgrade that node first, or remove it; see 'oxbow node list'");
+		return OXE_UNSUPPORTED;
+	}
+	return 0;
+}
+
+/* Most clusters keep the default name, which tells no two sites apart. */
+static struct term term_here(struct node *n, uint32_t number, uint32_t tag)
+{
+	char node[NODE_NAME_SIZE];
+	struct node_cluster cluster;
+	node_cluster_look(n, &cluster);
+	const bool is_named = cluster.name && *cluster.name && strcmp(cluster.name, "oxbow") != 0;
+	return term_new(number, is_named ? cluster.name : node_call(n, node_id(n), node), tag);
+}
+
+struct term term_held(struct node *n, const struct uuid *volume_id)
+{
+	const struct term term = term_parse(document_text(history_record(n, volume_id), "term"));
+	return term.number || term_nodes_check(n, &(struct node_why){0}) ? term : term_here(n, 1, 0);
+}
+
+struct term term_next(struct node *n, const struct uuid *volume_id, const struct term *log,
+		      const struct uuid *request_id)
+{
+	const uint32_t tag = (uint32_t)uuid_hash(request_id);
+	const struct term own = term_held(n, volume_id);
+	if (own.number > 1 && own.tag == tag && term_may_write(&own, log))
+		return own;
+	return term_here(n, (uint32_t)u64_max(u64_max(log->number, own.number), 1) + 1, tag);
+}
+
+bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss *out)
+{
+	const struct js *record = history_record(n, volume_id), *taken = js_get(record, "taken");
+	const struct term own = term_parse(document_text(record, "term"));
+	struct term_loss loss = {.term = term_parse(document_text(taken, "term")),
+				 .wall_ns = document_u64(taken, "wall_ns")};
+	snprintf(loss.target, sizeof(loss.target), "%s", document_text(taken, "target"));
+	if (out)
+		*out = loss;
+	return !term_may_write(&own, &loss.term) &&
+	       document_find(node_facts(n), DOCUMENT_TARGET, loss.target);
+}
+
+const char *term_pending(struct node *n, const struct uuid *volume_id, const char **target)
+{
+	const struct js *due = js_get(history_record(n, volume_id), "take_over");
+	*target = document_text(due, "target");
+	return document_find(node_facts(n), DOCUMENT_TARGET, *target) && job_volume_exists(n, volume_id)
+		       ? document_text(due, "error")
+		       : NULL;
+}
+
+/* ---- taking a term ---- */
+
+static struct js *record_with_term(struct node *n, const struct uuid *volume_id, const struct term *term)
+{
+	struct js *record = history_record_edit(n, volume_id);
+	js_set_text(record, "term", term_format(term, (char[TERM_TEXT_SIZE]){0}));
+	js_set(record, "take_over", js_null());
+	return record;
+}
+
+int term_take(struct node *n, const struct uuid *volume_id, const struct term *term, struct node_why *why)
+{
+	return history_record_store(n, volume_id, record_with_term(n, volume_id, term), why);
+}
+
+static void take_over_name(struct repo_take_over *t)
+{
+	snprintf(t->name, sizeof(t->name), BACKUP_ORIGIN_TAKE_OVER "-%.8s",
+		 uuid_format(&t->id, (char[UUID_TEXT_LEN + 1]){0}));
+}
+
+int term_take_over(struct node *n, const struct uuid *volume_id, const char *target, struct repo_take_over *t,
+		   struct node_why *why)
+{
+	struct js *record = record_with_term(n, volume_id, &t->term), *due = js_object();
+	t->id = uuid_derive(&t->snapshot_id);
+	take_over_name(t);
+	js_set_text(due, "target", target);
+	js_set_uuid(due, "id", &t->id);
+	js_set_uuid(due, "source", &t->source.id);
+	js_set_u64(due, "source_created_ms", incarnation_ms(t->source));
+	js_set_uuid(due, "content", &t->snapshot_id);
+	js_set_u64(due, "wall_ns", t->wall_ns);
+	js_set(record, "take_over", due);
+	return history_record_store(n, volume_id, record, why);
+}
+
+/* `error` NULL: the record is no longer due. */
+static int announcement_note(struct node *n, const struct uuid *volume_id, const struct uuid *id,
+			     const char *error, struct node_why *why)
+{
+	char text[ERROR_SIZE];
+	const struct js *due = js_get(history_record(n, volume_id), "take_over");
+	const struct uuid due_id = document_uuid(due, "id");
+	if (!uuid_equal(&due_id, id))
+		return 0;
+	struct js *record = history_record_edit(n, volume_id), *next = error ? js_copy(due) : js_null();
+	if (error) {
+		text_utf8(text, sizeof(text), error);
+		js_set_text(next, "error", text);
+	}
+	js_set(record, "take_over", next);
+	return history_record_store(n, volume_id, record, why);
+}
+
+int term_announce(struct backup_target *target, const struct uuid *volume_id, struct node_why *why)
+{
+	struct open_target *t = container_of(target, struct open_target, public);
+	struct node *n = t->backups->node;
+	const struct js *due = js_get(history_record(n, volume_id), "take_over");
+	if (!document_is(due, "target", target->name))
+		return 0;
+	struct repo_take_over record = {.term = term_held(n, volume_id),
+					.id = document_uuid(due, "id"),
+					.snapshot_id = document_uuid(due, "content"),
+					.wall_ns = document_u64(due, "wall_ns"),
+					.source = incarnation_of_ms(document_uuid(due, "source"),
+								    document_u64(due, "source_created_ms"))};
+	struct objects_why said = {""};
+	take_over_name(&record);
+	int err = target_writable_check(t->backups, target->name, why);
+	if (!err)
+		err = target_failed(t, repo_take_over(target->target, volume_id, &record, &said), &said, why);
+	if (err && err != OXE_REVOKED && err != OXE_NOENT) {
+		(void)!announcement_note(n, volume_id, &record.id, why->message, &(struct node_why){0});
+		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+	}
+	/* Without its source there is no record to make, and the next backup brings the term. */
+	if (err == OXE_REVOKED && term_refused(target, volume_id, err, why) != OXE_BUSY)
+		return OXE_NOTREADY;
+	return announcement_note(n, volume_id, &record.id, NULL, why);
+}
+
+/* ---- losing it ---- */
+
+static uint64_t term_began_ns(const struct backup_list *list, const struct term *log)
+{
+	for (size_t i = 0; i < list->count; i++) {
+		const struct term term = term_of_backup(&list->backups[i]);
+		if (term_equal(&term, log))
+			return list->backups[i].created_wall_ns;
+	}
+	return 0;
+}
+
+static int loss_note(struct node *n, const struct uuid *volume_id, const struct term_loss *found,
+		     struct node_why *why)
+{
+	struct term_loss known;
+	const struct term own = term_held(n, volume_id);
+	const bool was_lost = term_is_lost(n, volume_id, &known);
+	/* A listing may be older than what is known, so only a promotion or a demotion ends a loss. */
+	if (term_may_write(&own, &found->term) || (was_lost && found->term.number <= known.term.number))
+		return 0;
+	/* A standby has lost nothing, nor has a cluster that only reads these backups. */
+	if (!job_volume_exists(n, volume_id) || (!last_document(n, volume_id, found->target) &&
+						 !js_length(js_get(history_record(n, volume_id), "targets"))))
+		return 0;
+	struct js *record = history_record_edit(n, volume_id), *taken = js_object();
+	js_set_text(taken, "target", found->target);
+	js_set_text(taken, "term", term_format(&found->term, (char[TERM_TEXT_SIZE]){0}));
+	js_set_u64(taken, "wall_ns", found->wall_ns);
+	js_set(record, "taken", taken);
+	const int err = history_record_store(n, volume_id, record, why);
+	if (!err && !was_lost)
+		LOG_ERROR("volume.taken_over",
+			  "another cluster has taken the volume over, so this one cannot back it up",
+			  F_UUID("volume", volume_id), F_STR("target", found->target),
+			  F_STR("cluster", found->term.cluster));
+	return err;
+}
+
+static struct term_loss loss_of(const struct backup_target *t, const struct backup_list *list)
+{
+	struct term_loss found = {.term = term_of_list(list)};
+	found.wall_ns = term_began_ns(list, &found.term);
+	memcpy(found.target, t->name, sizeof(found.target));
+	return found;
+}
+
+int term_observe(struct backup_target *t, const struct uuid *volume_id, const struct backup_list *list,
+		 struct node_why *why)
+{
+	const struct term_loss found = loss_of(t, list);
+	return loss_note(container_of(t, struct open_target, public)->backups->node, volume_id, &found, why);
+}
+
+int term_refused(struct backup_target *target, const struct uuid *volume_id, int err, struct node_why *why)
+{
+	struct open_target *t = container_of(target, struct open_target, public);
+	char id[UUID_TEXT_LEN + 1];
+	struct backup_list list;
+	struct volume_ref v;
+	struct node_why cause;
+	if (err != OXE_REVOKED)
+		return err;
+	err = catalog_list(t, uuid_format(volume_id, id), &list, &cause);
+	if (!err)
+		err = term_observe(target, volume_id, &list, &cause);
+	backup_list_free(&list);
+	if (err) {
+		*why = cause;
+		return OXE_NOTREADY;
+	}
+	const char *name = volume_resolve(t->backups->node, id, &v, &cause) == 0 ? v.name : id;
+	cause = *why;
+	why_set(why, OXE_BUSY, "%s", cause.message);
+	why_hint(why,
+		 "only the cluster that has the volume now changes its backups; see 'oxbow status' for %s",
+		 name);
+	return OXE_BUSY;
+}
+
+int term_resign(struct backups *b, const struct uuid *volume_id, struct node_why *why)
+{
+	char target[POOL_NAME_MAX + 1] = "";
+	struct js *record = history_record_edit(b->node, volume_id);
+	static const char *const ended[] = {"take_over", "taken", "targets"};
+	for (size_t i = 0; i < ARRAY_COUNT(ended); i++)
+		js_set(record, ended[i], js_null());
+	int err = history_record_store(b->node, volume_id, record, why);
+	for (const char *next; !err && (next = backup_target_next(b, target)) != NULL;) {
+		snprintf(target, sizeof(target), "%s", next);
+		err = last_forget(b, volume_id, target, why);
+	}
+	return err;
+}
+
+/* ---- the leader's duty ---- */
+
+struct reading {
+	struct backup_target *target;
+	struct id_list volumes;
+	struct term_loss *found;
+};
+
+static int term_read(void *ctx, size_t index, struct objects_why *why)
+{
+	const struct reading *r = ctx;
+	struct backup_list list;
+	const int err = target_list(r->target->target, &r->volumes.ids[index], &list, why);
+	if (!err)
+		r->found[index] = loss_of(r->target, &list);
+	backup_list_free(&list);
+	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* its check reports that */
+}
+
+/* Of the volumes that have backups there, or with `pending` of those whose promotion it lacks. */
+static struct id_list volumes_of_target(struct node *n, const char *target, bool pending)
+{
+	struct id_list ids = {0};
+	document_for_each(d, node_facts(n), pending ? DOCUMENT_RESTORE : DOCUMENT_LAST_BACKUP)
+	{
+		struct uuid id = document_uuid(d->value, "volume");
+		const char *its = document_text(d->value, "target");
+		if (pending && (uuid_parse(d->name, &id) != 0 || !term_pending(n, &id, &its)))
+			continue;
+		if (!target || strcmp(its, target) == 0)
+			id_push(&ids, &id);
+	}
+	return ids;
+}
+
+/* False: the terms are still to be read. */
+static bool target_attend(struct backups *b, const char *name, bool reads)
+{
+	struct id_list due = volumes_of_target(b->node, name, true);
+	struct reading r = {.volumes = reads ? volumes_of_target(b->node, name, false) : (struct id_list){0}};
+	struct open_target *t = NULL;
+	struct node_why why;
+	int err = due.count || r.volumes.count ? target_visit(b, name, 0, &t, &why) : 0;
+	r.target = t ? &t->public : NULL;
+	r.found = mem_zalloc((r.volumes.count + 1) * sizeof(*r.found));
+	if (t)
+		err = parallel_run(r.volumes.count, READ_WIDTH, term_read, &r, &(struct objects_why){""});
+	for (size_t i = 0; t && i < r.volumes.count; i++)
+		err |= loss_note(b->node, &r.volumes.ids[i], &r.found[i], &why);
+	for (size_t i = 0; t && i < due.count && !node_is_stopping(b->node); i++)
+		if (job_error_is_temporary(term_announce(r.target, &due.ids[i], &why)))
+			break;
+	target_leave(t);
+	free(r.found);
+	free(r.volumes.ids);
+	free(due.ids);
+	return !err;
+}
+
+static void terms_work(struct duty *duty, const struct uuid *unused)
+{
+	struct backups *b = duty->ctx;
+	char target[POOL_NAME_MAX + 1] = "";
+	struct js *unread = js_object();
+	(void)unused;
+	for (const char *next; !node_is_stopping(b->node) && (next = backup_target_next(b, target));) {
+		snprintf(target, sizeof(target), "%s", next);
+		if (!target_attend(b, target, !b->unread_terms || js_get(b->unread_terms, target)))
+			js_set_bool(unread, target, true);
+	}
+	js_free(b->unread_terms);
+	b->unread_terms = unread;
+}
+
+static void terms_find(struct duty *duty)
+{
+	const struct backups *b = duty->ctx;
+	if (!node_leads(b->node))
+		return;
+	struct id_list due = volumes_of_target(b->node, NULL, true);
+	if (due.count || !b->unread_terms || js_length(b->unread_terms))
+		duty_offer(duty, NULL, 0);
+	free(due.ids);
+}
+
+void terms_start(struct backups *b)
+{
+	b->terms = (struct duty){"backup-terms",
+				 b,
+				 terms_find,
+				 terms_work,
+				 .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_RESTORE),
+				 .rest_ns = REST_NS};
+	duty_start(b->node, &b->terms);
+}

@@ -1,0 +1,66 @@
+/*
+ * backup_term.h: the term that this cluster holds for a volume (backup/term.h), and what it knows of a later one.
+ *
+ * These members of the volume's record in backup_history.h, which outlasts the volume:
+ *
+ *     "term"                                            absent: term 1
+ *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "error"}
+ *                                                       a promotion's record, until the target has it
+ *     "taken": {"target", "term", "wall_ns"}            that target's log has a term that excludes this cluster's
+ *
+ * The leader stores the records that are due, and reads the term of each volume with backups once after its start.
+ *
+ *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
+ */
+#ifndef OXBOW_CONTROL_BACKUP_BACKUP_TERM_H
+#define OXBOW_CONTROL_BACKUP_BACKUP_TERM_H
+
+#include "backup/repo/repo.h"
+#include "control/backup/backup.h"
+
+/* Another cluster has taken the volume over. */
+struct term_loss {
+	char target[POOL_NAME_MAX + 1];
+	struct term term;
+	uint64_t wall_ns;
+};
+
+/* ---- these do not suspend ---- */
+
+/* For a backup. Without a promotion that is term 1, or none while a node runs a release that ignores terms. */
+struct term term_held(struct node *n, const struct uuid *volume_id);
+/* The term that follows `log`, for this cluster. A repeat with the same `request_id` gets the same. */
+struct term term_next(struct node *n, const struct uuid *volume_id, const struct term *log,
+		      const struct uuid *request_id);
+/* False: as far as this cluster knows, it holds the term. `out` may be NULL. */
+bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss *out);
+/* Why the target does not have the volume's promotion yet, valid until the caller suspends; NULL: it has. *target is set then. */
+const char *term_pending(struct node *n, const struct uuid *volume_id, const char **target);
+/* OXE_UNSUPPORTED if a node runs a release that ignores terms. */
+OX_CHECKED int term_nodes_check(struct node *n, struct node_why *why);
+
+/* ---- these do ---- */
+
+/* The volume's next backup takes it over. */
+OX_CHECKED int term_take(struct node *n, const struct uuid *volume_id, const struct term *term,
+			 struct node_why *why);
+/* The same by a promotion's record, which term_announce stores. This chooses its id and name. */
+OX_CHECKED int term_take_over(struct node *n, const struct uuid *volume_id, const char *target,
+			      struct repo_take_over *record, struct node_why *why);
+/* 0 also if no record is due, or none ever can be stored. */
+OX_CHECKED int term_announce(struct backup_target *t, const struct uuid *volume_id, struct node_why *why);
+/* Notes whether that listing of the volume's backups shows the term as lost. */
+OX_CHECKED int term_observe(struct backup_target *t, const struct uuid *volume_id,
+			    const struct backup_list *list, struct node_why *why);
+/* After the target has refused a change with OXE_REVOKED: notes that, and returns OXE_BUSY with what to do. Other errors pass. */
+int term_refused(struct backup_target *t, const struct uuid *volume_id, int err, struct node_why *why);
+/* For a volume that is a standby now: this cluster forgets that it has backed it up, and deletes the snapshots that it kept for that. */
+OX_CHECKED int term_resign(struct backups *b, const struct uuid *volume_id, struct node_why *why);
+
+/* What the target is to call a standby's snapshot, once backup_base_adopt has made it the base. Does not suspend. */
+struct uuid backup_base_content(const char *target, struct incarnation snapshot);
+/* After a promotion: the next backup to the target reads only what has changed since this snapshot. */
+OX_CHECKED int backup_base_adopt(struct backups *b, const struct uuid *volume_id, const char *target,
+				 const struct uuid *snapshot_id, struct node_why *why);
+
+#endif
