@@ -3,7 +3,7 @@
 _oxbow_verbs() {
 	case "$1" in
 	pool) echo "create import export list show usage grow tag evacuate replace clear-errors convert check" ;;
-	volume) echo "create list show delete undelete protect unprotect grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
+	volume) echo "create list show delete undelete protect unprotect grow limit label rename clone flatten trim revert import export promote demote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover readdress rebuild-meta" ;;
@@ -57,7 +57,8 @@ _oxbow_options() {
 	"volume revert") echo "--help --id --yes --purge" ;;
 	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --checksum --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
-	"volume promote") echo "--help" ;;
+	"volume promote") echo "--help --yes --all --at" ;;
+	"volume demote") echo "--help --target" ;;
 	"volume allow") echo "--help --secret-file --generate-secret --controller-secret-file --tls-key-file --generate-tls-key" ;;
 	"volume disallow") echo "--help --yes --all" ;;
 	"volume unreserve") echo "--help --yes" ;;

@@ -65,7 +65,7 @@ cli_sources = files(
   'pool_convert.c', 'pool_replace.c',
   'remarks.c',
   'restore.c',
-  'restore_all.c',
+  'restore_all.c', 'site_move.c',
   'salvage_all.c',
   'schedules.c', 'scrubs.c',
   'snapshot_groups.c',

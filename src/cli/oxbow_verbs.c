@@ -415,9 +415,16 @@ const struct verb verbs[] = {
 	{"volume", "export", "VOLUME[@SNAPSHOT] FILE", "write a volume or snapshot to a raw or qcow2 image",
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
-	{"volume", "promote", "VOLUME", "make a standby volume usable",
-	 "Applies the latest backup first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning.", 0, 0, 1, 1,
-	 volume_promote_run},
+	{"volume", "promote", "[VOLUME...]", "make standby volumes usable",
+	 "Applies the latest backup first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning.\n"
+	 "A standby that was made with --keep-id takes the volume over: its backups continue the old ones, and the other cluster can make no more. "
+	 "A volume that another cluster has taken over is taken back, with the data that it has here. "
+	 "If writes would be lost, it says which and asks, except for a single standby without --keep-id or --at.",
+	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
+	{"volume", "demote", "VOLUME...", "hand volumes over to another cluster, and keep them here as standbys",
+	 "Each must be detached. It is backed up and closed to clients, so that 'oxbow volume promote' loses nothing, there or here. "
+	 "A volume that was already taken over sends nothing: it keeps its data in the snapshot diverged-TIME, and downloads what differs.",
+	 OPTIONS(OPT_TARGET), 0, 1, INT_MAX, volume_demote_run},
 	{"volume", "allow", "VOLUME HOSTNQN", "add a host to a volume's NVMe access list; unlisted hosts are then refused",
 	 "Without a secret or a TLS key, the host is identified only by its NQN, which can be forged. Repeating the command replaces the host's secrets and key.",
 	 OPTIONS(OPT_SECRET_FILE, OPT_GENERATE_SECRET, OPT_CONTROLLER_SECRET_FILE, OPT_TLS_KEY_FILE, OPT_GENERATE_TLS_KEY), 0, 2, 2,

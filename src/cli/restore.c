@@ -185,9 +185,9 @@ int backup_restore_run(struct cli *cli)
 	return answer_done(&job);
 }
 
-/* ---- oxbow volume promote ---- */
+/* ---- a volume's "restore" as text ---- */
 
-static void lag_add(struct text *out, uint64_t lag_s)
+void lag_add(struct text *out, uint64_t lag_s)
 {
 	if (lag_s < 120)
 		text_printf(out, "%llu s", (unsigned long long)lag_s);
@@ -196,47 +196,6 @@ static void lag_add(struct text *out, uint64_t lag_s)
 	else
 		text_printf(out, "%llu h", (unsigned long long)(lag_s / 3600));
 }
-
-int volume_promote_run(struct cli *cli)
-{
-	reach_other_nodes(cli);
-	struct answer job =
-		daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/promote"), NULL);
-	char *label = mem_printf("promotion of %s", cli->args[0]);
-	struct answer done = job_await(cli, js_path_text(job.body, "id"), label);
-	const struct js *result = js_get(done.body, "result");
-	const char *backup = js_path_text(result, *js_path_text(result, "backup") ? "backup" : "backup_id");
-	struct text created = {0};
-	uint64_t lag_s;
-	clock_add(&created, js_get(result, "backup_created"));
-	if (js_u64(js_get(result, "lag_s"), &lag_s)) {
-		text_add(&created, ", so its data is ");
-		lag_add(&created, lag_s);
-		text_add(&created, " old");
-	}
-	if (*js_path_text(result, "not_caught_up"))
-		show_warning(cli, "a newer backup may exist, but was not applied: %s",
-			     js_path_text(result, "not_caught_up"));
-	if (js_true(js_get(result, "has_damaged_blocks")))
-		show_warning(cli,
-			     "%s has damaged blocks, which return I/O errors; see 'oxbow volume why %s', or "
-			     "restore the backup to a new volume",
-			     cli->args[0], cli->args[0]);
-	if (*js_path_text(result, "source_renamed_from"))
-		show_warning(cli,
-			     "its source was renamed from %s to %s. If another volume is now named %s, this "
-			     "is not its data",
-			     js_path_text(result, "source_renamed_from"), js_path_text(result, "source_name"),
-			     js_path_text(result, "source_renamed_from"));
-	show_done(cli, &done, "volume %s promoted: it has backup %s, made at %s", cli->args[0], backup,
-		  text_get(&created));
-	text_free(&created);
-	free(label);
-	answer_free(&job);
-	return answer_done(&done);
-}
-
-/* ---- a volume's "restore" as text ---- */
 
 bool restore_refuses_clients(const struct js *volume)
 {
@@ -326,6 +285,12 @@ struct js *restore_lines(const struct js *volume)
 		text_add(&line, ".");
 		line_push(lines, &line);
 	}
+	if (js_true(js_get(standby, "is_handed_over")))
+		text_printf(&line, "cluster %s has handed it over, so a promotion loses nothing.",
+			    js_path_text(standby, "active_cluster"));
+	else if (js_true(js_get(standby, "keeps_id")) && *js_path_text(standby, "active_cluster"))
+		text_printf(&line, "it is active in cluster %s.", js_path_text(standby, "active_cluster"));
+	line_push(lines, &line);
 	if (*js_path_text(standby, "behind") && !js_path_is(restore, "state", "stopped"))
 		text_printf(&line, "it is behind: %s.", js_path_text(standby, "behind"));
 	line_push(lines, &line);

@@ -7,6 +7,9 @@
 int backup_restore_run(struct cli *cli);
 int backup_restore_all(struct cli *cli); /* restore_all.c */
 int volume_promote_run(struct cli *cli);
+int volume_demote_run(struct cli *cli);
+/* Appends "90 s", "5 min" or "3 h". */
+void lag_add(struct text *out, uint64_t lag_s);
 
 /* For a table: "healthy", "restoring (41%)", "degraded, standby (lag 5 min)". */
 void health_cell_add(struct text *out, const struct js *volume);

@@ -803,8 +803,12 @@ def walk_restores(check):
     check.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})
     job_wait(revert["head_id"])
     harness.wait_until(lambda: check.call("GET", "/v1/volumes/spare")["restore"]["state"] == "following", "the standby's first backup")
+    check.call("GET", "/v1/volumes/spare/promotion")
+    check.call("GET", "/v1/volumes/none/promotion", status=404)
     check.call("POST", "/v1/volumes/spare/promote")
     job_wait(standby["id"])
+    check.call("POST", "/v1/volumes/none/demote", {}, status=404)
+    job_wait(check.call("POST", "/v1/volumes/spare/demote", {})["id"])
     for name in ("restored", "spare"):
         check.call("DELETE", f"/v1/volumes/{name}", status=204)
 

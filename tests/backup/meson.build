@@ -25,3 +25,6 @@ test('instant_sim', executable('instant_sim_test', '../simulated/instant_sim_tes
 test('runner_sim', executable('runner_sim_test', '../simulated/runner_sim_test.c', '../../src/sim/mutant_choice.c',
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+test('site_sim', executable('site_sim_test', '../simulated/site_sim_test.c', '../../src/sim/mutant_choice.c',
+  include_directories: include_directories('..'), dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)

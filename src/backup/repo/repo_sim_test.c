@@ -16,6 +16,7 @@
 #define VOLUME		 1000
 #define BACKUPS_MAX	 64
 #define ROUNDS		 3
+#define CLUSTERS	 3
 #define SEEDS_DEFAULT	 40
 #define MUTANT_SEEDS_MAX 1000
 
@@ -36,6 +37,11 @@ struct model_backup {
 	bool is_acknowledged;
 	bool may_be_deleted;
 	bool is_deleted; /* for certain */
+
+	struct term term;
+	bool may_not_begin, may_not_complete; /* a record had a later term, and this one not yet */
+	uint32_t guard_term;		      /* the highest of a record in which it was complete */
+	uint32_t deleter_term;		      /* the highest that has tried to delete it */
 };
 
 struct world {
@@ -51,8 +57,9 @@ struct world {
 	struct model_backup backups[BACKUPS_MAX];
 	size_t count;
 	struct rt_group actors;
-	bool has_owner;			     /* the server ignores conditions */
-	struct repo_claim claim, late_claim; /* of the one volume */
+	bool has_owner;			       /* the server ignores conditions */
+	struct repo_claim claim, late_claim;   /* of the one volume */
+	struct term terms[CLUSTERS], log_term; /* the latter as far as it was seen */
 	bool is_done;
 	char violation[1024];
 };
@@ -70,6 +77,7 @@ static struct uuid volume_id;
 /* What the seeds came to, so that a sweep that exercises nothing fails. */
 static struct {
 	uint64_t completed, resumed, fenced, deleted_packs, rewritten_packs, abandoned, restored, damaged;
+	uint64_t taken_over, refused;
 } seen;
 
 #define VIOLATION(...) ((void)(w.violation[0] || snprintf(w.violation, sizeof(w.violation), __VA_ARGS__)))
@@ -178,6 +186,9 @@ static int backup_run(struct client *c, struct model_backup *b, const struct mod
 	struct snapshot_source source;
 	struct repo_control control = {0};
 	snprintf(info.name, sizeof(info.name), "b%" PRIu64, b->name);
+	if (b->term.number)
+		snprintf(info.options, sizeof(info.options), "term=%s\n",
+			 term_format(&b->term, (char[TERM_TEXT_SIZE]){0}));
 	snapshot_source_init(&source, &b->snapshot, base ? &base->snapshot : NULL);
 	b->is_deleted = false;
 	b->running++;
@@ -524,10 +535,9 @@ static uint32_t fault_choose(uint32_t one_in)
 	return prng_one_in(w.prng, 2) ? 0 : one_in + (uint32_t)prng_below(w.prng, 4 * (uint64_t)one_in);
 }
 
-static void races_main(void *arg)
+static void races_begin(void)
 {
 	struct client c;
-	w.has_owner = arg != NULL;
 	CHECK_OK(client_open(&c));
 	must(backup_run(&c, model_add(1), NULL), "the first backup", &c);
 	client_close(&c);
@@ -548,7 +558,12 @@ static void races_main(void *arg)
 	w.faults->partial_listing_one_in = fault_choose(1);
 	w.faults->page_max = fault_choose(2);
 	w.faults->garble_one_in = fault_choose(400); /* three in a row would be damage */
+}
 
+static void races_main(void *arg)
+{
+	w.has_owner = arg != NULL;
+	races_begin();
 	for (int round = 0; round < ROUNDS && !w.violation[0]; round++) {
 		for (size_t i = 0; i < ARRAY_COUNT(actors); i++) {
 			group_add(&w.actors, 1);
@@ -603,6 +618,165 @@ TEST(a_seed_always_gives_the_same_run)
 	CHECK_EQ(world_run(7, races_main, NULL), requests);
 }
 
+/* ---- three clusters that each want the volume (F1) ---- */
+
+static const struct backup_info *listed(const struct backup_list *list, size_t n)
+{
+	const struct uuid id = uuid_of(n);
+	for (size_t i = 0; i < list->count; i++)
+		if (uuid_equal(&list->backups[i].id, &id))
+			return &list->backups[i];
+	return NULL;
+}
+
+/* Not the product's rule, which is what is being checked. */
+static bool is_excluded(const struct term *own, const struct term *log)
+{
+	return log->number > 1 &&
+	       (own->number < log->number || (own->number == log->number && own->tag != log->tag));
+}
+
+/* Whatever record a listing shows, it binds all later ones. */
+static int terms_observe(struct client *c, struct backup_list *list)
+{
+	const size_t count = w.count;
+	const int err = target_list(c->target, &volume_id, list, &c->why);
+	const struct term log = term_of_list(list);
+	for (size_t n = 0; !err && n < count; n++) {
+		struct model_backup *b = &w.backups[n];
+		const struct backup_info *info = listed(list, n);
+		b->may_not_begin |= !info && is_excluded(&b->term, &log);
+		b->may_not_complete |= info && !info->is_complete && is_excluded(&b->term, &log);
+		if (info && info->is_complete && log.number > 1)
+			b->guard_term = (uint32_t)u64_max(b->guard_term, log.number);
+	}
+	if (!err && log.number > w.log_term.number)
+		w.log_term = log;
+	return err;
+}
+
+static struct model_backup *term_model_add(const struct term *term)
+{
+	struct model_backup *b = model_add(2);
+	b->term = *term;
+	b->may_not_begin = is_excluded(term, &w.log_term);
+	return b;
+}
+
+static int promotion_run(struct client *c, struct term *term, const struct backup_list *list)
+{
+	const struct backup_info *source = &list->backups[prng_below(w.prng, list->count)];
+	*term = term_new((uint32_t)u64_max(term_of_list(list).number, 1) + 1, "c", (uint32_t)w.count);
+	struct model_backup *b = term_model_add(term);
+	b->snapshot = model_find(&source->id)->snapshot;
+	struct repo_take_over record = {.term = *term,
+					.source = INCARNATION_OF(source),
+					.id = uuid_of(b->name),
+					.snapshot_id = source->snapshot_id,
+					.wall_ns = b->name * NS_PER_S};
+	snprintf(record.name, sizeof(record.name), "b%" PRIu64, b->name);
+	const int err = repo_take_over(c->target, &volume_id, &record, &c->why);
+	seen.taken_over += !err;
+	return err == OXE_NOENT ? 0 : err;
+}
+
+static int cluster_act(struct client *c, struct term *term, const struct backup_list *list)
+{
+	const struct term own = *term;
+	const uint64_t choice = prng_below(w.prng, 7);
+	struct model_backup *b = backup_choose();
+	if (choice < 2)
+		return promotion_run(c, term, list);
+	if (choice < 5)
+		return backup_run(c, term_model_add(&own), b);
+	if (b == w.backups) /* an empty log has no term */
+		return collect_run(c);
+	const struct uuid id = uuid_of((uint64_t)(b - w.backups));
+	b->may_be_deleted = true;
+	b->deleter_term = (uint32_t)u64_max(b->deleter_term, own.number);
+	const int err = repo_delete(c->target, &volume_id, &own, &id, 1, &c->why);
+	return err ? err : collect_run(c);
+}
+
+static void cluster_main(void *term)
+{
+	for (int turn = 0; turn < 3 && !w.violation[0]; turn++) {
+		struct backup_list list = {0};
+		struct client c;
+		fiber_sleep(prng_below(w.prng, 300 * NS_PER_MS));
+		int err = client_open(&c) ? OXE_NOTREADY : terms_observe(&c, &list);
+		if (!err)
+			err = cluster_act(&c, term, &list);
+		seen.refused += err == OXE_REVOKED;
+		if (err && err != OXE_REVOKED && err != OXE_NOTREADY && err != OXE_BUSY)
+			VIOLATION("unexpected %s: %s", err_name(err), c.why.text);
+		backup_list_free(&list);
+		client_close(&c);
+	}
+	group_done(&w.actors);
+}
+
+static void terms_check(void)
+{
+	const struct objects_faults faults = *w.faults;
+	struct backup_list list;
+	struct client c;
+	*w.faults = (struct objects_faults){0};
+	CHECK_OK(client_open(&c));
+	CHECK_OK(target_list(c.target, &volume_id, &list, &c.why));
+	if (term_of_list(&list).number < w.log_term.number)
+		VIOLATION("the log has lost term %u", w.log_term.number);
+	for (size_t n = 0; n < w.count; n++) {
+		const struct model_backup *b = &w.backups[n];
+		const struct backup_info *info = listed(&list, n);
+		if (info && b->may_not_begin)
+			VIOLATION("backup %zu began under term %u, after a later one", n, b->term.number);
+		if (info && info->is_complete && b->may_not_complete)
+			VIOLATION("backup %zu was completed under term %u, after a later one", n,
+				  b->term.number);
+		if (!info && b->deleter_term < b->guard_term)
+			VIOLATION("backup %zu was deleted under term %u, after a later one", n,
+				  b->deleter_term);
+	}
+	const struct term log = term_of_list(&list);
+	if (log.number > 1 &&
+	    repo_deletion_set(c.target, &volume_id, &(struct term){0}, 1, &c.why) != OXE_REVOKED)
+		VIOLATION("the first cluster has marked the volume as deleted");
+	backup_list_free(&list);
+	client_close(&c);
+	*w.faults = faults;
+}
+
+static void terms_main(void *arg)
+{
+	(void)arg;
+	races_begin();
+	w.harm = HARM_NONE;
+	for (int round = 0; round < ROUNDS && !w.violation[0]; round++) {
+		for (size_t i = 0; i < 2 * (size_t)CLUSTERS; i++) {
+			group_add(&w.actors, 1);
+			fiber_spawn_big(rt_current(), "cluster", cluster_main, &w.terms[i % CLUSTERS]);
+		}
+		group_wait(&w.actors);
+		target_check();
+		terms_check();
+	}
+	w.is_done = true;
+}
+
+TEST(clusters_that_race_for_a_volume_change_nothing_under_an_earlier_term)
+{
+	const char *range = getenv("OXBOW_SEEDS");
+	const uint64_t last = range && strstr(range, "..") ? strtoull(strstr(range, "..") + 2, NULL, 10) : 20;
+	for (uint64_t seed = range ? strtoull(range, NULL, 10) : 1; seed <= last; seed++) {
+		world_run(seed, terms_main, NULL);
+		if (w.violation[0])
+			test_fail(__FILE__, __LINE__, "seed %" PRIu64 ": %s", seed, w.violation);
+	}
+	printf("  %" PRIu64 " promotions, %" PRIu64 " changes refused\n", seen.taken_over, seen.refused);
+	CHECK(seen.taken_over && seen.refused);
+}
+
 /* ---- planted bugs ---- */
 
 /* `seed` is where the search begins. It is a hint, which only saves time. */
@@ -621,7 +795,8 @@ static const struct {
 	PLANTED(DAMAGE_INHERITED, 7),	       PLANTED(OPEN_SESSION_COLLECTED, 2),
 	PLANTED(NEWER_SESSION_COLLECTED, 26),  PLANTED(BASE_NOT_PINNED, 32),
 	PLANTED(UNREADABLE_INDEX_IGNORED, 19), PLANTED(CLOSED_REWRITE_COMMITS, 1),
-	PLANTED(READER_KEEPS_OLD_ROOT, 6),
+	PLANTED(READER_KEEPS_OLD_ROOT, 6),     PLANTED(OLD_TERM_BEGINS, 1),
+	PLANTED(OLD_TERM_COMPLETES, 1),	       PLANTED(OLD_TERM_DELETES, 1),
 };
 
 TEST(each_planted_bug_is_caught)
@@ -629,7 +804,8 @@ TEST(each_planted_bug_is_caught)
 	for (size_t i = 0; i < ARRAY_COUNT(mutants); i++) {
 		uint64_t seed = mutants[i].seed;
 		mutant_active = mutants[i].number;
-		for (world_run(seed, races_main, NULL); !w.violation[0]; world_run(++seed, races_main, NULL))
+		void (*plot)(void *arg) = mutant_active >= MUTANT_OLD_TERM_BEGINS ? terms_main : races_main;
+		for (world_run(seed, plot, NULL); !w.violation[0]; world_run(++seed, plot, NULL))
 			if (seed == mutants[i].seed + MUTANT_SEEDS_MAX)
 				test_fail(__FILE__, __LINE__, "%s is not caught", mutants[i].name);
 		printf("  %s, seed %" PRIu64 ": %.90s\n", mutants[i].name, seed, w.violation);

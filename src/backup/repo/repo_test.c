@@ -377,6 +377,33 @@ STORY(volumes_of_one_name_are_told_apart_by_id)
 	CHECK_ERR(repo_backup(target, &info, &source.source, NULL, NULL, &why), OXE_EXISTS);
 }
 
+/* Release 0.4.0 writes such a backup unchecked, which a change of the record stands in for. */
+static int term_drop(void *ctx, struct volume_state *state, struct objects_why *cause)
+{
+	(void)ctx, (void)cause;
+	strcpy(state_newest(state)->info.options, BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
+	return 0;
+}
+
+STORY(a_backup_without_a_term_is_not_the_latest_once_the_volume_was_promoted)
+{
+	begin(NULL, 2, 1, 100);
+	snapshot_source_init(&source, &snapshots[0], NULL);
+	const struct repo_volume volume = {container_of(target, struct repo, target), volume_id};
+	for (uint64_t n = 0; n < 4; n++) {
+		struct backup_info info = snapshot_info(&snapshots[0], VOLUME, n);
+		struct volume_state state = {0};
+		strcpy(info.options, n < 2 ? "term=1@a.00000000\n" : "term=2@b.0000000f\n");
+		MUST(repo_backup(target, &info, &source.source, NULL, NULL, &why));
+		MUST(log_load(&volume, &state, &why));
+		if (n % 2)
+			MUST(log_commit(&volume, &state, term_drop, NULL, &why));
+		volume_state_free(&state);
+		const struct backup_info latest = find("secret-volume");
+		CHECK(strcmp(latest.name, n == 3 ? "b2" : info.name) == 0);
+	}
+}
+
 STORY(listing_takes_the_same_requests_for_any_number_of_backups)
 {
 	begin(NULL, 1, 1, 100);

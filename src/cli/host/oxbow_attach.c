@@ -384,6 +384,14 @@ static bool on_paths(struct attach *a, const struct attach_record *r, struct att
 	}
 	out->is_complete = is_known && !daemon_is_far(w);
 	far_loopback_replace(w, r->read_only, out->now);
+	if (*out->now && !r->read_only && !attach_paths_overlap(r->at, out->now)) {
+		ask(w, "GET", "/v1/volumes/", uuid_format(&r->id, id), "", NULL, &answer);
+		if (attach_cluster_check(a, r, js_path_text(answer.body, "created"), out->now)) {
+			a->note(a, a->why);
+			memset(out, 0, sizeof(*out));
+		}
+		answer_free(&answer);
+	}
 	return *out->now;
 }
 
@@ -944,8 +952,13 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		record_fill(w, &f, r);
 		secret_paths_set(w, r);
 		bool has_record = attach_load(&w->attach, &r->id, &have) == 0;
+		const char *created = is_snapshot(&f) ? "" : js_path_text(f.volume.body, "created");
+		char paths[ATTACH_PATHS_SIZE];
+		(void)nvme_where(&f, paths);
 		if (!is_snapshot(&f) && restore_refuses_clients(f.volume.body))
 			err = incomplete_explain(w, r, &f);
+		else if (has_record && attach_cluster_check(&w->attach, &have, created, paths))
+			err = OXE_BUSY;
 		else if (!r->lease && !r->read_only && !(has_record && have.lease) &&
 			 attach_unleased_check(&w->attach, r))
 			err = OXE_BUSY;
@@ -961,6 +974,8 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 			err = attach_make(&w->attach, r, owner, true);
 		} else
 			err = any_way_make(w, &f, r, owner);
+		if (!err)
+			err = attach_cluster_note(&w->attach, r, created);
 		const bool is_refused = err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn;
 		if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
 			missing_key_explain(w, r, &f);

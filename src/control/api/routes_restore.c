@@ -146,11 +146,28 @@ int volume_restore_post(struct call *c)
 int volume_promote_post(struct call *c)
 {
 	struct job job;
-	int err = restore_promote(c->api->restores, param(c, 0), &job, &c->why);
+	int err = restore_promote(c->api->restores, param(c, 0), arg_text(c, "at"), &job, &c->why);
 	if (err)
 		return err;
 	c->result = show_durable_job(c->api, &job);
 	restored_schedules_join(c, &job);
+	job_clear(&job);
+	return 0;
+}
+
+int volume_promotion_get(struct call *c)
+{
+	return restore_promotion_plan(c->api->restores, param(c, 0), arg_text(c, "at"),
+				      arg_bool(c, "offline"), &c->result, &c->why);
+}
+
+int volume_demote_post(struct call *c)
+{
+	struct job job;
+	int err = restore_demote(c->api->restores, param(c, 0), arg_text(c, "target"), &job, &c->why);
+	if (err)
+		return err;
+	c->result = show_durable_job(c->api, &job);
 	job_clear(&job);
 	return 0;
 }

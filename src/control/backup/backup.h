@@ -138,6 +138,7 @@ struct backup_entry {
 	char name[POOL_NAME_MAX + 1];
 	char origin[BACKUP_ORIGIN_SIZE];
 	bool is_damaged;
+	bool is_of_move; /* a demotion or a promotion made it */
 };
 
 /* Oldest first; *entries is to be free()d. `volume` is a name or an id as the target knows it, so the volume need not exist; "": all. */

@@ -129,7 +129,8 @@ static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 	*out = (struct backup_entry){.id = info->id,
 				     .volume_id = info->volume_id,
 				     .content_id = info->snapshot_id,
-				     .is_damaged = info->damaged_bytes != 0};
+				     .is_damaged = info->damaged_bytes != 0,
+				     .is_of_move = backup_is_of_move(info)};
 	snprintf(out->name, sizeof(out->name), "%.*s", POOL_NAME_MAX, info->name);
 	snprintf(out->origin, sizeof(out->origin), "%.*s", BACKUP_ORIGIN_SIZE - 1, info->schedule);
 }

@@ -261,6 +261,7 @@ int term_resign(struct backups *b, const struct uuid *volume_id, struct node_why
 /* ---- the leader's duty ---- */
 
 struct reading {
+	struct node *node;
 	struct backup_target *target;
 	struct id_list volumes;
 	struct term_loss *found;
@@ -270,6 +271,8 @@ static int term_read(void *ctx, size_t index, struct objects_why *why)
 {
 	const struct reading *r = ctx;
 	struct backup_list list;
+	if (node_is_stopping(r->node))
+		return OXE_SHUTDOWN;
 	const int err = target_list(r->target->target, &r->volumes.ids[index], &list, why);
 	if (!err)
 		r->found[index] = loss_of(r->target, &list);
@@ -297,7 +300,8 @@ static struct id_list volumes_of_target(struct node *n, const char *target, bool
 static bool target_attend(struct backups *b, const char *name, bool reads)
 {
 	struct id_list due = volumes_of_target(b->node, name, true);
-	struct reading r = {.volumes = reads ? volumes_of_target(b->node, name, false) : (struct id_list){0}};
+	struct reading r = {.node = b->node,
+			    .volumes = reads ? volumes_of_target(b->node, name, false) : (struct id_list){0}};
 	struct open_target *t = NULL;
 	struct node_why why;
 	int err = due.count || r.volumes.count ? target_visit(b, name, 0, &t, &why) : 0;

@@ -31,6 +31,9 @@ struct restores *restores_new(struct backups *b, struct scrubs *scrubs)
 	jobs_kind_add(r->jobs,
 		      &(struct job_kind){
 			      .name = "restore", .ctx = r, .run = restore_run, .finish = restore_finish});
+	jobs_kind_add(
+		r->jobs,
+		&(struct job_kind){.name = "demote", .ctx = r, .run = demote_run, .finish = demote_finish});
 	jobs_kind_add(r->jobs, &(struct job_kind){.name = "standby", .ctx = r, .run = standby_run});
 	jobs_kind_add(
 		r->jobs,
@@ -62,7 +65,7 @@ void restores_free(struct restores *r)
 
 bool restore_job_find(struct restores *r, const struct uuid *volume_id, struct job *out)
 {
-	static const char *const kinds[] = {"restore", "standby", "instant-restore", "revert"};
+	static const char *const kinds[] = {"demote", "restore", "standby", "instant-restore", "revert"};
 	*out = (struct job){0};
 	for (size_t i = 0; i < ARRAY_COUNT(kinds); i++) {
 		struct job job = {0};
@@ -531,6 +534,11 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		return err;
 	struct job job = job_for(request, source, &io);
 	safety_snapshot_inherit(r, &job);
+	struct job earlier;
+	if (restore_job_find(r, &io.id, &earlier) && uuid_equal(&io.id, &source->info.volume_id) &&
+	    (js_true(js_get(earlier.spec, "keep_id")) || strcmp(earlier.kind, "demote") == 0))
+		js_set_bool(job.spec, "keep_id", true);
+	job_clear(&earlier);
 	*created = true;
 	return job_submit(r, wanted, &job, out, why);
 }
@@ -764,17 +772,35 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 
 /* ---- promotion ---- */
 
-static int promote_locked(struct restores *r, const struct uuid *volume_id, struct job *out,
-			  struct node_why *why)
+static bool promotion_is_same(const struct js *a, const struct js *b)
+{
+	return js_is_object(a) && strcmp(document_text(a, "backup_id"), document_text(b, "backup_id")) == 0;
+}
+
+/* `wanted` has the backup that the user chose, if any. */
+static int promote_locked(struct restores *r, const struct uuid *volume_id, const struct js *wanted,
+			  struct job *out, struct node_why *why)
 {
 	struct standby_snapshot applied;
 	struct volume_io io;
 	int err = volume_io_open(r->node, volume_id, &io, why);
 	if (err)
 		return err;
+	if (jobs_of_volume(r->jobs, &io.id, "demote", out) && !job_has_ended(out)) {
+		why_set(why, OXE_BUSY, "volume \"%s\" is being demoted", io.name);
+		why_hint(why, "wait for that, or cancel it: oxbow job cancel %s",
+			 uuid_format(&out->id, (char[UUID_TEXT_LEN + 1]){0}));
+		job_clear(out);
+		return OXE_BUSY;
+	}
+	job_clear(out);
+	if (!volume_io_is_marked(&io) && !js_get(wanted, "at") &&
+	    (err = promotion_take_back(r, &io, out, why)) != OXE_NOENT)
+		return err;
 	if (io.marker.kind != INCOMPLETE_STANDBY) {
 		if (!volume_io_is_marked(&io) && restore_job_find(r, &io.id, out) &&
-		    js_get(out->spec, "promotion"))
+		    js_get(out->spec, "promotion") &&
+		    (!js_get(wanted, "at") || promotion_is_same(js_get(out->spec, "promotion"), wanted)))
 			return 0; /* a repeat */
 		job_clear(out);
 		return why_set(why, OXE_INVAL, "volume \"%s\" is not a standby", io.name);
@@ -789,9 +815,9 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 	if (err)
 		return err;
 	const bool has_job = active_job_find(r, &io.id, out);
-	if (has_job && js_is_object(js_get(out->spec, "promotion")))
+	if (has_job && promotion_is_same(js_get(out->spec, "promotion"), wanted))
 		return 0; /* a repeat; the job may end at any moment */
-	struct js *promotion = js_object();
+	struct js *promotion = js_copy(wanted);
 	js_set_time(promotion, "requested", rt_wall_ns(node_rt(r->node)));
 	if (has_job) {
 		err = jobs_spec_set(r->jobs, &out->id, "promotion", promotion, why);
@@ -807,25 +833,37 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 				strcmp(stopped.kind, "standby") == 0 && *stopped.target &&
 				backup_target_resolve(r->backups, stopped.target, job.target, &ignored) == 0;
 	job.spec = has_source ? js_copy(stopped.spec) : js_object();
+	if (strcmp(stopped.kind, "demote") == 0 &&
+	    backup_target_resolve(r->backups, stopped.target, job.target, &ignored) == 0) {
+		js_set_uuid(job.spec, "source_volume_id", &io.id);
+		js_set_bool(job.spec, "keep_id", true);
+	}
 	job_clear(&stopped);
 	js_set(job.spec, "promotion", promotion);
 	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
 	return job_submit(r, NULL, &job, out, why);
 }
 
-int restore_promote(struct restores *r, const char *volume_ref, struct job *out, struct node_why *why)
+int restore_promote(struct restores *r, const char *volume_ref, const char *at, struct job *out,
+		    struct node_why *why)
 {
 	struct volume_ref v;
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
 	if (err)
 		return err;
+	struct js *wanted = js_object();
+	if (*at && (err = promotion_choose(r, &v.id, at, wanted, why)) != 0) {
+		js_free(wanted);
+		return err;
+	}
 	fmutex_lock(&r->lock);
 	node_facts_catch_up(r->node);
 	/* Only its job tells a standby that was just promoted from a volume that never was one. */
-	err = node_facts(r->node) ? promote_locked(r, &v.id, out, why)
+	err = node_facts(r->node) ? promote_locked(r, &v.id, wanted, out, why)
 				  : why_set(why, OXE_NOTREADY, "this node has not read the metastore yet");
 	fmutex_unlock(&r->lock);
+	js_free(wanted);
 	return err;
 }
 

@@ -12,6 +12,7 @@
  *     restore     {"backup", "backup_id", "backup_created_ms", "source_volume_id", "volume_created_ms", "skip_damaged", "safety_snapshot"}
  *     instant-restore   as restore
  *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "keep_id", "promotion"}
+ *     demote      {"interval_s", "resumes"}
  *     revert      {"snapshot", "snapshot_id"}
  *
  * Each also has its "request_digest" (record/request.h). A new volume's job has the backup's "settings" (its options) and "origin", unless it restores the content only.
@@ -81,9 +82,16 @@ OX_CHECKED int restore_new(struct restores *r, const struct restore_request *req
 OX_CHECKED int restore_into(struct restores *r, const struct restore_request *request, const char *volume_ref,
 			    int (*may_grow)(void *ctx, uint64_t size_bytes, struct node_why *why), void *ctx,
 			    bool *created, struct job *out, struct node_why *why);
-/* Ends a standby; the job is done when the volume is served. OXE_INVAL: it is no standby. OXE_BUSY: it has no complete backup yet. */
-OX_CHECKED int restore_promote(struct restores *r, const char *volume_ref, struct job *out,
+/* Ends a standby; the job is done when the volume is served. OXE_INVAL: it is no standby. OXE_BUSY: it has no complete backup yet.
+ * `at` is "" for the latest backup, or a name, an id or a time. For a volume that another cluster has taken over, the job is a backup. */
+OX_CHECKED int restore_promote(struct restores *r, const char *volume_ref, const char *at, struct job *out,
 			       struct node_why *why);
+/* What that would do, as in the API, for js_free. `is_offline`: without asking the target. */
+OX_CHECKED int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at,
+				      bool is_offline, struct js **out, struct node_why *why);
+/* Makes a volume a standby of its own backups in `target` ("": the one that has them). OXE_BUSY: it is attached. */
+OX_CHECKED int restore_demote(struct restores *r, const char *volume_ref, const char *target, struct job *out,
+			      struct node_why *why);
 /* To any snapshot, by name, uuid or full reference, and also of a volume that has a marker. If that takes copying, *out is the job, whose id is
  * head_id; otherwise its id is nil and the revert is done. Unless it `purges`, the present content goes to the trash. */
 OX_CHECKED int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,

@@ -8,6 +8,8 @@
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
  *     restore_take_over.c the promotion of one that has its source's id
+ *     restore_promotion.c what a promotion would do; taking a volume back
+ *     restore_demote.c    the job that makes a volume a standby
  *     restore_instant.c   the job of an instant restore
  *     restore_memory.c    what all of those may use
  *     transfer.c          imports and exports
@@ -119,7 +121,20 @@ struct standby_snapshot {
 };
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);
+/* Does not suspend. */
+void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 1]);
 int standby_run(void *restores, struct job_run *run, struct node_why *why);
+
+/* ---- restore_demote.c, restore_promotion.c ---- */
+
+int demote_run(void *restores, struct job_run *run, struct node_why *why);
+int demote_finish(void *restores, struct job_run *run, struct node_why *why);
+/* Adds "at", "backup_id" and "backup_created" to a standby's "promotion". */
+OX_CHECKED int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at,
+				struct js *promotion, struct node_why *why);
+/* Takes the next term, and gives the backup that brings it to the target. OXE_NOENT: the volume was not taken over. */
+OX_CHECKED int promotion_take_back(struct restores *r, const struct volume_io *io, struct job *out,
+				   struct node_why *why);
 
 /* ---- restore_take_over.c ---- */
 

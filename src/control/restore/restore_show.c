@@ -22,7 +22,7 @@ static const char *state_of(const struct job *job, bool is_standby)
 		return "stopped";
 	if (job->state == JOB_WAITING)
 		return "waiting";
-	if (is_standby && js_text(js_get(job->checkpoint, "backup_id")) &&
+	if (is_standby && strcmp(job->kind, "demote") != 0 && js_text(js_get(job->checkpoint, "backup_id")) &&
 	    !js_text(js_get(job->checkpoint, "applying")))
 		return "following";
 	return job->state == JOB_QUEUED ? "queued" : "running";
@@ -106,6 +106,9 @@ static void hint_add(struct text *out, const char *kind, const struct job *job, 
 		   *target = *job->target ? job->target : "TARGET";
 	if (incomplete_name_is(name))
 		text_printf(out, "repeat the command that was creating it, or delete it");
+	else if (strcmp(job->kind, "demote") == 0)
+		text_printf(out, "to go on: oxbow volume demote %s; to use it: oxbow volume promote %s", name,
+			    name);
 	else if (strcmp(kind, "standby") == 0)
 		text_printf(out,
 			    "to follow again: oxbow backup restore %s %s --standby --target %s; to use it: "

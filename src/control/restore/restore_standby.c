@@ -67,6 +67,13 @@ int standby_snapshot_find(struct node *n, const struct uuid *volume_id, struct s
 	return node_snapshot_walk(n, uuid_format(volume_id, id), snapshot_note, out, why);
 }
 
+void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 1])
+{
+	snprintf(name, POOL_NAME_MAX + 1, SNAPSHOT_PREFIX "%s.%llx",
+		 uuid_format(&backup.id, (char[UUID_TEXT_LEN + 1]){0}),
+		 (unsigned long long)incarnation_ms(backup));
+}
+
 static bool snapshot_collect(void *ids, const struct node_snapshot *s)
 {
 	if (strncmp(s->info.name, SNAPSHOT_PREFIX, strlen(SNAPSHOT_PREFIX)) == 0 && !s->info.open_count)
@@ -225,7 +232,7 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	struct target *target = s->target->target;
 	struct restore_source source = {0};
 	struct objects_why cause;
-	char name[POOL_NAME_MAX + 1], id[UUID_TEXT_LEN + 1];
+	char name[POOL_NAME_MAX + 1];
 	bool has_applied = !uuid_is_nil(&s->applied.id);
 	const struct incarnation backup = incarnation_of_ms(due->id, incarnation_ms(INCARNATION_OF(due)));
 	int err = target_image_open(target, &due->volume_id, &due->id, &source.image, &cause);
@@ -263,8 +270,7 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	if (err)
 		return err;
 
-	snprintf(name, sizeof(name), SNAPSHOT_PREFIX "%s.%llx", uuid_format(&due->id, id),
-		 (unsigned long long)incarnation_ms(backup));
+	standby_snapshot_name(backup, name);
 	err = volume_io_snapshot(&s->io, name);
 	if (err)
 		return restore_volume_failed(&s->io, err, why);
@@ -525,13 +531,48 @@ static void source_seek(struct standby *s)
 	}
 }
 
+/* In place of catch_up, for a promotion to a backup that the user chose. No other will do. */
+static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct node_why *why)
+{
+	struct backup_list list = {0};
+	struct objects_why cause;
+	int err = backup_target_open(s->restores->backups, s->target_name, s->run, &s->target, why);
+	if (!err)
+		err = restore_target_failed(
+			s->run, target_list(s->target->target, &s->source_id, &list, &cause), &cause, why);
+	const struct backup_info *chosen = backup_in(&list, chosen_id);
+	s->was_listed = !err;
+	if (!err)
+		take_over_look(s->run, &list);
+	if (!err && !chosen) {
+		err = why_set(why, OXE_NOENT, "the backup that was chosen for the promotion is gone");
+		why_hint(why, "choose another: oxbow volume promote %s --at BACKUP", s->io.name);
+	}
+	if (!err && !is_applied(chosen, &s->applied) && (err = job_turn(s->run, why)) == 0) {
+		err = backup_apply(s, chosen, why);
+		job_turn_end(s->run);
+	}
+	if (!err) {
+		snapshots_delete(s, &s->applied.id);
+		err = job_checkpoint(s->run, status_of(s, chosen, NULL), why);
+	}
+	s->is_target_at_fault = !chosen && uuid_equal(&s->applied.backup.id, chosen_id);
+	backup_list_free(&list);
+	backup_target_close(s->target);
+	s->target = NULL;
+	return err;
+}
+
 static int promote(struct standby *s, struct node_why *why)
 {
 	struct node_why missed = {
 		.message = "the standby had stopped following, and no target lists its backup"};
 	source_seek(s);
 	bool has_target = *s->target_name;
-	int err = has_target ? catch_up(s, &missed) : 0;
+	const struct uuid chosen_id = document_uuid(js_get(job_of(s->run)->spec, "promotion"), "backup_id");
+	int err = !uuid_is_nil(&chosen_id) ? chosen_apply(s, &chosen_id, &missed)
+		  : has_target		   ? catch_up(s, &missed)
+					   : 0;
 	const char *successor_id = document_text(job_of(s->run)->checkpoint, "successor_id");
 	bool is_current = has_target && !err && !*successor_id;
 	if (!err && *successor_id)

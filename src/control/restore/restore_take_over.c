@@ -62,7 +62,9 @@ int take_over_begin(struct restores *r, struct job_run *run, const char *target,
 			  handed_id = document_uuid(result, "handed_over_id");
 	const struct term log = term_parse(document_text(result, "term"));
 	struct node_snapshot snapshot;
-	if (!log.number && !js_true(js_get(job_of(run)->spec, "keep_id"))) /* its source ignores terms */
+	/* One that was given that id by hand takes nothing over. If its job was lost, only the log can tell. */
+	if (!js_true(js_get(job_of(run)->spec, "keep_id")) &&
+	    (!log.number || js_get(job_of(run)->spec, "source_volume_id")))
 		return 0;
 	snprintf(ref, sizeof(ref), "%s@%s", uuid_format(&volume_id, volume), uuid_format(&applied->id, id));
 	int err = node_snapshot_get(r->node, ref, &snapshot, why);

@@ -19,6 +19,7 @@ const char *job_state_name(enum job_state state)
 const char *job_kind_words(const char *kind, char out[JOB_WORDS_SIZE])
 {
 	const char *noun = strcmp(kind, "verify") == 0	  ? "verification"
+			   : strcmp(kind, "demote") == 0  ? "demotion"
 			   : strcmp(kind, "collect") == 0 ? "garbage collection"
 							  : kind;
 	snprintf(out, JOB_WORDS_SIZE, "%.*s%s", JOB_KIND_SIZE - 1, noun,

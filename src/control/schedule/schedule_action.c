@@ -301,6 +301,23 @@ static int scrub_run(struct attempt *a)
 
 /* ---- the run ---- */
 
+/* The backups of demotions and promotions belong to no schedule. They go once they are older than all that this one keeps. */
+static void moves_expire(struct attempt *a)
+{
+	char id[UUID_TEXT_LEN + 1], ref[2 * UUID_TEXT_LEN + 2];
+	const struct backup_entry *first_kept = NULL;
+	struct node_why why;
+	for (const struct retained *item = a->items; item < a->items + a->item_count; item++)
+		if (item->is_kept && (!first_kept || backup_of(a, item) < first_kept))
+			first_kept = backup_of(a, item);
+	for (const struct backup_entry *e = a->backups; first_kept && e < first_kept && is_ours(a); e++) {
+		snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&e->id, id));
+		if (e->is_of_move && backup_unused_check(a->ss->backups, e, &why) == 0)
+			(void)!backup_delete(a->ss->backups, a->s->target, ref,
+					     &why); /* or after the next run */
+	}
+}
+
 /* Deletes what has expired. What cannot be deleted is named in the run's message, and tried again after the next run. */
 static void retention_run(struct attempt *a)
 {
@@ -346,6 +363,8 @@ static void retention_run(struct attempt *a)
 			snprintf(a->run.message, sizeof(a->run.message),
 				 "%s has expired and was not deleted: %.370s", name, a->why.message);
 	}
+	if (is_backup && !job_error_is_temporary(err))
+		moves_expire(a);
 }
 
 static void result_store(struct attempt *a, int err)

@@ -135,6 +135,11 @@ int attach_second_writer_why(struct attach *a, const struct attach_record *r, co
 /* `r` says id, by, volume, link, at and so on; it becomes what is on record, which counts where there is one already. Again, it is
  * the same device. OXE_EXISTS: it is attached by another way (`any_way` false) or the link leads elsewhere. */
 OX_CHECKED int attach_make(struct attach *a, struct attach_record *r, const char *owner, bool any_way);
+/* Two clusters may each have a volume with one id, and so one NVMe name. Its time of creation, as the API gives it, tells them apart. The check
+ * is OXE_BUSY if `have` is of another cluster than the one that says `created` and serves the volume at `paths`. */
+OX_CHECKED int attach_cluster_note(struct attach *a, const struct attach_record *r, const char *created);
+OX_CHECKED int attach_cluster_check(struct attach *a, const struct attach_record *have, const char *created,
+				    const char *paths);
 /* One owner less; the device is taken away with the last. Nothing on record and nothing there: 0. `r` is what is left: no owners, and
  * an empty device: nothing. OXE_BUSY: somebody has it open, a->why says who. */
 OX_CHECKED int attach_remove(struct attach *a, const struct uuid *id, const char *owner, bool force,

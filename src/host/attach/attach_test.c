@@ -388,6 +388,20 @@ TEST(records_are_saved_listed_and_removed_and_a_spoilt_one_is_told)
 	world_end();
 }
 
+TEST(a_volume_that_is_attached_from_another_cluster_is_refused)
+{
+	const struct attach_record r = record_of(whole);
+	world_begin();
+	CHECK_OK(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420")); /* as after an upgrade */
+	CHECK_OK(attach_cluster_note(&w.a, &r, "monday"));
+	CHECK_ERR(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420"), OXE_BUSY);
+	CHECK_OK(attach_cluster_check(&w.a, &r, "monday", "127.0.0.2:4420"));
+	CHECK_OK(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420 127.0.0.1:4420"));
+	CHECK_OK(state_remove(&w.a, &r.id));
+	CHECK_OK(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420"));
+	world_end();
+}
+
 static void no_telling(struct attach *a, const struct attach_record *r, const char *what, int err)
 {
 	(void)a, (void)r, (void)what, (void)err;

@@ -1,0 +1,377 @@
+/* site_move.c: oxbow volume demote, and oxbow volume promote. All volumes' jobs run at once, and one that fails holds up no other. */
+#include "restore.h"
+
+#include "backups.h"
+#include "health_output.h"
+
+#include <stdio.h>
+#include <unistd.h>
+
+#define NAMES_SHOWN 5u
+
+/* The volumes of one command: [{"ref", "name", "plan", "job", "error"}]. */
+static struct js *volumes_of_arguments(const struct cli *cli)
+{
+	struct js *volumes = js_array();
+	for (int i = 0; i < cli->arg_count; i++) {
+		struct js *v = js_object();
+		js_set_text(v, "ref", cli->args[i]);
+		js_set_text(v, "name", cli->args[i]);
+		js_push(volumes, v);
+	}
+	return volumes;
+}
+
+static struct js *standbys_find(struct cli *cli)
+{
+	struct js *volumes = js_array();
+	struct answer a;
+	daemon_call_all(cli, "GET", "/v1/volumes", NULL, &a);
+	if (a.status != 200)
+		fail_answer(cli, &a);
+	if (js_true(js_get(a.body, "lacks_records")))
+		fail_lacking_records();
+	nodes_left_out_warn(cli, a.body, "its standbys are not promoted");
+	for (size_t i = 0; i < js_length(js_get(a.body, "volumes")); i++) {
+		const struct js *listed = js_at(js_get(a.body, "volumes"), i);
+		if (!js_path_is(listed, "restore.kind", "standby"))
+			continue;
+		struct js *v = js_object();
+		js_set_also(v, "ref", js_get(listed, "id"));
+		js_set_also(v, "name", js_get(listed, "name"));
+		js_push(volumes, v);
+	}
+	answer_free(&a);
+	return volumes;
+}
+
+/* As with reach_other_nodes, a bare name never means another node's local volume. */
+static struct answer volume_call(struct cli *cli, const struct js *v, const char *method, const char *after,
+				 const struct js *body)
+{
+	const char *ref = js_text(js_get(v, "ref"));
+	char *target = target_of("/v1/volumes/", ref, after);
+	struct answer a;
+	if (strchr(ref, '/') || uuid_parse(ref, &(struct uuid){0}) == 0)
+		daemon_call_all(cli, method, target, body, &a);
+	else
+		client_call(cli->client, method, target, body, CLIENT_RESEND, &a);
+	free(target);
+	if (!a.status)
+		fail_answer(cli, &a);
+	return a;
+}
+
+static void error_note(struct js *v, const struct answer *a)
+{
+	if (!a->status)
+		fail(EXIT_UNREACHED, "repeat the command", "lost the daemon: %s", a->why);
+	const char *message = js_path_text(a->body, "message"), *hint = js_path_text(a->body, "hint");
+	char *text = mem_printf("%s%s%s", *message ? message : js_path_text(a->body, "state"),
+				*hint ? "; " : "", hint);
+	js_set_text(v, "error", text);
+	free(text);
+}
+
+/* Returns how many are done. `noun` is for the progress bar. */
+static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, const struct js *body,
+		       const char *noun)
+{
+	size_t done = 0;
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		struct js *v = js_at(volumes, i);
+		struct answer a = volume_call(cli, v, "POST", after, body);
+		if (a.status / 100 != 2 && js_length(volumes) == 1)
+			fail_answer(cli, &a);
+		if (a.status / 100 == 2) {
+			js_set_also(v, "job", a.body);
+			show_warnings_of(cli, a.body);
+		} else {
+			error_note(v, &a);
+		}
+		answer_free(&a);
+	}
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		struct js *v = js_at(volumes, i);
+		if (js_get(v, "error"))
+			continue;
+		char *label = mem_printf("%s of %s", noun, js_path_text(v, "name"));
+		struct answer a = job_end_await(cli, js_path_text(v, "job.id"), label);
+		if (a.status == 200)
+			js_set_also(v, "job", a.body);
+		if (a.status == 200 && js_path_is(a.body, "state", "done"))
+			done++;
+		else
+			error_note(v, &a);
+		answer_free(&a);
+		free(label);
+	}
+	return done;
+}
+
+/* Takes `volumes`. `sentence` is about those that are done. */
+static int outcome_show(const struct cli *cli, struct js *volumes, const char *verb, const char *sentence)
+{
+	struct answer a = {.status = 200, .body = js_object()};
+	size_t failed = 0;
+	js_set(a.body, "volumes", volumes);
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		const struct js *v = js_at(volumes, i);
+		failed += js_get(v, "error") != NULL;
+		if (js_get(v, "error") && !cli->json)
+			fprintf(stderr, "oxbow: cannot %s %s: %s\n", verb, js_path_text(v, "name"),
+				js_path_text(v, "error"));
+	}
+	answer_reprint(&a);
+	if (cli->json || !failed || failed < js_length(volumes))
+		show_done(cli, &a, "%s", sentence);
+	answer_free(&a);
+	return failed ? EXIT_FAILED : EXIT_DONE;
+}
+
+static const char *plural(size_t count)
+{
+	return count == 1 ? "" : "s";
+}
+
+/* ---- demote ---- */
+
+int volume_demote_run(struct cli *cli)
+{
+	struct js *volumes = volumes_of_arguments(cli), *body = js_object();
+	struct text sentence = {0};
+	size_t handed = 0;
+	if (cli->values[OPT_TARGET])
+		js_set_text(body, "target", cli->values[OPT_TARGET]);
+	const size_t done = jobs_run(cli, volumes, "/demote", body, "demotion");
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		const struct js *v = js_at(volumes, i), *result = js_path(v, "job.result");
+		if (js_true(js_get(result, "is_handed_over")) && !js_get(v, "error"))
+			handed++;
+		else if (!js_get(v, "error"))
+			text_printf(&sentence,
+				    "%s had been taken over; what it held here is in snapshot %s@%s\n",
+				    js_path_text(v, "name"), js_path_text(v, "name"),
+				    js_path_text(result, "diverged_snapshot"));
+	}
+	if (handed)
+		text_printf(&sentence, "%zu volume%s handed over, with nothing left to send; ", handed,
+			    plural(handed));
+	if (handed == done)
+		text_add(&sentence, done == 1 ? "it is a standby now" : "they are standbys now");
+	else
+		text_printf(&sentence,
+			    done == 1 ? "%zu volume is a standby now" : "%zu volumes are standbys now", done);
+	const int status = outcome_show(cli, volumes, "demote", text_get(&sentence));
+	if (handed)
+		show_remark(cli, "hint: run 'oxbow volume promote' in the other cluster");
+	text_free(&sentence);
+	js_free(body);
+	return status;
+}
+
+/* ---- promote ---- */
+
+/* A target that does not answer is asked only once. A daemon that knows no plans has no volume to take over. */
+static void plans_fetch(struct cli *cli, struct js *volumes, const char *at)
+{
+	bool is_offline = false;
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		struct js *v = js_at(volumes, i);
+		char *after = at ? target_of("/promotion?at=", at, "")
+				 : mem_strdup(is_offline ? "/promotion?offline=true" : "/promotion");
+		struct answer a = volume_call(cli, v, "GET", after, NULL);
+		if (a.status == 200)
+			js_set_also(v, "plan", a.body);
+		else if (at)
+			fail_answer(cli, &a);
+		if (js_true(js_path(v, "plan.is_target_unreachable")))
+			show_warning(cli, "%s", js_path_text(v, "plan.target_error"));
+		is_offline |= js_true(js_path(v, "plan.is_target_unreachable"));
+		answer_free(&a);
+		free(after);
+	}
+}
+
+static void name_add(struct text *names, size_t *count, const struct js *v)
+{
+	if (++*count <= NAMES_SHOWN)
+		text_printf(names, "%s%s", *count > 1 ? ", " : "", js_path_text(v, "name"));
+	else if (*count == NAMES_SHOWN + 1)
+		text_add(names, " and more");
+}
+
+/* What would be lost; nothing if that is so. */
+static void losses_describe(const struct js *volumes, struct text *out)
+{
+	struct text names = {0}, back_names = {0};
+	const struct js *oldest = NULL, *back = NULL;
+	size_t count = 0, back_count = 0;
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		const struct js *v = js_at(volumes, i), *plan = js_get(v, "plan");
+		if (!js_true(js_get(plan, "is_standby")) && js_true(js_get(plan, "takes_over"))) {
+			back = plan;
+			name_add(&back_names, &back_count, v);
+		} else if (*js_path_text(plan, "backup_created") && !js_true(js_get(plan, "nothing_lost"))) {
+			name_add(&names, &count, v);
+			if (!oldest || strcmp(js_path_text(plan, "backup_created"),
+					      js_path_text(oldest, "backup_created")) < 0)
+				oldest = plan;
+		}
+	}
+	if (oldest) {
+		if (*js_path_text(oldest, "at"))
+			text_printf(out, "%zu volume%s (%s) will get a chosen backup.", count, plural(count),
+				    text_get(&names));
+		else
+			text_printf(out, "%s%s has not handed over %zu volume%s (%s).",
+				    *js_path_text(oldest, "cluster") ? "Cluster " : "The other cluster",
+				    js_path_text(oldest, "cluster"), count, plural(count), text_get(&names));
+		text_add(out, " Writes after ");
+		clock_add(out, js_get(oldest, "backup_created"));
+		text_add(out, " will be lost. ");
+	}
+	if (back)
+		text_printf(
+			out,
+			"Cluster %s has taken over %zu volume%s (%s). The data here will become the latest "
+			"backup, without what was written there. ",
+			js_path_text(back, "cluster"), back_count, plural(back_count), text_get(&back_names));
+	text_free(&names);
+	text_free(&back_names);
+}
+
+/* One standby with an id of its own has always been promoted without a question. */
+static void losses_confirm(const struct cli *cli, const struct js *volumes)
+{
+	struct text losses = {0};
+	losses_describe(volumes, &losses);
+	const bool asks = cli->arg_count != 1 || cli->values[OPT_PROMOTE_AT] ||
+			  js_true(js_path(js_at(volumes, 0), "plan.takes_over"));
+	if (losses.len_bytes && asks) {
+		const int len = (int)losses.len_bytes - 1;
+		if (cli->values[OPT_YES])
+			show_remark(cli, "%.*s", len, text_get(&losses));
+		else if (!isatty(STDIN_FILENO))
+			fail(EXIT_USAGE, "confirm with --yes", "nothing was promoted. %.*s", len,
+			     text_get(&losses));
+		if (!confirm(cli, "%sGo on?", text_get(&losses)))
+			exit(EXIT_FAILED);
+	}
+	text_free(&losses);
+}
+
+static void promotion_warn(const struct cli *cli, const char *name, const struct js *result)
+{
+	if (*js_path_text(result, "not_caught_up"))
+		show_warning(cli, "a newer backup may exist, but was not applied%s%s: %s",
+			     cli->arg_count == 1 ? "" : " to ", cli->arg_count == 1 ? "" : name,
+			     js_path_text(result, "not_caught_up"));
+	if (js_true(js_get(result, "has_damaged_blocks")))
+		show_warning(cli,
+			     "%s has damaged blocks, which return I/O errors; see 'oxbow volume why %s', or "
+			     "restore the backup to a new volume",
+			     name, name);
+	if (*js_path_text(result, "source_renamed_from"))
+		show_warning(cli,
+			     "%s source was renamed from %s to %s. If another volume is now named %s, this "
+			     "is not its data",
+			     cli->arg_count == 1 ? "its" : "a", js_path_text(result, "source_renamed_from"),
+			     js_path_text(result, "source_name"),
+			     js_path_text(result, "source_renamed_from"));
+	if (*js_path_text(result, "not_announced"))
+		show_warning(cli, "the other cluster learns of the promotion of %s only later: %s", name,
+			     js_path_text(result, "not_announced"));
+	if (*js_path_text(result, "taken_over_by"))
+		show_warning(
+			cli,
+			"cluster %s has taken %s over first, so it is not backed up here; see 'oxbow status'",
+			js_path_text(result, "taken_over_by"), name);
+}
+
+static void promotion_describe(const char *name, const struct js *job, struct text *out)
+{
+	const struct js *result = js_get(job, "result");
+	uint64_t lag_s;
+	if (js_path_is(job, "kind", "backup"))
+		return text_printf(out, "volume %s taken back: its data here is the latest backup", name);
+	if (js_true(js_get(result, "nothing_lost")))
+		return text_printf(out, "volume %s taken over from cluster %s; nothing was lost", name,
+				   js_path_text(result, "taken_from"));
+	text_printf(out, "volume %s promoted: it has backup %s, made at ", name,
+		    js_path_text(result, *js_path_text(result, "backup") ? "backup" : "backup_id"));
+	clock_add(out, js_get(result, "backup_created"));
+	if (js_u64(js_get(result, "lag_s"), &lag_s)) {
+		text_add(out, ", so its data is ");
+		lag_add(out, lag_s);
+		text_add(out, " old");
+	}
+}
+
+/* With -o json, this form prints the job itself. */
+static int one_promote(struct cli *cli, struct js *body)
+{
+	struct text sentence = {0};
+	reach_other_nodes(cli);
+	struct answer job =
+		daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/promote"), body);
+	char *label = mem_printf("promotion of %s", cli->args[0]);
+	struct answer done = job_await(cli, js_path_text(job.body, "id"), label);
+	promotion_warn(cli, cli->args[0], js_get(done.body, "result"));
+	promotion_describe(cli->args[0], done.body, &sentence);
+	show_done(cli, &done, "%s", text_get(&sentence));
+	text_free(&sentence);
+	free(label);
+	answer_free(&job);
+	return answer_done(&done);
+}
+
+int volume_promote_run(struct cli *cli)
+{
+	char time[JS_TIME_MAX];
+	const char *at = cli->values[OPT_PROMOTE_AT], *cluster = NULL;
+	struct js *body = at ? js_object() : NULL;
+	if (!cli->arg_count == !cli->values[OPT_PROMOTE_ALL])
+		fail(EXIT_USAGE, "", "give either volumes or --all");
+	if (at && !*at)
+		fail(EXIT_USAGE, "see 'oxbow backup list'", "--at needs a backup or a time");
+	if (at && strpbrk(at, ": ")) /* no name has these */
+		at = js_time_format(past_time_value(at, "--at"), time);
+	if (at)
+		js_set_text(body, "at", at);
+	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : standbys_find(cli);
+	plans_fetch(cli, volumes, at);
+	losses_confirm(cli, volumes);
+	if (cli->arg_count == 1) {
+		js_free(volumes);
+		return one_promote(cli, body);
+	}
+
+	struct text sentence = {0};
+	const size_t done = jobs_run(cli, volumes, "/promote", body, "promotion");
+	size_t whole = 0;
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		const struct js *v = js_at(volumes, i), *result = js_path(v, "job.result");
+		if (js_get(v, "error"))
+			continue;
+		promotion_warn(cli, js_path_text(v, "name"), result);
+		if (js_true(js_get(result, "nothing_lost"))) {
+			whole++;
+			cluster = js_text(js_get(result, "taken_from"));
+		} else {
+			promotion_describe(js_path_text(v, "name"), js_get(v, "job"), &sentence);
+			text_add(&sentence, "\n");
+		}
+	}
+	if (whole && whole == done)
+		text_printf(&sentence, "%zu volume%s taken over from cluster %s; nothing was lost", done,
+			    plural(done), cluster ? cluster : "");
+	else if (js_length(volumes))
+		text_printf(&sentence, "%zu volume%s promoted", done, plural(done));
+	else
+		text_add(&sentence, "there is no standby to promote");
+	const int status = outcome_show(cli, volumes, "promote", text_get(&sentence));
+	text_free(&sentence);
+	js_free(body);
+	return status;
+}

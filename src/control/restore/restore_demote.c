@@ -1,0 +1,416 @@
+/*
+ * restore_demote.c: turns a volume into a standby of its own backups, so that another cluster can have it.
+ *
+ *     1. a snapshot keeps its content: a backup's, or "diverged-TIME" if another cluster has taken it over
+ *     2. the marker closes it, unless it has changed since. Then step 1 is repeated
+ *     3. the backup is marked as handed over (F2)
+ *     4. the cluster forgets its backups of the volume, and starts the standby's job
+ *
+ * From step 2 on, the volume itself says how far the work has come, and only a promotion opens it again (F5).
+ *
+ *     checkpoint   "round"; "backup", "backup_id" and "backup_created_ms", or "diverged_snapshot"; "sent_bytes"; "is_closed"
+ */
+#include "control/restore/restore_impl.h"
+
+#include "base/log.h"
+#include "base/uuid_derive.h"
+#include "control/backup/backup_term.h"
+
+#include <stdio.h>
+
+#define ROUNDS_MAX 4u
+#define SCAN_BYTES (16 * GiB)
+#define POLL_NS	   NS_PER_S
+
+struct demotion {
+	struct restores *restores;
+	struct job_run *run;
+	struct volume_io io;
+	char target[POOL_NAME_MAX + 1], volume[UUID_TEXT_LEN + 1];
+	struct js *state; /* the checkpoint */
+};
+
+static int state_store(struct demotion *d, struct node_why *why)
+{
+	return job_checkpoint(d->run, js_copy(d->state), why);
+}
+
+static struct incarnation state_backup(const struct js *state)
+{
+	return incarnation_of_ms(document_uuid(state, "backup_id"), document_u64(state, "backup_created_ms"));
+}
+
+/* Round 0 has the id of the standby's job. */
+static struct uuid round_id(const struct uuid *job_id, uint64_t round)
+{
+	struct uuid id = uuid_derive(job_id);
+	while (round--)
+		id = uuid_derive(&id);
+	return id;
+}
+
+/* ---- keeping the content ---- */
+
+static void diverged_name(const struct demotion *d, uint64_t round, char name[POOL_NAME_MAX + 1])
+{
+	char time[JS_TIME_MAX];
+	js_time_format(job_of(d->run)->created_wall_ns + (round - 1) * NS_PER_S, time);
+	snprintf(name, POOL_NAME_MAX + 1, "diverged-%.4s%.2s%.2s-%.2s%.2s%.2s", time, time + 5, time + 8,
+		 time + 11, time + 14, time + 17);
+}
+
+static int diverged_keep(struct demotion *d, uint64_t round, struct uuid *snapshot_id, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	struct node_snapshot snapshot;
+	uint64_t pause_ns;
+	bool created;
+	*snapshot_id = round_id(&job_of(d->run)->id, round);
+	diverged_name(d, round, name);
+	js_set_text(d->state, "diverged_snapshot", name);
+	js_set_text(d->state, "backup", NULL);
+	js_set_text(d->state, "backup_id", NULL);
+	return node_snapshot_create(d->io.node, d->volume, snapshot_id, name, &created, &pause_ns, &snapshot,
+				    why);
+}
+
+static int backup_keep(struct demotion *d, uint64_t round, struct uuid *snapshot_id, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	struct restores *r = d->restores;
+	const struct backup_request request = {.id = round_id(&job_of(d->run)->id, round),
+					       .volume = d->volume,
+					       .name = name,
+					       .target = d->target,
+					       .origin = BACKUP_ORIGIN_HAND_OVER};
+	struct job job = {0};
+	bool created;
+	snprintf(name, sizeof(name), BACKUP_ORIGIN_HAND_OVER "-%.8s",
+		 uuid_format(&request.id, (char[UUID_TEXT_LEN + 1]){0}));
+	int err = backup_create(r->backups, &request, &created, why);
+	while (!err && !job_has_ended(&job)) {
+		job_clear(&job);
+		err = jobs_wait(r->jobs, &request.id, rt_now_ns(node_rt(r->node)) + POLL_NS, &job, why);
+		if (!err && job.state == JOB_WAITING)
+			job_waiting(d->run, &job.why);
+		else if (!err)
+			job_progress(d->run, job.done_bytes, job.total_bytes);
+		err = err ? err : job_check(d->run, why);
+	}
+	if (!err && job.error) {
+		*why = job.why;
+		err = job.error == OXE_CANCELLED ? why_set(why, OXE_BUSY, "its backup was cancelled")
+						 : job.error;
+	}
+	if (!err) {
+		*snapshot_id = document_uuid(job.spec, "snapshot");
+		js_set_text(d->state, "backup", name);
+		js_set_uuid(d->state, "backup_id", &request.id);
+		js_set_u64(d->state, "backup_created_ms",
+			   document_u64(job.checkpoint, "created_wall_ns") / NS_PER_MS);
+		js_set_u64(d->state, "sent_bytes", document_u64(job.checkpoint, "sent_bytes"));
+	}
+	job_clear(&job);
+	return err;
+}
+
+/* ---- closing the volume ---- */
+
+static int unused_check(const struct volume_io *io, struct node_why *why)
+{
+	if (!engines_is_open(node_engines(io->node), &io->id) && !node_lease_is_attached(io->node, &io->id))
+		return 0;
+	why_set(why, OXE_BUSY, "cannot demote volume \"%s\" while it is attached", io->name);
+	why_hint(why, "stop and detach its clients first; see 'oxbow volume clients %s'", io->name);
+	return OXE_BUSY;
+}
+
+/* OXE_DIFFERS if it has changed since that snapshot, or the snapshot is no longer its ancestor. */
+static int unchanged_check(const struct demotion *d, const struct uuid *snapshot_id)
+{
+	char ref[2 * UUID_TEXT_LEN + 2];
+	struct vol_extent extents[256];
+	struct node_snapshot snapshot;
+	snprintf(ref, sizeof(ref), "%s@%s", d->volume,
+		 uuid_format(snapshot_id, (char[UUID_TEXT_LEN + 1]){0}));
+	int err = node_snapshot_get(d->io.node, ref, &snapshot, &(struct node_why){0});
+	if (!err && snapshot.info.size_bytes != d->io.size_bytes)
+		err = OXE_DIFFERS;
+	for (uint64_t at = 0; !err && at < d->io.size_bytes;) {
+		size_t count;
+		err = volume_io_extents(&d->io, NULL, snapshot_id, at,
+					u64_min(d->io.size_bytes - at, SCAN_BYTES), extents,
+					ARRAY_COUNT(extents), &count);
+		for (const struct vol_extent *e = extents; !err && e < extents + count; e++) {
+			err = e->flags & VOL_EXTENT_CHANGED ? OXE_DIFFERS : 0;
+			at = e->offset_bytes + e->len_bytes;
+		}
+	}
+	return err == OXE_NOENT ? OXE_DIFFERS : err;
+}
+
+/* The reservation keeps clients out until the marker does, so a volume with the marker equals the snapshot (F2). OXE_DIFFERS: it does not. */
+static int close_unchanged(struct demotion *d, const struct uuid *snapshot_id, struct node_why *why)
+{
+	struct node *n = d->io.node;
+	struct engine_reservation reservation;
+	struct backup_last last;
+	const struct incarnation backup = state_backup(d->state);
+	int err = volume_io_open(n, &job_of(d->run)->volume_id, &d->io, why);
+	if (!err)
+		err = unused_check(&d->io, why);
+	/* These pass: a client that may come back after a crash, and another backup. */
+	if (!err && (attached_check(n, &d->io.id, d->io.name, why) ||
+		     backup_source_check(d->restores->backups, &d->io.id, NULL, why)))
+		err = OXE_NOTREADY;
+	if (err)
+		return err;
+	engines_reserve(node_engines(n), &d->io.id, &reservation);
+	err = unchanged_check(d, snapshot_id);
+	engines_unreserve(&reservation);
+	/* A schedule's backup may have come after it, and a standby takes the latest. */
+	if (!err && !uuid_is_nil(&backup.id) &&
+	    (backup_source_check(d->restores->backups, &d->io.id, NULL, why) != 0 ||
+	     (backup_last_get(n, &d->io.id, d->target, &last) && !uuid_equal(&last.backup_id, &backup.id))))
+		err = OXE_DIFFERS;
+	if (err)
+		return err == OXE_DIFFERS ? err : restore_volume_failed(&d->io, err, why);
+	const struct uuid source_id = uuid_is_nil(&backup.id) ? backup.id : incarnation_fold(backup);
+	return volume_io_mark(&d->io, INCOMPLETE_STANDBY, &source_id, why);
+}
+
+static int volume_close(struct demotion *d, struct node_why *why)
+{
+	for (uint64_t round = u64_or(document_u64(d->state, "round"), 1); round <= ROUNDS_MAX; round++) {
+		struct uuid snapshot_id;
+		js_set_u64(d->state, "round", round);
+		int err = state_store(d, why);
+		if (!err && !term_is_lost(d->io.node, &d->io.id, NULL))
+			err = backup_keep(d, round, &snapshot_id, why);
+		if ((!err || err == OXE_BUSY) && term_is_lost(d->io.node, &d->io.id, NULL))
+			err = diverged_keep(d, round, &snapshot_id, why);
+		if (!err)
+			err = state_store(d, why);
+		if (err || (err = close_unchanged(d, &snapshot_id, why)) != OXE_DIFFERS)
+			return err;
+	}
+	why_set(why, OXE_BUSY, "volume \"%s\" keeps changing", d->io.name);
+	why_hint(why, "stop whatever writes to it, and repeat the command");
+	return OXE_BUSY;
+}
+
+/* A standby's snapshot must be later than its marker. With it, the volume can be promoted again. */
+static int applied_ensure(struct volume_io *io, const struct js *state, struct standby_snapshot *applied,
+			  struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	const struct uuid source_id = incarnation_fold(state_backup(state));
+	int err = standby_snapshot_find(io->node, &io->id, applied, why);
+	if (err || !uuid_is_nil(&applied->id) || uuid_is_nil(&io->marker.source_id) ||
+	    !uuid_equal(&io->marker.source_id, &source_id))
+		return err;
+	standby_snapshot_name(state_backup(state), name);
+	err = volume_io_snapshot(io, name);
+	return err ? restore_volume_failed(io, err, why)
+		   : standby_snapshot_find(io->node, &io->id, applied, why);
+}
+
+/* ---- handing it over ---- */
+
+/* Another cluster has taken it over after all, perhaps without its last backup. */
+static int applied_diverge(struct demotion *d, const struct standby_snapshot *applied, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1], ref[2 * UUID_TEXT_LEN + 2];
+	struct node_snapshot snapshot;
+	diverged_name(d, ROUNDS_MAX + 1, name);
+	js_set_text(d->state, "diverged_snapshot", name);
+	snprintf(ref, sizeof(ref), "%s@%s", d->volume,
+		 uuid_format(&applied->id, (char[UUID_TEXT_LEN + 1]){0}));
+	int err = state_store(d, why);
+	if (!err)
+		err = volume_io_mark(&d->io, INCOMPLETE_STANDBY, &(struct uuid){0}, why);
+	return err ? err : node_snapshot_rename(d->io.node, ref, name, &snapshot, why);
+}
+
+static int hand_over(struct demotion *d, struct node_why *why)
+{
+	struct standby_snapshot applied;
+	struct backup_target *t = NULL;
+	struct objects_why said = {""};
+	int err = applied_ensure(&d->io, d->state, &applied, why);
+	if (err || uuid_is_nil(&applied.id))
+		return err;
+	if (uuid_is_nil(&d->io.marker.source_id))
+		return applied_diverge(d, &applied, why);
+	const struct term term = term_held(d->io.node, &d->io.id);
+	err = backup_target_open(d->restores->backups, d->target, d->run, &t, why);
+	if (!err && (err = repo_hand_over(t->target, &d->io.id, &term, applied.backup, &said)) != 0)
+		why_set(why, err, "target %s: %.400s", d->target, said.text);
+	backup_target_close(t);
+	js_set_bool(d->state, "is_handed_over", !err);
+	if (err && !job_error_is_temporary(err))
+		why_hint(why, "repeat the command, or use the volume here again: oxbow volume promote %s",
+			 d->io.name);
+	return err == OXE_REVOKED ? applied_diverge(d, &applied, why) : err;
+}
+
+static int standby_start(struct demotion *d, struct node_why *why)
+{
+	struct job job = {.id = round_id(&job_of(d->run)->id, 0),
+			  .kind = "standby",
+			  .volume_id = d->io.id,
+			  .spec = js_object()};
+	bool created;
+	memcpy(job.target, d->target, sizeof(job.target));
+	snprintf(job.subject, sizeof(job.subject), "%s", d->io.name);
+	js_set_text(job.spec, "backup", d->io.name);
+	js_set_uuid(job.spec, "source_volume_id", &d->io.id);
+	js_set_u64(job.spec, "interval_s", document_u64(job_of(d->run)->spec, "interval_s"));
+	js_set_bool(job.spec, "keep_id", true);
+	const int err = jobs_submit(d->restores->jobs, &job, &created, why);
+	job_clear(&job);
+	if (!err && created)
+		LOG_INFO("volume.demoted", "the volume is a standby now", F_UUID("volume", &d->io.id),
+			 F_STR("volume_name", d->io.name), F_STR("target", d->target));
+	return err;
+}
+
+int demote_run(void *restores, struct job_run *run, struct node_why *why)
+{
+	const struct job *job = job_of(run);
+	const struct uuid standby_id = round_id(&job->id, 0);
+	const struct js *earlier = job->checkpoint ? job->checkpoint : js_get(job->spec, "resumes");
+	struct demotion d = {.restores = restores, .run = run};
+	if (document_find_id(node_facts(d.restores->node), DOCUMENT_JOB, &standby_id))
+		return 0;
+	d.state = js_is_object(earlier) ? js_copy(earlier) : js_object();
+	memcpy(d.target, job->target, sizeof(d.target));
+	uuid_format(&job->volume_id, d.volume);
+	int err = volume_io_open(d.restores->node, &job->volume_id, &d.io, why);
+	if (!err && (volume_io_is_marked(&d.io) ? d.io.marker.kind != INCOMPLETE_STANDBY
+						: js_true(js_get(d.state, "is_closed"))))
+		err = why_set(why, OXE_DIFFERS,
+			      "volume \"%s\" is no longer waiting for this job: it was salvaged, or the "
+			      "metastore was restored",
+			      d.io.name);
+	if (!err && !volume_io_is_marked(&d.io))
+		err = volume_close(&d, why);
+	if (!err)
+		err = hand_over(&d, why);
+	js_set_bool(d.state, "is_closed", true);
+	if (!err)
+		err = state_store(&d, why);
+	if (!err)
+		err = term_resign(d.restores->backups, &d.io.id, why);
+	if (!err)
+		err = standby_start(&d, why);
+	js_free(d.state);
+	return err;
+}
+
+int demote_finish(void *restores, struct job_run *run, struct node_why *why)
+{
+	const struct restores *r = restores;
+	struct standby_snapshot applied;
+	struct volume_io io;
+	if (!job_of(run)->error || job_volume_is_gone(r->node, job_volume(job_of(run))))
+		return 0;
+	struct js *state = job_of(run)->checkpoint ? js_copy(job_of(run)->checkpoint) : NULL;
+	int err = volume_io_open(r->node, &job_of(run)->volume_id, &io, why);
+	if (!err && io.marker.kind == INCOMPLETE_STANDBY)
+		err = applied_ensure(&io, state, &applied, why);
+	js_free(state);
+	return err;
+}
+
+/* ---- the request ---- */
+
+/* The one that has taken the volume from this cluster, or else the only one with its backups. */
+static int target_choose(struct restores *r, const struct uuid *volume_id, const char *wanted,
+			 char out[POOL_NAME_MAX + 1], struct node_why *why)
+{
+	char only[POOL_NAME_MAX + 1] = "";
+	struct backup_last last;
+	struct term_loss loss;
+	size_t count = 0;
+	document_for_each(d, node_facts(r->node), DOCUMENT_TARGET)
+	{
+		if (backup_last_get(r->node, volume_id, d->name, &last) && !count++)
+			memcpy(only, last.target, sizeof(only));
+	}
+	const char *known = term_is_lost(r->node, volume_id, &loss) ? loss.target : count == 1 ? only : "";
+	return backup_target_resolve(r->backups, *wanted ? wanted : known, out, why);
+}
+
+/* With r->lock. `out` is the volume's last job, if it has one. */
+static int demote_locked(struct restores *r, struct job *job, struct job *out, struct node_why *why)
+{
+	struct volume_io io;
+	bool created;
+	int err = volume_io_open(r->node, &job->volume_id, &io, why);
+	if (err)
+		return err;
+	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY;
+	if (jobs_of_volume(r->jobs, &io.id, "demote", out) && !job_has_ended(out))
+		return 0;
+	struct job latest;
+	(void)restore_job_find(r, &io.id, &latest);
+	const struct uuid standby_id = round_id(&out->id, 0);
+	const bool is_repeat = is_standby && uuid_equal(&latest.id, &standby_id),
+		   resumes = is_standby && !uuid_is_nil(&out->id) && uuid_equal(&latest.id, &out->id);
+	if (resumes) {
+		const struct js *state = out->checkpoint ? out->checkpoint : js_get(out->spec, "resumes");
+		js_set(job->spec, "resumes", state ? js_copy(state) : js_object());
+		memcpy(job->target, out->target, sizeof(job->target));
+	}
+	js_set_u64(job->spec, "interval_s",
+		   u64_or(document_u64(latest.spec, "interval_s"), STANDBY_INTERVAL_S));
+	const bool is_ending = !is_standby && !uuid_is_nil(&latest.id) && !job_has_ended(&latest);
+	job_clear(&latest);
+	if (is_repeat)
+		return 0;
+	job_clear(out);
+	if (is_standby && !resumes)
+		return why_set(why, OXE_INVAL, "volume \"%s\" is already a standby", io.name);
+	if (!resumes) {
+		err = volume_complete_check(r->node, &io.id, io.name, "demote", why);
+		if (!err && is_ending)
+			err = why_set(why, OXE_NOTREADY, "the last job of volume \"%s\" is still ending",
+				      io.name);
+		if (!err)
+			err = unused_check(&io, why);
+		if (!err)
+			err = attached_check(r->node, &io.id, io.name, why);
+		if (!err)
+			err = absent_guest_check(r->node, &io.id, io.name, why);
+	}
+	snprintf(job->subject, sizeof(job->subject), "%s", io.name);
+	if (!err)
+		err = jobs_submit(r->jobs, job, &created, why);
+	return err ? err : jobs_get(r->jobs, &job->id, out, why);
+}
+
+int restore_demote(struct restores *r, const char *volume_ref, const char *target, struct job *out,
+		   struct node_why *why)
+{
+	struct job job = {.id = rt_random_uuid(node_rt(r->node)), .kind = "demote"};
+	struct volume_ref v;
+	*out = (struct job){0};
+	int err = volume_resolve(r->node, volume_ref, &v, why);
+	if (err)
+		return err;
+	job.volume_id = v.id;
+	job.spec = js_object();
+	fmutex_lock(&r->lock);
+	err = node_facts_catch_up(r->node) ? node_meta_away(r->node, why) : term_nodes_check(r->node, why);
+	if (!err)
+		err = target_choose(r, &job.volume_id, target, job.target, why);
+	/* A repeat finds no backups of its own any more, and its job has the target. */
+	if (err == OXE_INVAL && volume_complete_check(r->node, &job.volume_id, "", "", &(struct node_why){0}))
+		err = 0;
+	if (!err)
+		err = demote_locked(r, &job, out, why);
+	fmutex_unlock(&r->lock);
+	job_clear(&job);
+	return err;
+}

@@ -1,0 +1,136 @@
+/* restore_promotion.c: what a promotion would do, the backup that a user has chosen for it, and taking back a volume that was taken over. */
+#include "control/restore/restore_impl.h"
+
+#include "base/uuid_derive.h"
+#include "control/backup/backup_term.h"
+
+#include <stdio.h>
+
+/* `at` is "" for the latest, a name, an id, or a time, which alone has a colon. */
+static const struct backup_info *backup_at(const struct backup_list *list, const char *at, uint64_t at_ns)
+{
+	char id[UUID_TEXT_LEN + 1];
+	for (size_t i = list->count; i-- > 0;) {
+		const struct backup_info *b = &list->backups[i];
+		if (b->is_complete &&
+		    (!*at || (at_ns && b->created_wall_ns / NS_PER_MS <= at_ns / NS_PER_MS) ||
+		     strcmp(b->name, at) == 0 || strcmp(uuid_format(&b->id, id), at) == 0))
+			return b;
+	}
+	return NULL;
+}
+
+/* Adds the backup that a standby with that job would get, as the target has it now. */
+static int choice_add(struct restores *r, const struct job *job, const char *at, struct js *o,
+		      struct node_why *why)
+{
+	struct backup_list list;
+	uint64_t at_ns = 0;
+	js_set_text(o, "at", *at ? at : NULL);
+	if (strchr(at, ':') && !js_time(js_get(o, "at"), &at_ns))
+		return why_set(why, OXE_INVAL,
+			       "\"%.80s\" is neither a backup nor a time like 2026-01-31T02:00:00Z", at);
+	if (!*job->target || !*document_text(job->spec, "source_volume_id"))
+		return why_set(why, OXE_NOENT, "the standby has no job, so its target is not known");
+	int err = backup_list_infos(r->backups, job->target, document_text(job->spec, "source_volume_id"),
+				    &list, why);
+	const struct backup_info *b = err ? NULL : backup_at(&list, at, at_ns);
+	if (b) {
+		const struct term log = term_of_list(&list);
+		js_set_text(o, "backup", b->name);
+		js_set_uuid(o, "backup_id", &b->id);
+		js_set_time(o, "backup_created", b->created_wall_ns);
+		js_set_text(o, "cluster", log.number ? log.cluster : NULL);
+		js_set_bool(o, "nothing_lost", b == backup_at(&list, "", 0) && backup_is_handed_over(b));
+	} else if (!err) {
+		err = why_set(why, OXE_NOENT, "target %s has no complete backup of %s%s%.80s", job->target,
+			      job->subject,
+			      !*at    ? ""
+			      : at_ns ? " up to "
+				      : " named ",
+			      at);
+		why_hint(why, "see 'oxbow backup list %s'", document_text(job->spec, "source_volume_id"));
+	}
+	if (b && *at && b->damaged_bytes)
+		err = why_set(why, OXE_INVAL, "backup %s@%s is damaged", b->volume_name, b->name);
+	backup_list_free(&list);
+	return err;
+}
+
+int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at, struct js *promotion,
+		     struct node_why *why)
+{
+	struct job job;
+	(void)restore_job_find(r, volume_id, &job);
+	const int err = choice_add(r, &job, at, promotion, why);
+	job_clear(&job);
+	return err;
+}
+
+int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at, bool is_offline,
+			   struct js **out, struct node_why *why)
+{
+	static const char *const known[] = {"backup", "backup_id", "backup_created"};
+	struct volume_ref v;
+	struct volume_io io;
+	struct term_loss loss;
+	struct job job;
+	int err = volume_resolve(r->node, volume_ref, &v, why);
+	if (!err)
+		err = volume_io_open(r->node, &v.id, &io, why);
+	if (err)
+		return err;
+	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY,
+		   is_lost = !is_standby && term_is_lost(r->node, &io.id, &loss);
+	struct js *o = js_object();
+	(void)restore_job_find(r, &io.id, &job);
+	js_set_uuid(o, "id", &io.id);
+	js_set_text(o, "name", io.name);
+	js_set_bool(o, "is_standby", is_standby);
+	js_set_bool(o, "takes_over", is_lost || (is_standby && js_true(js_get(job.spec, "keep_id"))));
+	js_set_bool(o, "nothing_lost", false);
+	js_set_text(o, "target", is_lost ? loss.target : is_standby && *job.target ? job.target : NULL);
+	js_set_text(o, "cluster",
+		    is_lost ? loss.term.cluster : js_text(js_get(job.checkpoint, "active_cluster")));
+	for (size_t i = 0; i < ARRAY_COUNT(known); i++)
+		js_set_text(o, known[i], is_standby ? js_text(js_get(job.checkpoint, known[i])) : NULL);
+	if (is_standby && (*at || !is_offline))
+		err = choice_add(r, &job, at, o, why);
+	js_set_text(o, "target_error", err ? why->message : NULL);
+	js_set_bool(o, "is_target_unreachable", job_error_is_temporary(err));
+	job_clear(&job);
+	if (err && *at) {
+		js_free(o);
+		return err;
+	}
+	*why = (struct node_why){0};
+	*out = o;
+	return 0;
+}
+
+int promotion_take_back(struct restores *r, const struct volume_io *io, struct job *out, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1], volume[UUID_TEXT_LEN + 1];
+	struct term_loss loss;
+	struct backup_request request = {.volume = uuid_format(&io->id, volume),
+					 .name = name,
+					 .target = loss.target,
+					 .origin = BACKUP_ORIGIN_TAKE_OVER};
+	bool created;
+	int err = 0;
+	if (term_is_lost(r->node, &io->id, &loss)) {
+		const struct uuid random_id = rt_random_uuid(node_rt(r->node));
+		const struct term term = term_next(r->node, &io->id, &loss.term, &random_id);
+		err = term_take(r->node, &io->id, &term, why);
+	}
+	if (err || !loss.term.number)
+		return err ? err : OXE_NOENT;
+	/* The id follows from the term, so a repeat finds the backup, or makes it after a crash (F5). */
+	request.id = io->id;
+	memcpy(request.id.b, le32_of(term_held(r->node, &io->id).tag).b, sizeof(le32));
+	request.id = uuid_derive(&request.id);
+	snprintf(name, sizeof(name), BACKUP_ORIGIN_TAKE_OVER "-%.8s",
+		 uuid_format(&request.id, (char[UUID_TEXT_LEN + 1]){0}));
+	err = backup_create(r->backups, &request, &created, why);
+	return err ? err : jobs_get(r->jobs, &request.id, out, why);
+}

@@ -1,0 +1,217 @@
+#!/usr/bin/python3
+"""Volumes move between two daemons that share only a backup target: by the commands, and with what they say.
+
+    tests/backup/site_test.py [NAME ...]
+
+With OXBOW_0_4_0_BIN, that release also restores from the target.
+"""
+import contextlib
+import hashlib
+import os
+import subprocess
+import sys
+import time
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import harness  # noqa: E402
+from backup.backup_site import Disk, exported, job_end, listed, packs, refused, site  # noqa: E402
+from harness import KIB, MIB, expect, wait_until  # noqa: E402
+
+
+@contextlib.contextmanager
+def sites():
+    with site("--node", "a") as a, site("--node", "b") as b:
+        for node in (a, b):
+            node.oxbow("target", "add", "t", a.folder)
+        yield a, b
+
+
+def pair(disk, node, *more):
+    node.oxbow("backup", "restore", disk.name, disk.name, "--standby", "--keep-id", "--wait", *more)
+
+
+def expect_content(node, export, digest):
+    client = node.nbd_client(export)
+    found = hashlib.sha256(b"".join(client.pread(MIB, at) for at in range(0, client.get_size(), MIB))).hexdigest()
+    client.shutdown()
+    expect(found == digest, f"{export} has other data")
+
+
+def following(node, name):
+    return wait_until(lambda: (r := node.api.call("GET", f"/v1/volumes/{name}")["restore"])["state"] == "following" and r, f"standby {name}")
+
+
+def says(node, wanted, *words):
+    refused(node, wanted, *words, status=0)
+
+
+def a_planned_move_is_two_commands_each_way_and_sends_nothing_again():
+    with sites() as (a, b):
+        db, wal = Disk(a, "db", 8 * MIB, replicas=1).fill(), Disk(a, "wal", 2 * MIB).fill()
+        for disk in (db, wal):
+            disk.back_up("first")
+            pair(disk, b)
+        a.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", "--volume", "wal", "--keep-last", "2")
+        pair(db, b)
+        refused(a, "already exists", "backup", "restore", "db", "db", "--standby", "--keep-id")
+        refused(b, "already a standby", "volume", "demote", "db")
+        with db.client():
+            refused(a, "while it is attached", "volume", "demote", "db")
+        stored = sum(packs(a.folder).values())
+        for here, there, name in ((a, b, "a"), (b, a, "b")):
+            db.scatter(2)
+            for _ in range(2):
+                says(here, "2 volumes handed over", "volume", "demote", "db", "wal")
+            for _ in range(2):
+                says(there, f"2 volumes taken over from cluster {name}; nothing was lost", "volume", "promote", "db", "wal")
+            db.node = wal.node = there
+            following(here, "db")
+            here.text("status", "--check")
+            expect_content(there, "db", db.digest())
+        expect(db.scatter(1).back_up("last")["read_bytes"] == 64 * KIB, "the next backup is not incremental")
+        expect(sum(packs(a.folder).values()) - stored < MIB, "data was sent again")
+        wait_until(lambda: len(db.snapshots()) == 1, "the deletion of the moves' snapshots")
+        for node in (a, b):
+            node.text("status", "--check")
+        expect(exported(a, "db", a.folder) == db.digest(), "the latest backup differs")
+        if old := os.environ.get("OXBOW_0_4_0_BIN"):
+            path = os.path.join(a.directory, "by-0.4.0")
+            subprocess.run([os.path.join(old, "oxbow"), "backup", "export", "wal", path, "--from", a.folder], check=True, capture_output=True)
+            with open(path, "rb") as image:
+                expect(hashlib.file_digest(image, "sha256").hexdigest() == wal.digest(), "0.4.0 restores other data")
+
+
+def a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it():
+    with sites() as (a, b):
+        db = Disk(a, "db", 32 * MIB, replicas=1).fill()
+        db.back_up("good")
+        good = bytearray(db.content)
+        db.scatter(2).back_up("bad")
+        pair(db, b)
+        later = db.scatter(2).digest()
+        refused(b, "Cluster a has not handed over 1 volume (db). Writes after", "volume", "promote", "--all", status=2)
+        refused(b, "no complete backup of db named none", "volume", "promote", "db", "--at", "none", "--yes")
+        refused(b, "no complete backup of db up to", "volume", "promote", "db", "--at", "2020-01-01 00:00", "--yes")
+        says(b, "it has backup good", "volume", "promote", "--all", "--at", "good", "--yes")
+        says(b, "no standby", "volume", "promote", "--all")
+        db.node, db.content = b, good
+        db.scatter(2).back_up("moved")
+        for name in set(listed(b)) - {"db@good", "db@bad", "db@moved"}:
+            b.oxbow("backup", "delete", name, "--yes")
+        refused(b, "No other backup says", "backup", "delete", "db@moved", "--yes")
+
+        refused(a, "taken over by cluster b", "backup", "create", "db", "late", "--wait")
+        refused(a, "taken over by cluster b", "backup", "delete", "db@moved", "--yes")
+        refused(a, "oxbow volume demote db", "status", "--check")
+        refused(a, "Cluster b has taken over 1 volume", "volume", "promote", "db", status=2)
+        # Without the first pack, only a standby that fetches nothing but what differs can follow.
+        first = max(packs(a.folder), key=packs(a.folder).get)
+        whole = first.read_bytes()
+        differing = {at for at in range(0, len(good), 64 * KIB) if good[at:at + 64 * KIB] != a_content(a, at)}
+        first.write_bytes(keep_chunks(whole, differing))
+        snapshot = a.oxbow("volume", "demote", "db")["volumes"][0]["job"]["result"]["diverged_snapshot"]
+        expect(following(a, "db")["standby"]["active_cluster"] == "b", "the active cluster is not shown")
+        first.write_bytes(whole)
+        expect_content(a, f"db@{snapshot}", later)
+        a.text("status", "--check")
+        b.oxbow("volume", "demote", "db")
+        says(a, "nothing was lost", "volume", "promote", "db")
+        expect_content(a, "db", db.digest())
+
+
+def a_content(node, offset):
+    client = node.nbd_client("db")
+    data = client.pread(64 * KIB, offset)
+    client.shutdown()
+    return data
+
+
+def keep_chunks(pack, offsets):
+    """A pack of chunks that do not compress, in order, with all but those at these offsets destroyed."""
+    blob = 64 * KIB + 17
+    spoilt = bytearray(pack)
+    for chunk in range(len(pack) // blob):
+        if chunk * 64 * KIB not in offsets:
+            spoilt[chunk * blob + 100] ^= 1
+    return spoilt
+
+
+def a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_over():
+    with sites() as (a, b):
+        db = Disk(a, "db", MIB).fill()
+        db.back_up("first")
+        b.oxbow("backup", "restore", "db", "db", "--standby", "--wait")
+        says(b, "volume db promoted: it has backup first", "volume", "promote", "db")
+        db.back_up("second")
+        refused(a, "is not a standby", "volume", "promote", "db")
+        refused(a, "give either", "volume", "promote", status=2)
+
+
+def a_standby_that_was_stopped_and_resumed_still_takes_the_volume_over():
+    with sites() as (a, b):
+        db = Disk(a, "db", MIB, replicas=1).fill()
+        db.back_up("first")
+        pair(db, b)
+        a.oxbow("volume", "demote", "db")
+        for node, more in ((a, ("--keep-id",)), (a, ()), (b, ())):
+            node.oxbow("job", "cancel", following(node, "db")["job_id"])
+            wait_until(lambda n=node: n.api.call("GET", "/v1/volumes/db")["restore"]["state"] == "stopped", "the standby's end")
+            node.oxbow("backup", "restore", "db", "db", "--standby", "--wait", *more)
+            expect(following(node, "db")["standby"]["keeps_id"], "the standby has forgotten --keep-id")
+        says(b, "nothing was lost", "volume", "promote", "db")
+
+
+def a_cancelled_demotion_leaves_the_volume_in_use():
+    with sites() as (a, _):
+        db = Disk(a, "db", 4 * MIB, replicas=1).fill()
+        a.api.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 100000})
+        job = a.api.call("POST", "/v1/volumes/db/demote", {})
+        refused(a, "is being demoted", "volume", "promote", "db")
+        a.oxbow("job", "cancel", job["id"])
+        a.api.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})
+        job_end(a, job["id"])
+        db.scatter(1)
+        says(a, "1 volume handed over", "volume", "demote", "db")
+        says(a, "nothing was lost", "volume", "promote", "db")
+        expect_content(a, "db", db.digest())
+
+
+def a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups():
+    with sites() as (a, b):
+        db = Disk(a, "db", 8 * MIB).fill()
+        db.back_up("first")
+        for _ in range(2):
+            b.oxbow("backup", "restore", "--all", "--keep-id", "--yes", "--wait")
+        db.node = b
+        expect(db.scatter(1).back_up("second")["sent_bytes"] < 128 * KIB, "the volume was sent again")
+        refused(a, "taken over by cluster b", "backup", "create", "db", "late", "--wait")
+
+
+def forty_idle_volumes_move_within_a_minute():
+    with sites() as (a, b):
+        disks = [Disk(a, f"v{i}", 4 * MIB, replicas=1).write((0, MIB)) for i in range(40)]
+        for disk in disks:
+            disk.back_up("first")
+            pair(disk, b)
+        for here, there in ((a, b), (b, a)):
+            began = time.monotonic()
+            says(here, "40 volumes handed over", "volume", "demote", *(disk.name for disk in disks))
+            demoted = time.monotonic()
+            says(there, "nothing was lost", "volume", "promote", "--all")
+            print(f"  demote {demoted - began:.1f} s, promote {time.monotonic() - demoted:.1f} s")
+            expect(time.monotonic() - began < 60, "the move took more than a minute")
+
+
+TESTS = (
+    a_planned_move_is_two_commands_each_way_and_sends_nothing_again,
+    a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it,
+    a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_over,
+    a_standby_that_was_stopped_and_resumed_still_takes_the_volume_over,
+    a_cancelled_demotion_leaves_the_volume_in_use,
+    a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups,
+    forty_idle_volumes_move_within_a_minute,
+)
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
