@@ -798,6 +798,7 @@ def walk_restores(check):
     check.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 1})
     check.call("POST", "/v1/volumes/restored/revert", revert, status=202)
     check.call("POST", "/v1/volumes/restored/restore", {"backup": "saved@b"}, status=409)
+    check.call("POST", "/v1/volumes/restored/demote", {}, status=409)
     standby = check.call("POST", restore, {"name": "spare", "standby": True, "replicas": 1}, status=201)
     check.call("POST", "/v1/volumes/spare/promote", status=409)
     check.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})

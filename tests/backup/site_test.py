@@ -39,7 +39,8 @@ def expect_content(node, export, digest):
 
 
 def following(node, name):
-    return wait_until(lambda: (r := node.api.call("GET", f"/v1/volumes/{name}")["restore"])["state"] == "following" and r, f"standby {name}")
+    path = f"/v1/volumes/{name}"
+    return wait_until(lambda: (r := node.api.call("GET", path)["restore"])["state"] == "following" and r, f"standby {name}")
 
 
 def says(node, wanted, *words):
@@ -77,7 +78,8 @@ def a_planned_move_is_two_commands_each_way_and_sends_nothing_again():
         expect(exported(a, "db", a.folder) == db.digest(), "the latest backup differs")
         if old := os.environ.get("OXBOW_0_4_0_BIN"):
             path = os.path.join(a.directory, "by-0.4.0")
-            subprocess.run([os.path.join(old, "oxbow"), "backup", "export", "wal", path, "--from", a.folder], check=True, capture_output=True)
+            subprocess.run([os.path.join(old, "oxbow"), "backup", "export", "wal", path, "--from", a.folder],
+                           check=True, capture_output=True)
             with open(path, "rb") as image:
                 expect(hashlib.file_digest(image, "sha256").hexdigest() == wal.digest(), "0.4.0 restores other data")
 

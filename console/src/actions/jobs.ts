@@ -5,7 +5,7 @@ import { action, rateField } from "../parts/dialog";
 
 export const hasEnded = (job: Job) => ["done", "cancelled", "failed"].includes(job.state);
 
-const KINDS: Partial<Record<Job["kind"], string>> = { fill: "rebuild", drop: "deletion", collect: "cleanup", verify: "verification", "instant-restore": "instant restore" };
+const KINDS: Partial<Record<Job["kind"], string>> = { fill: "rebuild", drop: "deletion", collect: "cleanup", verify: "verification", demote: "demotion", "instant-restore": "instant restore" };
 export const kindOf = (job: Job) => KINDS[job.kind] ?? job.kind;
 export const titleOf = (job: Job) => `${kindOf(job)} of ${job.subject}`;
 
