@@ -159,10 +159,15 @@ int repo_deletion_set(struct target *target, const struct uuid *volume_id, const
 	deletion_key(volume_id, key);
 	if (wall_ns) {
 		const struct repo_volume volume = {repo, *volume_id};
-		if ((err = volume_term_check(&volume, term, why)) != 0)
+		err = volume_term_check(&volume, term, why);
+		if (!err)
+			err = objects_put(target->store, key, text, deletion_encode(repo, key, wall_ns, text),
+					  why);
+		/* A promotion removes the mark after its record, so one of the two sees the other. */
+		if (err || (err = volume_term_check(&volume, term, why)) != OXE_REVOKED)
 			return err;
-		/* A promotion that comes between the two is later than `wall_ns`, and readers ignore a mark that is older than a backup. */
-		return objects_put(target->store, key, text, deletion_encode(repo, key, wall_ns, text), why);
+		err = objects_delete(target->store, key, why);
+		return err ? err : OXE_REVOKED;
 	}
 	err = objects_stat(target->store, key, &size_bytes,
 			   why); /* a bucket with versions keeps every deletion */

@@ -116,7 +116,8 @@ int repo_take_over(struct target *target, const struct uuid *volume_id, const st
 		   struct objects_why *why)
 {
 	struct repo_take_over own = *t;
-	return move_commit(target, volume_id, take_over_change, &own, why);
+	const int err = move_commit(target, volume_id, take_over_change, &own, why);
+	return err ? err : repo_deletion_set(target, volume_id, NULL, 0, why);
 }
 
 struct hand_over {

@@ -381,7 +381,7 @@ STORY(volumes_of_one_name_are_told_apart_by_id)
 static int term_drop(void *ctx, struct volume_state *state, struct objects_why *cause)
 {
 	(void)ctx, (void)cause;
-	strcpy(state_newest(state)->info.options, BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
+	snprintf(state_newest(state)->info.options, BACKUP_OPTIONS_SIZE, BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
 	return 0;
 }
 
@@ -393,7 +393,8 @@ STORY(a_backup_without_a_term_is_not_the_latest_once_the_volume_was_promoted)
 	for (uint64_t n = 0; n < 4; n++) {
 		struct backup_info info = snapshot_info(&snapshots[0], VOLUME, n);
 		struct volume_state state = {0};
-		strcpy(info.options, n < 2 ? "term=1@a.00000000\n" : "term=2@b.0000000f\n");
+		snprintf(info.options, sizeof(info.options), "%s",
+			 n < 2 ? "term=1@a.00000000\n" : "term=2@b.0000000f\n");
 		MUST(repo_backup(target, &info, &source.source, NULL, NULL, &why));
 		MUST(log_load(&volume, &state, &why));
 		if (n % 2)
@@ -402,6 +403,24 @@ STORY(a_backup_without_a_term_is_not_the_latest_once_the_volume_was_promoted)
 		const struct backup_info latest = find("secret-volume");
 		CHECK(strcmp(latest.name, n == 3 ? "b2" : info.name) == 0);
 	}
+}
+
+STORY(a_promotion_undoes_the_mark_of_a_deletion_and_bars_another)
+{
+	uint64_t deleted_ns;
+	begin(NULL, 2, 1, 100);
+	MUST(backup(0, NULL));
+	const struct backup_info source_info = find("secret-volume");
+	const struct repo_take_over record = {.term = term_new(2, "b", 7),
+					      .source = INCARNATION_OF(&source_info),
+					      .id = uuid_of(9),
+					      .name = "over"};
+	MUST(repo_deletion_set(target, &volume_id, &(struct term){0}, 5, &why));
+	MUST(repo_take_over(target, &volume_id, &record, &why));
+	CHECK_ERR(repo_deletion_set(target, &volume_id, &(struct term){0}, 6, &why), OXE_REVOKED);
+	MUST(repo_deletion_get(target, &volume_id, &deleted_ns, &why));
+	CHECK_EQ(deleted_ns, 0);
+	MUST(repo_deletion_set(target, &volume_id, &record.term, 7, &why));
 }
 
 STORY(listing_takes_the_same_requests_for_any_number_of_backups)
