@@ -85,13 +85,35 @@ int import_write(struct restores *r, const struct uuid *volume_id, const void *d
 	return import_failed(&io, err ? err : volume_io_flush(&io), why);
 }
 
-int import_commit(struct restores *r, const struct uuid *volume_id, struct node_why *why)
+static void image_hash_set(struct volume_requests *r, const void *hash)
 {
+	r->image_hash = *(const uint32_t *)hash;
+}
+
+int import_commit(struct restores *r, const struct uuid *volume_id, uint32_t image_hash, struct node_why *why)
+{
+	struct volume_requests requests;
 	struct volume_io io;
 	int err = import_open(r, volume_id, &io, why);
-	if (err)
-		return err == OXE_BUSY && !volume_io_is_marked(&io) ? 0 : err;
-	err = import_failed(&io, volume_io_complete(&io), why);
+	const bool is_complete = err == OXE_BUSY && !volume_io_is_marked(&io);
+	if (err && !is_complete)
+		return err;
+	node_volume_requests(r->node, volume_id, &requests);
+	if (is_complete && image_hash && requests.image_hash && image_hash != requests.image_hash) {
+		why_set(why, OXE_EXISTS,
+			"this id belongs to volume \"%s\", which was imported from another image", io.name);
+		why_hint(why, "use another name and id");
+		why->reason = "OtherSettings";
+		return OXE_EXISTS;
+	}
+	if (is_complete)
+		return 0;
+	/* The commit itself needs no metastore. */
+	if (image_hash != requests.image_hash && (node_meta_is_usable(r->node) || !node_facts(r->node) ||
+						  !facts_volume(node_facts(r->node), volume_id)))
+		err = node_volume_requests_edit(r->node, volume_id, image_hash_set, &image_hash, why);
+	if (!err)
+		err = import_failed(&io, volume_io_complete(&io), why);
 	if (!err)
 		LOG_INFO("volume.imported", "volume imported", F_UUID("volume", &io.id),
 			 F_STR("volume_name", io.name));
@@ -210,6 +232,22 @@ static int export_submit(struct restores *r, const struct restore_wanted *wanted
 	return err;
 }
 
+static int export_waits(struct restores *r, const struct job *job, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct node_volume *v = mem_alloc(sizeof(*v));
+	const struct node_condition *c = &v->mirror.condition;
+	const bool is_down = node_volume_get(r->node, uuid_format(&job->volume_id, id), v, why) == 0 &&
+			     v->is_mirrored && !v->mirror.serves && v->mirror.has_condition &&
+			     strcmp(c->reason, "VolumeWaits") == 0;
+	why_set(why, OXE_NOTREADY, "the snapshot of volume \"%s\" is not taken yet%s%.380s", job->subject,
+		is_down ? ", because it " : "", is_down ? c->message : "");
+	if (is_down)
+		why_hint(why, "see 'oxbow volume why %s'", job->subject);
+	free(v);
+	return OXE_NOTREADY;
+}
+
 int export_begin(struct restores *r, const struct uuid *id, const char *volume_ref, struct node_snapshot *out,
 		 struct node_why *why)
 {
@@ -230,8 +268,7 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 		} else if (!err && job.checkpoint) {
 			break;
 		} else if (!err && rt_now_ns(node_rt(r->node)) > until_ns) {
-			err = why_set(why, OXE_NOTREADY, "the snapshot of volume \"%s\" is not taken yet",
-				      job.subject);
+			err = export_waits(r, &job, why);
 		}
 	}
 	if (!err)
