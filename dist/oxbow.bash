@@ -57,7 +57,7 @@ _oxbow_options() {
 	"volume revert") echo "--help --id --yes --purge" ;;
 	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --checksum --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
-	"volume promote") echo "--help --yes --all --at" ;;
+	"volume promote") echo "--help --yes --all --at --alone" ;;
 	"volume demote") echo "--help --target" ;;
 	"volume allow") echo "--help --secret-file --generate-secret --controller-secret-file --tls-key-file --generate-tls-key" ;;
 	"volume disallow") echo "--help --yes --all" ;;

@@ -101,6 +101,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby of the cluster"},
 	[OPT_PROMOTE_AT] = {"at", "BACKUP",
 			    "use this backup, or the last one up to this time, instead of the latest"},
+	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
 	[OPT_STANDBY_INTERVAL] = {"interval", "DURATION", "how often a standby looks for a new backup [1m]"},
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
 	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2; for an import also vmdk or vhdx"},
@@ -416,11 +417,12 @@ const struct verb verbs[] = {
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
 	{"volume", "promote", "[VOLUME...]", "make standby volumes usable",
-	 "Applies the latest backup first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning.\n"
+	 "Applies the latest backup first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning. "
+	 "The standbys of a group schedule all get the same run, also if they are promoted one by one.\n"
 	 "A standby that was made with --keep-id takes the volume over: its backups continue the old ones, and the other cluster can make no more. "
 	 "A volume that another cluster has taken over is taken back, with the data that it has here. "
 	 "If writes would be lost, it says which and asks, except for a single standby without --keep-id or --at.",
-	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
+	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_PROMOTE_ALONE, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
 	{"volume", "demote", "VOLUME...", "hand volumes over to another cluster, and keep them here as standbys",
 	 "Each must be detached. It is backed up and closed to clients, so that 'oxbow volume promote' loses nothing, there or here. "
 	 "A volume that was already taken over sends nothing: it keeps its data in the snapshot diverged-TIME, and downloads what differs.",

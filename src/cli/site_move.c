@@ -80,6 +80,8 @@ static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, c
 	size_t done = 0;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);
+		if (js_get(v, "error"))
+			continue;
 		struct answer a = volume_call(cli, v, "POST", after, body);
 		if (a.status / 100 != 2 && js_length(volumes) == 1)
 			fail_answer(cli, &a);
@@ -178,13 +180,25 @@ static void plans_fetch(struct cli *cli, struct js *volumes, const char *at)
 	bool is_offline = false;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);
-		char *after = at ? target_of("/promotion?at=", at, "")
-				 : mem_strdup(is_offline ? "/promotion?offline=true" : "/promotion");
+		const char *alone = cli->values[OPT_PROMOTE_ALONE] ? "&alone=true" : "";
+		char *after =
+			at ? target_of("/promotion?at=", at, alone)
+			   : mem_printf("/promotion?offline=%s%s", is_offline ? "true" : "false", alone);
 		struct answer a = volume_call(cli, v, "GET", after, NULL);
 		if (a.status == 200)
 			js_set_also(v, "plan", a.body);
 		else if (at)
 			fail_answer(cli, &a);
+		const char *refusal = js_path_text(v, "plan.refusal"),
+			   *hint = "choose a run with --at, or give --alone to promote it at another instant "
+				   "than its group";
+		if (*refusal && cli->arg_count == 1)
+			fail(EXIT_FAILED, hint, "%s", refusal);
+		if (*refusal) {
+			char *error = mem_printf("%s; %s", refusal, hint);
+			js_set_text(v, "error", error);
+			free(error);
+		}
 		if (js_true(js_path(v, "plan.is_target_unreachable")))
 			show_warning(cli, "%s", js_path_text(v, "plan.target_error"));
 		is_offline |= js_true(js_path(v, "plan.is_target_unreachable"));
@@ -209,6 +223,8 @@ static void losses_describe(const struct js *volumes, struct text *out)
 	size_t count = 0, back_count = 0;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *v = js_at(volumes, i), *plan = js_get(v, "plan");
+		if (js_get(v, "error"))
+			continue;
 		if (!js_true(js_get(plan, "is_standby")) && js_true(js_get(plan, "takes_over"))) {
 			back = plan;
 			name_add(&back_names, &back_count, v);
@@ -330,7 +346,7 @@ int volume_promote_run(struct cli *cli)
 {
 	char time[JS_TIME_MAX];
 	const char *at = cli->values[OPT_PROMOTE_AT], *cluster = NULL;
-	struct js *body = at ? js_object() : NULL;
+	struct js *body = at || cli->values[OPT_PROMOTE_ALONE] ? js_object() : NULL;
 	if (!cli->arg_count == !cli->values[OPT_PROMOTE_ALL])
 		fail(EXIT_USAGE, "", "give either volumes or --all");
 	if (at && !*at)
@@ -339,6 +355,8 @@ int volume_promote_run(struct cli *cli)
 		at = js_time_format(past_time_value(at, "--at"), time);
 	if (at)
 		js_set_text(body, "at", at);
+	if (cli->values[OPT_PROMOTE_ALONE])
+		js_set_bool(body, "alone", true);
 	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : standbys_find(cli);
 	plans_fetch(cli, volumes, at);
 	losses_confirm(cli, volumes);

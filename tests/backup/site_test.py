@@ -150,6 +150,22 @@ def a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_o
         refused(a, "give either", "volume", "promote", status=2)
 
 
+def a_member_of_a_group_is_refused_a_backup_that_the_others_lack_unless_it_goes_alone():
+    with sites() as (a, b):
+        db, wal = Disk(a, "db", MIB).fill(), Disk(a, "wal", MIB).fill()
+        a.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--all-volumes", "--group", "--keep-last", "2")
+        a.oxbow("schedule", "run", "s", "--wait")
+        for disk in (db, wal):
+            pair(disk, b)
+        db.scatter(1).back_up("by-hand")
+        refused(b, "--alone", "volume", "promote", "db", "--yes")
+        refused(b, "no such run", "volume", "promote", "db", "--at", "by-hand", "--yes")
+        refused(b, "cannot promote db", "volume", "promote", "--all", "--yes")
+        expect_content(b, "wal", wal.digest())
+        says(b, "it has backup by-hand", "volume", "promote", "db", "--alone", "--yes")
+        expect_content(b, "db", db.digest())
+
+
 def a_standby_that_was_stopped_and_resumed_still_takes_the_volume_over():
     with sites() as (a, b):
         db = Disk(a, "db", MIB, replicas=1).fill()
@@ -209,6 +225,7 @@ TESTS = (
     a_planned_move_is_two_commands_each_way_and_sends_nothing_again,
     a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it,
     a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_over,
+    a_member_of_a_group_is_refused_a_backup_that_the_others_lack_unless_it_goes_alone,
     a_standby_that_was_stopped_and_resumed_still_takes_the_volume_over,
     a_cancelled_demotion_leaves_the_volume_in_use,
     a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups,

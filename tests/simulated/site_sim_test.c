@@ -1,4 +1,5 @@
 /* site_sim_test.c: a volume moves between two clusters that share one target, planned and by force, while their nodes are killed (F1 to F5). */
+#include "backup/backup_info.h"
 #include "doubles/scenario.h"
 
 #include <stdarg.h>
@@ -355,4 +356,321 @@ static void retention_plot(void)
 TEST(retention_deletes_the_backups_of_a_move)
 {
 	scenario_play(retention_plot, 1);
+}
+
+/* ---- groups (F4): the source is AWAY, so that the standbys are on several nodes ---- */
+
+#define RUN_BLOCKS 8u
+
+static const char *const member_names[] = {"data", "wal"};
+
+static struct {
+	uint32_t runs;
+	const char *refused; /* requests whose object has this in its name */
+	enum objects_op refused_op;
+	bool delays; /* they wait instead */
+	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
+} group;
+
+static enum objects_fate group_request_see(void *ctx, enum objects_op op, const char *name)
+{
+	const bool is_refused = group.refused && strstr(name, group.refused) &&
+				(rt_current() != AWAY->rt) == (group.refused_op == OBJECTS_GET) &&
+				(op == OBJECTS_GET) == (group.refused_op == OBJECTS_GET);
+	while (is_refused && group.delays && group.refused)
+		fiber_sleep(10 * NS_PER_MS);
+	return is_refused && !group.delays ? OBJECTS_REFUSED : group.hook(ctx, op, name);
+}
+
+/* Its source cannot store data, or its standby cannot get any. */
+static void wal_refuse(enum objects_op op)
+{
+	group.refused = ID(3) "/packs/";
+	group.refused_op = op;
+}
+
+static const char *member_path(const char *name, const char *after)
+{
+	static char path[80];
+	snprintf(path, sizeof(path), "/v1/volumes/%s%s", name, after);
+	return path;
+}
+
+static void members_write(void)
+{
+	content_set(&story.written, 0, RUN_BLOCKS, ++group.runs);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		for (uint32_t block = 0; block < RUN_BLOCKS; block++)
+			AWAIT(is_served(AWAY, member_names[i], block_write, &block));
+}
+
+static size_t complete_count(void)
+{
+	size_t count = 0;
+	EXPECT(ask(AWAY, "GET", "/v1/backups", "%s", "") == 200);
+	for (size_t i = 0; i < js_length(js_get(scenario.json, "backups")); i++)
+		count += document_is(js_at(js_get(scenario.json, "backups"), i), "state", "complete");
+	return count;
+}
+
+static void run_make(size_t completed)
+{
+	const size_t before = complete_count();
+	members_write();
+	fiber_sleep(2 * NS_PER_S); /* a run is named after its second */
+	EXPECT(ask(AWAY, "POST", "/v1/schedules/s/run", "%s", "") == 200);
+	AWAIT(complete_count() == before + completed);
+}
+
+/* Gives the members of its "restore.standby". */
+static const struct js *standby_of(const char *name)
+{
+	EXPECT(ask(HOME, "GET", member_path(name, "?home=true"), "%s", "") == 200);
+	return js_get(js_get(scenario.json, "restore"), "standby");
+}
+
+/* Until it has looked at the target twice from now on, and has nothing to apply. */
+static void looks_await(const char *name)
+{
+	for (int i = 0; i < 3; i++) {
+		char checked[JS_TIME_MAX];
+		snprintf(checked, sizeof(checked), "%s", document_text(standby_of(name), "checked"));
+		AWAIT(!document_is(standby_of(name), "checked", checked) &&
+		      document_is(js_get(scenario.json, "restore"), "state", "following"));
+	}
+}
+
+static bool have_same_backup(void)
+{
+	char backup[BACKUP_NAME_SIZE];
+	snprintf(backup, sizeof(backup), "%s", document_text(standby_of("data"), "backup"));
+	return document_is(standby_of("wal"), "backup", backup);
+}
+
+static bool holds_run(const char *name, uint32_t run)
+{
+	struct content wanted = {0};
+	content_set(&wanted, 0, RUN_BLOCKS, run);
+	return holds(HOME, name, &wanted);
+}
+
+static void member_promote(const char *name, const char *body)
+{
+	EXPECT(ask(HOME, "POST", member_path(name, "/promote"), "%s", body) == 200);
+	EXPECT(job_succeeds(HOME));
+}
+
+static void schedule_make(void)
+{
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"keep_last\":9,"
+		   "\"is_group\":true,\"volumes\":[\"data\",\"wal\"]}") < 300);
+}
+
+static void group_begin(bool keeps_id)
+{
+	memset(&story, 0, sizeof(story));
+	memset(&group, 0, sizeof(group));
+	group.hook = objects_memory_faults(scenario.store)->hook;
+	objects_memory_faults(scenario.store)->hook = group_request_see;
+	world_other_start();
+	fiber_spawn_big(AWAY->rt, "schedules", schedules_begin, AWAY);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		AWAIT(ask(AWAY, "POST", "/v1/volumes",
+			  "{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}",
+			  member_names[i], i ? ID(3) : ID(2)) < 300);
+	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	schedule_make();
+	run_make(2);
+	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		char path[64];
+		snprintf(path, sizeof(path), "/v1/backups/%s/restore", member_names[i]);
+		AWAIT(ask(HOME, "POST", path,
+			  "{\"name\":\"%s\",\"standby\":true,\"interval_s\":5,\"keep_id\":%s,\"copies\":\"%"
+			  "s\"}",
+			  member_names[i], keeps_id ? "true" : "false", i ? "b,c,a" : "a,b,c") < 300);
+		looks_await(member_names[i]);
+	}
+}
+
+/* Run 2 is whole, and only the data has completed run 3. */
+static void half_run_plot(void)
+{
+	group_begin(scenario.variant);
+	moments_begin(EACH_STEP, HOME);
+	run_make(2);
+	wal_refuse(OBJECTS_PUT);
+	run_make(1);
+	looks_await("wal");
+	looks_await("data");
+	EXPECT(have_same_backup());
+	member_promote("data", "");
+	EXPECT(js_text(result("not_caught_up")));
+	group.refused = NULL;				 /* run 3 becomes whole too late */
+	AWAIT(complete_count() >= 6 + scenario.variant); /* with the take-over */
+	member_promote("wal", "");
+	moments_end();
+	fault_await_end();
+	EXPECT(holds_run("data", 2) && holds_run("wal", 2));
+}
+
+TEST(a_group_neither_applies_nor_is_promoted_at_a_run_that_one_member_lacks)
+{
+	scenario_play(half_run_plot, 2);
+	scenario_sweep(half_run_plot, CRASHES | KILL);
+}
+
+/* Only the data's standby can fetch run 2, and then the target is lost. */
+static void step_back_plot(void)
+{
+	group_begin(false);
+	wal_refuse(OBJECTS_GET);
+	moments_begin(EACH_STEP, HOME);
+	run_make(2);
+	AWAIT(!have_same_backup());
+	objects_memory_faults(scenario.store)->is_down = true;
+	member_promote("data", "");
+	member_promote("wal", "");
+	moments_end();
+	fault_await_end();
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(without_its_target_a_group_goes_back_to_the_run_that_all_members_have)
+{
+	scenario_play(step_back_plot, 1);
+	scenario_sweep(step_back_plot, CRASHES | KILL);
+}
+
+static void alone_plot(void)
+{
+	group_begin(false);
+	wal_refuse(OBJECTS_PUT);
+	run_make(1);
+	member_promote("data", "{\"alone\":true}");
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 2) && holds_run("wal", 1));
+}
+
+TEST(a_member_that_is_promoted_alone_gets_its_latest_backup_and_binds_no_other)
+{
+	scenario_play(alone_plot, 1);
+}
+
+static void chosen_run_plot(void)
+{
+	char first[BACKUP_NAME_SIZE + 16], second[BACKUP_NAME_SIZE + 16];
+	group_begin(false);
+	snprintf(first, sizeof(first), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	run_make(2);
+	looks_await("wal");
+	looks_await("data");
+	snprintf(second, sizeof(second), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	EXPECT(strcmp(first, second) != 0);
+	member_promote("data", first);
+	EXPECT(ask(HOME, "POST", "/v1/volumes/wal/promote", "%s", second) == 409);
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(the_run_that_is_chosen_for_one_member_binds_the_others)
+{
+	scenario_play(chosen_run_plot, 1);
+}
+
+/* Each promotion is asked for another run before the other has claimed one. One of them is refused, or waits. */
+static void race_plot(void)
+{
+	char runs[2][BACKUP_NAME_SIZE + 16], jobs[2][64];
+	size_t done = 0;
+	group_begin(false);
+	snprintf(runs[0], sizeof(runs[0]), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	run_make(2);
+	looks_await("wal");
+	looks_await("data");
+	snprintf(runs[1], sizeof(runs[1]), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	run_make(2);
+	looks_await("wal");
+	looks_await("data");
+	group.refused = "/packs/"; /* so both are accepted, and neither gets as far as its claim */
+	group.refused_op = OBJECTS_GET;
+	group.delays = true;
+	for (size_t i = 0; i < 2; i++) {
+		EXPECT(ask(HOME, "POST", member_path(member_names[i], "/promote"), "%s", runs[i]) == 200);
+		snprintf(jobs[i], sizeof(jobs[i]), "/v1/jobs/%s", replied("id"));
+	}
+	fiber_sleep(2 * NS_PER_S);
+	group.refused = NULL;
+	fiber_sleep(120 * NS_PER_S);
+	for (size_t i = 0; i < 2; i++)
+		done += ask(HOME, "GET", jobs[i], "%s", "") == 200 && strcmp(replied("state"), "done") == 0;
+	EXPECT(done == 1);
+}
+
+TEST(of_two_members_that_race_to_different_runs_only_one_is_promoted)
+{
+	scenario_play(race_plot, 1);
+}
+
+/* The data's latest backup is then of another schedule than the log's. */
+static void second_schedule_plot(void)
+{
+	group_begin(false);
+	EXPECT(ask(AWAY, "DELETE", "/v1/schedules/s", "%s", "") < 300);
+	schedule_make();
+	wal_refuse(OBJECTS_PUT);
+	run_make(1);
+	looks_await("data");
+	member_promote("data", "");
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(a_new_schedule_does_not_split_a_group)
+{
+	scenario_play(second_schedule_plot, 1);
+}
+
+static void leaving_plot(void)
+{
+	group_begin(false);
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"clear_volumes\":true,\"volumes\":[\"data\"]}") ==
+	       200);
+	run_make(1);
+	looks_await("data");
+	EXPECT(!have_same_backup());
+	member_promote("wal", "");
+	member_promote("data", "");
+	EXPECT(holds_run("data", 2) && holds_run("wal", 1));
+}
+
+TEST(a_member_that_has_left_its_group_holds_no_other_back)
+{
+	scenario_play(leaving_plot, 1);
+}
+
+static void group_move_plot(void)
+{
+	group_begin(true);
+	members_write();
+	command_run(AWAY, "/v1/volumes/data/demote", "");
+	EXPECT(ask(HOME, "POST", "/v1/volumes/data/promote", "%s", "") == 409 &&
+	       strstr(scenario.reply, "group"));
+	command_run(AWAY, "/v1/volumes/wal/demote", "");
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i], "");
+		EXPECT(js_true(result("nothing_lost")) && holds_run(member_names[i], 2));
+	}
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		command_run(HOME, member_path(member_names[i], "/demote"), "");
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		command_run(AWAY, member_path(member_names[i], "/promote"), "");
+		EXPECT(js_true(result("nothing_lost")) && holds(AWAY, member_names[i], &story.written));
+	}
+}
+
+TEST(a_group_moves_there_and_back_once_all_its_members_are_handed_over)
+{
+	scenario_play(group_move_plot, 1);
 }

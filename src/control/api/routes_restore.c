@@ -146,7 +146,8 @@ int volume_restore_post(struct call *c)
 int volume_promote_post(struct call *c)
 {
 	struct job job;
-	int err = restore_promote(c->api->restores, param(c, 0), arg_text(c, "at"), &job, &c->why);
+	int err = restore_promote(c->api->restores, param(c, 0), arg_text(c, "at"), arg_bool(c, "alone"),
+				  &job, &c->why);
 	if (err)
 		return err;
 	c->result = show_durable_job(c->api, &job);
@@ -158,7 +159,7 @@ int volume_promote_post(struct call *c)
 int volume_promotion_get(struct call *c)
 {
 	return restore_promotion_plan(c->api->restores, param(c, 0), arg_text(c, "at"),
-				      arg_bool(c, "offline"), &c->result, &c->why);
+				      arg_bool(c, "offline"), arg_bool(c, "alone"), &c->result, &c->why);
 }
 
 int volume_demote_post(struct call *c)

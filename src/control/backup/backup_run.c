@@ -4,6 +4,8 @@
  * Claims come one at a time, and the target may gain runs meanwhile. So the run of the first member that was restored here binds the others.
  * A backup does not name the other members, so telling whether a run is whole takes a reading of the whole target, which claims share.
  */
+#include "control/backup/backup_run.h"
+
 #include "backup/parallel.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
@@ -50,15 +52,15 @@ static int volume_count(void *ctx, size_t index, struct objects_why *why)
 	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* its runs are then not whole */
 }
 
-/* With the survey's lock. A reading is reused only if it has seen `newest`. */
-static int runs_refresh(struct open_target *t, const struct backup_info *newest, struct objects_why *said)
+/* With the survey's lock. A reading is reused only if it has seen the run with that key. */
+static int runs_refresh(struct open_target *t, const char *key, struct objects_why *said)
 {
 	struct claim_survey *s = &t->backups->survey;
 	struct rt *rt = node_rt(t->backups->node);
 	const struct document *d = target_document(t->backups, t->public.name);
 	const uint64_t revision = d ? d->revision : 0;
-	if (js_get(s->runs, run_key(newest, (char[RUN_KEY_SIZE]){0})) &&
-	    s->runs_target_revision == revision && rt_now_ns(rt) - s->runs_ended_ns < RUNS_KEEP_NS)
+	if (js_get(s->runs, key) && s->runs_target_revision == revision &&
+	    rt_now_ns(rt) - s->runs_ended_ns < RUNS_KEEP_NS)
 		return 0;
 
 	struct census c = {.target = t->public.target, .runs = js_object()};
@@ -73,6 +75,23 @@ static int runs_refresh(struct open_target *t, const struct backup_info *newest,
 	s->runs_target_revision = revision;
 	s->runs_ended_ns = rt_now_ns(rt);
 	return 0;
+}
+
+uint64_t backup_run_count(struct backups *b, const char *target, const char *schedule, const char *name)
+{
+	char key[RUN_KEY_SIZE];
+	struct open_target *t;
+	struct node_why ignored;
+	uint64_t count = 0;
+	snprintf(key, sizeof(key), "%s %s", schedule, name);
+	if (target_visit(b, target, 0, &t, &ignored) == 0) {
+		fmutex_lock(&b->survey.lock);
+		if (runs_refresh(t, key, &(struct objects_why){""}) == 0)
+			count = document_u64(b->survey.runs, key);
+		fmutex_unlock(&b->survey.lock);
+	}
+	target_leave(t);
+	return count;
 }
 
 int backup_run_choose(struct open_target *t, uint64_t before_wall_ns, const struct backup_list *all,
@@ -96,7 +115,7 @@ int backup_run_choose(struct open_target *t, uint64_t before_wall_ns, const stru
 	struct claim_survey *s = &t->backups->survey;
 	struct objects_why said = {""};
 	fmutex_lock(&s->lock);
-	const int err = runs_refresh(t, recent[0], &said);
+	const int err = runs_refresh(t, run_key(recent[0], (char[RUN_KEY_SIZE]){0}), &said);
 	for (size_t i = 0; !err && !chosen && i < count; i++)
 		if (document_u64(s->runs, run_key(recent[i], (char[RUN_KEY_SIZE]){0})) >=
 		    group_size_of(recent[i]))

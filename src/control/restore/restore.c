@@ -774,7 +774,8 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 
 static bool promotion_is_same(const struct js *a, const struct js *b)
 {
-	return js_is_object(a) && strcmp(document_text(a, "backup_id"), document_text(b, "backup_id")) == 0;
+	return js_is_object(a) && strcmp(document_text(a, "backup_id"), document_text(b, "backup_id")) == 0 &&
+	       js_true(js_get(a, "alone")) == js_true(js_get(b, "alone"));
 }
 
 /* `wanted` has the backup that the user chose, if any. */
@@ -844,8 +845,8 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, cons
 	return job_submit(r, NULL, &job, out, why);
 }
 
-int restore_promote(struct restores *r, const char *volume_ref, const char *at, struct job *out,
-		    struct node_why *why)
+int restore_promote(struct restores *r, const char *volume_ref, const char *at, bool is_alone,
+		    struct job *out, struct node_why *why)
 {
 	struct volume_ref v;
 	*out = (struct job){0};
@@ -853,7 +854,9 @@ int restore_promote(struct restores *r, const char *volume_ref, const char *at, 
 	if (err)
 		return err;
 	struct js *wanted = js_object();
-	if (*at && (err = promotion_choose(r, &v.id, at, wanted, why)) != 0) {
+	if (is_alone)
+		js_set_bool(wanted, "alone", true);
+	if ((err = promotion_choose(r, &v.id, at, wanted, why)) != 0) {
 		js_free(wanted);
 		return err;
 	}
@@ -1018,9 +1021,12 @@ int restore_snapshot_check(struct restores *r, const char *snapshot_ref, struct 
 	    !engines_incomplete_get(node_engines(r->node), &s.info.volume_id, &marker) ||
 	    marker.kind != INCOMPLETE_STANDBY ||
 	    standby_snapshot_find(r->node, &s.info.volume_id, &applied, &ignored) ||
-	    !uuid_equal(&applied.id, &s.info.id))
+	    (!uuid_equal(&applied.id, &s.info.id) && !standby_snapshot_is_held(r, &s)))
 		return 0;
-	why_set(why, OXE_BUSY, "this snapshot holds the last backup that standby \"%s\" applied",
+	why_set(why, OXE_BUSY,
+		uuid_equal(&applied.id, &s.info.id)
+			? "this snapshot holds the last backup that standby \"%s\" applied"
+			: "this snapshot holds a run that the group of standby \"%s\" may need",
 		s.volume_name);
 	why_hint(why, "it is replaced by the next backup, and deleted by 'oxbow volume promote %s'",
 		 s.volume_name);

@@ -7,6 +7,7 @@
  *     restore_job.c       the jobs that run once: restore and revert
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
+ *     restore_group.c     the run that the standbys of a group share
  *     restore_take_over.c the promotion of one that has its source's id
  *     restore_promotion.c what a promotion would do; taking a volume back
  *     restore_demote.c    the job that makes a volume a standby
@@ -123,13 +124,38 @@ OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_i
 				     struct standby_snapshot *out, struct node_why *why);
 /* Does not suspend. */
 void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 1]);
+/* Might its group be promoted at this one? Does not suspend. */
+bool standby_snapshot_is_held(struct restores *r, const struct node_snapshot *s);
 int standby_run(void *restores, struct job_run *run, struct node_why *why);
+
+/* ---- restore_group.c ---- */
+
+/* `own` is a standby's "group", which that file describes, and `job` is its job. Only the last two and standby_group_look suspend. */
+
+/* From a listing of its source, and what it was before (may be NULL). For js_free. */
+struct js *standby_group_read(const struct backup_list *list, const struct js *before);
+/* Notes in `own` that a member was promoted, or that this one has left. */
+void standby_group_look(struct restores *r, const struct job *job, struct js *own);
+/* Its backups of the newest run that all members have found, and of the next, which must wait. Nil: there is none. */
+void standby_group_runs(struct restores *r, const struct job *job, struct js *own, struct uuid *agreed_id,
+			struct uuid *pending_id);
+/* Notes which snapshots must stay, now that it has one of this backup. */
+void standby_group_hold(struct restores *r, const struct job *job, struct js *own,
+			const struct uuid *applied_id);
+bool standby_group_holds(const struct js *own, const struct uuid *backup_id);
+/* The run for a promotion, for js_free; NULL: no other volume has to match it. `list` NULL: the target cannot be read. `at` is "", a backup's
+ * name or id, or the time `at_ns`. OXE_BUSY: a person must decide. */
+OX_CHECKED int standby_group_choose(struct restores *r, const struct job *job, const struct backup_list *list,
+				    const char *at, uint64_t at_ns, struct js **run, struct node_why *why);
+/* Once its claim is stored. OXE_NOTREADY: another member claims another run. */
+OX_CHECKED int standby_group_claim_check(struct restores *r, const struct job *job, struct js *own,
+					 struct node_why *why);
 
 /* ---- restore_demote.c, restore_promotion.c ---- */
 
 int demote_run(void *restores, struct job_run *run, struct node_why *why);
 int demote_finish(void *restores, struct job_run *run, struct node_why *why);
-/* Adds "at", "backup_id" and "backup_created" to a standby's "promotion". */
+/* Adds "at", "backup_id" and "backup_created" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
 OX_CHECKED int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at,
 				struct js *promotion, struct node_why *why);
 /* Takes the next term, and gives the backup that brings it to the target. OXE_NOENT: the volume was not taken over. */

@@ -20,7 +20,14 @@ static const struct backup_info *backup_at(const struct backup_list *list, const
 	return NULL;
 }
 
-/* Adds the backup that a standby with that job would get, as the target has it now. */
+static void run_add(const struct js *run, struct js *o)
+{
+	js_set_text(o, "backup", document_text(run, "backup"));
+	js_set_text(o, "backup_id", document_text(run, "backup_id"));
+	js_set_time(o, "backup_created", document_u64(run, "ms") * NS_PER_MS);
+}
+
+/* Adds the backup that a standby with that job would get, as the target has it now. "alone" in `o` ignores its group; "refusal" says that it cannot. */
 static int choice_add(struct restores *r, const struct job *job, const char *at, struct js *o,
 		      struct node_why *why)
 {
@@ -35,6 +42,18 @@ static int choice_add(struct restores *r, const struct job *job, const char *at,
 	int err = backup_list_infos(r->backups, job->target, document_text(job->spec, "source_volume_id"),
 				    &list, why);
 	const struct backup_info *b = err ? NULL : backup_at(&list, at, at_ns);
+	struct js *run = NULL;
+	if (b && !js_true(js_get(o, "alone")) && !js_true(js_get(job->checkpoint, "is_copied")) &&
+	    (err = standby_group_choose(r, job, &list, at, at_ns, &run, why)) != 0) {
+		js_set_text(o, "refusal", why->message);
+		b = NULL;
+	}
+	if (run) {
+		b = backup_at(&list, document_text(run, "backup_id"), 0);
+		run_add(run, o);
+	}
+	const bool is_of_run = run;
+	js_free(run);
 	if (b) {
 		const struct term log = term_of_list(&list);
 		js_set_text(o, "backup", b->name);
@@ -42,7 +61,7 @@ static int choice_add(struct restores *r, const struct job *job, const char *at,
 		js_set_time(o, "backup_created", b->created_wall_ns);
 		js_set_text(o, "cluster", log.number ? log.cluster : NULL);
 		js_set_bool(o, "nothing_lost", b == backup_at(&list, "", 0) && backup_is_handed_over(b));
-	} else if (!err) {
+	} else if (!err && !is_of_run) {
 		err = why_set(why, OXE_NOENT, "target %s has no complete backup of %s%s%.80s", job->target,
 			      job->subject,
 			      !*at    ? ""
@@ -62,13 +81,21 @@ int promotion_choose(struct restores *r, const struct uuid *volume_id, const cha
 {
 	struct job job;
 	(void)restore_job_find(r, volume_id, &job);
-	const int err = choice_add(r, &job, at, promotion, why);
+	/* Without `at` the job chooses, and this only tells a refusal early. It does not wait for a target that the job cannot read. */
+	const bool may_refuse = js_is_object(js_get(job.checkpoint, "group")) && job.state != JOB_WAITING &&
+				!js_true(js_get(promotion, "alone"));
+	struct js *o = *at ? promotion : js_object();
+	int err = *at || may_refuse ? choice_add(r, &job, at, o, why) : 0;
+	if (!*at) {
+		err = js_get(o, "refusal") ? err : 0;
+		js_free(o);
+	}
 	job_clear(&job);
 	return err;
 }
 
 int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at, bool is_offline,
-			   struct js **out, struct node_why *why)
+			   bool is_alone, struct js **out, struct node_why *why)
 {
 	static const char *const known[] = {"backup", "backup_id", "backup_created"};
 	struct volume_ref v;
@@ -94,9 +121,18 @@ int restore_promotion_plan(struct restores *r, const char *volume_ref, const cha
 		    is_lost ? loss.term.cluster : js_text(js_get(job.checkpoint, "active_cluster")));
 	for (size_t i = 0; i < ARRAY_COUNT(known); i++)
 		js_set_text(o, known[i], is_standby ? js_text(js_get(job.checkpoint, known[i])) : NULL);
+	js_set_bool(o, "alone", is_alone);
 	if (is_standby && (*at || !is_offline))
 		err = choice_add(r, &job, at, o, why);
-	js_set_text(o, "target_error", err ? why->message : NULL);
+	struct js *run = NULL;
+	struct node_why refusal;
+	if (is_standby && !is_alone && !*at && !js_get(o, "refusal") && (err || is_offline) &&
+	    standby_group_choose(r, &job, NULL, "", 0, &run, &refusal) != 0)
+		js_set_text(o, "refusal", refusal.message);
+	if (run)
+		run_add(run, o);
+	js_free(run);
+	js_set_text(o, "target_error", err && err != OXE_BUSY ? why->message : NULL);
 	js_set_bool(o, "is_target_unreachable", job_error_is_temporary(err));
 	job_clear(&job);
 	if (err && *at) {

@@ -1,9 +1,9 @@
 /*
  * restore_standby.c: a standby volume follows the backups of another, until it is promoted.
  *
- * It keeps its marker all the while. Each backup is written into the head, and then kept as a snapshot that replaces the previous one. So
- * the latest snapshot is always a whole backup, and the marker's source says what the head holds. It is the backup's
- * incarnation_fold, or its plain id, which is all that release 0.2.0 stores:
+ * It keeps its marker all the while. Each backup is written into the head, and then kept as a snapshot that replaces the previous one,
+ * unless its group still needs that (restore_group.c). So the latest snapshot is always a whole backup, and the marker's source says what
+ * the head holds. It is the backup's incarnation_fold, or its plain id, which is all that release 0.2.0 stores:
  *
  *     the snapshot's backup   nothing more
  *     another backup          part of that one
@@ -34,7 +34,10 @@ struct standby {
 	struct uuid source_id;
 	struct backup_target *target; /* open during catch_up */
 	struct standby_snapshot applied;
+	struct js *group;	 /* see restore_group.c */
+	struct uuid pending_id;	 /* a backup that waits for the rest of its group */
 	bool is_target_at_fault; /* of the last error */
+	bool is_pinned;		 /* at its group's run, for a promotion */
 	bool was_listed;	 /* by the last look */
 	uint32_t looks;
 	uint64_t repair_due_ns;
@@ -74,26 +77,89 @@ void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 
 		 (unsigned long long)incarnation_ms(backup));
 }
 
-static bool snapshot_collect(void *ids, const struct node_snapshot *s)
+bool standby_snapshot_is_held(struct restores *r, const struct node_snapshot *s)
 {
-	if (strncmp(s->info.name, SNAPSHOT_PREFIX, strlen(SNAPSHOT_PREFIX)) == 0 && !s->info.open_count)
-		id_push(ids, &s->info.id);
+	struct standby_snapshot one = {0};
+	struct job job;
+	snapshot_note(&one, s);
+	const bool is_held = restore_job_find(r, &s->info.volume_id, &job) && !uuid_is_nil(&one.id) &&
+			     standby_group_holds(js_get(job.checkpoint, "group"), &one.backup.id);
+	job_clear(&job);
+	return is_held;
+}
+
+struct snapshot_search {
+	struct uuid backup_id;
+	struct standby_snapshot found;
+	uint64_t size_bytes;
+};
+
+static bool snapshot_match(void *ctx, const struct node_snapshot *s)
+{
+	struct snapshot_search *search = ctx;
+	struct standby_snapshot one = {0};
+	snapshot_note(&one, s);
+	if (!uuid_is_nil(&one.id) && uuid_equal(&one.backup.id, &search->backup_id)) {
+		search->found = one;
+		search->size_bytes = s->info.size_bytes;
+	}
 	return true;
 }
 
-/* One that a client is reading stays until the next time. */
-static void snapshots_delete(const struct standby *s, const struct uuid *except_id)
+/* Its latest snapshot of that backup. */
+static int snapshot_search(const struct standby *s, struct snapshot_search *search, struct node_why *why)
+{
+	char volume[UUID_TEXT_LEN + 1];
+	return node_snapshot_walk(s->io.node, uuid_format(&s->io.id, volume), snapshot_match, search, why);
+}
+
+struct snapshot_sweep {
+	const struct standby *standby;
+	struct id_list unneeded;
+};
+
+static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
+{
+	struct snapshot_sweep *sweep = ctx;
+	const struct standby *s = sweep->standby;
+	struct standby_snapshot one = {0};
+	snapshot_note(&one, snapshot);
+	const bool is_needed =
+		volume_io_is_marked(&s->io) && (uuid_equal(&one.backup.id, &s->applied.backup.id)
+							? uuid_equal(&one.id, &s->applied.id)
+							: standby_group_holds(s->group, &one.backup.id));
+	if (!uuid_is_nil(&one.id) && !is_needed && !snapshot->info.open_count)
+		id_push(&sweep->unneeded, &one.id);
+	return true;
+}
+
+/* Those that neither it nor its group needs. One that a client is reading stays until the next time. */
+static void snapshots_delete(const struct standby *s)
 {
 	char volume[UUID_TEXT_LEN + 1], id[UUID_TEXT_LEN + 1], ref[2 * UUID_TEXT_LEN + 2];
-	struct id_list list = {0};
+	struct snapshot_sweep sweep = {.standby = s};
 	struct node_why why;
-	(void)!node_snapshot_walk(s->io.node, uuid_format(&s->io.id, volume), snapshot_collect, &list, &why);
-	for (size_t i = 0; i < list.count; i++) {
-		snprintf(ref, sizeof(ref), "%s@%s", volume, uuid_format(&list.ids[i], id));
-		if (!uuid_equal(&list.ids[i], except_id))
-			(void)!node_snapshot_delete(s->io.node, ref, &why);
+	(void)!node_snapshot_walk(s->io.node, uuid_format(&s->io.id, volume), snapshot_collect, &sweep, &why);
+	for (size_t i = 0; i < sweep.unneeded.count; i++) {
+		snprintf(ref, sizeof(ref), "%s@%s", volume, uuid_format(&sweep.unneeded.ids[i], id));
+		(void)!node_snapshot_delete(s->io.node, ref, &why);
 	}
-	free(list.ids);
+	free(sweep.unneeded.ids);
+}
+
+/* Takes another snapshot of the backup that `earlier` holds, which the head equals. */
+static int snapshot_renew(struct standby *s, const struct standby_snapshot *earlier, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	standby_snapshot_name(earlier->backup, name);
+	snprintf(name + strlen(name), sizeof(name) - strlen(name), "%s",
+		 earlier->has_suffix ? "" : REPAIRED_SUFFIX);
+	char *ref = mem_printf("%s@%s", uuid_format(&s->io.id, (char[UUID_TEXT_LEN + 1]){0}), name);
+	(void)!node_snapshot_delete(s->io.node, ref, &(struct node_why){0}); /* a crash may have left it */
+	free(ref);
+	const int err = volume_io_snapshot(&s->io, name);
+	return err ? restore_volume_failed(&s->io, err, why)
+		   : standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
 }
 
 /* Makes the head equal to the last complete backup. */
@@ -213,6 +279,7 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
 	js_set_text(status, "applying", due ? due->name : NULL);
 	js_set_time(status, "checked", now_wall_ns);
+	js_set(status, "group", js_copy(s->group));
 	if (js_get(before, "namesakes"))
 		js_set_also(status, "namesakes", js_get(before, "namesakes"));
 	static const char *const kept[] = {"successor_id",   "term",	   "active_cluster",
@@ -267,8 +334,11 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	if (source.image && !due->damaged_bytes && !source.image->damage_seen.may_return)
 		backup_damage_check(s->target, source.image);
 	image_close(source.image);
-	if (err)
-		return err;
+	struct snapshot_search kept = {.backup_id = due->id}; /* if it has gone back from this backup */
+	if (!err)
+		err = snapshot_search(s, &kept, why);
+	if (err || is_applied(due, &kept.found))
+		return err ? err : snapshot_renew(s, &kept.found, why);
 
 	standby_snapshot_name(backup, name);
 	err = volume_io_snapshot(&s->io, name);
@@ -302,7 +372,6 @@ static bool has_damage(const struct standby *s, const struct scrub_result *scrub
 /* Compares the whole volume with the applied backup, because a scrub lists only its first findings. The head equals that backup throughout. */
 static int backup_reapply(struct standby *s, const struct backup_info *applied, struct node_why *why)
 {
-	char name[POOL_NAME_MAX + 1], id[UUID_TEXT_LEN + 1];
 	struct restore_source source = {0};
 	struct objects_why cause;
 	int err = target_image_open(s->target->target, &applied->volume_id, &applied->id, &source.image,
@@ -317,14 +386,7 @@ static int backup_reapply(struct standby *s, const struct backup_info *applied, 
 	if (!err)
 		err = restore_copy(s->run, &s->io, &source, NULL, why);
 	image_close(source.image);
-	if (err)
-		return err;
-	snprintf(name, sizeof(name), SNAPSHOT_PREFIX "%s.%llx%s", uuid_format(&applied->id, id),
-		 (unsigned long long)incarnation_ms(s->applied.backup),
-		 s->applied.has_suffix ? "" : REPAIRED_SUFFIX);
-	err = volume_io_snapshot(&s->io, name);
-	return err ? restore_volume_failed(&s->io, err, why)
-		   : standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
+	return err ? err : snapshot_renew(s, &s->applied, why);
 }
 
 /* A failure stops neither the following nor a promotion. The volume's health goes on showing the damage. */
@@ -347,7 +409,7 @@ static void damage_repair(struct standby *s, const struct backup_info *applied)
 		return;
 	}
 	s->repaired_scrub_ms = scrub.finished_ms;
-	snapshots_delete(s, &s->applied.id);
+	snapshots_delete(s);
 	LOG_INFO("standby.repaired", "the standby fetched its damaged blocks again",
 		 F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name));
 	/* If this fails, the daily scrub of a damaged volume notices. */
@@ -421,6 +483,50 @@ static int successor_seek(struct standby *s, const struct backup_list *own, stru
 	return err;
 }
 
+static void group_update(struct standby *s, const struct backup_list *list)
+{
+	struct js *now = standby_group_read(list, s->group);
+	js_free(s->group);
+	s->group = now;
+	standby_group_look(s->restores, job_of(s->run), s->group);
+	standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id);
+}
+
+/* As backup_due, but it neither skips the group's latest whole run nor goes beyond one that is not whole. */
+static const struct backup_info *backup_next(struct standby *s, const struct backup_list *list)
+{
+	struct uuid agreed_id;
+	s->pending_id = (struct uuid){0};
+	if (is_to_be_promoted(s))
+		return s->is_pinned ? NULL : backup_due(list, &s->applied, NULL);
+	standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &s->pending_id);
+	const struct backup_info *agreed = backup_in(list, &agreed_id),
+				 *have = backup_in(list, &s->applied.backup.id),
+				 *due = backup_due(list, &s->applied, backup_in(list, &s->pending_id));
+	if (due && agreed && (!have || backup_age_compare(agreed, have) > 0) &&
+	    agreed->created_wall_ns > s->applied.backup.created_wall_ns + NS_PER_MS)
+		return agreed;
+	if (!agreed &&
+	    !uuid_is_nil(&s->pending_id)) /* it has older runs than those that the group compares */
+		return uuid_is_nil(&s->applied.id) ? backup_due(list, &s->applied, NULL) : NULL;
+	return due;
+}
+
+/* Until the next look, or until the rest of its group has found the run that it waits with. */
+static int look_await(struct standby *s, uint64_t ns, struct node_why *why)
+{
+	struct uuid agreed_id, pending_id = s->pending_id;
+	if (uuid_is_nil(&pending_id))
+		return job_sleep(s->run, ns, why);
+	int err = 0;
+	for (; !err && ns >= NS_PER_S && !is_to_be_promoted(s) && uuid_equal(&pending_id, &s->pending_id);
+	     ns -= NS_PER_S) {
+		err = job_sleep(s->run, NS_PER_S, why);
+		standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &pending_id);
+	}
+	return err;
+}
+
 /* Looks at the target once, and applies the latest backup if that is new. If it cannot be read, a promotion applies the latest that can,
  * and the error is still returned. */
 static int catch_up(struct standby *s, struct node_why *why)
@@ -441,11 +547,14 @@ static int catch_up(struct standby *s, struct node_why *why)
 			      s->target_name);
 	s->is_target_at_fault = err != 0;
 	s->was_listed = !err;
-	if (!err)
+	if (!err) {
 		take_over_look(s->run, &list);
+		if (!s->is_pinned) /* its claim must stay */
+			group_update(s, &list);
+	}
 	s->applied.sequence = applied_sequence(s, backup_in(&list, &s->applied.backup.id));
 	const bool has_news = !err && backup_due(&list, &s->applied, NULL);
-	for (const struct backup_info *due = err ? NULL : backup_due(&list, &s->applied, NULL); due;
+	for (const struct backup_info *due = err ? NULL : backup_next(s, &list); due;
 	     due = backup_due(&list, &s->applied, due)) {
 		s->is_target_at_fault = false;
 		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &s->applied.backup.id), due), why);
@@ -463,7 +572,9 @@ static int catch_up(struct standby *s, struct node_why *why)
 		}
 	}
 	if (!err) {
-		snapshots_delete(s, &s->applied.id);
+		standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id);
+		if (!js_is_object(s->group)) /* a group must first hear of the new snapshot */
+			snapshots_delete(s);
 		damage_repair(s, backup_in(&list, &s->applied.backup.id));
 		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
 		js_set_u64(status, "overdue_s", overdue_s(&list));
@@ -474,6 +585,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 			js_free(status);
 		else
 			err = job_checkpoint(s->run, status, why);
+		if (!err && js_is_object(s->group))
+			snapshots_delete(s);
 	}
 	if (latest_err && (!err || s->is_target_at_fault)) {
 		s->is_target_at_fault = true;
@@ -531,6 +644,29 @@ static void source_seek(struct standby *s)
 	}
 }
 
+/* Goes back to a backup that it has kept for its group. OXE_NOENT: it has no such snapshot. */
+static int held_apply(struct standby *s, const struct uuid *backup_id, struct node_why *why)
+{
+	struct snapshot_search held = {.backup_id = *backup_id};
+	if (uuid_equal(&s->applied.backup.id, backup_id))
+		return 0;
+	int err = snapshot_search(s, &held, why);
+	if (!err && uuid_is_nil(&held.found.id))
+		return why_set(why, OXE_NOENT, "standby \"%s\" has no snapshot of its group's run",
+			       s->io.name);
+	const struct uuid held_id = incarnation_fold(held.found.backup);
+	struct restore_source source = {.snapshot_id = held.found.id, .snapshot_bytes = held.size_bytes};
+	if (!err && !uuid_equal(&s->io.marker.source_id, &held_id))
+		err = head_discard(s, why);
+	if (!err)
+		err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &held_id, why);
+	if (!err && (err = job_turn(s->run, why)) == 0) {
+		err = restore_copy(s->run, &s->io, &source, NULL, why);
+		job_turn_end(s->run);
+	}
+	return err ? err : snapshot_renew(s, &held.found, why);
+}
+
 /* In place of catch_up, for a promotion to a backup that the user chose. No other will do. */
 static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct node_why *why)
 {
@@ -548,18 +684,101 @@ static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct 
 		err = why_set(why, OXE_NOENT, "the backup that was chosen for the promotion is gone");
 		why_hint(why, "choose another: oxbow volume promote %s --at BACKUP", s->io.name);
 	}
+	if (!err && standby_group_holds(s->group, chosen_id) &&
+	    (err = held_apply(s, chosen_id, why)) == OXE_NOENT)
+		err = 0;
 	if (!err && !is_applied(chosen, &s->applied) && (err = job_turn(s->run, why)) == 0) {
 		err = backup_apply(s, chosen, why);
 		job_turn_end(s->run);
 	}
 	if (!err) {
-		snapshots_delete(s, &s->applied.id);
+		standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id);
 		err = job_checkpoint(s->run, status_of(s, chosen, NULL), why);
 	}
+	if (!err)
+		snapshots_delete(s);
 	s->is_target_at_fault = !chosen && uuid_equal(&s->applied.backup.id, chosen_id);
 	backup_list_free(&list);
 	backup_target_close(s->target);
 	s->target = NULL;
+	return err;
+}
+
+/* Applies the group's run: from the target, or else one that all members have. Leaves *run NULL if no other volume has to match this one.
+ * `missed` gets the reason why a newer backup was or may have been left out, or stays. */
+static int run_apply(struct standby *s, const char *at, struct js **run, struct node_why *missed,
+		     struct node_why *why)
+{
+	struct backup_list list;
+	char source[UUID_TEXT_LEN + 1];
+	struct job job = *job_of(s->run); /* with a copy of what is read after suspending */
+	job.spec = js_copy(job.spec);
+	job.checkpoint = status_of(s, NULL, NULL);
+	int target_err = backup_list_infos(s->restores->backups, s->target_name,
+					   uuid_format(&s->source_id, source), &list, missed);
+	int err = target_err ? 0 : standby_group_choose(s->restores, &job, &list, at, 0, run, why);
+	if (*run) {
+		const struct uuid id = document_uuid(*run, "backup_id");
+		const struct backup_info *latest = backup_due(&list, &(struct standby_snapshot){0}, NULL);
+		if (!*at && latest && !uuid_equal(&latest->id, &id))
+			why_set(missed, OXE_DIFFERS, "not all volumes of its group have backup %s",
+				latest->name);
+		group_update(s, &list);
+		take_over_look(s->run, &list);
+		s->was_listed = true;
+		target_err =
+			backup_in(&list, &id) ? chosen_apply(s, &id, missed) : held_apply(s, &id, missed);
+	}
+	if (target_err && !(err = job_check(s->run, why))) {
+		const bool had_run = *run;
+		js_free(*run);
+		s->was_listed = had_run;
+		err = standby_group_choose(s->restores, &job, NULL, at, 0, run, why);
+		const struct uuid id = document_uuid(*run, "backup_id");
+		if (had_run && !*run) {
+			*why = *missed;
+			err = target_err;
+		}
+		if (*run && (err = held_apply(s, &id, why)) == 0) {
+			struct js *status = status_of(s, NULL, NULL);
+			js_set_text(status, "backup", document_text(*run, "backup"));
+			job_result(s->run, status);
+		}
+	}
+	backup_list_free(&list);
+	job_clear(&job);
+	return err;
+}
+
+/* Stores the claim on `run`, or withdraws it if that is NULL. */
+static int claim_store(struct standby *s, const struct js *run, struct node_why *why)
+{
+	if (!js_is_object(s->group) || (!run && !js_text(js_get(s->group, "claim"))))
+		return 0;
+	js_set_text(s->group, "claim", run ? document_text(run, "run") : NULL);
+	return job_checkpoint(s->run, status_of(s, NULL, NULL), why);
+}
+
+/* F4. If this pins it, it holds the run at which all members are promoted. */
+static int group_match(struct standby *s, const struct uuid *chosen_id, struct node_why *missed,
+		       struct node_why *why)
+{
+	char at[UUID_TEXT_LEN + 1] = "";
+	struct js *run = NULL;
+	if (!uuid_is_nil(chosen_id))
+		uuid_format(chosen_id, at);
+	/* One that has looked at its target, and found no group, need not wait for an unreachable target twice. */
+	const bool may_be_grouped = js_is_object(s->group) || !js_get(job_of(s->run)->checkpoint, "group");
+	int err = may_be_grouped && *s->target_name &&
+				  !js_true(js_get(js_get(job_of(s->run)->spec, "promotion"), "alone"))
+			  ? run_apply(s, at, &run, missed, why)
+			  : 0;
+	if (!err)
+		err = claim_store(s, run, why);
+	if (!err && run && (err = standby_group_claim_check(s->restores, job_of(s->run), s->group, why)) != 0)
+		(void)!claim_store(s, NULL, &(struct node_why){0}); /* or both might wait for ever */
+	s->is_pinned = run;
+	js_free(run);
 	return err;
 }
 
@@ -570,11 +789,18 @@ static int promote(struct standby *s, struct node_why *why)
 	source_seek(s);
 	bool has_target = *s->target_name;
 	const struct uuid chosen_id = document_uuid(js_get(job_of(s->run)->spec, "promotion"), "backup_id");
-	int err = !uuid_is_nil(&chosen_id) ? chosen_apply(s, &chosen_id, &missed)
-		  : has_target		   ? catch_up(s, &missed)
-					   : 0;
+	struct node_why left_out = {0};
+	int err = group_match(s, &chosen_id, &left_out, why);
+	if (err)
+		return err;
+	if (s->is_pinned && *left_out.message)
+		missed = left_out;
+	else if (!uuid_is_nil(&chosen_id))
+		err = s->is_pinned ? 0 : chosen_apply(s, &chosen_id, &missed);
+	else if (has_target)
+		err = catch_up(s, &missed);
 	const char *successor_id = document_text(job_of(s->run)->checkpoint, "successor_id");
-	bool is_current = has_target && !err && !*successor_id;
+	bool is_current = has_target && !err && !*successor_id && !(s->is_pinned && *left_out.message);
 	if (!err && *successor_id)
 		why_set(&missed, OXE_DIFFERS, STANDBY_REPLACED_FORMAT, successor_id);
 	if (err && (!s->is_target_at_fault || uuid_is_nil(&s->applied.id))) {
@@ -628,6 +854,8 @@ int standby_run(void *restores, struct job_run *run, struct node_why *why)
 	int err = restore_volume_open(restores, run, INCOMPLETE_STANDBY, NULL, &s.io, why);
 	if (err)
 		return err;
+	const struct js *group = js_get(job_of(run)->checkpoint, "group");
+	s.group = group ? js_copy(group) : js_null();
 	if (volume_io_is_marked(&s.io))
 		err = standby_snapshot_find(s.io.node, &s.io.id, &s.applied, why);
 	while (!err && volume_io_is_marked(&s.io)) {
@@ -641,12 +869,13 @@ int standby_run(void *restores, struct job_run *run, struct node_why *why)
 		if (is_to_be_promoted(&s) && s.is_target_at_fault) /* it must not wait for the back-off */
 			err = job_check(run, why);
 		else if (!err && !is_to_be_promoted(&s))
-			err = job_sleep(run, u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S, why);
+			err = look_await(&s, u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S, why);
 	}
 	if (!err)
 		err = take_over_end(restores, run, why);
 	if (!err)
-		snapshots_delete(&s, &(struct uuid){0});
+		snapshots_delete(&s);
+	js_free(s.group);
 	struct node_why stop;
 	int stopped = err ? job_check(run, &stop) : 0;
 	if (stopped)

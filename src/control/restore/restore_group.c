@@ -1,0 +1,486 @@
+/*
+ * restore_group.c: the run that the standbys of one group schedule apply, keep, and are promoted at (F4).
+ *
+ * They may be on different nodes, so each tells the others through "group" in its job's checkpoint. That is null if it is in no group.
+ *
+ *     origins      of its latest runs. Standbys that share one are a group, so a second schedule or a new one does not split it
+ *     runs         [{"run", "origin", "backup", "backup_id", "ms", "size"}]: the latest that its source has completed, newest first
+ *     held         the same, for those that it has as snapshots. A snapshot is deleted only after it has gone from here
+ *     left_after   its source's last run, if the group has gone on without it
+ *     claim        the run that it is being promoted at, or was
+ *     bound        {"run", "volume", "name", "job"}: a promoted member's claim, which must outlast that member's job
+ *
+ * A promotion stores its claim, then reads the others', and goes on only if none differs. So of two that race, at least one sees the other.
+ * The backups of a move count as runs named after their origin: volumes that were all handed over hold the last state of each.
+ */
+#include "control/restore/restore_impl.h"
+
+#include "backup/parallel.h"
+#include "backup/term.h"
+#include "control/backup/backup_run.h"
+#include "control/backup/backup_settings.h"
+
+#include <stdio.h>
+
+#define RUNS_MAX     4u
+#define READ_WIDTH   16u
+#define SILENCE_S    60u	       /* beyond two intervals; then a member holds nobody back */
+#define STEP_BACK_MS (3600u * 1000ull) /* a promotion gives up more than this only if it is told to */
+
+struct members {
+	struct restores *restores;
+	const char *target;
+	size_t runs_max; /* that a promotion reads of each */
+	struct js *own;
+	struct js *
+		others; /* [their "group", with "volume", "name", "job", "source", "is_following", "is_promoted"] */
+};
+
+static const struct js *run_find(const struct js *state, const char *list, const char *run)
+{
+	for (size_t i = 0; i < js_length(js_get(state, list)); i++)
+		if (document_is(js_at(js_get(state, list), i), "run", run))
+			return js_at(js_get(state, list), i);
+	return NULL;
+}
+
+static const struct js *run_get(const struct js *state, const char *run, bool is_offline)
+{
+	const struct js *held = run_find(state, "held", run);
+	return held || is_offline ? held : run_find(state, "runs", run);
+}
+
+static const struct js *newest_of(const struct js *state)
+{
+	return js_length(js_get(state, "runs")) ? js_at(js_get(state, "runs"), 0) : NULL;
+}
+
+static void member_copy(struct js *to, const struct js *from, const char *member)
+{
+	if (js_get(from, member))
+		js_set(to, member, js_copy(js_get(from, member)));
+}
+
+static bool has_origin(const struct js *state, const char *origin)
+{
+	for (size_t i = 0; i < js_length(js_get(state, "origins")); i++) {
+		const char *own = js_text(js_at(js_get(state, "origins"), i));
+		if (own && strcmp(own, origin) == 0)
+			return true;
+	}
+	return false;
+}
+
+static bool is_member(const struct members *m, const struct js *other)
+{
+	for (size_t i = 0; i < js_length(js_get(other, "origins")); i++) {
+		const char *origin = js_text(js_at(js_get(other, "origins"), i));
+		if (origin && has_origin(m->own, origin))
+			return !js_get(other, "left_after");
+	}
+	return false;
+}
+
+/* ---- one standby ---- */
+
+static uint64_t size_of(const struct backup_info *b)
+{
+	struct backup_settings settings;
+	backup_settings_read(b, &settings);
+	/* Group snapshots of Kubernetes share that origin, whatever their volumes. */
+	return b->is_complete && strcmp(b->schedule, "csi") != 0 ? settings.group_size : 0;
+}
+
+static struct js *run_of(const struct backup_info *b)
+{
+	struct js *run = js_object();
+	js_set_text(run, "run", backup_is_of_move(b) ? b->schedule : b->name);
+	js_set_text(run, "origin", b->schedule);
+	js_set_text(run, "backup", b->name);
+	js_set_uuid(run, "backup_id", &b->id);
+	js_set_u64(run, "ms", incarnation_ms(INCARNATION_OF(b)));
+	js_set_u64(run, "size", size_of(b));
+	return run;
+}
+
+static struct js *state_read(const struct backup_list *list, const struct js *before, size_t runs_max)
+{
+	const struct backup_info *last = NULL, *grouped = NULL;
+	for (size_t i = list->count; i-- > 0 && !grouped;) {
+		const struct backup_info *b = &list->backups[i];
+		last = !last && b->is_complete ? b : last;
+		grouped = size_of(b) ? b : NULL;
+	}
+	if (!grouped || !backup_group_is_current(grouped, last))
+		return js_null();
+	struct js *state = js_object();
+	js_set(state, "origins", js_array());
+	js_set(state, "runs", js_array());
+	struct js *origins = js_get(state, "origins"), *runs = js_get(state, "runs");
+	js_push_text(origins, grouped->schedule);
+	for (size_t i = list->count; i-- > 0 && js_length(runs) < runs_max;) {
+		const struct backup_info *b = &list->backups[i];
+		const bool is_take_over = b->is_complete && strcmp(b->schedule, BACKUP_ORIGIN_TAKE_OVER) == 0;
+		if (size_of(b) && js_length(runs) < RUNS_MAX && js_length(origins) < RUNS_MAX &&
+		    !has_origin(state, b->schedule))
+			js_push_text(origins, b->schedule);
+		if (!b->damaged_bytes &&
+		    (is_take_over || size_of(b) || (b == last && backup_is_handed_over(b))))
+			js_push(runs, run_of(b));
+		if (is_take_over)
+			break; /* the runs before it have other data */
+	}
+	member_copy(state, before, "held");
+	member_copy(state, before, "claim");
+	member_copy(state, before, "bound");
+	if (newest_of(state) && document_is(before, "left_after", document_text(newest_of(state), "run")))
+		member_copy(state, before, "left_after");
+	return state;
+}
+
+struct js *standby_group_read(const struct backup_list *list, const struct js *before)
+{
+	return state_read(list, before, RUNS_MAX);
+}
+
+/* ---- the others ---- */
+
+static bool is_following(struct restores *r, const struct job *job)
+{
+	const uint64_t interval_s = u64_or(document_u64(job->spec, "interval_s"), STANDBY_INTERVAL_S);
+	uint64_t checked_ns;
+	if (job->state == JOB_RUNNING && js_text(js_get(job->checkpoint, "applying")))
+		return true;
+	return !job_has_ended(job) && js_time(js_get(job->checkpoint, "checked"), &checked_ns) &&
+	       rt_wall_ns(node_rt(r->node)) / NS_PER_S < checked_ns / NS_PER_S + 2 * interval_s + SILENCE_S;
+}
+
+/* One on a node of an older release does not say which group it is in. It has no "origins" until its source is listed. */
+static void other_add(struct members *m, const struct job *own, const struct document *d)
+{
+	const struct js *state = js_get(js_get(d->value, "checkpoint"), "group");
+	const char *source = document_text(js_get(d->value, "spec"), "source_volume_id");
+	const struct uuid volume_id = document_uuid(d->value, "volume");
+	struct job job;
+	if (!document_is(d->value, "kind", "standby") || !document_is(d->value, "target", m->target) ||
+	    (state && !is_member(m, state)) || !*source ||
+	    document_is(own->spec, "source_volume_id", source) ||
+	    !job_volume_exists(m->restores->node, &volume_id) ||
+	    !jobs_of_volume(m->restores->jobs, &volume_id, "standby", &job))
+		return;
+	const bool is_promoted = js_true(js_get(job.checkpoint, "is_copied"));
+	if (job.created_wall_ns == document_u64(d->value, "created_wall_ns") &&
+	    !js_true(js_get(js_get(job.spec, "promotion"), "alone")) &&
+	    (!is_promoted || js_get(state, "claim"))) {
+		struct js *other = state ? js_copy(state) : js_object();
+		js_set_uuid(other, "volume", &volume_id);
+		js_set_text(other, "name", job.subject);
+		js_set_uuid(other, "job", &job.id);
+		js_set_text(other, "source", source);
+		js_set_bool(other, "is_following", state && is_following(m->restores, &job));
+		js_set_bool(other, "is_promoted", is_promoted);
+		if (job_has_ended(&job) && !is_promoted)
+			js_set(other, "claim", js_null());
+		js_push(m->others, other);
+	}
+	job_clear(&job);
+}
+
+static struct members members_find(struct restores *r, const struct job *job, struct js *own)
+{
+	struct members m = {.restores = r, .target = job->target, .own = own, .others = js_array()};
+	if (!js_is_object(own) || !node_facts(r->node))
+		return m;
+	document_for_each(d, node_facts(r->node), DOCUMENT_JOB)
+	{
+		other_add(&m, job, d);
+	}
+	return m;
+}
+
+/* The promoted member that this one remembers, unless that has been deleted or has become a standby again. */
+static const struct js *bound_of(const struct members *m)
+{
+	const struct js *bound = js_get(m->own, "bound");
+	const struct uuid volume_id = document_uuid(bound, "volume"), job_id = document_uuid(bound, "job");
+	struct job job = {0};
+	const bool holds = js_is_object(bound) && job_volume_exists(m->restores->node, &volume_id) &&
+			   (!jobs_of_volume(m->restores->jobs, &volume_id, "standby", &job) ||
+			    uuid_equal(&job.id, &job_id));
+	job_clear(&job);
+	return holds ? bound : NULL;
+}
+
+/* A member's claim on another run than `except`, or "". */
+static const char *claim_find(const struct members *m, const char *except, const char **name)
+{
+	for (size_t i = 0; i <= js_length(m->others); i++) {
+		const bool is_other = i < js_length(m->others);
+		const struct js *o = is_other ? js_at(m->others, i) : bound_of(m);
+		const char *run = document_text(o, is_other ? "claim" : "run");
+		*name = document_text(o, "name");
+		if (*run && strcmp(run, except) != 0)
+			return run;
+	}
+	return "";
+}
+
+/* The first member that lacks the run, or NULL. `only_following`: of those that can be expected to find it soon. */
+static const struct js *lacker_find(const struct members *m, const struct js *run, bool is_offline,
+				    bool only_following)
+{
+	for (size_t i = 0; i < js_length(m->others); i++) {
+		const struct js *o = js_at(m->others, i);
+		if (is_member(m, o) && !js_true(js_get(o, "is_promoted")) &&
+		    !run_get(o, document_text(run, "run"), is_offline) &&
+		    (!only_following ||
+		     (js_true(js_get(o, "is_following")) && has_origin(o, document_text(run, "origin")))))
+			return o;
+	}
+	return NULL;
+}
+
+/* Marks `state` if a later run than its last is whole without it. If some of the group's volumes have no standby here, only a reading of the
+ * whole target can tell. That is not done for one missing run, which is usually just on its way. */
+static void leaving_note(const struct members *m, struct js *state)
+{
+	const struct js *last = newest_of(state);
+	const size_t count = js_length(m->others);
+	for (size_t i = 0; document_u64(last, "size") && !js_get(state, "left_after") && i <= count; i++) {
+		const struct js *runs = js_get(i < count ? js_at(m->others, i) : m->own, "runs");
+		for (size_t k = 0; k < u64_min(js_length(runs), RUNS_MAX); k++) {
+			const struct js *run = js_at(runs, k);
+			const char *name = document_text(run, "run");
+			const uint64_t size = document_u64(run, "size");
+			if (!document_is(run, "origin", document_text(last, "origin")) ||
+			    document_u64(run, "ms") <= document_u64(last, "ms") ||
+			    run_get(state, name, false))
+				continue;
+			uint64_t found = run_get(m->own, name, false) != NULL;
+			for (size_t o = 0; o < count; o++)
+				found += run_get(js_at(m->others, o), name, false) != NULL;
+			if (found < size && k == 1)
+				found = backup_run_count(m->restores->backups, m->target,
+							 document_text(run, "origin"), name);
+			if (size && found >= size)
+				js_set_text(state, "left_after", document_text(last, "run"));
+		}
+	}
+}
+
+/* ---- following ---- */
+
+void standby_group_look(struct restores *r, const struct job *job, struct js *own)
+{
+	struct members m = members_find(r, job, own);
+	if (js_is_object(own) && !bound_of(&m))
+		js_set(own, "bound", js_null());
+	for (size_t i = 0; i < js_length(m.others) && !bound_of(&m); i++) {
+		const struct js *o = js_at(m.others, i);
+		if (!js_true(js_get(o, "is_promoted")))
+			continue;
+		struct js *bound = js_object();
+		js_set_text(bound, "run", document_text(o, "claim"));
+		member_copy(bound, o, "volume");
+		member_copy(bound, o, "name");
+		member_copy(bound, o, "job");
+		js_set(own, "bound", bound);
+	}
+	leaving_note(&m, own);
+	js_free(m.others);
+}
+
+void standby_group_runs(struct restores *r, const struct job *job, struct js *own, struct uuid *agreed_id,
+			struct uuid *pending_id)
+{
+	struct members m = members_find(r, job, own);
+	const struct js *runs = js_get(own, "left_after") ? NULL : js_get(own, "runs");
+	*agreed_id = *pending_id = (struct uuid){0};
+	for (size_t i = 0; js_length(m.others) && i < js_length(runs) && uuid_is_nil(agreed_id); i++) {
+		const struct js *run = js_at(runs, i);
+		const bool waits = document_u64(run, "size") > 1 && lacker_find(&m, run, false, true);
+		*(waits ? pending_id : agreed_id) = document_uuid(run, "backup_id");
+	}
+	js_free(m.others);
+}
+
+void standby_group_hold(struct restores *r, const struct job *job, struct js *own,
+			const struct uuid *applied_id)
+{
+	if (!js_is_object(own))
+		return;
+	struct members m = members_find(r, job, own);
+	const struct js *before = js_get(own, "held"), *runs = js_get(own, "runs");
+	struct js *all = js_array(), *held = js_array();
+	const char *name, *claim = claim_find(&m, "", &name), *applied = "";
+	char id[UUID_TEXT_LEN + 1];
+	uuid_format(applied_id, id);
+	for (size_t i = 0; i < js_length(runs); i++)
+		if (document_is(js_at(runs, i), "backup_id", id)) {
+			js_push(all, js_copy(js_at(runs, i)));
+			applied = document_text(js_at(runs, i), "run");
+		}
+	for (size_t i = 0; i < js_length(before); i++)
+		if (!document_is(js_at(before, i), "run", applied))
+			js_push(all, js_copy(js_at(before, i)));
+	/* The newest; the newest that all have, or else the oldest; and the one that binds. */
+	bool has_common = false;
+	for (size_t i = 0; i < js_length(all); i++) {
+		const struct js *run = js_at(all, i);
+		const bool is_common =
+			!has_common && (i + 1 == js_length(all) || !lacker_find(&m, run, true, false));
+		if (!i || is_common || document_is(run, "run", claim))
+			js_push(held, js_copy(run));
+		has_common |= is_common;
+	}
+	js_set(own, "held", held);
+	js_free(all);
+	js_free(m.others);
+}
+
+bool standby_group_holds(const struct js *own, const struct uuid *backup_id)
+{
+	for (size_t i = 0; i < js_length(js_get(own, "held")); i++) {
+		const struct uuid id = document_uuid(js_at(js_get(own, "held"), i), "backup_id");
+		if (uuid_equal(&id, backup_id))
+			return true;
+	}
+	return false;
+}
+
+/* ---- promotion ---- */
+
+/* What a member last saw may be an interval old. If its source cannot be listed, that must do. */
+static int other_refresh(void *ctx, size_t index, struct objects_why *said)
+{
+	const struct members *m = ctx;
+	struct js *other = js_at(m->others, index);
+	struct backup_list list;
+	struct node_why ignored;
+	(void)said;
+	if (m->runs_max == RUNS_MAX &&
+	    document_is(newest_of(other), "run", document_text(newest_of(m->own), "run")))
+		return 0;
+	if (backup_list_infos(m->restores->backups, m->target, document_text(other, "source"), &list,
+			      &ignored) == 0) {
+		struct js *now = state_read(&list, NULL, m->runs_max);
+		js_set(other, "origins", js_array());
+		member_copy(other, now, "origins");
+		member_copy(other, now, "runs");
+		js_free(now);
+	}
+	backup_list_free(&list);
+	return 0;
+}
+
+static bool run_is_at(const struct js *run, const char *at, uint64_t at_ns)
+{
+	return !*at || (at_ns && document_u64(run, "ms") <= at_ns / NS_PER_MS) ||
+	       document_is(run, "backup", at) || document_is(run, "backup_id", at);
+}
+
+/* A backup that a person has made since the run, as for a planned move, or one that is much newer than a run that binds. */
+static const char *sacrifice_of(const struct members *m, const struct backup_list *list, const struct js *run,
+				bool is_bound)
+{
+	const struct uuid id = document_uuid(run, "backup_id");
+	const struct js *newest = newest_of(m->own);
+	for (size_t i = list ? list->count : 0; i-- > 0 && !uuid_equal(&list->backups[i].id, &id);) {
+		const struct backup_info *b = &list->backups[i];
+		if (b->is_complete && incarnation_ms(INCARNATION_OF(b)) > document_u64(run, "ms") &&
+		    (!*b->schedule || backup_is_handed_over(b)))
+			return b->name;
+	}
+	const bool is_far = is_bound && document_u64(newest, "ms") > document_u64(run, "ms") + STEP_BACK_MS;
+	return newest && !document_is(newest, "run", document_text(run, "run")) &&
+			       (is_far || document_is(newest, "run", BACKUP_ORIGIN_HAND_OVER))
+		       ? document_text(newest, "backup")
+		       : NULL;
+}
+
+static int run_choose(struct members *m, const struct job *job, const struct backup_list *list,
+		      const char *at, uint64_t at_ns, struct js **out, struct node_why *why)
+{
+	static const char *const lists[] = {"runs", "held"};
+	const char *name, *claim = claim_find(m, "", &name);
+	const struct js *best = NULL, *lacker = NULL;
+	bool has_members = *claim;
+	if (list && !*claim && js_length(m->others))
+		(void)!parallel_run(js_length(m->others), READ_WIDTH, other_refresh, m,
+				    &(struct objects_why){""});
+	for (size_t i = 0; list && i <= js_length(m->others); i++)
+		leaving_note(m, i < js_length(m->others) ? js_at(m->others, i) : m->own);
+	for (size_t i = 0; i < js_length(m->others); i++)
+		has_members |= is_member(m, js_at(m->others, i));
+	if (!has_members || js_get(m->own, "left_after"))
+		return 0;
+
+	for (size_t l = list ? 0 : 1; l < ARRAY_COUNT(lists); l++)
+		for (size_t i = 0; i < js_length(js_get(m->own, lists[l])); i++) {
+			const struct js *run = js_at(js_get(m->own, lists[l]), i);
+			if (!run_is_at(run, at, at_ns) || (*claim && !document_is(run, "run", claim)))
+				continue;
+			const struct js *lacks = *claim ? NULL : lacker_find(m, run, !list, false);
+			lacker = lacker ? lacker : lacks;
+			if (!lacks && (!best || document_u64(run, "ms") > document_u64(best, "ms")))
+				best = run;
+		}
+	const char *lost = best && !*at ? sacrifice_of(m, list, best, *claim) : NULL;
+	if (best && !lost) {
+		*out = js_copy(best);
+		return 0;
+	}
+	if (best) {
+		why_set(why, OXE_BUSY,
+			"the group of standby \"%s\" has run %s in common, but its backup %s is newer",
+			job->subject, document_text(best, "backup"), lost);
+		why_hint(why,
+			 "promote it with --at %s to match the others, or with --alone for the newer data",
+			 document_text(best, "backup"));
+		return OXE_BUSY;
+	}
+	if (*claim)
+		why_set(why, OXE_BUSY, "volume \"%s\" of its group was promoted at run %s, which \"%s\" %s",
+			name, claim, job->subject, *at ? "would not get" : "does not have and cannot fetch");
+	else if (lacker)
+		why_set(why, OXE_BUSY, "standbys \"%s\" and \"%s\" of one group have no %srun in common",
+			job->subject, document_text(lacker, "name"), *at ? "such " : "recent ");
+	else
+		why_set(why, OXE_BUSY, "standby \"%s\" has no %srun of its group", job->subject,
+			*at ? "such " : "");
+	why_hint(why, "to promote it at another instant than its group: oxbow volume promote %s --alone",
+		 job->subject);
+	return OXE_BUSY;
+}
+
+int standby_group_choose(struct restores *r, const struct job *job, const struct backup_list *list,
+			 const char *at, uint64_t at_ns, struct js **run, struct node_why *why)
+{
+	const struct js *stored = js_get(job->checkpoint, "group");
+	/* A person may choose any run, and not only the latest few. */
+	struct js *own = list	  ? state_read(list, stored, *at ? SIZE_MAX : RUNS_MAX)
+			 : stored ? js_copy(stored)
+				  : js_null();
+	*run = NULL;
+	node_facts_catch_up(r->node);
+	struct members m = members_find(r, job, own);
+	m.runs_max = *at ? SIZE_MAX : RUNS_MAX;
+	const int err = js_is_object(own) ? run_choose(&m, job, list, at, at_ns, run, why) : 0;
+	js_free(m.others);
+	js_free(own);
+	return err;
+}
+
+int standby_group_claim_check(struct restores *r, const struct job *job, struct js *own, struct node_why *why)
+{
+	node_facts_catch_up(r->node);
+	if (!node_facts(r->node))
+		return node_meta_away(r->node, why);
+	struct members m = members_find(r, job, own);
+	const char *name, *run = claim_find(&m, document_text(own, "claim"), &name);
+	const int err = *run ? why_set(why, OXE_NOTREADY,
+				       "volume \"%s\" of its group is being promoted at run %s", name, run)
+			     : 0;
+	js_free(m.others);
+	return err;
+}
