@@ -3,7 +3,7 @@
 _oxbow_verbs() {
 	case "$1" in
 	pool) echo "create import export list show usage grow tag evacuate replace clear-errors convert check" ;;
-	volume) echo "create list show delete undelete protect unprotect grow limit label rename clone flatten trim revert import export promote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
+	volume) echo "create list show delete undelete protect unprotect grow limit label rename clone flatten trim revert import export promote demote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
 	node) echo "list pools cordon drain maintenance uncordon forget" ;;
 	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover readdress rebuild-meta" ;;
@@ -57,7 +57,8 @@ _oxbow_options() {
 	"volume revert") echo "--help --id --yes --purge" ;;
 	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --checksum --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
-	"volume promote") echo "--help" ;;
+	"volume promote") echo "--help --yes --all --at --alone" ;;
+	"volume demote") echo "--help --target" ;;
 	"volume allow") echo "--help --secret-file --generate-secret --controller-secret-file --tls-key-file --generate-tls-key" ;;
 	"volume disallow") echo "--help --yes --all" ;;
 	"volume unreserve") echo "--help --yes" ;;
@@ -113,7 +114,7 @@ _oxbow_options() {
 	"backup create") echo "--help --id --wait --target --skip-damaged --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from" ;;
 	"backup show") echo "--help --target" ;;
-	"backup restore") echo "--help --size --pool --dry-run --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --target --into --standby --interval --skip-damaged --instant --content-only --all --limit --encrypt --no-encrypt --master-key" ;;
+	"backup restore") echo "--help --size --pool --dry-run --id --yes --wait --pools --replicas --allow-degraded --spread --locality --tags --min-in-sync --quorum --target --into --standby --interval --keep-id --skip-damaged --instant --content-only --all --limit --encrypt --no-encrypt --master-key" ;;
 	"backup verify") echo "--help --id --target --limit --quick" ;;
 	"backup delete") echo "--help --yes --target" ;;
 	"backup export") echo "--help --force --skip-damaged --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from --backing-image" ;;

@@ -66,7 +66,7 @@ cli_sources = files(
   'readers.c',
   'remarks.c',
   'restore.c',
-  'restore_all.c',
+  'restore_all.c', 'site_move.c',
   'salvage_all.c',
   'schedules.c', 'scrubs.c',
   'snapshot_groups.c',

@@ -95,6 +95,13 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_INTO] = {"into", "VOLUME", "replace the content of this volume, after taking a snapshot of it"},
 	[OPT_STANDBY] = {"standby", NULL,
 			 "keep applying the volume's new backups until 'oxbow volume promote'"},
+	[OPT_KEEP_ID] =
+		{"keep-id", NULL,
+		 "give it the id of the backup's volume, so that it can take over that volume's backups"},
+	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby of the cluster"},
+	[OPT_PROMOTE_AT] = {"at", "BACKUP",
+			    "use this backup, or the last one up to this time, instead of the latest"},
+	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
 	[OPT_STANDBY_INTERVAL] = {"interval", "DURATION", "how often a standby looks for a new backup [1m]"},
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
 	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2; for an import also vmdk or vhdx"},
@@ -409,9 +416,17 @@ const struct verb verbs[] = {
 	{"volume", "export", "VOLUME[@SNAPSHOT] FILE", "write a volume or snapshot to a raw or qcow2 image",
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
-	{"volume", "promote", "VOLUME", "make a standby volume usable",
-	 "Applies the latest backup first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning.", 0, 0, 1, 1,
-	 volume_promote_run},
+	{"volume", "promote", "[VOLUME...]", "make standby volumes usable",
+	 "Applies the latest backup first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning. "
+	 "The standbys of a group schedule all get the same run, also if they are promoted one by one.\n"
+	 "A standby that was made with --keep-id takes the volume over: its backups continue the old ones, and the other cluster can make no more. "
+	 "A volume that another cluster has taken over is taken back, with the data that it has here. "
+	 "If writes would be lost, it says which and asks, except for a single standby without --keep-id or --at.",
+	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_PROMOTE_ALONE, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
+	{"volume", "demote", "VOLUME...", "hand volumes over to another cluster, and keep them here as standbys",
+	 "Each must be detached. It is backed up and closed to clients, so that 'oxbow volume promote' loses nothing, there or here. "
+	 "A volume that was already taken over sends nothing: it keeps its data in the snapshot diverged-TIME, and downloads what differs.",
+	 OPTIONS(OPT_TARGET), 0, 1, INT_MAX, volume_demote_run},
 	{"volume", "allow", "VOLUME HOSTNQN", "add a host to a volume's NVMe access list; unlisted hosts are then refused",
 	 "Without a secret or a TLS key, the host is identified only by its NQN, which can be forged. Repeating the command replaces the host's secrets and key.",
 	 OPTIONS(OPT_SECRET_FILE, OPT_GENERATE_SECRET, OPT_CONTROLLER_SECRET_FILE, OPT_TLS_KEY_FILE, OPT_GENERATE_TLS_KEY), 0, 2, 2,
@@ -552,7 +567,7 @@ const struct verb verbs[] = {
 	 "VOLUME alone means its latest backup. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
 	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted.",
-	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
+	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_KEEP_ID, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
 		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID, OPT_RESTORE_ALL, OPT_DRY_RUN), 0, 0, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",

@@ -133,7 +133,7 @@ static int restore(size_t n)
 static void delete_and_collect(size_t n)
 {
 	struct uuid id = uuid_of(n);
-	MUST(repo_delete(target, &volume_id, &id, 1, &why));
+	MUST(repo_delete(target, &volume_id, NULL, &id, 1, &why));
 	MUST(repo_collect(target, NULL, NULL, &collected, &why));
 }
 
@@ -375,6 +375,52 @@ STORY(volumes_of_one_name_are_told_apart_by_id)
 	MUST(repo_backup(target, &info, &source.source, NULL, NULL, &why));
 	info.id = uuid_of(77);
 	CHECK_ERR(repo_backup(target, &info, &source.source, NULL, NULL, &why), OXE_EXISTS);
+}
+
+/* Release 0.4.0 writes such a backup unchecked, which a change of the record stands in for. */
+static int term_drop(void *ctx, struct volume_state *state, struct objects_why *cause)
+{
+	(void)ctx, (void)cause;
+	snprintf(state_newest(state)->info.options, BACKUP_OPTIONS_SIZE, BACKUP_OPTION_NEW_SNAPSHOT "=1\n");
+	return 0;
+}
+
+STORY(a_backup_without_a_term_is_not_the_latest_once_the_volume_was_promoted)
+{
+	begin(NULL, 2, 1, 100);
+	snapshot_source_init(&source, &snapshots[0], NULL);
+	const struct repo_volume volume = {container_of(target, struct repo, target), volume_id};
+	for (uint64_t n = 0; n < 4; n++) {
+		struct backup_info info = snapshot_info(&snapshots[0], VOLUME, n);
+		struct volume_state state = {0};
+		snprintf(info.options, sizeof(info.options), "%s",
+			 n < 2 ? "term=1@a.00000000\n" : "term=2@b.0000000f\n");
+		MUST(repo_backup(target, &info, &source.source, NULL, NULL, &why));
+		MUST(log_load(&volume, &state, &why));
+		if (n % 2)
+			MUST(log_commit(&volume, &state, term_drop, NULL, &why));
+		volume_state_free(&state);
+		const struct backup_info latest = find("secret-volume");
+		CHECK(strcmp(latest.name, n == 3 ? "b2" : info.name) == 0);
+	}
+}
+
+STORY(a_promotion_undoes_the_mark_of_a_deletion_and_bars_another)
+{
+	uint64_t deleted_ns;
+	begin(NULL, 2, 1, 100);
+	MUST(backup(0, NULL));
+	const struct backup_info source_info = find("secret-volume");
+	const struct repo_take_over record = {.term = term_new(2, "b", 7),
+					      .source = INCARNATION_OF(&source_info),
+					      .id = uuid_of(9),
+					      .name = "over"};
+	MUST(repo_deletion_set(target, &volume_id, &(struct term){0}, 5, &why));
+	MUST(repo_take_over(target, &volume_id, &record, &why));
+	CHECK_ERR(repo_deletion_set(target, &volume_id, &(struct term){0}, 6, &why), OXE_REVOKED);
+	MUST(repo_deletion_get(target, &volume_id, &deleted_ns, &why));
+	CHECK_EQ(deleted_ns, 0);
+	MUST(repo_deletion_set(target, &volume_id, &record.term, 7, &why));
 }
 
 STORY(listing_takes_the_same_requests_for_any_number_of_backups)

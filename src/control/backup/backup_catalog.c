@@ -2,6 +2,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
+#include "control/backup/backup_term.h"
 
 #include <stdio.h>
 
@@ -128,7 +129,8 @@ static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 	*out = (struct backup_entry){.id = info->id,
 				     .volume_id = info->volume_id,
 				     .content_id = info->snapshot_id,
-				     .is_damaged = info->damaged_bytes != 0};
+				     .is_damaged = info->damaged_bytes != 0,
+				     .is_of_move = backup_is_of_move(info)};
 	snprintf(out->name, sizeof(out->name), "%.*s", POOL_NAME_MAX, info->name);
 	snprintf(out->origin, sizeof(out->origin), "%.*s", BACKUP_ORIGIN_SIZE - 1, info->schedule);
 }
@@ -229,9 +231,12 @@ int backup_delete(struct backups *b, const char *target, const char *ref, struct
 		err = readers_check(b, &entry, true, why);
 	if (!err)
 		err = last_deletion_announce(t, &info, why);
-	if (!err)
-		err = target_failed(t, repo_delete(t->public.target, &info.volume_id, &info.id, 1, &said),
-				    &said, why);
+	if (!err) {
+		const struct term own = term_held(b->node, &info.volume_id);
+		const struct term *term = job_volume_exists(b->node, &info.volume_id) ? &own : NULL;
+		err = repo_delete(t->public.target, &info.volume_id, term, &info.id, 1, &said);
+		err = term_refused(&t->public, &info.volume_id, target_failed(t, err, &said, why), why);
+	}
 	if (!err && !is_repeated)
 		LOG_INFO("backup.deleted", "backup deleted", F_UUID("backup", &info.id),
 			 F_STR("backup_name", info.name), F_UUID("volume", &info.volume_id),

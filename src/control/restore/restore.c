@@ -6,6 +6,7 @@
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
+#include "control/backup/backup_term.h"
 #include "control/record/trash_record.h"
 
 #include <stdio.h>
@@ -30,6 +31,9 @@ struct restores *restores_new(struct backups *b, struct scrubs *scrubs)
 	jobs_kind_add(r->jobs,
 		      &(struct job_kind){
 			      .name = "restore", .ctx = r, .run = restore_run, .finish = restore_finish});
+	jobs_kind_add(
+		r->jobs,
+		&(struct job_kind){.name = "demote", .ctx = r, .run = demote_run, .finish = demote_finish});
 	jobs_kind_add(r->jobs, &(struct job_kind){.name = "standby", .ctx = r, .run = standby_run});
 	jobs_kind_add(
 		r->jobs,
@@ -61,7 +65,7 @@ void restores_free(struct restores *r)
 
 bool restore_job_find(struct restores *r, const struct uuid *volume_id, struct job *out)
 {
-	static const char *const kinds[] = {"restore", "standby", "instant-restore", "revert"};
+	static const char *const kinds[] = {"demote", "restore", "standby", "instant-restore", "revert"};
 	*out = (struct job){0};
 	for (size_t i = 0; i < ARRAY_COUNT(kinds); i++) {
 		struct job job = {0};
@@ -146,7 +150,32 @@ struct source {
 	char target[POOL_NAME_MAX + 1];
 	struct backup_info info;
 	bool newer_has_vanished;
+	struct term term; /* of its log, if the request keeps the id */
 };
+
+/* Two clusters then write to one log, so both must heed its term. */
+static int source_term_find(struct restores *r, struct source *source, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct backup_list list;
+	struct term latest = {0};
+	int err = backup_list_infos(r->backups, source->target, uuid_format(&source->info.volume_id, id),
+				    &list, why);
+	for (size_t i = 0; i < list.count; i++)
+		if (list.backups[i].is_complete)
+			latest = term_of_backup(&list.backups[i]);
+	source->term = term_of_list(&list);
+	backup_list_free(&list);
+	if (err || latest.number)
+		return err ? err : term_nodes_check(r->node, why);
+	why_set(why, OXE_UNSUPPORTED,
+		"cannot keep the id of volume %s: its latest backup is from a cluster that would not notice "
+		"a promotion",
+		source->info.volume_name);
+	why_hint(why,
+		 "upgrade all nodes of that cluster and back the volume up again, or leave out --keep-id");
+	return OXE_UNSUPPORTED;
+}
 
 static int source_find(struct restores *r, const struct restore_request *request, struct source *out,
 		       struct node_why *why)
@@ -186,6 +215,20 @@ static int source_find(struct restores *r, const struct restore_request *request
 			"--skip-damaged; if the target was repaired, run 'oxbow backup verify --quick' first",
 			out->target);
 	}
+	return err || !request->keeps_id ? err : source_term_find(r, out, why);
+}
+
+int restore_source_id(struct restores *r, const struct restore_request *request, struct uuid *out,
+		      struct node_why *why)
+{
+	struct restore_request any = *request;
+	struct source source;
+	/* A repeat is answered without the target. */
+	const struct document *job = document_find_id(node_facts(r->node), DOCUMENT_JOB, &request->job_id);
+	any.keeps_id = false;
+	const int err = job ? 0 : source_find(r, &any, &source, why);
+	if (!err)
+		*out = job ? document_uuid(job->value, "volume") : source.info.volume_id;
 	return err;
 }
 
@@ -217,6 +260,8 @@ static struct job job_for(const struct restore_request *request, const struct so
 		js_set_u64(job.spec, "backup_created_ms", incarnation_ms(INCARNATION_OF(info)));
 		js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	}
+	if (request->keeps_id)
+		js_set_bool(job.spec, "keep_id", true);
 	if (request->takes_settings) {
 		char text[BACKUP_OPTIONS_SIZE];
 		text_utf8(text, sizeof(text), info->options);
@@ -476,10 +521,24 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		err = resume_prepare(&io, &source->info, why);
 	if (!err)
 		err = history_note_restore(r->node, &io.id, source->target, &source->info, why);
+	if (!err && request->keeps_id && !uuid_equal(&io.id, &source->info.volume_id)) {
+		err = why_set(why, OXE_EXISTS, "volume \"%s\" already exists, with an id of its own",
+			      io.name);
+		why_hint(why, "choose another name, or delete it: oxbow volume delete %s", io.name);
+	}
+	if (!err && request->keeps_id && request->mode != RESTORE_STANDBY) {
+		const struct term term = term_next(r->node, &io.id, &source->term, &request->job_id);
+		err = term_take(r->node, &io.id, &term, why);
+	}
 	if (err)
 		return err;
 	struct job job = job_for(request, source, &io);
 	safety_snapshot_inherit(r, &job);
+	struct job earlier;
+	if (restore_job_find(r, &io.id, &earlier) && uuid_equal(&io.id, &source->info.volume_id) &&
+	    (js_true(js_get(earlier.spec, "keep_id")) || strcmp(earlier.kind, "demote") == 0))
+		js_set_bool(job.spec, "keep_id", true);
+	job_clear(&earlier);
 	*created = true;
 	return job_submit(r, wanted, &job, out, why);
 }
@@ -713,17 +772,36 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 
 /* ---- promotion ---- */
 
-static int promote_locked(struct restores *r, const struct uuid *volume_id, struct job *out,
-			  struct node_why *why)
+static bool promotion_is_same(const struct js *a, const struct js *b)
+{
+	return js_is_object(a) && strcmp(document_text(a, "backup_id"), document_text(b, "backup_id")) == 0 &&
+	       js_true(js_get(a, "alone")) == js_true(js_get(b, "alone"));
+}
+
+/* `wanted` has the backup that the user chose, if any. */
+static int promote_locked(struct restores *r, const struct uuid *volume_id, const struct js *wanted,
+			  struct job *out, struct node_why *why)
 {
 	struct standby_snapshot applied;
 	struct volume_io io;
 	int err = volume_io_open(r->node, volume_id, &io, why);
 	if (err)
 		return err;
+	if (jobs_of_volume(r->jobs, &io.id, "demote", out) && !job_has_ended(out)) {
+		why_set(why, OXE_BUSY, "volume \"%s\" is being demoted", io.name);
+		why_hint(why, "wait for that, or cancel it: oxbow job cancel %s",
+			 uuid_format(&out->id, (char[UUID_TEXT_LEN + 1]){0}));
+		job_clear(out);
+		return OXE_BUSY;
+	}
+	job_clear(out);
+	if (!volume_io_is_marked(&io) && !js_get(wanted, "at") &&
+	    (err = promotion_take_back(r, &io, out, why)) != OXE_NOENT)
+		return err;
 	if (io.marker.kind != INCOMPLETE_STANDBY) {
 		if (!volume_io_is_marked(&io) && restore_job_find(r, &io.id, out) &&
-		    js_get(out->spec, "promotion"))
+		    js_get(out->spec, "promotion") &&
+		    (!js_get(wanted, "at") || promotion_is_same(js_get(out->spec, "promotion"), wanted)))
 			return 0; /* a repeat */
 		job_clear(out);
 		return why_set(why, OXE_INVAL, "volume \"%s\" is not a standby", io.name);
@@ -738,9 +816,9 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 	if (err)
 		return err;
 	const bool has_job = active_job_find(r, &io.id, out);
-	if (has_job && js_is_object(js_get(out->spec, "promotion")))
+	if (has_job && promotion_is_same(js_get(out->spec, "promotion"), wanted))
 		return 0; /* a repeat; the job may end at any moment */
-	struct js *promotion = js_object();
+	struct js *promotion = js_copy(wanted);
 	js_set_time(promotion, "requested", rt_wall_ns(node_rt(r->node)));
 	if (has_job) {
 		err = jobs_spec_set(r->jobs, &out->id, "promotion", promotion, why);
@@ -756,25 +834,39 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, stru
 				strcmp(stopped.kind, "standby") == 0 && *stopped.target &&
 				backup_target_resolve(r->backups, stopped.target, job.target, &ignored) == 0;
 	job.spec = has_source ? js_copy(stopped.spec) : js_object();
+	if (strcmp(stopped.kind, "demote") == 0 &&
+	    backup_target_resolve(r->backups, stopped.target, job.target, &ignored) == 0) {
+		js_set_uuid(job.spec, "source_volume_id", &io.id);
+		js_set_bool(job.spec, "keep_id", true);
+	}
 	job_clear(&stopped);
 	js_set(job.spec, "promotion", promotion);
 	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
 	return job_submit(r, NULL, &job, out, why);
 }
 
-int restore_promote(struct restores *r, const char *volume_ref, struct job *out, struct node_why *why)
+int restore_promote(struct restores *r, const char *volume_ref, const char *at, bool is_alone,
+		    struct job *out, struct node_why *why)
 {
 	struct volume_ref v;
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
 	if (err)
 		return err;
+	struct js *wanted = js_object();
+	if (is_alone)
+		js_set_bool(wanted, "alone", true);
+	if ((err = promotion_choose(r, &v.id, at, wanted, why)) != 0) {
+		js_free(wanted);
+		return err;
+	}
 	fmutex_lock(&r->lock);
 	node_facts_catch_up(r->node);
 	/* Only its job tells a standby that was just promoted from a volume that never was one. */
-	err = node_facts(r->node) ? promote_locked(r, &v.id, out, why)
+	err = node_facts(r->node) ? promote_locked(r, &v.id, wanted, out, why)
 				  : why_set(why, OXE_NOTREADY, "this node has not read the metastore yet");
 	fmutex_unlock(&r->lock);
+	js_free(wanted);
 	return err;
 }
 
@@ -929,9 +1021,12 @@ int restore_snapshot_check(struct restores *r, const char *snapshot_ref, struct 
 	    !engines_incomplete_get(node_engines(r->node), &s.info.volume_id, &marker) ||
 	    marker.kind != INCOMPLETE_STANDBY ||
 	    standby_snapshot_find(r->node, &s.info.volume_id, &applied, &ignored) ||
-	    !uuid_equal(&applied.id, &s.info.id))
+	    (!uuid_equal(&applied.id, &s.info.id) && !standby_snapshot_is_held(r, &s)))
 		return 0;
-	why_set(why, OXE_BUSY, "this snapshot holds the last backup that standby \"%s\" applied",
+	why_set(why, OXE_BUSY,
+		uuid_equal(&applied.id, &s.info.id)
+			? "this snapshot holds the last backup that standby \"%s\" applied"
+			: "this snapshot holds a run that the group of standby \"%s\" may need",
 		s.volume_name);
 	why_hint(why, "it is replaced by the next backup, and deleted by 'oxbow volume promote %s'",
 		 s.volume_name);

@@ -1,0 +1,676 @@
+/* site_sim_test.c: a volume moves between two clusters that share one target, planned and by force, while their nodes are killed (F1 to F5). */
+#include "backup/backup_info.h"
+#include "doubles/scenario.h"
+
+#include <stdarg.h>
+#include <stdio.h>
+
+#define BLOCKS	    256u
+#define ROUND_TRIPS 10u
+#define STEPS_MAX   60u /* more than a command takes */
+#define HOME	    (&w.machines[0])
+#define AWAY	    (&w.other)
+
+static struct {
+	struct content written; /* all that the active site has acknowledged */
+	uint32_t version;
+	bool kills, is_killing;
+	uint32_t kill_count;
+} story;
+
+/* ---- a site, named by its first machine ---- */
+
+static struct machine *machine_of(struct machine *site, uint32_t turn)
+{
+	return site == AWAY || scenario.is_local ? site : &w.machines[turn % w.machine_count];
+}
+
+/* Repeats a request until it is answered for good. Returns the status. */
+static OX_PRINTF(4, 5) int ask(struct machine *site, const char *method, const char *path, const char *format,
+			       ...)
+{
+	char body[300];
+	int status;
+	uint32_t turn = 0;
+	va_list args;
+	va_start(args, format);
+	vsnprintf(body, sizeof(body), format, args);
+	va_end(args);
+	AWAIT((status = call(machine_of(site, turn++), method, path, "%s", body)) && status != 503 &&
+	      status != 403 && (status == 200 || !strstr(scenario.reply, "its client may reconnect")));
+	return status;
+}
+
+/* Follows the job of the last reply to its end, which is the last reply then. */
+static bool job_succeeds(struct machine *site)
+{
+	char path[64];
+	snprintf(path, sizeof(path), "/v1/jobs/%s", replied("id"));
+	AWAIT(ask(site, "GET", path, "%s", "") == 200 && *replied("ended"));
+	return strcmp(replied("state"), "done") == 0;
+}
+
+static const struct js *result(const char *member)
+{
+	return js_get(js_get(scenario.json, "result"), member);
+}
+
+static bool is_served(struct machine *site, const char *export, int (*fn)(struct engine *e, void *ctx),
+		      void *ctx)
+{
+	for (uint32_t turn = 0; turn < w.machine_count; turn++)
+		if (client_run(machine_of(site, turn), export, fn, ctx) == 0)
+			return true;
+	return false;
+}
+
+static bool holds(struct machine *site, const char *export, const struct content *wanted)
+{
+	struct content found;
+	AWAIT(is_served(site, export, content_read, &found));
+	return content_matches(&found, wanted);
+}
+
+static int block_write(struct engine *e, void *block)
+{
+	static _Alignas(RT_IO_ALIGN) uint64_t words[POOL_BLOCK_BYTES / sizeof(uint64_t)];
+	const uint32_t b = *(uint32_t *)block;
+	for (size_t i = 0; i < ARRAY_COUNT(words); i++)
+		words[i] = story.written.blocks[b];
+	const int err = engine_write(e, words, (uint64_t)b * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES, 0);
+	return err ? err : engine_flush(e);
+}
+
+static void blocks_change(struct machine *site)
+{
+	story.version++;
+	for (int i = 0; i < 3; i++) {
+		uint32_t block = (uint32_t)world_chance(BLOCKS);
+		content_set(&story.written, block, 1, story.version);
+		AWAIT(is_served(site, "v", block_write, &block));
+	}
+}
+
+static bool backup_succeeds(struct machine *site)
+{
+	const uint32_t number = ++story.version;
+	EXPECT(ask(site, "POST", VOLUME "/backups",
+		   "{\"name\":\"b%u\",\"id\":\"0300%04u-0000-4000-8000-000000000000\"}", number,
+		   number) < 300);
+	return job_succeeds(site);
+}
+
+static bool reports(struct machine *site, const char *text)
+{
+	EXPECT(ask(site, "GET", "/v1/health/cluster", "%s", "") == 200);
+	char *all = js_print(js_get(scenario.json, "conditions"), false);
+	const bool has_it = strstr(all, text) != NULL;
+	free(all);
+	return has_it;
+}
+
+static void following_await(struct machine *site)
+{
+	AWAIT(ask(site, "GET", VOLUME "?home=true", "%s", "") == 200 &&
+	      document_is(js_get(scenario.json, "restore"), "state", "following"));
+}
+
+/* ---- kills ---- */
+
+static uint64_t steps_of(const struct machine *site)
+{
+	return objects_memory_requests(scenario.store) +
+	       meta_memory_revision(site == AWAY ? AWAY->own_store : w.store);
+}
+
+static void killer_main(void *site)
+{
+	const uint64_t at = steps_of(site) + 1 + world_chance(1 + world_chance(STEPS_MAX));
+	const uint64_t until_ns = sim_now_ns(w.sim) + 3 * NS_PER_S;
+	while (steps_of(site) < at && sim_now_ns(w.sim) < until_ns)
+		fiber_sleep(NS_PER_MS / 2);
+	story.kill_count += steps_of(site) >= at;
+	(world_chance(2) ? machine_kill : machine_power_cut)(site, 0);
+	fiber_sleep(NS_PER_S);
+	machine_start(site);
+	story.is_killing = false;
+}
+
+/* A user who repeats the command until it is answered (F5). Its job is the last reply then. */
+static void command_run(struct machine *site, const char *path, const char *body)
+{
+	AWAIT(!story.is_killing);
+	story.is_killing = story.kills;
+	if (story.kills)
+		fiber_spawn_big(rt_current(), "killer", killer_main, site);
+	EXPECT(ask(site, "POST", path, "%s", body) == 200);
+	EXPECT(job_succeeds(site));
+}
+
+/* ---- moves ---- */
+
+static void sites_begin(void)
+{
+	memset(&story, 0, sizeof(story));
+	content_set(&story.written, 0, BLOCKS, ++story.version);
+	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	content_write("v", &story.written);
+	world_other_start();
+	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(backup_succeeds(HOME));
+	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	AWAIT(ask(AWAY, "POST", "/v1/backups/v/restore",
+		  "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") < 300);
+	following_await(AWAY);
+}
+
+static void planned_move(struct machine *from, struct machine *to)
+{
+	struct content ignored;
+	blocks_change(from);
+	command_run(from, VOLUME "/demote", "");
+	EXPECT(js_true(result("is_handed_over")));
+	EXPECT(document_u64(js_get(scenario.json, "result"), "sent_bytes") < BLOCKS * POOL_BLOCK_BYTES / 4);
+	EXPECT(!is_served(from, "v", content_read, &ignored)); /* F2 */
+	command_run(to, VOLUME "/promote", "");
+	EXPECT(js_true(result("nothing_lost")) ||
+	       *document_text(js_get(scenario.json, "result"), "not_caught_up"));
+	EXPECT(holds(to, "v", &story.written));
+	following_await(from);
+}
+
+static void forced_move(struct machine *from, struct machine *to)
+{
+	char diverged[2 * POOL_NAME_MAX];
+	blocks_change(from);
+	EXPECT(backup_succeeds(from));
+	const struct content backed_up = story.written;
+	blocks_change(from);
+	command_run(to, VOLUME "/promote", "");
+	EXPECT(!js_true(result("nothing_lost")));
+	EXPECT(holds(to, "v", &backed_up));
+	AWAIT(!reports(to, "does not know yet"));
+
+	blocks_change(from); /* F3 */
+	const struct content later = story.written;
+	if (world_chance(2)) {			/* else the demotion finds it out */
+		EXPECT(!backup_succeeds(from)); /* F1 */
+		AWAIT(reports(from, "VolumeTakenOver"));
+	}
+	story.written = backed_up;
+	blocks_change(to);
+	EXPECT(backup_succeeds(to));
+	EXPECT(document_u64(js_get(scenario.json, "result"), "read_bytes") <= 3 * 64 * KiB);
+	command_run(from, VOLUME "/demote", "");
+	EXPECT(!js_true(result("is_handed_over")) && js_text(result("diverged_snapshot")));
+	snprintf(diverged, sizeof(diverged), "v@%s", js_text(result("diverged_snapshot")));
+	following_await(from);
+	EXPECT(holds(from, diverged, &later));
+	EXPECT(!reports(from, "VolumeTakenOver") && !reports(to, "Backup"));
+}
+
+static void round_trips_plot(void)
+{
+	sites_begin();
+	story.kills = true;
+	for (uint32_t trip = 0; trip < ROUND_TRIPS; trip++) {
+		(trip & 1 ? forced_move : planned_move)(HOME, AWAY);
+		(trip & 2 ? forced_move : planned_move)(AWAY, HOME);
+	}
+	AWAIT(!story.is_killing);
+	EXPECT(story.kill_count >= 3 * ROUND_TRIPS && holds(HOME, "v", &story.written));
+}
+
+TEST(ten_round_trips_with_a_kill_in_each_command_lose_nothing)
+{
+	scenario_play(round_trips_plot, 1);
+	scenario.is_local = true;
+	scenario_play(round_trips_plot, 1);
+	scenario.is_local = false;
+}
+
+#define EACH_STEP (AT_RECORDS | AT_FLUSHES | AT_TARGET_CHANGES)
+
+static void planned_plot(void)
+{
+	sites_begin();
+	moments_begin(EACH_STEP, HOME);
+	planned_move(HOME, AWAY);
+	planned_move(AWAY, HOME);
+	moments_end();
+	fault_await_end();
+	blocks_change(HOME);
+	EXPECT(backup_succeeds(HOME));
+	EXPECT(document_u64(js_get(scenario.json, "result"), "read_bytes") <= 3 * 64 * KiB);
+}
+
+TEST(a_planned_round_trip_that_meets_a_fault_at_any_step_loses_nothing)
+{
+	scenario_sweep(planned_plot, RESTART | POWER_CUT | KILL | REPLY_LOST | LATE);
+}
+
+static void forced_plot(void)
+{
+	sites_begin();
+	moments_begin(EACH_STEP, HOME);
+	forced_move(HOME, AWAY);
+	forced_move(AWAY, HOME);
+	moments_end();
+	fault_await_end();
+}
+
+TEST(a_forced_round_trip_that_meets_a_fault_at_any_step_keeps_the_later_writes)
+{
+	scenario_sweep(forced_plot, RESTART | POWER_CUT | KILL | REPLY_LOST | LATE);
+}
+
+/* ---- single cases ---- */
+
+/* A client comes and goes while the demotion's backup is on its way. */
+static void late_write_plot(void)
+{
+	sites_begin();
+	blocks_change(HOME);
+	objects_memory_faults(scenario.store)->latency_max_ns = 400 * NS_PER_MS;
+	EXPECT(ask(HOME, "POST", VOLUME "/demote", "%s", "") == 200);
+	AWAIT(shows("/v1/jobs", "\"created_wall_ns\"") || shows("/v1/backups?volume=v", "hand-over"));
+	blocks_change(HOME);
+	command_run(HOME, VOLUME "/demote", "");
+	EXPECT(document_u64(js_get(scenario.json, "result"), "round") == 2);
+	command_run(AWAY, VOLUME "/promote", "");
+	EXPECT(js_true(result("nothing_lost")) && holds(AWAY, "v", &story.written));
+}
+
+TEST(a_write_during_a_demotion_is_handed_over_too)
+{
+	scenario_play(late_write_plot, 1);
+}
+
+static void mistake_plot(void)
+{
+	sites_begin();
+	const struct content first = story.written;
+	blocks_change(HOME);
+	EXPECT(backup_succeeds(HOME));
+	EXPECT(ask(AWAY, "POST", VOLUME "/promote", "{\"at\":\"none\"}") == 404);
+	command_run(AWAY, VOLUME "/promote", "{\"at\":\"b2\"}");
+	EXPECT(holds(AWAY, "v", &first));
+
+	blocks_change(HOME);
+	EXPECT(!backup_succeeds(HOME));
+	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", "");
+	EXPECT(!reports(HOME, "VolumeTakenOver") && backup_succeeds(HOME) && !reports(HOME, "BackupForeign"));
+	EXPECT(!backup_succeeds(AWAY) && reports(AWAY, "VolumeTakenOver"));
+	command_run(AWAY, VOLUME "/demote", "");
+	following_await(AWAY);
+	planned_move(HOME, AWAY);
+
+	EXPECT(ask(HOME, "DELETE", VOLUME, "%s", "") < 300);
+	fiber_sleep(60 * NS_PER_S);
+	for (size_t i = 0; i < objects_memory_count(scenario.store); i++)
+		EXPECT(!strstr(objects_memory_name(scenario.store, i), ".deleted"));
+}
+
+TEST(an_earlier_backup_can_be_promoted_and_a_mistaken_promotion_taken_back)
+{
+	scenario_play(mistake_plot, 1);
+}
+
+static void unreachable_plot(void)
+{
+	sites_begin();
+	objects_memory_faults(scenario.store)->refuse_one_in = 1;
+	command_run(AWAY, VOLUME "/promote", "");
+	EXPECT(js_text(result("not_announced")) && reports(AWAY, "does not know yet"));
+	blocks_change(AWAY);
+	objects_memory_faults(scenario.store)->refuse_one_in = 0;
+	AWAIT(!reports(AWAY, "does not know yet"));
+	EXPECT(!backup_succeeds(HOME) && backup_succeeds(AWAY));
+	EXPECT(document_u64(js_get(scenario.json, "result"), "read_bytes") <= 3 * 64 * KiB);
+}
+
+TEST(a_promotion_without_the_target_serves_at_once_and_is_stored_later)
+{
+	scenario_play(unreachable_plot, 1);
+}
+
+static void schedules_begin(void *machine)
+{
+	api_schedules_start(((struct machine *)machine)->api, NULL);
+}
+
+static void retention_plot(void)
+{
+	sites_begin();
+	fiber_spawn_big(AWAY->rt, "schedules", schedules_begin, AWAY);
+	planned_move(HOME, AWAY);
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"* * * * "
+		   "*\",\"keep_last\":1,\"volumes\":[\"v\"]}") < 300);
+	EXPECT(shows("/v1/backups?volume=v", "take-over") && strstr(scenario.reply, "hand-over"));
+	AWAIT(shows("/v1/backups?volume=v", "\"s-") && !strstr(scenario.reply, "-over"));
+	EXPECT(!reports(AWAY, "BackupForeign"));
+}
+
+TEST(retention_deletes_the_backups_of_a_move)
+{
+	scenario_play(retention_plot, 1);
+}
+
+/* ---- groups (F4): the source is AWAY, so that the standbys are on several nodes ---- */
+
+#define RUN_BLOCKS 8u
+
+static const char *const member_names[] = {"data", "wal"};
+
+static struct {
+	uint32_t runs;
+	const char *refused; /* requests whose object has this in its name */
+	enum objects_op refused_op;
+	bool delays; /* they wait instead */
+	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
+} group;
+
+static enum objects_fate group_request_see(void *ctx, enum objects_op op, const char *name)
+{
+	const bool is_refused = group.refused && strstr(name, group.refused) &&
+				(rt_current() != AWAY->rt) == (group.refused_op == OBJECTS_GET) &&
+				(op == OBJECTS_GET) == (group.refused_op == OBJECTS_GET);
+	while (is_refused && group.delays && group.refused)
+		fiber_sleep(10 * NS_PER_MS);
+	return is_refused && !group.delays ? OBJECTS_REFUSED : group.hook(ctx, op, name);
+}
+
+/* Its source cannot store data, or its standby cannot get any. */
+static void wal_refuse(enum objects_op op)
+{
+	group.refused = ID(3) "/packs/";
+	group.refused_op = op;
+}
+
+static const char *member_path(const char *name, const char *after)
+{
+	static char path[80];
+	snprintf(path, sizeof(path), "/v1/volumes/%s%s", name, after);
+	return path;
+}
+
+static void members_write(void)
+{
+	content_set(&story.written, 0, RUN_BLOCKS, ++group.runs);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		for (uint32_t block = 0; block < RUN_BLOCKS; block++)
+			AWAIT(is_served(AWAY, member_names[i], block_write, &block));
+}
+
+static size_t complete_count(void)
+{
+	size_t count = 0;
+	EXPECT(ask(AWAY, "GET", "/v1/backups", "%s", "") == 200);
+	for (size_t i = 0; i < js_length(js_get(scenario.json, "backups")); i++)
+		count += document_is(js_at(js_get(scenario.json, "backups"), i), "state", "complete");
+	return count;
+}
+
+static void run_make(size_t completed)
+{
+	const size_t before = complete_count();
+	members_write();
+	fiber_sleep(2 * NS_PER_S); /* a run is named after its second */
+	EXPECT(ask(AWAY, "POST", "/v1/schedules/s/run", "%s", "") == 200);
+	AWAIT(complete_count() == before + completed);
+}
+
+/* Gives the members of its "restore.standby". */
+static const struct js *standby_of(const char *name)
+{
+	EXPECT(ask(HOME, "GET", member_path(name, "?home=true"), "%s", "") == 200);
+	return js_get(js_get(scenario.json, "restore"), "standby");
+}
+
+/* Until it has looked at the target twice from now on, and has nothing to apply. */
+static void looks_await(const char *name)
+{
+	for (int i = 0; i < 3; i++) {
+		char checked[JS_TIME_MAX];
+		snprintf(checked, sizeof(checked), "%s", document_text(standby_of(name), "checked"));
+		AWAIT(!document_is(standby_of(name), "checked", checked) &&
+		      document_is(js_get(scenario.json, "restore"), "state", "following"));
+	}
+}
+
+static bool have_same_backup(void)
+{
+	char backup[BACKUP_NAME_SIZE];
+	snprintf(backup, sizeof(backup), "%s", document_text(standby_of("data"), "backup"));
+	return document_is(standby_of("wal"), "backup", backup);
+}
+
+static bool holds_run(const char *name, uint32_t run)
+{
+	struct content wanted = {0};
+	content_set(&wanted, 0, RUN_BLOCKS, run);
+	return holds(HOME, name, &wanted);
+}
+
+static void member_promote(const char *name, const char *body)
+{
+	EXPECT(ask(HOME, "POST", member_path(name, "/promote"), "%s", body) == 200);
+	EXPECT(job_succeeds(HOME));
+}
+
+static void schedule_make(void)
+{
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"keep_last\":9,"
+		   "\"is_group\":true,\"volumes\":[\"data\",\"wal\"]}") < 300);
+}
+
+static void group_begin(bool keeps_id)
+{
+	memset(&story, 0, sizeof(story));
+	memset(&group, 0, sizeof(group));
+	group.hook = objects_memory_faults(scenario.store)->hook;
+	objects_memory_faults(scenario.store)->hook = group_request_see;
+	world_other_start();
+	fiber_spawn_big(AWAY->rt, "schedules", schedules_begin, AWAY);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		AWAIT(ask(AWAY, "POST", "/v1/volumes",
+			  "{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}",
+			  member_names[i], i ? ID(3) : ID(2)) < 300);
+	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	schedule_make();
+	run_make(2);
+	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		char path[64];
+		snprintf(path, sizeof(path), "/v1/backups/%s/restore", member_names[i]);
+		AWAIT(ask(HOME, "POST", path,
+			  "{\"name\":\"%s\",\"standby\":true,\"interval_s\":5,\"keep_id\":%s,\"copies\":\"%"
+			  "s\"}",
+			  member_names[i], keeps_id ? "true" : "false", i ? "b,c,a" : "a,b,c") < 300);
+		looks_await(member_names[i]);
+	}
+}
+
+/* Run 2 is whole, and only the data has completed run 3. */
+static void half_run_plot(void)
+{
+	group_begin(scenario.variant);
+	moments_begin(EACH_STEP, HOME);
+	run_make(2);
+	wal_refuse(OBJECTS_PUT);
+	run_make(1);
+	looks_await("wal");
+	looks_await("data");
+	EXPECT(have_same_backup());
+	member_promote("data", "");
+	EXPECT(js_text(result("not_caught_up")));
+	group.refused = NULL;				 /* run 3 becomes whole too late */
+	AWAIT(complete_count() >= 6 + scenario.variant); /* with the take-over */
+	member_promote("wal", "");
+	moments_end();
+	fault_await_end();
+	EXPECT(holds_run("data", 2) && holds_run("wal", 2));
+}
+
+TEST(a_group_neither_applies_nor_is_promoted_at_a_run_that_one_member_lacks)
+{
+	scenario_play(half_run_plot, 2);
+	scenario_sweep(half_run_plot, CRASHES | KILL);
+}
+
+/* Only the data's standby can fetch run 2, and then the target is lost. */
+static void step_back_plot(void)
+{
+	group_begin(false);
+	wal_refuse(OBJECTS_GET);
+	moments_begin(EACH_STEP, HOME);
+	run_make(2);
+	AWAIT(!have_same_backup());
+	objects_memory_faults(scenario.store)->is_down = true;
+	member_promote("data", "");
+	member_promote("wal", "");
+	moments_end();
+	fault_await_end();
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(without_its_target_a_group_goes_back_to_the_run_that_all_members_have)
+{
+	scenario_play(step_back_plot, 1);
+	scenario_sweep(step_back_plot, CRASHES | KILL);
+}
+
+static void alone_plot(void)
+{
+	group_begin(false);
+	wal_refuse(OBJECTS_PUT);
+	run_make(1);
+	member_promote("data", "{\"alone\":true}");
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 2) && holds_run("wal", 1));
+}
+
+TEST(a_member_that_is_promoted_alone_gets_its_latest_backup_and_binds_no_other)
+{
+	scenario_play(alone_plot, 1);
+}
+
+static void chosen_run_plot(void)
+{
+	char first[BACKUP_NAME_SIZE + 16], second[BACKUP_NAME_SIZE + 16];
+	group_begin(false);
+	snprintf(first, sizeof(first), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	run_make(2);
+	looks_await("wal");
+	looks_await("data");
+	snprintf(second, sizeof(second), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	EXPECT(strcmp(first, second) != 0);
+	member_promote("data", first);
+	EXPECT(ask(HOME, "POST", "/v1/volumes/wal/promote", "%s", second) == 409);
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(the_run_that_is_chosen_for_one_member_binds_the_others)
+{
+	scenario_play(chosen_run_plot, 1);
+}
+
+/* Each promotion is asked for another run before the other has claimed one. One of them is refused, or waits. */
+static void race_plot(void)
+{
+	char runs[2][BACKUP_NAME_SIZE + 16], jobs[2][64];
+	size_t done = 0;
+	group_begin(false);
+	snprintf(runs[0], sizeof(runs[0]), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	run_make(2);
+	looks_await("wal");
+	looks_await("data");
+	snprintf(runs[1], sizeof(runs[1]), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	run_make(2);
+	looks_await("wal");
+	looks_await("data");
+	group.refused = "/packs/"; /* so both are accepted, and neither gets as far as its claim */
+	group.refused_op = OBJECTS_GET;
+	group.delays = true;
+	for (size_t i = 0; i < 2; i++) {
+		EXPECT(ask(HOME, "POST", member_path(member_names[i], "/promote"), "%s", runs[i]) == 200);
+		snprintf(jobs[i], sizeof(jobs[i]), "/v1/jobs/%s", replied("id"));
+	}
+	fiber_sleep(2 * NS_PER_S);
+	group.refused = NULL;
+	fiber_sleep(120 * NS_PER_S);
+	for (size_t i = 0; i < 2; i++)
+		done += ask(HOME, "GET", jobs[i], "%s", "") == 200 && strcmp(replied("state"), "done") == 0;
+	EXPECT(done == 1);
+}
+
+TEST(of_two_members_that_race_to_different_runs_only_one_is_promoted)
+{
+	scenario_play(race_plot, 1);
+}
+
+/* The data's latest backup is then of another schedule than the log's. */
+static void second_schedule_plot(void)
+{
+	group_begin(false);
+	EXPECT(ask(AWAY, "DELETE", "/v1/schedules/s", "%s", "") < 300);
+	schedule_make();
+	wal_refuse(OBJECTS_PUT);
+	run_make(1);
+	looks_await("data");
+	member_promote("data", "");
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(a_new_schedule_does_not_split_a_group)
+{
+	scenario_play(second_schedule_plot, 1);
+}
+
+static void leaving_plot(void)
+{
+	group_begin(false);
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"clear_volumes\":true,\"volumes\":[\"data\"]}") ==
+	       200);
+	run_make(1);
+	looks_await("data");
+	EXPECT(!have_same_backup());
+	member_promote("wal", "");
+	member_promote("data", "");
+	EXPECT(holds_run("data", 2) && holds_run("wal", 1));
+}
+
+TEST(a_member_that_has_left_its_group_holds_no_other_back)
+{
+	scenario_play(leaving_plot, 1);
+}
+
+static void group_move_plot(void)
+{
+	group_begin(true);
+	members_write();
+	command_run(AWAY, "/v1/volumes/data/demote", "");
+	EXPECT(ask(HOME, "POST", "/v1/volumes/data/promote", "%s", "") == 409 &&
+	       strstr(scenario.reply, "group"));
+	command_run(AWAY, "/v1/volumes/wal/demote", "");
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i], "");
+		EXPECT(js_true(result("nothing_lost")) && holds_run(member_names[i], 2));
+	}
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		command_run(HOME, member_path(member_names[i], "/demote"), "");
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		command_run(AWAY, member_path(member_names[i], "/promote"), "");
+		EXPECT(js_true(result("nothing_lost")) && holds(AWAY, member_names[i], &story.written));
+	}
+}
+
+TEST(a_group_moves_there_and_back_once_all_its_members_are_handed_over)
+{
+	scenario_play(group_move_plot, 1);
+}
