@@ -186,7 +186,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 			     .alias = "max-age"},
 	[OPT_VERIFY_SHARE] = {"verify", "PERCENT",
 			      "before each backup, read this share of the earlier backups' data, the next "
-			      "share each time [3%]"},
+			      "share each time. With /day, only that much a day [3%/day]"},
 	[OPT_PARALLEL] = {"parallel", "N",
 			  "volumes at a time on each node, up to 16 [snapshots 4, backups 2, scrubs 1]"},
 	[OPT_RUN_LIMIT] = {"limit", "RATE", "bytes per second for each backup or scrub, such as 100M"},

@@ -104,6 +104,11 @@ static struct js *body_of_options(const struct cli *cli, bool is_new)
 	const char *share = cli->values[OPT_VERIFY_SHARE];
 	if (share) {
 		char *number = mem_strdup(share);
+		char *period = strchr(number, '/');
+		if (period && strcmp(period, "/day") == 0) {
+			js_set_bool(body, "verifies_daily", true);
+			*period = '\0';
+		}
 		size_t len = strlen(number);
 		if (len && number[len - 1] == '%')
 			number[len - 1] = '\0';
@@ -267,14 +272,20 @@ int schedule_list(struct cli *cli)
 
 int schedule_show(struct cli *cli)
 {
-	static const struct column details[] = {
-		{"Name", "name", COLUMN_TEXT},		 {"UUID", "id", COLUMN_TEXT},
-		{"Managed by", "owner", COLUMN_TEXT},	 {"State", "state", COLUMN_TEXT},
-		{"Action", "action_text", COLUMN_TEXT},	 {"Cron", "cron", COLUMN_TEXT},
-		{"Time zone", "time_zone", COLUMN_TEXT}, {"Covers", "selection_text", COLUMN_TEXT},
-		{"Keeps", "keep_text", COLUMN_TEXT},	 {"Parallel per node", "parallel", COLUMN_COUNT},
-		{"Limit", "limit_text", COLUMN_TEXT},	 {"Verifies (%)", "verify_percent", COLUMN_COUNT},
-		{"Next runs", "next_lines", COLUMN_LIST}};
+	static const struct column details[] = {{"Name", "name", COLUMN_TEXT},
+						{"UUID", "id", COLUMN_TEXT},
+						{"Managed by", "owner", COLUMN_TEXT},
+						{"State", "state", COLUMN_TEXT},
+						{"Action", "action_text", COLUMN_TEXT},
+						{"Cron", "cron", COLUMN_TEXT},
+						{"Time zone", "time_zone", COLUMN_TEXT},
+						{"Covers", "selection_text", COLUMN_TEXT},
+						{"Keeps", "keep_text", COLUMN_TEXT},
+						{"Parallel per node", "parallel", COLUMN_COUNT},
+						{"Limit", "limit_text", COLUMN_TEXT},
+						{"Verifies (%)", "verify_percent", COLUMN_COUNT},
+						{"Verifies each", "verify_period", COLUMN_TEXT},
+						{"Next runs", "next_lines", COLUMN_LIST}};
 	static const struct column results[] = {{"VOLUME", "volume", COLUMN_TEXT},
 						{"STATE", "state", COLUMN_TEXT},
 						{"LAST RUN (UTC)", "last_run", COLUMN_TIME},
@@ -288,6 +299,9 @@ int schedule_show(struct cli *cli)
 		js_push_text(lines, js_path_text(js_at(runs, i), "text"));
 	}
 	js_set(a.body, "next_lines", lines);
+	if (!cli->json && js_path_u64(a.body, "verify_percent"))
+		js_set_text(a.body, "verify_period",
+			    js_true(js_get(a.body, "verifies_daily")) ? "day" : "run");
 	cells_set(a.body);
 	show_details(cli, &a, details, ARRAY_COUNT(details));
 	if (!cli->json && !cli->quiet && js_length(js_get(a.body, "results"))) {

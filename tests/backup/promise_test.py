@@ -43,6 +43,10 @@ def a_backup_sends_again_what_has_vanished_or_rotted_in_the_target():
         disk = scheduled(node)
         expect(node.oxbow("schedule", "show", "s")["verify_percent"] == 3, "a new schedule does not verify")
         refused(node, "--verify", "schedule", "update", "s", "--verify", "101%", status=2)
+        refused(node, "--verify", "schedule", "update", "s", "--verify", "3%/week", status=2)
+        for share, is_daily in (("5%", False), ("5%/day", True)):
+            changed = node.oxbow("schedule", "update", "s", "--verify", share)
+            expect((changed["verify_percent"], changed["verifies_daily"]) == (5, is_daily), f"{changed}")
         node.oxbow("schedule", "update", "s", "--verify", "0")
         digests = {f"db@{run(node, 's')['p/db']}": disk.digest()}
         expect("backups: all compared with their targets since" in node.text("status", "--check"), "the time of the check")

@@ -624,6 +624,77 @@ TEST(volumes_that_hang_do_not_hold_up_the_backups_of_others)
 	scenario.is_local = false;
 }
 
+static uint64_t jobs_sum(const char *kind, const char *field)
+{
+	uint64_t sum = 0;
+	document_for_each(d, node_facts(w.machines[0].node), DOCUMENT_JOB)
+	{
+		if (document_is(d->value, "kind", kind))
+			sum += field ? document_u64(js_get(d->value, "spec"), field) : 1;
+	}
+	return sum;
+}
+
+static void schedule_make(const char *fields)
+{
+	fiber_spawn_big(w.machines[0].rt, "schedules", schedules_begin, w.machines);
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"cron\":\"0 0 29 feb *\",\"action\":\"backup\",\"all_volumes\":true%s}",
+	     fields);
+}
+
+static uint64_t last_count(const char *field)
+{
+	return document_u64(
+		document_find(node_facts(w.machines[0].node), DOCUMENT_LAST_BACKUP, ID(1) "/t")->value,
+		field);
+}
+
+/* Returns the share that the run has verified. */
+static uint64_t schedule_run_once(void)
+{
+	const uint64_t count = last_count("good_count"), percent = last_count("verified_percent");
+	volume_change();
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(last_count("good_count") > count && shows("/v1/schedules/s?brief=true", "\"ok\":1"));
+	jobs_drain();
+	return last_count("verified_percent") - percent;
+}
+
+static void days_pass(uint64_t days)
+{
+	const uint64_t day_ns = 86400 * NS_PER_S;
+	const uint64_t wall_ns = (rt_wall_ns(w.machines[0].rt) / day_ns + days) * day_ns + day_ns / 2;
+	machines_for_each (m)
+		sim_node_set_wall(m->sim_node, wall_ns);
+}
+
+static void daily_plot(void)
+{
+	story_begin();
+	schedule_make("");
+	days_pass(2);
+	EXPECT(schedule_run_once() == 3);
+	EXPECT(schedule_run_once() == 0);
+	days_pass(2);
+	EXPECT(schedule_run_once() == 6);
+	EXPECT(schedule_run_once() == 0);
+	must("PATCH", "/v1/schedules/s", "{\"verify_percent\":3}");
+	EXPECT(schedule_run_once() == 3);
+	EXPECT(schedule_run_once() == 3);
+	must("PATCH", "/v1/schedules/s", "{\"verify_percent\":60,\"verifies_daily\":true}");
+	EXPECT(schedule_run_once() == 0);
+	days_pass(2);
+	EXPECT(schedule_run_once() == 100);
+}
+
+TEST(a_schedule_verifies_its_share_once_a_day_unless_one_is_given_for_each_run)
+{
+	scenario.is_local = true;
+	scenario_play(daily_plot, 1);
+	scenario.is_local = false;
+}
+
 static bool is_key_missing;
 
 /* Only node a has a key, so the target's passphrase is not wrapped, and stays usable. */

@@ -165,6 +165,7 @@ static struct js *show_schedule(const struct report *r, const struct schedule *s
 		js_set_u64(o, keep_rule_name(rule), s->retention.keep[rule]);
 	js_set_u64(o, "parallel", s->parallel);
 	js_set_u64(o, "verify_percent", s->verify_percent);
+	js_set_bool(o, "verifies_daily", s->verifies_daily);
 	js_set_u64(o, "limit_bytes_per_s", s->bytes_per_s);
 	time_set(o, "created", s->created_s);
 	time_set(o, "requested", s->request_s);
@@ -359,6 +360,7 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 				     .is_group = number_or_null(c, "is_group"),
 				     .parallel = number_or_null(c, "parallel"),
 				     .verify_percent = number_or_null(c, "verify_percent"),
+				     .verifies_daily = number_or_null(c, "verifies_daily"),
 				     .bytes_per_s = number_or_null(c, "limit_bytes_per_s")};
 	for (enum keep_rule rule = 0; rule < KEEP_RULES; rule++)
 		spec.keep[rule] = number_or_null(c, keep_rule_name(rule));

@@ -21,6 +21,7 @@
 #define BACKUP_ORIGIN_SIZE	64
 #define BACKUP_ORIGIN_CSI	"csi"
 #define BACKUP_ORIGIN_SCHEDULE	"schedule/" /* then its id */
+#define BACKUP_VERIFY_PERCENT	3u /* a day, by default: a schedule reads everything in about a month */
 #define BACKUP_CHECK_EVERY_NS	(6 * 3600 * NS_PER_S)
 #define BACKUP_CHECK_OVERDUE_NS (24 * 3600 * NS_PER_S)
 
@@ -111,6 +112,7 @@ struct backup_request {
 	bool skips_damage; /* what the volume cannot read is recorded as lost, and the job is done with a damaged backup */
 	uint32_t
 		verify_percent; /* of the earlier backups' data to read first; each backup takes the next share */
+	uint64_t verify_day; /* today, in days since 1970, if that share is for each day; else 0 */
 	uint64_t limit_bytes_per_s;
 	uint64_t overdue_s, group_size; /* as in backup_settings.h; 0: none */
 };

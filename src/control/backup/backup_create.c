@@ -2,7 +2,7 @@
  * backup_create.c: the job that makes a backup. See backup.h.
  *
  *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure,
- *                  overdue_s, group_size, request_digest
+ *                  verify_day, overdue_s, group_size, request_digest
  *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
  *                  and what its check has found for the last-backup record
  *
@@ -199,6 +199,16 @@ static int repeat_answer(struct backups *b, const struct backup_request *request
 	return err;
 }
 
+/* A daily share is read by the day's first backup, because reading any data means reading the whole index too. */
+static uint64_t verify_percent_due(const struct backup_request *request, const struct document *last)
+{
+	const uint64_t today = request->verify_day,
+		       last_day = document_u64(last ? last->value : NULL, "verify_day");
+	if (!today || !last_day || today < last_day)
+		return request->verify_percent;
+	return u64_min((today - last_day) * request->verify_percent, 100);
+}
+
 int backup_create(struct backups *b, const struct backup_request *request, bool *created,
 		  struct node_why *why)
 {
@@ -240,7 +250,10 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	js_set_bool(job.spec, "takes_snapshot", !request->snapshot);
 	js_set_bool(job.spec, "keeps_snapshot", !request->drops_snapshot);
 	js_set_bool(job.spec, "skip_damaged", request->skips_damage);
-	js_set_u64(job.spec, "verify_percent", request->verify_percent);
+	js_set_u64(job.spec, "verify_percent",
+		   verify_percent_due(request, last_document(n, &job.volume_id, job.target)));
+	if (request->verify_day)
+		js_set_u64(job.spec, "verify_day", request->verify_day);
 	if (request->overdue_s)
 		js_set_u64(job.spec, BACKUP_OPTION_OVERDUE, request->overdue_s);
 	if (request->group_size)

@@ -273,6 +273,8 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 				       ? js_copy(js_get(job->checkpoint, copied[i]))
 				       : js_null());
 		count_add(record, "verified_percent", document_u64(job->spec, "verify_percent"));
+		if (document_u64(job->spec, "verify_day"))
+			js_set_u64(record, "verify_day", document_u64(job->spec, "verify_day"));
 		count_add(record, "good_count", 1);
 		count_add(record, "sent_bytes", document_u64(job->checkpoint, "sent_bytes"));
 	}

@@ -2,16 +2,17 @@
 #include "control/backup/backup_schedules.h"
 
 #include "backup/repo/repo_schedules.h"
+#include "control/backup/backup.h"
 #include "control/backup/backup_settings.h"
 
 #define OPTION "schedule_set"
 
 static struct js *schedule_describe(const struct node *n, const struct document *d)
 {
-	static const char *const same[] = {"id",	  "action",	  "target",	    "cron",
-					   "selector",	  "parallel",	  "verify_percent", "is_paused",
-					   "is_group",	  "keep_last",	  "keep_hourly",    "keep_daily",
-					   "keep_weekly", "keep_monthly", "keep_yearly",    "keep_within_s"};
+	static const char *const same[] = {"id",	   "action",	  "target",	  "cron",
+					   "selector",	   "parallel",	  "is_paused",	  "is_group",
+					   "keep_last",	   "keep_hourly", "keep_daily",	  "keep_weekly",
+					   "keep_monthly", "keep_yearly", "keep_within_s"};
 	const struct document *target =
 		document_find(node_facts(n), DOCUMENT_TARGET, document_text(d->value, "target"));
 	const struct js *listed = js_get(d->value, "volumes");
@@ -20,6 +21,14 @@ static struct js *schedule_describe(const struct node *n, const struct document 
 	for (size_t i = 0; i < ARRAY_COUNT(same); i++)
 		if (js_get(d->value, same[i]))
 			js_set_also(request, same[i], js_get(d->value, same[i]));
+	/* The default is left out, because older releases do not know the second field. */
+	const uint64_t percent = document_u64(d->value, "verify_percent");
+	const bool is_daily = js_true(js_get(d->value, "verifies_daily"));
+	if (!is_daily || percent != BACKUP_VERIFY_PERCENT) {
+		js_set_u64(request, "verify_percent", percent);
+		if (is_daily)
+			js_set_bool(request, "verifies_daily", true);
+	}
 	js_set_text(request, "time_zone", document_text(js_get(d->value, "zone"), "name"));
 	js_set_bool(request, "all_volumes", js_true(js_get(d->value, "selects_all")));
 	js_set_u64(request, "limit_bytes_per_s", document_u64(d->value, "bytes_per_s"));

@@ -53,8 +53,8 @@ struct schedules_stats schedules_stats(const struct schedules *ss);
 struct schedule_spec {
 	const char *cron, *time_zone, *action, *target, *selector, *owner;
 	const struct js *volumes; /* an array of references, which may be empty */
-	const uint64_t *selects_all, *is_paused, *is_group, *parallel, *verify_percent, *bytes_per_s,
-		*keep[KEEP_RULES];
+	const uint64_t *selects_all, *is_paused, *is_group, *parallel, *verify_percent, *verifies_daily,
+		*bytes_per_s, *keep[KEEP_RULES];
 };
 
 enum schedule_mode {

@@ -220,6 +220,7 @@ static int backup_make(struct attempt *a)
 		.overdue_s = overdue_s(a),
 		.skips_damage = a->run.attempt > 0, /* a read error may pass */
 		.verify_percent = a->s->verify_percent,
+		.verify_day = a->s->verifies_daily ? (uint64_t)a->run.slot_s / S_PER_DAY : 0,
 		.limit_bytes_per_s = a->s->bytes_per_s};
 	bool created, has_ended = false,
 		      has_job = document_find_id(node_facts(a->node), DOCUMENT_JOB, &request.id);

@@ -187,10 +187,16 @@ static int action_apply(struct schedules *ss, const struct schedule_spec *spec, 
 			       s->action == SCHEDULE_BACKUP
 				       ? "the share to verify must be between 0 and 100 %"
 				       : "only a backup schedule verifies");
-	if (spec->verify_percent || was_backup != (s->action == SCHEDULE_BACKUP))
+	if (spec->verify_percent || was_backup != (s->action == SCHEDULE_BACKUP)) {
+		s->verifies_daily = !spec->verify_percent && !was_backup;
 		s->verify_percent = spec->verify_percent ? (uint32_t)*spec->verify_percent
 				    : was_backup	 ? 0
-							 : SCHEDULE_VERIFY_PERCENT;
+							 : BACKUP_VERIFY_PERCENT;
+	}
+	if (spec->verifies_daily && *spec->verifies_daily && s->action != SCHEDULE_BACKUP)
+		return why_set(why, OXE_INVAL, "only a backup schedule verifies");
+	if (spec->verifies_daily)
+		s->verifies_daily = *spec->verifies_daily;
 	if (spec->bytes_per_s)
 		s->bytes_per_s = *spec->bytes_per_s;
 	if (s->action == SCHEDULE_SNAPSHOT && s->bytes_per_s)
@@ -375,13 +381,15 @@ static struct request_match spec_describe(struct schedules *ss, const struct sch
 		const char *field;
 		const uint64_t *asked;
 		uint64_t usual, now;
-	} numbers[] = {{"all_volumes", spec->selects_all, false, now->selects_all},
-		       {"is_group", spec->is_group, false, now->is_group},
-		       {"is_paused", spec->is_paused, false, spec->is_paused && now->is_paused},
-		       {"parallel", spec->parallel, default_parallel[action], now->parallel},
-		       {"verify_percent", spec->verify_percent,
-			action == SCHEDULE_BACKUP ? SCHEDULE_VERIFY_PERCENT : 0, now->verify_percent},
-		       {"limit_bytes_per_s", spec->bytes_per_s, 0, now->bytes_per_s}};
+	} numbers[] = {
+		{"all_volumes", spec->selects_all, false, now->selects_all},
+		{"is_group", spec->is_group, false, now->is_group},
+		{"is_paused", spec->is_paused, false, spec->is_paused && now->is_paused},
+		{"parallel", spec->parallel, default_parallel[action], now->parallel},
+		{"verify_percent", spec->verify_percent,
+		 action == SCHEDULE_BACKUP ? BACKUP_VERIFY_PERCENT : 0, now->verify_percent},
+		{"verifies_daily", spec->verifies_daily, false, spec->verifies_daily && now->verifies_daily},
+		{"limit_bytes_per_s", spec->bytes_per_s, 0, now->bytes_per_s}};
 	for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
 		request_number(&r, REQUEST_SETTINGS, numbers[i].field,
 			       numbers[i].asked ? *numbers[i].asked : numbers[i].usual, numbers[i].usual,

@@ -58,6 +58,8 @@ struct js *schedule_encode(const struct schedule *s)
 		js_set_u64(o, keep_rule_name(rule), s->retention.keep[rule]);
 	js_set_u64(o, "parallel", s->parallel);
 	js_set_u64(o, "verify_percent", s->verify_percent);
+	if (s->verifies_daily)
+		js_set_bool(o, "verifies_daily", true);
 	js_set_u64(o, "bytes_per_s", s->bytes_per_s);
 	js_set_bool(o, "is_paused", s->is_paused);
 	request_digest_set(o, &s->made);
@@ -102,6 +104,7 @@ int schedule_decode(const char *name, const struct js *value, uint64_t revision,
 				 .parallel = (uint32_t)parallel,
 				 .verify_percent =
 					 (uint32_t)u64_min(document_u64(value, "verify_percent"), 100),
+				 .verifies_daily = js_true(js_get(value, "verifies_daily")),
 				 .bytes_per_s = document_u64(value, "bytes_per_s"),
 				 .is_paused = js_true(js_get(value, "is_paused")),
 				 .made = request_digest_get(value),

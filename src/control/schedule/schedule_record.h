@@ -17,7 +17,6 @@
 #define SCHEDULE_VOLUMES_MAX	  100u
 #define SCHEDULE_VOLUME_NAME_SIZE (2 * POOL_NAME_MAX + 2) /* POOL/NAME of a local one */
 #define SCHEDULE_PARALLEL_MAX	  16u
-#define SCHEDULE_VERIFY_PERCENT	  3u /* by default: nightly runs read everything in about a month */
 #define SCHEDULE_SPANS_MAX	  8u
 /* Clocks that differ by less are taken to be about right. */
 #define SCHEDULE_SKEW_S S_PER_HOUR
@@ -38,7 +37,8 @@ struct schedule {
 	struct zone zone;
 	struct retention retention;
 	uint32_t parallel;	 /* volumes at a time, on each node */
-	uint32_t verify_percent; /* of the backups' data that each run reads */
+	uint32_t verify_percent; /* of the backups' data that each run reads, */
+	bool verifies_daily;	 /* or each day. Older releases drop it */
 	uint64_t bytes_per_s;
 	struct request_digest made;
 	bool is_paused;
