@@ -695,6 +695,38 @@ TEST(a_schedule_verifies_its_share_once_a_day_unless_one_is_given_for_each_run)
 	scenario.is_local = false;
 }
 
+static void hourly_plot(void)
+{
+	story_begin();
+	schedule_make(",\"keep_last\":1");
+	for (unsigned i = 0; i < 5; i++)
+		schedule_run_once();
+	EXPECT(jobs_sum("collect", NULL) == 1);
+	fiber_sleep(3000 * NS_PER_S);
+	EXPECT(jobs_sum("collect", NULL) == 1);
+	fiber_sleep(600 * NS_PER_S);
+	AWAIT(jobs_sum("collect", NULL) == 2);
+
+	/* Neither a user's deletion nor that of the volume waits for the hour. */
+	jobs_drain();
+	backup_remove(story.backups);
+	AWAIT(jobs_sum("collect", NULL) == 3);
+	schedule_run_once();
+	EXPECT(jobs_sum("collect", NULL) == 3);
+	must("DELETE", VOLUME "?purge=true", "%s", "");
+	AWAIT(jobs_sum("collect", NULL) == 4);
+}
+
+TEST(retention_collects_once_an_hour_and_needs_no_later_run_for_that)
+{
+	const uint64_t limit_ns = world_limit_ns;
+	world_limit_ns = 5000 * NS_PER_S;
+	scenario.is_local = true;
+	scenario_play(hourly_plot, 1);
+	scenario.is_local = false;
+	world_limit_ns = limit_ns;
+}
+
 static bool is_key_missing;
 
 /* Only node a has a key, so the target's passphrase is not wrapped, and stays usable. */

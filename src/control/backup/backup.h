@@ -159,6 +159,11 @@ OX_CHECKED int backup_verify(struct backups *b, const struct uuid *id, const cha
 			     bool is_quick, uint64_t limit_bytes_per_s, bool *created, struct node_why *why);
 /* On any node. A "collect" job then frees the space. OXE_NOENT, but VOLUME_ID@BACKUP_ID that names none counts as deleted. */
 OX_CHECKED int backup_delete(struct backups *b, const char *target, const char *ref, struct node_why *why);
+/* The same without the job, for retention, which calls backup_collect_soon after its deletions. */
+OX_CHECKED int backup_expire(struct backups *b, const char *target, const char *ref, struct node_why *why);
+/* Has the volume's space collected: now if it is urgent, or else at most once an hour, because a collection reads the whole index. */
+OX_CHECKED int backup_collect_soon(struct backups *b, const char *target, const struct uuid *volume_id,
+				   const char *volume_name, bool is_urgent, struct node_why *why);
 
 /* OXE_BUSY if a restore or a standby of this cluster needs the backup, also one whose job has stopped. Does not suspend. */
 OX_CHECKED int backup_unused_check(struct backups *b, const struct backup_entry *backup,

@@ -205,7 +205,8 @@ int backup_unused_check(struct backups *b, const struct backup_entry *backup, st
 	return readers_check(b, backup, false, why);
 }
 
-int backup_delete(struct backups *b, const char *target, const char *ref, struct node_why *why)
+static int backup_remove(struct backups *b, const char *target, const char *ref, bool collects,
+			 struct node_why *why)
 {
 	char volume[UUID_TEXT_LEN + 2];
 	struct objects_why said = {""};
@@ -246,12 +247,23 @@ int backup_delete(struct backups *b, const char *target, const char *ref, struct
 		(void)!damage_recount(t, &info.volume_id, &cause);
 		(void)!last_recount(t, &info.volume_id, NULL, NULL, &cause);
 	}
-	if (!err && collect_request(b, t->public.name, &info.volume_id,
-				    is_repeated ? volume : info.volume_name, NULL, &cause) != 0) {
+	if (!err && collects &&
+	    collect_request(b, t->public.name, &info.volume_id, is_repeated ? volume : info.volume_name, NULL,
+			    &cause) != 0) {
 		err = why_set(why, OXE_NOTREADY,
 			      "the backup is deleted, but its space is not freed yet: %.380s", cause.message);
 		why_hint(why, "the next deletion of a backup of this volume frees it");
 	}
 	target_leave(t);
 	return err;
+}
+
+int backup_delete(struct backups *b, const char *target, const char *ref, struct node_why *why)
+{
+	return backup_remove(b, target, ref, true, why);
+}
+
+int backup_expire(struct backups *b, const char *target, const char *ref, struct node_why *why)
+{
+	return backup_remove(b, target, ref, false, why);
 }

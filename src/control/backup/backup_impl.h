@@ -60,7 +60,7 @@ struct backups {
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	struct owned_records last_records;
-	struct duty checking, history_upkeep, terms;
+	struct duty checking, collecting, history_upkeep, terms;
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
 	struct claim_survey survey;
@@ -193,7 +193,7 @@ struct repo_inventory inventory_of(const struct js *o);
 /* Deletes the record, and the snapshots that backups to the target have kept. */
 OX_CHECKED int last_forget(struct backups *b, const struct uuid *volume_id, const char *target,
 			   struct node_why *why);
-/* Removes what is left of deleted volumes and removed targets, until the node stops. */
+/* Removes what is left of deleted volumes and removed targets, and asks for the collections that were put off, until the node stops. */
 void last_cleanup_start(struct backups *b);
 
 /* ---- backup_catalog.c: as backup_list_infos and backup_find_info ---- */

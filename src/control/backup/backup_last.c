@@ -8,10 +8,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define REMEMBERED_MAX 16		/* deletions, and failed backups */
-#define REASON_KEEP_NS (300 * NS_PER_S) /* so that retries do not rewrite every volume's record */
-#define RECOUNT_TRIES  4u
-#define LAST_NAME_SIZE (UUID_TEXT_LEN + 1 + POOL_NAME_MAX + 1)
+#define REMEMBERED_MAX	 16		  /* deletions, and failed backups */
+#define REASON_KEEP_NS	 (300 * NS_PER_S) /* so that retries do not rewrite every volume's record */
+#define COLLECT_EVERY_NS (3600 * NS_PER_S)
+#define COLLECT_REST_NS	 (60 * NS_PER_S)
+#define RECOUNT_TRIES	 4u
+#define LAST_NAME_SIZE	 (UUID_TEXT_LEN + 1 + POOL_NAME_MAX + 1)
 
 /* ---- snapshots ---- */
 
@@ -75,6 +77,14 @@ static int last_put(struct node *n, const struct uuid *volume_id, const char *ta
 	char name[LAST_NAME_SIZE];
 	return document_put(n, DOCUMENT_LAST_BACKUP, last_name(volume_id, target, name), record, revision,
 			    why);
+}
+
+static struct uuid last_place(struct node *n, const struct document *d, bool *is_volume_gone)
+{
+	const struct incarnation volume = incarnation_of_ms(document_uuid(d->value, "volume"),
+							    document_u64(d->value, "volume_created_ms"));
+	const struct uuid last_node_id = document_uuid(d->value, "node");
+	return job_place_of(n, volume, &last_node_id, is_volume_gone);
 }
 
 /* The field is absent until a deletion or damage first makes the two differ. */
@@ -522,16 +532,86 @@ int last_forget(struct backups *b, const struct uuid *volume_id, const char *tar
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
+/* ---- after retention. While a collection is put off, "uncollected" has the volume's name for its job ---- */
+
+static bool collection_is_due(const struct node *n, const struct document *d)
+{
+	return node_wall_distance_ns(n, document_u64(d->value, "collected_wall_ns")) >= COLLECT_EVERY_NS;
+}
+
+int backup_collect_soon(struct backups *b, const char *target, const struct uuid *volume_id,
+			const char *volume_name, bool is_urgent, struct node_why *why)
+{
+	struct node *n = b->node;
+	const struct document *d = last_document(n, volume_id, target);
+	const bool is_now = is_urgent || !d || collection_is_due(n, d);
+	int err = is_now ? collect_request(b, target, volume_id, volume_name, NULL, why) : 0;
+	if (err)
+		return err;
+	err = OXE_DIFFERS;
+	for (unsigned tries = 0; err == OXE_DIFFERS && tries < RECOUNT_TRIES; tries++) {
+		d = last_document(n, volume_id, target);
+		if (!d || (!is_now && *document_text(d->value, "uncollected")))
+			return 0;
+		struct js *record = js_copy(d->value);
+		js_set_text(record, "uncollected", is_now ? NULL : volume_name);
+		if (is_now)
+			js_set_u64(record, "collected_wall_ns", rt_wall_ns(node_rt(n)));
+		err = last_put(n, volume_id, target, record, d->revision, why);
+	}
+	return err;
+}
+
+/* Is it for this node to ask for a collection that was put off? Does not suspend. */
+static bool collection_is_owed(struct backups *b, const struct document *d)
+{
+	struct node_why why;
+	bool is_volume_gone;
+	if (!d || !*document_text(d->value, "uncollected"))
+		return false;
+	const char *target = document_text(d->value, "target");
+	const struct uuid place = last_place(b->node, d, &is_volume_gone);
+	return uuid_equal(&place, node_id(b->node)) && target_document(b, target) &&
+	       target_writable_check(b, target, &why) == 0;
+}
+
+static void collections_find(struct duty *duty)
+{
+	document_for_each(d, node_facts(duty->node), DOCUMENT_LAST_BACKUP)
+	{
+		if (!collection_is_owed(duty->ctx, d))
+			continue;
+		const struct uuid volume_id = document_uuid(d->value, "volume");
+		if (collection_is_due(duty->node, d))
+			duty_offer(duty, &volume_id, 0);
+		else
+			duty_due_at(duty, document_u64(d->value, "collected_wall_ns") + COLLECT_EVERY_NS);
+	}
+}
+
+static void collections_request(struct duty *duty, const struct uuid *volume_id)
+{
+	struct backups *b = duty->ctx;
+	char target[POOL_NAME_MAX + 1] = "", name[POOL_NAME_MAX + 1];
+	struct node_why why;
+	for (const char *next; (next = backup_target_next(b, target)) != NULL;) {
+		snprintf(target, sizeof(target), "%s", next);
+		const struct document *d = last_document(b->node, volume_id, target);
+		if (!collection_is_owed(b, d))
+			continue;
+		snprintf(name, sizeof(name), "%s", document_text(d->value, "uncollected"));
+		if (backup_collect_soon(b, target, volume_id, name, false, &why) != 0)
+			duty_due_in(duty, COLLECT_REST_NS);
+	}
+}
+
 /* ---- after a volume or a target has gone ---- */
 
 /* It is for the volume's node to remove, which has the snapshot. */
 static uint64_t last_expiry(struct node *n, const struct document *d)
 {
-	const struct incarnation volume = incarnation_of_ms(document_uuid(d->value, "volume"),
-							    document_u64(d->value, "volume_created_ms"));
-	const struct uuid last_node_id = document_uuid(d->value, "node");
 	bool is_volume_gone;
-	const struct uuid place = job_place_of(n, volume, &last_node_id, &is_volume_gone);
+	const struct uuid place = last_place(n, d, &is_volume_gone);
 	const bool is_stale = is_volume_gone || !document_find(node_facts(n), DOCUMENT_TARGET,
 							       document_text(d->value, "target"));
 	return is_stale && uuid_equal(&place, node_id(n)) ? 0 : OWNED_KEEP;
@@ -541,13 +621,27 @@ static int last_release(void *backups, const struct document *d)
 {
 	struct backup_last last;
 	struct node_why why;
-	return last_decode(d, &last)
-		       ? own_snapshots_sweep(backups, &last.volume_id, last.target, &(struct uuid){0}, &why)
-		       : OXE_CORRUPT;
+	char name[POOL_NAME_MAX + 1];
+	if (!last_decode(d, &last))
+		return OXE_CORRUPT;
+	snprintf(name, sizeof(name), "%s", document_text(d->value, "uncollected"));
+	const int err = collection_is_owed(backups, d)
+				? collect_request(backups, last.target, &last.volume_id, name, NULL, &why)
+				: 0;
+	return err ? err
+		   : own_snapshots_sweep(backups, &last.volume_id, last.target, &(struct uuid){0}, &why);
 }
 
 void last_cleanup_start(struct backups *b)
 {
 	b->last_records = (struct owned_records){DOCUMENT_LAST_BACKUP, last_expiry, last_release, b};
 	owned_records_start(b->node, &b->last_records, NEWS_OF(DOCUMENT_TARGET));
+	b->collecting = (struct duty){"backup-collections",
+				      b,
+				      collections_find,
+				      collections_request,
+				      .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LAST_BACKUP) |
+					      NEWS_OF(DOCUMENT_TARGET),
+				      .rest_ns = COLLECT_REST_NS};
+	duty_start(b->node, &b->collecting);
 }

@@ -28,9 +28,10 @@ struct attempt {
 	struct node_why why;
 	char group_snapshot[UUID_TEXT_LEN + 1]; /* the volume's, in the slot's group */
 	uint32_t group_size;
-	bool is_final;	 /* another attempt would not help */
-	bool is_partial; /* it has failed, and saved what could be read */
-	bool is_left;	 /* to be resumed */
+	bool is_final;	  /* another attempt would not help */
+	bool is_partial;  /* it has failed, and saved what could be read */
+	bool has_expired; /* retention has deleted a backup, or may have */
+	bool is_left;	  /* to be resumed */
 
 	struct retained *items; /* what the schedule has made of this volume */
 	size_t item_count;
@@ -302,6 +303,12 @@ static int scrub_run(struct attempt *a)
 
 /* ---- the run ---- */
 
+static int backup_expire_one(struct attempt *a, const char *ref, struct node_why *why)
+{
+	a->has_expired = true;
+	return backup_expire(a->ss->backups, a->s->target, ref, why);
+}
+
 /* The backups of demotions and promotions belong to no schedule. They go once they are older than all that this one keeps. */
 static void moves_expire(struct attempt *a)
 {
@@ -314,13 +321,12 @@ static void moves_expire(struct attempt *a)
 	for (const struct backup_entry *e = a->backups; first_kept && e < first_kept && is_ours(a); e++) {
 		snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&e->id, id));
 		if (e->is_of_move && backup_unused_check(a->ss->backups, e, &why) == 0)
-			(void)!backup_delete(a->ss->backups, a->s->target, ref,
-					     &why); /* or after the next run */
+			(void)!backup_expire_one(a, ref, &why); /* or after the next run */
 	}
 }
 
 /* Deletes what has expired. What cannot be deleted is named in the run's message, and tried again after the next run. */
-static void retention_run(struct attempt *a)
+static void retention_run(struct attempt *a, bool is_full)
 {
 	char id[UUID_TEXT_LEN + 1], name[POOL_NAME_MAX + 1], ref[2 * UUID_TEXT_LEN + 2];
 	bool is_backup = a->s->action == SCHEDULE_BACKUP;
@@ -358,7 +364,7 @@ static void retention_run(struct attempt *a)
 			      ? backup_unused_check(a->ss->backups, backup_of(a, &a->items[i]), &a->why)
 			      : backup_source_check(a->ss->backups, &a->volume.id, &a->items[i].id, &a->why);
 		if (!err)
-			err = is_backup ? backup_delete(a->ss->backups, a->s->target, ref, &a->why)
+			err = is_backup ? backup_expire_one(a, ref, &a->why)
 					: node_snapshot_delete(a->node, ref, &a->why);
 		if (err && err != OXE_NOENT)
 			snprintf(a->run.message, sizeof(a->run.message),
@@ -366,6 +372,13 @@ static void retention_run(struct attempt *a)
 	}
 	if (is_backup && !job_error_is_temporary(err))
 		moves_expire(a);
+	const char *slash = strchr(a->volume.name, '/');
+	if (a->has_expired &&
+	    backup_collect_soon(a->ss->backups, a->s->target, &a->volume.id,
+				slash ? slash + 1 : a->volume.name, is_full, &a->why) != 0 &&
+	    !*a->run.message)
+		snprintf(a->run.message, sizeof(a->run.message),
+			 "the space of expired backups is not freed yet: %.400s", a->why.message);
 }
 
 static void result_store(struct attempt *a, int err)
@@ -431,7 +444,7 @@ void schedule_volume_run(struct schedules *ss, const struct schedule *s, const s
 	/* Else a schedule that has reached a limit would never make room, even after its rules were tightened. */
 	const bool is_full = err == OXE_NOSPC || err == OXE_TOOBIG;
 	if ((!err || a.is_partial || is_full) && !retention_keeps_all(&s->retention))
-		retention_run(&a);
+		retention_run(&a, is_full);
 	a.why = failure;
 	if (!a.is_left && is_ours(&a))
 		result_store(&a, err);
