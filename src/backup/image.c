@@ -40,6 +40,28 @@ int image_read(struct image *image, void *data, uint64_t offset_bytes, uint64_t 
 	return err;
 }
 
+int image_read_parts(struct image *image, const struct image_part *parts, size_t count,
+		     struct objects_why *why)
+{
+	struct image_part *whole = mem_alloc((count + 1) * sizeof(*whole));
+	size_t whole_count = 0;
+	int err = 0;
+	for (const struct image_part *p = parts; !err && p < parts + count; p++) {
+		err = range_check(image, p->offset_bytes, p->len_bytes, why);
+		if (err || !p->len_bytes)
+			continue;
+		if (image->ops->read_parts &&
+		    u64_is_aligned(p->offset_bytes | p->len_bytes, image->chunk_bytes))
+			whole[whole_count++] = *p;
+		else
+			err = image_read(image, p->data, p->offset_bytes, p->len_bytes, NULL, why);
+	}
+	if (!err && whole_count)
+		err = image->ops->read_parts(image, whole, whole_count, why);
+	free(whole);
+	return err;
+}
+
 int image_extents(struct image *image, uint64_t offset_bytes, uint64_t len_bytes, struct image_range *ranges,
 		  size_t max, size_t *count, struct objects_why *why)
 {

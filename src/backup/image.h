@@ -48,6 +48,16 @@ struct image {
 OX_CHECKED int image_read(struct image *image, void *data, uint64_t offset_bytes, uint64_t len_bytes,
 			  struct image_range *damaged, struct objects_why *why);
 
+struct image_part {
+	void *data;
+	uint64_t offset_bytes, len_bytes;
+};
+
+/* Reads several ranges, with one request for those that are stored side by side. It needs memory for a list of all their chunks.
+ * OXE_CORRUPT says only that image_read has to read them one by one, and tell whether any is damaged. */
+OX_CHECKED int image_read_parts(struct image *image, const struct image_part *parts, size_t count,
+				struct objects_why *why);
+
 /* The parts of [offset, offset + len) that may hold data, ascending, with neighbours joined; the rest reads as zeroes. If *count is `max`,
  * ask again from the end of the last. The cost follows the data, not the length. A range whose index is damaged counts as data. */
 OX_CHECKED int image_extents(struct image *image, uint64_t offset_bytes, uint64_t len_bytes,
@@ -84,6 +94,9 @@ struct image_ops {
 	void (*close)(struct image *image);
 	uint64_t (*cached_bytes)(const struct image *image);
 	void (*cache_drop)(struct image *image);
+	/* Optional. It gets only parts of whole chunks. */
+	int (*read_parts)(struct image *image, const struct image_part *parts, size_t count,
+			  struct objects_why *why);
 };
 
 /* Appends a range, or joins it to the last. False if there is no space for it. */

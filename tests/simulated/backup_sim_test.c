@@ -727,6 +727,41 @@ TEST(retention_collects_once_an_hour_and_needs_no_later_run_for_that)
 	world_limit_ns = limit_ns;
 }
 
+static uint32_t data_reads;
+
+static enum objects_fate data_read_count(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	data_reads += op == OBJECTS_GET && strstr(name, "/packs/") && !strstr(name, "-8000000");
+	return OBJECTS_SERVED;
+}
+
+static void scattered_plot(void)
+{
+	story_begin();
+	content_set(&story.now, 0, CONTENT_BLOCKS_MAX, 9);
+	content_write("v", &story.now);
+	backup_make("");
+	must("POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"standby\":true,\"interval_s\":1,%s}",
+	     placement());
+	AWAIT(shows("/v1/volumes/r", "\"backup\":\"b2\""));
+	for (uint32_t block = 0; block < CONTENT_BLOCKS_MAX; block += 32) /* in every other chunk */
+		content_set(&story.now, block, 1, 10);
+	content_write("v", &story.now);
+	data_reads = 0;
+	objects_memory_faults(scenario.store)->hook = data_read_count;
+	backup_make("");
+	AWAIT(shows("/v1/volumes/r", "\"backup\":\"b3\""));
+	EXPECT(data_reads == 2);
+	must("POST", "/v1/volumes/r/promote", "{}");
+	EXPECT(export_holds("r", &story.now));
+}
+
+TEST(a_standby_fetches_scattered_changes_in_batches)
+{
+	scenario_play(scattered_plot, 1);
+}
+
 static bool is_key_missing;
 
 /* Only node a has a key, so the target's passphrase is not wrapped, and stays usable. */

@@ -3,6 +3,7 @@
 
 #define RANGE_BYTES_MAX	   (image_bulk_bytes() + BLOB_GAP_BYTES)
 #define FETCHING_BYTES_MAX (4 * RANGE_BYTES_MAX)
+#define FETCHING_COUNT_MAX 64u
 #define URGENT_BYTES_MAX   MiB
 #define FETCH_WIDTH	   16
 #define DECODE_SLICE	   32 /* blobs for one turn of a worker */
@@ -82,9 +83,11 @@ static int range_fetch(const struct fetch *fetch, struct range range, const char
 	struct repo *repo = fetch->volume->repo;
 	struct decode_work work = {.fetch = fetch, .data_offset_bytes = range.reads[0]->entry.offset_bytes};
 	size_t len_bytes = blob_end(range.reads[range.count - 1]) - work.data_offset_bytes;
-	while (repo->fetching_bytes + len_bytes > FETCHING_BYTES_MAX)
+	while (repo->fetching_bytes + len_bytes > FETCHING_BYTES_MAX ||
+	       repo->fetching_count == FETCHING_COUNT_MAX)
 		waitq_wait(&repo->fetching_changed);
 	repo->fetching_bytes += len_bytes;
+	repo->fetching_count++;
 	work.data = mem_alloc(len_bytes);
 
 	int err =
@@ -99,6 +102,7 @@ static int range_fetch(const struct fetch *fetch, struct range range, const char
 	}
 	(len_bytes <= URGENT_BYTES_MAX ? free : bulk_free)(work.data);
 	repo->fetching_bytes -= len_bytes;
+	repo->fetching_count--;
 	waitq_wake_all(&repo->fetching_changed);
 	return err;
 }

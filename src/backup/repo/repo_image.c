@@ -195,6 +195,43 @@ static int repo_image_read(struct image *image, void *data, uint64_t offset_byte
 	return err;
 }
 
+static int repo_image_read_parts(struct image *image, const struct image_part *parts, size_t count,
+				 struct objects_why *why)
+{
+	struct repo_image *im = image_of(image);
+	const struct entry root = im->root;
+	size_t chunk_count = 0, read_count = 0;
+	for (size_t i = 0; i < count; i++)
+		chunk_count += parts[i].len_bytes / REPO_CHUNK_BYTES;
+	struct blob_read *reads = mem_alloc(chunk_count * sizeof(*reads));
+	struct lookup *l = mem_alloc(sizeof(*l));
+	int err = 0;
+	for (const struct image_part *p = parts; !err && p < parts + count; p++) {
+		for (uint64_t done = 0; !err && done < p->len_bytes;) {
+			err = lookup_run(im, l, &root, p->offset_bytes + done, p->offset_bytes + p->len_bytes,
+					 why);
+			if (!err && l->has_unknown)
+				err = objects_fail(why, OXE_CORRUPT, "%s", l->unknown_why.text);
+			for (size_t i = 0; !err && i < l->count; i++, done += REPO_CHUNK_BYTES) {
+				uint8_t *out = (uint8_t *)p->data + done;
+				if (entry_is_hole(&l->entries[i]))
+					memset(out, 0, REPO_CHUNK_BYTES);
+				else
+					reads[read_count++] =
+						(struct blob_read){.entry = l->entries[i], .out = out};
+			}
+		}
+	}
+	free(l);
+	if (!err)
+		err = blobs_read(&im->volume, LEVEL_CHUNK, reads, read_count, why);
+	for (size_t i = 0; !err && i < read_count; i++)
+		if (reads[i].fault)
+			err = blob_fault_describe(&im->volume, &reads[i].entry.pack, reads[i].fault, why);
+	free(reads);
+	return err;
+}
+
 /* ---- comparing with local data ---- */
 
 struct match_work {
@@ -341,6 +378,7 @@ static void repo_image_cache_drop(struct image *image)
 }
 
 static const struct image_ops repo_image_ops = {.read = repo_image_read,
+						.read_parts = repo_image_read_parts,
 						.diff = repo_image_diff,
 						.matches = repo_image_matches,
 						.close = repo_image_close,

@@ -37,6 +37,7 @@ struct repo {
 		uint32_t number;
 	} log_hints[LOG_HINTS];
 	uint64_t fetching_bytes; /* in the buffers of all blobs_read() calls */
+	uint32_t fetching_count; /* their requests */
 	struct waitq fetching_changed;
 };
 

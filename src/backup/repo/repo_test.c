@@ -506,6 +506,33 @@ STORY(finding_a_volume_by_name_reads_no_other_volume)
 	CHECK(!strcmp(find("app@b1").name, "b1"));
 }
 
+STORY(scattered_parts_share_a_request_and_damage_in_one_is_never_returned)
+{
+	static uint8_t got[10 * CHUNK], wanted[CHUNK];
+	struct image_part parts[10];
+	begin("pass", 40, 2, 3000);
+	MUST(backup(0, NULL));
+	for (size_t i = 0; i < 10; i++) /* the odd ones are holes */
+		parts[i] = (struct image_part){got + i * CHUNK, 7 * i * CHUNK, CHUNK};
+	struct image *image = image_open(0);
+	MUST(image_read(image, got, 0, CHUNK, NULL, &why)); /* the index is cached now */
+	memset(got, 1, sizeof(got));
+	const uint64_t before = objects_memory_requests(memory);
+	MUST(image_read_parts(image, parts, 10, &why));
+	CHECK_EQ(objects_memory_requests(memory) - before, 1);
+	parts[2].offset_bytes += 77;
+	MUST(image_read_parts(image, parts + 2, 1, &why));
+	for (size_t i = 0; i < 10; i++) {
+		snapshot_read(&snapshots[0], wanted, parts[i].offset_bytes, CHUNK);
+		CHECK(!memcmp(parts[i].data, wanted, CHUNK));
+	}
+	byte_flip(object("/packs/", 0), 5);
+	CHECK_ERR(image_read_parts(image, parts, 10, &why), OXE_CORRUPT);
+	parts[0].offset_bytes = snapshots[0].size_bytes;
+	CHECK_ERR(image_read_parts(image, parts, 1, &why), OXE_RANGE);
+	image_close(image);
+}
+
 /* ---- interruptions ---- */
 
 static void cancel_halfway(struct repo_control *c)

@@ -10,6 +10,8 @@
  *     yes          yes               no                fetch, write
  *     yes          yes               yes               compare with the hashes; fetch and write what differs
  *
+ * Scattered changes lie side by side in the backup that stored them. So small pieces form a batch, which has one fiber and one read.
+ *
  * Everything below the lowest unfinished piece is done. That offset goes into the marker every few seconds.
  */
 #include "control/restore/restore_impl.h"
@@ -18,6 +20,7 @@
 #include "rt/bulk.h"
 
 #define PIECES_MAX	   16u
+#define BATCH_PIECES_MAX   16u
 #define SMALL_BYTES	   MiB	       /* a larger piece needs one of the few bulk buffers */
 #define REVERT_PIECE_BYTES (256 * KiB) /* a revert takes no turn, so it must use little memory */
 #define ZERO_PIECE_BYTES   GiB
@@ -42,6 +45,9 @@ struct piece {
 	uint64_t offset_bytes, len_bytes, data_bytes;
 	bool is_zero, overwrites;
 	uint8_t *buffer;
+	/* A batch has the offset of its first member, and the sums of their lengths. */
+	struct piece *members;
+	size_t member_count;
 };
 
 struct copy {
@@ -51,6 +57,7 @@ struct copy {
 	uint64_t source_bytes;
 	struct scan scans[SCAN_KINDS];
 	struct piece pieces[PIECES_MAX];
+	struct piece batch;		  /* being gathered */
 	uint32_t piece_count, bulk_count; /* under way */
 	uint8_t *spare[IMAGE_BULK_READS];
 	uint32_t spare_count;
@@ -247,10 +254,12 @@ static int damage_fail(struct copy *c, const struct objects_why *cause)
 	return copy_fail(c, OXE_CORRUPT, true, &why);
 }
 
-static int piece_fetch(const struct piece *p, uint64_t begin_bytes, uint64_t end_bytes)
+static int piece_fetch(const struct piece *p)
 {
 	struct copy *c = p->copy;
-	int err = pace(c, u64_min(end_bytes - begin_bytes, p->data_bytes));
+	uint64_t begin_bytes = p->offset_bytes;
+	const uint64_t end_bytes = begin_bytes + p->len_bytes;
+	int err = c->err;
 	while (!err && begin_bytes < end_bytes) {
 		struct image_range damaged = {0};
 		struct objects_why cause;
@@ -273,6 +282,38 @@ static int piece_fetch(const struct piece *p, uint64_t begin_bytes, uint64_t end
 	return err;
 }
 
+/* Fetches and writes pieces that have their buffers. */
+static int pieces_fetch(struct copy *c, const struct piece *pieces, size_t count)
+{
+	struct objects_why cause;
+	uint64_t data_bytes = 0;
+	for (size_t i = 0; i < count; i++)
+		data_bytes += pieces[i].data_bytes;
+	int err = pace(c, data_bytes);
+	if (err || count < 2)
+		return err || !count ? err : piece_fetch(pieces);
+
+	struct image_part *parts = mem_alloc(count * sizeof(*parts));
+	for (size_t i = 0; i < count; i++)
+		parts[i] = (struct image_part){pieces[i].buffer, pieces[i].offset_bytes, pieces[i].len_bytes};
+	err = image_read_parts(c->source.image, parts, count, &cause);
+	free(parts);
+	const bool is_read = err != OXE_CORRUPT;
+	err = is_read ? image_fail(c, err, &cause) : 0;
+	for (const struct piece *p = pieces; !err && p < pieces + count; p++)
+		err = is_read ? piece_write(p, p->offset_bytes, p->offset_bytes + p->len_bytes)
+			      : piece_fetch(p);
+	return err;
+}
+
+static int batch_fetch(const struct piece *batch)
+{
+	uint8_t *buffer = batch->buffer;
+	for (size_t i = 0; i < batch->member_count; buffer += batch->members[i++].len_bytes)
+		batch->members[i].buffer = buffer;
+	return pieces_fetch(batch->copy, batch->members, batch->member_count);
+}
+
 static int piece_from_image(const struct piece *p)
 {
 	struct copy *c = p->copy;
@@ -283,24 +324,35 @@ static int piece_from_image(const struct piece *p)
 	bool is_whole_chunks = u64_is_aligned(p->offset_bytes, chunk_bytes) &&
 			       (u64_is_aligned(end_bytes, chunk_bytes) || end_bytes == c->source_bytes);
 	if (!p->overwrites || c->source.base || !is_whole_chunks)
-		return piece_fetch(p, p->offset_bytes, end_bytes);
+		return pieces_fetch(c, p, 1);
 
 	assert(count <= ARRAY_COUNT(same));
 	int err = paced_read(c->io, NULL, p->buffer, p->offset_bytes, p->len_bytes);
 	if (err == OXE_IO || err == OXE_CORRUPT) /* what cannot be read is replaced */
-		return piece_fetch(p, p->offset_bytes, end_bytes);
+		return pieces_fetch(c, p, 1);
 	if (err)
 		return volume_fail(c, err);
 	err = image_fail(
 		c, image_matches(c->source.image, p->buffer, p->offset_bytes, p->len_bytes, same, &cause),
 		&cause);
+	struct piece *runs = mem_alloc(count * sizeof(*runs));
+	size_t run_count = 0;
 	for (size_t first = 0, next = 0; !err && first < count; first = next) {
 		while (next < count && same[next] == same[first])
 			next++;
+		const uint64_t skipped_bytes = first * chunk_bytes,
+			       len_bytes = u64_min(next * chunk_bytes, p->len_bytes) - skipped_bytes;
 		if (!same[first])
-			err = piece_fetch(p, p->offset_bytes + first * chunk_bytes,
-					  u64_min(p->offset_bytes + next * chunk_bytes, end_bytes));
+			runs[run_count++] = (struct piece){.copy = c,
+							   .offset_bytes = p->offset_bytes + skipped_bytes,
+							   .len_bytes = len_bytes,
+							   .data_bytes = u64_min(len_bytes, p->data_bytes),
+							   .overwrites = true,
+							   .buffer = p->buffer + skipped_bytes};
 	}
+	if (!err)
+		err = pieces_fetch(c, runs, run_count);
+	free(runs);
 	return err;
 }
 
@@ -356,6 +408,8 @@ static bool is_bulk(const struct piece *p)
 static uint64_t done_offset(const struct copy *c)
 {
 	uint64_t offset_bytes = u64_min(c->next_bytes, c->failed_bytes);
+	if (c->batch.member_count)
+		offset_bytes = u64_min(offset_bytes, c->batch.offset_bytes);
 	for (const struct piece *p = c->pieces; p < c->pieces + PIECES_MAX; p++)
 		if (p->copy)
 			offset_bytes = u64_min(offset_bytes, p->offset_bytes);
@@ -377,6 +431,7 @@ static void piece_main(void *arg)
 	struct piece *p = arg;
 	struct copy *c = p->copy;
 	int err = p->is_zero	    ? volume_fail(c, volume_io_zero(c->io, p->offset_bytes, p->len_bytes))
+		  : p->members	    ? batch_fetch(p)
 		  : c->source.image ? piece_from_image(p)
 				    : piece_from_snapshot(p);
 	if (err)
@@ -387,6 +442,7 @@ static void piece_main(void *arg)
 		c->spare[c->spare_count++] = p->buffer;
 	else
 		free(p->buffer);
+	free(p->members);
 	c->bulk_count -= is_bulk(p);
 	c->piece_count--;
 	p->copy = NULL;
@@ -412,6 +468,35 @@ static void piece_start(struct copy *c, const struct piece *planned)
 	fiber_spawn_big(node_rt(c->io->node), "restore-piece", piece_main, p);
 }
 
+static void batch_start(struct copy *c)
+{
+	if (c->batch.member_count)
+		piece_start(c, &c->batch);
+	c->batch = (struct piece){0};
+}
+
+/* Starts the piece, or adds it to the batch. */
+static void piece_add(struct copy *c, const struct piece *p)
+{
+	struct piece *batch = &c->batch;
+	const uint64_t node_limit = u64_or(node_job_rate(c->io->node), UINT64_MAX);
+	const uint64_t most_bytes = u64_min(u64_min(SMALL_BYTES, piece_bytes_max(c)), node_limit / 4);
+	if (!c->source.base || p->is_zero || p->len_bytes >= most_bytes ||
+	    !u64_is_aligned(p->len_bytes, RT_IO_ALIGN)) {
+		piece_start(c, p);
+		return;
+	}
+	if (batch->member_count == BATCH_PIECES_MAX || batch->len_bytes + p->len_bytes > most_bytes)
+		batch_start(c);
+	if (!batch->member_count)
+		*batch = (struct piece){.copy = c,
+					.offset_bytes = p->offset_bytes,
+					.members = mem_alloc(BATCH_PIECES_MAX * sizeof(*p))};
+	batch->members[batch->member_count++] = *p;
+	batch->len_bytes += p->len_bytes;
+	batch->data_bytes += p->data_bytes;
+}
+
 static int checkpoint(struct copy *c)
 {
 	uint64_t offset_bytes = u64_align_down(done_offset(c), INCOMPLETE_STEP_BYTES);
@@ -430,11 +515,15 @@ static void walk(struct copy *c)
 		if (piece_plan(c, &p, &is_work))
 			break;
 		if (is_work)
-			piece_start(c, &p);
+			piece_add(c, &p);
 		c->next_bytes += p.len_bytes;
-		if (!c->err && rt_now_ns(rt) >= checkpoint_ns && !checkpoint(c))
+		if (c->err || rt_now_ns(rt) < checkpoint_ns)
+			continue;
+		batch_start(c); /* or it would hold the marker back */
+		if (!c->err && !checkpoint(c))
 			checkpoint_ns = rt_now_ns(rt) + CHECKPOINT_NS;
 	}
+	batch_start(c); /* after an error it fails at once, which keeps the marker below it */
 	while (c->piece_count)
 		waitq_wait(&c->piece_ended);
 	if (c->is_source_at_fault || c->err == OXE_CANCELLED)
