@@ -762,6 +762,26 @@ TEST(a_standby_fetches_scattered_changes_in_batches)
 	scenario_play(scattered_plot, 1);
 }
 
+static bool is_marked_empty(void)
+{
+	size_t len_bytes;
+	return objects_memory_peek(scenario.store, URL "/names/" ID(1) ".empty", &len_bytes);
+}
+
+static void emptied_plot(void)
+{
+	story_begin();
+	backup_remove(story.backups);
+	AWAIT(is_marked_empty());
+	backup_make("");
+	EXPECT(!is_marked_empty() && shows("/v1/backups", "v@b2"));
+}
+
+TEST(a_volume_is_marked_as_empty_from_its_last_deletion_until_its_next_backup)
+{
+	scenario_play(emptied_plot, 1);
+}
+
 static bool is_key_missing;
 
 /* Only node a has a key, so the target's passphrase is not wrapped, and stays usable. */

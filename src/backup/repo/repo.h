@@ -111,6 +111,9 @@ struct repo_collected {
 OX_CHECKED int repo_collect(struct target *target, const struct uuid *volume_id, struct repo_control *control,
 			    struct repo_collected *result, struct objects_why *why);
 
+/* If the volume's backups are all gone, lets listings skip it until its next one. That must not be made by release 0.2.0. */
+OX_CHECKED int repo_empty_mark(struct target *target, const struct uuid *volume_id, struct objects_why *why);
+
 struct repo_verified {
 	struct backup_list backups; /* those that were checked, each with its damaged_bytes */
 	size_t damaged_count;	    /* of these */

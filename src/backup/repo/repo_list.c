@@ -4,6 +4,8 @@
  * The empty object names/VOLUME-HASH says that a backup of that volume has a name or claim with that keyed hash. These objects only save reading:
  * a volume that has none is always read, and so are all volumes if no other has the name.
  * The object names/VOLUME.deleted says when that volume, or its claim, was deleted.
+ * The empty object names/VOLUME.empty says that its backups are all gone, so listings skip it. It counts only while the volume has no name
+ * here, because older releases do not know it, but store a name with each backup.
  */
 #include "backup/repo/repo_impl.h"
 
@@ -14,6 +16,7 @@
 #define VOLUMES_MAX    1000000
 #define LIST_WIDTH     16
 #define NAMES_PREFIX   "names/"
+#define EMPTY_SUFFIX   ".empty"
 #define DELETION_SIZE  128
 #define NAME_HASH_SIZE (2 * HASH_BYTES + 1)
 
@@ -57,10 +60,26 @@ static int name_store(const struct repo_volume *volume, const char *name, struct
 	return err == OXE_NOENT ? objects_put(volume->repo->target.store, key, "", 0, why) : err;
 }
 
+static char *names_key(const struct repo_volume *volume, const char *suffix, char key[OBJECTS_KEY_MAX])
+{
+	char id[UUID_TEXT_LEN + 1];
+	snprintf(key, OBJECTS_KEY_MAX, NAMES_PREFIX "%s%s", uuid_format(&volume->id, id), suffix);
+	return key;
+}
+
+static int empty_mark_remove(const struct repo_volume *volume, struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX];
+	uint64_t size_bytes;
+	int err = objects_stat(volume->repo->target.store, names_key(volume, EMPTY_SUFFIX, key), &size_bytes,
+			       why);
+	return err == OXE_NOENT ? 0 : err ? err : objects_delete(volume->repo->target.store, key, why);
+}
+
 int repo_names_store(const struct repo_volume *volume, const struct volume_state *state,
 		     struct objects_why *why)
 {
-	int err = 0;
+	int err = state_newest(state) ? 0 : empty_mark_remove(volume, why);
 	for (size_t i = state->count; !err && i-- > 0;) {
 		const struct backup_info *info = &state->backups[i].info;
 		const struct backup_info *later = i + 1 < state->count ? &state->backups[i + 1].info : NULL;
@@ -69,6 +88,55 @@ int repo_names_store(const struct repo_volume *volume, const struct volume_state
 		if (!err && *info->claim && (!later || strcmp(later->claim, info->claim) != 0))
 			err = name_store(volume, info->claim, why);
 	}
+	return err;
+}
+
+static int names_remove(const struct repo_volume *volume, struct objects_why *why)
+{
+	char start[OBJECTS_KEY_MAX];
+	struct objects_listing listing = {
+		.prefix = NAMES_PREFIX, .after = names_key(volume, "-", start), .page_max = 16};
+	bool is_own = true;
+	int err = 0;
+	while (!err && is_own && !listing.is_complete) {
+		err = objects_list(volume->repo->target.store, &listing, why);
+		for (size_t i = 0; !err && is_own && i < listing.count; i++) {
+			is_own = strncmp(listing.entries[i].key, start, strlen(start)) == 0;
+			if (is_own)
+				err = objects_delete(volume->repo->target.store, listing.entries[i].key, why);
+		}
+	}
+	objects_listing_free(&listing);
+	return err;
+}
+
+static bool state_is_empty(const struct volume_state *state)
+{
+	return state->number && !state->count && !state->unreadable_number;
+}
+
+/* A backup that begins before the second reading of the log is seen by it. A later one finds its name gone, and stores it, which voids the mark. */
+int repo_empty_mark(struct target *target, const struct uuid *volume_id, struct objects_why *why)
+{
+	struct repo_volume volume = {.id = *volume_id};
+	struct volume_state state = {0};
+	char key[OBJECTS_KEY_MAX];
+	int err = repo_enter(target, &volume.repo, why);
+	if (!err)
+		err = log_load(&volume, &state, why);
+	if (!err && state_is_empty(&state)) {
+		err = empty_mark_remove(&volume, why);
+		if (!err)
+			err = names_remove(&volume, why);
+		if (!err)
+			err = log_load(&volume, &state, why);
+		if (!err)
+			err = state_is_empty(&state)
+				      ? objects_put(target->store, names_key(&volume, EMPTY_SUFFIX, key), "",
+						    0, why)
+				      : repo_names_store(&volume, &state, why);
+	}
+	volume_state_free(&state);
 	return err;
 }
 
@@ -81,7 +149,7 @@ struct listing_run {
 	struct repo *repo;
 	const struct target_query *query;
 	struct uuid *ids; /* ascending */
-	bool *is_other, *is_named, reads_others;
+	bool *is_other, *is_named, *is_marked, reads_others;
 	struct backup_list *out;
 };
 
@@ -92,7 +160,8 @@ static int log_lost(const struct uuid *volume_id, struct objects_why *why)
 			    uuid_format(volume_id, id));
 }
 
-/* Sets is_other[i] for each volume that is known to have other names only, and is_named[i] for each that has this one. */
+/* Sets is_other[i] for each volume that is known to have other names only, and is_named[i] for each that has this one. Without a name to find, any
+ * name counts. Sets is_marked[i] for each that has the mark of an empty one. */
 static int names_search(struct listing_run *run, size_t count, struct objects_why *why)
 {
 	struct repo *repo = run->repo;
@@ -102,18 +171,22 @@ static int names_search(struct listing_run *run, size_t count, struct objects_wh
 	struct backup_info nameless = {0};
 	char wanted[NAME_HASH_SIZE], id[UUID_TEXT_LEN + 1];
 	int err = 0;
-	name_hash(repo, volume, wanted);
+	name_hash(repo, volume ? volume : "", wanted);
 	while (!err && !listing.is_complete) {
 		err = objects_list(repo->target.store, &listing, why);
 		for (size_t i = 0; !err && i < listing.count; i++) {
 			const char *name = listing.entries[i].key + strlen(NAMES_PREFIX);
 			snprintf(id, sizeof(id), "%.36s", name);
-			if (strlen(name) != UUID_TEXT_LEN + NAME_HASH_SIZE ||
-			    uuid_parse(id, &nameless.volume_id))
+			if (uuid_parse(id, &nameless.volume_id))
 				continue;
 			const struct uuid *found =
 				bsearch(&nameless.volume_id, ids, count, sizeof(*ids), id_compare);
-			const bool matches = !strcmp(name + UUID_TEXT_LEN + 1, wanted) ||
+			if (found && strlen(id) == UUID_TEXT_LEN &&
+			    !strcmp(name + UUID_TEXT_LEN, EMPTY_SUFFIX))
+				run->is_marked[found - ids] = true;
+			if (strlen(name) != UUID_TEXT_LEN + NAME_HASH_SIZE)
+				continue;
+			const bool matches = !volume || !strcmp(name + UUID_TEXT_LEN + 1, wanted) ||
 					     backup_is_of_volume(&nameless, volume);
 			if (found) {
 				run->is_named[found - ids] |= matches;
@@ -225,7 +298,8 @@ static int volume_backups_list(const struct listing_run *run, const struct uuid 
 static int listing_step(void *ctx, size_t index, struct objects_why *why)
 {
 	struct listing_run *run = ctx;
-	if (run->is_other[index] != run->reads_others)
+	const bool is_empty = run->is_marked[index] && !run->is_named[index] && !run->is_other[index];
+	if (is_empty || run->is_other[index] != run->reads_others)
 		return 0;
 	int err = volume_backups_list(run, &run->ids[index], run->is_named[index], why);
 	if (err != OXE_CORRUPT && err != OXE_VERSION)
@@ -249,7 +323,9 @@ int repo_list(struct target *target, const struct target_query *query, struct ba
 	qsort(run.ids, count, sizeof(*run.ids), id_compare);
 	run.is_other = mem_zalloc(count + 1);
 	run.is_named = mem_zalloc(count + 1);
-	if (!err && query->volume && !objects_shows_first_versions(target->store)) /* names are not locked */
+	run.is_marked = mem_zalloc(count + 1);
+	if (!err && (count || query->volume) &&
+	    !objects_shows_first_versions(target->store)) /* names are not locked */
 		err = names_search(&run, count, why);
 	if (!err)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
@@ -258,6 +334,7 @@ int repo_list(struct target *target, const struct target_query *query, struct ba
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
 	free(run.is_other);
 	free(run.is_named);
+	free(run.is_marked);
 	free(run.ids);
 	return err;
 }

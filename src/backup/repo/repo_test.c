@@ -438,7 +438,7 @@ STORY(listing_takes_the_same_requests_for_any_number_of_backups)
 		objects_memory_faults(memory)->empty_listing_one_in = is_listing_empty;
 		uint64_t before = objects_memory_requests(memory);
 		MUST(target_list(target, is_listing_empty ? &volume_id : NULL, &list, &why));
-		CHECK(is_listing_empty || objects_memory_requests(memory) - before == 5);
+		CHECK(is_listing_empty || objects_memory_requests(memory) - before == 6);
 		CHECK(list.count == 100 && !strcmp(list.backups[99].name, "b99"));
 		backup_list_free(&list);
 	}
@@ -531,6 +531,75 @@ STORY(scattered_parts_share_a_request_and_damage_in_one_is_never_returned)
 	parts[0].offset_bytes = snapshots[0].size_bytes;
 	CHECK_ERR(image_read_parts(image, parts, 1, &why), OXE_RANGE);
 	image_close(image);
+}
+
+static size_t listed_count(uint64_t *requests)
+{
+	struct backup_list list;
+	MUST(target_reopen((struct target_options){0}));
+	*requests = objects_memory_requests(memory);
+	MUST(target_list(target, NULL, &list, &why));
+	*requests = objects_memory_requests(memory) - *requests;
+	const size_t count = list.count;
+	backup_list_free(&list);
+	return count;
+}
+
+static uint32_t requests_until_backup;
+
+/* The backup keeps its name, and leaves a mark alone, as an older release does. */
+static enum objects_fate backup_between(void *ctx, enum objects_op op, const char *name)
+{
+	char id[UUID_TEXT_LEN + 1], mark[OBJECTS_KEY_MAX];
+	const struct uuid *volume = ctx;
+	(void)op;
+	(void)name;
+	if (!requests_until_backup || --requests_until_backup)
+		return OBJECTS_SERVED;
+	snprintf(mark, sizeof(mark), URL "names/%s.empty", uuid_format(volume, id));
+	const bool was_marked = object(mark, 0);
+	named_backup(VOLUME + 1, "other", 1, 1, true);
+	if (was_marked)
+		objects_memory_set(memory, mark, "", 0);
+	return OBJECTS_SERVED;
+}
+
+static void volume_empty(uint64_t n)
+{
+	const struct uuid volume = uuid_of(VOLUME + n), id = uuid_of(n);
+	MUST(repo_delete(target, &volume, NULL, &id, 1, &why));
+}
+
+STORY(volumes_whose_backups_are_gone_cost_a_listing_nothing_and_a_new_backup_is_never_hidden)
+{
+	uint64_t alone, requests;
+	begin(NULL, 1, 1, 100);
+	named_backup(VOLUME, "db", 0, 1, true);
+	MUST(repo_empty_mark(target, &volume_id, &why));
+	CHECK_EQ(listed_count(&alone), 1);
+	for (uint64_t n = 1; n < 20; n++) {
+		const struct uuid id = uuid_of(VOLUME + n);
+		named_backup(VOLUME + n, "other", n, 1, true);
+		volume_empty(n);
+		MUST(repo_empty_mark(target, &id, &why));
+	}
+	CHECK_EQ(listed_count(&requests), 1);
+	CHECK_EQ(requests, alone);
+
+	/* A backup comes before each request of the marking in turn, and at last after it. */
+	struct uuid id = uuid_of(VOLUME + 1);
+	objects_memory_faults(memory)->hook = backup_between;
+	objects_memory_faults(memory)->hook_ctx = &id;
+	for (uint32_t step = 1, is_last = false; !is_last; step++) {
+		requests_until_backup = step;
+		MUST(repo_empty_mark(target, &id, &why));
+		is_last = requests_until_backup > 0;
+		requests_until_backup = is_last;
+		(void)backup_between(&id, OBJECTS_GET, "");
+		CHECK_EQ(listed_count(&requests), 2);
+		CHECK(!strcmp(find("other").name, "b1"));
+		volume_empty(1);
+	}
 }
 
 /* ---- interruptions ---- */

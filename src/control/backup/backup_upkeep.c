@@ -333,6 +333,8 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 		stage_begin(t, &stage);
 		if (!err)
 			err = repo_collect(t->public.target, &volume_id, &t->control, &collected, &said);
+		if (!err && !collected.kept_bytes && term_nodes_check(b->node, &(struct node_why){0}) == 0)
+			err = repo_empty_mark(t->public.target, &volume_id, &said);
 		err = target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 	}
 	target_leave(t);
