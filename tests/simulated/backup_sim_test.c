@@ -561,7 +561,7 @@ static void hung_plot(void)
 	disk->stall_one_in = 1;
 	disk->stall_ns = 60 * NS_PER_S;
 	AWAIT(shows(job_paths[2], "\"state\":\"done\""));
-	EXPECT(shows(job_paths[0], "has not completed a read"));
+	AWAIT(shows(job_paths[0], "has not completed a read"));
 	disk->stall_one_in = 0;
 	for (size_t i = 0; i < 2; i++)
 		AWAIT(shows(job_paths[i], "\"state\":\"done\""));
@@ -780,6 +780,43 @@ static void emptied_plot(void)
 TEST(a_volume_is_marked_as_empty_from_its_last_deletion_until_its_next_backup)
 {
 	scenario_play(emptied_plot, 1);
+}
+
+/* The disk of two volumes hangs before their snapshots, or in the middle of their backups. They have both of the schedule's workers. */
+static void unread_plot(void)
+{
+	story_begin();
+	must("POST", "/v1/volumes", "{\"name\":\"v2\",\"size_bytes\":4096,\"pool\":\"a\"}");
+	must("POST", "/v1/volumes", "{\"name\":\"far\",\"size_bytes\":4096,\"copies\":\"b\"}");
+	must("POST", "/v1/volumes/far/move", "{\"node\":\"a\"}");
+	content_set(&story.now, 0, CONTENT_BLOCKS_MAX, 9);
+	content_write("v", &story.now);
+	content_write("v2", &story.now);
+	schedule_make(",\"limit_bytes_per_s\":1000000");
+	must("PATCH", "/v1/schedules/s", "{\"all_volumes\":false,\"volumes\":[\"v\",\"v2\"]}");
+	struct sim_disk_faults *disk =
+		sim_disk_faults(sim_disk_find(w.machines[0].sim_node, WORLD_DISK_PATH));
+	disk->stall_ns = 100 * NS_PER_S;
+	disk->stall_one_in = scenario.variant;
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(jobs_sum("backup", NULL) == 3);
+	fiber_sleep(scenario.variant ? 0 : NS_PER_S);
+	disk->stall_one_in = 1;
+	const uint64_t began_ns = sim_now_ns(w.sim);
+	must("PATCH", "/v1/schedules/s", "{\"all_volumes\":true}");
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":1"));
+	EXPECT(sim_now_ns(w.sim) - began_ns < 4 * NS_PER_S);
+	EXPECT(shows("/v1/backups?volume=far", "far@s-"));
+	disk->stall_one_in = 0;
+	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":3"));
+}
+
+TEST(volumes_that_cannot_be_read_give_way_to_the_others_of_a_run_at_once)
+{
+	scenario.is_local = true;
+	scenario_play(unread_plot, 2);
+	scenario.is_local = false;
 }
 
 static bool is_key_missing;

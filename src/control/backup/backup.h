@@ -109,6 +109,7 @@ struct backup_request {
 	const char *snapshot; /* an existing one, by name or id, which is left alone; NULL: take one */
 	const char *origin;   /* stored with the backup, such as its schedule's id; NULL: none */
 	bool drops_snapshot;  /* keep no snapshot for the next backup, which then reads the whole volume */
+	bool returns_at_once; /* without waiting for the snapshot */
 	bool skips_damage; /* what the volume cannot read is recorded as lost, and the job is done with a damaged backup */
 	uint32_t
 		verify_percent; /* of the earlier backups' data to read first; each backup takes the next share */

@@ -268,7 +268,7 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	job_clear(&job);
 	if (!err && !*created)
 		return repeat_answer(b, request, why);
-	if (!err)
+	if (!err && !request->returns_at_once)
 		snapshot_wait(n, &request->id);
 	return err;
 }
@@ -435,14 +435,16 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 	bool created;
 	int err;
 	own_snapshot_name(job->target, &id, name);
+	job_volume_enter(run);
 	if (js_true(js_get(job->spec, "takes_snapshot")))
 		err = node_snapshot_create(n, uuid_format(&job->volume_id, ref), &id, name, &created,
 					   &pause_ns, &s, why);
 	else if ((err = node_snapshot_get(n, snapshot_ref_of(n, &job->volume_id, &id, ref), &s, why)) ==
 		 OXE_NOENT)
 		err = snapshot_gone(why);
-	if (err)
-		return err;
+	const int stopped = job_volume_leave(run, why);
+	if (stopped || err)
+		return stopped ? stopped : err;
 	const struct uuid content = snapshot_content_id(&s, job->target);
 	struct js *checkpoint = js_object();
 	js_set_uuid(checkpoint, "content", &content);
@@ -778,5 +780,8 @@ int backup_job_finish(void *backups, struct job_run *run, struct node_why *why)
 	if (job_error_is_temporary(err))
 		return err;
 	(void)backup_last_get(b->node, &job->volume_id, job->target, &last);
-	return own_snapshots_sweep(b, &job->volume_id, job->target, &last.kept_snapshot_id, why);
+	job_volume_enter(run);
+	err = own_snapshots_sweep(b, &job->volume_id, job->target, &last.kept_snapshot_id, why);
+	const int stopped = job_volume_leave(run, why);
+	return stopped ? stopped : err;
 }

@@ -116,6 +116,8 @@ OX_CHECKED int jobs_spec_set(struct jobs *js, const struct uuid *id, const char 
 			     struct node_why *why);
 /* The volume's oldest job of that kind (NULL: any) that has not ended, or else its latest. False: it has none. Does not suspend. */
 bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *kind, struct job *out);
+/* Does it run on this node, and has its volume answered none of its calls (job_volume_enter) for about a second? Does not suspend. */
+bool jobs_volume_is_silent(struct jobs *js, const struct uuid *id);
 /* Has this job failed or been cancelled while it filled a new volume from a backup, and has no later one taken over? Does not suspend. */
 bool job_is_resumable(struct node *n, const struct document *job);
 /* The node that is to run the job; nil: none can now. Does not suspend. */
@@ -143,8 +145,8 @@ void job_on_stop(struct job_run *run, void (*fn)(void *ctx), void *ctx);
 OX_CHECKED int job_pace(struct job_run *run, uint64_t bytes, struct node_why *why);
 /* Returns early when job_check fails, with its error, or when the spec or the limit changes. */
 OX_CHECKED int job_sleep(struct job_run *run, uint64_t ns, struct node_why *why);
-/* Around a call to the job's volume, from any number of fibers. While such calls hang, the job is waiting and other jobs get its turn.
- * job_volume_leave then waits for a turn again; errors as job_check. job_volume_enter does not suspend. */
+/* Around a call to the job's volume, from any number of fibers. While such calls hang, other jobs get its turn, and after 15 s it is waiting.
+ * job_volume_leave then takes a turn again, and waits for it unless the silence was short; errors as job_check. job_volume_enter does not suspend. */
 void job_volume_enter(struct job_run *run);
 OX_CHECKED int job_volume_leave(struct job_run *run, struct node_why *why);
 /* Gives the turn back early, for a job that has nothing to do for a while. Does not suspend. */

@@ -3,8 +3,9 @@
 
 #include "base/budget.h"
 
-#define MEMORY_PER_TURN_BYTES (768 * MiB)     /* of which a backup takes about a quarter */
-#define STALL_NS	      (15 * NS_PER_S) /* longer than a fail-over */
+#define MEMORY_PER_TURN_BYTES (768 * MiB)	/* of which a backup takes about a quarter */
+#define SILENT_NS	      (800 * NS_PER_MS) /* other jobs go ahead after that */
+#define STALL_NS	      (15 * NS_PER_S)	/* longer than a fail-over */
 
 /* ---- turns ---- */
 
@@ -42,22 +43,27 @@ static uint64_t turn_bytes(void)
 	return budget_fit(MEMORY_PER_TURN_BYTES / 4, 4);
 }
 
+static void turn_give(struct job_run *run)
+{
+	budget_take(BUDGET_JOBS, turn_bytes());
+	run->wants_turn = false;
+	run->has_turn = true;
+	run->jobs->turns_held[run->kind->is_routine]++;
+	waitq_wake_all(&run->changed);
+}
+
 static void turns_grant_among(struct jobs *js, bool has_stalled)
 {
 	struct job_run *run;
 	list_for_each (run, &js->runs, link) {
-		uint32_t *held = &js->turns_held[run->kind->is_routine];
-		if (!run->wants_turn || run->has_stalled != has_stalled || *held >= js->turns_max ||
+		const uint32_t held = js->turns_held[run->kind->is_routine];
+		if (!run->wants_turn || run->has_stalled != has_stalled || held >= js->turns_max ||
 		    !may_have_turn(js, run))
 			continue;
 		/* One job always runs, so that clients cannot keep a node from its backups. The end of a turn is what wakes the others. */
 		if ((js->turns_held[0] || js->turns_held[1]) && !budget_has_room(turn_bytes()))
 			return;
-		budget_take(BUDGET_JOBS, turn_bytes());
-		run->wants_turn = false;
-		run->has_turn = true;
-		++*held;
-		waitq_wake_all(&run->changed);
+		turn_give(run);
 	}
 }
 
@@ -92,6 +98,17 @@ void job_turn_end(struct job_run *run)
 	turns_grant(run->jobs);
 }
 
+static bool is_silent_for(const struct job_run *run, uint64_t ns)
+{
+	return run->volume_calls && rt_now_ns(node_rt(run->jobs->node)) >= run->volume_silent_ns + ns;
+}
+
+bool jobs_volume_is_silent(struct jobs *js, const struct uuid *id)
+{
+	const struct job_run *run = jobs_run_find(js, id);
+	return run && is_silent_for(run, SILENT_NS);
+}
+
 void job_volume_enter(struct job_run *run)
 {
 	if (!run->volume_calls++)
@@ -101,6 +118,11 @@ void job_volume_enter(struct job_run *run)
 int job_volume_leave(struct job_run *run, struct node_why *why)
 {
 	assert(run->volume_calls > 0);
+	/* After a short silence it goes on beside the job that got its turn, which may take hours. */
+	if (run->is_stalled && !run->has_turn && !is_silent_for(run, STALL_NS) &&
+	    run->jobs->turns_held[run->kind->is_routine] < 2 * run->jobs->turns_max &&
+	    (run->stalled_bytes || budget_has_room(turn_bytes())) && may_have_turn(run->jobs, run))
+		turn_give(run);
 	run->volume_calls--;
 	run->volume_silent_ns = rt_now_ns(node_rt(run->jobs->node));
 	int err = run->is_stalled ? job_turn(run, why) : 0;
@@ -115,19 +137,21 @@ void job_stall_check(struct job_run *run)
 {
 	const struct job_run *other;
 	uint32_t holders = 0;
-	if (!run->has_turn || !run->volume_calls ||
-	    rt_now_ns(node_rt(run->jobs->node)) < run->volume_silent_ns + STALL_NS)
+	if ((run->has_turn || run->is_stalled) && !run->wants_turn && is_silent_for(run, STALL_NS)) {
+		job_state_set(run, JOB_WAITING);
+		why_set(&run->job.why, OXE_NOTREADY, "its volume has not completed a read for 15 s");
+		why_hint(&run->job.why, "see 'oxbow volume why %.*s'", (int)strcspn(run->job.subject, "@"),
+			 run->job.subject);
+		run->has_stalled = true;
+	}
+	if (!run->has_turn || !is_silent_for(run, SILENT_NS))
 		return;
 	list_for_each (other, &run->jobs->runs, link)
 		holders += other->stalled_bytes != 0;
-	job_state_set(run, JOB_WAITING);
-	why_set(&run->job.why, OXE_NOTREADY, "its volume has not completed a read for 15 s");
-	why_hint(&run->job.why, "see 'oxbow volume why %.*s'", (int)strcspn(run->job.subject, "@"),
-		 run->job.subject);
 	const bool has_buffers = run->job.done_bytes != run->turn_done_bytes;
 	if (has_buffers && holders >= run->jobs->turns_max && !budget_has_room(turn_bytes()))
 		return;
-	run->is_stalled = run->has_stalled = true;
+	run->is_stalled = true;
 	if (has_buffers && !run->stalled_bytes) {
 		run->stalled_bytes = turn_bytes();
 		budget_take(BUDGET_JOBS, run->stalled_bytes);

@@ -185,15 +185,19 @@ bool schedule_run_is_stuck(struct schedules *ss, const struct schedule *s, const
 	if (s->action != SCHEDULE_BACKUP || run->state != RUN_RUNNING)
 		return false;
 	const struct uuid id = schedule_item_id(s, volume_id, run->slot_s, run->attempt);
-	const bool is_old = jobs_get(jobs, &id, &job, &why) == 0 && !job_has_ended(&job) &&
-			    node_wall_distance_ns(ss->node, job.created_wall_ns) >= STUCK_NS;
+	const bool is_open = jobs_get(jobs, &id, &job, &why) == 0 && !job_has_ended(&job);
+	const bool is_old = is_open && node_wall_distance_ns(ss->node, job.created_wall_ns) >= STUCK_NS;
 	/* A volume's backups run in order. Taking the snapshot and cleaning up both wait for the volume. */
 	const struct job *first =
-		is_old && job.state == JOB_QUEUED && jobs_of_volume(jobs, volume_id, "backup", &oldest)
+		is_open && job.state == JOB_QUEUED && jobs_of_volume(jobs, volume_id, "backup", &oldest)
 			? &oldest
 			: &job;
+	/* One volume's fault says nothing about the next, so that one goes ahead at once. A target's would stop it too. */
+	const bool awaits_volume = is_open && (jobs_volume_is_silent(jobs, &first->id) ||
+					       (first->state == JOB_WAITING && !first->checkpoint));
 	const bool is_stuck =
-		is_old && (first->state == JOB_WAITING || first->state == JOB_ENDING || !first->checkpoint);
+		awaits_volume ||
+		(is_old && (first->state == JOB_WAITING || first->state == JOB_ENDING || !first->checkpoint));
 	job_clear(&oldest);
 	job_clear(&job);
 	return is_stuck;
@@ -219,6 +223,7 @@ static int backup_make(struct attempt *a)
 		.snapshot = a->s->is_group ? a->group_snapshot : NULL,
 		.drops_snapshot = a->s->is_group, /* the group's is the next backup's base */
 		.overdue_s = overdue_s(a),
+		.returns_at_once = true,
 		.skips_damage = a->run.attempt > 0, /* a read error may pass */
 		.verify_percent = a->s->verify_percent,
 		.verify_day = a->s->verifies_daily ? (uint64_t)a->run.slot_s / S_PER_DAY : 0,
