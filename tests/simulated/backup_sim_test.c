@@ -561,7 +561,7 @@ static void hung_plot(void)
 	disk->stall_one_in = 1;
 	disk->stall_ns = 60 * NS_PER_S;
 	AWAIT(shows(job_paths[2], "\"state\":\"done\""));
-	EXPECT(shows(job_paths[0], "has not completed a read"));
+	AWAIT(shows(job_paths[0], "has not completed a read"));
 	disk->stall_one_in = 0;
 	for (size_t i = 0; i < 2; i++)
 		AWAIT(shows(job_paths[i], "\"state\":\"done\""));
@@ -621,6 +621,201 @@ TEST(volumes_that_hang_do_not_hold_up_the_backups_of_others)
 {
 	scenario.is_local = true;
 	scenario_play(hung_plot, 1);
+	scenario.is_local = false;
+}
+
+static uint64_t jobs_sum(const char *kind, const char *field)
+{
+	uint64_t sum = 0;
+	document_for_each(d, node_facts(w.machines[0].node), DOCUMENT_JOB)
+	{
+		if (document_is(d->value, "kind", kind))
+			sum += field ? document_u64(js_get(d->value, "spec"), field) : 1;
+	}
+	return sum;
+}
+
+static void schedule_make(const char *fields)
+{
+	fiber_spawn_big(w.machines[0].rt, "schedules", schedules_begin, w.machines);
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"cron\":\"0 0 29 feb *\",\"action\":\"backup\",\"all_volumes\":true%s}",
+	     fields);
+}
+
+static uint64_t last_count(const char *field)
+{
+	return document_u64(
+		document_find(node_facts(w.machines[0].node), DOCUMENT_LAST_BACKUP, ID(1) "/t")->value,
+		field);
+}
+
+/* Returns the share that the run has verified. */
+static uint64_t schedule_run_once(void)
+{
+	const uint64_t count = last_count("good_count"), percent = last_count("verified_percent");
+	volume_change();
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(last_count("good_count") > count && shows("/v1/schedules/s?brief=true", "\"ok\":1"));
+	jobs_drain();
+	return last_count("verified_percent") - percent;
+}
+
+static void days_pass(uint64_t days)
+{
+	const uint64_t day_ns = 86400 * NS_PER_S;
+	const uint64_t wall_ns = (rt_wall_ns(w.machines[0].rt) / day_ns + days) * day_ns + day_ns / 2;
+	machines_for_each (m)
+		sim_node_set_wall(m->sim_node, wall_ns);
+}
+
+static void daily_plot(void)
+{
+	story_begin();
+	schedule_make("");
+	days_pass(2);
+	EXPECT(schedule_run_once() == 3);
+	EXPECT(schedule_run_once() == 0);
+	days_pass(2);
+	EXPECT(schedule_run_once() == 6);
+	EXPECT(schedule_run_once() == 0);
+	must("PATCH", "/v1/schedules/s", "{\"verify_percent\":3}");
+	EXPECT(schedule_run_once() == 3);
+	EXPECT(schedule_run_once() == 3);
+	must("PATCH", "/v1/schedules/s", "{\"verify_percent\":60,\"verifies_daily\":true}");
+	EXPECT(schedule_run_once() == 0);
+	days_pass(2);
+	EXPECT(schedule_run_once() == 100);
+}
+
+TEST(a_schedule_verifies_its_share_once_a_day_unless_one_is_given_for_each_run)
+{
+	scenario.is_local = true;
+	scenario_play(daily_plot, 1);
+	scenario.is_local = false;
+}
+
+static void hourly_plot(void)
+{
+	story_begin();
+	schedule_make(",\"keep_last\":1");
+	for (unsigned i = 0; i < 5; i++)
+		schedule_run_once();
+	EXPECT(jobs_sum("collect", NULL) == 1);
+	fiber_sleep(3000 * NS_PER_S);
+	EXPECT(jobs_sum("collect", NULL) == 1);
+	fiber_sleep(600 * NS_PER_S);
+	AWAIT(jobs_sum("collect", NULL) == 2);
+
+	/* Neither a user's deletion nor that of the volume waits for the hour. */
+	jobs_drain();
+	backup_remove(story.backups);
+	AWAIT(jobs_sum("collect", NULL) == 3);
+	schedule_run_once();
+	EXPECT(jobs_sum("collect", NULL) == 3);
+	must("DELETE", VOLUME "?purge=true", "%s", "");
+	AWAIT(jobs_sum("collect", NULL) == 4);
+}
+
+TEST(retention_collects_once_an_hour_and_needs_no_later_run_for_that)
+{
+	const uint64_t limit_ns = world_limit_ns;
+	world_limit_ns = 5000 * NS_PER_S;
+	scenario.is_local = true;
+	scenario_play(hourly_plot, 1);
+	scenario.is_local = false;
+	world_limit_ns = limit_ns;
+}
+
+static uint32_t data_reads;
+
+static enum objects_fate data_read_count(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	data_reads += op == OBJECTS_GET && strstr(name, "/packs/") && !strstr(name, "-8000000");
+	return OBJECTS_SERVED;
+}
+
+static void scattered_plot(void)
+{
+	story_begin();
+	content_set(&story.now, 0, CONTENT_BLOCKS_MAX, 9);
+	content_write("v", &story.now);
+	backup_make("");
+	must("POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"standby\":true,\"interval_s\":1,%s}",
+	     placement());
+	AWAIT(shows("/v1/volumes/r", "\"backup\":\"b2\""));
+	for (uint32_t block = 0; block < CONTENT_BLOCKS_MAX; block += 32) /* in every other chunk */
+		content_set(&story.now, block, 1, 10);
+	content_write("v", &story.now);
+	data_reads = 0;
+	objects_memory_faults(scenario.store)->hook = data_read_count;
+	backup_make("");
+	AWAIT(shows("/v1/volumes/r", "\"backup\":\"b3\""));
+	EXPECT(data_reads == 2);
+	must("POST", "/v1/volumes/r/promote", "{}");
+	EXPECT(export_holds("r", &story.now));
+}
+
+TEST(a_standby_fetches_scattered_changes_in_batches)
+{
+	scenario_play(scattered_plot, 1);
+}
+
+static bool is_marked_empty(void)
+{
+	size_t len_bytes;
+	return objects_memory_peek(scenario.store, URL "/names/" ID(1) ".empty", &len_bytes);
+}
+
+static void emptied_plot(void)
+{
+	story_begin();
+	backup_remove(story.backups);
+	AWAIT(is_marked_empty());
+	backup_make("");
+	EXPECT(!is_marked_empty() && shows("/v1/backups", "v@b2"));
+}
+
+TEST(a_volume_is_marked_as_empty_from_its_last_deletion_until_its_next_backup)
+{
+	scenario_play(emptied_plot, 1);
+}
+
+/* The disk of two volumes hangs before their snapshots, or in the middle of their backups. They have both of the schedule's workers. */
+static void unread_plot(void)
+{
+	story_begin();
+	must("POST", "/v1/volumes", "{\"name\":\"v2\",\"size_bytes\":4096,\"pool\":\"a\"}");
+	must("POST", "/v1/volumes", "{\"name\":\"far\",\"size_bytes\":4096,\"copies\":\"b\"}");
+	must("POST", "/v1/volumes/far/move", "{\"node\":\"a\"}");
+	content_set(&story.now, 0, CONTENT_BLOCKS_MAX, 9);
+	content_write("v", &story.now);
+	content_write("v2", &story.now);
+	schedule_make(",\"limit_bytes_per_s\":1000000");
+	must("PATCH", "/v1/schedules/s", "{\"all_volumes\":false,\"volumes\":[\"v\",\"v2\"]}");
+	struct sim_disk_faults *disk =
+		sim_disk_faults(sim_disk_find(w.machines[0].sim_node, WORLD_DISK_PATH));
+	disk->stall_ns = 100 * NS_PER_S;
+	disk->stall_one_in = scenario.variant;
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(jobs_sum("backup", NULL) == 3);
+	fiber_sleep(scenario.variant ? 0 : NS_PER_S);
+	disk->stall_one_in = 1;
+	const uint64_t began_ns = sim_now_ns(w.sim);
+	must("PATCH", "/v1/schedules/s", "{\"all_volumes\":true}");
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":1"));
+	EXPECT(sim_now_ns(w.sim) - began_ns < 4 * NS_PER_S);
+	EXPECT(shows("/v1/backups?volume=far", "far@s-"));
+	disk->stall_one_in = 0;
+	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":3"));
+}
+
+TEST(volumes_that_cannot_be_read_give_way_to_the_others_of_a_run_at_once)
+{
+	scenario.is_local = true;
+	scenario_play(unread_plot, 2);
 	scenario.is_local = false;
 }
 

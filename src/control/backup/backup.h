@@ -21,6 +21,7 @@
 #define BACKUP_ORIGIN_SIZE	64
 #define BACKUP_ORIGIN_CSI	"csi"
 #define BACKUP_ORIGIN_SCHEDULE	"schedule/" /* then its id */
+#define BACKUP_VERIFY_PERCENT	3u /* a day, by default: a schedule reads everything in about a month */
 #define BACKUP_CHECK_EVERY_NS	(6 * 3600 * NS_PER_S)
 #define BACKUP_CHECK_OVERDUE_NS (24 * 3600 * NS_PER_S)
 
@@ -108,9 +109,11 @@ struct backup_request {
 	const char *snapshot; /* an existing one, by name or id, which is left alone; NULL: take one */
 	const char *origin;   /* stored with the backup, such as its schedule's id; NULL: none */
 	bool drops_snapshot;  /* keep no snapshot for the next backup, which then reads the whole volume */
+	bool returns_at_once; /* without waiting for the snapshot */
 	bool skips_damage; /* what the volume cannot read is recorded as lost, and the job is done with a damaged backup */
 	uint32_t
 		verify_percent; /* of the earlier backups' data to read first; each backup takes the next share */
+	uint64_t verify_day; /* today, in days since 1970, if that share is for each day; else 0 */
 	uint64_t limit_bytes_per_s;
 	uint64_t overdue_s, group_size; /* as in backup_settings.h; 0: none */
 };
@@ -157,6 +160,11 @@ OX_CHECKED int backup_verify(struct backups *b, const struct uuid *id, const cha
 			     bool is_quick, uint64_t limit_bytes_per_s, bool *created, struct node_why *why);
 /* On any node. A "collect" job then frees the space. OXE_NOENT, but VOLUME_ID@BACKUP_ID that names none counts as deleted. */
 OX_CHECKED int backup_delete(struct backups *b, const char *target, const char *ref, struct node_why *why);
+/* The same without the job, for retention, which calls backup_collect_soon after its deletions. */
+OX_CHECKED int backup_expire(struct backups *b, const char *target, const char *ref, struct node_why *why);
+/* Has the volume's space collected: now if it is urgent, or else at most once an hour, because a collection reads the whole index. */
+OX_CHECKED int backup_collect_soon(struct backups *b, const char *target, const struct uuid *volume_id,
+				   const char *volume_name, bool is_urgent, struct node_why *why);
 
 /* OXE_BUSY if a restore or a standby of this cluster needs the backup, also one whose job has stopped. Does not suspend. */
 OX_CHECKED int backup_unused_check(struct backups *b, const struct backup_entry *backup,

@@ -2,7 +2,7 @@
  * backup_create.c: the job that makes a backup. See backup.h.
  *
  *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure,
- *                  overdue_s, group_size, request_digest
+ *                  verify_day, overdue_s, group_size, request_digest
  *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
  *                  and what its check has found for the last-backup record
  *
@@ -199,6 +199,16 @@ static int repeat_answer(struct backups *b, const struct backup_request *request
 	return err;
 }
 
+/* A daily share is read by the day's first backup, because reading any data means reading the whole index too. */
+static uint64_t verify_percent_due(const struct backup_request *request, const struct document *last)
+{
+	const uint64_t today = request->verify_day,
+		       last_day = document_u64(last ? last->value : NULL, "verify_day");
+	if (!today || !last_day || today < last_day)
+		return request->verify_percent;
+	return u64_min((today - last_day) * request->verify_percent, 100);
+}
+
 int backup_create(struct backups *b, const struct backup_request *request, bool *created,
 		  struct node_why *why)
 {
@@ -240,7 +250,10 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	js_set_bool(job.spec, "takes_snapshot", !request->snapshot);
 	js_set_bool(job.spec, "keeps_snapshot", !request->drops_snapshot);
 	js_set_bool(job.spec, "skip_damaged", request->skips_damage);
-	js_set_u64(job.spec, "verify_percent", request->verify_percent);
+	js_set_u64(job.spec, "verify_percent",
+		   verify_percent_due(request, last_document(n, &job.volume_id, job.target)));
+	if (request->verify_day)
+		js_set_u64(job.spec, "verify_day", request->verify_day);
 	if (request->overdue_s)
 		js_set_u64(job.spec, BACKUP_OPTION_OVERDUE, request->overdue_s);
 	if (request->group_size)
@@ -255,7 +268,7 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	job_clear(&job);
 	if (!err && !*created)
 		return repeat_answer(b, request, why);
-	if (!err)
+	if (!err && !request->returns_at_once)
 		snapshot_wait(n, &request->id);
 	return err;
 }
@@ -422,14 +435,16 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 	bool created;
 	int err;
 	own_snapshot_name(job->target, &id, name);
+	job_volume_enter(run);
 	if (js_true(js_get(job->spec, "takes_snapshot")))
 		err = node_snapshot_create(n, uuid_format(&job->volume_id, ref), &id, name, &created,
 					   &pause_ns, &s, why);
 	else if ((err = node_snapshot_get(n, snapshot_ref_of(n, &job->volume_id, &id, ref), &s, why)) ==
 		 OXE_NOENT)
 		err = snapshot_gone(why);
-	if (err)
-		return err;
+	const int stopped = job_volume_leave(run, why);
+	if (stopped || err)
+		return stopped ? stopped : err;
 	const struct uuid content = snapshot_content_id(&s, job->target);
 	struct js *checkpoint = js_object();
 	js_set_uuid(checkpoint, "content", &content);
@@ -765,5 +780,8 @@ int backup_job_finish(void *backups, struct job_run *run, struct node_why *why)
 	if (job_error_is_temporary(err))
 		return err;
 	(void)backup_last_get(b->node, &job->volume_id, job->target, &last);
-	return own_snapshots_sweep(b, &job->volume_id, job->target, &last.kept_snapshot_id, why);
+	job_volume_enter(run);
+	err = own_snapshots_sweep(b, &job->volume_id, job->target, &last.kept_snapshot_id, why);
+	const int stopped = job_volume_leave(run, why);
+	return stopped ? stopped : err;
 }

@@ -28,9 +28,10 @@ struct attempt {
 	struct node_why why;
 	char group_snapshot[UUID_TEXT_LEN + 1]; /* the volume's, in the slot's group */
 	uint32_t group_size;
-	bool is_final;	 /* another attempt would not help */
-	bool is_partial; /* it has failed, and saved what could be read */
-	bool is_left;	 /* to be resumed */
+	bool is_final;	  /* another attempt would not help */
+	bool is_partial;  /* it has failed, and saved what could be read */
+	bool has_expired; /* retention has deleted a backup, or may have */
+	bool is_left;	  /* to be resumed */
 
 	struct retained *items; /* what the schedule has made of this volume */
 	size_t item_count;
@@ -184,15 +185,19 @@ bool schedule_run_is_stuck(struct schedules *ss, const struct schedule *s, const
 	if (s->action != SCHEDULE_BACKUP || run->state != RUN_RUNNING)
 		return false;
 	const struct uuid id = schedule_item_id(s, volume_id, run->slot_s, run->attempt);
-	const bool is_old = jobs_get(jobs, &id, &job, &why) == 0 && !job_has_ended(&job) &&
-			    node_wall_distance_ns(ss->node, job.created_wall_ns) >= STUCK_NS;
+	const bool is_open = jobs_get(jobs, &id, &job, &why) == 0 && !job_has_ended(&job);
+	const bool is_old = is_open && node_wall_distance_ns(ss->node, job.created_wall_ns) >= STUCK_NS;
 	/* A volume's backups run in order. Taking the snapshot and cleaning up both wait for the volume. */
 	const struct job *first =
-		is_old && job.state == JOB_QUEUED && jobs_of_volume(jobs, volume_id, "backup", &oldest)
+		is_open && job.state == JOB_QUEUED && jobs_of_volume(jobs, volume_id, "backup", &oldest)
 			? &oldest
 			: &job;
+	/* One volume's fault says nothing about the next, so that one goes ahead at once. A target's would stop it too. */
+	const bool awaits_volume = is_open && (jobs_volume_is_silent(jobs, &first->id) ||
+					       (first->state == JOB_WAITING && !first->checkpoint));
 	const bool is_stuck =
-		is_old && (first->state == JOB_WAITING || first->state == JOB_ENDING || !first->checkpoint);
+		awaits_volume ||
+		(is_old && (first->state == JOB_WAITING || first->state == JOB_ENDING || !first->checkpoint));
 	job_clear(&oldest);
 	job_clear(&job);
 	return is_stuck;
@@ -218,8 +223,10 @@ static int backup_make(struct attempt *a)
 		.snapshot = a->s->is_group ? a->group_snapshot : NULL,
 		.drops_snapshot = a->s->is_group, /* the group's is the next backup's base */
 		.overdue_s = overdue_s(a),
+		.returns_at_once = true,
 		.skips_damage = a->run.attempt > 0, /* a read error may pass */
 		.verify_percent = a->s->verify_percent,
+		.verify_day = a->s->verifies_daily ? (uint64_t)a->run.slot_s / S_PER_DAY : 0,
 		.limit_bytes_per_s = a->s->bytes_per_s};
 	bool created, has_ended = false,
 		      has_job = document_find_id(node_facts(a->node), DOCUMENT_JOB, &request.id);
@@ -301,6 +308,12 @@ static int scrub_run(struct attempt *a)
 
 /* ---- the run ---- */
 
+static int backup_expire_one(struct attempt *a, const char *ref, struct node_why *why)
+{
+	a->has_expired = true;
+	return backup_expire(a->ss->backups, a->s->target, ref, why);
+}
+
 /* The backups of demotions and promotions belong to no schedule. They go once they are older than all that this one keeps. */
 static void moves_expire(struct attempt *a)
 {
@@ -313,13 +326,12 @@ static void moves_expire(struct attempt *a)
 	for (const struct backup_entry *e = a->backups; first_kept && e < first_kept && is_ours(a); e++) {
 		snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&e->id, id));
 		if (e->is_of_move && backup_unused_check(a->ss->backups, e, &why) == 0)
-			(void)!backup_delete(a->ss->backups, a->s->target, ref,
-					     &why); /* or after the next run */
+			(void)!backup_expire_one(a, ref, &why); /* or after the next run */
 	}
 }
 
 /* Deletes what has expired. What cannot be deleted is named in the run's message, and tried again after the next run. */
-static void retention_run(struct attempt *a)
+static void retention_run(struct attempt *a, bool is_full)
 {
 	char id[UUID_TEXT_LEN + 1], name[POOL_NAME_MAX + 1], ref[2 * UUID_TEXT_LEN + 2];
 	bool is_backup = a->s->action == SCHEDULE_BACKUP;
@@ -357,7 +369,7 @@ static void retention_run(struct attempt *a)
 			      ? backup_unused_check(a->ss->backups, backup_of(a, &a->items[i]), &a->why)
 			      : backup_source_check(a->ss->backups, &a->volume.id, &a->items[i].id, &a->why);
 		if (!err)
-			err = is_backup ? backup_delete(a->ss->backups, a->s->target, ref, &a->why)
+			err = is_backup ? backup_expire_one(a, ref, &a->why)
 					: node_snapshot_delete(a->node, ref, &a->why);
 		if (err && err != OXE_NOENT)
 			snprintf(a->run.message, sizeof(a->run.message),
@@ -365,6 +377,13 @@ static void retention_run(struct attempt *a)
 	}
 	if (is_backup && !job_error_is_temporary(err))
 		moves_expire(a);
+	const char *slash = strchr(a->volume.name, '/');
+	if (a->has_expired &&
+	    backup_collect_soon(a->ss->backups, a->s->target, &a->volume.id,
+				slash ? slash + 1 : a->volume.name, is_full, &a->why) != 0 &&
+	    !*a->run.message)
+		snprintf(a->run.message, sizeof(a->run.message),
+			 "the space of expired backups is not freed yet: %.400s", a->why.message);
 }
 
 static void result_store(struct attempt *a, int err)
@@ -430,7 +449,7 @@ void schedule_volume_run(struct schedules *ss, const struct schedule *s, const s
 	/* Else a schedule that has reached a limit would never make room, even after its rules were tightened. */
 	const bool is_full = err == OXE_NOSPC || err == OXE_TOOBIG;
 	if ((!err || a.is_partial || is_full) && !retention_keeps_all(&s->retention))
-		retention_run(&a);
+		retention_run(&a, is_full);
 	a.why = failure;
 	if (!a.is_left && is_ours(&a))
 		result_store(&a, err);
