@@ -185,13 +185,16 @@ int volume_repeat_route(struct call *c, const struct volume_spec *spec)
 	return arg_is_set(c, "replicas") || arg_is_set(c, "copies") ? 0 : local_repeat_route(c, spec);
 }
 
-/* The volume that an earlier attempt has made, once it is served if `waits`, and in any case once it is complete. */
+/* The volume that an earlier attempt has made, once it is served if `waits` or by this node, and in any case once it is complete. */
 static int repeat_finish(struct call *c, const struct uuid *id, bool waits, struct node_volume *out)
 {
 	char text[UUID_TEXT_LEN + 1];
 	struct node *n = c->api->node;
 	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), id) : NULL;
-	const int err = f && (waits || f->state == FACT_CREATING) ? mirrored_serve_wait(n, id, &c->why) : 0;
+	const bool is_here = f && uuid_equal(&f->home_id, node_id(n));
+	const int err = f && (waits || is_here || f->state == FACT_CREATING)
+				? mirrored_serve_wait(n, id, &c->why)
+				: 0;
 	return err ? err : node_volume_get(n, uuid_format(id, text), out, &c->why);
 }
 
