@@ -8,6 +8,8 @@ int backup_restore_run(struct cli *cli);
 int backup_restore_all(struct cli *cli); /* restore_all.c */
 int volume_promote_run(struct cli *cli);
 int volume_demote_run(struct cli *cli);
+/* Why a request or its job failed, to be free()d. Ends the command if the daemon did not answer. */
+char *failure_describe(const struct answer *a);
 /* Appends "90 s", "5 min" or "3 h". */
 void lag_add(struct text *out, uint64_t lag_s);
 

@@ -18,13 +18,18 @@ static size_t due_count(const struct js *steps)
 	return count;
 }
 
-static void step_fail(struct js *step, const struct answer *a)
+char *failure_describe(const struct answer *a)
 {
 	if (!a->status)
 		fail(EXIT_UNREACHED, "repeat the command", "lost the daemon: %s", a->why);
 	const char *message = js_path_text(a->body, "message"), *hint = js_path_text(a->body, "hint");
-	char *note = mem_printf("%s%s%s", *message ? message : js_path_text(a->body, "state"),
-				*hint ? "; " : "", hint);
+	return mem_printf("%s%s%s", *message ? message : js_path_text(a->body, "state"), *hint ? "; " : "",
+			  hint);
+}
+
+static void step_fail(struct js *step, const struct answer *a)
+{
+	char *note = failure_describe(a);
 	js_set_text(step, "action", "failed");
 	js_set_text(step, "note", note);
 	free(note);

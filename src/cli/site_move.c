@@ -64,11 +64,7 @@ static struct answer volume_call(struct cli *cli, const struct js *v, const char
 
 static void error_note(struct js *v, const struct answer *a)
 {
-	if (!a->status)
-		fail(EXIT_UNREACHED, "repeat the command", "lost the daemon: %s", a->why);
-	const char *message = js_path_text(a->body, "message"), *hint = js_path_text(a->body, "hint");
-	char *text = mem_printf("%s%s%s", *message ? message : js_path_text(a->body, "state"),
-				*hint ? "; " : "", hint);
+	char *text = failure_describe(a);
 	js_set_text(v, "error", text);
 	free(text);
 }

@@ -259,14 +259,5 @@ static int delete_change(void *ctx, struct volume_state *state, struct objects_w
 int repo_delete(struct target *target, const struct uuid *volume_id, const struct term *term,
 		const struct uuid *backup_ids, size_t count, struct objects_why *why)
 {
-	struct repo_volume volume = {.id = *volume_id};
-	struct volume_state state = {0};
-	int err = repo_enter(target, &volume.repo, why);
-	if (!err)
-		err = log_load(&volume, &state, why);
-	if (!err)
-		err = log_commit(&volume, &state, delete_change, &(struct deletion){term, backup_ids, count},
-				 why);
-	volume_state_free(&state);
-	return err;
+	return log_update(target, volume_id, delete_change, &(struct deletion){term, backup_ids, count}, why);
 }

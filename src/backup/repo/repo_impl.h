@@ -106,6 +106,9 @@ typedef int log_change_fn(void *ctx, struct volume_state *state, struct objects_
 /* Applies `change` to the newest state, atomically. `state` is a loaded state before, and the resulting one after a success. */
 OX_CHECKED int log_commit(const struct repo_volume *volume, struct volume_state *state, log_change_fn *change,
 			  void *ctx, struct objects_why *why);
+/* The same, for a caller that has not loaded the log and does not need the result. */
+OX_CHECKED int log_update(struct target *target, const struct uuid *volume_id, log_change_fn *change,
+			  void *ctx, struct objects_why *why);
 
 struct backup_record *state_find(const struct volume_state *state, const struct uuid *backup_id);
 struct backup_record *state_newest(const struct volume_state *state); /* complete; NULL if there is none */

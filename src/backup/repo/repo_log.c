@@ -340,3 +340,17 @@ void volume_state_remove(struct volume_state *state, struct backup_record *backu
 	size_t later = (size_t)(&state->backups[--state->count] - backup);
 	memmove(backup, backup + 1, later * sizeof(*backup));
 }
+
+int log_update(struct target *target, const struct uuid *volume_id, log_change_fn *change, void *ctx,
+	       struct objects_why *why)
+{
+	struct repo_volume volume = {.id = *volume_id};
+	struct volume_state state = {0};
+	int err = repo_enter(target, &volume.repo, why);
+	if (!err)
+		err = log_load(&volume, &state, why);
+	if (!err)
+		err = log_commit(&volume, &state, change, ctx, why);
+	volume_state_free(&state);
+	return err;
+}

@@ -30,20 +30,6 @@ int volume_term_check(const struct repo_volume *volume, const struct term *own, 
 	return err == OXE_CORRUPT ? 0 : err; /* nothing can be restored from such a log */
 }
 
-static int move_commit(struct target *target, const struct uuid *volume_id, log_change_fn *change, void *ctx,
-		       struct objects_why *why)
-{
-	struct repo_volume volume = {.id = *volume_id};
-	struct volume_state state = {0};
-	int err = repo_enter(target, &volume.repo, why);
-	if (!err)
-		err = log_load(&volume, &state, why);
-	if (!err)
-		err = log_commit(&volume, &state, change, ctx, why);
-	volume_state_free(&state);
-	return err;
-}
-
 static struct backup_record *complete_find(const struct volume_state *state, struct incarnation backup,
 					   struct objects_why *why)
 {
@@ -116,7 +102,7 @@ int repo_take_over(struct target *target, const struct uuid *volume_id, const st
 		   struct objects_why *why)
 {
 	struct repo_take_over own = *t;
-	const int err = move_commit(target, volume_id, take_over_change, &own, why);
+	const int err = log_update(target, volume_id, take_over_change, &own, why);
 	return err ? err : repo_deletion_set(target, volume_id, NULL, 0, why);
 }
 
@@ -144,5 +130,5 @@ static int hand_over_change(void *ctx, struct volume_state *state, struct object
 int repo_hand_over(struct target *target, const struct uuid *volume_id, const struct term *term,
 		   struct incarnation backup, struct objects_why *why)
 {
-	return move_commit(target, volume_id, hand_over_change, &(struct hand_over){term, backup}, why);
+	return log_update(target, volume_id, hand_over_change, &(struct hand_over){term, backup}, why);
 }
