@@ -323,6 +323,33 @@ TEST(a_host_that_was_cut_off_stays_out_through_a_restart_and_a_fail_over)
 	scenario_play(cut_off_plot, WAYS * ARRAY_COUNT(causes));
 }
 
+static void unflushed_close(void *arg)
+{
+	struct host *h = arg;
+	EXPECT(engine_write(h->route, block, 0, sizeof(block), 0) == 0);
+	engine_close(h->route);
+}
+
+/* The volume is local, and so is flushed as its last handle closes. */
+static void closing_plot(void)
+{
+	first = (struct host){.way = BY_TCP_ROUTE, .name = "first", .m = A};
+	must("POST", "/v1/volumes",
+	     "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":1048576,\"pool\":\"a\"}");
+	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
+	rule_set(true);
+	EXPECT(connects(&first) && writes(&first));
+	fiber_spawn_big(A->rt, "client", unflushed_close, &first);
+	fiber_sleep(scenario.variant * 100 * NS_PER_US);
+	revert();
+	EXPECT(shows(VOLUME "/lease", "\"is_cut_off\":true"));
+}
+
+TEST(a_revert_cuts_off_a_host_whose_connection_breaks_at_that_moment)
+{
+	scenario_play(closing_plot, 30);
+}
+
 static void unruled_plot(void)
 {
 	hosts_make();

@@ -125,11 +125,17 @@ static int volume_free_check(struct restores *r, const struct volume_io *io, str
 }
 
 /* Before the content is replaced. A host that has lost its connection would come back with caches that do not fit. */
-static int absent_hosts_fence(struct node *n, const struct uuid *volume_id, struct node_why *why)
+static int absent_hosts_fence(struct node *n, const struct volume_io *io, const char *verb,
+			      struct node_why *why)
 {
-	if (engines_is_open(node_engines(n), volume_id) || !node_lease_is_attached(n, volume_id))
+	if (!node_lease_is_attached(n, &io->id))
 		return 0;
-	return node_lease_release(n, volume_id, LEASE_REVOKED, NULL, why);
+	if (!engines_is_open(node_engines(n), &io->id))
+		return node_lease_release(n, &io->id, LEASE_REVOKED, NULL, why);
+	/* Not left to a later check, by which the host may have lost its connection. */
+	why_set(why, OXE_BUSY, "cannot %s volume \"%s\" while it is in use", verb, io->name);
+	why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", io->name);
+	return OXE_BUSY;
 }
 
 /* Takes job->spec. `wanted` NULL: nobody has chosen its id. */
@@ -709,7 +715,7 @@ static int into_locked(struct restores *r, const struct restore_wanted *wanted,
 	if (!err)
 		err = resume_prepare(&io, &source->info, why);
 	if (!err)
-		err = absent_hosts_fence(r->node, &io.id, why);
+		err = absent_hosts_fence(r->node, &io, "replace the content of", why);
 	if (!err)
 		err = history_note_restore_into(r->node, &io.id, source->target, &source->info, why);
 	/* What an unfinished restore left is not worth keeping, and the snapshot from before that is still there. */
@@ -931,7 +937,7 @@ static int revert_hosts_fence(struct node *n, const struct uuid *volume_id, cons
 		err = snapshot_of_volume(n, &io, snapshot, &s, why);
 	if (err == OXE_NOENT) /* the revert says so, unless it is a repeat */
 		return 0;
-	return err ? err : absent_hosts_fence(n, volume_id, why);
+	return err ? err : absent_hosts_fence(n, &io, "revert", why);
 }
 
 /* False for a repeat, and a volume whose content is incomplete. */
