@@ -4,6 +4,7 @@
     tests/cluster/rebuild_test.py [NAME ...]
 """
 import os
+import pathlib
 import sys
 
 sys.dont_write_bytecode = True
@@ -59,7 +60,22 @@ def a_lost_metastore_is_made_anew_and_every_byte_is_there():
         clusters.copies_are_the_same(nodes, clone_id)
 
 
-TESTS = [a_lost_metastore_is_made_anew_and_every_byte_is_there]
+def a_rebuild_right_after_the_start_misses_no_volume():
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
+        node.pool_make(256 * harness.MIB)
+        names = {f"v{i}" for i in range(60)}
+        for name in names:
+            node.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": harness.MIB, "replicas": 1})
+        harness.wait_until(lambda: all(volume["health"] == "healthy" for volume in node.api.volumes()), "the volumes")
+        node.stop()
+        for path in pathlib.Path(node.data_dir).glob("metastore.db*"):
+            path.unlink()
+        node.start()
+        missing = names - {name for name, volume in rebuilt(node, accept=True).items() if volume["is_rebuilt"]}
+        expect(not missing, f"{len(missing)} volumes were left out")
+
+
+TESTS = [a_lost_metastore_is_made_anew_and_every_byte_is_there, a_rebuild_right_after_the_start_misses_no_volume]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -59,7 +59,6 @@ def a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore():
         for path in pathlib.Path(node.data_dir).glob("metastore.db*"):
             path.unlink()
         node.start()
-        wait_until(lambda: node.api.call("GET", "/v1/pool-records")["pools"], "the pool, which is registered after its replicas")
         node.cli("cluster", "rebuild-meta", "--yes")
         wait_healthy(node, len(before))
         run(node, script)

@@ -340,7 +340,7 @@ static void push_rebuilt(void *ctx, const struct node_rebuilt *v)
 static int metastore_rebuild_post(struct call *c)
 {
 	struct js *list = js_array();
-	unsigned flags = (arg_bool(c, "accept") ? NODE_REBUILD_ACCEPT : 0) |
+	unsigned flags = NODE_REBUILD_ASKED | (arg_bool(c, "accept") ? NODE_REBUILD_ACCEPT : 0) |
 			 (arg_bool(c, "incomplete") ? NODE_REBUILD_INCOMPLETE : 0);
 	int err = node_rebuild(c->api->node, flags, push_rebuilt, list, &c->why);
 	if (err)

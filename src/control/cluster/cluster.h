@@ -153,7 +153,8 @@ enum {
 	NODE_REBUILD_WAIT =
 		2, /* for each volume's in-sync replicas: to be in registered pools, then to answer */
 	NODE_REBUILD_INCOMPLETE =
-		4, /* also volumes of which in-sync replicas are missing; these always wait */
+		4,		/* also volumes of which in-sync replicas are missing; these always wait */
+	NODE_REBUILD_ASKED = 8, /* by a person, who takes the list for complete */
 	NODE_REBUILD_AUTOMATIC = NODE_REBUILD_ACCEPT | NODE_REBUILD_WAIT,
 };
 

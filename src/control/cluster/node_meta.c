@@ -29,6 +29,7 @@
 #define REVIEW_FREE_PARTS 128	   /* a review records smaller changes of free space, for rebalancing */
 #define POOLS_LOOK_NS	  NS_PER_S /* at how full they are */
 #define POOLS_FIRST_NS	  (250 * NS_PER_MS)
+#define REPORT_NS	  (5 * NS_PER_S)
 #define HOLD		  "metastore"
 
 /* ---- following it ---------------------------------------------------------------------------------------------------------- */
@@ -437,6 +438,17 @@ static int pool_format_register(struct node *n)
 	return err == OXE_DIFFERS ? 0 : err;
 }
 
+/* Whoever rebuilds the metastore takes a registered pool to have reported its replicas. A hung disk delays the others only briefly. */
+static void new_pools_report(struct node *n)
+{
+	const struct node_pool *p;
+	bool has_new = false;
+	list_for_each (p, &n->pools->list, link)
+		has_new |= pool_is_open(p) && !facts_pool(&n->meta->facts, &p->id);
+	if (has_new)
+		(void)orphans_published_wait(n, rt_now_ns(n->options.rt) + REPORT_NS);
+}
+
 static int register_all(struct node *n)
 {
 	struct fact_pool is;
@@ -444,6 +456,7 @@ static int register_all(struct node *n)
 		return OXE_NOTREADY;
 	pools_review(n);
 	mirrored_review(n);
+	new_pools_report(n);
 	int err = pool_format_register(n) ?: identity_register(n);
 	/* The other nodes would take an older heartbeat beside this daemon's record for a downgrade (api/api_releases.c). */
 	if (!err)

@@ -280,14 +280,30 @@ static void registered_hear(const struct node *n, struct rebuild_plan *plan)
 		plan->verdict = REBUILD_CAN;
 }
 
+/* Just after a start, this node's own pools may have told only of some of their replicas. */
+static int own_pools_hear(struct node *n, struct node_why *why)
+{
+	const struct node_pool *p;
+	list_for_each (p, &n->pools->list, link)
+		if (!pool_is_open(p) && !p->has_condition)
+			return why_set(why, OXE_NOTREADY, "pool \"%s\" is still being recovered; try again",
+				       p->name);
+	if (orphans_published_wait(n, rt_now_ns(n->options.rt) + CATCH_UP_NS))
+		return 0;
+	return why_set(why, OXE_NOTREADY, "this node is still reporting its replicas; try again");
+}
+
 int node_rebuild(struct node *n, unsigned flags, void (*fn)(void *ctx, const struct node_rebuilt *v),
 		 void *ctx, struct node_why *why)
 {
 	if (!n->meta->is_known)
 		return node_meta_away(n, why);
+	int err = flags & NODE_REBUILD_ASKED ? own_pools_hear(n, why) : 0;
+	if (err && !(flags & NODE_REBUILD_INCOMPLETE))
+		return err;
 	struct findings *f = mem_zalloc(sizeof(*f));
 	struct rebuild_plan *plan = mem_alloc(sizeof(*plan));
-	int err = findings_read(n, f, why);
+	err = findings_read(n, f, why);
 	for (size_t i = 0; !err && i < f->count; i++) {
 		const struct rebuild_claim *claim = &f->claims[i];
 		struct fact_volume record = {.name = ""};

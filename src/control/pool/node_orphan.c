@@ -179,3 +179,19 @@ int orphans_publish(struct node *n)
 	}
 	return err;
 }
+
+bool orphans_published_wait(struct node *n, uint64_t deadline_ns)
+{
+	const uint64_t kicks = n->signals->register_kicks;
+	struct orphans found = {0};
+	list_for_each (found.pool, &n->pools->list, link)
+		if (pool_is_open(found.pool))
+			volume_walk_any(found.pool->pool, look, &found);
+	free(found.volumes.ids);
+	if (found.volumes.count && n->pools->published_kicks < kicks)
+		reaper_kick(n);
+	while (found.volumes.count && n->pools->published_kicks < kicks)
+		if (n->meta->leaving || !waitq_wait_until(&n->signals->reap_changed, deadline_ns))
+			return false;
+	return true;
+}

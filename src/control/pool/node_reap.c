@@ -233,6 +233,7 @@ static bool publish(struct node *n)
 	n->pools->has_suspected_orphans = false;
 	int err = orphans_publish(n);
 	n->pools->published_kicks = err ? 0 : kicks;
+	waitq_wake_all(&n->signals->reap_changed);
 	return !err;
 }
 

@@ -321,6 +321,8 @@ bool orphans_condition(struct node_pool *p, struct node_condition *out);
 
 /* What copies in pools here keep that nothing on record names is put there, for whoever makes records anew. Suspends. */
 OX_CHECKED int orphans_publish(struct node *n);
+/* Until that has been done for what the open pools hold now. False: the deadline came first. */
+bool orphans_published_wait(struct node *n, uint64_t deadline_ns);
 /* The key under which one note of such a copy is published. */
 #define FOUND_PREFIX "found/"
 void found_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const struct uuid *volume_id,
