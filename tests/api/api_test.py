@@ -920,7 +920,8 @@ def walk_groups(check, daemon):
     reader = write(daemon, "member@g", 0)
     check.call("DELETE", f"{groups}/g", status=409)
     reader.shutdown()
-    daemon.api.close_wait("snapshot", "member@g")
+    # The refused deletion has begun, and may finish in the background at any moment.
+    harness.wait_until(lambda: not any(snapshot["open_count"] for snapshot in daemon.api.snapshots("member")), "the reader's end")
     check.call("DELETE", f"{groups}/{group['id']}", status=204)
     check.call("DELETE", f"{groups}/g", status=404)
 
