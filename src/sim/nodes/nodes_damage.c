@@ -134,7 +134,7 @@ static void damage_order(struct volume *v)
 {
 	struct volume_cipher *cipher;
 	const struct machine *primary = primary_of(v);
-	if (!primary->rt || engines_cipher_get(primary->engines, &v->id, &cipher) != 0)
+	if (!primary || !primary->rt || engines_cipher_get(primary->engines, &v->id, &cipher) != 0)
 		return;
 	/* Different blocks may be spared on different disks, and then no replica is good as a whole. */
 	for (uint64_t left = 1 + world_chance(2); left > 0; left--)

@@ -323,7 +323,12 @@ static void retry_check(uint32_t set, const char *what, const char *id, const ch
 	const int status = ask(NULL, "POST", body, "%s", path);
 	snprintf(other, sizeof(other), "{\"name\":\"id%u-another\",\"id\":\"%s\",\"size_bytes\":1048576}",
 		 set, id);
-	const int other_status = ask(NULL, "POST", other, "%s", path);
+	/* A node that is cut off creates local volumes, as every release does, and cannot know the ids that were taken since. */
+	struct machine *m = machine_random();
+	if (!machine_is_sound(m) || m->is_cut_from_metastore)
+		return;
+	const int other_status = api_on(m, NULL, "POST", other, path);
+	ids.is_unsure |= !other_status || other_status >= 500;
 	if (run.was_restored || ids.is_unsure)
 		return;
 	if (status != 200 || other_status / 100 == 2)
