@@ -1,0 +1,228 @@
+/* point_format.c: see point_format.h. */
+#include "backup/repo/point_format.h"
+
+#include "backup/repo/repo_compress.h"
+#include "base/bytes.h"
+#include "rt/rt.h"
+
+#include <inttypes.h>
+#include <stdio.h>
+
+#define VERSION	    1u
+#define KEY_KIND    "point"
+#define BLOB_BYTES  (256 * KiB)
+#define MS_PER_HOUR 3600000u
+
+static const uint8_t magic[] = {'O', 'X', 'B', 'P', 'O', 'I', 'N', 'T'};
+
+#define PREFIX_BYTES (sizeof(magic) + sizeof(struct uuid))
+
+struct stored_header {
+	le32 version;
+	struct uuid from_id, to_id;
+	le64 wall_ms, size_bytes, begin_bytes, end_bytes;
+};
+
+struct stored_range {
+	le64 offset_bytes, len_bytes;
+	uint8_t is_zero;
+};
+
+static_assert(sizeof(struct stored_header) == 68 && sizeof(struct stored_range) == 17, "the format");
+static_assert(sizeof(struct stored_header) + POINT_RANGES_MAX * sizeof(struct stored_range) <= BLOB_BYTES,
+	      "a header is one blob");
+
+void point_part_free(struct point_part *part)
+{
+	free(part->ranges);
+	free(part->data);
+	*part = (struct point_part){0};
+}
+
+/* ---- names ---- */
+
+uint64_t point_tag(const struct uuid *content_id)
+{
+	le64 halves[2];
+	memcpy(halves, content_id->b, sizeof(halves));
+	return le64_get(halves[0]) * 0x9e3779b97f4a7c15u + le64_get(halves[1]);
+}
+
+struct point_name point_name_of(const struct point_part *part, uint64_t writer)
+{
+	return (struct point_name){.wall_ms = part->step.wall_ms,
+				   .from_tag = point_tag(&part->step.from_id),
+				   .to_tag = point_tag(&part->step.to_id),
+				   .begin_bytes = part->begin_bytes,
+				   .end_bytes = part->end_bytes,
+				   .writer = writer};
+}
+
+char *point_name_format(const struct point_name *name, char out[POINT_NAME_SIZE])
+{
+	const uint64_t wall_ms = u64_min(name->wall_ms, POINT_WALL_MS_MAX);
+	snprintf(out, POINT_NAME_SIZE,
+		 "%08" PRIu64 "/%014" PRIu64 "-%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
+		 "-%016" PRIx64,
+		 wall_ms / MS_PER_HOUR, wall_ms, name->from_tag, name->to_tag, name->begin_bytes,
+		 name->end_bytes, name->writer);
+	return out;
+}
+
+const char *point_name_parse(const char *text, struct point_name *out)
+{
+	enum { TIME_AT = 9, FIELDS_AT = 24, FIELD_LEN = 17, NAME_LEN = FIELDS_AT + 5 * FIELD_LEN - 1 };
+	uint64_t *const fields[] = {&out->from_tag, &out->to_tag, &out->begin_bytes, &out->end_bytes,
+				    &out->writer};
+	char again[POINT_NAME_SIZE];
+	if (strlen(text) < NAME_LEN)
+		return NULL;
+	out->wall_ms = strtoull(text + TIME_AT, NULL, 10);
+	for (size_t i = 0; i < ARRAY_COUNT(fields); i++)
+		*fields[i] = strtoull(text + FIELDS_AT + i * FIELD_LEN, NULL, 16);
+	const bool is_name = out->wall_ms <= POINT_WALL_MS_MAX && out->begin_bytes < out->end_bytes &&
+			     memcmp(text, point_name_format(out, again), NAME_LEN) == 0;
+	return is_name ? text + NAME_LEN : NULL;
+}
+
+/* ---- the header ---- */
+
+void point_header_encode(const struct point_part *part, struct text *out)
+{
+	const struct stored_header header = {.version = le32_of(VERSION),
+					     .from_id = part->step.from_id,
+					     .to_id = part->step.to_id,
+					     .wall_ms = le64_of(part->step.wall_ms),
+					     .size_bytes = le64_of(part->step.size_bytes),
+					     .begin_bytes = le64_of(part->begin_bytes),
+					     .end_bytes = le64_of(part->end_bytes)};
+	text_add_bytes(out, &header, sizeof(header));
+	for (const struct point_range *r = part->ranges; r && r < part->ranges + part->count; r++) {
+		const struct stored_range range = {le64_of(r->offset_bytes), le64_of(r->len_bytes),
+						   r->is_zero};
+		text_add_bytes(out, &range, sizeof(range));
+	}
+}
+
+int point_header_decode(const uint8_t *bytes, size_t len_bytes, struct point_part *out)
+{
+	const struct stored_header *header = (const void *)bytes;
+	*out = (struct point_part){0};
+	if (len_bytes >= sizeof(header->version) && le32_get(*(const le32 *)bytes) > VERSION)
+		return OXE_VERSION;
+	if (len_bytes < sizeof(*header) || le32_get(header->version) != VERSION)
+		return OXE_CORRUPT;
+	const struct stored_range *stored = (const void *)(header + 1);
+	const size_t count = (len_bytes - sizeof(*header)) / sizeof(*stored);
+	if (count > POINT_RANGES_MAX || len_bytes != sizeof(*header) + count * sizeof(*stored))
+		return OXE_CORRUPT;
+	*out = (struct point_part){.step = {header->from_id, header->to_id, le64_get(header->wall_ms),
+					    le64_get(header->size_bytes)},
+				   .begin_bytes = le64_get(header->begin_bytes),
+				   .end_bytes = le64_get(header->end_bytes),
+				   .ranges = mem_alloc((count + 1) * sizeof(*out->ranges)),
+				   .count = count};
+	const uint64_t end_bytes = u64_min(out->end_bytes, out->step.size_bytes);
+	uint64_t at = out->begin_bytes;
+	for (size_t i = 0; i < count; i++) {
+		const struct point_range r = {le64_get(stored[i].offset_bytes), le64_get(stored[i].len_bytes),
+					      stored[i].is_zero};
+		if (stored[i].is_zero > 1 || !r.len_bytes || r.offset_bytes < at ||
+		    r.offset_bytes > end_bytes || r.len_bytes > end_bytes - r.offset_bytes ||
+		    (!r.is_zero && r.len_bytes > POINT_DATA_BYTES_MAX - out->data_bytes))
+			return OXE_CORRUPT;
+		out->ranges[i] = r;
+		out->data_bytes += r.is_zero ? 0 : r.len_bytes;
+		at = r.offset_bytes + r.len_bytes;
+	}
+	return 0;
+}
+
+/* ---- the object ---- */
+
+/* A blob's nonce is where it stands, so none can be moved, and the header says how many follow. */
+struct blobs {
+	struct cipher *cipher;
+	struct compressor compressor;
+	uint8_t *buffer;
+};
+
+static struct blobs blobs_begin(const struct repo_keys *keys, const struct uuid *volume_id,
+				const uint8_t salt[KEY_ID_BYTES])
+{
+	struct blobs b = {.cipher = cipher_new(keys), .buffer = mem_alloc(1 + BLOB_BYTES + SEAL_TAG_BYTES)};
+	cipher_key_select(b.cipher, KEY_KIND, volume_id, salt);
+	return b;
+}
+
+static void blobs_end(struct blobs *b)
+{
+	cipher_free(b->cipher);
+	compressor_free(&b->compressor);
+	free(b->buffer);
+}
+
+static void blob_add(struct blobs *b, const void *content, size_t content_bytes, struct text *object)
+{
+	const size_t len_bytes = blob_compress(&b->compressor, content, content_bytes, b->buffer);
+	cipher_seal(b->cipher, object->len_bytes, b->buffer, len_bytes);
+	text_add_bytes(object, le32_of((uint32_t)len_bytes).b, sizeof(le32));
+	text_add_bytes(object, b->buffer, len_bytes + SEAL_TAG_BYTES);
+}
+
+/* Returns the length of its content, or 0 if it is damaged. */
+static size_t blob_take(struct blobs *b, uint8_t *object, size_t object_bytes, size_t *at, void *out,
+			size_t max_bytes)
+{
+	size_t content_bytes;
+	if (object_bytes - *at < sizeof(le32) + SEAL_TAG_BYTES)
+		return 0;
+	const size_t len_bytes = le32_get(*(const le32 *)(object + *at));
+	uint8_t *blob = object + *at + sizeof(le32);
+	if (len_bytes > object_bytes - *at - sizeof(le32) - SEAL_TAG_BYTES ||
+	    !cipher_open(b->cipher, *at, blob, len_bytes) ||
+	    !blob_expand(&b->compressor, blob, len_bytes, out, max_bytes, &content_bytes))
+		return 0;
+	*at += sizeof(le32) + len_bytes + SEAL_TAG_BYTES;
+	return content_bytes;
+}
+
+void point_encode(const struct repo_keys *keys, const struct uuid *volume_id, const struct uuid *salt,
+		  const struct point_part *part, struct text *out)
+{
+	assert(!out->len_bytes && part->count <= POINT_RANGES_MAX &&
+	       part->data_bytes <= POINT_DATA_BYTES_MAX);
+	struct blobs b = blobs_begin(keys, volume_id, salt->b);
+	struct text header = {0};
+	text_add_bytes(out, magic, sizeof(magic));
+	text_add_bytes(out, salt->b, sizeof(salt->b));
+	point_header_encode(part, &header);
+	blob_add(&b, header.data, header.len_bytes, out);
+	for (size_t done = 0; done < part->data_bytes; done += BLOB_BYTES)
+		blob_add(&b, part->data + done, u64_min(part->data_bytes - done, BLOB_BYTES), out);
+	assert(out->len_bytes <= POINT_OBJECT_BYTES_MAX);
+	text_free(&header);
+	blobs_end(&b);
+}
+
+int point_decode(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes, size_t len_bytes,
+		 struct point_part *out)
+{
+	if (len_bytes < PREFIX_BYTES || memcmp(bytes, magic, sizeof(magic)) != 0) {
+		*out = (struct point_part){0};
+		return OXE_CORRUPT;
+	}
+	struct blobs b = blobs_begin(keys, volume_id, bytes + sizeof(magic));
+	size_t at = PREFIX_BYTES;
+	int err = point_header_decode(b.buffer, blob_take(&b, bytes, len_bytes, &at, b.buffer, BLOB_BYTES),
+				      out);
+	if (!err && out->data_bytes)
+		out->data = mem_alloc_aligned(RT_IO_ALIGN, out->data_bytes);
+	for (size_t done = 0; !err && done < out->data_bytes; done += BLOB_BYTES) {
+		const size_t wanted_bytes = u64_min(out->data_bytes - done, BLOB_BYTES);
+		if (blob_take(&b, bytes, len_bytes, &at, out->data + done, wanted_bytes) != wanted_bytes)
+			err = OXE_CORRUPT;
+	}
+	blobs_end(&b);
+	return err ? err : at == len_bytes ? 0 : OXE_CORRUPT;
+}

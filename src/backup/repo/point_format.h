@@ -1,0 +1,67 @@
+/*
+ * point_format.h: the objects of restore points, to and from bytes. docs/internals/point-format.md has the format. Nothing here suspends.
+ *
+ * A point leads from one content of a volume to the next. It is stored as one or more parts, each with the changes in a span of the volume.
+ */
+#ifndef OXBOW_BACKUP_REPO_POINT_FORMAT_H
+#define OXBOW_BACKUP_REPO_POINT_FORMAT_H
+
+#include "backup/repo/repo_crypto.h"
+#include "base/text.h"
+
+#define POINT_DATA_BYTES_MAX   (8 * MiB) /* in one part */
+#define POINT_RANGES_MAX       4096u
+#define POINT_OBJECT_BYTES_MAX (9 * MiB)
+#define POINT_NAME_SIZE	       112
+#define POINT_WALL_MS_MAX      99999999999999u /* a name has 14 digits for it */
+#define POINT_VOLUME_END       UINT64_MAX      /* where the span of a point's last part ends */
+
+/* The ids are those of backup_info.snapshot_id: never the same for different bytes. They are equal in an empty point, which tells only
+ * that nothing has changed until then. */
+struct point_step {
+	struct uuid from_id, to_id;
+	uint64_t wall_ms; /* of `to_id`. It is later than that of the point before, whatever the clocks say */
+	uint64_t size_bytes; /* of the volume at `to_id` */
+};
+
+struct point_range {
+	uint64_t offset_bytes, len_bytes;
+	bool is_zero;
+};
+
+struct point_part {
+	struct point_step step;
+	uint64_t begin_bytes, end_bytes;
+	struct point_range *ranges; /* ascending, within the span and the volume */
+	size_t count;
+	uint8_t *data; /* of the ranges that are not zero, one after the other; aligned to RT_IO_ALIGN */
+	size_t data_bytes;
+};
+
+void point_part_free(struct point_part *part);
+
+/* What a listing tells of a part. Names sort by these fields, in this order. */
+struct point_name {
+	uint64_t wall_ms, from_tag, to_tag, begin_bytes, end_bytes, writer;
+};
+
+/* Stands for a content id in names. */
+uint64_t point_tag(const struct uuid *content_id);
+struct point_name point_name_of(const struct point_part *part, uint64_t writer);
+/* "HOUR/TIME-FROM-TO-BEGIN-END-WRITER"; returns `out`. */
+char *point_name_format(const struct point_name *name, char out[POINT_NAME_SIZE]);
+/* Returns what follows the name in `text`, or NULL if that begins with none. */
+const char *point_name_parse(const char *text, struct point_name *out);
+
+/* The header alone, unsealed. Decoding fills all but `data`, and the part is to be freed in any case. OXE_CORRUPT, OXE_VERSION. */
+void point_header_encode(const struct point_part *part, struct text *out);
+OX_CHECKED int point_header_decode(const uint8_t *bytes, size_t len_bytes, struct point_part *out);
+
+/* `salt` is random, and used for no other object. */
+void point_encode(const struct repo_keys *keys, const struct uuid *volume_id, const struct uuid *salt,
+		  const struct point_part *part, struct text *out);
+/* Overwrites `bytes`. Free `out` in any case. OXE_CORRUPT, OXE_VERSION. */
+OX_CHECKED int point_decode(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes,
+			    size_t len_bytes, struct point_part *out);
+
+#endif

@@ -1,0 +1,119 @@
+/*
+ * repo_point.h: restore points in a target: send one, find the way from a backup to a moment, replay it, verify and delete points.
+ *
+ * Points lie beside backups, and change no backup, pack or log (P2). Each names the content that it applies to, so the chain is found from the
+ * listing alone, and no writer needs a lock. Threading, repeating and errors are as in repo.h. A call needs up to about 80 MiB.
+ */
+#ifndef OXBOW_BACKUP_REPO_REPO_POINT_H
+#define OXBOW_BACKUP_REPO_REPO_POINT_H
+
+#include "backup/repo/point_format.h"
+#include "backup/repo/repo.h"
+
+/* In a backup's `options`: its snapshot is a position in a chain of points, and this is that position's wall_ms. */
+#define BACKUP_OPTION_POINT "point"
+
+#define POINT_OBJECTS_MAX 1000000u /* in one listing, which then takes about 100 MiB */
+
+struct point_position {
+	struct uuid content_id;
+	uint64_t wall_ms;
+};
+
+/* False: no point can be restored on this backup, because it has no position, or is unfinished or damaged. */
+bool backup_point_position(const struct backup_info *backup, struct point_position *out);
+
+/* ---- sending (repo_point_send.c) ---- */
+
+/* Both calls may suspend, and several fibers read at once. Their errors end the sending with the same code. */
+struct point_source {
+	/* Up to `max` ranges from offset_bytes on in which the two contents may differ, ascending. They tell of all before *next_bytes,
+	 * which is above offset_bytes. */
+	int (*changes)(void *ctx, uint64_t offset_bytes, struct point_range *ranges, size_t max,
+		       size_t *count, uint64_t *next_bytes);
+	/* Fills part->data from the newer content. */
+	int (*read)(void *ctx, const struct point_part *part);
+	void *ctx;
+};
+
+/* One that has up to 8 MiB of data costs two requests. An empty one needs no source. With `may_be_begun`, which costs a listing, it skips
+ * the parts that an earlier call with the same step has stored, on any node. */
+OX_CHECKED int repo_point_send(struct target *target, const struct uuid *volume_id,
+			       const struct point_step *step, bool may_be_begun,
+			       const struct point_source *source, struct repo_control *control,
+			       struct objects_why *why);
+
+/* ---- finding (repo_point_list.c) ---- */
+
+struct point {
+	uint64_t wall_ms, from_tag, to_tag;
+	uint64_t stored_bytes;
+	uint32_t first_part, part_count; /* these cover the volume */
+};
+
+/* Whole points, oldest first. */
+struct point_list {
+	struct point *points;
+	size_t count;
+	struct point_name *parts;
+};
+
+void point_list_free(struct point_list *list);
+
+/* The chain that begins at `from`, as far as it is whole and not later than until_ms. It costs one request for each 1,000 objects in that time.
+ * A listing may lack something, so ask again before you call the end of a chain a gap. Free `out` in any case. */
+OX_CHECKED int repo_points_follow(struct target *target, const struct uuid *volume_id,
+				  const struct point_position *from, uint64_t until_ms,
+				  struct point_list *out, struct objects_why *why);
+
+/* A time in which every moment can be restored, as the last point before it. */
+struct point_window {
+	uint64_t first_ms, last_ms;
+	uint64_t last_tag; /* point_tag() of its last content */
+	uint64_t jump_begin_ms,
+		jump_end_ms; /* the longest time between two points in which the volume changed */
+	uint64_t point_count, stored_bytes;
+};
+
+/* `backups` is target_list() of the volume. *out, oldest first, is to be free()d. Without a backup that has a position, it asks nothing. */
+OX_CHECKED int repo_point_windows(struct target *target, const struct backup_list *backups,
+				  struct point_window **out, size_t *count, struct objects_why *why);
+
+#define POINT_LATEST UINT64_MAX
+
+/* The backup and the points that give the last point not after at_ms. OXE_RANGE: that is in no window. Free `chain` in any case. */
+OX_CHECKED int repo_point_find(struct target *target, const struct backup_list *backups, uint64_t at_ms,
+			       const struct backup_info **base, struct point_list *chain,
+			       struct objects_why *why);
+
+/* Deletes what is not later than until_ms, oldest first. `term` and OXE_REVOKED: as in repo_delete(). */
+OX_CHECKED int repo_points_delete(struct target *target, const struct uuid *volume_id,
+				  const struct term *term, uint64_t until_ms, struct objects_why *why);
+
+/* ---- reading (repo_point_read.c) ---- */
+
+/* Both calls may suspend, are made one at a time, and end the replay with their errors. */
+struct point_sink {
+	/* The volume may have to grow to part->step.size_bytes first. */
+	int (*apply)(void *ctx, const struct point_part *part, struct objects_why *why);
+	/* May be NULL. All parts up to that position have been applied, and none after it. */
+	int (*reached)(void *ctx, const struct point_position *at, struct objects_why *why);
+	void *ctx;
+};
+
+/* Applies the points of `chain` that are later than *at, and advances that. After an error or a crash the sink may hold a mixture. A replay from
+ * any position that was reached and made durable mends that, if it goes at least as far.
+ *   OXE_CORRUPT    a part is damaged or gone
+ *   OXE_DIFFERS    the chain does not continue *at (P1) */
+OX_CHECKED int repo_points_replay(struct target *target, const struct uuid *volume_id,
+				  const struct point_list *chain, struct point_position *at,
+				  const struct point_sink *sink, struct repo_control *control,
+				  struct objects_why *why);
+
+/* Reads all points after after_ms, and counts the damaged parts; `first_damage` may be NULL. Unless control->is_read_only, it marks them, so
+ * that every listing ends the chain there. */
+OX_CHECKED int repo_points_verify(struct target *target, const struct uuid *volume_id, uint64_t after_ms,
+				  struct repo_control *control, uint64_t *damaged_count,
+				  struct objects_why *first_damage, struct objects_why *why);
+
+#endif

@@ -1,0 +1,311 @@
+/* repo_point_list.c: what the names of a volume's points tell: which are whole, how they are chained, and which times can be restored. */
+#include "backup/repo/repo_point_impl.h"
+
+#include <stdio.h>
+
+#define DELETES_AT_ONCE 8u
+#define TIPS_MAX                                                                                             \
+	16u /* a chain has one tip, and one more for each writer that went on after it was replaced */
+#define NO_POINT SIZE_MAX
+
+bool backup_point_position(const struct backup_info *backup, struct point_position *out)
+{
+	char text[16], *end;
+	if (!backup->is_complete || backup->damaged_bytes || uuid_is_nil(&backup->snapshot_id) ||
+	    !backup_option_get(backup, BACKUP_OPTION_POINT, text, sizeof(text)))
+		return false;
+	*out = (struct point_position){backup->snapshot_id, strtoull(text, &end, 10)};
+	return !*end && out->wall_ms && out->wall_ms <= POINT_WALL_MS_MAX;
+}
+
+void point_list_free(struct point_list *list)
+{
+	free(list->points);
+	free(list->parts);
+	*list = (struct point_list){0};
+}
+
+char *point_key(const struct repo_volume *volume, const struct point_name *name, const char *suffix,
+		char key[OBJECTS_KEY_MAX])
+{
+	char text[POINT_NAME_SIZE], full[POINT_NAME_SIZE + sizeof(DAMAGED_SUFFIX)];
+	snprintf(full, sizeof(full), "%s%s", point_name_format(name, text), suffix);
+	return volume_key(volume, "points", full, key);
+}
+
+/* ---- the listing ---- */
+
+struct page {
+	struct objects *store;
+	struct objects_listing listing;
+	char prefix[OBJECTS_KEY_MAX], after[OBJECTS_KEY_MAX];
+	uint64_t until_ms;
+	size_t count; /* of the listing's entries that are not later */
+	bool is_last;
+};
+
+static void page_init(struct page *p, const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms)
+{
+	*p = (struct page){.store = volume->repo->target.store, .until_ms = until_ms};
+	p->listing.prefix = volume_key(volume, "points", "", p->prefix);
+	p->listing.after = point_key(volume, &(struct point_name){.wall_ms = after_ms + 1}, "", p->after);
+}
+
+/* Returns what follows the name; NULL for an object that is no part. */
+static const char *entry_parse(const struct page *p, size_t index, struct point_name *name)
+{
+	return point_name_parse(p->listing.entries[index].key + strlen(p->prefix), name);
+}
+
+static int page_next(struct page *p, struct objects_why *why)
+{
+	struct point_name name;
+	const int err = objects_list(p->store, &p->listing, why);
+	p->count = 0;
+	while (!err && p->count < p->listing.count &&
+	       !(entry_parse(p, p->count, &name) && name.wall_ms > p->until_ms))
+		p->count++;
+	p->is_last = err || p->listing.is_complete || p->count < p->listing.count;
+	return err;
+}
+
+int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms,
+		     struct listed_part **out, size_t *count, struct objects_why *why)
+{
+	struct page *p = mem_alloc(sizeof(*p));
+	int err = 0;
+	*out = NULL;
+	*count = 0;
+	for (page_init(p, volume, after_ms, until_ms); !err && !p->is_last;) {
+		err = page_next(p, why);
+		if (!err && *count + p->count > POINT_OBJECTS_MAX)
+			err = objects_fail(why, OXE_TOOBIG, "%s has more than %u objects.", p->prefix,
+					   POINT_OBJECTS_MAX);
+		*out = mem_realloc(*out, (*count + p->count + 1) * sizeof(**out));
+		for (size_t i = 0; !err && i < p->count; i++) {
+			struct listed_part part = {.stored_bytes = p->listing.entries[i].size_bytes};
+			const char *suffix = entry_parse(p, i, &part.name);
+			if (suffix && !*suffix)
+				(*out)[(*count)++] = part;
+			else if (suffix && !strcmp(suffix, DAMAGED_SUFFIX) && *count &&
+				 !memcmp(&(*out)[*count - 1].name, &part.name, sizeof(part.name)))
+				--*count;
+		}
+	}
+	objects_listing_free(&p->listing);
+	free(p);
+	return err;
+}
+
+/* Parts of two attempts at one point may overlap. They hold the same bytes there, so any that cover the volume will do. */
+static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms,
+			     struct point_list *out, struct objects_why *why)
+{
+	struct listed_part *parts;
+	size_t count;
+	const int err = point_parts_list(volume, after_ms, until_ms, &parts, &count, why);
+	*out = (struct point_list){.points = mem_alloc((count + 1) * sizeof(*out->points)),
+				   .parts = mem_alloc((count + 1) * sizeof(*out->parts))};
+	uint32_t used = 0;
+	for (size_t i = 0; !err && i < count;) {
+		const struct point_name *name = &parts[i].name;
+		struct point point = {name->wall_ms, name->from_tag, name->to_tag, .first_part = used};
+		uint64_t covered_bytes = 0;
+		for (; i < count && name->wall_ms == point.wall_ms && name->from_tag == point.from_tag &&
+		       name->to_tag == point.to_tag;
+		     name = &parts[++i].name) {
+			if (name->begin_bytes > covered_bytes || name->end_bytes <= covered_bytes)
+				continue;
+			covered_bytes = name->end_bytes;
+			point.stored_bytes += parts[i].stored_bytes;
+			out->parts[used + point.part_count++] = *name;
+		}
+		if (covered_bytes == POINT_VOLUME_END) {
+			out->points[out->count++] = point;
+			used += point.part_count;
+		}
+	}
+	free(parts);
+	return err;
+}
+
+/* ---- chains ---- */
+
+/* Leaves at the start of `points` the chain from `from` to the latest one that it reaches, and returns its length. */
+static size_t chain_keep(struct point *points, size_t count, const struct point_position *from)
+{
+	struct tip {
+		uint64_t tag, wall_ms;
+		size_t index;
+	} tips[TIPS_MAX] = {{point_tag(&from->content_id), from->wall_ms, NO_POINT}};
+	size_t *before = mem_alloc((count + 1) * sizeof(*before)), tip_count = 1, length = 0;
+	for (size_t i = 0; i < count; i++) {
+		const struct point *p = &points[i];
+		size_t t = 0;
+		while (t < tip_count && (tips[t].tag != p->from_tag || tips[t].wall_ms >= p->wall_ms))
+			t++;
+		if (t == tip_count)
+			continue;
+		before[i] = tips[t].index;
+		/* The newest comes first. An empty point takes the place of its predecessor, so that an idle volume pushes no tip out. */
+		if (p->from_tag != p->to_tag) {
+			tip_count += tip_count < TIPS_MAX;
+			t = tip_count - 1;
+		}
+		memmove(tips + 1, tips, t * sizeof(*tips));
+		tips[0] = (struct tip){p->to_tag, p->wall_ms, i};
+	}
+	size_t first = NO_POINT;
+	for (size_t i = tips[0].index, earlier; i != NO_POINT; first = i, i = earlier) {
+		earlier = before[i];
+		before[i] = first; /* reversed: from here on it names the next */
+	}
+	for (size_t i = first; i != NO_POINT; i = before[i])
+		points[length++] = points[i];
+	free(before);
+	return length;
+}
+
+/* A listing changes nothing and its parts are checked when they are read, so it needs no request for the target's id (B9). */
+static struct repo_volume volume_of(struct target *target, const struct uuid *volume_id)
+{
+	assert(target->format == TARGET_OXBOW);
+	return (struct repo_volume){container_of(target, struct repo, target), *volume_id};
+}
+
+int repo_points_follow(struct target *target, const struct uuid *volume_id, const struct point_position *from,
+		       uint64_t until_ms, struct point_list *out, struct objects_why *why)
+{
+	*out = (struct point_list){0};
+	if (target->format != TARGET_OXBOW)
+		return 0;
+	const struct repo_volume volume = volume_of(target, volume_id);
+	const int err = whole_points_list(&volume, from->wall_ms, until_ms, out, why);
+	out->count = chain_keep(out->points, out->count, from);
+	return err;
+}
+
+/* ---- windows ---- */
+
+/* A backup that has a position. The moments from there to that of the next are restored from it. */
+struct base {
+	const struct backup_info *backup;
+	struct point_position at;
+};
+
+/* Oldest first. One whose time is not before that of a newer backup is of a line that was given up. */
+static struct base *bases_of(const struct backup_list *backups, size_t *count)
+{
+	struct base *bases = mem_alloc((backups->count + 1) * sizeof(*bases)), base;
+	*count = 0;
+	for (size_t i = 0; i < backups->count; i++) {
+		base.backup = &backups->backups[i];
+		if (!backup_point_position(base.backup, &base.at))
+			continue;
+		while (*count && bases[*count - 1].at.wall_ms >= base.at.wall_ms)
+			--*count;
+		bases[(*count)++] = base;
+	}
+	return bases;
+}
+
+int repo_point_windows(struct target *target, const struct backup_list *backups, struct point_window **out,
+		       size_t *count, struct objects_why *why)
+{
+	struct point_list all = {0};
+	size_t base_count, next = 0;
+	struct base *bases = bases_of(backups, &base_count);
+	int err = 0;
+	if (base_count) {
+		const struct repo_volume volume = volume_of(target, &bases->backup->volume_id);
+		err = whole_points_list(&volume, bases->at.wall_ms, POINT_LATEST, &all, why);
+	}
+	*out = mem_alloc((base_count + 1) * sizeof(**out));
+	*count = 0;
+	for (size_t b = 0; !err && b < base_count; b++) {
+		const struct point_position *at = &bases[b].at;
+		const uint64_t until_ms = b + 1 < base_count ? bases[b + 1].at.wall_ms : POINT_LATEST;
+		const uint64_t tag = point_tag(&at->content_id);
+		if (!*count || (*out)[*count - 1].last_tag != tag)
+			(*out)[(*count)++] = (struct point_window){.first_ms = at->wall_ms, .last_tag = tag};
+		struct point_window *w = &(*out)[*count - 1];
+		w->last_ms = at->wall_ms;
+		struct point *points = all.points + next;
+		while (next < all.count && all.points[next].wall_ms <= until_ms)
+			next++;
+		const size_t length = chain_keep(points, (size_t)(all.points + next - points), at);
+		for (const struct point *p = points; p < points + length; p++) {
+			if (p->from_tag != p->to_tag &&
+			    p->wall_ms - w->last_ms > w->jump_end_ms - w->jump_begin_ms) {
+				w->jump_begin_ms = w->last_ms;
+				w->jump_end_ms = p->wall_ms;
+			}
+			w->last_ms = p->wall_ms;
+			w->last_tag = p->to_tag;
+			w->point_count++;
+			w->stored_bytes += p->stored_bytes;
+		}
+	}
+	point_list_free(&all);
+	free(bases);
+	return err;
+}
+
+int repo_point_find(struct target *target, const struct backup_list *backups, uint64_t at_ms,
+		    const struct backup_info **base, struct point_list *chain, struct objects_why *why)
+{
+	size_t count, later = 0;
+	struct base *bases = bases_of(backups, &count);
+	bool is_in_window = false;
+	int err = 0;
+	*chain = (struct point_list){0};
+	while (later < count && bases[later].at.wall_ms <= at_ms)
+		later++;
+	if (later) {
+		const struct point_position *from = &bases[later - 1].at;
+		const struct point_position *next = later < count ? &bases[later].at : NULL;
+		*base = bases[later - 1].backup;
+		err = repo_points_follow(target, &(*base)->volume_id, from,
+					 next ? next->wall_ms : POINT_LATEST, chain, why);
+		const struct point last = chain->count
+						  ? chain->points[chain->count - 1]
+						  : (struct point){.wall_ms = from->wall_ms,
+								   .to_tag = point_tag(&from->content_id)};
+		is_in_window = at_ms == POINT_LATEST || at_ms <= last.wall_ms ||
+			       (next && last.to_tag == point_tag(&next->content_id));
+	}
+	while (chain->count && chain->points[chain->count - 1].wall_ms > at_ms)
+		chain->count--;
+	free(bases);
+	return err || is_in_window ? err : objects_fail(why, OXE_RANGE, "No restore point has that time.");
+}
+
+/* ---- deleting ---- */
+
+static int entry_delete(void *ctx, size_t index, struct objects_why *why)
+{
+	const struct page *p = ctx;
+	struct point_name name;
+	return entry_parse(p, index, &name) ? objects_delete(p->store, p->listing.entries[index].key, why)
+					    : 0;
+}
+
+int repo_points_delete(struct target *target, const struct uuid *volume_id, const struct term *term,
+		       uint64_t until_ms, struct objects_why *why)
+{
+	struct repo_volume volume = {.id = *volume_id};
+	int err = repo_enter(target, &volume.repo, why);
+	if (err)
+		return err;
+	struct page *p = mem_alloc(sizeof(*p));
+	for (page_init(p, &volume, 0, until_ms); !err && !p->is_last;) {
+		err = page_next(p, why);
+		if (!err && p->count)
+			err = volume_term_check(&volume, term, why);
+		if (!err)
+			err = parallel_run(p->count, DELETES_AT_ONCE, entry_delete, p, why);
+	}
+	objects_listing_free(&p->listing);
+	free(p);
+	return err;
+}

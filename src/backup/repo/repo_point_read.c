@@ -1,0 +1,191 @@
+/* repo_point_read.c: fetches the parts of points, to replay or to verify them. */
+#include "backup/repo/repo_point_impl.h"
+
+#define FETCH_ATTEMPTS 3u /* a reply may be garbled on its way */
+
+struct fetch {
+	const struct repo_volume *volume;
+	struct point_name name;
+	void *object;
+	size_t object_bytes;
+	struct point_part part;
+	int err; /* OXE_NOENT, OXE_CORRUPT or OXE_VERSION */
+};
+
+struct reading {
+	struct repo_volume volume;
+	struct task task;
+	struct fetch fetches[PARTS_AT_ONCE];
+	size_t count;
+};
+
+static void part_open(void *arg)
+{
+	struct fetch *f = arg;
+	point_part_free(&f->part);
+	f->err = point_decode(&f->volume->repo->keys, &f->volume->id, f->object, f->object_bytes, &f->part);
+	const struct point_name said = point_name_of(&f->part, f->name.writer);
+	if (!f->err && memcmp(&said, &f->name, sizeof(said)) != 0)
+		f->err = OXE_CORRUPT;
+	free(f->object);
+}
+
+/* What is wrong with the part itself is no error here, so that the parts before it are still used. */
+static int part_fetch(void *ctx, size_t index, struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX];
+	struct reading *r = ctx;
+	struct fetch *f = &r->fetches[index];
+	point_key(&r->volume, &f->name, "", key);
+	f->err = OXE_CORRUPT;
+	for (unsigned i = 0; f->err == OXE_CORRUPT && i < FETCH_ATTEMPTS; i++) {
+		int err = objects_get(r->volume.repo->target.store, key, POINT_OBJECT_BYTES_MAX, &f->object,
+				      &f->object_bytes, why);
+		if (err == OXE_NOENT || err == OXE_TOOBIG) {
+			f->err = err == OXE_NOENT ? err : OXE_CORRUPT;
+			return repo_identity_check(r->volume.repo, why);
+		}
+		if (!err) {
+			rt_offload_bulk(part_open, f);
+			err = task_pace(&r->task, f->object_bytes, why);
+		}
+		if (err)
+			return err;
+	}
+	return 0;
+}
+
+static void fetch_add(struct reading *r, const struct point_name *name)
+{
+	r->fetches[r->count++] = (struct fetch){.volume = &r->volume, .name = *name};
+}
+
+static void fetches_free(struct reading *r)
+{
+	while (r->count > 0) {
+		struct point_part *part = &r->fetches[--r->count].part;
+		bulk_free(part->data);
+		free(part->ranges);
+	}
+}
+
+static int fetch_failed(const struct fetch *f, struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX];
+	return objects_fail(why, f->err == OXE_VERSION ? f->err : OXE_CORRUPT, "Restore point %s %s.",
+			    point_key(f->volume, &f->name, "", key),
+			    f->err == OXE_VERSION ? "was written by a newer release"
+			    : f->err == OXE_NOENT ? "is missing"
+						  : "is damaged");
+}
+
+/* ---- replaying ---- */
+
+/* The parts that are still to be fetched. An empty point has nothing that its name does not say. */
+struct ahead {
+	const struct point_list *chain;
+	size_t point;
+	uint32_t part;
+};
+
+static int ahead_fetch(struct reading *r, struct ahead *a, struct objects_why *why)
+{
+	fetches_free(r);
+	while (r->count < PARTS_AT_ONCE && a->point < a->chain->count) {
+		const struct point *p = &a->chain->points[a->point];
+		if (p->from_tag == p->to_tag || a->part == p->part_count)
+			*a = (struct ahead){a->chain, a->point + 1};
+		else
+			fetch_add(r, &a->chain->parts[p->first_part + a->part++]);
+	}
+	return parallel_run(r->count, PARTS_AT_ONCE, part_fetch, r, why);
+}
+
+static int not_continued(struct objects_why *why)
+{
+	return objects_fail(why, OXE_DIFFERS, "The restore points do not continue the volume's content.");
+}
+
+int repo_points_replay(struct target *target, const struct uuid *volume_id, const struct point_list *chain,
+		       struct point_position *at, const struct point_sink *sink, struct repo_control *control,
+		       struct objects_why *why)
+{
+	struct ahead ahead = {chain};
+	while (ahead.point < chain->count && chain->points[ahead.point].wall_ms <= at->wall_ms)
+		ahead.point++;
+	if (ahead.point == chain->count)
+		return 0;
+	struct reading r = {.volume.id = *volume_id};
+	task_init(&r.task, control);
+	for (size_t i = ahead.point; i < chain->count; i++)
+		r.task.control->progress.total_bytes += chain->points[i].stored_bytes;
+	int err = repo_enter(target, &r.volume.repo, why);
+	size_t next = 0;
+	for (size_t i = ahead.point; !err && i < chain->count; i++) {
+		const struct point *p = &chain->points[i];
+		struct point_position to = {at->content_id, p->wall_ms};
+		if (p->from_tag != point_tag(&at->content_id))
+			err = not_continued(why);
+		for (uint32_t j = 0; !err && p->from_tag != p->to_tag && j < p->part_count; j++) {
+			if (next == r.count) {
+				next = 0;
+				err = ahead_fetch(&r, &ahead, why);
+			}
+			const struct fetch *f = &r.fetches[next++];
+			if (!err && f->err)
+				err = fetch_failed(f, why);
+			if (!err && !uuid_equal(&f->part.step.from_id, &at->content_id)) /* P1 */
+				err = not_continued(why);
+			if (!err)
+				err = sink->apply(sink->ctx, &f->part, why);
+			to.content_id = f->part.step.to_id;
+		}
+		if (err)
+			break;
+		*at = to;
+		task_advance(&r.task, p->stored_bytes, 0);
+		if (sink->reached)
+			err = sink->reached(sink->ctx, at, why);
+	}
+	fetches_free(&r);
+	return err;
+}
+
+/* ---- verifying ---- */
+
+int repo_points_verify(struct target *target, const struct uuid *volume_id, uint64_t after_ms,
+		       struct repo_control *control, uint64_t *damaged_count,
+		       struct objects_why *first_damage, struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX];
+	struct reading r = {.volume.id = *volume_id};
+	struct listed_part *parts = NULL;
+	size_t count = 0;
+	*damaged_count = 0;
+	task_init(&r.task, control);
+	int err = repo_enter(target, &r.volume.repo, why);
+	if (!err)
+		err = point_parts_list(&r.volume, after_ms, POINT_LATEST, &parts, &count, why);
+	for (size_t i = 0; !err && i < count;) {
+		for (; i < count && r.count < PARTS_AT_ONCE; i++)
+			if (parts[i].name.from_tag != parts[i].name.to_tag)
+				fetch_add(&r, &parts[i].name);
+		err = parallel_run(r.count, PARTS_AT_ONCE, part_fetch, &r, why);
+		/* One that is gone needs no mark, and retention may have deleted it meanwhile. */
+		for (const struct fetch *f = r.fetches; !err && f < r.fetches + r.count; f++) {
+			if (f->err == OXE_VERSION)
+				err = fetch_failed(f, why);
+			if (f->err != OXE_CORRUPT)
+				continue;
+			if (!(*damaged_count)++)
+				(void)fetch_failed(f, first_damage);
+			if (!r.task.control->is_read_only)
+				err = objects_put(target->store,
+						  point_key(&r.volume, &f->name, DAMAGED_SUFFIX, key), "", 0,
+						  why);
+		}
+		fetches_free(&r);
+	}
+	free(parts);
+	return err;
+}
