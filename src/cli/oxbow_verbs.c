@@ -183,6 +183,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_KEEP_WEEKLY] = {"keep-weekly", "N", "keep the latest one of each of the last N weeks"},
 	[OPT_KEEP_MONTHLY] = {"keep-monthly", "N", "keep the latest one of each of the last N months"},
 	[OPT_KEEP_YEARLY] = {"keep-yearly", "N", "keep the latest one of each of the last N years"},
+	[OPT_POINTS_EVERY] = {"every", "DURATION",
+			      "also store a restore point this often, such as 10s; 0: none"},
+	[OPT_KEEP_POINTS] = {"keep-points", "DURATION", "keep restore points for this long [2d]"},
 	[OPT_KEEP_WITHIN] = {"keep-within", "DURATION", "keep all that are newer than this, such as 30d",
 			     .alias = "max-age"},
 	[OPT_VERIFY_SHARE] = {"verify", "PERCENT",
@@ -348,8 +351,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 #define SCHEDULE                                                                                             \
 	OPT_CRON, OPT_TIME_ZONE, OPT_DO_SNAPSHOT, OPT_DO_BACKUP, OPT_DO_SCRUB, OPT_VOLUMES, OPT_SELECTOR,    \
 		OPT_ALL_VOLUMES, OPT_KEEP_LAST, OPT_KEEP_HOURLY, OPT_KEEP_DAILY, OPT_KEEP_WEEKLY,            \
-		OPT_KEEP_MONTHLY, OPT_KEEP_YEARLY, OPT_KEEP_WITHIN, OPT_VERIFY_SHARE, OPT_PARALLEL,          \
-		OPT_RUN_LIMIT, OPT_GROUP, OPT_NO_GROUP
+		OPT_KEEP_MONTHLY, OPT_KEEP_YEARLY, OPT_KEEP_WITHIN, OPT_POINTS_EVERY, OPT_KEEP_POINTS,       \
+		OPT_VERIFY_SHARE, OPT_PARALLEL, OPT_RUN_LIMIT, OPT_GROUP, OPT_NO_GROUP
 
 /* clang-format off */
 const struct verb verbs[] = {

@@ -97,6 +97,13 @@ static struct js *body_of_options(const struct cli *cli, bool is_new)
 	if (within)
 		js_set_u64(body, "keep_within_s",
 			   duration_value(within, "--keep-within", 36500ull * 86400, NS_PER_S));
+	if (cli->values[OPT_POINTS_EVERY])
+		js_set_u64(body, "every_s",
+			   duration_value(cli->values[OPT_POINTS_EVERY], "--every", 3600, NS_PER_S));
+	if (cli->values[OPT_KEEP_POINTS])
+		js_set_u64(body, "keep_points_s",
+			   duration_value(cli->values[OPT_KEEP_POINTS], "--keep-points", 365ull * 86400,
+					  NS_PER_S));
 	if (cli->values[OPT_PARALLEL])
 		js_set_u64(body, "parallel",
 			   quantity_value(cli, cli->values[OPT_PARALLEL], "--parallel",

@@ -439,6 +439,7 @@ static int ublk_detach(struct call *c)
 		{"keep_within_s", FIELD_BYTES, false}, {"is_group", FIELD_BOOL, false},                      \
 		{"parallel", FIELD_COUNT, false}, {"limit_bytes_per_s", FIELD_BYTES, false},                 \
 		{"verify_percent", FIELD_BYTES, false}, {"verifies_daily", FIELD_BOOL, false},               \
+		{"every_s", FIELD_BYTES, false}, {"keep_points_s", FIELD_BYTES, false},                      \
 	{                                                                                                    \
 		"is_paused", FIELD_BOOL, false                                                               \
 	}

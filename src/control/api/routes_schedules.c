@@ -167,6 +167,8 @@ static struct js *show_schedule(const struct report *r, const struct schedule *s
 	js_set_u64(o, "verify_percent", s->verify_percent);
 	js_set_bool(o, "verifies_daily", s->verifies_daily);
 	js_set_u64(o, "limit_bytes_per_s", s->bytes_per_s);
+	js_set_u64(o, "every_s", s->every_s);
+	js_set_u64(o, "keep_points_s", s->keep_points_s);
 	time_set(o, "created", s->created_s);
 	time_set(o, "requested", s->request_s);
 	int64_t next_s = clock.next_s;
@@ -361,6 +363,8 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 				     .parallel = number_or_null(c, "parallel"),
 				     .verify_percent = number_or_null(c, "verify_percent"),
 				     .verifies_daily = number_or_null(c, "verifies_daily"),
+				     .every_s = number_or_null(c, "every_s"),
+				     .keep_points_s = number_or_null(c, "keep_points_s"),
 				     .bytes_per_s = number_or_null(c, "limit_bytes_per_s")};
 	for (enum keep_rule rule = 0; rule < KEEP_RULES; rule++)
 		spec.keep[rule] = number_or_null(c, keep_rule_name(rule));

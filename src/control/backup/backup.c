@@ -8,6 +8,8 @@ struct backups *backups_new(struct node *n)
 	struct backups *b = mem_zalloc(sizeof(*b));
 	b->node = n;
 	fmutex_init(&b->survey.lock);
+	list_init(&b->senders);
+	list_init(&b->point_targets);
 	b->keys = target_key_cache_new();
 	b->jobs = job_service_new(n);
 	jobs_kind_add(b->jobs,
@@ -32,6 +34,7 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 void backups_free(struct backups *b)
 {
 	job_service_free(b->jobs);
+	point_senders_free(b);
 	target_key_cache_free(b->keys);
 	js_free(b->survey.claims);
 	js_free(b->survey.runs);

@@ -63,6 +63,7 @@ struct backups {
 	struct duty checking, collecting, history_upkeep, terms;
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
+	struct list senders, point_targets; /* point_sender.c */
 	struct claim_survey survey;
 	struct backup_roster roster;
 	uint64_t started_wall_ns;
@@ -243,6 +244,10 @@ OX_CHECKED int abandoned_delete(struct open_target *t, const struct uuid *volume
 OX_CHECKED int collect_request(struct backups *b, const char *target, const struct uuid *volume_id,
 			       const char *volume_name, const struct uuid *abandoned_id,
 			       struct node_why *why);
+
+/* ---- point_sender.c ---- */
+
+void point_senders_free(struct backups *b);
 
 /* ---- backup_term.c ---- */
 

@@ -13,6 +13,7 @@
  *     schedule_names.c     volumes that have taken the name of one that a schedule lists
  *     scheduler.c          finding what is due
  *     schedule_action.c    one run on one volume
+ *     schedule_points.c    restore points between the backups
  *     schedule_group.c     the group snapshots that the runs of a slot share
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
@@ -54,7 +55,7 @@ struct schedule_spec {
 	const char *cron, *time_zone, *action, *target, *selector, *owner;
 	const struct js *volumes; /* an array of references, which may be empty */
 	const uint64_t *selects_all, *is_paused, *is_group, *parallel, *verify_percent, *verifies_daily,
-		*bytes_per_s, *keep[KEEP_RULES];
+		*bytes_per_s, *every_s, *keep_points_s, *keep[KEEP_RULES];
 };
 
 enum schedule_mode {

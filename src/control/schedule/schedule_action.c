@@ -122,7 +122,7 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 
 /* ---- backups ---- */
 
-static char *origin_of(const struct schedule *s, char out[BACKUP_ORIGIN_SIZE])
+char *schedule_origin(const struct schedule *s, char out[BACKUP_ORIGIN_SIZE])
 {
 	char id[UUID_TEXT_LEN + 1];
 	snprintf(out, BACKUP_ORIGIN_SIZE, BACKUP_ORIGIN_SCHEDULE "%s", uuid_format(&s->id, id));
@@ -137,7 +137,7 @@ static int backups_collect(struct attempt *a)
 	int err = backup_list(a->ss->backups, a->s->target, a->volume_ref, &entries, &count, &a->why);
 	free(a->backups);
 	a->backups = entries;
-	origin_of(a->s, origin);
+	schedule_origin(a->s, origin);
 	for (size_t i = 0; !err && i < count; i++) {
 		const struct backup_entry *e = &a->backups[i];
 		if (uuid_equal(&e->volume_id, &a->volume.id) && strcmp(e->origin, origin) == 0 &&
@@ -219,7 +219,7 @@ static int backup_make(struct attempt *a)
 		.volume = a->volume_ref,
 		.name = a->item_name,
 		.target = a->s->target,
-		.origin = origin_of(a->s, origin),
+		.origin = schedule_origin(a->s, origin),
 		.snapshot = a->s->is_group ? a->group_snapshot : NULL,
 		.drops_snapshot = a->s->is_group, /* the group's is the next backup's base */
 		.overdue_s = overdue_s(a),

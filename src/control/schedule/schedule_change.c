@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/text.h"
+#include "control/backup/point_sender.h"
 #include "control/backup/backup_roster.h"
 
 #include <stdio.h>
@@ -205,6 +206,23 @@ static int action_apply(struct schedules *ss, const struct schedule_spec *spec, 
 	return 0;
 }
 
+static int points_apply(const struct schedule_spec *spec, struct schedule *s, struct node_why *why)
+{
+	if (spec->every_s)
+		s->every_s = *spec->every_s;
+	if (spec->keep_points_s && *spec->keep_points_s && !s->every_s)
+		return why_set(why, OXE_INVAL, "only a schedule with --every has restore points to keep");
+	s->keep_points_s = !s->every_s ? 0
+				       : u64_or(spec->keep_points_s ? *spec->keep_points_s : s->keep_points_s,
+						SCHEDULE_KEEP_POINTS_S);
+	if (s->every_s && s->action != SCHEDULE_BACKUP)
+		return why_set(why, OXE_INVAL, "only a backup schedule makes restore points");
+	if (s->every_s && (s->every_s < POINT_EVERY_MIN_S || s->every_s > SCHEDULE_EVERY_MAX_S))
+		return why_set(why, OXE_INVAL, "restore points must be between %u s and an hour apart",
+			       POINT_EVERY_MIN_S);
+	return 0;
+}
+
 /* As volume_resolve, and another node's local volume by its id or as POOL/NAME. */
 static int reference_resolve(struct node *n, const char *ref, struct scheduled_volume *out,
 			     struct node_why *why)
@@ -389,6 +407,8 @@ static struct request_match spec_describe(struct schedules *ss, const struct sch
 		{"verify_percent", spec->verify_percent,
 		 action == SCHEDULE_BACKUP ? BACKUP_VERIFY_PERCENT : 0, now->verify_percent},
 		{"verifies_daily", spec->verifies_daily, false, spec->verifies_daily && now->verifies_daily},
+		{"every_s", spec->every_s, 0, now->every_s},
+		{"keep_points_s", spec->keep_points_s, 0, spec->keep_points_s ? now->keep_points_s : 0},
 		{"limit_bytes_per_s", spec->bytes_per_s, 0, now->bytes_per_s}};
 	for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
 		request_number(&r, REQUEST_SETTINGS, numbers[i].field,
@@ -440,6 +460,8 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 	int err = times_apply(ss, spec, was, s, why);
 	if (!err)
 		err = action_apply(ss, spec, s, why);
+	if (!err)
+		err = points_apply(spec, s, why);
 	if (!err)
 		err = selection_apply(n, spec, was, s, why);
 	if (!err && s->is_group && (spec->is_group || spec->action))

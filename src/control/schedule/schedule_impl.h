@@ -11,7 +11,7 @@ struct schedules {
 	struct groups *groups;
 	zone_read_fn *zone_read;
 	struct list active; /* scheduler.c: one for each schedule */
-	struct duty following;
+	struct duty following, points;
 	struct owned_records run_records;
 	uint32_t free_workers[SCHEDULE_ACTIONS];
 	struct schedules_stats stats;
@@ -31,6 +31,13 @@ void schedule_volume_run(struct schedules *ss, const struct schedule *s, const s
 /* Is this a run whose backup cannot go on for now? Such a run gets no worker. Does not suspend. */
 bool schedule_run_is_stuck(struct schedules *ss, const struct schedule *s, const struct uuid *volume_id,
 			   const struct schedule_run *run);
+
+/* What its backups have as their origin. Returns `out`. */
+char *schedule_origin(const struct schedule *s, char out[BACKUP_ORIGIN_SIZE]);
+
+/* ---- schedule_points.c ---- */
+
+void schedule_points_start(struct schedules *ss);
 
 /* ---- schedule_group.c ---- */
 

@@ -61,6 +61,10 @@ struct js *schedule_encode(const struct schedule *s)
 	if (s->verifies_daily)
 		js_set_bool(o, "verifies_daily", true);
 	js_set_u64(o, "bytes_per_s", s->bytes_per_s);
+	if (s->every_s) {
+		js_set_u64(o, "every_s", s->every_s);
+		js_set_u64(o, "keep_points_s", s->keep_points_s);
+	}
 	js_set_bool(o, "is_paused", s->is_paused);
 	if (s->is_as_created)
 		js_set_bool(o, "is_as_created", true);
@@ -101,23 +105,25 @@ int schedule_decode(const char *name, const struct js *value, uint64_t revision,
 	const struct js *volumes = js_get(value, "volumes");
 	const char *selector = document_text(value, "selector");
 	uint64_t parallel = document_u64(value, "parallel");
-	*out = (struct schedule){.id = document_uuid(value, "id"),
-				 .revision = revision,
-				 .parallel = (uint32_t)parallel,
-				 .verify_percent =
-					 (uint32_t)u64_min(document_u64(value, "verify_percent"), 100),
-				 .verifies_daily = js_true(js_get(value, "verifies_daily")),
-				 .bytes_per_s = document_u64(value, "bytes_per_s"),
-				 .is_paused = js_true(js_get(value, "is_paused")),
-				 .is_as_created = js_true(js_get(value, "is_as_created")),
-				 .made = request_digest_get(value),
-				 .is_group = js_true(js_get(value, "is_group")),
-				 .created_s = time_of(value, "created"),
-				 .since_s = time_of(value, "since"),
-				 .request_s = time_of(value, "request"),
-				 .selects_all = js_true(js_get(value, "selects_all")),
-				 .selector_since_ms = time_ms_of(value, "selector_since_ms"),
-				 .request_ms = time_ms_of(value, "request_ms")};
+	*out = (struct schedule){
+		.id = document_uuid(value, "id"),
+		.revision = revision,
+		.parallel = (uint32_t)parallel,
+		.verify_percent = (uint32_t)u64_min(document_u64(value, "verify_percent"), 100),
+		.verifies_daily = js_true(js_get(value, "verifies_daily")),
+		.bytes_per_s = document_u64(value, "bytes_per_s"),
+		.every_s = u64_min(document_u64(value, "every_s"), SCHEDULE_EVERY_MAX_S),
+		.keep_points_s = document_u64(value, "every_s") ? document_u64(value, "keep_points_s") : 0,
+		.is_paused = js_true(js_get(value, "is_paused")),
+		.is_as_created = js_true(js_get(value, "is_as_created")),
+		.made = request_digest_get(value),
+		.is_group = js_true(js_get(value, "is_group")),
+		.created_s = time_of(value, "created"),
+		.since_s = time_of(value, "since"),
+		.request_s = time_of(value, "request"),
+		.selects_all = js_true(js_get(value, "selects_all")),
+		.selector_since_ms = time_ms_of(value, "selector_since_ms"),
+		.request_ms = time_ms_of(value, "request_ms")};
 	if (pool_name_check(name) != 0 || strlen(name) > SCHEDULE_NAME_MAX || uuid_is_nil(&out->id) ||
 	    parallel < 1 || parallel > SCHEDULE_PARALLEL_MAX || js_length(volumes) > SCHEDULE_VOLUMES_MAX ||
 	    !schedule_action_parse(document_text(value, "action"), &out->action) ||

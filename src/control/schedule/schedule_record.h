@@ -17,6 +17,8 @@
 #define SCHEDULE_VOLUMES_MAX	  100u
 #define SCHEDULE_VOLUME_NAME_SIZE (2 * POOL_NAME_MAX + 2) /* POOL/NAME of a local one */
 #define SCHEDULE_PARALLEL_MAX	  16u
+#define SCHEDULE_EVERY_MAX_S	  3600u
+#define SCHEDULE_KEEP_POINTS_S	  (2 * 86400u) /* by default */
 #define SCHEDULE_SPANS_MAX	  8u
 /* Clocks that differ by less are taken to be about right. */
 #define SCHEDULE_SKEW_S S_PER_HOUR
@@ -40,6 +42,7 @@ struct schedule {
 	uint32_t verify_percent; /* of the backups' data that each run reads, */
 	bool verifies_daily;	 /* or each day. Older releases drop it */
 	uint64_t bytes_per_s;
+	uint64_t every_s, keep_points_s; /* of restore points; 0: it makes none */
 	struct request_digest made;
 	bool is_paused;
 	bool is_as_created; /* 0.4.0 made it, and stored this in place of a digest; any change ends it */

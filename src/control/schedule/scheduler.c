@@ -173,5 +173,6 @@ void schedules_start(struct schedules *ss)
 		(struct duty){"schedules", ss, schedules_follow, .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE)};
 	ss->run_records = (struct owned_records){DOCUMENT_SCHEDULE_RUN, run_record_expiry};
 	duty_start(ss->node, &ss->following);
+	schedule_points_start(ss);
 	owned_records_start(ss->node, &ss->run_records, NEWS_OF(DOCUMENT_SCHEDULE));
 }

@@ -3,7 +3,11 @@
 
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/volume/point_snapshot.h"
 #include "data/export/engine_encryption.h"
+#include "data/store/vol_changes.h"
+
+#include <stdio.h>
 
 /* Ends the id of a marker that holds a whole content. The marker of a new volume does not, nor one that is taken again after a salvage. */
 static const uint8_t undoable_tag[] = {'u', 'n', 'd', 'o'};
@@ -486,4 +490,69 @@ int volume_io_revert(struct volume_io *io, const struct uuid *snapshot_id)
 	err = e.mirror ? mirror_revert(e.mirror, snapshot_id, &head_id, NULL)
 		       : volume_revert(e.pool->pool, &io->id, snapshot_id, &head_id);
 	return leave(&e, err ? err : size_update(io, &e));
+}
+
+/* ---- the snapshots of restore points ---- */
+
+int point_snapshot_take(const struct volume_io *io)
+{
+	char name[POOL_NAME_MAX + 1], text[UUID_TEXT_LEN + 1];
+	const struct uuid id = rt_random_uuid(io->node->options.rt);
+	struct entered e;
+	const int err = enter(io, NULL, &e);
+	snprintf(name, sizeof(name), POINT_SNAPSHOT_PREFIX "%s", uuid_format(&id, text));
+	return err ? err
+		   : leave(&e, e.mirror ? mirror_snapshot(e.mirror, &id, name, NULL)
+					: snapshot_create(e.pool->pool, &io->id, &id, name, NULL));
+}
+
+int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapshot_id)
+{
+	struct entered e;
+	const int err = enter(io, NULL, &e);
+	return err ? err
+		   : leave(&e, e.mirror ? mirror_layer_delete(e.mirror, snapshot_id)
+					: snapshot_delete(e.pool->pool, snapshot_id));
+}
+
+int point_snapshots_walk(const struct volume_io *io, bool (*fn)(void *ctx, const struct node_snapshot *s),
+			 void *ctx, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1];
+	return node_snapshot_walk(io->node, uuid_format(&io->id, id), fn, ctx, why);
+}
+
+int point_snapshot_changes(const struct volume_io *io, const struct uuid *snapshot_id,
+			   const struct uuid *since_id, uint64_t offset_bytes, uint64_t end_bytes,
+			   struct vol_extent *extents, size_t max, size_t *count, uint64_t *next_bytes)
+{
+	struct entered e;
+	size_t found = 0;
+	const uint64_t len_bytes = end_bytes - offset_bytes;
+	int err = enter(io, snapshot_id, &e);
+	if (!err)
+		err = leave(&e, e.mirror ? mirror_extents(e.mirror, snapshot_id, since_id, offset_bytes,
+							  len_bytes, extents, max, &found)
+					 : vol_changes(e.vol, since_id, offset_bytes, len_bytes, extents, max,
+						       &found));
+	if (err || !found)
+		return err ? err : OXE_IO;
+	*next_bytes = extents[found - 1].offset_bytes + extents[found - 1].len_bytes;
+	*count = 0;
+	for (size_t i = 0; i < found; i++)
+		if (extents[i].flags & VOL_EXTENT_CHANGED)
+			extents[(*count)++] = extents[i];
+	return 0;
+}
+
+int point_snapshot_is_behind(const struct volume_io *io, const struct uuid *snapshot_id, bool *is_behind)
+{
+	struct vol_extent extents[64];
+	size_t count = 0;
+	int err = 0;
+	for (uint64_t at = 0; !err && !count && at < io->size_bytes;)
+		err = point_snapshot_changes(io, NULL, snapshot_id, at, io->size_bytes, extents,
+					     ARRAY_COUNT(extents), &count, &at);
+	*is_behind = count > 0;
+	return err;
 }

@@ -1,0 +1,386 @@
+/* point_sender.c: see point_sender.h. */
+#include "control/backup/point_sender.h"
+
+#include "backup/parallel.h"
+#include "control/backup/backup_impl.h"
+#include "control/runner/paced_io.h"
+#include "control/volume/point_snapshot.h"
+
+#include <stdio.h>
+
+#define EXTENTS_BATCH 512u
+#define READS_AT_ONCE 8u
+
+/* A snapshot that the chain passes through. */
+struct stop {
+	struct uuid id;
+	struct point_position at;
+	uint64_t size_bytes;
+	bool is_hidden;
+};
+
+struct step {
+	struct backups *backups;
+	struct point_sender *sender;
+	struct volume_io io;
+	struct stop *stops; /* oldest first */
+	size_t count;
+	const struct stop *from, *to;
+	struct open_target *target; /* opened when it is first needed */
+	int volume_err;
+};
+
+/* ---- the senders ---- */
+
+struct list *point_senders(struct backups *b)
+{
+	return &b->senders;
+}
+
+struct point_sender *point_sender_find(struct backups *b, const struct uuid *volume_id)
+{
+	struct point_sender *s;
+	list_for_each (s, &b->senders, link)
+		if (uuid_equal(&s->volume_id, volume_id))
+			return s;
+	return NULL;
+}
+
+struct point_sender *point_sender_add(struct backups *b, const struct uuid *volume_id, const char *target)
+{
+	struct point_sender *s = mem_zalloc(sizeof(*s));
+	s->volume_id = *volume_id;
+	snprintf(s->target, sizeof(s->target), "%s", target);
+	list_add_tail(&b->senders, &s->link);
+	return s;
+}
+
+void point_sender_remove(struct point_sender *s)
+{
+	assert(!s->is_running);
+	list_del(&s->link);
+	free(s);
+}
+
+/* ---- the target ---- */
+
+/* Steps share one handle for each target, which saves a request and a connection for each point. */
+struct shared_target {
+	struct list link;
+	struct open_target *open;
+	uint64_t revision; /* of its record; 0: it is not to be used again */
+	uint32_t users;
+};
+
+static int target_borrow(struct step *t, struct node_why *why)
+{
+	struct backups *b = t->backups;
+	struct backup_target *opened;
+	struct shared_target *shared;
+	const struct document *d = target_document(b, t->sender->target);
+	const uint64_t revision = d ? d->revision : 0;
+	if (t->target)
+		return 0;
+	list_for_each (shared, &b->point_targets, link) {
+		if (revision && shared->revision == revision &&
+		    strcmp(shared->open->public.name, t->sender->target) == 0) {
+			shared->users++;
+			t->target = shared->open;
+			return 0;
+		}
+	}
+	int err = target_writable_check(b, t->sender->target, why);
+	if (!err)
+		err = backup_target_open(b, t->sender->target, NULL, &opened, why);
+	if (err)
+		return err;
+	t->target = container_of(opened, struct open_target, public);
+	list_for_each (shared, &b->point_targets, link)
+		if (strcmp(shared->open->public.name, t->sender->target) == 0)
+			shared->revision = 0;
+	shared = mem_alloc(sizeof(*shared));
+	*shared = (struct shared_target){.open = t->target, .revision = revision, .users = 1};
+	list_add_tail(&b->point_targets, &shared->link);
+	return 0;
+}
+
+/* Keeps the newest handle of each target, unless it has failed: its keys may have been replaced. */
+static void target_return(struct step *t, bool has_failed)
+{
+	struct shared_target *shared, *next;
+	list_for_each_safe (shared, next, &t->backups->point_targets, link) {
+		const struct document *d = target_document(t->backups, shared->open->public.name);
+		bool is_wanted = d && d->revision == shared->revision;
+		if (shared->open == t->target) {
+			shared->users--;
+			is_wanted &= !has_failed;
+		}
+		shared->revision = is_wanted ? shared->revision : 0;
+		if (!is_wanted && !shared->users) {
+			list_del(&shared->link);
+			target_leave(shared->open);
+			free(shared);
+		}
+	}
+}
+
+void point_senders_cancel(struct backups *b)
+{
+	struct shared_target *shared;
+	list_for_each (shared, &b->point_targets, link)
+		objects_cancel(shared->open->store);
+}
+
+void point_senders_free(struct backups *b)
+{
+	struct shared_target *shared, *next_shared;
+	struct point_sender *s, *next;
+	list_for_each_safe (s, next, &b->senders, link)
+		free(s);
+	list_for_each_safe (shared, next_shared, &b->point_targets, link) {
+		target_leave(shared->open);
+		free(shared);
+	}
+}
+
+/* ---- the snapshots ---- */
+
+static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
+{
+	struct step *t = ctx;
+	char own_name[POOL_NAME_MAX + 1];
+	const bool is_hidden = point_snapshot_name_is(snapshot->info.name);
+	own_snapshot_name(t->sender->target, &snapshot->info.id, own_name);
+	if (!is_hidden && strcmp(own_name, snapshot->info.name) != 0)
+		return true;
+	t->stops = mem_realloc(t->stops, (t->count + 1) * sizeof(*t->stops));
+	t->stops[t->count++] = (struct stop){.id = snapshot->info.id,
+					     .at = {snapshot_content_id(snapshot, t->sender->target),
+						    point_wall_ms(snapshot->info.created_wall_ns)},
+					     .size_bytes = snapshot->info.size_bytes,
+					     .is_hidden = is_hidden};
+	return true;
+}
+
+static int stops_list(struct step *t, struct node_why *why)
+{
+	t->count = 0;
+	t->from = t->to = NULL;
+	const int err = point_snapshots_walk(&t->io, stop_add, t, why);
+	for (size_t i = 0; i < t->count; i++)
+		if (uuid_equal(&t->stops[i].id, &t->sender->snapshot_id))
+			t->from = &t->stops[i];
+	return err;
+}
+
+/* Those before `end`. */
+static int hidden_delete(const struct step *t, const struct stop *end, struct node_why *why)
+{
+	int err = 0;
+	for (const struct stop *stop = t->stops; !err && stop != end; stop++)
+		if (stop->is_hidden)
+			err = point_snapshot_delete(&t->io, &stop->id);
+	return why_failed(why, err, "cannot delete a restore point's snapshot");
+}
+
+int point_snapshots_drop(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	struct step t = {.sender = &(struct point_sender){.target = ""}};
+	int err = volume_io_open(n, volume_id, &t.io, why);
+	if (!err)
+		err = stops_list(&t, why);
+	if (!err && t.count)
+		err = hidden_delete(&t, t.stops + t.count, why);
+	free(t.stops);
+	return err;
+}
+
+/* ---- finding the position ---- */
+
+/* Sets t->from if a snapshot has the content at the end of the chain that begins at `base`, and that end is before until_ms. */
+static int chain_end_find(struct step *t, const struct point_position *base, uint64_t until_ms,
+			  struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct point_list chain;
+	const int err =
+		repo_points_follow(t->target->public.target, &t->io.id, base, until_ms, &chain, &said);
+	const struct point *last = chain.count ? &chain.points[chain.count - 1] : NULL;
+	const uint64_t tag = last ? last->to_tag : point_tag(&base->content_id);
+	const uint64_t wall_ms = last ? last->wall_ms : base->wall_ms;
+	for (size_t i = 0; !err && wall_ms < until_ms && i < t->count; i++) {
+		if (point_tag(&t->stops[i].at.content_id) != tag)
+			continue;
+		t->from = &t->stops[i];
+		t->sender->snapshot_id = t->from->id;
+		t->sender->at = (struct point_position){t->from->at.content_id, wall_ms};
+		t->sender->may_be_begun = true;
+	}
+	point_list_free(&chain);
+	return target_failed(t->target, err, &said, why);
+}
+
+/* The chain may not have reached the latest backup yet, so the one before it is tried first. A backup counts from its start. */
+static int position_find(struct step *t, struct node_why *why)
+{
+	struct point_position bases[2] = {0}, at;
+	struct backup_list list = {0};
+	struct objects_why said = {""};
+	int err = t->count ? target_borrow(t, why) : 0;
+	if (!err && t->count)
+		err = target_failed(t->target, target_list(t->target->public.target, &t->io.id, &list, &said),
+				    &said, why);
+	for (size_t i = 0; !err && i < list.count; i++) {
+		list.backups[i].is_complete = true;
+		if (backup_point_position(&list.backups[i], &at)) {
+			bases[0] = bases[1];
+			bases[1] = at;
+		}
+	}
+	backup_list_free(&list);
+	if (!err && bases[0].wall_ms)
+		err = chain_end_find(t, &bases[0], bases[1].wall_ms, why);
+	if (!err && !t->from && bases[1].wall_ms)
+		err = chain_end_find(t, &bases[1], POINT_LATEST, why);
+	if (!err && t->count)
+		err = hidden_delete(t, t->from ? t->from : t->stops + t->count, why);
+	return err;
+}
+
+/* ---- one point ---- */
+
+static int volume_failed(struct step *t, int err)
+{
+	t->volume_err = t->volume_err ? t->volume_err : err;
+	return err;
+}
+
+static int changes_list(void *ctx, uint64_t offset_bytes, struct point_range *ranges, size_t max,
+			size_t *count, uint64_t *next_bytes)
+{
+	struct step *t = ctx;
+	struct vol_extent *extents = mem_alloc(EXTENTS_BATCH * sizeof(*extents));
+	size_t found = 0;
+	*count = 0;
+	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes, t->to->size_bytes,
+					 extents, u64_min(max, EXTENTS_BATCH), &found, next_bytes);
+	for (const struct vol_extent *e = extents; !err && e < extents + found; e++) {
+		ranges[(*count)++] = (struct point_range){e->offset_bytes, e->len_bytes,
+							  e->flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO)};
+		err = e->flags & VOL_EXTENT_LOST ? OXE_IO : 0;
+	}
+	free(extents);
+	return volume_failed(t, err);
+}
+
+struct part_reading {
+	struct step *step;
+	const struct point_part *part;
+	size_t taken_bytes;
+};
+
+/* parallel_run() begins the ranges in order. */
+static int range_read(void *ctx, size_t index, struct objects_why *unused)
+{
+	struct part_reading *r = ctx;
+	const struct point_range *range = &r->part->ranges[index];
+	uint8_t *data = r->part->data + r->taken_bytes;
+	(void)unused;
+	if (range->is_zero)
+		return 0;
+	r->taken_bytes += range->len_bytes;
+	return volume_failed(r->step, paced_read(&r->step->io, &r->step->to->id, data, range->offset_bytes,
+						 range->len_bytes));
+}
+
+static int part_read(void *ctx, const struct point_part *part)
+{
+	return parallel_run(part->count, READS_AT_ONCE, range_read, &(struct part_reading){ctx, part}, NULL);
+}
+
+static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
+{
+	struct point_sender *s = t->sender;
+	struct objects_why said = {""};
+	const struct point_step step = {s->at.content_id, t->to->at.content_id,
+					u64_max(wall_ms, s->at.wall_ms + 1), t->to->size_bytes};
+	int err = target_borrow(t, why);
+	if (err)
+		return err;
+	err = repo_point_send(t->target->public.target, &s->volume_id, &step,
+			      s->may_be_begun && t->to != t->from,
+			      &(struct point_source){changes_list, part_read, t}, NULL, &said);
+	s->may_be_begun = err != 0;
+	if (err && t->volume_err)
+		return why_failed(why, t->volume_err, "cannot read what has changed in the volume");
+	if (err)
+		return target_failed(t->target, err, &said, why);
+	s->snapshot_id = t->to->id;
+	s->at = (struct point_position){step.to_id, step.wall_ms};
+	s->current_wall_ms = wall_ms;
+	return 0;
+}
+
+static int step_take(struct step *t, struct node_why *why)
+{
+	struct point_sender *s = t->sender;
+	struct node *n = t->backups->node;
+	const uint64_t now_ms = rt_wall_ns(node_rt(n)) / NS_PER_MS;
+	int err = volume_io_open(n, &s->volume_id, &t->io, why);
+	if (!err && volume_io_is_marked(&t->io))
+		err = why_set(why, OXE_BUSY, "the volume's content is being replaced");
+	if (!err)
+		err = stops_list(t, why);
+	if (!err && !t->from) {
+		err = position_find(t, why);
+		s->needs_backup = !err && !t->from;
+		if (!err && t->from)
+			err = stops_list(t, why);
+	}
+	if (err || !t->from)
+		return err;
+
+	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */
+	if (t->from == &t->stops[t->count - 1]) {
+		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
+		if (!has_changed)
+			err = point_snapshot_is_behind(&t->io, &t->from->id, &has_changed);
+		if (!err && has_changed)
+			err = point_snapshot_take(&t->io);
+		if (err)
+			return why_failed(why, volume_failed(t, err),
+					  "cannot take a restore point's snapshot");
+		if (!has_changed) {
+			t->to = t->from;
+			if (now_ms >= s->at.wall_ms + POINT_IDLE_MS)
+				return point_send(t, now_ms, why);
+			s->current_wall_ms = now_ms;
+			return 0;
+		}
+		err = stops_list(t, why);
+	}
+	while (!err && t->from && t->from + 1 < t->stops + t->count) {
+		t->to = t->from + 1;
+		err = point_send(t, t->to->at.wall_ms, why);
+		if (!err && t->from->is_hidden)
+			err = why_failed(why, point_snapshot_delete(&t->io, &t->from->id),
+					 "cannot delete a restore point's snapshot");
+		t->from = t->to;
+	}
+	return err;
+}
+
+void point_sender_step(struct backups *b, struct point_sender *s)
+{
+	struct step t = {.backups = b, .sender = s};
+	struct node_why why = {0};
+	s->err = step_take(&t, &why);
+	s->why = why;
+	/* The snapshots are of another line since a revert, or cannot be read. Only a backup can go on from there. */
+	if (t.volume_err == OXE_NOENT || t.volume_err == OXE_IO || t.volume_err == OXE_CORRUPT)
+		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0;
+	if (s->err)
+		s->snapshot_id = t.volume_err ? (struct uuid){0} : s->snapshot_id;
+	target_return(&t, s->err && !t.volume_err);
+	free(t.stops);
+}

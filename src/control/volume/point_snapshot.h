@@ -1,0 +1,33 @@
+/*
+ * point_snapshot.h: the hidden snapshots between which a volume's restore points are listed and read.
+ *
+ * They are ordinary snapshots with a reserved name, so replicas keep and rebuild them. Errors are as in volume_io.h. All calls suspend.
+ */
+#ifndef OXBOW_CONTROL_VOLUME_POINT_SNAPSHOT_H
+#define OXBOW_CONTROL_VOLUME_POINT_SNAPSHOT_H
+
+#include "control/volume/volume_io.h"
+
+#define POINT_SNAPSHOT_PREFIX "oxbow.point."
+
+static inline bool point_snapshot_name_is(const char *name)
+{
+	return strncmp(name, POINT_SNAPSHOT_PREFIX, strlen(POINT_SNAPSHOT_PREFIX)) == 0;
+}
+
+OX_CHECKED int point_snapshot_take(const struct volume_io *io);
+OX_CHECKED int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapshot_id);
+/* All of the volume's snapshots, hidden or not, oldest first. `fn` may not suspend. */
+OX_CHECKED int point_snapshots_walk(const struct volume_io *io,
+				    bool (*fn)(void *ctx, const struct node_snapshot *s), void *ctx,
+				    struct node_why *why);
+/* Has the volume been written since? OXE_NOENT: it does not descend from that snapshot. */
+OX_CHECKED int point_snapshot_is_behind(const struct volume_io *io, const struct uuid *snapshot_id,
+					bool *is_behind);
+/* Only the extents of a snapshot (NULL: the volume) that may differ from `since_id`, from offset_bytes up to *next_bytes, which advances. */
+OX_CHECKED int point_snapshot_changes(const struct volume_io *io, const struct uuid *snapshot_id,
+				      const struct uuid *since_id, uint64_t offset_bytes, uint64_t end_bytes,
+				      struct vol_extent *extents, size_t max, size_t *count,
+				      uint64_t *next_bytes);
+
+#endif
