@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes sidecars delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image release debtest rpmtest releasetest workflows install uninstall clean
+.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes sidecars delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications sites stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image release debtest rpmtest releasetest workflows install uninstall clean
 
 FIRST := run build check test deb image install bench clean help-all
 DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -139,6 +139,10 @@ FAULTS ?= 50
 applications: deps  ## run PostgreSQL and SQLite through FAULTS (50) kills, restarts and power cuts; SEED: repeat a run; DAEMON: another oxbowd; needs root
 	@scripts/build release cmd/oxbowd cmd/oxbow tests/copy_print
 	@$(if $(DAEMON),OXBOW_DAEMON=$(abspath $(DAEMON))) tests/applications/run --faults $(FAULTS) $(if $(SEED),--seed $(SEED))
+
+sites: deps         ## move PostgreSQL between two clusters through an S3 server, planned and by force; needs root
+	@scripts/build release cmd/oxbowd cmd/oxbow
+	@tests/applications/sites_test.py
 
 FOR ?= 10m
 stability: deps     ## run a cluster with every feature in use, under two faults at a time, for FOR (10m); SEED: repeat a run; needs root

@@ -100,10 +100,11 @@ class Postgres(Database):
         self.data, self.log, self.server = f"{folder}/postgresql", log, None
         self.shell = [f"{POSTGRES_BIN}/psql", *self.ADDRESS, "-XAtq", "--set=ON_ERROR_STOP=1", "postgres"]
 
-    def create(self):
+    def create(self, *options):
         os.mkdir(self.data)
         shutil.chown(self.data, "postgres")
-        run(f"{POSTGRES_BIN}/initdb", "--data-checksums", "--no-sync", "--auth=trust", "--wal-segsize=1", self.data, **self.AS_ITS_USER)
+        run(f"{POSTGRES_BIN}/initdb", "--data-checksums", "--no-sync", "--auth=trust", "--wal-segsize=1", *options, self.data,
+            **self.AS_ITS_USER)
         self.start()
         self.sql(f"create extension amcheck; {SCHEMA}")
 

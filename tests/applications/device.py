@@ -71,7 +71,7 @@ def serve(path, socket_path, export):
 
 class Device:
     def __init__(self, node, export):
-        self.server = fuse_file.Server(__name__, f"{node.directory}/volume", node.nbd, export)
+        self.server = fuse_file.Server(__name__, f"{node.directory}/volume-{export}", node.nbd, export)
         self.path = run("losetup", "--find", "--show", "--direct-io=on", "--sector-size=512", self.server.path)
         self.fd = os.open(self.path, os.O_RDONLY)
         run("losetup", "--detach", self.path)  # takes effect at the last close, however this process ends

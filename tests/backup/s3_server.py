@@ -378,6 +378,7 @@ class Relay(http.server.BaseHTTPRequestHandler):
                 status, answer, headers = reply.status, reply.read(), reply.getheaders()
         if fault == LOSE_REPLY:
             return
+        proxy.answered.append((self.command, self.path, len(answer)))
         self.send_response_only(status)
         for name, value in headers:
             if name.lower() not in ("content-length", "transfer-encoding", "connection"):
@@ -393,12 +394,12 @@ class Relay(http.server.BaseHTTPRequestHandler):
 
 class FaultyProxy:
     """Passes everything to that one server, as its endpoint or as an HTTP proxy. `fault(method, path)` is called on a thread for each
-    request, and may block. `requests` has the (method, path) of each. The access keys in `expired` are refused.
-    Faults need a server without TLS."""
+    request, and may block. `requests` has the (method, path) of each, and `answered` the size of its reply too.
+    The access keys in `expired` are refused. Faults need a server without TLS."""
 
     def __init__(self, s3):
         self.s3, self.requests, self.connections, self.expired = s3, [], [], set()
-        self.refuses_conditions = False
+        self.answered, self.refuses_conditions = [], False
         self.fault = lambda _method, _path: None
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay)
         self.server.socket.listen(128)
