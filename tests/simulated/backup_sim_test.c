@@ -8,6 +8,7 @@
 #include "doubles/scenario.h"
 #include "sim/mutant.h"
 #include "sim/sim_wall.h"
+#include <stdio.h>
 
 #define URL	    "s3://bucket/sim"
 #define BACKUPS_MAX 8u
@@ -677,7 +678,7 @@ static void daily_plot(void)
 	EXPECT(schedule_run_once() == 3);
 	EXPECT(schedule_run_once() == 0);
 	days_pass(2);
-	EXPECT(schedule_run_once() == 6);
+	EXPECT(schedule_run_once() == 3);
 	EXPECT(schedule_run_once() == 0);
 	must("PATCH", "/v1/schedules/s", "{\"verify_percent\":3}");
 	EXPECT(schedule_run_once() == 3);
@@ -685,7 +686,7 @@ static void daily_plot(void)
 	must("PATCH", "/v1/schedules/s", "{\"verify_percent\":60,\"verifies_daily\":true}");
 	EXPECT(schedule_run_once() == 0);
 	days_pass(2);
-	EXPECT(schedule_run_once() == 100);
+	EXPECT(schedule_run_once() == 60);
 }
 
 TEST(a_schedule_verifies_its_share_once_a_day_unless_one_is_given_for_each_run)
@@ -806,7 +807,7 @@ static void unread_plot(void)
 	must("PATCH", "/v1/schedules/s", "{\"all_volumes\":true}");
 	must("POST", "/v1/schedules/s/run", "{}");
 	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":1"));
-	EXPECT(sim_now_ns(w.sim) - began_ns < 4 * NS_PER_S);
+	EXPECT(sim_now_ns(w.sim) - began_ns < 3 * NS_PER_S);
 	EXPECT(shows("/v1/backups?volume=far", "far@s-"));
 	disk->stall_one_in = 0;
 	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":3"));
@@ -816,6 +817,38 @@ TEST(volumes_that_cannot_be_read_give_way_to_the_others_of_a_run_at_once)
 {
 	scenario.is_local = true;
 	scenario_play(unread_plot, 2);
+	scenario.is_local = false;
+}
+
+/* Four volumes have their only replicas on a node that is gone, and their primary here. They are the first of the run. */
+static void unavailable_plot(void)
+{
+	story_begin();
+	for (int i = 0; i < 4; i++) {
+		must("POST", "/v1/volumes",
+		     "{\"name\":\"far%d\",\"id\":\"0000000%d-0000-4000-8000-000000000000\",\"size_bytes\":"
+		     "4096,\"copies\":\"b\"}",
+		     i, i + 1);
+		char path[32];
+		snprintf(path, sizeof(path), "/v1/volumes/far%d/move", i);
+		must("POST", path, "{\"node\":\"a\"}");
+	}
+	schedule_make("");
+	fiber_sleep(5 * NS_PER_S);
+	machine_kill(&w.machines[1], 0);
+	fiber_sleep(scenario.variant ? 60 * NS_PER_S : 0);
+	const uint64_t began_ns = sim_now_ns(w.sim);
+	must("POST", "/v1/schedules/s/run", "{}");
+	AWAIT(last_count("good_count") == 2);
+	EXPECT(sim_now_ns(w.sim) - began_ns < 3 * NS_PER_S); /* a run of one volume takes 2.5 s */
+	machine_start(&w.machines[1]);
+	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":5"));
+}
+
+TEST(unavailable_volumes_delay_no_other_of_a_run)
+{
+	scenario.is_local = true;
+	scenario_play(unavailable_plot, 2);
 	scenario.is_local = false;
 }
 

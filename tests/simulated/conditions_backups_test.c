@@ -248,7 +248,9 @@ WATCHED(a_volume_that_another_cluster_has_taken_over_is_told_within_a_minute_of_
 	AWAIT(shows("/v1/health/cluster", "was taken over by cluster other"));
 	EXPECT(sim_now_ns(w.sim) - started_ns < 60 * NS_PER_S);
 	condition_begins("VolumeTakenOver");
+	AWAIT(shows("/v1/health/cluster", "It has no writes since its last backup"));
 	EXPECT(volume_fill(A, "v", 0, 256 * KiB) == 0); /* F3 */
+	AWAIT(shows("/v1/health/cluster", "It has 256 KiB of writes since its last backup"));
 	EXPECT(call(A, "DELETE", "/v1/backups/v@one", "%s", "") == 409);
 	must("DELETE", VOLUME, "%s", "");
 	condition_ends("VolumeTakenOver");

@@ -113,6 +113,9 @@ OX_CHECKED int repo_collect(struct target *target, const struct uuid *volume_id,
 
 /* If the volume's backups are all gone, lets listings skip it until its next one. That must not be made by release 0.2.0. */
 OX_CHECKED int repo_empty_mark(struct target *target, const struct uuid *volume_id, struct objects_why *why);
+/* The volumes that have a name in names/, so not those that are marked, or that only 0.2.0 has backed up. free(*ids) whatever this returns. */
+OX_CHECKED int repo_named_list(struct target *target, struct uuid **ids, size_t *count,
+			       struct objects_why *why);
 
 struct repo_verified {
 	struct backup_list backups; /* those that were checked, each with its damaged_bytes */

@@ -309,6 +309,31 @@ static int listing_step(void *ctx, size_t index, struct objects_why *why)
 	return 0;
 }
 
+int repo_named_list(struct target *target, struct uuid **ids, size_t *count, struct objects_why *why)
+{
+	struct listing_run run = {.query = &(struct target_query){0}};
+	size_t all = 0;
+	int err = repo_enter(target, &run.repo, why);
+	if (!err)
+		err = repo_volumes_list(run.repo, &run.ids, &all, why);
+	run.is_other = mem_zalloc(all + 1);
+	run.is_named = mem_zalloc(all + 1);
+	run.is_marked = mem_zalloc(all + 1);
+	if (!err && all) {
+		qsort(run.ids, all, sizeof(*run.ids), id_compare);
+		err = names_search(&run, all, why);
+	}
+	*count = 0;
+	for (size_t i = 0; !err && i < all; i++)
+		if (run.is_named[i])
+			run.ids[(*count)++] = run.ids[i];
+	*ids = run.ids;
+	free(run.is_other);
+	free(run.is_named);
+	free(run.is_marked);
+	return err;
+}
+
 int repo_list(struct target *target, const struct target_query *query, struct backup_list *out,
 	      struct objects_why *why)
 {

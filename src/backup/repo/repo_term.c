@@ -49,6 +49,7 @@ static void options_inherit(const struct term *term, const char *source, char ou
 					      BACKUP_OPTION_RECORD_LOST "=",
 					      "group_size=",
 					      "overdue_s=",
+					      "unused=",
 					      "request="};
 	snprintf(out, BACKUP_OPTIONS_SIZE, "term=%s\n" BACKUP_OPTION_NEW_SNAPSHOT "=1\n",
 		 term_format(term, (char[TERM_TEXT_SIZE]){0}));

@@ -27,6 +27,7 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 	checks_start(b);
 	history_upkeep_start(b);
 	terms_start(b);
+	tidying_start(b);
 }
 
 void backups_free(struct backups *b)
@@ -37,6 +38,7 @@ void backups_free(struct backups *b)
 	js_free(b->survey.runs);
 	js_free(b->roster.copy);
 	js_free(b->unread_terms);
+	js_free(b->tidied);
 	free(b);
 }
 

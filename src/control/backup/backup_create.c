@@ -10,6 +10,7 @@
  */
 #include "control/backup/backup_impl.h"
 
+#include "control/access/node_lease.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"
@@ -202,11 +203,10 @@ static int repeat_answer(struct backups *b, const struct backup_request *request
 /* A daily share is read by the day's first backup, because reading any data means reading the whole index too. */
 static uint64_t verify_percent_due(const struct backup_request *request, const struct document *last)
 {
-	const uint64_t today = request->verify_day,
-		       last_day = document_u64(last ? last->value : NULL, "verify_day");
-	if (!today || !last_day || today < last_day)
-		return request->verify_percent;
-	return u64_min((today - last_day) * request->verify_percent, 100);
+	const uint64_t today = request->verify_day;
+	return today && today == document_u64(last ? last->value : NULL, "verify_day")
+		       ? 0
+		       : request->verify_percent;
 }
 
 int backup_create(struct backups *b, const struct backup_request *request, bool *created,
@@ -425,6 +425,14 @@ static int snapshot_gone(struct node_why *why)
 	return OXE_NOENT;
 }
 
+/* Such backups of a group's volumes hold one instant, although they are made one by one. */
+static bool is_unused(struct node *n, const struct job *job)
+{
+	return js_true(js_get(job->spec, "takes_snapshot")) && !*document_text(job->spec, "origin") &&
+	       !engines_is_open(node_engines(n), &job->volume_id) &&
+	       !node_lease_is_attached(n, &job->volume_id);
+}
+
 static int snapshot_secure(struct node *n, struct job_run *run, struct node_why *why)
 {
 	const struct job *job = job_of(run);
@@ -434,6 +442,7 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 	uint64_t pause_ns;
 	bool created;
 	int err;
+	const bool was_unused = is_unused(n, job);
 	own_snapshot_name(job->target, &id, name);
 	job_volume_enter(run);
 	if (js_true(js_get(job->spec, "takes_snapshot")))
@@ -447,6 +456,8 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 		return stopped ? stopped : err;
 	const struct uuid content = snapshot_content_id(&s, job->target);
 	struct js *checkpoint = js_object();
+	if (was_unused && is_unused(n, job))
+		js_set_bool(checkpoint, BACKUP_OPTION_UNUSED, true);
 	js_set_uuid(checkpoint, "content", &content);
 	js_set_u64(checkpoint, "created_wall_ns", s.info.created_wall_ns);
 	js_set_u64(checkpoint, "size_bytes", s.info.size_bytes);
@@ -502,6 +513,8 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		backup_option_add(info,
 				  mem_printf(BACKUP_OPTION_REQUEST "=%s\n",
 					     request_digest_format(&request, (char[REQUEST_TEXT_SIZE]){0})));
+	if (!err && js_true(js_get(job->checkpoint, BACKUP_OPTION_UNUSED)))
+		backup_option_add(info, mem_strdup(BACKUP_OPTION_UNUSED "=1\n"));
 	free(v);
 	return err;
 }

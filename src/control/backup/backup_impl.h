@@ -60,7 +60,8 @@ struct backups {
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	struct owned_records last_records;
-	struct duty checking, collecting, history_upkeep, terms;
+	struct duty checking, collecting, history_upkeep, terms, later_writes, tidying;
+	struct js *tidied; /* {TARGET: true} whose empty volumes this process has marked */
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
 	struct claim_survey survey;
@@ -243,6 +244,7 @@ OX_CHECKED int abandoned_delete(struct open_target *t, const struct uuid *volume
 OX_CHECKED int collect_request(struct backups *b, const char *target, const struct uuid *volume_id,
 			       const char *volume_name, const struct uuid *abandoned_id,
 			       struct node_why *why);
+void tidying_start(struct backups *b);
 
 /* ---- backup_term.c ---- */
 

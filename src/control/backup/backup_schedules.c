@@ -7,6 +7,13 @@
 
 #define OPTION "schedule_set"
 
+bool backup_schedule_verifies_daily(const struct js *record)
+{
+	return js_get(record, "verifies_daily")
+		       ? js_true(js_get(record, "verifies_daily"))
+		       : document_u64(record, "verify_percent") == BACKUP_VERIFY_PERCENT;
+}
+
 static struct js *schedule_describe(const struct node *n, const struct document *d)
 {
 	static const char *const same[] = {"id",	   "action",	  "target",	  "cron",
@@ -23,7 +30,7 @@ static struct js *schedule_describe(const struct node *n, const struct document 
 			js_set_also(request, same[i], js_get(d->value, same[i]));
 	/* The default is left out, because older releases do not know the second field. */
 	const uint64_t percent = document_u64(d->value, "verify_percent");
-	const bool is_daily = js_true(js_get(d->value, "verifies_daily"));
+	const bool is_daily = backup_schedule_verifies_daily(d->value);
 	if (!is_daily || percent != BACKUP_VERIFY_PERCENT) {
 		js_set_u64(request, "verify_percent", percent);
 		if (is_daily)

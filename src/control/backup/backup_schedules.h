@@ -17,4 +17,7 @@ OX_CHECKED int backup_schedules_store(struct node *n, struct target *target, str
 OX_CHECKED int backup_schedules_load(struct target *target, const struct backup_info *info, struct js **out,
 				     struct objects_why *why);
 
+/* Of a schedule's record. Older releases do not say, and store their default as if it had been given. Does not suspend. */
+bool backup_schedule_verifies_daily(const struct js *record);
+
 #endif

@@ -7,6 +7,7 @@
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
 #include "control/cluster/cluster.h"
+#include "control/volume/volume_io.h"
 
 #include <stdio.h>
 
@@ -64,6 +65,8 @@ bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss
 	const struct term own = term_parse(document_text(record, "term"));
 	struct term_loss loss = {.term = term_parse(document_text(taken, "term")),
 				 .wall_ns = document_u64(taken, "wall_ns")};
+	if (!js_u64(js_get(taken, "later_bytes"), &loss.later_bytes))
+		loss.later_bytes = UINT64_MAX;
 	snprintf(loss.target, sizeof(loss.target), "%s", document_text(taken, "target"));
 	if (out)
 		*out = loss;
@@ -154,7 +157,10 @@ int term_announce(struct backup_target *target, const struct uuid *volume_id, st
 	if (!err)
 		err = target_failed(t, repo_take_over(target->target, volume_id, &record, &said), &said, why);
 	if (err && err != OXE_REVOKED && err != OXE_NOENT) {
-		(void)!announcement_note(n, volume_id, &record.id, why->message, &(struct node_why){0});
+		char *cause = err == OXE_ROFS ? mem_printf("%s; %s", why->message, why->hint)
+					      : mem_strdup(why->message);
+		(void)!announcement_note(n, volume_id, &record.id, cause, &(struct node_why){0});
+		free(cause);
 		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 	}
 	/* Without its source there is no record to make, and the next backup brings the term. */
@@ -258,6 +264,46 @@ int term_resign(struct backups *b, const struct uuid *volume_id, struct node_why
 	return err;
 }
 
+/* ---- the primary's duty: how much a volume that was taken over has that no backup has ---- */
+
+static void later_count(struct duty *duty, const struct uuid *volume_id)
+{
+	struct node *n = duty->node;
+	struct term_loss loss;
+	struct volume_io io;
+	struct node_why why;
+	uint64_t bytes;
+	const uint64_t began_ns = rt_now_ns(node_rt(n));
+	const struct document *last =
+		term_is_lost(n, volume_id, &loss) ? last_document(n, volume_id, loss.target) : NULL;
+	const struct js *record = last ? last->value : NULL;
+	const struct uuid base_id =
+		document_uuid(record, js_get(record, "snapshot") ? "snapshot" : "kept_snapshot");
+	if (uuid_is_nil(&base_id) || volume_io_open(n, volume_id, &io, &why) != 0 || volume_io_is_marked(&io))
+		return;
+	const int err = volume_io_changes_count(&io, &base_id, UINT64_MAX, &bytes);
+	/* That reads all of the volume's map, so a large one is counted less often. */
+	duty->rest_ns += 20 * (rt_now_ns(node_rt(n)) - began_ns);
+	if (err || !term_is_lost(n, volume_id, &loss) || loss.later_bytes == bytes)
+		return;
+	struct js *next = history_record_edit(n, volume_id);
+	js_set_u64(js_get(next, "taken"), "later_bytes", bytes);
+	(void)!history_record_store(n, volume_id, next, &why); /* the next count repeats it */
+}
+
+static void later_find(struct duty *duty)
+{
+	struct term_loss loss;
+	struct uuid id;
+	document_for_each(d, node_facts(duty->node), DOCUMENT_RESTORE)
+	{
+		if (js_is_object(js_get(d->value, "taken")) && uuid_parse(d->name, &id) == 0 &&
+		    term_is_lost(duty->node, &id, &loss) && job_volume_exists(duty->node, &id))
+			duty_offer(duty, &id, loss.later_bytes != UINT64_MAX);
+	}
+	duty->rest_ns = duty->offer_count ? REST_NS : NS_PER_S;
+}
+
 /* ---- the leader's duty ---- */
 
 struct reading {
@@ -356,4 +402,7 @@ void terms_start(struct backups *b)
 				 .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_RESTORE),
 				 .rest_ns = REST_NS};
 	duty_start(b->node, &b->terms);
+	b->later_writes =
+		(struct duty){"later-writes", b, later_find, later_count, .news = NEWS_OF(DOCUMENT_RESTORE)};
+	duty_start(b->node, &b->later_writes);
 }

@@ -6,7 +6,8 @@
  *     "term"                                            absent: term 1
  *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "error"}
  *                                                       a promotion's record, until the target has it
- *     "taken": {"target", "term", "wall_ns"}            that target's log has a term that excludes this cluster's
+ *     "taken": {"target", "term", "wall_ns", "later_bytes"}
+ *                                                       that target's log has a term that excludes this cluster's
  *
  * The leader stores the records that are due, and reads the term of each volume with backups once after its start.
  *
@@ -23,6 +24,8 @@ struct term_loss {
 	char target[POOL_NAME_MAX + 1];
 	struct term term;
 	uint64_t wall_ns;
+	uint64_t
+		later_bytes; /* written here since its last backup, as its primary last counted; UINT64_MAX: not known */
 };
 
 /* ---- these do not suspend ---- */

@@ -2,6 +2,7 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 
+#include "backup/parallel.h"
 #include "base/log.h"
 #include "base/uuid_derive.h"
 
@@ -9,6 +10,8 @@
 
 #define COLLECT_DELAY_NS  NS_PER_S /* so that a series of deletions shares one collection */
 #define DAMAGED_NAMES_MAX 100u
+#define TIDY_WIDTH	  4u
+#define TIDY_REST_NS	  (600 * NS_PER_S)
 
 /* Turns the progress of one call into the job's, and passes the job's rate limit on. */
 struct stage {
@@ -346,4 +349,68 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 	js_set_u64(result, "kept_bytes", collected.kept_bytes);
 	job_result(run, result);
 	return 0;
+}
+
+/* ---- volumes that an older release has emptied, and so not marked. Each new leader goes through each target once ---- */
+
+struct tidying {
+	struct open_target *t;
+	struct uuid *ids;
+};
+
+static int volume_tidy(void *ctx, size_t index, struct objects_why *said)
+{
+	const struct tidying *tidying = ctx;
+	const int err = node_is_stopping(tidying->t->backups->node)
+				? OXE_SHUTDOWN
+				: repo_empty_mark(tidying->t->public.target, &tidying->ids[index], said);
+	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* listings report that */
+}
+
+static bool is_untidy(struct backups *b, const char *target)
+{
+	struct node_why why;
+	return !js_get(b->tidied, target) && target_writable_check(b, target, &why) == 0;
+}
+
+static void targets_tidy(struct duty *duty, const struct uuid *unused)
+{
+	struct backups *b = duty->ctx;
+	char target[POOL_NAME_MAX + 1] = "";
+	struct js *tidied = js_object();
+	(void)unused;
+	for (const char *next; !node_is_stopping(b->node) && (next = backup_target_next(b, target));) {
+		struct tidying tidying = {0};
+		struct objects_why said = {""};
+		size_t count;
+		snprintf(target, sizeof(target), "%s", next);
+		if (js_get(b->tidied, target) ||
+		    (is_untidy(b, target) && !target_visit(b, target, 0, &tidying.t, &(struct node_why){0}) &&
+		     !repo_named_list(tidying.t->public.target, &tidying.ids, &count, &said) &&
+		     !parallel_run(count, TIDY_WIDTH, volume_tidy, &tidying, &said)))
+			js_set_bool(tidied, target, true);
+		target_leave(tidying.t);
+		free(tidying.ids);
+	}
+	js_free(b->tidied);
+	b->tidied = tidied;
+}
+
+static void untidy_find(struct duty *duty)
+{
+	const bool may_mark =
+		node_leads(duty->node) && term_nodes_check(duty->node, &(struct node_why){0}) == 0;
+	duty->rest_ns = may_mark ? TIDY_REST_NS : NS_PER_S;
+	document_for_each(d, may_mark ? node_facts(duty->node) : NULL, DOCUMENT_TARGET)
+	{
+		if (is_untidy(duty->ctx, d->name) && !duty_has_offers(duty))
+			duty_offer(duty, NULL, 0);
+	}
+}
+
+void tidying_start(struct backups *b)
+{
+	b->tidying = (struct duty){"target-tidying", b, untidy_find, targets_tidy,
+				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_TARGET)};
+	duty_start(b->node, &b->tidying);
 }

@@ -19,7 +19,6 @@
 #include <stdio.h>
 
 #define ROUNDS_MAX 4u
-#define SCAN_BYTES (16 * GiB)
 #define POLL_NS	   NS_PER_S
 
 struct demotion {
@@ -129,24 +128,16 @@ static int unused_check(const struct volume_io *io, struct node_why *why)
 static int unchanged_check(const struct demotion *d, const struct uuid *snapshot_id)
 {
 	char ref[2 * UUID_TEXT_LEN + 2];
-	struct vol_extent extents[256];
+	uint64_t changed_bytes = 0;
 	struct node_snapshot snapshot;
 	snprintf(ref, sizeof(ref), "%s@%s", d->volume,
 		 uuid_format(snapshot_id, (char[UUID_TEXT_LEN + 1]){0}));
 	int err = node_snapshot_get(d->io.node, ref, &snapshot, &(struct node_why){0});
 	if (!err && snapshot.info.size_bytes != d->io.size_bytes)
 		err = OXE_DIFFERS;
-	for (uint64_t at = 0; !err && at < d->io.size_bytes;) {
-		size_t count;
-		err = volume_io_extents(&d->io, NULL, snapshot_id, at,
-					u64_min(d->io.size_bytes - at, SCAN_BYTES), extents,
-					ARRAY_COUNT(extents), &count);
-		for (const struct vol_extent *e = extents; !err && e < extents + count; e++) {
-			err = e->flags & VOL_EXTENT_CHANGED ? OXE_DIFFERS : 0;
-			at = e->offset_bytes + e->len_bytes;
-		}
-	}
-	return err == OXE_NOENT ? OXE_DIFFERS : err;
+	if (!err)
+		err = volume_io_changes_count(&d->io, snapshot_id, 1, &changed_bytes);
+	return err == OXE_NOENT || changed_bytes ? OXE_DIFFERS : err;
 }
 
 /* The reservation keeps clients out until the marker does, so a volume with the marker equals the snapshot (F2). OXE_DIFFERS: it does not. */

@@ -81,7 +81,7 @@ void job_state_set(struct job_run *run, enum job_state state);
 
 /* ---- job_pace.c ---- */
 
-/* Takes the turn from a job whose volume has hung. Does not suspend. */
-void job_stall_check(struct job_run *run);
+/* Takes the turn from a job whose volume has hung. Returns the time until it must be called again. Does not suspend. */
+uint64_t job_stall_check(struct job_run *run);
 
 #endif

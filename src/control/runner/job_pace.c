@@ -133,7 +133,7 @@ int job_volume_leave(struct job_run *run, struct node_why *why)
 }
 
 /* A stalled job keeps its buffers, so beyond as many as there are turns, those that have filled some give way only while memory lasts. */
-void job_stall_check(struct job_run *run)
+uint64_t job_stall_check(struct job_run *run)
 {
 	const struct job_run *other;
 	uint32_t holders = 0;
@@ -144,19 +144,22 @@ void job_stall_check(struct job_run *run)
 			 run->job.subject);
 		run->has_stalled = true;
 	}
-	if (!run->has_turn || !is_silent_for(run, SILENT_NS))
-		return;
+	if (!run->has_turn || !run->volume_calls)
+		return SILENT_NS;
+	if (!is_silent_for(run, SILENT_NS))
+		return run->volume_silent_ns + SILENT_NS - rt_now_ns(node_rt(run->jobs->node));
 	list_for_each (other, &run->jobs->runs, link)
 		holders += other->stalled_bytes != 0;
 	const bool has_buffers = run->job.done_bytes != run->turn_done_bytes;
 	if (has_buffers && holders >= run->jobs->turns_max && !budget_has_room(turn_bytes()))
-		return;
+		return SILENT_NS;
 	run->is_stalled = true;
 	if (has_buffers && !run->stalled_bytes) {
 		run->stalled_bytes = turn_bytes();
 		budget_take(BUDGET_JOBS, run->stalled_bytes);
 	}
 	job_turn_end(run);
+	return SILENT_NS;
 }
 
 /* ---- speed ---- */

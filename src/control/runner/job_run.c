@@ -559,10 +559,10 @@ static void jobs_find(struct duty *duty)
 	struct job_run *run;
 	list_for_each (run, &js->runs, link) {
 		run_follow(run, run_document(run));
-		job_stall_check(run);
+		const uint64_t check_ns = job_stall_check(run);
 		if (is_save_due(run))
 			duty_offer(duty, &run->job.id, (int64_t)run->save_due_ns);
-		duty_due_in(duty, TICK_NS);
+		duty_due_in(duty, run->has_turn ? check_ns : TICK_NS);
 	}
 	document_for_each(d, node_facts(js->node), DOCUMENT_JOB) document_consider(js, d);
 	duty->rest_ns = REST_NS + document_count(node_facts(js->node), DOCUMENT_JOB) * REST_PER_JOB_NS;

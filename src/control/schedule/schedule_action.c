@@ -245,7 +245,7 @@ static int backup_make(struct attempt *a)
 	while (!err && !has_ended && !a->is_left && is_ours(a)) {
 		struct job job = {0};
 		err = jobs_wait(backups_jobs(a->ss->backups), &request.id,
-				rt_now_ns(node_rt(a->node)) + POLL_NS, &job, &a->why);
+				rt_now_ns(node_rt(a->node)) + POLL_NS / 10, &job, &a->why);
 		has_ended = !err && job_has_ended(&job);
 		if (has_ended && job.state != JOB_DONE) {
 			err = job.error ? job.error : OXE_IO;

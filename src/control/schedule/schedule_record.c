@@ -1,6 +1,7 @@
 /* schedule_record.c: see schedule_record.h. */
 #include "control/schedule/schedule_record.h"
 
+#include "control/backup/backup_schedules.h"
 #include "base/prng.h"
 
 #include <stdio.h>
@@ -58,8 +59,7 @@ struct js *schedule_encode(const struct schedule *s)
 		js_set_u64(o, keep_rule_name(rule), s->retention.keep[rule]);
 	js_set_u64(o, "parallel", s->parallel);
 	js_set_u64(o, "verify_percent", s->verify_percent);
-	if (s->verifies_daily)
-		js_set_bool(o, "verifies_daily", true);
+	js_set_bool(o, "verifies_daily", s->verifies_daily);
 	js_set_u64(o, "bytes_per_s", s->bytes_per_s);
 	js_set_bool(o, "is_paused", s->is_paused);
 	if (s->is_as_created)
@@ -106,7 +106,7 @@ int schedule_decode(const char *name, const struct js *value, uint64_t revision,
 				 .parallel = (uint32_t)parallel,
 				 .verify_percent =
 					 (uint32_t)u64_min(document_u64(value, "verify_percent"), 100),
-				 .verifies_daily = js_true(js_get(value, "verifies_daily")),
+				 .verifies_daily = backup_schedule_verifies_daily(value),
 				 .bytes_per_s = document_u64(value, "bytes_per_s"),
 				 .is_paused = js_true(js_get(value, "is_paused")),
 				 .is_as_created = js_true(js_get(value, "is_as_created")),

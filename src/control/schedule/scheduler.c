@@ -2,6 +2,7 @@
 #include "control/schedule/schedule_impl.h"
 
 #include "base/log.h"
+#include "control/volume/volume_io.h"
 
 #define REST_NS	      NS_PER_S /* between two scans that no slot or user has asked for */
 #define STUCK_POLL_NS (5 * NS_PER_S)
@@ -62,7 +63,8 @@ static uint64_t wall_ns_of(int64_t s)
 	return u64_min((uint64_t)s, UINT64_MAX / NS_PER_S) * NS_PER_S;
 }
 
-/* Interrupted runs come first, then the volumes that have waited longest: so none starves if a round takes longer than the period. */
+/* Interrupted runs come first, then the volumes that have waited longest: so none starves if a round takes longer than the period.
+ * Unavailable ones come last, because each holds a worker until its silence is noticed. */
 static void runs_find(struct duty *d)
 {
 	struct schedules *ss = d->ctx;
@@ -92,7 +94,10 @@ static void runs_find(struct duty *d)
 		if (schedule_run_is_stuck(ss, s, &v->id, &run))
 			duty_due_in(d, STUCK_POLL_NS);
 		else if (due != DUE_NOTHING)
-			duty_offer(d, &v->id, due == DUE_RESUME ? -1 : run.ended_s);
+			duty_offer(d, &v->id,
+				   volume_io_is_unavailable(d->node, &v->id) ? INT64_MAX
+				   : due == DUE_RESUME			     ? -1
+									     : run.ended_s);
 		else if (run.state == RUN_RETRYING && !s->is_paused && run.retry_s > clock.now_s)
 			duty_due_at(d, wall_ns_of(run.retry_s));
 	}

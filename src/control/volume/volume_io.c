@@ -338,6 +338,15 @@ bool volume_io_is_in_sync(const struct volume_io *io)
 	return true;
 }
 
+bool volume_io_is_unavailable(struct node *n, const struct uuid *volume_id)
+{
+	const struct mirrored *v = mirrored_find(n, volume_id);
+	struct mirror_status s = {0};
+	if (v && v->mirror)
+		mirror_status(v->mirror, &s);
+	return v && (!v->mirror || (s.waits && !s.is_dormant));
+}
+
 /* Of another node's pool, only its record is known. */
 static bool pool_is_crowded(const struct node *n, const struct uuid *pool_id)
 {
@@ -486,4 +495,24 @@ int volume_io_revert(struct volume_io *io, const struct uuid *snapshot_id)
 	err = e.mirror ? mirror_revert(e.mirror, snapshot_id, &head_id, NULL)
 		       : volume_revert(e.pool->pool, &io->id, snapshot_id, &head_id);
 	return leave(&e, err ? err : size_update(io, &e));
+}
+
+int volume_io_changes_count(const struct volume_io *io, const struct uuid *since_id, uint64_t enough_bytes,
+			    uint64_t *bytes)
+{
+	struct vol_extent extents[256];
+	int err = 0;
+	*bytes = 0;
+	for (uint64_t at = 0; !err && at < io->size_bytes && *bytes < enough_bytes;) {
+		size_t count;
+		err = node_is_stopping(io->node) ? OXE_SHUTDOWN
+						 : volume_io_extents(io, NULL, since_id, at,
+								     u64_min(io->size_bytes - at, 16 * GiB),
+								     extents, ARRAY_COUNT(extents), &count);
+		for (const struct vol_extent *e = extents; !err && e < extents + count; e++) {
+			*bytes += e->flags & VOL_EXTENT_CHANGED ? e->len_bytes : 0;
+			at = e->offset_bytes + e->len_bytes;
+		}
+	}
+	return err;
 }

@@ -54,6 +54,8 @@ OX_CHECKED int volume_io_versions_check(const struct node *n, struct node_why *w
 
 /* Every replica is in sync. Does not suspend. */
 bool volume_io_is_in_sync(const struct volume_io *io);
+/* It is replicated, this node is its primary, and it is known not to answer now. Does not suspend. */
+bool volume_io_is_unavailable(struct node *n, const struct uuid *volume_id);
 /* One of its pools is so full that the rest is for clients. Does not suspend. */
 bool volume_io_would_crowd(const struct volume_io *io);
 
@@ -63,6 +65,9 @@ OX_CHECKED int volume_io_read(const struct volume_io *io, const struct uuid *sna
 OX_CHECKED int volume_io_extents(const struct volume_io *io, const struct uuid *snapshot_id,
 				 const struct uuid *since_id, uint64_t offset_bytes, uint64_t len_bytes,
 				 struct vol_extent *extents, size_t max_extents, size_t *extent_count);
+/* How much was written since that snapshot. It stops counting at enough_bytes. OXE_NOENT: that is no ancestor. */
+OX_CHECKED int volume_io_changes_count(const struct volume_io *io, const struct uuid *since_id,
+				       uint64_t enough_bytes, uint64_t *bytes);
 
 /* These need a marker. */
 OX_CHECKED int volume_io_write(const struct volume_io *io, const void *data, uint64_t offset_bytes,

@@ -4,11 +4,14 @@
 #include "base/wording.h"
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
+#include "base/size.h"
 #include "control/backup/backup_damage.h"
 #include "control/backup/backup_roster.h"
 #include "control/backup/backup_term.h"
 #include "control/record/key_record.h"
 #include "control/volume/target_secrets.h"
+
+#include <stdio.h>
 
 #define LISTED_MAX	 20u
 #define WAITING_GRACE_NS (10 * NS_PER_S) /* from a job's creation */
@@ -155,14 +158,20 @@ static void term_add(struct backup_problems *p, struct node *n, const struct uui
 	if ((!is_lost && !cause) || !job_volume_exists(n, volume_id))
 		return;
 	const char *name = volume_resolve(n, uuid_format(volume_id, id), &v, &why) == 0 ? v.name : id;
+	char size[SIZE_TEXT_MAX], later[SIZE_TEXT_MAX + 64] = "";
+	if (loss.later_bytes != UINT64_MAX)
+		snprintf(later, sizeof(later), ". It has %s%s writes since its last backup",
+			 loss.later_bytes ? size_format(loss.later_bytes, size) : "no",
+			 loss.later_bytes ? " of" : "");
 	if (is_lost)
 		problem_add(
 			p, "taken_over", loss.target,
 			mem_printf("volume %s was taken over by cluster %s at %s, and is no longer backed "
-				   "up here",
+				   "up here%s",
 				   name, loss.term.cluster,
 				   js_time_format(u64_align_down(loss.wall_ns, NS_PER_S),
-						  (char[JS_TIME_MAX]){0})),
+						  (char[JS_TIME_MAX]){0}),
+				   later),
 			mem_printf("stop its clients here. 'oxbow volume demote %s' keeps their later "
 				   "writes in a snapshot, and follows %s. If that promotion was a "
 				   "mistake, 'oxbow volume promote %s' takes the volume back",
