@@ -69,6 +69,15 @@ static void error_note(struct js *v, const struct answer *a)
 	free(text);
 }
 
+/* Nobody was asked about a loss, so no older backup will do if the target fails after the plan. */
+static struct js *lossless_body(const struct js *v, const struct js *body)
+{
+	struct js *own = body ? js_copy(body) : js_object();
+	if (js_true(js_path(v, "plan.nothing_lost")))
+		js_set_text(own, "at", js_path_text(v, "plan.backup_id"));
+	return own;
+}
+
 /* Returns how many are done. `noun` is for the progress bar. */
 static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, const struct js *body,
 		       const char *noun)
@@ -78,7 +87,9 @@ static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, c
 		struct js *v = js_at(volumes, i);
 		if (js_get(v, "error"))
 			continue;
-		struct answer a = volume_call(cli, v, "POST", after, body);
+		struct js *own = lossless_body(v, body);
+		struct answer a = volume_call(cli, v, "POST", after, own);
+		js_free(own);
 		if (a.status / 100 != 2 && js_length(volumes) == 1)
 			fail_answer(cli, &a);
 		if (a.status / 100 == 2) {
@@ -185,7 +196,15 @@ static void plans_fetch(struct cli *cli, struct js *volumes, const char *at)
 			js_set_also(v, "plan", a.body);
 		else if (at)
 			fail_answer(cli, &a);
-		const char *refusal = js_path_text(v, "plan.refusal"),
+		const bool is_by_hand = js_true(js_path(v, "plan.is_by_hand"));
+		if (is_by_hand && cli->arg_count == 1)
+			show_warning(cli,
+				     "%s gets backup %s, which was made by hand after its group's last run",
+				     js_path_text(v, "name"), js_path_text(v, "plan.backup"));
+		const char *refusal =
+				   is_by_hand && cli->arg_count != 1
+					   ? "its latest backup was made by hand, after its group's last run"
+					   : js_path_text(v, "plan.refusal"),
 			   *hint = "choose a run with --at, or give --alone to promote it at another instant "
 				   "than its group";
 		if (*refusal && cli->arg_count == 1)
@@ -357,8 +376,10 @@ int volume_promote_run(struct cli *cli)
 	plans_fetch(cli, volumes, at);
 	losses_confirm(cli, volumes);
 	if (cli->arg_count == 1) {
+		struct js *own = lossless_body(js_at(volumes, 0), body);
 		js_free(volumes);
-		return one_promote(cli, body);
+		js_free(body);
+		return one_promote(cli, own);
 	}
 
 	struct text sentence = {0};

@@ -13,9 +13,9 @@ PASSPHRASE = "correct horse \u00e4 battery"
 
 
 @contextlib.contextmanager
-def site(*options, pool_bytes=GIB):
+def site(*options, pool_bytes=GIB, program=harness.OXBOWD):
     """One daemon with a pool. `node.folder` is a place for a target."""
-    with harness.scratch_dir() as directory, harness.running(harness.Daemon(os.path.join(directory, "node"), *options)) as node:
+    with harness.scratch_dir() as directory, harness.running_daemon(os.path.join(directory, "node"), *options, program=program) as node:
         node.api.call("POST", "/v1/pools", {"name": "p", "path": os.path.join(directory, "pool"), "size_bytes": pool_bytes})
         node.folder = os.path.join(directory, "backups")
         yield node

@@ -3,11 +3,13 @@
 
     tests/backup/site_test.py [NAME ...]
 
-With OXBOW_0_4_0_BIN, that release also restores from the target.
+Some begin with release 0.4.0, from OXBOW_0_4_0_BIN or built from git history. With that variable, it also restores from the target.
 """
 import contextlib
 import hashlib
 import os
+import pathlib
+import shutil
 import subprocess
 import sys
 import time
@@ -16,12 +18,13 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from backup.backup_site import Disk, exported, job_end, listed, packs, refused, site  # noqa: E402
+from backup.s3_server import FaultyProxy, s3_error, s3_running  # noqa: E402
 from harness import KIB, MIB, expect, wait_until  # noqa: E402
 
 
 @contextlib.contextmanager
-def sites():
-    with site("--node", "a") as a, site("--node", "b") as b:
+def sites(program=harness.OXBOWD):
+    with site("--node", "a", program=program) as a, site("--node", "b", program=program) as b:
         for node in (a, b):
             node.oxbow("target", "add", "t", a.folder)
         yield a, b
@@ -206,11 +209,142 @@ def a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups():
         refused(a, "taken over by cluster b", "backup", "create", "db", "late", "--wait")
 
 
-def forty_idle_volumes_move_within_a_minute():
+def group_schedule(node):
+    node.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--all-volumes", "--group", "--keep-last", "2")
+
+
+def backups_by_hand_still_move_a_group_as_in_0_4_0():
+    with sites() as (a, b):
+        disks = Disk(a, "db", MIB).fill(), Disk(a, "wal", MIB).fill()
+        group_schedule(a)
+        a.oxbow("schedule", "run", "s", "--wait")
+        for disk in disks:
+            b.oxbow("backup", "restore", disk.name, disk.name, "--standby", "--wait")
+            disk.scatter(1).back_up(f"last-{disk.name}")
+        refused(b, "made by hand", "volume", "promote", "--all", "--yes")
+        for disk in disks:
+            says(b, "made by hand after its group's last run", "volume", "promote", disk.name)
+            expect_content(b, disk.name, disk.digest())
+
+
+def upgrade(node):
+    node.stop()
+    node.program = harness.OXBOWD
+    node.start()
+
+
+def standbys_that_0_4_0_left_at_different_runs_are_promoted_at_one():
+    """The log's second backup is hidden, as if the site had been lost before it."""
+    for upgrades_first in (False, True):
+        with sites(f"{harness.released_bin('0.4.0')}/oxbowd") as (a, b):
+            db, wal = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
+            group_schedule(a)
+            a.oxbow("schedule", "run", "s", "--wait")
+            first = db.digest(), wal.digest()
+            for disk in (db, wal):
+                b.oxbow("backup", "restore", disk.name, disk.name, "--standby", "--interval", "1s", "--wait")
+            b.stop()
+            folder = pathlib.Path(a.folder, "volumes", wal.id)
+            shutil.copytree(folder, f"{a.directory}/wal-before")
+            for disk in (db, wal):
+                disk.scatter(2)
+            a.oxbow("schedule", "run", "s", "--wait")
+            a.kill()
+            shutil.rmtree(folder)
+            shutil.copytree(f"{a.directory}/wal-before", folder)
+            if not upgrades_first:
+                b.start()
+                wait_until(lambda n=b: following(n, "db")["standby"]["backup"] != following(n, "wal")["standby"]["backup"], "a split")
+            upgrade(b)
+            for disk, digest in zip((db, wal), first):
+                b.oxbow("volume", "promote", disk.name)
+                expect_content(b, disk.name, digest)
+
+
+def what_0_4_0_has_left_becomes_cheap_after_an_upgrade():
+    with site(program=f"{harness.released_bin('0.4.0')}/oxbowd") as node:
+        node.oxbow("target", "add", "t", node.folder)
+        db, gone = Disk(node, "db", MIB).fill(), Disk(node, "gone", MIB).fill()
+        for name, more in (("usual", ()), ("chosen", ("--verify", "5"))):
+            node.oxbow("schedule", "create", name, "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", *more)
+        for disk in (db, gone):
+            disk.back_up("first")
+        node.oxbow("backup", "delete", "gone@first", "--yes")
+        node.api.jobs_wait()
+        upgrade(node)
+        shares = {s["name"]: (s["verify_percent"], s["verifies_daily"]) for s in node.oxbow("schedule", "list")["schedules"]}
+        expect(shares == {"usual": (3, True), "chosen": (5, False)}, f"{shares}")
+        marks = wait_until(lambda: list(pathlib.Path(node.folder, "names").glob("*.empty")), "the mark of an empty volume")
+        expect([mark.stem for mark in marks] == [gone.id], f"{marks}")
+        gone.back_up("second")
+        expect(set(listed(node)) == {"db@first", "gone@second"}, f"{listed(node)}")
+
+
+def a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so():
+    with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
+        url, proxy.refuses_conditions = s3.bucket(), True
+        a.oxbow("target", "add", "t", url, "--single-writer", *proxy.flags)
+        b.oxbow("target", "add", "t", url, *proxy.flags)
+        db = Disk(a, "db", 8 * MIB, replicas=1).fill()
+        db.back_up("first")
+        pair(db, b)
+        for here, there in ((a, b), (b, a)):
+            db.scatter(1)
+            says(here, "1 volume handed over", "volume", "demote", "db")
+            says(there, "--take-over", "volume", "promote", "db")
+            db.node = there
+            expect_content(there, "db", db.digest())
+            refused(there, "--take-over", "status", "--check")
+            refused(there, "--take-over", "backup", "create", "db", "early", "--wait")
+            there.oxbow("target", "update", "t", "--take-over")
+            expect(db.scatter(1).back_up(f"moved-{there.arguments[1]}")["sent_bytes"] < 128 * KIB, "the volume was sent again")
+            following(here, "db")
+            for node in (here, there):
+                wait_until(lambda n=node: n.cli("status", "--check", status=None).returncode == 0, "good status", 60, 0.2)
+
+        later = db.scatter(1).digest()
+        b.oxbow("volume", "promote", "db", "--yes")
+        b.oxbow("target", "update", "t", "--take-over")
+        b.oxbow("backup", "create", "db", "forced", "--wait")
+        refused(a, "", "backup", "create", "db", "late", "--wait")
+        refused(a, "oxbow volume demote db", "status", "--check")
+        snapshot = a.oxbow("volume", "demote", "db")["volumes"][0]["job"]["result"]["diverged_snapshot"]
+        following(a, "db")
+        expect_content(a, f"db@{snapshot}", later)
+        wait_until(lambda: a.cli("status", "--check", status=None).returncode == 0, "good status", 60, 0.2)
+
+
+def a_planned_move_loses_nothing_if_the_target_fails_after_the_plan():
+    with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
+        url = s3.bucket()
+        a.oxbow("target", "add", "t", url, *s3.flags)
+        b.oxbow("target", "add", "t", url, *proxy.flags)
+        db = Disk(a, "db", MIB, replicas=1).fill()
+        db.back_up("first")
+        pair(db, b)
+        db.scatter(2)
+        a.oxbow("volume", "demote", "db")
+        proxy.fault = lambda _method, path: s3_error(403, "AccessDenied") if "/packs/" in path else None
+        with subprocess.Popen([harness.OXBOW, "-s", b.socket, "volume", "promote", "db"], stdout=subprocess.PIPE, text=True) as command:
+            wait_until(lambda: b.logged("standby.promoted") or b.logged("standby.waiting"), "the failure")
+            proxy.fault = lambda _method, _path: None
+            expect("nothing was lost" in command.communicate(timeout=120)[0], "it went on with an older backup")
+        expect_content(b, "db", db.digest())
+
+
+def forty_volumes_of_one_group_move_within_a_minute():
+    forty_idle_volumes_move_within_a_minute(is_group=True)
+
+
+def forty_idle_volumes_move_within_a_minute(is_group=False):
     with sites() as (a, b):
         disks = [Disk(a, f"v{i}", 4 * MIB, replicas=1).write((0, MIB)) for i in range(40)]
+        if is_group:
+            group_schedule(a)
+            a.oxbow("schedule", "run", "s", "--wait")
         for disk in disks:
-            disk.back_up("first")
+            if not is_group:
+                disk.back_up("first")
             pair(disk, b)
         for here, there in ((a, b), (b, a)):
             began = time.monotonic()
@@ -229,7 +363,13 @@ TESTS = (
     a_standby_that_was_stopped_and_resumed_still_takes_the_volume_over,
     a_cancelled_demotion_leaves_the_volume_in_use,
     a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups,
+    backups_by_hand_still_move_a_group_as_in_0_4_0,
+    standbys_that_0_4_0_left_at_different_runs_are_promoted_at_one,
+    what_0_4_0_has_left_becomes_cheap_after_an_upgrade,
+    a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so,
+    a_planned_move_loses_nothing_if_the_target_fails_after_the_plan,
     forty_idle_volumes_move_within_a_minute,
+    forty_volumes_of_one_group_move_within_a_minute,
 )
 
 if __name__ == "__main__":

@@ -113,6 +113,43 @@ TEST(a_standby_that_meets_a_fault_at_any_step_is_served_only_once_it_is_promoted
 	scenario.is_local = false;
 }
 
+static uint32_t batch_rate; /* a batch has a quarter of this */
+
+/* Every other chunk changes. */
+static void batches_plot(void)
+{
+	story_begin();
+	content_set(&story.versions[0], 0, CONTENT_BLOCKS_MAX, 1);
+	story.versions[1] = story.versions[0];
+	for (uint32_t block = 0; block < CONTENT_BLOCKS_MAX; block += 32)
+		content_set(&story.versions[1], block, 1, 2);
+	must("PUT", "/v1/jobs/rate", "{\"bytes_per_s\":0}");
+	backup_make(0);
+	watchers_start(0);
+	must("POST", "/v1/backups/src/restore", "{" NEW ",\"standby\":true,\"interval_s\":1,%s}",
+	     placement());
+	AWAIT(standby_shows("backup", "b0"));
+	must("PUT", "/v1/jobs/rate", "{\"bytes_per_s\":%u}", batch_rate);
+	backup_make(1);
+	objects_memory_faults(scenario.store)->latency_max_ns = 1500 * NS_PER_MS;
+	AWAIT(standby_shows("applying", "b1"));
+	moments_begin(AT_TARGET_READS, w.machines);
+	AWAIT(standby_shows("backup", "b1"));
+	moments_end();
+	objects_memory_faults(scenario.store)->latency_max_ns = 0;
+	EXPECT(standby_promote(1));
+	story_end(1);
+}
+
+TEST(a_standby_that_fetches_in_batches_and_meets_a_fault_at_any_step_skips_nothing)
+{
+	batch_rate = 1024 * KiB;
+	scenario_sweep(batches_plot, POWER_CUT | REFUSED);
+	batch_rate =
+		300 * KiB; /* more batches than fibers, so the position is stored while some are under way */
+	scenario_sweep(batches_plot, KILL);
+}
+
 static void half_applied_await(void)
 {
 	AWAIT(standby_shows("applying", "b1"));

@@ -1,6 +1,7 @@
 /* site_sim_test.c: a volume moves between two clusters that share one target, planned and by force, while their nodes are killed (F1 to F5). */
 #include "backup/backup_info.h"
 #include "doubles/scenario.h"
+#include "sim/sim_wall.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -196,6 +197,7 @@ static void forced_move(struct machine *from, struct machine *to)
 	if (world_chance(2)) {			/* else the demotion finds it out */
 		EXPECT(!backup_succeeds(from)); /* F1 */
 		AWAIT(reports(from, "VolumeTakenOver"));
+		AWAIT(reports(from, "KiB of writes since its last backup"));
 	}
 	story.written = backed_up;
 	blocks_change(to);
@@ -376,7 +378,8 @@ static enum objects_fate group_request_see(void *ctx, enum objects_op op, const 
 {
 	const bool is_refused = group.refused && strstr(name, group.refused) &&
 				(rt_current() != AWAY->rt) == (group.refused_op == OBJECTS_GET) &&
-				(op == OBJECTS_GET) == (group.refused_op == OBJECTS_GET);
+				(group.delays ? op == group.refused_op
+					      : (op == OBJECTS_GET) == (group.refused_op == OBJECTS_GET));
 	while (is_refused && group.delays && group.refused)
 		fiber_sleep(10 * NS_PER_MS);
 	return is_refused && !group.delays ? OBJECTS_REFUSED : group.hook(ctx, op, name);
@@ -467,7 +470,7 @@ static void schedule_make(void)
 		   "\"is_group\":true,\"volumes\":[\"data\",\"wal\"]}") < 300);
 }
 
-static void group_begin(bool keeps_id)
+static void members_make(void)
 {
 	memset(&story, 0, sizeof(story));
 	memset(&group, 0, sizeof(group));
@@ -480,18 +483,31 @@ static void group_begin(bool keeps_id)
 			  "{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}",
 			  member_names[i], i ? ID(3) : ID(2)) < 300);
 	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
-	schedule_make();
-	run_make(2);
+}
+
+static void standbys_make(bool keeps_id, uint32_t interval_s)
+{
 	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
 	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
 		char path[64];
 		snprintf(path, sizeof(path), "/v1/backups/%s/restore", member_names[i]);
 		AWAIT(ask(HOME, "POST", path,
-			  "{\"name\":\"%s\",\"standby\":true,\"interval_s\":5,\"keep_id\":%s,\"copies\":\"%"
+			  "{\"name\":\"%s\",\"standby\":true,\"interval_s\":%u,\"keep_id\":%s,\"copies\":\"%"
 			  "s\"}",
-			  member_names[i], keeps_id ? "true" : "false", i ? "b,c,a" : "a,b,c") < 300);
-		looks_await(member_names[i]);
+			  member_names[i], interval_s, keeps_id ? "true" : "false",
+			  i ? "b,c,a" : "a,b,c") < 300);
+		if (interval_s < 60)
+			looks_await(member_names[i]);
+		AWAIT(*document_text(standby_of(member_names[i]), "backup"));
 	}
+}
+
+static void group_begin(bool keeps_id)
+{
+	members_make();
+	schedule_make();
+	run_make(2);
+	standbys_make(keeps_id, 5);
 }
 
 /* Run 2 is whole, and only the data has completed run 3. */
@@ -673,4 +689,130 @@ static void group_move_plot(void)
 TEST(a_group_moves_there_and_back_once_all_its_members_are_handed_over)
 {
 	scenario_play(group_move_plot, 1);
+}
+
+static void by_hand_back_up(const char *name)
+{
+	AWAIT(ask(AWAY, "GET", member_path(name, ""), "%s", "") == 200 &&
+	      !document_u64(scenario.json, "open_count"));
+	EXPECT(ask(AWAY, "POST", member_path(name, "/backups"), "{\"name\":\"h%u\"}", group.runs) < 300);
+	EXPECT(job_succeeds(AWAY));
+}
+
+static bool is_refused(const char *name, const char *reason)
+{
+	return ask(HOME, "POST", member_path(name, "/promote"), "%s", "") == 409 &&
+	       strstr(scenario.reply, reason);
+}
+
+static int open_back_up(struct engine *e, void *unused)
+{
+	(void)e;
+	(void)unused;
+	EXPECT(ask(AWAY, "POST", "/v1/volumes/wal/backups", "{\"name\":\"open\"}") < 300);
+	EXPECT(job_succeeds(AWAY));
+	return 0;
+}
+
+/* The log gets a backup by hand too, or none, or one while it is in use. */
+static void by_hand_plot(void)
+{
+	group_begin(false);
+	members_write();
+	by_hand_back_up("data");
+	if (scenario.variant == 0)
+		by_hand_back_up("wal");
+	if (scenario.variant == 2)
+		AWAIT(is_served(AWAY, "wal", open_back_up, NULL));
+	member_promote("data", "");
+	EXPECT(holds_run("data", 2));
+	if (scenario.variant)
+		EXPECT(is_refused("wal", "by hand"));
+	member_promote("wal", scenario.variant ? "{\"alone\":true}" : "");
+	EXPECT(holds_run("wal", scenario.variant == 1 ? 1 : 2));
+}
+
+TEST(a_member_gets_its_backup_by_hand_and_another_only_if_that_is_of_the_same_instant)
+{
+	scenario_play(by_hand_plot, 3);
+}
+
+static void ungrouped_begin(uint32_t interval_s)
+{
+	members_make();
+	members_write();
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		by_hand_back_up(member_names[i]);
+	standbys_make(false, interval_s);
+	schedule_make();
+}
+
+/* Neither standby looks at the target between the making of the group and its promotion. */
+static void unseen_group_plot(void)
+{
+	ungrouped_begin(3000);
+	run_make(2);
+	member_promote("data", "");
+	run_make(2);
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 2) && holds_run("wal", 2));
+}
+
+TEST(standbys_that_have_not_seen_their_group_yet_are_promoted_at_one_run)
+{
+	scenario_play(unseen_group_plot, 1);
+}
+
+static void first_run_plot(void)
+{
+	ungrouped_begin(5);
+	wal_refuse(OBJECTS_PUT);
+	group.delays = true;
+	run_make(1);
+	looks_await("wal");
+	looks_await("data");
+	EXPECT(is_refused("data", "no recent run in common"));
+	group.refused = NULL;
+	AWAIT(complete_count() == 4);
+	member_promote("data", "");
+	member_promote("wal", "");
+	EXPECT(holds_run("data", 2) && holds_run("wal", 2));
+}
+
+TEST(a_group_is_not_promoted_at_half_of_its_first_run)
+{
+	scenario_play(first_run_plot, 1);
+}
+
+static void hours_pass(uint64_t hours)
+{
+	const uint64_t wall_ns = rt_wall_ns(HOME->rt) + hours * 3600 * NS_PER_S;
+	machines_for_each (m)
+		sim_node_set_wall(m->sim_node, wall_ns);
+	sim_node_set_wall(AWAY->sim_node, wall_ns);
+}
+
+/* The data is promoted at run 1, and the log follows on for two hours. */
+static void long_ago_plot(void)
+{
+	char first[BACKUP_NAME_SIZE + 16], kept[2 * POOL_NAME_MAX];
+	group_begin(false);
+	snprintf(first, sizeof(first), "{\"at\":\"%s\"}", document_text(standby_of("wal"), "backup"));
+	EXPECT(ask(HOME, "GET", "/v1/volumes/wal/snapshots", "%s", "") == 200);
+	snprintf(kept, sizeof(kept), "/v1/snapshots/wal@%s",
+		 document_text(js_at(js_get(scenario.json, "snapshots"), 1), "name"));
+	member_promote("data", "");
+	hours_pass(2);
+	run_make(2);
+	looks_await("wal");
+	EXPECT(!strstr(first, document_text(standby_of("wal"), "backup")));
+	EXPECT(ask(HOME, "DELETE", kept, "%s", "") == 409 && strstr(scenario.reply, "may need"));
+	EXPECT(is_refused("wal", "is newer") && strstr(scenario.reply, "--at"));
+	member_promote("wal", first);
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(a_member_keeps_the_run_that_binds_it_and_goes_back_hours_only_if_it_is_told_to)
+{
+	scenario_play(long_ago_plot, 1);
 }

@@ -30,7 +30,9 @@
 struct members {
 	struct restores *restores;
 	const char *target;
-	size_t runs_max; /* that a promotion reads of each */
+	struct backup_target *open; /* while a promotion lists the others */
+	size_t runs_max;	    /* that a promotion reads of each */
+	bool has_ungrouped;	    /* `others` also has those that were in no group when they last looked */
 	struct js *own;
 	struct js *
 		others; /* [their "group", with "volume", "name", "job", "source", "is_following", "is_promoted"] */
@@ -83,12 +85,17 @@ static bool is_member(const struct members *m, const struct js *other)
 
 /* ---- one standby ---- */
 
-static uint64_t size_of(const struct backup_info *b)
+static uint64_t size_wanted(const struct backup_info *b)
 {
 	struct backup_settings settings;
 	backup_settings_read(b, &settings);
 	/* Group snapshots of Kubernetes share that origin, whatever their volumes. */
-	return b->is_complete && strcmp(b->schedule, "csi") != 0 ? settings.group_size : 0;
+	return strcmp(b->schedule, "csi") != 0 ? settings.group_size : 0;
+}
+
+static uint64_t size_of(const struct backup_info *b)
+{
+	return b->is_complete ? size_wanted(b) : 0;
 }
 
 static struct js *run_of(const struct backup_info *b)
@@ -105,13 +112,16 @@ static struct js *run_of(const struct backup_info *b)
 
 static struct js *state_read(const struct backup_list *list, const struct js *before, size_t runs_max)
 {
-	const struct backup_info *last = NULL, *grouped = NULL;
+	const struct backup_info *last = NULL, *grouped = NULL, *begun = NULL;
 	for (size_t i = list->count; i-- > 0 && !grouped;) {
 		const struct backup_info *b = &list->backups[i];
 		last = !last && b->is_complete ? b : last;
+		begun = !last && !begun && size_wanted(b) ? b : begun;
 		grouped = size_of(b) ? b : NULL;
 	}
 	if (!grouped || !backup_group_is_current(grouped, last))
+		grouped = begun; /* during its first run, only an unfinished backup names its group */
+	if (!grouped)
 		return js_null();
 	struct js *state = js_object();
 	js_set(state, "origins", js_array());
@@ -163,7 +173,7 @@ static void other_add(struct members *m, const struct job *own, const struct doc
 	const struct uuid volume_id = document_uuid(d->value, "volume");
 	struct job job;
 	if (!document_is(d->value, "kind", "standby") || !document_is(d->value, "target", m->target) ||
-	    (state && !is_member(m, state)) || !*source ||
+	    (js_is_object(state) ? !is_member(m, state) : state && !m->has_ungrouped) || !*source ||
 	    document_is(own->spec, "source_volume_id", source) ||
 	    !job_volume_exists(m->restores->node, &volume_id) ||
 	    !jobs_of_volume(m->restores->jobs, &volume_id, "standby", &job))
@@ -172,7 +182,7 @@ static void other_add(struct members *m, const struct job *own, const struct doc
 	if (job.created_wall_ns == document_u64(d->value, "created_wall_ns") &&
 	    !js_true(js_get(js_get(job.spec, "promotion"), "alone")) &&
 	    (!is_promoted || js_get(state, "claim"))) {
-		struct js *other = state ? js_copy(state) : js_object();
+		struct js *other = js_is_object(state) ? js_copy(state) : js_object();
 		js_set_uuid(other, "volume", &volume_id);
 		js_set_text(other, "name", job.subject);
 		js_set_uuid(other, "job", &job.id);
@@ -186,15 +196,20 @@ static void other_add(struct members *m, const struct job *own, const struct doc
 	job_clear(&job);
 }
 
+static void others_find(struct members *m, const struct job *job)
+{
+	js_free(m->others);
+	m->others = js_array();
+	document_for_each(d, js_is_object(m->own) ? node_facts(m->restores->node) : NULL, DOCUMENT_JOB)
+	{
+		other_add(m, job, d);
+	}
+}
+
 static struct members members_find(struct restores *r, const struct job *job, struct js *own)
 {
-	struct members m = {.restores = r, .target = job->target, .own = own, .others = js_array()};
-	if (!js_is_object(own) || !node_facts(r->node))
-		return m;
-	document_for_each(d, node_facts(r->node), DOCUMENT_JOB)
-	{
-		other_add(&m, job, d);
-	}
+	struct members m = {.restores = r, .target = job->target, .own = own};
+	others_find(&m, job);
 	return m;
 }
 
@@ -356,13 +371,12 @@ static int other_refresh(void *ctx, size_t index, struct objects_why *said)
 	const struct members *m = ctx;
 	struct js *other = js_at(m->others, index);
 	struct backup_list list;
-	struct node_why ignored;
+	const struct uuid source_id = document_uuid(other, "source");
 	(void)said;
 	if (m->runs_max == RUNS_MAX &&
 	    document_is(newest_of(other), "run", document_text(newest_of(m->own), "run")))
 		return 0;
-	if (backup_list_infos(m->restores->backups, m->target, document_text(other, "source"), &list,
-			      &ignored) == 0) {
+	if (target_list(m->open->target, &source_id, &list, NULL) == 0) {
 		struct js *now = state_read(&list, NULL, m->runs_max);
 		js_set(other, "origins", js_array());
 		member_copy(other, now, "origins");
@@ -398,6 +412,31 @@ static const char *sacrifice_of(const struct members *m, const struct backup_lis
 		       : NULL;
 }
 
+/*
+ * Before groups were promoted together, a person moved volumes by backing them up by hand, and a promotion took those backups. It still does,
+ * as a run of their own, which other members share only if none of them was in use. NULL: the latest backup is no such one.
+ */
+static struct js *run_by_hand(const struct members *m, const struct backup_list *list, const char *claim)
+{
+	const struct backup_info *b = NULL;
+	for (size_t i = list->count; i-- > 0 && !b;)
+		b = list->backups[i].is_complete ? &list->backups[i] : NULL;
+	if (!b || *b->schedule || b->damaged_bytes)
+		return NULL;
+	struct js *run = run_of(b);
+	char *name =
+		backup_option_get(b, BACKUP_OPTION_UNUSED, (char[2]){0}, 2)
+			? mem_printf("%s and a later backup by hand", document_text(newest_of(m->own), "run"))
+			: mem_printf("%s of %s, made by hand", b->name, b->volume_name);
+	js_set_text(run, "run", name);
+	js_set_bool(run, "is_by_hand", true);
+	free(name);
+	if (!*claim || document_is(run, "run", claim))
+		return run;
+	js_free(run);
+	return NULL;
+}
+
 static int run_choose(struct members *m, const struct job *job, const struct backup_list *list,
 		      const char *at, uint64_t at_ns, struct js **out, struct node_why *why)
 {
@@ -405,14 +444,18 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 	const char *name, *claim = claim_find(m, "", &name);
 	const struct js *best = NULL, *lacker = NULL;
 	bool has_members = *claim;
-	if (list && !*claim && js_length(m->others))
+	if (list && !*claim && js_length(m->others) &&
+	    backup_target_open(m->restores->backups, m->target, NULL, &m->open, &(struct node_why){0}) == 0)
 		(void)!parallel_run(js_length(m->others), READ_WIDTH, other_refresh, m,
 				    &(struct objects_why){""});
+	backup_target_close(m->open);
 	for (size_t i = 0; list && i <= js_length(m->others); i++)
 		leaving_note(m, i < js_length(m->others) ? js_at(m->others, i) : m->own);
 	for (size_t i = 0; i < js_length(m->others); i++)
 		has_members |= is_member(m, js_at(m->others, i));
 	if (!has_members || js_get(m->own, "left_after"))
+		return 0;
+	if (list && !*at && !js_true(js_get(job->spec, "keep_id")) && (*out = run_by_hand(m, list, claim)))
 		return 0;
 
 	for (size_t l = list ? 0 : 1; l < ARRAY_COUNT(lists); l++)
@@ -465,6 +508,11 @@ int standby_group_choose(struct restores *r, const struct job *job, const struct
 	node_facts_catch_up(r->node);
 	struct members m = members_find(r, job, own);
 	m.runs_max = *at ? SIZE_MAX : RUNS_MAX;
+	/* A member that is missing may not have seen the group's first run yet. */
+	m.has_ungrouped =
+		list && (!newest_of(own) || js_length(m.others) + 1 < document_u64(newest_of(own), "size"));
+	if (m.has_ungrouped)
+		others_find(&m, job);
 	const int err = js_is_object(own) ? run_choose(&m, job, list, at, at_ns, run, why) : 0;
 	js_free(m.others);
 	js_free(own);

@@ -709,13 +709,18 @@ static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct 
 static int run_apply(struct standby *s, const char *at, struct js **run, struct node_why *missed,
 		     struct node_why *why)
 {
-	struct backup_list list;
-	char source[UUID_TEXT_LEN + 1];
+	struct backup_list list = {0};
+	struct backup_target *target;
+	struct objects_why cause;
 	struct job job = *job_of(s->run); /* with a copy of what is read after suspending */
 	job.spec = js_copy(job.spec);
 	job.checkpoint = status_of(s, NULL, NULL);
-	int target_err = backup_list_infos(s->restores->backups, s->target_name,
-					   uuid_format(&s->source_id, source), &list, missed);
+	/* Not as an API request does: a node admits few of those, and a refusal would pass for an unreachable target. */
+	int target_err = backup_target_open(s->restores->backups, s->target_name, s->run, &target, missed);
+	if (!target_err)
+		target_err = restore_target_failed(
+			s->run, target_list(target->target, &s->source_id, &list, &cause), &cause, missed);
+	backup_target_close(target);
 	int err = target_err ? 0 : standby_group_choose(s->restores, &job, &list, at, 0, run, why);
 	if (*run) {
 		const struct uuid id = document_uuid(*run, "backup_id");
@@ -768,7 +773,8 @@ static int group_match(struct standby *s, const struct uuid *chosen_id, struct n
 	if (!uuid_is_nil(chosen_id))
 		uuid_format(chosen_id, at);
 	/* One that has looked at its target, and found no group, need not wait for an unreachable target twice. */
-	const bool may_be_grouped = js_is_object(s->group) || !js_get(job_of(s->run)->checkpoint, "group");
+	const bool may_be_grouped =
+		js_is_object(s->group) || !js_get(job_of(s->run)->checkpoint, "group") || *at;
 	int err = may_be_grouped && *s->target_name &&
 				  !js_true(js_get(js_get(job_of(s->run)->spec, "promotion"), "alone"))
 			  ? run_apply(s, at, &run, missed, why)
@@ -793,12 +799,16 @@ static int promote(struct standby *s, struct node_why *why)
 	int err = group_match(s, &chosen_id, &left_out, why);
 	if (err)
 		return err;
+	const bool was_grouped = js_is_object(s->group);
 	if (s->is_pinned && *left_out.message)
 		missed = left_out;
 	else if (!uuid_is_nil(&chosen_id))
 		err = s->is_pinned ? 0 : chosen_apply(s, &chosen_id, &missed);
 	else if (has_target)
 		err = catch_up(s, &missed);
+	if (!was_grouped &&
+	    js_is_object(s->group)) /* it has just found the first run of a group, and begins again */
+		return job_check(s->run, why);
 	const char *successor_id = document_text(job_of(s->run)->checkpoint, "successor_id");
 	bool is_current = has_target && !err && !*successor_id && !(s->is_pinned && *left_out.message);
 	if (!err && *successor_id)

@@ -45,7 +45,8 @@ static int record_announce(struct restores *r, struct job_run *run, const char *
 	if (!err)
 		err = term_announce(t, &volume_id, &cause);
 	backup_target_close(t);
-	js_set_text(result, "not_announced", err ? cause.message : NULL);
+	const char *noted = term_pending(r->node, &volume_id, &(const char *){NULL});
+	js_set_text(result, "not_announced", !err ? NULL : noted && *noted ? noted : cause.message);
 	const bool is_lost = term_is_lost(r->node, &volume_id, &loss);
 	js_set_text(result, "taken_over_by", is_lost ? loss.term.cluster : NULL);
 	if (is_lost)
