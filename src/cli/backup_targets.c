@@ -227,10 +227,27 @@ int backup_target_list(struct cli *cli)
 						{"URL", "url", COLUMN_TEXT},
 						{"FORMAT", "kind", COLUMN_TEXT},
 						{"ENCRYPTED", "is_encrypted", COLUMN_YES},
-						{"READ-ONLY", "is_read_only", COLUMN_YES}};
+						{"READ-ONLY", "is_read_only", COLUMN_YES},
+						{"STANDBYS", "has_standbys", COLUMN_YES}};
 	struct answer a = daemon_get(cli, "/v1/targets", "", "");
+	for (size_t i = 0; i < js_length(js_get(a.body, "targets")); i++) {
+		struct js *target = js_at(js_get(a.body, "targets"), i);
+		js_set_bool(target, "has_standbys", js_is_object(js_get(target, "standby")));
+	}
 	show_list(cli, &a, "targets", columns, ARRAY_COUNT(columns));
 	return answer_done(&a);
+}
+
+static void standby_show(const struct js *standby)
+{
+	const struct js *notes = js_get(standby, "notes");
+	printf("\nEach of its volumes gets a standby here. It is searched for new ones every %llu s.\n",
+	       (unsigned long long)js_path_u64(standby, "interval_s"));
+	for (size_t i = 0; i < js_length(notes); i++) {
+		printf("  %s\n", terminal_line(js_path_text(js_at(notes, i), "message")));
+		if (*js_path_text(js_at(notes, i), "hint"))
+			printf("    hint: %s\n", terminal_line(js_path_text(js_at(notes, i), "hint")));
+	}
 }
 
 int backup_target_show(struct cli *cli)
@@ -258,6 +275,8 @@ int backup_target_show(struct cli *cli)
 	struct answer a = daemon_get(cli, "/v1/targets/", cli->args[0], "");
 	show_warnings_of(cli, a.body);
 	show_details(cli, &a, columns, ARRAY_COUNT(columns));
+	if (!cli->json && js_is_object(js_get(a.body, "standby")))
+		standby_show(js_get(a.body, "standby"));
 	return answer_done(&a);
 }
 
@@ -285,6 +304,17 @@ int backup_target_update(struct cli *cli)
 			fail(EXIT_FAILED, "save it as UTF-8", "the passphrase file %s is not UTF-8",
 			     cli->values[OPT_NEW_PASSPHRASE_FILE]);
 		body_take_secret(body, "new_passphrase", passphrase);
+	}
+	if (cli->values[OPT_NO_STANDBY]) {
+		struct answer a =
+			daemon_ask(cli, "DELETE", target_of("/v1/targets/", cli->args[0], "/standby"), NULL);
+		if (!js_length(body)) { /* this works while the target is unreachable */
+			js_free(body);
+			show_done(cli, &a, "new volumes of target %s get no standby; existing standbys go on",
+				  cli->args[0]);
+			return answer_done(&a);
+		}
+		answer_free(&a);
 	}
 	if (!js_length(body))
 		fail(EXIT_USAGE, "see 'oxbow target update --help'",

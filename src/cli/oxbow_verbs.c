@@ -99,6 +99,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 		{"keep-id", NULL,
 		 "give it the id of the backup's volume, so that it can take over that volume's backups"},
 	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby of the cluster"},
+	[OPT_DEMOTE_ALL] = {"all", NULL, "every volume of the cluster"},
+	[OPT_NO_STANDBY] = {"no-standby", NULL,
+			    "give its new volumes no standbys any more; existing ones go on"},
 	[OPT_PROMOTE_AT] = {"at", "BACKUP",
 			    "use this backup, or the last one up to this time, instead of the latest"},
 	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
@@ -108,8 +111,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_CHECKSUM] = {"checksum", "CHECKSUM",
 			  "import only if FILE, before decompression, has this SHA-256 or SHA-512"},
 	[OPT_REPLACE_FILE] = {"force", NULL, "replace the file if it exists"},
-	[OPT_RESTORE_ALL] = {"all", NULL,
-			     "restore every volume and schedule of the target that this cluster lacks"},
+	[OPT_RESTORE_ALL] =
+		{"all", NULL,
+		 "restore every volume, schedule and setting of the target that this cluster lacks"},
 	[OPT_CONTENT_ONLY] =
 		{"content-only", NULL,
 		 "leave out the original's replica count, placement policy, labels, limits and schedules"},
@@ -423,10 +427,10 @@ const struct verb verbs[] = {
 	 "A volume that another cluster has taken over is taken back, with the data that it has here. "
 	 "If writes would be lost, it says which and asks, except for a single standby without --keep-id or --at.",
 	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_PROMOTE_ALONE, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
-	{"volume", "demote", "VOLUME...", "hand volumes over to another cluster, and keep them here as standbys",
+	{"volume", "demote", "[VOLUME...]", "hand volumes over to another cluster, and keep them here as standbys",
 	 "Each must be detached. It is backed up and closed to clients, so that 'oxbow volume promote' loses nothing, there or here. "
 	 "A volume that was already taken over sends nothing: it keeps its data in the snapshot diverged-TIME, and downloads what differs.",
-	 OPTIONS(OPT_TARGET), 0, 1, INT_MAX, volume_demote_run},
+	 OPTIONS(OPT_TARGET, OPT_DEMOTE_ALL, OPT_YES), 0, 0, INT_MAX, volume_demote_run},
 	{"volume", "allow", "VOLUME HOSTNQN", "add a host to a volume's NVMe access list; unlisted hosts are then refused",
 	 "Without a secret or a TLS key, the host is identified only by its NQN, which can be forged. Repeating the command replaces the host's secrets and key.",
 	 OPTIONS(OPT_SECRET_FILE, OPT_GENERATE_SECRET, OPT_CONTROLLER_SECRET_FILE, OPT_TLS_KEY_FILE, OPT_GENERATE_TLS_KEY), 0, 2, 2,
@@ -552,7 +556,7 @@ const struct verb verbs[] = {
 	{"target", "check", "NAME", "test a target from every node", "Exits with 1 if a node cannot use it.", 0, 0, 1, 1, backup_target_check},
 	{"target", "update", "NAME", "change a target's settings, such as its credentials", "They are stored only if they reach the same backups.",
 	 OPTIONS(OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_URL, OPT_ENDPOINT, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY,
-		 OPT_READ_ONLY, OPT_READ_WRITE, OPT_TARGET_TIMEOUT, OPT_NEW_PASSPHRASE_FILE, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_IMMUTABLE), 0, 1, 1, backup_target_update},
+		 OPT_READ_ONLY, OPT_READ_WRITE, OPT_TARGET_TIMEOUT, OPT_NEW_PASSPHRASE_FILE, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_IMMUTABLE, OPT_NO_STANDBY), 0, 1, 1, backup_target_update},
 	{"target", "remove", "NAME...", "remove a target from the cluster; its backups stay", "The snapshots that were kept for it are deleted.",
 	 OPTIONS(OPT_YES), 0, 1, ARGS_EACH, backup_target_remove},
 
@@ -566,7 +570,8 @@ const struct verb verbs[] = {
 	{"backup", "restore", "[VOLUME@NAME [NEW]]", "restore a backup into a new volume, or into an existing one",
 	 "VOLUME alone means its latest backup. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
-	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted.",
+	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted. "
+	 "With --all and --standby, each volume becomes a standby that keeps its id, and so does each later one, until 'oxbow target update --no-standby'.",
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_KEEP_ID, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
 		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID, OPT_RESTORE_ALL, OPT_DRY_RUN), 0, 0, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",

@@ -111,8 +111,7 @@ static void damage_warn(const struct cli *cli, const char *name, const struct js
 	text_free(&list);
 }
 
-/* A standby's job never ends, so this waits until it has applied a backup. */
-static void standby_await(struct cli *cli, const char *job_id, const char *name)
+void standby_await(struct cli *cli, const char *job_id, const char *name, bool is_patient)
 {
 	char said[512] = "";
 	for (;;) {
@@ -124,6 +123,7 @@ static void standby_await(struct cli *cli, const char *job_id, const char *name)
 			show_remark(cli, "standby %s is waiting: %s", name, message);
 			snprintf(said, sizeof(said), "%s", message);
 		}
+		const bool gives_up = !is_patient && js_path_is(a.body, "state", "waiting");
 		bar_draw(cli, name, js_path_u64(a.body, "done_bytes"), js_path_u64(a.body, "total_bytes"));
 		struct answer v =
 			daemon_get(cli, "/v1/volumes/", js_path_text(a.body, "volume_id"), "?all=true");
@@ -134,7 +134,7 @@ static void standby_await(struct cli *cli, const char *job_id, const char *name)
 			a = job_await(cli, job_id, name);
 			answer_free(&a);
 		}
-		if (has_applied || !is_active)
+		if (has_applied || !is_active || gives_up)
 			return bar_clear(cli);
 	}
 }
@@ -165,7 +165,7 @@ int backup_restore_run(struct cli *cli)
 
 	if (cli->values[OPT_STANDBY]) {
 		if (cli->values[OPT_WAIT])
-			standby_await(cli, id, name);
+			standby_await(cli, id, name, true);
 		show_done(cli, &job, "volume %s is a standby of %s", name, backup);
 		show_remark(cli,
 			    "hint: 'oxbow volume show %s' shows its lag; 'oxbow volume promote %s' makes it "

@@ -6,6 +6,10 @@
 
 int backup_restore_run(struct cli *cli);
 int backup_restore_all(struct cli *cli); /* restore_all.c */
+/* restore_all.c: before a promotion of all, makes the standbys that followed targets lack. Adds {"name", "error"} for those that it cannot. */
+void standbys_complete(struct cli *cli, struct js *failed);
+/* Until it has applied a backup, or (unless it `is_patient`) meets an obstacle. */
+void standby_await(struct cli *cli, const char *job_id, const char *name, bool is_patient);
 int volume_promote_run(struct cli *cli);
 int volume_demote_run(struct cli *cli);
 /* Why a request or its job failed, to be free()d. Ends the command if the daemon did not answer. */

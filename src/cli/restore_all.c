@@ -7,7 +7,8 @@
 
 static bool is_due(const struct js *step)
 {
-	return js_path_is(step, "action", "restore") || js_path_is(step, "action", "resume");
+	return js_path_is(step, "action", "restore") || js_path_is(step, "action", "resume") ||
+	       js_path_is(step, "action", "update");
 }
 
 static size_t due_count(const struct js *steps)
@@ -45,6 +46,10 @@ static void plan_show(const struct cli *cli, const struct answer *plan)
 		{"SCHEDULE", "name", COLUMN_TEXT},	   {"PLAN", "action", COLUMN_TEXT},
 		{"ACTION", "request.action", COLUMN_TEXT}, {"TARGET", "request.target", COLUMN_TEXT},
 		{"CRON", "request.cron", COLUMN_TEXT},	   {"NOTE", "note", COLUMN_TEXT}};
+	static const struct column settings[] = {{"SETTING", "name", COLUMN_TEXT},
+						 {"PLAN", "action", COLUMN_TEXT},
+						 {"VALUE", "value", COLUMN_TEXT},
+						 {"NOTE", "note", COLUMN_TEXT}};
 	if (cli->json || cli->quiet)
 		return;
 	show_list(cli, plan, "volumes", volumes, ARRAY_COUNT(volumes));
@@ -52,15 +57,36 @@ static void plan_show(const struct cli *cli, const struct answer *plan)
 		printf("\n");
 		show_list(cli, plan, "schedules", schedules, ARRAY_COUNT(schedules));
 	}
+	if (js_length(js_get(plan->body, "settings"))) {
+		printf("\n");
+		show_list(cli, plan, "settings", settings, ARRAY_COUNT(settings));
+	}
 	fflush(stdout);
 }
 
 static void schedule_restore(struct cli *cli, struct js *step)
 {
 	struct answer a;
-	client_call(cli->client, "POST", "/v1/schedules", js_get(step, "request"), CLIENT_RESEND, &a);
+	const struct js *change = js_get(step, "change");
+	char *target = target_of(change ? "/v1/schedules/" : "/v1/schedules",
+				 change ? js_path_text(step, "name") : "", "");
+	client_call(cli->client, change ? "PATCH" : "POST", target, change ? change : js_get(step, "request"),
+		    CLIENT_RESEND, &a);
 	if (a.status / 100 != 2)
 		step_fail(step, &a);
+	answer_free(&a);
+	free(target);
+}
+
+static void setting_restore(struct cli *cli, struct js *step)
+{
+	struct answer a;
+	client_call(cli->client, "PATCH", "/v1/cluster/settings", js_get(step, "request"), CLIENT_RESEND, &a);
+	if (a.status / 100 != 2) { /* the volumes are what a script's exit status is about */
+		step_fail(step, &a);
+		show_warning(cli, "setting %s was not restored: %s", js_path_text(step, "name"),
+			     js_path_text(step, "note"));
+	}
 	answer_free(&a);
 }
 
@@ -88,8 +114,9 @@ static void volume_restore(struct cli *cli, const struct js *options, const char
 	js_set_text(body, "job_id", new_id(id));
 	if (node)
 		js_set_text(body, "node", node);
-	char *backup =
-		mem_printf("%s@%s", js_path_text(step, "original_id"), js_path_text(step, "backup_id"));
+	char *backup = js_get(options, "standby") ? mem_strdup(js_path_text(step, "original_id"))
+						  : mem_printf("%s@%s", js_path_text(step, "original_id"),
+							       js_path_text(step, "backup_id"));
 	char *target = target_of("/v1/backups/", backup, "/restore");
 	client_call(cli->client, "POST", target, body, CLIENT_RESEND, &a);
 	if (a.status / 100 == 2) {
@@ -115,28 +142,118 @@ static void volume_await(struct cli *cli, struct js *step)
 	free(label);
 }
 
-/* The schedules come first, so that each volume rejoins those that named its original. */
-static void plan_run(struct cli *cli, const struct js *plan, const struct js *options)
+/* `own_node` gets the local ones; NULL: the node that is asked. */
+static void volumes_restore(struct cli *cli, const struct js *volumes, const struct js *options,
+			    const char *own_node)
 {
-	const struct js *volumes = js_get(plan, "volumes"), *schedules = js_get(plan, "schedules");
 	struct answer nodes = daemon_get(cli, "/v1/nodes", "", "");
 	size_t turn = 0;
-	for (size_t i = 0; i < js_length(schedules); i++)
-		if (is_due(js_at(schedules, i)))
-			schedule_restore(cli, js_at(schedules, i));
+	if (own_node && !js_find(js_get(nodes.body, "nodes"), "id", own_node))
+		own_node = NULL;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *step = js_at(volumes, i);
 		const bool is_spread = js_path_is(step, "action", "restore") && !js_get(options, "pool") &&
 				       (js_path_u64(step, "replicas") || js_get(options, "replicas"));
 		if (is_due(step))
 			volume_restore(cli, options,
-				       is_spread ? node_next(js_get(nodes.body, "nodes"), &turn) : NULL,
+				       is_spread ? node_next(js_get(nodes.body, "nodes"), &turn)
+				       : js_path_is(step, "action", "restore") ? own_node
+									       : NULL,
 				       step);
 	}
 	answer_free(&nodes);
-	for (size_t i = 0; cli->values[OPT_WAIT] && i < js_length(volumes); i++)
-		if (is_due(js_at(volumes, i)))
-			volume_await(cli, js_at(volumes, i));
+}
+
+static struct answer standby_plan_get(struct cli *cli, const char *target)
+{
+	return daemon_get_any(cli, "/v1/restore-plan?standby=true&target=", target, "");
+}
+
+/* Lists the new standbys in their schedules, and leaves later volumes to the daemon. */
+static void following_begin(struct cli *cli, const struct js *plan, const struct js *options)
+{
+	const char *target = js_path_text(plan, "target");
+	if (due_count(js_get(plan, "volumes")) && js_length(js_get(plan, "schedules"))) {
+		struct answer next = standby_plan_get(cli, target);
+		for (size_t i = 0; i < js_length(js_get(next.body, "schedules")); i++)
+			if (js_get(js_at(js_get(next.body, "schedules"), i), "change"))
+				schedule_restore(cli, js_at(js_get(next.body, "schedules"), i));
+		answer_free(&next);
+	}
+	struct js *body = js_copy(options);
+	js_unset(body, "target");
+	js_unset(body, "standby");
+	js_unset(body, "keep_id");
+	struct answer a = daemon_ask(cli, "PUT", target_of("/v1/targets/", target, "/standby"), body);
+	answer_free(&a);
+}
+
+/* The schedules come first, so that each volume rejoins those that named its original. The settings come last, so that the default replica
+ * count does not change what the volumes become. */
+static void plan_run(struct cli *cli, const struct js *plan, const struct js *options)
+{
+	const struct js *volumes = js_get(plan, "volumes"), *schedules = js_get(plan, "schedules"),
+			*settings = js_get(plan, "settings");
+	for (size_t i = 0; i < js_length(schedules); i++)
+		if (is_due(js_at(schedules, i)))
+			schedule_restore(cli, js_at(schedules, i));
+	volumes_restore(cli, volumes, options, NULL);
+	for (size_t i = 0; i < js_length(settings); i++)
+		if (is_due(js_at(settings, i)))
+			setting_restore(cli, js_at(settings, i));
+	if (cli->values[OPT_STANDBY])
+		following_begin(cli, plan, options);
+	for (size_t i = 0; cli->values[OPT_WAIT] && i < js_length(volumes); i++) {
+		struct js *step = js_at(volumes, i);
+		if (is_due(step) && cli->values[OPT_STANDBY])
+			standby_await(cli, js_path_text(step, "job_id"), js_path_text(step, "name"), true);
+		else if (is_due(step))
+			volume_await(cli, step);
+	}
+}
+
+static void target_complete(struct cli *cli, const struct js *target, struct js *failed)
+{
+	struct answer plan = standby_plan_get(cli, js_path_text(target, "name"));
+	const struct js *steps = js_get(plan.body, "volumes");
+	struct js *options = js_copy(js_path(target, "standby.options"));
+	if (plan.status != 200)
+		show_warning(cli, "target %s may have volumes that lack a standby: %s",
+			     js_path_text(target, "name"), js_path_text(plan.body, "message"));
+	for (size_t i = 0; i < js_length(steps); i++) {
+		struct js *step = js_at(steps, i);
+		if (js_true(js_get(step, "was_deleted_here")) || js_path_is(step, "action", "wait"))
+			show_warning(cli, "%s has no standby: %s", js_path_text(step, "name"),
+				     is_due(step) ? "it was deleted here" : js_path_text(step, "note"));
+		if (js_true(js_get(step, "was_deleted_here")) || js_true(js_get(step, "is_stopped")))
+			js_set_text(step, "action", "skip");
+	}
+	js_set_also(options, "target", js_get(target, "name"));
+	js_set_bool(options, "standby", true);
+	js_set_bool(options, "keep_id", true);
+	volumes_restore(cli, steps, options, js_text(js_path(target, "standby.node_id")));
+	for (size_t i = 0; i < js_length(steps); i++) {
+		const struct js *step = js_at(steps, i);
+		if (!js_path_is(step, "action", "blocked") && !js_path_is(step, "action", "failed"))
+			continue;
+		struct js *v = js_object();
+		char *error = mem_printf("it has no standby: %s", js_path_text(step, "note"));
+		js_set_also(v, "name", js_get(step, "name"));
+		js_set_text(v, "error", error);
+		js_push(failed, v);
+		free(error);
+	}
+	js_free(options);
+	answer_free(&plan);
+}
+
+void standbys_complete(struct cli *cli, struct js *failed)
+{
+	struct answer a = daemon_get_any(cli, "/v1/targets", "", "");
+	for (size_t i = 0; i < js_length(js_get(a.body, "targets")); i++)
+		if (js_is_object(js_path(js_at(js_get(a.body, "targets"), i), "standby.options")))
+			target_complete(cli, js_at(js_get(a.body, "targets"), i), failed);
+	answer_free(&a);
 }
 
 static void failures_collect(const struct js *steps, const char *kind, struct js *problems)
@@ -154,37 +271,65 @@ static void failures_collect(const struct js *steps, const char *kind, struct js
 /* What the requests for all volumes share. */
 static struct js *options_read(struct cli *cli)
 {
-	const enum verb_option *allowed =
-		OPTIONS(OPT_RESTORE_ALL, OPT_TARGET, OPT_DRY_RUN, OPT_YES, OPT_WAIT, OPT_LIMIT, OPT_POOL,
-			OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM,
-			OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_KEEP_ID);
+	const enum verb_option *allowed = OPTIONS(
+		OPT_RESTORE_ALL, OPT_TARGET, OPT_DRY_RUN, OPT_YES, OPT_WAIT, OPT_LIMIT, OPT_POOL,
+		OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT,
+		OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_KEEP_ID, OPT_STANDBY, OPT_STANDBY_INTERVAL);
 	if (cli->arg_count)
 		fail(EXIT_USAGE, "", "give either a backup or --all");
 	for (int option = 0; option < OPT_COUNT; option++)
 		if (cli->values[option] && !has_option(allowed, option))
 			fail(EXIT_USAGE, "", "--%s cannot be used with --all", option_texts[option].name);
+	if (cli->values[OPT_STANDBY_INTERVAL] && !cli->values[OPT_STANDBY])
+		fail(EXIT_USAGE, "", "--interval requires --standby");
 	struct js *options = js_object();
 	body_set_limit(cli, options);
 	body_set_wish(cli, options);
 	body_set_encryption(cli, options);
-	if (cli->values[OPT_KEEP_ID])
+	if (cli->values[OPT_STANDBY])
+		js_set_bool(options, "standby", true);
+	if (cli->values[OPT_STANDBY_INTERVAL])
+		js_set_u64(options, "interval_s",
+			   duration_value(cli->values[OPT_STANDBY_INTERVAL], "--interval", 86400, NS_PER_S));
+	if (cli->values[OPT_KEEP_ID] || cli->values[OPT_STANDBY])
 		js_set_bool(options, "keep_id", true);
 	if (cli->values[OPT_POOL])
 		js_set_text(options, "pool", cli->values[OPT_POOL]);
 	return options;
 }
 
-static char *work_describe(const struct js *plan, char *out, size_t size_bytes)
+static char *work_describe(const struct cli *cli, const struct js *plan, char *out, size_t size_bytes)
 {
 	const size_t volumes = due_count(js_get(plan, "volumes")),
 		     schedules = due_count(js_get(plan, "schedules"));
-	snprintf(out, size_bytes, "%zu volume%s and %zu schedule%s", volumes, volumes == 1 ? "" : "s",
-		 schedules, schedules == 1 ? "" : "s");
+	const size_t settings = due_count(js_get(plan, "settings"));
+	snprintf(out, size_bytes, "%zu %s%s and %zu schedule%s", volumes,
+		 cli->values[OPT_STANDBY] ? "standby" : "volume", volumes == 1 ? "" : "s", schedules,
+		 schedules == 1 ? "" : "s");
+	if (settings)
+		snprintf(out + strlen(out), size_bytes - strlen(out), ", with %zu cluster setting%s",
+			 settings, settings == 1 ? "" : "s");
 	return out;
 }
 
-static void channels_remark(struct cli *cli)
+/* What holds secrets is in no backup. */
+static void omissions_remark(struct cli *cli, const struct js *plan)
 {
+	const struct js *lacked = js_get(plan, "not_restored");
+	for (size_t i = 0; i < js_length(lacked); i++) {
+		const struct js *one = js_at(lacked, i);
+		show_remark(cli, "Not restored, because backups hold no secrets: %s%s%s. See: %s",
+			    js_path_text(one, "kind"), *js_path_text(one, "name") ? " " : "",
+			    js_path_text(one, "name"), js_path_text(one, "command"));
+	}
+	if (js_is_bool(js_get(plan, "has_settings")) && !js_true(js_get(plan, "has_settings")))
+		show_remark(
+			cli,
+			"The latest backup has no cluster settings, as with releases before 0.5.0. Compare "
+			"'oxbow cluster settings' with what you had, and make its tokens, single sign-on "
+			"and other targets again.");
+	if (js_find(lacked, "kind", "notification channel"))
+		return;
 	struct answer a = daemon_get_any(cli, "/v1/channels", "", "");
 	if (a.status == 200 && !js_length(js_get(a.body, "channels")))
 		show_remark(cli, "Backups hold no notification channels, and this cluster has none. To add "
@@ -194,27 +339,37 @@ static void channels_remark(struct cli *cli)
 
 int backup_restore_all(struct cli *cli)
 {
-	char work[80];
+	char work[160];
 	const char *target = cli->values[OPT_TARGET];
 	struct js *options = options_read(cli);
+	const bool is_standby = cli->values[OPT_STANDBY];
 	struct answer plan = daemon_get(cli, target ? "/v1/restore-plan?target=" : "/v1/restore-plan",
-					target ? target : "", "");
+					target ? target : "",
+					!is_standby ? ""
+					: target    ? "&standby=true"
+						    : "?standby=true");
 	struct js *volumes = js_get(plan.body, "volumes"), *schedules = js_get(plan.body, "schedules"),
 		  *problems = js_get(plan.body, "problems");
-	if (!js_length(volumes) && !js_length(problems))
+	if (!js_length(volumes) && !js_length(problems) && is_standby)
+		show_warning(cli, "target %s has no backups yet; check its URL with 'oxbow target list'",
+			     js_path_text(plan.body, "target"));
+	else if (!js_length(volumes) && !js_length(problems))
 		fail(EXIT_FAILED, "check its URL with 'oxbow target list'", "target %s has no backups",
 		     js_path_text(plan.body, "target"));
 	js_set_text(options, "target", js_path_text(plan.body, "target"));
 	plan_show(cli, &plan);
 	show_warnings_of(cli, plan.body);
-	if (!cli->values[OPT_DRY_RUN] && due_count(volumes) + due_count(schedules)) {
+	const bool has_work =
+		due_count(volumes) + due_count(schedules) + due_count(js_get(plan.body, "settings"));
+	if (!cli->values[OPT_DRY_RUN] && has_work) {
 		if (!cli->values[OPT_YES] && !isatty(STDIN_FILENO)) /* confirm() would call it irreversible */
 			fail(EXIT_USAGE, "confirm with --yes",
 			     "there is no terminal to ask for confirmation");
-		if (!confirm(cli, "Restore %s?", work_describe(plan.body, work, sizeof(work))))
+		if (!confirm(cli, "Restore %s?", work_describe(cli, plan.body, work, sizeof(work))))
 			exit(EXIT_FAILED);
-		plan_run(cli, plan.body, options);
 	}
+	if (!cli->values[OPT_DRY_RUN] && (has_work || is_standby))
+		plan_run(cli, plan.body, options);
 	failures_collect(volumes, "volume", problems);
 	failures_collect(schedules, "schedule", problems);
 	answer_reprint(&plan);
@@ -223,10 +378,15 @@ int backup_restore_all(struct cli *cli)
 		  cli->values[OPT_DRY_RUN] ? "would restore"
 		  : is_running		   ? "restoring"
 					   : "restored",
-		  work_describe(plan.body, work, sizeof(work)));
+		  work_describe(cli, plan.body, work, sizeof(work)));
 	if (is_running)
 		show_remark(cli, "hint: 'oxbow job list' shows the progress");
-	channels_remark(cli);
+	if (is_standby && !cli->values[OPT_DRY_RUN])
+		show_remark(cli,
+			    "New volumes in target %s get standbys by themselves. To end that: oxbow target "
+			    "update %s --no-standby",
+			    js_path_text(plan.body, "target"), js_path_text(plan.body, "target"));
+	omissions_remark(cli, plan.body);
 	const size_t problem_count = js_length(problems);
 	for (size_t i = 0; !cli->json && i < problem_count; i++)
 		fprintf(stderr, "oxbow: %s\n", terminal_line(js_text(js_at(problems, i))));

@@ -22,25 +22,42 @@ static struct js *volumes_of_arguments(const struct cli *cli)
 	return volumes;
 }
 
-static struct js *standbys_find(struct cli *cli)
+/* A demotion that was cut short has left a standby's marker, and must go on. */
+static bool is_to_demote(const struct js *volume)
 {
-	struct js *volumes = js_array();
+	return !js_path_is(volume, "restore.kind", "standby") ||
+	       js_true(js_path(volume, "restore.standby.is_demoting"));
+}
+
+/* Standbys without a first backup come last, so that waiting for them holds up no other. */
+static struct js *volumes_find(struct cli *cli, bool standbys)
+{
+	struct js *volumes = js_array(), *late = js_array();
 	struct answer a;
 	daemon_call_all(cli, "GET", "/v1/volumes", NULL, &a);
 	if (a.status != 200)
 		fail_answer(cli, &a);
 	if (js_true(js_get(a.body, "lacks_records")))
 		fail_lacking_records();
-	nodes_left_out_warn(cli, a.body, "its standbys are not promoted");
+	nodes_left_out_warn(cli, a.body,
+			    standbys ? "its standbys are not promoted" : "its local volumes are not demoted");
 	for (size_t i = 0; i < js_length(js_get(a.body, "volumes")); i++) {
 		const struct js *listed = js_at(js_get(a.body, "volumes"), i);
-		if (!js_path_is(listed, "restore.kind", "standby"))
+		if (standbys ? !js_path_is(listed, "restore.kind", "standby") : !is_to_demote(listed))
 			continue;
 		struct js *v = js_object();
 		js_set_also(v, "ref", js_get(listed, "id"));
 		js_set_also(v, "name", js_get(listed, "name"));
-		js_push(volumes, v);
+		const bool is_late = standbys && js_is_object(js_path(listed, "restore.standby")) &&
+				     js_text(js_path(listed, "restore.job_id")) &&
+				     !*js_path_text(listed, "restore.standby.backup_id") &&
+				     !js_path_is(listed, "restore.state", "stopped");
+		if (is_late)
+			js_set_text(v, "first_job", js_path_text(listed, "restore.job_id"));
+		js_push(is_late ? late : volumes, v);
 	}
+	js_push_all(volumes, late);
+	js_free(late);
 	answer_free(&a);
 	return volumes;
 }
@@ -78,6 +95,8 @@ static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, c
 		struct js *v = js_at(volumes, i);
 		if (js_get(v, "error"))
 			continue;
+		if (js_get(v, "first_job"))
+			standby_await(cli, js_path_text(v, "first_job"), js_path_text(v, "name"), false);
 		struct answer a = volume_call(cli, v, "POST", after, body);
 		if (a.status / 100 != 2 && js_length(volumes) == 1)
 			fail_answer(cli, &a);
@@ -134,9 +153,31 @@ static const char *plural(size_t count)
 
 /* ---- demote ---- */
 
+/* Volumes that the other cluster creates come here only from a target that is followed. */
+static void following_remark(struct cli *cli)
+{
+	struct answer a = daemon_get_any(cli, "/v1/targets", "", "");
+	bool follows = a.status != 200;
+	for (size_t i = 0; i < js_length(js_get(a.body, "targets")); i++)
+		follows |= js_is_object(js_get(js_at(js_get(a.body, "targets"), i), "standby"));
+	if (!follows)
+		show_remark(cli,
+			    "hint: to get standbys of that cluster's new volumes too: oxbow backup restore "
+			    "--all --standby");
+	answer_free(&a);
+}
+
 int volume_demote_run(struct cli *cli)
 {
-	struct js *volumes = volumes_of_arguments(cli), *body = js_object();
+	if (!cli->arg_count == !cli->values[OPT_DEMOTE_ALL])
+		fail(EXIT_USAGE, "", "give either volumes or --all");
+	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, false),
+		  *body = js_object();
+	/* A script needs no --yes: attached volumes are refused, and a promotion undoes the rest. */
+	if (!cli->arg_count && js_length(volumes) && isatty(STDIN_FILENO) &&
+	    !confirm(cli, "Close %zu volume%s to clients, and hand over?", js_length(volumes),
+		     plural(js_length(volumes))))
+		exit(EXIT_FAILED);
 	struct text sentence = {0};
 	size_t handed = 0;
 	if (cli->values[OPT_TARGET])
@@ -155,7 +196,9 @@ int volume_demote_run(struct cli *cli)
 	if (handed)
 		text_printf(&sentence, "%zu volume%s handed over, with nothing left to send; ", handed,
 			    plural(handed));
-	if (handed == done)
+	if (!js_length(volumes))
+		text_add(&sentence, "there is no volume to demote");
+	else if (handed == done)
 		text_add(&sentence, done == 1 ? "it is a standby now" : "they are standbys now");
 	else
 		text_printf(&sentence,
@@ -163,6 +206,8 @@ int volume_demote_run(struct cli *cli)
 	const int status = outcome_show(cli, volumes, "demote", text_get(&sentence));
 	if (handed)
 		show_remark(cli, "hint: run 'oxbow volume promote' in the other cluster");
+	if (done && !cli->arg_count)
+		following_remark(cli);
 	text_free(&sentence);
 	js_free(body);
 	return status;
@@ -353,8 +398,13 @@ int volume_promote_run(struct cli *cli)
 		js_set_text(body, "at", at);
 	if (cli->values[OPT_PROMOTE_ALONE])
 		js_set_bool(body, "alone", true);
-	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : standbys_find(cli);
+	struct js *lacking = js_array();
+	if (!cli->arg_count)
+		standbys_complete(cli, lacking);
+	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true);
 	plans_fetch(cli, volumes, at);
+	js_push_all(volumes, lacking);
+	js_free(lacking);
 	losses_confirm(cli, volumes);
 	if (cli->arg_count == 1) {
 		js_free(volumes);

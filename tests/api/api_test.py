@@ -843,13 +843,14 @@ def walk_backups(check, daemon, directory):
     check.call("GET", "/v1/backups", status=404)
     check.call("POST", backups, {"name": "b"}, status=404)
     check.call("POST", "/v1/backup-verifications", {}, status=404)
-    for method, path in (("GET", ""), ("PATCH", ""), ("DELETE", ""), ("POST", "/check")):
+    for method, path in (("GET", ""), ("PATCH", ""), ("DELETE", ""), ("POST", "/check"), ("DELETE", "/standby")):
         check.call(method, f"/v1/targets/t{path}", status=404)
     source = "/v1/targets/t/claim-source?claim=shop%2Fdb"
     check.call("GET", source, status=404)
     latest = "/v1/targets/t/claim-backup?claim=shop%2Fdb"
     check.call("GET", latest, status=404)
     check.call("GET", "/v1/restore-plan?target=t", status=404)
+    check.call("PUT", "/v1/targets/t/standby", {}, status=404)
     check.call("POST", "/v1/targets", target, status=201)
     check.call("GET", source, status=409)
     expect(check.call("GET", f"{latest}&except_volume={new_id()}") == {}, "a backup in an empty target")
@@ -881,6 +882,11 @@ def walk_backups(check, daemon, directory):
         check.call("GET", f"{read}&created=2020-01-01T00:00:00.000Z", status=404)
     check.call("GET", f"/v1/backups/saved@b/data?offset_bytes={4 * MIB}&length_bytes=1", status=400)
     check.call("GET", "/v1/restore-plan")
+    check.call("GET", "/v1/restore-plan?standby=true")
+    check.call("PUT", "/v1/targets/t/standby", {"interval_s": 0}, status=400)
+    check.call("PUT", "/v1/targets/t/standby", {"interval_s": 3600})
+    expect(check.call("GET", "/v1/targets/t")["standby"]["interval_s"] == 3600, "the target is not followed")
+    check.call("DELETE", "/v1/targets/t/standby", status=204)
     expect(check.call("GET", source)["starts_empty"], "a backup of another volume")
     check.call("GET", "/v1/targets/t/claim-source?claim=saved", status=400)
     walk_restores(check)

@@ -76,7 +76,7 @@ def a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_dele
         refused(new, "oxbow target update old --read-write", *ALL, "--dry-run")
         new.oxbow("target", "update", "old", "--read-write")
         refused(new, "it was deleted", *ALL, status=2)
-        refused(new, "cannot be used with --all", *ALL, "--standby", status=2)
+        refused(new, "cannot be used with --all", *ALL, "--instant", status=2)
         refused(new, "requires --all", "backup", "restore", "db", "db", "--dry-run", status=2)
         expect(not new.api.volumes() and not new.oxbow("schedule", "list")["schedules"], "a plan has changed something")
 

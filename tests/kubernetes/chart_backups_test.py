@@ -12,7 +12,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from backup.backup_site import PASSPHRASE, site  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, site  # noqa: E402
 from backup.s3_server import s3_running  # noqa: E402
 from cluster.notify_test import SECRET, Hook, Mail, Server, channels  # noqa: E402
 from encryption import NEW, OLD, key_id, keys_put  # noqa: E402
@@ -149,6 +149,29 @@ def a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it():
         node.oxbow("target", "check", "nas")
 
 
+def one_value_keeps_standbys_of_another_clusters_claims():
+    with site("--node", "a") as there, site("--node", "b") as node:
+        values = {"backups": {"targets": [{"name": "offsite", "url": f"file://{there.folder}"}]}, "schedules": [{**NIGHTLY, "allVolumes": True}]}
+        applied(there, values, {})
+        there.oxbow("cluster", "set", "--max-rebuilds", "3")
+        there.oxbow("schedule", "create", "by-hand", "--cron", "0 0 29 2 *", "--snapshot", "--all-volumes")
+        db = Disk(there, "pvc-1", harness.MIB, replicas=1).fill()
+        there.api.call("PUT", "/v1/volumes/pvc-1/claim", {"claim": "shop/db"})
+        db.back_up("first")
+        for _ in range(2):
+            applied(node, {**values, "standby": {"fromTarget": "offsite"}}, {})
+            wait_until(lambda: [v for v in node.api.volumes() if v["id"] == db.id and v["restore"] and v["restore"]["state"] == "following"],
+                       "the standby", 60, 0.1)
+        wait_until(lambda: node.oxbow("cluster", "settings")["rebuilds_max"] == 3, "the settings", 90, 0.1)
+        expect(set(schedules_of(node)) == {"nightly", "by-hand"}, "the schedules")
+        node.text("status", "--check")
+        applied(node, values, {})
+        expect(node.oxbow("target", "show", "offsite")["standby"] is None and node.api.volume("pvc-1"), "only the following must end")
+        node.oxbow("backup", "restore", "--all", "--standby")
+        applied(node, values, {})
+        expect(node.oxbow("target", "show", "offsite")["standby"], "the chart has ended what a person began")
+
+
 def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     expect(("Deployment", "oxbow-backups") not in rendered(), "a pod with nothing to do")
     values = {"backups": {"targets": [{"name": "nas", "url": "file:///mnt/nas/"}], "snapshotClass": {"target": "nas"}}}
@@ -167,10 +190,13 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     flags = containers(rendered(values={"restore": restore})["Deployment", "oxbow-controller"])["driver"]["args"]
     expect(flags == ["--restore-from=nas", "--restore-before=2026-01-31T08:00:00+01:00", "--restore-except=ci/*,shop/db"], f"{flags}")
     expect("args" not in containers(rendered("--set=restore=null")["Deployment", "oxbow-controller"])["driver"], "older values")
+    expect(("Deployment", "oxbow-backups") in rendered("--set=standby=null", values=values), "values without standby")
     for values, said in (({"schedules": [NIGHTLY]}, "name its target"),
                          ({"schedules": [{**NIGHTLY, "cron": "0 2 * *"}]}, "cron"),
                          ({"schedules": [{**NIGHTLY, "keep": {"within": 30}}]}, "within"),
                          ({"backups": {"targets": [TARGET, TARGET]}}, "two targets"),
+                         ({"backups": {"targets": [TARGET]}, "standby": {"fromTarget": "other"}}, "not among backups.targets"),
+                         ({"standby": {"from": "t"}}, "standby"),
                          ({"restore": {"before": "2026-01-31T08:00:00Z"}}, "needs restore.fromTarget"),
                          ({"restore": {"fromTarget": "t", "before": "2026-02-31T08:00:00Z"}}, "day out of range"),
                          ({"restore": {"fromTarget": "t", "except": ["db"]}}, "except"),
@@ -186,6 +212,7 @@ TESTS = (
     a_target_is_stored_again_when_the_key_that_wraps_its_secrets_is_deleted,
     the_values_become_notification_channels_and_follow_their_secrets,
     a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it,
+    one_value_keeps_standbys_of_another_clusters_claims,
     the_class_and_the_folder_are_rendered_and_wrong_values_are_refused,
 )
 

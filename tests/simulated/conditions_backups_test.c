@@ -270,6 +270,28 @@ WATCHED(a_standby_that_cannot_follow_is_told, ALONE)
 	condition_ends("StandbyBehind");
 }
 
+WATCHED(a_volume_without_a_standby_and_a_standby_without_a_volume_are_told, ALONE)
+{
+	world_other_start();
+	AWAIT(call(&w.other, "POST", "/v1/volumes",
+		   "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":1048576,\"pool\":\"other\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", VOLUME "/backups", "{\"name\":\"theirs\"}") / 100 == 2);
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("PUT", "/v1/targets/t/standby", "{\"interval_s\":2,\"replicas\":2}");
+	condition_begins("StandbyMissing");
+	must("PUT", "/v1/targets/t/standby", "{\"interval_s\":2}");
+	condition_ends("StandbyMissing");
+	AWAIT(call(&w.other, "DELETE", VOLUME, "%s", "") / 100 == 2);
+	condition_begins("StandbySourceDeleted");
+	volume_remove("v");
+	condition_ends("StandbySourceDeleted");
+	FAULTS->is_down = true;
+	condition_begins("StandbyMissing");
+	FAULTS->is_down = false;
+	condition_ends("StandbyMissing");
+}
+
 WATCHED(a_restore_that_has_stopped_is_told, ALONE)
 {
 	volume_and_target_make();

@@ -674,3 +674,201 @@ TEST(a_group_moves_there_and_back_once_all_its_members_are_handed_over)
 {
 	scenario_play(group_move_plot, 1);
 }
+
+/* ---- following a whole target: the source is AWAY, so that the follower's leader can change ---- */
+
+#define LOOK_S 5u
+
+static const char *source_name(uint32_t number)
+{
+	static char name[16];
+	snprintf(name, sizeof(name), "n%u", number);
+	return name;
+}
+
+static void source_make(uint32_t number)
+{
+	AWAIT(ask(AWAY, "POST", "/v1/volumes",
+		  "{\"name\":\"n%u\",\"id\":\"0400%04u-0000-4000-8000-000000000000\",\"size_bytes\":1048576,%"
+		  "s}",
+		  number, number, scenario.is_local ? "\"pool\":\"other\"" : "\"replicas\":1") < 300);
+	content_set(&story.written, 0, 1, number + 1);
+	AWAIT(is_served(AWAY, source_name(number), block_write, &(uint32_t){0}));
+	EXPECT(ask(AWAY, "POST", member_path(source_name(number), "/backups"),
+		   "{\"name\":\"b\",\"id\":\"0500%04u-0000-4000-8000-000000000000\"}", number) < 300);
+	EXPECT(job_succeeds(AWAY));
+}
+
+static void standby_await(uint32_t number)
+{
+	char path[80];
+	snprintf(path, sizeof(path), "/v1/volumes/0400%04u-0000-4000-8000-000000000000?home=true", number);
+	AWAIT(ask(HOME, "GET", path, "%s", "") == 200 &&
+	      document_is(js_get(scenario.json, "restore"), "state", "following"));
+	EXPECT(strcmp(replied("name"), source_name(number)) == 0);
+}
+
+static size_t volume_count(void)
+{
+	AWAIT(ask(HOME, "GET", "/v1/volumes?all=true", "%s", "") == 200 && scenario.json);
+	return js_length(js_get(scenario.json, "volumes"));
+}
+
+static void follow_begin(uint32_t interval_s)
+{
+	memset(&story, 0, sizeof(story));
+	world_other_start();
+	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(ask(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":%u}", interval_s) == 200);
+}
+
+static void source_promote(uint32_t number)
+{
+	struct content wanted = {0};
+	content_set(&wanted, 0, 1, number + 1);
+	member_promote(source_name(number), "");
+	EXPECT(holds(HOME, source_name(number), &wanted));
+}
+
+static void new_volume_plot(void)
+{
+	follow_begin(LOOK_S);
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"all_volumes\":true}") <
+	       300);
+	source_make(0);
+	moments_begin(AT_RECORDS | AT_FLUSHES, HOME);
+	standby_await(0);
+	AWAIT(ask(HOME, "GET", "/v1/schedules/s", "%s", "") == 200);
+	moments_end();
+	source_make(1); /* perhaps under another leader */
+	fault_await_end();
+	standby_await(1);
+	AWAIT(!reports(HOME, "Standby") && !reports(HOME, "Schedule"));
+	EXPECT(volume_count() == 2);
+	source_promote(0);
+	source_promote(1);
+}
+
+TEST(a_new_volume_gets_one_standby_whatever_fault_its_making_meets)
+{
+	scenario_sweep(new_volume_plot, CRASHES | KILL | CUT | NO_METASTORE);
+	scenario.is_local = true;
+	scenario_sweep(new_volume_plot, CRASHES);
+	scenario.is_local = false;
+}
+
+/* Each node is killed in turn, so the leader is too. */
+static void leaders_plot(void)
+{
+	follow_begin(LOOK_S);
+	source_make(0);
+	standby_await(0);
+	AWAIT(ask(HOME, "DELETE", "/v1/volumes/n0", "%s", "") < 300);
+	for (uint32_t i = 0; i < w.machine_count; i++) {
+		AWAIT(!reports(HOME, "Node"));
+		machine_kill(&w.machines[i], 0);
+		source_make(1 + i);
+		standby_await(1 + i);
+		machine_start(&w.machines[i]);
+	}
+	AWAIT(shows("/v1/targets/t", "volume n0 has no standby, because it was deleted here"));
+	EXPECT(volume_count() == w.machine_count);
+
+	EXPECT(ask(HOME, "DELETE", "/v1/targets/t/standby", "%s", "") == 204);
+	source_make(9);
+	fiber_sleep(10 * LOOK_S * NS_PER_S);
+	EXPECT(volume_count() == w.machine_count);
+}
+
+TEST(following_outlasts_each_leader_and_leaves_a_deleted_standby_deleted)
+{
+	scenario_play(leaders_plot, 1);
+}
+
+static struct {
+	uint64_t requests[2][2]; /* by variant: for ten idle looks; for one new volume */
+	uint64_t count;
+	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
+} cost;
+
+static enum objects_fate request_count(void *ctx, enum objects_op op, const char *name)
+{
+	cost.count += rt_current() != AWAY->rt;
+	return cost.hook(ctx, op, name);
+}
+
+/* The standbys' own looks are a day apart, so the requests are the follower's. A quarter of the volumes are deleted ones. */
+static void cost_plot(void)
+{
+	const uint32_t count = scenario.variant ? 40 : 4;
+	follow_begin(86400);
+	for (uint32_t i = 0; i < count; i++) {
+		source_make(i);
+		if (i % 4 == 3)
+			AWAIT(ask(AWAY, "DELETE", member_path(source_name(i), ""), "%s", "") < 300);
+	}
+	fiber_sleep(60 * NS_PER_S);
+	EXPECT(ask(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":86400}") == 200);
+	for (uint32_t i = 0; i < count; i++)
+		if (i % 4 != 3)
+			standby_await(i);
+	EXPECT(ask(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":60}") == 200);
+	fiber_sleep(150 * NS_PER_S);
+	cost.hook = objects_memory_faults(scenario.store)->hook;
+	objects_memory_faults(scenario.store)->hook = request_count;
+	cost.count = 0;
+	fiber_sleep(600 * NS_PER_S);
+	cost.requests[scenario.variant][0] = cost.count;
+	cost.count = 0;
+	source_make(count);
+	fiber_sleep(180 * NS_PER_S);
+	cost.requests[scenario.variant][1] = cost.count;
+	standby_await(count);
+}
+
+TEST(a_look_for_new_volumes_costs_the_same_with_4_and_with_40)
+{
+	scenario_play(cost_plot, 2);
+	printf("  requests with 4 and 40 volumes: %llu and %llu for ten looks, %llu and %llu with a new "
+	       "volume\n",
+	       (unsigned long long)cost.requests[0][0], (unsigned long long)cost.requests[1][0],
+	       (unsigned long long)cost.requests[0][1], (unsigned long long)cost.requests[1][1]);
+	CHECK(cost.requests[0][0] && cost.requests[1][0] <= cost.requests[0][0] + 10 &&
+	      cost.requests[1][0] <= 100);
+	CHECK(cost.requests[1][1] <= cost.requests[0][1] + 20);
+}
+
+/* A slot that passed before the promotion is not made up for: that would take a group of the first member alone. */
+static void first_run_plot(void)
+{
+	follow_begin(LOOK_S);
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "schedules", schedules_begin, m);
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"*/10 * * * *\",\"is_group\":true,"
+		   "\"all_volumes\":true}") < 300);
+	for (uint32_t i = 0; i < 2; i++) {
+		source_make(i);
+		standby_await(i);
+	}
+	fiber_sleep(1300 * NS_PER_S);
+	EXPECT(shows("/v1/schedules/s", "\"volume_count\":0") && !reports(HOME, "Schedule") &&
+	       !reports(HOME, "Backup"));
+	AWAIT(rt_wall_ns(HOME->rt) / NS_PER_S % 300 < 10);
+	if (rt_wall_ns(HOME->rt) / NS_PER_S % 600 < 300)
+		fiber_sleep(300 * NS_PER_S);
+	for (uint32_t i = 0; i < 2; i++) {
+		source_promote(i);
+		fiber_sleep(20 * NS_PER_S);
+		EXPECT(!reports(HOME, "Schedule") && !reports(HOME, "Backup"));
+	}
+	EXPECT(shows("/v1/schedules/s", "\"new\":2"));
+	AWAIT(shows("/v1/schedules/s", "\"ok\":2"));
+}
+
+TEST(a_restored_schedule_is_quiet_until_the_promotion_and_then_begins_with_its_next_slot)
+{
+	scenario_play(first_run_plot, 1);
+}

@@ -114,6 +114,9 @@ restore:
   before: ""
   # Claims that start empty all the same, as shop/cache or "ci/*".
   except: []
+standby:
+  # One of backups.targets. Each volume that another cluster backs up there gets a standby here, also later ones (docs/kubernetes-backups.md).
+  fromTarget: ""
 
 # Where problems are reported (docs/notifications.md). Each Secret has the key url, and may have password and ca.crt.
 #   - {name: chat, secret: slack-hook}

@@ -94,6 +94,12 @@ OX_CHECKED int repo_deletion_set(struct target *target, const struct uuid *volum
 OX_CHECKED int repo_deletion_get(struct target *target, const struct uuid *volume_id, uint64_t *wall_ns,
 				 struct objects_why *why);
 
+/* Calls `fn` for each volume that may have backups, with a number that changes when it gets a name, or is deleted or undeleted. It reads no
+ * log: one request for the volumes and one for their names, for each 1,000. */
+OX_CHECKED int repo_volumes_survey(struct target *target,
+				   void (*fn)(void *ctx, const struct uuid *volume_id, uint64_t digest),
+				   void *ctx, struct objects_why *why);
+
 /* Wraps the key of an encrypted target with another passphrase. Nothing else changes, and open handles go on. After an error either one may be
  * valid, now or later. No other call may be in flight on this handle. */
 OX_CHECKED int repo_passphrase_set(struct target *target, const char *passphrase, struct objects_why *why);

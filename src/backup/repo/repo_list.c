@@ -10,6 +10,7 @@
 #include "backup/repo/repo_impl.h"
 
 #include "base/hex.h"
+#include "base/prng.h"
 
 #include <stdio.h>
 
@@ -150,6 +151,7 @@ struct listing_run {
 	const struct target_query *query;
 	struct uuid *ids; /* ascending */
 	bool *is_other, *is_named, *is_marked, reads_others;
+	uint64_t *digests; /* of each volume's objects in names/ */
 	struct backup_list *out;
 };
 
@@ -181,6 +183,8 @@ static int names_search(struct listing_run *run, size_t count, struct objects_wh
 				continue;
 			const struct uuid *found =
 				bsearch(&nameless.volume_id, ids, count, sizeof(*ids), id_compare);
+			if (found)
+				run->digests[found - ids] += hash_bytes(name, strlen(name));
 			if (found && strlen(id) == UUID_TEXT_LEN &&
 			    !strcmp(name + UUID_TEXT_LEN, EMPTY_SUFFIX))
 				run->is_marked[found - ids] = true;
@@ -295,11 +299,15 @@ static int volume_backups_list(const struct listing_run *run, const struct uuid 
 	return err;
 }
 
+static bool is_empty(const struct listing_run *run, size_t index)
+{
+	return run->is_marked[index] && !run->is_named[index] && !run->is_other[index];
+}
+
 static int listing_step(void *ctx, size_t index, struct objects_why *why)
 {
 	struct listing_run *run = ctx;
-	const bool is_empty = run->is_marked[index] && !run->is_named[index] && !run->is_other[index];
-	if (is_empty || run->is_other[index] != run->reads_others)
+	if (is_empty(run, index) || run->is_other[index] != run->reads_others)
 		return 0;
 	int err = volume_backups_list(run, &run->ids[index], run->is_named[index], why);
 	if (err != OXE_CORRUPT && err != OXE_VERSION)
@@ -307,6 +315,30 @@ static int listing_step(void *ctx, size_t index, struct objects_why *why)
 	if (!run->out->unreadable_count++)
 		run->out->unreadable_why = *why;
 	return 0;
+}
+
+/* Finds the volumes and their names. listing_end must follow in any case. */
+static int listing_begin(struct listing_run *run, size_t *count, struct objects_why *why)
+{
+	const int err = repo_volumes_list(run->repo, &run->ids, count, why);
+	qsort(run->ids, *count, sizeof(*run->ids), id_compare);
+	run->is_other = mem_zalloc(*count + 1);
+	run->is_named = mem_zalloc(*count + 1);
+	run->is_marked = mem_zalloc(*count + 1);
+	run->digests = mem_zalloc((*count + 1) * sizeof(*run->digests));
+	if (err || (!*count && !run->query->volume) ||
+	    objects_shows_first_versions(run->repo->target.store)) /* names are not locked */
+		return err;
+	return names_search(run, *count, why);
+}
+
+static void listing_end(struct listing_run *run)
+{
+	free(run->digests);
+	free(run->is_other);
+	free(run->is_named);
+	free(run->is_marked);
+	free(run->ids);
 }
 
 int repo_list(struct target *target, const struct target_query *query, struct backup_list *out,
@@ -319,22 +351,28 @@ int repo_list(struct target *target, const struct target_query *query, struct ba
 		return err;
 	if (query->volume_id)
 		return volume_backups_list(&run, query->volume_id, false, why);
-	err = repo_volumes_list(run.repo, &run.ids, &count, why);
-	qsort(run.ids, count, sizeof(*run.ids), id_compare);
-	run.is_other = mem_zalloc(count + 1);
-	run.is_named = mem_zalloc(count + 1);
-	run.is_marked = mem_zalloc(count + 1);
-	if (!err && (count || query->volume) &&
-	    !objects_shows_first_versions(target->store)) /* names are not locked */
-		err = names_search(&run, count, why);
+	err = listing_begin(&run, &count, why);
 	if (!err)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
 	run.reads_others = true; /* release 0.2.0 stores no names */
 	if (!err && query->volume && !query->trusts_index && !out->count)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
-	free(run.is_other);
-	free(run.is_named);
-	free(run.is_marked);
-	free(run.ids);
+	listing_end(&run);
+	return err;
+}
+
+int repo_volumes_survey(struct target *target,
+			void (*fn)(void *ctx, const struct uuid *volume_id, uint64_t digest), void *ctx,
+			struct objects_why *why)
+{
+	struct listing_run run = {.query = &(struct target_query){0}};
+	size_t count = 0;
+	int err = repo_enter(target, &run.repo, why);
+	if (!err)
+		err = listing_begin(&run, &count, why);
+	for (size_t i = 0; !err && i < count; i++)
+		if (!is_empty(&run, i))
+			fn(ctx, &run.ids[i], run.digests[i]);
+	listing_end(&run);
 	return err;
 }

@@ -9,6 +9,7 @@
 #include "control/api/route.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_freezes.h"
+#include "control/api/standby_follower.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_mounts.h"
 #include "control/api/routes_readers.h"
@@ -72,6 +73,7 @@ void api_free(struct api *api)
 	census_cache_free(api->census);
 	js_free(api->urls);
 	primaries_free(api->primaries);
+	follower_free(api->follower);
 	schedules_free(api->schedules);
 	scrubs_free(api->scrubs);
 	groups_free(api->groups);

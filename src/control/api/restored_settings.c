@@ -257,8 +257,9 @@ void restored_schedules_join(struct call *c, const struct job *job)
 		return;
 	const struct schedule_heir heir = {.id = job->volume_id,
 					   .original_id = document_uuid(job->spec, "source_volume_id"),
-					   .has_its_name = strlen(name) == strcspn(backup, "@") &&
-							   strncmp(name, backup, strlen(name)) == 0,
+					   .has_its_name = js_true(js_get(job->spec, "keep_id")) ||
+							   (strlen(name) == strcspn(backup, "@") &&
+							    strncmp(name, backup, strlen(name)) == 0),
 					   .schedules = was.schedules};
 	/* A repeat must not undo a removal from a schedule. Only its own node knows whether a local volume is set up. */
 	struct volume_requests requests;

@@ -95,6 +95,7 @@ struct api {
 	struct groups *groups;
 	struct backups *backups;
 	struct restores *restores;
+	struct follower *follower; /* NULL: it was not started */
 	struct schedules *schedules;
 	struct scrubs *scrubs;
 	struct freezes *freezes;
@@ -439,6 +440,7 @@ void other_volume_hint(struct call *c);
 /* Adds "warnings" to the volume in c->result if other nodes have local volumes of its name: by the inventory, or with `ask` by asking them. */
 void namesakes_warn(struct call *c, bool ask);
 /* routes_settings.c */
+struct js *show_settings(const struct api *api); /* node_facts() must not be NULL */
 int settings_get(struct call *c);
 int settings_patch(struct call *c);
 /* routes_why.c */

@@ -18,6 +18,7 @@
 #include "control/api/routes_keys.h"
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
+#include "control/api/routes_standby.h"
 #include "control/api/routes_share.h"
 #include "control/api/routes_trash.h"
 #include "control/api/routes_usage.h"
@@ -679,7 +680,8 @@ const struct route api_routes[] = {
 		  {"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
 		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}, {"rebalance", FIELD_BOOL, false},
 		  {"trash_s", FIELD_BYTES, false}, {"refuse_second_writer", FIELD_BOOL, false},
-		  {"background_share_percent", FIELD_BYTES, false}, {"rebuilds_max", FIELD_BYTES, false}, {"pool_format", FIELD_BYTES, false}}, .statuses = "200"},
+		  {"background_share_percent", FIELD_BYTES, false}, {"rebuilds_max", FIELD_BYTES, false}, {"pool_format", FIELD_BYTES, false},
+		  {"is_restored", FIELD_BOOL, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/rebalance", rebalance_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/cluster/rebalance", rebalance_post, API_ADMIN, .statuses = "200"},
 	{"DELETE", "/v1/cluster/rebalance", rebalance_delete, API_ADMIN, .statuses = "200"},
@@ -740,6 +742,10 @@ const struct route api_routes[] = {
 	 .statuses = "200 404 409"},
 	{"DELETE", "/v1/targets/{target}", target_delete, API_ADMIN, .statuses = "204 404 409"},
 	{"POST",   "/v1/targets/{target}/check", target_check_post, API_OPERATE, .is_report = true, .statuses = "200 404"},
+	{"PUT",    "/v1/targets/{target}/standby", target_standby_put, API_OPERATE,
+	 .body = {{"owner", FIELD_NAME, false}, {"interval_s", FIELD_BYTES, false}, {"pool", FIELD_REF, false}, WISH, QUORUM, ENCRYPTION_FIELDS, RATE_LIMIT},
+	 .statuses = "200 404 409"},
+	{"DELETE", "/v1/targets/{target}/standby", target_standby_delete, API_OPERATE, .statuses = "204 404"},
 	{"GET",    "/v1/targets/{target}/claim-source", target_claim_source_get, API_READ,
 	 .query = {{"claim", FIELD_TEXT, true}, {"before_s", FIELD_BYTES, false}, {"request_id", FIELD_UUID, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/targets/{target}/claim-backup", target_claim_backup_get, API_READ,
@@ -748,7 +754,7 @@ const struct route api_routes[] = {
 	 .body = {NAME, ID, TARGET, {"snapshot", FIELD_REF, false}, {"origin", FIELD_TEXT, false}, {"keep_snapshot", FIELD_BOOL, false},
 		  {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT},
 	 .statuses = "200 201 404 409 507"},
-	{"GET",    "/v1/restore-plan", restore_plan_get, API_READ, .query = {TARGET}, .statuses = "200 404"},
+	{"GET",    "/v1/restore-plan", restore_plan_get, API_READ, .query = {TARGET, {"standby", FIELD_BOOL, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/backups", backups_list, API_READ, .query = {TARGET, {"volume", FIELD_REF, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/backups/{backup}", backup_show, API_READ, .query = {TARGET}, .statuses = "200 404"},
 	{"GET",    "/v1/backups/{backup}/extents", backup_extents_get, API_OPERATE,

@@ -1,9 +1,12 @@
 /* routes_backups.c: backups made, listed, read, verified and deleted (control/backup). */
 #include "control/api/routes_backups.h"
 
+#include "control/api/restored_cluster.h"
+#include "control/api/standby_follower.h"
 #include "control/backup/backup_claim.h"
 #include "control/backup/backup_read.h"
 #include "control/backup/backup_roster.h"
+#include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"
 #include "control/record/document.h"
 #include "control/record/group_record.h"
@@ -20,6 +23,8 @@ void api_backups_start(struct api *api, struct objects_factory *factory)
 {
 	backups_start(api->backups, factory);
 	restores_start(api->restores);
+	backup_cluster_describer_set(api->backups, cluster_describe, api);
+	api->follower = follower_start(api);
 }
 
 void api_backup_roster_start(struct api *api, int (*load)(const char *name, char **text),
@@ -336,7 +341,11 @@ int target_claim_backup_get(struct call *c)
 
 int restore_plan_get(struct call *c)
 {
-	return restore_plan(c->api->restores, arg_text(c, "target"), &c->result, &c->why);
+	const struct plan_request request = {arg_text(c, "target"), arg_bool(c, "standby")};
+	const int err = restore_plan(c->api->restores, &request, &c->result, &c->why);
+	if (!err)
+		cluster_plan(c->api, c->result);
+	return err;
 }
 
 int backup_delete_call(struct call *c)

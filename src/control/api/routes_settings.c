@@ -1,5 +1,5 @@
 /* routes_settings.c: settings that hold for the whole cluster. Those of scrubs and of background work have records of their own. */
-#include "control/api/route.h"
+#include "control/api/restored_cluster.h"
 #include "control/api/routes_balance.h"
 #include "control/manager/manager_balance.h"
 #include "control/record/background.h"
@@ -8,27 +8,33 @@
 #include "control/scrub/scrub.h"
 #include "control/scrub/scrub_record.h"
 
-int settings_get(struct call *c)
+struct js *show_settings(const struct api *api)
 {
-	const struct facts *facts = node_facts(c->api->node);
+	const struct facts *facts = node_facts(api->node);
 	const struct fact_node *node;
 	uint64_t node_count = 0;
-	if (!facts)
-		return node_meta_away(c->api->node, &c->why);
 	list_for_each (node, &facts->nodes, link)
 		node_count++;
-	const struct scrub_settings scrubs = scrub_settings_load(c->api->node);
-	c->result = scrub_settings_encode(&scrubs);
-	js_set_u64(c->result, "default_replicas", facts->settings.default_replicas);
-	js_set_bool(c->result, "automatic_replicas", facts->settings.has_automatic_replicas);
-	js_set_bool(c->result, "rebalance", !rebalance_settings_load(c->api->node).is_off);
-	js_set_u64(c->result, "node_count", node_count);
+	const struct scrub_settings scrubs = scrub_settings_load(api->node);
+	struct js *o = scrub_settings_encode(&scrubs);
+	js_set_u64(o, "default_replicas", facts->settings.default_replicas);
+	js_set_bool(o, "automatic_replicas", facts->settings.has_automatic_replicas);
+	js_set_bool(o, "rebalance", !rebalance_settings_load(api->node).is_off);
+	js_set_u64(o, "node_count", node_count);
 	const struct background_settings background = background_settings_load(facts);
-	background_settings_encode(&background, c->result);
-	js_set_u64(c->result, "pool_format", cluster_pool_format(c->api->node));
-	js_set_u64(c->result, "trash_s", facts->settings.trash_s);
-	js_set_bool(c->result, "has_trash", trash_keep_s(facts) > 0);
-	js_set_bool(c->result, "refuse_second_writer", facts->settings.refuses_second_writer);
+	background_settings_encode(&background, o);
+	js_set_u64(o, "pool_format", cluster_pool_format(api->node));
+	js_set_u64(o, "trash_s", facts->settings.trash_s);
+	js_set_bool(o, "has_trash", trash_keep_s(facts) > 0);
+	js_set_bool(o, "refuse_second_writer", facts->settings.refuses_second_writer);
+	return o;
+}
+
+int settings_get(struct call *c)
+{
+	if (!node_facts(c->api->node))
+		return node_meta_away(c->api->node, &c->why);
+	c->result = show_settings(c->api);
 	return 0;
 }
 
@@ -154,6 +160,8 @@ int settings_patch(struct call *c)
 		     arg_is_set(c, "refuse_second_writer")))
 		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
 				    "the cluster settings", &c->why);
+	if (!err)
+		err = settings_origin_note(c);
 	if (!err && arg_is_set(c, "pool_format")) /* last, since it cannot be undone */
 		err = pool_format_set(c->api->node, arg_number(c, "pool_format", 0), &c->why);
 	if (!err)

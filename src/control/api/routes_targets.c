@@ -1,5 +1,6 @@
 /* routes_targets.c: /v1/targets, and testing a target from every node. */
 #include "control/api/routes_backups.h"
+#include "control/api/routes_standby.h"
 #include "control/api/volume_requests.h"
 
 #include "control/volume/target_secrets.h"
@@ -102,9 +103,17 @@ static const struct js *failure_find(const struct js *checks)
 	return NULL;
 }
 
+static struct js *show_target(const struct api *api, const char *name)
+{
+	struct js *target = backup_target_describe(api->backups, name);
+	if (target)
+		js_set(target, "standby", show_target_standby(api->node, name));
+	return target;
+}
+
 static int target_result(struct call *c, const char *name, bool created, const struct js *checks)
 {
-	struct js *target = backup_target_describe(c->api->backups, name), *warnings = js_array();
+	struct js *target = show_target(c->api, name), *warnings = js_array();
 	for (size_t i = 0; i < js_length(checks); i++) {
 		const struct js *check = js_at(checks, i);
 		char text[700];
@@ -266,7 +275,7 @@ int targets_list(struct call *c)
 		return node_meta_away(n, &c->why);
 	struct js *list = js_array();
 	for (const char *name = ""; (name = backup_target_next(c->api->backups, name)) != NULL;)
-		js_push(list, backup_target_describe(c->api->backups, name));
+		js_push(list, show_target(c->api, name));
 	result_list(c, "targets", list);
 	return 0;
 }

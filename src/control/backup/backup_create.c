@@ -739,8 +739,7 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 	if (!err)
 		err = term_announce(&t->public, &job->volume_id, why);
 	if (!err)
-		err = target_failed(t, backup_schedules_store(b->node, t->public.target, &info, &said), &said,
-				    why);
+		err = target_failed(t, backup_schedules_store(b, t->public.target, &info, &said), &said, why);
 	struct js *result = err ? NULL : js_copy(job->checkpoint);
 	if (!err)
 		err = term_refused(&t->public, &job->volume_id, backup_make(t, run, &info, result, why), why);

@@ -36,6 +36,15 @@ const struct js *history_record(struct node *n, const struct uuid *volume_id)
 	return d && !job_volume_was_replaced(n, volume_of(d)) ? d->value : NULL;
 }
 
+bool history_is_standby(const struct node *n, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	const struct document *job =
+		d ? document_find(node_facts(n), DOCUMENT_JOB, document_text(d->value, "standby_job")) : NULL;
+	return job && !document_u64(job->value, "ended_wall_ns") &&
+	       document_is(job->value, "volume", d->name);
+}
+
 bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out)
 {
 	const struct js *record = history_record(n, volume_id);
@@ -192,6 +201,22 @@ int history_note_restore(struct node *n, const struct uuid *volume_id, const cha
 	return history_record_store(n, volume_id, record, why);
 }
 
+int history_note_standby(struct node *n, const struct job *job, struct node_why *why)
+{
+	struct volume_ref v;
+	const int err =
+		volume_resolve(n, uuid_format(&job->volume_id, (char[UUID_TEXT_LEN + 1]){0}), &v, why);
+	if (err)
+		return err;
+	struct js *record = history_record_edit(n, &job->volume_id);
+	js_set_uuid(record, "standby_job", &job->id);
+	if (js_true(js_get(job->spec, "keep_id"))) {
+		js_set_bool(record, "keeps_id", true);
+		js_set_uuid(record, "pool", v.ops->is_cluster_wide ? &(struct uuid){0} : &v.local.p->id);
+	}
+	return history_record_store(n, &job->volume_id, record, why);
+}
+
 int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
 	struct history history;
@@ -328,10 +353,11 @@ int history_note_deletion(struct node *n, const char *volume_ref, struct node_wh
 	const struct fact_view *view = facts_view(node_facts(n), &v.id);
 	if (!view || !is_live(facts_volume(node_facts(n), &v.id)) || has_reachable_replica(n, view))
 		return history_note_use(n, volume_ref, why);
-	/* Without these two, the record goes with the volume and tells no target. If the deletion fails, the next backup sets them again. */
+	/* Without these, the record goes with the volume and tells no target. If the deletion fails, the next backup sets them again. */
 	struct js *record = history_record_edit(n, &v.id);
 	js_set(record, "targets", js_null());
 	js_set(record, "claim", js_null());
+	js_unset(record, "keeps_id");
 	return history_record_store(n, &v.id, record, why);
 }
 
@@ -395,7 +421,9 @@ static enum step step_of(struct node *n, const struct document *d, const struct 
 	const char *claim = document_text(d->value, "claim");
 	const struct uuid pool_id = document_uuid(d->value, "pool");
 	const bool has_lost_pool = !uuid_is_nil(&pool_id) && !facts_pool(node_facts(n), &pool_id);
-	if (!*claim && (!js_is_array(js_get(d->value, "targets")) || has_lost_pool)) {
+	const bool outlasts =
+		js_is_array(js_get(d->value, "targets")) || js_true(js_get(d->value, "keeps_id"));
+	if (!*claim && (!outlasts || has_lost_pool)) {
 		bool is_gone;
 		const struct uuid last_node_id = document_uuid(d->value, "node");
 		const struct uuid place = job_place_of(n, volume, &last_node_id, &is_gone);

@@ -10,6 +10,8 @@
  *                        "is_unused"                  it was restored, and is not known to have been attached or written since
  *                        "run": {"schedule", "name"}  of a restore from a group's backup
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
+ *                        "standby_job"                the last that made it a standby
+ *                        "keeps_id"                   that was one of its own backups, so its deletion is remembered
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
  *                        "told": [NAME]               those that do, in case it is undone
  *                        "deleted_wall_ns", and the members of backup_term.h}
@@ -31,6 +33,8 @@ OX_CHECKED int history_note_restore(struct node *n, const struct uuid *volume_id
 /* The same for an existing one, if it has the backup's claim and no backup of its own, as when the claim had started empty. */
 OX_CHECKED int history_note_restore_into(struct node *n, const struct uuid *volume_id, const char *target,
 					 const struct backup_info *backup, struct node_why *why);
+/* Before that job is submitted. */
+OX_CHECKED int history_note_standby(struct node *n, const struct job *job, struct node_why *why);
 /* A standby takes over only now. */
 OX_CHECKED int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* Before a volume gets a claim. A reference or claim that is not valid is left for the caller to refuse. */
@@ -54,6 +58,8 @@ OX_CHECKED int history_record_store(struct node *n, const struct uuid *volume_id
 const struct js *history_record(struct node *n, const struct uuid *volume_id);
 /* A copy of it, or a new one. */
 struct js *history_record_edit(struct node *n, const struct uuid *volume_id);
+/* Is its standby's job under way? This holds on every node, also for another's local volume. */
+bool history_is_standby(const struct node *n, const struct uuid *volume_id);
 /* False: the volume has no record. */
 bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out);
 /* Was it backed up by this cluster, and then deleted here? */

@@ -63,6 +63,8 @@ struct backups {
 	struct duty checking, collecting, history_upkeep, terms;
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
+	struct js *(*cluster_describe)(void *ctx); /* backup_schedules.h; may be NULL */
+	void *cluster_ctx;
 	struct claim_survey survey;
 	struct backup_roster roster;
 	uint64_t started_wall_ns;

@@ -2,12 +2,16 @@
 #include "control/backup/backup_schedules.h"
 
 #include "backup/repo/repo_schedules.h"
-#include "control/backup/backup.h"
+#include "control/backup/backup_impl.h"
 #include "control/backup/backup_settings.h"
 
-#define OPTION "schedule_set"
+void backup_cluster_describer_set(struct backups *b, struct js *(*describe)(void *ctx), void *ctx)
+{
+	b->cluster_describe = describe;
+	b->cluster_ctx = ctx;
+}
 
-static struct js *schedule_describe(const struct node *n, const struct document *d)
+struct js *backup_schedule_describe(const struct node *n, const struct document *d)
 {
 	static const char *const same[] = {"id",	   "action",	  "target",	  "cron",
 					   "selector",	   "parallel",	  "is_paused",	  "is_group",
@@ -52,20 +56,25 @@ static const struct document *schedule_after(const struct node *n, const char *n
 	return next;
 }
 
-int backup_schedules_store(struct node *n, struct target *target, struct backup_info *info,
+int backup_schedules_store(struct backups *b, struct target *target, struct backup_info *info,
 			   struct objects_why *why)
 {
+	const struct node *n = b->node;
 	struct js *all = js_array();
 	struct uuid id;
 	for (const struct document *d = schedule_after(n, ""); d; d = schedule_after(n, d->name))
 		if (!*document_text(d->value, "owner"))
-			js_push(all, schedule_describe(n, d));
+			js_push(all, backup_schedule_describe(n, d));
+	if (b->cluster_describe) {
+		js_push(all, js_object());
+		js_set(js_at(all, js_length(all) - 1), "cluster", b->cluster_describe(b->cluster_ctx));
+	}
 	char *text = js_length(all) ? js_print(all, false) : NULL;
 	js_free(all);
 	int err = text ? repo_schedules_put(target, text, &id, why) : 0;
 	if (text && !err)
-		backup_option_add(info,
-				  mem_printf(OPTION "=%s\n", uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0})));
+		backup_option_add(info, mem_printf(BACKUP_OPTION_SCHEDULE_SET "=%s\n",
+						   uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0})));
 	free(text);
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
@@ -76,7 +85,8 @@ int backup_schedules_load(struct target *target, const struct backup_info *info,
 	char value[UUID_TEXT_LEN + 1], *text;
 	struct uuid id;
 	*out = NULL;
-	if (!backup_option_get(info, OPTION, value, sizeof(value)) || uuid_parse(value, &id) != 0)
+	if (!backup_option_get(info, BACKUP_OPTION_SCHEDULE_SET, value, sizeof(value)) ||
+	    uuid_parse(value, &id) != 0)
 		return 0;
 	int err = repo_schedules_get(target, &id, &text, why);
 	if (!err && js_parse(text, strlen(text), out, why->text, sizeof(why->text)) != 0)

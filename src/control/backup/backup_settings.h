@@ -24,11 +24,12 @@
 #include "control/js.h"
 #include "control/node/node.h"
 
-#define BACKUP_SCHEDULES_SIZE 200
-#define BACKUP_OPTION_GROUP   "group_size"
-#define BACKUP_OPTION_OVERDUE "overdue_s"
-#define BACKUP_OPTION_REQUEST "request"
-#define BACKUP_RUNS_MAX	      3u /* backups of a volume among which a whole group is sought */
+#define BACKUP_SCHEDULES_SIZE	   200
+#define BACKUP_OPTION_GROUP	   "group_size"
+#define BACKUP_OPTION_OVERDUE	   "overdue_s"
+#define BACKUP_OPTION_REQUEST	   "request"
+#define BACKUP_OPTION_SCHEDULE_SET "schedule_set"
+#define BACKUP_RUNS_MAX		   3u /* backups of a volume among which a whole group is sought */
 
 struct backup_settings {
 	struct volume_wish wish; /* no replicas: it was a local volume, or Longhorn's */

@@ -6,6 +6,7 @@
  *     "term"                                            absent: term 1
  *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "error"}
  *                                                       a promotion's record, until the target has it
+ *     "promoted_ms"                                     the time of the last one. Schedules cover the volume from then on
  *     "taken": {"target", "term", "wall_ns"}            that target's log has a term that excludes this cluster's
  *
  * The leader stores the records that are due, and reads the term of each volume with backups once after its start.

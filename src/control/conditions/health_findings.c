@@ -536,6 +536,7 @@ static void backup_problem_add(struct findings *all, const struct js *problem)
 		{"foreign", "BackupForeign"},	    {"unchecked", "BackupUnchecked"},
 		{"unreadable", "BackupUnreadable"}, {"unlocked", "BackupUnlocked"},
 		{"standby", "StandbyBehind"},	    {"incomplete", "RestoreStopped"},
+		{"no_standby", "StandbyMissing"},   {"source_deleted", "StandbySourceDeleted"},
 		{"taken_over", "VolumeTakenOver"},  {"waiting", "BackupWaiting"}};
 	size_t i = 0;
 	while (i + 1 < ARRAY_COUNT(rows) && !field_is(problem, "kind", rows[i][0]))

@@ -539,6 +539,10 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	    (js_true(js_get(earlier.spec, "keep_id")) || strcmp(earlier.kind, "demote") == 0))
 		js_set_bool(job.spec, "keep_id", true);
 	job_clear(&earlier);
+	if (request->mode == RESTORE_STANDBY && (err = history_note_standby(r->node, &job, why)) != 0) {
+		job_clear(&job);
+		return err;
+	}
 	*created = true;
 	return job_submit(r, wanted, &job, out, why);
 }

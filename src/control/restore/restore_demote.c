@@ -14,6 +14,7 @@
 
 #include "base/log.h"
 #include "base/uuid_derive.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_term.h"
 
 #include <stdio.h>
@@ -260,14 +261,16 @@ static int standby_start(struct demotion *d, struct node_why *why)
 			  .kind = "standby",
 			  .volume_id = d->io.id,
 			  .spec = js_object()};
-	bool created;
+	bool created = false;
 	memcpy(job.target, d->target, sizeof(job.target));
 	snprintf(job.subject, sizeof(job.subject), "%s", d->io.name);
 	js_set_text(job.spec, "backup", d->io.name);
 	js_set_uuid(job.spec, "source_volume_id", &d->io.id);
 	js_set_u64(job.spec, "interval_s", document_u64(job_of(d->run)->spec, "interval_s"));
 	js_set_bool(job.spec, "keep_id", true);
-	const int err = jobs_submit(d->restores->jobs, &job, &created, why);
+	int err = history_note_standby(d->io.node, &job, why);
+	if (!err)
+		err = jobs_submit(d->restores->jobs, &job, &created, why);
 	job_clear(&job);
 	if (!err && created)
 		LOG_INFO("volume.demoted", "the volume is a standby now", F_UUID("volume", &d->io.id),

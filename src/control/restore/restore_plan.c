@@ -34,6 +34,7 @@ struct candidate {
 
 struct plan {
 	struct restores *restores;
+	const struct plan_request *request;
 	struct backup_target *target;
 	struct candidate *volumes;
 	size_t count;
@@ -84,6 +85,10 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 		}
 		v->recent[recent_count++] = choice_of(b, settings.group_size);
 	}
+	if (!err && list.count && !v->first.is_complete)
+		v->last = list.backups[list.count - 1];
+	if (!*v->last.volume_name)
+		uuid_format(&v->last.volume_id, v->last.volume_name);
 	backup_list_free(&list);
 	history_read(&v->last, &v->history);
 	if (!err && target->format == TARGET_OXBOW)
@@ -100,13 +105,17 @@ static int name_compare(const void *left, const void *right)
 	return order ? order : memcmp(&a->volume_id, &b->volume_id, sizeof(a->volume_id));
 }
 
-/* For a volume that shares its name with another. Both forms are short enough for a volume's name. */
+const char *plan_suffixed_name(const char *name, const struct uuid *id, bool is_long,
+			       char out[BACKUP_NAME_SIZE])
+{
+	snprintf(out, BACKUP_NAME_SIZE, is_long ? "%.26s-%s" : "%.54s-%.8s", name,
+		 uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}));
+	return out;
+}
+
 static const char *suffixed_name(const struct candidate *v, bool is_long, char out[BACKUP_NAME_SIZE])
 {
-	char id[UUID_TEXT_LEN + 1];
-	snprintf(out, BACKUP_NAME_SIZE, is_long ? "%.26s-%s" : "%.54s-%.8s", v->last.volume_name,
-		 uuid_format(&v->last.volume_id, id));
-	return out;
+	return plan_suffixed_name(v->last.volume_name, &v->last.volume_id, is_long, out);
 }
 
 static bool is_suffixed_name(const struct candidate *v, const char *name)
@@ -175,8 +184,11 @@ static void problem_add(const struct plan *p, char *text)
 
 static int candidates_read(struct plan *p, struct objects_why *why)
 {
-	struct backup_list list;
-	int err = target_list_volumes(p->target->target, &list, why);
+	const struct id_list *only = p->request->only;
+	struct backup_list list = {0};
+	int err = only ? 0 : target_list_volumes(p->target->target, &list, why);
+	for (size_t i = 0; !err && only && i < only->count; i++)
+		err = backup_list_add(&list, &(struct backup_info){.volume_id = only->ids[i]}, why);
 	if (!err && list.unreadable_count)
 		problem_add(p, mem_printf("the records of %zu volumes cannot be read: %s",
 					  list.unreadable_count, list.unreadable_why.text));
@@ -198,7 +210,8 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
 		err = successor_seek(p, v, why);
 		/* A volume that was replaced, or is still here, has left the instant of its group's backups. */
-		v->can_join_group &= !v->successor && !job_volume_exists(n, &v->last.volume_id);
+		v->can_join_group &=
+			!p->request->is_standby && !v->successor && !job_volume_exists(n, &v->last.volume_id);
 		fiber_yield();
 	}
 	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
@@ -349,7 +362,7 @@ static struct js *restore_explain(const struct plan *p, const struct candidate *
 	if (!uuid_equal(&chosen->id, &v->last.id))
 		text_printf(&note, "its later backup %s is passed over, so that its group is of one instant",
 			    v->last.name);
-	else if (!chosen->group_size && v->recent[0].group_size > 1)
+	else if (!chosen->group_size && v->recent[0].group_size > 1 && !p->request->is_standby)
 		text_add(&note, "its group cannot be restored as of one recent instant, so their data may be "
 				"of different times");
 	if (is_ambiguous)
@@ -364,6 +377,122 @@ static struct js *restore_explain(const struct plan *p, const struct candidate *
 		replaced ? mem_printf("it replaces the earlier volume %s",
 				      uuid_format(&replaced->last.volume_id, (char[UUID_TEXT_LEN + 1]){0}))
 			 : NULL);
+}
+
+/* ---- standbys ---- */
+
+int plan_standby_check(struct node *n, const char *target, struct node_why *why)
+{
+	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, target);
+	if (d && document_is(d->value, "kind", "longhorn")) {
+		why_set(why, OXE_UNSUPPORTED,
+			"target %s holds Longhorn's backups, whose volumes cannot keep their ids", target);
+		why_hint(why, "make each standby with 'oxbow backup restore VOLUME NAME --standby'");
+		return OXE_UNSUPPORTED;
+	}
+	return term_nodes_check(n, why);
+}
+
+const char *plan_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE])
+{
+	const struct fact_pool *pool;
+	struct volume_ref v;
+	const char *name = "";
+	list_for_each (pool, &node_facts(n)->pools, link) {
+		const struct fact_local *local = facts_local(node_facts(n), &pool->id, id);
+		name = local ? local->name : name;
+	}
+	if (volume_resolve(n, uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}), &v, &(struct node_why){0}) == 0)
+		name = v.name;
+	snprintf(out, BACKUP_NAME_SIZE, "%s", name);
+	return out;
+}
+
+bool plan_name_is_taken(struct node *n, const char *name, const struct uuid *id)
+{
+	const struct fact_local *local;
+	struct volume_ref v;
+	if (volume_resolve(n, name, &v, &(struct node_why){0}) == 0)
+		return !uuid_equal(&v.id, id);
+	list_for_each (local, &node_facts(n)->locals, link)
+		if (strcmp(local->name, name) == 0 && !uuid_equal(&local->volume_id, id))
+			return true;
+	return false;
+}
+
+/* For a volume that this cluster has, or has in another form. NULL: a standby is to be made, or its making to be finished. */
+static struct js *standby_existing_plan(const struct plan *p, const struct candidate *original,
+					const struct uuid *id, struct js *step)
+{
+	char name[BACKUP_NAME_SIZE];
+	struct node *n = p->restores->node;
+	struct volume_ref v;
+	struct job job;
+	const bool has_job = restore_job_find(p->restores, id, &job);
+	const bool is_standby = strcmp(job.kind, "standby") == 0 && job.state != JOB_DONE,
+		   has_stopped = is_standby && job_has_ended(&job);
+	job_clear(&job);
+	plan_volume_name(n, id, name);
+	if (!uuid_equal(id, &original->last.volume_id)) {
+		if (!is_standby && strcmp(name, original->last.volume_name) != 0)
+			return NULL; /* a mere copy */
+		js_set_uuid(step, "id", id);
+		return step_warn(
+			p, step, "exists",
+			mem_printf("volume %s was made from it with an id of its own, and cannot take "
+				   "it over; to get a standby that can, delete that one",
+				   name));
+	}
+	if (incomplete_name_is(name))
+		return NULL;
+	js_set_uuid(step, "id", id);
+	js_set_text(step, "name", name);
+	js_set_bool(step, "is_stopped", has_stopped);
+	js_set_bool(step, "is_source_deleted", is_standby && original->is_deleted);
+	if (is_standby && original->is_deleted)
+		return step_warn(
+			p, step, "exists",
+			mem_strdup("it was deleted in the other cluster; its standby stays until you "
+				   "delete or promote it"));
+	/* Only its own node sees a local volume's marker. But one that is in use here has been backed up from here. */
+	const bool is_unfinished =
+		!has_job && (volume_resolve(n, uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}), &v,
+					    &(struct node_why){0}) == 0
+				     ? is_incomplete(&v, n)
+				     : !js_length(js_get(history_record(n, id), "targets")));
+	return step_end(step, has_stopped || is_unfinished ? "resume" : "exists", NULL);
+}
+
+/* A name that is taken must not leave a volume without a standby. */
+static struct js *standby_new_plan(const struct plan *p, const struct candidate *v,
+				   const struct choice *chosen, struct js *step)
+{
+	char name[BACKUP_NAME_SIZE], id[UUID_TEXT_LEN + 1];
+	struct node *n = p->restores->node;
+	const struct backup_info *b = &v->last;
+	if (!term_of_backup(b).number)
+		return step_end(
+			step, "blocked",
+			mem_printf("its latest backup is from a release that would not notice a "
+				   "promotion; upgrade that cluster and back it up again, or run 'oxbow "
+				   "backup restore %s %s --standby'",
+				   uuid_format(&b->volume_id, id), b->volume_name));
+	const bool is_ambiguous = has_namesake(p, v), is_begun = job_volume_exists(n, &b->volume_id);
+	const bool is_taken = plan_name_is_taken(n, b->volume_name, &b->volume_id);
+	if (is_ambiguous || is_taken)
+		js_set_text(step, "name", unique_name(p, v, name));
+	if (is_begun) {
+		js_set_uuid(step, "id", &b->volume_id);
+		return step_end(step, "resume", NULL);
+	}
+	if (document_find_id(node_facts(n), DOCUMENT_RESTORE, &b->volume_id)) {
+		js_set_bool(step, "was_deleted_here", true);
+		return step_warn(p, step, "restore", mem_strdup("it was deleted here, and comes back"));
+	}
+	if (is_taken && !is_ambiguous)
+		return step_warn(p, step, "restore",
+				 mem_printf("another volume is named %s", b->volume_name));
+	return restore_explain(p, v, chosen, is_ambiguous, step);
 }
 
 static struct js *volume_plan(const struct plan *p, const struct candidate *v)
@@ -383,11 +512,13 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 	backup_set(step, &chosen.id, chosen.name, chosen.created_wall_ns);
 
 	const struct uuid here = volume_here(p, &b->volume_id);
-	if (!uuid_is_nil(&here))
-		return existing_plan(p, v, &here, &chosen, step);
+	const bool is_standby = p->request->is_standby;
+	if (!uuid_is_nil(&here) && (is_standby ? standby_existing_plan(p, v, &here, step)
+					       : existing_plan(p, v, &here, &chosen, step)))
+		return step;
 	if (v->is_deleted)
 		return step_end(step, "skip", mem_strdup("it was deleted"));
-	if (*b->claim)
+	if (*b->claim && !is_standby)
 		return step_end(
 			step, "skip",
 			mem_printf("claim %s is restored by the chart value restore.fromTarget", b->claim));
@@ -398,12 +529,16 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 			mem_printf("the volume that replaced it was deleted; if this one was undeleted "
 				   "or is still wanted, run 'oxbow backup restore %s %s'",
 				   id, b->volume_name));
+	if (is_standby && !b->is_complete && !v->is_unreadable && !b->is_log_damaged)
+		return step_end(step, "wait", mem_strdup("it has no complete backup yet"));
 	const char *fault = v->is_unreadable || b->is_log_damaged ? "its records in the target are damaged"
 			    : !b->is_complete			  ? "it has no complete backup"
 			    : b->damaged_bytes			  ? "its latest backup is damaged"
 								  : NULL;
 	if (fault)
 		return step_end(step, "blocked", mem_printf("%s; see 'oxbow backup list %s'", fault, id));
+	if (is_standby)
+		return standby_new_plan(p, v, &chosen, step);
 
 	/* Nothing says which of them an application expects under that name. */
 	const bool is_ambiguous = has_namesake(p, v);
@@ -439,6 +574,46 @@ static const struct document *target_match(const struct node *n, const char *nam
 	return best;
 }
 
+/* With kept ids, the schedule of both clusters lists the same volumes. Its other settings may have been changed here, so they stay. */
+static struct js *schedule_existing_plan(const struct plan *p, const struct document *d,
+					 const struct js *saved, struct js *step)
+{
+	struct node *n = p->restores->node;
+	const struct js *listed = js_get(saved, "volumes");
+	struct js *request = js_get(step, "request");
+	if (!p->request->is_standby || !document_is(d->value, "id", document_text(request, "id")))
+		return step_end(step, "exists", NULL);
+	struct js *own = backup_schedule_describe(n, d), *volumes = js_array();
+	for (size_t i = 0; i < js_length(js_get(d->value, "volumes")); i++) {
+		const struct uuid id = document_uuid(js_at(js_get(d->value, "volumes"), i), "id");
+		if (job_volume_exists(n, &id))
+			js_push_text(volumes, uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0}));
+	}
+	const size_t count = js_length(volumes);
+	for (size_t i = 0; i < js_length(listed); i++) {
+		const char *text = js_text(js_at(listed, i));
+		struct uuid id;
+		if (text && uuid_parse(text, &id) == 0 && history_is_standby(n, &id) &&
+		    !document_element(js_get(d->value, "volumes"), "id", text))
+			js_push_text(volumes, text);
+	}
+	const bool lacks_volumes = js_length(volumes) > count;
+	if (lacks_volumes) {
+		js_set(step, "change", js_object());
+		js_set_also(js_get(step, "change"), "volumes", volumes);
+	}
+	if (js_get(request, "target")) /* each cluster has its own name for it */
+		js_set_also(js_get(own, "request"), "target", js_get(request, "target"));
+	const bool differs = !js_equal(js_get(own, "request"), request);
+	js_free(volumes);
+	js_free(own);
+	return step_end(
+		step, lacks_volumes ? "update" : "exists",
+		differs ? mem_strdup("it has other settings in the other cluster; to get those, delete "
+				     "it and repeat 'oxbow backup restore --all --standby'")
+			: NULL);
+}
+
 static struct js *schedule_plan(const struct plan *p, const struct js *saved)
 {
 	const struct node *n = p->restores->node;
@@ -446,8 +621,11 @@ static struct js *schedule_plan(const struct plan *p, const struct js *saved)
 	struct js *step = js_object(), *request = js_copy(js_get(saved, "request"));
 	js_set_text(step, "name", document_text(request, "name"));
 	js_set(step, "request", request);
-	if (document_find(node_facts(n), DOCUMENT_SCHEDULE, document_text(request, "name")))
-		return step_end(step, "exists", NULL);
+	const struct document *own =
+		document_find(node_facts(n), DOCUMENT_SCHEDULE, document_text(request, "name"));
+	if (own)
+		return schedule_existing_plan(p, own, saved, step);
+	const char *blocked = p->request->is_standby ? "wait" : "blocked"; /* a standby needs none yet */
 
 	/* The volumes that are yet to be restored join it then. */
 	struct js *volumes = js_array();
@@ -469,16 +647,16 @@ static struct js *schedule_plan(const struct plan *p, const struct js *saved)
 	const struct document *target = target_match(n, name, document_text(saved, "repository"));
 	struct node_why why;
 	if (!target)
-		return step_end(step, "blocked",
+		return step_end(step, blocked,
 				mem_printf("add its target first: oxbow target add %s URL", name));
 	if (target_writable_check(p->restores->backups, target->name, &why) != 0)
-		return step_end(step, "blocked", mem_printf("%s; %s", why.message, why.hint));
+		return step_end(step, blocked, mem_printf("%s; %s", why.message, why.hint));
 	js_set_text(request, "target", target->name);
 	return step_end(step, "restore", NULL);
 }
 
 /* Those of the newest backup, apart from what this cluster has backed up since it got the target. */
-static struct js *schedules_plan(const struct plan *p)
+static void schedules_plan(const struct plan *p, struct js *plan)
 {
 	struct node *n = p->restores->node;
 	const struct document *target = document_find(node_facts(n), DOCUMENT_TARGET, p->target->name);
@@ -486,30 +664,48 @@ static struct js *schedules_plan(const struct plan *p)
 	const struct backup_info *newest = NULL;
 	for (const struct candidate *v = p->volumes; v < p->volumes + p->count; v++) {
 		const struct backup_info *b = &v->last;
-		const bool is_own =
-			b->created_wall_ns > added_ns &&
-			(job_volume_exists(n, &b->volume_id) || history_volume_was_deleted(n, &b->volume_id));
+		struct backup_last
+			last; /* a volume that has kept its id may have none but the other cluster's */
+		const bool has_own =
+			backup_last_get(n, &b->volume_id, p->target->name, &last) && last.good_count;
+		const bool is_own = b->created_wall_ns > added_ns &&
+				    (has_own || history_volume_was_deleted(n, &b->volume_id) ||
+				     (!b->is_complete && job_volume_exists(n, &b->volume_id)));
 		if (!is_own && (!newest || b->created_wall_ns > newest->created_wall_ns))
 			newest = b;
 	}
 	struct js *steps = js_array(), *saved = NULL;
 	struct objects_why cause = {""};
+	char set[UUID_TEXT_LEN + 1];
 	if (newest && backup_schedules_load(p->target->target, newest, &saved, &cause) != 0)
 		problem_add(p, mem_printf("the schedules cannot be read: %s", cause.text));
-	for (size_t i = 0; i < js_length(saved); i++)
+	else if (newest)
+		js_set(plan, "cluster", js_null());
+	if (saved && backup_option_get(newest, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set)))
+		js_set_text(plan, "schedule_set", set);
+	for (size_t i = 0; i < js_length(saved); i++) {
 		if (js_is_object(js_get(js_at(saved, i), "request")))
 			js_push(steps, schedule_plan(p, js_at(saved, i)));
+		if (js_is_object(js_get(js_at(saved, i), "cluster")))
+			js_set_also(plan, "cluster", js_get(js_at(saved, i), "cluster"));
+	}
 	js_free(saved);
-	return steps;
+	js_set(plan, "schedules", steps);
 }
 
-int restore_plan(struct restores *r, const char *target, struct js **out, struct node_why *why)
+int restore_plan(struct restores *r, const struct plan_request *request, struct js **out,
+		 struct node_why *why)
 {
-	struct plan p = {.restores = r};
+	struct plan p = {.restores = r, .request = request};
 	struct objects_why cause = {""};
 	if (node_facts_catch_up(r->node) != 0)
 		return node_meta_away(r->node, why);
-	int err = backup_target_open(r->backups, target, NULL, &p.target, why);
+	char name[POOL_NAME_MAX + 1];
+	int err = backup_target_resolve(r->backups, request->target, name, why);
+	if (!err && request->is_standby)
+		err = plan_standby_check(r->node, name, why);
+	if (!err)
+		err = backup_target_open(r->backups, name, NULL, &p.target, why);
 	if (err)
 		return err;
 	p.problems = js_array();
@@ -530,7 +726,7 @@ int restore_plan(struct restores *r, const char *target, struct js **out, struct
 		*out = js_object();
 		js_set_text(*out, "target", p.target->name);
 		js_set(*out, "volumes", volumes);
-		js_set(*out, "schedules", schedules_plan(&p));
+		schedules_plan(&p, *out);
 		js_set_also(*out, "problems", p.problems);
 		js_set_also(*out, "warnings", p.warnings);
 	}

@@ -7,7 +7,27 @@
 
 #include "control/restore/restore.h"
 
-/* *out is the reply to GET /v1/restore-plan, for js_free. `target` "": the only one. Suspends, and needs a big stack. */
-OX_CHECKED int restore_plan(struct restores *r, const char *target, struct js **out, struct node_why *why);
+struct plan_request {
+	const char *target;	    /* "": the only one */
+	bool is_standby;	    /* each volume is to be a standby that keeps its id */
+	const struct id_list *only; /* it reads no other volume; NULL: all */
+};
+
+/* *out is the reply to GET /v1/restore-plan, for js_free, but has the stored "cluster" of backup_schedules.h in place of the steps for it.
+ * Suspends, and needs a big stack. */
+OX_CHECKED int restore_plan(struct restores *r, const struct plan_request *request, struct js **out,
+			    struct node_why *why);
+
+/* ---- these do not suspend ---- */
+
+/* OXE_UNSUPPORTED: this cluster cannot keep standbys of that registered target's volumes. */
+OX_CHECKED int plan_standby_check(struct node *n, const char *target, struct node_why *why);
+/* For a volume that shares its name with another. Both forms are short enough for a volume's name. */
+const char *plan_suffixed_name(const char *name, const struct uuid *id, bool is_long,
+			       char out[BACKUP_NAME_SIZE]);
+/* On any node. "": there is no such volume. */
+const char *plan_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE]);
+/* By a volume on any node, other than that one. */
+bool plan_name_is_taken(struct node *n, const char *name, const struct uuid *id);
 
 #endif

@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "control/backup/backup_settings.h"
+#include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
@@ -275,6 +276,11 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 			    : NULL);
 	js_set_text(status, "source_name",
 		    applied ? applied->volume_name : js_text(js_get(before, "source_name")));
+	char set[UUID_TEXT_LEN + 1];
+	js_set_text(status, BACKUP_OPTION_SCHEDULE_SET,
+		    applied && backup_option_get(applied, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set))
+			    ? set
+			    : js_text(js_get(before, BACKUP_OPTION_SCHEDULE_SET)));
 	js_set_time(status, "backup_created", s->applied.backup.created_wall_ns);
 	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
 	js_set_text(status, "applying", due ? due->name : NULL);
@@ -292,6 +298,21 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 			    js_time(js_get(before, "applying_since"), &since_wall_ns) ? since_wall_ns
 										      : now_wall_ns);
 	return status;
+}
+
+/* Labels choose the schedules that take over at a promotion. While the source's stay the same, a person's changes here stay too. */
+static int labels_follow(const struct standby *s, const struct image *base, const struct backup_info *due,
+			 struct node_why *why)
+{
+	const struct js *spec = job_of(s->run)->spec;
+	const bool is_content_only = js_get(spec, "requested_backup") && !js_get(spec, "settings");
+	if (!js_true(js_get(spec, "keep_id")) || is_content_only ||
+	    (base && strcmp(base->info.labels, due->labels) == 0))
+		return 0;
+	struct js *labels = backup_labels_read(due);
+	const int err = js_length(labels) ? labels_change(s->io.node, &s->io.id, labels, why) : 0;
+	js_free(labels);
+	return job_error_is_temporary(err) ? err : 0; /* too many labels must not cost it its data */
 }
 
 static int backup_apply(struct standby *s, const struct backup_info *due, struct node_why *why)
@@ -318,6 +339,8 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 		s->is_target_at_fault = job_error_is_temporary(base_err);
 		err = restore_target_failed(s->run, s->is_target_at_fault ? base_err : 0, &cause, why);
 	}
+	if (!err)
+		err = labels_follow(s, source.base, due, why);
 	const struct uuid due_id = incarnation_fold(backup);
 	if (!err && has_applied && !uuid_equal(&s->io.marker.source_id, &due_id))
 		err = head_discard(s, why);

@@ -1,6 +1,7 @@
 /* schedule_volumes.c: which volumes a schedule covers, and how it is doing on each. Any node can tell, from its table of facts. */
 #include "control/schedule/schedule_impl.h"
 
+#include "control/backup/backup_history.h"
 #include "control/csi_names.h"
 #include "control/record/volume_document.h"
 #include "control/runner/owned.h"
@@ -123,7 +124,7 @@ int64_t schedule_selected_ms(const struct node *n, const struct schedule *s, con
 	char key[sizeof(SCHEDULE_LABEL_PREFIX) + SCHEDULE_NAME_MAX] = SCHEDULE_LABEL_PREFIX;
 	const struct js *labels = labels_of(n, &v->id);
 	uint64_t since_ms = UINT64_MAX;
-	if (s->action == SCHEDULE_SCRUB && !v->is_replicated)
+	if ((s->action == SCHEDULE_SCRUB && !v->is_replicated) || history_is_standby(n, &v->id))
 		return -1;
 	for (uint32_t i = 0; i < s->volume_count; i++)
 		if (uuid_equal(&s->volumes[i].id, &v->id))
@@ -134,6 +135,9 @@ int64_t schedule_selected_ms(const struct node *n, const struct schedule *s, con
 	memcpy(key + strlen(SCHEDULE_LABEL_PREFIX), s->name, sizeof(s->name));
 	if (js_get(labels, key))
 		since_ms = u64_min(since_ms, label_since_ms(n, &v->id, key));
+	/* The slots before a promotion were the other cluster's. Making up for one would take a group with only its first member. */
+	const struct document *history = document_find_id(node_facts(n), DOCUMENT_RESTORE, &v->id);
+	since_ms = u64_max(since_ms, history ? document_u64(history->value, "promoted_ms") : 0);
 	return since_ms == UINT64_MAX
 		       ? -1
 		       : (int64_t)u64_min(u64_max(since_ms, (uint64_t)v->created_ms), TIME_MAX_S * MS_PER_S);

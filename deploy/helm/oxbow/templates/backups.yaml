@@ -18,6 +18,10 @@ all are stored. A revision that has none has no such pod, and the operator delet
     {{- fail (printf "Target %s: the folder of %s belongs to the system or to Oxbow." .name .url) }}
   {{- end }}
 {{- end }}
+{{- $standby := get (.Values.standby | default dict) "fromTarget" }}
+{{- if and $standby (not (hasKey $names $standby)) }}
+  {{- fail (printf "standby.fromTarget names %s, which is not among backups.targets." $standby) }}
+{{- end }}
 {{- $requests := dict }}
 {{- range $schedules }}
   {{- if hasKey $requests .name }}{{ fail (printf "schedules: two schedules are named %s." .name) }}{{ end }}
@@ -110,6 +114,9 @@ spec:
                 {{- range $channels }}
                 {{ .name }} --kind={{ .kind }} --from={{ .from }} --user={{ .user }} --delay={{ .delay | default "60s" }}{{ range .to }} --to={{ . }}{{ end }}{{ if .urgentOnly }} --urgent-only{{ end }}{{ with .consoleUrl }} --console-url={{ . }}{{ end }}
                 {{- end }}
+            {{- with $standby }}
+            - {name: OXBOW_STANDBY, value: {{ quote . }}}
+            {{- end }}
           readinessProbe:
             exec: {command: [test, -e, /run/oxbow-backups/applied]}
             periodSeconds: 5

@@ -4,6 +4,7 @@
 #include "base/wording.h"
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
+#include "control/api/standby_follower.h"
 #include "control/backup/backup_damage.h"
 #include "control/backup/backup_roster.h"
 #include "control/backup/backup_term.h"
@@ -176,6 +177,19 @@ static void term_add(struct backup_problems *p, struct node *n, const struct uui
 			mem_strdup("this is retried until the target can be written"));
 }
 
+static void follower_notes_add(struct backup_problems *p, const struct node *n, const char *target)
+{
+	const struct document *d = follower_record(n, target);
+	const struct js *notes = d ? js_get(d->value, "notes") : NULL;
+	for (size_t i = 0; i < js_length(notes); i++) {
+		const struct js *note = js_at(notes, i);
+		if (!document_is(note, "kind", "info"))
+			problem_add(p, document_text(note, "kind"), target,
+				    mem_strdup(document_text(note, "message")),
+				    mem_strdup(document_text(note, "hint")));
+	}
+}
+
 static bool lost_add(void *problems, const char *key, struct js *value)
 {
 	const char *name = strchr(key, '/') + 1, *detail = js_text(value);
@@ -208,6 +222,7 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 	backup_damage_walk(api->node, damage_add, &search);
 	document_for_each(d, node_facts(api->node), DOCUMENT_TARGET)
 	{
+		follower_notes_add(p, api->node, d->name);
 		if (backup_locks_are_overdue(api->node, d))
 			problem_add(
 				p, "unlocked", d->name,

@@ -1,0 +1,12 @@
+/* routes_standby.h: /v1/targets/{target}/standby turns standby_follower.h on and off. */
+#ifndef OXBOW_CONTROL_API_ROUTES_STANDBY_H
+#define OXBOW_CONTROL_API_ROUTES_STANDBY_H
+
+#include "control/api/route.h"
+
+/* A target's member "standby": null if it is not followed. Does not suspend. */
+struct js *show_target_standby(const struct node *n, const char *target);
+int target_standby_put(struct call *c);
+int target_standby_delete(struct call *c);
+
+#endif

@@ -1,0 +1,564 @@
+/* standby_follower.c: see standby_follower.h. */
+#include "control/api/standby_follower.h"
+
+#include "backup/repo/repo.h"
+#include "base/log.h"
+#include "control/api/restored_cluster.h"
+#include "control/backup/backup_history.h"
+#include "control/backup/backup_settings.h"
+#include "control/restore/restore_plan.h"
+
+#include <stdio.h>
+
+#define REREAD_NS                                                                                            \
+	(6 * 3600 * NS_PER_S) /* for what changes no entry, such as a new volume with a deleted one's id */
+#define RETRY_LOOKS_MAX	  10u /* between two attempts at a volume that was refused */
+#define NOTES_OF_KIND_MAX 20u
+#define SCHEDULES_MAX	  512u
+
+struct follower {
+	struct api *api;
+	struct duty duty;
+	/* {TARGET: {"request", "due_ns", "reread_ns", "failures",
+	 *           "volumes": {ID: {"state", "failures", "due_look", "is_deleted", "note"}}, "looks"}} */
+	struct js *memories;
+	size_t turn; /* of the nodes */
+};
+
+/* One look at one target. */
+struct look {
+	struct follower *follower;
+	struct node *node;
+	char target[POOL_NAME_MAX + 1];
+	struct js *record, *memory; /* its own copies */
+	struct js *standbys; /* [{"id", "job", "given", "source"}] of those that keep their ids, and follow */
+	struct js *heirs, *volumes; /* as history_heirs; the next "volumes" of the memory */
+	struct id_list unread;
+	struct js *notes;
+	/* The latest backup that a standby has applied names the other cluster's present schedules. */
+	struct uuid set_volume_id;
+	char set[UUID_TEXT_LEN + 1];
+	uint64_t set_wall_ns, standby_count;
+};
+
+const struct document *follower_record(const struct node *n, const char *target)
+{
+	const struct document *d = document_find(node_facts(n), DOCUMENT_STANDBY, target),
+			      *t = document_find(node_facts(n), DOCUMENT_TARGET, target);
+	return d && t &&
+			       document_u64(d->value, "target_created_wall_ns") ==
+				       document_u64(t->value, "created_wall_ns")
+		       ? d
+		       : NULL;
+}
+
+static bool goes_on(const struct look *l)
+{
+	const struct document *d = follower_record(l->node, l->target);
+	return d && document_is(d->value, "request", document_text(l->record, "request")) &&
+	       node_leads(l->node) && !node_is_stopping(l->node);
+}
+
+/* Takes `path` and `body`. Returns the HTTP status, and fills `why` unless that is a success. */
+static int request_send(const struct look *l, const char *method, char *path, struct js *body,
+			struct node_why *why)
+{
+	const struct api_caller caller = {
+		js_true(js_get(l->record, "takes_settings")) ? API_ADMIN : API_OPERATE, "oxbowd"};
+	char *text = js_print(body, false);
+	struct api_reply reply = {0};
+	api_handle(l->follower->api, &(struct api_request){&caller, method, path, text, strlen(text)},
+		   &reply);
+	const int status = reply.status;
+	struct js *answer = status >= 300 && reply.body ? js_load(reply.body, reply.body_len_bytes) : NULL;
+	why_set(why, OXE_FAILED, "%s", document_text(answer, "message"));
+	why_hint(why, "%s", document_text(answer, "hint"));
+	js_free(answer);
+	api_reply_free(&reply);
+	js_free(body);
+	free(text);
+	free(path);
+	return status;
+}
+
+/* Takes `message`. */
+static struct js *note_new(const char *kind, char *message, const char *hint)
+{
+	char valid[1024];
+	struct js *note = js_object();
+	text_utf8(valid, sizeof(valid), message);
+	js_set_text(note, "kind", kind);
+	js_set_text(note, "message", valid);
+	text_utf8(valid, sizeof(valid), hint);
+	js_set_text(note, "hint", valid);
+	free(message);
+	return note;
+}
+
+/* Takes `note`. */
+static void note_add(struct js *notes, struct js *note)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < js_length(notes); i++)
+		count += document_is(js_at(notes, i), "kind", document_text(note, "kind"));
+	if (count < NOTES_OF_KIND_MAX)
+		js_push_also(notes, note);
+	js_free(note);
+}
+
+/* ---- what is to be read ---- */
+
+static bool standby_gather(void *ctx, const struct job *job)
+{
+	struct look *l = ctx;
+	const char *given = document_text(job->spec, "backup"),
+		   *source = document_text(job->checkpoint, "source_name"),
+		   *set = document_text(job->checkpoint, BACKUP_OPTION_SCHEDULE_SET);
+	uint64_t wall_ns;
+	if (strcmp(job->kind, "standby") != 0 || strcmp(job->target, l->target) != 0 ||
+	    !js_true(js_get(job->spec, "keep_id")))
+		return true;
+	l->standby_count++;
+	if (*set && js_time(js_get(job->checkpoint, "backup_created"), &wall_ns) &&
+	    wall_ns > l->set_wall_ns) {
+		l->set_wall_ns = wall_ns;
+		l->set_volume_id = job->volume_id;
+		snprintf(l->set, sizeof(l->set), "%s", set);
+	}
+	if (job_has_ended(job) || js_get(job->spec, "promotion"))
+		return true;
+	struct js *o = js_object();
+	js_set_uuid(o, "id", &job->volume_id);
+	js_set_uuid(o, "job", &job->id);
+	js_set_text(o, "given", given);
+	js_set_text(o, "source", *source ? source : given);
+	js_push(l->standbys, o);
+	return true;
+}
+
+/* A schedule may list a volume whose standby came later. */
+static char *set_describe(const struct look *l)
+{
+	return mem_printf("%s/%llu", l->set, (unsigned long long)l->standby_count);
+}
+
+/* All that the volume's step follows from, but for its log. */
+static char *state_describe(const struct look *l, const struct uuid *id, uint64_t digest)
+{
+	char text[UUID_TEXT_LEN + 1];
+	return mem_printf("%llx %d%d%d%d", (unsigned long long)digest, job_volume_exists(l->node, id),
+			  history_is_standby(l->node, id),
+			  document_find_id(node_facts(l->node), DOCUMENT_RESTORE, id) != NULL,
+			  js_get(l->heirs, uuid_format(id, text)) != NULL);
+}
+
+static void volume_sort(void *ctx, const struct uuid *id, uint64_t digest)
+{
+	struct look *l = ctx;
+	char text[UUID_TEXT_LEN + 1], *state = state_describe(l, id, digest), *set = set_describe(l);
+	const struct js *known = js_get(js_get(l->memory, "volumes"), uuid_format(id, text));
+	const uint64_t due_look = document_u64(known, "due_look");
+	const bool is_due = !document_is(known, "state", state) ||
+			    (due_look && due_look <= document_u64(l->memory, "looks")) ||
+			    (uuid_equal(id, &l->set_volume_id) && !document_is(l->record, "done_set", set));
+	struct js *entry = is_due ? js_object() : js_copy(known);
+	if (is_due) {
+		js_set_text(entry, "state", state);
+		js_set_u64(entry, "failures", document_u64(known, "failures"));
+		id_push(&l->unread, id);
+	}
+	js_set(l->volumes, text, entry);
+	free(set);
+	free(state);
+}
+
+static int plan_make(struct look *l, struct js **plan, struct node_why *why)
+{
+	struct api *api = l->follower->api;
+	struct objects_why said = {""};
+	struct backup_target *t;
+	int err = plan_standby_check(l->node, l->target, why);
+	if (err || (err = backup_target_open(api->backups, l->target, NULL, &t, why)) != 0)
+		return err;
+	if ((err = repo_volumes_survey(t->target, volume_sort, l, &said)) != 0)
+		why_set(why, err, "%.400s", said.text);
+	backup_target_close(t);
+	if (err || !l->unread.count)
+		return err;
+	return restore_plan(api->restores, &(struct plan_request){l->target, true, &l->unread}, plan, why);
+}
+
+/* ---- volumes ---- */
+
+/* A standby runs on its primary, so the nodes take turns. NULL: none is eligible. */
+static const struct uuid *node_next(const struct look *l)
+{
+	const struct facts *facts = node_facts(l->node);
+	const struct uuid *chosen = NULL;
+	const struct fact_pool *pool;
+	size_t count = 0;
+	for (size_t round = 0, i = 0; round < 2; round++)
+		list_for_each (pool, &facts->pools, link) {
+			const struct fact_node *node = facts_node(facts, &pool->node_id);
+			if (!node || node->duty != DUTY_SERVES || !pool_is_served(l->node, pool))
+				continue;
+			if (!round)
+				count++;
+			else if (i++ == l->follower->turn % count)
+				chosen = &pool->node_id;
+		}
+	l->follower->turn++;
+	return chosen;
+}
+
+static int standby_make(const struct look *l, const struct js *step, struct node_why *why)
+{
+	struct js *body = js_copy(js_get(l->record, "options"));
+	const struct uuid own_id = document_uuid(l->record, "node");
+	const bool is_spread =
+		!js_get(body, "pool") && (document_u64(step, "replicas") || js_get(body, "replicas") ||
+					  !facts_node(node_facts(l->node), &own_id));
+	const struct uuid *node = is_spread ? node_next(l) : &own_id;
+	js_set_text(body, "name", document_text(step, "name"));
+	js_set_text(body, "target", l->target);
+	js_set_bool(body, "standby", true);
+	js_set_bool(body, "keep_id", true);
+	if (node && document_is(step, "action", "restore"))
+		js_set_uuid(body, "node", node);
+	return request_send(l, "POST",
+			    mem_printf("/v1/backups/%s/restore", document_text(step, "original_id")), body,
+			    why);
+}
+
+static void volume_follow(struct look *l, const struct js *step)
+{
+	const char *name = document_text(step, "name"), *id = document_text(step, "original_id");
+	struct js *entry = js_get(l->volumes, id), *note = NULL;
+	const uint64_t failures = document_u64(entry, "failures");
+	struct node_why why = {0};
+	uint64_t retry_looks = 0;
+	int status = 200;
+	if (js_true(js_get(step, "is_source_deleted"))) {
+		js_set_bool(entry, "is_deleted", true);
+	} else if (js_true(js_get(step, "was_deleted_here"))) {
+		note = note_new("info",
+				mem_printf("volume %s has no standby, because it was deleted here", name),
+				"'oxbow backup restore --all --standby' brings it back");
+	} else if (document_is(step, "action", "wait")) {
+		note = note_new("info", mem_printf("volume %s gets a standby after its first backup", name),
+				"");
+		retry_looks = 1;
+	} else if (document_is(step, "action", "blocked")) {
+		why_set(&why, OXE_FAILED, "%s", document_text(step, "note"));
+		status = 409;
+	} else if (document_is(step, "action", "restore") ||
+		   (document_is(step, "action", "resume") && !js_true(js_get(step, "is_stopped")))) {
+		status = standby_make(l, step, &why);
+		if (status == 201)
+			LOG_INFO("standby.created", "a volume of the target has a standby now",
+				 F_STR("volume", id), F_STR("volume_name", name), F_STR("target", l->target));
+	}
+	if (status >= 300) {
+		retry_looks = status == 503 ? 1 : u64_min(failures + 1, RETRY_LOOKS_MAX);
+		if (status != 503 || failures)
+			note = note_new("no_standby",
+					mem_printf("volume %s of target %s has no standby: %s", name,
+						   l->target, why.message),
+					*why.hint ? why.hint
+						  : "this is retried; 'oxbow backup restore --all --standby' "
+						    "tries now");
+	}
+	js_set_u64(entry, "failures", status >= 300 ? failures + 1 : 0);
+	js_set_u64(entry, "due_look", retry_looks ? document_u64(l->memory, "looks") + retry_looks : 0);
+	if (note)
+		js_set(entry, "note", note);
+}
+
+/* ---- names ---- */
+
+static bool is_deleted(const struct look *l, const struct js *standby)
+{
+	return js_true(js_get(js_get(l->volumes, document_text(standby, "id")), "is_deleted"));
+}
+
+static bool has_rival(const struct look *l, const struct js *standby)
+{
+	for (size_t i = 0; i < js_length(l->standbys); i++) {
+		const struct js *other = js_at(l->standbys, i);
+		if (other != standby && document_is(other, "source", document_text(standby, "source")) &&
+		    !is_deleted(l, other))
+			return true;
+	}
+	return false;
+}
+
+static bool stems_from(const char *name, const char *source, const struct uuid *id)
+{
+	char other[BACKUP_NAME_SIZE];
+	return strcmp(name, source) == 0 || strcmp(name, plan_suffixed_name(source, id, false, other)) == 0 ||
+	       strcmp(name, plan_suffixed_name(source, id, true, other)) == 0;
+}
+
+/* Clients will ask for the source's present name, unless a person has chosen another here. One whose source was deleted gives way. */
+static void name_follow(struct look *l, const struct js *standby)
+{
+	char name[BACKUP_NAME_SIZE], suffixed[BACKUP_NAME_SIZE];
+	const struct uuid id = document_uuid(standby, "id"), job_id = document_uuid(standby, "job");
+	const char *source = document_text(standby, "source"), *given = document_text(standby, "given");
+	struct node_why why;
+	plan_volume_name(l->node, &id, name);
+	if (!*name || (!stems_from(name, given, &id) && !stems_from(name, source, &id)))
+		return;
+	const bool has_it = strcmp(name, source) == 0;
+	const bool gets_it =
+		(has_it && !is_deleted(l, standby)) ||
+		(!has_rival(l, standby) && (has_it || !plan_name_is_taken(l->node, source, &id)));
+	const char *wanted = gets_it ? source
+			     : !has_it && stems_from(name, source, &id)
+				     ? name
+				     : plan_suffixed_name(source, &id, false, suffixed);
+	if (strcmp(name, wanted) != 0) {
+		struct js *body = js_object();
+		js_set_text(body, "name", wanted);
+		if (request_send(l, "PATCH",
+				 mem_printf("/v1/volumes/%s?all=true", document_text(standby, "id")), body,
+				 &why) >= 300)
+			return;
+	}
+	if (!gets_it && !is_deleted(l, standby))
+		note_add(l->notes,
+			 note_new("info",
+				  mem_printf("the standby of %s is named %s, because another volume has "
+					     "that name",
+					     source, wanted),
+				  ""));
+	if (strcmp(given, source) != 0)
+		(void)!jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id, "backup",
+				     js_copy(js_get(standby, "source")), &why);
+}
+
+static void standby_follow(struct look *l, const struct js *standby)
+{
+	char name[BACKUP_NAME_SIZE];
+	const struct uuid id = document_uuid(standby, "id");
+	name_follow(l, standby);
+	if (!is_deleted(l, standby) || !*plan_volume_name(l->node, &id, name))
+		return;
+	char *hint = mem_printf("if it is no longer needed: oxbow volume delete %s", name);
+	note_add(l->notes,
+		 note_new("source_deleted",
+			  mem_printf("the source of standby %s was deleted in the other cluster", name),
+			  hint));
+	free(hint);
+}
+
+/* ---- schedules and settings ---- */
+
+/* False: it is to be tried again. */
+static bool schedule_follow(struct look *l, const struct js *step, struct js *had, struct js *notes)
+{
+	const char *name = document_text(step, "name"), *id = document_text(js_get(step, "request"), "id");
+	struct node_why why = {0};
+	int status = 200;
+	if (js_get(had, id) && !document_find(node_facts(l->node), DOCUMENT_SCHEDULE, name))
+		return true;
+	if (document_is(step, "action", "restore"))
+		status = request_send(l, "POST", mem_strdup("/v1/schedules"),
+				      js_copy(js_get(step, "request")), &why);
+	else if (document_is(step, "action", "update"))
+		status = request_send(l, "PATCH", mem_printf("/v1/schedules/%s", name),
+				      js_copy(js_get(step, "change")), &why);
+	const char *trouble = status >= 300 ? why.message : document_text(step, "note");
+	if (*trouble)
+		note_add(notes, note_new("info", mem_printf("schedule %.80s: %s", name, trouble), why.hint));
+	const bool is_done = status < 300 && !document_is(step, "action", "wait");
+	if (is_done && strlen(id) == UUID_TEXT_LEN)
+		js_set_bool(had, id, true);
+	return is_done;
+}
+
+static void set_follow(struct look *l, struct js *plan)
+{
+	const struct js *schedules = js_get(plan, "schedules"), *before = js_get(l->record, "schedules");
+	struct js *had =
+		js_is_object(before) && js_length(before) < SCHEDULES_MAX ? js_copy(before) : js_object();
+	struct js *notes = js_array();
+	struct node_why why;
+	bool is_done = true;
+	for (size_t i = 0; i < js_length(schedules) && goes_on(l); i++)
+		is_done &= schedule_follow(l, js_at(schedules, i), had, notes);
+	cluster_plan(l->follower->api, plan);
+	for (size_t i = 0; i < js_length(js_get(plan, "settings")) && goes_on(l); i++) {
+		const struct js *step = js_at(js_get(plan, "settings"), i);
+		if (document_is(step, "action", "restore") && js_true(js_get(l->record, "takes_settings")))
+			is_done &= request_send(l, "PATCH", mem_strdup("/v1/cluster/settings"),
+						js_copy(js_get(step, "request")), &why) != 503;
+	}
+	char *set = set_describe(l);
+	js_set(l->record, "schedules", had);
+	js_set(l->record, "set_notes", notes);
+	js_set_text(l->record, "done_set", is_done && goes_on(l) ? set : NULL);
+	free(set);
+}
+
+/* ---- a look ---- */
+
+static bool note_gather(void *notes, const char *id, struct js *entry)
+{
+	(void)id;
+	if (js_get(entry, "note"))
+		note_add(notes, js_copy(js_get(entry, "note")));
+	return true;
+}
+
+/* What is not stored is found again. */
+static void record_store(struct look *l)
+{
+	const struct document *d = follower_record(l->node, l->target);
+	if (goes_on(l) && !js_equal(d->value, l->record))
+		(void)!document_put(l->node, DOCUMENT_STANDBY, l->target, js_copy(l->record), d->revision,
+				    &(struct node_why){0});
+}
+
+static void look_take(struct look *l)
+{
+	struct js *plan = NULL;
+	struct node_why why = {0};
+	jobs_walk(backups_jobs(l->follower->api->backups), standby_gather, l);
+	const int err = plan_make(l, &plan, &why);
+	const uint64_t failures = err ? document_u64(l->memory, "failures") + 1 : 0;
+	js_set_u64(l->memory, "failures", failures);
+	const struct js *steps = js_get(plan, "volumes");
+	for (size_t i = 0; i < js_length(steps) && goes_on(l); i++)
+		volume_follow(l, js_at(steps, i));
+	for (size_t i = 0; !err && i < js_length(l->standbys) && goes_on(l); i++)
+		standby_follow(l, js_at(l->standbys, i));
+	if (*l->set && document_is(plan, "schedule_set", l->set))
+		set_follow(l, plan);
+	js_free(plan);
+	if (!goes_on(l) || failures == 1) /* a target may fail once */
+		return;
+	if (err) {
+		note_add(l->notes, note_new("no_standby",
+					    mem_printf("new volumes of target %s get no standby: %s",
+						       l->target, why.message),
+					    why.hint));
+	} else {
+		js_set_also(l->memory, "volumes", l->volumes);
+		js_walk(l->volumes, note_gather, l->notes);
+		js_push_all(l->notes, js_get(l->record, "set_notes"));
+	}
+	js_set_also(l->record, "notes", l->notes);
+	record_store(l);
+}
+
+static bool is_current(const struct js *memory, const struct document *d)
+{
+	return memory && document_is(memory, "request", document_text(d->value, "request"));
+}
+
+static void target_follow(struct follower *f, const struct document *d)
+{
+	struct node *n = f->api->node;
+	const struct js *known = js_get(f->memories, d->name);
+	const uint64_t now_ns = rt_now_ns(node_rt(n));
+	const uint64_t interval_s =
+		u64_or(document_u64(js_get(d->value, "options"), "interval_s"), STANDBY_INTERVAL_S);
+	if (is_current(known, d) && now_ns < document_u64(known, "due_ns"))
+		return;
+	const bool keeps = is_current(known, d) && now_ns < document_u64(known, "reread_ns");
+	struct look l = {f,
+			 n,
+			 .record = js_copy(d->value),
+			 .memory = keeps ? js_copy(known) : js_object(),
+			 .standbys = js_array(),
+			 .heirs = history_heirs(n),
+			 .volumes = js_object(),
+			 .notes = js_array()};
+	snprintf(l.target, sizeof(l.target), "%.*s", POOL_NAME_MAX, d->name);
+	js_set_text(l.memory, "request", document_text(d->value, "request"));
+	js_set_u64(l.memory, "looks", document_u64(l.memory, "looks") + 1);
+	if (!keeps)
+		js_set_u64(l.memory, "reread_ns", now_ns + REREAD_NS);
+	look_take(&l);
+	js_set_u64(l.memory, "due_ns",
+		   rt_now_ns(node_rt(n)) + u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S);
+	js_set(f->memories, l.target, l.memory);
+	js_free(l.record);
+	js_free(l.standbys);
+	js_free(l.heirs);
+	js_free(l.volumes);
+	js_free(l.notes);
+	free(l.unread.ids);
+}
+
+/* A record whose target was removed. */
+static const struct document *leftover_find(const struct node *n)
+{
+	document_for_each(d, node_facts(n), DOCUMENT_STANDBY)
+	{
+		if (!follower_record(n, d->name))
+			return d;
+	}
+	return NULL;
+}
+
+static void follower_work(struct duty *duty, const struct uuid *unused)
+{
+	struct follower *f = duty->ctx;
+	char name[FACT_KEY_SIZE] = "";
+	const struct document *d;
+	(void)unused;
+	for (const char *next; (next = backup_target_next(f->api->backups, name)) != NULL;) {
+		snprintf(name, sizeof(name), "%s", next);
+		if ((d = follower_record(duty->node, name)) != NULL &&
+		    js_is_object(js_get(d->value, "options")))
+			target_follow(f, d);
+		else
+			js_unset(f->memories, name);
+	}
+	if ((d = leftover_find(duty->node)) != NULL) {
+		snprintf(name, sizeof(name), "%s", d->name);
+		js_unset(f->memories, name);
+		(void)!document_put(duty->node, DOCUMENT_STANDBY, name, NULL, d->revision,
+				    &(struct node_why){0});
+	}
+}
+
+static void follower_find(struct duty *duty)
+{
+	struct follower *f = duty->ctx;
+	const uint64_t now_ns = rt_now_ns(node_rt(duty->node));
+	if (!node_leads(duty->node))
+		return;
+	bool is_due = leftover_find(duty->node) != NULL;
+	document_for_each(d, node_facts(duty->node), DOCUMENT_STANDBY)
+	{
+		const struct js *memory = js_get(f->memories, d->name);
+		const uint64_t due_ns = is_current(memory, d) ? document_u64(memory, "due_ns") : 0;
+		is_due |= due_ns <= now_ns;
+		if (due_ns > now_ns)
+			duty_due_in(duty, due_ns - now_ns);
+	}
+	if (is_due)
+		duty_offer(duty, NULL, 0);
+}
+
+struct follower *follower_start(struct api *api)
+{
+	struct follower *f = mem_alloc(sizeof(*f));
+	*f = (struct follower){api,
+			       {"standby-follower", f, follower_find, follower_work,
+				.news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_STANDBY) | NEWS_OF(DOCUMENT_TARGET),
+				.rest_ns = NS_PER_S},
+			       js_object()};
+	duty_start(api->node, &f->duty);
+	return f;
+}
+
+void follower_free(struct follower *f)
+{
+	if (f)
+		js_free(f->memories);
+	free(f);
+}

@@ -1,0 +1,29 @@
+/*
+ * standby_follower.h: the leader gives each volume of a target a standby, and brings the other cluster's schedules and settings.
+ *
+ *     standby/TARGET    {"target_created_wall_ns"       a target that is added again is not followed
+ *                        "request"                      an id for each PUT, after which all is read again
+ *                        "options", "owner", "node"     of that PUT. Local volumes go to its node
+ *                        "takes_settings"               it was an admin's
+ *                        "notes": [{"kind", "message", "hint"}]      "no_standby", "source_deleted" or "info"
+ *                        "schedules": {ID: true}        that this cluster has had, so that a deleted one stays deleted
+ *                        "done_set", "set_notes"        the schedules and settings that it has brought last}
+ *
+ * It carries out the plan of restore_plan.h with ordinary requests, so a crash or a second leader does no harm. It never deletes, promotes or
+ * demotes (F3), and never undoes a person's deletion or cancellation. A look lists the target's volumes and names, and reads only the volumes
+ * whose entries have changed, or that still lack a standby. What it has seen is in memory, so a new leader reads each volume once.
+ *
+ *   which reactor     the node's; nothing here suspends
+ */
+#ifndef OXBOW_CONTROL_API_STANDBY_FOLLOWER_H
+#define OXBOW_CONTROL_API_STANDBY_FOLLOWER_H
+
+#include "control/api/route.h"
+#include "control/record/document.h"
+
+struct follower *follower_start(struct api *api);
+void follower_free(struct follower *f); /* after the node has stopped. NULL is harmless */
+/* NULL: that target is not followed. */
+const struct document *follower_record(const struct node *n, const char *target);
+
+#endif

@@ -1,0 +1,306 @@
+#!/usr/bin/python3
+"""`oxbow backup restore --all --standby` keeps a whole cluster ready, and `--all` brings back its settings: on real daemons.
+
+    tests/backup/standby_site_test.py [NAME ...]
+
+With OXBOW_0_4_0_BIN, that release writes one target, and uses another.
+"""
+import os
+import pathlib
+import subprocess
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
+import clusters  # noqa: E402
+import harness  # noqa: E402
+from backup.backup_site import Disk, job_end, packs, refused, site  # noqa: E402
+from backup.site_test import expect_content, says, sites  # noqa: E402
+from harness import MIB, expect, wait_until  # noqa: E402
+
+ALL = ("backup", "restore", "--all")
+FOLLOW = (*ALL, "--standby", "--interval", "1s", "--yes")
+NEVER = ("--cron", "0 0 29 2 *")
+
+
+def until(condition, what):
+    return wait_until(condition, what, 90, 0.1)
+
+
+def volumes(node):
+    return {v["id"]: v for v in node.api.call("GET", "/v1/volumes?all=true")["volumes"]}
+
+
+def standby(node, disk, backup=None, name=None):
+    """Waits until it follows."""
+    def look():
+        v = volumes(node).get(disk.id)
+        return (v and v["name"] == (name or disk.name) and v["restore"] and v["restore"]["state"] == "following"
+                and backup in (None, v["restore"]["standby"]["backup"]) and v)
+    return until(look, f"the standby {name or disk.name}")
+
+
+def noted(node, words):
+    until(lambda: words in node.text("target", "show", "t"), f"'{words}' in the target's notes")
+
+
+def conditions(node):
+    return {c["name"] for c in node.api.call("GET", "/v1/health/cluster")["conditions"] if c["severity"] != "advice"}
+
+
+def schedules(node):
+    return {s["name"]: s for s in node.oxbow("schedule", "list")["schedules"]}
+
+
+def backed_up(node, name, **more):
+    disk = Disk(node, name, MIB, **more).fill()
+    disk.back_up("first")
+    return disk
+
+
+def one_command_follows_new_volumes_and_schedules_there_and_back():
+    with sites() as (a, b):
+        db, wal = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
+        a.oxbow("schedule", "create", "pair", *NEVER, "--backup", "t", "--group", "--volume", "db", "--volume", "wal", "--keep-last", "2")
+        a.oxbow("schedule", "run", "pair", "--wait")
+        refused(b, "--interval requires --standby", *ALL, "--interval", "1s", status=2)
+        says(b, "would restore 2 standbys and 1 schedule", *FOLLOW, "--dry-run")
+        expect(b.oxbow("target", "show", "t")["standby"] is None and not volumes(b), "a plan has changed something")
+        says(b, "restored 2 standbys and 1 schedule", *FOLLOW, "--wait")
+        says(b, "restored 0 standbys and 0 schedules", *FOLLOW)
+        pair = schedules(b)["pair"]
+        expect(pair["is_group"] and {v["id"] for v in pair["volumes"]} == {db.id, wal.id} and pair["volume_count"] == 0, f"{pair}")
+        expect(b.oxbow("target", "list")["targets"][0]["standby"]["interval_s"] == 1, "the list does not show it")
+
+        b.restart()
+        a.oxbow("cluster", "set", "--max-rebuilds", "3")
+        logs = Disk(a, "logs", MIB).fill()
+        a.oxbow("schedule", "create", "later", *NEVER, "--backup", "t", "--volume", "logs", "--keep-last", "2")
+        a.oxbow("schedule", "run", "later", "--wait")
+        standby(b, logs)
+        until(lambda: [v["id"] for v in schedules(b).get("later", {}).get("volumes", [])] == [logs.id], "the later schedule")
+        until(lambda: b.oxbow("cluster", "settings")["rebuilds_max"] == 3, "the later setting")
+        b.text("status", "--check")
+
+        # This one is first backed up by the demotion, and the promotion must not wait for a look.
+        b.oxbow(*ALL, "--standby", "--interval", "1h")
+        until(lambda: b.oxbow("target", "show", "t")["standby"]["interval_s"] == 3600, "the new interval")
+        fresh = Disk(a, "fresh", MIB).fill()
+        refused(a, "give either", "volume", "demote", status=2)
+        says(a, "backup restore --all --standby", "volume", "demote", "--all")
+        says(a, "no volume to demote", "volume", "demote", "--all")
+        says(b, "4 volumes taken over from cluster a; nothing was lost", "volume", "promote", "--all", "--yes")
+        a.text("status", "--check")
+        for disk in (db, wal, logs, fresh):
+            disk.node = b
+            expect_content(b, disk.name, disk.digest())
+        db.scatter(1)
+        b.oxbow("schedule", "run", "pair", "--wait")
+        expect(schedules(b)["pair"]["volume_counts"]["ok"] == 2, "the group is not backed up")
+        b.text("status", "--check")
+
+        born = backed_up(b, "born")
+        says(a, "1 standby and 0 schedules", *FOLLOW)
+        standby(a, born)
+        says(b, "5 volumes handed over", "volume", "demote", "--all")
+        says(a, "5 volumes taken over from cluster b; nothing was lost", "volume", "promote", "--all")
+        for disk in (db, born):
+            expect_content(a, disk.name, disk.digest())
+        b.oxbow(*FOLLOW)
+        standby(b, backed_up(a, "last"))
+        expect(len(volumes(a)) == 6 and not any(v["restore"] for v in volumes(a).values()), "the active site has a standby")
+        for node in (a, b):
+            node.text("status", "--check")
+
+        says(b, "get no standby", "target", "update", "t", "--no-standby")
+        expect(b.oxbow("target", "show", "t")["standby"] is None, "it is still followed")
+
+
+def deletions_discard_nothing_and_stay_as_a_person_left_them():
+    with sites() as (a, b):
+        says(b, "has no backups yet", *FOLLOW)
+        b.oxbow("target", "remove", "t")
+        b.oxbow("target", "add", "t", a.folder)
+        expect(b.oxbow("target", "show", "t")["standby"] is None, "a target that was added again is followed")
+        b.oxbow(*FOLLOW)
+        a.oxbow("schedule", "create", "unwanted", *NEVER, "--snapshot", "--all-volumes")
+        gone, local, replicated, stopped = (backed_up(a, name, **more) for name, more in (
+            ("gone", {}), ("local", {}), ("replicated", {"replicas": 1}), ("stopped", {})))
+        for disk in (gone, local, replicated):
+            standby(b, disk)
+        until(lambda: "unwanted" in schedules(b), "the schedule")
+        job = standby(b, stopped)["restore"]["job_id"]
+        b.oxbow("job", "cancel", job)
+        job_end(b, job)
+        b.oxbow("volume", "delete", "local", "replicated", "--yes")
+        b.oxbow("schedule", "delete", "unwanted")
+        a.oxbow("volume", "delete", "gone", "--yes")
+        until(lambda: "StandbySourceDeleted" in conditions(b), "the condition")
+        refused(b, "oxbow volume delete gone", "status", "--check")
+        b.restart()
+        a.oxbow("schedule", "create", "wanted", *NEVER, "--snapshot", "--all-volumes")
+        local.back_up("second")
+        standby(b, backed_up(a, "witness"))
+        until(lambda: "wanted" in schedules(b), "the later schedule")
+        noted(b, "volume local has no standby, because it was deleted here")
+        expect({v["name"] for v in volumes(b).values()} == {"gone", "stopped", "witness"} and "unwanted" not in schedules(b), "it came back")
+        expect(volumes(b)[stopped.id]["restore"]["state"] == "stopped", "a cancellation was undone")
+
+        says(b, "it was deleted here, and comes back", *FOLLOW, "--wait")
+        for disk in (local, replicated, stopped):
+            standby(b, disk)
+        b.oxbow("volume", "promote", "gone", "--yes")
+        expect_content(b, "gone", gone.digest())
+        until(lambda: not conditions(b), "the end of the conditions")
+
+
+def a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume_out():
+    with sites() as (a, b):
+        db, mine, other = backed_up(a, "db"), backed_up(a, "mine"), backed_up(a, "other", replicas=1)
+        own = Disk(b, "other", MIB).fill()
+        says(b, "another volume is named other", *FOLLOW, "--wait")
+        standby(b, other, name=f"other-{other.id[:8]}")
+        noted(b, f"the standby of other is named other-{other.id[:8]}")
+        expect_content(b, "other", own.digest())
+        b.oxbow("volume", "rename", "other", "own")
+        standby(b, other)
+
+        b.oxbow("volume", "rename", "mine", "chosen")
+        a.oxbow("volume", "label", "db", "tier=gold")
+        for disk, name in ((mine, "yours"), (db, "orders")):
+            a.oxbow("volume", "rename", disk.name, name)
+            disk.name = name
+            disk.grow(MIB)
+            disk.fill().back_up("second")
+        standby(b, mine, "second", "chosen")
+        expect(standby(b, db, "second")["labels"] == {"tier": "gold"}, "a later label, which may choose a schedule, has not arrived")
+
+        a.oxbow("volume", "delete", "orders", "--yes")
+        again = backed_up(a, "orders")
+        standby(b, again)
+        expect(volumes(b)[db.id]["name"] == f"orders-{db.id[:8]}", "the old standby has not given way")
+        b.oxbow("volume", "promote", "--all", "--yes")
+        for name, disk in (("orders", again), (f"orders-{db.id[:8]}", db), ("chosen", mine)):
+            expect_content(b, name, disk.digest())
+
+
+def a_pool_without_room_is_a_condition_until_there_is_room():
+    with site("--node", "a") as a, site("--node", "b", pool_bytes=64 * MIB) as b:
+        for node in (a, b):
+            node.oxbow("target", "add", "t", a.folder)
+        b.oxbow(*FOLLOW, "--replicas", "2", "--spread", "pool")
+        small = backed_up(a, "small", replicas=1)
+        until(lambda: "StandbyMissing" in conditions(b), "the condition")
+        refused(b, "volume small of target t has no standby", "status", "--check")
+        refused(b, "cannot promote small: it has no standby", "volume", "promote", "--all", "--yes")
+        clusters.pools_make(b, 64 * MIB, ("q",))
+        standby(b, small)
+        until(lambda: not conditions(b), "the end of the condition")
+
+        b.oxbow(*FOLLOW, "--pool", "p")
+        Disk(a, "large", 96 * MIB).fill().back_up("first")
+        until(lambda: "standby large cannot follow" in str(b.api.call("GET", "/v1/health/cluster")["conditions"]), "the full pool")
+        said = refused(b, "cannot promote large", "volume", "promote", "--all", "--yes")
+        expect(not volumes(b)[small.id]["restore"], f"one standby has held up another: {said}")
+
+
+def schedules_pass_over_the_local_standbys_of_another_node():
+    with site("--node", "a") as a, clusters.quick_cluster() as (_, nodes):
+        for node in (a, nodes[0]):
+            node.oxbow("target", "add", "t", a.folder)
+        db = Disk(a, "db", MIB).fill()
+        a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes", "--keep-last", "2")
+        a.oxbow("schedule", "run", "s", "--wait")
+        nodes[1].oxbow(*FOLLOW, "--pool", "p1")
+        later = backed_up(a, "later")
+        for disk in (db, later):
+            standby(nodes[1], disk)
+        own = Disk(nodes[0], "own", MIB).fill()
+        until(lambda: all(schedules(node)["s"]["volume_count"] == 1 for node in nodes), "a schedule that covers one volume")
+        nodes[2].oxbow("schedule", "run", "s", "--wait")
+        expect(own.id in {b["volume_id"] for b in a.oxbow("backup", "list")["backups"]}, "the group has waited for its standbys")
+        a.oxbow("volume", "rename", "later", "renamed")
+        later.name = "renamed"
+        later.back_up("second")
+        standby(nodes[1], later)
+        expect(not conditions(nodes[2]), f"{conditions(nodes[2])}")
+
+
+CHOSEN = ("--trash-for", "3h", "--scrub-every", "7d", "--scrub-limit", "10M", "--rebalance", "off", "--background-share", "20%",
+          "--max-rebuilds", "3", "--second-writer", "refuse", "--add-checksums-after", "never", "--default-replicas", "1")
+
+
+def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
+    with sites() as (a, b), site() as c:
+        a.oxbow("cluster", "set", *CHOSEN)
+        a.oxbow("notify", "add", "chat", f"http://127.0.0.1:{harness.free_port()}/hook-secret", "--delay", "1h")
+        a.oxbow("notify", "add", "removed", f"http://127.0.0.1:{harness.free_port()}/", "--delay", "1h")
+        a.oxbow("notify", "remove", "removed")
+        token = a.oxbow("token", "create", "ci", "--role", "read")["token"]
+        a.oxbow("target", "add", "nas", b.folder)
+        db = Disk(a, "db", MIB, pool="p").fill()
+        db.back_up("first", "--target", "t")
+        stored = b"".join(path.read_bytes() for path in pathlib.Path(a.folder).rglob("*") if path.is_file())
+        expect(b"rebuilds_max" in stored and b"hook-secret" not in stored and token[-20:].encode() not in stored, "a secret is in the target")
+
+        c.oxbow("target", "add", "t", a.folder)
+        said = c.text(*ALL, "--yes", "--wait")
+        expect(all(words in said for words in ("with 9 cluster settings", "notification channel chat", "tokens", "backup target nas"))
+               and "removed" not in said and "single sign-on" not in said, said)
+        expect(c.oxbow("cluster", "settings") == a.oxbow("cluster", "settings"), "the settings differ")
+        expect(not c.api.volume("db")["mirror"], "the restored default has made a local volume a replicated one")
+
+        b.oxbow("cluster", "set", "--max-rebuilds", "8", "--scrub-every", "2d")  # the first is the default
+        says(b, "it was set in this cluster, and stays 8; to change it: oxbow cluster set --max-rebuilds 3", *ALL, "--yes", "--wait")
+        a.oxbow("cluster", "set", "--trash-for", "5h", "--default-replicas", "3")
+        db.back_up("second", "--target", "t")
+        says(b, "cannot place so many replicas", *ALL, "--yes")
+        wanted = {"rebuilds_max": 8, "scrub_interval_s": 2 * 86400, "trash_s": 5 * 3600, "default_replicas": 1, "rebalance": False}
+        expect(wanted.items() <= b.oxbow("cluster", "settings").items(), f"{b.oxbow('cluster', 'settings')}")
+
+
+def release_0_4_0_writes_a_target_without_terms_and_settings_and_uses_ours():
+    if not (old := os.environ.get("OXBOW_0_4_0_BIN")):
+        return "OXBOW_0_4_0_BIN is not set"
+    with site("--node", "b") as b, harness.running(harness.Daemon(f"{b.directory}-old", program=f"{old}/oxbowd")) as a:
+        def old_says(*words):
+            return subprocess.run([f"{old}/oxbow", "-s", a.socket, *words], check=True, capture_output=True, text=True).stdout
+        clusters.pools_make(a, 256 * MIB, ("p",))
+        for node in (a, b):
+            node.oxbow("target", "add", "t", b.folder)
+        db = backed_up(a, "db")
+        said = refused(b, "upgrade that cluster and back it up again", *FOLLOW)
+        expect("has no cluster settings, as with releases before 0.5.0" in said and not volumes(b), said)
+        until(lambda: "StandbyMissing" in conditions(b), "the condition")
+
+        b.oxbow("cluster", "set", "--max-rebuilds", "3")
+        b.oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--all-volumes")
+        new = backed_up(b, "new")
+        new.fill().back_up("second")
+        expect("restored 1 volume and 1 schedule" in old_says(*ALL, "--yes", "--wait") and "second" in old_says("backup", "list"), "0.4.0")
+        expect_content(a, "new", new.digest())
+        before = sum(packs(b.folder).values())
+        old_says("backup", "delete", f"{new.id}@first", "--yes")
+        until(lambda: sum(packs(b.folder).values()) < before, "the collection by 0.4.0")
+
+        a.stop()
+        a.program = harness.OXBOWD
+        a.start()
+        db.back_up("upgraded")
+        standby(b, db, "upgraded")
+        until(lambda: "StandbyMissing" not in conditions(b), "the end of the condition")
+    return None
+
+
+TESTS = (
+    one_command_follows_new_volumes_and_schedules_there_and_back,
+    deletions_discard_nothing_and_stay_as_a_person_left_them,
+    a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume_out,
+    a_pool_without_room_is_a_condition_until_there_is_room,
+    schedules_pass_over_the_local_standbys_of_another_node,
+    settings_come_back_but_for_those_set_here_and_secrets_are_only_named,
+    release_0_4_0_writes_a_target_without_terms_and_settings_and_uses_ours,
+)
+
+if __name__ == "__main__":
+    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
