@@ -58,7 +58,7 @@ _oxbow_options() {
 	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --checksum --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
 	"volume promote") echo "--help --yes --all --at --alone" ;;
-	"volume demote") echo "--help --target" ;;
+	"volume demote") echo "--help --yes --target --all" ;;
 	"volume allow") echo "--help --secret-file --generate-secret --controller-secret-file --tls-key-file --generate-tls-key" ;;
 	"volume disallow") echo "--help --yes --all" ;;
 	"volume unreserve") echo "--help --yes" ;;
@@ -109,7 +109,7 @@ _oxbow_options() {
 	"target list") echo "--help" ;;
 	"target show") echo "--help" ;;
 	"target check") echo "--help" ;;
-	"target update") echo "--help --url --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --new-passphrase-file --read-only --read-write --timeout --single-writer --take-over --immutable" ;;
+	"target update") echo "--help --no-standby --url --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --new-passphrase-file --read-only --read-write --timeout --single-writer --take-over --immutable" ;;
 	"target remove") echo "--help --yes" ;;
 	"backup create") echo "--help --id --wait --target --skip-damaged --limit --snapshot --no-keep-snapshot" ;;
 	"backup list") echo "--help --target --endpoint --region --addressing --proxy --endpoint-ca --credentials-file --profile --passphrase-file --recover --from" ;;

@@ -855,14 +855,14 @@ static void first_run_plot(void)
 	}
 	fiber_sleep(1300 * NS_PER_S);
 	EXPECT(shows("/v1/schedules/s", "\"volume_count\":0") && !reports(HOME, "Schedule") &&
-	       !reports(HOME, "Backup"));
+	       !reports(HOME, "BackupOverdue"));
 	AWAIT(rt_wall_ns(HOME->rt) / NS_PER_S % 300 < 10);
 	if (rt_wall_ns(HOME->rt) / NS_PER_S % 600 < 300)
 		fiber_sleep(300 * NS_PER_S);
 	for (uint32_t i = 0; i < 2; i++) {
 		source_promote(i);
 		fiber_sleep(20 * NS_PER_S);
-		EXPECT(!reports(HOME, "Schedule") && !reports(HOME, "Backup"));
+		EXPECT(!reports(HOME, "Schedule") && !reports(HOME, "BackupOverdue"));
 	}
 	EXPECT(shows("/v1/schedules/s", "\"new\":2"));
 	AWAIT(shows("/v1/schedules/s", "\"ok\":2"));
