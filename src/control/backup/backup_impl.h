@@ -64,6 +64,8 @@ struct backups {
 	struct js *tidied; /* {TARGET: true} whose empty volumes this process has marked */
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
+	struct js *(*cluster_describe)(void *ctx); /* backup_schedules.h; may be NULL */
+	void *cluster_ctx;
 	struct claim_survey survey;
 	struct backup_roster roster;
 	uint64_t started_wall_ns;

@@ -6,6 +6,7 @@
  *     "term"                                            absent: term 1
  *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "error"}
  *                                                       a promotion's record, until the target has it
+ *     "promoted_ms"                                     the time of the last one. Schedules cover the volume from then on
  *     "taken": {"target", "term", "wall_ns", "later_bytes"}
  *                                                       that target's log has a term that excludes this cluster's
  *
