@@ -12,6 +12,7 @@
 #include "base/address.h"
 #include "base/err.h"
 #include "base/host_mask.h"
+#include "base/volume_stamp.h"
 #include "cli/oxbow_verbs.h"
 #include "cli/restore.h"
 #include "data/nvme/nvme_nqn.h"
@@ -39,6 +40,7 @@ struct work {
 	struct js *notes, *list;
 	char *state_dir, *links_dir;
 	char boot_id[UUID_TEXT_LEN + 1];
+	char daemon_paths[ATTACH_PATHS_SIZE];
 	bool is_daemon_silent;
 	bool shows_new_names;
 	struct uuid named_id; /* of what has the name that a list was asked for; nil: not known */
@@ -364,6 +366,12 @@ static bool host_paths_get(struct attach *a, const struct uuid *volume_id, struc
 	return *out->now;
 }
 
+static uint32_t stamp_of(const struct js *volume)
+{
+	uint64_t created_wall_ns;
+	return js_time(js_get(volume, "created"), &created_wall_ns) ? volume_stamp(created_wall_ns) : 0;
+}
+
 /* What the daemon knows now of an attached volume. With --at, the nodes there are asked instead. */
 static bool on_paths(struct attach *a, const struct attach_record *r, struct attach_paths *out)
 {
@@ -386,7 +394,8 @@ static bool on_paths(struct attach *a, const struct attach_record *r, struct att
 	far_loopback_replace(w, r->read_only, out->now);
 	if (*out->now && !r->read_only && !attach_paths_overlap(r->at, out->now)) {
 		ask(w, "GET", "/v1/volumes/", uuid_format(&r->id, id), "", NULL, &answer);
-		if (attach_cluster_check(a, r, js_path_text(answer.body, "created"), out->now)) {
+		uint32_t stamp = stamp_of(answer.body);
+		if (stamp && attach_cluster_check(a, r, r, out->now, &stamp)) {
 			a->note(a, a->why);
 			memset(out, 0, sizeof(*out));
 		}
@@ -506,6 +515,7 @@ static struct js *record_js(const struct work *w, const struct attach_record *r,
 	for (unsigned i = 0; i < r->owner_count; i++)
 		js_push_text(owners, r->owners[i]);
 	js_set(o, "owners", owners);
+	js_set_u64(o, "stamp", attach_stamp(&w->attach, &r->id));
 	return o;
 }
 
@@ -952,13 +962,12 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		record_fill(w, &f, r);
 		secret_paths_set(w, r);
 		bool has_record = attach_load(&w->attach, &r->id, &have) == 0;
-		const char *created = is_snapshot(&f) ? "" : js_path_text(f.volume.body, "created");
-		char paths[ATTACH_PATHS_SIZE];
-		(void)nvme_where(&f, paths);
+		(void)nvme_where(&f, w->daemon_paths);
+		far_loopback_replace(w, false, w->daemon_paths);
+		w->attach.daemon_paths = w->daemon_paths;
+		w->attach.daemon_stamp = is_snapshot(&f) ? 0 : stamp_of(f.volume.body);
 		if (!is_snapshot(&f) && restore_refuses_clients(f.volume.body))
 			err = incomplete_explain(w, r, &f);
-		else if (has_record && attach_cluster_check(&w->attach, &have, created, paths))
-			err = OXE_BUSY;
 		else if (!r->lease && !r->read_only && !(has_record && have.lease) &&
 			 attach_unleased_check(&w->attach, r))
 			err = OXE_BUSY;
@@ -974,8 +983,6 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 			err = attach_make(&w->attach, r, owner, true);
 		} else
 			err = any_way_make(w, &f, r, owner);
-		if (!err)
-			err = attach_cluster_note(&w->attach, r, created);
 		const bool is_refused = err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn;
 		if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
 			missing_key_explain(w, r, &f);

@@ -255,6 +255,17 @@ static uint8_t path_writer_flags(void *ctx, const struct uuid *volume_id, uint32
 	       (has_other && !writers.is_shared ? NVME_VOLUME_HAS_OTHER_WRITER : 0);
 }
 
+static uint64_t path_created_wall_ns(void *ctx, const struct uuid *volume_id)
+{
+	struct node *n = ctx;
+	struct volume_ref v;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	if (f)
+		return f->created_wall_ns;
+	const char *ref = uuid_format(volume_id, (char[UUID_TEXT_LEN + 1]){0});
+	return volume_resolve(n, ref, &v, &(struct node_why){0}) == 0 ? v.local.volume.created_wall_ns : 0;
+}
+
 static struct uuid path_unleased_token(void *ctx, const struct uuid *volume_id)
 {
 	struct node_why why;
@@ -275,6 +286,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .host_waits = path_host_waits,
 				   .unleased_token = path_unleased_token,
 				   .writer_flags = path_writer_flags,
+				   .created_wall_ns = path_created_wall_ns,
 				   .note_get = path_note_get};
 }
 

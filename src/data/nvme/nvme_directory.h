@@ -31,7 +31,8 @@ enum {
 
 struct nvme_directory_entry {
 	struct uuid id; /* of the volume or node */
-	uint8_t flags, reserved[3];
+	uint8_t flags;
+	uint8_t stamp[3];      /* of a volume (base/volume_stamp.h), little-endian; 0 from release 0.4.0 */
 	le32 lease_generation; /* with NVME_VOLUME_TAKES_UNLEASED_TOKEN */
 	char text
 		[136]; /* NUL-padded: the volume's name; the node's HOST:PORT, or "" if this host could not use it */

@@ -526,9 +526,17 @@ static int make_locked(struct attach *a, struct attach_record *r, const char *ow
 		if (!err)
 			err = OXE_NOENT;
 	}
-	if (err == OXE_NOENT)
-		return make_new(a, r, owner);
-	return err ? err : make_again(a, r, &have, owner, any_way);
+	if (err && err != OXE_NOENT)
+		return err;
+	const bool is_new = err;
+	const char *paths = a->has_given_paths ? r->at : a->daemon_paths;
+	uint32_t stamp = a->has_given_paths ? 0 : a->daemon_stamp;
+	err = r->by == ATTACH_BY_NVME && (is_new || have.by == r->by) ? nvme_asker_identity(a, r) : 0;
+	if (!err && paths && (stamp || a->has_given_paths))
+		err = attach_cluster_check(a, r, is_new ? NULL : &have, paths, &stamp);
+	if (!err)
+		err = is_new ? make_new(a, r, owner) : make_again(a, r, &have, owner, any_way);
+	return err ? err : stamp_note(a, &r->id, stamp);
 }
 
 int attach_make(struct attach *a, struct attach_record *r, const char *owner, bool any_way)

@@ -91,9 +91,12 @@ struct attach {
 	const char *host_nqn; /* attach_make: of a new attachment; NULL: the host's own */
 	/* attach_make: how an exclusive lease is asked for. The record does not keep that, so nobody is displaced when a device is made again. */
 	bool is_incoming, is_forced;
-	bool has_given_paths;	     /* attach_make: r->at is the user's, and is added to what is on record */
-	bool is_by_user;	     /* set by attach_make, unless it is the keeper that attaches */
-	const char *sys, *dev, *etc; /* "/sys", "/dev", "/etc", but for tests */
+	bool has_given_paths; /* attach_make: r->at is the user's, and is added to what is on record */
+	/* attach_make: what the daemon says of the volume, for attach_cluster_check; NULL: none was asked */
+	const char *daemon_paths;
+	uint32_t daemon_stamp;
+	bool is_by_user;		      /* set by attach_make, unless it is the keeper that attaches */
+	const char *sys, *dev, *etc;	      /* "/sys", "/dev", "/etc", but for tests */
 	const struct attach_way *ublk;	      /* also for knbd. NULL: cannot be done here */
 	const struct attach_leases *leases;   /* needed for records that have a lease */
 	const struct attach_listing *listing; /* NULL: lists are left alone */
@@ -135,11 +138,12 @@ int attach_second_writer_why(struct attach *a, const struct attach_record *r, co
 /* `r` says id, by, volume, link, at and so on; it becomes what is on record, which counts where there is one already. Again, it is
  * the same device. OXE_EXISTS: it is attached by another way (`any_way` false) or the link leads elsewhere. */
 OX_CHECKED int attach_make(struct attach *a, struct attach_record *r, const char *owner, bool any_way);
-/* Two clusters may each have a volume with one id, and so one NVMe name. Its time of creation, as the API gives it, tells them apart. The check
- * is OXE_BUSY if `have` is of another cluster than the one that says `created` and serves the volume at `paths`. */
-OX_CHECKED int attach_cluster_note(struct attach *a, const struct attach_record *r, const char *created);
-OX_CHECKED int attach_cluster_check(struct attach *a, const struct attach_record *have, const char *created,
-				    const char *paths);
+/* OXE_BUSY if what this host has of r->id is of another cluster than the nodes at `paths`. `have` is its record, or NULL. *stamp is the
+ * volume's (base/volume_stamp.h) as their daemon has given it; if it is 0, the nodes are asked, and it becomes their answer. */
+OX_CHECKED int attach_cluster_check(struct attach *a, const struct attach_record *r,
+				    const struct attach_record *have, const char *paths, uint32_t *stamp);
+/* That of an attached volume; 0: not known. */
+uint32_t attach_stamp(const struct attach *a, const struct uuid *id);
 /* One owner less; the device is taken away with the last. Nothing on record and nothing there: 0. `r` is what is left: no owners, and
  * an empty device: nothing. OXE_BUSY: somebody has it open, a->why says who. */
 OX_CHECKED int attach_remove(struct attach *a, const struct uuid *id, const char *owner, bool force,

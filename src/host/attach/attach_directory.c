@@ -101,17 +101,21 @@ static int name_ask(struct attach *a, struct attach_record *r, const char *at)
 	return OXE_NOENT;
 }
 
-int attach_name_resolve(struct attach *a, struct attach_record *r)
+int nvme_asker_identity(struct attach *a, struct attach_record *r)
 {
-	char at[ATTACH_NAME_SIZE];
 	int lock, err = state_lock(a, NULL, &lock);
 	if (err)
 		return err;
 	err = nvme_identity(a, r);
 	close(lock);
 	/* The kernel ties each host id to one NQN. */
-	if (!err && a->host_nqn)
-		err = attach_uuid_new(a, r->host_id);
+	return !err && a->host_nqn ? attach_uuid_new(a, r->host_id) : err;
+}
+
+int attach_name_resolve(struct attach *a, struct attach_record *r)
+{
+	char at[ATTACH_NAME_SIZE];
+	int err = nvme_asker_identity(a, r);
 	if (err)
 		return err;
 	err = attach_why(a, OXE_INVAL, "use --at HOST:PORT", "--at has no address");
@@ -123,7 +127,7 @@ int attach_name_resolve(struct attach *a, struct attach_record *r)
 /* ---- a device without a lease ---- */
 
 /* What one node says of the volume. OXE_UNSUPPORTED: it is an older one. */
-static int entry_ask(struct attach *a, struct attach_record *r, const char *at,
+static int entry_ask(struct attach *a, const struct attach_record *r, const char *at,
 		     struct nvme_directory_entry *out)
 {
 	char host[ATTACH_NAME_SIZE], port[8], controller[NVME_CONTROLLER_SIZE], id[UUID_TEXT_LEN + 1];
@@ -140,6 +144,16 @@ static int entry_ask(struct attach *a, struct attach_record *r, const char *at,
 			return 0;
 	}
 	return err ? err : OXE_NOENT;
+}
+
+bool nvme_stamp_ask(struct attach *a, const struct attach_record *r, const char *at, uint32_t *stamp)
+{
+	struct nvme_directory_entry v;
+	const int err = entry_ask(a, r, at, &v);
+	if (!err || err == OXE_UNSUPPORTED)
+		*stamp = err ? 0
+			     : (uint32_t)v.stamp[0] | (uint32_t)v.stamp[1] << 8 | (uint32_t)v.stamp[2] << 16;
+	return !err || err == OXE_UNSUPPORTED;
 }
 
 bool nvme_unleased_token_ask(struct attach *a, struct attach_record *r)

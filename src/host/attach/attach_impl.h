@@ -26,6 +26,12 @@ OX_CHECKED int state_text_save(struct attach *a, const char *name, const char *t
 void path_format(char path[ATTACH_PATH_SIZE], const char *format, ...) OX_PRINTF(2, 3);
 void parents_make(const char *path, mode_t mode);
 
+/* ---- attach_cluster.c: which cluster an attachment is of ---------------------------------------------------------------- */
+
+#define STAMP_PREFIX "stamp-" /* and the volume's id, in the state directory */
+/* 0 is not noted. */
+OX_CHECKED int stamp_note(struct attach *a, const struct uuid *id, uint32_t stamp);
+
 /* ---- attach_hold.c: who has a device open ---------------------------------------------------------------------------- */
 
 /* Open a device in a child, so that one whose server is away cannot hold this process up, and read its first block if
@@ -76,6 +82,8 @@ void nvme_find(const struct attach *a, const struct uuid *id, struct nvme_found 
 void nvme_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), void *ctx);
 /* Who this host is to NVMe targets: /etc/nvme, or made once and kept in the state directory. */
 OX_CHECKED int nvme_identity(struct attach *a, struct attach_record *r);
+/* attach_directory.c: the same before there is a record, to ask a discovery controller. */
+OX_CHECKED int nvme_asker_identity(struct attach *a, struct attach_record *r);
 /* The names under which the attachment connects. Linux lets a host NQN have only one host id, so with a lease both change. OXE_TOOBIG. */
 OX_CHECKED int nvme_host_names(const struct attach_record *r, char nqn[ATTACH_HOST_NQN_SIZE],
 			       char id[UUID_TEXT_LEN + 1]);
@@ -105,6 +113,9 @@ bool paths_next(const char **list, char out[ATTACH_NAME_SIZE]);
 bool paths_has(const char *list, const char *at);
 /* What sysfs says of a controller, as it stands in such a list; "": it says nothing. */
 void path_of_kernel(const char *text, char out[ATTACH_NAME_SIZE]);
+bool path_is_connected(struct attach *a, const struct nvme_found *f, const char *at);
+/* attach_directory.c: the volume's stamp at that node, which is 0 if that runs an older release. False: it does not tell. */
+bool nvme_stamp_ask(struct attach *a, const struct attach_record *r, const char *at, uint32_t *stamp);
 /* Connects to one address, unless `f` has it. */
 OX_CHECKED int path_ensure(struct attach *a, const struct attach_record *r, const struct nvme_found *f,
 			   const char *at);

@@ -518,6 +518,12 @@ static int connect_all(struct attach *a, struct attach_record *r)
 	struct attach_paths paths;
 	paths_refresh(a, r, &paths);
 	nvme_find(a, &r->id, &f);
+	/* The recorded addresses are about to be tried, and a host name may have been pointed at the other site. */
+	uint32_t stamp = 0;
+	if (!*paths.now && !paths.is_complete && !a->has_given_paths && r->phase == ATTACH_MADE &&
+	    !memchr(f.is_live, true, f.controller_count) && attach_stamp(a, &r->id) &&
+	    attach_cluster_check(a, r, r, r->at, &stamp))
+		return OXE_BUSY;
 	/* V13: all paths of a device have one token. */
 	r->unleased_token = lease_token_is_unleased(&f.token) ? f.token : (struct uuid){0};
 	bool is_token_unknown = false;
@@ -543,7 +549,8 @@ static int connect_all(struct attach *a, struct attach_record *r)
 /* A way that cannot be had is no reason to complain of a disk that is there; it was told of. */
 static void adopt(struct attach *a, struct attach_record *r)
 {
-	(void)!connect_all(a, r);
+	if (connect_all(a, r) == OXE_BUSY)
+		attach_note(a, "%s; %s", a->why, a->hint);
 }
 
 int nvme_multipath_check(struct attach *a, const struct attach_record *r)

@@ -90,6 +90,13 @@ static bool is_connected(const struct nvme_found *f, const char *host, const cha
 	return false;
 }
 
+bool path_is_connected(struct attach *a, const struct nvme_found *f, const char *at)
+{
+	char host[ATTACH_NAME_SIZE], port[8];
+	return f->controller_count && nvme_address_split(at, host, port) == 0 &&
+	       nvme_host_resolve(a, host) == 0 && is_connected(f, host, port);
+}
+
 int path_ensure(struct attach *a, const struct attach_record *r, const struct nvme_found *f, const char *at)
 {
 	char host[ATTACH_NAME_SIZE], port[8];

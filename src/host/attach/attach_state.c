@@ -125,37 +125,12 @@ int state_save(struct attach *a, const struct attach_record *r)
 	return err;
 }
 
-/* Beside the record, which older releases would refuse with another line. */
-#define CREATED_PREFIX "created-"
-
-int attach_cluster_note(struct attach *a, const struct attach_record *r, const char *created)
-{
-	char name[sizeof(CREATED_PREFIX) + UUID_TEXT_LEN];
-	snprintf(name, sizeof(name), CREATED_PREFIX "%s", uuid_format(&r->id, (char[UUID_TEXT_LEN + 1]){0}));
-	return r->by == ATTACH_BY_NVME && *created ? state_text_save(a, name, created) : 0;
-}
-
-int attach_cluster_check(struct attach *a, const struct attach_record *have, const char *created,
-			 const char *paths)
-{
-	char path[ATTACH_PATH_SIZE], id[UUID_TEXT_LEN + 1], noted[ATTACH_NAME_SIZE], hint[100];
-	path_format(path, "%s/" CREATED_PREFIX "%s", a->state_dir, uuid_format(&have->id, id));
-	if (have->by != ATTACH_BY_NVME || !*created || attach_paths_overlap(have->at, paths) ||
-	    text_read(path, noted, sizeof(noted)) != 0 || strcmp(noted, created) == 0)
-		return 0;
-	snprintf(hint, sizeof(hint), "unmount it, and run 'oxbow detach %s' first", id);
-	return attach_why(
-		a, OXE_BUSY, hint,
-		"%s is attached from another cluster, and the kernel would join the two into one device",
-		have->volume);
-}
-
 int state_remove(struct attach *a, const struct uuid *id)
 {
 	char path[ATTACH_PATH_SIZE], name[UUID_TEXT_LEN + 1];
 	path_format(path, "%s/%s.new", a->state_dir, uuid_format(id, name));
 	unlink(path);
-	path_format(path, "%s/" CREATED_PREFIX "%s", a->state_dir, name);
+	path_format(path, "%s/" STAMP_PREFIX "%s", a->state_dir, name);
 	unlink(path);
 	path_format(path, "%s/%s", a->state_dir, name);
 	if (unlink(path) != 0 && errno != ENOENT)

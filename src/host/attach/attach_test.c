@@ -390,15 +390,17 @@ TEST(records_are_saved_listed_and_removed_and_a_spoilt_one_is_told)
 
 TEST(a_volume_that_is_attached_from_another_cluster_is_refused)
 {
-	const struct attach_record r = record_of(whole);
+	struct attach_record r = record_of(whole);
+	r.read_only = false;
 	world_begin();
-	CHECK_OK(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420")); /* as after an upgrade */
-	CHECK_OK(attach_cluster_note(&w.a, &r, "monday"));
-	CHECK_ERR(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420"), OXE_BUSY);
-	CHECK_OK(attach_cluster_check(&w.a, &r, "monday", "127.0.0.2:4420"));
-	CHECK_OK(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420 127.0.0.1:4420"));
+	uint32_t monday = 1, tuesday = 2;
+	CHECK_OK(attach_cluster_check(&w.a, &r, &r, "127.0.0.2:4420", &tuesday)); /* as after an upgrade */
+	CHECK_OK(stamp_note(&w.a, &r.id, monday));
+	CHECK_ERR(attach_cluster_check(&w.a, &r, &r, "127.0.0.2:4420", &tuesday), OXE_BUSY);
+	CHECK_OK(attach_cluster_check(&w.a, &r, &r, "127.0.0.2:4420", &monday));
+	CHECK_OK(attach_cluster_check(&w.a, &r, &r, "127.0.0.2:4420 127.0.0.1:4420", &tuesday));
 	CHECK_OK(state_remove(&w.a, &r.id));
-	CHECK_OK(attach_cluster_check(&w.a, &r, "tuesday", "127.0.0.2:4420"));
+	CHECK_OK(attach_cluster_check(&w.a, &r, &r, "127.0.0.2:4420", &tuesday));
 	world_end();
 }
 

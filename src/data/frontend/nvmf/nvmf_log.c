@@ -7,6 +7,7 @@
 #include "base/array.h"
 #include "base/lease_token.h"
 #include "base/prng.h"
+#include "base/volume_stamp.h"
 #include "data/nvme/nvme_directory.h"
 
 #include <stdio.h>
@@ -470,6 +471,9 @@ static void put_names(struct nvmf_controller *ctrl, struct nvmf_page *out)
 		}
 		if (paths->writer_flags)
 			w->flags |= paths->writer_flags(paths->ctx, &w->id, host_id);
+		if (paths->created_wall_ns)
+			memcpy(w->stamp, le32_of(volume_stamp(paths->created_wall_ns(paths->ctx, &w->id))).b,
+			       sizeof(w->stamp));
 		nvmf_page_add(out, w, sizeof(*w));
 	}
 	free(n.entries);

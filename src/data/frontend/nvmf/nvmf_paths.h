@@ -44,6 +44,8 @@ struct nvmf_paths {
 	struct uuid (*unleased_token)(void *ctx, const struct uuid *volume_id);
 	/* NVME_VOLUME_IS_SERVED_HERE and the flags after it, for the host with this engine_host_id. May be NULL. */
 	uint8_t (*writer_flags)(void *ctx, const struct uuid *volume_id, uint32_t host_id);
+	/* Of any volume here; 0: not known. May be NULL. */
+	uint64_t (*created_wall_ns)(void *ctx, const struct uuid *volume_id);
 	/* As engine_note_get, of a volume that is served elsewhere. */
 	int (*note_get)(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 			uint32_t *len_bytes);
