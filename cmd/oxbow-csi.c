@@ -39,6 +39,8 @@ static void usage(FILE *out)
 		"  --trim-every TIME   how often to trim mounted file systems; off: only on request [24h]\n"
 		"  --restore-from TARGET\n"
 		"                      fill each new claim from its latest backup in this target\n"
+		"  --standby-from TARGET\n"
+		"                      instead, let it wait for its standby to be made and promoted\n"
 		"  --restore-before TIME\n"
 		"                      only from backups before this time, as 2026-01-31T08:00:00Z\n"
 		"  --restore-except NAMESPACE/NAME,...\n"
@@ -114,6 +116,7 @@ static const char *options_parse(int argc, char **argv)
 					      {"share-listen", required_argument, NULL, 'l'},
 					      {"trim-every", required_argument, NULL, 'r'},
 					      {"restore-from", required_argument, NULL, 'F'},
+					      {"standby-from", required_argument, NULL, 'Y'},
 					      {"restore-before", required_argument, NULL, 'B'},
 					      {"restore-except", required_argument, NULL, 'X'},
 					      {"give-way", no_argument, NULL, 'g'},
@@ -123,6 +126,7 @@ static const char *options_parse(int argc, char **argv)
 	const char *endpoint = or_else(getenv("CSI_ENDPOINT"), DEFAULT_ENDPOINT);
 	daemon_socket = or_else(getenv("OXBOW_SOCKET"), DEFAULT_SOCKET);
 	for (int option; (option = getopt_long(argc, argv, "h", table, NULL)) != -1;) {
+		csi_restore_settings.is_standby |= option == 'Y';
 		if (option == 'e')
 			endpoint = optarg;
 		else if (option == 's')
@@ -137,7 +141,7 @@ static const char *options_parse(int argc, char **argv)
 			share_address_parse(optarg);
 		else if (option == 'r')
 			upkeep_trim_interval_s = trim_interval_parse(optarg);
-		else if (option == 'F')
+		else if (option == 'F' || option == 'Y')
 			csi_restore_settings.target = optarg;
 		else if (option == 'B')
 			csi_restore_settings.before_s = restore_time_parse(optarg);

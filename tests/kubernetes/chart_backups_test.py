@@ -166,6 +166,9 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     restore = {"fromTarget": "nas", "before": "2026-01-31T08:00:00+01:00", "except": ["ci/*", "shop/db"]}
     flags = containers(rendered(values={"restore": restore})["Deployment", "oxbow-controller"])["driver"]["args"]
     expect(flags == ["--restore-from=nas", "--restore-before=2026-01-31T08:00:00+01:00", "--restore-except=ci/*,shop/db"], f"{flags}")
+    passive = {**values, "standby": {"fromTarget": "nas"}, "restore": {"except": ["ci/*"]}}
+    flags = containers(rendered(values=passive)["Deployment", "oxbow-controller"])["driver"]["args"]
+    expect(flags == ["--standby-from=nas", "--restore-except=ci/*"], f"{flags}")
     expect("args" not in containers(rendered("--set=restore=null")["Deployment", "oxbow-controller"])["driver"], "older values")
     for values, said in (({"schedules": [NIGHTLY]}, "name its target"),
                          ({"schedules": [{**NIGHTLY, "cron": "0 2 * *"}]}, "cron"),

@@ -16,6 +16,8 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from harness import MIB, expect  # noqa: E402
 from kubernetes import chart_test, lab_images, sidecars_world  # noqa: E402
+from kubernetes.csi_backup_test import content  # noqa: E402
+from kubernetes.csi_restore_test import cluster  # noqa: E402
 from kubernetes.lab_sidecar import DRIVER, SELECTED_NODE, size_of  # noqa: E402
 
 IS_REAL = "--stand-ins" not in sys.argv
@@ -278,6 +280,42 @@ def claims_are_provisioned_attached_and_modified():
     w.nodes[2].start()
 
 
+def claims_wait_for_their_standbys_which_move_on_and_return():
+    w, names = world(), ("site-db", "site-wal")
+    here = w.nodes[0]
+
+    def events(name):
+        return " ".join(e["message"] for e in w.api.items("events") if e["involvedObject"].get("uid") == w.claim(name)["metadata"]["uid"])
+
+    with harness.scratch_dir() as folder, cluster(folder) as first:
+        claims = [f"default/{name}" for name in names]
+        data = [first.claim(claim) and first.back_up(claim) for claim in claims]
+        ids = [first.id_of(claim) for claim in claims]
+        here.oxbow("target", "add", "t", f"file://{folder}")
+        for volume_id, claim in zip(ids, claims, strict=True):
+            here.oxbow("backup", "restore", volume_id, first.volumes[claim], "--standby", "--keep-id", "--wait")
+        volumes = [w.claim_make(name, size="2Mi") for name in names]
+        for name, claim in zip(names, claims, strict=True):
+            w.wait(lambda n=name, c=claim: f"run 'oxbow volume promote {c}'" in events(n), f"event of {name}")
+        first.node.oxbow("volume", "demote", *claims)
+        here.oxbow("volume", "promote", *claims)
+        expect([w.bound(name)["csi"]["volumeHandle"] for name in names] == ids, "the claims have other volumes")
+        expect([content(here, volume_id)[:len(data[0])] for volume_id in ids] == data, "they have other data")
+        w.attach(volumes[0], "n0")
+        w.detach(volumes[0], "n0")
+
+        here.oxbow("volume", "demote", *claims)
+        w.attach(volumes[0], "n1", until="attachError")
+        error = w.api.get("volumeattachments", f"{volumes[0]}-n1")["status"]["attachError"]["message"]
+        expect(f"run 'oxbow volume promote {claims[0]}'" in error, error)
+        w.claim_delete(names[1])
+        w.wait(lambda: not w.api.find("persistentvolumes", volumes[1]), "end of the PersistentVolume")
+        here.oxbow("volume", "promote", *claims)
+        w.attach(volumes[0], "n1")
+        w.claim_make(names[1], size="2Mi")
+        expect(w.bound(names[1])["csi"]["volumeHandle"] == ids[1], "the standby went with its claim")
+
+
 def the_charts_rights_were_enough():
     w = world()
     w.claim_make("last")
@@ -298,6 +336,7 @@ if __name__ == "__main__":
             a_request_for_too_much_can_be_corrected,
             *([a_group_snapshot_is_taken_compared_restored_and_deleted,
                velero_expires_the_members_one_by_one_and_nothing_is_left] if IS_REAL else []),
+            claims_wait_for_their_standbys_which_move_on_and_return,
             claims_are_provisioned_attached_and_modified,
             the_charts_rights_were_enough,
         ], [word for word in sys.argv[1:] if word != "--stand-ins"])

@@ -300,6 +300,7 @@ int target_claim_source_get(struct call *c)
 	const uint64_t before_s = u64_min(arg_number(c, "before_s", 0), UINT64_MAX / NS_PER_S);
 	const struct claim_query query = {.target = target,
 					  .claim = arg_text(c, "claim"),
+					  .is_standby = arg_bool(c, "standby"),
 					  .before_wall_ns = u64_or(before_s * NS_PER_S, UINT64_MAX),
 					  .request_id = arg_uuid_or_new(c, "request_id")};
 	struct claim_source source;

@@ -5,6 +5,7 @@
 #include "control/api/routes_mounts.h"
 #include "control/primaries/primaries.h"
 #include "control/api/routes_keys.h"
+#include "control/backup/backup_term.h"
 #include "control/restore/restore.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_labels.h"
@@ -393,6 +394,8 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 		js_set_text(o, "too_small_pool", small->name);
 	encryption_show(n, v, o);
 	js_set(o, "restore", restore_show(api->restores, v));
+	js_set(o, "take_over",
+	       js_is_object(js_get(js_get(o, "restore"), "standby")) ? js_null() : term_show(n, &v->info.id));
 	js_set(o, "scrub", scrub_show(api->scrubs, v));
 	js_set(o, "limits", limits_show(&v->limits));
 	js_set(o, "lease", show_lease(n, &v->info.id));

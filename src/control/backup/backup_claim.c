@@ -301,6 +301,56 @@ static void survivor_note(void *ctx, const struct node_rebuilt *v)
 	why_hint(s->why, "start all nodes, or see 'oxbow cluster rebuild-meta'");
 }
 
+/*
+ * The same manifests are applied at both sites, so a new claim reaches the passive one before its first backup and its standby do. A volume
+ * made for it there would keep the standby from it, and its backups would compete with the real ones.
+ */
+static int passive_refuse(struct node *n, const char *claim, struct node_why *why)
+{
+	const size_t space_len = strcspn(claim, "/") + 1;
+	size_t claims[2] = {0}, standbys[2] = {0}; /* of the cluster, and of the namespace */
+	const struct fact_volume *f;
+	list_for_each (f, &node_facts(n)->volumes, link) {
+		claims[0] += *f->claim != '\0';
+		claims[1] += strncmp(f->claim, claim, space_len) == 0;
+	}
+	document_for_each(d, node_facts(n), DOCUMENT_JOB)
+	{
+		const struct uuid id = document_uuid(d->value, "volume");
+		if (!document_is(d->value, "kind", "standby") || document_u64(d->value, "ended_wall_ns") ||
+		    !(f = facts_volume(node_facts(n), &id)))
+			continue;
+		standbys[0] += *f->claim != '\0';
+		standbys[1] += strncmp(f->claim, claim, space_len) == 0;
+	}
+	const bool has_namespace = claims[1] > 0;
+	if (2 * standbys[has_namespace] <= claims[has_namespace])
+		return 0;
+	why_set(why, OXE_BUSY,
+		"most claims of %s are standbys here, so its data is expected from the active site",
+		has_namespace ? "its namespace" : "this cluster");
+	why_hint(why, "to make this site the active one, run 'oxbow volume promote --all'");
+	return OXE_BUSY;
+}
+
+/* Before the standbys of a followed target exist, passive_refuse has none to count. */
+static int unpaired_refuse(struct open_target *t, const struct claim_query *q,
+			   const struct claim_source *source, struct node_why *why)
+{
+	const struct facts *facts = node_facts(t->backups->node);
+	const bool is_new_site =
+		!document_count(facts, DOCUMENT_RESTORE) && js_length(t->backups->survey.claims);
+	if ((!q->is_standby && !document_find(facts, DOCUMENT_STANDBY, t->public.name)) ||
+	    q->before_wall_ns != UINT64_MAX ||
+	    (source->is_found ? facts_volume(facts, &source->backup.volume_id) != NULL : !is_new_site))
+		return 0;
+	why_set(why, OXE_BUSY, "this cluster keeps standbys of target %s, and has none for this claim yet",
+		t->public.name);
+	why_hint(why, "once 'oxbow volume list' shows it, 'oxbow volume promote --all' makes this site the "
+		      "active one");
+	return OXE_BUSY;
+}
+
 static int claim_check(const char *claim, struct node_why *why)
 {
 	return claim_is_valid(claim)
@@ -320,6 +370,8 @@ int backup_claim_find(struct backups *b, const struct claim_query *query, struct
 	/* Before the look for a recorded volume, so that one that is recovered in between is not missed. */
 	if (!err)
 		err = node_rebuild(b->node, 0, survivor_note, &survivor, why);
+	if (!err && !survivor.err && node_facts(b->node))
+		err = passive_refuse(b->node, query->claim, why);
 	if (err || survivor.err)
 		return err ? err : survivor.err;
 	const uint64_t asked_ns = first_asked_ns(&b->survey, &query->request_id, rt_now_ns(node_rt(b->node)));
@@ -332,6 +384,8 @@ int backup_claim_find(struct backups *b, const struct claim_query *query, struct
 		err = node_meta_away(b->node, why);
 	if (!err)
 		err = backup_choose(t, query, &all, out, why);
+	if (!err)
+		err = unpaired_refuse(t, query, out, why);
 	if (!err && out->is_found)
 		err = content_probe(t, out, why);
 	backup_list_free(&all);

@@ -16,6 +16,7 @@ struct claim_query {
 	uint64_t
 		before_wall_ns; /* what the target has from this time on is ignored; UINT64_MAX: nothing is */
 	struct uuid request_id; /* the same in repeats, which may then share one reading of the target */
+	bool is_standby; /* the target's volumes are about to get standbys, even if it is not followed yet */
 };
 
 struct claim_source {

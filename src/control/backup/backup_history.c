@@ -115,6 +115,11 @@ bool history_has_run(struct node *n, const struct backup_info *backup)
 bool history_claim_has_ended(const struct node *n, const struct backup_info *backup)
 {
 	const struct document *own = document_find_id(node_facts(n), DOCUMENT_RESTORE, &backup->volume_id);
+	/* F1: what was deleted here was a copy of a volume that has moved to another cluster. */
+	if (own && (backup_is_handed_over(backup) ||
+		    term_of_backup(backup).number >
+			    u64_max(term_parse(document_text(own->value, "term")).number, 1)))
+		return false;
 	if (own && *document_text(own->value, "claim") && !is_unseen_claim(own->value))
 		return true;
 	/* What another cluster has backed up since is not what was deleted here, as after a rehearsal. Nor does

@@ -71,6 +71,22 @@ bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss
 	       document_find(node_facts(n), DOCUMENT_TARGET, loss.target);
 }
 
+struct js *term_show(struct node *n, const struct uuid *volume_id)
+{
+	struct term_loss loss;
+	if (!node_facts(n))
+		return js_null();
+	const struct term own = term_parse(document_text(history_record(n, volume_id), "term"));
+	const bool is_lost = term_is_lost(n, volume_id, &loss);
+	if (!is_lost && own.number < 2)
+		return js_null();
+	struct js *o = js_object();
+	js_set_text(o, "cluster", is_lost ? loss.term.cluster : own.cluster);
+	js_set_bool(o, "is_this_cluster", !is_lost);
+	js_set_time(o, "time", is_lost ? loss.wall_ns : 0);
+	return o;
+}
+
 const char *term_pending(struct node *n, const struct uuid *volume_id, const char **target)
 {
 	const struct js *due = js_get(history_record(n, volume_id), "take_over");

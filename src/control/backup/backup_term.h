@@ -36,6 +36,8 @@ struct term term_next(struct node *n, const struct uuid *volume_id, const struct
 bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss *out);
 /* Why the target does not have the volume's promotion yet, valid until the caller suspends; NULL: it has. *target is set then. */
 const char *term_pending(struct node *n, const struct uuid *volume_id, const char **target);
+/* The member "take_over" of a volume in the API, for js_free. */
+struct js *term_show(struct node *n, const struct uuid *volume_id);
 /* OXE_UNSUPPORTED if a node runs a release that ignores terms. */
 OX_CHECKED int term_nodes_check(struct node *n, struct node_why *why);
 

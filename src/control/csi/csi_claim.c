@@ -73,6 +73,20 @@ static void fit_check(struct csi_call *c, const Csi__CreateVolumeRequest *q, con
 	(void)csi_size_choose(c, q->capacity_range, csi_number(backup, "size_bytes"));
 }
 
+/* A standby lacks its claim if another volume had that until after the promotion. With it, the next call asks for that volume. */
+static void own_volume_check(struct csi_call *c, const char *claim, const struct js *backup)
+{
+	const char *path = csi_text(c, "/v1/volumes/%s", csi_escape(c, csi_field(backup, "volume_id")));
+	const struct js *volume = csi_find(c, path);
+	if (!js_is_object(js_get(volume, "mirror")) || !csi_volume_is_visible(volume) ||
+	    *csi_field(volume, "claim"))
+		return;
+	struct js *body = js_object();
+	js_set_text(body, "claim", claim);
+	csi_ask(c, "PUT", csi_text(c, "%s/claim", path), body);
+	csi_fail(c, CSI_PRECONDITION, "this cluster has its previous volume, %s", csi_field(volume, "name"));
+}
+
 const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const Csi__CreateVolumeRequest *q,
 				  const struct csi_class *class)
 {
@@ -85,9 +99,10 @@ const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const C
 	const struct uuid request_id = csi_id_of("volume", q->name);
 	const struct js *answer = csi_ask(
 		c, "GET",
-		csi_text(c, "/v1/targets/%s/claim-source?claim=%s&before_s=%llu&request_id=%s",
+		csi_text(c, "/v1/targets/%s/claim-source?claim=%s&before_s=%llu&request_id=%s%s",
 			 csi_escape(c, csi_restore_settings.target), csi_escape(c, claim),
-			 (unsigned long long)csi_restore_settings.before_s, csi_uuid_text(c, &request_id)),
+			 (unsigned long long)csi_restore_settings.before_s, csi_uuid_text(c, &request_id),
+			 csi_restore_settings.is_standby ? "&standby=true" : ""),
 		NULL);
 	const struct js *backup = js_get(answer, "backup");
 	if (js_true(js_get(answer, "starts_empty")))
@@ -95,6 +110,8 @@ const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const C
 	if (!backup)
 		csi_fail(c, CSI_INTERNAL, "oxbowd's answer is incomplete");
 	else
+		own_volume_check(c, claim, backup);
+	if (backup && !c->code)
 		fit_check(c, q, class, backup, csi_field(answer, "content"));
 	if (!c->code)
 		return backup;
@@ -103,6 +120,7 @@ const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const C
 	csi_fail(c, CSI_PRECONDITION,
 		 "claim %s waits%s: %s (to go on without it, give the claim a dataSource, or "
 		 "list it in restore.except)",
-		 claim, strstr(cause, "previous volume") ? "" : " for its backup", cause);
+		 claim, strstr(cause, "previous volume") || strstr(cause, "standby") ? "" : " for its backup",
+		 cause);
 	return NULL;
 }

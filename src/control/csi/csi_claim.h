@@ -9,6 +9,7 @@ extern struct csi_restore_settings {
 	const char *target; /* NULL: no claim restores itself */
 	uint64_t before_s;  /* since 1970; 0: the latest backup */
 	const char *except; /* NAMESPACE/NAME or PREFIX*, between commas; may be NULL */
+	bool is_standby;    /* the target's volumes get standbys here, so none is downloaded */
 } csi_restore_settings;
 
 /* NAMESPACE/NAME, if the request is of a claim that may get back what it had. NULL: it is not, or the call has failed. A claim that another

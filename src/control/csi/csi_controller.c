@@ -73,6 +73,8 @@ CSI_VERB(delete_volume)
 	const struct js *volume = csi_find(c, csi_text(c, "%s?home=true", target));
 	if (!volume || csi_is_reserved(volume))
 		return;
+	if (csi_is_standby(volume) && csi_volume_is_visible(volume))
+		return csi_reserve(c, volume);
 	bool is_going = strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") == 0;
 	const struct js *snapshots = is_going ? NULL : csi_snapshots(c, id);
 	if (csi_snapshots_of_users(snapshots) == 0) {

@@ -451,15 +451,16 @@ CSI_VERB(create_volume)
 	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s", w.name));
 	if (strcmp(csi_field(js_get(volume, "mirror"), "state"), "creating") == 0)
 		volume = creation_finish(c, &w, volume);
+	csi_standby_refuse(c, volume);
 	if (w.claim && is_reclaimed(&w, volume))
 		volume = csi_reclaim_finish(c, volume, q->capacity_range);
 	else if (volume)
 		existing_check(c, &w, volume);
 	else
 		volume = create(c, &w);
-	/* The operator does this too, but the claim may be backed up or deleted before then. */
+	/* The operator does this too, but the claim may be backed up or deleted before then. A standby's history lacks its claim so far. */
 	if (w.claim && csi_restore_settings.target && js_is_object(js_get(volume, "mirror")) &&
-	    !*csi_field(volume, "claim") && !c->code) {
+	    (!*csi_field(volume, "claim") || csi_is_reserved(volume)) && !c->code) {
 		struct js *body = js_object();
 		js_set_text(body, "claim", w.claim);
 		if (!csi_ask(c, "PUT", csi_text(c, "/v1/volumes/%s/claim", csi_field(volume, "id")), body))

@@ -116,9 +116,10 @@ CSI_VERB(controller_publish)
 		csi_fail(c, CSI_INVALID, "a volume id and a node id are required");
 	csi_capability_check(c, q->volume_capability, CSI_INVALID);
 	const struct js *volume = csi_volume(c, q->volume_id);
+	csi_standby_refuse(c, volume);
 	if (csi_is_reserved(volume))
 		volume = csi_reservation_end(c, volume);
-	if (!volume)
+	if (!volume || csi_is_standby(volume))
 		return;
 	if (!csi_leases_exist(volume))
 		csi_fail(c, CSI_UNAVAILABLE, "this node's oxbowd is 0.1.0, which has no leases: restart it");

@@ -18,10 +18,12 @@
  *
  * A mount without a note (version 0.1.0 kept none) is compared as far as the mount table allows.
  */
+#include "control/csi/csi_reclaim.h"
 #include "control/csi/csi_share.h"
 
 #include "base/log.h"
 #include "base/prng.h"
+#include "base/volume_stamp.h"
 
 #define NOTE_READ_ONLY ",read-only"
 
@@ -459,6 +461,21 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 	return !c->code && !is_in_use;
 }
 
+/* A device that is attached is used as it is, and may be of this volume's copy in another cluster. */
+static bool cluster_check(struct csi_call *c, const struct csi_host *host, const struct js *volume)
+{
+	uint64_t created_wall_ns;
+	if (!host->is_attached || !js_time(js_get(volume, "created"), &created_wall_ns) ||
+	    !incarnation_stamps_differ((uint32_t)csi_number(host->attachment, "stamp"),
+				       volume_stamp(created_wall_ns)))
+		return true;
+	return csi_fail(c, CSI_PRECONDITION,
+			"this node has volume %s from another cluster: unmount it, and run 'oxbow detach %s "
+			"--owner %s' there",
+			host->volume_id, host->volume_id,
+			js_text(js_at(js_get(host->attachment, "owners"), 0)) ?: CSI_OWNER);
+}
+
 CSI_VERB(node_stage)
 {
 	const Csi__NodeStageVolumeRequest *q = in;
@@ -469,13 +486,15 @@ CSI_VERB(node_stage)
 		return;
 	struct use use = use_of(q->volume_capability, q->publish_context, q->n_publish_context);
 	use.passphrase = csi_luks_passphrase(c, q->secrets, q->n_secrets);
-	if (!csi_volume(c, q->volume_id))
+	const struct js *volume = csi_volume(c, q->volume_id);
+	csi_standby_refuse(c, volume);
+	if (!volume || csi_is_standby(volume))
 		return;
 	const char *id = csi_uuid_canonical(c, q->volume_id),
 		   *path = csi_path_resolve(c, q->staging_target_path);
 	if (csi_is_share(use.how))
 		csi_share_stage(c, id, path, use.how, q->secrets, q->n_secrets);
-	else if (host_read(c, id, path, &host))
+	else if (host_read(c, id, path, &host) && cluster_check(c, &host, volume))
 		stage(c, &host, use, path, false);
 }
 

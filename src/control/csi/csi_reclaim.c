@@ -18,6 +18,33 @@ bool csi_is_reserved(const struct js *volume)
 	return *value && strcmp(value, csi_field(volume, "id")) == 0 && csi_volume_is_visible(volume);
 }
 
+void csi_reserve(struct csi_call *c, const struct js *volume)
+{
+	label_set(c, volume, CSI_RESERVED_LABEL, csi_field(volume, "id"));
+}
+
+bool csi_is_standby(const struct js *volume)
+{
+	return js_is_object(js_get(js_get(volume, "restore"), "standby"));
+}
+
+void csi_standby_refuse(struct csi_call *c, const struct js *volume)
+{
+	if (!csi_is_standby(volume))
+		return;
+	const struct js *standby = js_get(js_get(volume, "restore"), "standby");
+	const char *claim = csi_field(volume, "claim"), *active = csi_field(standby, "active_cluster");
+	const char *name = *claim ? claim : csi_field(volume, "name");
+	const char *site = js_true(js_get(standby, "is_handed_over"))
+				   ? csi_text(c, ", which cluster %s has handed over", active)
+			   : *active ? csi_text(c, ", and cluster %s is active", active)
+				     : "";
+	csi_fail(c, CSI_PRECONDITION,
+		 "%s %s is a standby here%s: to use it at this site, run 'oxbow volume promote %s', or "
+		 "'oxbow volume promote --all'",
+		 *claim ? "the volume of claim" : "volume", name, site, name);
+}
+
 void csi_reclaim_ask(struct csi_call *c, const char *claim, const char *name, const struct csi_class *class)
 {
 	/* The name may also be that of a local volume in another node's pool, which is no error of this claim. */
@@ -26,8 +53,10 @@ void csi_reclaim_ask(struct csi_call *c, const char *claim, const char *name, co
 	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s", csi_escape(c, claim)));
 	if (c->code != CSI_UNAVAILABLE)
 		c->code = CSI_OK;
-	if (strcmp(csi_field(volume, "claim"), claim) != 0 || !csi_volume_is_visible(volume) ||
-	    !(csi_restore_settings.target || csi_is_reserved(volume)))
+	if (strcmp(csi_field(volume, "claim"), claim) != 0 || !csi_volume_is_visible(volume))
+		return;
+	csi_standby_refuse(c, volume);
+	if (c->code || !(csi_restore_settings.target || csi_is_reserved(volume)))
 		return;
 
 	const char *previous = csi_field(volume, "name");
@@ -37,6 +66,12 @@ void csi_reclaim_ask(struct csi_call *c, const char *claim, const char *name, co
 			 "claim %s cannot have its previous volume, %s, which differs from the StorageClass "
 			 "in %s",
 			 claim, previous, difference);
+	const struct js *restore = js_get(volume, "restore");
+	if (strcmp(csi_field(restore, "kind"), "restore") == 0)
+		csi_fail(c, CSI_PRECONDITION,
+			 "claim %s waits for its previous volume, %s, which is being restored: see 'oxbow "
+			 "volume why %s'",
+			 claim, previous, previous);
 	if (strcmp(csi_field(js_get(volume, "labels"), CSI_WANTED_LABEL), name) != 0)
 		label_set(c, volume, CSI_WANTED_LABEL, name);
 	csi_fail(c, CSI_PRECONDITION,

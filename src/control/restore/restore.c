@@ -532,6 +532,8 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	}
 	if (err)
 		return err;
+	if (request->keeps_id)
+		restore_claim_follow(r, &io.id, &source->info);
 	struct job job = job_for(request, source, &io);
 	safety_snapshot_inherit(r, &job);
 	struct job earlier;

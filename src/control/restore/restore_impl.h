@@ -10,6 +10,7 @@
  *     restore_group.c     the run that the standbys of a group share
  *     restore_take_over.c the promotion of one that has its source's id
  *     restore_promotion.c what a promotion would do; taking a volume back
+ *     restore_claim.c     the Kubernetes claim of a volume that has its source's id
  *     restore_demote.c    the job that makes a volume a standby
  *     restore_instant.c   the job of an instant restore
  *     restore_memory.c    what all of those may use
@@ -106,6 +107,11 @@ OX_CHECKED int restore_damage_report(const struct volume_io *io, struct js *resu
 /* Stores `result`, which it takes, and lets clients in. */
 OX_CHECKED int restore_volume_complete(struct job_run *run, struct volume_io *io, struct js *result,
 				       struct node_why *why);
+
+/* ---- restore_claim.c ---- */
+
+/* Gives the volume the claim of this backup of its own, which may be NULL. If that fails, a standby's next look or the driver makes up for it. */
+void restore_claim_follow(struct restores *r, const struct uuid *volume_id, const struct backup_info *backup);
 
 /* ---- restore_undo.c ---- */
 

@@ -273,8 +273,11 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 		    : has_applied && uuid_equal(&before_id, &s->applied.backup.id)
 			    ? js_text(js_get(before, "backup"))
 			    : NULL);
+	/* Each cluster names a claim's volume after its own PersistentVolume, which is no rename to warn of. */
 	js_set_text(status, "source_name",
-		    applied ? applied->volume_name : js_text(js_get(before, "source_name")));
+		    !applied ? js_text(js_get(before, "source_name"))
+		    : *applied->claim && uuid_equal(&s->source_id, &s->io.id) ? NULL
+									      : applied->volume_name);
 	js_set_time(status, "backup_created", s->applied.backup.created_wall_ns);
 	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
 	js_set_text(status, "applying", due ? due->name : NULL);
@@ -576,6 +579,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 		if (!js_is_object(s->group)) /* a group must first hear of the new snapshot */
 			snapshots_delete(s);
 		damage_repair(s, backup_in(&list, &s->applied.backup.id));
+		if (uuid_equal(&s->source_id, &s->io.id))
+			restore_claim_follow(s->restores, &s->io.id, backup_in(&list, &s->applied.backup.id));
 		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
 		js_set_u64(status, "overdue_s", overdue_s(&list));
 		js_set_u64(status, "schedule_gap_s", schedule_gap_s(&list));

@@ -40,9 +40,11 @@ spec:
           {{- include "oxbow.image" . | nindent 10 }}
           command: [oxbow-csi, --endpoint=unix:///csi/csi.sock, --topology]
           {{- $restore := .Values.restore | default dict }}
-          {{- if $restore.fromTarget }}
+          {{- $standby := get (.Values.standby | default dict) "fromTarget" }}
+          {{- $source := $restore.fromTarget | default $standby }}
+          {{- if $source }}
           args:
-            - {{ printf "--restore-from=%s" $restore.fromTarget | quote }}
+            - {{ printf "--%s-from=%s" (ternary "standby" "restore" (eq $source $standby)) $source | quote }}
             {{- with $restore.before }}
             {{- $_ := mustToDate "2006-01-02T15:04:05Z07:00" . }}
             - {{ printf "--restore-before=%s" . | quote }}
