@@ -63,7 +63,7 @@ export async function until<T>(what: string, condition: () => Promise<T> | T): P
 }
 
 /** Below the range that the kernel hands out, so that a killed daemon finds it free again. */
-async function freePort(): Promise<number> {
+export async function freePort(): Promise<number> {
   for (;;) {
     const port = 10_000 + Math.floor(Math.random() * 22_000);
     const isFree = await new Promise((done) => {

@@ -14,12 +14,13 @@ import { tests as placement } from "./suites/placement";
 import { tests as quick } from "./suites/quick";
 import { tests as schedules } from "./suites/schedules";
 import { tests as settings } from "./suites/settings";
+import { tests as sites } from "./suites/sites";
 import { tests as sso } from "./suites/sso";
 import { tests as usability } from "./suites/usability";
 import { tests as volumes } from "./suites/volumes";
 import { inWorld } from "./world";
 
-const LONG = { ...volumes, ...placement, ...access, ...backups, ...schedules, ...jobs, ...nodes, ...settings, ...sso, ...audit, ...history, ...network, ...usability };
+const LONG = { ...volumes, ...placement, ...access, ...backups, ...sites, ...schedules, ...jobs, ...nodes, ...settings, ...sso, ...audit, ...history, ...network, ...usability };
 
 const words = process.argv.slice(2).filter((word) => word !== "--quick");
 const chosen = Object.entries({ ...quick, ...(!process.argv.includes("--quick") && LONG) }).filter(([name]) => !words.length || words.some((word) => name.includes(word)));

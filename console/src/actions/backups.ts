@@ -1,8 +1,7 @@
 // Backups, and the volumes that are restored from them.
-import { ApiError, SLOW_MS, type Schemas, type Volume, change, read, source } from "../api";
-import { clock, option, oxbow, sentence, stamp, withWarnings } from "../format";
+import { type Schemas, type Volume, change } from "../api";
+import { option, oxbow, stamp, withWarnings } from "../format";
 import { type Action, action } from "../parts/dialog";
-import { hasEnded } from "./jobs";
 import { writableTargets } from "./targets";
 import { ANY_NODE, forEach, nameOf, refOf, replicaOptions } from "./volumes";
 
@@ -58,43 +57,6 @@ export function restoreBackup(backup: Backup, volume?: Volume): Action {
         : await change("post", "/v1/backups/{backup}/restore", { path: { backup: backupRef(backup) }, body: { name: v.name, target, replicas: Number(v.replicas) || undefined, instant: !!v.instant, standby: v.into === STANDBY } });
       if (job.volume_id) location.hash = `#/volumes/${job.volume_id}`;
       return withWarnings(`Restoring ${backup.reference}.`, job.warnings);
-    },
-  });
-}
-
-const PROMOTION_WAIT_S = 20;
-
-interface Promotion {
-  backup?: string;
-  backup_created?: string;
-  not_caught_up?: string | null;
-  has_damaged_blocks?: boolean;
-  source_name?: string;
-  source_renamed_from?: string | null;
-}
-
-export function promoteStandby(volume: Volume) {
-  const has = volume.restore?.standby;
-  return action({
-    title: `Promote ${volume.name}`,
-    verb: "Promote",
-    about: `Applies the latest backup, and opens the volume to clients.${has?.backup_created ? ` If the target is unreachable, it keeps ${has.backup}, from ${clock(has.backup_created)}.` : ""}`,
-    loss: () => ({ what: `${volume.name} stops following backups for good. It lacks whatever its source wrote after the last one.`, name: volume.name }),
-    commands: () => [oxbow("volume", "promote", refOf(volume))],
-    async run() {
-      let job = await change("post", "/v1/volumes/{volume}/promote", { path: { volume: volume.id }, query: ANY_NODE });
-      while (!hasEnded(job)) job = await read(source("/v1/jobs/{job}", { path: { job: job.id }, query: { wait: PROMOTION_WAIT_S } }), { timeoutMs: SLOW_MS });
-      if (job.state !== "done") throw new ApiError(`${volume.name} was not promoted: ${job.message || `its job was ${job.state}`}`, job.hint ?? "", 409);
-      const result = (job.result ?? {}) as Promotion;
-      const done = `Promoted ${volume.name}. It has backup ${result.backup ?? ""}${result.backup_created ? `, from ${clock(result.backup_created)}` : ""}.`;
-      const warnings = [
-        result.not_caught_up && `a newer backup may exist, but was not applied: ${result.not_caught_up}`,
-        result.has_damaged_blocks && "it has damaged blocks, which return I/O errors",
-        result.source_renamed_from && `its source was renamed from ${result.source_renamed_from} to ${result.source_name}. If another volume now has the old name, this is not its data`,
-        ...(job.warnings ?? []),
-      ].flatMap((warning) => warning || []);
-      // A message that fades is not enough for data that may be old.
-      return warnings.length ? action({ title: `Promoted ${volume.name}`, verb: "", about: done, warning: () => warnings.map(sentence).join("\n") }) : done;
     },
   });
 }

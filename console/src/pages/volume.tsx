@@ -1,8 +1,9 @@
 // One volume: its health and data path, its performance, its snapshots and backups, and its history.
 import { useEffect, useRef } from "preact/hooks";
-import { backUp, promoteStandby } from "../actions/backups";
+import { backUp } from "../actions/backups";
 import { addReplica, movePrimary, moveReplica, removeReplica, salvageVolume, unpinPrimary } from "../actions/placement";
 import { createSchedule } from "../actions/schedules";
+import { demote, promote } from "../actions/sites";
 import { isProtected, setProtection } from "../actions/trash";
 import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, renameVolume, scrubVolume, setLabels, setLimits, setReplicas, takeSnapshots } from "../actions/volumes";
 import { type Volume, read, source } from "../api";
@@ -17,6 +18,7 @@ import { ActionButton, Menu } from "../parts/dialog";
 import { Drawing } from "../parts/drawing";
 import { Graphs } from "../parts/graphs";
 import { Icon } from "../parts/icon";
+import { Site, TakenOver, hasSite } from "../parts/site";
 import { Timeline } from "../parts/timeline";
 import { LastScrub } from "./protection";
 
@@ -73,6 +75,14 @@ function Details({ volume }: { volume: Volume }) {
         {size(volume.size_bytes)}
         {volume.own_bytes !== null && `, ${size(volume.own_bytes)} used`}
       </dd>
+      {hasSite(volume) && (
+        <>
+          <dt>Site</dt>
+          <dd>
+            <Site volume={volume} />
+          </dd>
+        </>
+      )}
       <dt>Placement</dt>
       <dd>{wish ? `one replica per ${wish.spread}${wish.tags && `, in pools tagged ${wish.tags}`}` : volume.mirror ? "manual" : "local, not replicated"}</dd>
       <dt>Attached to</dt>
@@ -148,7 +158,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
     <>
       <PageHead title={volume.name} badge={<HealthBadge health={health} percent={status?.rebuild_percent} />} about={[size(volume.size_bytes), volume.claim && `claim ${volume.claim}`].filter(Boolean).join(" · ")}>
         {restore?.kind === "standby" ? (
-          <ActionButton look="primary" opens={() => promoteStandby(volume)}>
+          <ActionButton look="primary" opens={() => promote([volume])}>
             Promote
           </ActionButton>
         ) : (
@@ -168,12 +178,14 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
           <ActionButton opens={() => setLabels(volume)}>Set labels</ActionButton>
           <ActionButton opens={() => createSchedule([volume])}>Schedule</ActionButton>
           <ActionButton opens={() => scrubVolume(volume)}>Scrub</ActionButton>
+          {!restore && volume.take_over?.is_this_cluster !== false && <ActionButton opens={() => demote(volume)}>Demote</ActionButton>}
           <ActionButton opens={() => setProtection(volume, !isProtected(volume))}>{isProtected(volume) ? "Allow deletion" : "Protect from deletion"}</ActionButton>
           <ActionButton look="risky" opens={() => deleteVolumes([volume])}>
             Delete volume
           </ActionButton>
         </Menu>
       </PageHead>
+      <TakenOver volume={volume} />
       {status && (health !== "healthy" || status.needs_attention) && (
         <Notice tone={health === "healthy" ? "warn" : HEALTH_TONES[health]}>
           <strong>{sentence(status.message)}</strong>
@@ -188,6 +200,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
               It has backup {restore.standby.backup}, made <Time at={restore.standby.backup_created} />. Clients are refused until it is promoted.
             </p>
           )}
+          {restore.standby?.active_cluster && <p>Cluster {restore.standby.active_cluster} {restore.standby.is_handed_over ? "has handed it over, so no site is active until one promotes it" : "is active"}.</p>}
           {restore.standby?.behind && <p>{sentence(restore.standby.behind)}</p>}
           {restore.message && <p>{restore.message}</p>}
           {restore.hint && <p>{sentence(restore.hint)}</p>}

@@ -4,6 +4,7 @@ import { holderName } from "../actions/access";
 import { backUp } from "../actions/backups";
 import { takeGroupSnapshot } from "../actions/groups";
 import { createSchedule } from "../actions/schedules";
+import { promote } from "../actions/sites";
 import { createVolume, deleteVolumes, setReplicas, takeSnapshots } from "../actions/volumes";
 import { type Volume, source } from "../api";
 import { useCluster, useMay } from "../cluster";
@@ -13,6 +14,7 @@ import { type Place, setQuery } from "../location";
 import { Empty, Filter, HEALTH_TONES, HealthBadge, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, VolumeLink, offsetOf, replicasText } from "../parts/basics";
 import { ActionButton } from "../parts/dialog";
 import { Icon } from "../parts/icon";
+import { Site, hasSite } from "../parts/site";
 import { Trash } from "../parts/trash";
 
 const HEALTHS = Object.keys(HEALTH_TONES).map((name): [string, string] => [name, name]);
@@ -48,6 +50,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
   useEffect(() => setIds([]), [search, health, sort, offset]);
   const shown = list.data?.volumes ?? [];
   const selected = shown.filter((volume) => ids.includes(volume.id));
+  const hasSites = shown.some(hasSite);
 
   const row = (volume: Volume) => (
     <tr key={volume.id}>
@@ -62,6 +65,11 @@ export function Volumes({ place: { query } }: { place: Place }) {
       <td data-label="Health">
         <HealthBadge health={volume.health} percent={volume.status?.rebuild_percent} />
       </td>
+      {hasSites && (
+        <td data-label="Site">
+          <Site volume={volume} />
+        </td>
+      )}
       <td data-label="Replicas">{replicasText(volume)}</td>
       <td data-label="Size">{size(volume.size_bytes)}</td>
       <td data-label="Used">{size(volume.own_bytes)}</td>
@@ -108,6 +116,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
         {selected.length > 0 && (
           <div class="selection buttons" role="group" aria-label="Actions on the selected volumes">
             <strong>{selected.length} selected</strong>
+            {selected.every((volume) => volume.restore?.standby) && <ActionButton opens={() => promote(selected)}>Promote</ActionButton>}
             <ActionButton opens={() => takeSnapshots(selected)}>Snapshot</ActionButton>
             {selected.length > 1 && <ActionButton opens={() => takeGroupSnapshot(selected)}>Group snapshot</ActionButton>}
             <ActionButton opens={() => backUp(selected)}>Back up</ActionButton>
@@ -124,7 +133,7 @@ export function Volumes({ place: { query } }: { place: Place }) {
               {lacks_records && <Notice tone="unknown">This node has not read the metastore yet, so the list lacks the replicated volumes.</Notice>}
               {left_out.length > 0 && <Notice tone="unknown">The local volumes in {left_out.join(", ")} cannot be listed from here.</Notice>}
               {volumes.length > 0 ? (
-                <Table label="Volumes" head={[mayChange && selectAll, sorted("Name", "name"), sorted("Health", "health"), "Replicas", sorted("Size", "size"), "Used", sorted("Primary", "node"), "Attached to", "Labels"]}>
+                <Table label="Volumes" head={[mayChange && selectAll, sorted("Name", "name"), sorted("Health", "health"), hasSites && "Site", "Replicas", sorted("Size", "size"), "Used", sorted("Primary", "node"), "Attached to", "Labels"]}>
                   {volumes.map(row)}
                 </Table>
               ) : lacks_records ? null : search || health ? (
