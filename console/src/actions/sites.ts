@@ -83,16 +83,17 @@ export async function promote(volumes: Volume[]): Promise<Action> {
   const alone = await Promise.all(volumes.map(async (volume, i) => (isMember(together[i]) ? planOf(volume, true) : (together[i] as Plan))));
   const plansOf = (v: { alone: string }) => (v.alone ? alone : together);
   const refusalsOf = (v: { alone: string }) => plansOf(v).flatMap((plan) => plan.refusal ?? []);
+  const isWhole = together.every((plan) => plan.nothing_lost);
   const verb = together.some((plan) => plan.is_standby) ? "Promote" : "Take back";
   return action({
     title: `${verb} ${nameOf(volumes)}`,
     verb,
     about: [
-      verb === "Promote" && "Applies a backup, and opens the volume to clients.",
+      verb === "Promote" && "A promotion applies a backup, and opens the volume to clients.",
       together.some(isMember) && "The standbys of a group are promoted at one instant, also one by one.",
-      together.every((plan) => plan.nothing_lost) && `${sentence(`${clusterOf(together[0] as Plan)} has handed ${volumes.length > 1 ? "them" : "it"} over, so nothing will be lost`)}`,
+      isWhole && sentence(`${clusterOf(together[0] as Plan)} has handed ${volumes.length > 1 ? "them" : "it"} over, so nothing will be lost`),
     ].filter(Boolean).join(" "),
-    fields: { alone: { label: "Promote it alone, at another instant than its group", kind: "checkbox", shownIf: () => together.some(isMember) } },
+    fields: { alone: { label: `Promote ${volumes.length > 1 ? "each" : "it"} alone, at another instant than its group`, kind: "checkbox", shownIf: () => together.some(isMember) && !isWhole } },
     warning(v) {
       const unread = new Set(plansOf(v).flatMap((plan) => (plan.target_error && !plan.refusal ? `A newer backup could not be looked for: ${plan.target_error}` : [])));
       const apart = v.alone ? ["Its data may not fit that of the group's other volumes, such as a database and its log."] : [];
