@@ -274,8 +274,11 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 		    : has_applied && uuid_equal(&before_id, &s->applied.backup.id)
 			    ? js_text(js_get(before, "backup"))
 			    : NULL);
+	/* Each cluster names a claim's volume after its own PersistentVolume, which is no rename to warn of. */
 	js_set_text(status, "source_name",
-		    applied ? applied->volume_name : js_text(js_get(before, "source_name")));
+		    !applied ? js_text(js_get(before, "source_name"))
+		    : *applied->claim && uuid_equal(&s->source_id, &s->io.id) ? NULL
+									      : applied->volume_name);
 	char set[UUID_TEXT_LEN + 1];
 	js_set_text(status, BACKUP_OPTION_SCHEDULE_SET,
 		    applied && backup_option_get(applied, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set))
@@ -599,6 +602,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 		if (!js_is_object(s->group)) /* a group must first hear of the new snapshot */
 			snapshots_delete(s);
 		damage_repair(s, backup_in(&list, &s->applied.backup.id));
+		if (uuid_equal(&s->source_id, &s->io.id))
+			restore_claim_follow(s->restores, &s->io.id, backup_in(&list, &s->applied.backup.id));
 		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
 		js_set_u64(status, "overdue_s", overdue_s(&list));
 		js_set_u64(status, "schedule_gap_s", schedule_gap_s(&list));
