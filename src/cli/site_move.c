@@ -41,6 +41,7 @@ static struct js *volumes_find(struct cli *cli, bool standbys)
 		fail_lacking_records();
 	nodes_left_out_warn(cli, a.body,
 			    standbys ? "its standbys are not promoted" : "its local volumes are not demoted");
+	list_sort(a.body, "volumes", "name", "id");
 	for (size_t i = 0; i < js_length(js_get(a.body, "volumes")); i++) {
 		const struct js *listed = js_at(js_get(a.body, "volumes"), i);
 		if (standbys ? !js_path_is(listed, "restore.kind", "standby") : !is_to_demote(listed))

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The commands of the README, the quick start and the guides for one node and your own etcd, run as the pages have them.
+"""The commands of the README, the quick start and the guides for one node, your own etcd and a second site, run as the pages have them.
 
     tests/manual/manual_test.py [NAME ...]      needs root; MANUAL_SHOW=1 prints what the commands print
 
@@ -16,6 +16,7 @@ docs/install.md needs the packages and systemd; tests/daemon/deb_cluster_test.py
 Of `make run`, only the last command runs: a machine has no network to install packages from, and the build exists already.
 """
 import contextlib
+import json
 import os
 import pathlib
 import re
@@ -149,12 +150,13 @@ def follow_guide(text, nodes):
 
 
 def comparable(output):
-    """Without what differs between runs: times, durations, pids, the checkout's path and the width of columns.
+    """Without what differs between runs: times, ids, durations, pids, the checkout's path and the width of columns.
 
     Either survivor may take over from node-1, and on a slow machine it has done so before a command has to wait for it."""
     output = re.sub(r"node-[23]\b(?!/)", "node-N", output.replace("Waiting for a node to serve the volume...\n", ""))
-    output = re.sub(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d:\d\d", "TIME", output)
+    output = re.sub(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d(\.\d+)?)?", "TIME", output)
     output = re.sub(r"(?<=pid )\d+|(?<=kill -9 )\d+|[\d.]+ [uµm]?s\b", "N", output)
+    output = re.sub(r"\d{8}[T-]\d{6}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9a-f]+)?", "ID", output)
     output = re.sub(r"\S+(?=/var/node-)", "...", output)
     return [" ".join(line.split()) for line in output.splitlines() if line.strip()]
 
@@ -165,12 +167,13 @@ def matches(shown, output):
     return re.fullmatch(pattern, "".join(f"{line}\n" for line in comparable(output)))
 
 
-def follow_transcripts(text, machine):
-    """Runs each "$ " line of the console blocks, and expects the output that the page shows.
+def follow_transcripts(text, only=None, **prompts):
+    """Runs each "$ " line of the console blocks, and expects the output that the page shows. An "a$ " line runs on the machine `a`.
 
     A reader takes seconds between commands. Here, a command that only looks at the cluster is repeated until it shows that state."""
     for block in blocks(text, "console"):
-        for command, shown in re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block, re.M):
+        for prompt, command, shown in re.findall(r"^(\w?)\$ (.*)\n((?:(?!\w?\$ ).*\n)*)", block, re.M):
+            machine = prompts[prompt] if prompt else only
             only_looks = re.search(r"oxbow (\w+ (list|why|show)|status)\b", command)
             outputs = []
 
@@ -235,6 +238,38 @@ def the_guide_for_your_own_etcd_makes_a_cluster_that_replicates():
     return None
 
 
+def the_guide_for_a_second_site_shows_what_its_commands_print():
+    def follow(heading):
+        """Without the runs that the clock would start, which would change what the page shows."""
+        follow_transcripts(section("docs/second-site.md", heading).replace("*/5 * * * *", "0 0 29 2 *"), a=a, b=b)
+
+    def is_closed(name):
+        """Also in the list that a daemon reads after a crash, which follows with a delay."""
+        return not json.loads(a.run(f"oxbow -o json volume show {name}"))["open_count"] and not a.run("cat /var/lib/oxbow/attached 2>&- || true")
+
+    def write(name, mib, pattern):
+        a.run(f"qemu-io -f raw -c 'write -P {pattern} 0 {mib}M' 'nbd+unix:///{name}?socket=/var/lib/oxbow/nbd.sock'")
+        wait_until(lambda: is_closed(name), f"closing of {name}", 60, 0.1)
+
+    with machines("node-a", "node-b") as nodes:
+        a, b = nodes.values()
+        for node in (a, b):
+            node.run(blocks(section("docs/hosts.md", "One node"), "sh")[0].partition("oxbow volume create")[0])
+            node.run("oxbow target add offsite $MANUAL_SITE/backups")
+        for name, mib in (("db", 64), ("wal", 16)):
+            a.run(f"oxbow volume create {name} --size 10G --replicas 1")
+            write(name, mib, 1)
+        follow("Keep a cluster ready")
+        follow("Rehearse")
+        follow("Move, and move back")
+        a.run("oxbow schedule run often --wait")
+        write("db", 3, 2)
+        a.run("kill -9 $(cat $HOME/oxbowd.pid)")
+        follow("After a disaster")
+        a.run("systemctl restart oxbowd")
+        follow("When the old site returns")
+
+
 def a_failing_command_and_other_output_are_noticed():
     expect(matches("a  10:00:00\n...\nc\n", "a 11:22:33\nb\nb\nc\n") and not matches("a\nc\n", "a\nb\nc\n"), "outputs are not compared")
     for follow, page in ((follow_guide, "```sh\n# on node-a\nfalse | cat\ntrue\n```"),
@@ -253,6 +288,7 @@ TESTS = (
     the_quick_start_shows_what_its_commands_print,
     the_guide_for_one_node_works,
     the_guide_for_your_own_etcd_makes_a_cluster_that_replicates,
+    the_guide_for_a_second_site_shows_what_its_commands_print,
 )
 
 if __name__ == "__main__":

@@ -763,7 +763,7 @@ TEST(standbys_that_have_not_seen_their_group_yet_are_promoted_at_one_run)
 	scenario_play(unseen_group_plot, 1);
 }
 
-static void first_run_plot(void)
+static void half_first_run_plot(void)
 {
 	ungrouped_begin(5);
 	wal_refuse(OBJECTS_PUT);
@@ -781,7 +781,7 @@ static void first_run_plot(void)
 
 TEST(a_group_is_not_promoted_at_half_of_its_first_run)
 {
-	scenario_play(first_run_plot, 1);
+	scenario_play(half_first_run_plot, 1);
 }
 
 static void hours_pass(uint64_t hours)

@@ -10,7 +10,7 @@
  */
 #include "control/backup/backup_impl.h"
 
-#include "control/access/node_lease.h"
+#include "control/access/access.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"

@@ -1,4 +1,5 @@
 /* backup_upkeep.c: the jobs that look after a target's content: "verify" and "collect". See backup.h. */
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 
@@ -361,9 +362,15 @@ struct tidying {
 static int volume_tidy(void *ctx, size_t index, struct objects_why *said)
 {
 	const struct tidying *tidying = ctx;
-	const int err = node_is_stopping(tidying->t->backups->node)
-				? OXE_SHUTDOWN
-				: repo_empty_mark(tidying->t->public.target, &tidying->ids[index], said);
+	const struct uuid *id = &tidying->ids[index];
+	struct node *n = tidying->t->backups->node;
+	struct backup_last last;
+	if (node_is_stopping(n))
+		return OXE_SHUTDOWN;
+	if (history_is_standby(n, id) ||
+	    (backup_last_get(n, id, tidying->t->public.name, &last) && last.usable_wall_ns))
+		return 0;
+	const int err = repo_empty_mark(tidying->t->public.target, id, said);
 	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* listings report that */
 }
 

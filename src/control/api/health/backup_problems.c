@@ -170,9 +170,7 @@ static void term_add(struct backup_problems *p, struct node *n, const struct uui
 			mem_printf("volume %s was taken over by cluster %s at %s, and is no longer backed "
 				   "up here%s",
 				   name, loss.term.cluster,
-				   js_time_format(u64_align_down(loss.wall_ns, NS_PER_S),
-						  (char[JS_TIME_MAX]){0}),
-				   later),
+				   js_time_format(loss.wall_ns, (char[JS_TIME_MAX]){0}), later),
 			mem_printf("stop its clients here. 'oxbow volume demote %s' keeps their later "
 				   "writes in a snapshot, and follows %s. If that promotion was a "
 				   "mistake, 'oxbow volume promote %s' takes the volume back",
