@@ -18,6 +18,7 @@ import urllib.parse
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness
+from backup import longhorn_fixture
 from frontends import nvme_wire as wire
 from harness import GIB, MIB, SECRET, Gone, Refused, expect, new_id
 
@@ -887,6 +888,11 @@ def walk_backups(check, daemon, directory):
     check.call("PUT", "/v1/targets/t/standby", {"interval_s": 3600})
     expect(check.call("GET", "/v1/targets/t")["standby"]["interval_s"] == 3600, "the target is not followed")
     check.call("DELETE", "/v1/targets/t/standby", status=204)
+    longhorn_fixture.Volume(f"{directory}/longhorn", "pvc-1", 4 * MIB).backup("backup-1")
+    check.call("POST", "/v1/targets", {"name": "longhorn", "url": f"{directory}/longhorn"}, status=201)
+    check.call("GET", "/v1/restore-plan?standby=true&target=longhorn", status=409)
+    check.call("PUT", "/v1/targets/longhorn/standby", {}, status=409)
+    check.call("DELETE", "/v1/targets/longhorn", status=204)
     expect(check.call("GET", source)["starts_empty"], "a backup of another volume")
     check.call("GET", "/v1/targets/t/claim-source?claim=saved", status=400)
     walk_restores(check)

@@ -37,6 +37,11 @@ int target_standby_put(struct call *c)
 			       STANDBY_INTERVAL_MAX_S);
 	if (arg_is_set(c, "pool") && (arg_number(c, "replicas", 0) || arg_bool(c, "automatic_replicas")))
 		return why_set(&c->why, OXE_INVAL, "a volume takes either one pool or a replica count");
+	if (arg_number(c, "replicas", 0) > VOLUME_REPLICAS_MAX ||
+	    arg_number(c, "min_in_sync", 1) > u64_or(arg_number(c, "replicas", 0), VOLUME_REPLICAS_MAX))
+		return why_set(&c->why, OXE_INVAL,
+			       "a volume has at most %u replicas, and no higher minimum than replicas",
+			       VOLUME_REPLICAS_MAX);
 	int err = wish_take(c, &(struct volume_wish){0});
 	if (!err && arg_is_set(c, "pool"))
 		err = node_pool_resolve(n, arg_text(c, "pool"), &(struct uuid){0}, &c->why);

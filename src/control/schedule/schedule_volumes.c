@@ -124,7 +124,8 @@ int64_t schedule_selected_ms(const struct node *n, const struct schedule *s, con
 	char key[sizeof(SCHEDULE_LABEL_PREFIX) + SCHEDULE_NAME_MAX] = SCHEDULE_LABEL_PREFIX;
 	const struct js *labels = labels_of(n, &v->id);
 	uint64_t since_ms = UINT64_MAX;
-	if ((s->action == SCHEDULE_SCRUB && !v->is_replicated) || history_is_standby(n, &v->id))
+	/* Only its own node sees a local volume's marker. */
+	if (!v->is_replicated && (s->action == SCHEDULE_SCRUB || history_is_standby(n, &v->id)))
 		return -1;
 	for (uint32_t i = 0; i < s->volume_count; i++)
 		if (uuid_equal(&s->volumes[i].id, &v->id))
