@@ -38,7 +38,7 @@ void backups_free(struct backups *b)
 	js_free(b->survey.runs);
 	js_free(b->roster.copy);
 	js_free(b->unread_terms);
-	js_free(b->tidied);
+	js_free(b->untidy);
 	free(b);
 }
 

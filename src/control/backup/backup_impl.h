@@ -61,7 +61,7 @@ struct backups {
 	struct target_key_cache *keys;
 	struct owned_records last_records;
 	struct duty checking, collecting, history_upkeep, terms, later_writes, tidying;
-	struct js *tidied; /* {TARGET: true} whose empty volumes this process has marked */
+	struct js *untidy; /* {TARGET: true} whose empty volumes could not be marked; NULL: not tried */
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
 	struct js *(*cluster_describe)(void *ctx); /* backup_schedules.h; may be NULL */

@@ -374,50 +374,43 @@ static int volume_tidy(void *ctx, size_t index, struct objects_why *said)
 	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* listings report that */
 }
 
-static bool is_untidy(struct backups *b, const char *target)
-{
-	struct node_why why;
-	return !js_get(b->tidied, target) && target_writable_check(b, target, &why) == 0;
-}
-
 static void targets_tidy(struct duty *duty, const struct uuid *unused)
 {
 	struct backups *b = duty->ctx;
 	char target[POOL_NAME_MAX + 1] = "";
-	struct js *tidied = js_object();
+	struct js *untidy = js_object();
 	(void)unused;
 	for (const char *next; !node_is_stopping(b->node) && (next = backup_target_next(b, target));) {
 		struct tidying tidying = {0};
 		struct objects_why said = {""};
+		struct node_why why;
 		size_t count;
 		snprintf(target, sizeof(target), "%s", next);
-		if (js_get(b->tidied, target) ||
-		    (is_untidy(b, target) && !target_visit(b, target, 0, &tidying.t, &(struct node_why){0}) &&
-		     !repo_named_list(tidying.t->public.target, &tidying.ids, &count, &said) &&
-		     !parallel_run(count, TIDY_WIDTH, volume_tidy, &tidying, &said)))
-			js_set_bool(tidied, target, true);
+		if ((b->untidy && !js_get(b->untidy, target)) || target_writable_check(b, target, &why) != 0)
+			continue;
+		if (target_visit(b, target, 0, &tidying.t, &why) != 0 ||
+		    repo_named_list(tidying.t->public.target, &tidying.ids, &count, &said) != 0 ||
+		    parallel_run(count, TIDY_WIDTH, volume_tidy, &tidying, &said) != 0)
+			js_set_bool(untidy, target, true);
 		target_leave(tidying.t);
 		free(tidying.ids);
 	}
-	js_free(b->tidied);
-	b->tidied = tidied;
+	js_free(b->untidy);
+	b->untidy = untidy;
 }
 
 static void untidy_find(struct duty *duty)
 {
-	const bool may_mark =
-		node_leads(duty->node) && term_nodes_check(duty->node, &(struct node_why){0}) == 0;
-	duty->rest_ns = may_mark ? TIDY_REST_NS : NS_PER_S;
-	document_for_each(d, may_mark ? node_facts(duty->node) : NULL, DOCUMENT_TARGET)
-	{
-		if (is_untidy(duty->ctx, d->name) && !duty_has_offers(duty))
-			duty_offer(duty, NULL, 0);
-	}
+	const struct backups *b = duty->ctx;
+	if ((b->untidy && !js_length(b->untidy)) || !node_leads(b->node) ||
+	    term_nodes_check(b->node, &(struct node_why){0}) != 0)
+		return;
+	duty->rest_ns = TIDY_REST_NS;
+	duty_offer(duty, NULL, 0);
 }
 
 void tidying_start(struct backups *b)
 {
-	b->tidying = (struct duty){"target-tidying", b, untidy_find, targets_tidy,
-				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_TARGET)};
+	b->tidying = (struct duty){"target-tidying", b, untidy_find, targets_tidy, .news = NEWS_PLACEMENT};
 	duty_start(b->node, &b->tidying);
 }
