@@ -245,7 +245,8 @@ def the_guide_for_a_second_site_shows_what_its_commands_print():
 
     def is_closed(name):
         """Also in the list that a daemon reads after a crash, which follows with a delay."""
-        return not json.loads(a.run(f"oxbow -o json volume show {name}"))["open_count"] and not a.run("cat /var/lib/oxbow/attached 2>&- || true")
+        is_open = json.loads(a.run(f"oxbow -o json volume show {name}"))["open_count"]
+        return not is_open and not a.run("cat /var/lib/oxbow/attached 2>&- || true")
 
     def write(name, mib, pattern):
         a.run(f"qemu-io -f raw -c 'write -P {pattern} 0 {mib}M' 'nbd+unix:///{name}?socket=/var/lib/oxbow/nbd.sock'")
