@@ -2,6 +2,7 @@
 #include "restore.h"
 
 #include "backups.h"
+#include "control/csi_names.h"
 #include "health_output.h"
 
 #include <stdio.h>
@@ -22,9 +23,13 @@ static struct js *volumes_of_arguments(const struct cli *cli)
 	return volumes;
 }
 
-/* A demotion that was cut short has left a standby's marker, and must go on. */
+/* A demotion that was cut short has left a standby's marker, and must go on. The CSI driver's leftovers belong to no claim. */
 static bool is_to_demote(const struct js *volume)
 {
+	const char *name = js_path_text(volume, "name");
+	if (strncmp(name, CSI_DELETED, strlen(CSI_DELETED)) == 0 ||
+	    strncmp(name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) == 0)
+		return false;
 	return !js_path_is(volume, "restore.kind", "standby") ||
 	       js_true(js_path(volume, "restore.standby.is_demoting"));
 }

@@ -86,9 +86,11 @@ def one_command_follows_new_volumes_and_schedules_there_and_back():
         b.oxbow(*ALL, "--standby", "--interval", "1h")
         until(lambda: b.oxbow("target", "show", "t")["standby"]["interval_s"] == 3600, "the new interval")
         fresh = Disk(a, "fresh", MIB).fill()
+        leftover = Disk(a, f"csi-deleted-{harness.new_id()}", MIB)
         refused(a, "give either", "volume", "demote", status=2)
         says(a, "backup restore --all --standby", "volume", "demote", "--all")
         says(a, "no volume to demote", "volume", "demote", "--all")
+        a.oxbow("volume", "delete", leftover.name, "--yes")
         says(b, "4 volumes taken over from cluster a; nothing was lost", "volume", "promote", "--all", "--yes")
         a.text("status", "--check")
         for disk in (db, wal, logs, fresh):
@@ -143,7 +145,8 @@ def deletions_discard_nothing_and_stay_as_a_person_left_them():
         standby(b, backed_up(a, "witness"))
         until(lambda: "wanted" in schedules(b), "the later schedule")
         noted(b, "volume local has no standby, because it was deleted here")
-        expect({v["name"] for v in volumes(b).values()} == {"gone", "stopped", "witness"} and "unwanted" not in schedules(b), "it came back")
+        expect({v["name"] for v in volumes(b).values()} == {"gone", "stopped", "witness"}, "a deleted standby came back")
+        expect("unwanted" not in schedules(b), "a deleted schedule came back")
         expect(volumes(b)[stopped.id]["restore"]["state"] == "stopped", "a cancellation was undone")
 
         says(b, "it was deleted here, and comes back", *FOLLOW, "--wait")
@@ -241,7 +244,8 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
         db = Disk(a, "db", MIB, pool="p").fill()
         db.back_up("first", "--target", "t")
         stored = b"".join(path.read_bytes() for path in pathlib.Path(a.folder).rglob("*") if path.is_file())
-        expect(b"rebuilds_max" in stored and b"hook-secret" not in stored and token[-20:].encode() not in stored, "a secret is in the target")
+        expect(b"rebuilds_max" in stored, "the search cannot see the target's content")
+        expect(b"hook-secret" not in stored and token[-20:].encode() not in stored, "a secret is in the target")
 
         c.oxbow("target", "add", "t", a.folder)
         said = c.text(*ALL, "--yes", "--wait")

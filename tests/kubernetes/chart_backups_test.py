@@ -151,7 +151,8 @@ def a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it():
 
 def one_value_keeps_standbys_of_another_clusters_claims():
     with site("--node", "a") as there, site("--node", "b") as node:
-        values = {"backups": {"targets": [{"name": "offsite", "url": f"file://{there.folder}"}]}, "schedules": [{**NIGHTLY, "allVolumes": True}]}
+        values = {"backups": {"targets": [{"name": "offsite", "url": f"file://{there.folder}"}]},
+                  "schedules": [{**NIGHTLY, "allVolumes": True}]}
         applied(there, values, {})
         there.oxbow("cluster", "set", "--max-rebuilds", "3")
         there.oxbow("schedule", "create", "by-hand", "--cron", "0 0 29 2 *", "--snapshot", "--all-volumes")
@@ -160,7 +161,7 @@ def one_value_keeps_standbys_of_another_clusters_claims():
         db.back_up("first")
         for _ in range(2):
             applied(node, {**values, "standby": {"fromTarget": "offsite"}}, {})
-            wait_until(lambda: [v for v in node.api.volumes() if v["id"] == db.id and v["restore"] and v["restore"]["state"] == "following"],
+            wait_until(lambda: any(v["id"] == db.id and (v["restore"] or {}).get("state") == "following" for v in node.api.volumes()),
                        "the standby", 60, 0.1)
         wait_until(lambda: node.oxbow("cluster", "settings")["rebuilds_max"] == 3, "the settings", 90, 0.1)
         expect(set(schedules_of(node)) == {"nightly", "by-hand"}, "the schedules")

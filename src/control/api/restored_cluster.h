@@ -13,8 +13,8 @@
 
 #include "control/api/route.h"
 
-/* For js_free. Does not suspend. */
-struct js *cluster_describe(void *api);
+/* `ctx` is the api. For js_free. Does not suspend. */
+struct js *cluster_describe(void *ctx);
 /* Replaces a plan's "cluster" with "settings", "has_settings" and "not_restored". Does not suspend. */
 void cluster_plan(const struct api *api, struct js *plan);
 /* After a call has changed the settings. Suspends. */

@@ -190,24 +190,20 @@ static int plan_make(struct look *l, struct js **plan, struct node_why *why)
 
 /* ---- volumes ---- */
 
-/* A standby runs on its primary, so the nodes take turns. NULL: none is eligible. */
-static const struct uuid *node_next(const struct look *l)
+/* A standby runs on its primary, so the nodes take turns. Nil: none is eligible. */
+static struct uuid node_next(const struct look *l)
 {
 	const struct facts *facts = node_facts(l->node);
-	const struct uuid *chosen = NULL;
 	const struct fact_pool *pool;
-	size_t count = 0;
-	for (size_t round = 0, i = 0; round < 2; round++)
-		list_for_each (pool, &facts->pools, link) {
-			const struct fact_node *node = facts_node(facts, &pool->node_id);
-			if (!node || node->duty != DUTY_SERVES || !pool_is_served(l->node, pool))
-				continue;
-			if (!round)
-				count++;
-			else if (i++ == l->follower->turn % count)
-				chosen = &pool->node_id;
-		}
-	l->follower->turn++;
+	struct id_list nodes = {0};
+	list_for_each (pool, &facts->pools, link) {
+		const struct fact_node *node = facts_node(facts, &pool->node_id);
+		if (node && node->duty == DUTY_SERVES && pool_is_served(l->node, pool))
+			id_push(&nodes, &node->id);
+	}
+	const struct uuid chosen =
+		nodes.count ? nodes.ids[l->follower->turn++ % nodes.count] : (struct uuid){0};
+	free(nodes.ids);
 	return chosen;
 }
 
@@ -218,13 +214,13 @@ static int standby_make(const struct look *l, const struct js *step, struct node
 	const bool is_spread =
 		!js_get(body, "pool") && (document_u64(step, "replicas") || js_get(body, "replicas") ||
 					  !facts_node(node_facts(l->node), &own_id));
-	const struct uuid *node = is_spread ? node_next(l) : &own_id;
+	const struct uuid node = is_spread ? node_next(l) : own_id;
 	js_set_text(body, "name", document_text(step, "name"));
 	js_set_text(body, "target", l->target);
 	js_set_bool(body, "standby", true);
 	js_set_bool(body, "keep_id", true);
-	if (node && document_is(step, "action", "restore"))
-		js_set_uuid(body, "node", node);
+	if (!uuid_is_nil(&node) && document_is(step, "action", "restore"))
+		js_set_uuid(body, "node", &node);
 	return request_send(l, "POST",
 			    mem_printf("/v1/backups/%s/restore", document_text(step, "original_id")), body,
 			    why);
