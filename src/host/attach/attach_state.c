@@ -130,6 +130,8 @@ int state_remove(struct attach *a, const struct uuid *id)
 	char path[ATTACH_PATH_SIZE], name[UUID_TEXT_LEN + 1];
 	path_format(path, "%s/%s.new", a->state_dir, uuid_format(id, name));
 	unlink(path);
+	path_format(path, "%s/" STAMP_PREFIX "%s.new", a->state_dir, name);
+	unlink(path);
 	path_format(path, "%s/" STAMP_PREFIX "%s", a->state_dir, name);
 	unlink(path);
 	path_format(path, "%s/%s", a->state_dir, name);
