@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Two clusters have a volume with one id, and so one NVMe name. A real Linux 6.12 must never get paths to both; the daemons run in the guest.
+"""Two clusters' volumes have one id, and so one NVMe name. A real Linux 6.12 must never get paths to both; the daemons run in the guest.
 
     tests/attach/sites_kernel_test.py [NAME ...]      only the tests whose names contain NAME
 
@@ -48,7 +48,8 @@ def addresses():
 
 
 def site_of(device):
-    return subprocess.run(["dd", f"if={device}", "iflag=direct", "bs=4k", "count=1"], capture_output=True, check=True, timeout=60).stdout[:1]
+    read = ["dd", f"if={device}", "iflag=direct", "bs=4k", "count=1"]
+    return subprocess.run(read, capture_output=True, check=True, timeout=60).stdout[:1]
 
 
 def ways_to(node, address, volume):
