@@ -96,7 +96,7 @@ export async function promote(volumes: Volume[]): Promise<Action> {
     fields: { alone: { label: `Promote ${volumes.length > 1 ? "each" : "it"} alone, at another instant than its group`, kind: "checkbox", shownIf: () => together.some(isMember) && !isWhole } },
     warning(v) {
       const unread = new Set(plansOf(v).flatMap((plan) => (plan.target_error && !plan.refusal ? `A newer backup could not be looked for: ${plan.target_error}` : [])));
-      const apart = v.alone ? ["Its data may not fit that of the group's other volumes, such as a database and its log."] : [];
+      const apart = v.alone || together.some((plan) => "is_by_hand" in plan && plan.is_by_hand) ? ["Its data may not fit that of the group's other volumes, such as a database and its log."] : [];
       return [...refusalsOf(v).map((refusal) => `It cannot be promoted with its group: ${refusal}`), ...unread, ...apart].map(sentence).join("\n");
     },
     loss(v) {
@@ -106,7 +106,9 @@ export async function promote(volumes: Volume[]): Promise<Action> {
     commands: (v) => [oxbow("volume", "promote", ...volumes.map(refOf), !!v.alone && "--alone")],
     async run(v) {
       if (refusalsOf(v).length) throw new ApiError("Nothing was promoted.", "promote it alone, or choose a run with 'oxbow volume promote --at'", 409);
-      const jobs = await jobsRun(volumes, "promoted", ({ id }) => change("post", "/v1/volumes/{volume}/promote", { path: { volume: id }, query: ANY_NODE, body: v.alone ? { alone: true } : {} }));
+      // Where nobody has confirmed a loss, no other backup will do.
+      const atOf = (id: string) => plansOf(v).find((plan) => plan.id === id && plan.nothing_lost)?.backup_id ?? undefined;
+      const jobs = await jobsRun(volumes, "promoted", ({ id }) => change("post", "/v1/volumes/{volume}/promote", { path: { volume: id }, query: ANY_NODE, body: { alone: !!v.alone, at: atOf(id) } }));
       const done = volumes.map(({ name }, i) => promotionText(name, jobs[i] as Job)).join(" ");
       const warnings = jobs.flatMap((job, i) => promotionWarnings(job, plansOf(v)[i]).map((warning) => `${volumes.length > 1 ? `${volumes[i]?.name}: ` : ""}${sentence(warning)}`));
       // A message that fades is not enough for data that may be old.

@@ -107,7 +107,8 @@ static int backups_gather(struct open_target *t, const char *claim, uint64_t ask
 	why_set(why, OXE_BUSY,
 		"target %s has no backups at all, so %.200s may be the wrong place, or not mounted",
 		t->public.name, objects_url(t->store));
-	why_hint(why, "if nothing was ever backed up, leave restore.fromTarget unset until the first backup");
+	why_hint(why, "if nothing was ever backed up, leave restore.fromTarget and standby.fromTarget unset "
+		      "until the first backup");
 	return OXE_BUSY;
 }
 

@@ -22,10 +22,10 @@ static const struct backup_info *backup_at(const struct backup_list *list, const
 
 static void run_add(const struct js *run, struct js *o)
 {
-	js_set_bool(o, "is_of_group", true);
 	js_set_text(o, "backup", document_text(run, "backup"));
 	js_set_text(o, "backup_id", document_text(run, "backup_id"));
 	js_set_time(o, "backup_created", document_u64(run, "ms") * NS_PER_MS);
+	js_set_bool(o, "is_of_group", true);
 }
 
 /* Adds the backup that a standby with that job would get, as the target has it now. "alone" in `o` ignores its group; "refusal" says that it cannot. */
