@@ -15,7 +15,7 @@
 /* `describe` gives the member "cluster", and must not suspend. */
 void backup_cluster_describer_set(struct backups *b, struct js *(*describe)(void *ctx), void *ctx);
 /* One element, for js_free. */
-struct js *backup_schedule_describe(const struct node *n, const struct document *schedule);
+struct js *backup_schedule_describe(const struct node *n, const struct document *d);
 /* Before the backup is sent. Adds the option that names the text to `info`. */
 OX_CHECKED int backup_schedules_store(struct backups *b, struct target *target, struct backup_info *info,
 				      struct objects_why *why);
