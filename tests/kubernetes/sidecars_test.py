@@ -291,9 +291,9 @@ def claims_wait_for_their_standbys_which_move_on_and_return():
         claims = [f"default/{name}" for name in names]
         data = [first.claim(claim) and first.back_up(claim) for claim in claims]
         ids = [first.id_of(claim) for claim in claims]
-        here.oxbow("target", "add", "t", f"file://{folder}")
+        here.oxbow("target", "add", "sites", f"file://{folder}")
         for volume_id, claim in zip(ids, claims, strict=True):
-            here.oxbow("backup", "restore", volume_id, first.volumes[claim], "--standby", "--keep-id", "--wait")
+            here.oxbow("backup", "restore", volume_id, first.volumes[claim], "--target=sites", "--standby", "--keep-id", "--wait")
         volumes = [w.claim_make(name, size="2Mi") for name in names]
         for name, claim in zip(names, claims, strict=True):
             w.wait(lambda n=name, c=claim: f"run 'oxbow volume promote {c}'" in events(n), f"event of {name}")
@@ -304,7 +304,7 @@ def claims_wait_for_their_standbys_which_move_on_and_return():
         w.attach(volumes[0], "n0")
         w.detach(volumes[0], "n0")
 
-        here.oxbow("volume", "demote", *claims)
+        here.oxbow("volume", "demote", "--target=sites", *claims)
         w.attach(volumes[0], "n1", until="attachError")
         error = w.api.get("volumeattachments", f"{volumes[0]}-n1")["status"]["attachError"]["message"]
         expect(f"run 'oxbow volume promote {claims[0]}'" in error, error)
