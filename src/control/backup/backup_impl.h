@@ -60,10 +60,13 @@ struct backups {
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	struct owned_records last_records;
-	struct duty checking, collecting, history_upkeep, terms;
+	struct duty checking, collecting, history_upkeep, terms, later_writes, tidying;
+	struct js *untidy; /* {TARGET: true} whose empty volumes could not be marked; NULL: not tried */
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
-	struct list senders, point_targets; /* point_sender.c */
+	struct list senders, point_targets;	   /* point_sender.c */
+	struct js *(*cluster_describe)(void *ctx); /* backup_schedules.h; may be NULL */
+	void *cluster_ctx;
 	struct claim_survey survey;
 	struct backup_roster roster;
 	uint64_t started_wall_ns;
@@ -244,6 +247,7 @@ OX_CHECKED int abandoned_delete(struct open_target *t, const struct uuid *volume
 OX_CHECKED int collect_request(struct backups *b, const char *target, const struct uuid *volume_id,
 			       const char *volume_name, const struct uuid *abandoned_id,
 			       struct node_why *why);
+void tidying_start(struct backups *b);
 
 /* ---- point_sender.c ---- */
 

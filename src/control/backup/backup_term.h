@@ -6,7 +6,9 @@
  *     "term"                                            absent: term 1
  *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "error"}
  *                                                       a promotion's record, until the target has it
- *     "taken": {"target", "term", "wall_ns"}            that target's log has a term that excludes this cluster's
+ *     "promoted_ms"                                     the time of the last one. Schedules cover the volume from then on
+ *     "taken": {"target", "term", "wall_ns", "later_bytes"}
+ *                                                       that target's log has a term that excludes this cluster's
  *
  * The leader stores the records that are due, and reads the term of each volume with backups once after its start.
  *
@@ -23,6 +25,8 @@ struct term_loss {
 	char target[POOL_NAME_MAX + 1];
 	struct term term;
 	uint64_t wall_ns;
+	uint64_t
+		later_bytes; /* written here since its last backup, as its primary last counted; UINT64_MAX: not known */
 };
 
 /* ---- these do not suspend ---- */
@@ -36,6 +40,8 @@ struct term term_next(struct node *n, const struct uuid *volume_id, const struct
 bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss *out);
 /* Why the target does not have the volume's promotion yet, valid until the caller suspends; NULL: it has. *target is set then. */
 const char *term_pending(struct node *n, const struct uuid *volume_id, const char **target);
+/* The member "take_over" of a volume in the API, for js_free. */
+struct js *term_show(struct node *n, const struct uuid *volume_id);
 /* OXE_UNSUPPORTED if a node runs a release that ignores terms. */
 OX_CHECKED int term_nodes_check(struct node *n, struct node_why *why);
 

@@ -1,7 +1,9 @@
 /* backup_upkeep.c: the jobs that look after a target's content: "verify" and "collect". See backup.h. */
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 
+#include "backup/parallel.h"
 #include "base/log.h"
 #include "base/uuid_derive.h"
 
@@ -9,6 +11,8 @@
 
 #define COLLECT_DELAY_NS  NS_PER_S /* so that a series of deletions shares one collection */
 #define DAMAGED_NAMES_MAX 100u
+#define TIDY_WIDTH	  4u
+#define TIDY_REST_NS	  (600 * NS_PER_S)
 
 /* Turns the progress of one call into the job's, and passes the job's rate limit on. */
 struct stage {
@@ -346,4 +350,67 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 	js_set_u64(result, "kept_bytes", collected.kept_bytes);
 	job_result(run, result);
 	return 0;
+}
+
+/* ---- volumes that an older release has emptied, and so not marked. Each new leader goes through each target once ---- */
+
+struct tidying {
+	struct open_target *t;
+	struct uuid *ids;
+};
+
+static int volume_tidy(void *ctx, size_t index, struct objects_why *said)
+{
+	const struct tidying *tidying = ctx;
+	const struct uuid *id = &tidying->ids[index];
+	struct node *n = tidying->t->backups->node;
+	struct backup_last last;
+	if (node_is_stopping(n))
+		return OXE_SHUTDOWN;
+	if (history_is_standby(n, id) ||
+	    (backup_last_get(n, id, tidying->t->public.name, &last) && last.usable_wall_ns))
+		return 0;
+	const int err = repo_empty_mark(tidying->t->public.target, id, said);
+	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* listings report that */
+}
+
+static void targets_tidy(struct duty *duty, const struct uuid *unused)
+{
+	struct backups *b = duty->ctx;
+	char target[POOL_NAME_MAX + 1] = "";
+	struct js *untidy = js_object();
+	(void)unused;
+	for (const char *next; !node_is_stopping(b->node) && (next = backup_target_next(b, target));) {
+		struct tidying tidying = {0};
+		struct objects_why said = {""};
+		struct node_why why;
+		size_t count;
+		snprintf(target, sizeof(target), "%s", next);
+		if ((b->untidy && !js_get(b->untidy, target)) || target_writable_check(b, target, &why) != 0)
+			continue;
+		if (target_visit(b, target, 0, &tidying.t, &why) != 0 ||
+		    repo_named_list(tidying.t->public.target, &tidying.ids, &count, &said) != 0 ||
+		    parallel_run(count, TIDY_WIDTH, volume_tidy, &tidying, &said) != 0)
+			js_set_bool(untidy, target, true);
+		target_leave(tidying.t);
+		free(tidying.ids);
+	}
+	js_free(b->untidy);
+	b->untidy = untidy;
+}
+
+static void untidy_find(struct duty *duty)
+{
+	const struct backups *b = duty->ctx;
+	if ((b->untidy && !js_length(b->untidy)) || !node_leads(b->node) ||
+	    term_nodes_check(b->node, &(struct node_why){0}) != 0)
+		return;
+	duty->rest_ns = TIDY_REST_NS;
+	duty_offer(duty, NULL, 0);
+}
+
+void tidying_start(struct backups *b)
+{
+	b->tidying = (struct duty){"target-tidying", b, untidy_find, targets_tidy, .news = NEWS_PLACEMENT};
+	duty_start(b->node, &b->tidying);
 }

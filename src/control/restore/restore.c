@@ -538,6 +538,8 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	}
 	if (err)
 		return err;
+	if (request->keeps_id)
+		restore_claim_follow(r, &io.id, &source->info);
 	struct job job = job_for(request, source, &io);
 	safety_snapshot_inherit(r, &job);
 	struct job earlier;
@@ -545,6 +547,10 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	    (js_true(js_get(earlier.spec, "keep_id")) || strcmp(earlier.kind, "demote") == 0))
 		js_set_bool(job.spec, "keep_id", true);
 	job_clear(&earlier);
+	if (request->mode == RESTORE_STANDBY && (err = history_note_standby(r->node, &job, why)) != 0) {
+		job_clear(&job);
+		return err;
+	}
 	*created = true;
 	return job_submit(r, wanted, &job, out, why);
 }

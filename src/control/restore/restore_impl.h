@@ -10,17 +10,19 @@
  *     restore_group.c     the run that the standbys of a group share
  *     restore_take_over.c the promotion of one that has its source's id
  *     restore_promotion.c what a promotion would do; taking a volume back
+ *     restore_claim.c     the Kubernetes claim of a volume that has its source's id
  *     restore_demote.c    the job that makes a volume a standby
  *     restore_instant.c   the job of an instant restore
  *     restore_memory.c    what all of those may use
  *     transfer.c          imports and exports
  *     restore_copy.c      makes a volume equal to a backup or a snapshot
+ *     restore_points.c    replays restore points into one
  *     restore_show.c      what users are told
  */
 #ifndef OXBOW_CONTROL_RESTORE_RESTORE_IMPL_H
 #define OXBOW_CONTROL_RESTORE_RESTORE_IMPL_H
 
-#include "backup/target.h"
+#include "backup/repo/repo_point.h"
 #include "control/restore/restore.h"
 #include "control/restore/restore_memory.h"
 #include "control/volume/volume_io.h"
@@ -107,6 +109,11 @@ OX_CHECKED int restore_damage_report(const struct volume_io *io, struct js *resu
 OX_CHECKED int restore_volume_complete(struct job_run *run, struct volume_io *io, struct js *result,
 				       struct node_why *why);
 
+/* ---- restore_claim.c ---- */
+
+/* Gives the volume the claim of this backup of its own, which may be NULL. If that fails, a standby's next look or the driver makes up for it. */
+void restore_claim_follow(struct restores *r, const struct uuid *volume_id, const struct backup_info *backup);
+
 /* ---- restore_undo.c ---- */
 
 int restore_finish(void *restores, struct job_run *run, struct node_why *why);
@@ -192,6 +199,21 @@ OX_CHECKED int restore_copy(struct job_run *run, struct volume_io *io, const str
 OX_CHECKED int restore_job_snapshot(struct restores *r, const struct uuid *job_id,
 				    const struct uuid *volume_id, const char *prefix, bool as_0_2_0,
 				    struct uuid *id, char name[POOL_NAME_MAX + 1], struct node_why *why);
+
+/* ---- restore_points.c ---- */
+
+struct restore_points {
+	struct target *target;
+	struct uuid source_id;
+	const struct point_list *chain;
+	/* May be NULL. After each point; nothing has been flushed. */
+	int (*reached)(void *ctx, const struct point_position *at, struct node_why *why);
+	void *ctx;
+};
+/* As repo_points_replay. The volume has the content *at, and grows if it must. `is_source_at_fault` is as in restore_copy. */
+OX_CHECKED int restore_points_apply(struct job_run *run, struct volume_io *io,
+				    const struct restore_points *points, struct point_position *at,
+				    bool *is_source_at_fault, struct node_why *why);
 
 /* ---- revert_trash.c ---- */
 

@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "control/backup/backup_settings.h"
+#include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
@@ -273,8 +274,16 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 		    : has_applied && uuid_equal(&before_id, &s->applied.backup.id)
 			    ? js_text(js_get(before, "backup"))
 			    : NULL);
+	/* Each cluster names a claim's volume after its own PersistentVolume, which is no rename to warn of. */
 	js_set_text(status, "source_name",
-		    applied ? applied->volume_name : js_text(js_get(before, "source_name")));
+		    !applied ? js_text(js_get(before, "source_name"))
+		    : *applied->claim && uuid_equal(&s->source_id, &s->io.id) ? NULL
+									      : applied->volume_name);
+	char set[UUID_TEXT_LEN + 1];
+	js_set_text(status, BACKUP_OPTION_SCHEDULE_SET,
+		    applied && backup_option_get(applied, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set))
+			    ? set
+			    : js_text(js_get(before, BACKUP_OPTION_SCHEDULE_SET)));
 	js_set_time(status, "backup_created", s->applied.backup.created_wall_ns);
 	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
 	js_set_text(status, "applying", due ? due->name : NULL);
@@ -292,6 +301,21 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 			    js_time(js_get(before, "applying_since"), &since_wall_ns) ? since_wall_ns
 										      : now_wall_ns);
 	return status;
+}
+
+/* Labels choose the schedules that take over at a promotion. While the source's stay the same, a person's changes here stay too. */
+static int labels_follow(const struct standby *s, const struct image *base, const struct backup_info *due,
+			 struct node_why *why)
+{
+	const struct js *spec = job_of(s->run)->spec;
+	const bool is_content_only = js_get(spec, "requested_backup") && !js_get(spec, "settings");
+	if (!js_true(js_get(spec, "keep_id")) || is_content_only ||
+	    (base && strcmp(base->info.labels, due->labels) == 0))
+		return 0;
+	struct js *labels = backup_labels_read(due);
+	const int err = js_length(labels) ? labels_change(s->io.node, &s->io.id, labels, why) : 0;
+	js_free(labels);
+	return job_error_is_temporary(err) ? err : 0; /* too many labels must not cost it its data */
 }
 
 static int backup_apply(struct standby *s, const struct backup_info *due, struct node_why *why)
@@ -318,6 +342,8 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 		s->is_target_at_fault = job_error_is_temporary(base_err);
 		err = restore_target_failed(s->run, s->is_target_at_fault ? base_err : 0, &cause, why);
 	}
+	if (!err)
+		err = labels_follow(s, source.base, due, why);
 	const struct uuid due_id = incarnation_fold(backup);
 	if (!err && has_applied && !uuid_equal(&s->io.marker.source_id, &due_id))
 		err = head_discard(s, why);
@@ -576,6 +602,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 		if (!js_is_object(s->group)) /* a group must first hear of the new snapshot */
 			snapshots_delete(s);
 		damage_repair(s, backup_in(&list, &s->applied.backup.id));
+		if (uuid_equal(&s->source_id, &s->io.id))
+			restore_claim_follow(s->restores, &s->io.id, backup_in(&list, &s->applied.backup.id));
 		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
 		js_set_u64(status, "overdue_s", overdue_s(&list));
 		js_set_u64(status, "schedule_gap_s", schedule_gap_s(&list));
@@ -709,13 +737,18 @@ static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct 
 static int run_apply(struct standby *s, const char *at, struct js **run, struct node_why *missed,
 		     struct node_why *why)
 {
-	struct backup_list list;
-	char source[UUID_TEXT_LEN + 1];
+	struct backup_list list = {0};
+	struct backup_target *target;
+	struct objects_why cause;
 	struct job job = *job_of(s->run); /* with a copy of what is read after suspending */
 	job.spec = js_copy(job.spec);
 	job.checkpoint = status_of(s, NULL, NULL);
-	int target_err = backup_list_infos(s->restores->backups, s->target_name,
-					   uuid_format(&s->source_id, source), &list, missed);
+	/* Not as an API request does: a node admits few of those, and a refusal would pass for an unreachable target. */
+	int target_err = backup_target_open(s->restores->backups, s->target_name, s->run, &target, missed);
+	if (!target_err)
+		target_err = restore_target_failed(
+			s->run, target_list(target->target, &s->source_id, &list, &cause), &cause, missed);
+	backup_target_close(target);
 	int err = target_err ? 0 : standby_group_choose(s->restores, &job, &list, at, 0, run, why);
 	if (*run) {
 		const struct uuid id = document_uuid(*run, "backup_id");
@@ -768,7 +801,8 @@ static int group_match(struct standby *s, const struct uuid *chosen_id, struct n
 	if (!uuid_is_nil(chosen_id))
 		uuid_format(chosen_id, at);
 	/* One that has looked at its target, and found no group, need not wait for an unreachable target twice. */
-	const bool may_be_grouped = js_is_object(s->group) || !js_get(job_of(s->run)->checkpoint, "group");
+	const bool may_be_grouped =
+		js_is_object(s->group) || !js_get(job_of(s->run)->checkpoint, "group") || *at;
 	int err = may_be_grouped && *s->target_name &&
 				  !js_true(js_get(js_get(job_of(s->run)->spec, "promotion"), "alone"))
 			  ? run_apply(s, at, &run, missed, why)
@@ -793,12 +827,16 @@ static int promote(struct standby *s, struct node_why *why)
 	int err = group_match(s, &chosen_id, &left_out, why);
 	if (err)
 		return err;
+	const bool was_grouped = js_is_object(s->group);
 	if (s->is_pinned && *left_out.message)
 		missed = left_out;
 	else if (!uuid_is_nil(&chosen_id))
 		err = s->is_pinned ? 0 : chosen_apply(s, &chosen_id, &missed);
 	else if (has_target)
 		err = catch_up(s, &missed);
+	if (!was_grouped &&
+	    js_is_object(s->group)) /* it has just found the first run of a group, and begins again */
+		return job_check(s->run, why);
 	const char *successor_id = document_text(job_of(s->run)->checkpoint, "successor_id");
 	bool is_current = has_target && !err && !*successor_id && !(s->is_pinned && *left_out.message);
 	if (!err && *successor_id)

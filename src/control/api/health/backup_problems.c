@@ -1,14 +1,18 @@
 /* backup_problems.c: see backup_problems.h. */
 #include "control/api/health/backup_problems.h"
 
+#include "base/size.h"
 #include "base/wording.h"
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
+#include "control/api/standby_follower.h"
 #include "control/backup/backup_damage.h"
 #include "control/backup/backup_roster.h"
 #include "control/backup/backup_term.h"
 #include "control/record/key_record.h"
 #include "control/volume/target_secrets.h"
+
+#include <stdio.h>
 
 #define LISTED_MAX	 20u
 #define WAITING_GRACE_NS (10 * NS_PER_S) /* from a job's creation */
@@ -155,14 +159,18 @@ static void term_add(struct backup_problems *p, struct node *n, const struct uui
 	if ((!is_lost && !cause) || !job_volume_exists(n, volume_id))
 		return;
 	const char *name = volume_resolve(n, uuid_format(volume_id, id), &v, &why) == 0 ? v.name : id;
+	char size[SIZE_TEXT_MAX], later[SIZE_TEXT_MAX + 64] = "";
+	if (loss.later_bytes != UINT64_MAX)
+		snprintf(later, sizeof(later), ". It has %s%s writes since its last backup",
+			 loss.later_bytes ? size_format(loss.later_bytes, size) : "no",
+			 loss.later_bytes ? " of" : "");
 	if (is_lost)
 		problem_add(
 			p, "taken_over", loss.target,
 			mem_printf("volume %s was taken over by cluster %s at %s, and is no longer backed "
-				   "up here",
+				   "up here%s",
 				   name, loss.term.cluster,
-				   js_time_format(u64_align_down(loss.wall_ns, NS_PER_S),
-						  (char[JS_TIME_MAX]){0})),
+				   js_time_format(loss.wall_ns, (char[JS_TIME_MAX]){0}), later),
 			mem_printf("stop its clients here. 'oxbow volume demote %s' keeps their later "
 				   "writes in a snapshot, and follows %s. If that promotion was a "
 				   "mistake, 'oxbow volume promote %s' takes the volume back",
@@ -174,6 +182,19 @@ static void term_add(struct backup_problems *p, struct node *n, const struct uui
 				   "cluster has not been told%s%s",
 				   target, name, *cause ? ": " : "", cause),
 			mem_strdup("this is retried until the target can be written"));
+}
+
+static void follower_notes_add(struct backup_problems *p, const struct node *n, const char *target)
+{
+	const struct document *d = follower_record(n, target);
+	const struct js *notes = d ? js_get(d->value, "notes") : NULL;
+	for (size_t i = 0; i < js_length(notes); i++) {
+		const struct js *note = js_at(notes, i);
+		if (!document_is(note, "kind", "info"))
+			problem_add(p, document_text(note, "kind"), target,
+				    mem_strdup(document_text(note, "message")),
+				    mem_strdup(document_text(note, "hint")));
+	}
 }
 
 static bool lost_add(void *problems, const char *key, struct js *value)
@@ -208,6 +229,7 @@ void backup_problems_find(struct backup_problems *p, struct api *api)
 	backup_damage_walk(api->node, damage_add, &search);
 	document_for_each(d, node_facts(api->node), DOCUMENT_TARGET)
 	{
+		follower_notes_add(p, api->node, d->name);
 		if (backup_locks_are_overdue(api->node, d))
 			problem_add(
 				p, "unlocked", d->name,
