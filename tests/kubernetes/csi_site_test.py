@@ -134,6 +134,27 @@ def a_new_claim_at_the_passive_site_is_neither_empty_nor_downloaded():
         expect(first_block(b, "shop/new") == data and b.claim("shop/newer") == EMPTY, "after the promotion")
 
 
+def the_standbys_of_a_followed_target_get_their_claims_and_keep_their_names():
+    with sites(DB) as (a, b, data):
+        for site in (b, a):
+            site.node.oxbow("backup", "restore", "--all", "--standby", "--interval", "1s", "--yes", "--wait")
+        b.expect_pending(WAL, "standbys")
+        data[WAL] = a.claim(WAL) and a.back_up(WAL)
+        wait_until(lambda: WAL in [v["claim"] for v in b.node.api.volumes()], "the standby of a new claim", 120, 0.2)
+        following(b.node, a.id_of(WAL))
+        for here, there in ((a, b), (b, a)):
+            here.node.oxbow("volume", "demote", DB, WAL)
+            there.node.oxbow("volume", "promote", "--all", "--yes")
+            for claim in data:
+                if there is b:
+                    adopt(b, claim)
+                there.attach(claim)
+                expect(first_block(there, claim) == data[claim], f"{claim} has other data")
+                data[claim] = there.back_up(claim, "at-a" if there is a else "at-b")
+        for claim in data:
+            wait_until(lambda c=claim: following(b.node, b.id_of(c))["standby"]["backup"] == "at-a", "the next backup", 120, 0.2)
+
+
 def deleting_a_claim_at_the_passive_site_keeps_the_standby_and_the_backups():
     with sites(DB) as (a, b, _):
         pair(a, b, DB)
@@ -216,6 +237,7 @@ def a_claim_waits_for_a_restore_that_keeps_the_id():
 TESTS = (
     claims_wait_for_the_promotion_then_get_their_standbys_and_go_back,
     a_new_claim_at_the_passive_site_is_neither_empty_nor_downloaded,
+    the_standbys_of_a_followed_target_get_their_claims_and_keep_their_names,
     deleting_a_claim_at_the_passive_site_keeps_the_standby_and_the_backups,
     deleting_the_old_sites_copy_does_not_give_the_claim_up,
     a_claim_that_was_made_again_belongs_to_its_newer_standby,
