@@ -337,6 +337,31 @@ TEST(a_promotion_without_the_target_serves_at_once_and_is_stored_later)
 	scenario_play(unreachable_plot, 1);
 }
 
+static enum objects_fate away_refuse(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx, (void)op, (void)name;
+	return rt_control(rt_current()) == AWAY->rt ? OBJECTS_REFUSED : OBJECTS_SERVED;
+}
+
+static void expired_source_plot(void)
+{
+	sites_begin();
+	objects_memory_faults(scenario.store)->hook = away_refuse;
+	command_run(AWAY, VOLUME "/promote", "");
+	EXPECT(backup_succeeds(HOME));
+	EXPECT(ask(HOME, "DELETE", "/v1/backups/v@b2", "%s", "") < 300);
+	objects_memory_faults(scenario.store)->hook = NULL;
+	AWAIT(ask(HOME, "GET", "/v1/backups", "%s", "") == 200 &&
+	      js_length(js_get(scenario.json, "backups")) == 2 &&
+	      document_is(js_at(js_get(scenario.json, "backups"), 1), "state", "complete"));
+	EXPECT(!backup_succeeds(HOME) && !reports(AWAY, "does not know yet"));
+}
+
+TEST(a_promotion_whose_backup_has_expired_meanwhile_is_brought_by_a_new_one)
+{
+	scenario_play(expired_source_plot, 1);
+}
+
 static void schedules_begin(void *machine)
 {
 	api_schedules_start(((struct machine *)machine)->api, NULL);

@@ -11,9 +11,10 @@
 
 #include <stdio.h>
 
-#define READ_WIDTH 16u
-#define REST_NS	   (15 * NS_PER_S)
-#define ERROR_SIZE 300
+#define READ_WIDTH  16u
+#define REST_NS	    (15 * NS_PER_S)
+#define SOURCE_GONE "the backup that it was promoted at is gone, so another is being made"
+#define ERROR_SIZE  300
 
 /* ---- reading ---- */
 
@@ -180,7 +181,9 @@ int term_announce(struct backup_target *target, const struct uuid *volume_id, st
 		free(cause);
 		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 	}
-	/* Without its source there is no record to make, and the next backup brings the term. */
+	/* Without its source there is no record to make, and only a backup brings the term. */
+	if (err == OXE_NOENT && !(t->run && strcmp(job_of(t->run)->kind, "backup") == 0))
+		return announcement_note(n, volume_id, &record.id, SOURCE_GONE, why);
 	if (err == OXE_REVOKED && term_refused(target, volume_id, err, why) != OXE_BUSY)
 		return OXE_NOTREADY;
 	return announcement_note(n, volume_id, &record.id, NULL, why);
@@ -321,6 +324,48 @@ static void later_find(struct duty *duty)
 	duty->rest_ns = duty->offer_count ? REST_NS : NS_PER_S;
 }
 
+/* ---- another of the primary's: the backup that takes the place of a promotion's record ---- */
+
+static bool needs_backup(struct node *n, const struct uuid *volume_id, const char **target)
+{
+	const char *cause = term_pending(n, volume_id, target);
+	return cause && strcmp(cause, SOURCE_GONE) == 0;
+}
+
+/* It has no origin, because the backups of a takeover count as one instant of a group. A failure is found again. */
+static void substitute_begin(struct duty *duty, const struct uuid *volume_id)
+{
+	char volume[UUID_TEXT_LEN + 1], target[POOL_NAME_MAX + 1];
+	struct repo_take_over record = {.id = rt_random_uuid(node_rt(duty->node))};
+	const char *due_target;
+	struct node_why why;
+	bool created;
+	if (!needs_backup(duty->node, volume_id, &due_target) ||
+	    backup_source_check(duty->ctx, volume_id, NULL, &why) != 0)
+		return;
+	snprintf(target, sizeof(target), "%s", due_target);
+	take_over_name(&record);
+	const struct backup_request request = {.id = record.id,
+					       .volume = uuid_format(volume_id, volume),
+					       .name = record.name,
+					       .target = target,
+					       .returns_at_once = true};
+	(void)!backup_create(duty->ctx, &request, &created, &why);
+}
+
+static void substitutes_find(struct duty *duty)
+{
+	const char *target;
+	struct uuid id;
+	document_for_each(d, node_facts(duty->node), DOCUMENT_RESTORE)
+	{
+		if (js_is_object(js_get(d->value, "take_over")) && uuid_parse(d->name, &id) == 0 &&
+		    needs_backup(duty->node, &id, &target))
+			duty_offer(duty, &id, 0);
+	}
+	duty->rest_ns = duty->offer_count ? REST_NS : NS_PER_S;
+}
+
 /* ---- the leader's duty ---- */
 
 struct reading {
@@ -422,4 +467,7 @@ void terms_start(struct backups *b)
 	b->later_writes =
 		(struct duty){"later-writes", b, later_find, later_count, .news = NEWS_OF(DOCUMENT_RESTORE)};
 	duty_start(b->node, &b->later_writes);
+	b->substitutes = (struct duty){"take-over-backups", b, substitutes_find, substitute_begin,
+				       .news = NEWS_OF(DOCUMENT_RESTORE)};
+	duty_start(b->node, &b->substitutes);
 }

@@ -53,7 +53,7 @@ OX_CHECKED int term_take(struct node *n, const struct uuid *volume_id, const str
 /* The same by a promotion's record, which term_announce stores. This chooses its id and name. */
 OX_CHECKED int term_take_over(struct node *n, const struct uuid *volume_id, const char *target,
 			      struct repo_take_over *record, struct node_why *why);
-/* 0 also if no record is due, or none ever can be stored. */
+/* 0 also if no record is due, or none ever can be stored. The primary then makes a backup instead. */
 OX_CHECKED int term_announce(struct backup_target *t, const struct uuid *volume_id, struct node_why *why);
 /* Notes whether that listing of the volume's backups shows the term as lost. */
 OX_CHECKED int term_observe(struct backup_target *t, const struct uuid *volume_id,
