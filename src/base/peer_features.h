@@ -75,7 +75,8 @@ enum release_feature {
 	FEATURE_SINGLE_WRITER = RELEASE_0_5,	/* can refuse a second writer without a lease */
 	FEATURE_ID_HOLDERS = RELEASE_0_5,	/* says what has an id, and asks that of the others */
 	FEATURE_HASHED_CHECKSUMS = RELEASE_0_5, /* opens pools that store hashes, and repairs by them */
-	FEATURE_TERMS = RELEASE_0_5, /* makes no backup of a volume that another cluster has taken over */
+	FEATURE_TERMS = RELEASE_0_5,  /* makes no backup of a volume that another cluster has taken over */
+	FEATURE_POINTS = RELEASE_0_5, /* sends restore points, and replays them in a restore */
 };
 
 /* Of the other end of a replica's session. Each value is the first minor version of the replication protocol that has the feature. */

@@ -143,6 +143,18 @@ int backup_list_run(struct cli *cli)
 	const struct js *jobs = js_get(a.body, "jobs");
 	bool is_partial = js_true(js_get(a.body, "is_partial"));
 	backups_table(cli, &a);
+	for (size_t i = 0; i < js_length(js_get(a.body, "windows")); i++) {
+		const struct js *window = js_at(js_get(a.body, "windows"), i);
+		char first[MOMENT_SIZE], last[MOMENT_SIZE];
+		uint64_t first_ns, last_ns;
+		if (js_time(js_get(window, "first"), &first_ns) && js_time(js_get(window, "last"), &last_ns))
+			show_remark(cli, "%s can be restored to any time from %s until %s",
+				    js_path_text(window, "volume"),
+				    moment_format(u64_min(u64_align_down(first_ns + NS_PER_S - 1, NS_PER_S),
+							  last_ns),
+						  first),
+				    moment_format(last_ns, last));
+	}
 	for (size_t i = 0; i < js_length(jobs); i++)
 		unfinished_remark(cli, js_at(jobs, i));
 	if (!cli->json)

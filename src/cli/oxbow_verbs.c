@@ -189,6 +189,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_KEEP_YEARLY] = {"keep-yearly", "N", "keep the latest one of each of the last N years"},
 	[OPT_POINTS_EVERY] = {"every", "DURATION",
 			      "also store a restore point this often, such as 10s; 0: none"},
+	[OPT_POINT_AT] = {"at", "TIME", "use the last restore point up to this time, or the latest"},
 	[OPT_KEEP_POINTS] = {"keep-points", "DURATION", "keep restore points for this long [2d]"},
 	[OPT_KEEP_WITHIN] = {"keep-within", "DURATION", "keep all that are newer than this, such as 30d",
 			     .alias = "max-age"},
@@ -575,7 +576,7 @@ const struct verb verbs[] = {
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
 	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted. "
 	 "With --all and --standby, each volume becomes a standby that keeps its id, and so does each later one, until 'oxbow target update --no-standby'.",
-	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_KEEP_ID, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
+	 OPTIONS(OPT_TARGET, OPT_POINT_AT, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_KEEP_ID, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
 		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID, OPT_RESTORE_ALL, OPT_DRY_RUN), 0, 0, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",
@@ -584,7 +585,7 @@ const struct verb verbs[] = {
 	 backup_delete_run, .takes_two_words = true},
 	{"backup", "export", "VOLUME[@NAME] FILE --from URL", "write a backup to a sparse raw file, without a daemon",
 	 "Without NAME it takes the latest backup. FILE appears only once it is complete. With --skip-damaged, it exits with 1 if there was damage.",
-	 OPTIONS(LOCATION_OPTIONS, OPT_BACKING_IMAGE, OPT_SKIP_DAMAGED, OPT_FORCE), OPTIONS(OPT_FROM_URL), 2, 2, backup_export_run},
+	 OPTIONS(LOCATION_OPTIONS, OPT_POINT_AT, OPT_BACKING_IMAGE, OPT_SKIP_DAMAGED, OPT_FORCE), OPTIONS(OPT_FROM_URL), 2, 2, backup_export_run},
 	{"backup", "serve", "VOLUME[@NAME]", "serve a backup over read-only NBD",
 	 "Prints the NBD URI, and runs until it is interrupted. It fetches only what clients read, and does not authenticate them. With --from it needs no daemon.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS, OPT_BACKING_IMAGE, OPT_LISTEN, OPT_OVERLAY), 0, 1, 1, backup_serve_run},

@@ -46,6 +46,9 @@ uint64_t number_value(const char *text, const char *what, uint64_t most);
 uint64_t duration_value(const char *text, const char *what, uint64_t most_s, uint64_t unit_ns);
 /* Nanoseconds since 1970, from a date and time, "today", "yesterday", or a duration before now. */
 uint64_t past_time_value(const char *text, const char *what);
+/* "2026-01-31 03:00:00 CET", in local time. Returns `text`. */
+#define MOMENT_SIZE 32
+char *moment_format(uint64_t wall_ns, char *text);
 /* From a file, or "-" for standard input; for secret_text_free. */
 char *secret_value(const char *path, enum secret_kind kind);
 /* JSON would silently change any other text. */

@@ -55,7 +55,9 @@ static struct answer into_ask(struct cli *cli, struct js *body)
 		fail(EXIT_USAGE, "confirm with --yes",
 		     "this replaces the content of %s, and there is no terminal to ask for confirmation. %s",
 		     into, kept);
-	if (!confirm(cli, "Replace the content of %s with backup %s? %s.", into, cli->args[0], kept))
+	const char *at = cli->values[OPT_POINT_AT];
+	if (!confirm(cli, "Replace the content of %s with backup %s%s%s? %s.", into, cli->args[0],
+		     at ? " at " : "", at ? at : "", kept))
 		exit(EXIT_FAILED);
 	js_set_text(body, "backup", cli->args[0]);
 	body_set_id(cli, body, "job_id");
@@ -150,10 +152,25 @@ int backup_restore_run(struct cli *cli)
 		js_set_text(body, "target", cli->values[OPT_TARGET]);
 	if (cli->values[OPT_SKIP_DAMAGED])
 		js_set_bool(body, "skip_damaged", true);
+	const char *at = cli->values[OPT_POINT_AT];
+	if (at)
+		js_set_text(body, "at",
+			    strcmp(at, "latest") == 0
+				    ? at
+				    : js_time_format(past_time_value(at, "--at"), (char[JS_TIME_MAX]){0}));
 	body_set_limit(cli, body);
 	struct answer job = cli->values[OPT_INTO] ? into_ask(cli, body) : new_ask(cli, body);
 	const char *id = js_path_text(job.body, "id"), *backup = js_path_text(job.body, "spec.backup");
 	const char *safety = js_path_text(job.body, "spec.safety_snapshot");
+	char point[2 * BACKUP_NAME_SIZE + 100];
+	uint64_t point_ns;
+	if (js_time(js_path(job.body, "spec.point"), &point_ns)) {
+		const unsigned long long count = js_path_u64(job.body, "spec.point_count");
+		snprintf(point, sizeof(point), "%s: backup %s and %llu point%s",
+			 moment_format(point_ns, (char[MOMENT_SIZE]){0}), backup, count,
+			 count == 1 ? "" : "s");
+		backup = point;
+	}
 	repeat_remark(cli, &job, "restore");
 	if (*safety)
 		show_remark(cli, "The previous content is in snapshot %s@%s.", name, safety);

@@ -96,6 +96,15 @@ uint64_t past_time_value(const char *text, const char *what)
 	return now_ns - u64_min(q.value, now_ns);
 }
 
+char *moment_format(uint64_t wall_ns, char *text)
+{
+	const time_t seconds = (time_t)(wall_ns / NS_PER_S);
+	struct tm t;
+	if (!localtime_r(&seconds, &t) || !strftime(text, MOMENT_SIZE, "%Y-%m-%d %H:%M:%S %Z", &t))
+		*text = '\0';
+	return text;
+}
+
 char *secret_value(const char *path, enum secret_kind kind)
 {
 	char message[SECRET_MESSAGE_SIZE];

@@ -79,12 +79,23 @@ struct point_window {
 OX_CHECKED int repo_point_windows(struct target *target, const struct backup_list *backups,
 				  struct point_window **out, size_t *count, struct objects_why *why);
 
-#define POINT_LATEST UINT64_MAX
+#define POINT_LATEST POINT_WALL_MS_MAX
 
 /* The backup and the points that give the last point not after at_ms. OXE_RANGE: that is in no window. Free `chain` in any case. */
 OX_CHECKED int repo_point_find(struct target *target, const struct backup_list *backups, uint64_t at_ms,
 			       const struct backup_info **base, struct point_list *chain,
 			       struct objects_why *why);
+
+struct point_choice {
+	struct backup_info base;
+	struct point_list chain;
+	uint64_t wall_ms; /* of the point that these give */
+};
+
+/* The same for a person's request. OXE_RANGE names the windows, with times from `format`, which writes up to 32 bytes. */
+OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volume_id, uint64_t at_ms,
+				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
+				 struct objects_why *why);
 
 /* Deletes what is not later than until_ms, oldest first. `term` and OXE_REVOKED: as in repo_delete(). */
 OX_CHECKED int repo_points_delete(struct target *target, const struct uuid *volume_id,

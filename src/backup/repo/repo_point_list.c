@@ -280,6 +280,52 @@ int repo_point_find(struct target *target, const struct backup_list *backups, ui
 	return err || is_in_window ? err : objects_fail(why, OXE_RANGE, "No restore point has that time.");
 }
 
+static int windows_name(struct target *target, const struct backup_list *backups, uint64_t at_ms,
+			char *(*format)(uint64_t wall_ns, char *text), struct objects_why *why)
+{
+	char first[32], last[32];
+	struct point_window *windows;
+	struct text text = {0};
+	size_t count, later = 0;
+	int err = repo_point_windows(target, backups, &windows, &count, why);
+	while (later < count && windows[later].first_ms <= at_ms)
+		later++;
+	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++)
+		text_printf(&text, "%sfrom %s until %s", text.len_bytes ? ", and " : "",
+			    format(windows[i].first_ms * NS_PER_MS, first),
+			    format(windows[i].last_ms * NS_PER_MS, last));
+	if (!err && !count)
+		err = objects_fail(why, OXE_RANGE, "The volume has no restore points.");
+	else if (!err)
+		err = objects_fail(why, OXE_RANGE, "The volume cannot be restored to %s, but to any time %s.",
+				   format(at_ms * NS_PER_MS, first), text_get(&text));
+	text_free(&text);
+	free(windows);
+	return err;
+}
+
+int repo_point_choose(struct target *target, const struct uuid *volume_id, uint64_t at_ms,
+		      char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
+		      struct objects_why *why)
+{
+	const struct backup_info *base = NULL;
+	struct backup_list backups;
+	struct point_position at;
+	out->chain = (struct point_list){0};
+	int err = target_list(target, volume_id, &backups, why);
+	if (!err)
+		err = repo_point_find(target, &backups, at_ms, &base, &out->chain, why);
+	if (err == OXE_RANGE)
+		err = windows_name(target, &backups, at_ms, format, why);
+	if (!err && base && backup_point_position(base, &at)) {
+		out->base = *base;
+		out->wall_ms =
+			out->chain.count ? out->chain.points[out->chain.count - 1].wall_ms : at.wall_ms;
+	}
+	backup_list_free(&backups);
+	return err;
+}
+
 /* ---- deleting ---- */
 
 static int entry_delete(void *ctx, size_t index, struct objects_why *why)

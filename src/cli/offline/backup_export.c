@@ -6,6 +6,7 @@
  */
 #include "cli/offline/offline.h"
 
+#include "backup/repo/repo_point.h"
 #include "backup/parallel.h"
 #include "base/bytes.h"
 #include "base/size.h"
@@ -239,10 +240,69 @@ static void result_show(struct export *e, const struct target *target)
 	answer_free(&answer);
 }
 
+/* ---- restore points ---- */
+
+struct part_writing {
+	int fd, os_errno;
+	const struct point_part *part;
+};
+
+static void part_write(void *arg)
+{
+	struct part_writing *w = arg;
+	const uint8_t *data = w->part->data;
+	int failed = ftruncate(w->fd, (off_t)w->part->step.size_bytes);
+	for (size_t i = 0; !failed && i < w->part->count; i++) {
+		const struct point_range *r = &w->part->ranges[i];
+		if (r->is_zero)
+			failed = fallocate(w->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
+					   (off_t)r->offset_bytes, (off_t)r->len_bytes);
+		for (uint64_t done = 0; !r->is_zero && !failed && done < r->len_bytes;) {
+			const ssize_t written =
+				pwrite(w->fd, data, r->len_bytes - done, (off_t)(r->offset_bytes + done));
+			failed = written < 0;
+			done += failed ? 0 : (uint64_t)written;
+			data += failed ? 0 : written;
+		}
+	}
+	w->os_errno = failed ? errno : 0;
+}
+
+static int part_apply(void *ctx, const struct point_part *part, struct objects_why *why)
+{
+	struct export *e = ctx;
+	struct part_writing w = {e->fd, 0, part};
+	rt_offload(part_write, &w);
+	e->image->info.size_bytes = part->step.size_bytes;
+	return w.os_errno ? objects_fail(why, OXE_IO, "cannot write %s: %s", e->path, strerror(w.os_errno))
+			  : 0;
+}
+
+/* Replaces the latest backup by the one on which the point stands. */
+static void point_choose(struct export *e, struct target *target, struct point_choice *choice)
+{
+	const char *at = e->cli->values[OPT_POINT_AT];
+	const struct uuid volume_id = e->image->info.volume_id;
+	struct objects_why why;
+	const uint64_t at_ms =
+		strcmp(at, "latest") == 0 ? POINT_LATEST : past_time_value(at, "--at") / NS_PER_MS;
+	image_close(e->image);
+	if (repo_point_choose(target, &volume_id, at_ms, moment_format, choice, &why) != 0 ||
+	    target_image_open(target, &volume_id, &choice->base.id, &e->image, &why) != 0)
+		fail(EXIT_FAILED, "", "%s", why.text);
+	show_remark(e->cli, "The restore point of %s is backup %s and %zu points.",
+		    moment_format(choice->wall_ms * NS_PER_MS, (char[MOMENT_SIZE]){0}), choice->base.name,
+		    choice->chain.count);
+}
+
 static int export(struct cli *cli, struct target *target)
 {
 	struct export e = {
 		.cli = cli, .image = offline_image_open(cli, target, cli->args[0]), .path = cli->args[1]};
+	struct point_choice choice = {0};
+	struct point_position at;
+	if (cli->values[OPT_POINT_AT])
+		point_choose(&e, target, &choice);
 	char *copy = mem_strdup(e.path);
 	const char *folder = dirname(copy);
 	e.fd = file_create(e.path, folder, e.image->info.size_bytes);
@@ -250,11 +310,16 @@ static int export(struct cli *cli, struct target *target)
 
 	struct objects_why why;
 	int err = parallel_run(IMAGE_BULK_READS, IMAGE_BULK_READS, pieces_copy, &e, &why);
+	if (!err && backup_point_position(&choice.base, &at))
+		err = repo_points_replay(target, &choice.base.volume_id, &choice.chain, &at,
+					 &(struct point_sink){part_apply, NULL, &e}, NULL, &why);
+	point_list_free(&choice.chain);
 	bar_clear(cli);
 	if (err)
 		fail(EXIT_FAILED,
-		     err == OXE_CORRUPT ? "--skip-damaged exports the rest, with zeroes in the damaged ranges"
-					: "",
+		     err == OXE_CORRUPT && !cli->values[OPT_POINT_AT]
+			     ? "--skip-damaged exports the rest, with zeroes in the damaged ranges"
+			     : "",
 		     "%s", why.text);
 	file_publish(e.fd, e.path, folder, cli->values[OPT_FORCE]);
 	result_show(&e, target);
@@ -276,6 +341,8 @@ int backup_export_run(struct cli *cli)
 	if (extension && strcasecmp(extension, ".qcow2") == 0)
 		fail(EXIT_USAGE, "for qcow2, convert from 'oxbow backup serve' with qemu-img",
 		     "%s would hold a raw image, not qcow2", path);
+	if (cli->values[OPT_POINT_AT] && (strchr(cli->args[0], '@') || cli->values[OPT_SKIP_DAMAGED]))
+		fail(EXIT_USAGE, "", "--at takes a volume without a backup's name, and no --skip-damaged");
 	if (lstat(path, &status) == 0 && !cli->values[OPT_FORCE])
 		fail(EXIT_FAILED, "replace it with --force", "%s already exists", path);
 	return offline_run(cli, export);

@@ -764,7 +764,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/backups/{backup}/data", backup_data_get, API_OPERATE, .returns_data = true,
 	 .query = {TARGET, {"created", FIELD_TEXT, false}, {"offset_bytes", FIELD_BYTES, true}, {"length_bytes", FIELD_BYTES, true}}, .statuses = "200 404 409"},
 	{"DELETE", "/v1/backups/{backup}", backup_delete_call, API_OPERATE, .query = {TARGET}, .statuses = "204 404 409"},
-#define RESTORE {"job_id", FIELD_UUID, false}, TARGET, {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT
+#define RESTORE {"job_id", FIELD_UUID, false}, TARGET, {"at", FIELD_TEXT, false}, {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT
 	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE, .creates = true,
 	 .body = {NAME, ID, SIZE, {"pool", FIELD_REF, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false},
 		  {"node", FIELD_REF, false}, RESTORE, {"standby", FIELD_BOOL, false}, {"instant", FIELD_BOOL, false}, {"interval_s", FIELD_BYTES, false}, ENCRYPTION_FIELDS,

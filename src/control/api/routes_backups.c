@@ -1,6 +1,7 @@
 /* routes_backups.c: backups made, listed, read, verified and deleted (control/backup). */
 #include "control/api/routes_backups.h"
 
+#include "backup/repo/repo_point.h"
 #include "control/api/restored_cluster.h"
 #include "control/api/standby_follower.h"
 #include "control/backup/backup_claim.h"
@@ -125,8 +126,39 @@ int volume_backups_create(struct call *c)
 }
 
 /* Appends one target's backups, and what could not be read. Sets *is_partial if that is a whole volume. */
-static int target_backups_push(struct call *c, const char *target, struct js *backups, struct js *warnings,
-			       bool *is_partial)
+static void windows_push(struct call *c, const char *target, const struct backup_list *list,
+			 struct js *windows, struct js *warnings)
+{
+	struct node_why why;
+	for (size_t begin = 0, end = 0; begin < list->count; begin = end) {
+		struct point_window *found;
+		size_t count;
+		while (end < list->count &&
+		       uuid_equal(&list->backups[end].volume_id, &list->backups[begin].volume_id))
+			end++;
+		const struct backup_list own = {list->backups + begin, end - begin};
+		if (backup_point_windows(c->api->backups, target, &own, &found, &count, &why) != 0)
+			js_push_text(warnings, why.message);
+		for (size_t i = 0; i < count; i++) {
+			struct js *o = js_object();
+			js_set_text(o, "volume", own.backups[own.count - 1].volume_name);
+			js_set_uuid(o, "volume_id", &own.backups->volume_id);
+			js_set_text(o, "target", target);
+			js_set_time(o, "first", found[i].first_ms * NS_PER_MS);
+			js_set_time(o, "last", found[i].last_ms * NS_PER_MS);
+			js_set_time(o, "longest_step_from", found[i].jump_begin_ms * NS_PER_MS);
+			js_set_time(o, "longest_step_to", found[i].jump_end_ms * NS_PER_MS);
+			js_set_u64(o, "point_count", found[i].point_count);
+			js_set_u64(o, "stored_bytes", found[i].stored_bytes);
+			js_push(windows, o);
+		}
+		free(found);
+	}
+}
+
+/* Windows take a listing of the points, so only a named volume gets them. */
+static int target_backups_push(struct call *c, const char *target, struct js *backups, struct js *windows,
+			       struct js *warnings, bool *is_partial)
 {
 	struct backup_list list;
 	char text[OBJECTS_WHY_SIZE + 200];
@@ -142,6 +174,8 @@ static int target_backups_push(struct call *c, const char *target, struct js *ba
 		}
 		turn_take(&c->shown, 1);
 	}
+	if (!err && *arg_text(c, "volume"))
+		windows_push(c, target, &list, windows, warnings);
 	if (!err && list.unreadable_count) {
 		snprintf(text, sizeof(text), "target %s: the records of %zu volumes cannot be read: %s",
 			 target, list.unreadable_count, list.unreadable_why.text);
@@ -181,19 +215,20 @@ int backups_list(struct call *c)
 		err = backup_target_resolve(b, arg_text(c, "target"), only, &c->why);
 	if (err)
 		return err;
-	struct js *backups = js_array(), *warnings = js_array();
+	struct js *backups = js_array(), *windows = js_array(), *warnings = js_array();
 	bool is_partial = false;
 	if (*only)
-		err = target_backups_push(c, only, backups, warnings, &is_partial);
+		err = target_backups_push(c, only, backups, windows, warnings, &is_partial);
 	for (const char *next; !*only && (next = backup_target_next(b, name)) != NULL;) {
 		snprintf(name, sizeof(name), "%s", next);
-		if (target_backups_push(c, name, backups, warnings, &is_partial) != 0) {
+		if (target_backups_push(c, name, backups, windows, warnings, &is_partial) != 0) {
 			js_push_text(warnings, c->why.message);
 			is_partial = true;
 		}
 	}
 	result_list(c, "backups", backups);
 	js_set(c->result, "jobs", unfinished_jobs(c, only));
+	js_set(c->result, "windows", windows);
 	js_set_bool(c->result, "is_partial", is_partial);
 	js_set(c->result, "warnings", warnings);
 	return err;

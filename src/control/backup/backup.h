@@ -150,6 +150,10 @@ OX_CHECKED int backup_list(struct backups *b, const char *target, const char *vo
 /* The same with all that the target stores. `out` also has unfinished backups, and is freed in any case. */
 OX_CHECKED int backup_list_infos(struct backups *b, const char *target, const char *volume,
 				 struct backup_list *out, struct node_why *why);
+/* As repo_point_windows. *out is to be free()d in any case. */
+struct point_window;
+OX_CHECKED int backup_point_windows(struct backups *b, const char *target, const struct backup_list *backups,
+				    struct point_window **out, size_t *count, struct node_why *why);
 /* `ref` is VOLUME@NAME, either part a name or an id. OXE_NOENT. OXE_INVAL: volumes of the same name each have such a backup. */
 OX_CHECKED int backup_find_info(struct backups *b, const char *target, const char *ref,
 				struct backup_info *out, struct node_why *why);

@@ -1,4 +1,5 @@
 /* backup_catalog.c: the backups that a target holds: listed, found and deleted, on any node. See backup.h. */
+#include "backup/repo/repo_point.h"
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
@@ -95,6 +96,27 @@ int backup_list_infos(struct backups *b, const char *target, const char *volume,
 	int err = target_visit(b, target, 0, &t, why);
 	if (!err)
 		err = catalog_list(t, volume, out, why);
+	target_leave(t);
+	return err;
+}
+
+int backup_point_windows(struct backups *b, const char *target, const struct backup_list *backups,
+			 struct point_window **out, size_t *count, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct point_position at;
+	struct open_target *t;
+	size_t i = 0;
+	*out = NULL;
+	*count = 0;
+	while (i < backups->count && !backup_point_position(&backups->backups[i], &at))
+		i++;
+	if (i == backups->count)
+		return 0;
+	int err = target_visit(b, target, 0, &t, why);
+	if (!err)
+		err = target_failed(t, repo_point_windows(t->public.target, backups, out, count, &said),
+				    &said, why);
 	target_leave(t);
 	return err;
 }

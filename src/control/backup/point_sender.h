@@ -53,6 +53,9 @@ void point_sender_remove(struct point_sender *s);
 /* Ends the requests of all steps, for good. */
 void point_senders_cancel(struct backups *b);
 
+/* OXE_UNSUPPORTED if a node runs a release without restore points. Does not suspend. */
+OX_CHECKED int point_nodes_check(struct node *n, struct node_why *why);
+
 /* Brings the target up to now. The outcome is in `s`. */
 void point_sender_step(struct backups *b, struct point_sender *s);
 /* Deletes the volume's hidden snapshots. */

@@ -7,6 +7,7 @@
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
 #include "control/backup/backup_term.h"
+#include "control/backup/point_sender.h"
 #include "control/record/trash_record.h"
 
 #include <stdio.h>
@@ -157,7 +158,28 @@ struct source {
 	struct backup_info info;
 	bool newer_has_vanished;
 	struct term term; /* of its log, if the request keeps the id */
+	struct point
+		point; /* the last of those that follow the backup; all but its time is zero if none does */
+	size_t point_count;
 };
+
+/* Replaces the volume's latest backup by the one on which the point stands. */
+static int source_point_find(struct backup_target *t, uint64_t at_ms, struct source *source,
+			     struct objects_why *cause)
+{
+	struct point_choice *choice = mem_alloc(sizeof(*choice));
+	const int err =
+		repo_point_choose(t->target, &source->info.volume_id, at_ms, js_time_format, choice, cause);
+	if (!err) {
+		source->info = choice->base;
+		source->point_count = choice->chain.count;
+		source->point = choice->chain.count ? choice->chain.points[choice->chain.count - 1]
+						    : (struct point){.wall_ms = choice->wall_ms};
+	}
+	point_list_free(&choice->chain);
+	free(choice);
+	return err == OXE_RANGE ? OXE_INVAL : err;
+}
 
 /* Two clusters then write to one log, so both must heed its term. */
 static int source_term_find(struct restores *r, struct source *source, struct node_why *why)
@@ -188,7 +210,17 @@ static int source_find(struct restores *r, const struct restore_request *request
 {
 	struct backup_target *t;
 	struct objects_why cause;
-	int err = backup_target_resolve(r->backups, request->target, out->target, why);
+	out->point = (struct point){0};
+	out->point_count = 0;
+	if (request->at_ms &&
+	    (strchr(request->backup, '@') || request->mode != RESTORE_FULL || request->skips_damage))
+		return why_set(why, OXE_INVAL,
+			       "a restore to a time names a volume and no backup, is neither instant nor a "
+			       "standby, and skips no damage");
+	/* An older primary would finish the job without the points. */
+	int err = request->at_ms ? point_nodes_check(r->node, why) : 0;
+	if (!err)
+		err = backup_target_resolve(r->backups, request->target, out->target, why);
 	if (!err)
 		err = backup_target_open(r->backups, out->target, NULL, &t, why);
 	if (err)
@@ -196,8 +228,10 @@ static int source_find(struct restores *r, const struct restore_request *request
 	err = backup_target_find(t, request->backup, &out->info, &cause);
 	if (err == OXE_NOENT)
 		backup_absence_check(t, request->backup);
+	if (!err && request->at_ms)
+		err = source_point_find(t, request->at_ms, out, &cause);
 	out->newer_has_vanished =
-		!err && !strchr(request->backup, '@') &&
+		!err && !request->at_ms && !strchr(request->backup, '@') &&
 		backup_newer_has_vanished(t, &out->info.volume_id, out->info.created_wall_ns);
 	backup_target_close(t);
 	if (err)
@@ -265,6 +299,12 @@ static struct job job_for(const struct restore_request *request, const struct so
 		js_set_uuid(job.spec, "backup_id", &info->id);
 		js_set_u64(job.spec, "backup_created_ms", incarnation_ms(INCARNATION_OF(info)));
 		js_set_bool(job.spec, "skip_damaged", request->skips_damage);
+	}
+	if (request->at_ms) {
+		js_set_u64(job.spec, "at_ms", request->at_ms);
+		js_set_time(job.spec, "point", source->point.wall_ms * NS_PER_MS);
+		js_set_u64(job.spec, "point_count", source->point_count);
+		js_set_u64(job.spec, "point_tag", source->point.to_tag >> POINT_TAG_SHIFT);
 	}
 	if (request->keeps_id)
 		js_set_bool(job.spec, "keep_id", true);
@@ -507,7 +547,8 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		return err;
 	if (is_ours && active_job_find(r, &io.id, out)) {
 		const struct uuid followed_id = document_uuid(out->spec, "source_volume_id");
-		if (uuid_equal(&followed_id, &source->info.volume_id))
+		if (uuid_equal(&followed_id, &source->info.volume_id) &&
+		    restore_job_point_ms(out) == source->point.wall_ms)
 			return kind == INCOMPLETE_INSTANT && request->skips_damage
 				       ? absent_give_up(r, out, why)
 				       : 0;
@@ -615,7 +656,8 @@ static int new_or_repeat(struct restores *r, const struct restore_request *reque
 					.kind = modes[request->mode].job,
 					.new_name = volume->spec.name,
 					.target = request->target,
-					.backup = request->backup};
+					.backup = request->backup,
+					.at_ms = request->at_ms};
 	const bool may_give_up = request->mode == RESTORE_INSTANT && request->skips_damage;
 	struct source source;
 	*created = false;
@@ -748,7 +790,8 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 					.kind = "restore",
 					.volume_ref = volume_ref,
 					.target = request->target,
-					.backup = request->backup};
+					.backup = request->backup,
+					.at_ms = request->at_ms};
 	struct source source;
 	struct volume_ref v;
 	struct volume_io io;

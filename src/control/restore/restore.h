@@ -9,7 +9,8 @@
  * and stays closed. A later request for its backup resumes. One for another backup takes it over, unless that has the first one's id.
  *
  *     job kind    spec
- *     restore     {"backup", "backup_id", "backup_created_ms", "source_volume_id", "volume_created_ms", "skip_damaged", "safety_snapshot"}
+ *     restore     {"backup", "backup_id", "backup_created_ms", "source_volume_id", "volume_created_ms", "skip_damaged", "safety_snapshot",
+ *                  "at_ms", and of the restore point that this chose: "point", "point_count", "point_tag"}
  *     instant-restore   as restore
  *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "keep_id", "promotion"}
  *     demote      {"interval_s", "resumes"}
@@ -48,6 +49,7 @@ struct restore_request {
 	enum restore_mode mode;
 	const char *target;  /* "": the only one */
 	const char *backup;  /* VOLUME@NAME, or VOLUME for its latest */
+	uint64_t at_ms;	     /* for VOLUME: the last restore point up to then, or POINT_LATEST; 0: a backup */
 	bool skips_damage;   /* damaged ranges become lost instead of failing the job */
 	bool takes_settings; /* a new volume gets what backup_settings.h records */
 	bool keeps_id;	     /* the new volume has the id of the backup's, and continues its backups */

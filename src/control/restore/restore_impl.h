@@ -62,6 +62,7 @@ struct restore_wanted {
 	const char *kind;
 	const char *new_name, *volume_ref; /* of a new volume, or an existing one */
 	const char *target, *backup, *snapshot;
+	uint64_t at_ms;
 	bool has_sought_source; /* so the target is not asked again, as it must not be under r->lock */
 	const struct backup_info *source; /* what that found */
 };
@@ -214,6 +215,14 @@ struct restore_points {
 OX_CHECKED int restore_points_apply(struct job_run *run, struct volume_io *io,
 				    const struct restore_points *points, struct point_position *at,
 				    bool *is_source_at_fault, struct node_why *why);
+
+#define POINT_TAG_SHIFT                                                                                      \
+	16 /* a job's spec has so much less of a tag, which keeps it an exact number in JSON */
+/* The time of the point that a job restores; 0: it restores a backup. Does not suspend. */
+uint64_t restore_job_point_ms(const struct job *job);
+/* Replays the points of such a job, once the volume equals that backup. */
+OX_CHECKED int restore_points_finish(struct job_run *run, struct volume_io *io, struct target *target,
+				     const struct backup_info *backup, struct node_why *why);
 
 /* ---- revert_trash.c ---- */
 

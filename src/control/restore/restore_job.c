@@ -226,6 +226,8 @@ int restore_run(void *restores, struct job_run *run, struct node_why *why)
 		err = undated_restart(r, run, &io, &source.image->info, why);
 	if (!err)
 		err = restore_copy(run, &io, &source, NULL, why);
+	if (!err)
+		err = restore_points_finish(run, &io, target->target, &source.image->info, why);
 	if (source.image)
 		backup_damage_check(target, source.image);
 	image_close(source.image);

@@ -75,3 +75,36 @@ int restore_points_apply(struct job_run *run, struct volume_io *io, const struct
 		*is_source_at_fault = err && !r.has_said_why;
 	return r.has_said_why ? err : restore_target_failed(run, err, &cause, why);
 }
+
+uint64_t restore_job_point_ms(const struct job *job)
+{
+	uint64_t wall_ns;
+	return js_time(js_get(job->spec, "point"), &wall_ns) ? wall_ns / NS_PER_MS : 0;
+}
+
+int restore_points_finish(struct job_run *run, struct volume_io *io, struct target *target,
+			  const struct backup_info *backup, struct node_why *why)
+{
+	const uint64_t point_ms = restore_job_point_ms(job_of(run));
+	const uint64_t tag = document_u64(job_of(run)->spec, "point_tag");
+	struct point_list chain = {0};
+	struct objects_why cause = {""};
+	struct point_position at;
+	if (!document_u64(job_of(run)->spec, "point_count"))
+		return 0;
+	int err = backup_point_position(backup, &at)
+			  ? repo_points_follow(target, &backup->volume_id, &at, point_ms, &chain, &cause)
+			  : 0;
+	if (!err && !(chain.count && chain.points[chain.count - 1].to_tag >> POINT_TAG_SHIFT == tag))
+		err = objects_fail(&cause, OXE_CORRUPT,
+				   "the restore points up to that time are no longer whole");
+	err = restore_target_failed(run, err, &cause, why);
+	/* The marker's position says that the volume equals the backup up to there, which is about to end. A job that resumes compares it again. */
+	if (!err && io->marker.done_bytes && (err = volume_io_checkpoint(io, 0)) != 0)
+		err = restore_volume_failed(io, err, why);
+	if (!err)
+		err = restore_points_apply(
+			run, io, &(struct restore_points){target, backup->volume_id, &chain}, &at, NULL, why);
+	point_list_free(&chain);
+	return err;
+}

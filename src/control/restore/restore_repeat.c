@@ -31,6 +31,7 @@ static int wanted_describe(struct node *n, const struct restore_wanted *wanted, 
 	request_text(r, REQUEST_IDENTITY, "name", wanted->new_name, NULL, NULL);
 	if (wanted->volume_ref)
 		request_volume(r, n, wanted->volume_ref, job_volume(earlier));
+	request_number(r, REQUEST_SOURCE, "at", wanted->at_ms, 0, document_u64(earlier->spec, "at_ms"));
 	if (wanted->backup)
 		source_describe(wanted->backup, wanted->source, earlier, r);
 	return wanted->snapshot
