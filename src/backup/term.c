@@ -5,6 +5,7 @@
 
 #define NUMBER_MAX    999999999u
 #define TAG_DIGITS    8
+#define HEX	      "0123456789abcdef"
 #define CLUSTER_CHARS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 
 struct term term_new(uint32_t number, const char *cluster, uint32_t tag)
@@ -19,19 +20,32 @@ struct term term_parse(const char *text)
 {
 	const size_t digits = strspn(text, "0123456789");
 	const char *dot = strrchr(text, '.');
-	if (digits > 9 || text[digits] != '@' || !dot || strspn(dot + 1, "0123456789abcdef") != TAG_DIGITS ||
-	    dot[1 + TAG_DIGITS] || !strtoul(text, NULL, 10))
+	if (digits > 9 || text[digits] != '@' || !dot || strspn(dot + 1, HEX) != TAG_DIGITS ||
+	    !strtoul(text, NULL, 10))
+		return (struct term){0};
+	const char *more = dot + 1 + TAG_DIGITS;
+	if (*more && (*more != '+' || strspn(more + 1, HEX) != TAG_DIGITS || more[1 + TAG_DIGITS]))
 		return (struct term){0};
 	char cluster[TERM_CLUSTER_SIZE];
 	snprintf(cluster, sizeof(cluster), "%.*s", (int)(dot - text - digits - 1), text + digits + 1);
-	return term_new((uint32_t)strtoul(text, NULL, 10), cluster, (uint32_t)strtoul(dot + 1, NULL, 16));
+	struct term term =
+		term_new((uint32_t)strtoul(text, NULL, 10), cluster, (uint32_t)strtoul(dot + 1, NULL, 16));
+	term.source = (uint32_t)strtoul(more, NULL, 16);
+	return term;
 }
 
 char *term_format(const struct term *term, char out[TERM_TEXT_SIZE])
 {
 	snprintf(out, TERM_TEXT_SIZE, "%u@%.20s.%08x", term->number % (NUMBER_MAX + 1), term->cluster,
 		 term->tag);
+	if (term->source)
+		snprintf(out + strlen(out), TERM_TEXT_SIZE - strlen(out), "+%08x", term->source);
 	return out;
+}
+
+uint32_t term_source_of(const struct uuid *backup_id)
+{
+	return (uint32_t)strtoul(uuid_format(backup_id, (char[UUID_TEXT_LEN + 1]){0}), NULL, 16);
 }
 
 bool term_equal(const struct term *a, const struct term *b)

@@ -1,7 +1,7 @@
 /*
  * term.h: which cluster may change a volume's backups, where several have a volume with that id (F1).
  *
- * A backup says under which term it was made in the option "term=NUMBER@CLUSTER.TAG". A promotion takes the next number. The log's term is the
+ * A backup says under which term it was made in the option "term=NUMBER@CLUSTER.TAG[+SOURCE]". A promotion takes the next number. The log's term is the
  * highest of its complete backups. Term 1 is that of whoever has never promoted the volume, so it belongs to no cluster in particular.
  * All functions are pure.
  */
@@ -11,7 +11,7 @@
 #include "backup/target.h"
 
 #define TERM_CLUSTER_SIZE 21
-#define TERM_TEXT_SIZE	  (9 + 1 + TERM_CLUSTER_SIZE + 9)
+#define TERM_TEXT_SIZE	  (9 + 1 + TERM_CLUSTER_SIZE + 9 + 9)
 
 /* The origins of the backups that a demotion and a promotion make. */
 #define BACKUP_ORIGIN_HAND_OVER "hand-over"
@@ -24,6 +24,7 @@ struct term {
 	uint32_t number;
 	uint32_t tag;			 /* tells apart two promotions that took one number */
 	char cluster[TERM_CLUSTER_SIZE]; /* for people */
+	uint32_t source; /* term_source_of the backup that a standby was promoted at; 0: none */
 };
 
 /* `cluster` is any text, which is shortened and made printable. */
@@ -31,6 +32,8 @@ struct term term_new(uint32_t number, const char *cluster, uint32_t tag);
 /* What is not valid is no term. */
 struct term term_parse(const char *text);
 char *term_format(const struct term *term, char out[TERM_TEXT_SIZE]);
+/* The term carries it, because retention soon deletes the backups of a move. */
+uint32_t term_source_of(const struct uuid *backup_id);
 bool term_equal(const struct term *a, const struct term *b);
 /* May the holder of `own` change a log that has the term `log`? */
 bool term_may_write(const struct term *own, const struct term *log);

@@ -170,6 +170,30 @@ static const char *plural(size_t count)
 
 /* ---- demote ---- */
 
+/* Half of a group cannot be promoted, so one volume that would be refused stops all. */
+static void demotions_check(struct cli *cli, const struct js *volumes, const struct js *body)
+{
+	struct js *dry = js_copy(body);
+	size_t refused = 0;
+	js_set_bool(dry, "dry_run", true);
+	for (size_t i = 0; js_length(volumes) > 1 && i < js_length(volumes); i++) {
+		struct answer a = volume_call(cli, js_at(volumes, i), "POST", "/demote", dry);
+		if (a.status / 100 != 2) {
+			char *text = failure_describe(&a);
+			fprintf(stderr, "oxbow: cannot demote %s: %s\n",
+				js_path_text(js_at(volumes, i), "name"), text);
+			free(text);
+			refused++;
+		}
+		answer_free(&a);
+	}
+	js_free(dry);
+	if (refused)
+		fail(EXIT_FAILED, "put that right and repeat the command, or name only the others",
+		     "nothing was demoted, because %zu of %zu volumes cannot be", refused,
+		     js_length(volumes));
+}
+
 /* Volumes that the other cluster creates come here only from a target that is followed. */
 static void following_remark(struct cli *cli)
 {
@@ -190,6 +214,9 @@ int volume_demote_run(struct cli *cli)
 		fail(EXIT_USAGE, "", "give either volumes or --all");
 	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, false),
 		  *body = js_object();
+	if (cli->values[OPT_TARGET])
+		js_set_text(body, "target", cli->values[OPT_TARGET]);
+	demotions_check(cli, volumes, body);
 	/* A script needs no --yes: attached volumes are refused, and a promotion undoes the rest. */
 	if (!cli->arg_count && js_length(volumes) && isatty(STDIN_FILENO) &&
 	    !confirm(cli, "Close %zu volume%s to clients, and hand over?", js_length(volumes),
@@ -197,8 +224,6 @@ int volume_demote_run(struct cli *cli)
 		exit(EXIT_FAILED);
 	struct text sentence = {0};
 	size_t handed = 0;
-	if (cli->values[OPT_TARGET])
-		js_set_text(body, "target", cli->values[OPT_TARGET]);
 	const size_t done = jobs_run(cli, volumes, "/demote", body, "demotion");
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *v = js_at(volumes, i), *result = js_path(v, "job.result");
@@ -222,7 +247,11 @@ int volume_demote_run(struct cli *cli)
 			    done == 1 ? "%zu volume is a standby now" : "%zu volumes are standbys now", done);
 	const int status = outcome_show(cli, volumes, "demote", text_get(&sentence));
 	if (handed)
-		show_remark(cli, "hint: run 'oxbow volume promote' in the other cluster");
+		show_remark(
+			cli,
+			status == EXIT_DONE
+				? "hint: run 'oxbow volume promote' in the other cluster"
+				: "hint: repeat the command, or undo it with 'oxbow volume promote' here");
 	if (done && !cli->arg_count)
 		following_remark(cli);
 	text_free(&sentence);
@@ -232,9 +261,11 @@ int volume_demote_run(struct cli *cli)
 
 /* ---- promote ---- */
 
-/* A target that does not answer is asked only once. A daemon that knows no plans has no volume to take over. */
-static void plans_fetch(struct cli *cli, struct js *volumes, const char *at)
+/* Takes `volumes`, and returns them without those that --all leaves out because they have no such backup.
+ * A target that does not answer is asked only once. A daemon that knows no plans has no volume to take over. */
+static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *at)
 {
+	struct js *planned = js_array();
 	bool is_offline = false;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);
@@ -245,8 +276,16 @@ static void plans_fetch(struct cli *cli, struct js *volumes, const char *at)
 		struct answer a = volume_call(cli, v, "GET", after, NULL);
 		if (a.status == 200)
 			js_set_also(v, "plan", a.body);
-		else if (at)
+		else if (at && (a.status != 404 || cli->arg_count ||
+				(i + 1 == js_length(volumes) && !js_length(planned))))
 			fail_answer(cli, &a);
+		if (at && a.status != 200) {
+			char *text = mem_printf("%s is left out, and stays a standby: %s",
+						js_path_text(v, "name"), js_path_text(a.body, "message"));
+			show_warning(cli, "%s", text);
+			warning_insist(cli, text);
+			free(text);
+		}
 		const bool is_by_hand = js_true(js_path(v, "plan.is_by_hand"));
 		if (is_by_hand && cli->arg_count == 1)
 			show_warning(cli,
@@ -268,9 +307,13 @@ static void plans_fetch(struct cli *cli, struct js *volumes, const char *at)
 		if (js_true(js_path(v, "plan.is_target_unreachable")))
 			show_warning(cli, "%s", js_path_text(v, "plan.target_error"));
 		is_offline |= js_true(js_path(v, "plan.is_target_unreachable"));
+		if (!at || a.status == 200)
+			js_push(planned, js_copy(v));
 		answer_free(&a);
 		free(after);
 	}
+	js_free(volumes);
+	return planned;
 }
 
 static void name_add(struct text *names, size_t *count, const struct js *v)
@@ -287,8 +330,10 @@ static void losses_describe(const struct js *volumes, struct text *out)
 	struct text names = {0}, back_names = {0};
 	const struct js *oldest = NULL, *back = NULL;
 	size_t count = 0, back_count = 0;
+	bool is_unknown = false;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *v = js_at(volumes, i), *plan = js_get(v, "plan");
+		is_unknown |= *js_path_text(plan, "target_error") != '\0';
 		if (js_get(v, "error"))
 			continue;
 		if (!js_true(js_get(plan, "is_standby")) && js_true(js_get(plan, "takes_over"))) {
@@ -305,6 +350,11 @@ static void losses_describe(const struct js *volumes, struct text *out)
 		if (*js_path_text(oldest, "at"))
 			text_printf(out, "%zu volume%s (%s) will get a chosen backup.", count, plural(count),
 				    text_get(&names));
+		else if (is_unknown)
+			text_printf(out,
+				    "Without the target, it is not known whether %zu volume%s (%s) %s handed "
+				    "over.",
+				    count, plural(count), text_get(&names), count == 1 ? "was" : "were");
 		else
 			text_printf(out, "%s%s has not handed over %zu volume%s (%s).",
 				    *js_path_text(oldest, "cluster") ? "Cluster " : "The other cluster",
@@ -364,11 +414,54 @@ static void promotion_warn(const struct cli *cli, const char *name, const struct
 	if (*js_path_text(result, "not_announced"))
 		show_warning(cli, "the other cluster learns of the promotion of %s only later: %s", name,
 			     js_path_text(result, "not_announced"));
+}
+
+/* NULL, or a text to be free()d: another cluster has promoted it too, so both serve it. */
+static char *race_describe(const struct js *v, const struct js *result)
+{
+	const char *name = js_path_text(v, "name");
 	if (*js_path_text(result, "taken_over_by"))
-		show_warning(
-			cli,
-			"cluster %s has taken %s over first, so it is not backed up here; see 'oxbow status'",
-			js_path_text(result, "taken_over_by"), name);
+		return mem_printf("cluster %s has taken it over first, so it is not backed up here. Choose "
+				  "one cluster: run 'oxbow volume demote %s' here, or promote it here again "
+				  "and demote it there",
+				  js_path_text(result, "taken_over_by"), name);
+	if (js_true(js_path(v, "plan.nothing_lost")) && !js_true(js_get(result, "nothing_lost")) &&
+	    !*js_path_text(result, "handed_over_id") && !*js_path_text(result, "not_announced"))
+		return mem_printf("cluster %s promoted it at the same time, and has lost it to this one. "
+				  "Choose one cluster: run 'oxbow volume demote %s' there, or promote it "
+				  "there again and demote it here",
+				  js_path_text(result, "active_cluster"), name);
+	return NULL;
+}
+
+/* Adds, as failures, the volumes that no cluster serves now. A followed target's have been dealt with, and one that is away cannot tell. */
+static void strays_add(struct cli *cli, struct js *volumes)
+{
+	struct answer a = daemon_get_any(cli, "/v1/targets", "", "");
+	for (size_t i = 0; i < js_length(js_get(a.body, "targets")); i++) {
+		const struct js *target = js_at(js_get(a.body, "targets"), i);
+		const char *name = js_path_text(target, "name");
+		if (js_is_object(js_get(target, "standby")))
+			continue;
+		struct answer plan = daemon_get_any(cli, "/v1/restore-plan?standby=true&target=", name, "");
+		for (size_t k = 0; k < js_length(js_get(plan.body, "volumes")); k++) {
+			const struct js *step = js_at(js_get(plan.body, "volumes"), k);
+			if (!js_true(js_get(step, "is_handed_over")) || js_get(step, "id") ||
+			    js_path_is(step, "action", "skip"))
+				continue;
+			struct js *v = js_object();
+			char *error =
+				mem_printf("it was handed over, but has no standby here; run 'oxbow backup "
+					   "restore --all --standby --target %s', and repeat the command",
+					   name);
+			js_set_also(v, "name", js_get(step, "name"));
+			js_set_text(v, "error", error);
+			js_push(volumes, v);
+			free(error);
+		}
+		answer_free(&plan);
+	}
+	answer_free(&a);
 }
 
 static void promotion_describe(const char *name, const struct js *job, struct text *out)
@@ -377,6 +470,8 @@ static void promotion_describe(const char *name, const struct js *job, struct te
 	uint64_t lag_s;
 	if (js_path_is(job, "kind", "backup"))
 		return text_printf(out, "volume %s taken back: its data here is the latest backup", name);
+	if (js_true(js_get(result, "nothing_lost")) && !js_text(js_get(result, "taken_from")))
+		return text_printf(out, "volume %s is in use here again; nothing was lost", name);
 	if (js_true(js_get(result, "nothing_lost")))
 		return text_printf(out, "volume %s taken over from cluster %s; nothing was lost", name,
 				   js_path_text(result, "taken_from"));
@@ -391,7 +486,7 @@ static void promotion_describe(const char *name, const struct js *job, struct te
 }
 
 /* With -o json, this form prints the job itself. */
-static int one_promote(struct cli *cli, struct js *body)
+static int one_promote(struct cli *cli, const struct js *v, struct js *body)
 {
 	struct text sentence = {0};
 	reach_other_nodes(cli);
@@ -400,6 +495,9 @@ static int one_promote(struct cli *cli, struct js *body)
 	char *label = mem_printf("promotion of %s", cli->args[0]);
 	struct answer done = job_await(cli, js_path_text(job.body, "id"), label);
 	promotion_warn(cli, cli->args[0], js_get(done.body, "result"));
+	const char *race = race_describe(v, js_get(done.body, "result"));
+	if (race)
+		fail(EXIT_FAILED, "", "cannot promote %s: %s", cli->args[0], race);
 	promotion_describe(cli->args[0], done.body, &sentence);
 	show_done(cli, &done, "%s", text_get(&sentence));
 	text_free(&sentence);
@@ -427,26 +525,34 @@ int volume_promote_run(struct cli *cli)
 	if (!cli->arg_count)
 		standbys_complete(cli, lacking);
 	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true);
-	plans_fetch(cli, volumes, at);
+	volumes = plans_fetch(cli, volumes, at);
 	js_push_all(volumes, lacking);
 	js_free(lacking);
 	losses_confirm(cli, volumes);
 	if (cli->arg_count == 1) {
-		struct js *own = lossless_body(js_at(volumes, 0), body);
+		const int status =
+			one_promote(cli, js_at(volumes, 0), lossless_body(js_at(volumes, 0), body));
 		js_free(volumes);
 		js_free(body);
-		return one_promote(cli, own);
+		return status;
 	}
 
 	struct text sentence = {0};
-	const size_t done = jobs_run(cli, volumes, "/promote", body, "promotion");
-	size_t whole = 0;
+	size_t done = jobs_run(cli, volumes, "/promote", body, "promotion"), whole = 0;
+	if (!cli->arg_count)
+		strays_add(cli, volumes);
 	for (size_t i = 0; i < js_length(volumes); i++) {
-		const struct js *v = js_at(volumes, i), *result = js_path(v, "job.result");
+		struct js *v = js_at(volumes, i);
+		const struct js *result = js_path(v, "job.result");
 		if (js_get(v, "error"))
 			continue;
 		promotion_warn(cli, js_path_text(v, "name"), result);
-		if (js_true(js_get(result, "nothing_lost"))) {
+		char *race = race_describe(v, result);
+		if (race) {
+			js_set_text(v, "error", race);
+			free(race);
+			done--;
+		} else if (js_true(js_get(result, "nothing_lost")) && js_text(js_get(result, "taken_from"))) {
 			whole++;
 			cluster = js_text(js_get(result, "taken_from"));
 		} else {

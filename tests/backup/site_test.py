@@ -9,6 +9,7 @@ import contextlib
 import hashlib
 import os
 import pathlib
+import re
 import shutil
 import subprocess
 import sys
@@ -194,7 +195,7 @@ def a_cancelled_demotion_leaves_the_volume_in_use():
         job_end(a, job["id"])
         db.scatter(1)
         says(a, "1 volume handed over", "volume", "demote", "db")
-        says(a, "nothing was lost", "volume", "promote", "db")
+        says(a, "db is in use here again; nothing was lost", "volume", "promote", "db")
         expect_content(a, "db", db.digest())
 
 
@@ -332,6 +333,104 @@ def a_planned_move_loses_nothing_if_the_target_fails_after_the_plan():
         expect_content(b, "db", db.digest())
 
 
+def writes_that_were_handed_over_are_kept_if_the_other_site_cannot_read_the_target():
+    with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
+        url = s3.bucket()
+        a.oxbow("target", "add", "t", url, *s3.flags)
+        b.oxbow("target", "add", "t", url, *proxy.flags)
+        disks = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
+        group_schedule(a)
+        a.oxbow("schedule", "run", "s", "--wait")
+        for disk in disks:
+            pair(disk, b)
+        proxy.fault = lambda _method, _path: s3_error(403, "AccessDenied")
+        handed = [disk.scatter(2).digest() for disk in disks]
+        a.oxbow("volume", "demote", "--all")
+        says(b, "it is not known whether 2 volumes (db, wal) were handed over", "volume", "promote", "--all", "--yes")
+        proxy.fault = lambda _method, _path: None
+        for disk in disks:
+            b.oxbow("backup", "create", disk.name, "moved", "--wait")
+            job = following(a, disk.name)["job_id"]  # a new job looks more often, and must still know of the demotion
+            a.oxbow("job", "cancel", job)
+            job_end(a, job)
+            pair(disk, a, "--interval", "1s")
+        for disk, digest in zip(disks, handed):
+            snapshot = re.compile(rf"{disk.name}@diverged-[-\d]+")
+            found = wait_until(lambda s=snapshot: s.search(a.cli("status", status=None).stdout), "the report", 90, 0.2)
+            a.oxbow("volume", "clone", found[0], f"{disk.name}-kept")
+            expect_content(a, f"{disk.name}-kept", digest)
+
+
+def no_volume_is_demoted_if_one_cannot_be_and_none_is_left_behind_unnoticed():
+    with sites() as (a, b):
+        db, wal = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
+        db.back_up("first")
+        pair(db, b)
+        with db.client():
+            refused(a, "while it is attached", "volume", "demote", "wal", "db")
+            refused(a, "nothing was demoted", "volume", "demote", "--all")
+        refused(a, "not found", "volume", "demote", "wal", "dbb")
+        expect_content(a, "wal", wal.digest())
+        says(a, "2 volumes handed over", "volume", "demote", "--all")
+        for _ in range(2):
+            refused(b, "cannot promote wal: it was handed over, but has no standby here", "volume", "promote", "--all")
+        expect_content(b, "db", db.digest())
+        b.oxbow("backup", "restore", "--all", "--standby", "--target", "t", "--yes")
+        says(b, "nothing was lost", "volume", "promote", "--all")
+        expect_content(b, "wal", wal.digest())
+
+
+def a_volume_that_is_newer_than_the_chosen_time_binds_nobody():
+    for chosen in (("--all",), ("db", "wal"), ("db",)):
+        with sites() as (a, b):
+            disks = [Disk(a, name, MIB).fill() for name in ("db", "wal")]
+            group_schedule(a)
+            a.oxbow("schedule", "run", "s", "--wait")
+            first = {disk.name: disk.digest() for disk in disks}
+            at = max(backup["created"] for backup in a.api.call("GET", "/v1/backups")["backups"])
+            disks.append(Disk(a, "new", MIB))
+            for disk in disks:
+                disk.fill()
+            a.oxbow("schedule", "run", "s", "--wait")
+            disks.append(Disk(a, "solo", MIB).fill())
+            disks[-1].back_up("first")
+            if chosen == ("db",):  # only the target can tell then that the run is whole
+                del disks[1], first["wal"]
+            for disk in disks:
+                pair(disk, b)
+            refused(b, "no complete backup", "volume", "promote", "--all", "--at", "2020-01-01 00:00", "--yes")
+            said = b.cli("volume", "promote", *chosen, "--at", at, "--yes").stderr
+            expect(chosen != ("--all",) or ("new is left out" in said and "solo is left out" in said), said)
+            for name, digest in first.items():
+                expect_content(b, name, digest)
+            following(b, "new")
+
+
+def a_promotion_that_races_with_another_sites_is_a_failure():
+    """Site a promotes after b has made its plan: before b stores its record, or before b has downloaded."""
+    for held, wanted in (("PUT", "cluster a has taken it over first"), ("GET", "cluster a promoted it at the same time")):
+        for chosen in ("db", "--all"):
+            with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
+                url = s3.bucket()
+                a.oxbow("target", "add", "t", url, *s3.flags)
+                b.oxbow("target", "add", "t", url, *proxy.flags)
+                db = Disk(a, "db", MIB, replicas=1).fill()
+                db.back_up("first")
+                pair(db, b)
+                db.scatter(1)
+                a.oxbow("volume", "demote", "db")
+                rival = []
+
+                def fault(method, path, held=held, rival=rival, a=a):
+                    if not rival and method == held and ("/packs/" if held == "GET" else "/volumes/") in path:
+                        rival.append(a.cli("volume", "promote", "db", status=None))
+                        return s3_error(403, "AccessDenied") if held == "GET" else None
+                    return None
+                proxy.fault = fault
+                refused(b, wanted, "volume", "promote", chosen)
+                expect(rival[0].returncode == 0, rival[0].stderr)
+
+
 def forty_volumes_of_one_group_move_within_a_minute():
     forty_idle_volumes_move_within_a_minute(is_group=True)
 
@@ -368,6 +467,10 @@ TESTS = (
     what_0_4_0_has_left_becomes_cheap_after_an_upgrade,
     a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so,
     a_planned_move_loses_nothing_if_the_target_fails_after_the_plan,
+    writes_that_were_handed_over_are_kept_if_the_other_site_cannot_read_the_target,
+    no_volume_is_demoted_if_one_cannot_be_and_none_is_left_behind_unnoticed,
+    a_volume_that_is_newer_than_the_chosen_time_binds_nobody,
+    a_promotion_that_races_with_another_sites_is_a_failure,
     forty_idle_volumes_move_within_a_minute,
     forty_volumes_of_one_group_move_within_a_minute,
 )

@@ -258,6 +258,24 @@ WATCHED(a_volume_that_another_cluster_has_taken_over_is_told_within_a_minute_of_
 		EXPECT(!strstr(objects_memory_name(scenario.store, i), ".deleted"));
 }
 
+WATCHED(a_hand_over_that_the_other_cluster_has_passed_over_is_told, ALONE)
+{
+	volume_and_target_make();
+	backup_make("one");
+	world_other_start();
+	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
+		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
+	AWAIT(call(A, "POST", VOLUME "/demote", "%s", "") == 200 && *replied("ended"));
+	AWAIT(call(&w.other, "POST", VOLUME "/promote", "{\"at\":\"one\"}") == 200 && *replied("ended"));
+	AWAIT(shows("/v1/health/cluster", "v@diverged-"));
+	char path[64];
+	snprintf(path, sizeof(path), "/v1/snapshots/%.26s", strstr(scenario.reply, "v@diverged-"));
+	condition_begins("HandOverPassedOver");
+	must("DELETE", path, "%s", "");
+	condition_ends("HandOverPassedOver");
+}
+
 /* ---- restores ---- */
 
 WATCHED(a_standby_that_cannot_follow_is_told, ALONE)

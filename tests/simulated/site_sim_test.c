@@ -337,6 +337,63 @@ TEST(a_promotion_without_the_target_serves_at_once_and_is_stored_later)
 	scenario_play(unreachable_plot, 1);
 }
 
+static bool diverged_holds(const struct content *wanted)
+{
+	char diverged[POOL_NAME_MAX];
+	AWAIT(reports(HOME, "HandOverPassedOver"));
+	snprintf(diverged, sizeof(diverged), "%.26s", strstr(scenario.reply, "v@diverged-"));
+	return holds(HOME, diverged, wanted);
+}
+
+static void passed_over_plot(void)
+{
+	sites_begin();
+	const struct content first = story.written;
+	blocks_change(HOME);
+	const struct content handed = story.written;
+	command_run(HOME, VOLUME "/demote", "");
+	moments_begin(EACH_STEP, HOME);
+	command_run(AWAY, VOLUME "/promote", "{\"at\":\"b2\"}");
+	EXPECT(diverged_holds(&handed));
+	moments_end();
+	fault_await_end();
+	story.written = first;
+	planned_move(AWAY, HOME);
+}
+
+TEST(writes_that_were_handed_over_stay_in_a_snapshot_if_an_earlier_backup_is_promoted)
+{
+	scenario_sweep(passed_over_plot, POWER_CUT | KILL);
+}
+
+/* The old site is off until the backups of the move are gone. */
+static void long_absence_plot(void)
+{
+	char path[64];
+	sites_begin();
+	planned_move(HOME, AWAY);
+	command_run(AWAY, VOLUME "/demote", "");
+	machine_kill(AWAY, 0);
+	command_run(HOME, VOLUME "/promote", "");
+	blocks_change(HOME);
+	EXPECT(backup_succeeds(HOME));
+	while (shows("/v1/backups?volume=v", "-over-")) {
+		snprintf(path, sizeof(path), "/v1/backups/v@%.18s",
+			 strstr(scenario.reply, "-over-") - strlen("hand"));
+		EXPECT(ask(HOME, "DELETE", path, "%s", "") < 300);
+	}
+	machine_start(AWAY);
+	fiber_sleep(180 * NS_PER_S);
+	following_await(AWAY);
+	EXPECT(!strstr(scenario.reply, "hand-over"));
+	EXPECT(ask(AWAY, "GET", VOLUME "/snapshots", "%s", "") == 200 && !strstr(scenario.reply, "diverged"));
+}
+
+TEST(a_planned_move_leaves_no_diverged_snapshot_even_if_its_backups_have_expired)
+{
+	scenario_play(long_absence_plot, 1);
+}
+
 static enum objects_fate away_refuse(void *ctx, enum objects_op op, const char *name)
 {
 	(void)ctx, (void)op, (void)name;

@@ -774,7 +774,8 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/promote", volume_promote_post, API_OPERATE, ANY_NODE, .body = {{"at", FIELD_REF, false}, {"alone", FIELD_BOOL, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/volumes/{volume}/promotion", volume_promotion_get, API_READ, .reaches_other_nodes = true,
 	 .query = {ALL, {"at", FIELD_REF, false}, {"offline", FIELD_BOOL, false}, {"alone", FIELD_BOOL, false}}, .statuses = "200 404"},
-	{"POST",   "/v1/volumes/{volume}/demote", volume_demote_post, API_OPERATE, .needs_no_clients = true, ANY_NODE, .body = {TARGET}, .statuses = "200 404 409"},
+	{"POST",   "/v1/volumes/{volume}/demote", volume_demote_post, API_OPERATE, .needs_no_clients = true, ANY_NODE,
+	 .body = {TARGET, {"dry_run", FIELD_BOOL, false}}, .statuses = "200 204 404 409"},
 	{"POST",   "/v1/backup-verifications", backup_verifications_create, API_OPERATE,
 	 .body = {ID, TARGET, {"backup", FIELD_REF, false}, {"quick", FIELD_BOOL, false}, RATE_LIMIT}, .statuses = "200 201 404 409 507"},
 

@@ -165,12 +165,13 @@ int volume_promotion_get(struct call *c)
 int volume_demote_post(struct call *c)
 {
 	struct job job;
-	int err = restore_demote(c->api->restores, param(c, 0), arg_text(c, "target"), &job, &c->why);
+	int err = restore_demote(c->api->restores, param(c, 0), arg_text(c, "target"), arg_bool(c, "dry_run"),
+				 &job, &c->why);
 	if (err)
 		return err;
-	c->result = show_durable_job(c->api, &job);
+	c->result = arg_bool(c, "dry_run") ? NULL : show_durable_job(c->api, &job);
 	job_clear(&job);
-	return 0;
+	return c->result ? 0 : result_none(c, 0);
 }
 
 int volume_revert_post(struct call *c)

@@ -12,6 +12,7 @@
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "standby_job"                the last that made it a standby
  *                        "keeps_id"                   that was one of its own backups, so its deletion is remembered
+ *                        "handed_over", "diverged"    the backup of its last demotion, and the snapshot that keeps it if it was passed over
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
  *                        "told": [NAME]               those that do, in case it is undone
  *                        "deleted_wall_ns", and the members of backup_term.h}

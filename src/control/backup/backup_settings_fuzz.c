@@ -23,7 +23,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	js_free(labels);
 	const struct term term = term_of_backup(&info),
 			  same = term_parse(term_format(&term, (char[TERM_TEXT_SIZE]){0}));
-	assert(term_equal(&term, &same) && strcmp(term.cluster, same.cluster) == 0);
+	assert(term_equal(&term, &same) && term.source == same.source &&
+	       strcmp(term.cluster, same.cluster) == 0);
 	struct history history, again;
 	history_read(&info, &history);
 	history_format(&history, info.options);

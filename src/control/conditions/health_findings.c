@@ -537,7 +537,8 @@ static void backup_problem_add(struct findings *all, const struct js *problem)
 		{"unreadable", "BackupUnreadable"}, {"unlocked", "BackupUnlocked"},
 		{"standby", "StandbyBehind"},	    {"incomplete", "RestoreStopped"},
 		{"no_standby", "StandbyMissing"},   {"source_deleted", "StandbySourceDeleted"},
-		{"taken_over", "VolumeTakenOver"},  {"waiting", "BackupWaiting"}};
+		{"taken_over", "VolumeTakenOver"},  {"diverged", "HandOverPassedOver"},
+		{"waiting", "BackupWaiting"}};
 	size_t i = 0;
 	while (i + 1 < ARRAY_COUNT(rows) && !field_is(problem, "kind", rows[i][0]))
 		i++;

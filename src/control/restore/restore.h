@@ -90,9 +90,10 @@ OX_CHECKED int restore_promote(struct restores *r, const char *volume_ref, const
 /* What that would do, as in the API, for js_free. `is_offline`: without asking the target. */
 OX_CHECKED int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at,
 				      bool is_offline, bool is_alone, struct js **out, struct node_why *why);
-/* Makes a volume a standby of its own backups in `target` ("": the one that has them). OXE_BUSY: it is attached. */
-OX_CHECKED int restore_demote(struct restores *r, const char *volume_ref, const char *target, struct job *out,
-			      struct node_why *why);
+/* Makes a volume a standby of its own backups in `target` ("": the one that has them). OXE_BUSY: it is attached.
+ * A dry run only refuses what the request would, and may give no job. */
+OX_CHECKED int restore_demote(struct restores *r, const char *volume_ref, const char *target, bool is_dry_run,
+			      struct job *out, struct node_why *why);
 /* To any snapshot, by name, uuid or full reference, and also of a volume that has a marker. If that takes copying, *out is the job, whose id is
  * head_id; otherwise its id is nil and the revert is done. Unless it `purges`, the present content goes to the trash. */
 OX_CHECKED int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,

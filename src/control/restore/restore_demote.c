@@ -51,10 +51,10 @@ static struct uuid round_id(const struct uuid *job_id, uint64_t round)
 
 /* ---- keeping the content ---- */
 
-static void diverged_name(const struct demotion *d, uint64_t round, char name[POOL_NAME_MAX + 1])
+static void diverged_name(uint64_t wall_ns, uint64_t round, char name[POOL_NAME_MAX + 1])
 {
 	char time[JS_TIME_MAX];
-	js_time_format(job_of(d->run)->created_wall_ns + (round - 1) * NS_PER_S, time);
+	js_time_format(wall_ns + (round - 1) * NS_PER_S, time);
 	snprintf(name, POOL_NAME_MAX + 1, "diverged-%.4s%.2s%.2s-%.2s%.2s%.2s", time, time + 5, time + 8,
 		 time + 11, time + 14, time + 17);
 }
@@ -66,7 +66,7 @@ static int diverged_keep(struct demotion *d, uint64_t round, struct uuid *snapsh
 	uint64_t pause_ns;
 	bool created;
 	*snapshot_id = round_id(&job_of(d->run)->id, round);
-	diverged_name(d, round, name);
+	diverged_name(job_of(d->run)->created_wall_ns, round, name);
 	js_set_text(d->state, "diverged_snapshot", name);
 	js_set_text(d->state, "backup", NULL);
 	js_set_text(d->state, "backup_id", NULL);
@@ -214,7 +214,7 @@ static int applied_diverge(struct demotion *d, const struct standby_snapshot *ap
 {
 	char name[POOL_NAME_MAX + 1], ref[2 * UUID_TEXT_LEN + 2];
 	struct node_snapshot snapshot;
-	diverged_name(d, ROUNDS_MAX + 1, name);
+	diverged_name(job_of(d->run)->created_wall_ns, ROUNDS_MAX + 1, name);
 	js_set_text(d->state, "diverged_snapshot", name);
 	snprintf(ref, sizeof(ref), "%s@%s", d->volume,
 		 uuid_format(&applied->id, (char[UUID_TEXT_LEN + 1]){0}));
@@ -235,7 +235,12 @@ static int hand_over(struct demotion *d, struct node_why *why)
 	if (uuid_is_nil(&d->io.marker.source_id))
 		return applied_diverge(d, &applied, why);
 	const struct term term = term_held(d->io.node, &d->io.id);
-	err = backup_target_open(d->restores->backups, d->target, d->run, &t, why);
+	struct js *record = history_record_edit(d->io.node, &d->io.id);
+	js_set_uuid(record, "handed_over", &applied.backup.id);
+	js_set_text(record, "diverged", NULL);
+	err = history_record_store(d->io.node, &d->io.id, record, why);
+	if (!err)
+		err = backup_target_open(d->restores->backups, d->target, d->run, &t, why);
 	if (!err && (err = repo_hand_over(t->target, &d->io.id, &term, applied.backup, &said)) != 0)
 		why_set(why, err, "target %s: %.400s", d->target, said.text);
 	backup_target_close(t);
@@ -317,6 +322,44 @@ int demote_finish(void *restores, struct job_run *run, struct node_why *why)
 	return err;
 }
 
+/* ---- a hand-over that the next term does not go on from (F3) ---- */
+
+bool hand_over_is_passed_over(struct job_run *run, const struct volume_io *io, const struct uuid *backup_id)
+{
+	const struct uuid own_id = document_uuid(history_record(io->node, &io->id), "handed_over");
+	return uuid_equal(&own_id, backup_id) &&
+	       term_parse(document_text(job_of(run)->checkpoint, "term")).source != term_source_of(backup_id);
+}
+
+static int diverged_note(const struct volume_io *io, const char *name, struct node_why *why)
+{
+	struct js *record = history_record_edit(io->node, &io->id);
+	js_set_text(record, "diverged", name);
+	return history_record_store(io->node, &io->id, record, why);
+}
+
+int hand_over_keep(const struct volume_io *io, const struct standby_snapshot *passed, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1], ref[UUID_TEXT_LEN + POOL_NAME_MAX + 2], volume[UUID_TEXT_LEN + 1];
+	struct node_snapshot snapshot;
+	uuid_format(&io->id, volume);
+	if (uuid_is_nil(&passed->id)) {
+		const char *noted = document_text(history_record(io->node, &io->id), "diverged");
+		snprintf(ref, sizeof(ref), "%s@%s", volume, noted);
+		return *noted && node_snapshot_get(io->node, ref, &snapshot, why) == OXE_NOENT
+			       ? diverged_note(io, NULL, why)
+			       : 0;
+	}
+	uint64_t round = 1;
+	do { /* a demotion in the same second may have taken the name */
+		diverged_name(passed->backup.created_wall_ns, round, name);
+		snprintf(ref, sizeof(ref), "%s@%s", volume, name);
+	} while (node_snapshot_get(io->node, ref, &snapshot, why) == 0 && round++ < 2 * ROUNDS_MAX);
+	snprintf(ref, sizeof(ref), "%s@%s", volume, uuid_format(&passed->id, (char[UUID_TEXT_LEN + 1]){0}));
+	const int err = diverged_note(io, name, why);
+	return err ? err : node_snapshot_rename(io->node, ref, name, &snapshot, why);
+}
+
 /* ---- the request ---- */
 
 /* The one that has taken the volume from this cluster, or else the only one with its backups. */
@@ -337,7 +380,8 @@ static int target_choose(struct restores *r, const struct uuid *volume_id, const
 }
 
 /* With r->lock. `out` is the volume's last job, if it has one. */
-static int demote_locked(struct restores *r, struct job *job, struct job *out, struct node_why *why)
+static int demote_locked(struct restores *r, struct job *job, bool is_dry_run, struct job *out,
+			 struct node_why *why)
 {
 	struct volume_io io;
 	bool created;
@@ -378,14 +422,15 @@ static int demote_locked(struct restores *r, struct job *job, struct job *out, s
 		if (!err)
 			err = absent_guest_check(r->node, &io.id, io.name, why);
 	}
+	if (err || is_dry_run)
+		return err;
 	snprintf(job->subject, sizeof(job->subject), "%s", io.name);
-	if (!err)
-		err = jobs_submit(r->jobs, job, &created, why);
+	err = jobs_submit(r->jobs, job, &created, why);
 	return err ? err : jobs_get(r->jobs, &job->id, out, why);
 }
 
-int restore_demote(struct restores *r, const char *volume_ref, const char *target, struct job *out,
-		   struct node_why *why)
+int restore_demote(struct restores *r, const char *volume_ref, const char *target, bool is_dry_run,
+		   struct job *out, struct node_why *why)
 {
 	struct job job = {.id = rt_random_uuid(node_rt(r->node)), .kind = "demote"};
 	struct volume_ref v;
@@ -403,7 +448,7 @@ int restore_demote(struct restores *r, const char *volume_ref, const char *targe
 	if (err == OXE_INVAL && volume_complete_check(r->node, &job.volume_id, "", "", &(struct node_why){0}))
 		err = 0;
 	if (!err)
-		err = demote_locked(r, &job, out, why);
+		err = demote_locked(r, &job, is_dry_run, out, why);
 	fmutex_unlock(&r->lock);
 	job_clear(&job);
 	return err;

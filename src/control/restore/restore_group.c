@@ -437,6 +437,38 @@ static struct js *run_by_hand(const struct members *m, const struct backup_list 
 	return NULL;
 }
 
+/* Do all volumes that the run was made of have it? Then a member that lacks it came later. `may_read`: also those without a standby here. */
+static bool run_is_whole(const struct members *m, const struct js *run, bool may_read)
+{
+	const char *name = document_text(run, "run");
+	const uint64_t size = document_u64(run, "size");
+	struct js *sources = js_object();
+	for (size_t i = 0; i < js_length(m->others); i++)
+		if (run_get(js_at(m->others, i), name, false))
+			js_set_bool(sources, document_text(js_at(m->others, i), "source"), true);
+	const uint64_t found = js_length(sources) + 1;
+	js_free(sources);
+	return size &&
+	       (found >= size || (may_read && backup_run_count(m->restores->backups, m->target,
+							       document_text(run, "origin"), name) >= size));
+}
+
+/* The first member that belongs to the run, and cannot get it; or NULL. */
+static const struct js *run_lacker_find(const struct members *m, const struct js *run, bool is_offline,
+					bool may_read)
+{
+	const char *name = document_text(run, "run");
+	const struct js *lacker = lacker_find(m, run, is_offline, false);
+	if (!lacker || !run_is_whole(m, run, may_read))
+		return lacker;
+	for (size_t i = 0; i < js_length(m->others); i++) {
+		const struct js *o = js_at(m->others, i);
+		if (is_member(m, o) && run_get(o, name, false) && !run_get(o, name, is_offline))
+			return o;
+	}
+	return NULL;
+}
+
 static int run_choose(struct members *m, const struct job *job, const struct backup_list *list,
 		      const char *at, uint64_t at_ns, struct js **out, struct node_why *why)
 {
@@ -463,7 +495,9 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 			const struct js *run = js_at(js_get(m->own, lists[l]), i);
 			if (!run_is_at(run, at, at_ns) || (*claim && !document_is(run, "run", claim)))
 				continue;
-			const struct js *lacks = *claim ? NULL : lacker_find(m, run, !list, false);
+			const struct js *lacks =
+				*claim ? NULL
+				       : run_lacker_find(m, run, !list, list && *at && !best && !lacker);
 			lacker = lacker ? lacker : lacks;
 			if (!lacks && (!best || document_u64(run, "ms") > document_u64(best, "ms")))
 				best = run;
@@ -491,8 +525,9 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 	else
 		why_set(why, OXE_BUSY, "standby \"%s\" has no %srun of its group", job->subject,
 			*at ? "such " : "");
-	why_hint(why, "to promote it at another instant than its group: oxbow volume promote %s --alone",
-		 job->subject);
+	why_hint(why,
+		 "to promote it at another instant than its group: oxbow volume promote %s --alone%s%.80s",
+		 job->subject, *at ? " --at " : "", at);
 	return OXE_BUSY;
 }
 

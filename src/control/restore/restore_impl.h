@@ -161,6 +161,11 @@ OX_CHECKED int standby_group_claim_check(struct restores *r, const struct job *j
 
 int demote_run(void *restores, struct job_run *run, struct node_why *why);
 int demote_finish(void *restores, struct job_run *run, struct node_why *why);
+/* Did this cluster hand the standby over with that backup, and does its last look show no promotion at it? Does not suspend. */
+bool hand_over_is_passed_over(struct job_run *run, const struct volume_io *io, const struct uuid *backup_id);
+/* Makes that snapshot a "diverged-TIME", which is reported. Without one, it ends the report once a person has dealt with the snapshot. */
+OX_CHECKED int hand_over_keep(const struct volume_io *io, const struct standby_snapshot *passed,
+			      struct node_why *why);
 /* Adds "at", "backup_id" and "backup_created" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
 OX_CHECKED int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at,
 				struct js *promotion, struct node_why *why);

@@ -509,6 +509,7 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 	js_set_text(step, "original_id", uuid_format(&b->volume_id, id));
 	js_set_u64(step, "data_bytes", chosen.data_bytes);
 	js_set_u64(step, "replicas", settings.wish.replicas);
+	js_set_bool(step, "is_handed_over", backup_is_handed_over(b));
 	backup_set(step, &chosen.id, chosen.name, chosen.created_wall_ns);
 
 	const struct uuid here = volume_here(p, &b->volume_id);

@@ -117,6 +117,7 @@ static int snapshot_search(const struct standby *s, struct snapshot_search *sear
 struct snapshot_sweep {
 	const struct standby *standby;
 	struct id_list unneeded;
+	struct standby_snapshot passed_over;
 };
 
 static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
@@ -129,7 +130,12 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 		volume_io_is_marked(&s->io) && (uuid_equal(&one.backup.id, &s->applied.backup.id)
 							? uuid_equal(&one.id, &s->applied.id)
 							: standby_group_holds(s->group, &one.backup.id));
-	if (!uuid_is_nil(&one.id) && !is_needed && !snapshot->info.open_count)
+	if (uuid_is_nil(&one.id) || is_needed || !node_facts(s->io.node))
+		return true;
+	if (!uuid_equal(&one.backup.id, &s->applied.backup.id) &&
+	    hand_over_is_passed_over(s->run, &s->io, &one.backup.id))
+		sweep->passed_over = one;
+	else if (!snapshot->info.open_count)
 		id_push(&sweep->unneeded, &one.id);
 	return true;
 }
@@ -145,6 +151,7 @@ static void snapshots_delete(const struct standby *s)
 		snprintf(ref, sizeof(ref), "%s@%s", volume, uuid_format(&sweep.unneeded.ids[i], id));
 		(void)!node_snapshot_delete(s->io.node, ref, &why);
 	}
+	(void)!hand_over_keep(&s->io, &sweep.passed_over, &why); /* the next look repeats it */
 	free(sweep.unneeded.ids);
 }
 

@@ -78,7 +78,10 @@ int take_over_begin(struct restores *r, struct job_run *run, const char *target,
 					.wall_ns = rt_wall_ns(node_rt(r->node))};
 	if (!term_equal(&log,
 			&record.term)) { /* else an interrupted attempt has stored the record, and these */
-		js_set_text(result, "taken_from", log.cluster);
+		const struct uuid own_id = document_uuid(history_record(r->node, &volume_id), "handed_over");
+		record.term.source = term_source_of(&applied->backup.id);
+		js_set_text(result, "taken_from",
+			    uuid_equal(&own_id, &applied->backup.id) ? NULL : log.cluster);
 		js_set_bool(result, "nothing_lost",
 			    is_reachable && uuid_equal(&handed_id, &applied->backup.id));
 	}

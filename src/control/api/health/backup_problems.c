@@ -7,6 +7,7 @@
 #include "control/api/health/standby_health.h"
 #include "control/api/standby_follower.h"
 #include "control/backup/backup_damage.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_roster.h"
 #include "control/backup/backup_term.h"
 #include "control/record/key_record.h"
@@ -251,6 +252,15 @@ void backup_problems_add_volume(struct backup_problems *p, const struct survey *
 		problem_add(p, "standby", NULL,
 			    mem_printf("standby %s %s: %s", volume->name, standby.verdict, standby.reason),
 			    mem_strdup(standby.hint));
+	const char *diverged = document_text(history_record(s->api->node, &volume->id), "diverged");
+	if (*diverged && history_is_standby(s->api->node, &volume->id))
+		problem_add(p, "diverged", NULL,
+			    mem_printf("volume %s was handed over, but the other cluster may have gone on "
+				       "from older data. What it held here is in snapshot %s@%s",
+				       volume->name, volume->name, diverged),
+			    mem_printf("clone that snapshot to get data out. Then delete or rename it: oxbow "
+				       "snapshot delete %s@%s",
+				       volume->name, diverged));
 	/* Only the primary has the marker. A stopped instant restore is part of the volume's health. */
 	const struct restore_status *restore = volume_as_served(s, volume)->restore;
 	if (!restore || strcmp(restore->state, "stopped") != 0 ||
