@@ -306,8 +306,9 @@ static void later_count(struct duty *duty, const struct uuid *volume_id)
 	duty->rest_ns += 20 * (rt_now_ns(node_rt(n)) - began_ns);
 	if (err || !term_is_lost(n, volume_id, &loss) || loss.later_bytes == bytes)
 		return;
-	struct js *next = history_record_edit(n, volume_id);
-	js_set_u64(js_get(next, "taken"), "later_bytes", bytes);
+	struct js *next = history_record_edit(n, volume_id), *taken = js_copy(js_get(next, "taken"));
+	js_set_u64(taken, "later_bytes", bytes);
+	js_set(next, "taken", taken);
 	(void)!history_record_store(n, volume_id, next, &why); /* the next count repeats it */
 }
 
