@@ -814,6 +814,7 @@ def walk_restores(check):
     check.call("POST", "/v1/volumes/spare/promote")
     job_wait(standby["id"])
     check.call("POST", "/v1/volumes/none/demote", {}, status=404)
+    check.call("POST", "/v1/volumes/spare/demote", {"dry_run": True}, status=204)
     job_wait(check.call("POST", "/v1/volumes/spare/demote", {})["id"])
     for name in ("restored", "spare"):
         check.call("DELETE", f"/v1/volumes/{name}", status=204)
