@@ -256,6 +256,63 @@ void standbys_complete(struct cli *cli, struct js *failed)
 	answer_free(&a);
 }
 
+static bool is_argument(const struct cli *cli, const char *name)
+{
+	for (int i = 0; i < cli->arg_count; i++)
+		if (strcmp(cli->args[i], name) == 0)
+			return true;
+	return false;
+}
+
+static void standby_refreshed(struct cli *cli, const struct js *s, struct js *left_out)
+{
+	const char *name = js_path_text(s, "name"), *former = js_path_text(s, "former_name"),
+		   *source = js_path_text(s, "source_name"), *fate = js_path_text(s, "source_fate"),
+		   *error = js_path_text(s, "rename_error");
+	if (*former)
+		show_remark(cli, "Standby %s is now named %s, because %s.", former, name,
+			    strcmp(name, source) == 0 ? "its source is"
+						      : "another volume has its source's name");
+	if (*error && (is_argument(cli, name) || is_argument(cli, source)))
+		fail(EXIT_FAILED, "repeat the command, or give the volumes' ids",
+		     "nothing was promoted. Standby %s has an outdated name, and cannot be renamed: %s", name,
+		     error);
+	if (*error)
+		show_warning(cli, "standby %s has an outdated name, and cannot be renamed: %s", name, error);
+	if (*fate && !cli->arg_count) {
+		js_set_bool(left_out, js_path_text(s, "id"), true);
+		show_warning(cli,
+			     "%s is left out, because its source was %s; to use it anyway: oxbow volume "
+			     "promote %s",
+			     name, fate, name);
+	} else if (*fate && is_argument(cli, name)) {
+		show_warning(cli, "the source of %s was %s in the other cluster", name, fate);
+	}
+	if (*js_path_text(s, "first_job_id") && is_argument(cli, name))
+		standby_await(cli, js_path_text(s, "first_job_id"), name, false);
+}
+
+/* A daemon that does not know the request renames no standby. The promotion itself reports a target that cannot be read. */
+struct js *standbys_refresh(struct cli *cli)
+{
+	struct js *left_out = js_object();
+	struct answer targets = daemon_get_any(cli, "/v1/targets", "", ""), a;
+	for (size_t i = 0; i < js_length(js_get(targets.body, "targets")); i++) {
+		const char *name = js_path_text(js_at(js_get(targets.body, "targets"), i), "name");
+		char *path = target_of("/v1/targets/", name, "/standby/refresh");
+		client_call(cli->client, "POST", path, NULL, CLIENT_RESEND, &a);
+		if (a.status >= 500)
+			show_warning(cli, "the standbys of target %s may have outdated names: %s", name,
+				     js_path_text(a.body, "message"));
+		for (size_t k = 0; k < js_length(js_get(a.body, "standbys")); k++)
+			standby_refreshed(cli, js_at(js_get(a.body, "standbys"), k), left_out);
+		answer_free(&a);
+		free(path);
+	}
+	answer_free(&targets);
+	return left_out;
+}
+
 static void failures_collect(const struct js *steps, const char *kind, struct js *problems)
 {
 	for (size_t i = 0; i < js_length(steps); i++) {

@@ -35,7 +35,7 @@ static bool is_to_demote(const struct js *volume)
 }
 
 /* Standbys without a first backup come last, so that waiting for them holds up no other. */
-static struct js *volumes_find(struct cli *cli, bool standbys)
+static struct js *volumes_find(struct cli *cli, bool standbys, const struct js *left_out)
 {
 	struct js *volumes = js_array(), *late = js_array();
 	struct answer a;
@@ -50,6 +50,8 @@ static struct js *volumes_find(struct cli *cli, bool standbys)
 	for (size_t i = 0; i < js_length(js_get(a.body, "volumes")); i++) {
 		const struct js *listed = js_at(js_get(a.body, "volumes"), i);
 		if (standbys ? !js_path_is(listed, "restore.kind", "standby") : !is_to_demote(listed))
+			continue;
+		if (js_get(left_out, js_path_text(listed, "id")))
 			continue;
 		struct js *v = js_object();
 		js_set_also(v, "ref", js_get(listed, "id"));
@@ -188,7 +190,7 @@ int volume_demote_run(struct cli *cli)
 {
 	if (!cli->arg_count == !cli->values[OPT_DEMOTE_ALL])
 		fail(EXIT_USAGE, "", "give either volumes or --all");
-	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, false),
+	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, false, NULL),
 		  *body = js_object();
 	/* A script needs no --yes: attached volumes are refused, and a promotion undoes the rest. */
 	if (!cli->arg_count && js_length(volumes) && isatty(STDIN_FILENO) &&
@@ -423,10 +425,11 @@ int volume_promote_run(struct cli *cli)
 		js_set_text(body, "at", at);
 	if (cli->values[OPT_PROMOTE_ALONE])
 		js_set_bool(body, "alone", true);
-	struct js *lacking = js_array();
+	struct js *lacking = js_array(), *left_out = standbys_refresh(cli);
 	if (!cli->arg_count)
 		standbys_complete(cli, lacking);
-	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true);
+	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true, left_out);
+	js_free(left_out);
 	plans_fetch(cli, volumes, at);
 	js_push_all(volumes, lacking);
 	js_free(lacking);

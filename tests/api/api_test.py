@@ -844,7 +844,8 @@ def walk_backups(check, daemon, directory):
     check.call("GET", "/v1/backups", status=404)
     check.call("POST", backups, {"name": "b"}, status=404)
     check.call("POST", "/v1/backup-verifications", {}, status=404)
-    for method, path in (("GET", ""), ("PATCH", ""), ("DELETE", ""), ("POST", "/check"), ("DELETE", "/standby")):
+    for method, path in (("GET", ""), ("PATCH", ""), ("DELETE", ""), ("POST", "/check"), ("DELETE", "/standby"),
+                         ("POST", "/standby/refresh")):
         check.call(method, f"/v1/targets/t{path}", status=404)
     source = "/v1/targets/t/claim-source?claim=shop%2Fdb"
     check.call("GET", source, status=404)
@@ -888,6 +889,7 @@ def walk_backups(check, daemon, directory):
     check.call("PUT", "/v1/targets/t/standby", {"interval_s": 3600})
     expect(check.call("GET", "/v1/targets/t")["standby"]["interval_s"] == 3600, "the target is not followed")
     check.call("DELETE", "/v1/targets/t/standby", status=204)
+    check.call("POST", "/v1/targets/t/standby/refresh")
     longhorn_fixture.Volume(f"{directory}/longhorn", "pvc-1", 4 * MIB).backup("backup-1")
     check.call("POST", "/v1/targets", {"name": "longhorn", "url": f"{directory}/longhorn"}, status=201)
     check.call("GET", "/v1/restore-plan?standby=true&target=longhorn", status=409)

@@ -5,6 +5,7 @@
 
 With OXBOW_0_4_0_BIN, that release writes one target, and uses another.
 """
+import contextlib
 import os
 import pathlib
 import subprocess
@@ -182,9 +183,109 @@ def a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume
         again = backed_up(a, "orders")
         standby(b, again)
         expect(volumes(b)[db.id]["name"] == f"orders-{db.id[:8]}", "the old standby has not given way")
-        b.oxbow("volume", "promote", "--all", "--yes")
+        says(b, f"orders-{db.id[:8]} is left out, because its source was deleted", "volume", "promote", "--all", "--yes")
+        b.oxbow("volume", "promote", f"orders-{db.id[:8]}", "--yes")
         for name, disk in (("orders", again), (f"orders-{db.id[:8]}", db), ("chosen", mine)):
             expect_content(b, name, disk.digest())
+
+
+@contextlib.contextmanager
+def grouped(interval, *names):
+    """With an interval of an hour, only a promotion looks at the target."""
+    with sites() as (a, b):
+        disks = [Disk(a, name, MIB, **({"replicas": 1} if i % 2 else {})).fill() for i, name in enumerate(names)]
+        a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes", "--keep-last", "9")
+        a.oxbow("schedule", "run", "s", "--wait")
+        b.oxbow(*ALL, "--standby", "--interval", interval, "--yes", "--wait")
+        yield a, b, *disks
+
+
+def rename(disk, name):
+    disk.node.oxbow("volume", "rename", disk.name, name)
+    disk.name = name
+
+
+def swap(one, other):
+    first, second = one.name, other.name
+    rename(one, "aside")
+    rename(other, first)
+    rename(one, second)
+
+
+def a_restored_volume_gets_the_name_of_the_one_that_it_replaces():
+    for interval, words in (("1h", ("db", "wal")), ("1h", ("--all",)), ("1s", ("--all",))):
+        with grouped(interval, "db", "wal") as (a, b, db, wal):
+            old, old_digest = f"db-{db.id[:8]}", db.digest()
+            a.oxbow("volume", "delete", "db", "--yes")
+            a.oxbow("backup", "restore", "db", "db", "--wait")
+            db.id = a.api.volume("db")["id"]
+            for disk in (db, wal):
+                disk.fill()
+            a.oxbow("schedule", "run", "s", "--wait")
+            if interval == "1s":
+                standby(b, db)
+                until(lambda: conditions(b) == {"StandbySourceDeleted"}, "the condition")
+                refused(b, f"oxbow volume delete {old}", "status", "--check")
+                backup = max(a.oxbow("backup", "list", "wal")["backups"], key=lambda one: one["created"])["name"]
+                for disk in (db, wal):
+                    standby(b, disk, backup)
+                a.stop()
+                os.rename(a.folder, f"{a.folder}-away")
+                b.restart()
+                words += ("--yes",)
+            else:
+                a.oxbow("volume", "demote", "--all")
+            said = b.text("volume", "promote", *words)
+            expect("--all" not in words or f"{old} is left out" in said, said)
+            for disk in (db, wal):
+                expect_content(b, disk.name, disk.digest())
+            says(b, "was replaced", "volume", "promote", old, "--yes")
+            expect_content(b, old, old_digest)
+
+
+def a_promotion_goes_by_the_present_names_also_after_a_swap():
+    with grouped("1h", "db", "dbnew", "wal") as (a, b, old, new, wal):
+        rename(old, "dbold")
+        rename(new, "db")
+        a.oxbow("schedule", "run", "s", "--wait")
+        for here, there in ((a, b), (b, a), (a, b)):  # a does not follow the target
+            here.oxbow("volume", "demote", "db", "wal", "dbold")
+            said = there.text("volume", "promote", "db", "wal")
+            expect("nothing was lost" in said and "warning" not in said, said)
+            there.oxbow("volume", "promote", "dbold")
+            for disk in (old, new, wal):
+                disk.node = there
+                expect_content(there, disk.name, disk.digest())
+            swap(old, new)
+
+
+def renames_raise_no_alarm():
+    with grouped("1s", "db", "dbnew") as (a, b, old, new):
+        rename(old, "dbold")
+        rename(new, "db")
+        for run in ("one", "two", "three"):  # the last has only names that the target knows
+            for disk in (new, old):
+                disk.back_up(run)
+                until(lambda disk=disk, run=run: volumes(b)[disk.id]["restore"]["standby"]["backup"] == run, "the backup")
+                b.text("status", "--check")
+            for disk in (new, old):
+                standby(b, disk, run)
+            swap(old, new)
+
+
+def a_promotion_of_all_leaves_out_what_was_deleted():
+    with grouped("1h", "db", "tmp") as (a, b, db, tmp):
+        a.oxbow("volume", "delete", "tmp", "--yes")
+        until(lambda: any(pathlib.Path(a.folder).glob(f"names/{tmp.id}.deleted")), "the deletion in the target")
+        a.oxbow("volume", "demote", "--all")
+        said = b.text("volume", "promote", "--all")
+        expect("tmp is left out, because its source was deleted" in said and "1 volume taken over" in said, said)
+        expect(volumes(b)[tmp.id]["restore"], "a deleted volume has come back")
+        b.oxbow(*ALL, "--standby", "--interval", "1h", "--yes")
+        until(lambda: "StandbySourceDeleted" in conditions(b), "the condition")
+        b.oxbow("volume", "promote", "tmp", "--yes")
+        expect_content(b, "tmp", tmp.digest())
+        until(lambda: "StandbySourceDeleted" not in conditions(b), "the end of the condition, long before the next look")
 
 
 def a_pool_without_room_is_a_condition_until_there_is_room():
@@ -300,6 +401,10 @@ TESTS = (
     one_command_follows_new_volumes_and_schedules_there_and_back,
     deletions_discard_nothing_and_stay_as_a_person_left_them,
     a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume_out,
+    a_restored_volume_gets_the_name_of_the_one_that_it_replaces,
+    a_promotion_goes_by_the_present_names_also_after_a_swap,
+    renames_raise_no_alarm,
+    a_promotion_of_all_leaves_out_what_was_deleted,
     a_pool_without_room_is_a_condition_until_there_is_room,
     schedules_pass_over_the_local_standbys_of_another_node,
     settings_come_back_but_for_those_set_here_and_secrets_are_only_named,

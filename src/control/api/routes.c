@@ -745,6 +745,7 @@ const struct route api_routes[] = {
 	{"PUT",    "/v1/targets/{target}/standby", target_standby_put, API_OPERATE,
 	 .body = {{"owner", FIELD_NAME, false}, {"interval_s", FIELD_BYTES, false}, {"pool", FIELD_REF, false}, WISH, QUORUM, ENCRYPTION_FIELDS, RATE_LIMIT},
 	 .statuses = "200 404 409"},
+	{"POST",   "/v1/targets/{target}/standby/refresh", target_standby_refresh, API_OPERATE, .statuses = "200 404"},
 	{"DELETE", "/v1/targets/{target}/standby", target_standby_delete, API_OPERATE, .statuses = "204 404"},
 	{"GET",    "/v1/targets/{target}/claim-source", target_claim_source_get, API_READ,
 	 .query = {{"claim", FIELD_TEXT, true}, {"before_s", FIELD_BYTES, false}, {"request_id", FIELD_UUID, false},

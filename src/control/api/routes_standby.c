@@ -71,6 +71,15 @@ int target_standby_put(struct call *c)
 	return err;
 }
 
+int target_standby_refresh(struct call *c)
+{
+	char name[POOL_NAME_MAX + 1];
+	const int err = path_resolve(c, name);
+	if (!err)
+		c->result = follower_look(c->api->follower, name);
+	return err;
+}
+
 int target_standby_delete(struct call *c)
 {
 	char name[POOL_NAME_MAX + 1];

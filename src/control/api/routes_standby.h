@@ -7,6 +7,7 @@
 /* A target's member "standby": null if it is not followed. Does not suspend. */
 struct js *show_target_standby(const struct node *n, const char *target);
 int target_standby_put(struct call *c);
+int target_standby_refresh(struct call *c);
 int target_standby_delete(struct call *c);
 
 #endif

@@ -20,7 +20,7 @@ struct follower {
 	struct api *api;
 	struct duty duty;
 	/* {TARGET: {"request", "due_ns", "reread_ns", "failures",
-	 *           "volumes": {ID: {"state", "failures", "due_look", "is_deleted", "note"}}, "looks"}} */
+	 *           "volumes": {ID: {"state", "failures", "due_look", "name", "note"}}, "looks"}} */
 	struct js *memories;
 	size_t turn; /* of the nodes */
 };
@@ -31,7 +31,7 @@ struct look {
 	struct node *node;
 	char target[POOL_NAME_MAX + 1];
 	struct js *record, *memory; /* its own copies */
-	struct js *standbys; /* [{"id", "job", "given", "source"}] of those that keep their ids, and follow */
+	struct js *standbys;	    /* {ID: standby_gather's} of those that keep their ids, and follow */
 	struct js *heirs, *volumes; /* as history_heirs; the next "volumes" of the memory */
 	struct id_list unread;
 	struct js *notes;
@@ -39,6 +39,7 @@ struct look {
 	struct uuid set_volume_id;
 	char set[UUID_TEXT_LEN + 1];
 	uint64_t set_wall_ns, standby_count;
+	bool is_asked; /* by a client, on any node */
 };
 
 const struct document *follower_record(const struct node *n, const char *target)
@@ -55,6 +56,8 @@ const struct document *follower_record(const struct node *n, const char *target)
 static bool goes_on(const struct look *l)
 {
 	const struct document *d = follower_record(l->node, l->target);
+	if (l->is_asked)
+		return !node_is_stopping(l->node);
 	return d && document_is(d->value, "request", document_text(l->record, "request")) &&
 	       node_leads(l->node) && !node_is_stopping(l->node);
 }
@@ -112,14 +115,15 @@ static bool standby_gather(void *ctx, const struct job *job)
 {
 	struct look *l = ctx;
 	const char *given = document_text(job->spec, "backup"),
-		   *source = document_text(job->checkpoint, "source_name"),
+		   *applied_name = document_text(job->checkpoint, "source_name"),
 		   *set = document_text(job->checkpoint, BACKUP_OPTION_SCHEDULE_SET);
-	uint64_t wall_ns;
+	char id[UUID_TEXT_LEN + 1], name[BACKUP_NAME_SIZE];
+	uint64_t wall_ns = 0, read_ns = 0;
 	if (strcmp(job->kind, "standby") != 0 || strcmp(job->target, l->target) != 0 ||
 	    !js_true(js_get(job->spec, "keep_id")))
 		return true;
 	l->standby_count++;
-	if (*set && js_time(js_get(job->checkpoint, "backup_created"), &wall_ns) &&
+	if (js_time(js_get(job->checkpoint, "backup_created"), &wall_ns) && *set &&
 	    wall_ns > l->set_wall_ns) {
 		l->set_wall_ns = wall_ns;
 		l->set_volume_id = job->volume_id;
@@ -131,8 +135,26 @@ static bool standby_gather(void *ctx, const struct job *job)
 	js_set_uuid(o, "id", &job->volume_id);
 	js_set_uuid(o, "job", &job->id);
 	js_set_text(o, "given", given);
-	js_set_text(o, "source", *source ? source : given);
-	js_push(l->standbys, o);
+	js_set_text(o, "name", plan_volume_name(l->node, &job->volume_id, name));
+	js_set_bool(o, "has_backup", wall_ns);
+	js_set(o, "namesakes",
+	       js_get(job->checkpoint, "namesakes") ? js_copy(js_get(job->checkpoint, "namesakes"))
+						    : js_null());
+	const struct js *stored = js_get(job->spec, "source_now");
+	struct js *source = js_is_object(stored) ? js_copy(stored) : js_object();
+	if (!*document_text(source, "name"))
+		js_set_text(source, "name", given);
+	/* A name that the source has had before changes no entry of the target. */
+	if (*applied_name && !document_is(source, "name", applied_name) &&
+	    (!js_time(js_get(source, "as_of"), &read_ns) || wall_ns > read_ns)) {
+		js_free(source);
+		source = js_object();
+		js_set_text(source, "name", applied_name);
+		js_set_time(source, "as_of", wall_ns);
+		js_set_bool(o, "has_news", true);
+	}
+	js_set(o, "source", source);
+	js_set(l->standbys, uuid_format(&job->volume_id, id), o);
 	return true;
 }
 
@@ -146,10 +168,12 @@ static char *set_describe(const struct look *l)
 static char *state_describe(const struct look *l, const struct uuid *id, uint64_t digest)
 {
 	char text[UUID_TEXT_LEN + 1];
-	return mem_printf("%llx %d%d%d%d", (unsigned long long)digest, job_volume_exists(l->node, id),
+	const struct js *standby = js_get(l->standbys, uuid_format(id, text));
+	return mem_printf("%llx %s %s %d%d%d%d", (unsigned long long)digest, document_text(standby, "job"),
+			  document_text(standby, "name"), job_volume_exists(l->node, id),
 			  history_is_standby(l->node, id),
 			  document_find_id(node_facts(l->node), DOCUMENT_RESTORE, id) != NULL,
-			  js_get(l->heirs, uuid_format(id, text)) != NULL);
+			  js_get(l->heirs, text) != NULL);
 }
 
 static void volume_sort(void *ctx, const struct uuid *id, uint64_t digest)
@@ -159,17 +183,54 @@ static void volume_sort(void *ctx, const struct uuid *id, uint64_t digest)
 	const struct js *known = js_get(js_get(l->memory, "volumes"), uuid_format(id, text));
 	const uint64_t due_look = document_u64(known, "due_look");
 	const bool is_due = !document_is(known, "state", state) ||
+			    js_get(js_get(l->standbys, text), "has_news") ||
 			    (due_look && due_look <= document_u64(l->memory, "looks")) ||
 			    (uuid_equal(id, &l->set_volume_id) && !document_is(l->record, "done_set", set));
 	struct js *entry = is_due ? js_object() : js_copy(known);
 	if (is_due) {
 		js_set_text(entry, "state", state);
 		js_set_u64(entry, "failures", document_u64(known, "failures"));
+		js_set_text(entry, "name", document_text(known, "name"));
+		js_set_bool(entry, "is_due", true);
 		id_push(&l->unread, id);
 	}
 	js_set(l->volumes, text, entry);
 	free(set);
 	free(state);
+}
+
+struct namesake_search {
+	struct look *look;
+	struct js *names;
+};
+
+static bool namesake_add(void *ctx, const char *text, struct js *entry)
+{
+	struct namesake_search *search = ctx;
+	struct uuid id;
+	if (!js_get(entry, "is_due") && js_get(search->names, document_text(entry, "name")) &&
+	    uuid_parse(text, &id) == 0)
+		id_push(&search->look->unread, &id);
+	js_unset(entry, "is_due");
+	return true;
+}
+
+/* A plan can tell who has a name only if it reads all that have had it. True: more volumes are to be read. */
+static bool namesakes_add(struct look *l, const struct js *steps)
+{
+	struct namesake_search search = {l, js_object()};
+	const size_t count = l->unread.count;
+	for (size_t i = 0; i < js_length(steps); i++) {
+		const struct js *step = js_at(steps, i);
+		struct js *entry = js_get(l->volumes, document_text(step, "original_id"));
+		js_set_bool(search.names, document_text(entry, "name"), true);
+		js_set_text(entry, "name", document_text(step, "source_name"));
+		js_set_bool(search.names, document_text(entry, "name"), true);
+	}
+	js_unset(search.names, "");
+	js_walk(l->volumes, namesake_add, &search);
+	js_free(search.names);
+	return l->unread.count > count;
 }
 
 static int plan_make(struct look *l, struct js **plan, struct node_why *why)
@@ -185,7 +246,13 @@ static int plan_make(struct look *l, struct js **plan, struct node_why *why)
 	backup_target_close(t);
 	if (err || !l->unread.count)
 		return err;
-	return restore_plan(api->restores, &(struct plan_request){l->target, true, &l->unread}, plan, why);
+	const struct plan_request request = {l->target, true, &l->unread};
+	if ((err = restore_plan(api->restores, &request, plan, why)) != 0 ||
+	    !namesakes_add(l, js_get(*plan, "volumes")))
+		return err;
+	js_free(*plan);
+	*plan = NULL;
+	return restore_plan(api->restores, &request, plan, why);
 }
 
 /* ---- volumes ---- */
@@ -234,9 +301,8 @@ static void volume_follow(struct look *l, const struct js *step)
 	struct node_why why = {0};
 	uint64_t retry_looks = 0;
 	int status = 200;
-	if (js_true(js_get(step, "is_source_deleted"))) {
-		js_set_bool(entry, "is_deleted", true);
-	} else if (js_true(js_get(step, "was_deleted_here"))) {
+	js_unset(entry, "note");
+	if (js_true(js_get(step, "was_deleted_here"))) {
 		note = note_new("info",
 				mem_printf("volume %s has no standby, because it was deleted here", name),
 				"'oxbow backup restore --all --standby' brings it back");
@@ -272,20 +338,34 @@ static void volume_follow(struct look *l, const struct js *step)
 
 /* ---- names ---- */
 
-static bool is_deleted(const struct look *l, const struct js *standby)
+/* Keeps what the plan says of a standby's source in its job, where it outlasts the target and the leader. */
+static void source_note(struct look *l, struct js *standby, const struct js *step)
 {
-	return js_true(js_get(js_get(l->volumes, document_text(standby, "id")), "is_deleted"));
-}
-
-static bool has_rival(const struct look *l, const struct js *standby)
-{
-	for (size_t i = 0; i < js_length(l->standbys); i++) {
-		const struct js *other = js_at(l->standbys, i);
-		if (other != standby && document_is(other, "source", document_text(standby, "source")) &&
-		    !is_deleted(l, other))
-			return true;
-	}
-	return false;
+	const struct js *before = js_get(standby, "source");
+	const struct uuid job_id = document_uuid(standby, "job");
+	const char *heir = document_text(step, "name_passed_to"),
+		   *fate = js_true(js_get(step, "is_source_replaced"))	? "replaced"
+			   : js_true(js_get(step, "is_source_deleted")) ? "deleted"
+									: "";
+	const char *name = document_text(js_get(step, "source_name") ? step : before,
+					 js_get(step, "source_name") ? "source_name" : "name");
+	/* Retention deletes the backups which show that two volumes had one name side by side. */
+	const char *right = *heir && (*fate || !js_get(js_get(standby, "namesakes"), heir)) ? "lost"
+			    : *heir || js_get(step, "is_name_shared")			    ? "shared"
+											    : "";
+	if (!js_get(standby, "has_news") && document_is(before, "name", name) &&
+	    strcmp(document_text(before, "fate"), fate) == 0 &&
+	    strcmp(document_text(before, "right"), right) == 0)
+		return;
+	struct js *source = js_object();
+	js_set_text(source, "name", name);
+	js_set_text(source, "as_of", document_text(step, "backup_created"));
+	js_set_text(source, "fate", fate);
+	js_set_text(source, "right", right);
+	js_set_also(standby, "source", source);
+	if (jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id, "source_now", source,
+			  &(struct node_why){0}) != 0)
+		js_unset(js_get(l->volumes, document_text(standby, "id")), "state");
 }
 
 static bool stems_from(const char *name, const char *source, const struct uuid *id)
@@ -295,57 +375,106 @@ static bool stems_from(const char *name, const char *source, const struct uuid *
 	       strcmp(name, plan_suffixed_name(source, id, true, other)) == 0;
 }
 
-/* Clients will ask for the source's present name, unless a person has chosen another here. One whose source was deleted gives way. */
-static void name_follow(struct look *l, const struct js *standby)
+/* Clients will ask for the source's present name, unless a person has chosen another here. */
+static bool name_follow(void *look, const char *text, struct js *standby)
 {
+	struct look *l = look;
 	char name[BACKUP_NAME_SIZE], suffixed[BACKUP_NAME_SIZE];
 	const struct uuid id = document_uuid(standby, "id"), job_id = document_uuid(standby, "job");
-	const char *source = document_text(standby, "source"), *given = document_text(standby, "given");
+	const struct js *now = js_get(standby, "source");
+	const char *source = document_text(now, "name"), *given = document_text(standby, "given");
 	struct node_why why;
 	plan_volume_name(l->node, &id, name);
-	if (!*name || (!stems_from(name, given, &id) && !stems_from(name, source, &id)))
-		return;
+	/* Whoever has renamed or promoted it during this look may know better. */
+	if (!*name || !*source || !document_is(standby, "name", name) || !history_is_standby(l->node, &id) ||
+	    (!stems_from(name, given, &id) && !stems_from(name, source, &id)))
+		return true;
 	const bool has_it = strcmp(name, source) == 0;
 	const bool gets_it =
-		(has_it && !is_deleted(l, standby)) ||
-		(!has_rival(l, standby) && (has_it || !plan_name_is_taken(l->node, source, &id)));
+		has_it ? !document_is(now, "right", "lost")
+		       : !*document_text(now, "right") && !plan_name_is_taken(l->node, source, &id);
 	const char *wanted = gets_it ? source
 			     : !has_it && stems_from(name, source, &id)
 				     ? name
 				     : plan_suffixed_name(source, &id, false, suffixed);
+	js_unset(standby, "error");
 	if (strcmp(name, wanted) != 0) {
 		struct js *body = js_object();
 		js_set_text(body, "name", wanted);
-		if (request_send(l, "PATCH",
-				 mem_printf("/v1/volumes/%s?all=true", document_text(standby, "id")), body,
-				 &why) >= 300)
-			return;
+		if (request_send(l, "PATCH", mem_printf("/v1/volumes/%s?all=true", text), body, &why) >=
+		    300) {
+			js_set_text(standby, "error", why.message);
+			return goes_on(l);
+		}
+		if (!js_get(standby, "former_name"))
+			js_set_text(standby, "former_name", name);
+		js_set_text(standby, "name", wanted);
 	}
-	if (!gets_it && !is_deleted(l, standby))
-		note_add(l->notes,
-			 note_new("info",
-				  mem_printf("the standby of %s is named %s, because another volume has "
-					     "that name",
-					     source, wanted),
-				  ""));
-	if (strcmp(given, source) != 0)
-		(void)!jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id, "backup",
-				     js_copy(js_get(standby, "source")), &why);
+	js_set_bool(standby, "lacks_name", !gets_it);
+	if (strcmp(given, source) != 0 && jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id,
+							"backup", js_copy(js_get(now, "name")), &why) == 0)
+		js_set_text(standby, "given", source);
+	return goes_on(l);
 }
 
-static void standby_follow(struct look *l, const struct js *standby)
+static bool standby_note(void *notes, const char *id, struct js *standby)
 {
-	char name[BACKUP_NAME_SIZE];
-	const struct uuid id = document_uuid(standby, "id");
-	name_follow(l, standby);
-	if (!is_deleted(l, standby) || !*plan_volume_name(l->node, &id, name))
-		return;
-	char *hint = mem_printf("if it is no longer needed: oxbow volume delete %s", name);
-	note_add(l->notes,
-		 note_new("source_deleted",
-			  mem_printf("the source of standby %s was deleted in the other cluster", name),
-			  hint));
-	free(hint);
+	const char *name = document_text(standby, "name"),
+		   *fate = document_text(js_get(standby, "source"), "fate");
+	if (*fate && *name) {
+		char *hint = mem_printf("if it is no longer needed: oxbow volume delete %s", name);
+		struct js *note = note_new(
+			"source_deleted",
+			mem_printf("the source of standby %s was %s in the other cluster", name, fate), hint);
+		js_set_text(note, "volume_id", id);
+		note_add(notes, note);
+		free(hint);
+	} else if (js_true(js_get(standby, "lacks_name"))) {
+		note_add(
+			notes,
+			note_new(
+				"info",
+				mem_printf(
+					"the standby of %s is named %s, because another volume has that name",
+					document_text(js_get(standby, "source"), "name"), name),
+				""));
+	}
+	return true;
+}
+
+static void standbys_gather(struct look *l)
+{
+	js_free(l->standbys);
+	l->standbys = js_object();
+	l->standby_count = 0;
+	jobs_walk(backups_jobs(l->follower->api->backups), standby_gather, l);
+}
+
+/* In the first round each leaves a name that is not its own, so that in the second each can take its own, also in a swap. */
+static void names_follow(struct look *l, const struct js *steps)
+{
+	for (size_t i = 0; i < js_length(steps) && goes_on(l); i++) {
+		struct js *standby = js_get(l->standbys, document_text(js_at(steps, i), "original_id"));
+		if (standby)
+			source_note(l, standby, js_at(steps, i));
+	}
+	for (int round = 0; round < 2 && goes_on(l); round++)
+		js_walk(l->standbys, name_follow, l);
+}
+
+/* The names come first, so that a new standby finds its name free. */
+static void volumes_follow(struct look *l, struct js *steps)
+{
+	names_follow(l, steps);
+	for (size_t i = 0; js_get(l->record, "options") && i < js_length(steps) && goes_on(l); i++) {
+		struct js *step = js_at(steps, i);
+		const struct uuid id = document_uuid(step, "original_id");
+		const char *source = document_text(step, "source_name");
+		if (document_is(step, "action", "restore") && *source && !js_get(step, "name_passed_to") &&
+		    !js_get(step, "is_name_shared") && !plan_name_is_taken(l->node, source, &id))
+			js_set_text(step, "name", source);
+		volume_follow(l, step);
+	}
 }
 
 /* ---- schedules and settings ---- */
@@ -420,15 +549,12 @@ static void look_take(struct look *l)
 {
 	struct js *plan = NULL;
 	struct node_why why = {0};
-	jobs_walk(backups_jobs(l->follower->api->backups), standby_gather, l);
+	standbys_gather(l);
 	const int err = plan_make(l, &plan, &why);
 	const uint64_t failures = err ? document_u64(l->memory, "failures") + 1 : 0;
 	js_set_u64(l->memory, "failures", failures);
-	const struct js *steps = js_get(plan, "volumes");
-	for (size_t i = 0; i < js_length(steps) && goes_on(l); i++)
-		volume_follow(l, js_at(steps, i));
-	for (size_t i = 0; !err && i < js_length(l->standbys) && goes_on(l); i++)
-		standby_follow(l, js_at(l->standbys, i));
+	volumes_follow(l, js_get(plan, "volumes"));
+	js_walk(l->standbys, standby_note, l->notes);
 	if (*l->set && document_is(plan, "schedule_set", l->set))
 		set_follow(l, plan);
 	js_free(plan);
@@ -446,6 +572,67 @@ static void look_take(struct look *l)
 	}
 	js_set_also(l->record, "notes", l->notes);
 	record_store(l);
+}
+
+static void look_free(struct look *l)
+{
+	js_free(l->record);
+	js_free(l->standbys);
+	js_free(l->heirs);
+	js_free(l->volumes);
+	js_free(l->notes);
+	free(l->unread.ids);
+}
+
+static bool standby_list(void *ctx, const char *id, struct js *standby)
+{
+	const struct js *source = js_get(standby, "source");
+	struct js *o = js_object();
+	js_set_text(o, "id", id);
+	js_set_text(o, "name", document_text(standby, "name"));
+	js_set_text(o, "former_name", js_text(js_get(standby, "former_name")));
+	js_set_text(o, "source_name", document_text(source, "name"));
+	js_set_text(o, "source_fate", *document_text(source, "fate") ? document_text(source, "fate") : NULL);
+	js_set_text(o, "first_job_id",
+		    js_true(js_get(standby, "has_backup")) ? NULL : document_text(standby, "job"));
+	js_set_text(o, "rename_error", js_text(js_get(standby, "error")));
+	js_push(ctx, o);
+	return true;
+}
+
+static bool standby_keep(void *standbys, const char *id, struct js *standby)
+{
+	js_set_also(standbys, id, standby);
+	return true;
+}
+
+struct js *follower_look(struct follower *f, const char *target)
+{
+	struct node *n = f->api->node;
+	const struct document *d = follower_record(n, target);
+	struct look l = {f,
+			 n,
+			 .record = d ? js_copy(d->value) : js_object(),
+			 .heirs = history_heirs(n),
+			 .volumes = js_object(),
+			 .is_asked = true};
+	struct js *plan = NULL, *result = js_object(), *list = js_array();
+	struct node_why why = {0};
+	snprintf(l.target, sizeof(l.target), "%s", target);
+	standbys_gather(&l);
+	const int err = d || js_length(l.standbys) ? plan_make(&l, &plan, &why) : 0;
+	volumes_follow(&l, js_get(plan, "volumes"));
+	struct js *earlier = js_copy(l.standbys);
+	(void)!node_facts_catch_up(n);
+	standbys_gather(&l); /* with the new ones */
+	js_walk(earlier, standby_keep, l.standbys);
+	js_walk(l.standbys, standby_list, list);
+	js_set(result, "standbys", list);
+	js_set_text(result, "target_error", err ? why.message : NULL);
+	js_free(earlier);
+	js_free(plan);
+	look_free(&l);
+	return result;
 }
 
 static bool is_current(const struct js *memory, const struct document *d)
@@ -467,7 +654,6 @@ static void target_follow(struct follower *f, const struct document *d)
 			 n,
 			 .record = js_copy(d->value),
 			 .memory = keeps ? js_copy(known) : js_object(),
-			 .standbys = js_array(),
 			 .heirs = history_heirs(n),
 			 .volumes = js_object(),
 			 .notes = js_array()};
@@ -480,12 +666,7 @@ static void target_follow(struct follower *f, const struct document *d)
 	js_set_u64(l.memory, "due_ns",
 		   rt_now_ns(node_rt(n)) + u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S);
 	js_set(f->memories, l.target, l.memory);
-	js_free(l.record);
-	js_free(l.standbys);
-	js_free(l.heirs);
-	js_free(l.volumes);
-	js_free(l.notes);
-	free(l.unread.ids);
+	look_free(&l);
 }
 
 /* A record whose target was removed. */

@@ -13,7 +13,13 @@
  * demotes (F3), and never undoes a person's deletion or cancellation. A look lists the target's volumes and names, and reads only the volumes
  * whose entries have changed, or that still lack a standby. What it has seen is in memory, so a new leader reads each volume once.
  *
- *   which reactor     the node's; nothing here suspends
+ * What it has read of a standby's source is "source_now" in the spec of the standby's job, unless that is only the name in "backup":
+ *
+ *     {"name", "as_of"      in its latest backup, and that one's time
+ *      "fate"               "deleted", "replaced" or ""
+ *      "right"}             to that name: "lost" to a later volume, "shared" with another, or ""
+ *
+ *   which reactor     the node's; only follower_look suspends, and needs a big stack
  */
 #ifndef OXBOW_CONTROL_API_STANDBY_FOLLOWER_H
 #define OXBOW_CONTROL_API_STANDBY_FOLLOWER_H
@@ -25,5 +31,8 @@ struct follower *follower_start(struct api *api);
 void follower_free(struct follower *f); /* after the node has stopped. NULL is harmless */
 /* NULL: that target is not followed. */
 const struct document *follower_record(const struct node *n, const char *target);
+/* Before a promotion, on any node: reads all volumes now, and gives the standbys their sources' names. A followed target's missing standbys are
+ * made. Returns the reply to POST /v1/targets/{target}/standby/refresh. */
+struct js *follower_look(struct follower *f, const char *target);
 
 #endif

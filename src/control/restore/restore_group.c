@@ -33,6 +33,7 @@ struct members {
 	struct backup_target *open; /* while a promotion lists the others */
 	size_t runs_max;	    /* that a promotion reads of each */
 	bool has_ungrouped;	    /* `others` also has those that were in no group when they last looked */
+	bool is_source_gone;	    /* its own was deleted or replaced */
 	struct js *own;
 	struct js *
 		others; /* [their "group", with "volume", "name", "job", "source", "is_following", "is_promoted"] */
@@ -165,6 +166,11 @@ static bool is_following(struct restores *r, const struct job *job)
 	       rt_wall_ns(node_rt(r->node)) / NS_PER_S < checked_ns / NS_PER_S + 2 * interval_s + SILENCE_S;
 }
 
+static bool is_source_gone(const struct job *job)
+{
+	return *document_text(js_get(job->spec, "source_now"), "fate");
+}
+
 /* One on a node of an older release does not say which group it is in. It has no "origins" until its source is listed. */
 static void other_add(struct members *m, const struct job *own, const struct document *d)
 {
@@ -189,6 +195,7 @@ static void other_add(struct members *m, const struct job *own, const struct doc
 		js_set_text(other, "source", source);
 		js_set_bool(other, "is_following", state && is_following(m->restores, &job));
 		js_set_bool(other, "is_promoted", is_promoted);
+		js_set_bool(other, "is_source_gone", is_source_gone(&job));
 		if (job_has_ended(&job) && !is_promoted)
 			js_set(other, "claim", js_null());
 		js_push(m->others, other);
@@ -208,7 +215,8 @@ static void others_find(struct members *m, const struct job *job)
 
 static struct members members_find(struct restores *r, const struct job *job, struct js *own)
 {
-	struct members m = {.restores = r, .target = job->target, .own = own};
+	struct members m = {
+		.restores = r, .target = job->target, .is_source_gone = is_source_gone(job), .own = own};
 	others_find(&m, job);
 	return m;
 }
@@ -261,12 +269,16 @@ static void leaving_note(const struct members *m, struct js *state)
 {
 	const struct js *last = newest_of(state);
 	const size_t count = js_length(m->others);
+	const bool is_gone = state == m->own ? m->is_source_gone : js_true(js_get(state, "is_source_gone"));
 	for (size_t i = 0; document_u64(last, "size") && !js_get(state, "left_after") && i <= count; i++) {
 		const struct js *runs = js_get(i < count ? js_at(m->others, i) : m->own, "runs");
 		for (size_t k = 0; k < u64_min(js_length(runs), RUNS_MAX); k++) {
 			const struct js *run = js_at(runs, k);
 			const char *name = document_text(run, "run");
 			const uint64_t size = document_u64(run, "size");
+			/* The backups of a move have no size, and a deleted volume is in none. */
+			if (is_gone && !size && document_u64(run, "ms") > document_u64(last, "ms"))
+				js_set_text(state, "left_after", document_text(last, "run"));
 			if (!document_is(run, "origin", document_text(last, "origin")) ||
 			    document_u64(run, "ms") <= document_u64(last, "ms") ||
 			    run_get(state, name, false))

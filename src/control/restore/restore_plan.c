@@ -24,6 +24,7 @@ struct choice {
 struct candidate {
 	struct backup_info first, last; /* complete ones, if it has any */
 	struct history history;
+	uint64_t named_wall_ns;	      /* its backups have had the last one's name since then */
 	char group[BACKUP_NAME_SIZE]; /* the origin of its newest backup in a group; "": it has none */
 	struct choice recent[BACKUP_RUNS_MAX]; /* undamaged, from that origin; newest first */
 	const struct choice *run;	       /* the newest of those that the whole group has, or NULL */
@@ -63,6 +64,7 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 	struct backup_settings settings;
 	uint64_t deleted_ns = 0;
 	size_t recent_count = 0;
+	bool was_renamed = false;
 	bool has_moved = false; /* the runs before a move have other data */
 	int err = target_list(target, &v->last.volume_id, &list, why);
 	for (size_t i = list.count; !err && i-- > 0;) {
@@ -72,6 +74,9 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 		if (!v->first.is_complete)
 			v->last = *b;
 		v->first = *b;
+		was_renamed |= strcmp(b->volume_name, v->last.volume_name) != 0;
+		if (!was_renamed)
+			v->named_wall_ns = b->created_wall_ns;
 		has_moved |= backup_is_of_move(b);
 		if (has_moved || recent_count == BACKUP_RUNS_MAX || b->damaged_bytes ||
 		    (recent_count && strcmp(b->schedule, v->group) != 0))
@@ -420,6 +425,28 @@ bool plan_name_is_taken(struct node *n, const char *name, const struct uuid *id)
 	return false;
 }
 
+/* Who has the volume's name in the other cluster. One that got it only after this one's last backup has it now. */
+static void source_name_add(const struct plan *p, const struct candidate *v, struct js *step)
+{
+	if (!v->last.is_complete || *v->last.claim) /* each cluster has its own name for a claim's volume */
+		return;
+	js_set_text(step, "source_name", v->last.volume_name);
+	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++) {
+		if (other == v || !is_current(other) ||
+		    strcmp(other->last.volume_name, v->last.volume_name) != 0)
+			continue;
+		if (!is_current(v) || other->named_wall_ns > v->last.created_wall_ns)
+			js_set_uuid(step, "name_passed_to", &other->last.volume_id);
+		else if (v->named_wall_ns <= other->last.created_wall_ns)
+			js_set_bool(step, "is_name_shared", true);
+	}
+}
+
+static bool is_replaced(const struct candidate *v)
+{
+	return v->successor && !v->successor->is_deleted;
+}
+
 /* For a volume that this cluster has, or has in another form. NULL: a standby is to be made, or its making to be finished. */
 static struct js *standby_existing_plan(const struct plan *p, const struct candidate *original,
 					const struct uuid *id, struct js *step)
@@ -449,11 +476,12 @@ static struct js *standby_existing_plan(const struct plan *p, const struct candi
 	js_set_text(step, "name", name);
 	js_set_bool(step, "is_stopped", has_stopped);
 	js_set_bool(step, "is_source_deleted", is_standby && original->is_deleted);
-	if (is_standby && original->is_deleted)
-		return step_warn(
-			p, step, "exists",
-			mem_strdup("it was deleted in the other cluster; its standby stays until you "
-				   "delete or promote it"));
+	js_set_bool(step, "is_source_replaced", is_standby && is_replaced(original));
+	if (is_standby && (original->is_deleted || is_replaced(original)))
+		return step_warn(p, step, "exists",
+				 mem_printf("it was %s in the other cluster; its standby stays until you "
+					    "delete or promote it",
+					    is_replaced(original) ? "replaced" : "deleted"));
 	/* Only its own node sees a local volume's marker. But one that is in use here has been backed up from here. */
 	const bool is_unfinished =
 		!has_job && (volume_resolve(n, uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}), &v,
@@ -513,6 +541,8 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 
 	const struct uuid here = volume_here(p, &b->volume_id);
 	const bool is_standby = p->request->is_standby;
+	if (is_standby)
+		source_name_add(p, v, step);
 	if (!uuid_is_nil(&here) && (is_standby ? standby_existing_plan(p, v, &here, step)
 					       : existing_plan(p, v, &here, &chosen, step)))
 		return step;
@@ -719,7 +749,8 @@ int restore_plan(struct restores *r, const struct plan_request *request, struct 
 		p.heirs = history_heirs(r->node);
 		for (size_t i = 0; i < p.count; i++) {
 			const struct candidate *v = &p.volumes[i];
-			if (!v->successor || (v->successor->is_deleted && !v->is_deleted))
+			if (!v->successor || (v->successor->is_deleted && !v->is_deleted) ||
+			    (request->is_standby && history_is_standby(r->node, &v->last.volume_id)))
 				js_push(volumes, volume_plan(&p, v));
 			fiber_yield();
 		}

@@ -14,6 +14,7 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/log.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
@@ -485,7 +486,12 @@ static int name_successor_seek(struct standby *s, const struct backup_list *own,
 		    (!successor || newest->created_wall_ns > successor->created_wall_ns))
 			successor = newest;
 	}
-	if (successor)
+	/* A source that was merely renamed is no trouble if the volume that has its name now has a standby too. */
+	const bool is_covered =
+		successor && uuid_equal(&s->source_id, &s->io.id) &&
+		history_is_standby(s->io.node, &successor->volume_id) &&
+		strcmp(known_name(backup_due(own, &(struct standby_snapshot){0}, NULL)), name) != 0;
+	if (successor && !is_covered)
 		js_set_uuid(status, "successor_id", &successor->volume_id);
 	backup_list_free(&all);
 	return err;
@@ -503,7 +509,13 @@ static int successor_seek(struct standby *s, const struct backup_list *own, stru
 	struct js *namesakes = js_object();
 	js_set_text(status, "successor_id", NULL);
 	int err = name_successor_seek(s, own, known_name(latest), namesakes, status, why);
-	if (!err && *first_name && !*latest->claim && strcmp(first_name, latest->volume_name) != 0)
+	/* The target's follower gives that volume a standby and the name, and reports this one if its source is gone. */
+	const bool is_followed = uuid_equal(&s->source_id, &s->io.id) &&
+				 document_find(node_facts(s->io.node), DOCUMENT_STANDBY, s->target_name);
+	if (is_followed)
+		js_set_text(status, "successor_id", NULL);
+	if (!err && !is_followed && *first_name && !*latest->claim &&
+	    strcmp(first_name, latest->volume_name) != 0)
 		err = name_successor_seek(s, own, first_name, namesakes, status, why);
 	js_set(status, "namesakes", namesakes);
 	return err;
@@ -860,8 +872,11 @@ static int promote(struct standby *s, struct node_why *why)
 	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
 	const char *first_name = document_text(job_of(s->run)->spec, "backup"),
 		   *name = document_text(result, "source_name");
+	const bool has_present_name =
+		document_is(js_get(job_of(s->run)->spec, "source_now"), "name", first_name);
 	js_set_text(result, "source_renamed_from",
-		    *first_name && *name && strcmp(first_name, name) != 0 ? first_name : NULL);
+		    !has_present_name && *first_name && *name && strcmp(first_name, name) != 0 ? first_name
+											       : NULL);
 	struct scrub_record scrub;
 	scrub_record_load(s->io.node, &s->io.id, &scrub);
 	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;

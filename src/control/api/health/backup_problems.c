@@ -6,6 +6,7 @@
 #include "control/api/health/assess.h"
 #include "control/api/health/standby_health.h"
 #include "control/api/standby_follower.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_damage.h"
 #include "control/backup/backup_roster.h"
 #include "control/backup/backup_term.h"
@@ -190,7 +191,9 @@ static void follower_notes_add(struct backup_problems *p, const struct node *n, 
 	const struct js *notes = d ? js_get(d->value, "notes") : NULL;
 	for (size_t i = 0; i < js_length(notes); i++) {
 		const struct js *note = js_at(notes, i);
-		if (!document_is(note, "kind", "info"))
+		const struct uuid id =
+			document_uuid(note, "volume_id"); /* it may have been promoted since the look */
+		if (!document_is(note, "kind", "info") && (uuid_is_nil(&id) || history_is_standby(n, &id)))
 			problem_add(p, document_text(note, "kind"), target,
 				    mem_strdup(document_text(note, "message")),
 				    mem_strdup(document_text(note, "hint")));
