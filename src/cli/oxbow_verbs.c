@@ -98,7 +98,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_KEEP_ID] =
 		{"keep-id", NULL,
 		 "give it the id of the backup's volume, so that it can take over that volume's backups"},
-	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby of the cluster"},
+	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby whose source still exists"},
 	[OPT_DEMOTE_ALL] = {"all", NULL, "every volume of the cluster"},
 	[OPT_NO_STANDBY] = {"no-standby", NULL,
 			    "give its new volumes no standbys any more; existing ones go on"},

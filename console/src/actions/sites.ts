@@ -76,6 +76,17 @@ function promotionWarnings(job: Job, plan?: Plan): string[] {
   ].flatMap((warning) => warning || []);
 }
 
+/** The names on the page may be older than the last backups. */
+async function namesRefresh(plans: Plan[]): Promise<void> {
+  for (const target of new Set(plans.flatMap((plan) => (plan.is_standby && plan.takes_over && !plan.target_error && plan.target) || []))) {
+    const { standbys } = await change("post", "/v1/targets/{target}/standby/refresh", { path: { target } });
+    for (const { id, name } of standbys) {
+      const plan = plans.find((one) => one.id === id && one.name !== name);
+      if (plan) throw new ApiError(`Nothing was promoted. Standby ${plan.name} is now named ${name}, because names have changed in ${clusterOf(plan)}.`, "choose the standbys again", 409);
+    }
+  }
+}
+
 /** Standbys, or volumes that another cluster has taken over. */
 export async function promote(volumes: Volume[]): Promise<Action> {
   const together = await Promise.all(volumes.map((volume) => planOf(volume, false)));
@@ -106,6 +117,7 @@ export async function promote(volumes: Volume[]): Promise<Action> {
     commands: (v) => [oxbow("volume", "promote", ...volumes.map(refOf), !!v.alone && "--alone")],
     async run(v) {
       if (refusalsOf(v).length) throw new ApiError("Nothing was promoted.", "promote it alone, or choose a run with 'oxbow volume promote --at'", 409);
+      await namesRefresh(together);
       // Where nobody has confirmed a loss, no other backup will do.
       const atOf = (id: string) => plansOf(v).find((plan) => plan.id === id && plan.nothing_lost)?.backup_id ?? undefined;
       const jobs = await jobsRun(volumes, "promoted", ({ id }) => change("post", "/v1/volumes/{volume}/promote", { path: { volume: id }, query: ANY_NODE, body: { alone: !!v.alone, at: atOf(id) } }));

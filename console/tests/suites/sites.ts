@@ -57,6 +57,18 @@ export const tests: Tests = {
       await listShows(page, "db", /active here/);
     }),
 
+  "a standby whose source was renamed is not promoted under its old name": (world) =>
+    withEast(world, async (east) => {
+      const [, b] = world.nodes;
+      const page = await world.visit(await b.link("--role", "operate"));
+      await east.shell("oxbow volume rename db orders; oxbow volume demote orders wal");
+      await listShows(page, "db", /handed over by east/);
+      await page.getByLabel("Select all on this page").check();
+      const dialog = await openAction(page, ["Promote"]);
+      await dialog.getByRole("button", { name: "Promote", exact: true }).click();
+      await dialog.getByText("Standby db is now named orders").waitFor();
+    }),
+
   "a forced move to another site says what is lost, and the old site shows that it was taken over": (world) =>
     withEast(world, async (east, share) => {
       const [, b] = world.nodes;

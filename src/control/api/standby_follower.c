@@ -385,8 +385,9 @@ static bool name_follow(void *look, const char *text, struct js *standby)
 	const char *source = document_text(now, "name"), *given = document_text(standby, "given");
 	struct node_why why;
 	plan_volume_name(l->node, &id, name);
-	/* Whoever has renamed or promoted it during this look may know better. */
-	if (!*name || !*source || !document_is(standby, "name", name) || !history_is_standby(l->node, &id) ||
+	/* A promotion's look, which has read more, may have renamed it during the leader's. */
+	if (!*name || !*source || (!l->is_asked && !document_is(standby, "name", name)) ||
+	    !history_is_standby(l->node, &id) ||
 	    (!stems_from(name, given, &id) && !stems_from(name, source, &id)))
 		return true;
 	const bool has_it = strcmp(name, source) == 0;
@@ -408,8 +409,8 @@ static bool name_follow(void *look, const char *text, struct js *standby)
 		}
 		if (!js_get(standby, "former_name"))
 			js_set_text(standby, "former_name", name);
-		js_set_text(standby, "name", wanted);
 	}
+	js_set_text(standby, "name", wanted);
 	js_set_bool(standby, "lacks_name", !gets_it);
 	if (strcmp(given, source) != 0 && jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id,
 							"backup", js_copy(js_get(now, "name")), &why) == 0)
@@ -624,8 +625,9 @@ struct js *follower_look(struct follower *f, const char *target)
 	volumes_follow(&l, js_get(plan, "volumes"));
 	struct js *earlier = js_copy(l.standbys);
 	(void)!node_facts_catch_up(n);
-	standbys_gather(&l); /* with the new ones */
+	standbys_gather(&l); /* with the new ones, also the leader's */
 	js_walk(earlier, standby_keep, l.standbys);
+	names_follow(&l, js_get(plan, "volumes"));
 	js_walk(l.standbys, standby_list, list);
 	js_set(result, "standbys", list);
 	js_set_text(result, "target_error", err ? why.message : NULL);
