@@ -229,6 +229,79 @@ def schedules_pass_over_the_local_standbys_of_another_node():
         expect(not conditions(nodes[2]), f"{conditions(nodes[2])}")
 
 
+def a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing():
+    with sites() as (a, b):
+        disks = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
+        a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes")
+        a.oxbow("schedule", "run", "s", "--wait")
+        b.oxbow(*FOLLOW, "--wait")
+        for disk in disks:
+            standby(b, disk)
+            says(b, "standby's clone", "volume", "clone", f"{disk.name}@{b.api.snapshots(disk.name)[-1]['name']}", f"{disk.name}-test")
+            refused(b, "it is a standby", "backup", "create", disk.name, "by-hand", "--wait")
+            refused(b, "leave out --keep-id", "backup", "restore", disk.name, "x", "--standby", "--keep-id")
+        b.oxbow("snapshot", "create", "db-test", "before")
+        b.oxbow("volume", "clone", "db-test@before", "second-test")
+        says(b, "ran on 0 volumes", "schedule", "run", "s", "--wait")
+
+        b.oxbow("volume", "label", "wal-test", "schedule/s=")
+        says(b, "ran on 1 volume", "schedule", "run", "s", "--wait")
+        b.oxbow("volume", "delete", "wal-test", "second-test", "--yes")
+        expect(schedules(b)["s"]["state"] == "new", f"{schedules(b)}")
+        b.text("status", "--check")
+
+        a.oxbow("volume", "demote", "--all")
+        b.oxbow("volume", "promote", "db", "wal")
+        expect(schedules(b)["s"]["volume_count"] == 3, "the clone is left out at the active site")
+        until(lambda: "1 volume has no backup (db-test)" in b.text("status"), "a status that counts the promoted volumes' backups")
+
+
+def a_run_from_before_a_demotion_is_over_when_the_volume_returns():
+    with sites() as (a, b):
+        db = Disk(a, "db", MIB, replicas=1).fill()
+        a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes")
+        a.oxbow("schedule", "run", "s", "--wait")
+        b.oxbow(*FOLLOW, "--wait")
+        b.oxbow("volume", "promote", "db", "--yes")
+        refused(a, "schedule s failed", "schedule", "run", "s", "--wait")
+        for node in (a, b):
+            node.oxbow("volume", "demote", "db")
+            standby(node, db)
+        a.oxbow("volume", "promote", "db")
+        expect(schedules(a)["s"]["state"] == "new", f"{schedules(a)}")
+        says(a, "ran on 1 volume", "schedule", "run", "s", "--wait")
+
+
+def a_missing_master_key_is_reported_with_the_commands_that_take_one():
+    with harness.scratch_dir() as directory:
+        key = pathlib.Path(directory, "key")
+        key.write_text(os.urandom(32).hex(), "ascii")
+        key.chmod(0o600)
+        with site("--node", "a", "--master-key-file", str(key)) as a, site("--node", "b") as b:
+            for node in (a, b):
+                node.oxbow("target", "add", "t", a.folder, "--passphrase-file", str(key))
+            b.oxbow(*FOLLOW)
+            vault = backed_up(a, "vault", encrypted=True)
+            until(lambda: "StandbyMissing" in conditions(b), "the condition")
+            refused(b, "(oxbowd --master-key-file), or repeat 'oxbow backup restore' with", "status", "--check")
+            b.oxbow(*FOLLOW, "--no-encrypt")
+            standby(b, vault)
+
+
+def a_restored_schedule_verifies_daily_unless_its_share_was_chosen():
+    old = os.environ.get("OXBOW_0_4_0_BIN")
+    for program, is_daily in ((harness.OXBOWD, False), *([(f"{old}/oxbowd", True)] if old else [])):
+        with site(program=program) as a, site() as b:
+            for node in (a, b):
+                node.oxbow("target", "add", "t", a.folder)
+            for name, more in (("usual", ()), ("three", ("--verify", "3")), ("five", ("--verify", "5"))):
+                a.oxbow("schedule", "create", name, *NEVER, "--backup", "t", "--all-volumes", *more)
+            backed_up(a, "db")
+            b.oxbow(*ALL, "--yes", "--wait")
+            shares = {name: (s["verify_percent"], s["verifies_daily"]) for name, s in schedules(b).items()}
+            expect(shares == {"usual": (3, True), "three": (3, is_daily), "five": (5, False)}, f"{program}: {shares}")
+
+
 CHOSEN = ("--trash-for", "3h", "--scrub-every", "7d", "--scrub-limit", "10M", "--rebalance", "off", "--background-share", "20%",
           "--max-rebuilds", "3", "--second-writer", "refuse", "--add-checksums-after", "never", "--default-replicas", "1")
 
@@ -251,6 +324,7 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
         said = c.text(*ALL, "--yes", "--wait")
         expect(all(words in said for words in ("with 9 cluster settings", "notification channel chat", "tokens", "backup target nas"))
                and "removed" not in said and "single sign-on" not in said, said)
+        expect({"3h", "7d", "10M"} <= set(said.split()), f"the plan's values are not as a person types them: {said}")
         expect(c.oxbow("cluster", "settings") == a.oxbow("cluster", "settings"), "the settings differ")
         expect(not c.api.volume("db")["mirror"], "the restored default has made a local volume a replicated one")
 
@@ -302,6 +376,10 @@ TESTS = (
     a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume_out,
     a_pool_without_room_is_a_condition_until_there_is_room,
     schedules_pass_over_the_local_standbys_of_another_node,
+    a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing,
+    a_run_from_before_a_demotion_is_over_when_the_volume_returns,
+    a_missing_master_key_is_reported_with_the_commands_that_take_one,
+    a_restored_schedule_verifies_daily_unless_its_share_was_chosen,
     settings_come_back_but_for_those_set_here_and_secrets_are_only_named,
     release_0_4_0_writes_a_target_without_terms_and_settings_and_uses_ours,
 )

@@ -18,7 +18,7 @@ static const struct setting {
 } settings[] = {
 	{"default-replicas", "default_replicas", "automatic_replicas", "", "auto", NULL, true},
 	{"scrub-every", "scrub_interval_s", NULL, "s"},
-	{"scrub-limit", "scrub_bytes_per_s", NULL, ""},
+	{"scrub-limit", "scrub_bytes_per_s", NULL, "B"},
 	{"add-checksums-after", "add_checksums_after_s", "add_checksums", "s", NULL, "never"},
 	{"rebalance", NULL, "rebalance", "", "on", "off"},
 	{"background-share", "background_share_percent", NULL, "%"},
@@ -32,7 +32,21 @@ static const char *value_of(const struct setting *s, const struct js *fields, ch
 	const char *word = !s->flag ? NULL : js_true(js_get(fields, s->flag)) ? s->if_set : s->if_clear;
 	if (word)
 		return word;
-	snprintf(out, VALUE_SIZE, "%llu%s", (unsigned long long)document_u64(fields, s->number), s->unit);
+	/* In the largest unit that is exact, because values are compared and typed in this form. */
+	static const struct {
+		const char *base, *name;
+		uint64_t size;
+	} units[] = {{"s", "d", 86400}, {"s", "h", 3600}, {"s", "m", 60},
+		     {"B", "G", GiB},	{"B", "M", MiB},  {"B", "K", KiB}};
+	uint64_t number = document_u64(fields, s->number);
+	const char *unit = s->unit;
+	for (size_t i = 0; number && i < ARRAY_COUNT(units); i++) {
+		if (strcmp(unit, units[i].base) == 0 && number % units[i].size == 0) {
+			number /= units[i].size;
+			unit = units[i].name;
+		}
+	}
+	snprintf(out, VALUE_SIZE, "%llu%s", (unsigned long long)number, unit);
 	return out;
 }
 

@@ -43,9 +43,10 @@ int encryption_take(struct call *c, const char *inherited, bool is_replicated, s
 		err = master_keys_data_key_create(c->api->node, name, &spec->key, &c->why);
 	if (err == OXE_NOKEY && name == inherited && *inherited) {
 		c->why.reason = "BackupNeedsMasterKey";
-		why_hint(&c->why,
-			 "the backup is of an encrypted volume; choose a key from 'oxbow key list' with "
-			 "--master-key NAME, or restore it unencrypted with --no-encrypt");
+		why_hint(&c->why, "the backup is of an encrypted volume; give each node a master key (oxbowd "
+				  "--master-key-file), or repeat "
+				  "'oxbow backup restore' with --master-key NAME from 'oxbow key list', or "
+				  "with --no-encrypt");
 	}
 	return err;
 }

@@ -259,11 +259,21 @@ int snapshot_clone(struct call *c)
 							&spec, &repeat);
 	if (err)
 		return err;
+	struct node_why cause;
+	err = created ? history_note_clone(c->api->node, &spec.id, param(c, 0), &cause) : 0;
 	if (created)
 		labels_forget(c->api->node, &spec.id);
 	if (!v.is_mirrored)
 		inventory_await(c->api->node, &v.pool_id, &spec.id);
 	result_created(c, created, show_volume(c->api, &v));
+	if (err)
+		result_warn(c, "schedules may cover %s, even if it is a standby's clone: %s", v.info.name,
+			    cause.message);
+	else if (history_is_rehearsal(c->api->node, &spec.id))
+		result_warn(c,
+			    "%s is a standby's clone, so until the promotion only schedules that name it "
+			    "cover it",
+			    v.info.name);
 	volume_repeat_warn(c, &repeat);
 	namesakes_warn(c, false);
 	scheduled_result_warn(c);

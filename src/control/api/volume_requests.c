@@ -317,6 +317,12 @@ int volume_request_check(struct call *c, enum volume_kind kind, struct volume_sp
 		r.differs[REQUEST_SETTINGS] = false;
 	if (!err)
 		err = earlier_judge(c, e, &r, spec, out);
+	if (err == OXE_EXISTS && kind == VOLUME_RESTORED && e->exists && arg_bool(c, "keep_id") &&
+	    strcmp(e->volume.info.name, spec->name) != 0 && !incomplete_name_is(e->volume.info.name)) {
+		why_set(&c->why, err, "the backup's volume is already in this cluster, as \"%s\"",
+			e->volume.info.name);
+		why_hint(&c->why, "to restore it as a separate volume, leave out --keep-id");
+	}
 	free(e);
 	return err;
 }

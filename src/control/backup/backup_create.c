@@ -16,6 +16,7 @@
 #include "control/backup/backup_settings.h"
 #include "control/backup/backup_term.h"
 #include "control/volume/master_keys.h"
+#include "data/export/engine_incomplete.h"
 
 #include <stdio.h>
 
@@ -83,6 +84,14 @@ static int request_resolve(struct node *n, const struct backup_request *request,
 	job->volume_id = v.id;
 	snprintf(job->subject, sizeof(job->subject), "%s@%s", v.name, request->name);
 	const struct fact_volume *f = facts_volume(node_facts(n), &v.id);
+	const bool is_marked = f ? f->is_incomplete
+				 : !request->snapshot && engines_incomplete_get(node_engines(n), &v.id,
+										&(struct incomplete){0});
+	if (is_marked && history_is_standby(n, &v.id)) {
+		why_set(why, OXE_BUSY, "cannot back up volume \"%s\": it is a standby", v.name);
+		why_hint(why, "back up its source instead, in the cluster where that is active");
+		return OXE_BUSY;
+	}
 	if (f && f->is_incomplete) {
 		why_set(why, OXE_BUSY, "cannot back up volume \"%s\" while it is being restored", v.name);
 		why_hint(why, "see 'oxbow job list'");

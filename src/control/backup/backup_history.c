@@ -36,13 +36,30 @@ const struct js *history_record(struct node *n, const struct uuid *volume_id)
 	return d && !job_volume_was_replaced(n, volume_of(d)) ? d->value : NULL;
 }
 
+static const struct document *open_job(const struct node *n, const struct js *record, const char *member)
+{
+	const struct document *job =
+		record ? document_find(node_facts(n), DOCUMENT_JOB, document_text(record, member)) : NULL;
+	return job && !document_u64(job->value, "ended_wall_ns") ? job : NULL;
+}
+
 bool history_is_standby(const struct node *n, const struct uuid *volume_id)
 {
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
-	const struct document *job =
-		d ? document_find(node_facts(n), DOCUMENT_JOB, document_text(d->value, "standby_job")) : NULL;
-	return job && !document_u64(job->value, "ended_wall_ns") &&
-	       document_is(job->value, "volume", d->name);
+	const struct document *job = open_job(n, d ? d->value : NULL, "standby_job");
+	return job && document_is(job->value, "volume", d->name);
+}
+
+bool history_is_rehearsal(const struct node *n, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	return d && open_job(n, d->value, "rehearses");
+}
+
+uint64_t history_promoted_ms(const struct node *n, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	return d ? document_u64(d->value, "promoted_ms") : 0;
 }
 
 bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out)
@@ -220,6 +237,25 @@ int history_note_standby(struct node *n, const struct job *job, struct node_why 
 		js_set_uuid(record, "pool", v.ops->is_cluster_wide ? &(struct uuid){0} : &v.local.p->id);
 	}
 	return history_record_store(n, &job->volume_id, record, why);
+}
+
+int history_note_clone(struct node *n, const struct uuid *volume_id, const char *snapshot_ref,
+		       struct node_why *why)
+{
+	struct node_snapshot s;
+	if (!document_count(node_facts(n), DOCUMENT_RESTORE))
+		return 0;
+	const int err = node_snapshot_get(n, snapshot_ref, &s, why);
+	if (err)
+		return err;
+	const struct js *origin = history_record(n, &s.info.volume_id);
+	const struct document *job =
+		js_true(js_get(origin, "keeps_id")) ? open_job(n, origin, "standby_job") : NULL;
+	if (!job && !(job = open_job(n, origin, "rehearses")))
+		return 0;
+	struct js *record = history_record_edit(n, volume_id);
+	js_set_text(record, "rehearses", job->name);
+	return history_record_store(n, volume_id, record, why);
 }
 
 int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why)

@@ -12,6 +12,7 @@
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "standby_job"                the last that made it a standby
  *                        "keeps_id"                   that was one of its own backups, so its deletion is remembered
+ *                        "rehearses"                  the job of the standby with a kept id that it was cloned from
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
  *                        "told": [NAME]               those that do, in case it is undone
  *                        "deleted_wall_ns", and the members of backup_term.h}
@@ -35,6 +36,9 @@ OX_CHECKED int history_note_restore_into(struct node *n, const struct uuid *volu
 					 const struct backup_info *backup, struct node_why *why);
 /* Before that job is submitted. */
 OX_CHECKED int history_note_standby(struct node *n, const struct job *job, struct node_why *why);
+/* After a clone was made. */
+OX_CHECKED int history_note_clone(struct node *n, const struct uuid *volume_id, const char *snapshot_ref,
+				  struct node_why *why);
 /* A standby takes over only now. */
 OX_CHECKED int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* Before a volume gets a claim. A reference or claim that is not valid is left for the caller to refuse. */
@@ -60,6 +64,10 @@ const struct js *history_record(struct node *n, const struct uuid *volume_id);
 struct js *history_record_edit(struct node *n, const struct uuid *volume_id);
 /* Is its standby's job under way? This holds on every node, also for another's local volume. */
 bool history_is_standby(const struct node *n, const struct uuid *volume_id);
+/* Was it cloned from a standby of another cluster's volume, which still follows? */
+bool history_is_rehearsal(const struct node *n, const struct uuid *volume_id);
+/* When this cluster last took it over; or 0. */
+uint64_t history_promoted_ms(const struct node *n, const struct uuid *volume_id);
 /* False: the volume has no record. */
 bool history_of_volume(struct node *n, const struct uuid *volume_id, struct history *out);
 /* Was it backed up by this cluster, and then deleted here? */

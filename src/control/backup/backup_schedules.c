@@ -39,6 +39,8 @@ struct js *backup_schedule_describe(const struct node *n, const struct document 
 		js_set_u64(request, "verify_percent", percent);
 		if (is_daily)
 			js_set_bool(request, "verifies_daily", true);
+		else if (percent == BACKUP_VERIFY_PERCENT)
+			js_set_bool(o, "verifies_each_run", true);
 	}
 	js_set_text(request, "time_zone", document_text(js_get(d->value, "zone"), "name"));
 	js_set_bool(request, "all_volumes", js_true(js_get(d->value, "selects_all")));
@@ -98,6 +100,12 @@ int backup_schedules_load(struct target *target, const struct backup_info *info,
 	int err = repo_schedules_get(target, &id, &text, why);
 	if (!err && js_parse(text, strlen(text), out, why->text, sizeof(why->text)) != 0)
 		err = OXE_CORRUPT;
+	for (size_t i = 0; !err && i < js_length(*out); i++) {
+		struct js *request = js_get(js_at(*out, i), "request");
+		if (document_u64(request, "verify_percent") == BACKUP_VERIFY_PERCENT &&
+		    !js_get(js_at(*out, i), "verifies_each_run"))
+			js_unset(request, "verify_percent");
+	}
 	free(text);
 	return err;
 }

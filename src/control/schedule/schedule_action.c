@@ -421,7 +421,7 @@ static bool run_claim(struct attempt *a, const struct uuid *volume_id, int64_t r
 		return false;
 	int64_t selected_ms = schedule_selected_ms(a->node, a->s, &a->volume);
 	schedule_clock_set(&clock, a->s, schedule_now_s(a->node));
-	schedule_run_load(a->node, &a->s->id, volume_id, &a->run);
+	schedule_run_load(a->node, a->s, volume_id, &a->run);
 	enum run_due due =
 		selected_ms < 0 ? DUE_NOTHING : schedule_run_due(a->s, &clock, selected_ms, &a->run);
 	if (due == DUE_NOTHING || due == DUE_RESUME)
@@ -429,7 +429,7 @@ static bool run_claim(struct attempt *a, const struct uuid *volume_id, int64_t r
 	schedule_run_begin(a->s, &clock, due, &a->run);
 	if (run_store(a) != 0)
 		return false;
-	schedule_run_load(a->node, &a->s->id, volume_id, &a->run);
+	schedule_run_load(a->node, a->s, volume_id, &a->run);
 	return a->run.state == RUN_RUNNING;
 }
 

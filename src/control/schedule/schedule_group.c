@@ -103,7 +103,7 @@ static bool is_needed(struct schedules *ss, const struct schedule *s, const stru
 			return true;
 		if (selected_ms < 0 || !job_volume_exists(ss->node, &v.id))
 			continue;
-		schedule_run_load(ss->node, &s->id, &v.id, &run);
+		schedule_run_load(ss->node, s, &v.id, &run);
 		const bool may_begin = (slot_s == clock.latest_s || slot_s == s->request_s) &&
 				       schedule_run_due(s, &clock, selected_ms, &run) != DUE_NOTHING;
 		if (may_begin || run.slot_s == slot_s || run.good_slot_s == slot_s)

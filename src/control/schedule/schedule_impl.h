@@ -18,7 +18,7 @@ struct schedules {
 };
 
 /* From the table of facts. Does not suspend. */
-void schedule_run_load(struct node *n, const struct uuid *schedule_id, const struct uuid *volume_id,
+void schedule_run_load(struct node *n, const struct schedule *s, const struct uuid *volume_id,
 		       struct schedule_run *out);
 /* False: this node does not serve it, or no schedule applies to it. Does not suspend. */
 bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);

@@ -119,41 +119,60 @@ struct scheduled_volume *scheduled_volumes(struct node *n, bool only_here, size_
 	return all;
 }
 
-int64_t schedule_selected_ms(const struct node *n, const struct schedule *s, const struct scheduled_volume *v)
+/* Since when the schedule's list, selector or label has chosen it. UINT64_MAX: none does. */
+static uint64_t chosen_ms(const struct node *n, const struct schedule *s, const struct uuid *id)
 {
 	char key[sizeof(SCHEDULE_LABEL_PREFIX) + SCHEDULE_NAME_MAX] = SCHEDULE_LABEL_PREFIX;
-	const struct js *labels = labels_of(n, &v->id);
+	const struct js *labels = labels_of(n, id);
 	uint64_t since_ms = UINT64_MAX;
+	for (uint32_t i = 0; i < s->volume_count; i++)
+		if (uuid_equal(&s->volumes[i].id, id))
+			since_ms = (uint64_t)s->volumes[i].since_ms;
+	/* A rehearsal's backups would reach the target that production uses. */
+	if ((s->selects_all || (*s->selector && label_selector_matches(s->selector, labels))) &&
+	    !history_is_rehearsal(n, id))
+		since_ms = u64_min(since_ms, u64_max((uint64_t)s->selector_since_ms,
+						     label_selector_since_ms(n, id, s->selector)));
+	memcpy(key + strlen(SCHEDULE_LABEL_PREFIX), s->name, sizeof(s->name));
+	if (js_get(labels, key))
+		since_ms = u64_min(since_ms, label_since_ms(n, id, key));
+	return since_ms;
+}
+
+int64_t schedule_selected_ms(const struct node *n, const struct schedule *s, const struct scheduled_volume *v)
+{
 	/* Only its own node sees a local volume's marker. */
 	if (!v->is_replicated && (s->action == SCHEDULE_SCRUB || history_is_standby(n, &v->id)))
 		return -1;
-	for (uint32_t i = 0; i < s->volume_count; i++)
-		if (uuid_equal(&s->volumes[i].id, &v->id))
-			since_ms = (uint64_t)s->volumes[i].since_ms;
-	if (s->selects_all || (*s->selector && label_selector_matches(s->selector, labels)))
-		since_ms = u64_min(since_ms, u64_max((uint64_t)s->selector_since_ms,
-						     label_selector_since_ms(n, &v->id, s->selector)));
-	memcpy(key + strlen(SCHEDULE_LABEL_PREFIX), s->name, sizeof(s->name));
-	if (js_get(labels, key))
-		since_ms = u64_min(since_ms, label_since_ms(n, &v->id, key));
 	/* The slots before a promotion were the other cluster's. Making up for one would take a group with only its first member. */
-	const struct document *history = document_find_id(node_facts(n), DOCUMENT_RESTORE, &v->id);
-	since_ms = u64_max(since_ms, history ? document_u64(history->value, "promoted_ms") : 0);
+	const uint64_t since_ms = u64_max(chosen_ms(n, s, &v->id), history_promoted_ms(n, &v->id));
 	return since_ms == UINT64_MAX
 		       ? -1
 		       : (int64_t)u64_min(u64_max(since_ms, (uint64_t)v->created_ms), TIME_MAX_S * MS_PER_S);
 }
 
-void schedule_run_load(struct node *n, const struct uuid *schedule_id, const struct uuid *volume_id,
+void schedule_run_load(struct node *n, const struct schedule *s, const struct uuid *volume_id,
 		       struct schedule_run *out)
 {
 	char name[SCHEDULE_RUN_NAME_SIZE];
 	const struct document *d = document_find(node_facts(n), DOCUMENT_SCHEDULE_RUN,
-						 schedule_run_name(schedule_id, volume_id, name));
+						 schedule_run_name(&s->id, volume_id, name));
 	*out = (struct schedule_run){0};
 	if (d)
 		schedule_run_decode(volume_document_value(d, job_volume_find(n, volume_id)), d->revision,
 				    out);
+	/* A run that a demotion cut off is not taken up after the volume's return: its group is gone, or holds older data. */
+	const int64_t promoted_ms =
+		(int64_t)u64_min(history_promoted_ms(n, volume_id), TIME_MAX_S * MS_PER_S);
+	const bool is_earlier = out->slot_s == s->request_s ? s->request_ms < promoted_ms
+							    : out->slot_s < promoted_ms / MS_PER_S;
+	if (is_earlier && out->state != RUN_SUCCEEDED &&
+	    promoted_ms / MS_PER_S <= schedule_now_s(n) + SCHEDULE_SKEW_S) {
+		out->state = RUN_NONE;
+		out->is_failing = false;
+		out->errors_in_a_row = 0;
+		out->message[0] = '\0';
+	}
 }
 
 int64_t schedule_due_s(const struct schedule *s, const struct schedule_clock *clock,
@@ -186,6 +205,13 @@ uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct 
 		if (job_volume_exists(n, one))
 			return 0;
 		run_count++;
+	}
+	document_for_each(d, s->volume_count + run_count ? node_facts(n) : NULL, DOCUMENT_RESTORE)
+	{
+		struct uuid standby_id;
+		if (uuid_parse(d->name, &standby_id) == 0 && history_is_standby(n, &standby_id) &&
+		    chosen_ms(n, s, &standby_id) != UINT64_MAX)
+			return 0;
 	}
 	return s->volume_count + run_count;
 }
@@ -232,7 +258,7 @@ bool schedule_status_get(struct schedules *ss, const struct schedule *s, const s
 	out->selected_ms = node_facts(ss->node) ? schedule_selected_ms(ss->node, s, v) : -1;
 	if (out->selected_ms < 0)
 		return false;
-	schedule_run_load(ss->node, &s->id, &v->id, run);
+	schedule_run_load(ss->node, s, &v->id, run);
 	enum run_due due = schedule_run_due(s, clock, out->selected_ms, run);
 	bool cannot_go_on = due != DUE_NOTHING && is_blocked(ss, s, v, run);
 	bool is_retried = run->state == RUN_RETRYING && !s->is_paused;

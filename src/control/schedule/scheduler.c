@@ -89,7 +89,7 @@ static void runs_find(struct duty *d)
 		int64_t selected_ms = schedule_selected_ms(d->node, s, v);
 		if (selected_ms < 0)
 			continue;
-		schedule_run_load(d->node, &s->id, &v->id, &run);
+		schedule_run_load(d->node, s, &v->id, &run);
 		enum run_due due = schedule_run_due(s, &clock, selected_ms, &run);
 		if (schedule_run_is_stuck(ss, s, &v->id, &run))
 			duty_due_in(d, STUCK_POLL_NS);
