@@ -307,7 +307,9 @@ static void later_count(struct duty *duty, const struct uuid *volume_id)
 	if (err || !term_is_lost(n, volume_id, &loss) || loss.later_bytes == bytes)
 		return;
 	struct js *next = history_record_edit(n, volume_id);
-	js_set_u64(js_get(next, "taken"), "later_bytes", bytes);
+	struct js *taken = js_copy(js_get(next, "taken")); /* which the table of facts shares */
+	js_set_u64(taken, "later_bytes", bytes);
+	js_set(next, "taken", taken);
 	(void)!history_record_store(n, volume_id, next, &why); /* the next count repeats it */
 }
 
