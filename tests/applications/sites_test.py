@@ -141,10 +141,9 @@ class Site:
 
     def demoted(self):
         """None while the daemons still expect the clients from before their crash."""
-        volumes = json.loads(self.node.oxbow("volume", "demote", *VOLUMES, check=False).stdout)["volumes"]
-        errors = [v["error"] for v in volumes if v.get("error")]
-        expect(all("its client may reconnect" in error for error in errors), f"{errors}")
-        return None if errors else volumes
+        done = self.node.oxbow("volume", "demote", *VOLUMES, check=False)
+        expect(done.returncode == 0 or "its client may reconnect" in done.stderr, done.stderr)
+        return None if done.returncode else json.loads(done.stdout)["volumes"]
 
     def chunks(self, export):
         with self.node.connected(export) as client:

@@ -222,9 +222,11 @@ def a_standby_takes_no_claim_from_a_volume_in_use_and_is_found_once_that_is_gone
 
 
 def a_claim_waits_for_a_restore_that_keeps_the_id():
-    with sites(DB) as (a, b, data):
-        a.node.qemu_io(a.id_of(DB), "write -P 7 1M 1M")
-        a.node.oxbow("backup", "create", DB, "more", "--wait")
+    with sites() as (a, b, data):
+        # A restore's first piece waits for no limit, so the data is far apart, in several.
+        a.claim(DB, size_bytes=256 * MIB)
+        a.node.qemu_io(a.id_of(DB), *(f"write -P 7 {at}M 4M" for at in (1, 100, 200)))
+        data[DB] = a.back_up(DB)
         b.node.api.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 65536})
         b.node.oxbow("backup", "restore", a.id_of(DB), "db", "--keep-id")
         b.expect_pending(DB, "is being restored")
