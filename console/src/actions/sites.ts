@@ -140,7 +140,8 @@ export const demote = (volume: Volume) =>
     warning: () => `${volume.name} refuses clients here until it is promoted again.`,
     commands: () => [oxbow("volume", "demote", refOf(volume))],
     async run() {
-      const [job] = await jobsRun([volume], "demoted", ({ id }) => change("post", "/v1/volumes/{volume}/demote", { path: { volume: id }, query: ANY_NODE, body: {} }));
+      // Only a dry run returns no job.
+      const [job] = await jobsRun([volume], "demoted", ({ id }) => change("post", "/v1/volumes/{volume}/demote", { path: { volume: id }, query: ANY_NODE, body: {} }) as Promise<Job>);
       const snapshot = ((job?.result ?? {}) as Outcome).diverged_snapshot;
       return `${volume.name} is a standby now. ${snapshot ? `What it held here is in snapshot ${snapshot}` : "Promote it in the other cluster"}.`;
     },
