@@ -288,6 +288,23 @@ def a_promotion_of_all_leaves_out_what_was_deleted():
         until(lambda: "StandbySourceDeleted" not in conditions(b), "the end of the condition, long before the next look")
 
 
+def a_member_whose_deletion_never_reached_the_target_holds_nobody_back():
+    for count in (1, 5):
+        with grouped("1h", "gone", *(f"v{i}" for i in range(count))) as (a, b, gone, *others):
+            last = gone.digest()
+            a.oxbow("volume", "delete", "gone", "--yes")
+            for disk in others:
+                disk.fill()
+            a.oxbow("schedule", "run", "s", "--wait")
+            a.stop()
+            pathlib.Path(a.folder, "names", f"{gone.id}.deleted").unlink(missing_ok=True)
+            b.oxbow("volume", "promote", "gone", "--yes")
+            b.oxbow("volume", "promote", "--all", "--yes")
+            expect_content(b, "gone", last)
+            for disk in others:
+                expect_content(b, disk.name, disk.digest())
+
+
 def a_pool_without_room_is_a_condition_until_there_is_room():
     with site("--node", "a") as a, site("--node", "b", pool_bytes=64 * MIB) as b:
         for node in (a, b):
@@ -479,6 +496,7 @@ TESTS = (
     a_promotion_goes_by_the_present_names_also_after_a_swap,
     renames_raise_no_alarm,
     a_promotion_of_all_leaves_out_what_was_deleted,
+    a_member_whose_deletion_never_reached_the_target_holds_nobody_back,
     a_pool_without_room_is_a_condition_until_there_is_room,
     schedules_pass_over_the_local_standbys_of_another_node,
     a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing,

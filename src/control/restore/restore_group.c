@@ -24,6 +24,7 @@
 
 #define RUNS_MAX     4u
 #define READ_WIDTH   16u
+#define PROBES_MAX   3u
 #define SILENCE_S    60u	       /* beyond two intervals; then a member holds nobody back */
 #define STEP_BACK_MS (3600u * 1000ull) /* a promotion gives up more than this only if it is told to */
 
@@ -34,6 +35,7 @@ struct members {
 	size_t runs_max;	    /* that a promotion reads of each */
 	bool has_ungrouped;	    /* `others` also has those that were in no group when they last looked */
 	bool is_source_gone;	    /* its own was deleted or replaced */
+	bool reads_all;		    /* also those that last saw the same run as this one */
 	struct js *own;
 	struct js *
 		others; /* [their "group", with "volume", "name", "job", "source", "is_following", "is_promoted"] */
@@ -385,7 +387,9 @@ static int other_refresh(void *ctx, size_t index, struct objects_why *said)
 	struct backup_list list;
 	const struct uuid source_id = document_uuid(other, "source");
 	(void)said;
-	if (m->runs_max == RUNS_MAX &&
+	/* A few are read anyway: this one's source may have been deleted since that run, and the group gone on. */
+	const bool is_probe = index < PROBES_MAX && document_u64(newest_of(m->own), "size");
+	if (!m->reads_all && !is_probe &&
 	    document_is(newest_of(other), "run", document_text(newest_of(m->own), "run")))
 		return 0;
 	if (target_list(m->open->target, &source_id, &list, NULL) == 0) {
@@ -397,6 +401,22 @@ static int other_refresh(void *ctx, size_t index, struct objects_why *said)
 	}
 	backup_list_free(&list);
 	return 0;
+}
+
+static void others_refresh(struct members *m)
+{
+	const size_t count = js_length(m->others);
+	const uint64_t own_ms = document_u64(newest_of(m->own), "ms");
+	const char *own = document_text(newest_of(m->own), "run");
+	m->reads_all = m->runs_max > RUNS_MAX;
+	(void)!parallel_run(count, READ_WIDTH, other_refresh, m, &(struct objects_why){""});
+	for (size_t i = 0; !m->reads_all && count > PROBES_MAX && i < PROBES_MAX; i++) {
+		const struct js *theirs = newest_of(js_at(m->others, i));
+		m->reads_all = document_u64(theirs, "size") && !document_is(theirs, "run", own) &&
+			       document_u64(theirs, "ms") > own_ms;
+		if (m->reads_all)
+			(void)!parallel_run(count, READ_WIDTH, other_refresh, m, &(struct objects_why){""});
+	}
 }
 
 static bool run_is_at(const struct js *run, const char *at, uint64_t at_ns)
@@ -490,8 +510,7 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 	bool has_members = *claim;
 	if (list && !*claim && js_length(m->others) &&
 	    backup_target_open(m->restores->backups, m->target, NULL, &m->open, &(struct node_why){0}) == 0)
-		(void)!parallel_run(js_length(m->others), READ_WIDTH, other_refresh, m,
-				    &(struct objects_why){""});
+		others_refresh(m);
 	backup_target_close(m->open);
 	for (size_t i = 0; list && i <= js_length(m->others); i++)
 		leaving_note(m, i < js_length(m->others) ? js_at(m->others, i) : m->own);
