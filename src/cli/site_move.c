@@ -413,6 +413,12 @@ static void promotion_warn(const struct cli *cli, const char *name, const struct
 			     cli->arg_count == 1 ? "its" : "a", js_path_text(result, "source_renamed_from"),
 			     js_path_text(result, "source_name"),
 			     js_path_text(result, "source_renamed_from"));
+	if (*js_path_text(result, "diverged_snapshot"))
+		show_warning(
+			cli,
+			"the other cluster had gone on from older data of %s. What was handed over here is "
+			"in snapshot %s@%s",
+			name, name, js_path_text(result, "diverged_snapshot"));
 	if (*js_path_text(result, "not_announced"))
 		show_warning(cli, "the other cluster learns of the promotion of %s only later: %s", name,
 			     js_path_text(result, "not_announced"));

@@ -361,6 +361,27 @@ def writes_that_were_handed_over_are_kept_if_the_other_site_cannot_read_the_targ
             expect_content(a, f"{disk.name}-kept", digest)
 
 
+def a_promotion_names_the_snapshot_of_a_hand_over_that_was_passed_over():
+    with sites() as (a, b):
+        disks = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
+        group_schedule(a)
+        a.oxbow("schedule", "run", "s", "--wait")
+        run = a.oxbow("backup", "list", "db")["backups"][0]["name"]
+        for disk in disks:
+            pair(disk, b)
+        digests = {disk.name: (disk.digest(), disk.scatter(2).digest()) for disk in disks}
+        a.oxbow("volume", "demote", "--all")
+        b.oxbow("volume", "promote", "--all", "--at", run, "--yes")
+        for name, (older, handed) in digests.items():  # the first is promoted while its group still has the hand-over
+            said = a.cli("volume", "promote", name, "--yes").stderr
+            found = re.search(rf"{name}@diverged-[-\d]+", said)
+            expect(found, said)
+            expect_content(a, name, older)
+            a.api.close_wait("volume", name)
+            a.oxbow("volume", "revert", found[0], "--yes")
+            expect_content(a, name, handed)
+
+
 def no_volume_is_demoted_if_one_cannot_be_and_none_is_left_behind_unnoticed():
     with sites() as (a, b):
         db, wal = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
@@ -468,6 +489,7 @@ TESTS = (
     a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so,
     a_planned_move_loses_nothing_if_the_target_fails_after_the_plan,
     writes_that_were_handed_over_are_kept_if_the_other_site_cannot_read_the_target,
+    a_promotion_names_the_snapshot_of_a_hand_over_that_was_passed_over,
     no_volume_is_demoted_if_one_cannot_be_and_none_is_left_behind_unnoticed,
     a_volume_that_is_newer_than_the_chosen_time_binds_nobody,
     a_promotion_that_races_with_another_sites_is_a_failure,

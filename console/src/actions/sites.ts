@@ -70,6 +70,7 @@ function promotionWarnings(job: Job, plan?: Plan): string[] {
     result.not_caught_up && `a newer backup may exist, but was not applied: ${result.not_caught_up}`,
     result.has_damaged_blocks && "it has damaged blocks, which return I/O errors",
     result.source_renamed_from && `its source was renamed from ${result.source_renamed_from} to ${result.source_name}. If another volume now has the old name, this is not its data`,
+    result.diverged_snapshot && `the other cluster had gone on from older data. What was handed over here is in snapshot ${result.diverged_snapshot}`,
     result.not_announced && `the other cluster learns of the promotion only later: ${result.not_announced}`,
     result.taken_over_by && `cluster ${result.taken_over_by} has taken it over first, so it is not backed up here`,
     ...(job.warnings ?? []),

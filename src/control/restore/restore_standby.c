@@ -40,6 +40,7 @@ struct standby {
 	struct uuid pending_id;	 /* a backup that waits for the rest of its group */
 	bool is_target_at_fault; /* of the last error */
 	bool is_pinned;		 /* at its group's run, for a promotion */
+	bool has_final_backup;	 /* so its group can no longer go back to a hand-over that it holds */
 	bool was_listed;	 /* by the last look */
 	uint32_t looks;
 	uint64_t repair_due_ns;
@@ -131,12 +132,12 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 		volume_io_is_marked(&s->io) && (uuid_equal(&one.backup.id, &s->applied.backup.id)
 							? uuid_equal(&one.id, &s->applied.id)
 							: standby_group_holds(s->group, &one.backup.id));
-	if (uuid_is_nil(&one.id) || is_needed || !node_facts(s->io.node))
+	if (uuid_is_nil(&one.id) || (is_needed && !s->has_final_backup) || !node_facts(s->io.node))
 		return true;
 	if (!uuid_equal(&one.backup.id, &s->applied.backup.id) &&
 	    hand_over_is_passed_over(s->run, &s->io, &one.backup.id))
 		sweep->passed_over = one;
-	else if (!snapshot->info.open_count)
+	else if (!is_needed && !snapshot->info.open_count)
 		id_push(&sweep->unneeded, &one.id);
 	return true;
 }
@@ -889,9 +890,12 @@ static int promote(struct standby *s, struct node_why *why)
 	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;
 	js_set_bool(result, "has_damaged_blocks",
 		    !was_repaired && (scrub.last.unreadable_bytes || scrub.has_lost_blocks));
-	if (has_target && uuid_equal(&s->source_id, &s->io.id))
+	if (has_target && uuid_equal(&s->source_id, &s->io.id)) {
+		s->has_final_backup = true;
+		snapshots_delete(s); /* so that the result can name a hand-over that was passed over */
 		err = take_over_begin(s->restores, s->run, s->target_name, &s->applied, s->was_listed, result,
 				      why);
+	}
 	if (err) {
 		js_free(result);
 		return err;

@@ -49,6 +49,8 @@ static int record_announce(struct restores *r, struct job_run *run, const char *
 	js_set_text(result, "not_announced", !err ? NULL : noted && *noted ? noted : cause.message);
 	const bool is_lost = term_is_lost(r->node, &volume_id, &loss);
 	js_set_text(result, "taken_over_by", is_lost ? loss.term.cluster : NULL);
+	js_set_text(result, "diverged_snapshot",
+		    js_text(js_get(history_record(r->node, &volume_id), "diverged")));
 	if (is_lost)
 		js_set_bool(result, "nothing_lost", false);
 	return job_check(run, why);
