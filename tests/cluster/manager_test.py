@@ -211,6 +211,7 @@ def a_node_is_drained_and_a_pool_evacuated_under_load():
         nodes[1].oxbow("pool", "evacuate", other.pool)
         wait_members(verifier.daemon, ["p0", spare.pool])
         verifier.check("db")
+        harness.wait_until(lambda: clusters.reaped(other) == 1, "the evacuated copy gone", SLACK_S)
         expect(pools_with_equal_replicas(nodes, volume_id) == sorted(["p0", spare.pool]), "copies are elsewhere than they should be")
 
 
