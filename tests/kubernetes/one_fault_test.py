@@ -20,7 +20,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
-from attach import attach_test  # noqa: E402
+from attach import attach_test, filesystem_test  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from kubernetes import csi_test  # noqa: E402
 
@@ -236,4 +236,5 @@ TESTS = (
 if __name__ == "__main__":
     if reason := csi_test.why_not():
         harness.skip(reason)
+    filesystem_test.keep_mounts_to_ourselves()
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
