@@ -319,10 +319,8 @@ static int primary_release_check(const struct node *n, const struct uuid *volume
 static int node_releases_check(const struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
-	const struct fact_node *node;
-	list_for_each (node, &n->meta->facts.nodes, link) {
-		if (!f || release_has(node->release, FEATURE_LEASE_HANDOVER) || uuid_equal(&node->id, &n->id))
-			continue;
+	const struct fact_node *node = facts_peer_without(&n->meta->facts, FEATURE_LEASE_HANDOVER, &n->id);
+	if (f && node) {
 		why_set(why, OXE_UNSUPPORTED,
 			"the lease on %s cannot be handed over: node %s runs 0.2.0 or older", f->name,
 			node->name);

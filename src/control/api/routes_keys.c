@@ -16,12 +16,10 @@
 /* Release 0.1.0 ignores such a volume, so as the leader it would neither fail it over nor replace its replicas. */
 static int versions_check(const struct node *n, struct node_why *why)
 {
-	const struct fact_node *node;
 	if (!node_facts(n))
 		return 0;
-	list_for_each (node, &node_facts(n)->nodes, link) {
-		if (release_has(node->release, FEATURE_ENCRYPTION) || uuid_equal(&node->id, node_id(n)))
-			continue;
+	const struct fact_node *node = facts_peer_without(node_facts(n), FEATURE_ENCRYPTION, node_id(n));
+	if (node) {
 		why_set(why, OXE_UNSUPPORTED,
 			"node %s runs Oxbow 0.1.0, which cannot manage encrypted volumes", node->name);
 		why_hint(why, "upgrade that node first, or remove it; see 'oxbow node list'");

@@ -20,12 +20,10 @@
 
 int term_nodes_check(struct node *n, struct node_why *why)
 {
-	const struct fact_node *f;
 	if (!node_facts(n))
 		return node_meta_away(n, why);
-	list_for_each (f, &node_facts(n)->nodes, link) {
-		if (release_has(f->release, FEATURE_TERMS) || uuid_equal(&f->id, node_id(n)))
-			continue;
+	const struct fact_node *f = facts_peer_without(node_facts(n), FEATURE_TERMS, node_id(n));
+	if (f) {
 		why_set(why, OXE_UNSUPPORTED,
 			"node %s runs a release that cannot move a volume between clusters", f->name);
 		why_hint(why, "upgrade that node first, or remove it; see 'oxbow node list'");

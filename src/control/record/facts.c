@@ -128,9 +128,15 @@ const struct fact_node *facts_node(const struct facts *f, const struct uuid *id)
 
 const struct fact_node *facts_node_without(const struct facts *f, enum release_feature feature)
 {
+	return facts_peer_without(f, feature, NULL);
+}
+
+const struct fact_node *facts_peer_without(const struct facts *f, enum release_feature feature,
+					   const struct uuid *own_id)
+{
 	const struct fact_node *node;
 	list_for_each (node, &f->nodes, link)
-		if (!release_has(node->release, feature))
+		if (!release_has(node->release, feature) && !(own_id && uuid_equal(&node->id, own_id)))
 			return node;
 	return NULL;
 }

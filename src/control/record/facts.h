@@ -403,6 +403,9 @@ OX_CHECKED int facts_apply(struct facts *f, const struct meta_entry *entry, uint
 /* NULL: there is none. */
 const struct fact_node *facts_node(const struct facts *f, const struct uuid *id);
 const struct fact_node *facts_node_without(const struct facts *f, enum release_feature feature);
+/* The same, but never the node that asks. */
+const struct fact_node *facts_peer_without(const struct facts *f, enum release_feature feature,
+					   const struct uuid *own_id);
 const struct fact_sign *facts_sign(const struct facts *f, const struct uuid *node_id);
 const struct fact_pool *facts_pool(const struct facts *f, const struct uuid *id);
 const struct fact_volume *facts_volume(const struct facts *f, const struct uuid *id);
