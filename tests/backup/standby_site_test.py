@@ -5,6 +5,7 @@
 
 With OXBOW_0_4_0_BIN, that release writes one target, and uses another.
 """
+import contextlib
 import os
 import pathlib
 import subprocess
@@ -182,9 +183,126 @@ def a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume
         again = backed_up(a, "orders")
         standby(b, again)
         expect(volumes(b)[db.id]["name"] == f"orders-{db.id[:8]}", "the old standby has not given way")
-        b.oxbow("volume", "promote", "--all", "--yes")
+        says(b, f"orders-{db.id[:8]} is left out, because its source was deleted", "volume", "promote", "--all", "--yes")
+        b.oxbow("volume", "promote", f"orders-{db.id[:8]}", "--yes")
         for name, disk in (("orders", again), (f"orders-{db.id[:8]}", db), ("chosen", mine)):
             expect_content(b, name, disk.digest())
+
+
+@contextlib.contextmanager
+def grouped(interval, *names):
+    """With an interval of an hour, only a promotion looks at the target."""
+    with sites() as (a, b):
+        disks = [Disk(a, name, MIB, **({"replicas": 1} if i % 2 else {})).fill() for i, name in enumerate(names)]
+        a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes", "--keep-last", "9")
+        a.oxbow("schedule", "run", "s", "--wait")
+        b.oxbow(*ALL, "--standby", "--interval", interval, "--yes", "--wait")
+        yield a, b, *disks
+
+
+def rename(disk, name):
+    disk.node.oxbow("volume", "rename", disk.name, name)
+    disk.name = name
+
+
+def swap(one, other):
+    first, second = one.name, other.name
+    rename(one, "aside")
+    rename(other, first)
+    rename(one, second)
+
+
+def a_restored_volume_gets_the_name_of_the_one_that_it_replaces():
+    for interval, words in (("1h", ("db", "wal")), ("1h", ("--all",)), ("1s", ("--all",))):
+        with grouped(interval, "db", "wal") as (a, b, db, wal):
+            old, old_digest = f"db-{db.id[:8]}", db.digest()
+            a.oxbow("volume", "delete", "db", "--yes")
+            a.oxbow("backup", "restore", "db", "db", "--wait")
+            db.id = a.api.volume("db")["id"]
+            for disk in (db, wal):
+                disk.fill()
+            a.oxbow("schedule", "run", "s", "--wait")
+            if interval == "1s":
+                standby(b, db)
+                until(lambda: conditions(b) == {"StandbySourceDeleted"}, "the condition")
+                refused(b, f"oxbow volume delete {old}", "status", "--check")
+                backup = max(a.oxbow("backup", "list", "wal")["backups"], key=lambda one: one["created"])["name"]
+                for disk in (db, wal):
+                    standby(b, disk, backup)
+                a.stop()
+                os.rename(a.folder, f"{a.folder}-away")
+                b.restart()
+                words += ("--yes",)
+            else:
+                a.oxbow("volume", "demote", "--all")
+            said = b.text("volume", "promote", *words)
+            expect("--all" not in words or f"{old} is left out" in said, said)
+            for disk in (db, wal):
+                expect_content(b, disk.name, disk.digest())
+            says(b, "was replaced", "volume", "promote", old, "--yes")
+            expect_content(b, old, old_digest)
+
+
+def a_promotion_goes_by_the_present_names_also_after_a_swap():
+    with grouped("1h", "db", "dbnew", "wal") as (a, b, old, new, wal):
+        rename(old, "dbold")
+        rename(new, "db")
+        a.oxbow("schedule", "run", "s", "--wait")
+        for here, there in ((a, b), (b, a), (a, b)):  # a does not follow the target
+            here.oxbow("volume", "demote", "db", "wal", "dbold")
+            said = there.text("volume", "promote", "db", "wal")
+            expect("nothing was lost" in said and "warning" not in said, said)
+            there.oxbow("volume", "promote", "dbold")
+            for disk in (old, new, wal):
+                disk.node = there
+                expect_content(there, disk.name, disk.digest())
+            swap(old, new)
+
+
+def renames_raise_no_alarm():
+    with grouped("1s", "db", "dbnew") as (a, b, old, new):
+        rename(old, "dbold")
+        rename(new, "db")
+        for run in ("one", "two", "three"):  # the last has only names that the target knows
+            for disk in (new, old):
+                disk.back_up(run)
+                until(lambda disk=disk, run=run: volumes(b)[disk.id]["restore"]["standby"]["backup"] == run, "the backup")
+                b.text("status", "--check")
+            for disk in (new, old):
+                standby(b, disk, run)
+            swap(old, new)
+
+
+def a_promotion_of_all_leaves_out_what_was_deleted():
+    with grouped("1h", "db", "tmp") as (a, b, db, tmp):
+        a.oxbow("volume", "delete", "tmp", "--yes")
+        until(lambda: any(pathlib.Path(a.folder).glob(f"names/{tmp.id}.deleted")), "the deletion in the target")
+        a.oxbow("volume", "demote", "--all")
+        said = b.text("volume", "promote", "--all")
+        expect("tmp is left out, because its source was deleted" in said and "1 volume taken over" in said, said)
+        expect(volumes(b)[tmp.id]["restore"], "a deleted volume has come back")
+        b.oxbow(*ALL, "--standby", "--interval", "1h", "--yes")
+        until(lambda: "StandbySourceDeleted" in conditions(b), "the condition")
+        b.oxbow("volume", "promote", "tmp", "--yes")
+        expect_content(b, "tmp", tmp.digest())
+        until(lambda: "StandbySourceDeleted" not in conditions(b), "the end of the condition, long before the next look")
+
+
+def a_member_whose_deletion_never_reached_the_target_holds_nobody_back():
+    for count in (1, 5):
+        with grouped("1h", "gone", *(f"v{i}" for i in range(count))) as (a, b, gone, *others):
+            last = gone.digest()
+            a.oxbow("volume", "delete", "gone", "--yes")
+            for disk in others:
+                disk.fill()
+            a.oxbow("schedule", "run", "s", "--wait")
+            a.stop()
+            pathlib.Path(a.folder, "names", f"{gone.id}.deleted").unlink(missing_ok=True)
+            b.oxbow("volume", "promote", "gone", "--yes")
+            b.oxbow("volume", "promote", "--all", "--yes")
+            expect_content(b, "gone", last)
+            for disk in others:
+                expect_content(b, disk.name, disk.digest())
 
 
 def a_pool_without_room_is_a_condition_until_there_is_room():
@@ -229,6 +347,79 @@ def schedules_pass_over_the_local_standbys_of_another_node():
         expect(not conditions(nodes[2]), f"{conditions(nodes[2])}")
 
 
+def a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing():
+    with sites() as (a, b):
+        disks = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
+        a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes")
+        a.oxbow("schedule", "run", "s", "--wait")
+        b.oxbow(*FOLLOW, "--wait")
+        for disk in disks:
+            standby(b, disk)
+            says(b, "standby's clone", "volume", "clone", f"{disk.name}@{b.api.snapshots(disk.name)[-1]['name']}", f"{disk.name}-test")
+            refused(b, "it is a standby", "backup", "create", disk.name, "by-hand", "--wait")
+            refused(b, "leave out --keep-id", "backup", "restore", disk.name, "x", "--standby", "--keep-id")
+        b.oxbow("snapshot", "create", "db-test", "before")
+        b.oxbow("volume", "clone", "db-test@before", "second-test")
+        says(b, "ran on 0 volumes", "schedule", "run", "s", "--wait")
+
+        b.oxbow("volume", "label", "wal-test", "schedule/s=")
+        says(b, "ran on 1 volume", "schedule", "run", "s", "--wait")
+        b.oxbow("volume", "delete", "wal-test", "second-test", "--yes")
+        expect(schedules(b)["s"]["state"] == "new", f"{schedules(b)}")
+        b.text("status", "--check")
+
+        a.oxbow("volume", "demote", "--all")
+        b.oxbow("volume", "promote", "db", "wal")
+        expect(schedules(b)["s"]["volume_count"] == 3, "the clone is left out at the active site")
+        until(lambda: "1 volume has no backup (db-test)" in b.text("status"), "a status that counts the promoted volumes' backups")
+
+
+def a_run_from_before_a_demotion_is_over_when_the_volume_returns():
+    with sites() as (a, b):
+        db = Disk(a, "db", MIB, replicas=1).fill()
+        a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes")
+        a.oxbow("schedule", "run", "s", "--wait")
+        b.oxbow(*FOLLOW, "--wait")
+        b.oxbow("volume", "promote", "db", "--yes")
+        refused(a, "schedule s failed", "schedule", "run", "s", "--wait")
+        for node in (a, b):
+            node.oxbow("volume", "demote", "db")
+            standby(node, db)
+        a.oxbow("volume", "promote", "db")
+        expect(schedules(a)["s"]["state"] == "new", f"{schedules(a)}")
+        says(a, "ran on 1 volume", "schedule", "run", "s", "--wait")
+
+
+def a_missing_master_key_is_reported_with_the_commands_that_take_one():
+    with harness.scratch_dir() as directory:
+        key = pathlib.Path(directory, "key")
+        key.write_text(os.urandom(32).hex(), "ascii")
+        key.chmod(0o600)
+        with site("--node", "a", "--master-key-file", str(key)) as a, site("--node", "b") as b:
+            for node in (a, b):
+                node.oxbow("target", "add", "t", a.folder, "--passphrase-file", str(key))
+            b.oxbow(*FOLLOW)
+            vault = backed_up(a, "vault", encrypted=True)
+            until(lambda: "StandbyMissing" in conditions(b), "the condition")
+            refused(b, "(oxbowd --master-key-file), or repeat 'oxbow backup restore' with", "status", "--check")
+            b.oxbow(*FOLLOW, "--no-encrypt")
+            standby(b, vault)
+
+
+def a_restored_schedule_verifies_daily_unless_its_share_was_chosen():
+    old = os.environ.get("OXBOW_0_4_0_BIN")
+    for program, is_daily in ((harness.OXBOWD, False), *([(f"{old}/oxbowd", True)] if old else [])):
+        with site(program=program) as a, site() as b:
+            for node in (a, b):
+                node.oxbow("target", "add", "t", a.folder)
+            for name, more in (("usual", ()), ("three", ("--verify", "3")), ("five", ("--verify", "5"))):
+                a.oxbow("schedule", "create", name, *NEVER, "--backup", "t", "--all-volumes", *more)
+            backed_up(a, "db")
+            b.oxbow(*ALL, "--yes", "--wait")
+            shares = {name: (s["verify_percent"], s["verifies_daily"]) for name, s in schedules(b).items()}
+            expect(shares == {"usual": (3, True), "three": (3, is_daily), "five": (5, False)}, f"{program}: {shares}")
+
+
 CHOSEN = ("--trash-for", "3h", "--scrub-every", "7d", "--scrub-limit", "10M", "--rebalance", "off", "--background-share", "20%",
           "--max-rebuilds", "3", "--second-writer", "refuse", "--add-checksums-after", "never", "--default-replicas", "1")
 
@@ -251,6 +442,7 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
         said = c.text(*ALL, "--yes", "--wait")
         expect(all(words in said for words in ("with 9 cluster settings", "notification channel chat", "tokens", "backup target nas"))
                and "removed" not in said and "single sign-on" not in said, said)
+        expect({"3h", "7d", "10M"} <= set(said.split()), f"the plan's values are not as a person types them: {said}")
         expect(c.oxbow("cluster", "settings") == a.oxbow("cluster", "settings"), "the settings differ")
         expect(not c.api.volume("db")["mirror"], "the restored default has made a local volume a replicated one")
 
@@ -300,8 +492,17 @@ TESTS = (
     one_command_follows_new_volumes_and_schedules_there_and_back,
     deletions_discard_nothing_and_stay_as_a_person_left_them,
     a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume_out,
+    a_restored_volume_gets_the_name_of_the_one_that_it_replaces,
+    a_promotion_goes_by_the_present_names_also_after_a_swap,
+    renames_raise_no_alarm,
+    a_promotion_of_all_leaves_out_what_was_deleted,
+    a_member_whose_deletion_never_reached_the_target_holds_nobody_back,
     a_pool_without_room_is_a_condition_until_there_is_room,
     schedules_pass_over_the_local_standbys_of_another_node,
+    a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing,
+    a_run_from_before_a_demotion_is_over_when_the_volume_returns,
+    a_missing_master_key_is_reported_with_the_commands_that_take_one,
+    a_restored_schedule_verifies_daily_unless_its_share_was_chosen,
     settings_come_back_but_for_those_set_here_and_secrets_are_only_named,
     release_0_4_0_writes_a_target_without_terms_and_settings_and_uses_ours,
 )

@@ -70,10 +70,22 @@ function promotionWarnings(job: Job, plan?: Plan): string[] {
     result.not_caught_up && `a newer backup may exist, but was not applied: ${result.not_caught_up}`,
     result.has_damaged_blocks && "it has damaged blocks, which return I/O errors",
     result.source_renamed_from && `its source was renamed from ${result.source_renamed_from} to ${result.source_name}. If another volume now has the old name, this is not its data`,
+    result.diverged_snapshot && `the other cluster had gone on from older data. What was handed over here is in snapshot ${result.diverged_snapshot}`,
     result.not_announced && `the other cluster learns of the promotion only later: ${result.not_announced}`,
     result.taken_over_by && `cluster ${result.taken_over_by} has taken it over first, so it is not backed up here`,
     ...(job.warnings ?? []),
   ].flatMap((warning) => warning || []);
+}
+
+/** The names on the page may be older than the last backups. */
+async function namesRefresh(plans: Plan[]): Promise<void> {
+  for (const target of new Set(plans.flatMap((plan) => (plan.is_standby && plan.takes_over && !plan.target_error && plan.target) || []))) {
+    const { standbys } = await change("post", "/v1/targets/{target}/standby/refresh", { path: { target } });
+    for (const { id, name } of standbys) {
+      const plan = plans.find((one) => one.id === id && one.name !== name);
+      if (plan) throw new ApiError(`Nothing was promoted. Standby ${plan.name} is now named ${name}, because names have changed in ${clusterOf(plan)}.`, "choose the standbys again", 409);
+    }
+  }
 }
 
 /** Standbys, or volumes that another cluster has taken over. */
@@ -106,6 +118,7 @@ export async function promote(volumes: Volume[]): Promise<Action> {
     commands: (v) => [oxbow("volume", "promote", ...volumes.map(refOf), !!v.alone && "--alone")],
     async run(v) {
       if (refusalsOf(v).length) throw new ApiError("Nothing was promoted.", "promote it alone, or choose a run with 'oxbow volume promote --at'", 409);
+      await namesRefresh(together);
       // Where nobody has confirmed a loss, no other backup will do.
       const atOf = (id: string) => plansOf(v).find((plan) => plan.id === id && plan.nothing_lost)?.backup_id ?? undefined;
       const jobs = await jobsRun(volumes, "promoted", ({ id }) => change("post", "/v1/volumes/{volume}/promote", { path: { volume: id }, query: ANY_NODE, body: { alone: !!v.alone, at: atOf(id) } }));
@@ -128,7 +141,8 @@ export const demote = (volume: Volume) =>
     warning: () => `${volume.name} refuses clients here until it is promoted again.`,
     commands: () => [oxbow("volume", "demote", refOf(volume))],
     async run() {
-      const [job] = await jobsRun([volume], "demoted", ({ id }) => change("post", "/v1/volumes/{volume}/demote", { path: { volume: id }, query: ANY_NODE, body: {} }));
+      // Only a dry run returns no job.
+      const [job] = await jobsRun([volume], "demoted", ({ id }) => change("post", "/v1/volumes/{volume}/demote", { path: { volume: id }, query: ANY_NODE, body: {} }) as Promise<Job>);
       const snapshot = ((job?.result ?? {}) as Outcome).diverged_snapshot;
       return `${volume.name} is a standby now. ${snapshot ? `What it held here is in snapshot ${snapshot}` : "Promote it in the other cluster"}.`;
     },

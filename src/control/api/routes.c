@@ -746,6 +746,7 @@ const struct route api_routes[] = {
 	{"PUT",    "/v1/targets/{target}/standby", target_standby_put, API_OPERATE,
 	 .body = {{"owner", FIELD_NAME, false}, {"interval_s", FIELD_BYTES, false}, {"pool", FIELD_REF, false}, WISH, QUORUM, ENCRYPTION_FIELDS, RATE_LIMIT},
 	 .statuses = "200 404 409"},
+	{"POST",   "/v1/targets/{target}/standby/refresh", target_standby_refresh, API_OPERATE, .statuses = "200 404"},
 	{"DELETE", "/v1/targets/{target}/standby", target_standby_delete, API_OPERATE, .statuses = "204 404"},
 	{"GET",    "/v1/targets/{target}/claim-source", target_claim_source_get, API_READ,
 	 .query = {{"claim", FIELD_TEXT, true}, {"before_s", FIELD_BYTES, false}, {"request_id", FIELD_UUID, false},
@@ -775,7 +776,8 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/volumes/{volume}/promote", volume_promote_post, API_OPERATE, ANY_NODE, .body = {{"at", FIELD_REF, false}, {"alone", FIELD_BOOL, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/volumes/{volume}/promotion", volume_promotion_get, API_READ, .reaches_other_nodes = true,
 	 .query = {ALL, {"at", FIELD_REF, false}, {"offline", FIELD_BOOL, false}, {"alone", FIELD_BOOL, false}}, .statuses = "200 404"},
-	{"POST",   "/v1/volumes/{volume}/demote", volume_demote_post, API_OPERATE, .needs_no_clients = true, ANY_NODE, .body = {TARGET}, .statuses = "200 404 409"},
+	{"POST",   "/v1/volumes/{volume}/demote", volume_demote_post, API_OPERATE, .needs_no_clients = true, ANY_NODE,
+	 .body = {TARGET, {"dry_run", FIELD_BOOL, false}}, .statuses = "200 204 404 409"},
 	{"POST",   "/v1/backup-verifications", backup_verifications_create, API_OPERATE,
 	 .body = {ID, TARGET, {"backup", FIELD_REF, false}, {"quick", FIELD_BOOL, false}, RATE_LIMIT}, .statuses = "200 201 404 409 507"},
 

@@ -24,6 +24,7 @@
 
 #define RUNS_MAX     4u
 #define READ_WIDTH   16u
+#define PROBES_MAX   3u
 #define SILENCE_S    60u	       /* beyond two intervals; then a member holds nobody back */
 #define STEP_BACK_MS (3600u * 1000ull) /* a promotion gives up more than this only if it is told to */
 
@@ -33,6 +34,8 @@ struct members {
 	struct backup_target *open; /* while a promotion lists the others */
 	size_t runs_max;	    /* that a promotion reads of each */
 	bool has_ungrouped;	    /* `others` also has those that were in no group when they last looked */
+	bool is_source_gone;	    /* its own was deleted or replaced */
+	bool reads_all;		    /* also those that last saw the same run as this one */
 	struct js *own;
 	struct js *
 		others; /* [their "group", with "volume", "name", "job", "source", "is_following", "is_promoted"] */
@@ -165,6 +168,11 @@ static bool is_following(struct restores *r, const struct job *job)
 	       rt_wall_ns(node_rt(r->node)) / NS_PER_S < checked_ns / NS_PER_S + 2 * interval_s + SILENCE_S;
 }
 
+static bool is_source_gone(const struct job *job)
+{
+	return *document_text(js_get(job->spec, "source_now"), "fate");
+}
+
 /* One on a node of an older release does not say which group it is in. It has no "origins" until its source is listed. */
 static void other_add(struct members *m, const struct job *own, const struct document *d)
 {
@@ -189,6 +197,7 @@ static void other_add(struct members *m, const struct job *own, const struct doc
 		js_set_text(other, "source", source);
 		js_set_bool(other, "is_following", state && is_following(m->restores, &job));
 		js_set_bool(other, "is_promoted", is_promoted);
+		js_set_bool(other, "is_source_gone", is_source_gone(&job));
 		if (job_has_ended(&job) && !is_promoted)
 			js_set(other, "claim", js_null());
 		js_push(m->others, other);
@@ -208,7 +217,8 @@ static void others_find(struct members *m, const struct job *job)
 
 static struct members members_find(struct restores *r, const struct job *job, struct js *own)
 {
-	struct members m = {.restores = r, .target = job->target, .own = own};
+	struct members m = {
+		.restores = r, .target = job->target, .is_source_gone = is_source_gone(job), .own = own};
 	others_find(&m, job);
 	return m;
 }
@@ -261,12 +271,16 @@ static void leaving_note(const struct members *m, struct js *state)
 {
 	const struct js *last = newest_of(state);
 	const size_t count = js_length(m->others);
+	const bool is_gone = state == m->own ? m->is_source_gone : js_true(js_get(state, "is_source_gone"));
 	for (size_t i = 0; document_u64(last, "size") && !js_get(state, "left_after") && i <= count; i++) {
 		const struct js *runs = js_get(i < count ? js_at(m->others, i) : m->own, "runs");
 		for (size_t k = 0; k < u64_min(js_length(runs), RUNS_MAX); k++) {
 			const struct js *run = js_at(runs, k);
 			const char *name = document_text(run, "run");
 			const uint64_t size = document_u64(run, "size");
+			/* The backups of a move have no size, and a deleted volume is in none. */
+			if (is_gone && !size && document_u64(run, "ms") > document_u64(last, "ms"))
+				js_set_text(state, "left_after", document_text(last, "run"));
 			if (!document_is(run, "origin", document_text(last, "origin")) ||
 			    document_u64(run, "ms") <= document_u64(last, "ms") ||
 			    run_get(state, name, false))
@@ -373,7 +387,9 @@ static int other_refresh(void *ctx, size_t index, struct objects_why *said)
 	struct backup_list list;
 	const struct uuid source_id = document_uuid(other, "source");
 	(void)said;
-	if (m->runs_max == RUNS_MAX &&
+	/* A few are read anyway: this one's source may have been deleted since that run, and the group gone on. */
+	const bool is_probe = index < PROBES_MAX && document_u64(newest_of(m->own), "size");
+	if (!m->reads_all && !is_probe &&
 	    document_is(newest_of(other), "run", document_text(newest_of(m->own), "run")))
 		return 0;
 	if (target_list(m->open->target, &source_id, &list, NULL) == 0) {
@@ -385,6 +401,22 @@ static int other_refresh(void *ctx, size_t index, struct objects_why *said)
 	}
 	backup_list_free(&list);
 	return 0;
+}
+
+static void others_refresh(struct members *m)
+{
+	const size_t count = js_length(m->others);
+	const uint64_t own_ms = document_u64(newest_of(m->own), "ms");
+	const char *own = document_text(newest_of(m->own), "run");
+	m->reads_all = m->runs_max > RUNS_MAX;
+	(void)!parallel_run(count, READ_WIDTH, other_refresh, m, &(struct objects_why){""});
+	for (size_t i = 0; !m->reads_all && count > PROBES_MAX && i < PROBES_MAX; i++) {
+		const struct js *theirs = newest_of(js_at(m->others, i));
+		m->reads_all = document_u64(theirs, "size") && !document_is(theirs, "run", own) &&
+			       document_u64(theirs, "ms") > own_ms;
+		if (m->reads_all)
+			(void)!parallel_run(count, READ_WIDTH, other_refresh, m, &(struct objects_why){""});
+	}
 }
 
 static bool run_is_at(const struct js *run, const char *at, uint64_t at_ns)
@@ -437,6 +469,38 @@ static struct js *run_by_hand(const struct members *m, const struct backup_list 
 	return NULL;
 }
 
+/* Do all volumes that the run was made of have it? Then a member that lacks it came later. `may_read`: also those without a standby here. */
+static bool run_is_whole(const struct members *m, const struct js *run, bool may_read)
+{
+	const char *name = document_text(run, "run");
+	const uint64_t size = document_u64(run, "size");
+	struct js *sources = js_object();
+	for (size_t i = 0; i < js_length(m->others); i++)
+		if (run_get(js_at(m->others, i), name, false))
+			js_set_bool(sources, document_text(js_at(m->others, i), "source"), true);
+	const uint64_t found = js_length(sources) + 1;
+	js_free(sources);
+	return size &&
+	       (found >= size || (may_read && backup_run_count(m->restores->backups, m->target,
+							       document_text(run, "origin"), name) >= size));
+}
+
+/* The first member that belongs to the run, and cannot get it; or NULL. */
+static const struct js *run_lacker_find(const struct members *m, const struct js *run, bool is_offline,
+					bool may_read)
+{
+	const char *name = document_text(run, "run");
+	const struct js *lacker = lacker_find(m, run, is_offline, false);
+	if (!lacker || !run_is_whole(m, run, may_read))
+		return lacker;
+	for (size_t i = 0; i < js_length(m->others); i++) {
+		const struct js *o = js_at(m->others, i);
+		if (is_member(m, o) && run_get(o, name, false) && !run_get(o, name, is_offline))
+			return o;
+	}
+	return NULL;
+}
+
 static int run_choose(struct members *m, const struct job *job, const struct backup_list *list,
 		      const char *at, uint64_t at_ns, struct js **out, struct node_why *why)
 {
@@ -446,8 +510,7 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 	bool has_members = *claim;
 	if (list && !*claim && js_length(m->others) &&
 	    backup_target_open(m->restores->backups, m->target, NULL, &m->open, &(struct node_why){0}) == 0)
-		(void)!parallel_run(js_length(m->others), READ_WIDTH, other_refresh, m,
-				    &(struct objects_why){""});
+		others_refresh(m);
 	backup_target_close(m->open);
 	for (size_t i = 0; list && i <= js_length(m->others); i++)
 		leaving_note(m, i < js_length(m->others) ? js_at(m->others, i) : m->own);
@@ -463,7 +526,9 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 			const struct js *run = js_at(js_get(m->own, lists[l]), i);
 			if (!run_is_at(run, at, at_ns) || (*claim && !document_is(run, "run", claim)))
 				continue;
-			const struct js *lacks = *claim ? NULL : lacker_find(m, run, !list, false);
+			const struct js *lacks =
+				*claim ? NULL
+				       : run_lacker_find(m, run, !list, list && *at && !best && !lacker);
 			lacker = lacker ? lacker : lacks;
 			if (!lacks && (!best || document_u64(run, "ms") > document_u64(best, "ms")))
 				best = run;
@@ -491,8 +556,9 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 	else
 		why_set(why, OXE_BUSY, "standby \"%s\" has no %srun of its group", job->subject,
 			*at ? "such " : "");
-	why_hint(why, "to promote it at another instant than its group: oxbow volume promote %s --alone",
-		 job->subject);
+	why_hint(why,
+		 "to promote it at another instant than its group: oxbow volume promote %s --alone%s%.80s",
+		 job->subject, *at ? " --at " : "", at);
 	return OXE_BUSY;
 }
 

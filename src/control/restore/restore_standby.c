@@ -14,6 +14,7 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/log.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
@@ -39,6 +40,7 @@ struct standby {
 	struct uuid pending_id;	 /* a backup that waits for the rest of its group */
 	bool is_target_at_fault; /* of the last error */
 	bool is_pinned;		 /* at its group's run, for a promotion */
+	bool has_final_backup;	 /* so its group can no longer go back to a hand-over that it holds */
 	bool was_listed;	 /* by the last look */
 	uint32_t looks;
 	uint64_t repair_due_ns;
@@ -117,6 +119,7 @@ static int snapshot_search(const struct standby *s, struct snapshot_search *sear
 struct snapshot_sweep {
 	const struct standby *standby;
 	struct id_list unneeded;
+	struct standby_snapshot passed_over;
 };
 
 static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
@@ -129,7 +132,12 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 		volume_io_is_marked(&s->io) && (uuid_equal(&one.backup.id, &s->applied.backup.id)
 							? uuid_equal(&one.id, &s->applied.id)
 							: standby_group_holds(s->group, &one.backup.id));
-	if (!uuid_is_nil(&one.id) && !is_needed && !snapshot->info.open_count)
+	if (uuid_is_nil(&one.id) || (is_needed && !s->has_final_backup) || !node_facts(s->io.node))
+		return true;
+	if (!uuid_equal(&one.backup.id, &s->applied.backup.id) &&
+	    hand_over_is_passed_over(s->run, &s->io, &one.backup.id))
+		sweep->passed_over = one;
+	else if (!is_needed && !snapshot->info.open_count)
 		id_push(&sweep->unneeded, &one.id);
 	return true;
 }
@@ -145,6 +153,7 @@ static void snapshots_delete(const struct standby *s)
 		snprintf(ref, sizeof(ref), "%s@%s", volume, uuid_format(&sweep.unneeded.ids[i], id));
 		(void)!node_snapshot_delete(s->io.node, ref, &why);
 	}
+	(void)!hand_over_keep(&s->io, &sweep.passed_over, &why); /* the next look repeats it */
 	free(sweep.unneeded.ids);
 }
 
@@ -485,7 +494,12 @@ static int name_successor_seek(struct standby *s, const struct backup_list *own,
 		    (!successor || newest->created_wall_ns > successor->created_wall_ns))
 			successor = newest;
 	}
-	if (successor)
+	/* A source that was merely renamed is no trouble if the volume that has its name now has a standby too. */
+	const bool is_covered =
+		successor && uuid_equal(&s->source_id, &s->io.id) &&
+		history_is_standby(s->io.node, &successor->volume_id) &&
+		strcmp(known_name(backup_due(own, &(struct standby_snapshot){0}, NULL)), name) != 0;
+	if (successor && !is_covered)
 		js_set_uuid(status, "successor_id", &successor->volume_id);
 	backup_list_free(&all);
 	return err;
@@ -503,7 +517,13 @@ static int successor_seek(struct standby *s, const struct backup_list *own, stru
 	struct js *namesakes = js_object();
 	js_set_text(status, "successor_id", NULL);
 	int err = name_successor_seek(s, own, known_name(latest), namesakes, status, why);
-	if (!err && *first_name && !*latest->claim && strcmp(first_name, latest->volume_name) != 0)
+	/* The target's follower gives that volume a standby and the name, and reports this one if its source is gone. */
+	const bool is_followed = uuid_equal(&s->source_id, &s->io.id) &&
+				 document_find(node_facts(s->io.node), DOCUMENT_STANDBY, s->target_name);
+	if (is_followed)
+		js_set_text(status, "successor_id", NULL);
+	if (!err && !is_followed && *first_name && !*latest->claim &&
+	    strcmp(first_name, latest->volume_name) != 0)
 		err = name_successor_seek(s, own, first_name, namesakes, status, why);
 	js_set(status, "namesakes", namesakes);
 	return err;
@@ -860,16 +880,22 @@ static int promote(struct standby *s, struct node_why *why)
 	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
 	const char *first_name = document_text(job_of(s->run)->spec, "backup"),
 		   *name = document_text(result, "source_name");
+	const bool has_present_name =
+		document_is(js_get(job_of(s->run)->spec, "source_now"), "name", first_name);
 	js_set_text(result, "source_renamed_from",
-		    *first_name && *name && strcmp(first_name, name) != 0 ? first_name : NULL);
+		    !has_present_name && *first_name && *name && strcmp(first_name, name) != 0 ? first_name
+											       : NULL);
 	struct scrub_record scrub;
 	scrub_record_load(s->io.node, &s->io.id, &scrub);
 	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;
 	js_set_bool(result, "has_damaged_blocks",
 		    !was_repaired && (scrub.last.unreadable_bytes || scrub.has_lost_blocks));
-	if (has_target && uuid_equal(&s->source_id, &s->io.id))
+	if (has_target && uuid_equal(&s->source_id, &s->io.id)) {
+		s->has_final_backup = true;
+		snapshots_delete(s); /* so that the result can name a hand-over that was passed over */
 		err = take_over_begin(s->restores, s->run, s->target_name, &s->applied, s->was_listed, result,
 				      why);
+	}
 	if (err) {
 		js_free(result);
 		return err;
