@@ -140,9 +140,10 @@ applications: deps  ## run PostgreSQL and SQLite through FAULTS (50) kills, rest
 	@scripts/build release cmd/oxbowd cmd/oxbow tests/copy_print
 	@$(if $(DAEMON),OXBOW_DAEMON=$(abspath $(DAEMON))) tests/applications/run --faults $(FAULTS) $(if $(SEED),--seed $(SEED))
 
-sites: deps         ## move PostgreSQL between two clusters through an S3 server, planned and by force; needs root
+sites: deps         ## move PostgreSQL between two clusters through an S3 server, and back to before a dropped table; needs root
 	@scripts/build release cmd/oxbowd cmd/oxbow
 	@tests/applications/sites_test.py
+	@tests/applications/mistake_test.py
 
 FOR ?= 10m
 stability: deps     ## run a cluster with every feature in use, under two faults at a time, for FOR (10m); SEED: repeat a run; needs root

@@ -35,11 +35,11 @@ SCHEDULE = ("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", 
 
 
 class Database(Postgres):
-    """On two file systems, wherever their volumes are."""
+    """With a file system on each volume, wherever that is. The first has its data, and the last its log."""
 
-    def __init__(self, directory):
+    def __init__(self, directory, volumes=VOLUMES):
         super().__init__(f"{directory}/db", f"{directory}/postgresql.log")
-        self.folders, self.devices = [f"{directory}/{name}" for name in VOLUMES], []
+        self.volumes, self.folders, self.devices = volumes, [f"{directory}/{name}" for name in volumes], []
         os.chmod(directory, 0o711)
         for folder in self.folders:
             os.mkdir(folder)
@@ -49,17 +49,16 @@ class Database(Postgres):
         return base64.b64encode(random.Random(n).randbytes(30 + n * 7919 % 1300)).decode()
 
     def install(self, node):
-        self.devices = [Device(node, name) for name in VOLUMES]
+        self.devices = [Device(node, name) for name in self.volumes]
         for device, folder in zip(self.devices, self.folders):
             run(*MKFS["ext4"], device.path)
             run("mount", device.path, folder)
             shutil.chown(folder, "postgres")
         pathlib.Path(self.folders[0], "ballast").write_bytes(random.randbytes(BALLAST_BYTES))
-        self.create(f"--waldir={self.folders[1]}/log")
+        self.create(f"--waldir={self.folders[-1]}/log")
         run("sync", "--file-system", *self.folders)
 
-    def open_and_check(self, node, names=VOLUMES):
-        """Returns the number of rows."""
+    def open(self, node, names):
         self.devices = [Device(node, name) for name in names]
         for device, folder in zip(self.devices, self.folders):
             run("mount", device.path, folder)  # replays the journal
@@ -67,6 +66,10 @@ class Database(Postgres):
             run(*FSCK["ext4"], device.path)
             run("mount", device.path, folder)
         self.start()
+
+    def open_and_check(self, node, names=None):
+        """Returns the number of rows."""
+        self.open(node, names or self.volumes)
         self.rows_check()
         self.structure_check()
         self.acknowledged = self.sent

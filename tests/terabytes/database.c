@@ -26,11 +26,12 @@ static struct {
 	bool is_done;
 	struct waitq done;
 
+	const char *volume;
 	struct machine *machine;
 	uint64_t starts;
 	struct rt_conn *conn;
 	uint8_t buffer[RUN_BYTES];
-} db;
+} db = {.volume = "db"};
 
 static uint64_t seed_at(uint64_t offset_bytes)
 {
@@ -49,15 +50,16 @@ static int receive(void *data, size_t len_bytes)
 
 static int export_open(void)
 {
-	char address[32], name[] = "db";
+	char address[32];
+	const uint32_t name_bytes = (uint32_t)strlen(db.volume);
 	struct nbd_greeting_wire greeting;
 	struct nbd_export_name_reply_wire reply;
 	struct {
 		be32 flags;
 		struct nbd_option_wire option;
 	} hello = {be32_of(NBD_FLAG_C_FIXED_NEWSTYLE | NBD_FLAG_C_NO_ZEROES),
-		   {be64_of(NBD_OPTS_MAGIC), be32_of(NBD_OPT_EXPORT_NAME), be32_of(sizeof(name) - 1)}};
-	const struct rt_iovec parts[] = {{&hello, sizeof(hello)}, {name, sizeof(name) - 1}};
+		   {be64_of(NBD_OPTS_MAGIC), be32_of(NBD_OPT_EXPORT_NAME), be32_of(name_bytes)}};
+	const struct rt_iovec parts[] = {{&hello, sizeof(hello)}, {(char *)db.volume, name_bytes}};
 	snprintf(address, sizeof(address), "tcp:127.0.0.1:%d", WORLD_NBD_PORT);
 	int error = rt_connect(rt_current(), address, sim_now_ns(w.sim) + NS_PER_S, &db.conn);
 	if (!error)
@@ -209,10 +211,17 @@ uint64_t database_longest_wait_ns(void)
 	return db.waiting_since_ns ? u64_max(ns, sim_now_ns(w.sim) - db.waiting_since_ns) : ns;
 }
 
-void database_verify(void)
+void database_stop(void)
 {
 	for (db.is_stopping = true; db.is_running;)
 		fiber_sleep(RETRY_NS);
+}
+
+void database_verify(const char *volume)
+{
+	assert(!db.is_running);
+	db.volume = volume;
+	db.machine = NULL; /* so that it connects again */
 	for (uint64_t at = 0, seed; at < db.size_bytes; at += POOL_BLOCK_BYTES) {
 		if (at % RUN_BYTES == 0) {
 			db.offsets[0] = at;

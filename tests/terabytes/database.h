@@ -23,7 +23,8 @@ void database_scatter(uint64_t pages);
 void database_start(uint64_t pages_per_s);
 /* The longest commit since the last call, including one that still waits. */
 uint64_t database_longest_wait_ns(void);
-/* Stops it, and ends the program unless every page reads as it was committed. */
-void database_verify(void);
+void database_stop(void);
+/* Ends the program unless every page of that volume reads as it was committed. */
+void database_verify(const char *volume);
 
 #endif

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from scale import FULL_BYTES, GIB, KIB, MIB, PAGE_BYTES, REPLICAS, TIB, Report, Run, scale_of
 
-EVENTS = ("day", "scrub", "node-away", "power-cut", "lost-disk", "primary-killed")
+EVENTS = ("day", "scrub", "node-away", "power-cut", "lost-disk", "primary-killed", "points")
 COLUMNS = {"took": "took_ns", "longest wait": "wait_ns", "degraded": "degraded_ns", "read": "read_bytes", "written": "written_bytes",
            "sent": "sent_bytes", "peak space": "space_bytes", "peak memory": "memory_bytes"}
 S = 10**9
@@ -26,6 +26,7 @@ GOALS = (("power-cut", "first_commit_ns", "all nodes lose power: the first commi
          ("scrub", "read_ratio", "a scrub reads, against what is stored", SCRUB_READS_MAX),
          ("primary-killed", "degraded_ns", "the primary is killed and returns: time degraded", 60 * S),
          ("node-away", "read_ratio", "a node is offline for 10 minutes: bytes read, against those it missed", 3))
+RESTORES = {"base_restore_ns": "a restore of the backup alone", "restore_ns": "a restore of the backup and a day of points"}
 
 
 def show(field: str, value: float) -> str:
@@ -113,7 +114,7 @@ def extrapolate(small: Run, large: Run, event: str) -> Report:
     """Along the line through both sizes, but never downwards. Memory is left out: at these sizes, bounded buffers are still filling."""
     steps = (FULL_BYTES - large.scale.size_bytes) / (large.scale.size_bytes - small.scale.size_bytes)
     full: Report = {"is_extrapolated": True, "has_ended": large.reports[event]["has_ended"]}
-    for field in {*COLUMNS.values(), "own_read_bytes", "first_commit_ns"} - {"memory_bytes"}:
+    for field in {*COLUMNS.values(), "own_read_bytes", "first_commit_ns", *(RESTORES.keys() & large.reports[event])} - {"memory_bytes"}:
         growing = "recovery_ns" if event in ("primary-killed", "lost-disk") and field in ("took_ns", "degraded_ns") else field
         growth = figure(large, event, growing) - figure(small, event, growing)
         full[field] = figure(large, event, field) + (growth * steps if growth > (NOISE_NS if field.endswith("_ns") else 0) else 0)
@@ -138,6 +139,8 @@ def extrapolation_print(small: Run, large: Run) -> None:
         is_met = event in full.reports and full.reports[event]["has_ended"] and figure(full, event, field) <= goal
         rows.append((text, *(cell(run, event, field) if event in run.reports else "-" for run in runs.values()), show(field, goal),
                      "met" if is_met else "missed"))
+    if "points" in full.reports and large.reports["points"]["has_ended"]:
+        rows += [(text, *(cell(run, "points", field) for run in runs.values()), "", "") for field, text in RESTORES.items()]
     table_print(("event", *runs, "goal", "result"), rows)
     hidden_ns = NOISE_NS * FULL_BYTES / (large.scale.size_bytes - small.scale.size_bytes)
     print(f"A time that grew by less than {show('ns', NOISE_NS)} is taken as constant. That can hide {show('ns', hidden_ns)} at 2 TiB.")

@@ -29,11 +29,15 @@
 #define POLL_NS	  (100 * NS_PER_MS)
 #define CALL_NS	  (3600 * NS_PER_S)
 
+#define POINT_EVERY_S	   10u
+#define TARGET_DISTANCE_NS (30 * NS_PER_MS)
+
 static struct {
 	struct js *scale;
 	struct objects_memory *target;
 	struct uuid volume_id;
 	uint64_t snapshots, backups_due, backups_done;
+	bool skips_backups;
 } scene;
 
 struct counts {
@@ -212,7 +216,7 @@ static void hour_begin(void)
 	js_free(call("POST", VOLUME "/snapshots",
 		     "{\"name\":\"h%" PRIu64 "\",\"id\":\"%08" PRIx64 "-0000-4000-8000-000000000001\"}", hour,
 		     hour));
-	scene.backups_due += hour % day_hours == day_hours / 2;
+	scene.backups_due += hour % day_hours == day_hours / 2 && !scene.skips_backups;
 	if (hour < day_hours)
 		return;
 	snprintf(path, sizeof(path), "/v1/snapshots/db@h%" PRIu64, hour - day_hours);
@@ -330,11 +334,74 @@ static void node_away(void)
 	js_set_u64(event.report, "missed_bytes", (database.pages - event.before.pages) * DATABASE_PAGE_BYTES);
 }
 
+static struct js *window_get(void)
+{
+	struct js *list = call("GET", "/v1/backups?volume=db", "%s", "");
+	const struct js *windows = js_get(list, "windows");
+	if (js_length(windows) > 1)
+		errx(1, "the points have a gap: %s", js_print(windows, false));
+	struct js *window = js_length(windows) ? js_copy(js_at(windows, 0)) : NULL;
+	js_free(list);
+	return window;
+}
+
+/* Onto the fourth node. Returns how long it took. */
+static uint64_t restore(const char *name, const char *at)
+{
+	char path[64];
+	const uint64_t began_ns = now_ns();
+	struct js *job = call("POST", "/v1/backups/db/restore",
+			      "{\"name\":\"%s\",\"copies\":\"d\",\"at\":\"%s\"}", name, at);
+	snprintf(path, sizeof(path), "/v1/jobs/%s", document_text(job, "id"));
+	for (; !document_text(job, "ended")[0]; fiber_sleep(POLL_NS)) {
+		js_free(job);
+		job = call("GET", path, "%s", "");
+	}
+	if (!document_is(job, "state", "done"))
+		errx(1, "a restore failed: %s", js_print(job, false));
+	js_free(job);
+	return now_ns() - began_ns;
+}
+
+static void schedules_main(void *machine)
+{
+	api_schedules_start(((struct machine *)machine)->api, NULL);
+}
+
+/* The worst case of a restore: the last moment of a day of points, with no backup in between. */
+static void points(void)
+{
+	struct js *window;
+	scene.skips_backups = true;
+	backups_await();
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "schedules", schedules_main, m);
+	objects_memory_faults(scene.target)->latency_max_ns = TARGET_DISTANCE_NS;
+	js_free(call("POST", "/v1/schedules",
+		     "{\"name\":\"s\",\"cron\":\"0 0 29 2 "
+		     "*\",\"action\":\"backup\",\"target\":\"t\",\"volumes\":[\"db\"],\"every_s\":%u}",
+		     POINT_EVERY_S));
+	while (!(window = window_get()))
+		fiber_sleep(NS_PER_S);
+	js_free(window);
+	day();
+	database_stop();
+	fiber_sleep(3 * POINT_EVERY_S * NS_PER_S); /* the last page has to be in a point by then */
+	window = window_get();
+	js_set_u64(event.report, "points", document_u64(window, "point_count"));
+	js_set_u64(event.report, "base_restore_ns", restore("base", document_text(window, "first")));
+	js_free(window);
+	js_free(call("DELETE", "/v1/volumes/base?purge=true", "%s", ""));
+	js_set_u64(event.report, "restore_ns", restore("last", "latest"));
+	database_verify("last");
+}
+
 static const struct plot {
 	const char *name;
 	void (*play)(void);
-} plots[] = {{"day", day},     {"power-cut", power_cut},	   {"lost-disk", lost_disk},
-	     {"scrub", scrub}, {"primary-killed", primary_killed}, {"node-away", node_away}};
+} plots[] = {{"day", day},	{"power-cut", power_cut},	    {"lost-disk", lost_disk},
+	     {"scrub", scrub},	{"primary-killed", primary_killed}, {"node-away", node_away},
+	     {"points", points}};
 
 static void event_main(void *name)
 {
@@ -353,7 +420,8 @@ static void event_main(void *name)
 	in_sync_await(REPLICAS);
 	event.deadline_ns = UINT64_MAX;
 	report_print(true);
-	database_verify();
+	database_stop();
+	database_verify("db");
 	exit(0);
 }
 

@@ -47,7 +47,10 @@ int paced_write(const struct volume_io *io, const void *data, uint64_t offset_by
 	struct clusters c = {data, offset_bytes, len_bytes};
 	int err = 0;
 	assert(len_bytes <= PACED_WRITE_MAX_BYTES);
-	rt_offload_bulk(zeroes_find, &c);
+	if (len_bytes <= POOL_CLUSTER_BYTES) /* cheaper than to wake a thread */
+		zeroes_find(&c);
+	else
+		rt_offload_bulk(zeroes_find, &c);
 	for (uint64_t at = 0, end = 0, i = 0; !err && at < len_bytes; at = end) {
 		const bool is_zero = c.is_zero[i];
 		for (;

@@ -5,6 +5,7 @@
 #include "control/context/node_impl.h"
 #include "control/volume/point_snapshot.h"
 #include "data/export/engine_encryption.h"
+#include "data/replication/mirror_changes.h"
 #include "data/store/vol_changes.h"
 
 #include <stdio.h>
@@ -560,7 +561,7 @@ int point_snapshot_changes(const struct volume_io *io, const struct uuid *snapsh
 	const uint64_t len_bytes = end_bytes - offset_bytes;
 	int err = enter(io, snapshot_id, &e);
 	if (!err)
-		err = leave(&e, e.mirror ? mirror_extents(e.mirror, snapshot_id, since_id, offset_bytes,
+		err = leave(&e, e.mirror ? mirror_changes(e.mirror, snapshot_id, since_id, offset_bytes,
 							  len_bytes, extents, max, &found)
 					 : vol_changes(e.vol, since_id, offset_bytes, len_bytes, extents, max,
 						       &found));
@@ -576,7 +577,7 @@ int point_snapshot_changes(const struct volume_io *io, const struct uuid *snapsh
 
 int point_snapshot_is_behind(const struct volume_io *io, const struct uuid *snapshot_id, bool *is_behind)
 {
-	struct vol_extent extents[64];
+	struct vol_extent extents[4];
 	size_t count = 0;
 	int err = 0;
 	for (uint64_t at = 0; !err && !count && at < io->size_bytes;)

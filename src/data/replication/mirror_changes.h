@@ -1,4 +1,4 @@
-/* mirror_changes.h: vol_unchanged_skip() for a snapshot of a replicated volume. */
+/* mirror_changes.h: vol_changes.h for a replicated volume. */
 #ifndef OXBOW_DATA_MIRROR_MIRROR_CHANGES_H
 #define OXBOW_DATA_MIRROR_MIRROR_CHANGES_H
 
@@ -7,5 +7,10 @@
 /* Only a replica on this node can answer: otherwise *offset_bytes stays. Suspends. */
 OX_CHECKED int mirror_unchanged_skip(struct mirror *m, const struct uuid *layer_id,
 				     const struct uuid *since_id, uint64_t *offset_bytes);
+/* As vol_changes, and otherwise as mirror_extents. But it holds up no write, so in the volume as it is (NULL), one that has not been
+ * acknowledged may show only later. */
+OX_CHECKED int mirror_changes(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
+			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
+			      size_t max, size_t *count);
 
 #endif

@@ -3,6 +3,8 @@
  */
 #include "sim/cluster/cluster_private.h"
 
+#include "data/replication/mirror_changes.h"
+
 #define EXTENTS_MAX 8u
 
 struct listing {
@@ -57,8 +59,8 @@ static int changes_check(struct run *r, struct cluster_engine *e, const struct s
 	uint64_t offset_bytes = at.first * HISTORY_SECTOR_BYTES;
 	uint64_t len_bytes = u64_min(at.count * HISTORY_SECTOR_BYTES, SHAPE_SMALL_BYTES), next = offset_bytes;
 	uint8_t *before = cluster_buffer(len_bytes), *after = cluster_buffer(len_bytes);
-	int err = mirror_extents(e->mirror, &newer->id, &older->id, offset_bytes, len_bytes, extents,
-				 EXTENTS_MAX, &count);
+	int err = (at.first % 2 ? mirror_changes : mirror_extents)(
+		e->mirror, &newer->id, &older->id, offset_bytes, len_bytes, extents, EXTENTS_MAX, &count);
 	if (!err)
 		err = mirror_layer_read(e->mirror, &older->id, before, offset_bytes, len_bytes);
 	if (!err)

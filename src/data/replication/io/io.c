@@ -116,6 +116,15 @@ int mirror_extents(struct mirror *m, const struct uuid *layer_id, const struct u
 		m, call_layer_extents(layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
 }
 
+int mirror_changes(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
+		   uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents, size_t max,
+		   size_t *count)
+{
+	assert(since_id && len_bytes);
+	return client_read(
+		m, call_layer_changes(layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
+}
+
 int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes, bool needs_hash)
 {
 	RT_VISIT(m->rt);
