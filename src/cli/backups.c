@@ -197,10 +197,14 @@ int backup_verify_run(struct cli *cli)
 	const char *first_damage = js_path_text(done.body, "result.first_damage");
 	unsigned long long count = js_path_u64(done.body, "result.backup_count"),
 			   damaged = js_path_u64(done.body, "result.damaged_count"),
-			   missing = js_path_u64(done.body, "result.missing_count");
+			   missing = js_path_u64(done.body, "result.missing_count"),
+			   points = js_path_u64(done.body, "result.damaged_point_count");
 	if (damaged)
 		show_done(cli, &done, "%llu of %llu backups %s damaged:", damaged, count,
 			  damaged == 1 ? "is" : "are");
+	else if (points)
+		show_done(cli, &done, "%llu backup%s verified, but restore points have %llu damaged part%s", count,
+			  count == 1 ? "" : "s", points, points == 1 ? "" : "s");
 	else if (*first_damage && !missing)
 		show_done(cli, &done, "%llu backup%s verified, but another may be lost", count,
 			  count == 1 ? "" : "s");
@@ -227,7 +231,7 @@ int backup_verify_run(struct cli *cli)
 			     missing, missing == 1 ? "" : "s");
 	answer_free(&job);
 	answer_free(&done);
-	return damaged || missing ? EXIT_FAILED : EXIT_DONE;
+	return damaged || missing || points ? EXIT_FAILED : EXIT_DONE;
 }
 
 int backup_delete_run(struct cli *cli)

@@ -226,6 +226,8 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 		const struct point_position *at = &bases[b].at;
 		const uint64_t until_ms = b + 1 < base_count ? bases[b + 1].at.wall_ms : POINT_LATEST;
 		const uint64_t tag = point_tag(&at->content_id);
+		if (*count == 1 && !(*out)->point_count)
+			*count = 0; /* a backup whose points have expired */
 		if (!*count || (*out)[*count - 1].last_tag != tag)
 			(*out)[(*count)++] = (struct point_window){.first_ms = at->wall_ms, .last_tag = tag};
 		struct point_window *w = &(*out)[*count - 1];

@@ -148,11 +148,12 @@ int backup_find_info(struct backups *b, const char *target, const char *ref, str
 
 static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 {
+	struct point_position at;
 	*out = (struct backup_entry){.id = info->id,
 				     .volume_id = info->volume_id,
 				     .content_id = info->snapshot_id,
 				     .is_damaged = info->damaged_bytes != 0,
-				     .is_of_move = backup_is_of_move(info)};
+				     .is_of_move = backup_is_of_move(info), .point_ms = backup_point_position(info, &at) ? at.wall_ms : 0};
 	snprintf(out->name, sizeof(out->name), "%.*s", POOL_NAME_MAX, info->name);
 	snprintf(out->origin, sizeof(out->origin), "%.*s", BACKUP_ORIGIN_SIZE - 1, info->schedule);
 }

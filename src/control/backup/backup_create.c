@@ -268,9 +268,8 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 		js_set_u64(job.spec, BACKUP_OPTION_OVERDUE, request->overdue_s);
 	if (request->group_size)
 		js_set_u64(job.spec, BACKUP_OPTION_GROUP, request->group_size);
-	const struct point_sender *sender = point_sender_find(b, &job.volume_id);
-	if (sender && strcmp(sender->target, job.target) == 0 && !request->snapshot &&
-	    !request->drops_snapshot)
+	const struct point_sender *sender = point_sender_to(b, &job.volume_id, job.target);
+	if (sender && !request->snapshot && !request->drops_snapshot)
 		js_set_bool(job.spec, "has_position", true);
 	/* Kubernetes repeats its request for ever. Once a failure is forgotten, that would back up later data under the old time. */
 	if (request->origin && strcmp(request->origin, BACKUP_ORIGIN_CSI) == 0)

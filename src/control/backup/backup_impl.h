@@ -253,6 +253,13 @@ void tidying_start(struct backups *b);
 
 void point_senders_free(struct backups *b);
 
+/* ---- point_upkeep.c ---- */
+
+struct point_sender;
+OX_CHECKED int points_check(struct open_target *t, struct point_sender *s, struct node_why *why);
+/* Deletes the volume's points that no backup leads to. */
+OX_CHECKED int points_collect(struct open_target *t, const struct uuid *volume_id, struct node_why *why);
+
 /* ---- backup_term.c ---- */
 
 void terms_start(struct backups *b);

@@ -5,6 +5,20 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_settings.h"
 
+/* They are stored beside the request, because releases before 0.5.0 would refuse it with them. */
+static const char *const later_fields[] = {"every_s", "keep_points_s"};
+
+static struct js *later_fields_move(struct js *from, struct js *to)
+{
+	for (size_t i = 0; js_is_object(to) && i < ARRAY_COUNT(later_fields); i++) {
+		if (js_get(from, later_fields[i])) {
+			js_set_also(to, later_fields[i], js_get(from, later_fields[i]));
+			js_unset(from, later_fields[i]);
+		}
+	}
+	return to;
+}
+
 void backup_cluster_describer_set(struct backups *b, struct js *(*describe)(void *ctx), void *ctx)
 {
 	b->cluster_describe = describe;
@@ -42,6 +56,8 @@ struct js *backup_schedule_describe(const struct node *n, const struct document 
 		else if (percent == BACKUP_VERIFY_PERCENT)
 			js_set_bool(o, "verifies_each_run", true);
 	}
+	for (size_t i = 0; document_u64(d->value, "every_s") && i < ARRAY_COUNT(later_fields); i++)
+		js_set_u64(request, later_fields[i], document_u64(d->value, later_fields[i]));
 	js_set_text(request, "time_zone", document_text(js_get(d->value, "zone"), "name"));
 	js_set_bool(request, "all_volumes", js_true(js_get(d->value, "selects_all")));
 	js_set_u64(request, "limit_bytes_per_s", document_u64(d->value, "bytes_per_s"));
@@ -71,9 +87,11 @@ int backup_schedules_store(struct backups *b, struct target *target, struct back
 	const struct node *n = b->node;
 	struct js *all = js_array();
 	struct uuid id;
-	for (const struct document *d = schedule_after(n, ""); d; d = schedule_after(n, d->name))
-		if (!*document_text(d->value, "owner"))
-			js_push(all, backup_schedule_describe(n, d));
+	for (const struct document *d = schedule_after(n, ""); d; d = schedule_after(n, d->name)) {
+		struct js *one = *document_text(d->value, "owner") ? NULL : backup_schedule_describe(n, d);
+		if (one)
+			js_push(all, later_fields_move(js_get(one, "request"), one));
+	}
 	if (b->cluster_describe) {
 		js_push(all, js_object());
 		js_set(js_at(all, js_length(all) - 1), "cluster", b->cluster_describe(b->cluster_ctx));
@@ -101,7 +119,7 @@ int backup_schedules_load(struct target *target, const struct backup_info *info,
 	if (!err && js_parse(text, strlen(text), out, why->text, sizeof(why->text)) != 0)
 		err = OXE_CORRUPT;
 	for (size_t i = 0; !err && i < js_length(*out); i++) {
-		struct js *request = js_get(js_at(*out, i), "request");
+		struct js *request = later_fields_move(js_at(*out, i), js_get(js_at(*out, i), "request"));
 		if (document_u64(request, "verify_percent") == BACKUP_VERIFY_PERCENT &&
 		    !js_get(js_at(*out, i), "verifies_each_run"))
 			js_unset(request, "verify_percent");

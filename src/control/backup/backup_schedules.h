@@ -2,6 +2,7 @@
  * backup_schedules.h: the cluster's schedules and settings as they were at a backup, kept in the target for a later cluster.
  *
  *     [{"request": a body of POST /v1/schedules without volumes, "volumes": [ID], "repository": that of its target,
+ *       "every_s", "keep_points_s": members of the request that older releases would refuse,
  *       "verifies_each_run": its 3 % were chosen. Releases before 0.5.0 store their default as if it had been given},
  *      {"cluster": as in api/restored_cluster.h}]
  *

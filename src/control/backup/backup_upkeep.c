@@ -4,6 +4,7 @@
 #include "control/backup/backup_term.h"
 
 #include "backup/parallel.h"
+#include "backup/repo/repo_point.h"
 #include "base/log.h"
 #include "base/uuid_derive.h"
 
@@ -171,7 +172,7 @@ static bool volume_next(const struct backup_list *list, const struct uuid *after
 
 /* The job's checkpoint with one more volume's findings. */
 static struct js *findings_add(const struct node *n, const struct job *job, const struct uuid *volume_id,
-			       const struct repo_verified *found)
+			       const struct repo_verified *found, uint64_t damaged_points)
 {
 	const struct js *before = job->checkpoint;
 	struct js *o = js_object(), *names = js_array();
@@ -197,10 +198,28 @@ static struct js *findings_add(const struct node *n, const struct job *job, cons
 	js_set_u64(o, "backup_count", document_u64(before, "backup_count") + found->backups.count);
 	js_set_u64(o, "damaged_count", document_u64(before, "damaged_count") + found->damaged_count);
 	js_set(o, "damaged", names);
+	js_set_u64(o, "damaged_point_count", document_u64(before, "damaged_point_count") + damaged_points);
 	struct backup_last last;
 	const bool is_missing = backup_last_get(n, volume_id, job->target, &last) && last.missing_wall_ns;
 	js_set_u64(o, "missing_count", document_u64(before, "missing_count") + is_missing);
 	return o;
+}
+
+static int points_verify(struct open_target *t, const struct uuid *volume_id, struct repo_verified *found,
+			 uint64_t *damaged_count, struct node_why *why)
+{
+	struct objects_why said = {""}, first = {""};
+	struct point_position at;
+	size_t i = 0;
+	while (i < found->backups.count && !backup_point_position(&found->backups.backups[i], &at))
+		i++;
+	if (i == found->backups.count)
+		return 0;
+	const int err = repo_points_verify(t->public.target, volume_id, at.wall_ms, &t->control, damaged_count,
+					   &first, &said);
+	if (!*found->first_damage.text)
+		found->first_damage = first;
+	return target_failed(t, err, &said, why);
 }
 
 int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
@@ -236,6 +255,9 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 		err = target_failed(t, err, &said, why);
 		if (err && (err != OXE_NOENT || uuid_is_nil(&backup_id))) /* else that backup was deleted */
 			last_check_failed(b, run, job->target, &next, why);
+		uint64_t damaged_points = 0;
+		if (!err && is_deep && uuid_is_nil(&backup_id))
+			err = points_verify(t, &next, &found, &damaged_points, why);
 		/* One good backup says nothing about the volume's others. */
 		if (!err)
 			err = uuid_is_nil(&backup_id) || found.damaged_count
@@ -247,7 +269,7 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 			err = last_recount(t, &next, &found.backups,
 					   uuid_is_nil(&backup_id) ? &check.inventory : NULL, why);
 		if (!err)
-			err = job_checkpoint(run, findings_add(b->node, job, &next, &found), why);
+			err = job_checkpoint(run, findings_add(b->node, job, &next, &found, damaged_points), why);
 		backup_list_free(&found.backups);
 	}
 	if (!err && list.unreadable_count)
@@ -341,6 +363,8 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 			err = repo_empty_mark(t->public.target, &volume_id, &said);
 		err = target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 	}
+	if (!err)
+		err = points_collect(t, &volume_id, why);
 	target_leave(t);
 	if (err)
 		return err;

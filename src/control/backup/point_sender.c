@@ -3,6 +3,7 @@
 
 #include "backup/parallel.h"
 #include "control/backup/backup_impl.h"
+#include "control/backup/backup_term.h"
 #include "control/runner/paced_io.h"
 #include "control/volume/point_snapshot.h"
 
@@ -10,6 +11,9 @@
 
 #define EXTENTS_BATCH 512u
 #define READS_AT_ONCE 8u
+#define LATE_INTERVALS 6u
+#define LATE_MIN_MS (5 * 60 * 1000u)
+#define TERM_EVERY_MS (5 * 60 * 1000u)
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -27,6 +31,7 @@ struct step {
 	size_t count;
 	const struct stop *from, *to;
 	struct open_target *target; /* opened when it is first needed */
+	bool has_asked_target;
 	int volume_err;
 };
 
@@ -61,10 +66,17 @@ struct point_sender *point_sender_find(struct backups *b, const struct uuid *vol
 	return NULL;
 }
 
+struct point_sender *point_sender_to(struct backups *b, const struct uuid *volume_id, const char *target)
+{
+	struct point_sender *s = point_sender_find(b, volume_id);
+	return s && strcmp(s->target, target) == 0 ? s : NULL;
+}
+
 struct point_sender *point_sender_add(struct backups *b, const struct uuid *volume_id, const char *target)
 {
 	struct point_sender *s = mem_zalloc(sizeof(*s));
 	s->volume_id = *volume_id;
+	s->added_wall_ms = rt_wall_ns(node_rt(b->node)) / NS_PER_MS;
 	snprintf(s->target, sizeof(s->target), "%s", target);
 	list_add_tail(&b->senders, &s->link);
 	return s;
@@ -72,9 +84,26 @@ struct point_sender *point_sender_add(struct backups *b, const struct uuid *volu
 
 void point_sender_remove(struct point_sender *s)
 {
-	assert(!s->is_running);
+	assert(!s->is_running && !s->is_checking);
 	list_del(&s->link);
 	free(s);
+}
+
+uint64_t point_sender_lag_ms(struct backups *b, const struct point_sender *s, bool *is_late)
+{
+	const uint64_t now_ms = rt_wall_ns(node_rt(b->node)) / NS_PER_MS;
+	const uint64_t lag_ms = now_ms - u64_min(now_ms, u64_or(s->current_wall_ms, s->added_wall_ms));
+	/* A first backup may wait for others, and has conditions of its own. */
+	*is_late = lag_ms > u64_max(LATE_INTERVALS * s->every_s * 1000, LATE_MIN_MS) &&
+		   !(s->needs_backup && !s->err &&
+		     backup_source_check(b, &s->volume_id, NULL, &(struct node_why){0}) != 0);
+	return lag_ms;
+}
+
+uint64_t point_sender_news(struct backups *b, const struct point_sender *s)
+{
+	const struct document *last = last_document(b->node, &s->volume_id, s->target);
+	return last ? last->revision : 0;
 }
 
 /* ---- the target ---- */
@@ -94,6 +123,7 @@ static int target_borrow(struct step *t, struct node_why *why)
 	struct shared_target *shared;
 	const struct document *d = target_document(b, t->sender->target);
 	const uint64_t revision = d ? d->revision : 0;
+	t->has_asked_target = true;
 	if (t->target)
 		return 0;
 	list_for_each (shared, &b->point_targets, link) {
@@ -229,10 +259,28 @@ static int chain_end_find(struct step *t, const struct point_position *base, uin
 		t->from = &t->stops[i];
 		t->sender->snapshot_id = t->from->id;
 		t->sender->at = (struct point_position){t->from->at.content_id, wall_ms};
+		t->sender->current_wall_ms = u64_max(t->sender->current_wall_ms, wall_ms);
 		t->sender->may_be_begun = true;
 	}
 	point_list_free(&chain);
 	return target_failed(t->target, err, &said, why);
+}
+
+/* A point needs no lock, so nothing else would stop a cluster whose volume another has taken over. */
+static int backups_read(struct step *t, struct backup_list *list, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct term_loss loss;
+	t->sender->term_read_ms = rt_wall_ns(node_rt(t->backups->node)) / NS_PER_MS;
+	int err = target_borrow(t, why);
+	if (!err)
+		err = target_failed(t->target, target_list(t->target->public.target, &t->io.id, list, &said),
+				    &said, why);
+	if (!err)
+		err = term_observe(&t->target->public, &t->io.id, list, why);
+	if (!err && term_is_lost(t->backups->node, &t->io.id, &loss) && !strcmp(loss.target, t->sender->target))
+		err = why_set(why, OXE_REVOKED, "another cluster has taken the volume over");
+	return err;
 }
 
 /* The chain may not have reached the latest backup yet, so the one before it is tried first. A backup counts from its start. */
@@ -240,11 +288,7 @@ static int position_find(struct step *t, struct node_why *why)
 {
 	struct point_position bases[2] = {0}, at;
 	struct backup_list list = {0};
-	struct objects_why said = {""};
-	int err = t->count ? target_borrow(t, why) : 0;
-	if (!err && t->count)
-		err = target_failed(t->target, target_list(t->target->public.target, &t->io.id, &list, &said),
-				    &said, why);
+	int err = t->count ? backups_read(t, &list, why) : 0;
 	for (size_t i = 0; !err && i < list.count; i++) {
 		list.backups[i].is_complete = true;
 		if (backup_point_position(&list.backups[i], &at)) {
@@ -319,13 +363,19 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	struct objects_why said = {""};
 	const struct point_step step = {s->at.content_id, t->to->at.content_id,
 					u64_max(wall_ms, s->at.wall_ms + 1), t->to->size_bytes};
-	int err = target_borrow(t, why);
+	struct repo_control control = {0};
+	struct backup_list list = {0};
+	const bool reads_term = t->to != t->from && wall_ms > s->term_read_ms + TERM_EVERY_MS;
+	int err = reads_term ? backups_read(t, &list, why) : target_borrow(t, why);
+	backup_list_free(&list);
 	if (err)
 		return err;
 	err = repo_point_send(t->target->public.target, &s->volume_id, &step,
 			      s->may_be_begun && t->to != t->from,
-			      &(struct point_source){changes_list, part_read, t}, NULL, &said);
+			      &(struct point_source){changes_list, part_read, t}, &control, &said);
 	s->may_be_begun = err != 0;
+	s->sent_bytes += control.progress.sent_bytes;
+	s->sent_count += !err;
 	if (err && t->volume_err)
 		return why_failed(why, t->volume_err, "cannot read what has changed in the volume");
 	if (err)
@@ -367,10 +417,8 @@ static int step_take(struct step *t, struct node_why *why)
 					  "cannot take a restore point's snapshot");
 		if (!has_changed) {
 			t->to = t->from;
-			if (now_ms >= s->at.wall_ms + POINT_IDLE_MS)
-				return point_send(t, now_ms, why);
 			s->current_wall_ms = now_ms;
-			return 0;
+			return now_ms >= s->at.wall_ms + POINT_IDLE_MS ? point_send(t, now_ms, why) : 0;
 		}
 		err = stops_list(t, why);
 	}
@@ -385,12 +433,24 @@ static int step_take(struct step *t, struct node_why *why)
 	return err;
 }
 
+int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why)
+{
+	struct step t = {.backups = b, .sender = s};
+	int err = target_borrow(&t, why);
+	if (!err)
+		err = points_check(t.target, s, why);
+	target_return(&t, err != 0);
+	s->failed_checks = err ? s->failed_checks + 1 : 0;
+	return err;
+}
+
 void point_sender_step(struct backups *b, struct point_sender *s)
 {
 	struct step t = {.backups = b, .sender = s};
 	struct node_why why = {0};
 	s->err = step_take(&t, &why);
 	s->why = why;
+	s->is_target_at_fault = s->err && t.has_asked_target && !t.volume_err;
 	/* The snapshots are of another line since a revert, or cannot be read. Only a backup can go on from there. */
 	if (t.volume_err == OXE_NOENT || t.volume_err == OXE_IO || t.volume_err == OXE_CORRUPT)
 		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0;

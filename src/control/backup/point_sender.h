@@ -18,6 +18,9 @@
 #include "control/backup/backup.h"
 
 #define POINT_EVERY_MIN_S 5u
+#define POINT_GROUP_EVERY_MIN_S 30u /* each holds the writes of all members */
+#define POINT_KEEP_S	  (2 * 86400u) /* by default */
+#define POINTS_KEPT_MAX	  250000u      /* a quarter of what a listing takes */
 #define POINT_IDLE_MS	  (5 * 60 * 1000u) /* between the empty points of an idle volume */
 
 struct point_sender {
@@ -31,11 +34,20 @@ struct point_sender {
 	bool needs_backup;	  /* no snapshot has a content that the target has */
 	uint64_t current_wall_ms; /* the target has all that was written until then; 0: not known */
 	int err;		  /* of the last step */
+	bool is_target_at_fault;
 	struct node_why why;
+	uint64_t added_wall_ms, term_read_ms, sent_count, sent_bytes;
 
-	/* For whoever calls the steps. */
-	bool is_running;
-	uint64_t due_wall_ns, backup_asked_ns;
+	/* Of the last check. */
+	struct point_window window;	   /* the latest; zeroed: there is none */
+	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
+	uint64_t gap_begin_ms, gap_end_ms; /* between it and the one before, if that has not expired; or 0 */
+	uint32_t failed_checks;		   /* in a row */
+
+	/* For whoever calls the steps and the checks. */
+	uint64_t every_s, keep_s;
+	bool is_running, is_checking;
+	uint64_t due_wall_ns, backup_asked_ns, checked_wall_ns, checked_revision;
 	uint32_t backups_asked;
 };
 
@@ -48,14 +60,24 @@ static inline uint64_t point_wall_ms(uint64_t created_wall_ns)
 /* None of these suspends. While a volume has a sender, its backups to that target get a position. */
 struct list *point_senders(struct backups *b);
 struct point_sender *point_sender_find(struct backups *b, const struct uuid *volume_id);
+struct point_sender *point_sender_to(struct backups *b, const struct uuid *volume_id, const char *target);
 struct point_sender *point_sender_add(struct backups *b, const struct uuid *volume_id, const char *target);
 void point_sender_remove(struct point_sender *s);
+/* For how long the target has lacked changes, at most. `is_late`: a person should hear of it. */
+uint64_t point_sender_lag_ms(struct backups *b, const struct point_sender *s, bool *is_late);
+/* It changes when a backup of the volume to its target has ended, or was deleted or verified. */
+uint64_t point_sender_news(struct backups *b, const struct point_sender *s);
+/* Sets is_base in those of a volume's backups that its points need (P6). keep_s counts if it has no sender. */
+void point_bases_mark(struct backups *b, const char *target, uint64_t keep_s, struct backup_entry *entries,
+		      size_t count);
 /* Ends the requests of all steps, for good. */
 void point_senders_cancel(struct backups *b);
 
 /* OXE_UNSUPPORTED if a node runs a release without restore points. Does not suspend. */
 OX_CHECKED int point_nodes_check(struct node *n, struct node_why *why);
 
+/* Lists the volume's points, notes gaps in `s`, and deletes what has expired. Steps may run meanwhile. */
+OX_CHECKED int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why);
 /* Brings the target up to now. The outcome is in `s`. */
 void point_sender_step(struct backups *b, struct point_sender *s);
 /* Deletes the volume's hidden snapshots. */

@@ -105,6 +105,8 @@ struct scheduled_volume {
 };
 /* The cluster's volumes, or with `only_here` those that this node serves; to be free()d. */
 struct scheduled_volume *scheduled_volumes(struct node *n, bool only_here, size_t *count);
+/* False: this node does not serve it, or no schedule applies to it. */
+bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);
 /* By id, for qsort() and bsearch(). An id alone is a key. */
 int scheduled_volume_compare(const void *a, const void *b);
 /* Finds an encrypted volume that the schedule would back up to a target without a passphrase. `only_listed`: of those that it names. */

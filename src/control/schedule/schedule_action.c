@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "base/size.h"
+#include "control/backup/point_sender.h"
 #include "control/record/volume_document.h"
 #include "control/scrub/scrub.h"
 #include "control/volume/snapshot_cap.h"
@@ -36,6 +37,7 @@ struct attempt {
 	struct retained *items; /* what the schedule has made of this volume */
 	size_t item_count;
 	struct backup_entry *backups; /* all of the volume's */
+	size_t backup_count;
 };
 
 static struct incarnation volume_of(const struct scheduled_volume *v)
@@ -137,6 +139,7 @@ static int backups_collect(struct attempt *a)
 	int err = backup_list(a->ss->backups, a->s->target, a->volume_ref, &entries, &count, &a->why);
 	free(a->backups);
 	a->backups = entries;
+	a->backup_count = count;
 	schedule_origin(a->s, origin);
 	for (size_t i = 0; !err && i < count; i++) {
 		const struct backup_entry *e = &a->backups[i];
@@ -325,7 +328,7 @@ static void moves_expire(struct attempt *a)
 			first_kept = backup_of(a, item);
 	for (const struct backup_entry *e = a->backups; first_kept && e < first_kept && is_ours(a); e++) {
 		snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&e->id, id));
-		if (e->is_of_move && backup_unused_check(a->ss->backups, e, &why) == 0)
+		if (e->is_of_move && !e->is_base && backup_unused_check(a->ss->backups, e, &why) == 0)
 			(void)!backup_expire_one(a, ref, &why); /* or after the next run */
 	}
 }
@@ -356,10 +359,12 @@ static void retention_run(struct attempt *a, bool is_full)
 				a->item_count);
 	else
 		a->item_count = 0;
+	if (is_backup && a->item_count)
+		point_bases_mark(a->ss->backups, a->s->target, now->keep_points_s, a->backups, a->backup_count);
 	free(now);
 
 	for (size_t i = a->item_count; i-- > 0 && !job_error_is_temporary(err);) {
-		if (a->items[i].is_kept || !is_ours(a))
+		if (a->items[i].is_kept || (is_backup && backup_of(a, &a->items[i])->is_base) || !is_ours(a))
 			continue;
 		schedule_item_name(a->s, a->items[i].slot_s, name);
 		snprintf(ref, sizeof(ref), "%s@%s", a->volume_ref, uuid_format(&a->items[i].id, id));

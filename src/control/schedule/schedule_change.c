@@ -208,19 +208,32 @@ static int action_apply(struct schedules *ss, const struct schedule_spec *spec, 
 
 static int points_apply(const struct schedule_spec *spec, struct schedule *s, struct node_why *why)
 {
+	const uint64_t min_s = s->is_group ? POINT_GROUP_EVERY_MIN_S : POINT_EVERY_MIN_S;
 	if (spec->every_s)
 		s->every_s = *spec->every_s;
 	if (spec->keep_points_s && *spec->keep_points_s && !s->every_s)
 		return why_set(why, OXE_INVAL, "only a schedule with --every has restore points to keep");
 	s->keep_points_s = !s->every_s ? 0
 				       : u64_or(spec->keep_points_s ? *spec->keep_points_s : s->keep_points_s,
-						SCHEDULE_KEEP_POINTS_S);
-	if (s->every_s && s->action != SCHEDULE_BACKUP)
-		return why_set(why, OXE_INVAL, "only a backup schedule makes restore points");
-	if (s->every_s && (s->every_s < POINT_EVERY_MIN_S || s->every_s > SCHEDULE_EVERY_MAX_S))
-		return why_set(why, OXE_INVAL, "restore points must be between %u s and an hour apart",
-			       POINT_EVERY_MIN_S);
-	return 0;
+						POINT_KEEP_S);
+	if (!s->every_s)
+		return 0;
+	if (s->action != SCHEDULE_BACKUP) {
+		why_set(why, OXE_INVAL, "only a backup schedule makes restore points");
+		why_hint(why, "give --backup TARGET, or turn them off with --every 0");
+	} else if (s->every_s < min_s || s->every_s > SCHEDULE_EVERY_MAX_S) {
+		why_set(why, OXE_INVAL, "restore points%s must be between %llu s and an hour apart, not %llu s",
+			s->is_group ? " of a group" : "", (unsigned long long)min_s, (unsigned long long)s->every_s);
+		why_hint(why, "give another --every");
+	} else if (s->keep_points_s / s->every_s > POINTS_KEPT_MAX) {
+		why_set(why, OXE_INVAL, "a volume keeps up to %u restore points, which at one every %llu s last for %llu days",
+			POINTS_KEPT_MAX, (unsigned long long)s->every_s,
+			(unsigned long long)(POINTS_KEPT_MAX * s->every_s / S_PER_DAY));
+		why_hint(why, "lower --keep-points, or raise --every");
+	} else {
+		return 0;
+	}
+	return OXE_INVAL;
 }
 
 /* As volume_resolve, and another node's local volume by its id or as POOL/NAME. */
@@ -462,7 +475,7 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		err = action_apply(ss, spec, s, why);
 	if (!err)
 		err = points_apply(spec, s, why);
-	if (!err && spec->every_s && s->every_s)
+	if (!err && s->every_s && !was->every_s)
 		err = point_nodes_check(n, why);
 	if (!err)
 		err = selection_apply(n, spec, was, s, why);

@@ -11,7 +11,7 @@ struct schedules {
 	struct groups *groups;
 	zone_read_fn *zone_read;
 	struct list active; /* scheduler.c: one for each schedule */
-	struct duty following, points;
+	struct duty following, points, point_checks;
 	struct owned_records run_records;
 	uint32_t free_workers[SCHEDULE_ACTIONS];
 	struct schedules_stats stats;
@@ -20,8 +20,6 @@ struct schedules {
 /* From the table of facts. Does not suspend. */
 void schedule_run_load(struct node *n, const struct schedule *s, const struct uuid *volume_id,
 		       struct schedule_run *out);
-/* False: this node does not serve it, or no schedule applies to it. Does not suspend. */
-bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);
 /* Of any node. False: it is gone, or no schedule applies to it. Does not suspend. */
 bool scheduled_volume_find(struct node *n, const struct uuid *id, struct scheduled_volume *out);
 /* Does what is due on the volume, if anything. Its outcome is in the record; without the metastore it stays due. Suspends.

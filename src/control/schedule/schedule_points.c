@@ -2,6 +2,7 @@
 #include "control/schedule/schedule_impl.h"
 
 #include "base/log.h"
+#include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
 
 #include <stdio.h>
@@ -9,6 +10,10 @@
 #define SENDERS_AT_ONCE	    4u /* each needs up to 64 MiB */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
+#define CHECK_EVERY_NS (3600 * NS_PER_S)
+#define CHECK_RETRY_NS (60 * NS_PER_S)
+#define CHECK_REST_NS (5 * NS_PER_S)
+#define REST_PER_POINT_NS (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
 
 static bool schedule_load(const struct document *d, struct schedule *out)
 {
@@ -16,18 +21,29 @@ static bool schedule_load(const struct document *d, struct schedule *out)
 	       schedule_decode(d->name, d->value, d->revision, out) == 0 && !out->is_paused;
 }
 
-/* Of several, the first counts, since a volume has one chain of hidden snapshots. */
+static bool is_covered(struct node *n, const struct schedule *s, const struct scheduled_volume *v)
+{
+	struct term_loss loss;
+	return schedule_selected_ms(n, s, v) >= 0 &&
+	       !(term_is_lost(n, &v->id, &loss) && strcmp(loss.target, s->target) == 0);
+}
+
+/* Of several, the first by name counts, since a volume has one chain of hidden snapshots. */
+static bool schedule_first(struct node *n, const struct scheduled_volume *v, struct schedule *out)
+{
+	const struct document *first = NULL;
+	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
+	{
+		if ((!first || strcmp(d->name, first->name) < 0) && schedule_load(d, out) && is_covered(n, out, v))
+			first = d;
+	}
+	return first && (strcmp(first->name, out->name) == 0 || schedule_load(first, out));
+}
+
 static bool schedule_of_volume(struct node *n, const struct uuid *volume_id, struct schedule *out)
 {
 	struct scheduled_volume v;
-	if (!scheduled_volume_here(n, volume_id, &v))
-		return false;
-	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
-	{
-		if (schedule_load(d, out) && schedule_selected_ms(n, out, &v) >= 0)
-			return true;
-	}
-	return false;
+	return scheduled_volume_here(n, volume_id, &v) && schedule_first(n, &v, out);
 }
 
 /* A chain begins at a backup, which need not wait for the schedule's next time. It counts as one of the schedule's. */
@@ -54,6 +70,16 @@ static void first_backup_ask(struct schedules *ss, const struct schedule *s, str
 	sender->err = backup_create(ss->backups, &request, &created, &sender->why);
 }
 
+static void settings_take(struct schedules *ss, struct point_sender *sender, const struct schedule *s)
+{
+	if (sender->keep_s != s->keep_points_s) {
+		sender->checked_revision = 0;
+		duty_wake(&ss->point_checks);
+	}
+	sender->every_s = s->every_s;
+	sender->keep_s = s->keep_points_s;
+}
+
 static void sender_run(struct duty *d, const struct uuid *volume_id)
 {
 	struct schedules *ss = d->ctx;
@@ -69,6 +95,8 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 	sender->due_wall_ns = (rt_wall_ns(node_rt(d->node)) / every_ns + 1) * every_ns;
 	sender->is_running = true;
 	if (is_wanted)
+		settings_take(ss, sender, s);
+	if (is_wanted)
 		point_sender_step(ss->backups, sender);
 	else if (scheduled_volume_here(d->node, volume_id, &v))
 		sender->err = point_snapshots_drop(d->node, volume_id, &sender->why);
@@ -76,13 +104,13 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 		sender->err = 0; /* its new primary goes on */
 	if (is_wanted && sender->needs_backup)
 		first_backup_ask(ss, s, sender);
-	else if (!sender->err)
+	else if (!sender->err && !sender->is_cut)
 		sender->backups_asked = 0;
 	sender->is_running = false;
 	if (sender->err && !earlier_err && !node_is_stopping(d->node))
 		LOG_WARN("points.interrupted", sender->why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(sender->err));
-	if (!is_wanted && !sender->err)
+	if (!is_wanted && !sender->err && !sender->is_checking)
 		point_sender_remove(sender);
 	free(s);
 }
@@ -90,7 +118,7 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 static void senders_find(struct duty *d)
 {
 	struct schedules *ss = d->ctx;
-	struct schedule *s = mem_alloc(sizeof(*s));
+	struct schedule *s = mem_alloc(sizeof(*s)), *first = mem_alloc(sizeof(*first));
 	struct scheduled_volume *volumes = NULL;
 	struct point_sender *sender;
 	size_t count = 0;
@@ -100,11 +128,12 @@ static void senders_find(struct duty *d)
 			continue;
 		volumes = volumes ? volumes : scheduled_volumes(d->node, true, &count);
 		for (size_t i = 0; i < count; i++)
-			if (schedule_selected_ms(d->node, s, &volumes[i]) >= 0 &&
-			    !point_sender_find(ss->backups, &volumes[i].id))
-				(void)point_sender_add(ss->backups, &volumes[i].id, s->target);
+			if (is_covered(d->node, s, &volumes[i]) && !point_sender_find(ss->backups, &volumes[i].id) &&
+			    schedule_first(d->node, &volumes[i], first))
+				settings_take(ss, point_sender_add(ss->backups, &volumes[i].id, first->target), first);
 	}
 	free(volumes);
+	free(first);
 	free(s);
 	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
 	list_for_each (sender, point_senders(ss->backups), link) {
@@ -114,6 +143,61 @@ static void senders_find(struct duty *d)
 			duty_due_at(d, sender->due_wall_ns);
 		else if (!sender->is_running)
 			duty_offer(d, &sender->volume_id, (int64_t)sender->due_wall_ns);
+	}
+}
+
+/* ---- checks: a duty of their own, because deleting a day of points must hold up no new one ---- */
+
+static bool backup_is_recent(const struct node *n, const struct point_sender *s)
+{
+	struct backup_last last;
+	return backup_last_get(n, &s->volume_id, s->target, &last) &&
+	       node_wall_distance_ns(n, last.good_wall_ns) / NS_PER_S < s->keep_s;
+}
+
+static void check_run(struct duty *d, const struct uuid *volume_id)
+{
+	struct schedules *ss = d->ctx;
+	struct point_sender *sender = point_sender_find(ss->backups, volume_id);
+	struct node_why why;
+	if (!sender)
+		return;
+	struct schedule *s = mem_alloc(sizeof(*s));
+	sender->is_checking = true;
+	sender->checked_revision = point_sender_news(ss->backups, sender);
+	const int err = point_sender_check(ss->backups, sender, &why);
+	sender->checked_wall_ns = rt_wall_ns(node_rt(d->node));
+	if (sender->failed_checks == 1 && !sender->err && !node_is_stopping(d->node))
+		LOG_WARN("points.check_failed", why.message, F_UUID("volume", volume_id),
+			 F_STR("target", sender->target), F_ERR(err));
+	/* Points expire only up to a backup, so rare backups would let them outgrow a listing. */
+	const bool is_long = sender->window.point_count > 2 * POINTS_KEPT_MAX &&
+			     !backup_is_recent(d->node, sender);
+	if ((sender->is_cut || is_long) && sender->checked_revision == point_sender_news(ss->backups, sender) &&
+	    schedule_of_volume(d->node, volume_id, s))
+		first_backup_ask(ss, s, sender);
+	sender->is_checking = false;
+	free(s);
+}
+
+static void checks_find(struct duty *d)
+{
+	const struct schedules *ss = d->ctx;
+	const struct point_sender *s;
+	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
+	list_for_each (s, point_senders(ss->backups), link) {
+		const uint64_t news = point_sender_news(ss->backups, s);
+		const uint64_t rest_ns = s->window.point_count * REST_PER_POINT_NS;
+		const uint64_t due_ns = s->checked_wall_ns + (s->failed_checks ? CHECK_RETRY_NS
+							      : news != s->checked_revision ? (s->is_cut ? 0 : u64_min(rest_ns, CHECK_EVERY_NS))
+							      : s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS)
+							      : CHECK_EVERY_NS);
+		if (!news)
+			continue; /* it has no backup yet */
+		if (due_ns <= now_ns || s->checked_wall_ns > now_ns)
+			duty_offer(d, &s->volume_id, (int64_t)due_ns);
+		else
+			duty_due_at(d, due_ns);
 	}
 }
 
@@ -130,9 +214,13 @@ void schedule_points_start(struct schedules *ss)
 				   senders_find,
 				   sender_run,
 				   senders_stop,
-				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS),
+				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE),
 				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
 				   .rest_ns = NS_PER_S,
 				   .parallel = SENDERS_AT_ONCE};
+	ss->point_checks = (struct duty){"point-checks", ss, checks_find, check_run,
+					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP),
+					 .rest_ns = CHECK_REST_NS, .parallel = 2};
 	duty_start(ss->node, &ss->points);
+	duty_start(ss->node, &ss->point_checks);
 }

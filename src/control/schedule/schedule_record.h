@@ -18,7 +18,6 @@
 #define SCHEDULE_VOLUME_NAME_SIZE (2 * POOL_NAME_MAX + 2) /* POOL/NAME of a local one */
 #define SCHEDULE_PARALLEL_MAX	  16u
 #define SCHEDULE_EVERY_MAX_S	  3600u
-#define SCHEDULE_KEEP_POINTS_S	  (2 * 86400u) /* by default */
 #define SCHEDULE_SPANS_MAX	  8u
 /* Clocks that differ by less are taken to be about right. */
 #define SCHEDULE_SKEW_S S_PER_HOUR

@@ -421,6 +421,11 @@ static int object_delete(struct folder_task *t)
 	if (slash)
 		*slash = 0;
 	int os_errno = dir_sync(t->root_fd, slash ? t->key : ".");
+	/* Restore points have a folder for each hour, and empty ones would slow every listing down. Another deletion may have removed it. */
+	if (strstr(t->key, "/points/") && (!os_errno || os_errno == ENOENT)) {
+		unlinkat(t->root_fd, t->key, AT_REMOVEDIR);
+		return 0;
+	}
 	return os_errno ? os_fail(t, os_errno) : 0;
 }
 

@@ -9,8 +9,10 @@
 #include "control/api/console/routes_console.h"
 #include "control/api/resources.h"
 #include "control/backup/backup_protection.h"
+#include "control/backup/point_sender.h"
 #include "control/manager/manager_balance.h"
 #include "control/record/document.h"
+#include "control/schedule/schedule.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -236,6 +238,38 @@ static void targets_look(struct watch *w)
 	js_free(jobs.targets);
 }
 
+/* ---- restore points ---- */
+
+static void points_look(struct watch *w, const struct point_sender *s)
+{
+	char age[AGE_TEXT_SIZE], begin[32], end[32];
+	struct scheduled_volume v;
+	bool is_late;
+	if (!scheduled_volume_here(w->api->node, &s->volume_id, &v))
+		return;
+	const uint64_t lag_ns = point_sender_lag_ms(w->api->backups, s, &is_late) * NS_PER_MS;
+	if (is_late)
+		FIND(&w->all, "PointsBehind", since(w, key_of("points/%s", v.name)), .node = w->node,
+		     .volume = v.name, .name = s->target, .amount = age_format(lag_ns, age),
+		     .detail = s->err		 ? s->why.message
+			       : s->needs_backup ? "it needs a backup first"
+						 : "the next one is still being sent, or waits for those of other volumes",
+		     .cause = s->is_target_at_fault ? key_of("target/%s", s->target).text : NULL);
+	if (s->is_cut)
+		FIND(&w->all, "PointsCut", since(w, key_of("cut/%s", v.name)), .node = w->node, .volume = v.name,
+		     .name = s->target,
+		     .detail = !s->window.last_ms ? "none can be restored"
+						  : key_of("none after %s can be restored",
+							   js_time_format(s->window.last_ms * NS_PER_MS, end)).text);
+	else if (s->gap_end_ms)
+		FIND(&w->all, "PointsGap", since(w, key_of("gap/%s", v.name)), .node = w->node, .volume = v.name,
+		     .name = s->target,
+		     .detail = key_of("between %s and %s", js_time_format(s->gap_begin_ms * NS_PER_MS, begin),
+				      js_time_format(s->gap_end_ms * NS_PER_MS, end)).text);
+	if (!s->is_target_at_fault)
+		retries_look(w, s->failed_checks, "check and expire the restore points of ", v.name);
+}
+
 /* ---- the node ---- */
 
 static void node_look(struct watch *w)
@@ -280,6 +314,9 @@ static void look(struct watch *w)
 	node_look(w);
 	node_pool_walk(n, pool_look, w);
 	targets_look(w);
+	const struct point_sender *sender;
+	list_for_each (sender, point_senders(w->api->backups), link)
+		points_look(w, sender);
 	const int err = volumes_in_turns(w->api, "", &w->shown, volume_look, w, &why);
 	assert(!err); /* no pool was named */
 	for (uint64_t place = 0; node_exports_go_on(n, &place, export_look, w);)

@@ -165,6 +165,11 @@
 	X(BACKUP_FAILURES, "oxbow_backup_failures_total", COUNTER, "Backups that failed.") \
 	X(BACKUP_SENT, "oxbow_backup_sent_bytes_total", COUNTER, "Bytes that completed backups added to the target.") \
 	X(VOLUMES_REPORTED, "oxbow_health_reported_volumes_total", COUNTER, "Volumes that this node has described in health reports for other nodes. For a scrape, it describes only those with a problem.") \
+	X(POINTS_LAG, "oxbow_points_lag_seconds", GAUGE, "For how long the target may have lacked changes of a volume with restore points. Only its primary reports the metrics of points.") \
+	X(POINTS_BEHIND, "oxbow_points_behind", GAUGE, "1 if that is more than six intervals, and at least 5 minutes.") \
+	X(POINTS_CUT, "oxbow_points_cut", GAUGE, "1 if the latest restore points cannot be restored, because an earlier one or its backup is missing or damaged.") \
+	X(POINTS_SENT, "oxbow_points_sent_total", COUNTER, "Restore points that this node has sent since it became the volume's primary.") \
+	X(POINTS_SENT_BYTES, "oxbow_points_sent_bytes_total", COUNTER, "Bytes that it has uploaded for them.") \
 	X(STANDBY_BEHIND, "oxbow_standby_behind", GAUGE, "1 if a standby is behind its target, cannot follow it, or has stopped.") \
 	X(STANDBY_DATA, "oxbow_standby_data_timestamp_seconds", GAUGE, "When the data that a standby has was captured; 0 if it has none yet, or has lost its job.") \
 	X(SCHEDULE_VOLUMES, "oxbow_schedule_volumes", GAUGE, "Volumes that the schedule covers, by state: new, ok, queued, running or failing.") \

@@ -5,6 +5,7 @@
 #include "control/api/metrics/metrics.h"
 #include "control/api/routes_schedules.h"
 #include "control/backup/backup_damage.h"
+#include "control/backup/point_sender.h"
 
 struct collect {
 	struct api *api;
@@ -84,6 +85,20 @@ static void schedule_add(void *ctx, const struct schedule *s)
 			   (double)counts[h]);
 }
 
+static void points_add(struct collect *c, const struct point_sender *s)
+{
+	struct scheduled_volume v;
+	bool is_late;
+	if (!scheduled_volume_here(c->api->node, &s->volume_id, &v))
+		return;
+	const size_t labels = backup_labels(c, &v, s->target);
+	metric_add(c->m, METRIC_POINTS_LAG, labels, (double)point_sender_lag_ms(c->api->backups, s, &is_late) / MS_PER_S);
+	metric_add(c->m, METRIC_POINTS_BEHIND, labels, is_late);
+	metric_add(c->m, METRIC_POINTS_CUT, labels, s->is_cut);
+	metric_add(c->m, METRIC_POINTS_SENT, labels, (double)s->sent_count);
+	metric_add(c->m, METRIC_POINTS_SENT_BYTES, labels, (double)s->sent_bytes);
+}
+
 /* Volumes in a target may have had the same name. */
 static void damage_add(void *ctx, const struct backup_damage *d)
 {
@@ -110,6 +125,9 @@ void metrics_collect_backups(struct api *api, struct metrics *m)
 	c.volumes = scheduled_volumes(api->node, false, &c.volume_count);
 	qsort(c.volumes, c.volume_count, sizeof(*c.volumes), scheduled_volume_compare);
 	backup_last_walk(api->node, backup_add, &c);
+	const struct point_sender *sender;
+	list_for_each (sender, point_senders(api->backups), link)
+		points_add(&c, sender);
 	schedules_walk(api, schedule_add, &c);
 	free(c.volumes);
 }
