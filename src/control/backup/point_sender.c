@@ -198,18 +198,6 @@ static int hidden_delete(const struct step *t, const struct stop *end, struct no
 	return why_failed(why, err, "cannot delete a restore point's snapshot");
 }
 
-int point_snapshots_drop(struct node *n, const struct uuid *volume_id, struct node_why *why)
-{
-	struct step t = {.sender = &(struct point_sender){.target = ""}};
-	int err = volume_io_open(n, volume_id, &t.io, why);
-	if (!err)
-		err = stops_list(&t, why);
-	if (!err && t.count)
-		err = hidden_delete(&t, t.stops + t.count, why);
-	free(t.stops);
-	return err;
-}
-
 /* ---- finding the position ---- */
 
 /* Sets t->from if a snapshot has the content at the end of the chain that begins at `base`, and that end is before until_ms. */
@@ -344,6 +332,11 @@ static int step_take(struct step *t, struct node_why *why)
 	int err = volume_io_open(n, &s->volume_id, &t->io, why);
 	if (!err && volume_io_is_marked(&t->io))
 		err = why_set(why, OXE_BUSY, "the volume's content is being replaced");
+	t->io.gives_way = true;
+	if (!err && (err = point_volume_check(&t->io, s->err == OXE_NOSPC, why))) {
+		s->needs_backup = false;
+		(void)!point_snapshots_drop(n, &s->volume_id, &(struct node_why){0}); /* again in the next step */
+	}
 	if (!err)
 		err = stops_list(t, why);
 	if (!err && !t->from) {

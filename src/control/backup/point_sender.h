@@ -16,6 +16,7 @@
 
 #include "backup/repo/repo_point.h"
 #include "control/backup/backup.h"
+#include "control/volume/point_snapshot.h"
 
 #define POINT_EVERY_MIN_S 5u
 #define POINT_IDLE_MS	  (5 * 60 * 1000u) /* between the empty points of an idle volume */
@@ -58,7 +59,5 @@ OX_CHECKED int point_nodes_check(struct node *n, struct node_why *why);
 
 /* Brings the target up to now. The outcome is in `s`. */
 void point_sender_step(struct backups *b, struct point_sender *s);
-/* Deletes the volume's hidden snapshots. */
-OX_CHECKED int point_snapshots_drop(struct node *n, const struct uuid *volume_id, struct node_why *why);
 
 #endif

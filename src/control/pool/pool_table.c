@@ -54,6 +54,7 @@ struct node_pool *node_pool_new(struct node *n, const struct uuid *id, const cha
 	struct node_pool *p = mem_zalloc(sizeof(*p));
 	list_init(&p->link);
 	waitq_init(&p->changed);
+	waitq_init(&p->points_changed);
 	p->node = n;
 	p->rt = pool_reactor_choose(n);
 	p->id = *id;

@@ -170,6 +170,8 @@ struct node_pool {
 	bool is_shut_down;	   /* the daemon is about to exit: the pool gets no door again */
 	struct rt_disk *disk;
 	uint32_t users;
+	uint32_t point_calls, point_stops; /* see point_calls_stop */
+	struct waitq points_changed;
 	uint64_t open_ns, opens, attempts;
 	struct orphan_stamp {
 		uint64_t opens, volume_changes, revision, fact_changes;

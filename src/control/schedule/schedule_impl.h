@@ -12,6 +12,7 @@ struct schedules {
 	zone_read_fn *zone_read;
 	struct list active; /* scheduler.c: one for each schedule */
 	struct duty following, points;
+	struct duty crowding_points, unwanted_points;
 	struct owned_records run_records;
 	uint32_t free_workers[SCHEDULE_ACTIONS];
 	struct schedules_stats stats;
@@ -38,6 +39,12 @@ char *schedule_origin(const struct schedule *s, char out[BACKUP_ORIGIN_SIZE]);
 /* ---- schedule_points.c ---- */
 
 void schedule_points_start(struct schedules *ss);
+/* It is served here, and a schedule with an interval covers it. Does not suspend. */
+bool schedule_points_are_wanted(struct node *n, const struct uuid *volume_id);
+
+/* ---- schedule_point_tidy.c ---- */
+
+void schedule_point_tidy_start(struct schedules *ss);
 
 /* ---- schedule_group.c ---- */
 

@@ -30,6 +30,14 @@ static bool schedule_of_volume(struct node *n, const struct uuid *volume_id, str
 	return false;
 }
 
+bool schedule_points_are_wanted(struct node *n, const struct uuid *volume_id)
+{
+	struct schedule *s = mem_alloc(sizeof(*s));
+	const bool is_wanted = schedule_of_volume(n, volume_id, s);
+	free(s);
+	return is_wanted;
+}
+
 /* A chain begins at a backup, which need not wait for the schedule's next time. It counts as one of the schedule's. */
 static void first_backup_ask(struct schedules *ss, const struct schedule *s, struct point_sender *sender)
 {

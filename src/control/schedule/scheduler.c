@@ -179,5 +179,6 @@ void schedules_start(struct schedules *ss)
 	ss->run_records = (struct owned_records){DOCUMENT_SCHEDULE_RUN, run_record_expiry};
 	duty_start(ss->node, &ss->following);
 	schedule_points_start(ss);
+	schedule_point_tidy_start(ss);
 	owned_records_start(ss->node, &ss->run_records, NEWS_OF(DOCUMENT_SCHEDULE));
 }

@@ -10,6 +10,7 @@ volume_sources = files(
   'node_snapshot.c',
   'node_volume.c',
   'node_watch.c',
+  'point_snapshot.c',
   'snapshot_cap.c', 'volume_space.c',
   'target_secrets.c',
   'trash.c',

@@ -1,19 +1,23 @@
 /*
  * point_snapshot.h: the hidden snapshots between which a volume's restore points are listed and read.
  *
- * They are ordinary snapshots with a reserved name, so replicas keep and rebuild them. Errors are as in volume_io.h. All calls suspend.
+ * Replicas keep and rebuild them like any snapshot, but only these calls see them (data/store/point_layer.h). A revert deletes those that it
+ * passes, and a pool that is low all. Set `gives_way` in a volume_io that is used for points. Errors are as in volume_io.h. Calls suspend
+ * unless they say otherwise.
  */
 #ifndef OXBOW_CONTROL_VOLUME_POINT_SNAPSHOT_H
 #define OXBOW_CONTROL_VOLUME_POINT_SNAPSHOT_H
 
 #include "control/volume/volume_io.h"
+#include "data/store/point_layer.h"
 
-#define POINT_SNAPSHOT_PREFIX "oxbow.point."
-
-static inline bool point_snapshot_name_is(const char *name)
-{
-	return strncmp(name, POINT_SNAPSHOT_PREFIX, strlen(POINT_SNAPSHOT_PREFIX)) == 0;
-}
+/* May it have any? OXE_UNSUPPORTED: one of its pools has format 3. OXE_NOSPC: one is low (P5); with `was_low` it needs more free space.
+ * Does not suspend. */
+OX_CHECKED int point_volume_check(const struct volume_io *io, bool was_low, struct node_why *why);
+/* The volumes served here that have some; with `only_low`, in a pool that is low. Does not suspend. */
+void point_volumes_list(struct node *n, bool only_low, struct id_list *volume_ids);
+/* Deletes all of the volume's. */
+OX_CHECKED int point_snapshots_drop(struct node *n, const struct uuid *volume_id, struct node_why *why);
 
 OX_CHECKED int point_snapshot_take(const struct volume_io *io);
 OX_CHECKED int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapshot_id);

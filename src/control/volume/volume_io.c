@@ -5,9 +5,8 @@
 #include "control/context/node_impl.h"
 #include "control/volume/point_snapshot.h"
 #include "data/export/engine_encryption.h"
+#include "data/replication/mirror_points.h"
 #include "data/store/vol_changes.h"
-
-#include <stdio.h>
 
 /* Ends the id of a marker that holds a whole content. The marker of a new volume does not, nor one that is taken again after a salvage. */
 static const uint8_t undoable_tag[] = {'u', 'n', 'd', 'o'};
@@ -26,6 +25,7 @@ struct entered {
 	struct node_pool *pool;
 	struct vol *vol;
 	struct volume_cipher *cipher; /* only for reads and writes */
+	bool is_point_call;
 };
 
 static int leave(struct entered *e, int err)
@@ -33,15 +33,19 @@ static int leave(struct entered *e, int err)
 	volume_cipher_put(e->cipher);
 	if (e->vol)
 		vol_close(e->vol);
+	if (e->is_point_call && !--e->pool->point_calls)
+		waitq_wake_all(&e->pool->points_changed);
 	return e->keeper ? mirrored_engine_leave(e->keeper, err) : pool_leave(e->pool, err);
 }
 
-/* Does not suspend, so the call that follows is made in the state that was checked. */
+/* Does not suspend once it checks, so the call that follows is made in the state that was checked. */
 static int enter(const struct volume_io *io, const struct uuid *snapshot_id, struct entered *e)
 {
 	struct incomplete marker;
 	struct node_why why;
 	*e = (struct entered){0};
+	for (struct node_pool *p; io->gives_way && (p = pool_by_id(io->node, &io->pool_id)) && p->point_stops;)
+		waitq_wait(&p->points_changed);
 	(void)engines_incomplete_get(io->node->options.engines, &io->id, &marker);
 	if (!uuid_equal(&marker.snapshot_id, &io->marker.snapshot_id) || marker.kind != io->marker.kind ||
 	    !uuid_equal(&marker.source_id, &io->marker.source_id))
@@ -57,6 +61,8 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 	e->pool = pool_by_id(io->node, &io->pool_id);
 	if (!e->pool || e->pool->opens != io->history || pool_enter(e->pool, &why))
 		return OXE_FENCED;
+	e->is_point_call = io->gives_way;
+	e->pool->point_calls += e->is_point_call;
 	int err = vol_open(e->pool->pool, snapshot_id ? snapshot_id : &io->id, &e->vol);
 	return err ? leave(e, err) : 0;
 }
@@ -497,7 +503,7 @@ int volume_io_revert(struct volume_io *io, const struct uuid *snapshot_id)
 		vol_close(e.vol);
 	e.vol = NULL;
 	err = e.mirror ? mirror_revert(e.mirror, snapshot_id, &head_id, NULL)
-		       : volume_revert(e.pool->pool, &io->id, snapshot_id, &head_id);
+		       : local_volume_revert(e.pool, &io->id, snapshot_id, &head_id);
 	return leave(&e, err ? err : size_update(io, &e));
 }
 
@@ -525,11 +531,14 @@ int volume_io_changes_count(const struct volume_io *io, const struct uuid *since
 
 int point_snapshot_take(const struct volume_io *io)
 {
-	char name[POOL_NAME_MAX + 1], text[UUID_TEXT_LEN + 1];
+	char name[POOL_NAME_MAX + 1];
 	const struct uuid id = rt_random_uuid(io->node->options.rt);
 	struct entered e;
 	const int err = enter(io, NULL, &e);
-	snprintf(name, sizeof(name), POINT_SNAPSHOT_PREFIX "%s", uuid_format(&id, text));
+	/* A marker is being taken, so this snapshot might have a part of what replaces the content. */
+	if (!err && engines_is_reserved(io->node->options.engines, &io->id))
+		return leave(&e, OXE_FENCED);
+	point_snapshot_name(uuid_hash(&id), name);
 	return err ? err
 		   : leave(&e, e.mirror ? mirror_snapshot(e.mirror, &id, name, NULL)
 					: snapshot_create(e.pool->pool, &io->id, &id, name, NULL));
@@ -544,11 +553,71 @@ int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapsho
 					: snapshot_delete(e.pool->pool, snapshot_id));
 }
 
+struct point_walk {
+	const struct volume_io *io;
+	bool (*fn)(void *ctx, const struct node_snapshot *s);
+	void *ctx;
+};
+
+static bool snapshot_pass(void *ctx, const struct snapshot_info *info)
+{
+	const struct point_walk *w = ctx;
+	return w->fn(w->ctx, &(struct node_snapshot){.info = *info, .pool_id = w->io->pool_id});
+}
+
+static bool layer_pass(void *ctx, const struct replica_layer *l)
+{
+	const struct point_walk *w = ctx;
+	struct snapshot_info info = {l->id, w->io->id, .size_bytes = l->size_bytes,
+				     .created_wall_ns = l->created_wall_ns};
+	memcpy(info.name, l->name, sizeof(info.name));
+	return snapshot_pass(ctx, &info);
+}
+
 int point_snapshots_walk(const struct volume_io *io, bool (*fn)(void *ctx, const struct node_snapshot *s),
 			 void *ctx, struct node_why *why)
 {
-	char id[UUID_TEXT_LEN + 1];
-	return node_snapshot_walk(io->node, uuid_format(&io->id, id), fn, ctx, why);
+	struct point_walk w = {io, fn, ctx};
+	struct entered e;
+	const int err = enter(io, NULL, &e);
+	if (err)
+		return why_failed(why, err, "cannot list the snapshots of \"%s\"", io->name);
+	if (e.mirror)
+		mirror_snapshot_walk_any(e.mirror, layer_pass, &w);
+	else
+		snapshot_walk_any(e.pool->pool, &io->id, snapshot_pass, &w);
+	return leave(&e, 0);
+}
+
+static bool hidden_add(void *ids, const struct node_snapshot *s)
+{
+	if (point_snapshot_name_is(s->info.name))
+		id_push(ids, &s->info.id);
+	return true;
+}
+
+int point_snapshots_drop(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	struct id_list hidden = {0};
+	struct volume_io io;
+	struct entered e;
+	int err = volume_io_open(n, volume_id, &io, why);
+	io.gives_way = true;
+	if (err || (err = point_snapshots_walk(&io, hidden_add, &hidden, why)) || !hidden.count)
+		return err;
+	io.gives_way = false;
+	for (size_t i = 0; !err && i < hidden.count && !(err = enter(&io, NULL, &e)); i++) {
+		if (e.mirror) {
+			err = leave(&e, mirror_layer_delete(e.mirror, &hidden.ids[i]));
+			continue;
+		}
+		vol_close(e.vol);
+		e.vol = NULL;
+		point_calls_stop(e.pool); /* the sender may be reading it */
+		err = leave(&e, point_calls_resume(e.pool, snapshot_delete(e.pool->pool, &hidden.ids[i])));
+	}
+	free(hidden.ids);
+	return why_failed(why, err, "cannot delete a restore point's snapshot");
 }
 
 int point_snapshot_changes(const struct volume_io *io, const struct uuid *snapshot_id,

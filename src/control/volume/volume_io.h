@@ -18,6 +18,7 @@ struct volume_io {
 	uint64_t size_bytes, history, created_wall_ns;
 	uint32_t lba_bytes;
 	struct incomplete marker; /* snapshot_id nil: it has none */
+	bool gives_way; /* it is for restore points, so its calls first wait while point_calls_stop() is in force */
 };
 
 static inline bool volume_io_is_marked(const struct volume_io *io)

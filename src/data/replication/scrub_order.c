@@ -2,6 +2,7 @@
 #include "data/replication/scrub_order.h"
 
 #include "base/incarnation.h"
+#include "data/store/point_layer.h"
 
 #define TURN_BYTES NARROW(4 * MiB, 256 * KiB)
 #define TURN_BYTES_PER_LAYER                                                                                 \
@@ -11,7 +12,10 @@ void scrub_order_update(struct scrub_order *o, const struct replica_layer *snaps
 			uint64_t size_bytes)
 {
 	struct scrub_layer *layers = mem_alloc((count + 1) * sizeof(*layers));
+	size_t used = 0;
 	for (size_t i = 0, next = 0; i <= count; i++) {
+		if (i < count && point_snapshot_name_is(snapshots[i].name))
+			continue; /* what will be left of it is read through the layer above */
 		const struct replica_layer layer =
 			i < count ? snapshots[i] : (struct replica_layer){.size_bytes = size_bytes};
 		size_t k = next;
@@ -19,14 +23,14 @@ void scrub_order_update(struct scrub_order *o, const struct replica_layer *snaps
 		       !incarnation_equal(INCARNATION_OF(&o->layers[k].layer), INCARNATION_OF(&layer)))
 			k++;
 		/* Before the position, a new snapshot holds what was read in the head, or has been written since. */
-		layers[i] =
+		layers[used] =
 			k < o->count ? o->layers[k] : (struct scrub_layer){.offset_bytes = o->position_bytes};
-		layers[i].layer = layer;
+		layers[used++].layer = layer;
 		next = k < o->count ? k + 1 : next;
 	}
 	free(o->layers);
 	o->layers = layers;
-	o->count = count + 1;
+	o->count = used;
 }
 
 static bool is_pending(const struct scrub_layer *l)

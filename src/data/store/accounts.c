@@ -8,6 +8,8 @@
 
 static enum space_use use_of(const struct layer *l)
 {
+	while (l->is_point && l->child_count == 1)
+		l = list_first(&l->children, struct layer, sibling);
 	if (!l->sealed)
 		return SPACE_HEAD;
 	if (layer_is_snapshot(l))
@@ -98,6 +100,11 @@ struct volume_space volume_space(const struct pool *pool, const struct uuid *vol
 	const struct layer **all = snapshots_in_order(v);
 	for (l = all[0]; l && l->volume == v; l = l->parent)
 		out.delta_bytes -= layer_live_bytes(l);
+	/* All that a hidden snapshot and the layer above it can have in common may go when they are merged. */
+	for (l = v->head; l != all[0] && l->parent && l->parent->volume == v; l = l->parent)
+		if (l->parent->is_point)
+			out.delta_bytes -= u64_min(
+				out.delta_bytes, u64_min(layer_live_bytes(l), layer_live_bytes(l->parent)));
 	free(all);
 	return out;
 }

@@ -11,6 +11,7 @@
 #include "base/prng.h"
 #include "data/store/pool_changes.h"
 #include "data/store/pool_trash.h"
+#include "data/store/point_layer.h"
 #include "data/store/store.h"
 #include "data/store/super.h"
 
@@ -199,6 +200,7 @@ void catalog_layer_set_name(struct catalog *c, struct layer *l, const char *name
 		return;
 	}
 	l->named = true;
+	l->is_point = pool_name_is_system(name) ? l->is_point : point_snapshot_name_is(name);
 	memcpy(l->name, name, strlen(name));
 	htab_insert(&c->snapshots_by_name, &l->name_node, snapshot_hash(l->volume, name));
 	c->snapshot_count += layer_is_snapshot(l);

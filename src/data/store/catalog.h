@@ -28,6 +28,7 @@ struct layer {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1]; /* if it is named: of a snapshot, or a system's */
 	bool sealed, named;	      /* lost: see map.lost */
+	bool is_point; /* it is a hidden snapshot (point_layer.h), or was deleted as one since the pool was opened */
 	uint64_t size_bytes, created_wall_ns, cluster_count;
 	struct volume *volume; /* NULL: its volume is gone, clones keep it */
 	struct layer *parent;
@@ -91,10 +92,10 @@ static inline uint64_t layer_bytes(const struct layer *l)
 	return l->cluster_count * POOL_CLUSTER_BYTES + l->block_count * POOL_BLOCK_BYTES;
 }
 
-/* A snapshot, not a system's layer. */
+/* A snapshot that people see. */
 static inline bool layer_is_snapshot(const struct layer *l)
 {
-	return l->named && !pool_name_is_system(l->name);
+	return l->named && !l->is_point && !pool_name_is_system(l->name);
 }
 
 /* Nobody reads it, or ever will: all of it is to be given back. */

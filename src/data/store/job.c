@@ -303,6 +303,8 @@ void pool_job_walk(const struct pool *pool, bool (*fn)(void *ctx, const struct p
 			continue;
 		struct pool_job job = {.id = l->id, .kind = l->child_count ? POOL_JOB_MERGE : POOL_JOB_DROP};
 		progress_of(pool->jobs, l->number, u64_div_up(layer_bytes(l), POOL_CLUSTER_BYTES), &job);
+		if (l->is_point && (is_held || !job.blocked_err))
+			continue;
 		if (is_held)
 			job.blocked_err = OXE_BUSY;
 		copy_text(job.subject, sizeof(job.subject),

@@ -10,6 +10,7 @@
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
+#include "data/store/point_layer.h"
 #include "data/store/trash.h"
 #include "data/store/vol.h"
 
@@ -969,6 +970,16 @@ static bool volume_is_shown(const struct volume *v)
 	return v && !pool_name_is_system(v->name);
 }
 
+/* With the hidden snapshots directly below it, which will be merged into it. */
+static uint64_t shown_bytes(const struct layer *l)
+{
+	uint64_t bytes = layer_bytes(l);
+	for (const struct layer *below = l->parent; below && below->is_point && below->volume == l->volume;
+	     below = below->parent)
+		bytes += layer_live_bytes(below);
+	return bytes;
+}
+
 static void volume_describe(const struct volume *v, struct volume_info *out)
 {
 	const struct layer *origin = volume_origin(v);
@@ -980,7 +991,7 @@ static void volume_describe(const struct volume *v, struct volume_info *out)
 				    .open_count = v->open_count,
 				    .snapshot_count = v->snapshot_count,
 				    .own_bytes = volume_live_bytes(v),
-				    .head_bytes = layer_bytes(v->head),
+				    .head_bytes = shown_bytes(v->head),
 				    .is_flattening = v->flags & VOLUME_FLATTEN,
 				    .key = key_from_disk(&v->key)};
 	memcpy(out->name, v->name, sizeof(out->name));
@@ -997,12 +1008,15 @@ static void snapshot_describe(const struct layer *l, struct snapshot_info *out)
 				      .volume_id = l->volume->id,
 				      .size_bytes = l->size_bytes,
 				      .created_wall_ns = l->created_wall_ns,
-				      .own_bytes = layer_bytes(l),
+				      .own_bytes = shown_bytes(l),
 				      .child_count = l->child_count,
 				      .open_count = l->open_count};
 	memcpy(out->name, l->name, sizeof(out->name));
-	if (l->parent)
-		out->parent_id = l->parent->id;
+	const struct layer *parent = l->parent;
+	while (parent && parent->is_point)
+		parent = parent->parent;
+	if (parent)
+		out->parent_id = parent->id;
 }
 
 int volume_find(const struct pool *pool, const char *name, struct volume_info *out)
@@ -1098,7 +1112,7 @@ void volume_walk_any(const struct pool *pool, bool (*fn)(void *ctx, const struct
 	volumes_walk(pool, true, fn, ctx);
 }
 
-void snapshot_walk(const struct pool *pool, const struct uuid *volume_id,
+static void snapshots_walk(const struct pool *pool, const struct uuid *volume_id, bool with_hidden,
 		   bool (*fn)(void *ctx, const struct snapshot_info *s), void *ctx)
 {
 	struct text copies = {0};
@@ -1110,7 +1124,7 @@ void snapshot_walk(const struct pool *pool, const struct uuid *volume_id,
 			return;
 		list_for_each (l, &v->layers, in_volume) {
 			struct snapshot_info info;
-			if (!is_shown(l))
+			if (!is_shown(l) && !(with_hidden && l->is_point && point_snapshot_name_is(l->name)))
 				continue;
 			snapshot_describe(l, &info);
 			text_add_bytes(&copies, &info, sizeof(info));
@@ -1120,6 +1134,18 @@ void snapshot_walk(const struct pool *pool, const struct uuid *volume_id,
 	for (size_t i = 0; i < copies.len_bytes / sizeof(*infos) && fn(ctx, &infos[i]); i++)
 		;
 	text_free(&copies);
+}
+
+void snapshot_walk(const struct pool *pool, const struct uuid *volume_id,
+		   bool (*fn)(void *ctx, const struct snapshot_info *s), void *ctx)
+{
+	snapshots_walk(pool, volume_id, false, fn, ctx);
+}
+
+void snapshot_walk_any(const struct pool *pool, const struct uuid *volume_id,
+		       bool (*fn)(void *ctx, const struct snapshot_info *s), void *ctx)
+{
+	snapshots_walk(pool, volume_id, true, fn, ctx);
 }
 
 /* The named layers of the chain from the head down; NULL if something of it is lost. */

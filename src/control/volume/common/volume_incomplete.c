@@ -4,6 +4,7 @@
 #include "control/context/node_impl.h"
 #include "data/export/engine_encryption.h"
 #include "data/export/engine_incomplete.h"
+#include "data/store/point_layer.h"
 
 int volume_complete_check(struct node *n, const struct uuid *volume_id, const char *name, const char *action,
 			  struct node_why *why)
@@ -78,5 +79,7 @@ int snapshot_name_check(const char *name, struct node_why *why)
 	if (incomplete_name_is(name))
 		return why_set(why, OXE_INVAL, "snapshot names that start with \"%s\" are reserved",
 			       INCOMPLETE_PREFIX);
+	if (point_snapshot_name_is(name))
+		return why_set(why, OXE_INVAL, "the snapshot name \"%s\" is reserved for restore points", name);
 	return volume_name_check(name, why);
 }

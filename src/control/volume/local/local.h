@@ -50,4 +50,13 @@ void local_requests_edit(struct node_pool *p, const struct uuid *id,
 			 void (*edit)(struct volume_requests *r, const void *arg), const void *arg);
 void local_request_store(struct node_pool *p, const struct volume_spec *spec);
 
+/* ---- local_points.c. With the pool entered ---- */
+
+/* Waits for the calls that restore points have under way in the pool, and lets no more begin. `resume` returns `err`. */
+void point_calls_stop(struct node_pool *p);
+int point_calls_resume(struct node_pool *p, int err);
+/* As volume_revert. It deletes the hidden snapshots that would be left beside the chain. */
+OX_CHECKED int local_volume_revert(struct node_pool *p, const struct uuid *volume_id,
+				   const struct uuid *snapshot_id, const struct uuid *head_id);
+
 #endif

@@ -150,7 +150,7 @@ static int revert_entered(const struct volume_ref *v, const char *snapshot, cons
 	err = volume_complete_check(v->node, &v->id, v->name, "revert", why);
 	if (err)
 		return err;
-	err = volume_revert(f->p->pool, &f->volume.id, &s.id, head_id);
+	err = local_volume_revert(f->p, &f->volume.id, &s.id, head_id);
 	if (err)
 		return why_failed(why, err, "cannot revert \"%s\" to \"%.80s\"", f->volume.name, snapshot);
 	LOG_INFO("volume.reverted", "volume reverted to a snapshot", F_UUID("volume", &f->volume.id),
@@ -209,7 +209,8 @@ static int local_destroy(const struct volume_ref *v, const struct disposal *how,
 	int err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
-	err = how->keep_s ? local_trash(v, how) : volume_delete(f->p->pool, &f->volume.id);
+	point_calls_stop(f->p);
+	err = point_calls_resume(f->p, how->keep_s ? local_trash(v, how) : volume_delete(f->p->pool, &f->volume.id));
 	if (!err)
 		LOG_INFO("volume.deleted", "a volume was deleted", F_UUID("volume", &f->volume.id),
 			 F_STR("volume_name", f->volume.name), F_UUID("pool", &f->p->id));
@@ -301,7 +302,8 @@ static int local_snapshot_delete(const struct volume_ref *v, struct node_why *wh
 		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
-	err = snapshot_delete(f->p->pool, &f->snapshot.id);
+	point_calls_stop(f->p); /* points pass through the snapshots of backups */
+	err = point_calls_resume(f->p, snapshot_delete(f->p->pool, &f->snapshot.id));
 	if (!err)
 		LOG_INFO("snapshot.deleted", "snapshot deleted; its layer is being merged in the background",
 			 F_UUID("snapshot", &f->snapshot.id), F_STR("snapshot_name", f->snapshot.name),

@@ -2,6 +2,7 @@ volume_local_deps = [volume_common_dep]
 volume_local_sources = files(
   'local_note.c',
   'local_ops.c',
+  'local_points.c',
   'node_find.c',
 )
 volume_local_dep = declare_dependency(dependencies: volume_local_deps,

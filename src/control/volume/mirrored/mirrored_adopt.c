@@ -15,6 +15,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "data/store/point_layer.h"
 #include "control/record/node_bounds.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
 #include "data/store/pool_checksums.h"
@@ -32,7 +33,7 @@ struct chain {
 static bool chain_add(void *ctx, const struct layer_info *l)
 {
 	struct chain *c = ctx;
-	if (!l->is_origins)
+	if (!l->is_origins && !point_snapshot_name_is(l->name))
 		id_push(&c->layers, &l->id);
 	return true;
 }

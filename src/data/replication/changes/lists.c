@@ -1,5 +1,6 @@
 /* lists.c: numbers the changes, and cuts the replicas' lists. The rules are in changes.h. */
 #include "data/replication/changes/private.h"
+#include "data/replication/mirror_points.h"
 
 /* After a cut. Then the mark does not wait for its time, or the lists would spill. */
 #define HURRY_CHANGES NARROW(8192u, 16u)
@@ -22,6 +23,18 @@ static void growth_note(struct mirror *m)
 		mirror_kick(m);
 	l->has_grown = l->is_busy = true;
 	l->changed_ns = mirror_now_ns(m);
+}
+
+bool mirror_has_format_3(const struct mirror *m, struct uuid *pool_id)
+{
+	RT_CLAIM(m->rt);
+	for_each_replica (r, m, m->set->in_sync) {
+		if (session_is_open(r) && !r->session->state.can_list) {
+			*pool_id = r->pool_id;
+			return true;
+		}
+	}
+	return false;
 }
 
 static bool all_can_list(const struct mirror *m)

@@ -1,5 +1,6 @@
 /* snapshot.c: snapshots taken, renamed, deleted and reverted to, and growth, on every active replica. */
 #include "data/replication/layers/private.h"
+#include "data/store/point_layer.h"
 
 void layers_disagree(struct mirror *m, bool chains_too)
 {
@@ -40,7 +41,8 @@ int layers_snapshot(struct mirror *m, struct order *o)
 	/* A rebuilding replica may not have been given it yet, and would seal its new head under that id. */
 	if (snapshot_by_id(m, o->id))
 		return answer_confirm(m, 0);
-	if (m->set->snapshot_count >= MIRROR_SNAPSHOTS_MAX)
+	if (m->set->snapshot_count - m->set->point_count >= MIRROR_SNAPSHOTS_MAX &&
+	    (!point_snapshot_name_is(o->name) || m->set->point_count >= 2))
 		return OXE_TOOBIG;
 	const int err = o->has_begun ? 0 : layer_hold_release(m, o->id);
 	if (err == ORDER_AGAIN)

@@ -10,6 +10,7 @@
 #include "data/replication/format3_ops.h"
 #include "data/replication/membership/private.h"
 #include "data/replication/incomplete.h"
+#include "data/store/point_layer.h"
 
 /* ---- replicas ---- */
 
@@ -211,6 +212,18 @@ int mirror_snapshot(struct mirror *m, const struct uuid *layer_id, const char *n
 	return err;
 }
 
+/* Deletes the latest snapshot, if nothing but hidden ones follow that layer. False: it has not. */
+static bool later_point_delete(struct mirror *m, const struct uuid *layer_id)
+{
+	const struct set *s = m->set;
+	const size_t first = layer_index(s->snapshots, s->snapshot_count, layer_id) + 1;
+	const struct uuid latest_id = snapshot_latest_id(m);
+	for (size_t i = first; i < s->snapshot_count; i++)
+		if (!point_snapshot_name_is(s->snapshots[i].name))
+			return false;
+	return first < s->snapshot_count && mirror_layer_delete(m, &latest_id) == 0;
+}
+
 int mirror_revert(struct mirror *m, const struct uuid *layer_id, const struct uuid *head_id,
 		  uint64_t *pause_ns)
 {
@@ -221,8 +234,12 @@ int mirror_revert(struct mirror *m, const struct uuid *layer_id, const struct uu
 		m->membership->reverts_asked++;
 	}
 	RT_VISIT(m->rt);
-	struct order o = {.kind = ORDER_REVERT, .id = layer_id, .head_id = head_id};
-	const int err = order_submit(m, &o);
+	struct order o;
+	int err;
+	do {
+		o = (struct order){.kind = ORDER_REVERT, .id = layer_id, .head_id = head_id};
+		err = order_submit(m, &o);
+	} while (err == OXE_BUSY && later_point_delete(m, layer_id));
 	m->membership->reverts_asked--;
 	if (pause_ns)
 		*pause_ns = o.pause_ns;

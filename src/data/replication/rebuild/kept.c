@@ -15,6 +15,7 @@
  */
 #include "data/replication/rebuild/private.h"
 #include "data/replication/incomplete.h"
+#include "data/store/point_layer.h"
 
 #include <stdio.h>
 
@@ -268,6 +269,7 @@ bool layer_hold(struct mirror *m, const struct uuid *id)
 	const bool is_snapshot =
 		at < count && !layer_may_differ(&layers[at]) && !incomplete_name_is(layers[at].name);
 	bool holds = is_snapshot && held_count < HELD_MAX && is_bookmarked(m, layers, count, at);
+	const bool is_hidden = at < count && point_snapshot_name_is(layers[at].name);
 	free(layers);
 
 	char name[POOL_NAME_MAX + 1], text[UUID_TEXT_LEN + 1];
@@ -277,7 +279,7 @@ bool layer_hold(struct mirror *m, const struct uuid *id)
 	for (unsigned i = 0; holds && i < 2; i++)
 		holds = request_run(m, &(struct request){call_layer_rename(id, name), hold_send}) == 0 &&
 			!all->hold_is_refused;
-	if (holds)
+	if (holds && !is_hidden)
 		LOG_INFO("layer.held", "a deleted snapshot keeps its space until the rebuild has copied it",
 			 F_VOLUME(m), F_UUID("layer", id));
 	all->pub.holding_id = (struct uuid){0};

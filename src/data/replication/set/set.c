@@ -3,6 +3,7 @@
 
 #include "base/array.h"
 #include "data/replication/incomplete.h"
+#include "data/replication/mirror_points.h"
 
 #include <stdio.h>
 
@@ -232,7 +233,7 @@ struct uuid snapshot_latest_id(const struct mirror *m)
 void snapshots_reset(struct mirror *m)
 {
 	struct set *s = &own(m)->pub;
-	s->snapshot_count = s->marker_count = 0;
+	s->snapshot_count = s->marker_count = s->point_count = 0;
 	s->snapshots_are_known = true;
 }
 
@@ -248,6 +249,7 @@ void snapshot_add(struct mirror *m, const struct uuid *id, const char *name, uin
 		.id = *id, .size_bytes = size_bytes, .created_wall_ns = created_wall_ns};
 	strncpy(layer->name, name, POOL_NAME_MAX);
 	s->marker_count += incomplete_name_is(name);
+	s->point_count += point_snapshot_name_is(name);
 }
 
 void snapshot_remove(struct mirror *m, const struct uuid *id)
@@ -257,6 +259,7 @@ void snapshot_remove(struct mirror *m, const struct uuid *id)
 	if (i == s->snapshot_count)
 		return;
 	s->marker_count -= incomplete_name_is(s->snapshots[i].name);
+	s->point_count -= point_snapshot_name_is(s->snapshots[i].name);
 	memmove(&s->snapshots[i], &s->snapshots[i + 1], (--s->snapshot_count - i) * sizeof(*s->snapshots));
 }
 
@@ -294,7 +297,7 @@ bool mirror_has_snapshot(const struct mirror *m, struct incarnation snapshot)
 	return found && incarnation_equal(INCARNATION_OF(found), snapshot);
 }
 
-void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const struct replica_layer *layer),
+static void snapshots_walk(const struct mirror *m, bool with_hidden, bool (*fn)(void *ctx, const struct replica_layer *layer),
 			  void *ctx)
 {
 	struct replica_layer *layers; /* a copy, so that the engine's reactor does not wait for `fn` */
@@ -307,7 +310,20 @@ void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const st
 		layers = memcpy(mem_alloc(count * sizeof(*layers)), m->set->snapshots,
 				count * sizeof(*layers));
 	}
-	for (size_t i = 0; i < count && fn(ctx, &layers[i]); i++)
-		continue;
+	for (size_t i = 0; i < count; i++)
+		if ((with_hidden || !point_snapshot_name_is(layers[i].name)) && !fn(ctx, &layers[i]))
+			break;
 	free(layers);
+}
+
+void mirror_snapshot_walk(const struct mirror *m, bool (*fn)(void *ctx, const struct replica_layer *layer),
+			  void *ctx)
+{
+	snapshots_walk(m, false, fn, ctx);
+}
+
+void mirror_snapshot_walk_any(const struct mirror *m,
+			      bool (*fn)(void *ctx, const struct replica_layer *layer), void *ctx)
+{
+	snapshots_walk(m, true, fn, ctx);
 }

@@ -54,9 +54,10 @@ struct set {
 	bool is_storing_floor;		   /* any other swap would fail meanwhile */
 	uint64_t metastore_wait_since_ns;  /* it has been asked in vain since then; 0: it answers */
 
-	struct replica_layer *snapshots; /* those that users named, the oldest first */
+	struct replica_layer *snapshots; /* the oldest first */
 	size_t snapshot_count;
 	size_t marker_count; /* of those (V16) */
+	size_t point_count; /* of those: the hidden ones (point_layer.h) */
 	bool snapshots_are_known;
 };
 

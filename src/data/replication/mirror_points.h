@@ -1,0 +1,14 @@
+/* mirror_points.h: the hidden snapshots of a replicated volume (data/store/point_layer.h). A revert and a full pool delete them. */
+#ifndef OXBOW_DATA_MIRROR_MIRROR_POINTS_H
+#define OXBOW_DATA_MIRROR_MIRROR_POINTS_H
+
+#include "data/replication/mirror.h"
+#include "data/store/point_layer.h"
+
+/* As mirror_snapshot_walk, with the hidden ones. */
+void mirror_snapshot_walk_any(const struct mirror *m,
+			      bool (*fn)(void *ctx, const struct replica_layer *layer), void *ctx);
+/* Is an in-sync replica known to be in a pool of format 3? *pool_id is then that pool. Does not suspend. */
+bool mirror_has_format_3(const struct mirror *m, struct uuid *pool_id);
+
+#endif
