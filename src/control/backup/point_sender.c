@@ -9,11 +9,11 @@
 
 #include <stdio.h>
 
-#define EXTENTS_BATCH 512u
-#define READS_AT_ONCE 8u
+#define EXTENTS_BATCH  512u
+#define READS_AT_ONCE  8u
 #define LATE_INTERVALS 6u
-#define LATE_MIN_MS (5 * 60 * 1000u)
-#define TERM_EVERY_MS (5 * 60 * 1000u)
+#define LATE_MIN_MS    (5 * 60 * 1000u)
+#define TERM_EVERY_MS  (5 * 60 * 1000u)
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -266,7 +266,8 @@ static int backups_read(struct step *t, struct backup_list *list, struct node_wh
 				    &said, why);
 	if (!err)
 		err = term_observe(&t->target->public, &t->io.id, list, why);
-	if (!err && term_is_lost(t->backups->node, &t->io.id, &loss) && !strcmp(loss.target, t->sender->target))
+	if (!err && term_is_lost(t->backups->node, &t->io.id, &loss) &&
+	    !strcmp(loss.target, t->sender->target))
 		err = why_set(why, OXE_REVOKED, "another cluster has taken the volume over");
 	return err;
 }
@@ -385,7 +386,8 @@ static int step_take(struct step *t, struct node_why *why)
 	t->io.gives_way = true;
 	if (!err && (err = point_volume_check(&t->io, s->err == OXE_NOSPC, why))) {
 		s->needs_backup = false;
-		(void)!point_snapshots_drop(n, &s->volume_id, &(struct node_why){0}); /* again in the next step */
+		(void)!point_snapshots_drop(n, &s->volume_id,
+					    &(struct node_why){0}); /* again in the next step */
 	}
 	if (!err)
 		err = stops_list(t, why);
@@ -401,8 +403,10 @@ static int step_take(struct step *t, struct node_why *why)
 	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */
 	if (t->from == &t->stops[t->count - 1]) {
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
+		if (now_ms >= s->at.wall_ms + POINT_IDLE_MS) /* an empty point needs the replicas' word */
+			s->idle_memo = 0;
 		if (!has_changed)
-			err = point_snapshot_is_behind(&t->io, &t->from->id, &has_changed);
+			err = point_snapshot_is_behind(&t->io, &t->from->id, &s->idle_memo, &has_changed);
 		if (!err && has_changed)
 			err = point_snapshot_take(&t->io);
 		if (err)

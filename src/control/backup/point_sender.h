@@ -18,11 +18,11 @@
 #include "control/backup/backup.h"
 #include "control/volume/point_snapshot.h"
 
-#define POINT_EVERY_MIN_S 5u
-#define POINT_GROUP_EVERY_MIN_S 30u /* each holds the writes of all members */
-#define POINT_KEEP_S	  (2 * 86400u) /* by default */
-#define POINTS_KEPT_MAX	  250000u      /* a quarter of what a listing takes */
-#define POINT_IDLE_MS	  (5 * 60 * 1000u) /* between the empty points of an idle volume */
+#define POINT_EVERY_MIN_S	5u
+#define POINT_GROUP_EVERY_MIN_S 30u		 /* each holds the writes of all members */
+#define POINT_KEEP_S		(2 * 86400u)	 /* by default */
+#define POINTS_KEPT_MAX		250000u		 /* a quarter of what a listing takes */
+#define POINT_IDLE_MS		(5 * 60 * 1000u) /* between the empty points of an idle volume */
 
 struct point_sender {
 	struct list link;
@@ -31,6 +31,7 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
+	uint64_t idle_memo;	  /* for point_snapshot_is_behind() */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
 	bool needs_backup;	  /* no snapshot has a content that the target has */
 	uint64_t current_wall_ms; /* the target has all that was written until then; 0: not known */

@@ -13,7 +13,8 @@
 
 static void snapshots_drop(struct duty *d, const struct uuid *volume_id)
 {
-	(void)!point_snapshots_drop(d->node, volume_id, &(struct node_why){0}); /* what stays is found again */
+	(void)!point_snapshots_drop(d->node, volume_id,
+				    &(struct node_why){0}); /* what stays is found again */
 }
 
 static void crowding_find(struct duty *d)
@@ -62,14 +63,14 @@ static void unwanted_find(struct duty *d)
 void schedule_point_tidy_start(struct schedules *ss)
 {
 	ss->crowding_points = (struct duty){
-		"points-space", ss, crowding_find, snapshots_drop, .news = NEWS_PLACEMENT | NEWS_VOLUMES,
+		"points-space",	    ss, crowding_find, snapshots_drop, .news = NEWS_PLACEMENT | NEWS_VOLUMES,
 		.rest_ns = NS_PER_S};
 	ss->unwanted_points = (struct duty){"points-tidy",
 					    ss,
 					    unwanted_find,
 					    snapshots_drop,
-					    .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_SCHEDULE) |
-						    NEWS_OF(DOCUMENT_LABELS),
+					    .news = NEWS_PLACEMENT | NEWS_VOLUMES |
+						    NEWS_OF(DOCUMENT_SCHEDULE) | NEWS_OF(DOCUMENT_LABELS),
 					    .rest_ns = UNWANTED_REST_NS};
 	duty_start(ss->node, &ss->crowding_points);
 	duty_start(ss->node, &ss->unwanted_points);

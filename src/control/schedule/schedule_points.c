@@ -10,10 +10,10 @@
 #define SENDERS_AT_ONCE	    4u /* each needs up to 64 MiB */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
-#define CHECK_EVERY_NS (3600 * NS_PER_S)
-#define CHECK_RETRY_NS (60 * NS_PER_S)
-#define CHECK_REST_NS (5 * NS_PER_S)
-#define REST_PER_POINT_NS (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
+#define CHECK_EVERY_NS	    (3600 * NS_PER_S)
+#define CHECK_RETRY_NS	    (60 * NS_PER_S)
+#define CHECK_REST_NS	    (5 * NS_PER_S)
+#define REST_PER_POINT_NS   (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
 
 static bool schedule_load(const struct document *d, struct schedule *out)
 {
@@ -34,7 +34,8 @@ static bool schedule_first(struct node *n, const struct scheduled_volume *v, str
 	const struct document *first = NULL;
 	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
 	{
-		if ((!first || strcmp(d->name, first->name) < 0) && schedule_load(d, out) && is_covered(n, out, v))
+		if ((!first || strcmp(d->name, first->name) < 0) && schedule_load(d, out) &&
+		    is_covered(n, out, v))
 			first = d;
 	}
 	return first && (strcmp(first->name, out->name) == 0 || schedule_load(first, out));
@@ -136,9 +137,12 @@ static void senders_find(struct duty *d)
 			continue;
 		volumes = volumes ? volumes : scheduled_volumes(d->node, true, &count);
 		for (size_t i = 0; i < count; i++)
-			if (is_covered(d->node, s, &volumes[i]) && !point_sender_find(ss->backups, &volumes[i].id) &&
+			if (is_covered(d->node, s, &volumes[i]) &&
+			    !point_sender_find(ss->backups, &volumes[i].id) &&
 			    schedule_first(d->node, &volumes[i], first))
-				settings_take(ss, point_sender_add(ss->backups, &volumes[i].id, first->target), first);
+				settings_take(ss,
+					      point_sender_add(ss->backups, &volumes[i].id, first->target),
+					      first);
 	}
 	free(volumes);
 	free(first);
@@ -179,9 +183,10 @@ static void check_run(struct duty *d, const struct uuid *volume_id)
 		LOG_WARN("points.check_failed", why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(err));
 	/* Points expire only up to a backup, so rare backups would let them outgrow a listing. */
-	const bool is_long = sender->window.point_count > 2 * POINTS_KEPT_MAX &&
-			     !backup_is_recent(d->node, sender);
-	if ((sender->is_cut || is_long) && sender->checked_revision == point_sender_news(ss->backups, sender) &&
+	const bool is_long =
+		sender->window.point_count > 2 * POINTS_KEPT_MAX && !backup_is_recent(d->node, sender);
+	if ((sender->is_cut || is_long) &&
+	    sender->checked_revision == point_sender_news(ss->backups, sender) &&
 	    schedule_of_volume(d->node, volume_id, s))
 		first_backup_ask(ss, s, sender);
 	sender->is_checking = false;
@@ -196,10 +201,12 @@ static void checks_find(struct duty *d)
 	list_for_each (s, point_senders(ss->backups), link) {
 		const uint64_t news = point_sender_news(ss->backups, s);
 		const uint64_t rest_ns = s->window.point_count * REST_PER_POINT_NS;
-		const uint64_t due_ns = s->checked_wall_ns + (s->failed_checks ? CHECK_RETRY_NS
-							      : news != s->checked_revision ? (s->is_cut ? 0 : u64_min(rest_ns, CHECK_EVERY_NS))
-							      : s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS)
-							      : CHECK_EVERY_NS);
+		const uint64_t due_ns =
+			s->checked_wall_ns + (s->failed_checks ? CHECK_RETRY_NS
+					      : news != s->checked_revision
+						      ? (s->is_cut ? 0 : u64_min(rest_ns, CHECK_EVERY_NS))
+					      : s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS)
+							  : CHECK_EVERY_NS);
 		if (!news)
 			continue; /* it has no backup yet */
 		if (due_ns <= now_ns || s->checked_wall_ns > now_ns)
@@ -217,18 +224,23 @@ static void senders_stop(struct duty *d)
 
 void schedule_points_start(struct schedules *ss)
 {
-	ss->points = (struct duty){"points",
-				   ss,
-				   senders_find,
-				   sender_run,
-				   senders_stop,
-				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE),
-				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
-				   .rest_ns = NS_PER_S,
-				   .parallel = SENDERS_AT_ONCE};
-	ss->point_checks = (struct duty){"point-checks", ss, checks_find, check_run,
+	ss->points =
+		(struct duty){"points",
+			      ss,
+			      senders_find,
+			      sender_run,
+			      senders_stop,
+			      .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE),
+			      .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
+			      .rest_ns = NS_PER_S,
+			      .parallel = SENDERS_AT_ONCE};
+	ss->point_checks = (struct duty){"point-checks",
+					 ss,
+					 checks_find,
+					 check_run,
 					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP),
-					 .rest_ns = CHECK_REST_NS, .parallel = 2};
+					 .rest_ns = CHECK_REST_NS,
+					 .parallel = 2};
 	duty_start(ss->node, &ss->points);
 	duty_start(ss->node, &ss->point_checks);
 }

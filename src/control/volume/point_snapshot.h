@@ -25,9 +25,10 @@ OX_CHECKED int point_snapshot_delete(const struct volume_io *io, const struct uu
 OX_CHECKED int point_snapshots_walk(const struct volume_io *io,
 				    bool (*fn)(void *ctx, const struct node_snapshot *s), void *ctx,
 				    struct node_why *why);
-/* Has the volume been written since? OXE_NOENT: it does not descend from that snapshot. */
+/* Has the volume been written since? OXE_NOENT: it does not descend from that snapshot. To ask wakes all replicas, so the caller keeps *memo,
+ * and none is asked until a client has changed something. With 0 they are, which also shows that this node is still the primary. */
 OX_CHECKED int point_snapshot_is_behind(const struct volume_io *io, const struct uuid *snapshot_id,
-					bool *is_behind);
+					uint64_t *memo, bool *is_behind);
 /* Only the extents of a snapshot (NULL: the volume) that may differ from `since_id`, from offset_bytes up to *next_bytes, which advances. */
 OX_CHECKED int point_snapshot_changes(const struct volume_io *io, const struct uuid *snapshot_id,
 				      const struct uuid *since_id, uint64_t offset_bytes, uint64_t end_bytes,

@@ -45,7 +45,8 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 	struct incomplete marker;
 	struct node_why why;
 	*e = (struct entered){0};
-	for (struct node_pool *p; io->gives_way && (p = pool_by_id(io->node, &io->pool_id)) && p->point_stops;)
+	for (struct node_pool *p;
+	     io->gives_way && (p = pool_by_id(io->node, &io->pool_id)) && p->point_stops;)
 		waitq_wait(&p->points_changed);
 	(void)engines_incomplete_get(io->node->options.engines, &io->id, &marker);
 	if (!uuid_equal(&marker.snapshot_id, &io->marker.snapshot_id) || marker.kind != io->marker.kind ||
@@ -644,14 +645,20 @@ int point_snapshot_changes(const struct volume_io *io, const struct uuid *snapsh
 	return 0;
 }
 
-int point_snapshot_is_behind(const struct volume_io *io, const struct uuid *snapshot_id, bool *is_behind)
+int point_snapshot_is_behind(const struct volume_io *io, const struct uuid *snapshot_id, uint64_t *memo,
+			     bool *is_behind)
 {
 	struct vol_extent extents[4];
 	size_t count = 0;
 	int err = 0;
-	for (uint64_t at = 0; !err && !count && at < io->size_bytes;)
+	const struct mirrored *v = uuid_is_nil(&io->pool_id) ? mirrored_find(io->node, &io->id) : NULL;
+	const uint64_t state = v && v->mirror ? uuid_hash(snapshot_id) + mirror_history(v->mirror) +
+							mirror_changed_bytes(v->mirror)
+					      : 0;
+	for (uint64_t at = 0; (!state || state != *memo) && !err && !count && at < io->size_bytes;)
 		err = point_snapshot_changes(io, NULL, snapshot_id, at, io->size_bytes, extents,
 					     ARRAY_COUNT(extents), &count, &at);
 	*is_behind = count > 0;
+	*memo = err || count ? 0 : state;
 	return err;
 }

@@ -12,5 +12,7 @@ OX_CHECKED int mirror_unchanged_skip(struct mirror *m, const struct uuid *layer_
 OX_CHECKED int mirror_changes(struct mirror *m, const struct uuid *layer_id, const struct uuid *since_id,
 			      uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents,
 			      size_t max, size_t *count);
+/* What clients have written, zeroed and trimmed through this engine. It grows before a change is acknowledged. Does not suspend. */
+uint64_t mirror_changed_bytes(const struct mirror *m);
 
 #endif

@@ -125,6 +125,12 @@ int mirror_changes(struct mirror *m, const struct uuid *layer_id, const struct u
 		m, call_layer_changes(layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
 }
 
+uint64_t mirror_changed_bytes(const struct mirror *m)
+{
+	RT_CLAIM(m->rt);
+	return m->changes->written_bytes;
+}
+
 int mirror_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes, bool needs_hash)
 {
 	RT_VISIT(m->rt);
