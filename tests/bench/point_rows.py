@@ -15,12 +15,13 @@ sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters
 import harness
 import many_rows
+import measure
 import mirror_rows
 from backup import s3_server
 from harness import GIB, KIB, MIB, wait_until
 
 EVERY_S, DISTANCE_S, PAGES_PER_S, PAGE_BYTES = 10, 0.03, 1000, 8 * KIB
-VOLUME_BYTES, IDLE_VOLUMES, LIMIT_S = GIB, 500, 600
+VOLUME_BYTES, IDLE_VOLUMES, EMPTY_POINT_S, LIMIT_S = GIB, 500, 300, 600
 HEADER = ["a point every 10 s", "measured", "goal"]
 
 Row = list[str]
@@ -114,21 +115,22 @@ def commit_rows(node: Any, rounds: int) -> list[Row]:
 
 
 def idle_rows(s3: Any, count: int) -> list[Row]:
-    """One node is the primary of all."""
-    def percent() -> float:
-        time.sleep(3 * EVERY_S)
-        return statistics.mean(many_rows.cpu_percent(nodes[:1]) for _ in range(3))
+    """One node is the primary of all. Each volume sends one empty point in the measured time."""
+    def percent(seconds: int) -> float:
+        time.sleep(4 * EVERY_S)
+        return float(measure.idle_cpu_percent(nodes[0].process.pid, seconds))
 
     url = s3.bucket()
     with clusters.cluster(many_rows.roomy_node, (many_rows.POOL_BYTES,) * 3) as (_, nodes), target_added(nodes[0], s3, url):
         for number in range(count):
             clusters.volume_make(nodes[0], name=f"v{number}", size_bytes=64 * MIB)
-        without = percent()
         schedule_make(nodes[0], "--all-volumes")
         wait_until(lambda: len({key.split("/points/")[0] for key in s3.keys(url) if "/points/" in key}) == count,
                    "a point of each volume", 3 * LIMIT_S, 5)
         wait_until(lambda: all(job.get("ended") for job in nodes[0].api.call("GET", "/v1/jobs")["jobs"]), "the first backups", LIMIT_S, 5)
-        return [[f"{count} idle volumes: share of a core, with and without", f"{percent():.2f} %, {without:.2f} %", "1 %"]]
+        busy = percent(EMPTY_POINT_S)
+        nodes[0].oxbow("schedule", "update", "s", "--every", "0")
+        return [[f"{count} idle volumes: share of a core, with and without", f"{busy:.2f} %, {percent(60):.2f} %", "1 %"]]
 
 
 def text(is_short: bool, rounds: int, table: Callable[[Row, list[Row]], str]) -> str:
