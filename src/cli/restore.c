@@ -293,9 +293,14 @@ struct js *restore_lines(const struct js *volume)
 			    js_is_object(standby) ? "promoted" : "complete");
 	line_push(lines, &line);
 	if (*js_path_text(standby, "backup_id")) {
-		text_printf(&line, "it has backup %s, made at ",
-			    js_path_text(standby, *js_path_text(standby, "backup") ? "backup" : "backup_id"));
-		clock_add(&line, js_get(standby, "backup_created"));
+		if (js_text(js_get(standby, "point")))
+			text_add(&line, "it has the restore point of ");
+		else
+			text_printf(&line, "it has backup %s, made at ",
+				    js_path_text(standby,
+						 *js_path_text(standby, "backup") ? "backup" : "backup_id"));
+		clock_add(&line,
+			  js_get(standby, js_text(js_get(standby, "point")) ? "point" : "backup_created"));
 		text_add(&line, " (lag ");
 		lag_add(&line, js_path_u64(standby, "lag_s"));
 		text_add(&line, "). The target was last checked at ");

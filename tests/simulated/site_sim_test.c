@@ -1096,3 +1096,245 @@ TEST(a_restored_schedule_is_quiet_until_the_promotion_and_then_begins_with_its_n
 {
 	scenario_play(first_run_plot, 1);
 }
+
+/* ---- restore points: the source is AWAY, so that the standby can fail over ---- */
+
+static struct {
+	uint64_t requests, pack_reads, part_reads; /* of HOME */
+	uint64_t reads_left; /* of parts, after which the target is down; 0: any number */
+	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
+} points;
+
+static enum objects_fate point_request_see(void *ctx, enum objects_op op, const char *name)
+{
+	const bool is_home = rt_control(rt_current()) != AWAY->rt,
+		   is_part = is_home && op == OBJECTS_GET && strstr(name, "/points/");
+	points.requests += is_home;
+	points.pack_reads += is_home && op == OBJECTS_GET && strstr(name, "/packs/");
+	points.part_reads += is_part;
+	if (is_part && points.reads_left && !--points.reads_left)
+		objects_memory_faults(scenario.store)->is_down = true;
+	return points.hook(ctx, op, name);
+}
+
+static uint64_t wall_ms(void)
+{
+	return rt_wall_ns(AWAY->rt) / NS_PER_MS;
+}
+
+static uint64_t time_ms(const struct js *time)
+{
+	uint64_t wall_ns;
+	return js_time(time, &wall_ns) ? wall_ns / NS_PER_MS : 0;
+}
+
+static const struct js *window_last(struct machine *site, const char *name)
+{
+	char path[64];
+	snprintf(path, sizeof(path), "/v1/backups?volume=%s", name);
+	(void)ask(site, "GET", path, "%s", "");
+	const struct js *windows = js_get(scenario.json, "windows");
+	return js_length(windows) ? js_at(windows, js_length(windows) - 1) : NULL;
+}
+
+/* Returns the time of a point that has the change. The last write repeats one, so that such a point follows. */
+static uint64_t point_make(struct machine *site)
+{
+	blocks_change(site);
+	const uint64_t written_ms = wall_ms();
+	AWAIT(is_served(site, "v", block_write, &(uint32_t){0}));
+	AWAIT(time_ms(js_get(window_last(site, "v"), "last")) >= written_ms);
+	return time_ms(js_get(window_last(site, "v"), "last"));
+}
+
+static uint64_t standby_point_ms(struct machine *site)
+{
+	EXPECT(ask(site, "GET", VOLUME "?home=true", "%s", "") == 200);
+	return time_ms(js_get(js_get(js_get(scenario.json, "restore"), "standby"), "point"));
+}
+
+static void point_await(struct machine *site, uint64_t point_ms)
+{
+	AWAIT(standby_point_ms(site) >= point_ms);
+}
+
+static void point_schedule_make(struct machine *site)
+{
+	EXPECT(ask(site, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 "
+		   "*\",\"keep_last\":9,\"every_s\":10,\"volumes\":[\"v\"]}") < 300);
+}
+
+static void points_begin(void)
+{
+	memset(&story, 0, sizeof(story));
+	memset(&points, 0, sizeof(points));
+	points.hook = objects_memory_faults(scenario.store)->hook;
+	objects_memory_faults(scenario.store)->hook = point_request_see;
+	world_other_start();
+	fiber_spawn_big(AWAY->rt, "schedules", schedules_begin, AWAY);
+	AWAIT(ask(AWAY, "POST", "/v1/volumes",
+		  "{\"name\":\"v\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}", ID(1)) < 300);
+	content_set(&story.written, 0, BLOCKS, ++story.version);
+	for (uint32_t block = 0; block < BLOCKS; block++)
+		AWAIT(is_served(AWAY, "v", block_write, &block));
+	for (int i = 0; i < 2; i++)
+		EXPECT(ask(i ? HOME : AWAY, "POST", "/v1/targets",
+			   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	point_schedule_make(AWAY);
+	AWAIT(window_last(AWAY, "v"));
+	AWAIT(ask(HOME, "POST", "/v1/backups/v/restore",
+		  "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,%s}", placement()) < 300);
+	point_await(HOME, point_make(AWAY));
+	points.pack_reads = 0;
+}
+
+static void source_grow(void)
+{
+	EXPECT(ask(AWAY, "PATCH", VOLUME, "{\"size_bytes\":%u}", 2 * BLOCKS * POOL_BLOCK_BYTES) == 200);
+	content_set(&story.written, 2 * BLOCKS - 1, 1, ++story.version);
+	AWAIT(is_served(AWAY, "v", block_write, &(uint32_t){2 * BLOCKS - 1}));
+}
+
+/* What the standby has by itself, and not what a promotion would fetch. */
+static void blind_promote(void)
+{
+	objects_memory_faults(scenario.store)->is_down = true;
+	command_run(HOME, VOLUME "/promote", "");
+}
+
+static void lag_plot(void)
+{
+	uint64_t lag_ms = 0;
+	points_begin();
+	objects_memory_faults(scenario.store)->latency_max_ns = 30 * NS_PER_MS;
+	for (uint32_t second = 0; second < 360; second++) {
+		if (second == 60)
+			points.requests = points.part_reads = 0;
+		if (second == 200)
+			EXPECT(backup_succeeds(AWAY));
+		blocks_change(AWAY);
+		const uint64_t point_ms = standby_point_ms(HOME);
+		lag_ms = second < 60 ? 0 : u64_max(lag_ms, wall_ms() - point_ms);
+		fiber_sleep(NS_PER_S);
+	}
+	const uint64_t requests = points.requests, parts = points.part_reads;
+	EXPECT(document_u64(standby_of("v"), "lag_s") < 18 &&
+	       *document_text(standby_of("v"), "backup") == 'b');
+	EXPECT(ask(HOME, "GET", VOLUME "/snapshots", "%s", "") == 200 &&
+	       js_length(js_get(scenario.json, "snapshots")) <= 3);
+	fiber_sleep(400 * NS_PER_S);
+	points.requests = 0;
+	fiber_sleep(1200 * NS_PER_S);
+	printf("  longest lag %llu ms; %llu requests for %llu points; %llu in 20 idle minutes\n",
+	       (unsigned long long)lag_ms, (unsigned long long)requests, (unsigned long long)parts,
+	       (unsigned long long)points.requests);
+	EXPECT(lag_ms < 18000 && requests <= 7 * parts / 2 && points.requests <= 20 * 8 &&
+	       !points.pack_reads);
+	EXPECT(!reports(HOME, "Standby"));
+	machine_kill(AWAY, 0);
+	fiber_sleep(600 * NS_PER_S);
+	AWAIT(reports(HOME, "its last restore point is"));
+	blind_promote();
+	EXPECT(holds(HOME, "v", &story.written));
+}
+
+TEST(a_standby_stays_seconds_behind_the_points_for_few_requests_and_reads_no_backup)
+{
+	scenario_play(lag_plot, 1);
+}
+
+static void replay_fault_plot(void)
+{
+	points_begin();
+	moments_begin(AT_RECORDS | AT_FLUSHES | AT_TARGET_READS, HOME);
+	source_grow();
+	point_await(HOME, point_make(AWAY));
+	moments_end();
+	fault_await_end();
+	point_await(HOME, point_make(AWAY));
+	blind_promote();
+	EXPECT(holds(HOME, "v", &story.written) && !points.pack_reads);
+}
+
+TEST(a_standby_that_meets_a_fault_in_a_replay_goes_on_with_the_points)
+{
+	scenario_sweep(replay_fault_plot, CRASHES | KILL | PAUSE | REFUSED);
+	scenario.is_local = true;
+	scenario_sweep(replay_fault_plot, CRASHES);
+	scenario.is_local = false;
+}
+
+static enum objects_fate home_refuse(void *ctx, enum objects_op op, const char *name)
+{
+	return rt_control(rt_current()) != AWAY->rt ? OBJECTS_REFUSED : points.hook(ctx, op, name);
+}
+
+#define BACKLOG 7u
+
+/* The standby sees none of these points until the last is made. Entry 0 is what it has. */
+static void backlog_make(uint64_t times_ms[BACKLOG], struct content contents[BACKLOG])
+{
+	objects_memory_faults(scenario.store)->hook = home_refuse;
+	for (uint32_t i = 0; i < BACKLOG; i++) {
+		times_ms[i] = i ? point_make(AWAY) : standby_point_ms(HOME);
+		contents[i] = story.written;
+	}
+	objects_memory_faults(scenario.store)->hook = point_request_see;
+}
+
+static void vanishing_plot(void)
+{
+	static struct content contents[BACKLOG];
+	uint64_t times_ms[BACKLOG];
+	points_begin();
+	points.reads_left = 5 + scenario.variant; /* the first four are written before these are asked for */
+	backlog_make(times_ms, contents);
+	AWAIT(!points.reads_left);
+	story.kills = scenario.variant;
+	command_run(HOME, VOLUME "/promote", "");
+	const uint64_t point_ms = time_ms(result("point"));
+	EXPECT(js_text(result("not_caught_up")) && point_ms >= times_ms[0]);
+	uint32_t i = BACKLOG - 1;
+	while (times_ms[i] > point_ms)
+		i--;
+	EXPECT(holds(HOME, "v", &contents[i]));
+}
+
+TEST(a_standby_whose_target_vanishes_in_a_replay_is_promoted_at_a_whole_point)
+{
+	scenario_play(vanishing_plot, 2);
+}
+
+static void point_damage(uint64_t point_ms, enum objects_damage damage)
+{
+	char time[32];
+	size_t i = 0;
+	snprintf(time, sizeof(time), "/%014llu-", (unsigned long long)point_ms);
+	while (!strstr(objects_memory_name(scenario.store, i), time))
+		i++;
+	char *name = mem_strdup(objects_memory_name(scenario.store, i));
+	EXPECT(objects_memory_damage(scenario.store, name, damage));
+	free(name);
+}
+
+static void gap_plot(void)
+{
+	static struct content contents[BACKLOG];
+	uint64_t times_ms[BACKLOG];
+	points_begin();
+	backlog_make(times_ms, contents);
+	point_damage(times_ms[3], scenario.variant & 1 ? OBJECTS_FLIP_BIT : OBJECTS_REMOVE);
+	point_await(HOME, times_ms[2]);
+	if (scenario.variant & 2) {
+		EXPECT(backup_succeeds(AWAY));
+		point_await(HOME, point_make(AWAY));
+	}
+	blind_promote();
+	EXPECT(holds(HOME, "v", scenario.variant & 2 ? &story.written : &contents[2]));
+}
+
+TEST(a_standby_stops_before_a_gap_or_damage_and_goes_on_from_the_next_backup)
+{
+	scenario_play(gap_plot, 4);
+}

@@ -119,7 +119,10 @@ int repo_points_replay(struct target *target, const struct uuid *volume_id, cons
 	task_init(&r.task, control);
 	for (size_t i = ahead.point; i < chain->count; i++)
 		r.task.control->progress.total_bytes += chain->points[i].stored_bytes;
-	int err = repo_enter(target, &r.volume.repo, why);
+	r.volume.repo = container_of(
+		target, struct repo,
+		target); /* a part proves its own origin, and a missing one is looked into (B9) */
+	int err = 0;
 	size_t next = 0;
 	for (size_t i = ahead.point; !err && i < chain->count; i++) {
 		const struct point *p = &chain->points[i];

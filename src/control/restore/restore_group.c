@@ -6,6 +6,7 @@
  *     origins      of its latest runs. Standbys that share one are a group, so a second schedule or a new one does not split it
  *     runs         [{"run", "origin", "backup", "backup_id", "ms", "size"}]: the latest that its source has completed, newest first
  *     held         the same, for those that it has as snapshots. A snapshot is deleted only after it has gone from here
+ *     point        the restore point that it is at, as a run named "point-MS" with "is_point", whose "backup_id" is the content's
  *     left_after   its source's last run, if the group has gone on without it
  *     claim        the run that it is being promoted at, or was
  *     bound        {"run", "volume", "name", "job"}: a promoted member's claim, which must outlast that member's job
@@ -25,7 +26,9 @@
 #define RUNS_MAX     4u
 #define READ_WIDTH   16u
 #define PROBES_MAX   3u
-#define SILENCE_S    60u	       /* beyond two intervals; then a member holds nobody back */
+#define SILENCE_S    60u /* beyond two intervals; then a member holds nobody back */
+#define POINT_RUN    "point-"
+#define LAGGARD_MS   120000u /* a member that is further behind the latest point holds nobody back */
 #define STEP_BACK_MS (3600u * 1000ull) /* a promotion gives up more than this only if it is told to */
 
 struct members {
@@ -113,6 +116,18 @@ static struct js *run_of(const struct backup_info *b)
 	return run;
 }
 
+static struct js *run_of_point(uint64_t wall_ms)
+{
+	char name[32];
+	struct js *run = js_object();
+	snprintf(name, sizeof(name), POINT_RUN "%llu", (unsigned long long)wall_ms);
+	js_set_text(run, "run", name);
+	js_set_text(run, "backup", name);
+	js_set_u64(run, "ms", wall_ms);
+	js_set_bool(run, "is_point", true);
+	return run;
+}
+
 static struct js *state_read(const struct backup_list *list, const struct js *before, size_t runs_max)
 {
 	const struct backup_info *last = NULL, *grouped = NULL, *begun = NULL;
@@ -144,6 +159,7 @@ static struct js *state_read(const struct backup_list *list, const struct js *be
 			break; /* the runs before it have other data */
 	}
 	member_copy(state, before, "held");
+	member_copy(state, before, "point");
 	member_copy(state, before, "claim");
 	member_copy(state, before, "bound");
 	if (newest_of(state) && document_is(before, "left_after", document_text(newest_of(state), "run")))
@@ -333,8 +349,31 @@ void standby_group_runs(struct restores *r, const struct job *job, struct js *ow
 	js_free(m.others);
 }
 
+/* Members that went on by themselves might never stop at the same point. So the first waits, and the others go exactly to its point. */
+size_t standby_group_points_limit(struct restores *r, const struct job *job, struct js *own, uint64_t own_ms,
+				  const struct point_list *chain)
+{
+	if (!chain->count || !js_is_object(own) || js_get(own, "left_after"))
+		return chain->count;
+	struct members m = members_find(r, job, own);
+	uint64_t first_ms = own_ms;
+	bool is_awaited = false;
+	for (size_t i = 0; i < js_length(m.others); i++) {
+		const struct js *o = js_at(m.others, i);
+		const uint64_t ms =
+			js_true(js_get(o, "is_following")) ? document_u64(js_get(o, "point"), "ms") : 0;
+		first_ms = u64_max(first_ms, ms);
+		is_awaited |= ms < own_ms && ms + LAGGARD_MS > chain->points[chain->count - 1].wall_ms;
+	}
+	js_free(m.others);
+	for (size_t i = 0; i < chain->count; i++)
+		if (chain->points[i].wall_ms == first_ms)
+			return i + 1;
+	return first_ms == own_ms && is_awaited ? 0 : chain->count;
+}
+
 void standby_group_hold(struct restores *r, const struct job *job, struct js *own,
-			const struct uuid *applied_id)
+			const struct uuid *applied_id, uint64_t point_ms)
 {
 	if (!js_is_object(own))
 		return;
@@ -344,6 +383,12 @@ void standby_group_hold(struct restores *r, const struct job *job, struct js *ow
 	const char *name, *claim = claim_find(&m, "", &name), *applied = "";
 	char id[UUID_TEXT_LEN + 1];
 	uuid_format(applied_id, id);
+	js_set(own, "point", point_ms ? run_of_point(point_ms) : js_null());
+	if (point_ms) {
+		js_set_text(js_get(own, "point"), "backup_id", id);
+		js_push(all, js_copy(js_get(own, "point")));
+		applied = document_text(js_at(all, 0), "run");
+	}
 	for (size_t i = 0; i < js_length(runs); i++)
 		if (document_is(js_at(runs, i), "backup_id", id)) {
 			js_push(all, js_copy(js_at(runs, i)));

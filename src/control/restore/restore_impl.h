@@ -7,6 +7,7 @@
  *     restore_job.c       the jobs that run once: restore and revert
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
+ *     restore_standby_points.c   how it follows restore points
  *     restore_group.c     the run that the standbys of a group share
  *     restore_take_over.c the promotion of one that has its source's id
  *     restore_promotion.c what a promotion would do; taking a volume back
@@ -127,6 +128,7 @@ struct standby_snapshot {
 	struct incarnation backup;
 	uint64_t sequence; /* that backup's, which only the standby's job knows; 0: unknown */
 	bool has_suffix;   /* in its name, from a repair */
+	bool is_point;	   /* so `backup` has a restore point's content id and time */
 };
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);
@@ -135,6 +137,13 @@ void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 
 /* Might its group be promoted at this one? Does not suspend. */
 bool standby_snapshot_is_held(struct restores *r, const struct node_snapshot *s);
 int standby_run(void *restores, struct job_run *run, struct node_why *why);
+
+/* ---- restore_standby_points.c ---- */
+
+/* The time of a volume's last point up to until_ms, which may be after its last window, and that point's backup. 0: there is none. */
+OX_CHECKED int restore_point_last(struct target *target, const struct backup_list *list, uint64_t until_ms,
+				  uint64_t *wall_ms, const struct backup_info **base,
+				  struct objects_why *why);
 
 /* ---- restore_group.c ---- */
 
@@ -147,9 +156,12 @@ void standby_group_look(struct restores *r, const struct job *job, struct js *ow
 /* Its backups of the newest run that all members have found, and of the next, which must wait. Nil: there is none. */
 void standby_group_runs(struct restores *r, const struct job *job, struct js *own, struct uuid *agreed_id,
 			struct uuid *pending_id);
-/* Notes which snapshots must stay, now that it has one of this backup. */
+/* Notes which snapshots must stay, now that it has one of this backup, or of this content at point_ms unless that is 0. */
 void standby_group_hold(struct restores *r, const struct job *job, struct js *own,
-			const struct uuid *applied_id);
+			const struct uuid *applied_id, uint64_t point_ms);
+/* How many points of that chain, which begins at own_ms, it may apply now. */
+size_t standby_group_points_limit(struct restores *r, const struct job *job, struct js *own, uint64_t own_ms,
+				  const struct point_list *chain);
 bool standby_group_holds(const struct js *own, const struct uuid *backup_id);
 /* The run for a promotion, for js_free; NULL: no other volume has to match it. `list` NULL: the target cannot be read. `at` is "", a backup's
  * name or id, or the time `at_ns`. OXE_BUSY: a person must decide. */

@@ -5,7 +5,7 @@
  *     queued      waits for a turn
  *     running     copies
  *     waiting     met an error that may pass, or is a standby's whose source was replaced; "message" says which
- *     following   is a standby's, and has applied the latest backup that it saw
+ *     following   is a standby's, and has applied the latest backup or restore point that it saw
  *     stopped     failed, was cancelled, or is gone. The volume stays closed until that is undone (V21), or a user acts
  */
 #include "control/restore/restore_impl.h"
@@ -14,7 +14,9 @@
 #include "control/restore/restore_status.h"
 #include "data/export/engine_instant.h"
 
-#define CHECK_GRACE_S 60u /* for a listing of the target */
+#define CHECK_GRACE_S	60u  /* for a listing of the target */
+#define POINT_SILENCE_S 660u /* two of an idle volume's points, and a minute */
+#define POINT_GAP_MAX_S 3600u
 
 static const char *state_of(const struct job *job, bool is_standby)
 {
@@ -34,16 +36,23 @@ static char *source_silence(const struct job *job, uint64_t now_wall_ns)
 	const uint64_t day_s = 86400, gap_s = document_u64(job->checkpoint, "schedule_gap_s");
 	const uint64_t overdue_s = document_u64(job->checkpoint, "overdue_s");
 	uint64_t created_wall_ns, checked_wall_ns;
-	if (!js_time(js_get(job->checkpoint, "backup_created"), &created_wall_ns) ||
+	const bool is_at_point = js_time(js_get(job->checkpoint, "point"), &created_wall_ns);
+	if ((!is_at_point && !js_time(js_get(job->checkpoint, "backup_created"), &created_wall_ns)) ||
 	    !js_time(js_get(job->checkpoint, "checked"), &checked_wall_ns))
 		return NULL;
 	const unsigned long long age_s = (u64_max(now_wall_ns, created_wall_ns) - created_wall_ns) / NS_PER_S;
-	const bool has_stopped = overdue_s ? checked_wall_ns / NS_PER_S > overdue_s
-					   : gap_s && age_s > 4 * day_s && age_s / 3 > gap_s;
+	const uint64_t silence_s =
+		u64_max(POINT_SILENCE_S,
+			3 * u64_min(document_u64(job->checkpoint, "point_gap_ms") / 1000, POINT_GAP_MAX_S));
+	const bool has_stopped = is_at_point ? checked_wall_ns > created_wall_ns + silence_s * NS_PER_S
+				 : overdue_s ? checked_wall_ns / NS_PER_S > overdue_s
+					     : gap_s && age_s > 4 * day_s && age_s / 3 > gap_s;
 	if (!has_stopped)
 		return NULL;
 	const uint64_t unit_s = age_s >= 2 * day_s ? day_s : age_s >= 7200 ? 3600 : 60;
-	return mem_printf("its source's scheduled backups have stopped: the last one is %llu %s old",
+	return mem_printf("%s is %llu %s old",
+			  is_at_point ? "its last restore point"
+				      : "its source's scheduled backups have stopped: the last one",
 			  age_s / unit_s,
 			  unit_s == day_s  ? "days"
 			  : unit_s == 3600 ? "hours"
@@ -68,8 +77,8 @@ static char *standby_behind(const struct job *job, uint64_t now_wall_ns)
 
 static struct js *standby_show(struct rt *rt, const struct job *job, const struct restore_status *status)
 {
-	static const char *const members[] = {"backup",	  "backup_id", "backup_created",
-					      "applying", "checked",   "active_cluster"};
+	static const char *const members[] = {"backup",	 "backup_id",	   "backup_created", "applying",
+					      "checked", "active_cluster", "point"};
 	struct js *o = js_object();
 	const uint64_t created_wall_ns = status->backup_wall_ns;
 	for (size_t i = 0; i < ARRAY_COUNT(members); i++)
@@ -199,7 +208,8 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 					  .waiting_ms = instant.waiting_ns / NS_PER_MS,
 					  .is_standby = is_standby,
 					  .behind = behind ? behind : mem_strdup("")};
-	if (!is_standby || !js_time(js_get(job->checkpoint, "backup_created"), &status->backup_wall_ns))
+	const char *time = js_text(js_get(job->checkpoint, "point")) ? "point" : "backup_created";
+	if (!is_standby || !js_time(js_get(job->checkpoint, time), &status->backup_wall_ns))
 		status->backup_wall_ns = 0;
 	text_free(&hint);
 	return status;

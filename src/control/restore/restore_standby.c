@@ -10,42 +10,26 @@
  *     nil                     anything: it is being discarded
  *
  * The differences come from the two backups' indexes. If the previous backup was deleted, they come from comparing the volume with the hashes.
+ *
+ * A restore point (restore_standby_points.c) is kept in the same way, with its content's id and its time in place of a backup's. An older
+ * release takes that for a backup that was deleted: it promotes the standby at the point, or goes on with the next backup.
  */
-#include "control/restore/restore_impl.h"
+#include "control/restore/restore_standby.h"
 
 #include "base/log.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
+#include "control/volume/point_snapshot.h"
 
 #include <stdio.h>
 
-#define SNAPSHOT_PREFIX "oxbow.standby." /* then the backup's id, a dot, and its time in ms, in hex */
-#define REPAIRED_SUFFIX                                                                                      \
-	"r" /* of every other repair's snapshot, which needs another name than the one that it replaces */
+#define SNAPSHOT_PREFIX                                                                                      \
+	STANDBY_SNAPSHOT_PREFIX /* then the backup's id, a dot, its time in ms, in hex, and a suffix */
 #define REPAIR_RETRY_NS (600 * NS_PER_S)
 #define NAMESAKES_MAX	64u
 #define NAMESAKE_LOOKS	5u /* one look in so many searches for them, which lists all volumes of the target */
-
-struct standby {
-	struct restores *restores;
-	struct job_run *run;
-	struct volume_io io;
-	char target_name[POOL_NAME_MAX + 1]; /* "": not known */
-	struct uuid source_id;
-	struct backup_target *target; /* open during catch_up */
-	struct standby_snapshot applied;
-	struct js *group;	 /* see restore_group.c */
-	struct uuid pending_id;	 /* a backup that waits for the rest of its group */
-	bool is_target_at_fault; /* of the last error */
-	bool is_pinned;		 /* at its group's run, for a promotion */
-	bool has_final_backup;	 /* so its group can no longer go back to a hand-over that it holds */
-	bool was_listed;	 /* by the last look */
-	uint32_t looks;
-	uint64_t repair_due_ns;
-	uint64_t repaired_scrub_ms; /* the end of the scrub whose findings were repaired */
-};
 
 /* ---- its snapshots ---- */
 
@@ -59,7 +43,8 @@ static bool snapshot_note(void *ctx, const struct node_snapshot *s)
 		return true;
 	snprintf(id, sizeof(id), "%.36s", text);
 	next.backup = incarnation_of_ms((struct uuid){0}, strtoull(text + UUID_TEXT_LEN + 1, NULL, 16));
-	next.has_suffix = strstr(text, REPAIRED_SUFFIX) != NULL;
+	next.has_suffix = strpbrk(text, "rq") != NULL;
+	next.is_point = standby_point_name_is(s->info.name);
 	if (uuid_parse(id, &next.backup.id) == 0)
 		*found = next;
 	return true;
@@ -157,23 +142,37 @@ static void snapshots_delete(const struct standby *s)
 	free(sweep.unneeded.ids);
 }
 
-/* Takes another snapshot of the backup that `earlier` holds, which the head equals. */
+/* Takes another snapshot of what `earlier` holds, which the head equals. Every other one has a suffix, since it needs another name. */
 static int snapshot_renew(struct standby *s, const struct standby_snapshot *earlier, struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1];
 	standby_snapshot_name(earlier->backup, name);
 	snprintf(name + strlen(name), sizeof(name) - strlen(name), "%s",
-		 earlier->has_suffix ? "" : REPAIRED_SUFFIX);
+		 earlier->is_point     ? (earlier->has_suffix ? "p" : "q")
+		 : earlier->has_suffix ? ""
+				       : "r");
 	char *ref = mem_printf("%s@%s", uuid_format(&s->io.id, (char[UUID_TEXT_LEN + 1]){0}), name);
 	(void)!node_snapshot_delete(s->io.node, ref, &(struct node_why){0}); /* a crash may have left it */
 	free(ref);
-	const int err = volume_io_snapshot(&s->io, name);
-	return err ? restore_volume_failed(&s->io, err, why)
-		   : standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
+	int err = volume_io_snapshot(&s->io, name);
+	err = err ? restore_volume_failed(&s->io, err, why)
+		  : standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
+	if (!err)
+		standby_position_find(s, NULL);
+	return err;
 }
 
-/* Makes the head equal to the last complete backup. */
-static int head_discard(struct standby *s, struct node_why *why)
+int standby_head_keep(struct standby *s, const struct standby_snapshot *content, struct node_why *why)
+{
+	struct snapshot_search kept = {.backup_id =
+					       content->backup.id}; /* if it has gone back from this one */
+	struct standby_snapshot earlier = *content;
+	const int err = snapshot_search(s, &kept, why);
+	earlier.has_suffix = !incarnation_equal(kept.found.backup, content->backup) || kept.found.has_suffix;
+	return err ? err : snapshot_renew(s, &earlier, why);
+}
+
+int standby_head_discard(struct standby *s, struct node_why *why)
 {
 	const struct uuid applied_id = incarnation_fold(s->applied.backup);
 	if (uuid_equal(&s->io.marker.source_id, &applied_id) ||
@@ -202,10 +201,16 @@ static bool is_applied(const struct backup_info *b, const struct standby_snapsho
 	return b && incarnation_equal(INCARNATION_OF(b), applied->backup);
 }
 
-/* The latest complete backup that is older than `before` (NULL: any), if it is newer than the applied one: a deletion never takes the standby back. */
-static const struct backup_info *backup_due(const struct backup_list *list,
-					    const struct standby_snapshot *applied,
-					    const struct backup_info *before)
+/* The one that it has applied, or passed on its way to a point. */
+static const struct standby_snapshot *backup_of(const struct standby *s)
+{
+	return s->applied.is_point ? &s->passed : &s->applied;
+}
+
+/* A deletion never takes the standby back. */
+const struct backup_info *standby_backup_due(const struct backup_list *list,
+					     const struct standby_snapshot *applied,
+					     const struct backup_info *before)
 {
 	const struct backup_info *latest = NULL, *have = backup_in(list, &applied->backup.id);
 	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
@@ -229,6 +234,8 @@ static uint64_t applied_sequence(const struct standby *s, const struct backup_in
 {
 	const struct js *before = job_of(s->run)->checkpoint;
 	const struct uuid before_id = document_uuid(before, "backup_id");
+	if (s->applied.is_point)
+		return s->passed.sequence;
 	if (is_applied(listed, &s->applied))
 		return listed->sequence;
 	return uuid_equal(&before_id, &s->applied.backup.id) ? document_u64(before, "backup_sequence") : 0;
@@ -277,10 +284,12 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	uint64_t since_wall_ns;
 	struct js *status = js_object();
 	bool has_applied = !uuid_is_nil(&s->applied.id);
-	js_set_uuid(status, "backup_id", &s->applied.backup.id);
+	js_set_uuid(status, "backup_id", &backup_of(s)->backup.id);
+	js_set_time(status, "point", s->applied.is_point ? s->at.wall_ms * NS_PER_MS : 0);
+	js_set_u64(status, "point_gap_ms", s->gap_ms);
 	js_set_text(status, "backup",
 		    applied ? applied->name
-		    : has_applied && uuid_equal(&before_id, &s->applied.backup.id)
+		    : has_applied && uuid_equal(&before_id, &backup_of(s)->backup.id)
 			    ? js_text(js_get(before, "backup"))
 			    : NULL);
 	/* Each cluster names a claim's volume after its own PersistentVolume, which is no rename to warn of. */
@@ -293,7 +302,7 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 		    applied && backup_option_get(applied, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set))
 			    ? set
 			    : js_text(js_get(before, BACKUP_OPTION_SCHEDULE_SET)));
-	js_set_time(status, "backup_created", s->applied.backup.created_wall_ns);
+	js_set_time(status, "backup_created", backup_of(s)->backup.created_wall_ns);
 	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
 	js_set_text(status, "applying", due ? due->name : NULL);
 	js_set_time(status, "checked", now_wall_ns);
@@ -312,14 +321,29 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	return status;
 }
 
+static void group_hold(const struct standby *s)
+{
+	standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id,
+			   s->applied.is_point ? s->at.wall_ms : 0);
+}
+
+int standby_advanced(struct standby *s, struct node_why *why)
+{
+	group_hold(s);
+	const int err = job_checkpoint(s->run, status_of(s, NULL, NULL), why);
+	if (!err)
+		snapshots_delete(s);
+	return err;
+}
+
 /* Labels choose the schedules that take over at a promotion. While the source's stay the same, a person's changes here stay too. */
-static int labels_follow(const struct standby *s, const struct image *base, const struct backup_info *due,
-			 struct node_why *why)
+static int labels_follow(const struct standby *s, const struct backup_info *base,
+			 const struct backup_info *due, struct node_why *why)
 {
 	const struct js *spec = job_of(s->run)->spec;
 	const bool is_content_only = js_get(spec, "requested_backup") && !js_get(spec, "settings");
 	if (!js_true(js_get(spec, "keep_id")) || is_content_only ||
-	    (base && strcmp(base->info.labels, due->labels) == 0))
+	    (base && strcmp(base->labels, due->labels) == 0))
 		return 0;
 	struct js *labels = backup_labels_read(due);
 	const int err = js_length(labels) ? labels_change(s->io.node, &s->io.id, labels, why) : 0;
@@ -327,12 +351,11 @@ static int labels_follow(const struct standby *s, const struct image *base, cons
 	return job_error_is_temporary(err) ? err : 0; /* too many labels must not cost it its data */
 }
 
-static int backup_apply(struct standby *s, const struct backup_info *due, struct node_why *why)
+int standby_head_fill(struct standby *s, const struct backup_info *due, struct node_why *why)
 {
 	struct target *target = s->target->target;
 	struct restore_source source = {0};
 	struct objects_why cause;
-	char name[POOL_NAME_MAX + 1];
 	bool has_applied = !uuid_is_nil(&s->applied.id);
 	const struct incarnation backup = incarnation_of_ms(due->id, incarnation_ms(INCARNATION_OF(due)));
 	int err = target_image_open(target, &due->volume_id, &due->id, &source.image, &cause);
@@ -340,7 +363,7 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 		err = objects_fail(&cause, OXE_NOTREADY, "backup %s was replaced just now", due->name);
 	s->is_target_at_fault = err != 0;
 	err = restore_target_failed(s->run, err, &cause, why);
-	if (!err && has_applied) {
+	if (!err && has_applied && !s->applied.is_point) {
 		int base_err = target_image_open(target, &due->volume_id, &s->applied.backup.id, &source.base,
 						 &cause);
 		source.base = base_err ? NULL : source.base;
@@ -352,10 +375,10 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 		err = restore_target_failed(s->run, s->is_target_at_fault ? base_err : 0, &cause, why);
 	}
 	if (!err)
-		err = labels_follow(s, source.base, due, why);
+		err = labels_follow(s, source.base ? &source.base->info : NULL, due, why);
 	const struct uuid due_id = incarnation_fold(backup);
 	if (!err && has_applied && !uuid_equal(&s->io.marker.source_id, &due_id))
-		err = head_discard(s, why);
+		err = standby_head_discard(s, why);
 	if (!err)
 		err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &due_id, why);
 	if (!err)
@@ -369,23 +392,36 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	if (source.image && !due->damaged_bytes && !source.image->damage_seen.may_return)
 		backup_damage_check(s->target, source.image);
 	image_close(source.image);
-	struct snapshot_search kept = {.backup_id = due->id}; /* if it has gone back from this backup */
-	if (!err)
-		err = snapshot_search(s, &kept, why);
-	if (err || is_applied(due, &kept.found))
-		return err ? err : snapshot_renew(s, &kept.found, why);
-
-	standby_snapshot_name(backup, name);
-	err = volume_io_snapshot(&s->io, name);
-	if (err)
-		return restore_volume_failed(&s->io, err, why);
-	LOG_INFO("standby.applied", "the standby applied a backup", F_UUID("volume", &s->io.id),
-		 F_STR("volume_name", s->io.name), F_UUID("backup", &due->id),
-		 F_STR("backup_name", due->name));
-	return standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
+	return err;
 }
 
-static bool is_to_be_promoted(const struct standby *s)
+static int backup_apply(struct standby *s, const struct backup_info *due, struct node_why *why)
+{
+	const struct standby_snapshot content = {
+		.backup = incarnation_of_ms(due->id, incarnation_ms(INCARNATION_OF(due)))};
+	const struct uuid due_id = incarnation_fold(content.backup);
+	bool is_there;
+	int err = standby_points_reach(s, due, &is_there, why);
+	if (!err && is_there) {
+		err = labels_follow(s, NULL, due, why);
+		if (!err)
+			err = standby_head_discard(s, why);
+		if (!err)
+			err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &due_id, why);
+	} else if (!err && (err = job_turn(s->run, why)) == 0) {
+		err = standby_head_fill(s, due, why);
+		job_turn_end(s->run);
+	}
+	if (!err)
+		err = standby_head_keep(s, &content, why);
+	if (!err)
+		LOG_INFO("standby.applied", "the standby applied a backup", F_UUID("volume", &s->io.id),
+			 F_STR("volume_name", s->io.name), F_UUID("backup", &due->id),
+			 F_STR("backup_name", due->name));
+	return err;
+}
+
+bool standby_is_to_be_promoted(const struct standby *s)
 {
 	return js_is_object(js_get(job_of(s->run)->spec, "promotion"));
 }
@@ -415,7 +451,7 @@ static int backup_reapply(struct standby *s, const struct backup_info *applied, 
 		err = objects_fail(&cause, OXE_NOTREADY, "backup %s was replaced just now", applied->name);
 	err = restore_target_failed(s->run, err, &cause, why);
 	if (!err)
-		err = head_discard(s, why);
+		err = standby_head_discard(s, why);
 	if (!err && s->io.marker.done_bytes && (err = volume_io_checkpoint(&s->io, 0)) != 0)
 		err = restore_volume_failed(&s->io, err, why);
 	if (!err)
@@ -425,17 +461,19 @@ static int backup_reapply(struct standby *s, const struct backup_info *applied, 
 }
 
 /* A failure stops neither the following nor a promotion. The volume's health goes on showing the damage. */
-static void damage_repair(struct standby *s, const struct backup_info *applied)
+static void damage_repair(struct standby *s, const struct backup_list *list)
 {
+	const struct backup_info *applied = backup_in(list, &s->applied.backup.id);
 	struct node *n = s->io.node;
 	struct scrub_record scrub;
 	struct node_why why;
 	scrub_record_load(n, &s->io.id, &scrub);
-	if (!is_applied(applied, &s->applied) ||
-	    (rt_now_ns(node_rt(n)) < s->repair_due_ns && !is_to_be_promoted(s)) ||
+	if ((!s->applied.is_point && !is_applied(applied, &s->applied)) ||
+	    (rt_now_ns(node_rt(n)) < s->repair_due_ns && !standby_is_to_be_promoted(s)) ||
 	    !has_damage(s, &scrub.last) || job_turn(s->run, &why) != 0)
 		return;
-	const int err = backup_reapply(s, applied, &why);
+	const int err = s->applied.is_point ? standby_point_seek(s, list, s->at.wall_ms, true, &why)
+					    : backup_reapply(s, applied, &why);
 	job_turn_end(s->run);
 	if (err) {
 		s->repair_due_ns = rt_now_ns(node_rt(n)) + REPAIR_RETRY_NS;
@@ -498,7 +536,7 @@ static int name_successor_seek(struct standby *s, const struct backup_list *own,
 	const bool is_covered =
 		successor && uuid_equal(&s->source_id, &s->io.id) &&
 		history_is_standby(s->io.node, &successor->volume_id) &&
-		strcmp(known_name(backup_due(own, &(struct standby_snapshot){0}, NULL)), name) != 0;
+		strcmp(known_name(standby_backup_due(own, &(struct standby_snapshot){0}, NULL)), name) != 0;
 	if (successor && !is_covered)
 		js_set_uuid(status, "successor_id", &successor->volume_id);
 	backup_list_free(&all);
@@ -509,7 +547,7 @@ static int name_successor_seek(struct standby *s, const struct backup_list *own,
 static int successor_seek(struct standby *s, const struct backup_list *own, struct js *status,
 			  struct node_why *why)
 {
-	const struct backup_info *latest = backup_due(own, &(struct standby_snapshot){0}, NULL);
+	const struct backup_info *latest = standby_backup_due(own, &(struct standby_snapshot){0}, NULL);
 	char first_name[BACKUP_NAME_SIZE];
 	if (!latest || s->target->target->format != TARGET_OXBOW)
 		return 0;
@@ -535,26 +573,27 @@ static void group_update(struct standby *s, const struct backup_list *list)
 	js_free(s->group);
 	s->group = now;
 	standby_group_look(s->restores, job_of(s->run), s->group);
-	standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id);
+	group_hold(s);
 }
 
-/* As backup_due, but it neither skips the group's latest whole run nor goes beyond one that is not whole. */
+/* As standby_backup_due, but it neither skips the group's latest whole run nor goes beyond one that is not whole. */
 static const struct backup_info *backup_next(struct standby *s, const struct backup_list *list)
 {
 	struct uuid agreed_id;
 	s->pending_id = (struct uuid){0};
-	if (is_to_be_promoted(s))
-		return s->is_pinned ? NULL : backup_due(list, &s->applied, NULL);
+	if (standby_is_to_be_promoted(s))
+		return s->is_pinned ? NULL : standby_backup_due(list, &s->applied, NULL);
 	standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &s->pending_id);
 	const struct backup_info *agreed = backup_in(list, &agreed_id),
 				 *have = backup_in(list, &s->applied.backup.id),
-				 *due = backup_due(list, &s->applied, backup_in(list, &s->pending_id));
+				 *due = standby_backup_due(list, &s->applied,
+							   backup_in(list, &s->pending_id));
 	if (due && agreed && (!have || backup_age_compare(agreed, have) > 0) &&
 	    agreed->created_wall_ns > s->applied.backup.created_wall_ns + NS_PER_MS)
 		return agreed;
 	if (!agreed &&
 	    !uuid_is_nil(&s->pending_id)) /* it has older runs than those that the group compares */
-		return uuid_is_nil(&s->applied.id) ? backup_due(list, &s->applied, NULL) : NULL;
+		return uuid_is_nil(&s->applied.id) ? standby_backup_due(list, &s->applied, NULL) : NULL;
 	return due;
 }
 
@@ -565,12 +604,56 @@ static int look_await(struct standby *s, uint64_t ns, struct node_why *why)
 	if (uuid_is_nil(&pending_id))
 		return job_sleep(s->run, ns, why);
 	int err = 0;
-	for (; !err && ns >= NS_PER_S && !is_to_be_promoted(s) && uuid_equal(&pending_id, &s->pending_id);
+	for (; !err && ns >= NS_PER_S && !standby_is_to_be_promoted(s) &&
+	       uuid_equal(&pending_id, &s->pending_id);
 	     ns -= NS_PER_S) {
 		err = job_sleep(s->run, NS_PER_S, why);
 		standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &pending_id);
 	}
 	return err;
+}
+
+static void target_release(struct standby *s)
+{
+	backup_target_close(s->target);
+	s->target = NULL;
+}
+
+/* The same, and meanwhile it follows restore points, in the target that the last look has left open. */
+static int points_await(struct standby *s, uint64_t ns, struct node_why *why)
+{
+	struct rt *rt = node_rt(s->io.node);
+	const uint64_t end_ns = rt_now_ns(rt) + ns;
+	int err = 0;
+	for (uint64_t due_ns;
+	     !err && !standby_is_to_be_promoted(s) && (due_ns = standby_points_due_ns(s)) < end_ns;) {
+		err = job_sleep(s->run, u64_max(due_ns, rt_now_ns(rt)) - rt_now_ns(rt), why);
+		if (err || standby_is_to_be_promoted(s))
+			break;
+		err = standby_points_follow(s, why);
+	}
+	target_release(s);
+	if (err && s->is_target_at_fault) /* the next look finds a backup to go on with, or reports it */
+		return job_check(s->run, why);
+	return err || standby_is_to_be_promoted(s)
+		       ? err
+		       : look_await(s, u64_max(end_ns, rt_now_ns(rt)) - rt_now_ns(rt), why);
+}
+
+/* Follows the points, and gives the backup that is to be applied then. That makes up for damaged points. */
+static int points_look(struct standby *s, const struct backup_list *list, const struct backup_info **due,
+		       struct node_why *why)
+{
+	const struct uuid before_id = backup_of(s)->backup.id;
+	int err = s->is_pinned ? 0 : standby_points_look(s, list, due, why);
+	const struct backup_info *passed = backup_in(list, &backup_of(s)->backup.id);
+	if (!err && passed && !uuid_equal(&passed->id, &before_id))
+		err = labels_follow(s, backup_in(list, &before_id), passed, why);
+	if (!s->applied.is_point)
+		*due = backup_next(s, list);
+	if (err && (!s->is_target_at_fault || job_error_is_temporary(err)))
+		*due = NULL;
+	return *due ? 0 : err;
 }
 
 /* Looks at the target once, and applies the latest backup if that is new. If it cannot be read, a promotion applies the latest that can,
@@ -598,36 +681,43 @@ static int catch_up(struct standby *s, struct node_why *why)
 		if (!s->is_pinned) /* its claim must stay */
 			group_update(s, &list);
 	}
-	s->applied.sequence = applied_sequence(s, backup_in(&list, &s->applied.backup.id));
-	const bool has_news = !err && backup_due(&list, &s->applied, NULL);
-	for (const struct backup_info *due = err ? NULL : backup_next(s, &list); due;
-	     due = backup_due(&list, &s->applied, due)) {
+	if (!s->applied.is_point)
+		s->applied.sequence = applied_sequence(s, backup_in(&list, &s->applied.backup.id));
+	const bool has_news = !err && standby_backup_due(&list, &s->applied, NULL);
+	const struct backup_info *due = NULL;
+	if (!err)
+		err = points_look(s, &list, &due, why);
+	for (; due; due = standby_backup_due(&list, &s->applied, due)) {
 		s->is_target_at_fault = false;
-		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &s->applied.backup.id), due), why);
+		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &backup_of(s)->backup.id), due),
+				     why);
 		if (!err)
-			err = job_turn(s->run, why);
-		if (!err) {
 			err = backup_apply(s, due, why);
-			job_turn_end(s->run);
-		}
-		if (!err || !s->is_target_at_fault || job_error_is_temporary(err) || !is_to_be_promoted(s))
+		if (!err || !s->is_target_at_fault || job_error_is_temporary(err) ||
+		    !standby_is_to_be_promoted(s))
 			break;
 		if (!latest_err) {
 			latest_err = err;
 			latest_why = *why;
 		}
 	}
+	if (!err && due) { /* the points after it */
+		group_hold(s);
+		job_result(s->run, status_of(s, due, NULL));
+		err = standby_points_look(s, &list, &due, why);
+	}
 	if (!err) {
-		standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id);
+		group_hold(s);
 		if (!js_is_object(s->group)) /* a group must first hear of the new snapshot */
 			snapshots_delete(s);
-		damage_repair(s, backup_in(&list, &s->applied.backup.id));
+		damage_repair(s, &list);
 		if (uuid_equal(&s->source_id, &s->io.id))
-			restore_claim_follow(s->restores, &s->io.id, backup_in(&list, &s->applied.backup.id));
-		struct js *status = status_of(s, backup_in(&list, &s->applied.backup.id), NULL);
+			restore_claim_follow(s->restores, &s->io.id,
+					     backup_in(&list, &backup_of(s)->backup.id));
+		struct js *status = status_of(s, backup_in(&list, &backup_of(s)->backup.id), NULL);
 		js_set_u64(status, "overdue_s", overdue_s(&list));
 		js_set_u64(status, "schedule_gap_s", schedule_gap_s(&list));
-		if (s->looks++ % NAMESAKE_LOOKS == 0 || has_news || is_to_be_promoted(s))
+		if (s->looks++ % NAMESAKE_LOOKS == 0 || has_news || standby_is_to_be_promoted(s))
 			err = successor_seek(s, &list, status, why);
 		if (err)
 			js_free(status);
@@ -642,7 +732,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 		*why = latest_why;
 	}
 	const uint64_t applied_ns = s->applied.backup.created_wall_ns + NS_PER_MS - 1; /* at the latest */
-	if (!err && is_to_be_promoted(s) && backup_newer_has_vanished(s->target, &s->source_id, applied_ns)) {
+	if (!err && standby_is_to_be_promoted(s) &&
+	    backup_newer_has_vanished(s->target, &s->source_id, applied_ns)) {
 		s->is_target_at_fault = true;
 		err = why_set(why, OXE_NOENT, "the source's last backup has vanished from target %s",
 			      s->target_name);
@@ -653,8 +744,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 			      list.backups[list.count - 1].volume_name);
 	}
 	backup_list_free(&list);
-	backup_target_close(s->target);
-	s->target = NULL;
+	if (err || standby_is_to_be_promoted(s))
+		target_release(s);
 	return err;
 }
 
@@ -705,7 +796,7 @@ static int held_apply(struct standby *s, const struct uuid *backup_id, struct no
 	const struct uuid held_id = incarnation_fold(held.found.backup);
 	struct restore_source source = {.snapshot_id = held.found.id, .snapshot_bytes = held.size_bytes};
 	if (!err && !uuid_equal(&s->io.marker.source_id, &held_id))
-		err = head_discard(s, why);
+		err = standby_head_discard(s, why);
 	if (!err)
 		err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &held_id, why);
 	if (!err && (err = job_turn(s->run, why)) == 0) {
@@ -735,20 +826,17 @@ static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct 
 	if (!err && standby_group_holds(s->group, chosen_id) &&
 	    (err = held_apply(s, chosen_id, why)) == OXE_NOENT)
 		err = 0;
-	if (!err && !is_applied(chosen, &s->applied) && (err = job_turn(s->run, why)) == 0) {
+	if (!err && !is_applied(chosen, &s->applied))
 		err = backup_apply(s, chosen, why);
-		job_turn_end(s->run);
-	}
 	if (!err) {
-		standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id);
+		group_hold(s);
 		err = job_checkpoint(s->run, status_of(s, chosen, NULL), why);
 	}
 	if (!err)
 		snapshots_delete(s);
 	s->is_target_at_fault = !chosen && uuid_equal(&s->applied.backup.id, chosen_id);
 	backup_list_free(&list);
-	backup_target_close(s->target);
-	s->target = NULL;
+	target_release(s);
 	return err;
 }
 
@@ -772,7 +860,8 @@ static int run_apply(struct standby *s, const char *at, struct js **run, struct 
 	int err = target_err ? 0 : standby_group_choose(s->restores, &job, &list, at, 0, run, why);
 	if (*run) {
 		const struct uuid id = document_uuid(*run, "backup_id");
-		const struct backup_info *latest = backup_due(&list, &(struct standby_snapshot){0}, NULL);
+		const struct backup_info *latest =
+			standby_backup_due(&list, &(struct standby_snapshot){0}, NULL);
 		if (!*at && latest && !uuid_equal(&latest->id, &id))
 			why_set(missed, OXE_DIFFERS, "not all volumes of its group have backup %s",
 				latest->name);
@@ -869,13 +958,13 @@ static int promote(struct standby *s, struct node_why *why)
 	if (!err && uuid_is_nil(&s->applied.id))
 		err = why_set(why, OXE_NOENT, "standby \"%s\" has no complete backup", s->io.name);
 	if (!err)
-		err = head_discard(s, why);
+		err = standby_head_discard(s, why);
 	if (err)
 		return err;
 
 	struct js *result = status_of(s, NULL, NULL);
 	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS,
-		       applied_ms = incarnation_ms(s->applied.backup);
+		       applied_ms = s->applied.is_point ? s->at.wall_ms : incarnation_ms(s->applied.backup);
 	js_set_u64(result, "lag_s", (u64_max(now_ms, applied_ms) - applied_ms) / 1000);
 	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
 	const char *first_name = document_text(job_of(s->run)->spec, "backup"),
@@ -909,6 +998,19 @@ static int promote(struct standby *s, struct node_why *why)
 	return err;
 }
 
+/* The checkpoint may be older than the snapshot. The next look mends that. */
+static void position_load(struct standby *s)
+{
+	const struct js *status = job_of(s->run)->checkpoint;
+	uint64_t created_wall_ns = 0;
+	(void)js_time(js_get(status, "backup_created"), &created_wall_ns);
+	s->passed = (struct standby_snapshot){
+		.backup = incarnation_of_ms(document_uuid(status, "backup_id"), created_wall_ns / NS_PER_MS),
+		.sequence = document_u64(status, "backup_sequence")};
+	s->gap_ms = document_u64(status, "point_gap_ms");
+	standby_position_find(s, NULL);
+}
+
 int standby_run(void *restores, struct job_run *run, struct node_why *why)
 {
 	struct standby s = {.restores = restores,
@@ -922,18 +1024,20 @@ int standby_run(void *restores, struct job_run *run, struct node_why *why)
 	s.group = group ? js_copy(group) : js_null();
 	if (volume_io_is_marked(&s.io))
 		err = standby_snapshot_find(s.io.node, &s.io.id, &s.applied, why);
+	position_load(&s);
 	while (!err && volume_io_is_marked(&s.io)) {
 		uint64_t interval_s =
 			u64_or(document_u64(job_of(run)->spec, "interval_s"), STANDBY_INTERVAL_S);
-		if (is_to_be_promoted(&s)) {
+		if (standby_is_to_be_promoted(&s)) {
 			err = promote(&s, why);
 			continue;
 		}
 		err = catch_up(&s, why);
-		if (is_to_be_promoted(&s) && s.is_target_at_fault) /* it must not wait for the back-off */
+		if (standby_is_to_be_promoted(&s) &&
+		    s.is_target_at_fault) /* it must not wait for the back-off */
 			err = job_check(run, why);
-		else if (!err && !is_to_be_promoted(&s))
-			err = look_await(&s, u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S, why);
+		else if (!err && !standby_is_to_be_promoted(&s))
+			err = points_await(&s, u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S, why);
 	}
 	if (!err)
 		err = take_over_end(restores, run, why);

@@ -15,6 +15,15 @@ static inline bool point_snapshot_name_is(const char *name)
 	return strncmp(name, POINT_SNAPSHOT_PREFIX, strlen(POINT_SNAPSHOT_PREFIX)) == 0;
 }
 
+#define STANDBY_SNAPSHOT_PREFIX "oxbow.standby."
+
+/* A standby's snapshot of a restore point. It is listed, so that it can be cloned, but is replaced too often for events. */
+static inline bool standby_point_name_is(const char *name)
+{
+	return strncmp(name, STANDBY_SNAPSHOT_PREFIX, strlen(STANDBY_SNAPSHOT_PREFIX)) == 0 &&
+	       strchr("pq", name[strlen(name) - 1]);
+}
+
 OX_CHECKED int point_snapshot_take(const struct volume_io *io);
 OX_CHECKED int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapshot_id);
 /* All of the volume's snapshots, hidden or not, oldest first. `fn` may not suspend. */

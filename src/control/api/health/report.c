@@ -126,16 +126,18 @@ static struct restore_status *restore_decode(const struct js *restore)
 		return NULL;
 	const struct js *standby = js_get(restore, "standby");
 	struct restore_status *status = mem_alloc(sizeof(*status));
-	*status = (struct restore_status){.kind = mem_strdup(document_text(restore, "kind")),
-					  .state = mem_strdup(document_text(restore, "state")),
-					  .target = mem_strdup(document_text(restore, "target")),
-					  .message = mem_strdup(document_text(restore, "message")),
-					  .hint = mem_strdup(document_text(restore, "hint")),
-					  .waiting_requests = document_u64(restore, "waiting_requests"),
-					  .waiting_ms = document_u64(restore, "waiting_ms"),
-					  .is_standby = js_is_object(standby),
-					  .behind = mem_strdup(document_text(standby, "behind")),
-					  .backup_wall_ns = member_time(standby, "backup_created")};
+	*status = (struct restore_status){
+		.kind = mem_strdup(document_text(restore, "kind")),
+		.state = mem_strdup(document_text(restore, "state")),
+		.target = mem_strdup(document_text(restore, "target")),
+		.message = mem_strdup(document_text(restore, "message")),
+		.hint = mem_strdup(document_text(restore, "hint")),
+		.waiting_requests = document_u64(restore, "waiting_requests"),
+		.waiting_ms = document_u64(restore, "waiting_ms"),
+		.is_standby = js_is_object(standby),
+		.behind = mem_strdup(document_text(standby, "behind")),
+		.backup_wall_ns =
+			member_time(standby, js_text(js_get(standby, "point")) ? "point" : "backup_created")};
 	return status;
 }
 

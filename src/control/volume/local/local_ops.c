@@ -5,6 +5,7 @@
 #include "base/size.h"
 #include "control/context/node_impl.h"
 #include "control/record/trash_record.h"
+#include "control/volume/point_snapshot.h"
 #include "data/export/engine_incomplete.h"
 #include "data/replication/incomplete.h"
 #include "data/store/pool_trash.h"
@@ -302,7 +303,7 @@ static int local_snapshot_delete(const struct volume_ref *v, struct node_why *wh
 	if (err)
 		return err;
 	err = snapshot_delete(f->p->pool, &f->snapshot.id);
-	if (!err)
+	if (!err && !standby_point_name_is(f->snapshot.name))
 		LOG_INFO("snapshot.deleted", "snapshot deleted; its layer is being merged in the background",
 			 F_UUID("snapshot", &f->snapshot.id), F_STR("snapshot_name", f->snapshot.name),
 			 F_UUID("volume", &f->volume.id), F_STR("volume_name", f->volume.name));

@@ -8,6 +8,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/volume/point_snapshot.h"
 
 #include <stdio.h>
 
@@ -238,7 +239,7 @@ int mirrored_snapshot_delete(struct node *n, const char *ref, struct node_why *w
 	err = mirror_layer_delete(v->mirror, &layer.id);
 	v->deletions_begun--;
 	err = mirrored_engine_said(why, err, v->name, "delete a snapshot of");
-	if (!err)
+	if (!err && !standby_point_name_is(layer.name))
 		LOG_INFO("snapshot.deleted", "snapshot deleted; its layer is being merged in the background",
 			 F_UUID("snapshot", &layer.id), F_STR("snapshot_name", layer.name),
 			 F_UUID("volume", &v->id), F_STR("volume_name", v->name));

@@ -1,0 +1,68 @@
+/* restore_standby.h: what the two files of a standby's job share. All calls suspend unless they say otherwise. */
+#ifndef OXBOW_CONTROL_RESTORE_RESTORE_STANDBY_H
+#define OXBOW_CONTROL_RESTORE_RESTORE_STANDBY_H
+
+#include "control/restore/restore_impl.h"
+
+struct standby {
+	struct restores *restores;
+	struct job_run *run;
+	struct volume_io io;
+	char target_name[POOL_NAME_MAX + 1]; /* "": not known */
+	struct uuid source_id;
+	struct backup_target *target; /* open during a look, and between those for restore points */
+	struct standby_snapshot applied;
+	struct js *group;	 /* see restore_group.c */
+	struct uuid pending_id;	 /* a backup that waits for the rest of its group */
+	bool is_target_at_fault; /* of the last error */
+	bool is_pinned;		 /* at its group's run, for a promotion */
+	bool has_final_backup;	 /* so its group can no longer go back to a hand-over that it holds */
+	bool was_listed;	 /* by the last look */
+	uint32_t looks;
+	uint64_t repair_due_ns;
+	uint64_t repaired_scrub_ms; /* the end of the scrub whose findings were repaired */
+
+	struct point_position at;	/* of `applied` in a chain; wall_ms 0: it follows none */
+	struct standby_snapshot passed; /* while `applied` is a point: the last backup before it */
+	uint64_t gap_ms;		/* between its last two points */
+	uint64_t looked_ns, changed_ns; /* the last listing of points; the last that had a change, or 0 */
+	uint64_t unlinked_ns; /* since when a backup waits for the chain to reach it; 0: none does */
+};
+
+/* ---- restore_standby.c ---- */
+
+/* Neither suspends. */
+bool standby_is_to_be_promoted(const struct standby *s);
+/* The latest complete backup that is older than `before` (NULL: any), if it is newer than `applied`. */
+const struct backup_info *standby_backup_due(const struct backup_list *list,
+					     const struct standby_snapshot *applied,
+					     const struct backup_info *before);
+/* Makes the head equal to `applied`. */
+OX_CHECKED int standby_head_discard(struct standby *s, struct node_why *why);
+/* Makes the head equal to a backup. It needs a turn. */
+OX_CHECKED int standby_head_fill(struct standby *s, const struct backup_info *backup, struct node_why *why);
+/* Makes the head, which is whole and has that content, the applied snapshot. */
+OX_CHECKED int standby_head_keep(struct standby *s, const struct standby_snapshot *content,
+				 struct node_why *why);
+/* Stores its status, and deletes the snapshots that it no longer needs. */
+OX_CHECKED int standby_advanced(struct standby *s, struct node_why *why);
+
+/* ---- restore_standby_points.c ---- */
+
+/* Sets s->at for the snapshot that was applied. `list` may be NULL. Does not suspend. */
+void standby_position_find(struct standby *s, const struct backup_list *list);
+/* Applies the points after s->at, for one listing and their parts. */
+OX_CHECKED int standby_points_follow(struct standby *s, struct node_why *why);
+/* When to call that again; UINT64_MAX: with the next look for backups. Does not suspend. */
+uint64_t standby_points_due_ns(const struct standby *s);
+/* The same in a look for backups. If it is at a point afterwards, *due is the backup that it needs instead, or NULL; also after an error. */
+OX_CHECKED int standby_points_look(struct standby *s, const struct backup_list *list,
+				   const struct backup_info **due, struct node_why *why);
+/* Goes to the point of that time, forward or back. With `rewrites`, it compares the volume with a backup first, as it must to go back. */
+OX_CHECKED int standby_point_seek(struct standby *s, const struct backup_list *list, uint64_t wall_ms,
+				  bool rewrites, struct node_why *why);
+/* Do the points show that `applied` has the content of that backup? If they lead there, it applies them. It needs no turn. */
+OX_CHECKED int standby_points_reach(struct standby *s, const struct backup_info *backup, bool *is_there,
+				    struct node_why *why);
+
+#endif
