@@ -14,8 +14,7 @@ static struct answer page_get(struct cli *cli, uint64_t before, uint64_t limit, 
 		    (unsigned long long)before);
 	if (cli->values[OPT_AUDIT_SINCE])
 		text_printf(&target, "&since_s=%llu",
-			    (unsigned long long)(past_time_value(cli->values[OPT_AUDIT_SINCE], "--since") /
-						 NS_PER_S));
+			    (unsigned long long)(since_time_value(cli->values[OPT_AUDIT_SINCE]) / NS_PER_S));
 	if (cli->values[OPT_AUDIT_ABOUT]) {
 		text_add(&target, "&about=");
 		target_add(&target, cli->values[OPT_AUDIT_ABOUT]);

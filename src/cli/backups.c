@@ -1,12 +1,15 @@
 /* backups.c: backups made, listed, verified and deleted, through a daemon. */
 #include "backups.h"
 
+#include "backup/repo/repo_point.h"
 #include "base/size.h"
 #include "readers.h"
 
 #include <stdio.h>
 
-static void query_add(struct text *path, const char *field, const char *value)
+#define LONG_STEP_MS 600000u /* an idle volume has a point every 5 minutes */
+
+void query_add(struct text *path, const char *field, const char *value)
 {
 	if (!value)
 		return;
@@ -131,6 +134,46 @@ void backups_table(const struct cli *cli, const struct answer *answer)
 	show_list(cli, answer, "backups", columns, count);
 }
 
+static uint64_t window_ms(const struct js *window, const char *key)
+{
+	uint64_t wall_ns;
+	return js_time(js_get(window, key), &wall_ns) ? wall_ns / NS_PER_MS : 0;
+}
+
+void windows_remark(const struct cli *cli, const struct js *listing)
+{
+	char first[MOMENT_SIZE], last[MOMENT_SIZE];
+	const struct js *windows = js_get(listing, "windows"), *backups = js_get(listing, "backups");
+	for (size_t i = 0; i < js_length(windows); i++) {
+		const struct js *w = js_at(windows, i);
+		uint64_t first_ms = window_ms(w, "first"), last_ms = window_ms(w, "last");
+		const uint64_t from_ms = window_ms(w, "longest_step_from"),
+			       to_ms = window_ms(w, "longest_step_to");
+		const bool has_jump = to_ms - from_ms > LONG_STEP_MS &&
+				      to_ms - from_ms > 2 * ((last_ms - first_ms) /
+							     u64_or(js_path_u64(w, "point_count"), 1));
+		const bool names_target =
+			!js_path_is(js_at(windows, 0), "target",
+				    js_path_text(js_at(windows, js_length(windows) - 1), "target"));
+		point_window_round(&first_ms, &last_ms);
+		show_remark(
+			cli, "%s can be restored%s%s to any time from %s until %s", js_path_text(w, "volume"),
+			names_target ? " from target " : "", names_target ? js_path_text(w, "target") : "",
+			moment_format(first_ms * NS_PER_MS, first), moment_format(last_ms * NS_PER_MS, last));
+		if (has_jump)
+			show_remark(cli, "  It has no point between %s and %s.",
+				    moment_format(from_ms * NS_PER_MS, first),
+				    moment_format(to_ms * NS_PER_MS, last));
+	}
+	for (size_t i = 0; !cli->arg_count && i < js_length(backups); i++) {
+		if (js_true(js_get(js_at(backups, i), "takes_points")))
+			return show_remark(cli,
+					   "hint: 'oxbow backup list %s' shows to which times that volume "
+					   "can be restored",
+					   js_path_text(js_at(backups, i), "volume"));
+	}
+}
+
 int backup_list_run(struct cli *cli)
 {
 	if (target_is_by_url(cli))
@@ -143,18 +186,7 @@ int backup_list_run(struct cli *cli)
 	const struct js *jobs = js_get(a.body, "jobs");
 	bool is_partial = js_true(js_get(a.body, "is_partial"));
 	backups_table(cli, &a);
-	for (size_t i = 0; i < js_length(js_get(a.body, "windows")); i++) {
-		const struct js *window = js_at(js_get(a.body, "windows"), i);
-		char first[MOMENT_SIZE], last[MOMENT_SIZE];
-		uint64_t first_ns, last_ns;
-		if (js_time(js_get(window, "first"), &first_ns) && js_time(js_get(window, "last"), &last_ns))
-			show_remark(cli, "%s can be restored to any time from %s until %s",
-				    js_path_text(window, "volume"),
-				    moment_format(u64_min(u64_align_down(first_ns + NS_PER_S - 1, NS_PER_S),
-							  last_ns),
-						  first),
-				    moment_format(last_ns, last));
-	}
+	windows_remark(cli, a.body);
 	for (size_t i = 0; i < js_length(jobs); i++)
 		unfinished_remark(cli, js_at(jobs, i));
 	if (!cli->json)
@@ -172,9 +204,21 @@ int backup_show_run(struct cli *cli)
 		{"created", "created", COLUMN_TIME}, {"volume size", "size_bytes", COLUMN_SIZE},
 		{"data", "data_bytes", COLUMN_SIZE}, {"added to target", "sent_bytes", COLUMN_SIZE},
 		{"origin", "origin", COLUMN_TEXT},   {"kept snapshot", "kept_snapshot", COLUMN_TEXT}};
-	char *ref = backup_ref(cli, cli->arg_count);
-	struct answer a = daemon_ask(cli, "GET", backup_path(ref, cli->values[OPT_TARGET]), NULL);
+	uint64_t wall_ns;
+	point_options_check(cli);
+	char *ref = backup_ref(cli, cli->arg_count), *plain = backup_path(ref, cli->values[OPT_TARGET]);
+	struct text path = {0};
+	text_add(&path, plain);
+	free(plain);
+	query_add(&path, "at", point_time_value(cli, &wall_ns));
+	struct answer a = daemon_ask(cli, "GET", path.data, NULL);
 	show_details(cli, &a, columns, ARRAY_COUNT(columns));
+	if (js_time(js_get(a.body, "point"), &wall_ns)) {
+		char *point = point_describe(wall_ns, js_path_text(a.body, "reference"),
+					     js_path_u64(a.body, "point_count"));
+		show_remark(cli, "The restore point is of %s.", point);
+		free(point);
+	}
 	free(ref);
 	return answer_done(&a);
 }

@@ -29,6 +29,14 @@ int backup_cancel_run(struct cli *cli);
 int backup_throttle_run(struct cli *cli);
 
 /* Prints the answer's "backups". */
+/* Appends a field to a request's query, unless `value` is NULL. */
+void query_add(struct text *path, const char *field, const char *value);
+/* What an answer with "backups" and "windows" says about restore points. */
+void windows_remark(const struct cli *cli, const struct js *listing);
+/* Refuses what does not go with the --at of a restore. */
+void point_options_check(const struct cli *cli);
+/* "TIME: backup NAME and 3 points", to be free()d. */
+char *point_describe(uint64_t point_ns, const char *backup, uint64_t count);
 void backups_table(const struct cli *cli, const struct answer *answer);
 
 /* ---- offline/ ---- */

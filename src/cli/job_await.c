@@ -51,7 +51,7 @@ struct answer job_await(struct cli *cli, const char *job_id, const char *label)
 	if (strcmp(js_path_text(a.body, "state"), "cancelled") == 0)
 		fail(EXIT_FAILED, "", "%s was cancelled", label);
 	fail(EXIT_FAILED, js_path_text(a.body, "hint"), "%s failed: %s", label,
-	     js_path_text(a.body, "message"));
+	     message_for(cli, js_path_text(a.body, "message")));
 }
 
 void body_set_limit(const struct cli *cli, struct js *body)

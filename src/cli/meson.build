@@ -28,7 +28,7 @@ cli_sources = files(
   'libvirt/libvirt_snapshot.c',
   'libvirt/libvirt_virsh.c',
   'libvirt/libvirt_xml.c',
-  'master_keys.c', 'node_maintenance.c',
+  'master_keys.c', 'moment.c', 'node_maintenance.c',
   'offline/api_image.c',
   'offline/backup_export.c',
   'offline/backup_serve.c',
@@ -79,6 +79,8 @@ cli_sources = files(
   'volume_labels.c',
   'volume_why.c',
 )
+
+test('moment', executable('moment_test', 'moment_test.c', 'moment.c', dependencies: test_dep), suite: 'unit')
 
 if fuzzing
   executable('image_format_fuzz', 'image/image_format_fuzz.c', 'image/image_format.c', dependencies: base_dep, link_args: '-fsanitize=fuzzer')

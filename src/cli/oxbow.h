@@ -309,6 +309,8 @@ extern const size_t verb_count;
 _Noreturn void fail(int status, const char *hint, const char *format, ...) OX_PRINTF(3, 4);
 /* What helps against a refusal, or "". */
 const char *answer_hint(const struct answer *answer);
+/* A person who gave a time is answered in the same zone. Valid until the next call. */
+const char *message_for(const struct cli *cli, const char *message);
 _Noreturn void fail_answer(const struct cli *cli, const struct answer *answer);
 /* For an answer with "lacks_records". show_list calls it after the rows that there are. */
 _Noreturn void fail_lacking_records(void);

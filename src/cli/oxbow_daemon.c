@@ -188,7 +188,7 @@ int events_run(struct cli *cli)
 	struct follower f = {.cli = cli,
 			     .is_cluster = names_nodes || (!is_id && !cli->json && !cli->quiet),
 			     .after = is_id ? number_value(after_text, "--since", INT64_MAX) : 0};
-	since_wall_ns = after_text && !is_id ? past_time_value(after_text, "--since") : 0;
+	since_wall_ns = after_text && !is_id ? since_time_value(after_text) : 0;
 	const char *level = cli->values[OPT_EVENT_LEVEL];
 	least_level = level_named(level ? level : "");
 	if (level && least_level == LOG_LEVEL_DEBUG)

@@ -70,6 +70,16 @@ const char *answer_hint(const struct answer *answer)
 	return js_path_text(answer->body, "hint");
 }
 
+const char *message_for(const struct cli *cli, const char *message)
+{
+	static struct text local;
+	if (!cli->values[OPT_POINT_AT])
+		return message;
+	text_free(&local);
+	moments_localize(&local, message);
+	return text_get(&local);
+}
+
 void fail_answer(const struct cli *cli, const struct answer *answer)
 {
 	const char *message = js_text(js_get(answer->body, "message"));
@@ -80,7 +90,7 @@ void fail_answer(const struct cli *cli, const struct answer *answer)
 		exit(EXIT_FAILED);
 	}
 	fail(EXIT_FAILED, answer_hint(answer), "%s",
-	     message ? message : "the daemon sent an invalid response");
+	     message ? message_for(cli, message) : "the daemon sent an invalid response");
 }
 
 /* ---- values ---------------------------------------------------------------------------------------------------------- */

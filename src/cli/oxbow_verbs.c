@@ -189,7 +189,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_KEEP_YEARLY] = {"keep-yearly", "N", "keep the latest one of each of the last N years"},
 	[OPT_POINTS_EVERY] = {"every", "DURATION",
 			      "also store a restore point this often, such as 10s; 0: none"},
-	[OPT_POINT_AT] = {"at", "TIME", "use the last restore point up to this time, or the latest"},
+	[OPT_POINT_AT] = {"at", "TIME",
+			  "take the last restore point up to then: 14:31, '10 minutes ago', latest"},
 	[OPT_KEEP_POINTS] = {"keep-points", "DURATION", "keep restore points for this long [2d]"},
 	[OPT_KEEP_WITHIN] = {"keep-within", "DURATION", "keep all that are newer than this, such as 30d",
 			     .alias = "max-age"},
@@ -570,9 +571,9 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_FROM_SNAPSHOT, OPT_NO_KEEP_SNAPSHOT, OPT_SKIP_DAMAGED, OPT_ID), 0, 1, 2, backup_create_run},
 	{"backup", "list", "[VOLUME]", "list the backups in one target or in all", "With --from it needs no daemon, and takes the options of 'oxbow target add'.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
-	{"backup", "show", "VOLUME@NAME", "show a backup", NULL, OPTIONS(OPT_TARGET), 0, 1, 2, backup_show_run},
+	{"backup", "show", "VOLUME@NAME", "show a backup", "With --at, give VOLUME alone: it shows the restore point that a restore would take, and its backup.", OPTIONS(OPT_TARGET, OPT_POINT_AT), 0, 1, 2, backup_show_run},
 	{"backup", "restore", "[VOLUME@NAME [NEW]]", "restore a backup into a new volume, or into an existing one",
-	 "VOLUME alone means its latest backup. A new volume gets its original's settings, unless options say otherwise. "
+	 "VOLUME alone means its latest backup, or with --at a restore point. A time without a zone is local. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
 	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted. "
 	 "With --all and --standby, each volume becomes a standby that keeps its id, and so does each later one, until 'oxbow target update --no-standby'.",

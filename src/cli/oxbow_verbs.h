@@ -6,6 +6,7 @@
 #ifndef OXBOW_CMD_OXBOW_VERBS_H
 #define OXBOW_CMD_OXBOW_VERBS_H
 
+#include "cli/moment.h"
 #include "oxbow.h"
 
 #include "base/quantity.h"
@@ -44,11 +45,12 @@ uint64_t rate_value(const struct cli *cli, const char *text, const char *what); 
 uint64_t number_value(const char *text, const char *what, uint64_t most);
 /* In units of `unit_ns`, rounded up. A bare number is seconds. */
 uint64_t duration_value(const char *text, const char *what, uint64_t most_s, uint64_t unit_ns);
-/* Nanoseconds since 1970, from a date and time, "today", "yesterday", or a duration before now. */
+/* Nanoseconds since 1970, as moment_parse reads them. It refuses a time that the clocks showed twice or never. */
 uint64_t past_time_value(const char *text, const char *what);
-/* "2026-01-31 03:00:00 CET", in local time. Returns `text`. */
-#define MOMENT_SIZE 32
-char *moment_format(uint64_t wall_ns, char *text);
+/* The same for --since, which takes any time. */
+uint64_t since_time_value(const char *text);
+/* The --at of a restore, as the API takes it; NULL: there is none. *at_ns is 0 for that, and for "latest". */
+const char *point_time_value(const struct cli *cli, uint64_t *at_ns);
 /* From a file, or "-" for standard input; for secret_text_free. */
 char *secret_value(const char *path, enum secret_kind kind);
 /* JSON would silently change any other text. */

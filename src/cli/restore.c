@@ -13,6 +13,25 @@
 
 /* ---- oxbow backup restore ---- */
 
+void point_options_check(const struct cli *cli)
+{
+	static const enum verb_option others[] = {OPT_STANDBY, OPT_INSTANT, OPT_SKIP_DAMAGED};
+	if (!cli->values[OPT_POINT_AT])
+		return;
+	if (cli->arg_count && strchr(cli->args[0], '@'))
+		fail(EXIT_USAGE, "", "--at chooses the backup, so give only the volume: %.*s",
+		     (int)strcspn(cli->args[0], "@"), cli->args[0]);
+	for (size_t i = 0; i < ARRAY_COUNT(others); i++)
+		if (cli->values[others[i]])
+			fail(EXIT_USAGE, "", "--%s cannot be used with --at", option_texts[others[i]].name);
+}
+
+char *point_describe(uint64_t point_ns, const char *backup, uint64_t count)
+{
+	return mem_printf("%s: backup %s and %llu point%s", moment_format(point_ns, (char[MOMENT_SIZE]){0}),
+			  backup, (unsigned long long)count, count == 1 ? "" : "s");
+}
+
 static void options_check(const struct cli *cli)
 {
 	static const enum verb_option only_new[] = {
@@ -34,11 +53,12 @@ static void options_check(const struct cli *cli)
 		if (cli->values[only_new[i]])
 			fail(EXIT_USAGE, "", "--%s applies to a new volume, and cannot be used with --into",
 			     option_texts[only_new[i]].name);
+	point_options_check(cli);
 	if (cli->values[OPT_STANDBY_INTERVAL] && !cli->values[OPT_STANDBY])
 		fail(EXIT_USAGE, "", "--interval requires --standby");
 }
 
-static struct answer into_ask(struct cli *cli, struct js *body)
+static struct answer into_ask(struct cli *cli, uint64_t at_ns, struct js *body)
 {
 	char id[UUID_TEXT_LEN + 1];
 	const char *into = cli->values[OPT_INTO];
@@ -55,9 +75,13 @@ static struct answer into_ask(struct cli *cli, struct js *body)
 		fail(EXIT_USAGE, "confirm with --yes",
 		     "this replaces the content of %s, and there is no terminal to ask for confirmation. %s",
 		     into, kept);
-	const char *at = cli->values[OPT_POINT_AT];
-	if (!confirm(cli, "Replace the content of %s with backup %s%s%s? %s.", into, cli->args[0],
-		     at ? " at " : "", at ? at : "", kept))
+	const bool has_time = cli->values[OPT_POINT_AT];
+	if (!confirm(cli, "Replace the content of %s with %s %s%s%s? %s.", into,
+		     has_time ? "that of" : "backup", cli->args[0], has_time ? " at " : "",
+		     at_ns	? moment_format(at_ns, (char[MOMENT_SIZE]){0})
+		     : has_time ? "its latest restore point"
+				: "",
+		     kept))
 		exit(EXIT_FAILED);
 	js_set_text(body, "backup", cli->args[0]);
 	body_set_id(cli, body, "job_id");
@@ -152,25 +176,17 @@ int backup_restore_run(struct cli *cli)
 		js_set_text(body, "target", cli->values[OPT_TARGET]);
 	if (cli->values[OPT_SKIP_DAMAGED])
 		js_set_bool(body, "skip_damaged", true);
-	const char *at = cli->values[OPT_POINT_AT];
+	uint64_t at_ns, point_ns;
+	const char *at = point_time_value(cli, &at_ns);
 	if (at)
-		js_set_text(body, "at",
-			    strcmp(at, "latest") == 0
-				    ? at
-				    : js_time_format(past_time_value(at, "--at"), (char[JS_TIME_MAX]){0}));
+		js_set_text(body, "at", at);
 	body_set_limit(cli, body);
-	struct answer job = cli->values[OPT_INTO] ? into_ask(cli, body) : new_ask(cli, body);
+	struct answer job = cli->values[OPT_INTO] ? into_ask(cli, at_ns, body) : new_ask(cli, body);
 	const char *id = js_path_text(job.body, "id"), *backup = js_path_text(job.body, "spec.backup");
 	const char *safety = js_path_text(job.body, "spec.safety_snapshot");
-	char point[2 * BACKUP_NAME_SIZE + 100];
-	uint64_t point_ns;
-	if (js_time(js_path(job.body, "spec.point"), &point_ns)) {
-		const unsigned long long count = js_path_u64(job.body, "spec.point_count");
-		snprintf(point, sizeof(point), "%s: backup %s and %llu point%s",
-			 moment_format(point_ns, (char[MOMENT_SIZE]){0}), backup, count,
-			 count == 1 ? "" : "s");
-		backup = point;
-	}
+	char *source = js_time(js_path(job.body, "spec.point"), &point_ns)
+			       ? point_describe(point_ns, backup, js_path_u64(job.body, "spec.point_count"))
+			       : NULL;
 	repeat_remark(cli, &job, "restore");
 	if (*safety)
 		show_remark(cli, "The previous content is in snapshot %s@%s.", name, safety);
@@ -179,6 +195,11 @@ int backup_restore_run(struct cli *cli)
 			     name);
 	if (js_true(js_path(job.body, "spec.is_log_damaged")))
 		show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, cli->args[0]);
+	if (js_time(js_path(job.body, "spec.later_point"), &point_ns))
+		show_remark(cli,
+			    "%s has later restore points, until %s. To get those changes too, restore it "
+			    "with --at latest.",
+			    cli->args[0], moment_format(point_ns, (char[MOMENT_SIZE]){0}));
 
 	if (cli->values[OPT_STANDBY]) {
 		if (cli->values[OPT_WAIT])
@@ -192,14 +213,16 @@ int backup_restore_run(struct cli *cli)
 		char *label = mem_printf("restore of %s", name);
 		struct answer done = job_await(cli, id, label);
 		damage_warn(cli, name, js_get(done.body, "result"));
-		show_done(cli, &done, "volume %s restored from %s", name, backup);
+		show_done(cli, &done, "volume %s restored %s %s", name, source ? "to" : "from",
+			  source ? source : backup);
 		answer_free(&done);
 		free(label);
 	} else {
-		show_done(cli, &job, "restoring %s from %s%s", name, backup,
-			  cli->values[OPT_INSTANT] ? "; it can be used now" : "");
+		show_done(cli, &job, "restoring %s %s %s%s", name, source ? "to" : "from",
+			  source ? source : backup, cli->values[OPT_INSTANT] ? "; it can be used now" : "");
 		show_remark(cli, "hint: 'oxbow job watch %s' shows the progress", id);
 	}
+	free(source);
 	return answer_done(&job);
 }
 

@@ -38,10 +38,13 @@ static void step_fail(struct js *step, const struct answer *a)
 
 static void plan_show(const struct cli *cli, const struct answer *plan)
 {
-	static const struct column volumes[] = {
-		{"VOLUME", "name", COLUMN_TEXT},     {"PLAN", "action", COLUMN_TEXT},
-		{"BACKUP", "backup", COLUMN_TEXT},   {"CREATED", "backup_created", COLUMN_TIME},
-		{"DATA", "data_bytes", COLUMN_SIZE}, {"NOTE", "note", COLUMN_TEXT}};
+	static const struct column volumes[] = {{"VOLUME", "name", COLUMN_TEXT},
+						{"PLAN", "action", COLUMN_TEXT},
+						{"BACKUP", "backup", COLUMN_TEXT},
+						{"CREATED", "backup_created", COLUMN_TIME},
+						{"DATA", "data_bytes", COLUMN_SIZE},
+						{"NOTE", "note", COLUMN_TEXT},
+						{"RESTORE POINT", "point_text", COLUMN_TEXT}};
 	static const struct column schedules[] = {
 		{"SCHEDULE", "name", COLUMN_TEXT},	   {"PLAN", "action", COLUMN_TEXT},
 		{"ACTION", "request.action", COLUMN_TEXT}, {"TARGET", "request.target", COLUMN_TEXT},
@@ -52,7 +55,22 @@ static void plan_show(const struct cli *cli, const struct answer *plan)
 						 {"NOTE", "note", COLUMN_TEXT}};
 	if (cli->json || cli->quiet)
 		return;
-	show_list(cli, plan, "volumes", volumes, ARRAY_COUNT(volumes));
+	bool has_points = false, takes_points = false;
+	for (size_t i = 0; i < js_length(js_get(plan->body, "volumes")); i++) {
+		struct js *step = js_at(js_get(plan->body, "volumes"), i);
+		uint64_t point_ns;
+		const bool has_point = js_time(js_get(step, "point"), &point_ns);
+		js_set_text(step, "point_text",
+			    has_point ? moment_format(point_ns, (char[MOMENT_SIZE]){0}) : NULL);
+		js_set_text(step, "note", message_for(cli, js_path_text(step, "note")));
+		has_points |= has_point;
+		takes_points |=
+			js_true(js_get(step, "takes_points")) && js_path_is(step, "action", "restore");
+	}
+	show_list(cli, plan, "volumes", volumes, ARRAY_COUNT(volumes) - !has_points);
+	if (takes_points && !cli->values[OPT_POINT_AT] && !cli->values[OPT_STANDBY])
+		show_remark(cli, "Some volumes may have restore points after their backups. To get those "
+				 "changes too, add --at latest.");
 	if (js_length(js_get(plan->body, "schedules"))) {
 		printf("\n");
 		show_list(cli, plan, "schedules", schedules, ARRAY_COUNT(schedules));
@@ -114,9 +132,13 @@ static void volume_restore(struct cli *cli, const struct js *options, const char
 	js_set_text(body, "job_id", new_id(id));
 	if (node)
 		js_set_text(body, "node", node);
-	char *backup = js_get(options, "standby") ? mem_strdup(js_path_text(step, "original_id"))
-						  : mem_printf("%s@%s", js_path_text(step, "original_id"),
-							       js_path_text(step, "backup_id"));
+	const bool has_point = !js_get(options, "standby") && *js_path_text(step, "point");
+	if (has_point)
+		js_set_also(body, "at", js_get(step, "point"));
+	char *backup = js_get(options, "standby") || has_point
+			       ? mem_strdup(js_path_text(step, "original_id"))
+			       : mem_printf("%s@%s", js_path_text(step, "original_id"),
+					    js_path_text(step, "backup_id"));
 	char *target = target_of("/v1/backups/", backup, "/restore");
 	client_call(cli->client, "POST", target, body, CLIENT_RESEND, &a);
 	if (a.status / 100 == 2) {
@@ -331,7 +353,7 @@ static struct js *options_read(struct cli *cli)
 	const enum verb_option *allowed = OPTIONS(
 		OPT_RESTORE_ALL, OPT_TARGET, OPT_DRY_RUN, OPT_YES, OPT_WAIT, OPT_LIMIT, OPT_POOL,
 		OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT,
-		OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_KEEP_ID, OPT_STANDBY, OPT_STANDBY_INTERVAL);
+		OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_KEEP_ID, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_POINT_AT);
 	if (cli->arg_count)
 		fail(EXIT_USAGE, "", "give either a backup or --all");
 	for (int option = 0; option < OPT_COUNT; option++)
@@ -339,6 +361,7 @@ static struct js *options_read(struct cli *cli)
 			fail(EXIT_USAGE, "", "--%s cannot be used with --all", option_texts[option].name);
 	if (cli->values[OPT_STANDBY_INTERVAL] && !cli->values[OPT_STANDBY])
 		fail(EXIT_USAGE, "", "--interval requires --standby");
+	point_options_check(cli);
 	struct js *options = js_object();
 	body_set_limit(cli, options);
 	body_set_wish(cli, options);
@@ -400,11 +423,12 @@ int backup_restore_all(struct cli *cli)
 	const char *target = cli->values[OPT_TARGET];
 	struct js *options = options_read(cli);
 	const bool is_standby = cli->values[OPT_STANDBY];
-	struct answer plan = daemon_get(cli, target ? "/v1/restore-plan?target=" : "/v1/restore-plan",
-					target ? target : "",
-					!is_standby ? ""
-					: target    ? "&standby=true"
-						    : "?standby=true");
+	struct text path = {0};
+	text_add(&path, "/v1/restore-plan");
+	query_add(&path, "target", target);
+	query_add(&path, "standby", is_standby ? "true" : NULL);
+	query_add(&path, "at", point_time_value(cli, &(uint64_t){0}));
+	struct answer plan = daemon_ask(cli, "GET", path.data, NULL);
 	struct js *volumes = js_get(plan.body, "volumes"), *schedules = js_get(plan.body, "schedules"),
 		  *problems = js_get(plan.body, "problems");
 	if (!js_length(volumes) && !js_length(problems) && is_standby)

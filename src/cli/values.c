@@ -32,77 +32,48 @@ uint64_t duration_value(const char *text, const char *what, uint64_t most_s, uin
 	return (quantity_value(NULL, text, what, form) + unit_ns - 1) / unit_ns;
 }
 
-/* 2026-01-31, then optionally 02:00[:00[.123]] after a T or a space, and Z, UTC or an offset. Else it is local time. */
-static bool date_parse(const char *text, time_t *seconds, uint64_t *fraction_ns)
+static enum moment_kind time_read(const char *text, const char *what, uint64_t meanings_ns[2])
 {
-	struct tm t = {.tm_isdst = -1};
-	const char *at = strptime(text, "%Y-%m-%d", &t);
-	if (at && (*at == 'T' || *at == 't' || *at == ' '))
-		at = strptime(at + 1, "%H:%M", &t);
-	if (at && *at == ':')
-		at = strptime(at + 1, "%S", &t);
-	if (!at)
-		return false;
-	*fraction_ns = 0;
-	if (*at == '.') {
-		uint64_t place_ns = NS_PER_S / 10;
-		for (at++; *at >= '0' && *at <= '9'; at++, place_ns /= 10)
-			*fraction_ns += (uint64_t)(*at - '0') * place_ns;
-	}
-	at += *at == ' ';
-	struct tm zone = {0};
-	bool is_local = !*at;
-	if (!is_local && strcasecmp(at, "utc") != 0 && strcmp(at, "z") != 0) {
-		at = strptime(at, "%z", &zone);
-		if (!at || *at)
-			return false;
-	}
-	int day = t.tm_mday;
-	*seconds = is_local ? mktime(&t) : timegm(&t) - zone.tm_gmtoff;
-	return t.tm_mday == day && *seconds >= 0 &&
-	       t.tm_year < 500; /* February 30 would become a day in March */
+	struct timespec now;
+	clock_gettime(CLOCK_REALTIME, &now);
+	const enum moment_kind kind =
+		moment_parse(text, (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec, meanings_ns);
+	if (kind == MOMENT_INVALID)
+		fail(EXIT_USAGE, "",
+		     "%s: \"%s\" is not a duration or a time; use a form like 1h, 14:31, 'yesterday "
+		     "14:31:55' or %s",
+		     what, text, "2026-01-31T02:00:00Z");
+	return kind;
+}
+
+uint64_t since_time_value(const char *text)
+{
+	uint64_t meanings_ns[2];
+	return meanings_ns[time_read(text, "--since", meanings_ns) == MOMENT_SKIPPED];
 }
 
 uint64_t past_time_value(const char *text, const char *what)
 {
-	char value[96];
-	time_t seconds = time(NULL);
-	uint64_t fraction_ns;
-	struct quantity q;
-	text_value_trim(value, sizeof(value), text);
-	if (strcmp(value, "today") == 0 || strcmp(value, "yesterday") == 0) {
-		struct tm t;
-		localtime_r(&seconds, &t);
-		t = (struct tm){.tm_year = t.tm_year,
-				.tm_mon = t.tm_mon,
-				.tm_mday = t.tm_mday - (*value == 'y'),
-				.tm_isdst = -1};
-		return (uint64_t)mktime(&t) * NS_PER_S;
-	}
-	if (date_parse(value, &seconds, &fraction_ns))
-		return (uint64_t)seconds * NS_PER_S + fraction_ns;
-	size_t len = strlen(value);
-	if (len > 4 && strcmp(value + len - 4, " ago") == 0)
-		value[len - 4] = '\0';
-	const char *duration = value + (*value == '-');
-	bool has_unit = duration[strspn(duration, "0123456789.")] != '\0';
-	if (!has_unit ||
-	    quantity_parse(duration, (struct quantity_form){QUANTITY_DURATION, 0, UINT64_MAX}, &q) != 0)
-		fail(EXIT_USAGE, "", "%s: \"%s\" is not a duration or a time; use a form like 1h or %s", what,
-		     text, "2026-01-31T02:00:00Z");
-	struct timespec now;
-	clock_gettime(CLOCK_REALTIME, &now);
-	uint64_t now_ns = (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec;
-	return now_ns - u64_min(q.value, now_ns);
+	char first[MOMENT_SIZE], second[MOMENT_SIZE];
+	uint64_t meanings_ns[2];
+	const enum moment_kind kind = time_read(text, what, meanings_ns);
+	if (kind != MOMENT_EXACT)
+		fail(EXIT_USAGE, "", "%s: \"%s\" %s; write '%s' or '%s'", what, text,
+		     kind == MOMENT_REPEATED ? "happened twice, because the clocks were put back"
+					     : "never happened, because the clocks were put forward",
+		     moment_format(meanings_ns[0], first), moment_format(meanings_ns[1], second));
+	return *meanings_ns;
 }
 
-char *moment_format(uint64_t wall_ns, char *text)
+const char *point_time_value(const struct cli *cli, uint64_t *at_ns)
 {
-	const time_t seconds = (time_t)(wall_ns / NS_PER_S);
-	struct tm t;
-	if (!localtime_r(&seconds, &t) || !strftime(text, MOMENT_SIZE, "%Y-%m-%d %H:%M:%S %Z", &t))
-		*text = '\0';
-	return text;
+	static char time[JS_TIME_MAX];
+	const char *text = cli->values[OPT_POINT_AT];
+	*at_ns = 0;
+	if (!text || strcasecmp(text, "latest") == 0 || strcasecmp(text, "now") == 0)
+		return text ? "latest" : NULL;
+	*at_ns = u64_max(past_time_value(text, "--at"), NS_PER_MS);
+	return js_time_format(*at_ns, time);
 }
 
 char *secret_value(const char *path, enum secret_kind kind)

@@ -122,12 +122,15 @@ int point_header_decode(const uint8_t *bytes, size_t len_bytes, struct point_par
 				   .end_bytes = le64_get(header->end_bytes),
 				   .ranges = mem_alloc((count + 1) * sizeof(*out->ranges)),
 				   .count = count};
+	if (!out->step.size_bytes || !u64_is_aligned(out->step.size_bytes, POINT_BLOCK_BYTES))
+		return OXE_CORRUPT;
 	const uint64_t end_bytes = u64_min(out->end_bytes, out->step.size_bytes);
 	uint64_t at = out->begin_bytes;
 	for (size_t i = 0; i < count; i++) {
 		const struct point_range r = {le64_get(stored[i].offset_bytes), le64_get(stored[i].len_bytes),
 					      stored[i].is_zero};
 		if (stored[i].is_zero > 1 || !r.len_bytes || r.offset_bytes < at ||
+		    !u64_is_aligned(r.offset_bytes | r.len_bytes, POINT_BLOCK_BYTES) ||
 		    r.offset_bytes > end_bytes || r.len_bytes > end_bytes - r.offset_bytes ||
 		    (!r.is_zero && r.len_bytes > POINT_DATA_BYTES_MAX - out->data_bytes))
 			return OXE_CORRUPT;

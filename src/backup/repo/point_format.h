@@ -9,6 +9,7 @@
 #include "backup/repo/repo_crypto.h"
 #include "base/text.h"
 
+#define POINT_BLOCK_BYTES      4096u	 /* sizes and ranges are multiples of it */
 #define POINT_DATA_BYTES_MAX   (8 * MiB) /* in one part */
 #define POINT_RANGES_MAX       4096u
 #define POINT_OBJECT_BYTES_MAX (9 * MiB)

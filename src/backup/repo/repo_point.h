@@ -51,6 +51,11 @@ struct point {
 	uint32_t first_part, part_count; /* these cover the volume */
 };
 
+static inline bool point_is_empty(const struct point *p)
+{
+	return p->from_tag == p->to_tag;
+}
+
 /* Whole points, oldest first. */
 struct point_list {
 	struct point *points;
@@ -79,6 +84,9 @@ struct point_window {
 OX_CHECKED int repo_point_windows(struct target *target, const struct backup_list *backups,
 				  struct point_window **out, size_t *count, struct objects_why *why);
 
+/* To whole seconds inside the window, if it has any. A person can type those, and is not refused. */
+void point_window_round(uint64_t *first_ms, uint64_t *last_ms);
+
 #define POINT_LATEST POINT_WALL_MS_MAX
 
 /* The backup and the points that give the last point not after at_ms. OXE_RANGE: that is in no window. Free `chain` in any case. */
@@ -89,10 +97,11 @@ OX_CHECKED int repo_point_find(struct target *target, const struct backup_list *
 struct point_choice {
 	struct backup_info base;
 	struct point_list chain;
-	uint64_t wall_ms; /* of the point that these give */
+	uint64_t wall_ms; /* of the point that these give; 0: `base` is a backup without a position */
 };
 
-/* The same for a person's request. OXE_RANGE names the windows, with times from `format`, which writes up to 32 bytes. */
+/* The same for a person's request, to whom POINT_LATEST means the newest content, also if only a backup has that.
+ * OXE_RANGE names the windows, with times from `format`, which writes up to 32 bytes. */
 OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volume_id, uint64_t at_ms,
 				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
 				 struct objects_why *why);
@@ -110,6 +119,7 @@ struct point_sink {
 	/* May be NULL. All parts up to that position have been applied, and none after it. */
 	int (*reached)(void *ctx, const struct point_position *at, struct objects_why *why);
 	void *ctx;
+	bool marks_damage; /* as repo_points_verify() does */
 };
 
 /* Applies the points of `chain` that are later than *at, and advances that. After an error or a crash the sink may hold a mixture. A replay from
@@ -120,6 +130,12 @@ OX_CHECKED int repo_points_replay(struct target *target, const struct uuid *volu
 				  const struct point_list *chain, struct point_position *at,
 				  const struct point_sink *sink, struct repo_control *control,
 				  struct objects_why *why);
+
+/* Gives the content and size after the first `count` points, from the header of the last one that is not empty. Without such a point it leaves
+ * *out as it is. OXE_CORRUPT. */
+OX_CHECKED int repo_points_outcome(struct target *target, const struct uuid *volume_id,
+				   const struct point_list *chain, size_t count, struct point_step *out,
+				   struct objects_why *why);
 
 /* Reads all points after after_ms, and counts the damaged parts; `first_damage` may be NULL. Unless control->is_read_only, it marks them, so
  * that every listing ends the chain there. */

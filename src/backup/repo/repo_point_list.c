@@ -251,6 +251,15 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 	return err;
 }
 
+void point_window_round(uint64_t *first_ms, uint64_t *last_ms)
+{
+	const uint64_t first_s = u64_div_up(*first_ms, 1000), last_s = *last_ms / 1000;
+	if (first_s <= last_s) {
+		*first_ms = first_s * 1000;
+		*last_ms = last_s * 1000;
+	}
+}
+
 int repo_point_find(struct target *target, const struct backup_list *backups, uint64_t at_ms,
 		    const struct backup_info **base, struct point_list *chain, struct objects_why *why)
 {
@@ -290,14 +299,17 @@ static int windows_name(struct target *target, const struct backup_list *backups
 	int err = repo_point_windows(target, backups, &windows, &count, why);
 	while (later < count && windows[later].first_ms <= at_ms)
 		later++;
-	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++)
+	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++) {
+		point_window_round(&windows[i].first_ms, &windows[i].last_ms);
 		text_printf(&text, "%sfrom %s until %s", text.len_bytes ? ", and " : "",
 			    format(windows[i].first_ms * NS_PER_MS, first),
 			    format(windows[i].last_ms * NS_PER_MS, last));
+	}
+	const char *name = backups->count ? backups->backups[backups->count - 1].volume_name : "the volume";
 	if (!err && !count)
-		err = objects_fail(why, OXE_RANGE, "The volume has no restore points.");
+		err = objects_fail(why, OXE_RANGE, "%s has no restore points.", name);
 	else if (!err)
-		err = objects_fail(why, OXE_RANGE, "The volume cannot be restored to %s, but to any time %s.",
+		err = objects_fail(why, OXE_RANGE, "%s cannot be restored to %s, only to a time %s.", name,
 				   format(at_ms * NS_PER_MS, first), text_get(&text));
 	text_free(&text);
 	free(windows);
@@ -310,18 +322,27 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 {
 	const struct backup_info *base = NULL;
 	struct backup_list backups;
-	struct point_position at;
+	struct point_position at = {0};
 	out->chain = (struct point_list){0};
 	int err = target_list(target, volume_id, &backups, why);
 	if (!err)
 		err = repo_point_find(target, &backups, at_ms, &base, &out->chain, why);
+	if (!err && base && backup_point_position(base, &at) && out->chain.count)
+		at.wall_ms = out->chain.points[out->chain.count - 1].wall_ms;
+	out->wall_ms = at.wall_ms;
+	/* Backups go on after points were turned off. */
+	for (size_t i = 0; at_ms == POINT_LATEST && (!err || err == OXE_RANGE) && i < backups.count; i++) {
+		const struct backup_info *b = &backups.backups[i];
+		if (b->is_complete && !b->damaged_bytes && b->created_wall_ns / NS_PER_MS > at.wall_ms) {
+			base = b;
+			out->wall_ms = out->chain.count = 0;
+			err = 0;
+		}
+	}
 	if (err == OXE_RANGE)
 		err = windows_name(target, &backups, at_ms, format, why);
-	if (!err && base && backup_point_position(base, &at)) {
+	if (!err && base)
 		out->base = *base;
-		out->wall_ms =
-			out->chain.count ? out->chain.points[out->chain.count - 1].wall_ms : at.wall_ms;
-	}
 	backup_list_free(&backups);
 	return err;
 }

@@ -79,6 +79,35 @@ static int fetch_failed(const struct fetch *f, struct objects_why *why)
 						  : "is damaged");
 }
 
+static int damage_mark(const struct fetch *f, struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX];
+	return objects_put(f->volume->repo->target.store, point_key(f->volume, &f->name, DAMAGED_SUFFIX, key),
+			   "", 0, why);
+}
+
+int repo_points_outcome(struct target *target, const struct uuid *volume_id, const struct point_list *chain,
+			size_t count, struct point_step *out, struct objects_why *why)
+{
+	while (count && point_is_empty(&chain->points[count - 1]))
+		count--;
+	if (!count)
+		return 0;
+	const struct point *p = &chain->points[count - 1];
+	struct reading r = {.volume.id = *volume_id};
+	task_init(&r.task, NULL);
+	fetch_add(&r, &chain->parts[p->first_part + p->part_count - 1]);
+	int err = repo_enter(target, &r.volume.repo, why);
+	if (!err)
+		err = part_fetch(&r, 0, why);
+	if (!err && r.fetches->err)
+		err = fetch_failed(r.fetches, why);
+	if (!err)
+		*out = r.fetches->part.step;
+	fetches_free(&r);
+	return err;
+}
+
 /* ---- replaying ---- */
 
 /* The parts that are still to be fetched. An empty point has nothing that its name does not say. */
@@ -93,7 +122,7 @@ static int ahead_fetch(struct reading *r, struct ahead *a, struct objects_why *w
 	fetches_free(r);
 	while (r->count < PARTS_AT_ONCE && a->point < a->chain->count) {
 		const struct point *p = &a->chain->points[a->point];
-		if (p->from_tag == p->to_tag || a->part == p->part_count)
+		if (point_is_empty(p) || a->part == p->part_count)
 			*a = (struct ahead){a->chain, a->point + 1};
 		else
 			fetch_add(r, &a->chain->parts[p->first_part + a->part++]);
@@ -121,19 +150,27 @@ int repo_points_replay(struct target *target, const struct uuid *volume_id, cons
 		r.task.control->progress.total_bytes += chain->points[i].stored_bytes;
 	int err = repo_enter(target, &r.volume.repo, why);
 	size_t next = 0;
+	uint64_t size_bytes = 0;
 	for (size_t i = ahead.point; !err && i < chain->count; i++) {
 		const struct point *p = &chain->points[i];
 		struct point_position to = {at->content_id, p->wall_ms};
 		if (p->from_tag != point_tag(&at->content_id))
 			err = not_continued(why);
-		for (uint32_t j = 0; !err && p->from_tag != p->to_tag && j < p->part_count; j++) {
+		for (uint32_t j = 0; !err && !point_is_empty(p) && j < p->part_count; j++) {
 			if (next == r.count) {
 				next = 0;
 				err = ahead_fetch(&r, &ahead, why);
 			}
 			const struct fetch *f = &r.fetches[next++];
+			if (!err && f->err == OXE_CORRUPT && sink->marks_damage)
+				(void)damage_mark(
+					f, NULL); /* the damage is the error, whatever becomes of this */
 			if (!err && f->err)
 				err = fetch_failed(f, why);
+			/* A volume does not shrink, so it would keep what was cut off. */
+			if (!err && f->part.step.size_bytes < size_bytes)
+				err = not_continued(why);
+			size_bytes = f->part.step.size_bytes;
 			if (!err && !uuid_equal(&f->part.step.from_id, &at->content_id)) /* P1 */
 				err = not_continued(why);
 			if (!err)
@@ -157,7 +194,6 @@ int repo_points_verify(struct target *target, const struct uuid *volume_id, uint
 		       struct repo_control *control, uint64_t *damaged_count,
 		       struct objects_why *first_damage, struct objects_why *why)
 {
-	char key[OBJECTS_KEY_MAX];
 	struct reading r = {.volume.id = *volume_id};
 	struct listed_part *parts = NULL;
 	size_t count = 0;
@@ -180,9 +216,7 @@ int repo_points_verify(struct target *target, const struct uuid *volume_id, uint
 			if (!(*damaged_count)++)
 				(void)fetch_failed(f, first_damage);
 			if (!r.task.control->is_read_only)
-				err = objects_put(target->store,
-						  point_key(&r.volume, &f->name, DAMAGED_SUFFIX, key), "", 0,
-						  why);
+				err = damage_mark(f, why);
 		}
 		fetches_free(&r);
 	}

@@ -46,6 +46,7 @@ static int part_cut(struct sending *s, struct point_part *part, struct objects_w
 			return objects_fail(why, err, "Cannot list the volume's changes: %s.", err_text(err));
 		assert(at > asked_bytes);
 		for (; count > 0 && !is_full; count--, r++) {
+			assert(u64_is_aligned(r->offset_bytes | r->len_bytes, POINT_BLOCK_BYTES));
 			assert(r->len_bytes && r->offset_bytes >= asked_bytes &&
 			       r->offset_bytes + r->len_bytes <= size_bytes);
 			const uint64_t room_bytes = POINT_DATA_BYTES_MAX - part->data_bytes;

@@ -6,8 +6,8 @@
  */
 #include "cli/offline/offline.h"
 
-#include "backup/repo/repo_point.h"
 #include "backup/parallel.h"
+#include "backup/repo/repo_point.h"
 #include "base/bytes.h"
 #include "base/size.h"
 #include "host/host_text.h"
@@ -51,6 +51,8 @@ struct export
 	struct fmutex claiming;
 	bool has_failed;
 	uint64_t damaged_bytes;
+	struct point_choice point; /* all zero without --at */
+	uint64_t size_bytes;	   /* of the file */
 	size_t damaged_count;
 	struct image_range damaged[DAMAGED_SHOWN_MAX];
 };
@@ -233,10 +235,21 @@ static void result_show(struct export *e, const struct target *target)
 	js_set_u64(body, "written_bytes", e->written_bytes);
 	js_set_u64(body, "damaged_bytes", e->damaged_bytes);
 	js_set(body, "damaged", ranges);
+	if (e->point.wall_ms) {
+		js_set_time(body, "point", e->point.wall_ms * NS_PER_MS);
+		js_set_u64(body, "point_count", e->point.chain.count);
+	}
 	struct answer answer = offline_answer(body);
-	show_done(e->cli, &answer, "backup %s@%s exported to %s: %s, of which %s are data", info->volume_name,
-		  info->name, e->path, size_format(info->size_bytes, size),
-		  size_format(e->written_bytes, written));
+	const char *reference = js_path_text(body, "backup.reference");
+	char *point = point_describe(e->point.wall_ms * NS_PER_MS, reference, e->point.chain.count);
+	if (e->point.wall_ms)
+		show_done(e->cli, &answer, "%s (%s) has the content of %s", e->path,
+			  size_format(e->size_bytes, size), point);
+	else
+		show_done(e->cli, &answer, "backup %s@%s exported to %s: %s, of which %s are data",
+			  info->volume_name, info->name, e->path, size_format(info->size_bytes, size),
+			  size_format(e->written_bytes, written));
+	free(point);
 	answer_free(&answer);
 }
 
@@ -247,6 +260,24 @@ struct part_writing {
 	const struct point_part *part;
 };
 
+/* Not every file system can punch holes. */
+static int zeroes_write(int fd, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	static const uint8_t zeroes[64 * KiB];
+	int failed = fallocate(fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)offset_bytes,
+			       (off_t)len_bytes);
+	if (!failed || errno != EOPNOTSUPP)
+		return failed;
+	for (uint64_t done = 0; done < len_bytes;) {
+		const ssize_t written = pwrite(fd, zeroes, u64_min(len_bytes - done, sizeof(zeroes)),
+					       (off_t)(offset_bytes + done));
+		if (written < 0)
+			return -1;
+		done += (uint64_t)written;
+	}
+	return 0;
+}
+
 static void part_write(void *arg)
 {
 	struct part_writing *w = arg;
@@ -255,8 +286,7 @@ static void part_write(void *arg)
 	for (size_t i = 0; !failed && i < w->part->count; i++) {
 		const struct point_range *r = &w->part->ranges[i];
 		if (r->is_zero)
-			failed = fallocate(w->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE,
-					   (off_t)r->offset_bytes, (off_t)r->len_bytes);
+			failed = zeroes_write(w->fd, r->offset_bytes, r->len_bytes);
 		for (uint64_t done = 0; !r->is_zero && !failed && done < r->len_bytes;) {
 			const ssize_t written =
 				pwrite(w->fd, data, r->len_bytes - done, (off_t)(r->offset_bytes + done));
@@ -273,47 +303,66 @@ static int part_apply(void *ctx, const struct point_part *part, struct objects_w
 	struct export *e = ctx;
 	struct part_writing w = {e->fd, 0, part};
 	rt_offload(part_write, &w);
-	e->image->info.size_bytes = part->step.size_bytes;
+	e->size_bytes = part->step.size_bytes;
+	e->written_bytes += part->data_bytes;
 	return w.os_errno ? objects_fail(why, OXE_IO, "cannot write %s: %s", e->path, strerror(w.os_errno))
 			  : 0;
 }
 
-/* Replaces the latest backup by the one on which the point stands. */
-static void point_choose(struct export *e, struct target *target, struct point_choice *choice)
+static void points_progress(struct repo_control *control)
 {
-	const char *at = e->cli->values[OPT_POINT_AT];
+	struct export *e = control->ctx;
+	if (rt_now_ns(rt_current()) - e->bar_ns < BAR_EVERY_NS)
+		return;
+	e->bar_ns = rt_now_ns(rt_current());
+	bar_draw(e->cli, "restore points", control->progress.done_bytes, control->progress.total_bytes);
+}
+
+static int points_apply(struct export *e, struct target *target, struct objects_why *why)
+{
+	struct repo_control control = {.on_progress = points_progress, .ctx = e};
+	struct point_position at;
+	if (!backup_point_position(&e->point.base, &at))
+		return 0;
+	const int err = repo_points_replay(target, &e->point.base.volume_id, &e->point.chain, &at,
+					   &(struct point_sink){part_apply, NULL, e}, &control, why);
+	return err != OXE_CORRUPT
+		       ? err
+		       : objects_fail(why, err, "%s The last good one is of %s.", why->text,
+				      moment_format(at.wall_ms * NS_PER_MS, (char[MOMENT_SIZE]){0}));
+}
+
+/* With --at, this replaces the latest backup by the one on which the point stands. */
+static void point_choose(struct export *e, struct target *target)
+{
 	const struct uuid volume_id = e->image->info.volume_id;
 	struct objects_why why;
-	const uint64_t at_ms =
-		strcmp(at, "latest") == 0 ? POINT_LATEST : past_time_value(at, "--at") / NS_PER_MS;
+	uint64_t at_ns;
+	if (!point_time_value(e->cli, &at_ns))
+		return;
 	image_close(e->image);
-	if (repo_point_choose(target, &volume_id, at_ms, moment_format, choice, &why) != 0 ||
-	    target_image_open(target, &volume_id, &choice->base.id, &e->image, &why) != 0)
+	if (repo_point_choose(target, &volume_id, at_ns ? at_ns / NS_PER_MS : POINT_LATEST, moment_format,
+			      &e->point, &why) != 0 ||
+	    target_image_open(target, &volume_id, &e->point.base.id, &e->image, &why) != 0)
 		fail(EXIT_FAILED, "", "%s", why.text);
-	show_remark(e->cli, "The restore point of %s is backup %s and %zu points.",
-		    moment_format(choice->wall_ms * NS_PER_MS, (char[MOMENT_SIZE]){0}), choice->base.name,
-		    choice->chain.count);
 }
 
 static int export(struct cli *cli, struct target *target)
 {
 	struct export e = {
 		.cli = cli, .image = offline_image_open(cli, target, cli->args[0]), .path = cli->args[1]};
-	struct point_choice choice = {0};
 	struct point_position at;
-	if (cli->values[OPT_POINT_AT])
-		point_choose(&e, target, &choice);
+	point_choose(&e, target);
 	char *copy = mem_strdup(e.path);
 	const char *folder = dirname(copy);
-	e.fd = file_create(e.path, folder, e.image->info.size_bytes);
+	e.size_bytes = e.image->info.size_bytes;
+	e.fd = file_create(e.path, folder, e.size_bytes);
 	fmutex_init(&e.claiming);
 
 	struct objects_why why;
 	int err = parallel_run(IMAGE_BULK_READS, IMAGE_BULK_READS, pieces_copy, &e, &why);
-	if (!err && backup_point_position(&choice.base, &at))
-		err = repo_points_replay(target, &choice.base.volume_id, &choice.chain, &at,
-					 &(struct point_sink){part_apply, NULL, &e}, NULL, &why);
-	point_list_free(&choice.chain);
+	if (!err)
+		err = points_apply(&e, target, &why);
 	bar_clear(cli);
 	if (err)
 		fail(EXIT_FAILED,
@@ -323,8 +372,13 @@ static int export(struct cli *cli, struct target *target)
 		     "%s", why.text);
 	file_publish(e.fd, e.path, folder, cli->values[OPT_FORCE]);
 	result_show(&e, target);
-	image_close(e.image);
+	if (!cli->values[OPT_POINT_AT] && !strchr(cli->args[0], '@') &&
+	    backup_point_position(&e.image->info, &at))
+		show_remark(cli, "It may have restore points after that backup. To get those changes too, "
+				 "add --at latest.");
+	point_list_free(&e.point.chain);
 	free(copy);
+	image_close(e.image);
 	return e.damaged_bytes ? EXIT_FAILED : EXIT_DONE;
 }
 
@@ -341,8 +395,7 @@ int backup_export_run(struct cli *cli)
 	if (extension && strcasecmp(extension, ".qcow2") == 0)
 		fail(EXIT_USAGE, "for qcow2, convert from 'oxbow backup serve' with qemu-img",
 		     "%s would hold a raw image, not qcow2", path);
-	if (cli->values[OPT_POINT_AT] && (strchr(cli->args[0], '@') || cli->values[OPT_SKIP_DAMAGED]))
-		fail(EXIT_USAGE, "", "--at takes a volume without a backup's name, and no --skip-damaged");
+	point_options_check(cli);
 	if (lstat(path, &status) == 0 && !cli->values[OPT_FORCE])
 		fail(EXIT_FAILED, "replace it with --force", "%s already exists", path);
 	return offline_run(cli, export);

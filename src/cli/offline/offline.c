@@ -2,6 +2,7 @@
 #include "cli/offline/offline.h"
 
 #include "backup/repo/repo_immutable.h"
+#include "backup/repo/repo_point.h"
 #include "base/secret_text.h"
 #include "cli/offline/api_image.h"
 #include "host/host.h"
@@ -220,6 +221,7 @@ struct js *offline_backup_describe(const struct target *target, const struct bac
 				   !members[strspn(members, "0123456789")]
 			   ? strtoull(members, NULL, 10)
 			   : 0);
+	js_set_bool(o, "takes_points", backup_point_position(info, &(struct point_position){0}));
 	return o;
 }
 
@@ -230,6 +232,38 @@ struct answer offline_answer(struct js *body)
 	text_add(&answer.raw, text);
 	free(text);
 	return answer;
+}
+
+static struct js *windows_describe(const struct cli *cli, struct target *target,
+				   const struct backup_list *list)
+{
+	struct js *windows = js_array();
+	struct objects_why why;
+	for (size_t begin = 0, end = 0; cli->arg_count && begin < list->count; begin = end) {
+		struct point_window *found;
+		size_t count;
+		while (end < list->count &&
+		       uuid_equal(&list->backups[end].volume_id, &list->backups[begin].volume_id))
+			end++;
+		const struct backup_list own = {list->backups + begin, end - begin};
+		if (repo_point_windows(target, &own, &found, &count, &why) != 0)
+			show_warning(cli, "The restore points cannot be listed. %s", why.text);
+		for (size_t i = 0; i < count; i++) {
+			struct js *o = js_object();
+			js_set_text(o, "volume", own.backups[own.count - 1].volume_name);
+			js_set_uuid(o, "volume_id", &own.backups->volume_id);
+			js_set_text(o, "target", objects_url(target->store));
+			js_set_time(o, "first", found[i].first_ms * NS_PER_MS);
+			js_set_time(o, "last", found[i].last_ms * NS_PER_MS);
+			js_set_time(o, "longest_step_from", found[i].jump_begin_ms * NS_PER_MS);
+			js_set_time(o, "longest_step_to", found[i].jump_end_ms * NS_PER_MS);
+			js_set_u64(o, "point_count", found[i].point_count);
+			js_set_u64(o, "stored_bytes", found[i].stored_bytes);
+			js_push(windows, o);
+		}
+		free(found);
+	}
+	return windows;
 }
 
 static int list(struct cli *cli, struct target *target)
@@ -249,6 +283,7 @@ static int list(struct cli *cli, struct target *target)
 			show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, b->volume_name);
 	}
 	js_set(body, "backups", backups);
+	js_set(body, "windows", windows_describe(cli, target, &found));
 	js_set_bool(body, "is_partial", found.unreadable_count > 0);
 	if (found.unreadable_count > 0)
 		show_warning(cli, "Backups of %zu volume%s are missing from this list. %s",
@@ -256,6 +291,7 @@ static int list(struct cli *cli, struct target *target)
 			     found.unreadable_why.text);
 	struct answer answer = offline_answer(body);
 	backups_table(cli, &answer);
+	windows_remark(cli, body);
 	answer_free(&answer);
 	int status = found.unreadable_count > 0 ? EXIT_FAILED : EXIT_DONE;
 	backup_list_free(&found);

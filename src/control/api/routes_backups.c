@@ -68,6 +68,7 @@ static struct js *show_backup(const char *target, const struct backup_info *info
 	struct backup_settings settings;
 	backup_settings_read(info, &settings);
 	js_set_u64(o, "group_size", settings.group_size);
+	js_set_bool(o, "takes_points", backup_point_position(info, &(struct point_position){0}));
 	return o;
 }
 
@@ -125,7 +126,6 @@ int volume_backups_create(struct call *c)
 	return 0;
 }
 
-/* Appends one target's backups, and what could not be read. Sets *is_partial if that is a whole volume. */
 static void windows_push(struct call *c, const char *target, const struct backup_list *list,
 			 struct js *windows, struct js *warnings)
 {
@@ -156,7 +156,8 @@ static void windows_push(struct call *c, const char *target, const struct backup
 	}
 }
 
-/* Windows take a listing of the points, so only a named volume gets them. */
+/* Appends one target's backups, and what could not be read. Sets *is_partial if that is a whole volume.
+ * Windows take a listing of the points, so only a named volume gets them. */
 static int target_backups_push(struct call *c, const char *target, struct js *backups, struct js *windows,
 			       struct js *warnings, bool *is_partial)
 {
@@ -234,20 +235,52 @@ int backups_list(struct call *c)
 	return err;
 }
 
+int arg_point_time(struct call *c, uint64_t *at_ms)
+{
+	*at_ms = 0;
+	if (!arg_is_set(c, "at"))
+		return 0;
+	struct js *text = js_object();
+	uint64_t wall_ns = 0;
+	js_set_text(text, "at", arg_text(c, "at"));
+	if (strcmp(arg_text(c, "at"), "latest") == 0)
+		*at_ms = POINT_LATEST;
+	else if (js_time(js_get(text, "at"), &wall_ns))
+		*at_ms = wall_ns / NS_PER_MS;
+	js_free(text);
+	return *at_ms ? 0
+		      : why_set(&c->why, OXE_INVAL,
+				"\"at\" must be \"latest\", or a time like 2026-01-31T02:00:00.000Z");
+}
+
 int backup_show(struct call *c)
 {
 	char target[POOL_NAME_MAX + 1], ref[REF_TEXT_MAX], kept[POOL_NAME_MAX + 1];
 	struct backup_info info;
+	struct point_choice choice = {0};
+	uint64_t at_ms;
 	node_facts_catch_up(c->api->node);
-	int err = backup_target_resolve(c->api->backups, arg_text(c, "target"), target, &c->why);
+	int err = arg_point_time(c, &at_ms);
+	if (!err && at_ms && strchr(param(c, 0), '@'))
+		err = why_set(&c->why, OXE_INVAL, "a time goes with a volume, not with one of its backups");
+	if (!err)
+		err = backup_target_resolve(c->api->backups, arg_text(c, "target"), target, &c->why);
 	if (!err)
 		err = backup_find_info(c->api->backups, target, ref_tidy(param(c, 0), ref), &info, &c->why);
-	if (err)
-		return err;
-	c->result = show_backup(target, &info);
-	js_set_text(c->result, "kept_snapshot",
-		    backup_kept_snapshot(c->api->node, target, &info, kept) ? kept : NULL);
-	return 0;
+	if (!err && at_ms)
+		err = backup_point_choose(c->api->backups, target, &info, at_ms, &choice, &c->why);
+	if (!err) {
+		const struct backup_info *shown = at_ms ? &choice.base : &info;
+		c->result = show_backup(target, shown);
+		js_set_text(c->result, "kept_snapshot",
+			    backup_kept_snapshot(c->api->node, target, shown, kept) ? kept : NULL);
+	}
+	if (!err && at_ms) {
+		js_set_time(c->result, "point", choice.wall_ms * NS_PER_MS);
+		js_set_u64(c->result, "point_count", choice.chain.count);
+	}
+	point_list_free(&choice.chain);
+	return err;
 }
 
 /* Nothing holds a backup between two requests, so it can be deleted and its id used again. */
@@ -377,8 +410,13 @@ int target_claim_backup_get(struct call *c)
 
 int restore_plan_get(struct call *c)
 {
-	const struct plan_request request = {arg_text(c, "target"), arg_bool(c, "standby")};
-	const int err = restore_plan(c->api->restores, &request, &c->result, &c->why);
+	struct plan_request request = {arg_text(c, "target"), arg_bool(c, "standby")};
+	int err = arg_point_time(c, &request.at_ms);
+	if (!err && request.at_ms && request.is_standby)
+		err = why_set(&c->why, OXE_INVAL,
+			      "a standby follows its source, so it cannot be restored to a time");
+	if (!err)
+		err = restore_plan(c->api->restores, &request, &c->result, &c->why);
 	if (!err)
 		cluster_plan(c->api, c->result);
 	return err;

@@ -23,6 +23,8 @@ int backup_extents_get(struct call *c);
 int backup_data_get(struct call *c);
 int target_claim_source_get(struct call *c);
 int target_claim_backup_get(struct call *c);
+/* The argument "at": a time, POINT_LATEST, or 0 if there is none. */
+OX_CHECKED int arg_point_time(struct call *c, uint64_t *at_ms);
 int restore_plan_get(struct call *c);
 int backup_delete_call(struct call *c);
 int backup_verifications_create(struct call *c);

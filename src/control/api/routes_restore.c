@@ -1,7 +1,6 @@
 /* routes_restore.c: see routes_restore.h. */
 #include "control/api/routes_restore.h"
 
-#include "backup/repo/repo_point.h"
 #include "base/size.h"
 #include "control/api/placement_warnings.h"
 #include "control/api/restored_settings.h"
@@ -18,22 +17,6 @@ static struct restore_request request_of(struct call *c, const char *backup)
 					.backup = backup,
 					.skips_damage = arg_bool(c, "skip_damaged"),
 					.limit_bytes_per_s = arg_number(c, "limit_bytes_per_s", 0)};
-}
-
-static int time_take(struct call *c, struct restore_request *request)
-{
-	if (!arg_is_set(c, "at"))
-		return 0;
-	struct js *text = js_object();
-	uint64_t wall_ns = 0;
-	js_set_text(text, "at", arg_text(c, "at"));
-	const bool is_latest = strcmp(arg_text(c, "at"), "latest") == 0;
-	const bool is_valid = is_latest || (js_time(js_get(text, "at"), &wall_ns) && wall_ns >= NS_PER_MS);
-	js_free(text);
-	request->at_ms = is_latest ? POINT_LATEST : wall_ns / NS_PER_MS;
-	return is_valid ? 0
-			: why_set(&c->why, OXE_INVAL,
-				  "\"at\" must be \"latest\", or a time like 2026-01-31T02:00:00.000Z");
 }
 
 static int restore_volume_make(const struct restore_volume *volume, const struct volume_spec *spec,
@@ -102,7 +85,7 @@ int backup_restore_post(struct call *c)
 	if (request.keeps_id && arg_is_set(c, "id"))
 		return why_set(&c->why, OXE_INVAL, "a volume that keeps its id cannot be given another");
 	node_facts_catch_up(c->api->node);
-	int err = time_take(c, &request);
+	int err = arg_point_time(c, &request.at_ms);
 	if (!err && request.keeps_id)
 		err = restore_source_id(c->api->restores, &request, &volume.spec.id, &c->why);
 	if (!err)
@@ -149,7 +132,7 @@ int volume_restore_post(struct call *c)
 	struct node_volume v;
 	struct job job;
 	bool created;
-	int err = time_take(c, &request);
+	int err = arg_point_time(c, &request.at_ms);
 	if (!err)
 		err = restore_into(c->api->restores, &request, param(c, 0), growth_check, &growth, &created,
 				   &job, &c->why);

@@ -121,6 +121,31 @@ int backup_point_windows(struct backups *b, const char *target, const struct bac
 	return err;
 }
 
+int backup_point_refuse(const char *target, const struct backup_info *any, const struct objects_why *cause,
+			struct node_why *why)
+{
+	why_set(why, OXE_INVAL, "%.450s", cause->text);
+	why_hint(why, "--at latest takes the newest data; see 'oxbow backup list %.64s --target %s'",
+		 any->volume_name, target);
+	return OXE_INVAL;
+}
+
+int backup_point_choose(struct backups *b, const char *target, const struct backup_info *any, uint64_t at_ms,
+			struct point_choice *out, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct open_target *t;
+	out->chain = (struct point_list){0};
+	int err = target_visit(b, target, 0, &t, why);
+	if (!err) {
+		err = repo_point_choose(t->public.target, &any->volume_id, at_ms, js_time_format, out, &said);
+		err = err == OXE_RANGE ? backup_point_refuse(target, any, &said, why)
+				       : target_failed(t, err, &said, why);
+	}
+	target_leave(t);
+	return err;
+}
+
 int backup_volume_count(struct backups *b, const char *target, size_t *count, struct node_why *why)
 {
 	struct objects_why said = {""};

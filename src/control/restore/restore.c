@@ -157,10 +157,12 @@ struct source {
 	char target[POOL_NAME_MAX + 1];
 	struct backup_info info;
 	bool newer_has_vanished;
-	struct term term; /* of its log, if the request keeps the id */
-	struct point
-		point; /* the last of those that follow the backup; all but its time is zero if none does */
-	size_t point_count;
+	struct term term;    /* of its log, if the request keeps the id */
+	uint64_t size_bytes; /* after the points */
+	struct source_points {
+		uint64_t wall_ms, tag, count, stored_bytes;
+		uint64_t later_ms; /* of the last point with changes after a backup that is restored alone */
+	} points;
 };
 
 /* Replaces the volume's latest backup by the one on which the point stands. */
@@ -168,17 +170,39 @@ static int source_point_find(struct backup_target *t, uint64_t at_ms, struct sou
 			     struct objects_why *cause)
 {
 	struct point_choice *choice = mem_alloc(sizeof(*choice));
-	const int err =
-		repo_point_choose(t->target, &source->info.volume_id, at_ms, js_time_format, choice, cause);
+	const struct point_list *chain = &choice->chain;
+	int err = repo_point_choose(t->target, &source->info.volume_id, at_ms, js_time_format, choice, cause);
 	if (!err) {
+		struct point_step outcome = {.size_bytes = choice->base.size_bytes};
 		source->info = choice->base;
-		source->point_count = choice->chain.count;
-		source->point = choice->chain.count ? choice->chain.points[choice->chain.count - 1]
-						    : (struct point){.wall_ms = choice->wall_ms};
+		source->points = (struct source_points){.wall_ms = choice->wall_ms, .count = chain->count};
+		for (size_t i = 0; i < chain->count; i++) {
+			source->points.tag = chain->points[i].to_tag;
+			source->points.stored_bytes += chain->points[i].stored_bytes;
+		}
+		err = repo_points_outcome(t->target, &source->info.volume_id, chain, chain->count, &outcome,
+					  cause);
+		source->size_bytes = outcome.size_bytes;
 	}
 	point_list_free(&choice->chain);
 	free(choice);
-	return err == OXE_RANGE ? OXE_INVAL : err;
+	return err == OXE_CORRUPT && source->points.count
+		       ? 0
+		       : err; /* the job finds out how far the points are good */
+}
+
+/* 0 also if they cannot be listed, because the restore does not need them. */
+static uint64_t later_point_ms(struct backup_target *t, const struct backup_info *backup)
+{
+	struct point_list chain = {0};
+	struct point_position at;
+	uint64_t wall_ms = 0;
+	if (backup_point_position(backup, &at) &&
+	    repo_points_follow(t->target, &backup->volume_id, &at, POINT_LATEST, &chain, NULL) == 0)
+		for (size_t i = 0; i < chain.count; i++)
+			wall_ms = point_is_empty(&chain.points[i]) ? wall_ms : chain.points[i].wall_ms;
+	point_list_free(&chain);
+	return wall_ms;
 }
 
 /* Two clusters then write to one log, so both must heed its term. */
@@ -210,8 +234,7 @@ static int source_find(struct restores *r, const struct restore_request *request
 {
 	struct backup_target *t;
 	struct objects_why cause;
-	out->point = (struct point){0};
-	out->point_count = 0;
+	out->points = (struct source_points){0};
 	if (request->at_ms &&
 	    (strchr(request->backup, '@') || request->mode != RESTORE_FULL || request->skips_damage))
 		return why_set(why, OXE_INVAL,
@@ -228,13 +251,18 @@ static int source_find(struct restores *r, const struct restore_request *request
 	err = backup_target_find(t, request->backup, &out->info, &cause);
 	if (err == OXE_NOENT)
 		backup_absence_check(t, request->backup);
+	out->size_bytes = err ? 0 : out->info.size_bytes;
 	if (!err && request->at_ms)
 		err = source_point_find(t, request->at_ms, out, &cause);
+	else if (!err && request->mode != RESTORE_STANDBY && !strchr(request->backup, '@'))
+		out->points.later_ms = later_point_ms(t, &out->info);
 	out->newer_has_vanished =
 		!err && !request->at_ms && !strchr(request->backup, '@') &&
 		backup_newer_has_vanished(t, &out->info.volume_id, out->info.created_wall_ns);
 	backup_target_close(t);
-	if (err)
+	if (err == OXE_RANGE)
+		err = backup_point_refuse(out->target, &out->info, &cause, why);
+	else if (err)
 		why_set(why, err, "target \"%s\": %.400s", out->target, cause.text);
 	else if (!out->info.is_complete)
 		err = why_set(why, OXE_BUSY, "backup %.200s did not finish, so it cannot be restored",
@@ -302,10 +330,13 @@ static struct job job_for(const struct restore_request *request, const struct so
 	}
 	if (request->at_ms) {
 		js_set_u64(job.spec, "at_ms", request->at_ms);
-		js_set_time(job.spec, "point", source->point.wall_ms * NS_PER_MS);
-		js_set_u64(job.spec, "point_count", source->point_count);
-		js_set_u64(job.spec, "point_tag", source->point.to_tag >> POINT_TAG_SHIFT);
+		js_set_time(job.spec, "point", source->points.wall_ms * NS_PER_MS);
+		js_set_u64(job.spec, "point_count", source->points.count);
+		js_set_u64(job.spec, "point_tag", source->points.tag >> POINT_TAG_SHIFT);
+		js_set_u64(job.spec, "point_bytes", source->points.stored_bytes);
 	}
+	if (source->points.later_ms)
+		js_set_time(job.spec, "later_point", source->points.later_ms * NS_PER_MS);
 	if (request->keeps_id)
 		js_set_bool(job.spec, "keep_id", true);
 	if (request->takes_settings) {
@@ -439,15 +470,15 @@ static int volume_create_marked(struct restores *r, const struct restore_request
 {
 	struct restore_volume sized = *volume;
 	char size[SIZE_TEXT_MAX];
-	sized.spec.size_bytes = u64_or(volume->spec.size_bytes, source->info.size_bytes);
+	sized.spec.size_bytes = u64_or(volume->spec.size_bytes, source->size_bytes);
 	sized.spec.lba_bytes = source->info.block_bytes;
 	sized.original = request->takes_settings ? &source->info : NULL;
 	if (!backup_master_key(&source->info, sized.master_key))
 		sized.master_key[0] = '\0';
-	if (sized.spec.size_bytes < source->info.size_bytes)
+	if (sized.spec.size_bytes < source->size_bytes)
 		return why_set(why, OXE_INVAL,
 			       "the volume must be at least as large as the backup, which is %s",
-			       size_format(source->info.size_bytes, size));
+			       size_format(source->size_bytes, size));
 	return restore_volume_create(r, &sized, modes[request->mode].marker, &source->info, io, why);
 }
 
@@ -525,6 +556,19 @@ static int resume_prepare(struct volume_io *io, const struct backup_info *backup
 	return err ? restore_volume_failed(io, err, why) : 0;
 }
 
+/* Also if its last job has gone on to the points that follow that backup. */
+static bool marker_is_of(struct restores *r, const struct volume_io *io, const struct backup_info *backup)
+{
+	struct job job;
+	const bool has_job = restore_job_find(r, &io->id, &job);
+	const struct uuid replay_id = restore_job_replay_id(&job);
+	const struct uuid id = has_job && uuid_equal(&io->marker.source_id, &replay_id)
+				       ? restore_job_backup(&job).id
+				       : io->marker.source_id;
+	job_clear(&job);
+	return uuid_equal(&id, &backup->id);
+}
+
 static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		      const struct restore_request *request, const struct restore_volume *volume,
 		      const struct source *source, bool *created, struct job *out, struct node_why *why)
@@ -539,16 +583,15 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		return err;
 	enum incomplete_kind kind =
 		incomplete_is_instant(io.marker.kind) ? INCOMPLETE_INSTANT : io.marker.kind;
-	bool is_ours =
-		volume_io_is_marked(&io) && kind == modes[request->mode].marker &&
-		(request->mode == RESTORE_STANDBY || uuid_equal(&io.marker.source_id, &source->info.id));
+	bool is_ours = volume_io_is_marked(&io) && kind == modes[request->mode].marker &&
+		       (request->mode == RESTORE_STANDBY || marker_is_of(r, &io, &source->info));
 	err = is_ours && kind != INCOMPLETE_STANDBY ? date_check(&io, &source->info, why) : 0;
 	if (err)
 		return err;
 	if (is_ours && active_job_find(r, &io.id, out)) {
 		const struct uuid followed_id = document_uuid(out->spec, "source_volume_id");
 		if (uuid_equal(&followed_id, &source->info.volume_id) &&
-		    restore_job_point_ms(out) == source->point.wall_ms)
+		    restore_job_point_ms(out) == source->points.wall_ms)
 			return kind == INCOMPLETE_INSTANT && request->skips_damage
 				       ? absent_give_up(r, out, why)
 				       : 0;
@@ -564,6 +607,8 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		return OXE_EXISTS;
 	}
 	err = repeat_encryption_check(r, volume, &source->info, &io.id, why);
+	if (!err && kind == INCOMPLETE_RESTORE) /* a position in another job's points is of no use */
+		err = volume_io_mark(&io, kind, &source->info.id, why);
 	if (!err)
 		err = resume_prepare(&io, &source->info, why);
 	if (!err)
@@ -811,8 +856,8 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 			      io.lba_bytes, source.info.block_bytes);
 		why_hint(why, "restore it into a new volume");
 	}
-	if (!err && source.info.size_bytes > io.size_bytes)
-		err = may_grow(ctx, source.info.size_bytes, why);
+	if (!err && source.size_bytes > io.size_bytes)
+		err = may_grow(ctx, source.size_bytes, why);
 	if (err)
 		return err;
 	wanted.has_sought_source = true;

@@ -10,7 +10,7 @@
  *
  *     job kind    spec
  *     restore     {"backup", "backup_id", "backup_created_ms", "source_volume_id", "volume_created_ms", "skip_damaged", "safety_snapshot",
- *                  "at_ms", and of the restore point that this chose: "point", "point_count", "point_tag"}
+ *                  "at_ms", and of the restore point that this chose: "point", "point_count", "point_tag", "point_bytes"; or "later_point"}
  *     instant-restore   as restore
  *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "keep_id", "promotion"}
  *     demote      {"interval_s", "resumes"}

@@ -420,8 +420,9 @@ static uint64_t done_offset(const struct copy *c)
 static void progress_tell(const struct copy *c)
 {
 	uint64_t data_bytes = c->source.image && !c->source.base ? c->source.image->info.data_bytes : 0;
-	if (data_bytes)
-		job_progress(c->run, u64_min(c->copied_data_bytes, data_bytes), data_bytes);
+	if (data_bytes || c->source.later_bytes)
+		job_progress(c->run, u64_min(c->copied_data_bytes, data_bytes),
+			     data_bytes + c->source.later_bytes);
 	else
 		job_progress(c->run, done_offset(c), c->io->size_bytes);
 }

@@ -192,6 +192,7 @@ struct restore_source {
 	struct image *image; /* NULL: the snapshot */
 	struct image *base;  /* a backup that the volume equalled when the copy began; NULL: none is known */
 	bool skips_damage;
+	uint64_t later_bytes; /* that the job's progress has after the image */
 	struct uuid snapshot_id;
 	uint64_t snapshot_bytes;
 };
@@ -215,6 +216,8 @@ struct restore_points {
 	/* May be NULL. After each point; nothing has been flushed. */
 	int (*reached)(void *ctx, const struct point_position *at, struct node_why *why);
 	void *ctx;
+	uint64_t earlier_bytes; /* that the job's progress has before these points */
+	bool marks_damage;	/* in the target */
 };
 /* As repo_points_replay. The volume has the content *at, and grows if it must. `is_source_at_fault` is as in restore_copy. */
 OX_CHECKED int restore_points_apply(struct job_run *run, struct volume_io *io,
@@ -225,7 +228,9 @@ OX_CHECKED int restore_points_apply(struct job_run *run, struct volume_io *io,
 	16 /* a job's spec has so much less of a tag, which keeps it an exact number in JSON */
 /* The time of the point that a job restores; 0: it restores a backup. Does not suspend. */
 uint64_t restore_job_point_ms(const struct job *job);
-/* Replays the points of such a job, once the volume equals that backup. */
+/* What the marker names in place of the backup, once that job has begun to replay. Does not suspend. */
+struct uuid restore_job_replay_id(const struct job *job);
+/* Replays the points of such a job, once the volume equals that backup or the marker has a position in them. */
 OX_CHECKED int restore_points_finish(struct job_run *run, struct volume_io *io, struct target *target,
 				     const struct backup_info *backup, struct node_why *why);
 

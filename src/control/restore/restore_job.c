@@ -207,13 +207,20 @@ int restore_run(void *restores, struct job_run *run, struct node_why *why)
 	struct restores *r = restores;
 	const struct js *spec = job_of(run)->spec;
 	const struct incarnation backup = restore_job_backup(job_of(run));
-	struct restore_source source = {.skips_damage = js_true(js_get(spec, "skip_damaged"))};
+	struct restore_source source = {.skips_damage = js_true(js_get(spec, "skip_damaged")),
+					.later_bytes = document_u64(spec, "point_bytes")};
+	const struct uuid replay_id = restore_job_replay_id(job_of(run));
 	struct backup_target *target = NULL;
 	struct objects_why cause;
 	struct volume_io io;
 	int err = job_turn(run, why);
 	if (!err)
 		err = restore_volume_open(r, run, INCOMPLETE_RESTORE, &backup.id, &io, why);
+	const bool was_replaying = err == OXE_DIFFERS && restore_job_point_ms(job_of(run));
+	if (was_replaying)
+		err = restore_volume_open(r, run, INCOMPLETE_RESTORE, &replay_id, &io, why);
+	if (!err && was_replaying && volume_io_is_marked(&io) && !io.marker.done_bytes)
+		err = volume_io_mark(&io, INCOMPLETE_RESTORE, &backup.id, why);
 	if (err || !volume_io_is_marked(&io))
 		return err;
 
@@ -224,7 +231,7 @@ int restore_run(void *restores, struct job_run *run, struct node_why *why)
 			why);
 	if (!err && !backup.created_wall_ns)
 		err = undated_restart(r, run, &io, &source.image->info, why);
-	if (!err)
+	if (!err && uuid_equal(&io.marker.source_id, &backup.id))
 		err = restore_copy(run, &io, &source, NULL, why);
 	if (!err)
 		err = restore_points_finish(run, &io, target->target, &source.image->info, why);

@@ -18,6 +18,7 @@ struct choice {
 	struct uuid id;
 	char name[BACKUP_NAME_SIZE];
 	uint64_t created_wall_ns, finished_wall_ns, data_bytes, group_size;
+	uint64_t point_ms; /* of the restore point that stands on it; 0: the backup alone */
 };
 
 /* A volume of the target. Only a few of its backups are kept in memory. */
@@ -31,6 +32,10 @@ struct candidate {
 	const struct candidate *successor; /* it took this one's place; a deleted one only if no other did */
 	bool can_join_group;		   /* a backup in `recent` may be chosen */
 	bool is_unreadable, is_deleted;
+	/* For a plan with a time. */
+	bool has_points, is_too_new; /* the latter: it has neither points nor a backup up to then */
+	struct choice at;	     /* if it has points */
+	char *at_refusal;	     /* or why they do not have the time */
 };
 
 struct plan {
@@ -55,6 +60,38 @@ static struct choice choice_of(const struct backup_info *b, uint64_t group_size)
 	return choice;
 }
 
+static int point_choose(const struct plan *p, struct candidate *v, uint64_t at_ms, struct objects_why *why)
+{
+	struct point_choice *found = mem_alloc(sizeof(*found));
+	struct objects_why cause = {""};
+	const int err = repo_point_choose(p->target->target, &v->last.volume_id, at_ms, js_time_format, found,
+					  &cause);
+	if (!err) {
+		v->at = choice_of(&found->base, 0);
+		v->at.point_ms = found->wall_ms;
+		v->has_points = found->wall_ms != 0;
+	}
+	if (err == OXE_RANGE)
+		v->at_refusal = mem_strdup(cause.text);
+	point_list_free(&found->chain);
+	free(found);
+	return err && err != OXE_RANGE ? objects_fail(why, err, "%s", cause.text) : 0;
+}
+
+/* A volume without restore points is planned as if it had only the backups up to that time. */
+static void time_apply(uint64_t at_ms, struct candidate *v, struct backup_list *list)
+{
+	size_t count = 0;
+	for (size_t i = 0; i < list->count; i++) {
+		const struct backup_info *b = &list->backups[i];
+		v->has_points |= backup_point_position(b, &(struct point_position){0});
+		count = b->is_complete && b->created_wall_ns / NS_PER_MS <= at_ms ? i + 1 : count;
+	}
+	v->is_too_new = !v->has_points && !count;
+	if (!v->has_points && count && at_ms != POINT_LATEST)
+		list->count = count;
+}
+
 static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 {
 	const struct plan *p = ctx;
@@ -67,6 +104,10 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 	bool was_renamed = false;
 	bool has_moved = false; /* the runs before a move have other data */
 	int err = target_list(target, &v->last.volume_id, &list, why);
+	if (!err && p->request->at_ms)
+		time_apply(p->request->at_ms, v, &list);
+	if (!err && v->has_points)
+		err = point_choose(p, v, p->request->at_ms, why);
 	for (size_t i = list.count; !err && i-- > 0;) {
 		const struct backup_info *b = &list.backups[i];
 		if (!b->is_complete)
@@ -180,6 +221,18 @@ static bool run_is_whole(const struct plan *p, const struct candidate *v)
 	return v->run && count >= v->run->group_size;
 }
 
+/* The latest point of a group is the last one that all its volumes have. */
+static int group_point_choose(const struct plan *p, struct candidate *v, struct objects_why *why)
+{
+	uint64_t common_ms = v->at.point_ms;
+	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
+		if (other->at.point_ms && v->can_join_group && is_in_group(v, other))
+			common_ms = u64_min(common_ms, other->at.point_ms);
+	return p->request->at_ms == POINT_LATEST && common_ms < v->at.point_ms
+		       ? point_choose(p, v, common_ms, why)
+		       : 0;
+}
+
 /* Takes `text`. */
 static void problem_add(const struct plan *p, char *text)
 {
@@ -220,6 +273,7 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 		fiber_yield();
 	}
 	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
+		err = group_point_choose(p, v, why);
 		v->run = v->can_join_group ? common_run_find(p, v) : NULL;
 		fiber_yield();
 	}
@@ -251,6 +305,11 @@ static void backup_set(struct js *step, const struct uuid *id, const char *name,
 	js_set_uuid(step, "backup_id", id);
 	js_set_text(step, "backup", name);
 	js_set_time(step, "backup_created", created_wall_ns);
+}
+
+static void point_set(struct js *step, uint64_t point_ms)
+{
+	js_set_time(step, "point", point_ms * NS_PER_MS);
 }
 
 /* The volume itself, or else one that was restored from it. Nil: this cluster has neither. */
@@ -296,7 +355,9 @@ static struct js *existing_plan(const struct plan *p, const struct candidate *or
 		const struct incarnation backup = restore_job_backup(&job);
 		const char *at = strchr(document_text(job.spec, "backup"), '@');
 		backup_set(step, &backup.id, at ? at + 1 : "", backup.created_wall_ns);
-		lacks_wanted = !uuid_equal(&backup.id, &wanted->id);
+		point_set(step, restore_job_point_ms(&job));
+		lacks_wanted = !uuid_equal(&backup.id, &wanted->id) ||
+			       (p->request->at_ms && restore_job_point_ms(&job) != wanted->point_ms);
 	}
 	const bool is_standby = strcmp(job.kind, "standby") == 0 && job.state != JOB_DONE;
 	job_clear(&job);
@@ -309,9 +370,12 @@ static struct js *existing_plan(const struct plan *p, const struct candidate *or
 		return step_end(step, action, NULL);
 	return step_warn(
 		p, step, action,
-		mem_printf("it was not restored from backup %s of %s; to get that one instead, delete "
+		mem_printf("it was not restored from %s%s of %s; to get that one instead, delete "
 			   "the volume and repeat the command",
-			   wanted->name, js_time_format(wanted->created_wall_ns, (char[JS_TIME_MAX]){0})));
+			   wanted->point_ms ? "the restore point" : "backup ",
+			   wanted->point_ms ? "" : wanted->name,
+			   js_time_format(u64_or(wanted->point_ms * NS_PER_MS, wanted->created_wall_ns),
+					  (char[JS_TIME_MAX]){0})));
 }
 
 static bool is_current(const struct candidate *v)
@@ -364,10 +428,14 @@ static struct js *restore_explain(const struct plan *p, const struct candidate *
 		else if (other->successor == v)
 			replaced = other;
 	}
-	if (!uuid_equal(&chosen->id, &v->last.id))
+	if (!chosen->point_ms && p->request->at_ms && p->request->at_ms != POINT_LATEST)
+		text_printf(&note, "it has no restore points, so it gets its backup of %s",
+			    js_time_format(chosen->created_wall_ns, (char[JS_TIME_MAX]){0}));
+	else if (!chosen->point_ms && !uuid_equal(&chosen->id, &v->last.id))
 		text_printf(&note, "its later backup %s is passed over, so that its group is of one instant",
 			    v->last.name);
-	else if (!chosen->group_size && v->recent[0].group_size > 1 && !p->request->is_standby)
+	else if (!chosen->point_ms && !chosen->group_size && v->recent[0].group_size > 1 &&
+		 !p->request->is_standby)
 		text_add(&note, "its group cannot be restored as of one recent instant, so their data may be "
 				"of different times");
 	if (is_ambiguous)
@@ -527,8 +595,9 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 {
 	char id[UUID_TEXT_LEN + 1], name[BACKUP_NAME_SIZE];
 	const struct backup_info *b = &v->last;
-	const struct choice chosen =
-		v->recent[0].group_size > 1 && run_is_whole(p, v) ? *v->run : choice_of(b, 0);
+	const struct choice chosen = v->at.point_ms					 ? v->at
+				     : v->recent[0].group_size > 1 && run_is_whole(p, v) ? *v->run
+											 : choice_of(b, 0);
 	struct node *n = p->restores->node;
 	struct backup_settings settings;
 	struct js *step = js_object();
@@ -539,6 +608,8 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 	js_set_u64(step, "replicas", settings.wish.replicas);
 	js_set_bool(step, "is_handed_over", backup_is_handed_over(b));
 	backup_set(step, &chosen.id, chosen.name, chosen.created_wall_ns);
+	point_set(step, chosen.point_ms);
+	js_set_bool(step, "takes_points", backup_point_position(b, &(struct point_position){0}));
 
 	const struct uuid here = volume_here(p, &b->volume_id);
 	const bool is_standby = p->request->is_standby;
@@ -562,12 +633,17 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 				   id, b->volume_name));
 	if (is_standby && !b->is_complete && !v->is_unreadable && !b->is_log_damaged)
 		return step_end(step, "wait", mem_strdup("it has no complete backup yet"));
-	const char *fault = v->is_unreadable || b->is_log_damaged ? "its records in the target are damaged"
-			    : !b->is_complete			  ? "it has no complete backup"
-			    : b->damaged_bytes			  ? "its latest backup is damaged"
-								  : NULL;
+	const char *fault = v->is_unreadable || b->is_log_damaged  ? "its records in the target are damaged"
+			    : !b->is_complete			   ? "it has no complete backup"
+			    : b->damaged_bytes && !chosen.point_ms ? "its latest backup is damaged"
+								   : NULL;
 	if (fault)
 		return step_end(step, "blocked", mem_printf("%s; see 'oxbow backup list %s'", fault, id));
+	if (v->at_refusal)
+		return step_end(step, "blocked", mem_strdup(v->at_refusal));
+	if (v->is_too_new)
+		return step_end(step, "blocked",
+				mem_printf("its first backup is later; see 'oxbow backup list %s'", id));
 	if (is_standby)
 		return standby_new_plan(p, v, &chosen, step);
 
@@ -765,6 +841,8 @@ int restore_plan(struct restores *r, const struct plan_request *request, struct 
 	js_free(p.warnings);
 	js_free(p.problems);
 	js_free(p.heirs);
+	for (size_t i = 0; i < p.count; i++)
+		free(p.volumes[i].at_refusal);
 	free(p.volumes);
 	backup_target_close(p.target);
 	return err;

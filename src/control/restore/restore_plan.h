@@ -11,6 +11,7 @@ struct plan_request {
 	const char *target;	    /* "": the only one */
 	bool is_standby;	    /* each volume is to be a standby that keeps its id */
 	const struct id_list *only; /* it reads no other volume; NULL: all */
+	uint64_t at_ms;		    /* as in restore_request */
 };
 
 /* *out is the reply to GET /v1/restore-plan, for js_free, but has the stored "cluster" of backup_schedules.h in place of the steps for it.

@@ -123,6 +123,13 @@ static void hint_add(struct text *out, const char *kind, const struct job *job, 
 			    *backup ? backup : "VOLUME@NAME", name, target);
 	else if (strcmp(kind, "import") == 0)
 		text_printf(out, "unless 'oxbow volume import' is still running, delete the volume");
+	else if (job->error == OXE_CORRUPT && restore_job_point_ms(job))
+		text_printf(out, "restore an earlier time with --into %s; see 'oxbow backup list %.*s'", name,
+			    (int)strcspn(backup, "@"), backup);
+	else if (restore_job_point_ms(job))
+		text_printf(out, "to resume: oxbow backup restore %.*s --into %s --target %s --at %s",
+			    (int)strcspn(backup, "@"), backup, name, target,
+			    document_text(job->spec, "point"));
 	else if (job->error == OXE_CORRUPT)
 		text_printf(
 			out,

@@ -37,13 +37,15 @@ int restore_finish(void *restores, struct job_run *run, struct node_why *why)
 	const struct job *job = job_of(run);
 	const struct uuid source_id =
 		document_uuid(job->spec, strcmp(job->kind, "revert") == 0 ? "snapshot_id" : "backup_id");
+	const struct uuid replay_id = restore_job_replay_id(job);
 	struct volume_io io;
 	if (!job->error || job_volume_was_replaced(r->node, job_volume(job)))
 		return 0;
 	int err = volume_io_open(r->node, &job->volume_id, &io, why);
 	if (err)
 		return err == OXE_NOENT ? 0 : err;
-	bool is_ours = uuid_is_nil(&io.marker.source_id) || uuid_equal(&io.marker.source_id, &source_id);
+	bool is_ours = uuid_is_nil(&io.marker.source_id) || uuid_equal(&io.marker.source_id, &source_id) ||
+		       uuid_equal(&io.marker.source_id, &replay_id);
 	return is_ours && volume_io_can_undo(&io.marker) ? undo(&io, why) : 0;
 }
 
