@@ -19,6 +19,9 @@
 /* In a demotion's backup. It becomes 1 once the volume takes no more writes, and has none that this backup lacks (F2). */
 #define BACKUP_OPTION_HANDED_OVER "handed_over"
 
+/* In a promotion's record: the volume was promoted at a later restore point, so this has older data than the volume. */
+#define BACKUP_OPTION_BEFORE_POINTS "before_points"
+
 /* Zeroed memory is no term, which may do what term 1 may. */
 struct term {
 	uint32_t number;

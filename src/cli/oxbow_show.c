@@ -73,7 +73,7 @@ const char *answer_hint(const struct answer *answer)
 const char *message_for(const struct cli *cli, const char *message)
 {
 	static struct text local;
-	if (!cli->values[OPT_POINT_AT])
+	if (!cli->values[OPT_POINT_AT] && !cli->values[OPT_PROMOTE_AT])
 		return message;
 	text_free(&local);
 	moments_localize(&local, message);

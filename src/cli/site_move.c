@@ -263,6 +263,22 @@ int volume_demote_run(struct cli *cli)
 
 /* ---- promote ---- */
 
+/* The time of the data in a plan or a result. */
+static const struct js *data_time(const struct js *o)
+{
+	return js_get(o, *js_path_text(o, "point") ? "point" : "backup_created");
+}
+
+/* A point's time is given in full and with its zone, since --at takes that. */
+static void data_time_add(struct text *out, const struct js *o)
+{
+	uint64_t wall_ns;
+	if (js_time(js_get(o, "point"), &wall_ns))
+		text_add(out, moment_format(wall_ns, (char[MOMENT_SIZE]){0}));
+	else
+		clock_add(out, js_get(o, "backup_created"));
+}
+
 /* Takes `volumes`, and returns them without those that --all leaves out because they have no such backup.
  * A target that does not answer is asked only once. A daemon that knows no plans has no volume to take over. */
 static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *at)
@@ -278,12 +294,13 @@ static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *a
 		struct answer a = volume_call(cli, v, "GET", after, NULL);
 		if (a.status == 200)
 			js_set_also(v, "plan", a.body);
-		else if (at && (a.status != 404 || cli->arg_count ||
-				(i + 1 == js_length(volumes) && !js_length(planned))))
+		else if (at && ((a.status != 404 && !js_path_is(a.body, "reason", "NoRestorePoint")) ||
+				cli->arg_count || (i + 1 == js_length(volumes) && !js_length(planned))))
 			fail_answer(cli, &a);
 		if (at && a.status != 200) {
-			char *text = mem_printf("%s is left out, and stays a standby: %s",
-						js_path_text(v, "name"), js_path_text(a.body, "message"));
+			char *text =
+				mem_printf("%s is left out, and stays a standby: %s", js_path_text(v, "name"),
+					   message_for(cli, js_path_text(a.body, "message")));
 			show_warning(cli, "%s", text);
 			warning_insist(cli, text);
 			free(text);
@@ -343,15 +360,15 @@ static void losses_describe(const struct js *volumes, struct text *out)
 			name_add(&back_names, &back_count, v);
 		} else if (*js_path_text(plan, "backup_created") && !js_true(js_get(plan, "nothing_lost"))) {
 			name_add(&names, &count, v);
-			if (!oldest || strcmp(js_path_text(plan, "backup_created"),
-					      js_path_text(oldest, "backup_created")) < 0)
+			if (!oldest || strcmp(js_text(data_time(plan)), js_text(data_time(oldest))) < 0)
 				oldest = plan;
 		}
 	}
 	if (oldest) {
 		if (*js_path_text(oldest, "at"))
-			text_printf(out, "%zu volume%s (%s) will get a chosen backup.", count, plural(count),
-				    text_get(&names));
+			text_printf(out, "%zu volume%s (%s) will get a chosen %s.", count, plural(count),
+				    text_get(&names),
+				    *js_path_text(oldest, "point") ? "restore point" : "backup");
 		else if (is_unknown)
 			text_printf(out,
 				    "Without the target, it is not known whether %zu volume%s (%s) %s handed "
@@ -362,7 +379,7 @@ static void losses_describe(const struct js *volumes, struct text *out)
 				    *js_path_text(oldest, "cluster") ? "Cluster " : "The other cluster",
 				    js_path_text(oldest, "cluster"), count, plural(count), text_get(&names));
 		text_add(out, " Writes after ");
-		clock_add(out, js_get(oldest, "backup_created"));
+		data_time_add(out, oldest);
 		text_add(out, " will be lost. ");
 	}
 	if (back)
@@ -398,7 +415,8 @@ static void losses_confirm(const struct cli *cli, const struct js *volumes)
 static void promotion_warn(const struct cli *cli, const char *name, const struct js *result)
 {
 	if (*js_path_text(result, "not_caught_up"))
-		show_warning(cli, "a newer backup may exist, but was not applied%s%s: %s",
+		show_warning(cli, "a newer %s may exist, but was not applied%s%s: %s",
+			     *js_path_text(result, "point") ? "restore point" : "backup",
 			     cli->arg_count == 1 ? "" : " to ", cli->arg_count == 1 ? "" : name,
 			     js_path_text(result, "not_caught_up"));
 	if (js_true(js_get(result, "has_damaged_blocks")))
@@ -483,9 +501,12 @@ static void promotion_describe(const char *name, const struct js *job, struct te
 	if (js_true(js_get(result, "nothing_lost")))
 		return text_printf(out, "volume %s taken over from cluster %s; nothing was lost", name,
 				   js_path_text(result, "taken_from"));
-	text_printf(out, "volume %s promoted: it has backup %s, made at ", name,
-		    js_path_text(result, *js_path_text(result, "backup") ? "backup" : "backup_id"));
-	clock_add(out, js_get(result, "backup_created"));
+	if (*js_path_text(result, "point"))
+		text_printf(out, "volume %s promoted: it has the restore point of ", name);
+	else
+		text_printf(out, "volume %s promoted: it has backup %s, made at ", name,
+			    js_path_text(result, *js_path_text(result, "backup") ? "backup" : "backup_id"));
+	data_time_add(out, result);
 	if (js_u64(js_get(result, "lag_s"), &lag_s)) {
 		text_add(out, ", so its data is ");
 		lag_add(out, lag_s);

@@ -46,6 +46,9 @@ struct point_name {
 	uint64_t wall_ms, from_tag, to_tag, begin_bytes, end_bytes, writer;
 };
 
+/* As `to_tag`, in the name of an empty object: no chain goes on from that content. */
+#define POINT_TAG_END 0u
+
 /* Stands for a content id in names. */
 uint64_t point_tag(const struct uuid *content_id);
 struct point_name point_name_of(const struct point_part *part, uint64_t writer);

@@ -79,6 +79,8 @@ struct repo_take_over {
 	struct uuid id, snapshot_id;
 	char name[32];
 	uint64_t wall_ns;
+	uint64_t
+		point_ms; /* not 0: the volume has this later restore point, so the record keeps its source's content id and time */
 };
 
 /* Stores it as the latest, unless it is there or an ordinary backup has that term already. OXE_REVOKED. OXE_NOENT: its source is gone. */

@@ -106,6 +106,11 @@ OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volum
 				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
 				 struct objects_why *why);
 
+/* Before a promotion stores `term`: ends the chains of earlier terms at their last points up to until_ms, for every later listing. So it does
+ * not matter what the former cluster sends until it learns of the promotion. */
+OX_CHECKED int repo_points_end(struct target *target, const struct uuid *volume_id, const struct term *term,
+			       uint64_t until_ms, struct objects_why *why);
+
 /* Deletes what is not later than until_ms, oldest first. `term` and OXE_REVOKED: as in repo_delete(). */
 OX_CHECKED int repo_points_delete(struct target *target, const struct uuid *volume_id,
 				  const struct term *term, uint64_t until_ms, struct objects_why *why);

@@ -146,6 +146,10 @@ static size_t chain_keep(struct point *points, size_t count, const struct point_
 			t++;
 		if (t == tip_count)
 			continue;
+		if (p->to_tag == POINT_TAG_END) {
+			tips[0] = tips[t];
+			break;
+		}
 		before[i] = tips[t].index;
 		/* The newest comes first. An empty point takes the place of its predecessor, so that an idle volume pushes no tip out. */
 		if (p->from_tag != p->to_tag) {
@@ -347,7 +351,37 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 	return err;
 }
 
-/* ---- deleting ---- */
+/* ---- ending and deleting ---- */
+
+int repo_points_end(struct target *target, const struct uuid *volume_id, const struct term *term,
+		    uint64_t until_ms, struct objects_why *why)
+{
+	char key[OBJECTS_KEY_MAX];
+	struct backup_list list;
+	size_t count;
+	int err = target_list(target, volume_id, &list, why);
+	struct base *bases = bases_of(&list, &count);
+	/* A promotion that could not reach the target may find later backups, each with points of its own. */
+	for (bool is_later = true; !err && is_later && count > 0;) {
+		const struct base *b = &bases[--count];
+		struct point_list chain;
+		if (term_of_backup(b->backup).number >= term->number)
+			continue;
+		is_later = b->at.wall_ms > until_ms;
+		err = repo_points_follow(target, volume_id, &b->at, until_ms, &chain, why);
+		const struct point *last = chain.count ? &chain.points[chain.count - 1] : NULL;
+		const struct point_name end = {(last ? last->wall_ms : b->at.wall_ms) + 1,
+					       last ? last->to_tag : point_tag(&b->at.content_id),
+					       POINT_TAG_END, 0, POINT_VOLUME_END};
+		const struct repo_volume volume = volume_of(target, volume_id);
+		if (!err)
+			err = objects_put(target->store, point_key(&volume, &end, "", key), "", 0, why);
+		point_list_free(&chain);
+	}
+	free(bases);
+	backup_list_free(&list);
+	return err;
+}
 
 static int entry_delete(void *ctx, size_t index, struct objects_why *why)
 {

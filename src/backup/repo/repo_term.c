@@ -1,5 +1,5 @@
 /* repo_term.c: the term of a volume's log, and the two records by which a volume moves to another cluster. Neither stores any data. */
-#include "backup/repo/repo_impl.h"
+#include "backup/repo/repo_point_impl.h"
 
 #include <stdio.h>
 
@@ -41,18 +41,21 @@ static struct backup_record *complete_find(const struct volume_state *state, str
 }
 
 /* The source's options that describe its volume, after the new ones. The others are about the source's making. */
-static void options_inherit(const struct term *term, const char *source, char out[BACKUP_OPTIONS_SIZE])
+static void options_inherit(const struct term *term, const char *own, const char *source,
+			    char out[BACKUP_OPTIONS_SIZE])
 {
 	static const char *const dropped[] = {"term=",
 					      BACKUP_OPTION_NEW_SNAPSHOT "=",
 					      BACKUP_OPTION_HANDED_OVER "=",
 					      BACKUP_OPTION_RECORD_LOST "=",
+					      BACKUP_OPTION_BEFORE_POINTS "=",
+					      BACKUP_OPTION_POINT "=",
 					      "group_size=",
 					      "overdue_s=",
 					      "unused=",
 					      "request="};
-	snprintf(out, BACKUP_OPTIONS_SIZE, "term=%s\n" BACKUP_OPTION_NEW_SNAPSHOT "=1\n",
-		 term_format(term, (char[TERM_TEXT_SIZE]){0}));
+	snprintf(out, BACKUP_OPTIONS_SIZE, "term=%s\n" BACKUP_OPTION_NEW_SNAPSHOT "=1\n%s",
+		 term_format(term, (char[TERM_TEXT_SIZE]){0}), own);
 	for (size_t len; *source; source += len) {
 		len = strcspn(source, "\n") + (strchr(source, '\n') != NULL);
 		bool is_kept = strlen(out) + len < BACKUP_OPTIONS_SIZE;
@@ -89,13 +92,25 @@ static int take_over_change(void *ctx, struct volume_state *state, struct object
 	struct backup_record *own = &state->backups[state->count++];
 	*own = *source;
 	own->info.id = t->id;
-	own->info.snapshot_id = t->snapshot_id;
+
 	own->info.sequence = state->number;
-	own->info.created_wall_ns = own->info.finished_wall_ns = t->wall_ns;
+	own->info.finished_wall_ns = t->wall_ns;
+	if (!t->point_ms) {
+		own->info.snapshot_id = t->snapshot_id;
+		own->info.created_wall_ns = t->wall_ns;
+	}
 	own->info.stored_bytes = 0;
 	snprintf(own->info.name, sizeof(own->info.name), "%s", t->name);
 	snprintf(own->info.schedule, sizeof(own->info.schedule), BACKUP_ORIGIN_TAKE_OVER);
-	options_inherit(&t->term, source->info.options, own->info.options);
+	char option[32] = "";
+	struct point_position at;
+	if (t->point_ms)
+		snprintf(option, sizeof(option), BACKUP_OPTION_BEFORE_POINTS "=1\n");
+	else if (backup_point_position(&source->info,
+				       &at)) /* the new cluster's chain begins here, without another backup */
+		snprintf(option, sizeof(option), BACKUP_OPTION_POINT "=%llu\n",
+			 (unsigned long long)u64_max(t->wall_ns / NS_PER_MS, at.wall_ms) + 1);
+	options_inherit(&t->term, option, source->info.options, own->info.options);
 	return 0;
 }
 

@@ -2,6 +2,7 @@
 #include "control/backup/backup_term.h"
 
 #include "backup/parallel.h"
+#include "backup/repo/repo_point.h"
 #include "base/log.h"
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
@@ -131,6 +132,7 @@ int term_take_over(struct node *n, const struct uuid *volume_id, const char *tar
 	js_set_u64(due, "source_created_ms", incarnation_ms(t->source));
 	js_set_uuid(due, "content", &t->snapshot_id);
 	js_set_u64(due, "wall_ns", t->wall_ns);
+	js_set_u64(due, "point_ms", t->point_ms);
 	js_set(record, "take_over", due);
 	js_set_u64(record, "promoted_ms", t->wall_ns / NS_PER_MS);
 	return history_record_store(n, volume_id, record, why);
@@ -165,11 +167,20 @@ int term_announce(struct backup_target *target, const struct uuid *volume_id, st
 					.id = document_uuid(due, "id"),
 					.snapshot_id = document_uuid(due, "content"),
 					.wall_ns = document_u64(due, "wall_ns"),
+					.point_ms = document_u64(due, "point_ms"),
 					.source = incarnation_of_ms(document_uuid(due, "source"),
 								    document_u64(due, "source_created_ms"))};
 	struct objects_why said = {""};
 	take_over_name(&record);
 	int err = target_writable_check(t->backups, target->name, why);
+	/* Only a promotion that is stored late has to tell by the clocks which points came before it. */
+	const bool is_in_time = t->run && strcmp(job_of(t->run)->kind, "standby") == 0;
+	const uint64_t until_ms =
+		is_in_time ? POINT_LATEST : u64_max(record.wall_ns / NS_PER_MS, record.point_ms);
+	if (!err)
+		err = target_failed(t,
+				    repo_points_end(target->target, volume_id, &record.term, until_ms, &said),
+				    &said, why);
 	if (!err)
 		err = target_failed(t, repo_take_over(target->target, volume_id, &record, &said), &said, why);
 	if (err && err != OXE_REVOKED && err != OXE_NOENT) {
@@ -194,7 +205,10 @@ static uint64_t term_began_ns(const struct backup_list *list, const struct term 
 	for (size_t i = 0; i < list->count; i++) {
 		const struct term term = term_of_backup(&list->backups[i]);
 		if (term_equal(&term, log))
-			return list->backups[i].created_wall_ns;
+			return backup_option_get(&list->backups[i], BACKUP_OPTION_BEFORE_POINTS, (char[2]){0},
+						 2)
+				       ? list->backups[i].finished_wall_ns
+				       : list->backups[i].created_wall_ns;
 	}
 	return 0;
 }

@@ -4,7 +4,7 @@
  * These members of the volume's record in backup_history.h, which outlasts the volume:
  *
  *     "term"                                            absent: term 1
- *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "error"}
+ *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "point_ms", "error"}
  *                                                       a promotion's record, until the target has it
  *     "promoted_ms"                                     the time of the last one. Schedules cover the volume from then on
  *     "taken": {"target", "term", "wall_ns", "later_bytes"}

@@ -875,6 +875,7 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 static bool promotion_is_same(const struct js *a, const struct js *b)
 {
 	return js_is_object(a) && strcmp(document_text(a, "backup_id"), document_text(b, "backup_id")) == 0 &&
+	       strcmp(document_text(a, "point"), document_text(b, "point")) == 0 &&
 	       js_true(js_get(a, "alone")) == js_true(js_get(b, "alone"));
 }
 

@@ -16,6 +16,7 @@
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_term.h"
+#include "control/backup/point_sender.h"
 
 #include <stdio.h>
 
@@ -114,6 +115,21 @@ static int backup_keep(struct demotion *d, uint64_t round, struct uuid *snapshot
 	return err;
 }
 
+/* A standby that the points lead to the backup need not compare all of its volume with that. If this fails, it does. */
+static int points_send(struct demotion *d, struct node_why *why)
+{
+	struct point_sender *sender;
+	int err = 0;
+	while (!err && (sender = point_sender_find(d->restores->backups, &d->io.id)) && sender->is_running)
+		err = job_sleep(d->run, POLL_NS / 20, why);
+	if (err || !sender || strcmp(sender->target, d->target) != 0)
+		return err;
+	sender->is_running = true;
+	point_sender_step(d->restores->backups, sender);
+	sender->is_running = false;
+	return 0;
+}
+
 /* ---- closing the volume ---- */
 
 static int unused_check(const struct volume_io *io, struct node_why *why)
@@ -181,6 +197,8 @@ static int volume_close(struct demotion *d, struct node_why *why)
 			err = backup_keep(d, round, &snapshot_id, why);
 		if ((!err || err == OXE_BUSY) && term_is_lost(d->io.node, &d->io.id, NULL))
 			err = diverged_keep(d, round, &snapshot_id, why);
+		else if (!err)
+			err = points_send(d, why);
 		if (!err)
 			err = state_store(d, why);
 		if (err || (err = close_unchanged(d, &snapshot_id, why)) != OXE_DIFFERS)

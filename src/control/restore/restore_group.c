@@ -27,7 +27,7 @@
 #define READ_WIDTH   16u
 #define PROBES_MAX   3u
 #define SILENCE_S    60u /* beyond two intervals; then a member holds nobody back */
-#define POINT_RUN    "point-"
+#define ROUNDS_MAX   4u
 #define LAGGARD_MS   120000u /* a member that is further behind the latest point holds nobody back */
 #define STEP_BACK_MS (3600u * 1000ull) /* a promotion gives up more than this only if it is told to */
 
@@ -39,6 +39,7 @@ struct members {
 	bool has_ungrouped;	    /* `others` also has those that were in no group when they last looked */
 	bool is_source_gone;	    /* its own was deleted or replaced */
 	bool reads_all;		    /* also those that last saw the same run as this one */
+	struct js *point;	    /* the run of the last point that the target has of all */
 	struct js *own;
 	struct js *
 		others; /* [their "group", with "volume", "name", "job", "source", "is_following", "is_promoted"] */
@@ -116,16 +117,30 @@ static struct js *run_of(const struct backup_info *b)
 	return run;
 }
 
+#define POINT_RUN "point-"
+
+void standby_group_point_name(uint64_t wall_ms, char name[POINT_RUN_SIZE])
+{
+	snprintf(name, POINT_RUN_SIZE, POINT_RUN "%llu", (unsigned long long)wall_ms);
+}
+
 static struct js *run_of_point(uint64_t wall_ms)
 {
-	char name[32];
+	char name[POINT_RUN_SIZE];
 	struct js *run = js_object();
-	snprintf(name, sizeof(name), POINT_RUN "%llu", (unsigned long long)wall_ms);
+	standby_group_point_name(wall_ms, name);
 	js_set_text(run, "run", name);
 	js_set_text(run, "backup", name);
 	js_set_u64(run, "ms", wall_ms);
 	js_set_bool(run, "is_point", true);
 	return run;
+}
+
+/* 0: that is no point's name. */
+static uint64_t point_ms_of(const char *run)
+{
+	return strncmp(run, POINT_RUN, strlen(POINT_RUN)) == 0 ? strtoull(run + strlen(POINT_RUN), NULL, 10)
+							       : 0;
 }
 
 static struct js *state_read(const struct backup_list *list, const struct js *before, size_t runs_max)
@@ -153,6 +168,7 @@ static struct js *state_read(const struct backup_list *list, const struct js *be
 		    !has_origin(state, b->schedule))
 			js_push_text(origins, b->schedule);
 		if (!b->damaged_bytes &&
+		    !backup_option_get(b, BACKUP_OPTION_BEFORE_POINTS, (char[2]){0}, 2) &&
 		    (is_take_over || size_of(b) || (b == last && backup_is_handed_over(b))))
 			js_push(runs, run_of(b));
 		if (is_take_over)
@@ -365,6 +381,8 @@ size_t standby_group_points_limit(struct restores *r, const struct job *job, str
 		first_ms = u64_max(first_ms, ms);
 		is_awaited |= ms < own_ms && ms + LAGGARD_MS > chain->points[chain->count - 1].wall_ms;
 	}
+	const uint64_t claimed_ms = point_ms_of(claim_find(&m, "", &(const char *){NULL}));
+	first_ms = claimed_ms > own_ms ? claimed_ms : first_ms;
 	js_free(m.others);
 	for (size_t i = 0; i < chain->count; i++)
 		if (chain->points[i].wall_ms == first_ms)
@@ -464,6 +482,15 @@ static void others_refresh(struct members *m)
 	}
 }
 
+/* Points may follow a hand-over, but change nothing. A backup is cheaper than the point of its own position, which is rounded up. */
+static bool run_is_better(const struct js *run, const struct js *best)
+{
+	if (best && js_true(js_get(run, "is_point")) && !js_true(js_get(best, "is_point")))
+		return !document_is(best, "run", BACKUP_ORIGIN_HAND_OVER) &&
+		       document_u64(run, "ms") > document_u64(best, "ms") + 1;
+	return !best || document_u64(run, "ms") > document_u64(best, "ms");
+}
+
 static bool run_is_at(const struct js *run, const char *at, uint64_t at_ns)
 {
 	return !*at || (at_ns && document_u64(run, "ms") <= at_ns / NS_PER_MS) ||
@@ -546,6 +573,59 @@ static const struct js *run_lacker_find(const struct members *m, const struct js
 	return NULL;
 }
 
+struct instant {
+	const struct members *members;
+	uint64_t asked_ms,
+		found_ms; /* the earliest of the members' last points up to asked_ms; 0: one has none */
+};
+
+/* Its standby's position usually saves reading a member's backups, and most of its points. */
+static int instant_lower(void *ctx, size_t index, struct objects_why *said)
+{
+	struct instant *in = ctx;
+	const struct members *m = in->members;
+	const struct js *other = js_at(m->others, index), *point = js_get(other, "point");
+	const struct uuid source_id = document_uuid(other, "source");
+	const struct point_position at = {document_uuid(point, "backup_id"), document_u64(point, "ms")};
+	struct point_list chain = {0};
+	struct backup_list list = {0};
+	uint64_t ms = at.wall_ms;
+	int err = 0;
+	if (!is_member(m, other) || js_true(js_get(other, "is_source_gone")))
+		return 0;
+	if (ms && ms < in->asked_ms)
+		err = repo_points_follow(m->open->target, &source_id, &at, in->asked_ms, &chain, said);
+	ms = chain.count ? chain.points[chain.count - 1].wall_ms : ms;
+	if (!err && ms != in->asked_ms && (err = target_list(m->open->target, &source_id, &list, said)) == 0)
+		err = restore_point_last(m->open->target, &list, in->asked_ms, &ms, said);
+	in->found_ms = u64_min(in->found_ms, ms);
+	point_list_free(&chain);
+	backup_list_free(&list);
+	return err;
+}
+
+/* The last point up to until_ms that all members have, or 0, and this one's own last. A promoted member has chosen for all. */
+static int instant_find(const struct members *m, const struct backup_list *list, uint64_t until_ms,
+			bool is_claimed, uint64_t *common_ms, uint64_t *own_ms, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct instant in = {m};
+	int err = restore_point_last(m->open->target, list, until_ms, &in.asked_ms, &said);
+	*own_ms = in.asked_ms;
+	*common_ms = 0;
+	for (unsigned round = 0; !err && in.asked_ms && !*common_ms && round < ROUNDS_MAX; round++) {
+		in.found_ms = in.asked_ms;
+		err = parallel_run(is_claimed ? 0 : js_length(m->others), READ_WIDTH, instant_lower, &in,
+				   &said);
+		if (!err && in.found_ms == in.asked_ms)
+			*common_ms = in.found_ms;
+		else if (!err)
+			err = restore_point_last(m->open->target, list, in.found_ms, &in.asked_ms, &said);
+	}
+	/* Otherwise a promotion would quietly go back to the last backups. */
+	return job_error_is_temporary(err) ? why_set(why, err, "target %s: %.400s", m->target, said.text) : 0;
+}
+
 static int run_choose(struct members *m, const struct job *job, const struct backup_list *list,
 		      const char *at, uint64_t at_ns, struct js **out, struct node_why *why)
 {
@@ -553,18 +633,27 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 	const char *name, *claim = claim_find(m, "", &name);
 	const struct js *best = NULL, *lacker = NULL;
 	bool has_members = *claim;
-	if (list && !*claim && js_length(m->others) &&
-	    backup_target_open(m->restores->backups, m->target, NULL, &m->open, &(struct node_why){0}) == 0)
+	if (m->open && !*claim && js_length(m->others))
 		others_refresh(m);
-	backup_target_close(m->open);
 	for (size_t i = 0; list && i <= js_length(m->others); i++)
 		leaving_note(m, i < js_length(m->others) ? js_at(m->others, i) : m->own);
 	for (size_t i = 0; i < js_length(m->others); i++)
 		has_members |= is_member(m, js_at(m->others, i));
 	if (!has_members || js_get(m->own, "left_after"))
 		return 0;
-	if (list && !*at && !js_true(js_get(job->spec, "keep_id")) && (*out = run_by_hand(m, list, claim)))
+	const uint64_t until_ms = *claim ? point_ms_of(claim)
+				  : !*at ? POINT_LATEST
+					 : u64_or(at_ns / NS_PER_MS, point_ms_of(at));
+	uint64_t common_ms = 0, own_ms = 0;
+	const int err =
+		m->open && until_ms ? instant_find(m, list, until_ms, *claim, &common_ms, &own_ms, why) : 0;
+	if (err)
+		return err;
+	if (list && !*at && !js_true(js_get(job->spec, "keep_id")) && (*out = run_by_hand(m, list, claim)) &&
+	    document_u64(*out, "ms") >= common_ms)
 		return 0;
+	js_free(*out);
+	*out = NULL;
 
 	for (size_t l = list ? 0 : 1; l < ARRAY_COUNT(lists); l++)
 		for (size_t i = 0; i < js_length(js_get(m->own, lists[l])); i++) {
@@ -575,9 +664,26 @@ static int run_choose(struct members *m, const struct job *job, const struct bac
 				*claim ? NULL
 				       : run_lacker_find(m, run, !list, list && *at && !best && !lacker);
 			lacker = lacker ? lacker : lacks;
-			if (!lacks && (!best || document_u64(run, "ms") > document_u64(best, "ms")))
+			if (!lacks && run_is_better(run, best))
 				best = run;
 		}
+	m->point = run_of_point(common_ms);
+	if (common_ms && run_is_at(m->point, at, at_ns) && (!*claim || document_is(m->point, "run", claim)) &&
+	    run_is_better(m->point, best))
+		best = m->point;
+	own_ms = u64_max(own_ms, document_u64(js_get(m->own, "point"), "ms"));
+	if (!*at && js_true(js_get(best, "is_point")) && own_ms > document_u64(best, "ms") + STEP_BACK_MS) {
+		char time[JS_TIME_MAX];
+		js_time_format(document_u64(best, "ms") * NS_PER_MS, time);
+		why_set(why, OXE_BUSY,
+			"the group of standby \"%s\" has the restore point of %s in common, but its own go "
+			"on for more than an hour",
+			job->subject, time);
+		why_hint(why,
+			 "promote it with --at %s to match the others, or with --alone for the newer data",
+			 time);
+		return OXE_BUSY;
+	}
 	const char *lost = best && !*at ? sacrifice_of(m, list, best, *claim) : NULL;
 	if (best && !lost) {
 		*out = js_copy(best);
@@ -624,7 +730,12 @@ int standby_group_choose(struct restores *r, const struct job *job, const struct
 		list && (!newest_of(own) || js_length(m.others) + 1 < document_u64(newest_of(own), "size"));
 	if (m.has_ungrouped)
 		others_find(&m, job);
+	if (list && js_is_object(own))
+		(void)!backup_target_open(r->backups, m.target, NULL, &m.open,
+					  &(struct node_why){0}); /* else what they last saw must do */
 	const int err = js_is_object(own) ? run_choose(&m, job, list, at, at_ns, run, why) : 0;
+	backup_target_close(m.open);
+	js_free(m.point);
 	js_free(m.others);
 	js_free(own);
 	return err;

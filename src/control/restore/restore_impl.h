@@ -140,15 +140,17 @@ int standby_run(void *restores, struct job_run *run, struct node_why *why);
 
 /* ---- restore_standby_points.c ---- */
 
-/* The time of a volume's last point up to until_ms, which may be after its last window, and that point's backup. 0: there is none. */
+/* The time of a volume's last point up to until_ms, which may be after its last window. 0: there is none. */
 OX_CHECKED int restore_point_last(struct target *target, const struct backup_list *list, uint64_t until_ms,
-				  uint64_t *wall_ms, const struct backup_info **base,
-				  struct objects_why *why);
+				  uint64_t *wall_ms, struct objects_why *why);
 
 /* ---- restore_group.c ---- */
 
 /* `own` is a standby's "group", which that file describes, and `job` is its job. Only the last two and standby_group_look suspend. */
 
+/* What `at` calls the run of a restore point. */
+#define POINT_RUN_SIZE 32
+void standby_group_point_name(uint64_t wall_ms, char name[POINT_RUN_SIZE]);
 /* From a listing of its source, and what it was before (may be NULL). For js_free. */
 struct js *standby_group_read(const struct backup_list *list, const struct js *before);
 /* Notes in `own` that a member was promoted, or that this one has left. */
@@ -180,7 +182,7 @@ bool hand_over_is_passed_over(struct job_run *run, const struct volume_io *io, c
 /* Makes that snapshot a "diverged-TIME", which is reported. Without one, it ends the report once a person has dealt with the snapshot. */
 OX_CHECKED int hand_over_keep(const struct volume_io *io, const struct standby_snapshot *passed,
 			      struct node_why *why);
-/* Adds "at", "backup_id" and "backup_created" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
+/* Adds "at", "backup_id", "backup_created" and "point" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
 OX_CHECKED int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at,
 				struct js *promotion, struct node_why *why);
 /* Takes the next term, and gives the backup that brings it to the target. OXE_NOENT: the volume was not taken over. */
@@ -191,10 +193,11 @@ OX_CHECKED int promotion_take_back(struct restores *r, const struct volume_io *i
 
 /* Adds to a standby's status what this listing of its source's backups says about their term. Does not suspend. */
 void take_over_look(struct job_run *run, const struct backup_list *list);
-/* Before the marker goes. `result` is the standby's status, to which this adds. `is_reachable`: that is from a listing of just now. */
+/* Before the marker goes. `result` is the standby's status, to which this adds. `is_reachable`: that is from a listing of just now.
+ * `backup` is the applied one, or the last before the applied point. */
 OX_CHECKED int take_over_begin(struct restores *r, struct job_run *run, const char *target,
-			       const struct standby_snapshot *applied, bool is_reachable, struct js *result,
-			       struct node_why *why);
+			       const struct standby_snapshot *applied, struct incarnation backup,
+			       bool is_reachable, struct js *result, struct node_why *why);
 /* After it has gone, for any standby. */
 OX_CHECKED int take_over_end(struct restores *r, struct job_run *run, struct node_why *why);
 

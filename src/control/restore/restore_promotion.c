@@ -3,6 +3,7 @@
 
 #include "base/uuid_derive.h"
 #include "control/backup/backup_term.h"
+#include "control/backup/point_sender.h"
 
 #include <stdio.h>
 
@@ -22,12 +23,50 @@ static const struct backup_info *backup_at(const struct backup_list *list, const
 
 static void run_add(const struct js *run, struct js *o)
 {
+	const bool is_point = js_true(js_get(run, "is_point"));
+	js_set_time(o, "point", is_point ? document_u64(run, "ms") * NS_PER_MS : 0);
 	js_set_bool(o, "is_by_hand", js_true(js_get(run, "is_by_hand")));
+	if (!js_true(js_get(run, "is_by_hand")))
+		js_set_bool(o, "is_of_group", true);
+	if (is_point)
+		return;
 	js_set_text(o, "backup", document_text(run, "backup"));
 	js_set_text(o, "backup_id", document_text(run, "backup_id"));
 	js_set_time(o, "backup_created", document_u64(run, "ms") * NS_PER_MS);
-	if (!js_true(js_get(run, "is_by_hand")))
-		js_set_bool(o, "is_of_group", true);
+}
+
+/* Replaces *b by the base of the last restore point up to at_ms, and gives that point's time unless it is the base itself. While the volume's
+ * newest data is in no point, a time that is in no window still means a backup. */
+static int point_choose(struct restores *r, const struct job *job, const struct backup_list *list,
+			uint64_t at_ms, const struct backup_info **b, uint64_t *point_ms,
+			struct node_why *why)
+{
+	struct point_choice *choice = mem_zalloc(sizeof(*choice));
+	struct node_why ignored;
+	int err = backup_point_choose(r->backups, job->target, &list->backups[list->count - 1], at_ms, choice,
+				      why);
+	bool is_found = !err;
+	if (err == OXE_INVAL) {
+		point_list_free(&choice->chain);
+		const int latest_err = backup_point_choose(r->backups, job->target, list->backups,
+							   POINT_LATEST, choice, &ignored);
+		/* An idle volume's window ends up to this long before its source failed. */
+		is_found =
+			!latest_err && choice->wall_ms <= at_ms && at_ms <= choice->wall_ms + POINT_IDLE_MS;
+		err = is_found || latest_err == OXE_INVAL || (!latest_err && !choice->wall_ms) ? 0 : err;
+		why->reason = "NoRestorePoint";
+		why_hint(why,
+			 "--at takes a backup's name too, and without it the newest data is used; see 'oxbow "
+			 "backup list %s'",
+			 document_text(job->spec, "source_volume_id"));
+	}
+	if (is_found && choice->wall_ms) {
+		*b = backup_at(list, uuid_format(&choice->base.id, (char[UUID_TEXT_LEN + 1]){0}), 0);
+		*point_ms = choice->chain.count ? choice->wall_ms : 0;
+	}
+	point_list_free(&choice->chain);
+	free(choice);
+	return err;
 }
 
 /* Adds the backup that a standby with that job would get, as the target has it now. "alone" in `o` ignores its group; "refusal" says that it cannot. */
@@ -45,14 +84,28 @@ static int choice_add(struct restores *r, const struct job *job, const char *at,
 	int err = backup_list_infos(r->backups, job->target, document_text(job->spec, "source_volume_id"),
 				    &list, why);
 	const struct backup_info *b = err ? NULL : backup_at(&list, at, at_ns);
+	uint64_t point_ms = 0;
+	struct point_position position;
+	bool has_base = false;
+	for (size_t i = 0; !err && i < list.count; i++)
+		has_base |= backup_point_position(&list.backups[i], &position);
+	if (has_base && (at_ns || !*at) && !(b && backup_is_handed_over(b)) &&
+	    (err = point_choose(r, job, &list, at_ns ? at_ns / NS_PER_MS : POINT_LATEST, &b, &point_ms,
+				why)) != 0)
+		b = NULL;
+	if (b)
+		js_set_time(o, "point", point_ms * NS_PER_MS);
 	struct js *run = NULL;
 	if (b && !js_true(js_get(o, "alone")) && !js_true(js_get(job->checkpoint, "is_copied")) &&
 	    (err = standby_group_choose(r, job, &list, at, at_ns, &run, why)) != 0) {
-		js_set_text(o, "refusal", why->message);
+		if (err == OXE_BUSY)
+			js_set_text(o, "refusal", why->message);
 		b = NULL;
 	}
 	if (run) {
-		b = backup_at(&list, document_text(run, "backup_id"), 0);
+		b = js_true(js_get(run, "is_point"))
+			    ? backup_at(&list, ":", document_u64(run, "ms") * NS_PER_MS)
+			    : backup_at(&list, document_text(run, "backup_id"), 0);
 		run_add(run, o);
 	}
 	const bool is_of_run = run;
@@ -73,7 +126,7 @@ static int choice_add(struct restores *r, const struct job *job, const char *at,
 			      at);
 		why_hint(why, "see 'oxbow backup list %s'", document_text(job->spec, "source_volume_id"));
 	}
-	if (b && *at && b->damaged_bytes)
+	if (b && *at && b->damaged_bytes && !js_text(js_get(o, "point")))
 		err = why_set(why, OXE_INVAL, "backup %s@%s is damaged", b->volume_name, b->name);
 	backup_list_free(&list);
 	return err;
@@ -100,7 +153,7 @@ int promotion_choose(struct restores *r, const struct uuid *volume_id, const cha
 int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at, bool is_offline,
 			   bool is_alone, struct js **out, struct node_why *why)
 {
-	static const char *const known[] = {"backup", "backup_id", "backup_created"};
+	static const char *const known[] = {"backup", "backup_id", "backup_created", "point"};
 	struct volume_ref v;
 	struct volume_io io;
 	struct term_loss loss;

@@ -806,19 +806,25 @@ static int held_apply(struct standby *s, const struct uuid *backup_id, struct no
 	return err ? err : snapshot_renew(s, &held.found, why);
 }
 
-/* In place of catch_up, for a promotion to a backup that the user chose. No other will do. */
-static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct node_why *why)
+static int source_list(struct standby *s, struct backup_list *list, struct node_why *why)
 {
-	struct backup_list list = {0};
 	struct objects_why cause;
 	int err = backup_target_open(s->restores->backups, s->target_name, s->run, &s->target, why);
 	if (!err)
 		err = restore_target_failed(
-			s->run, target_list(s->target->target, &s->source_id, &list, &cause), &cause, why);
-	const struct backup_info *chosen = backup_in(&list, chosen_id);
+			s->run, target_list(s->target->target, &s->source_id, list, &cause), &cause, why);
 	s->was_listed = !err;
 	if (!err)
-		take_over_look(s->run, &list);
+		take_over_look(s->run, list);
+	return err;
+}
+
+/* In place of catch_up, for a promotion to a backup that the user chose. No other will do. */
+static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct node_why *why)
+{
+	struct backup_list list = {0};
+	int err = source_list(s, &list, why);
+	const struct backup_info *chosen = backup_in(&list, chosen_id);
 	if (!err && !chosen) {
 		err = why_set(why, OXE_NOENT, "the backup that was chosen for the promotion is gone");
 		why_hint(why, "choose another: oxbow volume promote %s --at BACKUP", s->io.name);
@@ -837,6 +843,33 @@ static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct 
 	s->is_target_at_fault = !chosen && uuid_equal(&s->applied.backup.id, chosen_id);
 	backup_list_free(&list);
 	target_release(s);
+	return err;
+}
+
+/* The same for a restore point. */
+static int chosen_point_apply(struct standby *s, uint64_t point_ms, struct node_why *why)
+{
+	struct backup_list list = {0};
+	int err = source_list(s, &list, why);
+	if (!err)
+		err = standby_point_seek(s, &list, point_ms, false, why);
+	if (!err && s->at.wall_ms != point_ms)
+		err = why_set(why, OXE_NOENT, "the restore point that was chosen for the promotion is gone");
+	if (!err)
+		job_result(s->run, status_of(s, backup_in(&list, &backup_of(s)->backup.id), NULL));
+	s->is_target_at_fault = err && s->at.wall_ms == point_ms;
+	backup_list_free(&list);
+	target_release(s);
+	return err;
+}
+
+/* A run of its group that it has as a snapshot. */
+static int held_run_apply(struct standby *s, const struct js *run, struct node_why *why)
+{
+	const struct uuid id = document_uuid(run, "backup_id");
+	const int err = held_apply(s, &id, why);
+	if (!err && js_true(js_get(run, "is_point")))
+		s->at.wall_ms = document_u64(run, "ms"); /* an empty point has no snapshot of its own */
 	return err;
 }
 
@@ -862,26 +895,28 @@ static int run_apply(struct standby *s, const char *at, struct js **run, struct 
 		const struct uuid id = document_uuid(*run, "backup_id");
 		const struct backup_info *latest =
 			standby_backup_due(&list, &(struct standby_snapshot){0}, NULL);
-		if (!*at && latest && !uuid_equal(&latest->id, &id))
+		const uint64_t point_ms = js_true(js_get(*run, "is_point")) ? document_u64(*run, "ms") : 0;
+		if (!*at && latest && !uuid_equal(&latest->id, &id) &&
+		    latest->created_wall_ns / NS_PER_MS >= point_ms)
 			why_set(missed, OXE_DIFFERS, "not all volumes of its group have backup %s",
 				latest->name);
 		group_update(s, &list);
 		take_over_look(s->run, &list);
 		s->was_listed = true;
-		target_err =
-			backup_in(&list, &id) ? chosen_apply(s, &id, missed) : held_apply(s, &id, missed);
+		target_err = uuid_is_nil(&id)	     ? chosen_point_apply(s, point_ms, missed)
+			     : backup_in(&list, &id) ? chosen_apply(s, &id, missed)
+						     : held_run_apply(s, *run, missed);
 	}
 	if (target_err && !(err = job_check(s->run, why))) {
 		const bool had_run = *run;
 		js_free(*run);
 		s->was_listed = had_run;
 		err = standby_group_choose(s->restores, &job, NULL, at, 0, run, why);
-		const struct uuid id = document_uuid(*run, "backup_id");
 		if (had_run && !*run) {
 			*why = *missed;
 			err = target_err;
 		}
-		if (*run && (err = held_apply(s, &id, why)) == 0) {
+		if (*run && (err = held_run_apply(s, *run, why)) == 0 && !s->applied.is_point) {
 			struct js *status = status_of(s, NULL, NULL);
 			js_set_text(status, "backup", document_text(*run, "backup"));
 			job_result(s->run, status);
@@ -902,12 +937,14 @@ static int claim_store(struct standby *s, const struct js *run, struct node_why 
 }
 
 /* F4. If this pins it, it holds the run at which all members are promoted. */
-static int group_match(struct standby *s, const struct uuid *chosen_id, struct node_why *missed,
-		       struct node_why *why)
+static int group_match(struct standby *s, const struct uuid *chosen_id, uint64_t point_ms,
+		       struct node_why *missed, struct node_why *why)
 {
 	char at[UUID_TEXT_LEN + 1] = "";
 	struct js *run = NULL;
-	if (!uuid_is_nil(chosen_id))
+	if (point_ms)
+		standby_group_point_name(point_ms, at);
+	else if (!uuid_is_nil(chosen_id))
 		uuid_format(chosen_id, at);
 	/* One that has looked at its target, and found no group, need not wait for an unreachable target twice. */
 	const bool may_be_grouped =
@@ -933,12 +970,19 @@ static int promote(struct standby *s, struct node_why *why)
 	bool has_target = *s->target_name;
 	const struct uuid chosen_id = document_uuid(js_get(job_of(s->run)->spec, "promotion"), "backup_id");
 	struct node_why left_out = {0};
-	int err = group_match(s, &chosen_id, &left_out, why);
+	uint64_t point_ns;
+	const uint64_t point_ms =
+		js_time(js_get(js_get(job_of(s->run)->spec, "promotion"), "point"), &point_ns)
+			? point_ns / NS_PER_MS
+			: 0;
+	int err = group_match(s, &chosen_id, point_ms, &left_out, why);
 	if (err)
 		return err;
 	const bool was_grouped = js_is_object(s->group);
 	if (s->is_pinned && *left_out.message)
 		missed = left_out;
+	else if (point_ms)
+		err = s->is_pinned ? 0 : chosen_point_apply(s, point_ms, &missed);
 	else if (!uuid_is_nil(&chosen_id))
 		err = s->is_pinned ? 0 : chosen_apply(s, &chosen_id, &missed);
 	else if (has_target)
@@ -982,8 +1026,8 @@ static int promote(struct standby *s, struct node_why *why)
 	if (has_target && uuid_equal(&s->source_id, &s->io.id)) {
 		s->has_final_backup = true;
 		snapshots_delete(s); /* so that the result can name a hand-over that was passed over */
-		err = take_over_begin(s->restores, s->run, s->target_name, &s->applied, s->was_listed, result,
-				      why);
+		err = take_over_begin(s->restores, s->run, s->target_name, &s->applied, backup_of(s)->backup,
+				      s->was_listed, result, why);
 	}
 	if (err) {
 		js_free(result);
@@ -994,7 +1038,7 @@ static int promote(struct standby *s, struct node_why *why)
 		LOG_AT(is_current ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "standby.promoted",
 		       is_current ? "standby promoted" : "standby promoted without a final catch-up",
 		       F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name),
-		       F_UUID("backup", &s->applied.backup.id));
+		       F_UUID("backup", &backup_of(s)->backup.id));
 	return err;
 }
 

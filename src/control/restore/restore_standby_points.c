@@ -114,8 +114,16 @@ static int point_reached(void *ctx, const struct point_position *at, struct node
 static int head_replay(struct standby *s, const struct point_list *chain, struct point_position *at,
 		       bool goes_forward, struct node_why *why)
 {
+	const struct document *record =
+		document_find(node_facts(s->io.node), DOCUMENT_TARGET, s->target_name);
 	struct replay replay = {s, goes_forward ? now_ns(s) + KEEP_NS : UINT64_MAX};
-	const struct restore_points points = {s->target->target, s->source_id, chain, point_reached, &replay};
+	const struct restore_points points = {
+		s->target->target,
+		s->source_id,
+		chain,
+		point_reached,
+		&replay,
+		.marks_damage = record && !js_true(js_get(record->value, "is_read_only"))};
 	int err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &(struct uuid){0}, why);
 	if (!err)
 		err = restore_points_apply(s->run, &s->io, &points, at, &s->is_target_at_fault, why);
@@ -315,16 +323,17 @@ int standby_point_seek(struct standby *s, const struct backup_list *list, uint64
 }
 
 int restore_point_last(struct target *target, const struct backup_list *list, uint64_t until_ms,
-		       uint64_t *wall_ms, const struct backup_info **base, struct objects_why *why)
+		       uint64_t *wall_ms, struct objects_why *why)
 {
+	const struct backup_info *base = NULL;
 	struct point_position at;
 	struct point_list chain;
-	int err = repo_point_find(target, list, until_ms, base, &chain, why);
+	int err = repo_point_find(target, list, until_ms, &base, &chain, why);
 	if (err == OXE_RANGE) {
 		point_list_free(&chain);
-		err = repo_point_find(target, list, POINT_LATEST, base, &chain, why);
+		err = repo_point_find(target, list, POINT_LATEST, &base, &chain, why);
 	}
-	*wall_ms = !err && backup_point_position(*base, &at) ? chain_end(&at, &chain).wall_ms : 0;
+	*wall_ms = !err && backup_point_position(base, &at) ? chain_end(&at, &chain).wall_ms : 0;
 	*wall_ms = *wall_ms > until_ms ? 0 : *wall_ms;
 	point_list_free(&chain);
 	return err == OXE_RANGE ? 0 : err;

@@ -6,10 +6,14 @@
  *     3. the marker goes (restore_standby.c)
  *     4. the standby's snapshot becomes the base of the next backup
  *
+ * No backup has the content of a restore point. The record of such a promotion has that of the backup before the point, so it brings only the
+ * term, and step 4 starts a backup, at which a new chain begins.
+ *
  * Each step can be repeated (F5). The term follows from the job's id, and the record's id from the snapshot.
  */
 #include "control/restore/restore_impl.h"
 
+#include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_term.h"
 
@@ -57,8 +61,8 @@ static int record_announce(struct restores *r, struct job_run *run, const char *
 }
 
 int take_over_begin(struct restores *r, struct job_run *run, const char *target,
-		    const struct standby_snapshot *applied, bool is_reachable, struct js *result,
-		    struct node_why *why)
+		    const struct standby_snapshot *applied, struct incarnation backup, bool is_reachable,
+		    struct js *result, struct node_why *why)
 {
 	char ref[2 * UUID_TEXT_LEN + 2], volume[UUID_TEXT_LEN + 1], id[UUID_TEXT_LEN + 1];
 	const struct uuid volume_id = job_of(run)->volume_id,
@@ -74,7 +78,8 @@ int take_over_begin(struct restores *r, struct job_run *run, const char *target,
 	if (err)
 		return err;
 	struct repo_take_over record = {.term = term_next(r->node, &volume_id, &log, &job_of(run)->id),
-					.source = applied->backup,
+					.source = backup,
+					.point_ms = applied->is_point ? incarnation_ms(applied->backup) : 0,
 					.snapshot_id =
 						backup_base_content(target, INCARNATION_OF(&snapshot.info)),
 					.wall_ns = rt_wall_ns(node_rt(r->node))};
@@ -104,6 +109,20 @@ int take_over_end(struct restores *r, struct job_run *run, struct node_why *why)
 	const struct uuid volume_id = job_of(run)->volume_id,
 			  snapshot_id = document_uuid(job_of(run)->checkpoint, "base_snapshot_id");
 	snprintf(target, sizeof(target), "%s", document_text(job_of(run)->checkpoint, "base_target"));
-	const int err = *target ? backup_base_adopt(r->backups, &volume_id, target, &snapshot_id, why) : 0;
+	int err = 0;
+	if (*target && js_text(js_get(job_of(run)->checkpoint, "point"))) {
+		char volume[UUID_TEXT_LEN + 1], name[POOL_NAME_MAX + 1];
+		const struct backup_request request = {.id = uuid_derive(&snapshot_id),
+						       .volume = uuid_format(&volume_id, volume),
+						       .name = name,
+						       .target = target,
+						       .returns_at_once = true};
+		snprintf(name, sizeof(name), "promoted-%.8s",
+			 uuid_format(&request.id, (char[UUID_TEXT_LEN + 1]){0}));
+		if (!document_find_id(node_facts(r->node), DOCUMENT_JOB, &request.id))
+			err = backup_create(r->backups, &request, &(bool){false}, why);
+	} else if (*target) {
+		err = backup_base_adopt(r->backups, &volume_id, target, &snapshot_id, why);
+	}
 	return job_error_is_temporary(err) ? err : 0; /* without a base, the next backup reads more */
 }

@@ -66,7 +66,7 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 {
 	struct schedules *ss = d->ctx;
 	struct point_sender *sender = point_sender_find(ss->backups, volume_id);
-	if (!sender)
+	if (!sender || sender->is_running)
 		return;
 	struct schedule *s = mem_alloc(sizeof(*s));
 	const bool is_wanted =
