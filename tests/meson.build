@@ -80,7 +80,7 @@ test('change_sim', executable('change_sim_test', 'simulated/change_sim_test.c', 
 test('past_sim', executable('past_sim_test', 'simulated/past_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
 test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('conditions_sim', executable('conditions_sim_test', 'simulated/conditions_nodes_test.c', 'simulated/conditions_pools_test.c',
-  'simulated/conditions_volumes_test.c', 'simulated/conditions_backups_test.c', 'simulated/quiet_month_test.c', 'doubles/watched.c', '../src/sim/mutant_choice.c',
+  'simulated/conditions_volumes_test.c', 'simulated/conditions_backups_test.c', 'simulated/point_upkeep_test.c', 'simulated/quiet_month_test.c', 'doubles/watched.c', '../src/sim/mutant_choice.c',
   dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 300, env: killed_processes)
 test('start_sim', executable('start_sim_test', 'simulated/start_sim_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], env: killed_processes)

@@ -5,6 +5,7 @@
 #include "control/record/document.h"
 #include "control/record/record.h"
 #include "control/schedule/schedule_record.h"
+#include "control/volume/point_snapshot.h"
 
 #include <stdio.h>
 
@@ -39,7 +40,8 @@ int groups_list(struct call *c)
 	if (!node_facts(n))
 		return node_meta_away(n, &c->why);
 	list_for_each (g, &node_facts(n)->groups, link)
-		id_push(&attempts, &g->attempt);
+		if (!point_snapshot_name_is(g->name))
+			id_push(&attempts, &g->attempt);
 	struct js *list = js_array();
 	for (size_t i = 0; i < attempts.count; i++) { /* by id, since the records may change between turns */
 		g = node_facts(n) ? facts_group(node_facts(n), &attempts.ids[i]) : NULL;

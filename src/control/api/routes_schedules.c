@@ -407,7 +407,7 @@ int schedule_delete_call(struct call *c)
 int schedule_run_post(struct call *c)
 {
 	struct schedule s;
-	int err = schedule_request(c->api->schedules, param(c, 0), &s, &c->why);
+	int err = schedule_request(c->api->schedules, param(c, 0), 0, &s, &c->why);
 	if (!err)
 		result_schedule(c, &s, false);
 	return err;

@@ -2,7 +2,7 @@
  * backup_create.c: the job that makes a backup. See backup.h.
  *
  *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure,
- *                  verify_day, overdue_s, group_size, has_position, request_digest
+ *                  verify_day, overdue_s, group_size, has_position, group_ms, request_digest
  *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
  *                  and what its check has found for the last-backup record
  *
@@ -269,8 +269,11 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	if (request->group_size)
 		js_set_u64(job.spec, BACKUP_OPTION_GROUP, request->group_size);
 	const struct point_sender *sender = point_sender_to(b, &job.volume_id, job.target);
-	if (sender && !request->snapshot && !request->drops_snapshot)
+	const uint64_t group_ms = sender && request->group_size ? point_group_ms(n, sender, &snapshot.id) : 0;
+	if (group_ms || (sender && !*sender->group && !request->snapshot && !request->drops_snapshot))
 		js_set_bool(job.spec, "has_position", true);
+	if (group_ms)
+		js_set_u64(job.spec, "group_ms", group_ms);
 	/* Kubernetes repeats its request for ever. Once a failure is forgotten, that would back up later data under the old time. */
 	if (request->origin && strcmp(request->origin, BACKUP_ORIGIN_CSI) == 0)
 		js_set_bool(job.spec, "keeps_failure", true);
@@ -507,7 +510,7 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		if (js_true(js_get(job->spec, "has_position")))
 			backup_option_add(
 				info, mem_printf(BACKUP_OPTION_POINT "=%llu\n",
-						 (unsigned long long)point_wall_ms(info->created_wall_ns)));
+						 (unsigned long long)u64_or(document_u64(job->spec, "group_ms"), point_wall_ms(info->created_wall_ns))));
 		if (strcmp(info->schedule, BACKUP_ORIGIN_HAND_OVER) == 0)
 			backup_option_add(info, mem_strdup(BACKUP_OPTION_HANDED_OVER "=0\n"));
 		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);

@@ -4,6 +4,7 @@
 #include "backup/parallel.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
+#include "control/record/group_record.h"
 #include "control/runner/paced_io.h"
 #include "control/volume/point_snapshot.h"
 
@@ -31,7 +32,7 @@ struct step {
 	size_t count;
 	const struct stop *from, *to;
 	struct open_target *target; /* opened when it is first needed */
-	bool has_asked_target;
+	bool has_asked_target, awaits_group;
 	int volume_err;
 };
 
@@ -190,19 +191,35 @@ void point_senders_free(struct backups *b)
 
 /* ---- the snapshots ---- */
 
+uint64_t point_group_ms(const struct node *n, const struct point_sender *s, const struct uuid *snapshot_id)
+{
+	const struct fact_group *g = node_facts(n) ? facts_group_of_snapshot(node_facts(n), snapshot_id) : NULL;
+	return g && *s->group && g->state != GROUP_DELETING && strncmp(g->name, s->group, strlen(s->group)) == 0
+		       ? point_wall_ms(g->created_wall_ns)
+		       : 0;
+}
+
 static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
 {
 	struct step *t = ctx;
+	const struct facts *facts = node_facts(t->backups->node);
+	const struct snapshot_info *info = &snapshot->info;
+	const struct fact_group *g = facts ? facts_group_of_snapshot(facts, &info->id) : NULL;
 	char own_name[POOL_NAME_MAX + 1];
-	const bool is_hidden = point_snapshot_name_is(snapshot->info.name);
-	own_snapshot_name(t->sender->target, &snapshot->info.id, own_name);
-	if (!is_hidden && strcmp(own_name, snapshot->info.name) != 0)
+	const bool is_hidden = point_snapshot_name_is(info->name);
+	const uint64_t group_ms = is_hidden ? point_snapshot_group_ms(info->name)
+					    : point_group_ms(t->backups->node, t->sender, &info->id);
+	t->awaits_group = group_ms && (!facts || (g && g->state != GROUP_READY)); /* it may yet fail */
+	if (t->awaits_group)
+		return false;
+	own_snapshot_name(t->sender->target, &info->id, own_name);
+	if (!is_hidden && (*t->sender->group ? !group_ms : strcmp(own_name, info->name) != 0))
 		return true;
 	t->stops = mem_realloc(t->stops, (t->count + 1) * sizeof(*t->stops));
-	t->stops[t->count++] = (struct stop){.id = snapshot->info.id,
+	t->stops[t->count++] = (struct stop){.id = info->id,
 					     .at = {snapshot_content_id(snapshot, t->sender->target),
-						    point_wall_ms(snapshot->info.created_wall_ns)},
-					     .size_bytes = snapshot->info.size_bytes,
+						    u64_or(group_ms, point_wall_ms(info->created_wall_ns))},
+					     .size_bytes = info->size_bytes,
 					     .is_hidden = is_hidden};
 	return true;
 }
@@ -289,9 +306,13 @@ static int position_find(struct step *t, struct node_why *why)
 		err = chain_end_find(t, &bases[0], bases[1].wall_ms, why);
 	if (!err && !t->from && bases[1].wall_ms)
 		err = chain_end_find(t, &bases[1], POINT_LATEST, why);
-	if (!err && t->count)
-		err = hidden_delete(t, t->from ? t->from : t->stops + t->count, why);
-	return err;
+	if (err || !t->count)
+		return err;
+	/* The other members may have sent the points after the group's last backup, whose own may not have begun. */
+	const struct stop *end = t->from ? t->from : t->stops + t->count;
+	while (!t->from && *t->sender->group && end > t->stops && end[-1].is_hidden)
+		end--;
+	return hidden_delete(t, end, why);
 }
 
 /* ---- one point ---- */
@@ -399,7 +420,7 @@ static int step_take(struct step *t, struct node_why *why)
 		return err;
 
 	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */
-	if (t->from == &t->stops[t->count - 1]) {
+	if (t->from == &t->stops[t->count - 1] && !*s->group && !t->awaits_group) {
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
 		if (!has_changed)
 			err = point_snapshot_is_behind(&t->io, &t->from->id, &has_changed);

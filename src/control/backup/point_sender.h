@@ -7,6 +7,7 @@
  *
  * The chain passes through the snapshots of the volume's backups, so a restore can begin at any of them, and no backup waits for a point.
  * A hidden snapshot is taken only when none is left to send, and deleted when it is left behind, so there are at most two (P4).
+ * In a group, the sender takes no snapshot. Its chain passes through those of the group's points and backups only, at the times that they share.
  * Nothing is stored in the metastore: a successor finds the position from the target and the snapshots.
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
@@ -21,7 +22,7 @@
 #define POINT_EVERY_MIN_S 5u
 #define POINT_GROUP_EVERY_MIN_S 30u /* each holds the writes of all members */
 #define POINT_KEEP_S	  (2 * 86400u) /* by default */
-#define POINTS_KEPT_MAX	  250000u      /* a quarter of what a listing takes */
+#define POINTS_KEPT_MAX	  270000u /* 31 days at 10 s; a listing takes a few times as many */
 #define POINT_IDLE_MS	  (5 * 60 * 1000u) /* between the empty points of an idle volume */
 
 struct point_sender {
@@ -47,16 +48,13 @@ struct point_sender {
 
 	/* For whoever calls the steps and the checks. */
 	uint64_t every_s, keep_s;
+	char group[POOL_NAME_MAX + 1]; /* how the names of its schedule's group snapshots begin; "": it is in no group */
+	uint64_t group_slot;
+	struct node_why group_why; /* why the last point of the group failed, if this member takes them */
 	bool is_running, is_checking;
 	uint64_t due_wall_ns, backup_asked_ns, checked_wall_ns, checked_revision;
 	uint32_t backups_asked;
 };
-
-/* The time of a snapshot's point. It is rounded up, so that a point has nothing that was written after its time. */
-static inline uint64_t point_wall_ms(uint64_t created_wall_ns)
-{
-	return created_wall_ns / NS_PER_MS + 1;
-}
 
 /* None of these suspends. While a volume has a sender, its backups to that target get a position. */
 struct list *point_senders(struct backups *b);
@@ -64,6 +62,8 @@ struct point_sender *point_sender_find(struct backups *b, const struct uuid *vol
 struct point_sender *point_sender_to(struct backups *b, const struct uuid *volume_id, const char *target);
 struct point_sender *point_sender_add(struct backups *b, const struct uuid *volume_id, const char *target);
 void point_sender_remove(struct point_sender *s);
+/* The time of the point that a snapshot of the sender's group stands for; 0: it is none of those. */
+uint64_t point_group_ms(const struct node *n, const struct point_sender *s, const struct uuid *snapshot_id);
 /* For how long the target has lacked changes, at most. `is_late`: a person should hear of it. */
 uint64_t point_sender_lag_ms(struct backups *b, const struct point_sender *s, bool *is_late);
 /* It changes when a backup of the volume to its target has ended, or was deleted or verified. */

@@ -114,7 +114,7 @@ static int remove_group(struct groups *gs, struct fact_group *g, struct node_why
 		err = group_round(gs, g, GROUP_DISCARD, why);
 	if (!err)
 		err = record_delete(gs->node, g, why);
-	if (!err)
+	if (!err && !point_snapshot_name_is(g->name))
 		LOG_INFO("snapshot_group.deleted", "group snapshot deleted", F_UUID("group", &g->id),
 			 F_STR("group_name", g->name));
 	return err;
@@ -194,6 +194,8 @@ static int attempt_run(struct groups *gs, struct fact_group *g, uint64_t *pause_
 		(void)!remove_group(gs, g, &ignored);
 		return err;
 	}
+	if (point_snapshot_name_is(g->name))
+		return record_delete(n, g, why);
 	g->state = GROUP_READY;
 	return record_swap(n, g, why);
 }
@@ -230,6 +232,8 @@ static int create_claimed(struct groups *gs, const struct group_spec *spec, stru
 		return err;
 	err = attempt_run(gs, g, &out->pause_ns, why);
 	out->is_new = !err;
+	if (spec->is_point)
+		return err;
 	if (err)
 		LOG_WARN("snapshot_group.failed", why->message, F_UUID("group", &g->id),
 			 F_STR("group_name", g->name));
@@ -246,6 +250,8 @@ int group_create(struct groups *gs, const struct group_spec *spec, struct group_
 	struct claim claim;
 	*out = (struct group_outcome){0};
 	int err = volume_name_check(spec->name, why);
+	if (!err && spec->is_point != point_snapshot_name_is(spec->name))
+		err = why_set(why, OXE_INVAL, "the name \"%s\" is reserved for restore points", spec->name);
 	if (!err)
 		err = claim_begin(gs, &claim, spec->name, why);
 	if (err)

@@ -18,6 +18,9 @@
  * Each arrow is one compare-and-swap, and so is dissolving a ready group. In `deleting`, every member's snapshot is discarded by the node that serves the volume now. A record that
  * is not ready, and that its coordinator is not working on, is cleaned up in the background: by that node, or by any other once it is dead.
  *
+ * A group of restore points has the name of a hidden snapshot (point_snapshot.h), and takes such snapshots, which are named after their time.
+ * It is never ready: its record is deleted instead. So a member whose snapshot has no record knows that all the others have theirs.
+ *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */
 #ifndef OXBOW_CONTROL_GROUP_GROUP_H
@@ -34,7 +37,7 @@ const char *group_step_name(enum group_step step); /* "prepare" ... */
 /* What a coordinator asks of a node. */
 struct group_order {
 	enum group_step step;
-	char name[POOL_NAME_MAX + 1];
+	char name[POOL_NAME_MAX + 1]; /* the group's; in GROUP_SEAL, that of the snapshots */
 	struct uuid attempt;
 	struct uuid volume_id; /* only of GROUP_DISCARD */
 };
@@ -59,6 +62,7 @@ struct group_spec {
 	const char *name;
 	const char *const *volumes; /* references; another node's local volume as POOL/NAME or by its id */
 	uint32_t count;
+	bool is_point;
 };
 
 struct group_outcome {

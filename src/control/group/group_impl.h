@@ -11,6 +11,7 @@
 
 #include "control/group/group.h"
 #include "control/runner/owned.h"
+#include "control/volume/point_snapshot.h"
 
 struct groups {
 	struct node *node;

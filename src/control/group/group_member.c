@@ -33,6 +33,7 @@ struct part {
 		struct uuid volume_id, snapshot_id;
 		struct engine_hold *hold;
 		struct snapshot_permit permit;
+		struct volume_io io; /* only for a restore point */
 	} volumes[GROUP_MEMBERS_MAX];
 };
 
@@ -109,6 +110,28 @@ static int attempt_read(struct node *n, const struct group_order *o, struct fact
 	return err;
 }
 
+static bool hidden_count(void *count, const struct node_snapshot *s)
+{
+	*(uint32_t *)count += point_snapshot_name_is(s->info.name);
+	return true;
+}
+
+/* P4. All members wait for the slowest, because one that lacked an instant would be restored to an earlier one than the others. */
+static int point_check(struct node *n, struct part_volume *v, struct node_why *why)
+{
+	uint32_t count = 0;
+	int err = volume_io_open(n, &v->volume_id, &v->io, why);
+	v->io.gives_way = true;
+	if (!err)
+		err = point_volume_check(&v->io, false, why);
+	if (!err)
+		err = point_snapshots_walk(&v->io, hidden_count, &count, why);
+	if (!err && (count > 1 || volume_io_is_marked(&v->io)))
+		err = why_set(why, OXE_BUSY, "volume \"%s\" %s", v->io.name,
+			      count > 1 ? "has not sent its last point yet" : "is being restored");
+	return err;
+}
+
 static int volume_prepare(struct node *n, struct part_volume *v, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1], ref[UUID_TEXT_LEN + POOL_NAME_MAX + 2], name[POOL_NAME_MAX + 1];
@@ -135,7 +158,7 @@ static int volume_prepare(struct node *n, struct part_volume *v, struct node_why
 	err = mirrored_resync_check(n, &v->volume_id, 1, "take a snapshot of",
 				    why); /* its writes would be held meanwhile */
 	if (!err)
-		err = snapshot_permit_take(n, id, &v->snapshot_id, v->part->name, &v->permit, why);
+		err = point_snapshot_name_is(v->part->name) ? point_check(n, v, why) : snapshot_permit_take(n, id, &v->snapshot_id, v->part->name, &v->permit, why);
 	if (err)
 		return err;
 	err = engine_hold_new(node_engines(n), &v->volume_id, rt_now_ns(node_rt(n)) + SERVE_WAIT_NS,
@@ -201,9 +224,13 @@ static void volume_seal_main(void *arg)
 	struct node_why why = {0};
 	uint64_t pause_ns;
 	bool created, was_intact = engine_hold_is_intact(v->hold);
-	int err = was_intact ? node_snapshot_create(n, uuid_format(&v->volume_id, id), &v->snapshot_id,
-						    p->name, &created, &pause_ns, &snapshot, &why)
-			     : 0;
+	int err = 0;
+	if (was_intact && v->io.node)
+		err = why_failed(&why, point_snapshot_take_as(&v->io, &v->snapshot_id, p->name),
+				 "cannot take a snapshot of volume \"%s\"", v->io.name);
+	else if (was_intact)
+		err = node_snapshot_create(n, uuid_format(&v->volume_id, id), &v->snapshot_id, p->name, &created,
+					   &pause_ns, &snapshot, &why);
 	/* V15: a write that passed while the snapshot was being taken may be in it. */
 	bool is_intact = engine_hold_is_intact(v->hold);
 	engine_hold_free(v->hold);
@@ -239,8 +266,9 @@ static int seal(struct part *p, struct node_why *why)
 
 /* 0 also if the snapshot, or the volume, is not there. */
 static int snapshot_discard(struct node *n, const struct uuid *volume_id, const struct uuid *snapshot_id,
-			    struct node_why *why)
+			    bool is_hidden, struct node_why *why)
 {
+	struct volume_io io;
 	char volume[UUID_TEXT_LEN + 1], snapshot[UUID_TEXT_LEN + 1], ref[2 * UUID_TEXT_LEN + 2];
 	struct volume_ref v;
 	struct snapshot_info info;
@@ -249,6 +277,12 @@ static int snapshot_discard(struct node *n, const struct uuid *volume_id, const 
 	if (err)
 		return err == OXE_NOENT ? 0 : err;
 	uuid_format(snapshot_id, snapshot);
+	if (is_hidden && !v.ops->is_cluster_wide) {
+		err = volume_io_open(n, volume_id, &io, why);
+		if (!err)
+			err = why_failed(why, point_snapshot_delete(&io, snapshot_id), "cannot delete a snapshot");
+		return err == OXE_NOENT ? 0 : err;
+	}
 	if (!v.ops->is_cluster_wide)
 		return snapshot_get(v.local.p->pool, snapshot_id, &info) == 0
 			       ? node_snapshot_delete(n, snapshot, why)
@@ -295,7 +329,7 @@ static int discard(struct groups *gs, const struct group_order *o, struct node_w
 		}
 	}
 	list_add_tail(&gs->discards, &mine.link);
-	err = snapshot_discard(n, &o->volume_id, &mine.snapshot_id, why);
+	err = snapshot_discard(n, &o->volume_id, &mine.snapshot_id, point_snapshot_name_is(g.name), why);
 	list_del(&mine.link);
 	waitq_wake_all(&gs->changed);
 	return err;
@@ -314,6 +348,11 @@ int group_order_run(struct groups *gs, const struct group_order *order, struct n
 	}
 	if (!p || p->next != order->step)
 		return attempt_is_over(gs->node, why);
+	if (order->step == GROUP_SEAL && point_snapshot_name_is(p->name)) {
+		if (!point_snapshot_group_ms(order->name))
+			return why_set(why, OXE_INVAL, "the order names no time for the restore point");
+		memcpy(p->name, order->name, sizeof(p->name));
+	}
 	if (order->step == GROUP_SEAL)
 		return seal(p, why);
 	p->next = GROUP_SEAL;

@@ -68,6 +68,8 @@ int group_round(struct groups *gs, const struct fact_group *g, enum group_step s
 	for (uint32_t i = 0; i < g->count; i++) {
 		struct delivery d = {r, g->members[i].node_id, {.step = step, .attempt = g->attempt}, false};
 		memcpy(d.order.name, g->name, sizeof(d.order.name));
+		if (step == GROUP_SEAL && point_snapshot_name_is(g->name))
+			point_snapshot_name(point_wall_ms(g->created_wall_ns), d.order.name);
 		if (step == GROUP_DISCARD)
 			d.order.volume_id = g->members[i].volume_id;
 		if (step == GROUP_DISCARD ? group_member_node(gs->node, &g->members[i], &d.node_id)

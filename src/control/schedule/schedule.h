@@ -72,8 +72,8 @@ OX_CHECKED int schedule_get(struct schedules *ss, const char *ref, struct schedu
 			    struct node_why *why);
 /* What it has made stays. An id that names none counts as deleted. */
 OX_CHECKED int schedule_delete(struct schedules *ss, const char *ref, struct node_why *why);
-/* Asks for one run now, also of a paused schedule. out->request_s is its slot. */
-OX_CHECKED int schedule_request(struct schedules *ss, const char *ref, struct schedule *out,
+/* Asks for one run now, also of a paused schedule, unless one was asked for in the last rest_s. out->request_s is its slot. */
+OX_CHECKED int schedule_request(struct schedules *ss, const char *ref, int64_t rest_s, struct schedule *out,
 				struct node_why *why);
 /* Does this node's zone data give other times than the rules that the schedule has stored? */
 bool schedule_zone_is_outdated(struct schedules *ss, const struct schedule *s);

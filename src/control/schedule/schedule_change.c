@@ -595,12 +595,12 @@ static void request_set(struct node *n, struct schedule *s)
 	free(all);
 }
 
-int schedule_request(struct schedules *ss, const char *ref, struct schedule *out, struct node_why *why)
+int schedule_request(struct schedules *ss, const char *ref, int64_t rest_s, struct schedule *out, struct node_why *why)
 {
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++) {
 		err = schedule_get(ss, ref, out, why);
-		if (err)
+		if (err || llabs(schedule_now_s(ss->node) - out->request_s) < rest_s)
 			return err;
 		request_set(ss->node, out);
 		err = document_put(ss->node, DOCUMENT_SCHEDULE, out->name, schedule_encode(out),

@@ -4,12 +4,14 @@
 #include "base/log.h"
 #include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
+#include "control/group/group.h"
 
 #include <stdio.h>
 
 #define SENDERS_AT_ONCE	    4u /* each needs up to 64 MiB */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
+#define GROUP_OFFSET_S 15u /* so that its points do not meet the group snapshots of whole minutes */
 #define CHECK_EVERY_NS (3600 * NS_PER_S)
 #define CHECK_RETRY_NS (60 * NS_PER_S)
 #define CHECK_REST_NS (5 * NS_PER_S)
@@ -54,6 +56,50 @@ bool schedule_points_are_wanted(struct node *n, const struct uuid *volume_id)
 	return is_wanted;
 }
 
+/* Each member may ask, and one run serves them all. */
+static void group_run_ask(struct schedules *ss, const struct schedule *s, struct point_sender *sender, uint64_t rest_ns)
+{
+	struct schedule_clock clock = {0};
+	struct schedule_status status;
+	struct scheduled_volume v;
+	schedule_clock_set(&clock, s, schedule_now_s(ss->node));
+	if (!scheduled_volume_here(ss->node, &sender->volume_id, &v) ||
+	    !schedule_status_get(ss, s, &clock, &v, &status) || status.health == SCHEDULE_QUEUED ||
+	    status.health == SCHEDULE_RUNNING)
+		return;
+	struct schedule *stored = mem_alloc(sizeof(*stored));
+	sender->err = schedule_request(ss, s->name, (int64_t)(rest_ns / NS_PER_S), stored, &sender->why);
+	free(stored);
+}
+
+/* The member with the lowest id takes them for all. */
+static void group_point_take(struct schedules *ss, const struct schedule *s, struct point_sender *sender)
+{
+	char name[POOL_NAME_MAX + 1], ids[GROUP_MEMBERS_MAX][UUID_TEXT_LEN + 1];
+	const char *refs[GROUP_MEMBERS_MAX];
+	struct group_spec spec = {s->id, name, refs, .is_point = true};
+	struct schedule *first = mem_alloc(sizeof(*first));
+	size_t count;
+	bool takes = true;
+	struct scheduled_volume *all = scheduled_volumes(ss->node, false, &count);
+	for (const struct scheduled_volume *v = all; takes && v < all + count && spec.count < GROUP_MEMBERS_MAX; v++) {
+		if (!is_covered(ss->node, s, v) || !schedule_first(ss->node, v, first) || !uuid_equal(&first->id, &s->id))
+			continue;
+		takes = scheduled_volume_compare(v, &sender->volume_id) >= 0;
+		refs[spec.count] = uuid_format(&v->id, ids[spec.count]);
+		spec.count++;
+	}
+	free(all);
+	free(first);
+	struct group_outcome *outcome = mem_alloc(sizeof(*outcome));
+	struct node_why why = {0};
+	point_snapshot_name(uuid_hash(&s->id), name);
+	const bool has_failed = takes && (schedule_group_check(ss->node, s, &why) != 0 ||
+					  group_create(ss->groups, &spec, outcome, &why) != 0);
+	sender->group_why = has_failed ? why : (struct node_why){0};
+	free(outcome);
+}
+
 /* A chain begins at a backup, which need not wait for the schedule's next time. It counts as one of the schedule's. */
 static void first_backup_ask(struct schedules *ss, const struct schedule *s, struct point_sender *sender)
 {
@@ -68,6 +114,8 @@ static void first_backup_ask(struct schedules *ss, const struct schedule *s, str
 		return;
 	sender->backups_asked++;
 	sender->backup_asked_ns = now_ns;
+	if (s->is_group)
+		return group_run_ask(ss, s, sender, wait_ns);
 	const struct backup_request request = {.id = schedule_item_id(s, &sender->volume_id, slot_s, 0),
 					       .volume = uuid_format(&sender->volume_id, volume),
 					       .name = schedule_item_name(s, slot_s, name),
@@ -86,6 +134,7 @@ static void settings_take(struct schedules *ss, struct point_sender *sender, con
 	}
 	sender->every_s = s->every_s;
 	sender->keep_s = s->keep_points_s;
+	snprintf(sender->group, sizeof(sender->group), "%s%s", s->is_group ? s->name : "", s->is_group ? "-" : "");
 }
 
 static void sender_run(struct duty *d, const struct uuid *volume_id)
@@ -97,13 +146,18 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 	struct schedule *s = mem_alloc(sizeof(*s));
 	const bool is_wanted =
 		schedule_of_volume(d->node, volume_id, s) && strcmp(s->target, sender->target) == 0;
-	const uint64_t every_ns = (is_wanted ? s->every_s : POINT_EVERY_MIN_S) * NS_PER_S;
+	const uint64_t every_ns = (is_wanted && !s->is_group ? s->every_s : POINT_EVERY_MIN_S) * NS_PER_S;
 	const int earlier_err = sender->err;
 	struct scheduled_volume v;
 	sender->due_wall_ns = (rt_wall_ns(node_rt(d->node)) / every_ns + 1) * every_ns;
 	sender->is_running = true;
-	if (is_wanted)
+	if (is_wanted) {
+		const uint64_t slot = ((uint64_t)schedule_now_s(d->node) + GROUP_OFFSET_S) / s->every_s;
 		settings_take(ss, sender, s);
+		if (s->is_group && sender->group_slot && sender->group_slot != slot)
+			group_point_take(ss, s, sender);
+		sender->group_slot = slot;
+	}
 	if (is_wanted)
 		point_sender_step(ss->backups, sender);
 	else if (scheduled_volume_here(d->node, volume_id, &v))

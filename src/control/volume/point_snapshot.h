@@ -20,6 +20,21 @@ void point_volumes_list(struct node *n, bool only_low, struct id_list *volume_id
 OX_CHECKED int point_snapshots_drop(struct node *n, const struct uuid *volume_id, struct node_why *why);
 
 OX_CHECKED int point_snapshot_take(const struct volume_io *io);
+/* For a member of a group, whose snapshots are named after the time that they share. */
+OX_CHECKED int point_snapshot_take_as(const struct volume_io *io, const struct uuid *id, const char *name);
+#define POINT_NUMBER_RANDOM (1ull << 63)
+/* That time; 0: the snapshot is no group's. Does not suspend. */
+static inline uint64_t point_snapshot_group_ms(const char *name)
+{
+	const uint64_t number =
+		point_snapshot_name_is(name) ? strtoull(name + strlen(POINT_SNAPSHOT_PREFIX), NULL, 16) : 0;
+	return number & POINT_NUMBER_RANDOM ? 0 : number;
+}
+/* The time of a snapshot's point. It is rounded up, so that a point has nothing that was written after its time. */
+static inline uint64_t point_wall_ms(uint64_t created_wall_ns)
+{
+	return created_wall_ns / NS_PER_MS + 1;
+}
 OX_CHECKED int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapshot_id);
 /* All of the volume's snapshots, hidden or not, oldest first. `fn` may not suspend. */
 OX_CHECKED int point_snapshots_walk(const struct volume_io *io,

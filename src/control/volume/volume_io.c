@@ -533,15 +533,20 @@ int point_snapshot_take(const struct volume_io *io)
 {
 	char name[POOL_NAME_MAX + 1];
 	const struct uuid id = rt_random_uuid(io->node->options.rt);
+	point_snapshot_name(uuid_hash(&id) | POINT_NUMBER_RANDOM, name);
+	return point_snapshot_take_as(io, &id, name);
+}
+
+int point_snapshot_take_as(const struct volume_io *io, const struct uuid *id, const char *name)
+{
 	struct entered e;
 	const int err = enter(io, NULL, &e);
 	/* A marker is being taken, so this snapshot might have a part of what replaces the content. */
 	if (!err && engines_is_reserved(io->node->options.engines, &io->id))
 		return leave(&e, OXE_FENCED);
-	point_snapshot_name(uuid_hash(&id), name);
 	return err ? err
-		   : leave(&e, e.mirror ? mirror_snapshot(e.mirror, &id, name, NULL)
-					: snapshot_create(e.pool->pool, &io->id, &id, name, NULL));
+		   : leave(&e, e.mirror ? mirror_snapshot(e.mirror, id, name, NULL)
+					: snapshot_create(e.pool->pool, &io->id, id, name, NULL));
 }
 
 int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapshot_id)

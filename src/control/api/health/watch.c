@@ -253,6 +253,8 @@ static void points_look(struct watch *w, const struct point_sender *s)
 		     .volume = v.name, .name = s->target, .amount = age_format(lag_ns, age),
 		     .detail = s->err		 ? s->why.message
 			       : s->needs_backup ? "it needs a backup first"
+			       : *s->group_why.message ? s->group_why.message
+			       : *s->group ? "it waits for its group"
 						 : "the next one is still being sent, or waits for those of other volumes",
 		     .cause = s->is_target_at_fault ? key_of("target/%s", s->target).text : NULL);
 	if (s->is_cut)

@@ -1,0 +1,330 @@
+/* point_upkeep_test.c: restore points expire, their gaps and delays are told and mended, and the members of a group share their instants. */
+#include "backup/repo/repo_point.h"
+#include "doubles/watched.h"
+
+#include <stdio.h>
+
+#define ALONE	 .machine_count = 1
+#define THREE .machine_count = 3
+#define FAULTS	 objects_memory_faults(scenario.store)
+#define SCHEDULE "/v1/schedules/s"
+#define NEVER	 "\"cron\":\"0 0 29 2 *\""
+
+static struct content model;
+static uint32_t version;
+
+static uint64_t now_ms(void)
+{
+	return rt_wall_ns(rt_current()) / NS_PER_MS;
+}
+
+/* The newest object of a point that is not later, or NULL. `volume_id` "": of any volume. */
+static const char *point_find(const char *volume_id, uint64_t until_ms, struct point_name *out)
+{
+	const char *found = NULL;
+	struct point_name name;
+	for (size_t i = 0; i < objects_memory_count(scenario.store); i++) {
+		const char *key = objects_memory_name(scenario.store, i), *rest = strstr(key, "/points/");
+		if (rest && strstr(key, volume_id) && point_name_parse(rest + strlen("/points/"), &name) &&
+		    name.wall_ms <= until_ms && (!found || name.wall_ms > out->wall_ms)) {
+			found = key;
+			*out = name;
+		}
+	}
+	return found;
+}
+
+static bool has_point_until(uint64_t until_ms)
+{
+	return point_find("", until_ms, &(struct point_name){0});
+}
+
+static size_t count_of(const char *list)
+{
+	EXPECT(shows("/v1/backups?volume=" ID(1), ""));
+	return js_length(js_get(scenario.json, list));
+}
+
+static uint64_t window_ms(const char *end)
+{
+	uint64_t wall_ns = 0;
+	const size_t count = count_of("windows");
+	return count && js_time(js_get(js_at(js_get(scenario.json, "windows"), count - 1), end), &wall_ns)
+		       ? wall_ns / NS_PER_MS
+		       : 0;
+}
+
+static void points_begin(const char *settings)
+{
+	model = (struct content){0};
+	version = 0;
+	volume_make(MiB);
+	target_add();
+	must("POST", "/v1/schedules", "{\"name\":\"s\",\"action\":\"backup\",\"all_volumes\":true,%s}", settings);
+	AWAIT(window_ms("last"));
+	fiber_sleep(30 * NS_PER_S);
+}
+
+/* Returns a time whose point has the change. */
+static uint64_t change(void)
+{
+	struct point_name name;
+	content_set(&model, 0, 256, version ? 0 : 1);
+	version++;
+	content_set(&model, version % 250, 2, version);
+	content_write("v", &model);
+	const uint64_t written_ms = now_ms();
+	fiber_sleep(12 * NS_PER_S);
+	EXPECT(point_find(ID(1), POINT_LATEST, &name) && name.wall_ms + 1000 > written_ms);
+	return name.wall_ms;
+}
+
+static void restore(const char *volume, uint64_t at_ms, const char *name)
+{
+	char path[100], time[32], id[UUID_TEXT_LEN + 1];
+	snprintf(path, sizeof(path), "/v1/backups/%s/restore", volume);
+	must("POST", path, "{\"name\":\"%s\",\"at\":\"%s\",%s}", name, js_time_format(at_ms * NS_PER_MS, time),
+	     placement());
+	snprintf(id, sizeof(id), "%s", replied("id"));
+	job_await_done(id);
+}
+
+static void restore_gives(uint64_t at_ms, const struct content *wanted)
+{
+	restore("v", at_ms, "restored");
+	EXPECT(export_holds("restored", wanted));
+	volume_remove("restored");
+}
+
+static void backup_delete_oldest(void)
+{
+	char path[200];
+	EXPECT(count_of("backups"));
+	snprintf(path, sizeof(path), "/v1/backups/" ID(1) "@%s",
+		 document_text(js_at(js_get(scenario.json, "backups"), 0), "id"));
+	must("DELETE", path, "%s", "");
+}
+
+/* ---- retention ---- */
+
+WATCHED(points_stay_for_their_time_with_few_backups_and_then_expire, ALONE)
+{
+	static struct moment {
+		uint64_t wall_ms;
+		struct content content;
+	} moments[60];
+	points_begin("\"cron\":\"* * * * *\",\"keep_last\":1,\"every_s\":5,\"keep_points_s\":1200");
+	for (struct moment *m = moments; m < moments + ARRAY_COUNT(moments); m++) {
+		m->wall_ms = change();
+		m->content = model;
+		fiber_sleep(30 * NS_PER_S);
+		EXPECT(count_of("windows") == 1 && count_of("backups") <= 8);
+		EXPECT(window_ms("first") <= u64_max(moments->wall_ms, now_ms() - 1200 * 1000));
+	}
+	EXPECT(!has_point_until(now_ms() - 1700 * 1000));
+	const struct moment *oldest = moments;
+	while (oldest->wall_ms < now_ms() - 1190 * 1000)
+		oldest++;
+	restore_gives(oldest->wall_ms, &oldest->content);
+	all_stays_quiet();
+}
+
+WATCHED(points_go_with_the_backup_that_leads_to_them, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	const uint64_t first_ms = change();
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(30 * NS_PER_S);
+	const uint64_t second_ms = change();
+	backup_delete_oldest();
+	AWAIT(!has_point_until(first_ms));
+	restore_gives(second_ms, &model);
+	volume_remove("v");
+	fiber_sleep(120 * NS_PER_S);
+	EXPECT(window_ms("last") >= second_ms);
+	backup_delete_oldest();
+	AWAIT(!has_point_until(POINT_LATEST));
+}
+
+WATCHED(points_that_were_turned_off_go_although_their_backup_stays, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	const uint64_t at_ms = change();
+	must("PATCH", SCHEDULE, "{\"every_s\":0}");
+	fiber_sleep(30 * NS_PER_S);
+	for (int day = 0; day < 4; day++) {
+		char path[100];
+		for (int i = 0; i < 2; i++) {
+			must("POST", VOLUME "/backups", "{\"name\":\"b%d-%d\"}", day, i);
+			fiber_sleep(30 * NS_PER_S);
+		}
+		snprintf(path, sizeof(path), "/v1/backups/v@b%d-0", day);
+		must("DELETE", path, "%s", "");
+		fiber_sleep(30 * NS_PER_S);
+		EXPECT(has_point_until(at_ms) == (day < 2));
+		clocks_advance(DAY_S);
+	}
+	EXPECT(count_of("backups") == 5);
+}
+
+/* ---- gaps ---- */
+
+static bool holds_backups;
+
+static enum objects_fate pack_hold(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	while (holds_backups && op != OBJECTS_GET && op != OBJECTS_LIST && strstr(name, "/log/"))
+		fiber_sleep(NS_PER_S);
+	return OBJECTS_SERVED;
+}
+
+static void gap_is_told_and_mended(uint64_t before_ms, const struct content *before)
+{
+	condition_begins("PointsCut");
+	holds_backups = false;
+	condition_ends("PointsCut");
+	condition_begins("PointsGap");
+	const uint64_t after_ms = change();
+	EXPECT(count_of("backups") == 2 && count_of("windows") == 2);
+	restore_gives(before_ms, before);
+	restore_gives(after_ms, &model);
+	clocks_advance(3 * DAY_S);
+	condition_ends("PointsGap");
+}
+
+static void point_spoil(enum objects_damage damage, uint64_t *before_ms, struct content *before)
+{
+	char key[OBJECTS_KEY_MAX];
+	points_begin(NEVER ",\"every_s\":5");
+	*before_ms = change();
+	*before = model;
+	snprintf(key, sizeof(key), "%s", point_find("", change(), &(struct point_name){0}));
+	change();
+	objects_memory_damage(scenario.store, key, damage);
+	FAULTS->hook = pack_hold;
+}
+
+WATCHED(a_lost_point_is_found_within_an_hour_and_starts_a_backup, ALONE)
+{
+	static struct content before;
+	uint64_t before_ms;
+	point_spoil(OBJECTS_REMOVE, &before_ms, &before);
+	holds_backups = true;
+	clocks_advance(HOUR_S);
+	gap_is_told_and_mended(before_ms, &before);
+}
+
+WATCHED(a_verification_finds_a_damaged_point_and_starts_a_backup, ALONE)
+{
+	static struct content before;
+	char id[UUID_TEXT_LEN + 1];
+	uint64_t before_ms;
+	point_spoil(OBJECTS_FLIP_BIT, &before_ms, &before);
+	holds_backups = true;
+	must("POST", "/v1/backup-verifications", "{}");
+	snprintf(id, sizeof(id), "%s", replied("id"));
+	job_await_done(id);
+	EXPECT(document_u64(js_get(scenario.json, "result"), "damaged_point_count") == 1);
+	gap_is_told_and_mended(before_ms, &before);
+}
+
+WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, THREE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	change();
+	FAULTS->is_down = true;
+	fiber_sleep(700 * NS_PER_S);
+	all_stays_quiet();
+	content_set(&model, 7, 1, 999);
+	content_write("v", &model);
+	fiber_sleep(200 * NS_PER_S);
+	all_stays_quiet();
+	condition_begins("PointsBehind");
+	EXPECT(shows("/v1/health/cluster", "") && document_is(replied_condition("PointsBehind"), "cause", "target/t"));
+	FAULTS->is_down = false;
+	condition_ends("PointsBehind");
+	EXPECT(count_of("backups") == 1 && count_of("windows") == 1);
+	restore_gives(window_ms("last"), &model);
+}
+
+/* ---- groups ---- */
+
+static struct counting {
+	bool runs, has_ended;
+} counting;
+
+static int number_write(struct engine *e, void *number)
+{
+	uint64_t *block = mem_alloc_aligned(RT_IO_ALIGN, 4096);
+	for (size_t i = 0; i < 4096 / sizeof(*block); i++)
+		block[i] = *(uint32_t *)number;
+	const int err = engine_write(e, block, 0, 4096, 0);
+	free(block);
+	return err;
+}
+
+/* So at any instant v has the number that w has, or the next. */
+static void count_main(void *unused)
+{
+	(void)unused;
+	for (uint32_t number = 1; counting.runs; number++) {
+		client_insist("v", number_write, &number);
+		client_insist("w", number_write, &number);
+		fiber_sleep(300 * NS_PER_MS);
+	}
+	counting.has_ended = true;
+}
+
+static uint32_t number_at(const char *volume, uint64_t at_ms)
+{
+	static struct content found;
+	restore(volume, at_ms, "restored");
+	client_insist("restored", content_read, &found);
+	volume_remove("restored");
+	return found.blocks[0];
+}
+
+static enum objects_fate member_refuse(void *id, enum objects_op op, const char *name)
+{
+	return op == OBJECTS_PUT && strstr(name, id) ? OBJECTS_REFUSED : OBJECTS_SERVED;
+}
+
+WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
+{
+	static char other[UUID_TEXT_LEN + 1];
+	struct point_name own, its;
+	volume_add("w", MiB, "\"replicas\":3,\"node\":\"b\"");
+	EXPECT(shows("/v1/volumes/w", ""));
+	snprintf(other, sizeof(other), "%s", replied("id"));
+	points_begin(NEVER ",\"every_s\":30,\"is_group\":true");
+	counting = (struct counting){.runs = true};
+	fiber_spawn_big(rt_current(), "count", count_main, NULL);
+	const uint64_t first_ms = now_ms();
+	fiber_sleep(70 * NS_PER_S);
+	must("POST", VOLUME "/backups", "{\"name\":\"alone\"}");
+	fiber_sleep(40 * NS_PER_S);
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(40 * NS_PER_S);
+	FAULTS->hook = member_refuse;
+	FAULTS->hook_ctx = other;
+	fiber_sleep(100 * NS_PER_S);
+	FAULTS->hook = NULL;
+	fiber_sleep(40 * NS_PER_S);
+	fault_inject(KILL, B);
+	fault_await_end();
+	fiber_sleep(70 * NS_PER_S);
+	counting.runs = false;
+	const uint64_t last_ms = now_ms();
+	AWAIT(counting.has_ended && window_ms("last") > last_ms + 30000);
+	EXPECT(count_of("windows") == 1 && count_of("backups") == 3);
+	EXPECT(shows("/v1/snapshot-groups", "") && js_length(js_get(scenario.json, "groups")) == 1);
+	uint32_t instants = 0, later = UINT32_MAX;
+	for (uint64_t at_ms = last_ms; at_ms > first_ms; at_ms = own.wall_ms - 1, instants++) {
+		EXPECT(point_find(ID(1), at_ms, &own) && point_find(other, at_ms, &its) && own.wall_ms == its.wall_ms);
+		const uint32_t number = number_at("v", at_ms);
+		EXPECT(number - number_at("w", at_ms) <= 1 && number <= later);
+		later = number;
+	}
+	EXPECT(instants >= 9);
+}
