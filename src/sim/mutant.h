@@ -143,6 +143,16 @@ enum {
 	SCHEDULE_MUTANT_UNBOUNDED,
 };
 
+/* Restore points, for points_sim_test. */
+enum {
+	POINT_MUTANT_ZEROES_LEFT_OUT = 2701,
+	POINT_MUTANT_DATED_EARLY,
+	POINT_MUTANT_REVERT_UNDOES_NOTHING,
+	POINT_MUTANT_POSITION_NOT_SOUGHT,
+	POINT_MUTANT_SNAPSHOTS_PILE_UP,
+	POINT_MUTANT_LOW_POOL_UNNOTICED,
+};
+
 /* The metastore has a switch of its own, for meta_mutants_test. */
 enum meta_mutant {
 	META_NO_MUTANT,

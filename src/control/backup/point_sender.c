@@ -3,6 +3,7 @@
 
 #include "backup/parallel.h"
 #include "control/backup/backup_impl.h"
+#include "control/backup/point_revert.h"
 #include "control/runner/paced_io.h"
 #include "control/volume/point_snapshot.h"
 
@@ -28,6 +29,7 @@ struct step {
 	const struct stop *from, *to;
 	struct open_target *target; /* opened when it is first needed */
 	int volume_err;
+	const struct point_revert *revert; /* set while `from` is the snapshot that the volume went back to */
 };
 
 int point_nodes_check(struct node *n, struct node_why *why)
@@ -74,6 +76,8 @@ void point_sender_remove(struct point_sender *s)
 {
 	assert(!s->is_running);
 	list_del(&s->link);
+	point_revert_free(s->revert);
+	point_revert_free(s->next_revert);
 	free(s);
 }
 
@@ -151,7 +155,7 @@ void point_senders_free(struct backups *b)
 	struct shared_target *shared, *next_shared;
 	struct point_sender *s, *next;
 	list_for_each_safe (s, next, &b->senders, link)
-		free(s);
+		point_sender_remove(s);
 	list_for_each_safe (shared, next_shared, &b->point_targets, link) {
 		target_leave(shared->open);
 		free(shared);
@@ -166,7 +170,9 @@ static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
 	char own_name[POOL_NAME_MAX + 1];
 	const bool is_hidden = point_snapshot_name_is(snapshot->info.name);
 	own_snapshot_name(t->sender->target, &snapshot->info.id, own_name);
-	if (!is_hidden && strcmp(own_name, snapshot->info.name) != 0)
+	const bool is_reverted_to = t->revert && uuid_equal(&snapshot->info.id, &t->revert->snapshot_id);
+	if (!is_hidden && !is_reverted_to &&
+	    (strcmp(own_name, snapshot->info.name) != 0 || point_revert_has_passed(t->revert, &snapshot->info.id)))
 		return true;
 	t->stops = mem_realloc(t->stops, (t->count + 1) * sizeof(*t->stops));
 	t->stops[t->count++] = (struct stop){.id = snapshot->info.id,
@@ -183,7 +189,7 @@ static int stops_list(struct step *t, struct node_why *why)
 	t->from = t->to = NULL;
 	const int err = point_snapshots_walk(&t->io, stop_add, t, why);
 	for (size_t i = 0; i < t->count; i++)
-		if (uuid_equal(&t->stops[i].id, &t->sender->snapshot_id))
+		if (uuid_equal(&t->stops[i].id, t->revert ? &t->revert->snapshot_id : &t->sender->snapshot_id))
 			t->from = &t->stops[i];
 	return err;
 }
@@ -262,10 +268,16 @@ static int changes_list(void *ctx, uint64_t offset_bytes, struct point_range *ra
 			size_t *count, uint64_t *next_bytes)
 {
 	struct step *t = ctx;
+	const struct point_range *undone = point_revert_range(t->revert, offset_bytes);
+	*count = undone && undone->offset_bytes <= offset_bytes;
+	if (*count) {
+		*next_bytes = undone->offset_bytes + undone->len_bytes;
+		*ranges = (struct point_range){offset_bytes, *next_bytes - offset_bytes};
+		return 0;
+	}
 	struct vol_extent *extents = mem_alloc(EXTENTS_BATCH * sizeof(*extents));
 	size_t found = 0;
-	*count = 0;
-	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes, t->to->size_bytes,
+	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes, undone ? undone->offset_bytes : t->to->size_bytes,
 					 extents, u64_min(max, EXTENTS_BATCH), &found, next_bytes);
 	for (const struct vol_extent *e = extents; !err && e < extents + found; e++) {
 		ranges[(*count)++] = (struct point_range){e->offset_bytes, e->len_bytes,
@@ -318,6 +330,7 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 		return why_failed(why, t->volume_err, "cannot read what has changed in the volume");
 	if (err)
 		return target_failed(t->target, err, &said, why);
+	t->revert = NULL;
 	s->snapshot_id = t->to->id;
 	s->at = (struct point_position){step.to_id, step.wall_ms};
 	s->current_wall_ms = wall_ms;
@@ -339,13 +352,18 @@ static int step_take(struct step *t, struct node_why *why)
 	}
 	if (!err)
 		err = stops_list(t, why);
+	if (!err && !t->from && point_revert_covers(s->revert, &s->snapshot_id)) {
+		t->revert = s->revert;
+		err = stops_list(t, why);
+	}
 	if (!err && !t->from) {
+		t->revert = NULL;
 		err = position_find(t, why);
 		s->needs_backup = !err && !t->from;
 		if (!err && t->from)
 			err = stops_list(t, why);
 	}
-	if (err || !t->from)
+	if (err || !t->from || (err = hidden_delete(t, t->from, why))) /* an earlier step may have failed to */
 		return err;
 
 	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */
@@ -382,8 +400,15 @@ void point_sender_step(struct backups *b, struct point_sender *s)
 {
 	struct step t = {.backups = b, .sender = s};
 	struct node_why why = {0};
+	if (s->next_revert || !point_revert_covers(s->revert, &s->snapshot_id)) {
+		point_revert_free(s->revert);
+		s->revert = s->next_revert;
+		s->next_revert = NULL;
+	}
 	s->err = step_take(&t, &why);
 	s->why = why;
+	if (t.volume_err && point_revert_covers(s->next_revert, &s->snapshot_id))
+		t.volume_err = 0; /* a revert has deleted the snapshots meanwhile */
 	/* The snapshots are of another line since a revert, or cannot be read. Only a backup can go on from there. */
 	if (t.volume_err == OXE_NOENT || t.volume_err == OXE_IO || t.volume_err == OXE_CORRUPT)
 		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0;

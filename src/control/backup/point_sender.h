@@ -33,6 +33,7 @@ struct point_sender {
 	uint64_t current_wall_ms; /* the target has all that was written until then; 0: not known */
 	int err;		  /* of the last step */
 	struct node_why why;
+	struct point_revert *revert, *next_revert; /* see point_revert.h; a step keeps the one that it began with */
 
 	/* For whoever calls the steps. */
 	bool is_running;

@@ -5,6 +5,7 @@
 #include "base/size.h"
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
+#include "control/backup/point_revert.h"
 #include "control/backup/backup_settings.h"
 #include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
@@ -1022,6 +1023,21 @@ static int discarded_keep(struct restores *r, struct volume_ref *v, const char *
 						 : why_set(why, OXE_NOENT, "the volume was just deleted");
 }
 
+/* Resolves `v` again. The revert itself says what is wrong with the request. */
+static int points_prepare(struct restores *r, struct volume_ref *v, const char *snapshot, struct node_why *why)
+{
+	struct node_snapshot target;
+	struct volume_io io;
+	const struct uuid id = v->id;
+	if (!point_sender_find(r->backups, &id))
+		return 0;
+	if (volume_io_open(r->node, &id, &io, why) == 0 &&
+	    snapshot_of_volume(r->node, &io, snapshot, &target, why) == 0)
+		point_revert_note(r->backups, &io, &target.info.id);
+	const int err = volume_resolve(r->node, v->text, v, why);
+	return err || uuid_equal(&v->id, &id) ? err : why_set(why, OXE_NOENT, "the volume was just deleted");
+}
+
 int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
 		   const struct uuid *head_id, bool purges, struct job *out, struct node_why *why)
 {
@@ -1045,6 +1061,8 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		err = revert_hosts_fence(r->node, &v.id, snapshot, why);
 	if (!err && is_new && !purges && node_facts(r->node) && trash_keep_s(node_facts(r->node)))
 		err = discarded_keep(r, &v, snapshot, head_id, why);
+	if (!err && is_new)
+		err = points_prepare(r, &v, snapshot, why);
 	if (err)
 		return err;
 	bool needs_more =

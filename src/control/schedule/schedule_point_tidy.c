@@ -10,10 +10,12 @@
 #include "data/export/engine_incomplete.h"
 
 #define UNWANTED_REST_NS (30 * NS_PER_S)
+#define STAYS_LOW_REST_NS (10 * NS_PER_S) /* then each look asks all volumes in that pool */
 
 static void snapshots_drop(struct duty *d, const struct uuid *volume_id)
 {
-	(void)!point_snapshots_drop(d->node, volume_id, &(struct node_why){0}); /* what stays is found again */
+	if (point_snapshots_drop(d->node, volume_id, &(struct node_why){0}) != 0)
+		duty_wake(d);
 }
 
 static void crowding_find(struct duty *d)
@@ -25,6 +27,7 @@ static void crowding_find(struct duty *d)
 		is_any_low |= pool->is_full || fact_pool_is_low(pool);
 	if (is_any_low)
 		point_volumes_list(d->node, true, &found);
+	d->rest_ns = is_any_low && !found.count ? STAYS_LOW_REST_NS : NS_PER_S;
 	for (size_t i = 0; i < found.count; i++)
 		duty_offer(d, &found.ids[i], 0);
 	free(found.ids);
@@ -62,8 +65,7 @@ static void unwanted_find(struct duty *d)
 void schedule_point_tidy_start(struct schedules *ss)
 {
 	ss->crowding_points = (struct duty){
-		"points-space", ss, crowding_find, snapshots_drop, .news = NEWS_PLACEMENT | NEWS_VOLUMES,
-		.rest_ns = NS_PER_S};
+		"points-space", ss, crowding_find, snapshots_drop, .news = NEWS_RECORDS | NEWS_VOLUMES};
 	ss->unwanted_points = (struct duty){"points-tidy",
 					    ss,
 					    unwanted_find,

@@ -92,6 +92,7 @@ struct pool {
 		bool is_evicting; /* the jobs may still be freeing a deleted entry */
 		bool is_awaited;  /* a write has had to wait for that, so other jobs give way */
 	} trash;
+	uint64_t points_awaited_until_ns; /* see vol_write.c */
 
 	uint64_t recovery_ns, recovery_records, recovery_blocks_verified, recovery_blocks_rejected;
 	uint32_t

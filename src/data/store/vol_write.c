@@ -3,6 +3,30 @@
 #include "data/store/trash.h"
 #include "data/store/vol.h"
 
+#define POINTS_WAIT_NS (6 * NS_PER_S)
+#define POINTS_REST_NS (60 * NS_PER_S) /* after that wait */
+#define POINTS_LOOK_NS (50 * NS_PER_MS)
+
+/* P5: the node deletes the hidden snapshots in a pool that is low, but a client may fill it faster. For a replica, its primary waits instead. */
+static bool points_retry(const struct vol *vol, int err)
+{
+	struct pool *pool = vol->pool;
+	const uint64_t now_ns = rt_now_ns(pool->rt), until_ns = pool->points_awaited_until_ns;
+	const bool is_new = !until_ns || now_ns >= until_ns + POINTS_REST_NS;
+	const struct layer *l;
+	bool has_points = false;
+	if (err != OXE_NOSPC || pool_name_is_system(vol->volume->name) || (!is_new && now_ns >= until_ns))
+		return false;
+	list_for_each (l, catalog_layers(pool->catalog), age)
+		has_points |= l->is_point;
+	if (is_new && has_points)
+		pool->points_awaited_until_ns = now_ns + POINTS_WAIT_NS;
+	else if (is_new)
+		return false;
+	fiber_sleep(POINTS_LOOK_NS);
+	return true;
+}
+
 #define ZERO_TRIES 8u
 
 static const _Alignas(RT_IO_ALIGN) uint8_t zeroes[POOL_CLUSTER_BYTES];
@@ -20,7 +44,7 @@ int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t
 		readahead_changing(vol, offset_bytes, len_bytes);
 		err = vol->pool->format->write(vol, data, offset_bytes, len_bytes, flags);
 		gate_leave(vol->volume);
-	} while (unlikely(err) && trash_retry(vol->pool, &retry, err));
+	} while (unlikely(err) && (trash_retry(vol->pool, &retry, err) || points_retry(vol, err)));
 	if (!err && !(flags & VOL_FUA))
 		flush_early_written(vol);
 	group_done(&vol->calls);
@@ -41,7 +65,7 @@ static int blocks_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 		while (err == OXE_NOSPC && ++tries < ZERO_TRIES && space_has_quarantine(vol->pool->space) &&
 		       space_admit_metadata_wait(vol->pool->space) == 0);
 		gate_leave(vol->volume);
-	} while (trash_retry(vol->pool, &retry, err));
+	} while (trash_retry(vol->pool, &retry, err) || points_retry(vol, err));
 	return err;
 }
 

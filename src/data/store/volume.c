@@ -535,7 +535,6 @@ static int snapshot_with_slot(struct pool *pool, struct volume *v, const struct 
 				    .volume = number_of(v->number),
 				    .new_head = number_of(catalog_new_number(pool->catalog)),
 				    .new_head_slot = slot,
-				    .created_wall_ns = number_of(created_wall_ns),
 				    .size_bytes = number_of(v->size_bytes)};
 	memcpy(r.id, id->b, sizeof(r.id));
 	memcpy(r.new_head_id, head_id.b, sizeof(r.new_head_id));
@@ -546,6 +545,8 @@ static int snapshot_with_slot(struct pool *pool, struct volume *v, const struct 
 		err = journal_reserve(pool->journal, room);
 	if (err)
 		return err;
+	/* Only now, so that it has no write that began after its time. */
+	r.created_wall_ns = number_of(created_wall_ns ?: rt_wall_ns(pool->rt));
 	uint64_t seq = seal(pool, v, &r, pause_ns);
 	journal_unreserve(pool->journal, (struct journal_room){.blocks = room.blocks});
 	err = journal_wait(pool->journal, seq);
@@ -586,8 +587,6 @@ int layer_seal(struct pool *pool, const struct uuid *volume_id, const struct uui
 		err = control_enter_whole(pool);
 	if (err)
 		return err;
-	if (!created_wall_ns)
-		created_wall_ns = rt_wall_ns(pool->rt);
 	return control_leave(pool,
 			     snapshot_locked(pool, volume_id, layer_id, name, created_wall_ns, pause_ns));
 }

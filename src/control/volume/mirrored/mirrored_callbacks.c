@@ -35,6 +35,8 @@ void mirrored_pools_publish(struct node *n)
 	size_t size_bytes = sizeof(struct published_pools);
 	list_for_each (p, &facts->pools, link)
 		size_bytes += sizeof(struct published_pool);
+	bool has_points = false; /* then any pool may have hidden snapshots, which also go once it is full (P5) */
+	document_for_each(d, facts, DOCUMENT_SCHEDULE) has_points |= document_u64(d->value, "every_s") != 0;
 	struct published_pools *next = mem_zalloc(size_bytes), *before = n->mirrors->pools[0];
 	list_for_each (p, &facts->pools, link) {
 		const struct fact_node *node = facts_node(facts, &p->node_id);
@@ -47,7 +49,7 @@ void mirrored_pools_publish(struct node *n)
 		out->space.is_low = fact_pool_is_low(p);
 		out->space.file_system_is_full = p->is_file_system_full;
 		out->space.is_full = p->is_full;
-		out->recovering = load ? (uint8_t)u64_min(load->recovering, 2) : 0;
+		out->recovering = has_points ? 2 : load ? (uint8_t)u64_min(load->recovering, 2) : 0;
 		out->is_online = pool_is_served(n, p);
 		out->is_shut_down = node && node->is_restarting && !n->options.replaces_soon;
 	}

@@ -5,6 +5,7 @@
  * either outcome, and the first replica's is taken. But a snapshot that any replica holds as deleted is deleted.
  */
 #include "data/replication/layers/private.h"
+#include "data/store/point_layer.h"
 
 #define LAYERS_FEW NARROW(16, 2)
 
@@ -85,6 +86,7 @@ static bool is_begun(const struct mirror *m, const struct uuid *id)
 static bool snapshot_drop(struct mirror *m, const struct replica_layer *layer)
 {
 	struct deletion d = {{.send = deletion_send}, &layer->id};
+	if (!point_snapshot_name_is(layer->name))
 	LOG_INFO("layer.dropped", "deleted a snapshot that existed on only some replicas", F_VOLUME(m),
 		 F_UUID("layer", &layer->id), F_STR("name", layer->name), F_EPOCH(m));
 	request_once(m, &d.q, m->set->active);
