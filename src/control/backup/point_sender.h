@@ -39,6 +39,7 @@ struct point_sender {
 	bool is_target_at_fault;
 	struct node_why why;
 	uint64_t added_wall_ms, term_read_ms, sent_count, sent_bytes;
+	struct point_revert *revert, *next_revert; /* see point_revert.h; a step keeps the one that it began with */
 
 	/* Of the last check. */
 	struct point_window window;	   /* the latest; zeroed: there is none */
