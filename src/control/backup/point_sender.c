@@ -3,6 +3,9 @@
 
 #include "backup/parallel.h"
 #include "control/backup/backup_impl.h"
+#include "control/backup/backup_term.h"
+#include "control/backup/point_revert.h"
+#include "control/record/group_record.h"
 #include "control/runner/paced_io.h"
 #include "control/volume/point_snapshot.h"
 
@@ -10,6 +13,9 @@
 
 #define EXTENTS_BATCH 512u
 #define READS_AT_ONCE 8u
+#define LATE_INTERVALS 6u
+#define LATE_MIN_MS (5 * 60 * 1000u)
+#define TERM_EVERY_MS (5 * 60 * 1000u)
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -27,7 +33,9 @@ struct step {
 	size_t count;
 	const struct stop *from, *to;
 	struct open_target *target; /* opened when it is first needed */
+	bool has_asked_target, awaits_group;
 	int volume_err;
+	const struct point_revert *revert; /* set while `from` is the snapshot that the volume went back to */
 };
 
 int point_nodes_check(struct node *n, struct node_why *why)
@@ -61,10 +69,17 @@ struct point_sender *point_sender_find(struct backups *b, const struct uuid *vol
 	return NULL;
 }
 
+struct point_sender *point_sender_to(struct backups *b, const struct uuid *volume_id, const char *target)
+{
+	struct point_sender *s = point_sender_find(b, volume_id);
+	return s && strcmp(s->target, target) == 0 ? s : NULL;
+}
+
 struct point_sender *point_sender_add(struct backups *b, const struct uuid *volume_id, const char *target)
 {
 	struct point_sender *s = mem_zalloc(sizeof(*s));
 	s->volume_id = *volume_id;
+	s->added_wall_ms = rt_wall_ns(node_rt(b->node)) / NS_PER_MS;
 	snprintf(s->target, sizeof(s->target), "%s", target);
 	list_add_tail(&b->senders, &s->link);
 	return s;
@@ -72,9 +87,28 @@ struct point_sender *point_sender_add(struct backups *b, const struct uuid *volu
 
 void point_sender_remove(struct point_sender *s)
 {
-	assert(!s->is_running);
+	assert(!s->is_running && !s->is_checking);
 	list_del(&s->link);
+	point_revert_free(s->revert);
+	point_revert_free(s->next_revert);
 	free(s);
+}
+
+uint64_t point_sender_lag_ms(struct backups *b, const struct point_sender *s, bool *is_late)
+{
+	const uint64_t now_ms = rt_wall_ns(node_rt(b->node)) / NS_PER_MS;
+	const uint64_t lag_ms = now_ms - u64_min(now_ms, u64_or(s->current_wall_ms, s->added_wall_ms));
+	/* A first backup may wait for others, and has conditions of its own. */
+	*is_late = lag_ms > u64_max(LATE_INTERVALS * s->every_s * 1000, LATE_MIN_MS) &&
+		   !(s->needs_backup && !s->err &&
+		     backup_source_check(b, &s->volume_id, NULL, &(struct node_why){0}) != 0);
+	return lag_ms;
+}
+
+uint64_t point_sender_news(struct backups *b, const struct point_sender *s)
+{
+	const struct document *last = last_document(b->node, &s->volume_id, s->target);
+	return last ? last->revision : 0;
 }
 
 /* ---- the target ---- */
@@ -94,6 +128,7 @@ static int target_borrow(struct step *t, struct node_why *why)
 	struct shared_target *shared;
 	const struct document *d = target_document(b, t->sender->target);
 	const uint64_t revision = d ? d->revision : 0;
+	t->has_asked_target = true;
 	if (t->target)
 		return 0;
 	list_for_each (shared, &b->point_targets, link) {
@@ -151,7 +186,7 @@ void point_senders_free(struct backups *b)
 	struct shared_target *shared, *next_shared;
 	struct point_sender *s, *next;
 	list_for_each_safe (s, next, &b->senders, link)
-		free(s);
+		point_sender_remove(s);
 	list_for_each_safe (shared, next_shared, &b->point_targets, link) {
 		target_leave(shared->open);
 		free(shared);
@@ -160,19 +195,37 @@ void point_senders_free(struct backups *b)
 
 /* ---- the snapshots ---- */
 
+uint64_t point_group_ms(const struct node *n, const struct point_sender *s, const struct uuid *snapshot_id)
+{
+	const struct fact_group *g = node_facts(n) ? facts_group_of_snapshot(node_facts(n), snapshot_id) : NULL;
+	return g && *s->group && g->state != GROUP_DELETING && strncmp(g->name, s->group, strlen(s->group)) == 0
+		       ? point_wall_ms(g->created_wall_ns)
+		       : 0;
+}
+
 static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
 {
 	struct step *t = ctx;
+	const struct facts *facts = node_facts(t->backups->node);
+	const struct snapshot_info *info = &snapshot->info;
+	const struct fact_group *g = facts ? facts_group_of_snapshot(facts, &info->id) : NULL;
 	char own_name[POOL_NAME_MAX + 1];
-	const bool is_hidden = point_snapshot_name_is(snapshot->info.name);
-	own_snapshot_name(t->sender->target, &snapshot->info.id, own_name);
-	if (!is_hidden && strcmp(own_name, snapshot->info.name) != 0)
+	const bool is_hidden = point_snapshot_name_is(info->name);
+	const uint64_t group_ms = is_hidden ? point_snapshot_group_ms(info->name)
+					    : point_group_ms(t->backups->node, t->sender, &info->id);
+	t->awaits_group = group_ms && (!facts || (g && g->state != GROUP_READY)); /* it may yet fail */
+	if (t->awaits_group)
+		return false;
+	own_snapshot_name(t->sender->target, &info->id, own_name);
+	const bool is_of_backup = *t->sender->group ? group_ms != 0 : strcmp(own_name, info->name) == 0;
+	const bool is_reverted_to = t->revert && uuid_equal(&info->id, &t->revert->snapshot_id);
+	if (!is_hidden && !is_reverted_to && (!is_of_backup || point_revert_has_passed(t->revert, &info->id)))
 		return true;
 	t->stops = mem_realloc(t->stops, (t->count + 1) * sizeof(*t->stops));
-	t->stops[t->count++] = (struct stop){.id = snapshot->info.id,
+	t->stops[t->count++] = (struct stop){.id = info->id,
 					     .at = {snapshot_content_id(snapshot, t->sender->target),
-						    point_wall_ms(snapshot->info.created_wall_ns)},
-					     .size_bytes = snapshot->info.size_bytes,
+						    u64_or(group_ms, point_wall_ms(info->created_wall_ns))},
+					     .size_bytes = info->size_bytes,
 					     .is_hidden = is_hidden};
 	return true;
 }
@@ -183,7 +236,7 @@ static int stops_list(struct step *t, struct node_why *why)
 	t->from = t->to = NULL;
 	const int err = point_snapshots_walk(&t->io, stop_add, t, why);
 	for (size_t i = 0; i < t->count; i++)
-		if (uuid_equal(&t->stops[i].id, &t->sender->snapshot_id))
+		if (uuid_equal(&t->stops[i].id, t->revert ? &t->revert->snapshot_id : &t->sender->snapshot_id))
 			t->from = &t->stops[i];
 	return err;
 }
@@ -217,10 +270,28 @@ static int chain_end_find(struct step *t, const struct point_position *base, uin
 		t->from = &t->stops[i];
 		t->sender->snapshot_id = t->from->id;
 		t->sender->at = (struct point_position){t->from->at.content_id, wall_ms};
+		t->sender->current_wall_ms = u64_max(t->sender->current_wall_ms, wall_ms);
 		t->sender->may_be_begun = true;
 	}
 	point_list_free(&chain);
 	return target_failed(t->target, err, &said, why);
+}
+
+/* A point needs no lock, so nothing else would stop a cluster whose volume another has taken over. */
+static int backups_read(struct step *t, struct backup_list *list, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct term_loss loss;
+	t->sender->term_read_ms = rt_wall_ns(node_rt(t->backups->node)) / NS_PER_MS;
+	int err = target_borrow(t, why);
+	if (!err)
+		err = target_failed(t->target, target_list(t->target->public.target, &t->io.id, list, &said),
+				    &said, why);
+	if (!err)
+		err = term_observe(&t->target->public, &t->io.id, list, why);
+	if (!err && term_is_lost(t->backups->node, &t->io.id, &loss) && !strcmp(loss.target, t->sender->target))
+		err = why_set(why, OXE_REVOKED, "another cluster has taken the volume over");
+	return err;
 }
 
 /* The chain may not have reached the latest backup yet, so the one before it is tried first. A backup counts from its start. */
@@ -228,11 +299,7 @@ static int position_find(struct step *t, struct node_why *why)
 {
 	struct point_position bases[2] = {0}, at;
 	struct backup_list list = {0};
-	struct objects_why said = {""};
-	int err = t->count ? target_borrow(t, why) : 0;
-	if (!err && t->count)
-		err = target_failed(t->target, target_list(t->target->public.target, &t->io.id, &list, &said),
-				    &said, why);
+	int err = t->count ? backups_read(t, &list, why) : 0;
 	for (size_t i = 0; !err && i < list.count; i++) {
 		list.backups[i].is_complete = true;
 		if (backup_point_position(&list.backups[i], &at)) {
@@ -245,9 +312,13 @@ static int position_find(struct step *t, struct node_why *why)
 		err = chain_end_find(t, &bases[0], bases[1].wall_ms, why);
 	if (!err && !t->from && bases[1].wall_ms)
 		err = chain_end_find(t, &bases[1], POINT_LATEST, why);
-	if (!err && t->count)
-		err = hidden_delete(t, t->from ? t->from : t->stops + t->count, why);
-	return err;
+	if (err || !t->count)
+		return err;
+	/* The other members may have sent the points after the group's last backup, whose own may not have begun. */
+	const struct stop *end = t->from ? t->from : t->stops + t->count;
+	while (!t->from && *t->sender->group && end > t->stops && end[-1].is_hidden)
+		end--;
+	return hidden_delete(t, end, why);
 }
 
 /* ---- one point ---- */
@@ -262,10 +333,16 @@ static int changes_list(void *ctx, uint64_t offset_bytes, struct point_range *ra
 			size_t *count, uint64_t *next_bytes)
 {
 	struct step *t = ctx;
+	const struct point_range *undone = point_revert_range(t->revert, offset_bytes);
+	*count = undone && undone->offset_bytes <= offset_bytes;
+	if (*count) {
+		*next_bytes = undone->offset_bytes + undone->len_bytes;
+		*ranges = (struct point_range){offset_bytes, *next_bytes - offset_bytes};
+		return 0;
+	}
 	struct vol_extent *extents = mem_alloc(EXTENTS_BATCH * sizeof(*extents));
 	size_t found = 0;
-	*count = 0;
-	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes, t->to->size_bytes,
+	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes, undone ? undone->offset_bytes : t->to->size_bytes,
 					 extents, u64_min(max, EXTENTS_BATCH), &found, next_bytes);
 	for (const struct vol_extent *e = extents; !err && e < extents + found; e++) {
 		ranges[(*count)++] = (struct point_range){e->offset_bytes, e->len_bytes,
@@ -307,17 +384,24 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	struct objects_why said = {""};
 	const struct point_step step = {s->at.content_id, t->to->at.content_id,
 					u64_max(wall_ms, s->at.wall_ms + 1), t->to->size_bytes};
-	int err = target_borrow(t, why);
+	struct repo_control control = {0};
+	struct backup_list list = {0};
+	const bool reads_term = t->to != t->from && wall_ms > s->term_read_ms + TERM_EVERY_MS;
+	int err = reads_term ? backups_read(t, &list, why) : target_borrow(t, why);
+	backup_list_free(&list);
 	if (err)
 		return err;
 	err = repo_point_send(t->target->public.target, &s->volume_id, &step,
 			      s->may_be_begun && t->to != t->from,
-			      &(struct point_source){changes_list, part_read, t}, NULL, &said);
+			      &(struct point_source){changes_list, part_read, t}, &control, &said);
 	s->may_be_begun = err != 0;
+	s->sent_bytes += control.progress.sent_bytes;
+	s->sent_count += !err;
 	if (err && t->volume_err)
 		return why_failed(why, t->volume_err, "cannot read what has changed in the volume");
 	if (err)
 		return target_failed(t->target, err, &said, why);
+	t->revert = NULL;
 	s->snapshot_id = t->to->id;
 	s->at = (struct point_position){step.to_id, step.wall_ms};
 	s->current_wall_ms = wall_ms;
@@ -339,17 +423,22 @@ static int step_take(struct step *t, struct node_why *why)
 	}
 	if (!err)
 		err = stops_list(t, why);
+	if (!err && !t->from && point_revert_covers(s->revert, &s->snapshot_id)) {
+		t->revert = s->revert;
+		err = stops_list(t, why);
+	}
 	if (!err && !t->from) {
+		t->revert = NULL;
 		err = position_find(t, why);
 		s->needs_backup = !err && !t->from;
 		if (!err && t->from)
 			err = stops_list(t, why);
 	}
-	if (err || !t->from)
+	if (err || !t->from || (err = hidden_delete(t, t->from, why))) /* an earlier step may have failed to */
 		return err;
 
 	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */
-	if (t->from == &t->stops[t->count - 1]) {
+	if (t->from == &t->stops[t->count - 1] && !*s->group && !t->awaits_group) {
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
 		if (!has_changed)
 			err = point_snapshot_is_behind(&t->io, &t->from->id, &has_changed);
@@ -360,10 +449,8 @@ static int step_take(struct step *t, struct node_why *why)
 					  "cannot take a restore point's snapshot");
 		if (!has_changed) {
 			t->to = t->from;
-			if (now_ms >= s->at.wall_ms + POINT_IDLE_MS)
-				return point_send(t, now_ms, why);
 			s->current_wall_ms = now_ms;
-			return 0;
+			return now_ms >= s->at.wall_ms + POINT_IDLE_MS ? point_send(t, now_ms, why) : 0;
 		}
 		err = stops_list(t, why);
 	}
@@ -378,12 +465,31 @@ static int step_take(struct step *t, struct node_why *why)
 	return err;
 }
 
+int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why)
+{
+	struct step t = {.backups = b, .sender = s};
+	int err = target_borrow(&t, why);
+	if (!err)
+		err = points_check(t.target, s, why);
+	target_return(&t, err != 0);
+	s->failed_checks = err ? s->failed_checks + 1 : 0;
+	return err;
+}
+
 void point_sender_step(struct backups *b, struct point_sender *s)
 {
 	struct step t = {.backups = b, .sender = s};
 	struct node_why why = {0};
+	if (s->next_revert || !point_revert_covers(s->revert, &s->snapshot_id)) {
+		point_revert_free(s->revert);
+		s->revert = s->next_revert;
+		s->next_revert = NULL;
+	}
 	s->err = step_take(&t, &why);
 	s->why = why;
+	s->is_target_at_fault = s->err && t.has_asked_target && !t.volume_err;
+	if (t.volume_err && point_revert_covers(s->next_revert, &s->snapshot_id))
+		t.volume_err = 0; /* a revert has deleted the snapshots meanwhile */
 	/* The snapshots are of another line since a revert, or cannot be read. Only a backup can go on from there. */
 	if (t.volume_err == OXE_NOENT || t.volume_err == OXE_IO || t.volume_err == OXE_CORRUPT)
 		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0;
