@@ -191,6 +191,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 			      "also store a restore point this often, such as 10s; 0: none"},
 	[OPT_POINT_AT] = {"at", "TIME",
 			  "take the last restore point up to then: 14:31, '10 minutes ago', latest"},
+	[OPT_POINT_ZONE] = {"time-zone", "ZONE", "of --at, such as Europe/Berlin [$TZ, or this machine's]"},
 	[OPT_KEEP_POINTS] = {"keep-points", "DURATION", "keep restore points for this long [2d]"},
 	[OPT_KEEP_WITHIN] = {"keep-within", "DURATION", "keep all that are newer than this, such as 30d",
 			     .alias = "max-age"},
@@ -571,7 +572,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_FROM_SNAPSHOT, OPT_NO_KEEP_SNAPSHOT, OPT_SKIP_DAMAGED, OPT_ID), 0, 1, 2, backup_create_run},
 	{"backup", "list", "[VOLUME]", "list the backups in one target or in all", "With --from it needs no daemon, and takes the options of 'oxbow target add'.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
-	{"backup", "show", "VOLUME@NAME", "show a backup", "With --at, give VOLUME alone: it shows the restore point that a restore would take, and its backup.", OPTIONS(OPT_TARGET, OPT_POINT_AT), 0, 1, 2, backup_show_run},
+	{"backup", "show", "VOLUME@NAME", "show a backup", "With --at, give VOLUME alone: it shows the restore point that a restore would take, and its backup.", OPTIONS(OPT_TARGET, OPT_POINT_AT, OPT_POINT_ZONE), 0, 1, 2, backup_show_run},
 	{"backup", "restore", "[VOLUME@NAME [NEW]]", "restore a backup into a new volume, or into an existing one",
 	 "VOLUME alone means its latest backup, or with --at a restore point. A time without a zone is local. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "

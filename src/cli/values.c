@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <strings.h>
 #include <time.h>
+#include <unistd.h>
 
 uint64_t quantity_value(const struct cli *cli, const char *text, const char *what, struct quantity_form form)
 {
@@ -69,7 +70,16 @@ const char *point_time_value(const struct cli *cli, uint64_t *at_ns)
 {
 	static char time[JS_TIME_MAX];
 	const char *text = cli->values[OPT_POINT_AT];
+	const char *zone = cli->values[OPT_POINT_ZONE];
+	char file[256];
 	*at_ns = 0;
+	snprintf(file, sizeof(file), "/usr/share/zoneinfo/%s", zone ? zone : "");
+	/* The C library takes an unknown name for UTC. A POSIX rule has an offset. */
+	if (zone && (!*zone || access(file, R_OK) != 0) && strcspn(zone, "0123456789") >= strcspn(zone, "/"))
+		fail(EXIT_USAGE, "use a name like Europe/Berlin",
+		     "--time-zone: \"%s\" is not a known time zone", zone);
+	if (zone)
+		setenv("TZ", zone, 1);
 	if (!text || strcasecmp(text, "latest") == 0 || strcasecmp(text, "now") == 0)
 		return text ? "latest" : NULL;
 	*at_ns = u64_max(past_time_value(text, "--at"), NS_PER_MS);

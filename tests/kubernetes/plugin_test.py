@@ -5,12 +5,14 @@
 """
 import concurrent.futures
 import contextlib
+import datetime
 import functools
 import itertools
 import json
 import os
 import sys
 import unittest.mock
+import zoneinfo
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -140,7 +142,7 @@ def commands_get_their_input_and_return_their_status(world):
     expect_in(world.plugin("status", "--on", "elsewhere", status=1), "no daemon is running on elsewhere")
     expect_in(world.plugin("console", status=1), "console.port")
     for words in (["adopt"], ["adopt", "data"], ["adopt", "a/b", "-n", "c"], ["adopt", "a/b", "--discard-changes"], ["rollback", "a/b"],
-                  ["adopt", "a/b", "--overwrite"], ["restore", "a/b", "a/c", "v@b"]):
+                  ["adopt", "a/b", "--overwrite"], ["restore", "a/b", "a/c", "v@b"], ["restore", "a/b", "b1", "--at=1h"]):
         world.plugin(*words, status=2)
 
 
@@ -455,6 +457,36 @@ def a_group_is_restored_from_one_run(world):
         expect_in(world.plugin("restore", stranger, reference, target, "--only", "--dry-run"), "of ANOTHER")
 
 
+def claims_are_restored_to_a_time(world):
+    with App(world, storageClassName="oxbow") as app, Group(app) as group:
+        def lasts():
+            listed = (world.daemon.api.call("GET", f"/v1/backups?volume={volume}")["windows"] for volume in group.volumes)
+            return [windows[-1]["last"] if windows else "" for windows in listed]
+
+        def point_with(byte):
+            """A time at which both claims have it."""
+            def reached(time):
+                group.write(byte)
+                return min(lasts()) > time
+            for _ in range(2):
+                time = max(*lasts(), datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds"))
+                wait_until(lambda time=time: reached(time), "a restore point", 120, 0.5)
+            return time
+
+        world.daemon.cli("target", "add", group.name, f"file://{world.daemon.folder}-{group.name}")
+        world.daemon.cli("schedule", "create", group.name, "--cron=@yearly", f"--backup={group.name}", "--every=5s",
+                         *(f"--volume={volume}" for volume in group.volumes))
+        wait_until(lambda: all(lasts()), "the first backups", 60, 0.1)
+        second = datetime.datetime.fromisoformat(point_with(2)).astimezone(zoneinfo.ZoneInfo("Asia/Kolkata"))
+        point_with(3)
+        world.daemon.cli("schedule", "delete", group.name, "--yes")
+        world.zone = "Asia/Kolkata"
+        group.refuses(" IST, only to a time from", "restore", *group.titles, "--at", "yesterday 0:30")
+        expect_in(world.plugin("restore", *group.titles, "--dry-run"), "add --at latest")
+        expect_in(group.gives([2, 2], "restore", *group.titles, "--at", second.strftime("%Y-%m-%d %H:%M:%S.%f")), " IST: backup ")
+        world.zone = "UTC"
+
+
 def pods_stay_stopped_while_half_of_a_group_is_changed(world):
     with App(world, storageClassName="oxbow") as app, Group(app) as group:
         def fails(member, script):
@@ -663,6 +695,7 @@ TESTS = [
     a_claim_is_rolled_back_and_restored,
     a_group_is_rolled_back_whole_or_not_at_all,
     a_group_is_restored_from_one_run,
+    claims_are_restored_to_a_time,
     pods_stay_stopped_while_half_of_a_group_is_changed,
     a_second_rollback_takes_over,
     a_repeat_after_a_kill_at_every_step_keeps_the_writes_of_started_pods,

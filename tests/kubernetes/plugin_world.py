@@ -30,7 +30,7 @@ while [ "$1" != -- ]; do shift; done
 shift 2
 fault=$(dirname "$0")/fault
 [ ! -f "$fault" ] || . "$fault"
-exec {oxbow} -s {socket} "$@"
+TZ=UTC exec {oxbow} -s {socket} "$@"
 """
 
 
@@ -74,6 +74,7 @@ class World:
         self.git = {}  # the claims that are created whenever they are missing
         self.failing = set()  # the namespaces and passes whose copying pods fail
         self.copiers = {}
+        self.zone = "UTC"  # of the plugin's user
         self.fault = self.folder / "fault"  # shell commands that `kubectl exec` runs first, with the words after `oxbow`
         self.starting = lambda pod: None
         self.folder.mkdir()
@@ -95,7 +96,7 @@ class World:
             if kills(changes):
                 process.kill()
 
-        environment = {"PATH": f"{self.folder}:{os.environ['PATH']}", "TMPDIR": self.server.folder, "HOME": self.folder}
+        environment = {"PATH": f"{self.folder}:{os.environ['PATH']}", "TMPDIR": self.server.folder, "HOME": self.folder, "TZ": self.zone}
         changes, config = [], self.folder / f"kubeconfig-{uuid.uuid4()}"
         with http.server.ThreadingHTTPServer(("127.0.0.1", 0), Relay) as relay:
             relay.api, relay.changed = self.api, changed

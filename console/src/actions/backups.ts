@@ -1,6 +1,6 @@
 // Backups, and the volumes that are restored from them.
-import { type Schemas, type Volume, change } from "../api";
-import { option, oxbow, stamp, withWarnings } from "../format";
+import { SLOW_MS, type Schemas, type Volume, change, read, source } from "../api";
+import { clock, option, oxbow, stamp, withWarnings } from "../format";
 import { type Action, action } from "../parts/dialog";
 import { writableTargets } from "./targets";
 import { ANY_NODE, forEach, nameOf, refOf, replicaOptions } from "./volumes";
@@ -32,6 +32,8 @@ const backupRef = (backup: Backup) => `${backup.volume_id}@${backup.name}`;
 
 const STANDBY = "standby";
 
+const replacing = ({ name }: Volume) => ({ what: `The content of ${name} will be replaced, and no host can use it meanwhile. Oxbow takes a snapshot of it first.`, name });
+
 /** `volume` is the backup's own, if it still exists. */
 export function restoreBackup(backup: Backup, volume?: Volume): Action {
   const isNew = (v: Record<string, string>) => !v.into || v.into === STANDBY;
@@ -46,7 +48,7 @@ export function restoreBackup(backup: Backup, volume?: Volume): Action {
       replicas: { label: "Replicas", options: [["", "As at the backup"], ...replicaOptions()], shownIf: isNew },
       instant: { label: "Use it at once, while the data is fetched", kind: "checkbox", shownIf: (v) => !v.into },
     },
-    loss: (v) => (volume && !isNew(v) ? { what: `The content of ${volume.name} will be replaced, and no host can use it meanwhile. Oxbow takes a snapshot of it first.`, name: volume.name } : undefined),
+    loss: (v) => (volume && !isNew(v) ? replacing(volume) : undefined),
     commands: (v) => [
       oxbow("backup", "restore", backup.reference, volume && !isNew(v) ? option("into", refOf(volume)) : v.name || "NAME", option("target", backup.target), option("replicas", v.replicas), !!v.instant && "--instant", v.into === STANDBY && "--standby"),
     ],
@@ -57,6 +59,54 @@ export function restoreBackup(backup: Backup, volume?: Volume): Action {
         : await change("post", "/v1/backups/{backup}/restore", { path: { backup: backupRef(backup) }, body: { name: v.name, target, replicas: Number(v.replicas) || undefined, instant: !!v.instant, standby: v.into === STANDBY } });
       if (job.volume_id) location.hash = `#/volumes/${job.volume_id}`;
       return withWarnings(`Restoring ${backup.reference}.`, job.warnings);
+    },
+  });
+}
+
+type Window = Schemas["RestoreWindow"];
+
+/** In whole seconds, if it has any, so that a person can choose the times that are shown. */
+export function boundsOf(window: Window): [number, number] {
+  const [first, last] = [Date.parse(window.first), Date.parse(window.last)];
+  const rounded: [number, number] = [Math.ceil(first / 1000) * 1000, Math.floor(last / 1000) * 1000];
+  return rounded[0] <= rounded[1] ? rounded : [first, last];
+}
+
+/** `shown` may be minutes old, so the windows are listed again. */
+export async function restoreToTime(volume: Volume, shown: Window): Promise<Action> {
+  const { target, volume_id: backup } = shown;
+  const listed = await read(source("/v1/backups", { query: { volume: backup, target } }), { timeoutMs: SLOW_MS });
+  const windows = (listed.windows ?? []).map(boundsOf);
+  const [first, last] = windows.findLast(([first]) => first <= boundsOf(shown)[1]) ?? boundsOf(shown);
+  const spans = windows.map((bounds) => `from ${bounds.map((time) => clock(time)).join(" until ")}`).join(", or ");
+  const at = (v: Record<string, string>) => (v.to || (v.time ? new Date(v.time).toISOString() : "TIME"));
+  const isOffered = (time: number) => windows.some(([first, last]) => first <= time && time <= last);
+  return action({
+    title: `Restore ${volume.name} to a time`,
+    verb: "Restore",
+    about: `It can be restored to any time ${spans}. You get the last restore point up to then, which is what a power cut would have left.`,
+    fields: {
+      to: { label: "Restore to", options: first % 1000 ? [["latest", "The latest point"]] : [["", "A time"], ["latest", "The latest point"]] },
+      time: {
+        label: "Time",
+        kind: "time",
+        initial: new Date(last - new Date(last).getTimezoneOffset() * 60_000).toISOString().slice(0, 19),
+        help: `In ${Intl.DateTimeFormat().resolvedOptions().timeZone}. Of an hour that the clocks repeat, this means the first.`,
+        check: (time) => (isOffered(new Date(time).getTime()) ? undefined : `Choose a time ${spans}.`),
+        shownIf: (v) => !v.to,
+      },
+      into: { label: "Restore into", options: [["", "A new volume"], [volume.id, `${volume.name}, replacing its content`]] },
+      name: { label: "Name of the new volume", initial: `${volume.name}-restored`, shownIf: (v) => !v.into },
+    },
+    loss: (v) => (v.into ? replacing(volume) : undefined),
+    commands: (v) => [oxbow("backup", "restore", shown.volume, v.into ? option("into", refOf(volume)) : v.name || "NAME", option("target", target), option("at", at(v)))],
+    async run(v) {
+      const job = v.into
+        ? await change("post", "/v1/volumes/{volume}/restore", { path: { volume: v.into }, query: ANY_NODE, body: { backup, target, at: at(v) } })
+        : await change("post", "/v1/backups/{backup}/restore", { path: { backup }, body: { name: v.name, target, at: at(v) } });
+      const point = job.spec?.point;
+      if (job.volume_id) location.hash = `#/volumes/${job.volume_id}`;
+      return withWarnings(`Restoring ${volume.name} to ${typeof point === "string" ? `the point of ${clock(point)}` : "its latest backup"}.`, job.warnings);
     },
   });
 }

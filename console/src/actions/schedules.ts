@@ -12,6 +12,12 @@ const CRON_HELP = "MINUTE HOUR DAY MONTH WEEKDAY, or @hourly, @daily, @weekly";
 const workOptions = (targets: string[]): [string, string][] => [["snapshot", "Take snapshots"], ...targets.map((name): [string, string] => [`backup ${name}`, `Back up to ${name}`]), ["scrub", "Scrub"]];
 const work = (v: { work: string }) => (v.work.startsWith("backup ") ? { action: "backup" as const, target: v.work.slice("backup ".length) } : { action: v.work as "snapshot" | "scrub", target: undefined });
 
+const isBackup: Field["shownIf"] = (v) => !!v.work?.startsWith("backup ");
+const pointFields = (schedule?: Schedule): Record<"every" | "points", Field> => ({
+  every: { label: "Store a restore point every", kind: "duration", isOptional: true, initial: durationWord(schedule?.every_s ?? 0), help: "Like 10s. A volume can then be restored to any time.", shownIf: isBackup },
+  points: { label: "Keep restore points for", kind: "duration", initial: durationWord(schedule?.keep_points_s ?? 0) || "2d", shownIf: (v) => isBackup(v) && !!v.every },
+});
+
 /** For these volumes, or for those that a selector chooses. */
 export async function createSchedule(volumes?: Volume[]): Promise<Action> {
   const targets = (await writableTargets()).map(([name]) => name);
@@ -25,15 +31,18 @@ export async function createSchedule(volumes?: Volume[]): Promise<Action> {
       zone: { label: "Time zone", initial: Intl.DateTimeFormat().resolvedOptions().timeZone },
       selector: { label: "Volumes with these labels", isOptional: true, help: "Like tier=db. Empty: all volumes, present and future.", shownIf: () => !volumes },
       keep: { label: "Keep the latest", kind: "number", initial: "7", shownIf: (v) => v.work !== "scrub" },
+      ...pointFields(),
     },
     commands(v) {
       const { action, target } = work(v);
       const scope = volumes?.map((volume) => option("volume", refOf(volume))) ?? (option("label", v.selector) || "--all-volumes");
-      return [oxbow("schedule", "create", v.name || "NAME", option("cron", v.cron), option("time-zone", v.zone), `--${action}`, target, scope, option("keep-last", v.keep))];
+      const points = [option("every", typedDuration(v.every, "")), option("keep-points", typedDuration(v.points, ""))];
+      return [oxbow("schedule", "create", v.name || "NAME", option("cron", v.cron), option("time-zone", v.zone), `--${action}`, target, scope, option("keep-last", v.keep), points)];
     },
     async run(v) {
       const scope = volumes ? { volumes: volumes.map(({ id }) => id) } : v.selector ? { selector: v.selector } : { all_volumes: true };
-      const made = await change("post", "/v1/schedules", { body: { name: v.name, cron: v.cron, time_zone: v.zone, keep_last: v.keep ? Number(v.keep) : undefined, ...work(v), ...scope } });
+      const points = v.every ? { every_s: parseDuration(v.every), keep_points_s: parseDuration(v.points) } : {};
+      const made = await change("post", "/v1/schedules", { body: { name: v.name, cron: v.cron, time_zone: v.zone, keep_last: v.keep ? Number(v.keep) : undefined, ...work(v), ...scope, ...points } });
       return withWarnings(`Created schedule ${v.name}.`, made.warnings);
     },
   });
@@ -71,6 +80,7 @@ export async function editSchedule(schedule: Schedule): Promise<Action> {
       monthly: keep("Keep monthly ones", schedule.keep_monthly),
       yearly: keep("Keep yearly ones", schedule.keep_yearly),
       within: { label: "Keep all newer than", kind: "duration", isOptional: true, initial: durationWord(schedule.keep_within_s), help: "Like 30d", shownIf: isKeeping },
+      ...pointFields(schedule),
       limit: { ...rateField("Limit of each run", schedule.limit_bytes_per_s), shownIf: (v) => v.work !== "snapshot" },
     },
     isEdit: true,
@@ -79,7 +89,9 @@ export async function editSchedule(schedule: Schedule): Promise<Action> {
       const before = [...RULES.map((rule) => schedule[`keep_${rule}`]), schedule.keep_within_s];
       const after = [...RULES.map((rule) => Number(v[rule])), parseDuration(v.within) ?? 0];
       const what = `After its next run, the ${work(v).action}s that the new rules do not keep will be deleted.`;
-      return keepsLess(before, after) ? { what, name: schedule.name } : undefined;
+      if (keepsLess(before, after)) return { what, name: schedule.name };
+      const keepsFewerPoints = !!schedule.every_s && !!v.points && (parseDuration(v.points) ?? Infinity) < (schedule.keep_points_s ?? 0);
+      return keepsFewerPoints ? { what: "The restore points that are older than that will be deleted.", name: schedule.name } : undefined;
     },
     commands(v, changed) {
       const volumes = volumesIn(v.volumes);
@@ -91,6 +103,8 @@ export async function editSchedule(schedule: Schedule): Promise<Action> {
         "volumes" in changed && !v.scope && (volumes.length ? volumes : [""]).map((volume) => ["--volume", volume]),
         RULES.map((rule) => rule in changed && option(`keep-${rule}`, v[rule] || "0")),
         "within" in changed && option("keep-within", typedDuration(v.within, "0")),
+        "every" in changed && option("every", typedDuration(v.every, "0")),
+        "points" in changed && option("keep-points", typedDuration(v.points, "")),
         "limit" in changed && option("limit", typedRate(v.limit, "0")),
       ];
       return [oxbow("schedule", "update", schedule.name, words)];
@@ -105,6 +119,8 @@ export async function editSchedule(schedule: Schedule): Promise<Action> {
         ...("volumes" in changed && !v.scope && (volumes.length ? { volumes } : { clear_volumes: true })),
         ...Object.fromEntries(RULES.filter((rule) => rule in changed).map((rule) => [`keep_${rule}`, Number(v[rule])])),
         ...("within" in changed && { keep_within_s: parseDuration(v.within) ?? 0 }),
+        ...("every" in changed && { every_s: parseDuration(v.every) ?? 0 }),
+        ...(changed.points && { keep_points_s: parseDuration(v.points) }),
         ...("limit" in changed && { limit_bytes_per_s: parseSize(v.limit) ?? 0 }),
       };
       const saved = await change("patch", "/v1/schedules/{schedule}", { path: { schedule: schedule.name }, body });

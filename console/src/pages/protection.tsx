@@ -6,7 +6,7 @@ import { createSchedule, deleteSchedule, editSchedule, pauseSchedule, runSchedul
 import { addTarget, checkTarget, editTarget, removeTarget } from "../actions/targets";
 import { type Job, type Schemas, type Volume, read, source } from "../api";
 import { cronText } from "../cron_text";
-import { plural, sentence, size } from "../format";
+import { durationWord, plural, sentence, size } from "../format";
 import { type Live, useLive, useLoad } from "../live";
 import { type Place, setQuery } from "../location";
 import { Badge, Card, Empty, HealthBadge, Loaded, Notice, PAGE_SIZE, PageHead, Pager, Search, Table, Time, type Tone, VolumeLink, isUnprotected, offsetOf, replicasText } from "../parts/basics";
@@ -120,7 +120,10 @@ function Schedules() {
       </td>
       <td data-label="When">
         <span title={schedule.cron}>{cronText(schedule.cron) ?? <code>{schedule.cron}</code>}</span>
-        <small>{schedule.time_zone}</small>
+        <small>
+          {schedule.time_zone}
+          {!!schedule.every_s && ` · a restore point every ${durationWord(schedule.every_s)}`}
+        </small>
       </td>
       <td data-label="Covers">
         {plural(schedule.volume_count, "volume")}

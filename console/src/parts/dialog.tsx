@@ -10,7 +10,8 @@ import { Icon } from "./icon";
 
 export interface Field {
   label: string;
-  kind?: "size" | "duration" | "number" | "secret" | "checkbox";
+  /** A "time" is local, as `new Date()` reads it. */
+  kind?: "size" | "duration" | "number" | "secret" | "checkbox" | "time";
   /** Values and their labels. */
   options?: [string, string][];
   initial?: string;
@@ -133,6 +134,8 @@ function FieldInput({ name, field, value, mistake, set }: { name: string; field:
         </select>
       ) : field.kind === "checkbox" ? (
         <input {...common} type="checkbox" checked={!!value} onChange={(event) => set(event.currentTarget.checked ? "yes" : "")} />
+      ) : field.kind === "time" ? (
+        <input {...common} type="datetime-local" step="1" defaultValue={value} onInput={(event) => set(event.currentTarget.value)} />
       ) : (
         <input
           {...common}

@@ -1,6 +1,6 @@
-// A volume's snapshots and backups, the latest first.
+// A volume's snapshots, backups and restore points, the latest first.
 import { useState } from "preact/hooks";
-import { deleteBackup, restoreBackup, verifyBackup } from "../actions/backups";
+import { boundsOf, deleteBackup, restoreBackup, restoreToTime, verifyBackup } from "../actions/backups";
 import { deleteGroupSnapshot } from "../actions/groups";
 import { hasEnded } from "../actions/jobs";
 import { ANY_NODE, cloneSnapshot, deleteSnapshot, revertVolume, snapshotPath } from "../actions/volumes";
@@ -13,6 +13,8 @@ import { Icon } from "./icon";
 import { Jobs } from "./jobs";
 
 const STEP = 8;
+/** An idle volume has a point every 5 minutes. */
+const LONG_STEP_MS = 600_000;
 
 function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snapshot: Schemas["Snapshot"]; neighbours: number }) {
   // The daemon walks the snapshot's maps for this, so it is asked again only when the chain has changed.
@@ -79,6 +81,30 @@ export function BackupEntry({ backup, listed, volume }: { backup: Schemas["Backu
   );
 }
 
+function WindowEntry({ volume, window }: { volume: Volume; window: Schemas["RestoreWindow"] }) {
+  const [first, last] = boundsOf(window);
+  const { longest_step_from: from, longest_step_to: to, point_count: count } = window;
+  const stepMs = from && to ? Date.parse(to) - Date.parse(from) : 0;
+  const hasJump = from && to && stepMs > LONG_STEP_MS && stepMs > (2 * (last - first)) / count;
+  return (
+    <li>
+      <Icon name="history" />
+      <div>
+        <strong>
+          Any time from {clock(first)} until {clock(last)}
+        </strong>
+        <small>
+          {count.toLocaleString()} restore {count === 1 ? "point" : "points"} in {window.target} · {size(window.stored_bytes)}
+          {hasJump && ` · none between ${clock(from)} and ${clock(to)}`}
+        </small>
+      </div>
+      <div class="buttons">
+        <ActionButton opens={() => restoreToTime(volume, window)}>Restore to a time</ActionButton>
+      </div>
+    </li>
+  );
+}
+
 const NO_BACKUPS: Schemas["BackupList"] = { backups: [], jobs: [], is_partial: false, warnings: [] };
 
 /** Of one volume or one target. Each request lists objects in the targets, so it is repeated when a job starts or ends, and otherwise seldom. */
@@ -103,6 +129,7 @@ export function Timeline({ volume }: { volume: Volume }) {
   const entries = [
     ...(snapshots.data?.snapshots ?? []).map((snapshot, _, all) => ({ time: snapshot.created, view: <SnapshotEntry key={snapshot.id} volume={volume} snapshot={snapshot} neighbours={all.length} /> })),
     ...(backups.data?.backups ?? []).map((backup, _, all) => ({ time: backup.created, view: <BackupEntry key={backup.id} volume={volume} backup={backup} listed={all} /> })),
+    ...(backups.data?.windows ?? []).map((window) => ({ time: window.last, view: <WindowEntry key={`${window.target} ${window.first}`} volume={volume} window={window} /> })),
   ].sort((a, b) => (b.time ?? "").localeCompare(a.time ?? ""));
   return (
     <>

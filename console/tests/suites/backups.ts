@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { text } from "node:stream/consumers";
 import type { Schemas } from "../../src/api";
 import { until } from "../cluster";
-import { type Tests, act, button, go, inspect } from "../world";
+import { type Tests, act, button, go, inspect, refused } from "../world";
 
 export const tests: Tests = {
   async "backups are made, verified, restored and scheduled"({ nodes: [a, b], folder, visit }) {
@@ -50,6 +50,46 @@ export const tests: Tests = {
     await go(page, "protection?target=nas", "db@first");
     await act(page, ["More for db@first", "Delete backup"], {}, "first");
     await page.getByText("db@first").waitFor({ state: "detached" });
+  },
+
+  async "a volume is restored to a time in its window"({ nodes: [a, b], folder, visit }) {
+    mkdirSync(join(folder, "share"));
+    const { id } = await a.oxbow<Schemas["Volume"]>("volume", "create", "db", "--size", "16M", "--replicas", "2");
+    await a.shell(`oxbow target add nas file://${folder}/share`);
+    const page = await visit(await b.link());
+    await go(page, "protection", "replicas only");
+    const created = await act(page, ["Create schedule"], { Name: "s", "What to do": "Back up to nas", "Store a restore point every": "5s" });
+    assert.match(created, /--every 5s --keep-points 2d/);
+    const lastMs = async () => Date.parse((await a.oxbow<Schemas["BackupList"]>("backup", "list", "db")).windows?.at(-1)?.last ?? "");
+    const written = async (pattern: number) => {
+      await a.io("db", `write -P ${pattern} 0 1M`);
+      const after = Date.now() + 1000;
+      await until("a restore point", async () => (await a.io("db", "write -P 9 2M 4k")) && (await lastMs()) > after);
+      return lastMs();
+    };
+    await until("the first backup", lastMs);
+    const wanted = Math.ceil((await written(1)) / 1000) * 1000;
+    await until("that second to pass", () => Promise.resolve(Date.now() > wanted));
+    await written(2);
+    // The field leaves out seconds that are zero.
+    const local = (time: number) => page.evaluate((ms) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, 19).replace(/:00$/, ""), time);
+
+    await go(page, `volumes/${id}`, "Any time from");
+    await button(page, "Restore to a time").click();
+    const dialog = page.getByRole("dialog");
+    await dialog.getByLabel("Time", { exact: true }).fill(await local(wanted - 3_600_000));
+    await refused(page, "Choose a time from");
+    await inspect(page, "restore-to-a-time");
+    await button(page, "Cancel").click();
+    await inspect(page, "restore-window");
+    const command = await act(page, ["Restore to a time"], { Time: await local(wanted) });
+    assert(command.includes(`--at ${new Date(wanted).toISOString()}`), command);
+    await page.getByText("Restoring db to the point of").waitFor();
+    await until("the earlier content", () => b.io("db-restored", "read -P 1 0 1M").catch(() => false));
+
+    await go(page, "protection", "point every 5s");
+    assert.match(await act(page, ["More for s", "Edit schedule"], { "Store a restore point every": "" }), /update s --every 0$/);
+    assert.equal((await a.oxbow<Schemas["Schedule"]>("schedule", "show", "s")).every_s, 0);
   },
 
   async "only a backup that can be restored counts as protection"({ nodes: [a, b], folder, visit }) {

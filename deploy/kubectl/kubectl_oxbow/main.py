@@ -43,6 +43,7 @@ def parser_make() -> argparse.ArgumentParser:
     restore = verb_add("restore", "stop the pods of claims, restore backups into the claims, and start the pods")
     restore.add_argument("claims", nargs="+", metavar="NAMESPACE/CLAIM", help="a last word without a namespace is taken for the backup")
     restore.add_argument("source", nargs="?", default="", metavar="BACKUP", help="its name, or VOLUME@NAME [the claim's latest]")
+    restore.add_argument("--at", metavar="TIME", help="take the last restore point up to then: 14:31, '10 minutes ago', latest")
     restore.add_argument("--target", help="look only in this backup target")
     for verb in (revert, restore):
         verb.add_argument("--only", action="store_true", help="change only the named claims, although their group has more")
@@ -79,6 +80,8 @@ def options_parse(words: list[str]) -> argparse.Namespace:
         options.source = options.claims.pop()
     if options.verb == "restore" and "@" in options.source and len(set(options.claims)) > 1:
         parser.error("VOLUME@NAME is the backup of one claim. For several, give only its NAME")
+    if options.verb == "restore" and options.at is not None and (options.source or not options.at):
+        parser.error("--at needs a time, and chooses the backup itself")
     for i, word in enumerate(getattr(options, "claims", [])):
         namespace, _, name = word.rpartition("/")
         namespace = namespace or options.namespace

@@ -164,6 +164,7 @@ def check_held(cluster: Cluster, name: str) -> None:
 def prepared(cluster: Cluster, options: argparse.Namespace) -> tuple[Rollback, list[Rollback]]:
     """What is to be done, and the interrupted commands whose holds are to be lifted first."""
     request: list[object] = [options.verb, options.source, getattr(options, "target", None), options.only]
+    request += filter(None, [getattr(options, "at", None)])
     named, begun = list(dict.fromkeys(map("/".join, options.claims))), stored(cluster)
     # A repeat keeps its sources, although there may be a later backup by now.
     repeated = [record.changes for record, _ in begun if record.phase != "stopping" and record.request == request and

@@ -3,8 +3,11 @@ from __future__ import annotations
 
 import argparse
 import dataclasses
+import datetime
+import os
 import re
 import shlex
+import time
 
 from .cluster import CLAIMS, DRIVER, VOLUMES, Cluster, Failure, Object, ignoring, name_of, oxbow_id, say
 
@@ -19,9 +22,26 @@ class Change:
 
 
 def command_of(options: argparse.Namespace, titles: list[str], source: str, is_only: bool) -> str:
-    target = getattr(options, "target", None)
-    words = ("kubectl", "oxbow", options.verb, *titles, source, target and f"--target={target}", "--only" * is_only)
+    target, at = getattr(options, "target", None), getattr(options, "at", None)
+    words = ("kubectl", "oxbow", options.verb, *titles, f"--at={at}" if at else source, target and f"--target={target}", "--only" * is_only)
     return shlex.join(filter(None, words))
+
+
+def zone_here() -> str:
+    """In a form that a storage pod understands. Its own zone is UTC."""
+    zone = os.environ.get("TZ", "/etc/localtime").lstrip(":") or "UTC"
+    if not zone.startswith("/"):
+        return zone
+    offset = time.strftime("%z")
+    return os.path.realpath(zone).partition("zoneinfo/")[2] or f"<{offset}>{'+' if offset[0] == '-' else '-'}{offset[1:3]}:{offset[3:]}"
+
+
+def localized(text: str) -> str:
+    """With its times in this machine's zone."""
+    def local(match: re.Match[str]) -> str:
+        moment = datetime.datetime.fromisoformat(match[1] + "+00:00").astimezone()
+        return moment.strftime(f"%Y-%m-%d %H:%M:%S{match[2].replace('.000', '')} %Z")
+    return re.sub(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(\.\d{3})Z", local, text)
 
 
 def bound_volume(cluster: Cluster, title: str) -> Object:
@@ -64,6 +84,17 @@ def backup_change(title: str, volume_id: str, backup: Object) -> Change:
                   f"the group's run {backup['name']}" if is_grouped(backup) else "")
 
 
+def point_change(change: Change, point: Object) -> Change:
+    """`change` is to a backup of the same volume. Where that is later than all points, it stays."""
+    if not point["point"]:
+        return change if change.group else backup_change(change.title, change.volume_id, point)
+    return Change(change.title, change.volume_id,
+                  f"gets the content of {localized(point['point'])}: backup {point['reference']} and {point['point_count']} points. "
+                  "Its present content is kept in a snapshot",
+                  ["backup", "restore", point["volume_id"], f"--at={point['point']}", *change.words[3:]],
+                  change.group and "the group's restore point")
+
+
 def snapshot_change(title: str, volume_id: str, snapshot: Object, name: str) -> Change:
     return Change(title, volume_id, f"goes back to snapshot {name}, of {snapshot['created']}. Everything written since is discarded",
                   ["volume", "revert", f"{volume_id}@{snapshot['id']}"],
@@ -77,6 +108,7 @@ class Planner:
         self.bound = {oxbow_id(v): "{namespace}/{name}".format(**v["spec"]["claimRef"])  # titles by volume
                       for v in cluster.items(VOLUMES) if oxbow_id(v) and v["status"]["phase"] == "Bound"}
         self.listings: dict[str, Object] = {}  # by target
+        self.at: str = getattr(options, "at", None) or ""
 
     def changes(self) -> list[Change]:
         """Sorted by claim."""
@@ -209,7 +241,29 @@ class Planner:
         return whole
 
     def from_backup(self, title: str, volume_id: str) -> list[Change]:
-        return self.with_run(title, volume_id, self.latest_of(title, self.backups_of(title, volume_id)))
+        backups = self.backups_of(title, volume_id)
+        if not self.at:
+            backup = self.latest_of(title, backups)
+            if backup.get("takes_points") and not self.options.source:
+                say(f"{title} may have restore points after that backup. To get those changes too, add --at latest.")
+            return self.with_run(title, volume_id, backup)
+        backups = [backup for backup in backups if backup.get("takes_points")] or backups
+        changes = self.with_run(title, volume_id, self.latest_of(title, backups))
+        points = [self.point_of(change, self.at) for change in changes]
+        if self.at == "latest" and len(changes) > 1 and all(point["point"] for point in points):  # the last one that all of them have
+            points = [self.point_of(change, min(point["point"] for point in points)) for change in changes]
+        return [point_change(change, point) for change, point in zip(changes, points)]
+
+    def point_of(self, change: Change, at: str) -> Object:
+        """In the volume and the target of a change's backup."""
+        try:
+            point = self.cluster.oxbow("backup", "show", change.words[2].partition("@")[0], change.words[3], f"--at={at}",
+                                       f"--time-zone={zone_here()}")
+        except Failure as why:
+            raise Failure(f"{change.title}: {localized(str(why))}") from None
+        if at == self.at:
+            self.at = point["at"]  # "10 minutes ago" is to be the same time for all claims
+        return point
 
     def with_run(self, title: str, volume_id: str, backup: Object) -> list[Change]:
         changes = [backup_change(title, volume_id, backup)]

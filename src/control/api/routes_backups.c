@@ -256,7 +256,6 @@ int arg_point_time(struct call *c, uint64_t *at_ms)
 int backup_show(struct call *c)
 {
 	char target[POOL_NAME_MAX + 1], ref[REF_TEXT_MAX], kept[POOL_NAME_MAX + 1];
-	struct backup_info info;
 	struct point_choice choice = {0};
 	uint64_t at_ms;
 	node_facts_catch_up(c->api->node);
@@ -266,16 +265,17 @@ int backup_show(struct call *c)
 	if (!err)
 		err = backup_target_resolve(c->api->backups, arg_text(c, "target"), target, &c->why);
 	if (!err)
-		err = backup_find_info(c->api->backups, target, ref_tidy(param(c, 0), ref), &info, &c->why);
-	if (!err && at_ms)
-		err = backup_point_choose(c->api->backups, target, &info, at_ms, &choice, &c->why);
+		err = at_ms ? backup_point_choose(c->api->backups, target, ref_tidy(param(c, 0), ref), at_ms,
+						  &choice, &c->why)
+			    : backup_find_info(c->api->backups, target, ref_tidy(param(c, 0), ref),
+					       &choice.base, &c->why);
 	if (!err) {
-		const struct backup_info *shown = at_ms ? &choice.base : &info;
-		c->result = show_backup(target, shown);
+		c->result = show_backup(target, &choice.base);
 		js_set_text(c->result, "kept_snapshot",
-			    backup_kept_snapshot(c->api->node, target, shown, kept) ? kept : NULL);
+			    backup_kept_snapshot(c->api->node, target, &choice.base, kept) ? kept : NULL);
 	}
 	if (!err && at_ms) {
+		js_set_text(c->result, "at", arg_text(c, "at"));
 		js_set_time(c->result, "point", choice.wall_ms * NS_PER_MS);
 		js_set_u64(c->result, "point_count", choice.chain.count);
 	}

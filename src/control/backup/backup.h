@@ -154,10 +154,10 @@ OX_CHECKED int backup_list_infos(struct backups *b, const char *target, const ch
 struct point_window;
 OX_CHECKED int backup_point_windows(struct backups *b, const char *target, const struct backup_list *backups,
 				    struct point_window **out, size_t *count, struct node_why *why);
-/* As repo_point_choose, for the volume of that backup. Free out->chain in any case. OXE_INVAL: the time is in no window. */
+/* As repo_point_choose, for the volume that `ref` names. Free out->chain in any case. OXE_INVAL: the time is in no window. */
 struct point_choice;
-OX_CHECKED int backup_point_choose(struct backups *b, const char *target, const struct backup_info *any,
-				   uint64_t at_ms, struct point_choice *out, struct node_why *why);
+OX_CHECKED int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
+				   struct point_choice *out, struct node_why *why);
 /* Makes that error of its OXE_RANGE. Does not suspend. */
 int backup_point_refuse(const char *target, const struct backup_info *any, const struct objects_why *cause,
 			struct node_why *why);

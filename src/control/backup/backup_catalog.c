@@ -130,16 +130,20 @@ int backup_point_refuse(const char *target, const struct backup_info *any, const
 	return OXE_INVAL;
 }
 
-int backup_point_choose(struct backups *b, const char *target, const struct backup_info *any, uint64_t at_ms,
+int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
 			struct point_choice *out, struct node_why *why)
 {
 	struct objects_why said = {""};
 	struct open_target *t;
+	struct backup_info latest;
 	out->chain = (struct point_list){0};
 	int err = target_visit(b, target, 0, &t, why);
+	if (!err)
+		err = target_failed(t, backup_target_find(&t->public, ref, &latest, &said), &said, why);
 	if (!err) {
-		err = repo_point_choose(t->public.target, &any->volume_id, at_ms, js_time_format, out, &said);
-		err = err == OXE_RANGE ? backup_point_refuse(target, any, &said, why)
+		err = repo_point_choose(t->public.target, &latest.volume_id, at_ms, js_time_format, out,
+					&said);
+		err = err == OXE_RANGE ? backup_point_refuse(target, &latest, &said, why)
 				       : target_failed(t, err, &said, why);
 	}
 	target_leave(t);
