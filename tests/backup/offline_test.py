@@ -4,6 +4,7 @@
 tests/backup/offline_test.py [NAME ...]
 """
 
+import hashlib
 import json
 import os
 import pathlib
@@ -174,7 +175,22 @@ def a_wrong_location_is_explained():
         expect(os.listdir(root) == ["other"], "reading changed the folder")
 
 
+def stored_restore_points_of_format_1_are_listed_and_exported():
+    """KIND.json has the SHA-256 of the volume at some times. The point after the last of them is marked as damaged."""
+    with scratch_dir() as directory:
+        pathlib.Path(directory, "passphrase").write_text(PASSPHRASE)
+        for kind, flags in (("plain", ()), ("encrypted", ("--passphrase-file", directory + "/passphrase"))):
+            folder = f"{harness.ROOT}/tests/backup/points1/{kind}"
+            digests = json.loads(pathlib.Path(folder + ".json").read_text())
+            windows = json.loads(backup("list", "db", "--from", folder, "-o", "json", *flags).stdout)["windows"]
+            expect([(w["first"], w["last"]) for w in windows] == [(min(digests), max(digests))], f"the windows of {kind}: {windows}")
+            for time, digest in (*digests.items(), ("latest", digests[max(digests)])):
+                expect(hashlib.sha256(content("db", folder, "--at", time, *flags)).hexdigest() == digest, f"{kind} differs at {time}")
+            expect_refusal("only to a time from", "db", folder, "--at", "2027-01-01", *flags)
+
+
 TESTS = (
+    stored_restore_points_of_format_1_are_listed_and_exported,
     an_encrypted_target_is_listed_exported_and_served_after_its_cluster_is_gone,
     an_export_is_sparse_and_takes_as_long_as_its_data,
     an_existing_file_is_replaced_only_on_request_and_only_by_a_whole_one,

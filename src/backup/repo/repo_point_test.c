@@ -366,6 +366,74 @@ STORY(a_part_under_another_name_or_on_other_content_is_refused, 2)
 	CHECK_ERR(restore(POINT_LATEST), OXE_CORRUPT);
 }
 
+STORY(a_replay_can_mark_the_damage_that_it_meets, 1)
+{
+	struct point_list chain;
+	for (unsigned i = 0; i < 3; i++)
+		send(change(20, 0));
+	CHECK(objects_memory_damage(memory, part_name(&states[2], 0), OBJECTS_FLIP_BIT));
+	CHECK_ERR(restore(POINT_LATEST), OXE_CORRUPT);
+	MUST(repo_points_follow(target, &volume_id, &states[0].at, POINT_LATEST, &chain, &why));
+	CHECK_EQ(chain.count, 3);
+	restored = states[0];
+	CHECK_ERR(repo_points_replay(target, &volume_id, &chain, &restored.at,
+				     &(struct point_sink){part_apply, .marks_damage = true}, NULL, &why),
+		  OXE_CORRUPT);
+	point_list_free(&chain);
+	CHECK_STR(windows_check(), "0-1");
+}
+
+STORY(the_outcome_of_a_chain_is_that_of_its_last_change, 1)
+{
+	struct point_list chain;
+	struct point_step step = {0};
+	send(change(0, 0));
+	send(change(5000, 100));
+	send(change(0, 0));
+	MUST(repo_points_follow(target, &volume_id, &states[0].at, POINT_LATEST, &chain, &why));
+	MUST(repo_points_outcome(target, &volume_id, &chain, 1, &step, &why));
+	CHECK_EQ(step.size_bytes, 0);
+	MUST(repo_points_outcome(target, &volume_id, &chain, 3, &step, &why));
+	CHECK(step.size_bytes == (uint64_t)states[2].blocks * BLOCK &&
+	      uuid_equal(&step.to_id, &states[2].at.content_id));
+	point_list_free(&chain);
+}
+
+STORY(a_point_that_shrinks_the_volume_is_refused, 1)
+{
+	send(change(10, 0));
+	change(0, 1)->blocks -= 2;
+	send(&states[2]);
+	CHECK_ERR(restore(POINT_LATEST), OXE_DIFFERS);
+}
+
+TEST(a_header_with_a_part_of_a_block_is_damaged)
+{
+	const uint64_t cases[][3] = {
+		{MiB, BLOCK, BLOCK}, {MiB + 512, BLOCK, BLOCK}, {MiB, 512, BLOCK}, {MiB, BLOCK, 512}};
+	for (size_t i = 0; i < ARRAY_COUNT(cases); i++) {
+		struct point_range range = {cases[i][1], cases[i][2]};
+		struct point_part part = {.step.size_bytes = cases[i][0],
+					  .end_bytes = POINT_VOLUME_END,
+					  .ranges = &range,
+					  .count = 1};
+		struct text header = {0};
+		point_header_encode(&part, &header);
+		CHECK_ERR(point_header_decode((const uint8_t *)header.data, header.len_bytes, &part),
+			  i ? OXE_CORRUPT : 0);
+		point_part_free(&part);
+		text_free(&header);
+	}
+}
+
+TEST(a_window_is_never_rounded_to_a_time_outside_it)
+{
+	uint64_t ms[] = {1400, 3700, 1400, 1900};
+	point_window_round(&ms[0], &ms[1]);
+	point_window_round(&ms[2], &ms[3]);
+	CHECK(ms[0] == 2000 && ms[1] == 3000 && ms[2] == 1400 && ms[3] == 1900);
+}
+
 STORY(of_two_lines_from_one_content_the_later_is_followed, 1)
 {
 	send(change(10, 0));
