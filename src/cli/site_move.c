@@ -6,6 +6,7 @@
 #include "health_output.h"
 
 #include <stdio.h>
+#include <time.h>
 #include <unistd.h>
 
 #define NAMES_SHOWN 5u
@@ -335,6 +336,23 @@ static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *a
 	return planned;
 }
 
+/* No name has a colon or a space. "10m" and "yesterday" are times unless a backup has that name. */
+static bool is_time(struct cli *cli, const struct js *volumes, const char *at)
+{
+	uint64_t meanings_ns[2];
+	if (strpbrk(at, ": "))
+		return true;
+	bool is_unknown = moment_parse(at, (uint64_t)time(NULL) * NS_PER_S, meanings_ns) != MOMENT_INVALID;
+	for (size_t i = 0; is_unknown && i < js_length(volumes); i++) {
+		char *after = target_of("/promotion?at=", at, "&alone=true");
+		struct answer a = volume_call(cli, js_at(volumes, i), "GET", after, NULL);
+		is_unknown = a.status == 404;
+		answer_free(&a);
+		free(after);
+	}
+	return is_unknown;
+}
+
 static void name_add(struct text *names, size_t *count, const struct js *v)
 {
 	if (++*count <= NAMES_SHOWN)
@@ -544,10 +562,7 @@ int volume_promote_run(struct cli *cli)
 		fail(EXIT_USAGE, "", "give either volumes or --all");
 	if (at && !*at)
 		fail(EXIT_USAGE, "see 'oxbow backup list'", "--at needs a backup or a time");
-	if (at && strpbrk(at, ": ")) /* no name has these */
-		at = js_time_format(past_time_value(at, "--at"), time);
-	if (at)
-		js_set_text(body, "at", at);
+
 	if (cli->values[OPT_PROMOTE_ALONE])
 		js_set_bool(body, "alone", true);
 	struct js *lacking = js_array(), *left_out = standbys_refresh(cli);
@@ -555,6 +570,10 @@ int volume_promote_run(struct cli *cli)
 		standbys_complete(cli, lacking);
 	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true, left_out);
 	js_free(left_out);
+	if (at && is_time(cli, volumes, at))
+		at = js_time_format(past_time_value(at, "--at"), time);
+	if (at)
+		js_set_text(body, "at", at);
 	volumes = plans_fetch(cli, volumes, at);
 	js_push_all(volumes, lacking);
 	js_free(lacking);

@@ -1338,3 +1338,197 @@ TEST(a_standby_stops_before_a_gap_or_damage_and_goes_on_from_the_next_backup)
 {
 	scenario_play(gap_plot, 4);
 }
+
+static const char *at_body(uint64_t at_ms)
+{
+	static char body[64];
+	snprintf(body, sizeof(body), "{\"at\":\"%s\"}",
+		 js_time_format(at_ms * NS_PER_MS, (char[JS_TIME_MAX]){0}));
+	return body;
+}
+
+/* The standby is before the chosen point, or past it and a backup. */
+static void chosen_point_plot(void)
+{
+	static struct content contents[BACKLOG];
+	uint64_t times_ms[BACKLOG];
+	points_begin();
+	backlog_make(times_ms, contents);
+	if (scenario.variant != 1) {
+		source_grow();
+		EXPECT(backup_succeeds(AWAY));
+		point_await(HOME, point_make(AWAY));
+	}
+	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(times_ms[0] - 3600000)) == 400 &&
+	       strstr(scenario.reply, "only to a time from"));
+	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(wall_ms() + 3600000)) == 400);
+	moments_begin(EACH_STEP, HOME);
+	command_run(HOME, VOLUME "/promote", at_body(times_ms[3] + 500));
+	EXPECT(time_ms(result("point")) == times_ms[3]);
+	moments_end();
+	fault_await_end();
+	EXPECT(holds(HOME, "v", &contents[3]) && (scenario.variant != 1 || !points.pack_reads));
+}
+
+TEST(a_standby_is_promoted_at_a_chosen_point_even_if_it_is_past_that)
+{
+	scenario_play(chosen_point_plot, 2);
+	scenario_sweep(chosen_point_plot, CRASHES | KILL);
+}
+
+static void schedules_main(void *machine)
+{
+	while (!((struct machine *)machine)->is_ready)
+		fiber_sleep(10 * NS_PER_MS);
+	schedules_begin(machine);
+}
+
+/* Also after each restart. */
+static void home_schedules_begin(struct machine *m)
+{
+	if (m != AWAY)
+		fiber_spawn_big(m->rt, "schedules", schedules_main, m);
+}
+
+static void planned_points_plot(void)
+{
+	points_begin();
+	point_schedule_make(HOME);
+	moments_begin(EACH_STEP, HOME);
+	planned_move(AWAY, HOME);
+	EXPECT(scenario.has_struck || !points.pack_reads);
+	point_await(AWAY, point_make(HOME));
+	planned_move(HOME, AWAY);
+	moments_end();
+	fault_await_end();
+	point_await(HOME, point_make(AWAY));
+	blind_promote();
+	EXPECT(holds(HOME, "v", &story.written));
+}
+
+TEST(a_planned_move_loses_nothing_and_the_old_site_follows_the_new_ones_points)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_sweep(planned_points_plot, RESTART | POWER_CUT | KILL | REPLY_LOST);
+	scenario.options.process_begin = NULL;
+}
+
+static void copy_await(const char *name)
+{
+	char path[64];
+	snprintf(path, sizeof(path), "/v1/volumes/%s?home=true", name);
+	AWAIT(ask(HOME, "GET", path, "%s", "") == 200 &&
+	      document_is(js_get(scenario.json, "restore"), "state", "following"));
+}
+
+/* The old site goes on writing and sending. A second standby, "w", sees all of that. In variant 1 the old site's clock is behind. */
+static void forced_points_plot(void)
+{
+	char diverged[2 * POOL_NAME_MAX];
+	points_begin();
+	point_schedule_make(HOME);
+	AWAIT(ask(HOME, "POST", "/v1/backups/v/restore", "{\"name\":\"w\",\"standby\":true,%s}",
+		  placement()) < 300);
+	copy_await("w");
+	if (scenario.variant)
+		machines_for_each (m)
+			sim_node_set_wall(m->sim_node, rt_wall_ns(AWAY->rt) + 100 * NS_PER_S);
+	(void)point_make(AWAY);
+	const struct content promoted = story.written;
+	moments_begin(EACH_STEP, HOME);
+	command_run(HOME, VOLUME "/promote", "");
+	const uint64_t promoted_ms = time_ms(result("point"));
+	EXPECT(promoted_ms && (scenario.has_struck || !js_text(result("not_announced"))));
+	moments_end();
+	fault_await_end();
+	AWAIT(!reports(HOME, "does not know yet"));
+	for (int i = 0; i < 30; i++) {
+		blocks_change(AWAY);
+		fiber_sleep(NS_PER_S);
+		const struct js *second = standby_of("w");
+		EXPECT(time_ms(js_get(second, "point")) <= promoted_ms ||
+		       time_ms(js_get(second, "backup_created")) > promoted_ms);
+	}
+	const struct content later = story.written;
+	EXPECT(!backup_succeeds(AWAY) && holds(HOME, "v", &promoted));
+	(void)window_last(HOME, "v");
+	EXPECT(time_ms(js_get(js_at(js_get(scenario.json, "windows"), 0), "last")) == promoted_ms);
+
+	story.written = promoted;
+	const uint64_t point_ms = point_make(HOME);
+	AWAIT(time_ms(js_get(standby_of("w"), "point")) >= point_ms);
+	command_run(AWAY, VOLUME "/demote", "");
+	snprintf(diverged, sizeof(diverged), "v@%s", js_text(result("diverged_snapshot")));
+	point_await(AWAY, point_ms);
+	EXPECT(holds(AWAY, diverged, &later) && !reports(HOME, "Backup"));
+	member_promote("w", "");
+	EXPECT(holds(HOME, "w", &story.written));
+	planned_move(HOME, AWAY);
+}
+
+TEST(after_a_forced_promotion_at_a_point_the_old_sites_later_points_reach_no_window_or_standby)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_play(forced_points_plot, 2);
+	scenario_sweep(forced_points_plot, RESTART | POWER_CUT | KILL | REPLY_LOST);
+	scenario.options.process_begin = NULL;
+}
+
+static uint64_t member_point_ms(const char *name)
+{
+	return time_ms(js_get(standby_of(name), "point"));
+}
+
+/* Returns the time of a point that has the writes. */
+static uint64_t group_point_make(void)
+{
+	members_write();
+	const uint64_t written_ms = wall_ms();
+	AWAIT(time_ms(js_get(window_last(AWAY, "data"), "last")) > written_ms);
+	return time_ms(js_get(window_last(AWAY, "data"), "last"));
+}
+
+enum { LOG_UNSENT, LOG_UNFETCHED, GROUP_AT, GROUP_HANDED_OVER, GROUP_VARIANTS };
+
+static void group_points_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 "
+		   "*\",\"keep_last\":9,\"every_s\":30,"
+		   "\"is_group\":true,\"volumes\":[\"data\",\"wal\"]}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 60);
+	const uint64_t first_ms = group_point_make(), second_ms = group_point_make();
+	AWAIT(member_point_ms("data") == second_ms && member_point_ms("wal") == second_ms);
+	if (scenario.variant <= LOG_UNFETCHED) {
+		group.refused = ID(3) "/points/";
+		group.refused_op = scenario.variant == LOG_UNSENT ? OBJECTS_PUT : OBJECTS_GET;
+	}
+	const uint64_t third_ms = group_point_make();
+	AWAIT(member_point_ms("data") == third_ms);
+	objects_memory_faults(scenario.store)->is_down = scenario.variant == LOG_UNFETCHED;
+	for (size_t i = 0; scenario.variant == GROUP_HANDED_OVER && i < ARRAY_COUNT(member_names); i++) {
+		if (!i)
+			members_write();
+		command_run(AWAY, member_path(member_names[i], "/demote"), "");
+		group.refused = "/packs/"; /* the points must do */
+		group.refused_op = OBJECTS_GET;
+	}
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i],
+			       scenario.variant == GROUP_AT && !i ? at_body(first_ms + 1000) : "");
+		EXPECT(scenario.variant == GROUP_HANDED_OVER
+			       ? js_true(result("nothing_lost"))
+			       : time_ms(result("point")) ==
+					 (scenario.variant == GROUP_AT ? first_ms : second_ms));
+		EXPECT(holds_run(member_names[i], scenario.variant == GROUP_AT		  ? 1
+						  : scenario.variant == GROUP_HANDED_OVER ? 4
+											  : 2));
+	}
+}
+
+TEST(a_group_is_promoted_at_one_point_that_all_members_have)
+{
+	scenario_play(group_points_plot, GROUP_VARIANTS);
+}

@@ -268,9 +268,14 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 		js_set_u64(job.spec, BACKUP_OPTION_OVERDUE, request->overdue_s);
 	if (request->group_size)
 		js_set_u64(job.spec, BACKUP_OPTION_GROUP, request->group_size);
-	const struct point_sender *sender = point_sender_to(b, &job.volume_id, job.target);
+	struct point_sender *sender = point_sender_to(b, &job.volume_id, job.target);
 	const uint64_t group_ms = sender && request->group_size ? point_group_ms(n, sender, &snapshot.id) : 0;
-	if (group_ms || (sender && !*sender->group && !request->snapshot && !request->drops_snapshot))
+	const bool hands_over =
+		sender && request->origin && strcmp(request->origin, BACKUP_ORIGIN_HAND_OVER) == 0;
+	if (hands_over)
+		sender->hand_over_id = snapshot.id;
+	if (group_ms || hands_over ||
+	    (sender && !*sender->group && !request->snapshot && !request->drops_snapshot))
 		js_set_bool(job.spec, "has_position", true);
 	if (group_ms)
 		js_set_u64(job.spec, "group_ms", group_ms);
@@ -508,9 +513,10 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		if (js_true(js_get(job->spec, "takes_snapshot")))
 			backup_option_add(info, mem_strdup(BACKUP_OPTION_NEW_SNAPSHOT "=1\n"));
 		if (js_true(js_get(job->spec, "has_position")))
-			backup_option_add(
-				info, mem_printf(BACKUP_OPTION_POINT "=%llu\n",
-						 (unsigned long long)u64_or(document_u64(job->spec, "group_ms"), point_wall_ms(info->created_wall_ns))));
+			backup_option_add(info, mem_printf(BACKUP_OPTION_POINT "=%llu\n",
+							   (unsigned long long)u64_or(
+								   document_u64(job->spec, "group_ms"),
+								   point_wall_ms(info->created_wall_ns))));
 		if (strcmp(info->schedule, BACKUP_ORIGIN_HAND_OVER) == 0)
 			backup_option_add(info, mem_strdup(BACKUP_OPTION_HANDED_OVER "=0\n"));
 		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);

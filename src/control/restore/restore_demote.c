@@ -120,9 +120,10 @@ static int points_send(struct demotion *d, struct node_why *why)
 {
 	struct point_sender *sender;
 	int err = 0;
-	while (!err && (sender = point_sender_find(d->restores->backups, &d->io.id)) && sender->is_running)
+	while (!err && (sender = point_sender_to(d->restores->backups, &d->io.id, d->target)) &&
+	       sender->is_running)
 		err = job_sleep(d->run, POLL_NS / 20, why);
-	if (err || !sender || strcmp(sender->target, d->target) != 0)
+	if (err || !sender)
 		return err;
 	sender->is_running = true;
 	point_sender_step(d->restores->backups, sender);

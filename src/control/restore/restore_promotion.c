@@ -42,14 +42,14 @@ static int point_choose(struct restores *r, const struct job *job, const struct 
 			struct node_why *why)
 {
 	struct point_choice *choice = mem_zalloc(sizeof(*choice));
+	const char *source = document_text(job->spec, "source_volume_id");
 	struct node_why ignored;
-	int err = backup_point_choose(r->backups, job->target, &list->backups[list->count - 1], at_ms, choice,
-				      why);
+	int err = backup_point_choose(r->backups, job->target, source, at_ms, choice, why);
 	bool is_found = !err;
 	if (err == OXE_INVAL) {
 		point_list_free(&choice->chain);
-		const int latest_err = backup_point_choose(r->backups, job->target, list->backups,
-							   POINT_LATEST, choice, &ignored);
+		const int latest_err =
+			backup_point_choose(r->backups, job->target, source, POINT_LATEST, choice, &ignored);
 		/* An idle volume's window ends up to this long before its source failed. */
 		is_found =
 			!latest_err && choice->wall_ms <= at_ms && at_ms <= choice->wall_ms + POINT_IDLE_MS;
