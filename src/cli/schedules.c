@@ -63,7 +63,7 @@ static void body_set_volumes(const struct cli *cli, struct js *body, bool is_new
 static struct js *body_of_options(const struct cli *cli, bool is_new)
 {
 	struct js *body = js_object();
-	const char *within = cli->values[OPT_KEEP_WITHIN];
+	const char *within = cli->values[OPT_KEEP_WITHIN], *points = cli->values[OPT_KEEP_POINTS];
 	body_set_action(cli, body, is_new);
 	body_set_option(cli, body, "cron", OPT_CRON);
 	body_set_option(cli, body, "time_zone", OPT_TIME_ZONE);
@@ -100,10 +100,11 @@ static struct js *body_of_options(const struct cli *cli, bool is_new)
 	if (cli->values[OPT_POINTS_EVERY])
 		js_set_u64(body, "every_s",
 			   duration_value(cli->values[OPT_POINTS_EVERY], "--every", 3600, NS_PER_S));
-	if (cli->values[OPT_KEEP_POINTS])
-		js_set_u64(body, "keep_points_s",
-			   duration_value(cli->values[OPT_KEEP_POINTS], "--keep-points", 365ull * 86400,
-					  NS_PER_S));
+	if (points && !points[strspn(points, "0123456789. ")])
+		fail(EXIT_USAGE, "for example 2d or 12h; --every 0 turns restore points off",
+		     "--keep-points needs a unit, and got \"%s\"", points);
+	if (points)
+		js_set_u64(body, "keep_points_s", duration_value(points, "--keep-points", 365ull * 86400, NS_PER_S));
 	if (cli->values[OPT_PARALLEL])
 		js_set_u64(body, "parallel",
 			   quantity_value(cli, cli->values[OPT_PARALLEL], "--parallel",
@@ -153,24 +154,33 @@ static void action_add(struct text *t, const struct js *s)
 	text_printf(t, "%s%s%s", js_path_text(s, "action"), *target ? " to " : "", target);
 }
 
-static void keep_add(struct text *t, const struct js *s)
+static void duration_add(struct text *t, const char *before, uint64_t seconds)
 {
 	static const struct {
 		uint64_t s;
 		char letter;
 	} units[] = {{86400, 'd'}, {3600, 'h'}, {60, 'm'}, {1, 's'}};
+	size_t unit = 0;
+	while (seconds % units[unit].s)
+		unit++;
+	if (seconds)
+		text_printf(t, "%s%llu%c", before, (unsigned long long)(seconds / units[unit].s), units[unit].letter);
+}
+
+static void points_add(struct text *t, const struct js *s)
+{
+	duration_add(t, "every ", js_path_u64(s, "every_s"));
+	duration_add(t, ", kept for ", js_path_u64(s, "keep_points_s"));
+}
+
+static void keep_add(struct text *t, const struct js *s)
+{
 	for (size_t i = 0; i < ARRAY_COUNT(keep_counts); i++)
 		if (js_path_u64(s, keep_counts[i].key))
 			text_printf(t, "%s%llu %s", t->len_bytes ? ", " : "",
 				    (unsigned long long)js_path_u64(s, keep_counts[i].key),
 				    keep_counts[i].word);
-	uint64_t within_s = js_path_u64(s, "keep_within_s");
-	size_t unit = 0;
-	while (within_s % units[unit].s)
-		unit++;
-	if (within_s)
-		text_printf(t, "%sall within %llu%c", t->len_bytes ? ", " : "",
-			    (unsigned long long)(within_s / units[unit].s), units[unit].letter);
+	duration_add(t, t->len_bytes ? ", all within " : "all within ", js_path_u64(s, "keep_within_s"));
 	if (!t->len_bytes)
 		text_add(t, strcmp(js_path_text(s, "action"), "scrub") == 0 ? "-" : "all");
 }
@@ -206,6 +216,8 @@ static void cells_set(struct js *s)
 	cell_set(s, "keep_text", keep_add);
 	cell_set(s, "selection_text", selection_add);
 	cell_set(s, "limit_text", limit_add);
+	if (js_path_u64(s, "every_s"))
+		cell_set(s, "points_text", points_add);
 }
 
 /* ---- verbs ---- */
@@ -219,6 +231,12 @@ static int changed(struct cli *cli, struct answer a, const char *what)
 		  js_path_text(a.body, "action_text"), (unsigned long long)count, count == 1 ? "" : "s",
 		  is_paused ? "no runs until 'oxbow schedule resume'" : "next run ",
 		  is_paused ? "" : js_path_text(a.body, "next_text"));
+	const uint64_t every_s = js_path_u64(a.body, "every_s");
+	if (every_s && (cli->values[OPT_POINTS_EVERY] || cli->values[OPT_KEEP_POINTS]))
+		show_remark(cli,
+			    "Restore points: %s. A busy volume makes about %llu uploads and as many reads "
+			    "a month for them, and a standby as many listings.",
+			    js_path_text(a.body, "points_text"), (unsigned long long)(30 * 86400 / every_s + 5) / 10 * 10);
 	return answer_done(&a);
 }
 
@@ -266,12 +284,15 @@ int schedule_list(struct cli *cli)
 		{"NAME", "name", COLUMN_TEXT},	    {"ACTION", "action_text", COLUMN_TEXT},
 		{"CRON", "cron", COLUMN_TEXT},	    {"VOLUMES", "volume_count", COLUMN_COUNT},
 		{"STATE", "state", COLUMN_TEXT},    {"NEXT RUN", "next_text", COLUMN_TEXT},
-		{"KEEPS", "keep_text", COLUMN_TEXT}};
+		{"KEEPS", "keep_text", COLUMN_TEXT}, {"RESTORE POINTS", "points_text", COLUMN_TEXT}};
+	bool has_points = false;
 	struct answer a = daemon_get(cli, "/v1/schedules", "", "");
 	const struct js *schedules = js_get(a.body, "schedules");
-	for (size_t i = 0; i < js_length(schedules); i++)
+	for (size_t i = 0; i < js_length(schedules); i++) {
 		cells_set(js_at(schedules, i));
-	show_list(cli, &a, "schedules", columns, ARRAY_COUNT(columns));
+		has_points |= js_path_u64(js_at(schedules, i), "every_s") != 0;
+	}
+	show_list(cli, &a, "schedules", columns, ARRAY_COUNT(columns) - !has_points);
 	if (!cli->json)
 		show_warnings_of(cli, a.body);
 	return answer_done(&a);
@@ -288,6 +309,7 @@ int schedule_show(struct cli *cli)
 						{"Time zone", "time_zone", COLUMN_TEXT},
 						{"Covers", "selection_text", COLUMN_TEXT},
 						{"Keeps", "keep_text", COLUMN_TEXT},
+						{"Restore points", "points_text", COLUMN_TEXT},
 						{"Parallel per node", "parallel", COLUMN_COUNT},
 						{"Limit", "limit_text", COLUMN_TEXT},
 						{"Verifies (%)", "verify_percent", COLUMN_COUNT},

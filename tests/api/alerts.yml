@@ -495,6 +495,19 @@ tests:
           - {labels: '{alertname="OxbowBackupUnlocked"}', value: 1}
           - {labels: '{alertname="OxbowBackupForeign"}', value: 1}
           - {labels: '{alertname="OxbowBackupUnchecked"}', value: 1}
+  - name: one volume sends no restore points, one has lost a point, and one is well
+    interval: 1m
+    input_series:
+      - {series: 'oxbow_points_behind{volume="db",target="t"}', values: '1x10'}
+      - {series: 'oxbow_points_behind{volume="logs",target="t"}', values: '0x10'}
+      - {series: 'oxbow_points_cut{volume="web",target="t"}', values: '1x10'}
+      - {series: 'oxbow_points_cut{volume="logs",target="t"}', values: '0x10'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="OxbowPointsBehind"}', value: 1}
+          - {labels: '{alertname="OxbowPointsCut"}', value: 1}
   - name: one standby has been behind for half an hour, and one has caught up
     interval: 1m
     input_series:

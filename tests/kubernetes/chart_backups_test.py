@@ -66,7 +66,8 @@ def the_values_become_targets_and_schedules_and_follow_changes():
                                           {"name": "b", "url": s3.bucket(), "endpoint": endpoint, "credentialsSecret": "velero"},
                                           {"name": "nas", "url": f"file://{node.folder}"}]},
                   "schedules": [{**NIGHTLY, "target": "a", "timeZone": "Europe/Berlin", "selector": "tier=gold, !old",
-                                 "bytesPerSecond": 50000000, "group": True, "keep": {"daily": 7, "within": "36h"}},
+                                 "bytesPerSecond": 50000000, "group": True, "every": "1m",
+                                 "keep": {"daily": 7, "within": "36h", "points": "1w"}},
                                 {"name": "check", "action": "scrub", "cron": "@weekly", "allVolumes": True}]}
         node.oxbow("schedule", "create", "mine", "--cron", "@daily", "--snapshot")
         said = applied(node, values, {**secrets, "phrase": {"password": PASSPHRASE}}, status=1)
@@ -82,7 +83,7 @@ def the_values_become_targets_and_schedules_and_follow_changes():
         targets = {t["name"]: t["is_encrypted"] for t in node.oxbow("target", "list")["targets"]}
         nightly = schedules_of(node)["nightly"]
         wanted = {"target": "a", "time_zone": "Europe/Berlin", "selector": "tier=gold,!old", "keep_daily": 7, "keep_within_s": 36 * 3600,
-                  "limit_bytes_per_s": 50000000, "is_group": True}
+                  "limit_bytes_per_s": 50000000, "is_group": True, "every_s": 60, "keep_points_s": 7 * 86400}
         expect(targets == {"a": True, "b": False, "nas": False} and wanted.items() <= nightly.items(), f"{targets}, {nightly}")
 
         pod, is_ready = pod_start(node, values, secrets), pathlib.Path(node.directory, "pod/run/oxbow-backups/applied").exists
@@ -101,7 +102,7 @@ def the_values_become_targets_and_schedules_and_follow_changes():
         values["backups"]["targets"][1]["readOnly"] = True
         applied(node, values, secrets)
         now = schedules_of(node)
-        wanted = {"id": nightly["id"], "target": "nas", "keep_daily": 0, "is_paused": True}
+        wanted = {"id": nightly["id"], "target": "nas", "keep_daily": 0, "every_s": 0, "is_paused": True}
         expect(set(now) == {"nightly", "mine"} and wanted.items() <= now["nightly"].items(), f"{now}")
         expect(node.oxbow("target", "show", "b")["is_read_only"], "the target is updated")
         applied(node, values, {**secrets, "keys": {**secrets["keys"], "AWS_SECRET_ACCESS_KEY": "wrong"}}, status=1)

@@ -118,7 +118,9 @@ WATCHED(points_stay_for_their_time_with_few_backups_and_then_expire, ALONE)
 		m->wall_ms = change();
 		m->content = model;
 		fiber_sleep(30 * NS_PER_S);
+		AWAIT(now_ms() % 60000 > 5000); /* the last run is over */
 		EXPECT(count_of("windows") == 1 && count_of("backups") <= 8);
+		EXPECT(shows("/v1/health/cluster", "") && !replied_condition("PointsGap"));
 		EXPECT(window_ms("first") <= u64_max(moments->wall_ms, now_ms() - 1200 * 1000));
 	}
 	EXPECT(!has_point_until(now_ms() - 1700 * 1000));
@@ -174,7 +176,7 @@ static bool holds_backups;
 static enum objects_fate pack_hold(void *ctx, enum objects_op op, const char *name)
 {
 	(void)ctx;
-	while (holds_backups && op != OBJECTS_GET && op != OBJECTS_LIST && strstr(name, "/log/"))
+	while (holds_backups && (op == OBJECTS_PUT || op == OBJECTS_CREATE) && strstr(name, "/packs/"))
 		fiber_sleep(NS_PER_S);
 	return OBJECTS_SERVED;
 }

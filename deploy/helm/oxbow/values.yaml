@@ -103,6 +103,7 @@ backups:
     # Labels them as the classes that Velero uses. Set it to false for Velero's data mover.
     velero: true
 #   - {name: nightly, action: backup, target: offsite, cron: "0 2 * * *", timeZone: Europe/Berlin, allVolumes: true, keep: {daily: 7, weekly: 4}}
+# A backup schedule with `every: 10s` also stores restore points, for as long as `keep: {points: 2d}` says.
 # Also selector, group, parallel, bytesPerSecond and paused. A schedule covers the volumes whose StorageClass names it in `schedules` too,
 # and the claims with the label schedule.oxbow.storage/NAME=true.
 schedules: []

@@ -762,6 +762,9 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 	struct backup_info info;
 	/* Nothing is sent until the checkpoint is stored, so that a job whose snapshot was lost fails, and does not take a later one. */
 	int err = job->checkpoint ? job_checkpoint_confirm(run, why) : snapshot_secure(b->node, run, why);
+	struct point_sender *sender = point_sender_to(b, &job->volume_id, job->target);
+	if (sender) /* so that the chain reaches this backup, however long its interval is */
+		sender->due_wall_ns = 0;
 	if (!err)
 		err = job_turn(run, why);
 	if (!err)

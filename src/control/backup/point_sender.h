@@ -45,6 +45,7 @@ struct point_sender {
 	struct point_window window;	   /* the latest; zeroed: there is none */
 	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
 	uint64_t gap_begin_ms, gap_end_ms; /* between it and the one before, if that has not expired; or 0 */
+	uint64_t awaited_ms; /* it met a backup that the chain had yet to reach, and is to be repeated then */
 	uint32_t failed_checks;		   /* in a row */
 
 	/* For whoever calls the steps and the checks. */

@@ -93,7 +93,7 @@ static void survey_judge(struct survey *out, const struct backup_list *list, con
 	out->useless_ms = kept == end			? POINT_LATEST
 			  : out->sure_ms <= expired_ms ? u64_max(kept->first_ms, out->sure_ms)
 							: kept->first_ms;
-	if (count > 1 && end[-1].first_ms > expired_ms) {
+	if (count > 1 && end[-1].first_ms > u64_max(expired_ms, end[-2].last_ms)) {
 		out->gap_begin_ms = end[-2].last_ms;
 		out->gap_end_ms = end[-1].first_ms;
 	}
@@ -167,8 +167,11 @@ static int useless_delete(struct open_target *t, const struct uuid *volume_id, c
 int points_collect(struct open_target *t, const struct uuid *volume_id, struct node_why *why)
 {
 	struct survey survey;
-	if (point_sender_to(t->backups, volume_id, t->public.name))
-		return 0; /* each deletion of a backup is followed by its check */
+	struct point_sender *s = point_sender_to(t->backups, volume_id, t->public.name);
+	if (s) {
+		s->checked_revision = 0; /* its check does the same, and knows what has expired */
+		return 0;
+	}
 	const int err = survey_confirm(t, volume_id, NULL, 0, &survey, why);
 	return err ? err : useless_delete(t, volume_id, &survey, why);
 }
@@ -181,8 +184,11 @@ int points_check(struct open_target *t, struct point_sender *s, struct node_why 
 	if (err)
 		return err;
 	const bool was_cut = s->is_cut;
-	s->window = found.last;
 	s->is_cut = found.last.last_ms < sent_ms && (was_cut || !found.awaits_backup);
+	s->awaited_ms = sent_ms && found.last.first_ms > sent_ms ? found.last.first_ms : 0;
+	if (s->awaited_ms)
+		return 0;
+	s->window = found.last;
 	s->gap_begin_ms = found.gap_begin_ms;
 	s->gap_end_ms = found.gap_end_ms;
 	if (s->is_cut && !was_cut)

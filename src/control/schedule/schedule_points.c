@@ -169,6 +169,8 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 	else if (!sender->err && !sender->is_cut)
 		sender->backups_asked = 0;
 	sender->is_running = false;
+	if (sender->awaited_ms)
+		duty_wake(&ss->point_checks);
 	if (sender->err && !earlier_err && !node_is_stopping(d->node))
 		LOG_WARN("points.interrupted", sender->why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(sender->err));
@@ -242,6 +244,18 @@ static void check_run(struct duty *d, const struct uuid *volume_id)
 	free(s);
 }
 
+static uint64_t check_wait_ns(const struct point_sender *s, uint64_t news)
+{
+	const uint64_t rest_ns = u64_min(s->window.point_count * REST_PER_POINT_NS, CHECK_EVERY_NS);
+	if (s->failed_checks)
+		return CHECK_RETRY_NS;
+	if (s->awaited_ms)
+		return s->at.wall_ms >= s->awaited_ms ? 0 : CHECK_EVERY_NS;
+	if (news != s->checked_revision)
+		return s->is_cut ? 0 : rest_ns;
+	return s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS) : CHECK_EVERY_NS;
+}
+
 static void checks_find(struct duty *d)
 {
 	const struct schedules *ss = d->ctx;
@@ -249,11 +263,7 @@ static void checks_find(struct duty *d)
 	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
 	list_for_each (s, point_senders(ss->backups), link) {
 		const uint64_t news = point_sender_news(ss->backups, s);
-		const uint64_t rest_ns = s->window.point_count * REST_PER_POINT_NS;
-		const uint64_t due_ns = s->checked_wall_ns + (s->failed_checks ? CHECK_RETRY_NS
-							      : news != s->checked_revision ? (s->is_cut ? 0 : u64_min(rest_ns, CHECK_EVERY_NS))
-							      : s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS)
-							      : CHECK_EVERY_NS);
+		const uint64_t due_ns = s->checked_wall_ns + check_wait_ns(s, news);
 		if (!news)
 			continue; /* it has no backup yet */
 		if (due_ns <= now_ns || s->checked_wall_ns > now_ns)
@@ -276,12 +286,12 @@ void schedule_points_start(struct schedules *ss)
 				   senders_find,
 				   sender_run,
 				   senders_stop,
-				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE),
+				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB),
 				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
 				   .rest_ns = NS_PER_S,
 				   .parallel = SENDERS_AT_ONCE};
 	ss->point_checks = (struct duty){"point-checks", ss, checks_find, check_run,
-					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP),
+					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP) | NEWS_OF(DOCUMENT_JOB),
 					 .rest_ns = CHECK_REST_NS, .parallel = 2};
 	duty_start(ss->node, &ss->points);
 	duty_start(ss->node, &ss->point_checks);

@@ -455,6 +455,23 @@ groups:
           action: "'oxbow schedule show {{ $labels.schedule }}' says whether it is failing, queued or still running."
           runbook: "troubleshooting.md#oxbowbackupoverdue"
 
+      - alert: OxbowPointsBehind
+        expr: max by (volume, node, target) (oxbow_points_behind) == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "Volume {{ $labels.volume }} sends no restore points to target {{ $labels.target }}"
+          action: "'oxbow status' says why."
+          runbook: "troubleshooting.md#oxbowpointsbehind"
+
+      - alert: OxbowPointsCut
+        expr: max by (volume, node, target) (oxbow_points_cut) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: "A restore point of volume {{ $labels.volume }} is missing or damaged in target {{ $labels.target }}"
+          action: "Oxbow makes a backup, from which the points go on. 'oxbow backup list {{ $labels.volume }}' shows which times can be restored."
+          runbook: "troubleshooting.md#oxbowpointscut"
+
       - alert: OxbowStandbyBehind
         expr: max by (volume, node) (oxbow_standby_behind) == 1
         for: 30m

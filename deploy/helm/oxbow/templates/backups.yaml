@@ -31,6 +31,10 @@ all are stored. A revision that has none has no such pod, and the operator delet
     {{- fail (printf "Schedule %s: only a backup schedule has a target." .name) }}
   {{- else if and .group (eq .action "scrub") }}
     {{- fail (printf "Schedule %s: a scrub takes no group." .name) }}
+  {{- else if and .every (ne .action "backup") }}
+    {{- fail (printf "Schedule %s: only a backup schedule makes restore points, so it takes no every." .name) }}
+  {{- else if and (get (.keep | default dict) "points") (not .every) }}
+    {{- fail (printf "Schedule %s: keep.points needs every." .name) }}
   {{- else if and .allVolumes .selector }}
     {{- fail (printf "Schedule %s: set allVolumes or selector, not both." .name) }}
   {{- end }}
@@ -42,10 +46,16 @@ all are stored. A revision that has none has no such pod, and the operator delet
   {{- with .parallel }}{{ $_ := set $body "parallel" . }}{{ end }}
   {{- with .bytesPerSecond }}{{ $_ := set $body "limit_bytes_per_s" (int64 .) }}{{ end }}
   {{- if hasKey . "paused" }}{{ $_ := set $body "is_paused" .paused }}{{ end }}
+  {{- $units := dict "s" 1 "m" 60 "h" 3600 "d" 86400 "w" 604800 }}
+  {{- if .every }}
+    {{- $seconds := mul (regexFind "^[0-9]+" .every | atoi) (get $units (regexFind "[smh]$" .every)) }}
+    {{- $least := ternary 30 5 (.group | default false) }}
+    {{- if or (lt $seconds $least) (gt $seconds 3600) }}{{ fail (printf "Schedule %s: every must be between %ds and 1h." .name $least) }}{{ end }}
+    {{- $_ := set $body "every_s" $seconds }}
+  {{- end }}
   {{- range $rule, $value := .keep }}
-    {{- if eq $rule "within" }}
-      {{- $unit := get (dict "h" 3600 "d" 86400 "w" 604800) (regexFind "[hdw]$" $value) }}
-      {{- $_ := set $body "keep_within_s" (mul (regexFind "^[0-9]+" $value | atoi) $unit) }}
+    {{- if has $rule (list "within" "points") }}
+      {{- $_ := set $body (printf "keep_%s_s" $rule) (mul (regexFind "^[0-9]+" $value | atoi) (get $units (regexFind "[hdw]$" $value))) }}
     {{- else }}
       {{- $_ := set $body (printf "keep_%s" $rule) $value }}
     {{- end }}
