@@ -247,8 +247,8 @@ int backup_verify_run(struct cli *cli)
 		show_done(cli, &done, "%llu of %llu backups %s damaged:", damaged, count,
 			  damaged == 1 ? "is" : "are");
 	else if (points)
-		show_done(cli, &done, "%llu backup%s verified, but restore points have %llu damaged part%s", count,
-			  count == 1 ? "" : "s", points, points == 1 ? "" : "s");
+		show_done(cli, &done, "%llu backup%s verified, but restore points have %llu damaged part%s",
+			  count, count == 1 ? "" : "s", points, points == 1 ? "" : "s");
 	else if (*first_damage && !missing)
 		show_done(cli, &done, "%llu backup%s verified, but another may be lost", count,
 			  count == 1 ? "" : "s");

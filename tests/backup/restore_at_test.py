@@ -17,7 +17,7 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from backup.backup_site import Disk, exported, job_end, job_when, refused, site  # noqa: E402
 from backup.restore_test import expect_content  # noqa: E402
-from harness import GIB, KIB, MIB, expect, wait_until  # noqa: E402
+from harness import KIB, MIB, expect, wait_until  # noqa: E402
 
 NEVER = "0 0 29 2 *"
 
@@ -26,9 +26,9 @@ def windows(node, name="db"):
     return node.api.call("GET", f"/v1/backups?volume={name}")["windows"]
 
 
-def protect(node, url, *names, options=()):
+def protect(node, url, *names, options=("--every", "5s")):
     node.cli("target", "add", "t", url)
-    node.cli("schedule", "create", "s", "--cron", NEVER, "--backup", "t", "--every", "5s", *(f"--volume={name}" for name in names), *options)
+    node.cli("schedule", "create", "s", "--cron", NEVER, "--backup", "t", *(f"--volume={name}" for name in names), *options)
     wait_until(lambda: all(windows(node, name) for name in names), "the first backups", 60)
 
 
@@ -165,7 +165,7 @@ def a_replay_goes_on_after_a_fail_over_and_another_restore_starts_again():
 
 
 def all_volumes_are_restored_to_one_time():
-    with site() as node, site(pool_bytes=GIB) as other:
+    with site() as node, site() as other:
         url = f"file://{node.folder}"
         first, second, plain = (Disk(node, name, 2 * MIB).fill() for name in ("db", "wal", "plain"))
         protect(node, url, "db", "wal")
@@ -193,8 +193,32 @@ def all_volumes_are_restored_to_one_time():
         expect("not restored from the restore point" in plan("--at", "latest")["db"]["note"], "another time passes for restored")
 
 
+def a_group_is_restored_to_the_last_point_that_all_its_volumes_have():
+    with site() as node, site() as other:
+        url, disks = f"file://{node.folder}", [Disk(node, name, 2 * MIB).fill() for name in ("db", "wal")]
+        protect(node, url, "db", "wal", options=("--group", "--every", "30s"))
+        for disk in disks:
+            disk.scatter(5)
+        common = point_of(disks[0])[0]
+        wanted = [bytes(disk.content) for disk in disks]
+        disks[1].scatter(5)
+        last, _ = point_of(disks[0].scatter(5))
+        wait_until(lambda: windows(node, "wal")[-1]["last"] >= last, "the point of the other volume", 60, 0.1)
+        disks[0].scatter(5).back_up("alone")
+        node.stop()
+        for part in parts_of(node.folder, common, "2100-01-01T00:00:00Z"):
+            if disks[1].id in str(part):
+                part.unlink()
+        other.cli("target", "add", "t", url, "--read-only")
+        steps = json.loads(other.cli("-o", "json", "backup", "restore", "--all", "--at", "latest", "--yes", "--wait", status=None).stdout)
+        expect([step["point"] for step in steps["volumes"]] == [common, common], steps)
+        for disk, content in zip(disks, wanted):
+            expect_content(other, disk.name, content)
+
+
 TESTS = [times_are_local_and_everything_that_is_shown_can_be_typed, a_damaged_or_missing_point_names_the_last_good_time,
-         a_replay_goes_on_after_a_fail_over_and_another_restore_starts_again, all_volumes_are_restored_to_one_time]
+         a_replay_goes_on_after_a_fail_over_and_another_restore_starts_again, all_volumes_are_restored_to_one_time,
+         a_group_is_restored_to_the_last_point_that_all_its_volumes_have]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

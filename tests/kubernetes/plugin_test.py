@@ -10,7 +10,9 @@ import functools
 import itertools
 import json
 import os
+import pathlib
 import sys
+import time
 import unittest.mock
 import zoneinfo
 
@@ -465,13 +467,13 @@ def claims_are_restored_to_a_time(world):
 
         def point_with(byte):
             """A time at which both claims have it."""
-            def reached(time):
+            def reached(moment):
                 group.write(byte)
-                return min(lasts()) > time
+                return min(lasts()) > moment
             for _ in range(2):
-                time = max(*lasts(), datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds"))
-                wait_until(lambda time=time: reached(time), "a restore point", 120, 0.5)
-            return time
+                moment = max(*lasts(), datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds"))
+                wait_until(lambda moment=moment: reached(moment), "a restore point", 120, 0.5)
+            return moment
 
         world.daemon.cli("target", "add", group.name, f"file://{world.daemon.folder}-{group.name}")
         world.daemon.cli("schedule", "create", group.name, "--cron=@yearly", f"--backup={group.name}", "--every=5s",
@@ -485,6 +487,28 @@ def claims_are_restored_to_a_time(world):
         expect_in(world.plugin("restore", *group.titles, "--dry-run"), "add --at latest")
         expect_in(group.gives([2, 2], "restore", *group.titles, "--at", second.strftime("%Y-%m-%d %H:%M:%S.%f")), " IST: backup ")
         world.zone = "UTC"
+
+
+def a_group_is_restored_to_the_last_point_that_all_claims_have(world):
+    with App(world, storageClassName="oxbow") as app, Group(app) as group:
+        def parts(volume):
+            folder = pathlib.Path(f"{world.daemon.folder}-{group.name}", "volumes", world.daemon.api.volume(volume)["id"])
+            return sorted(folder.glob("points/*/[0-9]*"))
+
+        group.schedule()
+        world.daemon.cli("schedule", "update", group.name, "--every=30s")
+        wait_until(lambda: all(world.daemon.oxbow("backup", "list", volume)["windows"] for volume in group.volumes), "a run", 90, 0.5)
+        for byte in (2, 3):
+            group.write(byte)
+            written_ms = time.time() * 1000
+            wait_until(lambda after=written_ms: all(any(int(p.name[:14]) > after for p in parts(v)) for v in group.volumes),
+                       "a point of the group", 120, 0.5)
+        world.daemon.cli("backup", "create", group.volumes[0], "alone", f"--target={group.name}", "--wait")
+        world.daemon.cli("schedule", "update", group.name, "--every=0")
+        group.gives([3, 3], "restore", group.titles[0], "--at=latest")
+        parts(group.volumes[1])[-1].unlink()
+        group.gives([2, 2], "restore", group.titles[0], "--at=latest")
+        world.daemon.cli("schedule", "delete", group.name, "--yes")
 
 
 def pods_stay_stopped_while_half_of_a_group_is_changed(world):
@@ -696,6 +720,7 @@ TESTS = [
     a_group_is_rolled_back_whole_or_not_at_all,
     a_group_is_restored_from_one_run,
     claims_are_restored_to_a_time,
+    a_group_is_restored_to_the_last_point_that_all_claims_have,
     pods_stay_stopped_while_half_of_a_group_is_changed,
     a_second_rollback_takes_over,
     a_repeat_after_a_kill_at_every_step_keeps_the_writes_of_started_pods,

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #define ALONE	 .machine_count = 1
-#define THREE .machine_count = 3
+#define THREE	 .machine_count = 3
 #define FAULTS	 objects_memory_faults(scenario.store)
 #define SCHEDULE "/v1/schedules/s"
 #define NEVER	 "\"cron\":\"0 0 29 2 *\""
@@ -60,7 +60,8 @@ static void points_begin(const char *settings)
 	version = 0;
 	volume_make(MiB);
 	target_add();
-	must("POST", "/v1/schedules", "{\"name\":\"s\",\"action\":\"backup\",\"all_volumes\":true,%s}", settings);
+	must("POST", "/v1/schedules", "{\"name\":\"s\",\"action\":\"backup\",\"all_volumes\":true,%s}",
+	     settings);
 	AWAIT(window_ms("last"));
 	fiber_sleep(30 * NS_PER_S);
 }
@@ -83,8 +84,8 @@ static void restore(const char *volume, uint64_t at_ms, const char *name)
 {
 	char path[100], time[32], id[UUID_TEXT_LEN + 1];
 	snprintf(path, sizeof(path), "/v1/backups/%s/restore", volume);
-	must("POST", path, "{\"name\":\"%s\",\"at\":\"%s\",%s}", name, js_time_format(at_ms * NS_PER_MS, time),
-	     placement());
+	must("POST", path, "{\"name\":\"%s\",\"at\":\"%s\",%s}", name,
+	     js_time_format(at_ms * NS_PER_MS, time), placement());
 	snprintf(id, sizeof(id), "%s", replied("id"));
 	job_await_done(id);
 }
@@ -241,7 +242,8 @@ WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, TH
 	fiber_sleep(200 * NS_PER_S);
 	all_stays_quiet();
 	condition_begins("PointsBehind");
-	EXPECT(shows("/v1/health/cluster", "") && document_is(replied_condition("PointsBehind"), "cause", "target/t"));
+	EXPECT(shows("/v1/health/cluster", "") &&
+	       document_is(replied_condition("PointsBehind"), "cause", "target/t"));
 	FAULTS->is_down = false;
 	condition_ends("PointsBehind");
 	EXPECT(count_of("backups") == 1 && count_of("windows") == 1);
@@ -321,7 +323,8 @@ WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
 	EXPECT(shows("/v1/snapshot-groups", "") && js_length(js_get(scenario.json, "groups")) == 1);
 	uint32_t instants = 0, later = UINT32_MAX;
 	for (uint64_t at_ms = last_ms; at_ms > first_ms; at_ms = own.wall_ms - 1, instants++) {
-		EXPECT(point_find(ID(1), at_ms, &own) && point_find(other, at_ms, &its) && own.wall_ms == its.wall_ms);
+		EXPECT(point_find(ID(1), at_ms, &own) && point_find(other, at_ms, &its) &&
+		       own.wall_ms == its.wall_ms);
 		const uint32_t number = number_at("v", at_ms);
 		EXPECT(number - number_at("w", at_ms) <= 1 && number <= later);
 		later = number;

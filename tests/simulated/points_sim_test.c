@@ -115,7 +115,8 @@ static int blocks_write(struct engine *e, void *unused)
 	while (story.should_write || state_last()->reached_ns == UINT64_MAX) {
 		if (state_last()->reached_ns != UINT64_MAX) {
 			story.block = (uint32_t)world_chance(story.content.block_count);
-			story.content.blocks[story.block] = world_chance(6) ? (uint32_t)story.state_count << 10 : 0;
+			story.content.blocks[story.block] =
+				world_chance(6) ? (uint32_t)story.state_count << 10 : 0;
 			state_begin(wall_ns());
 		}
 		for (size_t i = 0; i < ARRAY_COUNT(words); i++)
@@ -136,7 +137,8 @@ static int blocks_write(struct engine *e, void *unused)
 
 static void writer_main(void *unused)
 {
-	for (uint32_t turn = 0; client_run(&w.machines[turn % MACHINES_ALL], "v", blocks_write, unused); turn++)
+	for (uint32_t turn = 0; client_run(&w.machines[turn % MACHINES_ALL], "v", blocks_write, unused);
+	     turn++)
 		fiber_sleep(20 * NS_PER_MS);
 	story.is_writing = false;
 }
@@ -273,8 +275,8 @@ static const char *time_text(uint64_t ms)
 /* Returns the time of the point that was chosen. */
 static uint64_t point_restore(uint64_t at_ms, struct content *found)
 {
-	AWAIT(call(w.machines, "POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"pool\":\"a\",\"at\":\"%s\"}",
-		   time_text(at_ms)) != 503);
+	AWAIT(call(w.machines, "POST", "/v1/backups/v/restore",
+		   "{\"name\":\"r\",\"pool\":\"a\",\"at\":\"%s\"}", time_text(at_ms)) != 503);
 	EXPECT(*replied("id") && "it is restored");
 	job_follow();
 	const uint64_t point_ms = time_ms(js_get(scenario.json, "spec"), "point");
@@ -482,7 +484,7 @@ static void revert(bool is_latest)
 	state_begin(wall_ns());
 	story.was_copied = false;
 	must("POST", world_chance(2) ? VOLUME "/revert" : VOLUME "/revert?purge=true",
-				"{\"snapshot\":\"before\"}");
+	     "{\"snapshot\":\"before\"}");
 	const bool is_instant = !story.was_copied;
 	EXPECT(is_instant == (is_latest || scenario.is_local));
 	AWAIT(shows(VOLUME "?home=true", "\"open_count\":0") && !shows("/v1/jobs", "\"revert\""));
@@ -537,7 +539,8 @@ static void volume_is_salvaged(void)
 		if (m != without)
 			machine_kill(m, 0);
 	machine_start(stale);
-	AWAIT(call(without, "POST", VOLUME "/salvage", "{\"pool\":\"%s\",\"accept_loss\":true}", stale->name) == 200);
+	AWAIT(call(without, "POST", VOLUME "/salvage", "{\"pool\":\"%s\",\"accept_loss\":true}",
+		   stale->name) == 200);
 	client_insist("v", content_read, &story.content);
 	state_begin(begun_ns);
 	state_reach();
@@ -573,8 +576,10 @@ static void pool_runs_low(void)
 	uint64_t offset_bytes = 0;
 	while (!scenario.is_local && (!replica_count("member", m) || world_chance(2)))
 		m = &w.machines[world_chance(MACHINES_ALL)];
-	AWAIT(call(m, "POST", "/v1/volumes", "{\"name\":\"filler\",\"pool\":\"%s\",\"size_bytes\":%llu}", m->name,
-		   (unsigned long long)DISK_BYTES) / 100 == 2);
+	AWAIT(call(m, "POST", "/v1/volumes", "{\"name\":\"filler\",\"pool\":\"%s\",\"size_bytes\":%llu}",
+		   m->name, (unsigned long long)DISK_BYTES) /
+		      100 ==
+	      2);
 	objects_memory_faults(scenario.store)->is_silent = world_chance(2);
 	fiber_sleep(EVERY_NS);
 	while (!is_low(m))
@@ -724,12 +729,15 @@ static void names_plot(void)
 	EXPECT(call(look.m, "POST", VOLUME "/snapshots", "{\"name\":\"%s\"}", look.found.name) == 400);
 
 	/* Only the backup's snapshot counts. A person's may have the prefix. */
-	EXPECT(call(look.m, "GET", "/v1/pools/a", "%s", "") == 200 && strstr(scenario.reply, "\"snapshot_count\":1"));
-	snprintf(kept_id, sizeof(kept_id), "%s", document_text(js_at(listed(VOLUME "/snapshots", "snapshots"), 0), "id"));
+	EXPECT(call(look.m, "GET", "/v1/pools/a", "%s", "") == 200 &&
+	       strstr(scenario.reply, "\"snapshot_count\":1"));
+	snprintf(kept_id, sizeof(kept_id), "%s",
+		 document_text(js_at(listed(VOLUME "/snapshots", "snapshots"), 0), "id"));
 	must("PATCH", VOLUME "/snapshot-cap", "{\"max_count\":2}");
 	snapshot_take(POINT_SNAPSHOT_PREFIX "0123456789abcdef.0123456789abcdef");
 	EXPECT(strcmp(replied("parent_id"), kept_id) == 0);
-	EXPECT(call(look.m, "PATCH", "/v1/snapshots/v@" POINT_SNAPSHOT_PREFIX "0123456789abcdef.0123456789abcdef",
+	EXPECT(call(look.m, "PATCH",
+		    "/v1/snapshots/v@" POINT_SNAPSHOT_PREFIX "0123456789abcdef.0123456789abcdef",
 		    "{\"name\":\"%s\"}", look.found.name) == 400);
 	must("DELETE", "/v1/schedules/s", "%s", "");
 	AWAIT(story.hidden_count == 0);
@@ -744,7 +752,8 @@ static void space_plot(void)
 	story_begin();
 	point_await();
 	point_await();
-	snprintf(name, sizeof(name), "%s", document_text(js_at(listed(VOLUME "/snapshots", "snapshots"), 0), "name"));
+	snprintf(name, sizeof(name), "%s",
+		 document_text(js_at(listed(VOLUME "/snapshots", "snapshots"), 0), "name"));
 	snapshot_drop(name);
 	AWAIT(js_length(listed("/v1/jobs", "jobs")) == 0);
 	must("POST", VOLUME "/scrub", "%s", "");
@@ -780,13 +789,15 @@ static void deletion_plot(void)
 	for (uint64_t delay_ms = 0; delay_ms < 400; delay_ms += 40) {
 		point_await();
 		writer_stop();
-		sim_disk_faults(sim_disk_find(w.machines->sim_node, WORLD_DISK_PATH))->latency_max_ns = 30 * NS_PER_MS;
+		sim_disk_faults(sim_disk_find(w.machines->sim_node, WORLD_DISK_PATH))->latency_max_ns =
+			30 * NS_PER_MS;
 		story.has_fault = true;
 		fiber_sleep(EVERY_NS - wall_ns() % EVERY_NS + delay_ms * NS_PER_MS);
 		EXPECT(call(primary(), "DELETE", VOLUME, "%s", "") / 100 == 2);
 		AWAIT(shows("/v1/trash", "\"snapshot_count\":1"));
 		char path[80];
-		snprintf(path, sizeof(path), "/v1/trash/%s/undelete", document_text(js_at(js_get(scenario.json, "entries"), 0), "id"));
+		snprintf(path, sizeof(path), "/v1/trash/%s/undelete",
+			 document_text(js_at(js_get(scenario.json, "entries"), 0), "id"));
 		must("POST", path, "%s", "");
 		writer_start();
 	}
@@ -822,13 +833,15 @@ static void overwrite_plot(void)
 	struct objects_faults *faults = objects_memory_faults(scenario.store);
 	story_begin();
 	writer_stop();
-	must("PATCH", VOLUME, "{\"size_bytes\":%llu}", (unsigned long long)((scenario.variant ? 30 : 50) * MiB));
+	must("PATCH", VOLUME, "{\"size_bytes\":%llu}",
+	     (unsigned long long)((scenario.variant ? 30 : 50) * MiB));
 	client_insist("v", volume_overwrite, NULL);
 	point_await();
 	faults->is_silent = true;
 	client_insist("v", volume_overwrite, NULL);
 	if (scenario.variant) {
-		must("POST", "/v1/volumes", "{\"name\":\"other\",\"size_bytes\":%llu,%s}", (unsigned long long)(40 * MiB),
+		must("POST", "/v1/volumes", "{\"name\":\"other\",\"size_bytes\":%llu,%s}",
+		     (unsigned long long)(40 * MiB),
 		     scenario.variant == 1 ? "\"pool\":\"a\"" : "\"copies\":\"a,b,c\"");
 		EXPECT(story.hidden_count > 0);
 		client_insist("other", volume_overwrite, NULL);
@@ -858,7 +871,8 @@ static uint32_t format_3_in_one(uint64_t seed, uint32_t machine)
 
 static void options_set(bool is_local)
 {
-	scenario.options = (struct world_options){.machine_count = MACHINES_ALL, .process_begin = process_begin};
+	scenario.options =
+		(struct world_options){.machine_count = MACHINES_ALL, .process_begin = process_begin};
 	scenario.is_local = is_local;
 }
 
@@ -945,8 +959,11 @@ TEST(each_planted_bug_is_caught_by_the_check_that_is_there_for_it)
 	options_set(false);
 	scenario_catch(POINT_MUTANT_ZEROES_LEFT_OUT, act_plot, act_index(target_falters), 0, "is_as_written");
 	scenario_catch(POINT_MUTANT_DATED_EARLY, act_plot, act_index(target_falters), 0, "is_as_written");
-	scenario_catch(POINT_MUTANT_REVERT_UNDOES_NOTHING, act_plot, act_index(volume_is_reverted), 0, "is_as_written");
-	scenario_catch(POINT_MUTANT_POSITION_NOT_SOUGHT, act_plot, act_index(primary_moves), 0, "keeps_its_place");
-	scenario_catch(POINT_MUTANT_SNAPSHOTS_PILE_UP, act_plot, act_index(target_is_gone_for_a_day), 0, "hidden_count <= 2");
+	scenario_catch(POINT_MUTANT_REVERT_UNDOES_NOTHING, act_plot, act_index(volume_is_reverted), 0,
+		       "is_as_written");
+	scenario_catch(POINT_MUTANT_POSITION_NOT_SOUGHT, act_plot, act_index(primary_moves), 0,
+		       "keeps_its_place");
+	scenario_catch(POINT_MUTANT_SNAPSHOTS_PILE_UP, act_plot, act_index(target_is_gone_for_a_day), 0,
+		       "hidden_count <= 2");
 	scenario_catch(POINT_MUTANT_LOW_POOL_UNNOTICED, overwrite_plot, 0, 0, "no write fails");
 }

@@ -84,10 +84,15 @@ def backup_change(title: str, volume_id: str, backup: Object) -> Change:
                   f"the group's run {backup['name']}" if is_grouped(backup) else "")
 
 
+def origin_of(change: Change) -> list[str]:
+    """The words for the volume and the target of its backup."""
+    return [change.words[2].partition("@")[0], change.words[3]]
+
+
 def point_change(change: Change, point: Object) -> Change:
-    """`change` is to a backup of the same volume. Where that is later than all points, it stays."""
-    if not point["point"]:
-        return change if change.group else backup_change(change.title, change.volume_id, point)
+    """`change` is to a backup of the same volume."""
+    if not point["point"]:  # a backup is later than all points
+        return backup_change(change.title, change.volume_id, point)
     return Change(change.title, change.volume_id,
                   f"gets the content of {localized(point['point'])}: backup {point['reference']} and {point['point_count']} points. "
                   "Its present content is kept in a snapshot",
@@ -108,7 +113,7 @@ class Planner:
         self.bound = {oxbow_id(v): "{namespace}/{name}".format(**v["spec"]["claimRef"])  # titles by volume
                       for v in cluster.items(VOLUMES) if oxbow_id(v) and v["status"]["phase"] == "Bound"}
         self.listings: dict[str, Object] = {}  # by target
-        self.at: str = getattr(options, "at", None) or ""
+        self.at = re.sub(r"(?i)^(latest|now)$", "latest", getattr(options, "at", None) or "")
 
     def changes(self) -> list[Change]:
         """Sorted by claim."""
@@ -242,23 +247,25 @@ class Planner:
 
     def from_backup(self, title: str, volume_id: str) -> list[Change]:
         backups = self.backups_of(title, volume_id)
+        backup = self.latest_of(title, backups)
         if not self.at:
-            backup = self.latest_of(title, backups)
             if backup.get("takes_points") and not self.options.source:
                 say(f"{title} may have restore points after that backup. To get those changes too, add --at latest.")
             return self.with_run(title, volume_id, backup)
-        backups = [backup for backup in backups if backup.get("takes_points")] or backups
-        changes = self.with_run(title, volume_id, self.latest_of(title, backups))
-        points = [self.point_of(change, self.at) for change in changes]
-        if self.at == "latest" and len(changes) > 1 and all(point["point"] for point in points):  # the last one that all of them have
-            points = [self.point_of(change, min(point["point"] for point in points)) for change in changes]
-        return [point_change(change, point) for change, point in zip(changes, points)]
+        if self.at != "latest" or not is_grouped(backup):  # it may be in a target without points
+            backup = self.latest_of(title, [b for b in backups if b.get("takes_points")] or [backup])
+        changes = self.with_run(title, volume_id, backup)
+        if self.at != "latest" or len(changes) == 1:
+            return [point_change(change, self.point_of(change, self.at)) for change in changes]
+        lasts = [max((w["last"] for w in self.cluster.oxbow("backup", "list", *origin_of(change)).get("windows", [])), default="")
+                 for change in changes]
+        if not backup.get("takes_points") or not all(lasts):
+            return changes
+        return [point_change(change, self.point_of(change, min(lasts))) for change in changes]  # the last one that all of them have
 
     def point_of(self, change: Change, at: str) -> Object:
-        """In the volume and the target of a change's backup."""
         try:
-            point = self.cluster.oxbow("backup", "show", change.words[2].partition("@")[0], change.words[3], f"--at={at}",
-                                       f"--time-zone={zone_here()}")
+            point = self.cluster.oxbow("backup", "show", *origin_of(change), f"--at={at}", f"--time-zone={zone_here()}")
         except Failure as why:
             raise Failure(f"{change.title}: {localized(str(why))}") from None
         if at == self.at:

@@ -61,7 +61,8 @@ static enum key_kind kind_of(const char *key)
 		return KEY_RECORD;
 	if (starts_with(folder, "/packs/") || starts_with(after_id(key, "names/"), REPO_SCHEDULES_SUFFIX))
 		return KEY_PACK;
-	return starts_with(folder, "/staged/") || starts_with(folder, "/points/") || after_id(key, "names/") || after_id(key, "probe-") ||
+	return starts_with(folder, "/staged/") || starts_with(folder, "/points/") ||
+			       after_id(key, "names/") || after_id(key, "probe-") ||
 			       starts_with(key, PROBE_PREFIX)
 		       ? KEY_OTHER
 		       : KEY_FOREIGN;

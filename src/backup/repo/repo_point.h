@@ -98,6 +98,8 @@ struct point_choice {
 	struct backup_info base;
 	struct point_list chain;
 	uint64_t wall_ms; /* of the point that these give; 0: `base` is a backup without a position */
+	uint64_t
+		last_ms; /* the same, unless POINT_LATEST has chosen such a backup: then of the last point, or 0 */
 };
 
 /* The same for a person's request, to whom POINT_LATEST means the newest content, also if only a backup has that.

@@ -331,11 +331,12 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 		err = repo_point_find(target, &backups, at_ms, &base, &out->chain, why);
 	if (!err && base && backup_point_position(base, &at) && out->chain.count)
 		at.wall_ms = out->chain.points[out->chain.count - 1].wall_ms;
-	out->wall_ms = at.wall_ms;
+	out->wall_ms = out->last_ms = at.wall_ms;
 	/* Backups go on after points were turned off. */
 	for (size_t i = 0; at_ms == POINT_LATEST && (!err || err == OXE_RANGE) && i < backups.count; i++) {
 		const struct backup_info *b = &backups.backups[i];
-		if (b->is_complete && !b->damaged_bytes && b->created_wall_ns / NS_PER_MS > at.wall_ms) {
+		if (b->is_complete && !b->damaged_bytes && b->created_wall_ns / NS_PER_MS > at.wall_ms &&
+		    !backup_point_position(b, &(struct point_position){0})) {
 			base = b;
 			out->wall_ms = out->chain.count = 0;
 			err = 0;

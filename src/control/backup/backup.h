@@ -141,9 +141,9 @@ struct backup_entry {
 	char name[POOL_NAME_MAX + 1];
 	char origin[BACKUP_ORIGIN_SIZE];
 	bool is_damaged;
-	bool is_of_move; /* a demotion or a promotion made it */
+	bool is_of_move;   /* a demotion or a promotion made it */
 	uint64_t point_ms; /* of its position among the restore points; 0: it has none */
-	bool is_base; /* see point_bases_mark() */
+	bool is_base;	   /* see point_bases_mark() */
 };
 
 /* Oldest first; *entries is to be free()d. `volume` is a name or an id as the target knows it, so the volume need not exist; "": all. */

@@ -182,7 +182,8 @@ static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 				     .volume_id = info->volume_id,
 				     .content_id = info->snapshot_id,
 				     .is_damaged = info->damaged_bytes != 0,
-				     .is_of_move = backup_is_of_move(info), .point_ms = backup_point_position(info, &at) ? at.wall_ms : 0};
+				     .is_of_move = backup_is_of_move(info),
+				     .point_ms = backup_point_position(info, &at) ? at.wall_ms : 0};
 	snprintf(out->name, sizeof(out->name), "%.*s", POOL_NAME_MAX, info->name);
 	snprintf(out->origin, sizeof(out->origin), "%.*s", BACKUP_ORIGIN_SIZE - 1, info->schedule);
 }

@@ -508,9 +508,10 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		if (js_true(js_get(job->spec, "takes_snapshot")))
 			backup_option_add(info, mem_strdup(BACKUP_OPTION_NEW_SNAPSHOT "=1\n"));
 		if (js_true(js_get(job->spec, "has_position")))
-			backup_option_add(
-				info, mem_printf(BACKUP_OPTION_POINT "=%llu\n",
-						 (unsigned long long)u64_or(document_u64(job->spec, "group_ms"), point_wall_ms(info->created_wall_ns))));
+			backup_option_add(info, mem_printf(BACKUP_OPTION_POINT "=%llu\n",
+							   (unsigned long long)u64_or(
+								   document_u64(job->spec, "group_ms"),
+								   point_wall_ms(info->created_wall_ns))));
 		if (strcmp(info->schedule, BACKUP_ORIGIN_HAND_OVER) == 0)
 			backup_option_add(info, mem_strdup(BACKUP_OPTION_HANDED_OVER "=0\n"));
 		const struct master_key *master = keyring_find(master_keys(n), v->info.key.master_id);

@@ -215,8 +215,8 @@ static int points_verify(struct open_target *t, const struct uuid *volume_id, st
 		i++;
 	if (i == found->backups.count)
 		return 0;
-	const int err = repo_points_verify(t->public.target, volume_id, at.wall_ms, &t->control, damaged_count,
-					   &first, &said);
+	const int err = repo_points_verify(t->public.target, volume_id, at.wall_ms, &t->control,
+					   damaged_count, &first, &said);
 	if (!*found->first_damage.text)
 		found->first_damage = first;
 	return target_failed(t, err, &said, why);
@@ -269,7 +269,8 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 			err = last_recount(t, &next, &found.backups,
 					   uuid_is_nil(&backup_id) ? &check.inventory : NULL, why);
 		if (!err)
-			err = job_checkpoint(run, findings_add(b->node, job, &next, &found, damaged_points), why);
+			err = job_checkpoint(run, findings_add(b->node, job, &next, &found, damaged_points),
+					     why);
 		backup_list_free(&found.backups);
 	}
 	if (!err && list.unreadable_count)

@@ -40,7 +40,8 @@ static int ranges_list(const struct volume_io *io, struct point_revert *r)
 						       EXTENTS_BATCH, &count, &at);
 		r->ranges = mem_realloc(r->ranges, (r->count + count + 1) * sizeof(*r->ranges));
 		for (size_t i = 0; !err && i < count; i++)
-			r->ranges[r->count++] = (struct point_range){extents[i].offset_bytes, extents[i].len_bytes};
+			r->ranges[r->count++] =
+				(struct point_range){extents[i].offset_bytes, extents[i].len_bytes};
 	}
 	free(extents);
 	return err;

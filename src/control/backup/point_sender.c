@@ -11,11 +11,11 @@
 
 #include <stdio.h>
 
-#define EXTENTS_BATCH 512u
-#define READS_AT_ONCE 8u
+#define EXTENTS_BATCH  512u
+#define READS_AT_ONCE  8u
 #define LATE_INTERVALS 6u
-#define LATE_MIN_MS (5 * 60 * 1000u)
-#define TERM_EVERY_MS (5 * 60 * 1000u)
+#define LATE_MIN_MS    (5 * 60 * 1000u)
+#define TERM_EVERY_MS  (5 * 60 * 1000u)
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -197,8 +197,10 @@ void point_senders_free(struct backups *b)
 
 uint64_t point_group_ms(const struct node *n, const struct point_sender *s, const struct uuid *snapshot_id)
 {
-	const struct fact_group *g = node_facts(n) ? facts_group_of_snapshot(node_facts(n), snapshot_id) : NULL;
-	return g && *s->group && g->state != GROUP_DELETING && strncmp(g->name, s->group, strlen(s->group)) == 0
+	const struct fact_group *g =
+		node_facts(n) ? facts_group_of_snapshot(node_facts(n), snapshot_id) : NULL;
+	return g && *s->group && g->state != GROUP_DELETING &&
+			       strncmp(g->name, s->group, strlen(s->group)) == 0
 		       ? point_wall_ms(g->created_wall_ns)
 		       : 0;
 }
@@ -236,7 +238,8 @@ static int stops_list(struct step *t, struct node_why *why)
 	t->from = t->to = NULL;
 	const int err = point_snapshots_walk(&t->io, stop_add, t, why);
 	for (size_t i = 0; i < t->count; i++)
-		if (uuid_equal(&t->stops[i].id, t->revert ? &t->revert->snapshot_id : &t->sender->snapshot_id))
+		if (uuid_equal(&t->stops[i].id,
+			       t->revert ? &t->revert->snapshot_id : &t->sender->snapshot_id))
 			t->from = &t->stops[i];
 	return err;
 }
@@ -289,7 +292,8 @@ static int backups_read(struct step *t, struct backup_list *list, struct node_wh
 				    &said, why);
 	if (!err)
 		err = term_observe(&t->target->public, &t->io.id, list, why);
-	if (!err && term_is_lost(t->backups->node, &t->io.id, &loss) && !strcmp(loss.target, t->sender->target))
+	if (!err && term_is_lost(t->backups->node, &t->io.id, &loss) &&
+	    !strcmp(loss.target, t->sender->target))
 		err = why_set(why, OXE_REVOKED, "another cluster has taken the volume over");
 	return err;
 }
@@ -342,8 +346,9 @@ static int changes_list(void *ctx, uint64_t offset_bytes, struct point_range *ra
 	}
 	struct vol_extent *extents = mem_alloc(EXTENTS_BATCH * sizeof(*extents));
 	size_t found = 0;
-	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes, undone ? undone->offset_bytes : t->to->size_bytes,
-					 extents, u64_min(max, EXTENTS_BATCH), &found, next_bytes);
+	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes,
+					 undone ? undone->offset_bytes : t->to->size_bytes, extents,
+					 u64_min(max, EXTENTS_BATCH), &found, next_bytes);
 	for (const struct vol_extent *e = extents; !err && e < extents + found; e++) {
 		ranges[(*count)++] = (struct point_range){e->offset_bytes, e->len_bytes,
 							  e->flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO)};
@@ -419,7 +424,8 @@ static int step_take(struct step *t, struct node_why *why)
 	t->io.gives_way = true;
 	if (!err && (err = point_volume_check(&t->io, s->err == OXE_NOSPC, why))) {
 		s->needs_backup = false;
-		(void)!point_snapshots_drop(n, &s->volume_id, &(struct node_why){0}); /* again in the next step */
+		(void)!point_snapshots_drop(n, &s->volume_id,
+					    &(struct node_why){0}); /* again in the next step */
 	}
 	if (!err)
 		err = stops_list(t, why);
@@ -434,7 +440,8 @@ static int step_take(struct step *t, struct node_why *why)
 		if (!err && t->from)
 			err = stops_list(t, why);
 	}
-	if (err || !t->from || (err = hidden_delete(t, t->from, why))) /* an earlier step may have failed to */
+	if (err || !t->from ||
+	    (err = hidden_delete(t, t->from, why))) /* an earlier step may have failed to */
 		return err;
 
 	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */

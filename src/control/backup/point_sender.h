@@ -19,11 +19,11 @@
 #include "control/backup/backup.h"
 #include "control/volume/point_snapshot.h"
 
-#define POINT_EVERY_MIN_S 5u
-#define POINT_GROUP_EVERY_MIN_S 30u /* each holds the writes of all members */
-#define POINT_KEEP_S	  (2 * 86400u) /* by default */
-#define POINTS_KEPT_MAX	  270000u /* 31 days at 10 s; a listing takes a few times as many */
-#define POINT_IDLE_MS	  (5 * 60 * 1000u) /* between the empty points of an idle volume */
+#define POINT_EVERY_MIN_S	5u
+#define POINT_GROUP_EVERY_MIN_S 30u		 /* each holds the writes of all members */
+#define POINT_KEEP_S		(2 * 86400u)	 /* by default */
+#define POINTS_KEPT_MAX		270000u		 /* 31 days at 10 s; a listing takes a few times as many */
+#define POINT_IDLE_MS		(5 * 60 * 1000u) /* between the empty points of an idle volume */
 
 struct point_sender {
 	struct list link;
@@ -39,7 +39,8 @@ struct point_sender {
 	bool is_target_at_fault;
 	struct node_why why;
 	uint64_t added_wall_ms, term_read_ms, sent_count, sent_bytes;
-	struct point_revert *revert, *next_revert; /* see point_revert.h; a step keeps the one that it began with */
+	struct point_revert *revert,
+		*next_revert; /* see point_revert.h; a step keeps the one that it began with */
 
 	/* Of the last check. */
 	struct point_window window;	   /* the latest; zeroed: there is none */
@@ -49,7 +50,8 @@ struct point_sender {
 
 	/* For whoever calls the steps and the checks. */
 	uint64_t every_s, keep_s;
-	char group[POOL_NAME_MAX + 1]; /* how the names of its schedule's group snapshots begin; "": it is in no group */
+	char group[POOL_NAME_MAX +
+		   1]; /* how the names of its schedule's group snapshots begin; "": it is in no group */
 	uint64_t group_slot;
 	struct node_why group_why; /* why the last point of the group failed, if this member takes them */
 	bool is_running, is_checking;

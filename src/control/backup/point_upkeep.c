@@ -33,7 +33,8 @@ void point_bases_mark(struct backups *b, const char *target, uint64_t keep_s, st
 	/* The later ones take the oldest one's place in turn. A chain that is known to be whole needs only some of them. */
 	uint64_t earlier_ms = 0;
 	for (struct backup_entry *e = oldest; keep_s && e < entries + count; e++) {
-		const bool is_passed = s && earlier_ms >= s->window.first_ms && e->point_ms <= s->window.last_ms;
+		const bool is_passed =
+			s && earlier_ms >= s->window.first_ms && e->point_ms <= s->window.last_ms;
 		e->is_base = e->point_ms && !(is_passed && e->point_ms / span_ms == earlier_ms / span_ms);
 		earlier_ms = e->is_base ? e->point_ms : earlier_ms;
 	}
@@ -78,21 +79,22 @@ static uint64_t held_ms(struct node *n, const struct backup_list *list, uint64_t
 	return limit_ms;
 }
 
-static void survey_judge(struct survey *out, const struct backup_list *list, const struct point_window *windows,
-			 size_t count, uint64_t expired_ms, bool goes_on)
+static void survey_judge(struct survey *out, const struct backup_list *list,
+			 const struct point_window *windows, size_t count, uint64_t expired_ms, bool goes_on)
 {
 	struct point_position at;
 	const struct point_window *kept = windows, *end = windows + count;
-	while (kept < end && !(kept->point_count && kept->last_ms > expired_ms) && !(goes_on && kept + 1 == end))
+	while (kept < end && !(kept->point_count && kept->last_ms > expired_ms) &&
+	       !(goes_on && kept + 1 == end))
 		kept++;
 	out->sure_ms = POINT_LATEST;
 	for (size_t i = 0; i < list->count; i++)
 		if (backup_point_position(&list->backups[i], &at) &&
 		    (out->sure_ms == POINT_LATEST || at.wall_ms <= expired_ms))
 			out->sure_ms = at.wall_ms;
-	out->useless_ms = kept == end			? POINT_LATEST
+	out->useless_ms = kept == end		       ? POINT_LATEST
 			  : out->sure_ms <= expired_ms ? u64_max(kept->first_ms, out->sure_ms)
-							: kept->first_ms;
+						       : kept->first_ms;
 	if (count > 1 && end[-1].first_ms > expired_ms) {
 		out->gap_begin_ms = end[-2].last_ms;
 		out->gap_end_ms = end[-1].first_ms;
@@ -126,9 +128,10 @@ static int survey_take(struct open_target *t, const struct uuid *volume_id, cons
 		out->last = count ? windows[count - 1] : out->last;
 		/* A schedule has gone on without points, and its retention may keep their backup for years. */
 		const struct backup_info *latest = count ? &list.backups[list.count - 1] : NULL;
-		const bool is_over = !s && latest && latest->is_complete && !latest->damaged_bytes &&
-				     !backup_point_position(latest, &at) &&
-				     latest->created_wall_ns / NS_PER_MS > out->last.last_ms + POINT_KEEP_S * 1000;
+		const bool is_over =
+			!s && latest && latest->is_complete && !latest->damaged_bytes &&
+			!backup_point_position(latest, &at) &&
+			latest->created_wall_ns / NS_PER_MS > out->last.last_ms + POINT_KEEP_S * 1000;
 		survey_judge(out, &list, windows, count, is_over ? now_ms(n) : expired_ms,
 			     !is_over && job_volume_exists(n, volume_id));
 		out->useless_ms = u64_min(out->useless_ms, u64_min(limit_ms, held_ms(n, &list, expired_ms)));
@@ -187,7 +190,8 @@ int points_check(struct open_target *t, struct point_sender *s, struct node_why 
 	s->gap_end_ms = found.gap_end_ms;
 	if (s->is_cut && !was_cut)
 		LOG_ERROR("points.gap",
-			  "a restore point or its backup is missing or damaged, so later points cannot be restored",
+			  "a restore point or its backup is missing or damaged, so later points cannot be "
+			  "restored",
 			  F_UUID("volume", &s->volume_id), F_STR("target", s->target));
 	/* Until the next backup, the sender's own points would count as useless. */
 	return found.last.last_ms ? useless_delete(t, &s->volume_id, &found, why) : 0;

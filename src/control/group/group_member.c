@@ -158,7 +158,9 @@ static int volume_prepare(struct node *n, struct part_volume *v, struct node_why
 	err = mirrored_resync_check(n, &v->volume_id, 1, "take a snapshot of",
 				    why); /* its writes would be held meanwhile */
 	if (!err)
-		err = point_snapshot_name_is(v->part->name) ? point_check(n, v, why) : snapshot_permit_take(n, id, &v->snapshot_id, v->part->name, &v->permit, why);
+		err = point_snapshot_name_is(v->part->name)
+			      ? point_check(n, v, why)
+			      : snapshot_permit_take(n, id, &v->snapshot_id, v->part->name, &v->permit, why);
 	if (err)
 		return err;
 	err = engine_hold_new(node_engines(n), &v->volume_id, rt_now_ns(node_rt(n)) + SERVE_WAIT_NS,
@@ -229,8 +231,8 @@ static void volume_seal_main(void *arg)
 		err = why_failed(&why, point_snapshot_take_as(&v->io, &v->snapshot_id, p->name),
 				 "cannot take a snapshot of volume \"%s\"", v->io.name);
 	else if (was_intact)
-		err = node_snapshot_create(n, uuid_format(&v->volume_id, id), &v->snapshot_id, p->name, &created,
-					   &pause_ns, &snapshot, &why);
+		err = node_snapshot_create(n, uuid_format(&v->volume_id, id), &v->snapshot_id, p->name,
+					   &created, &pause_ns, &snapshot, &why);
 	/* V15: a write that passed while the snapshot was being taken may be in it. */
 	bool is_intact = engine_hold_is_intact(v->hold);
 	engine_hold_free(v->hold);
@@ -280,7 +282,8 @@ static int snapshot_discard(struct node *n, const struct uuid *volume_id, const 
 	if (is_hidden && !v.ops->is_cluster_wide) {
 		err = volume_io_open(n, volume_id, &io, why);
 		if (!err)
-			err = why_failed(why, point_snapshot_delete(&io, snapshot_id), "cannot delete a snapshot");
+			err = why_failed(why, point_snapshot_delete(&io, snapshot_id),
+					 "cannot delete a snapshot");
 		return err == OXE_NOENT ? 0 : err;
 	}
 	if (!v.ops->is_cluster_wide)

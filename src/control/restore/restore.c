@@ -1069,7 +1069,8 @@ static int discarded_keep(struct restores *r, struct volume_ref *v, const char *
 }
 
 /* Resolves `v` again. The revert itself says what is wrong with the request. */
-static int points_prepare(struct restores *r, struct volume_ref *v, const char *snapshot, struct node_why *why)
+static int points_prepare(struct restores *r, struct volume_ref *v, const char *snapshot,
+			  struct node_why *why)
 {
 	struct node_snapshot target;
 	struct volume_io io;

@@ -35,7 +35,9 @@ struct candidate {
 	/* For a plan with a time. */
 	bool has_points, is_too_new; /* the latter: it has neither points nor a backup up to then */
 	struct choice at;	     /* if it has points */
-	char *at_refusal;	     /* or why they do not have the time */
+	uint64_t last_point_ms;
+	bool run_takes_points; /* recent[0] does */
+	char *at_refusal;      /* or why they do not have the time */
 };
 
 struct plan {
@@ -69,7 +71,7 @@ static int point_choose(const struct plan *p, struct candidate *v, uint64_t at_m
 	if (!err) {
 		v->at = choice_of(&found->base, 0);
 		v->at.point_ms = found->wall_ms;
-		v->has_points = found->wall_ms != 0;
+		v->last_point_ms = found->last_ms;
 	}
 	if (err == OXE_RANGE)
 		v->at_refusal = mem_strdup(cause.text);
@@ -128,6 +130,7 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 		if (!recent_count) {
 			v->can_join_group = backup_group_is_current(b, &v->last);
 			memcpy(v->group, b->schedule, sizeof(v->group));
+			v->run_takes_points = backup_point_position(b, &(struct point_position){0});
 		}
 		v->recent[recent_count++] = choice_of(b, settings.group_size);
 	}
@@ -221,16 +224,16 @@ static bool run_is_whole(const struct plan *p, const struct candidate *v)
 	return v->run && count >= v->run->group_size;
 }
 
-/* The latest point of a group is the last one that all its volumes have. */
+/* The latest point of a group is the last one that all its volumes have, although one may have a later backup of its own. */
 static int group_point_choose(const struct plan *p, struct candidate *v, struct objects_why *why)
 {
-	uint64_t common_ms = v->at.point_ms;
+	uint64_t common_ms = v->last_point_ms;
+	if (p->request->at_ms != POINT_LATEST || !v->can_join_group || !v->run_takes_points)
+		return 0;
 	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
-		if (other->at.point_ms && v->can_join_group && is_in_group(v, other))
-			common_ms = u64_min(common_ms, other->at.point_ms);
-	return p->request->at_ms == POINT_LATEST && common_ms < v->at.point_ms
-		       ? point_choose(p, v, common_ms, why)
-		       : 0;
+		if (other->last_point_ms && is_in_group(v, other))
+			common_ms = u64_min(common_ms, other->last_point_ms);
+	return common_ms != v->at.point_ms ? point_choose(p, v, common_ms, why) : 0;
 }
 
 /* Takes `text`. */

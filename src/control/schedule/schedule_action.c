@@ -360,7 +360,8 @@ static void retention_run(struct attempt *a, bool is_full)
 	else
 		a->item_count = 0;
 	if (is_backup && a->item_count)
-		point_bases_mark(a->ss->backups, a->s->target, now->keep_points_s, a->backups, a->backup_count);
+		point_bases_mark(a->ss->backups, a->s->target, now->keep_points_s, a->backups,
+				 a->backup_count);
 	free(now);
 
 	for (size_t i = a->item_count; i-- > 0 && !job_error_is_temporary(err);) {

@@ -222,11 +222,15 @@ static int points_apply(const struct schedule_spec *spec, struct schedule *s, st
 		why_set(why, OXE_INVAL, "only a backup schedule makes restore points");
 		why_hint(why, "give --backup TARGET, or turn them off with --every 0");
 	} else if (s->every_s < min_s || s->every_s > SCHEDULE_EVERY_MAX_S) {
-		why_set(why, OXE_INVAL, "restore points%s must be between %llu s and an hour apart, not %llu s",
-			s->is_group ? " of a group" : "", (unsigned long long)min_s, (unsigned long long)s->every_s);
+		why_set(why, OXE_INVAL,
+			"restore points%s must be between %llu s and an hour apart, not %llu s",
+			s->is_group ? " of a group" : "", (unsigned long long)min_s,
+			(unsigned long long)s->every_s);
 		why_hint(why, "give another --every");
 	} else if (s->keep_points_s / s->every_s > POINTS_KEPT_MAX) {
-		why_set(why, OXE_INVAL, "a volume keeps up to %u restore points, which at one every %llu s last for %llu days",
+		why_set(why, OXE_INVAL,
+			"a volume keeps up to %u restore points, which at one every %llu s last for %llu "
+			"days",
 			POINTS_KEPT_MAX, (unsigned long long)s->every_s,
 			(unsigned long long)(POINTS_KEPT_MAX * s->every_s / S_PER_DAY));
 		why_hint(why, "lower --keep-points, or raise --every");
@@ -595,7 +599,8 @@ static void request_set(struct node *n, struct schedule *s)
 	free(all);
 }
 
-int schedule_request(struct schedules *ss, const char *ref, int64_t rest_s, struct schedule *out, struct node_why *why)
+int schedule_request(struct schedules *ss, const char *ref, int64_t rest_s, struct schedule *out,
+		     struct node_why *why)
 {
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++) {

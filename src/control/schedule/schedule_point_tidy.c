@@ -9,7 +9,7 @@
 #include "control/volume/point_snapshot.h"
 #include "data/export/engine_incomplete.h"
 
-#define UNWANTED_REST_NS (30 * NS_PER_S)
+#define UNWANTED_REST_NS  (30 * NS_PER_S)
 #define STAYS_LOW_REST_NS (10 * NS_PER_S) /* then each look asks all volumes in that pool */
 
 static void snapshots_drop(struct duty *d, const struct uuid *volume_id)
@@ -64,14 +64,14 @@ static void unwanted_find(struct duty *d)
 
 void schedule_point_tidy_start(struct schedules *ss)
 {
-	ss->crowding_points = (struct duty){
-		"points-space", ss, crowding_find, snapshots_drop, .news = NEWS_RECORDS | NEWS_VOLUMES};
+	ss->crowding_points = (struct duty){"points-space", ss, crowding_find, snapshots_drop,
+					    .news = NEWS_RECORDS | NEWS_VOLUMES};
 	ss->unwanted_points = (struct duty){"points-tidy",
 					    ss,
 					    unwanted_find,
 					    snapshots_drop,
-					    .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_SCHEDULE) |
-						    NEWS_OF(DOCUMENT_LABELS),
+					    .news = NEWS_PLACEMENT | NEWS_VOLUMES |
+						    NEWS_OF(DOCUMENT_SCHEDULE) | NEWS_OF(DOCUMENT_LABELS),
 					    .rest_ns = UNWANTED_REST_NS};
 	duty_start(ss->node, &ss->crowding_points);
 	duty_start(ss->node, &ss->unwanted_points);

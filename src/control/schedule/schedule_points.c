@@ -11,11 +11,11 @@
 #define SENDERS_AT_ONCE	    4u /* each needs up to 64 MiB */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
-#define GROUP_OFFSET_S 15u /* so that its points do not meet the group snapshots of whole minutes */
-#define CHECK_EVERY_NS (3600 * NS_PER_S)
-#define CHECK_RETRY_NS (60 * NS_PER_S)
-#define CHECK_REST_NS (5 * NS_PER_S)
-#define REST_PER_POINT_NS (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
+#define GROUP_OFFSET_S	    15u /* so that its points do not meet the group snapshots of whole minutes */
+#define CHECK_EVERY_NS	    (3600 * NS_PER_S)
+#define CHECK_RETRY_NS	    (60 * NS_PER_S)
+#define CHECK_REST_NS	    (5 * NS_PER_S)
+#define REST_PER_POINT_NS   (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
 
 static bool schedule_load(const struct document *d, struct schedule *out)
 {
@@ -36,7 +36,8 @@ static bool schedule_first(struct node *n, const struct scheduled_volume *v, str
 	const struct document *first = NULL;
 	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
 	{
-		if ((!first || strcmp(d->name, first->name) < 0) && schedule_load(d, out) && is_covered(n, out, v))
+		if ((!first || strcmp(d->name, first->name) < 0) && schedule_load(d, out) &&
+		    is_covered(n, out, v))
 			first = d;
 	}
 	return first && (strcmp(first->name, out->name) == 0 || schedule_load(first, out));
@@ -57,7 +58,8 @@ bool schedule_points_are_wanted(struct node *n, const struct uuid *volume_id)
 }
 
 /* Each member may ask, and one run serves them all. */
-static void group_run_ask(struct schedules *ss, const struct schedule *s, struct point_sender *sender, uint64_t rest_ns)
+static void group_run_ask(struct schedules *ss, const struct schedule *s, struct point_sender *sender,
+			  uint64_t rest_ns)
 {
 	struct schedule_clock clock = {0};
 	struct schedule_status status;
@@ -82,8 +84,10 @@ static void group_point_take(struct schedules *ss, const struct schedule *s, str
 	size_t count;
 	bool takes = true;
 	struct scheduled_volume *all = scheduled_volumes(ss->node, false, &count);
-	for (const struct scheduled_volume *v = all; takes && v < all + count && spec.count < GROUP_MEMBERS_MAX; v++) {
-		if (!is_covered(ss->node, s, v) || !schedule_first(ss->node, v, first) || !uuid_equal(&first->id, &s->id))
+	for (const struct scheduled_volume *v = all;
+	     takes && v < all + count && spec.count < GROUP_MEMBERS_MAX; v++) {
+		if (!is_covered(ss->node, s, v) || !schedule_first(ss->node, v, first) ||
+		    !uuid_equal(&first->id, &s->id))
 			continue;
 		takes = scheduled_volume_compare(v, &sender->volume_id) >= 0;
 		refs[spec.count] = uuid_format(&v->id, ids[spec.count]);
@@ -134,7 +138,8 @@ static void settings_take(struct schedules *ss, struct point_sender *sender, con
 	}
 	sender->every_s = s->every_s;
 	sender->keep_s = s->keep_points_s;
-	snprintf(sender->group, sizeof(sender->group), "%s%s", s->is_group ? s->name : "", s->is_group ? "-" : "");
+	snprintf(sender->group, sizeof(sender->group), "%s%s", s->is_group ? s->name : "",
+		 s->is_group ? "-" : "");
 }
 
 static void sender_run(struct duty *d, const struct uuid *volume_id)
@@ -190,9 +195,12 @@ static void senders_find(struct duty *d)
 			continue;
 		volumes = volumes ? volumes : scheduled_volumes(d->node, true, &count);
 		for (size_t i = 0; i < count; i++)
-			if (is_covered(d->node, s, &volumes[i]) && !point_sender_find(ss->backups, &volumes[i].id) &&
+			if (is_covered(d->node, s, &volumes[i]) &&
+			    !point_sender_find(ss->backups, &volumes[i].id) &&
 			    schedule_first(d->node, &volumes[i], first))
-				settings_take(ss, point_sender_add(ss->backups, &volumes[i].id, first->target), first);
+				settings_take(ss,
+					      point_sender_add(ss->backups, &volumes[i].id, first->target),
+					      first);
 	}
 	free(volumes);
 	free(first);
@@ -233,9 +241,10 @@ static void check_run(struct duty *d, const struct uuid *volume_id)
 		LOG_WARN("points.check_failed", why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(err));
 	/* Points expire only up to a backup, so rare backups would let them outgrow a listing. */
-	const bool is_long = sender->window.point_count > 2 * POINTS_KEPT_MAX &&
-			     !backup_is_recent(d->node, sender);
-	if ((sender->is_cut || is_long) && sender->checked_revision == point_sender_news(ss->backups, sender) &&
+	const bool is_long =
+		sender->window.point_count > 2 * POINTS_KEPT_MAX && !backup_is_recent(d->node, sender);
+	if ((sender->is_cut || is_long) &&
+	    sender->checked_revision == point_sender_news(ss->backups, sender) &&
 	    schedule_of_volume(d->node, volume_id, s))
 		first_backup_ask(ss, s, sender);
 	sender->is_checking = false;
@@ -250,10 +259,12 @@ static void checks_find(struct duty *d)
 	list_for_each (s, point_senders(ss->backups), link) {
 		const uint64_t news = point_sender_news(ss->backups, s);
 		const uint64_t rest_ns = s->window.point_count * REST_PER_POINT_NS;
-		const uint64_t due_ns = s->checked_wall_ns + (s->failed_checks ? CHECK_RETRY_NS
-							      : news != s->checked_revision ? (s->is_cut ? 0 : u64_min(rest_ns, CHECK_EVERY_NS))
-							      : s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS)
-							      : CHECK_EVERY_NS);
+		const uint64_t due_ns =
+			s->checked_wall_ns + (s->failed_checks ? CHECK_RETRY_NS
+					      : news != s->checked_revision
+						      ? (s->is_cut ? 0 : u64_min(rest_ns, CHECK_EVERY_NS))
+					      : s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS)
+							  : CHECK_EVERY_NS);
 		if (!news)
 			continue; /* it has no backup yet */
 		if (due_ns <= now_ns || s->checked_wall_ns > now_ns)
@@ -271,18 +282,23 @@ static void senders_stop(struct duty *d)
 
 void schedule_points_start(struct schedules *ss)
 {
-	ss->points = (struct duty){"points",
-				   ss,
-				   senders_find,
-				   sender_run,
-				   senders_stop,
-				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE),
-				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
-				   .rest_ns = NS_PER_S,
-				   .parallel = SENDERS_AT_ONCE};
-	ss->point_checks = (struct duty){"point-checks", ss, checks_find, check_run,
+	ss->points =
+		(struct duty){"points",
+			      ss,
+			      senders_find,
+			      sender_run,
+			      senders_stop,
+			      .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE),
+			      .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
+			      .rest_ns = NS_PER_S,
+			      .parallel = SENDERS_AT_ONCE};
+	ss->point_checks = (struct duty){"point-checks",
+					 ss,
+					 checks_find,
+					 check_run,
 					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP),
-					 .rest_ns = CHECK_REST_NS, .parallel = 2};
+					 .rest_ns = CHECK_REST_NS,
+					 .parallel = 2};
 	duty_start(ss->node, &ss->points);
 	duty_start(ss->node, &ss->point_checks);
 }

@@ -4,7 +4,8 @@
 #include "control/context/node_impl.h"
 #include "data/replication/mirror_points.h"
 
-#define RESUME_PARTS 5 /* after a pool was low, this part of it must be free, so that not every minute begins a new chain */
+#define RESUME_PARTS                                                                                         \
+	5 /* after a pool was low, this part of it must be free, so that not every minute begins a new chain */
 
 /* Another node's pool is known only by its record. */
 static bool pool_lacks_space(const struct node *n, const struct uuid *pool_id, uint64_t parts)
@@ -58,7 +59,8 @@ int point_volume_check(const struct volume_io *io, bool was_low, struct node_why
 		low_pool_find(n, &io->id, &io->pool_id, was_low ? RESUME_PARTS : FACT_LOW_PARTS);
 	if (!low_id)
 		return 0;
-	why_set(why, OXE_NOSPC, "pool %s is low on space, so restore points have stopped until %u%% of it is free",
+	why_set(why, OXE_NOSPC,
+		"pool %s is low on space, so restore points have stopped until %u%% of it is free",
 		pool_name_of(n, low_id), 100u / RESUME_PARTS);
 	why_hint(why, "free some space, or grow the pool; see 'oxbow pool show %s'", pool_name_of(n, low_id));
 	return OXE_NOSPC;

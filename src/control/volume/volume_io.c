@@ -44,7 +44,8 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 	struct incomplete marker;
 	struct node_why why;
 	*e = (struct entered){0};
-	for (struct node_pool *p; io->gives_way && (p = pool_by_id(io->node, &io->pool_id)) && p->point_stops;)
+	for (struct node_pool *p;
+	     io->gives_way && (p = pool_by_id(io->node, &io->pool_id)) && p->point_stops;)
 		waitq_wait(&p->points_changed);
 	(void)engines_incomplete_get(io->node->options.engines, &io->id, &marker);
 	if (!uuid_equal(&marker.snapshot_id, &io->marker.snapshot_id) || marker.kind != io->marker.kind ||

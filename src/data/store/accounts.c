@@ -103,8 +103,8 @@ struct volume_space volume_space(const struct pool *pool, const struct uuid *vol
 	/* All that a hidden snapshot and the layer above it can have in common may go when they are merged. */
 	for (l = v->head; l != all[0] && l->parent && l->parent->volume == v; l = l->parent)
 		if (l->parent->is_point)
-			out.delta_bytes -= u64_min(
-				out.delta_bytes, u64_min(layer_live_bytes(l), layer_live_bytes(l->parent)));
+			out.delta_bytes -= u64_min(out.delta_bytes,
+						   u64_min(layer_live_bytes(l), layer_live_bytes(l->parent)));
 	free(all);
 	return out;
 }

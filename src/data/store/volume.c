@@ -1112,7 +1112,7 @@ void volume_walk_any(const struct pool *pool, bool (*fn)(void *ctx, const struct
 }
 
 static void snapshots_walk(const struct pool *pool, const struct uuid *volume_id, bool with_hidden,
-		   bool (*fn)(void *ctx, const struct snapshot_info *s), void *ctx)
+			   bool (*fn)(void *ctx, const struct snapshot_info *s), void *ctx)
 {
 	struct text copies = {0};
 	{

@@ -251,23 +251,26 @@ static void points_look(struct watch *w, const struct point_sender *s)
 	if (is_late)
 		FIND(&w->all, "PointsBehind", since(w, key_of("points/%s", v.name)), .node = w->node,
 		     .volume = v.name, .name = s->target, .amount = age_format(lag_ns, age),
-		     .detail = s->err		 ? s->why.message
-			       : s->needs_backup ? "it needs a backup first"
+		     .detail = s->err		       ? s->why.message
+			       : s->needs_backup       ? "it needs a backup first"
 			       : *s->group_why.message ? s->group_why.message
-			       : *s->group ? "it waits for its group"
-						 : "the next one is still being sent, or waits for those of other volumes",
+			       : *s->group	       ? "it waits for its group"
+					   : "the next one is still being sent, or waits for those of other "
+					     "volumes",
 		     .cause = s->is_target_at_fault ? key_of("target/%s", s->target).text : NULL);
 	if (s->is_cut)
-		FIND(&w->all, "PointsCut", since(w, key_of("cut/%s", v.name)), .node = w->node, .volume = v.name,
-		     .name = s->target,
+		FIND(&w->all, "PointsCut", since(w, key_of("cut/%s", v.name)), .node = w->node,
+		     .volume = v.name, .name = s->target,
 		     .detail = !s->window.last_ms ? "none can be restored"
 						  : key_of("none after %s can be restored",
-							   js_time_format(s->window.last_ms * NS_PER_MS, end)).text);
+							   js_time_format(s->window.last_ms * NS_PER_MS, end))
+							    .text);
 	else if (s->gap_end_ms)
-		FIND(&w->all, "PointsGap", since(w, key_of("gap/%s", v.name)), .node = w->node, .volume = v.name,
-		     .name = s->target,
+		FIND(&w->all, "PointsGap", since(w, key_of("gap/%s", v.name)), .node = w->node,
+		     .volume = v.name, .name = s->target,
 		     .detail = key_of("between %s and %s", js_time_format(s->gap_begin_ms * NS_PER_MS, begin),
-				      js_time_format(s->gap_end_ms * NS_PER_MS, end)).text);
+				      js_time_format(s->gap_end_ms * NS_PER_MS, end))
+				       .text);
 	if (!s->is_target_at_fault)
 		retries_look(w, s->failed_checks, "check and expire the restore points of ", v.name);
 }

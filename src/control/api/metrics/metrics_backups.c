@@ -92,7 +92,8 @@ static void points_add(struct collect *c, const struct point_sender *s)
 	if (!scheduled_volume_here(c->api->node, &s->volume_id, &v))
 		return;
 	const size_t labels = backup_labels(c, &v, s->target);
-	metric_add(c->m, METRIC_POINTS_LAG, labels, (double)point_sender_lag_ms(c->api->backups, s, &is_late) / MS_PER_S);
+	metric_add(c->m, METRIC_POINTS_LAG, labels,
+		   (double)point_sender_lag_ms(c->api->backups, s, &is_late) / MS_PER_S);
 	metric_add(c->m, METRIC_POINTS_BEHIND, labels, is_late);
 	metric_add(c->m, METRIC_POINTS_CUT, labels, s->is_cut);
 	metric_add(c->m, METRIC_POINTS_SENT, labels, (double)s->sent_count);

@@ -80,6 +80,7 @@ int snapshot_name_check(const char *name, struct node_why *why)
 		return why_set(why, OXE_INVAL, "snapshot names that start with \"%s\" are reserved",
 			       INCOMPLETE_PREFIX);
 	if (point_snapshot_name_is(name))
-		return why_set(why, OXE_INVAL, "the snapshot name \"%s\" is reserved for restore points", name);
+		return why_set(why, OXE_INVAL, "the snapshot name \"%s\" is reserved for restore points",
+			       name);
 	return volume_name_check(name, why);
 }

@@ -210,7 +210,8 @@ static int local_destroy(const struct volume_ref *v, const struct disposal *how,
 	if (err)
 		return err;
 	point_calls_stop(f->p);
-	err = point_calls_resume(f->p, how->keep_s ? local_trash(v, how) : volume_delete(f->p->pool, &f->volume.id));
+	err = point_calls_resume(f->p, how->keep_s ? local_trash(v, how)
+						   : volume_delete(f->p->pool, &f->volume.id));
 	if (!err)
 		LOG_INFO("volume.deleted", "a volume was deleted", F_UUID("volume", &f->volume.id),
 			 F_STR("volume_name", f->volume.name), F_UUID("pool", &f->p->id));

@@ -242,7 +242,9 @@ void local_describe(const struct node_pool *p, const struct volume_status *statu
 	out->snapshots = status->snapshots;
 	out->waited_ns = engines_waited_ns(engines, &status->id);
 	/* The job of an instant restore and the sender of restore points open the volume too, and are no clients. */
-	if (out->info.open_count && (!engines_is_open(engines, &status->id) || (!uuid_is_nil(&marker->snapshot_id) && incomplete_is_instant(marker->kind))))
+	if (out->info.open_count &&
+	    (!engines_is_open(engines, &status->id) ||
+	     (!uuid_is_nil(&marker->snapshot_id) && incomplete_is_instant(marker->kind))))
 		out->info.open_count = engines_open_count(engines, &status->id) > 0;
 	engines_limit_get(engines, &status->id, &out->limits);
 	out->pool_id = p->id;

@@ -35,7 +35,8 @@ void mirrored_pools_publish(struct node *n)
 	size_t size_bytes = sizeof(struct published_pools);
 	list_for_each (p, &facts->pools, link)
 		size_bytes += sizeof(struct published_pool);
-	bool has_points = false; /* then any pool may have hidden snapshots, which also go once it is full (P5) */
+	bool has_points =
+		false; /* then any pool may have hidden snapshots, which also go once it is full (P5) */
 	document_for_each(d, facts, DOCUMENT_SCHEDULE) has_points |= document_u64(d->value, "every_s") != 0;
 	struct published_pools *next = mem_zalloc(size_bytes), *before = n->mirrors->pools[0];
 	list_for_each (p, &facts->pools, link) {

@@ -65,7 +65,8 @@ bool space_may_return(struct mirror *m, uint32_t refusers, struct space_wait *wa
 	const bool may_wait = gives_back || !was_full ||
 			      (io->awaited_in_vain_epoch != m->set->view.epoch && !replicas_rebuilding(m));
 	/* P5: hidden snapshots are deleted once the pool's record says that it is low. */
-	const bool merge_is_due = gives_back || rebuilds_will_merge(m) ||
+	const bool merge_is_due =
+		gives_back || rebuilds_will_merge(m) ||
 		(!was_full && (others_will_merge(m, refusers, wait) || m->set->point_count));
 	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
 	if (!wait->until_ns && may_wait && (merge_is_due || now_ns < m->rebuilds->merging_until_ns))

@@ -87,8 +87,8 @@ static bool snapshot_drop(struct mirror *m, const struct replica_layer *layer)
 {
 	struct deletion d = {{.send = deletion_send}, &layer->id};
 	if (!point_snapshot_name_is(layer->name))
-	LOG_INFO("layer.dropped", "deleted a snapshot that existed on only some replicas", F_VOLUME(m),
-		 F_UUID("layer", &layer->id), F_STR("name", layer->name), F_EPOCH(m));
+		LOG_INFO("layer.dropped", "deleted a snapshot that existed on only some replicas",
+			 F_VOLUME(m), F_UUID("layer", &layer->id), F_STR("name", layer->name), F_EPOCH(m));
 	request_once(m, &d.q, m->set->active);
 	if (d.is_left_to_rebuild && !d.q.pending)
 		request_once(m, &d.q, m->set->active);

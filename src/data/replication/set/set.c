@@ -297,8 +297,8 @@ bool mirror_has_snapshot(const struct mirror *m, struct incarnation snapshot)
 	return found && incarnation_equal(INCARNATION_OF(found), snapshot);
 }
 
-static void snapshots_walk(const struct mirror *m, bool with_hidden, bool (*fn)(void *ctx, const struct replica_layer *layer),
-			  void *ctx)
+static void snapshots_walk(const struct mirror *m, bool with_hidden,
+			   bool (*fn)(void *ctx, const struct replica_layer *layer), void *ctx)
 {
 	struct replica_layer *layers; /* a copy, so that the engine's reactor does not wait for `fn` */
 	size_t count;

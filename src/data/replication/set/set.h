@@ -57,7 +57,7 @@ struct set {
 	struct replica_layer *snapshots; /* the oldest first */
 	size_t snapshot_count;
 	size_t marker_count; /* of those (V16) */
-	size_t point_count; /* of those: the hidden ones (point_layer.h) */
+	size_t point_count;  /* of those: the hidden ones (point_layer.h) */
 	bool snapshots_are_known;
 };
 
