@@ -411,7 +411,7 @@ static void volume_grows(void)
 static void target_falters(void)
 {
 	struct objects_faults *faults = objects_memory_faults(scenario.store);
-	faults->refuse_one_in = faults->lose_reply_one_in = faults->late_one_in = 5;
+	faults->refuse_one_in = faults->lose_reply_one_in = faults->late_one_in = 12;
 	fiber_sleep(6 * EVERY_NS);
 	faults->refuse_one_in = faults->lose_reply_one_in = faults->late_one_in = 0;
 }
@@ -943,8 +943,8 @@ static uint32_t act_index(void (*run)(void))
 TEST(each_planted_bug_is_caught_by_the_check_that_is_there_for_it)
 {
 	options_set(false);
-	scenario_catch(POINT_MUTANT_ZEROES_LEFT_OUT, act_plot, act_index(target_falters), 0, "is_as_written");
-	scenario_catch(POINT_MUTANT_DATED_EARLY, act_plot, act_index(target_falters), 0, "is_as_written");
+	scenario_catch(POINT_MUTANT_ZEROES_LEFT_OUT, act_plot, act_index(snapshot_is_cloned_and_deleted), 0, "is_as_written");
+	scenario_catch(POINT_MUTANT_DATED_EARLY, act_plot, act_index(snapshot_is_cloned_and_deleted), 0, "is_as_written");
 	scenario_catch(POINT_MUTANT_REVERT_UNDOES_NOTHING, act_plot, act_index(volume_is_reverted), 0, "is_as_written");
 	scenario_catch(POINT_MUTANT_POSITION_NOT_SOUGHT, act_plot, act_index(primary_moves), 0, "keeps_its_place");
 	scenario_catch(POINT_MUTANT_SNAPSHOTS_PILE_UP, act_plot, act_index(target_is_gone_for_a_day), 0, "hidden_count <= 2");

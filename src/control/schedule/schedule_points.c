@@ -138,7 +138,7 @@ void schedule_points_start(struct schedules *ss)
 				   senders_find,
 				   sender_run,
 				   senders_stop,
-				   .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS),
+				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS),
 				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
 				   .rest_ns = NS_PER_S,
 				   .parallel = SENDERS_AT_ONCE};
