@@ -9,6 +9,7 @@
 #include "backup/repo/repo_crypto.h"
 #include "base/text.h"
 
+#define POINT_BLOCK_BYTES      4096u	 /* sizes and ranges are multiples of it */
 #define POINT_DATA_BYTES_MAX   (8 * MiB) /* in one part */
 #define POINT_RANGES_MAX       4096u
 #define POINT_OBJECT_BYTES_MAX (9 * MiB)
@@ -44,6 +45,9 @@ void point_part_free(struct point_part *part);
 struct point_name {
 	uint64_t wall_ms, from_tag, to_tag, begin_bytes, end_bytes, writer;
 };
+
+/* As `to_tag`, in the name of an empty object: no chain goes on from that content. */
+#define POINT_TAG_END 0u
 
 /* Stands for a content id in names. */
 uint64_t point_tag(const struct uuid *content_id);

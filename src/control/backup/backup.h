@@ -141,7 +141,9 @@ struct backup_entry {
 	char name[POOL_NAME_MAX + 1];
 	char origin[BACKUP_ORIGIN_SIZE];
 	bool is_damaged;
-	bool is_of_move; /* a demotion or a promotion made it */
+	bool is_of_move;   /* a demotion or a promotion made it */
+	uint64_t point_ms; /* of its position among the restore points; 0: it has none */
+	bool is_base;	   /* see point_bases_mark() */
 };
 
 /* Oldest first; *entries is to be free()d. `volume` is a name or an id as the target knows it, so the volume need not exist; "": all. */
@@ -154,6 +156,13 @@ OX_CHECKED int backup_list_infos(struct backups *b, const char *target, const ch
 struct point_window;
 OX_CHECKED int backup_point_windows(struct backups *b, const char *target, const struct backup_list *backups,
 				    struct point_window **out, size_t *count, struct node_why *why);
+/* As repo_point_choose, for the volume that `ref` names. Free out->chain in any case. OXE_INVAL: the time is in no window. */
+struct point_choice;
+OX_CHECKED int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
+				   struct point_choice *out, struct node_why *why);
+/* Makes that error of its OXE_RANGE. Does not suspend. */
+int backup_point_refuse(const char *target, const struct backup_info *any, const struct objects_why *cause,
+			struct node_why *why);
 /* `ref` is VOLUME@NAME, either part a name or an id. OXE_NOENT. OXE_INVAL: volumes of the same name each have such a backup. */
 OX_CHECKED int backup_find_info(struct backups *b, const char *target, const char *ref,
 				struct backup_info *out, struct node_why *why);

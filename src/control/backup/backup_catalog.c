@@ -121,6 +121,35 @@ int backup_point_windows(struct backups *b, const char *target, const struct bac
 	return err;
 }
 
+int backup_point_refuse(const char *target, const struct backup_info *any, const struct objects_why *cause,
+			struct node_why *why)
+{
+	why_set(why, OXE_INVAL, "%.450s", cause->text);
+	why_hint(why, "--at latest takes the newest data; see 'oxbow backup list %.64s --target %s'",
+		 any->volume_name, target);
+	return OXE_INVAL;
+}
+
+int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
+			struct point_choice *out, struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct open_target *t;
+	struct backup_info latest;
+	out->chain = (struct point_list){0};
+	int err = target_visit(b, target, 0, &t, why);
+	if (!err)
+		err = target_failed(t, backup_target_find(&t->public, ref, &latest, &said), &said, why);
+	if (!err) {
+		err = repo_point_choose(t->public.target, &latest.volume_id, at_ms, js_time_format, out,
+					&said);
+		err = err == OXE_RANGE ? backup_point_refuse(target, &latest, &said, why)
+				       : target_failed(t, err, &said, why);
+	}
+	target_leave(t);
+	return err;
+}
+
 int backup_volume_count(struct backups *b, const char *target, size_t *count, struct node_why *why)
 {
 	struct objects_why said = {""};
@@ -148,11 +177,13 @@ int backup_find_info(struct backups *b, const char *target, const char *ref, str
 
 static void entry_fill(const struct backup_info *info, struct backup_entry *out)
 {
+	struct point_position at;
 	*out = (struct backup_entry){.id = info->id,
 				     .volume_id = info->volume_id,
 				     .content_id = info->snapshot_id,
 				     .is_damaged = info->damaged_bytes != 0,
-				     .is_of_move = backup_is_of_move(info)};
+				     .is_of_move = backup_is_of_move(info),
+				     .point_ms = backup_point_position(info, &at) ? at.wall_ms : 0};
 	snprintf(out->name, sizeof(out->name), "%.*s", POOL_NAME_MAX, info->name);
 	snprintf(out->origin, sizeof(out->origin), "%.*s", BACKUP_ORIGIN_SIZE - 1, info->schedule);
 }

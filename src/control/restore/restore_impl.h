@@ -7,6 +7,7 @@
  *     restore_job.c       the jobs that run once: restore and revert
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
+ *     restore_standby_points.c   how it follows restore points
  *     restore_group.c     the run that the standbys of a group share
  *     restore_take_over.c the promotion of one that has its source's id
  *     restore_promotion.c what a promotion would do; taking a volume back
@@ -127,6 +128,7 @@ struct standby_snapshot {
 	struct incarnation backup;
 	uint64_t sequence; /* that backup's, which only the standby's job knows; 0: unknown */
 	bool has_suffix;   /* in its name, from a repair */
+	bool is_point;	   /* so `backup` has a restore point's content id and time */
 };
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);
@@ -136,10 +138,19 @@ void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 
 bool standby_snapshot_is_held(struct restores *r, const struct node_snapshot *s);
 int standby_run(void *restores, struct job_run *run, struct node_why *why);
 
+/* ---- restore_standby_points.c ---- */
+
+/* The time of a volume's last point up to until_ms, which may be after its last window. 0: there is none. */
+OX_CHECKED int restore_point_last(struct target *target, const struct backup_list *list, uint64_t until_ms,
+				  uint64_t *wall_ms, struct objects_why *why);
+
 /* ---- restore_group.c ---- */
 
 /* `own` is a standby's "group", which that file describes, and `job` is its job. Only the last two and standby_group_look suspend. */
 
+/* What `at` calls the run of a restore point. */
+#define POINT_RUN_SIZE 32
+void standby_group_point_name(uint64_t wall_ms, char name[POINT_RUN_SIZE]);
 /* From a listing of its source, and what it was before (may be NULL). For js_free. */
 struct js *standby_group_read(const struct backup_list *list, const struct js *before);
 /* Notes in `own` that a member was promoted, or that this one has left. */
@@ -147,9 +158,12 @@ void standby_group_look(struct restores *r, const struct job *job, struct js *ow
 /* Its backups of the newest run that all members have found, and of the next, which must wait. Nil: there is none. */
 void standby_group_runs(struct restores *r, const struct job *job, struct js *own, struct uuid *agreed_id,
 			struct uuid *pending_id);
-/* Notes which snapshots must stay, now that it has one of this backup. */
+/* Notes which snapshots must stay, now that it has one of this backup, or of this content at point_ms unless that is 0. */
 void standby_group_hold(struct restores *r, const struct job *job, struct js *own,
-			const struct uuid *applied_id);
+			const struct uuid *applied_id, uint64_t point_ms);
+/* How many points of that chain, which begins at own_ms, it may apply now. */
+size_t standby_group_points_limit(struct restores *r, const struct job *job, struct js *own, uint64_t own_ms,
+				  const struct point_list *chain);
 bool standby_group_holds(const struct js *own, const struct uuid *backup_id);
 /* The run for a promotion, for js_free; NULL: no other volume has to match it. `list` NULL: the target cannot be read. `at` is "", a backup's
  * name or id, or the time `at_ns`. OXE_BUSY: a person must decide. */
@@ -168,7 +182,7 @@ bool hand_over_is_passed_over(struct job_run *run, const struct volume_io *io, c
 /* Makes that snapshot a "diverged-TIME", which is reported. Without one, it ends the report once a person has dealt with the snapshot. */
 OX_CHECKED int hand_over_keep(const struct volume_io *io, const struct standby_snapshot *passed,
 			      struct node_why *why);
-/* Adds "at", "backup_id" and "backup_created" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
+/* Adds "at", "backup_id", "backup_created" and "point" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
 OX_CHECKED int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at,
 				struct js *promotion, struct node_why *why);
 /* Takes the next term, and gives the backup that brings it to the target. OXE_NOENT: the volume was not taken over. */
@@ -179,10 +193,11 @@ OX_CHECKED int promotion_take_back(struct restores *r, const struct volume_io *i
 
 /* Adds to a standby's status what this listing of its source's backups says about their term. Does not suspend. */
 void take_over_look(struct job_run *run, const struct backup_list *list);
-/* Before the marker goes. `result` is the standby's status, to which this adds. `is_reachable`: that is from a listing of just now. */
+/* Before the marker goes. `result` is the standby's status, to which this adds. `is_reachable`: that is from a listing of just now.
+ * `backup` is the applied one, or the last before the applied point. */
 OX_CHECKED int take_over_begin(struct restores *r, struct job_run *run, const char *target,
-			       const struct standby_snapshot *applied, bool is_reachable, struct js *result,
-			       struct node_why *why);
+			       const struct standby_snapshot *applied, struct incarnation backup,
+			       bool is_reachable, struct js *result, struct node_why *why);
 /* After it has gone, for any standby. */
 OX_CHECKED int take_over_end(struct restores *r, struct job_run *run, struct node_why *why);
 
@@ -192,6 +207,7 @@ struct restore_source {
 	struct image *image; /* NULL: the snapshot */
 	struct image *base;  /* a backup that the volume equalled when the copy began; NULL: none is known */
 	bool skips_damage;
+	uint64_t later_bytes; /* that the job's progress has after the image */
 	struct uuid snapshot_id;
 	uint64_t snapshot_bytes;
 };
@@ -215,6 +231,8 @@ struct restore_points {
 	/* May be NULL. After each point; nothing has been flushed. */
 	int (*reached)(void *ctx, const struct point_position *at, struct node_why *why);
 	void *ctx;
+	uint64_t earlier_bytes; /* that the job's progress has before these points */
+	bool marks_damage;	/* in the target */
 };
 /* As repo_points_replay. The volume has the content *at, and grows if it must. `is_source_at_fault` is as in restore_copy. */
 OX_CHECKED int restore_points_apply(struct job_run *run, struct volume_io *io,
@@ -225,7 +243,9 @@ OX_CHECKED int restore_points_apply(struct job_run *run, struct volume_io *io,
 	16 /* a job's spec has so much less of a tag, which keeps it an exact number in JSON */
 /* The time of the point that a job restores; 0: it restores a backup. Does not suspend. */
 uint64_t restore_job_point_ms(const struct job *job);
-/* Replays the points of such a job, once the volume equals that backup. */
+/* What the marker names in place of the backup, once that job has begun to replay. Does not suspend. */
+struct uuid restore_job_replay_id(const struct job *job);
+/* Replays the points of such a job, once the volume equals that backup or the marker has a position in them. */
 OX_CHECKED int restore_points_finish(struct job_run *run, struct volume_io *io, struct target *target,
 				     const struct backup_info *backup, struct node_why *why);
 

@@ -72,8 +72,8 @@ OX_CHECKED int schedule_get(struct schedules *ss, const char *ref, struct schedu
 			    struct node_why *why);
 /* What it has made stays. An id that names none counts as deleted. */
 OX_CHECKED int schedule_delete(struct schedules *ss, const char *ref, struct node_why *why);
-/* Asks for one run now, also of a paused schedule. out->request_s is its slot. */
-OX_CHECKED int schedule_request(struct schedules *ss, const char *ref, struct schedule *out,
+/* Asks for one run now, also of a paused schedule, unless one was asked for in the last rest_s. out->request_s is its slot. */
+OX_CHECKED int schedule_request(struct schedules *ss, const char *ref, int64_t rest_s, struct schedule *out,
 				struct node_why *why);
 /* Does this node's zone data give other times than the rules that the schedule has stored? */
 bool schedule_zone_is_outdated(struct schedules *ss, const struct schedule *s);
@@ -105,6 +105,8 @@ struct scheduled_volume {
 };
 /* The cluster's volumes, or with `only_here` those that this node serves; to be free()d. */
 struct scheduled_volume *scheduled_volumes(struct node *n, bool only_here, size_t *count);
+/* False: this node does not serve it, or no schedule applies to it. */
+bool scheduled_volume_here(struct node *n, const struct uuid *id, struct scheduled_volume *out);
 /* By id, for qsort() and bsearch(). An id alone is a key. */
 int scheduled_volume_compare(const void *a, const void *b);
 /* Finds an encrypted volume that the schedule would back up to a target without a passphrase. `only_listed`: of those that it names. */

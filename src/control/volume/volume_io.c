@@ -44,7 +44,8 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 	struct incomplete marker;
 	struct node_why why;
 	*e = (struct entered){0};
-	for (struct node_pool *p; io->gives_way && (p = pool_by_id(io->node, &io->pool_id)) && p->point_stops;)
+	for (struct node_pool *p;
+	     io->gives_way && (p = pool_by_id(io->node, &io->pool_id)) && p->point_stops;)
 		waitq_wait(&p->points_changed);
 	(void)engines_incomplete_get(io->node->options.engines, &io->id, &marker);
 	if (!uuid_equal(&marker.snapshot_id, &io->marker.snapshot_id) || marker.kind != io->marker.kind ||
@@ -533,15 +534,20 @@ int point_snapshot_take(const struct volume_io *io)
 {
 	char name[POOL_NAME_MAX + 1];
 	const struct uuid id = rt_random_uuid(io->node->options.rt);
+	point_snapshot_name(uuid_hash(&id) | POINT_NUMBER_RANDOM, name);
+	return point_snapshot_take_as(io, &id, name);
+}
+
+int point_snapshot_take_as(const struct volume_io *io, const struct uuid *id, const char *name)
+{
 	struct entered e;
 	const int err = enter(io, NULL, &e);
 	/* A marker is being taken, so this snapshot might have a part of what replaces the content. */
 	if (!err && engines_is_reserved(io->node->options.engines, &io->id))
 		return leave(&e, OXE_FENCED);
-	point_snapshot_name(uuid_hash(&id), name);
 	return err ? err
-		   : leave(&e, e.mirror ? mirror_snapshot(e.mirror, &id, name, NULL)
-					: snapshot_create(e.pool->pool, &io->id, &id, name, NULL));
+		   : leave(&e, e.mirror ? mirror_snapshot(e.mirror, id, name, NULL)
+					: snapshot_create(e.pool->pool, &io->id, id, name, NULL));
 }
 
 int point_snapshot_delete(const struct volume_io *io, const struct uuid *snapshot_id)
