@@ -6,6 +6,7 @@
 Some begin with release 0.4.0, from OXBOW_0_4_0_BIN or built from git history. With that variable, it also restores from the target.
 """
 import contextlib
+import datetime
 import hashlib
 import os
 import pathlib
@@ -228,9 +229,9 @@ def backups_by_hand_still_move_a_group_as_in_0_4_0():
             expect_content(b, disk.name, disk.digest())
 
 
-def upgrade(node):
+def upgrade(node, program=harness.OXBOWD):
     node.stop()
-    node.program = harness.OXBOWD
+    node.program = program
     node.start()
 
 
@@ -260,6 +261,76 @@ def standbys_that_0_4_0_left_at_different_runs_are_promoted_at_one():
             for disk, digest in zip((db, wal), first):
                 b.oxbow("volume", "promote", disk.name)
                 expect_content(b, disk.name, digest)
+
+
+def points_begin(node):
+    node.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", "--every", "5s")
+    wait_until(lambda: node.api.call("GET", "/v1/backups?volume=db")["windows"], "the first backup")
+
+
+def point_followed(disk, node):
+    """Changes the disk, and returns the time of a point with that change once the standby has it."""
+    disk.scatter(3)
+    written = time.time()
+    with disk.client() as client:  # so that a point follows, even if one was taken just now
+        client.pwrite(bytes(disk.content[:4 * KIB]), 0)
+
+    def look():
+        point = following(node, disk.name)["standby"]["point"]
+        return point and datetime.datetime.fromisoformat(point).timestamp() > written and point
+    return wait_until(look, "the standby's next point", 90)
+
+
+def a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time():
+    with sites() as (a, b):
+        db = Disk(a, "db", 8 * MIB, replicas=1).fill()
+        points_begin(a)
+        pair(db, b)
+        point_followed(db, b)
+        told = len(b.api.events("snapshot.deleted"))
+        good_time, good = point_followed(db, b), bytearray(db.content)
+        b.kill()
+        db.grow(MIB)
+        db.fill().back_up("nightly")
+        b.start()
+        point_followed(db, b)
+        expect(len(b.api.events("snapshot.deleted")) == told and len(b.api.events("standby.applied")) == 1, "points are logged, or a backup was read")
+        says(b, "It has the restore point of", "volume", "why", "db")
+
+        refused(b, "only to a time from", "volume", "promote", "db", "--at", "2d", "--yes")
+        said = refused(b, "db promoted: it has the restore point of", "volume", "promote", "--all", "--at", good_time, "--yes", status=0)
+        expect(datetime.datetime.fromisoformat(good_time).astimezone().strftime("%F %T") in said, f"it names another point: {said}")
+        later = db.scatter(2).digest()
+        db.node, db.content = b, good + bytes(MIB)
+        expect_content(b, "db", db.digest())
+        points_begin(b)
+        refused(a, "taken over by cluster b", "backup", "create", "db", "late", "--wait")
+        kept = re.search(r"db@diverged-\S+", a.text("volume", "demote", "db"))[0]
+        point_followed(db, a)
+        expect_content(a, kept, later)
+        db.scatter(2)
+        b.oxbow("volume", "demote", "db")
+        says(a, "nothing was lost", "volume", "promote", "db")
+        expect_content(a, "db", db.digest())
+
+
+def release_0_4_0_promotes_a_standby_at_its_point_or_goes_on_with_backups():
+    old = f"{harness.released_bin('0.4.0')}/oxbowd"
+    for follows_on in (False, True):
+        with site("--node", "a") as a, site("--node", "b", program=old) as b:
+            for node in (a, b):
+                node.oxbow("target", "add", "t", a.folder)
+            db = Disk(a, "db", 2 * MIB).fill()
+            points_begin(a)
+            b.oxbow("backup", "restore", "db", "db", "--standby", "--interval", "1s", "--wait")
+            upgrade(b)
+            point_followed(db, b)
+            upgrade(b, old)
+            if follows_on:
+                db.scatter(2).back_up("next")
+                wait_until(lambda n=b: following(n, "db")["standby"]["backup"] == "next", "the next backup")
+            b.oxbow("volume", "promote", "db")
+            expect_content(b, "db", db.digest())
 
 
 def what_0_4_0_has_left_becomes_cheap_after_an_upgrade():
@@ -485,6 +556,8 @@ TESTS = (
     a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups,
     backups_by_hand_still_move_a_group_as_in_0_4_0,
     standbys_that_0_4_0_left_at_different_runs_are_promoted_at_one,
+    a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time,
+    release_0_4_0_promotes_a_standby_at_its_point_or_goes_on_with_backups,
     what_0_4_0_has_left_becomes_cheap_after_an_upgrade,
     a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so,
     a_planned_move_loses_nothing_if_the_target_fails_after_the_plan,

@@ -1339,6 +1339,39 @@ TEST(a_standby_stops_before_a_gap_or_damage_and_goes_on_from_the_next_backup)
 	scenario_play(gap_plot, 4);
 }
 
+/* The source's schedule goes, and a backup has the next change. Or a standby begins with a backup that is in no chain. */
+static void outside_backup_plot(void)
+{
+	points_begin();
+	if (scenario.variant)
+		EXPECT(ask(AWAY, "POST", VOLUME "/snapshots", "{\"name\":\"old\"}") < 300);
+	else
+		EXPECT(ask(AWAY, "DELETE", "/v1/schedules/s", "%s", "") < 300);
+	fiber_sleep(700 * NS_PER_S);
+	blocks_change(AWAY);
+	EXPECT(ask(AWAY, "POST", VOLUME "/backups", "{\"name\":\"outside\"%s}",
+		   scenario.variant ? ",\"snapshot\":\"old\"" : "") < 300 &&
+	       job_succeeds(AWAY));
+	if (scenario.variant) {
+		const uint64_t point_ms = point_make(AWAY);
+		point_await(HOME, point_ms);
+		EXPECT(!points.pack_reads);
+		AWAIT(ask(HOME, "POST", "/v1/backups/v/restore", "{\"name\":\"w\",\"standby\":true,%s}",
+			  placement()) < 300);
+		AWAIT(time_ms(js_get(standby_of("w"), "point")) >= point_ms);
+	} else {
+		AWAIT(document_is(standby_of("v"), "backup", "outside") && !reports(HOME, "Standby"));
+	}
+	objects_memory_faults(scenario.store)->is_down = true;
+	member_promote(scenario.variant ? "w" : "v", "");
+	EXPECT(holds(HOME, scenario.variant ? "w" : "v", &story.written));
+}
+
+TEST(a_standby_takes_a_backup_outside_the_chain_only_once_the_points_have_ended)
+{
+	scenario_play(outside_backup_plot, 2);
+}
+
 static const char *at_body(uint64_t at_ms)
 {
 	static char body[64];

@@ -13,6 +13,7 @@ type Job = Schemas["Job"];
 interface Outcome {
   backup?: string;
   backup_created?: string;
+  point?: string | null;
   nothing_lost?: boolean;
   not_caught_up?: string | null;
   not_announced?: string | null;
@@ -33,12 +34,15 @@ type Plan = Awaited<ReturnType<typeof planOf>>;
 
 const clusterOf = (plan: Plan) => (plan.cluster ? `cluster ${plan.cluster}` : "the other cluster");
 
+const dataOf = ({ point, backup, backup_created: created }: Pick<Plan, "point" | "backup" | "backup_created">) =>
+  point ? `the restore point of ${clock(point)}` : `backup ${backup ?? ""}${created ? `, from ${clock(created)}` : ""}`;
+
 /** Nothing if the other cluster has handed it over. */
 function lossOf(plan: Plan): string[] {
-  const { name, backup, backup_created: created } = plan;
+  const { name, backup_created: created } = plan;
   if (plan.nothing_lost) return [];
   if (!plan.is_standby) return [`The data of ${name} here becomes its latest backup, without what was written in ${clusterOf(plan)}. That cluster can then make no more backups of it.`];
-  const gets = created ? `${name} ${plan.target_error ? "keeps" : "gets"} backup ${backup}, from ${clock(created)}.` : `${name} has no complete backup yet.`;
+  const gets = created ? `${name} ${plan.target_error ? "keeps" : "gets"} ${dataOf(plan)}.` : `${name} has no complete backup yet.`;
   if (!plan.takes_over) return [`${gets} It lacks whatever its source wrote after that, and stops following backups for good.`];
   return [`${gets} Whatever was written in ${clusterOf(plan)} after that will be lost. That cluster can then make no more backups of it, but its clients are not stopped.`];
 }
@@ -60,7 +64,7 @@ async function jobsRun(volumes: Volume[], done: string, start: (volume: Volume) 
 function promotionText(name: string, job: Job): string {
   const result = (job.result ?? {}) as Outcome;
   if (job.kind === "backup") return `Took ${name} back. Its data here is the latest backup.`;
-  return `Promoted ${name}. ${result.nothing_lost ? "Nothing was lost" : `It has backup ${result.backup ?? ""}${result.backup_created ? `, from ${clock(result.backup_created)}` : ""}`}.`;
+  return `Promoted ${name}. ${result.nothing_lost ? "Nothing was lost" : `It has ${dataOf(result)}`}.`;
 }
 
 function promotionWarnings(job: Job, plan?: Plan): string[] {

@@ -197,7 +197,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
           <strong>{sentence(`${restore.kind}${restore.source ? ` from ${restore.source}` : ""}: ${restore.state}`)}</strong>
           {restore.standby?.backup_created && (
             <p>
-              It has backup {restore.standby.backup}, made <Time at={restore.standby.backup_created} />. Clients are refused until it is promoted.
+              It has {restore.standby.point ? "a restore point" : `backup ${restore.standby.backup}`}, made <Time at={restore.standby.point ?? restore.standby.backup_created} />. Clients are refused until it is promoted.
             </p>
           )}
           {restore.standby?.active_cluster && <p>Cluster {restore.standby.active_cluster} {restore.standby.is_handed_over ? "has handed it over, so no site is active until one promotes it" : "is active"}.</p>}

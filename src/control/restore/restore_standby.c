@@ -580,7 +580,6 @@ static void group_update(struct standby *s, const struct backup_list *list)
 static const struct backup_info *backup_next(struct standby *s, const struct backup_list *list)
 {
 	struct uuid agreed_id;
-	s->pending_id = (struct uuid){0};
 	if (standby_is_to_be_promoted(s))
 		return s->is_pinned ? NULL : standby_backup_due(list, &s->applied, NULL);
 	standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &s->pending_id);
@@ -649,6 +648,7 @@ static int points_look(struct standby *s, const struct backup_list *list, const 
 	const struct backup_info *passed = backup_in(list, &backup_of(s)->backup.id);
 	if (!err && passed && !uuid_equal(&passed->id, &before_id))
 		err = labels_follow(s, backup_in(list, &before_id), passed, why);
+	s->pending_id = (struct uuid){0};
 	if (!s->applied.is_point)
 		*due = backup_next(s, list);
 	if (err && (!s->is_target_at_fault || job_error_is_temporary(err)))

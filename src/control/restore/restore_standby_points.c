@@ -10,6 +10,7 @@
 #include "control/backup/point_sender.h"
 
 #define LOOK_MAX_NS  (15 * NS_PER_S) /* between two listings, until the volume counts as idle */
+#define GAP_MAX_MS   3600000u	     /* the longest interval of a schedule */
 #define IDLE_NS	     (POINT_IDLE_MS * NS_PER_MS)
 #define KEEP_NS	     (10 * NS_PER_S)	       /* of a long replay, no more is lost to an interruption */
 #define LINK_WAIT_NS (IDLE_NS + 60 * NS_PER_S) /* even an idle volume sends a point in this time */
@@ -246,11 +247,18 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 		backup_pass(s, latest);
 	} else if (is_new && (is_stuck || standby_is_to_be_promoted(s))) {
 		s->unlinked_ns = u64_or(s->unlinked_ns, now_ns(s));
-		const bool may_be_linked =
-			!err && !standby_is_to_be_promoted(s) && now_ns(s) < s->unlinked_ns + LINK_WAIT_NS;
-		const bool is_left =
-			beyond.count && (is_stuck || chain_end(&base, &beyond).wall_ms > s->at.wall_ms);
-		*due = is_left || (is_later && !may_be_linked) ? latest : NULL;
+		const uint64_t wait_ns =
+			u64_max(LINK_WAIT_NS, u64_min(s->gap_ms, GAP_MAX_MS) * NS_PER_MS * 11 / 10);
+		const bool is_over =
+			!base.wall_ms && latest->created_wall_ns > s->at.wall_ms * NS_PER_MS + wait_ns;
+		const bool may_wait = !err && !standby_is_to_be_promoted(s);
+		/* Another chain may have earlier times, by another clock. But a promotion never gives up a later point for it. */
+		const bool is_left = beyond.count && (!standby_is_to_be_promoted(s) ||
+						      chain_end(&base, &beyond).wall_ms > s->at.wall_ms);
+		*due = is_left || (is_later &&
+				   (!may_wait || is_over || now_ns(s) >= s->unlinked_ns + wait_ns))
+			       ? latest
+			       : NULL;
 	}
 	point_list_free(&beyond);
 	return err;
