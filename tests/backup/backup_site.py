@@ -1,10 +1,12 @@
 """What the tests of backups share: a daemon with a target, disks whose content is known, and reading a backup back without a daemon."""
 import contextlib
+import datetime
 import hashlib
 import os
 import pathlib
 import random
 import subprocess
+import time
 
 import harness
 from harness import GIB, KIB, MIB, expect, wait_until
@@ -82,6 +84,19 @@ class Disk:
 
     def snapshots(self):
         return [s["name"] for s in self.node.api.snapshots(self.name)]
+
+
+def point_followed(disk, node, standby="db"):
+    """Changes the disk, and returns the time of a point with that change once the standby has it."""
+    disk.scatter(3)
+    written = time.time()
+    with disk.client() as client:  # so that a point follows, even if one was taken just now
+        client.pwrite(bytes(disk.content[:4 * KIB]), 0)
+
+    def look():
+        point = node.api.volume(standby)["restore"]["standby"]["point"]
+        return point and datetime.datetime.fromisoformat(point).timestamp() > written and point
+    return wait_until(look, "the standby's next point", 90)
 
 
 def exported(node, reference, url, *flags):

@@ -12,7 +12,7 @@ import sys
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from backup.backup_site import Disk, expect_backups, job_end, job_when, listed, packs, refused, site  # noqa: E402
+from backup.backup_site import Disk, expect_backups, job_end, job_when, listed, packs, point_followed, refused, site  # noqa: E402
 from backup.restore_test import marked_mib, unthrottle  # noqa: E402
 from backup.schedule_test import NEVER, metric, results, run  # noqa: E402
 from harness import KIB, MIB, expect, wait_until  # noqa: E402
@@ -322,6 +322,23 @@ def a_standby_fetches_its_damaged_blocks_again():
             expect(node.nbd_client(name).pread(MIB, 0) == disk.content, f"{name} differs")
 
 
+def a_standby_at_a_restore_point_fetches_its_damaged_blocks_again():
+    with site() as node:
+        node.oxbow("target", "add", "t", node.folder)
+        disk = Disk(node, size_bytes=MIB).fill()
+        node.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--volume", "db", "--every", "5s")
+        wait_until(lambda: node.api.call("GET", "/v1/backups?volume=db")["windows"], "the first backup")
+        node.oxbow("backup", "restore", "db", "copy", "--standby", "--interval", "1", "--wait")
+        point_followed(disk.write((0, 4 * KIB)), node, "copy")
+        node.oxbow("schedule", "delete", "s")
+        for offset in (0, 64 * KIB):  # of the point, and of the backup
+            rot_in_pool(node, disk.content[offset:][:64])
+        wait_until(lambda: node.oxbow("volume", "scrub", "copy", check=False).returncode == 0, "a scrub")
+        wait_until(lambda: node.api.events("standby.repaired"), "the repair", 90, 0.2)
+        expect("damaged" not in node.text("volume", "promote", "copy"), "the promotion warns")
+        expect(node.nbd_client("copy").pread(MIB, 0) == disk.content, "it differs")
+
+
 def a_scrub_that_runs_while_a_standby_repairs_itself_is_followed_by_another():
     with site() as node:
         node.oxbow("target", "add", "t", node.folder)
@@ -429,6 +446,7 @@ TESTS = (
     retention_spares_what_a_stopped_restore_or_a_standby_needs,
     the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks,
     a_standby_fetches_its_damaged_blocks_again,
+    a_standby_at_a_restore_point_fetches_its_damaged_blocks_again,
     a_scrub_that_runs_while_a_standby_repairs_itself_is_followed_by_another,
     a_standby_counts_as_unprotected_only_once_it_is_promoted,
     a_damaged_standby_is_promoted_with_a_warning,

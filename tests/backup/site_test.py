@@ -19,7 +19,7 @@ import time
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
-from backup.backup_site import Disk, exported, job_end, listed, packs, refused, site  # noqa: E402
+from backup.backup_site import Disk, exported, job_end, listed, packs, point_followed, refused, site  # noqa: E402
 from backup.s3_server import FaultyProxy, s3_error, s3_running  # noqa: E402
 from harness import KIB, MIB, expect, wait_until  # noqa: E402
 
@@ -266,19 +266,6 @@ def standbys_that_0_4_0_left_at_different_runs_are_promoted_at_one():
 def points_begin(node):
     node.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", "--every", "5s")
     wait_until(lambda: node.api.call("GET", "/v1/backups?volume=db")["windows"], "the first backup")
-
-
-def point_followed(disk, node):
-    """Changes the disk, and returns the time of a point with that change once the standby has it."""
-    disk.scatter(3)
-    written = time.time()
-    with disk.client() as client:  # so that a point follows, even if one was taken just now
-        client.pwrite(bytes(disk.content[:4 * KIB]), 0)
-
-    def look():
-        point = following(node, disk.name)["standby"]["point"]
-        return point and datetime.datetime.fromisoformat(point).timestamp() > written and point
-    return wait_until(look, "the standby's next point", 90)
 
 
 def a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time():
