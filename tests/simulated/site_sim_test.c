@@ -1427,6 +1427,7 @@ static void planned_points_plot(void)
 {
 	points_begin();
 	point_schedule_make(HOME);
+	objects_memory_faults(scenario.store)->latency_max_ns = 100 * NS_PER_MS; /* a demotion must wait for its point */
 	moments_begin(EACH_STEP, HOME);
 	planned_move(AWAY, HOME);
 	EXPECT(scenario.has_struck || !points.pack_reads);
