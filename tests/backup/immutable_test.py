@@ -14,6 +14,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import harness  # noqa: E402
 from backup.backup_site import PASSPHRASE, Disk, expect_backups, file_with, listed, refused, site  # noqa: E402
+from backup.restore_at_test import NEVER, point_of, windows  # noqa: E402
 from backup.s3_server import s3_running  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 from outputs import Outputs  # noqa: E402
@@ -146,6 +147,30 @@ def a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked()
         expect_backups(node, digests, bucket, *s3.flags, "--recover")
 
 
+def restore_points_are_not_locked_and_a_renewal_frees_those_that_were_deleted():
+    def points(kind="Version"):
+        return [(key, version) for key, version in versions(s3, bucket, kind) if "/points/" in key]
+
+    with s3_running() as s3, site() as node:
+        bucket = locking_bucket(s3)
+        node.oxbow("target", "add", "t", bucket, *s3.flags, "--immutable", "1d")
+        disk = Disk(node, size_bytes=MIB).fill()
+        node.oxbow("schedule", "create", "s", "--cron", NEVER, "--backup", "t", "--volume", "db", "--every", "5s")
+        wait_until(lambda: windows(node), "the first backup", 60, 0.1)
+        point_of(disk)
+        first = node.oxbow("backup", "list")["backups"][0]["reference"]
+        old = set(points())
+        disk.back_up("second")
+        moment, _ = point_of(disk)
+        node.oxbow("backup", "delete", first, "--yes")
+        wait_until(lambda: {key for key, _ in old} <= {key for key, _ in points("DeleteMarker")}, "the deletion of points", 60, 0.1)
+        node.oxbow("target", "update", "t", "--immutable", "2d")
+        wait_until(lambda: not old & set(points()), "a renewal that frees them", 180, 0.2)
+        jobs_wait(node)
+        expect(points() and not any(days_locked(s3, bucket, *point) for point in points()), "points are locked")
+        node.oxbow("backup", "restore", "db", "new", "--at", moment, "--wait")
+
+
 def a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_status_passes():
     with s3_running() as s3, site() as node:
         bucket = locking_bucket(s3)
@@ -209,6 +234,7 @@ def a_place_that_cannot_lock_is_refused():
 TESTS = (
     a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten,
     a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked,
+    restore_points_are_not_locked_and_a_renewal_frees_those_that_were_deleted,
     a_backup_fails_if_a_recovery_would_read_a_planted_version_instead,
     a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_status_passes,
     a_repeated_addition_is_refused_only_if_it_asks_for_longer_locks,

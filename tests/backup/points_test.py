@@ -6,6 +6,7 @@
 import datetime
 import os
 import pathlib
+import subprocess
 import sys
 import time
 
@@ -13,6 +14,8 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, file_with, packs, refused, site  # noqa: E402
+from backup.restore_at_test import NEVER, point_of, protect  # noqa: E402
 from harness import KIB, MIB, expect, new_id, wait_until  # noqa: E402
 
 
@@ -73,10 +76,128 @@ def each_moment_is_restored_and_exported_across_a_backup_growth_and_a_move():
             node.cli(*repeated, moments[1][0])
         node.refuses("use a new id", *repeated, moments[2][0])
         expect(content_of(node, "new0") == moments[1][1], "the restore into a volume differs")
-        node.refuses("but to any time from", "backup", "restore", "db", "early", "--at", "2 days ago")
+        node.refuses("only to a time from", "backup", "restore", "db", "early", "--at", "2 days ago")
 
 
-TESTS = [each_moment_is_restored_and_exported_across_a_backup_growth_and_a_move]
+def stored_points(folder):
+    return {path.name: path.stat().st_size for path in pathlib.Path(folder).glob("volumes/*/points/*/*")}
+
+
+def restored_at(node, moment, name):
+    node.cli("backup", "restore", "db", name, "--at", moment, "--wait")
+    return content_of(node, name)
+
+
+def the_option_is_shown_changed_refused_and_copied_to_the_target():
+    with site() as node, site() as new:
+        disk = Disk(node, size_bytes=MIB).fill()
+        node.cli("target", "add", "t", node.folder)
+        create = ("schedule", "create", "s", "--cron", NEVER, "--volume", "db")
+        for said, *words in (("give --backup TARGET", "--snapshot", "--every", "10s"),
+                             ("between 5 s and an hour", "--backup", "t", "--every", "4s"),
+                             ("of a group must be between 30 s", "--backup", "t", "--group", "--every", "10s"),
+                             ("last for 15 days", "--backup", "t", "--every", "5s", "--keep-points", "16d"),
+                             ("only a schedule with --every", "--backup", "t", "--keep-points", "1d")):
+            refused(node, said, *create, *words)
+        refused(node, "needs a unit", *create, "--backup", "t", "--every", "5s", "--keep-points", "2", status=2)
+        said = node.text(*create, "--backup", "t", "--every", "10s", "--keep-points", "36h")
+        expect("about 259200 uploads" in said, said)
+        for verb in (("list",), ("show", "s")):
+            expect("every 10s, kept for 36h" in (said := node.text("schedule", *verb)), said)
+        refused(node, "of a group must be", "schedule", "update", "s", "--group")
+        refused(node, "--every 0", "schedule", "update", "s", "--snapshot")
+        wait_until(lambda: windows(node), "the first backup", 60)
+        node.cli("schedule", "update", "s", "--every", "5s")
+        point_of(disk)
+        metrics = dict(line.rsplit(" ", 1) for line in node.text("metrics").splitlines() if line.startswith("oxbow_points_"))
+        values = {name.partition("{")[0].removeprefix("oxbow_points_"): float(value) for name, value in metrics.items()}
+        expect(values["sent_bytes_total"] > 4 * KIB and values["lag_seconds"] < 60 and not values["behind"] + values["cut"], f"{values}")
+
+        node.cli("schedule", "update", "s", "--every", "0")
+        expect("RESTORE POINTS" not in node.text("schedule", "list") and not node.oxbow("schedule", "show", "s")["keep_points_s"], "off")
+        new.cli("target", "add", "t", node.folder)
+        new.cli("backup", "restore", "--all", "--yes", "--wait")
+        copy = new.oxbow("schedule", "show", "s")
+        expect((copy["every_s"], copy["keep_points_s"]) == (10, 36 * 3600), f"{copy}")
+
+
+def points_are_compressed_and_encrypted_and_older_releases_use_their_target():
+    with site() as node:
+        flags, secret = ("--passphrase-file", file_with(node, "passphrase", PASSPHRASE)), os.urandom(4 * KIB)
+        disk = Disk(node, size_bytes=4 * MIB).fill()
+        node.cli("target", "add", "t", node.folder, *flags)
+        for name in ("0.3.0", "0.4.0"):
+            disk.fill().back_up(name)
+        node.cli("schedule", "create", "s", "--cron", NEVER, "--backup", "t", "--volume", "db", "--every", "5s")
+        wait_until(lambda: windows(node), "the first backup", 60)
+        backed_up = bytes(disk.content)
+        with disk.client() as client:  # the secret does not compress, so only encryption hides it
+            disk.content[:2 * MIB] = secret + b"a row of a table" * ((2 * MIB - len(secret)) // 16)
+            client.pwrite(bytes(disk.content[:2 * MIB]), 0)
+        moment, content = point_of(disk)
+        node.stop()
+        before = stored_points(node.folder)
+        stored = b"".join(path.read_bytes() for path in pathlib.Path(node.folder).glob("volumes/*/points/*/*"))
+        expect(len(secret) < len(stored) < 64 * KIB and secret[100:132] not in stored and b"a row of" not in stored, f"{before}")
+
+        for release in ("0.3.0", "0.4.0"):
+            programs = harness.released_bin(release)
+            with site(program=f"{programs}/oxbowd") as old:
+                def says(*words, old=old, programs=programs):
+                    done = subprocess.run([f"{programs}/oxbow", "-s", old.socket, *words], check=False, capture_output=True, text=True)
+                    expect(done.returncode == 0, f"{programs}: {words}: {done.stdout}{done.stderr}")
+                    return done.stdout
+                says("target", "add", "t", node.folder, *flags)
+                expect("db@s-" in says("backup", "list"), f"{release} does not list the backup")
+                expect("no damage found" in says("backup", "verify"), f"{release} finds damage")
+                says("backup", "restore", "db", "copy", "--wait")
+                expect(content_of(old, "copy") == backed_up, f"the restore of {release} differs")
+                size = sum(packs(node.folder).values())
+                says("backup", "delete", f"db@{release}", "--yes")
+                wait_until(lambda size=size: sum(packs(node.folder).values()) < size, f"the collection by {release}", 60, 0.1)
+                if release == "0.4.0":
+                    expect("1 schedule" in says("backup", "restore", "--all", "--yes", "--wait"), "0.4.0 does not restore the schedule")
+        expect(stored_points(node.folder) == before, "an older release has changed the points")
+        node.start()
+        expect(restored_at(node, moment, "new") == content, "the point differs after the older releases")
+
+
+def points_are_refused_while_an_older_node_runs():
+    def make(directory, index):
+        node = clusters.Node(directory, index)
+        node.program = f"{harness.released_bin('0.4.0')}/oxbowd" if index == 2 else node.program
+        return node
+    with clusters.cluster(make, (256 * MIB,) * 3) as (directory, (node, _, old)):
+        node.cli("target", "add", "t", f"{directory}/target")
+        node.refuses(f"node {old.name} runs a release without restore points", "schedule", "create", "s", "--cron", NEVER, "--backup", "t",
+                     "--all-volumes", "--every", "10s")
+
+
+def a_site_that_was_taken_over_sends_no_points():
+    with site("--node", "a") as node, site("--node", "b") as new:
+        disk = Disk(node, size_bytes=MIB).fill()
+        protect(node, node.folder, "db")
+        point_of(disk)
+        new.cli("target", "add", "t", node.folder)
+        new.cli("backup", "restore", "db", "--standby", "--keep-id", "--wait")
+        node.stop()
+        new.cli("volume", "promote", "db", "--force", "--yes")
+        wait_until(lambda: len(new.oxbow("backup", "list", "db")["backups"]) > 1, "the promotion in the target", 60, 0.1)
+        before = stored_points(node.folder)
+        node.start()
+        disk.scatter(4)
+        wait_until(lambda: node.api.events("volume.taken_over"), "the loss", 60, 0.1)
+        wait_until(lambda: "oxbow_points_lag_seconds{" not in node.text("metrics"), "the end of its sender", 60, 0.1)
+        expect(stored_points(node.folder) == before, "the old site has sent points")
+
+
+TESTS = [
+    each_moment_is_restored_and_exported_across_a_backup_growth_and_a_move,
+    the_option_is_shown_changed_refused_and_copied_to_the_target,
+    points_are_compressed_and_encrypted_and_older_releases_use_their_target,
+    points_are_refused_while_an_older_node_runs,
+    a_site_that_was_taken_over_sends_no_points,
+]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -199,6 +199,9 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     for values, said in (({"schedules": [NIGHTLY]}, "name its target"),
                          ({"schedules": [{**NIGHTLY, "cron": "0 2 * *"}]}, "cron"),
                          ({"schedules": [{**NIGHTLY, "keep": {"within": 30}}]}, "within"),
+                         *(({"backups": {"targets": [TARGET]}, "schedules": [{**NIGHTLY, **more}]}, said) for more, said in (
+                             ({"every": "4s"}, "between 5s and 1h"), ({"every": "10s", "group": True}, "between 30s and 1h"),
+                             ({"every": "10s", "action": "snapshot"}, "takes no every"), ({"keep": {"points": "2d"}}, "needs every"))),
                          ({"backups": {"targets": [TARGET, TARGET]}}, "two targets"),
                          ({"backups": {"targets": [TARGET]}, "standby": {"fromTarget": "other"}}, "not among backups.targets"),
                          ({"standby": {"from": "t"}}, "standby"),
