@@ -127,7 +127,8 @@ def points_are_compressed_and_encrypted_and_older_releases_use_their_target():
         disk = Disk(node, size_bytes=4 * MIB).fill()
         node.cli("target", "add", "t", node.folder, *flags)
         for name in ("0.3.0", "0.4.0"):
-            disk.fill().back_up(name)
+            disk.back_up(name)
+            disk.fill()
         node.cli("schedule", "create", "s", "--cron", NEVER, "--backup", "t", "--volume", "db", "--every", "5s")
         wait_until(lambda: windows(node), "the first backup", 60)
         backed_up = bytes(disk.content)
@@ -179,7 +180,7 @@ def a_site_that_was_taken_over_sends_no_points():
         protect(node, node.folder, "db")
         point_of(disk)
         new.cli("target", "add", "t", node.folder)
-        new.cli("backup", "restore", "db", "--standby", "--keep-id", "--wait")
+        new.cli("backup", "restore", "db", "db", "--standby", "--keep-id", "--wait")
         node.stop()
         new.cli("volume", "promote", "db", "--force", "--yes")
         wait_until(lambda: len(new.oxbow("backup", "list", "db")["backups"]) > 1, "the promotion in the target", 60, 0.1)
