@@ -182,7 +182,7 @@ def a_site_that_was_taken_over_sends_no_points():
         new.cli("target", "add", "t", node.folder)
         new.cli("backup", "restore", "db", "db", "--standby", "--keep-id", "--wait")
         node.stop()
-        new.cli("volume", "promote", "db", "--force", "--yes")
+        new.cli("volume", "promote", "db", "--yes")
         wait_until(lambda: len(new.oxbow("backup", "list", "db")["backups"]) > 1, "the promotion in the target", 60, 0.1)
         before = stored_points(node.folder)
         node.start()
