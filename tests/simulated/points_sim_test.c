@@ -372,6 +372,7 @@ static void node_fails(void)
 
 static void primary_moves(void)
 {
+	point_await(); /* so that it stands on a hidden snapshot */
 	story.has_fault = true;
 	moment_await();
 	must("POST", VOLUME "/move", "{\"node\":\"%s\"}",
@@ -806,6 +807,44 @@ static void deletion_plot(void)
 	points_check();
 }
 
+/* The hidden snapshot that the rebuild is copying has nearly all the data, and is deleted again and again. */
+static void slow_rebuild_plot(void)
+{
+	const uint32_t rate_bytes = 32 * KiB;
+	char name[POOL_NAME_MAX + 1];
+	story_begin();
+	writer_stop();
+	content_set(&story.content, 0, CONTENT_BLOCKS_MAX, 2000);
+	must("PATCH", "/v1/schedules/s", "{\"is_paused\":true}");
+	AWAIT(story.hidden_count == 0);
+	state_begin(wall_ns());
+	content_write("v", &story.content);
+	state_reach();
+	must("PATCH", "/v1/schedules/s", "{\"is_paused\":false}");
+	writer_start();
+	place_may_be_lost();
+	point_await();
+	snprintf(name, sizeof(name), "%s", document_text(js_at(listed(VOLUME "/snapshots", "snapshots"), 0), "name"));
+	snapshot_drop(name);
+	machines_for_each (m)
+		EXPECT(call(m, "PUT", "/v1/jobs/rate", "{\"bytes_per_s\":%u}", rate_bytes) < 300);
+	const uint64_t begun_ns = wall_ns();
+	story.has_fault = true;
+	must("PUT", VOLUME "/copies/d", "%s", "");
+	AWAIT(replica_count("member", NULL) == 4);
+	printf("rebuilt in %llu s\n", (unsigned long long)((wall_ns() - begun_ns) / NS_PER_S));
+	EXPECT((wall_ns() - begun_ns) / NS_PER_S < 2 * CONTENT_BLOCKS_MAX * POOL_BLOCK_BYTES / rate_bytes);
+	for (const char *pool = "abc"; *pool; pool++) {
+		char path[100];
+		snprintf(path, sizeof(path), VOLUME "/copies/%c", *pool);
+		must("DELETE", path, "%s", "");
+	}
+	point_await();
+	writer_stop();
+	EXPECT(keeps_its_place() && is_hidden() && export_holds("v", &story.content));
+	point_check(window_end_ms());
+}
+
 static void adoption_plot(void)
 {
 	story_begin();
@@ -838,6 +877,8 @@ static void overwrite_plot(void)
 	client_insist("v", volume_overwrite, NULL);
 	point_await();
 	faults->is_silent = true;
+	client_insist("v", filler_extend, &(uint64_t){0});
+	fiber_sleep(EVERY_NS + NS_PER_S / 2 - wall_ns() % EVERY_NS); /* the sender waits for the target */
 	client_insist("v", volume_overwrite, NULL);
 	if (scenario.variant) {
 		must("POST", "/v1/volumes", "{\"name\":\"other\",\"size_bytes\":%llu,%s}",
@@ -922,6 +963,12 @@ TEST(a_local_volume_keeps_its_place_when_it_gets_replicas)
 {
 	options_set(true);
 	scenario_play(adoption_plot, 1);
+}
+
+TEST(a_slow_rebuild_ends_although_the_snapshots_are_replaced_all_the_time)
+{
+	options_set(false);
+	scenario_play(slow_rebuild_plot, 1);
 }
 
 TEST(a_write_that_needs_the_space_of_hidden_snapshots_gets_it)

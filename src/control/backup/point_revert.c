@@ -9,7 +9,7 @@
 
 struct walk {
 	struct point_revert *r;
-	const char *target;
+	struct backups *backups;
 	uint64_t size_bytes; /* of S; 0: it is yet to come */
 };
 
@@ -17,10 +17,15 @@ static bool snapshot_note(void *ctx, const struct node_snapshot *s)
 {
 	struct walk *walk = ctx;
 	char own_name[POOL_NAME_MAX + 1];
-	own_snapshot_name(walk->target, &s->info.id, own_name);
+	const struct point_sender *sender = point_sender_find(walk->backups, &s->info.volume_id);
+	if (!sender)
+		return false;
+	own_snapshot_name(sender->target, &s->info.id, own_name);
+	const bool is_of_backup = strcmp(own_name, s->info.name) == 0 ||
+		(!point_snapshot_name_is(s->info.name) && point_group_ms(walk->backups->node, sender, &s->info.id));
 	if (walk->size_bytes)
 		id_push(&walk->r->passed, &s->info.id);
-	if (walk->size_bytes && strcmp(own_name, s->info.name) == 0)
+	if (walk->size_bytes && is_of_backup)
 		walk->r->first_position = walk->r->passed.count;
 	if (uuid_equal(&s->info.id, &walk->r->snapshot_id))
 		walk->size_bytes = s->info.size_bytes;
@@ -50,11 +55,15 @@ static int ranges_list(const struct volume_io *io, struct point_revert *r)
 void point_revert_note(struct backups *b, const struct volume_io *volume, const struct uuid *snapshot_id)
 {
 	struct point_sender *s = point_sender_find(b, &volume->id);
-	char target[POOL_NAME_MAX + 1];
 	if (!s || volume_io_is_marked(volume))
 		return;
+	const uint64_t now_ns = rt_now_ns(node_rt(b->node));
+	s->reverting_until_ns = now_ns + 3 * LISTING_MAX_NS;
+	while ((s = point_sender_find(b, &volume->id)) && s->is_taking &&
+	       rt_now_ns(node_rt(b->node)) < now_ns + LISTING_MAX_NS)
+		fiber_sleep(NS_PER_MS);
 	struct volume_io io = *volume;
-	struct walk walk = {mem_zalloc(sizeof(*walk.r)), memcpy(target, s->target, sizeof(target))};
+	struct walk walk = {mem_zalloc(sizeof(*walk.r)), b};
 	io.gives_way = true;
 	walk.r->snapshot_id = *snapshot_id;
 	if (point_snapshots_walk(&io, snapshot_note, &walk, &(struct node_why){0}) == 0 &&

@@ -449,8 +449,12 @@ static int step_take(struct step *t, struct node_why *why)
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
 		if (!has_changed)
 			err = point_snapshot_is_behind(&t->io, &t->from->id, &has_changed);
+		if (!err && rt_now_ns(node_rt(n)) < s->reverting_until_ns)
+			return 0;
+		s->is_taking = true;
 		if (!err && has_changed)
 			err = point_snapshot_take(&t->io);
+		s->is_taking = false;
 		if (err)
 			return why_failed(why, volume_failed(t, err),
 					  "cannot take a restore point's snapshot");
@@ -499,7 +503,8 @@ void point_sender_step(struct backups *b, struct point_sender *s)
 		t.volume_err = 0; /* a revert has deleted the snapshots meanwhile */
 	/* The snapshots are of another line since a revert, or cannot be read. Only a backup can go on from there. */
 	if (t.volume_err == OXE_NOENT || t.volume_err == OXE_IO || t.volume_err == OXE_CORRUPT)
-		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0;
+		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0 &&
+				  point_volume_check(&t.io, false, &why) == 0;
 	if (s->err)
 		s->snapshot_id = t.volume_err ? (struct uuid){0} : s->snapshot_id;
 	target_return(&t, s->err && !t.volume_err);

@@ -41,6 +41,8 @@ struct point_sender {
 	uint64_t added_wall_ms, term_read_ms, sent_count, sent_bytes;
 	struct point_revert *revert,
 		*next_revert; /* see point_revert.h; a step keeps the one that it began with */
+	uint64_t reverting_until_ns; /* it takes no snapshot, which that note would lack */
+	bool is_taking;
 
 	/* Of the last check. */
 	struct point_window window;	   /* the latest; zeroed: there is none */
