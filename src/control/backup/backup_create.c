@@ -268,9 +268,14 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 		js_set_u64(job.spec, BACKUP_OPTION_OVERDUE, request->overdue_s);
 	if (request->group_size)
 		js_set_u64(job.spec, BACKUP_OPTION_GROUP, request->group_size);
-	const struct point_sender *sender = point_sender_to(b, &job.volume_id, job.target);
+	struct point_sender *sender = point_sender_to(b, &job.volume_id, job.target);
 	const uint64_t group_ms = sender && request->group_size ? point_group_ms(n, sender, &snapshot.id) : 0;
-	if (group_ms || (sender && !*sender->group && !request->snapshot && !request->drops_snapshot))
+	const bool hands_over =
+		sender && request->origin && strcmp(request->origin, BACKUP_ORIGIN_HAND_OVER) == 0;
+	if (hands_over)
+		sender->hand_over_id = snapshot.id;
+	if (group_ms || hands_over ||
+	    (sender && !*sender->group && !request->snapshot && !request->drops_snapshot))
 		js_set_bool(job.spec, "has_position", true);
 	if (group_ms)
 		js_set_u64(job.spec, "group_ms", group_ms);

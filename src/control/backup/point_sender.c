@@ -219,7 +219,9 @@ static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
 	if (t->awaits_group)
 		return false;
 	own_snapshot_name(t->sender->target, &info->id, own_name);
-	const bool is_of_backup = *t->sender->group ? group_ms != 0 : strcmp(own_name, info->name) == 0;
+	const bool is_of_backup = *t->sender->group
+					  ? group_ms || uuid_equal(&info->id, &t->sender->hand_over_id)
+					  : strcmp(own_name, info->name) == 0;
 	const bool is_reverted_to = t->revert && uuid_equal(&info->id, &t->revert->snapshot_id);
 	if (!is_hidden && !is_reverted_to && (!is_of_backup || point_revert_has_passed(t->revert, &info->id)))
 		return true;

@@ -32,6 +32,7 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
+	struct uuid hand_over_id; /* of a demotion's snapshot, which even a group's chain passes through */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
 	bool needs_backup;	  /* no snapshot has a content that the target has */
 	uint64_t current_wall_ms; /* the target has all that was written until then; 0: not known */
