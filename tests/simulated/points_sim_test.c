@@ -834,6 +834,8 @@ static void slow_rebuild_plot(void)
 	AWAIT(replica_count("member", NULL) == 4);
 	printf("rebuilt in %llu s\n", (unsigned long long)((wall_ns() - begun_ns) / NS_PER_S));
 	EXPECT((wall_ns() - begun_ns) / NS_PER_S < 2 * CONTENT_BLOCKS_MAX * POOL_BLOCK_BYTES / rate_bytes);
+	machines_for_each (m)
+		EXPECT(call(m, "PUT", "/v1/jobs/rate", "{\"bytes_per_s\":0}") < 300);
 	for (const char *pool = "abc"; *pool; pool++) {
 		char path[100];
 		snprintf(path, sizeof(path), VOLUME "/copies/%c", *pool);

@@ -255,9 +255,20 @@ static const char *backups_verify(void)
 		if (backup_is_damaged(b) && !status_names_after_check(b->v))
 			return complaint("a backup of %s is damaged, and the status does not say so",
 					 b->v->name);
+	if (!run_has_points)
+		backups_close();
+	return NULL;
+}
+
+struct target *backups_target(void)
+{
+	return backups.target;
+}
+
+void backups_close(void)
+{
 	target_close(backups.target);
 	objects_close(backups.store);
-	return NULL;
 }
 
 const struct feature feature_backups = {.name = "backups",

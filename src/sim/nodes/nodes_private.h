@@ -245,7 +245,7 @@ struct feature {
 };
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_balance, feature_bulk, feature_clocks, feature_damage,
-	feature_groups, feature_hosts, feature_ids, feature_keys, feature_leases, feature_primaries,
+	feature_groups, feature_hosts, feature_ids, feature_keys, feature_leases, feature_points, feature_primaries,
 	feature_quorum, feature_restores, feature_space, feature_tokens, feature_trash;
 
 /* Those that the seed has drawn. */
@@ -330,6 +330,10 @@ bool pools_are_being_filled(void);
 bool pool_may_be_full(const struct machine *m);
 /* A primary has logged "copy.out". Does not suspend. */
 void space_removed(const struct log_event *event);
+
+/* ---- nodes_points.c ---- */
+
+void points_process_begin(struct machine *m);
 
 /* ---- nodes_tokens.c ---- */
 
@@ -440,6 +444,9 @@ struct backup {
 	bool may_be_damaged;  /* the target has lost a pack of its volume since then */
 	uint64_t done_moment; /* when its job was seen to be done; 0: it was not */
 };
+/* The checker's own handle of the target, until backups_close(). */
+struct target *backups_target(void);
+void backups_close(void);
 /* Makes one, and waits a while for it. NULL: it is not done yet. */
 struct backup *backup_make(struct volume *v);
 /* NULL: there is none. */

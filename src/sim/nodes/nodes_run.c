@@ -34,6 +34,7 @@ const struct feature *const features[] = {&feature_restores,
 					  &feature_trash,
 					  &feature_space,
 					  &feature_hosts,
+					  &feature_points,
 					  NULL};
 
 void nodes_fail(const char *format, ...)
@@ -313,11 +314,19 @@ static void features_draw(uint64_t seed)
 			is_drawn = hash_u64(seed + TRASH_SALT) % 4 == 0;
 		if (features[i] == &feature_space)
 			is_drawn = run_fills_pools(seed);
+		if (features[i] == &feature_points || (features[i] == &feature_backups && !is_drawn))
+			is_drawn = run_has_points;
 		has_restores |= is_drawn && features[i] == &feature_restores;
 		run.features |= is_drawn ? 1u << i : 0;
 		if (features[i]->reset)
 			features[i]->reset(is_drawn);
 	}
+}
+
+static void process_begin(struct machine *m)
+{
+	tokens_process_begin(m);
+	points_process_begin(m);
 }
 
 bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
@@ -344,7 +353,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 					  .pool_format = run_pool_format,
 					  .objects = objects_memory_factory(run.objects),
 					  .master_keys_load = key_file_load,
-					  .process_begin = tokens_process_begin});
+					  .process_begin = process_begin});
 	log_sink_set(log_take, NULL, LOG_LEVEL_INFO);
 	sim_shuffle(w.sim, spec->seed % 4 == 0);
 	sim_net_spare(w.host);

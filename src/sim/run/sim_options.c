@@ -37,6 +37,7 @@ static void usage(FILE *out)
 		"                  With --nodes, pools always have them\n"
 		"  --cow           give pools format 4\n"
 		"  --convert       with --checksums: convert the pool from format 3 to 4 while it is used\n"
+		"  --points        with --nodes --cow: a schedule makes restore points\n"
 		"  --mixed         with --cluster or --nodes: give two of three pools format 4\n"
 		"  --fill          with --cluster or --nodes: fill all pools together. A quarter of the\n"
 		"                  seeds from 10,000,000 on do that anyway\n"
@@ -167,6 +168,7 @@ static const struct option_row {
 	{"cow", .flag = &run_is_cow},
 	{"convert", .flag = &run_converts},
 	{"mixed", .flag = &run_is_mixed},
+	{"points", .flag = &run_has_points},
 	{"fill", .flag = &run_fills},
 	{"narrow", .flag = &narrow_active},
 	{"tell", .flag = &options.tell},

@@ -66,6 +66,8 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		fprintf(out, " --cow");
 	if (run_converts)
 		fprintf(out, " --convert");
+	if (run_has_points)
+		fprintf(out, " --points");
 	if (run_is_mixed)
 		fprintf(out, " --mixed");
 	if (run_fills)
