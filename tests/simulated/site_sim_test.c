@@ -1101,6 +1101,7 @@ TEST(a_restored_schedule_is_quiet_until_the_promotion_and_then_begins_with_its_n
 
 static struct {
 	uint64_t requests, pack_reads, part_reads; /* of HOME */
+	uint64_t sending_ns;			   /* that each part of AWAY takes */
 	uint64_t reads_left; /* of parts, after which the target is down; 0: any number */
 	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
 } points;
@@ -1112,6 +1113,8 @@ static enum objects_fate point_request_see(void *ctx, enum objects_op op, const 
 	points.requests += is_home;
 	points.pack_reads += is_home && op == OBJECTS_GET && strstr(name, "/packs/");
 	points.part_reads += is_part;
+	if (!is_home && op == OBJECTS_PUT && strstr(name, "/points/") && points.sending_ns)
+		fiber_sleep(points.sending_ns);
 	if (is_part && points.reads_left && !--points.reads_left)
 		objects_memory_faults(scenario.store)->is_down = true;
 	return points.hook(ctx, op, name);
@@ -1427,7 +1430,7 @@ static void planned_points_plot(void)
 {
 	points_begin();
 	point_schedule_make(HOME);
-	objects_memory_faults(scenario.store)->latency_max_ns = 100 * NS_PER_MS; /* a demotion must wait for its point */
+	points.sending_ns = 5 * NS_PER_S; /* a demotion must wait for its point */
 	moments_begin(EACH_STEP, HOME);
 	planned_move(AWAY, HOME);
 	EXPECT(scenario.has_struck || !points.pack_reads);
