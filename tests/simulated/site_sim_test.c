@@ -1232,7 +1232,8 @@ static void lag_plot(void)
 	printf("  longest lag %llu ms; %llu requests for %llu points; %llu in 20 idle minutes\n",
 	       (unsigned long long)lag_ms, (unsigned long long)requests, (unsigned long long)parts,
 	       (unsigned long long)points.requests);
-	EXPECT(lag_ms < 18000 && requests <= 7 * parts / 2 && points.requests <= 20 * 8 &&
+	const uint64_t look = 7; /* for backups, once a minute */
+	EXPECT(lag_ms < 18000 && requests <= 3 * parts + 5 * look && points.requests <= 21 * look &&
 	       !points.pack_reads);
 	EXPECT(!reports(HOME, "Standby"));
 	machine_kill(AWAY, 0);

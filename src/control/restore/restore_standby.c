@@ -21,7 +21,6 @@
 #include "control/backup/backup_settings.h"
 #include "control/record/labels.h"
 #include "control/scrub/scrub.h"
-#include "control/volume/point_snapshot.h"
 
 #include <stdio.h>
 
@@ -236,7 +235,7 @@ static uint64_t applied_sequence(const struct standby *s, const struct backup_in
 	const struct uuid before_id = document_uuid(before, "backup_id");
 	if (s->applied.is_point)
 		return s->passed.sequence;
-	if (is_applied(listed, &s->applied))
+	if (listed && is_applied(listed, &s->applied))
 		return listed->sequence;
 	return uuid_equal(&before_id, &s->applied.backup.id) ? document_u64(before, "backup_sequence") : 0;
 }

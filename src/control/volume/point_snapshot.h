@@ -19,15 +19,6 @@ void point_volumes_list(struct node *n, bool only_low, struct id_list *volume_id
 /* Deletes all of the volume's. */
 OX_CHECKED int point_snapshots_drop(struct node *n, const struct uuid *volume_id, struct node_why *why);
 
-#define STANDBY_SNAPSHOT_PREFIX "oxbow.standby."
-
-/* A standby's snapshot of a restore point. It is listed, so that it can be cloned, but is replaced too often for events. */
-static inline bool standby_point_name_is(const char *name)
-{
-	return strncmp(name, STANDBY_SNAPSHOT_PREFIX, strlen(STANDBY_SNAPSHOT_PREFIX)) == 0 &&
-	       strchr("pq", name[strlen(name) - 1]);
-}
-
 OX_CHECKED int point_snapshot_take(const struct volume_io *io);
 /* For a member of a group, whose snapshots are named after the time that they share. */
 OX_CHECKED int point_snapshot_take_as(const struct volume_io *io, const struct uuid *id, const char *name);

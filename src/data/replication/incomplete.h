@@ -53,6 +53,15 @@ void incomplete_encode(const struct incomplete *marker, char name[POOL_NAME_MAX 
 /* False: that snapshot is no marker, and `out` is unchanged. */
 bool incomplete_decode(const char *name, const struct uuid *snapshot_id, struct incomplete *out);
 
+#define STANDBY_SNAPSHOT_PREFIX "oxbow.standby."
+
+/* A standby's snapshot of a restore point. It is listed, so that it can be cloned, but is replaced too often for events. */
+static inline bool standby_point_name_is(const char *name)
+{
+	return strncmp(name, STANDBY_SNAPSHOT_PREFIX, strlen(STANDBY_SNAPSHOT_PREFIX)) == 0 &&
+	       strchr("pq", name[strlen(name) - 1]);
+}
+
 /* ---- what replacing the content of a replicated volume needs of its engine ---- */
 
 /* False until it has served. O(1). Does not suspend. */

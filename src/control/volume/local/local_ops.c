@@ -5,7 +5,6 @@
 #include "base/size.h"
 #include "control/context/node_impl.h"
 #include "control/record/trash_record.h"
-#include "control/volume/point_snapshot.h"
 #include "data/export/engine_incomplete.h"
 #include "data/replication/incomplete.h"
 #include "data/store/pool_trash.h"

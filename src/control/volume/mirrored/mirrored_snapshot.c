@@ -8,7 +8,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/context/node_impl.h"
-#include "control/volume/point_snapshot.h"
+#include "data/replication/incomplete.h"
 
 #include <stdio.h>
 
