@@ -104,7 +104,8 @@ static struct js *body_of_options(const struct cli *cli, bool is_new)
 		fail(EXIT_USAGE, "for example 2d or 12h; --every 0 turns restore points off",
 		     "--keep-points needs a unit, and got \"%s\"", points);
 	if (points)
-		js_set_u64(body, "keep_points_s", duration_value(points, "--keep-points", 365ull * 86400, NS_PER_S));
+		js_set_u64(body, "keep_points_s",
+			   duration_value(points, "--keep-points", 365ull * 86400, NS_PER_S));
 	if (cli->values[OPT_PARALLEL])
 		js_set_u64(body, "parallel",
 			   quantity_value(cli, cli->values[OPT_PARALLEL], "--parallel",
@@ -164,7 +165,8 @@ static void duration_add(struct text *t, const char *before, uint64_t seconds)
 	while (seconds % units[unit].s)
 		unit++;
 	if (seconds)
-		text_printf(t, "%s%llu%c", before, (unsigned long long)(seconds / units[unit].s), units[unit].letter);
+		text_printf(t, "%s%llu%c", before, (unsigned long long)(seconds / units[unit].s),
+			    units[unit].letter);
 }
 
 static void points_add(struct text *t, const struct js *s)
@@ -236,7 +238,8 @@ static int changed(struct cli *cli, struct answer a, const char *what)
 		show_remark(cli,
 			    "Restore points: %s. A busy volume makes about %llu uploads and as many reads "
 			    "a month for them, and a standby as many listings.",
-			    js_path_text(a.body, "points_text"), (unsigned long long)(30 * 86400 / every_s + 5) / 10 * 10);
+			    js_path_text(a.body, "points_text"),
+			    (unsigned long long)(30 * 86400 / every_s + 5) / 10 * 10);
 	return answer_done(&a);
 }
 
@@ -281,9 +284,9 @@ int schedule_resume(struct cli *cli)
 int schedule_list(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{"NAME", "name", COLUMN_TEXT},	    {"ACTION", "action_text", COLUMN_TEXT},
-		{"CRON", "cron", COLUMN_TEXT},	    {"VOLUMES", "volume_count", COLUMN_COUNT},
-		{"STATE", "state", COLUMN_TEXT},    {"NEXT RUN", "next_text", COLUMN_TEXT},
+		{"NAME", "name", COLUMN_TEXT},	     {"ACTION", "action_text", COLUMN_TEXT},
+		{"CRON", "cron", COLUMN_TEXT},	     {"VOLUMES", "volume_count", COLUMN_COUNT},
+		{"STATE", "state", COLUMN_TEXT},     {"NEXT RUN", "next_text", COLUMN_TEXT},
 		{"KEEPS", "keep_text", COLUMN_TEXT}, {"RESTORE POINTS", "points_text", COLUMN_TEXT}};
 	bool has_points = false;
 	struct answer a = daemon_get(cli, "/v1/schedules", "", "");

@@ -175,7 +175,8 @@ static bool holds_reads;
 static enum objects_fate read_hold(void *ctx, enum objects_op op, const char *name)
 {
 	(void)ctx;
-	return holds_reads && op == OBJECTS_GET && strstr(name, "/points/") ? OBJECTS_REFUSED : OBJECTS_SERVED;
+	return holds_reads && op == OBJECTS_GET && strstr(name, "/points/") ? OBJECTS_REFUSED
+									    : OBJECTS_SERVED;
 }
 
 WATCHED(points_do_not_expire_while_they_are_being_restored, ALONE)
@@ -424,7 +425,8 @@ static void group_fault_plot(void)
 	fiber_sleep(12 * NS_PER_S);
 	EXPECT(count_of("windows") == 1 && count_of("backups") == 1);
 	for (uint64_t at_ms = POINT_LATEST; has_point_until(at_ms); at_ms = own.wall_ms - 1)
-		EXPECT(point_find(ID(1), at_ms, &own) && point_find(ID(2), at_ms, &its) && own.wall_ms == its.wall_ms);
+		EXPECT(point_find(ID(1), at_ms, &own) && point_find(ID(2), at_ms, &its) &&
+		       own.wall_ms == its.wall_ms);
 }
 
 TEST(all_members_get_a_point_or_none_does_whatever_fails_while_it_is_taken)

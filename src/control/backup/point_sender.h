@@ -41,7 +41,7 @@ struct point_sender {
 	struct node_why why;
 	uint64_t added_wall_ms, term_read_ms, sent_count, sent_bytes;
 	struct point_revert *revert,
-		*next_revert; /* see point_revert.h; a step keeps the one that it began with */
+		*next_revert;	     /* see point_revert.h; a step keeps the one that it began with */
 	uint64_t reverting_until_ns; /* it takes no snapshot, which that note would lack */
 	bool is_taking;
 
@@ -50,7 +50,7 @@ struct point_sender {
 	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
 	uint64_t gap_begin_ms, gap_end_ms; /* between it and the one before, if that has not expired; or 0 */
 	uint64_t awaited_ms; /* it met a backup that the chain had yet to reach, and is to be repeated then */
-	uint32_t failed_checks;		   /* in a row */
+	uint32_t failed_checks; /* in a row */
 
 	/* For whoever calls the steps and the checks. */
 	uint64_t every_s, keep_s;

@@ -94,7 +94,7 @@ static void survey_judge(struct survey *out, const struct backup_list *list,
 			out->sure_ms = at.wall_ms;
 	out->useless_ms = kept == end		       ? POINT_LATEST
 			  : out->sure_ms <= expired_ms ? u64_max(kept->first_ms, out->sure_ms)
-							: kept->first_ms;
+						       : kept->first_ms;
 	if (count > 1 && end[-1].first_ms > u64_max(expired_ms, end[-2].last_ms)) {
 		out->gap_begin_ms = end[-2].last_ms;
 		out->gap_end_ms = end[-1].first_ms;
@@ -124,7 +124,7 @@ static int survey_take(struct open_target *t, const struct uuid *volume_id, cons
 	if (!err)
 		err = target_failed(t, repo_point_windows(t->public.target, &list, &windows, &count, &said),
 				    &said, why);
-	if (!err) {
+	if (!err || err == OXE_TOOBIG) {
 		out->last = count ? windows[count - 1] : out->last;
 		/* A schedule has gone on without points, and its retention may keep their backup for years. */
 		const struct backup_info *latest = count ? &list.backups[list.count - 1] : NULL;
@@ -134,6 +134,7 @@ static int survey_take(struct open_target *t, const struct uuid *volume_id, cons
 			latest->created_wall_ns / NS_PER_MS > out->last.last_ms + POINT_KEEP_S * 1000;
 		survey_judge(out, &list, windows, count, is_over ? now_ms(n) : expired_ms,
 			     !is_over && job_volume_exists(n, volume_id));
+		limit_ms = err ? u64_min(limit_ms, out->sure_ms <= expired_ms ? out->sure_ms : 0) : limit_ms;
 		out->useless_ms = u64_min(out->useless_ms, u64_min(limit_ms, held_ms(n, &list, expired_ms)));
 	}
 	free(windows);
@@ -147,7 +148,8 @@ static int survey_confirm(struct open_target *t, const struct uuid *volume_id, c
 {
 	struct survey again;
 	int err = survey_take(t, volume_id, s, out, why);
-	if (err || (out->useless_ms <= out->sure_ms && out->last.last_ms >= sent_ms))
+	const bool has_new_gap = out->last.last_ms < sent_ms || (s && out->gap_end_ms > s->gap_end_ms);
+	if (err || (out->useless_ms <= out->sure_ms && !has_new_gap))
 		return err;
 	err = survey_take(t, volume_id, s, &again, why);
 	const uint64_t useless_ms = u64_min(out->useless_ms, again.useless_ms);
@@ -176,7 +178,7 @@ int points_collect(struct open_target *t, const struct uuid *volume_id, struct n
 		return 0;
 	}
 	const int err = survey_confirm(t, volume_id, NULL, 0, &survey, why);
-	return err ? err : useless_delete(t, volume_id, &survey, why);
+	return err == OXE_TOOBIG ? 0 : err ? err : useless_delete(t, volume_id, &survey, why);
 }
 
 int points_check(struct open_target *t, struct point_sender *s, struct node_why *why)
@@ -184,6 +186,8 @@ int points_check(struct open_target *t, struct point_sender *s, struct node_why 
 	struct survey found;
 	const uint64_t sent_ms = uuid_is_nil(&s->snapshot_id) ? 0 : s->at.wall_ms;
 	const int err = survey_confirm(t, &s->volume_id, s, sent_ms, &found, why);
+	if (err == OXE_TOOBIG) /* only deleting can end that */
+		(void)!useless_delete(t, &s->volume_id, &found, &(struct node_why){0});
 	if (err)
 		return err;
 	const bool was_cut = s->is_cut;

@@ -295,13 +295,18 @@ void schedule_points_start(struct schedules *ss)
 				   senders_find,
 				   sender_run,
 				   senders_stop,
-				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB),
+				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS) |
+					   NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB),
 				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
 				   .rest_ns = NS_PER_S,
 				   .parallel = SENDERS_AT_ONCE};
-	ss->point_checks = (struct duty){"point-checks", ss, checks_find, check_run,
+	ss->point_checks = (struct duty){"point-checks",
+					 ss,
+					 checks_find,
+					 check_run,
 					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP) | NEWS_OF(DOCUMENT_JOB),
-					 .rest_ns = CHECK_REST_NS, .parallel = 2};
+					 .rest_ns = CHECK_REST_NS,
+					 .parallel = 2};
 	duty_start(ss->node, &ss->points);
 	duty_start(ss->node, &ss->point_checks);
 }
