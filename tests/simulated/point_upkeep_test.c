@@ -387,6 +387,7 @@ WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
 	FAULTS->hook = member_refuse;
 	FAULTS->hook_ctx = other;
 	fiber_sleep(100 * NS_PER_S);
+	EXPECT(point_find(ID(1), POINT_LATEST, &own) && own.wall_ms < now_ms() - 65000); /* it waits for w */
 	FAULTS->hook = NULL;
 	fiber_sleep(40 * NS_PER_S);
 	fault_inject(KILL, B);
