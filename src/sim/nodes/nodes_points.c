@@ -10,8 +10,6 @@
 #include "backup/repo/repo_point.h"
 #include "sim/nodes/nodes_private.h"
 
-#include <stdio.h>
-
 bool run_has_points;
 
 struct replay {
@@ -28,14 +26,13 @@ void points_process_begin(struct machine *m)
 
 static void points_begin(void)
 {
-	struct text names = {0};
 	volumes_for_each (v)
-		text_printf(&names, "%s\"%s\"", v->index ? "," : "", v->name);
-	char *body = mem_printf("{\"name\":\"points\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":5,"
-				"\"volumes\":[%s]}", text_get(&names));
-	api_insist("POST", body, "/v1/schedules");
-	free(body);
-	text_free(&names);
+		if (api_for(v, NULL, "PATCH", "{\"labels\":{\"points\":\"yes\"}}", "/labels") != 200)
+			nodes_fail("points: volume %s cannot be labelled", v->name);
+	api_insist("POST",
+		   "{\"name\":\"points\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":5,"
+		   "\"selector\":\"points=yes\"}",
+		   "/v1/schedules");
 }
 
 static int part_apply(void *ctx, const struct point_part *part, struct objects_why *unused)

@@ -105,6 +105,18 @@ static struct backup *promoted_backup(const struct restore *r, const struct js *
 	return b;
 }
 
+/* With restore points it has any state since its first backup began. */
+static bool promoted_check(const struct restore *r, const struct js *result)
+{
+	struct backup since = *r->backup;
+	if (!run_has_points)
+		return restored_check(r, promoted_backup(r, result));
+	since.versions = versions_begin(since.v);
+	since.versions.period.from = r->backup->versions.period.from;
+	memcpy(since.versions.least, r->backup->versions.least, sizeof(since.versions.least));
+	return restored_check(r, &since);
+}
+
 static const char *restored_delete(const struct restore *r)
 {
 	char id[UUID_TEXT_LEN + 1];
@@ -132,7 +144,7 @@ static const char *restore_finish(struct restore *r)
 	else if (state == JOB_IS_ABSENT && r->is_confirmed && !run.was_restored)
 		text = complaint("the job of a restore of %s is gone", r->backup->v->name);
 	else if (state == JOB_IS_DONE && !r->is_checked &&
-		 !restored_check(r, r->is_standby ? promoted_backup(r, js_get(job, "result")) : r->backup))
+		 !(r->is_standby ? promoted_check(r, js_get(job, "result")) : restored_check(r, r->backup)))
 		text = complaint("the restored volume of %s cannot be read", r->backup->v->name);
 	js_free(job);
 	if (text)
