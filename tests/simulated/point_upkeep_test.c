@@ -170,7 +170,81 @@ WATCHED(points_that_were_turned_off_go_although_their_backup_stays, ALONE)
 	EXPECT(count_of("backups") == 5);
 }
 
+static bool holds_reads;
+
+static enum objects_fate read_hold(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	return holds_reads && op == OBJECTS_GET && strstr(name, "/points/") ? OBJECTS_REFUSED
+									    : OBJECTS_SERVED;
+}
+
+WATCHED(points_do_not_expire_while_they_are_being_restored, ALONE)
+{
+	static struct content then;
+	char time[32], id[UUID_TEXT_LEN + 1];
+	points_begin(NEVER ",\"keep_last\":1,\"every_s\":5,\"keep_points_s\":60");
+	const uint64_t at_ms = change();
+	then = model;
+	FAULTS->hook = read_hold;
+	must("POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"at\":\"%s\",%s}",
+	     js_time_format(at_ms * NS_PER_MS, time), placement());
+	snprintf(id, sizeof(id), "%s", replied("id"));
+	holds_reads = true;
+	for (int run = 0; run < 3; run++) {
+		must("POST", SCHEDULE "/run", "%s", "");
+		fiber_sleep(70 * NS_PER_S);
+	}
+	EXPECT(shows("/v1/jobs", id));
+	holds_reads = false;
+	job_await_done(id);
+	EXPECT(export_holds("r", &then));
+	must("POST", SCHEDULE "/run", "%s", "");
+	AWAIT(!point_find(ID(1), at_ms, &(struct point_name){0}));
+}
+
 /* ---- gaps ---- */
+
+static struct {
+	char key[OBJECTS_KEY_MAX];
+	uint8_t *data;
+	size_t len_bytes;
+	uint32_t listings;
+} hidden;
+
+static enum objects_fate first_listing_shorten(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	if (op == OBJECTS_LIST && strstr(name, "/points/") && ++hidden.listings == 1)
+		objects_memory_damage(scenario.store, hidden.key, OBJECTS_REMOVE);
+	else if (op == OBJECTS_LIST && strstr(name, "/points/") && hidden.listings == 2)
+		objects_memory_set(scenario.store, hidden.key, hidden.data, hidden.len_bytes);
+	return OBJECTS_SERVED;
+}
+
+WATCHED(one_short_listing_is_no_gap_and_deletes_nothing, ALONE)
+{
+	static struct content then;
+	struct point_name first;
+	points_begin(NEVER ",\"every_s\":5");
+	const uint64_t at_ms = change();
+	then = model;
+	for (first.wall_ms = at_ms + 1; has_point_until(first.wall_ms - 1);)
+		snprintf(hidden.key, sizeof(hidden.key), "%s", point_find("", first.wall_ms - 1, &first));
+	const uint8_t *data = objects_memory_peek(scenario.store, hidden.key, &hidden.len_bytes);
+	hidden.data = memcpy(mem_alloc(hidden.len_bytes), data, hidden.len_bytes);
+	FAULTS->hook = first_listing_shorten;
+	for (size_t backups = 1; backups <= 2; backups++) {
+		hidden.listings = 0;
+		clocks_advance(HOUR_S);
+		fiber_sleep(30 * NS_PER_S);
+		EXPECT(hidden.listings >= 2 && count_of("backups") == backups);
+		must("POST", SCHEDULE "/run", "%s", "");
+		fiber_sleep(30 * NS_PER_S);
+	}
+	free(hidden.data);
+	restore_gives(at_ms, &then);
+}
 
 static bool holds_backups;
 
@@ -313,6 +387,7 @@ WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
 	FAULTS->hook = member_refuse;
 	FAULTS->hook_ctx = other;
 	fiber_sleep(100 * NS_PER_S);
+	EXPECT(point_find(ID(1), POINT_LATEST, &own) && own.wall_ms < now_ms() - 65000); /* it waits for w */
 	FAULTS->hook = NULL;
 	fiber_sleep(40 * NS_PER_S);
 	fault_inject(KILL, B);
@@ -332,4 +407,34 @@ WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
 		later = number;
 	}
 	EXPECT(instants >= 9);
+}
+
+static struct machine *victim;
+
+static void group_fault_plot(void)
+{
+	struct point_name own = {POINT_LATEST}, its;
+	volume_add("w", MiB, "\"id\":\"" ID(2) "\",\"replicas\":3,\"node\":\"b\"");
+	points_begin(NEVER ",\"every_s\":30,\"is_group\":true");
+	fiber_sleep((30000 - (now_ms() + 15100) % 30000) * NS_PER_MS); /* until just before a point */
+	moments_begin(AT_RECORDS | AT_FLUSHES, victim);
+	fiber_sleep(NS_PER_S);
+	moments_end();
+	fault_await_end();
+	const uint64_t ended_ms = now_ms();
+	AWAIT(window_ms("last") > ended_ms + 30000);
+	fiber_sleep(12 * NS_PER_S);
+	EXPECT(count_of("windows") == 1 && count_of("backups") == 1);
+	for (uint64_t at_ms = POINT_LATEST; has_point_until(at_ms); at_ms = own.wall_ms - 1)
+		EXPECT(point_find(ID(1), at_ms, &own) && point_find(ID(2), at_ms, &its) &&
+		       own.wall_ms == its.wall_ms);
+}
+
+TEST(all_members_get_a_point_or_none_does_whatever_fails_while_it_is_taken)
+{
+	watched_prepare(&(struct world_options){THREE}, group_fault_plot);
+	victim = A; /* it coordinates */
+	scenario_sweep(watched_plot, KILL | BLACKOUT | NO_METASTORE);
+	victim = B;
+	scenario_sweep(watched_plot, KILL | PAUSE);
 }

@@ -1101,6 +1101,7 @@ TEST(a_restored_schedule_is_quiet_until_the_promotion_and_then_begins_with_its_n
 
 static struct {
 	uint64_t requests, pack_reads, part_reads; /* of HOME */
+	uint64_t sending_ns;			   /* that each part of AWAY takes */
 	uint64_t reads_left; /* of parts, after which the target is down; 0: any number */
 	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
 } points;
@@ -1112,6 +1113,8 @@ static enum objects_fate point_request_see(void *ctx, enum objects_op op, const 
 	points.requests += is_home;
 	points.pack_reads += is_home && op == OBJECTS_GET && strstr(name, "/packs/");
 	points.part_reads += is_part;
+	if (!is_home && op == OBJECTS_PUT && strstr(name, "/points/") && points.sending_ns)
+		fiber_sleep(points.sending_ns);
 	if (is_part && points.reads_left && !--points.reads_left)
 		objects_memory_faults(scenario.store)->is_down = true;
 	return points.hook(ctx, op, name);
@@ -1339,6 +1342,39 @@ TEST(a_standby_stops_before_a_gap_or_damage_and_goes_on_from_the_next_backup)
 	scenario_play(gap_plot, 4);
 }
 
+/* The source's schedule goes, and a backup has the next change. Or a standby begins with a backup that is in no chain. */
+static void outside_backup_plot(void)
+{
+	points_begin();
+	if (scenario.variant)
+		EXPECT(ask(AWAY, "POST", VOLUME "/snapshots", "{\"name\":\"old\"}") < 300);
+	else
+		EXPECT(ask(AWAY, "DELETE", "/v1/schedules/s", "%s", "") < 300);
+	fiber_sleep(700 * NS_PER_S);
+	blocks_change(AWAY);
+	EXPECT(ask(AWAY, "POST", VOLUME "/backups", "{\"name\":\"outside\"%s}",
+		   scenario.variant ? ",\"snapshot\":\"old\"" : "") < 300 &&
+	       job_succeeds(AWAY));
+	if (scenario.variant) {
+		const uint64_t point_ms = point_make(AWAY);
+		point_await(HOME, point_ms);
+		EXPECT(!points.pack_reads);
+		AWAIT(ask(HOME, "POST", "/v1/backups/v/restore", "{\"name\":\"w\",\"standby\":true,%s}",
+			  placement()) < 300);
+		AWAIT(time_ms(js_get(standby_of("w"), "point")) >= point_ms);
+	} else {
+		AWAIT(document_is(standby_of("v"), "backup", "outside") && !reports(HOME, "Standby"));
+	}
+	objects_memory_faults(scenario.store)->is_down = true;
+	member_promote(scenario.variant ? "w" : "v", "");
+	EXPECT(holds(HOME, scenario.variant ? "w" : "v", &story.written));
+}
+
+TEST(a_standby_takes_a_backup_outside_the_chain_only_once_the_points_have_ended)
+{
+	scenario_play(outside_backup_plot, 2);
+}
+
 static const char *at_body(uint64_t at_ms)
 {
 	static char body[64];
@@ -1394,6 +1430,7 @@ static void planned_points_plot(void)
 {
 	points_begin();
 	point_schedule_make(HOME);
+	points.sending_ns = 5 * NS_PER_S; /* a demotion must wait for its point */
 	moments_begin(EACH_STEP, HOME);
 	planned_move(AWAY, HOME);
 	EXPECT(scenario.has_struck || !points.pack_reads);
