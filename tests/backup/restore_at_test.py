@@ -72,7 +72,8 @@ def times_are_local_and_everything_that_is_shown_can_be_typed():
         said = node.text("backup", "restore", "db", "new", "--at", typed, "--wait", **local)
         expect(f"restored to {typed.removesuffix('.000')} IST: backup db@s-" in said, said)
         expect_content(node, "new", content)
-        expect(node.oxbow("backup", "show", "db", "--at", typed, "--time-zone", "Asia/Kolkata")["point"] == moment, "show names another point")
+        shown = node.oxbow("backup", "show", "db", "--at", typed, "--time-zone", "Asia/Kolkata")
+        expect(shown["point"] == moment, shown)
         expect(exported(node, "db", url, "--at", moment) == digest and exported(node, "db", url, "--at", "latest") == disk.digest(),
                "an export differs")
 
@@ -112,7 +113,7 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         expect(f"the last good restore point is of {good}" in job_end(node, job["id"])["message"], job_end(node, job["id"]))
 
         part.write_bytes(whole[:-99] + bytes(99))
-        refused(node, "is damaged. The last good one is of", "backup", "export", "db", f"{node.directory}/image", "--from", url, "--at", last)
+        refused(node, "damaged. The last good one is of", "backup", "export", "db", f"{node.folder}.img", "--from", url, "--at", last)
         said = refused(node, "keeps its previous content", "backup", "restore", "db", "--into", "other", "--at", last, "--yes", "--wait")
         expect(f"--at {good}" in said, said)
         expect_content(node, "other", other.content)
