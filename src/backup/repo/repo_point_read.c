@@ -148,7 +148,10 @@ int repo_points_replay(struct target *target, const struct uuid *volume_id, cons
 	task_init(&r.task, control);
 	for (size_t i = ahead.point; i < chain->count; i++)
 		r.task.control->progress.total_bytes += chain->points[i].stored_bytes;
-	int err = repo_enter(target, &r.volume.repo, why);
+	r.volume.repo = container_of(
+		target, struct repo,
+		target); /* a part proves its own origin, and a missing one is looked into (B9) */
+	int err = 0;
 	size_t next = 0;
 	uint64_t size_bytes = 0;
 	for (size_t i = ahead.point; !err && i < chain->count; i++) {
@@ -204,7 +207,8 @@ int repo_points_verify(struct target *target, const struct uuid *volume_id, uint
 		err = point_parts_list(&r.volume, after_ms, POINT_LATEST, &parts, &count, why);
 	for (size_t i = 0; !err && i < count;) {
 		for (; i < count && r.count < PARTS_AT_ONCE; i++)
-			if (parts[i].name.from_tag != parts[i].name.to_tag)
+			if (parts[i].name.from_tag != parts[i].name.to_tag &&
+			    parts[i].name.to_tag != POINT_TAG_END)
 				fetch_add(&r, &parts[i].name);
 		err = parallel_run(r.count, PARTS_AT_ONCE, part_fetch, &r, why);
 		/* One that is gone needs no mark, and retention may have deleted it meanwhile. */

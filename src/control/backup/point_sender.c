@@ -219,7 +219,9 @@ static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
 	if (t->awaits_group)
 		return false;
 	own_snapshot_name(t->sender->target, &info->id, own_name);
-	const bool is_of_backup = *t->sender->group ? group_ms != 0 : strcmp(own_name, info->name) == 0;
+	const bool is_of_backup = *t->sender->group
+					  ? group_ms || uuid_equal(&info->id, &t->sender->hand_over_id)
+					  : strcmp(own_name, info->name) == 0;
 	const bool is_reverted_to = t->revert && uuid_equal(&info->id, &t->revert->snapshot_id);
 	if (!is_hidden && !is_reverted_to && (!is_of_backup || point_revert_has_passed(t->revert, &info->id)))
 		return true;
@@ -449,8 +451,12 @@ static int step_take(struct step *t, struct node_why *why)
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
 		if (!has_changed)
 			err = point_snapshot_is_behind(&t->io, &t->from->id, &has_changed);
+		if (!err && rt_now_ns(node_rt(n)) < s->reverting_until_ns)
+			return 0;
+		s->is_taking = true;
 		if (!err && has_changed)
 			err = point_snapshot_take(&t->io);
+		s->is_taking = false;
 		if (err)
 			return why_failed(why, volume_failed(t, err),
 					  "cannot take a restore point's snapshot");
@@ -499,7 +505,8 @@ void point_sender_step(struct backups *b, struct point_sender *s)
 		t.volume_err = 0; /* a revert has deleted the snapshots meanwhile */
 	/* The snapshots are of another line since a revert, or cannot be read. Only a backup can go on from there. */
 	if (t.volume_err == OXE_NOENT || t.volume_err == OXE_IO || t.volume_err == OXE_CORRUPT)
-		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0;
+		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0 &&
+				  point_volume_check(&t.io, false, &why) == 0;
 	if (s->err)
 		s->snapshot_id = t.volume_err ? (struct uuid){0} : s->snapshot_id;
 	target_return(&t, s->err && !t.volume_err);

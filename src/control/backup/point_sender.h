@@ -32,6 +32,7 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
+	struct uuid hand_over_id; /* of a demotion's snapshot, which even a group's chain passes through */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
 	bool needs_backup;	  /* no snapshot has a content that the target has */
 	uint64_t current_wall_ms; /* the target has all that was written until then; 0: not known */
@@ -40,13 +41,16 @@ struct point_sender {
 	struct node_why why;
 	uint64_t added_wall_ms, term_read_ms, sent_count, sent_bytes;
 	struct point_revert *revert,
-		*next_revert; /* see point_revert.h; a step keeps the one that it began with */
+		*next_revert;	     /* see point_revert.h; a step keeps the one that it began with */
+	uint64_t reverting_until_ns; /* it takes no snapshot, which that note would lack */
+	bool is_taking;
 
 	/* Of the last check. */
 	struct point_window window;	   /* the latest; zeroed: there is none */
 	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
 	uint64_t gap_begin_ms, gap_end_ms; /* between it and the one before, if that has not expired; or 0 */
-	uint32_t failed_checks;		   /* in a row */
+	uint64_t awaited_ms; /* it met a backup that the chain had yet to reach, and is to be repeated then */
+	uint32_t failed_checks; /* in a row */
 
 	/* For whoever calls the steps and the checks. */
 	uint64_t every_s, keep_s;
