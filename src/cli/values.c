@@ -82,7 +82,9 @@ const char *point_time_value(const struct cli *cli, uint64_t *at_ns)
 		setenv("TZ", zone, 1);
 	if (!text || strcasecmp(text, "latest") == 0 || strcasecmp(text, "now") == 0)
 		return text ? "latest" : NULL;
-	const uint64_t unit_ns = strchr(text, '.') ? NS_PER_MS : NS_PER_S; /* a duration would give a fraction that nobody typed */
+	const uint64_t unit_ns = strchr(text, '.')
+					 ? NS_PER_MS
+					 : NS_PER_S; /* a duration would give a fraction that nobody typed */
 	*at_ns = u64_max(past_time_value(text, "--at") / unit_ns * unit_ns, NS_PER_MS);
 	return js_time_format(*at_ns, time);
 }
