@@ -281,7 +281,8 @@ def a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time(
         db.fill().back_up("nightly")
         b.start()
         point_followed(db, b)
-        expect(len(b.api.events("snapshot.deleted")) == told and len(b.api.events("standby.applied")) == 1, "points are logged, or a backup was read")
+        expect(len(b.api.events("snapshot.deleted")) == told, "each point is logged")
+        expect(len(b.api.events("standby.applied")) == 1, "a backup was read")
         says(b, "It has the restore point of", "volume", "why", "db")
 
         refused(b, "only to a time from", "volume", "promote", "db", "--at", "2d", "--yes")

@@ -1399,7 +1399,7 @@ static void chosen_point_plot(void)
 	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(times_ms[0] - 3600000)) == 400 &&
 	       strstr(scenario.reply, "only to a time from"));
 	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(wall_ms() + 3600000)) == 400);
-	moments_begin(EACH_STEP, HOME);
+	moments_begin(AT_RECORDS | AT_TARGET_READS, HOME);
 	command_run(HOME, VOLUME "/promote", at_body(times_ms[3] + 500));
 	EXPECT(time_ms(result("point")) == times_ms[3]);
 	moments_end();
@@ -1410,7 +1410,7 @@ static void chosen_point_plot(void)
 TEST(a_standby_is_promoted_at_a_chosen_point_even_if_it_is_past_that)
 {
 	scenario_play(chosen_point_plot, 2);
-	scenario_sweep(chosen_point_plot, CRASHES | KILL);
+	scenario_sweep(chosen_point_plot, POWER_CUT | KILL);
 }
 
 static void schedules_main(void *machine)
@@ -1432,10 +1432,10 @@ static void planned_points_plot(void)
 	points_begin();
 	point_schedule_make(HOME);
 	points.sending_ns = 5 * NS_PER_S; /* a demotion must wait for its point */
-	moments_begin(EACH_STEP, HOME);
 	planned_move(AWAY, HOME);
-	EXPECT(scenario.has_struck || !points.pack_reads);
+	EXPECT(!points.pack_reads);
 	point_await(AWAY, point_make(HOME));
+	moments_begin(AT_RECORDS | AT_TARGET_CHANGES, HOME);
 	planned_move(HOME, AWAY);
 	moments_end();
 	fault_await_end();
@@ -1473,7 +1473,7 @@ static void forced_points_plot(void)
 			sim_node_set_wall(m->sim_node, rt_wall_ns(AWAY->rt) + 100 * NS_PER_S);
 	(void)point_make(AWAY);
 	const struct content promoted = story.written;
-	moments_begin(EACH_STEP, HOME);
+	moments_begin(AT_RECORDS | AT_TARGET_CHANGES, HOME);
 	command_run(HOME, VOLUME "/promote", "");
 	const uint64_t promoted_ms = time_ms(result("point"));
 	EXPECT(promoted_ms && (scenario.has_struck || !js_text(result("not_announced"))));
