@@ -1489,6 +1489,7 @@ static void forced_points_plot(void)
 	}
 	const struct content later = story.written;
 	EXPECT(!backup_succeeds(AWAY) && holds(HOME, "v", &promoted));
+	AWAIT(shows("/v1/backups?volume=v", "v@promoted-"));
 	(void)window_last(HOME, "v");
 	EXPECT(time_ms(js_get(js_at(js_get(scenario.json, "windows"), 0), "last")) == promoted_ms);
 

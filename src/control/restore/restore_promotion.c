@@ -58,7 +58,7 @@ static int point_choose(struct restores *r, const struct job *job, const struct 
 		why_hint(why,
 			 "--at takes a backup's name too, and without it the newest data is used; see 'oxbow "
 			 "backup list %s'",
-			 document_text(job->spec, "source_volume_id"));
+			 list->backups[list->count - 1].volume_name);
 	}
 	if (is_found && choice->wall_ms) {
 		*b = backup_at(list, uuid_format(&choice->base.id, (char[UUID_TEXT_LEN + 1]){0}), 0);

@@ -112,7 +112,8 @@ int take_over_end(struct restores *r, struct job_run *run, struct node_why *why)
 	int err = 0;
 	if (*target && js_text(js_get(job_of(run)->checkpoint, "point"))) {
 		char volume[UUID_TEXT_LEN + 1], name[POOL_NAME_MAX + 1];
-		const struct backup_request request = {.id = uuid_derive(&snapshot_id),
+		const struct uuid record_id = uuid_derive(&snapshot_id); /* as in term_take_over */
+		const struct backup_request request = {.id = uuid_derive(&record_id),
 						       .volume = uuid_format(&volume_id, volume),
 						       .name = name,
 						       .target = target,
