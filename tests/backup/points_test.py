@@ -108,7 +108,7 @@ def the_option_is_shown_changed_refused_and_copied_to_the_target():
         refused(node, "--every 0", "schedule", "update", "s", "--snapshot")
         wait_until(lambda: windows(node), "the first backup", 60)
         node.cli("schedule", "update", "s", "--every", "5s")
-        point_of(disk)
+        point_of(disk.scatter(4))
         metrics = dict(line.rsplit(" ", 1) for line in node.text("metrics").splitlines() if line.startswith("oxbow_points_"))
         values = {name.partition("{")[0].removeprefix("oxbow_points_"): float(value) for name, value in metrics.items()}
         expect(values["sent_bytes_total"] > 4 * KIB and values["lag_seconds"] < 60 and not values["behind"] + values["cut"], f"{values}")
