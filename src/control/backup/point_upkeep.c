@@ -9,6 +9,7 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 
+#define AHEAD_MS 60000u
 #define BASES_PER_PERIOD 4u /* so at most a quarter more points are kept, if backups are frequent */
 
 static uint64_t now_ms(const struct node *n)
@@ -191,8 +192,10 @@ int points_check(struct open_target *t, struct point_sender *s, struct node_why 
 	if (err)
 		return err;
 	const bool was_cut = s->is_cut;
-	s->is_cut = found.last.last_ms < sent_ms && (was_cut || !found.awaits_backup);
-	s->awaited_ms = sent_ms && found.last.first_ms > sent_ms ? found.last.first_ms : 0;
+	/* The clock was set back, and a backup from before that ended last. The chain will not pass through it. */
+	const bool is_ahead = sent_ms && found.last.first_ms > u64_max(sent_ms, now_ms(t->backups->node) + AHEAD_MS);
+	s->is_cut = (found.last.last_ms < sent_ms || is_ahead) && (was_cut || !found.awaits_backup);
+	s->awaited_ms = sent_ms && found.last.first_ms > sent_ms && !is_ahead ? found.last.first_ms : 0;
 	if (s->awaited_ms)
 		return 0;
 	s->window = found.last;
@@ -204,5 +207,5 @@ int points_check(struct open_target *t, struct point_sender *s, struct node_why 
 			  "restored",
 			  F_UUID("volume", &s->volume_id), F_STR("target", s->target));
 	/* Until the next backup, the sender's own points would count as useless. */
-	return found.last.last_ms ? useless_delete(t, &s->volume_id, &found, why) : 0;
+	return found.last.last_ms && !is_ahead ? useless_delete(t, &s->volume_id, &found, why) : 0;
 }

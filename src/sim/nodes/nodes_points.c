@@ -27,8 +27,8 @@ void points_process_begin(struct machine *m)
 static void points_begin(void)
 {
 	volumes_for_each (v)
-		if (api_for(v, NULL, "PATCH", "{\"labels\":{\"points\":\"yes\"}}", "/labels") != 200)
-			nodes_fail("points: volume %s cannot be labelled", v->name);
+		while (api_for(v, NULL, "PATCH", "{\"labels\":{\"points\":\"yes\"}}", "/labels") != 200)
+			fiber_sleep(NS_PER_S);
 	api_insist("POST",
 		   "{\"name\":\"points\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":5,"
 		   "\"selector\":\"points=yes\"}",
