@@ -193,7 +193,7 @@ int points_check(struct open_target *t, struct point_sender *s, struct node_why 
 		return err;
 	const bool was_cut = s->is_cut;
 	/* The clock was set back, and a backup from before that ended last. The chain will not pass through it. */
-	const bool is_ahead = sent_ms && found.last.first_ms > u64_max(sent_ms, now_ms(t->backups->node) + AHEAD_MS);
+	const bool is_ahead = sent_ms && found.last.last_ms > u64_max(sent_ms, now_ms(t->backups->node) + AHEAD_MS);
 	s->is_cut = (found.last.last_ms < sent_ms || is_ahead) && (was_cut || !found.awaits_backup);
 	s->awaited_ms = sent_ms && found.last.first_ms > sent_ms && !is_ahead ? found.last.first_ms : 0;
 	if (s->awaited_ms)

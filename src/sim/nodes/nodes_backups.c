@@ -45,6 +45,8 @@ static void backups_begin(void)
 	assert(!err);
 	api_insist("POST", "{\"name\":\"t\",\"url\":\"" URL "\",\"passphrase\":\"" PASSPHRASE "\"}",
 		   "/v1/targets");
+	if (run_has_points)
+		points_begin();
 	struct objects_faults *faults = objects_memory_faults(run.objects);
 	faults->latency_max_ns = world_chance(2) ? 20 * NS_PER_MS : 400 * NS_PER_MS;
 	if (world_chance(2))

@@ -24,7 +24,7 @@ void points_process_begin(struct machine *m)
 		api_schedules_start(m->api, NULL);
 }
 
-static void points_begin(void)
+void points_begin(void)
 {
 	volumes_for_each (v)
 		while (api_for(v, NULL, "PATCH", "{\"labels\":{\"points\":\"yes\"}}", "/labels") != 200)
@@ -123,4 +123,4 @@ static void points_order(struct volume *v)
 }
 
 const struct feature feature_points = {
-	.name = "points", .begin = points_begin, .order = points_order, .verify = points_verify};
+	.name = "points", .order = points_order, .verify = points_verify};

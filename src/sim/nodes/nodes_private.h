@@ -334,6 +334,8 @@ void space_removed(const struct log_event *event);
 /* ---- nodes_points.c ---- */
 
 void points_process_begin(struct machine *m);
+/* Once the target exists, and before any feature begins a fault. */
+void points_begin(void);
 
 /* ---- nodes_tokens.c ---- */
 
