@@ -9,7 +9,7 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 
-#define AHEAD_MS 60000u
+#define AHEAD_MS	 60000u
 #define BASES_PER_PERIOD 4u /* so at most a quarter more points are kept, if backups are frequent */
 
 static uint64_t now_ms(const struct node *n)
@@ -193,7 +193,8 @@ int points_check(struct open_target *t, struct point_sender *s, struct node_why 
 		return err;
 	const bool was_cut = s->is_cut;
 	/* The clock was set back, and a backup from before that ended last. The chain will not pass through it. */
-	const bool is_ahead = sent_ms && found.last.last_ms > u64_max(sent_ms, now_ms(t->backups->node) + AHEAD_MS);
+	const bool is_ahead =
+		sent_ms && found.last.last_ms > u64_max(sent_ms, now_ms(t->backups->node) + AHEAD_MS);
 	s->is_cut = (found.last.last_ms < sent_ms || is_ahead) && (was_cut || !found.awaits_backup);
 	s->awaited_ms = sent_ms && found.last.first_ms > sent_ms && !is_ahead ? found.last.first_ms : 0;
 	if (s->awaited_ms)
