@@ -34,7 +34,8 @@ static void clocks_order(struct volume *v)
 
 static void clocks_last_order(void)
 {
-	const bool are_corrected = world_chance(2);
+	/* A schedule's backups are checked by one clock, and called overdue by another. */
+	const bool are_corrected = world_chance(2) || run_has_points;
 	machines_for_each (m)
 		if (are_corrected)
 			clock_set(m, 0);
