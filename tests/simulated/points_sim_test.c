@@ -824,8 +824,7 @@ static void slow_rebuild_plot(void)
 	writer_start();
 	place_may_be_lost();
 	point_await();
-	snprintf(name, sizeof(name), "%s",
-		 document_text(js_at(listed(VOLUME "/snapshots", "snapshots"), 0), "name"));
+	snprintf(name, sizeof(name), "%s", document_text(js_at(listed(VOLUME "/snapshots", "snapshots"), 0), "name"));
 	snapshot_drop(name);
 	machines_for_each (m)
 		EXPECT(call(m, "PUT", "/v1/jobs/rate", "{\"bytes_per_s\":%u}", rate_bytes) < 300);
@@ -1007,15 +1006,10 @@ static uint32_t act_index(void (*run)(void))
 TEST(each_planted_bug_is_caught_by_the_check_that_is_there_for_it)
 {
 	options_set(false);
-	scenario_catch(POINT_MUTANT_ZEROES_LEFT_OUT, act_plot, act_index(snapshot_is_cloned_and_deleted), 0,
-		       "is_as_written");
-	scenario_catch(POINT_MUTANT_DATED_EARLY, act_plot, act_index(snapshot_is_cloned_and_deleted), 0,
-		       "is_as_written");
-	scenario_catch(POINT_MUTANT_REVERT_UNDOES_NOTHING, act_plot, act_index(volume_is_reverted), 0,
-		       "is_as_written");
-	scenario_catch(POINT_MUTANT_POSITION_NOT_SOUGHT, act_plot, act_index(primary_moves), 0,
-		       "keeps_its_place");
-	scenario_catch(POINT_MUTANT_SNAPSHOTS_PILE_UP, act_plot, act_index(target_is_gone_for_a_day), 0,
-		       "hidden_count <= 2");
+	scenario_catch(POINT_MUTANT_ZEROES_LEFT_OUT, act_plot, act_index(snapshot_is_cloned_and_deleted), 0, "is_as_written");
+	scenario_catch(POINT_MUTANT_DATED_EARLY, act_plot, act_index(snapshot_is_cloned_and_deleted), 0, "is_as_written");
+	scenario_catch(POINT_MUTANT_REVERT_UNDOES_NOTHING, act_plot, act_index(volume_is_reverted), 0, "is_as_written");
+	scenario_catch(POINT_MUTANT_POSITION_NOT_SOUGHT, act_plot, act_index(primary_moves), 0, "keeps_its_place");
+	scenario_catch(POINT_MUTANT_SNAPSHOTS_PILE_UP, act_plot, act_index(target_is_gone_for_a_day), 0, "hidden_count <= 2");
 	scenario_catch(POINT_MUTANT_LOW_POOL_UNNOTICED, overwrite_plot, 0, 0, "no write fails");
 }

@@ -1,6 +1,8 @@
 /* point_format_fuzz.c: any bytes as a point's name, header and object: refused, or something that encodes to the same. */
 #include "backup/repo/point_format.h"
 
+#include "base/err.h"
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const struct uuid volume_id = {{1}};

@@ -22,8 +22,7 @@ static bool snapshot_note(void *ctx, const struct node_snapshot *s)
 		return false;
 	own_snapshot_name(sender->target, &s->info.id, own_name);
 	const bool is_of_backup = strcmp(own_name, s->info.name) == 0 ||
-				  (!point_snapshot_name_is(s->info.name) &&
-				   point_group_ms(walk->backups->node, sender, &s->info.id));
+		(!point_snapshot_name_is(s->info.name) && point_group_ms(walk->backups->node, sender, &s->info.id));
 	if (walk->size_bytes)
 		id_push(&walk->r->passed, &s->info.id);
 	if (walk->size_bytes && is_of_backup)

@@ -46,8 +46,7 @@ static int part_apply(void *ctx, const struct point_part *part, struct objects_w
 			if (range->is_zero)
 				memset(r->cells[at / CELL_STRIDE], 0, CELL_BYTES);
 			else
-				memcpy(r->cells[at / CELL_STRIDE], data + (at - range->offset_bytes),
-				       CELL_BYTES);
+				memcpy(r->cells[at / CELL_STRIDE], data + (at - range->offset_bytes), CELL_BYTES);
 		}
 		data += range->is_zero ? 0 : range->len_bytes;
 	}
@@ -83,8 +82,8 @@ static int chain_check(struct replay *r, const struct backup_info *base, struct 
 	if (err || (err = point_check(r, &at, &why)))
 		return err;
 	if (repo_points_follow(target, &r->v->id, &at, until_ms, &chain, &why) ||
-	    repo_points_replay(target, &r->v->id, &chain, &at,
-			       &(struct point_sink){part_apply, point_check, r}, NULL, &why))
+	    repo_points_replay(target, &r->v->id, &chain, &at, &(struct point_sink){part_apply, point_check, r},
+			       NULL, &why))
 		nodes_fail("points: those of %s cannot be read: %s", r->v->name, why.text);
 	point_list_free(&chain);
 	return 0;

@@ -245,8 +245,8 @@ struct feature {
 };
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_balance, feature_bulk, feature_clocks, feature_damage,
-	feature_groups, feature_hosts, feature_ids, feature_keys, feature_leases, feature_points,
-	feature_primaries, feature_quorum, feature_restores, feature_space, feature_tokens, feature_trash;
+	feature_groups, feature_hosts, feature_ids, feature_keys, feature_leases, feature_points, feature_primaries,
+	feature_quorum, feature_restores, feature_space, feature_tokens, feature_trash;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */

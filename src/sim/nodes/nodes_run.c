@@ -18,12 +18,24 @@
 struct nodes_state run;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups,
-					  &feature_keys,     &feature_leases,  &feature_damage,
-					  &feature_quorum,   &feature_bulk,    &feature_primaries,
-					  &feature_balance,  &feature_tokens,  &feature_ids,
-					  &feature_clocks,   &feature_trash,   &feature_space,
-					  &feature_hosts,    &feature_points,  NULL};
+const struct feature *const features[] = {&feature_restores,
+					  &feature_backups,
+					  &feature_groups,
+					  &feature_keys,
+					  &feature_leases,
+					  &feature_damage,
+					  &feature_quorum,
+					  &feature_bulk,
+					  &feature_primaries,
+					  &feature_balance,
+					  &feature_tokens,
+					  &feature_ids,
+					  &feature_clocks,
+					  &feature_trash,
+					  &feature_space,
+					  &feature_hosts,
+					  &feature_points,
+					  NULL};
 
 void nodes_fail(const char *format, ...)
 {
