@@ -18,6 +18,9 @@ test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_tes
   plant.process(restore_sources, '../../src/data/export/engine_incomplete.c'),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
+test('restore_points_sim', executable('restore_points_sim_test', '../simulated/restore_points_sim_test.c', '../../src/sim/mutant_choice.c',
+  include_directories: include_directories('..'), dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 test('instant_sim', executable('instant_sim_test', '../simulated/instant_sim_test.c', '../../src/sim/mutant_choice.c',
   plant.process('../../src/data/export/engine_instant.c', '../../src/data/export/engine_instant_fetch.c'),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
