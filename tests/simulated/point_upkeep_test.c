@@ -69,9 +69,9 @@ static void points_begin(const char *settings)
 /* Returns a time whose point has the change. */
 static uint64_t change(void)
 {
-	struct point_name name;
-	content_set(&model, 0, 256, version ? 0 : 1);
-	version++;
+	struct point_name name = {0};
+	if (!version++)
+		content_set(&model, 0, 256, 1000);
 	content_set(&model, version % 250, 2, version);
 	content_write("v", &model);
 	const uint64_t written_ms = now_ms();
