@@ -723,7 +723,8 @@ static void names_plot(void)
 		EXPECT(call(look.m, "GET", path, "%s", "") == 404);
 		EXPECT(call(look.m, "PATCH", path, "{\"name\":\"mine\"}") == 404);
 		EXPECT(call(look.m, "DELETE", path, "%s", "") == 404);
-		EXPECT(call(look.m, "POST", strcat(path, "/clone"), "{\"name\":\"mine\"}") == 404);
+		snprintf(path, sizeof(path), "/v1/snapshots/v@%s/clone", refs[i]);
+		EXPECT(call(look.m, "POST", path, "{\"name\":\"mine\"}") == 404);
 		snprintf(path, sizeof(path), "v@%s", refs[i]);
 		EXPECT(client_run(look.m, path, hidden_find, &look) == OXE_NOENT);
 	}
@@ -875,8 +876,7 @@ static void overwrite_plot(void)
 	struct objects_faults *faults = objects_memory_faults(scenario.store);
 	story_begin();
 	writer_stop();
-	must("PATCH", VOLUME, "{\"size_bytes\":%llu}",
-	     (unsigned long long)((scenario.variant ? 30 : 50) * MiB));
+	must("PATCH", VOLUME, "{\"size_bytes\":%llu}", (scenario.variant ? 30ull : 50ull) * MiB);
 	client_insist("v", volume_overwrite, NULL);
 	point_await();
 	faults->is_silent = true;
@@ -884,8 +884,7 @@ static void overwrite_plot(void)
 	fiber_sleep(EVERY_NS + NS_PER_S / 2 - wall_ns() % EVERY_NS); /* the sender waits for the target */
 	client_insist("v", volume_overwrite, NULL);
 	if (scenario.variant) {
-		must("POST", "/v1/volumes", "{\"name\":\"other\",\"size_bytes\":%llu,%s}",
-		     (unsigned long long)(40 * MiB),
+		must("POST", "/v1/volumes", "{\"name\":\"other\",\"size_bytes\":%llu,%s}", 40ull * MiB,
 		     scenario.variant == 1 ? "\"pool\":\"a\"" : "\"copies\":\"a,b,c\"");
 		EXPECT(story.hidden_count > 0);
 		client_insist("other", volume_overwrite, NULL);

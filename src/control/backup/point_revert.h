@@ -20,7 +20,7 @@ struct point_revert {
 };
 
 /* Does nothing if the volume has no sender, its size would change, or the listing would hold the revert up. Suspends. */
-void point_revert_note(struct backups *b, const struct volume_io *io, const struct uuid *snapshot_id);
+void point_revert_note(struct backups *b, const struct volume_io *volume, const struct uuid *snapshot_id);
 
 /* None of these suspends, and `r` may be NULL. */
 void point_revert_free(struct point_revert *r);
