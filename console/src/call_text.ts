@@ -77,6 +77,11 @@ POST targets                     add target $3
 PATCH targets/*                  change target $1
 DELETE targets/*                 remove target $1
 POST targets/*/check             test target $1
+PUT targets/*/standby            keep standbys of the volumes in target $1
+DELETE targets/*/standby         stop making standbys for target $1
+POST targets/*/standby/refresh   update the names of the standbys of target $1
+PUT readers/*                    report a mounted snapshot or backup
+DELETE readers/*                 report the end of a mount
 POST volumes/*/backups           start backup $3 of $1
 DELETE backups/*                 delete backup $1
 POST backups/*/restore           restore $1 as volume $3
