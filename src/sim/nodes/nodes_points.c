@@ -24,11 +24,11 @@ void points_process_begin(struct machine *m)
 		api_schedules_start(m->api, NULL);
 }
 
-static void points_begin(void)
+void points_begin(void)
 {
 	volumes_for_each (v)
-		if (api_for(v, NULL, "PATCH", "{\"labels\":{\"points\":\"yes\"}}", "/labels") != 200)
-			nodes_fail("points: volume %s cannot be labelled", v->name);
+		while (api_for(v, NULL, "PATCH", "{\"labels\":{\"points\":\"yes\"}}", "/labels") != 200)
+			fiber_sleep(NS_PER_S);
 	api_insist("POST",
 		   "{\"name\":\"points\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":5,"
 		   "\"selector\":\"points=yes\"}",
@@ -123,5 +123,4 @@ static void points_order(struct volume *v)
 	clients_hurry(v, 300 * NS_PER_MS);
 }
 
-const struct feature feature_points = {
-	.name = "points", .begin = points_begin, .order = points_order, .verify = points_verify};
+const struct feature feature_points = {.name = "points", .order = points_order, .verify = points_verify};
