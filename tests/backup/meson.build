@@ -18,6 +18,9 @@ test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_tes
   plant.process(restore_sources, '../../src/data/export/engine_incomplete.c'),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
+test('restore_points_sim', executable('restore_points_sim_test', '../simulated/restore_points_sim_test.c', '../../src/sim/mutant_choice.c',
+  include_directories: include_directories('..'), dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 test('instant_sim', executable('instant_sim_test', '../simulated/instant_sim_test.c', '../../src/sim/mutant_choice.c',
   plant.process('../../src/data/export/engine_instant.c', '../../src/data/export/engine_instant_fetch.c'),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
@@ -28,3 +31,7 @@ test('runner_sim', executable('runner_sim_test', '../simulated/runner_sim_test.c
 test('site_sim', executable('site_sim_test', '../simulated/site_sim_test.c', '../../src/sim/mutant_choice.c',
   include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
+test('points_sim', executable('points_sim_test', '../simulated/points_sim_test.c', '../../src/sim/mutant_choice.c',
+  plant.process(control_backup_sources, schedule_sources),
+  c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
+  suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)

@@ -4,6 +4,8 @@
 #include "backup/parallel.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
+#include "control/backup/point_revert.h"
+#include "control/record/group_record.h"
 #include "control/runner/paced_io.h"
 #include "control/volume/point_snapshot.h"
 
@@ -31,8 +33,9 @@ struct step {
 	size_t count;
 	const struct stop *from, *to;
 	struct open_target *target; /* opened when it is first needed */
-	bool has_asked_target;
+	bool has_asked_target, awaits_group;
 	int volume_err;
+	const struct point_revert *revert; /* set while `from` is the snapshot that the volume went back to */
 };
 
 int point_nodes_check(struct node *n, struct node_why *why)
@@ -86,6 +89,8 @@ void point_sender_remove(struct point_sender *s)
 {
 	assert(!s->is_running && !s->is_checking);
 	list_del(&s->link);
+	point_revert_free(s->revert);
+	point_revert_free(s->next_revert);
 	free(s);
 }
 
@@ -181,7 +186,7 @@ void point_senders_free(struct backups *b)
 	struct shared_target *shared, *next_shared;
 	struct point_sender *s, *next;
 	list_for_each_safe (s, next, &b->senders, link)
-		free(s);
+		point_sender_remove(s);
 	list_for_each_safe (shared, next_shared, &b->point_targets, link) {
 		target_leave(shared->open);
 		free(shared);
@@ -190,19 +195,41 @@ void point_senders_free(struct backups *b)
 
 /* ---- the snapshots ---- */
 
+uint64_t point_group_ms(const struct node *n, const struct point_sender *s, const struct uuid *snapshot_id)
+{
+	const struct fact_group *g =
+		node_facts(n) ? facts_group_of_snapshot(node_facts(n), snapshot_id) : NULL;
+	return g && *s->group && g->state != GROUP_DELETING &&
+			       strncmp(g->name, s->group, strlen(s->group)) == 0
+		       ? point_wall_ms(g->created_wall_ns)
+		       : 0;
+}
+
 static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
 {
 	struct step *t = ctx;
+	const struct facts *facts = node_facts(t->backups->node);
+	const struct snapshot_info *info = &snapshot->info;
+	const struct fact_group *g = facts ? facts_group_of_snapshot(facts, &info->id) : NULL;
 	char own_name[POOL_NAME_MAX + 1];
-	const bool is_hidden = point_snapshot_name_is(snapshot->info.name);
-	own_snapshot_name(t->sender->target, &snapshot->info.id, own_name);
-	if (!is_hidden && strcmp(own_name, snapshot->info.name) != 0)
+	const bool is_hidden = point_snapshot_name_is(info->name);
+	const uint64_t group_ms = is_hidden ? point_snapshot_group_ms(info->name)
+					    : point_group_ms(t->backups->node, t->sender, &info->id);
+	t->awaits_group = group_ms && (!facts || (g && g->state != GROUP_READY)); /* it may yet fail */
+	if (t->awaits_group)
+		return false;
+	own_snapshot_name(t->sender->target, &info->id, own_name);
+	const bool is_of_backup = *t->sender->group
+					  ? group_ms || uuid_equal(&info->id, &t->sender->hand_over_id)
+					  : strcmp(own_name, info->name) == 0;
+	const bool is_reverted_to = t->revert && uuid_equal(&info->id, &t->revert->snapshot_id);
+	if (!is_hidden && !is_reverted_to && (!is_of_backup || point_revert_has_passed(t->revert, &info->id)))
 		return true;
 	t->stops = mem_realloc(t->stops, (t->count + 1) * sizeof(*t->stops));
-	t->stops[t->count++] = (struct stop){.id = snapshot->info.id,
+	t->stops[t->count++] = (struct stop){.id = info->id,
 					     .at = {snapshot_content_id(snapshot, t->sender->target),
-						    point_wall_ms(snapshot->info.created_wall_ns)},
-					     .size_bytes = snapshot->info.size_bytes,
+						    u64_or(group_ms, point_wall_ms(info->created_wall_ns))},
+					     .size_bytes = info->size_bytes,
 					     .is_hidden = is_hidden};
 	return true;
 }
@@ -213,7 +240,8 @@ static int stops_list(struct step *t, struct node_why *why)
 	t->from = t->to = NULL;
 	const int err = point_snapshots_walk(&t->io, stop_add, t, why);
 	for (size_t i = 0; i < t->count; i++)
-		if (uuid_equal(&t->stops[i].id, &t->sender->snapshot_id))
+		if (uuid_equal(&t->stops[i].id,
+			       t->revert ? &t->revert->snapshot_id : &t->sender->snapshot_id))
 			t->from = &t->stops[i];
 	return err;
 }
@@ -290,9 +318,13 @@ static int position_find(struct step *t, struct node_why *why)
 		err = chain_end_find(t, &bases[0], bases[1].wall_ms, why);
 	if (!err && !t->from && bases[1].wall_ms)
 		err = chain_end_find(t, &bases[1], POINT_LATEST, why);
-	if (!err && t->count)
-		err = hidden_delete(t, t->from ? t->from : t->stops + t->count, why);
-	return err;
+	if (err || !t->count)
+		return err;
+	/* The other members may have sent the points after the group's last backup, whose own may not have begun. */
+	const struct stop *end = t->from ? t->from : t->stops + t->count;
+	while (!t->from && *t->sender->group && end > t->stops && end[-1].is_hidden)
+		end--;
+	return hidden_delete(t, end, why);
 }
 
 /* ---- one point ---- */
@@ -307,11 +339,18 @@ static int changes_list(void *ctx, uint64_t offset_bytes, struct point_range *ra
 			size_t *count, uint64_t *next_bytes)
 {
 	struct step *t = ctx;
+	const struct point_range *undone = point_revert_range(t->revert, offset_bytes);
+	*count = undone && undone->offset_bytes <= offset_bytes;
+	if (*count) {
+		*next_bytes = undone->offset_bytes + undone->len_bytes;
+		*ranges = (struct point_range){offset_bytes, *next_bytes - offset_bytes};
+		return 0;
+	}
 	struct vol_extent *extents = mem_alloc(EXTENTS_BATCH * sizeof(*extents));
 	size_t found = 0;
-	*count = 0;
-	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes, t->to->size_bytes,
-					 extents, u64_min(max, EXTENTS_BATCH), &found, next_bytes);
+	int err = point_snapshot_changes(&t->io, &t->to->id, &t->from->id, offset_bytes,
+					 undone ? undone->offset_bytes : t->to->size_bytes, extents,
+					 u64_min(max, EXTENTS_BATCH), &found, next_bytes);
 	for (const struct vol_extent *e = extents; !err && e < extents + found; e++) {
 		ranges[(*count)++] = (struct point_range){e->offset_bytes, e->len_bytes,
 							  e->flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO)};
@@ -369,6 +408,7 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 		return why_failed(why, t->volume_err, "cannot read what has changed in the volume");
 	if (err)
 		return target_failed(t->target, err, &said, why);
+	t->revert = NULL;
 	s->snapshot_id = t->to->id;
 	s->at = (struct point_position){step.to_id, step.wall_ms};
 	s->current_wall_ms = wall_ms;
@@ -391,24 +431,34 @@ static int step_take(struct step *t, struct node_why *why)
 	}
 	if (!err)
 		err = stops_list(t, why);
+	if (!err && !t->from && point_revert_covers(s->revert, &s->snapshot_id)) {
+		t->revert = s->revert;
+		err = stops_list(t, why);
+	}
 	if (!err && !t->from) {
+		t->revert = NULL;
 		err = position_find(t, why);
 		s->needs_backup = !err && !t->from;
 		if (!err && t->from)
 			err = stops_list(t, why);
 	}
-	if (err || !t->from)
+	if (err || !t->from ||
+	    (err = hidden_delete(t, t->from, why))) /* an earlier step may have failed to */
 		return err;
 
 	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */
-	if (t->from == &t->stops[t->count - 1]) {
+	if (t->from == &t->stops[t->count - 1] && !*s->group && !t->awaits_group) {
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
 		if (now_ms >= s->at.wall_ms + POINT_IDLE_MS) /* an empty point needs the replicas' word */
 			s->idle_memo = 0;
 		if (!has_changed)
 			err = point_snapshot_is_behind(&t->io, &t->from->id, &s->idle_memo, &has_changed);
+		if (!err && rt_now_ns(node_rt(n)) < s->reverting_until_ns)
+			return 0;
+		s->is_taking = true;
 		if (!err && has_changed)
 			err = point_snapshot_take(&t->io);
+		s->is_taking = false;
 		if (err)
 			return why_failed(why, volume_failed(t, err),
 					  "cannot take a restore point's snapshot");
@@ -445,12 +495,20 @@ void point_sender_step(struct backups *b, struct point_sender *s)
 {
 	struct step t = {.backups = b, .sender = s};
 	struct node_why why = {0};
+	if (s->next_revert || !point_revert_covers(s->revert, &s->snapshot_id)) {
+		point_revert_free(s->revert);
+		s->revert = s->next_revert;
+		s->next_revert = NULL;
+	}
 	s->err = step_take(&t, &why);
 	s->why = why;
 	s->is_target_at_fault = s->err && t.has_asked_target && !t.volume_err;
+	if (t.volume_err && point_revert_covers(s->next_revert, &s->snapshot_id))
+		t.volume_err = 0; /* a revert has deleted the snapshots meanwhile */
 	/* The snapshots are of another line since a revert, or cannot be read. Only a backup can go on from there. */
 	if (t.volume_err == OXE_NOENT || t.volume_err == OXE_IO || t.volume_err == OXE_CORRUPT)
-		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0;
+		s->needs_backup = point_snapshots_drop(b->node, &s->volume_id, &why) == 0 &&
+				  point_volume_check(&t.io, false, &why) == 0;
 	if (s->err)
 		s->snapshot_id = t.volume_err ? (struct uuid){0} : s->snapshot_id;
 	target_return(&t, s->err && !t.volume_err);

@@ -4,12 +4,14 @@
 #include "base/log.h"
 #include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
+#include "control/group/group.h"
 
 #include <stdio.h>
 
 #define SENDERS_AT_ONCE	    4u /* each needs up to 64 MiB */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
+#define GROUP_OFFSET_S	    15u /* so that its points do not meet the group snapshots of whole minutes */
 #define CHECK_EVERY_NS	    (3600 * NS_PER_S)
 #define CHECK_RETRY_NS	    (60 * NS_PER_S)
 #define CHECK_REST_NS	    (5 * NS_PER_S)
@@ -55,6 +57,53 @@ bool schedule_points_are_wanted(struct node *n, const struct uuid *volume_id)
 	return is_wanted;
 }
 
+/* Each member may ask, and one run serves them all. */
+static void group_run_ask(struct schedules *ss, const struct schedule *s, struct point_sender *sender,
+			  uint64_t rest_ns)
+{
+	struct schedule_clock clock = {0};
+	struct schedule_status status;
+	struct scheduled_volume v;
+	schedule_clock_set(&clock, s, schedule_now_s(ss->node));
+	if (!scheduled_volume_here(ss->node, &sender->volume_id, &v) ||
+	    !schedule_status_get(ss, s, &clock, &v, &status) || status.health == SCHEDULE_QUEUED ||
+	    status.health == SCHEDULE_RUNNING)
+		return;
+	struct schedule *stored = mem_alloc(sizeof(*stored));
+	sender->err = schedule_request(ss, s->name, (int64_t)(rest_ns / NS_PER_S), stored, &sender->why);
+	free(stored);
+}
+
+/* The member with the lowest id takes them for all. */
+static void group_point_take(struct schedules *ss, const struct schedule *s, struct point_sender *sender)
+{
+	char name[POOL_NAME_MAX + 1], ids[GROUP_MEMBERS_MAX][UUID_TEXT_LEN + 1];
+	const char *refs[GROUP_MEMBERS_MAX];
+	struct group_spec spec = {s->id, name, refs, .is_point = true};
+	struct schedule *first = mem_alloc(sizeof(*first));
+	size_t count;
+	bool takes = true;
+	struct scheduled_volume *all = scheduled_volumes(ss->node, false, &count);
+	for (const struct scheduled_volume *v = all;
+	     takes && v < all + count && spec.count < GROUP_MEMBERS_MAX; v++) {
+		if (!is_covered(ss->node, s, v) || !schedule_first(ss->node, v, first) ||
+		    !uuid_equal(&first->id, &s->id))
+			continue;
+		takes = scheduled_volume_compare(v, &sender->volume_id) >= 0;
+		refs[spec.count] = uuid_format(&v->id, ids[spec.count]);
+		spec.count++;
+	}
+	free(all);
+	free(first);
+	struct group_outcome *outcome = mem_alloc(sizeof(*outcome));
+	struct node_why why = {0};
+	point_snapshot_name(uuid_hash(&s->id), name);
+	const bool has_failed = takes && (schedule_group_check(ss->node, s, &why) != 0 ||
+					  group_create(ss->groups, &spec, outcome, &why) != 0);
+	sender->group_why = has_failed ? why : (struct node_why){0};
+	free(outcome);
+}
+
 /* A chain begins at a backup, which need not wait for the schedule's next time. It counts as one of the schedule's. */
 static void first_backup_ask(struct schedules *ss, const struct schedule *s, struct point_sender *sender)
 {
@@ -69,6 +118,8 @@ static void first_backup_ask(struct schedules *ss, const struct schedule *s, str
 		return;
 	sender->backups_asked++;
 	sender->backup_asked_ns = now_ns;
+	if (s->is_group)
+		return group_run_ask(ss, s, sender, wait_ns);
 	const struct backup_request request = {.id = schedule_item_id(s, &sender->volume_id, slot_s, 0),
 					       .volume = uuid_format(&sender->volume_id, volume),
 					       .name = schedule_item_name(s, slot_s, name),
@@ -87,24 +138,31 @@ static void settings_take(struct schedules *ss, struct point_sender *sender, con
 	}
 	sender->every_s = s->every_s;
 	sender->keep_s = s->keep_points_s;
+	snprintf(sender->group, sizeof(sender->group), "%s%s", s->is_group ? s->name : "",
+		 s->is_group ? "-" : "");
 }
 
 static void sender_run(struct duty *d, const struct uuid *volume_id)
 {
 	struct schedules *ss = d->ctx;
 	struct point_sender *sender = point_sender_find(ss->backups, volume_id);
-	if (!sender)
+	if (!sender || sender->is_running)
 		return;
 	struct schedule *s = mem_alloc(sizeof(*s));
 	const bool is_wanted =
 		schedule_of_volume(d->node, volume_id, s) && strcmp(s->target, sender->target) == 0;
-	const uint64_t every_ns = (is_wanted ? s->every_s : POINT_EVERY_MIN_S) * NS_PER_S;
+	const uint64_t every_ns = (is_wanted && !s->is_group ? s->every_s : POINT_EVERY_MIN_S) * NS_PER_S;
 	const int earlier_err = sender->err;
 	struct scheduled_volume v;
 	sender->due_wall_ns = (rt_wall_ns(node_rt(d->node)) / every_ns + 1) * every_ns;
 	sender->is_running = true;
-	if (is_wanted)
+	if (is_wanted) {
+		const uint64_t slot = ((uint64_t)schedule_now_s(d->node) + GROUP_OFFSET_S) / s->every_s;
 		settings_take(ss, sender, s);
+		if (s->is_group && sender->group_slot && sender->group_slot != slot)
+			group_point_take(ss, s, sender);
+		sender->group_slot = slot;
+	}
 	if (is_wanted)
 		point_sender_step(ss->backups, sender);
 	else if (scheduled_volume_here(d->node, volume_id, &v))
@@ -116,6 +174,8 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 	else if (!sender->err && !sender->is_cut)
 		sender->backups_asked = 0;
 	sender->is_running = false;
+	if (sender->awaited_ms)
+		duty_wake(&ss->point_checks);
 	if (sender->err && !earlier_err && !node_is_stopping(d->node))
 		LOG_WARN("points.interrupted", sender->why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(sender->err));
@@ -193,6 +253,18 @@ static void check_run(struct duty *d, const struct uuid *volume_id)
 	free(s);
 }
 
+static uint64_t check_wait_ns(const struct point_sender *s, uint64_t news)
+{
+	const uint64_t rest_ns = u64_min(s->window.point_count * REST_PER_POINT_NS, CHECK_EVERY_NS);
+	if (s->failed_checks)
+		return CHECK_RETRY_NS;
+	if (s->awaited_ms)
+		return s->at.wall_ms >= s->awaited_ms ? 0 : CHECK_EVERY_NS;
+	if (news != s->checked_revision)
+		return s->is_cut ? 0 : rest_ns;
+	return s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS) : CHECK_EVERY_NS;
+}
+
 static void checks_find(struct duty *d)
 {
 	const struct schedules *ss = d->ctx;
@@ -200,13 +272,7 @@ static void checks_find(struct duty *d)
 	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
 	list_for_each (s, point_senders(ss->backups), link) {
 		const uint64_t news = point_sender_news(ss->backups, s);
-		const uint64_t rest_ns = s->window.point_count * REST_PER_POINT_NS;
-		const uint64_t due_ns =
-			s->checked_wall_ns + (s->failed_checks ? CHECK_RETRY_NS
-					      : news != s->checked_revision
-						      ? (s->is_cut ? 0 : u64_min(rest_ns, CHECK_EVERY_NS))
-					      : s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS)
-							  : CHECK_EVERY_NS);
+		const uint64_t due_ns = s->checked_wall_ns + check_wait_ns(s, news);
 		if (!news)
 			continue; /* it has no backup yet */
 		if (due_ns <= now_ns || s->checked_wall_ns > now_ns)
@@ -224,21 +290,21 @@ static void senders_stop(struct duty *d)
 
 void schedule_points_start(struct schedules *ss)
 {
-	ss->points =
-		(struct duty){"points",
-			      ss,
-			      senders_find,
-			      sender_run,
-			      senders_stop,
-			      .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) | NEWS_OF(DOCUMENT_RESTORE),
-			      .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
-			      .rest_ns = NS_PER_S,
-			      .parallel = SENDERS_AT_ONCE};
+	ss->points = (struct duty){"points",
+				   ss,
+				   senders_find,
+				   sender_run,
+				   senders_stop,
+				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS) |
+					   NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB),
+				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
+				   .rest_ns = NS_PER_S,
+				   .parallel = SENDERS_AT_ONCE};
 	ss->point_checks = (struct duty){"point-checks",
 					 ss,
 					 checks_find,
 					 check_run,
-					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP),
+					 .news = NEWS_OF(DOCUMENT_LAST_BACKUP) | NEWS_OF(DOCUMENT_JOB),
 					 .rest_ns = CHECK_REST_NS,
 					 .parallel = 2};
 	duty_start(ss->node, &ss->points);

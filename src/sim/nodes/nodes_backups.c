@@ -45,6 +45,8 @@ static void backups_begin(void)
 	assert(!err);
 	api_insist("POST", "{\"name\":\"t\",\"url\":\"" URL "\",\"passphrase\":\"" PASSPHRASE "\"}",
 		   "/v1/targets");
+	if (run_has_points)
+		points_begin();
 	struct objects_faults *faults = objects_memory_faults(run.objects);
 	faults->latency_max_ns = world_chance(2) ? 20 * NS_PER_MS : 400 * NS_PER_MS;
 	if (world_chance(2))
@@ -255,9 +257,20 @@ static const char *backups_verify(void)
 		if (backup_is_damaged(b) && !status_names_after_check(b->v))
 			return complaint("a backup of %s is damaged, and the status does not say so",
 					 b->v->name);
+	if (!run_has_points)
+		backups_close();
+	return NULL;
+}
+
+struct target *backups_target(void)
+{
+	return backups.target;
+}
+
+void backups_close(void)
+{
 	target_close(backups.target);
 	objects_close(backups.store);
-	return NULL;
 }
 
 const struct feature feature_backups = {.name = "backups",
