@@ -132,6 +132,20 @@ WATCHED(points_stay_for_their_time_with_few_backups_and_then_expire, ALONE)
 	all_stays_quiet();
 }
 
+WATCHED(a_backup_whose_points_have_expired_is_no_window_and_no_gap, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5,\"keep_points_s\":600");
+	const uint64_t first_ms = change();
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(30 * NS_PER_S);
+	clocks_advance(HOUR_S);
+	AWAIT(!has_point_until(first_ms));
+	EXPECT(count_of("backups") == 2 && count_of("windows") == 1);
+	const uint64_t later_ms = change();
+	restore_gives(later_ms, &model);
+	EXPECT(shows("/v1/health/cluster", "") && !replied_condition("PointsGap"));
+}
+
 WATCHED(points_go_with_the_backup_that_leads_to_them, ALONE)
 {
 	points_begin(NEVER ",\"every_s\":5");

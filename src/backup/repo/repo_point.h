@@ -87,6 +87,9 @@ OX_CHECKED int repo_point_windows(struct target *target, const struct backup_lis
 /* To whole seconds inside the window, if it has any. A person can type those, and is not refused. */
 void point_window_round(uint64_t *first_ms, uint64_t *last_ms);
 
+/* Leaves out the backups at the start whose points have expired, each of which is a window of one instant. */
+void point_windows_trim(struct point_window *windows, size_t *count);
+
 #define POINT_LATEST POINT_WALL_MS_MAX
 
 /* The backup and the points that give the last point not after at_ms. OXE_RANGE: that is in no window. Free `chain` in any case. */

@@ -230,8 +230,6 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 		const struct point_position *at = &bases[b].at;
 		const uint64_t until_ms = b + 1 < base_count ? bases[b + 1].at.wall_ms : POINT_LATEST;
 		const uint64_t tag = point_tag(&at->content_id);
-		if (*count == 1 && !(*out)->point_count)
-			*count = 0; /* a backup whose points have expired */
 		if (!*count || (*out)[*count - 1].last_tag != tag)
 			(*out)[(*count)++] = (struct point_window){.first_ms = at->wall_ms, .last_tag = tag};
 		struct point_window *w = &(*out)[*count - 1];
@@ -255,6 +253,16 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 	point_list_free(&all);
 	free(bases);
 	return err;
+}
+
+void point_windows_trim(struct point_window *windows, size_t *count)
+{
+	size_t expired = 0;
+	while (expired + 1 < *count && !windows[expired].point_count)
+		expired++;
+	*count -= expired;
+	if (expired)
+		memmove(windows, windows + expired, *count * sizeof(*windows));
 }
 
 void point_window_round(uint64_t *first_ms, uint64_t *last_ms)
@@ -303,6 +311,7 @@ static int windows_name(struct target *target, const struct backup_list *backups
 	struct text text = {0};
 	size_t count, later = 0;
 	int err = repo_point_windows(target, backups, &windows, &count, why);
+	point_windows_trim(windows, &count);
 	while (later < count && windows[later].first_ms <= at_ms)
 		later++;
 	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++) {

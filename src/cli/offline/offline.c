@@ -248,6 +248,7 @@ static struct js *windows_describe(const struct cli *cli, struct target *target,
 		const struct backup_list own = {list->backups + begin, end - begin};
 		if (repo_point_windows(target, &own, &found, &count, &why) != 0)
 			show_warning(cli, "The restore points cannot be listed. %s", why.text);
+		point_windows_trim(found, &count);
 		for (size_t i = 0; i < count; i++) {
 			struct js *o = js_object();
 			js_set_text(o, "volume", own.backups[own.count - 1].volume_name);

@@ -117,6 +117,7 @@ int backup_point_windows(struct backups *b, const char *target, const struct bac
 	if (!err)
 		err = target_failed(t, repo_point_windows(t->public.target, backups, out, count, &said),
 				    &said, why);
+	point_windows_trim(*out, count);
 	target_leave(t);
 	return err;
 }

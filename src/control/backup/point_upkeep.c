@@ -125,6 +125,7 @@ static int survey_take(struct open_target *t, const struct uuid *volume_id, cons
 	if (!err)
 		err = target_failed(t, repo_point_windows(t->public.target, &list, &windows, &count, &said),
 				    &said, why);
+	point_windows_trim(windows, &count);
 	if (!err || err == OXE_TOOBIG) {
 		out->last = count ? windows[count - 1] : out->last;
 		/* A schedule has gone on without points, and its retention may keep their backup for years. */
