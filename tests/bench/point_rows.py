@@ -87,7 +87,7 @@ def standby_rows(node: Any, s3: Any, url: str, near: Any, seconds: int) -> list[
     written = load.result()["write"]
     harness.expect(len(windows(node)) == 1 and windows(node)[0]["point_count"] > before[1], "the chain of points broke")
     return [[f"uploaded, against {written['iops']:,.0f} pages a second", f"{(stored_bytes() - before[0]) / written['io_bytes']:.2f}x", "1.1x"],
-            ["requests for a point: source, standby", ", ".join(f"{count * EVERY_S / seconds:.1f}" for count in requests), "2, 3"],
+            ["requests for such a point: source, standby", ", ".join(f"{count * EVERY_S / seconds:.1f}" for count in requests), ""],
             ["the standby's lag, 99th percentile", f"{statistics.quantiles(lags, n=100, method='inclusive')[-1]:.1f} s", "25 s"]]
 
 
