@@ -86,7 +86,8 @@ def standby_rows(node: Any, s3: Any, url: str, near: Any, seconds: int) -> list[
         settle()
     written = load.result()["write"]
     harness.expect(len(windows(node)) == 1 and windows(node)[0]["point_count"] > before[1], "the chain of points broke")
-    return [[f"uploaded, against {written['iops']:,.0f} pages a second", f"{(stored_bytes() - before[0]) / written['io_bytes']:.2f}x", "1.1x"],
+    harness.expect(written["iops"] > 0.95 * PAGES_PER_S, f"the client wrote only {written['iops']:.0f} pages a second")
+    return [["uploaded, against what changed", f"{(stored_bytes() - before[0]) / written['io_bytes']:.2f}x", "1.1x"],
             ["requests for such a point: source, standby", ", ".join(f"{count * EVERY_S / seconds:.1f}" for count in requests), ""],
             ["the standby's lag, 99th percentile", f"{statistics.quantiles(lags, n=100, method='inclusive')[-1]:.1f} s", "25 s"]]
 
@@ -97,8 +98,8 @@ def commit_rows(node: Any, rounds: int) -> list[Row]:
         return float(max(job[kind]["lat_ns"]["max"] for kind in ("write", "sync")) / 1e6)
 
     rows = []
-    for title, options in (("1,000 pages a second", ("--fsync=10", f"--rate_iops={PAGES_PER_S}")), ("one client", ("--fsync=1",)),
-                           ("8 clients", ("--fsync=1", "--numjobs=8"))):
+    for title, options in (("a steady client", ("--fsync=10", f"--rate_iops={PAGES_PER_S}")), ("one client at full speed", ("--fsync=1",)),
+                           ("8 clients at full speed", ("--fsync=1", "--numjobs=8"))):
         pairs = []
         for _ in range(rounds):
             plain = commits(node, "plain", 2 * EVERY_S, *options)
@@ -107,8 +108,8 @@ def commit_rows(node: Any, rounds: int) -> list[Row]:
             time.sleep(1.5 * EVERY_S)
         ratios = sorted(points["write"]["iops"] / plain["write"]["iops"] for points, plain in pairs)
         rate = statistics.median(points["write"]["iops"] for points, _ in pairs)
-        rows += [[f"{title}: {rate:,.0f} pages a second, against none",
-                  f"{statistics.median(ratios):.2f}x ({ratios[0]:.2f} to {ratios[-1]:.2f})", "0.9x"],
+        rows += [[f"{title}: commits, against none",
+                  f"{statistics.median(ratios):.2f}x ({ratios[0]:.2f} to {ratios[-1]:.2f}), at {rate:,.0f} pages a second", "0.9x"],
                  [f"{title}: longest pause, with and without",
                   ", ".join(f"{max(map(pause_ms, jobs)):.0f} ms" for jobs in zip(*pairs)), "50 ms"]]
     return rows
