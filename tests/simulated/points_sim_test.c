@@ -870,6 +870,30 @@ static int volume_overwrite(struct engine *e, void *unused)
 	return 0;
 }
 
+/* In variant 1 the pool that fills is not the primary's. */
+static void no_metastore_plot(void)
+{
+	story_begin();
+	writer_stop();
+	must("PATCH", VOLUME, "{\"size_bytes\":%llu}", (scenario.variant ? 30ull : 50ull) * MiB);
+	if (scenario.variant) {
+		struct machine *m = &w.machines[!scenario.is_local];
+		EXPECT(call(m, "POST", "/v1/volumes",
+			    "{\"name\":\"other\",\"size_bytes\":%llu,\"pool\":\"%s\"}", 40ull * MiB,
+			    m->name) < 300);
+		EXPECT(client_run(m, "other", volume_overwrite, NULL) == 0);
+	}
+	client_insist("v", volume_overwrite, NULL);
+	point_await();
+	machines_for_each (m) {
+		m->is_cut_from_metastore = true;
+		machine_faults_set(m);
+	}
+	AWAIT(!node_meta_is_usable(w.machines->node));
+	EXPECT(story.hidden_count > 0);
+	EXPECT(client_run(w.machines, "v", volume_overwrite, NULL) == 0 && story.hidden_count == 0);
+}
+
 /* The pool has no space for both. The client, of v or of a local or a replicated neighbour, is faster than the pool's record. */
 static void overwrite_plot(void)
 {
@@ -976,6 +1000,11 @@ TEST(a_slow_rebuild_ends_although_the_snapshots_are_replaced_all_the_time)
 TEST(a_write_that_needs_the_space_of_hidden_snapshots_gets_it)
 {
 	both_kinds_play(overwrite_plot, 3);
+}
+
+TEST(a_write_gets_that_space_without_the_metastore_too)
+{
+	both_kinds_play(no_metastore_plot, 2);
 }
 
 TEST(a_volume_with_a_pool_of_format_3_is_skipped_with_the_reason)

@@ -51,7 +51,8 @@ void duty_offer(struct duty *d, const struct uuid *id, int64_t rank)
 
 bool duty_has_offers(const struct duty *d)
 {
-	return d->offers_taken < d->offer_count && !node_is_stopping(d->node) && node_meta_is_usable(d->node);
+	return d->offers_taken < d->offer_count && !node_is_stopping(d->node) &&
+	       (d->needs_no_metastore || node_meta_is_usable(d->node));
 }
 
 static void offers_drop(struct duty *d)
@@ -106,7 +107,7 @@ static void workers_start(struct duty *d)
 /* Differs whenever there is such news. */
 static uint64_t news_digest(const struct node *n, uint32_t news)
 {
-	const struct facts *facts = node_facts(n);
+	const struct facts *facts = &n->meta->facts;
 	const struct node_pool *p;
 	struct {
 		uint64_t change, revision, leads, openings, volumes, is_in_use;
@@ -135,6 +136,7 @@ static uint64_t duty_step(struct duty *d)
 	struct rt *rt = node_rt(d->node);
 	const uint64_t now_ns = rt_now_ns(rt), wall_ns = rt_wall_ns(rt);
 	d->is_stale |= d->news_seen != news_digest(d->node, d->news);
+	d->is_stale |= d->needs_no_metastore && !node_meta_is_usable(d->node);
 	if (wall_ns >= d->due_wall_ns || wall_ns < d->found_wall_ns ||
 	    (d->is_stale && now_ns >= d->found_ns + d->rest_ns) ||
 	    (d->urgent_news && d->urgent_news_seen != news_digest(d->node, d->urgent_news))) {
@@ -162,8 +164,8 @@ static void runner_main(void *arg)
 	while (!node_is_stopping(n)) {
 		const uint64_t revision = node_facts_revision(n);
 		uint64_t deadline_ns = rt_now_ns(node_rt(n)) + TICK_NS;
-		if (node_facts(n))
-			list_for_each (d, &n->duties, link)
+		list_for_each (d, &n->duties, link)
+			if (node_facts(n) || d->needs_no_metastore)
 				deadline_ns = u64_min(deadline_ns, duty_step(d));
 		fiber_sleep(GATHER_NS);
 		node_facts_wait(n, revision, deadline_ns);

@@ -37,6 +37,7 @@ struct duty {
 	void (*stop)(struct duty *d);	/* optional: the node stops, and waits for `work` to return */
 	uint32_t news, urgent_news;
 	uint64_t rest_ns;
+	bool needs_no_metastore; /* without one, `work` goes on, and `find` is called every rest_ns, even with no facts */
 	uint32_t parallel;	  /* workers; 0: one */
 	uint32_t *shared_workers; /* optional: how many more may start, in all duties that point here */
 

@@ -22,10 +22,12 @@ static void crowding_find(struct duty *d)
 {
 	const struct fact_pool *pool;
 	struct id_list found = {0};
+	const bool has_records = node_meta_is_usable(d->node);
 	bool is_any_low = false;
-	list_for_each (pool, &node_facts(d->node)->pools, link)
-		is_any_low |= pool->is_full || fact_pool_is_low(pool);
-	if (is_any_low)
+	if (has_records)
+		list_for_each (pool, &node_facts(d->node)->pools, link)
+			is_any_low |= pool->is_full || fact_pool_is_low(pool);
+	if (is_any_low || !has_records)
 		point_volumes_list(d->node, true, &found);
 	d->rest_ns = is_any_low && !found.count ? STAYS_LOW_REST_NS : NS_PER_S;
 	for (size_t i = 0; i < found.count; i++)
@@ -64,8 +66,12 @@ static void unwanted_find(struct duty *d)
 
 void schedule_point_tidy_start(struct schedules *ss)
 {
-	ss->crowding_points = (struct duty){"points-space", ss, crowding_find, snapshots_drop,
-					    .news = NEWS_RECORDS | NEWS_VOLUMES};
+	ss->crowding_points = (struct duty){"points-space",
+					    ss,
+					    crowding_find,
+					    snapshots_drop,
+					    .news = NEWS_RECORDS | NEWS_VOLUMES,
+					    .needs_no_metastore = true};
 	ss->unwanted_points = (struct duty){"points-tidy",
 					    ss,
 					    unwanted_find,

@@ -99,7 +99,8 @@ void point_volumes_list(struct node *n, bool only_low, struct id_list *volume_id
 	const struct node_pool *p;
 	list_for_each (v, &n->mirrors->list, link) {
 		bool has_one = false;
-		if (v->mirror && (!only_low || low_pool_find(n, &v->id, &(struct uuid){0}, FACT_LOW_PARTS)))
+		if (v->mirror && (!only_low || mirror_was_refused_space(v->mirror) ||
+				  low_pool_find(n, &v->id, &(struct uuid){0}, FACT_LOW_PARTS)))
 			mirror_snapshot_walk_any(v->mirror, layer_look, &has_one);
 		if (has_one)
 			id_push(volume_ids, &v->id);

@@ -1,6 +1,8 @@
 /* full.c: how long a change waits that a full pool has refused. */
 #include "data/replication/io/private.h"
 
+#include "data/replication/mirror_points.h"
+
 #define WAIT_MIN_NS   NS_PER_S
 #define JUST_NOW_NS   (200 * NS_PER_MS)
 #define KNOWN_FULL_NS (60 * NS_PER_S) /* after a client's write failed there */
@@ -18,6 +20,12 @@ bool io_has_met_full_pool(const struct mirror *m, uint32_t set)
 		if (r->io->full_ns && mirror_now_ns(m) - r->io->full_ns < KNOWN_FULL_NS)
 			return true;
 	return false;
+}
+
+bool mirror_was_refused_space(const struct mirror *m)
+{
+	RT_CLAIM(m->rt);
+	return m->io->refused_ns && mirror_now_ns(m) - m->io->refused_ns < SPACE_WAIT_NS;
 }
 
 void io_admitted(struct mirror_replica *r)
@@ -52,6 +60,8 @@ bool space_may_return(struct mirror *m, uint32_t refusers, struct space_wait *wa
 	struct io *io = m->io;
 	const uint64_t now_ns = mirror_now_ns(m);
 	const bool was_full = io_has_met_full_pool(m, refusers);
+	if (refusers & m->set->in_sync)
+		io->refused_ns = now_ns;
 	/* What trims have freed may lie in a layer that a rebuild holds. Each stop for that takes twice the trims, so the
 	 * rebuild still ends. */
 	const bool was_trimmed = replicas_rebuilding(m) && m->changes->trimmed_bytes > io->trimmed_due_bytes;
@@ -64,7 +74,7 @@ bool space_may_return(struct mirror *m, uint32_t refusers, struct space_wait *wa
 	/* A seal makes overwrites need space, however long the pool has been full. */
 	const bool may_wait = gives_back || !was_full ||
 			      (io->awaited_in_vain_epoch != m->set->view.epoch && !replicas_rebuilding(m));
-	/* P5: hidden snapshots are deleted once the pool's record says that it is low. */
+	/* P5: hidden snapshots are deleted once the node sees that the pool is low. */
 	const bool merge_is_due =
 		gives_back || rebuilds_will_merge(m) ||
 		(!was_full && (others_will_merge(m, refusers, wait) || m->set->point_count));

@@ -13,6 +13,7 @@ struct io {
 		trimmed_due_bytes; /* of changes->trimmed_bytes, beyond which a full pool stops a rebuild again */
 	uint32_t trim_stops;	   /* of rebuilds, since the last one ended well */
 	uint64_t awaited_in_vain_epoch; /* in which a write last waited for space, and got none */
+	uint64_t refused_ns;		/* by an in-sync replica's full pool */
 };
 
 /* ---- change.c ---- */
