@@ -340,6 +340,38 @@ WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, TH
 	restore_gives(window_ms("last"), &model);
 }
 
+static bool other_target_hangs;
+
+static enum objects_fate other_target_hang(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	(void)op;
+	while (other_target_hangs && strstr(name, "/other/"))
+		fiber_sleep(NS_PER_S);
+	return OBJECTS_SERVED;
+}
+
+WATCHED(a_target_that_hangs_stops_no_points_to_another, ALONE)
+{
+	static const char *const names[] = {"w1", "w2", "w3", "w4", "w5"};
+	points_begin(NEVER ",\"every_s\":5");
+	must("POST", "/v1/targets", "{\"name\":\"u\",\"url\":\"s3://bucket/other\"}");
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"r\",\"action\":\"backup\",\"target\":\"u\",\"selector\":\"to=u\",\"every_s\":"
+	     "5," NEVER "}");
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+		volume_add(names[i], MiB, "\"pool\":\"a\",\"labels\":{\"to\":\"u\"}");
+	fiber_sleep(120 * NS_PER_S);
+	FAULTS->hook = other_target_hang;
+	other_target_hangs = true;
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+		EXPECT(volume_fill(A, names[i], 0, 4096) == 0);
+	fiber_sleep(20 * NS_PER_S);
+	for (int i = 0; i < 3; i++)
+		change();
+	other_target_hangs = false;
+}
+
 /* ---- groups ---- */
 
 static struct counting {

@@ -8,7 +8,8 @@
 
 #include <stdio.h>
 
-#define SENDERS_AT_ONCE	    4u /* each needs up to 64 MiB */
+#define SENDERS_AT_ONCE                                                                                      \
+	4u /* for each target, so that one that hangs holds up no other. Each needs up to 64 MiB */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
 #define GROUP_OFFSET_S	    15u /* so that its points do not meet the group snapshots of whole minutes */
@@ -142,12 +143,10 @@ static void settings_take(struct schedules *ss, struct point_sender *sender, con
 		 s->is_group ? "-" : "");
 }
 
-static void sender_run(struct duty *d, const struct uuid *volume_id)
+static void sender_run(struct duty *d, struct point_sender *sender)
 {
 	struct schedules *ss = d->ctx;
-	struct point_sender *sender = point_sender_find(ss->backups, volume_id);
-	if (!sender || sender->is_running)
-		return;
+	const struct uuid *volume_id = &sender->volume_id;
 	struct schedule *s = mem_alloc(sizeof(*s));
 	const bool is_wanted =
 		schedule_of_volume(d->node, volume_id, s) && strcmp(s->target, sender->target) == 0;
@@ -184,6 +183,37 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 	free(s);
 }
 
+/* What is offered is a turn at a target. */
+static struct uuid turn_id(const struct point_sender *s, uint64_t number)
+{
+	const uint64_t halves[2] = {hash_bytes(s->target, strlen(s->target)), number};
+	struct uuid id;
+	memcpy(&id, halves, sizeof(id));
+	return id;
+}
+
+/* Runs the sender to that target that has waited longest, as long as one is due. */
+static void turn_run(struct duty *d, const struct uuid *id)
+{
+	const struct schedules *ss = d->ctx;
+	while (!node_is_stopping(d->node) && node_meta_is_usable(d->node)) {
+		struct point_sender *s, *next = NULL;
+		uint32_t running = 0;
+		list_for_each (s, point_senders(ss->backups), link) {
+			const struct uuid its = turn_id(s, 0);
+			if (memcmp(&its, id, sizeof(uint64_t)) != 0)
+				continue;
+			running += s->is_running;
+			next = !s->is_running && (!next || s->due_wall_ns < next->due_wall_ns) ? s : next;
+		}
+		if (running >= SENDERS_AT_ONCE || !next || next->due_wall_ns > rt_wall_ns(node_rt(d->node)))
+			return;
+		sender_run(d, next);
+		duty_wake(d);
+		fiber_yield();
+	}
+}
+
 static void senders_find(struct duty *d)
 {
 	struct schedules *ss = d->ctx;
@@ -209,12 +239,13 @@ static void senders_find(struct duty *d)
 	free(s);
 	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
 	list_for_each (sender, point_senders(ss->backups), link) {
+		const struct uuid id = turn_id(sender, d->found_ns);
 		if (sender->due_wall_ns > now_ns + SCHEDULE_EVERY_MAX_S * NS_PER_S)
 			sender->due_wall_ns = 0; /* the clock was set back */
 		if (sender->due_wall_ns > now_ns)
 			duty_due_at(d, sender->due_wall_ns);
 		else if (!sender->is_running)
-			duty_offer(d, &sender->volume_id, (int64_t)sender->due_wall_ns);
+			duty_offer(d, &id, (int64_t)sender->due_wall_ns);
 	}
 }
 
@@ -293,13 +324,13 @@ void schedule_points_start(struct schedules *ss)
 	ss->points = (struct duty){"points",
 				   ss,
 				   senders_find,
-				   sender_run,
+				   turn_run,
 				   senders_stop,
 				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS) |
 					   NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB),
 				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
 				   .rest_ns = NS_PER_S,
-				   .parallel = SENDERS_AT_ONCE};
+				   .parallel = SENDERS_AT_ONCE * BACKUP_TARGETS_MAX};
 	ss->point_checks = (struct duty){"point-checks",
 					 ss,
 					 checks_find,
