@@ -1248,6 +1248,27 @@ TEST(a_standby_stays_seconds_behind_the_points_for_few_requests_and_reads_no_bac
 	scenario_play(lag_plot, 1);
 }
 
+static void points_off_plot(void)
+{
+	points_begin();
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "%s",
+		   scenario.variant ? "{\"is_paused\":true}" : "{\"every_s\":0}") < 300);
+	fiber_sleep(1200 * NS_PER_S);
+	EXPECT(!reports(HOME, "Standby"));
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"is_paused\":false,\"every_s\":10}") < 300);
+	point_await(HOME, point_make(AWAY));
+	machine_kill(AWAY, 0);
+	fiber_sleep(700 * NS_PER_S);
+	AWAIT(reports(HOME, "its last restore point is"));
+	blind_promote();
+	EXPECT(holds(HOME, "v", &story.written));
+}
+
+TEST(a_standby_is_not_behind_while_the_points_are_turned_off)
+{
+	scenario_play(points_off_plot, 2);
+}
+
 static void replay_fault_plot(void)
 {
 	points_begin();

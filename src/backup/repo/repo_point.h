@@ -61,6 +61,7 @@ struct point_list {
 	struct point *points;
 	size_t count;
 	struct point_name *parts;
+	bool is_ended; /* of a chain: by repo_points_end() */
 };
 
 void point_list_free(struct point_list *list);
@@ -112,7 +113,7 @@ OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volum
 				 struct objects_why *why);
 
 /* Before a promotion stores `term`: ends the chains of earlier terms at their last points up to until_ms, for every later listing. So it does
- * not matter what the former cluster sends until it learns of the promotion. */
+ * not matter what the former cluster sends until it learns of the promotion. Without a term, it ends the latest chain. */
 OX_CHECKED int repo_points_end(struct target *target, const struct uuid *volume_id, const struct term *term,
 			       uint64_t until_ms, struct objects_why *why);
 

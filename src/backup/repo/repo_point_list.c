@@ -132,7 +132,8 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms
 /* ---- chains ---- */
 
 /* Leaves at the start of `points` the chain from `from` to the latest one that it reaches, and returns its length. */
-static size_t chain_keep(struct point *points, size_t count, const struct point_position *from)
+static size_t chain_keep(struct point *points, size_t count, const struct point_position *from,
+			 bool *is_ended)
 {
 	struct tip {
 		uint64_t tag, wall_ms;
@@ -148,6 +149,7 @@ static size_t chain_keep(struct point *points, size_t count, const struct point_
 			continue;
 		if (p->to_tag == POINT_TAG_END) {
 			tips[0] = tips[t];
+			*is_ended = true;
 			break;
 		}
 		before[i] = tips[t].index;
@@ -185,7 +187,7 @@ int repo_points_follow(struct target *target, const struct uuid *volume_id, cons
 		return 0;
 	const struct repo_volume volume = volume_of(target, volume_id);
 	const int err = whole_points_list(&volume, from->wall_ms, until_ms, out, why);
-	out->count = chain_keep(out->points, out->count, from);
+	out->count = chain_keep(out->points, out->count, from, &out->is_ended);
 	return err;
 }
 
@@ -237,7 +239,8 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 		struct point *points = all.points + next;
 		while (next < all.count && all.points[next].wall_ms <= until_ms)
 			next++;
-		const size_t length = chain_keep(points, (size_t)(all.points + next - points), at);
+		const size_t length =
+			chain_keep(points, (size_t)(all.points + next - points), at, &all.is_ended);
 		for (const struct point *p = points; p < points + length; p++) {
 			if (p->from_tag != p->to_tag &&
 			    p->wall_ms - w->last_ms > w->jump_end_ms - w->jump_begin_ms) {
@@ -377,7 +380,7 @@ int repo_points_end(struct target *target, const struct uuid *volume_id, const s
 	for (bool is_later = true; !err && is_later && count > 0;) {
 		const struct base *b = &bases[--count];
 		struct point_list chain;
-		if (term_of_backup(b->backup).number >= term->number)
+		if (term && term_of_backup(b->backup).number >= term->number)
 			continue;
 		is_later = b->at.wall_ms > until_ms;
 		err = repo_points_follow(target, volume_id, &b->at, until_ms, &chain, why);

@@ -269,7 +269,7 @@ static int chain_end_find(struct step *t, const struct point_position *base, uin
 	const struct point *last = chain.count ? &chain.points[chain.count - 1] : NULL;
 	const uint64_t tag = last ? last->to_tag : point_tag(&base->content_id);
 	const uint64_t wall_ms = last ? last->wall_ms : base->wall_ms;
-	for (size_t i = 0; !err && wall_ms < until_ms && i < t->count; i++) {
+	for (size_t i = 0; !err && !chain.is_ended && wall_ms < until_ms && i < t->count; i++) {
 		if (point_tag(&t->stops[i].at.content_id) != tag)
 			continue;
 		t->from = &t->stops[i];
@@ -489,6 +489,24 @@ int point_sender_check(struct backups *b, struct point_sender *s, struct node_wh
 	target_return(&t, err != 0);
 	s->failed_checks = err ? s->failed_checks + 1 : 0;
 	return err;
+}
+
+int point_sender_end(struct backups *b, struct point_sender *s)
+{
+	struct step t = {.backups = b, .sender = s, .io.id = s->volume_id};
+	struct objects_why said = {""};
+	struct backup_list list = {0};
+	bool is_late;
+	int err = backups_read(&t, &list, &s->why);
+	backup_list_free(&list);
+	if (!err)
+		err = target_failed(
+			t.target,
+			repo_points_end(t.target->public.target, &s->volume_id, NULL, POINT_LATEST, &said),
+			&said, &s->why);
+	target_return(&t, err != 0);
+	point_sender_lag_ms(b, s, &is_late);
+	return job_error_is_temporary(err) && !is_late ? err : 0;
 }
 
 void point_sender_step(struct backups *b, struct point_sender *s)

@@ -32,7 +32,7 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
-	uint64_t idle_memo; /* for point_snapshot_is_behind() */
+	uint64_t idle_memo;	  /* for point_snapshot_is_behind() */
 	struct uuid hand_over_id; /* of a demotion's snapshot, which even a group's chain passes through */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
 	bool needs_backup;	  /* no snapshot has a content that the target has */
@@ -87,6 +87,8 @@ OX_CHECKED int point_nodes_check(struct node *n, struct node_why *why);
 
 /* Lists the volume's points, notes gaps in `s`, and deletes what has expired. Steps may run meanwhile. */
 OX_CHECKED int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why);
+/* Tells standbys that no point will follow. It fails only while that is worth another try. */
+OX_CHECKED int point_sender_end(struct backups *b, struct point_sender *s);
 /* Brings the target up to now. The outcome is in `s`. */
 void point_sender_step(struct backups *b, struct point_sender *s);
 

@@ -36,7 +36,8 @@ static char *source_silence(const struct job *job, uint64_t now_wall_ns)
 	const uint64_t day_s = 86400, gap_s = document_u64(job->checkpoint, "schedule_gap_s");
 	const uint64_t overdue_s = document_u64(job->checkpoint, "overdue_s");
 	uint64_t created_wall_ns, checked_wall_ns;
-	const bool is_at_point = js_time(js_get(job->checkpoint, "point"), &created_wall_ns);
+	const bool is_at_point = !js_true(js_get(job->checkpoint, "points_have_ended")) &&
+				 js_time(js_get(job->checkpoint, "point"), &created_wall_ns);
 	if ((!is_at_point && !js_time(js_get(job->checkpoint, "backup_created"), &created_wall_ns)) ||
 	    !js_time(js_get(job->checkpoint, "checked"), &checked_wall_ns))
 		return NULL;

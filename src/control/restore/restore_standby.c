@@ -286,6 +286,7 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	js_set_uuid(status, "backup_id", &backup_of(s)->backup.id);
 	js_set_time(status, "point", s->applied.is_point ? s->at.wall_ms * NS_PER_MS : 0);
 	js_set_u64(status, "point_gap_ms", s->gap_ms);
+	js_set_bool(status, "points_have_ended", s->points_have_ended);
 	js_set_text(status, "backup",
 		    applied ? applied->name
 		    : has_applied && uuid_equal(&before_id, &backup_of(s)->backup.id)

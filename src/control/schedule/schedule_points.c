@@ -164,10 +164,11 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 	}
 	if (is_wanted)
 		point_sender_step(ss->backups, sender);
-	else if (scheduled_volume_here(d->node, volume_id, &v))
-		sender->err = point_snapshots_drop(d->node, volume_id, &sender->why);
-	else
+	else if (!scheduled_volume_here(d->node, volume_id, &v))
 		sender->err = 0; /* its new primary goes on */
+	else if ((sender->err = point_snapshots_drop(d->node, volume_id, &sender->why)) == 0 &&
+		 !schedule_points_are_wanted(d->node, volume_id))
+		sender->err = point_sender_end(ss->backups, sender);
 	if (is_wanted && sender->needs_backup)
 		first_backup_ask(ss, s, sender);
 	else if (!sender->err && !sender->is_cut)
