@@ -43,7 +43,7 @@ static struct story {
 	uint64_t backup_count, window_count;
 	bool should_write, is_writing, has_fault;
 	uint32_t hidden_count;
-	bool has_told, was_copied; /* by the log */
+	bool has_told, was_copied, was_interrupted; /* by the log */
 } story;
 
 static uint64_t restored_count;
@@ -191,6 +191,7 @@ static void log_take(void *unused, const struct log_event *event)
 	(void)unused;
 	if (getenv("OXBOW_TELL"))
 		printf("%9.3f %s: %s\n", (double)sim_now_ns(w.sim) / NS_PER_S, event->event, event->message);
+	story.was_interrupted |= strcmp(event->event, "points.interrupted") == 0;
 	story.was_copied |= strcmp(event->event, "revert.started") == 0;
 	for (const struct log_field *f = event->fields; f < event->fields + event->field_count; f++)
 		story.has_told |= f->type == LOG_FIELD_STR && f->str && strstr(f->str, POINT_SNAPSHOT_PREFIX);
@@ -1014,6 +1015,24 @@ TEST(a_volume_with_a_pool_of_format_3_is_skipped_with_the_reason)
 		scenario.options.pool_format = format_3_in_one;
 		scenario_play(format_3_plot, 1);
 	}
+}
+
+static void moves_plot(void)
+{
+	story_begin();
+	for (int i = 0; i < 30; i++)
+		primary_moves();
+	point_await();
+	EXPECT(!story.was_interrupted);
+	target_stop();
+	AWAIT(story.was_interrupted);
+	writer_stop();
+}
+
+TEST(a_move_of_the_primary_is_no_interruption_to_warn_of)
+{
+	options_set(false);
+	scenario_play(moves_plot, 1);
 }
 
 static void act_plot(void)

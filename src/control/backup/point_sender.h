@@ -61,7 +61,7 @@ struct point_sender {
 	struct node_why group_why; /* why the last point of the group failed, if this member takes them */
 	bool is_running, is_checking;
 	uint64_t due_wall_ns, backup_asked_ns, checked_wall_ns, checked_revision;
-	uint32_t backups_asked;
+	uint32_t backups_asked, failed_steps;
 };
 
 /* None of these suspends. While a volume has a sender, its backups to that target get a position. */

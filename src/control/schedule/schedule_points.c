@@ -151,7 +151,6 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 	const bool is_wanted =
 		schedule_of_volume(d->node, volume_id, s) && strcmp(s->target, sender->target) == 0;
 	const uint64_t every_ns = (is_wanted && !s->is_group ? s->every_s : POINT_EVERY_MIN_S) * NS_PER_S;
-	const int earlier_err = sender->err;
 	struct scheduled_volume v;
 	sender->due_wall_ns = (rt_wall_ns(node_rt(d->node)) / every_ns + 1) * every_ns;
 	sender->is_running = true;
@@ -176,7 +175,9 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 	sender->is_running = false;
 	if (sender->awaited_ms)
 		duty_wake(&ss->point_checks);
-	if (sender->err && !earlier_err && !node_is_stopping(d->node))
+	sender->failed_steps = sender->err ? sender->failed_steps + 1 : 0;
+	/* A move of the primary fails the step that it meets. */
+	if (sender->failed_steps == 2 && !node_is_stopping(d->node))
 		LOG_WARN("points.interrupted", sender->why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(sender->err));
 	if (!is_wanted && !sender->err && !sender->is_checking)
