@@ -217,6 +217,53 @@ WATCHED(points_do_not_expire_while_they_are_being_restored, ALONE)
 	AWAIT(!point_find(ID(1), at_ms, &(struct point_name){0}));
 }
 
+/* Continues the chain of an idle volume with points of ten objects, as a busy one has. */
+static void objects_forge(uint32_t count)
+{
+	char key[OBJECTS_KEY_MAX];
+	struct point_name name = {0};
+	snprintf(key, sizeof(key), "%s", point_find("", POINT_LATEST, &name));
+	char *rest = strstr(key, "/points/") + strlen("/points/");
+	name.from_tag = name.to_tag;
+	for (uint32_t i = 0; i < count; i++) {
+		name.wall_ms += i % 10 == 0;
+		name.begin_bytes = i % 10 * 4096;
+		name.end_bytes = i % 10 == 9 ? POINT_VOLUME_END : name.begin_bytes + 4096;
+		point_name_format(&name, rest);
+		objects_memory_set(scenario.store, key, "", 0);
+	}
+	clocks_advance(HOUR_S);
+	fiber_sleep(20 * NS_PER_S);
+}
+
+static char first_deleted[OBJECTS_KEY_MAX];
+
+/* To delete so many from the store in memory would take long. */
+static enum objects_fate deletion_note(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	if (op != OBJECTS_DELETE || !strstr(name, "/points/"))
+		return OBJECTS_SERVED;
+	if (!*first_deleted)
+		snprintf(first_deleted, sizeof(first_deleted), "%s",
+			 strstr(name, "/points/") + strlen("/points/"));
+	return OBJECTS_REFUSED;
+}
+
+WATCHED(many_objects_start_a_backup_and_more_expire_early, ALONE)
+{
+	struct point_name name;
+	points_begin(NEVER ",\"every_s\":5");
+	const uint64_t first_ms = change();
+	*first_deleted = '\0';
+	FAULTS->hook = deletion_note;
+	objects_forge(260000);
+	EXPECT(count_of("backups") == 2 && !*first_deleted);
+	objects_forge(500000);
+	AWAIT(*first_deleted);
+	EXPECT(point_name_parse(first_deleted, &name) && name.wall_ms <= first_ms);
+}
+
 /* ---- gaps ---- */
 
 static struct {

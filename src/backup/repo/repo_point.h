@@ -14,6 +14,9 @@
 #define BACKUP_OPTION_POINT "point"
 
 #define POINT_OBJECTS_MAX 1000000u /* in one listing, which then takes about 100 MiB */
+/* To stay below that, the oldest points expire early, and a backup is made to which they can. */
+#define POINT_OBJECTS_KEPT	 750000u
+#define POINT_OBJECTS_PER_BACKUP 250000u
 
 struct point_position {
 	struct uuid content_id;
@@ -79,6 +82,9 @@ struct point_window {
 	uint64_t jump_begin_ms,
 		jump_end_ms; /* the longest time between two points in which the volume changed */
 	uint64_t point_count, stored_bytes;
+	uint64_t later_objects; /* all that follow its last backup */
+	uint64_t
+		surplus_ms; /* of the first backup so far after which at most POINT_OBJECTS_KEPT follow; 0: the oldest */
 };
 
 /* `backups` is target_list() of the volume. *out, oldest first, is to be free()d. Without a backup that has a position, it asks nothing. */

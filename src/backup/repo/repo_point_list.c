@@ -228,6 +228,9 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 	}
 	*out = mem_alloc((base_count + 1) * sizeof(**out));
 	*count = 0;
+	const struct point *last = all.count ? &all.points[all.count - 1] : NULL;
+	const uint64_t object_count = last ? last->first_part + last->part_count : 0;
+	uint64_t later_objects = 0, surplus_ms = 0;
 	for (size_t b = 0; !err && b < base_count; b++) {
 		const struct point_position *at = &bases[b].at;
 		const uint64_t until_ms = b + 1 < base_count ? bases[b + 1].at.wall_ms : POINT_LATEST;
@@ -236,6 +239,9 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 			(*out)[(*count)++] = (struct point_window){.first_ms = at->wall_ms, .last_tag = tag};
 		struct point_window *w = &(*out)[*count - 1];
 		w->last_ms = at->wall_ms;
+		w->surplus_ms = surplus_ms = later_objects > POINT_OBJECTS_KEPT ? at->wall_ms : surplus_ms;
+		w->later_objects = later_objects =
+			next < all.count ? object_count - all.points[next].first_part : 0;
 		struct point *points = all.points + next;
 		while (next < all.count && all.points[next].wall_ms <= until_ms)
 			next++;

@@ -382,6 +382,7 @@ static int range_read(void *ctx, size_t index, struct objects_why *unused)
 
 static int part_read(void *ctx, const struct point_part *part)
 {
+	((struct step *)ctx)->sender->unchecked_parts++;
 	return parallel_run(part->count, READS_AT_ONCE, range_read, &(struct part_reading){ctx, part}, NULL);
 }
 
@@ -483,6 +484,7 @@ static int step_take(struct step *t, struct node_why *why)
 int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why)
 {
 	struct step t = {.backups = b, .sender = s};
+	s->unchecked_parts = 0;
 	int err = target_borrow(&t, why);
 	if (!err)
 		err = points_check(t.target, s, why);

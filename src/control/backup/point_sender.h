@@ -22,7 +22,7 @@
 #define POINT_EVERY_MIN_S	5u
 #define POINT_GROUP_EVERY_MIN_S 30u		 /* each holds the writes of all members */
 #define POINT_KEEP_S		(2 * 86400u)	 /* by default */
-#define POINTS_KEPT_MAX		270000u		 /* 31 days at 10 s; a listing takes a few times as many */
+#define POINTS_KEPT_MAX		270000u		 /* 31 days at 10 s */
 #define POINT_IDLE_MS		(5 * 60 * 1000u) /* between the empty points of an idle volume */
 
 struct point_sender {
@@ -51,7 +51,8 @@ struct point_sender {
 	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
 	uint64_t gap_begin_ms, gap_end_ms; /* between it and the one before, if that has not expired; or 0 */
 	uint64_t awaited_ms; /* it met a backup that the chain had yet to reach, and is to be repeated then */
-	uint32_t failed_checks; /* in a row */
+	uint32_t unchecked_parts; /* sent since it began */
+	uint32_t failed_checks;	  /* in a row */
 
 	/* For whoever calls the steps and the checks. */
 	uint64_t every_s, keep_s;

@@ -14,6 +14,7 @@
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
 #define GROUP_OFFSET_S	    15u /* so that its points do not meet the group snapshots of whole minutes */
 #define CHECK_EVERY_NS	    (3600 * NS_PER_S)
+#define CHECK_EVERY_PARTS   50000u
 #define CHECK_RETRY_NS	    (60 * NS_PER_S)
 #define CHECK_REST_NS	    (5 * NS_PER_S)
 #define REST_PER_POINT_NS   (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
@@ -170,10 +171,10 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 		sender->err = point_sender_end(ss->backups, sender);
 	if (is_wanted && sender->needs_backup)
 		first_backup_ask(ss, s, sender);
-	else if (!sender->err && !sender->is_cut)
+	else if (!sender->err && !sender->is_cut && !sender->failed_checks)
 		sender->backups_asked = 0;
 	sender->is_running = false;
-	if (sender->awaited_ms)
+	if (sender->awaited_ms || sender->unchecked_parts >= CHECK_EVERY_PARTS)
 		duty_wake(&ss->point_checks);
 	sender->failed_steps = sender->err ? sender->failed_steps + 1 : 0;
 	/* A move of the primary fails the step that it meets. */
@@ -253,13 +254,6 @@ static void senders_find(struct duty *d)
 
 /* ---- checks: a duty of their own, because deleting a day of points must hold up no new one ---- */
 
-static bool backup_is_recent(const struct node *n, const struct point_sender *s)
-{
-	struct backup_last last;
-	return backup_last_get(n, &s->volume_id, s->target, &last) &&
-	       node_wall_distance_ns(n, last.good_wall_ns) / NS_PER_S < s->keep_s;
-}
-
 static void check_run(struct duty *d, const struct uuid *volume_id)
 {
 	struct schedules *ss = d->ctx;
@@ -276,8 +270,8 @@ static void check_run(struct duty *d, const struct uuid *volume_id)
 		LOG_WARN("points.check_failed", why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(err));
 	/* Points expire only up to a backup, so rare backups would let them outgrow a listing. */
-	const bool is_long =
-		sender->window.point_count > 2 * POINTS_KEPT_MAX && !backup_is_recent(d->node, sender);
+	const bool is_long = err == OXE_TOOBIG || (!err && !sender->awaited_ms &&
+						   sender->window.later_objects > POINT_OBJECTS_PER_BACKUP);
 	if ((sender->is_cut || is_long) &&
 	    sender->checked_revision == point_sender_news(ss->backups, sender) &&
 	    schedule_of_volume(d->node, volume_id, s))
@@ -291,6 +285,8 @@ static uint64_t check_wait_ns(const struct point_sender *s, uint64_t news)
 	const uint64_t rest_ns = u64_min(s->window.point_count * REST_PER_POINT_NS, CHECK_EVERY_NS);
 	if (s->failed_checks)
 		return CHECK_RETRY_NS;
+	if (s->unchecked_parts >= CHECK_EVERY_PARTS)
+		return 0;
 	if (s->awaited_ms)
 		return s->at.wall_ms >= s->awaited_ms ? 0 : CHECK_EVERY_NS;
 	if (news != s->checked_revision)
