@@ -6,6 +6,14 @@
 
 #define PLACES_MAX 1024
 
+/* Shows the sentence of a call that should have worked. */
+#define MUST(call)                                                                                           \
+	do {                                                                                                 \
+		int must_err = (call);                                                                       \
+		if (must_err)                                                                                \
+			test_fail(__FILE__, __LINE__, "%s: %s: %s", #call, err_name(must_err), why.text);    \
+	} while (0)
+
 /* A chunk's content is made from its tag. The stored fixture depends on how: do not change it. */
 enum { TAG_HOLE, TAG_ZEROES, TAG_FIRST };
 

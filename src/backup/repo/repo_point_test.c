@@ -15,13 +15,6 @@
 #define FIRST_MS   1800000000000u
 #define EVERY_MS   600000u /* so that a history spans several folders */
 
-#define MUST(call)                                                                                           \
-	do {                                                                                                 \
-		int must_err = (call);                                                                       \
-		if (must_err)                                                                                \
-			test_fail(__FILE__, __LINE__, "%s: %s: %s", #call, err_name(must_err), why.text);    \
-	} while (0)
-
 /* Version 0 of a block is zeroes. */
 struct state {
 	struct point_position at;

@@ -22,14 +22,6 @@ static struct repo_control control;
 static struct repo_verified verified;
 static struct repo_collected collected;
 
-/* Shows the sentence of a call that should have worked. */
-#define MUST(call)                                                                                           \
-	do {                                                                                                 \
-		int must_err = (call);                                                                       \
-		if (must_err)                                                                                \
-			test_fail(__FILE__, __LINE__, "%s: %s: %s", #call, err_name(must_err), why.text);    \
-	} while (0)
-
 static int target_reopen(struct target_options options)
 {
 	target_close(target);
