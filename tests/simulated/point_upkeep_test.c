@@ -1,6 +1,7 @@
 /* point_upkeep_test.c: restore points expire, their gaps and delays are told and mended, and the members of a group share their instants. */
 #include "backup/repo/repo_point.h"
 #include "doubles/watched.h"
+#include "sim/sim_wall.h"
 
 #include <stdio.h>
 
@@ -417,6 +418,17 @@ WATCHED(a_target_that_hangs_stops_no_points_to_another, ALONE)
 	for (int i = 0; i < 3; i++)
 		change();
 	other_target_hangs = false;
+}
+
+WATCHED(a_node_whose_clock_is_ahead_calls_no_backup_overdue_or_unchecked, THREE)
+{
+	lead_give(A);
+	points_begin("\"cron\":\"0 2 * * *\",\"every_s\":5");
+	sim_node_set_wall(C->sim_node, rt_wall_ns(rt_current()) + 40 * NS_PER_S * DAY_S);
+	fiber_sleep(120 * NS_PER_S);
+	EXPECT(call(C, "GET", "/v1/health/cluster", "%s", "") == 200 && replied_condition("ClockSkew"));
+	EXPECT(!replied_condition("BackupOverdue"));
+	EXPECT(!replied_condition("BackupUnchecked"));
 }
 
 /* ---- groups ---- */

@@ -217,7 +217,7 @@ bool backup_kept_snapshot(struct node *n, const char *target, const struct backu
 bool backup_last_get(const struct node *n, const struct uuid *volume_id, const char *target,
 		     struct backup_last *out);
 /* Does not suspend. */
-bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last);
+bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last, int64_t clock_ahead_s);
 /* Does not suspend, nor may fn, which returns false to stop. */
 void backup_last_walk(const struct node *n, bool (*fn)(void *ctx, const struct backup_last *last), void *ctx);
 

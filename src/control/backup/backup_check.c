@@ -81,10 +81,11 @@ bool backup_damage_check(struct backup_target *target, const struct image *image
 }
 
 /* Release 0.2.0 made no checks, so after an upgrade the first one is given time. */
-bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last)
+bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last, int64_t clock_ahead_s)
 {
 	return last->usable_wall_ns &&
-	       node_wall_distance_ns(b->node, u64_or(last->checked_wall_ns, b->started_wall_ns)) >
+	       node_wall_distance_ns(b->node, u64_or(last->checked_wall_ns, b->started_wall_ns) -
+						      (uint64_t)clock_ahead_s * NS_PER_S) >
 		       BACKUP_CHECK_OVERDUE_NS;
 }
 

@@ -34,8 +34,7 @@ static void clocks_order(struct volume *v)
 
 static void clocks_last_order(void)
 {
-	/* A schedule's backups are checked by one clock, and called overdue by another. */
-	const bool are_corrected = world_chance(2) || run_has_points;
+	const bool are_corrected = world_chance(2);
 	machines_for_each (m)
 		if (are_corrected)
 			clock_set(m, 0);

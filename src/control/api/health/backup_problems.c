@@ -1,6 +1,7 @@
 /* backup_problems.c: see backup_problems.h. */
 #include "control/api/health/backup_problems.h"
 
+#include "control/api/health/machine.h"
 #include "base/size.h"
 #include "base/wording.h"
 #include "control/api/health/assess.h"
@@ -37,6 +38,7 @@ static void problem_add(struct backup_problems *p, const char *kind, const char 
 struct problem_search {
 	struct backup_problems *problems;
 	struct api *api;
+	const struct survey *survey;
 	bool has_failed_check;
 };
 
@@ -112,7 +114,11 @@ static bool last_add(void *ctx, const struct backup_last *last)
 	if (last->usable_wall_ns && last->checked_wall_ns &&
 	    job_volume_exists(s->api->node, &last->volume_id))
 		p->checked_wall_ns = u64_min(u64_or(p->checked_wall_ns, UINT64_MAX), last->checked_wall_ns);
-	const bool is_overdue = backup_check_is_overdue(s->api->backups, last);
+	const struct elsewhere *others = s->survey->nodes;
+	bool is_overdue = backup_check_is_overdue(s->api->backups, last, 0);
+	for (uint32_t i = 0; is_overdue && i < others->count; i++) /* any of them may have dated the check */
+		is_overdue = backup_check_is_overdue(s->api->backups, last,
+						     machine_clock_offset_s(s->survey, &others->of[i].id));
 	const bool is_unreadable = *last->check_error != '\0';
 	if ((!last->missing_wall_ns && !*last->foreign_name && !is_overdue && !is_unreadable) ||
 	    !job_volume_exists(s->api->node, &last->volume_id))
@@ -217,9 +223,10 @@ static bool lost_add(void *problems, const char *key, struct js *value)
 	return true;
 }
 
-void backup_problems_find(struct backup_problems *p, struct api *api)
+void backup_problems_find(struct backup_problems *p, const struct survey *s)
 {
-	struct problem_search search = {p, api};
+	struct api *api = s->api;
+	struct problem_search search = {p, api, s};
 	struct js *lost = backup_roster_lost(api->backups);
 	js_walk(lost, lost_add, p);
 	js_free(lost);

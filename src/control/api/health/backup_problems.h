@@ -12,7 +12,7 @@ struct backup_problems {
 };
 
 /* Backups that are damaged, missing, unreadable or not checked in time, and backups that wait. */
-void backup_problems_find(struct backup_problems *p, struct api *api);
+void backup_problems_find(struct backup_problems *p, const struct survey *s);
 /* Adds the volume if a restore or a revert that has stopped keeps it closed, or if it is a standby that does not follow. */
 void backup_problems_add_volume(struct backup_problems *p, const struct survey *s,
 				const struct volume_report *volume);

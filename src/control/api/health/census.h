@@ -26,7 +26,7 @@ struct census_cache {
 /* census_take.c. `s` has asked all nodes for REPORT_BRIEF. Appends each volume to `entries_to`, unless that is NULL. Suspends. */
 struct js *census_of(const struct survey *s, struct census_cache *entries_to);
 /* schedule_findings.c. Suspends. */
-void schedule_findings(struct api *api, struct findings *all);
+void schedule_findings(const struct survey *survey, struct findings *all);
 /* routes_health.c. With a survey of its own. Suspends. */
 struct js *census_take(struct call *c, struct census_cache *entries_to);
 void census_entry_add(struct census_cache *cache, const struct uuid *id, enum health health);

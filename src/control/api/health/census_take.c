@@ -236,7 +236,7 @@ static void judge(const struct survey *s, struct js *health)
 	js_free(watched.list);
 	if (managed && managed->lacks_voter())
 		FIND(&all, "EtcdLacksVoter");
-	schedule_findings(api, &all);
+	schedule_findings(s, &all);
 	channel_findings(api, &all);
 	conditions_set(health, &all);
 	js_free(all.list);
@@ -275,7 +275,7 @@ struct js *census_of(const struct survey *s, struct census_cache *entries_to)
 		js_free(census.problems[h]);
 	}
 	struct js *schedules = show_failing_schedules(api);
-	backup_problems_find(&census.backups, api);
+	backup_problems_find(&census.backups, s);
 	struct js *o = js_object();
 	js_set_text(o, "health", health_name(worst));
 	js_set_bool(o, "has_metastore", !lacks_metastore);

@@ -96,6 +96,12 @@ static bool offset_get(const struct survey *s, const struct elsewhere_node *node
 	return true;
 }
 
+int64_t machine_clock_offset_s(const struct survey *s, const struct uuid *id)
+{
+	int64_t offset_ms;
+	return offset_get(s, elsewhere_find(s->nodes, id), &offset_ms) ? offset_ms / 1000 : 0;
+}
+
 static int offset_compare(const void *a, const void *b)
 {
 	const int64_t x = *(const int64_t *)a, y = *(const int64_t *)b;

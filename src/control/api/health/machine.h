@@ -16,6 +16,8 @@ void machine_report(const struct node *n, struct js *report);
 struct js *machine_warnings(const struct survey *s, const struct uuid *id);
 /* Any node's CPUs, memory and network, with null for what is not known. */
 struct js *machine_show(const struct survey *s, const struct uuid *id);
+/* By how much its clock is ahead of this node's; 0 if it has not said. */
+int64_t machine_clock_offset_s(const struct survey *s, const struct uuid *id);
 /* By how much its clock is at least ahead of the median of all; negative: behind. False: it has not said. */
 bool machine_clock_skew(const struct survey *s, const struct uuid *id, int64_t *skew_ms);
 /* "space", "inodes", or NULL if it has enough of both. */

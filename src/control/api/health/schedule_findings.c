@@ -1,5 +1,6 @@
 /* schedule_findings.c: backups that are late, failed or old, and schedules that do not do their work. See census.h. */
 #include "control/api/health/census.h"
+#include "control/api/health/machine.h"
 #include "control/api/routes_schedules.h"
 
 #include <stdio.h>
@@ -7,6 +8,7 @@
 #define LATE_MAX_S (6 * 3600) /* as in the alert OxbowBackupOverdue */
 
 struct search {
+	const struct survey *survey;
 	struct api *api;
 	struct findings *all;
 	struct scheduled_volume *volumes; /* sorted by id */
@@ -62,11 +64,12 @@ static void schedule_look(void *ctx, const struct schedule *schedule)
 			continue;
 		}
 		s->of[i].is_scheduled = true;
-		/* It is late when the next one is due as well. */
+		/* It is late when the next one is due as well, also by the clock of the node that makes it. */
 		const int64_t due_s = schedule_due_s(schedule, &clock, &status);
-		if (clock.now_s >= due_s + LATE_MAX_S ||
-		    (clock.now_s > due_s &&
-		     clock.now_s >= cron_next(&schedule->cron, &schedule->zone, due_s)))
+		const int64_t offset_s = machine_clock_offset_s(s->survey, &s->volumes[i].node_id);
+		const int64_t now_s = clock.now_s + (offset_s < 0 ? offset_s : 0);
+		if (now_s >= due_s + LATE_MAX_S ||
+		    (now_s > due_s && now_s >= cron_next(&schedule->cron, &schedule->zone, due_s)))
 			FIND(s->all, "BackupOverdue", (uint64_t)due_s * NS_PER_S,
 			     .volume = s->volumes[i].name, .name = schedule->name,
 			     .amount = age_format(age_ns(s, (uint64_t)due_s * NS_PER_S), age),
@@ -88,10 +91,11 @@ static void name_taker_look(void *all, const struct schedule *schedule, const st
 	FIND(all, "ScheduleMissesVolume", .volume = v->name, .name = schedule->name);
 }
 
-void schedule_findings(struct api *api, struct findings *all)
+void schedule_findings(const struct survey *survey, struct findings *all)
 {
+	struct api *api = survey->api;
 	const struct facts *facts = node_facts(api->node);
-	struct search s = {api, all};
+	struct search s = {survey, api, all};
 	char age[AGE_TEXT_SIZE], cause[SCHEDULE_NAME_MAX + 16];
 	if (!document_count(facts, DOCUMENT_SCHEDULE) && !document_count(facts, DOCUMENT_LAST_BACKUP))
 		return;
