@@ -16,6 +16,7 @@ struct replay {
 	const struct volume *v;
 	uint64_t cells[CELLS][CELL_WORDS];
 	struct versions found; /* in the last point */
+	uint64_t found_ms;
 };
 
 void points_process_begin(struct machine *m)
@@ -57,7 +58,7 @@ static int part_apply(void *ctx, const struct point_part *part, struct objects_w
 static int point_check(void *ctx, const struct point_position *at, struct objects_why *unused)
 {
 	struct replay *r = ctx;
-	(void)at;
+	r->found_ms = at->wall_ms;
 	(void)unused;
 	r->found = (struct versions){.period = {0, ++run.moment}};
 	memcpy(r->found.most, r->v->head.most, sizeof(r->found.most));
@@ -88,6 +89,27 @@ static int chain_check(struct replay *r, const struct backup_info *base, struct 
 		nodes_fail("points: those of %s cannot be read: %s", r->v->name, why.text);
 	point_list_free(&chain);
 	return 0;
+}
+
+bool points_state_get(const struct volume *v, const struct uuid *backup_id, uint64_t point_ms,
+		      struct versions *out)
+{
+	struct replay *r = mem_zalloc(sizeof(*r));
+	struct backup_list list = {0};
+	struct point_position at;
+	bool is_found = false;
+	r->v = v;
+	*objects_memory_faults(run.objects) = (struct objects_faults){0};
+	const size_t count = target_list(backups_target(), &v->id, &list, NULL) == 0 ? list.count : 0;
+	for (size_t i = 0; i < count && !is_found; i++)
+		is_found = uuid_equal(&list.backups[i].id, backup_id) &&
+			   backup_point_position(&list.backups[i], &at) &&
+			   chain_check(r, &list.backups[i], at, point_ms) == 0 &&
+			   r->found_ms == u64_or(point_ms, at.wall_ms);
+	*out = r->found;
+	backup_list_free(&list);
+	free(r);
+	return is_found;
 }
 
 static const char *points_verify(void)

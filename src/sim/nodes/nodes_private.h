@@ -336,6 +336,9 @@ void space_removed(const struct log_event *event);
 void points_process_begin(struct machine *m);
 /* Once the target exists, and before any feature begins a fault. */
 void points_begin(void);
+/* What the target has at that point after a backup; 0: in the backup. False: that is gone or damaged. It ends the target's faults. */
+bool points_state_get(const struct volume *v, const struct uuid *backup_id, uint64_t point_ms,
+		      struct versions *out);
 
 /* ---- nodes_tokens.c ---- */
 

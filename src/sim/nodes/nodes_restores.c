@@ -105,7 +105,7 @@ static struct backup *promoted_backup(const struct restore *r, const struct js *
 	return b;
 }
 
-/* With restore points it has any state since its first backup began. */
+/* With restore points it has a state since its first backup began: the one that it reports, unless the target has lost that. */
 static bool promoted_check(const struct restore *r, const struct js *result)
 {
 	struct backup since = *r->backup;
@@ -114,7 +114,14 @@ static bool promoted_check(const struct restore *r, const struct js *result)
 	since.versions = versions_begin(since.v);
 	since.versions.period.from = r->backup->versions.period.from;
 	memcpy(since.versions.least, r->backup->versions.least, sizeof(since.versions.least));
-	return restored_check(r, &since);
+	if (!restored_check(r, &since))
+		return false;
+	struct uuid backup_id = {0};
+	(void)!uuid_parse(json_text(result, "backup_id"), &backup_id);
+	uint64_t point_ns = 0;
+	(void)js_time(js_get(result, "point"), &point_ns);
+	return !points_state_get(since.v, &backup_id, point_ns / NS_PER_MS, &since.versions) ||
+	       restored_check(r, &since);
 }
 
 static const char *restored_delete(const struct restore *r)
