@@ -221,6 +221,17 @@ static void conditions_check_settled(const struct js *status, bool has_damage)
 	}
 }
 
+/* When a clock has jumped ahead, that is true until the schedule has caught up. */
+static const char *backup_is_overdue(const struct js *status)
+{
+	const struct js *c, *detail;
+	for (size_t i = 0; (c = js_at(js_get(status, "conditions"), i)); i++)
+		for (size_t k = 0; (detail = k ? js_at(js_get(c, "details"), k - 1) : c); k++)
+			if (strcmp(json_text(detail, "name"), "BackupOverdue") == 0)
+				return complaint("%s", json_text(detail, "message"));
+	return NULL;
+}
+
 static const char *cluster_is_unsettled(void)
 {
 	changes_check();
@@ -246,7 +257,7 @@ static const char *cluster_is_unsettled(void)
 	if (problem || strcmp(json_text(status, "health"), expected) != 0)
 		text = complaint("status says that the cluster is %s: %s %s", json_text(status, "health"),
 				 json_text(problem, "name"), json_text(js_get(problem, "status"), "message"));
-	else
+	else if (!(text = backup_is_overdue(status)))
 		conditions_check_settled(status, strcmp(expected, "healthy") != 0);
 	js_free(status);
 	return text;
