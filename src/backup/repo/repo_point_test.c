@@ -52,7 +52,7 @@ static void block_fill(uint8_t *data, uint32_t block, uint32_t version)
 	prng_seed(&content, (uint64_t)block << 32 | version);
 	prng_fill(&content, data, noise_bytes);
 	memcpy(data, &version, sizeof(version));
-	memcpy(data + sizeof(version), "secret", 6);
+	memcpy(data + sizeof(version), (const char[]){'s', 'e', 'c', 'r', 'e', 't'}, 6);
 }
 
 /* ---- the volume ---- */
@@ -224,7 +224,8 @@ static const char *part_name(const struct state *s, size_t skipped)
 	snprintf(time, sizeof(time), "/%014llu-", (unsigned long long)s->at.wall_ms);
 	for (size_t i = 0; i < objects_memory_count(memory); i++)
 		if (strstr(objects_memory_name(memory, i), time) && skipped-- == 0)
-			return strcpy(name, objects_memory_name(memory, i));
+			return snprintf(name, sizeof(name), "%s", objects_memory_name(memory, i)) > 0 ? name
+												      : NULL;
 	return NULL;
 }
 

@@ -127,7 +127,7 @@ static int survey_take(struct open_target *t, const struct uuid *volume_id, cons
 				    &said, why);
 	point_windows_trim(windows, &count);
 	if (!err || err == OXE_TOOBIG) {
-		out->last = count ? windows[count - 1] : out->last;
+		out->last = windows && count ? windows[count - 1] : out->last;
 		if (s)
 			expired_ms = err ? now_ms(n) : u64_max(expired_ms, out->last.surplus_ms);
 		/* A schedule has gone on without points, and its retention may keep their backup for years. */

@@ -120,6 +120,7 @@ int mirror_changes(struct mirror *m, const struct uuid *layer_id, const struct u
 		   uint64_t offset_bytes, uint64_t len_bytes, struct vol_extent *extents, size_t max,
 		   size_t *count)
 {
+	RT_VISIT(m->rt);
 	assert(since_id && len_bytes);
 	return client_read(
 		m, call_layer_changes(layer_id, since_id, offset_bytes, len_bytes, extents, max, count));
