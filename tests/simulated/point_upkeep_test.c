@@ -1,6 +1,7 @@
 /* point_upkeep_test.c: restore points expire, their gaps and delays are told and mended, and the members of a group share their instants. */
 #include "backup/repo/repo_point.h"
 #include "doubles/watched.h"
+#include "sim/sim_wall.h"
 
 #include <stdio.h>
 
@@ -217,6 +218,53 @@ WATCHED(points_do_not_expire_while_they_are_being_restored, ALONE)
 	AWAIT(!point_find(ID(1), at_ms, &(struct point_name){0}));
 }
 
+/* Continues the chain of an idle volume with points of ten objects, as a busy one has. */
+static void objects_forge(uint32_t count)
+{
+	char key[OBJECTS_KEY_MAX];
+	struct point_name name = {0};
+	snprintf(key, sizeof(key), "%s", point_find("", POINT_LATEST, &name));
+	char *rest = strstr(key, "/points/") + strlen("/points/");
+	name.from_tag = name.to_tag;
+	for (uint32_t i = 0; i < count; i++) {
+		name.wall_ms += i % 10 == 0;
+		name.begin_bytes = i % 10 * 4096;
+		name.end_bytes = i % 10 == 9 ? POINT_VOLUME_END : name.begin_bytes + 4096;
+		point_name_format(&name, rest);
+		objects_memory_set(scenario.store, key, "", 0);
+	}
+	clocks_advance(HOUR_S);
+	fiber_sleep(20 * NS_PER_S);
+}
+
+static char first_deleted[OBJECTS_KEY_MAX];
+
+/* To delete so many from the store in memory would take long. */
+static enum objects_fate deletion_note(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	if (op != OBJECTS_DELETE || !strstr(name, "/points/"))
+		return OBJECTS_SERVED;
+	if (!*first_deleted)
+		snprintf(first_deleted, sizeof(first_deleted), "%s",
+			 strstr(name, "/points/") + strlen("/points/"));
+	return OBJECTS_REFUSED;
+}
+
+WATCHED(many_objects_start_a_backup_and_more_expire_early, ALONE)
+{
+	struct point_name name;
+	points_begin(NEVER ",\"every_s\":5");
+	const uint64_t first_ms = change();
+	*first_deleted = '\0';
+	FAULTS->hook = deletion_note;
+	objects_forge(260000);
+	EXPECT(count_of("backups") == 2 && !*first_deleted);
+	objects_forge(500000);
+	AWAIT(*first_deleted);
+	EXPECT(point_name_parse(first_deleted, &name) && name.wall_ms <= first_ms);
+}
+
 /* ---- gaps ---- */
 
 static struct {
@@ -338,6 +386,49 @@ WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, TH
 	condition_ends("PointsBehind");
 	EXPECT(count_of("backups") == 1 && count_of("windows") == 1);
 	restore_gives(window_ms("last"), &model);
+}
+
+static bool other_target_hangs;
+
+static enum objects_fate other_target_hang(void *ctx, enum objects_op op, const char *name)
+{
+	(void)ctx;
+	(void)op;
+	while (other_target_hangs && strstr(name, "/other/"))
+		fiber_sleep(NS_PER_S);
+	return OBJECTS_SERVED;
+}
+
+WATCHED(a_target_that_hangs_stops_no_points_to_another, ALONE)
+{
+	static const char *const names[] = {"w1", "w2", "w3", "w4", "w5"};
+	points_begin(NEVER ",\"every_s\":5");
+	must("POST", "/v1/targets", "{\"name\":\"u\",\"url\":\"s3://bucket/other\"}");
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"r\",\"action\":\"backup\",\"target\":\"u\",\"selector\":\"to=u\",\"every_s\":"
+	     "5," NEVER "}");
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+		volume_add(names[i], MiB, "\"pool\":\"a\",\"labels\":{\"to\":\"u\"}");
+	fiber_sleep(120 * NS_PER_S);
+	FAULTS->hook = other_target_hang;
+	other_target_hangs = true;
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+		EXPECT(volume_fill(A, names[i], 0, 4096) == 0);
+	fiber_sleep(20 * NS_PER_S);
+	for (int i = 0; i < 3; i++)
+		change();
+	other_target_hangs = false;
+}
+
+WATCHED(a_node_whose_clock_is_ahead_calls_no_backup_overdue_or_unchecked, THREE)
+{
+	lead_give(A);
+	points_begin("\"cron\":\"0 2 * * *\",\"every_s\":5");
+	sim_node_set_wall(C->sim_node, rt_wall_ns(rt_current()) + 40 * NS_PER_S * DAY_S);
+	fiber_sleep(120 * NS_PER_S);
+	EXPECT(call(C, "GET", "/v1/health/cluster", "%s", "") == 200 && replied_condition("ClockSkew"));
+	EXPECT(!replied_condition("BackupOverdue"));
+	EXPECT(!replied_condition("BackupUnchecked"));
 }
 
 /* ---- groups ---- */

@@ -43,7 +43,7 @@ static struct story {
 	uint64_t backup_count, window_count;
 	bool should_write, is_writing, has_fault;
 	uint32_t hidden_count;
-	bool has_told, was_copied; /* by the log */
+	bool has_told, was_copied, was_interrupted; /* by the log */
 } story;
 
 static uint64_t restored_count;
@@ -191,6 +191,7 @@ static void log_take(void *unused, const struct log_event *event)
 	(void)unused;
 	if (getenv("OXBOW_TELL"))
 		printf("%9.3f %s: %s\n", (double)sim_now_ns(w.sim) / NS_PER_S, event->event, event->message);
+	story.was_interrupted |= strcmp(event->event, "points.interrupted") == 0;
 	story.was_copied |= strcmp(event->event, "revert.started") == 0;
 	for (const struct log_field *f = event->fields; f < event->fields + event->field_count; f++)
 		story.has_told |= f->type == LOG_FIELD_STR && f->str && strstr(f->str, POINT_SNAPSHOT_PREFIX);
@@ -870,6 +871,30 @@ static int volume_overwrite(struct engine *e, void *unused)
 	return 0;
 }
 
+/* In variant 1 the pool that fills is not the primary's. */
+static void no_metastore_plot(void)
+{
+	story_begin();
+	writer_stop();
+	must("PATCH", VOLUME, "{\"size_bytes\":%llu}", (scenario.variant ? 30ull : 50ull) * MiB);
+	if (scenario.variant) {
+		struct machine *m = &w.machines[!scenario.is_local];
+		EXPECT(call(m, "POST", "/v1/volumes",
+			    "{\"name\":\"other\",\"size_bytes\":%llu,\"pool\":\"%s\"}", 40ull * MiB,
+			    m->name) < 300);
+		EXPECT(client_run(m, "other", volume_overwrite, NULL) == 0);
+	}
+	client_insist("v", volume_overwrite, NULL);
+	point_await();
+	machines_for_each (m) {
+		m->is_cut_from_metastore = true;
+		machine_faults_set(m);
+	}
+	AWAIT(!node_meta_is_usable(w.machines->node));
+	EXPECT(story.hidden_count > 0);
+	EXPECT(client_run(w.machines, "v", volume_overwrite, NULL) == 0 && story.hidden_count == 0);
+}
+
 /* The pool has no space for both. The client, of v or of a local or a replicated neighbour, is faster than the pool's record. */
 static void overwrite_plot(void)
 {
@@ -978,6 +1003,11 @@ TEST(a_write_that_needs_the_space_of_hidden_snapshots_gets_it)
 	both_kinds_play(overwrite_plot, 3);
 }
 
+TEST(a_write_gets_that_space_without_the_metastore_too)
+{
+	both_kinds_play(no_metastore_plot, 2);
+}
+
 TEST(a_volume_with_a_pool_of_format_3_is_skipped_with_the_reason)
 {
 	for (int is_local = 0; is_local < 2; is_local++) {
@@ -985,6 +1015,24 @@ TEST(a_volume_with_a_pool_of_format_3_is_skipped_with_the_reason)
 		scenario.options.pool_format = format_3_in_one;
 		scenario_play(format_3_plot, 1);
 	}
+}
+
+static void moves_plot(void)
+{
+	story_begin();
+	for (int i = 0; i < 30; i++)
+		primary_moves();
+	point_await();
+	EXPECT(!story.was_interrupted);
+	target_stop();
+	AWAIT(story.was_interrupted);
+	writer_stop();
+}
+
+TEST(a_move_of_the_primary_is_no_interruption_to_warn_of)
+{
+	options_set(false);
+	scenario_play(moves_plot, 1);
 }
 
 static void act_plot(void)

@@ -14,6 +14,9 @@
 #define BACKUP_OPTION_POINT "point"
 
 #define POINT_OBJECTS_MAX 1000000u /* in one listing, which then takes about 100 MiB */
+/* To stay below that, the oldest points expire early, and a backup is made to which they can. */
+#define POINT_OBJECTS_KEPT	 750000u
+#define POINT_OBJECTS_PER_BACKUP 250000u
 
 struct point_position {
 	struct uuid content_id;
@@ -61,6 +64,7 @@ struct point_list {
 	struct point *points;
 	size_t count;
 	struct point_name *parts;
+	bool is_ended; /* of a chain: by repo_points_end() */
 };
 
 void point_list_free(struct point_list *list);
@@ -78,6 +82,9 @@ struct point_window {
 	uint64_t jump_begin_ms,
 		jump_end_ms; /* the longest time between two points in which the volume changed */
 	uint64_t point_count, stored_bytes;
+	uint64_t later_objects; /* all that follow its last backup */
+	uint64_t
+		surplus_ms; /* of the first backup so far after which at most POINT_OBJECTS_KEPT follow; 0: the oldest */
 };
 
 /* `backups` is target_list() of the volume. *out, oldest first, is to be free()d. Without a backup that has a position, it asks nothing. */
@@ -112,7 +119,7 @@ OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volum
 				 struct objects_why *why);
 
 /* Before a promotion stores `term`: ends the chains of earlier terms at their last points up to until_ms, for every later listing. So it does
- * not matter what the former cluster sends until it learns of the promotion. */
+ * not matter what the former cluster sends until it learns of the promotion. Without a term, it ends the latest chain. */
 OX_CHECKED int repo_points_end(struct target *target, const struct uuid *volume_id, const struct term *term,
 			       uint64_t until_ms, struct objects_why *why);
 

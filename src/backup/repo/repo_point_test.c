@@ -15,13 +15,6 @@
 #define FIRST_MS   1800000000000u
 #define EVERY_MS   600000u /* so that a history spans several folders */
 
-#define MUST(call)                                                                                           \
-	do {                                                                                                 \
-		int must_err = (call);                                                                       \
-		if (must_err)                                                                                \
-			test_fail(__FILE__, __LINE__, "%s: %s: %s", #call, err_name(must_err), why.text);    \
-	} while (0)
-
 /* Version 0 of a block is zeroes. */
 struct state {
 	struct point_position at;
@@ -59,7 +52,7 @@ static void block_fill(uint8_t *data, uint32_t block, uint32_t version)
 	prng_seed(&content, (uint64_t)block << 32 | version);
 	prng_fill(&content, data, noise_bytes);
 	memcpy(data, &version, sizeof(version));
-	memcpy(data + sizeof(version), "secret", 6);
+	memcpy(data + sizeof(version), (const char[]){'s', 'e', 'c', 'r', 'e', 't'}, 6);
 }
 
 /* ---- the volume ---- */
@@ -231,7 +224,8 @@ static const char *part_name(const struct state *s, size_t skipped)
 	snprintf(time, sizeof(time), "/%014llu-", (unsigned long long)s->at.wall_ms);
 	for (size_t i = 0; i < objects_memory_count(memory); i++)
 		if (strstr(objects_memory_name(memory, i), time) && skipped-- == 0)
-			return strcpy(name, objects_memory_name(memory, i));
+			return snprintf(name, sizeof(name), "%s", objects_memory_name(memory, i)) > 0 ? name
+												      : NULL;
 	return NULL;
 }
 

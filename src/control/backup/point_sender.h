@@ -22,7 +22,7 @@
 #define POINT_EVERY_MIN_S	5u
 #define POINT_GROUP_EVERY_MIN_S 30u		 /* each holds the writes of all members */
 #define POINT_KEEP_S		(2 * 86400u)	 /* by default */
-#define POINTS_KEPT_MAX		270000u		 /* 31 days at 10 s; a listing takes a few times as many */
+#define POINTS_KEPT_MAX		270000u		 /* 31 days at 10 s */
 #define POINT_IDLE_MS		(5 * 60 * 1000u) /* between the empty points of an idle volume */
 
 struct point_sender {
@@ -32,7 +32,7 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
-	uint64_t idle_memo; /* for point_snapshot_is_behind() */
+	uint64_t idle_memo;	  /* for point_snapshot_is_behind() */
 	struct uuid hand_over_id; /* of a demotion's snapshot, which even a group's chain passes through */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
 	bool needs_backup;	  /* no snapshot has a content that the target has */
@@ -51,7 +51,8 @@ struct point_sender {
 	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
 	uint64_t gap_begin_ms, gap_end_ms; /* between it and the one before, if that has not expired; or 0 */
 	uint64_t awaited_ms; /* it met a backup that the chain had yet to reach, and is to be repeated then */
-	uint32_t failed_checks; /* in a row */
+	uint32_t unchecked_parts; /* sent since it began */
+	uint32_t failed_checks;	  /* in a row */
 
 	/* For whoever calls the steps and the checks. */
 	uint64_t every_s, keep_s;
@@ -61,7 +62,7 @@ struct point_sender {
 	struct node_why group_why; /* why the last point of the group failed, if this member takes them */
 	bool is_running, is_checking;
 	uint64_t due_wall_ns, backup_asked_ns, checked_wall_ns, checked_revision;
-	uint32_t backups_asked;
+	uint32_t backups_asked, failed_steps;
 };
 
 /* None of these suspends. While a volume has a sender, its backups to that target get a position. */
@@ -87,6 +88,8 @@ OX_CHECKED int point_nodes_check(struct node *n, struct node_why *why);
 
 /* Lists the volume's points, notes gaps in `s`, and deletes what has expired. Steps may run meanwhile. */
 OX_CHECKED int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why);
+/* Tells standbys that no point will follow. It fails only while that is worth another try. */
+OX_CHECKED int point_sender_end(struct backups *b, struct point_sender *s);
 /* Brings the target up to now. The outcome is in `s`. */
 void point_sender_step(struct backups *b, struct point_sender *s);
 

@@ -8,11 +8,13 @@
 
 #include <stdio.h>
 
-#define SENDERS_AT_ONCE	    4u /* each needs up to 64 MiB */
+#define SENDERS_AT_ONCE                                                                                      \
+	4u /* for each target, so that one that hangs holds up no other. Each needs up to 64 MiB */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
 #define GROUP_OFFSET_S	    15u /* so that its points do not meet the group snapshots of whole minutes */
 #define CHECK_EVERY_NS	    (3600 * NS_PER_S)
+#define CHECK_EVERY_PARTS   50000u
 #define CHECK_RETRY_NS	    (60 * NS_PER_S)
 #define CHECK_REST_NS	    (5 * NS_PER_S)
 #define REST_PER_POINT_NS   (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
@@ -142,17 +144,14 @@ static void settings_take(struct schedules *ss, struct point_sender *sender, con
 		 s->is_group ? "-" : "");
 }
 
-static void sender_run(struct duty *d, const struct uuid *volume_id)
+static void sender_run(struct duty *d, struct point_sender *sender)
 {
 	struct schedules *ss = d->ctx;
-	struct point_sender *sender = point_sender_find(ss->backups, volume_id);
-	if (!sender || sender->is_running)
-		return;
+	const struct uuid *volume_id = &sender->volume_id;
 	struct schedule *s = mem_alloc(sizeof(*s));
 	const bool is_wanted =
 		schedule_of_volume(d->node, volume_id, s) && strcmp(s->target, sender->target) == 0;
 	const uint64_t every_ns = (is_wanted && !s->is_group ? s->every_s : POINT_EVERY_MIN_S) * NS_PER_S;
-	const int earlier_err = sender->err;
 	struct scheduled_volume v;
 	sender->due_wall_ns = (rt_wall_ns(node_rt(d->node)) / every_ns + 1) * every_ns;
 	sender->is_running = true;
@@ -165,23 +164,57 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 	}
 	if (is_wanted)
 		point_sender_step(ss->backups, sender);
-	else if (scheduled_volume_here(d->node, volume_id, &v))
-		sender->err = point_snapshots_drop(d->node, volume_id, &sender->why);
-	else
+	else if (!scheduled_volume_here(d->node, volume_id, &v))
 		sender->err = 0; /* its new primary goes on */
+	else if ((sender->err = point_snapshots_drop(d->node, volume_id, &sender->why)) == 0 &&
+		 !schedule_points_are_wanted(d->node, volume_id))
+		sender->err = point_sender_end(ss->backups, sender);
 	if (is_wanted && sender->needs_backup)
 		first_backup_ask(ss, s, sender);
-	else if (!sender->err && !sender->is_cut)
+	else if (!sender->err && !sender->is_cut && !sender->failed_checks)
 		sender->backups_asked = 0;
 	sender->is_running = false;
-	if (sender->awaited_ms)
+	if (sender->awaited_ms || sender->unchecked_parts >= CHECK_EVERY_PARTS)
 		duty_wake(&ss->point_checks);
-	if (sender->err && !earlier_err && !node_is_stopping(d->node))
+	sender->failed_steps = sender->err ? sender->failed_steps + 1 : 0;
+	/* A move of the primary fails the step that it meets. */
+	if (sender->failed_steps == 2 && !node_is_stopping(d->node))
 		LOG_WARN("points.interrupted", sender->why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(sender->err));
 	if (!is_wanted && !sender->err && !sender->is_checking)
 		point_sender_remove(sender);
 	free(s);
+}
+
+/* What is offered is a turn at a target. */
+static struct uuid turn_id(const struct point_sender *s, uint64_t number)
+{
+	const uint64_t halves[2] = {hash_bytes(s->target, strlen(s->target)), number};
+	struct uuid id;
+	memcpy(&id, halves, sizeof(id));
+	return id;
+}
+
+/* Runs the sender to that target that has waited longest, as long as one is due. */
+static void turn_run(struct duty *d, const struct uuid *id)
+{
+	const struct schedules *ss = d->ctx;
+	while (!node_is_stopping(d->node) && node_meta_is_usable(d->node)) {
+		struct point_sender *s, *next = NULL;
+		uint32_t running = 0;
+		list_for_each (s, point_senders(ss->backups), link) {
+			const struct uuid its = turn_id(s, 0);
+			if (memcmp(&its, id, sizeof(uint64_t)) != 0)
+				continue;
+			running += s->is_running;
+			next = !s->is_running && (!next || s->due_wall_ns < next->due_wall_ns) ? s : next;
+		}
+		if (running >= SENDERS_AT_ONCE || !next || next->due_wall_ns > rt_wall_ns(node_rt(d->node)))
+			return;
+		sender_run(d, next);
+		duty_wake(d);
+		fiber_yield();
+	}
 }
 
 static void senders_find(struct duty *d)
@@ -209,23 +242,17 @@ static void senders_find(struct duty *d)
 	free(s);
 	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
 	list_for_each (sender, point_senders(ss->backups), link) {
+		const struct uuid id = turn_id(sender, d->found_ns);
 		if (sender->due_wall_ns > now_ns + SCHEDULE_EVERY_MAX_S * NS_PER_S)
 			sender->due_wall_ns = 0; /* the clock was set back */
 		if (sender->due_wall_ns > now_ns)
 			duty_due_at(d, sender->due_wall_ns);
 		else if (!sender->is_running)
-			duty_offer(d, &sender->volume_id, (int64_t)sender->due_wall_ns);
+			duty_offer(d, &id, (int64_t)sender->due_wall_ns);
 	}
 }
 
 /* ---- checks: a duty of their own, because deleting a day of points must hold up no new one ---- */
-
-static bool backup_is_recent(const struct node *n, const struct point_sender *s)
-{
-	struct backup_last last;
-	return backup_last_get(n, &s->volume_id, s->target, &last) &&
-	       node_wall_distance_ns(n, last.good_wall_ns) / NS_PER_S < s->keep_s;
-}
 
 static void check_run(struct duty *d, const struct uuid *volume_id)
 {
@@ -243,8 +270,8 @@ static void check_run(struct duty *d, const struct uuid *volume_id)
 		LOG_WARN("points.check_failed", why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(err));
 	/* Points expire only up to a backup, so rare backups would let them outgrow a listing. */
-	const bool is_long =
-		sender->window.point_count > 2 * POINTS_KEPT_MAX && !backup_is_recent(d->node, sender);
+	const bool is_long = err == OXE_TOOBIG || (!err && !sender->awaited_ms &&
+						   sender->window.later_objects > POINT_OBJECTS_PER_BACKUP);
 	if ((sender->is_cut || is_long) &&
 	    sender->checked_revision == point_sender_news(ss->backups, sender) &&
 	    schedule_of_volume(d->node, volume_id, s))
@@ -258,6 +285,8 @@ static uint64_t check_wait_ns(const struct point_sender *s, uint64_t news)
 	const uint64_t rest_ns = u64_min(s->window.point_count * REST_PER_POINT_NS, CHECK_EVERY_NS);
 	if (s->failed_checks)
 		return CHECK_RETRY_NS;
+	if (s->unchecked_parts >= CHECK_EVERY_PARTS)
+		return 0;
 	if (s->awaited_ms)
 		return s->at.wall_ms >= s->awaited_ms ? 0 : CHECK_EVERY_NS;
 	if (news != s->checked_revision)
@@ -293,13 +322,13 @@ void schedule_points_start(struct schedules *ss)
 	ss->points = (struct duty){"points",
 				   ss,
 				   senders_find,
-				   sender_run,
+				   turn_run,
 				   senders_stop,
 				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS) |
 					   NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB),
 				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
 				   .rest_ns = NS_PER_S,
-				   .parallel = SENDERS_AT_ONCE};
+				   .parallel = SENDERS_AT_ONCE * BACKUP_TARGETS_MAX};
 	ss->point_checks = (struct duty){"point-checks",
 					 ss,
 					 checks_find,
