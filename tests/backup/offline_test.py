@@ -184,9 +184,10 @@ def stored_restore_points_of_format_1_are_listed_and_exported():
             digests = json.loads(pathlib.Path(folder + ".json").read_text())
             windows = json.loads(backup("list", "db", "--from", folder, "-o", "json", *flags).stdout)["windows"]
             expect([(w["first"], w["last"]) for w in windows] == [(min(digests), max(digests))], f"the windows of {kind}: {windows}")
-            for time, digest in (*digests.items(), ("latest", digests[max(digests)])):
+            for time, digest in digests.items():
                 expect(hashlib.sha256(content("db", folder, "--at", time, *flags)).hexdigest() == digest, f"{kind} differs at {time}")
             expect_refusal("only to a time from", "db", folder, "--at", "2027-01-01", *flags)
+            expect_refusal("Give the last good time", "db", folder, "--at", "latest", *flags)  # its last point is marked
 
 
 TESTS = (

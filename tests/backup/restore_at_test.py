@@ -112,6 +112,13 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         node.api.call("PATCH", f"/v1/jobs/{job['id']}", {"limit_bytes_per_s": 0})
         expect(f"the last good restore point is of {good}" in job_end(node, job["id"])["message"], job_end(node, job["id"]))
 
+        def is_cut():
+            for command in (("restore", "db", "x"), ("restore", "db", "--into", "other", "--yes"), ("show", "db"),
+                            ("export", "db", f"{node.folder}.img", "--from", url)):
+                said = refused(node, "Give the last good time", "backup", *command, "--at", "latest", "--time-zone", "UTC")
+                expect(good[11:19] in said, said)
+
+        is_cut()
         part.write_bytes(whole[:-99] + bytes(99))
         refused(node, "damaged. The last good one is of", "backup", "export", "db", f"{node.folder}.img", "--from", url, "--at", last)
         said = refused(node, "keeps its previous content", "backup", "restore", "db", "--into", "other", "--at", last, "--yes", "--wait")
@@ -120,6 +127,7 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         expect(windows(node)[-1]["last"] == good, f"the window goes past the damage: {windows(node)}")
         node.cli("backup", "restore", "db", "gone", "--at", good, "--wait")
         expect_content(node, "gone", content)
+        is_cut()
 
 
 def marker_of(node, name):

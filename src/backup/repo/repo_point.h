@@ -58,6 +58,9 @@ static inline bool point_is_empty(const struct point *p)
 
 /* Whole points, oldest first. */
 struct point_list {
+	struct point newest; /* of all that were listed, be it whole or not */
+	bool newest_is_marked;
+	bool may_be_cut; /* of a chain: something follows that is no upload of its next point; see repo_points_cut() */
 	struct point *points;
 	size_t count;
 	struct point_name *parts;
@@ -70,6 +73,11 @@ void point_list_free(struct point_list *list);
 OX_CHECKED int repo_points_follow(struct target *target, const struct uuid *volume_id,
 				  const struct point_position *from, uint64_t until_ms,
 				  struct point_list *out, struct objects_why *why);
+
+/* Has the latest chain lost a point, so that what follows cannot be reached? Then *good_ms is the time of its end, and else 0.
+ * `backups` is target_list() of the volume. It lists the points since the backup before the last. */
+OX_CHECKED int repo_points_cut(struct target *target, const struct backup_list *backups, uint64_t *good_ms,
+			       struct objects_why *why);
 
 /* A time in which every moment can be restored, as the last point before it. */
 struct point_window {
@@ -106,7 +114,7 @@ struct point_choice {
 };
 
 /* The same for a person's request, to whom POINT_LATEST means the newest content, also if only a backup has that.
- * OXE_RANGE names the windows, with times from `format`, which writes up to 32 bytes. */
+ * That is refused if the chain is cut, and last_ms is then its end. OXE_RANGE names that or the windows, with times from `format`, which writes up to 32 bytes. */
 OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volume_id, uint64_t at_ms,
 				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
 				 struct objects_why *why);

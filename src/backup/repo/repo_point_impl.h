@@ -14,9 +14,10 @@ char *point_key(const struct repo_volume *volume, const struct point_name *name,
 struct listed_part {
 	struct point_name name;
 	uint64_t stored_bytes;
+	bool is_marked; /* as damaged */
 };
 
-/* The parts in (after_ms, until_ms] that are not marked as damaged, in the order of their names. *out is to be free()d in any case. */
+/* The parts in (after_ms, until_ms], in the order of their names. *out is to be free()d in any case. */
 OX_CHECKED int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms,
 				struct listed_part **out, size_t *count, struct objects_why *why);
 

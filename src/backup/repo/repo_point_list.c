@@ -89,7 +89,7 @@ int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64
 				(*out)[(*count)++] = part;
 			else if (suffix && !strcmp(suffix, DAMAGED_SUFFIX) && *count &&
 				 !memcmp(&(*out)[*count - 1].name, &part.name, sizeof(part.name)))
-				--*count;
+				(*out)[*count - 1].is_marked = true;
 		}
 	}
 	objects_listing_free(&p->listing);
@@ -111,10 +111,13 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms
 		const struct point_name *name = &parts[i].name;
 		struct point point = {name->wall_ms, name->from_tag, name->to_tag, .first_part = used};
 		uint64_t covered_bytes = 0;
+		out->newest = point;
+		out->newest_is_marked = false;
 		for (; i < count && name->wall_ms == point.wall_ms && name->from_tag == point.from_tag &&
 		       name->to_tag == point.to_tag;
 		     name = &parts[++i].name) {
-			if (name->begin_bytes > covered_bytes || name->end_bytes <= covered_bytes)
+			out->newest_is_marked |= parts[i].is_marked;
+			if (parts[i].is_marked || name->begin_bytes > covered_bytes || name->end_bytes <= covered_bytes)
 				continue;
 			covered_bytes = name->end_bytes;
 			point.stored_bytes += parts[i].stored_bytes;
@@ -177,6 +180,13 @@ static struct repo_volume volume_of(struct target *target, const struct uuid *vo
 	return (struct repo_volume){container_of(target, struct repo, target), *volume_id};
 }
 
+static struct point chain_end(const struct point_position *from, const struct point_list *chain)
+{
+	return chain->count
+		       ? chain->points[chain->count - 1]
+		       : (struct point){.wall_ms = from->wall_ms, .to_tag = point_tag(&from->content_id)};
+}
+
 int repo_points_follow(struct target *target, const struct uuid *volume_id, const struct point_position *from,
 		       uint64_t until_ms, struct point_list *out, struct objects_why *why)
 {
@@ -186,6 +196,9 @@ int repo_points_follow(struct target *target, const struct uuid *volume_id, cons
 	const struct repo_volume volume = volume_of(target, volume_id);
 	const int err = whole_points_list(&volume, from->wall_ms, until_ms, out, why);
 	out->count = chain_keep(out->points, out->count, from);
+	const struct point end = chain_end(from, out);
+	out->may_be_cut = out->newest.wall_ms > end.wall_ms &&
+			  (out->newest_is_marked || out->newest.from_tag != end.to_tag);
 	return err;
 }
 
@@ -255,6 +268,52 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 	return err;
 }
 
+/* Does the newest point go back to a backup, or to the time before the last one? If it is then in no chain, its line was given up. */
+static bool newest_has_origin(const struct point_list *all, const struct base *bases, size_t count)
+{
+	uint64_t tag = all->newest.from_tag;
+	bool has_origin = false;
+	for (size_t i = all->count; !has_origin && i-- > 0;) {
+		const struct point *p = &all->points[i];
+		if (p->to_tag != tag && (p->to_tag != POINT_TAG_END || p->from_tag != tag))
+			continue;
+		has_origin = p->to_tag != tag || p->wall_ms <= bases[count - 1].at.wall_ms;
+		tag = p->from_tag;
+	}
+	for (size_t i = 0; i < count; i++)
+		has_origin |= point_tag(&bases[i].at.content_id) == tag;
+	return has_origin;
+}
+
+int repo_points_cut(struct target *target, const struct backup_list *backups, uint64_t *good_ms,
+		    struct objects_why *why)
+{
+	struct point_list all = {0}, chain = {0};
+	size_t count;
+	struct base *bases = bases_of(backups, &count);
+	int err = 0;
+	*good_ms = 0;
+	if (count) {
+		const struct repo_volume volume = volume_of(target, &bases->backup->volume_id);
+		const struct point_position *from = &bases[count - 1].at;
+		err = whole_points_list(&volume, bases[count > 1 ? count - 2 : 0].at.wall_ms, POINT_LATEST,
+					&all, why);
+		const bool has_origin = newest_has_origin(&all, bases, count);
+		if (!err && all.newest.wall_ms > from->wall_ms && (!has_origin || all.newest_is_marked))
+			err = repo_points_follow(target, &volume.id, from, POINT_LATEST, &chain, why);
+		const struct point end = chain_end(from, &chain);
+		bool is_cut = !err && chain.may_be_cut && (!has_origin || all.newest.from_tag == end.to_tag);
+		for (const struct point *p = all.points; p < all.points + all.count; p++)
+			is_cut &= p->to_tag != POINT_TAG_END || p->from_tag != end.to_tag ||
+				  p->wall_ms <= from->wall_ms;
+		*good_ms = is_cut ? end.wall_ms : 0;
+	}
+	point_list_free(&chain);
+	point_list_free(&all);
+	free(bases);
+	return err;
+}
+
 void point_windows_trim(struct point_window *windows, size_t *count)
 {
 	size_t expired = 0;
@@ -290,10 +349,7 @@ int repo_point_find(struct target *target, const struct backup_list *backups, ui
 		*base = bases[later - 1].backup;
 		err = repo_points_follow(target, &(*base)->volume_id, from,
 					 next ? next->wall_ms : POINT_LATEST, chain, why);
-		const struct point last = chain->count
-						  ? chain->points[chain->count - 1]
-						  : (struct point){.wall_ms = from->wall_ms,
-								   .to_tag = point_tag(&from->content_id)};
+		const struct point last = chain_end(from, chain);
 		is_in_window = at_ms == POINT_LATEST || at_ms <= last.wall_ms ||
 			       (next && last.to_tag == point_tag(&next->content_id));
 	}
@@ -324,8 +380,9 @@ static int windows_name(struct target *target, const struct backup_list *backups
 	if (!err && !count)
 		err = objects_fail(why, OXE_RANGE, "%s has no restore points.", name);
 	else if (!err)
-		err = objects_fail(why, OXE_RANGE, "%s cannot be restored to %s, only to a time %s.", name,
-				   format(at_ms * NS_PER_MS, first), text_get(&text));
+		err = objects_fail(why, OXE_RANGE, "%s cannot be restored to %s, only to a time %s%s.", name,
+				   format(at_ms * NS_PER_MS, first), text_get(&text),
+				   later == count ? "; --at latest takes the newest data" : "");
 	text_free(&text);
 	free(windows);
 	return err;
@@ -357,6 +414,15 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 	}
 	if (err == OXE_RANGE)
 		err = windows_name(target, &backups, at_ms, format, why);
+	uint64_t good_ms = 0;
+	if (!err && base && at_ms == POINT_LATEST && out->chain.may_be_cut &&
+	    base->created_wall_ns / NS_PER_MS < out->chain.newest.wall_ms)
+		err = repo_points_cut(target, &backups, &good_ms, why);
+	if (good_ms)
+		err = objects_fail(why, OXE_RANGE,
+				   "The newest data of %s cannot be restored, because a restore point is "
+				   "missing or damaged. Give the last good time instead: %s.",
+				   base->volume_name, format(good_ms * NS_PER_MS, (char[32]){0}));
 	if (!err && base)
 		out->base = *base;
 	backup_list_free(&backups);

@@ -207,7 +207,7 @@ int repo_points_verify(struct target *target, const struct uuid *volume_id, uint
 		err = point_parts_list(&r.volume, after_ms, POINT_LATEST, &parts, &count, why);
 	for (size_t i = 0; !err && i < count;) {
 		for (; i < count && r.count < PARTS_AT_ONCE; i++)
-			if (parts[i].name.from_tag != parts[i].name.to_tag &&
+			if (!parts[i].is_marked && parts[i].name.from_tag != parts[i].name.to_tag &&
 			    parts[i].name.to_tag != POINT_TAG_END)
 				fetch_add(&r, &parts[i].name);
 		err = parallel_run(r.count, PARTS_AT_ONCE, part_fetch, &r, why);

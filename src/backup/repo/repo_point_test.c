@@ -450,6 +450,28 @@ STORY(of_two_lines_from_one_content_the_later_is_followed, 1)
 	CHECK(restored_state() == &states[1]);
 }
 
+static uint64_t cut_ms(void)
+{
+	uint64_t good_ms;
+	MUST(repo_points_cut(target, &backups, &good_ms, &why));
+	return good_ms;
+}
+
+STORY(a_lost_point_cuts_the_chain_and_an_upload_or_a_line_that_was_given_up_does_not, 1)
+{
+	send(change(10, 0));
+	send(change(10000, 0));
+	CHECK(objects_memory_damage(memory, part_name(&states[2], 1), OBJECTS_REMOVE));
+	CHECK_EQ(cut_ms(), 0);
+	send(change(10, 0));
+	CHECK_EQ(cut_ms(), states[1].at.wall_ms);
+	back_up(change(10, 0)); /* of another site, while the first goes on */
+	CHECK_EQ(cut_ms(), 0);
+	MUST(pair_send(&(struct pair){&states[3], change(10, 0)}, false));
+	send(change(10, 0));
+	CHECK_EQ(cut_ms(), 0);
+}
+
 STORY(a_successor_sends_only_the_parts_that_are_missing, 1)
 {
 	struct pair first = {states, change(60000, BLOCKS_MAX / 2)}, second = first;

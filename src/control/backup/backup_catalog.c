@@ -126,7 +126,7 @@ int backup_point_refuse(const char *target, const struct backup_info *any, const
 			struct node_why *why)
 {
 	why_set(why, OXE_INVAL, "%.450s", cause->text);
-	why_hint(why, "--at latest takes the newest data; see 'oxbow backup list %.64s --target %s'",
+	why_hint(why, "to see which times can be restored: oxbow backup list %.64s --target %s",
 		 any->volume_name, target);
 	return OXE_INVAL;
 }

@@ -64,15 +64,15 @@ static struct choice choice_of(const struct backup_info *b, uint64_t group_size)
 
 static int point_choose(const struct plan *p, struct candidate *v, uint64_t at_ms, struct objects_why *why)
 {
-	struct point_choice *found = mem_alloc(sizeof(*found));
+	struct point_choice *found = mem_zalloc(sizeof(*found));
 	struct objects_why cause = {""};
 	const int err = repo_point_choose(p->target->target, &v->last.volume_id, at_ms, js_time_format, found,
 					  &cause);
 	if (!err) {
 		v->at = choice_of(&found->base, 0);
 		v->at.point_ms = found->wall_ms;
-		v->last_point_ms = found->last_ms;
 	}
+	v->last_point_ms = found->last_ms; /* a chain that is cut binds its group too */
 	if (err == OXE_RANGE)
 		v->at_refusal = mem_strdup(cause.text);
 	point_list_free(&found->chain);
@@ -228,7 +228,7 @@ static bool run_is_whole(const struct plan *p, const struct candidate *v)
 static int group_point_choose(const struct plan *p, struct candidate *v, struct objects_why *why)
 {
 	uint64_t common_ms = v->last_point_ms;
-	if (p->request->at_ms != POINT_LATEST || !v->can_join_group || !v->run_takes_points)
+	if (p->request->at_ms != POINT_LATEST || v->at_refusal || !v->can_join_group || !v->run_takes_points)
 		return 0;
 	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
 		if (other->last_point_ms && is_in_group(v, other))
