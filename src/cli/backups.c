@@ -247,7 +247,7 @@ int backup_verify_run(struct cli *cli)
 		show_done(cli, &done, "%llu of %llu backups %s damaged:", damaged, count,
 			  damaged == 1 ? "is" : "are");
 	else if (points)
-		show_done(cli, &done, "%llu backup%s verified, but restore points have %llu damaged part%s",
+		show_done(cli, &done, "%llu backup%s verified, but restore points have %llu damaged or missing part%s",
 			  count, count == 1 ? "" : "s", points, points == 1 ? "" : "s");
 	else if (*first_damage && !missing)
 		show_done(cli, &done, "%llu backup%s verified, but another may be lost", count,

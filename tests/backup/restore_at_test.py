@@ -117,6 +117,8 @@ def a_damaged_or_missing_point_names_the_last_good_time():
                             ("export", "db", f"{node.folder}.img", "--from", url)):
                 said = refused(node, "Give the last good time", "backup", *command, "--at", "latest", "--time-zone", "UTC")
                 expect(good[11:19] in said, said)
+            refused(node, "is missing or damaged, so none after", "backup", "verify", "db")
+            refused(node, "is missing or damaged, so none after", "backup", "verify", "db", "--quick")
 
         is_cut()
         part.write_bytes(whole[:-99] + bytes(99))
@@ -128,6 +130,9 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         node.cli("backup", "restore", "db", "gone", "--at", good, "--wait")
         expect_content(node, "gone", content)
         is_cut()
+        part.write_bytes(whole)
+        expect("no damage found" in node.text("backup", "verify", "db"), "the part that was put back counts as damaged")
+        expect(exported(node, "db", url, "--at", "latest") == disk.digest(), "the part that was put back is not used")
 
 
 def marker_of(node, name):

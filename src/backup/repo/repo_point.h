@@ -155,8 +155,8 @@ OX_CHECKED int repo_points_outcome(struct target *target, const struct uuid *vol
 				   const struct point_list *chain, size_t count, struct point_step *out,
 				   struct objects_why *why);
 
-/* Reads all points after after_ms, and counts the damaged parts; `first_damage` may be NULL. Unless control->is_read_only, it marks them, so
- * that every listing ends the chain there. */
+/* Reads all points after after_ms, and counts the damaged parts that had no mark; `first_damage` may be NULL. Unless control->is_read_only, it marks them, so
+ * that every listing ends the chain there, and deletes the marks of good parts. */
 OX_CHECKED int repo_points_verify(struct target *target, const struct uuid *volume_id, uint64_t after_ms,
 				  struct repo_control *control, uint64_t *damaged_count,
 				  struct objects_why *first_damage, struct objects_why *why);

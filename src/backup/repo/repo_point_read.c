@@ -9,6 +9,7 @@ struct fetch {
 	void *object;
 	size_t object_bytes;
 	struct point_part part;
+	bool is_marked;
 	int err; /* OXE_NOENT, OXE_CORRUPT or OXE_VERSION */
 };
 
@@ -207,15 +208,22 @@ int repo_points_verify(struct target *target, const struct uuid *volume_id, uint
 		err = point_parts_list(&r.volume, after_ms, POINT_LATEST, &parts, &count, why);
 	for (size_t i = 0; !err && i < count;) {
 		for (; i < count && r.count < PARTS_AT_ONCE; i++)
-			if (!parts[i].is_marked && parts[i].name.from_tag != parts[i].name.to_tag &&
-			    parts[i].name.to_tag != POINT_TAG_END)
+			if (parts[i].name.from_tag != parts[i].name.to_tag &&
+			    parts[i].name.to_tag != POINT_TAG_END) {
 				fetch_add(&r, &parts[i].name);
+				r.fetches[r.count - 1].is_marked = parts[i].is_marked;
+			}
 		err = parallel_run(r.count, PARTS_AT_ONCE, part_fetch, &r, why);
 		/* One that is gone needs no mark, and retention may have deleted it meanwhile. */
 		for (const struct fetch *f = r.fetches; !err && f < r.fetches + r.count; f++) {
 			if (f->err == OXE_VERSION)
 				err = fetch_failed(f, why);
-			if (f->err != OXE_CORRUPT)
+			if (!f->err && f->is_marked && !r.task.control->is_read_only)
+				err = objects_delete(target->store,
+						     point_key(&r.volume, &f->name, DAMAGED_SUFFIX,
+							       (char[OBJECTS_KEY_MAX]){0}),
+						     why);
+			if (f->err != OXE_CORRUPT || f->is_marked)
 				continue;
 			if (!(*damaged_count)++)
 				(void)fetch_failed(f, first_damage);

@@ -206,7 +206,7 @@ static struct js *findings_add(const struct node *n, const struct job *job, cons
 }
 
 static int points_verify(struct open_target *t, const struct uuid *volume_id, struct repo_verified *found,
-			 uint64_t *damaged_count, struct node_why *why)
+			 bool is_deep, uint64_t *damaged_count, struct node_why *why)
 {
 	struct objects_why said = {""}, first = {""};
 	struct point_position at;
@@ -215,8 +215,20 @@ static int points_verify(struct open_target *t, const struct uuid *volume_id, st
 		i++;
 	if (i == found->backups.count)
 		return 0;
-	const int err = repo_points_verify(t->public.target, volume_id, at.wall_ms, &t->control,
-					   damaged_count, &first, &said);
+	uint64_t good_ms = 0;
+	const struct backup_info *latest = &found->backups.backups[found->backups.count - 1];
+	int err = is_deep ? repo_points_verify(t->public.target, volume_id, at.wall_ms, &t->control,
+					       damaged_count, &first, &said)
+			  : 0;
+	/* A new chain has points before its backup is complete. */
+	if (!err && (backup_point_position(latest, &at) || latest->damaged_bytes))
+		err = repo_points_cut(t->public.target, &found->backups, &good_ms, &said);
+	if (good_ms && !*damaged_count) {
+		*damaged_count = 1;
+		(void)objects_fail(&first, OXE_CORRUPT,
+				   "A restore point of %s is missing or damaged, so none after %s can be restored.",
+				   latest->volume_name, js_time_format(good_ms * NS_PER_MS, (char[JS_TIME_MAX]){0}));
+	}
 	if (!*found->first_damage.text)
 		found->first_damage = first;
 	return target_failed(t, err, &said, why);
@@ -256,8 +268,8 @@ int verify_job_run(void *backups, struct job_run *run, struct node_why *why)
 		if (err && (err != OXE_NOENT || uuid_is_nil(&backup_id))) /* else that backup was deleted */
 			last_check_failed(b, run, job->target, &next, why);
 		uint64_t damaged_points = 0;
-		if (!err && is_deep && uuid_is_nil(&backup_id))
-			err = points_verify(t, &next, &found, &damaged_points, why);
+		if (!err && uuid_is_nil(&backup_id))
+			err = points_verify(t, &next, &found, is_deep, &damaged_points, why);
 		/* One good backup says nothing about the volume's others. */
 		if (!err)
 			err = uuid_is_nil(&backup_id) || found.damaged_count
