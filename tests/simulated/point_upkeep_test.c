@@ -320,6 +320,25 @@ WATCHED(a_verification_finds_a_damaged_point_and_starts_a_backup, ALONE)
 	gap_is_told_and_mended(before_ms, &before);
 }
 
+WATCHED(a_restore_that_meets_a_damaged_point_starts_a_backup_at_once, THREE)
+{
+	static struct content before;
+	uint64_t before_ms;
+	point_spoil(OBJECTS_FLIP_BIT, &before_ms, &before);
+	must("POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"at\":\"latest\",%s}", placement());
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(count_of("backups") == 2);
+}
+
+WATCHED(a_recent_gap_starts_a_backup_within_minutes, ALONE)
+{
+	static struct content before;
+	uint64_t before_ms;
+	point_spoil(OBJECTS_REMOVE, &before_ms, &before);
+	fiber_sleep(400 * NS_PER_S);
+	EXPECT(count_of("backups") == 2);
+}
+
 WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, THREE)
 {
 	points_begin(NEVER ",\"every_s\":5");

@@ -15,6 +15,7 @@
 #define READS_AT_ONCE  8u
 #define LATE_INTERVALS 6u
 #define LATE_MIN_MS    (5 * 60 * 1000u)
+#define RECENT_MS      (30 * 60 * 1000u) /* twice that is one listing at any interval */
 #define TERM_EVERY_MS  (5 * 60 * 1000u)
 
 /* A snapshot that the chain passes through. */
@@ -109,6 +110,22 @@ uint64_t point_sender_news(struct backups *b, const struct point_sender *s)
 {
 	const struct document *last = last_document(b->node, &s->volume_id, s->target);
 	return last ? last->revision : 0;
+}
+
+void point_senders_suspect(struct backups *b)
+{
+	document_for_each(d, node_facts(b->node), DOCUMENT_JOB)
+	{
+		const struct js *spec = js_get(d->value, "spec");
+		const struct uuid id = document_uuid(spec, "source_volume_id");
+		const bool has_failed = document_u64(spec, "point_count") &&
+					document_is(d->value, "error", err_name(OXE_CORRUPT));
+		struct point_sender *s = has_failed ? point_sender_find(b, &id) : NULL;
+		if (s && d->revision > s->failed_restore_revision) {
+			s->failed_restore_revision = d->revision;
+			s->is_suspect = true;
+		}
+	}
 }
 
 /* ---- the target ---- */
@@ -385,6 +402,27 @@ static int part_read(void *ctx, const struct point_part *part)
 	return parallel_run(part->count, READS_AT_ONCE, range_read, &(struct part_reading){ctx, part}, NULL);
 }
 
+/* A standby in another cluster can tell of damage only by its mark. The hourly check finds what is older, or what a failure here misses. */
+static void recent_list(struct step *t, uint64_t now_ms)
+{
+	struct point_sender *s = t->sender;
+	struct point_list chain = {0};
+	if (s->recent->wall_ms && now_ms - s->listed_ms < TERM_EVERY_MS)
+		return;
+	s->listed_ms = now_ms;
+	const bool is_cut =
+		s->recent->wall_ms && !uuid_equal(&s->recent->content_id, &s->at.content_id) &&
+		repo_points_follow(t->target->public.target, &s->volume_id, s->recent, s->at.wall_ms, &chain,
+				   NULL) == 0 &&
+		(!chain.count || chain.points[chain.count - 1].to_tag != point_tag(&s->at.content_id));
+	point_list_free(&chain);
+	s->is_suspect |= is_cut;
+	if (is_cut || !s->recent->wall_ms || s->at.wall_ms - s->recent[1].wall_ms > RECENT_MS) {
+		s->recent[0] = is_cut || !s->recent->wall_ms ? s->at : s->recent[1];
+		s->recent[1] = s->at;
+	}
+}
+
 static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 {
 	struct point_sender *s = t->sender;
@@ -398,6 +436,7 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	backup_list_free(&list);
 	if (err)
 		return err;
+	recent_list(t, wall_ms);
 	err = repo_point_send(t->target->public.target, &s->volume_id, &step,
 			      s->may_be_begun && t->to != t->from,
 			      &(struct point_source){changes_list, part_read, t}, &control, &said);
@@ -482,10 +521,13 @@ static int step_take(struct step *t, struct node_why *why)
 
 int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why)
 {
+	const bool was_suspect = s->is_suspect;
+	s->is_suspect = false;
 	struct step t = {.backups = b, .sender = s};
 	int err = target_borrow(&t, why);
 	if (!err)
 		err = points_check(t.target, s, why);
+	s->is_suspect |= err && was_suspect;
 	target_return(&t, err != 0);
 	s->failed_checks = err ? s->failed_checks + 1 : 0;
 	return err;

@@ -46,6 +46,10 @@ struct point_sender {
 	uint64_t reverting_until_ns; /* it takes no snapshot, which that note would lack */
 	bool is_taking;
 
+	bool is_suspect; /* of a gap, so a check is due at once */
+	struct point_position recent[2]; /* earlier positions; the chain is listed from the first now and then */
+	uint64_t listed_ms, failed_restore_revision;
+
 	/* Of the last check. */
 	struct point_window window;	   /* the latest; zeroed: there is none */
 	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
@@ -79,6 +83,8 @@ uint64_t point_sender_news(struct backups *b, const struct point_sender *s);
 /* Sets is_base in those of a volume's backups that its points need (P6). keep_s counts if it has no sender. */
 void point_bases_mark(struct backups *b, const char *target, uint64_t keep_s, struct backup_entry *entries,
 		      size_t count);
+/* Sets is_suspect in the senders of volumes whose points a restore has just failed on. */
+void point_senders_suspect(struct backups *b);
 /* Ends the requests of all steps, for good. */
 void point_senders_cancel(struct backups *b);
 

@@ -17,6 +17,7 @@ struct standby {
 	bool is_target_at_fault; /* of the last error */
 	bool is_pinned;		 /* at its group's run, for a promotion */
 	bool has_final_backup;	 /* so its group can no longer go back to a hand-over that it holds */
+	bool may_be_cut;	 /* its chain, by the last listing */
 	bool was_listed;	 /* by the last look */
 	uint32_t looks;
 	uint64_t repair_due_ns;

@@ -171,6 +171,7 @@ int standby_points_follow(struct standby *s, struct node_why *why)
 	s->looked_ns = now_ns(s);
 	int err = chain_list(s, &s->at, POINT_LATEST, &chain, why);
 	const struct point end = chain_end(&s->at, &chain);
+	s->may_be_cut = chain.may_be_cut;
 	if (!err && end.to_tag != point_tag(&s->at.content_id))
 		s->changed_ns = s->looked_ns;
 	if (!standby_is_to_be_promoted(s))

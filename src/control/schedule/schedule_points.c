@@ -174,7 +174,7 @@ static void sender_run(struct duty *d, const struct uuid *volume_id)
 	else if (!sender->err && !sender->is_cut)
 		sender->backups_asked = 0;
 	sender->is_running = false;
-	if (sender->awaited_ms)
+	if (sender->awaited_ms || sender->is_suspect)
 		duty_wake(&ss->point_checks);
 	if (sender->err && !earlier_err && !node_is_stopping(d->node))
 		LOG_WARN("points.interrupted", sender->why.message, F_UUID("volume", volume_id),
@@ -258,6 +258,8 @@ static uint64_t check_wait_ns(const struct point_sender *s, uint64_t news)
 	const uint64_t rest_ns = u64_min(s->window.point_count * REST_PER_POINT_NS, CHECK_EVERY_NS);
 	if (s->failed_checks)
 		return CHECK_RETRY_NS;
+	if (s->is_suspect)
+		return 0;
 	if (s->awaited_ms)
 		return s->at.wall_ms >= s->awaited_ms ? 0 : CHECK_EVERY_NS;
 	if (news != s->checked_revision)
@@ -270,6 +272,7 @@ static void checks_find(struct duty *d)
 	const struct schedules *ss = d->ctx;
 	const struct point_sender *s;
 	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
+	point_senders_suspect(ss->backups);
 	list_for_each (s, point_senders(ss->backups), link) {
 		const uint64_t news = point_sender_news(ss->backups, s);
 		const uint64_t due_ns = s->checked_wall_ns + check_wait_ns(s, news);
