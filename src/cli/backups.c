@@ -155,9 +155,14 @@ void windows_remark(const struct cli *cli, const struct js *listing)
 		const bool names_target =
 			!js_path_is(js_at(windows, 0), "target",
 				    js_path_text(js_at(windows, js_length(windows) - 1), "target"));
+		const char *id = js_path_text(w, "volume_id");
+		bool names_id = false;
+		for (size_t j = 0; j < js_length(windows); j++)
+			names_id |= !js_path_is(js_at(windows, j), "volume_id", id);
 		point_window_round(&first_ms, &last_ms);
 		show_remark(
-			cli, "%s can be restored%s%s to any time from %s until %s", js_path_text(w, "volume"),
+			cli, "%s%s%s%s can be restored%s%s to any time from %s until %s", js_path_text(w, "volume"),
+			names_id ? " (" : "", names_id ? id : "", names_id ? ")" : "",
 			names_target ? " from target " : "", names_target ? js_path_text(w, "target") : "",
 			moment_format(first_ms * NS_PER_MS, first), moment_format(last_ms * NS_PER_MS, last));
 		if (has_jump)

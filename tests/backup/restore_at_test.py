@@ -135,6 +135,24 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         expect(exported(node, "db", url, "--at", "latest") == disk.digest(), "the part that was put back is not used")
 
 
+def a_time_finds_the_volume_that_had_the_name_then():
+    with site() as node:
+        disk, url = Disk(node, size_bytes=4 * MIB).fill(), f"file://{node.folder}"
+        protect(node, url, "db")
+        early, content = point_of(disk.scatter(9))
+        digest = disk.digest()
+        late, _ = point_of(disk.scatter(9))
+        node.cli("volume", "delete", "db", "--yes")
+        node.cli("backup", "restore", "db", "db", "--at", late, "--wait")
+        node.cli("schedule", "update", "s", "--volume", "db")
+        wait_until(lambda: len(windows(node)) == 2, "the new volume's window", 60)
+        node.cli("backup", "restore", "db", "x", "--at", early, "--wait")
+        expect_content(node, "x", content)
+        expect(exported(node, "db", url, "--at", early) == digest, "the export differs")
+        expect(node.oxbow("backup", "show", "db", "--at", early)["volume_id"] == disk.id, "another volume is shown")
+        expect(f"db ({disk.id}) can be restored" in node.text("backup", "list", "db"), "the windows have no ids")
+
+
 def marker_of(node, name):
     """Its source and position."""
     marker = next(s["name"] for s in node.api.snapshots(name) if s["name"].startswith("oxbow.incomplete."))
@@ -230,7 +248,8 @@ def a_group_is_restored_to_the_last_point_that_all_its_volumes_have():
             expect_content(other, disk.name, content)
 
 
-TESTS = [times_are_local_and_everything_that_is_shown_can_be_typed, a_damaged_or_missing_point_names_the_last_good_time,
+TESTS = [a_time_finds_the_volume_that_had_the_name_then,
+         times_are_local_and_everything_that_is_shown_can_be_typed, a_damaged_or_missing_point_names_the_last_good_time,
          a_replay_goes_on_after_a_fail_over_and_another_restore_starts_again, all_volumes_are_restored_to_one_time,
          a_group_is_restored_to_the_last_point_that_all_its_volumes_have]
 

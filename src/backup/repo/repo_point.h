@@ -119,6 +119,11 @@ OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volum
 				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
 				 struct objects_why *why);
 
+/* The same. If the volume lacks that time, it takes the one that had the name `ref` then, which out->base tells. */
+OX_CHECKED int repo_point_choose_named(struct target *target, const char *ref, const struct uuid *volume_id,
+				       uint64_t at_ms, char *(*format)(uint64_t wall_ns, char *text),
+				       struct point_choice *out, struct objects_why *why);
+
 /* Before a promotion stores `term`: ends the chains of earlier terms at their last points up to until_ms, for every later listing. So it does
  * not matter what the former cluster sends until it learns of the promotion. */
 OX_CHECKED int repo_points_end(struct target *target, const struct uuid *volume_id, const struct term *term,

@@ -429,6 +429,43 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 	return err;
 }
 
+int repo_point_choose_named(struct target *target, const char *ref, const struct uuid *volume_id,
+			    uint64_t at_ms, char *(*format)(uint64_t wall_ns, char *text),
+			    struct point_choice *out, struct objects_why *why)
+{
+	const int refusal = repo_point_choose(target, volume_id, at_ms, format, out, why);
+	if (refusal != OXE_RANGE || at_ms == POINT_LATEST)
+		return refusal;
+	struct backup_list all = {0};
+	struct objects_why cause = {""};
+	struct text ids = {0};
+	const struct uuid *found = NULL;
+	size_t count = 0;
+	int err = target_list_named(target, ref, &all, &cause);
+	for (size_t i = 0; !err && i < all.count; i++) {
+		const struct uuid *id = &all.backups[i].volume_id;
+		if (uuid_equal(id, volume_id) || (i && uuid_equal(id, &all.backups[i - 1].volume_id)))
+			continue;
+		point_list_free(&out->chain);
+		err = repo_point_choose(target, id, at_ms, format, out, &cause);
+		if (!err && backup_is_of_volume(&out->base, ref)) {
+			text_printf(&ids, "%s%s", count++ ? " or " : "",
+				    uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}));
+			found = id;
+		}
+		err = err == OXE_RANGE ? 0 : err;
+	}
+	point_list_free(&out->chain);
+	err = err	  ? objects_fail(why, err, "%s", cause.text)
+	      : count > 1 ? objects_fail(why, OXE_RANGE, "Several volumes were named %s then. Use the id: %s.",
+					 ref, text_get(&ids))
+	      : found	  ? repo_point_choose(target, found, at_ms, format, out, why)
+			  : refusal;
+	text_free(&ids);
+	backup_list_free(&all);
+	return err;
+}
+
 /* ---- ending and deleting ---- */
 
 int repo_points_end(struct target *target, const struct uuid *volume_id, const struct term *term,

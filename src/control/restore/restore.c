@@ -167,12 +167,12 @@ struct source {
 };
 
 /* Replaces the volume's latest backup by the one on which the point stands. */
-static int source_point_find(struct backup_target *t, uint64_t at_ms, struct source *source,
+static int source_point_find(struct backup_target *t, const char *ref, uint64_t at_ms, struct source *source,
 			     struct objects_why *cause)
 {
 	struct point_choice *choice = mem_alloc(sizeof(*choice));
 	const struct point_list *chain = &choice->chain;
-	int err = repo_point_choose(t->target, &source->info.volume_id, at_ms, js_time_format, choice, cause);
+	int err = repo_point_choose_named(t->target, ref, &source->info.volume_id, at_ms, js_time_format, choice, cause);
 	if (!err) {
 		struct point_step outcome = {.size_bytes = choice->base.size_bytes};
 		source->info = choice->base;
@@ -254,7 +254,7 @@ static int source_find(struct restores *r, const struct restore_request *request
 		backup_absence_check(t, request->backup);
 	out->size_bytes = err ? 0 : out->info.size_bytes;
 	if (!err && request->at_ms)
-		err = source_point_find(t, request->at_ms, out, &cause);
+		err = source_point_find(t, request->backup, request->at_ms, out, &cause);
 	else if (!err && request->mode != RESTORE_STANDBY && !strchr(request->backup, '@'))
 		out->points.later_ms = later_point_ms(t, &out->info);
 	out->newer_has_vanished =
