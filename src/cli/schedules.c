@@ -234,7 +234,9 @@ static int changed(struct cli *cli, struct answer a, const char *what)
 		  is_paused ? "no runs until 'oxbow schedule resume'" : "next run ",
 		  is_paused ? "" : js_path_text(a.body, "next_text"));
 	const uint64_t every_s = js_path_u64(a.body, "every_s");
-	if (every_s && (cli->values[OPT_POINTS_EVERY] || cli->values[OPT_KEEP_POINTS]))
+	if (every_s && is_paused)
+		show_remark(cli, "Its restore points stop too, so the time until then cannot be restored.");
+	else if (every_s && (cli->values[OPT_POINTS_EVERY] || cli->values[OPT_KEEP_POINTS]))
 		show_remark(cli,
 			    "Restore points: %s. A busy volume makes about %llu uploads and as many reads "
 			    "a month for them, and a standby as many listings.",

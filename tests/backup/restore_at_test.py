@@ -89,6 +89,7 @@ def times_are_local_and_everything_that_is_shown_can_be_typed():
         node.cli("backup", "restore", "db", "--into", "plain", "--at", "latest", "--yes", "--wait")
         expect_content(node, "plain", grown)
 
+        expect("restore points stop too" in node.text("schedule", "pause", "s"), "a pause says nothing of points")
         node.cli("schedule", "update", "s", "--every", "0")
         disk.scatter(3).back_up("later", "--no-keep-snapshot")
         expect(exported(node, "db", url, "--at", "latest") == disk.digest(), "'latest' is older than the latest backup")

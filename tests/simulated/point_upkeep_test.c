@@ -359,6 +359,28 @@ WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, TH
 	restore_gives(window_ms("last"), &model);
 }
 
+WATCHED(a_volume_whose_first_backup_is_refused_is_told_with_the_reason, ALONE, .encryption = true)
+{
+	volume_add("v", MiB, "\"pool\":\"a\",\"encrypted\":true");
+	target_add();
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"action\":\"backup\",\"all_volumes\":true," NEVER ",\"every_s\":5}");
+	fiber_sleep(400 * NS_PER_S);
+	EXPECT(shows("/v1/health/cluster", "") &&
+	       strstr(document_text(replied_condition("PointsBehind"), "message"), "is encrypted"));
+}
+
+WATCHED(a_refusal_counts_the_windows_that_it_does_not_name, ALONE)
+{
+	static struct content before;
+	uint64_t before_ms;
+	point_spoil(OBJECTS_REMOVE, &before_ms, &before);
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(ask(A, "GET", "/v1/backups/v?at=2001-01-01T00:00:00.000Z", "%s", "") == 400 &&
+	       strstr(replied("error.message"), ", or in 1 other window"));
+}
+
 /* ---- groups ---- */
 
 static struct counting {

@@ -370,12 +370,15 @@ static int windows_name(struct target *target, const struct backup_list *backups
 	point_windows_trim(windows, &count);
 	while (later < count && windows[later].first_ms <= at_ms)
 		later++;
-	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++) {
+	size_t others = count;
+	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++, others--) {
 		point_window_round(&windows[i].first_ms, &windows[i].last_ms);
 		text_printf(&text, "%sfrom %s until %s", text.len_bytes ? ", and " : "",
 			    format(windows[i].first_ms * NS_PER_MS, first),
 			    format(windows[i].last_ms * NS_PER_MS, last));
 	}
+	if (others)
+		text_printf(&text, ", or in %zu other window%s", others, others == 1 ? "" : "s");
 	const char *name = backups->count ? backups->backups[backups->count - 1].volume_name : "the volume";
 	if (!err && !count)
 		err = objects_fail(why, OXE_RANGE, "%s has no restore points.", name);

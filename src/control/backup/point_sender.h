@@ -64,6 +64,7 @@ struct point_sender {
 	uint64_t group_slot;
 	struct node_why group_why; /* why the last point of the group failed, if this member takes them */
 	bool is_running, is_checking;
+	struct node_why backup_why; /* why the last backup that it asked for was refused */
 	uint64_t due_wall_ns, backup_asked_ns, checked_wall_ns, checked_revision;
 	uint32_t backups_asked;
 };

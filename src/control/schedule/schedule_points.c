@@ -128,6 +128,7 @@ static void first_backup_ask(struct schedules *ss, const struct schedule *s, str
 					       .returns_at_once = true,
 					       .limit_bytes_per_s = s->bytes_per_s};
 	sender->err = backup_create(ss->backups, &request, &created, &sender->why);
+	sender->backup_why = sender->err ? sender->why : (struct node_why){0};
 }
 
 static void settings_take(struct schedules *ss, struct point_sender *sender, const struct schedule *s)
