@@ -160,11 +160,12 @@ void windows_remark(const struct cli *cli, const struct js *listing)
 		for (size_t j = 0; j < js_length(windows); j++)
 			names_id |= !js_path_is(js_at(windows, j), "volume_id", id);
 		point_window_round(&first_ms, &last_ms);
-		show_remark(
-			cli, "%s%s%s%s can be restored%s%s to any time from %s until %s", js_path_text(w, "volume"),
-			names_id ? " (" : "", names_id ? id : "", names_id ? ")" : "",
-			names_target ? " from target " : "", names_target ? js_path_text(w, "target") : "",
-			moment_format(first_ms * NS_PER_MS, first), moment_format(last_ms * NS_PER_MS, last));
+		show_remark(cli, "%s%s%s%s can be restored%s%s to any time from %s until %s",
+			    js_path_text(w, "volume"), names_id ? " (" : "", names_id ? id : "",
+			    names_id ? ")" : "", names_target ? " from target " : "",
+			    names_target ? js_path_text(w, "target") : "",
+			    moment_format(first_ms * NS_PER_MS, first),
+			    moment_format(last_ms * NS_PER_MS, last));
 		if (has_jump)
 			show_remark(cli, "  It has no point between %s and %s.",
 				    moment_format(from_ms * NS_PER_MS, first),
@@ -252,7 +253,8 @@ int backup_verify_run(struct cli *cli)
 		show_done(cli, &done, "%llu of %llu backups %s damaged:", damaged, count,
 			  damaged == 1 ? "is" : "are");
 	else if (points)
-		show_done(cli, &done, "%llu backup%s verified, but restore points have %llu damaged or missing part%s",
+		show_done(cli, &done,
+			  "%llu backup%s verified, but restore points have %llu damaged or missing part%s",
 			  count, count == 1 ? "" : "s", points, points == 1 ? "" : "s");
 	else if (*first_damage && !missing)
 		show_done(cli, &done, "%llu backup%s verified, but another may be lost", count,

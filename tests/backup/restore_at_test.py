@@ -116,8 +116,8 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         def is_cut():
             for command in (("restore", "db", "x"), ("restore", "db", "--into", "other", "--yes"), ("show", "db"),
                             ("export", "db", f"{node.folder}.img", "--from", url)):
-                said = refused(node, "Give the last good time", "backup", *command, "--at", "latest", "--time-zone", "UTC")
-                expect(good[11:19] in said, said)
+                said = refused(node, "Give the last good time", "backup", *command, "--at", "latest")
+                expect(f"{datetime.datetime.fromisoformat(good).astimezone():%H:%M:%S}" in said, said)
             refused(node, "is missing or damaged, so none after", "backup", "verify", "db")
             refused(node, "is missing or damaged, so none after", "backup", "verify", "db", "--quick")
 

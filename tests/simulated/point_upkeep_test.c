@@ -1,5 +1,6 @@
 /* point_upkeep_test.c: restore points expire, their gaps and delays are told and mended, and the members of a group share their instants. */
 #include "backup/repo/repo_point.h"
+#include "data/export/keyring.h"
 #include "doubles/watched.h"
 
 #include <stdio.h>
@@ -359,7 +360,16 @@ WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, TH
 	restore_gives(window_ms("last"), &model);
 }
 
-WATCHED(a_volume_whose_first_backup_is_refused_is_told_with_the_reason, ALONE, .encryption = true)
+static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *words)
+{
+	(void)machine;
+	(void)is_urgent;
+	*words = '\0';
+	CHECK(!keyring_parse(out, MASTER_KEY_DEFAULT_NAME, (uint8_t[MASTER_KEY_BYTES]){0xff},
+			     MASTER_KEY_BYTES));
+}
+
+WATCHED(a_volume_whose_first_backup_is_refused_is_told_with_the_reason, ALONE, .master_keys_load = keys_load)
 {
 	volume_add("v", MiB, "\"pool\":\"a\",\"encrypted\":true");
 	target_add();
@@ -377,8 +387,8 @@ WATCHED(a_refusal_counts_the_windows_that_it_does_not_name, ALONE)
 	point_spoil(OBJECTS_REMOVE, &before_ms, &before);
 	must("POST", SCHEDULE "/run", "%s", "");
 	fiber_sleep(30 * NS_PER_S);
-	EXPECT(ask(A, "GET", "/v1/backups/v?at=2001-01-01T00:00:00.000Z", "%s", "") == 400 &&
-	       strstr(replied("error.message"), ", or in 1 other window"));
+	EXPECT(call(A, "GET", "/v1/backups/v?at=2001-01-01T00:00:00.000Z", "%s", "") == 400 &&
+	       strstr(scenario.reply, ", or in 1 other window"));
 }
 
 /* ---- groups ---- */

@@ -1331,8 +1331,7 @@ static void gap_plot(void)
 	point_damage(times_ms[3], scenario.variant & 1 ? OBJECTS_FLIP_BIT : OBJECTS_REMOVE);
 	point_await(HOME, times_ms[2]);
 	if (scenario.variant & 2) {
-		AWAIT(shows("/v1/health/cluster", "the restore point after"));
-		EXPECT(shows("/v1/health/cluster", "StandbyBehind"));
+		AWAIT(reports(HOME, "cannot follow: the restore point after"));
 		EXPECT(backup_succeeds(AWAY));
 		point_await(HOME, point_make(AWAY));
 	}

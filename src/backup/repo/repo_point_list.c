@@ -117,7 +117,8 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms
 		       name->to_tag == point.to_tag;
 		     name = &parts[++i].name) {
 			out->newest_is_marked |= parts[i].is_marked;
-			if (parts[i].is_marked || name->begin_bytes > covered_bytes || name->end_bytes <= covered_bytes)
+			if (parts[i].is_marked || name->begin_bytes > covered_bytes ||
+			    name->end_bytes <= covered_bytes)
 				continue;
 			covered_bytes = name->end_bytes;
 			point.stored_bytes += parts[i].stored_bytes;
@@ -459,11 +460,12 @@ int repo_point_choose_named(struct target *target, const char *ref, const struct
 		err = err == OXE_RANGE ? 0 : err;
 	}
 	point_list_free(&out->chain);
-	err = err	  ? objects_fail(why, err, "%s", cause.text)
-	      : count > 1 ? objects_fail(why, OXE_RANGE, "Several volumes were named %s then. Use the id: %s.",
-					 ref, text_get(&ids))
-	      : found	  ? repo_point_choose(target, found, at_ms, format, out, why)
-			  : refusal;
+	err = err ? objects_fail(why, err, "%s", cause.text)
+	      : count > 1
+		      ? objects_fail(why, OXE_RANGE, "Several volumes were named %s then. Use the id: %s.",
+				     ref, text_get(&ids))
+	      : found ? repo_point_choose(target, found, at_ms, format, out, why)
+		      : refusal;
 	text_free(&ids);
 	backup_list_free(&all);
 	return err;

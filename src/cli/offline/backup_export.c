@@ -341,8 +341,9 @@ static void point_choose(struct export *e, struct target *target)
 	if (!point_time_value(e->cli, &at_ns))
 		return;
 	image_close(e->image);
-	if (repo_point_choose_named(target, e->cli->args[0], &volume_id, at_ns ? at_ns / NS_PER_MS : POINT_LATEST, moment_format,
-			      &e->point, &why) != 0 ||
+	if (repo_point_choose_named(target, e->cli->args[0], &volume_id,
+				    at_ns ? at_ns / NS_PER_MS : POINT_LATEST, moment_format, &e->point,
+				    &why) != 0 ||
 	    target_image_open(target, &e->point.base.volume_id, &e->point.base.id, &e->image, &why) != 0)
 		fail(EXIT_FAILED, "", "%s", why.text);
 }

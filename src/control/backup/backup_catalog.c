@@ -142,8 +142,8 @@ int backup_point_choose(struct backups *b, const char *target, const char *ref, 
 	if (!err)
 		err = target_failed(t, backup_target_find(&t->public, ref, &latest, &said), &said, why);
 	if (!err) {
-		err = repo_point_choose_named(t->public.target, ref, &latest.volume_id, at_ms, js_time_format, out,
-					&said);
+		err = repo_point_choose_named(t->public.target, ref, &latest.volume_id, at_ms, js_time_format,
+					      out, &said);
 		err = err == OXE_RANGE ? backup_point_refuse(target, &latest, &said, why)
 				       : target_failed(t, err, &said, why);
 	}

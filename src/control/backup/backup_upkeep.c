@@ -225,9 +225,10 @@ static int points_verify(struct open_target *t, const struct uuid *volume_id, st
 		err = repo_points_cut(t->public.target, &found->backups, &good_ms, &said);
 	if (good_ms && !*damaged_count) {
 		*damaged_count = 1;
-		(void)objects_fail(&first, OXE_CORRUPT,
-				   "A restore point of %s is missing or damaged, so none after %s can be restored.",
-				   latest->volume_name, js_time_format(good_ms * NS_PER_MS, (char[JS_TIME_MAX]){0}));
+		(void)objects_fail(
+			&first, OXE_CORRUPT,
+			"A restore point of %s is missing or damaged, so none after %s can be restored.",
+			latest->volume_name, js_time_format(good_ms * NS_PER_MS, (char[JS_TIME_MAX]){0}));
 	}
 	if (!*found->first_damage.text)
 		found->first_damage = first;

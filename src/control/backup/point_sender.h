@@ -32,7 +32,7 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
-	uint64_t idle_memo; /* for point_snapshot_is_behind() */
+	uint64_t idle_memo;	  /* for point_snapshot_is_behind() */
 	struct uuid hand_over_id; /* of a demotion's snapshot, which even a group's chain passes through */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
 	bool needs_backup;	  /* no snapshot has a content that the target has */
@@ -47,7 +47,8 @@ struct point_sender {
 	bool is_taking;
 
 	bool is_suspect; /* of a gap, so a check is due at once */
-	struct point_position recent[2]; /* earlier positions; the chain is listed from the first now and then */
+	struct point_position
+		recent[2]; /* earlier positions; the chain is listed from the first now and then */
 	uint64_t listed_ms, failed_restore_revision;
 
 	/* Of the last check. */

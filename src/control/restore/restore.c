@@ -172,7 +172,8 @@ static int source_point_find(struct backup_target *t, const char *ref, uint64_t 
 {
 	struct point_choice *choice = mem_alloc(sizeof(*choice));
 	const struct point_list *chain = &choice->chain;
-	int err = repo_point_choose_named(t->target, ref, &source->info.volume_id, at_ms, js_time_format, choice, cause);
+	int err = repo_point_choose_named(t->target, ref, &source->info.volume_id, at_ms, js_time_format,
+					  choice, cause);
 	if (!err) {
 		struct point_step outcome = {.size_bytes = choice->base.size_bytes};
 		source->info = choice->base;

@@ -739,8 +739,8 @@ static int catch_up(struct standby *s, struct node_why *why)
 	}
 	if (!err && s->may_be_cut && s->at.wall_ms) {
 		uint64_t good_ms;
-		err = restore_target_failed(s->run, repo_points_cut(s->target->target, &list, &good_ms, &cause),
-					    &cause, why);
+		err = restore_target_failed(
+			s->run, repo_points_cut(s->target->target, &list, &good_ms, &cause), &cause, why);
 		if (good_ms)
 			err = why_set(why, OXE_CORRUPT, "the restore point after %s is missing or damaged",
 				      js_time_format(good_ms * NS_PER_MS, (char[JS_TIME_MAX]){0}));

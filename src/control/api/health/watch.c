@@ -251,11 +251,11 @@ static void points_look(struct watch *w, const struct point_sender *s)
 	if (is_late)
 		FIND(&w->all, "PointsBehind", since(w, key_of("points/%s", v.name)), .node = w->node,
 		     .volume = v.name, .name = s->target, .amount = age_format(lag_ns, age),
-		     .detail = s->err		       ? s->why.message
+		     .detail = s->err					   ? s->why.message
 			       : s->needs_backup && *s->backup_why.message ? s->backup_why.message
-			       : s->needs_backup ? "it needs a backup first"
-			       : *s->group_why.message ? s->group_why.message
-			       : *s->group	       ? "it waits for its group"
+			       : s->needs_backup			   ? "it needs a backup first"
+			       : *s->group_why.message			   ? s->group_why.message
+			       : *s->group				   ? "it waits for its group"
 					   : "the next one is still being sent, or waits for those of other "
 					     "volumes",
 		     .cause = s->is_target_at_fault ? key_of("target/%s", s->target).text : NULL);
