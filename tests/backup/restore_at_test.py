@@ -239,14 +239,22 @@ def a_group_is_restored_to_the_last_point_that_all_its_volumes_have():
         wait_until(lambda: windows(node, "wal")[-1]["last"] >= last, "the point of the other volume", 60, 0.1)
         disks[0].scatter(5).back_up("alone")
         node.stop()
-        for part in parts_of(node.folder, common, "2100-01-01T00:00:00Z"):
-            if disks[1].id in str(part):
-                part.unlink()
+        lost = [part for part in parts_of(node.folder, common, "2100-01-01T00:00:00Z") if disks[1].id in str(part)]
+        for part in lost:
+            part.unlink()
         other.cli("target", "add", "t", url, "--read-only")
         steps = json.loads(other.cli("-o", "json", "backup", "restore", "--all", "--at", "latest", "--yes", "--wait", status=None).stdout)
         expect([step["point"] for step in steps["volumes"]] == [common, common], steps)
         for disk, content in zip(disks, wanted):
             expect_content(other, disk.name, content)
+
+        for disk in disks:
+            other.cli("volume", "delete", disk.name, "--yes")
+        for part in lost:
+            part.touch()
+            pathlib.Path(f"{part}.damaged").touch()
+        db, wal = other.api.call("GET", "/v1/restore-plan?at=latest")["volumes"]
+        expect(wal["action"] == "blocked" and common in wal["note"] and db["point"] == common, [db, wal])
 
 
 TESTS = [a_time_finds_the_volume_that_had_the_name_then,
