@@ -89,6 +89,7 @@ def times_are_local_and_everything_that_is_shown_can_be_typed():
         node.cli("backup", "restore", "db", "--into", "plain", "--at", "latest", "--yes", "--wait")
         expect_content(node, "plain", grown)
 
+        expect("restore points stop too" in node.text("schedule", "pause", "s"), "a pause says nothing of points")
         node.cli("schedule", "update", "s", "--every", "0")
         disk.scatter(3).back_up("later", "--no-keep-snapshot")
         expect(exported(node, "db", url, "--at", "latest") == disk.digest(), "'latest' is older than the latest backup")
@@ -112,6 +113,15 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         node.api.call("PATCH", f"/v1/jobs/{job['id']}", {"limit_bytes_per_s": 0})
         expect(f"the last good restore point is of {good}" in job_end(node, job["id"])["message"], job_end(node, job["id"]))
 
+        def is_cut():
+            for command in (("restore", "db", "x"), ("restore", "db", "--into", "other", "--yes"), ("show", "db"),
+                            ("export", "db", f"{node.folder}.img", "--from", url)):
+                said = refused(node, "Give the last good time", "backup", *command, "--at", "latest")
+                expect(f"{datetime.datetime.fromisoformat(good).astimezone():%H:%M:%S}" in said, said)
+            refused(node, "is missing or damaged, so none after", "backup", "verify", "db")
+            refused(node, "is missing or damaged, so none after", "backup", "verify", "db", "--quick")
+
+        is_cut()
         part.write_bytes(whole[:-99] + bytes(99))
         refused(node, "damaged. The last good one is of", "backup", "export", "db", f"{node.folder}.img", "--from", url, "--at", last)
         said = refused(node, "keeps its previous content", "backup", "restore", "db", "--into", "other", "--at", last, "--yes", "--wait")
@@ -120,6 +130,28 @@ def a_damaged_or_missing_point_names_the_last_good_time():
         expect(windows(node)[-1]["last"] == good, f"the window goes past the damage: {windows(node)}")
         node.cli("backup", "restore", "db", "gone", "--at", good, "--wait")
         expect_content(node, "gone", content)
+        is_cut()
+        part.write_bytes(whole)
+        expect("no damage found" in node.text("backup", "verify", "db"), "the part that was put back counts as damaged")
+        expect(exported(node, "db", url, "--at", "latest") == disk.digest(), "the part that was put back is not used")
+
+
+def a_time_finds_the_volume_that_had_the_name_then():
+    with site() as node:
+        disk, url = Disk(node, size_bytes=4 * MIB).fill(), f"file://{node.folder}"
+        protect(node, url, "db")
+        early, content = point_of(disk.scatter(9))
+        digest = disk.digest()
+        late, _ = point_of(disk.scatter(9))
+        node.cli("volume", "delete", "db", "--yes")
+        node.cli("backup", "restore", "db", "db", "--at", late, "--wait")
+        node.cli("schedule", "update", "s", "--volume", "db")
+        wait_until(lambda: len(windows(node)) == 2, "the new volume's window", 60)
+        node.cli("backup", "restore", "db", "x", "--at", early, "--wait")
+        expect_content(node, "x", content)
+        expect(exported(node, "db", url, "--at", early) == digest, "the export differs")
+        expect(node.oxbow("backup", "show", "db", "--at", early)["volume_id"] == disk.id, "another volume is shown")
+        expect(f"db ({disk.id}) can be restored" in node.text("backup", "list", "db"), "the windows have no ids")
 
 
 def marker_of(node, name):
@@ -207,17 +239,26 @@ def a_group_is_restored_to_the_last_point_that_all_its_volumes_have():
         wait_until(lambda: windows(node, "wal")[-1]["last"] >= last, "the point of the other volume", 60, 0.1)
         disks[0].scatter(5).back_up("alone")
         node.stop()
-        for part in parts_of(node.folder, common, "2100-01-01T00:00:00Z"):
-            if disks[1].id in str(part):
-                part.unlink()
+        lost = [part for part in parts_of(node.folder, common, "2100-01-01T00:00:00Z") if disks[1].id in str(part)]
+        for part in lost:
+            part.unlink()
         other.cli("target", "add", "t", url, "--read-only")
         steps = json.loads(other.cli("-o", "json", "backup", "restore", "--all", "--at", "latest", "--yes", "--wait", status=None).stdout)
         expect([step["point"] for step in steps["volumes"]] == [common, common], steps)
         for disk, content in zip(disks, wanted):
             expect_content(other, disk.name, content)
 
+        for disk in disks:
+            other.cli("volume", "delete", disk.name, "--yes")
+        for part in lost:
+            part.touch()
+            pathlib.Path(f"{part}.damaged").touch()
+        db, wal = other.api.call("GET", "/v1/restore-plan?at=latest")["volumes"]
+        expect(wal["action"] == "blocked" and common in wal["note"] and db["point"] == common, [db, wal])
 
-TESTS = [times_are_local_and_everything_that_is_shown_can_be_typed, a_damaged_or_missing_point_names_the_last_good_time,
+
+TESTS = [a_time_finds_the_volume_that_had_the_name_then,
+         times_are_local_and_everything_that_is_shown_can_be_typed, a_damaged_or_missing_point_names_the_last_good_time,
          a_replay_goes_on_after_a_fail_over_and_another_restore_starts_again, all_volumes_are_restored_to_one_time,
          a_group_is_restored_to_the_last_point_that_all_its_volumes_have]
 

@@ -1,5 +1,6 @@
 /* point_upkeep_test.c: restore points expire, their gaps and delays are told and mended, and the members of a group share their instants. */
 #include "backup/repo/repo_point.h"
+#include "data/export/keyring.h"
 #include "doubles/watched.h"
 #include "sim/sim_wall.h"
 
@@ -368,6 +369,25 @@ WATCHED(a_verification_finds_a_damaged_point_and_starts_a_backup, ALONE)
 	gap_is_told_and_mended(before_ms, &before);
 }
 
+WATCHED(a_restore_that_meets_a_damaged_point_starts_a_backup_at_once, THREE)
+{
+	static struct content before;
+	uint64_t before_ms;
+	point_spoil(OBJECTS_FLIP_BIT, &before_ms, &before);
+	must("POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"at\":\"latest\",%s}", placement());
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(count_of("backups") == 2);
+}
+
+WATCHED(a_recent_gap_starts_a_backup_within_minutes, ALONE)
+{
+	static struct content before;
+	uint64_t before_ms;
+	point_spoil(OBJECTS_REMOVE, &before_ms, &before);
+	fiber_sleep(400 * NS_PER_S);
+	EXPECT(count_of("backups") == 2);
+}
+
 WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, THREE)
 {
 	points_begin(NEVER ",\"every_s\":5");
@@ -429,6 +449,37 @@ WATCHED(a_node_whose_clock_is_ahead_calls_no_backup_overdue_or_unchecked, THREE)
 	EXPECT(call(C, "GET", "/v1/health/cluster", "%s", "") == 200 && replied_condition("ClockSkew"));
 	EXPECT(!replied_condition("BackupOverdue"));
 	EXPECT(!replied_condition("BackupUnchecked"));
+}
+
+static void keys_load(void *machine, bool is_urgent, struct keyring *out, char *words)
+{
+	(void)machine;
+	(void)is_urgent;
+	*words = '\0';
+	CHECK(!keyring_parse(out, MASTER_KEY_DEFAULT_NAME, (uint8_t[MASTER_KEY_BYTES]){0xff},
+			     MASTER_KEY_BYTES));
+}
+
+WATCHED(a_volume_whose_first_backup_is_refused_is_told_with_the_reason, ALONE, .master_keys_load = keys_load)
+{
+	volume_add("v", MiB, "\"pool\":\"a\",\"encrypted\":true");
+	target_add();
+	must("POST", "/v1/schedules",
+	     "{\"name\":\"s\",\"action\":\"backup\",\"all_volumes\":true," NEVER ",\"every_s\":5}");
+	fiber_sleep(400 * NS_PER_S);
+	EXPECT(shows("/v1/health/cluster", "") &&
+	       strstr(document_text(replied_condition("PointsBehind"), "message"), "is encrypted"));
+}
+
+WATCHED(a_refusal_counts_the_windows_that_it_does_not_name, ALONE)
+{
+	static struct content before;
+	uint64_t before_ms;
+	point_spoil(OBJECTS_REMOVE, &before_ms, &before);
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(call(A, "GET", "/v1/backups/v?at=2001-01-01T00:00:00.000Z", "%s", "") == 400 &&
+	       strstr(scenario.reply, ", or in 1 other window"));
 }
 
 /* ---- groups ---- */

@@ -1352,6 +1352,7 @@ static void gap_plot(void)
 	point_damage(times_ms[3], scenario.variant & 1 ? OBJECTS_FLIP_BIT : OBJECTS_REMOVE);
 	point_await(HOME, times_ms[2]);
 	if (scenario.variant & 2) {
+		AWAIT(reports(HOME, "cannot follow: the restore point after"));
 		EXPECT(backup_succeeds(AWAY));
 		point_await(HOME, point_make(AWAY));
 	}

@@ -61,6 +61,9 @@ static inline bool point_is_empty(const struct point *p)
 
 /* Whole points, oldest first. */
 struct point_list {
+	struct point newest; /* of all that were listed, be it whole or not */
+	bool newest_is_marked;
+	bool may_be_cut; /* of a chain: something follows that is no upload of its next point; see repo_points_cut() */
 	struct point *points;
 	size_t count;
 	struct point_name *parts;
@@ -74,6 +77,11 @@ void point_list_free(struct point_list *list);
 OX_CHECKED int repo_points_follow(struct target *target, const struct uuid *volume_id,
 				  const struct point_position *from, uint64_t until_ms,
 				  struct point_list *out, struct objects_why *why);
+
+/* Has the latest chain lost a point, so that what follows cannot be reached? Then *good_ms is the time of its end, and else 0.
+ * `backups` is target_list() of the volume. It lists the points since the backup before the last. */
+OX_CHECKED int repo_points_cut(struct target *target, const struct backup_list *backups, uint64_t *good_ms,
+			       struct objects_why *why);
 
 /* A time in which every moment can be restored, as the last point before it. */
 struct point_window {
@@ -113,10 +121,15 @@ struct point_choice {
 };
 
 /* The same for a person's request, to whom POINT_LATEST means the newest content, also if only a backup has that.
- * OXE_RANGE names the windows, with times from `format`, which writes up to 32 bytes. */
+ * That is refused if the chain is cut, and last_ms is then its end. OXE_RANGE names that or the windows, with times from `format`, which writes up to 32 bytes. */
 OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volume_id, uint64_t at_ms,
 				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
 				 struct objects_why *why);
+
+/* The same. If the volume lacks that time, it takes the one that had the name `ref` then, which out->base tells. */
+OX_CHECKED int repo_point_choose_named(struct target *target, const char *ref, const struct uuid *volume_id,
+				       uint64_t at_ms, char *(*format)(uint64_t wall_ns, char *text),
+				       struct point_choice *out, struct objects_why *why);
 
 /* Before a promotion stores `term`: ends the chains of earlier terms at their last points up to until_ms, for every later listing. So it does
  * not matter what the former cluster sends until it learns of the promotion. Without a term, it ends the latest chain. */
@@ -154,8 +167,8 @@ OX_CHECKED int repo_points_outcome(struct target *target, const struct uuid *vol
 				   const struct point_list *chain, size_t count, struct point_step *out,
 				   struct objects_why *why);
 
-/* Reads all points after after_ms, and counts the damaged parts; `first_damage` may be NULL. Unless control->is_read_only, it marks them, so
- * that every listing ends the chain there. */
+/* Reads all points after after_ms, and counts the damaged parts that had no mark; `first_damage` may be NULL. Unless control->is_read_only, it marks them, so
+ * that every listing ends the chain there, and deletes the marks of good parts. */
 OX_CHECKED int repo_points_verify(struct target *target, const struct uuid *volume_id, uint64_t after_ms,
 				  struct repo_control *control, uint64_t *damaged_count,
 				  struct objects_why *first_damage, struct objects_why *why);

@@ -89,7 +89,7 @@ int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64
 				(*out)[(*count)++] = part;
 			else if (suffix && !strcmp(suffix, DAMAGED_SUFFIX) && *count &&
 				 !memcmp(&(*out)[*count - 1].name, &part.name, sizeof(part.name)))
-				--*count;
+				(*out)[*count - 1].is_marked = true;
 		}
 	}
 	objects_listing_free(&p->listing);
@@ -111,10 +111,14 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms
 		const struct point_name *name = &parts[i].name;
 		struct point point = {name->wall_ms, name->from_tag, name->to_tag, .first_part = used};
 		uint64_t covered_bytes = 0;
+		out->newest = point;
+		out->newest_is_marked = false;
 		for (; i < count && name->wall_ms == point.wall_ms && name->from_tag == point.from_tag &&
 		       name->to_tag == point.to_tag;
 		     name = &parts[++i].name) {
-			if (name->begin_bytes > covered_bytes || name->end_bytes <= covered_bytes)
+			out->newest_is_marked |= parts[i].is_marked;
+			if (parts[i].is_marked || name->begin_bytes > covered_bytes ||
+			    name->end_bytes <= covered_bytes)
 				continue;
 			covered_bytes = name->end_bytes;
 			point.stored_bytes += parts[i].stored_bytes;
@@ -179,6 +183,13 @@ static struct repo_volume volume_of(struct target *target, const struct uuid *vo
 	return (struct repo_volume){container_of(target, struct repo, target), *volume_id};
 }
 
+static struct point chain_end(const struct point_position *from, const struct point_list *chain)
+{
+	return chain->count
+		       ? chain->points[chain->count - 1]
+		       : (struct point){.wall_ms = from->wall_ms, .to_tag = point_tag(&from->content_id)};
+}
+
 int repo_points_follow(struct target *target, const struct uuid *volume_id, const struct point_position *from,
 		       uint64_t until_ms, struct point_list *out, struct objects_why *why)
 {
@@ -188,6 +199,9 @@ int repo_points_follow(struct target *target, const struct uuid *volume_id, cons
 	const struct repo_volume volume = volume_of(target, volume_id);
 	const int err = whole_points_list(&volume, from->wall_ms, until_ms, out, why);
 	out->count = chain_keep(out->points, out->count, from, &out->is_ended);
+	const struct point end = chain_end(from, out);
+	out->may_be_cut = out->newest.wall_ms > end.wall_ms &&
+			  (out->newest_is_marked || out->newest.from_tag != end.to_tag);
 	return err;
 }
 
@@ -264,6 +278,52 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 	return err;
 }
 
+/* Does the newest point go back to a backup, or to the time before the last one? If it is then in no chain, its line was given up. */
+static bool newest_has_origin(const struct point_list *all, const struct base *bases, size_t count)
+{
+	uint64_t tag = all->newest.from_tag;
+	bool has_origin = false;
+	for (size_t i = all->count; !has_origin && i-- > 0;) {
+		const struct point *p = &all->points[i];
+		if (p->to_tag != tag && (p->to_tag != POINT_TAG_END || p->from_tag != tag))
+			continue;
+		has_origin = p->to_tag != tag || p->wall_ms <= bases[count - 1].at.wall_ms;
+		tag = p->from_tag;
+	}
+	for (size_t i = 0; i < count; i++)
+		has_origin |= point_tag(&bases[i].at.content_id) == tag;
+	return has_origin;
+}
+
+int repo_points_cut(struct target *target, const struct backup_list *backups, uint64_t *good_ms,
+		    struct objects_why *why)
+{
+	struct point_list all = {0}, chain = {0};
+	size_t count;
+	struct base *bases = bases_of(backups, &count);
+	int err = 0;
+	*good_ms = 0;
+	if (count) {
+		const struct repo_volume volume = volume_of(target, &bases->backup->volume_id);
+		const struct point_position *from = &bases[count - 1].at;
+		err = whole_points_list(&volume, bases[count > 1 ? count - 2 : 0].at.wall_ms, POINT_LATEST,
+					&all, why);
+		const bool has_origin = newest_has_origin(&all, bases, count);
+		if (!err && all.newest.wall_ms > from->wall_ms && (!has_origin || all.newest_is_marked))
+			err = repo_points_follow(target, &volume.id, from, POINT_LATEST, &chain, why);
+		const struct point end = chain_end(from, &chain);
+		bool is_cut = !err && chain.may_be_cut && (!has_origin || all.newest.from_tag == end.to_tag);
+		for (const struct point *p = all.points; p < all.points + all.count; p++)
+			is_cut &= p->to_tag != POINT_TAG_END || p->from_tag != end.to_tag ||
+				  p->wall_ms <= from->wall_ms;
+		*good_ms = is_cut ? end.wall_ms : 0;
+	}
+	point_list_free(&chain);
+	point_list_free(&all);
+	free(bases);
+	return err;
+}
+
 void point_windows_trim(struct point_window *windows, size_t *count)
 {
 	size_t expired = 0;
@@ -299,10 +359,7 @@ int repo_point_find(struct target *target, const struct backup_list *backups, ui
 		*base = bases[later - 1].backup;
 		err = repo_points_follow(target, &(*base)->volume_id, from,
 					 next ? next->wall_ms : POINT_LATEST, chain, why);
-		const struct point last = chain->count
-						  ? chain->points[chain->count - 1]
-						  : (struct point){.wall_ms = from->wall_ms,
-								   .to_tag = point_tag(&from->content_id)};
+		const struct point last = chain_end(from, chain);
 		is_in_window = at_ms == POINT_LATEST || at_ms <= last.wall_ms ||
 			       (next && last.to_tag == point_tag(&next->content_id));
 	}
@@ -323,18 +380,22 @@ static int windows_name(struct target *target, const struct backup_list *backups
 	point_windows_trim(windows, &count);
 	while (later < count && windows[later].first_ms <= at_ms)
 		later++;
-	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++) {
+	size_t others = count;
+	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++, others--) {
 		point_window_round(&windows[i].first_ms, &windows[i].last_ms);
 		text_printf(&text, "%sfrom %s until %s", text.len_bytes ? ", and " : "",
 			    format(windows[i].first_ms * NS_PER_MS, first),
 			    format(windows[i].last_ms * NS_PER_MS, last));
 	}
+	if (others)
+		text_printf(&text, ", or in %zu other window%s", others, others == 1 ? "" : "s");
 	const char *name = backups->count ? backups->backups[backups->count - 1].volume_name : "the volume";
 	if (!err && !count)
 		err = objects_fail(why, OXE_RANGE, "%s has no restore points.", name);
 	else if (!err)
-		err = objects_fail(why, OXE_RANGE, "%s cannot be restored to %s, only to a time %s.", name,
-				   format(at_ms * NS_PER_MS, first), text_get(&text));
+		err = objects_fail(why, OXE_RANGE, "%s cannot be restored to %s, only to a time %s%s.", name,
+				   format(at_ms * NS_PER_MS, first), text_get(&text),
+				   later == count ? "; --at latest takes the newest data" : "");
 	text_free(&text);
 	free(windows);
 	return err;
@@ -366,9 +427,56 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 	}
 	if (err == OXE_RANGE)
 		err = windows_name(target, &backups, at_ms, format, why);
+	uint64_t good_ms = 0;
+	if (!err && base && at_ms == POINT_LATEST && out->chain.may_be_cut &&
+	    base->created_wall_ns / NS_PER_MS < out->chain.newest.wall_ms)
+		err = repo_points_cut(target, &backups, &good_ms, why);
+	if (good_ms)
+		err = objects_fail(why, OXE_RANGE,
+				   "The newest data of %s cannot be restored, because a restore point is "
+				   "missing or damaged. Give the last good time instead: %s.",
+				   base->volume_name, format(good_ms * NS_PER_MS, (char[32]){0}));
 	if (!err && base)
 		out->base = *base;
 	backup_list_free(&backups);
+	return err;
+}
+
+int repo_point_choose_named(struct target *target, const char *ref, const struct uuid *volume_id,
+			    uint64_t at_ms, char *(*format)(uint64_t wall_ns, char *text),
+			    struct point_choice *out, struct objects_why *why)
+{
+	const int refusal = repo_point_choose(target, volume_id, at_ms, format, out, why);
+	if (refusal != OXE_RANGE || at_ms == POINT_LATEST)
+		return refusal;
+	struct backup_list all = {0};
+	struct objects_why cause = {""};
+	struct text ids = {0};
+	const struct uuid *found = NULL;
+	size_t count = 0;
+	int err = target_list_named(target, ref, &all, &cause);
+	for (size_t i = 0; !err && i < all.count; i++) {
+		const struct uuid *id = &all.backups[i].volume_id;
+		if (uuid_equal(id, volume_id) || (i && uuid_equal(id, &all.backups[i - 1].volume_id)))
+			continue;
+		point_list_free(&out->chain);
+		err = repo_point_choose(target, id, at_ms, format, out, &cause);
+		if (!err && backup_is_of_volume(&out->base, ref)) {
+			text_printf(&ids, "%s%s", count++ ? " or " : "",
+				    uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}));
+			found = id;
+		}
+		err = err == OXE_RANGE ? 0 : err;
+	}
+	point_list_free(&out->chain);
+	err = err ? objects_fail(why, err, "%s", cause.text)
+	      : count > 1
+		      ? objects_fail(why, OXE_RANGE, "Several volumes were named %s then. Use the id: %s.",
+				     ref, text_get(&ids))
+	      : found ? repo_point_choose(target, found, at_ms, format, out, why)
+		      : refusal;
+	text_free(&ids);
+	backup_list_free(&all);
 	return err;
 }
 
@@ -395,7 +503,7 @@ int repo_points_end(struct target *target, const struct uuid *volume_id, const s
 					       last ? last->to_tag : point_tag(&b->at.content_id),
 					       POINT_TAG_END, 0, POINT_VOLUME_END};
 		const struct repo_volume volume = volume_of(target, volume_id);
-		if (!err)
+		if (!err && (term || !chain.may_be_cut)) /* the marker would hide the cut */
 			err = objects_put(target->store, point_key(&volume, &end, "", key), "", 0, why);
 		point_list_free(&chain);
 	}

@@ -126,7 +126,7 @@ int backup_point_refuse(const char *target, const struct backup_info *any, const
 			struct node_why *why)
 {
 	why_set(why, OXE_INVAL, "%.450s", cause->text);
-	why_hint(why, "--at latest takes the newest data; see 'oxbow backup list %.64s --target %s'",
+	why_hint(why, "to see which times can be restored: oxbow backup list %.64s --target %s",
 		 any->volume_name, target);
 	return OXE_INVAL;
 }
@@ -142,8 +142,8 @@ int backup_point_choose(struct backups *b, const char *target, const char *ref, 
 	if (!err)
 		err = target_failed(t, backup_target_find(&t->public, ref, &latest, &said), &said, why);
 	if (!err) {
-		err = repo_point_choose(t->public.target, &latest.volume_id, at_ms, js_time_format, out,
-					&said);
+		err = repo_point_choose_named(t->public.target, ref, &latest.volume_id, at_ms, js_time_format,
+					      out, &said);
 		err = err == OXE_RANGE ? backup_point_refuse(target, &latest, &said, why)
 				       : target_failed(t, err, &said, why);
 	}

@@ -130,6 +130,7 @@ static void first_backup_ask(struct schedules *ss, const struct schedule *s, str
 					       .returns_at_once = true,
 					       .limit_bytes_per_s = s->bytes_per_s};
 	sender->err = backup_create(ss->backups, &request, &created, &sender->why);
+	sender->backup_why = sender->err ? sender->why : (struct node_why){0};
 }
 
 static void settings_take(struct schedules *ss, struct point_sender *sender, const struct schedule *s)
@@ -174,7 +175,7 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 	else if (!sender->err && !sender->is_cut && !sender->failed_checks)
 		sender->backups_asked = 0;
 	sender->is_running = false;
-	if (sender->awaited_ms || sender->unchecked_parts >= CHECK_EVERY_PARTS)
+	if (sender->awaited_ms || sender->is_suspect || sender->unchecked_parts >= CHECK_EVERY_PARTS)
 		duty_wake(&ss->point_checks);
 	sender->failed_steps = sender->err ? sender->failed_steps + 1 : 0;
 	/* A move of the primary fails the step that it meets. */
@@ -285,7 +286,7 @@ static uint64_t check_wait_ns(const struct point_sender *s, uint64_t news)
 	const uint64_t rest_ns = u64_min(s->window.point_count * REST_PER_POINT_NS, CHECK_EVERY_NS);
 	if (s->failed_checks)
 		return CHECK_RETRY_NS;
-	if (s->unchecked_parts >= CHECK_EVERY_PARTS)
+	if (s->is_suspect || s->unchecked_parts >= CHECK_EVERY_PARTS)
 		return 0;
 	if (s->awaited_ms)
 		return s->at.wall_ms >= s->awaited_ms ? 0 : CHECK_EVERY_NS;
@@ -299,6 +300,7 @@ static void checks_find(struct duty *d)
 	const struct schedules *ss = d->ctx;
 	const struct point_sender *s;
 	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
+	point_senders_suspect(ss->backups);
 	list_for_each (s, point_senders(ss->backups), link) {
 		const uint64_t news = point_sender_news(ss->backups, s);
 		const uint64_t due_ns = s->checked_wall_ns + check_wait_ns(s, news);
