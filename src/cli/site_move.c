@@ -361,6 +361,13 @@ static void name_add(struct text *names, size_t *count, const struct js *v)
 		text_add(names, " and more");
 }
 
+/* Then the job is that of an earlier promotion. */
+static bool is_repeat(const struct js *v)
+{
+	return js_get(v, "plan") && !js_true(js_path(v, "plan.is_standby")) &&
+	       (!js_true(js_path(v, "plan.takes_over")) || *js_path_text(v, "plan.at"));
+}
+
 /* What would be lost; nothing if that is so. */
 static void losses_describe(const struct js *volumes, struct text *out)
 {
@@ -371,7 +378,7 @@ static void losses_describe(const struct js *volumes, struct text *out)
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *v = js_at(volumes, i), *plan = js_get(v, "plan");
 		is_unknown |= *js_path_text(plan, "target_error") != '\0';
-		if (js_get(v, "error"))
+		if (js_get(v, "error") || is_repeat(v))
 			continue;
 		if (!js_true(js_get(plan, "is_standby")) && js_true(js_get(plan, "takes_over"))) {
 			back = plan;
@@ -508,10 +515,13 @@ static void strays_add(struct cli *cli, struct js *volumes)
 	answer_free(&a);
 }
 
-static void promotion_describe(const char *name, const struct js *job, struct text *out)
+static void promotion_describe(const struct js *v, const struct js *job, struct text *out)
 {
+	const char *name = js_path_text(v, "name");
 	const struct js *result = js_get(job, "result");
 	uint64_t lag_s;
+	if (is_repeat(v))
+		text_printf(out, "%s is no standby, and stays as it is. Its last promotion said: ", name);
 	if (js_path_is(job, "kind", "backup"))
 		return text_printf(out, "volume %s taken back: its data here is the latest backup", name);
 	if (js_true(js_get(result, "nothing_lost")) && !js_text(js_get(result, "taken_from")))
@@ -545,7 +555,7 @@ static int one_promote(struct cli *cli, const struct js *v, struct js *body)
 	const char *race = race_describe(v, js_get(done.body, "result"));
 	if (race)
 		fail(EXIT_FAILED, "", "cannot promote %s: %s", cli->args[0], race);
-	promotion_describe(cli->args[0], done.body, &sentence);
+	promotion_describe(v, done.body, &sentence);
 	show_done(cli, &done, "%s", text_get(&sentence));
 	text_free(&sentence);
 	free(label);
@@ -601,12 +611,14 @@ int volume_promote_run(struct cli *cli)
 			js_set_text(v, "error", race);
 			free(race);
 			done--;
-		} else if (js_true(js_get(result, "nothing_lost")) && js_text(js_get(result, "taken_from"))) {
+		} else if (!is_repeat(v) && js_true(js_get(result, "nothing_lost")) &&
+			   js_text(js_get(result, "taken_from"))) {
 			whole++;
 			cluster = js_text(js_get(result, "taken_from"));
 		} else {
-			promotion_describe(js_path_text(v, "name"), js_get(v, "job"), &sentence);
+			promotion_describe(v, js_get(v, "job"), &sentence);
 			text_add(&sentence, "\n");
+			done -= is_repeat(v);
 		}
 	}
 	if (whole && whole == done)

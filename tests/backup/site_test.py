@@ -150,6 +150,7 @@ def a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_o
         db.back_up("first")
         b.oxbow("backup", "restore", "db", "db", "--standby", "--wait")
         says(b, "volume db promoted: it has backup first", "volume", "promote", "db")
+        says(b, "db is no standby, and stays as it is", "volume", "promote", "db")
         db.back_up("second")
         refused(a, "is not a standby", "volume", "promote", "db")
         refused(a, "give either", "volume", "promote", status=2)

@@ -319,6 +319,29 @@ TEST(an_earlier_backup_can_be_promoted_and_a_mistaken_promotion_taken_back)
 	scenario_play(mistake_plot, 1);
 }
 
+/* HOME has not looked at the target since the promotion. After variant 0 it has an earlier promotion of its own, which a request might repeat. */
+static void unaware_plot(void)
+{
+	sites_begin();
+	if (scenario.variant) {
+		planned_move(HOME, AWAY);
+		planned_move(AWAY, HOME);
+	}
+	command_run(AWAY, VOLUME "/promote", "");
+	blocks_change(HOME);
+	if (scenario.variant == 2)
+		EXPECT(ask(HOME, "GET", VOLUME "/promotion", "%s", "") == 200 &&
+		       js_true(js_get(scenario.json, "takes_over")));
+	command_run(HOME, VOLUME "/promote", "");
+	EXPECT(strcmp(replied("kind"), "backup") == 0);
+	EXPECT(backup_succeeds(HOME) && !backup_succeeds(AWAY));
+}
+
+TEST(a_site_that_has_not_heard_of_a_promotion_can_take_the_volume_back)
+{
+	scenario_play(unaware_plot, 3);
+}
+
 static void unreachable_plot(void)
 {
 	sites_begin();
@@ -1511,6 +1534,26 @@ TEST(after_a_forced_promotion_at_a_point_the_old_sites_later_points_reach_no_win
 	scenario_play(forced_points_plot, 2);
 	scenario_sweep(forced_points_plot, RESTART | POWER_CUT | KILL | REPLY_LOST);
 	scenario.options.process_begin = NULL;
+}
+
+static void replaced_sender_plot(void)
+{
+	points_begin();
+	EXPECT(backup_succeeds(AWAY));
+	fiber_sleep(30 * NS_PER_S); /* the check after a backup reads the term too */
+	command_run(HOME, VOLUME "/promote", "");
+	for (const uint64_t end_ms = wall_ms() + 61000; wall_ms() < end_ms; fiber_sleep(NS_PER_S))
+		blocks_change(AWAY);
+	EXPECT(reports(AWAY, "VolumeTakenOver"));
+	const size_t count = objects_memory_count(scenario.store);
+	for (int i = 0; i < 40; i++, fiber_sleep(NS_PER_S))
+		blocks_change(AWAY);
+	EXPECT(objects_memory_count(scenario.store) == count);
+}
+
+TEST(a_site_that_sends_points_learns_within_a_minute_that_it_was_replaced)
+{
+	scenario_play(replaced_sender_plot, 1);
 }
 
 static uint64_t member_point_ms(const char *name)

@@ -255,6 +255,32 @@ int term_observe(struct backup_target *t, const struct uuid *volume_id, const st
 	return loss_note(container_of(t, struct open_target, public)->backups->node, volume_id, &found, why);
 }
 
+int term_refresh(struct backups *b, const struct uuid *volume_id, struct node_why *why)
+{
+	char id[UUID_TEXT_LEN + 1], target[POOL_NAME_MAX + 1] = "";
+	int last_err = 0;
+	for (const char *next; (next = backup_target_next(b, target)) != NULL;) {
+		const struct js *names = js_get(history_record(b->node, volume_id), "targets");
+		snprintf(target, sizeof(target), "%s", next);
+		bool is_used = last_document(b->node, volume_id, target);
+		for (size_t i = 0; i < js_length(names); i++)
+			is_used |= js_text(js_at(names, i)) && strcmp(js_text(js_at(names, i)), target) == 0;
+		if (!is_used)
+			continue;
+		struct backup_list list = {0};
+		struct open_target *t;
+		int err = target_visit(b, target, 0, &t, why);
+		if (!err)
+			err = catalog_list(t, uuid_format(volume_id, id), &list, why);
+		if (!err)
+			err = term_observe(&t->public, volume_id, &list, why);
+		backup_list_free(&list);
+		target_leave(t);
+		last_err = err ? err : last_err;
+	}
+	return last_err;
+}
+
 int term_refused(struct backup_target *target, const struct uuid *volume_id, int err, struct node_why *why)
 {
 	struct open_target *t = container_of(target, struct open_target, public);

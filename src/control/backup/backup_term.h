@@ -58,6 +58,8 @@ OX_CHECKED int term_announce(struct backup_target *t, const struct uuid *volume_
 /* Notes whether that listing of the volume's backups shows the term as lost. */
 OX_CHECKED int term_observe(struct backup_target *t, const struct uuid *volume_id,
 			    const struct backup_list *list, struct node_why *why);
+/* The same for each target that has backups of the volume from this cluster. */
+OX_CHECKED int term_refresh(struct backups *b, const struct uuid *volume_id, struct node_why *why);
 /* After the target has refused a change with OXE_REVOKED: notes that, and returns OXE_BUSY with what to do. Other errors pass. */
 int term_refused(struct backup_target *t, const struct uuid *volume_id, int err, struct node_why *why);
 /* For a volume that is a standby now: this cluster forgets that it has backed it up, and deletes the snapshots that it kept for that. */

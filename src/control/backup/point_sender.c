@@ -15,7 +15,7 @@
 #define READS_AT_ONCE  8u
 #define LATE_INTERVALS 6u
 #define LATE_MIN_MS    (5 * 60 * 1000u)
-#define TERM_EVERY_MS  (5 * 60 * 1000u)
+#define TERM_EVERY_MS  60000u /* at most, while a volume is written and its interval allows */
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -393,7 +393,8 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 					u64_max(wall_ms, s->at.wall_ms + 1), t->to->size_bytes};
 	struct repo_control control = {0};
 	struct backup_list list = {0};
-	const bool reads_term = t->to != t->from && wall_ms > s->term_read_ms + TERM_EVERY_MS;
+	const bool reads_term =
+		t->to != t->from && wall_ms + s->every_s * 1000 > s->term_read_ms + TERM_EVERY_MS;
 	int err = reads_term ? backups_read(t, &list, why) : target_borrow(t, why);
 	backup_list_free(&list);
 	if (err)

@@ -2,6 +2,7 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/uuid_derive.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
 
@@ -136,6 +137,9 @@ int promotion_choose(struct restores *r, const struct uuid *volume_id, const cha
 		     struct node_why *why)
 {
 	struct job job;
+	/* It may have been taken over since this cluster last looked. Without the target, a repeat must still be answered. */
+	if (!history_is_standby(r->node, volume_id))
+		(void)!term_refresh(r->backups, volume_id, &(struct node_why){0});
 	(void)restore_job_find(r, volume_id, &job);
 	/* Without `at` the job chooses, and this only tells a refusal early. It does not wait for a target that the job cannot read. */
 	const bool may_refuse = js_is_object(js_get(job.checkpoint, "group")) && job.state != JOB_WAITING &&
@@ -163,6 +167,8 @@ int restore_promotion_plan(struct restores *r, const char *volume_ref, const cha
 		err = volume_io_open(r->node, &v.id, &io, why);
 	if (err)
 		return err;
+	if (!volume_io_is_marked(&io) && !*at && !is_offline)
+		err = term_refresh(r->backups, &io.id, why);
 	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY,
 		   is_lost = !is_standby && term_is_lost(r->node, &io.id, &loss);
 	struct js *o = js_object();
@@ -178,6 +184,7 @@ int restore_promotion_plan(struct restores *r, const char *volume_ref, const cha
 	for (size_t i = 0; i < ARRAY_COUNT(known); i++)
 		js_set_text(o, known[i], is_standby ? js_text(js_get(job.checkpoint, known[i])) : NULL);
 	js_set_bool(o, "alone", is_alone);
+	js_set_text(o, "at", *at ? at : NULL);
 	if (is_standby && (*at || !is_offline))
 		err = choice_add(r, &job, at, o, why);
 	struct js *run = NULL;
