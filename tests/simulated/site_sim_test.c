@@ -1614,3 +1614,32 @@ TEST(a_group_is_promoted_at_one_point_that_all_members_have)
 {
 	scenario_play(group_points_plot, GROUP_VARIANTS);
 }
+
+static void late_member_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"all_volumes\":true}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 60);
+	const uint64_t first_ms = group_point_make();
+	(void)group_point_make();
+	AWAIT(ask(AWAY, "POST", "/v1/volumes",
+		  "{\"name\":\"late\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}",
+		  ID(4)) < 300);
+	AWAIT(window_last(AWAY, "late"));
+	AWAIT(ask(HOME, "POST", "/v1/backups/late/restore",
+		  "{\"name\":\"late\",\"standby\":true,\"keep_id\":true,%s}", placement()) < 300);
+	const uint64_t last_ms = group_point_make();
+	AWAIT(member_point_ms("late") >= last_ms);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i], at_body(first_ms + 1000));
+		EXPECT(time_ms(result("point")) == first_ms && holds_run(member_names[i], 1));
+	}
+}
+
+TEST(a_member_that_joined_after_the_chosen_time_costs_the_others_no_point)
+{
+	scenario_play(late_member_plot, 1);
+}

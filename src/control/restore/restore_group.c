@@ -579,6 +579,16 @@ struct instant {
 		found_ms; /* the earliest of the members' last points up to asked_ms; 0: one has none */
 };
 
+static bool has_joined_by(const struct backup_list *list, uint64_t wall_ms)
+{
+	struct point_position at;
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
+		if (b->created_wall_ns / NS_PER_MS <= wall_ms &&
+		    (size_wanted(b) || backup_point_position(b, &at)))
+			return true;
+	return !list->count; /* nothing says that it came later */
+}
+
 /* Its standby's position usually saves reading a member's backups, and most of its points. */
 static int instant_lower(void *ctx, size_t index, struct objects_why *said)
 {
@@ -598,7 +608,8 @@ static int instant_lower(void *ctx, size_t index, struct objects_why *said)
 	ms = chain.count ? chain.points[chain.count - 1].wall_ms : ms;
 	if (!err && ms != in->asked_ms && (err = target_list(m->open->target, &source_id, &list, said)) == 0)
 		err = restore_point_last(m->open->target, &list, in->asked_ms, &ms, said);
-	in->found_ms = u64_min(in->found_ms, ms);
+	if (err || has_joined_by(&list, in->asked_ms))
+		in->found_ms = u64_min(in->found_ms, ms);
 	point_list_free(&chain);
 	backup_list_free(&list);
 	return err;
