@@ -6,6 +6,7 @@
 #include "health_output.h"
 
 #include <stdio.h>
+#include <strings.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -336,17 +337,18 @@ static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *a
 	return planned;
 }
 
-/* No name has a colon or a space. "10m" and "yesterday" are times unless a backup has that name. */
+/* No name has a colon or a space. "10m", "yesterday" and "latest" are times unless a backup has that name. */
 static bool is_time(struct cli *cli, const struct js *volumes, const char *at)
 {
 	uint64_t meanings_ns[2];
 	if (strpbrk(at, ": "))
 		return true;
-	bool is_unknown = moment_parse(at, (uint64_t)time(NULL) * NS_PER_S, meanings_ns) != MOMENT_INVALID;
+	bool is_unknown = strcasecmp(at, "latest") == 0 ||
+			  moment_parse(at, (uint64_t)time(NULL) * NS_PER_S, meanings_ns) != MOMENT_INVALID;
 	for (size_t i = 0; is_unknown && i < js_length(volumes); i++) {
 		char *after = target_of("/promotion?at=", at, "&alone=true");
 		struct answer a = volume_call(cli, js_at(volumes, i), "GET", after, NULL);
-		is_unknown = a.status == 404;
+		is_unknown = a.status == 404 || (a.status == 200 && !js_true(js_get(a.body, "is_standby")));
 		answer_free(&a);
 		free(after);
 	}
@@ -581,7 +583,7 @@ int volume_promote_run(struct cli *cli)
 	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true, left_out);
 	js_free(left_out);
 	if (at && is_time(cli, volumes, at))
-		at = js_time_format(past_time_value(at, "--at"), time);
+		at = strcasecmp(at, "latest") == 0 ? NULL : js_time_format(past_time_value(at, "--at"), time);
 	if (at)
 		js_set_text(body, "at", at);
 	volumes = plans_fetch(cli, volumes, at);

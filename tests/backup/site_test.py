@@ -300,7 +300,7 @@ def a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time(
         expect_content(a, kept, later)
         db.scatter(2)
         b.oxbow("volume", "demote", "db")
-        says(a, "nothing was lost", "volume", "promote", "db")
+        says(a, "nothing was lost", "volume", "promote", "db", "--at", "latest")
         expect_content(a, "db", db.digest())
 
 

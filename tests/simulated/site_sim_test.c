@@ -1436,6 +1436,28 @@ TEST(a_standby_is_promoted_at_a_chosen_point_even_if_it_is_past_that)
 	scenario_sweep(chosen_point_plot, POWER_CUT | KILL);
 }
 
+/* A time shortly after the last point is accepted, since the volume may have been idle. */
+static void outside_time_plot(void)
+{
+	static struct content contents[BACKLOG];
+	uint64_t times_ms[BACKLOG];
+	points_begin();
+	backlog_make(times_ms, contents);
+	fiber_sleep(30 * NS_PER_S);
+	if (scenario.variant)
+		point_damage(times_ms[3], OBJECTS_REMOVE);
+	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s",
+		   at_body(scenario.variant ? times_ms[4] : wall_ms() + 60000)) == 400 &&
+	       strstr(scenario.reply, "only to a time from"));
+	command_run(HOME, VOLUME "/promote", at_body(scenario.variant ? times_ms[2] : wall_ms()));
+	EXPECT(holds(HOME, "v", scenario.variant ? &contents[2] : &story.written));
+}
+
+TEST(a_promotion_at_a_time_in_the_future_or_after_a_missing_point_is_refused)
+{
+	scenario_play(outside_time_plot, 2);
+}
+
 static void schedules_main(void *machine)
 {
 	while (!((struct machine *)machine)->is_ready)

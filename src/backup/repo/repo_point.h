@@ -61,6 +61,7 @@ struct point_list {
 	struct point *points;
 	size_t count;
 	struct point_name *parts;
+	bool is_cut; /* of a chain: there are later points, to which it does not lead */
 };
 
 void point_list_free(struct point_list *list);

@@ -185,7 +185,9 @@ int repo_points_follow(struct target *target, const struct uuid *volume_id, cons
 		return 0;
 	const struct repo_volume volume = volume_of(target, volume_id);
 	const int err = whole_points_list(&volume, from->wall_ms, until_ms, out, why);
+	const uint64_t last_ms = out->count ? out->points[out->count - 1].wall_ms : 0;
 	out->count = chain_keep(out->points, out->count, from);
+	out->is_cut = last_ms > (out->count ? out->points[out->count - 1].wall_ms : from->wall_ms);
 	return err;
 }
 

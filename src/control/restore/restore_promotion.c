@@ -8,6 +8,8 @@
 
 #include <stdio.h>
 
+#define CLOCK_SLACK_MS 5000u /* by which the clock of a user may be ahead */
+
 /* `at` is "" for the latest, a name, an id, or a time, which alone has a colon. */
 static const struct backup_info *backup_at(const struct backup_list *list, const char *at, uint64_t at_ns)
 {
@@ -52,8 +54,9 @@ static int point_choose(struct restores *r, const struct job *job, const struct 
 		const int latest_err =
 			backup_point_choose(r->backups, job->target, source, POINT_LATEST, choice, &ignored);
 		/* An idle volume's window ends up to this long before its source failed. */
-		is_found =
-			!latest_err && choice->wall_ms <= at_ms && at_ms <= choice->wall_ms + POINT_IDLE_MS;
+		is_found = !latest_err && !choice->chain.is_cut && choice->wall_ms <= at_ms &&
+			   at_ms <= u64_min(choice->wall_ms + POINT_IDLE_MS,
+					    rt_wall_ns(node_rt(r->node)) / NS_PER_MS + CLOCK_SLACK_MS);
 		err = is_found || latest_err == OXE_INVAL || (!latest_err && !choice->wall_ms) ? 0 : err;
 		why->reason = "NoRestorePoint";
 		why_hint(why,
