@@ -1496,6 +1496,48 @@ TEST(a_planned_move_loses_nothing_and_the_old_site_follows_the_new_ones_points)
 	scenario.options.process_begin = NULL;
 }
 
+static int no_file_load(const char *name, char **text)
+{
+	(void)name;
+	*text = NULL;
+	return OXE_NOENT;
+}
+
+static int no_file_save(const char *name, const char *text)
+{
+	(void)name, (void)text;
+	return 0;
+}
+
+static void watch_begin(void *machine)
+{
+	static const struct api_files files = {no_file_load, no_file_save};
+	api_watch_start(((struct machine *)machine)->api, &files);
+}
+
+/* In variant 1 nobody has the volume for five minutes. */
+static void quiet_move_plot(void)
+{
+	points_begin();
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "watch", watch_begin, m);
+	point_schedule_make(HOME);
+	command_run(AWAY, VOLUME "/demote", "");
+	fiber_sleep(scenario.variant * 300 * NS_PER_S);
+	command_run(HOME, VOLUME "/promote", "");
+	for (int i = 0; i < 90; i++, fiber_sleep(NS_PER_S)) {
+		blocks_change(HOME);
+		EXPECT(!reports(HOME, "PointsGap"));
+	}
+}
+
+TEST(a_planned_move_is_not_reported_as_a_gap)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_play(quiet_move_plot, 2);
+	scenario.options.process_begin = NULL;
+}
+
 static void copy_await(const char *name)
 {
 	char path[64];

@@ -6,6 +6,7 @@
 #include "control/backup/point_sender.h"
 
 #include "base/log.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 
@@ -102,6 +103,20 @@ static void survey_judge(struct survey *out, const struct backup_list *list,
 	}
 }
 
+/* Nothing is written between a hand-over and the promotion, and less than an interval is missing between any two points. */
+static bool gap_is_news(struct node *n, const struct point_sender *s, const struct backup_list *list,
+			const struct survey *found)
+{
+	const uint64_t promoted_ms = document_u64(history_record(n, &s->volume_id), "promoted_ms");
+	bool was_handed_over = false;
+	struct point_position at;
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
+		if (backup_point_position(b, &at) && at.wall_ms <= found->gap_begin_ms)
+			was_handed_over = backup_is_handed_over(b);
+	const uint64_t begin_ms = u64_max(found->gap_begin_ms, was_handed_over ? promoted_ms : 0);
+	return found->gap_end_ms >= begin_ms + s->every_s * 1000;
+}
+
 /* `s` is NULL unless its sender asks. */
 static int survey_take(struct open_target *t, const struct uuid *volume_id, const struct point_sender *s,
 		       struct survey *out, struct node_why *why)
@@ -136,6 +151,8 @@ static int survey_take(struct open_target *t, const struct uuid *volume_id, cons
 			latest->created_wall_ns / NS_PER_MS > out->last.last_ms + POINT_KEEP_S * 1000;
 		survey_judge(out, &list, windows, count, is_over ? now_ms(n) : expired_ms,
 			     !is_over && job_volume_exists(n, volume_id));
+		if (s && !gap_is_news(n, s, &list, out))
+			out->gap_begin_ms = out->gap_end_ms = 0;
 		limit_ms = err ? u64_min(limit_ms, out->sure_ms <= expired_ms ? out->sure_ms : 0) : limit_ms;
 		out->useless_ms = u64_min(out->useless_ms, u64_min(limit_ms, held_ms(n, &list, expired_ms)));
 	}
