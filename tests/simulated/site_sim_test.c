@@ -1538,6 +1538,23 @@ TEST(a_planned_move_is_not_reported_as_a_gap)
 	scenario.options.process_begin = NULL;
 }
 
+static void moved_lag_plot(void)
+{
+	points_begin();
+	point_schedule_make(HOME);
+	planned_move(AWAY, HOME);
+	const uint64_t moved_ms = wall_ms();
+	point_await(AWAY, point_make(HOME));
+	EXPECT(wall_ms() < moved_ms + 35000);
+}
+
+TEST(after_a_planned_move_the_old_site_finds_the_new_points_at_once)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_play(moved_lag_plot, 1);
+	scenario.options.process_begin = NULL;
+}
+
 static void copy_await(const char *name)
 {
 	char path[64];

@@ -27,6 +27,7 @@
 #define SNAPSHOT_PREFIX                                                                                      \
 	STANDBY_SNAPSHOT_PREFIX /* then the backup's id, a dot, its time in ms, in hex, and a suffix */
 #define REPAIR_RETRY_NS (600 * NS_PER_S)
+#define MOVE_LOOK_S	10u /* between the looks for the first point of a new site */
 #define NAMESAKES_MAX	64u
 #define NAMESAKE_LOOKS	5u /* one look in so many searches for them, which lists all volumes of the target */
 
@@ -1080,7 +1081,11 @@ int standby_run(void *restores, struct job_run *run, struct node_why *why)
 		    s.is_target_at_fault) /* it must not wait for the back-off */
 			err = job_check(run, why);
 		else if (!err && !standby_is_to_be_promoted(&s))
-			err = points_await(&s, u64_min(interval_s, STANDBY_INTERVAL_MAX_S) * NS_PER_S, why);
+			err = points_await(
+				&s,
+				u64_min(interval_s, s.awaits_chain ? MOVE_LOOK_S : STANDBY_INTERVAL_MAX_S) *
+					NS_PER_S,
+				why);
 	}
 	if (!err)
 		err = take_over_end(restores, run, why);

@@ -24,6 +24,7 @@ struct standby {
 
 	struct point_position at;	/* of `applied` in a chain; wall_ms 0: it follows none */
 	struct standby_snapshot passed; /* while `applied` is a point: the last backup before it */
+	bool awaits_chain;		/* its source had points, and has just moved */
 	uint64_t gap_ms;		/* between its last two points */
 	uint64_t looked_ns, changed_ns; /* the last listing of points; the last that had a change, or 0 */
 	uint64_t unlinked_ns; /* since when a backup waits for the chain to reach it; 0: none does */

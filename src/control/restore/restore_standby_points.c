@@ -223,6 +223,12 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 	int err = 0;
 	*due = NULL;
 	standby_position_find(s, list);
+	s->awaits_chain = false;
+	if (latest && backup_is_of_move(latest) &&
+	    latest->created_wall_ns + IDLE_NS > rt_wall_ns(node_rt(s->io.node)))
+		for (size_t i = 0; i < list->count; i++)
+			s->awaits_chain |=
+				backup_point_position(&list->backups[i], &(struct point_position){0});
 	if (!latest || uuid_is_nil(&s->applied.id))
 		return 0;
 	if (!s->at.wall_ms)
