@@ -600,6 +600,7 @@ int volume_promote_run(struct cli *cli)
 
 	struct text sentence = {0};
 	size_t done = jobs_run(cli, volumes, "/promote", body, "promotion"), whole = 0;
+	bool has_repeat = false;
 	if (!cli->arg_count)
 		strays_add(cli, volumes);
 	for (size_t i = 0; i < js_length(volumes); i++) {
@@ -608,21 +609,25 @@ int volume_promote_run(struct cli *cli)
 		if (js_get(v, "error"))
 			continue;
 		promotion_warn(cli, js_path_text(v, "name"), result);
+		has_repeat |= is_repeat(v);
 		char *race = race_describe(v, result);
 		if (race) {
 			js_set_text(v, "error", race);
 			free(race);
 			done--;
-		} else if (!is_repeat(v) && js_true(js_get(result, "nothing_lost")) &&
-			   js_text(js_get(result, "taken_from"))) {
+		} else if (js_true(js_get(result, "nothing_lost")) && js_text(js_get(result, "taken_from"))) {
+			if (is_repeat(v))
+				text_printf(&sentence, "%s is no standby, and stays as it is\n",
+					    js_path_text(v, "name"));
 			whole++;
 			cluster = js_text(js_get(result, "taken_from"));
 		} else {
 			promotion_describe(v, js_get(v, "job"), &sentence);
 			text_add(&sentence, "\n");
-			done -= is_repeat(v);
 		}
 	}
+	if (has_repeat)
+		text_add(&sentence, "counting earlier promotions: ");
 	if (whole && whole == done)
 		text_printf(&sentence, "%zu volume%s taken over from cluster %s; nothing was lost", done,
 			    plural(done), cluster ? cluster : "");
