@@ -6,6 +6,7 @@
 #include "health_output.h"
 
 #include <stdio.h>
+#include <strings.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -336,17 +337,18 @@ static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *a
 	return planned;
 }
 
-/* No name has a colon or a space. "10m" and "yesterday" are times unless a backup has that name. */
+/* No name has a colon or a space. "10m", "yesterday" and "latest" are times unless a backup has that name. */
 static bool is_time(struct cli *cli, const struct js *volumes, const char *at)
 {
 	uint64_t meanings_ns[2];
 	if (strpbrk(at, ": "))
 		return true;
-	bool is_unknown = moment_parse(at, (uint64_t)time(NULL) * NS_PER_S, meanings_ns) != MOMENT_INVALID;
+	bool is_unknown = strcasecmp(at, "latest") == 0 ||
+			  moment_parse(at, (uint64_t)time(NULL) * NS_PER_S, meanings_ns) != MOMENT_INVALID;
 	for (size_t i = 0; is_unknown && i < js_length(volumes); i++) {
 		char *after = target_of("/promotion?at=", at, "&alone=true");
 		struct answer a = volume_call(cli, js_at(volumes, i), "GET", after, NULL);
-		is_unknown = a.status == 404;
+		is_unknown = a.status == 404 || (a.status == 200 && !js_true(js_get(a.body, "is_standby")));
 		answer_free(&a);
 		free(after);
 	}
@@ -361,6 +363,13 @@ static void name_add(struct text *names, size_t *count, const struct js *v)
 		text_add(names, " and more");
 }
 
+/* Then the job is that of an earlier promotion. */
+static bool is_repeat(const struct js *v)
+{
+	return js_get(v, "plan") && !js_true(js_path(v, "plan.is_standby")) &&
+	       (!js_true(js_path(v, "plan.takes_over")) || *js_path_text(v, "plan.at"));
+}
+
 /* What would be lost; nothing if that is so. */
 static void losses_describe(const struct js *volumes, struct text *out)
 {
@@ -371,7 +380,7 @@ static void losses_describe(const struct js *volumes, struct text *out)
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *v = js_at(volumes, i), *plan = js_get(v, "plan");
 		is_unknown |= *js_path_text(plan, "target_error") != '\0';
-		if (js_get(v, "error"))
+		if (js_get(v, "error") || is_repeat(v))
 			continue;
 		if (!js_true(js_get(plan, "is_standby")) && js_true(js_get(plan, "takes_over"))) {
 			back = plan;
@@ -508,10 +517,13 @@ static void strays_add(struct cli *cli, struct js *volumes)
 	answer_free(&a);
 }
 
-static void promotion_describe(const char *name, const struct js *job, struct text *out)
+static void promotion_describe(const struct js *v, const struct js *job, struct text *out)
 {
+	const char *name = js_path_text(v, "name");
 	const struct js *result = js_get(job, "result");
 	uint64_t lag_s;
+	if (is_repeat(v))
+		text_printf(out, "%s is no standby, and stays as it is. Its last promotion said: ", name);
 	if (js_path_is(job, "kind", "backup"))
 		return text_printf(out, "volume %s taken back: its data here is the latest backup", name);
 	if (js_true(js_get(result, "nothing_lost")) && !js_text(js_get(result, "taken_from")))
@@ -545,7 +557,7 @@ static int one_promote(struct cli *cli, const struct js *v, struct js *body)
 	const char *race = race_describe(v, js_get(done.body, "result"));
 	if (race)
 		fail(EXIT_FAILED, "", "cannot promote %s: %s", cli->args[0], race);
-	promotion_describe(cli->args[0], done.body, &sentence);
+	promotion_describe(v, done.body, &sentence);
 	show_done(cli, &done, "%s", text_get(&sentence));
 	text_free(&sentence);
 	free(label);
@@ -571,7 +583,7 @@ int volume_promote_run(struct cli *cli)
 	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true, left_out);
 	js_free(left_out);
 	if (at && is_time(cli, volumes, at))
-		at = js_time_format(past_time_value(at, "--at"), time);
+		at = strcasecmp(at, "latest") == 0 ? NULL : js_time_format(past_time_value(at, "--at"), time);
 	if (at)
 		js_set_text(body, "at", at);
 	volumes = plans_fetch(cli, volumes, at);
@@ -588,6 +600,7 @@ int volume_promote_run(struct cli *cli)
 
 	struct text sentence = {0};
 	size_t done = jobs_run(cli, volumes, "/promote", body, "promotion"), whole = 0;
+	bool has_repeat = false;
 	if (!cli->arg_count)
 		strays_add(cli, volumes);
 	for (size_t i = 0; i < js_length(volumes); i++) {
@@ -596,19 +609,25 @@ int volume_promote_run(struct cli *cli)
 		if (js_get(v, "error"))
 			continue;
 		promotion_warn(cli, js_path_text(v, "name"), result);
+		has_repeat |= is_repeat(v);
 		char *race = race_describe(v, result);
 		if (race) {
 			js_set_text(v, "error", race);
 			free(race);
 			done--;
 		} else if (js_true(js_get(result, "nothing_lost")) && js_text(js_get(result, "taken_from"))) {
+			if (is_repeat(v))
+				text_printf(&sentence, "%s is no standby, and stays as it is\n",
+					    js_path_text(v, "name"));
 			whole++;
 			cluster = js_text(js_get(result, "taken_from"));
 		} else {
-			promotion_describe(js_path_text(v, "name"), js_get(v, "job"), &sentence);
+			promotion_describe(v, js_get(v, "job"), &sentence);
 			text_add(&sentence, "\n");
 		}
 	}
+	if (has_repeat)
+		text_add(&sentence, "counting earlier promotions: ");
 	if (whole && whole == done)
 		text_printf(&sentence, "%zu volume%s taken over from cluster %s; nothing was lost", done,
 			    plural(done), cluster ? cluster : "");

@@ -150,6 +150,7 @@ def a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_o
         db.back_up("first")
         b.oxbow("backup", "restore", "db", "db", "--standby", "--wait")
         says(b, "volume db promoted: it has backup first", "volume", "promote", "db")
+        says(b, "db is no standby, and stays as it is", "volume", "promote", "db")
         db.back_up("second")
         refused(a, "is not a standby", "volume", "promote", "db")
         refused(a, "give either", "volume", "promote", status=2)
@@ -299,7 +300,7 @@ def a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time(
         expect_content(a, kept, later)
         db.scatter(2)
         b.oxbow("volume", "demote", "db")
-        says(a, "nothing was lost", "volume", "promote", "db")
+        says(a, "nothing was lost", "volume", "promote", "db", "--at", "latest")
         expect_content(a, "db", db.digest())
 
 

@@ -319,6 +319,29 @@ TEST(an_earlier_backup_can_be_promoted_and_a_mistaken_promotion_taken_back)
 	scenario_play(mistake_plot, 1);
 }
 
+/* HOME has not looked at the target since the promotion. After variant 0 it has an earlier promotion of its own, which a request might repeat. */
+static void unaware_plot(void)
+{
+	sites_begin();
+	if (scenario.variant) {
+		planned_move(HOME, AWAY);
+		planned_move(AWAY, HOME);
+	}
+	command_run(AWAY, VOLUME "/promote", "");
+	blocks_change(HOME);
+	if (scenario.variant == 2)
+		EXPECT(ask(HOME, "GET", VOLUME "/promotion", "%s", "") == 200 &&
+		       js_true(js_get(scenario.json, "takes_over")));
+	command_run(HOME, VOLUME "/promote", "");
+	EXPECT(strcmp(replied("kind"), "backup") == 0);
+	EXPECT(backup_succeeds(HOME) && !backup_succeeds(AWAY));
+}
+
+TEST(a_site_that_has_not_heard_of_a_promotion_can_take_the_volume_back)
+{
+	scenario_play(unaware_plot, 3);
+}
+
 static void unreachable_plot(void)
 {
 	sites_begin();
@@ -1435,6 +1458,28 @@ TEST(a_standby_is_promoted_at_a_chosen_point_even_if_it_is_past_that)
 	scenario_sweep(chosen_point_plot, POWER_CUT | KILL);
 }
 
+/* A time shortly after the last point is accepted, since the volume may have been idle. */
+static void outside_time_plot(void)
+{
+	static struct content contents[BACKLOG];
+	uint64_t times_ms[BACKLOG];
+	points_begin();
+	backlog_make(times_ms, contents);
+	fiber_sleep(30 * NS_PER_S);
+	if (scenario.variant)
+		point_damage(times_ms[3], OBJECTS_REMOVE);
+	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s",
+		   at_body(scenario.variant ? times_ms[4] : wall_ms() + 60000)) == 400 &&
+	       strstr(scenario.reply, "only to a time from"));
+	command_run(HOME, VOLUME "/promote", at_body(scenario.variant ? times_ms[2] : wall_ms()));
+	EXPECT(holds(HOME, "v", scenario.variant ? &contents[2] : &story.written));
+}
+
+TEST(a_promotion_at_a_time_in_the_future_or_after_a_missing_point_is_refused)
+{
+	scenario_play(outside_time_plot, 2);
+}
+
 static void schedules_main(void *machine)
 {
 	while (!((struct machine *)machine)->is_ready)
@@ -1470,6 +1515,65 @@ TEST(a_planned_move_loses_nothing_and_the_old_site_follows_the_new_ones_points)
 {
 	scenario.options.process_begin = home_schedules_begin;
 	scenario_sweep(planned_points_plot, RESTART | POWER_CUT | KILL | REPLY_LOST);
+	scenario.options.process_begin = NULL;
+}
+
+static int no_file_load(const char *name, char **text)
+{
+	(void)name;
+	*text = NULL;
+	return OXE_NOENT;
+}
+
+static int no_file_save(const char *name, const char *text)
+{
+	(void)name, (void)text;
+	return 0;
+}
+
+static void watch_begin(void *machine)
+{
+	static const struct api_files files = {no_file_load, no_file_save};
+	api_watch_start(((struct machine *)machine)->api, &files);
+}
+
+/* In variant 1 nobody has the volume for five minutes. */
+static void quiet_move_plot(void)
+{
+	points_begin();
+	machines_for_each (m)
+		fiber_spawn_big(m->rt, "watch", watch_begin, m);
+	point_schedule_make(HOME);
+	command_run(AWAY, VOLUME "/demote", "");
+	fiber_sleep(scenario.variant * 300 * NS_PER_S);
+	command_run(HOME, VOLUME "/promote", "");
+	for (int i = 0; i < 90; i++, fiber_sleep(NS_PER_S)) {
+		blocks_change(HOME);
+		EXPECT(!reports(HOME, "PointsGap"));
+	}
+}
+
+TEST(a_planned_move_is_not_reported_as_a_gap)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_play(quiet_move_plot, 2);
+	scenario.options.process_begin = NULL;
+}
+
+static void moved_lag_plot(void)
+{
+	points_begin();
+	point_schedule_make(HOME);
+	planned_move(AWAY, HOME);
+	const uint64_t moved_ms = wall_ms();
+	point_await(AWAY, point_make(HOME));
+	EXPECT(wall_ms() < moved_ms + 35000);
+}
+
+TEST(after_a_planned_move_the_old_site_finds_the_new_points_at_once)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_play(moved_lag_plot, 1);
 	scenario.options.process_begin = NULL;
 }
 
@@ -1535,6 +1639,26 @@ TEST(after_a_forced_promotion_at_a_point_the_old_sites_later_points_reach_no_win
 	scenario.options.process_begin = NULL;
 }
 
+static void replaced_sender_plot(void)
+{
+	points_begin();
+	EXPECT(backup_succeeds(AWAY));
+	fiber_sleep(30 * NS_PER_S); /* the check after a backup reads the term too */
+	command_run(HOME, VOLUME "/promote", "");
+	for (const uint64_t end_ms = wall_ms() + 61000; wall_ms() < end_ms; fiber_sleep(NS_PER_S))
+		blocks_change(AWAY);
+	EXPECT(reports(AWAY, "VolumeTakenOver"));
+	const size_t count = objects_memory_count(scenario.store);
+	for (int i = 0; i < 40; i++, fiber_sleep(NS_PER_S))
+		blocks_change(AWAY);
+	EXPECT(objects_memory_count(scenario.store) == count);
+}
+
+TEST(a_site_that_sends_points_learns_within_a_minute_that_it_was_replaced)
+{
+	scenario_play(replaced_sender_plot, 1);
+}
+
 static uint64_t member_point_ms(const char *name)
 {
 	return time_ms(js_get(standby_of(name), "point"));
@@ -1592,4 +1716,33 @@ static void group_points_plot(void)
 TEST(a_group_is_promoted_at_one_point_that_all_members_have)
 {
 	scenario_play(group_points_plot, GROUP_VARIANTS);
+}
+
+static void late_member_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"all_volumes\":true}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 60);
+	const uint64_t first_ms = group_point_make();
+	(void)group_point_make();
+	AWAIT(ask(AWAY, "POST", "/v1/volumes",
+		  "{\"name\":\"late\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}",
+		  ID(4)) < 300);
+	AWAIT(window_last(AWAY, "late"));
+	AWAIT(ask(HOME, "POST", "/v1/backups/late/restore",
+		  "{\"name\":\"late\",\"standby\":true,\"keep_id\":true,%s}", placement()) < 300);
+	const uint64_t last_ms = group_point_make();
+	AWAIT(member_point_ms("late") >= last_ms);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i], at_body(first_ms + 1000));
+		EXPECT(time_ms(result("point")) == first_ms && holds_run(member_names[i], 1));
+	}
+}
+
+TEST(a_member_that_joined_after_the_chosen_time_costs_the_others_no_point)
+{
+	scenario_play(late_member_plot, 1);
 }

@@ -11,12 +11,13 @@
 
 #include <stdio.h>
 
-#define EXTENTS_BATCH  512u
-#define READS_AT_ONCE  8u
-#define LATE_INTERVALS 6u
-#define LATE_MIN_MS    (5 * 60 * 1000u)
-#define RECENT_MS      (30 * 60 * 1000u) /* twice that is one listing at any interval */
-#define TERM_EVERY_MS  (5 * 60 * 1000u)
+#define EXTENTS_BATCH	512u
+#define READS_AT_ONCE	8u
+#define LATE_INTERVALS	6u
+#define LATE_MIN_MS	(5 * 60 * 1000u)
+#define RECENT_MS	(30 * 60 * 1000u) /* twice that is one listing at any interval */
+#define RECENT_EVERY_MS (5 * 60 * 1000u)
+#define TERM_EVERY_MS	60000u /* at most, while a volume is written and its interval allows */
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -408,7 +409,7 @@ static void recent_list(struct step *t, uint64_t now_ms)
 {
 	struct point_sender *s = t->sender;
 	struct point_list chain = {0};
-	if (s->recent->wall_ms && now_ms - s->listed_ms < TERM_EVERY_MS)
+	if (s->recent->wall_ms && now_ms - s->listed_ms < RECENT_EVERY_MS)
 		return;
 	s->listed_ms = now_ms;
 	const bool is_cut =
@@ -432,7 +433,8 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 					u64_max(wall_ms, s->at.wall_ms + 1), t->to->size_bytes};
 	struct repo_control control = {0};
 	struct backup_list list = {0};
-	const bool reads_term = t->to != t->from && wall_ms > s->term_read_ms + TERM_EVERY_MS;
+	const bool reads_term =
+		t->to != t->from && wall_ms + s->every_s * 1000 > s->term_read_ms + TERM_EVERY_MS;
 	int err = reads_term ? backups_read(t, &list, why) : target_borrow(t, why);
 	backup_list_free(&list);
 	if (err)

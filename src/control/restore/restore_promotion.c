@@ -2,10 +2,13 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/uuid_derive.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
 
 #include <stdio.h>
+
+#define CLOCK_SLACK_MS 5000u /* by which the clock of a user may be ahead */
 
 /* `at` is "" for the latest, a name, an id, or a time, which alone has a colon. */
 static const struct backup_info *backup_at(const struct backup_list *list, const char *at, uint64_t at_ns)
@@ -45,15 +48,22 @@ static int point_choose(struct restores *r, const struct job *job, const struct 
 	const char *source = document_text(job->spec, "source_volume_id");
 	struct node_why ignored;
 	int err = backup_point_choose(r->backups, job->target, source, at_ms, choice, why);
+	if (err == OXE_INVAL && at_ms == POINT_LATEST && choice->last_ms) { /* the job warns of the cut */
+		point_list_free(&choice->chain);
+		err = backup_point_choose(r->backups, job->target, source, choice->last_ms, choice, why);
+	}
 	bool is_found = !err;
 	if (err == OXE_INVAL) {
 		point_list_free(&choice->chain);
 		const int latest_err =
 			backup_point_choose(r->backups, job->target, source, POINT_LATEST, choice, &ignored);
 		/* An idle volume's window ends up to this long before its source failed. */
-		is_found =
-			!latest_err && choice->wall_ms <= at_ms && at_ms <= choice->wall_ms + POINT_IDLE_MS;
-		err = is_found || latest_err == OXE_INVAL || (!latest_err && !choice->wall_ms) ? 0 : err;
+		is_found = !latest_err && choice->wall_ms <= at_ms &&
+			   at_ms <= u64_min(choice->wall_ms + POINT_IDLE_MS,
+					    rt_wall_ns(node_rt(r->node)) / NS_PER_MS + CLOCK_SLACK_MS);
+		const bool has_points =
+			latest_err ? latest_err != OXE_INVAL || choice->last_ms : choice->wall_ms;
+		err = is_found || !has_points ? 0 : err;
 		why->reason = "NoRestorePoint";
 		why_hint(why,
 			 "--at takes a backup's name too, and without it the newest data is used; see 'oxbow "
@@ -136,6 +146,9 @@ int promotion_choose(struct restores *r, const struct uuid *volume_id, const cha
 		     struct node_why *why)
 {
 	struct job job;
+	/* It may have been taken over since this cluster last looked. Without the target, a repeat must still be answered. */
+	if (!history_is_standby(r->node, volume_id))
+		(void)!term_refresh(r->backups, volume_id, &(struct node_why){0});
 	(void)restore_job_find(r, volume_id, &job);
 	/* Without `at` the job chooses, and this only tells a refusal early. It does not wait for a target that the job cannot read. */
 	const bool may_refuse = js_is_object(js_get(job.checkpoint, "group")) && job.state != JOB_WAITING &&
@@ -163,6 +176,8 @@ int restore_promotion_plan(struct restores *r, const char *volume_ref, const cha
 		err = volume_io_open(r->node, &v.id, &io, why);
 	if (err)
 		return err;
+	if (!volume_io_is_marked(&io) && !*at && !is_offline)
+		err = term_refresh(r->backups, &io.id, why);
 	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY,
 		   is_lost = !is_standby && term_is_lost(r->node, &io.id, &loss);
 	struct js *o = js_object();
@@ -178,6 +193,7 @@ int restore_promotion_plan(struct restores *r, const char *volume_ref, const cha
 	for (size_t i = 0; i < ARRAY_COUNT(known); i++)
 		js_set_text(o, known[i], is_standby ? js_text(js_get(job.checkpoint, known[i])) : NULL);
 	js_set_bool(o, "alone", is_alone);
+	js_set_text(o, "at", *at ? at : NULL);
 	if (is_standby && (*at || !is_offline))
 		err = choice_add(r, &job, at, o, why);
 	struct js *run = NULL;
