@@ -246,9 +246,9 @@ static enum objects_fate deletion_note(void *ctx, enum objects_op op, const char
 	(void)ctx;
 	if (op != OBJECTS_DELETE || !strstr(name, "/points/"))
 		return OBJECTS_SERVED;
-	if (!*first_deleted)
-		snprintf(first_deleted, sizeof(first_deleted), "%s",
-			 strstr(name, "/points/") + strlen("/points/"));
+	const char *part = strstr(name, "/points/") + strlen("/points/");
+	if (!*first_deleted || strcmp(part, first_deleted) < 0) /* several are under way at once */
+		snprintf(first_deleted, sizeof(first_deleted), "%s", part);
 	return OBJECTS_REFUSED;
 }
 
@@ -262,8 +262,7 @@ WATCHED(many_objects_start_a_backup_and_more_expire_early, ALONE)
 	objects_forge(260000);
 	EXPECT(count_of("backups") == 2 && !*first_deleted);
 	objects_forge(500000);
-	AWAIT(*first_deleted);
-	EXPECT(point_name_parse(first_deleted, &name) && name.wall_ms <= first_ms);
+	AWAIT(point_name_parse(first_deleted, &name) && name.wall_ms <= first_ms);
 }
 
 /* ---- gaps ---- */
