@@ -84,7 +84,7 @@ def mistake_is_undone(volumes, *every):
         with db.holding(least, committed):
             rows = db.open_and_check(a.node, names)
             db.close()
-        print(f"  restored to {dropped - point:.1f} s before the mistake: {rows} of {committed} rows, and at least {least} were due", flush=True)
+        print(f"  restored to {dropped - point:.1f} s before the mistake: {rows} of {committed} rows; {least} were due", flush=True)
 
         clusters.kill_all(a.nodes)
         b.node.oxbow("volume", "promote", *volumes, "--at", typed, "--yes")
