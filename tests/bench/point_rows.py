@@ -131,6 +131,7 @@ def idle_rows(s3: Any, count: int) -> list[Row]:
         wait_until(lambda: all(job.get("ended") for job in nodes[0].api.call("GET", "/v1/jobs")["jobs"]), "the first backups", LIMIT_S, 5)
         busy = percent(EMPTY_POINT_S)
         nodes[0].oxbow("schedule", "update", "s", "--every", "0")
+        wait_until(lambda: "oxbow_points_lag_seconds{" not in nodes[0].api.call("GET", "/metrics")["text"], "no more senders", LIMIT_S, 2)
         return [[f"{count} idle volumes: share of a core, with and without", f"{busy:.2f} %, {percent(60):.2f} %", "1 %"]]
 
 
