@@ -72,6 +72,14 @@ struct point_list {
 
 void point_list_free(struct point_list *list);
 
+/* Its last point. If it has none, one with only the time and the to_tag of `from`, where it begins. */
+static inline struct point point_chain_end(const struct point_position *from, const struct point_list *chain)
+{
+	return chain->count
+		       ? chain->points[chain->count - 1]
+		       : (struct point){.wall_ms = from->wall_ms, .to_tag = point_tag(&from->content_id)};
+}
+
 /* The chain that begins at `from`, as far as it is whole and not later than until_ms. It costs one request for each 1,000 objects in that time.
  * A listing may lack something, so ask again before you call the end of a chain a gap. Free `out` in any case. */
 OX_CHECKED int repo_points_follow(struct target *target, const struct uuid *volume_id,

@@ -183,13 +183,6 @@ static struct repo_volume volume_of(struct target *target, const struct uuid *vo
 	return (struct repo_volume){container_of(target, struct repo, target), *volume_id};
 }
 
-static struct point chain_end(const struct point_position *from, const struct point_list *chain)
-{
-	return chain->count
-		       ? chain->points[chain->count - 1]
-		       : (struct point){.wall_ms = from->wall_ms, .to_tag = point_tag(&from->content_id)};
-}
-
 int repo_points_follow(struct target *target, const struct uuid *volume_id, const struct point_position *from,
 		       uint64_t until_ms, struct point_list *out, struct objects_why *why)
 {
@@ -199,7 +192,7 @@ int repo_points_follow(struct target *target, const struct uuid *volume_id, cons
 	const struct repo_volume volume = volume_of(target, volume_id);
 	const int err = whole_points_list(&volume, from->wall_ms, until_ms, out, why);
 	out->count = chain_keep(out->points, out->count, from, &out->is_ended);
-	const struct point end = chain_end(from, out);
+	const struct point end = point_chain_end(from, out);
 	out->may_be_cut = out->newest.wall_ms > end.wall_ms &&
 			  (out->newest_is_marked || out->newest.from_tag != end.to_tag);
 	return err;
@@ -311,7 +304,7 @@ int repo_points_cut(struct target *target, const struct backup_list *backups, ui
 		const bool has_origin = newest_has_origin(&all, bases, count);
 		if (!err && all.newest.wall_ms > from->wall_ms && (!has_origin || all.newest_is_marked))
 			err = repo_points_follow(target, &volume.id, from, POINT_LATEST, &chain, why);
-		const struct point end = chain_end(from, &chain);
+		const struct point end = point_chain_end(from, &chain);
 		bool is_cut = !err && chain.may_be_cut && (!has_origin || all.newest.from_tag == end.to_tag);
 		for (const struct point *p = all.points; p < all.points + all.count; p++)
 			is_cut &= p->to_tag != POINT_TAG_END || p->from_tag != end.to_tag ||
@@ -359,7 +352,7 @@ int repo_point_find(struct target *target, const struct backup_list *backups, ui
 		*base = bases[later - 1].backup;
 		err = repo_points_follow(target, &(*base)->volume_id, from,
 					 next ? next->wall_ms : POINT_LATEST, chain, why);
-		const struct point last = chain_end(from, chain);
+		const struct point last = point_chain_end(from, chain);
 		is_in_window = at_ms == POINT_LATEST || at_ms <= last.wall_ms ||
 			       (next && last.to_tag == point_tag(&next->content_id));
 	}
@@ -498,10 +491,9 @@ int repo_points_end(struct target *target, const struct uuid *volume_id, const s
 			continue;
 		is_later = b->at.wall_ms > until_ms;
 		err = repo_points_follow(target, volume_id, &b->at, until_ms, &chain, why);
-		const struct point *last = chain.count ? &chain.points[chain.count - 1] : NULL;
-		const struct point_name end = {(last ? last->wall_ms : b->at.wall_ms) + 1,
-					       last ? last->to_tag : point_tag(&b->at.content_id),
-					       POINT_TAG_END, 0, POINT_VOLUME_END};
+		const struct point last = point_chain_end(&b->at, &chain);
+		const struct point_name end = {last.wall_ms + 1, last.to_tag, POINT_TAG_END, 0,
+					       POINT_VOLUME_END};
 		const struct repo_volume volume = volume_of(target, volume_id);
 		if (!err && (term || !chain.may_be_cut)) /* the marker would hide the cut */
 			err = objects_put(target->store, point_key(&volume, &end, "", key), "", 0, why);

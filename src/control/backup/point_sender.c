@@ -284,16 +284,14 @@ static int chain_end_find(struct step *t, const struct point_position *base, uin
 	struct point_list chain;
 	const int err =
 		repo_points_follow(t->target->public.target, &t->io.id, base, until_ms, &chain, &said);
-	const struct point *last = chain.count ? &chain.points[chain.count - 1] : NULL;
-	const uint64_t tag = last ? last->to_tag : point_tag(&base->content_id);
-	const uint64_t wall_ms = last ? last->wall_ms : base->wall_ms;
-	for (size_t i = 0; !err && !chain.is_ended && wall_ms < until_ms && i < t->count; i++) {
-		if (point_tag(&t->stops[i].at.content_id) != tag)
+	const struct point end = point_chain_end(base, &chain);
+	for (size_t i = 0; !err && !chain.is_ended && end.wall_ms < until_ms && i < t->count; i++) {
+		if (point_tag(&t->stops[i].at.content_id) != end.to_tag)
 			continue;
 		t->from = &t->stops[i];
 		t->sender->snapshot_id = t->from->id;
-		t->sender->at = (struct point_position){t->from->at.content_id, wall_ms};
-		t->sender->current_wall_ms = u64_max(t->sender->current_wall_ms, wall_ms);
+		t->sender->at = (struct point_position){t->from->at.content_id, end.wall_ms};
+		t->sender->current_wall_ms = u64_max(t->sender->current_wall_ms, end.wall_ms);
 		t->sender->may_be_begun = true;
 	}
 	point_list_free(&chain);

@@ -126,11 +126,10 @@ static int chain_find(const struct job *job, struct target *target, const struct
 				    backup->name);
 	const int err =
 		repo_points_follow(target, &backup->volume_id, at, restore_job_point_ms(job), chain, cause);
-	const struct point *last = chain->count ? &chain->points[chain->count - 1] : NULL;
-	if (err || (last ? last->to_tag : point_tag(&at->content_id)) >> POINT_TAG_SHIFT ==
-			   document_u64(job->spec, "point_tag"))
+	const struct point end = point_chain_end(at, chain);
+	if (err || end.to_tag >> POINT_TAG_SHIFT == document_u64(job->spec, "point_tag"))
 		return err;
-	at->wall_ms = last ? last->wall_ms : at->wall_ms;
+	at->wall_ms = end.wall_ms;
 	return objects_fail(cause, OXE_CORRUPT, "The next one is missing or damaged.");
 }
 

@@ -20,13 +20,6 @@ static uint64_t now_ns(const struct standby *s)
 	return rt_now_ns(node_rt(s->io.node));
 }
 
-static struct point chain_end(const struct point_position *from, const struct point_list *chain)
-{
-	return chain->count
-		       ? chain->points[chain->count - 1]
-		       : (struct point){.wall_ms = from->wall_ms, .to_tag = point_tag(&from->content_id)};
-}
-
 static bool chain_has(const struct point_position *from, const struct point_list *chain,
 		      const struct point_position *at)
 {
@@ -137,7 +130,7 @@ static int head_replay(struct standby *s, const struct point_list *chain, struct
 /* `chain` begins at s->at. If one of its points is damaged, this applies those before it, and shortens the chain. */
 static int chain_apply(struct standby *s, struct point_list *chain, struct node_why *why)
 {
-	const struct point end = chain_end(&s->at, chain);
+	const struct point end = point_chain_end(&s->at, chain);
 	struct point_position at = s->at;
 	if (end.to_tag == point_tag(&at.content_id)) {
 		s->at.wall_ms = end.wall_ms;
@@ -170,7 +163,7 @@ int standby_points_follow(struct standby *s, struct node_why *why)
 		return 0;
 	s->looked_ns = now_ns(s);
 	int err = chain_list(s, &s->at, POINT_LATEST, &chain, why);
-	const struct point end = chain_end(&s->at, &chain);
+	const struct point end = point_chain_end(&s->at, &chain);
 	s->points_have_ended = err ? s->points_have_ended : chain.is_ended;
 	s->may_be_cut = chain.may_be_cut;
 	if (!err && end.to_tag != point_tag(&s->at.content_id))
@@ -261,8 +254,9 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 			!base.wall_ms && latest->created_wall_ns > s->at.wall_ms * NS_PER_MS + wait_ns;
 		const bool may_wait = !err && !standby_is_to_be_promoted(s);
 		/* Another chain may have earlier times, by another clock. But a promotion never gives up a later point for it. */
-		const bool is_left = beyond.count && (!standby_is_to_be_promoted(s) ||
-						      chain_end(&base, &beyond).wall_ms > s->at.wall_ms);
+		const bool is_left =
+			beyond.count && (!standby_is_to_be_promoted(s) ||
+					 point_chain_end(&base, &beyond).wall_ms > s->at.wall_ms);
 		*due = is_left || (is_later &&
 				   (!may_wait || is_over || now_ns(s) >= s->unlinked_ns + wait_ns))
 			       ? latest
@@ -280,7 +274,7 @@ static int chain_reach(struct standby *s, uint64_t goal_tag, uint64_t goal_ms, b
 {
 	struct point_list chain = {0};
 	int err = s->at.wall_ms && s->at.wall_ms < goal_ms ? chain_list(s, &s->at, goal_ms, &chain, why) : 0;
-	*is_there = !err && s->at.wall_ms && chain_end(&s->at, &chain).to_tag == goal_tag;
+	*is_there = !err && s->at.wall_ms && point_chain_end(&s->at, &chain).to_tag == goal_tag;
 	if (*is_there)
 		err = chain_apply(s, &chain, why);
 	point_list_free(&chain);
@@ -320,7 +314,7 @@ int standby_point_seek(struct standby *s, const struct backup_list *list, uint64
 	int err = target_failed(s, repo_point_find(s->target->target, list, wall_ms, &base, &chain, &cause),
 				&cause, why);
 	const struct point end =
-		!err && backup_point_position(base, &at) ? chain_end(&at, &chain) : (struct point){0};
+		!err && backup_point_position(base, &at) ? point_chain_end(&at, &chain) : (struct point){0};
 	if (!err && !rewrites)
 		err = chain_reach(s, end.to_tag, wall_ms, &is_there, why);
 	if (!err && !is_there && (err = job_turn(s->run, why)) == 0) {
@@ -349,7 +343,7 @@ int restore_point_last(struct target *target, const struct backup_list *list, ui
 		point_list_free(&chain);
 		err = repo_point_find(target, list, POINT_LATEST, &base, &chain, why);
 	}
-	*wall_ms = !err && backup_point_position(base, &at) ? chain_end(&at, &chain).wall_ms : 0;
+	*wall_ms = !err && backup_point_position(base, &at) ? point_chain_end(&at, &chain).wall_ms : 0;
 	*wall_ms = *wall_ms > until_ms ? 0 : *wall_ms;
 	point_list_free(&chain);
 	return err == OXE_RANGE ? 0 : err;
