@@ -60,11 +60,11 @@ fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
 	@scripts/build fuzz
 	@tests/fuzz --seconds $(FUZZ_SECONDS) build/fuzz
 
-bench:              ## benchmark against other systems and update docs/performance.md; SHORT=1: fewer rounds; QUICK=1: one round, no update; ONLY=headline, many ...: some parts; peers: tests/bench/run --help
+bench:              ## benchmark against other systems and update docs/internals/measurements.md; SHORT=1: fewer rounds; QUICK=1: one round, no update; ONLY=headline, many ...: some parts; peers: tests/bench/run --help
 	@scripts/deps build console test bench
 	@scripts/build release
 	@scripts/build shipped --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-bench
-	@tests/bench/run $(if $(QUICK),--quick,$(if $(SHORT),--short --output docs/performance.md)) $(if $(ONLY),--only $(ONLY))
+	@tests/bench/run $(if $(QUICK),--quick,$(if $(SHORT),--short --output docs/internals/measurements.md)) $(if $(ONLY),--only $(ONLY))
 
 field: deps         ## test with failing daemons, networks, disks, metastores and allocations, and interrupted attaches: over an hour
 	@scripts/build release

@@ -2,7 +2,7 @@
 """Fails if the table of conditions disagrees with the Prometheus rules, the manual, the code or the tests.
 
     tests/check_conditions.py               check the tree
-    tests/check_conditions.py --write       write the list in docs/conditions.md
+    tests/check_conditions.py --write       write each section's conditions into docs/troubleshooting.md
     tests/check_conditions.py --self-test   take each part away in turn, and see that it is reported
 """
 
@@ -13,9 +13,9 @@ from collections.abc import Iterator
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 TABLE = ROOT / "src/control/conditions/table.c"
-PAGE = ROOT / "docs/conditions.md"
+PAGE = ROOT / "docs/troubleshooting.md"
 ROW = re.compile(r'^\t\{"(\w+)", SEVERITY_(\w+), ([^,]+), "([\w ]+)",', re.M)
-LIST = re.compile(r"(?<=<!-- conditions -->\n).*?(?=<!-- end -->)", re.S)
+SECTION = re.compile(r"^(#+ (\w+)\n\n)(?:> .*\n\n)?", re.M)
 
 
 def hold_text(hold: str) -> str:
@@ -23,12 +23,13 @@ def hold_text(hold: str) -> str:
     return "" if count == "0" else f"{count} {(unit or 'seconds')[:-1 if count == '1' else None]}"
 
 
-def listing(rows: list[tuple[str, ...]]) -> str:
-    lines = ["| condition | severity | after | what to do |", "|---|---|---|---|"]
-    for name, severity, hold, sections in rows:
-        section = sections.split()[0]
-        lines.append(f"| `{name}` | {severity.lower()} | {hold_text(hold)} | [{section}](troubleshooting.md#{section.lower()}) |")
-    return "\n".join(lines) + "\n"
+def with_conditions(manual: str, rows: list[tuple[str, ...]]) -> str:
+    """Each section begins with the conditions that lead to it, so that a search for a name in a message finds it."""
+    def begun(section: re.Match[str]) -> str:
+        names = [f"`{name}` ({severity.lower()}{' after ' + hold_text(hold) if hold_text(hold) else ''})"
+                 for name, severity, hold, sections in rows if sections.split()[0] == section[2]]
+        return section[1] + (f"> {', '.join(names)}\n\n" if names else "")
+    return SECTION.sub(begun, manual)
 
 
 def texts(folder: str, *patterns: str) -> str:
@@ -37,13 +38,12 @@ def texts(folder: str, *patterns: str) -> str:
 
 
 def tree() -> dict[str, str]:
-    return {"table": TABLE.read_text(), "page": PAGE.read_text(),
+    return {"table": TABLE.read_text(), "manual": PAGE.read_text(),
             "alerts": (ROOT / "deploy/helm/oxbow/files/oxbow-alerts.yml").read_text(),
-            "manual": (ROOT / "docs/troubleshooting.md").read_text(),
             "code": texts("src/control", "*.c"), "tests": texts("tests", "*.c", "*.py")}
 
 
-def faults(table: str, page: str, alerts: str, manual: str, code: str, tests: str) -> Iterator[str]:
+def faults(table: str, alerts: str, manual: str, code: str, tests: str) -> Iterator[str]:
     rows = ROW.findall(table)
     names = [row[0] for row in rows]
     headings = set(re.findall(r"^#+ (\w+)$", manual, re.M))
@@ -56,8 +56,8 @@ def faults(table: str, page: str, alerts: str, manual: str, code: str, tests: st
     yield from (f"the code finds {name}, which is no row" for name in re.findall(r'FIND\([^,]+, "(\w+)"', code) if name not in names)
     yield from (f"nothing finds {name}" for name in names if f'"{name}"' not in code)
     yield from (f"no test sees {name} begin and end" for name in names if name not in tested)
-    if LIST.findall(page) != [listing(rows)]:
-        yield "docs/conditions.md is out of date: run 'make docs'"
+    if with_conditions(manual, rows) != manual:
+        yield "docs/troubleshooting.md is out of date: run 'make docs'"
 
 
 def self_test() -> None:
@@ -67,14 +67,14 @@ def self_test() -> None:
                                      ("code", '"PoolNearlyFull"', '"Misspelt"', "finds Misspelt"),
                                      ("code", '"PoolNearlyFull"', '"Misspelt"', "nothing finds PoolNearlyFull"),
                                      ("tests", '"PoolNearlyFull"', "", "no test sees PoolNearlyFull"),
-                                     ("page", "`PoolNearlyFull`", "", "out of date")):
+                                     ("manual", "`PoolNearlyFull`", "", "out of date")):
         found = faults(**{**whole, part: whole[part].replace(old, new)})
         assert any(expected in fault for fault in found), f"not reported: {expected}"
 
 
 if __name__ == "__main__":
     if sys.argv[1:] == ["--write"]:
-        PAGE.write_text(LIST.sub(lambda _: listing(ROW.findall(TABLE.read_text())), PAGE.read_text()))
+        PAGE.write_text(with_conditions(PAGE.read_text(), ROW.findall(TABLE.read_text())))
     elif sys.argv[1:] == ["--self-test"]:
         self_test()
     else:

@@ -1,4 +1,4 @@
-"""The table of ratios that opens docs/performance.md, and its chart. The page is their only store: a run replaces its rows."""
+"""The table of ratios that opens docs/internals/measurements.md, and its chart. The page is their only store: a run replaces its rows."""
 import html
 import math
 import re
@@ -7,8 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 HEADER = ("", "Oxbow", "compared with", "ratio", "range", "with checksums", "goal")
-EARLIER = "ratio of 0.4.0"
-MET, AHEAD, BEHIND = "#2166ac", "#c98a00", "#d6604d"
+PEERS = {"Vitastor": "#0b6b78", "Ceph": "#b06a00"}
 Runs = dict[str, list[float]]
 
 
@@ -63,43 +62,40 @@ def rows_replaced(page: str, measured: str) -> str:
 
 
 def chart(page: str) -> str:
-    """An SVG of the page's first table: a bar from 1 to each ratio on a logarithmic axis, with its range and its goal.
+    """An SVG of the rates in the page's first table: a bar from 1 to Oxbow's ratio to each peer, on a logarithmic axis.
 
-    The ratio of the previous release is a ring."""
+    Only the ratio that the table has is a median with a range. The other is the quotient of two figures."""
     first_table = re.search(r"(^\|.*\n)+", page, re.MULTILINE)
     assert first_table
     header, _, *lines = map(cells, first_table[0].splitlines())
     rows = [dict(zip(header, line, strict=True)) for line in lines]
-    rows = [found for found in rows if re.search(r"\d", found["ratio"])]
-    left, width, top, step = 470, 400, 52, 22
+    rows = [found for found in rows if re.search(r"\d", found["ratio"]) and "at most" not in found["goal"]]
+    left, width, top, step = 350, 450, 52, 32
     bottom = top + step * len(rows)
-    ticks = (0.25, 0.5, 1, 2, 4, 8)
+    ticks = (0.5, 1, 2, 4, 8, 16)
 
     def x(ratio: float) -> float:
         return round(left + width * math.log2(min(max(ratio, ticks[0]), ticks[-1]) / ticks[0]) / (len(ticks) - 1), 1)
 
-    ring_legend = f"  ○ {EARLIER}" if EARLIER in header else ""
-    shapes = [f'<rect width="100%" height="100%" fill="#fff"/><text x="{left + width + 50}" y="18" text-anchor="end" xml:space="preserve">'
-              f'<tspan fill="{MET}">■</tspan> goal met  <tspan fill="{AHEAD}">■</tspan> ahead, but goal missed  '
-              f'<tspan fill="{BEHIND}">■</tspan> behind  ◆ goal  — range of the rounds{ring_legend}</text>']
+    def figure(cell: str) -> float:
+        return float(cell.split()[0].replace(",", ""))
+
+    legend = "".join(f'<tspan fill="{colour}">■</tspan> times as fast as {peer}   ' for peer, colour in PEERS.items())
+    shapes = [f'<rect width="100%" height="100%" fill="#fff"/><text x="{left}" y="18" xml:space="preserve">{legend}— range of the rounds</text>']
     for tick in ticks:
         shapes.append(f'<path d="M{x(tick)} {top - 6}V{bottom}" stroke="{"#555" if tick == 1 else "#ddd"}"/>'
                       f'<text x="{x(tick)}" y="{top - 11}" text-anchor="middle">{tick:g}</text>')
     for index, found in enumerate(rows):
-        y, ratio, is_limit = top + step * index + step // 2, float(found["ratio"].strip("*")), "at most" in found["goal"]
-        missed = AHEAD if Goal(1, is_limit).is_met(ratio) else BEHIND
-        colour = missed if "*" in found["ratio"] else MET if found["goal"] else "#999"
-        label = f"{found['']} / {found['compared with'].partition(':')[0]}" + (" (lower is better)" if is_limit else "")
-        shapes.append(f'<text x="{left - 10}" y="{y + 4}" text-anchor="end">{html.escape(label)}</text>'
-                      f'<path d="M{x(1)} {y}H{x(ratio)}" stroke="{colour}" stroke-width="14"/>'
-                      f'<text x="{left + width + 50}" y="{y + 4}" text-anchor="end" fill="{colour}" font-weight="bold">{ratio:.2f}</text>')
-        if found["range"]:
-            low, high = map(float, found["range"].split("–"))
-            shapes.append(f'<path d="M{x(low)} {y}H{x(high)}" stroke="#222"/>')
-        if found["goal"]:
-            shapes.append(f'<path d="M{x(float(found["goal"].split()[-1]))} {y - 5}l5 5l-5 5l-5 -5z" fill="#222" stroke="#fff"/>')
-        if ring := found.get(EARLIER):
-            shapes.append(f'<circle cx="{x(float(ring))}" cy="{y}" r="4" fill="#fff" stroke="#222"/>')
+        shapes.append(f'<text x="{left - 10}" y="{top + step * index + 19}" text-anchor="end">{html.escape(found[""])}</text>')
+        for place, (peer, colour) in enumerate(PEERS.items()):
+            if not re.match(r"\d", found.get(peer, "")):
+                continue
+            y, has_range = top + step * index + 9 + 12 * place, found["compared with"] == peer
+            ratio = float(found["ratio"].strip("*")) if has_range else figure(found["Oxbow"]) / figure(found[peer])
+            low, high = map(float, found["range"].split("–")) if has_range else (ratio, ratio)
+            shapes.append(f'<path d="M{x(1)} {y}H{x(ratio)}" stroke="{colour}" stroke-width="10"/>'
+                          f'<path d="M{x(low)} {y}H{x(high)}" stroke="#222"/>'
+                          f'<text x="{x(max(high, 1)) + 5}" y="{y + 4}" fill="{colour}" font-weight="bold">{ratio:.1f}</text>')
     return (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {left + width + 60} {bottom + 10}" '
             'font-family="sans-serif" font-size="12">\n'
-            "<title>Headline ratios and their goals</title>\n" + "\n".join(shapes) + "\n</svg>\n")
+            "<title>Oxbow's speed as a multiple of its peers'</title>\n" + "\n".join(shapes) + "\n</svg>\n")

@@ -7,7 +7,7 @@ import subprocess
 import tempfile
 import time
 
-DETAILS = "\n### Details\n"  # the rest of a part is printed, but left out of docs/performance.md
+DETAILS = "\n### Details\n"  # the rest of a part is printed, but left out of docs/internals/measurements.md
 CPU_CLOCK = 2  # of a process, as the scheduler counts
 FLUSH_SAMPLES = 21
 FIRST_THREAD = "first"

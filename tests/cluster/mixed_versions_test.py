@@ -328,7 +328,7 @@ def a_rolling_upgrade_and_its_rollback_keep_the_data():
 
 
 def a_loaded_cluster_is_upgraded_goes_back_as_the_manual_says_and_is_upgraded_again():
-    """The numbers are those of "Going back" in docs/upgrading.md."""
+    """The numbers are those of "Going back to 0.2.0 or 0.1.0" in docs/older-releases.md."""
     with contextlib.ExitStack() as stack:
         c = LoadedCluster(stack)
         first, _, last = c.nodes

@@ -54,7 +54,7 @@ def image_make(directory):
     apt = ("chroot", str(root), "env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-q")
     run(*apt, "--no-install-recommends", *BASE_PACKAGES)
     debs = [shutil.copy(path, root / "root") for path in packages(("oxbow", "oxbow-client"))]
-    run(*apt, "--download-only", *(f"/root/{os.path.basename(path)}" for path in debs), "etcd-server", "etcd-client")
+    run(*apt, "--download-only", *(f"/root/{os.path.basename(path)}" for path in debs), "etcd-server", "etcd-client", "smartmontools")
     for name, text in FILES.items():
         (root / name).write_text(text)
     for name in ("etc/hostname", "etc/nvme/hostnqn", "var/lib/dbus/machine-id"):

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The commands of the README, the quick start and the guides for one node, your own etcd and a second site, run as the pages have them.
+"""The commands of the README, the quick start and the guides for hosts, run as the pages have them.
 
     tests/manual/manual_test.py [NAME ...]      needs root; MANUAL_SHOW=1 prints what the commands print
 
@@ -238,6 +238,27 @@ def the_guide_for_your_own_etcd_makes_a_cluster_that_replicates():
     return None
 
 
+def the_pages_for_a_new_cluster_show_what_their_commands_print():
+    """One cluster goes through the pages in turn. A folder stands in for the S3 bucket, and the clock starts no run."""
+    with machines(*NODES) as nodes:
+        a = nodes["node-a"]
+        for node in nodes.values():
+            node.run("apt install './oxbow_*.deb'")
+        join = re.search(r"^oxbow cluster join \S+$", a.run("oxbow cluster init"), re.M)[0]
+        for name, node in nodes.items():
+            node.run(f"{join if node is not a else ''}\noxbow pool create /srv/pool --name ssd-{name[-1]} --size 100G")
+        a.run("oxbow volume create db --size 10G\nqemu-io -f raw -c 'write -P 1 0 64M' 'nbd+unix:///db?socket=/var/lib/oxbow/nbd.sock'")
+        bucket = f"file://{a.directory.parent}/backups"
+        a.run("mkdir $MANUAL_SITE/backups")
+        for page in ("concepts", "cluster", "space", "protocols", "after-installing", "backups", "schedules", "restore", "snapshots", "volumes",
+                     "trash", "integrity", "security", "api", "maintenance"):
+            text = section(f"docs/{page}.md", None)
+            for shown, here in ((" --region eu-central-1 --credentials-file aws.ini", ""), ("s3://acme-backups/oxbow", bucket),
+                                ("0 2 * * *", "0 2 29 2 *"), ("@hourly", "@yearly"), ("replica list db", "replica list db | LC_ALL=C sort")):
+                text = text.replace(shown, here)
+            follow_transcripts(text, a)
+
+
 def the_guide_for_a_second_site_shows_what_its_commands_print():
     def follow(heading):
         """Without the runs that the clock would start, which would change what the page shows."""
@@ -289,6 +310,7 @@ TESTS = (
     the_quick_start_shows_what_its_commands_print,
     the_guide_for_one_node_works,
     the_guide_for_your_own_etcd_makes_a_cluster_that_replicates,
+    the_pages_for_a_new_cluster_show_what_their_commands_print,
     the_guide_for_a_second_site_shows_what_its_commands_print,
 )
 

@@ -49,12 +49,11 @@ def the_page_takes_a_row_unless_a_system_failed_in_it():
            "the best peer's absence flatters Oxbow")
 
 
-def the_chart_shows_a_loss_and_the_previous_release():
+def the_chart_shows_a_loss_and_a_win():
     shapes = list(xml.etree.ElementTree.fromstring(headline.chart(table_of(Oxbow=[100], Vitastor=[200], Ceph=[50], released=[400]))))
     ticks = {shape.text: shape.get("x") for shape in shapes if shape.get("text-anchor") == "middle"}
-    bar = next(shape for shape in shapes if shape.get("stroke-width"))
-    expect(bar.get("d").endswith(f"H{ticks['0.5']}") and bar.get("stroke") == headline.BEHIND, f"the bar is {bar.attrib}")
-    expect([shape.get("cx") for shape in shapes if shape.get("cx")] == [ticks["2"]], "the ring is misplaced")
+    ends = {shape.get("stroke"): shape.get("d").partition("H")[2] for shape in shapes if shape.get("stroke-width")}
+    expect(ends == {headline.PEERS["Vitastor"]: ticks["0.5"], headline.PEERS["Ceph"]: ticks["2"]}, f"the bars end at {ends}")
 
 
 def no_two_lines_have_the_same_title():
@@ -65,5 +64,5 @@ def no_two_lines_have_the_same_title():
 if __name__ == "__main__":
     sys.exit(run_tests([the_ratio_is_against_the_best_peer, the_best_peer_of_a_cost_has_the_least,
                         a_failed_round_or_peer_costs_only_its_own_figures,
-                        the_page_takes_a_row_unless_a_system_failed_in_it, the_chart_shows_a_loss_and_the_previous_release,
+                        the_page_takes_a_row_unless_a_system_failed_in_it, the_chart_shows_a_loss_and_a_win,
                         no_two_lines_have_the_same_title], sys.argv[1:]))
