@@ -243,7 +243,7 @@ def the_pages_for_a_new_cluster_show_what_their_commands_print():
     with machines(*NODES) as nodes:
         a = nodes["node-a"]
         for node in nodes.values():
-            node.run("apt install './oxbow_*.deb'")
+            node.run("mount -o remount,size=200G /srv\napt install './oxbow_*.deb'")
         join = re.search(r"^oxbow cluster join \S+$", a.run("oxbow cluster init"), re.M)[0]
         for name, node in nodes.items():
             node.run(f"{join if node is not a else ''}\noxbow pool create /srv/pool --name ssd-{name[-1]} --size 100G")
