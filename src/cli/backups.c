@@ -51,21 +51,18 @@ int backup_create_run(struct cli *cli)
 	char *volume = split_at(cli->args[0], &after_at);
 	const char *name = cli->arg_count > 1 ? cli->args[1] : after_at;
 	const char *snapshot = cli->arg_count > 1 && after_at ? after_at : cli->values[OPT_FROM_SNAPSHOT];
-	if (!name)
-		fail(EXIT_USAGE, "oxbow backup create VOLUME NAME", "the backup needs a name");
-	require_utf8(name, "the name");
 	struct js *body = js_object();
-	js_set_text(body, "name", name);
+	body_set_id_and_name(cli, body, name);
 	js_set_text(body, "snapshot", snapshot);
 	js_set_bool(body, "keep_snapshot", !cli->values[OPT_NO_KEEP_SNAPSHOT]);
 	if (cli->values[OPT_SKIP_DAMAGED])
 		js_set_bool(body, "skip_damaged", true);
 	body_set_target(cli, body);
 	body_set_limit(cli, body);
-	body_set_id(cli, body, "id");
 	reach_other_nodes(cli);
 	struct answer job = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/backups"), body);
 	free(volume);
+	made_up_name_show(cli);
 	show_warnings_of(cli, job.body);
 	snprintf(label, sizeof(label), "backup %s", js_path_text(job.body, "subject"));
 	if (!cli->values[OPT_WAIT] && job_is_active(job.body)) {

@@ -4,6 +4,7 @@
  */
 #include "oxbow_verbs.h"
 
+#include "base/crc32c.h"
 #include "base/size.h"
 
 #include <stdio.h>
@@ -257,4 +258,32 @@ void body_set_id(struct cli *cli, struct js *body, const char *key)
 	js_set_text(body, key, cli->values[OPT_ID] ? cli->values[OPT_ID] : new_id(id));
 	if (!cli->values[OPT_ID])
 		client_ids_are_new(cli->client);
+}
+
+static char made_up_name[48];
+
+const char *body_set_id_and_name(struct cli *cli, struct js *body, const char *name)
+{
+	body_set_id(cli, body, "id");
+	if (!name) {
+		struct uuid id;
+		char now[24];
+		const uint32_t hash =
+			uuid_parse(js_path_text(body, "id"), &id) == 0 ? crc32c(0, &id, sizeof(id)) : 0;
+		strftime(now, sizeof(now), "%Y%m%dT%H%M%SZ",
+			 gmtime_r(&(time_t){time(NULL)}, &(struct tm){0}));
+		/* A command with --id may be repeated at any time, and must then ask for the same name. */
+		if (cli->values[OPT_ID])
+			snprintf(made_up_name, sizeof(made_up_name), "manual-%08x", hash);
+		else
+			snprintf(made_up_name, sizeof(made_up_name), "manual-%s-%06x", now, hash >> 8);
+	}
+	js_set_text(body, "name", name ? name : made_up_name);
+	return name ? name : made_up_name;
+}
+
+void made_up_name_show(const struct cli *cli)
+{
+	if (*made_up_name && cli->quiet && !cli->json)
+		printf("%s\n", made_up_name);
 }

@@ -35,14 +35,13 @@ int snapshot_create(struct cli *cli)
 {
 	reach_other_nodes(cli);
 	char *at, *volume = split_at(cli->args[0], &at);
-	const char *name = cli->arg_count > 1 ? cli->args[1] : at;
-	if (!name || (at && cli->arg_count > 1))
+	if (at && cli->arg_count > 1)
 		fail(EXIT_USAGE, "oxbow snapshot create VOLUME NAME", "give exactly one snapshot name");
 	struct js *body = js_object();
-	js_set_text(body, "name", name);
-	body_set_id(cli, body, "id");
+	const char *name = body_set_id_and_name(cli, body, cli->arg_count > 1 ? cli->args[1] : at);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/snapshots"), body);
 	name_change_tell(cli, name, &a);
+	made_up_name_show(cli);
 	if (js_get(a.body, "differences"))
 		show_done(cli, &a, "snapshot %s@%s already exists", js_path_text(a.body, "volume"),
 			  js_path_text(a.body, "name"));

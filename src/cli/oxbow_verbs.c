@@ -534,7 +534,7 @@ const struct verb verbs[] = {
 	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recorded with --incomplete stays unavailable until its missing in-sync replicas return, or until 'oxbow volume salvage'.",
 	 OPTIONS(OPT_YES, OPT_INCOMPLETE), 0, 0, 0, cluster_rebuild_meta},
 
-	{"snapshot", "create", "VOLUME NAME", "take a snapshot", NULL, OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
+	{"snapshot", "create", "VOLUME [NAME]", "take a snapshot", "Without NAME it is named after the time. With -q, that name is printed.", OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
 	{"snapshot", "list", "[VOLUME]", "list the snapshots of all nodes",
 	 "FREES is what deleting only that snapshot would free on one replica. ~ marks an estimate.", OPTIONS(OPT_WHOLE_CLUSTER, OPT_WAIT_COUNT), 0, 0, 1, snapshot_list},
 	{"snapshot", "show", "VOLUME@SNAPSHOT", "show a snapshot", NULL, 0, 0, 1, 1, snapshot_show},
@@ -546,9 +546,9 @@ const struct verb verbs[] = {
 	{"snapshot", "usage", "VOLUME@SNAPSHOT [LAST]", "show what deleting a snapshot, or all from it to LAST, would free", NULL, 0, 0, 1, 2, snapshot_usage},
 	{"snapshot", "cap", "VOLUME", "set the count or size at which a volume refuses new snapshots",
 	 "A value that you omit is unchanged. Writes, backups and rebuilds go on at the cap.", OPTIONS(OPT_CAP_COUNT, OPT_CAP_SIZE, OPT_NONE), 0, 1, 1, snapshot_cap},
-	{"snapshot", "create-group", "NAME VOLUME...", "take snapshots of several volumes at one instant",
-	 "Each volume gets a snapshot called NAME. Writes pause briefly, and for 3 s at most. If the snapshots cannot be taken at one instant, none is kept. "
-	 "Name another node's local volume as POOL/VOLUME or by its UUID.", OPTIONS(OPT_ID), 0, 2, INT_MAX, snapshot_create_group},
+	{"snapshot", "create-group", "[NAME] VOLUME,VOLUME...", "take snapshots of several volumes at one instant",
+	 "Each volume gets a snapshot called NAME. After a NAME, spaces may separate the volumes too. Without one, the group is named after the time. Writes pause briefly, and for 3 s at most. If the snapshots cannot be taken at one instant, none is kept. "
+	 "Name another node's local volume as POOL/VOLUME or by its UUID.", OPTIONS(OPT_ID), 0, 1, INT_MAX, snapshot_create_group},
 	{"snapshot", "list-groups", "", "list the group snapshots of the cluster", NULL, 0, 0, 0, 0, snapshot_list_groups},
 	{"snapshot", "delete-group", "NAME...", "delete a group snapshot, with the snapshot of each of its volumes", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete_group},
 
@@ -566,9 +566,9 @@ const struct verb verbs[] = {
 	{"target", "remove", "NAME...", "remove a target from the cluster; its backups stay", "The snapshots that were kept for it are deleted.",
 	 OPTIONS(OPT_YES), 0, 1, ARGS_EACH, backup_target_remove},
 
-	{"backup", "create", "VOLUME NAME", "back up a volume",
+	{"backup", "create", "VOLUME [NAME]", "back up a volume",
 	 "Takes a snapshot, and sends what the target lacks in the background. The job continues after a crash or a change of primary. The snapshot is kept "
-	 "until the next backup, which then reads only what changed.",
+	 "until the next backup, which then reads only what changed. Without NAME it is named after the time. With -q, that name is printed.",
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_FROM_SNAPSHOT, OPT_NO_KEEP_SNAPSHOT, OPT_SKIP_DAMAGED, OPT_ID), 0, 1, 2, backup_create_run},
 	{"backup", "list", "[VOLUME]", "list the backups in one target or in all", "With --from it needs no daemon, and takes the options of 'oxbow target add'.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
@@ -667,9 +667,9 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_LINKS), 0, 1, 2, libvirt_disk},
 	{"libvirt", "attach", "GUEST VOLUME [TARGET]", "add a volume to a guest as a disk, also while it runs",
 	 "Run it as root on the guest's host. TARGET is the first free one of vda to vdz by default.", OPTIONS(OPT_GUEST_BY, OPT_STATE_DIR, OPT_LINKS), 0, 2, 3, libvirt_attach},
-	{"libvirt", "snapshot", "GUEST NAME", "take a group snapshot of a guest's disks, frozen through its agent",
+	{"libvirt", "snapshot", "GUEST [NAME]", "take a group snapshot of a guest's disks, frozen through its agent",
 	 "Run it on the guest's host. The guest is thawed even if the command fails or is killed. Without an agent, the snapshot is as after a power loss.",
-	 OPTIONS(OPT_LINKS), 0, 2, 2, libvirt_snapshot},
+	 OPTIONS(OPT_LINKS), 0, 1, 2, libvirt_snapshot},
 	{"libvirt", "hook", "OPERATION", "attach or detach the volumes of the guest on standard input, for libvirt's hook",
 	 "Run by /etc/libvirt/hooks/qemu.d/oxbow. The operations are migrate, prepare and release; others do nothing.", OPTIONS(OPT_GUEST_BY, OPT_GUEST_WAIT_S, OPT_STATE_DIR, OPT_LINKS), 0, 1, 1,
 	 libvirt_hook},

@@ -64,6 +64,10 @@ void body_set_size(struct cli *cli, struct js *body);
 void body_set_new_size(struct cli *cli, struct js *body, const char *collection, const char *path);
 /* --id, or a new one. */
 void body_set_id(struct cli *cli, struct js *body, const char *key);
+/* The "id" and "name" of a new snapshot, group or backup. Without a name it makes one up. Returns the name. */
+const char *body_set_id_and_name(struct cli *cli, struct js *body, const char *name);
+/* With -q, prints the name that was made up, if one was: a script has no other way to learn it. */
+void made_up_name_show(const struct cli *cli);
 
 /* Random. Returns `text`. */
 const char *new_id(char text[UUID_TEXT_LEN + 1]);

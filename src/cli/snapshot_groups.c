@@ -2,13 +2,27 @@
 #include "oxbow_verbs.h"
 #include "readers.h"
 
+/* "create-group db wal" reads like two volumes. */
+static void name_of_volume_warn(const struct cli *cli, const struct js *group)
+{
+	if (js_find(js_get(group, "snapshots"), "volume", cli->args[0]))
+		return;
+	struct answer a = daemon_get_any(cli, "/v1/volumes/", cli->args[0], "");
+	if (a.status == 200)
+		show_remark(cli,
+			    "%s is the group's name, and volume %s is not in the group. For a group without "
+			    "a name, "
+			    "join the volumes with commas: %s,%s",
+			    cli->args[0], cli->args[0], cli->args[0], cli->args[1]);
+	answer_free(&a);
+}
+
 int snapshot_create_group(struct cli *cli)
 {
 	struct js *body = js_object(), *volumes = js_array();
-	require_utf8(cli->args[0], "the name");
-	js_set_text(body, "name", cli->args[0]);
-	body_set_id(cli, body, "id");
-	for (int i = 1; i < cli->arg_count; i++) {
+	const bool has_name = cli->arg_count > 1 && !strchr(cli->args[0], ',');
+	body_set_id_and_name(cli, body, has_name ? cli->args[0] : NULL);
+	for (int i = has_name; i < cli->arg_count; i++) {
 		char *list = mem_strdup(cli->args[i]), *rest;
 		for (char *ref = strtok_r(list, ", ", &rest); ref; ref = strtok_r(NULL, ", ", &rest))
 			js_push_text(volumes, ref);
@@ -17,6 +31,9 @@ int snapshot_create_group(struct cli *cli)
 	js_set(body, "volumes", volumes);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/snapshot-groups"), body);
 	size_t count = js_length(js_get(a.body, "snapshots"));
+	made_up_name_show(cli);
+	if (has_name)
+		name_of_volume_warn(cli, a.body);
 	if (answer_is_repeat(cli, &a))
 		show_done(cli, &a,
 			  "group snapshot %s of %zu volume%s created, by an earlier request with this id",

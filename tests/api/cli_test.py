@@ -250,6 +250,29 @@ def a_command_whose_answer_is_lost_is_sent_again_and_works_once():
         dropper.listener.close()
 
 
+def snapshots_groups_and_backups_get_a_name_if_none_is_given():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
+        for name in ("db", "wal"):
+            daemon.api.volume_create(name, MIB)
+        daemon.cli("target", "add", "t", f"{directory}/t")
+        for number, (create, listing) in enumerate(((("snapshot", "create", "db"), ("snapshot", "list", "db")),
+                                                    (("snapshot", "create-group", "db,wal"), ("snapshot", "list-groups")),
+                                                    (("backup", "create", "db", "--wait"), ("backup", "list")))):
+            names = [re.search(r"manual-\d{8}T\d{6}Z-[0-9a-f]{6}\b", daemon.cli(*create).stdout)[0], daemon.cli("-q", *create).stdout.strip()]
+            dropper = Dropper(f"{directory}/dropper{number}", daemon.socket)
+            dropper.start()
+            names.append(run(harness.OXBOW, "-s", f"{directory}/dropper{number}", "-q", *create).stdout.strip())
+            dropper.listener.close()
+            with_id = ("-q", *create, "--id", new_id())
+            names.append(daemon.cli(*with_id).stdout.strip())
+            expect(re.fullmatch("manual-[0-9a-f]{8}", names[-1]) and daemon.cli(*with_id).stdout.strip() == names[-1], f"a repeat: {names}")
+            listed = daemon.cli("-q", *listing).stdout.replace("db@", "").split()
+            expect(sorted(listed) == sorted(names) and len(set(names)) == 4, f"{create}: {listed}, not {names}")
+        done = daemon.cli("snapshot", "create-group", "db", "wal")
+        expect("snapshot db of 1 volume " in done.stdout and "commas: db,wal" in done.stderr, f"{done}")
+        expect(not daemon.cli("-q", "snapshot", "create", "db", "given").stdout, "-q printed a name that was given")
+
+
 class SlowCheck(threading.Thread):
     """Answers as a daemon whose check of pool "p" ends when it has been asked three times how far it is."""
 
@@ -549,6 +572,7 @@ TESTS = [
     mistakes_are_told_with_a_hint_and_their_own_status,
     what_cannot_be_undone_is_asked_on_a_terminal_and_refused_without_one,
     a_command_whose_answer_is_lost_is_sent_again_and_works_once,
+    snapshots_groups_and_backups_get_a_name_if_none_is_given,
     a_pool_check_shows_how_far_it_is_on_a_terminal_and_json_stays_clean,
     after_a_kill_or_a_restart_a_volume_is_kept_for_the_client_that_is_about_to_come_back,
     ready_waits_for_a_daemon_that_is_yet_to_start,

@@ -132,8 +132,7 @@ int libvirt_snapshot(struct cli *cli)
 {
 	struct guest *guest = virsh_guest(cli, cli->args[0]);
 	struct js *body = js_object(), *volumes = js_array();
-	js_set_text(body, "name", cli->args[1]);
-	body_set_id(cli, body, "id");
+	const char *name = body_set_id_and_name(cli, body, cli->arg_count > 1 ? cli->args[1] : NULL);
 	js_set(body, "volumes", volumes);
 	for (unsigned i = 0; i < guest->disk_count; i++) {
 		const struct guest_disk *disk = &guest->disks[i];
@@ -167,12 +166,13 @@ int libvirt_snapshot(struct cli *cli)
 	if (a.status / 100 != 2)
 		fail_answer(cli, &a);
 	show_warnings_of(cli, a.body);
+	made_up_name_show(cli);
 	if (guest->is_active && !frozen)
 		show_warning(cli, "guest %s was not frozen, so the snapshot is as after a power loss: %s",
 			     guest->name,
 			     why_not ? why_not : "its agent froze nothing, or another program thawed it");
-	show_done(cli, &a, "group snapshot %s of %zu volume%s created, with %lu file system%s frozen",
-		  cli->args[1], count, count == 1 ? "" : "s", frozen, frozen == 1 ? "" : "s");
+	show_done(cli, &a, "group snapshot %s of %zu volume%s created, with %lu file system%s frozen", name,
+		  count, count == 1 ? "" : "s", frozen, frozen == 1 ? "" : "s");
 	js_free(body);
 	free(guest);
 	return answer_done(&a);
