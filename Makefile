@@ -237,13 +237,12 @@ lint: deps          ## check formatting, includes, symbols and doc links, and ru
 format:             ## format every C file with clang-format-14
 	@tests/check_format --fix
 
-docs:               ## regenerate docs/cli.md, the man page and the bash completion from the CLI's table of commands, and copy the version
+docs:               ## regenerate docs/cli.md and the man page from the CLI's table of commands, and copy the version
 	@scripts/version --write
 	@tests/check_conditions.py --write
 	@scripts/build release --quiet cmd/oxbow
 	@build/release/cmd/oxbow generate markdown >docs/cli.md
 	@build/release/cmd/oxbow generate man >dist/oxbow.1
-	@build/release/cmd/oxbow generate bash >dist/oxbow.bash
 
 deb:                ## build Debian packages in build/deb: daemon, client, CSI driver, Proxmox plugin and tools
 	@scripts/deps build console deb

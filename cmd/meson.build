@@ -42,10 +42,12 @@ endforeach
 custom_target(output: 'kubectl-oxbow', command: [find_program('../deploy/kubectl/pack'), '@OUTPUT@'], depend_files: plugin_modules,
   install: true, install_dir: get_option('bindir'), install_mode: 'rwxr-xr-x')
 
-# dist/oxbow.1 and dist/oxbow.bash are made by `oxbow generate`; tests/cli_test.py holds them against it.
+# dist/oxbow.1 is made by `oxbow generate`; tests/api/cli_test.py holds it against it.
 install_man('../dist/oxbow.1', '../dist/oxbow-bench.1', '../dist/oxbow-csi.1', '../dist/oxbow-sim.1', '../dist/oxbowd.8')
 install_data('../dist/oxbow.bash', rename: 'oxbow',
   install_dir: get_option('datadir') / 'bash-completion' / 'completions')
+install_data('../dist/oxbow.zsh', rename: '_oxbow', install_dir: get_option('datadir') / 'zsh' / 'site-functions')
+install_data('../dist/oxbow.fish', install_dir: get_option('datadir') / 'fish' / 'vendor_completions.d')
 foreach unit : ['oxbowd.service', 'oxbow-attach.service', 'oxbow-attachments.service', 'oxbow-csi.service',
   'oxbow-paths.service', 'oxbow-shutdown.service', 'oxbow-metrics.socket', 'oxbow-metrics@.service']
   configure_file(input: '../dist' / unit, output: unit,

@@ -37,23 +37,6 @@ static void verb_usage_check(const struct command_line *p, const struct verb *v)
 	}
 }
 
-static const char *from_env(const char *given, const char *name)
-{
-	const char *value = getenv(name);
-	return given ? given : value && *value ? value : NULL;
-}
-
-static struct client *client_make(struct command_line *p)
-{
-	const char *where = from_env(p->socket_path, "OXBOW_SOCKET");
-	p->proof.token_file = from_env(p->proof.token_file, "OXBOW_TOKEN_FILE");
-	p->proof.ca_file = from_env(p->proof.ca_file, "OXBOW_CA_FILE");
-	char message[SECRET_MESSAGE_SIZE];
-	if (!client_prove_with(&p->proof, message))
-		fail(errno == EINVAL ? EXIT_FAILED : EXIT_USAGE, "", "%s", message);
-	return client_new(where ? where : DEFAULT_SOCKET);
-}
-
 /*
  * Like rm, it goes on after a name that fails. Each name gets a process, because a failure ends the one that it happens in.
  * Only those processes return, each with its name as the one argument.
@@ -101,6 +84,8 @@ int main(int argc, char **argv)
 {
 	struct command_line p;
 	terminal_guard_errors();
+	if (argc > 1 && strcmp(argv[1], "__complete") == 0)
+		return completion_run(argc - 1, argv + 1);
 	command_line_parse(argc, argv, &p);
 	if (p.version) {
 		printf("oxbow " OXBOW_VERSION "\n");

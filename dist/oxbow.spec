@@ -153,6 +153,8 @@ fi || :
 %{_prefix}/lib/udev/rules.d/*-oxbow*.rules
 %{_prefix}/libexec/oxbow
 %{_datadir}/bash-completion/completions/oxbow
+%{_datadir}/fish/vendor_completions.d/oxbow.fish
+%{_datadir}/zsh/site-functions/_oxbow
 %{_mandir}/man1/oxbow.1*
 
 %files csi

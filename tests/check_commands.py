@@ -15,7 +15,7 @@ from collections.abc import Iterator
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
 SEARCHED = ("src", "cmd", "dist", "deploy", "docs", "scripts", "README.md", "CONTRIBUTING.md")
-GENERATED = ("dist/oxbow.1", "dist/oxbow.bash", "docs/cli.md")  # from the same tables as --help
+GENERATED = ("dist/oxbow.1", "docs/cli.md")  # from the same tables as --help
 C_STRINGS = re.compile(r'"(?:[^"\\\n]|\\.)*"(?:\s*"(?:[^"\\\n]|\\.)*")*')
 QUOTED = re.compile(r"'oxbow ([^'\n]+)'|`oxbow ([^`\n]+)`")
 IN_MESSAGE = re.compile(r"(?:^|: |\()oxbow ([^;:'`()\n]+)")

@@ -10,6 +10,7 @@
 
 #include <limits.h>
 #include <ctype.h>
+#include <errno.h>
 #include <stdio.h>
 #include <strings.h>
 
@@ -238,11 +239,12 @@ static void option_set(struct command_line *out, int id, const char *value)
 		break;
 	case GLOBAL_OUTPUT:
 		value += *value == '='; /* -o=json */
+		out->cli.wide = strcasecmp(value, "wide") == 0;
 		out->cli.json = strcasecmp(value, "json") == 0;
 		if (strcasecmp(value, "name") == 0)
 			out->cli.quiet = true;
-		else if (!out->cli.json && strcasecmp(value, "table") != 0 &&
-			 strcasecmp(value, "wide") != 0 && strcasecmp(value, "text") != 0)
+		else if (!out->cli.json && !out->cli.wide && strcasecmp(value, "table") != 0 &&
+			 strcasecmp(value, "text") != 0)
 			fail(EXIT_USAGE, "", "--output is table or json, not \"%s\"", value);
 		break;
 	case GLOBAL_JSON:
@@ -280,9 +282,11 @@ static void option_set(struct command_line *out, int id, const char *value)
 static int option_take(struct command_line *out, int id, const char *attached, const char *next)
 {
 	const struct option_text *o = option_at(id);
-	if (o->metavar && !attached && !next)
+	if (o->metavar && !attached && !next && out->is_unfinished)
+		out->awaited = o;
+	else if (o->metavar && !attached && !next)
 		fail(EXIT_USAGE, "", "--%s needs a value: --%s %s", o->name, o->name, o->metavar);
-	if (o->metavar)
+	else if (o->metavar)
 		option_set(out, id, attached ? attached : next);
 	else if (!attached || strcasecmp(attached, "true") == 0)
 		option_set(out, id, "");
@@ -335,11 +339,11 @@ static bool asks_for_help(const struct command_line *line)
 	return !is_complete;
 }
 
-void command_line_parse(int argc, char **argv, struct command_line *out)
+static void words_parse(int argc, char **argv, struct command_line *out)
 {
 	char **words = argv + 1;
 	int count = argc > 0 ? argc - 1 : 0;
-	*out = (struct command_line){.cli.args = words};
+	out->cli.args = words;
 	command_find(out, words, &count);
 	if (count > 0 && is_help_flag(words[count - 1]) &&
 	    (count == 1 || strcmp(words[count - 2], "--") != 0))
@@ -355,4 +359,41 @@ void command_line_parse(int argc, char **argv, struct command_line *out)
 	}
 	words[out->cli.arg_count] = NULL;
 	out->help |= asks_for_help(out);
+}
+
+void command_line_parse(int argc, char **argv, struct command_line *out)
+{
+	*out = (struct command_line){0};
+	words_parse(argc, argv, out);
+}
+
+void command_line_parse_unfinished(int argc, char **argv, struct command_line *out)
+{
+	*out = (struct command_line){.is_unfinished = true};
+	words_parse(argc, argv, out);
+}
+
+const struct option_text *option_next(const struct verb *v, int *id)
+{
+	while (++*id < OPTION_END)
+		if (verb_takes(v, *id))
+			return option_at(*id);
+	return NULL;
+}
+
+static const char *from_env(const char *given, const char *name)
+{
+	const char *value = getenv(name);
+	return given ? given : value && *value ? value : NULL;
+}
+
+struct client *client_make(struct command_line *p)
+{
+	const char *where = from_env(p->socket_path, "OXBOW_SOCKET");
+	p->proof.token_file = from_env(p->proof.token_file, "OXBOW_TOKEN_FILE");
+	p->proof.ca_file = from_env(p->proof.ca_file, "OXBOW_CA_FILE");
+	char message[SECRET_MESSAGE_SIZE];
+	if (!client_prove_with(&p->proof, message))
+		fail(errno == EINVAL ? EXIT_FAILED : EXIT_USAGE, "", "%s", message);
+	return client_new(where ? where : DEFAULT_SOCKET);
 }

@@ -17,10 +17,25 @@ struct command_line {
 	struct client_proof proof;
 	const char *socket_path;
 	bool help, version;
+	bool is_unfinished;
+	const struct option_text
+		*awaited; /* the option at the end of an unfinished line, if it lacks its value */
 };
 
 /* Reorders argv, and `out` points into it. */
 void command_line_parse(int argc, char **argv, struct command_line *out);
+/* The same for the words before a cursor. */
+void command_line_parse_unfinished(int argc, char **argv, struct command_line *out);
+/* The options of `v`, which may be NULL, and then the global ones. *id begins at -1. NULL after the last. */
+const struct option_text *option_next(const struct verb *v, int *id);
+/* For the daemon that the options or the environment name. */
+struct client *client_make(struct command_line *p);
+
+/*
+ * completion.c: 'oxbow __complete WORD...'. The last word is the one at the cursor, and may be empty. It prints each word that could replace
+ * it, a tab and a description; or one line, ":files" or ":folders". It ends within 2 s. `argv[0]` is not read.
+ */
+int completion_run(int argc, char **argv);
 
 /* ---- command_names.c: nouns, verbs and their aliases ---- */
 

@@ -176,7 +176,7 @@ static bool field_add(void *ctx, const char *key, struct js *value)
 	return true;
 }
 
-void event_line_print(struct event_names *names, const struct js *event, bool as_logged)
+char *event_line_format(struct event_names *names, const struct js *event, bool as_logged)
 {
 	struct event_line line = {.names = names, .event = event, .as_logged = as_logged};
 	const char *message = js_text(js_get(event, "message"));
@@ -188,8 +188,9 @@ void event_line_print(struct event_names *names, const struct js *event, bool as
 	}
 	js_walk(event, field_add, &line);
 	const char *node = names->shows_nodes ? js_path_text(event, "reported_by") : "";
-	printf("%s %s%s%-5s %s: %s\n", js_path_text(event, "time"), node, *node ? " " : "",
-	       js_path_text(event, "level"), js_path_text(event, "event"),
-	       terminal_line(text_get(&line.text)));
+	char *text = mem_printf("%s %s%s%-5s %s: %s", js_path_text(event, "time"), node, *node ? " " : "",
+				js_path_text(event, "level"), js_path_text(event, "event"),
+				terminal_line(text_get(&line.text)));
 	text_free(&line.text);
+	return text;
 }

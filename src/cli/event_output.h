@@ -19,7 +19,7 @@ void event_text_add(struct event_names *names, struct text *out, const char *tex
 
 /* A connection that comes or goes, or a step of the replication protocol. What these mean for a volume has events of its own. */
 bool event_is_internal(const struct js *event);
-/* One line. With `as_logged`, every field as the daemon wrote it. */
-void event_line_print(struct event_names *names, const struct js *event, bool as_logged);
+/* One line, to be free()d. With `as_logged`, every field as the daemon wrote it. */
+char *event_line_format(struct event_names *names, const struct js *event, bool as_logged);
 
 #endif

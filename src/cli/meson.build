@@ -6,6 +6,7 @@ cli_sources = files(
   'cluster_settings.c',
   'command_line.c',
   'command_names.c',
+  'completion.c',
   'console.c',
   'event_output.c',
   'health_output.c',
@@ -70,6 +71,7 @@ cli_sources = files(
   'salvage_all.c',
   'schedules.c', 'scrubs.c',
   'snapshot_groups.c',
+  'table_fit.c',
   'terminal.c',
   'top/oxbow_top.c',
   'top/oxbow_top_draw.c',
@@ -79,6 +81,10 @@ cli_sources = files(
   'volume_labels.c',
   'volume_why.c',
 )
+foreach shell : ['bash', 'zsh', 'fish']
+  cli_sources += custom_target(input: '../../dist/oxbow.' + shell, output: 'completion_' + shell + '.c',
+    command: [find_program('../../scripts/embed'), '@INPUT@', 'completion_' + shell, '@OUTPUT@'])
+endforeach
 
 test('moment', executable('moment_test', 'moment_test.c', 'moment.c', dependencies: test_dep), suite: 'unit')
 

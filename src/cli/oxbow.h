@@ -38,7 +38,9 @@
  *     oxbow_top.c           who is busy, and who waits (oxbow_top.h)
  *     oxbow_ask.c           what every verb does: asking the daemon, options
  *     oxbow_show.c          tables and details for people, progress, questions
- *     oxbow_generate.c      the man page and the bash completion, made from the same table
+ *     table_fit.c           which columns a terminal has space for
+ *     oxbow_generate.c      the man page and the CLI reference, made from the same table
+ *     completion.c          what the shells offer at a tab
  *     oxbow_client.c        the calls
  *
  * Exit status: 0 done, 1 it failed (or: not ready, problems found), 2 the command was mistaken, 3 no daemon was reached.
@@ -47,6 +49,8 @@
 #define OXBOW_CMD_OXBOW_H
 
 #include "client/oxbow_client.h"
+
+#include <stdio.h>
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_UNREACHED = 3 };
 
@@ -283,6 +287,7 @@ extern const struct option_text option_texts[OPT_COUNT];
 struct cli {
 	struct client *client;
 	bool json, quiet;
+	bool wide;		  /* tables keep all their columns on a terminal */
 	bool reaches_other_nodes; /* reach_other_nodes() */
 	const char *noun_as_typed;
 	const char *values[OPT_COUNT]; /* NULL: not given; "" for one without a value */
@@ -354,6 +359,21 @@ bool shows_progress(const struct cli *cli);
 void bar_draw(const struct cli *cli, const char *label, uint64_t done, uint64_t total);
 void bar_clear(const struct cli *cli);
 
+/* ---- table_fit.c ----------------------------------------------------------------------------------------------------- */
+
+enum column_place { PLACE_IN_ROW, PLACE_BELOW, PLACE_NONE };
+struct column_fit {
+	int width;
+	bool has_values;
+	enum column_place place;
+};
+/* Of standard output. 0: nothing is to be fitted, because it is no terminal, or -o wide was given. */
+int terminal_width(const struct cli *cli);
+/* Sets each column's place, so that a row is at most `width` wide, unless the first column alone is wider. */
+void columns_place(const struct column *columns, struct column_fit *fit, size_t count, int width);
+/* Prints a line, if it is not empty. Unless `width` is 0, it is broken at blanks, and what follows is indented. */
+void wrapped_print(FILE *stream, const char *text, int width);
+
 /* ---- remarks.c: standard output carries only the result ---------------------------------------------------------------- */
 
 /* A line on standard error. Nothing with -o json or -q. */
@@ -381,6 +401,8 @@ const char *terminal_line(const char *text);
 
 /* ---- oxbow_ask.c, oxbow_attach*.c and oxbow_keep.c ----------------------------------------------------------------------------------- */
 
+#define DEFAULT_STATE_DIR "/var/lib/oxbow/attach"
+
 /* `path` from the root, or as it is for "mem:..."; to be free()d. */
 char *path_absolute(const char *path);
 /* The same, without a slash at its end. */
@@ -400,6 +422,7 @@ bool attachment_is_followed(struct cli *cli);
 
 /* ---- oxbow_generate.c ------------------------------------------------------------------------------------------------- */
 
+extern const char completion_bash[], completion_zsh[], completion_fish[]; /* dist/oxbow.bash and so on */
 int generate_run(struct cli *cli);
 
 #endif

@@ -13,6 +13,13 @@ static uint64_t since_wall_ns; /* older events are not printed */
 static enum log_level least_level;
 static struct event_names names;
 
+/* A terminal gets only the latest events, unless the command says since when. */
+static struct {
+	bool is_kept;
+	size_t count;
+	char *lines[40];
+} latest;
+
 /* LOG_LEVEL_DEBUG, which no event has: it is none. */
 static enum log_level level_named(const char *name)
 {
@@ -35,8 +42,23 @@ static void event_print(const struct cli *cli, const struct js *event)
 		free(line);
 		return;
 	}
-	if (cli->values[OPT_ALL_EVENTS] || !event_is_internal(event))
-		event_line_print(&names, event, cli->values[OPT_ALL_EVENTS]);
+	if (!cli->values[OPT_ALL_EVENTS] && event_is_internal(event))
+		return;
+	char **line = &latest.lines[latest.count++ % ARRAY_COUNT(latest.lines)];
+	free(*line);
+	*line = event_line_format(&names, event, cli->values[OPT_ALL_EVENTS]);
+	if (!latest.is_kept)
+		wrapped_print(stdout, *line, terminal_width(cli));
+}
+
+static void latest_print(const struct cli *cli)
+{
+	const size_t most = ARRAY_COUNT(latest.lines), first = latest.count > most ? latest.count - most : 0;
+	for (size_t i = first; i < latest.count; i++)
+		wrapped_print(stdout, latest.lines[i % most], terminal_width(cli));
+	if (first)
+		show_remark(cli, "hint: these are the last %zu of %zu; --since 1h or -o wide shows more",
+			    most, latest.count);
 }
 
 /* Where the reader is: among one node's events by an id, or among all nodes' by a cursor. */
@@ -196,8 +218,11 @@ int events_run(struct cli *cli)
 	names.cli = cli;
 	if (cli->values[OPT_FOLLOW])
 		return events_follow(&f);
+	latest.is_kept = terminal_width(cli) && !cli->quiet && !after_text && !cli->values[OPT_ALL_EVENTS];
 	while (events_page(&f) > 0 && !ferror(stdout))
 		;
+	if (latest.is_kept)
+		latest_print(cli);
 	text_free(&f.cursor);
 	event_names_free(&names);
 	return EXIT_DONE;

@@ -201,42 +201,63 @@ static bool is_number(const struct column *c)
 	return c->kind == COLUMN_SIZE || c->kind == COLUMN_COUNT;
 }
 
-static void row_print(const struct column *columns, size_t count, const int *widths,
-		      char cells[][CELL_MAX * 4])
+static bool is_blank(const char *cell)
 {
+	return !*cell || strcmp(cell, "-") == 0;
+}
+
+/* `object` NULL: the titles. */
+static void row_print(const struct js *object, const struct column *columns, const struct column_fit *fit,
+		      size_t count, int width)
+{
+	char cell[CELL_MAX * 4];
+	struct text below = {0};
+	size_t last = count - 1;
+	while (fit[last].place != PLACE_IN_ROW)
+		last--;
 	for (size_t i = 0; i < count; i++) {
-		bool last = i + 1 == count;
-		if (is_number(&columns[i]))
-			printf("%*s%s", widths[i], cells[i], last ? "\n" : "  ");
+		if (object)
+			cell_format(object, &columns[i], cell);
 		else
-			printf("%-*s%s", last ? 0 : widths[i], cells[i], last ? "\n" : "  ");
+			snprintf(cell, CELL_MAX, "%s", columns[i].title);
+		const int padding = is_number(&columns[i]) ? fit[i].width : i == last ? 0 : -fit[i].width;
+		if (fit[i].place == PLACE_IN_ROW)
+			printf("%*s%s", padding, cell, i == last ? "\n" : "  ");
+		else if (fit[i].place == PLACE_BELOW && object && !is_blank(cell))
+			text_printf(&below, "  %s: %s", columns[i].title, cell);
 	}
+	wrapped_print(stdout, text_get(&below), width);
+	text_free(&below);
 }
 
-static void row_format(const struct js *object, const struct column *columns, size_t count,
-		       char cells[][CELL_MAX * 4])
+static void table_print(const struct cli *cli, const struct js *list, const struct column *columns,
+			size_t count)
 {
-	for (size_t i = 0; i < count; i++)
-		cell_format(object, &columns[i], cells[i]);
-}
-
-static void table_print(const struct js *list, const struct column *columns, size_t count)
-{
-	char cells[COLUMNS_MAX][CELL_MAX * 4];
-	int widths[COLUMNS_MAX];
+	char cell[CELL_MAX * 4];
+	struct column_fit fit[COLUMNS_MAX] = {0};
+	struct text left_out = {0};
 	for (size_t i = 0; i < count; i++) {
-		widths[i] = (int)strlen(columns[i].title);
+		fit[i].width = (int)strlen(columns[i].title);
+		fit[i].has_values = !js_length(list);
 		for (size_t row = 0; row < js_length(list); row++) {
-			cell_format(js_at(list, row), &columns[i], cells[i]);
-			widths[i] = (int)u64_max((uint64_t)widths[i], strlen(cells[i]));
+			cell_format(js_at(list, row), &columns[i], cell);
+			fit[i].width = (int)u64_max((uint64_t)fit[i].width, strlen(cell));
+			fit[i].has_values |= !is_blank(cell);
 		}
-		snprintf(cells[i], CELL_MAX, "%s", columns[i].title);
 	}
-	row_print(columns, count, widths, cells);
-	for (size_t row = 0; row < js_length(list); row++) {
-		row_format(js_at(list, row), columns, count, cells);
-		row_print(columns, count, widths, cells);
-	}
+	const int width = terminal_width(cli);
+	if (width)
+		columns_place(columns, fit, count, width);
+	row_print(NULL, columns, fit, count, width);
+	for (size_t row = 0; row < js_length(list); row++)
+		row_print(js_at(list, row), columns, fit, count, width);
+	for (size_t i = 0; js_length(list) && i < count; i++)
+		if (fit[i].place == PLACE_NONE && fit[i].has_values)
+			text_printf(&left_out, "%s%s",
+				    left_out.len_bytes ? ", " : "hint: -o wide also shows ",
+				    columns[i].title);
+	wrapped_print(stderr, text_get(&left_out), width);
+	text_free(&left_out);
 }
 
 static void raw_print(const struct answer *answer)
@@ -254,7 +275,7 @@ void show_rows(const struct cli *cli, const struct answer *answer, const char *k
 	if (cli->json) {
 		raw_print(answer);
 	} else if (!cli->quiet) {
-		table_print(list, columns, count);
+		table_print(cli, list, columns, count);
 	} else {
 		for (size_t row = 0; row < js_length(list); row++) {
 			cell_format(js_at(list, row), &columns[0], cell);
@@ -298,7 +319,7 @@ void show_details(const struct cli *cli, const struct answer *answer, const stru
 			list_format(js_path(answer->body, columns[i].path), "\n", cell);
 		else
 			cell_format(answer->body, &columns[i], cell);
-		if (*cell && strcmp(cell, "-") != 0)
+		if (!is_blank(cell))
 			detail_print(columns[i].title, width, cell);
 	}
 }

@@ -714,7 +714,7 @@ const struct verb verbs[] = {
 	 "Without ID, the limit applies separately to each rebuild, to each pool, and to each node's other jobs together. With it, only that backup, verification or restore is limited.", OPTIONS(OPT_ONE_NODE), 0, 1, 2, job_throttle},
 
 	{"events", NULL, "", "print recent events of all nodes, oldest first",
-	 "Each node keeps its last 10,000 events. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
+	 "Each node keeps its last 10,000 events. A terminal gets the last 40, unless you give --since, --all or -o wide. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
 	 OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT, OPT_EVENT_LEVEL, OPT_ALL_EVENTS, OPT_ONE_NODE, OPT_EVERY_NODE), 0, 0, 0, events_run},
 	{"audit", NULL, "", "show who changed, attached or read what, oldest first",
 	 "It covers all nodes, also those that are lost. A volume is found by any name that it has had, also after its deletion.",
@@ -735,7 +735,7 @@ const struct verb verbs[] = {
 	 "After a restart, --in-sync tells when the next node may follow: this node serves its volumes, its replicas are in sync, and none of their volumes is rebuilding. It skips, with a warning, a broken volume that waiting cannot help.",
 	 OPTIONS(OPT_WAIT_S, OPT_IN_SYNC), 0, 0, 0, ready_run},
 	{"version", NULL, "", "print the versions of this command and the daemon", NULL, 0, 0, 0, 0, version_run},
-	{"generate", NULL, "man|bash|markdown", "print the man page, the bash completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},
+	{"generate", NULL, "man|bash|zsh|fish|markdown", "print the man page, a shell's completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},
 };
 /* clang-format on */
 

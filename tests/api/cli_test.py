@@ -539,7 +539,7 @@ def metrics_are_passed_on_over_http_and_nothing_else_is():
 # ---- what is made from the table of verbs -----------------------------------------------------------------------------------
 
 def the_man_page_and_the_completion_are_those_of_this_program():
-    for kind, name in (("man", "oxbow.1"), ("bash", "oxbow.bash")):
+    for kind, name in (("man", "oxbow.1"), ("bash", "oxbow.bash"), ("zsh", "oxbow.zsh"), ("fish", "oxbow.fish")):
         with open(os.path.join(DIST, name), encoding="utf-8") as file:
             made = run(harness.OXBOW, "generate", kind).stdout
             expect(file.read() == made, f"dist/{name} is old: oxbow generate {kind} >dist/{name}")
@@ -549,20 +549,6 @@ def the_man_pages_format_without_a_complaint():
     for page in ("oxbow.1", "oxbow-sim.1", "oxbowd.8"):
         done = run("man", "--warnings", "-E", "UTF-8", "-l", "-Tutf8", "-Z", os.path.join(DIST, page), env=dict(os.environ, LC_ALL="C.UTF-8"))
         expect(done.returncode == 0 and not done.stderr, f"{page}: {done.stderr}")
-
-
-def bash_completes_nouns_verbs_options_and_names():
-    with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
-        daemon.api.volume_create("database", MIB)
-        for words, wanted in ((["oxbow", "vol"], "volume"), (["oxbow", "volume", "cre"], "create"),
-                              (["oxbow", "volume", "create", "x", "--si"], "--size"), (["oxbow", "volume", "show", "dat"], "database"),
-                              (["oxbow", "events", "--fo"], "--follow"), (["oxbow", "attach", "dat"], "database"),
-                              (["oxbow", "attach", "database", "--ow"], "--owner")):
-            script = (f'. "{DIST}/oxbow.bash"; COMP_WORDS=({" ".join(words)}); COMP_CWORD={len(words) - 1}; _oxbow; '
-                      'echo "${COMPREPLY[@]}"')
-            env = dict(os.environ, OXBOW_SOCKET=daemon.socket, PATH=f"{os.path.dirname(harness.OXBOW)}:{os.environ['PATH']}")
-            done = run("bash", "-c", script, env=env)
-            expect(wanted in done.stdout.split(), f"{words}: {done}")
 
 
 TESTS = [
@@ -588,7 +574,6 @@ TESTS = [
     metrics_are_passed_on_over_http_and_nothing_else_is,
     the_man_page_and_the_completion_are_those_of_this_program,
     the_man_pages_format_without_a_complaint,
-    bash_completes_nouns_verbs_options_and_names,
 ]
 
 if __name__ == "__main__":

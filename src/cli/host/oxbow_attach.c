@@ -25,7 +25,6 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#define DEFAULT_STATE_DIR "/var/lib/oxbow/attach"
 #define DEFAULT_LINKS_DIR "/dev/oxbow"
 #define DEFAULT_OWNER	  "admin"
 #define UBLK_CONTROL	  "/dev/ublk-control"
