@@ -218,14 +218,13 @@ static int list_find(const struct backup_list *list, const char *volume, const c
 		err = objects_fail(why, OXE_NOENT, "The target has no backup of volume %s.", volume);
 	else if (renamed)
 		err = objects_fail(why, OXE_NOENT,
-				   "Volume %s has no backup named %s in the target. There is %s@%s, of a "
+				   "Volume %s has no backup named %s. There is %s@%s, of a "
 				   "volume that has had both names.",
 				   volume, name, renamed->volume_name, renamed->name);
 	else if (name)
-		err = objects_fail(why, OXE_NOENT, "Volume %s has no backup named %s in the target.", volume,
-				   name);
+		err = objects_fail(why, OXE_NOENT, "Volume %s has no backup named %s.", volume, name);
 	else
-		err = objects_fail(why, OXE_NOENT, "Volume %s has no complete backup in the target.", volume);
+		err = objects_fail(why, OXE_NOENT, "Volume %s has no complete backup.", volume);
 	text_free(&choices);
 	return err;
 }

@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <unistd.h>
 
 #define SETTINGS_FILE_MAX_BYTES (24 * KiB)
 
@@ -58,6 +59,11 @@ static char *passphrase_line(const char *path)
 char *passphrase_value(const struct cli *cli, const char *path)
 {
 	char *line = passphrase_line(path);
+	if (*line && (strchr(" \t", *line) || strchr(" \t", line[strlen(line) - 1])))
+		show_remark(cli,
+			    "The passphrase in %s begins or ends with a space or a tab, which counts as part "
+			    "of it.",
+			    path);
 	if (text_is_utf8(line))
 		return line;
 	show_warning(
@@ -203,6 +209,8 @@ int backup_target_add(struct cli *cli)
 	body_set_settings(cli, body);
 	if (!cli->values[OPT_CREDENTIALS_FILE] && text_has_prefix_any_case(url, "s3:"))
 		body_set_aws_variables(cli, body);
+	const char *place = url + (text_has_prefix_any_case(url, "file://") ? strlen("file://") : 0);
+	const bool was_absent = access(place, F_OK) != 0;
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/targets"), body);
 	char content[80] = "its backups could not be listed";
 	uint64_t count;
@@ -216,6 +224,11 @@ int backup_target_add(struct cli *cli)
 	show_done(cli, &a, "target %s %s: %s (%s); %s", js_path_text(a.body, "name"),
 		  js_get(a.body, "differences") ? "already exists" : "added", js_path_text(a.body, "url"),
 		  target_label(a.body), content);
+	if (was_absent && access(place, F_OK) == 0)
+		show_remark(cli,
+			    "The folder %s did not exist, and was created. If you meant another, run 'oxbow "
+			    "target remove %s' and delete the folder.",
+			    place, js_path_text(a.body, "name"));
 	writer_explain(cli, a.body);
 	keep_advise(cli, a.body);
 	return answer_done(&a);

@@ -3,9 +3,11 @@
 
 #include "backup/repo/repo_point.h"
 #include "base/size.h"
+#include "health_output.h"
 #include "readers.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #define LONG_STEP_MS 600000u /* an idle volume has a point every 5 minutes */
 
@@ -113,6 +115,9 @@ static bool has_namesakes(const struct js *backups, bool is_by_name)
 
 void backups_table(const struct cli *cli, const struct answer *answer)
 {
+	/* Programs keep the order by volume id. A person reads the last row of a name as its latest backup. */
+	if (isatty(STDOUT_FILENO) && has_namesakes(js_get(answer->body, "backups"), cli->arg_count > 0))
+		list_sort(answer->body, "backups", cli->arg_count ? "created" : "volume", "created");
 	const struct js *backups = js_get(answer->body, "backups");
 	struct column columns[9] = {{"BACKUP", "reference", COLUMN_TEXT}};
 	size_t count = 1;
@@ -282,10 +287,32 @@ int backup_verify_run(struct cli *cli)
 	return damaged || missing || points ? EXIT_FAILED : EXIT_DONE;
 }
 
+/* No schedule deletes the backups of a deleted volume. For one that exists, a forgotten @NAME is likelier than a wish to delete all. */
+static void delete_all_suggest(struct cli *cli, const char *volume, struct js *refusal)
+{
+	const char *target = cli->values[OPT_TARGET];
+	struct answer live = daemon_get_any(cli, "/v1/volumes/", volume, "?all=true");
+	char *option = mem_printf("%s%s", target ? " --target " : "", target ? target : "");
+	char *hint = mem_printf("%s. To delete all backups of a deleted volume: oxbow -q backup list %s%s | "
+				"xargs oxbow backup delete%s --yes",
+				js_path_text(refusal, "hint"), volume, option, option);
+	if (live.status == 404)
+		js_set_text(refusal, "hint", hint);
+	free(hint);
+	free(option);
+	answer_free(&live);
+}
+
 int backup_delete_run(struct cli *cli)
 {
 	char by_id[2 * UUID_TEXT_LEN + 2], *ref = backup_ref(cli, cli->arg_count);
-	struct answer found = daemon_ask(cli, "GET", backup_path(ref, cli->values[OPT_TARGET]), NULL);
+	char *path = backup_path(ref, cli->values[OPT_TARGET]);
+	struct answer found = daemon_get_any(cli, path, "", "");
+	free(path);
+	if (found.status == 400 && found.body && !strchr(ref, '@'))
+		delete_all_suggest(cli, ref, found.body);
+	if (found.status != 200)
+		fail_answer(cli, &found);
 	const char *target = js_path_text(found.body, "target");
 	free(ref);
 	struct answer readers = readers_get(cli);

@@ -583,7 +583,7 @@ const struct verb verbs[] = {
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",
 	 OPTIONS(OPT_TARGET, OPT_QUICK, OPT_LIMIT, OPT_ID), 0, 0, 2, backup_verify_run},
-	{"backup", "delete", "VOLUME@NAME...", "delete a backup; the others stay complete", "Its space is freed in the background.", OPTIONS(OPT_TARGET, OPT_YES), 0, 1, ARGS_EACH,
+	{"backup", "delete", "VOLUME@NAME...", "delete a backup; the others stay complete", "Its space is freed in the background. No schedule deletes the backups of a deleted volume: list them with -q, and give them all.", OPTIONS(OPT_TARGET, OPT_YES), 0, 1, ARGS_EACH,
 	 backup_delete_run, .takes_two_words = true},
 	{"backup", "export", "VOLUME[@NAME] FILE --from URL", "write a backup to a sparse raw file, without a daemon",
 	 "Without NAME it takes the latest backup. FILE appears only once it is complete. With --skip-damaged, it exits with 1 if there was damage.",

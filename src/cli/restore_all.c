@@ -392,6 +392,28 @@ static char *work_describe(const struct cli *cli, const struct js *plan, char *o
 	return out;
 }
 
+/* What is cheaper to know before the restore than after it. */
+static void plan_advise(struct cli *cli, const struct js *plan)
+{
+	const struct js *volumes = js_get(plan, "volumes");
+	struct answer nodes = daemon_get_any(cli, "/v1/nodes", "", "");
+	const size_t node_count = js_length(js_get(nodes.body, "nodes"));
+	uint64_t most = 0;
+	for (size_t i = 0; i < js_length(volumes); i++)
+		if (js_path_is(js_at(volumes, i), "action", "restore"))
+			most = u64_max(most, js_path_u64(js_at(volumes, i), "replicas"));
+	if (node_count && most > node_count && !cli->values[OPT_REPLICAS] && !cli->values[OPT_POOL])
+		show_remark(cli,
+			    "This cluster has %zu node%s, and volumes had up to %llu replicas. If more nodes "
+			    "are to join, let them "
+			    "join first: only volumes with --replicas auto gain replicas later.",
+			    node_count, node_count == 1 ? "" : "s", (unsigned long long)most);
+	if (due_count(js_get(plan, "schedules")))
+		show_remark(cli, "The schedules are those at the time of the latest backup, so one that was "
+				 "deleted after it comes back.");
+	answer_free(&nodes);
+}
+
 /* What holds secrets is in no backup. */
 static void omissions_remark(struct cli *cli, const struct js *plan)
 {
@@ -439,6 +461,7 @@ int backup_restore_all(struct cli *cli)
 		     js_path_text(plan.body, "target"));
 	js_set_text(options, "target", js_path_text(plan.body, "target"));
 	plan_show(cli, &plan);
+	plan_advise(cli, plan.body);
 	show_warnings_of(cli, plan.body);
 	const bool has_work =
 		due_count(volumes) + due_count(schedules) + due_count(js_get(plan.body, "settings"));

@@ -197,6 +197,16 @@ def tables_fit_the_terminal_and_cut_no_name():
     expect(LONG in on_terminal(node, 10, "volume", "list"), "a name that is wider than the terminal")
 
 
+def a_terminal_gets_the_backups_of_namesakes_by_time_and_a_pipe_by_id():
+    _, node = world()
+    for first_digit, backup in (("f", "older"), ("0", "newer")):
+        node.cli("volume", "create", "wal", "--size", "1M", "--pool", "p0", "--id", first_digit + harness.new_id()[1:])
+        node.cli("backup", "create", "wal", backup, "--wait")
+        node.cli("volume", "delete", "wal", "--yes")
+    expect(re.findall(r"wal@(\w+)", on_terminal(node, 120, "backup", "list", "wal")) == ["older", "newer"], "on a terminal")
+    expect(re.findall(r"wal@(\w+)", node.cli("backup", "list", "wal").stdout) == ["newer", "older"], "in a pipe")
+
+
 def a_terminal_gets_the_latest_events_and_a_pipe_all():
     _, node = world()
     for number in range(40):
@@ -214,6 +224,7 @@ TESTS = [
     zsh_completes,
     fish_completes,
     tables_fit_the_terminal_and_cut_no_name,
+    a_terminal_gets_the_backups_of_namesakes_by_time_and_a_pipe_by_id,
     a_terminal_gets_the_latest_events_and_a_pipe_all,
 ]
 

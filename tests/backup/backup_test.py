@@ -384,9 +384,9 @@ def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_unt
 
         second.oxbow("target", "update", "t", "--take-over")
         theirs.back_up("one")
-        refused(first, "Another cluster owns", "backup", "create", "db", "three", "--wait")
-        refused(first, "Another cluster owns", "backup", "delete", "db@one", "--yes")
-        refused(first, "Another cluster owns", "target", "check", "t")
+        refused(first, "another cluster owns", "backup", "create", "db", "three", "--wait")
+        refused(first, "another cluster owns", "backup", "delete", "db@one", "--yes")
+        refused(first, "another cluster owns", "target", "check", "t")
         expect(listed(first) == dict.fromkeys(digests, "complete"), f"{listed(first)}")
         expect_backups(second, digests, url, *s3().flags)
 

@@ -283,7 +283,53 @@ def the_snapshot_for_the_next_backup_need_not_be_kept():
         expect_backups(node, digests, node.folder)
 
 
+def everyday_mistakes_are_answered_with_the_way_on():
+    with site() as node:
+        place = (node.folder, "--passphrase-file")
+        refused(node, f"The folder {node.folder} did not exist", "target", "add", "t", *place, file_with(node, "right", PASSPHRASE), status=0)
+        refused(node, "the folder above", "target", "add", "u", f"{node.folder}-typo/below")
+        old = Disk(node, "shop", MIB).fill()
+        old.back_up("one")
+        old.back_up("two")
+        said = refused(node, "ends with a space", "backup", "list", "--from", *place, file_with(node, "spaced", PASSPHRASE + " \n"))
+        expect(re.search(r"^oxbow: the passphrase for \S+ is wrong$", said, re.MULTILINE), said)
+        refused(node, "oxbow: target t: volume shop has no backup named mondy\n", "backup", "show", "shop@mondy")
+        node.oxbow("snapshot", "create", "shop", "noon")
+        serve = ("backup", "serve", "--listen", f"{node.directory}/nbd")
+        refused(node, "oxbow snapshot mount shop@noon DIR", *serve, "shop@noon")
+        expect("snapshot mount" not in node.text(*serve, "shop@never", status=1), "a snapshot that does not exist is suggested")
+        node.oxbow("volume", "delete", "shop", "--yes")
+        new = Disk(node, "shop", MIB).fill()
+        new.back_up("three")
+        refused(node, f"has that name now is {new.id}", "backup", "restore", "shop", "x")
+        command = refused(node, "To delete all", "backup", "delete", old.id).split("deleted volume: ")[1]
+        expect("xargs" not in node.text("backup", "delete", "shop", status=1), "all backups of a volume that exists are offered for deletion")
+        subprocess.run(command, shell=True, check=True, capture_output=True,
+                       env={"OXBOW_SOCKET": node.socket, "PATH": f"{os.path.dirname(harness.OXBOW)}:{os.environ['PATH']}"})
+        expect(list(listed(node)) == ["shop@three"], f"{listed(node)}")
+
+
+def a_restore_of_everything_says_what_to_do_first():
+    with site() as old, site() as new:
+        for number in range(2):
+            old.oxbow("pool", "create", f"{old.directory}/more{number}", "--size", "256M")
+        old.oxbow("target", "add", "t", old.folder)
+        old.oxbow("volume", "create", "db", "--size", "1M", "--replicas", "3", "--spread", "pool")
+        old.oxbow("schedule", "create", "nightly", "--cron", "@yearly", "--backup", "t", "--volume", "db")
+        old.oxbow("schedule", "run", "nightly", "--wait")
+        old.kill()
+        new.oxbow("target", "add", "old", old.folder, "--read-only")
+        everything = ("backup", "restore", "--all", "--yes", "--wait")
+        refused(new, "1 node, and volumes had up to 3 replicas", *everything, "--dry-run")
+        expect("schedule create" not in refused(new, "Once target old is writable", *everything), "two ways are given")
+        new.oxbow("target", "update", "old", "--read-write")
+        refused(new, "one that was deleted after it comes back", *everything, status=0)
+        expect(new.oxbow("schedule", "show", "nightly")["volume_count"] == 1, "the schedule does not cover the restored volume")
+
+
 TESTS = (
+    everyday_mistakes_are_answered_with_the_way_on,
+    a_restore_of_everything_says_what_to_do_first,
     a_target_that_looks_empty_for_a_moment_loses_no_backup,
     one_bad_block_neither_fails_the_whole_restore_nor_is_inherited,
     a_backup_is_verified_without_restoring_it,

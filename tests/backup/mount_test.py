@@ -133,6 +133,8 @@ def a_partition_is_chosen_and_a_refusal_leaves_nothing():
                 struct.pack_into("<4xB3xII", disk, 446 + 16 * i, 0x83, start * MIB // sector, size * MIB // sector)
                 if content:
                     disk[start * MIB:(start + size) * MIB] = pathlib.Path(ext4_with(node, content, f"{size}M")).read_bytes()
+            if sector == 4096:
+                disk[25 * MIB:25 * MIB + 8] = b"LUKS\xba\xbe\0\1"
             node.oxbow("volume", "import", file_with(node, f"vm{sector}", bytes(disk)), "--block-size", str(sector))
             node.api.snapshot_create(f"vm{sector}", "s")
             for options, content in (((), b"root"), (("--partition", "1"), b"boot")):
@@ -140,6 +142,10 @@ def a_partition_is_chosen_and_a_refusal_leaves_nothing():
                     expect((place / "invoice").read_bytes() == content, f"{options}: another partition")
         mount = ("snapshot", "mount", "vm512@s", str(place))
         refused(node, "no file system", *mount, "--partition", "3")
+        refused(node, "cryptsetup open", "snapshot", "mount", "vm4096@s", str(place), "--partition", "3")
+        said = node.text("snapshot", "mount", "vm4096@s", str(place))
+        run("umount", place)
+        expect("only partition 2; to open LUKS or LVM" in said, said)
         refused(node, "no partition 4", *mount, "--partition", "4")
         expect("libnbd-bin" in node.text(*mount, status=1, env={"PATH": "/nonexistent"}), "without nbdfuse")
         refused(node, "no directory", *mount[:3], f"{place}/none")

@@ -106,7 +106,7 @@ def a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it():
         db.scatter(2).back_up("moved")
         for name in set(listed(b)) - {"db@good", "db@bad", "db@moved"}:
             b.oxbow("backup", "delete", name, "--yes")
-        refused(b, "No other backup says", "backup", "delete", "db@moved", "--yes")
+        refused(b, "no other backup says", "backup", "delete", "db@moved", "--yes")
 
         refused(a, "taken over by cluster b", "backup", "create", "db", "late", "--wait")
         refused(a, "taken over by cluster b", "backup", "delete", "db@moved", "--yes")

@@ -592,7 +592,7 @@ def a_volume_that_is_restored_under_its_name_continues_that_names_history():
             expect(exported(it.node, "db", f"file://{folder}") == disk.digest(), "without the volume in the middle")
             expect(exported(it.node, "db@first", f"file://{folder}") != disk.digest(), "an earlier volume's backup")
             Disk(it.node, size_bytes=MIB).back_up("unrelated")
-            refused(it.node, "Several volumes", "backup", "restore", "db", "other")
+            refused(it.node, "several volumes", "backup", "restore", "db", "other")
 
 
 TESTS = (

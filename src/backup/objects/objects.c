@@ -24,6 +24,19 @@ int objects_fail(struct objects_why *why, int err, const char *format, ...)
 	return err;
 }
 
+const char *objects_why_clause(const struct objects_why *why, char out[OBJECTS_WHY_SIZE])
+{
+	const size_t length = strlen(why->text);
+	memcpy(out, why->text, length + 1);
+	const bool is_name = strncmp(out, "Oxbow", strlen("Oxbow")) == 0 ||
+			     strncmp(out, "Longhorn", strlen("Longhorn")) == 0;
+	if (!is_name && *out >= 'A' && *out <= 'Z' && (out[1] == ' ' || (out[1] >= 'a' && out[1] <= 'z')))
+		*out += 'a' - 'A';
+	if (length && out[length - 1] == '.')
+		out[length - 1] = '\0';
+	return out;
+}
+
 int objects_init(struct objects *store, const struct objects_ops *ops, struct rt *rt,
 		 const struct objects_location *location, struct objects_why *why)
 {

@@ -39,6 +39,9 @@ struct objects_why {
 /* Sets the sentence, unless `why` is NULL, and returns `err`. An argument may be why->text itself. */
 int objects_fail(struct objects_why *why, int err, const char *format, ...) OX_PRINTF(3, 4);
 
+/* The sentence as messages have it after "oxbow: " or another colon: without its capital and its full stop. Returns `out`. */
+const char *objects_why_clause(const struct objects_why *why, char out[OBJECTS_WHY_SIZE]);
+
 /* Marks the failure that `why` has just been given, and returns `err`. */
 static inline int objects_blame_passphrase(struct objects_why *why, bool is_wrong, int err)
 {

@@ -197,7 +197,18 @@ struct image *api_backup_open(struct cli *cli, struct js **described)
 	const char *target = cli->values[OPT_TARGET];
 	char *rest =
 		target_of(target ? "/extents?limit=1&target=" : "/extents?limit=1", target ? target : "", "");
-	struct answer a = daemon_get(cli, "/v1/backups/", cli->args[0], rest);
+	struct answer a = daemon_get_any(cli, "/v1/backups/", cli->args[0], rest);
+	if (a.status == 404 && a.body && strchr(cli->args[0], '@')) {
+		struct answer snapshot = daemon_get_any(cli, "/v1/snapshots/", cli->args[0], "");
+		char *hint = mem_printf("there is a snapshot of that name: oxbow snapshot mount %s %s",
+					cli->args[0], cli->arg_count > 1 ? cli->args[1] : "DIR");
+		if (snapshot.status == 200)
+			js_set_text(a.body, "hint", hint);
+		free(hint);
+		answer_free(&snapshot);
+	}
+	if (a.status != 200)
+		fail_answer(cli, &a);
 	show_warnings_of(cli, a.body);
 	*described = js_copy(js_get(a.body, "backup"));
 	struct api_image *m = api_image_new(cli, "backups", *described);

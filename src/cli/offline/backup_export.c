@@ -345,7 +345,7 @@ static void point_choose(struct export *e, struct target *target)
 				    at_ns ? at_ns / NS_PER_MS : POINT_LATEST, moment_format, &e->point,
 				    &why) != 0 ||
 	    target_image_open(target, &e->point.base.volume_id, &e->point.base.id, &e->image, &why) != 0)
-		fail(EXIT_FAILED, "", "%s", why.text);
+		fail(EXIT_FAILED, "", "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 }
 
 static int export(struct cli *cli, struct target *target)
@@ -370,7 +370,7 @@ static int export(struct cli *cli, struct target *target)
 		     err == OXE_CORRUPT && !cli->values[OPT_POINT_AT]
 			     ? "--skip-damaged exports the rest, with zeroes in the damaged ranges"
 			     : "",
-		     "%s", why.text);
+		     "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 	file_publish(e.fd, e.path, folder, cli->values[OPT_FORCE]);
 	result_show(&e, target);
 	if (!cli->values[OPT_POINT_AT] && !strchr(cli->args[0], '@') &&

@@ -14,6 +14,16 @@
 
 #define OTHER_WAY "restore the backup or clone the snapshot, and attach that volume"
 
+#define CONTAINER_WAY                                                                                        \
+	"to open LUKS or LVM, restore the backup (with --instant, at once) or clone the snapshot. Then "     \
+	"attach that volume "                                                                                \
+	"and use 'cryptsetup open', or give it to a guest as another disk"
+
+static bool is_container(const struct disk_part *part)
+{
+	return strcmp(part->type, "crypto_LUKS") == 0 || strcmp(part->type, "LVM2_member") == 0;
+}
+
 static blkid_probe probe_new(int fd, uint64_t offset_bytes, uint64_t size_bytes, const char *name)
 {
 	blkid_probe probe = blkid_new_probe();
@@ -70,6 +80,7 @@ struct disk_part disk_part_choose(const struct cli *cli, int fd, uint32_t sector
 	if (!wanted)
 		part_identify(fd, &chosen, name);
 
+	bool has_container = is_container(&chosen);
 	blkid_probe probe = probe_new(fd, 0, 0, name);
 	blkid_probe_set_sectorsize(probe, sector_bytes);
 	blkid_partlist list = chosen.is_file_system ? NULL : blkid_probe_get_partitions(probe);
@@ -82,6 +93,7 @@ struct disk_part disk_part_choose(const struct cli *cli, int fd, uint32_t sector
 		if (blkid_partition_is_extended(p) || (wanted && part.number != wanted))
 			continue;
 		part_identify(fd, &part, name);
+		has_container |= is_container(&part);
 		text_printf(&found, "%s%d (%s, %s)", found.len_bytes ? ", " : "", part.number,
 			    *part.type ? part.type : "unknown", size_format(part.size_bytes, size));
 		if (wanted || (part.is_file_system && part.size_bytes > chosen.size_bytes))
@@ -92,8 +104,8 @@ struct disk_part disk_part_choose(const struct cli *cli, int fd, uint32_t sector
 	if (wanted && !chosen.number)
 		fail(EXIT_FAILED, "leave out --partition", "%s has no partition %d", name, wanted);
 	if (!chosen.is_file_system)
-		fail(EXIT_FAILED, OTHER_WAY, "%s has no file system to mount: found %s%s", name,
-		     found.len_bytes ? "partition " : "",
+		fail(EXIT_FAILED, has_container ? CONTAINER_WAY : OTHER_WAY,
+		     "%s has no file system to mount: found %s%s", name, found.len_bytes ? "partition " : "",
 		     found.len_bytes ? found.data
 		     : *chosen.type  ? chosen.type
 				     : "nothing known");
@@ -104,6 +116,8 @@ struct disk_part disk_part_choose(const struct cli *cli, int fd, uint32_t sector
 	if (!wanted && count > 1)
 		show_remark(cli, "%s has the partitions %s. Choose one with --partition.", name,
 			    text_get(&found));
+	if (has_container)
+		show_remark(cli, "hint: this mounts only partition %d; " CONTAINER_WAY, chosen.number);
 	text_free(&found);
 	return chosen;
 }

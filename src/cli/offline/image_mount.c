@@ -61,7 +61,7 @@ static int serve(struct cli *cli, struct image *image, struct js *described)
 	pthread_t thread;
 	show_finish(cli);
 	if (image_read(image, sector, 0, sizeof(sector), NULL, &why))
-		fail(EXIT_FAILED, "", "%s", why.text);
+		fail(EXIT_FAILED, "", "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 	signal(SIGPIPE, SIG_IGN);
 	char *directory = path_absolute(cli->args[1]);
 	if (!cli->values[OPT_FROM_URL])

@@ -74,7 +74,7 @@ static struct objects *store_open(const struct cli *cli)
 	struct objects *store;
 	struct objects_why why;
 	if (objects_open(host_objects_factory(), rt_current(), &location, &store, &why))
-		fail(EXIT_USAGE, "", "%s", why.text);
+		fail(EXIT_USAGE, "", "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 	if (values[OPT_RECOVER])
 		repo_recovery_begin(store);
 	secret_text_free(credentials);
@@ -108,7 +108,7 @@ static void session_main(void *arg)
 			&(struct target_options){.passphrase = passphrase,
 						 .backing_image = backing_file ? &backing : NULL},
 			&target, &why))
-		fail(EXIT_FAILED, "", "%s", why.text);
+		fail(EXIT_FAILED, "", "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 	secret_text_free(passphrase);
 
 	if (s->verb) {
@@ -178,7 +178,7 @@ struct image *offline_image_open(const struct cli *cli, struct target *target, c
 		fail(EXIT_FAILED,
 		     err == OXE_NOENT || err == OXE_BUSY ? "'oxbow backup list --from URL' shows the backups"
 							 : "",
-		     "%s", why.text);
+		     "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 	if (backup_may_lack_successor(&image->info) && !strchr(reference, '@'))
 		show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, image->info.volume_name);
 	char value[BACKUP_NAME_SIZE];
@@ -274,7 +274,7 @@ static int list(struct cli *cli, struct target *target)
 	const char *volume = cli->arg_count ? cli->args[0] : NULL;
 	if (volume ? target_list_named(target, volume, &found, &why)
 		   : target_list(target, NULL, &found, &why))
-		fail(EXIT_FAILED, "", "%s", why.text);
+		fail(EXIT_FAILED, "", "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 	struct js *body = js_object(), *backups = js_array();
 	for (size_t i = 0; i < found.count; i++) {
 		const struct backup_info *b = &found.backups[i];

@@ -43,6 +43,11 @@ int backup_target_find(struct backup_target *t, const char *ref, struct backup_i
 	const char *at = strrchr(ref, '@') ? strrchr(ref, '@') : ref + strlen(ref);
 	snprintf(volume, sizeof(volume), "%.*s", (int)(at - ref), ref);
 	int err = target_find(t->target, ref, out, said);
+	const struct uuid live = err == OXE_INVAL ? volume_id_here(n, volume) : (struct uuid){0};
+	/* It does not choose among namesakes: whoever has deleted a volume and made it again may want either one's data. */
+	if (!uuid_is_nil(&live) && strstr(said->text, uuid_format(&live, text)) && strcmp(text, volume) != 0)
+		return objects_fail(said, err, "%s. The volume that has that name now is %s", said->text,
+				    text);
 	/* The volume with this name may have made its backups under another. */
 	const struct uuid id = !err || err == OXE_NOENT ? volume_id_here(n, volume) : (struct uuid){0};
 	if (uuid_is_nil(&id) || strcmp(uuid_format(&id, text), volume) == 0 ||

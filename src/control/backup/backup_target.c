@@ -155,7 +155,8 @@ int target_failed(const struct open_target *t, int err, const struct objects_why
 {
 	if (!err)
 		return 0;
-	why_set(why, err, "target %s: %.400s", t->public.name, *said->text ? said->text : err_text(err));
+	why_set(why, err, "target %s: %.400s", t->public.name,
+		*said->text ? objects_why_clause(said, (char[OBJECTS_WHY_SIZE]){0}) : err_text(err));
 	why->hint[0] = '\0';
 	why->reason = said->passphrase == PASSPHRASE_WRONG ? "PassphraseWrong" : NULL;
 	if (!t->is_trial && (err == OXE_PERM || err == OXE_NOTREADY || err == OXE_IO))
