@@ -292,10 +292,10 @@ static void delete_all_suggest(struct cli *cli, const char *volume, struct js *r
 {
 	const char *target = cli->values[OPT_TARGET];
 	struct answer live = daemon_get_any(cli, "/v1/volumes/", volume, "?all=true");
-	char *option = mem_printf("%s%s", target ? " --target " : "", target ? target : "");
-	char *hint = mem_printf("%s. To delete all backups of a deleted volume: oxbow -q backup list %s%s | "
-				"xargs oxbow backup delete%s --yes",
-				js_path_text(refusal, "hint"), volume, option, option);
+	char *option = target ? mem_printf("--target %s ", target) : mem_strdup("");
+	char *hint = mem_printf("%s. To delete all backups of a deleted volume: oxbow backup delete --yes "
+				"%s$(oxbow -q backup list %s%s)",
+				js_path_text(refusal, "hint"), option, option, volume);
 	if (live.status == 404)
 		js_set_text(refusal, "hint", hint);
 	free(hint);

@@ -18,8 +18,7 @@ struct command_line {
 	const char *socket_path;
 	bool help, version;
 	bool is_unfinished;
-	const struct option_text
-		*awaited; /* the option at the end of an unfinished line, if it lacks its value */
+	const struct option_text *awaited; /* ends an unfinished line, and lacks its value */
 };
 
 /* Reorders argv, and `out` points into it. */

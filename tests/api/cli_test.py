@@ -258,14 +258,15 @@ def snapshots_groups_and_backups_get_a_name_if_none_is_given():
         for number, (create, listing) in enumerate(((("snapshot", "create", "db"), ("snapshot", "list", "db")),
                                                     (("snapshot", "create-group", "db,wal"), ("snapshot", "list-groups")),
                                                     (("backup", "create", "db", "--wait"), ("backup", "list")))):
-            names = [re.search(r"manual-\d{8}T\d{6}Z-[0-9a-f]{6}\b", daemon.cli(*create).stdout)[0], daemon.cli("-q", *create).stdout.strip()]
+            names = [re.search(r"manual-\d{8}T\d{6}Z-[0-9a-f]{6}\b", daemon.cli(*create).stdout)[0],
+                     daemon.cli("-q", *create).stdout.strip()]
             dropper = Dropper(f"{directory}/dropper{number}", daemon.socket)
             dropper.start()
             names.append(run(harness.OXBOW, "-s", f"{directory}/dropper{number}", "-q", *create).stdout.strip())
             dropper.listener.close()
             with_id = ("-q", *create, "--id", new_id())
             names.append(daemon.cli(*with_id).stdout.strip())
-            expect(re.fullmatch("manual-[0-9a-f]{8}", names[-1]) and daemon.cli(*with_id).stdout.strip() == names[-1], f"a repeat: {names}")
+            expect(re.fullmatch("manual-[0-9a-f]{8}", names[-1]) and daemon.cli(*with_id).stdout.strip() == names[-1], f"{names}")
             listed = daemon.cli("-q", *listing).stdout.replace("db@", "").split()
             expect(sorted(listed) == sorted(names) and len(set(names)) == 4, f"{create}: {listed}, not {names}")
         done = daemon.cli("snapshot", "create-group", "db", "wal")

@@ -25,9 +25,9 @@ import time
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import clusters
-import harness
-from harness import MIB, expect
+import clusters  # noqa: E402
+import harness  # noqa: E402
+from harness import MIB, expect  # noqa: E402
 
 DIST = os.path.join(harness.ROOT, "dist")
 LONG = "pvc-0b9c6a52-8f3e-4d17-9a41-5c2e7d8f1b36"
@@ -42,7 +42,8 @@ def world():
     for line in ("cluster set --trash-for 1d", "volume create db --size 1M --replicas 2", f"volume create {LONG} --size 1M --replicas 2",
                  "volume create gone --size 1M --replicas 2", "volume protect db", "snapshot create db monday",
                  "snapshot create-group both db", f"target add offsite {directory}/backups", "backup create gone last --wait",
-                 f"backup create {LONG} --wait", "volume delete gone --yes", "schedule create nightly --cron @yearly --snapshot --volume db",
+                 f"backup create {LONG} --wait", "volume delete gone --yes",
+                 "schedule create nightly --cron @yearly --snapshot --volume db",
                  f"notify add pager http://127.0.0.1:{harness.free_port()}/", "token create robot --role read", f"volume allow db {HOST}"):
         node.cli(*line.split())
     other.cli("volume", "create", "scratch", "--size", "1M", "--pool", "p1")
@@ -185,7 +186,8 @@ def tables_fit_the_terminal_and_cut_no_name():
         piped = node.cli(*command.split())
         titles = re.split(r"  +", piped.stdout.splitlines()[0].strip())
         expect("-o wide" not in piped.stderr and names, f"{command}: {piped}")
-        expect(on_terminal(node, 80, *command.split(), "-o", "wide").split("\n")[0].split() == " ".join(titles).split(), f"{command} -o wide")
+        wide = on_terminal(node, 80, *command.split(), "-o", "wide")
+        expect(wide.splitlines()[0].split() == " ".join(titles).split(), f"{command} -o wide:\n{wide}")
         for columns in (80, 120):
             shown = on_terminal(node, columns, *command.split())
             expect(max(map(len, shown.splitlines())) <= columns, f"{command} at {columns}:\n{shown}")

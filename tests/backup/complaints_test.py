@@ -286,7 +286,7 @@ def the_snapshot_for_the_next_backup_need_not_be_kept():
 def everyday_mistakes_are_answered_with_the_way_on():
     with site() as node:
         place = (node.folder, "--passphrase-file")
-        refused(node, f"The folder {node.folder} did not exist", "target", "add", "t", *place, file_with(node, "right", PASSPHRASE), status=0)
+        refused(node, f"{node.folder} did not exist", "target", "add", "t", *place, file_with(node, "right", PASSPHRASE), status=0)
         refused(node, "the folder above", "target", "add", "u", f"{node.folder}-typo/below")
         old = Disk(node, "shop", MIB).fill()
         old.back_up("one")
@@ -303,7 +303,7 @@ def everyday_mistakes_are_answered_with_the_way_on():
         new.back_up("three")
         refused(node, f"has that name now is {new.id}", "backup", "restore", "shop", "x")
         command = refused(node, "To delete all", "backup", "delete", old.id).split("deleted volume: ")[1]
-        expect("xargs" not in node.text("backup", "delete", "shop", status=1), "all backups of a volume that exists are offered for deletion")
+        expect("delete all" not in node.text("backup", "delete", "shop", status=1), "that is suggested for a volume that exists")
         subprocess.run(command, shell=True, check=True, capture_output=True,
                        env={"OXBOW_SOCKET": node.socket, "PATH": f"{os.path.dirname(harness.OXBOW)}:{os.environ['PATH']}"})
         expect(list(listed(node)) == ["shop@three"], f"{listed(node)}")
