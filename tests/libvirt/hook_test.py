@@ -218,9 +218,9 @@ def a_guest_is_thawed_however_its_snapshot_ends():
         (folder / "virsh").chmod(0o755)
         disks = "".join(daemon.oxbow("libvirt", "disk", daemon.api.volume_create(name, MIB)["id"], name)["xml"] for name in ("vda", "vdb"))
 
-        def start(name):
+        def start(*name):
             (folder / "calls").write_text("")
-            return subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "libvirt", "snapshot", "web", name], start_new_session=True,
+            return subprocess.Popen([harness.OXBOW, "-s", daemon.socket, "libvirt", "snapshot", "web", *name], start_new_session=True,
                                     text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                                     env={**os.environ, "PATH": f"{folder}:{os.environ['PATH']}"})
 
@@ -249,6 +249,7 @@ def a_guest_is_thawed_however_its_snapshot_ends():
         (folder / "gate").unlink()
         groups = sorted(group["name"] for group in daemon.oxbow("snapshot", "list-groups")["groups"])
         expect(groups == ["monday", "unfrozen"], f"the groups are {groups}")
+        ends(start(), 0, "group snapshot manual-", "domfsthaw")
 
         daemon.kill()
         ends(start("tuesday"), 3, "oxbowd", "domfsthaw")
