@@ -534,7 +534,7 @@ const struct verb verbs[] = {
 	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recorded with --incomplete stays unavailable until its missing in-sync replicas return, or until 'oxbow volume salvage'.",
 	 OPTIONS(OPT_YES, OPT_INCOMPLETE), 0, 0, 0, cluster_rebuild_meta},
 
-	{"snapshot", "create", "VOLUME NAME", "take a snapshot", NULL, OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
+	{"snapshot", "create", "VOLUME [NAME]", "take a snapshot", "Without NAME it is named after the time. With -q, that name is printed.", OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
 	{"snapshot", "list", "[VOLUME]", "list the snapshots of all nodes",
 	 "FREES is what deleting only that snapshot would free on one replica. ~ marks an estimate.", OPTIONS(OPT_WHOLE_CLUSTER, OPT_WAIT_COUNT), 0, 0, 1, snapshot_list},
 	{"snapshot", "show", "VOLUME@SNAPSHOT", "show a snapshot", NULL, 0, 0, 1, 1, snapshot_show},
@@ -546,9 +546,9 @@ const struct verb verbs[] = {
 	{"snapshot", "usage", "VOLUME@SNAPSHOT [LAST]", "show what deleting a snapshot, or all from it to LAST, would free", NULL, 0, 0, 1, 2, snapshot_usage},
 	{"snapshot", "cap", "VOLUME", "set the count or size at which a volume refuses new snapshots",
 	 "A value that you omit is unchanged. Writes, backups and rebuilds go on at the cap.", OPTIONS(OPT_CAP_COUNT, OPT_CAP_SIZE, OPT_NONE), 0, 1, 1, snapshot_cap},
-	{"snapshot", "create-group", "NAME VOLUME...", "take snapshots of several volumes at one instant",
-	 "Each volume gets a snapshot called NAME. Writes pause briefly, and for 3 s at most. If the snapshots cannot be taken at one instant, none is kept. "
-	 "Name another node's local volume as POOL/VOLUME or by its UUID.", OPTIONS(OPT_ID), 0, 2, INT_MAX, snapshot_create_group},
+	{"snapshot", "create-group", "[NAME] VOLUME,VOLUME...", "take snapshots of several volumes at one instant",
+	 "Each volume gets a snapshot called NAME. After a NAME, spaces may separate the volumes too. Without one, the group is named after the time. Writes pause briefly, and for 3 s at most. If the snapshots cannot be taken at one instant, none is kept. "
+	 "Name another node's local volume as POOL/VOLUME or by its UUID.", OPTIONS(OPT_ID), 0, 1, INT_MAX, snapshot_create_group},
 	{"snapshot", "list-groups", "", "list the group snapshots of the cluster", NULL, 0, 0, 0, 0, snapshot_list_groups},
 	{"snapshot", "delete-group", "NAME...", "delete a group snapshot, with the snapshot of each of its volumes", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete_group},
 
@@ -566,9 +566,9 @@ const struct verb verbs[] = {
 	{"target", "remove", "NAME...", "remove a target from the cluster; its backups stay", "The snapshots that were kept for it are deleted.",
 	 OPTIONS(OPT_YES), 0, 1, ARGS_EACH, backup_target_remove},
 
-	{"backup", "create", "VOLUME NAME", "back up a volume",
+	{"backup", "create", "VOLUME [NAME]", "back up a volume",
 	 "Takes a snapshot, and sends what the target lacks in the background. The job continues after a crash or a change of primary. The snapshot is kept "
-	 "until the next backup, which then reads only what changed.",
+	 "until the next backup, which then reads only what changed. Without NAME it is named after the time. With -q, that name is printed.",
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_FROM_SNAPSHOT, OPT_NO_KEEP_SNAPSHOT, OPT_SKIP_DAMAGED, OPT_ID), 0, 1, 2, backup_create_run},
 	{"backup", "list", "[VOLUME]", "list the backups in one target or in all", "With --from it needs no daemon, and takes the options of 'oxbow target add'.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
@@ -583,7 +583,7 @@ const struct verb verbs[] = {
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",
 	 OPTIONS(OPT_TARGET, OPT_QUICK, OPT_LIMIT, OPT_ID), 0, 0, 2, backup_verify_run},
-	{"backup", "delete", "VOLUME@NAME...", "delete a backup; the others stay complete", "Its space is freed in the background.", OPTIONS(OPT_TARGET, OPT_YES), 0, 1, ARGS_EACH,
+	{"backup", "delete", "VOLUME@NAME...", "delete a backup; the others stay complete", "Its space is freed in the background. No schedule deletes the backups of a deleted volume: list them with -q, and give them all.", OPTIONS(OPT_TARGET, OPT_YES), 0, 1, ARGS_EACH,
 	 backup_delete_run, .takes_two_words = true},
 	{"backup", "export", "VOLUME[@NAME] FILE --from URL", "write a backup to a sparse raw file, without a daemon",
 	 "Without NAME it takes the latest backup. FILE appears only once it is complete. With --skip-damaged, it exits with 1 if there was damage.",
@@ -667,9 +667,9 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_LINKS), 0, 1, 2, libvirt_disk},
 	{"libvirt", "attach", "GUEST VOLUME [TARGET]", "add a volume to a guest as a disk, also while it runs",
 	 "Run it as root on the guest's host. TARGET is the first free one of vda to vdz by default.", OPTIONS(OPT_GUEST_BY, OPT_STATE_DIR, OPT_LINKS), 0, 2, 3, libvirt_attach},
-	{"libvirt", "snapshot", "GUEST NAME", "take a group snapshot of a guest's disks, frozen through its agent",
+	{"libvirt", "snapshot", "GUEST [NAME]", "take a group snapshot of a guest's disks, frozen through its agent",
 	 "Run it on the guest's host. The guest is thawed even if the command fails or is killed. Without an agent, the snapshot is as after a power loss.",
-	 OPTIONS(OPT_LINKS), 0, 2, 2, libvirt_snapshot},
+	 OPTIONS(OPT_LINKS), 0, 1, 2, libvirt_snapshot},
 	{"libvirt", "hook", "OPERATION", "attach or detach the volumes of the guest on standard input, for libvirt's hook",
 	 "Run by /etc/libvirt/hooks/qemu.d/oxbow. The operations are migrate, prepare and release; others do nothing.", OPTIONS(OPT_GUEST_BY, OPT_GUEST_WAIT_S, OPT_STATE_DIR, OPT_LINKS), 0, 1, 1,
 	 libvirt_hook},
@@ -714,7 +714,7 @@ const struct verb verbs[] = {
 	 "Without ID, the limit applies separately to each rebuild, to each pool, and to each node's other jobs together. With it, only that backup, verification or restore is limited.", OPTIONS(OPT_ONE_NODE), 0, 1, 2, job_throttle},
 
 	{"events", NULL, "", "print recent events of all nodes, oldest first",
-	 "Each node keeps its last 10,000 events. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
+	 "Each node keeps its last 10,000 events. A terminal gets the last 40, unless you give --since, --all or -o wide. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
 	 OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT, OPT_EVENT_LEVEL, OPT_ALL_EVENTS, OPT_ONE_NODE, OPT_EVERY_NODE), 0, 0, 0, events_run},
 	{"audit", NULL, "", "show who changed, attached or read what, oldest first",
 	 "It covers all nodes, also those that are lost. A volume is found by any name that it has had, also after its deletion.",
@@ -735,7 +735,7 @@ const struct verb verbs[] = {
 	 "After a restart, --in-sync tells when the next node may follow: this node serves its volumes, its replicas are in sync, and none of their volumes is rebuilding. It skips, with a warning, a broken volume that waiting cannot help.",
 	 OPTIONS(OPT_WAIT_S, OPT_IN_SYNC), 0, 0, 0, ready_run},
 	{"version", NULL, "", "print the versions of this command and the daemon", NULL, 0, 0, 0, 0, version_run},
-	{"generate", NULL, "man|bash|markdown", "print the man page, the bash completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},
+	{"generate", NULL, "man|bash|zsh|fish|markdown", "print the man page, a shell's completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},
 };
 /* clang-format on */
 

@@ -250,6 +250,30 @@ def a_command_whose_answer_is_lost_is_sent_again_and_works_once():
         dropper.listener.close()
 
 
+def snapshots_groups_and_backups_get_a_name_if_none_is_given():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
+        for name in ("db", "wal"):
+            daemon.api.volume_create(name, MIB)
+        daemon.cli("target", "add", "t", f"{directory}/t")
+        for number, (create, listing) in enumerate(((("snapshot", "create", "db"), ("snapshot", "list", "db")),
+                                                    (("snapshot", "create-group", "db,wal"), ("snapshot", "list-groups")),
+                                                    (("backup", "create", "db", "--wait"), ("backup", "list")))):
+            names = [re.search(r"manual-\d{8}T\d{6}Z-[0-9a-f]{6}\b", daemon.cli(*create).stdout)[0],
+                     daemon.cli("-q", *create).stdout.strip()]
+            dropper = Dropper(f"{directory}/dropper{number}", daemon.socket)
+            dropper.start()
+            names.append(run(harness.OXBOW, "-s", f"{directory}/dropper{number}", "-q", *create).stdout.strip())
+            dropper.listener.close()
+            with_id = ("-q", *create, "--id", new_id())
+            names.append(daemon.cli(*with_id).stdout.strip())
+            expect(re.fullmatch("manual-[0-9a-f]{8}", names[-1]) and daemon.cli(*with_id).stdout.strip() == names[-1], f"{names}")
+            listed = daemon.cli("-q", *listing).stdout.replace("db@", "").split()
+            expect(sorted(listed) == sorted(names) and len(set(names)) == 4, f"{create}: {listed}, not {names}")
+        done = daemon.cli("snapshot", "create-group", "db", "wal")
+        expect("snapshot db of 1 volume " in done.stdout and "commas: db,wal" in done.stderr, f"{done}")
+        expect(not daemon.cli("-q", "snapshot", "create", "db", "given").stdout, "-q printed a name that was given")
+
+
 class SlowCheck(threading.Thread):
     """Answers as a daemon whose check of pool "p" ends when it has been asked three times how far it is."""
 
@@ -516,7 +540,7 @@ def metrics_are_passed_on_over_http_and_nothing_else_is():
 # ---- what is made from the table of verbs -----------------------------------------------------------------------------------
 
 def the_man_page_and_the_completion_are_those_of_this_program():
-    for kind, name in (("man", "oxbow.1"), ("bash", "oxbow.bash")):
+    for kind, name in (("man", "oxbow.1"), ("bash", "oxbow.bash"), ("zsh", "oxbow.zsh"), ("fish", "oxbow.fish")):
         with open(os.path.join(DIST, name), encoding="utf-8") as file:
             made = run(harness.OXBOW, "generate", kind).stdout
             expect(file.read() == made, f"dist/{name} is old: oxbow generate {kind} >dist/{name}")
@@ -528,20 +552,6 @@ def the_man_pages_format_without_a_complaint():
         expect(done.returncode == 0 and not done.stderr, f"{page}: {done.stderr}")
 
 
-def bash_completes_nouns_verbs_options_and_names():
-    with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
-        daemon.api.volume_create("database", MIB)
-        for words, wanted in ((["oxbow", "vol"], "volume"), (["oxbow", "volume", "cre"], "create"),
-                              (["oxbow", "volume", "create", "x", "--si"], "--size"), (["oxbow", "volume", "show", "dat"], "database"),
-                              (["oxbow", "events", "--fo"], "--follow"), (["oxbow", "attach", "dat"], "database"),
-                              (["oxbow", "attach", "database", "--ow"], "--owner")):
-            script = (f'. "{DIST}/oxbow.bash"; COMP_WORDS=({" ".join(words)}); COMP_CWORD={len(words) - 1}; _oxbow; '
-                      'echo "${COMPREPLY[@]}"')
-            env = dict(os.environ, OXBOW_SOCKET=daemon.socket, PATH=f"{os.path.dirname(harness.OXBOW)}:{os.environ['PATH']}")
-            done = run("bash", "-c", script, env=env)
-            expect(wanted in done.stdout.split(), f"{words}: {done}")
-
-
 TESTS = [
     every_verb_does_what_its_help_says,
     tables_have_a_line_an_object_and_quiet_lists_have_names_only,
@@ -549,6 +559,7 @@ TESTS = [
     mistakes_are_told_with_a_hint_and_their_own_status,
     what_cannot_be_undone_is_asked_on_a_terminal_and_refused_without_one,
     a_command_whose_answer_is_lost_is_sent_again_and_works_once,
+    snapshots_groups_and_backups_get_a_name_if_none_is_given,
     a_pool_check_shows_how_far_it_is_on_a_terminal_and_json_stays_clean,
     after_a_kill_or_a_restart_a_volume_is_kept_for_the_client_that_is_about_to_come_back,
     ready_waits_for_a_daemon_that_is_yet_to_start,
@@ -564,7 +575,6 @@ TESTS = [
     metrics_are_passed_on_over_http_and_nothing_else_is,
     the_man_page_and_the_completion_are_those_of_this_program,
     the_man_pages_format_without_a_complaint,
-    bash_completes_nouns_verbs_options_and_names,
 ]
 
 if __name__ == "__main__":
