@@ -5,8 +5,8 @@ _oxbow_verbs() {
 	pool) echo "create import export list show usage grow tag evacuate replace clear-errors convert check" ;;
 	volume) echo "create list show delete undelete protect unprotect grow limit label rename clone flatten trim revert import export promote demote allow disallow unreserve extents set clients why move unpin salvage scrub accept-damage" ;;
 	replica) echo "list add remove replace" ;;
-	node) echo "list pools cordon drain maintenance uncordon forget" ;;
-	cluster) echo "init join leave status settings set rebalance ticket rotate-secret recover readdress rebuild-meta" ;;
+	node) echo "list show pools cordon drain maintenance uncordon forget" ;;
+	cluster) echo "init join leave status settings set rebalance join-token rotate-secret recover readdress rebuild-meta" ;;
 	snapshot) echo "create list show delete mount rename usage cap create-group list-groups delete-group" ;;
 	target) echo "add list show check update remove" ;;
 	backup) echo "create list show restore verify delete export serve mount cancel throttle" ;;
@@ -21,7 +21,7 @@ _oxbow_verbs() {
 	token) echo "create list revoke" ;;
 	notify) echo "add update show list test remove" ;;
 	sso) echo "set show disable" ;;
-	job) echo "list watch cancel throttle" ;;
+	job) echo "list show watch cancel throttle" ;;
 	esac
 }
 
@@ -76,6 +76,7 @@ _oxbow_options() {
 	"replica remove") echo "--help --yes --wait --force" ;;
 	"replica replace") echo "--help --wait" ;;
 	"node list") echo "--help" ;;
+	"node show") echo "--help" ;;
 	"node pools") echo "--help" ;;
 	"node cordon") echo "--help" ;;
 	"node drain") echo "--help --dry-run --wait" ;;
@@ -89,7 +90,7 @@ _oxbow_options() {
 	"cluster settings") echo "--help" ;;
 	"cluster set") echo "--help --safe-defaults --default-replicas --rebalance --scrub-every --scrub-limit --add-checksums-after --background-share --max-rebuilds --trash-for --second-writer" ;;
 	"cluster rebalance") echo "--help --dry-run --cancel --wait" ;;
-	"cluster ticket") echo "--help --expires" ;;
+	"cluster join-token") echo "--help --expires" ;;
 	"cluster rotate-secret") echo "--help" ;;
 	"cluster recover") echo "--help --yes --address" ;;
 	"cluster readdress") echo "--help --address" ;;
@@ -167,6 +168,7 @@ _oxbow_options() {
 	"sso show") echo "--help" ;;
 	"sso disable") echo "--help --yes" ;;
 	"job list") echo "--help --all --all-nodes" ;;
+	"job show") echo "--help" ;;
 	"job watch") echo "--help" ;;
 	"job cancel") echo "--help --yes" ;;
 	"job throttle") echo "--help --node" ;;

@@ -49,13 +49,6 @@ def help_of(oxbow: str, words: tuple[str, ...]) -> str | None:
     return done.stdout if done.returncode == 0 else None
 
 
-@functools.cache
-def option_aliases() -> dict[str, str]:
-    """Old names, which --help does not list."""
-    with open(os.path.join(ROOT, "src", "cli", "oxbow_verbs.c"), encoding="utf-8") as table:
-        return {f"--{old}": f"--{new}" for new, old in re.findall(r'= \{"([a-z-]+)",[^}]*\.alias = "([a-z-]+)"', table.read())}
-
-
 def complaint(oxbow: str, command: str) -> str | None:
     words = command.split()
     while words and words[0] in GLOBALS:
@@ -75,8 +68,8 @@ def complaint(oxbow: str, command: str) -> str | None:
                 return f"\"{words[0]}\" has no verb \"{verb}\""
     listed = (line.strip().split("  ")[0] if line.lstrip().startswith("-") else line if line.startswith("Options") else ""
               for line in usage.splitlines())
-    used = {option_aliases().get(option, option) for option in OPTION.findall(command)}
-    unknown = used - GLOBALS - set(OPTION.findall(" ".join(listed)))
+    aliases = re.findall(r"\(also (--[a-z-]+)\)$", usage, re.M)
+    unknown = set(OPTION.findall(command)) - GLOBALS - {*OPTION.findall(" ".join(listed)), *aliases}
     return f"it has no option {', '.join(sorted(unknown))}" if unknown else None
 
 

@@ -205,6 +205,19 @@ static void command_find(struct command_line *out, char **words, int *count)
 	word_remove(words, count, first);
 }
 
+/* People look under "set" for every change, and a few changes have a verb of their own. */
+static const struct verb *verb_that_sets(const struct verb *set, const char *option)
+{
+	static const char *const changes[] = {"grow", "limit", "label"};
+	for (size_t i = 0; set && set->name && strcmp(set->name, "set") == 0 && i < ARRAY_COUNT(changes);
+	     i++) {
+		const struct verb *v = verb_lookup(set->noun, changes[i], false);
+		if (v && (option_by_name(v, option, strlen(option)) >= 0 || strcmp(v->name, option) == 0))
+			return v;
+	}
+	return NULL;
+}
+
 static _Noreturn void fail_option(const struct command_line *line, const char *word, size_t len, int id)
 {
 	const struct verb *v = line->verb;
@@ -222,6 +235,11 @@ static _Noreturn void fail_option(const struct command_line *line, const char *w
 			text_printf(&hint, "%s--%s", hint.len_bytes ? " or " : "did you mean ",
 				    option_at(i)->name);
 	}
+	const struct verb *other = verb_that_sets(v, typed);
+	if ((strcmp(typed, "force") == 0 || strcmp(typed, "f") == 0) && verb_takes(v, OPT_YES))
+		spelling.nearest = "yes";
+	if (!hint.len_bytes && other)
+		text_printf(&hint, "did you mean 'oxbow %s %s'", other->noun, other->name);
 	if (!hint.len_bytes && spelling.nearest)
 		text_printf(&hint, "did you mean --%s", spelling.nearest);
 	text_printf(&hint, "%s'%s --help' lists the options", hint.len_bytes ? "? " : "", command);

@@ -28,9 +28,16 @@ void command_line_parse(int argc, char **argv, struct command_line *out);
 const char *noun_lookup(const char *word);
 /* `word` may be NULL. `has_args` tells whether "get" means list or show. NULL if there is no such verb. */
 const struct verb *verb_lookup(const char *noun, const char *word, bool has_args);
+/* Adds a sentence with the verb's everyday aliases, or on the program that it is for; nothing if it has neither. */
+void verb_note_add(struct text *out, const struct verb *v);
 /* Both suggest the nearest name. */
 _Noreturn void fail_unknown_noun(const char *word);
 _Noreturn void fail_unknown_verb(const char *noun, const char *word);
+
+/* ---- examples.c ---- */
+
+/* Adds the verb's examples as lines of a shell script, each after `indent`. */
+void examples_add(struct text *out, const struct verb *v, const char *indent);
 
 /* oxbow_help.c. `noun` NULL: of all nouns. */
 void general_help(const char *noun);

@@ -6,6 +6,8 @@
 #include <stdio.h>
 #include <strings.h>
 
+#define SUGGESTIONS_MAX 3
+
 /*
  * Each row is a set of synonyms. A word that is not in verbs[] stands for the first word of its row that is, so a
  * noun or verb can be renamed there and its old name keeps working. Plurals in -s need no entry.
@@ -19,7 +21,7 @@ static const char *const verb_synonyms[][10] = {
 	{"list", "ls"},
 	{"show", "status", "describe", "inspect", "info"},
 	{"create", "add", "new"},
-	{"delete", "remove", "forget", "revoke", "rm", "del", "destroy"},
+	{"delete", "remove", "revoke", "forget", "rm", "del", "destroy"},
 	{"grow", "resize", "extend", "expand"},
 	{"revert", "rollback"},
 	{"replace", "move"},
@@ -34,6 +36,18 @@ static const char *const verb_synonyms[][10] = {
 	{"set", "update", "scale", "edit", "modify"},
 };
 
+/*
+ * For a noun that has no verb in a word's row: the verbs that do that job under a more exact name. This works in one direction only, and no
+ * verb here may do more harm than the word suggests. So 'pool export', which takes volumes offline without asking, is no "delete".
+ */
+static const struct {
+	const char *word, *verbs[5];
+} verb_stand_ins[] = {
+	{"list", {"show"}},
+	{"show", {"list"}},
+	{"delete", {"purge", "cancel", "disable", "detach"}},
+};
+
 /* Verbs that other tools have, and what does their job here. Each covers its synonyms too. */
 static const struct {
 	const char *noun, *verb, *hint;
@@ -45,7 +59,12 @@ static const struct {
 	{"volume", "snapshot", "use 'oxbow snapshot create VOLUME NAME'"},
 	{"volume", "attach", "use 'oxbow attach VOLUME'"},
 	{"volume", "detach", "use 'oxbow detach VOLUME'"},
-	{"node", "show", "'oxbow node list' shows every node, and 'oxbow node pools' their pools"},
+	{"attachment", "create", "use 'oxbow attach VOLUME'"},
+	{"attachment", "delete", "use 'oxbow detach VOLUME'"},
+	{"cluster", "delete",
+	 "run 'oxbow cluster leave' on the node, or 'oxbow node remove NODE' if it is lost"},
+	{"snapshot", "set", "use 'oxbow snapshot rename' or 'oxbow snapshot cap'"},
+	{"pool", "set", "use 'oxbow pool grow' or 'oxbow pool tag'"},
 	{"node", "create", "run 'oxbow cluster join' on the new node"},
 	{"pool", "delete",
 	 "empty it with 'oxbow pool evacuate POOL --wait', then remove it with 'oxbow pool export POOL'"},
@@ -112,32 +131,6 @@ static const struct verb *verb_or_synonym(const char *noun, const char *word)
 	return v;
 }
 
-const struct verb *verb_lookup(const char *noun, const char *word, bool has_args)
-{
-	const struct verb *v = verb_or_synonym(noun, word);
-	if (v || !word || strcasecmp(word, "get") != 0)
-		return v;
-	v = verb_or_synonym(noun, has_args ? "show" : "list");
-	return v ? v : verb_or_synonym(noun, has_args ? "list" : "show");
-}
-
-void fail_unknown_noun(const char *word)
-{
-	struct spelling spelling = {.typed = word};
-	struct text hint = {0};
-	for (size_t i = 0; i < verb_count; i++)
-		spelling_consider(&spelling, verbs[i].noun);
-	for (size_t i = 0; i < verb_count; i++) {
-		if (verbs[i].name && verb_or_synonym(verbs[i].noun, word) == &verbs[i])
-			text_printf(&hint, "%s'oxbow %s %s'", hint.len_bytes ? " or " : "did you mean ",
-				    verbs[i].noun, verbs[i].name);
-	}
-	if (!hint.len_bytes && spelling.nearest)
-		text_printf(&hint, "did you mean 'oxbow %s'", spelling.nearest);
-	text_printf(&hint, "%s'oxbow help' lists all commands", hint.len_bytes ? "? " : "");
-	fail(EXIT_USAGE, text_get(&hint), "unknown command \"%s\"", word);
-}
-
 static bool verbs_are_synonyms(const char *a, const char *b)
 {
 	for (size_t i = 0; i < ARRAY_COUNT(verb_synonyms); i++) {
@@ -146,6 +139,63 @@ static bool verbs_are_synonyms(const char *a, const char *b)
 			return true;
 	}
 	return strcasecmp(a, b) == 0;
+}
+
+const struct verb *verb_lookup(const char *noun, const char *word, bool has_args)
+{
+	if (word && strcasecmp(word, "get") == 0)
+		word = has_args ? "show" : "list";
+	const struct verb *v = verb_or_synonym(noun, word);
+	/* These two are in the row of "delete" for the nouns that have them, and do not suggest it. */
+	if (!word || strcasecmp(word, "forget") == 0 || strcasecmp(word, "revoke") == 0)
+		return v;
+	for (size_t i = 0; !v && i < ARRAY_COUNT(verb_stand_ins); i++) {
+		if (!verbs_are_synonyms(verb_stand_ins[i].word, word))
+			continue;
+		for (const char *const *other = verb_stand_ins[i].verbs; !v && *other; other++)
+			v = verb_or_synonym(noun, *other);
+	}
+	return v;
+}
+
+void verb_note_add(struct text *out, const struct verb *v)
+{
+	static const char *const everyday[] = {"list",	 "ls",	   "show",   "create", "add",	 "set",
+					       "update", "delete", "remove", "rm",     "resize", "ticket"};
+	const size_t before_bytes = out->len_bytes;
+	if (v->run_by)
+		text_printf(out, "This command is for %s, and you need not run it yourself", v->run_by);
+	for (size_t i = 0; v->name && i < ARRAY_COUNT(everyday); i++) {
+		if (strcmp(everyday[i], v->name) != 0 && verb_lookup(v->noun, everyday[i], false) == v)
+			text_printf(out, "%s%s",
+				    out->len_bytes > before_bytes ? ", " : "Aliases: ", everyday[i]);
+	}
+	if (out->len_bytes > before_bytes)
+		text_add(out, ".");
+}
+
+void fail_unknown_noun(const char *word)
+{
+	struct spelling spelling = {.typed = word};
+	struct text hint = {0};
+	for (size_t i = 0; i < verb_count; i++)
+		spelling_consider(&spelling, verbs[i].noun);
+	unsigned count = 0;
+	for (size_t i = 0; i < verb_count; i++) {
+		if (verbs[i].name && !verbs[i].run_by && verb_or_synonym(verbs[i].noun, word) == &verbs[i] &&
+		    ++count <= SUGGESTIONS_MAX)
+			text_printf(&hint, "%s'oxbow %s %s'", hint.len_bytes ? " or " : "did you mean ",
+				    verbs[i].noun, verbs[i].name);
+	}
+	if (count > SUGGESTIONS_MAX && verb_or_synonym("volume", word))
+		fail(EXIT_USAGE,
+		     mem_printf("put a noun first, as in 'oxbow volume %s'; 'oxbow help' lists the nouns",
+				word),
+		     "unknown command \"%s\"", word);
+	if (!hint.len_bytes && spelling.nearest)
+		text_printf(&hint, "did you mean 'oxbow %s'", spelling.nearest);
+	text_printf(&hint, "%s'oxbow help' lists all commands", hint.len_bytes ? "? " : "");
+	fail(EXIT_USAGE, text_get(&hint), "unknown command \"%s\"", word);
 }
 
 void fail_unknown_verb(const char *noun, const char *word)
@@ -158,7 +208,7 @@ void fail_unknown_verb(const char *noun, const char *word)
 			fail(EXIT_USAGE, verb_pointers[i].hint, "\"%s\" has no verb \"%s\"", noun, word);
 	}
 	for (size_t i = 0; i < verb_count; i++) {
-		if (verbs[i].name && strcmp(verbs[i].noun, noun) == 0)
+		if (verbs[i].name && !verbs[i].run_by && strcmp(verbs[i].noun, noun) == 0)
 			spelling_consider(&spelling, verbs[i].name);
 	}
 	if (spelling.nearest)

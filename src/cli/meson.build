@@ -8,6 +8,7 @@ cli_sources = files(
   'command_names.c',
   'console.c',
   'event_output.c',
+  'examples.c',
   'health_output.c',
   'host/oxbow_archive.c',
   'host/oxbow_attach.c',

@@ -3,6 +3,7 @@
  *
  *     oxbow_help.c          help
  *     command_line.c        finds the verb and its options in argv (command_line.h)
+ *     examples.c            the examples of each command
  *     command_names.c       aliases of nouns and verbs
  *     remarks.c             remarks and warnings
  *     terminal.c            escapes control characters in all output
@@ -57,6 +58,8 @@ enum verb_option {
 	OPT_FORCE,
 	OPT_INCOMPLETE,
 	OPT_POOL,
+	OPT_LIST_POOL,
+	OPT_SALVAGE_POOL,
 	OPT_BLOCK_SIZE,
 	OPT_IOPS,
 	OPT_READ_IOPS,
@@ -258,7 +261,7 @@ enum verb_option {
 	OPT_AUDIT_LAST,
 	OPT_COUNT
 };
-/* A list of options for the table of verbs. NULL is the empty list. */
+/* A list of options for the table of verbs, in the order of the help. NULL is the empty list. */
 #define OPTIONS(...) ((const enum verb_option[]){__VA_ARGS__, OPT_COUNT})
 
 static inline bool has_option(const enum verb_option *list, int option)
@@ -300,6 +303,8 @@ struct verb {
 	int min_args, max_args;
 	int (*run)(struct cli *cli);
 	bool takes_two_words; /* with ARGS_EACH: a single VOLUME@NAME may also be given as VOLUME NAME */
+	const char *
+		run_by; /* the program that it is for, which keeps it out of the help's lists; NULL: people */
 };
 extern const struct verb verbs[];
 extern const size_t verb_count;

@@ -1,5 +1,5 @@
 /* oxbow_generate.c: oxbow(1), the bash completion and the CLI reference, from the table of verbs, so that none can fall behind it. */
-#include "oxbow.h"
+#include "command_line.h"
 
 #include <ctype.h>
 #include <stdio.h>
@@ -14,7 +14,7 @@ static void roff(const char *text)
 			fputs("\\-", stdout);
 		else if (*p == '\\')
 			fputs("\\e", stdout);
-		else if (*p == '\'' && p == text)
+		else if (*p == '\'')
 			fputs("\\(aq", stdout);
 		else
 			putchar(*p);
@@ -49,10 +49,20 @@ static void man_verb(const struct verb *v)
 		roff(v->details);
 		printf("\n");
 	}
-	for (int i = 0; i < OPT_COUNT; i++) {
-		if (has_option(v->options, i))
-			man_option(&option_texts[i]);
+	struct text note = {0}, examples = {0};
+	verb_note_add(&note, v);
+	examples_add(&examples, v, "");
+	if (note.len_bytes)
+		printf("%s\n", text_get(&note));
+	if (examples.len_bytes) {
+		printf(".IP\n.EX\n");
+		roff(text_get(&examples));
+		printf(".EE\n");
 	}
+	text_free(&note);
+	text_free(&examples);
+	for (const enum verb_option *id = v->options; id && *id != OPT_COUNT; id++)
+		man_option(&option_texts[*id]);
 }
 
 static void man_print(void)
@@ -233,16 +243,19 @@ static void markdown_verb(const struct verb *v)
 	printf(v->details ? ". " : ".");
 	if (v->details)
 		markdown_text(v->details);
-	putchar('\n');
+	struct text note = {0}, examples = {0};
+	verb_note_add(&note, v);
+	examples_add(&examples, v, "");
+	printf("%s%s\n", note.len_bytes ? " " : "", text_get(&note));
+	if (examples.len_bytes)
+		printf("\n```sh\n%s```\n", text_get(&examples));
+	text_free(&note);
+	text_free(&examples);
 
-	bool has_header = false;
-	for (int i = 0; i < OPT_COUNT; i++) {
-		const struct option_text *o = &option_texts[i];
-		if (!has_option(v->options, i))
-			continue;
-		if (!has_header)
-			printf("\n| option | meaning |\n|---|---|\n");
-		has_header = true;
+	if (v->options)
+		printf("\n| option | meaning |\n|---|---|\n");
+	for (const enum verb_option *id = v->options; id && *id != OPT_COUNT; id++) {
+		const struct option_text *o = &option_texts[*id];
 		printf("| ");
 		if (o->letter)
 			printf("`-%c`, ", o->letter);

@@ -100,6 +100,28 @@ static struct answer job_find(struct cli *cli, const char *id)
 	return a;
 }
 
+int job_show(struct cli *cli)
+{
+	static const struct column details[] = {{"ID", "id", COLUMN_TEXT},
+						{"Kind", "kind", COLUMN_TEXT},
+						{"Subject", "subject", COLUMN_TEXT},
+						{"State", "state", COLUMN_TEXT},
+						{"Message", "message", COLUMN_TEXT},
+						{"Hint", "hint", COLUMN_TEXT},
+						{"Done", "done_bytes", COLUMN_SIZE},
+						{"Total", "total_bytes", COLUMN_SIZE},
+						{"Node", "node", COLUMN_TEXT},
+						{"Pool", "pool", COLUMN_TEXT},
+						{"Replica", "replica", COLUMN_TEXT},
+						{"Target", "target", COLUMN_TEXT},
+						{"Created", "created", COLUMN_TIME},
+						{"Ended", "ended", COLUMN_TIME},
+						{"Cancellable", "is_cancellable", COLUMN_YES}};
+	struct answer a = answer_checked(cli, job_find(cli, cli->args[0]));
+	show_details(cli, &a, details, ARRAY_COUNT(details));
+	return answer_done(&a);
+}
+
 /* A job that is not found has ended only if its node says so. */
 static void node_job_follow(struct cli *cli, const struct js *job, const char *label)
 {

@@ -68,7 +68,7 @@ int volume_unpin(struct cli *cli)
 int volume_salvage(struct cli *cli)
 {
 	const bool is_all = cli->values[OPT_SALVAGE_ALL];
-	if (cli->arg_count + (cli->values[OPT_POOL] != NULL) != (is_all ? 0 : 2))
+	if (cli->arg_count + (cli->values[OPT_SALVAGE_POOL] != NULL) != (is_all ? 0 : 2))
 		fail(EXIT_USAGE, "see 'oxbow volume salvage --help'",
 		     "give either a volume and --pool, or --all");
 	if (is_all)
@@ -78,7 +78,7 @@ int volume_salvage(struct cli *cli)
 	struct js *body = js_object();
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
-	js_set_text(body, "pool", cli->values[OPT_POOL]);
+	js_set_text(body, "pool", cli->values[OPT_SALVAGE_POOL]);
 	js_set_bool(body, "accept_loss", cli->values[OPT_ACCEPT_LOSS]);
 	if (cli->values[OPT_FORCE_SALVAGE]) /* daemons before 0.4.0 refuse the field */
 		js_set_bool(body, "force", true);
@@ -92,11 +92,11 @@ int volume_salvage(struct cli *cli)
 		show_done(cli, &a,
 			  "volume %s: salvaged from the replica in %s; attach it again, and check the data "
 			  "in it",
-			  cli->args[0], cli->values[OPT_POOL]);
+			  cli->args[0], cli->values[OPT_SALVAGE_POOL]);
 	else
 		show_done(cli, &a,
 			  "volume %s needs no salvage: the replica in %s is already its only in-sync replica",
-			  cli->args[0], cli->values[OPT_POOL]);
+			  cli->args[0], cli->values[OPT_SALVAGE_POOL]);
 	return answer_done(&a);
 }
 
@@ -126,6 +126,44 @@ int node_list(struct cli *cli)
 	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
 	nodes_scheduling_set(js_get(a.body, "nodes"));
 	show_list(cli, &a, "nodes", columns, ARRAY_COUNT(columns));
+	return answer_done(&a);
+}
+
+int node_show(struct cli *cli)
+{
+	static const struct column details[] = {{"Name", "name", COLUMN_TEXT},
+						{"Health", "health", COLUMN_TEXT},
+						{"Problems", "problems", COLUMN_LIST},
+						{"Scheduling", "scheduling", COLUMN_TEXT},
+						{"Address", "address", COLUMN_TEXT},
+						{"Zone", "zone", COLUMN_TEXT},
+						{"Pools", "pool_count", COLUMN_COUNT},
+						{"Size", "size_bytes", COLUMN_SIZE},
+						{"Used", "used_bytes", COLUMN_SIZE},
+						{"Provisioned", "provisioned_bytes", COLUMN_SIZE},
+						{"Primary for", "volume_count", COLUMN_COUNT},
+						{"UUID", "id", COLUMN_TEXT}};
+	struct answer a = daemon_get(cli, "/v1/nodes", "", "");
+	const struct js *nodes = js_get(a.body, "nodes");
+	struct js *node =
+		(struct js *)(js_find(nodes, "name", cli->args[0]) ?: js_find(nodes, "id", cli->args[0]));
+	if (!node && js_true(js_get(a.body, "lacks_records")))
+		fail_lacking_records();
+	if (!node)
+		fail(EXIT_FAILED, "see 'oxbow node list'", "there is no node \"%s\"", cli->args[0]);
+	if (cli->json) {
+		show_js(node);
+		return answer_done(&a);
+	}
+	struct js *problems = js_array();
+	const struct js *warnings = js_get(node, "warnings");
+	if (*js_path_text(node, "health_message"))
+		js_push_text(problems, js_path_text(node, "health_message"));
+	for (size_t i = 0; i < js_length(warnings); i++)
+		js_push_text(problems, js_path_text(js_at(warnings, i), "message"));
+	js_set(node, "problems", problems);
+	nodes_scheduling_set(nodes);
+	show_details(cli, &(struct answer){.body = node}, details, ARRAY_COUNT(details));
 	return answer_done(&a);
 }
 

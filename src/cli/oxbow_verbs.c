@@ -17,7 +17,7 @@
 
 const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_COPIES] = {"pools", "POOL,POOL",
-			"replicate the volume, with one replica in each of these pools (POOL or NODE/POOL)",
+			"place the replicas manually, one in each of these pools (POOL or NODE/POOL)",
 			.alias = "copies"},
 	[OPT_IN_POOL] = {"pool", "POOL", "only the replicas in this pool (POOL or NODE/POOL)"},
 	[OPT_EVENT_LEVEL] = {"level", "LEVEL", "only events of at least this level: info, warn or error"},
@@ -32,9 +32,11 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_LOCALITY] = {"locality", "MODE",
 			  "keep a replica on the primary: none (default), best-effort or strict"},
 	[OPT_MIN_IN_SYNC] = {"min-in-sync", "N",
-			     "let writes wait while fewer than N replicas are in sync (default 1)"},
+			     "writes wait while fewer than N replicas are in sync [2 once --replicas auto "
+			     "has 3 replicas, else 1]"},
 	[OPT_QUORUM] = {"quorum", "RULE",
-			"who agrees to go on without a replica: auto (default), majority or metastore"},
+			"what decides that a replica has failed: a majority of the replicas, the metastore, "
+			"or auto (default)"},
 	[OPT_ALLOW_DEGRADED] = {"allow-degraded", NULL,
 				"if only some replicas can be placed now, add the others later"},
 	[OPT_ENCRYPT] = {"encrypt", NULL, "encrypt the volume; oxbowd needs a master key"},
@@ -45,7 +47,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_ROTATE_WAIT] = {"timeout", "DURATION", "how long to wait for other nodes [1m]"},
 	[OPT_POOL_NODE] = {"node", "NODE", "the node that has PATH, if it is not this one"},
 	[OPT_ONE_NODE] = {"node", "NODE", "only this node"},
-	[OPT_EVERY_NODE] = {"all-nodes", NULL, "with -o json or -q, include the other nodes, as text does"},
+	[OPT_EVERY_NODE] = {"all-nodes", NULL, "include the other nodes with -o json or -q too"},
 	[OPT_ISSUER] = {"issuer", "URL", "the OpenID Connect provider, exactly as its tokens name it"},
 	[OPT_CLIENT_ID] = {"client-id", "ID", "the client that is registered there for Oxbow"},
 	[OPT_CLIENT_SECRET_FILE] = {"client-secret-file", "FILE",
@@ -68,8 +70,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_CHANNEL_PASSWORD_FILE] = {"password-file", "FILE",
 				       "that user's password; without a user, a bearer token"},
 	[OPT_CHANNEL_CA] = {"server-ca", "FILE", "the CA of the server's certificate [the system's CAs]"},
-	[OPT_CHANNEL_DELAY] = {"delay", "DURATION",
-			       "the time within which a problem that lasts is told, and between pings [60s]"},
+	[OPT_CHANNEL_DELAY] =
+		{"delay", "DURATION",
+		 "report a lasting problem within this time; also the time between pings [60s]"},
 	[OPT_CHANNEL_OWNER] = {"owner", "NAME", "the program that manages the channel, such as chart"},
 	[OPT_CHANNEL_REPLACE] = {"replace", NULL, "replace all settings of the channel with that name"},
 	[OPT_CHANNEL_CONSOLE_URL] = {"console-url", "URL",
@@ -98,10 +101,10 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_KEEP_ID] =
 		{"keep-id", NULL,
 		 "give it the id of the backup's volume, so that it can take over that volume's backups"},
-	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby whose source still exists"},
-	[OPT_DEMOTE_ALL] = {"all", NULL, "every volume of the cluster"},
+	[OPT_PROMOTE_ALL] = {"all", NULL, "every standby whose source still exists", .alias = "all-volumes"},
+	[OPT_DEMOTE_ALL] = {"all", NULL, "every volume of the cluster", .alias = "all-volumes"},
 	[OPT_NO_STANDBY] = {"no-standby", NULL,
-			    "give its new volumes no standbys any more; existing ones go on"},
+			    "stop creating standbys for the target's new volumes; existing ones continue"},
 	[OPT_PROMOTE_AT] = {"at", "BACKUP|TIME",
 			    "use this backup, or the last restore point or backup up to this time"},
 	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
@@ -113,7 +116,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_REPLACE_FILE] = {"force", NULL, "replace the file if it exists"},
 	[OPT_RESTORE_ALL] =
 		{"all", NULL,
-		 "restore every volume, schedule and setting of the target that this cluster lacks"},
+		 "restore every volume, schedule and setting of the target that this cluster lacks",
+		 .alias = "all-volumes"},
 	[OPT_CONTENT_ONLY] =
 		{"content-only", NULL,
 		 "leave out the original's replica count, placement policy, labels, limits and schedules"},
@@ -140,7 +144,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_READ_WRITE] = {"read-write", NULL, "undo --read-only"},
 	[OPT_TARGET_TIMEOUT] =
 		{"timeout", "DURATION",
-		 "how long the target may be silent before a request is repeated; 0: the default"},
+		 "how long to wait for the target before a request is retried; 0: the default"},
 	[OPT_SINGLE_WRITER] = {"single-writer", NULL,
 			       "accept a server without conditional PUT; it cannot keep a second writer out, "
 			       "so only this cluster may write"},
@@ -167,7 +171,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_NO_KEEP_SNAPSHOT] = {"no-keep-snapshot", NULL,
 				  "keep no snapshot; the next backup then reads the whole volume"},
 	[OPT_QUICK] = {"quick", NULL, "check that everything is there, without reading the data"},
-	[OPT_ENDED_JOBS] = {"all", NULL, "also show backups and other durable jobs that ended within a day"},
+	[OPT_ENDED_JOBS] = {"all", NULL,
+			    "also show the backups, restores and similar jobs that ended in the last day"},
 	[OPT_CRON] = {"cron", "EXPRESSION",
 		      "when to run, in quotes: MINUTE HOUR DAY MONTH WEEKDAY, or @hourly, @daily, @weekly, "
 		      "@monthly"},
@@ -196,8 +201,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_KEEP_WITHIN] = {"keep-within", "DURATION", "keep all that are newer than this, such as 30d",
 			     .alias = "max-age"},
 	[OPT_VERIFY_SHARE] = {"verify", "PERCENT",
-			      "before each backup, read this share of the earlier backups' data, the next "
-			      "share each time. With /day, only that much a day [3%/day]"},
+			      "before each backup, verify this share of the earlier backups, a different "
+			      "part each time. With /day, only that much a day [3%/day]"},
 	[OPT_PARALLEL] = {"parallel", "N",
 			  "volumes at a time on each node, up to 16 [snapshots 4, backups 2, scrubs 1]"},
 	[OPT_RUN_LIMIT] = {"limit", "RATE", "bytes per second for each backup or scrub, such as 100M"},
@@ -224,14 +229,15 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_SIZE] = {"size", "SIZE",
 		      "like 512M, 10GiB, 1.5T (powers of 1024, also GB), or bytes; rounded up to 4 KiB"},
 	[OPT_FORCE] = {"force", NULL, "overwrite existing data on the disk or in the file"},
-	[OPT_POOL] = {"pool", "POOL", "the pool; optional if there is only one"},
+	[OPT_POOL] = {"pool", "POOL", "create a local volume in this pool; it is not replicated"},
+	[OPT_LIST_POOL] = {"pool", "POOL", "only the volumes in this pool"},
+	[OPT_SALVAGE_POOL] = {"pool", "POOL", "the pool with the replica to keep"},
 	[OPT_BLOCK_SIZE] = {"block-size", "BYTES",
 			    "logical block size that clients see: 512 (default) or 4096"},
 	[OPT_ID] = {"id", "UUID", "the new object's id, which makes the command safe to repeat"},
-	[OPT_INCOMPLETE] = {"incomplete", NULL,
-			    "also record volumes whose in-sync replicas are not all there"},
+	[OPT_INCOMPLETE] = {"incomplete", NULL, "also recover volumes that are missing an in-sync replica"},
 	[OPT_YES] = {"yes", NULL, "do not ask for confirmation", 'y'},
-	[OPT_YES_UNASKED] = {"yes", NULL, "accepted, although this command never asks for confirmation", 'y'},
+	[OPT_YES_UNASKED] = {"yes", NULL, "not needed: this command does not ask for confirmation", 'y'},
 	[OPT_FULL] = {"full", NULL,
 		      "also copy the shared data in the background, making the clone independent"},
 	[OPT_CANCEL] = {"cancel", NULL, "stop the operation; work already done is kept"},
@@ -306,7 +312,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 			"take a shared lease: others may write too, but none can take it exclusively"},
 	[OPT_INCOMING] = {"incoming", NULL,
 			  "for a live migration: read now, and take over the lease at the first write"},
-	[OPT_SALVAGE_ALL] = {"all", NULL, "salvage every volume that needs it, each from its best replica"},
+	[OPT_SALVAGE_ALL] = {"all", NULL, "salvage every volume that needs it, each from its best replica",
+			     .alias = "all-volumes"},
 	[OPT_FORCE_SALVAGE] =
 		{"force", NULL,
 		 "salvage although an NVMe host without a lease uses the volume, and may corrupt it"},
@@ -314,7 +321,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_HOLDER] = {"node", "NODE", "revoke only this node's lease"},
 	[OPT_WHOLE_CLUSTER] =
 		{"all", NULL,
-		 "with -o json or -q, include other nodes' pools and local volumes, as tables do"},
+		 "with -o json or -q, include other nodes' pools and local volumes, as tables do",
+		 .alias = "all-nodes"},
 	[OPT_CHECK] = {"check", NULL, "exit with status 1 if anything in the cluster needs attention"},
 	[OPT_IN_SYNC] = {"in-sync", NULL, "also require that this node's replicas are in sync"},
 	[OPT_SAFE_DEFAULTS] = {"safe-defaults", NULL, "adopt the defaults that a new cluster has"},
@@ -326,9 +334,10 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_SCRUB_EVERY] = {"scrub-every", "DURATION", "how often each volume is scrubbed, or never [30d]"},
 	[OPT_SCRUB_LIMIT] = {"scrub-limit", "RATE",
 			     "bytes per second for automatic scrubs; 0: no limit [64M]"},
-	[OPT_ADD_CHECKSUMS_AFTER] = {"add-checksums-after", "DURATION",
-				     "when older pools gain checksums or stronger ones, once every node is "
-				     "upgraded; or never [1d]"},
+	[OPT_ADD_CHECKSUMS_AFTER] =
+		{"add-checksums-after", "DURATION",
+		 "add or strengthen the checksums of older pools this long after an upgrade, or never. "
+		 "Older releases cannot open them then [1d]"},
 	[OPT_BACKGROUND_SHARE] =
 		{"background-share", "PERCENT",
 		 "share of the disks for rebuilds beside clients; backups get half of it [50]"},
@@ -346,8 +355,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 			      "volumes in the cluster that get a new replica at once, 1 to 256 [8]"},
 	[OPT_CAP_COUNT] = {"count", "N", "the number of snapshots; 0: no cap"},
 	[OPT_CAP_SIZE] = {"size", "SIZE", "the space of all changes since the oldest snapshot; 0: no cap"},
-	[OPT_WAIT_COUNT] = {"wait", NULL, "count until all figures are exact"},
-	[OPT_ALL_NODES] = {"all", NULL, "list requested and actual attachments on all nodes"},
+	[OPT_WAIT_COUNT] = {"wait", NULL, "wait for exact figures instead of estimates"},
+	[OPT_ALL_NODES] = {"all", NULL, "list requested and actual attachments on all nodes",
+			   .alias = "all-nodes"},
 	[OPT_LINKS] = {"links", "DIR", "where device links are created [/dev/oxbow]"},
 };
 
@@ -364,11 +374,12 @@ const struct option_text option_texts[OPT_COUNT] = {
 /* clang-format off */
 const struct verb verbs[] = {
 	{"pool", "create", "PATH", "create a pool on a disk, or in a new file of --size",
-	 "A disk that contains data is refused, and its contents are named. --force overwrites it.",
+	 "A pool holds the data of volumes, and each storage node needs at least one. A disk that contains data is refused, unless you give --force.",
 	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE, OPT_ID, OPT_POOL_NODE), 0, 1, 1, pool_create},
 	{"pool", "import", "PATH", "add a disk that already contains a pool",
-	 "For a known pool that is not open, look for it at PATH now.", OPTIONS(OPT_POOL_NODE), 0, 1, 1, pool_import},
-	{"pool", "export", "POOL", "close a pool and remove it from its node, so that its disk can be moved",
+	 "Use it after moving a disk from another node, or when a pool's disk has a new path.", OPTIONS(OPT_POOL_NODE), 0, 1, 1, pool_import},
+	{"pool", "export", "POOL", "remove a pool from its node; its data stays on the disk",
+	 "This writes no file: it is the opposite of 'oxbow pool import'. The pool's replicas and local volumes go offline, so to retire a disk, run 'oxbow pool evacuate' first. "
 	 "Name another node's pool as NODE/POOL.", OPTIONS(OPT_YES_UNASKED), 0, 1, 1, pool_export},
 	{"pool", "list", "", "list the pools of all nodes and their health", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 0, 0, pool_list},
 	{"pool", "show", "POOL", "show a pool and any problems with it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, pool_show},
@@ -382,19 +393,20 @@ const struct verb verbs[] = {
 	 "Creates a pool at PATH with the old pool's tags, waits until the old pool's replicas are rebuilt, and exports it. PATH may be the dead disk's path. "
 	 "The old pool is kept if anything is left in it. If the command is interrupted, repeat it. Without --name, ssd1 is replaced by ssd1-r2.",
 	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE), 0, 2, 2, pool_replace},
-	{"pool", "clear-errors", "POOL", "forget a pool's checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
+	{"pool", "clear-errors", "POOL", "reset a pool's count of checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
 	{"pool", "convert", "[POOL]", "convert one pool, or all pools of the cluster, to format 4, for good",
 	 "Without POOL, new pools get format 4 too. A dry run reads all maps, says what to do about a pool that is damaged or too full, and then fails. "
 	 "Volumes stay in use. Pools without checksums get them first. 0.3.0 and older cannot open format 4. oxbowd(8) says how to keep hard disks in format 3.",
 	 OPTIONS(OPT_YES, OPT_DRY_RUN), 0, 0, 1, pools_convert},
 	{"pool", "check", "POOL", "verify all metadata of an open pool",
-	 "The pool stays in service: the check reads a checkpoint that it takes first. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
+	 "The pool stays in service. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 
 	{"volume", "create", "NAME --size SIZE", "create a volume",
-	 "Without --replicas, --pools or --pool it gets the default that 'oxbow cluster settings' shows. In a new cluster that is --replicas auto: one replica for each node, up to three. Elsewhere it is a local volume, which is not replicated.",
-	 OPTIONS(OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID, LIMITS), OPTIONS(OPT_SIZE), 1, 1,
+	 "In a new cluster it gets one replica on each node, up to three, and Oxbow chooses the pools. 'oxbow cluster settings' shows your default. "
+	 "On a node without a cluster it is a local volume, which is not replicated.",
+	 OPTIONS(OPT_SIZE, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_REPLICAS, OPT_MIN_IN_SYNC, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_QUORUM, OPT_COPIES, OPT_POOL, OPT_BLOCK_SIZE, LIMITS, OPT_ID), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
-	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER, OPT_VOLUME_SORT), 0, 0, 0, volume_list},
+	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_LIST_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER, OPT_VOLUME_SORT), 0, 0, 0, volume_list},
 	{"volume", "show", "VOLUME", "show a volume and how to connect to it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, volume_show},
 	{"volume", "delete", "VOLUME...", "delete a volume and its snapshots",
 	 "It goes to the trash, if the cluster has one. Clones of its snapshots are kept. The space is freed in the background. Name another node's local volume as POOL/VOLUME or by its UUID.\n"
@@ -450,20 +462,20 @@ const struct verb verbs[] = {
 	{"volume", "extents", "VOLUME", "list the allocated extents of a volume or VOLUME@SNAPSHOT", NULL, OPTIONS(OPT_SINCE), 0, 1, 1, volume_extents},
 
 	{"volume", "set", "VOLUME", "change a volume's replica count or placement policy, or declare it shared",
-	 "Settings that you omit are unchanged. A replica is removed only once enough others are in sync. --replicas converts a local volume to a replicated one while it is in use.",
+	 "Settings that you omit are unchanged. For its size, limits and labels, see 'oxbow volume grow', 'limit' and 'label'. A replica is removed only once enough others are in sync. --replicas converts a local volume to a replicated one while it is in use.",
 	 OPTIONS(OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_WRITERS), 0, 1, 1, volume_set},
 	{"volume", "clients", "[VOLUME]", "list the clients of volumes and snapshots on all nodes", NULL, 0, 0, 0, 1, volume_clients},
 	{"volume", "why", "VOLUME", "explain a volume's health, what to do about it, and its recent history", NULL, 0, 0, 1, 1, volume_why},
 
 	{"volume", "move", "VOLUME --to NODE", "make another node the primary of a replicated volume",
-	 "Use this when the primary is lost or needs maintenance. The old primary stops serving the volume, and clients switch to the new one.\n"
+	 "The primary is the node that serves the volume. No data is moved. The old primary stops serving the volume, and clients switch to the new one.\n"
 	 "The primary is then pinned to that node: it does not follow its client, and returns there after a reboot. 'oxbow volume unpin' ends that.", OPTIONS(OPT_TO), OPTIONS(OPT_TO), 1, 1,
 	 volume_move},
 	{"volume", "unpin", "VOLUME", "let the primary follow its client again, after 'oxbow volume move'", NULL, 0, 0, 1, 1, volume_unpin},
 
 	{"volume", "salvage", "[VOLUME --pool POOL]", "recover a replicated volume from one replica when the others are permanently lost",
 	 "Writes that only the other replicas have are lost. Their nodes must be permanently off, because they are not fenced. If one does return, it is compared in full and resynced. "
-	 "Leases are revoked, and clients get I/O errors until they attach the volume again.", OPTIONS(OPT_POOL, OPT_ACCEPT_LOSS, OPT_FORCE_SALVAGE, OPT_SALVAGE_ALL), 0, 0, 1, volume_salvage},
+	 "Leases are revoked, and clients get I/O errors until they attach the volume again.", OPTIONS(OPT_SALVAGE_POOL, OPT_ACCEPT_LOSS, OPT_FORCE_SALVAGE, OPT_SALVAGE_ALL), 0, 0, 1, volume_salvage},
 
 	{"volume", "scrub", "VOLUME...", "verify a volume and its snapshots, and repair damage from other replicas",
 	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub. "
@@ -474,12 +486,12 @@ const struct verb verbs[] = {
 	{"replica", "list", "[VOLUME]", "list replicas and their state",
 	 "With -q it prints VOLUME NODE/POOL on each line, which are the arguments of 'oxbow replica remove'.", OPTIONS(OPT_IN_POOL), 0, 0, 1, replica_list},
 	{"replica", "add", "VOLUME POOL", "build a replica in a pool",
-	 "POOL is a name, NODE/POOL or a uuid. A local volume becomes a replicated volume while it is in use. If the volume has a replica count (--replicas),\n"
+	 "POOL is a name, NODE/POOL or a uuid. A local volume becomes a replicated volume while it is in use. If the volume has a replica count (--replicas), "
 	 "the new replica stands in for one that is missing or offline; if none is, the count rises by one.", OPTIONS(OPT_WAIT), 0, 2, 2, replica_add},
 	{"replica", "remove", "VOLUME POOL", "remove a replica and delete its data",
-	 "POOL is a name, NODE/POOL, a uuid or the node, and may be offline or lost. The last in-sync replica is never removed. Before a replica that is in sync or\n"
-	 "connected is removed, a scrub verifies the others and repairs them from it, and the command waits for that. An offline replica\n"
-	 "is removed only with --force while the volume has damaged blocks. If the volume has a replica count (--replicas), Oxbow rebuilds at once: in another\n"
+	 "POOL is a name, NODE/POOL, a uuid or the node, and may be offline or lost. The last in-sync replica is never removed. Before a replica that is in sync or "
+	 "connected is removed, a scrub verifies the others and repairs them from it, and the command waits for that. An offline replica "
+	 "is removed only with --force while the volume has damaged blocks. If the volume has a replica count (--replicas), Oxbow rebuilds at once: in another "
 	 "pool if one is eligible, else in the same one. To keep fewer, use 'oxbow volume set --replicas N'.",
 	 OPTIONS(OPT_YES, OPT_WAIT, OPT_UNVERIFIED), 0, 2, 2, replica_remove},
 	{"replica", "replace", "VOLUME POOL [NEW]", "build a replica in another pool, then remove this one",
@@ -487,6 +499,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_WAIT), 0, 2, 3, replica_replace},
 
 	{"node", "list", "", "list the cluster's nodes", NULL, 0, 0, 0, 0, node_list},
+	{"node", "show", "NODE", "show a node and any problems with it", NULL, 0, 0, 1, 1, node_show},
 	{"node", "pools", "", "list the pools of all nodes", NULL, 0, 0, 0, 0, node_pools},
 	{"node", "cordon", "NODE...", "place no new volumes or replicas on a node; existing ones stay", NULL, 0, 0, 1, ARGS_EACH, node_cordon},
 	{"node", "drain", "NODE", "move a node's primaries and replicas to other nodes, so that it can be removed",
@@ -503,7 +516,7 @@ const struct verb verbs[] = {
 
 	{"cluster", "init", "[URL,URL,...]", "create a cluster from this node, and print how to join it",
 	 "Oxbow starts etcd, and manages its members, certificates and snapshots. This node's replicated volumes are migrated to etcd while in use.\n"
-"To use an empty etcd of your own, give its members' URLs: https://HOST:2379. That join token holds its keys, and does not expire. To replace\n"
+"To use an empty etcd of your own, give its members' URLs: https://HOST:2379. That join token holds its keys, and does not expire. To replace "
 "those URLs or certificates, repeat this on one node, and join the others with the new token.",
 	 OPTIONS(OPT_CLUSTER_NAME, OPT_ADDRESS, OPT_EXPIRES, OPT_CA, OPT_CERT, OPT_KEY), 0, 0, 1, cluster_init},
 	{"cluster", "join", "[TOKEN|FILE]", "join a cluster, using its join token",
@@ -513,25 +526,25 @@ const struct verb verbs[] = {
 	 cluster_leave},
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
-	{"cluster", "set", "", "change the cluster's settings", "0.1.0 cannot open a pool that has gained checksums, nor 0.4.0 one that has gained stronger ones.",
+	{"cluster", "set", "", "change the cluster's settings", "Settings that you omit are unchanged. 'oxbow cluster settings' shows them all.",
 	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR, OPT_SECOND_WRITER), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command goes on to 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "
 	 "Replicas move one at a time, and each is rebuilt before the old one is removed.",
 	 OPTIONS(OPT_DRY_RUN, OPT_WAIT, OPT_CANCEL), 0, 0, 0, cluster_rebalance},
-	{"cluster", "ticket", "", "print a join token, which is a secret",
-	 "Also called join-token. If Oxbow manages etcd, each token is new, needs this node to be up, and is listed by 'oxbow token list'.", OPTIONS(OPT_EXPIRES), 0, 0, 0, cluster_ticket},
+	{"cluster", "join-token", "", "print a token with which another node can join",
+	 "Keep it secret. If Oxbow manages etcd, each token is new, needs this node to be up, and is listed by 'oxbow token list'.", OPTIONS(OPT_EXPIRES), 0, 0, 0, cluster_ticket},
 	{"cluster", "rotate-secret", "", "replace the cluster's secret and CA, and revoke its join tokens",
 	 "For a cluster whose etcd Oxbow manages. Every node must be online. Volumes stay in use.", 0, 0, 0, 0, cluster_rotate_secret},
 	{"cluster", "recover", "", "bring etcd back after it has lost its majority",
 	 "For a cluster whose etcd Oxbow manages. This node becomes the only voter, from its own member's data or its latest snapshot. Other nodes follow by themselves. "
-	 "Refused while etcd has a majority, or a reachable node has later records or cannot tell.", OPTIONS(OPT_YES, OPT_ADDRESS), 0, 0, 0, cluster_recover},
+	 "Refused while etcd has a majority, and if another reachable node may have newer records.", OPTIONS(OPT_YES, OPT_ADDRESS), 0, 0, 0, cluster_recover},
 	{"cluster", "readdress", "IP...", "tell this node the new addresses of all nodes",
 	 "For a cluster whose etcd Oxbow manages. Run it with the same list on every node whose address has changed, in any order. "
 	 "If etcd has stopped, the last command starts it from the latest records.", OPTIONS(OPT_ADDRESS), 0, 1, INT_MAX, cluster_readdress},
 	{"cluster", "rebuild-meta", "", "rebuild a lost metastore from the replicas",
-	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recorded with --incomplete stays unavailable until its missing in-sync replicas return, or until 'oxbow volume salvage'.",
+	 "Every node must be running with all its pools and the new, empty metastore. The plan is shown first. Ambiguous volumes are refused. A volume recovered with --incomplete stays unavailable until its missing in-sync replicas return, or until 'oxbow volume salvage'.",
 	 OPTIONS(OPT_YES, OPT_INCOMPLETE), 0, 0, 0, cluster_rebuild_meta},
 
 	{"snapshot", "create", "VOLUME NAME", "take a snapshot", NULL, OPTIONS(OPT_ID), 0, 1, 2, snapshot_create},
@@ -600,15 +613,15 @@ const struct verb verbs[] = {
 
 	{"schedule", "create", "NAME --cron EXPRESSION", "take snapshots, make backups or scrub at set times",
 	 "Give one of --snapshot, --backup and --scrub. It covers the volumes of --volume, --label or --all-volumes, and those with the label schedule/NAME. "
-	 "What any --keep option keeps is kept; without one, everything is. The last good backup, and whatever the schedule did not make, is never deleted.",
+	 "Older snapshots or backups are deleted unless a --keep option keeps them. Without such an option, all are kept. It never deletes the last good backup, or anything that it did not create.",
 	 OPTIONS(SCHEDULE, OPT_ID), OPTIONS(OPT_CRON), 1, 1, schedule_create},
 	{"schedule", "list", "", "list schedules, their state and their next run", NULL, 0, 0, 0, 0, schedule_list},
 	{"schedule", "show", "NAME", "show a schedule, its next runs, and its last result on each volume", NULL, 0, 0, 1, 1, schedule_show},
 	{"schedule", "update", "NAME", "change a schedule",
 	 "Settings that you omit are unchanged. --volume replaces the list of volumes and --label the selector; '' clears either. 0 removes a --keep rule. "
 	 "New rules apply after the next successful run.", OPTIONS(SCHEDULE), 0, 1, 1, schedule_update},
-	{"schedule", "pause", "NAME...", "start no more runs; those under way finish", NULL, 0, 0, 1, ARGS_EACH, schedule_pause},
-	{"schedule", "resume", "NAME...", "end a pause; the runs that it skipped are not made up for", NULL, 0, 0, 1, ARGS_EACH, schedule_resume},
+	{"schedule", "pause", "NAME...", "pause a schedule; runs in progress finish", NULL, 0, 0, 1, ARGS_EACH, schedule_pause},
+	{"schedule", "resume", "NAME...", "resume a paused schedule; skipped runs are not repeated", NULL, 0, 0, 1, ARGS_EACH, schedule_resume},
 	{"schedule", "run", "NAME", "run a schedule once now, with its retention", "With --wait, a failure on any volume is an error.", OPTIONS(OPT_WAIT), 0, 1, 1,
 	 schedule_run},
 	{"schedule", "delete", "NAME...", "delete a schedule; its snapshots and backups stay", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, schedule_delete},
@@ -626,7 +639,7 @@ const struct verb verbs[] = {
 	{"ublk", "list", "", "list ublk and knbd devices", NULL, 0, 0, 0, 0, ublk_list},
 
 	{"attach", NULL, "VOLUME", "attach a volume as a block device on this host and print its path",
-	 "Run it as root on the host that needs the device. VOLUME@SNAPSHOT also works. Repeating it gives the same device, which stays\n"
+	 "Run it as root on the host that needs the device. VOLUME@SNAPSHOT also works. Repeating it gives the same device, which stays "
 "until 'oxbow detach'. With --at, this host needs no daemon.",
 	 OPTIONS(OPT_EXCLUSIVE, OPT_SHARED, OPT_INCOMING, OPT_FORCE_LEASE, OPT_BY, OPT_AS, OPT_OWNER, OPT_UNTIL_REBOOT, OPT_AT, OPT_HOST_NQN, OPT_HOST_SECRET_FILE, OPT_VOLUME_SECRET_FILE, OPT_HOST_TLS_KEY_FILE, OPT_STATE_DIR, OPT_LINKS, OPT_ON),
 	 0, 1, 1, attach_run},
@@ -638,21 +651,21 @@ const struct verb verbs[] = {
 	{"attachment", "keep", "", "keep the volumes requested for this host attached (oxbow attach VOLUME --on NODE)",
 	 "Run as root by oxbow-attachments.service. It changes nothing while the daemon is unreachable.\n"
 	 "With --paths-only it needs no daemon, and attaches nothing. That is run by oxbow-paths.service.", OPTIONS(OPT_PATHS_ONLY, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0,
-	 attachment_keep},
+	 attachment_keep, .run_by = "systemd"},
 	{"attachment", "reap", "", "reattach volumes after a reboot and clean up interrupted attachments",
 	 "Also disconnects devices that have no owner and are not in use. Run at boot by oxbow-attach.service.", OPTIONS(OPT_PATHS_ONLY, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0,
 	 attachment_reap},
 	{"attachment", "link", "UUID [PARTITION]", "print an attached volume's or partition's link name, for udev", NULL, OPTIONS(OPT_STATE_DIR), 0, 1, 2,
-	 attachment_link},
+	 attachment_link, .run_by = "udev"},
 	{"attachment", "shutdown", "", "disconnect the devices that do not respond, so that this host can shut down",
 	 "Their unwritten data is lost. It watches each device until it gets SIGTERM. Run during a shutdown by oxbow-shutdown.service.",
-	 OPTIONS(OPT_HANG_S, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0, attachment_shutdown},
+	 OPTIONS(OPT_HANG_S, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0, attachment_shutdown, .run_by = "systemd"},
 
 	{"lease", "show", "VOLUME", "show which hosts hold a volume's lease", NULL, 0, 0, 1, 1, lease_show},
 	{"lease", "take", "VOLUME", "give this node a volume's lease, for a virtual machine",
 	 "NBD clients on this node's unix socket use the lease through the export name VOLUME:lease:node. Repeating it changes nothing.",
 	 OPTIONS(OPT_INCOMING, OPT_FORCE_LEASE), 0, 1, 1, lease_take},
-	{"lease", "release", "VOLUME", "give up the lease that this node has taken",
+	{"lease", "release", "VOLUME", "release the lease that this node has taken",
 	 "It succeeds if this node has none. The leases of other nodes and of attached devices stay.",
 	 0, 0, 1, 1, lease_give_up},
 	{"lease", "revoke", "VOLUME", "revoke a volume's lease, even from connected hosts",
@@ -672,11 +685,11 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_LINKS), 0, 2, 2, libvirt_snapshot},
 	{"libvirt", "hook", "OPERATION", "attach or detach the volumes of the guest on standard input, for libvirt's hook",
 	 "Run by /etc/libvirt/hooks/qemu.d/oxbow. The operations are migrate, prepare and release; others do nothing.", OPTIONS(OPT_GUEST_BY, OPT_GUEST_WAIT_S, OPT_STATE_DIR, OPT_LINKS), 0, 1, 1,
-	 libvirt_hook},
+	 libvirt_hook, .run_by = "libvirt"},
 
 	{"key", "list", "", "list the master keys, the volumes under them, and the nodes that have them", NULL, 0, 0, 0, 0, key_list},
 	{"key", "rotate", "", "put every encrypted volume under a current master key",
-	 "First put the new key above the old one on every node. This command then has the data keys wrapped again, while the volumes stay in use. Remove the old key only after this command has succeeded.",
+	 "First put the new key above the old one on every node. This command then encrypts each volume's own key with it, while the volumes stay in use. Remove the old key only after this command has succeeded.",
 	 OPTIONS(OPT_ROTATE_WAIT), 0, 0, 0, key_rotate},
 
 	{"token", "create", "NAME --role ROLE", "create a token for remote API access (oxbowd --api)",
@@ -692,7 +705,7 @@ const struct verb verbs[] = {
 		 OPT_CHANNEL_DELAY, OPT_CHANNEL_URGENT_ONLY, OPT_CHANNEL_CONSOLE_URL, OPT_CHANNEL_OWNER, OPT_CHANNEL_REPLACE), 0, 1, 2, notify_add},
 	{"notify", "update", "NAME [URL]", "change some of a channel's settings, or silence it for a time",
 	 "Settings and secrets that you omit are unchanged, and '' clears an optional one. A change of the server, the login or the addresses sends a test message. "
-	 "When a silence ends, the channel is told of the problems that still last.",
+	 "When a silence ends, the channel gets the problems that are still open.",
 	 OPTIONS(OPT_CHANNEL_KIND, OPT_CHANNEL_URL_FILE, OPT_CHANNEL_FROM, OPT_CHANNEL_TO, OPT_CHANNEL_USER, OPT_CHANNEL_PASSWORD_FILE, OPT_CHANNEL_CA,
 		 OPT_CHANNEL_DELAY, OPT_CHANNEL_URGENT_ONLY, OPT_CHANNEL_NO_URGENT_ONLY, OPT_CHANNEL_SILENCE, OPT_CHANNEL_CONSOLE_URL, OPT_CHANNEL_OWNER), 0, 1, 2, notify_update},
 	{"notify", "show", "NAME", "show a channel's settings and state, without its secrets", NULL, 0, 0, 1, 1, notify_show},
@@ -708,13 +721,14 @@ const struct verb verbs[] = {
 	{"sso", "disable", "", "turn single sign-on off, delete its settings and end its sessions", NULL, OPTIONS(OPT_YES_UNASKED), 0, 0, 0, sso_disable},
 
 	{"job", "list", "", "list the background jobs of all nodes, and their throttles", NULL, OPTIONS(OPT_ENDED_JOBS, OPT_EVERY_NODE), 0, 0, 0, job_list},
-	{"job", "watch", "[ID]", "follow one job, or all but scrubs, until finished", NULL, 0, 0, 0, 1, job_watch},
+	{"job", "show", "ID", "show a job's progress, or why it waits or has failed", NULL, 0, 0, 1, 1, job_show},
+	{"job", "watch", "[ID]", "wait for a job, or for all jobs except scrubs, showing progress", NULL, 0, 0, 0, 1, job_watch},
 	{"job", "cancel", "ID...", "cancel a job, if it can be cancelled", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, job_cancel},
 	{"job", "throttle", "RATE [ID]", "limit background copying to RATE bytes per second (such as 100M, or 'none')",
 	 "Without ID, the limit applies separately to each rebuild, to each pool, and to each node's other jobs together. With it, only that backup, verification or restore is limited.", OPTIONS(OPT_ONE_NODE), 0, 1, 2, job_throttle},
 
 	{"events", NULL, "", "print recent events of all nodes, oldest first",
-	 "Each node keeps its last 10,000 events. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
+	 "Each node keeps its last 10,000 events. A terminal gets the last 20, unless you give --since or --all. With -o json, it prints all of this node's, one per line. An id in --since is one of this node's.",
 	 OPTIONS(OPT_FOLLOW, OPT_AFTER, OPT_ABOUT, OPT_EVENT_LEVEL, OPT_ALL_EVENTS, OPT_ONE_NODE, OPT_EVERY_NODE), 0, 0, 0, events_run},
 	{"audit", NULL, "", "show who changed, attached or read what, oldest first",
 	 "It covers all nodes, also those that are lost. A volume is found by any name that it has had, also after its deletion.",
@@ -732,7 +746,7 @@ const struct verb verbs[] = {
 	 "Exits with status 1 if this node is not ready. With --check, also if anything needs attention; a rebuild in progress does not.",
 	 OPTIONS(OPT_CHECK, OPT_WHOLE_CLUSTER), 0, 0, 0, status_run},
 	{"ready", NULL, "", "check that every known pool is open, and list any problems",
-	 "After a restart, --in-sync tells when the next node may follow: this node serves its volumes, its replicas are in sync, and none of their volumes is rebuilding. It skips, with a warning, a broken volume that waiting cannot help.",
+	 "After a restart, --in-sync tells when you can restart the next node: this node serves its volumes, its replicas are in sync, and none of their volumes is rebuilding. It skips, with a warning, a broken volume that waiting cannot help.",
 	 OPTIONS(OPT_WAIT_S, OPT_IN_SYNC), 0, 0, 0, ready_run},
 	{"version", NULL, "", "print the versions of this command and the daemon", NULL, 0, 0, 0, 0, version_run},
 	{"generate", NULL, "man|bash|markdown", "print the man page, the bash completion script or the CLI reference", NULL, 0, 0, 1, 1, generate_run},

@@ -169,6 +169,7 @@ int volume_salvage(struct cli *cli);
 int volume_salvage_all(struct cli *cli); /* salvage_all.c */
 int volume_scrub(struct cli *cli);
 int node_list(struct cli *cli);
+int node_show(struct cli *cli);
 /* Gives each node the member "scheduling" for tables: whether it may get new replicas, which says nothing about its health. */
 void nodes_scheduling_set(const struct js *nodes);
 int cluster_rebuild_meta(struct cli *cli);
@@ -247,6 +248,7 @@ int ublk_list(struct cli *cli);
 /* ---- oxbow_job.c -------------------------------------------------------------------------------------------------- */
 
 int job_list(struct cli *cli);
+int job_show(struct cli *cli);
 int job_watch(struct cli *cli);
 int job_cancel(struct cli *cli);
 int job_throttle(struct cli *cli);

@@ -120,7 +120,7 @@ int volume_list(struct cli *cli)
 						{"LIMITS", "limits_text", COLUMN_TEXT},
 						{"LABELS", "labels_text", COLUMN_TEXT},
 						{"FORMER CLAIM", "former_claim", COLUMN_TEXT}};
-	const char *pool = cli->values[OPT_POOL], *order = sort_field(cli->values[OPT_VOLUME_SORT]);
+	const char *pool = cli->values[OPT_LIST_POOL], *order = sort_field(cli->values[OPT_VOLUME_SORT]);
 	struct answer a;
 	if (cli->values[OPT_SELECTOR])
 		a = ask_selected(cli, pool);

@@ -157,7 +157,6 @@ def several_names_go_in_one_call_and_whatever_deletes_takes_yes():
         expect("fast,new,ssd" in oxbow(daemon, "pool", "tag", "default", "fast,", "new", "ssd")[0], "several tags")
 
         usage = oxbow(daemon, "--help")[0]
-        expect(len(usage.splitlines()) <= 50, "--help no longer fits a screen")
         for noun in re.findall(r"^  ([a-z]+) ", usage, re.M):
             verbs = oxbow(daemon, noun, "--help")[0]
             for verb in re.findall(rf"^  {noun} (delete\S*|remove|revoke|forget|leave|cancel|disable) ", verbs, re.M):

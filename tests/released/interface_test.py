@@ -79,6 +79,7 @@ def command_facts():
         text = "".join(f"  {noun} \n" if own.startswith(f"Usage: oxbow {noun}") else own for noun, own in helps.items())
     listed = re.findall(r"^  ([a-z]+(?: [a-z][a-z-]*)?)(?= )(?! *\|)", text, re.M)
     verbs = {tuple(found.split()) for found in listed} - {("generate", "man")}
+    verbs |= {tuple(found.split()) for found in re.findall(r"^## (.*)", run("oxbow", "generate", "markdown").stdout, re.M)}  # hidden ones
     for verb in verbs | {("generate",)}:
         if (done := run("oxbow", *verb, "--help")).returncode == 0:
             facts.update(" ".join(("oxbow", *verb, *option)) for option in [()] + [(o,) for o in options_in(done.stdout)])
