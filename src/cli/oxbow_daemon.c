@@ -9,11 +9,6 @@
 
 /* ---- events ------------------------------------------------------------------------------------------------------------ */
 
-#define RECENT_EVENTS 20
-
-static struct js *recent[RECENT_EVENTS]; /* a ring of the latest events, while is_holding */
-static size_t held_count;
-static bool is_holding;
 static uint64_t since_wall_ns; /* older events are not printed */
 static enum log_level least_level;
 static struct event_names names;
@@ -40,29 +35,8 @@ static void event_print(const struct cli *cli, const struct js *event)
 		free(line);
 		return;
 	}
-	if (!cli->values[OPT_ALL_EVENTS] && event_is_internal(event))
-		return;
-	if (is_holding) {
-		js_free(recent[held_count % RECENT_EVENTS]);
-		recent[held_count++ % RECENT_EVENTS] = js_copy(event);
-	} else {
+	if (cli->values[OPT_ALL_EVENTS] || !event_is_internal(event))
 		event_line_print(&names, event, cli->values[OPT_ALL_EVENTS]);
-	}
-}
-
-static void recent_print(const struct cli *cli)
-{
-	const size_t first = held_count - u64_min(held_count, RECENT_EVENTS);
-	if (first)
-		show_remark(cli,
-			    "These are the last %d of %zu events. For more, add --since 1h, or pipe them to "
-			    "less.",
-			    RECENT_EVENTS, held_count);
-	is_holding = false;
-	for (size_t i = first; i < held_count; i++) {
-		event_print(cli, recent[i % RECENT_EVENTS]);
-		js_free(recent[i % RECENT_EVENTS]);
-	}
 }
 
 /* Where the reader is: among one node's events by an id, or among all nodes' by a cursor. */
@@ -220,12 +194,10 @@ int events_run(struct cli *cli)
 	if (level && least_level == LOG_LEVEL_DEBUG)
 		fail(EXIT_USAGE, "", "--level must be info, warn or error");
 	names.cli = cli;
-	is_holding = isatty(STDOUT_FILENO) && !cli->json && !after_text && !cli->values[OPT_ALL_EVENTS];
-	while ((is_holding || !cli->values[OPT_FOLLOW]) && events_page(&f) > 0 && !ferror(stdout))
-		;
-	recent_print(cli);
 	if (cli->values[OPT_FOLLOW])
 		return events_follow(&f);
+	while (events_page(&f) > 0 && !ferror(stdout))
+		;
 	text_free(&f.cursor);
 	event_names_free(&names);
 	return EXIT_DONE;
