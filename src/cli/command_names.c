@@ -41,11 +41,11 @@ static const char *const verb_synonyms[][10] = {
  * verb here may do more harm than the word suggests. So 'pool export', which takes volumes offline without asking, is no "delete".
  */
 static const struct {
-	const char *word, *verbs[5];
+	const char *word, *verbs[4];
 } verb_stand_ins[] = {
 	{"list", {"show"}},
 	{"show", {"list"}},
-	{"delete", {"purge", "cancel", "disable", "detach"}},
+	{"delete", {"cancel", "disable", "detach"}},
 };
 
 /* Verbs that other tools have, and what does their job here. Each covers its synonyms too. */

@@ -257,7 +257,7 @@ static void commands_offer(struct completion *c)
 	for (const struct verb *v = verbs; v < verbs + verb_count; v++) {
 		if (!noun)
 			offer(c, v->noun, v->name ? "" : v->summary);
-		else if (strcmp(v->noun, noun) == 0 && v->name)
+		else if (strcmp(v->noun, noun) == 0 && v->name && !v->run_by)
 			offer(c, v->name, v->summary);
 	}
 }

@@ -103,6 +103,7 @@ static const struct {
 	{"cluster rebuild-meta", NULL},
 
 	{"snapshot create db monday", NULL},
+	{"snapshot create db", "Named after the time"},
 	{"snapshot list db", NULL},
 	{"snapshot show db@monday", NULL},
 	{"snapshot delete db@monday", NULL},
@@ -111,6 +112,7 @@ static const struct {
 	{"snapshot usage db@monday", NULL},
 	{"snapshot cap db --count 48 --size 200G", NULL},
 	{"snapshot create-group tuesday db wal", "Creates db@tuesday and wal@tuesday"},
+	{"snapshot create-group db,wal", "Named after the time"},
 	{"snapshot list-groups", NULL},
 	{"snapshot delete-group tuesday", NULL},
 
@@ -123,6 +125,7 @@ static const struct {
 	{"target remove offsite", NULL},
 
 	{"backup create db monday --wait", NULL},
+	{"backup create db", "Named after the time, and sent in the background"},
 	{"backup list db", NULL},
 	{"backup show db@monday", NULL},
 	{"backup restore db@monday db-new --wait", "Into a new volume"},
@@ -215,6 +218,7 @@ static const struct {
 	{"ready --in-sync --wait 600", "After a reboot, before you reboot the next node"},
 	{"version", NULL},
 	{"generate bash >/etc/bash_completion.d/oxbow", NULL},
+	{"generate fish >~/.config/fish/completions/oxbow.fish", NULL},
 };
 /* clang-format on */
 

@@ -2,17 +2,15 @@
 #include "cli/command_line.h"
 
 #include <stdio.h>
-#include <sys/ioctl.h>
-#include <unistd.h>
 
 enum { OPTION_COLUMN = 27, VERB_COLUMN = 39, LINE_COLUMNS_MIN = 60, LINE_COLUMNS_MAX = 110 };
 
 /* Prints `left`, then `text` from `column` on. A terminal gets the text wrapped; a pipe gets whole lines, for grep. */
 static void line_print(const char *left, int column, const char *text)
 {
-	struct winsize size;
-	const bool wraps = ioctl(STDOUT_FILENO, TIOCGWINSZ, &size) == 0 && size.ws_col >= LINE_COLUMNS_MIN;
-	const int width = wraps ? (int)u64_min(size.ws_col, LINE_COLUMNS_MAX) : INT32_MAX;
+	const int columns = terminal_width(&(struct cli){0});
+	const bool wraps = columns >= LINE_COLUMNS_MIN;
+	const int width = wraps ? (int)u64_min((uint64_t)columns, LINE_COLUMNS_MAX) : INT32_MAX;
 	int at = printf("%s", left);
 	for (bool is_first = true; *text; is_first = false) {
 		const int len = (int)strcspn(text, " \n");
@@ -167,7 +165,7 @@ void general_help(const char *noun)
 		return;
 	}
 	overview_print();
-	printf("\n  -o, --output FORMAT    table, or json for the API's response\n"
+	printf("\n  -o, --output FORMAT    table, wide (every column) or json\n"
 	       "  -q, --quiet            print only names\n"
 	       "  -s, --socket PATH      the daemon's socket, or https://HOST:PORT\n"
 	       "                         [$OXBOW_SOCKET, or " DEFAULT_SOCKET "]\n"

@@ -117,7 +117,7 @@ int job_show(struct cli *cli)
 						{"Created", "created", COLUMN_TIME},
 						{"Ended", "ended", COLUMN_TIME},
 						{"Cancellable", "is_cancellable", COLUMN_YES}};
-	struct answer a = answer_checked(cli, job_find(cli, cli->args[0]));
+	struct answer a = answer_checked(cli, daemon_get_all(cli, target_of("/v1/jobs/", cli->args[0], "")));
 	show_details(cli, &a, details, ARRAY_COUNT(details));
 	return answer_done(&a);
 }

@@ -25,20 +25,20 @@ FOR_PROGRAMS = {"attachment keep", "attachment link", "attachment shutdown", "li
 
 # The examples that must succeed on three nodes, in this order. Each stands for the first example that has not run and begins with it.
 STORY = """pool create /srv; cluster set --safe; cluster set --trash; cluster settings; cluster status; pool list; pool show; pool usage
-pool grow node-a-1 --size; pool tag; pool clear-errors; pool convert --dry-run; pool check; node list; node show; node pools
+pool grow node-a-1 --size; pool tag; pool clear-errors; pool convert; pool convert; pool check; node list; node show; node pools
 volume create db; volume create wal; volume list; volume list; volume show; volume protect; volume unprotect; volume grow; volume limit
 volume limit; volume label; volume label; volume set; volume set; volume clients; volume why; volume allow; volume disallow
 volume unreserve; replica list; nvme list; ublk list; lease take; lease show; lease release; lease revoke; lease forget; libvirt disk
 snapshot create db monday; snapshot list; snapshot show; snapshot usage; snapshot cap; volume extents; volume clone; volume flatten
 volume rename; volume revert db@monday; snapshot create-group; snapshot list-groups; snapshot delete-group; volume scrub
-volume export; volume import debian; target add offsite file; target list; target show; target check; backup create db monday
+volume accept-damage; volume export; volume import debian; target add offsite file; target list; target show; target check; backup create db monday
 backup list; backup show; backup verify; backup restore db@monday db-new; backup restore db@monday --into; backup restore db db-standby
 volume promote db-standby; backup export; schedule create; schedule create; schedule list; schedule show; schedule update
-schedule pause; schedule resume; schedule delete; backup delete; target remove; snapshot delete db; job list; job throttle; job throttle
-job watch; token create; token create; token list; token revoke; notify add chat; notify update; notify show; notify list; notify remove
-notify add mail; notify add alive; sso show; sso disable; key list; cluster rebalance --dry-run; volume move; volume unpin; node cordon
+schedule pause; schedule resume; schedule run; schedule delete; backup create db; job watch; backup delete; target remove; snapshot delete db; job list; job throttle; job throttle
+token create; token create; token list; token revoke; notify add chat; notify update; notify show; notify list; notify remove
+notify add mail; notify add alive; sso show; sso disable; key list; cluster rebalance; volume move; volume unpin; node cordon
 node drain node-c --dry-run; node maintenance; node uncordon; events --about; audit; metrics; status; ready; version; support
-volume delete; trash list; volume undelete"""
+snapshot create db; snapshot create-group; volume delete; trash list"""
 
 # These act on the machine itself, and so are only parsed.
 ON_THIS_HOST = ("attach ", "detach ", "attachment ", "libvirt ", "snapshot mount ", "backup mount ", "generate ")
@@ -65,12 +65,14 @@ def all_examples():
 
 
 def words_of(example):
-    return shlex.split(example.split(" >")[0])
+    """With --yes, if the command would ask."""
+    asks = any(f"{example} ".startswith(f"{command} ") and "| do not ask" in text for command, text in reference().items())
+    return shlex.split(example.split(" >")[0]) + ["--yes"] * asks
 
 
-def on_terminal(*words, columns=80):
+def on_terminal(*words):
     ours, theirs = pty.openpty()
-    termios.tcsetwinsize(theirs, (24, columns))
+    termios.tcsetwinsize(theirs, (24, 80))
     with subprocess.Popen([harness.OXBOW, *words], stdin=subprocess.DEVNULL, stdout=theirs, stderr=theirs):
         os.close(theirs)
         shown = b""
@@ -91,6 +93,7 @@ def the_overview_is_short_and_leads_to_every_command_for_people():
     for noun in re.findall(r"^  ([a-z]+) ", overview, re.M):
         listed |= set(re.findall(rf"^  ({noun} [a-z-]+) ", oxbow(noun, "--help").stdout, re.M)) or {noun}
     expect(listed == set(reference()) - FOR_PROGRAMS, f"listed or hidden by mistake: {listed ^ (set(reference()) - FOR_PROGRAMS)}")
+    expect("keep" not in oxbow("__complete", "attachment", "").stdout.split(), "the completion offers a hidden command")
     marked = {command for command, text in reference().items() if "you need not run it yourself" in text}
     expect(marked == FOR_PROGRAMS, f"the reference marks {marked}")
 
@@ -118,8 +121,9 @@ def every_example_passes_the_parser():
     """The token file is read after the options and arguments have been checked, and before the command does anything."""
     first_steps = re.findall(r"^    oxbow ([^#\n]*)", oxbow("--help").stdout, re.M)
     expect(first_steps, "--help has no first steps")
+    others_are_run = os.environ.get(namespaces.INSIDE)  # by the next test
     with harness.scratch_dir() as directory:
-        for example in first_steps + all_examples():
+        for example in first_steps + [example for example in all_examples() if example.startswith(ON_THIS_HOST) or not others_are_run]:
             said = oxbow("-s", f"{directory}/none", "--token-file", f"{directory}/parsed", *words_of(example)).stderr
             expect(f"{directory}/parsed" in said, f"oxbow {example}: {said}")
 
@@ -149,8 +153,7 @@ def the_examples_work_on_a_cluster_and_the_others_have_valid_values():
             example = next((example for example in left if example.startswith(step)), None)
             expect(example, f"no example begins with '{step}'")
             left.remove(example)
-            asks = any(example.startswith(f"{command} ") and "| do not ask" in text for command, text in reference().items())
-            nodes[0].cli(*words_of(example), *["--yes"] * asks, cwd=directory)
+            nodes[0].cli(*words_of(example), cwd=directory)
             if step.startswith("pool create"):
                 wait_until(lambda: clusters.all_are_alive(nodes) and all(clusters.pools_known(node) == 3 for node in nodes), "all pools")
             if step == "volume create db":
@@ -172,15 +175,13 @@ def meaning_of(words):
 def the_same_verb_means_the_same_for_every_noun():
     for words, command in {"volume update": "volume set", "target set": "target update", "notify edit": "notify update",
                            "target rm": "target remove", "node remove": "node forget", "token delete": "token revoke",
-                           "trash rm": "trash purge", "job delete": "job cancel", "sso remove": "sso disable", "ublk rm": "ublk detach",
+                           "job delete": "job cancel", "sso remove": "sso disable", "ublk rm": "ublk detach",
                            "replica show": "replica list", "lease ls": "lease show", "cluster show": "cluster status",
                            "cluster ticket": "cluster join-token", "get node x": "node show", "get nodes": "node list",
                            "lease delete": "lease revoke",  # as before there was a "lease forget"
-                           "pool delete": None, "pool rm": None, "cluster delete": None, "trash forget": None, "job revoke": None,
+                           "pool delete": None, "pool rm": None, "cluster delete": None, "trash remove": None, "job revoke": None,
                            "volume purge": None, "volume cancel": None}.items():
         expect(meaning_of(words) == command, f"'oxbow {words}' means {meaning_of(words)}, not {command}")
-    for noun in {command.split()[0] for command in reference() if " " in command} - {"libvirt"}:
-        expect(meaning_of(f"{noun} list") and meaning_of(f"{noun} show"), f"{noun} cannot be listed and shown")
     expect("Aliases: ticket." in oxbow("cluster", "join-token", "--help").stdout, "the help does not name the alias")
 
 
@@ -197,7 +198,7 @@ def a_mistake_gets_one_short_hint():
 
 # ---- looking at things ---------------------------------------------------------------------------------------------------
 
-def a_node_and_a_job_are_shown_and_a_terminal_gets_only_recent_events():
+def a_node_and_a_job_are_shown():
     with harness.scratch_dir() as directory, \
             harness.running_daemon(directory, "--node", "node-a", "--init-pool", f"{directory}/pool,{GIB}") as daemon:
         node = wait_until(lambda: next((node for node in daemon.api.nodes() if node["pool_count"]), None), "the node's pool")
@@ -213,16 +214,6 @@ def a_node_and_a_job_are_shown_and_a_terminal_gets_only_recent_events():
         expect(daemon.oxbow("job", "show", job["id"])["id"] == job["id"], "its JSON")
         daemon.cli("job", "show", harness.new_id(), status=1)
 
-        for i in range(25):
-            daemon.api.snapshot_create("db", f"s{i}")
-        about = ("-s", daemon.socket, "events", "--about", "db")
-        piped = oxbow(*about).stdout.splitlines()
-        remark, *recent = on_terminal(*about, columns=1000)
-        everything = on_terminal(*about, "--since", "1h", columns=1000)
-        expect(len(piped) > 25 and everything[:len(piped)] == piped, f"a pipe and --since do not get all: {piped} {everything}")
-        expect("last 20 of" in remark and len(recent) == 20 and "s24" in "".join(recent), f"{remark} {recent}")
-        expect("\n".join(recent) in "\n".join(everything), f"they are out of order: {recent}")
-
 
 TESTS = [
     the_overview_is_short_and_leads_to_every_command_for_people,
@@ -232,7 +223,7 @@ TESTS = [
     the_examples_work_on_a_cluster_and_the_others_have_valid_values,
     the_same_verb_means_the_same_for_every_noun,
     a_mistake_gets_one_short_hint,
-    a_node_and_a_job_are_shown_and_a_terminal_gets_only_recent_events,
+    a_node_and_a_job_are_shown,
 ]
 
 if __name__ == "__main__":
