@@ -390,7 +390,7 @@ const struct verb verbs[] = {
 	{"pool", "evacuate", "POOL", "move a pool's replicas to other pools, so that it can be removed",
 	 "Local volumes and manually placed replicas are not moved; they are listed. With --wait, anything left behind is an error.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, pool_evacuate},
 	{"pool", "replace", "POOL PATH", "replace a pool's disk, dead or alive, with a new one on this node",
-	 "Creates a pool at PATH with the old pool's tags, waits until the old pool's replicas are rebuilt, and exports it. PATH may be the dead disk's path. "
+	 "Creates a pool at PATH with the old pool's tags, waits until the old pool's replicas are rebuilt, and removes it. PATH may be the dead disk's path. "
 	 "The old pool is kept if anything is left in it. If the command is interrupted, repeat it. Without --name, ssd1 is replaced by ssd1-r2.",
 	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE), 0, 2, 2, pool_replace},
 	{"pool", "clear-errors", "POOL", "reset a pool's count of checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
@@ -403,7 +403,7 @@ const struct verb verbs[] = {
 
 	{"volume", "create", "NAME --size SIZE", "create a volume",
 	 "In a new cluster it gets one replica on each node, up to three, and Oxbow chooses the pools. 'oxbow cluster settings' shows your default. "
-	 "On a node without a cluster it is a local volume, which is not replicated.",
+	 "Without a cluster, or with an older cluster's defaults, it is a local volume, which is not replicated.",
 	 OPTIONS(OPT_SIZE, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_REPLICAS, OPT_MIN_IN_SYNC, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_QUORUM, OPT_COPIES, OPT_POOL, OPT_BLOCK_SIZE, LIMITS, OPT_ID), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_LIST_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER, OPT_VOLUME_SORT), 0, 0, 0, volume_list},
@@ -415,7 +415,7 @@ const struct verb verbs[] = {
 	{"volume", "undelete", "NAME [NEW]", "bring a deleted volume back from the trash, or what a revert discarded",
 	 "NAME is the volume's name, UUID or claim, or an ID from 'oxbow trash list'. Nothing is replaced: if its name or UUID is in use, give it a NEW name.",
 	 0, 0, 1, 2, volume_undelete},
-	{"volume", "protect", "VOLUME...", "refuse to delete a volume", NULL, 0, 0, 1, ARGS_EACH, volume_protect},
+	{"volume", "protect", "VOLUME...", "protect a volume against deletion", NULL, 0, 0, 1, ARGS_EACH, volume_protect},
 	{"volume", "unprotect", "VOLUME...", "allow a protected volume to be deleted", NULL, 0, 0, 1, ARGS_EACH, volume_unprotect},
 	{"volume", "grow", "VOLUME --size SIZE", "make a volume larger", NULL, OPTIONS(OPT_SIZE), OPTIONS(OPT_SIZE), 1, 1, volume_grow},
 	{"volume", "limit", "VOLUME", "set a volume's IOPS and bandwidth limits",
@@ -428,7 +428,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_FULL, OPT_SIZE, OPT_ID, OPT_WAIT), 0, 2, 2, volume_clone},
 	{"volume", "flatten", "VOLUME", "make a clone independent of its origin", NULL, OPTIONS(OPT_CANCEL, OPT_WAIT), 0, 1, 1, volume_flatten},
 	{"volume", "trim", "VOLUME", "give the space of deleted files back to the pools",
-	 "The CSI driver trims the file system where it has mounted it, and the command waits for that. Data that a snapshot holds is not freed.", 0, 0, 1, 1, volume_trim},
+	 "This is for Kubernetes; on a host, run fstrim. The CSI driver trims the file system where it has mounted it, and the command waits for that. Data that a snapshot holds is not freed.", 0, 0, 1, 1, volume_trim},
 	{"volume", "revert", "VOLUME@SNAPSHOT", "revert a volume to a snapshot, discarding later writes",
 	 "Newer snapshots are kept. A replicated volume goes back to a snapshot other than its latest by copying what differs, and keeps its size. The previous content goes to the trash, if the cluster has one.", OPTIONS(OPT_YES, OPT_ID, OPT_PURGE), 0, 1, 1,
 	 volume_revert},
@@ -439,10 +439,10 @@ const struct verb verbs[] = {
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
 	{"volume", "promote", "[VOLUME...]", "make standby volumes usable",
-	 "Applies the latest backup first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning. "
-	 "The standbys of a group schedule all get the same run, also if they are promoted one by one.\n"
+	 "A standby follows another volume's backups ('oxbow backup restore --standby'). This applies the latest one first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning. "
+	 "The standbys of a group schedule all get data of the same instant, even if you promote them one by one.\n"
 	 "A standby that was made with --keep-id takes the volume over: its backups continue the old ones, and the other cluster can make no more. "
-	 "A volume that another cluster has taken over is taken back, with the data that it has here. "
+	 "Promoting a volume that another cluster has taken over takes it back, with the data that it has here. "
 	 "If writes would be lost, it says which and asks, except for a single standby without --keep-id or --at.",
 	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_PROMOTE_ALONE, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
 	{"volume", "demote", "[VOLUME...]", "hand volumes over to another cluster, and keep them here as standbys",
@@ -481,15 +481,15 @@ const struct verb verbs[] = {
 	 "Runs in the background. What cannot be repaired is left unchanged, and 'oxbow volume why' lists it. --cancel stops the scrub. "
 	 "With --wait, volumes are scrubbed one at a time, and damage that is left is an error.", OPTIONS(OPT_WAIT, OPT_CANCEL, OPT_RUN_LIMIT), 0, 1, ARGS_EACH, volume_scrub},
 	{"volume", "accept-damage", "VOLUME", "make blocks that fail their checksum on every replica readable again",
-	 "Runs a scrub that gives such blocks new checksums, in snapshots too. If a stale replica had a version with the right checksum, that is restored, although it may be older. Otherwise a block becomes zeroes, because its bytes may be another volume's. It may keep them if only one bit is wrong, or its checksum is lost. This cannot be undone.", OPTIONS(OPT_YES), 0, 1, 1, volume_accept_damage},
+	 "This cannot be undone, so restore a backup instead if you have one. Such blocks usually become zeroes, in snapshots too. A block gets an older version instead if a stale replica had an intact one. It may keep its bytes if only one bit is wrong, or only its checksum is lost.", OPTIONS(OPT_YES), 0, 1, 1, volume_accept_damage},
 
 	{"replica", "list", "[VOLUME]", "list replicas and their state",
 	 "With -q it prints VOLUME NODE/POOL on each line, which are the arguments of 'oxbow replica remove'.", OPTIONS(OPT_IN_POOL), 0, 0, 1, replica_list},
 	{"replica", "add", "VOLUME POOL", "build a replica in a pool",
-	 "POOL is a name, NODE/POOL or a uuid. A local volume becomes a replicated volume while it is in use. If the volume has a replica count (--replicas), "
-	 "the new replica stands in for one that is missing or offline; if none is, the count rises by one.", OPTIONS(OPT_WAIT), 0, 2, 2, replica_add},
+	 "POOL is a name, NODE/POOL or a UUID. A local volume becomes a replicated volume while it is in use. If the volume has a replica count (--replicas), "
+	 "the new replica replaces one that is missing or offline. Otherwise the count rises by one.", OPTIONS(OPT_WAIT), 0, 2, 2, replica_add},
 	{"replica", "remove", "VOLUME POOL", "remove a replica and delete its data",
-	 "POOL is a name, NODE/POOL, a uuid or the node, and may be offline or lost. The last in-sync replica is never removed. Before a replica that is in sync or "
+	 "POOL is a name, NODE/POOL, a UUID or the node, and may be offline or lost. The last in-sync replica is never removed. Before a replica that is in sync or "
 	 "connected is removed, a scrub verifies the others and repairs them from it, and the command waits for that. An offline replica "
 	 "is removed only with --force while the volume has damaged blocks. If the volume has a replica count (--replicas), Oxbow rebuilds at once: in another "
 	 "pool if one is eligible, else in the same one. To keep fewer, use 'oxbow volume set --replicas N'.",
@@ -510,7 +510,7 @@ const struct verb verbs[] = {
 	 "'oxbow node uncordon' or --cancel ends the maintenance.", OPTIONS(OPT_WAIT, OPT_CANCEL), 0, 1, 1, node_maintenance},
 	{"node", "uncordon", "NODE...", "end a cordon, a drain or maintenance: allow new volumes and replicas on a node again", NULL, 0, 0, 1, ARGS_EACH, node_uncordon},
 	{"node", "forget", "NODE", "remove a permanently lost node and its pools from the cluster",
-	 "Refused while the node is online, is a volume's primary or holds a replica. With --yes its replicas are removed first, and rebuilt elsewhere, unless one is a volume's last in sync. "
+	 "Refused while the node is online, is a volume's primary or holds a replica. With --yes its replicas are removed first, and rebuilt elsewhere, unless one is a volume's last in-sync replica. "
 	 "If the node returns, it registers again.", OPTIONS(OPT_YES), 0, 1, 1,
 	 node_forget},
 
@@ -530,7 +530,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR, OPT_SECOND_WRITER), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
-	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command goes on to 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "
+	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command continues until they are within 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "
 	 "Replicas move one at a time, and each is rebuilt before the old one is removed.",
 	 OPTIONS(OPT_DRY_RUN, OPT_WAIT, OPT_CANCEL), 0, 0, 0, cluster_rebalance},
 	{"cluster", "join-token", "", "print a token with which another node can join",
@@ -554,7 +554,7 @@ const struct verb verbs[] = {
 	{"snapshot", "delete", "VOLUME@SNAPSHOT...", "delete a snapshot; its layer is merged in the background", NULL,
 	 OPTIONS(OPT_WAIT, OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete},
 	{"snapshot", "mount", "VOLUME@SNAPSHOT DIR", "mount a snapshot read-only, to get single files back",
-	 "DIR must be empty. The journal is replayed in memory, and 'umount DIR' removes everything. Needs root and nbdfuse.", OPTIONS(OPT_PARTITION), 0, 2, 2, snapshot_mount_run},
+	 "DIR must be empty. When you are done, run 'umount DIR'. Needs root and nbdfuse.", OPTIONS(OPT_PARTITION), 0, 2, 2, snapshot_mount_run},
 	{"snapshot", "rename", "VOLUME@SNAPSHOT NEW", "rename a snapshot", NULL, 0, 0, 2, 2, snapshot_rename},
 	{"snapshot", "usage", "VOLUME@SNAPSHOT [LAST]", "show what deleting a snapshot, or all from it to LAST, would free", NULL, 0, 0, 1, 2, snapshot_usage},
 	{"snapshot", "cap", "VOLUME", "set the count or size at which a volume refuses new snapshots",
@@ -573,7 +573,7 @@ const struct verb verbs[] = {
 	{"target", "list", "", "list the backup targets", NULL, 0, 0, 0, 0, backup_target_list},
 	{"target", "show", "NAME", "show a target's settings, without its secrets", NULL, 0, 0, 1, 1, backup_target_show},
 	{"target", "check", "NAME", "test a target from every node", "Exits with 1 if a node cannot use it.", 0, 0, 1, 1, backup_target_check},
-	{"target", "update", "NAME", "change a target's settings, such as its credentials", "They are stored only if they reach the same backups.",
+	{"target", "update", "NAME", "change a target's settings, such as its credentials", "Settings that you omit are unchanged. The new ones are tested, and refused unless they lead to the same backups.",
 	 OPTIONS(OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_URL, OPT_ENDPOINT, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY,
 		 OPT_READ_ONLY, OPT_READ_WRITE, OPT_TARGET_TIMEOUT, OPT_NEW_PASSPHRASE_FILE, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_IMMUTABLE, OPT_NO_STANDBY), 0, 1, 1, backup_target_update},
 	{"target", "remove", "NAME...", "remove a target from the cluster; its backups stay", "The snapshots that were kept for it are deleted.",
@@ -622,7 +622,7 @@ const struct verb verbs[] = {
 	 "New rules apply after the next successful run.", OPTIONS(SCHEDULE), 0, 1, 1, schedule_update},
 	{"schedule", "pause", "NAME...", "pause a schedule; runs in progress finish", NULL, 0, 0, 1, ARGS_EACH, schedule_pause},
 	{"schedule", "resume", "NAME...", "resume a paused schedule; skipped runs are not repeated", NULL, 0, 0, 1, ARGS_EACH, schedule_resume},
-	{"schedule", "run", "NAME", "run a schedule once now, with its retention", "With --wait, a failure on any volume is an error.", OPTIONS(OPT_WAIT), 0, 1, 1,
+	{"schedule", "run", "NAME", "run a schedule once now, and apply its --keep rules", "With --wait, a failure on any volume is an error.", OPTIONS(OPT_WAIT), 0, 1, 1,
 	 schedule_run},
 	{"schedule", "delete", "NAME...", "delete a schedule; its snapshots and backups stay", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, schedule_delete},
 
@@ -632,7 +632,7 @@ const struct verb verbs[] = {
 	{"nvme", "list", "[VOLUME]", "list the hosts that are connected over NVMe", NULL, 0, 0, 0, 1, nvme_list},
 
 	{"ublk", "attach", "VOLUME", "attach a volume or VOLUME@SNAPSHOT as a ublk device on the daemon's host",
-	 "The device persists across daemon crashes, restarts and reboots until it is detached. I/O pauses while the daemon is down.",
+	 "Most people want 'oxbow attach', which chooses the transport. The device persists across daemon crashes, restarts and reboots until it is detached. I/O pauses while the daemon is down.",
 	 0, 0, 1, 1, ublk_attach},
 	{"ublk", "detach", "VOLUME", "remove a ublk or knbd device, by volume or path", NULL,
 	 OPTIONS(OPT_TAKE_AWAY), 0, 1, 1, ublk_detach},
@@ -655,7 +655,7 @@ const struct verb verbs[] = {
 	{"attachment", "reap", "", "reattach volumes after a reboot and clean up interrupted attachments",
 	 "Also disconnects devices that have no owner and are not in use. Run at boot by oxbow-attach.service.", OPTIONS(OPT_PATHS_ONLY, OPT_STATE_DIR, OPT_LINKS), 0, 0, 0,
 	 attachment_reap},
-	{"attachment", "link", "UUID [PARTITION]", "print an attached volume's or partition's link name, for udev", NULL, OPTIONS(OPT_STATE_DIR), 0, 1, 2,
+	{"attachment", "link", "UUID [PARTITION]", "print an attached volume's or partition's link name", NULL, OPTIONS(OPT_STATE_DIR), 0, 1, 2,
 	 attachment_link, .run_by = "udev"},
 	{"attachment", "shutdown", "", "disconnect the devices that do not respond, so that this host can shut down",
 	 "Their unwritten data is lost. It watches each device until it gets SIGTERM. Run during a shutdown by oxbow-shutdown.service.",
@@ -672,7 +672,7 @@ const struct verb verbs[] = {
 	 "The holders' I/O fails from then on. A dead holder does not need revoking: the next 'oxbow attach --exclusive' displaces it.",
 	 OPTIONS(OPT_HOLDER, OPT_YES), 0, 1, 1, lease_revoke},
 	{"lease", "forget", "VOLUME", "declare that no guest runs on the hosts that were cut off from a volume",
-	 "Live migrations are refused while 'oxbow lease show' lists a host as cut off. Use this when that host is switched off, and so cannot detach the volume. It also admits hosts without a lease again that were cut off.",
+	 "Live migrations are refused while 'oxbow lease show' lists a host as cut off. Use this when that host is switched off, and so cannot detach the volume. Hosts that were cut off and have no lease may then connect again.",
 	 OPTIONS(OPT_YES), 0, 1, 1, lease_forget},
 
 	{"libvirt", "disk", "VOLUME [TARGET]", "print the XML that makes a volume a disk of a libvirt guest",
