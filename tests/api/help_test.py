@@ -16,27 +16,28 @@ import termios
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import clusters
-import harness
-import namespaces
-from harness import GIB, MIB, expect, wait_until
+import clusters  # noqa: E402
+import harness  # noqa: E402
+import namespaces  # noqa: E402
+from harness import GIB, MIB, expect, wait_until  # noqa: E402
 
 FOR_PROGRAMS = {"attachment keep", "attachment link", "attachment shutdown", "libvirt hook"}
 
 # The examples that must succeed on three nodes, in this order. Each stands for the first example that has not run and begins with it.
-STORY = """pool create /srv; cluster set --safe; cluster set --trash; cluster settings; cluster status; pool list; pool show; pool usage
-pool grow node-a-1 --size; pool tag; pool clear-errors; pool convert; pool convert; pool check; node list; node show; node pools
-volume create db; volume create wal; volume list; volume list; volume show; volume protect; volume unprotect; volume grow; volume limit
-volume limit; volume label; volume label; volume set; volume set; volume clients; volume why; volume allow; volume disallow
-volume unreserve; replica list; nvme list; ublk list; lease take; lease show; lease release; lease revoke; lease forget; libvirt disk
-snapshot create db monday; snapshot list; snapshot show; snapshot usage; snapshot cap; volume extents; volume clone; volume flatten
-volume rename; volume revert db@monday; snapshot create-group; snapshot list-groups; snapshot delete-group; volume scrub
-volume accept-damage; volume export; volume import debian; target add offsite file; target list; target show; target check; backup create db monday
-backup list; backup show; backup verify; backup restore db@monday db-new; backup restore db@monday --into; backup restore db db-standby
-volume promote db-standby; backup export; schedule create; schedule create; schedule list; schedule show; schedule update
-schedule pause; schedule resume; schedule run; schedule delete; backup create db; job watch; backup delete; target remove; snapshot delete db; job list; job throttle; job throttle
-token create; token create; token list; token revoke; notify add chat; notify update; notify show; notify list; notify remove
-notify add mail; notify add alive; sso show; sso disable; key list; cluster rebalance; volume move; volume unpin; node cordon
+STORY = """pool create /srv; cluster set --safe; cluster set --trash; cluster settings; cluster status; pool list; pool show
+pool usage; pool grow node-a-1 --size; pool tag; pool clear-errors; pool convert; pool convert; pool check; node list; node show
+node pools; volume create db; volume create wal; volume list; volume list; volume show; volume protect; volume unprotect; volume grow
+volume limit; volume limit; volume label; volume label; volume set; volume set; volume clients; volume why; volume allow
+volume disallow; volume unreserve; replica list; nvme list; ublk list; lease take; lease show; lease release; lease revoke
+lease forget; libvirt disk; snapshot create db monday; snapshot list; snapshot show; snapshot usage; snapshot cap; volume extents
+volume clone; volume flatten; volume rename; volume revert db@monday; snapshot create-group; snapshot list-groups
+snapshot delete-group; volume scrub; volume accept-damage; volume export; volume import debian; target add offsite file; target list
+target show; target check; backup create db monday; backup list; backup show; backup verify; backup restore db@monday db-new
+backup restore db@monday --into; backup restore db db-standby; volume promote db-standby; backup export; schedule create
+schedule create; schedule list; schedule show; schedule update; schedule pause; schedule resume; schedule run; schedule delete
+backup create db; job watch; backup delete; target remove; snapshot delete db; job list; job throttle; job throttle; token create
+token create; token list; token revoke; notify add chat; notify update; notify show; notify list; notify remove; notify add mail
+notify add alive; sso show; sso disable; key list; cluster rebalance; volume move; volume unpin; node cordon
 node drain node-c --dry-run; node maintenance; node uncordon; events --about; audit; metrics; status; ready; version; support
 snapshot create db; snapshot create-group; volume delete; trash list"""
 
