@@ -65,6 +65,10 @@ def all_examples():
     return [example for command in reference() for example in examples_of(command)]
 
 
+def acts_here(example):
+    return f"{example} ".startswith(ON_THIS_HOST)
+
+
 def words_of(example):
     """With --yes, if the command would ask."""
     asks = any(f"{example} ".startswith(f"{command} ") and "| do not ask" in text for command, text in reference().items())
@@ -124,7 +128,7 @@ def every_example_passes_the_parser():
     expect(first_steps, "--help has no first steps")
     others_are_run = os.environ.get(namespaces.INSIDE)  # by the next test
     with harness.scratch_dir() as directory:
-        for example in first_steps + [example for example in all_examples() if example.startswith(ON_THIS_HOST) or not others_are_run]:
+        for example in first_steps + [example for example in all_examples() if acts_here(example) or not others_are_run]:
             said = oxbow("-s", f"{directory}/none", "--token-file", f"{directory}/parsed", *words_of(example)).stderr
             expect(f"{directory}/parsed" in said, f"oxbow {example}: {said}")
 
@@ -160,7 +164,7 @@ def the_examples_work_on_a_cluster_and_the_others_have_valid_values():
             if step == "volume create db":
                 expect(len(clusters.members_of(nodes[0])) == 3, "the defaults did not give three replicas")
         for example in left:
-            if not example.startswith(ON_THIS_HOST):
+            if not acts_here(example):
                 done = oxbow("-s", f"{directory}/none", *words_of(example), cwd=directory)
                 expect(done.returncode in (1, 3), f"oxbow {example}: status {done.returncode}: {done.stderr}")
     return None
