@@ -11,7 +11,7 @@ _oxbow_verbs() {
 	target) echo "add list show check update remove" ;;
 	backup) echo "create list show restore verify delete export serve mount cancel throttle" ;;
 	schedule) echo "create list show update pause resume run delete" ;;
-	trash) echo "list purge" ;;
+	trash) echo "list restore purge" ;;
 	nvme) echo "list" ;;
 	ublk) echo "attach detach list" ;;
 	attachment) echo "list keep reap link shutdown" ;;
@@ -54,8 +54,8 @@ _oxbow_options() {
 	"volume clone") echo "--help --size --id --full --wait" ;;
 	"volume flatten") echo "--help --cancel --wait" ;;
 	"volume trim") echo "--help" ;;
-	"volume revert") echo "--help --id --yes --purge" ;;
-	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --image-format --checksum --encrypt --master-key" ;;
+	"volume revert") echo "--help --id --yes --purge --undo" ;;
+	"volume import") echo "--help --size --pool --block-size --id --pools --replicas --spread --locality --tags --min-in-sync --quorum --label --image-format --checksum --encrypt --master-key" ;;
 	"volume export") echo "--help --image-format --force" ;;
 	"volume promote") echo "--help --yes --all --at --alone" ;;
 	"volume demote") echo "--help --yes --target --all" ;;
@@ -131,6 +131,7 @@ _oxbow_options() {
 	"schedule run") echo "--help --wait" ;;
 	"schedule delete") echo "--help --yes" ;;
 	"trash list") echo "--help" ;;
+	"trash restore") echo "--help" ;;
 	"trash purge") echo "--help --yes" ;;
 	"nvme list") echo "--help" ;;
 	"ublk attach") echo "--help" ;;

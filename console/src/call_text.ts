@@ -30,6 +30,7 @@ POST trash/*/undelete            undelete $1
 POST volumes/*/flatten           flatten $1
 DELETE volumes/*/flatten         stop flattening $1
 POST volumes/*/revert            revert $1 to a snapshot
+POST volumes/*/undo-revert       undo a revert of $1
 PUT volumes/*/copies/*           add a replica of $1 in $2
 DELETE volumes/*/copies/*        remove the replica of $1 in $2
 POST volumes/*/copies/*/move     move the replica of $1 out of $2

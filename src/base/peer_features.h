@@ -77,6 +77,7 @@ enum release_feature {
 	FEATURE_HASHED_CHECKSUMS = RELEASE_0_5, /* opens pools that store hashes, and repairs by them */
 	FEATURE_TERMS = RELEASE_0_5,  /* makes no backup of a volume that another cluster has taken over */
 	FEATURE_POINTS = RELEASE_0_5, /* sends restore points, and replays them in a restore */
+	FEATURE_REVERT_UNDO = RELEASE_0_5, /* records a volume's latest revert, and copies from the trash */
 };
 
 /* Of the other end of a replica's session. Each value is the first minor version of the replication protocol that has the feature. */

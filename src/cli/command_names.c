@@ -42,9 +42,13 @@ static const struct {
 	{"snapshot", "restore", "use 'oxbow volume revert VOLUME@SNAPSHOT'"},
 	{"snapshot", "clone", "use 'oxbow volume clone VOLUME@SNAPSHOT NEW'"},
 	{"volume", "restore",
-	 "for a deleted volume use 'oxbow trash restore NAME', for a backup 'oxbow backup restore', and for a snapshot 'oxbow volume revert VOLUME@SNAPSHOT'"},
-	{"volume", "undo", "for a revert use 'oxbow volume revert VOLUME --undo', and for a deletion 'oxbow trash restore NAME'"},
-	{"trash", "empty", "the trash's space already counts as free; to erase an entry now, use 'oxbow trash purge NAME'"},
+	 "for a deleted volume use 'oxbow trash restore NAME', for a backup 'oxbow backup restore', and for "
+	 "a snapshot 'oxbow volume revert VOLUME@SNAPSHOT'"},
+	{"volume", "undo",
+	 "for a revert use 'oxbow volume revert VOLUME --undo', and for a deletion 'oxbow trash restore "
+	 "NAME'"},
+	{"trash", "empty",
+	 "the trash's space already counts as free; to erase an entry now, use 'oxbow trash purge NAME'"},
 	{"trash", "undelete", "use 'oxbow trash restore NAME'"},
 	{"trash", "delete", "use 'oxbow trash purge NAME'"},
 	{"libvirt", "detach", "use 'virsh detach-disk GUEST TARGET --persistent'"},

@@ -63,8 +63,8 @@ static _Noreturn void fail_unreached(const struct cli *cli, const struct answer 
 
 const char *answer_hint(const struct answer *answer)
 {
-	/* This program sends no field that a daemon of its own release would refuse. */
-	if (answer_reason_is(answer, "UnknownField"))
+	/* This program uses no field or route that a daemon of its own release would refuse. */
+	if (answer_reason_is(answer, "UnknownField") || answer_reason_is(answer, "NoSuchRoute"))
 		return "the daemon is too old for this: compare the two in 'oxbow version', and upgrade its "
 		       "node";
 	return js_path_text(answer->body, "hint");

@@ -107,9 +107,11 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
 	[OPT_STANDBY_INTERVAL] = {"interval", "DURATION", "how often a standby looks for a new backup [1m]"},
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
-	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2; for an import also vmdk, vhdx, vhd or vdi"},
+	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT",
+			      "raw or qcow2; for an import also vmdk, vhdx, vhd or vdi"},
 	[OPT_CHECKSUM] = {"checksum", "CHECKSUM",
-			  "import only if FILE, before decompression, has this SHA-256 or SHA-512; or give a line of SHA256SUMS, or that file"},
+			  "import only if FILE, before decompression, has this SHA-256 or SHA-512; or give a "
+			  "line of SHA256SUMS, or that file"},
 	[OPT_REPLACE_FILE] = {"force", NULL, "replace the file if it exists"},
 	[OPT_RESTORE_ALL] =
 		{"all", NULL,

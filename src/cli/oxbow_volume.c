@@ -222,7 +222,7 @@ int volume_delete(struct cli *cli)
 	free(layers.ids);
 	show_done(cli, &a, "volume %s deleted", cli->args[0]);
 	if (has_undo)
-		undo_tell(cli, strchr(cli->args[0], '/') ? id : cli->args[0], false);
+		undelete_tell(cli, strchr(cli->args[0], '/') ? id : cli->args[0]);
 	schedules_remark(cli, id, *name ? name : cli->args[0]);
 	free(name);
 	return answer_done(&a);
@@ -375,30 +375,44 @@ int volume_revert(struct cli *cli)
 	reach_other_nodes(cli);
 	char id[UUID_TEXT_LEN + 1], *snapshot, *volume = split_at(cli->args[0], &snapshot);
 	struct answer found;
-	if (!snapshot || !*snapshot)
-		fail(EXIT_USAGE, "use VOLUME@SNAPSHOT", "\"%s\" does not name a snapshot", cli->args[0]);
+	const bool is_undo = cli->values[OPT_UNDO];
+	if (is_undo && snapshot)
+		fail(EXIT_USAGE, "use 'oxbow volume revert VOLUME --undo'",
+		     "--undo takes no snapshot: it undoes the volume's latest revert");
+	if (!is_undo && (!snapshot || !*snapshot))
+		fail(EXIT_USAGE, "use VOLUME@SNAPSHOT, or add --undo to undo its latest revert",
+		     "\"%s\" does not name a snapshot", cli->args[0]);
 	daemon_resolve(cli, "/v1/volumes/", volume, id, &found);
 	const bool has_undo = undo_foresee(cli, found.body, true);
 	answer_free(&found);
-	if (!confirm(cli, "Discard everything written to %s since snapshot %s?", volume, snapshot))
+	if (is_undo ? !confirm(cli, "Undo the latest revert of %s, and discard everything written since?",
+			       volume)
+		    : !confirm(cli, "Discard everything written to %s since snapshot %s?", volume, snapshot))
 		return EXIT_FAILED;
 	struct js *body = js_object();
-	js_set_text(body, "snapshot", snapshot);
+	if (!is_undo)
+		js_set_text(body, "snapshot", snapshot);
 	body_set_id(cli, body, "head_id");
-	const char *route = cli->values[OPT_PURGE] ? "/revert?purge=true" : "/revert";
+	char route[32];
+	snprintf(route, sizeof(route), "/%srevert%s", is_undo ? "undo-" : "",
+		 cli->values[OPT_PURGE] ? "?purge=true" : "");
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, route), js_copy(body));
 	if (a.status == 202) { /* it is being copied */
-		struct answer job = job_await(cli, js_path_text(a.body, "restore.job_id"), cli->args[0]);
+		struct answer job = job_await(cli, js_path_text(body, "head_id"), cli->args[0]);
 		answer_free(&job);
 		answer_free(&a);
 		/* The repeat changes nothing, and its answer has the job's warnings. */
 		a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, route), js_copy(body));
 	}
 	js_free(body);
-	size_remark(cli, &a, snapshot);
-	show_done(cli, &a, "volume %s reverted to %s", volume, snapshot);
+	if (is_undo) {
+		show_done(cli, &a, "volume %s has the content from before its latest revert", volume);
+	} else {
+		size_remark(cli, &a, snapshot);
+		show_done(cli, &a, "volume %s reverted to %s", volume, snapshot);
+	}
 	if (has_undo)
-		undo_tell(cli, strchr(volume, '/') ? id : volume, true);
+		revert_undo_tell(cli, strchr(volume, '/') ? id : volume, a.body);
 	free(volume);
 	return answer_done(&a);
 }

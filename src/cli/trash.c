@@ -2,6 +2,9 @@
 #include "trash.h"
 
 #include <stdio.h>
+#include <unistd.h>
+
+#define NAMED_MAX 3u
 
 /* A revert goes ahead where its entry cannot be made, and a full pool evicts that at once. */
 static bool is_revert_known_lost(struct cli *cli, const char *name)
@@ -67,18 +70,30 @@ bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert)
 	return false;
 }
 
-void undo_tell(struct cli *cli, const char *name, bool is_revert)
+void undelete_tell(struct cli *cli, const char *name)
 {
+	if (!cli->json && !cli->quiet)
+		printf("To get it back, unless its pools need the space: oxbow volume undelete %s\n", name);
+}
+
+void revert_undo_tell(struct cli *cli, const char *name, const struct js *reverted)
+{
+	const char *entry = js_path_text(reverted, "undo_entry_id"); /* none beside an older release */
 	if (cli->json || cli->quiet)
 		return;
-	if (!is_revert)
-		printf("To get it back, unless its pools need the space: oxbow volume undelete %s\n", name);
-	else if (is_revert_known_lost(cli, name))
+	if (is_revert_known_lost(cli, *entry ? entry : name)) {
 		show_warning(cli, "this revert cannot be undone: what it discarded is not in the trash");
-	else
+		return;
+	}
+	/* Scripts may read this line. On a terminal, one way back is enough. */
+	if (!cli->values[OPT_UNDO] && (!*entry || !isatty(STDOUT_FILENO)))
 		printf("To get its previous content, unless its pools need the space: oxbow volume undelete "
 		       "%s NEW\n",
 		       name);
+	if (*entry)
+		show_remark(cli,
+			    "To undo this, unless its pools need the space: oxbow volume revert %s --undo",
+			    name);
 }
 
 static void pools_add(struct text *t, const struct js *entry)
@@ -128,10 +143,20 @@ static const struct js *entry_find(struct cli *cli, struct answer *found)
 		     "see 'oxbow trash list'; 'oxbow cluster settings' says for how long it keeps volumes",
 		     "\"%s\" is not in the trash", cli->args[0]);
 	if (js_length(entries) > 1) {
-		char hint[400];
-		snprintf(hint, sizeof(hint), "give its ID from 'oxbow trash list %s'; the latest is %s",
-			 cli->args[0], js_path_text(js_at(entries, 0), "id"));
-		fail(EXIT_FAILED, hint, "\"%s\" is in the trash %zu times", cli->args[0], js_length(entries));
+		struct text hint = {0};
+		text_printf(&hint, "give its ID from 'oxbow trash list %s':", cli->args[0]);
+		for (size_t i = 0; i < js_length(entries) && i < NAMED_MAX; i++) {
+			const struct js *e = js_at(entries, i);
+			text_printf(&hint, "%s %s is from a %s at %.19sZ", i ? ";" : "",
+				    js_path_text(e, "id"),
+				    js_path_is(e, "cause", "revert") ? "revert" : "deletion",
+				    js_path_text(e, "deleted"));
+		}
+		if (js_find(entries, "cause", "revert"))
+			text_printf(&hint, ". To undo a revert in place: oxbow volume revert %s --undo",
+				    cli->args[0]);
+		fail(EXIT_FAILED, text_get(&hint), "\"%s\" is in the trash %zu times", cli->args[0],
+		     js_length(entries));
 	}
 	return js_at(entries, 0);
 }
@@ -163,6 +188,9 @@ int volume_undelete(struct cli *cli)
 	const bool has_old_id = js_path_is(a.body, "id", js_path_text(entry, "volume_id"));
 	show_done(cli, &a, "volume %s undeleted%s%s", js_path_text(a.body, "name"),
 		  has_old_id ? "" : ", with the new id ", has_old_id ? "" : js_path_text(a.body, "id"));
+	if (js_path_is(entry, "cause", "revert"))
+		show_remark(cli, "It is a clone, so its USED leaves out the data that it shares with the "
+				 "reverted volume.");
 	answer_free(&found);
 	return answer_done(&a);
 }

@@ -13,6 +13,7 @@ int volume_unprotect(struct cli *cli);
 /* Before a deletion or a revert of that volume: will the trash keep its data? Warns if there is a trash that has no space for it. */
 bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert);
 /* Afterwards, if so: says how to undo it. */
-void undo_tell(struct cli *cli, const char *name, bool is_revert);
+void undelete_tell(struct cli *cli, const char *name);
+void revert_undo_tell(struct cli *cli, const char *name, const struct js *reverted);
 
 #endif

@@ -834,6 +834,19 @@ def walk_trash(check):
     check.call("DELETE", "/v1/trash/binned", status=404)
     check.call("POST", f"{other}/undelete", {"name": "late"}, status=404)
     check.call("DELETE", "/v1/volumes/binned?purge=true", status=204)
+    uri, undo = check.call("POST", "/v1/volumes", {"name": "undone", "size_bytes": 4 * MIB}, status=201)["uris"][0], {"head_id": new_id()}
+    check.call("POST", "/v1/volumes/undone/undo-revert", {}, status=404)
+    check.call("POST", "/v1/volumes/undone/snapshots", {"name": "s"}, status=201)
+    subprocess.run(["qemu-io", "-f", "raw", "-c", "write 0 1M", uri], check=True, stdout=subprocess.DEVNULL)
+    entry_id = check.call("POST", "/v1/volumes/undone/revert", {"snapshot": "s"})["undo_entry_id"]
+    check.call("POST", "/v1/volumes/undone/undo-revert", {"entry_id": new_id()}, status=404)
+    check.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 1})
+    check.call("POST", "/v1/volumes/undone/undo-revert", {**undo, "entry_id": entry_id}, status=202)
+    check.call("POST", "/v1/volumes/undone/undo-revert", {}, status=409)
+    check.call("PUT", "/v1/jobs/rate", {"bytes_per_s": 0})
+    harness.wait_until(lambda: check.call("GET", f"/v1/jobs/{undo['head_id']}")["state"] == "done", "the undo")
+    check.call("POST", "/v1/volumes/undone/undo-revert", {**undo, "entry_id": entry_id})
+    check.call("DELETE", "/v1/volumes/undone?purge=true", status=204)
     check.call("PATCH", "/v1/cluster/settings", {"trash_s": 0})
 
 

@@ -345,6 +345,99 @@ TEST(a_revert_whose_job_is_lost_is_undone)
 	play(lost_job_plot, 2);
 }
 
+/* ---- undoing a revert ---- */
+
+#define UNDO(n) "{\"head_id\":\"" ID(n) "\"}"
+
+static void revert_to(const char *snapshot)
+{
+	AWAIT(call(&w.machines[0], "POST", VOLUME "/revert",
+		   "{\"snapshot\":\"%s\",\"head_id\":\"" ID(2) "\"}", snapshot) == 200);
+}
+
+static void undoable_make(uint64_t size_bytes, const char *placement)
+{
+	must("PATCH", "/v1/cluster/settings", "{\"trash_s\":86400}");
+	volume_make(size_bytes, placement);
+	fill("v", TODAY);
+}
+
+/* A local volume, an instant revert or one that copied, by seed. The primary crashes at any step, and its caller repeats the request. */
+static void undo_crash_plot(void)
+{
+	struct machine *primary = &w.machines[0], *asked = &w.machines[w.seed % 3 != 0];
+	const enum version reverted = w.seed % 3 == 1 ? TUESDAY : MONDAY;
+	undoable_make(MiB, w.seed % 3 ? ON_ALL_POOLS : "\"pool\":\"a\"");
+	revert_to(reverted == TUESDAY ? "tuesday" : "monday");
+	content_check("v", reverted, false);
+	must("PUT", "/v1/jobs/rate", "{\"bytes_per_s\":262144}");
+	(void)world_call_end(world_call_begin(primary, "POST", VOLUME "/undo-revert", UNDO(5)),
+			     sim_now_ns(w.sim) + world_chance(NS_PER_MS << world_chance(13)), NULL);
+	(world_chance(2) ? machine_kill : machine_power_cut)(primary, 1);
+	fiber_sleep(world_chance(20 * NS_PER_S));
+	start(primary);
+	for (int i = 0; i < 2; i++) {
+		AWAIT(call(asked, "POST", VOLUME "/undo-revert", UNDO(5)) == 200);
+		content_check("v", TODAY, false);
+	}
+	AWAIT(call(asked, "POST", VOLUME "/undo-revert", UNDO(6)) == 200);
+	content_check("v", reverted, false);
+	content_check("v@monday", MONDAY, false);
+	content_check("v@tuesday", TUESDAY, false);
+	nothing_is_left_check();
+}
+
+TEST(an_undo_happens_once_through_a_crash_and_can_be_undone)
+{
+	play(undo_crash_plot, 18);
+}
+
+static void undo_after_absence_plot(void)
+{
+	undoable_make(MiB, ON_ALL_POOLS);
+	machine_kill(&w.machines[2], 1);
+	fill("v", TODAY);
+	revert_to(w.seed % 2 ? "tuesday" : "monday");
+	start(&w.machines[2]);
+	nothing_is_left_check();
+	AWAIT(call(&w.machines[0], "POST", VOLUME "/move", "{\"node\":\"%s\"}", w.machines[2].name) == 200);
+	AWAIT(call(&w.machines[2], "POST", VOLUME "/undo-revert", UNDO(5)) == 409);
+	CHECK(strstr(story.reply, "pinned"));
+	must("DELETE", VOLUME "/pin", "");
+	AWAIT(call(&w.machines[2], "POST", VOLUME "/undo-revert", UNDO(5)) == 200);
+	content_check("v", TODAY, false);
+	nothing_is_left_check();
+}
+
+TEST(an_undo_moves_a_primary_that_was_down_during_the_revert)
+{
+	play(undo_after_absence_plot, 2);
+}
+
+/* The pool holds three contents, and has no space for a fourth. */
+static void undo_no_space_plot(void)
+{
+	undoable_make(4 * MiB + 512 * KiB, w.seed % 2 ? "\"copies\":\"a\"" : "\"pool\":\"a\"");
+	revert_to("tuesday");
+	for (int id = 5; id < 7; id++) {
+		AWAIT(call(&w.machines[0], "POST", VOLUME "/undo-revert", "%s", id == 5 ? UNDO(5) : UNDO(6)) /
+			      100 !=
+		      2);
+		if (!strstr(story.reply, "too little space"))
+			test_fail(__FILE__, __LINE__, "%s", story.reply);
+		content_check("v", TUESDAY, false);
+	}
+	must("DELETE", "/v1/snapshots/v@monday", "");
+	fiber_sleep(60 * NS_PER_S);
+	AWAIT(call(&w.machines[0], "POST", VOLUME "/undo-revert", UNDO(7)) == 200);
+	content_check("v", TODAY, false);
+}
+
+TEST(an_undo_that_lacks_space_keeps_both_contents_and_can_be_tried_again)
+{
+	play(undo_no_space_plot, 2);
+}
+
 /* The metastore brings back a finished backup's job, from before it had a snapshot. */
 static void repeated_backup_plot(void)
 {

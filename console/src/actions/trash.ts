@@ -1,6 +1,6 @@
 // The trash, and the protection of volumes from deletion.
 import { type Schemas, type Volume, change } from "../api";
-import { oxbow, withWarnings } from "../format";
+import { clock, oxbow, withWarnings } from "../format";
 import { action } from "../parts/dialog";
 import { ANY_NODE, refOf } from "./volumes";
 
@@ -30,6 +30,19 @@ export const undeleteVolume = ({ id, name, cause }: Schemas["TrashEntry"]) =>
     async run(v) {
       const made = await change("post", "/v1/trash/{entry}/undelete", { path: { entry: id }, body: v.name === name ? {} : { name: v.name } });
       return withWarnings(`Undeleted ${made.name}.`, made.warnings);
+    },
+  });
+
+export const undoRevert = ({ id, name, volume_id, deleted }: Schemas["TrashEntry"]) =>
+  action({
+    title: `Undo the revert of ${name}`,
+    verb: "Undo revert",
+    about: "No host may be using the volume. It keeps its name, snapshots and settings. The command undoes the latest revert.",
+    loss: () => ({ what: `${name} gets the content from before its revert${deleted ? ` of ${clock(deleted)}` : ""}. Its present content goes to the trash, unless the pools are nearly full.`, name }),
+    commands: () => [oxbow("volume", "revert", volume_id, "--undo")],
+    async run() {
+      const after = await change("post", "/v1/volumes/{volume}/undo-revert", { path: { volume: volume_id }, query: ANY_NODE, body: { entry_id: id } });
+      return withWarnings(`${after.restore ? "Undoing" : "Undid"} the revert of ${after.name}.`, after.warnings);
     },
   });
 

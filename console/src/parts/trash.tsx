@@ -1,6 +1,6 @@
 // The deleted volumes that can be brought back, the latest first. An empty trash is not shown.
 import { useState } from "preact/hooks";
-import { purgeEntry, undeleteVolume } from "../actions/trash";
+import { purgeEntry, undeleteVolume, undoRevert } from "../actions/trash";
 import { type Schemas, source } from "../api";
 import { clock, size } from "../format";
 import { useLive } from "../live";
@@ -22,6 +22,11 @@ function EntryRow({ entry }: { entry: Schemas["TrashEntry"] }) {
       <td data-label="Expires">{clock(entry.expires)}</td>
       <td class="actions">
         <div class="buttons">
+          {entry.cause === "revert" && (
+            <ActionButton label={`Undo the revert of ${entry.name}`} opens={() => undoRevert(entry)}>
+              Undo revert
+            </ActionButton>
+          )}
           <ActionButton label={`Undelete ${entry.name}`} opens={() => undeleteVolume(entry)}>
             Undelete
           </ActionButton>

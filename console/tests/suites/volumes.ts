@@ -75,6 +75,10 @@ export const tests: Tests = {
     assert.equal((await a.volume("db")).id, id);
     await act(page, ["Purge junk"], {}, "junk");
     assert.deepEqual((await a.api<Schemas["TrashList"]>("GET", "/v1/trash")).entries, []);
+    await a.shell("oxbow snapshot create db small && oxbow volume grow db --size 2M && oxbow volume revert db@small --yes");
+    await page.reload();
+    await act(page, ["Undo the revert of db"], {}, "db");
+    assert.equal((await a.volume("db")).size_bytes, 2 << 20);
   },
 
   async "volumes are renamed, and snapshotted as a group"({ nodes: [a, b], visit }) {

@@ -5,8 +5,10 @@
 #include "control/api/placement_warnings.h"
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
+#include "control/api/routes_trash.h"
 #include "control/api/volume_requests.h"
 #include "control/csi_names.h"
+#include "control/record/group_record.h"
 
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
 
@@ -177,15 +179,36 @@ int volume_demote_post(struct call *c)
 	return c->result ? 0 : result_none(c, 0);
 }
 
-int volume_revert_post(struct call *c)
+/* The members of a group are reverted one by one, and so they are undone. */
+static void group_warn(struct call *c, const struct node_volume *v)
+{
+	const struct fact_group *g;
+	list_for_each (g, &node_facts(c->api->node)->groups, link) {
+		for (uint32_t i = 0; g->count > 1 && i < g->count; i++) {
+			if (!uuid_equal(&g->members[i].volume_id, &v->info.id))
+				continue;
+			result_warn(c,
+				    "only %s was changed. If you reverted other volumes to the same group "
+				    "snapshot, undo each of them too; see 'oxbow snapshot list-groups'",
+				    v->info.name);
+			return;
+		}
+	}
+}
+
+static int revert_post(struct call *c, bool is_undo)
 {
 	const struct uuid head_id = arg_uuid_or_new(c, "head_id");
 	struct node_volume v;
 	struct job job;
-	uint64_t damaged_bytes = 0;
+	uint64_t damaged_bytes = 0, entry_bytes = 0;
 	char volume[REF_TEXT_MAX];
 	int err = revert_request_check(c, &head_id, volume);
-	if (!err)
+	if (!err && is_undo)
+		err = restore_revert_undo(c->api->restores, volume,
+					  arg_text_or_null(c, "entry_id") ?: "latest", undo_entry_find, c,
+					  &head_id, arg_bool(c, "purge"), &job, &c->why);
+	else if (!err)
 		err = restore_revert(c->api->restores, volume, arg_text(c, "snapshot"), &head_id,
 				     arg_bool(c, "purge"), &job, &c->why);
 	if (!err && !uuid_is_nil(&job.id)) {
@@ -207,15 +230,35 @@ int volume_revert_post(struct call *c)
 		}
 		err = !job_has_ended(&job) ? 0 : job.error == OXE_CANCELLED ? OXE_BUSY : job.error;
 		damaged_bytes = document_u64(job.checkpoint, "damaged_bytes");
+		entry_bytes = document_u64(job.spec, "entry_bytes");
 		job_clear(&job);
 	}
 	if (!err)
 		err = node_volume_get(c->api->node, volume, &v, &c->why);
 	if (err)
 		return err;
+	struct volume_requests requests;
 	c->result = show_volume(c->api, &v);
+	node_volume_requests(c->api->node, &v.info.id, &requests);
+	if (c->status != 202 && !uuid_is_nil(&requests.undo_entry_id))
+		js_set_uuid(c->result, "undo_entry_id", &requests.undo_entry_id);
+	if (entry_bytes && entry_bytes < v.info.size_bytes)
+		result_warn(c, "%s has grown since, and keeps its size. Beyond %s it reads as zeroes",
+			    v.info.name, size_format(entry_bytes, (char[SIZE_TEXT_MAX]){0}));
+	if (is_undo && node_facts(c->api->node))
+		group_warn(c, &v);
 	if (damaged_bytes)
 		result_warn(c, "%s of the snapshot is damaged, and reads as errors until it is written",
 			    size_format(damaged_bytes, (char[SIZE_TEXT_MAX]){0}));
 	return 0;
+}
+
+int volume_revert_post(struct call *c)
+{
+	return revert_post(c, false);
+}
+
+int volume_undo_revert_post(struct call *c)
+{
+	return revert_post(c, true);
 }

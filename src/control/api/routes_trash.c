@@ -4,6 +4,7 @@
 #include "control/api/placement_warnings.h"
 #include "control/api/routes_schedules.h"
 #include "control/volume/trash.h"
+#include "control/volume/volume_io.h"
 
 static struct elsewhere *nodes_with_trash(const struct node *n)
 {
@@ -39,7 +40,8 @@ static struct js *entries_gather(struct call *c, const char *ref)
 	struct elsewhere *nodes = nodes_with_trash(c->api->node);
 	struct text target = {0};
 	query_add(&target, *ref ? "/v1/trash?volume=" : "/v1/trash", ref);
-	elsewhere_get(c, nodes, text_get(&target));
+	elsewhere_fetch(c->api, c->request->caller, nodes, text_get(&target),
+			0); /* an undo may have been passed on */
 	text_free(&target);
 	struct js *result = js_object(), *found = js_array(), *list = js_array();
 	js_set(result, "entries", list);
@@ -166,6 +168,80 @@ int trash_undelete_post(struct call *c)
 			    js_text(js_at(strays, i)));
 	js_free(strays);
 	return 0;
+}
+
+/* The entry `wanted`, or else the latest, of that volume's reverts. A deleted volume may have had its id, and another key. */
+static const struct js *revert_entry_choose(const struct js *entries, const struct volume_io *io,
+					    const char *wanted, bool is_recorded)
+{
+	for (size_t i = 0; i < js_length(entries); i++) {
+		const struct js *e = js_at(entries, i);
+		const struct uuid volume_id = document_uuid(e, "volume_id");
+		uint64_t deleted_ns;
+		if (document_is(e, "cause", "revert") && uuid_equal(&volume_id, &io->id) &&
+		    (!*wanted || document_is(e, "id", wanted)) &&
+		    (is_recorded || (js_time(js_get(e, "deleted"), &deleted_ns) &&
+				     deleted_ns / NS_PER_S >= io->created_wall_ns / NS_PER_S)))
+			return e;
+	}
+	return NULL;
+}
+
+/* The copy reads the entry from a pool of the primary. Nothing is attached, so no client notices the move. */
+static int primary_move_to_entry(struct call *c, const struct volume_io *io, const struct uuid *entry_id)
+{
+	struct node *n = c->api->node;
+	char id[UUID_TEXT_LEN + 1], holder[UUID_TEXT_LEN + 1], name[NODE_NAME_SIZE];
+	struct uuid holder_id;
+	struct node_volume v;
+	int err = holder_find(c, entry_id, &holder_id);
+	if (err)
+		return err;
+	const struct fact_volume *f = facts_volume(node_facts(n), &io->id);
+	if (!f || !uuid_is_nil(&f->pinned_home_id)) {
+		node_call(n, &holder_id, name);
+		why_set(&c->why, OXE_BUSY,
+			"the previous content of \"%s\" is on node %s, and the volume is pinned to another",
+			io->name, name);
+		why_hint(&c->why, "move it first: oxbow volume move %s --to %s", io->name, name);
+		return OXE_BUSY;
+	}
+	err = node_volume_move(n, uuid_format(&io->id, id), uuid_format(&holder_id, holder), false, &v,
+			       &c->why);
+	return err ? err : call_forward(c, &holder_id);
+}
+
+int undo_entry_find(void *call, const struct volume_io *io, const struct uuid *latest_id,
+		    struct uuid *entry_id, uint64_t *size_bytes)
+{
+	struct call *c = call;
+	char id[UUID_TEXT_LEN + 1], wanted[UUID_TEXT_LEN + 1] = "";
+	const bool is_named = *arg_text(c, "entry_id");
+	const struct uuid wanted_id = is_named ? arg_uuid_or_new(c, "entry_id") : *latest_id;
+	const bool is_recorded = !uuid_is_nil(latest_id) && uuid_equal(&wanted_id, latest_id);
+	if (is_named || is_recorded)
+		uuid_format(&wanted_id, wanted);
+	struct js *found = entries_gather(c, uuid_format(&io->id, id));
+	const struct js *entry = revert_entry_choose(js_get(found, "entries"), io, wanted, is_recorded);
+	const char *missing = js_text(js_at(js_get(found, "left_out"), 0));
+	int err = 0;
+	*entry_id = document_uuid(entry, "id");
+	*size_bytes = document_u64(entry, "size_bytes");
+	if (!entry) {
+		err = why_set(&c->why, OXE_NOENT,
+			      is_recorded
+				      ? "cannot undo the latest revert of \"%s\": its previous content has "
+					"expired, gave way in a full pool, or was purged or never kept%s%s"
+			      : is_named ? "the trash has no such entry from a revert of \"%s\"%s%s"
+					 : "the trash has nothing from a revert of \"%s\"%s%s",
+			      io->name, missing ? ", unless it is in the unreadable trash of " : "",
+			      missing ? missing : "");
+		why_hint(&c->why,
+			 "see 'oxbow trash list %s', 'oxbow snapshot list %s' and 'oxbow backup list %s'",
+			 io->name, io->name, io->name);
+	}
+	js_free(found);
+	return err || trash_pool_with(c->api->node, entry_id) ? err : primary_move_to_entry(c, io, entry_id);
 }
 
 int trash_delete(struct call *c)

@@ -3,9 +3,13 @@
 #define OXBOW_CONTROL_API_ROUTES_TRASH_H
 
 #include "control/api/route.h"
+#include "control/restore/restore.h"
 
 int trash_get(struct call *c);
 int trash_undelete_post(struct call *c);
 int trash_delete(struct call *c);
+
+/* For the call, which may name the entry. If only other nodes have that, one of them becomes the primary, and gets the call. */
+undo_entry_fn undo_entry_find;
 
 #endif

@@ -182,6 +182,8 @@ void volume_requests_encode(struct js *record, const struct volume_requests *r)
 		request_digest_set(revert, &r->revert);
 		js_set(record, "revert", revert);
 	}
+	if (!uuid_is_nil(&r->undo_entry_id))
+		js_set_uuid(record, "undo_entry", &r->undo_entry_id);
 	memcpy(words, r->former, sizeof(words));
 	if (r->former_count)
 		js_set_text(record, "former_names",
@@ -198,7 +200,8 @@ void volume_requests_decode(const struct js *record, struct volume_requests *out
 					.first_placement = (uint32_t)document_u64(record, "first_placement"),
 					.origin_stamp = (uint32_t)document_u64(record, "origin_stamp"),
 					.image_hash = (uint32_t)document_u64(record, "image_hash"),
-					.revert_id = document_uuid(revert, "id")};
+					.revert_id = document_uuid(revert, "id"),
+					.undo_entry_id = document_uuid(record, "undo_entry")};
 	if (!uuid_is_nil(&out->revert_id))
 		out->revert = request_digest_get(revert);
 	out->former_count =

@@ -77,6 +77,7 @@ struct volume_requests {
 	/* The last revert of a local volume. A replicated one's is in the id of its head. */
 	struct uuid revert_id;
 	struct request_digest revert;
+	struct uuid undo_entry_id; /* of the latest revert, even if the trash never got it; nil: not known */
 	/* A snapshot has no space for a digest. Its request is two names, which it shows until one is changed; so the latest such are kept. */
 	uint32_t former_count;
 	struct former_name {

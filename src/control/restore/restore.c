@@ -10,6 +10,7 @@
 #include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
 #include "control/record/trash_record.h"
+#include "control/volume/trash.h"
 
 #include <stdio.h>
 
@@ -988,8 +989,21 @@ static int snapshot_of_volume(struct node *n, const struct volume_io *io, const 
 	return err ? err : snapshot_marker_check(io->name, out->info.name, why);
 }
 
+static struct job revert_job(const struct restore_wanted *wanted, const struct volume_io *io,
+			     const struct uuid *source_id, struct latest_revert latest)
+{
+	struct job job = {.id = *wanted->job_id, .kind = "revert", .volume_id = io->id, .spec = js_object()};
+	js_set_uuid(job.spec, "snapshot_id", source_id);
+	if (!uuid_is_nil(&latest.earlier_id))
+		js_set_uuid(job.spec, "earlier_entry", &latest.earlier_id);
+	if (!uuid_is_nil(&latest.entry_id))
+		js_set_uuid(job.spec, "kept_entry", &latest.entry_id);
+	return job;
+}
+
 static int revert_locked(struct restores *r, const struct restore_wanted *wanted,
-			 const struct uuid *volume_id, struct job *out, struct node_why *why)
+			 const struct uuid *volume_id, struct latest_revert latest, struct job *out,
+			 struct node_why *why)
 {
 	struct node_snapshot s;
 	struct volume_io io;
@@ -1004,7 +1018,9 @@ static int revert_locked(struct restores *r, const struct restore_wanted *wanted
 	if (!uuid_is_nil(&io.pool_id)) { /* a pool goes back to any snapshot in one step */
 		if (!volume_io_is_marked(&io))
 			return why_set(why, OXE_BUSY, "volume \"%s\" was in use; try again", io.name);
-		err = volume_io_mark(&io, INCOMPLETE_REVERT, &(struct uuid){0}, why);
+		err = latest_revert_set(r->node, volume_id, latest, why);
+		if (!err)
+			err = volume_io_mark(&io, INCOMPLETE_REVERT, &(struct uuid){0}, why);
 		if (err)
 			return err;
 		err = volume_io_revert(&io, &s.info.id);
@@ -1015,10 +1031,9 @@ static int revert_locked(struct restores *r, const struct restore_wanted *wanted
 	err = volume_io_mark_undoable(&io, INCOMPLETE_REVERT, &s.info.id, why);
 	if (err)
 		return err;
-	struct job job = {.id = *wanted->job_id, .kind = "revert", .volume_id = io.id, .spec = js_object()};
+	struct job job = revert_job(wanted, &io, &s.info.id, latest);
 	snprintf(job.subject, sizeof(job.subject), "%s@%s", io.name, s.info.name);
 	js_set_text(job.spec, "snapshot", s.info.name);
-	js_set_uuid(job.spec, "snapshot_id", &s.info.id);
 	js_set_u64(job.spec, "snapshot_created_ms", incarnation_ms(INCARNATION_OF(&s.info)));
 	return job_submit(r, wanted, &job, out, why);
 }
@@ -1047,9 +1062,18 @@ static bool revert_discards(struct node *n, const struct volume_ref *v, const st
 	return volume_complete_check(n, &v->id, v->name, "revert", &ignored) == 0;
 }
 
-/* Resolves `v` again. */
+/* After a call that may have suspended. */
+static int volume_again(struct node *n, struct volume_ref *v, struct node_why *why)
+{
+	const struct uuid id = v->id;
+	const int err = volume_resolve(n, v->text, v, why);
+	return err || uuid_equal(&v->id, &id) ? err : why_set(why, OXE_NOENT, "the volume was just deleted");
+}
+
+/* Resolves `v` again. The entry becomes the latest before the revert, so that no crash leaves an older one in its place. */
 static int discarded_keep(struct restores *r, struct volume_ref *v, const char *snapshot,
-			  const struct uuid *head_id, struct node_why *why)
+			  const struct uuid *head_id, bool keeps, struct latest_revert latest,
+			  struct node_why *why)
 {
 	struct node_snapshot target;
 	struct volume_io io;
@@ -1063,11 +1087,11 @@ static int discarded_keep(struct restores *r, struct volume_ref *v, const char *
 		why_hint(why, "disconnect its clients first; see 'oxbow volume clients %s'", v->name);
 		return OXE_BUSY;
 	}
-	err = revert_trash(r, &target, why);
+	if (keeps && strcmp(target.info.name, REVERT_SNAPSHOT) != 0)
+		err = revert_trash(r, &io, &latest.entry_id, why);
 	if (!err)
-		err = volume_resolve(r->node, v->text, v, why);
-	return err || uuid_equal(&v->id, &io.id) ? err
-						 : why_set(why, OXE_NOENT, "the volume was just deleted");
+		err = latest_revert_set(r->node, &io.id, latest, why);
+	return err ? err : volume_again(r->node, v, why);
 }
 
 /* Resolves `v` again. The revert itself says what is wrong with the request. */
@@ -1082,8 +1106,7 @@ static int points_prepare(struct restores *r, struct volume_ref *v, const char *
 	if (volume_io_open(r->node, &id, &io, why) == 0 &&
 	    snapshot_of_volume(r->node, &io, snapshot, &target, why) == 0)
 		point_revert_note(r->backups, &io, &target.info.id);
-	const int err = volume_resolve(r->node, v->text, v, why);
-	return err || uuid_equal(&v->id, &id) ? err : why_set(why, OXE_NOENT, "the volume was just deleted");
+	return volume_again(r->node, v, why);
 }
 
 int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
@@ -1107,8 +1130,14 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		err = absent_guest_check(r->node, &v.id, v.name, why);
 	if (!err && is_new && node_lease_is_attached(r->node, &v.id))
 		err = revert_hosts_fence(r->node, &v.id, snapshot, why);
-	if (!err && is_new && !purges && node_facts(r->node) && trash_keep_s(node_facts(r->node)))
-		err = discarded_keep(r, &v, snapshot, head_id, why);
+	if (err)
+		return err;
+	const struct uuid volume_id = v.id;
+	const struct latest_revert latest = latest_revert_next(r->node, &volume_id);
+	const bool keeps = !purges && node_facts(r->node) && trash_keep_s(node_facts(r->node));
+	err = volume_again(r->node, &v, why);
+	if (!err && is_new && (keeps || !uuid_equal(&latest.earlier_id, &latest.entry_id)))
+		err = discarded_keep(r, &v, snapshot, head_id, keeps, latest, why);
 	if (!err && is_new)
 		err = points_prepare(r, &v, snapshot, why);
 	if (err)
@@ -1118,6 +1147,10 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 	struct node_volume *reverted = mem_alloc(sizeof(*reverted));
 	err = v.ops->revert(&v, snapshot, head_id, reverted, why);
 	free(reverted);
+	if (err && !job_error_is_temporary(err)) /* it has not happened */
+		(void)!latest_revert_set(r->node, &volume_id,
+					 (struct latest_revert){latest.entry_id, latest.earlier_id},
+					 &(struct node_why){0});
 	if (err != OXE_BUSY || !needs_more)
 		return err;
 	/* A client that left before the next check would turn this into a revert by copying, which keeps the size. */
@@ -1127,7 +1160,92 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		return err;
 	err = request_lock(r, &wanted, out, why);
 	if (err == OXE_NOENT)
-		err = revert_locked(r, &wanted, &v.id, out, why);
+		err = revert_locked(r, &wanted, &v.id, latest, out, why);
+	fmutex_unlock(&r->lock);
+	return err;
+}
+
+/* ---- undoing a revert ---- */
+
+/* With r->lock. */
+static int undo_check(struct restores *r, const char *volume_ref, struct volume_io *io, struct node_why *why)
+{
+	struct volume_ref v;
+	const struct fact_node *older = undo_older_node(r->node);
+	if (older) {
+		why_set(why, OXE_UNSUPPORTED, "node %s runs an older release, which cannot undo a revert",
+			older->name);
+		why_hint(why,
+			 "upgrade that node, or get the previous content as a new volume: oxbow trash "
+			 "restore %.80s NEW",
+			 volume_ref);
+		return OXE_UNSUPPORTED;
+	}
+	int err = volume_resolve(r->node, volume_ref, &v, why);
+	if (!err)
+		err = volume_io_open(r->node, &v.id, io, why);
+	if (!err)
+		err = volume_free_check(r, io, why);
+	if (!err && volume_io_can_undo(&io->marker))
+		return why_set(
+			why, OXE_NOTREADY,
+			"an interrupted change of volume \"%s\" is being taken back; try again in a minute",
+			io->name);
+	return err ? err : volume_complete_check(r->node, &io->id, io->name, "undo the revert of", why);
+}
+
+static int undo_locked(struct restores *r, const struct restore_wanted *wanted, const struct uuid *volume_id,
+		       const struct uuid *entry_id, uint64_t entry_bytes, bool purges, struct job *out,
+		       struct node_why *why)
+{
+	struct volume_io io;
+	struct latest_revert latest = latest_revert_next(r->node, volume_id);
+	int err = undo_check(r, uuid_format(volume_id, (char[UUID_TEXT_LEN + 1]){0}), &io, why);
+	if (!err &&
+	    uuid_is_nil(
+		    &latest.earlier_id)) { /* or the entry of a failed attempt would pass for the latest */
+		latest = (struct latest_revert){*entry_id, rt_random_uuid(node_rt(r->node))};
+		err = latest_revert_set(r->node, volume_id, (struct latest_revert){.entry_id = *entry_id},
+					why);
+	}
+	if (!err)
+		err = absent_hosts_fence(r->node, &io, "revert", why);
+	if (!err && !purges)
+		err = revert_trash(r, &io, &latest.entry_id, why);
+	if (!err)
+		err = volume_io_mark_undoable(&io, INCOMPLETE_REVERT, entry_id, why);
+	if (err)
+		return err;
+	struct job job = revert_job(wanted, &io, entry_id, latest);
+	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
+	js_set_u64(job.spec, "entry_bytes", entry_bytes);
+	return job_submit(r, wanted, &job, out, why);
+}
+
+int restore_revert_undo(struct restores *r, const char *volume_ref, const char *undone, undo_entry_fn *find,
+			void *ctx, const struct uuid *head_id, bool purges, struct job *out,
+			struct node_why *why)
+{
+	const struct restore_wanted wanted = {
+		.job_id = head_id, .kind = "revert", .volume_ref = volume_ref, .undone = undone};
+	struct volume_requests requests;
+	struct volume_io io;
+	struct uuid entry_id;
+	uint64_t entry_bytes;
+	int err = request_lock(r, &wanted, out, why);
+	const bool is_new = err == OXE_NOENT;
+	if (is_new)
+		err = undo_check(r, volume_ref, &io, why);
+	fmutex_unlock(&r->lock); /* `find` may wait for other nodes */
+	if (err || !is_new)
+		return err;
+	node_volume_requests(r->node, &io.id, &requests);
+	err = find(ctx, &io, &requests.undo_entry_id, &entry_id, &entry_bytes);
+	if (err)
+		return err;
+	err = request_lock(r, &wanted, out, why);
+	if (err == OXE_NOENT)
+		err = undo_locked(r, &wanted, &io.id, &entry_id, entry_bytes, purges, out, why);
 	fmutex_unlock(&r->lock);
 	return err;
 }

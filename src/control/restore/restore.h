@@ -14,7 +14,7 @@
  *     instant-restore   as restore
  *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "keep_id", "promotion"}
  *     demote      {"interval_s", "resumes"}
- *     revert      {"snapshot", "snapshot_id"}
+ *     revert      {"snapshot", "snapshot_id", "earlier_entry", "kept_entry"}; an undo has "entry_bytes", and its "snapshot_id" is an entry of the trash
  *
  * Each also has its "request_digest" (record/request.h). A new volume's job has the backup's "settings" (its options) and "origin", unless it restores the content only.
  *
@@ -100,6 +100,15 @@ OX_CHECKED int restore_demote(struct restores *r, const char *volume_ref, const 
  * head_id; otherwise its id is nil and the revert is done. Unless it `purges`, the present content goes to the trash. */
 OX_CHECKED int restore_revert(struct restores *r, const char *volume_ref, const char *snapshot,
 			      const struct uuid *head_id, bool purges, struct job *out, struct node_why *why);
+
+struct volume_io;
+/* Finds the entry of the trash that an undo is to copy from, in a pool of this node. `latest_id` is the volume's undo_entry_id. */
+typedef int undo_entry_fn(void *ctx, const struct volume_io *io, const struct uuid *latest_id,
+			  struct uuid *entry_id, uint64_t *size_bytes);
+/* As restore_revert, to what a revert has put into the trash. It is always a job. `undone` is the request's word for the entry. */
+OX_CHECKED int restore_revert_undo(struct restores *r, const char *volume_ref, const char *undone,
+				   undo_entry_fn *find, void *ctx, const struct uuid *head_id, bool purges,
+				   struct job *out, struct node_why *why);
 
 /* Before a volume is deleted: ends the job that writes to a local one, which would otherwise keep it busy. */
 void restore_delete_prepare(struct restores *r, const char *volume_ref);

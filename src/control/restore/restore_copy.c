@@ -1,5 +1,5 @@
 /*
- * restore_copy.c: makes a volume equal to a backup, or to one of its own snapshots.
+ * restore_copy.c: makes a volume equal to a backup, to one of its own snapshots, or to an entry of the trash, which is read like a snapshot.
  *
  * The job's fiber walks the volume once, and cuts what has to change into pieces, each of which gets a fiber:
  *
@@ -25,6 +25,7 @@
 #define REVERT_PIECE_BYTES (256 * KiB) /* a revert takes no turn, so it must use little memory */
 #define ZERO_PIECE_BYTES   GiB
 #define SCAN_BYTES	   GiB
+#define SCAN_NEAR_BYTES	   (16 * MiB) /* around a change, so that few changes cost little in a large volume */
 #define SCAN_RANGES	   256u
 #define CHECKPOINT_NS	   (2 * NS_PER_S)
 
@@ -102,15 +103,23 @@ static int pace(struct copy *c, uint64_t bytes)
 
 /* ---- where things are ---- */
 
+static bool is_from_trash(const struct copy *c)
+{
+	return !uuid_is_nil(&c->io->entry_id);
+}
+
 static int scan_volume(struct copy *c, enum scan_kind kind, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct scan *s = &c->scans[kind];
 	struct vol_extent extents[SCAN_RANGES];
 	const struct uuid *snapshot_id = &c->source.snapshot_id;
 	size_t count;
-	int err = volume_io_extents(c->io, kind == SCAN_SOURCE ? snapshot_id : NULL,
-				    kind == SCAN_DIFFERS ? snapshot_id : NULL, offset_bytes, len_bytes,
-				    extents, SCAN_RANGES, &count);
+	int err = kind == SCAN_DIFFERS && is_from_trash(c)
+			  ? volume_io_entry_changes(c->io, offset_bytes, len_bytes, extents, SCAN_RANGES,
+						    &count)
+			  : volume_io_extents(c->io, kind == SCAN_SOURCE ? snapshot_id : NULL,
+					      kind == SCAN_DIFFERS ? snapshot_id : NULL, offset_bytes,
+					      len_bytes, extents, SCAN_RANGES, &count);
 	for (const struct vol_extent *e = extents; !err && e < extents + count; e++) {
 		if (kind == SCAN_DIFFERS ? e->flags & VOL_EXTENT_CHANGED : !(e->flags & VOL_EXTENT_ZERO))
 			(void)image_ranges_add(s->ranges, SCAN_RANGES, &s->count, e->offset_bytes,
@@ -147,9 +156,10 @@ static int scan_at(struct copy *c, enum scan_kind kind, uint64_t offset_bytes, b
 	}
 	if (offset_bytes >= s->known_bytes) {
 		/* A long hole takes few questions, and dense data never one that takes long. */
-		s->window_bytes = s->count || !s->window_bytes
-					  ? SCAN_BYTES
-					  : u64_min(2 * s->window_bytes, 64 * SCAN_BYTES);
+		s->window_bytes =
+			s->count || !s->window_bytes
+				? (is_from_trash(c) && kind != SCAN_DIFFERS ? SCAN_NEAR_BYTES : SCAN_BYTES)
+				: u64_min(2 * s->window_bytes, 64 * SCAN_BYTES);
 		s->count = s->next = 0;
 		uint64_t len_bytes = u64_min(s->window_bytes, limit_bytes - offset_bytes);
 		int err = c->source.image && kind != SCAN_VOLUME
@@ -364,6 +374,12 @@ static int block_lose(struct copy *c, uint64_t offset_bytes)
 	size_t count;
 	int err = volume_io_extents(c->io, &c->source.snapshot_id, NULL, offset_bytes, POOL_BLOCK_BYTES,
 				    &extent, 1, &count);
+	if (!err && is_from_trash(c) && !(extent.flags & VOL_EXTENT_LOST)) { /* only one pool's was read */
+		why_set(&why, OXE_IO,
+			"the previous content is damaged at offset %llu in the trash of the primary",
+			(unsigned long long)offset_bytes);
+		return copy_fail(c, OXE_IO, true, &why);
+	}
 	if (err || extent.flags & VOL_EXTENT_LOST || volume_io_is_in_sync(c->io))
 		return volume_fail(c, err ? err : volume_io_lose(c->io, offset_bytes, POOL_BLOCK_BYTES));
 	why_set(&why, OXE_IO,

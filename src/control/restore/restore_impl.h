@@ -18,6 +18,7 @@
  *     transfer.c          imports and exports
  *     restore_copy.c      makes a volume equal to a backup or a snapshot
  *     restore_points.c    replays restore points into one
+ *     revert_trash.c      keeps what a revert discards
  *     restore_show.c      what users are told
  */
 #ifndef OXBOW_CONTROL_RESTORE_RESTORE_IMPL_H
@@ -63,6 +64,7 @@ struct restore_wanted {
 	const char *kind;
 	const char *new_name, *volume_ref; /* of a new volume, or an existing one */
 	const char *target, *backup, *snapshot;
+	const char *undone; /* an entry of the trash, or "latest" */
 	uint64_t at_ms;
 	bool has_sought_source; /* so the target is not asked again, as it must not be under r->lock */
 	const struct backup_info *source; /* what that found */
@@ -252,7 +254,20 @@ OX_CHECKED int restore_points_finish(struct job_run *run, struct volume_io *io, 
 /* ---- revert_trash.c ---- */
 
 void revert_trash_start(struct restores *r);
-/* Before a revert to `target`. 0 also if there is no trash, or no room in it. */
-OX_CHECKED int revert_trash(struct restores *r, const struct node_snapshot *target, struct node_why *why);
+
+/* A change of a volume's undo_entry_id (record/request.h). An older entry must never pass for that of the latest revert. */
+struct latest_revert {
+	struct uuid earlier_id, entry_id;
+};
+/* For a revert that begins now. The entry may never come to exist. */
+struct latest_revert latest_revert_next(struct node *n, const struct uuid *volume_id);
+/* Changes nothing unless the volume still has earlier_id. */
+OX_CHECKED int latest_revert_set(struct node *n, const struct uuid *volume_id, struct latest_revert change,
+				 struct node_why *why);
+/* A node that would neither record its reverts, nor understand the job of an undo. NULL: there is none. Does not suspend. */
+const struct fact_node *undo_older_node(const struct node *n);
+/* Before a revert. 0 also if there is no trash, or no room in it. `entry_id` nil: any. */
+OX_CHECKED int revert_trash(struct restores *r, const struct volume_io *io, const struct uuid *entry_id,
+			    struct node_why *why);
 
 #endif

@@ -181,7 +181,7 @@ int restore_damage_report(const struct volume_io *io, struct js *result, struct 
 static int copy_end(struct job_run *run, struct volume_io *io, int err, struct node_why *why)
 {
 	struct js *result = js_object();
-	if (!err)
+	if (!err && uuid_is_nil(&io->entry_id)) /* an undo loses no block, and must not read all maps */
 		err = restore_damage_report(io, result, why);
 	if (!err)
 		return restore_volume_complete(run, io, result, why);
@@ -244,9 +244,36 @@ int restore_run(void *restores, struct job_run *run, struct node_why *why)
 
 /* ---- revert ---- */
 
-int revert_run(void *restores, struct job_run *run, struct node_why *why)
+static int entry_copy(struct job_run *run, struct volume_io *io, struct restore_source *source,
+		      struct node_why *why)
 {
-	struct restores *r = restores;
+	char id[UUID_TEXT_LEN + 1];
+	io->entry_id = source->snapshot_id;
+	source->snapshot_bytes = document_u64(job_of(run)->spec, "entry_bytes");
+	const int err = restore_copy(run, io, source, NULL, why);
+	if (err == OXE_NOENT) {
+		why_set(why, err,
+			"the previous content of \"%s\" has left the trash, or its new primary does not have "
+			"that",
+			io->name);
+		why_hint(why, "repeat the command");
+		why->advises_repeat = true;
+	} else if (err == OXE_NOSPC || err == OXE_IO) {
+		if (err == OXE_NOSPC)
+			why_set(why, err,
+				"the pools of \"%s\" have too little space for both its present and its "
+				"previous content",
+				io->name);
+		why_hint(why,
+			 "to get the other as a new volume, which copies nothing: oxbow trash restore %s NEW",
+			 uuid_format(&io->entry_id, id));
+		why->advises_repeat = false;
+	}
+	return err;
+}
+
+static int revert_copy(struct restores *r, struct job_run *run, struct node_why *why)
+{
 	struct restore_source source = {.snapshot_id = document_uuid(job_of(run)->spec, "snapshot_id")};
 	char id[UUID_TEXT_LEN + 1];
 	struct node_snapshot snapshot;
@@ -256,16 +283,28 @@ int revert_run(void *restores, struct job_run *run, struct node_why *why)
 		return err;
 	char *ref = mem_printf("%s@%s", uuid_format(&io.id, (char[UUID_TEXT_LEN + 1]){0}),
 			       uuid_format(&source.snapshot_id, id));
-	err = node_snapshot_get(r->node, ref, &snapshot, why);
+	const bool is_undo = js_get(job_of(run)->spec, "entry_bytes");
+	err = is_undo ? entry_copy(run, &io, &source, why) : node_snapshot_get(r->node, ref, &snapshot, why);
 	free(ref);
-	if (!err) {
+	if (!err && !is_undo) {
 		source.snapshot_bytes = snapshot.info.size_bytes;
 		err = restore_copy(run, &io, &source, NULL, why);
 	}
 	err = copy_end(run, &io, err, why);
 	if (!err)
-		LOG_INFO("volume.reverted", "volume reverted to a snapshot", F_UUID("volume", &io.id),
-			 F_STR("volume_name", io.name), F_UUID("snapshot", &source.snapshot_id),
-			 F_UUID("head", &job_of(run)->id));
+		LOG_INFO("volume.reverted",
+			 is_undo ? "the volume's revert was undone" : "volume reverted to a snapshot",
+			 F_UUID("volume", &io.id), F_STR("volume_name", io.name),
+			 F_UUID("snapshot", &source.snapshot_id), F_UUID("head", &job_of(run)->id));
 	return err;
+}
+
+/* Only a revert that has happened becomes the latest, so an undo that fails can be tried again. */
+int revert_run(void *restores, struct job_run *run, struct node_why *why)
+{
+	struct restores *r = restores;
+	const int err = revert_copy(r, run, why);
+	const struct latest_revert change = {document_uuid(job_of(run)->spec, "earlier_entry"),
+					     document_uuid(job_of(run)->spec, "kept_entry")};
+	return err ? err : latest_revert_set(r->node, &job_of(run)->volume_id, change, why);
 }

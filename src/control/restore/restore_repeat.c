@@ -29,6 +29,7 @@ static int wanted_describe(struct node *n, const struct restore_wanted *wanted, 
 	struct node_snapshot found;
 	*r = REQUEST_EMPTY;
 	request_text(r, REQUEST_IDENTITY, "name", wanted->new_name, NULL, NULL);
+	request_text(r, REQUEST_IDENTITY, "undo", wanted->undone, NULL, NULL);
 	if (wanted->volume_ref)
 		request_volume(r, n, wanted->volume_ref, job_volume(earlier));
 	request_number(r, REQUEST_SOURCE, "at", wanted->at_ms, 0, document_u64(earlier->spec, "at_ms"));

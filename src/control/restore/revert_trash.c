@@ -1,5 +1,5 @@
 /*
- * revert_trash.c: puts a volume's content into the trash before a revert discards it.
+ * revert_trash.c: puts a volume's content into the trash before a revert discards it, and records which entry that is.
  *
  * The entry is a clone of a snapshot that is deleted again at once. So nothing is copied, the volume's own snapshots stay as they are, and
  * a revert to the latest of them is still instant. Snapshot and clone have fixed names, by which those that a crash has left are found.
@@ -67,17 +67,18 @@ static int entry_make(struct node *n, struct scaffold *s, const struct disposal 
 	return err ? err : node_volume_dispose(n, s->clone.name, how, why);
 }
 
-int revert_trash(struct restores *r, const struct node_snapshot *target, struct node_why *why)
+int revert_trash(struct restores *r, const struct volume_io *io, const struct uuid *entry_id,
+		 struct node_why *why)
 {
 	struct disposal how = trash_disposal(r->node);
 	struct node_why cause = {0};
-	if (!how.keep_s || strcmp(target->info.name, REVERT_SNAPSHOT) == 0)
+	if (!how.keep_s)
 		return 0;
-	how.reverted_id = target->info.volume_id;
+	how.reverted_id = io->id;
+	how.entry_id = uuid_is_nil(entry_id) ? how.entry_id : *entry_id;
 	struct scaffold *s = scaffold_take(r, &how.reverted_id);
 	if (!s)
-		return why_set(why, OXE_NOTREADY, "volume \"%s\" is being reverted already",
-			       target->volume_name);
+		return why_set(why, OXE_NOTREADY, "volume \"%s\" is being reverted already", io->name);
 	int err = scaffold_remove(r->node, s, why);
 	const int failure = err ? 0 : entry_make(r->node, s, &how, &cause);
 	if (!err)
@@ -90,15 +91,54 @@ int revert_trash(struct restores *r, const struct node_snapshot *target, struct 
 	/* A full pool, damage, or a limit on volumes or snapshots is often the reason for the revert. */
 	if (failure == OXE_NOSPC || failure == OXE_NOMEM || failure == OXE_CORRUPT) {
 		LOG_WARN("trash.skipped", "what this revert discards does not go to the trash",
-			 F_UUID("volume", &how.reverted_id), F_STR("volume_name", target->volume_name),
+			 F_UUID("volume", &how.reverted_id), F_STR("volume_name", io->name),
 			 F_STR("cause", cause.message));
 		return 0;
 	}
 	why_set(why, OXE_NOTREADY,
 		"volume \"%s\" was not reverted, because its content could not be put into the trash: %.280s",
-		target->volume_name, cause.message);
+		io->name, cause.message);
 	why_hint(why, "try again, or add --purge to revert without that");
 	return OXE_NOTREADY;
+}
+
+/* ---- which entry is of the latest revert ---- */
+
+const struct fact_node *undo_older_node(const struct node *n)
+{
+	const struct fact_node *f;
+	if (node_facts(n))
+		list_for_each (f, &node_facts(n)->nodes, link)
+			if (!release_has(f->release, FEATURE_REVERT_UNDO))
+				return f;
+	return NULL;
+}
+
+struct latest_revert latest_revert_next(struct node *n, const struct uuid *volume_id)
+{
+	struct volume_requests requests;
+	node_volume_requests(n, volume_id, &requests);
+	struct latest_revert change = {requests.undo_entry_id};
+	const bool has_trash = node_facts(n) && node_facts(n)->settings.trash_s;
+	if (!undo_older_node(n) && (has_trash || !uuid_is_nil(&change.earlier_id)))
+		change.entry_id = rt_random_uuid(node_rt(n));
+	return change;
+}
+
+static void latest_edit(struct volume_requests *r, const void *arg)
+{
+	const struct latest_revert *change = arg;
+	if (uuid_equal(&r->undo_entry_id, &change->earlier_id))
+		r->undo_entry_id = change->entry_id;
+}
+
+int latest_revert_set(struct node *n, const struct uuid *volume_id, struct latest_revert change,
+		      struct node_why *why)
+{
+	if (uuid_equal(&change.earlier_id, &change.entry_id))
+		return 0;
+	const int err = node_volume_requests_edit(n, volume_id, latest_edit, &change, why);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
 /* ---- after a crash or a fail-over ---- */

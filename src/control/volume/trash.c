@@ -207,7 +207,7 @@ void trash_list(struct node *n, const char *ref, struct js *list, struct js *lef
 	}
 }
 
-static struct node_pool *pool_with(const struct node *n, const struct uuid *entry_id)
+struct node_pool *trash_pool_with(const struct node *n, const struct uuid *entry_id)
 {
 	struct node_pool *p;
 	list_for_each (p, &n->pools->list, link)
@@ -218,7 +218,7 @@ static struct node_pool *pool_with(const struct node *n, const struct uuid *entr
 
 int trash_purge(struct node *n, const struct uuid *entry_id, struct node_why *why)
 {
-	for (struct node_pool *p; (p = pool_with(n, entry_id));) {
+	for (struct node_pool *p; (p = trash_pool_with(n, entry_id));) {
 		int err = pool_enter_to_change(p, why);
 		if (err)
 			return err;
@@ -475,7 +475,7 @@ int trash_undelete(struct node *n, const struct uuid *entry_id, const char *name
 		   struct js *strays, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
-	struct node_pool *p = pool_with(n, entry_id);
+	struct node_pool *p = trash_pool_with(n, entry_id);
 	if (!p)
 		return why_set(why, OXE_NOTREADY, "the volume has just left the trash of node %s", n->name);
 	int err = name ? volume_name_check(name, why) : 0;

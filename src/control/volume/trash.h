@@ -19,6 +19,8 @@ OX_CHECKED int volume_protection_check(struct node *n, const char *ref, struct n
 /* Adds an object to `list` for each entry in each pool. `ref`: only those with this id, or of a volume with this name, id or claim; "": all.
  * Adds the names of pools that cannot be read to `left_out`. */
 void trash_list(struct node *n, const char *ref, struct js *list, struct js *left_out);
+/* An open pool of this node that has the entry, or NULL. Does not suspend. */
+struct node_pool *trash_pool_with(const struct node *n, const struct uuid *entry_id);
 /* 0 if it is not here. */
 OX_CHECKED int trash_purge(struct node *n, const struct uuid *entry_id, struct node_why *why);
 

@@ -4,10 +4,14 @@
 #include "base/prng.h"
 #include "control/context/node_impl.h"
 #include "control/volume/point_snapshot.h"
+#include "control/volume/trash.h"
 #include "data/export/engine_encryption.h"
 #include "data/replication/mirror_changes.h"
 #include "data/replication/mirror_points.h"
+#include "data/store/pool_trash.h"
 #include "data/store/vol_changes.h"
+
+#define IN_FLIGHT_BYTES (5 * MiB) /* more than a copy from the trash has under way */
 
 /* Ends the id of a marker that holds a whole content. The marker of a new volume does not, nor one that is taken again after a salvage. */
 static const uint8_t undoable_tag[] = {'u', 'n', 'd', 'o'};
@@ -52,7 +56,8 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 	if (!uuid_equal(&marker.snapshot_id, &io->marker.snapshot_id) || marker.kind != io->marker.kind ||
 	    !uuid_equal(&marker.source_id, &io->marker.source_id))
 		return OXE_FENCED;
-	if (uuid_is_nil(&io->pool_id)) {
+	const bool is_entry = snapshot_id && uuid_equal(snapshot_id, &io->entry_id);
+	if (!is_entry && uuid_is_nil(&io->pool_id)) {
 		struct mirrored *v = mirrored_find(io->node, &io->id);
 		if (!v || !v->mirror || mirror_history(v->mirror) != io->history)
 			return OXE_FENCED;
@@ -60,8 +65,10 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 		mirrored_hold(v);
 		return 0;
 	}
-	e->pool = pool_by_id(io->node, &io->pool_id);
-	if (!e->pool || e->pool->opens != io->history || pool_enter(e->pool, &why))
+	e->pool = is_entry ? trash_pool_with(io->node, snapshot_id) : pool_by_id(io->node, &io->pool_id);
+	if (!e->pool && is_entry)
+		return OXE_NOENT;
+	if (!e->pool || (!is_entry && e->pool->opens != io->history) || pool_enter(e->pool, &why))
 		return OXE_FENCED;
 	e->is_point_call = io->gives_way;
 	e->pool->point_calls += e->is_point_call;
@@ -374,6 +381,10 @@ static bool pool_is_crowded(const struct node *n, const struct uuid *pool_id)
 
 bool volume_io_would_crowd(const struct volume_io *io)
 {
+	const struct node_pool *holder =
+		uuid_is_nil(&io->entry_id) ? NULL : trash_pool_with(io->node, &io->entry_id);
+	if (holder && !pool_trash_outlasts(holder->pool, IN_FLIGHT_BYTES))
+		return true;
 	if (!uuid_is_nil(&io->pool_id))
 		return pool_is_crowded(io->node, &io->pool_id);
 	const struct fact_view *view = facts_view(&io->node->meta->facts, &io->id);
@@ -414,6 +425,54 @@ int volume_io_extents(const struct volume_io *io, const struct uuid *snapshot_id
 						   extents, max_extents, extent_count)
 				  : vol_extents(e.vol, since_id, offset_bytes, len_bytes, extents,
 						max_extents, extent_count));
+}
+
+static bool is_in_sync_in(const struct volume_io *io, const struct uuid *pool_id)
+{
+	const struct mirrored *v = uuid_is_nil(&io->pool_id) ? mirrored_find(io->node, &io->id) : NULL;
+	struct mirror_status s = {0};
+	if (v && v->mirror)
+		mirror_status(v->mirror, &s);
+	for (uint32_t i = 0; i < s.copy_count; i++)
+		if (uuid_equal(&s.copies[i].pool_id, pool_id))
+			return s.copies[i].role == VIEW_MEMBER;
+	return uuid_equal(&io->pool_id, pool_id);
+}
+
+/* The entry began as a clone, so only what either has got since they parted can differ. If its pool has no in-sync replica, or one that was
+ * rebuilt from nothing, everything may. */
+int volume_io_entry_changes(const struct volume_io *io, uint64_t offset_bytes, uint64_t len_bytes,
+			    struct vol_extent *extents, size_t max_extents, size_t *extent_count)
+{
+	struct vol_extent sides[2][128];
+	size_t counts[2] = {0};
+	struct vol *own = NULL;
+	struct entered e;
+	int err = enter(io, &io->entry_id, &e);
+	if (err)
+		return err;
+	const bool is_known = is_in_sync_in(io, &e.pool->id) && vol_open(e.pool->pool, &io->id, &own) == 0 &&
+			      vol_changes_apart(own, e.vol, offset_bytes, len_bytes, sides[0],
+						ARRAY_COUNT(sides[0]), &counts[0]) == 0 &&
+			      vol_changes_apart(e.vol, own, offset_bytes, len_bytes, sides[1],
+						ARRAY_COUNT(sides[1]), &counts[1]) == 0 &&
+			      is_in_sync_in(io, &e.pool->id);
+	if (own)
+		vol_close(own);
+	*extent_count = !is_known;
+	extents[0] = (struct vol_extent){offset_bytes, len_bytes, VOL_EXTENT_CHANGED};
+	for (const struct vol_extent *a = sides[0], *b = sides[1]; is_known && a < sides[0] + counts[0] &&
+								   b < sides[1] + counts[1] &&
+								   *extent_count < max_extents;) {
+		const uint64_t a_end = a->offset_bytes + a->len_bytes, b_end = b->offset_bytes + b->len_bytes,
+			       end_bytes = u64_min(a_end, b_end);
+		extents[(*extent_count)++] =
+			(struct vol_extent){offset_bytes, end_bytes - offset_bytes, a->flags | b->flags};
+		offset_bytes = end_bytes;
+		a += a_end == end_bytes;
+		b += b_end == end_bytes;
+	}
+	return leave(&e, 0);
 }
 
 static int change_enter(const struct volume_io *io, struct entered *e)

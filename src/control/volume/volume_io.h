@@ -18,6 +18,8 @@ struct volume_io {
 	uint64_t size_bytes, history, created_wall_ns;
 	uint32_t lba_bytes;
 	struct incomplete marker; /* snapshot_id nil: it has none */
+	struct uuid
+		entry_id; /* an entry in this node's trash that may stand for a `snapshot_id`; once it is gone, OXE_NOENT */
 	bool gives_way; /* it is for restore points, so its calls first wait while point_calls_stop() is in force */
 };
 
@@ -57,7 +59,7 @@ OX_CHECKED int volume_io_versions_check(const struct node *n, struct node_why *w
 bool volume_io_is_in_sync(const struct volume_io *io);
 /* It is replicated, this node is its primary, and it is known not to answer now. Does not suspend. */
 bool volume_io_is_unavailable(struct node *n, const struct uuid *volume_id);
-/* One of its pools is so full that the rest is for clients. Does not suspend. */
+/* One of its pools is so full that the rest is for clients, or that io->entry_id would have to give way. Does not suspend. */
 bool volume_io_would_crowd(const struct volume_io *io);
 
 /* As in pool.h. `snapshot_id` NULL: the volume itself. */
@@ -66,6 +68,9 @@ OX_CHECKED int volume_io_read(const struct volume_io *io, const struct uuid *sna
 OX_CHECKED int volume_io_extents(const struct volume_io *io, const struct uuid *snapshot_id,
 				 const struct uuid *since_id, uint64_t offset_bytes, uint64_t len_bytes,
 				 struct vol_extent *extents, size_t max_extents, size_t *extent_count);
+/* Where the volume may differ from io->entry_id, as extents of which only VOL_EXTENT_CHANGED counts. The range is inside both. */
+OX_CHECKED int volume_io_entry_changes(const struct volume_io *io, uint64_t offset_bytes, uint64_t len_bytes,
+				       struct vol_extent *extents, size_t max_extents, size_t *extent_count);
 /* How much was written since that snapshot. It stops counting at enough_bytes. OXE_NOENT: that is no ancestor. */
 OX_CHECKED int volume_io_changes_count(const struct volume_io *io, const struct uuid *since_id,
 				       uint64_t enough_bytes, uint64_t *bytes);

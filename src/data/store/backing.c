@@ -19,8 +19,10 @@ static uint64_t excess(uint64_t bytes, uint64_t limit_bytes)
 
 struct backing_space backing_space(const struct pool *pool)
 {
-	struct backing_space out = {
-		.supply_bytes = UINT64_MAX, .room_bytes = UINT64_MAX, .spare_bytes = UINT64_MAX};
+	struct backing_space out = {.supply_bytes = UINT64_MAX,
+				    .room_bytes = UINT64_MAX,
+				    .spare_bytes = UINT64_MAX,
+				    .surplus_bytes = UINT64_MAX};
 	struct rt_disk_space below;
 	struct space_numbers n;
 	if (!rt_disk_space(pool->disk, &below))
@@ -37,6 +39,9 @@ struct backing_space backing_space(const struct pool *pool)
 			excess(below.total_bytes / HEADROOM_PARTS, below.available_bytes + freed_bytes);
 	if (below.allocated_bytes >= pool->cluster_count * POOL_CLUSTER_BYTES)
 		return out;
+	if (discard_is_working(pool->discard))
+		out.surplus_bytes =
+			excess(below.available_bytes + freed_bytes, below.total_bytes / HEADROOM_PARTS);
 	/* Other free clusters that the file holds count too, as after fallocate, after a crash or without discards. Not so those that were asked for
 	 * ahead: they would hide a full file system until somebody writes. */
 	const uint64_t held_bytes =

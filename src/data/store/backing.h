@@ -18,6 +18,7 @@ struct backing_space {
 	uint64_t spare_bytes;  /* that the file may take for upkeep: they leave the file system a quarter */
 	/* S11: for the file system to have a fifth free, if the file can give space back; and what is too little to matter to it. */
 	uint64_t lacking_bytes, negligible_bytes;
+	uint64_t surplus_bytes;	  /* that the file may take before anything is lacking */
 	uint64_t allocated_bytes; /* to the file */
 };
 struct backing_space backing_space(const struct pool *pool); /* Costs two system calls. */

@@ -45,6 +45,9 @@ struct trash_entry {
 struct trash_entry *pool_trash_list(struct pool *pool, size_t *count);
 bool pool_trash_has(const struct pool *pool, const struct uuid *entry_id); /* Does not suspend. */
 
+/* Can so much be written without an entry having to give way? Does not suspend. */
+bool pool_trash_outlasts(struct pool *pool, uint64_t bytes);
+
 /* To be asked about once a second. Does not suspend. */
 bool pool_trash_is_due(struct pool *pool);
 /* Counts for a bounded time what entries keep in the layers of volumes. Then deletes the entries whose time is over, and the oldest while the

@@ -456,6 +456,17 @@ bool trash_retry(struct pool *pool, struct trash_retry *t, int err)
 	return true;
 }
 
+bool pool_trash_outlasts(struct pool *pool, uint64_t bytes)
+{
+	RT_CLAIM(pool->rt);
+	struct pool_stats s;
+	pool_stats_with_trash(pool, &s);
+	trash_count(pool);
+	s.reserve_bytes += bytes;
+	return !pressure_after(&s, 0).is_short &&
+	       (pool->trash.held_bytes <= s.negligible_bytes || backing_space(pool).surplus_bytes >= bytes);
+}
+
 bool pool_trash_is_due(struct pool *pool)
 {
 	RT_CLAIM(pool->rt);

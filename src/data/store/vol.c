@@ -317,12 +317,33 @@ static struct layer *ancestor(struct vol *vol, const struct uuid *id)
 	return l;
 }
 
-static int extents_list(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
-			struct extent_list list, size_t *extent_count)
+static size_t chain_length(const struct layer *l)
+{
+	size_t count = 0;
+	for (; l; l = l->parent)
+		count++;
+	return count;
+}
+
+static struct layer *common_ancestor(struct layer *a, struct layer *b)
+{
+	for (size_t a_count = chain_length(a), b_count = chain_length(b); a != b;) {
+		if (a_count > b_count) {
+			a = a->parent;
+			a_count--;
+		} else {
+			b = b->parent;
+			b_count--;
+		}
+	}
+	return a;
+}
+
+static int extents_list(struct vol *vol, bool needs_base, struct layer *base, uint64_t offset_bytes,
+			uint64_t len_bytes, struct extent_list list, size_t *extent_count)
 {
 	int err = vol_check(vol, offset_bytes, len_bytes, false);
-	struct layer *base = since ? ancestor(vol, since) : NULL;
-	if (!err && since && !base)
+	if (!err && needs_base && !base)
 		err = OXE_NOENT;
 	if (err)
 		return err;
@@ -347,7 +368,8 @@ int vol_extents(struct vol *vol, const struct uuid *since, uint64_t offset_bytes
 {
 	RT_VISIT(vol->pool->rt);
 	const struct extent_list list = {.items = extents, .max = max_extents};
-	return extents_list(vol, since, offset_bytes, len_bytes, list, extent_count);
+	return extents_list(vol, since, since ? ancestor(vol, since) : NULL, offset_bytes, len_bytes, list,
+			    extent_count);
 }
 
 int vol_changes(struct vol *vol, const struct uuid *since, uint64_t offset_bytes, uint64_t len_bytes,
@@ -356,7 +378,17 @@ int vol_changes(struct vol *vol, const struct uuid *since, uint64_t offset_bytes
 	RT_VISIT(vol->pool->rt);
 	const struct extent_list list = {
 		.items = extents, .max = max_extents, .is_of_changes = since != NULL};
-	return extents_list(vol, since, offset_bytes, len_bytes, list, extent_count);
+	return extents_list(vol, since, since ? ancestor(vol, since) : NULL, offset_bytes, len_bytes, list,
+			    extent_count);
+}
+
+int vol_changes_apart(struct vol *vol, struct vol *other, uint64_t offset_bytes, uint64_t len_bytes,
+		      struct vol_extent *extents, size_t max_extents, size_t *extent_count)
+{
+	RT_VISIT(vol->pool->rt);
+	const struct extent_list list = {.items = extents, .max = max_extents, .is_of_changes = true};
+	return extents_list(vol, true, common_ancestor(vol_top(vol), vol_top(other)), offset_bytes, len_bytes,
+			    list, extent_count);
 }
 
 int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offset_bytes)

@@ -13,6 +13,12 @@ OX_CHECKED int vol_changes(struct vol *vol, const struct uuid *since, uint64_t o
 			   uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
 			   size_t *extent_count);
 
+/* As vol_changes, since the newest layer that both stand on: what is called changed in neither reads the same in both. Without such a layer
+ * it is OXE_NOENT. `other` is of another volume in the same pool. */
+OX_CHECKED int vol_changes_apart(struct vol *vol, struct vol *other, uint64_t offset_bytes,
+				 uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
+				 size_t *extent_count);
+
 /* The blocks of cluster `index` that some layer of the chain defines, if only as zeroes. Suspends. */
 OX_CHECKED int vol_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask);
 
