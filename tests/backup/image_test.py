@@ -3,6 +3,7 @@
 
     tests/backup/image_test.py [NAME ...]
 """
+import bz2
 import contextlib
 import gzip
 import hashlib
@@ -109,8 +110,7 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
     with site() as node:
         raw = raw_file(node, "disk.raw", MIB, (0, MIB))
         content, made = pathlib.Path(raw).read_bytes(), os.path.join(node.directory, "made")
-        for wanted, options in (("refers to other files", ("vmdk", "-o", "subformat=monolithicFlat")), ("VDI", ("vdi",)),
-                                ("a VHD image", ("vpc", "-o", "subformat=fixed")),
+        for wanted, options in (("refers to other files", ("vmdk", "-o", "subformat=twoGbMaxExtentSparse")), ("QED", ("qed",)),
                                 ("version 1", ("qcow",)), ("backing file", ("qcow2", "-B", raw, "-F", "raw")),
                                 ("external data file", ("qcow2", "-o", f"data_file={made}.data"))):
             qemu_img("convert", "-f", "raw", "-O", *options, raw, made)
@@ -124,6 +124,7 @@ def what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten():
         refused(node, "tar or OVA", "volume", "import", made)
         for wanted, data in (("gzip cannot", gzip.compress(content)[:-1]), ("xz cannot", lzma.compress(content, preset=0)[:-1]),
                              ("twice", gzip.compress(gzip.compress(content))), ("is empty", b""),
+                             ("web page", b"\n<!DOCTYPE html>\n<title>Log in</title>"),
                              ("with lzma", lzma.compress(content, lzma.FORMAT_ALONE, preset=0)),
                              ("truncated", qcow2[:-256 * KIB]), ("cannot use qcow2 image", qcow2[:20] + b"\xff" * 4 + qcow2[24:])):
             refused(node, wanted, "volume", "import", file_with(node, "made", data))
@@ -197,8 +198,8 @@ def published_images_go_in_unless_they_are_cut_off_or_name_other_files():
         expect_same(raw, node.uri("wide"))
         node.api.close_wait("volume", "wide")
         node.oxbow("volume", "delete", "wide", "--yes")
-        expect("the program zstd" in node.text("volume", "import", f"{made}.zst", status=1, env={"PATH": "/nonexistent"}), "without zstd")
-        expect("TMPDIR" in node.text("volume", "import", f"{made}.zst", status=1, env={"TMPDIR": "/nonexistent"}), "without TMPDIR")
+        expect("the program zstd" in node.text("volume", "import", f"{made}.zst", "x", status=1, env={"PATH": "/nonexistent"}), "without zstd")
+        expect("TMPDIR" in node.text("volume", "import", f"{made}.zst", "x", status=1, env={"TMPDIR": "/nonexistent"}), "without TMPDIR")
         expect("without decompressing" in node.text("volume", "import", f"{made}.zst", "--image-format", "raw"), "no warning")
         expect_same(f"{made}.zst", node.uri("e.vmdk.zst"))
 
@@ -209,6 +210,38 @@ def published_images_go_in_unless_they_are_cut_off_or_name_other_files():
         refused(node, "several files", "volume", "import", f"{other}-s001")
         refused(node, "several files", "volume", "import", file_with(node, "no-capacity", whole[:12] + bytes(8) + whole[20:]))
         expect(names(node) == [*"abcde", "e.vmdk.zst"], f"refused imports left {names(node)}")
+
+
+def images_of_other_hypervisors_go_in_and_stay_within_their_folder():
+    with site() as node:
+        raw = raw_file(node, "disk.raw", 3 * MIB, (0, 100 * KIB), (3 * MIB - 128 * KIB, 128 * KIB))
+        for file, *options in (("a.vdi", "vdi"), ("b.vhd", "vpc", "-o", "force_size=on"),
+                               ("c.vhd", "vpc", "-o", "force_size=on,subformat=fixed"), ("d.vmdk", "vmdk", "-o", "subformat=monolithicFlat")):
+            made = pathlib.Path(node.directory, file)
+            qemu_img("convert", "-f", "raw", "-O", *options, raw, made)
+            expect(node.oxbow("volume", "import", str(made), "--label", "tier=gold")["labels"] == {"tier": "gold"}, "its labels")
+            expect_same(raw, node.uri(made.stem))
+        vdi, vhd, fixed, descriptor = (pathlib.Path(node.directory, name).read_bytes() for name in ("a.vdi", "b.vhd", "c.vhd", "d.vmdk"))
+        expect("rename" in (said := node.text("volume", "import", file_with(node, "\u00dce.vhd.bz2", bz2.compress(fixed)), "--size", "3M")), said)
+        expect_same(raw, node.uri("e"))
+        os.symlink(raw, os.path.join(node.directory, "link"))
+        for wanted, data in (("truncated", vdi[:-100]), ("truncated", vhd[:-MIB - 1024]), ("parent file", vhd[:63] + b"\4" + vhd[64:]),
+                             ("other files", descriptor.replace(b"d-flat.vmdk", raw.encode())),
+                             ("other files", descriptor.replace(b'.vmdk" 0', b'.vmdk" 8')),
+                             ("other files", descriptor.rstrip(b"\0") + b'RW 8 FLAT "disk.raw" 0\n'), ("other files", gzip.compress(descriptor)),
+                             ("not a regular file", descriptor.replace(b"d-flat.vmdk", b"link")),
+                             ("truncated", descriptor.replace(b"RW 6144", b"RW 6145"))):
+            refused(node, wanted, "volume", "import", file_with(node, "bad", data))
+        refused(node, "already exists", "volume", "import", raw + "-is-not-opened", "a")
+        refused(node, "label", "volume", "import", raw, "--label", "a b=\u00dc")
+
+        digits, other = hashlib.sha256(pathlib.Path(raw).read_bytes()).hexdigest(), "0" * 64
+        for i, text in enumerate((f"{digits}  renamed.raw", f"\ufeff{digits} *./disk.raw\r\n{other} *disk.raw.xz\r\n",
+                                  f"# signed\nSHA256 (disk.raw) = {digits}\nSHA256 (my-disk.raw) = {other}\n")):
+            node.oxbow("volume", "import", raw, f"sum{i}", "--checksum", file_with(node, "SUMS", text.encode()) if i else text)
+        refused(node, "does not match", "volume", "import", raw, "--checksum", f"{other}  disk.raw\n{digits}  x")
+        refused(node, "none of the 2", "volume", "import", raw, "--checksum", f"{other}  y\n{digits}  x", status=2)
+        expect(names(node) == [*"abcde", "sum0", "sum1", "sum2"], f"{names(node)}")
 
 
 def zstd_repeating(byte, size_bytes, head=b"", window_log=20):
@@ -467,6 +500,7 @@ TESTS = [
     what_is_no_plain_disk_is_refused_by_name_and_nothing_is_overwritten,
     a_qcow2_image_that_is_cut_off_anywhere_is_refused_by_name,
     published_images_go_in_unless_they_are_cut_off_or_name_other_files,
+    images_of_other_hypervisors_go_in_and_stay_within_their_folder,
     published_images_come_from_urls_and_pipes_and_must_match_their_checksum,
     a_published_image_takes_no_more_space_than_its_size_allows_and_little_memory,
     a_published_image_that_is_shorter_than_its_content_says_is_refused_or_warned_of,

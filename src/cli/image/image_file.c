@@ -52,7 +52,22 @@ _Noreturn static void fail_errno(const char *action, const char *path)
 	fail(EXIT_FAILED, "", "cannot %s %s: %s", action, path, strerror(errno));
 }
 
+static int directory_open(const char *path, int flags)
+{
+	char *copy = mem_strdup(path);
+	int fd = open(dirname(copy), flags | O_CLOEXEC, 0600);
+	int error = errno;
+	free(copy);
+	errno = error;
+	return fd;
+}
+
 /* ---- QEMU's programs ---- */
+
+static const char *qemu_format(const struct image_file *f)
+{
+	return f->format == IMAGE_VHD ? "vpc" : image_format_name(f->format);
+}
 
 /* `output_fd` and `listener_fd` may be -1. What it says on standard error goes to f->server_messages_fd. */
 static pid_t qemu_start(struct image_file *f, const char *const *args, int output_fd, int listener_fd)
@@ -145,12 +160,9 @@ static void server_start(struct image_file *f, bool is_read_only)
 	errno = error;
 	if (!is_connected)
 		fail_errno("make a socket in", directory);
-	const char *const args[] = {"qemu-nbd",
-				    "--format",
-				    image_format_name(f->format),
-				    is_read_only ? "--read-only" : "--cache=writeback",
-				    CHILD_IMAGE_PATH,
-				    NULL};
+	const char *const args[] = {"qemu-nbd",	      "--format",
+				    qemu_format(f),   is_read_only ? "--read-only" : "--cache=writeback",
+				    CHILD_IMAGE_PATH, NULL};
 	f->server_pid = qemu_start(f, args, -1, listener);
 	close(listener);
 
@@ -268,6 +280,38 @@ static void shortness_warn(const struct cli *cli, struct image_file *f)
 			     size_format(needed_bytes - f->size_bytes, size));
 }
 
+/* If the file is a VMDK descriptor of one raw file beside it, that one takes its place. QEMU would open any path that a descriptor names. */
+static bool flat_extent_open(struct image_file *f, const struct cli *cli, const char *source)
+{
+	char name[IMAGE_EXTENT_NAME_SIZE];
+	struct stat st, given;
+	uint8_t *head = mem_zalloc(IMAGE_HEAD_BYTES);
+	raw_read(f, head, 0, u64_min(f->size_bytes, IMAGE_HEAD_BYTES));
+	const uint64_t disk_bytes =
+		f->size_bytes < IMAGE_HEAD_BYTES ? image_format_flat_extent(head, name) : 0;
+	free(head);
+	/* What was downloaded, piped or decompressed has no folder. */
+	if (!disk_bytes || stat(source, &given) != 0 || fstat(f->fd, &st) != 0 || given.st_dev != st.st_dev ||
+	    given.st_ino != st.st_ino)
+		return false;
+	if (cli->values[OPT_CHECKSUM])
+		fail(EXIT_USAGE, "import that file, with its own checksum",
+		     "--checksum would not cover the disk, which is in %s", terminal_line(name));
+	const int folder_fd = directory_open(source, O_PATH | O_DIRECTORY);
+	const int fd = openat(folder_fd, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_NOCTTY | O_CLOEXEC);
+	if (fd < 0 || fstat(fd, &st) != 0 || !S_ISREG(st.st_mode))
+		fail(EXIT_FAILED, "put that file, and not a link to it, into the same folder",
+		     "cannot open %s, which has the disk of %s: %s", terminal_line(name), f->path,
+		     fd < 0 && errno != ELOOP ? strerror(errno) : "it is not a regular file");
+	if ((uint64_t)st.st_size < disk_bytes)
+		fail_truncated(f->path);
+	close(folder_fd);
+	close(f->fd);
+	f->fd = fd;
+	f->size_bytes = disk_bytes;
+	return true;
+}
+
 void image_file_open(struct image_file *f, const struct cli *cli, const char *source, const char *path,
 		     const enum image_format *format)
 {
@@ -284,6 +328,16 @@ void image_file_open(struct image_file *f, const struct cli *cli, const char *so
 		probe = (struct image_probe){IMAGE_PACKED, "compressed twice"};
 	}
 	f->format = is_said_raw ? IMAGE_RAW : probe.format;
+	if (f->format == IMAGE_CONVERTIBLE && (!format || *format == IMAGE_VMDK) &&
+	    flat_extent_open(f, cli, source)) {
+		f->format = IMAGE_RAW;
+		format = NULL;
+	}
+	if (f->format == IMAGE_PAGE)
+		fail(EXIT_FAILED,
+		     "download the image itself, which may need a login; or, to import its bytes as they "
+		     "are, add --image-format raw",
+		     "%s is %s, and no disk image", path, probe.what);
 	if (f->format == IMAGE_CONVERTIBLE)
 		fail(EXIT_FAILED,
 		     "convert it first: qemu-img convert -O qcow2 FILE NEW.qcow2; or, to import its bytes as "
@@ -311,9 +365,8 @@ void image_file_open(struct image_file *f, const struct cli *cli, const char *so
 /* qemu-img prints one extent on each line. They must cover the disk, so that a line which is not understood loses no data. */
 static void mapped_runs(struct image_file *f, struct data_runs *out)
 {
-	const char *const args[] = {
-		"qemu-img",	  "map", "-f", image_format_name(f->format), "--output=json",
-		CHILD_IMAGE_PATH, NULL};
+	const char *const args[] = {"qemu-img",	      "map", "-f", qemu_format(f), "--output=json",
+				    CHILD_IMAGE_PATH, NULL};
 	char line[512];
 	const uint64_t file_bytes = (uint64_t)lseek(f->fd, 0, SEEK_END);
 	uint64_t covered_bytes = 0, stored_at;
@@ -328,8 +381,8 @@ static void mapped_runs(struct image_file *f, struct data_runs *out)
 		struct js *extent = begin && end > begin ? js_load(begin, (size_t)(end - begin) + 1) : NULL;
 		uint64_t len_bytes = js_path_u64(extent, "length");
 		/* QEMU would read zeroes there. */
-		if (f->format == IMAGE_VMDK && js_u64(js_get(extent, "offset"), &stored_at) &&
-		    stored_at + len_bytes > file_bytes)
+		if ((f->format == IMAGE_VMDK || f->format == IMAGE_VHD || f->format == IMAGE_VDI) &&
+		    js_u64(js_get(extent, "offset"), &stored_at) && stored_at + len_bytes > file_bytes)
 			fail_truncated(f->path);
 		if (js_path_u64(extent, "start") == covered_bytes) {
 			if (len_bytes && !js_true(js_get(extent, "zero")))
@@ -395,16 +448,6 @@ static char *partial_path_new(const char *path)
 	char *result = mem_printf("%s/oxbow-export-%.8s.partial", dirname(copy), new_id(id));
 	free(copy);
 	return result;
-}
-
-static int directory_open(const char *path, int flags)
-{
-	char *copy = mem_strdup(path);
-	int fd = open(dirname(copy), flags | O_CLOEXEC, 0600);
-	int error = errno;
-	free(copy);
-	errno = error;
-	return fd;
 }
 
 _Noreturn static void fail_exists(const char *path)

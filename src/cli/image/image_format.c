@@ -3,6 +3,9 @@
 
 #include "base/bytes.h"
 
+#include <stdio.h>
+#include <strings.h>
+
 #define SIGNATURE(offset, text, format, what)                                                                \
 	{                                                                                                    \
 		(text), (offset), sizeof(text) - 1,                                                          \
@@ -19,9 +22,8 @@ static const struct {
 	SIGNATURE(0, "COWD", IMAGE_CONVERTIBLE, "a VMDK image of an ESX snapshot"),
 	SIGNATURE(0, "# Disk DescriptorFile", IMAGE_CONVERTIBLE,
 		  "a VMDK descriptor that refers to other files"),
-	SIGNATURE(0, "vhdxfile", IMAGE_VHDX, "a VHDX image"), /* QEMU refuses one that has a parent */
-	SIGNATURE(0, "conectix", IMAGE_CONVERTIBLE, "a VHD image"),
-	SIGNATURE(64, "\x7f\x10\xda\xbe", IMAGE_CONVERTIBLE, "a VDI image"),
+	SIGNATURE(0, "vhdxfile", IMAGE_VHDX, "a VHDX image"),	     /* QEMU refuses one that has a parent */
+	SIGNATURE(64, "\x7f\x10\xda\xbe", IMAGE_VDI, "a VDI image"), /* likewise */
 	SIGNATURE(0, "QED\0", IMAGE_CONVERTIBLE, "a QED image"),
 	SIGNATURE(0, "WithoutFreeSpace", IMAGE_CONVERTIBLE, "a Parallels image"),
 	SIGNATURE(0, "WithouFreSpacExt", IMAGE_CONVERTIBLE, "a Parallels image"),
@@ -29,7 +31,7 @@ static const struct {
 	SIGNATURE(0, "\xfd\x37zXZ\0", IMAGE_XZ, "compressed with xz"),
 	SIGNATURE(0, "\x28\xb5\x2f\xfd", IMAGE_ZSTD, "compressed with zstd"),
 	SIGNATURE(0, "\x50\x2a\x4d\x18", IMAGE_ZSTD, "compressed with zstd"), /* as pzstd writes it */
-	SIGNATURE(4, "1AY&SY", IMAGE_PACKED, "compressed with bzip2"),
+	SIGNATURE(4, "1AY&SY", IMAGE_BZIP2, "compressed with bzip2"),
 	SIGNATURE(0, "\x04\x22\x4d\x18", IMAGE_PACKED, "compressed with lz4"),
 	SIGNATURE(0, "\x89LZO\0", IMAGE_PACKED, "compressed with lzop"),
 	SIGNATURE(0, "PK\x03\x04", IMAGE_PACKED, "a zip archive"),
@@ -81,11 +83,55 @@ static struct image_probe vmdk_probe(const uint8_t *head)
 	return (struct image_probe){IMAGE_VMDK, "a VMDK image"};
 }
 
+/* QEMU's block/vpc.c would read a differencing image as if its parent were empty. */
+static struct image_probe vhd_probe(const uint8_t *footer)
+{
+	return memcmp(footer + 60, "\0\0\0\2", 4) == 0 || memcmp(footer + 60, "\0\0\0\3", 4) == 0
+		       ? (struct image_probe){IMAGE_VHD, "a VHD image"}
+		       : (struct image_probe){IMAGE_CONVERTIBLE, "a VHD image with a parent file"};
+}
+
+static bool is_page(const uint8_t *head)
+{
+	static const char *const starts[] = {"<!doctype html", "<html", "<?xml"};
+	size_t at = memcmp(head, "\xef\xbb\xbf", 3) == 0 ? 3 : 0;
+	while (at < KiB && head[at] && strchr(" \t\r\n", head[at]))
+		at++;
+	for (size_t i = 0; i < ARRAY_COUNT(starts); i++)
+		if (strncasecmp((const char *)head + at, starts[i], strlen(starts[i])) == 0)
+			return true;
+	return false;
+}
+
+uint64_t image_format_flat_extent(const uint8_t head[IMAGE_HEAD_BYTES], char name[IMAGE_EXTENT_NAME_SIZE])
+{
+	if (head[IMAGE_HEAD_BYTES - 1] || strncmp((const char *)head, "# Disk DescriptorFile", 21) != 0 ||
+	    head_has(head, "parentFileNameHint"))
+		return 0;
+	char *text = mem_strdup((const char *)head), *rest, access[12], sectors[16], type[12];
+	uint64_t disk_bytes = 0;
+	unsigned count = 0;
+	for (char *line = strtok_r(text, "\r\n", &rest); line; line = strtok_r(NULL, "\r\n", &rest)) {
+		int end = 0;
+		if (sscanf(line, " %11[A-Z] %15[0-9] %11s \"%255[^\"/]\"%n", access, sectors, type, name,
+			   &end) < 2)
+			continue;
+		count++;
+		/* What follows is the offset in the file. */
+		if (end && !line[end + strspn(line + end, " \t0")] &&
+		    (strcmp(type, "FLAT") == 0 || strcmp(type, "VMFS") == 0))
+			disk_bytes = strtoull(sectors, NULL, 10) * 512;
+	}
+	free(text);
+	return count == 1 ? disk_bytes : 0;
+}
+
 const char *image_format_name(enum image_format format)
 {
 	static const char *const names[] = {
 		[IMAGE_RAW] = "raw",   [IMAGE_QCOW2] = "qcow2", [IMAGE_VMDK] = "vmdk", [IMAGE_VHDX] = "vhdx",
-		[IMAGE_GZIP] = "gzip", [IMAGE_XZ] = "xz",	[IMAGE_ZSTD] = "zstd"};
+		[IMAGE_GZIP] = "gzip", [IMAGE_XZ] = "xz",	[IMAGE_ZSTD] = "zstd", [IMAGE_VHD] = "vhd",
+		[IMAGE_VDI] = "vdi",   [IMAGE_BZIP2] = "bzip2"};
 	assert(format < ARRAY_COUNT(names));
 	return names[format];
 }
@@ -97,6 +143,8 @@ struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
 		return qcow_probe(head);
 	if (memcmp(head, "KDMV", 4) == 0)
 		return vmdk_probe(head);
+	if (memcmp(head, "conectix", 8) == 0)
+		return vhd_probe(head);
 	for (size_t i = 0; i < ARRAY_COUNT(signatures); i++)
 		if (memcmp(head + signatures[i].offset, signatures[i].bytes, signatures[i].len_bytes) == 0)
 			return signatures[i].probe;
@@ -104,7 +152,9 @@ struct image_probe image_format_probe(const uint8_t head[IMAGE_HEAD_BYTES],
 	if (memcmp(head, "\x5d\0\0", 3) == 0 && memcmp(head + 5, "\xff\xff\xff\xff\xff\xff\xff\xff", 8) == 0)
 		return (struct image_probe){IMAGE_PACKED, "compressed with lzma"};
 	if (memcmp(tail, "conectix", 8) == 0)
-		return (struct image_probe){IMAGE_CONVERTIBLE, "a VHD image"};
+		return vhd_probe(tail);
+	if (is_page(head))
+		return (struct image_probe){IMAGE_PAGE, "a web page or another XML text"};
 	if (memcmp(tail, "koly", 4) == 0)
 		return (struct image_probe){IMAGE_CONVERTIBLE, "a DMG image"};
 	return (struct image_probe){IMAGE_RAW, "a raw image"};
@@ -119,6 +169,7 @@ bool image_format_is_cut_signature(const uint8_t head[IMAGE_HEAD_BYTES], uint64_
 {
 	bool is_cut = is_cut_from(head, file_bytes, "QFI\xfb", 4) ||
 		      is_cut_from(head, file_bytes, "KDMV", 4) ||
+		      is_cut_from(head, file_bytes, "conectix", 8) ||
 		      is_cut_from(head, file_bytes, "BZh91AY&SY", 10);
 	for (size_t i = 0; i < ARRAY_COUNT(signatures); i++)
 		is_cut |= !signatures[i].offset &&
@@ -153,8 +204,8 @@ static uint64_t product(uint64_t a, uint64_t b)
 uint64_t image_format_file_max_bytes(const uint8_t head[IMAGE_HEAD_BYTES], uint64_t disk_bytes)
 {
 	const enum image_format format = image_format_probe(head, (uint8_t[IMAGE_TAIL_BYTES]){0}).format;
-	if (format == IMAGE_RAW)
-		return disk_bytes;
+	if (format == IMAGE_RAW) /* or a fixed VHD image, which only its footer tells */
+		return disk_bytes + IMAGE_TAIL_BYTES;
 	if ((format == IMAGE_QCOW2 && big(head + 24, 8) > disk_bytes) ||
 	    (format == IMAGE_VMDK && little(head + 12, 8) > disk_bytes / SECTOR_BYTES))
 		return 0;

@@ -16,6 +16,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	assert(probe.what && *probe.what);
 	assert(probe.format != IMAGE_QCOW2 || bytes_are_zero(head + 8, 8));
 	assert(probe.format != IMAGE_VMDK || !memmem(head, sizeof(head), "parentFileNameHint", 18));
+	char extent[IMAGE_EXTENT_NAME_SIZE];
+	assert(!image_format_flat_extent(head, extent) || (*extent && !strchr(extent, '/')));
 	assert(!image_format_is_cut_signature(head, len_bytes) || len_bytes < IMAGE_TAIL_BYTES);
 	const uint64_t disk_bytes = image_format_needed_bytes(head),
 		       max_bytes = image_format_file_max_bytes(head, disk_bytes);

@@ -373,23 +373,77 @@ static int download(struct arrival arrival, const char *url)
 
 /* ---- checksums ---- */
 
+#define HEX_DIGITS     "0123456789abcdefABCDEF"
+#define SUMS_MAX_BYTES (4 * MiB)
+
 struct checksum {
-	const EVP_MD *algorithm; /* NULL: none was given */
-	const char *digits;
+	const EVP_MD *algorithm; /* NULL: there is none */
+	char digits[129];
 };
 
-static struct checksum checksum_parse(const char *text)
+/* Of "DIGITS", "sha256:DIGITS", "DIGITS  FILE" or "SHA256 (FILE) = DIGITS". *file is "" or that FILE, without its folder. Changes `line`. */
+static struct checksum checksum_of_line(char *line, const char **file)
 {
-	if (!text)
+	struct checksum sum = {0};
+	line += strspn(line, " \t\\");
+	for (char *end = line + strlen(line); end > line && strchr(" \t", end[-1]);)
+		*--end = '\0';
+	const size_t named = strncasecmp(line, "sha256", 6) == 0   ? 64
+			     : strncasecmp(line, "sha512", 6) == 0 ? 128
+								   : 0;
+	char *open = strchr(line, '('), *close = strrchr(line, ')');
+	const bool is_tagged = named && open && close > open;
+	const char *digits = is_tagged		       ? close + 1 + strspn(close + 1, " \t=")
+			     : named && line[6] == ':' ? line + 7
+						       : line;
+	const size_t count = strspn(digits, HEX_DIGITS);
+	if ((count != 64 && count != 128) || (named && named != count) || !strchr(" \t", digits[count]))
+		return sum;
+	if (is_tagged)
+		*close = '\0';
+	*file = basename(is_tagged ? open + 1 : digits + count + strspn(digits + count, " \t*"));
+	memcpy(sum.digits, digits, count);
+	sum.algorithm = count == 64 ? EVP_sha256() : EVP_sha512();
+	return sum;
+}
+
+/* `given` is one such line, several, or a file that has them. Of several, that with the image's name counts. */
+static struct checksum checksum_parse(const char *given, const char *image)
+{
+	if (!given)
 		return (struct checksum){0};
-	const char *colon = strchr(text, ':'), *digits = colon ? colon + 1 : text;
-	const size_t count = strspn(digits, "0123456789abcdefABCDEF");
-	const char *prefix = count == 64 ? "sha256:" : "sha512:";
-	if (digits[count] || (count != 64 && count != 128) ||
-	    (colon && strncasecmp(text, prefix, strlen(prefix)) != 0))
-		fail(EXIT_USAGE, "give the digits that sha256sum or sha512sum prints",
-		     "--checksum must be a SHA-256 or SHA-512 checksum, not \"%s\"", text);
-	return (struct checksum){count == 64 ? EVP_sha256() : EVP_sha512(), digits};
+	struct checksum last = {0}, own = {0};
+	unsigned count = 0;
+	const char *file;
+	char *text = mem_strdup(given), *rest;
+	FILE *list = checksum_of_line(text, &file).algorithm ? NULL : fopen(given, "re");
+	free(text);
+	text = list ? mem_zalloc(SUMS_MAX_BYTES + 1) : mem_strdup(given);
+	const bool is_file = list != NULL;
+	if (list) {
+		text[fread(text, 1, SUMS_MAX_BYTES, list)] = '\0';
+		fclose(list);
+	}
+	for (char *line = strtok_r(text + (strncmp(text, "\xef\xbb\xbf", 3) == 0 ? 3 : 0), "\r\n", &rest);
+	     line; line = strtok_r(NULL, "\r\n", &rest)) {
+		const struct checksum sum = checksum_of_line(line, &file);
+		count += sum.algorithm != NULL;
+		last = sum.algorithm ? sum : last;
+		own = sum.algorithm && strcmp(file, basename(image)) == 0 ? sum : own;
+	}
+	free(text);
+	if (!count && is_file)
+		fail(EXIT_USAGE, "it must be as sha256sum or sha512sum writes it, in ASCII or UTF-8",
+		     "--checksum: %s has no SHA-256 or SHA-512 checksum", given);
+	if (!count)
+		fail(EXIT_USAGE,
+		     "give the digits that sha256sum or sha512sum prints, or a file on this host that has "
+		     "them",
+		     "--checksum must be a SHA-256 or SHA-512 checksum, not \"%s\"", given);
+	if (count > 1 && !own.algorithm)
+		fail(EXIT_USAGE, "give the image's own line",
+		     "none of the %u checksums in --checksum is for \"%s\"", count, basename(image));
+	return count == 1 ? last : own;
 }
 
 static void checksum_verify(struct checksum wanted, int fd, const char *name)
@@ -421,7 +475,7 @@ static void checksum_verify(struct checksum wanted, int fd, const char *name)
 
 int image_source_open(const struct cli *cli, const char *source, const char *name, bool is_raw)
 {
-	const struct checksum checksum = checksum_parse(cli->values[OPT_CHECKSUM]);
+	const struct checksum checksum = checksum_parse(cli->values[OPT_CHECKSUM], name);
 	struct decompressor d = {0};
 	struct stat st;
 	int fd = is_url(source)

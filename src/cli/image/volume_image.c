@@ -121,7 +121,8 @@ static struct answer ask(struct cli *cli, const char *method, char *target, stru
 /* NULL: --image-format is not given. */
 static const enum image_format *format_option(const struct cli *cli, bool is_import)
 {
-	static const enum image_format formats[] = {IMAGE_RAW, IMAGE_QCOW2, IMAGE_VMDK, IMAGE_VHDX};
+	static const enum image_format formats[] = {IMAGE_RAW,	IMAGE_QCOW2, IMAGE_VMDK,
+						    IMAGE_VHDX, IMAGE_VHD,   IMAGE_VDI};
 	const char *text = cli->values[OPT_IMAGE_FORMAT];
 	if (!text)
 		return NULL;
@@ -129,7 +130,7 @@ static const enum image_format *format_option(const struct cli *cli, bool is_imp
 		if (strcasecmp(text, image_format_name(formats[i])) == 0)
 			return &formats[i];
 	fail(EXIT_USAGE, "qemu-img converts other formats", "--image-format must be %s, not \"%s\"",
-	     is_import ? "raw, qcow2, vmdk or vhdx" : "raw or qcow2", text);
+	     is_import ? "raw, qcow2, vmdk, vhdx, vhd or vdi" : "raw or qcow2", text);
 }
 
 /* The file's name without its directory; *extension is at its last dot, or its end. */
@@ -150,18 +151,22 @@ static bool is_one_of(const char *extension, const char *const *list)
 /* ---- import ---- */
 
 /* What is imported byte for byte keeps the extension that says what it is. */
-static void name_from_file(const char *path, bool is_said_raw, char name[NAME_MAX_BYTES + 1])
+static void name_from_file(const struct cli *cli, const char *path, bool is_said_raw,
+			   char name[NAME_MAX_BYTES + 1])
 {
 	static const char *const dropped[] = {".raw", ".img", ".qcow2", ".qcow", ".iso", ".bin", ".dd", NULL};
-	static const char *const unpacked[] = {".gz", ".xz", ".zst", ".vmdk", ".vhdx", NULL};
+	static const char *const unpacked[] = {".gz",	".xz",	".zst", ".bz2", ".vmdk",
+					       ".vhdx", ".vhd", ".vdi", NULL};
 	char *copy = mem_strdup(path);
 	const char *end, *base = base_name(copy, &end);
 	size_t len_bytes = 0;
+	bool drops_letters = false;
 	for (; !is_said_raw && is_one_of(end, unpacked); base = base_name(copy, &end))
 		copy[end - copy] = '\0';
 	if (!is_one_of(end, dropped))
 		end += strlen(end);
 	for (const char *p = base; p < end && len_bytes < NAME_MAX_BYTES; p++) {
+		drops_letters |= !isascii(*p);
 		if (isalnum((unsigned char)*p) || *p == '_' || (*p == '.' && len_bytes))
 			name[len_bytes++] = *p;
 		else if (len_bytes && name[len_bytes - 1] != '-')
@@ -173,7 +178,30 @@ static void name_from_file(const char *path, bool is_said_raw, char name[NAME_MA
 	if (!len_bytes)
 		fail(EXIT_USAGE, "give a name: oxbow volume import FILE NAME",
 		     "cannot make a volume's name from \"%s\"", base);
+	if (drops_letters) /* scripts know the volume by this name, so it stays */
+		show_warning(cli,
+			     "a volume's name has only ASCII letters, so this one is %s. To change it: oxbow "
+			     "volume rename %s NEW",
+			     name, name);
 	free(copy);
+}
+
+/* Before a long download. The daemon decides whatever is in doubt: an unfinished import, a repeat, or a namesake in another pool. */
+static void name_free_check(struct cli *cli, const char *name)
+{
+	struct answer has = daemon_get_any(cli, "/v1/volumes/", name, ""), own = {0};
+	const char *pool = js_path_text(has.body, "pool");
+	if (*pool && !cli->values[OPT_POOL])
+		client_call(cli->client, "GET", "/v1/pools", NULL, CLIENT_ONCE, &own);
+	const bool is_same_place =
+		!*pool || (cli->values[OPT_POOL] ? strcmp(pool, cli->values[OPT_POOL]) == 0
+						 : js_length(js_get(own.body, "pools")) == 1);
+	if (has.status == 200 && is_same_place && !cli->values[OPT_ID] &&
+	    js_path_is(has.body, "name", name) && !js_is_object(js_get(has.body, "restore")))
+		fail(EXIT_FAILED, "give another name: oxbow volume import FILE NAME",
+		     "a volume named \"%s\" already exists", name);
+	answer_free(&own);
+	answer_free(&has);
 }
 
 static struct js *import_request(struct cli *cli, const char *name, const struct image_file *file)
@@ -193,6 +221,7 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 	if (cli->values[OPT_COPIES])
 		js_set_text(body, "copies", cli->values[OPT_COPIES]);
 	body_set_wish(cli, body);
+	body_set_labels(cli, body);
 	body_set_encryption(cli, body);
 	if (cli->values[OPT_BLOCK_SIZE])
 		js_set_u64(body, "block_size_bytes",
@@ -309,10 +338,11 @@ int volume_import(struct cli *cli)
 	struct answer reached =
 		daemon_ask(cli, "GET", mem_strdup("/v1/version"), NULL); /* before a long download */
 	answer_free(&reached);
-	image_file_open(&file, cli, cli->args[0], source, format);
 	if (cli->arg_count < 2)
-		name_from_file(source, format && *format == IMAGE_RAW, derived);
+		name_from_file(cli, source, format && *format == IMAGE_RAW, derived);
 	const char *name = cli->arg_count < 2 ? derived : cli->args[1];
+	name_free_check(cli, name);
+	image_file_open(&file, cli, cli->args[0], source, format);
 	struct js *request = import_request(cli, name, &file);
 	struct answer a;
 	image_file_runs(&file, &data);

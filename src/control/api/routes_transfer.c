@@ -9,6 +9,7 @@
 #include "control/api/routes_schedules.h"
 #include "control/api/routes_restore.h"
 #include "control/api/volume_requests.h"
+#include "control/record/labels.h"
 #include "control/cluster/cluster.h"
 #include "control/peer/peer.h"
 #include "control/restore/transfer.h"
@@ -156,6 +157,8 @@ int imports_create(struct call *c)
 			      *repeat.name ? repeat.name : volume.spec.name);
 		c->why.reason = "AlreadyImported";
 	}
+	if (!err && js_length(c->labels))
+		err = labels_change(c->api->node, &volume.spec.id, c->labels, &c->why);
 	if (!err)
 		err = volume_answer(c, &volume.spec.id, state == IMPORT_CREATED);
 	if (err)
