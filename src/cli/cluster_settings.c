@@ -179,6 +179,10 @@ int cluster_set(struct cli *cli)
 		js_set_u64(body, "background_share_percent", percent_value(share, "--background-share"));
 	if (rebuilds)
 		js_set_u64(body, "rebuilds_max", number_value(rebuilds, "--max-rebuilds", UINT32_MAX));
+	if (trash && *trash != '0' && *trash && !trash[strspn(trash, "0123456789")])
+		show_warning(cli,
+			     "--trash-for %s means %s seconds. For days: oxbow cluster set --trash-for %sd",
+			     trash, trash, trash);
 	if (trash)
 		js_set_u64(body, "trash_s",
 			   strcasecmp(trash, "off") == 0

@@ -164,6 +164,8 @@ static char *snapshot_target(struct answer *found, const char *id)
 	return target_of("/v1/snapshots/", is_local ? id : ref, "");
 }
 
+#define CLONES_NAMED_MAX 5u
+
 /* An offline replica lists no job. */
 static void offline_merges_warn(struct cli *cli, const char *volume_id)
 {
@@ -180,6 +182,47 @@ static void offline_merges_warn(struct cli *cli, const char *volume_id)
 	answer_free(&a);
 }
 
+/* What stood on the snapshot, which was deleted. An entry of the trash is a clone too, so it needs no snapshot, and keeps the data. */
+static void dependents_tell(struct cli *cli, const struct js *snapshot)
+{
+	const char *volume = js_path_text(snapshot, "volume");
+	const struct js *targets = js_get(snapshot, "backup_base_for");
+	for (size_t i = 0; i < js_length(targets); i++)
+		show_warning(cli,
+			     "it was the base of the next backup of %s to %s, which may have to read the "
+			     "whole volume",
+			     volume, js_text(js_at(targets, i)));
+	uint64_t child_count;
+	if (cli->json || cli->quiet ||
+	    (js_u64(js_get(snapshot, "child_count"), &child_count) && child_count < 2))
+		return;
+	struct answer all = daemon_get_any(cli, "/v1/volumes", "", "");
+	struct answer trash =
+		daemon_get_any(cli, "/v1/trash?volume=", js_path_text(snapshot, "volume_id"), "");
+	const struct js *volumes = js_get(all.body, "volumes");
+	struct text names = {0};
+	size_t count = 0;
+	for (size_t i = 0; i < js_length(volumes); i++)
+		if (js_path_is(js_at(volumes, i), "origin_id", js_path_text(snapshot, "id")) &&
+		    count++ < CLONES_NAMED_MAX)
+			text_printf(&names, "%s%s", count > 1 ? ", " : "",
+				    js_path_text(js_at(volumes, i), "name"));
+	if (count > CLONES_NAMED_MAX)
+		text_printf(&names, " and %zu more", count - CLONES_NAMED_MAX);
+	if (count)
+		show_remark(cli,
+			    "Its clones still work, and keep its space until you flatten or delete them: %s",
+			    text_get(&names));
+	if (js_find(js_get(trash.body, "entries"), "cause", "revert"))
+		show_remark(cli,
+			    "Undoing a revert of %s does not need this snapshot, but the trash may keep its "
+			    "space for that.",
+			    volume);
+	text_free(&names);
+	answer_free(&trash);
+	answer_free(&all);
+}
+
 int snapshot_delete(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -190,6 +233,7 @@ int snapshot_delete(struct cli *cli)
 	const bool is_replicated = !*js_path_text(found.body, "pool");
 	char volume_id[UUID_TEXT_LEN + 1];
 	snprintf(volume_id, sizeof(volume_id), "%s", js_path_text(found.body, "volume_id"));
+	struct js *snapshot = js_copy(found.body);
 	char *target = snapshot_target(&found, id);
 	/* A request that was sent twice finds the snapshot gone. */
 	if (cli->reaches_other_nodes)
@@ -201,6 +245,8 @@ int snapshot_delete(struct cli *cli)
 	free(target);
 	readers_warn(cli, &readers, "image_id", id, "");
 	answer_free(&readers);
+	dependents_tell(cli, snapshot);
+	js_free(snapshot);
 	cli->reaches_other_nodes |= is_replicated;
 	if (cli->values[OPT_WAIT])
 		job_follow(cli, id, cli->args[0]);

@@ -341,6 +341,9 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	if (js_true(js_get(health, "can_convert_pools")))
 		printf("pools can be converted to format 4, which has atomic writes and smaller snapshots\n"
 		       "  hint: run 'oxbow pool convert' once you will not go back to 0.3.0 or older\n");
+	if (js_true(js_get(health, "can_convert_pools")))
+		show_remark(cli, "  Format 4 is made for SSDs, and there is no way back. 'oxbow pool convert "
+				 "--dry-run' finds hard disks.");
 	if (js_length(js_get(health, "nodes")) > 1) {
 		printf("\n");
 		show_list(cli, &all[HEALTH], "nodes", node_columns, ARRAY_COUNT(node_columns));

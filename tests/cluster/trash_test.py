@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The trash and the protection of volumes, with real daemons.
 
-    tests/cluster/trash_test.py [--mixed] [NAME ...]      --mixed: the test that needs release 0.3.0
+    tests/cluster/trash_test.py [--mixed] [NAME ...]      --mixed: the tests that need older releases
 """
 import os
 import shutil
@@ -12,6 +12,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import encryption  # noqa: E402
 import harness  # noqa: E402
+from backup.backup_site import file_with  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-4333-8444-555555555555"
@@ -115,6 +116,97 @@ def a_revert_is_undone_and_its_repeat_keeps_nothing_more():
         first.cli("replica", "remove", "db-before", "p2", "--yes", "--wait")
         first.cli("replica", "add", "db-before", "p2", "--wait")
         clusters.scrub_finds_nothing(first, "db-before")
+
+
+def a_revert_is_undone_in_place():
+    with clusters.cluster(encryption.keyed_node, alive=True) as (directory, nodes):
+        first = nodes[0]
+        first.cli("cluster", "set", "--trash-for", "1d")
+        first.cli("target", "add", "t", os.path.join(directory, "target"), "--passphrase-file", file_with(first, "phrase", b"long enough to pass"))
+        for name in PLACES:
+            volume_id, new = make(first, name, "--encrypt", "--label", "deletion/protected=true")[0], f"{name}2"
+            first.refuses("has nothing from a revert", "volume", "revert", name, "--undo", "--yes")
+            first.cli("volume", "grow", name, "--size", "256M")
+            first.qemu_io(name, "write -P 7 200M 4K")
+            first.api.close_wait("volume", name)
+            expect(f"oxbow volume revert {name} --undo" in (said := first.text("volume", "revert", f"{name}@s", "--yes")), said)
+            wait_until(lambda n=name: trash(first, n)[0]["used_bytes"] >= MIB, "the space that the entry holds")
+            first.cli("volume", "rename", name, new)
+            first.qemu_io(new, "write -P 8 4M 4K")
+            first.cli("backup", "create", new, "reverted", "--wait")
+            client = first.nbd_client(new)
+            first.refuses("in use", "volume", "revert", new, "--undo", "--yes")
+            client.shutdown()
+            before, head_id = (settings_of(first, new)[0][:3], first.api.snapshots(new)), harness.new_id()
+            for node in nodes:
+                node.cli("volume", "revert", volume_id, "--undo", "--yes", "--id", head_id)
+            first.refuses("already belongs", "volume", "revert", f"{new}@s", "--yes", "--id", head_id)
+            first.qemu_io(new, "read -P 2 0 1M", "read -P 0 4M 4K", "read -P 7 200M 4K")
+            expect(settings_of(first, new)[0][:3] == before[0], "its id, labels or limits")
+            expect([s["id"] for s in first.api.snapshots(new)] == [s["id"] for s in before[1]], "its snapshots")
+            first.cli("backup", "create", new, "undone", "--wait")
+            first.cli("backup", "restore", f"{new}@undone", f"{name}-back", "--wait", *PLACES[name])
+            first.qemu_io(f"{name}-back", "read -P 2 0 1M", "read -P 0 4M 4K", "read -P 7 200M 4K")
+
+            first.cli("volume", "grow", new, "--size", "257M")
+            expect("keeps its size" in (said := first.text("volume", "revert", new, "--undo", "--yes")), said)
+            first.qemu_io(new, "read -P 1 0 1M", "read -P 8 4M 4K", "read -P 0 200M 4K")
+            first.api.close_wait("volume", new)
+            first.refuses("no snapshot", "volume", "revert", f"{new}@typo", "--yes")
+            first.cli("volume", "revert", new, "--undo", "--yes", "--purge")
+            holds(first, new, 2)
+            first.refuses("cannot undo the latest revert", "volume", "revert", new, "--undo", "--yes")  # and takes no older entry
+        first.cli("snapshot", "create-group", "both", "db2", "solo2")
+        first.cli("volume", "revert", "db2@both", "--yes")
+        expect("only db2 was changed" in (said := first.text("volume", "revert", "db2", "--undo", "--yes")), said)
+        first.cli("volume", "revert", "db2@s", "--yes")
+        first.cli("volume", "revert", "db2", "--undo", "--yes")
+        holds(first, "db2", 2)
+        clusters.replicas_are_sound_and_equal(nodes, first.api.volume("db2")["id"])
+
+
+def deletions_and_settings_say_what_they_affect():
+    with clusters.cluster(alive=True) as (directory, (first, _, last)):
+        expect("means 7 seconds" in (said := first.text("cluster", "set", "--trash-for", "7")), said)
+        expect("warning" not in (said := first.text("cluster", "set", "--trash-for", "7d")), said)
+        first.cli("target", "add", "t", os.path.join(directory, "target"))
+        for name in PLACES:
+            make(first, name)
+            expect("unprotect" in (said := first.text("volume", "label", name, "deletion/protected=no")), said)
+            expect("warning" not in (said := first.text("volume", "label", name, "deletion/protected=false")), said)
+            first.cli("volume", "revert", f"{name}@s", "--yes")
+            first.api.clone(f"{name}@s", f"{name}-clone")
+            first.cli("backup", "create", f"{name}@s", "b", "--wait")
+            wait_until(lambda n=name: first.api.snapshot(f"{n}@s")["backup_base_for"], "the backup's record")
+            said = first.text("snapshot", "delete", f"{name}@s")
+            expect(all(part in said for part in (f"next backup of {name} to t", f"them: {name}-clone", "Undoing a revert")), said)
+            first.cli("volume", "revert", name, "--undo", "--yes")
+            holds(first, name, 2)
+        for words, wanted in ((("volume", "restore", "db"), "oxbow trash restore"), (("trash", "empty"), "oxbow trash purge")):
+            expect(wanted in (said := first.text(*words, status=2)), said)
+
+        first.cli("node", "maintenance", last.name, "--wait")
+        last.stop()
+        first.cli("volume", "delete", "db", "--yes")
+        expect("is from a deletion" in (said := first.text("trash", "restore", "db", status=1)) and "--undo" in said, said)
+        first.cli("trash", "restore", next(e["id"] for e in trash(first, "db") if e["cause"] == "delete"))
+        wait_until(lambda: f"oxbow node uncordon {last.name}" in first.text("volume", "why", "db"), "the advice")
+
+
+@harness.pool_format(3)
+def an_undo_is_refused_beside_release_0_4_0():
+    with clusters.cluster(alive=True) as (_, (first, _, last)):
+        first.cli("cluster", "set", "--trash-for", "1d")
+        make(first, "db")
+        last.program = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
+        last.restart()
+        wait_until(lambda: "older release" in first.text("volume", "revert", "db", "--undo", "--yes", status=1), "the older node")
+        expect("--undo" not in (said := first.text("volume", "revert", "db@s", "--yes")) and "undelete db NEW" in said, said)
+        last.refuses("too old", "volume", "revert", "db", "--undo", "--yes")
+        last.program = harness.OXBOWD
+        last.restart()
+        wait_until(lambda: first.oxbow("volume", "revert", "db", "--undo", "--yes", check=False).returncode == 0, "the upgrade")
+        holds(first, "db", 2)
 
 
 def the_trash_outlasts_a_key_the_metastore_and_a_node():
@@ -307,6 +399,8 @@ TESTS = [
     an_undeleted_volume_names_the_snapshots_that_have_lost_their_group,
     a_volume_comes_back_whole_and_replaces_nothing,
     a_revert_is_undone_and_its_repeat_keeps_nothing_more,
+    a_revert_is_undone_in_place,
+    deletions_and_settings_say_what_they_affect,
     the_trash_outlasts_a_key_the_metastore_and_a_node,
     the_trash_counts_as_free_gives_way_to_writes_and_expires,
     harness.in_format(3, the_trash_counts_as_free_gives_way_to_writes_and_expires),
@@ -318,5 +412,5 @@ TESTS = [
 
 if __name__ == "__main__":
     if "--mixed" in sys.argv:
-        sys.exit(harness.run_tests([release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off], []))
+        sys.exit(harness.run_tests([release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off, an_undo_is_refused_beside_release_0_4_0], []))
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -22,5 +22,11 @@ int volume_labels_patch(struct call *c)
 	const struct fact_node *older = trash_older_node(node_facts(c->api->node));
 	if (older && js_text(js_get(c->labels, LABEL_PROTECTED)))
 		result_warn(c, "node %s ignores the protection until it is upgraded", older->name);
+	const char *value = js_text(js_get(c->labels, LABEL_PROTECTED));
+	if (value && strcmp(value, "true") != 0 && strcmp(value, "false") != 0)
+		result_warn(c,
+			    "%s is protected from deletion: every value but \"false\" protects it. To end "
+			    "that: oxbow volume unprotect %s",
+			    v.info.name, v.info.name);
 	return 0;
 }

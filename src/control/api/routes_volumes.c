@@ -525,8 +525,17 @@ static int snapshot_result(struct call *c, int err, const struct node_snapshot *
 int snapshot_show(struct call *c)
 {
 	struct node_snapshot s;
-	int err = node_snapshot_get(c->api->node, param(c, 0), &s, &c->why);
-	return snapshot_result(c, err, &s);
+	const int err = snapshot_result(c, node_snapshot_get(c->api->node, param(c, 0), &s, &c->why), &s);
+	if (err || !node_facts(c->api->node))
+		return err;
+	js_set(c->result, "backup_base_for", js_array());
+	document_for_each(d, node_facts(c->api->node), DOCUMENT_LAST_BACKUP)
+	{
+		const struct uuid base_id = document_uuid(d->value, "snapshot");
+		if (uuid_equal(&base_id, &s.info.id))
+			js_push_text(js_get(c->result, "backup_base_for"), document_text(d->value, "target"));
+	}
+	return 0;
 }
 
 int snapshot_patch(struct call *c)

@@ -318,8 +318,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 	if (f->keeps_restarting && (h.health < HEALTH_UNKNOWN || h.cause == WHY_STARTING))
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_RESTARTING);
 	h.is_due_to_maintenance = h.health == HEALTH_DEGRADED && h.cause == WHY_TOO_FEW_REPLICAS &&
-				  h.in_sync + t.in_maintenance >= h.wanted && !t.full && !t.file_deleted &&
-				  !f->has_unreadable_blocks && !f->replicas_differ &&
+				  h.in_sync + t.in_maintenance + f->awaited_count >= h.wanted && !t.full &&
+				  !t.file_deleted && !f->has_unreadable_blocks && !f->replicas_differ &&
 				  !f->restore.is_stalled && !f->restore.is_stopped && !f->broken_mount_node;
 	assert(h.health != HEALTH_HEALTHY || (is_known && h.in_sync && h.in_sync >= h.wanted));
 	return h;

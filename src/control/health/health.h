@@ -204,6 +204,8 @@ struct volume_health_facts {
 	uint64_t since_ns;	  /* the primary has been unreachable, or has not served */
 	uint64_t waited_ms;	  /* the longest wait of a client that is still going on */
 	uint32_t wanted;	  /* 0: its replicas are placed by hand */
+	uint32_t awaited_count;	  /* replicas that it lacks, and that nodes in maintenance could take */
+	const char *awaited_node; /* one of those */
 	uint32_t min_in_sync;
 	uint32_t replica_count; /* a local volume has one */
 	struct replica_health_facts replicas[HEALTH_REPLICAS_MAX];

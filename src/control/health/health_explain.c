@@ -262,6 +262,15 @@ static void explain_too_few(const struct volume_health_facts *f, const struct vo
 	const struct replica_health_facts *bad = first(f, h, REPLICA_OFFLINE);
 	bad = bad ? bad : first(f, h, REPLICA_FAILED);
 	explain_count(h, out);
+	if (h->is_due_to_maintenance && !bad && f->awaited_count) {
+		size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used, ", because %s is in maintenance",
+			 f->awaited_node);
+		PUT(out->advice, "Oxbow adds a replica there when the maintenance ends. To end it");
+		PUT(out->command, "oxbow node uncordon %s", f->awaited_node);
+		out->needs_attention = false;
+		return;
+	}
 	if (h->is_due_to_maintenance && bad && bad->in_maintenance) {
 		size_t used = strlen(out->message);
 		snprintf(out->message + used, sizeof(out->message) - used, ", because %s is in maintenance",

@@ -207,6 +207,31 @@ static void restore_facts(const struct survey *s, const struct volume_report *vo
 	v->facts.restore.message = v->facts.restore.is_stalled ? restore->message : "";
 }
 
+/* A volume that was made or undeleted during a maintenance has no replica on that node yet. */
+static void awaited_note(const struct survey *s, struct subject *v)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	struct volume_health_facts *f = &v->facts;
+	const struct fact_node *node;
+	const struct fact_pool *pool;
+	if (!facts || f->replica_count >= u64_min(f->wanted, HEALTH_REPLICAS_MAX))
+		return;
+	list_for_each (node, &facts->nodes, link) {
+		bool has_pool = false, has_replica = false;
+		if (node->duty != DUTY_MAINTENANCE || f->replica_count + f->awaited_count == f->wanted)
+			continue;
+		list_for_each (pool, &facts->pools, link) {
+			if (!uuid_equal(&pool->node_id, &node->id))
+				continue;
+			has_pool = true;
+			for (uint32_t i = 0; i < f->replica_count; i++)
+				has_replica |= uuid_equal(&v->pool_ids[i], &pool->id);
+		}
+		if (has_pool && !has_replica && !f->awaited_count++)
+			f->awaited_node = node_call(s->api->node, &node->id, v->nodes[f->replica_count]);
+	}
+}
+
 static void replicated_facts(const struct survey *s, const struct volume_report *volume, struct subject *v)
 {
 	static const enum replica_set_role roles[] = {
@@ -227,6 +252,7 @@ static void replicated_facts(const struct survey *s, const struct volume_report 
 	if (told) {
 		primary_take(&v->facts, told);
 		replicas_from_primary(s, v, told);
+		awaited_note(s, v);
 	}
 	/* A primary that responds, and still does not know that it is one, gets no news from the metastore. */
 	const struct elsewhere_node *primary = elsewhere_find(s->nodes, &v->primary_id);
