@@ -55,6 +55,16 @@ static const struct {
 	{"snapshot", "revert", "use 'oxbow volume revert VOLUME@SNAPSHOT'"},
 	{"snapshot", "restore", "use 'oxbow volume revert VOLUME@SNAPSHOT'"},
 	{"snapshot", "clone", "use 'oxbow volume clone VOLUME@SNAPSHOT NEW'"},
+	{"volume", "restore",
+	 "for a deleted volume use 'oxbow trash restore NAME', for a backup 'oxbow backup restore', and for "
+	 "a snapshot 'oxbow volume revert VOLUME@SNAPSHOT'"},
+	{"volume", "undo",
+	 "for a revert use 'oxbow volume revert VOLUME --undo', and for a deletion 'oxbow trash restore "
+	 "NAME'"},
+	{"trash", "empty",
+	 "the trash's space already counts as free; to erase an entry now, use 'oxbow trash purge NAME'"},
+	{"trash", "undelete", "use 'oxbow trash restore NAME'"},
+	{"trash", "delete", "use 'oxbow trash purge NAME'"},
 	{"libvirt", "detach", "use 'virsh detach-disk GUEST TARGET --persistent'"},
 	{"volume", "snapshot", "use 'oxbow snapshot create VOLUME NAME'"},
 	{"volume", "attach", "use 'oxbow attach VOLUME'"},

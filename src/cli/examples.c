@@ -50,6 +50,7 @@ static const struct {
 	{"volume flatten db-test --wait", NULL},
 	{"volume trim db", NULL},
 	{"volume revert db@monday", NULL},
+	{"volume revert db --undo", "Take that back"},
 	{"volume import debian.qcow2 web --size 20G", NULL},
 	{"volume import https://example.com/nas.img.xz", "Download an image into the volume nas"},
 	{"volume export db db.qcow2", NULL},
@@ -152,6 +153,8 @@ static const struct {
 	{"schedule delete nightly", NULL},
 
 	{"trash list", NULL},
+	{"trash restore db", NULL},
+	{"trash restore db db-old", "Under another name, if there is a new db"},
 	{"trash purge db", NULL},
 
 	{"nvme list db", NULL},

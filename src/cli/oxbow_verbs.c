@@ -110,9 +110,11 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
 	[OPT_STANDBY_INTERVAL] = {"interval", "DURATION", "how often a standby looks for a new backup [1m]"},
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
-	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT", "raw or qcow2; for an import also vmdk or vhdx"},
+	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT",
+			      "raw or qcow2; for an import also vmdk, vhdx, vhd or vdi"},
 	[OPT_CHECKSUM] = {"checksum", "CHECKSUM",
-			  "import only if FILE, before decompression, has this SHA-256 or SHA-512"},
+			  "import only if FILE, before decompression, has this SHA-256 or SHA-512; or give a "
+			  "line of SHA256SUMS, or that file"},
 	[OPT_REPLACE_FILE] = {"force", NULL, "replace the file if it exists"},
 	[OPT_RESTORE_ALL] =
 		{"all", NULL,
@@ -351,6 +353,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 		{"writers", "one|many",
 		 "declare whether several hosts may write at once, as with a cluster file system [one]"},
 	[OPT_PURGE] = {"purge", NULL, "skip the trash, so that this cannot be undone"},
+	[OPT_UNDO] = {"undo", NULL, "bring back the content from before the latest revert"},
 	[OPT_MAX_REBUILDS] = {"max-rebuilds", "N",
 			      "volumes in the cluster that get a new replica at once, 1 to 256 [8]"},
 	[OPT_CAP_COUNT] = {"count", "N", "the number of snapshots; 0: no cap"},
@@ -429,12 +432,13 @@ const struct verb verbs[] = {
 	{"volume", "flatten", "VOLUME", "make a clone independent of its origin", NULL, OPTIONS(OPT_CANCEL, OPT_WAIT), 0, 1, 1, volume_flatten},
 	{"volume", "trim", "VOLUME", "give the space of deleted files back to the pools",
 	 "This is for Kubernetes; on a host, run fstrim. The CSI driver trims the file system where it has mounted it, and the command waits for that. Data that a snapshot holds is not freed.", 0, 0, 1, 1, volume_trim},
-	{"volume", "revert", "VOLUME@SNAPSHOT", "revert a volume to a snapshot, discarding later writes",
-	 "Newer snapshots are kept. A replicated volume goes back to a snapshot other than its latest by copying what differs, and keeps its size. The previous content goes to the trash, if the cluster has one.", OPTIONS(OPT_YES, OPT_ID, OPT_PURGE), 0, 1, 1,
+	{"volume", "revert", "VOLUME[@SNAPSHOT]", "revert a volume to a snapshot, discarding later writes, or undo that",
+	 "Newer snapshots are kept. A replicated volume goes back to a snapshot other than its latest by copying what differs, and keeps its size. The previous content goes to the trash, if the cluster has one.\n"
+	 "With --undo, name only the volume. What differs is copied back from the trash. The volume keeps its name, snapshots and settings, and does not shrink. A second --undo takes the first one back.", OPTIONS(OPT_UNDO, OPT_YES, OPT_ID, OPT_PURGE), 0, 1, 1,
 	 volume_revert},
-	{"volume", "import", "FILE [NAME]", "create a volume from a raw, qcow2, VMDK or VHDX image",
-	 "FILE is a file or block device on this host, an HTTP(S) URL, or '-' for standard input. It may be compressed with xz, gzip or zstd; its format is told from its content. Without NAME the volume is named after it. Formats other than raw need qemu-img and qemu-nbd.",
-	 OPTIONS(OPT_IMAGE_FORMAT, OPT_CHECKSUM, OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID), 0, 1, 2, volume_import},
+	{"volume", "import", "FILE [NAME]", "create a volume from a raw, qcow2, VMDK, VHDX, VHD or VDI image",
+	 "FILE is a file or block device on this host, an HTTP(S) URL, or '-' for standard input. It may be compressed with xz, gzip, zstd or bzip2; its format is told from its content. Without NAME the volume is named after it. Formats other than raw need qemu-img and qemu-nbd.",
+	 OPTIONS(OPT_IMAGE_FORMAT, OPT_CHECKSUM, OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID), 0, 1, 2, volume_import},
 	{"volume", "export", "VOLUME[@SNAPSHOT] FILE", "write a volume or snapshot to a raw or qcow2 image",
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
@@ -627,6 +631,7 @@ const struct verb verbs[] = {
 	{"schedule", "delete", "NAME...", "delete a schedule; its snapshots and backups stay", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, schedule_delete},
 
 	{"trash", "list", "[NAME]", "list the deleted volumes that can be brought back", NULL, 0, 0, 0, 1, trash_list_run},
+	{"trash", "restore", "NAME [NEW]", "bring a deleted volume back", "The same as 'oxbow volume undelete'. To undo a revert in place, use 'oxbow volume revert VOLUME --undo'.", 0, 0, 1, 2, volume_undelete},
 	{"trash", "purge", "NAME", "delete a volume from the trash for good", "NAME is as for 'oxbow volume undelete'.", OPTIONS(OPT_YES), 0, 1, 1, trash_purge_run},
 
 	{"nvme", "list", "[VOLUME]", "list the hosts that are connected over NVMe", NULL, 0, 0, 0, 1, nvme_list},

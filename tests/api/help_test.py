@@ -30,7 +30,8 @@ node pools; volume create db; volume create wal; volume list; volume list; volum
 volume limit; volume limit; volume label; volume label; volume set; volume set; volume clients; volume why; volume allow
 volume disallow; volume unreserve; replica list; nvme list; ublk list; lease take; lease show; lease release; lease revoke
 lease forget; libvirt disk; snapshot create db monday; snapshot list; snapshot show; snapshot usage; snapshot cap; volume extents
-volume clone; volume flatten; volume rename; volume revert db@monday; snapshot create-group; snapshot list-groups
+volume clone; volume flatten; volume rename; volume revert db@monday
+volume revert db --undo; snapshot create-group; snapshot list-groups
 snapshot delete-group; volume scrub; volume accept-damage; volume export; volume import debian; target add offsite file; target list
 target show; target check; backup create db monday; backup list; backup show; backup verify; backup restore db@monday db-new
 backup restore db@monday --into; backup restore db db-standby; volume promote db-standby; backup export; schedule create
@@ -39,7 +40,8 @@ backup create db; job watch; backup delete; target remove; snapshot delete db; j
 token create; token list; token revoke; notify add chat; notify update; notify show; notify list; notify remove; notify add mail
 notify add alive; sso show; sso disable; key list; cluster rebalance; volume move; volume unpin; node cordon
 node drain node-c --dry-run; node maintenance; node uncordon; events --about; audit; metrics; status; ready; version; support
-snapshot create db; snapshot create-group; volume delete; trash list"""
+snapshot create db; snapshot create-group; volume delete; trash list
+trash restore"""
 
 # These act on the machine itself, and so are only parsed.
 ON_THIS_HOST = ("attach ", "detach ", "attachment ", "libvirt ", "snapshot mount ", "backup mount ", "generate ")
