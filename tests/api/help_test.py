@@ -30,18 +30,16 @@ node pools; volume create db; volume create wal; volume list; volume list; volum
 volume limit; volume limit; volume label; volume label; volume set; volume set; volume clients; volume why; volume allow
 volume disallow; volume unreserve; replica list; nvme list; ublk list; lease take; lease show; lease release; lease revoke
 lease forget; libvirt disk; snapshot create db monday; snapshot list; snapshot show; snapshot usage; snapshot cap; volume extents
-volume clone; volume flatten; volume rename; volume revert db@monday
-volume revert db --undo; snapshot create-group; snapshot list-groups
-snapshot delete-group; volume scrub; volume accept-damage; volume export; volume import debian; target add offsite file; target list
-target show; target check; backup create db monday; backup list; backup show; backup verify; backup restore db@monday db-new
-backup restore db@monday --into; backup restore db db-standby; volume promote db-standby; backup export; schedule create
-schedule create; schedule list; schedule show; schedule update; schedule pause; schedule resume; schedule run; schedule delete
-backup create db; job watch; backup delete; target remove; snapshot delete db; job list; job throttle; job throttle; token create
-token create; token list; token revoke; notify add chat; notify update; notify show; notify list; notify remove; notify add mail
-notify add alive; sso show; sso disable; key list; cluster rebalance; volume move; volume unpin; node cordon
-node drain node-c --dry-run; node maintenance; node uncordon; events --about; audit; metrics; status; ready; version; support
-snapshot create db; snapshot create-group; volume delete; trash list
-trash restore"""
+volume clone; volume flatten; volume rename; snapshot create-group; snapshot list-groups; snapshot delete-group; volume scrub
+volume accept-damage; volume export; volume import debian; target add offsite file; target list; target show; target check
+backup create db monday; backup list; backup show; backup verify; backup restore db@monday db-new; backup restore db@monday --into
+backup restore db db-standby; volume promote db-standby; backup export; schedule create; schedule create; schedule list; schedule show
+schedule update; schedule pause; schedule resume; schedule run; schedule delete; backup create db; job watch; backup delete
+target remove; job list; job throttle; job throttle; token create; token create; token list; token revoke; notify add chat
+notify update; notify show; notify list; notify remove; notify add mail; notify add alive; sso show; sso disable; key list
+cluster rebalance; volume move; volume unpin; node cordon; node drain node-c --dry-run; node maintenance; node uncordon
+events --about; audit; metrics; status; ready; version; support; snapshot create db; snapshot create-group; volume delete; trash list
+trash restore; volume revert db@monday; volume revert db --undo; snapshot delete db"""
 
 # These act on the machine itself, and so are only parsed.
 ON_THIS_HOST = ("attach ", "detach ", "attachment ", "libvirt ", "snapshot mount ", "backup mount ", "generate ")
