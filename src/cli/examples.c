@@ -132,7 +132,7 @@ static const struct {
 	{"backup restore db@monday db-new --wait", "Into a new volume"},
 	{"backup restore db@monday --into db --wait", "Over the content of db"},
 	{"backup restore db db-old --at 'yesterday 14:30'", "To a time, if its schedule has --every"},
-	{"backup restore db db-standby --standby", "Into a standby, which follows new backups"},
+	{"backup restore db db-standby --standby --wait", "Into a standby, which follows new backups"},
 	{"backup restore --all --wait", "Everything, after losing the cluster"},
 	{"backup verify db", NULL},
 	{"backup delete db@monday", NULL},
