@@ -231,7 +231,9 @@ static void value_offer(struct completion *c, const struct option_text *o, const
 		rule_offer(c, &(struct rule){.source = r->source == &backed_up ? &backups : &snapshots});
 	} else if (r) {
 		/* In brackets, as in "[VOLUME@NAME [NEW]]", the volume may stand alone. */
-		c->suffix = form[length] == '@' && !is_optional ? "@" : "";
+		const bool is_revert =
+			!o && has_option(c->line.verb->options, OPT_UNDO) && !c->line.cli.values[OPT_UNDO];
+		c->suffix = (form[length] == '@' && !is_optional) || is_revert ? "@" : "";
 		rule_offer(c, r);
 	} else if (islower((unsigned char)*placeholder)) {
 		words_offer(c, placeholder);
