@@ -198,7 +198,8 @@ def published_images_go_in_unless_they_are_cut_off_or_name_other_files():
         expect_same(raw, node.uri("wide"))
         node.api.close_wait("volume", "wide")
         node.oxbow("volume", "delete", "wide", "--yes")
-        expect("the program zstd" in node.text("volume", "import", f"{made}.zst", "x", status=1, env={"PATH": "/nonexistent"}), "without zstd")
+        expect("the program zstd" in node.text("volume", "import", f"{made}.zst", "x", status=1, env={"PATH": "/nonexistent"}),
+               "without zstd")
         expect("TMPDIR" in node.text("volume", "import", f"{made}.zst", "x", status=1, env={"TMPDIR": "/nonexistent"}), "without TMPDIR")
         expect("without decompressing" in node.text("volume", "import", f"{made}.zst", "--image-format", "raw"), "no warning")
         expect_same(f"{made}.zst", node.uri("e.vmdk.zst"))
@@ -216,19 +217,22 @@ def images_of_other_hypervisors_go_in_and_stay_within_their_folder():
     with site() as node:
         raw = raw_file(node, "disk.raw", 3 * MIB, (0, 100 * KIB), (3 * MIB - 128 * KIB, 128 * KIB))
         for file, *options in (("a.vdi", "vdi"), ("b.vhd", "vpc", "-o", "force_size=on"),
-                               ("c.vhd", "vpc", "-o", "force_size=on,subformat=fixed"), ("d.vmdk", "vmdk", "-o", "subformat=monolithicFlat")):
+                               ("c.vhd", "vpc", "-o", "force_size=on,subformat=fixed"),
+                               ("d.vmdk", "vmdk", "-o", "subformat=monolithicFlat")):
             made = pathlib.Path(node.directory, file)
             qemu_img("convert", "-f", "raw", "-O", *options, raw, made)
             expect(node.oxbow("volume", "import", str(made), "--label", "tier=gold")["labels"] == {"tier": "gold"}, "its labels")
             expect_same(raw, node.uri(made.stem))
         vdi, vhd, fixed, descriptor = (pathlib.Path(node.directory, name).read_bytes() for name in ("a.vdi", "b.vhd", "c.vhd", "d.vmdk"))
-        expect("rename" in (said := node.text("volume", "import", file_with(node, "\u00dce.vhd.bz2", bz2.compress(fixed)), "--size", "3M")), said)
+        said = node.text("volume", "import", file_with(node, "\u00dce.vhd.bz2", bz2.compress(fixed)), "--size", "3M")
+        expect("rename" in said, said)
         expect_same(raw, node.uri("e"))
         os.symlink(raw, os.path.join(node.directory, "link"))
         for wanted, data in (("truncated", vdi[:-100]), ("truncated", vhd[:-MIB - 1024]), ("parent file", vhd[:63] + b"\4" + vhd[64:]),
                              ("other files", descriptor.replace(b"d-flat.vmdk", raw.encode())),
                              ("other files", descriptor.replace(b'.vmdk" 0', b'.vmdk" 8')),
-                             ("other files", descriptor.rstrip(b"\0") + b'RW 8 FLAT "disk.raw" 0\n'), ("other files", gzip.compress(descriptor)),
+                             ("other files", descriptor.rstrip(b"\0") + b'RW 8 FLAT "disk.raw" 0\n'),
+                             ("other files", gzip.compress(descriptor)),
                              ("not a regular file", descriptor.replace(b"d-flat.vmdk", b"link")),
                              ("truncated", descriptor.replace(b"RW 6144", b"RW 6145"))):
             refused(node, wanted, "volume", "import", file_with(node, "bad", data))

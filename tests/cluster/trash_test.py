@@ -122,7 +122,8 @@ def a_revert_is_undone_in_place():
     with clusters.cluster(encryption.keyed_node, alive=True) as (directory, nodes):
         first = nodes[0]
         first.cli("cluster", "set", "--trash-for", "1d")
-        first.cli("target", "add", "t", os.path.join(directory, "target"), "--passphrase-file", file_with(first, "phrase", b"long enough to pass"))
+        phrase = file_with(first, "phrase", b"long enough to pass")
+        first.cli("target", "add", "t", os.path.join(directory, "target"), "--passphrase-file", phrase)
         for name in PLACES:
             volume_id, new = make(first, name, "--encrypt", "--label", "deletion/protected=true")[0], f"{name}2"
             first.refuses("has nothing from a revert", "volume", "revert", name, "--undo", "--yes")
