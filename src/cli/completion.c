@@ -231,7 +231,9 @@ static void value_offer(struct completion *c, const struct option_text *o, const
 		rule_offer(c, &(struct rule){.source = r->source == &backed_up ? &backups : &snapshots});
 	} else if (r) {
 		/* In brackets, as in "[VOLUME@NAME [NEW]]", the volume may stand alone. */
-		c->suffix = form[length] == '@' && !is_optional ? "@" : "";
+		const bool is_revert =
+			!o && has_option(c->line.verb->options, OPT_UNDO) && !c->line.cli.values[OPT_UNDO];
+		c->suffix = (form[length] == '@' && !is_optional) || is_revert ? "@" : "";
 		rule_offer(c, r);
 	} else if (islower((unsigned char)*placeholder)) {
 		words_offer(c, placeholder);
@@ -257,7 +259,7 @@ static void commands_offer(struct completion *c)
 	for (const struct verb *v = verbs; v < verbs + verb_count; v++) {
 		if (!noun)
 			offer(c, v->noun, v->name ? "" : v->summary);
-		else if (strcmp(v->noun, noun) == 0 && v->name)
+		else if (strcmp(v->noun, noun) == 0 && v->name && !v->run_by)
 			offer(c, v->name, v->summary);
 	}
 }

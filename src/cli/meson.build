@@ -9,6 +9,7 @@ cli_sources = files(
   'completion.c',
   'console.c',
   'event_output.c',
+  'examples.c',
   'health_output.c',
   'host/oxbow_archive.c',
   'host/oxbow_attach.c',

@@ -41,6 +41,20 @@ static void throttle_set(struct js *job, const struct js *rates)
 	js_set_text(job, "throttle", bytes_per_s ? text : NULL);
 }
 
+/* A pool that waits for its conversion has no job yet. */
+static void conversions_remark(struct cli *cli)
+{
+	struct answer a = daemon_get_any(cli, "/v1/pools?all=true", "", "");
+	const struct js *pools = js_get(a.body, "pools");
+	for (size_t i = 0; i < js_length(pools); i++) {
+		const struct js *pool = js_at(pools, i);
+		if (*js_path_text(pool, "format.note") && !js_true(js_path(pool, "format.is_kept")))
+			show_remark(cli, "Pool %s/%s: %s.", js_path_text(pool, "node"),
+				    js_path_text(pool, "name"), js_path_text(pool, "format.note"));
+	}
+	answer_free(&a);
+}
+
 int job_list(struct cli *cli)
 {
 	char *target = mem_strdup(cli->values[OPT_ENDED_JOBS] ? "/v1/jobs?ended=true" : "/v1/jobs"),
@@ -61,6 +75,8 @@ int job_list(struct cli *cli)
 				    js_path_text(job, "subject"), js_path_text(job, "state"),
 				    js_path_text(job, "message"));
 	}
+	if (!js_length(jobs) && !cli->json && !cli->quiet)
+		conversions_remark(cli);
 	const struct js *scrubs = js_get(a.body, "automatic_scrubs");
 	for (size_t i = 0; i < js_length(scrubs); i++) {
 		const struct js *job = js_at(scrubs, i);
@@ -98,6 +114,28 @@ static struct answer job_find(struct cli *cli, const char *id)
 	}
 	free(target);
 	return a;
+}
+
+int job_show(struct cli *cli)
+{
+	static const struct column details[] = {{"ID", "id", COLUMN_TEXT},
+						{"Kind", "kind", COLUMN_TEXT},
+						{"Subject", "subject", COLUMN_TEXT},
+						{"State", "state", COLUMN_TEXT},
+						{"Message", "message", COLUMN_TEXT},
+						{"Hint", "hint", COLUMN_TEXT},
+						{"Done", "done_bytes", COLUMN_SIZE},
+						{"Total", "total_bytes", COLUMN_SIZE},
+						{"Node", "node", COLUMN_TEXT},
+						{"Pool", "pool", COLUMN_TEXT},
+						{"Replica", "replica", COLUMN_TEXT},
+						{"Target", "target", COLUMN_TEXT},
+						{"Created", "created", COLUMN_TIME},
+						{"Ended", "ended", COLUMN_TIME},
+						{"Cancellable", "is_cancellable", COLUMN_YES}};
+	struct answer a = answer_checked(cli, daemon_get_all(cli, target_of("/v1/jobs/", cli->args[0], "")));
+	show_details(cli, &a, details, ARRAY_COUNT(details));
+	return answer_done(&a);
 }
 
 /* A job that is not found has ended only if its node says so. */
