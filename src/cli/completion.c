@@ -62,7 +62,7 @@ static const struct rule {
 	{"--quorum", .words = "auto|majority|metastore"},
 	{"--level", .words = "info|warn|error"},
 	{"--kind", .words = "webhook|slack|discord|teams|telegram|gotify|ntfy|smtp|ping"},
-	{"--image-format", .words = "raw|qcow2|vmdk|vhdx"},
+	{"--image-format", .words = "raw|qcow2|vmdk|vhdx|vhd|vdi"},
 	{"--addressing", .words = "path|virtual"},
 	{"--block-size", .words = "512|4096"},
 	{"--replicas", .words = "auto|1|2|3"},

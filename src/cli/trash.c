@@ -131,7 +131,7 @@ int trash_list_run(struct cli *cli)
 }
 
 /* The nodes' clocks may differ, so which of several is the latest is for the user to say. */
-static const struct js *entry_find(struct cli *cli, struct answer *found)
+static const struct js *entry_find(struct cli *cli, bool means_deletion, struct answer *found)
 {
 	*found = entries_get(cli);
 	const struct js *entries = js_get(found->body, "entries");
@@ -142,6 +142,11 @@ static const struct js *entry_find(struct cli *cli, struct answer *found)
 		fail(EXIT_FAILED,
 		     "see 'oxbow trash list'; 'oxbow cluster settings' says for how long it keeps volumes",
 		     "\"%s\" is not in the trash", cli->args[0]);
+	size_t deletions = 0;
+	for (size_t i = 0; i < js_length(entries); i++)
+		deletions += js_path_is(js_at(entries, i), "cause", "delete");
+	if (means_deletion && deletions == 1 && !js_length(js_get(found->body, "left_out")))
+		return js_find(entries, "cause", "delete");
 	if (js_length(entries) > 1) {
 		struct text hint = {0};
 		text_printf(&hint, "give its ID from 'oxbow trash list %s':", cli->args[0]);
@@ -164,7 +169,7 @@ static const struct js *entry_find(struct cli *cli, struct answer *found)
 int trash_purge_run(struct cli *cli)
 {
 	struct answer found;
-	const struct js *entry = entry_find(cli, &found);
+	const struct js *entry = entry_find(cli, false, &found);
 	if (!confirm(cli, "Purge %s from the trash? This cannot be undone.", js_path_text(entry, "name"))) {
 		answer_free(&found);
 		return EXIT_FAILED;
@@ -179,7 +184,9 @@ int trash_purge_run(struct cli *cli)
 int volume_undelete(struct cli *cli)
 {
 	struct answer found;
-	const struct js *entry = entry_find(cli, &found);
+	/* 'trash restore db' asks for the deleted volume, not for what its reverts discarded. */
+	const struct js *entry =
+		entry_find(cli, cli->arg_count == 1 && strcasecmp(cli->noun_as_typed, "trash") == 0, &found);
 	struct js *body = js_object();
 	if (cli->arg_count > 1)
 		js_set_text(body, "name", cli->args[1]);
