@@ -3,8 +3,8 @@ ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM $BASE AS build
 WORKDIR /oxbow
-COPY scripts/deps scripts/
-RUN scripts/deps build console
+COPY scripts/deps scripts/progress scripts/
+RUN scripts/deps build csi console
 COPY . .
 RUN OXBOW_CONSOLE=required scripts/build shipped cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/shipped/cmd /programs
 

@@ -1,6 +1,6 @@
 # The thin way in: everything here is one call to meson, ninja or a script that says what it does.
 .DEFAULT_GOAL := build
-.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes sidecars delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications sites stability crowd compat rolling libvirt backups console arm64 lint format docs deb rpm image release debtest rpmtest releasetest workflows install uninstall clean
+.PHONY: help help-all build deps run check test-parts test-tools test-build test test-all asan tsan fuzz bench field lab-parts released-image lifetime kubernetes sidecars delete50 fifty-nodes lab cover soak mutate sim terabytes guest kill50 applications sites stability crowd compat rolling libvirt backups console screenshots arm64 lint format docs deb rpm image release debtest rpmtest releasetest workflows install uninstall clean
 
 FIRST := run build check test deb image install bench clean help-all
 DESCRIBED := sed -n 's/^\([a-z0-9-]*\):.*\#\# /\1\t/p' $(MAKEFILE_LIST) | expand -t 16
@@ -12,18 +12,15 @@ help-all:           ## list every target, with the long tests
 	@$(DESCRIBED)
 
 build:              ## make a release build in build/release
-	@scripts/deps build
-	@scripts/deps console || true # the daemon builds without its web console, and says so
+	@scripts/deps build csi 'console?'
 	@scripts/build release
 
 deps:               ## install the Debian packages needed to build and test
-	@scripts/deps build console linker test
+	@scripts/deps build csi console linker test
 
 run:                ## build, start three nodes in ./var with a replicated volume, print what to try; Ctrl-C stops them
-	@scripts/deps build run
-	@scripts/deps console || true
-	@[ -e build/release/cmd/oxbowd ] || echo "Building. This takes about a minute the first time."
-	@scripts/build release --quiet cmd/oxbowd cmd/oxbow
+	@scripts/deps build run 'console?'
+	@scripts/progress Building build/run.log scripts/build release cmd/oxbowd cmd/oxbow
 	@OXBOW_MAKE_PID=$$PPID exec scripts/demo up
 
 check: deps         ## run the quick part of `make test`, for the edit loop: under 3 minutes on 2 cores
@@ -31,7 +28,7 @@ check: deps         ## run the quick part of `make test`, for the edit loop: und
 
 # On a fresh machine, the tools of the tests are installed while the release is built.
 test-parts:
-	@scripts/deps build console linker
+	@scripts/deps build csi console linker
 	@$(MAKE) --no-print-directory --jobs 2 test-tools test-build
 
 test-tools: deps
@@ -61,7 +58,7 @@ fuzz: deps          ## run each fuzz target for FUZZ_SECONDS (60)
 	@tests/fuzz --seconds $(FUZZ_SECONDS) build/fuzz
 
 bench:              ## benchmark against other systems and update docs/performance.md; SHORT=1: fewer rounds; QUICK=1: one round, no update; ONLY=headline, many ...: some parts; peers: tests/bench/run --help
-	@scripts/deps build console test bench
+	@scripts/deps build csi console test bench
 	@scripts/build release
 	@scripts/build shipped --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-bench
 	@tests/bench/run $(if $(QUICK),--quick,$(if $(SHORT),--short --output docs/performance.md)) $(if $(ONLY),--only $(ONLY))
@@ -90,7 +87,7 @@ fifty-nodes: deps   ## run 50 daemons with 2,000 volumes on a real kube-apiserve
 	@tests/kubernetes/fifty_nodes $(if $(NODES),--nodes $(NODES)) $(if $(VOLUMES),--volumes $(VOLUMES))
 
 sidecars:           ## test the driver with the real CSI sidecars: those in OXBOW_SIDECARS, or else those of the chart's images
-	@scripts/deps build test image
+	@scripts/deps build csi test image
 	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
 	@scripts/build release --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
 	@OXBOW_SIDECARS=$${OXBOW_SIDECARS:-$$(tests/kubernetes/sidecars_pull)} tests/kubernetes/sidecars_test.py
@@ -100,7 +97,7 @@ delete50: lab-parts ## in such a cluster, delete the storage pod DELETIONS (50) 
 	@tests/kubernetes/delete50 --deletions $(DELETIONS)
 
 released-image:     ## build the container image of 0.2.0 from git history, for the lab
-	@scripts/deps build image
+	@scripts/deps build csi image
 	@tests/released/build 0.2.0 >/dev/null
 	@build/released-0.2.0/scripts/image
 
@@ -122,7 +119,7 @@ kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then
 
 # Threads share gcov's counters and lose increments, so a branch can come out negative. gcovr then warns and skips that branch.
 cover:              ## report line and branch coverage of the unit tests, in build/cover/report
-	@scripts/deps build test cover
+	@scripts/deps build csi test cover
 	@scripts/build cover
 	@meson test -C build/cover --no-rebuild --timeout-multiplier 10
 	@mkdir -p build/cover/report
@@ -205,8 +202,13 @@ console: deps       ## check the web console's types, and run all its tests in C
 	@tests/api/console_api_test.py
 	@scripts/console run console_test
 
+screenshots: deps   ## make the console's pictures in docs/ again: five minutes
+	@scripts/deps screenshots
+	@OXBOW_CONSOLE=required scripts/build release --quiet cmd/oxbowd cmd/oxbow
+	@scripts/console run screenshots
+
 arm64:              ## cross-compile for arm64 and run the unit tests under qemu-user
-	@scripts/deps build arm64
+	@scripts/deps build csi arm64
 	@scripts/arm64
 
 mutate: deps        ## measure how many mutations of the replication code the tests catch; MUTATE: options
@@ -246,15 +248,15 @@ docs:               ## regenerate docs/cli.md, the man page and the bash complet
 	@build/release/cmd/oxbow generate bash >dist/oxbow.bash
 
 deb:                ## build Debian packages in build/deb: daemon, client, CSI driver, Proxmox plugin and tools
-	@scripts/deps build console deb
+	@scripts/deps build csi console deb
 	@scripts/deb
 
 rpm:                ## build RPM packages in build/rpm
-	@scripts/deps build console rpm
+	@scripts/deps build csi console rpm
 	@scripts/rpm
 
 image:              ## build the container image build/image/oxbow.tar, without a container engine; IMAGE: its NAME:TAG; ARCH: amd64,arm64
-	@scripts/deps build console image
+	@scripts/deps build csi console image
 	@OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/build shipped --quiet cmd/oxbowd cmd/oxbow cmd/oxbow-csi
 	@case "$$(dpkg --print-architecture) $(ARCH)" in amd64*arm64*) scripts/deps arm64 image-arm64 && OXBOW_CONSOLE=$${OXBOW_CONSOLE:-required} scripts/arm64 --programs ;; esac
 	@ARCH=$(ARCH) scripts/image $(IMAGE)

@@ -25,7 +25,7 @@ executable('oxbow-bench', 'oxbow-bench.c', bench_sources, client_sources,
   include_directories: inc, dependencies: [nvme_host_dep, host_dep, host_text_dep, js_dep, dependency('libcurl')], build_by_default: products,
   install: true)
 
-if products
+if products and get_option('csi')
   # It runs inside nfs-ganesha, which has no sanitizer's library.
   ganesha_preload = shared_module('oxbow-ganesha', '../src/csi_server/ganesha_preload.c', '../src/csi_server/fs_reserve.c',
     include_directories: inc, name_prefix: '', override_options: ['b_sanitize=none'],

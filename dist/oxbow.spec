@@ -12,7 +12,7 @@ Name:           oxbow
 Version:        0.5.0~dev
 Release:        1%{?dist}
 Summary:        Replicated block store (daemon)
-License:        Apache-2.0 AND MIT
+License:        Apache-2.0
 Source0:        oxbow-%{version}.tar.gz
 ExclusiveArch:  x86_64 aarch64
 
@@ -21,7 +21,7 @@ BuildRequires:  pkgconfig(blkid) pkgconfig(cjose) pkgconfig(expat) pkgconfig(gnu
 BuildRequires:  pkgconfig(libcurl) >= 7.85 pkgconfig(liblz4) pkgconfig(libmicrohttpd) pkgconfig(libprotobuf-c) pkgconfig(liburing)
 BuildRequires:  pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl) >= 3.0 pkgconfig(sqlite3) pkgconfig(zlib)
 %if %{with console}
-BuildRequires:  nodejs >= 18 /usr/bin/npm
+BuildRequires:  /usr/bin/esbuild
 %endif
 Requires:       oxbow-client = %{version}-%{release}
 Requires(pre):  /usr/sbin/groupadd
@@ -64,7 +64,7 @@ with fault injection.
 
 %build
 %{?set_build_flags}
-# npm fetches the web console's libraries. "rpmbuild --without console" needs no network.
+# "rpmbuild --without console" is for distributions that have no esbuild.
 export OXBOW_CONSOLE=%{?with_console:required}%{!?with_console:no}
 meson setup --prefix=%{_prefix} --buildtype=plain -Db_pie=true -Dwerror=false obj
 scripts/optimise obj

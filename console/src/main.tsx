@@ -1,8 +1,6 @@
 // The web console's entry: the login, or the pages.
-import "uplot/dist/uPlot.min.css";
 import "./style.css";
-import { render } from "preact";
-import { useEffect, useState } from "preact/hooks";
+import { render, useEffect, useState } from "view";
 import { ApiError, type Schemas, asApiError, change, token } from "./api";
 import { forgetAnswers } from "./live";
 import { Login, resumeSession } from "./pages/login";

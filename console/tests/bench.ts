@@ -54,7 +54,7 @@ await withBrowser(async (browser) => {
       consoles.push(context);
       const page = await context.newPage();
       await page.goto(`${url}#/${view}`);
-      await page.locator("table, canvas").first().waitFor({ timeout: LIMIT_MS });
+      await page.locator("table, .graph svg").first().waitFor({ timeout: LIMIT_MS });
     }
     return {};
   }

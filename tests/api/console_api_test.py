@@ -140,7 +140,7 @@ def the_history_adds_up_to_what_was_written():
         expect(len(history["read_ops"]) * history["interval_s"] == 3600 and len(history["pools"]) == 1, "an hour, and one pool")
 
 
-def without_a_tcp_address_or_node_js_that_is_said():
+def without_a_tcp_address_or_esbuild_that_is_said():
     with harness.scratch_dir() as directory:
         with harness.running_daemon(directory) as daemon:
             done = daemon.oxbow("ui", check=False)
@@ -154,12 +154,12 @@ def without_a_tcp_address_or_node_js_that_is_said():
             return subprocess.run([sys.executable, "scripts/console", "embed", "out.c", "out.d"], cwd=tree, env=environment,
                                   capture_output=True, text=True, check=False)
         done = embed(PATH="/nowhere")
-        expect(done.returncode == 0 and "without the web console: Node.js" in done.stderr, f"{done}")
+        expect(done.returncode == 0 and "without the web console: esbuild" in done.stderr, f"{done}")
         subprocess.run(["gcc", "-fsyntax-only", "-I", os.path.join(harness.ROOT, "src"), tree / "out.c"], check=True)
         expect(embed(PATH="/nowhere", OXBOW_CONSOLE="required").returncode == 1, "a package was built without it")
-        if shutil.which("npm"):
-            done = embed(PATH=os.environ["PATH"], HOME=directory, npm_config_offline="true", npm_config_cache=f"{directory}/empty")
-            expect(done.returncode == 0 and "npm could not install" in done.stderr, f"{done}")
+        os.symlink(shutil.which("esbuild"), tree / "esbuild")
+        done = embed(PATH=str(tree), OXBOW_CONSOLE="required")
+        expect(done.returncode == 0 and '"/console.js"' in (tree / "out.c").read_text(), f"esbuild alone does not build it: {done}")
 
 
 def a_taken_port_does_not_keep_a_node_from_storing():
@@ -335,7 +335,7 @@ TESTS = [
     a_link_logs_in_once_and_can_do_nothing_else,
     the_streams_links_and_sessions_of_a_token_end_with_it,
     the_history_adds_up_to_what_was_written,
-    without_a_tcp_address_or_node_js_that_is_said,
+    without_a_tcp_address_or_esbuild_that_is_said,
     a_taken_port_does_not_keep_a_node_from_storing,
     pages_are_searched_and_sorted_over_all_nodes,
     the_what_if_changes_nothing_and_comes_true,

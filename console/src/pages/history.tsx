@@ -1,6 +1,5 @@
 // The cluster's past: its problems, the messages that it sent, and its capacity and I/O over months.
-import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
+import { type Children, useState } from "view";
 import { clock, duration, plural, sentence } from "../format";
 import type { Place } from "../location";
 import { Badge, Card, Empty, Filter, Loaded, PageHead, Table } from "../parts/basics";
@@ -17,7 +16,7 @@ const WINDOWS: [string, string][] = [
   ["2y", "Last 2 years"],
 ];
 
-function Latest<T>({ label, head, entries, row }: { label: string; head: string[]; entries: T[]; row: (entry: T) => ComponentChildren }) {
+function Latest<T>({ label, head, entries, row }: { label: string; head: string[]; entries: T[]; row: (entry: T) => Children }) {
   const [showsAll, setShowsAll] = useState(false);
   return (
     <>

@@ -1,6 +1,5 @@
 // The small parts that all pages are made of.
-import type { ComponentChildren } from "preact";
-import { useEffect, useRef, useState } from "preact/hooks";
+import { type Children, useEffect, useRef, useState } from "view";
 import type { ApiError, Health, Schemas, Volume } from "../api";
 import { clock, relative, sentence } from "../format";
 import type { Live } from "../live";
@@ -18,7 +17,7 @@ export const HEALTH_TONES: Record<Health, Tone> = {
   unknown: "unknown",
 };
 
-export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }) {
+export function Badge({ tone, children }: { tone: Tone; children: Children }) {
   return (
     <span class={`badge ${tone}`}>
       <Icon name={tone} />
@@ -36,7 +35,7 @@ export function HealthBadge({ health = "unknown", percent }: { health?: Health; 
   );
 }
 
-export function PageHead({ title, about, badge, children }: { title: string; about?: ComponentChildren; badge?: ComponentChildren; children?: ComponentChildren }) {
+export function PageHead({ title, about, badge, children }: { title: string; about?: Children; badge?: Children; children?: Children }) {
   return (
     <div class="page-head">
       <div>
@@ -51,7 +50,7 @@ export function PageHead({ title, about, badge, children }: { title: string; abo
   );
 }
 
-export function Card({ title, tools, children }: { title: string; tools?: ComponentChildren; children: ComponentChildren }) {
+export function Card({ title, tools, children }: { title: string; tools?: Children; children: Children }) {
   return (
     <section class="card" aria-label={title}>
       <div class="card-head">
@@ -103,7 +102,7 @@ export function Time({ at, otherwise = "never" }: { at?: string | null; otherwis
   );
 }
 
-export function Empty({ icon, title, children }: { icon: IconName; title: string; children?: ComponentChildren }) {
+export function Empty({ icon, title, children }: { icon: IconName; title: string; children?: Children }) {
   return (
     <div class="empty">
       <Icon name={icon} />
@@ -113,7 +112,7 @@ export function Empty({ icon, title, children }: { icon: IconName; title: string
   );
 }
 
-export function Notice({ tone, children }: { tone: Tone; children: ComponentChildren }) {
+export function Notice({ tone, children }: { tone: Tone; children: Children }) {
   return (
     <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : undefined}>
       <Icon name={tone} />
@@ -133,7 +132,7 @@ export function Failure({ error }: { error: ApiError }) {
 }
 
 /** The data; with it an error of the daemon's, but not a lost connection, which the whole page reports once. */
-export function Loaded<T>({ from, children }: { from: Live<T>; children: (data: T) => ComponentChildren }) {
+export function Loaded<T>({ from, children }: { from: Live<T>; children: (data: T) => Children }) {
   const { data, error, updated } = from;
   return (
     <>
@@ -145,7 +144,7 @@ export function Loaded<T>({ from, children }: { from: Live<T>; children: (data: 
 }
 
 /** On a phone each row becomes a block, and each cell is labelled with its `data-label`. */
-export function Table({ label, head, children }: { label: string; head: ComponentChildren[]; children: ComponentChildren }) {
+export function Table({ label, head, children }: { label: string; head: Children[]; children: Children }) {
   return (
     <table aria-label={label}>
       <thead>

@@ -1,6 +1,5 @@
 // Actions. Each is data: its fields, its command line and its request. One dialog shows them all.
-import type { ComponentChildren } from "preact";
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type Children, useEffect, useRef, useState } from "view";
 import { type ApiError, type Role, asApiError } from "../api";
 import { useMay } from "../cluster";
 import { hasUnit, parseDuration, parseSize, sizeWord } from "../format";
@@ -32,7 +31,7 @@ export interface Action<Key extends string = string> {
   title: string;
   /** On the button that carries it out. */
   verb: string;
-  about?: ComponentChildren;
+  about?: Children;
   fields?: Record<Key, Field>;
   /** It can be carried out only once a field has changed. */
   isEdit?: boolean;
@@ -76,7 +75,7 @@ export function ActionButton({ role = "operate", look, label, opens, children }:
   );
 }
 
-export function Menu({ role = "operate", label, children }: { role?: Role; label: string; children: ComponentChildren }) {
+export function Menu({ role = "operate", label, children }: { role?: Role; label: string; children: Children }) {
   const menu = useRef<HTMLDetailsElement>(null);
   const close = (refocus: boolean) => {
     if (!menu.current?.open) return;
@@ -166,7 +165,7 @@ function ActionDialog({ action, onClose, onResult }: { action: Action; onClose: 
   const [wasTried, setTried] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<ApiError>();
-  useLayoutEffect(() => {
+  useEffect(() => {
     dialog.current?.showModal();
     // With a secret, its copy button: one Enter too many must not close the dialog.
     dialog.current?.querySelector<HTMLElement>("input, select, .about > .command button, .dialog-foot button")?.focus();

@@ -1,33 +1,28 @@
 // A graph of some values over time. Its caption has the latest ones, or those under the pointer.
-import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import uPlot from "uplot";
+import { useEffect, useRef, useState } from "view";
 import { DAY, clock } from "../format";
 
 export type Values = (number | null)[];
-
-/** Each differs in more than its colour. `.key` in style.css draws the same lines. */
-const LOOKS = {
-  solid: { stroke: "--reads", fill: "--reads-fill", dash: undefined },
-  dashed: { stroke: "--writes", fill: undefined, dash: [6, 3] },
-  dotted: { stroke: "--muted", fill: undefined, dash: [2, 3] },
-};
 
 interface Props {
   title: string;
   /** In seconds, ascending. */
   times: number[];
-  /** Their number and looks never change. */
-  lines: { name: string; look: keyof typeof LOOKS; isFuture?: boolean; values: Values }[];
+  /** The looks are in style.css. Each differs in more than its colour. */
+  lines: { name: string; look: "solid" | "dashed" | "dotted"; isFuture?: boolean; values: Values }[];
   format: (value: number) => string;
   steps?: number[];
   /** The index of the present, if that is not the last. */
   present?: number;
 }
 
-const HEIGHT = 150;
+// In pixels.
+const [HEIGHT, TOP, BOTTOM, LEFT, RIGHT] = [150, 8, 126, 66, 20];
+const [TIME_GAP, VALUE_GAP] = [70, 30];
 const DAY_S = 86400;
 const TIME_STEPS = [60, 120, 300, 600, 900, 1800, 3600, 10_800, 21_600, 43_200, ...[1, 2, 7, 14, 30, 60, 90, 180, 365].map((days) => days * DAY_S)];
 export const BINARY_STEPS = Array.from({ length: 56 }, (_, power) => 2 ** power);
+const DECIMAL_STEPS = Array.from({ length: 45 }, (_, i) => ([1, 2, 5][i % 3] ?? 1) * 10 ** Math.floor(i / 3));
 const MONTH = new Intl.DateTimeFormat(undefined, { month: "short", year: "numeric" });
 
 function tickText(s: number, stepS: number): string {
@@ -35,49 +30,75 @@ function tickText(s: number, stepS: number): string {
   return stepS >= 30 * DAY_S ? MONTH.format(s * 1000) : stepS >= DAY_S || (stepS >= 3600 && time === "00:00") ? DAY.format(s * 1000) : time;
 }
 
-export function Graph({ title, times, lines, format, steps, present }: Props) {
+const multiples = (step: number, first: number, last: number) =>
+  Array.from({ length: Math.max(0, Math.floor(last / step) - Math.ceil(first / step) + 1) }, (_, i) => (Math.ceil(first / step) + i) * step);
+
+/** Round times of the local clock. Steps of 30 days and more are whole months. */
+function timeTicks(stepS: number, first: number, last: number): number[] {
+  const monthOf = (s: number) => new Date(s * 1000).getFullYear() * 12 + new Date(s * 1000).getMonth();
+  const offsetS = (s: number) => new Date(s * 1000).getTimezoneOffset() * 60;
+  const ticks =
+    stepS >= 30 * DAY_S
+      ? multiples(Math.round(stepS / (30 * DAY_S)), monthOf(first), monthOf(last)).map((month) => new Date(Math.floor(month / 12), month % 12).getTime() / 1000)
+      : multiples(stepS, first - offsetS(first), last - offsetS(last)).map((s) => s + offsetS(s));
+  return ticks.filter((s) => s >= first && s <= last);
+}
+
+/** The stretches between gaps, as their indexes. */
+function stretches(values: Values): number[][] {
+  const found: number[][] = [];
+  values.forEach((value, i) => value !== null && ((values[i - 1] ?? null) === null ? found.push([i]) : found.at(-1)?.push(i)));
+  return found;
+}
+
+export function Graph({ title, times, lines, format, steps = DECIMAL_STEPS, present }: Props) {
   const box = useRef<HTMLDivElement>(null);
-  const plot = useRef<uPlot>();
-  const [pointed, setPointed] = useState<number | null>(null);
-  useLayoutEffect(() => {
-    const element = box.current as HTMLDivElement;
-    const colour = (name: string) => () => getComputedStyle(element).getPropertyValue(name);
-    const axis = { stroke: colour("--muted"), font: `11px ${getComputedStyle(element).fontFamily}`, ticks: { show: false } };
-    // A value between two gaps has no line.
-    const points: uPlot.Series.Points = {
-      show: false,
-      size: 4,
-      filter: ({ data }, series) => Array.from(data[series] ?? []).flatMap((value, i, all) => (value !== null && (all[i - 1] ?? all[i + 1] ?? null) === null ? [i] : [])),
-    };
-    plot.current = new uPlot(
-      {
-        width: element.clientWidth,
-        height: HEIGHT,
-        padding: [8, 24, 0, 0],
-        legend: { show: false },
-        cursor: { y: false, drag: { x: false, y: false } },
-        scales: { y: { range: (_plot, _least, most) => [0, Math.max(1, (most || 0) * 1.1)] } },
-        axes: [
-          { ...axis, size: 24, space: 70, grid: { show: false }, incrs: TIME_STEPS, values: (_plot, ticks, _axis, _space, stepS) => ticks.map((s) => tickText(s, stepS)) },
-          { ...axis, size: 66, space: 32, incrs: steps, grid: { stroke: colour("--line"), width: 1 }, values: (_plot, ticks) => ticks.map((value) => (Number.isInteger(value) ? format(value) : "")) },
-        ],
-        series: [{}, ...lines.map(({ look }) => LOOKS[look]).map(({ stroke, fill, dash }) => ({ stroke: colour(stroke), fill: fill && colour(fill), width: 1.5, dash, points }))],
-        hooks: { setCursor: [(moved) => setPointed(moved.cursor.idx ?? null)] },
-      },
-      [[], ...lines.map(() => [])],
-      element,
-    );
-    const sizes = new ResizeObserver(() => plot.current?.setSize({ width: element.clientWidth, height: HEIGHT }));
-    const themes = new MutationObserver(() => plot.current?.redraw(false));
-    sizes.observe(element);
-    themes.observe(document.documentElement, { attributeFilter: ["data-theme"] });
-    return () => {
-      sizes.disconnect();
-      themes.disconnect();
-      plot.current?.destroy();
-    };
+  const [width, setWidth] = useState(0);
+  const [pointerX, setPointerX] = useState<number | null>(null);
+  useEffect(() => {
+    const sizes = new ResizeObserver(() => setWidth(box.current?.clientWidth ?? 0));
+    sizes.observe(box.current as HTMLDivElement);
+    return () => sizes.disconnect();
   }, []);
-  useEffect(() => plot.current?.setData([times, ...lines.map(({ values }) => values)]), [times, lines]);
+
+  const [first = 0, last = 0] = [times[0], times.at(-1)];
+  const most = Math.max(1, 1.1 * Math.max(...lines.flatMap(({ values }) => values.map((value) => value ?? 0))));
+  const [perSecond, perValue] = [(width - LEFT - RIGHT) / Math.max(1, last - first), (BOTTOM - TOP) / most];
+  const [x, y] = [(s = 0) => LEFT + (s - first) * perSecond, (value?: number | null) => BOTTOM - (value ?? 0) * perValue];
+  const stepS = TIME_STEPS.find((step) => step * perSecond >= TIME_GAP) ?? 730 * DAY_S;
+  const valueStep = steps.find((step) => step * perValue >= VALUE_GAP) ?? most;
+  const distances = pointerX === null ? [] : times.map((s) => Math.abs(x(s) - pointerX));
+  const pointed = distances.length ? distances.indexOf(Math.min(...distances)) : null;
+  const drawing = perSecond > 0 && (
+    <svg width={width} height={HEIGHT}>
+      {multiples(valueStep, 0, most).map((value) => (
+        <>
+          <path class="grid" d={`M${LEFT} ${Math.round(y(value)) + 0.5}H${width - RIGHT}`} />
+          <text x={LEFT - 6} y={y(value) + 4} text-anchor="end">
+            {format(value)}
+          </text>
+        </>
+      ))}
+      {times.length > 0 &&
+        timeTicks(stepS, first, last).map((s) => (
+          <text x={x(s)} y={HEIGHT - 6} text-anchor="middle">
+            {tickText(s, stepS)}
+          </text>
+        ))}
+      {lines.map(({ look, values }) =>
+        stretches(values).map((indexes) => {
+          const path = `M${indexes.map((i) => `${x(times[i])} ${y(values[i])}`).join("L")}`;
+          return (
+            <>
+              {look === "solid" && <path class="area" d={`${path}V${BOTTOM}H${x(times[indexes[0] ?? 0])}`} />}
+              <path class={`line ${look} ${indexes.length > 1 ? "" : "dot"}`} d={`${path}h0`} />
+            </>
+          );
+        }),
+      )}
+      {pointed !== null && <path class="line dotted" d={`M${x(times[pointed])} ${TOP}V${BOTTOM}`} />}
+    </svg>
+  );
 
   const index = pointed ?? present ?? times.length - 1;
   return (
@@ -92,7 +113,9 @@ export function Graph({ title, times, lines, format, steps, present }: Props) {
           </span>
         ))}
       </figcaption>
-      <div ref={box} aria-hidden="true" />
+      <div ref={box} aria-hidden="true" onPointerMove={(event) => setPointerX(event.clientX - event.currentTarget.getBoundingClientRect().left)} onPointerLeave={() => setPointerX(null)}>
+        {drawing}
+      </div>
     </figure>
   );
 }

@@ -1,3 +1,6 @@
+if not get_option('csi')
+  subdir_done()
+endif
 csi_proto = custom_target('csi-proto', input: 'csi.proto', output: ['csi.pb-c.c', 'csi.pb-c.h'],
   command: [find_program('protoc-c'), '--proto_path=@CURRENT_SOURCE_DIR@', '--c_out=@OUTDIR@', '@INPUT@'])
 protobuf_dep = dependency('libprotobuf-c')
