@@ -3,13 +3,15 @@ import http.client
 import json
 import os
 import socket
+import subprocess
 from typing import Any, Optional
 
 ROOT = os.path.dirname(os.path.dirname(os.path.realpath(__file__)))
 PROGRAMS = os.path.join(os.path.abspath(os.environ.get("OXBOW_BUILD") or os.path.join(ROOT, "build/release")), "cmd")
 OXBOW, OXBOWD = os.path.join(PROGRAMS, "oxbow"), os.path.join(PROGRAMS, "oxbowd")
 VAR = os.path.join(ROOT, os.environ.get("OXBOW_VAR") or "var")
-POOL_SIZE = "16G"
+POOL_SIZE = "2G"  # a pool reserves about a fiftieth of its file at once
+VOLUME_SIZE = "1G"
 FAIL_OVER_S = 3
 REPLACE_AFTER_S = 5
 SOCKET_PATH_MAX = 107  # sockaddr_un
@@ -93,3 +95,31 @@ def served_volume() -> Optional[tuple[Node, Json]]:
         if volume and volume["mirror"]["is_here"] and volume["mirror"]["serves"]:
             return node, volume
     return None
+
+
+def oxbow(node: Node, *words: str) -> str:
+    done = subprocess.run([OXBOW, "-q", "-s", socket_path(node.api_socket), *words], stdin=subprocess.DEVNULL, capture_output=True,
+                          errors="replace", check=False)
+    if done.returncode != 0:
+        raise Problem(f"`oxbow {' '.join(words[:2])}` failed on {node.name}:\n{done.stderr.strip()}")
+    return done.stdout
+
+
+def volume_state(name: str) -> str:
+    """The health that Oxbow itself reports, asked on the primary if there is one."""
+    served = served_volume()
+    volume = served[1] if served else known_volume()
+    if not volume:
+        return f"No running node reports volume {name}."
+    counts = f"{volume['status']['in_sync']} of {volume['status']['wanted']} replicas in sync"
+    return f"{volume['name']} is {volume['health']} ({counts}, primary {volume['mirror']['home']})."
+
+
+def console_link(running: list[Node]) -> str:
+    """On a node that `kill primary` spares, if there is one."""
+    served = served_volume()
+    return oxbow(max(running, key=lambda node: (not served or node is not served[0], node.number)), "ui").strip()
+
+
+def printable(text: str) -> str:
+    return "".join(c if c.isprintable() or c in "\n\t" else c.encode("unicode_escape").decode() for c in text)

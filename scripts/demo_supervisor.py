@@ -6,6 +6,7 @@ child's pid cannot be reused until its parent has waited for it, so there is no 
 import contextlib
 import ctypes
 import fcntl
+import http.server
 import itertools
 import json
 import os
@@ -13,13 +14,15 @@ import select
 import shlex
 import signal
 import socket
+import socketserver
 import subprocess
+import textwrap
 import time
 import uuid
 from typing import Callable, NoReturn
 
-from demo_nodes import (CONTROL_SOCKET, FAIL_OVER_S, NODES, OXBOW, OXBOWD, POOL_SIZE, REPLACE_AFTER_S, ROOT, VAR, VOLUME_ID_FILE, Json,
-                        Node, Problem, known_volume, served_volume, short, socket_path)
+from demo_nodes import (CONTROL_SOCKET, FAIL_OVER_S, NODES, OXBOWD, POOL_SIZE, REPLACE_AFTER_S, ROOT, VAR, VOLUME_ID_FILE, VOLUME_SIZE,
+                        Json, Node, Problem, console_link, oxbow, printable, served_volume, short, socket_path, volume_state)
 
 START_LIMIT_S = 60
 STOP_LIMIT_S = 5
@@ -27,10 +30,12 @@ LOG_MAX_BYTES = 8 << 20
 POOL_PATH_MAX = 255  # NODE_PATH_MAX
 PR_SET_PDEATHSIG = 1
 CONSOLE_PORT_OFFSET = 100
+HOOK_PORT_OFFSET = 200
+MESSAGE_MAX_BYTES = 1 << 20
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
-class Stop(Exception):
+class Stop(BaseException):
     """Ctrl-C, or another signal that ends the demo."""
 
 
@@ -77,7 +82,7 @@ def take_lock() -> None:
     os.write(lock, b"%d\n" % os.getpid())
 
 
-def choose_port(node: Node, offset: int = 0) -> int:
+def choose_port(node: Node, offset: int = 0, listener: str = "") -> int:
     """NVMe's usual port for the first node and the next two for the others. The nodes learn each other's from the metastore."""
     first = os.environ.get("OXBOW_DEMO_PORT") or "4420"
     if not (first.isascii() and first.isdigit() and 1 <= int(first) <= 65000):
@@ -92,23 +97,36 @@ def choose_port(node: Node, offset: int = 0) -> int:
                 reason = error.strerror
                 continue
         if port != usual:
-            report(f"Port {usual} is in use, so {node.name} listens on port {port}.")
+            report(f"Port {usual} is in use, so {listener or node.name} listens on port {port}.")
         return port
-    raise Problem(f"{node.name} cannot listen on 127.0.0.1, port {usual} or above: {reason}. Set OXBOW_DEMO_PORT to another port.")
+    raise Problem(f"{listener or node.name} cannot listen on 127.0.0.1, port {usual} or above: {reason}.\n"
+                  "Set OXBOW_DEMO_PORT to another port.")
 
 
-def oxbow(node: Node, *words: str) -> str:
-    done = subprocess.run([OXBOW, "-q", "-s", socket_path(node.api_socket), *words], stdin=subprocess.DEVNULL, capture_output=True,
-                          errors="replace", check=False)
-    if done.returncode != 0:
-        raise Problem(f"`oxbow {' '.join(words[:2])}` failed on {node.name}:\n{done.stderr.strip()}")
-    return done.stdout
+class Hook(http.server.BaseHTTPRequestHandler):
+    """A web hook that prints what it gets, so that notifications can be tried without an account anywhere."""
+    timeout = 2
+
+    def do_POST(self) -> None:
+        try:
+            text = str(json.loads(self.rfile.read(max(0, min(int(self.headers.get("Content-Length", "")), MESSAGE_MAX_BYTES))))["text"])
+        except (ValueError, LookupError, TypeError):
+            self.send_error(400, "expected JSON with a text")
+            return
+        self.send_response(204)
+        self.end_headers()
+        report("Notification:\n" + textwrap.indent(printable(text.strip()), "    "))
+
+    def log_message(self, *_: object) -> None:
+        pass
 
 
 class Supervisor:
     def __init__(self) -> None:
         self.daemons: dict[str, subprocess.Popen[bytes]] = {}
         self.log_offsets: dict[str, int] = {}
+        socketserver.TCPServer.allow_reuse_address = True
+        self.hook = socketserver.TCPServer(("127.0.0.1", choose_port(NODES["node-1"], HOOK_PORT_OFFSET, "the web hook")), Hook)
 
     def log_tail(self, node: Node) -> str:
         with open(node.log, "rb") as log:
@@ -143,6 +161,7 @@ class Supervisor:
             self.log_offsets[node.name] = log.tell()
             self.daemons[node.name] = daemon = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
+                env={**os.environ, "OXBOW_NEW_CLUSTER": "1"},  # as in the chart: safe defaults, unless an older release has been here
                 preexec_fn=lambda: signal_when_parent_dies(supervisor, signal.SIGKILL))
 
         def answers() -> bool:
@@ -200,7 +219,7 @@ class Supervisor:
         with open(VOLUME_ID_FILE, "w", encoding="ascii") as file:
             print(volume_id, file=file, flush=True)
             os.fsync(file)
-        oxbow(first, "volume", "create", name, "--id", volume_id, "--size", "4G", "--replicas", str(len(NODES)))
+        oxbow(first, "volume", "create", name, "--id", volume_id, "--size", VOLUME_SIZE, "--replicas", "auto")
         self.wait_for(first, served_volume, f"volume {name} to be served")
         return name
 
@@ -208,7 +227,7 @@ class Supervisor:
         self.reap()
         pids = {name: daemon.pid for name, daemon in self.daemons.items()}
         if request["verb"] == "nodes":
-            return {"pids": pids}
+            return {"pids": pids, "hook": f"http://127.0.0.1:{self.hook.server_address[1]}/"}
         node = NODES[request["node"]]
         if request["verb"] == "kill":
             if node.name not in pids:
@@ -241,38 +260,26 @@ class Supervisor:
                 report(f"{name} {how}; see {short(NODES[name].log)}. To start it again: scripts/demo start {name}")
 
 
-def volume_state(name: str) -> str:
-    """The health that Oxbow itself reports, asked on the primary if there is one."""
-    served = served_volume()
-    volume = served[1] if served else known_volume()
-    if not volume:
-        return f"No running node reports volume {name}."
-    counts = f"{volume['status']['in_sync']} of {volume['status']['wanted']} replicas in sync"
-    return f"{volume['name']} is {volume['health']} ({counts}, primary {volume['mirror']['home']})."
-
-
 def welcome(volume: str) -> None:
     steps = (
         ("write 'some text'", "write to the volume's first sector over NBD"),
-        ("kill node-1", "kill -9 a node; `kill primary` picks the one that serves the volume"),
-        ("oxbow volume list", f"{volume} is degraded; if its primary died, another node takes over in {FAIL_OVER_S} s"),
+        ("kill primary", f"kill -9 the node that serves it; another takes over in {FAIL_OVER_S} s"),
         ("read", "the data is still there"),
-        ("start node-1", "the node returns and its replica catches up"),
-        ("oxbow volume list", f"{volume} is healthy again"),
-        ("replace-disk node-2", "lose a disk for good, and get the commands that repair the volume"))
+        ("oxbow volume list", f"{volume} is degraded"),
+        ("start", "the node returns, and its replica catches up"),
+        ("wait", f"until {volume} is healthy again"))
     say(f'\nThree Oxbow nodes are running. Volume "{volume}" has a replica on each.')
     if volume != "hello" and any(other["name"] == "hello" for other in NODES["node-1"].volumes()):
         say('Your earlier volume "hello" is unchanged, on node-1.')
-    watcher = NODES["node-3"]  # which none of the steps kills
-    say(f"\nWatch it in the web console:\n\n  {oxbow(watcher, 'ui').strip()}\n\n"
-        f"That link logs in once. For another: scripts/demo oxbow -s {shlex.quote(short(watcher.api_socket))} ui\n")
+    say(f"\nWatch it in the web console:\n\n  {console_link(list(NODES.values()))}\n\n"
+        "That link logs in once. For another: scripts/demo ui\n")
     say(f"In another terminal, in {ROOT}:\n")
     if os.environ.get("OXBOW_VAR"):
         say(f"  export OXBOW_VAR={shlex.quote(VAR)}")
     for command, remark in steps:
         say(f"  scripts/demo {command:20} # {remark}")
-    logs = ", ".join(short(node.log) for node in NODES.values())
-    say(f"\nLogs: {logs}\nCtrl-C stops all three nodes. `make run` starts them again with their data.\n")
+    say("\ndocs/quick-start.md goes on from there, and `scripts/demo help` lists the other commands.\n"
+        "Ctrl-C stops all three nodes. `make run` starts them again with their data.\n")
 
 
 def run() -> None:
@@ -305,7 +312,10 @@ def run() -> None:
             supervisor.reap()
             if (state := volume_state(volume)) != shown:
                 report(shown := state)
-            if select.select([control], [], [], 0.25)[0]:
+            ready = select.select([control, supervisor.hook], [], [], 0.25)[0]
+            if supervisor.hook in ready:
+                supervisor.hook.handle_request()
+            if control in ready:
                 supervisor.serve(control.accept()[0])
     except Stop:
         say("\nStopping the nodes.")
