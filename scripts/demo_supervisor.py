@@ -31,6 +31,7 @@ POOL_PATH_MAX = 255  # NODE_PATH_MAX
 PR_SET_PDEATHSIG = 1
 CONSOLE_PORT_OFFSET = 100
 HOOK_PORT_OFFSET = 200
+OVERCOMMIT_PERCENT = 10000  # the pools are small, and the volumes of the manual's examples must still get their replicas
 MESSAGE_MAX_BYTES = 1 << 20
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
@@ -151,7 +152,8 @@ class Supervisor:
                    "--socket", socket_path(node.api_socket), "--nbd", f"unix:{nbd_socket}",
                    "--nvme", f"tcp:127.0.0.1:{choose_port(node)}", "--scan", node.directory, "--copy-timeout", "2", "--copy-grace", "1",
                    "--api", f"tcp:127.0.0.1:{choose_port(node, CONSOLE_PORT_OFFSET)}",
-                   "--fail-over", str(FAIL_OVER_S), "--replace-after", str(REPLACE_AFTER_S)]
+                   "--fail-over", str(FAIL_OVER_S), "--replace-after", str(REPLACE_AFTER_S),
+                   "--overcommit", str(OVERCOMMIT_PERCENT)]
         if os.path.exists(node.first_disk):
             command += ["--init-pool", f"{node.first_disk},{POOL_SIZE}"]
         if os.path.exists(node.log) and os.path.getsize(node.log) > LOG_MAX_BYTES:

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What the install scripts do on machines without apt or micromamba. Nothing here uses the network.
+"""What the install scripts ask for and show, and what they do on machines without apt or micromamba. Nothing here uses the network.
 
     tests/deps_test.py [NAME ...]
 """
@@ -74,7 +74,31 @@ def without_micromamba_the_kubernetes_tests_say_what_to_do():
         expect(status == 1 and "micromamba" in said and "OXBOW_KUBERNETES" in said, said)
 
 
+def the_first_run_asks_for_neither_node_js_nor_grpc():
+    recipe = subprocess.check_output(["make", "--dry-run", "--no-print-directory", "-C", harness.ROOT, "run"], text=True)
+    groups = " ".join(re.findall(r"(?m)^scripts/deps (.*)", recipe)).replace("'", "").replace("?", "").split()
+    listed = subprocess.check_output([f"{harness.ROOT}/scripts/deps", "--list", *groups], text=True)
+    expect("esbuild" in listed and not re.search(r"(?m)^\S*(node|npm|grpc|protobuf)", listed), listed)
+
+
+def progress_takes_a_few_lines_and_a_failure_shows_the_end_of_the_log():
+    with harness.scratch_dir() as directory:
+        log = pathlib.Path(directory, "new", "log")
+
+        def run(script):
+            return run_without([], directory, f"{harness.ROOT}/scripts/progress", "Building", log, "sh", "-c", script)
+        for step in ('echo "ninja step $i/200 cc"', 'echo "pmstatus:gcc:amd64:$((i / 2)).0000:Unpacking gcc"; echo unpacked'):
+            status, said = run(f"for i in $(seq 200); do {step}; done")
+            expect(status == 0 and re.findall(r"\d+ %|done", said) == ["25 %", "50 %", "75 %", "done"] and said.count("\n") == 5, said)
+            expect(len(log.read_text().split()) >= 200, "the log lacks lines")
+        expect(run("echo ninja: no work to do.") == (0, ""), "progress without work")
+        status, said = run("seq 1000; printf 'x.c: error' >&2; exit 3")
+        expect(status == 3 and said.endswith("  1000\n  x.c: error\n") and str(log) in said and said.count("\n") < 30, said)
+
+
 TESTS = [
+    the_first_run_asks_for_neither_node_js_nor_grpc,
+    progress_takes_a_few_lines_and_a_failure_shows_the_end_of_the_log,
     without_apt_exactly_what_is_missing_is_named,
     without_micromamba_ruff_comes_from_where_pip_is_configured_to_look,
     without_micromamba_the_kubernetes_tests_say_what_to_do,

@@ -1,15 +1,16 @@
-// Makes the README's screenshot. With a folder as its argument, makes one of every page there: healthy and degraded, light, dark and on a phone.
+// Makes the pictures in docs/. With a folder as its argument, makes one of every page there: healthy and degraded, light, dark and on a phone.
 import { mkdirSync } from "node:fs";
+import { createServer } from "node:http";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Page } from "playwright-core";
-import { LIMIT_MS, background, stop, until, withBrowser, withCluster } from "./cluster";
+import { LIMIT_MS, background, freePort, run, stop, until, withBrowser, withCluster } from "./cluster";
 
 const folder = process.argv[2];
 const LOOKS = {
-  light: { viewport: { width: 1360, height: 840 }, colorScheme: "light" },
+  light: { viewport: { width: 1200, height: 800 }, colorScheme: "light" },
   dark: { viewport: { width: 1360, height: 860 }, colorScheme: "dark" },
-  phone: { viewport: { width: 390, height: 844 }, colorScheme: "light", isMobile: true },
+  phone: { viewport: { width: 375, height: 740 }, colorScheme: "light", isMobile: true },
 } as const;
 const GRAPH_MS = folder ? 30_000 : 270_000; // of load, so that the graphs have something to show
 
@@ -20,17 +21,31 @@ async function shoot(page: Page, path: string, fullPage = true): Promise<void> {
   await page.screenshot({ path, fullPage });
 }
 
+/** With a palette, a picture takes a third of the space. */
+async function shootForDocs(page: Page, name: string): Promise<void> {
+  await shoot(page, `../docs/${name}.png`, false);
+  await run("pngquant", ["--force", "--strip", "--nofs", "--ext=.png", `../docs/${name}.png`]);
+}
+
+const hookPort = await freePort();
+createServer((_request, answer) => answer.end()).listen(hookPort, "127.0.0.1").unref();
+
 await withCluster(({ nodes: [a, b, c], folder: top }) =>
   withBrowser(async (browser) => {
     mkdirSync(join(top, "backups"));
-    await a.shell(`oxbow target add nas file://${top}/backups
-      oxbow volume create orders-db --size 20G --replicas 3 --label tier=db,team=shop
-      oxbow volume create search-index --size 8G --replicas 2 --label team=shop`);
-    await b.shell("oxbow volume create media --size 40G --replicas 2; oxbow volume create metrics --size 10G --replicas 3 --label team=ops");
+    await a.shell(`oxbow cluster set --safe-defaults --second-writer refuse; oxbow target add nas file://${top}/backups
+      oxbow notify add on-call http://127.0.0.1:${hookPort}/ --delay 10s
+      oxbow volume create orders-db --size 20G --label tier=db,team=shop
+      oxbow volume create search-index --size 8G --label team=shop`);
+    await b.shell("oxbow volume create media --size 40G; oxbow volume create metrics --size 10G --label team=ops");
     await c.shell("oxbow volume create build-cache --size 16G");
-    await a.io("orders-db", "write -P 1 0 400M");
-    await a.shell(`oxbow snapshot create orders-db before-upgrade; oxbow backup create orders-db first --wait; oxbow backup verify orders-db; oxbow volume scrub orders-db
-      oxbow schedule create nightly --cron '0 3 * * *' --backup nas --label tier=db --keep-last 14; oxbow job throttle 6M`);
+    for (const [name, mib] of Object.entries({ "orders-db": 400, "search-index": 37, media: 112, metrics: 21, "build-cache": 54 })) {
+      const { node } = await a.volume(name);
+      await [a, b, c].find((daemon) => daemon.name === node)?.io(name, `write -P 1 0 ${mib}M`);
+    }
+    await a.shell(`oxbow volume move orders-db --to node-a; oxbow snapshot create orders-db before-upgrade; oxbow volume scrub orders-db
+      oxbow schedule create nightly --cron '0 3 * * *' --backup nas --all-volumes --keep-daily 14; oxbow schedule run nightly --wait
+      oxbow schedule create hourly --cron @hourly --snapshot --label tier=db --keep-last 24; oxbow backup verify orders-db; oxbow job throttle 6M`);
     const { id } = await a.volume("orders-db");
     const fio = ["--name=load", "--ioengine=nbd", `--uri=${a.nbd("orders-db")}`, "--rw=randrw", "--bs=16k", "--size=48M", "--iodepth=4", "--rate_iops=300,120", "--rate_process=poisson", "--time_based", "--runtime=900", "--thread"];
     const load = background("fio", fio);
@@ -45,7 +60,7 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     }
     const page = pages.light as Page;
     const tour = async (state: string) => {
-      const views = { overview: "", volumes: "volumes", volume: `volumes/${id}`, nodes: "nodes?what-if=node-b", protection: "protection?target=nas", history: "history", jobs: "jobs", notifications: "notifications", events: "events", settings: "settings" };
+      const views = { overview: "", volumes: "volumes", volume: `volumes/${id}`, nodes: "nodes?what-if=node-b", protection: "protection?target=nas", history: "history", jobs: "jobs", notifications: "notifications", events: "events", audit: "events/audit", settings: "settings" };
       for (const [name, view] of Object.entries(folder ? views : {})) {
         await Promise.all(
           Object.entries(pages).map(async ([look, page]) => {
@@ -57,6 +72,10 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     };
     await pause(GRAPH_MS);
     await tour("healthy");
+    for (const [name, view] of Object.entries(folder ? {} : { overview: "", protection: "protection", nodes: "nodes?what-if=node-b" })) {
+      await page.goto(`${a.url}#/${view}`);
+      await shootForDocs(page, `console-${name}`);
+    }
     await c.kill();
     await until("a degraded volume", async () => (await a.volume("orders-db")).status?.replicas.some((replica) => replica.state === "offline"));
     await pause(folder ? 0 : 30_000); // for writes that the replica misses
@@ -64,7 +83,7 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     await c.start();
     await page.goto(`${a.url}#/volumes/${id}`);
     await until("a rebuild under way", async () => ((await a.volume("orders-db")).status?.rebuild_percent ?? 0) >= 40);
-    await shoot(page, folder ? join(folder, "volume-rebuilding.png") : "../docs/console.png", false);
+    await (folder ? shoot(page, join(folder, "volume-rebuilding.png"), false) : shootForDocs(page, "console"));
     await stop(load);
     if (!folder) return;
     for (const [look, page] of Object.entries(pages)) {

@@ -9,6 +9,7 @@ Only these are substituted (stand_in.py):
     apt install     installs nothing, and starts the packages' services as Debian does. Oxbow comes from the build
     systemctl       runs the real unit file's command and waits for it to be ready, without the unit's sandboxing
     ssh             enters the other machine's namespaces
+    sudo            runs its command, since the shell is root's already
     modprobe        does nothing, so on a kernel without nvme-tcp, `oxbow attach` falls back to nbdfuse
 
 docs/install.md needs the packages and systemd; tests/daemon/deb_cluster_test.py follows it.
@@ -115,6 +116,7 @@ def machines(*names):
         (site / "bin").mkdir()
         for program in ("apt", "systemctl", "ssh", "modprobe"):
             (site / "bin" / program).symlink_to(ROOT / "tests/manual/stand_in.py")
+        (site / "bin/sudo").symlink_to("/usr/bin/env")
         shutil.copy(ETCD_UNIT, site)
         (site / "oxbowd.service").write_text((ROOT / "dist/oxbowd.service").read_text().replace("@bindir@", f"{BUILD}/cmd"))
 
@@ -152,12 +154,13 @@ def follow_guide(text, nodes):
 def comparable(output):
     """Without what differs between runs: times, ids, durations, pids, the checkout's path and the width of columns.
 
-    Either survivor may take over from node-1, and on a slow machine it has done so before a command has to wait for it."""
-    output = re.sub(r"node-[23]\b(?!/)", "node-N", output.replace("Waiting for a node to serve the volume...\n", ""))
+    Any node of the demo may be the primary, and on a slow machine one has taken over before a command has to wait for it."""
+    output = re.sub(r"node-[123]\b(/default|/pool-[23])?", "node-N", output.replace("Waiting for a node to serve the volume...\n", ""))
+    output = re.sub(r"[\d.]+ [KM]iB copied", "N copied", output)  # the size of the manual
     output = re.sub(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d(\.\d+)?)?", "TIME", output)
     output = re.sub(r"(?<=pid )\d+|(?<=kill -9 )\d+|[\d.]+ [uµm]?s\b", "N", output)
     output = re.sub(r"\d{8}[T-]\d{6}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9a-f]+)?", "ID", output)
-    output = re.sub(r"\S+(?=/var/node-)", "...", output)
+    output = re.sub(r"(?<!\S)(file://)?[/.]\S+(?=/var/(node-|backups|monday|manual))", "...", output)
     return [" ".join(line.split()) for line in output.splitlines() if line.strip()]
 
 
@@ -188,27 +191,39 @@ def follow_transcripts(text, only=None, **prompts):
             expect(matches(shown, output), f"{command} printed:\n{output}\nThe page shows:\n{shown}")
 
 
-def try_the_demo(page):
-    text = section(page, None)
-    expect(re.search(r"^make run\b", blocks(text, "sh")[0], re.M), f"{page} does not begin with make run")
+def try_the_demo(*texts):
     with machines("node-a") as nodes:
         machine = nodes["node-a"]
         log = machine.directory / "make-run.log"
         recipe = subprocess.check_output(["make", "--dry-run", "--no-print-directory", "-C", ROOT, "run"], text=True)
-        shutil.copytree(ROOT / "scripts", machine.directory / "scripts")  # a checkout of its own, so that ./var is new
+        for folder in ("scripts", "docs"):  # a checkout of its own, so that ./var is new
+            shutil.copytree(ROOT / folder, machine.directory / folder)
         (machine.directory / "build").mkdir()
         (machine.directory / "build/release").symlink_to(BUILD)
         machine.run(f"shopt -s expand_aliases\nsh -c {shlex.quote(recipe.splitlines()[-1])} >{log.name} 2>&1 &")
         wait_until(lambda: log.exists() and "scripts/demo write" in log.read_text(), f"welcome in {log}", BLOCK_LIMIT_S, 0.05)
-        follow_transcripts(text, machine)
+        for text in texts:
+            follow_transcripts(text, machine)
+        wait_until(lambda: "hint:" not in machine.run("scripts/demo oxbow status"), "a status without a complaint", 60, 0.2)
+        expect("test: this channel works" in log.read_text(), "the demo's terminal shows no notification")
 
 
-def the_readme_shows_what_its_commands_print():
-    try_the_demo("README.md")
+def quick_start_sections():
+    """Those with commands. The first is what precedes the headings."""
+    sections = [text for text in section("docs/quick-start.md", None).split("\n## ") if "```console" in text]
+    can_mount = all(map(os.path.exists, ("/dev/fuse", "/dev/loop-control")))
+    return [text for text in sections if can_mount or "snapshot mount" not in text]
 
 
-def the_quick_start_shows_what_its_commands_print():
-    try_the_demo("docs/quick-start.md")
+def the_readme_and_then_the_quick_start_show_what_their_commands_print():
+    for page in ("README.md", "docs/quick-start.md"):
+        expect(re.search(r"^make run\b", blocks(section(page, None), "sh")[0], re.M), f"{page} does not begin with make run")
+    try_the_demo(section("README.md", None), *quick_start_sections())
+
+
+def the_quick_start_is_true_in_the_opposite_order_too():
+    beginning, *others = quick_start_sections()
+    try_the_demo(beginning, *reversed(others))
 
 
 def the_guide_for_one_node_works():
@@ -285,8 +300,8 @@ def a_failing_command_and_other_output_are_noticed():
 
 TESTS = (
     a_failing_command_and_other_output_are_noticed,
-    the_readme_shows_what_its_commands_print,
-    the_quick_start_shows_what_its_commands_print,
+    the_readme_and_then_the_quick_start_show_what_their_commands_print,
+    the_quick_start_is_true_in_the_opposite_order_too,
     the_guide_for_one_node_works,
     the_guide_for_your_own_etcd_makes_a_cluster_that_replicates,
     the_guide_for_a_second_site_shows_what_its_commands_print,
