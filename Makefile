@@ -202,7 +202,7 @@ console: deps       ## check the web console's types, and run all its tests in C
 	@tests/api/console_api_test.py
 	@scripts/console run console_test
 
-screenshots: deps   ## make the console's pictures in docs/ again: five minutes
+screenshots: deps   ## make the console's pictures in docs/ again: seven minutes
 	@scripts/deps screenshots
 	@OXBOW_CONSOLE=required scripts/build release --quiet cmd/oxbowd cmd/oxbow
 	@scripts/console run screenshots

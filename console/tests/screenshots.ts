@@ -1,4 +1,5 @@
 // Makes the pictures in docs/. With a folder as its argument, makes one of every page there: healthy and degraded, light, dark and on a phone.
+import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { createServer } from "node:http";
 import { join } from "node:path";
@@ -12,7 +13,7 @@ const LOOKS = {
   dark: { viewport: { width: 1360, height: 860 }, colorScheme: "dark" },
   phone: { viewport: { width: 375, height: 740 }, colorScheme: "light", isMobile: true },
 } as const;
-const GRAPH_MS = folder ? 30_000 : 270_000; // of load, so that the graphs have something to show
+const GRAPH_MS = folder ? 30_000 : 305_000; // of load, so that the graphs show nothing else
 
 async function shoot(page: Page, path: string, fullPage = true): Promise<void> {
   await page.locator("h1").waitFor();
@@ -43,10 +44,11 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
       const { node } = await a.volume(name);
       await [a, b, c].find((daemon) => daemon.name === node)?.io(name, `write -P 1 0 ${mib}M`);
     }
-    await a.shell(`oxbow volume move orders-db --to node-a; oxbow snapshot create orders-db before-upgrade; oxbow volume scrub orders-db
+    await a.shell(`oxbow snapshot create orders-db before-upgrade; oxbow volume scrub orders-db
       oxbow schedule create nightly --cron '0 3 * * *' --backup nas --all-volumes --keep-daily 14; oxbow schedule run nightly --wait
       oxbow schedule create hourly --cron @hourly --snapshot --label tier=db --keep-last 24; oxbow backup verify orders-db; oxbow job throttle 6M`);
-    const { id } = await a.volume("orders-db");
+    const { id, node: primary } = await a.volume("orders-db");
+    assert.equal(primary, a.name);
     const fio = ["--name=load", "--ioengine=nbd", `--uri=${a.nbd("orders-db")}`, "--rw=randrw", "--bs=16k", "--size=48M", "--iodepth=4", "--rate_iops=300,120", "--rate_process=poisson", "--time_based", "--runtime=900", "--thread"];
     const load = background("fio", fio);
     const pages: Record<string, Page> = {};
@@ -72,7 +74,7 @@ await withCluster(({ nodes: [a, b, c], folder: top }) =>
     };
     await pause(GRAPH_MS);
     await tour("healthy");
-    for (const [name, view] of Object.entries(folder ? {} : { overview: "", protection: "protection", nodes: "nodes?what-if=node-b" })) {
+    for (const [name, view] of Object.entries(folder ? {} : { overview: "", volumes: "volumes", protection: "protection" })) {
       await page.goto(`${a.url}#/${view}`);
       await shootForDocs(page, `console-${name}`);
     }

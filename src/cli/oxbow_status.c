@@ -30,6 +30,12 @@ static void capacity_print(const struct answer *health)
 	if (!capacity || !js_length(js_get(health->body, "pools")))
 		return;
 	printf("space: %s free", answer_size(health, "capacity.free_bytes"));
+	if (replicas && !js_path_u64(capacity, "usable_bytes") && js_get(capacity, "usable_bytes") &&
+	    isatty(STDOUT_FILENO)) {
+		printf("; too few pools are available for a new volume's %llu replica%s\n", replicas,
+		       replicas == 1 ? "" : "s");
+		return;
+	}
 	printf("; %s more can be stored", answer_size(health, "capacity.storable_bytes"));
 	if (replicas)
 		printf(" with %llu replica%s (the default)", replicas, replicas == 1 ? "" : "s");
@@ -59,7 +65,10 @@ static void summary_print(const struct js *health, bool needs_attention)
 	if (incomplete)
 		text_printf(&counts, "%s%llu incomplete", counts.len_bytes ? ", " : "",
 			    (unsigned long long)incomplete);
-	printf("health: %s%s\n", health_of(health), needs_attention ? " (needs attention)" : "");
+	if (needs_attention && strcmp(health_of(health), "healthy") == 0 && isatty(STDOUT_FILENO))
+		printf("health: needs attention\n"); /* scripts read the other form */
+	else
+		printf("health: %s%s\n", health_of(health), needs_attention ? " (needs attention)" : "");
 	/* A node that started without the metastore knows no replicated volume. */
 	const char *none =
 		js_true(js_get(health, "has_metastore")) ? "none" : "none known without the metastore";

@@ -72,6 +72,9 @@ class Demo:
     def run(self, words, status=0):
         return self.shell(f"scripts/demo {words}", status)
 
+    def wait_on_terminal(self, words, text):
+        wait_until(lambda: text in self.shell(f"script -qc 'scripts/demo {words}' /dev/null"), f"{text!r} from {words}", 60, every_s=0.5)
+
     def pids(self):
         return {row[0]: int(row[1]) for row in map(str.split, self.run("nodes").splitlines()[1:]) if row[1] != "-"}
 
@@ -121,6 +124,7 @@ def the_printed_steps_work_for_a_user_who_is_not_root_in_a_long_path():
             demo.wait_in_sync((2, 3))
             demo.wait_listed(show_degraded, "degraded")
             demo.wait_said("hello is degraded (2 of 3 replicas in sync")
+            demo.wait_on_terminal("oxbow status", "too few pools are available for a new volume's 3 replicas")
             demo.run("write written while node-1 is down")
             expect("scripts/demo start" in demo.shell(wait, 1), "it waits for a node that is not running")
             expect(demo.run("ui").startswith("http://127.0.0.1:"), "no link to the console while a node is down")
@@ -141,6 +145,12 @@ def the_printed_steps_work_for_a_user_who_is_not_root_in_a_long_path():
             demo.shell(wait)
             wait_until(lambda: demo.shell("scripts/demo oxbow status --check >/dev/null 2>&1; echo $?") == "0\n",
                        "clean `status --check` after the repair", 60, every_s=0.5)
+            demo.run('oxbow target add nas "$PWD/var/nas"')
+            demo.run("oxbow schedule create daily --cron '0 0 29 2 *' --backup nas --all-volumes")
+            demo.wait_on_terminal("oxbow status", "To make it now: oxbow schedule run daily")
+            shutil.rmtree(root / "var/nas")
+            demo.run("oxbow schedule run daily")
+            demo.wait_on_terminal("oxbow status", "health: needs attention")
             demo.run("oxbow volume set hello --min-in-sync 1")
             demo.run("kill 1")
             demo.run("kill 3")

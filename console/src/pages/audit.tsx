@@ -1,5 +1,6 @@
 // The audit trail: who changed, attached or read what. The daemon searches.
 import { type Schemas, source } from "../api";
+import { callText } from "../call_text";
 import { clock } from "../format";
 import { useLive } from "../live";
 import { type Place, setQuery } from "../location";
@@ -13,6 +14,7 @@ const TONES: Record<Entry["kind"], Tone> = { change: "good", read: "info", login
 
 function EntryRow({ entry }: { entry: Entry }) {
   const volumes = entry.volumes.map(({ id, name }) => name || id);
+  const words = callText(entry.what);
   return (
     <tr>
       <td class="nowrap">{entry.time && <time dateTime={entry.time}>{clock(entry.time)}</time>}</td>
@@ -26,8 +28,8 @@ function EntryRow({ entry }: { entry: Entry }) {
         </small>
       </td>
       <td class="long">
-        {entry.what}
-        <small>{[volumes.join(", "), `status ${entry.status}`].filter(Boolean).join(" · ")}</small>
+        {words ?? entry.what}
+        <small>{[words && entry.what, volumes.join(", "), `status ${entry.status}`].filter(Boolean).join(" · ")}</small>
       </td>
     </tr>
   );

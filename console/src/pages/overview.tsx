@@ -46,12 +46,12 @@ function Capacity({ health: { pools, capacity } }: { health: ClusterHealth }) {
   return (
     <Card title="Capacity">
       <p class="figure">
-        {capacity ? size(free) : "–"} {total > 0 && <span class="muted">free of {size(total)}</span>}
+        {capacity ? size(total ? free : rawFree) : "–"} {capacity && <span class="muted">{total ? `free of ${size(total)}` : "free, raw"}</span>}
       </p>
       {total > 0 && <SpaceMeter label="Usable space that is taken" used={total - free} total={total} />}
       <small>
-        {capacity && (total || !pools.length ? `Usable with ${replicas}. ` : `Too few pools are available for ${replicas}. `)}
-        Raw: {size(rawFree)} free in {plural(pools.filter((pool) => pool.space).length, "pool")}.
+        {capacity && (total || !pools.length ? `Usable with ${replicas}. ` : `Too few pools are available for a new volume with ${replicas}. `)}
+        {total > 0 && `Raw: ${size(rawFree)} free in ${plural(pools.filter((pool) => pool.space).length, "pool")}.`}
       </small>
     </Card>
   );

@@ -9,7 +9,7 @@ import { ANY_NODE, attachVolume, deleteVolumes, detachVolume, growVolume, rename
 import { type Volume, read, source } from "../api";
 import { useCluster } from "../cluster";
 import { type LoggedEvent, isInternal, messageOf, useNames } from "../event_text";
-import { clock, sentence, size } from "../format";
+import { clock, plural, sentence, size } from "../format";
 import { useLive, useLoad } from "../live";
 import type { Place } from "../location";
 import { AllowedHosts, Lease } from "../parts/access";
@@ -87,7 +87,7 @@ function Details({ volume }: { volume: Volume }) {
       <dd>{wish ? `one replica per ${wish.spread}${wish.tags && `, in pools tagged ${wish.tags}`}` : volume.mirror ? "manual" : "local, not replicated"}</dd>
       <dt>Attached to</dt>
       <dd>
-        {!attachments.some((attachment) => attachment.is_attached) && (attachments.length ? "no node yet" : "no node")}
+        {!attachments.some((attachment) => attachment.is_attached) && (attachments.length ? "no node yet" : volume.open_count ? plural(volume.open_count, "client") : "no node")}
         {attachments.map((attachment) => (
           <div class="spread attachment">
             <span>

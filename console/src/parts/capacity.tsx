@@ -22,7 +22,7 @@ export function forecastText({ time_s, total_bytes, window_s, growth_bytes_per_d
 
 export function CapacityGraph({ past: { samples, forecast }, windowS }: { past: Past; windowS: number }) {
   const known = [...samples.filter(({ time_s }) => time_s < forecast.time_s && time_s >= forecast.time_s - windowS), forecast];
-  if (known.length < 3) return <p class="muted">Capacity is recorded every 3 hours, and drawn from the second time on.</p>;
+  if (known.length < 3) return <p class="muted">The graph appears within 6 hours, since capacity is recorded every 3.</p>;
   const used = known.map(({ total_bytes, free_bytes }) => (total_bytes ? total_bytes - free_bytes : null));
   // It looks at most as far ahead as back.
   const aheadS = Math.min(forecast.full_in_s ?? 0, forecast.time_s - (known[0] ?? forecast).time_s);

@@ -50,8 +50,10 @@ function Row({ condition }: { condition: Condition }) {
         <h3>{href ? <a href={href}>{title}</a> : title}</h3>
         {severity !== "advice" && <small>{[severity, since && `since ${clock(since)}`, name].filter(Boolean).join(" · ")}</small>}
         <Volumes condition={condition} />
+        <p>{sentence(impact)}</p>
         <p>
-          {sentence(impact)} {command ? sentence(advice).replace(/\.$/, ":") : sentence(advice)}
+          {advice && severity !== "advice" && <strong>What to do: </strong>}
+          {command ? sentence(advice).replace(/\.$/, ":") : sentence(advice)}
         </p>
         {command && <Command text={command} />}
         {details.length > 0 && (

@@ -26,7 +26,7 @@ export function Consequences({ scenario }: { scenario: Scenario }) {
           {plural(scenario.counts[outcome], "volume")} {OUTCOMES[outcome][1]}
         </Badge>
       ))}
-      <span>{amounts.filter(Boolean).join(" and ") || "Little or nothing"} would be copied.</span>
+      {amounts.some(Boolean) && <span>{amounts.filter(Boolean).join(" and ")} would be copied.</span>}
     </div>
   );
 }

@@ -15,7 +15,7 @@ export const tests: Tests = {
 
     const page = await visit(await c.link("--role", "read"));
     const rows = page.getByRole("table", { name: "Audit trail" }).locator("tbody tr");
-    const deletion = rows.filter({ hasText: /token cleaner.*DELETE \/v1\/volumes\/db/ });
+    const deletion = rows.filter({ hasText: /token cleaner.*delete volume db.*DELETE \/v1\/volumes\/db/ });
     await go(page, `volumes/${id}`, "No such volume");
     await page.getByRole("link", { name: "audit trail" }).click();
     await deletion.waitFor();

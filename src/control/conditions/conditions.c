@@ -71,6 +71,26 @@ static uint64_t stopped_count(const struct js *counts)
 	return field_u64(counts, "unavailable") + field_u64(counts, "faulted") + field_u64(counts, "unknown");
 }
 
+static void hint_set(struct js *o)
+{
+	char *hint = mem_printf("%s%s%s", field(o, "advice"), *field(o, "command") ? ": " : "",
+				field(o, "command"));
+	js_set_text(o, "hint", hint);
+	free(hint);
+}
+
+void findings_advise(struct findings *all, const char *row, const char *advice, const char *command)
+{
+	for (size_t i = 0; js_at(all->list, i); i++) {
+		struct js *o = js_at(all->list, i);
+		if (strcmp(field(o, "name"), row) != 0)
+			continue;
+		js_set_text(o, "advice", advice);
+		js_set_text(o, "command", command);
+		hint_set(o);
+	}
+}
+
 void finding_add(struct findings *all, const struct finding *f)
 {
 	const struct condition_row *row = condition_table;
@@ -108,10 +128,7 @@ void finding_add(struct findings *all, const struct finding *f)
 		filled_set(o, "advice", row->advice, f);
 		filled_set(o, "command", row->command, f);
 	}
-	char *hint = mem_printf("%s%s%s", field(o, "advice"), *field(o, "command") ? ": " : "",
-				field(o, "command"));
-	js_set_text(o, "hint", hint);
-	free(hint);
+	hint_set(o);
 	js_set_text(o, "doc", doc);
 	js_set_text(o, "node", f->node ?: "");
 	js_set_text(o, "pool", f->pool ?: "");

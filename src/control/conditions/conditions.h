@@ -62,6 +62,8 @@ struct findings {
 };
 /* Does nothing if it has not lasted for its row's hold. */
 void finding_add(struct findings *all, const struct finding *f);
+/* Replaces the advice of that row's findings so far. */
+void findings_advise(struct findings *all, const char *row, const char *advice, const char *command);
 /* The first with that cause that is more than advice, or NULL. */
 const struct js *finding_of_cause(const struct findings *all, const char *cause);
 #define FIND(all, ...) finding_add(all, &(struct finding){__VA_ARGS__})

@@ -18,6 +18,8 @@ struct search {
 		bool is_scheduled;		    /* by a schedule of backups that runs */
 		char paused[SCHEDULE_NAME_MAX + 1]; /* one that would back it up; or "" */
 	} * of;					    /* each volume */
+	char first_run[SCHEDULE_NAME_MAX +
+		       32]; /* the command that gives a scheduled volume its first backup; or "" */
 	unsigned shown;
 };
 
@@ -64,6 +66,8 @@ static void schedule_look(void *ctx, const struct schedule *schedule)
 			continue;
 		}
 		s->of[i].is_scheduled = true;
+		if (!s->of[i].backup_wall_ns)
+			snprintf(s->first_run, sizeof(s->first_run), "oxbow schedule run %s", schedule->name);
 		/* It is late when the next one is due as well, also by the clock of the node that makes it. */
 		const int64_t due_s = schedule_due_s(schedule, &clock, &status);
 		const int64_t offset_s = machine_clock_offset_s(s->survey, &s->volumes[i].node_id);
@@ -108,11 +112,16 @@ void schedule_findings(const struct survey *survey, struct findings *all)
 	for (size_t i = 0; i < s.count; i++) {
 		turn_take(&s.shown, 1);
 		snprintf(cause, sizeof(cause), "schedule/%s", s.of[i].paused);
+		if (!s.of[i].is_scheduled && !s.of[i].backup_wall_ns)
+			*s.first_run = '\0'; /* a schedule is still missing */
 		if (!s.of[i].is_scheduled)
 			FIND(all, "BackupOld", s.of[i].backup_wall_ns, .volume = s.volumes[i].name,
 			     .amount = age_format(age_ns(&s, s.of[i].backup_wall_ns), age),
 			     .cause = *s.of[i].paused ? cause : NULL);
 	}
+	if (*s.first_run)
+		findings_advise(all, "NoBackup", "A schedule will make the first one. To make it now",
+				s.first_run);
 	free(s.of);
 	free(s.volumes);
 }
