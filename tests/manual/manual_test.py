@@ -155,7 +155,7 @@ def comparable(output):
     """Without what differs between runs: times, ids, durations, pids, the checkout's path and the width of columns.
 
     Any node of the demo may be the primary, and on a slow machine one has taken over before a command has to wait for it."""
-    output = re.sub(r"node-[123]\b(/default|/pool-[23])?", "node-N", output.replace("Waiting for a node to serve the volume...\n", ""))
+    output = re.sub(r"node-[123]\b", "node-N", output.replace("Waiting for a node to serve the volume...\n", ""))
     output = re.sub(r"[\d.]+ [KM]iB copied", "N copied", output)  # the size of the manual
     output = re.sub(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d(\.\d+)?)?", "TIME", output)
     output = re.sub(r"(?<=pid )\d+|(?<=kill -9 )\d+|[\d.]+ [uµm]?s\b", "N", output)
