@@ -3,9 +3,11 @@
 
 #include "backup/repo/repo_point.h"
 #include "base/size.h"
+#include "health_output.h"
 #include "readers.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #define LONG_STEP_MS 600000u /* an idle volume has a point every 5 minutes */
 
@@ -51,21 +53,18 @@ int backup_create_run(struct cli *cli)
 	char *volume = split_at(cli->args[0], &after_at);
 	const char *name = cli->arg_count > 1 ? cli->args[1] : after_at;
 	const char *snapshot = cli->arg_count > 1 && after_at ? after_at : cli->values[OPT_FROM_SNAPSHOT];
-	if (!name)
-		fail(EXIT_USAGE, "oxbow backup create VOLUME NAME", "the backup needs a name");
-	require_utf8(name, "the name");
 	struct js *body = js_object();
-	js_set_text(body, "name", name);
+	body_set_id_and_name(cli, body, name);
 	js_set_text(body, "snapshot", snapshot);
 	js_set_bool(body, "keep_snapshot", !cli->values[OPT_NO_KEEP_SNAPSHOT]);
 	if (cli->values[OPT_SKIP_DAMAGED])
 		js_set_bool(body, "skip_damaged", true);
 	body_set_target(cli, body);
 	body_set_limit(cli, body);
-	body_set_id(cli, body, "id");
 	reach_other_nodes(cli);
 	struct answer job = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/backups"), body);
 	free(volume);
+	made_up_name_show(cli);
 	show_warnings_of(cli, job.body);
 	snprintf(label, sizeof(label), "backup %s", js_path_text(job.body, "subject"));
 	if (!cli->values[OPT_WAIT] && job_is_active(job.body)) {
@@ -116,6 +115,9 @@ static bool has_namesakes(const struct js *backups, bool is_by_name)
 
 void backups_table(const struct cli *cli, const struct answer *answer)
 {
+	/* Programs keep the order by volume id. A person reads the last row of a name as its latest backup. */
+	if (isatty(STDOUT_FILENO) && has_namesakes(js_get(answer->body, "backups"), cli->arg_count > 0))
+		list_sort(answer->body, "backups", cli->arg_count ? "created" : "volume", "created");
 	const struct js *backups = js_get(answer->body, "backups");
 	struct column columns[9] = {{"BACKUP", "reference", COLUMN_TEXT}};
 	size_t count = 1;
@@ -285,10 +287,32 @@ int backup_verify_run(struct cli *cli)
 	return damaged || missing || points ? EXIT_FAILED : EXIT_DONE;
 }
 
+/* No schedule deletes the backups of a deleted volume. For one that exists, a forgotten @NAME is likelier than a wish to delete all. */
+static void delete_all_suggest(struct cli *cli, const char *volume, struct js *refusal)
+{
+	const char *target = cli->values[OPT_TARGET];
+	struct answer live = daemon_get_any(cli, "/v1/volumes/", volume, "?all=true");
+	char *option = target ? mem_printf("--target %s ", target) : mem_strdup("");
+	char *hint = mem_printf("%s. To delete all backups of a deleted volume: oxbow backup delete --yes "
+				"%s$(oxbow -q backup list %s%s)",
+				js_path_text(refusal, "hint"), option, option, volume);
+	if (live.status == 404)
+		js_set_text(refusal, "hint", hint);
+	free(hint);
+	free(option);
+	answer_free(&live);
+}
+
 int backup_delete_run(struct cli *cli)
 {
 	char by_id[2 * UUID_TEXT_LEN + 2], *ref = backup_ref(cli, cli->arg_count);
-	struct answer found = daemon_ask(cli, "GET", backup_path(ref, cli->values[OPT_TARGET]), NULL);
+	char *path = backup_path(ref, cli->values[OPT_TARGET]);
+	struct answer found = daemon_get_any(cli, path, "", "");
+	free(path);
+	if (found.status == 400 && found.body && !strchr(ref, '@'))
+		delete_all_suggest(cli, ref, found.body);
+	if (found.status != 200)
+		fail_answer(cli, &found);
 	const char *target = js_path_text(found.body, "target");
 	free(ref);
 	struct answer readers = readers_get(cli);
