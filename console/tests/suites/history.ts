@@ -76,6 +76,12 @@ export const tests: Tests = {
       await page.getByText(/used 700\sGiB\s*usable 900\sGiB/).waitFor();
       await inspect(page, `months-${view || "overview"}`);
     }
+    const graph = page.locator(".graph").first();
+    assert((await graph.locator("svg text").count()) >= 4, "the axes have no labels");
+    for (const look of ["solid", "dotted", "dashed"]) assert.match((await graph.locator(`.line.${look}`).first().getAttribute("d")) ?? "", /^M[\d. L]+h0$/);
+    await graph.locator("svg").hover({ position: { x: 70, y: 60 } });
+    await graph.locator("h3").getByText(/^at /).waitFor();
+    assert.doesNotMatch(await graph.locator("figcaption").innerText(), /used 700\sGiB/);
     await button(page, "Show older (2)").click();
     assert.equal(await page.getByRole("table", { name: "Past problems" }).getByText(MARKUP).count(), 12);
     assert.equal(await page.evaluate("window.ran"), undefined);
