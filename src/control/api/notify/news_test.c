@@ -261,3 +261,20 @@ TEST(a_refusal_keeps_its_reason_and_loses_each_form_of_a_secret)
 	}
 	js_free(channel);
 }
+
+TEST(a_message_about_a_full_pool_does_not_open_with_good_news)
+{
+	struct channel c = {0};
+	struct js *mail = parsed("{'kind':'smtp'}"), *none = parsed("{'count':0}");
+	CHECK(live_until(&c, "[{'cause':'pool/a/a','name':'PoolFull','severity':'error','weight':65}]",
+			 100) == 1);
+	const struct news news = {"oxbow", "https://a:4422/", c.outbox, none};
+	struct text title = news_title(&news), text = news_text(&news, channel_kind_find(mail));
+	CHECK(strstr(title.data, "[Oxbow] Writes may fail; ") == title.data);
+	CHECK(strstr(text.data, "Writes that need new space fail.") == text.data);
+	text_free(&title);
+	text_free(&text);
+	js_free(mail);
+	js_free(none);
+	channel_end(&c);
+}

@@ -100,6 +100,13 @@ static bool is_problem(const struct js *event)
 	return document_is(event, "state", "problem") || document_is(event, "state", "worse");
 }
 
+/* "No volume has stopped" would be true then, and yet mislead. */
+static bool refuses_writes(const struct js *event)
+{
+	return document_is(event, "condition", "PoolFull") ||
+	       document_is(event, "condition", "PoolFileSystemFull");
+}
+
 static void headline_add(struct text *out, const struct js *event)
 {
 	text_add(out, document_is(event, "state", "worse")    ? "worse, "
@@ -204,7 +211,7 @@ struct text news_title(const struct news *news)
 		stopped_add(&out, news->stopped, TITLE_NAMES_BYTES);
 		text_add(&out, "; ");
 	} else if (news->stopped && is_problem(event)) {
-		text_add(&out, "No volume has stopped; ");
+		text_add(&out, refuses_writes(event) ? "Writes may fail; " : "No volume has stopped; ");
 	}
 	if (js_length(queue) > 1)
 		text_printf(&out, "%zu events; ", js_length(queue));
@@ -230,10 +237,13 @@ static void escaped_move(struct text *out, struct text *raw, const struct channe
 static void opening_add(struct text *out, const struct news *news)
 {
 	const uint64_t dropped = document_u64(news->outbox, "dropped");
+	const struct js *event = leading_event(js_get(news->outbox, "queue"));
 	if (document_u64(news->stopped, "count")) {
 		stopped_add(out, news->stopped, NAMES_BYTES);
 		text_add(out, ".\n\n");
-	} else if (is_problem(leading_event(js_get(news->outbox, "queue")))) {
+	} else if (news->stopped && is_problem(event) && refuses_writes(event)) {
+		text_add(out, "Writes that need new space fail.\n\n");
+	} else if (is_problem(event)) {
 		text_add(out, news->stopped ? "No volume has stopped.\n\n"
 					    : "This node cannot tell whether volumes have stopped.\n\n");
 	} else if (news->stopped) {
