@@ -72,6 +72,9 @@ class Demo:
     def run(self, words, status=0):
         return self.shell(f"scripts/demo {words}", status)
 
+    def wait_on_terminal(self, words, text):
+        wait_until(lambda: text in self.shell(f"script -qc 'scripts/demo {words}' /dev/null"), f"{text!r} from {words}", 60, every_s=0.5)
+
     def pids(self):
         return {row[0]: int(row[1]) for row in map(str.split, self.run("nodes").splitlines()[1:]) if row[1] != "-"}
 
@@ -114,27 +117,41 @@ def the_printed_steps_work_for_a_user_who_is_not_root_in_a_long_path():
             os.chmod(directory, 0o755)
             os.chown(root, NOBODY, NOBODY)
         with demo.running():
-            write, kill, show_degraded, read, start, show_healthy, replace = suggested(demo.output.read_text())
+            write, kill, read, show_degraded, start, wait = suggested(demo.output.read_text())
             expect("through node-1" in demo.shell(write), "the node that is killed next is not the primary")
             demo.shell(kill)
             expect(demo.shell(read) == "some text\n", "the text after fail-over")
             demo.wait_in_sync((2, 3))
             demo.wait_listed(show_degraded, "degraded")
             demo.wait_said("hello is degraded (2 of 3 replicas in sync")
+            demo.wait_on_terminal("oxbow status", "too few pools are available for a new volume's 3 replicas")
             demo.run("write written while node-1 is down")
+            expect("scripts/demo start" in demo.shell(wait, 1), "it waits for a node that is not running")
+            expect(demo.run("ui").startswith("http://127.0.0.1:"), "no link to the console while a node is down")
             demo.shell(start)
-            demo.wait_in_sync((1, 2, 3))
-            demo.wait_listed(show_healthy, "healthy")
+            expect(demo.shell(wait).startswith("hello is healthy (3 of 3"), "the wait ends too early")
+            expect(re.search(r"healthy +3/3", demo.run("oxbow volume list")), "the list is behind the wait")
 
-            repair = suggested(demo.shell(replace))
+            expect("has 3 replicas, the cluster's default" in demo.run("oxbow volume create mine --size 10G 2>&1"), "a volume's default")
+            demo.run("oxbow volume delete mine --yes")
+            demo.run("oxbow volume undelete mine")
+
+            repair = suggested(demo.run("replace-disk node-2"))
             expect(repair and not (root / "var/node-2/pool").exists(), "the disk is still there, or no repair is suggested")
             demo.wait_in_sync((1, 3))
             for command in repair:
                 demo.shell(command)
             demo.wait_in_sync((1, 2, 3))
-            demo.wait_listed(show_healthy, "healthy")
+            demo.shell(wait)
             wait_until(lambda: demo.shell("scripts/demo oxbow status --check >/dev/null 2>&1; echo $?") == "0\n",
                        "clean `status --check` after the repair", 60, every_s=0.5)
+            demo.run('oxbow target add nas "$PWD/var/nas"')
+            demo.run("oxbow schedule create daily --cron '0 0 29 2 *' --backup nas --all-volumes")
+            demo.wait_on_terminal("oxbow status", "To make it now: oxbow schedule run daily")
+            shutil.rmtree(root / "var/nas")
+            demo.run("oxbow schedule run daily")
+            demo.wait_on_terminal("oxbow status", "health: needs attention")
+            demo.run("oxbow volume set hello --min-in-sync 1")
             demo.run("kill 1")
             demo.run("kill 3")
             expect(demo.run("read") == "written while node-1 is down\n", "the text in the rebuilt replica")
