@@ -12,7 +12,7 @@ Name:           oxbow
 Version:        0.5.0~dev
 Release:        1%{?dist}
 Summary:        Replicated block store (daemon)
-License:        Apache-2.0
+License:        Apache-2.0 AND MIT
 Source0:        oxbow-%{version}.tar.gz
 ExclusiveArch:  x86_64 aarch64
 
@@ -64,7 +64,7 @@ with fault injection.
 
 %build
 %{?set_build_flags}
-# "rpmbuild --without console" is for distributions that have no esbuild.
+# The web console's library is fetched from npm's registry. "rpmbuild --without console" needs neither a network nor esbuild.
 export OXBOW_CONSOLE=%{?with_console:required}%{!?with_console:no}
 meson setup --prefix=%{_prefix} --buildtype=plain -Db_pie=true -Dwerror=false obj
 scripts/optimise obj

@@ -1,5 +1,6 @@
 // What every page knows: who is logged in, and the cluster's health.
-import { createContext, useContext } from "view";
+import { createContext } from "preact";
+import { useContext } from "preact/hooks";
 import type { Pool, Role, Schemas } from "./api";
 
 export interface Cluster {
@@ -8,7 +9,7 @@ export interface Cluster {
   health?: Schemas["ClusterHealth"];
 }
 
-export const ClusterContext = createContext<Cluster>();
+export const ClusterContext = createContext<Cluster>(undefined as never);
 export const useCluster = () => useContext(ClusterContext);
 
 export const byName = (a: { name: string }, b: { name: string }) => a.name.localeCompare(b.name, "en", { numeric: true });

@@ -1,6 +1,6 @@
 // Keeps what is on the screen current. It polls, because a browser gives all its tabs only six connections to one daemon, and each open
 // event stream would hold one. A hidden tab asks for nothing.
-import { useEffect, useRef, useState } from "view";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, type Source, asApiError, read } from "./api";
 
 export interface Live<T> {
@@ -57,7 +57,7 @@ export function useLoad<T>(key: string | null, load: (last?: T) => Promise<T>, e
   const [state, setState] = useState<Live<T> & { key?: string }>({});
   const latestLoad = useRef(load);
   latestLoad.current = load;
-  useEffect(() => {
+  useLayoutEffect(() => {
     if (key === null) return;
     let last = recent<T>(key);
     const dateShown = () => last?.updated && everyMs <= DATING_MS && !options.isShared && shownTimes.set(latestLoad, last.updated);

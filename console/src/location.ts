@@ -1,5 +1,5 @@
 // Every view has a URL. It is in the fragment, which no proxy sees and no path prefix changes.
-import { useEffect, useState } from "view";
+import { useEffect, useState } from "preact/hooks";
 
 export interface Place {
   page: string;

@@ -1,6 +1,7 @@
 // The web console's entry: the login, or the pages.
 import "./style.css";
-import { render, useEffect, useState } from "view";
+import { render } from "preact";
+import { useEffect, useState } from "preact/hooks";
 import { ApiError, type Schemas, asApiError, change, token } from "./api";
 import { forgetAnswers } from "./live";
 import { Login, resumeSession } from "./pages/login";

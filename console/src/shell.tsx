@@ -1,5 +1,5 @@
 // What surrounds every page: which cluster this is, the navigation, and whether the data is current.
-import { useEffect, useRef, useState } from "view";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { type Schemas, read, source } from "./api";
 import { ClusterContext, byName, callerOf } from "./cluster";
 import { clock, sentence } from "./format";

@@ -158,8 +158,15 @@ def without_a_tcp_address_or_esbuild_that_is_said():
         subprocess.run(["gcc", "-fsyntax-only", "-I", os.path.join(harness.ROOT, "src"), tree / "out.c"], check=True)
         expect(embed(PATH="/nowhere", OXBOW_CONSOLE="required").returncode == 1, "a package was built without it")
         os.symlink(shutil.which("esbuild"), tree / "esbuild")
+        (tree / "registry/preact/-").mkdir(parents=True)
+        version = json.loads((tree / "console/package.json").read_text())["dependencies"]["preact"]
+        for expected in ("could not be fetched", "does not have the checksum"):
+            done = embed(PATH=str(tree), npm_config_registry=f"file://{tree}/registry")
+            expect(done.returncode == 0 and expected in done.stderr, f"{done}")
+            (tree / f"registry/preact/-/preact-{version}.tgz").write_bytes(b"another")
+        shutil.copytree(f"{harness.ROOT}/console/node_modules/preact", tree / "console/node_modules/preact")
         done = embed(PATH=str(tree), OXBOW_CONSOLE="required")
-        expect(done.returncode == 0 and '"/console.js"' in (tree / "out.c").read_text(), f"esbuild alone does not build it: {done}")
+        expect(done.returncode == 0 and '"/console.js"' in (tree / "out.c").read_text(), f"it does not build without Node.js: {done}")
 
 
 def a_taken_port_does_not_keep_a_node_from_storing():

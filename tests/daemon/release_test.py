@@ -174,7 +174,7 @@ def check_files(publisher):
     expect(checked == set(os.listdir(files)) - {"SHA256SUMS", "SHA256SUMS.asc"}, f"the checksums cover only {checked}")
     packed = {path for path in run("tar", "-tf", f"{files}/{name}.tar.gz").splitlines() if not path.endswith("/")}
     expect(packed == {f"{name}/{path}" for path in publisher.run("git", "ls-files").splitlines()}, "the source archive has other files")
-    for part, wanted in ((f"image-{arch}", rf"/libssl3@\S*arch={arch}") for arch in ELF_MACHINES):
+    for part, wanted in (("console", "npm/preact@"), *((f"image-{arch}", rf"/libssl3@\S*arch={arch}") for arch in ELF_MACHINES)):
         materials = json.loads((files / f"{name}-{part}.spdx.json").read_text())
         expect(re.search(wanted, json.dumps(materials["packages"])), f"the bill of materials of {part} lacks {wanted}")
 

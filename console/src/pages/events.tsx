@@ -1,5 +1,5 @@
 // The events of all nodes, as they happen.
-import { useState } from "view";
+import { useState } from "preact/hooks";
 import { read, source } from "../api";
 import { useCluster } from "../cluster";
 import { type LoggedEvent, detailsOf, isInternal, learnVolumeNames, messageOf, useNames } from "../event_text";

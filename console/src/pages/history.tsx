@@ -1,5 +1,6 @@
 // The cluster's past: its problems, the messages that it sent, and its capacity and I/O over months.
-import { type Children, useState } from "view";
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
 import { clock, duration, plural, sentence } from "../format";
 import type { Place } from "../location";
 import { Badge, Card, Empty, Filter, Loaded, PageHead, Table } from "../parts/basics";
@@ -16,7 +17,7 @@ const WINDOWS: [string, string][] = [
   ["2y", "Last 2 years"],
 ];
 
-function Latest<T>({ label, head, entries, row }: { label: string; head: string[]; entries: T[]; row: (entry: T) => Children }) {
+function Latest<T>({ label, head, entries, row }: { label: string; head: string[]; entries: T[]; row: (entry: T) => ComponentChildren }) {
   const [showsAll, setShowsAll] = useState(false);
   return (
     <>

@@ -1,5 +1,5 @@
 // The cluster's background jobs: those under way, and those that ended within a day.
-import { useState } from "view";
+import { useState } from "preact/hooks";
 import { byTitle, cancelJob, hasEnded, kindOf, ratesText, throttleCopying, throttleJob, titleOf } from "../actions/jobs";
 import { type Job, source } from "../api";
 import { useNames } from "../event_text";

@@ -1,5 +1,5 @@
 // Logging in: with single sign-on, a link, a stored or pasted token, or a client certificate.
-import { useState } from "view";
+import { useState } from "preact/hooks";
 import { ApiError, type Schemas, asApiError, change, read, source, token } from "../api";
 import { oxbow } from "../format";
 import { useLive } from "../live";

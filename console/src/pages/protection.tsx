@@ -1,5 +1,5 @@
 // How each volume is protected, the least protected first; and the schedules and targets that do it.
-import { useState } from "view";
+import { useState } from "preact/hooks";
 import { backUp } from "../actions/backups";
 import { hasEnded } from "../actions/jobs";
 import { createSchedule, deleteSchedule, editSchedule, pauseSchedule, runSchedule } from "../actions/schedules";

@@ -1,5 +1,5 @@
 // One volume: its health and data path, its performance, its snapshots and backups, and its history.
-import { useEffect, useRef } from "view";
+import { useEffect, useRef } from "preact/hooks";
 import { backUp } from "../actions/backups";
 import { addReplica, movePrimary, moveReplica, removeReplica, salvageVolume, unpinPrimary } from "../actions/placement";
 import { createSchedule } from "../actions/schedules";

@@ -1,5 +1,5 @@
 // All volumes, a page at a time. The daemon searches and sorts.
-import { useEffect, useState } from "view";
+import { useEffect, useState } from "preact/hooks";
 import { holderName } from "../actions/access";
 import { backUp } from "../actions/backups";
 import { takeGroupSnapshot } from "../actions/groups";

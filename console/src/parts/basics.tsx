@@ -1,5 +1,6 @@
 // The small parts that all pages are made of.
-import { type Children, useEffect, useRef, useState } from "view";
+import type { ComponentChildren } from "preact";
+import { useEffect, useRef, useState } from "preact/hooks";
 import type { ApiError, Health, Schemas, Volume } from "../api";
 import { clock, relative, sentence } from "../format";
 import type { Live } from "../live";
@@ -17,7 +18,7 @@ export const HEALTH_TONES: Record<Health, Tone> = {
   unknown: "unknown",
 };
 
-export function Badge({ tone, children }: { tone: Tone; children: Children }) {
+export function Badge({ tone, children }: { tone: Tone; children: ComponentChildren }) {
   return (
     <span class={`badge ${tone}`}>
       <Icon name={tone} />
@@ -35,7 +36,7 @@ export function HealthBadge({ health = "unknown", percent }: { health?: Health; 
   );
 }
 
-export function PageHead({ title, about, badge, children }: { title: string; about?: Children; badge?: Children; children?: Children }) {
+export function PageHead({ title, about, badge, children }: { title: string; about?: ComponentChildren; badge?: ComponentChildren; children?: ComponentChildren }) {
   return (
     <div class="page-head">
       <div>
@@ -50,7 +51,7 @@ export function PageHead({ title, about, badge, children }: { title: string; abo
   );
 }
 
-export function Card({ title, tools, children }: { title: string; tools?: Children; children: Children }) {
+export function Card({ title, tools, children }: { title: string; tools?: ComponentChildren; children: ComponentChildren }) {
   return (
     <section class="card" aria-label={title}>
       <div class="card-head">
@@ -102,7 +103,7 @@ export function Time({ at, otherwise = "never" }: { at?: string | null; otherwis
   );
 }
 
-export function Empty({ icon, title, children }: { icon: IconName; title: string; children?: Children }) {
+export function Empty({ icon, title, children }: { icon: IconName; title: string; children?: ComponentChildren }) {
   return (
     <div class="empty">
       <Icon name={icon} />
@@ -112,7 +113,7 @@ export function Empty({ icon, title, children }: { icon: IconName; title: string
   );
 }
 
-export function Notice({ tone, children }: { tone: Tone; children: Children }) {
+export function Notice({ tone, children }: { tone: Tone; children: ComponentChildren }) {
   return (
     <div class={`notice ${tone}`} role={tone === "bad" ? "alert" : undefined}>
       <Icon name={tone} />
@@ -132,7 +133,7 @@ export function Failure({ error }: { error: ApiError }) {
 }
 
 /** The data; with it an error of the daemon's, but not a lost connection, which the whole page reports once. */
-export function Loaded<T>({ from, children }: { from: Live<T>; children: (data: T) => Children }) {
+export function Loaded<T>({ from, children }: { from: Live<T>; children: (data: T) => ComponentChildren }) {
   const { data, error, updated } = from;
   return (
     <>
@@ -144,7 +145,7 @@ export function Loaded<T>({ from, children }: { from: Live<T>; children: (data: 
 }
 
 /** On a phone each row becomes a block, and each cell is labelled with its `data-label`. */
-export function Table({ label, head, children }: { label: string; head: Children[]; children: Children }) {
+export function Table({ label, head, children }: { label: string; head: ComponentChildren[]; children: ComponentChildren }) {
   return (
     <table aria-label={label}>
       <thead>

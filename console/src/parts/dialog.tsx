@@ -1,5 +1,6 @@
 // Actions. Each is data: its fields, its command line and its request. One dialog shows them all.
-import { type Children, useEffect, useRef, useState } from "view";
+import type { ComponentChildren } from "preact";
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { type ApiError, type Role, asApiError } from "../api";
 import { useMay } from "../cluster";
 import { hasUnit, parseDuration, parseSize, sizeWord } from "../format";
@@ -31,7 +32,7 @@ export interface Action<Key extends string = string> {
   title: string;
   /** On the button that carries it out. */
   verb: string;
-  about?: Children;
+  about?: ComponentChildren;
   fields?: Record<Key, Field>;
   /** It can be carried out only once a field has changed. */
   isEdit?: boolean;
@@ -75,7 +76,7 @@ export function ActionButton({ role = "operate", look, label, opens, children }:
   );
 }
 
-export function Menu({ role = "operate", label, children }: { role?: Role; label: string; children: Children }) {
+export function Menu({ role = "operate", label, children }: { role?: Role; label: string; children: ComponentChildren }) {
   const menu = useRef<HTMLDetailsElement>(null);
   const close = (refocus: boolean) => {
     if (!menu.current?.open) return;
@@ -165,7 +166,7 @@ function ActionDialog({ action, onClose, onResult }: { action: Action; onClose: 
   const [wasTried, setTried] = useState(false);
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<ApiError>();
-  useEffect(() => {
+  useLayoutEffect(() => {
     dialog.current?.showModal();
     // With a secret, its copy button: one Enter too many must not close the dialog.
     dialog.current?.querySelector<HTMLElement>("input, select, .about > .command button, .dialog-foot button")?.focus();

@@ -1,5 +1,5 @@
 // A graph of some values over time. Its caption has the latest ones, or those under the pointer.
-import { useEffect, useRef, useState } from "view";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { DAY, clock } from "../format";
 
 export type Values = (number | null)[];

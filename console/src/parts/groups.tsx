@@ -1,5 +1,5 @@
 // The cluster's group snapshots, the latest first.
-import { useState } from "view";
+import { useState } from "preact/hooks";
 import { deleteGroupSnapshot } from "../actions/groups";
 import { type Schemas, source } from "../api";
 import { useLive } from "../live";

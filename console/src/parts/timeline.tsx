@@ -1,5 +1,5 @@
 // A volume's snapshots, backups and restore points, the latest first.
-import { useState } from "view";
+import { useState } from "preact/hooks";
 import { boundsOf, deleteBackup, restoreBackup, restoreToTime, verifyBackup } from "../actions/backups";
 import { deleteGroupSnapshot } from "../actions/groups";
 import { hasEnded } from "../actions/jobs";

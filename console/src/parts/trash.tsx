@@ -1,5 +1,5 @@
 // The deleted volumes that can be brought back, the latest first. An empty trash is not shown.
-import { useState } from "view";
+import { useState } from "preact/hooks";
 import { purgeEntry, undeleteVolume, undoRevert } from "../actions/trash";
 import { type Schemas, source } from "../api";
 import { clock, size } from "../format";
