@@ -118,7 +118,10 @@ def volume_state(name: str) -> str:
 def console_link(running: list[Node]) -> str:
     """On a node that `kill primary` spares, if there is one."""
     served = served_volume()
-    return oxbow(max(running, key=lambda node: (not served or node is not served[0], node.number)), "ui").strip()
+    link = oxbow(max(running, key=lambda node: (not served or node is not served[0], node.number)), "ui").strip()
+    with open(OXBOWD, "rb") as program:
+        has_console = b"This oxbowd was built without the web console" not in program.read()
+    return link if has_console else f"{link}\n  But this build lacks the console. That page says why. Correct it, and repeat `make run`."
 
 
 def printable(text: str) -> str:

@@ -47,6 +47,20 @@ static void body_set_target(const struct cli *cli, struct js *body)
 		js_set_text(body, "target", cli->values[OPT_TARGET]);
 }
 
+/* "backup create db@monday" reads like a backup of that snapshot. */
+static void namesake_snapshot_warn(struct cli *cli, const char *volume, const char *name)
+{
+	char *ref = mem_printf("%s@%s", volume, name);
+	struct answer a = daemon_get_any(cli, "/v1/snapshots/", ref, "");
+	if (a.status == 200)
+		show_warning(cli,
+			     "this backup has the present content of %s, not that of the snapshot %s. To "
+			     "back up the snapshot: oxbow backup create %s NAME",
+			     volume, ref, ref);
+	answer_free(&a);
+	free(ref);
+}
+
 int backup_create_run(struct cli *cli)
 {
 	char label[2 * 64 + 16], size[SIZE_TEXT_MAX], *after_at;
@@ -63,6 +77,8 @@ int backup_create_run(struct cli *cli)
 	body_set_limit(cli, body);
 	reach_other_nodes(cli);
 	struct answer job = daemon_ask(cli, "POST", target_of("/v1/volumes/", volume, "/backups"), body);
+	if (name && !snapshot)
+		namesake_snapshot_warn(cli, volume, name);
 	free(volume);
 	made_up_name_show(cli);
 	show_warnings_of(cli, job.body);

@@ -631,7 +631,7 @@ const struct verb verbs[] = {
 	{"schedule", "delete", "NAME...", "delete a schedule; its snapshots and backups stay", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, schedule_delete},
 
 	{"trash", "list", "[NAME]", "list the deleted volumes that can be brought back", NULL, 0, 0, 0, 1, trash_list_run},
-	{"trash", "restore", "NAME [NEW]", "bring a deleted volume back", "As 'oxbow volume undelete', but without NEW it passes over what reverts have discarded. To undo a revert in place, use 'oxbow volume revert VOLUME --undo'.", 0, 0, 1, 2, volume_undelete},
+	{"trash", "restore", "NAME [NEW]", "bring a deleted volume back", "The same as 'oxbow volume undelete'. To undo a revert in place, use 'oxbow volume revert VOLUME --undo'.", 0, 0, 1, 2, volume_undelete},
 	{"trash", "purge", "NAME", "delete a volume from the trash for good", "NAME is as for 'oxbow volume undelete'.", OPTIONS(OPT_YES), 0, 1, 1, trash_purge_run},
 
 	{"nvme", "list", "[VOLUME]", "list the hosts that are connected over NVMe", NULL, 0, 0, 0, 1, nvme_list},

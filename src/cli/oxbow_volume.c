@@ -223,6 +223,8 @@ int volume_delete(struct cli *cli)
 	show_done(cli, &a, "volume %s deleted", cli->args[0]);
 	if (has_undo)
 		undelete_tell(cli, strchr(cli->args[0], '/') ? id : cli->args[0]);
+	if (cli->values[OPT_PURGE])
+		revert_entries_warn(cli, id, cli->args[0]);
 	schedules_remark(cli, id, *name ? name : cli->args[0]);
 	free(name);
 	return answer_done(&a);
@@ -385,8 +387,7 @@ int volume_revert(struct cli *cli)
 	daemon_resolve(cli, "/v1/volumes/", volume, id, &found);
 	const bool has_undo = undo_foresee(cli, found.body, true);
 	answer_free(&found);
-	if (is_undo ? !confirm(cli, "Undo the latest revert of %s, and discard everything written since?",
-			       volume)
+	if (is_undo ? !undo_confirm(cli, id, volume)
 		    : !confirm(cli, "Discard everything written to %s since snapshot %s?", volume, snapshot))
 		return EXIT_FAILED;
 	struct js *body = js_object();

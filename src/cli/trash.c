@@ -70,6 +70,29 @@ bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert)
 	return false;
 }
 
+void revert_entries_warn(struct cli *cli, const char *id, const char *name)
+{
+	struct answer a = daemon_get_any(cli, "/v1/trash?volume=", id, "");
+	const struct js *entries = js_get(a.body, "entries");
+	for (size_t i = 0; i < js_length(entries); i++)
+		show_warning(cli,
+			     "the trash still has an earlier content of %s. To delete that too: oxbow trash "
+			     "purge %s",
+			     name, js_path_text(js_at(entries, i), "id"));
+	answer_free(&a);
+}
+
+bool undo_confirm(struct cli *cli, const char *id, const char *name)
+{
+	struct answer a = daemon_get_any(cli, "/v1/trash?volume=", id, "");
+	const char *when = js_path_text(js_find(js_get(a.body, "entries"), "cause", "revert"), "deleted");
+	const bool is_agreed =
+		confirm(cli, "Undo the latest revert of %s%s%.19s%s, and discard everything written since?",
+			name, *when ? ", made at " : "", when, *when ? "Z" : "");
+	answer_free(&a);
+	return is_agreed;
+}
+
 void undelete_tell(struct cli *cli, const char *name)
 {
 	if (!cli->json && !cli->quiet)
@@ -108,6 +131,15 @@ static struct answer entries_get(struct cli *cli)
 {
 	struct answer a = cli->arg_count ? daemon_get(cli, "/v1/trash?volume=", cli->args[0], "")
 					 : daemon_get(cli, "/v1/trash", "", "");
+	if (cli->arg_count && !js_length(js_get(a.body, "entries"))) {
+		/* An entry has the name from the time of its revert. */
+		struct answer live = daemon_get_any(cli, "/v1/volumes/", cli->args[0], "");
+		if (live.status == 200) {
+			answer_free(&a);
+			a = daemon_get(cli, "/v1/trash?volume=", js_path_text(live.body, "id"), "");
+		}
+		answer_free(&live);
+	}
 	const struct js *left_out = js_get(a.body, "left_out");
 	for (size_t i = 0; i < js_length(left_out); i++)
 		show_warning(cli, "the trash of %s cannot be read", js_text(js_at(left_out, i)));
@@ -157,7 +189,7 @@ static const struct js *entry_find(struct cli *cli, bool means_deletion, struct 
 				    js_path_is(e, "cause", "revert") ? "revert" : "deletion",
 				    js_path_text(e, "deleted"));
 		}
-		if (js_find(entries, "cause", "revert"))
+		if (!deletions)
 			text_printf(&hint, ". To undo a revert in place: oxbow volume revert %s --undo",
 				    cli->args[0]);
 		fail(EXIT_FAILED, text_get(&hint), "\"%s\" is in the trash %zu times", cli->args[0],
@@ -184,9 +216,8 @@ int trash_purge_run(struct cli *cli)
 int volume_undelete(struct cli *cli)
 {
 	struct answer found;
-	/* 'trash restore db' asks for the deleted volume, not for what its reverts discarded. */
-	const struct js *entry =
-		entry_find(cli, cli->arg_count == 1 && strcasecmp(cli->noun_as_typed, "trash") == 0, &found);
+	/* Without a new name, the deleted volume is meant, and not what its reverts discarded. */
+	const struct js *entry = entry_find(cli, cli->arg_count == 1, &found);
 	struct js *body = js_object();
 	if (cli->arg_count > 1)
 		js_set_text(body, "name", cli->args[1]);

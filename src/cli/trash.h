@@ -15,5 +15,9 @@ bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert);
 /* Afterwards, if so: says how to undo it. */
 void undelete_tell(struct cli *cli, const char *name);
 void revert_undo_tell(struct cli *cli, const char *name, const struct js *reverted);
+/* After a deletion with --purge, which leaves what earlier reverts have put into the trash. */
+void revert_entries_warn(struct cli *cli, const char *id, const char *name);
+/* Asks, with the time of the revert. */
+bool undo_confirm(struct cli *cli, const char *id, const char *name);
 
 #endif

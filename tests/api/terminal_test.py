@@ -232,4 +232,5 @@ TESTS = [
 
 if __name__ == "__main__":
     with STACK:
-        sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
+        if status := harness.run_tests(TESTS, sys.argv[1:]):
+            sys.exit(status)  # which keeps the cluster's logs

@@ -300,7 +300,8 @@ def everyday_mistakes_are_answered_with_the_way_on():
         expect("snapshot mount" not in node.text(*serve, "shop@never", status=1), "a snapshot that does not exist is suggested")
         node.oxbow("volume", "delete", "shop", "--yes")
         new = Disk(node, "shop", MIB).fill()
-        new.back_up("three")
+        node.oxbow("snapshot", "create", "shop", "three")
+        refused(node, "not that of the snapshot shop@three", "backup", "create", "shop@three", "--wait", status=0)
         refused(node, f"has that name now is {new.id}", "backup", "restore", "shop", "x")
         command = refused(node, "To delete all", "backup", "delete", old.id).split("deleted volume: ")[1]
         expect("delete all" not in node.text("backup", "delete", "shop", status=1), "that is suggested for a volume that exists")

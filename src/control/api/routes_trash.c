@@ -231,7 +231,8 @@ int undo_entry_find(void *call, const struct volume_io *io, const struct uuid *l
 		err = why_set(&c->why, OXE_NOENT,
 			      is_recorded
 				      ? "cannot undo the latest revert of \"%s\": its previous content has "
-					"expired, gave way in a full pool, or was purged or never kept%s%s"
+					"expired, gave way in a full pool, was purged or never kept, or is a "
+					"volume of its own by now%s%s"
 			      : is_named ? "the trash has no such entry from a revert of \"%s\"%s%s"
 					 : "the trash has nothing from a revert of \"%s\"%s%s",
 			      io->name, missing ? ", unless it is in the unreadable trash of " : "",
