@@ -81,7 +81,8 @@ def chart(page: str) -> str:
         return float(cell.split()[0].replace(",", ""))
 
     legend = "".join(f'<tspan fill="{colour}">■</tspan> times as fast as {peer}   ' for peer, colour in PEERS.items())
-    shapes = [f'<rect width="100%" height="100%" fill="#fff"/><text x="{left}" y="18" xml:space="preserve">{legend}— range of the rounds</text>']
+    shapes = ['<rect width="100%" height="100%" fill="#fff"/>'
+              f'<text x="{left}" y="18" xml:space="preserve">{legend}— range of the rounds</text>']
     for tick in ticks:
         shapes.append(f'<path d="M{x(tick)} {top - 6}V{bottom}" stroke="{"#555" if tick == 1 else "#ddd"}"/>'
                       f'<text x="{x(tick)}" y="{top - 11}" text-anchor="middle">{tick:g}</text>')

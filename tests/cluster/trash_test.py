@@ -195,7 +195,8 @@ def deletions_and_settings_say_what_they_affect():
         first.cli("node", "maintenance", last.name, "--wait")
         last.stop()
         first.cli("volume", "delete", "db", "--yes")
-        expect("is from a deletion" in (said := first.text("trash", "restore", "db", status=1)) and "--undo" in said, said)
+        said = first.text("trash", "restore", "db", status=1)
+        expect("is from a deletion" in said and "--undo" not in said, f"a deleted volume has no revert to undo: {said}")
         first.cli("trash", "restore", next(e["id"] for e in trash(first, "db") if e["cause"] == "delete"))
         wait_until(lambda: f"oxbow node uncordon {last.name}" in first.text("volume", "why", "db"), "the advice")
 

@@ -238,9 +238,9 @@ def the_guide_for_your_own_etcd_makes_a_cluster_that_replicates():
     with machines(*NODES) as nodes:
         output = follow_guide(section("docs/own-etcd.md", "A cluster of three nodes"), nodes)
         expect(re.search(r"^db .* healthy +3/3", output, re.M), f"db is not healthy:\n{output}")
-        # The file that the guide wrote through node-a must be in node-c's replica. The majority rule would make that wait.
+        # The file that the guide wrote through node-a must be in node-c's replica. The safe defaults would make that wait.
         expect(re.search(r"^Quorum:? +majority", nodes["node-c"].run("oxbow volume show db"), re.M), "db lacks the majority rule")
-        nodes["node-a"].run("oxbow volume set db --quorum metastore")
+        nodes["node-a"].run("oxbow volume set db --quorum metastore --min-in-sync 1")
         wait_until(lambda: re.search(r"^Quorum:? +metastore", nodes["node-c"].run("oxbow volume show db"), re.M), "the other rule", 60, 0.1)
         for name in ("node-a", "node-b"):
             nodes[name].run("kill -9 $(cat $HOME/oxbowd.pid)")
@@ -265,11 +265,12 @@ def the_pages_for_a_new_cluster_show_what_their_commands_print():
         a.run("oxbow volume create db --size 10G\nqemu-io -f raw -c 'write -P 1 0 64M' 'nbd+unix:///db?socket=/var/lib/oxbow/nbd.sock'")
         bucket = f"file://{a.directory.parent}/backups"
         a.run("mkdir $MANUAL_SITE/backups")
-        for page in ("concepts", "cluster", "space", "protocols", "after-installing", "backups", "schedules", "restore", "snapshots", "volumes",
-                     "trash", "integrity", "security", "api", "maintenance"):
+        for page in ("concepts", "cluster", "space", "protocols", "after-installing", "backups", "schedules", "restore", "snapshots",
+                     "volumes", "trash", "integrity", "security", "api", "maintenance"):
             text = section(f"docs/{page}.md", None)
             for shown, here in ((" --region eu-central-1 --credentials-file aws.ini", ""), ("s3://acme-backups/oxbow", bucket),
-                                ("0 2 * * *", "0 2 29 2 *"), ("@hourly", "@yearly"), ("replica list db", "replica list db | LC_ALL=C sort")):
+                                ("0 2 * * *", "0 2 29 2 *"), ("@hourly", "@yearly"),
+                                ("replica list db", "replica list db | LC_ALL=C sort")):
                 text = text.replace(shown, here)
             follow_transcripts(text, a)
 

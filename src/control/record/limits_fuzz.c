@@ -17,7 +17,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	assert(err == 0 && memcmp(&first, &again, sizeof(first)) == 0);
 	o = js_load(note, strlen(note));
 	volume_requests_decode(o, &requests_again);
-	assert(memcmp(&requests, &requests_again, sizeof(requests)) == 0);
+	/* In two parts, around the padding after `is_set_up`. */
+	const size_t gap = offsetof(struct volume_requests, is_set_up) + sizeof(bool);
+	const size_t rest = offsetof(struct volume_requests, first_placement);
+	assert(memcmp(&requests, &requests_again, gap) == 0);
+	assert(memcmp((char *)&requests + rest, (char *)&requests_again + rest, sizeof(requests) - rest) ==
+	       0);
 	js_free(o);
 	free(note);
 	return 0;

@@ -1,4 +1,4 @@
-"""The figures of a comparison, and their tables. Every title is unique, because docs/internals/measurements.md takes rows by their titles."""
+"""The figures of a comparison, and their tables. Titles are unique, because docs/internals/measurements.md takes rows by them."""
 import collections
 import statistics
 from collections.abc import Iterable, Sequence
