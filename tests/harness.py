@@ -98,7 +98,8 @@ def released_bin(release):
     """The folder with the programs of a release: the one that its variable names, or else a build from git history."""
     if folder := os.environ.get(RELEASE_VARIABLES[release]):
         return os.path.abspath(folder)
-    done = subprocess.run([os.path.join(ROOT, "tests/released/build"), release], stdout=subprocess.PIPE, text=True, check=False)
+    done = subprocess.run([os.path.join(ROOT, "tests/released/build"), release, "debug"], stdout=subprocess.PIPE, text=True,
+                          check=False)
     if done.returncode != 0:
         sys.exit(done.returncode)
     return done.stdout.strip()

@@ -84,7 +84,7 @@ test('conditions_sim', executable('conditions_sim_test', 'simulated/conditions_n
   dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 300, env: killed_processes)
 test('point_upkeep', executable('point_upkeep_test', 'simulated/point_upkeep_test.c', 'doubles/watched.c', '../src/sim/mutant_choice.c',
   dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 300, env: killed_processes)
-test('start_sim', executable('start_sim_test', 'simulated/start_sim_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
+test('start_sim', executable('start_sim_test', 'simulated/start_sim_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy', 'long'], timeout: 120, env: killed_processes)
 test('nodes_story', executable('nodes_story_test', 'simulated/nodes_story_test.c', dependencies: [nodes_double_dep, api_dep]), suite: ['unit', 'heavy'], env: killed_processes)
 test('failover_sim', executable('failover_sim_test', 'simulated/failover_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('placement_sim', executable('placement_sim_test', 'simulated/placement_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)

@@ -12,7 +12,7 @@ test('schedule_sim', executable('schedule_sim_test', '../simulated/schedule_sim_
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
 test('years_sim', executable('years_sim_test', '../simulated/years_sim_test.c', '../../src/sim/mutant_choice.c', plant.process(control_backup_sources),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
-  suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
+  suite: ['unit', 'heavy', 'long'], timeout: 600, env: killed_processes)
 test('restore_sim', executable('restore_sim_test', '../simulated/restore_sim_test.c', '../simulated/restore_repeat_sim_test.c',
   '../simulated/request_sim_test.c', '../doubles/restore_story.c', '../../src/sim/mutant_choice.c',
   plant.process(restore_sources, '../../src/data/export/engine_incomplete.c'),

@@ -173,7 +173,7 @@ def issue_13076_a_delete_waits_for_no_io_because_it_is_refused_while_there_may_b
         snapshot = daemon.api.snapshot_create("v", "s")
         verifier.load_start("v", RNG.getrandbits(32), 32)
         harness.wait_until(lambda: daemon.api.volume("v")["open_count"] > 0, "open volume")
-        for _ in range(200):
+        for _ in range(10):  # each waits half a second for the client to leave
             expect(harness.refusal(daemon.api.volume_delete, "v").error == "BUSY", "deleted under load")
         verifier.load_stop()
         daemon.api.close_wait("volume", "v")

@@ -128,8 +128,15 @@ static void page_fill(struct objects_memory *m, const char *prefix, struct objec
 	bool is_empty = chance(m, m->faults.empty_listing_one_in);
 	bool is_partial = chance(m, m->faults.partial_listing_one_in);
 
+	size_t first = position_of(m, prefix);
+	if (listing->after) {
+		char *after = mem_printf("%.*s%s", (int)url_length, prefix, listing->after);
+		first = u64_max(first, position_of(m, after));
+		free(after);
+	}
+
 	listing->is_complete = true;
-	for (size_t i = position_of(m, prefix); !is_empty && i < m->count; i++) {
+	for (size_t i = first; !is_empty && i < m->count; i++) {
 		const struct object *object = &m->objects[i];
 		if (strncmp(object->name, prefix, prefix_length) != 0)
 			break;
