@@ -1,7 +1,8 @@
 #!/usr/bin/python3
-"""A cluster of release 0.3.0 is upgraded under PostgreSQL and SQLite, and loses power at every stage.
+"""upgrade_test.py 0.3.0|0.4.0: a cluster of that release is upgraded under PostgreSQL and SQLite, and loses power at every stage.
 
-Its pools are at least 70 % full of a table and its snapshots. The release is built from git history, or taken from OXBOW_0_3_0_BIN.
+Its pools are at least 70 % full of a table and its snapshots.
+The release is built from git history, or taken from OXBOW_0_3_0_BIN or OXBOW_0_4_0_BIN.
 Needs root, FUSE and loop devices, and runs in namespaces of its own.
 """
 import hashlib
@@ -25,6 +26,10 @@ BATCH_ROWS = 3000  # of 1 KB
 def fullness(node):
     space = node.api.space()
     return 1 - space["free_bytes"] / space["total_bytes"]
+
+
+def stores_hashes(node):
+    return node.api.call("GET", f"/v1/pools/{node.pool}")["checksums"]["stores_hashes"]
 
 
 def snapshot_hash(node, name):
@@ -60,7 +65,7 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
 
     def power_cut(stage):
         """Of all nodes, in a commit of PostgreSQL."""
-        formats = ["0.3.0" if node.program == OLD else f"format {format_of(node)['version']}" for node in nodes]
+        formats = [RELEASE if node.program == OLD else f"format {format_of(node)['version']}" for node in nodes]
         primary = clusters.wait_primary(nodes, rig.VOLUME)
         faults.stall_in_a_commit(rng, nodes, postgres.name)
         torn = rig.power_cut(nodes, rng.getrandbits(32))
@@ -85,18 +90,25 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
             rig.stop([node])
             node.program = harness.OXBOWD
             node.start()
-            if node is nodes[0]:  # a primary of 0.3.0 makes a torn block an I/O error, which is a reason to upgrade
+            if node is nodes[0] and RELEASE == "0.3.0":  # a primary of 0.3.0 makes a torn block an I/O error, which is a reason to upgrade
                 rig.wait_in_sync(nodes)
                 node.oxbow("volume", "move", rig.VOLUME, "--to", node.name)
             client.wait_commits(10)
             power_cut(f"after the upgrade of {node.name}")
 
         rig.wait_in_sync(nodes)
-        nodes[0].oxbow("pool", "convert", "--yes")
-        wait_until(lambda: any(format_of(node)["version"] == 4 for node in nodes), "start of the conversion", rig.PATIENCE_S)
-        power_cut("in the conversion")
-        wait_until(lambda: all(map(is_converted, nodes)), "end of the conversion", 5 * rig.PATIENCE_S, every_s=0.1)
-        power_cut("after the conversion")
+        if RELEASE == "0.3.0":
+            nodes[0].oxbow("pool", "convert", "--yes")
+            wait_until(lambda: any(format_of(node)["version"] == 4 for node in nodes), "start of the conversion", rig.PATIENCE_S)
+            power_cut("in the conversion")
+            wait_until(lambda: all(map(is_converted, nodes)), "end of the conversion", 5 * rig.PATIENCE_S, every_s=0.1)
+            power_cut("after the conversion")
+        else:
+            nodes[0].oxbow("cluster", "set", "--add-checksums-after", "0")
+            wait_until(lambda: any(map(stores_hashes, nodes)), "a pool that stores hashes", rig.PATIENCE_S)
+            power_cut("as the pools begin to store hashes")
+            wait_until(lambda: all(map(stores_hashes, nodes)), "hashes in every pool", rig.PATIENCE_S, every_s=0.1)
+            power_cut("with hashes and CRCs side by side")
 
         client.stop()
         primary = rig.wait_in_sync(nodes)
@@ -108,6 +120,9 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
 
 
 if __name__ == "__main__":
-    OLD = os.path.join(harness.released_bin("0.3.0"), "oxbowd")
+    if sys.argv[1:] not in (["0.3.0"], ["0.4.0"]):
+        sys.exit(__doc__)
+    RELEASE = sys.argv[1]
+    OLD = os.path.join(harness.released_bin(RELEASE), "oxbowd")
     rig.isolate(*TOOLS)
-    sys.exit(harness.run_tests([nothing_is_lost_in_an_upgrade_with_power_cuts], sys.argv[1:]))
+    sys.exit(harness.run_tests([nothing_is_lost_in_an_upgrade_with_power_cuts], []))

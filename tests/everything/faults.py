@@ -74,19 +74,23 @@ def rot(world, victims):
 
 @contextlib.contextmanager
 def full_pool(world, victims):
-    server = victims.rng.choice(victims.servers)
+    """Of one server, or of all together."""
+    servers = victims.rng.choice(([victims.rng.choice(victims.servers)], victims.servers))
     world.excuses |= {("*", "write", "ENOSPC"), ("*", "flush", "ENOSPC")}
-    world.oxbow("volume", "create", "ballast", "--size", str(POOL_BYTES), "--pool", f"{server.name}-1", "--id", harness.new_id(), on=server)
-    disk, blocks = Nbd(server.uri("ballast")), MIB // BLOCK_BYTES
-    try:
-        for first in range(0, POOL_BYTES // BLOCK_BYTES, blocks):
-            disk.write([(range(first, first + blocks), b"b" * MIB)])
-        raise harness.Broken(f"the pool of {server.name} took more than its size")
-    except OSError as why:
-        expect(why.errno == errno.ENOSPC, f"unexplained I/O error while the pool of {server.name} was filled: {why}")
-    disk.close()
-    yield Fault(f"full pool on {server.name}")
-    world.volume_delete("ballast", on=server)
+    for server in servers:
+        name = f"ballast-{server.name}"
+        world.oxbow("volume", "create", name, "--size", str(POOL_BYTES), "--pool", f"{server.name}-1", "--id", harness.new_id(), on=server)
+        disk, blocks = Nbd(server.uri(name)), MIB // BLOCK_BYTES
+        try:
+            for first in range(0, POOL_BYTES // BLOCK_BYTES, blocks):
+                disk.write([(range(first, first + blocks), b"b" * MIB)])
+            raise harness.Broken(f"the pool of {server.name} took more than its size")
+        except OSError as why:
+            expect(why.errno == errno.ENOSPC, f"unexplained I/O error while the pool of {server.name} was filled: {why}")
+        disk.close()
+    yield Fault(f"full pool on {'+'.join(server.name for server in servers)}")
+    for server in servers:
+        world.volume_delete(f"ballast-{server.name}", on=server)
 
 
 @contextlib.contextmanager

@@ -175,6 +175,7 @@ class Run:
         by_hand = [backup for backup in complete if backup not in scheduled]
         chosen = rng.choice(scheduled[-2:] + by_hand[-1:])  # retention spares those for minutes
         self.restore_check(volume, chosen["name"])
+        self.point_check(volume)
         for backup in by_hand[:-1]:
             world.oxbow("backup", "delete", f"{volume.id}@{backup['name']}", "--yes")
 
@@ -188,13 +189,24 @@ class Run:
             world.volume_delete("drill", on=world.far)
         world.wait(lambda: all(each.latest["done"] > goal for each, goal in goals), "whole pass of every writer")
 
-    def restore_check(self, volume, backup):
-        """In the second cluster, at the first attempt."""
+    def restore_check(self, volume, backup=None, at=None, oldest=0):
+        """Of a backup or to a time, in the second cluster, at the first attempt."""
         world = self.world
-        status, _, errors = world.attempt(["backup", "restore", f"{volume.id}@{backup}", "drill", "--content-only", "--wait"], world.far)
-        expect(status == 0, f"the backup {volume.name}@{backup} does not restore: {errors}")
-        world.image_check(volume, "drill", on=world.far)
+        source = [f"{volume.id}@{backup}"] if backup else [volume.id, "--at", at]
+        status, _, errors = world.attempt(["backup", "restore", *source, "drill", "--content-only", "--wait"], world.far)
+        expect(status == 0, f"the backup {volume.name}@{backup or at} does not restore: {errors}")
+        world.image_check(volume, "drill", oldest, on=world.far)
         world.volume_delete("drill", on=world.far)
+
+    def point_check(self, volume):
+        """A restore point has all that was flushed before it was begun. The second one from now was surely begun later."""
+        world = self.world
+        oldest, window = orders.flushed(world, volume), {"last": datetime.datetime.now(datetime.UTC).isoformat()}
+        for _ in range(2):
+            window = world.wait(lambda after=window: next((each for each in world.get("backup", "list", volume.id)["windows"]
+                                                           if created_s(each, "last") > created_s(after, "last")), None),
+                                f"new restore point of {volume.name}")
+        self.restore_check(volume, at=window["last"], oldest=oldest)
 
     def applied(self, standby):
         listed = self.world.get("snapshot", "list", standby, on=self.world.far)["snapshots"]

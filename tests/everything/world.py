@@ -109,7 +109,7 @@ class World:
             if volume.has_standby:
                 self.standby_create(volume)
         for name, cron, *action in (("snap", "*", "--snapshot", "--keep-last", "3"),
-                                    ("save", "*", "--backup", "offsite", "--keep-last", "4", "--verify", "25%"),
+                                    ("save", "*", "--backup", "offsite", "--keep-last", "4", "--verify", "25%", "--every", "5s"),
                                     ("scrub", "*/3", "--scrub")):
             self.oxbow("schedule", "create", name, "--cron", f"{cron} * * * *", "--label", "protect=yes", *action)
 
