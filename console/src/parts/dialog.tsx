@@ -139,9 +139,8 @@ function FieldInput({ name, field, value, mistake, set }: { name: string; field:
       ) : (
         <input
           {...common}
-          type={field.kind === "secret" ? "password" : "text"}
+          {...(field.kind === "secret" ? { type: "password", autocomplete: "new-password" } : { type: "text", autocomplete: "off" })}
           inputMode={field.kind === "number" ? "numeric" : undefined}
-          autocomplete={field.kind === "secret" ? "new-password" : "off"}
           autocapitalize="off"
           spellcheck={false}
           value={value}
