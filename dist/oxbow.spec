@@ -9,14 +9,14 @@
 %global __requires_exclude_from kubectl-oxbow
 
 Name:           oxbow
-Version:        0.5.0~dev
+Version:        0.5.0
 Release:        1%{?dist}
 Summary:        Replicated block store (daemon)
 License:        Apache-2.0 AND MIT
 Source0:        oxbow-%{version}.tar.gz
 ExclusiveArch:  x86_64 aarch64
 
-BuildRequires:  gcc meson >= 1.0 python3 /usr/bin/protoc-c
+BuildRequires:  gcc >= 16 meson >= 1.0 python3 /usr/bin/protoc-c
 BuildRequires:  pkgconfig(blkid) pkgconfig(cjose) pkgconfig(expat) pkgconfig(gnutls) pkgconfig(grpc) pkgconfig(jansson)
 BuildRequires:  pkgconfig(libcurl) >= 7.85 pkgconfig(liblz4) pkgconfig(libmicrohttpd) pkgconfig(libprotobuf-c) pkgconfig(liburing)
 BuildRequires:  pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl) >= 3.0 pkgconfig(sqlite3) pkgconfig(zlib)
@@ -173,6 +173,16 @@ fi || :
 %{_mandir}/man1/oxbow-sim.1*
 
 %changelog
+* Fri Jan 08 2027 Oxbow developers <oxbow@packages.invalid> - 0.5.0-1
+- Fixes faults of 0.4.0: a hang when pools fill up together, a token with the
+  role attach that revealed other hosts' secrets, and claims that came up
+  empty. Upgrade soon, one node at a time, and read the release notes first.
+- Restore to any time, and a second site that stays seconds behind.
+- Faster long reads in a used pool, and commits that take less CPU time.
+- Warnings without Prometheus, undo of a revert, and examples in the help.
+- A day after the last node is upgraded, pools begin to store a better
+  checksum, and 0.4.0 then refuses them.
+
 * Mon Jan 04 2027 Oxbow developers <oxbow@packages.invalid> - 0.4.0-1
 - Fixes faults by which 0.3.0 and earlier releases could lose flushed data.
   Upgrade soon, one node at a time, and read the release notes first.
