@@ -1,10 +1,11 @@
-# The image of `make image`, for Docker and Podman:  docker build -f Containerfile -t oxbow:0.5.0-dev .
+# The image of `make image`, for Docker and Podman:  docker build -f Containerfile -t oxbow:0.5.0 .
 ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM $BASE AS build
 WORKDIR /oxbow
-COPY scripts/deps scripts/progress scripts/
-RUN scripts/deps build csi console
+COPY --from=docker.io/mambaorg/micromamba:latest /bin/micromamba /usr/local/bin/
+COPY scripts/deps scripts/progress scripts/install-gcc scripts/
+RUN scripts/deps build csi console && scripts/install-gcc
 COPY . .
 RUN OXBOW_CONSOLE=required scripts/build shipped cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/shipped/cmd /programs
 

@@ -1,13 +1,17 @@
 project('oxbow', 'c',
-  version: '0.5.0-dev', # after a change, run `make docs`
+  version: '0.5.0', # after a change, run `make docs`
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
   default_options: [
-    'c_std=gnu17', 'warning_level=3', 'werror=true',
+    'c_std=gnu2x', 'warning_level=3', 'werror=true',
     'buildtype=debugoptimized', 'b_ndebug=false', 'b_pie=true', 'b_staticpic=false',
   ])
 
+# The language is C23, which Debian 12's meson knows only by its draft's name.
 cc = meson.get_compiler('c')
+if not cc.version().version_compare(cc.get_id() == 'clang' ? '>=22' : '>=16')
+  error('Oxbow needs GCC 16 or later, and this is @0@ @1@. scripts/install-gcc installs it from conda-forge.'.format(cc.get_id(), cc.version()))
+endif
 add_project_arguments(
   cc.get_supported_arguments([
     '-Wshadow', '-Wvla', '-Wstrict-prototypes', '-Wmissing-prototypes', '-Wpointer-arith',

@@ -35,7 +35,7 @@ def lint(files, exempt, edits=None):
     """With edits: the files are committed first, and the run is for changed files only."""
     with harness.scratch_dir() as directory:
         root = pathlib.Path(directory)
-        commands = [{"directory": f"{root}/build/release", "file": "../../src/clean.c", "command": "cc -std=gnu17 -c ../../src/clean.c"}]
+        commands = [{"directory": f"{root}/build/release", "file": "../../src/clean.c", "command": "cc -std=gnu23 -c ../../src/clean.c"}]
         files = {**files, "build/release/compile_commands.json": json.dumps(commands),
                  "tests/lint-exempt": "\n".join(["tests/lint", "scripts/ruff", *exempt])}
         for path, content in files.items():
@@ -62,7 +62,7 @@ def each_planted_fault_is_named_and_fails_the_run():
     expect(status == 1, f"status {status}: {output}")
     for path, (_, finding) in FAULTS.items():
         expect(path in output and finding in output, f"{finding} in {path} is not reported: {output}")
-    for tool in ("clang-tidy-14", "ruff", "mypy", "shellcheck", "perlcritic"):
+    for tool in ("clang-tidy-22", "ruff", "mypy", "shellcheck", "perlcritic"):
         expect(f"FAILED {tool}" in output, f"{tool} did not fail: {output}")
 
 

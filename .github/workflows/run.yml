@@ -28,7 +28,10 @@ jobs:
           fetch-depth: 0 # earlier releases are built from the history
           persist-credentials: false
       - uses: mamba-org/setup-micromamba@v2
-      - run: make deps
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
+      - run: make deps && scripts/install-gcc
       - uses: actions/cache@v4
         id: guest
         with:

@@ -7,7 +7,7 @@
 #define OXBOW_BASE_BASE_H
 
 #include <assert.h>
-#include <stdbool.h>
+#include <stdckdint.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
@@ -77,12 +77,12 @@ static inline uint64_t u64_div_up(uint64_t x, uint64_t unit)
 /* True, with the sum in *out, unless a + b overflows. Sizes from outside are added with this. */
 OX_CHECKED static inline bool u64_add_checked(uint64_t a, uint64_t b, uint64_t *out)
 {
-	return !__builtin_add_overflow(a, b, out);
+	return !ckd_add(out, a, b);
 }
 
 OX_CHECKED static inline bool u64_mul_checked(uint64_t a, uint64_t b, uint64_t *out)
 {
-	return !__builtin_mul_overflow(a, b, out);
+	return !ckd_mul(out, a, b);
 }
 
 /* malloc that cannot return NULL: a daemon that cannot get a few hundred bytes stops, and restarts clean

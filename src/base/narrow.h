@@ -10,8 +10,6 @@
 #ifndef OXBOW_BASE_NARROW_H
 #define OXBOW_BASE_NARROW_H
 
-#include <stdbool.h>
-
 extern bool narrow_active;
 
 #ifdef OXBOW_MUTANTS

@@ -9,8 +9,6 @@
 #ifndef OXBOW_BASE_PEER_FEATURES_H
 #define OXBOW_BASE_PEER_FEATURES_H
 
-#include <stdbool.h>
-
 /* What a daemon can do: that of the release, and of all before it. Stored as numbers, so only add to it. */
 enum release {
 	RELEASE_0_1,

@@ -48,13 +48,14 @@ uint64_t test_sweep_step(void);
 			test_fail(__FILE__, __LINE__, "%s == %s: %lld, %lld", #a, #b, check_a_, check_b_);   \
 	} while (0)
 
-#define CHECK_STR(a, b)                                                                                      \
-	do {                                                                                                 \
-		const char *check_a_ = (a), *check_b_ = (b);                                                 \
-		if (strcmp(check_a_, check_b_) != 0)                                                         \
-			test_fail(__FILE__, __LINE__, "%s == %s: \"%s\", \"%s\"", #a, #b, check_a_,          \
-				  check_b_);                                                                 \
-	} while (0)
+/* A function, so that a text inside a struct that a call returns lives until it is compared. */
+static inline void test_check_str(const char *file, int line, const char *check, const char *a, const char *b)
+{
+	if (strcmp(a, b) != 0)
+		test_fail(file, line, "%s: \"%s\", \"%s\"", check, a, b);
+}
+
+#define CHECK_STR(a, b) test_check_str(__FILE__, __LINE__, #a " == " #b, (a), (b))
 
 #define CHECK_ERR(call, wanted)                                                                              \
 	do {                                                                                                 \

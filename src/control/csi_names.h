@@ -2,7 +2,6 @@
 #ifndef OXBOW_CONTROL_CSI_NAMES_H
 #define OXBOW_CONTROL_CSI_NAMES_H
 
-#include <stdbool.h>
 #include <string.h>
 
 /* How the names of hidden volumes begin. A uuid follows. */

@@ -7,7 +7,6 @@
 #ifndef OXBOW_CSI_SERVER_CALL_SLOTS_H
 #define OXBOW_CSI_SERVER_CALL_SLOTS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #define CALL_SLOTS	  1024u

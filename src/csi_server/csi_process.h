@@ -3,7 +3,6 @@
 #ifndef OXBOW_CSI_SERVER_CSI_PROCESS_H
 #define OXBOW_CSI_SERVER_CSI_PROCESS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Monotonic. Safe in a signal handler. */

@@ -2,8 +2,6 @@
 #ifndef OXBOW_CSI_SERVER_MOUNT_USE_H
 #define OXBOW_CSI_SERVER_MOUNT_USE_H
 
-#include <stdbool.h>
-
 /* Around a short piece of work. False: the path is being unmounted, and mount_use_end does not follow. */
 bool mount_use_begin(const char *path);
 void mount_use_end(const char *path);

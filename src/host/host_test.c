@@ -1008,7 +1008,7 @@ static bool is_behind_until_read(const char *address)
 {
 	struct rt_listener *l;
 	struct rt_conn *near, *far;
-	char bytes[2] = "ab";
+	char bytes[2] = {'a', 'b'};
 	size_t got;
 	CHECK_OK(rt_listen(rt_current(), address, &l));
 	CHECK_OK(rt_connect(rt_current(), rt_listener_address(l), soon(), &near));

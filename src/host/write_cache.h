@@ -10,7 +10,6 @@
 #ifndef OXBOW_HOST_WRITE_CACHE_H
 #define OXBOW_HOST_WRITE_CACHE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 

@@ -2,8 +2,6 @@
 #ifndef OXBOW_OPERATOR_OPERATOR_H
 #define OXBOW_OPERATOR_OPERATOR_H
 
-#include <stdbool.h>
-
 /* The command line has --operator or --guard. */
 bool operator_is_asked_for(int argc, char **argv);
 /* Returns an exit status, after SIGTERM or SIGINT, or if it cannot start. */

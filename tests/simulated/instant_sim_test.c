@@ -914,7 +914,7 @@ static void abandon_later(void *e)
 	engine_abandon(e);
 }
 
-static void unreachable(struct engine *e, uint8_t *data)
+static void target_unreachable(struct engine *e, uint8_t *data)
 {
 	story.away_until_ns = UINT64_MAX;
 	story.has_no_job = false;
@@ -932,5 +932,5 @@ static void unreachable(struct engine *e, uint8_t *data)
 
 TEST(without_the_backup_writes_go_on_and_reads_wait_until_their_client_leaves_and_the_volume_can_be_deleted)
 {
-	directed_run(unreachable, VOLUME_BYTES, UINT64_MAX);
+	directed_run(target_unreachable, VOLUME_BYTES, UINT64_MAX);
 }

@@ -14,7 +14,6 @@
 #include <dlfcn.h>
 #include <elf.h>
 #include <stdarg.h>
-#include <stdbool.h>
 #include <string.h>
 #include <sys/ptrace.h>
 #include <sys/uio.h>

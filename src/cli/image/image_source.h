@@ -7,8 +7,6 @@
 #ifndef OXBOW_CLI_IMAGE_IMAGE_SOURCE_H
 #define OXBOW_CLI_IMAGE_IMAGE_SOURCE_H
 
-#include <stdbool.h>
-
 struct cli;
 
 /* `source` is a path, an HTTP(S) URL, or "-" for standard input. The name is for messages, so a URL loses its password and query. To be free()d. */

@@ -5,7 +5,6 @@
 #include "base/prng.h"
 #include "control/csi/csi.pb-c.h"
 
-#include <stdalign.h>
 #include <stdarg.h>
 #include <stdio.h>
 

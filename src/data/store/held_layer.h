@@ -2,7 +2,6 @@
 #ifndef OXBOW_DATA_STORE_HELD_LAYER_H
 #define OXBOW_DATA_STORE_HELD_LAYER_H
 
-#include <stdbool.h>
 #include <string.h>
 
 #define HELD_LAYER_PREFIX                                                                                    \

@@ -8,7 +8,6 @@
 #define NBDKIT_API_VERSION 2
 #define THREAD_MODEL	   NBDKIT_THREAD_MODEL_SERIALIZE_ALL_REQUESTS
 #include <nbdkit-plugin.h>
-#include <stdbool.h>
 #include <string.h>
 #include <vitastor_c.h>
 

@@ -4,8 +4,6 @@
 #include "data/replication/mirror_changes.h"
 #include "data/replication/incomplete.h"
 
-#include <stdalign.h>
-
 #define WIDEN_BYTES_MAX	   NARROW(MiB, 16 * KiB)
 #define HOLE_PIECE_BYTES   NARROW(GiB, 16 * KiB) /* 512 records, if all of it is stored */
 #define ZEROES_PIECE_BYTES NARROW(32 * MiB, 16 * KiB)
