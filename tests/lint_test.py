@@ -19,7 +19,7 @@ from harness import expect  # noqa: E402
 RELEASE = "6875d2a"
 FAULTS = {  # path: (content, what the tool says)
     "src/null.c": ("int f(void)\n{\n\tint *p = 0;\n\treturn *p;\n}\n", "core.NullDereference"),
-    "src/varargs.c": ("#include <stdarg.h>\nvoid f(int n, ...)\n{\n\tva_list a;\n\tva_start(a, n);\n}\n", "valist.Unterminated"),
+    "src/varargs.c": ("#include <stdarg.h>\nvoid f(int n, ...)\n{\n\tva_list a;\n\tva_start(a, n);\n}\n", "security.VAList"),
     "src/macro.h": ("#define TWICE(x) x * 2\n", "bugprone-macro-parentheses"),
     "tests/unused_test.py": ("import os\n", "F401"),
     "scripts/untyped": ("#!/usr/bin/python3\ndef f(x):\n    return x\n", "no-untyped-def"),

@@ -240,7 +240,7 @@ static void verb_run(struct worker *w, grpc_call *call, const struct csi_verb *v
 	(void)!getrandom(random, sizeof(random), 0);
 	c.id = uuid_from_random(random);
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
-	verb->out->message_init(out);
+	protobuf_c_message_init(verb->out, out);
 	int64_t other_ms = 0;
 	if (!call_subject_claim(w->index, verb->is_of_volume ? CALL_CHANGES : CALL_LOOKS, subject,
 				&other_ms)) {

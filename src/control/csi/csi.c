@@ -28,7 +28,7 @@ void *csi_memory(struct csi_call *c, size_t size_bytes)
 void *csi_message(struct csi_call *c, const ProtobufCMessageDescriptor *type)
 {
 	ProtobufCMessage *message = csi_memory(c, type->sizeof_message);
-	type->message_init(message);
+	protobuf_c_message_init(type, message);
 	return message;
 }
 

@@ -37,7 +37,7 @@ static enum csi_code code_of(const char *path, const void *in, struct refusals r
 	const struct csi_outside outside = {.ask = daemon_ask, .ctx = &r};
 	struct csi_call c = {.outside = &outside};
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
-	verb->out->message_init(out);
+	protobuf_c_message_init(verb->out, out);
 	csi_call_run(&c, verb, in, out);
 	csi_call_free(&c);
 	free(out);

@@ -180,7 +180,7 @@ static void verb_try(const struct csi_verb *verb, const ProtobufCMessage *questi
 	struct csi_call c = {.outside = &outside};
 	csi_sharing = &sharing;
 	ProtobufCMessage *out = mem_zalloc(verb->out->sizeof_message);
-	verb->out->message_init(out);
+	protobuf_c_message_init(verb->out, out);
 	csi_call_run(&c, verb, question, out);
 	if (c.code && !*c.message)
 		abort();

@@ -104,7 +104,7 @@ struct vote {
 };
 
 /* Inside or outside the gate. False: a voter did not answer, or changed its answer. */
-bool vote_run(struct mirror *m, uint32_t voters, struct vote *v);
+bool vote_run(struct mirror *m, uint32_t set, struct vote *v);
 
 /* ---- repairs. Inside the gate. Each returns the replicas that can read the range now ---- */
 
