@@ -21,8 +21,8 @@ import nbd
 sys.dont_write_bytecode = True
 from daemons import FIXED_ROOT, HOOK_PORT, Node, fixed_nodes, home_of, kill, lone_node, namespaces_enter, scratch, start, until  # noqa: E402
 from api.sso_test import provider_running  # noqa: E402
+from backup import s3_server  # noqa: E402
 from backup.immutable_test import locking_bucket  # noqa: E402
-from backup.s3_server import s3_running  # noqa: E402
 from encryption import NEW, OLD  # noqa: E402
 
 ROOT = pathlib.Path(FIXED_ROOT)
@@ -35,6 +35,7 @@ REPEATS = ("snapshot create-group together secret plain --id 00000000-0000-4000-
            "volume clone secret@together twin --id 00000000-0000-4000-8000-000000000002")
 # Its last word is left out, for a repeat that asks for something else.
 TORN = "volume create torn --size 2M --id 00000000-0000-4000-8000-000000000003 --replicas"
+RENAMED = "volume create called --size 1M --replicas 3 --id 00000000-0000-4000-8000-000000000004"
 # WRITE writes to the volumes that it names, or else to WRITTEN.
 SESSION = f"""volume create automatic --size 2M
 cluster set --rebalance off --scrub-every never --default-replicas 2 --background-share 30 --max-rebuilds 5
@@ -90,14 +91,30 @@ volume delete gone lost reborn --purge --yes
 backup restore reborn reborn --target sealed --pool p0 --wait
 backup create reborn two --target sealed --wait
 schedule run pair --wait
-schedule pause pair"""
+schedule pause pair
+target add sites file://{ROOT}/sites
+volume create taken --size 1M --replicas 3
+volume create handed --size 1M --replicas 3
+{RENAMED}
+volume rename called undone
+volume create undone-local --size 1M --pool p0
+WRITE taken handed undone undone-local
+snapshot create-group before undone taken
+snapshot create undone-local before
+WRITE undone undone-local
+schedule create often --cron @yearly --backup sites --label tier=none --every 1h --keep-points 3d
+notify add urgent {HOOK}/urgent --urgent-only --console-url https://oxbow.example.com
+notify update urgent --silence 30d
+volume scrub taken --wait
+volume import {ROOT}/passphrase imported --replicas 3"""
 LONE_SESSION = f"""cluster set --default-replicas auto --trash-for 2d
 target add forgotten file://{ROOT}/forgotten
 schedule create forgotten --cron @yearly --snapshot --all-volumes
 notify add lone {HOOK}/lone --delay 1d --password-file {ROOT}/passphrase"""
 # For each question, the members of the answer that must stay as they are.
 RECORDS = {
-    "cluster settings": "rebalance scrub_interval_s default_replicas node_count background_share_percent rebuilds_max pool_format trash_s",
+    "cluster settings": "rebalance scrub_interval_s default_replicas node_count background_share_percent rebuilds_max pool_format trash_s "
+                        "refuse_second_writer",
     "/v1/cluster": "id name metastore",
     "volume show secret": "id size_bytes labels limits encryption mirror.min_in_sync mirror.quorum",
     "volume show plain": "id size_bytes mirror.pinned_to mirror.quorum_setting",
@@ -117,6 +134,8 @@ RECORDS = {
     "volume show mounted": "id broken_mount",
     "lease show mounted": "holders exclusive_generation cut_off cut_off_hosts",
     "schedule show pair": "id is_group",
+    "schedule show often": "id every_s keep_points_s",
+    "notify show urgent": "name urgent_only console_url",
 }
 HISTORIES = ("audit --about secret", "events --about secret")
 
@@ -204,6 +223,19 @@ def trash_fill(nodes: list[Node]) -> dict[str, Any]:
     return {"exports": exports, "undeleted": {entry["id"]: entry["volume_id"]}}
 
 
+def commands_prepare(node: Node) -> dict[str, list[str]]:
+    """Commands that need what is stored here, each with a volume and the digest that it must have afterwards."""
+    commands = {"volume revert undone --undo --yes": "undone", "volume revert undone-local --undo --yes": "undone-local",
+                "volume promote handed --yes": "handed", "backup create taken --target sites --wait": "taken"}
+    wanted = {command: [name, digest(node, name)] for command, name in commands.items()}
+    for name in ("undone", "undone-local"):
+        node.oxbow("volume", "revert", f"{name}@before", "--yes")
+    node.oxbow("volume", "demote", "taken", "handed", "--target", "sites", "--yes")
+    node.oxbow("volume", "promote", "taken", "--yes")
+    node.oxbow("cluster", "set", "--second-writer", "refuse")
+    return wanted
+
+
 def plans_prepare(node: Node) -> dict[str, Any]:
     """What `backup restore --all` would do with the target "sealed": in this cluster, and in one that has only the target."""
     names = sorted(backup["name"] for backup in node.ask("backup list right --target sealed")["backups"])
@@ -228,7 +260,7 @@ def lone_use() -> dict[str, Any]:
         path = pathlib.Path(node.dir, file)
         until(lambda path=path, text=text: path.exists() and text in path.read_text(encoding="utf-8"), file)
     records = {"cluster settings": chosen(node.ask("cluster settings"), "automatic_replicas trash_s"),
-               "notify list": node.ask("notify list")}
+               "notify show lone": chosen(node.ask("notify show lone"), "name kind delay_s has_password")}
     kill(node)
     for path in pathlib.Path(node.dir).glob("metastore.db*"):
         path.unlink()
@@ -274,6 +306,7 @@ def features_use(nodes: list[Node]) -> dict[str, Any]:
     plans = plans_prepare(first)
     trash_prolong(nodes)
     trash = trash_fill(nodes)
+    commands = commands_prepare(first)
     damaged_backups = backup_with_skipped_chunk(first)
     first.oxbow("lease", "take", "leased")
     second.oxbow("lease", "take", "leased", "--incoming")
@@ -284,7 +317,7 @@ def features_use(nodes: list[Node]) -> dict[str, Any]:
     first.oxbow("volume", "allow", "secret", f"nqn.2026-11.dev.oxbow:attach:{node_id}:00000000:{HOST}attached")
     first.api("PUT", "/v1/volumes/twin/share/n1", {"file_system_bytes": 1 << 20})
     passphrase = f"{ROOT}/passphrase"
-    with s3_running() as s3:
+    with s3_server.s3_running() as s3:
         first.oxbow("target", "add", "locked", locking_bucket(s3), *s3.flags, "--passphrase-file", passphrase, "--immutable", "1d")
     with provider_running() as provider:
         first.oxbow("sso", "set", "--issuer", provider.issuer, "--client-id", "oxbow", "--client-secret-file", passphrase,
@@ -309,19 +342,22 @@ def features_use(nodes: list[Node]) -> dict[str, Any]:
                 "automatic@one": chosen(first.ask("volume show automatic"), "labels mirror.wish")}
     until(lambda: first.ask("/v1/trash?volume=reaped")["entries"], "entry of reaped")
     trash["entries"] = [chosen(entry, "id name volume_id cause size_bytes snapshot_count")
-                        | {"pool_count": 3 if entry["is_replicated"] else 1} for entry in first.ask("/v1/trash")["entries"]]
+                        | {"pool_count": 3 if entry["is_replicated"] else 1} for entry in first.ask("/v1/trash")["entries"]
+                        if not entry["name"].startswith("undone")]
     outboxes = {"hook": record_get(first, "outbox/hook")[1]["queue"]}
     write_tear(first, second)
     return {"exports": exports, "backups": backups, "records": records, "histories": histories, "restores": restores,
             "tokens": {**tokens, revoked: None}, "damaged_backups": damaged_backups, "trash": trash, "plans": plans, "lone": lone,
-            "outboxes": outboxes, "repeats": REPEATS, "refusals": {f"{TORN} 2": "replicas is 3, not 2"}, "unconverted": ["old"],
+            "outboxes": outboxes, "commands": commands, "repeats": (*REPEATS, RENAMED),
+            "refusals": {f"{TORN} 2": "replicas is 3, not 2"}, "unconverted": ["old"],
             "resynced": ["torn", "secret", "plain"], "attach_tokens": {attach_token: {"plain": 200, "secret": 403}}}
 
 
 def main(fixture: str) -> None:
+    s3_server.install()  # inside, there is no network
     namespaces_enter()
     folder = scratch()
-    for name in ("sealed", "open", "holed", "forgotten"):
+    for name in ("sealed", "open", "holed", "forgotten", "sites"):
         os.mkdir(f"{folder}/{name}")
     pathlib.Path(folder, "boot_id").write_text(f"{uuid.uuid4()}\n", encoding="ascii")
     nodes = fixed_nodes(folder)

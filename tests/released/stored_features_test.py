@@ -7,6 +7,7 @@ in manifest.json, every record must be as it was, and backups must continue.
 
 From 0.3.0 on, record_features.py makes it, and says what else it holds. Its etcd is managed, and one node is behind.
 From 0.4.0 on, it also has a trash, messages that wait, a write that only one replica has, and a fourth daemon that has lost its metastore.
+From 0.5.0 on, it also has reverts to undo, a volume that was handed over, and one that was taken back.
 
 Pools, targets and addresses are recorded as they were, so the test runs in mount and network namespaces of its own.
 """
@@ -200,6 +201,9 @@ try:
         oxbow(*request.split())
     for request, reason in manifest.get("refusals", {}).items():
         check_refusal(request, reason)
+    for request, (name, digest) in manifest.get("commands", {}).items():
+        oxbow(*request.split())
+        check_export(name, digest)
     if "plans" in manifest:
         check_plan(nodes[0], manifest["plans"]["here"])
     if "trash" in manifest:

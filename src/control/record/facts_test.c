@@ -134,6 +134,31 @@ TEST(the_fields_that_0_4_0_added_to_volumes_are_read)
 	facts_clear(&f);
 }
 
+TEST(the_fields_that_0_5_0_added_to_nodes_and_volumes_are_read)
+{
+	static const char node[] =
+		"{\"format\":1,\"name\":\"a\",\"addresses\":[],\"zone\":\"\",\"duty\":\"serves\","
+		"\"enforces_leases\":true,\"release\":4,\"left_0_4_ms\":1800000000000,"
+		"\"maintenance_ms\":1800000000001}";
+	static const char volume[] =
+		"{\"format\":1,\"name\":\"db\",\"home\":\"" ANOTHER_ID "\",\"state\":\"deleting\","
+		"\"size_bytes\":1073741824,\"block_size_bytes\":512,\"created_wall_ns\":77,"
+		"\"growing_to_bytes\":2147483648,\"replaced_wall_ns\":88,\"overruled\":5,"
+		"\"overruled_epoch\":9,\"former_claim\":\"shop/data\"}";
+	struct facts f;
+	facts_init(&f);
+	CHECK_OK(apply(&f, "node/" AN_ID, node, 1));
+	const struct fact_node *n = facts_node(&f, &an_id);
+	CHECK(n->release == RELEASE_0_5);
+	CHECK(n->left_0_4_ms == 1800000000000 && n->maintenance_ms == 1800000000001);
+	CHECK_OK(apply(&f, "volume/" AN_ID, volume, 2));
+	const struct fact_volume *v = facts_volume(&f, &an_id);
+	CHECK(v->growing_to_bytes == 2 * GiB && v->replaced_wall_ns == 88);
+	CHECK(v->overruled.members == 5 && v->overruled.epoch == 9);
+	CHECK_STR(v->former_claim, "shop/data");
+	facts_clear(&f);
+}
+
 TEST(an_attachment_is_one_of_a_volume_and_a_node)
 {
 	struct facts f;
