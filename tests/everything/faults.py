@@ -109,6 +109,7 @@ def kill(world, victims):
     host = victims.take(victims.long_lived)
     world.disconnects(host)
     host.daemon_kill()
+    world.crashes[host.name] += 1
     victim = host.name
     if host is not world.guest:  # which has no pool
         host.boot.shm_set(victims.rng.choice(("kept", "kept", *SHM_LOSSES)))
@@ -154,6 +155,7 @@ def power_off(world, rng, servers):
         harness.wait_until(lambda: all(server.drive.has_stalled() for server in servers), "write on every drive", 2, 0.02)
     for server in servers:
         server.halt()
+        world.crashes[server.name] += 1
     for server in servers:
         torn = server.power_cut(rng.getrandbits(32))
         world.note(f"{torn} blocks torn on {server.name}")

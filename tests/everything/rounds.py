@@ -54,8 +54,7 @@ class Run:
     def candour_check(self, fault, hosts):
         """A daemon that is down or frozen gives no verdict."""
         for host in hosts:
-            status, output, _ = self.world.attempt(["status", "--check"], host)
-            expect(status != 0, f"status --check passes on {host.name} in spite of: {fault.text}\n{output}")
+            expect(not self.world.status_passes(host), f"status --check passes on {host.name} in spite of: {fault.text}")
 
     def disturb(self, rng, drawn, victims):
         """Returns what the faults were."""
@@ -145,7 +144,7 @@ class Run:
             world.rotten = None
         world.wait(is_whole, "three in-sync replicas of every volume")
         for host in (*world.servers, world.guest, world.far):
-            world.oxbow("status", "--check", on=host)
+            world.wait(lambda host=host: world.status_passes(host), f"passing status on {host.name}")
         world.watch()
         goals = [(volume, volume.latest["done"] + 1) for volume in world.volumes]
         world.wait(lambda: all(volume.latest["done"] > goal for volume, goal in goals), "progress of every writer")

@@ -1,4 +1,5 @@
 """The stability run's world: a cluster with its clients, a second one with standbys, an S3 server, and the operator's terminal."""
+import collections
 import dataclasses
 import errno
 import itertools
@@ -28,6 +29,7 @@ GONE = "not found(?! in any open pool)|has no snapshot|does not exist"
 FALSE_ALARMS = re.compile(rb" (node\.data_dir_copied|node\.id_renewed|pool\.rolled_back|replica\.stale|replica\.ahead): .*")
 DAMAGE = re.compile(rb" (scrub\.differs|pool\.checksum_error|block\.undecided): .*")
 NBD_REST_S, KERNEL_REST_S = 0.06, 0.2
+CRASHES_REPORTED = 5
 
 
 @dataclasses.dataclass
@@ -55,6 +57,7 @@ class World:
         self.calm_since = time.monotonic()  # None during a fault
         self.excuses = set()  # (volume or "*", request or "*", errno) that this round's faults explain
         self.stopped, self.lost_power = set(), set()  # the hosts whose daemons, or whole machines, have ended in this round
+        self.crashes = collections.Counter()  # by name: the kills and power cuts of the whole run
         self.longest_s, self.failure = 0.0, None
         self.rotten = None  # the server whose disk this round has damaged
         self.earlier_knbd_error = None  # the last one before this round
@@ -266,6 +269,14 @@ class World:
             is_repeat = next(attempts) > 0
             return [output] if status == 0 or (is_repeat and done_if and re.search(done_if, errors)) else None
         return self.wait(succeeds, f"success of 'oxbow {' '.join(words)}'")[0]
+
+    def status_passes(self, host):
+        """But for the true report that the run keeps killing a daemon, which lasts as long as those kills took."""
+        if self.attempt(["status", "--check"], host)[0] == 0:
+            return True
+        status, output, _ = self.attempt(["-o", "json", "status"], host)
+        faults = [] if status else [each for each in json.loads(output)["health"]["conditions"] if each["severity"] != "advice"]
+        return bool(faults) and all(each["name"] == "CrashesRepeat" and self.crashes[each["node"]] >= CRASHES_REPORTED for each in faults)
 
     def get(self, *words, on=None):
         return json.loads(self.oxbow("-o", "json", *words, on=on))
