@@ -142,6 +142,11 @@ def extrapolation_print(small: Run, large: Run) -> None:
     if "points" in full.reports and large.reports["points"]["has_ended"]:
         rows += [(text, *(cell(run, "points", field) for run in runs.values()), "", "") for field, text in RESTORES.items()]
     table_print(("event", *runs, "goal", "result"), rows)
+    for run in (small, large) if "day" in events else ():
+        own_bytes = REPLICAS * run.reports["day"]["pages"] * PAGE_BYTES
+        parts = sorted(run.reports["day"]["fibers"]["written"].items(), key=lambda part: -part[1])
+        print(f"Wear at {size_of(run)}: the disks write {show('ratio', figure(run, 'day', 'written_bytes') / own_bytes)} of the database's "
+              f"pages. By fiber: {', '.join(f'{name} {count / own_bytes:.2f}' for name, count in parts if count >= own_bytes / 200)}.")
     hidden_ns = NOISE_NS * FULL_BYTES / (large.scale.size_bytes - small.scale.size_bytes)
     print(f"A time that grew by less than {show('ns', NOISE_NS)} is taken as constant. That can hide {show('ns', hidden_ns)} at 2 TiB.")
 
