@@ -3,9 +3,9 @@ ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM $BASE AS build
 WORKDIR /oxbow
-COPY --from=docker.io/mambaorg/micromamba:latest /bin/micromamba /usr/local/bin/
+COPY --from=docker.io/mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
 COPY scripts/deps scripts/progress scripts/install-gcc scripts/
-RUN scripts/deps build csi console && scripts/install-gcc
+RUN scripts/deps build csi console && scripts/install-gcc /usr/local
 COPY . .
 RUN OXBOW_CONSOLE=required scripts/build shipped cmd/oxbowd cmd/oxbow cmd/oxbow-csi && deploy/image/install build/shipped/cmd /programs
 

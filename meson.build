@@ -10,7 +10,7 @@ project('oxbow', 'c',
 # The language is C23, which Debian 12's meson knows only by its draft's name.
 cc = meson.get_compiler('c')
 if not cc.version().version_compare(cc.get_id() == 'clang' ? '>=22' : '>=16')
-  error('Oxbow needs GCC 16 or later, and this is @0@ @1@. scripts/install-gcc installs it from conda-forge.'.format(cc.get_id(), cc.version()))
+  error('Oxbow needs GCC 16 or later, and this is @0@ @1@. To get it, see Packages in docs/hosts.md.'.format(cc.get_id(), cc.version()))
 endif
 add_project_arguments(
   cc.get_supported_arguments([

@@ -57,4 +57,4 @@ jobs:
           printenv SSH_KEY >/root/.ssh/id_ed25519
           printenv SSH_KNOWN_HOSTS >/root/.ssh/known_hosts
           printenv REGISTRY_PASSWORD | skopeo login --username "$REGISTRY_USER" --password-stdin "${RELEASE_REGISTRY%%/*}"
-      - run: scripts/deps build && scripts/install-gcc && make release
+      - run: scripts/deps build && scripts/install-gcc /usr/local && make release

@@ -31,7 +31,7 @@ jobs:
       - uses: actions/setup-node@v4
         with:
           node-version: 26
-      - run: make deps && scripts/install-gcc
+      - run: make deps && scripts/install-gcc /usr/local
       - uses: actions/cache@v4
         id: guest
         with:

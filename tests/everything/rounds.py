@@ -54,7 +54,8 @@ class Run:
     def candour_check(self, fault, hosts):
         """A daemon that is down or frozen gives no verdict."""
         for host in hosts:
-            expect(not self.world.status_passes(host), f"status --check passes on {host.name} in spite of: {fault.text}")
+            if self.world.status_passes(host):
+                raise Broken(f"status --check passes on {host.name} in spite of: {fault.text}\n{self.world.attempt(['status'], host)[1]}")
 
     def disturb(self, rng, drawn, victims):
         """Returns what the faults were."""

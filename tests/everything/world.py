@@ -276,7 +276,8 @@ class World:
             return True
         status, output, _ = self.attempt(["-o", "json", "status"], host)
         faults = [] if status else [each for each in json.loads(output)["health"]["conditions"] if each["severity"] != "advice"]
-        return bool(faults) and all(each["name"] == "CrashesRepeat" and self.crashes[each["node"]] >= CRASHES_REPORTED for each in faults)
+        return bool(faults) and all({part["name"] for part in (each, *each["details"])} == {"CrashesRepeat"} and
+                                    self.crashes[each["node"]] >= CRASHES_REPORTED for each in faults)
 
     def get(self, *words, on=None):
         return json.loads(self.oxbow("-o", "json", *words, on=on))
