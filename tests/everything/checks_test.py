@@ -104,6 +104,7 @@ def steady_growth_is_told_from_noise_and_from_warming_up():
     rng = random.Random(1)
     noise = [rng.randrange(40) for _ in range(100)]
     expect(growth.keeps_growing([i + n for i, n in enumerate(noise)], 2), "a leak under noise was missed")
+    expect(not growth.keeps_growing([{30: 46, 60: 59, 90: 68}.get(i, 78) for i in range(100)], 2), "three dips were taken for a leak")
     expect(not growth.keeps_growing([min(i, 30) * 10 + n for i, n in enumerate(noise)], 8), "a cache that fills was taken for a leak")
     leak = [i * MIB // 10 + rng.choice((0, 0, 2, 4)) * MIB for i in range(100)]
     expect(growth.memory_keeps_growing(leak), "a leak of memory was missed")

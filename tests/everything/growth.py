@@ -3,6 +3,7 @@ import collections
 import json
 import os
 import pathlib
+import statistics
 import subprocess
 import time
 import urllib.parse
@@ -24,11 +25,13 @@ LASTING_ALERTS = {"OxbowRestartsOften", "OxbowViewChangesOften", "OxbowVolumeErr
 
 
 def keeps_growing(values, slack):
-    """The first quarter is left out, because caches and retention fill up in it."""
+    """The first quarter is left out, because caches and retention fill up in it.
+    A fault can make one sample low, so the last quarter must also stay above what was usual in the second."""
     if len(values) < SAMPLES_MIN:
         return False
     second, third, fourth = (min(values[len(values) * i // 4 : len(values) * (i + 1) // 4]) for i in (1, 2, 3))
-    return second + slack < third and third + slack < fourth
+    usual = statistics.median(values[len(values) // 4 : len(values) // 2])
+    return second + slack < third and third + slack < fourth and usual < fourth
 
 
 def memory_keeps_growing(values):

@@ -112,7 +112,8 @@ class World:
             if volume.has_standby:
                 self.standby_create(volume)
         for name, cron, *action in (("snap", "*", "--snapshot", "--keep-last", "3"),
-                                    ("save", "*", "--backup", "offsite", "--keep-last", "4", "--verify", "25%", "--every", "5s"),
+                                    ("save", "*", "--backup", "offsite", "--keep-last", "4", "--verify", "25%",
+                                     "--every", "5s", "--keep-points", "5m"),
                                     ("scrub", "*/3", "--scrub")):
             self.oxbow("schedule", "create", name, "--cron", f"{cron} * * * *", "--label", "protect=yes", *action)
 
