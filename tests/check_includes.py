@@ -115,7 +115,7 @@ TEST_HEADERS = ("src/base/test.h", "src/base/fuzz.h")
 # A room that runs in the simulator includes, of the system, only what computes: no clock, syscall, thread or ring.
 PURE_HEADERS = {
     "assert.h", "ctype.h", "errno.h", "float.h", "inttypes.h", "limits.h", "math.h", "setjmp.h", "stdalign.h",
-    "stdarg.h", "stdatomic.h", "stdbool.h", "stddef.h", "stdint.h", "stdio.h", "stdlib.h", "stdnoreturn.h", "string.h",
+    "stdarg.h", "stdatomic.h", "stdckdint.h", "stddef.h", "stdint.h", "stdio.h", "stdlib.h", "stdnoreturn.h", "string.h",
     "strings.h", "immintrin.h", "nmmintrin.h", "arm_acle.h",
     "sanitizer/asan_interface.h", "sanitizer/tsan_interface.h", "sanitizer/lsan_interface.h",
     "sanitizer/common_interface_defs.h",
