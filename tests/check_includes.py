@@ -172,6 +172,7 @@ FOREIGN_FILES = {
     "src/control/api/http/http_tls.c": Foreign(
         r"gnutls/\w+\.h", r"gnutls_\w+|fopen(64)?|fread|fclose", "certificates: ours from files, and those of clients"),
     "src/control/api/digest.c": Foreign(r"openssl/evp\.h", r"EVP_\w+", "SHA-256: bytes in, bytes out"),
+    "src/control/csi/csi.c": Foreign(r"", r"protobuf_c_message_init", "only fills a struct with its defaults"),
     "src/control/csi/csi.h": Foreign(r"protobuf-c/protobuf-c\.h", r"", "the descriptions of messages; a test may be the world outside"),
     "src/control/csi/csi.pb-c.c": Foreign(r"", r"protobuf_c_\w+", "made from csi.proto: bytes in, messages out"),
     "src/sim/sim_loop.c": Foreign(r"sys/mman\.h", r"(mmap|munmap|mprotect)(64)?", "stacks for fibers, with a guard page"),

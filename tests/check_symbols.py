@@ -40,7 +40,6 @@ DYING_WORDS = r"stderr|fprintf|__fprintf_chk|fputs|fwrite"
 EXCEPTIONS = {
     "base/mem.c": (DYING_WORDS, "says why it aborts when there is no memory at all"),
     "rt/fiber.c": (DYING_WORDS, "says which fiber overran its stack before it aborts"),
-    "control/csi/csi.c": ("protobuf_c_message_init", "only fills a struct with its defaults"),
     "sim/sim_disk.c": (DYING_WORDS, "tells a person about the run"),
     "sim/sim_trace.c": (DYING_WORDS, "the same"),
     "sim/pool/pool_run.c": (DYING_WORDS, "the same"),

@@ -16,6 +16,7 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from applications import faults, rig  # noqa: E402
 from applications.client import TOOLS, VOLUME_BYTES, installed  # noqa: E402
+from daemon.checksum_test import checksums  # noqa: E402
 from daemon.conversion_test import format_of, is_converted  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
@@ -29,7 +30,7 @@ def fullness(node):
 
 
 def stores_hashes(node):
-    return node.api.call("GET", f"/v1/pools/{node.pool}")["checksums"]["stores_hashes"]
+    return checksums(node, node.pool)["stores_hashes"]
 
 
 def snapshot_hash(node, name):

@@ -198,7 +198,7 @@ static uint64_t big(const uint8_t *at, size_t len_bytes)
 static uint64_t product(uint64_t a, uint64_t b)
 {
 	uint64_t result;
-	return __builtin_mul_overflow(a, b, &result) ? UINT64_MAX : result;
+	return u64_mul_checked(a, b, &result) ? result : UINT64_MAX;
 }
 
 uint64_t image_format_file_max_bytes(const uint8_t head[IMAGE_HEAD_BYTES], uint64_t disk_bytes)

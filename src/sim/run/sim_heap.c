@@ -184,7 +184,7 @@ void *calloc(size_t count, size_t bytes)
 {
 	bool is_zero;
 	uint64_t all;
-	if (__builtin_mul_overflow(count, bytes, &all))
+	if (!u64_mul_checked(count, bytes, &all))
 		return NULL;
 	void *p = take(all, UNIT_BYTES, ZEROES_BYTES, &is_zero);
 	return p && !is_zero ? memset(p, 0, all) : p;
