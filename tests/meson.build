@@ -2,7 +2,7 @@
 test('frees', executable('frees_test', '../src/data/store/frees_test.c', dependencies: [store_dep, host_dep, test_dep]),
   suite: 'unit', timeout: 300)
 test('backing', executable('backing_test', '../src/data/store/backing_test.c', dependencies: [store_dep, host_dep, test_dep],
-  link_args: '-Wl,--wrap=rt_disk_space'), suite: ['unit', 'heavy'], timeout: 120)
+  link_args: '-Wl,--wrap=rt_disk_space,--wrap=rt_disk_expect'), suite: ['unit', 'heavy'], timeout: 120)
 program = executable('store_test', '../src/data/store/store_test.c', dependencies: [store_dep, host_dep, test_dep])
 test('store', program, suite: 'unit', timeout: 300)
 test('store_4', program, env: format_4, suite: ['unit', 'heavy'], timeout: 300)

@@ -6,6 +6,7 @@
 #include "host/host.h"
 #include "rt/rt_space.h"
 
+#include <fcntl.h>
 #include <stdio.h>
 #include <unistd.h>
 
@@ -20,6 +21,7 @@ static struct {
 	struct pool_options options;
 	uint64_t pool_bytes;
 	struct rt_disk *disk;
+	int fd; /* of the same file */
 	struct pool *pool;
 	uint64_t others_bytes, least_bytes; /* that were ever available since others came */
 	void (*story)(void);
@@ -34,6 +36,14 @@ bool __wrap_rt_disk_space(struct rt_disk *disk, struct rt_disk_space *out)
 	out->available_bytes = TOTAL_BYTES - u64_min(TOTAL_BYTES, w.others_bytes + out->allocated_bytes);
 	w.least_bytes = u64_min(w.least_bytes, out->available_bytes);
 	return true;
+}
+
+/* The host does this on another thread. If it came after others_leave, it would take what the test has counted as available. */
+void __wrap_rt_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes);
+void __wrap_rt_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
+{
+	CHECK(disk == w.disk);
+	CHECK(fallocate(w.fd, FALLOC_FL_KEEP_SIZE, (off_t)offset_bytes, (off_t)len_bytes) == 0);
 }
 
 static uint64_t available_bytes(void)
@@ -52,11 +62,13 @@ static void others_leave(uint64_t bytes)
 static void test_main(void *path)
 {
 	CHECK_OK(rt_disk_open(rt_current(), path, RT_DISK_CREATE, w.pool_bytes, &w.disk));
-	CHECK(unlink(path) == 0);
+	w.fd = open(path, O_WRONLY | O_CLOEXEC);
+	CHECK(w.fd >= 0 && unlink(path) == 0);
 	CHECK_OK(pool_format(w.disk, &(struct pool_format_spec){*ID(0), "p", 4 * MiB, w.format}, true));
 	CHECK_OK(pool_open(w.disk, &w.options, &w.pool));
 	w.story();
 	CHECK_OK(pool_close(w.pool));
+	close(w.fd);
 	host_rt_stop(rt_current());
 }
 
