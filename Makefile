@@ -261,7 +261,7 @@ image:              ## build the container image build/image/oxbow.tar, without 
 	@ARCH=$(ARCH) scripts/image $(IMAGE)
 
 release:            ## build, sign and publish this commit; RELEASE_KEY, RELEASE_REGISTRY, RELEASE_SITE: see docs/internals/releasing.md
-	@scripts/deps release image
+	@scripts/deps release image image-arm64
 	@scripts/release
 
 debtest: deb        ## install, upgrade, remove and purge the packages in a clean Debian with systemd; follow the install page on four machines; needs root
@@ -277,7 +277,7 @@ rpmtest: rpm        ## install, upgrade and remove the RPM packages in a clean D
 	@tests/daemon/rpm_test.py
 
 releasetest:        ## release the last commit to loopback with a throw-away key, and install its packages, image and chart; needs root
-	@scripts/deps release image releasetest debtest
+	@scripts/deps release image image-arm64 releasetest debtest
 	@tests/daemon/release_test.py
 
 workflows:          ## check the workflows of the hosted CI with actionlint

@@ -133,6 +133,8 @@ def a_release_with_a_wrong_key_or_destination_is_refused():
     with publishing() as publisher:
         for name in publisher.variables:
             publisher.refuses(f"{name} is not set", **{name: ""})
+        (publisher.folder / "arch-test").symlink_to(shutil.which("false"))
+        publisher.refuses("cannot run arm64 programs", PATH=f"{publisher.folder}:{os.environ['PATH']}")
         publisher.refuses("matches 0 secret keys", RELEASE_KEY="nobody@example.com")
         publisher.refuses("cannot sign", RELEASE_KEY=publisher.make_key("expired", "--faked-system-time", "20200101T000000"))
         publisher.refuses("matches 2 secret keys", RELEASE_KEY="@example.com")
