@@ -4,6 +4,7 @@
     tests/daemon/hashes_test.py [NAME ...]      only the tests whose names contain NAME
 """
 import contextlib
+import ctypes
 import lzma
 import os
 import sys
@@ -15,7 +16,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
 from crc32c import with_own_crc  # noqa: E402
-from daemon.checksum_test import BLOCK, checksums  # noqa: E402
+from daemon.checksum_test import BLOCK, block, checksums, fill, flip, unreadable  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 # Release 0.4.0 made it, and wrote version(n, 1) to the first 16 blocks of "db". Once it stored hashes, the odd ones got version 2.
@@ -63,6 +64,30 @@ def a_lost_write_is_an_error_alone_and_is_repaired_from_another_replica():
         expect(read(nodes[0], 3) == version(3, 2), "the version before was served")
         expect(checksums(nodes[0], "p0")["errors"] >= 1, "the lost write was not counted")
         expect(read(nodes[0], 4) is None, "a write that both disks have lost is no error")
+
+
+def stored_hash(data):
+    """The low 32 bits of its XXH3-128, which come first in the library's result."""
+    function = ctypes.CDLL("libxxhash.so.0").XXH3_128bits
+    function.restype = ctypes.c_uint32
+    return function(data, ctypes.c_size_t(len(data))).to_bytes(4, "little")
+
+
+def a_block_that_is_damaged_together_with_the_page_of_its_hash_comes_from_another_replica():
+    with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
+        first = nodes[0]
+        clusters.volume_make(first, "p0,p1", size_bytes=MIB)
+        clusters.wait_healthy(first)
+        fill(first)
+        journal_end = 128 * 1024 + first.api.space()["journal_bytes"]
+        expect(first.stop() == 0, "no clean stop, so no checkpoint")
+        with open(first.pool_path, "r+b") as file:
+            os.pwrite(file.fileno(), b"rot!", file.read().index(stored_hash(block(7)), journal_end))
+        flip(first.pool_path, 7)
+        first.start()
+        first.oxbow("volume", "move", "db", "--to", first.name)
+        expect(unreadable(first) == [], "a block is lost, although another replica has it")
+        first.wait_logged("pool.page_corrupt")
 
 
 def the_stored_pool_with_both_kinds_opens_whole_and_its_hashes_count():
@@ -154,6 +179,7 @@ def the_only_pool_of_a_node_that_was_just_upgraded_can_go_back():
 TESTS = [
     the_only_pool_of_a_node_that_was_just_upgraded_can_go_back,
     a_lost_write_is_an_error_alone_and_is_repaired_from_another_replica,
+    a_block_that_is_damaged_together_with_the_page_of_its_hash_comes_from_another_replica,
     the_stored_pool_with_both_kinds_opens_whole_and_its_hashes_count,
     pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_back,
 ]
