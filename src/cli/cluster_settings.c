@@ -192,6 +192,10 @@ int cluster_set(struct cli *cli)
 	struct text t = {0};
 	if (after && !is_never(after))
 		show_warning(cli, "once a pool has stronger checksums, 0.4.0 and older cannot open it");
+	else if (after)
+		show_warning(cli,
+			     "pools that have stronger checksums already keep them, and 0.4.0 cannot open "
+			     "those. To check a pool, read 'hashes' in: oxbow pool show POOL");
 	if (replicas || adopts) {
 		text_add(&t, "default replicas set to ");
 		replicas_add(&t, a.body);

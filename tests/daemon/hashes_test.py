@@ -7,6 +7,7 @@ import contextlib
 import ctypes
 import lzma
 import os
+import re
 import sys
 
 import nbd
@@ -150,6 +151,9 @@ def pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_bac
         for node in (first, second):
             write_lose(node.pool_path, 2, 2)
         expect((read(first, 1), read(first, 2)) == (version(1, 1), None), "an old block is lost, or a lost write is not noticed")
+        expect("0.4.0 cannot open those" in first.cli("cluster", "set", "--add-checksums-after", "never").stderr,
+               "turning it off too late seems to keep the way back")
+        expect(re.search(r"hashes +yes", first.cli("pool", "show", "p0").stdout), "the warning names a line that is not there")
 
         last.stop()
         last.program = old
