@@ -194,7 +194,7 @@ int cluster_set(struct cli *cli)
 		show_warning(cli, "once a pool has stronger checksums, 0.4.0 and older cannot open it");
 	else if (after)
 		show_warning(cli,
-			     "pools that have stronger checksums already keep them, and 0.4.0 cannot open "
+			     "pools that already have stronger checksums keep them, and 0.4.0 cannot open "
 			     "those. To check a pool, read 'hashes' in: oxbow pool show POOL");
 	if (replicas || adopts) {
 		text_add(&t, "default replicas set to ");

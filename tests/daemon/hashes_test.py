@@ -80,7 +80,7 @@ def a_block_that_is_damaged_together_with_the_page_of_its_hash_comes_from_anothe
         clusters.volume_make(first, "p0,p1", size_bytes=MIB)
         clusters.wait_healthy(first)
         fill(first)
-        journal_end = 128 * 1024 + first.api.space()["journal_bytes"]
+        journal_end = 128 * 1024 + first.api.space()["journal_bytes"]  # it follows the superblocks
         expect(first.stop() == 0, "no clean stop, so no checkpoint")
         with open(first.pool_path, "r+b") as file:
             os.pwrite(file.fileno(), b"rot!", file.read().index(stored_hash(block(7)), journal_end))

@@ -4,8 +4,8 @@
     make releasetest
     tests/daemon/release_test.py refused      only the refusals, which build nothing
 
-Run as root. It releases the last commit, from a clone in build/releasetest, whose builds are kept for the next run.
-The packages are installed in a clean Debian, never on this machine.
+Run as root, on a machine that can run arm64 programs. It releases the last commit, from a clone in build/releasetest,
+whose builds are kept for the next run. The packages are installed in a clean Debian, never on this machine.
 """
 import contextlib
 import functools

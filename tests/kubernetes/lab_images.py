@@ -46,7 +46,7 @@ def layer_of(files, links=()):
     files = dict(files)
     for source in [s for s in files.values() if isinstance(s, str) and (os.access(s, os.X_OK) or s.endswith(".so"))]:
         libraries = subprocess.run(["ldd", source], capture_output=True, text=True, check=False).stdout
-        # The image has no ld.so.cache, so each library goes where the loader looks by itself. The loader has no name, and keeps its path.
+        # The image has no ld.so.cache, so each library goes where the loader looks by itself. The loader itself keeps its path.
         files |= {f"/lib/{name}" if name else path: path for name, path in re.findall(r"(?:(\S+) => )?(/\S+) \(0x", libraries)}
     layer = io.BytesIO()
     with tarfile.open(fileobj=layer, mode="w") as archive:

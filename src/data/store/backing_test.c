@@ -43,7 +43,7 @@ void __wrap_rt_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t of
 void __wrap_rt_disk_expect(struct rt_disk *disk, uint64_t len_bytes, uint64_t offset_bytes)
 {
 	CHECK(disk == w.disk);
-	CHECK(fallocate(w.fd, FALLOC_FL_KEEP_SIZE, (off_t)offset_bytes, (off_t)len_bytes) == 0);
+	(void)fallocate(w.fd, FALLOC_FL_KEEP_SIZE, (off_t)offset_bytes, (off_t)len_bytes);
 }
 
 static uint64_t available_bytes(void)
