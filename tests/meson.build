@@ -72,6 +72,7 @@ if products
     plant.process('../src/data/export/engine_hold.c', group_sources),
     c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 endif
+test('lookup_sim', executable('lookup_sim_test', 'simulated/lookup_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)

@@ -725,7 +725,7 @@ static int call_run(struct call *c)
 		err = route_run(c);
 	}
 	if (err == OXE_NOENT)
-		other_volume_hint(c);
+		err = other_volume_explain(c);
 	if (err) {
 		js_free(c->result);
 		c->result = NULL;

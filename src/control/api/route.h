@@ -435,8 +435,8 @@ int nodes_list(struct call *c);
 int reboot_check_get(struct call *c);
 /* Before a route that reaches other nodes. 0: it is for this node. OXE_NOTREADY with c->why.elsewhere_id: pass it on. Suspends. */
 OX_CHECKED int other_volume_route(struct call *c);
-/* After OXE_NOENT: if another node has that volume, the hint says so. */
-void other_volume_hint(struct call *c);
+/* After OXE_NOENT: if another node has that volume, the hint says so. Returns OXE_NOENT, or OXE_NOTREADY if this node cannot tell. */
+OX_CHECKED int other_volume_explain(struct call *c);
 /* Adds "warnings" to the volume in c->result if other nodes have local volumes of its name: by the inventory, or with `ask` by asking them. */
 void namesakes_warn(struct call *c, bool ask);
 /* routes_settings.c */

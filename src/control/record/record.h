@@ -78,6 +78,8 @@ struct meta *node_meta_enter(void *ctx);
 void node_meta_leave(void *ctx, int err);
 /* A client of etcd stays open while no member answers: only the lease tells. */
 bool node_meta_answers(const struct node *n);
+/* Other nodes may change the records without this one hearing of it, so what its table lacks may exist. */
+bool node_meta_misses_changes(const struct node *n);
 /* Why the metastore cannot be used: it is unreachable, or responds and refuses. False: nothing is wrong, or this daemon has none. */
 bool node_meta_fault(const struct node *n, struct meta_fault *out);
 /* It responds, and is not known to refuse changes. */

@@ -45,6 +45,11 @@ bool node_meta_answers(const struct node *n)
 	return n->meta->client && !n->meta->must_close && !n->meta->is_silent;
 }
 
+bool node_meta_misses_changes(const struct node *n)
+{
+	return n->options.meta_is_shared && !node_meta_answers(n);
+}
+
 /* A client that was just opened has seen nothing yet, so the fault of the one before it stands. */
 static struct meta_fault client_fault(const struct node *n)
 {

@@ -326,17 +326,18 @@ static bool has_volume_here(struct call *c, const char *ref)
 	return err != OXE_NOENT;
 }
 
-void other_volume_hint(struct call *c)
+int other_volume_explain(struct call *c)
 {
 	char node[NODE_NAME_SIZE], id[UUID_TEXT_LEN + 1], qualified[2 * POOL_NAME_MAX + 2];
 	const char *ref = param(c, 0);
 	bool is_snapshot = strstr(c->route->path, "/{snapshot}");
 	if (!(is_snapshot || strstr(c->route->path, "/{volume}")) || c->request->is_passed_on ||
 	    has_volume_here(c, ref))
-		return;
+		return OXE_NOENT;
 	struct survey s = survey_new(c->api);
 	struct matches found = matches_of(&s, ref, NULL);
 	const struct volume_report *volume = found.of;
+	int err = OXE_NOENT;
 	if (volume) {
 		const char *snapshot = ref + strcspn(ref, "@");
 		snprintf(qualified, sizeof(qualified), "%s/%s", volume->pool, volume->name);
@@ -358,9 +359,15 @@ void other_volume_hint(struct call *c)
 			else
 				why_hint(&c->why, "run this command on %.100s", node);
 		}
+	} else if (node_meta_misses_changes(c->api->node) && !names_own_pool(c->api->node, ref)) {
+		/* Other nodes may have created it since. A caller would take "not found" for "deleted already". */
+		err = why_set(&c->why, OXE_NOTREADY,
+			      "\"%.100s\" is not known on this node, which cannot reach the metastore", ref);
+		why_hint(&c->why, "check the name, or ask another node; see 'oxbow ready'");
 	}
 	free(found.of);
 	survey_free(&s);
+	return err;
 }
 
 void namesakes_warn(struct call *c, bool ask)
