@@ -114,10 +114,12 @@ static void hosts_begin(void)
 /* What the manual prescribes if the list was changed between a restore and its correction. */
 static const char *hosts_finish(void)
 {
-	if (run.was_restored &&
-	    api_for(guarded(), NULL, "DELETE", NULL, "/hosts/" NVMF_UNDECIDED_NQN) / 100 != 2)
-		return "the access list cannot be confirmed";
-	return NULL;
+	if (!run.was_restored)
+		return NULL;
+	const int status = api_for(guarded(), NULL, "DELETE", NULL, "/hosts/" NVMF_UNDECIDED_NQN);
+	if (status == 409) /* no host was on both lists, and an empty list would admit all */
+		api_for(guarded(), NULL, "PUT", NULL, "/hosts/" PATH_HOST_NQN);
+	return status / 100 == 2 ? NULL : "the access list cannot be confirmed";
 }
 
 static const char *hosts_verify(void)
