@@ -361,8 +361,12 @@ static void large_main(void *rt)
 		facts_double_node(&records, LARGE_NODES + i, DUTY_SERVES);
 		facts_double_pool(&records, 2 * LARGE_NODES + i, LARGE_NODES + i, "ssd", false, false);
 	}
-	for (uint32_t i = 0; i < large.volumes; i++)
+	for (uint32_t i = 0; i < large.volumes; i++) {
 		large_volume_put(i);
+		if (i % 100 ==
+		    99) /* a node that is behind the store's history starts anew, and stops leading */
+			catch_up();
+	}
 	catch_up();
 	table_measure();
 
