@@ -82,11 +82,11 @@ class Server(Host):
 
     numbers = itertools.count(16)
 
-    def __init__(self, shared, name, has_block_device, environment=()):
+    def __init__(self, shared, name, has_block_device, started_by=()):
         super().__init__(shared, f"{shared}/{name}", name, f"10.0.2.{next(self.numbers)}")
         self.drive, self.disk, self.device = Disk(f"{shared}/{name}.ext4", FILE_SYSTEM_BYTES), f"{self.directory}/disk", None
         self.pool_path = f"{shared}/{name}.device" if has_block_device else self.disk
-        self.boot, self.environment = None, environment
+        self.boot, self.started_by = None, started_by
         ip("netns", "add", name)
         ip("link", "add", f"to-{name}", "master", "bridge0", "type", "veth", "peer", "name", "eth0", "netns", name)
         ip("-n", name, "address", "add", f"{self.address}/24", "dev", "eth0")
@@ -98,7 +98,7 @@ class Server(Host):
 
     def wrapper(self):
         boot = self.boot  # another thread may cut the power
-        return ["env", *self.environment, "ip", "netns", "exec", self.name, *boot.wrapper()] if boot else ["false"]
+        return ["ip", "netns", "exec", self.name, *boot.wrapper(), *self.started_by] if boot else ["false"]
 
     def command(self, words, stdin=""):
         return super().command(words, stdin) if self.boot else [3, "", "the machine is off"]

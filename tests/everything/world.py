@@ -31,7 +31,7 @@ DAMAGE = re.compile(rb" (scrub\.differs|pool\.checksum_error|block\.undecided): 
 NBD_REST_S, KERNEL_REST_S = 0.06, 0.2
 CRASHES_REPORTED = 5
 # After a restore, glibc keeps up to 64 MiB of free memory for each thread. That would hide a leak, or look like one.
-RETURNS_FREE_MEMORY = ("GLIBC_TUNABLES=glibc.malloc.trim_threshold=131072",)
+RETURNS_FREE_MEMORY = ("env", "GLIBC_TUNABLES=glibc.malloc.trim_threshold=131072")
 
 
 @dataclasses.dataclass
@@ -83,7 +83,7 @@ class World:
         self.s3 = stack.enter_context(s3_running(tls=True, place=directory, host=guest.HOST))
         self.bucket = self.s3.bucket()
         self.servers, self.guest = [], Guest(directory, limit_s)
-        self.far = Server(directory, "far", has_block_device=False, environment=RETURNS_FREE_MEMORY)
+        self.far = Server(directory, "far", has_block_device=False, started_by=RETURNS_FREE_MEMORY)
         self.install()
 
     def install(self):
