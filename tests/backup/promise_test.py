@@ -3,6 +3,7 @@
 
     tests/backup/promise_test.py [NAME ...]
 """
+import contextlib
 import mmap
 import os
 import pathlib
@@ -30,11 +31,18 @@ def largest_pack(node):
     return max(sizes, key=sizes.get)
 
 
+def data_start(file, offset):
+    with contextlib.suppress(OSError):  # ENXIO: there is no more
+        return os.lseek(file.fileno(), offset, os.SEEK_DATA)
+
+
 def rot_in_pool(node, content):
     with open(pathlib.Path(node.folder).parent / "pool", "r+b") as pool, mmap.mmap(pool.fileno(), 0) as view:
-        at = 0
-        while (at := view.find(content, at)) >= 0:
-            view[at] ^= 1
+        end = 0
+        while (at := data_start(pool, end)) is not None:  # reading a hole of a file in memory would allocate it
+            end = os.lseek(pool.fileno(), at, os.SEEK_HOLE)
+            while (at := view.find(content, at, end)) >= 0:
+                view[at] ^= 1
         view.flush()
 
 

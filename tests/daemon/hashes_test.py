@@ -5,6 +5,7 @@
 """
 import contextlib
 import ctypes
+import functools
 import lzma
 import os
 import re
@@ -25,6 +26,7 @@ from harness import MIB, expect, wait_until  # noqa: E402
 FIXTURE = os.path.join(os.path.dirname(os.path.abspath(__file__)), "fixtures", "pool-hashes.xz")
 
 
+@functools.cache
 def version(number, count):
     return with_own_crc((b"block %4d, version %4d\n" % (number, count)).ljust(BLOCK - 4))
 

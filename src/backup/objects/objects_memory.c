@@ -129,8 +129,9 @@ static void page_fill(struct objects_memory *m, const char *prefix, struct objec
 	bool is_partial = chance(m, m->faults.partial_listing_one_in);
 
 	size_t first = position_of(m, prefix);
-	if (listing->after) {
-		char *after = mem_printf("%.*s%s", (int)url_length, prefix, listing->after);
+	if (listing->cursor || listing->after) {
+		char *after =
+			mem_printf("%.*s%s", (int)url_length, prefix, listing->cursor ?: listing->after);
 		first = u64_max(first, position_of(m, after));
 		free(after);
 	}
