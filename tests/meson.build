@@ -77,7 +77,7 @@ test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dep
 test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 120, env: killed_processes)
 test('resume_sim', executable('resume_sim_test', 'simulated/resume_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
-test('change_sim', executable('change_sim_test', 'simulated/change_sim_test.c', dependencies: nodes_double_dep), suite: 'unit', timeout: 120, env: killed_processes)
+test('change_sim', executable('change_sim_test', 'simulated/change_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('past_sim', executable('past_sim_test', 'simulated/past_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 240, env: killed_processes)
 test('candour_sim', executable('candour_sim_test', 'simulated/candour_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('conditions_sim', executable('conditions_sim_test', 'simulated/conditions_nodes_test.c', 'simulated/conditions_pools_test.c',

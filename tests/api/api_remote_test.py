@@ -2,6 +2,7 @@
 """The API over TCP: who gets in, and what each may do; and clients that mean it no good, there and on the unix socket.
 
 Clients come from addresses of their own, 127.0.0.N: what one does wrong is not held against another.
+--long adds the flood of requests, which keeps every core busy.
 """
 import contextlib
 import http.client
@@ -436,8 +437,8 @@ TESTS = [
     headers_beyond_measure_and_half_requests_end_with_a_word_or_the_connection,
     requests_sent_in_one_go_are_answered_in_order_and_who_has_stopped_sending_is_answered_too,
     bodies_that_never_end_take_no_more_memory_than_there_is_for_them,
-    a_flood_of_requests_leaves_the_data_path_to_those_who_read_and_write,
 ]
+LONG_TESTS = [a_flood_of_requests_leaves_the_data_path_to_those_who_read_and_write]
 
 if __name__ == "__main__":
-    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
+    sys.exit(harness.run_tests(TESTS + LONG_TESTS * ("--long" in sys.argv), [a for a in sys.argv[1:] if a != "--long"]))

@@ -45,7 +45,7 @@ test('api', executable('api_test', 'api_test.c', dependencies: [test_dep, api_do
 test('guard', executable('guard_test', 'guard_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 test('messages', executable('messages_test', 'notify/messages_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
 test('news', executable('news_test', 'notify/news_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
-test('past_record', executable('past_record_test', 'console/past_record_test.c', dependencies: [test_dep, api_dep]), suite: 'unit')
+test('past_record', executable('past_record_test', 'console/past_record_test.c', dependencies: [test_dep, api_dep]), suite: ['unit', 'heavy'])
 if fuzzing
   executable('tokens_fuzz', 'tokens_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')
   executable('messages_fuzz', 'notify/messages_fuzz.c', dependencies: api_dep, link_args: '-fsanitize=fuzzer')

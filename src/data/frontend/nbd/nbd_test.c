@@ -961,7 +961,7 @@ WITH_SERVER(a_client_with_one_request_at_a_time_is_never_kept_waiting)
 
 WITH_SERVER(a_client_that_runs_dry_while_its_requests_gather_is_soon_served_at_once)
 {
-	for (unsigned depth = 2; depth <= 32; depth++)
+	for (unsigned depth = 2; depth <= 32; depth += (unsigned)test_sweep_step())
 		for (uint64_t each_us = 1; each_us <= 16; each_us *= 2)
 			CHECK(paced(depth, each_us * NS_PER_US, 512).waited_ns <
 			      PACED_REQUESTS * (each_us * NS_PER_US / 50 + NS_PER_US / 2));
