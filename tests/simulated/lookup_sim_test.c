@@ -1,32 +1,50 @@
-/* lookup_sim_test.c: a node says that a volume does not exist only if it can know, on whole nodes. */
+/* lookup_sim_test.c: a node confirms that a volume does not exist only if it can know, on whole nodes. */
 #include "control/context/node_impl.h"
 #include "doubles/scenario.h"
 
 static struct machine *const a = &w.machines[0], *const c = &w.machines[2];
 
+static int ask(const char *method, const char *path)
+{
+	return call(c, method, path, "%s", "");
+}
+
+/* In variant 0, the node has not yet noticed that it is cut off. */
 static void cut_off_plot(void)
 {
+	EXPECT(call(c, "POST", "/v1/volumes", "{\"name\":\"own\",\"size_bytes\":1048576,\"pool\":\"c\"}") ==
+	       201);
 	c->is_cut_from_metastore = true;
 	machine_faults_set(c);
-	AWAIT(!node_meta_answers(c->node));
+	if (scenario.variant)
+		AWAIT(!node_meta_answers(c->node));
 	EXPECT(call(a, "POST", "/v1/volumes",
 		    "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":1048576,\"copies\":\"a,b\"}") ==
 	       201);
 	EXPECT(call(a, "POST", VOLUME "/snapshots", "{\"name\":\"s\"}") == 201);
+	EXPECT(node_meta_answers(c->node) == !scenario.variant);
 
-	EXPECT(call(c, "GET", "/v1/volumes/v", "%s", "") == 503);
-	EXPECT(strstr(replied("message"), "cannot reach the metastore"));
-	EXPECT(call(c, "DELETE", VOLUME, "%s", "") == 503);
-	EXPECT(call(c, "DELETE", "/v1/snapshots/v@s", "%s", "") == 503);
-	EXPECT(call(c, "GET", "/v1/volumes/c%2Fv", "%s", "") == 404); /* it knows its own pool */
+	EXPECT(ask("DELETE", VOLUME) == 503 && strstr(replied("message"), "cannot read the metastore"));
+	EXPECT(ask("DELETE", "/v1/volumes/v") == 503);
+	EXPECT(ask("DELETE", "/v1/snapshots/v@s") == 503);
+	EXPECT(call(c, "POST", "/v1/snapshots/v@s/clone", "{\"name\":\"copy\"}") == 503);
+	AWAIT(!node_meta_answers(c->node));
+	EXPECT(ask("GET", VOLUME) == 404 && strcmp(replied("reason"), "MetastoreAway") == 0);
+
+	/* It knows its own pool. */
+	EXPECT(ask("DELETE", "/v1/volumes/c%2Fv") == 404 && !*replied("reason"));
+	EXPECT(call(c, "POST", "/v1/volumes/own/snapshots", "{\"name\":\"s\",\"id\":\"" ID(2) "\"}") == 201);
+	EXPECT(ask("DELETE", "/v1/snapshots/" ID(2)) == 204);
+	EXPECT(ask("DELETE", "/v1/snapshots/own@s") == 404);
 
 	c->is_cut_from_metastore = false;
 	machine_faults_set(c);
-	AWAIT(call(c, "GET", "/v1/snapshots/v@s", "%s", "") == 200);
-	EXPECT(call(c, "GET", "/v1/volumes/other", "%s", "") == 404);
+	AWAIT(ask("GET", "/v1/snapshots/v@s") == 200);
+	EXPECT(ask("GET", "/v1/volumes/other") == 404 && !*replied("reason"));
+	EXPECT(ask("DELETE", "/v1/volumes/" ID(3)) == 204);
 }
 
 TEST(a_node_without_the_metastore_does_not_deny_a_volume_that_others_have_created)
 {
-	scenario_play(cut_off_plot, 1);
+	scenario_play(cut_off_plot, 2);
 }

@@ -716,8 +716,16 @@ static int call_run(struct call *c)
 				   (c->route->lists == LISTS_RECORDS_WITH_ALL && arg_bool(c, "all"));
 	const bool lacks_records =
 		lists_records && !c->request->is_passed_on && !node_records_wait(c->api->node);
+	const bool may_exist = !err && c->route->confirms_absence && other_volume_may_exist(c);
 	if (!err)
 		err = route_run_after_clients(c);
+	if (may_exist && (!err || err == OXE_NOENT)) {
+		err = why_set(&c->why, OXE_NOTREADY,
+			      "\"%.100s\" is not known on this node, which cannot read the metastore",
+			      param(c, 0));
+		why_hint(&c->why, "check the name, or ask another node; see 'oxbow ready'");
+		c->why.reason = "MetastoreAway";
+	}
 	if (!err && lacks_records)
 		js_set_bool(c->result, "lacks_records", true);
 	if (err == OXE_NOENT && may_be_news(c) && node_facts_have_news(c->api->node)) {
@@ -725,7 +733,7 @@ static int call_run(struct call *c)
 		err = route_run(c);
 	}
 	if (err == OXE_NOENT)
-		err = other_volume_explain(c);
+		other_volume_hint(c);
 	if (err) {
 		js_free(c->result);
 		c->result = NULL;

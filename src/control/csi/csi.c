@@ -177,6 +177,8 @@ const struct js *csi_ask_or(struct csi_call *c, const char *method, const char *
 {
 	int status = 0;
 	const struct js *answer = ask(c, method, target, body, &status);
+	if (c->deletes && status == 404 && strcmp(csi_field(answer, "reason"), "MetastoreAway") == 0)
+		status = 503;
 	/* Callers take a conflict for an id that is taken, and try others. */
 	return status == tolerated && strcmp(csi_field(answer, "error"), "NOKEY") != 0
 		       ? NULL

@@ -110,6 +110,7 @@ struct csi_call {
 	struct list memory; /* initialised by csi_call_run */
 	bool has_changed;   /* the daemon has carried out a request other than GET */
 	bool has_leftovers; /* it has failed, and what it or an earlier call began may still be there */
+	bool deletes; /* it succeeds if its object is not found, so a daemon that cannot tell must not be believed */
 	enum csi_code code;
 	char message[800];
 };

@@ -10,6 +10,7 @@ struct refusals {
 	const char *ending;
 	int status;
 	bool keeps_what_it_made;
+	bool lacks_metastore; /* and so the volume */
 	bool has_made;
 };
 
@@ -23,6 +24,12 @@ static int daemon_ask(void *ctx, const char *method, const char *target, const s
 	const size_t len = strlen(target), ending_len = strlen(r->ending);
 	(void)body;
 	*answer = js_load(volume, strlen(volume));
+	if (strcmp(target, "/v1/nodes") == 0)
+		return 200;
+	if (r->lacks_metastore) {
+		js_set_text(*answer, "reason", "MetastoreAway");
+		return 404;
+	}
 	if (strcmp(method, "GET") == 0)
 		return strcmp(target, "/v1/volumes/" ID) == 0 ? 200 : 404;
 	if (strcmp(method, "DELETE") == 0)
@@ -98,4 +105,19 @@ TEST(a_creation_fails_for_good_only_if_it_leaves_nothing)
 	CHECK(code_of(path, &q, (struct refusals){"/limits", 507}) == CSI_NO_ROOM);
 	CHECK(code_of(path, &q, (struct refusals){"/limits", 507, .keeps_what_it_made = true}) ==
 	      CSI_UNAVAILABLE);
+}
+
+TEST(a_deletion_is_not_done_while_the_daemon_cannot_tell_whether_its_volume_exists)
+{
+	static const char volume_path[] = "/csi.v1.Controller/DeleteVolume",
+			  snapshot_path[] = "/csi.v1.Controller/DeleteSnapshot";
+	const struct refusals sure = {""}, unsure = {"", .lacks_metastore = true};
+	Csi__DeleteVolumeRequest volume = CSI__DELETE_VOLUME_REQUEST__INIT;
+	Csi__DeleteSnapshotRequest snapshot = CSI__DELETE_SNAPSHOT_REQUEST__INIT;
+	volume.volume_id = (char *)ID;
+	snapshot.snapshot_id = (char *)ID "@" ID;
+	CHECK(code_of(volume_path, &volume, sure) == CSI_OK);
+	CHECK(code_of(volume_path, &volume, unsure) == CSI_UNAVAILABLE);
+	CHECK(code_of(snapshot_path, &snapshot, sure) == CSI_OK);
+	CHECK(code_of(snapshot_path, &snapshot, unsure) == CSI_UNAVAILABLE);
 }

@@ -65,6 +65,7 @@ CSI_VERB(delete_volume)
 	const char *id = csi_uuid_canonical(c, q->volume_id);
 	if (!id) /* it was never here */
 		return;
+	c->deletes = true;
 	const char *target = csi_text(c, "/v1/volumes/%s", id);
 	if (csi_lost_take_over(c, id)) {
 		csi_ask(c, "DELETE", target, NULL);

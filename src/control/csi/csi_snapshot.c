@@ -202,6 +202,7 @@ void csi_snapshot_delete(struct csi_call *c, const char *handle)
 		csi_backup_delete(c, handle);
 	if (!csi_snapshot_id_split(c, handle, &volume_id, &snapshot_id))
 		return;
+	c->deletes = true;
 	/* The snapshot went with its nodes. */
 	const struct js *lost = csi_lost_take_over(c, volume_id);
 	if (csi_has_prefix(csi_field(lost, "name"), CSI_DELETED))

@@ -57,6 +57,8 @@ int node_facts_catch_up(struct node *n);
 bool node_facts_have_news(struct node *n);
 /* The same. Returns whether the table is known to have every record that the metastore held at the call. It may still have deleted ones. */
 bool node_facts_are_current(struct node *n);
+/* The same. Returns whether other nodes may have made records that the table still lacks. */
+bool node_facts_may_lack_records(struct node *n);
 /* Reads the records under a prefix from the metastore itself, at that revision or (0) the latest. Suspends. */
 OX_CHECKED int node_meta_walk(struct node *n, const char *prefix, uint64_t revision,
 			      void (*fn)(void *ctx, const struct meta_entry *entry), void *ctx);
@@ -78,8 +80,6 @@ struct meta *node_meta_enter(void *ctx);
 void node_meta_leave(void *ctx, int err);
 /* A client of etcd stays open while no member answers: only the lease tells. */
 bool node_meta_answers(const struct node *n);
-/* Other nodes may change the records without this one hearing of it, so what its table lacks may exist. */
-bool node_meta_misses_changes(const struct node *n);
 /* Why the metastore cannot be used: it is unreachable, or responds and refuses. False: nothing is wrong, or this daemon has none. */
 bool node_meta_fault(const struct node *n, struct meta_fault *out);
 /* It responds, and is not known to refuse changes. */

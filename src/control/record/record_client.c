@@ -45,11 +45,6 @@ bool node_meta_answers(const struct node *n)
 	return n->meta->client && !n->meta->must_close && !n->meta->is_silent;
 }
 
-bool node_meta_misses_changes(const struct node *n)
-{
-	return n->options.meta_is_shared && !node_meta_answers(n);
-}
-
 /* A client that was just opened has seen nothing yet, so the fault of the one before it stands. */
 static struct meta_fault client_fault(const struct node *n)
 {
@@ -333,6 +328,11 @@ bool node_facts_are_current(struct node *n)
 		return true;
 	/* Other users of the same etcd raise its revision too, so only the records tell whether the table is behind. */
 	return node_meta_walk(n, "", revision, revision_note, &latest) == 0 && n->meta->revision >= latest;
+}
+
+bool node_facts_may_lack_records(struct node *n)
+{
+	return n->options.meta_is_shared && !node_facts_are_current(n);
 }
 
 bool node_facts_have_news(struct node *n)

@@ -326,18 +326,24 @@ static bool has_volume_here(struct call *c, const char *ref)
 	return err != OXE_NOENT;
 }
 
-int other_volume_explain(struct call *c)
+bool other_volume_may_exist(struct call *c)
+{
+	const char *ref = param(c, 0);
+	return !names_own_pool(c->api->node, ref) && !has_volume_here(c, ref) && !is_known_here(c, true) &&
+	       node_facts_may_lack_records(c->api->node);
+}
+
+void other_volume_hint(struct call *c)
 {
 	char node[NODE_NAME_SIZE], id[UUID_TEXT_LEN + 1], qualified[2 * POOL_NAME_MAX + 2];
 	const char *ref = param(c, 0);
 	bool is_snapshot = strstr(c->route->path, "/{snapshot}");
 	if (!(is_snapshot || strstr(c->route->path, "/{volume}")) || c->request->is_passed_on ||
 	    has_volume_here(c, ref))
-		return OXE_NOENT;
+		return;
 	struct survey s = survey_new(c->api);
 	struct matches found = matches_of(&s, ref, NULL);
 	const struct volume_report *volume = found.of;
-	int err = OXE_NOENT;
 	if (volume) {
 		const char *snapshot = ref + strcspn(ref, "@");
 		snprintf(qualified, sizeof(qualified), "%s/%s", volume->pool, volume->name);
@@ -359,15 +365,13 @@ int other_volume_explain(struct call *c)
 			else
 				why_hint(&c->why, "run this command on %.100s", node);
 		}
-	} else if (node_meta_misses_changes(c->api->node) && !names_own_pool(c->api->node, ref)) {
-		/* Other nodes may have created it since. A caller would take "not found" for "deleted already". */
-		err = why_set(&c->why, OXE_NOTREADY,
-			      "\"%.100s\" is not known on this node, which cannot reach the metastore", ref);
-		why_hint(&c->why, "check the name, or ask another node; see 'oxbow ready'");
+	} else if (!node_meta_is_usable(c->api->node) && other_volume_may_exist(c)) {
+		c->why.reason = "MetastoreAway";
+		why_hint(&c->why, "this node cannot read the metastore, so it does not know the newest "
+				  "volumes; ask another node");
 	}
 	free(found.of);
 	survey_free(&s);
-	return err;
 }
 
 void namesakes_warn(struct call *c, bool ask)

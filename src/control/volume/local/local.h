@@ -24,7 +24,7 @@ OX_CHECKED int find_snapshot_of(struct node *n, const struct found *volume, cons
 
 /* Found, and its pool entered: leave it with pool_leave, or a reread. */
 OX_CHECKED int volume_enter(struct node *n, const char *text, struct found *out, struct node_why *why);
-/* It is a uuid that names nothing, every pool is open, and the records are followed: deleting it has been done already. */
+/* It is a uuid that names nothing in any pool, and every pool is open: deleting it has been done already. */
 bool ref_is_deleted(struct node *n, const char *text);
 /* OXE_EXISTS: a replicated volume has that name. */
 OX_CHECKED int not_a_mirrored_name(struct node *n, const char *name, struct node_why *why);

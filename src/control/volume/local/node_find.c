@@ -303,6 +303,5 @@ bool ref_is_deleted(struct node *n, const char *text)
 	struct uuid id;
 	struct found found;
 	struct node_why ignored;
-	return uuid_parse(text, &id) == 0 && find_any(n, text, &found, &ignored) == OXE_NOENT &&
-	       !node_meta_misses_changes(n);
+	return uuid_parse(text, &id) == 0 && find_any(n, text, &found, &ignored) == OXE_NOENT;
 }
