@@ -21,7 +21,7 @@ static struct {
 		struct uuid id;
 	} all[VOLUMES];
 	struct machine *client_machine;
-	bool client_stops, client_runs;
+	bool is_verified, client_stops, client_runs;
 } roamers;
 
 static void primaries_reset(bool is_drawn)
@@ -46,6 +46,11 @@ static void client_main(void *arg)
 	}
 	path_close(&path);
 	roamers.client_runs = false;
+}
+
+void roamer_client_disconnect(const char *name)
+{
+	roamers.client_stops |= strcmp(roamers.all[FOLLOWED].name, name) == 0;
 }
 
 static void primaries_begin(void)
@@ -96,7 +101,7 @@ static void history_check(const struct roamer *r, const struct fact_volume *reco
 static const char *primaries_verify(void)
 {
 	const struct facts *f = records();
-	for (const struct roamer *r = roamers.all; !roamers.client_stops && r < roamers.all + VOLUMES; r++) {
+	for (const struct roamer *r = roamers.all; !roamers.is_verified && r < roamers.all + VOLUMES; r++) {
 		const struct fact_volume *record = facts_volume(f, &r->id);
 		const struct fact_view *view = facts_view(f, &r->id);
 		if (!record || !view) /* it had diverged after a restore, and was deleted */
@@ -120,7 +125,7 @@ static const char *primaries_verify(void)
 		    machine_serving(&r->id) != roamers.client_machine)
 			return complaint("%s has not followed its client", r->name);
 	}
-	roamers.client_stops = true;
+	roamers.is_verified = roamers.client_stops = true;
 	return roamers.client_runs ? "the client of roamer0 still waits" : NULL;
 }
 

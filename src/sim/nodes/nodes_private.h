@@ -474,6 +474,9 @@ void witnesses_removed(struct volume *v, const struct machine *primary, const st
 /* Ends the seed if a restore could not be detected. */
 void witnesses_check(void);
 
+/* nodes_primaries.c: ends the client that it keeps on the volume of that name, if there is one. */
+void roamer_client_disconnect(const char *name);
+
 /* ---- the checkers ---- */
 
 /* At every tick, for the next function. */

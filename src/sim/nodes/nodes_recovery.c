@@ -202,6 +202,7 @@ static void delete_again_if_restored(const struct js *problem)
 	volumes_for_each (v)
 		if (strcmp(v->name, name) == 0) /* these are never deleted */
 			return;
+	roamer_client_disconnect(name);
 	api(NULL, "DELETE", NULL, "/v1/volumes/%s", name);
 }
 
