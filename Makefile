@@ -37,7 +37,7 @@ test-tools: deps
 test-build:
 	@MAKEFLAGS= scripts/build release --quiet || true # tests/run builds again, and reports a failure
 
-test: test-parts    ## run everything that CI runs: under 30 minutes on 2 cores
+test: test-parts    ## run what CI runs for each change: under 30 minutes on 2 cores
 	@tests/run
 
 test-all: test-parts ## run `make test` with its extra parts, and with full runs where it takes a sample: about an hour
