@@ -5,6 +5,7 @@
 """
 import os
 import re
+import socket
 import subprocess
 import sys
 
@@ -143,8 +144,26 @@ def forgetting_a_node_ends_its_maintenance():
         expect(duties["n2"] == "cordoned", f"{duties}")
 
 
+def a_volume_whose_writes_wait_can_be_deleted_once_its_client_has_gone():
+    with clusters.cluster(alive=True) as (_, (primary, other, lost)):
+        clients = {}
+        for name, node in (("near", primary), ("far", other)):
+            primary.oxbow("volume", "create", name, "--size", "8M", "--pools", "p0,p2", "--min-in-sync", "2")
+            wait_until(lambda name=name: name in other.text("volume", "list"), f"{name} on the other node")
+            clients[name] = node.nbd_client(name)
+        lost.kill()
+        for name, client in clients.items():
+            client.aio_pwrite(bytes([1]) * 4096, 0)
+            says(primary, rf"^{name} is unavailable", "volume", "why", name)
+            expect("in use" in primary.text("volume", "delete", name, "--yes", status=1), "it was deleted under a client")
+            with socket.socket(fileno=os.dup(client.aio_get_fd())) as connection:
+                connection.shutdown(socket.SHUT_RDWR)
+            says(primary, f"volume {name} deleted", "volume", "delete", name, "--yes")
+
+
 if __name__ == "__main__":
     sys.exit(run_tests([writes_go_on_without_the_only_etcd_and_a_replica, writes_wait_for_the_minimum_and_say_so,
                         an_idle_volume_below_its_minimum_grants_no_lease_and_a_scrub_says_why_it_waits,
                         a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum,
-                        forgetting_a_node_ends_its_maintenance], sys.argv[1:]))
+                        forgetting_a_node_ends_its_maintenance,
+                        a_volume_whose_writes_wait_can_be_deleted_once_its_client_has_gone], sys.argv[1:]))

@@ -320,6 +320,20 @@ bool engines_is_open(const struct engines *set, const struct uuid *id)
 	return false;
 }
 
+bool engines_are_abandoned(const struct engines *set, const struct uuid *volume_id)
+{
+	const struct engine *e;
+	bool is_open = false;
+	list_for_each (e, &set->open, link) {
+		if (!engine_is_of_volume(e, volume_id))
+			continue;
+		if (!e->is_abandoned)
+			return false;
+		is_open = true;
+	}
+	return is_open;
+}
+
 uint32_t engines_open_count(const struct engines *set, const struct uuid *id)
 {
 	const struct engine *e;

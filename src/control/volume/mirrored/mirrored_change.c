@@ -19,10 +19,11 @@
 
 #include <stdio.h>
 
-#define SIGN_WAIT_NS  (3 * NS_PER_S)
-#define DEATH_WAIT_NS (5 * NS_PER_S) /* longer than a heartbeat lasts */
-#define REAP_WAIT_NS  (5 * NS_PER_S)
-#define GONE_WAIT_NS  (15 * NS_PER_S) /* for which a call waits for a deleted volume to be off the record */
+#define SIGN_WAIT_NS	  (3 * NS_PER_S)
+#define DEATH_WAIT_NS	  (5 * NS_PER_S) /* longer than a heartbeat lasts */
+#define REAP_WAIT_NS	  (5 * NS_PER_S)
+#define GONE_WAIT_NS	  (15 * NS_PER_S) /* for which a call waits for a deleted volume to be off the record */
+#define ABANDONED_WAIT_NS NS_PER_S	  /* before that, the engine may still stop in good order */
 
 /* At which revision this key is on record; 0: it is not. */
 static int key_revision(struct node *n, const char *key, uint64_t *revision, struct node_why *why)
@@ -215,6 +216,16 @@ static int edit_deleting(struct fact_volume *f, const void *arg, struct node_why
 	return 0;
 }
 
+/* A request keeps its volume open after its client has gone, and may wait for replicas that never return. */
+static bool is_held_only_by_requests(const struct mirrored *v)
+{
+	struct mirror_status status;
+	if (!v->mirror || !engines_are_abandoned(v->node->options.engines, &v->id))
+		return false;
+	mirror_status(v->mirror, &status);
+	return status.waited_ns >= ABANDONED_WAIT_NS;
+}
+
 /* The engine goes first: who still holds the volume is in the way. If the record then cannot be changed the keeper starts another. */
 static int engine_give_up(struct node *n, const struct uuid *id, const struct disposal *how,
 			  struct node_why *why)
@@ -224,8 +235,10 @@ static int engine_give_up(struct node *n, const struct uuid *id, const struct di
 		return 0;
 	mirrored_hold(v);
 	fmutex_lock(&v->lock);
+	const bool by_force = is_held_only_by_requests(v);
 	/* One that is being adopted may have clients, and no engine yet. */
-	int err = engines_is_open(n->options.engines, id) ? OXE_BUSY : mirrored_engine_stop(v, false);
+	int err = !by_force && engines_is_open(n->options.engines, id) ? OXE_BUSY
+								       : mirrored_engine_stop(v, by_force);
 	if (err)
 		why_failed(why, err, "cannot delete volume \"%s\"", v->name);
 	else
