@@ -39,6 +39,8 @@ OX_CHECKED int labels_check(const struct js *changes, struct node_why *why);
 /* Checks and applies them; other labels stay. Suspends. */
 OX_CHECKED int labels_change(struct node *n, const struct uuid *volume_id, const struct js *changes,
 			     struct node_why *why);
+/* 0: the table has every label that the metastore holds for the volume. OXE_NOTREADY otherwise, as a conflict if it is only behind. Suspends. */
+OX_CHECKED int labels_confirm(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* For a deleted volume. Best effort: a record that stays selects nothing. Suspends. */
 void labels_forget(struct node *n, const struct uuid *volume_id);
 

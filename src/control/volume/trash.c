@@ -37,6 +37,13 @@ int volume_protection_check(struct node *n, const char *ref, struct node_why *wh
 	/* The CSI driver must be able to take back what it has not handed out yet, whatever labels its class gives. */
 	if (strncmp(v.name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) == 0)
 		return 0;
+	/* Catching up may have failed. Other nodes pass the deletion to the primary, which needs the metastore for it anyway. */
+	const struct fact_volume *f = v.ops->is_cluster_wide ? facts_volume(&n->meta->facts, &v.id) : NULL;
+	if (f && n->options.meta_is_shared && uuid_equal(&f->home_id, &n->id)) {
+		const int err = labels_confirm(n, &v.id, why);
+		if (err)
+			return err;
+	}
 	const char *value = js_text(js_get(labels_of(n, &v.id), LABEL_PROTECTED));
 	if (!value || strcmp(value, "false") == 0)
 		return 0;
