@@ -1,4 +1,4 @@
-/* lookup_sim_test.c: a node confirms that a volume does not exist only if it can know, on whole nodes. */
+/* lookup_sim_test.c: a node whose records are behind draws no conclusion from what they lack, on whole nodes. */
 #include "control/context/node_impl.h"
 #include "doubles/scenario.h"
 
@@ -24,11 +24,12 @@ static void cut_off_plot(void)
 	EXPECT(call(a, "POST", VOLUME "/snapshots", "{\"name\":\"s\"}") == 201);
 	EXPECT(node_meta_answers(c->node) == !scenario.variant);
 
-	EXPECT(ask("DELETE", VOLUME) == 503 && strstr(replied("message"), "cannot read the metastore"));
-	EXPECT(ask("DELETE", "/v1/volumes/v") == 503);
-	EXPECT(ask("DELETE", "/v1/snapshots/v@s") == 503);
-	EXPECT(call(c, "POST", "/v1/snapshots/v@s/clone", "{\"name\":\"copy\"}") == 503);
+	EXPECT(ask("DELETE", VOLUME) == 503 && strstr(replied("message"), "cannot tell whether"));
 	AWAIT(!node_meta_answers(c->node));
+	EXPECT(call(c, "POST", "/v1/snapshots/v@s/clone", "{\"name\":\"copy\"}") == 503);
+	EXPECT(call(c, "POST", VOLUME "/snapshots", "{\"name\":\"s\"}") == 503);
+	/* Attaching, and the CSI driver's creation of a local volume, go on after these. */
+	EXPECT(ask("DELETE", "/v1/volumes/v") == 404 && strcmp(replied("reason"), "MetastoreAway") == 0);
 	EXPECT(ask("GET", VOLUME) == 404 && strcmp(replied("reason"), "MetastoreAway") == 0);
 
 	/* It knows its own pool. */
@@ -47,4 +48,20 @@ static void cut_off_plot(void)
 TEST(a_node_without_the_metastore_does_not_deny_a_volume_that_others_have_created)
 {
 	scenario_play(cut_off_plot, 2);
+}
+
+static void protection_plot(void)
+{
+	volume_make(MiB);
+	AWAIT(ask("GET", VOLUME) == 200);
+	meta_memory_faults(a->meta)->is_deaf = true;
+	EXPECT(call(c, "PATCH", VOLUME "/labels", "{\"labels\":{\"deletion/protected\":\"true\"}}") == 200);
+	const int status = call(a, "DELETE", VOLUME, "%s", "");
+	EXPECT(status == 503 || status == 409);
+	EXPECT(ask("GET", VOLUME) == 200 && !strstr(scenario.reply, "deleting"));
+}
+
+TEST(a_primary_that_has_not_heard_of_a_protection_does_not_delete_the_volume)
+{
+	scenario_play(protection_plot, 1);
 }

@@ -716,14 +716,17 @@ static int call_run(struct call *c)
 				   (c->route->lists == LISTS_RECORDS_WITH_ALL && arg_bool(c, "all"));
 	const bool lacks_records =
 		lists_records && !c->request->is_passed_on && !node_records_wait(c->api->node);
-	const bool may_exist = !err && c->route->confirms_absence && other_volume_may_exist(c);
+	struct uuid id;
+	const bool may_exist = !err && c->route->deletes_by_id && uuid_parse(param(c, 0), &id) == 0 &&
+			       other_volume_may_exist(c);
 	if (!err)
 		err = route_run_after_clients(c);
-	if (may_exist && (!err || err == OXE_NOENT)) {
+	if (!err && may_exist) {
 		err = why_set(&c->why, OXE_NOTREADY,
-			      "\"%.100s\" is not known on this node, which cannot read the metastore",
+			      "this node lacks the metastore's latest records, so it cannot tell whether "
+			      "%.36s is deleted",
 			      param(c, 0));
-		why_hint(&c->why, "check the name, or ask another node; see 'oxbow ready'");
+		why_hint(&c->why, "try again later, or ask another node; see 'oxbow cluster status'");
 		c->why.reason = "MetastoreAway";
 	}
 	if (!err && lacks_records)
@@ -733,7 +736,7 @@ static int call_run(struct call *c)
 		err = route_run(c);
 	}
 	if (err == OXE_NOENT)
-		other_volume_hint(c);
+		err = other_volume_explain(c);
 	if (err) {
 		js_free(c->result);
 		c->result = NULL;

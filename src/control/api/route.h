@@ -68,8 +68,8 @@ struct route {
 	enum { LISTS_NO_RECORDS, LISTS_RECORDS, LISTS_RECORDS_WITH_ALL } lists;
 	bool is_report;	       /* it tells what is so, and asks for nothing: no event */
 	bool needs_no_clients; /* it is refused while its volume is open, so it waits for clients that are leaving */
-	bool confirms_absence; /* callers act on "its volume does not exist", so only current records may say that */
-	bool returns_data;	  /* of a volume, so it is logged although it is a GET */
+	bool deletes_by_id; /* it succeeds for an id that names nothing, which only current records can tell */
+	bool returns_data;  /* of a volume, so it is logged although it is a GET */
 	bool returns_credentials; /* so it is recorded as a change although it is a GET */
 	bool takes_bytes;	  /* its body is no JSON, and the function reads it from the request */
 	bool is_public;		  /* it needs no credentials; its role is API_NOBODY */
@@ -438,8 +438,8 @@ int reboot_check_get(struct call *c);
 OX_CHECKED int other_volume_route(struct call *c);
 /* Whether the volume or snapshot in the path is unknown here, although other nodes may have created it. Suspends. */
 bool other_volume_may_exist(struct call *c);
-/* After OXE_NOENT: if another node has that volume, or this node cannot tell, the hint says so. */
-void other_volume_hint(struct call *c);
+/* After OXE_NOENT: if another node has that volume, or this node cannot tell, the hint says so. Returns the call's error. */
+OX_CHECKED int other_volume_explain(struct call *c);
 /* Adds "warnings" to the volume in c->result if other nodes have local volumes of its name: by the inventory, or with `ask` by asking them. */
 void namesakes_warn(struct call *c, bool ask);
 /* routes_settings.c */

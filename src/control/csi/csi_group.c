@@ -163,6 +163,7 @@ CSI_VERB(delete_group_snapshot)
 	(void)out;
 	if (!*q->group_snapshot_id)
 		csi_fail(c, CSI_INVALID, "a group snapshot id is required");
+	c->deletes = true;
 	const struct js *group = csi_group_find(c, q->group_snapshot_id);
 	const char *id = csi_uuid_canonical(c, q->group_snapshot_id), *volume, *own_id;
 	if (group && !is_of_backups(q->snapshot_ids, q->n_snapshot_ids)) {

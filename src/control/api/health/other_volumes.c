@@ -333,14 +333,15 @@ bool other_volume_may_exist(struct call *c)
 	       node_facts_may_lack_records(c->api->node);
 }
 
-void other_volume_hint(struct call *c)
+int other_volume_explain(struct call *c)
 {
 	char node[NODE_NAME_SIZE], id[UUID_TEXT_LEN + 1], qualified[2 * POOL_NAME_MAX + 2];
 	const char *ref = param(c, 0);
 	bool is_snapshot = strstr(c->route->path, "/{snapshot}");
 	if (!(is_snapshot || strstr(c->route->path, "/{volume}")) || c->request->is_passed_on ||
 	    has_volume_here(c, ref))
-		return;
+		return OXE_NOENT;
+	int err = OXE_NOENT;
 	struct survey s = survey_new(c->api);
 	struct matches found = matches_of(&s, ref, NULL);
 	const struct volume_report *volume = found.of;
@@ -369,9 +370,12 @@ void other_volume_hint(struct call *c)
 		c->why.reason = "MetastoreAway";
 		why_hint(&c->why, "this node cannot read the metastore, so it does not know the newest "
 				  "volumes; ask another node");
+		if (c->route->creates) /* it may be the repeat of a request that another node has carried out */
+			err = OXE_NOTREADY;
 	}
 	free(found.of);
 	survey_free(&s);
+	return err;
 }
 
 void namesakes_warn(struct call *c, bool ask)
