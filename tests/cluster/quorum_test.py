@@ -151,7 +151,11 @@ def a_volume_whose_writes_wait_can_be_deleted_once_its_client_has_gone():
             primary.oxbow("volume", "create", name, "--size", "8M", "--pools", "p0,p2", "--min-in-sync", "2")
             wait_until(lambda name=name: name in other.text("volume", "list"), f"{name} on the other node")
             clients[name] = node.nbd_client(name)
+        # This one has all its replicas, but too few of them.
+        primary.oxbow("volume", "create", "short", "--size", "8M", "--pools", "p0,p1")
+        clients["short"] = primary.nbd_client("short")
         lost.kill()
+        primary.oxbow("volume", "set", "short", "--replicas", "3", "--min-in-sync", "3")
         for name, client in clients.items():
             client.aio_pwrite(bytes([1]) * 4096, 0)
             says(primary, rf"^{name} is unavailable", "volume", "why", name)

@@ -231,7 +231,7 @@ void engine_abandon(struct engine *e);
 bool engines_are_in_use(const struct engines *set);
 /* Does anybody have it open, a volume or a snapshot? A mirrored one that is open is not to be deleted. Does not suspend. */
 bool engines_is_open(const struct engines *set, const struct uuid *id);
-/* Whether the volume or its snapshots are open, but only by clients that have gone (engine_abandon). Does not suspend. */
+/* Whether the volume or its snapshots are open, but only by clients that have gone or lost their connection (engine_abandon). Does not suspend. */
 bool engines_are_abandoned(const struct engines *set, const struct uuid *volume_id);
 /* By how many; 0 also while the last one is closing it. Does not suspend. */
 uint32_t engines_open_count(const struct engines *set, const struct uuid *id);

@@ -15,6 +15,7 @@
 #include "control/pool/successor.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_incomplete.h"
+#include "data/export/engine_waits.h"
 #include "data/replication/incomplete.h"
 
 #include <stdio.h>
@@ -219,11 +220,9 @@ static int edit_deleting(struct fact_volume *f, const void *arg, struct node_why
 /* A request keeps its volume open after its client has gone, and may wait for replicas that never return. */
 static bool is_held_only_by_requests(const struct mirrored *v)
 {
-	struct mirror_status status;
-	if (!v->mirror || !engines_are_abandoned(v->node->options.engines, &v->id))
-		return false;
-	mirror_status(v->mirror, &status);
-	return status.waited_ns >= ABANDONED_WAIT_NS;
+	const struct engines *engines = v->node->options.engines;
+	return v->mirror && engines_are_abandoned(engines, &v->id) &&
+	       engines_waited_ns(engines, &v->id) >= ABANDONED_WAIT_NS;
 }
 
 /* The engine goes first: who still holds the volume is in the way. If the record then cannot be changed the keeper starts another. */
