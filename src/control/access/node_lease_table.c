@@ -181,17 +181,13 @@ static int table_load(struct node *n)
 int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
 	char key[FACT_KEY_SIZE];
-	struct meta_list found;
-	struct meta *m = n->meta->is_known && node_meta_answers(n) ? node_meta_enter(n) : NULL;
-	if (!m)
+	uint64_t revision;
+	if (!n->meta->is_known)
 		return node_meta_away(n, why);
 	fact_key(key, "lease", volume_id);
-	int err = meta_get(m, key, &found);
-	node_meta_leave(n, err);
+	const int err = node_meta_key_revision(n, key, &revision, why);
 	if (err)
-		return node_meta_away(n, why);
-	uint64_t revision = found.count ? found.entries[0].mod_revision : 0;
-	meta_list_free(&found);
+		return err;
 	if (revision)
 		node_facts_wait(n, revision - 1, rt_now_ns(n->options.rt) + REFRESH_NS);
 	return n->meta->revision >= revision ? 0 : node_meta_away(n, why);

@@ -172,19 +172,11 @@ int labels_change(struct node *n, const struct uuid *volume_id, const struct js 
 int labels_confirm(struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
 	char name[UUID_TEXT_LEN + 1], key[FACT_KEY_SIZE];
-	struct meta_list list;
+	uint64_t revision;
 	document_key(key, DOCUMENT_LABELS, uuid_format(volume_id, name));
-	struct meta *m = node_meta_answers(n) ? node_meta_enter(n) : NULL;
-	if (!m)
-		return node_meta_away(n, why);
-	const int err = meta_get(m, key, &list);
-	node_meta_leave(n, err);
-	if (err)
-		return node_meta_away(n, why);
-	const bool is_behind = list.count && list.entries[0].mod_revision > node_facts_revision(n);
-	meta_list_free(&list);
-	if (!is_behind)
-		return 0;
+	const int err = node_meta_key_revision(n, key, &revision, why);
+	if (err || revision <= node_facts_revision(n))
+		return err;
 	why_set(why, OXE_NOTREADY, "this node has not yet received the volume's latest labels");
 	why_hint(why, "try again; 'oxbow cluster status' shows what is wrong with the metastore");
 	why->is_conflict = true;

@@ -59,6 +59,9 @@ bool node_facts_have_news(struct node *n);
 bool node_facts_are_current(struct node *n);
 /* The same. Returns whether other nodes may have made records that the table still lacks. */
 bool node_facts_may_lack_records(struct node *n);
+/* At which revision the metastore itself has this key; 0: it has none. OXE_NOTREADY, at once if it is known not to answer. Suspends. */
+OX_CHECKED int node_meta_key_revision(struct node *n, const char *key, uint64_t *revision,
+				      struct node_why *why);
 /* Reads the records under a prefix from the metastore itself, at that revision or (0) the latest. Suspends. */
 OX_CHECKED int node_meta_walk(struct node *n, const char *prefix, uint64_t revision,
 			      void (*fn)(void *ctx, const struct meta_entry *entry), void *ctx);

@@ -288,6 +288,21 @@ int node_facts_catch_up(struct node *n)
 	return catch_up(n, &revision);
 }
 
+int node_meta_key_revision(struct node *n, const char *key, uint64_t *revision, struct node_why *why)
+{
+	struct meta_list found;
+	struct meta *m = node_meta_answers(n) ? node_meta_enter(n) : NULL;
+	if (!m)
+		return node_meta_away(n, why);
+	const int err = meta_get(m, key, &found);
+	node_meta_leave(n, err);
+	if (err)
+		return node_meta_away(n, why);
+	*revision = found.count ? found.entries[0].mod_revision : 0;
+	meta_list_free(&found);
+	return 0;
+}
+
 int node_meta_walk(struct node *n, const char *prefix, uint64_t revision,
 		   void (*fn)(void *ctx, const struct meta_entry *entry), void *ctx)
 {
