@@ -363,8 +363,8 @@ static void large_main(void *rt)
 	}
 	for (uint32_t i = 0; i < large.volumes; i++) {
 		large_volume_put(i);
-		if (i % 100 ==
-		    99) /* a node that is behind the store's history starts anew, and stops leading */
+		/* A node that is behind the store's history starts anew, and stops leading. */
+		if (i % 100 == 99)
 			catch_up();
 	}
 	catch_up();
