@@ -23,6 +23,14 @@ def says(node, pattern, *words):
     wait_until(lambda: re.search(pattern, node.text(*words, status=None), re.M), f"'{pattern}' from {words}", 60, 0.2)
 
 
+def kill_and_await_offline(lost, primary, *names):
+    """While its heartbeat lasts, it looks like a node behind a one-way link, and may be handed a volume that lacks its minimum."""
+    lost.kill()
+    wait_until(lambda: not any(node["is_alive"] for node in primary.api.nodes() if node["name"] == lost.name),
+               f"the end of {lost.name}'s heartbeat", 60)
+    wait_until(lambda: all(clusters.mirror_of(primary, name)["home"] == primary.name for name in names), f"{names} on {primary.name}", 60)
+
+
 def writes_go_on(pulse):
     count = pulse.count
     wait_until(lambda: pulse.count > count + 3, "further writes", 60)
@@ -78,7 +86,7 @@ def writes_wait_for_the_minimum_and_say_so():
             others[0].kill()
             writes_go_on(pulse)
             expect("unavailable while it is down" in primary.text("node", "maintenance", "n2", "--wait", status=None), "no warning")
-            others[1].kill()
+            kill_and_await_offline(others[1], primary, "db")
             says(primary, r"^db is unavailable: writes wait until 2 replicas are in sync", "volume", "why", "db")
             says(primary, r"^Bring n2/p2 back", "volume", "why", "db")
             expect("warning: writes wait" in primary.text("volume", "set", "db", "--min-in-sync", "3", status=None),
@@ -154,7 +162,7 @@ def a_volume_whose_writes_wait_can_be_deleted_once_its_client_has_gone():
         # This one has all its replicas, but too few of them.
         primary.oxbow("volume", "create", "short", "--size", "8M", "--pools", "p0,p1")
         clients["short"] = primary.nbd_client("short")
-        lost.kill()
+        kill_and_await_offline(lost, primary, *clients)
         primary.oxbow("volume", "set", "short", "--replicas", "3", "--min-in-sync", "3")
         for name, client in clients.items():
             client.aio_pwrite(bytes([1]) * 4096, 0)
