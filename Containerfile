@@ -1,4 +1,4 @@
-# The image of `make image`, for Docker and Podman:  docker build -f Containerfile -t oxbow:0.5.0 .
+# The image of `make image`, for Docker and Podman:  docker build -f Containerfile -t oxbow:0.6.0-dev .
 ARG BASE=docker.io/library/debian:bookworm-slim
 
 FROM $BASE AS build

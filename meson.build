@@ -1,5 +1,5 @@
 project('oxbow', 'c',
-  version: '0.5.0', # after a change, run `make docs`
+  version: '0.6.0-dev', # after a change, run `make docs`
   license: 'Apache-2.0',
   meson_version: '>=1.0.0',
   default_options: [

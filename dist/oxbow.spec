@@ -9,7 +9,7 @@
 %global __requires_exclude_from kubectl-oxbow
 
 Name:           oxbow
-Version:        0.5.0
+Version:        0.6.0~dev
 Release:        1%{?dist}
 Summary:        Replicated block store (daemon)
 License:        Apache-2.0 AND MIT

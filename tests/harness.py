@@ -34,7 +34,8 @@ DISK_HOLDER = os.path.join(BUILD, "tests", "disk_holder")
 OWN_PORTS = (10000, 32768)  # below /proc/sys/net/ipv4/ip_local_port_range
 OPTIONS = shlex.split(os.environ.get("OXBOW_OPTIONS", ""))  # for every daemon, like --reactors 2
 SCRATCH = os.environ.get("OXBOW_SCRATCH", "/var/tmp")  # on a disk: tmpfs would hide what O_DIRECT and FLUSH do
-RELEASE_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN", "0.3.0": "OXBOW_0_3_0_BIN", "0.4.0": "OXBOW_0_4_0_BIN"}
+RELEASE_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN", "0.3.0": "OXBOW_0_3_0_BIN", "0.4.0": "OXBOW_0_4_0_BIN",
+                     "0.5.0": "OXBOW_0_5_0_BIN"}
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 
 

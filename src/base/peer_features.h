@@ -16,7 +16,8 @@ enum release {
 	RELEASE_0_3,
 	RELEASE_0_4,
 	RELEASE_0_5,
-	RELEASE_CURRENT = RELEASE_0_5
+	RELEASE_0_6,
+	RELEASE_CURRENT = RELEASE_0_6
 };
 
 /* Of a node's daemon. Each value is the first release that has the feature. */
@@ -76,6 +77,8 @@ enum release_feature {
 	FEATURE_TERMS = RELEASE_0_5,  /* makes no backup of a volume that another cluster has taken over */
 	FEATURE_POINTS = RELEASE_0_5, /* sends restore points, and replays them in a restore */
 	FEATURE_REVERT_UNDO = RELEASE_0_5, /* records a volume's latest revert, and copies from the trash */
+
+	FEATURE_SAFE_DEFAULTS = RELEASE_0_6, /* reads an absent setting as the safe value */
 };
 
 /* Of the other end of a replica's session. Each value is the first minor version of the replication protocol that has the feature. */

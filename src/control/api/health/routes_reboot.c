@@ -63,7 +63,7 @@ static uint32_t node_at(const struct collection *k, const char *address)
 
 static const char *version_of(const struct survey *s, const struct fact_node *node)
 {
-	static const char *const released[] = {"0.1.0", "0.2.0", "0.3.0", "0.4.0"};
+	static const char *const released[] = {"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"};
 	static_assert(ARRAY_COUNT(released) == RELEASE_CURRENT, "each earlier release has its version");
 	const char *reported = document_text(elsewhere_answer(s->nodes, &node->id), "version");
 	if (uuid_equal(&node->id, node_id(s->api->node)))
