@@ -96,12 +96,12 @@ DELETIONS ?= 50
 delete50: lab-parts ## in such a cluster, delete the storage pod DELETIONS (50) times under a writing pod, with 1 replica and with 3
 	@tests/kubernetes/delete50 --deletions $(DELETIONS)
 
-released-image:     ## build the container image of 0.2.0 from git history, for the lab
+released-image:     ## build the container image of 0.5.0 from git history, for the lab
 	@scripts/deps build csi image
-	@tests/released/build 0.2.0 >/dev/null
-	@build/released-0.2.0/scripts/image
+	@tests/released/build >/dev/null
+	@build/released-0.5.0/scripts/image
 
-lifetime: lab-parts released-image ## in such a cluster, upgrade from 0.2.0, cut the power of a shared file system's server, and replace every node
+lifetime: lab-parts released-image ## in such a cluster, upgrade from 0.5.0, cut the power of a shared file system's server, and replace every node
 	@tests/kubernetes/lifetime_test.py
 
 kubernetes: lab-parts ## in such a cluster, test the Helm chart end to end; then the driver and the host packages: an hour
@@ -153,36 +153,26 @@ crowd: deps         ## send random concurrent commands to three ASan daemons whi
 	@scripts/build asan-gcc cmd/oxbowd cmd/oxbow cmd/oxbow-bench
 	@OXBOW_BUILD=$(CURDIR)/build/asan-gcc tests/cluster/crowd_test.py --for $(FOR)
 
-compat: deps        ## test replication between this tree and each release, built from git history or taken from OXBOW_OLD_BIN (0.1.0), OXBOW_0_2_0_BIN, OXBOW_0_3_0_BIN and OXBOW_0_4_0_BIN
+WITH_RELEASED = OXBOW_0_5_0_BIN=$${OXBOW_0_5_0_BIN:-$$(tests/released/build)}
+compat: deps        ## test replication between this tree and 0.5.0, built from git history or taken from OXBOW_0_5_0_BIN
 	@scripts/build release
-	@tests/cluster/mixed_versions_test.py 0.4.0
-	@tests/cluster/mixed_versions_test.py 0.3.0
-	@tests/cluster/trash_test.py --mixed
-	@tests/cluster/mixed_versions_test.py 0.2.0
-	@tests/cluster/mixed_versions_test.py 0.1.0
-	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/kubernetes/csi_safety_test.py released_driver
-	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/demo_test.py single_node_demo
-	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/daemon/encryption_test.py release_0_1_0
-	@OXBOW_OLD_BIN=$${OXBOW_OLD_BIN:-$$(tests/released/build 0.1.0)} tests/cluster/encryption_cluster_test.py release_0_1_0
-	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/encryption_cluster_test.py release_0_2_0
-	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/closed_test.py with_0_2_0
-	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} OXBOW_0_3_0_BIN=$${OXBOW_0_3_0_BIN:-$$(tests/released/build 0.3.0)} \
-		tests/api/any_node_test.py downgrade refuses_a_token
+	@tests/cluster/mixed_versions_test.py
+	@$(WITH_RELEASED) tests/kubernetes/csi_safety_test.py released_driver
 	@[ -n "$$OXBOW_KUBERNETES" ] || tests/kubernetes/install
-	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/kubernetes/metastore_test.py nodes_of_0_2_0
+	@$(WITH_RELEASED) tests/kubernetes/metastore_test.py nodes_of_0_5_0
 
-rolling: deps       ## upgrade from 0.2.0 (built from git history, or OXBOW_0_2_0_BIN), restart and replace three nodes under verified load; needs root
+rolling: deps       ## upgrade from 0.5.0 (built from git history, or OXBOW_0_5_0_BIN), restart and replace three nodes under verified load; needs root
 	@scripts/build release
 	@tests/guest.py || tests/uml/build
-	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/cluster/rolling_test.py
+	@$(WITH_RELEASED) tests/cluster/rolling_test.py
 
-libvirt: deps       ## run guests of libvirt and QEMU on three nodes: migrations, faults, an upgrade from 0.2.0, snapshots; needs root
+libvirt: deps       ## run guests of libvirt and QEMU on three nodes: migrations, faults, an upgrade from 0.5.0, snapshots; needs root
 	@scripts/deps libvirt
 	@scripts/build release
 	@tests/guest.py || tests/uml/build
-	@OXBOW_0_2_0_BIN=$${OXBOW_0_2_0_BIN:-$$(tests/released/build 0.2.0)} tests/libvirt/libvirt_test.py
+	@$(WITH_RELEASED) tests/libvirt/libvirt_test.py
 
-backups: deps       ## run all tests of backups, with the long ones: large volumes, a thousand backups, a hanging target, 0.1.0
+backups: deps       ## run all tests of backups, with the long ones: large volumes, a thousand backups, a hanging target
 	@scripts/build release
 	@tests/backup/backup_test.py --long
 	@tests/backup/complaints_test.py --long

@@ -34,8 +34,6 @@ DISK_HOLDER = os.path.join(BUILD, "tests", "disk_holder")
 OWN_PORTS = (10000, 32768)  # below /proc/sys/net/ipv4/ip_local_port_range
 OPTIONS = shlex.split(os.environ.get("OXBOW_OPTIONS", ""))  # for every daemon, like --reactors 2
 SCRATCH = os.environ.get("OXBOW_SCRATCH", "/var/tmp")  # on a disk: tmpfs would hide what O_DIRECT and FLUSH do
-RELEASE_VARIABLES = {"0.1.0": "OXBOW_OLD_BIN", "0.2.0": "OXBOW_0_2_0_BIN", "0.3.0": "OXBOW_0_3_0_BIN", "0.4.0": "OXBOW_0_4_0_BIN",
-                     "0.5.0": "OXBOW_0_5_0_BIN"}
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
 
 
@@ -95,11 +93,11 @@ def skip(reason):
 
 
 @functools.cache
-def released_bin(release):
-    """The folder with the programs of a release: the one that its variable names, or else a build from git history."""
-    if folder := os.environ.get(RELEASE_VARIABLES[release]):
+def released_bin():
+    """The folder with the programs of the previous release: the one that OXBOW_0_5_0_BIN names, or else a build from git history."""
+    if folder := os.environ.get("OXBOW_0_5_0_BIN"):
         return os.path.abspath(folder)
-    done = subprocess.run([os.path.join(ROOT, "tests/released/build"), release, "debug"], stdout=subprocess.PIPE, text=True,
+    done = subprocess.run([os.path.join(ROOT, "tests/released/build"), "debug"], stdout=subprocess.PIPE, text=True,
                           check=False)
     if done.returncode != 0:
         sys.exit(done.returncode)

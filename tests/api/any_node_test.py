@@ -18,7 +18,6 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
-RELEASED = os.environ.get("OXBOW_0_2_0_BIN")
 HOST = "nqn.2014-08.org.nvmexpress:uuid:11111111-2222-3333-4444-555555555555"
 
 
@@ -176,31 +175,6 @@ def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
         b.start()
         wait_until(lambda: [t["name"] for t in b.oxbow("token", "list")["tokens"]] == ["own"], "the end of the old token", every_s=0.1)
         expect([node.accepts(token) for token in (old, own) for node in (a, b)] == [False, False, True, True], "afterwards")
-
-
-@harness.pool_format(3)
-def tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly():
-    if not RELEASED:
-        return "needs OXBOW_0_2_0_BIN, which 'make compat' sets"
-    with clusters.api_cluster() as (a, b, _):
-
-        def run(program):
-            b.stop()
-            b.program = program
-            b.start()
-
-        clusters.placed_volume_make(b, 1, locality="strict")
-        shared, own, link = a.token("shared"), b.token("own"), a.oxbow("ui")["code"]
-        run(f"{RELEASED}/oxbowd")
-        expect([b.accepts(t) for t in (shared, own, link)] == [True, True, False], "under 0.2.0")
-        b.api.call("DELETE", "/v1/tokens/own")
-        made = b.api.call("PUT", "/v1/tokens/made", {"role": "read"})["token"]
-        wait_until(lambda: "node n1, whose older version" in a.text("pool", "grow", "n1/p1", status=1), "the refusal", every_s=0.2)
-        expect(" n1 info " in a.text("events") and a.oxbow("job", "throttle", "5M")["left_out"] == [], "its events and its throttle")
-        run(harness.OXBOWD)
-        wait_until(lambda: a.accepts(made) and not a.accepts(own), "the changes that 0.2.0 made", every_s=0.1)
-        expect(b.accepts(shared) and not b.accepts(own), "after the upgrade")
-    return None
 
 
 def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
@@ -434,27 +408,6 @@ def a_token_for_attaching_reaches_only_its_volumes_on_every_node():
         expect([node.ask("GET", "/v1/volumes/renamed", token)[0] for node in (a, b, c)] == [401] * 3, "after its revocation")
 
 
-@harness.pool_format(3)
-def an_older_node_refuses_a_token_for_attaching_and_keeps_the_others():
-    releases = [folder for folder in (RELEASED, os.environ.get("OXBOW_0_3_0_BIN")) if folder]
-    if not releases:
-        return "needs OXBOW_0_2_0_BIN or OXBOW_0_3_0_BIN, which 'make compat' sets"
-    for folder in releases:
-        with clusters.api_cluster() as (a, b, _):
-            volume = clusters.placed_volume_make(b, 1, locality="strict")
-            plain, before = a.token("plain"), a.oxbow("token", "create", "before", "--role", "attach", "--volume", "db")["token"]
-            b.stop()
-            b.program = f"{folder}/oxbowd"
-            b.start()
-            words = ("token", "create", "after", "--role", "attach", "--volume", "db")
-            made = wait_until(lambda a=a, words=words: (t := a.oxbow(*words)).get("warnings") and t, "the warning", every_s=0.1)
-            expect("n1" in made["warnings"][0] and b.accepts(plain), f"{made['warnings']}")
-            expect([b.ask("GET", "/v1/volumes/db", token)[0] for token in (before, made["token"])] == [401, 401], "on the older node")
-            clusters.wait_primary((b,))
-            expect(a.ask("POST", f"/v1/volumes/{volume}/lease", before, {"claim": harness.new_id()})[0] == 200, "with an older primary")
-    return None
-
-
 def errors_that_programs_decide_by_have_a_reason():
     with clusters.api_cluster() as (a, b, c):
         token, occupied = a.token("root"), pathlib.Path(a.directory, "occupied")
@@ -479,13 +432,11 @@ def errors_that_programs_decide_by_have_a_reason():
 
 TESTS = [
     a_token_for_attaching_reaches_only_its_volumes_on_every_node,
-    an_older_node_refuses_a_token_for_attaching_and_keeps_the_others,
     errors_that_programs_decide_by_have_a_reason,
     a_new_name_is_known_at_once_on_the_socket_of_every_node,
     tokens_links_and_sessions_work_on_the_next_node_at_once_and_end_on_all,
     tokens_follow_a_join_an_outage_a_restore_and_a_leave,
     a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back,
-    tokens_survive_a_downgrade_and_an_older_node_refuses_admin_calls_clearly,
     admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role,
     jobs_and_throttles_cover_the_cluster,
     jobs_and_waits_cover_scrubs_and_every_replica_s_merge,

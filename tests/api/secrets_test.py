@@ -181,27 +181,10 @@ def a_masked_name_means_the_one_host_that_has_it_or_is_refused():
         a.refuses("several hosts", "volume", "allow", "db", masked(early))
 
 
-def a_masked_name_that_0_4_0_has_listed_admits_nobody_and_can_be_removed():
-    old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
-    host, stays = new_host(), new_host()
-    with harness.scratch_dir() as directory:
-        with harness.running(clusters.Node(directory, 0, program=old)) as node:
-            node.pool_make(64 * MIB)
-            node.cli("volume", "create", "db", "--size", "4M", "--pool", node.pool)
-            for name in (masked(host), stays):
-                node.api.call("PUT", f"/v1/volumes/db/hosts/{name}", {})
-            expect(admits(node, masked(host)), "0.4.0 has no such fault")
-        with harness.running(clusters.Node(directory, 0)) as node:
-            expect(admits(node, stays) and not admits(node, masked(host)), "anybody who reads a log gets in")
-            node.cli("volume", "disallow", "db", masked(host))
-            expect([h["nqn"] for h in node.api.call("GET", "/v1/volumes/db/hosts")["hosts"]] == [stays], "it is still listed")
-
-
 TESTS = [
     no_route_shows_a_role_a_secret_that_is_not_for_it,
     a_token_for_attaching_is_shown_its_own_lease_and_no_other,
     a_masked_name_means_the_one_host_that_has_it_or_is_refused,
-    a_masked_name_that_0_4_0_has_listed_admits_nobody_and_can_be_removed,
 ]
 
 if __name__ == "__main__":

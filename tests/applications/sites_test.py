@@ -2,7 +2,6 @@
 """PostgreSQL moves between two clusters of three nodes that share only an S3 bucket. Needs root.
 
 Its data and its log are on two volumes of one group schedule. It moves there and back as planned, and then there and back by force.
-At the end, release 0.4.0 restores both volumes from the bucket.
 """
 import base64
 import contextlib
@@ -25,7 +24,7 @@ from applications.device import Device  # noqa: E402
 from applications.rig import PATIENCE_S  # noqa: E402
 from backup import s3_server  # noqa: E402
 from backup.backup_site import refused  # noqa: E402
-from harness import GIB, KIB, MIB, expect, run, wait_until  # noqa: E402
+from harness import KIB, MIB, expect, run, wait_until  # noqa: E402
 
 VOLUMES = {"db": 192 * MIB, "wal": 64 * MIB}
 BALLAST_BYTES = 48 * MIB
@@ -242,18 +241,6 @@ def forced_move(db, here, there, behind):
     db.open_and_check(there.node)
 
 
-def old_release_restores(db, directory, s3, url, rows):
-    programs = harness.released_bin("0.4.0")
-    with harness.running_daemon(f"{directory}/old", program=f"{programs}/oxbowd") as old:
-        old.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/old/pool", "size_bytes": GIB})
-        for words in (("target", "add", "t", url, *s3.flags), ("backup", "verify"),
-                      ("backup", "restore", "--all", "--yes", "--wait")):
-            run(f"{programs}/oxbow", "-s", old.socket, *words)
-        expect(db.open_and_check(old) == rows, "0.4.0 restores other rows")
-        db.close()
-    print(f"  0.4.0 restores all {rows} rows", flush=True)
-
-
 def postgresql_moves_there_and_back_planned_and_by_force():
     with harness.scratch_dir() as directory, s3_server.s3_running() as s3, contextlib.ExitStack() as stack:
         url, db = s3.bucket(), Database(directory)
@@ -274,12 +261,9 @@ def postgresql_moves_there_and_back_planned_and_by_force():
         forced_move(db, b, a, behind="wal")
         db.commit(100)
         db.close()
-        a.back_up()
-        old_release_restores(db, directory, s3, url, db.acknowledged)
 
 
 if __name__ == "__main__":
-    harness.released_bin("0.4.0")  # these two may need the network
-    s3_server.install()
+    s3_server.install()  # it may need the network
     rig.isolate("losetup", "mkfs.ext4", f"{POSTGRES_BIN}/postgres")
     sys.exit(harness.run_tests((postgresql_moves_there_and_back_planned_and_by_force,), sys.argv[1:]))

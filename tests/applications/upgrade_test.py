@@ -1,8 +1,8 @@
 #!/usr/bin/python3
-"""upgrade_test.py 0.3.0|0.4.0: a cluster of that release is upgraded under PostgreSQL and SQLite, and loses power at every stage.
+"""A cluster of 0.5.0 is upgraded under PostgreSQL and SQLite, and loses power at every stage.
 
 Its pools are at least 70 % full of a table and its snapshots.
-The release is built from git history, or taken from OXBOW_0_3_0_BIN or OXBOW_0_4_0_BIN.
+The release is built from git history, or taken from OXBOW_0_5_0_BIN.
 Needs root, FUSE and loop devices, and runs in namespaces of its own.
 """
 import hashlib
@@ -16,8 +16,6 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from applications import faults, rig  # noqa: E402
 from applications.client import TOOLS, VOLUME_BYTES, installed  # noqa: E402
-from daemon.checksum_test import checksums  # noqa: E402
-from daemon.conversion_test import format_of, is_converted  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 POOL_BYTES, FULL_WITHOUT_SNAPSHOTS, FULL = 320 * MIB, 0.45, 0.7
@@ -27,10 +25,6 @@ BATCH_ROWS = 3000  # of 1 KB
 def fullness(node):
     space = node.api.space()
     return 1 - space["free_bytes"] / space["total_bytes"]
-
-
-def stores_hashes(node):
-    return checksums(node, node.pool)["stores_hashes"]
 
 
 def snapshot_hash(node, name):
@@ -66,7 +60,7 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
 
     def power_cut(stage):
         """Of all nodes, in a commit of PostgreSQL."""
-        formats = [RELEASE if node.program == OLD else f"format {format_of(node)['version']}" for node in nodes]
+        upgraded = sum(node.program != OLD for node in nodes)
         primary = clusters.wait_primary(nodes, rig.VOLUME)
         faults.stall_in_a_commit(rng, nodes, postgres.name)
         torn = rig.power_cut(nodes, rng.getrandbits(32))
@@ -76,7 +70,7 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
         expect(table_hash() == table, f"the large table has changed {stage}")
         client.load_start()
         client.wait_commits(10)
-        print(f"    power cut {stage}: primary {primary.name}; {', '.join(formats)}; torn blocks {torn}", flush=True)
+        print(f"    power cut {stage}: primary {primary.name}; {upgraded} upgraded; torn blocks {torn}", flush=True)
 
     rng = random.Random(int(os.environ.get("OXBOW_SEED", "1")))
     with installed("ext4", 3, program=OLD, disk_bytes=POOL_BYTES) as (nodes, client):
@@ -91,25 +85,10 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
             rig.stop([node])
             node.program = harness.OXBOWD
             node.start()
-            if node is nodes[0] and RELEASE == "0.3.0":  # a primary of 0.3.0 makes a torn block an I/O error, which is a reason to upgrade
-                rig.wait_in_sync(nodes)
-                node.oxbow("volume", "move", rig.VOLUME, "--to", node.name)
             client.wait_commits(10)
             power_cut(f"after the upgrade of {node.name}")
 
         rig.wait_in_sync(nodes)
-        if RELEASE == "0.3.0":
-            nodes[0].oxbow("pool", "convert", "--yes")
-            wait_until(lambda: any(format_of(node)["version"] == 4 for node in nodes), "start of the conversion", rig.PATIENCE_S)
-            power_cut("in the conversion")
-            wait_until(lambda: all(map(is_converted, nodes)), "end of the conversion", 5 * rig.PATIENCE_S, every_s=0.1)
-            power_cut("after the conversion")
-        else:
-            nodes[0].oxbow("cluster", "set", "--add-checksums-after", "0")
-            wait_until(lambda: any(map(stores_hashes, nodes)), "a pool that stores hashes", rig.PATIENCE_S)
-            power_cut("as the pools begin to store hashes")
-            wait_until(lambda: all(map(stores_hashes, nodes)), "hashes in every pool", rig.PATIENCE_S, every_s=0.1)
-            power_cut("with hashes and CRCs side by side")
 
         client.stop()
         primary = rig.wait_in_sync(nodes)
@@ -121,9 +100,6 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
 
 
 if __name__ == "__main__":
-    if sys.argv[1:] not in (["0.3.0"], ["0.4.0"]):
-        sys.exit(__doc__)
-    RELEASE = sys.argv[1]
-    OLD = os.path.join(harness.released_bin(RELEASE), "oxbowd")
+    OLD = os.path.join(harness.released_bin(), "oxbowd")
     rig.isolate(*TOOLS)
     sys.exit(harness.run_tests([nothing_is_lost_in_an_upgrade_with_power_cuts], []))

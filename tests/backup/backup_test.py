@@ -22,7 +22,6 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from backup import s3_server  # noqa: E402
 from backup.backup_site import PASSPHRASE, Disk, expect_backups, file_with, job_end, job_of, job_when, listed, packs, refused, site  # noqa: E402
-from cluster import mixed_versions_test  # noqa: E402
 from etcd import etcd_running  # noqa: E402
 from harness import KIB, MIB, expect, new_id, wait_until  # noqa: E402
 
@@ -550,67 +549,6 @@ def only_an_administrator_changes_targets():
             expect(next(role for role in tokens if may(role, *words)) == least, f"{words} does not need exactly the role {least}")
 
 
-def a_primary_of_the_released_version_is_refused_and_a_job_waits_for_a_newer_one():
-    def make(directory, index):
-        program = mixed_versions_test.program_of(mixed_versions_test.OLD if index == 2 else mixed_versions_test.NEW)
-        return clusters.Node(directory, index, program=program)
-
-    with clusters.cluster(make) as (directory, (a, b, old)):
-        folder = os.path.join(directory, "backups")
-        expect("0.1.0" in json.dumps(a.oxbow("target", "add", "t", folder)["warnings"]), "no warning")
-        disk = Disk(old, size_bytes=8 * MIB, copies="p0,p1,p2").fill()
-        clusters.wait_known(a)
-        refused(a, "runs Oxbow 0.1.0", "backup", "create", "db", "one")
-        Disk(old, "scratch", MIB)
-        refused(a, "runs Oxbow 0.1.0", "backup", "create", "p2/scratch", "one")
-        a.oxbow("volume", "move", "db", "--to", a.name)
-        job = b.oxbow("backup", "create", "db", "one", "--limit", "1K")["id"]
-        a.oxbow("volume", "move", "db", "--to", old.name)
-        job_when(b, job, lambda j: "0.1.0" in (j["message"] or ""), "a reason")
-        b.oxbow("job", "throttle", "none", job)
-        a.oxbow("volume", "move", "db", "--to", b.name)
-        expect(job_end(a, job)["state"] == "done", "it did not go on")
-        expect_backups(a, {"db@one": disk.digest()}, folder)
-
-        # 0.1.0 does not know that a backup needs the snapshot, or the volume.
-        disk.node = b
-        for name, cause, delete in (("two", "snapshot was deleted",
-                                     lambda: old.api.snapshot_delete(f"db@{old.api.snapshots('db')[-1]['name']}")),
-                                    ("three", "volume was deleted", lambda: old.api.volume_delete("db"))):
-            disk.fill()
-            job = b.oxbow("backup", "create", "db", name, "--limit", "1K")["id"]
-            a.oxbow("volume", "move", "db", "--to", old.name)
-            wait_until(lambda: clusters.serves(old), "service by 0.1.0")
-            delete()
-            if name == "two":
-                a.oxbow("volume", "move", "db", "--to", b.name)
-            ended = job_end(a, job)
-            expect(ended["state"] == "failed" and cause in ended["message"], f"{ended}")
-        a.api.jobs_wait()
-        expect(listed(a) == {"db@one": "complete"}, f"{listed(a)}")
-
-
-@harness.pool_format(3)
-def every_release_removes_the_right_one_of_two_targets_that_0_3_0_gave_one_id():
-    programs = (harness.OXBOW, *(os.path.join(harness.released_bin(release), "oxbow") for release in ("0.3.0", "0.4.0")))
-    with harness.scratch_dir() as directory:
-        node = harness.Daemon(os.path.join(directory, "node"), program=os.path.join(harness.released_bin("0.3.0"), "oxbowd"))
-        with harness.running(node):
-            shared = new_id()
-            for name in "abcdef":
-                node.api.call("POST", "/v1/targets", {"name": name, "id": shared, "url": f"{directory}/{name}"})
-            left = set("abcdef")
-            for program, name in ((harness.OXBOW, "f"), *zip(programs, "edc"), (programs[1], "b")):
-                subprocess.run([program, "-s", node.socket, "target", "remove", name, "--yes"], check=True, capture_output=True)
-                left.remove(name)
-                found = {target["name"] for target in node.api.call("GET", "/v1/targets")["targets"]}
-                expect(found == left, f"{program} was to remove {name}, and has left {sorted(found)}")
-                if node.program != harness.OXBOWD:
-                    node.program = harness.OXBOWD
-                    node.restart()
-            expect(node.oxbow("target", "show", "a")["id"] == shared, "the last one has not got its id back")
-
-
 TESTS = (
     an_incremental_backup_reads_only_the_changes_and_misses_none_after_trim_growth_and_revert,
     mistakes_are_named_and_a_repeated_request_changes_nothing,
@@ -632,11 +570,8 @@ LONG_TESTS = (
     a_private_ca_reaches_every_node,
     a_backup_goes_on_from_where_it_was_after_a_kill_and_on_another_primary,
     a_target_that_hangs_stalls_nothing_and_the_job_says_what_it_waits_for,
-    a_primary_of_the_released_version_is_refused_and_a_job_waits_for_a_newer_one,
 )
 
 if __name__ == "__main__":
-    if "--released" in sys.argv:
-        sys.exit(harness.run_tests([every_release_removes_the_right_one_of_two_targets_that_0_3_0_gave_one_id], []))
     with SERVERS:
         sys.exit(harness.run_tests(TESTS + LONG_TESTS * ("--long" in sys.argv), [a for a in sys.argv[1:] if a != "--long"]))

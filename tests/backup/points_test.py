@@ -6,7 +6,6 @@
 import datetime
 import os
 import pathlib
-import subprocess
 import sys
 import time
 
@@ -14,7 +13,7 @@ sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
-from backup.backup_site import PASSPHRASE, Disk, file_with, packs, refused, site  # noqa: E402
+from backup.backup_site import PASSPHRASE, Disk, file_with, refused, site  # noqa: E402
 from backup.restore_at_test import NEVER, point_of, protect  # noqa: E402
 from harness import KIB, MIB, expect, new_id, wait_until  # noqa: E402
 
@@ -121,17 +120,13 @@ def the_option_is_shown_changed_refused_and_copied_to_the_target():
         expect((copy["every_s"], copy["keep_points_s"]) == (10, 36 * 3600), f"{copy}")
 
 
-def points_are_compressed_and_encrypted_and_older_releases_use_their_target():
+def points_are_compressed_and_encrypted():
     with site() as node:
         flags, secret = ("--passphrase-file", file_with(node, "passphrase", PASSPHRASE)), os.urandom(4 * KIB)
         disk = Disk(node, size_bytes=4 * MIB).fill()
         node.cli("target", "add", "t", node.folder, *flags)
-        for name in ("0.3.0", "0.4.0"):
-            disk.back_up(name)
-            disk.fill()
         node.cli("schedule", "create", "s", "--cron", NEVER, "--backup", "t", "--volume", "db", "--every", "5s")
         wait_until(lambda: windows(node), "the first backup", 60)
-        backed_up = bytes(disk.content)
         with disk.client() as client:  # the secret does not compress, so only encryption hides it
             disk.content[:2 * MIB] = secret + b"a row of a table" * ((2 * MIB - len(secret)) // 16)
             client.pwrite(bytes(disk.content[:2 * MIB]), 0)
@@ -140,38 +135,8 @@ def points_are_compressed_and_encrypted_and_older_releases_use_their_target():
         before = stored_points(node.folder)
         stored = b"".join(path.read_bytes() for path in pathlib.Path(node.folder).glob("volumes/*/points/*/*"))
         expect(len(secret) < len(stored) < 64 * KIB and secret[100:132] not in stored and b"a row of" not in stored, f"{before}")
-
-        for release in ("0.3.0", "0.4.0"):
-            programs = harness.released_bin(release)
-            with site(program=f"{programs}/oxbowd") as old:
-                def says(*words, old=old, programs=programs):
-                    done = subprocess.run([f"{programs}/oxbow", "-s", old.socket, *words], check=False, capture_output=True, text=True)
-                    expect(done.returncode == 0, f"{programs}: {words}: {done.stdout}{done.stderr}")
-                    return done.stdout
-                says("target", "add", "t", node.folder, *flags)
-                expect("db@s-" in says("backup", "list"), f"{release} does not list the backup")
-                expect("no damage found" in says("backup", "verify"), f"{release} finds damage")
-                says("backup", "restore", "db", "copy", "--wait")
-                expect(content_of(old, "copy") == backed_up, f"the restore of {release} differs")
-                size = sum(packs(node.folder).values())
-                says("backup", "delete", f"db@{release}", "--yes")
-                wait_until(lambda size=size: sum(packs(node.folder).values()) < size, f"the collection by {release}", 60, 0.1)
-                if release == "0.4.0":
-                    expect("1 schedule" in says("backup", "restore", "--all", "--yes", "--wait"), "0.4.0 does not restore the schedule")
-        expect(stored_points(node.folder) == before, "an older release has changed the points")
         node.start()
-        expect(restored_at(node, moment, "new") == content, "the point differs after the older releases")
-
-
-def points_are_refused_while_an_older_node_runs():
-    def make(directory, index):
-        node = clusters.Node(directory, index)
-        node.program = f"{harness.released_bin('0.4.0')}/oxbowd" if index == 2 else node.program
-        return node
-    with clusters.cluster(make, (256 * MIB,) * 3) as (directory, (node, _, old)):
-        node.cli("target", "add", "t", f"{directory}/target")
-        node.refuses(f"node {old.name} runs a release without restore points", "schedule", "create", "s", "--cron", NEVER, "--backup", "t",
-                     "--all-volumes", "--every", "10s")
+        expect(restored_at(node, moment, "new") == content, "the point differs")
 
 
 def a_site_that_was_taken_over_sends_no_points():
@@ -195,8 +160,7 @@ def a_site_that_was_taken_over_sends_no_points():
 TESTS = [
     each_moment_is_restored_and_exported_across_a_backup_growth_and_a_move,
     the_option_is_shown_changed_refused_and_copied_to_the_target,
-    points_are_compressed_and_encrypted_and_older_releases_use_their_target,
-    points_are_refused_while_an_older_node_runs,
+    points_are_compressed_and_encrypted,
     a_site_that_was_taken_over_sends_no_points,
 ]
 

@@ -752,42 +752,6 @@ def a_replicated_volume_reverts_to_any_snapshot_keeps_the_newer_ones_and_is_clos
         clusters.copies_are_the_same(nodes, disk.id)
 
 
-# ---- with 0.1.0 ----------------------------------------------------------------------------------------------------------
-
-
-def release_010_never_serves_an_unfinished_restore():
-    import nbd
-    from cluster import mixed_versions_test
-
-    def make(directory, index):
-        program = mixed_versions_test.program_of(mixed_versions_test.OLD if index == 1 else mixed_versions_test.NEW)
-        return clusters.Node(directory, index, program=program)
-
-    with cluster_with_backup(make=make) as (_, nodes, disk):
-        old = nodes[1]
-        refused(nodes[0], "n1 runs Oxbow 0.1.0", "backup", "restore", "db@one", "second", "--replicas", "2")
-        old.stop()
-        old.program = harness.OXBOWD
-        old.start()
-        job = old.oxbow("backup", "restore", "db@one", "new", "--replicas", "3", "--limit", "256K")["id"]
-        job_when(old, job, lambda j: j["done_bytes"] > 0, "progress")
-        old.stop()
-        old.program = mixed_versions_test.program_of(mixed_versions_test.OLD)
-        old.start()
-        nodes[0].oxbow("volume", "move", "new", "--to", old.name)
-        wait_until(lambda: "metastore.record_refused" in old.log_tail(1000), "0.1.0's refusal of the record")
-        with contextlib.suppress(nbd.Error):
-            content_of(old, "new")
-            raise harness.Broken("0.1.0 serves it")
-        nodes[0].oxbow("volume", "move", "new", "--to", nodes[0].name)
-        unthrottle(nodes[0], job)
-        expect_done(nodes[0], job)
-        nodes[0].oxbow("volume", "move", "new", "--to", old.name)
-        wait_until(lambda: clusters.serves(old, "new"), "service by 0.1.0", 60, 0.05)
-        expect_content(old, "new", disk.content)
-        expect(sorted(v["name"] for v in nodes[0].api.volumes()) == ["db", "new"], "the refused restore left a volume")
-
-
 def a_renamed_volume_is_restored_under_its_new_name_before_any_backup_has_that():
     with site_with_backup(MIB) as (node, disk):
         node.oxbow("volume", "rename", "db", "orders")
@@ -885,7 +849,6 @@ LONG_TESTS = [
     a_replicated_volume_reverts_to_any_snapshot_keeps_the_newer_ones_and_is_closed_meanwhile,
     a_restore_follows_its_volume_to_a_new_primary_and_stays_closed_when_the_metastore_is_lost,
     a_replica_that_missed_the_end_of_a_restore_is_not_served_when_it_is_salvaged,
-    release_010_never_serves_an_unfinished_restore,
 ]
 
 if __name__ == "__main__":

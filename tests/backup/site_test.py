@@ -3,15 +3,12 @@
 
     tests/backup/site_test.py [NAME ...]
 
-Some begin with release 0.4.0, from OXBOW_0_4_0_BIN or built from git history. With that variable, it also restores from the target.
 """
 import contextlib
 import datetime
 import hashlib
 import os
-import pathlib
 import re
-import shutil
 import subprocess
 import sys
 import time
@@ -81,12 +78,6 @@ def a_planned_move_is_two_commands_each_way_and_sends_nothing_again():
         for node in (a, b):
             node.text("status", "--check")
         expect(exported(a, "db", a.folder) == db.digest(), "the latest backup differs")
-        if old := os.environ.get("OXBOW_0_4_0_BIN"):
-            path = os.path.join(a.directory, "by-0.4.0")
-            subprocess.run([os.path.join(old, "oxbow"), "backup", "export", "wal", path, "--from", a.folder],
-                           check=True, capture_output=True)
-            with open(path, "rb") as image:
-                expect(hashlib.file_digest(image, "sha256").hexdigest() == wal.digest(), "0.4.0 restores other data")
 
 
 def a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it():
@@ -230,40 +221,6 @@ def backups_by_hand_still_move_a_group_as_in_0_4_0():
             expect_content(b, disk.name, disk.digest())
 
 
-def upgrade(node, program=harness.OXBOWD):
-    node.stop()
-    node.program = program
-    node.start()
-
-
-def standbys_that_0_4_0_left_at_different_runs_are_promoted_at_one():
-    """The log's second backup is hidden, as if the site had been lost before it."""
-    for upgrades_first in (False, True):
-        with sites(f"{harness.released_bin('0.4.0')}/oxbowd") as (a, b):
-            db, wal = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
-            group_schedule(a)
-            a.oxbow("schedule", "run", "s", "--wait")
-            first = db.digest(), wal.digest()
-            for disk in (db, wal):
-                b.oxbow("backup", "restore", disk.name, disk.name, "--standby", "--interval", "1s", "--wait")
-            b.stop()
-            folder = pathlib.Path(a.folder, "volumes", wal.id)
-            shutil.copytree(folder, f"{a.directory}/wal-before")
-            for disk in (db, wal):
-                disk.scatter(2)
-            a.oxbow("schedule", "run", "s", "--wait")
-            a.kill()
-            shutil.rmtree(folder)
-            shutil.copytree(f"{a.directory}/wal-before", folder)
-            if not upgrades_first:
-                b.start()
-                wait_until(lambda n=b: following(n, "db")["standby"]["backup"] != following(n, "wal")["standby"]["backup"], "a split")
-            upgrade(b)
-            for disk, digest in zip((db, wal), first):
-                b.oxbow("volume", "promote", disk.name)
-                expect_content(b, disk.name, digest)
-
-
 def points_begin(node):
     node.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", "--every", "5s")
     wait_until(lambda: node.api.call("GET", "/v1/backups?volume=db")["windows"], "the first backup")
@@ -302,44 +259,6 @@ def a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time(
         b.oxbow("volume", "demote", "db")
         says(a, "nothing was lost", "volume", "promote", "db", "--at", "latest")
         expect_content(a, "db", db.digest())
-
-
-def release_0_4_0_promotes_a_standby_at_its_point_or_goes_on_with_backups():
-    old = f"{harness.released_bin('0.4.0')}/oxbowd"
-    for follows_on in (False, True):
-        with site("--node", "a") as a, site("--node", "b", program=old) as b:
-            for node in (a, b):
-                node.oxbow("target", "add", "t", a.folder)
-            db = Disk(a, "db", 2 * MIB).fill()
-            points_begin(a)
-            b.oxbow("backup", "restore", "db", "db", "--standby", "--interval", "1s", "--wait")
-            upgrade(b)
-            point_followed(db, b)
-            upgrade(b, old)
-            if follows_on:
-                db.scatter(2).back_up("next")
-                wait_until(lambda n=b: following(n, "db")["standby"]["backup"] == "next", "the next backup")
-            b.oxbow("volume", "promote", "db")
-            expect_content(b, "db", db.digest())
-
-
-def what_0_4_0_has_left_becomes_cheap_after_an_upgrade():
-    with site(program=f"{harness.released_bin('0.4.0')}/oxbowd") as node:
-        node.oxbow("target", "add", "t", node.folder)
-        db, gone = Disk(node, "db", MIB).fill(), Disk(node, "gone", MIB).fill()
-        for name, more in (("usual", ()), ("chosen", ("--verify", "5"))):
-            node.oxbow("schedule", "create", name, "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", *more)
-        for disk in (db, gone):
-            disk.back_up("first")
-        node.oxbow("backup", "delete", "gone@first", "--yes")
-        node.api.jobs_wait()
-        upgrade(node)
-        shares = {s["name"]: (s["verify_percent"], s["verifies_daily"]) for s in node.oxbow("schedule", "list")["schedules"]}
-        expect(shares == {"usual": (3, True), "chosen": (5, False)}, f"{shares}")
-        marks = wait_until(lambda: list(pathlib.Path(node.folder, "names").glob("*.empty")), "the mark of an empty volume")
-        expect([mark.stem for mark in marks] == [gone.id], f"{marks}")
-        gone.back_up("second")
-        expect(set(listed(node)) == {"db@first", "gone@second"}, f"{listed(node)}")
 
 
 def a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so():
@@ -545,10 +464,7 @@ TESTS = (
     a_cancelled_demotion_leaves_the_volume_in_use,
     a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups,
     backups_by_hand_still_move_a_group_as_in_0_4_0,
-    standbys_that_0_4_0_left_at_different_runs_are_promoted_at_one,
     a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time,
-    release_0_4_0_promotes_a_standby_at_its_point_or_goes_on_with_backups,
-    what_0_4_0_has_left_becomes_cheap_after_an_upgrade,
     a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so,
     a_planned_move_loses_nothing_if_the_target_fails_after_the_plan,
     writes_that_were_handed_over_are_kept_if_the_other_site_cannot_read_the_target,

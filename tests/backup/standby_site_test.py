@@ -3,19 +3,17 @@
 
     tests/backup/standby_site_test.py [NAME ...]
 
-With OXBOW_0_4_0_BIN, that release writes one target, and uses another.
 """
 import contextlib
 import os
 import pathlib
-import subprocess
 import sys
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
-from backup.backup_site import Disk, job_end, packs, refused, site  # noqa: E402
+from backup.backup_site import Disk, job_end, refused, site  # noqa: E402
 from backup.site_test import expect_content, says, sites  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
@@ -407,17 +405,15 @@ def a_missing_master_key_is_reported_with_the_commands_that_take_one():
 
 
 def a_restored_schedule_verifies_daily_unless_its_share_was_chosen():
-    old = os.environ.get("OXBOW_0_4_0_BIN")
-    for program, is_daily in ((harness.OXBOWD, False), *([(f"{old}/oxbowd", True)] if old else [])):
-        with site(program=program) as a, site() as b:
-            for node in (a, b):
-                node.oxbow("target", "add", "t", a.folder)
-            for name, more in (("usual", ()), ("three", ("--verify", "3")), ("five", ("--verify", "5"))):
-                a.oxbow("schedule", "create", name, *NEVER, "--backup", "t", "--all-volumes", *more)
-            backed_up(a, "db")
-            b.oxbow(*ALL, "--yes", "--wait")
-            shares = {name: (s["verify_percent"], s["verifies_daily"]) for name, s in schedules(b).items()}
-            expect(shares == {"usual": (3, True), "three": (3, is_daily), "five": (5, False)}, f"{program}: {shares}")
+    with site() as a, site() as b:
+        for node in (a, b):
+            node.oxbow("target", "add", "t", a.folder)
+        for name, more in (("usual", ()), ("three", ("--verify", "3")), ("five", ("--verify", "5"))):
+            a.oxbow("schedule", "create", name, *NEVER, "--backup", "t", "--all-volumes", *more)
+        backed_up(a, "db")
+        b.oxbow(*ALL, "--yes", "--wait")
+        shares = {name: (s["verify_percent"], s["verifies_daily"]) for name, s in schedules(b).items()}
+        expect(shares == {"usual": (3, True), "three": (3, False), "five": (5, False)}, f"{shares}")
 
 
 CHOSEN = ("--trash-for", "3h", "--scrub-every", "7d", "--scrub-limit", "10M", "--rebalance", "off", "--background-share", "20%",
@@ -455,39 +451,6 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
         expect(wanted.items() <= b.oxbow("cluster", "settings").items(), f"{b.oxbow('cluster', 'settings')}")
 
 
-def release_0_4_0_writes_a_target_without_terms_and_settings_and_uses_ours():
-    if not (old := os.environ.get("OXBOW_0_4_0_BIN")):
-        return "OXBOW_0_4_0_BIN is not set"
-    with site("--node", "b") as b, harness.running(harness.Daemon(f"{b.directory}-old", program=f"{old}/oxbowd")) as a:
-        def old_says(*words):
-            return subprocess.run([f"{old}/oxbow", "-s", a.socket, *words], check=True, capture_output=True, text=True).stdout
-        clusters.pools_make(a, 256 * MIB, ("p",))
-        for node in (a, b):
-            node.oxbow("target", "add", "t", b.folder)
-        db = backed_up(a, "db")
-        said = refused(b, "upgrade that cluster and back it up again", *FOLLOW)
-        expect("has no cluster settings, as with releases before 0.5.0" in said and not volumes(b), said)
-        until(lambda: "StandbyMissing" in conditions(b), "the condition")
-
-        b.oxbow("cluster", "set", "--max-rebuilds", "3")
-        b.oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--all-volumes")
-        new = backed_up(b, "new")
-        new.fill().back_up("second")
-        expect("restored 1 volume and 1 schedule" in old_says(*ALL, "--yes", "--wait") and "second" in old_says("backup", "list"), "0.4.0")
-        expect_content(a, "new", new.digest())
-        before = sum(packs(b.folder).values())
-        old_says("backup", "delete", f"{new.id}@first", "--yes")
-        until(lambda: sum(packs(b.folder).values()) < before, "the collection by 0.4.0")
-
-        a.stop()
-        a.program = harness.OXBOWD
-        a.start()
-        db.back_up("upgraded")
-        standby(b, db, "upgraded")
-        until(lambda: "StandbyMissing" not in conditions(b), "the end of the condition")
-    return None
-
-
 TESTS = (
     one_command_follows_new_volumes_and_schedules_there_and_back,
     deletions_discard_nothing_and_stay_as_a_person_left_them,
@@ -504,7 +467,6 @@ TESTS = (
     a_missing_master_key_is_reported_with_the_commands_that_take_one,
     a_restored_schedule_verifies_daily_unless_its_share_was_chosen,
     settings_come_back_but_for_those_set_here_and_secrets_are_only_named,
-    release_0_4_0_writes_a_target_without_terms_and_settings_and_uses_ours,
 )
 
 if __name__ == "__main__":

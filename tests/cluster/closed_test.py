@@ -3,7 +3,7 @@
 
     tests/cluster/closed_test.py [NAME ...]
 
-Runs in a network namespace of its own, whose packets it captures, so it needs root. The test with 0.2.0 needs $OXBOW_0_2_0_BIN.
+Runs in a network namespace of its own, whose packets it captures, so it needs root.
 """
 import base64
 import os
@@ -22,14 +22,12 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import encryption  # noqa: E402
 import harness  # noqa: E402
-from cluster import forward_test  # noqa: E402
 from clusters import Node, cluster, wait_healthy, wait_known  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 
 HOST = "nqn.2026-11.test:listed-host"
 POOLS = (128 * MIB,) * 3
-OLD_BIN = os.environ.get("OXBOW_0_2_0_BIN")
 ETH_P_ALL, SOL_PACKET, PACKET_STATISTICS, SO_RCVBUFFORCE = 3, 263, 6, 33
 
 
@@ -189,47 +187,11 @@ def without_a_secret_another_machine_is_at_most_an_operator():
         expect("node n1 did not confirm" in str(near.oxbow("token", "revoke", "ci")), "tokens were pushed in clear")
 
 
-@harness.pool_format(3)
-def with_0_2_0_lists_work_in_both_directions_and_after_a_downgrade():
-    if not OLD_BIN:
-        return "no $OXBOW_0_2_0_BIN"
-
-    def make(directory, index):
-        node = node_with(lambda _: ("--nvme-listed-hosts", "--fail-over", "600"))(directory, index)
-        node.program = f"{OLD_BIN}/oxbowd" if index == 2 else node.program
-        return node
-
-    with cluster(make, POOLS) as (_, (first, second, old)):
-        first.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1,p2"})
-        wait_healthy(first)
-        wait_known(old)
-        first.api.call("PUT", f"/v1/volumes/db/hosts/{HOST}", {})
-        expect(exposures(first)["n2"] == ["older-release"] and "an older release" in security_lines(first)[-1], f"{exposures(first)}")
-        entry = f"nqn.2026-11.dev.oxbow:attach:{first.api.call('GET', '/v1/host/paths')['node_id']}:00000000:{HOST}-attached"
-        expect("node n2 runs 0.3.0" in first.oxbow("volume", "allow", "db", entry, check=False).stderr, "0.2.0 got an attachment's entry")
-        wait_stored(old, allow(first)["secret"])
-
-        forward_test.move(old)
-        capture = Capture()
-        first.api.snapshot_create("db", "asked-through-tls")
-        expect(b"/snapshots" not in capture.end(), "a call to 0.2.0 crossed in clear")
-        wait_stored(second, allow(old)["secret"])
-
-        second.stop()
-        second.program = old.program
-        second.start()
-        wait_healthy(old)
-        forward_test.move(second)
-        expect(admits(second, HOST) and not admits(second, HOST + "-not"), "the list does not hold after a downgrade")
-    return None
-
-
 TESTS = [
     without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear,
     status_names_what_each_node_leaves_open_and_does_not_fail,
     a_node_on_loopback_says_nothing_and_one_without_a_secret_says_so,
     without_a_secret_another_machine_is_at_most_an_operator,
-    with_0_2_0_lists_work_in_both_directions_and_after_a_downgrade,
 ]
 
 if __name__ == "__main__":

@@ -3,7 +3,6 @@
 
     tests/cluster/demo_test.py [NAME ...]
 
-With $OXBOW_OLD_BIN (`make compat`), the data directory of an earlier demo is written by the real 0.1.0.
 """
 import contextlib
 import json
@@ -189,9 +188,8 @@ def the_nodes_end_with_make_however_it_ends_and_come_back_with_their_data():
 
 
 def the_directory_of_the_single_node_demo_opens_with_its_data():
-    programs = os.environ.get("OXBOW_OLD_BIN") or os.path.dirname(harness.OXBOWD)
     with harness.scratch_dir() as directory:
-        old = harness.Daemon(directory, "--init-pool", f"{directory}/data/pool,16G", program=f"{programs}/oxbowd")
+        old = harness.Daemon(directory, "--init-pool", f"{directory}/data/pool,16G")
         demo = Demo(directory)
         demo.environment["OXBOW_VAR"] = old.data_dir
         with harness.running(old):

@@ -3,7 +3,6 @@
 
     tests/cluster/encryption_cluster_test.py [NAME ...]
 
-With $OXBOW_OLD_BIN, a directory with the programs of 0.1.0, it also takes nodes back to that version.
 """
 import contextlib
 import glob
@@ -380,57 +379,6 @@ def a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_r
         refused(first, "still used by backup target early", "key", "rotate", "--timeout", "1")
 
 
-@harness.pool_format(3)
-def release_0_1_0_keeps_a_replica_and_never_serves_it():
-    with cluster(options=("--no-checksums",)) as (directory, nodes):  # or 0.1.0 would not open the pool at all
-        first, second, old = nodes
-        create(first, copies="p0,p2")
-        create(first, "plain", copies="p0,p2", encrypted=False)
-        old.program = os.path.join(os.environ["OXBOW_OLD_BIN"], "oxbowd")
-        old.arguments = [word for word in old.arguments if word not in ("--master-key-file", key_file(old), "--no-checksums")]
-        old.arguments += ["--zone", "old"]  # so that it rewrites its record
-        old.restart()
-        wait_until(lambda: any(n["zone"] == "old" for n in first.api.nodes()), "n2's new record on n0")
-        for name in ("db", "plain"):
-            clusters.wait_healthy(first, name=name)
-        refused(first, "runs Oxbow 0.1.0", "volume", "create", "new", "--size", "1M", "--encrypt", "--replicas", "2")
-        clusters.kill_all([first, second])
-        primary([old], "plain")
-        expect(is_refused(old, "db") and old.oxbow("volume", "move", "db", "--to", "n2", check=False).returncode, "0.1.0 took the volume")
-        first.start()
-        expect(read(primary([first]), "db") == CONTENT, "it differs")
-
-        clusters.metastore_lose(directory, nodes)
-        first.start()
-        old.start()
-        wait_until(lambda: clusters.copies_found(old, "plain") == 2, "the replicas")
-        clusters.rebuilt(old, accept=True)
-        expect([v["name"] for v in old.api.volumes()] == ["plain"], "0.1.0 made an unencrypted volume of it")
-
-
-def release_0_2_0_can_use_a_target_until_it_is_upgraded_and_after_a_downgrade_is_given_its_secrets():
-    released = os.path.join(os.environ["OXBOW_0_2_0_BIN"], "oxbowd")
-
-    def make(directory, index):
-        return keyed_node(directory, index, program=released if index == 2 else harness.OXBOWD)
-
-    with cluster(make) as (directory, (first, _, last)):
-        def restart_as(program):
-            last.stop()
-            last.program = program
-            last.start()
-
-        secret = ("--passphrase-file", file_with(first, "passphrase", "a passphrase"))
-        expect("before 0.3.0" in str(first.oxbow("target", "add", "t", f"{directory}/t", *secret)["warnings"]), "no warning")
-        last.oxbow("backup", "list")
-        restart_as(first.program)
-        wait_until(lambda: first.oxbow("target", "show", "t")["master_key_id"], "the wrapping of the secrets")
-        restart_as(released)
-        wait_until(lambda: "before 0.3.0" in str(last.oxbow("target", "update", "t", *secret) and first.oxbow("target", "show", "t")),
-                   "the downgrade to be noticed")
-        first.oxbow("target", "check", "t")
-
-
 TESTS = [
     plaintext_and_keys_are_in_no_pool_stream_log_or_bundle,
     the_primary_is_a_node_that_has_the_key_and_replicas_need_none,
@@ -444,9 +392,6 @@ TESTS = [
     no_node_takes_a_plaintext_restore_for_a_repeat_that_asks_for_encryption,
     backups_are_not_called_lost_while_a_node_has_the_key_to_their_target,
     a_targets_secrets_are_wrapped_once_every_node_can_unwrap_them_and_follow_a_rotation,
-    *([release_0_1_0_keeps_a_replica_and_never_serves_it] if os.environ.get("OXBOW_OLD_BIN") else []),
-    *([release_0_2_0_can_use_a_target_until_it_is_upgraded_and_after_a_downgrade_is_given_its_secrets]
-      if os.environ.get("OXBOW_0_2_0_BIN") else []),
 ]
 
 if __name__ == "__main__":

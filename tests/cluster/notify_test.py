@@ -418,18 +418,6 @@ def a_reminder_follows_the_wall_clock_and_outlasts_a_restart():
         expect(message["title"] in [sent["title"] for sent in past["messages"]], past["messages"])
 
 
-def a_node_of_the_last_release_sends_to_a_changed_channel_and_holds_new_kinds_back():
-    with (harness.scratch_dir() as directory, Server(Hook) as web, Server(Mail) as mail,
-          harness.running(clusters.Node(directory, 0, program=f"{harness.released_bin('0.4.0')}/oxbowd")) as old,
-          harness.running(clusters.Node(directory, 1)) as new):
-        wait_until(lambda: clusters.all_are_alive([old, new]), "heartbeats")
-        new.refuses("n0 runs 0.4.0", "notify", "add", "chat", web.url("chat"), "--kind", "discord")
-        new.cli("notify", "add", "mail", f"smtp://{mail.address}", "--from", "Oxbow <o@a.test>", "--to", "root")
-        expect("n0 runs 0.4.0" in new.text("notify", "update", "mail", "--silence", "1h"), "no warning")
-        old.cli("notify", "test", "mail")
-        expect([envelope for envelope, _ in mail.got] == [[b"MAIL FROM:<o@a.test>", b"RCPT TO:<root>"]] * 2, mail.got)
-
-
 def an_outage_names_the_volumes_that_it_has_stopped_and_stops_the_pings():
     with Server(Hook) as web, etcd_running(1) as etcd, clusters.joined(etcd) as nodes:
         nodes[0].oxbow("volume", "create", "db", "--size", "8M", "--replicas", "3", "--min-in-sync", "2")
@@ -501,7 +489,6 @@ TESTS = (
     the_death_of_the_leader_is_one_message_and_stops_the_pings,
     the_default_delay_tells_of_a_dead_leader_within_a_minute,
     a_reminder_follows_the_wall_clock_and_outlasts_a_restart,
-    a_node_of_the_last_release_sends_to_a_changed_channel_and_holds_new_kinds_back,
     an_outage_names_the_volumes_that_it_has_stopped_and_stops_the_pings,
     an_outage_of_etcd_is_one_message_also_across_restarts,
 )

@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""A script with --id runs again: after renames, a rebuild of the metastore, an upgrade from 0.4.0, and the way back.
+"""A script with --id runs again: after renames, a rebuild of the metastore, and an upgrade from 0.5.0.
 
 tests/cluster/repeat_test.py [NAME ...]
 """
@@ -124,36 +124,30 @@ def one_snapshot_gets_an_id_that_two_volumes_ask_for_at_once():
         wait_healthy(nodes[1], 2)
 
 
-def what_either_release_has_made_is_asked_for_again_under_the_other():
-    old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
-    for first, second in ((old, harness.OXBOWD), (harness.OXBOWD, old)):
-        with harness.scratch_dir() as directory, harness.running(harness.Daemon(f"{directory}/node", program=old)) as node:
-            node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
-            node.program = first
-            node.restart()
-            script = volume_script(node) + [(*command, "--id", new_id()) for command in (
-                ("volume", "revert", "db@s", "--yes"),
-                ("snapshot", "create-group", "g", "db", "local"), ("target", "add", "t", f"{directory}/t"),
-                ("backup", "create", "db", "one", "--wait"), ("backup", "restore", "db@one", "restored", "--wait"),
-                ("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db"))]
-            run(node, script)
-            node.cli("volume", "limit", "local", "--iops", "100")
-            node.cli("schedule", "update", "nightly", "--keep-last", "3")
-            before = names(node)
-            node.program = second
-            node.restart()
-            run(node, script)
-            expect(names(node) == before and node.api.volume("local")["limits"]["iops"] == 100, f"{names(node)}")
-            for command in script:
-                if command[:2] == ("volume", "create"):
-                    node.refuses("", *(word.replace("1M", "4M") for word in command))
-            if first == old:
-                node.cli("volume", "rename", "local", "renamed")
-                node.refuses("so it is compared as it is now", *script[0])
+def what_the_last_release_has_made_is_asked_for_again():
+    old = os.path.join(harness.released_bin(), "oxbowd")
+    with harness.scratch_dir() as directory, harness.running(harness.Daemon(f"{directory}/node", program=old)) as node:
+        node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
+        script = volume_script(node) + [(*command, "--id", new_id()) for command in (
+            ("volume", "revert", "db@s", "--yes"),
+            ("snapshot", "create-group", "g", "db", "local"), ("target", "add", "t", f"{directory}/t"),
+            ("backup", "create", "db", "one", "--wait"), ("backup", "restore", "db@one", "restored", "--wait"),
+            ("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db"))]
+        run(node, script)
+        node.cli("volume", "limit", "local", "--iops", "100")
+        node.cli("schedule", "update", "nightly", "--keep-last", "3")
+        before = names(node)
+        node.program = harness.OXBOWD
+        node.restart()
+        run(node, script)
+        expect(names(node) == before and node.api.volume("local")["limits"]["iops"] == 100, f"{names(node)}")
+        for command in script:
+            if command[:2] == ("volume", "create"):
+                node.refuses("", *(word.replace("1M", "4M") for word in command))
 
 
 TESTS = [a_script_runs_again_after_renames_and_a_rebuild_of_the_metastore, a_repeat_says_what_is_true_and_undoes_nothing,
-         one_snapshot_gets_an_id_that_two_volumes_ask_for_at_once, what_either_release_has_made_is_asked_for_again_under_the_other]
+         one_snapshot_gets_an_id_that_two_volumes_ask_for_at_once, what_the_last_release_has_made_is_asked_for_again]
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
-"""Every node of three is upgraded from 0.2.0, restarted, taken through maintenance and replaced, under verified writers (make rolling).
+"""Every node of three is upgraded from 0.5.0, restarted, taken through maintenance and replaced, under verified writers (make rolling).
 
-    OXBOW_0_2_0_BIN=FOLDER tests/cluster/rolling_test.py [NAME ...]      only the tests whose names contain NAME
+    OXBOW_0_5_0_BIN=FOLDER tests/cluster/rolling_test.py [NAME ...]      only the tests whose names contain NAME
 
 The first node is the guest kernel, with a writer on NVMe/TCP and one on ublk. The others have QEMU on their NBD sockets.
 It fails on an I/O error, on wrong data, or if a volume ever has fewer in-sync replicas than the step requires.
@@ -91,7 +91,7 @@ class Site:
         self.directory = stack.enter_context(harness.scratch_dir())
         self.programs_copy("tree", os.path.dirname(harness.OXBOW))
         if release != "tree":
-            self.programs_copy(release, os.environ["OXBOW_0_2_0_BIN"])
+            self.programs_copy(release, os.environ["OXBOW_0_5_0_BIN"])
         self.etcd = stack.enter_context(etcd_running(host=guest.HOST, options=("--pre-vote",)))
         self.guest_boot()
         self.nodes = [Host(self, name, slot) for slot, name in enumerate(("a1", "b1", "c1"))]
@@ -184,7 +184,7 @@ class Site:
         print(f"{title:53}{cells}{others_s * 1000:13.0f}{verdict}", flush=True)
 
     def upgrade(self, node):
-        with self.step(f"upgrade {node.name} from 0.2.0", node, in_sync=2, is_exempt=True):
+        with self.step(f"upgrade {node.name} from 0.5.0", node, in_sync=2):
             node.machine.restart(node.programs("tree"))
 
     def restart(self, node, in_sync=2):
@@ -233,9 +233,9 @@ class Site:
 
 
 def every_node_is_upgraded_restarted_and_replaced_under_load():
-    expect(os.environ.get("OXBOW_0_2_0_BIN"), "OXBOW_0_2_0_BIN must name the programs of 0.2.0, which 'tests/released/build 0.2.0' makes")
+    expect(os.environ.get("OXBOW_0_5_0_BIN"), "OXBOW_0_5_0_BIN must name the programs of 0.5.0, which 'tests/released/build' makes")
     with contextlib.ExitStack() as stack:
-        site = Site(stack, "0.2.0")
+        site = Site(stack, "0.5.0")
         for work in (site.upgrade, site.restart, site.maintain, site.replace):
             for node in list(site.nodes):
                 work(node)

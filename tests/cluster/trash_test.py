@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """The trash and the protection of volumes, with real daemons.
 
-    tests/cluster/trash_test.py [--mixed] [NAME ...]      --mixed: the tests that need older releases
+    tests/cluster/trash_test.py [NAME ...]
 """
 import os
 import shutil
@@ -201,22 +201,6 @@ def deletions_and_settings_say_what_they_affect():
         wait_until(lambda: f"oxbow node uncordon {last.name}" in first.text("volume", "why", "db"), "the advice")
 
 
-@harness.pool_format(3)
-def an_undo_is_refused_beside_release_0_4_0():
-    with clusters.cluster(alive=True) as (_, (first, _, last)):
-        first.cli("cluster", "set", "--trash-for", "1d")
-        make(first, "db")
-        last.program = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
-        last.restart()
-        wait_until(lambda: "older release" in first.text("volume", "revert", "db", "--undo", "--yes", status=1), "the older node")
-        expect("--undo" not in (said := first.text("volume", "revert", "db@s", "--yes")) and "undelete db NEW" in said, said)
-        last.refuses("too old", "volume", "revert", "db", "--undo", "--yes")
-        last.program = harness.OXBOWD
-        last.restart()
-        wait_until(lambda: first.oxbow("volume", "revert", "db", "--undo", "--yes", check=False).returncode == 0, "the upgrade")
-        holds(first, "db", 2)
-
-
 def the_trash_outlasts_a_key_the_metastore_and_a_node():
     with clusters.cluster(encryption.keyed_node, alive=True, options=("--fail-over", "20", "--copy-grace", "5")) as (directory, nodes):
         first = nodes[0]
@@ -352,36 +336,6 @@ def a_deletion_or_revert_that_cannot_be_undone_says_so_beforehand():
         wait_until(lambda: [(e["name"], len(e["pools"])) for e in trash(first)] == [("kept", 1)], "what was foreseen")
 
 
-@harness.pool_format(3)
-def release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off():
-    folder = harness.released_bin("0.3.0")
-    with clusters.cluster(alive=True) as (_, nodes):
-        first, second = nodes[:2]
-        first.cli("cluster", "set", "--trash-for", "1d")
-        for name in PLACES:
-            make(first, name)
-            first.api.volume_delete(name)
-        first.program = os.path.join(folder, "oxbowd")
-        first.restart()
-        first.pool_check()
-        expect(first.api.volumes() == [] and not first.api.pools()[0]["conditions"], f"{first.api.pools()}")
-        wait_until(lambda: not second.oxbow("cluster", "settings")["has_trash"], "the older node")
-        second.refuses("older release", "volume", "undelete", "db")
-        second.refuses("older release", "cluster", "set", "--trash-for", "2d")
-        clusters.volume_make(first, name="other")
-        clusters.wait_known(second, "other")
-        expect("ignores the protection" in second.text("volume", "protect", "other"), "no warning")
-        second.refuses("is protected", "volume", "delete", "other", "--yes")
-        second.cli("volume", "unprotect", "other")
-        second.cli("volume", "delete", "other", "--yes", "--purge")
-        first.program = harness.OXBOWD
-        first.restart()
-        wait_until(lambda: first.oxbow("cluster", "settings")["has_trash"], "the upgrade")
-        for name in PLACES:
-            first.cli("volume", "undelete", name)
-            holds(first, name, 2)
-
-
 def an_undeleted_volume_names_the_snapshots_that_have_lost_their_group():
     def strays_of(*words):
         warnings = node.oxbow("volume", "undelete", *words).get("warnings", [])
@@ -419,6 +373,4 @@ TESTS = [
 ]
 
 if __name__ == "__main__":
-    if "--mixed" in sys.argv:
-        sys.exit(harness.run_tests([release_0_3_0_opens_a_pool_with_a_trash_and_turns_it_off, an_undo_is_refused_beside_release_0_4_0], []))
     sys.exit(harness.run_tests(TESTS, sys.argv[1:]))

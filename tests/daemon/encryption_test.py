@@ -3,7 +3,6 @@
 
     tests/daemon/encryption_test.py [NAME ...]      only the tests whose names contain NAME
 
-With $OXBOW_OLD_BIN, a directory with the programs of 0.1.0, it also gives that version a pool with an encrypted volume.
 """
 import base64
 import contextlib
@@ -153,28 +152,6 @@ def the_stored_fixture_opens():
         with harness.running(node):
             expect(read(node, "db") == marked(b"fixture", 16 * KIB), "it differs")
             node.pool_check()
-
-
-@harness.pool_format(3)
-def release_0_1_0_leaves_a_pool_with_an_encrypted_volume_alone():
-    with harness.scratch_dir() as directory:
-        node = KeyedDaemon(directory, "--master-key-file", f"{directory}/master.key", "--no-checksums")  # which lock it out too
-        old = harness.Daemon(directory, program=os.path.join(os.environ["OXBOW_OLD_BIN"], "oxbowd"))
-        with harness.running(node):
-            node.api.volume_create("plain", MIB)
-        with harness.running(old):
-            expect(not is_refused(old, "plain"), "0.1.0 does not open the pool even without an encrypted volume")
-        with harness.running(node):
-            node.create("db")
-            write(node, "db", marked(b"x", MIB))
-        before = node.pool_file.read_bytes()
-        old.process = old.spawn()
-        try:
-            wait_until(lambda: "newer" in old.log_tail(), "0.1.0's refusal")
-            expect(is_refused(old, "db"), "0.1.0 serves the volume")
-        finally:
-            old.kill()
-        expect(node.pool_file.read_bytes() == before, "0.1.0 changed the pool")
 
 
 # ---- keys ----
@@ -502,7 +479,6 @@ TESTS = [
     it_behaves_like_any_volume_through_sector_writes_trims_snapshots_clones_growth_reverts_and_kills,
     it_is_thin_and_trim_gives_space_back,
     the_stored_fixture_opens,
-    *([release_0_1_0_leaves_a_pool_with_an_encrypted_volume_alone] if os.environ.get("OXBOW_OLD_BIN") else []),
     a_missing_or_wrong_key_is_named_and_nothing_is_served_until_the_right_one_is_back,
     a_repeated_creation_keeps_its_key_and_mistakes_are_refused,
     keys_come_from_a_raw_file_a_systemd_credential_or_a_command,

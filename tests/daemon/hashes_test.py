@@ -8,7 +8,6 @@ import ctypes
 import functools
 import lzma
 import os
-import re
 import sys
 
 import nbd
@@ -19,7 +18,7 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from crc32c import with_own_crc  # noqa: E402
 from daemon.checksum_test import BLOCK, block, checksums, fill, flip, unreadable  # noqa: E402
-from harness import MIB, expect, wait_until  # noqa: E402
+from harness import MIB, expect  # noqa: E402
 
 # Release 0.4.0 made it, and wrote version(n, 1) to the first 16 blocks of "db". Once it stored hashes, the odd ones got version 2.
 # Its daemon was then killed with those records in the journal.
@@ -106,88 +105,10 @@ def the_stored_pool_with_both_kinds_opens_whole_and_its_hashes_count():
         expect(read(daemon, 5) is None, "the version before was served")
 
 
-def pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_back():
-    old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
-
-    def install(node, program):
-        expect(node.stop() == 0, f"{node.name} did not stop cleanly")
-        node.program = program
-        node.start()
-        wait_until(lambda: any(map(clusters.is_healthy, nodes)), "a healthy volume", 60)
-
-    def wait_note(node, pool, words):
-        wait_until(lambda: words in checksums(node, pool)["hashes_note"], f'"{words}" of {pool}', every_s=0.1)
-        expect(not checksums(node, pool)["stores_hashes"], f"{pool} stores hashes too early")
-
-    def pool_add(node, name):
-        node.oxbow("pool", "create", f"{node.directory}/{name}", "--name", name, "--size", "16M")
-
-    with clusters.cluster(pool_bytes=(16 * MIB,) * 3, program=old) as (_, nodes):
-        first, second, last = nodes
-        clusters.volume_make(first, "p0,p1", size_bytes=MIB)
-        clusters.wait_healthy(first)
-        write(first, 1, 1)
-        install(first, harness.OXBOWD)
-        install(second, harness.OXBOWD)
-        first.oxbow("cluster", "set", "--add-checksums-after", "0")
-        pool_add(first, "early")
-        for pool in ("p0", "early"):
-            wait_note(first, pool, "n2 still runs Oxbow 0.4.0")
-
-        first.oxbow("cluster", "set", "--add-checksums-after", "1d")
-        wait_until(lambda: all(node.api.call("GET", "/v1/cluster/settings")["add_checksums_after_s"] for node in nodes), "the setting")
-        install(last, harness.OXBOWD)
-        pool_add(last, "late")
-        for pool in ("p2", "late"):
-            wait_note(last, pool, "and then 0.4.0 cannot open the pool")
-        first.oxbow("cluster", "set", "--add-checksums-after", "never")
-        wait_note(last, "p2", "turned off")
-        install(last, old)
-        wait_until(lambda: all(pool["state"] == "open" for pool in last.api.pools()), "its pools under 0.4.0")
-        install(last, harness.OXBOWD)
-
-        first.oxbow("cluster", "set", "--add-checksums-after", "0")
-        wait_until(lambda: all(checksums(node, node.pool)["stores_hashes"] for node in nodes), "hashes", every_s=0.1)
-        write(first, 2, 1)
-        write(first, 2, 2)
-        for node in (first, second):
-            write_lose(node.pool_path, 2, 2)
-        expect((read(first, 1), read(first, 2)) == (version(1, 1), None), "an old block is lost, or a lost write is not noticed")
-        expect("0.4.0 cannot open those" in first.cli("cluster", "set", "--add-checksums-after", "never").stderr,
-               "turning it off too late seems to keep the way back")
-        expect(re.search(r"hashes +yes", first.cli("pool", "show", "p0").stdout), "the warning names a line that is not there")
-
-        last.stop()
-        last.program = old
-        last.process = last.spawn()
-        expect("FormatTooNew" in last.wait_logged("pool.condition"), "0.4.0 does not refuse the pool for its format")
-
-
-def the_only_pool_of_a_node_that_was_just_upgraded_can_go_back():
-    old = os.path.join(harness.released_bin("0.4.0"), "oxbowd")
-    with harness.scratch_dir() as directory:
-        daemon = harness.Daemon(directory)
-        daemon.program = old
-        with harness.running(daemon):
-            wait_until(lambda: daemon.oxbow("node", "list")["nodes"], "the node's record")
-            daemon.program = harness.OXBOWD
-            for _ in range(2):  # changing a disk takes another restart
-                daemon.restart()
-                wait_until(lambda: daemon.oxbow("cluster", "settings")["has_trash"] is not None, "the metastore")
-            daemon.oxbow("pool", "create", f"{directory}/pool", "--name", "p", "--size", "16M")
-            expect(daemon.api.pools()[0]["format"]["version"] == 4, "it has format 3")
-            expect(not checksums(daemon, "p")["stores_hashes"], "it stores hashes on the day of the upgrade")
-            daemon.program = old
-            daemon.restart()
-            wait_until(lambda: [pool["state"] for pool in daemon.api.pools()] == ["open"], "the pool under 0.4.0")
-
-
 TESTS = [
-    the_only_pool_of_a_node_that_was_just_upgraded_can_go_back,
     a_lost_write_is_an_error_alone_and_is_repaired_from_another_replica,
     a_block_that_is_damaged_together_with_the_page_of_its_hash_comes_from_another_replica,
     the_stored_pool_with_both_kinds_opens_whole_and_its_hashes_count,
-    pools_store_hashes_only_once_every_node_is_upgraded_and_may_no_longer_go_back,
 ]
 
 if __name__ == "__main__":

@@ -497,31 +497,6 @@ def a_restore_keeps_its_backup_through_kills_and_a_later_backup():
         expect(it.driver.controller("CreateVolume", **request).volume == volume, "a repeat without the option differs")
 
 
-def backups_of_0_3_0_come_back_but_not_in_the_cluster_that_deleted_their_claim():
-    with harness.scratch_dir() as directory:
-        node, folder = harness.Daemon(f"{directory}/old", program=f"{harness.released_bin('0.3.0')}/oxbowd"), f"{directory}/backups"
-        with harness.running(node):
-            node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": harness.GIB})
-            node.oxbow("target", "add", "t", f"file://{folder}")
-            disk = Disk(node, size_bytes=MIB, replicas=1).fill()
-            node.api.call("PUT", "/v1/volumes/db/claim", {"claim": "shop/db"})
-            disk.back_up("old")
-            node.api.volume_delete("db")
-            with cluster(folder, ON) as it:
-                expect(it.claim("shop/db") == disk.content[:len(EMPTY)], "in a new cluster")
-                it.claim("shop/gone")
-                it.back_up("shop/gone")
-                it.delete("shop/gone")
-                deletions_wait(folder, 1)
-                node.oxbow("backup", "restore", "shop/gone", "read-by-0.3.0", "--wait")
-                node.kill()
-                node.program = harness.OXBOWD
-                node.start()
-                it.node = it.driver.daemon = node
-                it.driver_restart(ON)
-                it.expect_pending("shop/db", "before release 0.4.0")
-
-
 def longhorns(folder, claim, head, size_bytes=2 * MIB):
     volume = longhorn_fixture.Volume(folder, f"pvc-{new_id()}", size_bytes, claim=claim)
     volume.write(0, head)
@@ -614,7 +589,6 @@ TESTS = (
     a_deletion_reaches_a_target_that_was_away_and_is_undone_by_a_time_or_a_restore,
     a_volume_that_moved_to_another_namespace_gives_the_first_nothing,
     a_restore_keeps_its_backup_through_kills_and_a_later_backup,
-    backups_of_0_3_0_come_back_but_not_in_the_cluster_that_deleted_their_claim,
     longhorns_backups_fill_the_claims_that_they_fit,
     forty_claims_and_their_retries_share_the_reading_of_a_longhorn_target,
     a_volume_that_is_restored_under_its_name_continues_that_names_history,

@@ -3,7 +3,7 @@
 
     tests/kubernetes/csi_safety_test.py [NAME ...]       only the tests whose names contain NAME
 
-Needs what tests/kubernetes/csi_test.py needs. With $OXBOW_OLD_BIN, a directory with the programs of 0.1.0, it also takes over
+Needs what tests/kubernetes/csi_test.py needs. With $OXBOW_0_5_0_BIN, a directory with the programs of 0.5.0, it also takes over
 from that driver.
 """
 import contextlib
@@ -511,7 +511,7 @@ def a_repeat_with_other_arguments_and_a_second_single_writer_are_refused():
 def what_the_released_driver_made_and_mounted_goes_on_working():
     with driver() as it:
         it.kill()
-        it.start(os.path.join(os.environ["OXBOW_OLD_BIN"], "oxbow-csi"))
+        it.start(os.path.join(os.environ["OXBOW_0_5_0_BIN"], "oxbow-csi"))
         volume = create(it, "pvc", SIZE)
         pod, disk = Pod(it, volume, FILES), Pod(it, create(it, "disk", SIZE), DISK, name="disk")
         pod.begin()
@@ -551,7 +551,7 @@ TESTS = [
     a_controller_killed_after_any_change_finishes_when_it_is_asked_again,
     a_read_only_block_device_refuses_writes_beside_one_that_takes_them,
     a_repeat_with_other_arguments_and_a_second_single_writer_are_refused,
-    *([what_the_released_driver_made_and_mounted_goes_on_working] if os.environ.get("OXBOW_OLD_BIN") else []),
+    *([what_the_released_driver_made_and_mounted_goes_on_working] if os.environ.get("OXBOW_0_5_0_BIN") else []),
 ]
 
 if __name__ == "__main__":

@@ -18,7 +18,7 @@ from kubernetes.kubernetes_node import PROGRAMS, add, call
 HERE = os.path.dirname(os.path.abspath(__file__))
 CHART = os.path.join(harness.ROOT, "deploy/helm/oxbow")
 OXBOW_ARCHIVE = os.path.join(harness.ROOT, "build/image/oxbow.tar")
-RELEASED_TREE = os.path.join(harness.ROOT, "build/released-0.2.0")  # of tests/released/build
+RELEASED_TREE = os.path.join(harness.ROOT, "build/released-0.5.0")  # of tests/released/build
 RELEASED_CHART = os.path.join(RELEASED_TREE, "deploy/helm/oxbow")
 RELEASED_ARCHIVE = os.path.join(RELEASED_TREE, "build/image/oxbow.tar")
 SIDECARS = os.environ.get("OXBOW_SIDECARS")

@@ -42,7 +42,7 @@ def is_ready(pod):
 
 class Oxbow:
     def __init__(self, lab, is_released=False):
-        """This tree's chart and image, or those of 0.2.0."""
+        """This tree's chart and image, or those of 0.5.0."""
         self.lab, self.api, self.wait = lab, lab.api, lab.wait
         archive = lab_images.RELEASED_ARCHIVE if is_released else lab_images.OXBOW_ARCHIVE
         expect(os.path.exists(archive), f"{archive} does not exist: run make {'released-image' if is_released else 'image'}")

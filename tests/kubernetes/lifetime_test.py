@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""The life of one cluster in the lab: installed as 0.2.0, upgraded, hit by a power cut, and then every node is replaced.
+"""The life of one cluster in the lab: installed as 0.5.0, upgraded, hit by a power cut, and then every node is replaced.
 
     tests/kubernetes/lifetime_test.py [NAME ...]       only the steps whose names contain NAME
 
@@ -38,7 +38,7 @@ def status_from_primary(it, claim):
     return it.wait(lambda: (status := it.volume(claim)["status"])["reason"] != "PrimaryUnreachable" and status, f"status of {claim}")
 
 
-def the_chart_is_upgraded_from_0_2_0_under_writers(it):
+def the_chart_is_upgraded_from_0_5_0_under_writers(it):
     lab_oxbow.Oxbow(it.lab, is_released=True).install()
     single = it.storage_class("single", replicas="1")
     writers = {"replicated": it.writer("replicated", "node-1", it.claim("replicated")),
@@ -124,11 +124,11 @@ def every_node_is_replaced_under_writers(it):
         it.wait_healthy(claim, replicas)
     for claim in ("replicated", "single"):
         if it.api.find("persistentvolumeclaims", claim):
-            expect(it.records_in("node-5", claim)[0] > 0, f"what 0.2.0 stored in {claim} is gone")
+            expect(it.records_in("node-5", claim)[0] > 0, f"what 0.5.0 stored in {claim} is gone")
 
 
 STEPS = [
-    the_chart_is_upgraded_from_0_2_0_under_writers,
+    the_chart_is_upgraded_from_0_5_0_under_writers,
     a_shared_file_system_goes_on_when_its_server_loses_power,
     every_node_is_replaced_under_writers,
 ]

@@ -4,7 +4,7 @@
     tests/kubernetes/metastore_test.py [NAME ...]
 
 Each test has a namespace of its own, and a service account with only the rights of apiserver.METASTORE_RULES.
-With OXBOW_0_2_0_BIN, a folder with the programs of 0.2.0, one test runs those beside this tree's.
+With OXBOW_0_5_0_BIN, a folder with the programs of 0.5.0, one test runs those beside this tree's.
 """
 import base64
 import concurrent.futures
@@ -275,11 +275,10 @@ def a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat(
         expect((after["home"], after["epoch"]) == (before["home"], before["epoch"]), f"{before} became {after}")
 
 
-@harness.pool_format(3)
-def nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
-    if not os.environ.get("OXBOW_0_2_0_BIN"):
-        return "OXBOW_0_2_0_BIN is not set (make compat)"
-    space, released = Space(), os.path.join(os.environ["OXBOW_0_2_0_BIN"], "oxbowd")
+def nodes_of_0_5_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
+    if not os.environ.get("OXBOW_0_5_0_BIN"):
+        return "OXBOW_0_5_0_BIN is not set (make compat)"
+    space, released = Space(), os.path.join(os.environ["OXBOW_0_5_0_BIN"], "oxbowd")
 
     def restart(node, program):
         node.stop()
@@ -314,8 +313,6 @@ def nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
             restart(node, harness.OXBOWD)
             all_work(f"new{node.index}")
             fail_over(nodes[2 * node.index % 3])
-        restart(nodes[0], released)  # it joins nodes that renew rarely
-        all_work("back")
     return None
 
 
@@ -505,7 +502,7 @@ TESTS = [wrong_options_are_named, the_contract_is_kept, each_key_is_one_register
          thousands_of_volumes_take_few_objects, a_list_has_all_pages, daemons_form_a_cluster_write_only_leases_when_idle_and_fail_over,
          sixteen_nodes_make_few_requests_for_a_change_each_and_when_idle,
          a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat,
-         nodes_of_0_2_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead,
+         nodes_of_0_5_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead,
          a_token_is_replaced_and_a_refusal_is_named, volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwards,
          a_daemon_stops_although_its_request_to_a_frozen_api_server_is_under_way,
          changes_arrive_although_watches_expire_and_throttling_is_named,

@@ -1,7 +1,7 @@
 #!/usr/bin/python3
 """Guests of Debian's libvirt and QEMU on a cluster of three nodes (make libvirt).
 
-    OXBOW_0_2_0_BIN=FOLDER tests/libvirt/libvirt_test.py [NAME ...]      only the tests whose names contain NAME
+    OXBOW_0_5_0_BIN=FOLDER tests/libvirt/libvirt_test.py [NAME ...]      only the tests whose names contain NAME
 
 Nodes a and b are hosts: each is a guest kernel (tests/guest.py) with a daemon, libvirtd and the hook (hypervisor.py). Node c only stores.
 The guest `web` is emulated on them. It boots from a volume, and verifies what it writes to its two disks (guest_writer.c).
@@ -187,7 +187,7 @@ class Site:
         self.images = guest_build()
         self.programs = {"tree": os.path.dirname(harness.OXBOW)}
         if release != "tree":
-            self.programs[release] = os.environ["OXBOW_0_2_0_BIN"]
+            self.programs[release] = os.environ["OXBOW_0_5_0_BIN"]
         self.hosts = [Host(self, name, number) for number, name in enumerate("ab")]
         for host in self.hosts:
             host.power_on()
@@ -304,13 +304,8 @@ def wait_left(host):
 
 # ---- restarts ---------------------------------------------------------------------------------------------------------------
 
-def a_guest_outlasts_an_upgrade_of_every_daemon_from_0_2_0(site):
-    """0.2.0 has no hook, so the command is this tree's from the start."""
+def a_guest_outlasts_an_upgrade_of_every_daemon_from_0_5_0(site):
     here, there = site.web()
-    said = here.virsh(*migrate_words(there), check=False)
-    expect("disk vda of guest web" in said and here.runs("web"), f"a migration between daemons of 0.2.0: {said}")
-    print(f"    {said}")
-    wait_left(there)
     for machine, programs in ((here.machine, "/run/out/tree"), (site.c, site.programs["tree"]), (there.machine, "/run/out/tree")):
         machine.restart(programs)
         here.wait_verified()
@@ -546,7 +541,7 @@ def wrong_data_fails_a_test(site):
     raise Broken("the guest has not noticed")
 
 
-TESTS = [a_guest_outlasts_an_upgrade_of_every_daemon_from_0_2_0, a_guest_runs_unprivileged_on_one_node_and_is_refused_on_the_other,
+TESTS = [a_guest_outlasts_an_upgrade_of_every_daemon_from_0_5_0, a_guest_runs_unprivileged_on_one_node_and_is_refused_on_the_other,
          a_guest_outlasts_restarts_of_its_daemon_and_of_libvirtd, a_guest_outlasts_a_fail_over,
          a_guest_migrates_there_and_back_and_the_source_can_no_longer_write,
          the_source_goes_on_if_a_migration_is_aborted_or_the_targets_qemu_dies,
@@ -569,10 +564,10 @@ def main():
         os.execvp("unshare", ["unshare", "--net", sys.executable, os.path.abspath(__file__), IN_NAMESPACE, *sys.argv[1:]])
     names = sys.argv[2:]
     is_upgraded = not names or any(name in TESTS[0].__name__ for name in names)
-    expect(not is_upgraded or os.environ.get("OXBOW_0_2_0_BIN"), "OXBOW_0_2_0_BIN must name what 'tests/released/build 0.2.0' makes")
+    expect(not is_upgraded or os.environ.get("OXBOW_0_5_0_BIN"), "OXBOW_0_5_0_BIN must name what 'tests/released/build' makes")
     network_make()
     with contextlib.ExitStack() as stack:
-        site = Site(stack, "0.2.0" if is_upgraded else "tree")
+        site = Site(stack, "0.5.0" if is_upgraded else "tree")
         tests = [functools.update_wrapper(functools.partial(test, site), test) for test in TESTS]
         if harness.run_tests(tests, names):
             sys.exit(1)  # which keeps the logs

@@ -1,9 +1,10 @@
 #!/usr/bin/python3
-"""tests/released/interface_test.py [SURFACE]: all that a released version offered is still offered. There may be more.
+"""tests/released/interface_test.py [SURFACE]: all that the last release offered is still offered, or the release notes name it.
 
 SURFACE (default: every */surface beside this file) has one fact a line: openapi.txt (operations, parameters, fields, types, roles),
 commands.txt (verbs and options of oxbow, options of oxbowd and oxbow-csi), metrics.txt (names, types, labels) and session.txt (exit
 statuses, fields and some values of real calls to three daemons). Only what a request must name may not grow.
+A broken fact passes if the notes of the releases since then name its command, option, route, `field` or metric.
 With --record FOLDER the facts of this build are written there instead.
 """
 import glob
@@ -208,7 +209,24 @@ def is_of_passing_condition(fact, facts):
     return bool(found) and answer.startswith(("copy add ", "copy forget ")) and answer + found not in facts
 
 
+def is_announced(part, fact, notes):
+    words = fact.split()
+    if part == "metrics":
+        names = words[:1]
+    elif part == "commands":
+        names = [words[-1] if words[-1].startswith("-") else " ".join(words[1:])]
+    else:
+        where = words[2:4] if part == "openapi" else fact.partition(": ")[2].split()[:1]
+        names = [f"`{field}`" for field in re.findall(r"\.(\w+)", " ".join(where))]
+        if not names:
+            names = [" ".join(words[:2])]
+    return any(re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", notes) for name in names)
+
+
 def compare(surface, now):
+    release = os.path.basename(os.path.dirname(os.path.abspath(surface)))
+    with open(f"{HERE}/../../docs/release-notes.md", encoding="utf-8") as file:
+        notes = re.sub(r"\{\w+\}", "{}", file.read()).partition(f"\n## {release}")[0]
     broken, count = [], 0
     for part, facts in now.items():
         with open(f"{surface}/{part}.txt") as file:
@@ -216,16 +234,16 @@ def compare(surface, now):
         count += len(then)
         broken += [f"gone ({part}): {fact}" for fact in sorted(then - facts)
                    if not fact.endswith("MUST be given") and not (part == "commands" and is_still_understood(fact))
-                   and not is_of_passing_condition(fact, facts)]
+                   and not is_of_passing_condition(fact, facts) and not is_announced(part, fact, notes)]
         for fact in sorted(facts - then):
-            if fact.endswith("MUST be given"):
+            if fact.endswith("MUST be given") and not is_announced(part, fact, notes):
                 method, path, field = fact.split()[:3]
                 parent = field.rpartition(".")[0]  # of a new operation, or inside a new field, anything may be demanded
                 if any(old.startswith(f"{method} {path} " + ("is " if "." not in parent else f"{parent} ")) for old in then):
                     broken.append(f"new ({part}): {fact}")
     for line in broken[:40]:
         print(line)
-    print(f"{len(broken)} of {count} facts of the interface of {os.path.basename(os.path.dirname(os.path.abspath(surface)))} are broken")
+    print(f"{len(broken)} of {count} facts of the interface of {release} are broken without a release note")
     return 1 if broken else 0
 
 

@@ -84,8 +84,8 @@ class Oxbow(System):
 
 class Released(Oxbow):
     """The previous release."""
-    name, variables = "0.4.0", ("OXBOW_0_4_0_BIN",)
-    programs, subnet = os.path.abspath(os.environ.get("OXBOW_0_4_0_BIN", "")), SUBNETS[1]
+    name, variables = "0.5.0", ("OXBOW_0_5_0_BIN",)
+    programs, subnet = os.path.abspath(os.environ.get("OXBOW_0_5_0_BIN", "")), SUBNETS[1]
 
 
 class Trial(Oxbow):

@@ -11,7 +11,7 @@ from rivals.oxbow import Released
 from rivals.system import OneFile, System
 
 RAW = "raw disks"
-VERDICT = ["compared with", "ratio", "range", "goal", "ratio of 0.4.0"]
+VERDICT = ["compared with", "ratio", "range", "goal", "ratio of 0.5.0"]
 DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "reads": ("reads", 2),
            "writes": ("writes", 2), "flushes": ("flushes", 2), "kib": ("KiB written", 1)}
 Rounds = dict[int, Figures]  # without those that failed
