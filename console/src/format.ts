@@ -88,10 +88,13 @@ export function parseDuration(text: string): number | undefined {
   return seconds > 0 && Number.isSafeInteger(seconds) && !text.replace(DURATION_PART, "").trim() ? seconds : undefined;
 }
 
+/** The check of a duration that decides when data is deleted. Other backup programs mean months by m. */
+export const retentionMistake = (text: string) => (/m(?![a-z])/i.test(text) ? "Write minutes as min, and months in days." : undefined);
+
 /** Exact, for a field or a command line: 36h. Empty for 0. */
 export function durationWord(seconds = 0): string {
   const [unit, length] = Object.entries(SECONDS).find(([unit, length]) => unit !== "w" && seconds % length === 0) ?? ["s", 1];
-  return seconds ? `${seconds / length}${unit}` : "";
+  return seconds ? `${seconds / length}${unit === "m" ? "min" : unit}` : "";
 }
 
 /** For a command line: what was typed into a field of that kind, or `none` if it is empty. */

@@ -103,15 +103,16 @@ static void body_set_settings(const struct cli *cli, struct js *body)
 				 text_file_value(cli->values[OPT_CREDENTIALS_FILE], "credentials"));
 	if (cli->values[OPT_PASSPHRASE_FILE])
 		body_take_secret(body, "passphrase", passphrase_value(cli, cli->values[OPT_PASSPHRASE_FILE]));
+	if (cli->values[OPT_NO_ENCRYPT])
+		js_set_bool(body, "encrypt", false);
 	if (cli->values[OPT_READ_ONLY] || cli->values[OPT_READ_WRITE])
 		js_set_bool(body, "is_read_only", cli->values[OPT_READ_ONLY] != NULL);
 	if (cli->values[OPT_TARGET_TIMEOUT])
 		js_set_u64(body, "timeout_s",
 			   duration_value(cli->values[OPT_TARGET_TIMEOUT], "--timeout", 3600, NS_PER_S));
 	if (cli->values[OPT_IMMUTABLE])
-		js_set_u64(
-			body, "immutable_s",
-			duration_value(cli->values[OPT_IMMUTABLE], "--immutable", 3650ull * 86400, NS_PER_S));
+		js_set_u64(body, "immutable_s",
+			   retention_value(cli->values[OPT_IMMUTABLE], "--immutable", 3650ull * 86400));
 	if (cli->values[OPT_RECOVER])
 		js_set_bool(body, "recover", true);
 	if (cli->values[OPT_SINGLE_WRITER])

@@ -12,12 +12,12 @@ static void duration_add(struct text *t, uint64_t seconds)
 {
 	static const struct {
 		uint64_t seconds;
-		char name;
-	} units[] = {{86400, 'd'}, {3600, 'h'}, {60, 'm'}, {1, 's'}};
+		const char *name;
+	} units[] = {{86400, "d"}, {3600, "h"}, {60, "min"}, {1, "s"}};
 	size_t i = seconds ? 0 : ARRAY_COUNT(units) - 1;
 	while (seconds % units[i].seconds)
 		i++;
-	text_printf(t, "%llu%c", (unsigned long long)(seconds / units[i].seconds), units[i].name);
+	text_printf(t, "%llu%s", (unsigned long long)(seconds / units[i].seconds), units[i].name);
 }
 
 static void replicas_add(struct text *t, const struct js *settings)
@@ -179,15 +179,11 @@ int cluster_set(struct cli *cli)
 		js_set_u64(body, "background_share_percent", percent_value(share, "--background-share"));
 	if (rebuilds)
 		js_set_u64(body, "rebuilds_max", number_value(rebuilds, "--max-rebuilds", UINT32_MAX));
-	if (trash && *trash != '0' && *trash && !trash[strspn(trash, "0123456789")])
-		show_warning(cli,
-			     "--trash-for %s means %s seconds. For days: oxbow cluster set --trash-for %sd",
-			     trash, trash, trash);
 	if (trash)
 		js_set_u64(body, "trash_s",
 			   strcasecmp(trash, "off") == 0
 				   ? 0
-				   : duration_value(trash, "--trash-for", DURATION_MAX_S, NS_PER_S));
+				   : retention_value(trash, "--trash-for", DURATION_MAX_S));
 	struct answer a = daemon_ask(cli, "PATCH", mem_strdup("/v1/cluster/settings"), body);
 	struct text t = {0};
 	if (after && !is_never(after))

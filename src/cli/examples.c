@@ -118,7 +118,7 @@ static const struct {
 	{"snapshot delete-group tuesday", NULL},
 
 	{"target add offsite s3://acme-backups/oxbow --credentials-file aws.ini --passphrase-file passphrase", "An encrypted target in S3"},
-	{"target add offsite file:///mnt/backups", "A folder that every node has mounted"},
+	{"target add offsite file:///mnt/backups --no-encrypt", "A folder that every node has mounted, without encryption"},
 	{"target list", NULL},
 	{"target show offsite", NULL},
 	{"target check offsite", NULL},

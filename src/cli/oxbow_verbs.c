@@ -41,7 +41,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 				"if only some replicas can be placed now, add the others later"},
 	[OPT_ENCRYPT] = {"encrypt", NULL, "encrypt the volume; oxbowd needs a master key"},
 	[OPT_NO_ENCRYPT] = {"no-encrypt", NULL,
-			    "do not encrypt it, although the backup's volume was encrypted"},
+			    "do not encrypt it: whoever can read its storage can read the data"},
 	[OPT_MASTER_KEY] = {"master-key", "NAME",
 			    "encrypt it under this master key from 'oxbow key list' [default]"},
 	[OPT_ROTATE_WAIT] = {"timeout", "DURATION", "how long to wait for other nodes [1m]"},
@@ -570,9 +570,9 @@ const struct verb verbs[] = {
 	{"snapshot", "delete-group", "NAME...", "delete a group snapshot, with the snapshot of each of its volumes", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete_group},
 
 	{"target", "add", "NAME URL", "add a place for backups: s3://BUCKET/PREFIX or file:///DIR",
-	 "The target is tested from every node. An empty location is initialised, and encrypted if there is a passphrase. A location with Longhorn's backups "
+	 "The target is tested from every node. An empty location is initialised, which needs --passphrase-file or --no-encrypt. A location with Longhorn's backups "
 	 "becomes a read-only target. Without --credentials-file, S3 keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY here, or else in each daemon.",
-	 OPTIONS(OPT_ENDPOINT, OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_PROFILE, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY, OPT_READ_ONLY,
+	 OPTIONS(OPT_ENDPOINT, OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_NO_ENCRYPT, OPT_PROFILE, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY, OPT_READ_ONLY, OPT_READ_WRITE,
 		 OPT_TARGET_TIMEOUT, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_IMMUTABLE, OPT_RECOVER, OPT_UNCHECKED, OPT_ID), 0, 2, 2, backup_target_add},
 	{"target", "list", "", "list the backup targets", NULL, 0, 0, 0, 0, backup_target_list},
 	{"target", "show", "NAME", "show a target's settings, without its secrets", NULL, 0, 0, 1, 1, backup_target_show},

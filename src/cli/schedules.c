@@ -86,26 +86,15 @@ static struct js *body_of_options(const struct cli *cli, bool is_new)
 			js_set_u64(body, keep_counts[i].key,
 				   number_value(cli->values[keep_counts[i].option], what, 10000));
 	}
-	/* As seconds, a bare 30 would delete almost everything. */
-	if (within && strcmp(within, "0") != 0 && !within[strspn(within, "0123456789. ")])
-		fail(EXIT_USAGE, "for example 30d or 12h", "--keep-within needs a unit, and got \"%s\"",
-		     within);
-	/* Other backup programs mean months by it. */
-	if (within && *within && strchr("mM", within[strlen(within) - 1]))
-		fail(EXIT_USAGE, "write the unit out: 6months or 90min", "--keep-within: \"%s\" is ambiguous",
-		     within);
 	if (within)
-		js_set_u64(body, "keep_within_s",
-			   duration_value(within, "--keep-within", 36500ull * 86400, NS_PER_S));
+		js_set_u64(body, "keep_within_s", retention_value(within, "--keep-within", 36500ull * 86400));
 	if (cli->values[OPT_POINTS_EVERY])
 		js_set_u64(body, "every_s",
 			   duration_value(cli->values[OPT_POINTS_EVERY], "--every", 3600, NS_PER_S));
-	if (points && !points[strspn(points, "0123456789. ")])
-		fail(EXIT_USAGE, "for example 2d or 12h; --every 0 turns restore points off",
-		     "--keep-points needs a unit, and got \"%s\"", points);
 	if (points)
-		js_set_u64(body, "keep_points_s",
-			   duration_value(points, "--keep-points", 365ull * 86400, NS_PER_S));
+		js_set_u64(body, "keep_points_s", retention_value(points, "--keep-points", 365ull * 86400));
+	if (points && !js_path_u64(body, "keep_points_s"))
+		fail(EXIT_USAGE, "--every 0 turns restore points off", "--keep-points must be more than 0");
 	if (cli->values[OPT_PARALLEL])
 		js_set_u64(body, "parallel",
 			   quantity_value(cli, cli->values[OPT_PARALLEL], "--parallel",
@@ -159,14 +148,14 @@ static void duration_add(struct text *t, const char *before, uint64_t seconds)
 {
 	static const struct {
 		uint64_t s;
-		char letter;
-	} units[] = {{86400, 'd'}, {3600, 'h'}, {60, 'm'}, {1, 's'}};
+		const char *name;
+	} units[] = {{86400, "d"}, {3600, "h"}, {60, "min"}, {1, "s"}};
 	size_t unit = 0;
 	while (seconds % units[unit].s)
 		unit++;
 	if (seconds)
-		text_printf(t, "%s%llu%c", before, (unsigned long long)(seconds / units[unit].s),
-			    units[unit].letter);
+		text_printf(t, "%s%llu%s", before, (unsigned long long)(seconds / units[unit].s),
+			    units[unit].name);
 }
 
 static void points_add(struct text *t, const struct js *s)

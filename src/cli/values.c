@@ -1,6 +1,7 @@
 /* values.c: the values of options and arguments, read by the shared parsers of base/; see oxbow_verbs.h. */
 #include "oxbow_verbs.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <strings.h>
@@ -31,6 +32,22 @@ uint64_t duration_value(const char *text, const char *what, uint64_t most_s, uin
 {
 	struct quantity_form form = {QUANTITY_DURATION, 0, most_s * NS_PER_S};
 	return (quantity_value(NULL, text, what, form) + unit_ns - 1) / unit_ns;
+}
+
+uint64_t retention_value(const char *text, const char *what, uint64_t most_s)
+{
+	struct quantity in_days, in_seconds;
+	struct quantity_form form = {QUANTITY_DURATION, 0, UINT64_MAX};
+	const bool is_duration = quantity_parse(text, form, &in_seconds) == 0;
+	form.bare_ns = 86400 * NS_PER_S;
+	if (is_duration && (quantity_parse(text, form, &in_days) != 0 || in_days.value != in_seconds.value))
+		fail(EXIT_USAGE, "for example 7d or 12h", "%s needs a unit, and got \"%s\"", what, text);
+	/* Other backup programs mean months by m. After the T of ISO 8601 it can only be minutes. */
+	for (const char *m = text; is_duration && !strcasestr(text, "pt") && (m = strchr(m, 'm')); m++)
+		if (!isalpha((unsigned char)m[1]))
+			fail(EXIT_USAGE, "write the unit out: 6months or 90min", "%s: \"%s\" is ambiguous",
+			     what, text);
+	return duration_value(text, what, most_s, NS_PER_S);
 }
 
 static enum moment_kind time_read(const char *text, const char *what, uint64_t meanings_ns[2])

@@ -138,7 +138,7 @@ def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
         own = b.token("own")
         a.oxbow("cluster", "init", store.endpoints, "--ca", store.pem, "--cert", store.pem, "--key", store.pem)
         ticket = a.api.call("GET", "/v1/cluster/ticket")
-        b.oxbow("target", "add", "t", f"{b.directory}/backups")
+        b.oxbow("target", "add", "t", f"{b.directory}/backups", "--no-encrypt")
         expect(
             b.ask("PUT", "/v1/cluster", own, ticket)[0] == 409 and b.oxbow("token", "list")["tokens"] and b.accepts(own), "a refused join"
         )

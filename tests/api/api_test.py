@@ -158,7 +158,7 @@ def the_daemon_takes_numbers_up_to_the_files_limits_and_no_further():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         daemon.oxbow("volume", "create", "v", "--size", "16M", "--replicas", "1")
         daemon.api.snapshot_create("v", "s")
-        daemon.oxbow("target", "add", "x", f"{directory}/backups")
+        daemon.oxbow("target", "add", "x", f"{directory}/backups", "--no-encrypt")
         daemon.oxbow("backup", "create", "v", "b", "--wait")
         daemon.api.call("POST", "/v1/schedules", requests["createSchedule"])
         requests["createTarget"] = {"name": "x", "url": f"{directory}/backups"}
@@ -854,7 +854,7 @@ def walk_backups(check, daemon, directory):
     daemon.api.volume_create("saved", 4 * MIB)
     daemon.qemu_io("saved", "write -P 55 0 4M")
     daemon.api.close_wait("volume", "saved")
-    backups, target = "/v1/volumes/saved/backups", {"name": "t", "url": f"{directory}/backups", "id": new_id()}
+    backups, target = "/v1/volumes/saved/backups", {"name": "t", "url": f"{directory}/backups", "id": new_id(), "encrypt": False}
     check.call("GET", "/v1/backups", status=404)
     check.call("POST", backups, {"name": "b"}, status=404)
     check.call("POST", "/v1/backup-verifications", {}, status=404)
@@ -867,6 +867,7 @@ def walk_backups(check, daemon, directory):
     check.call("GET", latest, status=404)
     check.call("GET", "/v1/restore-plan?target=t", status=404)
     check.call("PUT", "/v1/targets/t/standby", {}, status=404)
+    check.call("POST", "/v1/targets", {"name": "t", "url": target["url"]}, status=400)
     check.call("POST", "/v1/targets", target, status=201)
     check.call("GET", source, status=409)
     expect(check.call("GET", f"{latest}&except_volume={new_id()}") == {}, "a backup in an empty target")
@@ -1359,7 +1360,7 @@ def an_independent_validator_finds_the_files_schemas_right_and_kept_by_the_daemo
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         daemon.api.volume_create("v", MIB)
         daemon.api.snapshot_create("v", "s")
-        daemon.oxbow("target", "add", "x", f"{directory}/backups")
+        daemon.oxbow("target", "add", "x", f"{directory}/backups", "--no-encrypt")
         daemon.oxbow("backup", "create", "v", "b", "--wait")
         daemon.oxbow("notify", "add", "x", f"http://127.0.0.1:{harness.free_port()}")
         document = without_nullable(daemon.api.call("GET", "/v1/openapi.json"))

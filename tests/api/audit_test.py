@@ -167,7 +167,7 @@ def entries_name_the_maker_of_a_session_and_the_volume_and_hold_no_secret():
         node.oxbow("snapshot", "delete", "db@empty")
         node.api.call("POST", "/v1/snapshot-groups", {"name": "g", "volumes": ["db"]})
         node.api.call("DELETE", "/v1/snapshot-groups/g")
-        node.oxbow("target", "add", "t", f"{directory}/target")
+        node.oxbow("target", "add", "t", f"{directory}/target", "--no-encrypt")
         job_id = node.oxbow("backup", "create", "db", "b", "--wait")["id"]
         node.ask("DELETE", f"/v1/jobs/{job_id}", alice)
         node.api.volume_delete("db")

@@ -254,7 +254,7 @@ def snapshots_groups_and_backups_get_a_name_if_none_is_given():
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
         for name in ("db", "wal"):
             daemon.api.volume_create(name, MIB)
-        daemon.cli("target", "add", "t", f"{directory}/t")
+        daemon.cli("target", "add", "t", f"{directory}/t", "--no-encrypt")
         for number, (create, listing) in enumerate(((("snapshot", "create", "db"), ("snapshot", "list", "db")),
                                                     (("snapshot", "create-group", "db,wal"), ("snapshot", "list-groups")),
                                                     (("backup", "create", "db", "--wait"), ("backup", "list")))):

@@ -317,7 +317,7 @@ def the_what_if_names_the_backup_of_a_restored_volume_only_while_it_is_usable():
         node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 64 * MIB})
         node.api.volume_create("db", MIB)
         node.qemu_io("db", "write 0 64k")
-        node.oxbow("target", "add", "t", f"{directory}/backups")
+        node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
         node.oxbow("backup", "create", "db", "monday", "--wait")
         node.oxbow("backup", "restore", "db@monday", "full", "--wait")
         node.oxbow("backup", "restore", "db@monday", "instant", "--instant", "--wait")

@@ -212,7 +212,7 @@ def a_node_and_a_job_are_shown():
         daemon.refuses("oxbow node list", "node", "show", "node-b")
 
         daemon.api.volume_create("db", MIB)
-        daemon.cli("target", "add", "offsite", f"file://{directory}/backups")
+        daemon.cli("target", "add", "offsite", f"file://{directory}/backups", "--no-encrypt")
         daemon.cli("backup", "create", "db", "monday", "--wait")
         job = next(job for job in daemon.oxbow("job", "list", "--all")["jobs"] if job["kind"] == "backup")
         expect(re.search(r"^Kind +backup\n.*^Target +offsite\n", daemon.cli("job", "show", job["id"]).stdout, re.M | re.S), "job show")

@@ -41,7 +41,7 @@ def world():
     directory, (node, other, _) = STACK.enter_context(clusters.cluster(pool_bytes=(512 * MIB,) * 3, alive=True))
     for line in ("cluster set --trash-for 1d", "volume create db --size 1M --replicas 2", f"volume create {LONG} --size 1M --replicas 2",
                  "volume create gone --size 1M --replicas 2", "volume protect db", "snapshot create db monday",
-                 "snapshot create-group both db", f"target add offsite {directory}/backups", "backup create gone last --wait",
+                 "snapshot create-group both db", f"target add offsite {directory}/backups --no-encrypt", "backup create gone last --wait",
                  f"backup create {LONG} --wait", "volume delete gone --yes",
                  "schedule create nightly --cron @yearly --snapshot --volume db",
                  f"notify add pager http://127.0.0.1:{harness.free_port()}/", "token create robot --role read", f"volume allow db {HOST}"):

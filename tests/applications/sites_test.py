@@ -115,7 +115,7 @@ class Site:
         self.name, self.proxy = name, stack.enter_context(s3_server.FaultyProxy(s3))
         _, self.nodes = stack.enter_context(clusters.cluster(clusters.patient_node, alive=True))
         self.node = self.nodes[0]
-        self.node.oxbow("target", "add", "t", url, *self.proxy.flags)
+        self.node.oxbow("target", "add", "t", url, "--no-encrypt", *self.proxy.flags)
 
     def says(self, wanted, *words):
         refused(self.node, wanted, *words, status=0)

@@ -28,7 +28,7 @@ def sites(*placement):
     """Site b has taken db over by force, so both serve it. Its first byte is the site's name."""
     with (site("--node=a", f"--nvme=tcp:{A}", pool_bytes=128 * MIB) as a, site("--node=b", f"--nvme=tcp:{B}", pool_bytes=128 * MIB) as b):
         for node in (a, b):
-            node.oxbow("target", "add", "t", a.folder)
+            node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         volume = a.oxbow("volume", "create", "db", "--size", "4M", *placement)
         a.oxbow("backup", "create", "db", "first", "--wait")
         b.oxbow("backup", "restore", "db", "db", "--standby", "--keep-id", "--wait", *placement)

@@ -35,7 +35,7 @@ def s3():
 
 def an_incremental_backup_reads_only_the_changes_and_misses_none_after_trim_growth_and_revert():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk, digests = Disk(node).write((0, 8 * MIB)), {}
 
         def back_up(name, *more):
@@ -84,8 +84,10 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
         for wanted, *words in (("mount", "nfs://server/export"), ("is a folder", node.folder, "--endpoint", "http://127.0.0.1:1"),
                                ("empty", node.folder, "--passphrase-file", file_with(node, "empty", "\r\n")),
                                ("more than one line", node.folder, "--passphrase-file", file_with(node, "two", "a\nb\n")),
-                               ("the folder above", node.folder + "/typo/t"),
-                               ("not a folder", secret + "/below"), ("does not exist", node.folder, "--read-only")):
+                               ("needs a passphrase", node.folder), ("needs a passphrase", node.directory, "--read-write"),
+                               ("not both", node.folder, "--no-encrypt", "--passphrase-file", secret),
+                               ("the folder above", node.folder + "/typo/t", "--no-encrypt"),
+                               ("not a folder", secret + "/below", "--no-encrypt"), ("does not exist", node.folder, "--read-only")):
             refused(node, wanted, "target", "add", "t", *words)
         expect(not node.oxbow("target", "list")["targets"], "a mistake left a target")
         expect(not os.path.exists(node.folder), "a mistake left a folder")
@@ -94,8 +96,8 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
             said = node.text("target", "add", "t", f"file://{node.folder}/", "--passphrase-file", secret, "--id", target_id)
             expect("it is new and empty" in said, said)
             expect(all(item in said.partition("keep these")[2] for item in (f"file://{node.folder}", "mount", "passphrase")), said)
-        refused(node, "already exists", "target", "add", "t", node.folder + "2")
-        refused(node, "passphrase", "target", "add", "u", node.folder)
+        refused(node, "already exists", "target", "add", "t", node.folder + "2", "--no-encrypt")
+        refused(node, "passphrase", "target", "add", "u", node.folder, "--no-encrypt")
         refused(node, "passphrase", "target", "update", "t", "--passphrase-file", file_with(node, "wrong", "wrong"))
         refused(node, "mounted", "target", "update", "t", "--url", node.folder + "2")
         as_windows_saves_it = file_with(node, "windows", (PASSPHRASE + "\r\n").encode("utf-16"))
@@ -131,7 +133,7 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
 def a_repeated_target_or_schedule_warns_of_what_differs():
     with site() as node:
         Disk(node, size_bytes=MIB)
-        add = ("target", "add", "t", node.folder, "--id", new_id())
+        add = ("target", "add", "t", node.folder, "--no-encrypt", "--id", new_id())
         secret = ("--passphrase-file", file_with(node, "secret", PASSPHRASE))
         for more, wanted in ((secret, "added"), (secret, "added"), ((*secret, "--timeout", "50"), "already exists"),
                              (("--passphrase-file", file_with(node, "other", "another one")), "already exists")):
@@ -170,7 +172,7 @@ def a_node_without_the_metastore_does_not_vouch_for_the_end_of_a_job():
 
 def a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node).fill()
         node.api.snapshot_create("db", "before")
         before, digests = bytearray(disk.content), {"db@one": disk.scatter(4).digest()}
@@ -210,7 +212,7 @@ def a_backup_is_throttled_guarded_and_cancelled_and_shows_a_bar():
 
 def two_backups_run_at_once_and_a_restore_does_not_wait_for_them():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disks = [Disk(node, f"v{i}", 4 * MIB).fill() for i in range(3)]
         disks[0].back_up("old")
         jobs = [node.oxbow("backup", "create", disk.fill().name, "new", "--limit", "1K")["id"] for disk in disks]
@@ -226,9 +228,9 @@ def secrets_reach_every_node_and_appear_nowhere():
         flags = (*s3().flags, "--passphrase-file", file_with(a, "secret", PASSPHRASE))
         wrong_key = "wrong/secret+key/0123456789"
         wrong = file_with(a, "wrong", f"AWS_ACCESS_KEY_ID={s3_server.ACCESS_KEY}\r\nAWS_SECRET_ACCESS_KEY={wrong_key}\r\n")
-        said = refused(a, "secret", "target", "add", "t", url, "--endpoint", s3().endpoint, "--credentials-file", wrong)
+        said = refused(a, "secret", "target", "add", "t", url, "--no-encrypt", "--endpoint", s3().endpoint, "--credentials-file", wrong)
         said += refused(a, "bucket", "target", "add", "t", "s3://no-such-bucket", *flags)
-        said += refused(a, "password", "target", "add", "t", url, "--endpoint", f"http://user:{wrong_key}@127.0.0.1:1")
+        said += refused(a, "password", "target", "add", "t", url, "--no-encrypt", "--endpoint", f"http://user:{wrong_key}@127.0.0.1:1")
         said += a.text("target", "add", "t", url, "--endpoint", s3().endpoint, *flags[-2:],
                        "--proxy", proxy.endpoint.replace("//", "//user:proxy-password@"),
                        env={**os.environ, "AWS_ACCESS_KEY_ID": s3_server.ACCESS_KEY, "AWS_SECRET_ACCESS_KEY": s3_server.SECRET_KEY})
@@ -257,7 +259,7 @@ def secrets_reach_every_node_and_appear_nowhere():
             expect(secret not in said, f"{secret} appears: {said[max(0, said.find(secret) - 200):][:400]}")
 
         with site() as elsewhere:
-            refused(elsewhere, "passphrase", "target", "add", "old", url, *s3().flags)
+            refused(elsewhere, "passphrase", "target", "add", "old", url, "--no-encrypt", *s3().flags)
             elsewhere.oxbow("target", "add", "old", url, *flags)
             expect(listed(elsewhere) == {"db@one": "complete", "scratch@one": "complete"}, f"a new cluster lists {listed(elsewhere)}")
 
@@ -265,7 +267,7 @@ def secrets_reach_every_node_and_appear_nowhere():
 def time_limits_can_be_set_and_grow_until_a_slow_target_responds():
     url = s3().bucket()
     with site() as node, s3_server.FaultyProxy(s3()) as proxy:
-        node.oxbow("target", "add", "t", url, *proxy.flags)
+        node.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         expect(node.oxbow("target", "update", "t", "--timeout", "1s")["timeout_s"] == 1, "the timeout is not shown")
         disk = Disk(node, size_bytes=MIB).fill()
         proxy.fault = lambda method, path: time.sleep(3) if method == "PUT" and "/packs/" in path else None
@@ -296,7 +298,7 @@ def a_running_job_takes_new_keys_and_waits_for_them_once_its_own_have_expired():
             job_when(node, job, lambda j: j["total_bytes"], "the beginning of the transfer")
             return job
 
-        node.oxbow("target", "add", "t", url, *proxy.flags)
+        node.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         disk, key = Disk(node, size_bytes=4 * MIB).fill(), s3_server.ACCESS_KEY
         for kind, *words in (("backup", "create", "db", "one"), ("restore", "restore", "db@one", "copy")):
             job, old, key = begin(*words), key, keys_replace()
@@ -320,7 +322,7 @@ def a_change_of_passphrase_that_is_cut_off_locks_nobody_out_and_can_be_repeated(
     with site() as node, s3_server.FaultyProxy(s3()) as proxy:
         old, new, other = (file_with(node, name, f"{name} horse") for name in ("old", "new", "other"))
         node.oxbow("target", "add", "t", url, *proxy.flags, "--passphrase-file", old)
-        node.oxbow("target", "add", "plain", node.folder)
+        node.oxbow("target", "add", "plain", node.folder, "--no-encrypt")
         refused(node, "not encrypted", "target", "update", "plain", "--new-passphrase-file", new)
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("one", "--target", "t")
@@ -360,10 +362,10 @@ def a_bucket_that_keeps_deleted_objects_is_named():
 def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_until_it_takes_over():
     url = s3().bucket()
     with site() as first, site() as second, s3_server.FaultyProxy(s3()) as proxy:
-        expect(not first.oxbow("target", "add", "t", first.folder, "--single-writer")["is_single_writer"], "a folder needs no owner")
+        expect(not first.oxbow("target", "add", "t", first.folder, "--no-encrypt", "--single-writer")["is_single_writer"], "a folder needs no owner")
         first.oxbow("target", "remove", "t")
         proxy.refuses_conditions = True
-        add = ("target", "add", "t", url, *proxy.flags)
+        add = ("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         refused(first, "--single-writer", *add)
         expect(first.oxbow(*add, "--single-writer")["is_single_writer"], "it has no owner")
         ours, theirs = Disk(first, size_bytes=MIB).fill(), Disk(second, "logs", MIB).fill()
@@ -393,8 +395,8 @@ def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_unt
 def a_private_ca_reaches_every_node():
     with s3_server.s3_running(tls=True) as server, clusters.cluster() as (_, (a, b, _c)):
         url = server.bucket()
-        refused(a, "certificate", "target", "add", "t", url, "--endpoint", server.endpoint, "--credentials-file", server.credentials_file)
-        a.oxbow("target", "add", "t", url, *server.flags)
+        refused(a, "certificate", "target", "add", "t", url, "--no-encrypt", "--endpoint", server.endpoint, "--credentials-file", server.credentials_file)
+        a.oxbow("target", "add", "t", url, "--no-encrypt", *server.flags)
         disk = Disk(b, size_bytes=MIB).fill()
         disk.back_up("one")
         expect_backups(a, {"db@one": disk.digest()}, url, *server.flags)
@@ -404,7 +406,7 @@ def a_backup_goes_on_from_where_it_was_after_a_kill_and_on_another_primary():
     size = 320 * MIB
     with clusters.cluster() as (directory, (a, b, c)):
         folder = os.path.join(directory, "backups")
-        a.oxbow("target", "add", "t", folder)
+        a.oxbow("target", "add", "t", folder, "--no-encrypt")
         disk = Disk(a, size_bytes=size, copies="p0,p1").fill()
         job = c.oxbow("backup", "create", "db", "one", "--limit", "40M")
         seen = {}
@@ -448,8 +450,8 @@ def a_backup_goes_on_from_where_it_was_after_a_kill_and_on_another_primary():
 def a_target_that_hangs_stalls_nothing_and_the_job_says_what_it_waits_for():
     url = s3().bucket()
     with site() as node, s3_server.FaultyProxy(s3()) as proxy:
-        node.oxbow("target", "add", "t", url, *proxy.flags)
-        node.oxbow("target", "add", "near", node.folder)
+        node.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
+        node.oxbow("target", "add", "near", node.folder, "--no-encrypt")
         disks = [Disk(node, f"v{i}", MIB).fill() for i in range(4)]
         digests = {f"{disk.name}@one": disk.digest() for disk in disks}
         proxy.fault = lambda _method, _path: s3_server.STALL
@@ -502,9 +504,9 @@ def a_folder_that_one_node_does_not_share_is_named():
         return "needs mount namespaces"
     with clusters.cluster(own_folder_node) as (directory, (a, b, c)):
         folder = os.path.join(directory, "mnt", "backups")
-        expect("mounted" in refused(a, "node n2 cannot use", "target", "add", "t", folder), "the cause is not named")
+        expect("mounted" in refused(a, "node n2 cannot use", "target", "add", "t", folder, "--no-encrypt"), "the cause is not named")
         expect(not b.oxbow("target", "list")["targets"], "it was added")
-        expect("n2" in json.dumps(a.oxbow("target", "add", "t", folder, "--force")["warnings"]), "no warning")
+        expect("n2" in json.dumps(a.oxbow("target", "add", "t", folder, "--no-encrypt", "--force")["warnings"]), "no warning")
         stored = a.oxbow("target", "show", "t")
         repeated = a.api.call("POST", "/v1/targets", {key: stored[key] for key in ("id", "name", "url")})
         expect("n2" in json.dumps(repeated["warnings"]), f"a repeated request must keep the target, and warn: {repeated}")
@@ -524,7 +526,7 @@ def a_folder_that_systemd_hides_is_explained():
         return "needs mount namespaces, and a tree outside /home"
     protect_home = ["unshare", "--mount", "sh", "-c", 'mount -t tmpfs -o ro,mode=000 tmpfs /home && exec "$@"', "sh"]
     with harness.scratch_dir() as directory, harness.running_daemon(directory, started_by=protect_home) as node:
-        refused(node, "under systemd", "target", "add", "t", "/home/somebody/backups")
+        refused(node, "under systemd", "target", "add", "t", "/home/somebody/backups", "--no-encrypt")
     return None
 
 
@@ -541,7 +543,7 @@ def only_an_administrator_changes_targets():
             expect(done.returncode == 0 or "requires the role" in done.stderr, f"{words}: {done.stderr}")
             return done.returncode == 0
 
-        for least, *words in (("admin", "target", "add", "t", node.folder), ("admin", "target", "update", "t", "--read-write"),
+        for least, *words in (("admin", "target", "add", "t", node.folder, "--no-encrypt"), ("admin", "target", "update", "t", "--read-write"),
                               ("operate", "backup", "create", "db", "one", "--wait"), ("read", "backup", "list"),
                               ("read", "target", "show", "t"),
                               ("operate", "backup", "verify"), ("operate", "backup", "delete", "db@one", "--yes"),

@@ -49,7 +49,7 @@ def largest_pack_damage(folder):
 
 def a_target_that_looks_empty_for_a_moment_loses_no_backup():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk, digests = Disk(node, size_bytes=2 * MIB), {}
         for name in ("one", "two", "three"):
             disk.fill().back_up(name)
@@ -60,7 +60,7 @@ def a_target_that_looks_empty_for_a_moment_loses_no_backup():
         os.mkdir(node.folder)
         refused(node, "mounted", "backup", "list")
         os.mkdir(node.folder + ".near")
-        node.oxbow("target", "add", "near", node.folder + ".near")
+        node.oxbow("target", "add", "near", node.folder + ".near", "--no-encrypt")
         refused(node, "mounted", "backup", "list")  # a partial list, too, says which target is missing and why
         node.oxbow("target", "remove", "near", "--yes")
         refused(node, "mounted", "backup", "delete", "db@two")
@@ -78,7 +78,7 @@ def a_target_that_looks_empty_for_a_moment_loses_no_backup():
 def requests_do_not_cost_more_than_the_storage():
     url = s3().bucket()
     with site(pool_bytes=2 * GIB) as node, s3_server.FaultyProxy(s3()) as proxy:
-        node.oxbow("target", "add", "t", url, *proxy.flags)
+        node.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         disk, counts = Disk(node, size_bytes=512 * MIB), []
         for name, change in (("small", lambda: disk.write((0, MIB))), ("full", disk.fill), ("changed", lambda: disk.scatter(131))):
             change()
@@ -99,7 +99,7 @@ def requests_do_not_cost_more_than_the_storage():
 def one_bad_block_neither_fails_the_whole_restore_nor_is_inherited():
     import nbd  # python3-libnbd
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=4 * MIB).fill()
         disk.back_up("one")
         largest_pack_damage(node.folder)
@@ -124,7 +124,7 @@ def one_bad_block_neither_fails_the_whole_restore_nor_is_inherited():
 
 def a_backup_is_verified_without_restoring_it():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=4 * MIB).fill()
         disk.back_up("one")
         disk.write((0, 4 * KIB)).back_up("two")
@@ -162,7 +162,7 @@ def a_backup_is_verified_without_restoring_it():
 def deleting_takes_no_lock_that_makes_backups_fail():
     with site() as node, site() as other_cluster:
         for one in (node, other_cluster):
-            one.oxbow("target", "add", "t", node.folder)
+            one.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk, digests = Disk(node, size_bytes=2 * MIB).fill(), {}
         with concurrent.futures.ThreadPoolExecutor(2) as threads:
             deletions = []
@@ -191,7 +191,7 @@ def deleting_takes_no_lock_that_makes_backups_fail():
 def a_thousand_backups_are_listed_and_deleted_without_timing_out():
     url = s3().bucket()
     with site() as node, s3_server.FaultyProxy(s3()) as proxy:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disks = [Disk(node, f"v{i}", MIB).write((0, 4 * KIB)) for i in range(10)]
         for i in range(100):
             for job in [node.api.call("POST", f"/v1/volumes/{disk.name}/backups", {"name": f"b{i}"})["id"] for disk in disks]:
@@ -216,7 +216,7 @@ def a_restore_downloads_once_for_all_replicas():
     url = s3().bucket()
     with clusters.cluster() as (_, nodes), s3_server.FaultyProxy(s3()) as proxy:
         node, counts = nodes[0], []
-        node.oxbow("target", "add", "t", url, *proxy.flags)
+        node.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         disk = Disk(node, size_bytes=8 * MIB).fill()
         disk.back_up("one")
         for pools in ("p0", "p0,p1,p2"):
@@ -233,7 +233,7 @@ def backups_are_encrypted_although_the_volume_is_not():
     with site() as node:
         passphrase = ("--passphrase-file", file_with(node, "secret", PASSPHRASE))
         node.oxbow("target", "add", "sealed", node.folder, *passphrase)
-        node.oxbow("target", "add", "plain", node.folder + ".plain")
+        node.oxbow("target", "add", "plain", node.folder + ".plain", "--no-encrypt")
         disk = Disk(node, "payroll", MIB).fill()
         for target, folder in (("sealed", node.folder), ("plain", node.folder + ".plain")):
             disk.back_up("december", "--target", target)
@@ -247,7 +247,7 @@ def a_backup_is_restored_in_place_without_a_cluster_and_one_file_at_a_time():
     if not shutil.which("debugfs"):
         return "needs e2fsprogs"
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk, image = Disk(node, size_bytes=8 * MIB), f"{node.directory}/image"
         os.mkdir(f"{node.directory}/files")
         file_with(node, "files/letter", "the one file\n")
@@ -267,7 +267,7 @@ def a_backup_is_restored_in_place_without_a_cluster_and_one_file_at_a_time():
 
 def the_snapshot_for_the_next_backup_need_not_be_kept():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk, digests = Disk(node, size_bytes=8 * MIB).fill(), {}
         for name in ("one", "two", "three"):
             digests[f"db@{name}"] = disk.scatter(2).digest()
@@ -287,7 +287,7 @@ def everyday_mistakes_are_answered_with_the_way_on():
     with site() as node:
         place = (node.folder, "--passphrase-file")
         refused(node, f"{node.folder} did not exist", "target", "add", "t", *place, file_with(node, "right", PASSPHRASE), status=0)
-        refused(node, "the folder above", "target", "add", "u", f"{node.folder}-typo/below")
+        refused(node, "the folder above", "target", "add", "u", f"{node.folder}-typo/below", "--no-encrypt")
         old = Disk(node, "shop", MIB).fill()
         old.back_up("one")
         old.back_up("two")
@@ -314,7 +314,7 @@ def a_restore_of_everything_says_what_to_do_first():
     with site() as old, site() as new:
         for number in range(2):
             old.oxbow("pool", "create", f"{old.directory}/more{number}", "--size", "256M")
-        old.oxbow("target", "add", "t", old.folder)
+        old.oxbow("target", "add", "t", old.folder, "--no-encrypt")
         old.oxbow("volume", "create", "db", "--size", "1M", "--replicas", "3", "--spread", "pool")
         old.oxbow("schedule", "create", "nightly", "--cron", "@yearly", "--backup", "t", "--volume", "db")
         old.oxbow("schedule", "run", "nightly", "--wait")

@@ -115,7 +115,7 @@ def volumes_of_a_lost_pool_do_not_count_as_deleted_and_namesakes_both_come_back(
     with site() as node, site() as other:
         disks = []
         for one in (node, other):
-            one.oxbow("target", "add", "t", node.folder)
+            one.oxbow("target", "add", "t", node.folder, "--no-encrypt")
             disks.append(Disk(one, "db", MIB).scatter(3 + len(disks)))
             disks[-1].back_up("one")
         node.oxbow("pool", "export", "p")
@@ -133,7 +133,7 @@ def what_was_deleted_and_brought_back_is_restored_also_before_its_next_backup():
             wait_until(lambda: {p.stem for p in pathlib.Path(old.folder).glob("names/*.deleted")} == {d.id for d in disks},
                        f"deletions of only {[d.name for d in disks]}", 60, 0.1)
         old.oxbow("cluster", "set", "--trash-for", "1d")
-        old.oxbow("target", "add", "t", old.folder)
+        old.oxbow("target", "add", "t", old.folder, "--no-encrypt")
         disks = {f"{fate}{count}": Disk(old, f"{fate}{count}", MIB, replicas=count).scatter(2)
                  for fate in ("undeleted", "reverted", "restored", "copied") for count in (0, 1)}
         for name, disk in disks.items():
@@ -155,7 +155,7 @@ def what_was_deleted_and_brought_back_is_restored_also_before_its_next_backup():
         disks["copy1"] = disks.pop("copied1")
         marks_wait(disks.pop("copied0"), disks["copy1"])
         old.kill()
-        new.oxbow("target", "add", "t", old.folder)
+        new.oxbow("target", "add", "t", old.folder, "--no-encrypt")
         new.oxbow(*ALL, "--yes", "--wait")
         expect({v["name"] for v in new.api.volumes()} == set(disks), f"{planned(new)}")
         expect(all(read(new, name) == disk.content for name, disk in disks.items()), "the data differs")
@@ -164,7 +164,7 @@ def what_was_deleted_and_brought_back_is_restored_also_before_its_next_backup():
 def a_volume_whose_replacement_was_deleted_is_not_left_out_in_silence():
     with site() as old, site() as new:
         old.oxbow("cluster", "set", "--trash-for", "1d")
-        old.oxbow("target", "add", "t", old.folder)
+        old.oxbow("target", "add", "t", old.folder, "--no-encrypt")
         first = Disk(old, "db", MIB).scatter(2)
         first.back_up("first")
         old.oxbow("volume", "delete", "db", "--yes")
@@ -175,14 +175,14 @@ def a_volume_whose_replacement_was_deleted_is_not_left_out_in_silence():
         old.oxbow("volume", "delete", "db", "--yes")
         old.oxbow("volume", "undelete", entry)
         wait_until(lambda: [p.stem for p in pathlib.Path(old.folder).glob("names/*.deleted")] == [second_id], "the marks", 60, 0.1)
-        new.oxbow("target", "add", "t", old.folder)
+        new.oxbow("target", "add", "t", old.folder, "--no-encrypt")
         refused(new, f"oxbow backup restore {first.id} db", *ALL, "--yes", status=0)
 
 
 def a_group_comes_back_as_of_one_instant_despite_later_backups_or_each_member_says_so():
     with site() as old, site() as new:
         for node in (old, new):
-            node.oxbow("target", "add", "t", old.folder)
+            node.oxbow("target", "add", "t", old.folder, "--no-encrypt")
         a, _ = (Disk(old, name, MIB, replicas=1).scatter(2) for name in "ab")
         old.oxbow("schedule", "create", "group", *NEVER, "--backup", "t", "--group", "--all-volumes")
         old.oxbow("schedule", "create", "each", *NEVER, "--backup", "t", "--all-volumes")
@@ -207,7 +207,7 @@ def a_group_comes_back_as_of_one_instant_despite_later_backups_or_each_member_sa
 def a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss():
     with site() as old, site() as new, site() as third:
         for node in (old, new, third):
-            node.oxbow("target", "add", "t", old.folder)
+            node.oxbow("target", "add", "t", old.folder, "--no-encrypt")
         disks = []
         for name in ("db1", "db2"):
             disks.append(Disk(old, "db", MIB).scatter(2 + len(disks)))
@@ -231,7 +231,7 @@ def a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss():
 
 def a_volume_that_was_deleted_without_a_reachable_replica_counts_as_lost():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         lost = Disk(node, "lost", MIB, replicas=1).scatter(2)
         lost.back_up("one")
         clusters.pools_make(node, 64 * MIB, ("q",))
@@ -246,7 +246,7 @@ def a_volume_that_was_deleted_without_a_reachable_replica_counts_as_lost():
 
 def a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup():
     with site() as real, site() as spare:
-        real.oxbow("target", "add", "t", real.folder)
+        real.oxbow("target", "add", "t", real.folder, "--no-encrypt")
         db = Disk(real, "db", MIB).scatter(2)
         db.back_up("rehearsed")
         spare.oxbow("target", "add", "t", real.folder, "--read-only")
@@ -265,7 +265,7 @@ def status_fails_until_what_the_metastore_had_is_back_or_given_up():
         node = nodes[0]
         clusters.volume_make(node, size_bytes=MIB)
         for name in ("t", "spare"):
-            node.oxbow("target", "add", name, f"{directory}/{name}")
+            node.oxbow("target", "add", name, f"{directory}/{name}", "--no-encrypt")
         for name in ("nightly", "unwanted", "deleted"):
             node.oxbow("schedule", "create", name, *NEVER, "--backup", "t", "--volume", "db", "--keep-last", "1")
         node.oxbow("schedule", "delete", "deleted")
@@ -284,7 +284,7 @@ def status_fails_until_what_the_metastore_had_is_back_or_given_up():
         node.oxbow("target", "remove", "spare")
         node.oxbow("schedule", "delete", "unwanted")
         refused(node, "not found", "target", "remove", "spare")
-        node.oxbow("target", "add", "t", f"{directory}/t")
+        node.oxbow("target", "add", "t", f"{directory}/t", "--no-encrypt")
         said = refused(node, "schedule nightly was lost", "status", "--check")
         expect(said.count("was lost with the metastore") == 1, said)
         node.oxbow(*ALL, "--yes")
@@ -327,7 +327,7 @@ def a_group_is_backed_up_and_restored_as_of_one_instant():
     with clusters.cluster(alive=True) as (directory, nodes):
         node, over, has_written = nodes[0], threading.Event(), threading.Event()
         disks = [Disk(n, name, MIB, replicas=2).fill() for n, name in ((node, "a"), (node, "b"), (nodes[1], "c"))]
-        node.oxbow("target", "add", "t", f"{directory}/t")
+        node.oxbow("target", "add", "t", f"{directory}/t", "--no-encrypt")
         refused(node, "takes no group", "schedule", "create", "s", *NEVER, "--scrub", "--group")
         node.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes", "--parallel", "1", "--keep-last", "2")
         node.oxbow("schedule", "create", "snap", *NEVER, "--snapshot", "--group", "--all-volumes", "--keep-last", "2")
@@ -354,7 +354,7 @@ def a_group_is_backed_up_and_restored_as_of_one_instant():
         clusters.kill_all(nodes)
 
         with clusters.cluster(alive=True) as (_, new):
-            new[0].oxbow("target", "add", "t", f"{directory}/t")
+            new[0].oxbow("target", "add", "t", f"{directory}/t", "--no-encrypt")
             expect(set(planned(new[0], member="backup").values()) == {made["s"][1]}, f"{planned(new[0], member='backup')}")
             new[0].oxbow(*ALL, "--yes", "--wait")
             expect(len({clusters.home_of(new[0], name) for name in "abc"}) == 3, "the nodes did not share the work")

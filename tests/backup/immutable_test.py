@@ -96,7 +96,7 @@ def a_new_cluster_restores_each_backup_after_all_was_deleted_or_overwritten():
         new.oxbow("backup", "verify")
         new.oxbow("backup", "restore", "db@two", "back", "--wait")
         refused(new, "--recover, which only reads", "backup", "create", "back", "x")
-        new.oxbow("target", "add", "u", new.folder)
+        new.oxbow("target", "add", "u", new.folder, "--no-encrypt")
         new.oxbow("backup", "create", "back", "x", "--target", "u", "--wait")
         expect_backups(new, {"back@x": digests["db@two"]}, new.folder)
 
@@ -114,7 +114,7 @@ def a_renewal_locks_what_is_needed_and_frees_what_is_neither_needed_nor_locked()
 
     with s3_running() as s3, site() as node:
         bucket = locking_bucket(s3)
-        node.oxbow("target", "add", "t", bucket, *s3.flags)
+        node.oxbow("target", "add", "t", bucket, "--no-encrypt", *s3.flags)
         disk = Disk(node, size_bytes=2 * MIB).fill()
         disk.back_up("unlocked")
         first = set(pack_days())
@@ -153,7 +153,7 @@ def restore_points_are_not_locked_and_a_renewal_frees_those_that_were_deleted():
 
     with s3_running() as s3, site() as node:
         bucket = locking_bucket(s3)
-        node.oxbow("target", "add", "t", bucket, *s3.flags, "--immutable", "1d")
+        node.oxbow("target", "add", "t", bucket, "--no-encrypt", *s3.flags, "--immutable", "1d")
         disk = Disk(node, size_bytes=MIB).fill()
         node.oxbow("schedule", "create", "s", "--cron", NEVER, "--backup", "t", "--volume", "db", "--every", "5s")
         wait_until(lambda: windows(node), "the first backup", 60, 0.1)
@@ -174,7 +174,7 @@ def restore_points_are_not_locked_and_a_renewal_frees_those_that_were_deleted():
 def a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_status_passes():
     with s3_running() as s3, site() as node:
         bucket = locking_bucket(s3)
-        node.oxbow("target", "add", "t", bucket, *s3.flags)
+        node.oxbow("target", "add", "t", bucket, "--no-encrypt", *s3.flags)
         Disk(node, size_bytes=16 * MIB).fill()
         job = node.oxbow("backup", "create", "db", "slow", "--limit", "4K")["id"]
         wait_until(lambda: any("/log/" in key for key in s3.keys(bucket)), "the backup's first record", 60, 0.05)
@@ -195,7 +195,7 @@ def a_backup_that_runs_while_its_target_becomes_immutable_is_locked_before_the_s
 def a_backup_fails_if_a_recovery_would_read_a_planted_version_instead():
     with s3_running() as s3, site() as node:
         bucket = locking_bucket(s3)
-        node.oxbow("target", "add", "t", bucket, *s3.flags, "--immutable", "30d")
+        node.oxbow("target", "add", "t", bucket, "--no-encrypt", *s3.flags, "--immutable", "30d")
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("before")
         digests = {"db@before": disk.digest()}
@@ -210,7 +210,7 @@ def a_backup_fails_if_a_recovery_would_read_a_planted_version_instead():
 
 def a_repeated_addition_is_refused_only_if_it_asks_for_longer_locks():
     with s3_running() as s3, site() as node:
-        add = ("target", "add", "t", locking_bucket(s3), *s3.flags, "--id", harness.new_id(), "--immutable")
+        add = ("target", "add", "t", locking_bucket(s3), "--no-encrypt", *s3.flags, "--id", harness.new_id(), "--immutable")
         for _ in range(2):
             expect("target t added" in node.text(*add, "1d"), "a plain repeat was taken for another request")
         node.oxbow("target", "update", "t", "--immutable", "30d")
@@ -222,11 +222,12 @@ def a_repeated_addition_is_refused_only_if_it_asks_for_longer_locks():
 def a_place_that_cannot_lock_is_refused():
     with s3_running() as s3, site() as node:
         plain = s3.bucket()
-        refused(node, "a bucket with Object Lock", "target", "add", "t", plain, *s3.flags, "--immutable", "30d")
+        refused(node, "a bucket with Object Lock", "target", "add", "t", plain, "--no-encrypt", *s3.flags, "--immutable", "30d")
         expect(not s3.keys(plain) and not node.oxbow("target", "list")["targets"], "the refusal has left something")
-        refused(node, "only S3 has Object Lock", "target", "add", "t", node.folder, "--immutable", "30d")
-        refused(node, "--immutable", "target", "add", "t", plain, *s3.flags, "--immutable", "30y", status=2)
-        node.oxbow("target", "add", "t", plain, *s3.flags)
+        refused(node, "only S3 has Object Lock", "target", "add", "t", node.folder, "--no-encrypt", "--immutable", "30d")
+        refused(node, "--immutable", "target", "add", "t", plain, "--no-encrypt", *s3.flags, "--immutable", "30y", status=2)
+        refused(node, "needs a unit", "target", "add", "t", plain, "--no-encrypt", *s3.flags, "--immutable", "30", status=2)
+        node.oxbow("target", "add", "t", plain, "--no-encrypt", *s3.flags)
         refused(node, "a bucket with Object Lock", "target", "update", "t", "--immutable", "30d")
         expect(node.oxbow("target", "show", "t")["immutable_s"] == 0, "the refused setting was stored")
 

@@ -41,7 +41,7 @@ def ext4_is_mounted_at_once_and_survives_trims_and_a_kill():
         run("mount", device, MOUNTPOINT)
         files_write(files, [f"old{i}" for i in range(20)])
         run("umount", MOUNTPOINT)
-        daemon.oxbow("target", "add", "t", "/tmp/backups")
+        daemon.oxbow("target", "add", "t", "/tmp/backups", "--no-encrypt")
         daemon.oxbow("backup", "create", "db", "one", "--wait")
 
         job = daemon.oxbow("backup", "restore", "db@one", "new", "--instant", "--limit", "64K")["id"]

@@ -63,7 +63,7 @@ def nvme_read(address, nqn, offset, length):
 def it_serves_at_once_keeps_every_change_and_ends_as_an_ordinary_volume():
     address = ("127.0.0.1", harness.free_port())
     with site("--nvme", f"tcp:{address[0]}:{address[1]}") as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=32 * MIB).write((0, 12 * MIB), (24 * MIB, 8 * MIB))
         disk.back_up("one")
         job = instant(node, "db@one", "new", *CRAWL, "--size", "33M")
@@ -133,7 +133,7 @@ def is_done(client, cookie):
 def without_its_target_writes_go_on_reads_wait_and_the_target_is_named():
     import nbd
     with s3_server.s3_running() as s3, s3_server.FaultyProxy(s3) as proxy, site() as node:
-        node.oxbow("target", "add", "vault", s3.bucket(), *proxy.flags)
+        node.oxbow("target", "add", "vault", s3.bucket(), "--no-encrypt", *proxy.flags)
         disk = Disk(node).fill()
         disk.back_up("one")
         job = instant(node, "db@one", "new", *CRAWL)
@@ -174,7 +174,7 @@ def without_its_target_writes_go_on_reads_wait_and_the_target_is_named():
 
 def a_cancelled_one_keeps_its_writes_is_not_overwritten_and_resumes():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node).fill()
         disk.back_up("one")
         job = instant(node, "db@one", "new", *CRAWL)
@@ -207,7 +207,7 @@ def expect_io_error(client, offset):
 
 def a_damaged_chunk_is_an_error_for_its_range_only():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=8 * MIB).fill()
         disk.back_up("one")
         clusters.pools_make(node, names=("a", "b"))
@@ -241,7 +241,7 @@ def damage_in_the_new_volume_is_repaired_from_the_backup_or_else_named():
             with node.pool_file.open("r+b") as pool:
                 os.pwrite(pool.fileno(), bytes([stored[at] ^ 1]), at)
 
-        node.oxbow("target", "add", "t", os.path.join(node.directory, "backups"))
+        node.oxbow("target", "add", "t", os.path.join(node.directory, "backups"), "--no-encrypt")
         disk = Disk(node).write((8 * MIB, 8 * MIB))
         disk.back_up("one")
         job = instant(node, "db@one", "new", "--encrypt", *CRAWL)
@@ -267,7 +267,7 @@ def damage_in_the_new_volume_is_repaired_from_the_backup_or_else_named():
 def absent_data_is_waited_for_and_reported_until_it_returns_or_is_declared_lost():
     import nbd
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=12 * MIB).write((0, MIB))
         disk.back_up("one")
         first = packs(node.folder)
@@ -326,7 +326,7 @@ def it_works_from_longhorns_format():
         source.write(MIB, random.Random(5).randbytes(2 * MIB))
         source.write(13 * MIB, b"longhorn" * 1000)
         content = bytearray(source.backup("backup-1"))
-        node.oxbow("target", "add", "old", node.folder)
+        node.oxbow("target", "add", "old", node.folder, "--no-encrypt")
         job = instant(node, "pvc-1@backup-1", "new", *CRAWL)
         with client_of(node, "new") as client:
             change(client, content, random.Random(6), 30)
@@ -351,7 +351,7 @@ def many_at_once_stay_within_a_share_of_the_daemons_memory():
         for block in range(blocks):
             source.write(block * 2 * MIB + MIB, bytes([block + 1]) * 512)
         source.backup("b1")
-        node.oxbow("target", "add", "old", node.folder)
+        node.oxbow("target", "add", "old", node.folder, "--no-encrypt")
         node.stop()
         node.started_by = ["prlimit", f"--as={8 * 256 * MIB}"]  # which it takes for 256 MiB of memory
         node.start()
@@ -395,7 +395,7 @@ def verified_load_loses_nothing_through_kills_fail_overs_a_rebuild_and_the_loss_
     size = 32 * MIB
     with clusters.cluster(options=("--fail-over", "4")) as (directory, nodes):
         folder = os.path.join(directory, "backups")
-        nodes[0].oxbow("target", "add", "t", folder)
+        nodes[0].oxbow("target", "add", "t", folder, "--no-encrypt")
         nodes[0].api.volume_create("db", size)
         verifier = harness.Verifier(nodes[0], directory, 512, size)
         verifier.load_start("db", 1, 16, 15000)
@@ -436,7 +436,7 @@ def verified_load_loses_nothing_through_kills_fail_overs_a_rebuild_and_the_loss_
             nodes[0].oxbow("cluster", "rebuild-meta", "--yes")
             primary_of(nodes, "new")
             expect("--instant" in (said := nodes[0].text("volume", "why", "new")), said)
-            nodes[0].oxbow("target", "add", "t", folder)
+            nodes[0].oxbow("target", "add", "t", folder, "--no-encrypt")
             instant(nodes[0], "db@one", "new", "--limit", "512K")
 
         for seed, fault in enumerate((restart, fail_over, rebuild_and_move, lose_the_metastore), 2):
@@ -458,7 +458,7 @@ def every_node_names_the_target_that_a_volume_waits_for():
     import nbd
     with clusters.cluster() as (directory, nodes):
         folder = os.path.join(directory, "backups")
-        nodes[0].oxbow("target", "add", "vault", folder)
+        nodes[0].oxbow("target", "add", "vault", folder, "--no-encrypt")
         disk = Disk(nodes[0]).fill()
         disk.back_up("one")
         for name, placement in (("local", ("--pool", "p0")), ("double", ("--pools", "p0,p1"))):

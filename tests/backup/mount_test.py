@@ -162,7 +162,7 @@ def a_partition_is_chosen_and_a_refusal_leaves_nothing():
 
 def a_mount_outlasts_its_daemon_and_never_shows_what_took_its_place():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         (folder(node, "tree") / "large").write_bytes(CONTENT * 8)
         node.oxbow("volume", "import", ext4_with(node, CONTENT, "64M"), "db")
         for noun, more in (("snapshot", ("--id", harness.new_id())), ("backup", ("--wait",))):
@@ -185,7 +185,7 @@ def a_token_that_may_operate_mounts_from_elsewhere_and_is_audited():
     with harness.scratch_dir() as directory:
         far = api_remote_test.Place(directory)
         with harness.running(far.daemon) as node:
-            node.oxbow("target", "add", "t", f"{directory}/backups")
+            node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
             node.oxbow("volume", "import", ext4_with(node, CONTENT), "db")
             node.api.snapshot_create("db", "x")
             node.oxbow("backup", "create", "db", "x", "--wait")
@@ -215,7 +215,7 @@ def served(node, *words):
 def a_target_of_the_cluster_is_served_and_an_overlay_is_discarded():
     with site() as node:
         for name in "tu":
-            node.oxbow("target", "add", name, node.folder + name)
+            node.oxbow("target", "add", name, node.folder + name, "--no-encrypt")
         disk = Disk(node).write((0, 9 * MIB))
         node.api.call("PATCH", "/v1/volumes/db", {"size_bytes": 40 * GIB})
         node.qemu_io("db", "write 39G 4k")
@@ -249,7 +249,7 @@ def a_deletion_on_any_node_names_the_mounts_and_servers_that_it_breaks():
         return [line for line in other.text(*words, "--yes").splitlines() if "is open on host" in line]
 
     with clusters.cluster(alive=True) as (directory, (node, other, _)):
-        node.oxbow("target", "add", "t", f"{directory}/backups")
+        node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
         node.oxbow("volume", "import", ext4_with(node, CONTENT), "db", "--replicas", "2")
         node.oxbow("snapshot", "create-group", "g", "db")
         for name in ("a", "b", "unused", "unmounted"):

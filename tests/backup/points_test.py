@@ -49,7 +49,7 @@ def change(node, model, number):
 def each_moment_is_restored_and_exported_across_a_backup_growth_and_a_move():
     with clusters.quick_cluster() as (directory, (node, other, _)):
         url, model = f"file://{directory}/target", bytearray(4 * MIB)
-        node.cli("target", "add", "t", url)
+        node.cli("target", "add", "t", url, "--no-encrypt")
         node.cli("volume", "create", "db", "--size", "4M", "--replicas", "3")
         node.cli("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", "--every", "5s")
         wait_until(lambda: windows(node), "the first backup")
@@ -90,7 +90,7 @@ def restored_at(node, moment, name):
 def the_option_is_shown_changed_refused_and_copied_to_the_target():
     with site() as node, site() as new:
         disk = Disk(node, size_bytes=MIB).fill()
-        node.cli("target", "add", "t", node.folder)
+        node.cli("target", "add", "t", node.folder, "--no-encrypt")
         create = ("schedule", "create", "s", "--cron", NEVER, "--volume", "db")
         for said, *words in (("give --backup TARGET", "--snapshot", "--every", "10s"),
                              ("between 5 s and an hour", "--backup", "t", "--every", "4s"),
@@ -114,7 +114,7 @@ def the_option_is_shown_changed_refused_and_copied_to_the_target():
 
         node.cli("schedule", "update", "s", "--every", "0")
         expect("RESTORE POINTS" not in node.text("schedule", "list") and not node.oxbow("schedule", "show", "s")["keep_points_s"], "off")
-        new.cli("target", "add", "t", node.folder)
+        new.cli("target", "add", "t", node.folder, "--no-encrypt")
         new.cli("backup", "restore", "--all", "--yes", "--wait")
         copy = new.oxbow("schedule", "show", "s")
         expect((copy["every_s"], copy["keep_points_s"]) == (10, 36 * 3600), f"{copy}")
@@ -144,7 +144,7 @@ def a_site_that_was_taken_over_sends_no_points():
         disk = Disk(node, size_bytes=MIB).fill()
         protect(node, node.folder, "db")
         point_of(disk)
-        new.cli("target", "add", "t", node.folder)
+        new.cli("target", "add", "t", node.folder, "--no-encrypt")
         new.cli("backup", "restore", "db", "db", "--standby", "--keep-id", "--wait")
         node.stop()
         new.cli("volume", "promote", "db", "--yes")

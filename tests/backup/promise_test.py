@@ -20,7 +20,7 @@ from harness import KIB, MIB, expect, wait_until  # noqa: E402
 
 
 def scheduled(node, *options, size_bytes=2 * MIB):
-    node.oxbow("target", "add", "t", node.folder)
+    node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
     disk = Disk(node, size_bytes=size_bytes).fill()
     node.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--volume", "db", *options)
     return disk
@@ -89,7 +89,7 @@ def rot_that_a_restore_meets_fails_the_status_and_is_not_built_on():
 
 def rot_in_a_read_only_target_is_remembered_and_not_written_there():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=2 * MIB).fill()
         disk.back_up("one")
         node.oxbow("target", "update", "t", "--read-only")
@@ -136,7 +136,7 @@ def rot_that_an_instant_restore_meets_around_an_outage_of_its_target_is_recorded
 
 def damaged_backups_of_a_deleted_volume_are_not_said_to_heal():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("one")
         node.oxbow("volume", "delete", "db", "--yes")
@@ -151,7 +151,7 @@ def damaged_backups_of_a_deleted_volume_are_not_said_to_heal():
 
 def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("one")
         node.api.snapshot_create("db", "old")
@@ -179,7 +179,7 @@ def a_target_that_is_rolled_back_fails_the_status_until_the_next_backup():
 
 def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("one")
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
@@ -198,7 +198,7 @@ def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
 def another_cluster_is_warned_when_the_record_of_the_last_backup_is_damaged():
     with site() as source, site() as node:
         for each in (source, node):
-            each.oxbow("target", "add", "t", source.folder)
+            each.oxbow("target", "add", "t", source.folder, "--no-encrypt")
         disk = Disk(source, size_bytes=MIB).fill()
         disk.back_up("one")
         disk.scatter(2).back_up("two")
@@ -236,9 +236,9 @@ def a_check_that_fails_fails_the_status_until_one_succeeds():
         expect("all compared" in node.text("status", "--check"), "the time of the check")
 
     with site() as node:
-        node.oxbow("target", "add", "other", node.folder + ".other")
+        node.oxbow("target", "add", "other", node.folder + ".other", "--no-encrypt")
         node.oxbow("target", "remove", "other")
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk, config = Disk(node, size_bytes=MIB).fill(), pathlib.Path(node.folder, "repo.json")
         disk.back_up("one")
         Disk(node, "logs", size_bytes=MIB).fill().back_up("one")
@@ -256,7 +256,7 @@ def a_check_that_fails_fails_the_status_until_one_succeeds():
 
 def retention_spares_a_snapshot_that_is_being_backed_up():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=32 * MIB).fill()
         node.oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--volume", "db", "--keep-last", "1")
         first = f"db@{run(node, 's')['p/db']}"
@@ -291,7 +291,7 @@ def retention_spares_what_a_stopped_restore_or_a_standby_needs():
 
 def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=2 * MIB).fill()
         rot_in_pool(node, disk.content[MIB:MIB + 64])
         refused(node, "--skip-damaged", "backup", "create", "db", "one", "--wait")
@@ -313,7 +313,7 @@ def the_rest_of_a_damaged_volume_is_saved_and_the_backup_says_what_it_lacks():
 
 def a_standby_fetches_its_damaged_blocks_again():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("one")
         standbys = {"local": (), "replicated": ("--replicas", "1")}
@@ -332,7 +332,7 @@ def a_standby_fetches_its_damaged_blocks_again():
 
 def a_standby_at_a_restore_point_fetches_its_damaged_blocks_again():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB).fill()
         node.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--volume", "db", "--every", "5s")
         wait_until(lambda: node.api.call("GET", "/v1/backups?volume=db")["windows"], "the first backup")
@@ -349,7 +349,7 @@ def a_standby_at_a_restore_point_fetches_its_damaged_blocks_again():
 
 def a_scrub_that_runs_while_a_standby_repairs_itself_is_followed_by_another():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("one")
         standbys = {"replicated": ("--replicas", "1"), "local": ()}
@@ -377,7 +377,7 @@ def a_standby_counts_as_unprotected_only_once_it_is_promoted():
             protection = node.api.call("GET", "/v1/health/cluster")["protection"]
             return protection["with_one_replica"], protection["without_backup"]
 
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         Disk(node, size_bytes=MIB).fill().back_up("one")
         standbys = {"replicated": ("--replicas", "1"), "local": ()}
         for name, more in standbys.items():
@@ -390,7 +390,7 @@ def a_standby_counts_as_unprotected_only_once_it_is_promoted():
 
 def a_damaged_standby_is_promoted_with_a_warning():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB).fill()
         disk.back_up("one")
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--wait")

@@ -27,7 +27,7 @@ def windows(node, name="db"):
 
 
 def protect(node, url, *names, options=("--every", "5s")):
-    node.cli("target", "add", "t", url)
+    node.cli("target", "add", "t", url, "--no-encrypt")
     node.cli("schedule", "create", "s", "--cron", NEVER, "--backup", "t", *(f"--volume={name}" for name in names), *options)
     wait_until(lambda: all(windows(node, name) for name in names), "the first backups", 60)
 

@@ -103,7 +103,7 @@ def wait_applied(node, name, backup):
 @contextlib.contextmanager
 def site_with_backup(size_bytes=16 * MIB):
     with site("--nvme", "tcp:127.0.0.1:0") as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=size_bytes).fill()
         disk.back_up("one")
         yield node, disk
@@ -112,7 +112,7 @@ def site_with_backup(size_bytes=16 * MIB):
 @contextlib.contextmanager
 def cluster_with_backup(size_bytes=16 * MIB, make=lambda directory, i: clusters.Node(directory, i, options=("--fail-over", "4"))):
     with clusters.cluster(make) as (directory, nodes):
-        nodes[0].oxbow("target", "add", "t", os.path.join(directory, "backups"))
+        nodes[0].oxbow("target", "add", "t", os.path.join(directory, "backups"), "--no-encrypt")
         disk = Disk(nodes[0], size_bytes=size_bytes).fill()
         disk.back_up("one")
         yield directory, nodes, disk
@@ -218,7 +218,7 @@ def a_restore_follows_its_volume_to_a_new_primary_and_stays_closed_when_the_meta
         primary = wait_until(lambda: next(filter(is_primary, nodes), None), "a primary", 30, 0.05)
         expect_closed(primary, "new")
         expect("has no job" in (said := nodes[0].text("volume", "why", "new")), said)
-        nodes[0].oxbow("target", "add", "t", os.path.join(directory, "backups"))
+        nodes[0].oxbow("target", "add", "t", os.path.join(directory, "backups"), "--no-encrypt")
         nodes[0].oxbow("backup", "restore", "db@one", "--into", "new", "--yes", "--wait")
         expect_content(primary, "new", disk.content)
         clusters.wait_healthy(primary, name="new")
@@ -406,7 +406,7 @@ def a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_oth
 
     with clusters.cluster() as (directory, nodes), site() as small:
         node, folder = nodes[0], os.path.join(directory, "backups")
-        node.oxbow("target", "add", "t", folder)
+        node.oxbow("target", "add", "t", folder, "--no-encrypt")
         for pool in ("p0", "p1", "p2"):
             node.oxbow("pool", "tag", pool, "ssd")
         labels = {"tier": "gold", "empty": ""}
@@ -422,7 +422,7 @@ def a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_oth
             said, volume, wish = restored(node, name, *more)
             expect((wish, volume["labels"], volume["limits"]) == (None, {}, None) and "warning" not in said, f"{volume}: {said}")
 
-        small.oxbow("target", "add", "t", folder)
+        small.oxbow("target", "add", "t", folder, "--no-encrypt")
         words = ("backup", "restore", "db@one", "db", "--wait", "--id", harness.new_id())
         for _ in ("first", "repeated"):
             said = small.text(*words)
@@ -446,7 +446,7 @@ def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_doe
         def restore(name, *more, asked=node):
             return asked.text("backup", "restore", disk.id, name, "--wait", *more)
 
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=MIB, labels={"tier": "gold"}).fill()
         node.oxbow("schedule", "create", "named", "--cron", "@yearly", "--backup", "t", "--volume", "db")
         node.oxbow("schedule", "create", "labelled", "--cron", "@yearly", "--snapshot", "--label", "tier=gold")
@@ -464,7 +464,7 @@ def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_doe
         node.oxbow("schedule", "run", "named", "--wait")
         expect(len({b["volume_id"] for b in node.oxbow("backup", "list")["backups"]}) == 3, "they were not backed up")
 
-        other.oxbow("target", "add", "t", node.folder)
+        other.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         said = restore("db", asked=other)
         expect("this cluster lacks these schedules of the original of db: named" in said and "schedule/NAME" not in said, said)
         other.oxbow("volume", "delete", "db", "--yes")
@@ -477,7 +477,7 @@ def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_doe
 
 def a_standby_in_another_cluster_follows_each_backup_and_is_promoted_with_a_final_catch_up():
     with site_with_backup(8 * MIB) as (source, disk), site() as node:
-        node.oxbow("target", "add", "t", source.folder)
+        node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
         job = node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1", "--replicas", "1", "--wait")["id"]
 
         def expect_applied(name):
@@ -519,7 +519,7 @@ def a_standby_in_another_cluster_follows_each_backup_and_is_promoted_with_a_fina
 def without_its_target_a_standby_is_promoted_to_the_last_complete_backup():
     with site_with_backup(8 * MIB) as (source, disk), site() as node:
         one = bytes(disk.content)
-        node.oxbow("target", "add", "t", source.folder)
+        node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
         job = node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1", "--limit", "64K")["id"]
         refused(node, "has not applied its first backup", "volume", "promote", "spare")
         unthrottle(node, job)
@@ -547,7 +547,7 @@ def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not
             refused(node, words, "status", "--check")
             expect(is_behind(), "the metric does not show it")
 
-        node.oxbow("target", "add", "t", source.folder)
+        node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
         job = node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1", "--wait")["id"]
         source.oxbow("volume", "rename", "db", "app")
         disk.name = "app"
@@ -587,7 +587,7 @@ def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake(
                 checked = restore_of(node, "spare")["standby"]["checked"]
                 wait_until(lambda was=checked: restore_of(node, "spare")["standby"]["checked"] != was, "a look at the target", 60, 0.05)
 
-        node.oxbow("target", "add", "t", source.folder)
+        node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
         namesake = Disk(node, size_bytes=MIB).fill()
         namesake.back_up("early")
         disk.scatter(2).back_up("two")
@@ -647,14 +647,14 @@ def a_standby_notices_that_its_target_has_a_new_passphrase():
 
 def a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted():
     with site_with_backup(MIB) as (source, disk), site() as node:
-        node.oxbow("target", "add", "t", source.folder)
+        node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
         node.stop()
         for file in pathlib.Path(node.data_dir).glob("metastore.db*"):
             file.unlink()
         node.start()
-        node.oxbow("target", "add", "t", source.folder)
-        node.oxbow("target", "add", "another", node.folder)
+        node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
+        node.oxbow("target", "add", "another", node.folder, "--no-encrypt")
         refused(node, "standby spare has stopped following", "status", "--check")
         disk.scatter(3).back_up("two")
         said = node.text("volume", "promote", "spare")
@@ -668,7 +668,7 @@ def a_standby_follows_a_longhorn_target():
         source.write(4 * KIB, b"first")
         source.write(4 * MIB, b"gone later")
         source.backup("backup-1")
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         node.oxbow("backup", "restore", "pvc-1", "spare", "--standby", "--interval", "1", "--wait")
         source.trim(4 * MIB)
         source.grow(12 * MIB)
@@ -693,7 +693,7 @@ def longhorns_own_backups_are_restored_and_followed():
             archive.extractall(node.directory)
         folder = pathlib.Path(node.directory, "longhorn-sample")
         expected = json.loads((folder / "expected.json").read_text())
-        node.oxbow("target", "add", "t", str(folder))
+        node.oxbow("target", "add", "t", str(folder), "--no-encrypt")
         for i, backup in enumerate(expected):
             node.oxbow("backup", "restore", f"{backup['volume']}@{backup['backup']}", f"v{i}", "--wait")
             found = hashlib.sha256(content_of(node, f"v{i}")).hexdigest()
@@ -786,7 +786,7 @@ def a_name_that_another_volume_was_backed_up_under_restores_nothing_unnoticed():
 
 def a_repeated_deletion_does_not_take_the_backup_of_a_volume_that_once_had_the_name():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         node.api.volume_create("db", MIB)
         node.api.snapshot_create("db", "early")
         node.oxbow("backup", "create", "db", "one", "--wait")

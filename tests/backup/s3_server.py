@@ -2,7 +2,7 @@
 
     with s3_running() as s3:
         url = s3.bucket()                            # s3://NAME, new and empty
-        oxbow("target", "add", "t", url, *s3.flags)  # --endpoint, --credentials-file, and --endpoint-ca with tls=True
+        oxbow("target", "add", "t", url, "--no-encrypt", *s3.flags)  # --endpoint, --credentials-file, and --endpoint-ca with tls=True
         s3.keys(url); s3.get(url, key); s3.put(url, key, data); s3.delete(url, key)
         with FaultyProxy(s3) as proxy:               # use proxy.flags instead
             proxy.fault = lambda method, path: SLOW_DOWN if method == "PUT" else None

@@ -81,6 +81,9 @@ def times_are_in_the_zone_and_mistakes_are_named():
                                        ("give one of", 2, *NEVER, "--snapshot", "--scrub"),
                                        ("needs a unit", 2, *NEVER, "--snapshot", "--keep-within", "30"),
                                        ("ambiguous", 2, *NEVER, "--snapshot", "--keep-within", "6m"),
+                                       ("ambiguous", 2, *NEVER, "--snapshot", "--keep-within", "2y5m7d"),
+                                       ("needs a unit", 2, *NEVER, "--snapshot", "--keep-within", "1e3"),
+                                       ("ambiguous", 2, *NEVER, "--snapshot", "--keep-points", "1m"),
                                        ("no replicas to compare", 1, *NEVER, "--scrub", "--volume", "db"),
                                        ("takes no retention", 1, *NEVER, "--scrub", "--keep-last", "1"),
                                        ("nowhere", 1, *NEVER, "--backup", "nowhere"),
@@ -102,7 +105,7 @@ def times_are_in_the_zone_and_mistakes_are_named():
 def backups_expire_and_a_failing_schedule_shows_in_status_and_metrics_until_it_recovers():
     with site() as node:
         db = Disk(node, "db", 4 * MIB).fill()
-        node.oxbow("target", "add", "t", f"file://{node.folder}")
+        node.oxbow("target", "add", "t", f"file://{node.folder}", "--no-encrypt")
         node.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--volume", "db", "--keep-last", "2")
         expect(metric(node, "oxbow_backup_last_success_timestamp_seconds", volume="p/db", target="t") == 0, "it never had one")
         db.back_up("s-20200101T000000Z")
@@ -145,7 +148,7 @@ def backups_expire_and_a_failing_schedule_shows_in_status_and_metrics_until_it_r
 def a_manual_backup_that_fails_shows_in_the_metrics_until_one_succeeds():
     with site() as node:
         db = Disk(node, "db", MIB).fill()
-        node.oxbow("target", "add", "t", f"file://{node.folder}")
+        node.oxbow("target", "add", "t", f"file://{node.folder}", "--no-encrypt")
         in_the_way = pathlib.Path(node.folder, "volumes", db.id, "packs")
         in_the_way.parent.mkdir(parents=True)
         in_the_way.touch()
@@ -206,7 +209,7 @@ def a_volume_that_takes_a_listed_volumes_name_is_told_how_to_join_the_schedule()
         node.cli("volume", "delete", "db", "--yes")
         pathlib.Path(directory, "image").write_bytes(b"x" * MIB)
         expect(mend_of("volume", "import", f"{directory}/image", "db") == mend, "import")
-        node.cli("target", "add", "t", f"{directory}/t")
+        node.cli("target", "add", "t", f"{directory}/t", "--no-encrypt")
         node.cli("backup", "create", "spare", "b", "--wait")
         node.cli("volume", "delete", "db", "--yes")
         expect(mend_of("backup", "restore", "spare", "db", "--wait") == mend, "restore")
@@ -235,7 +238,7 @@ def a_volume_that_takes_a_listed_volumes_name_is_told_how_to_join_the_schedule()
 
 def deleting_a_schedule_names_the_volumes_that_it_leaves_without_backups():
     with site() as node:
-        node.oxbow("target", "add", "t", node.folder)
+        node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         for name in "abcd":
             node.api.volume_create(name, MIB)
         for name, action, volumes in (("all", "--backup=t", "a,b,c,d"), ("other", "--backup=t", "a"), ("twin", "--backup=t", "a"),

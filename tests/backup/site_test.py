@@ -25,7 +25,7 @@ from harness import KIB, MIB, expect, wait_until  # noqa: E402
 def sites(program=harness.OXBOWD):
     with site("--node", "a", program=program) as a, site("--node", "b", program=program) as b:
         for node in (a, b):
-            node.oxbow("target", "add", "t", a.folder)
+            node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         yield a, b
 
 
@@ -264,8 +264,8 @@ def a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time(
 def a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so():
     with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
         url, proxy.refuses_conditions = s3.bucket(), True
-        a.oxbow("target", "add", "t", url, "--single-writer", *proxy.flags)
-        b.oxbow("target", "add", "t", url, *proxy.flags)
+        a.oxbow("target", "add", "t", url, "--no-encrypt", "--single-writer", *proxy.flags)
+        b.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         db = Disk(a, "db", 8 * MIB, replicas=1).fill()
         db.back_up("first")
         pair(db, b)
@@ -298,8 +298,8 @@ def a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so():
 def a_planned_move_loses_nothing_if_the_target_fails_after_the_plan():
     with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
         url = s3.bucket()
-        a.oxbow("target", "add", "t", url, *s3.flags)
-        b.oxbow("target", "add", "t", url, *proxy.flags)
+        a.oxbow("target", "add", "t", url, "--no-encrypt", *s3.flags)
+        b.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         db = Disk(a, "db", MIB, replicas=1).fill()
         db.back_up("first")
         pair(db, b)
@@ -316,8 +316,8 @@ def a_planned_move_loses_nothing_if_the_target_fails_after_the_plan():
 def writes_that_were_handed_over_are_kept_if_the_other_site_cannot_read_the_target():
     with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
         url = s3.bucket()
-        a.oxbow("target", "add", "t", url, *s3.flags)
-        b.oxbow("target", "add", "t", url, *proxy.flags)
+        a.oxbow("target", "add", "t", url, "--no-encrypt", *s3.flags)
+        b.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         disks = Disk(a, "db", MIB, replicas=1).fill(), Disk(a, "wal", MIB).fill()
         group_schedule(a)
         a.oxbow("schedule", "run", "s", "--wait")
@@ -413,8 +413,8 @@ def a_promotion_that_races_with_another_sites_is_a_failure():
         for chosen in ("db", "--all"):
             with s3_running() as s3, FaultyProxy(s3) as proxy, site("--node", "a") as a, site("--node", "b") as b:
                 url = s3.bucket()
-                a.oxbow("target", "add", "t", url, *s3.flags)
-                b.oxbow("target", "add", "t", url, *proxy.flags)
+                a.oxbow("target", "add", "t", url, "--no-encrypt", *s3.flags)
+                b.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
                 db = Disk(a, "db", MIB, replicas=1).fill()
                 db.back_up("first")
                 pair(db, b)

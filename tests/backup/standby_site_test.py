@@ -121,7 +121,7 @@ def deletions_discard_nothing_and_stay_as_a_person_left_them():
     with sites() as (a, b):
         says(b, "has no backups yet", *FOLLOW)
         b.oxbow("target", "remove", "t")
-        b.oxbow("target", "add", "t", a.folder)
+        b.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         expect(b.oxbow("target", "show", "t")["standby"] is None, "a target that was added again is followed")
         b.oxbow(*FOLLOW)
         a.oxbow("schedule", "create", "unwanted", *NEVER, "--snapshot", "--all-volumes")
@@ -306,7 +306,7 @@ def a_member_whose_deletion_never_reached_the_target_holds_nobody_back():
 def a_pool_without_room_is_a_condition_until_there_is_room():
     with site("--node", "a") as a, site("--node", "b", pool_bytes=64 * MIB) as b:
         for node in (a, b):
-            node.oxbow("target", "add", "t", a.folder)
+            node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         b.oxbow(*FOLLOW, "--replicas", "2", "--spread", "pool")
         small = backed_up(a, "small", replicas=1)
         until(lambda: "StandbyMissing" in conditions(b), "the condition")
@@ -326,7 +326,7 @@ def a_pool_without_room_is_a_condition_until_there_is_room():
 def schedules_pass_over_the_local_standbys_of_another_node():
     with site("--node", "a") as a, clusters.quick_cluster() as (_, nodes):
         for node in (a, nodes[0]):
-            node.oxbow("target", "add", "t", a.folder)
+            node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         db = Disk(a, "db", MIB).fill()
         a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes", "--keep-last", "2")
         a.oxbow("schedule", "run", "s", "--wait")
@@ -407,7 +407,7 @@ def a_missing_master_key_is_reported_with_the_commands_that_take_one():
 def a_restored_schedule_verifies_daily_unless_its_share_was_chosen():
     with site() as a, site() as b:
         for node in (a, b):
-            node.oxbow("target", "add", "t", a.folder)
+            node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         for name, more in (("usual", ()), ("three", ("--verify", "3")), ("five", ("--verify", "5"))):
             a.oxbow("schedule", "create", name, *NEVER, "--backup", "t", "--all-volumes", *more)
         backed_up(a, "db")
@@ -427,14 +427,14 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
         a.oxbow("notify", "add", "removed", f"http://127.0.0.1:{harness.free_port()}/", "--delay", "1h")
         a.oxbow("notify", "remove", "removed")
         token = a.oxbow("token", "create", "ci", "--role", "read")["token"]
-        a.oxbow("target", "add", "nas", b.folder)
+        a.oxbow("target", "add", "nas", b.folder, "--no-encrypt")
         db = Disk(a, "db", MIB, pool="p").fill()
         db.back_up("first", "--target", "t")
         stored = b"".join(path.read_bytes() for path in pathlib.Path(a.folder).rglob("*") if path.is_file())
         expect(b"rebuilds_max" in stored, "the search cannot see the target's content")
         expect(b"hook-secret" not in stored and token[-20:].encode() not in stored, "a secret is in the target")
 
-        c.oxbow("target", "add", "t", a.folder)
+        c.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         said = c.text(*ALL, "--yes", "--wait")
         expect(all(words in said for words in ("with 9 cluster settings", "notification channel chat", "tokens", "backup target nas"))
                and "removed" not in said and "single sign-on" not in said, said)

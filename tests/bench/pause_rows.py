@@ -79,7 +79,7 @@ class Site:
     def backup(self) -> None:
         name = f"t{next(self.numbers)}"  # a new target, so that everything is sent
         os.mkdir(f"{self.targets}/{name}")
-        self.node.oxbow("target", "add", name, f"file://{self.targets}/{name}")
+        self.node.oxbow("target", "add", name, f"file://{self.targets}/{name}", "--no-encrypt")
         with self.timed():
             self.node.oxbow("backup", "create", "other", name, "--target", name, "--no-keep-snapshot", "--wait")
         self.node.oxbow("target", "remove", name, "--yes")

@@ -40,7 +40,7 @@ def commits(node: Any, name: str, seconds: int, *more: str) -> dict[str, Any]:
 def target_added(node: Any, s3: Any, url: str) -> Iterator[Any]:
     with s3_server.FaultyProxy(s3) as proxy:
         proxy.fault = lambda _method, _path: time.sleep(DISTANCE_S)
-        node.oxbow("target", "add", "t", url, *proxy.flags)
+        node.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         yield proxy
 
 

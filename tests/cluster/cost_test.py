@@ -65,7 +65,7 @@ def reads_of_a_used_volume_take_few_requests():
                 client.flush()
             if number == len(pages):
                 primary.api.snapshot_create("db", "noon")
-        primary.cli("target", "add", "folder", f"file://{directory}/backups")
+        primary.cli("target", "add", "folder", f"file://{directory}/backups", "--no-encrypt")
 
         def requests():
             """With those that the kernel has merged."""

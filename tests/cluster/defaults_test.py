@@ -57,7 +57,7 @@ def volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster():
         first.cli("volume", "create", "huge", "--size", "1T")
         expect(not first.api.volume("local")["mirror"] and not first.api.volume("huge")["mirror"], "they are not local")
         first.cli("volume", "delete", "huge", "--yes")
-        first.cli("target", "add", "t", f"{directory}/t")
+        first.cli("target", "add", "t", f"{directory}/t", "--no-encrypt")
         for name in ("db", "bold"):
             first.cli("backup", "create", name, "b", "--wait")
             first.cli("backup", "restore", name, f"{name}-restored", "--wait")

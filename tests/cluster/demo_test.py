@@ -144,7 +144,7 @@ def the_printed_steps_work_for_a_user_who_is_not_root_in_a_long_path():
             demo.shell(wait)
             wait_until(lambda: demo.shell("scripts/demo oxbow status --check >/dev/null 2>&1; echo $?") == "0\n",
                        "clean `status --check` after the repair", 60, every_s=0.5)
-            demo.run('oxbow target add nas "$PWD/var/nas"')
+            demo.run('oxbow target add nas "$PWD/var/nas" --no-encrypt')
             demo.run("oxbow schedule create daily --cron '0 0 29 2 *' --backup nas --all-volumes")
             demo.wait_on_terminal("oxbow status", "To make it now: oxbow schedule run daily")
             shutil.rmtree(root / "var/nas")

@@ -204,7 +204,7 @@ def machines_join_with_one_command_each(etcd):
         expect("its own replicated volumes" in third.cli("cluster", "join", stdin=ticket, status=1).stderr, "it joined, and left a volume behind")
         expect(third.cli("volume", "list", "-q").stdout.strip() == "own", "a refusal cost it its records")
         third.cli("volume", "delete", "own", "-y")
-        third.cli("target", "add", "own", f"{third.directory}/backups")
+        third.cli("target", "add", "own", f"{third.directory}/backups", "--no-encrypt")
         wait_until(lambda: "its own backup targets" in third.cli("cluster", "join", stdin=ticket, status=1).stderr, "a refusal that names the targets")
         wait_until(lambda: "house" not in third.cli("cluster", "status").stdout, "the node out of the cluster")
         no_secret_is_told(nodes, ticket)

@@ -169,7 +169,7 @@ def a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use():
 def clients_whose_node_was_frozen_during_a_revert_or_a_restore_get_errors():
     with volume() as (directory, (primary, _, node)):
         clients = {}
-        primary.oxbow("target", "add", "t", f"file://{directory}/target")
+        primary.oxbow("target", "add", "t", f"file://{directory}/target", "--no-encrypt")
         for name in ("reverted", "restored", "db"):
             if name != "db":
                 primary.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": MIB, "copies": "p0,p1"})

@@ -56,7 +56,7 @@ def every_way_to_a_volume_larger_than_its_pool_warns():
             image.write(b"x" * 4096)
         warns(node, f"volume import {directory}/image image-FORM --size 70M --replicas 3", large, "LargerThanPool")
         os.mkdir(f"{directory}/backups")
-        node.oxbow("target", "add", "t", f"{directory}/backups")
+        node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
         node.oxbow("backup", "create", "new-text", "b", "--wait")
         warns(node, "backup restore new-text@b restored-FORM --wait", large, "LargerThanPool")
         for form in FORMS:
@@ -124,7 +124,7 @@ def clones_and_restores_at_once_are_placed_as_in_turn():
         node.oxbow("volume", "create", "db", "--size", "1M", "--replicas", "3")
         node.oxbow("snapshot", "create", "db", "s")
         os.mkdir(f"{directory}/backups")
-        node.oxbow("target", "add", "t", f"{directory}/backups")
+        node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
         node.oxbow("backup", "create", "db", "b", "--wait")
 
         def counts_become(wanted):

@@ -66,7 +66,7 @@ def writes_wait_for_the_minimum_and_say_so():
         expect("more than the replica count, 1" in primary.text("volume", "set", "db", "--replicas", "1", status=None),
                "it was not refused")
 
-        primary.oxbow("target", "add", "t", os.path.join(primary.directory, "backups"))
+        primary.oxbow("target", "add", "t", os.path.join(primary.directory, "backups"), "--no-encrypt")
         primary.oxbow("backup", "create", "db", "first", "--wait")
         primary.oxbow("backup", "restore", "db", "again", "--wait")
         expect(clusters.mirror_of(primary, "again")["min_in_sync"] == 2, "a restore drops the minimum")

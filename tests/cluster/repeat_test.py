@@ -86,7 +86,7 @@ def a_repeat_says_what_is_true_and_undoes_nothing():
             node.refuses("imported from another image", *command[:2], other, *command[3:])
 
         node.cli("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db2", "--volume", "local")
-        node.cli("target", "add", "t", os.path.join(node.directory, "target"))
+        node.cli("target", "add", "t", os.path.join(node.directory, "target"), "--no-encrypt")
         node.cli("backup", "create", "db2", "one", "--wait")
         node.cli("volume", "rename", "db2", "db3")
         restore = ("backup", "restore", "db2@one", "db2", "--wait", "--id", new_id())
@@ -130,7 +130,7 @@ def what_the_last_release_has_made_is_asked_for_again():
         node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
         script = volume_script(node) + [(*command, "--id", new_id()) for command in (
             ("volume", "revert", "db@s", "--yes"),
-            ("snapshot", "create-group", "g", "db", "local"), ("target", "add", "t", f"{directory}/t"),
+            ("snapshot", "create-group", "g", "db", "local"), ("target", "add", "t", f"{directory}/t", "--no-encrypt"),
             ("backup", "create", "db", "one", "--wait"), ("backup", "restore", "db@one", "restored", "--wait"),
             ("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db"))]
         run(node, script)

@@ -243,7 +243,7 @@ def rebalancing_does_not_wait_for_such_a_removal():
 def a_backup_warns_of_replicas_that_differ():
     with cluster(options=("--no-checksums",)) as (directory, nodes):
         differing_volume_make(nodes)
-        nodes[0].cli("target", "add", "t", f"{directory}/t")
+        nodes[0].cli("target", "add", "t", f"{directory}/t", "--no-encrypt")
         expect("differ" not in nodes[0].text("backup", "create", "db", "before", "--wait"), "a warning before any scrub")
         expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
         said = nodes[0].text("backup", "create", "db", "after", "--wait")

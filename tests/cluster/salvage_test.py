@@ -152,7 +152,7 @@ def a_salvage_that_is_refused_cuts_nobody_off():
 
 def a_revert_and_a_restore_revoke_the_lease_of_a_host_that_is_cut_off():
     with lease_test.three_nodes(fail_over_s=2) as (directory, (primary, other, _)):
-        primary.oxbow("target", "add", "t", f"file://{directory}/target")
+        primary.oxbow("target", "add", "t", f"file://{directory}/target", "--no-encrypt")
         primary.oxbow("backup", "create", "db", "b", "--wait")
         primary.oxbow("snapshot", "create", "db", "s")
         for words in (("volume", "revert", "db@s"), ("backup", "restore", "db@b", "--into", "db", "--wait")):

@@ -174,9 +174,10 @@ def a_revert_is_undone_in_place():
 
 def deletions_and_settings_say_what_they_affect():
     with clusters.cluster(alive=True) as (directory, (first, _, last)):
-        expect("means 7 seconds" in (said := first.text("cluster", "set", "--trash-for", "7")), said)
+        for wanted, period in (("needs a unit", "7"), ("ambiguous", "1m")):
+            first.refuses(wanted, "cluster", "set", "--trash-for", period)
         expect("warning" not in (said := first.text("cluster", "set", "--trash-for", "7d")), said)
-        first.cli("target", "add", "t", os.path.join(directory, "target"))
+        first.cli("target", "add", "t", os.path.join(directory, "target"), "--no-encrypt")
         for name in PLACES:
             make(first, name)
             expect("unprotect" in (said := first.text("volume", "label", name, "deletion/protected=no")), said)

@@ -108,7 +108,7 @@ def a_cap_stops_users_groups_and_schedules_but_no_backup_restore_or_rebuild():
         node.cli("replica", "add", "db", "c", "--wait")
         node.cli("volume", "export", "db", os.path.join(directory, "image"))
         os.mkdir(os.path.join(directory, "vault"))
-        node.cli("target", "add", "vault", f"file://{directory}/vault")
+        node.cli("target", "add", "vault", f"file://{directory}/vault", "--no-encrypt")
         node.cli("backup", "create", "db", "one", "--wait")
         node.cli("backup", "restore", "db@one", "--into", "db", "--yes", "--wait")
         node.kill()

@@ -224,7 +224,7 @@ def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
 def unverified_writes_survive_a_backup_and_the_conversion_of_a_clone():
     with local_volume() as (daemon, pool):
         daemon.oxbow("cluster", "set", "--scrub-every", "never")
-        daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups")
+        daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups", "--no-encrypt")
 
         def leave_unverified():
             with daemon.connected("db") as handle:
@@ -341,7 +341,7 @@ def a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_acc
 
 def a_backup_stores_no_damaged_block():
     with local_volume() as (daemon, pool):
-        daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups")
+        daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups", "--no-encrypt")
         daemon.oxbow("backup", "create", "db", "whole", "--wait")
         with daemon.connected("db") as handle:
             handle.pwrite(block(99), 7 * BLOCK)

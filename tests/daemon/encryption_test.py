@@ -392,7 +392,7 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
         disk = Disk(node, size_bytes=2 * MIB, encrypted=True)
         content = bytearray(marked(b"secret", MIB) + bytes(MIB))
         write(node, "db", content[:MIB])
-        node.oxbow("target", "add", "open", f"file://{node.directory}/open")
+        node.oxbow("target", "add", "open", f"file://{node.directory}/open", "--no-encrypt")
         refused(node, "target open is not", "backup", "create", "db", "one")
         nightly = ("schedule", "create", "nightly", "--cron", "0 2 * * *", "--backup", "open")
         refused(node, "target open is not", *nightly, "--volume", "db")
@@ -451,7 +451,7 @@ def backups_need_an_encrypted_target_and_every_kind_of_restore_encrypts_again():
 
 def a_repeated_restore_that_adds_or_drops_encryption_is_refused():
     with node_running() as node:
-        node.oxbow("target", "add", "open", f"file://{node.directory}/open")
+        node.oxbow("target", "add", "open", f"file://{node.directory}/open", "--no-encrypt")
         Disk(node, size_bytes=MIB).back_up("one")
         volume_id = harness.new_id()
         restore = ("backup", "restore", "db@one", "copy", "--id", volume_id, "--wait")

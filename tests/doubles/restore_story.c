@@ -26,7 +26,7 @@ void backup_make(uint32_t version)
 {
 	char id[UUID_TEXT_LEN + 1];
 	if (version == 0) {
-		must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+		must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 		must("POST", "/v1/volumes",
 		     "{\"name\":\"src\",\"size_bytes\":4096,\"node\":\"c\",\"copies\":\"c\"}");
 	}

@@ -358,7 +358,7 @@ void volume_remove(const char *name)
 
 void target_add(void)
 {
-	request("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	request("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 }
 
 static _Alignas(RT_IO_ALIGN) uint8_t written[16][BLOCK_BYTES];

@@ -115,7 +115,7 @@ class World:
                 self.standby_create(volume)
         for name, cron, *action in (("snap", "*", "--snapshot", "--keep-last", "3"),
                                     ("save", "*", "--backup", "offsite", "--keep-last", "4", "--verify", "25%",
-                                     "--every", "5s", "--keep-points", "5m"),
+                                     "--every", "5s", "--keep-points", "5min"),
                                     ("scrub", "*/3", "--scrub")):
             self.oxbow("schedule", "create", name, "--cron", f"{cron} * * * *", "--label", "protect=yes", *action)
 

@@ -63,8 +63,8 @@ def the_values_become_targets_and_schedules_and_follow_changes():
         longhorns = {k.strip().upper(): v.strip() + "\n" for k, _, v in (line.partition("=") for line in keys.splitlines()) if v}
         secrets = {"keys": {**longhorns, "AWS_ENDPOINTS": endpoint}, "velero": {"cloud": keys}, "phrase": {"passphrase": PASSPHRASE}}
         values = {"backups": {"targets": [{"name": "a", "url": s3.bucket(), "credentialsSecret": "keys", "passphraseSecret": "phrase"},
-                                          {"name": "b", "url": s3.bucket(), "endpoint": endpoint, "credentialsSecret": "velero"},
-                                          {"name": "nas", "url": f"file://{node.folder}"}]},
+                                          {"name": "b", "url": s3.bucket(), "endpoint": endpoint, "credentialsSecret": "velero", "encrypt": False},
+                                          {"name": "nas", "url": f"file://{node.folder}", "encrypt": False}]},
                   "schedules": [{**NIGHTLY, "target": "a", "timeZone": "Europe/Berlin", "selector": "tier=gold, !old",
                                  "bytesPerSecond": 50000000, "group": True, "every": "1m",
                                  "keep": {"daily": 7, "within": "36h", "points": "1w"}},
@@ -143,7 +143,7 @@ def the_values_become_notification_channels_and_follow_their_secrets():
 
 def a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it():
     with site() as node:
-        values = {"backups": {"targets": [{"name": "nas", "url": f"file://{node.folder}"}]}}
+        values = {"backups": {"targets": [{"name": "nas", "url": f"file://{node.folder}", "encrypt": False}]}}
         expect("waiting for this node's storage pod" in applied(node, values, {}, status=1, is_rolled_out=False), "it does not say why")
         expect(not node.oxbow("target", "list")["targets"], "it was added")
         applied(node, values, {})
@@ -152,7 +152,7 @@ def a_folder_becomes_a_target_only_when_the_storage_pod_has_mounted_it():
 
 def one_value_keeps_standbys_of_another_clusters_claims():
     with site("--node", "a") as there, site("--node", "b") as node:
-        values = {"backups": {"targets": [{"name": "offsite", "url": f"file://{there.folder}"}]},
+        values = {"backups": {"targets": [{"name": "offsite", "url": f"file://{there.folder}", "encrypt": False}]},
                   "schedules": [{**NIGHTLY, "allVolumes": True}]}
         applied(there, values, {})
         there.oxbow("cluster", "set", "--max-rebuilds", "3")
@@ -208,6 +208,7 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
                          ({"restore": {"before": "2026-01-31T08:00:00Z"}}, "needs restore.fromTarget"),
                          ({"restore": {"fromTarget": "t", "before": "2026-02-31T08:00:00Z"}}, "day out of range"),
                          ({"restore": {"fromTarget": "t", "except": ["db"]}}, "except"),
+                         ({"backups": {"targets": [{**TARGET, "encrypt": False, "passphraseSecret": "p"}]}}, "either"),
                          ({"backups": {"targets": [{**TARGET, "url": "nfs://server:/x"}]}}, "url"),
                          ({"backups": {"targets": [{**TARGET, "url": "file:///var/lib/oxbow/x"}]}}, "belongs to"),
                          ({"backups": {"targets": [TARGET]}, "schedules": [NIGHTLY],

@@ -134,7 +134,7 @@ def a_backup_outlives_its_volume_and_its_cluster_and_is_restored_larger_in_anoth
 
 def an_instant_restore_is_handed_out_while_it_is_still_being_filled():
     with lone_driver() as (node, it):
-        node.oxbow("target", "add", "t", f"file://{node.folder}")
+        node.oxbow("target", "add", "t", f"file://{node.folder}", "--no-encrypt")
         volume = create(it, "pvc-1", SIZE, how=DISK)
         data, handle = filled(node, "pvc-1"), when_ready(it, snapshot_request(volume, "s")).snapshot_id
         node.oxbow("job", "throttle", "4K")
@@ -148,7 +148,7 @@ def an_instant_restore_is_handed_out_while_it_is_still_being_filled():
 
 def backups_are_paged_cancelled_and_deleted_and_mistakes_have_the_specified_codes():
     with lone_driver() as (node, it):
-        node.oxbow("target", "add", "t", f"file://{node.folder}")
+        node.oxbow("target", "add", "t", f"file://{node.folder}", "--no-encrypt")
         volume, second = create(it, "pvc-1", SIZE, how=DISK), create(it, "pvc-2", SIZE, how=DISK)
         filled(node, "pvc-1")
         request = snapshot_request(volume, "a näme")
@@ -203,7 +203,7 @@ def a_missing_key_and_a_target_that_is_away_are_named_in_the_terms_of_a_claim():
             code, said = it.refused(it.controller, "CreateVolume", **from_handle(handle))
             expect("StorageClass with master_key_secret" in said and "--no-encrypt" not in said, f"{code}: {said}")
 
-            node.oxbow("target", "add", "other", f"file://{directory}/other")
+            node.oxbow("target", "add", "other", f"file://{directory}/other", "--no-encrypt")
             os.rename(node.folder, f"{node.folder}.away")
             node.restart()
             code, said = it.refused(it.controller, "ListSnapshots")

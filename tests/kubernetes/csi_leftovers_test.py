@@ -57,7 +57,7 @@ def a_snapshot_fits_a_claim_like_its_own():
 def only_a_persons_snapshot_keeps_a_deleted_volume_and_the_status_lists_it():
     with lone_driver() as (node, it):
         node.oxbow("cluster", "set", "--trash-for", "1d")
-        node.oxbow("target", "add", "t", f"file://{node.folder}")
+        node.oxbow("target", "add", "t", f"file://{node.folder}", "--no-encrypt")
         ids = volumes_make(it, "restored", "scheduled", "kept")
         node.oxbow("backup", "create", "restored", "b", "--wait")
         node.oxbow("backup", "restore", "restored@b", "--into=restored", "--wait", "--yes")
@@ -113,7 +113,7 @@ def a_group_of_backups_is_of_its_first_call_and_leaves_nothing_in_the_pools():
         ids = volumes_make(it, "db", "wal")
         request = {"name": "monday", "source_volume_ids": ids, "parameters": pairs(target="t")}
         expect_refusal("FAILED_PRECONDITION", group_call, it, "Create", **request)
-        node.oxbow("target", "add", "t", f"file://{node.folder}")
+        node.oxbow("target", "add", "t", f"file://{node.folder}", "--no-encrypt")
         data = [filled(node, name) for name in ("db", "wal")]
         node.oxbow("job", "throttle", "64K")
         expect_refusal("ABORTED", group_call, it, "Create", **request)
@@ -149,7 +149,7 @@ def a_group_of_backups_is_of_its_first_call_and_leaves_nothing_in_the_pools():
 def a_backup_lists_its_data_and_says_why_it_has_no_changed_blocks():
     with lone_driver() as (node, it):
         (db,) = volumes_make(it, "db")
-        node.oxbow("target", "add", "t", f"file://{node.folder}")
+        node.oxbow("target", "add", "t", f"file://{node.folder}", "--no-encrypt")
         client = node.nbd_client("db")
         for at in (0, 16 * MIB):
             client.pwrite(b"x" * MIB, at)

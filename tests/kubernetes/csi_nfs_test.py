@@ -519,7 +519,7 @@ def it_grows_and_its_snapshots_and_clones_have_the_same_files_in_every_access_mo
 
     snapshot = b.controller("CreateSnapshot", name="s", source_volume_id=volume.volume_id).snapshot
     until(lambda: not a.run(f"grep csi.frozen $OUT/csi.log | grep {volume.volume_id}")[0], "freeze on the server's node")
-    b.daemon.oxbow("target", "add", "t", f"file://{b.directory}/target")
+    b.daemon.oxbow("target", "add", "t", f"file://{b.directory}/target", "--no-encrypt")
     request = {"name": "backup", "source_volume_id": volume.volume_id, "parameters": pairs(target="t")}
     backup = until(lambda: (s := b.controller("CreateSnapshot", **request).snapshot).ready_to_use and s, "backup")
     all_leave((a, b), pods)

@@ -89,7 +89,7 @@ def cluster(folder, *options):
     with lone_driver() as (node, driver):
         it = Cluster(node, driver)
         if folder:
-            node.oxbow("target", "add", "t", f"file://{folder}")
+            node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
         if options:
             it.driver_restart(*options)
         yield it
@@ -235,7 +235,7 @@ def claims_that_other_programs_make_up_wait_for_no_target_and_give_up_no_backup(
                 expect(it.claim(claim) == EMPTY, claim)
             for claim in ("velero/minio-cache", "shop/monday-x7k2p", "vm/prime-numbers"):
                 it.expect_pending(claim, "not found")
-            it.node.oxbow("target", "add", "t", f"file://{folder}")
+            it.node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
             for claim in (prime, "vm/disk"):  # as the operator does, before and after CDI has bound the volume anew
                 it.node.api.call("PUT", f"/v1/volumes/{it.id_of(prime)}/claim", {"claim": claim})
             it.attach(prime)
@@ -257,7 +257,7 @@ def a_claim_waits_for_a_volume_that_has_survived_the_metastore():
         it.node.process = it.node.spawn()
         wait_until(lambda: old in (plan := it.node.oxbow("cluster", "rebuild-meta", check=False)).stdout + plan.stderr,
                    "the replicas", 60, 0.2)
-        it.node.oxbow("target", "add", "t", f"file://{folder}")
+        it.node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
         it.driver_restart(ON)
         it.expect_pending("shop/db", "is not recovered yet")
         wait_until(lambda: it.node.oxbow("cluster", "rebuild-meta", "--yes", check=False) and len(it.node.api.volumes()) == 2,
@@ -366,10 +366,10 @@ def a_claim_waits_while_its_target_is_missing_empty_or_damaged():
             volume = folder / "volumes" / it.id_of("shop/db")
         with cluster(None, ON) as it:
             it.expect_pending("shop/db", "not found")
-            it.node.oxbow("target", "add", "t", f"file://{directory}/not-mounted")
+            it.node.oxbow("target", "add", "t", f"file://{directory}/not-mounted", "--no-encrypt")
             it.expect_pending("shop/db", "no backups at all")
             it.node.oxbow("target", "remove", "t")
-            it.node.oxbow("target", "add", "t", f"file://{folder}")
+            it.node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
             good = folder.rename(f"{directory}/good")
             folder.mkdir()
             it.expect_pending("shop/db", "mounted")
@@ -541,7 +541,7 @@ def forty_claims_and_their_retries_share_the_reading_of_a_longhorn_target():
             longhorns(folder, claim, b"XFSB")
         for path in pathlib.Path(folder).rglob("*.*"):
             s3.put(url, str(path.relative_to(folder)), path.read_bytes())
-        it.node.oxbow("target", "add", "t", url, *proxy.flags)
+        it.node.oxbow("target", "add", "t", url, "--no-encrypt", *proxy.flags)
         proxy.requests.clear()
         began = time.monotonic()
         with concurrent.futures.ThreadPoolExecutor(8) as pool:

@@ -99,7 +99,7 @@ def a_group_of_other_nodes_volumes_is_backed_up_and_another_expires_one_by_one()
     import grpc
     with cluster_and_driver() as (nodes, it):
         ids = [clusters.volume_make(node, name=f"v{node.index}", size_bytes=SIZE) for node in nodes[1:]]
-        nodes[0].oxbow("target", "add", "t", f"file://{nodes[0].directory}/backups")
+        nodes[0].oxbow("target", "add", "t", f"file://{nodes[0].directory}/backups", "--no-encrypt")
         for node in nodes[1:]:
             clusters.wait_known(nodes[0], f"v{node.index}")
 

@@ -28,7 +28,7 @@ def hidden_volumes_that_nothing_needs_go_to_the_trash_and_no_others():
         it.start()
         w.stack.callback(it.kill)
         node.oxbow("cluster", "set", "--trash-for", "0")
-        node.oxbow("target", "add", "t", f"file://{w.directory}/backups")
+        node.oxbow("target", "add", "t", f"file://{w.directory}/backups", "--no-encrypt")
 
         def names():
             return {v["name"] for v in node.api.volumes()}

@@ -295,7 +295,7 @@ def a_claim_is_rolled_back_and_restored(world):
             expect(app.pod_uid() != uid, "the pod was not restarted")
             app.expect_tidy()
 
-        daemon.cli("target", "add", "t", f"file://{daemon.folder}")
+        daemon.cli("target", "add", "t", f"file://{daemon.folder}", "--no-encrypt")
         for pattern in (1, 2):
             daemon.qemu_io(name, f"write -P {pattern} 0 1M")
             snapshot = daemon.api.snapshot_create(name, f"s{pattern}")
@@ -380,7 +380,7 @@ class Group:
         expect_in(self.world.plugin(*words, "-y", status=1, kills=bool) or "it changed something", text)
 
     def schedule(self):
-        self.daemon.cli("target", "add", self.name, f"file://{self.daemon.folder}-{self.name}")
+        self.daemon.cli("target", "add", self.name, f"file://{self.daemon.folder}-{self.name}", "--no-encrypt")
         self.daemon.cli("schedule", "create", self.name, "--cron=@yearly", f"--backup={self.name}", "--group", "--keep-last=9",
                         *(f"--volume={volume}" for volume in self.volumes))
 
@@ -475,7 +475,7 @@ def claims_are_restored_to_a_time(world):
                 wait_until(lambda moment=moment: reached(moment), "a restore point", 120, 0.5)
             return moment
 
-        world.daemon.cli("target", "add", group.name, f"file://{world.daemon.folder}-{group.name}")
+        world.daemon.cli("target", "add", group.name, f"file://{world.daemon.folder}-{group.name}", "--no-encrypt")
         world.daemon.cli("schedule", "create", group.name, "--cron=@yearly", f"--backup={group.name}", "--every=5s",
                          *(f"--volume={volume}" for volume in group.volumes))
         wait_until(lambda: all(lasts()), "the first backups", 60, 0.1)

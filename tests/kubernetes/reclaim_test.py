@@ -161,7 +161,7 @@ def a_claim_gets_its_own_volume_unless_a_persistent_volume_names_it():
 def an_empty_claim_hears_where_its_data_is_and_the_plugin_brings_it_back():
     with site() as it, harness.scratch_dir() as folder:
         old = {claim: it.filled(claim) for claim in ("shop/bound", "shop/later", "shop/former", "shop/backup", "shop/trash")}
-        it.node.oxbow("target", "add", "t", f"file://{folder}")
+        it.node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
         it.node.oxbow("backup", "create", "shop/backup", "monday", "--wait")
         it.delete("shop/backup", "Delete")
         it.node.oxbow("target", "remove", "t")
@@ -175,7 +175,7 @@ def an_empty_claim_hears_where_its_data_is_and_the_plugin_brings_it_back():
         it.event_wait("shop/bound", "kubectl oxbow reclaim shop/bound")
         wait(lambda: "shop/bound" in it.server.kubectl("get", "oxbowvolumes", "-ojsonpath={..formerClaim}"), "the former claim in kubectl")
         it.event_wait("shop/trash", "kubectl oxbow volume undelete")
-        it.node.oxbow("target", "add", "t", f"file://{folder}")
+        it.node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
         it.event_wait("shop/backup", f"kubectl oxbow restore shop/backup {old['shop/backup']}@monday --target t")
         expect("started empty" not in it.events("shop/new"), it.events("shop/new"))
         it.bound("shop/former")

@@ -237,7 +237,7 @@ def velero_expire(w, handle):
 def velero_expires_the_members_one_by_one_and_nothing_is_left():
     w = world()
     group_make(w)
-    w.nodes[0].oxbow("target", "add", "t", f"file://{w.root}/backups")
+    w.nodes[0].oxbow("target", "add", "t", f"file://{w.root}/backups", "--no-encrypt")
     w.apply(GROUP_API, "VolumeGroupSnapshotClass", "oxbow-backup", driver=DRIVER, deletionPolicy="Retain", parameters={"target": "t"})
     for group_class in ("oxbow", "oxbow-backup"):
         handles = velero_back_up(w, f"velero-{group_class}", group_class)
@@ -291,7 +291,7 @@ def claims_wait_for_their_standbys_which_move_on_and_return():
         claims = [f"default/{name}" for name in names]
         data = [first.claim(claim) and first.back_up(claim) for claim in claims]
         ids = [first.id_of(claim) for claim in claims]
-        here.oxbow("target", "add", "sites", f"file://{folder}")
+        here.oxbow("target", "add", "sites", f"file://{folder}", "--no-encrypt")
         for volume_id, claim in zip(ids, claims, strict=True):
             here.oxbow("backup", "restore", volume_id, first.volumes[claim], "--target=sites", "--standby", "--keep-id", "--wait")
         volumes = [w.claim_make(name, size="2Mi") for name in names]

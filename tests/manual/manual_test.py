@@ -293,7 +293,7 @@ def the_guide_for_a_second_site_shows_what_its_commands_print():
         a, b = nodes.values()
         for node in (a, b):
             node.run(blocks(section("docs/hosts.md", "One node"), "sh")[0].partition("oxbow volume create")[0])
-            node.run("oxbow target add offsite $MANUAL_SITE/backups")
+            node.run("oxbow target add offsite $MANUAL_SITE/backups --no-encrypt")
         for name, mib in (("db", 64), ("wal", 16)):
             a.run(f"oxbow volume create {name} --size 10G --replicas 1")
             write(name, mib, 1)

@@ -326,7 +326,7 @@ def the_metrics_say_whether_the_last_backup_failed_whatever_the_clock_said_befor
         folder = f"{path}.target"
         os.mkdir(folder)
         clock_set(daemon, DECADE_S)
-        daemon.cli("target", "add", "t", f"file://{folder}")
+        daemon.cli("target", "add", "t", f"file://{folder}", "--no-encrypt")
         back_up("a", False)
         clock_set(daemon, 0)
         back_up("b", True)
@@ -340,7 +340,7 @@ def a_standby_follows_again_once_a_backup_from_the_future_is_deleted():
 
     with checksum_test.local_volume() as (daemon, path):
         os.mkdir(f"{path}.target")
-        daemon.cli("target", "add", "t", f"file://{path}.target")
+        daemon.cli("target", "add", "t", f"file://{path}.target", "--no-encrypt")
         back_up("a")
         clock_set(daemon, DECADE_S)
         back_up("b")

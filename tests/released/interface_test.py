@@ -150,6 +150,8 @@ def session_facts(root):
     node, facts, metrics = nodes[0], set(), set()
     for step in re.split(r"; |\n", SESSION):
         words = step.replace("ROOT", root).split()
+        if words[:2] == ["target", "add"] and "--no-encrypt" in run("oxbow", *words[:2], "--help").stdout:
+            words.append("--no-encrypt")
         if step == "WRITE":
             for export in ("one", "p0/one", "db"):
                 handle = until(lambda: node.open(export), f"NBD export {export}")

@@ -89,7 +89,7 @@ static void story_begin(void)
 	content_set(&story.now, 0, 240, 1);
 	volume_make(240 * POOL_BLOCK_BYTES);
 	objects_memory_faults(scenario.store)->ignores_conditions = is_single_writer;
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"" URL "\"%s}",
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"" URL "\",\"encrypt\":false%s}",
 	     is_single_writer ? ",\"is_single_writer\":true" : "");
 	EXPECT(js_true(js_get(scenario.json, "is_single_writer")) == is_single_writer);
 	content_write("v", &story.now);
@@ -322,7 +322,7 @@ TEST(a_backup_is_whole_if_the_last_snapshot_or_backup_is_deleted_before_or_meanw
 static void lagging_plot(void)
 {
 	static const char second_target[] =
-		"{\"name\":\"u\",\"id\":\"" ID(3) "\",\"url\":\"s3://bucket/other\"}";
+		"{\"name\":\"u\",\"id\":\"" ID(3) "\",\"url\":\"s3://bucket/other\",\"encrypt\":false}";
 	struct machine *c = &w.machines[2];
 	story_begin();
 	fault_inject(NO_METASTORE, c);

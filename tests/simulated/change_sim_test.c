@@ -300,7 +300,7 @@ static void cancel_plot(void)
 	struct machine *primary = &w.machines[0];
 	const bool is_revert = w.seed % 3 == 0;
 	volume_make(MiB, w.seed % 3 == 2 ? "\"pool\":\"a\"" : ON_ALL_POOLS);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(4) "\"}");
 	AWAIT(shows("/v1/jobs/" ID(4), "\"state\":\"done\""));
 	fill("v", TODAY);
@@ -442,7 +442,7 @@ TEST(an_undo_that_lacks_space_keeps_both_contents_and_can_be_tried_again)
 static void repeated_backup_plot(void)
 {
 	volume_make(MiB, ON_ALL_POOLS);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	fiber_sleep(30 * NS_PER_S); /* so that the job is the next change */
 	const uint64_t revision = meta_memory_revision(w.store) + 1;
 	must("POST", VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(4) "\"}");
@@ -540,7 +540,7 @@ static void repeats_plot(void)
 static void prompt_repeat_plot(void)
 {
 	volume_make(MiB, ON_ALL_POOLS);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(4) "\"}");
 	AWAIT(shows("/v1/jobs/" ID(4), "\"state\":\"done\""));
 	for (unsigned i = 5; i < 8; i++)

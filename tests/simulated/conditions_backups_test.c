@@ -224,7 +224,8 @@ WATCHED(a_backup_by_a_copy_of_the_cluster_is_told, ALONE)
 	world_other_start();
 	AWAIT(call(&w.other, "POST", "/v1/volumes",
 		   "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":1048576,\"pool\":\"other\"}") == 201);
-	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") == 201);
 	AWAIT(call(&w.other, "POST", VOLUME "/backups", "{\"name\":\"theirs\"}") / 100 == 2);
 	AWAIT(shows("/v1/backups/v@theirs", "\"state\":\"complete\""));
 	backup_make("two");
@@ -238,7 +239,8 @@ WATCHED(a_volume_that_another_cluster_has_taken_over_is_told_within_a_minute_of_
 	volume_and_target_make();
 	backup_make("one");
 	world_other_start();
-	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") == 201);
 	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
 		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
 	machine_kill(A, 0);
@@ -263,7 +265,8 @@ WATCHED(a_hand_over_that_the_other_cluster_has_passed_over_is_told, ALONE)
 	volume_and_target_make();
 	backup_make("one");
 	world_other_start();
-	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") == 201);
 	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
 		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
 	AWAIT(call(A, "POST", VOLUME "/demote", "%s", "") == 200 && *replied("ended"));
@@ -295,9 +298,10 @@ WATCHED(a_volume_without_a_standby_and_a_standby_without_a_volume_are_told, ALON
 	world_other_start();
 	AWAIT(call(&w.other, "POST", "/v1/volumes",
 		   "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":1048576,\"pool\":\"other\"}") == 201);
-	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") == 201);
 	AWAIT(call(&w.other, "POST", VOLUME "/backups", "{\"name\":\"theirs\"}") / 100 == 2);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("PUT", "/v1/targets/t/standby", "{\"interval_s\":2,\"replicas\":2}");
 	condition_begins("StandbyMissing");
 	must("PUT", "/v1/targets/t/standby", "{\"interval_s\":2}");

@@ -200,7 +200,8 @@ TEST(a_metastore_that_is_restored_while_both_keys_are_present_does_not_undo_a_ro
 
 static void target_restore_plot(void)
 {
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/t\",\"credentials\":\"%s\"}",
+	must("POST", "/v1/targets",
+	     "{\"name\":\"t\",\"url\":\"s3://bucket/t\",\"encrypt\":false,\"credentials\":\"%s\"}",
 	     "AWS_ACCESS_KEY_ID=a\\nAWS_SECRET_ACCESS_KEY=b");
 	AWAIT(shows("/v1/master-keys", "\"targets\":[\"t\"]"));
 	const uint64_t revision = meta_memory_revision(w.store);

@@ -422,7 +422,7 @@ WATCHED(a_target_that_hangs_stops_no_points_to_another, ALONE)
 {
 	static const char *const names[] = {"w1", "w2", "w3", "w4", "w5"};
 	points_begin(NEVER ",\"every_s\":5");
-	must("POST", "/v1/targets", "{\"name\":\"u\",\"url\":\"s3://bucket/other\"}");
+	must("POST", "/v1/targets", "{\"name\":\"u\",\"url\":\"s3://bucket/other\",\"encrypt\":false}");
 	must("POST", "/v1/schedules",
 	     "{\"name\":\"r\",\"action\":\"backup\",\"target\":\"u\",\"selector\":\"to=u\",\"every_s\":"
 	     "5," NEVER "}");

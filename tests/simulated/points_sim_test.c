@@ -632,7 +632,7 @@ static void story_begin(void)
 	content_write("v", &story.content);
 	state_begin(0);
 	state_reach();
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", "/v1/schedules", SCHEDULE);
 	writer_start();
 	point_await();
@@ -921,7 +921,7 @@ static void format_3_plot(void)
 {
 	const struct uuid id = volume_id();
 	volume_make(BLOCKS * POOL_BLOCK_BYTES);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", "/v1/schedules", SCHEDULE);
 	fiber_sleep(10 * EVERY_NS);
 	const struct point_sender *s = point_sender_find(w.machines->api->backups, &id);

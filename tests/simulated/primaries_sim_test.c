@@ -207,7 +207,7 @@ static void follow_plot(void)
 		EXPECT(primary("v") == a);
 		break;
 	default:
-		must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+		must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 		must("POST", "/v1/volumes/v/backups", "{\"name\":\"x\",\"limit_bytes_per_s\":16384}");
 		fiber_sleep(LONG_NS);
 		EXPECT(shows("/v1/jobs", "\"running\""));

@@ -411,7 +411,9 @@ TEST(a_backup_of_a_deleted_volume_does_not_pass_for_one_of_the_next_whatever_the
 
 static void updated_settings_plot(void)
 {
-#define TARGET "{\"name\":\"t\",\"id\":\"" ID(5) "\",\"url\":\"s3://bucket/sim\",\"endpoint\":\"http://"
+#define TARGET                                                                                               \
+	"{\"name\":\"t\",\"id\":\"" ID(                                                                      \
+		5) "\",\"encrypt\":false,\"url\":\"s3://bucket/sim\",\"endpoint\":\"http://"
 #define SCHEDULE                                                                                             \
 	"{\"name\":\"n\",\"id\":\"" ID(6) "\",\"action\":\"snapshot\",\"cron\":\"0 3 * * *\",\"keep_last\":"
 	must("POST", "/v1/targets", TARGET "first\"}");
@@ -436,7 +438,7 @@ static void secrets_plot(void)
 	char digests[2][REQUEST_TEXT_SIZE];
 	for (unsigned i = 0; i < 2; i++) {
 		must("POST", "/v1/targets",
-		     "{\"name\":\"t\",\"url\":\"s3://bucket/"
+		     "{\"name\":\"t\",\"encrypt\":false,\"url\":\"s3://bucket/"
 		     "sim\",\"credentials\":\"secret%u\",\"proxy\":\"http://u:%u@p\"}",
 		     i, i);
 		const struct document *d = document_find(node_facts(w.machines->node), DOCUMENT_TARGET, "t");

@@ -29,7 +29,7 @@ static void history_make(void)
 	volume_make(MiB);
 	content_set(&model, 0, 256, 1);
 	content_write("v", &model);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", "/v1/schedules",
 	     "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 "
 	     "*\",\"volumes\":[\"v\"],\"every_s\":5}");

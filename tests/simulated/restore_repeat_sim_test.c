@@ -578,17 +578,18 @@ TEST(a_group_snapshot_of_a_deleted_volume_does_not_pass_for_one_of_the_next_with
 
 static void repeated_settings_plot(void)
 {
-#define TARGET	 "{\"name\":\"t\",\"id\":\"" ID(5) "\",\"url\":\"s3://bucket/"
+#define TARGET	 "{\"name\":\"t\",\"id\":\"" ID(5) "\",\"encrypt\":false,\"url\":\"s3://bucket/"
 #define SCHEDULE "{\"name\":\"n\",\"id\":\"" ID(6) "\",\"action\":\"snapshot\",\"volumes\":[\"v\"],\"cron\":"
 #define IMPORT	 "{\"name\":\"i\",\"id\":\"" ID(7) "\",\"size_bytes\":"
 	static const struct {
 		const char *path, *first, *other;
-	} requests[] = {{"/v1/targets", TARGET "sim\"}", TARGET "other\"}"},
-			{"/v1/targets", TARGET "sim\"}", TARGET "sim\",\"is_read_only\":true}"},
-			{"/v1/targets", TARGET "sim\"}",
-			 "{\"name\":\"u\",\"id\":\"" ID(5) "\",\"url\":\"s3://bucket/other\"}"},
-			{"/v1/schedules", SCHEDULE "\"0 3 * * *\"}", SCHEDULE "\"0 4 * * *\"}"},
-			{"/v1/imports", IMPORT "4096,\"replicas\":1}", IMPORT "8192,\"replicas\":1}"}};
+	} requests[] = {
+		{"/v1/targets", TARGET "sim\"}", TARGET "other\"}"},
+		{"/v1/targets", TARGET "sim\"}", TARGET "sim\",\"is_read_only\":true}"},
+		{"/v1/targets", TARGET "sim\"}",
+		 "{\"name\":\"u\",\"id\":\"" ID(5) "\",\"url\":\"s3://bucket/other\",\"encrypt\":false}"},
+		{"/v1/schedules", SCHEDULE "\"0 3 * * *\"}", SCHEDULE "\"0 4 * * *\"}"},
+		{"/v1/imports", IMPORT "4096,\"replicas\":1}", IMPORT "8192,\"replicas\":1}"}};
 	volume_make(POOL_BLOCK_BYTES);
 	must("POST", requests[scenario.variant].path, "%s", requests[scenario.variant].first);
 	all_answer(200, requests[scenario.variant].path, requests[scenario.variant].first);
@@ -682,7 +683,8 @@ static void backup_replace(bool is_job_of_0_2_0, const char *name)
 		job_record_put(JOB, record);
 	}
 	world_other_start();
-	AWAIT(call(&w.other, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") == 201);
 	EXPECT(call(&w.other, "DELETE", "/v1/backups/src@b0", "%s", "") == 204);
 	content_write("src", &story.versions[1]);
 	must("POST", "/v1/volumes/src/backups", "{\"name\":\"%s\",\"id\":\"" ID(3) "\"}", name);

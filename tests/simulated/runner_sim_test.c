@@ -43,7 +43,7 @@ static void idle_plot(void)
 	volume_make(MiB);
 	machines_for_each (m)
 		fiber_spawn_big(m->rt, "join", schedules_join, m);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", "/v1/schedules",
 	     "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 2 * * *\",\"all_volumes\":true}");
 	fiber_sleep(idle_ns);
@@ -80,7 +80,7 @@ TEST(nothing_is_searched_while_nothing_is_due_and_a_deleted_volume_leaves_no_rec
 static void failure_plot(void)
 {
 	volume_make(MiB);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	objects_memory_faults(scenario.store)->latency_max_ns = 5 * NS_PER_S;
 	must("POST", VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"one\",\"origin\":\"csi\"}");
 	must("DELETE", "/v1/jobs/" ID(2), "%s", "");
@@ -149,7 +149,7 @@ TEST(a_schedule_goes_on_while_a_clock_that_was_set_back_by_hours_passes_its_time
 static void skewed_job_plot(void)
 {
 	volume_make(MiB);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	machines_for_each (m)
 		clocks_shift(m, (m - w.machines) * 7 * 24 * 60);
 	machines_for_each (m)
@@ -231,7 +231,7 @@ static void client_plot(void)
 {
 	struct machine *a = &w.machines[0], *b = &w.machines[1];
 	objects_memory_faults(scenario.store)->latency_max_ns = 0;
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	machines_for_each (m)
 		AWAIT(call(m, "POST", "/v1/volumes",
 			   "{\"name\":\"%s\",\"pool\":\"%s\",\"size_bytes\":1048576}", m->name,
@@ -327,7 +327,7 @@ static uint64_t minutes_until(const char *work, const char *path, const char *te
 static void speed_plot(void)
 {
 	objects_memory_faults(scenario.store)->latency_max_ns = 0;
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}");
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	AWAIT(call(w.machines, "POST", "/v1/volumes",
 		   "{\"name\":\"db\",\"copies\":\"a,b,c\",\"size_bytes\":1048576}") /
 		      100 ==

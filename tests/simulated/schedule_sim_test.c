@@ -299,7 +299,7 @@ static void settle_and_check(int64_t scrubbed_s, bool was_calm)
 static void cluster_prepare(void)
 {
 	must(call(w.machines, "POST", mem_strdup("/v1/targets"),
-		  mem_strdup("{\"name\": \"t\", \"url\": \"s3://bucket/sim\"}")));
+		  mem_strdup("{\"name\": \"t\", \"url\": \"s3://bucket/sim\",\"encrypt\":false}")));
 	for (uint32_t v = 0; v < VOLUMES; v++) {
 		struct machine *m = &w.machines[v];
 		must(call(m, "POST", mem_strdup("/v1/volumes"),

@@ -157,9 +157,11 @@ static void sites_begin(void)
 	volume_make(BLOCKS * POOL_BLOCK_BYTES);
 	content_write("v", &story.written);
 	world_other_start();
-	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(ask(HOME, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
 	EXPECT(backup_succeeds(HOME));
-	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(ask(AWAY, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
 	AWAIT(ask(AWAY, "POST", "/v1/backups/v/restore",
 		  "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") < 300);
 	following_await(AWAY);
@@ -587,12 +589,14 @@ static void members_make(void)
 		AWAIT(ask(AWAY, "POST", "/v1/volumes",
 			  "{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}",
 			  member_names[i], i ? ID(3) : ID(2)) < 300);
-	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(ask(AWAY, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
 }
 
 static void standbys_make(bool keeps_id, uint32_t interval_s)
 {
-	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(ask(HOME, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
 	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
 		char path[64];
 		snprintf(path, sizeof(path), "/v1/backups/%s/restore", member_names[i]);
@@ -965,8 +969,10 @@ static void follow_begin(uint32_t interval_s)
 {
 	memset(&story, 0, sizeof(story));
 	world_other_start();
-	EXPECT(ask(AWAY, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
-	EXPECT(ask(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+	EXPECT(ask(AWAY, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
+	EXPECT(ask(HOME, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
 	EXPECT(ask(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":%u}", interval_s) == 200);
 }
 
@@ -1206,7 +1212,7 @@ static void points_begin(void)
 		AWAIT(is_served(AWAY, "v", block_write, &block));
 	for (int i = 0; i < 2; i++)
 		EXPECT(ask(i ? HOME : AWAY, "POST", "/v1/targets",
-			   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}") < 300);
+			   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
 	point_schedule_make(AWAY);
 	AWAIT(window_last(AWAY, "v"));
 	AWAIT(ask(HOME, "POST", "/v1/backups/v/restore",

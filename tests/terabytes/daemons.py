@@ -193,7 +193,7 @@ class Scene:
         clusters.pools_register(self.nodes, [scale.pool_bytes] * len(self.nodes))
         clusters.volume_make(self.nodes[0], size_bytes=scale.size_bytes)
         os.mkdir(target)
-        self.call("POST", "/v1/targets", {"name": "t", "url": f"file://{target}"})
+        self.call("POST", "/v1/targets", {"name": "t", "url": f"file://{target}", "encrypt": False})
         self.until(lambda: self.has_in_sync(REPLICAS))
         for first in range(0, len(db.versions), BATCH_PAGES):
             db.write([first], BATCH_PAGES)

@@ -432,7 +432,8 @@ static void build_main(void *arg)
 	struct mirror_status ignored;
 	(void)arg;
 	fiber_sleep(10 * NS_PER_S);
-	js_free(call("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\"}"));
+	js_free(call("POST", "/v1/targets",
+		     "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}"));
 	struct js *volume = call("POST", "/v1/volumes",
 				 "{\"name\":\"db\",\"size_bytes\":%" PRIu64 ",\"copies\":\"a,b,c\"}",
 				 scale("size_bytes"));

@@ -12,7 +12,7 @@ export async function backUp(volumes: Volume[]): Promise<Action> {
   const title = `Back up ${nameOf(volumes)}`;
   if (!targets.length) {
     const about = "There is no backup target yet. An administrator can add one on the Protection page.";
-    return action({ title, verb: "", about, commands: () => [oxbow("target", "add", "NAME", "s3://BUCKET/PREFIX")] });
+    return action({ title, verb: "", about, commands: () => [oxbow("target", "add", "NAME", "s3://BUCKET/PREFIX", "--passphrase-file", "FILE")] });
   }
   return action({
     title,

@@ -1,6 +1,6 @@
 // Schedules of snapshots, backups and scrubs.
 import { type Schemas, type Volume, change } from "../api";
-import { durationWord, option, oxbow, parseDuration, parseSize, typedDuration, typedRate, withWarnings } from "../format";
+import { durationWord, option, oxbow, parseDuration, parseSize, retentionMistake, typedDuration, typedRate, withWarnings } from "../format";
 import { type Action, type Field, action, rateField } from "../parts/dialog";
 import { writableTargets } from "./targets";
 import { nameOf, refOf } from "./volumes";
@@ -15,7 +15,7 @@ const work = (v: { work: string }) => (v.work.startsWith("backup ") ? { action: 
 const isBackup: Field["shownIf"] = (v) => !!v.work?.startsWith("backup ");
 const pointFields = (schedule?: Schedule): Record<"every" | "points", Field> => ({
   every: { label: "Store a restore point every", kind: "duration", isOptional: true, initial: durationWord(schedule?.every_s ?? 0), help: "Like 10s. A volume can then be restored to any time.", shownIf: isBackup },
-  points: { label: "Keep restore points for", kind: "duration", initial: durationWord(schedule?.keep_points_s ?? 0) || "2d", shownIf: (v) => isBackup(v) && !!v.every },
+  points: { label: "Keep restore points for", kind: "duration", check: retentionMistake, initial: durationWord(schedule?.keep_points_s ?? 0) || "2d", shownIf: (v) => isBackup(v) && !!v.every },
 });
 
 /** For these volumes, or for those that a selector chooses. */
@@ -79,7 +79,7 @@ export async function editSchedule(schedule: Schedule): Promise<Action> {
       weekly: keep("Keep weekly ones", schedule.keep_weekly),
       monthly: keep("Keep monthly ones", schedule.keep_monthly),
       yearly: keep("Keep yearly ones", schedule.keep_yearly),
-      within: { label: "Keep all newer than", kind: "duration", isOptional: true, initial: durationWord(schedule.keep_within_s), help: "Like 30d", shownIf: isKeeping },
+      within: { label: "Keep all newer than", kind: "duration", check: retentionMistake, isOptional: true, initial: durationWord(schedule.keep_within_s), help: "Like 30d", shownIf: isKeeping },
       ...pointFields(schedule),
       limit: { ...rateField("Limit of each run", schedule.limit_bytes_per_s), shownIf: (v) => v.work !== "snapshot" },
     },

@@ -1,6 +1,6 @@
 // Changing the cluster's settings.
 import { type Schemas, change } from "../api";
-import { durationWord, option, oxbow, parseDuration, parseSize, plural, typedDuration, typedRate, withWarnings } from "../format";
+import { durationWord, option, oxbow, parseDuration, parseSize, plural, retentionMistake, typedDuration, typedRate, withWarnings } from "../format";
 import { action, rateField } from "../parts/dialog";
 import { replicaOptions } from "./volumes";
 
@@ -11,7 +11,7 @@ export const editSettings = (now: Schemas["Settings"], hasOldPools: boolean) =>
     fields: {
       replicas: { label: "Default replicas", options: [["auto", "One for each node, up to 3"], ["0", "None: a local volume"], ...replicaOptions()], initial: now.automatic_replicas ? "auto" : String(now.default_replicas) },
       rebalance: { label: "Automatic rebalancing", options: [["on", "On"], ["off", "Off"]], initial: now.rebalance === false ? "off" : "on" },
-      trash: { label: "Keep deleted volumes for", kind: "duration", isOptional: true, initial: durationWord(now.trash_s), help: "Like 1d. Empty: no trash." },
+      trash: { label: "Keep deleted volumes for", kind: "duration", check: retentionMistake, isOptional: true, initial: durationWord(now.trash_s), help: "Like 1d. Empty: no trash." },
       every: { label: "Scrub each volume every", kind: "duration", isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
       limit: rateField("Limit of those scrubs", now.scrub_bytes_per_s),
       checksums: { label: "Add checksums to old pools after", shownIf: () => hasOldPools, kind: "duration", isOptional: true, initial: now.add_checksums ? durationWord(now.add_checksums_after_s) || "1s" : "", help: "Counted from the upgrade of the last node. Empty: never." },

@@ -26,14 +26,15 @@ export function addTarget() {
       region: s3("Region"),
       key: s3("Access key"),
       secret: s3("Secret key", { kind: "secret" }),
-      passphrase: { label: "Passphrase", kind: "secret", isOptional: true, help: "Encrypts the backups. Without it they cannot be restored, so keep it elsewhere too." },
+      passphrase: { label: "Passphrase", kind: "secret", help: "Encrypts the backups. Without it they cannot be restored, so keep it elsewhere too.", shownIf: (v) => !v.plain },
       repeated: REPEATED,
+      plain: { label: "Do not encrypt", kind: "checkbox", help: "Whoever can read the target can then read the volumes." },
     },
     commands: (v) => [
-      oxbow("target", "add", v.name || "NAME", v.url || "URL", option("endpoint", v.endpoint), option("region", v.region), option("credentials-file", v.key && "FILE"), option("passphrase-file", v.passphrase && "FILE")),
+      oxbow("target", "add", v.name || "NAME", v.url || "URL", option("endpoint", v.endpoint), option("region", v.region), option("credentials-file", v.key && "FILE"), v.plain ? "--no-encrypt" : option("passphrase-file", "FILE")),
     ],
     async run(v) {
-      const body = { name: v.name, url: v.url, endpoint: v.endpoint || undefined, region: v.region || undefined, credentials: credentialsOf(v), passphrase: v.passphrase || undefined };
+      const body = { name: v.name, url: v.url, endpoint: v.endpoint || undefined, region: v.region || undefined, credentials: credentialsOf(v), passphrase: v.passphrase || undefined, encrypt: !v.plain };
       const target = await change("post", "/v1/targets", { body });
       const kept = [v.endpoint ? "URL and endpoint" : "URL", target.url.startsWith("s3:") && "S3 keys", target.is_encrypted && "passphrase"].filter(Boolean);
       return withWarnings(`Added target ${v.name}. To restore after this cluster is lost, keep these outside it: ${kept.join(", ")}.`, target.warnings);

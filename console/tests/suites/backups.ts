@@ -55,7 +55,7 @@ export const tests: Tests = {
   async "a volume is restored to a time in its window"({ nodes: [a, b], folder, visit }) {
     mkdirSync(join(folder, "share"));
     const { id } = await a.oxbow<Schemas["Volume"]>("volume", "create", "db", "--size", "16M", "--replicas", "2");
-    await a.shell(`oxbow target add nas file://${folder}/share`);
+    await a.shell(`oxbow target add nas file://${folder}/share --no-encrypt`);
     const page = await visit(await b.link());
     await go(page, "protection", "replicas only");
     const created = await act(page, ["Create schedule"], { Name: "s", "What to do": "Back up to nas", "Store a restore point every": "5s" });
@@ -95,7 +95,7 @@ export const tests: Tests = {
   async "only a backup that can be restored counts as protection"({ nodes: [a, b], folder, visit }) {
     const share = join(folder, "share");
     mkdirSync(share);
-    await a.shell(`oxbow volume create solo --size 64M --replicas 1; oxbow target add nas file://${share}`);
+    await a.shell(`oxbow volume create solo --size 64M --replicas 1; oxbow target add nas file://${share} --no-encrypt`);
     await a.io("solo", "write -P 1 0 4M");
     const page = await visit(await b.link());
     const row = page.getByRole("row", { name: /^solo / });
@@ -149,7 +149,7 @@ export const tests: Tests = {
   async "a standby is made and promoted, and a promotion without its target warns"({ nodes: [a, b], folder, visit }) {
     const share = join(folder, "share");
     mkdirSync(share);
-    await a.shell(`oxbow volume create db --size 64M --replicas 2; oxbow target add nas file://${share}`);
+    await a.shell(`oxbow volume create db --size 64M --replicas 2; oxbow target add nas file://${share} --no-encrypt`);
     await a.io("db", "write -P 1 0 4M");
     await a.shell("oxbow backup create db first --wait; oxbow backup restore db late --standby --wait");
     const page = await visit(await b.link("--role", "operate"));

@@ -33,7 +33,7 @@ export const tests: Tests = {
     const server = createServer((_request, response) => response.end());
     await once(server.listen(0, "127.0.0.1").unref(), "listening");
     mkdirSync(join(folder, "nas"));
-    await a.shell(`oxbow volume create db --size 64M --replicas 3; oxbow target add nas file://${folder}/nas; oxbow backup create db first --wait`);
+    await a.shell(`oxbow volume create db --size 64M --replicas 3; oxbow target add nas file://${folder}/nas --no-encrypt; oxbow backup create db first --wait`);
     const page = await visit(await b.link());
     await go(page, "", "Your data is safe");
     await page.getByRole("region", { name: "Advice" }).getByText("oxbow notify add").waitFor();

@@ -9,7 +9,7 @@ import { type Tests, act, actByCommand, actionsOn, button, go, inspect, openActi
 export const tests: Tests = {
   async "a backup is throttled and cancelled"({ nodes: [a, b], folder, visit }) {
     mkdirSync(join(folder, "share"));
-    await a.shell(`oxbow volume create db --size 1G --replicas 2; oxbow target add nas file://${folder}/share`);
+    await a.shell(`oxbow volume create db --size 1G --replicas 2; oxbow target add nas file://${folder}/share --no-encrypt`);
     await a.io("db", "write -P 1 0 256M");
     const { id, subject } = await a.api<Schemas["Job"]>("POST", "/v1/volumes/db/backups", { name: "slow", limit_bytes_per_s: 1 << 20 });
     const job = () => a.api<Schemas["Job"]>("GET", `/v1/jobs/${id}`);

@@ -14,7 +14,7 @@ export const tests: Tests = {
     const id = await populate(world);
     const share = join(world.folder, "<b>share");
     mkdirSync(share);
-    await a.oxbow("target", "add", "nas", `file://${share}`);
+    await a.oxbow("target", "add", "nas", `file://${share}`, "--no-encrypt");
     // Names and labels cannot hold markup, but the event of such an attempt does.
     const refused = request({ socketPath: a.socket, method: "DELETE", path: "/v1/volumes/<b>bold" }).end();
     await once(refused, "response");

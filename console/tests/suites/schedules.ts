@@ -17,7 +17,7 @@ with s3_running() as s3:
 export const tests: Tests = {
   async "a schedule is edited, and what somebody else changed meanwhile stays"({ nodes: [a, b], folder, visit }) {
     mkdirSync(join(folder, "share"));
-    await a.shell(`oxbow target add nas file://${folder}/share; oxbow volume create solo --size 1M; oxbow volume create db --size 1M --replicas 2
+    await a.shell(`oxbow target add nas file://${folder}/share --no-encrypt; oxbow volume create solo --size 1M; oxbow volume create db --size 1M --replicas 2
       for name in one two; do oxbow schedule create $name --cron @yearly --snapshot --volume solo --keep-last 7 --keep-weekly 4; done`);
     const schedule = (name: string) => a.api<Schemas["Schedule"]>("GET", `/v1/schedules/${name}`);
     const settings = async (name: string) => {
@@ -97,7 +97,7 @@ export const tests: Tests = {
       const [url = "", endpoint = "", key = "", secret = ""] = line.split(" ");
       const page = await visit(await b.link());
       await go(page, "protection", "There is no backup target");
-      await act(page, ["Add target"], { Name: "cloud", URL: url, Endpoint: endpoint, "Access key": key, "Secret key": secret });
+      await act(page, ["Add target"], { Name: "cloud", URL: url, Endpoint: endpoint, "Access key": key, "Secret key": secret, "Do not encrypt": "yes" });
       await openAction(page, ["More for target cloud", "Edit target"], { "New access key": key });
       await refused(page, "Give the secret key too.");
       await fill(page, { "New secret key": "not the secret" });

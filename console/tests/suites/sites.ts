@@ -12,9 +12,9 @@ async function withEast({ nodes: [a], folder }: World, use: (east: Daemon, share
   mkdirSync(share);
   try {
     await east.start();
-    await east.shell(`oxbow target add nas file://${share}; for v in db wal; do oxbow volume create $v --size 8M --replicas 1; done`);
+    await east.shell(`oxbow target add nas file://${share} --no-encrypt; for v in db wal; do oxbow volume create $v --size 8M --replicas 1; done`);
     await east.shell("oxbow schedule create both --cron '0 0 29 2 *' --backup nas --all-volumes --group --keep-last 3; oxbow schedule run both --wait");
-    await a.shell(`oxbow target add nas file://${share}; for v in db wal; do oxbow backup restore $v $v --standby --keep-id --interval 1s --wait; done`);
+    await a.shell(`oxbow target add nas file://${share} --no-encrypt; for v in db wal; do oxbow backup restore $v $v --standby --keep-id --interval 1s --wait; done`);
     await use(east, share);
   } finally {
     await east.kill();

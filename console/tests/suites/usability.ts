@@ -55,7 +55,7 @@ export const tests: Tests = {
     const page = await world.visit(await a.link());
     const byCommand = (buttons: string[], fields?: Record<string, string>) => actByCommand(page, a, buttons, fields);
     await go(page, "protection", "There is no backup target");
-    await byCommand(["Add target"], { Name: "nas", URL: `file://${world.folder}/it's a share` });
+    await byCommand(["Add target"], { Name: "nas", URL: `file://${world.folder}/it's a share`, "Do not encrypt": "yes" });
     await byCommand(["Create schedule"], { Name: "all" });
     await byCommand(["More for all", "Pause"]);
     await go(page, `volumes/${id}`, "first");

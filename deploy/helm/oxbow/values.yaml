@@ -92,8 +92,8 @@ snapshots:
 # docs/kubernetes-backups.md explains these two.
 backups:
   #   - {name: offsite, url: "s3://bucket/prefix", endpoint: "https://s3.example.com", credentialsSecret: s3-keys, passphraseSecret: backup-passphrase}
-  #   - {name: nas, url: "file:///mnt/nas/oxbow"}
-  # Also region, addressing, proxy and readOnly. A folder must be mounted on every host.
+  #   - {name: nas, url: "file:///mnt/nas/oxbow", encrypt: false}
+  # A new target needs passphraseSecret, or encrypt: false. Also region, addressing, proxy and readOnly. A folder must be mounted on every host.
   targets: []
   # With a target: a VolumeSnapshotClass and a VolumeGroupSnapshotClass whose snapshots are backups in it.
   snapshotClass:

@@ -739,7 +739,7 @@ const struct route api_routes[] = {
 	{"immutable_s", FIELD_BYTES, false}
 	{"GET",    "/v1/targets", targets_list, API_READ, .statuses = "200"},
 	{"POST",   "/v1/targets", targets_create, API_ADMIN, .body = {NAME, ID, {"url", FIELD_LONG_TEXT, true}, TARGET_SETTINGS, {"force", FIELD_BOOL, false},
-							      {"recover", FIELD_BOOL, false}},
+							      {"recover", FIELD_BOOL, false}, {"encrypt", FIELD_BOOL, false}},
 	 .statuses = "200 201 409 507"},
 	{"GET",    "/v1/targets/{target}", target_show, API_READ, .statuses = "200 404"},
 	{"PATCH",  "/v1/targets/{target}", target_patch, API_ADMIN, .body = {{"url", FIELD_LONG_TEXT, false}, TARGET_SETTINGS, {"new_passphrase", FIELD_LONG_TEXT, false}},

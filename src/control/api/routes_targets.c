@@ -208,6 +208,7 @@ int targets_create(struct call *c)
 	enum creation how;
 	struct js *body = settings_take(c, &settings, &values);
 	settings.recovers = arg_bool(c, "recover");
+	settings.declines_encryption = arg_is_set(c, "encrypt") && !arg_bool(c, "encrypt");
 	int err = backup_target_register(c->api->backups, &id, name, &settings, &how, &c->why);
 	js_free(body);
 	if (err)

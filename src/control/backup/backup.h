@@ -43,6 +43,7 @@ struct target_settings {
 	const char
 		*new_passphrase; /* secret; only in an update. It replaces the passphrase in the target too */
 	const bool *is_read_only;
+	bool declines_encryption; /* only when it is added: an empty location may be initialised without a passphrase */
 	bool is_single_writer; /* if the server lacks conditional PUT, this cluster becomes the target's owner */
 	bool takes_over;       /* the same, also if another cluster owns it */
 	bool recovers;	       /* only when it is added: it shows what an immutable target has kept locked */

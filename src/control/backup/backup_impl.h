@@ -91,6 +91,7 @@ struct open_target {
 	struct uuid record_id;
 	bool is_visit, probes_locks;
 	bool is_trial;	      /* its settings are not stored yet, so 'oxbow target check' would test others */
+	bool may_be_plain;    /* opening it may make a repository without a passphrase */
 	bool was_initialised; /* opening it made the repository */
 };
 

@@ -345,7 +345,9 @@ int target_record_open(struct open_target *t, struct js *record, uint64_t patien
 {
 	struct backups *b = t->backups;
 	const char *kind = document_text(record, "kind"), *url = document_text(record, "url");
-	bool may_create = !*kind && !js_true(js_get(record, "is_read_only"));
+	const bool is_added_to_write = !*kind && !js_true(js_get(record, "is_read_only"));
+	const bool may_create =
+		is_added_to_write && (t->may_be_plain || *document_text(record, "passphrase"));
 	struct objects_location location = location_of(record);
 	location.is_new = may_create;
 	t->control.is_read_only = js_true(js_get(record, "is_read_only"));
@@ -396,6 +398,20 @@ int target_record_open(struct open_target *t, struct js *record, uint64_t patien
 		target_failed(t, err, &said, why);
 	if (err && said.passphrase == PASSPHRASE_NO_CAUSE)
 		sandbox_hint(url, why);
+	/* A folder that does not exist looks like a share that is not mounted. */
+	const bool is_absent =
+		err == OXE_NOENT || (err == OXE_NOTREADY && text_has_prefix_any_case(url, "file:") &&
+				     said.passphrase == PASSPHRASE_NO_CAUSE);
+	if (is_added_to_write && !may_create && t->store && is_absent) {
+		err = why_set(why, OXE_INVAL,
+			      "target %s: found no backups in %.300s, and a new target needs a passphrase",
+			      t->public.name, url);
+		why_hint(
+			why,
+			"give --passphrase-file FILE, and keep a copy outside this cluster; or --no-encrypt, "
+			"if all who can read the target may read the volumes");
+		why->reason = "PassphraseNeeded";
+	}
 	return err;
 }
 

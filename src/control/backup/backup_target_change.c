@@ -47,6 +47,8 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 		if (value)
 			js_set_text(record, field, value);
 	}
+	if (s->declines_encryption && s->passphrase && *s->passphrase)
+		return why_set(why, OXE_INVAL, "give a passphrase or --no-encrypt, not both");
 	if (s->passphrase)
 		js_set_text(record, "new_passphrase", "");
 	if (s->new_passphrase && !target_secret_is_set(record, "new_passphrase"))
@@ -203,6 +205,7 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	const uint64_t began_wall_ns = rt_wall_ns(node_rt(b->node));
 	const uint64_t immutable_s = settings->immutable_s ? *settings->immutable_s : 0;
 	t->probes_locks = immutable_s != 0;
+	t->may_be_plain = settings->declines_encryption;
 	t->is_trial = true;
 	int err = settings_apply(record, settings, why);
 	if (!err && t->probes_locks)

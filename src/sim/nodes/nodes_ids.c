@@ -353,8 +353,9 @@ static void target_make(uint32_t set)
 		return;
 	snprintf(endpoint, sizeof(endpoint), "http://round-%llu", (unsigned long long)ids.round);
 	snprintf(body, sizeof(body),
-		 "{\"name\":\"id%u\",\"id\":\"%s\",\"url\":\"s3://bucket/sim\",\"endpoint\":\"%s\"}", set,
-		 ids.sets[set][TARGET], endpoint);
+		 "{\"name\":\"id%u\",\"id\":\"%s\",\"encrypt\":false,\"url\":\"s3://bucket/"
+		 "sim\",\"endpoint\":\"%s\"}",
+		 set, ids.sets[set][TARGET], endpoint);
 	if (ask(&target, "POST", body, "/v1/targets") / 100 == 2) {
 		if (strcmp(json_text(target, "endpoint"), endpoint) != 0)
 			nodes_fail("ids: the target that round %llu has made is that of %s",

@@ -14,6 +14,9 @@ all are stored. A revision that has none has no such pod, and the operator delet
 {{- range $targets }}
   {{- if hasKey $names .name }}{{ fail (printf "backups.targets: two targets are named %s." .name) }}{{ end }}
   {{- $_ := set $names .name . }}
+  {{- if and (hasKey . "encrypt") (eq .encrypt (not .passphraseSecret)) }}
+    {{- fail (printf "Target %s: give it either a passphraseSecret or encrypt: false." .name) }}
+  {{- end }}
   {{- if regexMatch "^file:///(dev|proc|sys|etc|usr|bin|sbin|lib|lib64|var/lib/oxbow|\\.\\.?)(/|$)" .url }}
     {{- fail (printf "Target %s: the folder of %s belongs to the system or to Oxbow." .name .url) }}
   {{- end }}
@@ -112,7 +115,7 @@ spec:
             - name: OXBOW_TARGETS
               value: |
                 {{- range $targets }}
-                {{ .name }} {{ .url }} --endpoint={{ .endpoint }} --region={{ .region }} --addressing={{ .addressing }} --proxy={{ .proxy }} {{ if .readOnly }}--read-only{{ end }}
+                {{ .name }} {{ .url }} --endpoint={{ .endpoint }} --region={{ .region }} --addressing={{ .addressing }} --proxy={{ .proxy }} {{ if .readOnly }}--read-only{{ end }}{{ if eq (toString .encrypt) "false" }} --no-encrypt{{ end }}
                 {{- end }}
             - name: OXBOW_SCHEDULES
               value: |
