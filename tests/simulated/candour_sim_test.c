@@ -715,6 +715,32 @@ TEST(no_salvage_is_advised_while_an_unreachable_primary_has_a_heartbeat)
 }
 
 /* Overwrites two thirds of the pool's size, again and again. */
+static void cut_off_asker_main(void *arg)
+{
+	(void)arg;
+	volume_create_on_a("\"pool\":\"a\"");
+	says_within(CANDOUR_NS, WHY, "\"health\":\"healthy\"");
+	/* Only a node with replicas elsewhere probes the others. */
+	const char *body = "{\"name\":\"other\",\"size_bytes\":1048576,\"copies\":\"a,b,c\"}";
+	CHECK_EQ(world_call_end(world_call_begin(c, "POST", "/v1/volumes", body), UINT64_MAX, NULL), 201);
+	for (struct machine *m = a; m <= b; m++) {
+		sim_net_cut(w.sim, c->sim_node, m->sim_node);
+		sim_net_cut(w.sim, m->sim_node, c->sim_node);
+	}
+	bool was_cut_off = false;
+	for (unsigned i = 0; i < 20; i++, fiber_sleep(NS_PER_S)) {
+		was_cut_off |= reach_self(c->node).verdict == REACH_CUT_OFF;
+		CHECK(!says(c, WHY, "is not replicated"));
+	}
+	CHECK(was_cut_off);
+	w.is_done = true;
+}
+
+TEST(a_node_that_takes_itself_for_cut_off_does_not_vouch_for_a_local_volume_elsewhere)
+{
+	scenario_run(cut_off_asker_main);
+}
+
 static void overwriter_main(void *arg)
 {
 	struct engine *e;

@@ -256,9 +256,10 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 	}
 	h.rebuild_percent = health_percent(done_bytes, total_bytes);
 
-	/* A local volume is served whenever its pool is open, so a heartbeat is evidence enough. A replicated one may be waiting. */
-	bool is_known =
-		f->contact == CONTACT_RESPONDS || (f->contact == CONTACT_HEARTBEAT && !f->is_replicated);
+	/* A local volume is served whenever its pool is open, so a heartbeat is evidence enough, unless its clients may not get through either.
+	 * A replicated one may be waiting. */
+	bool is_known = f->contact == CONTACT_RESPONDS ||
+			(f->contact == CONTACT_HEARTBEAT && !f->is_replicated && !f->is_silent);
 	bool serves = f->serves || (f->wait == WAIT_CHANGE && h.in_sync);
 	if (f->contact == CONTACT_UNREACHABLE)
 		decide(&h, HEALTH_UNAVAILABLE, WHY_PRIMARY_UNREACHABLE);

@@ -188,6 +188,7 @@ struct volume_health_facts {
 	bool keeps_restarting; /* the primary's daemon */
 	bool has_heartbeat;    /* the primary; so although it is unreachable from here, it may be serving */
 	bool is_cut_off;       /* the primary, from the storage network */
+	bool is_silent;	       /* the primary was asked, and did not respond */
 	bool serves, is_damaged, replicas_differ;
 	bool has_unreadable_blocks;    /* as a scrub, a read or a rebuild found */
 	bool has_nothing_to_accept;    /* no disk holds data for those that the last scrub found */

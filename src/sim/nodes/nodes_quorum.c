@@ -42,7 +42,7 @@ bool quorum_is_met(const struct volume *v, const struct machine *server, const s
 {
 	const struct fact_view *view = facts_view(records(), &v->id);
 	const uint32_t min_in_sync = facts_volume(records(), &v->id)->wish.min_in_sync;
-	uint32_t recorded = 0, working = 0, gone = 0;
+	uint32_t recorded = 0, working = 0, gone = 0, empty = 0;
 	for (uint32_t i = 0; i < view->count; i++) {
 		const struct machine *m = machine_of_pool(&view->pools[i]);
 		const struct mirror_copy_status *c = mirrored_copy_in(s, &view->pools[i]);
@@ -55,6 +55,9 @@ bool quorum_is_met(const struct volume *v, const struct machine *server, const s
 			continue;
 		working++;
 		gone += c && (c->role != VIEW_MEMBER || c->was_dropped || c->is_empty);
+		empty +=
+			c &&
+			c->is_empty; /* a restored metastore may name a replica that was deleted, which has no vote */
 	}
 	if (min_in_sync > 1 && working - gone < min_in_sync)
 		return false;
@@ -62,5 +65,5 @@ bool quorum_is_met(const struct volume *v, const struct machine *server, const s
 		return view->has_majority_rule && s->has_served && !s->swap_in_doubt &&
 		       s->epoch == view->epoch && 2 * (working - gone) > recorded;
 	const bool knows_set = s->has_served && server == primary_of(v);
-	return !view->has_majority_rule || knows_set || 2 * working >= recorded;
+	return !view->has_majority_rule || knows_set || 2 * (working - empty) >= recorded;
 }

@@ -359,6 +359,8 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
 	v->facts.is_cut_off = reach_is_cut_off(s->api->node, &v->primary_id);
+	const struct elsewhere_node *asked = elsewhere_find(s->nodes, &v->primary_id);
+	v->facts.is_silent = asked && asked->is_unreachable;
 	v->facts.primary = node_call(s->api->node, &v->primary_id, v->primary);
 	if (v->facts.contact == CONTACT_UNREACHABLE)
 		v->facts.since_ns = survey_unreachable_since(s, &v->primary_id);

@@ -317,10 +317,10 @@ static enum volume_wait start_waits_for(const struct mirrored *v, const struct m
 {
 	if (v->is_stopping)
 		return v->view_calls ? WAIT_CLAIM : WAIT_OLD_REQUESTS;
+	if (v->is_letting_go && (!v->mirror || s->was_fenced))
+		return WAIT_CLAIM;
 	if (s->was_fenced || v->was_fenced)
 		return WAIT_NEW_EPOCH;
-	if (!v->mirror && v->is_letting_go)
-		return WAIT_CLAIM;
 	if (!v->mirror)
 		return v->hand_over_until_ns > rt_now_ns(v->node->options.rt) ? WAIT_PREVIOUS_PRIMARY
 									      : WAIT_OTHER;
