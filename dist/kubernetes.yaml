@@ -20,8 +20,6 @@ provisioner: csi.oxbow.storage
 allowVolumeExpansion: true
 reclaimPolicy: Delete
 volumeBindingMode: Immediate
-parameters:
-  replicas: "3" # needs this many nodes with a pool; use "1" on a single node
 ---
 apiVersion: v1
 kind: Namespace

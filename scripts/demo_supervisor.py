@@ -163,7 +163,6 @@ class Supervisor:
             self.log_offsets[node.name] = log.tell()
             self.daemons[node.name] = daemon = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True,
-                env={**os.environ, "OXBOW_NEW_CLUSTER": "1"},  # as in the chart: safe defaults, unless an older release has been here
                 preexec_fn=lambda: signal_when_parent_dies(supervisor, signal.SIGKILL))
 
         def answers() -> bool:

@@ -141,11 +141,9 @@ int cluster_set(struct cli *cli)
 		   *rebalance = cli->values[OPT_REBALANCE], *share = cli->values[OPT_BACKGROUND_SHARE],
 		   *rebuilds = cli->values[OPT_MAX_REBUILDS], *trash = cli->values[OPT_TRASH_FOR],
 		   *second = cli->values[OPT_SECOND_WRITER];
-	const bool adopts = cli->values[OPT_SAFE_DEFAULTS];
-	if (!adopts && !replicas && !every && !limit && !after && !rebalance && !share && !rebuilds &&
-	    !trash && !second)
+	if (!replicas && !every && !limit && !after && !rebalance && !share && !rebuilds && !trash && !second)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
-		     "give --safe-defaults, --default-replicas, --scrub-every, --scrub-limit, "
+		     "give --default-replicas, --scrub-every, --scrub-limit, "
 		     "--add-checksums-after, --trash-for, --second-writer, "
 		     "--rebalance, --background-share or --max-rebuilds");
 	if (rebalance && strcasecmp(rebalance, "on") != 0 && strcasecmp(rebalance, "off") != 0)
@@ -157,8 +155,6 @@ int cluster_set(struct cli *cli)
 		js_set_bool(body, "refuse_second_writer", strcasecmp(second, "refuse") == 0);
 	if (rebalance)
 		js_set_bool(body, "rebalance", strcasecmp(rebalance, "on") == 0);
-	if (adopts)
-		js_set_bool(body, "safe_defaults", true);
 	if (replicas && strcmp(replicas, "auto") == 0)
 		js_set_bool(body, "automatic_replicas", true);
 	else if (replicas)
@@ -192,7 +188,7 @@ int cluster_set(struct cli *cli)
 		show_warning(cli,
 			     "pools that already have stronger checksums keep them, and 0.4.0 cannot open "
 			     "those. To check a pool, read 'hashes' in: oxbow pool show POOL");
-	if (replicas || adopts) {
+	if (replicas) {
 		text_add(&t, "default replicas set to ");
 		replicas_add(&t, a.body);
 	}
@@ -210,14 +206,11 @@ int cluster_set(struct cli *cli)
 	}
 	if (share || rebuilds)
 		background_add(&t, a.body);
-	if (trash || adopts)
+	if (trash)
 		trash_add(&t, a.body);
 	if (second)
 		second_writer_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
-	if (adopts)
-		show_remark(cli, "Existing volumes keep their replicas. To change one: oxbow volume set "
-				 "VOLUME --replicas auto");
 	text_free(&t);
 	return answer_done(&a);
 }

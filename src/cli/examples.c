@@ -94,7 +94,7 @@ static const struct {
 	{"cluster status", NULL},
 	{"cluster settings", NULL},
 	{"cluster set --trash-for 7d", "Keep deleted volumes for a week"},
-	{"cluster set --safe-defaults", "Give an older cluster the defaults of a new one"},
+	{"cluster set --default-replicas 2", "Give new volumes two replicas"},
 	{"cluster rebalance --dry-run", "See what would move"},
 	{"cluster rebalance --wait", "Then do it"},
 	{"cluster join-token --expires 1h >token.txt", NULL},

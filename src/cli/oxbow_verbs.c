@@ -32,13 +32,14 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_LOCALITY] = {"locality", "MODE",
 			  "keep a replica on the primary: none (default), best-effort or strict"},
 	[OPT_MIN_IN_SYNC] = {"min-in-sync", "N",
-			     "writes wait while fewer than N replicas are in sync [2 once --replicas auto "
-			     "has 3 replicas, else 1]"},
+			     "writes wait while fewer than N replicas are in sync; auto (default): 2 "
+			     "from 3 replicas on, else 1"},
 	[OPT_QUORUM] = {"quorum", "RULE",
 			"what decides that a replica has failed: a majority of the replicas, the metastore, "
 			"or auto (default)"},
-	[OPT_ALLOW_DEGRADED] = {"allow-degraded", NULL,
-				"if only some replicas can be placed now, add the others later"},
+	[OPT_ALLOW_DEGRADED] =
+		{"allow-degraded", NULL,
+		 "if only the minimum of in-sync replicas can be placed now, add the others later"},
 	[OPT_ENCRYPT] = {"encrypt", NULL, "encrypt the volume; oxbowd needs a master key"},
 	[OPT_NO_ENCRYPT] = {"no-encrypt", NULL,
 			    "do not encrypt it: whoever can read its storage can read the data"},
@@ -327,10 +328,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 		 .alias = "all-nodes"},
 	[OPT_CHECK] = {"check", NULL, "exit with status 1 if anything in the cluster needs attention"},
 	[OPT_IN_SYNC] = {"in-sync", NULL, "also require that this node's replicas are in sync"},
-	[OPT_SAFE_DEFAULTS] = {"safe-defaults", NULL, "adopt the defaults that a new cluster has"},
-	[OPT_DEFAULT_REPLICAS] =
-		{"default-replicas", "N",
-		 "replicas of a volume created without --replicas or a pool, or 'auto'; 0: local"},
+	[OPT_DEFAULT_REPLICAS] = {"default-replicas", "N",
+				  "replicas of a volume created without --replicas or a pool, or 'auto'; 0: "
+				  "local [auto; 0 on a single machine]"},
 	[OPT_REBALANCE] = {"rebalance", "on|off",
 			   "whether replicas move by themselves to even out the pools [on]"},
 	[OPT_SCRUB_EVERY] = {"scrub-every", "DURATION", "how often each volume is scrubbed, or never [30d]"},
@@ -531,7 +531,7 @@ const struct verb verbs[] = {
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "Settings that you omit are unchanged. 'oxbow cluster settings' shows them all.",
-	 OPTIONS(OPT_SAFE_DEFAULTS, OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR, OPT_SECOND_WRITER), 0,
+	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR, OPT_SECOND_WRITER), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command continues until they are within 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "

@@ -104,19 +104,11 @@ int volume_create(struct cli *cli)
 		show_remark(cli, "%s has %llu replica%s, the cluster's default.", name,
 			    (unsigned long long)replicas, replicas == 1 ? "" : "s");
 	else if (!cli->values[OPT_REPLICAS] && !cli->json && !cli->quiet &&
-		 !js_is_object(js_get(a.body, "mirror")) &&
-		 !js_find(js_get(a.body, "placement_warnings"), "reason", "NotReplicated") &&
-		 is_in_a_cluster(cli))
+		 !js_is_object(js_get(a.body, "mirror")) && is_in_a_cluster(cli))
 		show_remark(cli,
 			    "%s is not replicated: it is unavailable whenever %s is down.\n"
 			    "To replicate it: oxbow volume set %s/%s --replicas auto",
 			    name, js_path_text(a.body, "node"), js_path_text(a.body, "pool"), name);
-	if (replicas >= 3 && js_path_u64(a.body, "mirror.min_in_sync") == 1 &&
-	    !cli->values[OPT_MIN_IN_SYNC] && !js_true(js_path(a.body, "mirror.wish.is_automatic")))
-		show_remark(cli,
-			    "%s accepts writes with only 1 replica in sync.\nTo require 2, as --replicas "
-			    "auto does: oxbow volume set %s --min-in-sync 2",
-			    name, name);
 	return answer_done(&a);
 }
 

@@ -19,7 +19,9 @@ void body_set_wish(struct cli *cli, struct js *body)
 		     {OPT_LOCALITY, "locality"},
 		     {OPT_TAGS, "tags"},
 		     {OPT_QUORUM, "quorum"}};
-	if (cli->values[OPT_MIN_IN_SYNC])
+	if (cli->values[OPT_MIN_IN_SYNC] && strcmp(cli->values[OPT_MIN_IN_SYNC], "auto") == 0)
+		js_set_bool(body, "automatic_minimum", true);
+	else if (cli->values[OPT_MIN_IN_SYNC])
 		js_set_u64(body, "min_in_sync",
 			   number_value(cli->values[OPT_MIN_IN_SYNC], "--min-in-sync", 1000));
 	if (cli->values[OPT_REPLICAS] && strcmp(cli->values[OPT_REPLICAS], "auto") == 0)

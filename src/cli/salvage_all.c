@@ -20,9 +20,9 @@ static bool lacks_minimum(const struct js *volume)
 }
 
 /* One that a person has set stays. */
-static bool has_automatic_minimum(const struct js *volume)
+static bool can_suspend_minimum(const struct js *volume)
 {
-	return js_true(js_path(volume, "mirror.wish.has_automatic_minimum")) &&
+	return !js_true(js_path(volume, "mirror.has_chosen_minimum")) &&
 	       js_path_u64(volume, "mirror.min_in_sync") > 1;
 }
 
@@ -94,10 +94,10 @@ static void row_fill(struct js *row, const struct js *volume)
 {
 	const struct js *salvage = js_path(volume, "status.salvage");
 	js_set_text(row, "state",
-		    salvage						     ? "needs-salvage"
-		    : lacks_minimum(volume) && has_automatic_minimum(volume) ? "below-minimum"
-		    : is_down(volume)					     ? "unavailable"
-									     : "recovered");
+		    salvage						   ? "needs-salvage"
+		    : lacks_minimum(volume) && can_suspend_minimum(volume) ? "below-minimum"
+		    : is_down(volume)					   ? "unavailable"
+									   : "recovered");
 	js_set_text(row, "pool", js_path_text(salvage, "pool"));
 	js_set_text(row, "note",
 		    !salvage ? js_path_text(volume, "status.message")
@@ -148,7 +148,7 @@ int volume_salvage_all(struct cli *cli)
 			js_set_bool(row, "was_moved", change(cli, row, "POST", "/move", body));
 			has_changed = true;
 		}
-		if (accepts && has_automatic_minimum(volume) &&
+		if (accepts && can_suspend_minimum(volume) &&
 		    (js_path_is(row, "state", "needs-salvage") ||
 		     js_path_is(row, "state", "below-minimum"))) {
 			struct js *body = js_object();
@@ -156,7 +156,7 @@ int volume_salvage_all(struct cli *cli)
 			if (change(cli, row, "PATCH", "/wish", body))
 				show_warning(
 					cli,
-					"%s has no minimum of in-sync replicas until three are in sync again",
+					"%s has no minimum of in-sync replicas until two are in sync again",
 					js_path_text(row, "name"));
 			has_changed = true;
 		}

@@ -67,7 +67,7 @@ struct daemon_options {
 	unsigned reactors; /* 0: fitted to the process */
 	enum host_backend io_backend;
 	const char *ublk_links; /* directory */
-	bool no_discard, no_checksums, converts_pools, begins_new_cluster;
+	bool no_discard, no_checksums, converts_pools;
 	uint32_t pool_format;
 	const char *kept_pools[OPTION_LIST_MAX];
 	size_t kept_pool_count;

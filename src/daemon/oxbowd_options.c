@@ -741,8 +741,6 @@ void options_parse(int argc, char **argv, struct daemon_options *out)
 	}
 	if (optind < argc)
 		mistake("unexpected argument \"%s\"", argv[optind]);
-	/* The chart sets it. An option would stop the older images that a chart may be used with. */
-	given.begins_new_cluster = getenv("OXBOW_NEW_CLUSTER") != NULL;
 	const char *format = getenv("OXBOW_POOL_FORMAT");
 	if (format && *format && strcmp(format, "3") != 0 && strcmp(format, "4") != 0)
 		mistake("OXBOW_POOL_FORMAT is \"%s\"; it must be 3 or 4", format);

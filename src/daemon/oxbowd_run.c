@@ -263,7 +263,6 @@ static void rooms_make(struct daemon *d)
 	d->manager =
 		manager_new(&(struct manager_options){.node = d->node,
 						      .replace_ns = d->options.replace_ns,
-						      .begins_new_cluster = d->options.begins_new_cluster,
 						      .overcommit_percent = d->options.overcommit_percent});
 	d->api = api_new(d->node, d->manager, d->events);
 	api_resources_set(d->api, limits_usage);

@@ -187,7 +187,6 @@ def a_volume_that_takes_a_listed_volumes_name_is_told_how_to_join_the_schedule()
         return re.findall(r"schedule s does not cover .*: oxbow (.*)", node.text(*words))
 
     with clusters.cluster(alive=True) as (directory, (first, node, _)):
-        first.cli("cluster", "set", "--safe-defaults")
         small = ("--size", "1M")
         for name in ("db", "wal"):
             first.cli("volume", "create", name, *small)

@@ -50,10 +50,12 @@ def settings_of(node, name):
 def a_volume_comes_back_whole_and_replaces_nothing():
     with clusters.cluster(alive=True) as (_, nodes):
         first = nodes[0]
+        expect(first.oxbow("cluster", "settings")["trash_s"] == 86400, "the default is not a day")
+        first.cli("cluster", "set", "--trash-for", "0")
         make(first, "solo")
         first.api.volume_delete("solo")
         first.refuses("is not in the trash", "volume", "undelete", "solo")
-        expect(first.oxbow("cluster", "set", "--safe-defaults")["trash_s"] == 86400, "the default is not a day")
+        first.cli("cluster", "set", "--trash-for", "1d")
         for name, place in PLACES.items():
             volume_id, snapshot_id = make(first, name, "--label", "tier=gold", "--iops", "9000")
             nodes[1].cli("volume", "protect", volume_id)

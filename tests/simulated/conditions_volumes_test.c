@@ -208,17 +208,10 @@ WATCHED(an_unfinished_import_is_only_shown, .machine_count = 1)
 
 WATCHED(what_is_unprotected_gets_advice)
 {
-	must("PATCH", "/v1/cluster/settings", "{\"safe_defaults\":false}");
 	volume_add("v", MiB, "\"replicas\":1");
 	condition_begins("OneReplica");
 	must("PATCH", WISH, "{\"replicas\":3}");
 	condition_ends("OneReplica");
-	condition_begins("NoMinimum");
-	must("PATCH", WISH, "{\"min_in_sync\":2}");
-	condition_ends("NoMinimum");
-	condition_begins("NoSafeDefaults");
-	must("PATCH", "/v1/cluster/settings", "{\"safe_defaults\":true}");
-	condition_ends("NoSafeDefaults");
 }
 
 /* ---- access lists ---- */

@@ -189,16 +189,14 @@ TEST(exactly_those_that_fit_the_overcommit_limit_are_created)
 
 static void by_default(void)
 {
-	CHECK(call(a, "PATCH", "/v1/cluster/settings", "{\"automatic_replicas\":true}"));
-	fiber_sleep(NS_PER_S);
 	creations_begin(5 * MiB, "", window_ns());
-	const struct outcome o = calls_end("NotReplicated");
-	CHECK_EQ(o.done, CLAIMS);
+	const struct outcome o = calls_end("--overcommit");
+	CHECK_EQ(o.done, 12);
 	CHECK_EQ(o.named, CLAIMS - 12);
 	CHECK_EQ(provisioned().most_bytes, 60 * MiB);
 }
 
-TEST(by_default_the_others_become_local_volumes_with_a_warning)
+TEST(by_default_too_the_others_are_refused)
 {
 	story_run(by_default, 3, SEEDS);
 }

@@ -65,7 +65,7 @@ storageClass:
   create: true
   name: oxbow
   isDefault: false
-  # auto: one for each node, up to 3, also as nodes join. An existing class keeps its count. `helm template` and Argo CD get 3.
+  # auto: the cluster's default, which is one for each node, up to 3, also as nodes join. An existing class keeps its count.
   replicas: auto
   reclaimPolicy: Delete
   # More parameters (docs/csi.md).

@@ -3,7 +3,6 @@
 
 #include "base/log.h"
 #include "base/size.h"
-#include "control/api/routes_restore.h"
 #include "control/pool/pools.h"
 #include "control/record/pool_ref.h"
 
@@ -75,17 +74,12 @@ void size_warn(struct call *c, const struct node_volume *v, uint64_t size_bytes)
 
 /* ---- replicas ---- */
 
-/* Why the volume (NULL: a new one of that size) can get no further replica. */
-static const char *cause_of(struct call *c, const struct fact_volume *f, uint64_t size_bytes,
-			    char text[CAUSE_SIZE])
+/* Why the volume can get no further replica. */
+static const char *cause_of(struct call *c, const struct fact_volume *f, char text[CAUSE_SIZE])
 {
-	const struct fact_volume fresh = {
-		.home_id = *node_id(c->api->node), .size_bytes = size_bytes, .state = FACT_LIVE};
-	if (!node_meta_is_usable(c->api->node))
-		return "the metastore is unreachable or unusable";
-	return manager_placement_obstacle(c->api->manager, f ? f : &fresh, text, CAUSE_SIZE)
+	return manager_placement_obstacle(c->api->manager, f, text, CAUSE_SIZE)
 		       ? text
-		       : "a pool or the metastore was not available when it was created";
+		       : "a pool was not available when it was created";
 }
 
 void replication_warn(struct call *c, const struct node_volume *v)
@@ -94,12 +88,6 @@ void replication_warn(struct call *c, const struct node_volume *v)
 	const struct fact_volume *f = facts ? facts_volume(facts, &v->info.id) : NULL;
 	const char *name = v->info.name;
 	char cause[CAUSE_SIZE];
-	if (!v->is_mirrored && volume_has_automatic_default(c))
-		placement_warning_add(c, &v->info.id, "NotReplicated",
-				      "%s is not replicated, so it is unavailable whenever its node is down. "
-				      "The default had to make it a local volume: %s. Once that is resolved: "
-				      "oxbow volume set %s/%s --replicas auto",
-				      name, cause_of(c, NULL, v->info.size_bytes, cause), v->pool_name, name);
 	if (!f || !f->wish.automatic_from)
 		return;
 	/* Nodes without a pool may be meant to have none. But one replica in a cluster is never silent. */
@@ -111,15 +99,5 @@ void replication_warn(struct call *c, const struct node_volume *v)
 			"%s has %u replica%s instead of %u: %s. Oxbow adds the rest when a pool is "
 			"eligible",
 			name, f->placed_count, f->placed_count == 1 ? "" : "s", expected,
-			cause_of(c, f, f->size_bytes, cause));
-}
-
-void local_refusal_explain(struct call *c, uint64_t size_bytes)
-{
-	char cause[CAUSE_SIZE];
-	const size_t used = strlen(c->why.message);
-	if (volume_has_automatic_default(c) && !list_empty(&node_facts(c->api->node)->pools))
-		snprintf(c->why.message + used, sizeof(c->why.message) - used,
-			 ". The default cannot replicate the volume: %s",
-			 cause_of(c, NULL, size_bytes, cause));
+			cause_of(c, f, cause));
 }

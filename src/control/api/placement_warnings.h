@@ -14,10 +14,8 @@ void placement_warning_add(struct call *c, const struct uuid *volume_id, const c
 			   const char *format, ...) OX_PRINTF(4, 5);
 /* Is that size more than one of the volume's pools can hold, or is one beyond the overcommit limit? */
 void size_warn(struct call *c, const struct node_volume *v, uint64_t size_bytes);
-/* Has the automatic default, or an automatic count, given it fewer replicas than the cluster has nodes for? */
+/* Has an automatic count given it fewer replicas than the cluster has nodes for? */
 void replication_warn(struct call *c, const struct node_volume *v);
-/* Adds to a local volume's refusal why the automatic default did not replicate it. */
-void local_refusal_explain(struct call *c, uint64_t size_bytes);
 
 /* The smallest of the volume's pools, if it cannot hold that size; else NULL. By the records. */
 const struct fact_pool *volume_small_pool(const struct facts *facts, const struct node_volume *v,

@@ -3,27 +3,26 @@
 
 #include "control/api/notify/notify.h"
 #include "control/record/background.h"
+#include "control/record/settings.h"
 #include "control/record/trash_record.h"
 #include "control/scrub/scrub_record.h"
 
 #include <stdio.h>
 
-#define ORIGIN_NAME "settings-origin"
-#define VALUE_SIZE  32
+#define VALUE_SIZE 32
 
 static const struct setting {
 	const char *option, *number, *flag;   /* its fields; either may be NULL */
 	const char *unit, *if_set, *if_clear; /* the option's value: the flag's word, or else the number */
-	bool is_safe_default;
 } settings[] = {
-	{"default-replicas", "default_replicas", "automatic_replicas", "", "auto", NULL, true},
+	{"default-replicas", "default_replicas", "automatic_replicas", "", "auto", NULL},
 	{"scrub-every", "scrub_interval_s", NULL, "s"},
 	{"scrub-limit", "scrub_bytes_per_s", NULL, "B"},
 	{"add-checksums-after", "add_checksums_after_s", "add_checksums", "s", NULL, "never"},
 	{"rebalance", NULL, "rebalance", "", "on", "off"},
 	{"background-share", "background_share_percent", NULL, "%"},
 	{"max-rebuilds", "rebuilds_max", NULL, ""},
-	{"trash-for", "trash_s", NULL, "s", .is_safe_default = true},
+	{"trash-for", "trash_s", NULL, "s"},
 	{"second-writer", NULL, "refuse_second_writer", "", "refuse", "warn"},
 };
 
@@ -63,10 +62,11 @@ static void fields_copy(const struct setting *s, const struct js *from, struct j
 		js_set_bool(to, s->flag, js_true(js_get(from, s->flag)));
 }
 
-/* "": nobody has chosen it. A new cluster has the safe defaults, and an upgraded one has not. */
+/* "": nobody has chosen it. */
 static const char *origin_of(const struct api *api, const struct setting *s, const struct js *now)
 {
-	const struct document *d = document_find(node_facts(api->node), DOCUMENT_BACKGROUND, ORIGIN_NAME);
+	const struct document *d =
+		document_find(node_facts(api->node), DOCUMENT_BACKGROUND, SETTINGS_ORIGIN_NAME);
 	if (d && *document_text(d->value, s->option))
 		return document_text(d->value, s->option);
 	const struct scrub_settings scrubs = scrub_settings_decode(NULL);
@@ -74,24 +74,25 @@ static const char *origin_of(const struct api *api, const struct setting *s, con
 	struct js *defaults = scrub_settings_encode(&scrubs);
 	background_settings_encode(&background, defaults);
 	js_set_bool(defaults, "rebalance", true);
-	bool is_default = values_agree(s, now, defaults);
-	js_set_bool(defaults, "automatic_replicas", true);
+	const struct fact_settings *stored = &node_facts(api->node)->settings;
+	js_set_bool(defaults, "automatic_replicas",
+		    stored->is_local_chosen || js_true(js_get(now, "automatic_replicas")));
 	js_set_u64(defaults, "trash_s", TRASH_DEFAULT_S);
-	is_default |= values_agree(s, now, defaults);
+	const bool is_default = values_agree(s, now, defaults);
 	js_free(defaults);
 	return is_default ? "" : "person";
 }
 
 int settings_origin_note(struct call *c)
 {
-	const struct document *d = document_find(node_facts(c->api->node), DOCUMENT_BACKGROUND, ORIGIN_NAME);
+	const struct document *d =
+		document_find(node_facts(c->api->node), DOCUMENT_BACKGROUND, SETTINGS_ORIGIN_NAME);
 	struct js *origins = d ? js_copy(d->value) : js_object();
 	for (const struct setting *s = settings; s < settings + ARRAY_COUNT(settings); s++)
-		if ((s->number && arg_is_set(c, s->number)) || (s->flag && arg_is_set(c, s->flag)) ||
-		    (s->is_safe_default && arg_bool(c, "safe_defaults")))
+		if ((s->number && arg_is_set(c, s->number)) || (s->flag && arg_is_set(c, s->flag)))
 			js_set_text(origins, s->option, arg_bool(c, "is_restored") ? "restore" : "person");
 	if (d ? !js_equal(origins, d->value) : js_length(origins) != 0)
-		return document_put(c->api->node, DOCUMENT_BACKGROUND, ORIGIN_NAME, origins,
+		return document_put(c->api->node, DOCUMENT_BACKGROUND, SETTINGS_ORIGIN_NAME, origins,
 				    d ? d->revision : 0, &c->why);
 	js_free(origins);
 	return 0;

@@ -40,17 +40,13 @@ static uint32_t domains_count(const struct facts *facts, enum wish_spread spread
 	return count;
 }
 
-/* Each rule by itself, where it is possible. With a minimum that the `placed` replicas cannot meet, the restore's own writes would wait. */
-static void rules_take(const struct node *n, const struct volume_wish *saved, uint32_t placed,
-		       struct volume_wish *out)
+/* Each rule by itself, where the count allows it. `placed` counts if the replicas are placed by hand. */
+static void rules_take(const struct volume_wish *saved, uint32_t placed, struct volume_wish *out)
 {
-	struct node_why ignored;
-	const struct volume_wish none = {0}, minimum = {.min_in_sync = saved->min_in_sync},
-				 quorum = {.quorum = saved->quorum};
-	out->min_in_sync = node_quorum_check(n, &none, &minimum, placed, &ignored) ? 0 : saved->min_in_sync;
-	out->quorum = node_quorum_check(n, &none, &quorum, (uint32_t)u64_or(out->replicas, placed), &ignored)
-			      ? QUORUM_AUTO
-			      : saved->quorum;
+	const uint64_t count = u64_or(out->replicas, placed);
+	out->has_chosen_minimum = saved->has_chosen_minimum && saved->min_in_sync <= count;
+	out->min_in_sync = out->has_chosen_minimum ? saved->min_in_sync : 0;
+	out->quorum = saved->quorum == QUORUM_MAJORITY && count < 3 ? QUORUM_AUTO : saved->quorum;
 }
 
 bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint64_t size_bytes,
@@ -61,15 +57,13 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 	struct node_why ignored;
 	backup_settings_read(backup, &settings);
 	struct volume_wish saved = settings.wish,
-			   plain = {.replicas = saved.replicas,
-				    .automatic_from = saved.automatic_from,
-				    .has_automatic_minimum = saved.has_automatic_minimum};
+			   plain = {.replicas = saved.replicas, .automatic_from = saved.automatic_from};
 	if (arg_is_set(c, "copies") && node_facts(n)) {
 		uint32_t count = 1;
 		for (const char *at = arg_text(c, "copies"); *at; at++)
 			count += *at == ',';
 		*out = (struct volume_wish){0};
-		rules_take(n, &saved, count, out);
+		rules_take(&saved, count, out);
 		return true;
 	}
 	if (!saved.replicas || names_pools(c) || !node_facts(n) || volume_io_versions_check(n, &ignored) ||
@@ -87,7 +81,7 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 		const bool is_saved = count <= saved.replicas && fits(c, saved, count, size_bytes);
 		if (is_saved || (count <= plain.replicas && fits(c, plain, count, size_bytes))) {
 			*out = is_saved ? saved : plain;
-			rules_take(n, &saved, count, out);
+			rules_take(&saved, count, out);
 			return true;
 		}
 	}
@@ -159,7 +153,7 @@ static void rules_warn(struct call *c, const struct job *job, const struct volum
 	const struct fact_volume *f = facts_volume(node_facts(c->api->node), &job->volume_id);
 	const struct volume_wish now = f ? f->wish : (struct volume_wish){0};
 	struct text lost = {0};
-	if (!arg_is_set(c, "min_in_sync") && now.min_in_sync < was->min_in_sync)
+	if (!arg_is_set(c, "min_in_sync") && u64_max(now.min_in_sync, 1) < was->min_in_sync)
 		text_printf(&lost, " --min-in-sync %u", was->min_in_sync);
 	if (!arg_is_set(c, "quorum") && now.quorum != was->quorum)
 		text_printf(&lost, " --quorum %s", wish_quorum_name(was->quorum));

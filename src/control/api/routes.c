@@ -192,11 +192,6 @@ static int pools_create(struct call *c)
 		err = node_pool_create(c->api->node, &spec, &created, &pool, &c->why);
 	if (!err)
 		result_created(c, created, show_pool(c->api, &pool));
-	if (!err && created && pool_format_is_unknown(c->api->node, spec.name))
-		result_warn(c,
-			    "pool %s has format 3, because the metastore could not be asked; see 'oxbow pool "
-			    "convert --help'",
-			    spec.name);
 	if (!err && pool.slow_seek_ns)
 		result_warn(c,
 			    "the disk of pool %s seeks slowly (%llu ms a read), and format 4 is made for "
@@ -445,7 +440,8 @@ static int ublk_detach(struct call *c)
 		"is_paused", FIELD_BOOL, false                                                               \
 	}
 #define QUORUM                                                                                               \
-	{"min_in_sync", FIELD_BYTES, false}, {"automatic_replicas", FIELD_BOOL, false},                      \
+	{"min_in_sync", FIELD_BYTES, false}, {"automatic_minimum", FIELD_BOOL, false},                       \
+		{"automatic_replicas", FIELD_BOOL, false},                                                   \
 	{                                                                                                    \
 		"quorum", FIELD_REF, false                                                                   \
 	}
@@ -680,7 +676,7 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/cluster", cluster_delete, API_ADMIN, .statuses = "204 404 409"},
 	{"GET",    "/v1/cluster/settings", settings_get, API_READ, .statuses = "200"},
 	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN,
-	 .body = {{"safe_defaults", FIELD_BOOL, false}, {"automatic_replicas", FIELD_BOOL, false},
+	 .body = {{"automatic_replicas", FIELD_BOOL, false},
 		  {"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
 		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}, {"rebalance", FIELD_BOOL, false},
 		  {"trash_s", FIELD_BYTES, false}, {"refuse_second_writer", FIELD_BOOL, false},

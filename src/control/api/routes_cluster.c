@@ -87,25 +87,13 @@ int cluster_put(struct call *c)
 	}
 	int err = node_cluster_enter(c->api->node, c->ticket, arg_bool(c, "create"), NULL,
 				     arg_text_or_null(c, "address"), &c->why);
-	if (!err && arg_bool(c, "create"))
-		err = manager_new_cluster_begin(c->api->manager, &c->why);
-	err = err ? err : cluster_get(c);
-	const char *pool = err ? NULL : pool_ahead_of_cluster(c->api->node);
-	if (pool)
-		result_warn(
-			c,
-			"pool %s has format 4, but this cluster is not converted. To keep the way back to an "
-			"older release, evacuate and export this node's pools, and create them again",
-			pool);
-	return err;
+	return err ? err : cluster_get(c);
 }
 
 int cluster_post(struct call *c)
 {
 	int err = node_cluster_enter(c->api->node, NULL, true, arg_text_or_null(c, "name"),
 				     arg_text_or_null(c, "address"), &c->why);
-	if (!err)
-		err = manager_new_cluster_begin(c->api->manager, &c->why);
 	return err ? err : cluster_get(c);
 }
 

@@ -24,8 +24,6 @@ int volume_demote_post(struct call *c);
 OX_CHECKED int volume_placement_check(struct call *c, const struct volume_spec *spec);
 /* OXE_NOTREADY, which passes the request on, if another node has the volume with this id. */
 OX_CHECKED int volume_repeat_route(struct call *c, const struct volume_spec *spec);
-/* Is the volume left to the automatic default, which makes it a local one where it cannot be replicated? */
-bool volume_has_automatic_default(struct call *c);
 /* `master_key` as `inherited` of encryption_take. `policy` may be NULL: it stands for the fields that the call lacks, and may start degraded. */
 OX_CHECKED int volume_create_somewhere(struct call *c, const struct volume_spec *asked,
 				       const char *master_key, const struct volume_wish *policy,

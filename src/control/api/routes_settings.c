@@ -4,6 +4,7 @@
 #include "control/manager/manager_balance.h"
 #include "control/record/background.h"
 #include "control/record/record.h"
+#include "control/record/settings.h"
 #include "control/record/trash_record.h"
 #include "control/scrub/scrub.h"
 #include "control/scrub/scrub_record.h"
@@ -17,14 +18,15 @@ struct js *show_settings(const struct api *api)
 		node_count++;
 	const struct scrub_settings scrubs = scrub_settings_load(api->node);
 	struct js *o = scrub_settings_encode(&scrubs);
-	js_set_u64(o, "default_replicas", facts->settings.default_replicas);
-	js_set_bool(o, "automatic_replicas", facts->settings.has_automatic_replicas);
+	const struct volume_wish by_default = settings_default_wish(api->node);
+	js_set_u64(o, "default_replicas", by_default.automatic_from ? 0 : by_default.replicas);
+	js_set_bool(o, "automatic_replicas", by_default.automatic_from != 0);
 	js_set_bool(o, "rebalance", !rebalance_settings_load(api->node).is_off);
 	js_set_u64(o, "node_count", node_count);
 	const struct background_settings background = background_settings_load(facts);
 	background_settings_encode(&background, o);
 	js_set_u64(o, "pool_format", cluster_pool_format(api->node));
-	js_set_u64(o, "trash_s", facts->settings.trash_s);
+	js_set_u64(o, "trash_s", settings_trash_s(facts));
 	js_set_bool(o, "has_trash", trash_keep_s(facts) > 0);
 	js_set_bool(o, "refuse_second_writer", facts->settings.refuses_second_writer);
 	return o;
@@ -87,6 +89,7 @@ static int trash_arg(struct call *c, struct fact_settings *s)
 		return OXE_INVAL;
 	}
 	s->trash_s = (uint32_t)keep_s;
+	s->is_trash_off = !keep_s;
 	return 0;
 }
 
@@ -127,10 +130,8 @@ int settings_patch(struct call *c)
 	const struct facts *facts = node_facts(c->api->node);
 	if (!facts)
 		return node_meta_away(c->api->node, &c->why);
-	struct fact_settings next = facts->settings;
+	struct fact_settings next = settings_chosen(facts);
 	const bool sets_replicas = arg_is_set(c, "default_replicas") || arg_is_set(c, "automatic_replicas");
-	if (arg_bool(c, "safe_defaults"))
-		manager_safe_defaults_set(&next);
 	if (sets_replicas)
 		next.has_automatic_replicas = arg_bool(c, "automatic_replicas");
 	uint64_t replicas =
@@ -142,6 +143,8 @@ int settings_patch(struct call *c)
 		return why_set(&c->why, OXE_INVAL, "the default replica count must be 0 to %u, not %llu",
 			       VOLUME_REPLICAS_MAX, (unsigned long long)replicas);
 	next.default_replicas = (uint32_t)replicas;
+	if (sets_replicas)
+		next.is_local_chosen = !replicas && !next.has_automatic_replicas;
 	struct background_settings background = background_settings_load(facts);
 	const bool sets_background =
 		arg_is_set(c, "background_share_percent") || arg_is_set(c, "rebuilds_max");
@@ -156,8 +159,7 @@ int settings_patch(struct call *c)
 		err = background_settings_store(c->api->node, &background, &c->why);
 	if (!err)
 		err = rebalance_setting_patch(c);
-	if (!err && (sets_replicas || arg_bool(c, "safe_defaults") || arg_is_set(c, "trash_s") ||
-		     arg_is_set(c, "refuse_second_writer")))
+	if (!err && (sets_replicas || arg_is_set(c, "trash_s") || arg_is_set(c, "refuse_second_writer")))
 		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
 				    "the cluster settings", &c->why);
 	if (!err)

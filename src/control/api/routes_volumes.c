@@ -13,6 +13,7 @@
 #include "control/cluster/cluster.h"
 #include "control/record/labels.h"
 #include "control/record/record.h"
+#include "control/record/settings.h"
 #include "control/scrub/scrub.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "control/volume/snapshot_cap.h"
@@ -32,32 +33,34 @@ static struct volume_spec volume_spec_of(struct call *c)
 }
 
 /* The cluster's default applies unless the request places the volume itself, or repeats one that made a local volume. */
-static struct volume_wish wish_default(struct call *c, const struct volume_spec *spec)
+static int wish_default(struct call *c, const struct volume_spec *spec, struct volume_wish *out)
 {
-	const struct volume_wish automatic = {
-		.replicas = 1, .automatic_from = 1, .has_automatic_minimum = true};
 	struct node *n = c->api->node;
-	const struct fact_settings settings =
-		node_facts(n) ? node_facts(n)->settings : (struct fact_settings){0};
 	char id[UUID_TEXT_LEN + 1];
-	struct node_why why;
+	struct node_why ignored;
 	struct node_volume v;
-	if (arg_bool(c, "automatic_replicas"))
-		return automatic;
-	if (arg_is_set(c, "replicas") || arg_is_set(c, "pool") || arg_is_set(c, "copies") ||
-	    !(settings.default_replicas || settings.has_automatic_replicas))
-		return (struct volume_wish){
-			.replicas = (uint32_t)u64_min(arg_number(c, "replicas", 0), UINT32_MAX)};
-	const bool exists = node_volume_get(n, uuid_format(&spec->id, id), &v, &why) == 0;
-	if (exists && !v.is_mirrored)
-		return (struct volume_wish){0};
-	if (settings.default_replicas || arg_is_set(c, "automatic_replicas"))
-		return (struct volume_wish){.replicas = settings.default_replicas};
-	/* A local volume needs no metastore and has no overcommit limit, so the default must not refuse what would have been one. */
-	const bool can_replicate = exists || (node_meta_is_usable(n) &&
-					      manager_placement_check(c->api->manager, &automatic, node_id(n),
-								      spec->size_bytes, &why) == 0);
-	return can_replicate ? automatic : (struct volume_wish){0};
+	*out = arg_bool(c, "automatic_replicas")
+		       ? WISH_AUTOMATIC
+		       : (struct volume_wish){
+				 .replicas = (uint32_t)u64_min(arg_number(c, "replicas", 0), UINT32_MAX)};
+	if (out->replicas || arg_is_set(c, "replicas") || arg_is_set(c, "pool") || arg_is_set(c, "copies"))
+		return 0;
+	if (node_volume_get(n, uuid_format(&spec->id, id), &v, &ignored) == 0 && !v.is_mirrored)
+		return 0;
+	if (node_facts(n) || (node_is_in_cluster(n) && node_records_wait(n)))
+		*out = settings_default_wish(n);
+	else if (!node_is_in_cluster(n))
+		return 0;
+	if (!out->replicas &&
+	    arg_bool(c, "allow_degraded")) /* that asks for replicas, whatever the default */
+		*out = WISH_AUTOMATIC;
+	if (node_facts(n) && (!out->replicas || node_meta_is_usable(n) || node_meta_return_wait(n)))
+		return 0;
+	const int err = node_meta_away(n, &c->why);
+	const size_t used_bytes = strlen(c->why.message);
+	snprintf(c->why.message + used_bytes, sizeof(c->why.message) - used_bytes,
+		 ". Without it, only --pool makes a volume, which is not replicated");
+	return err;
 }
 
 /* `replicas` may come from the call, the cluster's default or a backup. */
@@ -109,8 +112,6 @@ static int create_as_wished(struct call *c, const struct volume_spec *asked, con
 	else
 		err = node_volume_create(c->api->node, arg_text(c, "pool"), spec, created, v, &c->why);
 	master_keys_creation_end(&creation);
-	if (!wish.replicas && (err == OXE_INVAL || err == OXE_NOENT))
-		local_refusal_explain(c, spec->size_bytes);
 	if (!err && *created) /* a volume with this id may have been deleted while the metastore was down */
 		labels_forget(c->api->node, &spec->id);
 	if (!err && !v->is_mirrored)
@@ -118,30 +119,12 @@ static int create_as_wished(struct call *c, const struct volume_spec *asked, con
 	return err;
 }
 
-bool volume_has_automatic_default(struct call *c)
-{
-	const struct facts *facts = node_facts(c->api->node);
-	return facts && facts->settings.has_automatic_replicas && !facts->settings.default_replicas &&
-	       !arg_is_set(c, "automatic_replicas") && !arg_is_set(c, "replicas") && !arg_is_set(c, "pool") &&
-	       !arg_is_set(c, "copies");
-}
-
 int volume_create_somewhere(struct call *c, const struct volume_spec *asked, const char *master_key,
 			    const struct volume_wish *policy, bool *created, struct node_volume *v)
 {
-	const struct volume_wish wish = policy ? *policy : wish_default(c, asked);
-	int err = create_as_wished(c, asked, master_key, wish, policy != NULL, created, v);
-	/* Other requests have taken the space since the policy was chosen. It ends as if they had come first. */
-	if (err != OXE_NOSPC || !c->why.reason || strcmp(c->why.reason, MANAGER_CANNOT_PLACE) != 0)
-		return err;
-	if (policy && !arg_is_set(c, "replicas"))
-		return volume_create_somewhere(c, asked, master_key, NULL, created, v);
-	const struct node_why refusal = c->why;
-	if (!volume_has_automatic_default(c) || replica_options_check(c, 0)) {
-		c->why = refusal;
-		return err;
-	}
-	return create_as_wished(c, asked, master_key, (struct volume_wish){0}, false, created, v);
+	struct volume_wish wish = policy ? *policy : (struct volume_wish){0};
+	const int err = policy ? 0 : wish_default(c, asked, &wish);
+	return err ? err : create_as_wished(c, asked, master_key, wish, policy != NULL, created, v);
 }
 
 int volume_placement_check(struct call *c, const struct volume_spec *spec)

@@ -5,6 +5,7 @@
 #include "control/api/routes_restore.h"
 #include "control/scrub/scrub.h"
 #include "control/record/record.h"
+#include "control/volume/mirrored/mirrored.h"
 
 #include <stdio.h>
 
@@ -38,22 +39,19 @@ int wish_take(struct call *c, struct volume_wish *w)
 	if (arg_number(c, "min_in_sync", 1) < 1 || arg_number(c, "min_in_sync", 1) > VIEW_REPLICAS_MAX)
 		return why_set(&c->why, OXE_INVAL,
 			       "the minimum of in-sync replicas must be between 1 and the replica count");
+	if (arg_is_set(c, "min_in_sync") && arg_bool(c, "automatic_minimum"))
+		return why_set(&c->why, OXE_INVAL, "give either \"min_in_sync\" or \"automatic_minimum\"");
 	w->min_in_sync = (uint32_t)arg_number(c, "min_in_sync", w->min_in_sync);
+	w->has_chosen_minimum =
+		arg_is_set(c, "min_in_sync") || (w->has_chosen_minimum && !arg_bool(c, "automatic_minimum"));
 	const uint32_t had = w->replicas;
 	const int err = placement_take(c, w);
 	if (arg_bool(c, "automatic_replicas")) {
 		w->replicas = (uint32_t)u64_max(u64_max(w->replicas, had), 1);
-		w->has_automatic_minimum |= !w->automatic_from && w->min_in_sync <= 1;
 		w->automatic_from = w->automatic_from ?: w->replicas;
 	} else if (arg_is_set(c, "replicas") || arg_is_set(c, "automatic_replicas")) {
-		/* A minimum that nobody asked for must not refuse the count, nor make every reboot a pause. */
-		if (w->has_automatic_minimum && !arg_is_set(c, "min_in_sync") &&
-		    w->replicas < AUTOMATIC_REPLICAS_MAX)
-			w->min_in_sync = 0;
 		w->automatic_from = 0;
 	}
-	w->has_automatic_minimum &=
-		(w->automatic_from || w->min_in_sync > 1) && !arg_is_set(c, "min_in_sync");
 	return err;
 }
 
@@ -82,12 +80,15 @@ int volume_wish_patch(struct call *c)
 		wish.replicas = v.mirror.copy_count; /* those that were placed by hand all stay */
 	if (!err)
 		err = wish_take(c, &wish);
+	const struct fact_volume *f = err ? NULL : mirrored_by_ref(c->api->node, param(c, 0));
+	if (f)
+		node_minimum_follow(c->api->node, &f->id, &wish);
 	if (!err && arg_bool(c, "suspend_minimum")) {
-		if (!wish.automatic_from || !wish.has_automatic_minimum)
+		if (wish.has_chosen_minimum)
 			return why_set(
 				&c->why, OXE_INVAL,
 				"only an automatic minimum can be suspended; set \"min_in_sync\" instead");
-		wish.min_in_sync = 0; /* until the manager sees three replicas in sync */
+		wish.min_in_sync = 0; /* until the manager sees two replicas in sync */
 	}
 	if (!err)
 		err = node_volume_wish_set(c->api->node, param(c, 0), &wish, &v, &c->why);

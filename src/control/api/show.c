@@ -241,8 +241,6 @@ static struct js *show_wish(const struct volume_wish *w)
 	js_set_text(o, "tags", w->tags);
 	if (w->automatic_from)
 		js_set_bool(o, "is_automatic", true);
-	if (w->automatic_from && w->has_automatic_minimum)
-		js_set_bool(o, "has_automatic_minimum", true);
 	return o;
 }
 
@@ -264,6 +262,7 @@ static struct js *show_mirror(struct api *api, const struct uuid *volume_id, con
 	js_set_text(o, "waits_for", volume_wait_name(m->wait));
 	js_set(o, "wish", show_wish(&m->wish));
 	js_set_u64(o, "min_in_sync", u64_max(m->wish.min_in_sync, 1));
+	js_set_bool(o, "has_chosen_minimum", m->wish.has_chosen_minimum);
 	js_set_text(o, "quorum", wish_quorum_name(m->has_majority_rule ? QUORUM_MAJORITY : QUORUM_METASTORE));
 	js_set_text(o, "quorum_setting", wish_quorum_name(m->wish.quorum));
 	js_set_u64(o, "epoch", m->epoch);

@@ -5,6 +5,7 @@
 #include "control/backup/backup_impl.h"
 #include "control/record/facts_value.h"
 #include "control/record/record.h"
+#include "control/record/settings.h"
 
 #define RECORD_NAME	 "backup-roster"
 #define FILE_NAME	 RECORD_NAME ".json"
@@ -128,7 +129,8 @@ static struct js *copy_next(const struct backups *b)
 	if (d)
 		js_set_also(copy, "record", d->value);
 	if (node_facts(b->node)->settings.revision) {
-		char *text = fact_settings_value(&node_facts(b->node)->settings);
+		const struct fact_settings chosen = settings_chosen(node_facts(b->node));
+		char *text = fact_settings_value(&chosen);
 		js_set(copy, "settings", js_load(text, strlen(text)));
 		free(text);
 	}

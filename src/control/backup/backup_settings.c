@@ -75,8 +75,8 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 			    f->wish.replicas ? f->wish.replicas : v->mirror.copy_count,
 			    wish_spread_name(f->wish.spread), wish_locality_name(f->wish.locality),
 			    f->wish.tags);
-	if (f && f->wish.min_in_sync > 1)
-		text_printf(&options, "min_in_sync=%u\n", f->wish.min_in_sync);
+	if (f && f->wish.has_chosen_minimum)
+		text_printf(&options, "min_in_sync=%u\n", wish_minimum(&f->wish, 0));
 	if (f && f->wish.quorum != QUORUM_AUTO)
 		text_printf(&options, "quorum=%s\n", wish_quorum_name(f->wish.quorum));
 	struct js *limits = limits_show(&v->limits);
@@ -121,7 +121,7 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 	snprintf(info->options, sizeof(info->options), "%s", text_get(&options));
 	if (f && f->wish.automatic_from)
 		backup_option_add(info,
-				  mem_printf("auto=%s\n", f->wish.has_automatic_minimum ? "both" : "count"));
+				  mem_printf("auto=%s\n", f->wish.has_chosen_minimum ? "count" : "both"));
 	text_free(&schedules.text);
 	text_free(&labels.text);
 	text_free(&options);
@@ -152,7 +152,7 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 	char text[TAGS_SIZE];
 	*out = (struct backup_settings){
 		.wish.replicas = (uint32_t)number_read(info, "replicas", 1, VOLUME_REPLICAS_MAX),
-		.wish.min_in_sync = (uint32_t)number_read(info, "min_in_sync", 2, VOLUME_REPLICAS_MAX),
+		.wish.min_in_sync = (uint32_t)number_read(info, "min_in_sync", 1, VOLUME_REPLICAS_MAX),
 		.group_size = number_read(info, BACKUP_OPTION_GROUP, 1, UINT32_MAX),
 		.overdue_s = number_read(info, BACKUP_OPTION_OVERDUE, 1, INT64_MAX / NS_PER_S),
 		.had_hosts = number_read(info, "hosts", 1, 1),
@@ -161,10 +161,10 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 		.is_longhorns = backup_option_get(info, "data_engine", text, sizeof(text))};
 	if (out->wish.replicas && backup_option_get(info, "auto", text, sizeof(text))) {
 		out->wish.automatic_from = 1;
-		out->wish.has_automatic_minimum = strcmp(text, "both") == 0;
-		if (out->wish.has_automatic_minimum)
-			out->wish.min_in_sync = 0;
+		out->wish.min_in_sync =
+			strcmp(text, "both") == 0 ? 0 : (uint32_t)u64_max(out->wish.min_in_sync, 1);
 	}
+	out->wish.has_chosen_minimum = out->wish.min_in_sync > 0;
 	if (!backup_option_get(info, "spread", text, sizeof(text)) ||
 	    wish_spread_parse(text, &out->wish.spread))
 		out->wish.spread = SPREAD_NODE;

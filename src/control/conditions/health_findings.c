@@ -568,9 +568,7 @@ static void protection_add(struct findings *all, const struct js *protection, si
 	static const struct {
 		const char *key, *row;
 		size_t nodes_min;
-	} gaps[] = {{"with_one_replica", "OneReplica", 2},
-		    {"without_minimum", "NoMinimum", 3},
-		    {"without_backup", "NoBackup", 1}};
+	} gaps[] = {{"with_one_replica", "OneReplica", 2}, {"without_backup", "NoBackup", 1}};
 	for (size_t i = 0; i < ARRAY_COUNT(gaps); i++) {
 		const uint64_t count = field_u64(protection, gaps[i].key);
 		const struct js *names = js_get(js_get(protection, "examples"), gaps[i].key);
@@ -586,8 +584,6 @@ static void protection_add(struct findings *all, const struct js *protection, si
 					   count == 1 ? "volume has" : "volumes have"));
 		text_free(&list);
 	}
-	if (protection && node_count > 1 && !js_true(js_get(protection, "has_safe_defaults")))
-		FIND(all, "NoSafeDefaults");
 	if (node_count > 1 && js_true(js_get(protection, "allows_second_writer")))
 		FIND(all, "SecondWriterAllowed");
 }

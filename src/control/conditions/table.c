@@ -391,18 +391,10 @@ const struct condition_row condition_table[] = {
 	 "unprotected: {amount} only one replica{detail}",
 	 NOT_YET " Such a volume is lost with its disk.",
 	 "To add replicas", "oxbow volume set {name} --replicas auto"},
-	{"NoMinimum", SEVERITY_ADVICE, 0, "Conditions", "unprotected/minimum",
-	 "unprotected: {amount} no minimum of in-sync replicas{detail}",
-	 NOT_YET " After two failures, writes go to one disk only.",
-	 "To set one", "oxbow volume set {name} --min-in-sync 2"},
 	{"SecondWriterAllowed", SEVERITY_ADVICE, 0, "SeveralWriters", "unprotected/writers",
 	 "unprotected: two hosts can write to a volume that is attached without --exclusive",
 	 NOT_AFFECTED,
 	 "To refuse the second one", "oxbow cluster set --second-writer refuse"},
-	{"NoSafeDefaults", SEVERITY_ADVICE, 0, "Conditions", "unprotected/defaults",
-	 "unprotected: this cluster lacks the safe defaults of a new one",
-	 NOT_AFFECTED,
-	 "To get them", "oxbow cluster set --safe-defaults"},
 };
 /* clang-format on */
 

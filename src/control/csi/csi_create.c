@@ -245,9 +245,8 @@ static const struct js *clone_make(struct csi_call *c, const struct creation *w)
 		csi_class_policy(&w->class, body);
 		const struct js *mirror = js_get(volume, "mirror");
 		const char *quorum = csi_field(mirror, "quorum_setting");
-		if (!js_get(body, "min_in_sync") && !w->class.is_automatic &&
-		    csi_number(mirror, "min_in_sync") > 1)
-			js_set_u64(body, "min_in_sync", 1);
+		if (!js_get(body, "min_in_sync") && js_true(js_get(mirror, "has_chosen_minimum")))
+			js_set_bool(body, "automatic_minimum", true);
 		if (!js_get(body, "quorum") && *quorum && strcmp(quorum, "auto") != 0)
 			js_set_text(body, "quorum", "auto");
 		csi_ask(c, "PATCH", csi_text(c, "/v1/volumes/%s/wish", csi_field(volume, "id")), body);
@@ -363,9 +362,11 @@ static void own_backup_choose(struct csi_call *c, struct creation *w)
 
 static const struct js *create(struct csi_call *c, struct creation *w)
 {
-	if (!w->class.has_replicas)
-		w->class.is_automatic =
-			js_true(js_get(csi_find(c, "/v1/cluster/settings"), "automatic_replicas"));
+	if (!w->class.has_replicas) { /* a claim is never local by default: its pod may run on any node */
+		const uint64_t count = csi_number(csi_find(c, "/v1/cluster/settings"), "default_replicas");
+		w->class.is_automatic = !count;
+		w->class.replicas = u64_max(count, 1);
+	}
 	w->node = primary_choose(c, w);
 	if (w->claim)
 		csi_reclaim_ask(c, w->claim, w->name, &w->class);

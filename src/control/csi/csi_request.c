@@ -394,9 +394,7 @@ const char *csi_class_encryption_difference(const struct csi_class *class, const
 const char *csi_class_difference(const struct csi_class *class, const struct js *volume)
 {
 	const struct js *policy = js_get(js_get(volume, "mirror"), "wish");
-	const bool follows_nodes =
-		class->is_automatic || (!class->has_replicas && js_true(js_get(policy, "is_automatic")));
-	if (!follows_nodes && csi_number(policy, "replicas") != class->replicas)
+	if (class->has_replicas && !class->is_automatic && csi_number(policy, "replicas") != class->replicas)
 		return "replicas";
 	if (class->replicas && strcmp(csi_field(policy, "spread"), class->spread) != 0)
 		return "spread";

@@ -37,7 +37,8 @@ static void order_log(const struct order *o)
 {
 	bool is_home = o->todo == MANAGER_HOME;
 	if (o->todo == MANAGER_REST) {
-		LOG_INFO("volume.wish", "the automatic replica count or minimum has followed the nodes",
+		LOG_INFO("volume.wish",
+			 "the replica count or the minimum of in-sync replicas was adjusted automatically",
 			 F_UUID("volume", &o->next.id), F_STR("volume_name", o->next.name),
 			 F_U64("replicas", o->next.wish.replicas),
 			 F_U64("min_in_sync", u64_max(o->next.wish.min_in_sync, 1)));
@@ -115,8 +116,6 @@ static void manager_main(void *arg)
 		uint64_t rest_ns = (rt_now_exact_ns(rt) - began_ns) * REST_PER_LOOK;
 		orders_run(m);
 		manager_rebalance_end(m);
-		if (m->begins_new_cluster && m->stats.leads)
-			m->begins_new_cluster = manager_new_cluster_begin(m, &(struct node_why){0}) != 0;
 		if (m->awaits_fail_over)
 			rest_ns = u64_min(rest_ns, URGENT_REST_NS);
 		if (rest_ns > NS_PER_MS)
@@ -136,7 +135,6 @@ struct manager *manager_new(const struct manager_options *o)
 {
 	struct manager *m = mem_zalloc(sizeof(*m));
 	m->node = o->node;
-	m->begins_new_cluster = o->begins_new_cluster;
 	m->options = (struct picture_options){
 		.reach = reach_reports(o->node),
 		.node = o->node,

@@ -24,7 +24,6 @@ struct manager_options {
 	struct node *node;
 	uint64_t replace_ns;	     /* how long a copy may be away until another one is made [10 min] */
 	uint32_t overcommit_percent; /* of a pool's size that may be promised to volumes [200] */
-	bool begins_new_cluster; /* it calls manager_new_cluster_begin() by itself, where nobody runs `cluster init` */
 };
 
 struct manager *manager_new(const struct manager_options *options);
@@ -36,12 +35,6 @@ void manager_hand_over(struct manager *m,
 		       struct js *(*get)(void *ctx, const struct uuid *node_id, const char *target),
 		       void *ctx);
 
-/* The defaults of a new cluster: automatic replicas. What is as safe already stays. Neither suspends. */
-void manager_safe_defaults_set(struct fact_settings *settings);
-bool manager_has_safe_defaults(const struct fact_settings *settings);
-/* Stores them, unless the cluster has settings or an older release has run in it. */
-OX_CHECKED int manager_new_cluster_begin(struct manager *m, struct node_why *why);
-
 /* A mirrored volume with as many copies as are wanted, where they are best. Else as node_volume_create_mirrored. OXE_NOSPC: there are not enough
  * pools for them, and `why` says what is wrong with the others; its reason is MANAGER_CANNOT_PLACE. */
 #define MANAGER_CANNOT_PLACE "CannotPlace"
@@ -49,7 +42,7 @@ OX_CHECKED int manager_volume_create(struct manager *m, const struct volume_wish
 				     const struct volume_spec *spec, bool *created, struct node_volume *out,
 				     struct node_why *why);
 
-/* The same, but one replica is enough to begin with. The manager adds the others once there are pools for them. */
+/* The same, but its minimum of in-sync replicas is enough to begin with. The manager adds the others once there are pools for them. */
 OX_CHECKED int manager_volume_create_degraded(struct manager *m, const struct volume_wish *wish,
 					      const struct volume_spec *spec, bool *created,
 					      struct node_volume *out, struct node_why *why);

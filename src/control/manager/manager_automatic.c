@@ -1,21 +1,12 @@
 /*
- * manager_automatic.c: volumes whose replica count follows the nodes (record/wish.h), and the defaults that a new cluster begins with.
+ * manager_automatic.c: replica counts that follow the nodes, and minimums that follow the count (record/wish.h).
  *
  * The count rises only together with a replica's placement, so a node without space leaves no volume degraded. It falls only for a drain that has
  * nowhere to go, as when a cluster of two has had a third node for a replacement. No failure lowers the count or the minimum.
  */
 #include "control/manager/manager_impl.h"
 
-#include "base/log.h"
-#include "control/pool/pools.h"
-#include "control/record/document.h"
-#include "control/record/quorum.h"
-#include "control/record/trash_record.h"
-
-uint32_t manager_automatic_minimum(const struct facts *facts, uint32_t replicas)
-{
-	return replicas >= AUTOMATIC_REPLICAS_MAX && !quorum_old_node(facts) ? AUTOMATIC_MINIMUM : 0;
-}
+#include "control/record/settings.h"
 
 /* Nodes with a pool that are not being drained. */
 uint32_t manager_automatic_replicas(const struct facts *facts)
@@ -34,69 +25,60 @@ uint32_t manager_automatic_replicas(const struct facts *facts)
 	return count;
 }
 
+uint32_t manager_automatic_domains(const struct manager *m, const struct volume_wish *wish, uint32_t most)
+{
+	const struct placement_pool *apart[VIEW_REPLICAS_MAX];
+	struct picture p;
+	uint32_t count = 0;
+	assert(most <= ARRAY_COUNT(apart));
+	manager_picture_make(m, &p);
+	for (const struct placement_pool *pool = p.pools; pool < p.pools + p.pool_count && count < most;
+	     pool++) {
+		const struct fact_node *node = facts_node(p.facts, &pool->node_id);
+		bool counts = node && !node->is_lost && node->duty != DUTY_DRAINING &&
+			      !facts_pool(p.facts, &pool->id)->is_evacuating &&
+			      tags_cover(pool->tags, wish->tags);
+		for (uint32_t i = 0; i < count; i++)
+			counts &= !placement_is_near(wish->spread, pool, apart[i]);
+		if (counts)
+			apart[count++] = pool;
+	}
+	picture_free(&p);
+	return count;
+}
+
 bool manager_automatic_wish(const struct picture *p, const struct fact_volume *f,
 			    const struct manager_facts *facts, const struct manager_step *step,
 			    struct volume_wish *out)
 {
-	uint32_t sound = 0, drained = 0;
-	if (!f->wish.automatic_from || f->state != FACT_LIVE || step->todo == MANAGER_HOME)
+	uint32_t in_sync = 0, sound = 0, drained = 0;
+	if (f->state != FACT_LIVE || step->todo == MANAGER_HOME)
 		return false;
 	for (const struct managed_copy *c = facts->copies; c < facts->copies + facts->copy_count; c++) {
+		if (c->role != COPY_MEMBER || !c->lives)
+			continue;
 		const struct fact_node *node = facts_node(p->facts, &c->node_id);
-		const bool is_sound = c->is_placed && c->role == COPY_MEMBER && c->lives;
 		const bool is_drained = node && node->duty == DUTY_DRAINING;
-		sound += is_sound && !is_drained;
-		drained += is_sound && is_drained;
+		in_sync += !node || !node->is_restarting;
+		sound += c->is_placed && !is_drained;
+		drained += c->is_placed && is_drained;
 	}
 	struct placement_tally tally;
 	*out = f->wish;
-	if (drained && sound < out->replicas && sound >= out->automatic_from &&
+	if (out->automatic_from && drained && sound < out->replicas && sound >= out->automatic_from &&
 	    manager_automatic_replicas(p->facts) == sound) {
 		out->replicas = sound;
-		if (out->has_automatic_minimum)
-			out->min_in_sync = manager_automatic_minimum(p->facts, sound);
+		wish_minimum_follow(out, 0, in_sync);
 		return out->min_in_sync <= sound;
 	}
-	if (step->todo != MANAGER_REST || sound < out->replicas)
-		return false;
-	if (out->replicas < AUTOMATIC_REPLICAS_MAX) {
+	const bool is_whole = out->automatic_from && step->todo == MANAGER_REST && sound >= out->replicas;
+	if (is_whole && out->replicas < AUTOMATIC_REPLICAS_MAX) {
 		out->replicas++;
+		wish_minimum_follow(out, 0, in_sync);
 		return picture_place(p, f, facts, NULL, &tally) != NULL;
 	}
-	out->min_in_sync = manager_automatic_minimum(p->facts, out->replicas);
-	return out->has_automatic_minimum && out->min_in_sync > f->wish.min_in_sync;
-}
-
-/* ---- a new cluster ---- */
-
-void manager_safe_defaults_set(struct fact_settings *settings)
-{
-	settings->default_replicas =
-		settings->default_replicas < AUTOMATIC_REPLICAS_MAX ? 0 : settings->default_replicas;
-	settings->has_automatic_replicas = !settings->default_replicas;
-	settings->trash_s = settings->trash_s ? settings->trash_s : TRASH_DEFAULT_S;
-}
-
-bool manager_has_safe_defaults(const struct fact_settings *settings)
-{
-	return settings->trash_s &&
-	       (settings->has_automatic_replicas || settings->default_replicas >= AUTOMATIC_REPLICAS_MAX);
-}
-
-int manager_new_cluster_begin(struct manager *m, struct node_why *why)
-{
-	const struct facts *facts = node_facts(m->node);
-	if (!facts)
-		return node_meta_away(m->node, why);
-	/* Only where no older release has run do pools get format 4 without a record that says so. */
-	if (facts->settings.revision || document_count(facts, DOCUMENT_POOL_FORMAT) ||
-	    cluster_pool_format(m->node) == 3)
-		return 0;
-	struct fact_settings settings = {0};
-	manager_safe_defaults_set(&settings);
-	const int err = node_meta_put(m->node, "settings", fact_settings_value(&settings), 0,
-				      "the cluster settings", why);
-	if (!err)
-		LOG_INFO("cluster.safe_defaults", "this cluster is new, so it begins with the safe defaults");
-	return err == OXE_DIFFERS ? 0 : err;
+	wish_minimum_follow(out, facts->copy_count, in_sync);
+	/* A leader of 0.5.0 raises only the minimum of a whole automatic count, and the other nodes must not expect more of it. */
+	return out->min_in_sync > u64_max(f->wish.min_in_sync, 1) &&
+	       (is_whole || settings_defaults_apply(p->facts));
 }

@@ -4,10 +4,12 @@
  * Both happen under the placement lock (placement_lock.h).
  *
  * A heartbeat outlives its node, so the chosen pools are asked first. If one fails after that, the volume is deleted again. On request a volume
- * starts with the replicas that can be placed and created, and the manager adds the others when it can.
+ * starts with the replicas that can be placed and created, and the manager adds the others when it can. An automatic count does so unasked
+ * while pools are offline or closed. No volume starts with fewer than its minimum.
  */
 #include "control/manager/manager_impl.h"
 #include "control/record/pool_ref.h"
+#include "control/record/settings.h"
 
 #include <stdio.h>
 
@@ -31,17 +33,33 @@ static int refuse(const struct volume_wish *wish, const struct placement_tally *
 		  struct node_why *why)
 {
 	char text[MISSING_TEXT];
+	const uint32_t minimum = wish_minimum(wish, 0);
+	const bool is_passing = found && (tally->away || tally->closed);
 	placement_tally_text(tally, wish, text, sizeof(text));
-	why_set(why, OXE_NOSPC, "cannot place %u replicas (only %u can be placed): %s", wish->replicas, found,
-		text);
-	why_hint(why, "%s",
-		 found && (tally->away || tally->closed) ? "bring those pools back, or use --allow-degraded "
-							   "to add the missing replicas later; "
-							   "'oxbow node pools' lists the pools"
-		 : tally->near && wish->spread != SPREAD_POOL
-			 ? "each replica needs its own failure domain: add a node, lower --replicas, or use "
-			   "--spread pool"
-			 : "add a pool or lower --replicas; 'oxbow node pools' lists the pools");
+	why_set(why, OXE_NOSPC, "cannot place %u replica%s (only %u can be placed): %s", wish->replicas,
+		wish->replicas == 1 ? "" : "s", found, text);
+	if (is_passing && found < minimum)
+		why_hint(
+			why,
+			"bring those pools back: writes need %u replicas in sync. To accept fewer, lower %s; "
+			"'oxbow node pools' lists the pools",
+			minimum, wish->has_chosen_minimum ? "--min-in-sync" : "--replicas");
+	else if (is_passing)
+		why_hint(why, "bring those pools back, or use --allow-degraded to add the missing replicas "
+			      "later; 'oxbow node pools' lists the pools");
+	else if (tally->overcommitted)
+		why_hint(why, "grow or add a pool, raise 'oxbowd --overcommit', or %s",
+			 found ? "lower --replicas"
+			       : "give --pool for a local volume, which is not replicated");
+	else if (wish->automatic_from && wish->has_chosen_minimum && minimum == wish->replicas && found)
+		why_hint(why, "add a node with a pool, or leave out --min-in-sync");
+	else if (tally->near && wish->spread != SPREAD_POOL)
+		why_hint(why,
+			 "each replica needs its own failure domain: add a node, lower --replicas, or use "
+			 "--spread pool");
+	else
+		why_hint(why, "add a pool%s; 'oxbow node pools' lists the pools",
+			 found ? " or lower --replicas" : "");
 	why->reason = MANAGER_CANNOT_PLACE;
 	return OXE_NOSPC;
 }
@@ -64,7 +82,8 @@ static int pools_choose(const struct picture *p, const struct volume_wish *wish,
 			is_local ? picture_place(p, &v, &f, &v.home_id, &tally) : NULL;
 		if (!pool && !(is_local && wish->locality == LOCALITY_STRICT))
 			pool = picture_place(p, &v, &f, NULL, &tally);
-		if (!pool && i > 0 && choice->allows_degraded)
+		if (!pool && i >= wish_minimum(wish, 0) &&
+		    (choice->allows_degraded || (wish->automatic_from && (tally.away || tally.closed))))
 			break;
 		if (!pool)
 			return refuse(wish, &tally, i, why);
@@ -149,37 +168,36 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 	return err;
 }
 
+/* What an automatic count is now. Pools that are offline count, so that no failure lowers it, nor the minimum with it. */
+static uint32_t automatic_count(const struct manager *m, const struct volume_wish *wish)
+{
+	const uint32_t most = (uint32_t)u64_max(wish->replicas, AUTOMATIC_REPLICAS_MAX);
+	if (manager_automatic_domains(m, wish, most) < most)
+		(void)node_facts_have_news(m->node); /* another node may have created a pool a moment ago */
+	const uint32_t least = wish->quorum == QUORUM_MAJORITY ? most : 1;
+	return (uint32_t)u64_max(u64_max(manager_automatic_domains(m, wish, most), least),
+				 wish->has_chosen_minimum ? wish->min_in_sync : 0);
+}
+
 /* Chooses the pools and stores the volume, under the lock. OXE_DIFFERS: another node has taken that, or has stored this volume. */
 static int create_attempt(struct manager *m, struct volume_wish wish, const struct volume_spec *spec,
-			  uint32_t needed, struct choice *choice, bool *created, struct node_volume *out,
-			  struct node_why *why)
+			  struct choice *choice, bool *created, struct node_volume *out, struct node_why *why)
 {
 	const struct facts *facts = node_facts(m->node);
 	const struct reservation *r = choice->reservation;
 	char pools[VIEW_REPLICAS_MAX * (UUID_TEXT_LEN + 1) + 1] = "";
 	if (facts_volume(facts, &spec->id))
 		return OXE_DIFFERS;
-	int err = pools_choose_responding(m, &wish, spec, choice, why);
+	if (wish.automatic_from)
+		wish.replicas = automatic_count(m, &wish);
+	int err = node_wish_check(&wish, why) ?: pools_choose_responding(m, &wish, spec, choice, why);
 	if (facts_volume(facts, &spec->id) || reservation_is_fenced(&m->lock, r))
 		return OXE_DIFFERS;
 	if (err)
 		return err;
-	if (wish.automatic_from && choice->count < needed) {
-		why_set(why, OXE_NOSPC,
-			"a minimum of %u in-sync replicas cannot be met: only %u can be placed", needed,
-			choice->count);
-		why_hint(why, "add a node with a pool, or leave out --min-in-sync");
-		return OXE_NOSPC;
-	}
 	pools_print(choice->pools, choice->count, pools);
-	if (wish.automatic_from) /* what the caller has asked for may need more than there is now */
-		wish.automatic_from = wish.replicas =
-			wish.quorum == QUORUM_MAJORITY
-				? wish.replicas
-				: (uint32_t)u64_max(choice->count,
-						    wish.has_automatic_minimum ? 1 : wish.min_in_sync);
-	if (wish.has_automatic_minimum)
-		wish.min_in_sync = manager_automatic_minimum(facts, choice->count);
+	if (wish.automatic_from)
+		wish.automatic_from = wish.quorum == QUORUM_MAJORITY ? wish.replicas : choice->count;
 	err = node_volume_create_fenced(m->node, pools, &wish, spec, &r->fence, created, out, why);
 	if (err != OXE_EXISTS || !why->is_conflict)
 		return err;
@@ -191,12 +209,7 @@ static int create_attempt(struct manager *m, struct volume_wish wish, const stru
 static int create(struct manager *m, const struct volume_wish *asked, const struct volume_spec *spec,
 		  bool allows_degraded, bool *created, struct node_volume *out, struct node_why *why)
 {
-	struct volume_wish wish = *asked;
-	const uint32_t needed = allows_degraded || wish.has_automatic_minimum ? 0 : wish.min_in_sync;
-	if (wish.automatic_from) {
-		wish.replicas = (uint32_t)u64_max(u64_max(wish.replicas, needed), AUTOMATIC_REPLICAS_MAX);
-		allows_degraded = true;
-	}
+	const struct volume_wish wish = *asked;
 	struct reservation r = {.volume_id = spec->id, .size_bytes = spec->size_bytes};
 	struct choice choice = {.allows_degraded = allows_degraded, .reservation = &r};
 	const struct facts *facts = node_facts(m->node);
@@ -210,12 +223,12 @@ static int create(struct manager *m, const struct volume_wish *asked, const stru
 		err = reservation_begin(&m->lock, &r, why);
 		if (err)
 			return err;
-		err = create_attempt(m, wish, spec, needed, &choice, created, out, why);
+		err = create_attempt(m, wish, spec, &choice, created, out, why);
 		reservation_end(&m->lock, &r, err);
 	} while (err == OXE_DIFFERS);
 	const bool is_fresh = choice.count && !choice.may_hold_data;
 	/* The probe reads nothing, so a disk that hung while it was idle shows only now. Strict locality cannot spare the primary's. */
-	if (err == OXE_NOTREADY && is_fresh && allows_degraded && choice.count > 1 &&
+	if (err == OXE_NOTREADY && is_fresh && (allows_degraded || wish.automatic_from) && choice.count > 1 &&
 	    wish.locality != LOCALITY_STRICT)
 		err = mirrored_create_degraded(m->node, &spec->id, out, why);
 	if (err == OXE_NOTREADY && is_fresh)
@@ -354,9 +367,9 @@ struct manager_default_capacity manager_default_capacity(const struct manager *m
 {
 	struct picture p;
 	manager_picture_make(m, &p);
-	const struct fact_settings *settings = &p.facts->settings;
-	struct manager_default_capacity out = {.replicas = settings->default_replicas};
-	if (!out.replicas && settings->has_automatic_replicas)
+	const struct volume_wish by_default = settings_default_wish(m->node);
+	struct manager_default_capacity out = {.replicas = by_default.replicas};
+	if (by_default.automatic_from)
 		out.replicas = (uint32_t)u64_max(manager_automatic_replicas(p.facts), 1);
 	const struct volume_wish wish = {.replicas = (uint32_t)u64_max(out.replicas, 1)};
 	uint64_t *bytes = mem_zalloc((p.pool_count + 1) * sizeof(*bytes));

@@ -63,7 +63,7 @@ struct manager {
 	size_t order_count, order_capacity, order_next;
 	bool awaits_fail_over; /* this look saw a volume whose fail-over is not yet due */
 	bool sees_refusal;     /* and one whose writes a full pool refuses */
-	bool begins_new_cluster;
+	bool awaits_upgrade;   /* the last look saw a node that holds the defaults back (record/settings.h) */
 	struct manager_rebalancing rebalancing;
 	struct placement_lock lock;
 };
@@ -87,7 +87,8 @@ struct order *manager_order_add(struct manager *m, const struct fact_volume *f, 
 bool manager_automatic_wish(const struct picture *p, const struct fact_volume *f,
 			    const struct manager_facts *facts, const struct manager_step *step,
 			    struct volume_wish *out);
-uint32_t manager_automatic_minimum(const struct facts *facts, uint32_t replicas);
+/* The failure domains, up to `most`, with a pool for this policy that is to stay, whether or not it works or has space. Does not suspend. */
+uint32_t manager_automatic_domains(const struct manager *m, const struct volume_wish *wish, uint32_t most);
 
 /* The last steps of a look (manager_balance.c). manager_rebalance() leaves the picture unfit for use, and returns when it wants the next look. */
 void manager_relieve(struct manager *m, struct picture *p);

@@ -6,6 +6,7 @@
  *     since the last look                                   it decides for
  *     all records were read again; it leads, or no longer      every volume
  *     it leads and a daemon was found dead; none is now        every volume
+ *     the last node was upgraded                               every volume
  *     a node or a pool came, went or changed                   the volumes that use it, and those that wait for something
  *     a volume's own record or view                            that volume
  *     a pool has more room                                     those that found none
@@ -21,6 +22,7 @@
 #include "base/log.h"
 #include "control/record/background.h"
 #include "control/record/quorum.h"
+#include "control/record/settings.h"
 #include "rt/pacer.h"
 
 #define RETRY_MIN_NS (100 * NS_PER_MS)
@@ -452,6 +454,13 @@ uint64_t manager_look(struct manager *m)
 	m->stats.looks++;
 	if (!facts)
 		return rt_now_ns(rt) + AWAY_NS;
+	const bool ends_upgrade = m->awaits_upgrade && settings_defaults_apply(facts);
+	m->awaits_upgrade = !settings_defaults_apply(facts);
+	if (ends_upgrade)
+		LOG_INFO("cluster.safe_defaults",
+			 "every node is upgraded, so the defaults apply to all that nobody has chosen",
+			 F_U64("automatic_replicas", settings_default_wish(m->node).automatic_from),
+			 F_U64("trash_s", settings_trash_s(facts)));
 	const struct background_settings background = background_settings_load(facts);
 	m->options.fills_max = background.rebuilds_max;
 	pacer_share_set(background.share_percent);
@@ -462,7 +471,7 @@ uint64_t manager_look(struct manager *m)
 		m->options.probes_count_from_ns = moved_ns + m->options.fail_over_ns;
 	manager_picture_make(m, &p);
 	reservations_count(&m->lock, &p, NULL);
-	see(m, &p, is_all || facts->change_of_table > m->seen);
+	see(m, &p, is_all || ends_upgrade || facts->change_of_table > m->seen);
 	m->seen = facts->changes;
 	if (leads && m->sees_refusal)
 		manager_relieve(m, &p);

@@ -118,6 +118,7 @@ static int order_add(const struct manager *m, const struct fact_volume *v, struc
 	if (sound >= v->wish.replicas) {
 		struct fact_volume raised = *v;
 		raised.wish.replicas++;
+		node_minimum_follow(m->node, &v->id, &raised.wish);
 		return place_in(m, &raised, &deed, next, why);
 	}
 	int err = v->placed_count < v->wish.replicas ? place_in(m, v, &deed, next, why) : OXE_INVAL;

@@ -1,7 +1,8 @@
 /*
  * format_choice.c: which format, and which kind of checksums, a new pool gets.
  *
- * Older releases cannot open format 4. So where one has run, pools get format 3 until a user gives up the way back (scrub/pool_conversion.c).
+ * A new pool gets format 4 unless the daemon's options keep format 3. Where a release before 0.4.0 has run, its pools stay as they are until a
+ * user converts them (scrub/pool_conversion.c).
  * Both the metastore and pools.json remember that one has run, because a cluster can lose either: its records, or by and by all its nodes.
  */
 #include "control/pool/pools.h"
@@ -45,7 +46,7 @@ bool pool_format_is_unknown(const struct node *n, const char *name)
 uint32_t pool_format_choose(struct node *n, const char *name)
 {
 	n->pools->is_upgraded |= node_facts(n) && cluster_pool_format(n) == 3;
-	return pool_keeps_format_3(n, name) ? 3 : n->options.pool_format ?: cluster_pool_format(n);
+	return pool_keeps_format_3(n, name) ? 3 : n->options.pool_format ?: POOL_FORMAT_COW;
 }
 
 bool new_pool_stores_hashes(const struct node *n)
@@ -73,13 +74,4 @@ bool new_pool_stores_hashes(const struct node *n)
 						 document_adds_checksums_after_s(value))
 			return false;
 	return !facts_node_without(facts, FEATURE_HASHED_CHECKSUMS) && document_adds_checksums(value);
-}
-
-const char *pool_ahead_of_cluster(const struct node *n)
-{
-	const struct node_pool *p;
-	list_for_each (p, &n->pools->list, link)
-		if (pool_is_open(p) && pool_is_cow(p->pool) && cluster_pool_format(n) == 3)
-			return p->name;
-	return NULL;
 }

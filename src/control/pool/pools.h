@@ -63,17 +63,15 @@ struct node_pool_spec {
 	char force[NODE_PATH_MAX]; /* the path again: overwrite what is there. Else "" */
 };
 
-/* The format of new pools, unless this daemon's options say otherwise (format_choice.c). None of these five suspends. */
+/* 3: a release before 0.4.0 has run in the cluster, and nobody has had its pools converted (format_choice.c). None of these five suspends. */
 uint32_t cluster_pool_format(const struct node *n);
 bool pool_keeps_format_3(const struct node *n, const char *name);
-/* Only the metastore could tell, and it has not been read. A pool that is made now gets format 3, or if told to use format 4, no hashes. */
+/* Only the metastore could tell, and it has not been read. A pool that is made now gets no hashes. */
 bool pool_format_is_unknown(const struct node *n, const char *name);
 /* For a pool that is made now. The caller then saves the pool list. */
 uint32_t pool_format_choose(struct node *n, const char *name);
 /* May a new pool store hashes from its first write? Otherwise it gets them with the cluster's older pools (scrub/scrub_pools.c). */
 bool new_pool_stores_hashes(const struct node *n);
-/* The name of a pool here that has format 4, though the cluster keeps format 3. NULL: there is none. */
-const char *pool_ahead_of_cluster(const struct node *n);
 
 /* A new pool on a disk or file. What holds anything is refused (OXE_OCCUPIED) unless forced by name. */
 OX_CHECKED int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *created,

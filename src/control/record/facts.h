@@ -23,7 +23,7 @@
  *                             after a salvage "overruled", "overruled_epoch";
  *                             of clones "origin", "origin_snapshot", "is_flat";
  *                             of adopted ones "first_pool"; in Kubernetes "claim" or "former_claim";
- *                             of an automatic count "automatic_from", "automatic_minimum";
+ *                             of an automatic count "automatic_from"; "automatic_minimum" or "chosen_minimum";
  *                             of encrypted ones "encryption" (key_record.h)}
  *     name/NAME              {"format", "volume"}                                          with the volume, in one transaction
  *     view/VOLUME            as view.h says, in bytes                                      the volume's engine
@@ -36,7 +36,8 @@
  *     lease/VOLUME           {"format", "serial", "generation", "holders"}                 node_lease.c: which hosts may write
  *     local/POOL/VOLUME      {"format", "name", "size_bytes", "block_size_bytes",          the pool's node (cluster/inventory.c); only for
  *                             "created_wall_ns", "master_key"}                             showing a local volume on other nodes
- *     settings               {"format", "default_replicas", "trash_s"}                     people
+ *     settings               {"format", "default_replicas", "automatic_replicas",          people (settings.h)
+ *                             "is_local_chosen", "trash_s", "is_trash_off"}
  *
  * NODE, POOL and VOLUME are uuids. A record of another format is refused: what it is of is not served, and not changed, by this program.
  *
@@ -360,12 +361,14 @@ struct fact_local {
 	char name[POOL_NAME_MAX + 1];
 };
 
+/* What people have chosen. settings.h says what is in force. */
 struct fact_settings {
 	bool has_automatic_replicas; /* in place of default_replicas */
 	uint64_t revision;
-	uint32_t default_replicas;  /* of a volume that is created without a placement; 0: it is local */
-	uint32_t trash_s;	    /* for which deleted volumes are kept; ask trash_keep_s() */
-	bool refuses_second_writer; /* control/access/node_writers.c */
+	uint32_t default_replicas; /* of a volume that is created without a placement; 0: none is chosen */
+	uint32_t trash_s;	   /* for which deleted volumes are kept; 0: none is chosen */
+	bool is_local_chosen, is_trash_off; /* a person has set the one, or the other, to 0 */
+	bool refuses_second_writer;	    /* control/access/node_writers.c */
 };
 
 struct facts {

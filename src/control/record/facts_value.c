@@ -154,6 +154,12 @@ static struct js *deed_value(const struct fact_deed *d)
 	return o;
 }
 
+/* What a record means that has neither "chosen_minimum" nor "automatic_minimum". Release 0.5.0 refuses a "min_in_sync" of 1. */
+static bool minimum_looks_chosen(const struct volume_wish *w)
+{
+	return w->min_in_sync > 1 || w->automatic_from;
+}
+
 static void wish_add(struct js *o, const struct fact_volume *v)
 {
 	struct js *placed = js_array();
@@ -164,8 +170,6 @@ static void wish_add(struct js *o, const struct fact_volume *v)
 	js_set_text(o, "tags", v->wish.tags);
 	if (v->wish.automatic_from)
 		js_set_u64(o, "automatic_from", v->wish.automatic_from);
-	if (v->wish.has_automatic_minimum)
-		js_set_bool(o, "automatic_minimum", true);
 	for (uint32_t i = 0; i < v->placed_count; i++)
 		js_push_text(placed, uuid_format(&v->placed[i], text));
 	js_set(o, "placed", placed);
@@ -217,6 +221,8 @@ char *fact_volume_value(const struct fact_volume *v)
 		wish_add(o, v);
 	if (v->wish.min_in_sync > 1)
 		js_set_u64(o, "min_in_sync", v->wish.min_in_sync);
+	if (minimum_looks_chosen(&v->wish) != v->wish.has_chosen_minimum)
+		js_set_bool(o, v->wish.has_chosen_minimum ? "chosen_minimum" : "automatic_minimum", true);
 	if (v->wish.quorum != QUORUM_AUTO)
 		js_set_text(o, "quorum", wish_quorum_name(v->wish.quorum));
 	if (v->used_bytes)
@@ -296,6 +302,10 @@ char *fact_settings_value(const struct fact_settings *settings)
 	js_set_u64(o, "default_replicas", settings->default_replicas);
 	if (settings->trash_s)
 		js_set_u64(o, "trash_s", settings->trash_s);
+	if (settings->is_local_chosen)
+		js_set_bool(o, "is_local_chosen", true);
+	if (settings->is_trash_off)
+		js_set_bool(o, "is_trash_off", true);
 	if (settings->refuses_second_writer)
 		js_set_bool(o, "refuse_second_writer", true);
 	return record_end(o);
@@ -449,6 +459,9 @@ int fact_settings_decode(const struct js *o, struct fact_settings *settings)
 	settings->has_automatic_replicas = !replicas && js_true(js_get(o, "automatic_replicas"));
 	settings->default_replicas = (uint32_t)replicas;
 	settings->trash_s = (uint32_t)u64_min(document_u64(o, "trash_s"), UINT32_MAX);
+	settings->is_local_chosen =
+		!replicas && !settings->has_automatic_replicas && js_true(js_get(o, "is_local_chosen"));
+	settings->is_trash_off = !settings->trash_s && js_true(js_get(o, "is_trash_off"));
 	settings->refuses_second_writer = js_true(js_get(o, "refuse_second_writer"));
 	return 0;
 }
@@ -542,7 +555,6 @@ static int wish_decode(const struct js *o, struct fact_volume *v)
 		return OXE_CORRUPT;
 	w->replicas = (uint32_t)replicas;
 	w->automatic_from = (uint32_t)u64_min(document_u64(o, "automatic_from"), replicas);
-	w->has_automatic_minimum = js_true(js_get(o, "automatic_minimum"));
 	return placed_member(o, v);
 }
 
@@ -607,6 +619,8 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 		err = state_parse(state, &v->state);
 	if (!err)
 		err = wish_decode(o, v);
+	v->wish.has_chosen_minimum = minimum_looks_chosen(&v->wish) ? !js_true(js_get(o, "automatic_minimum"))
+								    : js_true(js_get(o, "chosen_minimum"));
 	if (!err)
 		err = origin_decode(o, v);
 	if (!err && js_get(o, "first_pool"))

@@ -18,7 +18,7 @@ record_sources = files(
   'record_lookup.c',
   'request.c',
   'share.c',
-  'trash_record.c', 'views.c',
+  'settings.c', 'trash_record.c', 'views.c',
   'planned_stop.c',
   'quorum.c',
   'wish.c',

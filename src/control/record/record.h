@@ -31,6 +31,7 @@ struct node_meta {
 	struct waitq changed, facts_changed;
 	char why[NODE_META_WHY]; /* what was wrong last; "" nothing */
 	bool is_silent;		 /* the lease ran out, and the last try for one failed */
+	bool is_always_shared;	 /* --metastore names it, so the node never has one of its own */
 	bool is_admitted;	 /* this daemon may act as the node in the metastore that is open */
 	struct views views;
 };

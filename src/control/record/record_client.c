@@ -17,6 +17,7 @@
 void node_meta_init(struct node *n)
 {
 	n->meta = mem_zalloc(sizeof(*n->meta));
+	n->meta->is_always_shared = n->options.meta_is_shared;
 	facts_init(&n->meta->facts);
 	waitq_init(&n->meta->changed);
 	waitq_init(&n->meta->facts_changed);

@@ -4,6 +4,7 @@
 #include "base/text.h"
 #include "control/record/group_record.h"
 #include "control/record/labels.h"
+#include "control/record/settings.h"
 
 #define MARK_LEN 8 /* of a snapshot's id, as text */
 
@@ -18,6 +19,8 @@ const struct fact_node *trash_older_node(const struct facts *facts)
 
 uint32_t trash_keep_s(const struct facts *facts)
 {
+	if (settings_defaults_apply(facts))
+		return settings_trash_s(facts);
 	return trash_older_node(facts) ? 0 : facts->settings.trash_s;
 }
 

@@ -115,10 +115,25 @@ bool tags_cover(const char *have, const char *want)
 	return true;
 }
 
+uint32_t wish_minimum(const struct volume_wish *wish, uint32_t placed)
+{
+	if (wish->has_chosen_minimum)
+		return (uint32_t)u64_max(wish->min_in_sync, 1);
+	return u64_or(wish->replicas, placed) >= 3 ? 2 : 1;
+}
+
+void wish_minimum_follow(struct volume_wish *wish, uint32_t placed, uint32_t in_sync)
+{
+	const uint32_t minimum = wish_minimum(wish, placed);
+	if (minimum <= u64_max(in_sync, u64_max(wish->min_in_sync, 1)))
+		wish->min_in_sync = minimum;
+}
+
 uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count)
 {
+	const bool had_minimum = wish->has_chosen_minimum || wish->automatic_from;
 	const uint64_t numbers[] = {wish->replicas, wish->spread, wish->locality,
-				    u64_max(wish->min_in_sync, 1), wish->quorum};
+				    had_minimum ? u64_max(wish->min_in_sync, 1) : 1, wish->quorum};
 	uint64_t hash = hash_bytes(wish->tags, strlen(wish->tags));
 	for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
 		hash = hash_u64(hash + numbers[i]);

@@ -2,11 +2,11 @@
  * wish.h: what people want of copies, pools and nodes, said once and kept on record (facts.h); the manager makes it so (control/manager).
  *
  *     replicas    how many copies a volume is to have; 0: its copies are placed by hand
- *                 An automatic count follows the nodes, up to three, and brings a minimum of two with the third (manager/manager_automatic.c)
+ *                 An automatic count follows the nodes, up to three (manager/manager_automatic.c)
  *     spread      no two of them: on one node (the usual), in one zone, in one pool
  *     locality    a copy on the volume's home: none (no matter), best-effort (when there is a pool for it), strict (it is a wish that is not met)
  *     tags        of a volume: what its copies' pools must have, all of them. "ssd,fast"
- *     min_in_sync no write is acknowledged by fewer replicas (V23); 0 is the same as 1
+ *     min_in_sync no write is acknowledged by fewer replicas (V23); 0 is the same as 1. Unless a person has chosen it, it follows the count
  *     quorum      who must agree before a replica leaves the in-sync set: the metastore, or else a majority of the set (V22); auto: by the layout (quorum.h)
  *     duty        of a node: it serves; cordoned: what it has it keeps, and it is given nothing new; draining: it is to have nothing at all;
  *                 maintenance: cordoned, its primaries move away, and its replicas are not replaced however long they are offline
@@ -41,7 +41,6 @@ OX_CHECKED int tags_check(const char *tags);
 bool tags_cover(const char *have, const char *want);
 
 #define AUTOMATIC_REPLICAS_MAX 3u
-#define AUTOMATIC_MINIMUM      2u
 
 struct volume_wish {
 	uint32_t replicas;
@@ -53,8 +52,15 @@ struct volume_wish {
 	enum wish_quorum quorum;
 	uint32_t
 		automatic_from; /* the count that it began with, and never falls below; 0: the count is fixed */
-	bool has_automatic_minimum;
+	bool has_chosen_minimum; /* a person has set min_in_sync, so nothing else changes it */
 };
+
+#define WISH_AUTOMATIC ((struct volume_wish){.replicas = 1, .automatic_from = 1})
+
+/* The minimum that a volume is to have: the chosen one, or else 2 from three replicas on. `placed` counts if they are placed by hand. */
+uint32_t wish_minimum(const struct volume_wish *wish, uint32_t placed);
+/* Sets min_in_sync to that. It rises only while so many replicas are in sync, so that no write pauses for it. */
+void wish_minimum_follow(struct volume_wish *wish, uint32_t placed, uint32_t in_sync);
 
 /* Of a policy and, if replicas are placed by hand, their pools in any order, as 0.4.0 stored it. Never 0. */
 uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count);

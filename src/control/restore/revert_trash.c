@@ -119,7 +119,7 @@ struct latest_revert latest_revert_next(struct node *n, const struct uuid *volum
 	struct volume_requests requests;
 	node_volume_requests(n, volume_id, &requests);
 	struct latest_revert change = {requests.undo_entry_id};
-	const bool has_trash = node_facts(n) && node_facts(n)->settings.trash_s;
+	const bool has_trash = node_facts(n) && trash_keep_s(node_facts(n));
 	if (!undo_older_node(n) && (has_trash || !uuid_is_nil(&change.earlier_id)))
 		change.entry_id = rt_random_uuid(node_rt(n));
 	return change;
@@ -156,7 +156,7 @@ static void leftover_remove(struct duty *d, const struct uuid *volume_id)
 static void leftovers_find(struct duty *d)
 {
 	struct id_list found = {0};
-	if (node_facts(d->node)->settings.trash_s)
+	if (trash_keep_s(node_facts(d->node)))
 		revert_leftovers_list(d->node, &found);
 	for (size_t i = 0; i < found.count; i++)
 		duty_offer(d, &found.ids[i], 0);

@@ -85,7 +85,7 @@ bool pool_conversion_is_suggested(const struct node *n, const struct js *pools)
 		if (document_u64(format, "version") == 3 && !js_true(js_get(format, "is_kept")))
 			return true;
 	}
-	return cluster_pool_format(n) == 3;
+	return false;
 }
 
 bool pool_is_to_convert(const struct node_pool *p)

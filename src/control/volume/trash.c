@@ -347,6 +347,7 @@ static void view_renew(struct undeletion *u)
 		view->replicas[count++] = *r;
 	}
 	view->replica_count = count;
+	wish_minimum_follow(&u->record.wish, count, view_count(view, VIEW_MEMBER));
 	if (view_is_reverting(view))
 		view->revert_layer_id = layer_id_follow(view->revert_layer_id, &view->volume_id, &u->id);
 	view->progress = (struct view_progress){.floor = view->progress.floor};

@@ -24,11 +24,6 @@ NAME is a variable of the DaemonSet's first container, or an option that it gets
 {{- $value }}
 {{- end }}
 
-{{/* "true" unless a chart of 0.3.0 or older made the cluster. Under Argo CD it always is, so the daemon checks the metastore too. */}}
-{{- define "oxbow.isNewCluster" -}}
-{{- include "oxbow.installed" (list . "oxbow-node" "OXBOW_NEW_CLUSTER" "true" "") }}
-{{- end }}
-
 {{/* What looks like an install without a cluster may be an upgrade, whose older pods "required" would refuse. */}}
 {{- define "oxbow.clusterTls" -}}
 {{- if eq (toString .Values.network.tls) "auto" }}
@@ -77,22 +72,21 @@ NAME is a variable of the DaemonSet's first container, or an option that it gets
 {{- include "oxbow.nodes" (list .) | fromJsonArray | len }}
 {{- end }}
 
-{{/* The StorageClass's replica count. Its parameters cannot change, so `auto` keeps what an existing class has, and
-a render without a cluster keeps the 3 that it has always had. */}}
+{{/* The StorageClass's replica count. Empty: the cluster's default. A class's parameters cannot change, so `auto` keeps what an existing one has. */}}
 {{- define "oxbow.replicas" -}}
 {{- $class := .Values.storageClass }}
 {{- if ne (toString $class.replicas) "auto" }}
 {{- $class.replicas }}
 {{- else }}
-{{- $nodes := include "oxbow.nodeCount" . | int | default 3 }}
-{{- $isNew := and (include "oxbow.seesCluster" .) (include "oxbow.isNewCluster" .) }}
-{{- dig "parameters" "replicas" (ternary (min 3 $nodes) "auto" (empty $isNew)) (lookup "storage.k8s.io/v1" "StorageClass" "" $class.name) }}
+{{- dig "parameters" "replicas" "" (lookup "storage.k8s.io/v1" "StorageClass" "" $class.name) }}
 {{- end }}
 {{- end }}
 
 {{/* allow_degraded: a claim does not wait for a node that is down. Its replica is built when the node returns. */}}
 {{- define "oxbow.classParameters" -}}
-{{- merge (include "oxbow.strings" .Values.storageClass.parameters | fromJson) (dict "replicas" (include "oxbow.replicas" .) "allow_degraded" "true") | toJson }}
+{{- $own := dict "allow_degraded" "true" }}
+{{- with include "oxbow.replicas" . }}{{ $_ := set $own "replicas" . }}{{ end }}
+{{- merge (include "oxbow.strings" .Values.storageClass.parameters | fromJson) $own | toJson }}
 {{- end }}
 
 {{/* Takes (list $ PLURAL GROUP/VERSION). "true" if the chart provides this CRD: the cluster lacks it, or has the chart's own. */}}

@@ -96,9 +96,6 @@ spec:
             - {name: OXBOW_PORT, value: {{ quote .Values.network.port }}}
             - {name: OXBOW_FOLDERS, value: {{ prepend $folders "/var/lib/oxbow" | join " " | quote }}}
             - {name: OXBOW_MOUNTED_TARGETS, value: {{ $targetUrls | uniq | sortAlpha | join " " | quote }}}
-            {{- if include "oxbow.isNewCluster" . }}
-            - {name: OXBOW_NEW_CLUSTER, value: "true"}
-            {{- end }}
             - {name: POD_UID, valueFrom: {fieldRef: {fieldPath: metadata.uid}}}
             {{- range dig "daemon" "extraEnv" list .Values.AsMap }}
             - {{ toJson . }}

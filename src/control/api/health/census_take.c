@@ -25,7 +25,7 @@ struct census {
 	struct js *imports, *leftovers;
 	uint64_t import_count, healthy_import_count;
 	const struct api *api;
-	uint64_t with_one_replica, without_minimum, without_backup;
+	uint64_t with_one_replica, without_backup;
 	struct census_cache *entries_to; /* or NULL */
 	struct js *examples;		 /* of those three, by name */
 };
@@ -127,10 +127,6 @@ static void protection_add(struct census *census, const struct volume_report *vo
 		return;
 	const uint64_t replicas = f ? u64_or(f->wish.replicas, volume->replica_count) : 1;
 	census->with_one_replica += example_add(census, "with_one_replica", volume, replicas == 1);
-	census->without_minimum += example_add(census, "without_minimum", volume,
-					       f && replicas >= AUTOMATIC_REPLICAS_MAX &&
-						       f->wish.min_in_sync < AUTOMATIC_MINIMUM &&
-						       !f->wish.has_automatic_minimum);
 	census->without_backup +=
 		example_add(census, "without_backup", volume,
 			    !backup_protection_of(census->api->backups, &volume->id).wall_ns);
@@ -140,10 +136,8 @@ static struct js *show_protection(const struct census *census, const struct fact
 {
 	struct js *o = js_object();
 	js_set_u64(o, "with_one_replica", census->with_one_replica);
-	js_set_u64(o, "without_minimum", census->without_minimum);
 	js_set_u64(o, "without_backup", census->without_backup);
 	js_set_also(o, "examples", census->examples);
-	js_set_bool(o, "has_safe_defaults", manager_has_safe_defaults(&facts->settings));
 	const struct fact_node *node;
 	bool is_refused = facts->settings.refuses_second_writer;
 	list_for_each (node, &facts->nodes, link) /* one may have gone back since */

@@ -60,8 +60,10 @@ OX_CHECKED int mirrored_create_degraded(struct node *n, const struct uuid *id, s
 /* OXE_INVAL: it cannot be wanted. Does not suspend. */
 OX_CHECKED int node_wish_check(const struct volume_wish *wish, struct node_why *why);
 /* Can a volume with this many replicas change from the minimum and quorum of `was` to those of `wish`? */
-OX_CHECKED int node_quorum_check(const struct node *n, const struct volume_wish *was,
-				 const struct volume_wish *wish, uint32_t replicas, struct node_why *why);
+OX_CHECKED int node_quorum_check(const struct volume_wish *was, const struct volume_wish *wish,
+				 uint32_t replicas, struct node_why *why);
+/* wish_minimum_follow, with the replicas that the records show. A local volume has one. Does not suspend. */
+void node_minimum_follow(const struct node *n, const struct uuid *volume_id, struct volume_wish *wish);
 /* What an engine that takes this step waits for, unless more is known. */
 enum volume_wait volume_wait_of_step(enum mirror_todo todo);
 /* It could go on with a lower minimum of in-sync replicas, or rebuild another. */

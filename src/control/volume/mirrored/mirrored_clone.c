@@ -66,6 +66,7 @@ static int clone_record(struct node *n, const struct mirrored *origin, struct fa
 	struct view *view = mem_zalloc(sizeof(*view));
 	int err = OXE_DIFFERS;
 	view_of_clone(origin, &f->id, view);
+	wish_minimum_follow(&f->wish, view->replica_count, view_count(view, VIEW_MEMBER));
 	for (uint32_t i = 0; f->wish.replicas && i < view->replica_count; i++)
 		f->placed[f->placed_count++] = view->replicas[i].pool_id;
 	for (uint32_t i = 0; err == OXE_DIFFERS && i < RECORD_TRIES; i++) {

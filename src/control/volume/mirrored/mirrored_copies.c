@@ -162,6 +162,31 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, uint32_
 	return err;
 }
 
+static void minimum_follow(struct volume_wish *wish, const struct node_mirror_info *now)
+{
+	uint32_t in_sync = 0;
+	for (const struct node_copy_info *c = now->copies; c < now->copies + now->copy_count; c++)
+		in_sync += strcmp(c->role, "member") == 0 && strcmp(c->session, "open") == 0;
+	wish_minimum_follow(wish, now->copy_count, in_sync);
+}
+
+static int edit_minimum(struct fact_volume *f, const void *now, struct node_why *why)
+{
+	(void)why;
+	minimum_follow(&f->wish, now);
+	return 0;
+}
+
+/* Adding or removing a replica by hand changes the count. After a crash, the manager raises the minimum, and a repeat lowers it. */
+static int minimum_store(struct node *n, struct node_volume *v, struct node_why *why)
+{
+	const uint64_t was = u64_max(v->mirror.wish.min_in_sync, 1);
+	minimum_follow(&v->mirror.wish, &v->mirror);
+	if (u64_max(v->mirror.wish.min_in_sync, 1) == was)
+		return 0;
+	return mirrored_record_edit(n, &v->info.id, edit_minimum, &v->mirror, why);
+}
+
 static int copy_add_by_hand(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
 			    struct node_why *why)
 {
@@ -187,7 +212,9 @@ static int copy_add_by_hand(struct node *n, const char *ref, const char *pool_re
 		mirrored_hold(v);
 	else if (!err)
 		err = mirrored_engine_enter(n, &f->id, &v, why);
-	return err ? err : copy_verb_leave(n, v, mirrored_copy_add(v, &pool_id, why), out, why);
+	if (!err)
+		err = copy_verb_leave(n, v, mirrored_copy_add(v, &pool_id, why), out, why);
+	return err ? err : minimum_store(n, out, why);
 }
 
 int node_copy_add(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,
@@ -338,7 +365,8 @@ static int copy_forget(struct node *n, const char *ref, const char *pool_ref, bo
 	f = facts_volume(&n->meta->facts, &id);
 	if (f->wish.replicas)
 		return copy_verb_leave(n, v, placed_copy_remove(v, &pool_id, why), out, why);
-	return mirrored_engine_leave(v, mirrored_copy_forget(v, &pool_id, 0, out, why));
+	err = mirrored_engine_leave(v, mirrored_copy_forget(v, &pool_id, 0, out, why));
+	return err ? err : minimum_store(n, out, why);
 }
 
 int node_copy_forget(struct node *n, const char *ref, const char *pool_ref, struct node_volume *out,

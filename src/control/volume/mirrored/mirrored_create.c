@@ -141,6 +141,7 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	int err = pools_resolve(n, pools, view, why);
 	if (wish)
 		f.wish = *wish;
+	f.wish.min_in_sync = wish_minimum(&f.wish, view->replica_count);
 	for (uint32_t i = 0; i < view->replica_count; i++)
 		f.placed[i] = view->replicas[i].pool_id;
 	f.placed_count = f.wish.replicas ? view->replica_count : 0;
@@ -149,7 +150,7 @@ static int create_anew(struct node *n, const char *pools, const struct volume_wi
 	if (f.wish.automatic_from && !list_empty(own) && own->next == own->prev)
 		memcpy(f.first_pool, list_first(own, struct node_pool, link)->name, sizeof(f.first_pool));
 	if (!err)
-		err = node_quorum_check(n, &(struct volume_wish){0}, &f.wish,
+		err = node_quorum_check(&(struct volume_wish){0}, &f.wish,
 					(uint32_t)u64_or(f.wish.replicas, view->replica_count), why);
 	/* Deleting this volume would delete a local one with its id. The manager has probed the pools that it chose. */
 	for (uint32_t i = 0; !err && !f.wish.replicas && i < view->replica_count; i++)

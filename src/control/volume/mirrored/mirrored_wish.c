@@ -15,11 +15,10 @@ int node_wish_check(const struct volume_wish *w, struct node_why *why)
 	return node_tags_check(w->tags, why);
 }
 
-int node_quorum_check(const struct node *n, const struct volume_wish *was, const struct volume_wish *wish,
-		      uint32_t replicas, struct node_why *why)
+int node_quorum_check(const struct volume_wish *was, const struct volume_wish *wish, uint32_t replicas,
+		      struct node_why *why)
 {
 	const bool adds_majority = wish->quorum == QUORUM_MAJORITY && was->quorum != QUORUM_MAJORITY;
-	const bool adds_minimum = wish->min_in_sync > 1 && was->min_in_sync <= 1;
 	if (wish->min_in_sync > u64_max(replicas, 1)) {
 		why_set(why, OXE_INVAL, "a minimum of %u in-sync replicas is more than the replica count, %u",
 			wish->min_in_sync, replicas);
@@ -30,13 +29,18 @@ int node_quorum_check(const struct node *n, const struct volume_wish *was, const
 		return why_set(why, OXE_INVAL,
 			       "the majority rule needs at least 3 replicas, and the replica count is %u",
 			       replicas);
-	const struct fact_node *old = quorum_old_node(&n->meta->facts);
-	if (!old || !(adds_majority || adds_minimum))
-		return 0;
-	why_set(why, OXE_UNSUPPORTED, "%s needs Oxbow 0.3.0 on every node, and node %s runs an older release",
-		adds_minimum ? "a minimum of in-sync replicas" : "the majority rule", old->name);
-	why_hint(why, "upgrade that node first; see 'oxbow node list'");
-	return OXE_UNSUPPORTED;
+	return 0;
+}
+
+void node_minimum_follow(const struct node *n, const struct uuid *volume_id, struct volume_wish *wish)
+{
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
+	uint32_t in_sync = 0;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(&n->meta->facts, &view->pools[i]);
+		in_sync += view->roles[i] == VIEW_MEMBER && pool && pool_is_served(n, pool);
+	}
+	wish_minimum_follow(wish, view ? view->count : 1, in_sync);
 }
 
 struct mirror_policy mirrored_policy(const struct node *n, const struct fact_volume *f)
@@ -68,12 +72,12 @@ static int edit_wish(struct fact_volume *f, const void *arg, struct node_why *wh
 	    f->wish.locality != e->was.locality || strcmp(f->wish.tags, e->was.tags) != 0 ||
 	    f->wish.min_in_sync != e->was.min_in_sync || f->wish.quorum != e->was.quorum ||
 	    f->wish.automatic_from != e->was.automatic_from ||
-	    f->wish.has_automatic_minimum != e->was.has_automatic_minimum) {
+	    f->wish.has_chosen_minimum != e->was.has_chosen_minimum) {
 		why_set(why, OXE_NOTREADY, "the placement policy of %s has just been changed", f->name);
 		why->is_conflict = true;
 		return OXE_NOTREADY;
 	}
-	int err = node_quorum_check(e->n, &f->wish, e->wish,
+	int err = node_quorum_check(&f->wish, e->wish,
 				    (uint32_t)u64_or(e->wish->replicas, view ? view->count : 0), why);
 	if (err)
 		return err;
@@ -105,7 +109,7 @@ int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wi
 	struct uuid id = f ? f->id : (struct uuid){0};
 	int err = node_wish_check(wish, why);
 	if (!err && !f)
-		err = node_quorum_check(n, &(struct volume_wish){0}, wish, wish->replicas, why);
+		err = node_quorum_check(&(struct volume_wish){0}, wish, wish->replicas, why);
 	if (!err) /* also if it seems to be so already: what is known here may be a moment old */
 		err = f ? mirrored_record_edit(n, &id, edit_wish, &edit, why)
 			: mirrored_adopt(n, ref, wish, &id, why);

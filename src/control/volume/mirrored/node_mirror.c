@@ -169,7 +169,8 @@ static int copies_make(struct mirrored *v, const struct fact_volume *f, struct v
 		if (!v->may_start_degraded || err == OXE_FENCED)
 			return err;
 	}
-	return last_err && made ? mirrored_leave_to_engine(v, view, revision, made) : last_err;
+	const bool has_minimum = (uint32_t)__builtin_popcount(made) >= u64_max(f->wish.min_in_sync, 1);
+	return last_err && has_minimum ? mirrored_leave_to_engine(v, view, revision, made) : last_err;
 }
 
 static int copies_make_or_tell(struct mirrored *v, const struct fact_volume *f, struct view *view,

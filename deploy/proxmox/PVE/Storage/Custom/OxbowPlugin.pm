@@ -35,7 +35,6 @@ our $STATUS_TIMEOUT_S = 5;     # pvestatd asks every 10 s
 my $NEWEST_API = 15;
 my $COMMAND_TIMEOUT_S = 50;    # Proxmox ends what holds a storage's lock after 60 s
 my $GROWTH_WAIT_S = 10;
-my $DEFAULT_REPLICAS = 3;
 my $NAME_MAX = 63;
 my $COPY_BYTES = 65_536;
 my $TEMPLATE_SNAPSHOT = 'pve-template';
@@ -173,11 +172,10 @@ sub properties {
             pattern => '[A-Za-z0-9][A-Za-z0-9_-]{0,23}',
         },
         'oxbow-replicas' => {
-            description => 'The replica count of new disks.',
+            description => "The replica count of new disks. By default the cluster's.",
             type => 'integer',
             minimum => 1,
             maximum => 7,
-            default => $DEFAULT_REPLICAS,
         },
         'oxbow-min-in-sync' => {
             description => 'Writes to new disks wait while fewer replicas are in sync.',
@@ -207,8 +205,8 @@ sub on_add_hook {
     close $random;
     $scfg->{'oxbow-prefix'} //= substr($storeid =~ tr/./-/r, 0, 16) . '-' . unpack 'H*', $bytes;
 
-    my $replicas = $scfg->{'oxbow-replicas'} // $DEFAULT_REPLICAS;
-    die "oxbow-min-in-sync cannot be above oxbow-replicas, which is $replicas\n" if ($scfg->{'oxbow-min-in-sync'} // 1) > $replicas;
+    my $replicas = $scfg->{'oxbow-replicas'};
+    die "oxbow-min-in-sync cannot be above oxbow-replicas, which is $replicas\n" if $replicas && ($scfg->{'oxbow-min-in-sync'} // 1) > $replicas;
     my $storages = PVE::Storage::config()->{ids};
     for my $other (grep { $_ ne $storeid } sort keys %$storages) {
         die "storage $other already has the oxbow-prefix $scfg->{'oxbow-prefix'}, and the two would share their disks\n"
@@ -240,7 +238,8 @@ sub status {
     for my $tag (split /,/, $scfg->{'oxbow-tags'} // '') {
         @pools = grep { index(",$_->{tags},", ",$tag,") >= 0 } @pools;
     }
-    my $replicas = $scfg->{'oxbow-replicas'} // $DEFAULT_REPLICAS;
+    # Without a fixed default, a disk gets one replica on each node, up to three.
+    my $replicas = $scfg->{'oxbow-replicas'} // (number(oxbow([qw(cluster settings)], [], $STATUS_TIMEOUT_S)->{default_replicas}) || 3);
     my ($total, $free) = map { usable_bytes(\@pools, $_, $replicas) } qw(size_bytes free_bytes);
     return ($total, $free, $total - $free, 1);
 }
@@ -387,7 +386,8 @@ sub create {
     my $disk = (__PACKAGE__->parse_volname($volname))[1];
     die "the disk name '$disk' is longer than $NAME_MAX characters\n" if length $disk > $NAME_MAX;
     my $volume = volume_of($scfg, $disk);
-    my @options = ('--size=' . number($size_bytes), '--replicas=' . number($scfg->{'oxbow-replicas'} // $DEFAULT_REPLICAS));
+    my @options = ('--size=' . number($size_bytes));
+    push @options, '--replicas=' . number($scfg->{'oxbow-replicas'}) if $scfg->{'oxbow-replicas'};
     push @options, '--allow-degraded';    # backups and snapshots allocate disks too, and must work while a node is down
     push @options, '--min-in-sync=' . number($scfg->{'oxbow-min-in-sync'}) if $scfg->{'oxbow-min-in-sync'};
     push @options, '--tags=' . checked($scfg->{'oxbow-tags'}, $TAGS, 'list of tags') if length $scfg->{'oxbow-tags'};
