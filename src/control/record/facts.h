@@ -92,6 +92,7 @@ struct fact_node {
 	enum release release; /* of the daemon that runs there, or ran last (api/api_releases.c) */
 	uint64_t upgraded_ms; /* when it replaced or joined a daemon of 0.3.0 or older; 0: it never did */
 	uint64_t left_0_4_ms; /* when it replaced a daemon of 0.4.0 or older; 0: it never did */
+	bool is_upgrading;    /* it has replaced a daemon of 0.5.0 or older, whose clients may still return */
 	bool is_restarting;   /* it stopped on request, and has not started again */
 	uint64_t
 		stopping_lease; /* of its heartbeat when its stop or maintenance began (planned_stop.h); else 0 */
@@ -368,7 +369,7 @@ struct fact_settings {
 	uint32_t default_replicas; /* of a volume that is created without a placement; 0: none is chosen */
 	uint32_t trash_s;	   /* for which deleted volumes are kept; 0: none is chosen */
 	bool is_local_chosen, is_trash_off; /* a person has set the one, or the other, to 0 */
-	bool refuses_second_writer;	    /* control/access/node_writers.c */
+	bool refuses_second_writer;	    /* as set under 0.5.0: the rule holds during the upgrade too */
 };
 
 struct facts {

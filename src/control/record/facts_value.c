@@ -63,6 +63,8 @@ char *fact_node_value(const struct fact_node *node)
 		js_set_u64(o, "upgraded_ms", node->upgraded_ms);
 	if (node->left_0_4_ms)
 		js_set_u64(o, "left_0_4_ms", node->left_0_4_ms);
+	if (node->is_upgrading)
+		js_set_bool(o, "is_upgrading", true);
 	js_set_bool(o, "is_restarting", node->is_restarting);
 	if (node->stopping_lease)
 		js_set_u64(o, "stopping_lease", node->stopping_lease);
@@ -419,6 +421,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->zone_is_assigned = js_true(js_get(o, "zone_is_assigned"));
 	n->is_outdated = js_true(js_get(o, "is_outdated"));
 	n->is_lost = js_true(js_get(o, "is_lost"));
+	n->is_upgrading = js_true(js_get(o, "is_upgrading"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	(void)!js_u64(js_get(o, "maintenance_ms"), &n->maintenance_ms);
 	(void)!js_u64(js_get(o, "upgraded_ms"), &n->upgraded_ms);
