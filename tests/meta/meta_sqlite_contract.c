@@ -43,7 +43,7 @@ static void run_begin(struct power_run *r, uint64_t seed)
 
 static void folder_remove(const char *folder)
 {
-	static const char *const names[] = {"meta.db", "meta.db-wal", "meta.db-journal"};
+	static const char *const names[] = {"meta.db", "meta.db-wal", "meta.db-journal", "meta.db-revision"};
 	for (unsigned i = 0; i < ARRAY_COUNT(names); i++) {
 		char path[128];
 		snprintf(path, sizeof(path), "%s/%s", folder, names[i]);

@@ -7,6 +7,9 @@
  *
  * SQLite checks the shape of its pages and not what is in them, so each row carries a CRC32C of what it says.
  *
+ * To SQLite, a damaged frame in the WAL looks like its end, and the commits from there on are gone. So a second file has the last revision that was
+ * answered. It is written after the commit and never flushed, so it can be behind, but never ahead.
+ *
  * The file is ours by its application id, and its schema is numbered by user_version. Nothing is written to a file that is not ours
  * or is damaged. The lock is held for as long as the file is open (locking_mode=EXCLUSIVE): the kernel drops it with the process. A shared
  * one is locked for each transaction alone, and what is known of the store's revision is read again in each.
@@ -19,13 +22,18 @@
 
 #include "base/bytes.h"
 #include "base/crc32c.h"
+#include "base/log.h"
 #include "base/text.h"
 
+#include <fcntl.h>
 #include <sqlite3.h>
 #include <stdio.h>
+#include <sys/stat.h>
+#include <unistd.h>
 
 #define APPLICATION_ID	 0x4f784d53 /* "OxMS" */
 #define CHECKPOINT_PAGES 1000
+#define ANSWERED_SUFFIX	 "-revision"
 #define SHARED_BUSY_MS	 2000
 #define KEYS_END	 "\x7f" /* after a prefix: greater than every key that has it */
 #define KEY_NEXT	 "\x01" /* after a key: greater than it, and not than any other key that is */
@@ -123,6 +131,7 @@ struct meta_db {
 	uint64_t revision, compacted, keep_revisions;
 	uint64_t begun_revision, begun_compacted; /* when the transaction began */
 	int wal_pages;				  /* after the last commit */
+	int answered_fd;			  /* the second file; -1: it could not be opened */
 	bool failed, is_shared;
 	/* The beginning of the WAL's index, in memory that all processes share: https://sqlite.org/walformat.html, 2.1. NULL: there is none. */
 	const volatile uint32_t *wal_index;
@@ -256,6 +265,18 @@ static uint32_t store_crc(const struct uuid *id, uint64_t revision, uint64_t com
 	return numbers_crc(crc32c(0, id->b, sizeof(id->b)), revision, compacted);
 }
 
+struct answered_disk {
+	le64 revision;
+	le64 crc; /* as that of the store's row, so it also tells whose file it is */
+};
+
+/* If this fails, the file stays behind. */
+static void answered_write(const struct meta_db *db)
+{
+	const struct answered_disk a = {le64_of(db->revision), le64_of(store_crc(&db->id, db->revision, 0))};
+	(void)!pwrite(db->answered_fd, &a, sizeof(a), 0);
+}
+
 static int row_note(struct meta_db *db, int err)
 {
 	db->failed |= err == OXE_CORRUPT;
@@ -284,8 +305,12 @@ static int store_look(struct meta_db *db)
 		uint64_t revision = (uint64_t)sqlite3_column_int64(s, 0),
 			 compacted = (uint64_t)sqlite3_column_int64(s, 1);
 		if (sqlite3_column_int64(s, 2) == store_crc(&db->id, revision, compacted)) {
+			const bool was_restored =
+				revision < db->revision; /* by SQLite's own means, into the WAL */
 			db->revision = revision;
 			db->compacted = compacted;
+			if (was_restored)
+				answered_write(db);
 		} else {
 			err = row_note(db, OXE_CORRUPT);
 		}
@@ -576,6 +601,8 @@ static int db_finish(struct meta_db *db, int err)
 		db->compacted = db->begun_compacted;
 		return err;
 	}
+	if (db->revision != db->begun_revision)
+		answered_write(db);
 	checkpoint(db);
 	return 0;
 }
@@ -924,6 +951,8 @@ void meta_db_close(struct meta_db *db)
 	for (int i = 0; i < SQL_COUNT; i++)
 		sqlite3_finalize(db->prepared[i]);
 	sqlite3_close(db->sql);
+	if (db->answered_fd >= 0)
+		close(db->answered_fd);
 	free(db);
 }
 
@@ -949,6 +978,26 @@ __attribute__((no_sanitize("thread"))) uint64_t meta_db_stamp(const struct meta_
 	return db->wal_index ? u64_max(stamp, 1) : 0;
 }
 
+/* A store that is behind with a WAL has lost the end of that. Without one, a person has put an older file in its place. */
+static int check_answered(struct meta_db *db, const char *path, const struct answered_disk *a, bool had_wal,
+			  char why[META_WHY_BYTES])
+{
+	const uint64_t revision = le64_get(a->revision);
+	const bool is_behind = le64_get(a->crc) == store_crc(&db->id, revision, 0) && revision > db->revision;
+	if (is_behind && had_wal) {
+		snprintf(why, META_WHY_BYTES,
+			 "it is damaged, and lacks its last %llu changes. To go on without them, delete "
+			 "%.140s" ANSWERED_SUFFIX,
+			 (unsigned long long)(revision - db->revision), path);
+		return OXE_CORRUPT;
+	}
+	if (is_behind)
+		LOG_WARN("metastore.restored", "the metastore file was replaced by an older one",
+			 F_STR("path", path), F_U64("lost_changes", revision - db->revision));
+	answered_write(db);
+	return 0;
+}
+
 static int db_open(const char *path, uint64_t keep_revisions, bool is_shared, struct meta_db **out,
 		   char why[META_WHY_BYTES])
 {
@@ -956,9 +1005,20 @@ static int db_open(const char *path, uint64_t keep_revisions, bool is_shared, st
 	sqlite3_int64 schema = 0;
 	db->keep_revisions = keep_revisions;
 	db->is_shared = is_shared;
+	db->answered_fd = -1;
+	struct answered_disk answered = {0};
+	struct stat wal;
+	char *wal_path = mem_printf("%s-wal", path), *answered_path = mem_printf("%s" ANSWERED_SUFFIX, path);
+	const bool had_wal = stat(wal_path, &wal) == 0 && wal.st_size > 0;
 	int err = file_open(path, 0, is_shared, &db->sql, why);
 	if (!err)
 		err = whose_file(db->sql, &schema, why);
+	if (!err) { /* before the store's revision is read, since another process may raise both */
+		db->answered_fd = open(answered_path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+		(void)!pread(db->answered_fd, &answered, sizeof(answered), 0);
+	}
+	free(wal_path);
+	free(answered_path);
 	if (!err)
 		err = check_integrity(db->sql, why);
 	if (!err)
@@ -971,6 +1031,8 @@ static int db_open(const char *path, uint64_t keep_revisions, bool is_shared, st
 		err = check_rows(db->sql, why);
 	if (!err)
 		err = read_store(db, why);
+	if (!err)
+		err = check_answered(db, path, &answered, had_wal, why);
 	if (!err)
 		err = prepare_all(db, why);
 	if (!err)

@@ -25,7 +25,7 @@ static void folder_begin(void)
 
 static void folder_end(void)
 {
-	static const char *const ends[] = {"", "-wal", "-journal"};
+	static const char *const ends[] = {"", "-wal", "-journal", "-revision"};
 	const char *bases[] = {path, copy};
 	for (unsigned i = 0; i < ARRAY_COUNT(ends) * ARRAY_COUNT(bases); i++) {
 		char name[160];
@@ -312,7 +312,8 @@ TEST(a_file_that_is_not_ours_or_newer_is_left_as_it_is)
 static void damage(const char *text, const char *words)
 {
 	struct meta_db *db;
-	unlink(path);
+	folder_end();
+	folder_begin();
 	CHECK_OK(meta_db_create(path, &id_1, why));
 	CHECK_OK(meta_db_open(path, 10, &db, why));
 	for (unsigned i = 0; i < 5; i++)
@@ -387,6 +388,65 @@ static uint64_t open_and_hash(const char *name, bool *is_refused)
 	if (!err)
 		meta_db_close(db);
 	return hash;
+}
+
+static void file_copy(const char *end, size_t flipped)
+{
+	char from[160], to[160];
+	size_t len_bytes;
+	snprintf(from, sizeof(from), "%s%s", path, end);
+	snprintf(to, sizeof(to), "%s%s", copy, end);
+	uint8_t *data = file_read(from, &len_bytes);
+	if (flipped < len_bytes)
+		data[flipped] ^= 4;
+	file_write(to, data, len_bytes);
+	free(data);
+}
+
+TEST(a_bit_that_flips_in_the_log_or_the_last_revision_loses_no_commit_in_silence)
+{
+	struct meta_db *db, *opened;
+	struct meta_list list = {0};
+	char name[160];
+	unsigned refused = 0;
+	folder_begin();
+	CHECK_OK(meta_db_create(path, &id_1, why));
+	CHECK_OK(meta_db_open(path, META_KEEP_REVISIONS, &db, why));
+	meta_db_close(db); /* which empties the log */
+	CHECK_OK(meta_db_open(path, META_KEEP_REVISIONS, &db, why));
+	for (uint64_t i = 1; i <= 3; i++)
+		put_u64(db, "k", i);
+	for (size_t at = 0; at < 80 * KiB; at += at < 32 ? 1 : 4099) {
+		for (int is_in_log = 0; is_in_log < 2; is_in_log++) {
+			file_copy("", SIZE_MAX);
+			file_copy("-wal", is_in_log ? at : SIZE_MAX);
+			file_copy("-revision", is_in_log ? SIZE_MAX : at);
+			if (meta_db_open(copy, META_KEEP_REVISIONS, &opened, why)) {
+				CHECK(is_in_log);
+				refused += strstr(why, "lacks its last") != NULL;
+				continue;
+			}
+			CHECK_OK(meta_db_read(opened, &(struct meta_query){.prefix = "k", .is_exact = true},
+					      &list));
+			CHECK_EQ(list.revision, 3);
+			meta_list_free(&list);
+			meta_db_close(opened);
+		}
+	}
+	CHECK(refused > 10);
+
+	/* An older file that a person has put there opens, also after a crash. */
+	file_copy("", SIZE_MAX);
+	file_copy("-revision", SIZE_MAX);
+	snprintf(name, sizeof(name), "%s-wal", copy);
+	unlink(name);
+	CHECK_OK(meta_db_open(copy, META_KEEP_REVISIONS, &opened, why));
+	meta_db_close(opened);
+	file_write(name, "rest", 4);
+	CHECK_OK(meta_db_open(copy, META_KEEP_REVISIONS, &opened, why));
+	meta_db_close(opened);
+	meta_db_close(db);
+	folder_end();
 }
 
 TEST(a_bit_that_flips_in_the_file_is_noticed_or_harmless)

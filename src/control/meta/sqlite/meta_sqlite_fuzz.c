@@ -119,7 +119,7 @@ static void file_write(const uint8_t *data, size_t size_bytes)
 
 static void file_remove(void)
 {
-	static const char *const ends[] = {"", "-wal", "-journal", "-shm"};
+	static const char *const ends[] = {"", "-wal", "-journal", "-shm", "-revision"};
 	for (unsigned i = 0; i < ARRAY_COUNT(ends); i++) {
 		char name[80];
 		snprintf(name, sizeof(name), "%s%s", path, ends[i]);
