@@ -372,6 +372,7 @@ static int query_value(struct call *c, const struct field *f, const char *text, 
 static const struct field *field_find(const struct field *fields, const char *name, size_t *index)
 {
 	for (*index = 0; fields[*index].name; ++*index) {
+		assert(*index < ROUTE_FIELDS_MAX); /* one more would take the place of the list's end */
 		if (strcmp(fields[*index].name, name) == 0)
 			return &fields[*index];
 	}

@@ -39,7 +39,7 @@ struct field {
 	bool required;
 };
 
-#define ROUTE_FIELDS_MAX    26
+#define ROUTE_FIELDS_MAX    32
 #define ROUTE_PARAMS_MAX    2
 #define REF_TEXT_MAX	    320
 #define LONG_TEXT_MAX_BYTES (32 * KiB)
