@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Somebody who names nothing gets replicas in a new cluster, and an existing cluster keeps its behaviour.
+"""Somebody who names nothing gets replicas, a minimum of them in sync, and a trash.
 
 tests/cluster/defaults_test.py [NAME ...]
 """
@@ -9,7 +9,6 @@ import os
 import pathlib
 import re
 import sys
-import unittest.mock
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -39,24 +38,21 @@ def status_says(node, text):
 
 
 def volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster():
-    with (harness.scratch_dir() as directory, contextlib.ExitStack() as stack,
-          unittest.mock.patch.dict(os.environ, OXBOW_NEW_CLUSTER="true")):
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
         def join(index, size_bytes=GIB):
             node = stack.enter_context(harness.running(clusters.Node(directory, index)))
             node.pool_make(size_bytes)
             return node
 
         first = join(0, 4 * GIB)
-        wait_until(lambda: first.oxbow("cluster", "settings")["automatic_replicas"], "the defaults")
         wait_until(lambda: clusters.pools_known(first), "the pool")
         driver = stack.enter_context(one_fault_test.driver_beside(first, "driver"))
         claim = csi_test.create(driver, "claim", 16 * MIB)
         for name, *options in (("db",), ("bold", "--min-in-sync", "1"), ("fixed", "--replicas", "1"), ("local", "--pool", "p0")):
             first.cli("volume", "create", name, "--size", "16M", *options)
         first.cli("volume", "create", "large", "--size", "3G")
-        first.cli("volume", "create", "huge", "--size", "1T")
-        expect(not first.api.volume("local")["mirror"] and not first.api.volume("huge")["mirror"], "they are not local")
-        first.cli("volume", "delete", "huge", "--yes")
+        first.refuses("--overcommit", "volume", "create", "huge", "--size", "1T")
+        expect(not first.api.volume("local")["mirror"], "it is not local")
         first.cli("target", "add", "t", f"{directory}/t", "--no-encrypt")
         for name in ("db", "bold"):
             first.cli("backup", "create", name, "b", "--wait")
@@ -88,7 +84,7 @@ def a_cluster_from_init_makes_volumes_also_while_a_node_is_down():
         third.kill()
         wait_until(lambda: sum(node["is_alive"] for node in first.api.nodes()) == 2, "the end of its heartbeat", 90, 0.2)
         first.cli("volume", "create", "late", "--size", "16M")
-        expect(policy(first, "late") == (2, 1, 2) and policy(first, "db")[:2] == (3, 2), "with a node down")
+        expect(policy(first, "late") == (3, 2, 2) and policy(first, "db")[:2] == (3, 2), "with a node down")
         third.start()
         wait_policy(first, "late", 3, 2, 3)
         first.cli("cluster", "set", "--default-replicas", "0")
@@ -96,43 +92,104 @@ def a_cluster_from_init_makes_volumes_also_while_a_node_is_down():
         expect(not first.oxbow("volume", "create", "local", "--size", "16M")["mirror"], "a repeated init has undone the setting")
 
 
-def another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults():
-    with clusters.cluster(alive=True) as (_, (first, *_)):
-        expect(not first.oxbow("volume", "create", "old", "--size", "16M")["mirror"], "it is replicated")
-        clusters.volume_make(first, name="placed")
-        for text in ("1 volume has only one replica", "1 volume has no minimum", "2 volumes have no backup", "cluster set --safe-defaults"):
-            status_says(first, text)
-        first.cli("cluster", "set", "--safe-defaults")
-        first.cli("volume", "create", "new", "--size", "16M")
-        first.cli("volume", "set", "old", "--replicas", "auto")
-        expect(first.oxbow("volume", "set", "placed", "--replicas", "auto")["mirror"]["wish"]["replicas"] == 3, "it would lose replicas")
-        for name in ("new", "old", "placed"):
-            wait_policy(first, name, 3, 2, 3)
-        status_says(first, "cluster set --second-writer refuse")
-        first.cli("cluster", "set", "--second-writer", "refuse")
-        expect(first.cli("status").stdout.count("unprotected:") == 2, "more than backups and a channel are missing")
-        first.cli("cluster", "set", "--trash-for", "0")
-        status_says(first, "cluster set --safe-defaults")
+def three_replicas_need_two_in_sync_however_the_count_came_about():
+    with clusters.cluster(alive=True) as (directory, (first, *_)):
+        def create(name, *options):
+            first.cli("volume", "create", name, "--size", "1M", *options)
+
+        def minimum(name):
+            return clusters.mirror_of(first, name)["min_in_sync"]
+
+        create("fixed", "--replicas", "3")
+        create("by-hand", "--pools", "p0,p1,p2")
+        create("bold", "--replicas", "3", "--min-in-sync", "1")
+        first.cli("cluster", "set", "--default-replicas", "3")
+        create("by-default")
+        pathlib.Path(directory, "image").write_bytes(b"x" * MIB)
+        first.cli("volume", "import", f"{directory}/image", "imported")
+        first.cli("target", "add", "t", f"{directory}/t", "--no-encrypt")
+        for name in ("fixed", "bold"):
+            first.cli("backup", "create", name, "b", "--wait")
+            first.cli("backup", "restore", name, f"{name}-restored", "--wait")
+            first.cli("snapshot", "create", name, "s")
+            first.cli("volume", "clone", f"{name}@s", f"{name}-clone")
+            first.cli("volume", "delete", name, "--yes")
+            wait_until(lambda name=name: first.cli("volume", "undelete", name, status=None).returncode == 0, f"{name} in the trash", 30, 0.1)
+        found = {v["name"]: v["mirror"]["min_in_sync"] for v in first.api.volumes()}
+        expect(len(found) == 9 and all(least == (1 if "bold" in name else 2) for name, least in found.items()), found)
+        first.cli("volume", "set", "bold", "--min-in-sync", "auto")
+        expect(minimum("bold") == 2, "it has not returned to the default")
+
+        for count, least in ((2, 1), (3, 2)):
+            first.cli("volume", "set", "fixed", "--replicas", str(count))
+            expect(minimum("fixed") == least, f"with {count} replicas")
+        for name, *options in (("two", "--replicas", "2"), ("two-by-hand", "--pools", "p0,p1")):
+            create(name, *options)
+            expect(minimum(name) == 1, "two replicas would pause for each reboot")
+            first.cli("replica", "add", name, ({"p0", "p1", "p2"} - set(clusters.members_of(first, name))).pop())
+            expect(minimum(name) == 2, f"{name} after a third was added")
+        for pool in ("p2", "p1"):
+            first.cli("replica", "remove", "by-hand", pool)
+            expect(minimum("by-hand") == 1, f"without {pool}")
 
 
-def only_a_minimum_that_was_asked_for_refuses_anything():
+def the_minimum_waits_for_a_second_replica_and_pauses_no_write():
+    with clusters.cluster(options=("--fail-over", "4"), alive=True) as (_, (first, second, third)):
+        first.cli("volume", "create", "db", "--size", "1M", "--pool", "p0")
+        clusters.kill_all((second, third))
+        wait_until(lambda: sum(node["is_alive"] for node in first.api.nodes()) == 1, "the end of the heartbeats", 90, 0.2)
+        for options in ((), ("--allow-degraded",), ("--replicas", "3", "--allow-degraded"), ("--replicas", "2", "--min-in-sync", "2", "--allow-degraded")):
+            first.refuses("writes need 2 replicas in sync", "volume", "create", "alone", "--size", "1M", *options)
+        first.cli("volume", "create", "bold", "--size", "1M", "--min-in-sync", "1")
+        expect(policy(first, "bold") == (3, 1, 1), "a chosen minimum")
+        first.cli("volume", "set", "db", "--replicas", "3")
+        first.qemu_io("db", "write 0 4k")
+        second.start()
+        wait_policy(first, "db", 3, 2, 2)
+
+
+def without_the_metastore_only_a_volume_that_names_its_pool_is_made():
+    with etcd_running(1) as etcd, clusters.joined(etcd, count=1) as (node,):
+        etcd.members[0].kill()
+        for _ in ("running", "restarted"):
+            node.refuses("only --pool makes a volume", "volume", "create", "db", "--size", "1M")
+            node.kill()
+            node.process = node.spawn()
+            wait_until(lambda: node.cli("pool", "show", "p0", status=None).returncode == 0, "the pool", 30, 0.1)
+        expect(not node.api.volumes(), "a refusal has left a volume")
+        wait_until(lambda: node.cli("volume", "create", "db", "--size", "1M", "--pool", "p0", status=None).returncode == 0, "a local volume", 30, 0.1)
+
+
+def a_single_machine_has_the_trash_and_its_volumes_are_local():
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
+        node.pool_make(GIB)
+        expect(not node.oxbow("volume", "create", "db", "--size", "1M")["mirror"], "it could not join a cluster")
+        node.qemu_io("db", "write -P 7 0 4k")
+        node.cli("volume", "delete", "db", "--yes")
+        node.cli("volume", "undelete", "db")
+        node.qemu_io("db", "read -P 7 0 4k")
+
+
+def only_a_minimum_that_was_asked_for_refuses_a_lower_count():
     with clusters.cluster(alive=True) as (_, (first, *_)):
-        first.cli("cluster", "set", "--safe-defaults")
         first.cli("volume", "create", "db", "--size", "16M")
         for count, minimum in ((3, 2), (1, 1)):
             first.cli("volume", "set", "db", "--replicas", str(count))
             wait_policy(first, "db", count, minimum, count)
+        status_says(first, "1 volume has only one replica")
         first.cli("volume", "create", "asked", "--size", "16M", "--replicas", "3", "--min-in-sync", "2")
         for count in ("auto", "2"):
             first.cli("volume", "set", "asked", "--replicas", count)
         expect(policy(first, "asked")[1] == 2, "the minimum was dropped")
+        first.refuses("more than the replica count", "volume", "set", "asked", "--replicas", "1")
         said = first.text("volume", "create", "stuck", "--size", "16M", "--min-in-sync", "4", status=1)
         expect("only 3 can be placed" in said, said)
+        clusters.volume_make(first, name="placed")
+        expect(first.oxbow("volume", "set", "placed", "--replicas", "auto")["mirror"]["wish"]["replicas"] == 3, "it would lose replicas")
 
 
 def a_script_may_still_name_a_default_volume_by_its_pool():
     with clusters.cluster(alive=True) as (_, (first, second, _)):
-        first.cli("cluster", "set", "--safe-defaults")
         expect(first.oxbow("volume", "create", "db", "--size", "16M")["mirror"], "it is local")
         first.qemu_io("p0/db", "write -P 7 0 4k")
         first.cli("snapshot", "create", "p0/db", "s")
@@ -145,10 +202,9 @@ def a_script_may_still_name_a_default_volume_by_its_pool():
 def one_command_lets_default_volumes_go_on_after_two_lost_nodes():
     with clusters.cluster(options=("--fail-over", "4"), alive=True) as (_, nodes):
         left, names = nodes[0], ("db0", "db1")
-        left.cli("cluster", "set", "--safe-defaults")
         left.cli("volume", "create", "asked", "--size", "1M", "--min-in-sync", "2")
-        for node, name in zip(nodes, names):
-            node.cli("volume", "create", name, "--size", "1M", "--replicas", "auto")
+        for node, name, count in zip(nodes, names, ("auto", "3")):
+            node.cli("volume", "create", name, "--size", "1M", "--replicas", count)
             node.qemu_io(name, "write -P 7 0 4k")
         clusters.kill_all(nodes[1:])
         wait_until(lambda: sum(node["is_alive"] for node in left.api.nodes()) == 1, "the end of the heartbeats", 90, 0.2)
@@ -164,20 +220,20 @@ def one_command_lets_default_volumes_go_on_after_two_lost_nodes():
             wait_policy(left, name, 3, 2, 3)
 
 
-def the_trash_and_automatic_replicas_outlast_the_metastore():
+def chosen_settings_outlast_the_metastore():
     with clusters.cluster(alive=True) as (directory, nodes):
         first = nodes[0]
-        first.cli("cluster", "set", "--safe-defaults", "--trash-for", "72h")
+        first.cli("cluster", "set", "--default-replicas", "2", "--trash-for", "72h")
         first.cli("volume", "create", "db", "--size", "1M")
         copies = [pathlib.Path(node.data_dir, "backup-roster.json") for node in nodes]
         wait_until(lambda: all(copy.exists() and "259200" in copy.read_text() for copy in copies), "the nodes' copies", 60, 0.1)
         clusters.metastore_lose(directory, nodes)
         clusters.start_all(nodes)
-        wait_until(lambda: clusters.copies_found(first, "db") == 3, "the replicas' reports", 60, 0.2)
+        wait_until(lambda: clusters.copies_found(first, "db") == 2, "the replicas' reports", 60, 0.2)
         first.cli("cluster", "rebuild-meta", "--yes")
         clusters.wait_healthy(first)
         settings = first.oxbow("cluster", "settings")
-        expect(settings["automatic_replicas"] and settings["trash_s"] == 259200, settings)
+        expect(settings["default_replicas"] == 2 and settings["trash_s"] == 259200, settings)
 
         nodes[2].kill()
         first.cli("cluster", "set", "--trash-for", "0")
@@ -185,16 +241,18 @@ def the_trash_and_automatic_replicas_outlast_the_metastore():
         wait_until(lambda: "259200" not in copies[2].read_text(), "a new copy", 60, 0.1)
         expect(not first.oxbow("cluster", "settings")["trash_s"], "an old copy has undone a change")
 
+        wait_until(lambda: all("is_trash_off" in copy.read_text() for copy in copies), "the nodes' copies", 60, 0.1)
+        clusters.metastore_lose(directory, nodes)
+        clusters.start_all(nodes)
+        wait_until(lambda: not first.oxbow("cluster", "settings")["trash_s"], "a trash that stays off", 60, 0.1)
+
 
 def commands_say_what_is_surprising_and_leave_out_what_is_not():
     with clusters.cluster(alive=True) as (_, (first, *_)):
-        first.cli("cluster", "set", "--safe-defaults")
-
         def create(name, *options, size="16M"):
             return first.cli("volume", "create", name, "--size", size, *options).stderr
 
-        expect("oxbow volume set three --min-in-sync 2" in create("three", "--replicas", "3"), "no word of the minimum")
-        expect("min-in-sync" not in create("db") + create("bold", "--replicas", "3", "--min-in-sync", "1"), "a needless word")
+        expect("min-in-sync" not in create("db") + create("three", "--replicas", "3"), "a needless word")
         expect("10 has no unit, so it means bytes, and is rounded up to 4 KiB" in create("tiny", size="10"), "no word of the unit")
         expect("unit" not in create("exact", size="8192") + create("odd", size="10K"), "a needless word")
         expect("oxbow volume set p0/loc --replicas auto" in create("loc", "--pool", "p0"), "other advice than that of status")
@@ -218,11 +276,14 @@ TESTS = (
     commands_say_what_is_surprising_and_leave_out_what_is_not,
     volumes_and_claims_gain_replicas_as_nodes_join_a_charts_cluster,
     a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
-    another_cluster_keeps_its_behaviour_until_it_adopts_the_defaults,
-    only_a_minimum_that_was_asked_for_refuses_anything,
+    three_replicas_need_two_in_sync_however_the_count_came_about,
+    the_minimum_waits_for_a_second_replica_and_pauses_no_write,
+    without_the_metastore_only_a_volume_that_names_its_pool_is_made,
+    a_single_machine_has_the_trash_and_its_volumes_are_local,
+    only_a_minimum_that_was_asked_for_refuses_a_lower_count,
     a_script_may_still_name_a_default_volume_by_its_pool,
     one_command_lets_default_volumes_go_on_after_two_lost_nodes,
-    the_trash_and_automatic_replicas_outlast_the_metastore,
+    chosen_settings_outlast_the_metastore,
 )
 
 if __name__ == "__main__":

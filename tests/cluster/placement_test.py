@@ -38,11 +38,6 @@ def is_silent(node, command):
     expect(not done.stderr, f"{done}")
 
 
-def defaults_set(nodes):
-    nodes[0].oxbow("cluster", "set", "--safe-defaults")
-    wait_until(lambda: all(n.api.call("GET", "/v1/cluster/settings")["automatic_replicas"] for n in nodes), "the defaults on every node")
-
-
 def every_way_to_a_volume_larger_than_its_pool_warns():
     with clusters.cluster(pool_bytes=(64 * MIB,) * 3, alive=True, options=("--overcommit", "10000")) as (directory, (node, *_)):
         large = r"is 70 MiB, but pool \S+ can hold only"
@@ -64,7 +59,6 @@ def every_way_to_a_volume_larger_than_its_pool_warns():
             is_silent(node, f"volume create into-{form} --size 1M --replicas 3")
         warns(node, "volume grow grown-FORM --size 70M", large, "LargerThanPool")
         warns(node, "backup restore new-text@b --into into-FORM --yes --wait", large, "LargerThanPool")
-        node.oxbow("cluster", "set", "--trash-for", "1h")
         for form in FORMS:
             node.oxbow("volume", "delete", f"image-{form}", "--yes")
         warns(node, "volume undelete image-FORM", large, "LargerThanPool")
@@ -72,21 +66,23 @@ def every_way_to_a_volume_larger_than_its_pool_warns():
         expect(node.api.call("GET", "/v1/volumes/grown-text")["too_small_pool"], "one that does not fit is not marked")
 
 
-def the_default_says_why_it_did_not_replicate():
-    with clusters.cluster(pool_bytes=(64 * MIB, 64 * MIB, 256 * MIB), alive=True) as (_, nodes):
-        node = nodes[2]
-        defaults_set(nodes)
+def the_default_gives_no_fewer_replicas_for_lack_of_space_unasked():
+    with clusters.cluster(pool_bytes=(64 * MIB, 128 * MIB, 256 * MIB), alive=True) as (directory, (_, _, node)):
         is_silent(node, "volume create a --size 50M")
         is_silent(node, "volume create b --size 50M")
-        warns(node, "volume create few-FORM --size 30M", "has 1 replica instead of 3: .*2 would exceed .*--overcommit", "FewerReplicas")
+        node.refuses("only 2 can be placed", "volume", "create", "few", "--size", "30M")
+        warns(node, "volume create few-FORM --size 30M --allow-degraded", "has 2 replicas instead of 3: .*1 would exceed .*--overcommit", "FewerReplicas")
+        node.refuses("only 1 can be placed", "volume", "create", "one", "--size", "200M", "--allow-degraded")
         node.oxbow("volume", "create", "c", "--size", "200M", "--replicas", "1")
-        warns(node, "volume create local-FORM --size 150M", "is not replicated.*3 would exceed .*--overcommit", "NotReplicated")
+        with open(f"{directory}/image", "wb") as image:
+            image.write(b"x" * 4096)
         is_silent(node, "volume create asked --size 150M --pool p2")
+        node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
+        node.oxbow("backup", "create", "asked", "b", "--wait")
+        for command in ("volume create local --size 150M", f"volume import {directory}/image local --size 150M", "backup restore asked@b local"):
+            node.refuses("3 would exceed", *command.split())
         node.oxbow("snapshot", "create", "a", "s")
         warns(node, "volume clone a@s clone-FORM", "above the overcommit limit", "Overcommitted")
-        node.oxbow("pool", "create", f"{node.pool_path}2", "--name", "second", "--size", "32M")
-        refusal = node.cli("volume", "create", "nowhere", "--size", "150M", status=1).stderr
-        expect("several pools" in refusal and "--overcommit" in refusal, refusal)
 
 
 def status_says_how_much_can_be_stored_and_that_much_can():
@@ -95,9 +91,10 @@ def status_says_how_much_can_be_stored_and_that_much_can():
 
         def capacity():
             return json.loads(node.cli("-o", "json", "status").stdout)["health"]["capacity"]
+        node.cli("cluster", "set", "--default-replicas", "0")
         local = capacity()
         expect(local["default_replicas"] == 0 and 256 * MIB < local["storable_bytes"] < local["free_bytes"], f"{local}")
-        defaults_set(nodes)
+        node.cli("cluster", "set", "--default-replicas", "auto")
         before = capacity()
         expect(before["default_replicas"] == 3, f"{before}")
         expect(32 * MIB < before["storable_bytes"] < 64 * MIB, f"the smallest node does not decide: {before}")
@@ -136,7 +133,7 @@ def clones_and_restores_at_once_are_placed_as_in_turn():
         counts_become([15] * 6)
 
 
-TESTS = [every_way_to_a_volume_larger_than_its_pool_warns, the_default_says_why_it_did_not_replicate,
+TESTS = [every_way_to_a_volume_larger_than_its_pool_warns, the_default_gives_no_fewer_replicas_for_lack_of_space_unasked,
          status_says_how_much_can_be_stored_and_that_much_can, clones_and_restores_at_once_are_placed_as_in_turn]
 
 if __name__ == "__main__":
