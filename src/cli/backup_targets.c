@@ -184,7 +184,13 @@ static void keep_advise(const struct cli *cli, const struct js *target)
 static void writer_explain(const struct cli *cli, const struct js *target)
 {
 	const bool is_single = js_true(js_get(target, "is_single_writer"));
-	if (is_single && !js_true(js_get(target, "is_read_only")))
+	if (js_true(js_get(target, "awaits_take_over")))
+		show_warning(
+			cli,
+			"it has another cluster's backups, so nothing is backed up to it from here until a "
+			"promotion, or: oxbow target update %s --read-write",
+			js_path_text(target, "name"));
+	else if (is_single && !js_true(js_get(target, "is_read_only")))
 		show_remark(cli, "This cluster is its single writer. The server cannot enforce that, so "
 				 "never run a copy of this cluster's metastore beside it.");
 	else if (is_single && !cli->values[OPT_READ_ONLY])

@@ -109,6 +109,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_PROMOTE_AT] = {"at", "BACKUP|TIME",
 			    "use this backup, or the last restore point or backup up to this time"},
 	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
+	[OPT_ALLOW_PARTIAL] = {"allow-partial", NULL, "go on although some volumes must be left out"},
 	[OPT_STANDBY_INTERVAL] = {"interval", "DURATION", "how often a standby looks for a new backup [1m]"},
 	[OPT_INSTANT] = {"instant", NULL, "serve the new volume at once, while its data is fetched"},
 	[OPT_IMAGE_FORMAT] = {"image-format", "FORMAT",
@@ -144,7 +145,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_NEW_PASSPHRASE_FILE] = {"new-passphrase-file", "FILE",
 				     "change the passphrase to this one; no data is sent again"},
 	[OPT_READ_ONLY] = {"read-only", NULL, "only list and restore; never write to the target"},
-	[OPT_READ_WRITE] = {"read-write", NULL, "undo --read-only"},
+	[OPT_READ_WRITE] = {"read-write", NULL,
+			    "write to the target, also if it has another cluster's backups"},
 	[OPT_TARGET_TIMEOUT] =
 		{"timeout", "DURATION",
 		 "how long to wait for the target before a request is retried; 0: the default"},
@@ -169,7 +171,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_PARTITION] = {"partition", "N",
 			   "the partition to mount; by default the largest with a file system"},
 	[OPT_LISTEN] = {"listen", "ADDRESS",
-			"HOST:PORT, or the path of a unix socket (default 127.0.0.1:10809)"},
+			"the path of a unix socket, or HOST:PORT [a socket in a new folder under /tmp]"},
+	[OPT_NBD_INSECURE] = {"nbd-insecure", NULL,
+			      "allow HOST:PORT, where anybody can read the backup, unencrypted"},
 	[OPT_FROM_SNAPSHOT] = {"snapshot", "SNAPSHOT", "back up this snapshot instead of taking one"},
 	[OPT_NO_KEEP_SNAPSHOT] = {"no-keep-snapshot", NULL,
 				  "keep no snapshot; the next backup then reads the whole volume"},
@@ -226,8 +230,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 			 "the token's lifetime, like 90 or 12h; by default a day for a join token, and else "
 			 "until it is revoked"},
 	[OPT_NONE] = {"none", NULL, "remove all limits"},
-	[OPT_ACCEPT_LOSS] = {"accept-loss", NULL,
-			     "perform the salvage; without this, only report what would be lost"},
+	[OPT_ACCEPT_LOSS] =
+		{"accept-loss", NULL,
+		 "go on although that loses writes; without this, only report what would be lost"},
 	[OPT_NAME] = {"name", "NAME", "the pool's name; for a new one, NODE-1, NODE-2 and so on by default"},
 	[OPT_SIZE] = {"size", "SIZE",
 		      "like 512M, 10GiB, 1.5T (powers of 1024, also GB), or bytes; rounded up to 4 KiB"},
@@ -443,16 +448,16 @@ const struct verb verbs[] = {
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
 	{"volume", "promote", "[VOLUME...]", "make standby volumes usable",
-	 "A standby follows another volume's backups ('oxbow backup restore --standby'). This applies the latest one first. If the target is unreachable, the volume gets the last backup that it applied completely, with a warning. "
+	 "A standby follows another volume's backups ('oxbow backup restore --standby'). This applies the latest one first. If the target is unreachable, the volume gets the last backup that it applied completely. "
 	 "The standbys of a group schedule all get data of the same instant, even if you promote them one by one.\n"
 	 "A standby that was made with --keep-id takes the volume over: its backups continue the old ones, and the other cluster can make no more. "
 	 "Promoting a volume that another cluster has taken over takes it back, with the data that it has here. "
-	 "If writes would be lost, it says which and asks, except for a single standby without --keep-id or --at.",
-	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_PROMOTE_ALONE, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
+	 "Unless the volume was handed over, it says which writes are lost, and asks. If one volume cannot be promoted, none is.",
+	 OPTIONS(OPT_PROMOTE_ALL, OPT_PROMOTE_AT, OPT_PROMOTE_ALONE, OPT_ALLOW_PARTIAL, OPT_YES), 0, 0, INT_MAX, volume_promote_run},
 	{"volume", "demote", "[VOLUME...]", "hand volumes over to another cluster, and keep them here as standbys",
 	 "Each must be detached. It is backed up and closed to clients, so that 'oxbow volume promote' loses nothing, there or here. "
 	 "A volume that was already taken over sends nothing: it keeps its data in the snapshot diverged-TIME, and downloads what differs.",
-	 OPTIONS(OPT_TARGET, OPT_DEMOTE_ALL, OPT_YES), 0, 0, INT_MAX, volume_demote_run},
+	 OPTIONS(OPT_TARGET, OPT_DEMOTE_ALL, OPT_ALLOW_PARTIAL, OPT_YES), 0, 0, INT_MAX, volume_demote_run},
 	{"volume", "allow", "VOLUME HOSTNQN", "add a host to a volume's NVMe access list; unlisted hosts are then refused",
 	 "Without a secret or a TLS key, the host is identified only by its NQN, which can be forged. Repeating the command replaces the host's secrets and key.",
 	 OPTIONS(OPT_SECRET_FILE, OPT_GENERATE_SECRET, OPT_CONTROLLER_SECRET_FILE, OPT_TLS_KEY_FILE, OPT_GENERATE_TLS_KEY), 0, 2, 2,
@@ -571,7 +576,7 @@ const struct verb verbs[] = {
 
 	{"target", "add", "NAME URL", "add a place for backups: s3://BUCKET/PREFIX or file:///DIR",
 	 "The target is tested from every node. An empty location is initialised, which needs --passphrase-file or --no-encrypt. A location with Longhorn's backups "
-	 "becomes a read-only target. Without --credentials-file, S3 keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY here, or else in each daemon.",
+	 "is read-only, and so is one with another cluster's, until --read-write or a promotion. Without --credentials-file, S3 keys come from AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY here, or else in each daemon.",
 	 OPTIONS(OPT_ENDPOINT, OPT_CREDENTIALS_FILE, OPT_PASSPHRASE_FILE, OPT_NO_ENCRYPT, OPT_PROFILE, OPT_REGION, OPT_ADDRESSING, OPT_TARGET_CA, OPT_PROXY, OPT_READ_ONLY, OPT_READ_WRITE,
 		 OPT_TARGET_TIMEOUT, OPT_SINGLE_WRITER, OPT_TAKE_OVER, OPT_IMMUTABLE, OPT_RECOVER, OPT_UNCHECKED, OPT_ID), 0, 2, 2, backup_target_add},
 	{"target", "list", "", "list the backup targets", NULL, 0, 0, 0, 0, backup_target_list},
@@ -591,25 +596,25 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
 	{"backup", "show", "VOLUME@NAME", "show a backup", "With --at, give VOLUME alone: it shows the restore point that a restore would take, and its backup.", OPTIONS(OPT_TARGET, OPT_POINT_AT, OPT_POINT_ZONE), 0, 1, 2, backup_show_run},
 	{"backup", "restore", "[VOLUME@NAME [NEW]]", "restore a backup into a new volume, or into an existing one",
-	 "VOLUME alone means its latest backup, or with --at a restore point. A time without a zone is local. A new volume gets its original's settings, unless options say otherwise. "
+	 "VOLUME alone means its newest data: the latest backup, and the restore points after it. A time without a zone is local. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "
 	 "after a failure or a cancellation, the same command resumes it. With --all, it shows its plan and asks, and leaves out volumes that were deleted. "
 	 "With --all and --standby, each volume becomes a standby that keeps its id, and so does each later one, until 'oxbow target update --no-standby'.",
 	 OPTIONS(OPT_TARGET, OPT_POINT_AT, OPT_WAIT, OPT_LIMIT, OPT_INTO, OPT_YES, OPT_INSTANT, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_KEEP_ID, OPT_SKIP_DAMAGED, OPT_CONTENT_ONLY, OPT_SIZE, OPT_POOL, OPT_COPIES,
-		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID, OPT_RESTORE_ALL, OPT_DRY_RUN), 0, 0, 2, backup_restore_run},
+		 OPT_REPLICAS, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_ID, OPT_RESTORE_ALL, OPT_DRY_RUN, OPT_ACCEPT_LOSS), 0, 0, 2, backup_restore_run},
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",
 	 OPTIONS(OPT_TARGET, OPT_QUICK, OPT_LIMIT, OPT_ID), 0, 0, 2, backup_verify_run},
 	{"backup", "delete", "VOLUME@NAME...", "delete a backup; the others stay complete", "Its space is freed in the background. No schedule deletes the backups of a deleted volume: list them with -q, and give them all.", OPTIONS(OPT_TARGET, OPT_YES), 0, 1, ARGS_EACH,
 	 backup_delete_run, .takes_two_words = true},
 	{"backup", "export", "VOLUME[@NAME] FILE --from URL", "write a backup to a sparse raw file, without a daemon",
-	 "Without NAME it takes the latest backup. FILE appears only once it is complete. With --skip-damaged, it exits with 1 if there was damage.",
+	 "Without NAME it takes the newest data. FILE appears only once it is complete. With --skip-damaged, it exits with 1 if there was damage.",
 	 OPTIONS(LOCATION_OPTIONS, OPT_POINT_AT, OPT_BACKING_IMAGE, OPT_SKIP_DAMAGED, OPT_FORCE), OPTIONS(OPT_FROM_URL), 2, 2, backup_export_run},
 	{"backup", "serve", "VOLUME[@NAME]", "serve a backup over read-only NBD",
-	 "Prints the NBD URI, and runs until it is interrupted. It fetches only what clients read, and does not authenticate them. With --from it needs no daemon.",
-	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS, OPT_BACKING_IMAGE, OPT_LISTEN, OPT_OVERLAY), 0, 1, 1, backup_serve_run},
+	 "Prints the NBD URI, and runs until it is interrupted. It fetches only what clients read. Only your user can open its socket. Without NAME it takes the latest backup, unless restore points have newer data. With --from it needs no daemon.",
+	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS, OPT_BACKING_IMAGE, OPT_LISTEN, OPT_NBD_INSECURE, OPT_OVERLAY), 0, 1, 1, backup_serve_run},
 	{"backup", "mount", "VOLUME[@NAME] DIR", "mount a backup read-only, to get single files back",
-	 "Without NAME it takes the latest backup. DIR must be empty. The journal is replayed in memory, and 'umount DIR' removes everything. Needs root and nbdfuse. With --from it needs no daemon.",
+	 "Without NAME it takes the latest backup, unless restore points have newer data. DIR must be empty. The journal is replayed in memory, and 'umount DIR' removes everything. Needs root and nbdfuse. With --from it needs no daemon.",
 	 OPTIONS(OPT_TARGET, OPT_PARTITION, LOCATION_OPTIONS, OPT_BACKING_IMAGE), 0, 2, 2, backup_mount_run},
 	{"backup", "cancel", "VOLUME[@NAME]", "cancel a backup that is in progress", NULL, OPTIONS(OPT_TARGET, OPT_YES_UNASKED), 0, 1, 2, backup_cancel_run},
 	{"backup", "throttle", "VOLUME[@NAME] RATE", "limit a backup in progress to RATE bytes read per second (such as 100M, or 'none')", NULL,

@@ -2,7 +2,6 @@
 #include "restore.h"
 
 #include "backups.h"
-#include "backup/backup_info.h"
 #include "base/size.h"
 #include "health_output.h"
 
@@ -44,6 +43,9 @@ static void options_check(const struct cli *cli)
 		fail(EXIT_USAGE, "see 'oxbow backup list'", "name a backup, or give --all");
 	if (cli->values[OPT_DRY_RUN])
 		fail(EXIT_USAGE, "", "--dry-run requires --all");
+	if (cli->values[OPT_ACCEPT_LOSS])
+		fail(EXIT_USAGE, "to get older data of one volume, name its backup or a time",
+		     "--accept-loss requires --all");
 	if ((cli->arg_count == 2) == (into != NULL))
 		fail(EXIT_USAGE,
 		     "oxbow backup restore VOLUME@NAME NEW, or oxbow backup restore VOLUME@NAME --into "
@@ -75,13 +77,12 @@ static struct answer into_ask(struct cli *cli, uint64_t at_ns, struct js *body)
 		fail(EXIT_USAGE, "confirm with --yes",
 		     "this replaces the content of %s, and there is no terminal to ask for confirmation. %s",
 		     into, kept);
-	const bool has_time = cli->values[OPT_POINT_AT];
 	if (!confirm(cli, "Replace the content of %s with %s %s%s%s? %s.", into,
-		     has_time ? "that of" : "backup", cli->args[0], has_time ? " at " : "",
-		     at_ns	? moment_format(at_ns, (char[MOMENT_SIZE]){0})
-		     : has_time ? "its latest restore point"
-				: "",
-		     kept))
+		     at_ns			 ? "that of"
+		     : strchr(cli->args[0], '@') ? "backup"
+						 : "the newest data of",
+		     cli->args[0], at_ns ? " at " : "",
+		     at_ns ? moment_format(at_ns, (char[MOMENT_SIZE]){0}) : "", kept))
 		exit(EXIT_FAILED);
 	js_set_text(body, "backup", cli->args[0]);
 	body_set_id(cli, body, "job_id");
@@ -190,16 +191,6 @@ int backup_restore_run(struct cli *cli)
 	repeat_remark(cli, &job, "restore");
 	if (*safety)
 		show_remark(cli, "The previous content is in snapshot %s@%s.", name, safety);
-	if (js_true(js_path(job.body, "spec.newer_has_vanished")))
-		show_warning(cli, "the last backup has vanished from the target, so %s gets older data",
-			     name);
-	if (js_true(js_path(job.body, "spec.is_log_damaged")))
-		show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, cli->args[0]);
-	if (js_time(js_path(job.body, "spec.later_point"), &point_ns))
-		show_remark(cli,
-			    "%s has later restore points, until %s. To get those changes too, restore it "
-			    "with --at latest.",
-			    cli->args[0], moment_format(point_ns, (char[MOMENT_SIZE]){0}));
 
 	if (cli->values[OPT_STANDBY]) {
 		if (cli->values[OPT_WAIT])

@@ -55,7 +55,7 @@ static void plan_show(const struct cli *cli, const struct answer *plan)
 						 {"NOTE", "note", COLUMN_TEXT}};
 	if (cli->json || cli->quiet)
 		return;
-	bool has_points = false, takes_points = false;
+	bool has_points = false;
 	for (size_t i = 0; i < js_length(js_get(plan->body, "volumes")); i++) {
 		struct js *step = js_at(js_get(plan->body, "volumes"), i);
 		uint64_t point_ns;
@@ -64,13 +64,8 @@ static void plan_show(const struct cli *cli, const struct answer *plan)
 			    has_point ? moment_format(point_ns, (char[MOMENT_SIZE]){0}) : NULL);
 		js_set_text(step, "note", message_for(cli, js_path_text(step, "note")));
 		has_points |= has_point;
-		takes_points |=
-			js_true(js_get(step, "takes_points")) && js_path_is(step, "action", "restore");
 	}
 	show_list(cli, plan, "volumes", volumes, ARRAY_COUNT(volumes) - !has_points);
-	if (takes_points && !cli->values[OPT_POINT_AT] && !cli->values[OPT_STANDBY])
-		show_remark(cli, "Some volumes may have restore points after their backups. To get those "
-				 "changes too, add --at latest.");
 	if (js_length(js_get(plan->body, "schedules"))) {
 		printf("\n");
 		show_list(cli, plan, "schedules", schedules, ARRAY_COUNT(schedules));
@@ -100,11 +95,8 @@ static void setting_restore(struct cli *cli, struct js *step)
 {
 	struct answer a;
 	client_call(cli->client, "PATCH", "/v1/cluster/settings", js_get(step, "request"), CLIENT_RESEND, &a);
-	if (a.status / 100 != 2) { /* the volumes are what a script's exit status is about */
+	if (a.status / 100 != 2)
 		step_fail(step, &a);
-		show_warning(cli, "setting %s was not restored: %s", js_path_text(step, "name"),
-			     js_path_text(step, "note"));
-	}
 	answer_free(&a);
 }
 
@@ -239,14 +231,15 @@ static void target_complete(struct cli *cli, const struct js *target, struct js 
 	struct answer plan = standby_plan_get(cli, js_path_text(target, "name"));
 	const struct js *steps = js_get(plan.body, "volumes");
 	struct js *options = js_copy(js_path(target, "standby.options"));
+	/* After a disaster the target may be away. The standbys' plans say so, as a loss. */
 	if (plan.status != 200)
 		show_warning(cli, "target %s may have volumes that lack a standby: %s",
 			     js_path_text(target, "name"), js_path_text(plan.body, "message"));
 	for (size_t i = 0; i < js_length(steps); i++) {
 		struct js *step = js_at(steps, i);
-		if (js_true(js_get(step, "was_deleted_here")) || js_path_is(step, "action", "wait"))
-			show_warning(cli, "%s has no standby: %s", js_path_text(step, "name"),
-				     is_due(step) ? "it was deleted here" : js_path_text(step, "note"));
+		if (js_true(js_get(step, "was_deleted_here")))
+			show_warning(cli, "%s has no standby: it was deleted here",
+				     js_path_text(step, "name"));
 		if (js_true(js_get(step, "was_deleted_here")) || js_true(js_get(step, "is_stopped")))
 			js_set_text(step, "action", "skip");
 	}
@@ -256,7 +249,8 @@ static void target_complete(struct cli *cli, const struct js *target, struct js 
 	volumes_restore(cli, steps, options, js_text(js_path(target, "standby.node_id")));
 	for (size_t i = 0; i < js_length(steps); i++) {
 		const struct js *step = js_at(steps, i);
-		if (!js_path_is(step, "action", "blocked") && !js_path_is(step, "action", "failed"))
+		if (!js_path_is(step, "action", "blocked") && !js_path_is(step, "action", "failed") &&
+		    !js_path_is(step, "action", "wait"))
 			continue;
 		struct js *v = js_object();
 		char *error = mem_printf("it has no standby: %s", js_path_text(step, "note"));
@@ -350,10 +344,11 @@ static void failures_collect(const struct js *steps, const char *kind, struct js
 /* What the requests for all volumes share. */
 static struct js *options_read(struct cli *cli)
 {
-	const enum verb_option *allowed = OPTIONS(
-		OPT_RESTORE_ALL, OPT_TARGET, OPT_DRY_RUN, OPT_YES, OPT_WAIT, OPT_LIMIT, OPT_POOL,
-		OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_ENCRYPT,
-		OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_KEEP_ID, OPT_STANDBY, OPT_STANDBY_INTERVAL, OPT_POINT_AT);
+	const enum verb_option *allowed =
+		OPTIONS(OPT_RESTORE_ALL, OPT_TARGET, OPT_DRY_RUN, OPT_YES, OPT_WAIT, OPT_LIMIT, OPT_POOL,
+			OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM,
+			OPT_ENCRYPT, OPT_NO_ENCRYPT, OPT_MASTER_KEY, OPT_KEEP_ID, OPT_STANDBY,
+			OPT_STANDBY_INTERVAL, OPT_POINT_AT, OPT_ACCEPT_LOSS);
 	if (cli->arg_count)
 		fail(EXIT_USAGE, "", "give either a backup or --all");
 	for (int option = 0; option < OPT_COUNT; option++)
@@ -449,6 +444,7 @@ int backup_restore_all(struct cli *cli)
 	text_add(&path, "/v1/restore-plan");
 	query_add(&path, "target", target);
 	query_add(&path, "standby", is_standby ? "true" : NULL);
+	query_add(&path, "accept_loss", cli->values[OPT_ACCEPT_LOSS] ? "true" : NULL);
 	query_add(&path, "at", point_time_value(cli, &(uint64_t){0}));
 	struct answer plan = daemon_ask(cli, "GET", path.data, NULL);
 	struct js *volumes = js_get(plan.body, "volumes"), *schedules = js_get(plan.body, "schedules"),
@@ -476,6 +472,7 @@ int backup_restore_all(struct cli *cli)
 		plan_run(cli, plan.body, options);
 	failures_collect(volumes, "volume", problems);
 	failures_collect(schedules, "schedule", problems);
+	failures_collect(js_get(plan.body, "settings"), "setting", problems);
 	answer_reprint(&plan);
 	const bool is_running = !cli->values[OPT_DRY_RUN] && !cli->values[OPT_WAIT] && due_count(volumes);
 	show_done(cli, &plan, "%s %s",

@@ -46,6 +46,10 @@ static struct js *volumes_find(struct cli *cli, bool standbys, const struct js *
 		fail_answer(cli, &a);
 	if (js_true(js_get(a.body, "lacks_records")))
 		fail_lacking_records();
+	if (js_length(js_get(a.body, "left_out")) && !cli->values[OPT_ALLOW_PARTIAL])
+		fail(EXIT_FAILED, "start it, or go on without its local volumes with --allow-partial",
+		     "nothing was %s, because node %s did not answer", standbys ? "promoted" : "demoted",
+		     js_text(js_at(js_get(a.body, "left_out"), 0)));
 	nodes_left_out_warn(cli, a.body,
 			    standbys ? "its standbys are not promoted" : "its local volumes are not demoted");
 	list_sort(a.body, "volumes", "name", "id");
@@ -96,15 +100,6 @@ static void error_note(struct js *v, const struct answer *a)
 	free(text);
 }
 
-/* Nobody was asked about a loss, so no older backup will do if the target fails after the plan. */
-static struct js *lossless_body(const struct js *v, const struct js *body)
-{
-	struct js *own = body ? js_copy(body) : js_object();
-	if (js_true(js_path(v, "plan.nothing_lost")))
-		js_set_text(own, "at", js_path_text(v, "plan.backup_id"));
-	return own;
-}
-
 /* Returns how many are done. `noun` is for the progress bar. */
 static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, const struct js *body,
 		       const char *noun)
@@ -116,7 +111,9 @@ static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, c
 			continue;
 		if (js_get(v, "first_job"))
 			standby_await(cli, js_path_text(v, "first_job"), js_path_text(v, "name"), false);
-		struct js *own = lossless_body(v, body);
+		struct js *own = js_copy(body);
+		if (js_true(js_get(v, "accepts_loss")))
+			js_set_bool(own, "accept_loss", true);
 		struct answer a = volume_call(cli, v, "POST", after, own);
 		js_free(own);
 		if (a.status / 100 != 2 && js_length(volumes) == 1)
@@ -281,11 +278,9 @@ static void data_time_add(struct text *out, const struct js *o)
 		clock_add(out, js_get(o, "backup_created"));
 }
 
-/* Takes `volumes`, and returns them without those that --all leaves out because they have no such backup.
- * A target that does not answer is asked only once. A daemon that knows no plans has no volume to take over. */
-static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *at)
+/* Gives each volume its "plan", or an "error". A target that does not answer is asked only once. */
+static void plans_fetch(struct cli *cli, const struct js *volumes, const char *at)
 {
-	struct js *planned = js_array();
 	bool is_offline = false;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);
@@ -296,17 +291,10 @@ static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *a
 		struct answer a = volume_call(cli, v, "GET", after, NULL);
 		if (a.status == 200)
 			js_set_also(v, "plan", a.body);
-		else if (at && ((a.status != 404 && !js_path_is(a.body, "reason", "NoRestorePoint")) ||
-				cli->arg_count || (i + 1 == js_length(volumes) && !js_length(planned))))
+		else if (cli->arg_count == 1 && at)
 			fail_answer(cli, &a);
-		if (at && a.status != 200) {
-			char *text =
-				mem_printf("%s is left out, and stays a standby: %s", js_path_text(v, "name"),
-					   message_for(cli, js_path_text(a.body, "message")));
-			show_warning(cli, "%s", text);
-			warning_insist(cli, text);
-			free(text);
-		}
+		else if (cli->arg_count != 1)
+			error_note(v, &a);
 		const bool is_by_hand = js_true(js_path(v, "plan.is_by_hand"));
 		if (is_by_hand && cli->arg_count == 1)
 			show_warning(cli,
@@ -328,13 +316,9 @@ static struct js *plans_fetch(struct cli *cli, struct js *volumes, const char *a
 		if (js_true(js_path(v, "plan.is_target_unreachable")))
 			show_warning(cli, "%s", js_path_text(v, "plan.target_error"));
 		is_offline |= js_true(js_path(v, "plan.is_target_unreachable"));
-		if (!at || a.status == 200)
-			js_push(planned, js_copy(v));
 		answer_free(&a);
 		free(after);
 	}
-	js_free(volumes);
-	return planned;
 }
 
 /* No name has a colon or a space. "10m", "yesterday" and "latest" are times unless a backup has that name. */
@@ -419,24 +403,49 @@ static void losses_describe(const struct js *volumes, struct text *out)
 	text_free(&back_names);
 }
 
-/* One standby with an id of its own has always been promoted without a question. */
+/* Only the losses that a plan has shown are accepted, so one that arises later is still refused. */
 static void losses_confirm(const struct cli *cli, const struct js *volumes)
 {
 	struct text losses = {0};
 	losses_describe(volumes, &losses);
-	const bool asks = cli->arg_count != 1 || cli->values[OPT_PROMOTE_AT] ||
-			  js_true(js_path(js_at(volumes, 0), "plan.takes_over"));
-	if (losses.len_bytes && asks) {
+	if (losses.len_bytes) {
 		const int len = (int)losses.len_bytes - 1;
 		if (cli->values[OPT_YES])
-			show_remark(cli, "%.*s", len, text_get(&losses));
+			show_warning(cli, "%.*s", len, text_get(&losses));
 		else if (!isatty(STDIN_FILENO))
 			fail(EXIT_USAGE, "confirm with --yes", "nothing was promoted. %.*s", len,
 			     text_get(&losses));
 		if (!confirm(cli, "%sGo on?", text_get(&losses)))
 			exit(EXIT_FAILED);
 	}
+	for (size_t i = 0; (losses.len_bytes || cli->values[OPT_YES]) && i < js_length(volumes); i++)
+		if (!js_true(js_path(js_at(volumes, i), "plan.nothing_lost")))
+			js_set_bool(js_at(volumes, i), "accepts_loss", true);
 	text_free(&losses);
+}
+
+/* Takes `volumes`, and returns those that can be promoted. An application needs all its volumes, so one that cannot stops all. */
+static struct js *refusals_settle(const struct cli *cli, struct js *volumes)
+{
+	struct js *rest = js_array();
+	const size_t count = js_length(volumes);
+	for (size_t i = 0; i < count; i++) {
+		const struct js *v = js_at(volumes, i);
+		if (!js_get(v, "error"))
+			js_push(rest, js_copy(v));
+		else
+			show_warning(cli, "cannot promote %s: %s", js_path_text(v, "name"),
+				     message_for(cli, js_path_text(v, "error")));
+	}
+	js_free(volumes);
+	if (js_length(rest) < count && (!cli->values[OPT_ALLOW_PARTIAL] || !js_length(rest)))
+		fail(EXIT_FAILED,
+		     js_length(rest) ? "put that right and repeat the command, or promote the others with "
+				       "--allow-partial"
+				     : "",
+		     "nothing was promoted, because %zu of %zu volumes cannot be", count - js_length(rest),
+		     count);
+	return rest;
 }
 
 static void promotion_warn(const struct cli *cli, const char *name, const struct js *result)
@@ -544,32 +553,11 @@ static void promotion_describe(const struct js *v, const struct js *job, struct 
 	}
 }
 
-/* With -o json, this form prints the job itself. */
-static int one_promote(struct cli *cli, const struct js *v, struct js *body)
-{
-	struct text sentence = {0};
-	reach_other_nodes(cli);
-	struct answer job =
-		daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/promote"), body);
-	char *label = mem_printf("promotion of %s", cli->args[0]);
-	struct answer done = job_await(cli, js_path_text(job.body, "id"), label);
-	promotion_warn(cli, cli->args[0], js_get(done.body, "result"));
-	const char *race = race_describe(v, js_get(done.body, "result"));
-	if (race)
-		fail(EXIT_FAILED, "", "cannot promote %s: %s", cli->args[0], race);
-	promotion_describe(v, done.body, &sentence);
-	show_done(cli, &done, "%s", text_get(&sentence));
-	text_free(&sentence);
-	free(label);
-	answer_free(&job);
-	return answer_done(&done);
-}
-
 int volume_promote_run(struct cli *cli)
 {
 	char time[JS_TIME_MAX];
 	const char *at = cli->values[OPT_PROMOTE_AT], *cluster = NULL;
-	struct js *body = at || cli->values[OPT_PROMOTE_ALONE] ? js_object() : NULL;
+	struct js *body = js_object();
 	if (!cli->arg_count == !cli->values[OPT_PROMOTE_ALL])
 		fail(EXIT_USAGE, "", "give either volumes or --all");
 	if (at && !*at)
@@ -586,23 +574,17 @@ int volume_promote_run(struct cli *cli)
 		at = strcasecmp(at, "latest") == 0 ? NULL : js_time_format(past_time_value(at, "--at"), time);
 	if (at)
 		js_set_text(body, "at", at);
-	volumes = plans_fetch(cli, volumes, at);
+	plans_fetch(cli, volumes, at);
 	js_push_all(volumes, lacking);
 	js_free(lacking);
+	if (!cli->arg_count)
+		strays_add(cli, volumes);
+	volumes = refusals_settle(cli, volumes);
 	losses_confirm(cli, volumes);
-	if (cli->arg_count == 1) {
-		const int status =
-			one_promote(cli, js_at(volumes, 0), lossless_body(js_at(volumes, 0), body));
-		js_free(volumes);
-		js_free(body);
-		return status;
-	}
 
 	struct text sentence = {0};
 	size_t done = jobs_run(cli, volumes, "/promote", body, "promotion"), whole = 0;
 	bool has_repeat = false;
-	if (!cli->arg_count)
-		strays_add(cli, volumes);
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);
 		const struct js *result = js_path(v, "job.result");
@@ -615,6 +597,15 @@ int volume_promote_run(struct cli *cli)
 			js_set_text(v, "error", race);
 			free(race);
 			done--;
+		} else if (cli->arg_count == 1) { /* with -o json, this form prints the job itself */
+			struct answer job = {.status = 200, .body = js_copy(js_get(v, "job"))};
+			answer_reprint(&job);
+			promotion_describe(v, job.body, &sentence);
+			show_done(cli, &job, "%s", text_get(&sentence));
+			text_free(&sentence);
+			js_free(volumes);
+			js_free(body);
+			return answer_done(&job);
 		} else if (js_true(js_get(result, "nothing_lost")) && js_text(js_get(result, "taken_from"))) {
 			if (is_repeat(v))
 				text_printf(&sentence, "%s is no standby, and stays as it is\n",

@@ -139,8 +139,11 @@ def a_node_with_the_charts_rights_reads_master_keys_from_labelled_secrets_alone(
     def has_option(objects):
         return "--master-key-secrets" in containers(objects["DaemonSet", "oxbow-node"])["daemon"]["args"]
 
-    objects, api = rendered(values={"storageClass": {"parameters": {"master_key_secret": "shop"}}}), server()
-    expect(has_option(objects) and has_option(rendered("--set=encryption.enabled=true")), "the option is missing")
+    encrypted = {"storageClass": {"parameters": {"master_key_secret": "shop"}}}
+    objects, api = rendered(values={**encrypted, "encryption": {"namespace": "oxbow"}}), server()
+    expect(has_option(objects), "the option is missing")
+    for values in (encrypted, {"encryption": {"enabled": True}}):
+        helm("template", "oxbow", CHART, values=values, refusal="needs encryption.namespace")
     expect(not has_option(rendered()), "the option is on by default")
     api.namespace("keys")
     for name, labels in (("shop", {"oxbow.storage/master-key": "true"}), ("other", {})):

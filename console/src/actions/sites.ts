@@ -123,9 +123,9 @@ export async function promote(volumes: Volume[]): Promise<Action> {
     async run(v) {
       if (refusalsOf(v).length) throw new ApiError("Nothing was promoted.", "promote it alone, or choose a run with 'oxbow volume promote --at'", 409);
       await namesRefresh(together);
-      // Where nobody has confirmed a loss, no other backup will do.
-      const atOf = (id: string) => plansOf(v).find((plan) => plan.id === id && plan.nothing_lost)?.backup_id ?? undefined;
-      const jobs = await jobsRun(volumes, "promoted", ({ id }) => change("post", "/v1/volumes/{volume}/promote", { path: { volume: id }, query: ANY_NODE, body: { alone: !!v.alone, at: atOf(id) } }));
+      // Only the losses that the dialog has shown are accepted.
+      const isLoss = (id: string) => plansOf(v).some((plan) => plan.id === id && lossOf(plan).length);
+      const jobs = await jobsRun(volumes, "promoted", ({ id }) => change("post", "/v1/volumes/{volume}/promote", { path: { volume: id }, query: ANY_NODE, body: { alone: !!v.alone, accept_loss: isLoss(id) } }));
       const done = volumes.map(({ name }, i) => promotionText(name, jobs[i] as Job)).join(" ");
       const warnings = jobs.flatMap((job, i) => promotionWarnings(job, plansOf(v)[i]).map((warning) => `${volumes.length > 1 ? `${volumes[i]?.name}: ` : ""}${sentence(warning)}`));
       // A message that fades is not enough for data that may be old.

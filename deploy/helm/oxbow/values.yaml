@@ -77,7 +77,7 @@ encryption:
   # Nodes read master keys from the Secrets that have the label oxbow.storage/master-key (docs/encryption.md).
   # A StorageClass names one in master_key_secret. It is on if the chart's own class does, or if `namespace` is set.
   enabled: false
-  # An existing namespace for those Secrets alone. The default is Oxbow's, and deleting that would delete the keys.
+  # An existing namespace for those Secrets alone. Encryption needs it, since deleting Oxbow's own would delete the keys.
   namespace: ""
 
 snapshots:
@@ -93,7 +93,8 @@ snapshots:
 backups:
   #   - {name: offsite, url: "s3://bucket/prefix", endpoint: "https://s3.example.com", credentialsSecret: s3-keys, passphraseSecret: backup-passphrase}
   #   - {name: nas, url: "file:///mnt/nas/oxbow", encrypt: false}
-  # A new target needs passphraseSecret, or encrypt: false. Also region, addressing, proxy and readOnly. A folder must be mounted on every host.
+  # A new target needs passphraseSecret, or encrypt: false. Also region, addressing and proxy. A folder must be mounted on every host.
+  # A target with another cluster's backups is read-only until a promotion, or until you set readOnly: false.
   targets: []
   # With a target: a VolumeSnapshotClass and a VolumeGroupSnapshotClass whose snapshots are backups in it.
   snapshotClass:
@@ -108,12 +109,12 @@ backups:
 # and the claims with the label schedule.oxbow.storage/NAME=true.
 schedules: []
 restore:
-  # A target's name. Each new claim is filled from the latest backup of its namespace and name there (docs/kubernetes-backups.md),
+  # A target's name. Each new claim is filled with the newest data of its namespace and name there (docs/kubernetes-backups.md),
   # unless its volume has survived (docs/kubernetes-reinstall.md).
   fromTarget: ""
-  # Only from backups before this time, as "2026-01-31T08:00:00Z".
+  # Only from backups and restore points before this time, as "2026-01-31T08:00:00Z".
   before: ""
-  # Claims that start empty all the same, as shop/cache or "ci/*".
+  # Claims that start empty although a volume or a backup of their name exists, as shop/cache or "ci/*".
   except: []
 standby:
   # One of backups.targets. Each volume that another cluster backs up there gets a standby here, also later ones (docs/kubernetes-backups.md).

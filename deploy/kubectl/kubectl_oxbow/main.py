@@ -42,7 +42,7 @@ def parser_make() -> argparse.ArgumentParser:
 
     restore = verb_add("restore", "stop the pods of claims, restore backups into the claims, and start the pods")
     restore.add_argument("claims", nargs="+", metavar="NAMESPACE/CLAIM", help="a last word without a namespace is taken for the backup")
-    restore.add_argument("source", nargs="?", default="", metavar="BACKUP", help="its name, or VOLUME@NAME [the claim's latest]")
+    restore.add_argument("source", nargs="?", default="", metavar="BACKUP", help="its name, or VOLUME@NAME [the claim's newest data]")
     restore.add_argument("--at", metavar="TIME", help="take the last restore point up to then: 14:31, '10 minutes ago', latest")
     restore.add_argument("--target", help="look only in this backup target")
     for verb in (revert, restore):

@@ -248,15 +248,14 @@ class Planner:
     def from_backup(self, title: str, volume_id: str) -> list[Change]:
         backups = self.backups_of(title, volume_id)
         backup = self.latest_of(title, backups)
-        if not self.at:
-            if backup.get("takes_points") and not self.options.source:
-                say(f"{title} may have restore points after that backup. To get those changes too, add --at latest.")
+        if self.options.source or not (self.at or any(b.get("takes_points") for b in backups)):
             return self.with_run(title, volume_id, backup)
-        if self.at != "latest" or not is_grouped(backup):  # it may be in a target without points
+        at = self.at or "latest"
+        if at != "latest" or not is_grouped(backup):  # it may be in a target without points
             backup = self.latest_of(title, [b for b in backups if b.get("takes_points")] or [backup])
         changes = self.with_run(title, volume_id, backup)
-        if self.at != "latest" or len(changes) == 1:
-            return [point_change(change, self.point_of(change, self.at)) for change in changes]
+        if at != "latest" or len(changes) == 1:
+            return [point_change(change, self.point_of(change, self.at or at)) for change in changes]
         lasts = [max((w["last"] for w in self.cluster.oxbow("backup", "list", *origin_of(change)).get("windows", [])), default="")
                  for change in changes]
         if not backup.get("takes_points") or not all(lasts):

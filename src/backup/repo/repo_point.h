@@ -134,7 +134,19 @@ OX_CHECKED int repo_point_choose(struct target *target, const struct uuid *volum
 				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
 				 struct objects_why *why);
 
-/* The same. If the volume lacks that time, it takes the one that had the name `ref` then, which out->base tells. */
+/* For a request that names neither a backup nor a time. `latest` is the volume's. If that has the newest data, out->chain is empty and `base` is
+ * `latest`; otherwise this is repo_point_choose for POINT_LATEST. Free out->chain in any case. */
+OX_CHECKED int repo_point_newest(struct target *target, const struct backup_info *latest,
+				 char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
+				 struct objects_why *why);
+/* For a reader that applies no points. OXE_RANGE, which advises to name a backup: `latest` may not have the newest data. */
+OX_CHECKED int repo_backup_newest_check(struct target *target, const struct backup_info *latest,
+					char *(*format)(uint64_t wall_ns, char *text),
+					struct objects_why *why);
+/* The time of the last point that changed anything; 0: none did. */
+uint64_t point_chain_changed_ms(const struct point_list *chain);
+
+/* The same as repo_point_choose. If the volume lacks that time, it takes the one that had the name `ref` then, which out->base tells. */
 OX_CHECKED int repo_point_choose_named(struct target *target, const char *ref, const struct uuid *volume_id,
 				       uint64_t at_ms, char *(*format)(uint64_t wall_ns, char *text),
 				       struct point_choice *out, struct objects_why *why);

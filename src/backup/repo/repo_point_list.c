@@ -435,6 +435,54 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 	return err;
 }
 
+uint64_t point_chain_changed_ms(const struct point_list *chain)
+{
+	for (size_t i = chain->count; i-- > 0;)
+		if (!point_is_empty(&chain->points[i]))
+			return chain->points[i].wall_ms;
+	return 0;
+}
+
+int repo_point_newest(struct target *target, const struct backup_info *latest,
+		      char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
+		      struct objects_why *why)
+{
+	*out = (struct point_choice){0};
+	if (backup_may_lack_successor(latest))
+		return objects_fail(why, OXE_RANGE,
+				    BACKUP_LOG_DAMAGED_FORMAT ". To get what is left, name %s@%s.",
+				    latest->volume_name, latest->volume_name, latest->name);
+	int err = target->format == TARGET_OXBOW
+			  ? repo_point_choose(target, &latest->volume_id, POINT_LATEST, format, out, why)
+			  : 0;
+	if (err == OXE_RANGE && !out->last_ms) /* it has no points, and only damaged backups */
+		err = 0;
+	const uint64_t changed_ms = point_chain_changed_ms(&out->chain);
+	if (!err && (!changed_ms || (!uuid_equal(&out->base.id, &latest->id) &&
+				     out->wall_ms < latest->created_wall_ns / NS_PER_MS))) {
+		out->base = *latest;
+		out->wall_ms = out->chain.count = 0;
+	}
+	return err;
+}
+
+int repo_backup_newest_check(struct target *target, const struct backup_info *latest,
+			     char *(*format)(uint64_t wall_ns, char *text), struct objects_why *why)
+{
+	struct point_choice *newest = mem_alloc(sizeof(*newest));
+	int err = repo_point_newest(target, latest, format, newest, why);
+	if (!err && newest->chain.count)
+		err = objects_fail(
+			why, OXE_RANGE,
+			"The newest data of %s, of %s, is in restore points, which only a plain restore or "
+			"export applies. For its latest backup, name %s@%s.",
+			latest->volume_name, format(newest->wall_ms * NS_PER_MS, (char[32]){0}),
+			latest->volume_name, latest->name);
+	point_list_free(&newest->chain);
+	free(newest);
+	return err;
+}
+
 int repo_point_choose_named(struct target *target, const char *ref, const struct uuid *volume_id,
 			    uint64_t at_ms, char *(*format)(uint64_t wall_ns, char *text),
 			    struct point_choice *out, struct objects_why *why)

@@ -332,19 +332,28 @@ static int points_apply(struct export *e, struct target *target, struct objects_
 				      moment_format(at.wall_ms * NS_PER_MS, (char[MOMENT_SIZE]){0}));
 }
 
-/* With --at, this replaces the latest backup by the one on which the point stands. */
+/* Unless a backup is named, this replaces the latest one by that on which the wanted point stands. */
 static void point_choose(struct export *e, struct target *target)
 {
-	const struct uuid volume_id = e->image->info.volume_id;
+	const struct backup_info latest = e->image->info;
 	struct objects_why why;
 	uint64_t at_ns;
-	if (!point_time_value(e->cli, &at_ns))
+	if (strchr(e->cli->args[0], '@'))
 		return;
-	image_close(e->image);
-	if (repo_point_choose_named(target, e->cli->args[0], &volume_id,
-				    at_ns ? at_ns / NS_PER_MS : POINT_LATEST, moment_format, &e->point,
-				    &why) != 0 ||
-	    target_image_open(target, &e->point.base.volume_id, &e->point.base.id, &e->image, &why) != 0)
+	int err = point_time_value(e->cli, &at_ns) && at_ns
+			  ? repo_point_choose_named(target, e->cli->args[0], &latest.volume_id,
+						    at_ns / NS_PER_MS, moment_format, &e->point, &why)
+		  : e->cli->values[OPT_SKIP_DAMAGED]
+			  ? repo_backup_newest_check(target, &latest, moment_format, &why)
+		  : e->cli->values[OPT_POINT_AT] && !backup_may_lack_successor(&latest)
+			  ? repo_point_choose(target, &latest.volume_id, POINT_LATEST, moment_format,
+					      &e->point, &why)
+			  : repo_point_newest(target, &latest, moment_format, &e->point, &why);
+	if (!err && e->point.base.is_complete) {
+		image_close(e->image);
+		err = target_image_open(target, &e->point.base.volume_id, &e->point.base.id, &e->image, &why);
+	}
+	if (err)
 		fail(EXIT_FAILED, "", "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 }
 
@@ -352,7 +361,6 @@ static int export(struct cli *cli, struct target *target)
 {
 	struct export e = {
 		.cli = cli, .image = offline_image_open(cli, target, cli->args[0]), .path = cli->args[1]};
-	struct point_position at;
 	point_choose(&e, target);
 	char *copy = mem_strdup(e.path);
 	const char *folder = dirname(copy);
@@ -367,16 +375,12 @@ static int export(struct cli *cli, struct target *target)
 	bar_clear(cli);
 	if (err)
 		fail(EXIT_FAILED,
-		     err == OXE_CORRUPT && !cli->values[OPT_POINT_AT]
+		     err == OXE_CORRUPT && !e.point.wall_ms
 			     ? "--skip-damaged exports the rest, with zeroes in the damaged ranges"
 			     : "",
 		     "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 	file_publish(e.fd, e.path, folder, cli->values[OPT_FORCE]);
 	result_show(&e, target);
-	if (!cli->values[OPT_POINT_AT] && !strchr(cli->args[0], '@') &&
-	    backup_point_position(&e.image->info, &at))
-		show_remark(cli, "It may have restore points after that backup. To get those changes too, "
-				 "add --at latest.");
 	point_list_free(&e.point.chain);
 	free(copy);
 	image_close(e.image);

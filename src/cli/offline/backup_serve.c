@@ -6,12 +6,16 @@
 #include "cli/readers.h"
 #include "host/host.h"
 
+#include <errno.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #define NBD_PORT 10809
+#define FOLDER	 "/tmp/oxbow-serve-XXXXXX"
 
+static char folder[sizeof(FOLDER)]; /* of the socket, if this command chose it */
 static struct net_address address;
 static struct rt *reactor;
 static bool is_listening;
@@ -36,6 +40,8 @@ static int serve(struct cli *cli, struct image *image, struct js *described)
 		fail(EXIT_FAILED, "choose another address with --listen", "cannot listen on %s: %s", text,
 		     err == OXE_BUSY ? "it is in use" : err_text(err));
 	is_listening = true;
+	if (address_is_unix(&address) && chmod(address.host, 0600) != 0)
+		fail(EXIT_FAILED, "", "cannot close %s to other users: %s", address.host, strerror(errno));
 	const struct sigaction stop = {.sa_handler = on_signal};
 	sigaction(SIGINT, &stop, NULL);
 	sigaction(SIGTERM, &stop, NULL);
@@ -46,11 +52,6 @@ static int serve(struct cli *cli, struct image *image, struct js *described)
 		text_printf(&uri, "nbd+unix:///?socket=%s", address.host);
 	else
 		text_printf(&uri, "nbd://%s", bound + strlen("tcp:"));
-	if (!address_is_unix(&address) && !address_is_loopback(&address))
-		show_warning(cli,
-			     "Anybody who can reach %s can read this backup, without authentication or "
-			     "encryption.",
-			     uri.data);
 	if (!cli->values[OPT_FROM_URL])
 		reader_begin(cli, described, uri.data);
 	struct js *body = js_object();
@@ -70,14 +71,34 @@ static int serve(struct cli *cli, struct image *image, struct js *described)
 	return EXIT_DONE;
 }
 
-int backup_serve_run(struct cli *cli)
+static void socket_remove(void)
 {
-	struct address_form form = {.schemes = "unix nbd", .default_port = NBD_PORT, .is_listener = true};
-	if (address_read(cli->values[OPT_LISTEN] ? cli->values[OPT_LISTEN] : "127.0.0.1", form, &address))
-		fail(EXIT_USAGE, "", "--listen: %s", address.message);
-	int status = backup_image_run(cli, serve);
-	reader_end();
 	if (is_listening && address_is_unix(&address))
 		unlink(address.host);
+	if (*folder)
+		rmdir(folder);
+}
+
+int backup_serve_run(struct cli *cli)
+{
+	const struct address_form form = {
+		.schemes = "unix nbd", .default_port = NBD_PORT, .is_listener = true};
+	const char *listen = cli->values[OPT_LISTEN];
+	char path[sizeof(folder) + 8];
+	if (!listen) {
+		if (!mkdtemp(strcpy(folder, FOLDER)))
+			fail(EXIT_FAILED, "choose a socket with --listen",
+			     "cannot create a folder in /tmp: %s", strerror(errno));
+		snprintf(path, sizeof(path), "%s/socket", folder);
+	}
+	atexit(socket_remove);
+	if (address_read(listen ? listen : path, form, &address))
+		fail(EXIT_USAGE, "", "--listen: %s", address.message);
+	if (!address_is_unix(&address) && !cli->values[OPT_NBD_INSECURE])
+		fail(EXIT_USAGE,
+		     "use a unix socket, which ssh -L can forward; or accept that with --nbd-insecure",
+		     "whoever can reach %s could read the backup, also every user of this machine", listen);
+	int status = backup_image_run(cli, serve);
+	reader_end();
 	return status;
 }

@@ -115,6 +115,9 @@ static void session_main(void *arg)
 		s->status = s->verb(s->cli, target);
 	} else {
 		s->image = offline_image_open(s->cli, target, s->cli->args[0]);
+		if (!strchr(s->cli->args[0], '@') &&
+		    repo_backup_newest_check(target, &s->image->info, moment_format, &why) != 0)
+			fail(EXIT_FAILED, "", "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
 		s->described = offline_backup_describe(target, &s->image->info);
 		image_main(s);
 	}
@@ -179,8 +182,6 @@ struct image *offline_image_open(const struct cli *cli, struct target *target, c
 		     err == OXE_NOENT || err == OXE_BUSY ? "'oxbow backup list --from URL' shows the backups"
 							 : "",
 		     "%s", objects_why_clause(&why, (char[OBJECTS_WHY_SIZE]){0}));
-	if (backup_may_lack_successor(&image->info) && !strchr(reference, '@'))
-		show_warning(cli, BACKUP_LOG_DAMAGED_FORMAT, image->info.volume_name);
 	char value[BACKUP_NAME_SIZE];
 	if (backup_option_get(&image->info, "encrypted", value, sizeof(value)))
 		show_remark(cli,

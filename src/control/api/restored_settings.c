@@ -281,16 +281,11 @@ void restored_schedules_join(struct call *c, const struct job *job)
 		if (!js_get(coverage.names, schedule))
 			text_printf(list, "%s%s", list->len_bytes ? ", " : "", schedule);
 	}
-	if (absent.len_bytes && target_writable_check(c->api->backups, job->target, &why) == OXE_ROFS)
+	if (absent.len_bytes)
 		result_warn(c,
-			    "this cluster lacks these schedules of the original of %s: %s. Once target %s is "
-			    "writable, "
-			    "'oxbow backup restore --all' restores them",
-			    name, text_get(&absent), job->target);
-	else if (absent.len_bytes)
-		result_warn(c,
-			    "this cluster lacks these schedules of the original of %s: %s. Create them "
-			    "with 'oxbow schedule create' and --volume %s",
+			    "this cluster lacks these schedules of the original of %s: %s. 'oxbow backup "
+			    "restore --all' "
+			    "restores them, or use 'oxbow schedule create' with --volume %s",
 			    name, text_get(&absent), name);
 	if (missing.len_bytes)
 		result_warn(c,

@@ -321,8 +321,6 @@ static int extents_answer(void *call, const char *target, struct image *image, s
 		js_set(c->result, "next_offset_bytes",
 		       end_bytes < size_bytes ? js_number(end_bytes) : js_null());
 		js_set(c->result, "backup", show_backup(target, &image->info));
-		if (backup_may_lack_successor(&image->info) && !strchr(param(c, 0), '@'))
-			result_warn(c, BACKUP_LOG_DAMAGED_FORMAT, image->info.volume_name);
 	}
 	free(ranges);
 	return err;
@@ -388,8 +386,14 @@ int target_claim_source_get(struct call *c)
 	if (source.is_found) {
 		js_set(c->result, "backup", show_backup(target, &source.backup));
 		js_set_text(c->result, "content", source.content);
+		js_set_time(c->result, "point", source.point_ms * NS_PER_MS);
 	}
 	return 0;
+}
+
+int claim_recovery_get(struct call *c)
+{
+	return result_none(c, backup_claim_survivor_check(c->api->node, arg_text(c, "claim"), &c->why));
 }
 
 int target_claim_backup_get(struct call *c)
@@ -411,7 +415,10 @@ int target_claim_backup_get(struct call *c)
 int restore_plan_get(struct call *c)
 {
 	struct plan_request request = {arg_text(c, "target"), arg_bool(c, "standby")};
+	request.accepts_loss = arg_bool(c, "accept_loss");
 	int err = arg_point_time(c, &request.at_ms);
+	if (!request.at_ms && !request.is_standby)
+		request.at_ms = POINT_LATEST;
 	if (!err && request.at_ms && request.is_standby)
 		err = why_set(&c->why, OXE_INVAL,
 			      "a standby follows its source, so it cannot be restored to a time");

@@ -22,6 +22,7 @@ int backup_show(struct call *c);
 int backup_extents_get(struct call *c);
 int backup_data_get(struct call *c);
 int target_claim_source_get(struct call *c);
+int claim_recovery_get(struct call *c);
 int target_claim_backup_get(struct call *c);
 /* The argument "at": a time, POINT_LATEST, or 0 if there is none. */
 OX_CHECKED int arg_point_time(struct call *c, uint64_t *at_ms);

@@ -152,7 +152,19 @@ int volume_promote_post(struct call *c)
 {
 	struct job job;
 	int err = restore_promote(c->api->restores, param(c, 0), arg_text(c, "at"), arg_bool(c, "alone"),
-				  &job, &c->why);
+				  arg_bool(c, "accept_loss"), &job, &c->why);
+	/* A primary of 0.5.0 accepts every loss, and would refuse the field. */
+	const struct fact_node *primary = err && node_facts(c->api->node)
+						  ? facts_node(node_facts(c->api->node), &c->why.elsewhere_id)
+						  : NULL;
+	if (primary && !release_has(primary->release, FEATURE_SAFE_DEFAULTS) &&
+	    arg_is_set(c, "accept_loss")) {
+		struct js *body = js_load(c->tidy_body, strlen(c->tidy_body));
+		js_unset(body, "accept_loss");
+		free(c->tidy_body);
+		c->tidy_body = js_print(body, false);
+		js_free(body);
+	}
 	if (err)
 		return err;
 	c->result = show_durable_job(c->api, &job);

@@ -356,6 +356,10 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 				     .target = arg_text_or_null(c, "target"),
 				     .selector = arg_text_or_null(c, "selector"),
 				     .owner = mode == SCHEDULE_REPLACE ? arg_text_or_null(c, "owner") : NULL,
+				     .waits_for_target = mode == SCHEDULE_REPLACE
+								 ? arg_is_set(c, "owner")
+								 : mode == SCHEDULE_CREATE &&
+									   arg_bool(c, "wait_for_target"),
 				     .volumes = c->refs ? c->refs : none,
 				     .selects_all = number_or_null(c, "all_volumes"),
 				     .is_paused = number_or_null(c, "is_paused"),
@@ -376,6 +380,9 @@ static int schedule_change(struct call *c, const char *name, const struct uuid *
 	if (err)
 		return err;
 	result_schedule(c, &s, false);
+	struct node_why refusal;
+	if (s.action == SCHEDULE_BACKUP && target_writable_check(c->api->backups, s.target, &refusal) != 0)
+		result_warn(c, "the schedule waits: %s; %s", refusal.message, refusal.hint);
 	if (how == CREATION_DIFFERS)
 		settings_repeat_warn(c, "schedule", s.name);
 	c->status = how == CREATION_NEW ? 201 : 200;

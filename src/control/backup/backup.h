@@ -79,6 +79,15 @@ struct backup_target {
 /* By name or id; "": the only one. OXE_NOENT, OXE_INVAL: there are several. Does not suspend. */
 OX_CHECKED int backup_target_resolve(struct backups *b, const char *name, char out[POOL_NAME_MAX + 1],
 				     struct node_why *why);
+/*
+ * A target that has only other clusters' backups "awaits_take_over": it is read-only here until a person or a promotion says otherwise, so a
+ * rehearsal cannot displace them. One that was added empty "is_unclaimed", and comes to await that if its first use here is a restore.
+ */
+OX_CHECKED int backup_target_take_over(struct backups *b, const char *name, struct node_why *why);
+OX_CHECKED int backup_target_restore_note(struct backups *b, const char *name, const struct uuid *volume_id,
+					  struct node_why *why);
+/* Is it this cluster's to write, and not merely unclaimed? Does not suspend. */
+bool backup_target_is_own(const struct node *n, const struct document *target);
 /* OXE_ROFS. Does not suspend. */
 OX_CHECKED int target_writable_check(struct backups *b, const char *name, struct node_why *why);
 /* With the stored credentials and passphrase; a repository other than the registered one is refused. With a `run`, calls wait for the
@@ -93,6 +102,9 @@ bool backup_damage_check(struct backup_target *t, const struct image *image);
 /* Whether the volume's last backup has vanished, and is newer than the one that the caller has found (0: none). If the metastore still reports
  * a newer one, this asks the target and records the answer. */
 bool backup_newer_has_vanished(struct backup_target *t, const struct uuid *volume_id, uint64_t found_wall_ns);
+/* The same as a refusal, OXE_RANGE, for a request that wants the newest data and has found this backup, and the point of that time (0: none). */
+OX_CHECKED int backup_vanished_check(struct backup_target *t, const struct backup_info *found,
+				     uint64_t point_ms, struct objects_why *said);
 /* The same record is made after the target did not have `ref`, which is VOLUME or VOLUME@NAME. */
 void backup_absence_check(struct backup_target *t, const char *ref);
 /* As target_find. VOLUME may also be what this cluster calls it: POOL/NAME, or a new name that no backup has yet. */

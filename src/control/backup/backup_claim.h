@@ -21,10 +21,13 @@ struct claim_query {
 
 struct claim_source {
 	bool is_found;
-	struct backup_info backup;
-	const char *content; /* static: "ext4", "xfs", "luks", "empty" or "other" */
+	struct backup_info backup; /* with the size that the volume has at the point */
+	uint64_t point_ms;	   /* of the restore point after it that the claim is to get; 0: none */
+	const char *content;	   /* static: "ext4", "xfs", "luks", "empty" or "other" */
 };
 
+/* OXE_BUSY: the claim's previous volume is on the disks, and not in the metastore yet. */
+OX_CHECKED int backup_claim_survivor_check(struct node *n, const char *claim, struct node_why *why);
 /* OXE_BUSY: a person must decide, or repair the target. */
 OX_CHECKED int backup_claim_find(struct backups *b, const struct claim_query *query, struct claim_source *out,
 				 struct node_why *why);

@@ -125,15 +125,17 @@ const struct fact_volume *history_claim_former_holder(const struct node *n, cons
 	return is_live(f) && strcmp(f->former_claim, backup->claim) == 0 ? f : NULL;
 }
 
-bool history_has_run(struct node *n, const struct backup_info *backup)
+bool history_has_run(struct node *n, const struct backup_info *backup, uint64_t *point_ms)
 {
 	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
 	{
 		const struct js *run = js_get(d->value, "run");
 		if (document_is(run, "schedule", backup->schedule) &&
 		    document_is(run, "name", backup->name) &&
-		    !document_is(d->value, "claim", backup->claim) && exists(n, volume_of(d)))
+		    !document_is(d->value, "claim", backup->claim) && exists(n, volume_of(d))) {
+			*point_ms = document_u64(run, "point_ms");
 			return true;
+		}
 	}
 	return false;
 }
@@ -197,7 +199,7 @@ static void take_over(const struct node *n, struct js *record, struct history ea
 }
 
 int history_note_restore(struct node *n, const struct uuid *volume_id, const char *target,
-			 const struct backup_info *backup, struct node_why *why)
+			 const struct backup_info *backup, uint64_t point_ms, struct node_why *why)
 {
 	struct history history;
 	struct js *record = history_record_edit(n, volume_id);
@@ -211,6 +213,7 @@ int history_note_restore(struct node *n, const struct uuid *volume_id, const cha
 		struct js *run = js_object();
 		js_set_text(run, "schedule", backup->schedule);
 		js_set_text(run, "name", backup->name);
+		js_set_u64(run, "point_ms", point_ms);
 		js_set(record, "run", run);
 	}
 	if (claim_is_valid(backup->claim)) {
@@ -320,7 +323,7 @@ int history_note_restore_into(struct node *n, const struct uuid *volume_id, cons
 	    uuid_equal(volume_id, &backup->volume_id) ||
 	    js_length(js_get(history_record(n, volume_id), "targets")))
 		return 0;
-	const int err = history_note_restore(n, volume_id, target, backup, why);
+	const int err = history_note_restore(n, volume_id, target, backup, 0, why);
 	return err ? err : history_note_claim(n, uuid_format(volume_id, id), backup->claim, why);
 }
 

@@ -8,7 +8,7 @@
  *                        "claim"                      the last that it had
  *                        "was_filled"                 it came to that claim with data, by a restore or from another claim
  *                        "is_unused"                  it was restored, and is not known to have been attached or written since
- *                        "run": {"schedule", "name"}  of a restore from a group's backup
+ *                        "run": {"schedule", "name", "point_ms"}    of a restore from a group's backup
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "standby_job"                the last that made it a standby
  *                        "keeps_id"                   that was one of its own backups, so its deletion is remembered
@@ -29,9 +29,10 @@
 #include "backup/history.h"
 #include "control/backup/backup.h"
 
-/* A new volume continues the history of this backup. */
+/* A new volume continues the history of this backup. point_ms is of the restore point that it gets, or 0. */
 OX_CHECKED int history_note_restore(struct node *n, const struct uuid *volume_id, const char *target,
-				    const struct backup_info *backup, struct node_why *why);
+				    const struct backup_info *backup, uint64_t point_ms,
+				    struct node_why *why);
 /* The same for an existing one, if it has the backup's claim and no backup of its own, as when the claim had started empty. */
 OX_CHECKED int history_note_restore_into(struct node *n, const struct uuid *volume_id, const char *target,
 					 const struct backup_info *backup, struct node_why *why);
@@ -79,8 +80,8 @@ struct js *history_heirs(struct node *n);
 const struct fact_volume *history_claim_holder(const struct node *n, const char *claim);
 /* The backup's own volume, if it is still here and has lost the backup's claim to another; else NULL. */
 const struct fact_volume *history_claim_former_holder(const struct node *n, const struct backup_info *backup);
-/* Does this cluster have another volume that was restored from the same run of the backup's group? */
-bool history_has_run(struct node *n, const struct backup_info *backup);
+/* Does this cluster have another volume that was restored from the same run of the backup's group? Then *point_ms is of its point, or 0. */
+bool history_has_run(struct node *n, const struct backup_info *backup, uint64_t *point_ms);
 /* For a claim without a holder: has this cluster given up the backup's claim since the backup was made? */
 bool history_claim_has_ended(const struct node *n, const struct backup_info *backup);
 void history_upkeep_start(struct backups *b);

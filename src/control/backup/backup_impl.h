@@ -23,6 +23,7 @@
 
 #include "backup/repo/repo.h"
 #include "backup/repo/repo_owner.h"
+#include "backup/repo/repo_point.h"
 #include "control/backup/backup.h"
 #include "control/backup/backup_roster.h"
 
@@ -44,7 +45,7 @@ struct claim_survey {
 	bool has_unreadable;
 	struct objects_why unreadable_why;
 	struct js *
-		runs; /* for backup_run.c: {"SCHEDULE NAME": its usable backups}; NULL: there is nothing to reuse */
+		runs; /* for backup_run.c: {"SCHEDULE NAME": {"count" of its usable backups, "point_ms" that they all reach}}; NULL: nothing to reuse */
 	uint64_t runs_target_revision, runs_ended_ns;
 	/* When recent requests first came: a ring, which needs no lock. */
 	struct claim_request {
@@ -268,9 +269,13 @@ void terms_start(struct backups *b);
 /* ---- backup_run.c ---- */
 
 /* `backup` is a volume's latest from before that time, and `all` has the volume's backups by age. If the volume is in a group, this replaces
- * it by the one of the group's latest whole run. OXE_BUSY: no recent run is whole. */
+ * it by the one of the group's latest whole run, and sets *until_ms to the last restore point that the whole group gets, or 0.
+ * OXE_BUSY: no recent run is whole. */
 OX_CHECKED int backup_run_choose(struct open_target *t, uint64_t before_wall_ns,
 				 const struct backup_list *all, struct backup_info *backup,
-				 struct node_why *why);
+				 uint64_t *until_ms, struct node_why *why);
+/* The points that follow the backup up to that time. Free `chain` in any case. Does nothing for a backup without a position. */
+OX_CHECKED int backup_points_after(struct target *target, const struct backup_info *backup, uint64_t until_ms,
+				   struct point_list *chain, struct objects_why *said);
 
 #endif

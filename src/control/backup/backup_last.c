@@ -491,6 +491,18 @@ bool backup_newer_has_vanished(struct backup_target *target, const struct uuid *
 	return d && missing_of(d->value) > found_wall_ns;
 }
 
+int backup_vanished_check(struct backup_target *t, const struct backup_info *found, uint64_t point_ms,
+			  struct objects_why *said)
+{
+	if (!backup_newer_has_vanished(t, &found->volume_id,
+				       u64_max(found->created_wall_ns, point_ms * NS_PER_MS)))
+		return 0;
+	return objects_fail(said, OXE_RANGE,
+			    "The last backup of %s has vanished from the target. To get older data, name "
+			    "%s@%s, or a time.",
+			    found->volume_name, found->volume_name, found->name);
+}
+
 /* ---- after a promotion or a demotion ---- */
 
 struct uuid backup_base_content(const char *target, struct incarnation snapshot)

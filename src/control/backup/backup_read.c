@@ -1,6 +1,7 @@
 /* backup_read.c: see backup_read.h. */
 #include "control/backup/backup_read.h"
 
+#include "backup/repo/repo_point.h"
 #include "control/backup/backup_impl.h"
 
 #include <stdio.h>
@@ -21,6 +22,10 @@ int backup_read(struct backups *b, const char *target, const char *ref,
 	if (uuid_parse(volume, &info.volume_id) != 0 || ref[strlen(volume)] != '@' ||
 	    uuid_parse(ref + strlen(volume) + 1, &info.id) != 0)
 		err = backup_target_find(&t->public, ref, &info, &said);
+	if (!err && !strchr(ref, '@') && info.is_complete) {
+		err = repo_backup_newest_check(t->public.target, &info, js_time_format, &said);
+		err = err ? err : backup_vanished_check(&t->public, &info, 0, &said);
+	}
 	if (!err)
 		err = target_image_open(t->public.target, &info.volume_id, &info.id, &image, &said);
 	if (!err) {

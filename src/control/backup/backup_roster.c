@@ -31,7 +31,7 @@ static void present_add(const struct node *n, enum document_kind kind, const cha
 }
 
 struct comparison {
-	struct js *present, *lost;
+	struct js *present, *lost, *written;
 	const char *dismissed;
 };
 
@@ -44,14 +44,31 @@ static bool lost_add(void *ctx, const char *key, struct js *detail)
 	return true;
 }
 
+static bool written_add(void *ctx, const char *repository, struct js *unused)
+{
+	const struct comparison *c = ctx;
+	(void)unused;
+	if (js_length(c->written) < LOST_MAX)
+		js_set_bool(c->written, repository, true);
+	return true;
+}
+
+static void comparison_free(const struct comparison *c)
+{
+	js_free(c->present);
+	js_free(c->lost);
+	js_free(c->written);
+}
+
 static struct comparison compare(const struct backups *b, const char *dismissed)
 {
 	const struct document *d = record_find(b->node);
 	const struct js *record = d ? d->value : NULL, *kept = js_get(b->roster.copy, "record");
-	struct comparison c = {js_object(), js_object(), dismissed};
+	struct comparison c = {js_object(), js_object(), js_object(), dismissed};
 	present_add(b->node, DOCUMENT_TARGET, "url", c.present);
 	present_add(b->node, DOCUMENT_SCHEDULE, "cron", c.present);
 	js_walk(js_get(record, "lost"), lost_add, &c);
+	js_walk(js_get(record, "written"), written_add, &c);
 	const bool has_left =
 		*document_text(b->roster.copy, "cluster") && uuid_is_nil(node_meta_cluster_id(b->node));
 	if (node_facts(b->node) && !has_left &&
@@ -59,6 +76,19 @@ static struct comparison compare(const struct backups *b, const char *dismissed)
 	     document_u64(record, "serial") < document_u64(kept, "serial"))) {
 		js_walk(js_get(kept, "present"), lost_add, &c);
 		js_walk(js_get(kept, "lost"), lost_add, &c);
+		js_walk(js_get(kept, "written"), written_add, &c);
+	}
+	/* A person who makes a target read-only gives it up, unless it is writable under another name. */
+	document_for_each(t, node_facts(b->node), DOCUMENT_TARGET)
+	{
+		if (js_true(js_get(t->value, "is_read_only")) &&
+		    !js_true(js_get(t->value, "awaits_take_over")))
+			js_unset(c.written, document_text(t->value, "repository"));
+	}
+	document_for_each(t, node_facts(b->node), DOCUMENT_TARGET)
+	{
+		if (backup_target_is_own(b->node, t))
+			js_set_bool(c.written, document_text(t->value, "repository"), true);
 	}
 	return c;
 }
@@ -66,8 +96,27 @@ static struct comparison compare(const struct backups *b, const char *dismissed)
 struct js *backup_roster_lost(const struct backups *b)
 {
 	const struct comparison c = compare(b, "");
-	js_free(c.present);
-	return c.lost;
+	struct js *lost = js_copy(c.lost);
+	comparison_free(&c);
+	return lost;
+}
+
+bool backup_roster_has_written(const struct backups *b, const char *repository)
+{
+	const struct comparison c = compare(b, "");
+	const bool has_written = js_get(c.written, repository);
+	comparison_free(&c);
+	return has_written;
+}
+
+/* A target that was added again before a node with a copy was back. */
+static const struct document *mistaken_target(const struct backups *b)
+{
+	document_for_each(d, node_facts(b->node),
+			  DOCUMENT_TARGET) if (js_true(js_get(d->value, "awaits_take_over")) &&
+					       backup_roster_has_written(
+						       b, document_text(d->value, "repository"))) return d;
+	return NULL;
 }
 
 static int record_update(struct backups *b, const char *dismissed, struct node_why *why)
@@ -77,6 +126,7 @@ static int record_update(struct backups *b, const char *dismissed, struct node_w
 	struct js *record = d ? js_copy(d->value) : js_object();
 	js_set(record, "present", c.present);
 	js_set(record, "lost", c.lost);
+	js_set(record, "written", c.written);
 	if (!d) {
 		const struct uuid id = rt_random_uuid(node_rt(b->node));
 		js_set_uuid(record, "id", &id);
@@ -104,10 +154,10 @@ static bool record_is_current(const struct backups *b)
 	const struct document *d = record_find(b->node);
 	const struct comparison c = compare(b, "");
 	const bool is_current = d ? js_equal(c.present, js_get(d->value, "present")) &&
-						js_equal(c.lost, js_get(d->value, "lost"))
-				  : !js_length(c.present) && !js_length(c.lost);
-	js_free(c.present);
-	js_free(c.lost);
+						js_equal(c.lost, js_get(d->value, "lost")) &&
+						js_equal(c.written, js_get(d->value, "written"))
+				  : !js_length(c.present) && !js_length(c.lost) && !js_length(c.written);
+	comparison_free(&c);
 	return is_current;
 }
 
@@ -162,6 +212,9 @@ static void roster_work(struct duty *duty, const struct uuid *unused)
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES && !record_is_current(b); i++)
 		err = record_update(b, "", &why);
+	const struct document *mistaken = mistaken_target(b);
+	if (mistaken)
+		(void)!backup_target_take_over(b, mistaken->name, &why); /* or it is found again */
 	/* The copy is replaced only once the record has all that the copy shows to be lost. */
 	struct js *copy = node_facts(b->node) && record_is_current(b) && !settings_are_lost(b, &kept)
 				  ? copy_next(b)
@@ -181,7 +234,7 @@ static void roster_work(struct duty *duty, const struct uuid *unused)
 static void roster_find(struct duty *duty)
 {
 	struct js *copy = copy_next(duty->ctx);
-	if (copy || !record_is_current(duty->ctx))
+	if (copy || !record_is_current(duty->ctx) || mistaken_target(duty->ctx))
 		duty_offer(duty, NULL, 0);
 	js_free(copy);
 }

@@ -1,10 +1,12 @@
 /*
  * backup_roster.h: notices that targets and schedules were lost with the metastore, so that backups do not stop in silence.
  *
- *     background/backup-roster    {"id", "serial", "present": {KEY: DETAIL}, "lost": {KEY: DETAIL}}
+ *     background/backup-roster    {"id", "serial", "present": {KEY: DETAIL}, "lost": {KEY: DETAIL}, "written": {REPOSITORY: true}}
  *
  * KEY is "target/NAME" or "schedule/NAME", and DETAIL its URL or cron expression. Each node keeps a copy in its data directory. A record with
  * another id or a lower serial than the copy shows a new or restored metastore. What it lacks is lost until it is made again or given up.
+ *
+ * "written" has the repositories that were this cluster's to write, so that it knows them again under a new metastore.
  *
  * The copy also has the record `settings`, and puts only that back: targets would need their secrets, and an old retention could delete backups.
  */
@@ -21,10 +23,11 @@ struct backup_roster {
 	struct duty duty;
 };
 
-/* Neither suspends. */
+/* None of these suspends. */
 void backup_roster_start(struct backups *b, int (*load)(const char *name, char **text),
 			 int (*save)(const char *name, const char *text));
 struct js *backup_roster_lost(const struct backups *b); /* {KEY: DETAIL}, for js_free */
+bool backup_roster_has_written(const struct backups *b, const char *repository);
 
 /* Gives up a lost target or schedule. OXE_NOENT, and `why` stays as it is, if that one is not lost. Suspends. */
 OX_CHECKED int backup_roster_dismiss(struct backups *b, enum document_kind kind, const char *name,

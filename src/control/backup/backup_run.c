@@ -37,16 +37,41 @@ static const char *run_key(const struct backup_info *b, char out[RUN_KEY_SIZE])
 	return out;
 }
 
+int backup_points_after(struct target *target, const struct backup_info *backup, uint64_t until_ms,
+			struct point_list *chain, struct objects_why *said)
+{
+	struct point_position at;
+	*chain = (struct point_list){0};
+	return backup_point_position(backup, &at) && at.wall_ms < until_ms
+		       ? repo_points_follow(target, &backup->volume_id, &at, until_ms, chain, said)
+		       : 0;
+}
+
 static int volume_count(void *ctx, size_t index, struct objects_why *why)
 {
 	struct census *c = ctx;
 	struct backup_list list;
 	char key[RUN_KEY_SIZE];
-	const int err = target_list(c->target, &c->volumes.backups[index].volume_id, &list, why);
-	for (size_t i = 0; !err && i < list.count; i++) {
-		run_key(&list.backups[i], key);
-		if (group_size_of(&list.backups[i]))
-			js_set_u64(c->runs, key, document_u64(c->runs, key) + 1);
+	int err = target_list(c->target, &c->volumes.backups[index].volume_id, &list, why);
+	size_t later_runs = 0;
+	for (size_t i = list.count; !err && i-- > 0;) {
+		const struct backup_info *b = &list.backups[i];
+		struct point_list chain = {0};
+		if (!group_size_of(b))
+			continue;
+		if (later_runs++ < BACKUP_RUNS_MAX)
+			err = backup_points_after(c->target, b, POINT_LATEST, &chain, why);
+		/* An older run is chosen only with a time, which then bounds its points. */
+		const uint64_t last_ms = later_runs > BACKUP_RUNS_MAX ? POINT_LATEST
+					 : chain.count		      ? chain.points[chain.count - 1].wall_ms
+								      : 0;
+		point_list_free(&chain);
+		const struct js *known = js_get(c->runs, run_key(b, key));
+		struct js *run = js_object();
+		js_set_u64(run, "count", document_u64(known, "count") + 1);
+		js_set_u64(run, "point_ms",
+			   known ? u64_min(last_ms, document_u64(known, "point_ms")) : last_ms);
+		js_set(c->runs, key, run);
 	}
 	backup_list_free(&list);
 	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* its runs are then not whole */
@@ -87,7 +112,7 @@ uint64_t backup_run_count(struct backups *b, const char *target, const char *sch
 	if (target_visit(b, target, 0, &t, &ignored) == 0) {
 		fmutex_lock(&b->survey.lock);
 		if (runs_refresh(t, key, &(struct objects_why){""}) == 0)
-			count = document_u64(b->survey.runs, key);
+			count = document_u64(js_get(b->survey.runs, key), "count");
 		fmutex_unlock(&b->survey.lock);
 	}
 	target_leave(t);
@@ -95,7 +120,7 @@ uint64_t backup_run_count(struct backups *b, const char *target, const char *sch
 }
 
 int backup_run_choose(struct open_target *t, uint64_t before_wall_ns, const struct backup_list *all,
-		      struct backup_info *backup, struct node_why *why)
+		      struct backup_info *backup, uint64_t *until_ms, struct node_why *why)
 {
 	const struct backup_info *recent[BACKUP_RUNS_MAX], *chosen = NULL;
 	size_t count = 0;
@@ -116,10 +141,13 @@ int backup_run_choose(struct open_target *t, uint64_t before_wall_ns, const stru
 	struct objects_why said = {""};
 	fmutex_lock(&s->lock);
 	const int err = runs_refresh(t, run_key(recent[0], (char[RUN_KEY_SIZE]){0}), &said);
-	for (size_t i = 0; !err && !chosen && i < count; i++)
-		if (document_u64(s->runs, run_key(recent[i], (char[RUN_KEY_SIZE]){0})) >=
-		    group_size_of(recent[i]))
+	for (size_t i = 0; !err && !chosen && i < count; i++) {
+		const struct js *run = js_get(s->runs, run_key(recent[i], (char[RUN_KEY_SIZE]){0}));
+		if (document_u64(run, "count") >= group_size_of(recent[i])) {
 			chosen = recent[i];
+			*until_ms = u64_min(*until_ms, document_u64(run, "point_ms"));
+		}
+	}
 	fmutex_unlock(&s->lock);
 	if (err)
 		return target_failed(t, err, &said, why);
@@ -128,7 +156,7 @@ int backup_run_choose(struct open_target *t, uint64_t before_wall_ns, const stru
 
 	/* A run that a person chose for one member binds too, unless this claim has nothing of it. */
 	for (size_t i = count; i-- > 0;)
-		if (history_has_run(t->backups->node, recent[i]))
+		if (history_has_run(t->backups->node, recent[i], until_ms))
 			chosen = recent[i];
 	if (chosen) {
 		*backup = *chosen;

@@ -110,6 +110,7 @@ struct js *backup_target_describe(struct backups *b, const char *name)
 	js_set_uuid(o, "id", &id);
 	js_set_bool(o, "is_encrypted", js_true(js_get(d->value, "is_encrypted")));
 	js_set_bool(o, "is_read_only", js_true(js_get(d->value, "is_read_only")));
+	js_set_bool(o, "awaits_take_over", js_true(js_get(d->value, "awaits_take_over")));
 	js_set_bool(o, "is_single_writer", js_true(js_get(d->value, "is_single_writer")));
 	js_set_bool(o, "was_initialised", js_true(js_get(d->value, "was_initialised")));
 	js_set_bool(o, "has_credentials", target_secret_is_set(d->value, "credentials"));
@@ -143,8 +144,12 @@ int target_writable_check(struct backups *b, const char *name, struct node_why *
 			name);
 		why_hint(why, "once no other cluster writes to it: oxbow target update %s --take-over", name);
 	} else {
-		why_set(why, OXE_ROFS, "target %s is read-only", name);
-		why_hint(why, "to change that: oxbow target update %s --read-write", name);
+		why_set(why, OXE_ROFS, "target %s is read-only%s", name,
+			js_true(js_get(d->value, "awaits_take_over"))
+				? ", because it has another cluster's backups"
+				: "");
+		why_hint(why, "unless this is a rehearsal, take it over: oxbow target update %s --read-write",
+			 name);
 	}
 	return OXE_ROFS;
 }

@@ -3,7 +3,10 @@
 
 #include "backup/repo/repo_immutable.h"
 #include "base/log.h"
+#include "control/backup/backup_history.h"
 #include "control/volume/target_secrets.h"
+
+#include <stdio.h>
 
 #define IMMUTABLE_MAX_S	 (3650ull * 24 * 3600)
 #define RECORD_MAX_BYTES (60 * KiB)
@@ -55,7 +58,11 @@ static int settings_apply(struct js *record, const struct target_settings *s, st
 		js_set_text(record, "new_passphrase", s->new_passphrase);
 	if ((s->is_single_writer || s->takes_over) && s->is_read_only && *s->is_read_only)
 		return why_set(why, OXE_INVAL, "a cluster that only reads a target cannot be its writer");
-	if (s->is_single_writer || s->takes_over)
+	if (s->is_read_only || s->takes_over) {
+		js_unset(record, "awaits_take_over");
+		js_unset(record, "is_unclaimed");
+	}
+	if ((s->is_single_writer || s->takes_over) && !js_true(js_get(record, "awaits_take_over")))
 		js_set_bool(record, "is_read_only", false);
 	if (s->is_read_only)
 		js_set_bool(record, "is_read_only", *s->is_read_only);
@@ -185,6 +192,91 @@ static int ownership_settle(struct open_target *t, struct js *record, const stru
 	return err;
 }
 
+/* ---- whose backups a target has ---- */
+
+/* A volume that has come back from its disks has no history. A copy or a standby of another cluster's has an original or a marker. */
+static bool volume_is_own(struct node *n, const struct uuid *id)
+{
+	const struct js *history = history_record(n, id);
+	const struct fact_volume *f = facts_volume(node_facts(n), id);
+	return js_length(js_get(history, "targets")) || js_length(js_get(history, "told")) ||
+	       (job_volume_exists(n, id) && !*document_text(history, "original") && !(f && f->is_incomplete));
+}
+
+static void take_over_await(struct js *record, bool awaits)
+{
+	js_unset(record, "is_unclaimed");
+	js_set_bool(record, "awaits_take_over", awaits);
+	js_set_bool(record, "is_read_only", awaits);
+}
+
+/* For a target that is added without a word on who writes it. One that cannot be listed may have anything. */
+static void writer_settle(struct open_target *t, struct js *record)
+{
+	struct backup_list volumes = {0};
+	const bool is_listed = t->was_initialised || target_list_volumes(t->public.target, &volumes,
+									 &(struct objects_why){""}) == 0;
+	bool is_own = backup_roster_has_written(t->backups, document_text(record, "repository"));
+	for (size_t i = 0; is_listed && node_facts(t->backups->node) && i < volumes.count; i++)
+		is_own |= volume_is_own(t->backups->node, &volumes.backups[i].volume_id);
+	if (!is_own && is_listed && !volumes.count && !volumes.unreadable_count)
+		js_set_bool(record, "is_unclaimed", true);
+	else if (!is_own)
+		take_over_await(record, true);
+	backup_list_free(&volumes);
+}
+
+bool backup_target_is_own(const struct node *n, const struct document *target)
+{
+	if (js_true(js_get(target->value, "is_read_only")))
+		return false;
+	if (!js_true(js_get(target->value, "is_unclaimed")))
+		return true;
+	document_for_each(d, node_facts(n), DOCUMENT_LAST_BACKUP)
+	{
+		if (document_is(d->value, "target", target->name))
+			return true;
+	}
+	return false;
+}
+
+static int take_over_store(struct backups *b, const struct document *d, bool awaits, struct node_why *why)
+{
+	char name[POOL_NAME_MAX + 1];
+	struct js *record = js_copy(d->value);
+	snprintf(name, sizeof(name), "%s", d->name);
+	take_over_await(record, awaits);
+	const int err = document_put(b->node, DOCUMENT_TARGET, name, record, d->revision, why);
+	if (!err)
+		LOG_INFO("target.updated",
+			 awaits ? "the target has another cluster's backups, so it is read-only here"
+				: "this cluster now writes to the target",
+			 F_STR("target", name));
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+}
+
+int backup_target_take_over(struct backups *b, const char *name, struct node_why *why)
+{
+	const struct document *d = target_document(b, name);
+	return d && (js_true(js_get(d->value, "awaits_take_over")) ||
+		     js_true(js_get(d->value, "is_unclaimed")))
+		       ? take_over_store(b, d, false, why)
+		       : 0;
+}
+
+int backup_target_restore_note(struct backups *b, const char *name, const struct uuid *volume_id,
+			       struct node_why *why)
+{
+	const struct document *d = target_document(b, name);
+	if (!d || !js_true(js_get(d->value, "is_unclaimed")) || backup_target_is_own(b->node, d) ||
+	    backup_roster_has_written(b, document_text(d->value, "repository")) ||
+	    volume_is_own(b->node, volume_id))
+		return 0;
+	return take_over_store(b, d, true, why);
+}
+
+/* ---- storing ---- */
+
 /* A node of an earlier release would write packs without locks. */
 static int lockers_check(const struct node *n, struct node_why *why)
 {
@@ -234,6 +326,9 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 			js_set_u64(record, "locked_until_wall_ns", repo_recovery_locked_until(t->store));
 		else
 			err = ownership_settle(t, record, settings, why);
+		if (!err && !revision && !settings->is_read_only && !settings->takes_over &&
+		    !js_true(js_get(record, "is_read_only")) && !js_true(js_get(record, "is_single_writer")))
+			writer_settle(t, record);
 		if (!err && !js_true(js_get(record, "is_read_only")))
 			err = target_write_probe(t, why);
 		if (!err)
@@ -275,6 +370,8 @@ static struct request_match target_describe(const struct node *n, const char *na
 	if (s->is_read_only && *s->is_read_only)
 		request_text(&r, REQUEST_SETTINGS, "read-only", "true", NULL,
 			     js_true(js_get(record, "is_read_only")) ? "true" : "false");
+	if (s->is_read_only && !*s->is_read_only && js_true(js_get(record, "is_read_only")))
+		request_differs(&r, REQUEST_IDENTITY, "it is read-only");
 	if (s->immutable_s) {
 		request_number(&r, REQUEST_SETTINGS, "immutable_s", *s->immutable_s, 0, *s->immutable_s);
 		request_number(&r, REQUEST_IDENTITY, "immutable_s", *s->immutable_s, 0, *s->immutable_s);

@@ -56,7 +56,7 @@ static bool is_being_restored(struct node *n, const struct backup_info *backup)
 	{
 		const struct js *spec = js_get(d->value, "spec");
 		const struct uuid id = document_uuid(spec, "backup_id");
-		if (document_u64(spec, "at_ms") && uuid_equal(&id, &backup->id) &&
+		if (document_u64(spec, "point_count") && uuid_equal(&id, &backup->id) &&
 		    (!document_u64(d->value, "ended_wall_ns") || job_is_resumable(n, d)))
 			return true;
 	}

@@ -114,7 +114,7 @@ const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const C
 	if (backup && !c->code)
 		fit_check(c, q, class, backup, csi_field(answer, "content"));
 	if (!c->code)
-		return backup;
+		return answer;
 	const char *cause = csi_text(c, "%s", c->message);
 	c->code = CSI_OK;
 	csi_fail(c, CSI_PRECONDITION,

@@ -15,7 +15,7 @@ extern struct csi_restore_settings {
 /* NAMESPACE/NAME, if the request is of a claim that may get back what it had. NULL: it is not, or the call has failed. A claim that another
  * program has made up to fill it has no past, and must not wait for a target. */
 const char *csi_claim_of(struct csi_call *c, const Csi__CreateVolumeRequest *q);
-/* The backup to fill it from, as the daemon shows it. NULL: it starts empty, or the call has failed. The code is then a final one, so that the
+/* The "backup" and the "point" to fill it from, as the daemon shows them. NULL: it starts empty, or the call has failed. The code is then a final one, so that the
  * provisioner drops a pending claim that is deleted. So nothing of the volume may exist yet. */
 const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const Csi__CreateVolumeRequest *q,
 				  const struct csi_class *class);

@@ -28,6 +28,8 @@ struct creation {
 	const char *volume_id;	  /* the source; both NULL: none */
 	const char *node;	  /* that is to be its primary; NULL: this one */
 	const char *claim;	  /* NAMESPACE/NAME, if it may get back what it had */
+	const char *point;	  /* the time of the restore point that the claim gets, or NULL */
+	uint64_t point_bytes;	  /* the volume's size then */
 	const char *announcement; /* of the backup that this call has chosen for the claim */
 };
 
@@ -283,10 +285,10 @@ static const struct js *restore_begin(struct csi_call *c, const struct creation 
 	if (!is_begun)
 		leftovers_remove(c, w);
 	const struct js *backup = csi_backup_source(c, w->snapshot_id);
-	uint64_t size_bytes =
-		csi_size_choose(c, w->request->capacity_range, csi_number(backup, "size_bytes"));
-	const char *target = csi_text(c, "/v1/backups/%s@%s/restore", csi_field(backup, "volume_id"),
-				      csi_field(backup, "id"));
+	uint64_t size_bytes = csi_size_choose(c, w->request->capacity_range,
+					      u64_or(w->point_bytes, csi_number(backup, "size_bytes")));
+	const char *target = csi_text(c, "/v1/backups/%s%s%s/restore", csi_field(backup, "volume_id"),
+				      w->point ? "" : "@", w->point ? "" : csi_field(backup, "id"));
 	for (unsigned i = 0; !c->code && i < CSI_ID_VARIANTS; i++) {
 		id = is_begun ? id : csi_id_variant(w->id, i);
 		const char *path = csi_text(c, "/v1/volumes/%s", csi_uuid_text(c, &id));
@@ -299,7 +301,9 @@ static const struct js *restore_begin(struct csi_call *c, const struct creation 
 		js_set_text(body, "target", csi_field(backup, "target"));
 		js_set_u64(body, "size_bytes", size_bytes);
 		settings_add(w, body);
-		if (w->class.restores_instantly)
+		if (w->point) /* which is never restored instantly */
+			js_set_text(body, "at", w->point);
+		else if (w->class.restores_instantly)
 			js_set_bool(body, "instant", true);
 		if (csi_ask_or(c, "POST", target, body, i + 1 < CSI_ID_VARIANTS ? 409 : -1))
 			return csi_ask(c, "GET", path, NULL);
@@ -318,14 +322,15 @@ static const struct js *restore_make(struct csi_call *c, const struct creation *
 	csi_class_label(c, &w->class, volume); /* so that a mistake in them shows before the work is done */
 	if (w->announcement) /* a driver's only way to an event on the claim, however short the restore is */
 		csi_fail(c, CSI_ABORTED, "%s", w->announcement);
-	if (*csi_field(restore, "job_id") && !w->class.restores_instantly)
+	const bool is_instant = strcmp(csi_field(restore, "kind"), "instant") == 0;
+	if (*csi_field(restore, "job_id") && !is_instant)
 		csi_find(c, csi_text(c, "/v1/jobs/%s?wait=%d", csi_field(restore, "job_id"), RESTORE_WAIT_S));
 	volume = csi_ask(c, "GET", path, NULL);
 	restore = js_get(volume, "restore");
 	const char *message = csi_field(restore, "message");
 	if (strcmp(csi_field(restore, "state"), "stopped") == 0 && *csi_field(restore, "job_id"))
 		csi_fail(c, CSI_INTERNAL, "cannot restore %s: %s", w->snapshot_id, message);
-	else if (js_is_object(restore) && (!w->class.restores_instantly || !*csi_field(restore, "job_id")))
+	else if (js_is_object(restore) && (!is_instant || !*csi_field(restore, "job_id")))
 		csi_fail(c, CSI_ABORTED, "restoring %s: %llu%% done%s%s", w->snapshot_id,
 			 (unsigned long long)(100 * csi_number(restore, "done_bytes") /
 					      u64_max(csi_number(restore, "total_bytes"), 1)),
@@ -348,16 +353,20 @@ static void own_backup_choose(struct csi_call *c, struct creation *w)
 	}
 	if (volume)
 		leftovers_remove(c, w);
-	const struct js *backup = csi_claim_backup(c, w->claim, w->request, &w->class);
+	const struct js *source = csi_claim_backup(c, w->claim, w->request, &w->class),
+			*backup = js_get(source, "backup");
 	if (!backup)
 		return;
+	w->point = js_text(js_get(source, "point"));
+	w->point_bytes = csi_number(backup, "size_bytes");
 	w->id = id_with_source(w->name_id, OWN_BACKUP);
 	w->snapshot_id = csi_backup_handle(
 		c, csi_field(backup, "target"),
 		csi_text(c, "%s@%s", csi_field(backup, "volume_id"), csi_field(backup, "id")));
-	w->announcement = csi_text(c, "restoring claim %s from backup %s of %s in target %s", w->claim,
-				   csi_field(backup, "reference"), csi_field(backup, "created"),
-				   csi_field(backup, "target"));
+	w->announcement =
+		csi_text(c, "restoring claim %s from backup %s%s of %s in target %s", w->claim,
+			 csi_field(backup, "reference"), w->point ? " and the restore point" : "",
+			 w->point ? w->point : csi_field(backup, "created"), csi_field(backup, "target"));
 }
 
 static const struct js *create(struct csi_call *c, struct creation *w)

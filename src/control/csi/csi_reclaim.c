@@ -1,8 +1,6 @@
 /* csi_reclaim.c: see csi_reclaim.h. */
 #include "control/csi/csi_reclaim.h"
 
-#include "control/csi/csi_claim.h"
-
 /* NULL removes it. */
 static void label_set(struct csi_call *c, const struct js *volume, const char *key, const char *value)
 {
@@ -47,16 +45,18 @@ void csi_standby_refuse(struct csi_call *c, const struct js *volume)
 
 void csi_reclaim_ask(struct csi_call *c, const char *claim, const char *name, const struct csi_class *class)
 {
-	/* The name may also be that of a local volume in another node's pool, which is no error of this claim. */
+	/* First, so that a volume that is recovered in between is not missed. */
+	csi_find(c, csi_text(c, "/v1/claim-recovery?claim=%s", csi_escape(c, claim)));
 	if (c->code)
 		return;
+	/* The name may also be that of a local volume in another node's pool, which is no error of this claim. */
 	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s", csi_escape(c, claim)));
 	if (c->code != CSI_UNAVAILABLE)
 		c->code = CSI_OK;
 	if (strcmp(csi_field(volume, "claim"), claim) != 0 || !csi_volume_is_visible(volume))
 		return;
 	csi_standby_refuse(c, volume);
-	if (c->code || !(csi_restore_settings.target || csi_is_reserved(volume)))
+	if (c->code)
 		return;
 
 	const char *previous = csi_field(volume, "name");

@@ -158,23 +158,22 @@ static int job_submit(struct restores *r, const struct restore_wanted *wanted, s
 struct source {
 	char target[POOL_NAME_MAX + 1];
 	struct backup_info info;
-	bool newer_has_vanished;
 	struct term term;    /* of its log, if the request keeps the id */
 	uint64_t size_bytes; /* after the points */
 	struct source_points {
 		uint64_t wall_ms, tag, count, stored_bytes;
-		uint64_t later_ms; /* of the last point with changes after a backup that is restored alone */
 	} points;
 };
 
-/* Replaces the volume's latest backup by the one on which the point stands. */
+/* Replaces the volume's latest backup by the one on which the point stands. at_ms 0: that of its newest data, if a point has that. */
 static int source_point_find(struct backup_target *t, const char *ref, uint64_t at_ms, struct source *source,
 			     struct objects_why *cause)
 {
 	struct point_choice *choice = mem_alloc(sizeof(*choice));
 	const struct point_list *chain = &choice->chain;
-	int err = repo_point_choose_named(t->target, ref, &source->info.volume_id, at_ms, js_time_format,
-					  choice, cause);
+	int err = at_ms ? repo_point_choose_named(t->target, ref, &source->info.volume_id, at_ms,
+						  js_time_format, choice, cause)
+			: repo_point_newest(t->target, &source->info, js_time_format, choice, cause);
 	if (!err) {
 		struct point_step outcome = {.size_bytes = choice->base.size_bytes};
 		source->info = choice->base;
@@ -192,20 +191,6 @@ static int source_point_find(struct backup_target *t, const char *ref, uint64_t 
 	return err == OXE_CORRUPT && source->points.count
 		       ? 0
 		       : err; /* the job finds out how far the points are good */
-}
-
-/* 0 also if they cannot be listed, because the restore does not need them. */
-static uint64_t later_point_ms(struct backup_target *t, const struct backup_info *backup)
-{
-	struct point_list chain = {0};
-	struct point_position at;
-	uint64_t wall_ms = 0;
-	if (backup_point_position(backup, &at) &&
-	    repo_points_follow(t->target, &backup->volume_id, &at, POINT_LATEST, &chain, NULL) == 0)
-		for (size_t i = 0; i < chain.count; i++)
-			wall_ms = point_is_empty(&chain.points[i]) ? wall_ms : chain.points[i].wall_ms;
-	point_list_free(&chain);
-	return wall_ms;
 }
 
 /* Two clusters then write to one log, so both must heed its term. */
@@ -255,13 +240,14 @@ static int source_find(struct restores *r, const struct restore_request *request
 	if (err == OXE_NOENT)
 		backup_absence_check(t, request->backup);
 	out->size_bytes = err ? 0 : out->info.size_bytes;
-	if (!err && request->at_ms)
+	const bool wants_newest = !err && out->info.is_complete && !request->at_ms &&
+				  !strchr(request->backup, '@') && request->mode != RESTORE_STANDBY;
+	if (wants_newest && (request->mode == RESTORE_INSTANT || request->skips_damage))
+		err = repo_backup_newest_check(t->target, &out->info, js_time_format, &cause);
+	else if (!err && (wants_newest || request->at_ms))
 		err = source_point_find(t, request->backup, request->at_ms, out, &cause);
-	else if (!err && request->mode != RESTORE_STANDBY && !strchr(request->backup, '@'))
-		out->points.later_ms = later_point_ms(t, &out->info);
-	out->newer_has_vanished =
-		!err && !request->at_ms && !strchr(request->backup, '@') &&
-		backup_newer_has_vanished(t, &out->info.volume_id, out->info.created_wall_ns);
+	if (!err && (wants_newest || request->at_ms == POINT_LATEST))
+		err = backup_vanished_check(t, &out->info, out->points.wall_ms, &cause);
 	backup_target_close(t);
 	if (err == OXE_RANGE)
 		err = backup_point_refuse(out->target, &out->info, &cause, why);
@@ -320,10 +306,6 @@ static struct job job_for(const struct restore_request *request, const struct so
 	js_set_text(job.spec, "backup", backup);
 	js_set_uuid(job.spec, "source_volume_id", &info->volume_id);
 	js_set_text(job.spec, "requested_backup", request->backup);
-	if (source->newer_has_vanished)
-		js_set_bool(job.spec, "newer_has_vanished", true);
-	else if (backup_may_lack_successor(info) && !strchr(request->backup, '@'))
-		js_set_bool(job.spec, "is_log_damaged", true);
 	if (is_standby) {
 		js_set_u64(job.spec, "interval_s", u64_or(request->interval_s, STANDBY_INTERVAL_S));
 	} else {
@@ -331,15 +313,14 @@ static struct job job_for(const struct restore_request *request, const struct so
 		js_set_u64(job.spec, "backup_created_ms", incarnation_ms(INCARNATION_OF(info)));
 		js_set_bool(job.spec, "skip_damaged", request->skips_damage);
 	}
-	if (request->at_ms) {
+	if (request->at_ms)
 		js_set_u64(job.spec, "at_ms", request->at_ms);
+	if (request->at_ms || source->points.count) {
 		js_set_time(job.spec, "point", source->points.wall_ms * NS_PER_MS);
 		js_set_u64(job.spec, "point_count", source->points.count);
 		js_set_u64(job.spec, "point_tag", source->points.tag >> POINT_TAG_SHIFT);
 		js_set_u64(job.spec, "point_bytes", source->points.stored_bytes);
 	}
-	if (source->points.later_ms)
-		js_set_time(job.spec, "later_point", source->points.later_ms * NS_PER_MS);
 	if (request->keeps_id)
 		js_set_bool(job.spec, "keep_id", true);
 	if (request->takes_settings) {
@@ -577,7 +558,10 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 		      const struct source *source, bool *created, struct job *out, struct node_why *why)
 {
 	struct volume_io io = {0};
-	int err = restore_earlier_volume_open(r, volume, &io, why);
+	int err = backup_target_restore_note(r->backups, source->target, &source->info.volume_id, why);
+	if (err)
+		return err;
+	err = restore_earlier_volume_open(r, volume, &io, why);
 	if (err == OXE_NOENT)
 		err = node_meta_is_usable(r->node)
 			      ? volume_create_marked(r, request, volume, source, &io, why)
@@ -594,7 +578,9 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	if (is_ours && active_job_find(r, &io.id, out)) {
 		const struct uuid followed_id = document_uuid(out->spec, "source_volume_id");
 		if (uuid_equal(&followed_id, &source->info.volume_id) &&
-		    restore_job_point_ms(out) == source->points.wall_ms)
+		    (restore_job_point_ms(out) == source->points.wall_ms ||
+		     (!request->at_ms && !document_u64(out->spec, "at_ms") &&
+		      document_is(out->spec, "requested_backup", request->backup))))
 			return kind == INCOMPLETE_INSTANT && request->skips_damage
 				       ? absent_give_up(r, out, why)
 				       : 0;
@@ -615,7 +601,8 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	if (!err)
 		err = resume_prepare(&io, &source->info, why);
 	if (!err)
-		err = history_note_restore(r->node, &io.id, source->target, &source->info, why);
+		err = history_note_restore(r->node, &io.id, source->target, &source->info,
+					   source->points.wall_ms, why);
 	if (!err && request->keeps_id && !uuid_equal(&io.id, &source->info.volume_id)) {
 		err = why_set(why, OXE_EXISTS, "volume \"%s\" already exists, with an id of its own",
 			      io.name);
@@ -813,6 +800,8 @@ static int into_locked(struct restores *r, const struct restore_wanted *wanted,
 	if (!err)
 		err = absent_hosts_fence(r->node, &io, "replace the content of", why);
 	if (!err)
+		err = backup_target_restore_note(r->backups, source->target, &source->info.volume_id, why);
+	if (!err)
 		err = history_note_restore_into(r->node, &io.id, source->target, &source->info, why);
 	/* What an unfinished restore left is not worth keeping, and the snapshot from before that is still there. */
 	if (!err && !volume_io_is_marked(&io))
@@ -882,9 +871,9 @@ static bool promotion_is_same(const struct js *a, const struct js *b)
 	       js_true(js_get(a, "alone")) == js_true(js_get(b, "alone"));
 }
 
-/* `wanted` has the backup that the user chose, if any. */
+/* `wanted` has the backup that was chosen, if any. `loss` is the refusal of a promotion that has not begun yet, or NULL. */
 static int promote_locked(struct restores *r, const struct uuid *volume_id, const struct js *wanted,
-			  struct job *out, struct node_why *why)
+			  const struct node_why *loss, struct job *out, struct node_why *why)
 {
 	struct standby_snapshot applied;
 	struct volume_io io;
@@ -899,6 +888,11 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, cons
 		return OXE_BUSY;
 	}
 	job_clear(out);
+	if (!volume_io_is_marked(&io) && !js_get(wanted, "at") && loss &&
+	    term_is_lost(r->node, &io.id, NULL)) {
+		*why = *loss;
+		return OXE_BUSY;
+	}
 	if (!volume_io_is_marked(&io) && !js_get(wanted, "at") &&
 	    (err = promotion_take_back(r, &io, out, why)) != OXE_NOENT)
 		return err;
@@ -914,6 +908,14 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, cons
 	if (!err && uuid_is_nil(&applied.id)) {
 		err = why_set(why, OXE_BUSY, "standby \"%s\" has not applied its first backup yet", io.name);
 		why_hint(why, "see 'oxbow volume why %s'", io.name);
+	}
+	if (!err && loss) {
+		if (active_job_find(r, &io.id, out) && js_is_object(js_get(out->spec, "promotion")) &&
+		    (!js_get(wanted, "at") || promotion_is_same(js_get(out->spec, "promotion"), wanted)))
+			return 0; /* a repeat */
+		job_clear(out);
+		*why = *loss;
+		return OXE_BUSY;
 	}
 	if (!err)
 		err = history_note_promotion(r->node, &io.id, why);
@@ -950,9 +952,10 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id, cons
 }
 
 int restore_promote(struct restores *r, const char *volume_ref, const char *at, bool is_alone,
-		    struct job *out, struct node_why *why)
+		    bool accepts_loss, struct job *out, struct node_why *why)
 {
 	struct volume_ref v;
+	struct node_why loss = {0};
 	*out = (struct job){0};
 	int err = volume_resolve(r->node, volume_ref, &v, why);
 	if (err)
@@ -960,14 +963,17 @@ int restore_promote(struct restores *r, const char *volume_ref, const char *at, 
 	struct js *wanted = js_object();
 	if (is_alone)
 		js_set_bool(wanted, "alone", true);
-	if ((err = promotion_choose(r, &v.id, at, wanted, why)) != 0) {
+	err = promotion_choose(r, &v.id, at, wanted, why);
+	if (!err && !accepts_loss)
+		err = promotion_pin(r, &v.id, wanted, &loss, why);
+	if (err) {
 		js_free(wanted);
 		return err;
 	}
 	fmutex_lock(&r->lock);
 	node_facts_catch_up(r->node);
 	/* Only its job tells a standby that was just promoted from a volume that never was one. */
-	err = node_facts(r->node) ? promote_locked(r, &v.id, wanted, out, why)
+	err = node_facts(r->node) ? promote_locked(r, &v.id, wanted, loss.reason ? &loss : NULL, out, why)
 				  : why_set(why, OXE_NOTREADY, "this node has not read the metastore yet");
 	fmutex_unlock(&r->lock);
 	js_free(wanted);

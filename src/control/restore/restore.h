@@ -10,7 +10,7 @@
  *
  *     job kind    spec
  *     restore     {"backup", "backup_id", "backup_created_ms", "source_volume_id", "volume_created_ms", "skip_damaged", "safety_snapshot",
- *                  "at_ms", and of the restore point that this chose: "point", "point_count", "point_tag", "point_bytes"; or "later_point"}
+ *                  "at_ms", and of the restore point that was chosen: "point", "point_count", "point_tag", "point_bytes"}
  *     instant-restore   as restore
  *     standby     {"backup", "source_volume_id", "volume_created_ms", "interval_s", "keep_id", "promotion"}
  *     demote      {"interval_s", "resumes"}
@@ -47,9 +47,9 @@ enum restore_mode { RESTORE_FULL, RESTORE_STANDBY, RESTORE_INSTANT };
 struct restore_request {
 	struct uuid job_id;
 	enum restore_mode mode;
-	const char *target;  /* "": the only one */
-	const char *backup;  /* VOLUME@NAME, or VOLUME for its latest */
-	uint64_t at_ms;	     /* for VOLUME: the last restore point up to then, or POINT_LATEST; 0: a backup */
+	const char *target; /* "": the only one */
+	const char *backup; /* VOLUME@NAME, or VOLUME for its newest data */
+	uint64_t at_ms; /* for VOLUME: the last restore point up to then, or POINT_LATEST; 0: none is given */
 	bool skips_damage;   /* damaged ranges become lost instead of failing the job */
 	bool takes_settings; /* a new volume gets what backup_settings.h records */
 	bool keeps_id;	     /* the new volume has the id of the backup's, and continues its backups */
@@ -86,9 +86,10 @@ OX_CHECKED int restore_into(struct restores *r, const struct restore_request *re
 			    bool *created, struct job *out, struct node_why *why);
 /* Ends a standby; the job is done when the volume is served. OXE_INVAL: it is no standby. OXE_BUSY: it has no complete backup yet.
  * `at` is "" for the latest backup, or a name, an id or a time. For a volume that another cluster has taken over, the job is a backup.
- * Unless it `is_alone`, a member of a group gets the same run as the others, or OXE_BUSY (F4). */
+ * Unless it `is_alone`, a member of a group gets the same run as the others, or OXE_BUSY (F4).
+ * Unless it `accepts_loss`, only a backup that was handed over will do, or OXE_BUSY with the reason LossNotAccepted. */
 OX_CHECKED int restore_promote(struct restores *r, const char *volume_ref, const char *at, bool is_alone,
-			       struct job *out, struct node_why *why);
+			       bool accepts_loss, struct job *out, struct node_why *why);
 /* What that would do, as in the API, for js_free. `is_offline`: without asking the target. */
 OX_CHECKED int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at,
 				      bool is_offline, bool is_alone, struct js **out, struct node_why *why);

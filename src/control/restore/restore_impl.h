@@ -187,6 +187,9 @@ OX_CHECKED int hand_over_keep(const struct volume_io *io, const struct standby_s
 /* Adds "at", "backup_id", "backup_created" and "point" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
 OX_CHECKED int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at,
 				struct js *promotion, struct node_why *why);
+/* After that, for a promotion that accepts no loss: binds it to the backup that was handed over. If there is none, `loss` gets the refusal. */
+OX_CHECKED int promotion_pin(struct restores *r, const struct uuid *volume_id, struct js *promotion,
+			     struct node_why *loss, struct node_why *why);
 /* Takes the next term, and gives the backup that brings it to the target. OXE_NOENT: the volume was not taken over. */
 OX_CHECKED int promotion_take_back(struct restores *r, const struct volume_io *io, struct job *out,
 				   struct node_why *why);

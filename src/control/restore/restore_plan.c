@@ -18,7 +18,8 @@ struct choice {
 	struct uuid id;
 	char name[BACKUP_NAME_SIZE];
 	uint64_t created_wall_ns, finished_wall_ns, data_bytes, group_size;
-	uint64_t point_ms; /* of the restore point that stands on it; 0: the backup alone */
+	uint64_t point_ms;   /* of the restore point that stands on it; 0: the backup alone */
+	uint64_t changed_ms; /* of the last point up to that one which changed anything, or 0 */
 };
 
 /* A volume of the target. Only a few of its backups are kept in memory. */
@@ -71,6 +72,7 @@ static int point_choose(const struct plan *p, struct candidate *v, uint64_t at_m
 	if (!err) {
 		v->at = choice_of(&found->base, 0);
 		v->at.point_ms = found->wall_ms;
+		v->at.changed_ms = point_chain_changed_ms(&found->chain);
 	}
 	v->last_point_ms = found->last_ms; /* a chain that is cut binds its group too */
 	if (err == OXE_RANGE)
@@ -303,6 +305,16 @@ static struct js *step_warn(const struct plan *p, struct js *step, const char *a
 	return step_end(step, action, note);
 }
 
+/* For a step that gives less than was asked for. */
+static struct js *step_loss(const struct plan *p, struct js *step, const char *action, char *note)
+{
+	if (p->request->accepts_loss)
+		return step_warn(p, step, action, note);
+	step_end(step, "blocked", mem_printf("%s. To go on with that: --accept-loss", note));
+	free(note);
+	return step;
+}
+
 static void backup_set(struct js *step, const struct uuid *id, const char *name, uint64_t created_wall_ns)
 {
 	js_set_uuid(step, "backup_id", id);
@@ -360,7 +372,8 @@ static struct js *existing_plan(const struct plan *p, const struct candidate *or
 		backup_set(step, &backup.id, at ? at + 1 : "", backup.created_wall_ns);
 		point_set(step, restore_job_point_ms(&job));
 		lacks_wanted = !uuid_equal(&backup.id, &wanted->id) ||
-			       (p->request->at_ms && restore_job_point_ms(&job) != wanted->point_ms);
+			       restore_job_point_ms(&job) < wanted->changed_ms ||
+			       restore_job_point_ms(&job) > u64_or(wanted->point_ms, UINT64_MAX);
 	}
 	const bool is_standby = strcmp(job.kind, "standby") == 0 && job.state != JOB_DONE;
 	job_clear(&job);
@@ -371,12 +384,12 @@ static struct js *existing_plan(const struct plan *p, const struct candidate *or
 	const char *action = is_unfinished ? "resume" : "exists";
 	if (!lacks_wanted || original->is_deleted)
 		return step_end(step, action, NULL);
-	return step_warn(
+	return step_loss(
 		p, step, action,
 		mem_printf("it was not restored from %s%s of %s; to get that one instead, delete "
 			   "the volume and repeat the command",
-			   wanted->point_ms ? "the restore point" : "backup ",
-			   wanted->point_ms ? "" : wanted->name,
+			   wanted->changed_ms ? "the restore point" : "backup ",
+			   wanted->changed_ms ? "" : wanted->name,
 			   js_time_format(u64_or(wanted->point_ms * NS_PER_MS, wanted->created_wall_ns),
 					  (char[JS_TIME_MAX]){0})));
 }
@@ -434,20 +447,23 @@ static struct js *restore_explain(const struct plan *p, const struct candidate *
 	if (!chosen->point_ms && p->request->at_ms && p->request->at_ms != POINT_LATEST)
 		text_printf(&note, "it has no restore points, so it gets its backup of %s",
 			    js_time_format(chosen->created_wall_ns, (char[JS_TIME_MAX]){0}));
-	else if (!chosen->point_ms && !uuid_equal(&chosen->id, &v->last.id))
-		text_printf(&note, "its later backup %s is passed over, so that its group is of one instant",
-			    v->last.name);
 	else if (!chosen->point_ms && !chosen->group_size && v->recent[0].group_size > 1 &&
 		 !p->request->is_standby)
 		text_add(&note, "its group cannot be restored as of one recent instant, so their data may be "
 				"of different times");
+	else if (p->request->at_ms == POINT_LATEST && backup_may_lack_successor(&v->last))
+		text_printf(&note, BACKUP_LOG_DAMAGED_FORMAT, v->last.volume_name);
+	const bool is_loss = note.len_bytes;
+	if (!is_loss && !chosen->point_ms && !uuid_equal(&chosen->id, &v->last.id))
+		text_printf(&note, "its later backup %s is passed over, so that its group is of one instant",
+			    v->last.name);
 	if (is_ambiguous)
 		text_printf(&note, "%sseveral volumes were named %s", separator(&note), v->last.volume_name);
 	else if (relative)
 		text_printf(&note, "%sit and %s stem from one volume, so one of them may be outdated",
 			    separator(&note), relative->last.volume_name);
 	if (note.len_bytes)
-		return step_warn(p, step, "restore", note.data);
+		return (is_loss ? step_loss : step_warn)(p, step, "restore", note.data);
 	return step_end(
 		step, "restore",
 		replaced ? mem_printf("it replaces the earlier volume %s",
@@ -759,10 +775,15 @@ static struct js *schedule_plan(const struct plan *p, const struct js *saved)
 	if (!target)
 		return step_end(step, blocked,
 				mem_printf("add its target first: oxbow target add %s URL", name));
-	if (target_writable_check(p->restores->backups, target->name, &why) != 0)
-		return step_end(step, blocked, mem_printf("%s; %s", why.message, why.hint));
 	js_set_text(request, "target", target->name);
-	return step_end(step, "restore", NULL);
+	if (target_writable_check(p->restores->backups, target->name, &why) == 0)
+		return step_end(step, "restore", NULL);
+	if (document_is(target->value, "kind", "longhorn") || js_true(js_get(target->value, "is_recovery")))
+		return step_end(step, blocked, mem_printf("%s; %s", why.message, why.hint));
+	js_set_bool(request, "wait_for_target", true);
+	return step_end(step, "restore",
+			p->request->is_standby ? NULL
+					       : mem_printf("it waits: %s; %s", why.message, why.hint));
 }
 
 /* Those of the newest backup, apart from what this cluster has backed up since it got the target. */

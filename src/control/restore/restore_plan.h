@@ -11,7 +11,8 @@ struct plan_request {
 	const char *target;	    /* "": the only one */
 	bool is_standby;	    /* each volume is to be a standby that keeps its id */
 	const struct id_list *only; /* it reads no other volume; NULL: all */
-	uint64_t at_ms;		    /* as in restore_request */
+	uint64_t at_ms;		    /* a time, or POINT_LATEST; 0 for standbys */
+	bool accepts_loss;	    /* a volume may get, or keep, older data than was asked for */
 };
 
 /* *out is the reply to GET /v1/restore-plan, for js_free, but has the stored "cluster" of backup_schedules.h in place of the steps for it.

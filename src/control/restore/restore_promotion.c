@@ -126,7 +126,9 @@ static int choice_add(struct restores *r, const struct job *job, const char *at,
 		js_set_uuid(o, "backup_id", &b->id);
 		js_set_time(o, "backup_created", b->created_wall_ns);
 		js_set_text(o, "cluster", log.number ? log.cluster : NULL);
-		js_set_bool(o, "nothing_lost", b == backup_at(&list, "", 0) && backup_is_handed_over(b));
+		js_set_bool(o, "nothing_lost",
+			    b == backup_at(&list, "", 0) && backup_is_handed_over(b) && !b->damaged_bytes &&
+				    !backup_may_lack_successor(b));
 	} else if (!err && !is_of_run) {
 		err = why_set(why, OXE_NOENT, "target %s has no complete backup of %s%s%.80s", job->target,
 			      job->subject,
@@ -161,6 +163,46 @@ int promotion_choose(struct restores *r, const struct uuid *volume_id, const cha
 	}
 	job_clear(&job);
 	return err;
+}
+
+int promotion_pin(struct restores *r, const struct uuid *volume_id, struct js *promotion,
+		  struct node_why *loss, struct node_why *why)
+{
+	struct volume_io io;
+	struct node_why cause = {0};
+	struct job job;
+	int err = volume_io_open(r->node, volume_id, &io, why);
+	if (err)
+		return err;
+	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY;
+	struct js *plan = js_copy(promotion);
+	(void)restore_job_find(r, volume_id, &job);
+	if (is_standby && !js_get(promotion, "at"))
+		err = choice_add(r, &job, "", plan, &cause);
+	bool is_whole = !err && js_true(js_get(plan, "nothing_lost"));
+	/* The job then takes no other backup, whatever happens to the target. */
+	if (is_whole && !js_get(promotion, "at")) {
+		js_set_also(promotion, "at", js_get(plan, "backup_id"));
+		js_set_also(promotion, "backup_id", js_get(plan, "backup_id"));
+	}
+	if (!is_standby)
+		why_set(loss, OXE_BUSY,
+			"another cluster has taken %s over, and what was written there would be lost",
+			io.name);
+	else if (err)
+		why_set(loss, OXE_BUSY, "promoting %s may lose writes: %.380s", io.name, cause.message);
+	else if (!is_whole)
+		why_set(loss, OXE_BUSY,
+			"promoting %s loses the writes after %s, because that is not the data of a hand-over",
+			io.name, js_text(js_get(plan, "point")) ?: document_text(plan, "backup_created"));
+	if (!is_whole) {
+		why_hint(loss, "to accept that: oxbow volume promote %s --yes, or accept_loss in the API",
+			 io.name);
+		loss->reason = "LossNotAccepted";
+	}
+	js_free(plan);
+	job_clear(&job);
+	return 0;
 }
 
 int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at, bool is_offline,

@@ -1033,7 +1033,9 @@ static int promote(struct standby *s, struct node_why *why)
 	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;
 	js_set_bool(result, "has_damaged_blocks",
 		    !was_repaired && (scrub.last.unreadable_bytes || scrub.has_lost_blocks));
-	if (has_target && uuid_equal(&s->source_id, &s->io.id)) {
+	if (has_target)
+		err = backup_target_take_over(s->restores->backups, s->target_name, why);
+	if (!err && has_target && uuid_equal(&s->source_id, &s->io.id)) {
 		s->has_final_backup = true;
 		snapshots_delete(s); /* so that the result can name a hand-over that was passed over */
 		err = take_over_begin(s->restores, s->run, s->target_name, &s->applied, backup_of(s)->backup,

@@ -53,6 +53,7 @@ struct schedules_stats schedules_stats(const struct schedules *ss);
 /* What is NULL stays as it is, or has its default in a new schedule. */
 struct schedule_spec {
 	const char *cron, *time_zone, *action, *target, *selector, *owner;
+	bool waits_for_target;	  /* a target that is read-only for now will do */
 	const struct js *volumes; /* an array of references, which may be empty */
 	const uint64_t *selects_all, *is_paused, *is_group, *parallel, *verify_percent, *verifies_daily,
 		*bytes_per_s, *every_s, *keep_points_s, *keep[KEEP_RULES];

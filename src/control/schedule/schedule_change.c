@@ -161,8 +161,12 @@ static int action_apply(struct schedules *ss, const struct schedule_spec *spec, 
 			backup_target_resolve(ss->backups, spec->target ? spec->target : "", s->target, why);
 		if (err)
 			return err;
-		const struct document *d = document_find(node_facts(ss->node), DOCUMENT_TARGET, s->target);
-		if (js_true(js_get(d->value, "is_read_only")))
+		const struct js *target =
+			document_find(node_facts(ss->node), DOCUMENT_TARGET, s->target)->value;
+		const bool waits = js_true(js_get(target, "awaits_take_over")) ||
+				   (spec->waits_for_target && !document_is(target, "kind", "longhorn") &&
+				    !js_true(js_get(target, "is_recovery")));
+		if (!waits && target_writable_check(ss->backups, s->target, why) != 0)
 			return why_set(why, OXE_ROFS, "cannot schedule backups to target %s: it is read-only",
 				       s->target);
 	}
@@ -605,6 +609,8 @@ int schedule_request(struct schedules *ss, const char *ref, int64_t rest_s, stru
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++) {
 		err = schedule_get(ss, ref, out, why);
+		if (!err && out->action == SCHEDULE_BACKUP)
+			err = target_writable_check(ss->backups, out->target, why);
 		if (err || llabs(schedule_now_s(ss->node) - out->request_s) < rest_s)
 			return err;
 		request_set(ss->node, out);

@@ -227,7 +227,8 @@ static void senders_find(struct duty *d)
 	size_t count = 0;
 	document_for_each(record, node_facts(d->node), DOCUMENT_SCHEDULE)
 	{
-		if (!schedule_load(record, s))
+		if (!schedule_load(record, s) ||
+		    target_writable_check(ss->backups, s->target, &(struct node_why){0}) != 0)
 			continue;
 		volumes = volumes ? volumes : scheduled_volumes(d->node, true, &count);
 		for (size_t i = 0; i < count; i++)
@@ -327,7 +328,8 @@ void schedule_points_start(struct schedules *ss)
 				   turn_run,
 				   senders_stop,
 				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS) |
-					   NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB),
+					   NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB) |
+					   NEWS_OF(DOCUMENT_TARGET),
 				   .urgent_news = NEWS_OF(DOCUMENT_SCHEDULE),
 				   .rest_ns = NS_PER_S,
 				   .parallel = SENDERS_AT_ONCE * BACKUP_TARGETS_MAX};

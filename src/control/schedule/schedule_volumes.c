@@ -266,8 +266,7 @@ bool schedule_status_get(struct schedules *ss, const struct schedule *s, const s
 	bool is_read_only = s->action == SCHEDULE_BACKUP && !s->is_paused &&
 			    target_writable_check(ss->backups, s->target, &why) != 0;
 	if (is_read_only)
-		snprintf(run->message, sizeof(run->message), "target %s is read-only; %s", s->target,
-			 why.hint);
+		snprintf(run->message, sizeof(run->message), "%.200s; %.200s", why.message, why.hint);
 	out->health =
 		cannot_go_on || is_read_only || run->is_failing || (run->state == RUN_RETRYING && !is_retried)
 			? SCHEDULE_FAILING
@@ -278,6 +277,6 @@ bool schedule_status_get(struct schedules *ss, const struct schedule *s, const s
 	bool is_unclaimed = schedule_request_is_open(s, out->selected_ms, run);
 	bool is_under_way =
 		run->slot_s == s->request_s && (due == DUE_RESUME || (is_retried && !run->is_failing));
-	out->has_request = !cannot_go_on && (is_unclaimed || is_under_way);
+	out->has_request = !cannot_go_on && !is_read_only && (is_unclaimed || is_under_way);
 	return true;
 }

@@ -73,7 +73,8 @@ static void runs_find(struct duty *d)
 	struct schedule_clock clock = {0};
 	struct schedule_run run;
 	size_t count;
-	if (a->is_deleted)
+	if (a->is_deleted || (s->action == SCHEDULE_BACKUP &&
+			      target_writable_check(ss->backups, s->target, &(struct node_why){0}) != 0))
 		return;
 	schedule_clock_set(&clock, s, schedule_now_s(d->node));
 	if (clock.latest_s == a->awaited_s && clock.now_s < clock.latest_s + S_PER_MINUTE)
@@ -131,7 +132,8 @@ static void schedules_follow(struct duty *following)
 						    ss,
 						    runs_find,
 						    volume_run,
-						    .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS),
+						    .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) |
+							    NEWS_OF(DOCUMENT_TARGET),
 						    .rest_ns = REST_NS};
 			list_add_tail(&ss->active, &found->link);
 			duty_start(ss->node, &found->duty);

@@ -195,8 +195,9 @@ static bool backup_and_restore(uint32_t set)
 	if (status / 100 != 2)
 		return true;
 	/* It is refused until the first backup has been applied. */
-	for (uint32_t tries = 0; is_standby && tries < TRIES &&
-				 ask(NULL, "POST", NULL, "/v1/volumes/%s/promote", id[RESTORED]) == 409;
+	for (uint32_t tries = 0;
+	     is_standby && tries < TRIES &&
+	     ask(NULL, "POST", "{\"accept_loss\":true}", "/v1/volumes/%s/promote", id[RESTORED]) == 409;
 	     tries++)
 		fiber_sleep(NS_PER_S);
 	if (job_is_done(id[RESTORE_JOB]))

@@ -71,7 +71,8 @@ static void standby_promote(struct restore *r)
 	char id[UUID_TEXT_LEN + 1];
 	if (!r->due)
 		r->due = backup_latest_done(r->backup->v);
-	api(NULL, "POST", NULL, "/v1/volumes/%s/promote?all=true", uuid_format(&r->id, id));
+	api(NULL, "POST", "{\"accept_loss\":true}", "/v1/volumes/%s/promote?all=true",
+	    uuid_format(&r->id, id));
 }
 
 static void restores_order(struct volume *v)

@@ -115,7 +115,7 @@ spec:
             - name: OXBOW_TARGETS
               value: |
                 {{- range $targets }}
-                {{ .name }} {{ .url }} --endpoint={{ .endpoint }} --region={{ .region }} --addressing={{ .addressing }} --proxy={{ .proxy }} {{ if .readOnly }}--read-only{{ end }}{{ if eq (toString .encrypt) "false" }} --no-encrypt{{ end }}
+                {{ .name }} {{ .url }} --endpoint={{ .endpoint }} --region={{ .region }} --addressing={{ .addressing }} --proxy={{ .proxy }} {{ if hasKey . "readOnly" }}{{ ternary "--read-only" "--read-write" .readOnly }}{{ end }}{{ if eq (toString .encrypt) "false" }} --no-encrypt{{ end }}
                 {{- end }}
             - name: OXBOW_SCHEDULES
               value: |

@@ -111,9 +111,10 @@
 
 {{- /* A key that stays behind would make its volumes unavailable. */}}
 {{- $formerly := ternary (list .Release.Namespace) list (ne $keys "") }}
+{{- $hadOwnKeys := false }}
 {{- range dig "spec" "template" "spec" "containers" list (lookup "apps/v1" "DaemonSet" .Release.Namespace "oxbow-node") }}
   {{- range .args }}
-    {{- if eq . "--master-key-secrets" }}{{ $formerly = append $formerly $.Release.Namespace }}{{ end }}
+    {{- if eq . "--master-key-secrets" }}{{ $formerly = append $formerly $.Release.Namespace }}{{ $hadOwnKeys = true }}{{ end }}
     {{- if hasPrefix "--master-key-namespace=" . }}{{ $formerly = append $formerly (trimPrefix "--master-key-namespace=" .) }}{{ end }}
   {{- end }}
 {{- end }}
@@ -130,6 +131,9 @@
       {{- end }}
     {{- end }}
   {{- end }}
+{{- end }}
+{{- if and $keys (not $hadOwnKeys) (not (dig "encryption" "namespace" "" .Values.AsMap)) }}
+  {{- fail (printf "Encryption needs encryption.namespace, an existing namespace for the master keys alone. In %s they would be deleted with Oxbow, and the data lost." .Release.Namespace) }}
 {{- end }}
 
 {{- if hasKey (.Values.storageClass.parameters | default dict) "replicas" }}

@@ -42,9 +42,12 @@ spec:
           {{- $restore := .Values.restore | default dict }}
           {{- $standby := get (.Values.standby | default dict) "fromTarget" }}
           {{- $source := $restore.fromTarget | default $standby }}
-          {{- if $source }}
+          {{- if and $restore.before (not $source) }}{{ fail "restore.before needs restore.fromTarget." }}{{ end }}
+          {{- if or $source $restore.except }}
           args:
+            {{- if $source }}
             - {{ printf "--%s-from=%s" (ternary "standby" "restore" (eq $source $standby)) $source | quote }}
+            {{- end }}
             {{- with $restore.before }}
             {{- $_ := mustToDate "2006-01-02T15:04:05Z07:00" . }}
             - {{ printf "--restore-before=%s" . | quote }}
@@ -52,8 +55,6 @@ spec:
             {{- with $restore.except }}
             - {{ printf "--restore-except=%s" (join "," .) | quote }}
             {{- end }}
-          {{- else if $restore.before }}
-          {{- fail "restore.before needs restore.fromTarget." }}
           {{- end }}
           {{- include "oxbow.confined" (list . "driver") | nindent 10 }}
           volumeMounts:

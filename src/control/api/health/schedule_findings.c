@@ -65,6 +65,8 @@ static void schedule_look(void *ctx, const struct schedule *schedule)
 			memcpy(s->of[i].paused, schedule->name, sizeof(s->of[i].paused));
 			continue;
 		}
+		if (target_writable_check(s->api->backups, schedule->target, &(struct node_why){0}) != 0)
+			continue; /* the schedule is failing, and says why */
 		s->of[i].is_scheduled = true;
 		if (!s->of[i].backup_wall_ns)
 			snprintf(s->first_run, sizeof(s->first_run), "oxbow schedule run %s", schedule->name);
