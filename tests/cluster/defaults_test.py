@@ -129,7 +129,7 @@ def three_replicas_need_two_in_sync_however_the_count_came_about():
             first.cli("replica", "add", name, ({"p0", "p1", "p2"} - set(clusters.members_of(first, name))).pop())
             expect(minimum(name) == 2, f"{name} after a third was added")
         for pool in ("p2", "p1"):
-            first.cli("replica", "remove", "by-hand", pool)
+            first.cli("replica", "remove", "by-hand", pool, "--yes")
             expect(minimum("by-hand") == 1, f"without {pool}")
 
 
