@@ -54,7 +54,7 @@ static const struct {
 	{"volume import debian.qcow2 web --size 20G", NULL},
 	{"volume import https://example.com/nas.img.xz", "Download an image into the volume nas"},
 	{"volume export db db.qcow2", NULL},
-	{"volume promote db-standby", NULL},
+	{"volume promote db-standby --yes", "Accept the loss of the writes since its last backup"},
 	{"volume promote --all", "Take over from a site that is lost"},
 	{"volume demote db", NULL},
 	{"volume allow db " HOST " --generate-secret", "The host's name is in its /etc/nvme/hostnqn"},

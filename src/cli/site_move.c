@@ -411,7 +411,7 @@ static void losses_confirm(const struct cli *cli, const struct js *volumes)
 	if (losses.len_bytes) {
 		const int len = (int)losses.len_bytes - 1;
 		if (cli->values[OPT_YES])
-			show_warning(cli, "%.*s", len, text_get(&losses));
+			show_remark(cli, "%.*s", len, text_get(&losses));
 		else if (!isatty(STDIN_FILENO))
 			fail(EXIT_USAGE, "confirm with --yes", "nothing was promoted. %.*s", len,
 			     text_get(&losses));

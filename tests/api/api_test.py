@@ -811,7 +811,8 @@ def walk_restores(check):
     harness.wait_until(lambda: check.call("GET", "/v1/volumes/spare")["restore"]["state"] == "following", "the standby's first backup")
     check.call("GET", "/v1/volumes/spare/promotion")
     check.call("GET", "/v1/volumes/none/promotion", status=404)
-    check.call("POST", "/v1/volumes/spare/promote")
+    check.call("POST", "/v1/volumes/spare/promote", status=409)
+    check.call("POST", "/v1/volumes/spare/promote", {"accept_loss": True})
     job_wait(standby["id"])
     check.call("POST", "/v1/volumes/none/demote", {}, status=404)
     check.call("POST", "/v1/volumes/spare/demote", {"dry_run": True}, status=204)
@@ -861,6 +862,7 @@ def walk_backups(check, daemon, directory):
     for method, path in (("GET", ""), ("PATCH", ""), ("DELETE", ""), ("POST", "/check"), ("DELETE", "/standby"),
                          ("POST", "/standby/refresh")):
         check.call(method, f"/v1/targets/t{path}", status=404)
+    check.call("GET", "/v1/claim-recovery?claim=shop%2Fdb", status=204)
     source = "/v1/targets/t/claim-source?claim=shop%2Fdb"
     check.call("GET", source, status=404)
     latest = "/v1/targets/t/claim-backup?claim=shop%2Fdb"

@@ -73,7 +73,7 @@ def a_lost_cluster_comes_back_twice_with_its_schedules_and_without_what_was_dele
         expect(b"hourly" not in stored and PASSPHRASE.encode() not in stored, "the target has something in clear text")
 
         new.oxbow("target", "add", "old", *location, "--read-only")
-        refused(new, "oxbow target update old --read-write", *ALL, "--dry-run")
+        refused(new, "oxbow target update old --read-write", *ALL, "--dry-run", status=0)
         new.oxbow("target", "update", "old", "--read-write")
         refused(new, "it was deleted", *ALL, status=2)
         refused(new, "cannot be used with --all", *ALL, "--instant", status=2)
@@ -115,7 +115,7 @@ def volumes_of_a_lost_pool_do_not_count_as_deleted_and_namesakes_both_come_back(
     with site() as node, site() as other:
         disks = []
         for one in (node, other):
-            one.oxbow("target", "add", "t", node.folder, "--no-encrypt")
+            one.oxbow("target", "add", "t", node.folder, "--no-encrypt", "--read-write")
             disks.append(Disk(one, "db", MIB).scatter(3 + len(disks)))
             disks[-1].back_up("one")
         node.oxbow("pool", "export", "p")
@@ -202,12 +202,15 @@ def a_group_comes_back_as_of_one_instant_despite_later_backups_or_each_member_sa
             old.oxbow("backup", "delete", backup, "--yes")
         expect(planned(new, member="backup") == {"a": "by-hand", "b": each}, f"{planned(new, member='backup')}")
         expect(all("different times" in note for note in planned(new, member="note").values()), f"{planned(new, member='note')}")
+        refused(new, "--accept-loss", *ALL, "--yes")
+        expect(not new.api.volumes(), "a mixed group was restored unasked")
+        refused(new, "different times", *ALL, "--yes", "--wait", "--accept-loss", status=0)
 
 
 def a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss():
     with site() as old, site() as new, site() as third:
         for node in (old, new, third):
-            node.oxbow("target", "add", "t", old.folder, "--no-encrypt")
+            node.oxbow("target", "add", "t", old.folder, "--no-encrypt", "--read-write")
         disks = []
         for name in ("db1", "db2"):
             disks.append(Disk(old, "db", MIB).scatter(2 + len(disks)))
@@ -244,7 +247,7 @@ def a_volume_that_was_deleted_without_a_reachable_replica_counts_as_lost():
         expect(not pathlib.Path(node.folder, "names", f"{lost.id}.deleted").exists(), "a later cluster would skip it")
 
 
-def a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup():
+def a_plan_fails_for_a_rehearsals_volume_that_lacks_the_latest_backup():
     with site() as real, site() as spare:
         real.oxbow("target", "add", "t", real.folder, "--no-encrypt")
         db = Disk(real, "db", MIB).scatter(2)
@@ -253,11 +256,61 @@ def a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup():
         spare.oxbow(*ALL, "--yes", "--wait")
         expect(planned(spare, member="note") == {"db": ""}, f"{planned(spare, member='note')}")
         db.scatter(2).back_up("latest")
-        refused(spare, "volume db: it was not restored from backup latest", *ALL, "--yes", status=0)
+        refused(spare, "volume db: it was not restored from backup latest", *ALL, "--yes")
+        refused(spare, "volume db: it was not restored from backup latest", *ALL, "--yes", "--accept-loss", status=0)
         expect(planned(spare, member="backup") == {"db": "rehearsed"}, f"{planned(spare, member='backup')}")
         spare.oxbow("volume", "delete", "db", "--yes")
         spare.oxbow(*ALL, "--yes", "--wait")
         expect(read(spare, "db") == db.content, "the data differs")
+
+
+def a_rehearsal_writes_nothing_to_the_target_until_it_is_taken_over():
+    with site() as real, site() as early, site() as late, site() as reader:
+        def stored():
+            return {path for path in pathlib.Path(real.folder).rglob("*") if path.is_file()}
+        add = ("target", "add", "t", real.folder)
+        early.oxbow(*add, "--no-encrypt")  # while it is empty
+        real.oxbow(*add)
+        db = Disk(real, "db", MIB).scatter(2)
+        real.oxbow("schedule", "create", "nightly", *NEVER, "--backup", "t", "--all-volumes")
+        real.oxbow("schedule", "run", "nightly", "--wait")
+        before = stored()
+        expect(late.oxbow(*add)["awaits_take_over"], "another cluster's target is writable")
+        late.oxbow("target", "update", "t", "--timeout", "30s")
+        reader.oxbow(*add, "--read-only")
+        for spare in (early, late, reader):
+            refused(spare, "restored 1 volume and 1 schedule", *ALL, "--yes", "--wait", status=0)
+            for words in (("schedule", "run", "nightly", "--wait"), ("backup", "create", "db", "--wait")):
+                refused(spare, "oxbow target update t --read-write", *words)
+            expect("unprotected" in refused(spare, "oxbow target update t --read-write", "status", "--check"), "db counts as protected")
+        expect(stored() == before, "a rehearsal has written to the target")
+
+        late.oxbow("target", "update", "t", "--read-write")
+        late.oxbow("schedule", "run", "nightly", "--wait")
+        wait_until(lambda: late.oxbow("status", "--check", check=False).returncode == 0, "a good status", 60, 0.3)
+        expect(read(late, "db") == db.content, "the data differs")
+
+
+def a_cluster_knows_its_own_target_by_its_volumes_or_by_its_data_directory():
+    with site() as node:
+        add = ("target", "add", "t", node.folder, "--no-encrypt")
+        roster = pathlib.Path(node.data_dir, "backup-roster.json")
+        repository = node.oxbow(*add)["repository"]
+        disk = Disk(node, "db", MIB).scatter(2)
+        disk.back_up("one")
+        wait_until(lambda: repository in roster.read_text(), "the node's copy")
+        for lost in ("metastore", "roster", "volume"):
+            if lost == "volume":
+                disk.back_up("two")
+                node.oxbow("volume", "delete", "db", "--yes", "--purge")
+                wait_until(lambda: repository in roster.read_text(), "the node's copy")
+            node.stop()
+            for path in pathlib.Path(node.data_dir).glob("meta*"):
+                path.unlink()
+            if lost == "roster":
+                roster.unlink()
+            node.start()
+            expect(not node.oxbow(*add)["is_read_only"], f"without its {lost}, it takes its target for another's")
 
 
 def status_fails_until_what_the_metastore_had_is_back_or_given_up():
@@ -372,7 +425,9 @@ TESTS = (
     a_group_comes_back_as_of_one_instant_despite_later_backups_or_each_member_says_so,
     a_namesake_keeps_its_new_name_and_its_newest_data_after_a_second_loss,
     a_volume_that_was_deleted_without_a_reachable_replica_counts_as_lost,
-    a_plan_warns_of_a_rehearsals_volume_that_lacks_the_latest_backup,
+    a_plan_fails_for_a_rehearsals_volume_that_lacks_the_latest_backup,
+    a_rehearsal_writes_nothing_to_the_target_until_it_is_taken_over,
+    a_cluster_knows_its_own_target_by_its_volumes_or_by_its_data_directory,
     status_fails_until_what_the_metastore_had_is_back_or_given_up,
     one_command_salvages_what_two_lost_nodes_leave,
     a_group_is_backed_up_and_restored_as_of_one_instant,

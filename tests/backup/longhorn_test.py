@@ -248,7 +248,7 @@ def a_volume_moves_by_restore_instant_restore_and_standby():
             s3.delete(bucket, str(volume.cfg_path(name).relative_to(node.folder)))
             volume.cfg_path(name).unlink()
         upload_in_order(s3, node.folder, bucket)
-        said = node.text("volume", "promote", "standby")
+        said = node.text("volume", "promote", "standby", "--yes")
         expect("backup-3" in said, said)
         expect_content(node, "standby", last)
         written = {str(path.relative_to(node.folder)) for path in pathlib.Path(node.folder).rglob("*") if path.is_file()}
@@ -269,7 +269,7 @@ def a_promoted_standby_is_mounted_through_a_static_persistent_volume():
         volume.backup("backup-1")
         it.daemon.oxbow("target", "add", "longhorn", "file://" + root, "--read-only")
         it.daemon.oxbow("backup", "restore", "shop/data", "data", "--standby", "--replicas", "1", "--wait")
-        it.daemon.oxbow("volume", "promote", "data")
+        it.daemon.oxbow("volume", "promote", "data", "--yes")
 
         pod = csi_test.Pod(it, types.SimpleNamespace(volume_id=it.daemon.api.volume("data")["id"]), csi_test.FILES)
         pod.begin()

@@ -42,10 +42,10 @@ def expect_refusal(words, reference, url, *flags):
 
 
 @contextlib.contextmanager
-def served(reference, url, *flags, listen="127.0.0.1:0"):
+def served(reference, url, *flags):
     """The server's process, with its `uri`. It must end cleanly on SIGTERM; `said` is then its standard error."""
     with subprocess.Popen(
-        command("serve", reference, "--from", url, "--listen", listen, *flags),
+        command("serve", reference, "--from", url, *flags),
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

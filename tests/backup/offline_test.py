@@ -135,7 +135,8 @@ def real_clients_read_a_served_backup_and_cannot_write():
     with scratch_dir() as root:
         volume, disk = small_volume(root)
         pathlib.Path(root, "wanted").write_bytes(disk)
-        with served("vol@b1", root, listen=root + "/nbd.sock") as server:
+        with served("vol@b1", root, "--listen", root + "/nbd.sock") as server:
+            expect(os.stat(root + "/nbd.sock").st_mode & 0o777 == 0o600, "other users can open the socket")
             subprocess.run(["qemu-img", "convert", "-f", "raw", "-O", "qcow2", server.uri, root + "/disk.qcow2"], check=True)
             subprocess.run(["qemu-img", "compare", "-q", root + "/disk.qcow2", root + "/wanted"], check=True)
             extents = json.loads(subprocess.run(["nbdinfo", "--map", "--json", server.uri], capture_output=True, check=True).stdout)
@@ -146,8 +147,15 @@ def real_clients_read_a_served_backup_and_cannot_write():
             )
         expect(not os.path.exists(root + "/nbd.sock"), "the socket was left")
 
-        volume.block_path(4 * MIB).unlink()
         with served("vol", root) as server:
+            socket = pathlib.Path(server.uri.partition("socket=")[2])
+            expect([path.stat().st_mode & 0o777 for path in (socket, socket.parent)] == [0o600, 0o700], "other users can open the socket")
+        expect(not socket.parent.exists(), "its folder was left")
+        tcp = ("--listen", "127.0.0.1:0")
+        expect("--nbd-insecure" in backup("serve", "vol", "--from", root, *tcp, status=2).stderr, "TCP needs no word")
+
+        volume.block_path(4 * MIB).unlink()
+        with served("vol", root, *tcp, "--nbd-insecure") as server:
             client = nbd.NBD()
             client.set_strict_mode(0)
             client.connect_uri(server.uri)

@@ -184,8 +184,10 @@ def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
         disk.back_up("one")
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
         shutil.copytree(f"{node.folder}/volumes", node.folder + ".old")
-        for wanted, status, command in (("has vanished", 0, ("volume", "promote", "spare")),
-                                        ("has vanished", 0, ("backup", "restore", "db", "older", "--wait")),
+        for wanted, status, command in (("has vanished", 0, ("volume", "promote", "spare", "--yes")),
+                                        ("has vanished", 1, ("backup", "restore", "db", "older", "--wait")),
+                                        ("has vanished", 1, ("backup", "restore", "db", "older", "--at", "latest")),
+                                        ("has vanished", 1, ("backup", "serve", "db")),
                                         ("no backup named two", 1, ("backup", "restore", "db@two", "none"))):
             disk.scatter(2).back_up("two")
             node.text("status", "--check")
@@ -198,23 +200,26 @@ def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
 def another_cluster_is_warned_when_the_record_of_the_last_backup_is_damaged():
     with site() as source, site() as node:
         for each in (source, node):
-            each.oxbow("target", "add", "t", source.folder, "--no-encrypt")
+            each.oxbow("target", "add", "t", source.folder, "--no-encrypt", "--read-write")
         disk = Disk(source, size_bytes=MIB).fill()
         disk.back_up("one")
         disk.scatter(2).back_up("two")
         source.kill()
         min(pathlib.Path(source.folder).glob("volumes/*/log/[0-9]*")).write_bytes(b"")
         warning = "newest record of volume db is damaged"
-        for command in (("restore", "db", "older", "--wait"), ("restore", "db", "--into", "older", "--yes", "--wait"),
-                        ("export", "db", node.folder, "--from", source.folder), ("restore", "db", "spare", "--standby", "--wait"),
-                        ("list", "db"), ("list", "--from", source.folder)):
+        Disk(node, "older", MIB)
+        for command in (("restore", "db", "new"), ("restore", "db", "--into", "older", "--yes"), ("serve", "db"),
+                        ("export", "db", node.folder, "--from", source.folder), ("serve", "db", "--from", source.folder)):
+            expect("name db@one" in refused(node, warning, "backup", *command), "the way out is not named")
+        for command in (("restore", "db", "spare", "--standby", "--wait"), ("list", "db"), ("list", "--from", source.folder)):
             refused(node, warning, "backup", *command, status=0)
         wait_until(lambda: warning in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
-        expect("it has backup one" in refused(node, warning, "volume", "promote", "spare", status=0), "the promotion")
+        expect("it has backup one" in refused(node, warning, "volume", "promote", "spare", "--yes", status=0), "the promotion")
         expect(warning not in node.text("backup", "restore", "db@one", "named", "--wait"), "a named backup is not in doubt")
         said = refused(node, "its last change is lost", "backup", "verify", "db", status=0)
         expect("no damage" not in said and "no damage" in node.text("backup", "verify", "db"), said)
-        for command in (("restore", "db", "repaired", "--wait"), ("list", "db"), ("list", "--from", source.folder)):
+        refused(node, "or was before a repair", "backup", "restore", "db", "repaired")
+        for command in (("list", "db"), ("list", "--from", source.folder)):
             refused(node, "or was before a repair", "backup", *command, status=0)
 
 
@@ -326,7 +331,7 @@ def a_standby_fetches_its_damaged_blocks_again():
             wait_until(lambda c=count: len(node.api.events("standby.repaired")) == 2 * c, "the repairs", 90, 0.2)
             wait_until(lambda: all(node.api.volume(name)["health"] == "healthy" for name in standbys), "healthy standbys", 90, 0.2)
         for name in standbys:
-            expect("damaged" not in node.text("volume", "promote", name), "the promotion warns")
+            expect("damaged" not in node.text("volume", "promote", name, "--yes"), "the promotion warns")
             expect(node.nbd_client(name).pread(MIB, 0) == disk.content, f"{name} differs")
 
 
@@ -343,7 +348,7 @@ def a_standby_at_a_restore_point_fetches_its_damaged_blocks_again():
             rot_in_pool(node, disk.content[offset:][:64])
         wait_until(lambda: node.oxbow("volume", "scrub", "copy", check=False).returncode == 0, "a scrub")
         wait_until(lambda: node.api.events("standby.repaired"), "the repair", 90, 0.2)
-        expect("damaged" not in node.text("volume", "promote", "copy"), "the promotion warns")
+        expect("damaged" not in node.text("volume", "promote", "copy", "--yes"), "the promotion warns")
         expect(node.nbd_client("copy").pread(MIB, 0) == disk.content, "it differs")
 
 
@@ -384,7 +389,7 @@ def a_standby_counts_as_unprotected_only_once_it_is_promoted():
             node.oxbow("backup", "restore", "db", name, "--standby", "--wait", *more)
         expect(unprotected() == (1, 0), f"with two standbys: {unprotected()}")
         for name in standbys:
-            node.oxbow("volume", "promote", name)
+            node.oxbow("volume", "promote", name, "--yes")
         expect(unprotected() == (3, 2), f"after their promotion: {unprotected()}")
 
 
@@ -400,7 +405,7 @@ def a_damaged_standby_is_promoted_with_a_warning():
         wait_until(lambda: node.oxbow("volume", "scrub", "spare", check=False).returncode == 0, "a scrub")
         wait_until(lambda: node.api.volume("spare")["scrub"]["unreadable_bytes"], "the scrub's result")
         refused(node, "--standby", "volume", "why", "spare", status=0)
-        refused(node, "spare has damaged blocks", "volume", "promote", "spare", status=0)
+        refused(node, "spare has damaged blocks", "volume", "promote", "spare", "--yes", status=0)
 
 
 def a_schedule_says_that_its_backup_was_deleted():

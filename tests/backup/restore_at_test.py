@@ -84,7 +84,14 @@ def times_are_local_and_everything_that_is_shown_can_be_typed():
         refused(node, "not a known time zone", "backup", "show", "db", "--at", "1h", "--time-zone", "Europe/Berln", status=2)
         refused(node, "--instant cannot be used with --at", "backup", "restore", "db", "x", "--at", "latest", "--instant", status=2)
         refused(node, "at least as large", "backup", "restore", "db", "x", "--at", "latest", "--size", "4M")
-        expect("has later restore points" in node.text("backup", "restore", "db", "plain", "--wait"), "later points are not named")
+        node.cli("backup", "restore", "db", "newest", "--wait")
+        expect_content(node, "newest", grown)
+        expect(exported(node, "db", url) == disk.digest(), "an export without a time lacks the points")
+        first = node.oxbow("backup", "list", "db")["backups"][0]["reference"]
+        for words in (("restore", "db", "x", "--instant"), ("restore", "db", "x", "--skip-damaged"), ("serve", "db"),
+                      ("serve", "db", "--from", url)):
+            refused(node, f"name {first}", "backup", *words)
+        node.cli("backup", "restore", first, "plain", "--wait")
         expect_content(node, "plain", backed_up)
         node.cli("backup", "restore", "db", "--into", "plain", "--at", "latest", "--yes", "--wait")
         expect_content(node, "plain", grown)
@@ -215,11 +222,11 @@ def all_volumes_are_restored_to_one_time():
             return {step["name"]: step for step in json.loads(other.cli("-o", "json", "backup", "restore", "--all", "--dry-run", *more,
                                                                         status=None).stdout)["volumes"]}
 
-        expect("add --at latest" in other.text("backup", "restore", "--all", "--dry-run", status=None), "later points are not named")
-        early, latest = plan("--at", "2d"), plan("--at", "latest")
+        early, latest = plan("--at", "2d"), plan()
+        expect(plan("--at", moment)["plain"]["action"] == "blocked", "an older backup passes for that time")
         expect(all(step["action"] == "blocked" for step in early.values()) and "only to a time from" in early["db"]["note"], early)
         expect(latest["db"]["point"] > moment and latest["plain"]["backup"] == "after", latest)
-        said = other.text("backup", "restore", "--all", "--at", moment, "--yes", "--wait", status=None)
+        said = other.text("backup", "restore", "--all", "--at", moment, "--yes", "--wait", "--accept-loss")
         expect("RESTORE POINT" in said and "volume plain: it has no restore points" in said, said)
         for name, content in wanted.items():
             expect_content(other, name, content)

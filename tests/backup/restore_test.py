@@ -459,7 +459,7 @@ def a_restored_volume_takes_its_originals_place_in_schedules_and_a_rehearsal_doe
         node.oxbow("volume", "rename", "db", "broken")
         expect("warning" not in (said := restore("db")) and covered("named") == ["broken", "db"], said)
         node.oxbow("volume", "delete", "broken", "--yes")
-        expect("warning" not in (said := node.text("volume", "promote", "spare")), said)
+        expect("warning" not in (said := node.text("volume", "promote", "spare", "--yes")), said)
         expect(covered("named") == ["db", "spare"] and covered("labelled") == ["db", "rehearsal", "spare"], "the promoted standby")
         node.oxbow("schedule", "run", "named", "--wait")
         expect(len({b["volume_id"] for b in node.oxbow("backup", "list")["backups"]}) == 3, "they were not backed up")
@@ -510,7 +510,7 @@ def a_standby_in_another_cluster_follows_each_backup_and_is_promoted_with_a_fina
         job_end(node, job)
         node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1h", "--wait")
         disk.scatter(3).back_up("last")
-        said = node.text("volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare", "--yes")
         expect("it has backup last" in said and "warning" not in said, said)
         expect_content(node, "spare", disk.content)
         expect(node.api.snapshots("spare") == [] and restore_of(node, "spare") is None, "it is not an ordinary volume")
@@ -521,7 +521,7 @@ def without_its_target_a_standby_is_promoted_to_the_last_complete_backup():
         one = bytes(disk.content)
         node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
         job = node.oxbow("backup", "restore", "db", "spare", "--standby", "--interval", "1", "--limit", "64K")["id"]
-        refused(node, "has not applied its first backup", "volume", "promote", "spare")
+        refused(node, "has not applied its first backup", "volume", "promote", "spare", "--yes")
         unthrottle(node, job)
         wait_applied(node, "spare", "one")
         node.api.call("PATCH", f"/v1/jobs/{job}", {"limit_bytes_per_s": 256 * KIB})
@@ -532,7 +532,7 @@ def without_its_target_a_standby_is_promoted_to_the_last_complete_backup():
         node.kill()
         os.rename(source.folder, source.folder + ".away")
         node.start()
-        said = node.text("volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare", "--yes")
         expect("it has backup one" in said and "a newer backup may exist" in said, said)
         expect_content(node, "spare", one)
 
@@ -573,7 +573,7 @@ def a_standby_follows_the_newest_data_through_a_rename_and_says_when_it_does_not
         disk.fill().back_up("four")
         for pack in set(packs(source.folder)) - before:
             pack.unlink()
-        said = node.text("volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare", "--yes")
         expect(re.search(r"it has backup three, made at .*, so its data is \d+ s old", said) and "app@four is damaged" in said, said)
         expect("its source was renamed from db to app" in said, said)
         expect_content(node, "spare", three)
@@ -603,7 +603,7 @@ def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake(
         source.oxbow("backup", "create", "db", "three", "--wait")
         wait_until(lambda: "standby spare cannot follow" in node.oxbow("status", check=False).stdout, "the standby in the status", 60, 0.1)
         refused(node, f"oxbow backup restore {successor} NAME --standby", "status", "--check")
-        said = node.text("volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare", "--yes")
         expect("it has backup two" in said and "its source was replaced" in said and "renamed" not in said, said)
 
 
@@ -657,7 +657,7 @@ def a_standby_that_has_lost_its_job_still_catches_up_when_it_is_promoted():
         node.oxbow("target", "add", "another", node.folder, "--no-encrypt")
         refused(node, "standby spare has stopped following", "status", "--check")
         disk.scatter(3).back_up("two")
-        said = node.text("volume", "promote", "spare")
+        said = node.text("volume", "promote", "spare", "--yes")
         expect("it has backup two" in said and "warning" not in said, said)
         expect_content(node, "spare", disk.content)
 
@@ -680,7 +680,7 @@ def a_standby_follows_a_longhorn_target():
         wanted = source.backup("backup-3")
         source.write(0, b"never finished")
         source.backup("backup-4", is_finished=False)
-        node.oxbow("volume", "promote", "spare")
+        node.oxbow("volume", "promote", "spare", "--yes")
         expect_content(node, "spare", wanted)
 
 
@@ -707,7 +707,7 @@ def longhorns_own_backups_are_restored_and_followed():
         wait_applied(node, "spare", series[1]["backup"])
         files[1].unlink()
         shutil.move(folder / files[2].name, files[2])
-        node.oxbow("volume", "promote", "spare")
+        node.oxbow("volume", "promote", "spare", "--yes")
         expect(hashlib.sha256(content_of(node, "spare")).hexdigest() == series[2]["sha256"], "the standby is wrong")
     return None
 

@@ -135,16 +135,41 @@ def keep_chunks(pack, offsets):
     return spoilt
 
 
-def a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_over():
+def a_standby_with_its_own_id_is_promoted_only_if_its_loss_is_accepted_and_takes_nothing_over():
     with sites() as (a, b):
         db = Disk(a, "db", MIB).fill()
         db.back_up("first")
         b.oxbow("backup", "restore", "db", "db", "--standby", "--wait")
-        says(b, "volume db promoted: it has backup first", "volume", "promote", "db")
+        refused(b, "will be lost", "volume", "promote", "db", status=2)
+        says(b, "volume db promoted: it has backup first", "volume", "promote", "db", "--yes")
         says(b, "db is no standby, and stays as it is", "volume", "promote", "db")
         db.back_up("second")
         refused(a, "is not a standby", "volume", "promote", "db")
         refused(a, "give either", "volume", "promote", status=2)
+
+
+def the_api_promotes_only_what_was_handed_over_unless_the_loss_is_accepted():
+    with sites() as (a, b):
+        def refusal(node, body=None):
+            return harness.refusal(node.api.call, "POST", "/v1/volumes/db/promote", body).body.get("reason")
+        db = Disk(a, "db", MIB).fill()
+        db.back_up("first")
+        pair(db, b)
+        expect(refusal(b) == "LossNotAccepted", "the first site's later writes are given up")
+        db.scatter(1)
+        a.oxbow("volume", "demote", "db")
+        expect(refusal(b, {"at": "first"}) == "LossNotAccepted", "an older backup is taken")
+        os.rename(a.folder, a.folder + ".away")
+        expect(refusal(b) == "LossNotAccepted", "it is promoted without the target")
+        os.rename(a.folder + ".away", a.folder)
+        for _ in range(2):
+            expect(job_end(b, b.api.call("POST", "/v1/volumes/db/promote")["id"])["result"]["nothing_lost"], "something was lost")
+        expect_content(b, "db", db.digest())
+        expect(not b.oxbow("target", "show", "t")["is_read_only"], "the promotion has not taken the target over")
+
+        following(a, "db")
+        job_end(a, a.api.call("POST", "/v1/volumes/db/promote", {"accept_loss": True})["id"])
+        expect(refusal(b) == "LossNotAccepted", "it is taken back unasked")
 
 
 def a_member_of_a_group_is_refused_a_backup_that_the_others_lack_unless_it_goes_alone():
@@ -158,6 +183,8 @@ def a_member_of_a_group_is_refused_a_backup_that_the_others_lack_unless_it_goes_
         refused(b, "--alone", "volume", "promote", "db", "--yes")
         refused(b, "no such run", "volume", "promote", "db", "--at", "by-hand", "--yes")
         refused(b, "cannot promote db", "volume", "promote", "--all", "--yes")
+        following(b, "wal")
+        says(b, "cannot promote db", "volume", "promote", "--all", "--yes", "--allow-partial")
         expect_content(b, "wal", wal.digest())
         says(b, "it has backup by-hand", "volume", "promote", "db", "--alone", "--yes")
         expect_content(b, "db", db.digest())
@@ -198,6 +225,7 @@ def a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups():
         db.back_up("first")
         for _ in range(2):
             b.oxbow("backup", "restore", "--all", "--keep-id", "--yes", "--wait")
+        b.oxbow("target", "update", "t", "--read-write")
         db.node = b
         expect(db.scatter(1).back_up("second")["sent_bytes"] < 128 * KIB, "the volume was sent again")
         refused(a, "taken over by cluster b", "backup", "create", "db", "late", "--wait")
@@ -217,7 +245,7 @@ def backups_by_hand_still_move_a_group_as_in_0_4_0():
             disk.scatter(1).back_up(f"last-{disk.name}")
         refused(b, "made by hand", "volume", "promote", "--all", "--yes")
         for disk in disks:
-            says(b, "made by hand after its group's last run", "volume", "promote", disk.name)
+            says(b, "made by hand after its group's last run", "volume", "promote", disk.name, "--yes")
             expect_content(b, disk.name, disk.digest())
 
 
@@ -375,7 +403,7 @@ def no_volume_is_demoted_if_one_cannot_be_and_none_is_left_behind_unnoticed():
         says(a, "2 volumes handed over", "volume", "demote", "--all")
         for _ in range(2):
             refused(b, "cannot promote wal: it was handed over, but has no standby here", "volume", "promote", "--all")
-        expect_content(b, "db", db.digest())
+        following(b, "db")
         b.oxbow("backup", "restore", "--all", "--standby", "--target", "t", "--yes")
         says(b, "nothing was lost", "volume", "promote", "--all")
         expect_content(b, "wal", wal.digest())
@@ -400,8 +428,9 @@ def a_volume_that_is_newer_than_the_chosen_time_binds_nobody():
             for disk in disks:
                 pair(disk, b)
             refused(b, "no complete backup", "volume", "promote", "--all", "--at", "2020-01-01 00:00", "--yes")
-            said = b.cli("volume", "promote", *chosen, "--at", at, "--yes").stderr
-            expect(chosen != ("--all",) or ("new is left out" in said and "solo is left out" in said), said)
+            refused(b, "nothing was promoted", "volume", "promote", "--all", "--at", at, "--yes")
+            said = b.cli("volume", "promote", *chosen, "--at", at, "--yes", "--allow-partial").stderr
+            expect(chosen != ("--all",) or ("cannot promote new" in said and "cannot promote solo" in said), said)
             for name, digest in first.items():
                 expect_content(b, name, digest)
             following(b, "new")
@@ -458,7 +487,8 @@ def forty_idle_volumes_move_within_a_minute(is_group=False):
 TESTS = (
     a_planned_move_is_two_commands_each_way_and_sends_nothing_again,
     a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it,
-    a_standby_with_its_own_id_is_promoted_without_a_question_and_takes_nothing_over,
+    a_standby_with_its_own_id_is_promoted_only_if_its_loss_is_accepted_and_takes_nothing_over,
+    the_api_promotes_only_what_was_handed_over_unless_the_loss_is_accepted,
     a_member_of_a_group_is_refused_a_backup_that_the_others_lack_unless_it_goes_alone,
     a_standby_that_was_stopped_and_resumed_still_takes_the_volume_over,
     a_cancelled_demotion_leaves_the_volume_in_use,

@@ -126,7 +126,7 @@ bool standby_promote(uint32_t version)
 {
 	char id[UUID_TEXT_LEN + 1];
 	story.allowed = 1u << version;
-	must("POST", VOLUME "/promote", "%s", "");
+	must("POST", VOLUME "/promote", "{\"accept_loss\":true}");
 	job_await_done(JOB);
 	const struct js *result = js_get(scenario.json, "result");
 	snprintf(id, sizeof(id), BACKUP, version % VERSIONS);

@@ -129,7 +129,7 @@ def snapshot_a_group(world, rng):
 def promote_a_standby(world, rng):
     volume = rng.choice([volume for volume in world.volumes if volume.has_standby])
     standby = f"{volume.name}-standby"
-    world.oxbow("volume", "promote", standby, on=world.far)
+    world.oxbow("volume", "promote", standby, "--yes", on=world.far)
     world.image_check(volume, standby, on=world.far)
     world.volume_delete(standby, on=world.far)
     world.standby_create(volume)

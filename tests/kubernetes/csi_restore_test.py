@@ -7,6 +7,7 @@ Needs python3-grpcio and python3-protobuf.
 """
 import concurrent.futures
 import contextlib
+import datetime
 import os
 import pathlib
 import shutil
@@ -89,7 +90,7 @@ def cluster(folder, *options):
     with lone_driver() as (node, driver):
         it = Cluster(node, driver)
         if folder:
-            node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
+            node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt", "--read-write")
         if options:
             it.driver_restart(*options)
         yield it
@@ -192,6 +193,44 @@ def a_claim_that_came_from_a_deleted_volume_survives_a_lost_cluster_before_its_f
             for claim in ("a/restored", "a/cloned", "a/in-place"):
                 it.back_up(claim, "own")
             deletions_wait(folder, 4)
+
+
+def a_claim_gets_its_last_restore_point_and_a_group_the_last_that_all_have():
+    claims = ("shop/journal", "shop/tables", "shop/solo")
+    with harness.scratch_dir() as folder:
+        with cluster(folder) as it:
+            def points(claim):
+                return sorted(pathlib.Path(folder, "volumes", ids[claim]).glob("points/*/[0-9]*"))
+
+            def ends():
+                windows = [it.node.oxbow("backup", "list", claim)["windows"] for claim in claims]
+                return [datetime.datetime.fromisoformat(w[-1]["last"]).timestamp() if w else 0 for w in windows]
+
+            def write(number):
+                for claim in claims:
+                    it.node.qemu_io(it.volumes[claim], f"write -P {number} 0 4k")
+                written = time.time()
+                it.node.qemu_io(it.volumes["shop/solo"], "write -P 9 4k 4k")  # so that a point follows
+                wait_until(lambda: min(ends()) > written, "restore points", 90, 0.3)
+
+            for claim in claims:
+                it.claim(claim)
+            ids = {claim: it.id_of(claim) for claim in claims}
+            create = ("schedule", "create", "--cron", "0 2 1 1 *", "--backup", "t")
+            it.node.oxbow(*create, "group", "--group", "--every", "30s", *(f"--volume={ids[claim]}" for claim in claims[:2]))
+            it.node.oxbow(*create, "solo", "--every", "5s", f"--volume={ids['shop/solo']}")
+            wait_until(lambda: all(ends()), "the first backups", 60, 0.3)
+            write(1)
+            before, kept = next_second(), points("shop/tables")
+            it.node.api.volume_grow(ids["shop/solo"], 4 * MIB)
+            write(2)
+        for point in set(points("shop/tables")) - set(kept):
+            point.unlink()
+        with cluster(folder, ON) as it:
+            expect([it.claim(claim, instant_restore="true")[0] for claim in claims] == [1, 1, 2], "not the newest data of one instant")
+            expect(it.node.api.volume(it.id_of("shop/solo"))["size_bytes"] == 4 * MIB, "not the size at the point")
+        with cluster(folder, ON, f"--restore-before={before}") as it:
+            expect(it.claim("shop/solo")[0] == 1, "not the last point before that time")
 
 
 def the_claims_of_a_group_come_from_one_run_or_wait():
@@ -574,6 +613,7 @@ TESTS = (
     a_claim_comes_back_after_two_lost_clusters_unless_it_was_deleted,
     a_deletion_counts_only_once_the_restored_claim_was_attached_or_written,
     a_claim_that_came_from_a_deleted_volume_survives_a_lost_cluster_before_its_first_backup,
+    a_claim_gets_its_last_restore_point_and_a_group_the_last_that_all_have,
     the_claims_of_a_group_come_from_one_run_or_wait,
     claims_that_other_programs_make_up_wait_for_no_target_and_give_up_no_backup,
     a_claim_waits_for_a_volume_that_has_survived_the_metastore,

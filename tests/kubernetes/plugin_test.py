@@ -484,7 +484,7 @@ def claims_are_restored_to_a_time(world):
         world.daemon.cli("schedule", "delete", group.name, "--yes")
         world.zone = "Asia/Kolkata"
         group.refuses(" IST, only to a time from", "restore", *group.titles, "--at", "yesterday 0:30")
-        expect_in(world.plugin("restore", *group.titles, "--dry-run"), "add --at latest")
+        expect_in(world.plugin("restore", *group.titles, "--dry-run"), " IST: backup ")
         expect_in(group.gives([2, 2], "restore", *group.titles, "--at", second.strftime("%Y-%m-%d %H:%M:%S.%f")), " IST: backup ")
         world.zone = "UTC"
 

@@ -134,13 +134,13 @@ def a_claim_gets_its_own_volume_unless_a_persistent_volume_names_it():
         it.create("bank/db")
         expect(it.bound("bank/db") not in (db, kept), "data has crossed namespaces")
 
-        it.driver_restart(ON)  # there is no such target, and none is needed
         it.create("shop/kept")
         it.event_wait("shop/kept", "waits for its previous volume")
-        it.create("bank/kept")
         it.create("shop/db", "4Mi")
         expect(it.bound("shop/db") == db and it.node.api.volume(db)["size_bytes"] == 4 * MIB, "not its own volume, at its new size")
         it.delete("shop/db", "Delete")  # as Helm does after its timeout
+        it.driver_restart(ON)  # there is no such target, and none is needed
+        it.create("bank/kept")
         it.create("shop/db", "1Mi")
         expect(it.bound("shop/db") == db, "the volume was lost with a claim that no pod had used")
         expect([it.claim(claim)["status"]["phase"] for claim in ("shop/kept", "bank/kept")] == ["Pending"] * 2, "a volume that is not free")
@@ -169,6 +169,7 @@ def an_empty_claim_hears_where_its_data_is_and_the_plugin_brings_it_back():
         it.delete("shop/trash", "Delete")
         for claim in ("shop/bound", "shop/later", "shop/former"):
             it.forget(claim)
+        it.driver_restart("--restore-except=shop/bound,shop/former")
         for claim in ("shop/new", "shop/backup", "shop/trash", "shop/bound", "shop/former"):
             it.create(claim)
         empty = it.bound("shop/bound")
@@ -180,6 +181,7 @@ def an_empty_claim_hears_where_its_data_is_and_the_plugin_brings_it_back():
         expect("started empty" not in it.events("shop/new"), it.events("shop/new"))
         it.bound("shop/former")
         it.delete("shop/former", "Delete")
+        it.driver_restart()
 
         expect("nothing to reclaim" in it.plugin("-n", "bank"), "it works in another namespace")
         expect("no volume" in it.plugin("bank/later", "--volume", old["shop/later"], status=1), "data can cross namespaces")

@@ -348,7 +348,7 @@ def a_standby_follows_again_once_a_backup_from_the_future_is_deleted():
         clock_set(daemon, 0)
         daemon.cli("backup", "delete", "db@b", "--yes")
         back_up("c")
-        daemon.cli("volume", "promote", "spare")
+        daemon.cli("volume", "promote", "spare", "--yes")
         daemon.qemu_io("spare", f"read -P {ord('c')} 0 64k")
 
 

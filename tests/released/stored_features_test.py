@@ -214,7 +214,7 @@ try:
         oxbow("backup", "restore", name, name.replace("@", "-"), "--target", manifest["backups"][name][0], "--wait")
         check_record(f"volume show {name.replace('@', '-')}", settings)
 
-    oxbow("volume", "promote", "follower")
+    oxbow("volume", "promote", "follower", "--yes")
     check_export("follower", manifest["backups"]["plain@three"][1])
     oxbow("backup", "create", "secret", "four", "--target", "sealed", "--wait")
     for place in ("sealed", "open"):

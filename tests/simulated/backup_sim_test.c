@@ -754,7 +754,7 @@ static void scattered_plot(void)
 	backup_make("");
 	AWAIT(shows("/v1/volumes/r", "\"backup\":\"b3\""));
 	EXPECT(data_reads == 2);
-	must("POST", "/v1/volumes/r/promote", "{}");
+	must("POST", "/v1/volumes/r/promote", "{\"accept_loss\":true}");
 	EXPECT(export_holds("r", &story.now));
 }
 

@@ -244,7 +244,8 @@ WATCHED(a_volume_that_another_cluster_has_taken_over_is_told_within_a_minute_of_
 	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
 		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
 	machine_kill(A, 0);
-	AWAIT(call(&w.other, "POST", VOLUME "/promote", "%s", "") == 200 && *replied("ended"));
+	AWAIT(call(&w.other, "POST", VOLUME "/promote", "{\"accept_loss\":true}") == 200 &&
+	      *replied("ended"));
 	machine_start(A);
 	const uint64_t started_ns = sim_now_ns(w.sim);
 	AWAIT(shows("/v1/health/cluster", "was taken over by cluster other"));
@@ -270,7 +271,8 @@ WATCHED(a_hand_over_that_the_other_cluster_has_passed_over_is_told, ALONE)
 	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
 		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
 	AWAIT(call(A, "POST", VOLUME "/demote", "%s", "") == 200 && *replied("ended"));
-	AWAIT(call(&w.other, "POST", VOLUME "/promote", "{\"at\":\"one\"}") == 200 && *replied("ended"));
+	AWAIT(call(&w.other, "POST", VOLUME "/promote", "{\"at\":\"one\",\"accept_loss\":true}") == 200 &&
+	      *replied("ended"));
 	AWAIT(shows("/v1/health/cluster", "v@diverged-"));
 	char path[64];
 	snprintf(path, sizeof(path), "/v1/snapshots/%.26s", strstr(scenario.reply, "v@diverged-"));

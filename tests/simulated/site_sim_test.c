@@ -6,6 +6,8 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#define LOSSY	    "\"accept_loss\":true"
+#define FORCED	    "{" LOSSY "}"
 #define BLOCKS	    256u
 #define ROUND_TRIPS 10u
 #define STEPS_MAX   60u /* more than a command takes */
@@ -189,7 +191,7 @@ static void forced_move(struct machine *from, struct machine *to)
 	EXPECT(backup_succeeds(from));
 	const struct content backed_up = story.written;
 	blocks_change(from);
-	command_run(to, VOLUME "/promote", "");
+	command_run(to, VOLUME "/promote", FORCED);
 	EXPECT(!js_true(result("nothing_lost")));
 	EXPECT(holds(to, "v", &backed_up));
 	AWAIT(!reports(to, "does not know yet"));
@@ -296,14 +298,14 @@ static void mistake_plot(void)
 	const struct content first = story.written;
 	blocks_change(HOME);
 	EXPECT(backup_succeeds(HOME));
-	EXPECT(ask(AWAY, "POST", VOLUME "/promote", "{\"at\":\"none\"}") == 404);
-	command_run(AWAY, VOLUME "/promote", "{\"at\":\"b2\"}");
+	EXPECT(ask(AWAY, "POST", VOLUME "/promote", "{" LOSSY ",\"at\":\"none\"}") == 404);
+	command_run(AWAY, VOLUME "/promote", "{" LOSSY ",\"at\":\"b2\"}");
 	EXPECT(holds(AWAY, "v", &first));
 
 	blocks_change(HOME);
 	EXPECT(!backup_succeeds(HOME));
-	command_run(HOME, VOLUME "/promote", "");
-	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", FORCED);
+	command_run(HOME, VOLUME "/promote", FORCED);
 	EXPECT(!reports(HOME, "VolumeTakenOver") && backup_succeeds(HOME) && !reports(HOME, "BackupForeign"));
 	EXPECT(!backup_succeeds(AWAY) && reports(AWAY, "VolumeTakenOver"));
 	command_run(AWAY, VOLUME "/demote", "");
@@ -329,12 +331,12 @@ static void unaware_plot(void)
 		planned_move(HOME, AWAY);
 		planned_move(AWAY, HOME);
 	}
-	command_run(AWAY, VOLUME "/promote", "");
+	command_run(AWAY, VOLUME "/promote", FORCED);
 	blocks_change(HOME);
 	if (scenario.variant == 2)
 		EXPECT(ask(HOME, "GET", VOLUME "/promotion", "%s", "") == 200 &&
 		       js_true(js_get(scenario.json, "takes_over")));
-	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", FORCED);
 	EXPECT(strcmp(replied("kind"), "backup") == 0);
 	EXPECT(backup_succeeds(HOME) && !backup_succeeds(AWAY));
 }
@@ -348,7 +350,7 @@ static void unreachable_plot(void)
 {
 	sites_begin();
 	objects_memory_faults(scenario.store)->refuse_one_in = 1;
-	command_run(AWAY, VOLUME "/promote", "");
+	command_run(AWAY, VOLUME "/promote", FORCED);
 	EXPECT(js_text(result("not_announced")) && reports(AWAY, "does not know yet"));
 	blocks_change(AWAY);
 	objects_memory_faults(scenario.store)->refuse_one_in = 0;
@@ -378,7 +380,7 @@ static void passed_over_plot(void)
 	const struct content handed = story.written;
 	command_run(HOME, VOLUME "/demote", "");
 	moments_begin(EACH_STEP, HOME);
-	command_run(AWAY, VOLUME "/promote", "{\"at\":\"b2\"}");
+	command_run(AWAY, VOLUME "/promote", "{" LOSSY ",\"at\":\"b2\"}");
 	EXPECT(diverged_holds(&handed));
 	moments_end();
 	fault_await_end();
@@ -429,7 +431,7 @@ static void expired_source_plot(void)
 {
 	sites_begin();
 	objects_memory_faults(scenario.store)->hook = away_refuse;
-	command_run(AWAY, VOLUME "/promote", "");
+	command_run(AWAY, VOLUME "/promote", FORCED);
 	EXPECT(backup_succeeds(HOME));
 	EXPECT(ask(HOME, "DELETE", "/v1/backups/v@b2", "%s", "") < 300);
 	objects_memory_faults(scenario.store)->hook = NULL;
@@ -630,11 +632,11 @@ static void half_run_plot(void)
 	looks_await("wal");
 	looks_await("data");
 	EXPECT(have_same_backup());
-	member_promote("data", "");
+	member_promote("data", FORCED);
 	EXPECT(js_text(result("not_caught_up")));
 	group.refused = NULL;				 /* run 3 becomes whole too late */
 	AWAIT(complete_count() >= 6 + scenario.variant); /* with the take-over */
-	member_promote("wal", "");
+	member_promote("wal", FORCED);
 	moments_end();
 	fault_await_end();
 	EXPECT(holds_run("data", 2) && holds_run("wal", 2));
@@ -655,8 +657,8 @@ static void step_back_plot(void)
 	run_make(2);
 	AWAIT(!have_same_backup());
 	objects_memory_faults(scenario.store)->is_down = true;
-	member_promote("data", "");
-	member_promote("wal", "");
+	member_promote("data", FORCED);
+	member_promote("wal", FORCED);
 	moments_end();
 	fault_await_end();
 	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
@@ -673,8 +675,8 @@ static void alone_plot(void)
 	group_begin(false);
 	wal_refuse(OBJECTS_PUT);
 	run_make(1);
-	member_promote("data", "{\"alone\":true}");
-	member_promote("wal", "");
+	member_promote("data", "{" LOSSY ",\"alone\":true}");
+	member_promote("wal", FORCED);
 	EXPECT(holds_run("data", 2) && holds_run("wal", 1));
 }
 
@@ -685,17 +687,19 @@ TEST(a_member_that_is_promoted_alone_gets_its_latest_backup_and_binds_no_other)
 
 static void chosen_run_plot(void)
 {
-	char first[BACKUP_NAME_SIZE + 16], second[BACKUP_NAME_SIZE + 16];
+	char first[BACKUP_NAME_SIZE + 40], second[BACKUP_NAME_SIZE + 40];
 	group_begin(false);
-	snprintf(first, sizeof(first), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	snprintf(first, sizeof(first), "{" LOSSY ",\"at\":\"%s\"}",
+		 document_text(standby_of("data"), "backup"));
 	run_make(2);
 	looks_await("wal");
 	looks_await("data");
-	snprintf(second, sizeof(second), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	snprintf(second, sizeof(second), "{" LOSSY ",\"at\":\"%s\"}",
+		 document_text(standby_of("data"), "backup"));
 	EXPECT(strcmp(first, second) != 0);
 	member_promote("data", first);
 	EXPECT(ask(HOME, "POST", "/v1/volumes/wal/promote", "%s", second) == 409);
-	member_promote("wal", "");
+	member_promote("wal", FORCED);
 	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
 }
 
@@ -707,14 +711,16 @@ TEST(the_run_that_is_chosen_for_one_member_binds_the_others)
 /* Each promotion is asked for another run before the other has claimed one. One of them is refused, or waits. */
 static void race_plot(void)
 {
-	char runs[2][BACKUP_NAME_SIZE + 16], jobs[2][64];
+	char runs[2][BACKUP_NAME_SIZE + 40], jobs[2][64];
 	size_t done = 0;
 	group_begin(false);
-	snprintf(runs[0], sizeof(runs[0]), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	snprintf(runs[0], sizeof(runs[0]), "{" LOSSY ",\"at\":\"%s\"}",
+		 document_text(standby_of("data"), "backup"));
 	run_make(2);
 	looks_await("wal");
 	looks_await("data");
-	snprintf(runs[1], sizeof(runs[1]), "{\"at\":\"%s\"}", document_text(standby_of("data"), "backup"));
+	snprintf(runs[1], sizeof(runs[1]), "{" LOSSY ",\"at\":\"%s\"}",
+		 document_text(standby_of("data"), "backup"));
 	run_make(2);
 	looks_await("wal");
 	looks_await("data");
@@ -747,8 +753,8 @@ static void second_schedule_plot(void)
 	wal_refuse(OBJECTS_PUT);
 	run_make(1);
 	looks_await("data");
-	member_promote("data", "");
-	member_promote("wal", "");
+	member_promote("data", FORCED);
+	member_promote("wal", FORCED);
 	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
 }
 
@@ -765,8 +771,8 @@ static void leaving_plot(void)
 	run_make(1);
 	looks_await("data");
 	EXPECT(!have_same_backup());
-	member_promote("wal", "");
-	member_promote("data", "");
+	member_promote("wal", FORCED);
+	member_promote("data", FORCED);
 	EXPECT(holds_run("data", 2) && holds_run("wal", 1));
 }
 
@@ -810,7 +816,7 @@ static void by_hand_back_up(const char *name)
 
 static bool is_refused(const char *name, const char *reason)
 {
-	return ask(HOME, "POST", member_path(name, "/promote"), "%s", "") == 409 &&
+	return ask(HOME, "POST", member_path(name, "/promote"), "%s", FORCED) == 409 &&
 	       strstr(scenario.reply, reason);
 }
 
@@ -833,11 +839,11 @@ static void by_hand_plot(void)
 		by_hand_back_up("wal");
 	if (scenario.variant == 2)
 		AWAIT(is_served(AWAY, "wal", open_back_up, NULL));
-	member_promote("data", "");
+	member_promote("data", FORCED);
 	EXPECT(holds_run("data", 2));
 	if (scenario.variant)
 		EXPECT(is_refused("wal", "by hand"));
-	member_promote("wal", scenario.variant ? "{\"alone\":true}" : "");
+	member_promote("wal", scenario.variant ? "{" LOSSY ",\"alone\":true}" : FORCED);
 	EXPECT(holds_run("wal", scenario.variant == 1 ? 1 : 2));
 }
 
@@ -861,9 +867,9 @@ static void unseen_group_plot(void)
 {
 	ungrouped_begin(3000);
 	run_make(2);
-	member_promote("data", "");
+	member_promote("data", FORCED);
 	run_make(2);
-	member_promote("wal", "");
+	member_promote("wal", FORCED);
 	EXPECT(holds_run("data", 2) && holds_run("wal", 2));
 }
 
@@ -883,8 +889,8 @@ static void half_first_run_plot(void)
 	EXPECT(is_refused("data", "no recent run in common"));
 	group.refused = NULL;
 	AWAIT(complete_count() == 4);
-	member_promote("data", "");
-	member_promote("wal", "");
+	member_promote("data", FORCED);
+	member_promote("wal", FORCED);
 	EXPECT(holds_run("data", 2) && holds_run("wal", 2));
 }
 
@@ -904,13 +910,14 @@ static void hours_pass(uint64_t hours)
 /* The data is promoted at run 1, and the log follows on for two hours. */
 static void long_ago_plot(void)
 {
-	char first[BACKUP_NAME_SIZE + 16], kept[2 * POOL_NAME_MAX];
+	char first[BACKUP_NAME_SIZE + 40], kept[2 * POOL_NAME_MAX];
 	group_begin(false);
-	snprintf(first, sizeof(first), "{\"at\":\"%s\"}", document_text(standby_of("wal"), "backup"));
+	snprintf(first, sizeof(first), "{" LOSSY ",\"at\":\"%s\"}",
+		 document_text(standby_of("wal"), "backup"));
 	EXPECT(ask(HOME, "GET", "/v1/volumes/wal/snapshots", "%s", "") == 200);
 	snprintf(kept, sizeof(kept), "/v1/snapshots/wal@%s",
 		 document_text(js_at(js_get(scenario.json, "snapshots"), 1), "name"));
-	member_promote("data", "");
+	member_promote("data", FORCED);
 	hours_pass(2);
 	run_make(2);
 	looks_await("wal");
@@ -980,7 +987,7 @@ static void source_promote(uint32_t number)
 {
 	struct content wanted = {0};
 	content_set(&wanted, 0, 1, number + 1);
-	member_promote(source_name(number), "");
+	member_promote(source_name(number), FORCED);
 	EXPECT(holds(HOME, source_name(number), &wanted));
 }
 
@@ -1232,7 +1239,7 @@ static void source_grow(void)
 static void blind_promote(void)
 {
 	objects_memory_faults(scenario.store)->is_down = true;
-	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", FORCED);
 }
 
 static void lag_plot(void)
@@ -1346,7 +1353,7 @@ static void vanishing_plot(void)
 	backlog_make(times_ms, contents);
 	AWAIT(!points.reads_left);
 	story.kills = scenario.variant;
-	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", FORCED);
 	const uint64_t point_ms = time_ms(result("point"));
 	EXPECT(js_text(result("not_caught_up")) && point_ms >= times_ms[0]);
 	uint32_t i = BACKLOG - 1;
@@ -1418,7 +1425,7 @@ static void outside_backup_plot(void)
 		AWAIT(document_is(standby_of("v"), "backup", "outside") && !reports(HOME, "Standby"));
 	}
 	objects_memory_faults(scenario.store)->is_down = true;
-	member_promote(scenario.variant ? "w" : "v", "");
+	member_promote(scenario.variant ? "w" : "v", FORCED);
 	EXPECT(holds(HOME, scenario.variant ? "w" : "v", &story.written));
 }
 
@@ -1429,8 +1436,8 @@ TEST(a_standby_takes_a_backup_outside_the_chain_only_once_the_points_have_ended)
 
 static const char *at_body(uint64_t at_ms)
 {
-	static char body[64];
-	snprintf(body, sizeof(body), "{\"at\":\"%s\"}",
+	static char body[96];
+	snprintf(body, sizeof(body), "{" LOSSY ",\"at\":\"%s\"}",
 		 js_time_format(at_ms * NS_PER_MS, (char[JS_TIME_MAX]){0}));
 	return body;
 }
@@ -1552,7 +1559,7 @@ static void quiet_move_plot(void)
 	point_schedule_make(HOME);
 	command_run(AWAY, VOLUME "/demote", "");
 	fiber_sleep(scenario.variant * 300 * NS_PER_S);
-	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", FORCED);
 	for (int i = 0; i < 90; i++, fiber_sleep(NS_PER_S)) {
 		blocks_change(HOME);
 		EXPECT(!reports(HOME, "PointsGap"));
@@ -1606,7 +1613,7 @@ static void forced_points_plot(void)
 	(void)point_make(AWAY);
 	const struct content promoted = story.written;
 	moments_begin(AT_RECORDS | AT_TARGET_CHANGES, HOME);
-	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", FORCED);
 	const uint64_t promoted_ms = time_ms(result("point"));
 	EXPECT(promoted_ms && (scenario.has_struck || !js_text(result("not_announced"))));
 	moments_end();
@@ -1632,7 +1639,7 @@ static void forced_points_plot(void)
 	snprintf(diverged, sizeof(diverged), "v@%s", js_text(result("diverged_snapshot")));
 	point_await(AWAY, point_ms);
 	EXPECT(holds(AWAY, diverged, &later) && !reports(HOME, "Backup"));
-	member_promote("w", "");
+	member_promote("w", FORCED);
 	EXPECT(holds(HOME, "w", &story.written));
 	planned_move(HOME, AWAY);
 }
@@ -1650,7 +1657,7 @@ static void replaced_sender_plot(void)
 	points_begin();
 	EXPECT(backup_succeeds(AWAY));
 	fiber_sleep(30 * NS_PER_S); /* the check after a backup reads the term too */
-	command_run(HOME, VOLUME "/promote", "");
+	command_run(HOME, VOLUME "/promote", FORCED);
 	for (const uint64_t end_ms = wall_ms() + 61000; wall_ms() < end_ms; fiber_sleep(NS_PER_S))
 		blocks_change(AWAY);
 	EXPECT(reports(AWAY, "VolumeTakenOver"));
@@ -1708,7 +1715,7 @@ static void group_points_plot(void)
 	}
 	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
 		member_promote(member_names[i],
-			       scenario.variant == GROUP_AT && !i ? at_body(first_ms + 1000) : "");
+			       scenario.variant == GROUP_AT && !i ? at_body(first_ms + 1000) : FORCED);
 		EXPECT(scenario.variant == GROUP_HANDED_OVER
 			       ? js_true(result("nothing_lost"))
 			       : time_ms(result("point")) ==

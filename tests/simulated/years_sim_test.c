@@ -164,7 +164,7 @@ static void standby_end(uint32_t night)
 {
 	char path[PATH_SIZE];
 	struct content found;
-	EXPECT(call(&w.other, "POST", STANDBY "/promote", "%s", "") / 100 == 2);
+	EXPECT(call(&w.other, "POST", STANDBY "/promote", "{\"accept_loss\":true}") / 100 == 2);
 	snprintf(path, sizeof(path), "/v1/jobs/%s", replied("id"));
 	AWAIT(other_shows(path, "\"state\":\"done\""));
 	AWAIT(client_run(&w.other, "standby", content_read, &found) == 0);
