@@ -82,6 +82,18 @@ getent group oxbow >/dev/null || groupadd --system oxbow
 [ "$1" != 1 ] || systemctl -q enable oxbowd.service || :
 if [ -d /run/systemd/system ]; then
 	systemctl daemon-reload
+	# The daemon that runs is not replaced by one that would refuse its options. systemd reads them, as it will for the service.
+	said=$(mktemp -p /run oxbowd-check.XXXXXX) refusal=
+	systemd-run --quiet --collect --service-type=oneshot -p "Environment=$(systemctl show -p Environment --value oxbowd)" \
+		-p EnvironmentFile=-/etc/default/oxbowd -p StandardOutput=null -p "StandardError=file:$said" \
+		%{_bindir}/oxbowd --routes '$OXBOWD_OPTIONS' 2>/dev/null || refusal=$(cat "$said")
+	rm -f "$said"
+	if [ -n "$refusal" ]; then
+		echo "$refusal" >&2
+		echo "oxbow: the daemon was not restarted, because the new one refuses its options." \
+			"Correct /etc/default/oxbowd now, and run 'systemctl restart oxbowd'. Until then the daemon cannot start again." >&2
+		exit 1
+	fi
 	if [ "$1" = 1 ]; then systemctl start oxbowd.service; else systemctl try-restart oxbowd.service; fi
 fi || :
 
