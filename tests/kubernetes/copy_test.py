@@ -82,6 +82,17 @@ def the_last_pass_reads_only_what_changed_and_misses_nothing():
         expect((new / "sparse").stat().st_blocks * 512 < MIB, "a hole was filled")
 
 
+def change_times_are_not_trusted_on_fuse():
+    with places() as (old, new):
+        old.mkdir()
+        new.mkdir()
+        (old / "file").write_text("unchanged")
+        (old.parent / "stat").write_text("#!/bin/sh\necho fuseblk\n")
+        (old.parent / "stat").chmod(0o755)
+        expect("verified 1 files" in copy("live", old, new), "the first pass has verified nothing")
+        expect("of which 1 had to be read" in (said := copy("final", old, new)), said)
+
+
 def a_wrong_copy_or_a_late_writer_fails_the_verification():
     with places() as (old, new):
         old.mkdir()
@@ -147,6 +158,7 @@ def a_check_notices_every_change_of_the_old_volume_and_lists_the_losses():
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests([the_last_pass_reads_only_what_changed_and_misses_nothing,
+                                change_times_are_not_trusted_on_fuse,
                                 a_wrong_copy_or_a_late_writer_fails_the_verification,
                                 a_device_is_copied_thinly_and_never_cut_short,
                                 a_check_notices_every_change_of_the_old_volume_and_lists_the_losses], sys.argv[1:]))
