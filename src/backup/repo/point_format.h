@@ -13,7 +13,7 @@
 #define POINT_DATA_BYTES_MAX   (8 * MiB) /* in one part */
 #define POINT_RANGES_MAX       4096u
 #define POINT_OBJECT_BYTES_MAX (9 * MiB)
-#define POINT_NAME_SIZE	       112
+#define POINT_NAME_SIZE	       128
 #define POINT_WALL_MS_MAX      99999999999999u /* a name has 14 digits for it */
 #define POINT_VOLUME_END       UINT64_MAX      /* where the span of a point's last part ends */
 
