@@ -152,7 +152,8 @@ FOREIGN_FILES = {
     "src/control/meta/kubernetes/kube_client.c": Foreign(
         r"", r"fopen(64)?|fread|__fread_chk|fclose", "reads the token on a worker thread; it never runs in the simulator"),
     "src/control/meta/sqlite/meta_sqlite_db.c": Foreign(
-        r"sqlite3\.h", r"sqlite3_\w+|strerror", "the metastore of one machine; it runs on worker threads and never in the simulator"),
+        r"sqlite3\.h|fcntl\.h|unistd\.h|sys/stat\.h", r"sqlite3_\w+|strerror|(open|pread|pwrite|stat)(64)?|close",
+        "the metastore of one machine; it runs on worker threads and never in the simulator"),
     "src/control/meta/etcd/meta_etcd_http.c": Foreign(
         r"curl/curl\.h|netinet/(in|tcp)\.h|pthread\.h|signal\.h|time\.h", r"curl_\w+|pthread_\w+|sig(fill|empty)set|clock_gettime|setsockopt",
         "HTTP to etcd, on a thread of its own; it never runs in the simulator"),

@@ -4,7 +4,6 @@
 #include "backup/repo/repo_point.h"
 #include "base/size.h"
 #include "health_output.h"
-#include "readers.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -331,9 +330,6 @@ int backup_delete_run(struct cli *cli)
 		fail_answer(cli, &found);
 	const char *target = js_path_text(found.body, "target");
 	free(ref);
-	struct answer readers = readers_get(cli);
-	readers_warn(cli, &readers, "image_id", js_path_text(found.body, "id"), target);
-	answer_free(&readers);
 	if (!confirm(cli, "Delete backup %s from target %s?",
 		     terminal_line(js_path_text(found.body, "reference")), target)) {
 		answer_free(&found);
@@ -341,7 +337,10 @@ int backup_delete_run(struct cli *cli)
 	}
 	snprintf(by_id, sizeof(by_id), "%s@%s", js_path_text(found.body, "volume_id"),
 		 js_path_text(found.body, "id"));
-	struct answer a = daemon_ask(cli, "DELETE", backup_path(by_id, target), NULL);
+	path = backup_path(by_id, target);
+	struct answer a = daemon_ask(
+		cli, "DELETE", mem_printf("%s%s", path, cli->values[OPT_IN_USE] ? "&force=true" : ""), NULL);
+	free(path);
 	show_done(cli, &a, "backup %s deleted from target %s; its space is freed in the background",
 		  js_path_text(found.body, "reference"), target);
 	answer_free(&found);

@@ -21,7 +21,7 @@ static const char *const verb_synonyms[][10] = {
 	{"list", "ls"},
 	{"show", "status", "describe", "inspect", "info"},
 	{"create", "add", "new"},
-	{"delete", "remove", "revoke", "forget", "rm", "del", "destroy"},
+	{"delete", "remove", "rm", "del", "destroy"},
 	{"grow", "resize", "extend", "expand"},
 	{"revert", "rollback"},
 	{"replace", "move"},
@@ -38,14 +38,14 @@ static const char *const verb_synonyms[][10] = {
 
 /*
  * For a noun that has no verb in a word's row: the verbs that do that job under a more exact name. This works in one direction only, and no
- * verb here may do more harm than the word suggests. So 'pool export', which takes volumes offline without asking, is no "delete".
+ * verb here may do more harm than the word suggests. So 'pool export', which takes volumes offline, is no "delete".
  */
 static const struct {
-	const char *word, *verbs[4];
+	const char *word, *verbs[6];
 } verb_stand_ins[] = {
 	{"list", {"show"}},
 	{"show", {"list"}},
-	{"delete", {"cancel", "disable", "detach"}},
+	{"delete", {"revoke", "forget", "cancel", "disable", "detach"}},
 };
 
 /* Verbs that other tools have, and what does their job here. Each covers its synonyms too. */
@@ -61,6 +61,7 @@ static const struct {
 	{"volume", "undo",
 	 "for a revert use 'oxbow volume revert VOLUME --undo', and for a deletion 'oxbow trash restore "
 	 "NAME'"},
+	{"replica", "forget", "to delete a replica, use 'oxbow replica remove VOLUME POOL'"},
 	{"trash", "empty",
 	 "the trash's space already counts as free; to erase an entry now, use 'oxbow trash purge NAME'"},
 	{"trash", "undelete", "use 'oxbow trash restore NAME'"},
@@ -156,10 +157,7 @@ const struct verb *verb_lookup(const char *noun, const char *word, bool has_args
 	if (word && strcasecmp(word, "get") == 0)
 		word = has_args ? "show" : "list";
 	const struct verb *v = verb_or_synonym(noun, word);
-	/* These two are in the row of "delete" for the nouns that have them, and do not suggest it. */
-	if (!word || strcasecmp(word, "forget") == 0 || strcasecmp(word, "revoke") == 0)
-		return v;
-	for (size_t i = 0; !v && i < ARRAY_COUNT(verb_stand_ins); i++) {
+	for (size_t i = 0; !v && word && i < ARRAY_COUNT(verb_stand_ins); i++) {
 		if (!verbs_are_synonyms(verb_stand_ins[i].word, word))
 			continue;
 		for (const char *const *other = verb_stand_ins[i].verbs; !v && *other; other++)

@@ -51,6 +51,7 @@
 
 #include "client/oxbow_client.h"
 
+#include <unistd.h>
 #include <stdio.h>
 
 enum { EXIT_DONE = 0, EXIT_FAILED = 1, EXIT_USAGE = 2, EXIT_UNREACHED = 3 };
@@ -79,6 +80,8 @@ enum verb_option {
 	OPT_ID,
 	OPT_YES,
 	OPT_YES_UNASKED,
+	OPT_IN_USE,
+	OPT_ALLOW_SHORT,
 	OPT_FULL,
 	OPT_CANCEL,
 	OPT_SINCE,
@@ -357,6 +360,8 @@ const struct js *own_node(const struct js *nodes);
 
 /* True if the person agrees; without a terminal it is a usage error to leave --yes out. */
 bool confirm(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
+/* The same, but without a terminal the answer is yes. */
+#define confirm_on_terminal(cli, ...) (!isatty(STDIN_FILENO) || confirm(cli, __VA_ARGS__))
 /* Follow a job until it has ended, with a bar on a terminal. */
 void job_follow(const struct cli *cli, const char *job_id, const char *label);
 /* Was a job not found while this node could not be asked? NULL: any node. */
@@ -385,12 +390,12 @@ void wrapped_print(FILE *stream, const char *text, int width);
 
 /* A line on standard error. Nothing with -o json or -q. */
 void show_remark(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
-/* "warning: ..." as a remark. With -o json it joins the "warnings" array of the result, so call it before that is printed. */
+/* "warning: ..." on standard error, also with -q. With -o json it joins the "warnings" array of the result, so call it before that is printed. */
 void show_warning(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
-/* After that: this one reaches standard error with -q and -o json too. */
+/* After that: this one reaches standard error with -o json too. */
 void warning_insist(const struct cli *cli, const char *text);
 /* show_warning for each text in the object's "warnings". daemon_ask does this for every answer to a change. Its "placement_warnings"
- * reach standard error with -q and -o json too. */
+ * reach standard error with -o json too. */
 void show_warnings_of(const struct cli *cli, const struct js *object);
 /* Prints a JSON result and a newline, with the warnings so far. */
 void show_json(const char *json);

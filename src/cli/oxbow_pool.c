@@ -104,7 +104,15 @@ int pool_export(struct cli *cli)
 	struct answer before = daemon_get_all(cli, target_of("/v1/pools/", cli->args[0], ""));
 	bool was_open = strcmp(js_path_text(before.body, "state"), "open") == 0;
 	answer_free(&before);
-	struct answer a = daemon_ask(cli, "POST", target_of("/v1/pools/", cli->args[0], "/export"), NULL);
+	if (!confirm_on_terminal(cli,
+				 "Remove pool %s from its node? Its local volumes are unavailable until you "
+				 "import it again.",
+				 cli->args[0]))
+		return EXIT_FAILED;
+	struct answer a = daemon_ask(cli, "POST",
+				     target_of("/v1/pools/", cli->args[0],
+					       cli->values[OPT_IN_USE] ? "/export?force=true" : "/export"),
+				     NULL);
 	show_done(cli, &a, "pool %s exported: %s", cli->args[0],
 		  was_open ? "its disk can now be moved" : "its node no longer looks for its disk");
 	return answer_done(&a);

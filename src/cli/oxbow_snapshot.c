@@ -1,6 +1,5 @@
 /* oxbow_snapshot.c: snapshots taken, listed, shown, renamed, deleted, counted. */
 #include "health_output.h"
-#include "readers.h"
 #include "usage.h"
 
 #include "base/size.h"
@@ -154,13 +153,13 @@ int snapshot_show(struct cli *cli)
 }
 
 /* Only its primary knows a replicated volume's snapshot by its id alone. With the volume's id, every node passes the request on. Frees `found`. */
-static char *snapshot_target(struct answer *found, const char *id)
+static char *snapshot_target(struct answer *found, const char *id, const char *query)
 {
 	char ref[2 * UUID_TEXT_LEN + 2];
 	bool is_local = *js_path_text(found->body, "pool");
 	snprintf(ref, sizeof(ref), "%.36s@%.36s", js_path_text(found->body, "volume_id"), id);
 	answer_free(found);
-	return target_of("/v1/snapshots/", is_local ? id : ref, "");
+	return target_of("/v1/snapshots/", is_local ? id : ref, query);
 }
 
 #define CLONES_NAMED_MAX 5u
@@ -228,12 +227,17 @@ int snapshot_delete(struct cli *cli)
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
-	struct answer a, readers = readers_get(cli);
+	if (!confirm_on_terminal(cli, "Delete snapshot %s@%s? This cannot be undone.",
+				 js_path_text(found.body, "volume"), js_path_text(found.body, "name"))) {
+		answer_free(&found);
+		return EXIT_FAILED;
+	}
+	struct answer a;
 	const bool is_replicated = !*js_path_text(found.body, "pool");
 	char volume_id[UUID_TEXT_LEN + 1];
 	snprintf(volume_id, sizeof(volume_id), "%s", js_path_text(found.body, "volume_id"));
 	struct js *snapshot = js_copy(found.body);
-	char *target = snapshot_target(&found, id);
+	char *target = snapshot_target(&found, id, cli->values[OPT_IN_USE] ? "?force=true" : "");
 	/* A request that was sent twice finds the snapshot gone. */
 	if (cli->reaches_other_nodes)
 		daemon_call_all(cli, "DELETE", target, NULL, &a);
@@ -242,8 +246,6 @@ int snapshot_delete(struct cli *cli)
 	if (a.status != 204 && a.status != 404)
 		fail_answer(cli, &a);
 	free(target);
-	readers_warn(cli, &readers, "image_id", id, "");
-	answer_free(&readers);
 	dependents_tell(cli, snapshot);
 	js_free(snapshot);
 	cli->reaches_other_nodes |= is_replicated;
@@ -263,7 +265,7 @@ int snapshot_rename(struct cli *cli)
 	struct js *body = js_object();
 	daemon_resolve(cli, "/v1/snapshots/", cli->args[0], id, &found);
 	js_set_text(body, "name", cli->args[1]);
-	struct answer a = daemon_ask(cli, "PATCH", snapshot_target(&found, id), body);
+	struct answer a = daemon_ask(cli, "PATCH", snapshot_target(&found, id, ""), body);
 	name_change_tell(cli, cli->args[1], &a);
 	show_done(cli, &a, "snapshot %s renamed to %s", cli->args[0], js_path_text(a.body, "name"));
 	return answer_done(&a);

@@ -245,6 +245,9 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_ID] = {"id", "UUID", "the new object's id, which makes the command safe to repeat"},
 	[OPT_INCOMPLETE] = {"incomplete", NULL, "also recover volumes that are missing an in-sync replica"},
 	[OPT_YES] = {"yes", NULL, "do not ask for confirmation", 'y'},
+	[OPT_IN_USE] = {"force", NULL, "do it although somebody is using the data, whose I/O then fails"},
+	[OPT_ALLOW_SHORT] = {"allow-short", NULL,
+			     "import an image that is shorter than its partitions or file system"},
 	[OPT_YES_UNASKED] = {"yes", NULL, "not needed: this command does not ask for confirmation", 'y'},
 	[OPT_FULL] = {"full", NULL,
 		      "also copy the shared data in the background, making the clone independent"},
@@ -388,7 +391,7 @@ const struct verb verbs[] = {
 	 "Use it after moving a disk from another node, or when a pool's disk has a new path.", OPTIONS(OPT_POOL_NODE), 0, 1, 1, pool_import},
 	{"pool", "export", "POOL", "remove a pool from its node; its data stays on the disk",
 	 "This writes no file: it is the opposite of 'oxbow pool import'. The pool's replicas and local volumes go offline, so to retire a disk, run 'oxbow pool evacuate' first. "
-	 "Name another node's pool as NODE/POOL.", OPTIONS(OPT_YES_UNASKED), 0, 1, 1, pool_export},
+	 "Name another node's pool as NODE/POOL.", OPTIONS(OPT_YES, OPT_IN_USE), 0, 1, 1, pool_export},
 	{"pool", "list", "", "list the pools of all nodes and their health", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 0, 0, pool_list},
 	{"pool", "show", "POOL", "show a pool and any problems with it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, pool_show},
 	{"pool", "usage", "POOL", "show what uses a pool's space, largest first", NULL, 0, 0, 1, 1, pool_usage},
@@ -417,9 +420,9 @@ const struct verb verbs[] = {
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_LIST_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER, OPT_VOLUME_SORT), 0, 0, 0, volume_list},
 	{"volume", "show", "VOLUME", "show a volume and how to connect to it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, volume_show},
 	{"volume", "delete", "VOLUME...", "delete a volume and its snapshots",
-	 "It goes to the trash, if the cluster has one. Clones of its snapshots are kept. The space is freed in the background. Name another node's local volume as POOL/VOLUME or by its UUID.\n"
+	 "It goes to the trash. If that has no space for it, only --purge deletes it. Clones of its snapshots are kept. The space is freed in the background. Name another node's local volume as POOL/VOLUME or by its UUID.\n"
 	 "If one of several does not exist, none is deleted.",
-	 OPTIONS(OPT_YES, OPT_WAIT, OPT_PURGE), 0, 1, ARGS_EACH, volume_delete},
+	 OPTIONS(OPT_YES, OPT_WAIT, OPT_PURGE, OPT_IN_USE), 0, 1, ARGS_EACH, volume_delete},
 	{"volume", "undelete", "NAME [NEW]", "bring a deleted volume back from the trash, or what a revert discarded",
 	 "NAME is the volume's name, UUID or claim, or an ID from 'oxbow trash list'. Nothing is replaced: if its name or UUID is in use, give it a NEW name.",
 	 0, 0, 1, 2, volume_undelete},
@@ -438,12 +441,12 @@ const struct verb verbs[] = {
 	{"volume", "trim", "VOLUME", "give the space of deleted files back to the pools",
 	 "This is for Kubernetes; on a host, run fstrim. The CSI driver trims the file system where it has mounted it, and the command waits for that. Data that a snapshot holds is not freed.", 0, 0, 1, 1, volume_trim},
 	{"volume", "revert", "VOLUME[@SNAPSHOT]", "revert a volume to a snapshot, discarding later writes, or undo that",
-	 "Newer snapshots are kept. A replicated volume goes back to a snapshot other than its latest by copying what differs, and keeps its size. The previous content goes to the trash, if the cluster has one.\n"
-	 "With --undo, name only the volume. What differs is copied back from the trash. The volume keeps its name, snapshots and settings, and does not shrink. A second --undo takes the first one back.", OPTIONS(OPT_UNDO, OPT_YES, OPT_ID, OPT_PURGE), 0, 1, 1,
+	 "Newer snapshots are kept, and the volume keeps its size. What differs is copied if it has grown since, or if it is replicated and has a later snapshot. The previous content goes to the trash. If that has no space for it, only --purge reverts.\n"
+	 "With --undo, name only the volume. What differs is copied back from the trash. The volume keeps its name, snapshots and settings. A second --undo takes the first one back.", OPTIONS(OPT_UNDO, OPT_YES, OPT_ID, OPT_PURGE), 0, 1, 1,
 	 volume_revert},
 	{"volume", "import", "FILE [NAME]", "create a volume from a raw, qcow2, VMDK, VHDX, VHD or VDI image",
-	 "FILE is a file or block device on this host, an HTTP(S) URL, or '-' for standard input. It may be compressed with xz, gzip, zstd or bzip2; its format is told from its content. Without NAME the volume is named after it. Formats other than raw need qemu-img and qemu-nbd.",
-	 OPTIONS(OPT_IMAGE_FORMAT, OPT_CHECKSUM, OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID), 0, 1, 2, volume_import},
+	 "FILE is a file or block device on this host, an HTTP(S) URL, or '-' for standard input. It may be compressed with xz, gzip, zstd or bzip2; its format is told from its content, which must be raw if its name ends in .raw. Without NAME the volume is named after it. Formats other than raw need qemu-img and qemu-nbd.",
+	 OPTIONS(OPT_IMAGE_FORMAT, OPT_CHECKSUM, OPT_ALLOW_SHORT, OPT_SIZE, OPT_POOL, OPT_COPIES, OPT_REPLICAS, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_MIN_IN_SYNC, OPT_QUORUM, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_BLOCK_SIZE, OPT_ID), 0, 1, 2, volume_import},
 	{"volume", "export", "VOLUME[@SNAPSHOT] FILE", "write a volume or snapshot to a raw or qcow2 image",
 	 "FILE is on this host, and is qcow2 if its name ends in .qcow2. A volume is read from a temporary snapshot, so it can stay in use.",
 	 OPTIONS(OPT_IMAGE_FORMAT, OPT_REPLACE_FILE), 0, 2, 2, volume_export},
@@ -561,7 +564,7 @@ const struct verb verbs[] = {
 	 "FREES is what deleting only that snapshot would free on one replica. ~ marks an estimate.", OPTIONS(OPT_WHOLE_CLUSTER, OPT_WAIT_COUNT), 0, 0, 1, snapshot_list},
 	{"snapshot", "show", "VOLUME@SNAPSHOT", "show a snapshot", NULL, 0, 0, 1, 1, snapshot_show},
 	{"snapshot", "delete", "VOLUME@SNAPSHOT...", "delete a snapshot; its layer is merged in the background", NULL,
-	 OPTIONS(OPT_WAIT, OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete},
+	 OPTIONS(OPT_WAIT, OPT_YES, OPT_IN_USE), 0, 1, ARGS_EACH, snapshot_delete},
 	{"snapshot", "mount", "VOLUME@SNAPSHOT DIR", "mount a snapshot read-only, to get single files back",
 	 "DIR must be empty. When you are done, run 'umount DIR'. Needs root and nbdfuse.", OPTIONS(OPT_PARTITION), 0, 2, 2, snapshot_mount_run},
 	{"snapshot", "rename", "VOLUME@SNAPSHOT NEW", "rename a snapshot", NULL, 0, 0, 2, 2, snapshot_rename},
@@ -572,7 +575,7 @@ const struct verb verbs[] = {
 	 "Each volume gets a snapshot called NAME. After a NAME, spaces may separate the volumes too. Without one, the group is named after the time. Writes pause briefly, and for 3 s at most. If the snapshots cannot be taken at one instant, none is kept. "
 	 "Name another node's local volume as POOL/VOLUME or by its UUID.", OPTIONS(OPT_ID), 0, 1, INT_MAX, snapshot_create_group},
 	{"snapshot", "list-groups", "", "list the group snapshots of the cluster", NULL, 0, 0, 0, 0, snapshot_list_groups},
-	{"snapshot", "delete-group", "NAME...", "delete a group snapshot, with the snapshot of each of its volumes", NULL, OPTIONS(OPT_YES_UNASKED), 0, 1, ARGS_EACH, snapshot_delete_group},
+	{"snapshot", "delete-group", "NAME...", "delete a group snapshot, with the snapshot of each of its volumes", NULL, OPTIONS(OPT_YES, OPT_IN_USE), 0, 1, ARGS_EACH, snapshot_delete_group},
 
 	{"target", "add", "NAME URL", "add a place for backups: s3://BUCKET/PREFIX or file:///DIR",
 	 "The target is tested from every node. An empty location is initialised, which needs --passphrase-file or --no-encrypt. A location with Longhorn's backups "
@@ -605,7 +608,7 @@ const struct verb verbs[] = {
 	{"backup", "verify", "[VOLUME[@NAME]]", "read backups back and check them against their hashes",
 	 "Exits with 1 and names the affected backups if it finds damage. The volume's next backup sends the damaged parts again.",
 	 OPTIONS(OPT_TARGET, OPT_QUICK, OPT_LIMIT, OPT_ID), 0, 0, 2, backup_verify_run},
-	{"backup", "delete", "VOLUME@NAME...", "delete a backup; the others stay complete", "Its space is freed in the background. No schedule deletes the backups of a deleted volume: list them with -q, and give them all.", OPTIONS(OPT_TARGET, OPT_YES), 0, 1, ARGS_EACH,
+	{"backup", "delete", "VOLUME@NAME...", "delete a backup; the others stay complete", "Its space is freed in the background. No schedule deletes the backups of a deleted volume: list them with -q, and give them all.", OPTIONS(OPT_TARGET, OPT_YES, OPT_IN_USE), 0, 1, ARGS_EACH,
 	 backup_delete_run, .takes_two_words = true},
 	{"backup", "export", "VOLUME[@NAME] FILE --from URL", "write a backup to a sparse raw file, without a daemon",
 	 "Without NAME it takes the newest data. FILE appears only once it is complete. With --skip-damaged, it exits with 1 if there was damage.",

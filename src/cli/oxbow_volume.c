@@ -6,7 +6,6 @@
 #include "health_output.h"
 
 #include "base/size.h"
-#include "readers.h"
 #include "trash.h"
 
 #include <stdio.h>
@@ -191,12 +190,7 @@ int volume_delete(struct cli *cli)
 	bool is_known = js_u64(js_get(found.body, "snapshot_count"), &snapshot_count);
 	if (is_known)
 		snprintf(count, sizeof(count), "%llu ", (unsigned long long)snapshot_count);
-	if (!is_known || snapshot_count) {
-		struct answer readers = readers_get(cli);
-		readers_warn(cli, &readers, "volume_id", id, "");
-		answer_free(&readers);
-	}
-	const bool has_undo = undo_foresee(cli, found.body, false);
+	const bool has_undo = goes_to_trash(cli);
 	bool agreed = confirm(cli, "Delete volume %s%s%s (%s) and its %ssnapshots?",
 			      js_path_text(found.body, "pool"), pool_slash(&found),
 			      js_path_text(found.body, "name"), answer_size(&found, "size_bytes"), count);
@@ -206,9 +200,13 @@ int volume_delete(struct cli *cli)
 	answer_free(&found);
 	if (!agreed)
 		return EXIT_FAILED;
-	struct answer a =
-		daemon_ask(cli, "DELETE",
-			   target_of("/v1/volumes/", id, cli->values[OPT_PURGE] ? "?purge=true" : ""), NULL);
+	struct text query = {0};
+	if (cli->values[OPT_PURGE])
+		text_add(&query, "?purge=true");
+	if (cli->values[OPT_IN_USE])
+		text_add(&query, query.len_bytes ? "&force=true" : "?force=true");
+	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/volumes/", id, text_get(&query)), NULL);
+	text_free(&query);
 	while (layers.count && layer_follow(cli, &layers))
 		;
 	free(layers.ids);
@@ -350,10 +348,9 @@ int volume_trim(struct cli *cli)
 	return answer_done(&a);
 }
 
-/* A replicated volume cannot become smaller than the newer snapshots that it keeps. */
 static void size_remark(struct cli *cli, const struct answer *volume, const char *snapshot)
 {
-	if (cli->json || cli->quiet || !js_is_object(js_get(volume->body, "mirror")))
+	if (cli->json || cli->quiet)
 		return;
 	char *ref = mem_printf("%s@%s", js_path_text(volume->body, "id"), snapshot);
 	struct answer a = daemon_get_any(cli, "/v1/snapshots/", ref, "");
@@ -377,7 +374,7 @@ int volume_revert(struct cli *cli)
 		fail(EXIT_USAGE, "use VOLUME@SNAPSHOT, or add --undo to undo its latest revert",
 		     "\"%s\" does not name a snapshot", cli->args[0]);
 	daemon_resolve(cli, "/v1/volumes/", volume, id, &found);
-	const bool has_undo = undo_foresee(cli, found.body, true);
+	const bool has_undo = goes_to_trash(cli);
 	answer_free(&found);
 	if (is_undo ? !undo_confirm(cli, id, volume)
 		    : !confirm(cli, "Discard everything written to %s since snapshot %s?", volume, snapshot))

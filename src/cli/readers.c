@@ -77,25 +77,3 @@ void reader_end(void)
 {
 	report(true);
 }
-
-struct answer readers_get(const struct cli *cli)
-{
-	return daemon_get_any(cli, "/v1/readers", "", "");
-}
-
-void readers_warn(const struct cli *cli, const struct answer *readers, const char *field, const char *id,
-		  const char *target)
-{
-	const struct js *list = js_get(readers->body, "readers");
-	for (size_t i = 0; i < js_length(list); i++) {
-		const struct js *r = js_at(list, i);
-		if (!js_path_is(r, field, id) || strcmp(js_path_text(r, "target"), target) != 0)
-			continue;
-		char *text =
-			mem_printf("%s %s is open on host %s, at %s; reads there fail once it is deleted",
-				   *target ? "backup" : "snapshot", js_path_text(r, "reference"),
-				   js_path_text(r, "host"), js_path_text(r, "place"));
-		show_warning(cli, "%s", terminal_line(text));
-		free(text);
-	}
-}

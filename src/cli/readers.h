@@ -12,10 +12,4 @@ void reader_begin(const struct cli *cli, const struct js *described, const char 
 /* From any thread, before the process ends. Harmless without reader_begin. */
 void reader_end(void);
 
-/* The daemon's list, for readers_warn and answer_free. */
-struct answer readers_get(const struct cli *cli);
-/* Warns of each reader whose `field`, "image_id" or "volume_id", is `id`. `target` is that of a backup; "": snapshots. */
-void readers_warn(const struct cli *cli, const struct answer *readers, const char *field, const char *id,
-		  const char *target);
-
 #endif

@@ -43,7 +43,10 @@ void show_warning(const struct cli *cli, const char *format, ...)
 	if (!warnings)
 		warnings = js_array();
 	js_push_text(warnings, text);
-	show_remark(cli, "warning: %s", text);
+	if (cli->json)
+		return;
+	fflush(stdout);
+	fprintf(stderr, "warning: %s\n", text);
 }
 
 void warning_insist(const struct cli *cli, const char *text)
@@ -53,8 +56,7 @@ void warning_insist(const struct cli *cli, const char *text)
 	if (!insistent)
 		insistent = js_array();
 	js_push_text(insistent, text);
-	if (cli->quiet && !cli->json)
-		fprintf(stderr, "warning: %s\n", terminal_line(text));
+	show_warning(cli, "%s", text);
 }
 
 void show_warnings_of(const struct cli *cli, const struct js *object)

@@ -1,6 +1,6 @@
 /* snapshot_groups.c: group snapshots taken, listed and deleted. */
 #include "oxbow_verbs.h"
-#include "readers.h"
+#include "oxbow_verbs.h"
 
 /* "create-group db wal" reads like two volumes. */
 static void name_of_volume_warn(const struct cli *cli, const struct js *group)
@@ -73,12 +73,15 @@ int snapshot_delete_group(struct cli *cli)
 	char id[UUID_TEXT_LEN + 1];
 	struct answer found;
 	daemon_resolve(cli, "/v1/snapshot-groups/", cli->args[0], id, &found);
-	struct answer readers = readers_get(cli);
-	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/snapshot-groups/", id, ""), NULL);
-	const struct js *members = js_get(found.body, "snapshots");
-	for (size_t i = 0; i < js_length(members); i++)
-		readers_warn(cli, &readers, "image_id", js_path_text(js_at(members, i), "id"), "");
-	answer_free(&readers);
+	if (!confirm_on_terminal(
+		    cli, "Delete group snapshot %s, with its %zu snapshots? This cannot be undone.",
+		    js_path_text(found.body, "name"), js_length(js_get(found.body, "snapshots")))) {
+		answer_free(&found);
+		return EXIT_FAILED;
+	}
+	struct answer a = daemon_ask(
+		cli, "DELETE",
+		target_of("/v1/snapshot-groups/", id, cli->values[OPT_IN_USE] ? "?force=true" : ""), NULL);
 	show_done(cli, &a, "group snapshot %s deleted", js_path_text(found.body, "name"));
 	answer_free(&found);
 	return answer_done(&a);

@@ -6,7 +6,7 @@
 
 #define NAMED_MAX 3u
 
-/* A revert goes ahead where its entry cannot be made, and a full pool evicts that at once. */
+/* A repeat makes no new entry, and the first one may be gone. */
 static bool is_revert_known_lost(struct cli *cli, const char *name)
 {
 	struct answer a = daemon_get_any(cli, "/v1/trash?volume=", name, "");
@@ -16,40 +16,7 @@ static bool is_revert_known_lost(struct cli *cli, const char *name)
 	return is_lost;
 }
 
-/* A pool that cannot be asked, or whose daemon is older, may have space. */
-static bool is_trash_known_full(struct cli *cli, const struct js *place, uint64_t data_bytes)
-{
-	struct answer a;
-	uint64_t limit_bytes;
-	char *target = target_of("/v1/pools/", js_path_text(place, "pool_id"), "?all=true");
-	client_call(cli->client, "GET", target, NULL, CLIENT_ONCE, &a);
-	const bool is_full = js_u64(js_get(js_get(a.body, "space"), "trash_limit_bytes"), &limit_bytes) &&
-			     (!limit_bytes || data_bytes > limit_bytes);
-	answer_free(&a);
-	free(target);
-	return is_full;
-}
-
-/* One in-sync replica in the trash is enough. */
-static bool lacks_space(struct cli *cli, const struct js *volume, bool is_revert)
-{
-	const struct js *copies = js_get(js_get(volume, "mirror"), "copies");
-	uint64_t data_bytes;
-	/* A node without a replica may not know the usage. */
-	if (!js_u64(js_get(volume, is_revert ? "head_bytes" : "own_bytes"), &data_bytes))
-		data_bytes = js_path_u64(volume, "size_bytes");
-	bool is_full = !copies && is_trash_known_full(cli, volume, data_bytes);
-	for (size_t i = 0; i < js_length(copies); i++) {
-		if (!js_path_is(js_at(copies, i), "role", "member"))
-			continue;
-		is_full = is_trash_known_full(cli, js_at(copies, i), data_bytes);
-		if (!is_full)
-			break;
-	}
-	return is_full;
-}
-
-bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert)
+bool goes_to_trash(struct cli *cli)
 {
 	struct answer a;
 	if (cli->values[OPT_PURGE])
@@ -57,17 +24,7 @@ bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert)
 	client_call(cli->client, "GET", "/v1/cluster/settings", NULL, CLIENT_ONCE, &a);
 	const bool has_trash = js_true(js_get(a.body, "has_trash"));
 	answer_free(&a);
-	if (!has_trash || !lacks_space(cli, volume, is_revert))
-		return has_trash;
-	char text[512];
-	snprintf(text, sizeof(text),
-		 "%s %s cannot be undone: its pools, or the file systems that hold them, have too little "
-		 "free space for the trash; see 'oxbow pool list'",
-		 is_revert ? "reverting" : "deleting", js_path_text(volume, "name"));
-	show_warning(cli, "%s", text);
-	if (cli->quiet && !cli->json)
-		fprintf(stderr, "warning: %s\n", text);
-	return false;
+	return has_trash;
 }
 
 void revert_entries_warn(struct cli *cli, const char *id, const char *name)
@@ -236,11 +193,6 @@ int volume_undelete(struct cli *cli)
 static int protection_set(struct cli *cli, bool is_on)
 {
 	reach_other_nodes(cli);
-	struct answer settings = daemon_get(cli, "/v1/cluster/settings", "", "");
-	if (is_on && !js_get(settings.body, "trash_s")) /* it would take the label, and ignore it */
-		fail(EXIT_FAILED, "upgrade it",
-		     "this daemon runs an older release, which cannot protect volumes");
-	answer_free(&settings);
 	struct js *body = js_object();
 	js_set(body, "labels", js_object());
 	js_set_text(js_get(body, "labels"), "deletion/protected", is_on ? "true" : NULL);

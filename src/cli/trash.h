@@ -10,8 +10,8 @@ int volume_undelete(struct cli *cli);
 int volume_protect(struct cli *cli);
 int volume_unprotect(struct cli *cli);
 
-/* Before a deletion or a revert of that volume: will the trash keep its data? Warns if there is a trash that has no space for it. */
-bool undo_foresee(struct cli *cli, const struct js *volume, bool is_revert);
+/* Before a deletion or a revert: will the trash keep the data? */
+bool goes_to_trash(struct cli *cli);
 /* Afterwards, if so: says how to undo it. */
 void undelete_tell(struct cli *cli, const char *name);
 void revert_undo_tell(struct cli *cli, const char *name, const struct js *reverted);

@@ -325,8 +325,12 @@ def a_published_image_that_is_shorter_than_its_content_says_is_refused_or_warned
                       for half in (whole[:3 * MIB], whole[3 * MIB:])]
             said = node.text("volume", "import", file_with(node, f"{name}-whole.zst", b"".join(frames)))
             expect("cut off" not in said, said)
-            said = node.text("volume", "import", file_with(node, f"{name}-cut.zst", frames[0]))
-            expect("may be cut off" in said and "needs 4 MiB, and it lacks 1 MiB" in said, said)
+            cut = file_with(node, f"{name}-cut.zst", frames[0])
+            refused(node, "needs 4 MiB, and it lacks 1 MiB", "volume", "import", cut)
+            node.cli("volume", "import", cut, "--allow-short")
+        for content in (frames[0], b"QFI\xfb\0\0\0\3"):  # what a guest may write at the start of its disk
+            exported = file_with(node, "guest.raw", content.ljust(MIB, b"\0"))
+            refused(node, "is named like a raw image", "volume", "import", exported)
 
 
 class Mirror(http.server.BaseHTTPRequestHandler):

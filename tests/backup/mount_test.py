@@ -244,10 +244,7 @@ def a_target_of_the_cluster_is_served_and_an_overlay_is_discarded():
             expect(len(lost) == 1, f"one damaged chunk fails the reads at {lost}")
 
 
-def a_deletion_on_any_node_names_the_mounts_and_servers_that_it_breaks():
-    def warned(*words):
-        return [line for line in other.text(*words, "--yes").splitlines() if "is open on host" in line]
-
+def a_deletion_on_any_node_breaks_a_mount_or_server_only_by_force():
     with clusters.cluster(alive=True) as (directory, (node, other, _)):
         node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
         node.oxbow("volume", "import", ext4_with(node, CONTENT), "db", "--replicas", "2")
@@ -257,12 +254,12 @@ def a_deletion_on_any_node_names_the_mounts_and_servers_that_it_breaks():
         for name in ("x", "y"):
             node.oxbow("backup", "create", "db", name, "--wait")
         with mounted(node, "snapshot", "mount", "db@unmounted"):
-            expect(not warned("snapshot", "delete", "db@unused"), "another snapshot's mount is named")
-        expect(not warned("snapshot", "delete", "db@unmounted"), "a mount that has ended is named")
+            other.cli("snapshot", "delete", "db@unused")
+        other.cli("snapshot", "delete", "db@unmounted")
         with served(node, "db@y") as (_, uri):
             node.restart()
             wait_until(lambda: other.api.call("GET", "/v1/readers")["readers"], "the next report", every_s=0.2)
-            expect(uri in "".join(warned("backup", "delete", "db@y")), "the server is not named")
+            other.refuses(uri, "backup", "delete", "db@y", "--yes")
         expect(not other.api.call("GET", "/v1/readers")["readers"], "a server that has ended is listed")
         wait_until(lambda: other.api.volume("db")["health"] == "healthy", "a healthy volume", 60)
         for noun, image, deletion in (("backup", "db@x", ("backup", "delete", "db@x")),
@@ -270,13 +267,13 @@ def a_deletion_on_any_node_names_the_mounts_and_servers_that_it_breaks():
                                       ("snapshot", "db@g", ("snapshot", "delete-group", "g")),
                                       ("snapshot", "db@b", ("volume", "delete", "db"))):
             with mounted(node, noun, "mount", image) as place:
-                said = warned(*deletion)
-                wanted = f"{noun} {image} is open on host {os.uname().nodename}, at {place};"
-                expect(len(said) == 1 and wanted in said[0], f"{deletion}: {said}")
+                other.refuses(f"{noun} {image} is open on host {os.uname().nodename}, at {place}", *deletion, "--yes")
+                other.cli(noun, "show", image)
+                other.cli(*deletion, "--yes", "--force")
 
 
 TESTS = [
-    a_deletion_on_any_node_names_the_mounts_and_servers_that_it_breaks,
+    a_deletion_on_any_node_breaks_a_mount_or_server_only_by_force,
     a_file_that_is_only_in_the_journal_is_found_beside_the_mounted_original,
     btrfs_is_mounted_under_another_uuid_than_its_mounted_original,
     a_partition_is_chosen_and_a_refusal_leaves_nothing,

@@ -44,7 +44,7 @@ def is_added(home, pool):
 def give_up(home, node):
     """Until nothing is left of the copy: one that is wanted again before that is not removed, and has no need to be filled."""
     before = reaped(node)
-    home.oxbow("copy", "forget", "db", node.pool, "--yes")
+    home.oxbow("replica", "remove", "db", node.pool, "--yes")
     harness.wait_until(lambda: reaped(node) > before, f"removal of the copy in {node.pool}")
 
 
@@ -166,7 +166,7 @@ def issue_9190_a_copy_deleted_again_and_again_while_it_is_filled_costs_the_volum
         home.qemu_io("db", "write -P 1 0 24M")
         for _ in range(3):
             fill_half(home, nodes[2])
-            home.oxbow("copy", "forget", "db", "p2", "--yes")
+            home.oxbow("replica", "remove", "db", "p2", "--yes")
             sizes = {home.api.volume("db")["size_bytes"], export_size(home, "db")}
             expect(sizes == {VOLUME_BYTES}, f"the volume's size: {sizes}")
             expect([c["role"] for c in mirror_of(home)["copies"]] == ["member"] * 2, f"{mirror_of(home)}")

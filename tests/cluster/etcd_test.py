@@ -197,7 +197,7 @@ def machines_join_with_one_command_each(etcd):
             node.start()
         expect(names(first) == ["n0", "n1", "n2"], "after a restart it is in another cluster")
         clusters.wait_healthy(second)
-        second.cli("copy", "forget", "db", "p2", "-y")
+        second.cli("replica", "remove", "db", "p2", "-y")
         third.cli("cluster", "leave", "-y")
         expect(names(third) == ["n2"], f"it left, and knows of {names(third)}")
         clusters.volume_make(third, copies="p2", name="own", size_bytes=1 << 20)

@@ -154,7 +154,7 @@ def a_disk_that_is_dead_for_good_is_replaced_by_a_fresh_pool_under_load():
         path = os.path.join(victim.directory, "fresh")
         victim.api.call("POST", "/v1/pools", {"name": "fresh", "path": path, "size_bytes": POOL_BYTES})
         wait_until(lambda: any(n["name"] == "n1" and n["pool_count"] >= 1 for n in home.api.nodes()), "n1's pools")
-        home.oxbow("copy", "forget", "db", "p1", "--yes")
+        home.oxbow("replica", "remove", "db", "p1", "--yes")
         wait_until(lambda: home.oxbow("copy", "add", "db", "fresh", check=False).returncode == 0, "a copy in the fresh pool", 30, every_s=0.5)
         wait_healthy(home, 90)
         no_refusals(verifier.load_stop())

@@ -359,7 +359,7 @@ def a_copy_is_added_under_load_and_another_given_up():
         verifier.load_start("db", seed=1, depth=8, commands=20000)
         daemon.oxbow("copy", "add", "db", "c")
         wait_whole(daemon)
-        daemon.oxbow("copy", "forget", "db", "a", "--yes")
+        daemon.oxbow("replica", "remove", "db", "a", "--yes")
         verifier.load_end(may_be_lost=False, limit_s=60)
         expect(sorted(c["pool"] for c in mirror_of(daemon)["copies"]) == ["b", "c"], f"{mirror_of(daemon)}")
         harness.wait_until(lambda: reaped(daemon) == 1, "removal of the copy in pool a", 30)

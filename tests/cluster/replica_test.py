@@ -120,7 +120,7 @@ def a_lost_disk_is_replaced_by_adding_a_replica_beside_it_with_the_verbs_of_0_1_
         nodes[1].cli("pool", "create", f"{directory}/new", "--name", "new", "--size", "256M")
         nodes[2].cli("copy", "add", "db", "new")
         wait_in_sync(nodes[2], ["n0/default", "n1/new", "n2/default"])
-        nodes[2].cli("copy", "forget", "db", "n1/default", "--yes")
+        nodes[2].cli("replica", "remove", "db", "n1/default", "--yes")
         expect(mirror(nodes[2])["wish"]["replicas"] == 3, "the replica count changed")
         nodes[2].cli("pool", "evacuate", "n1/default", "--wait")
         nodes[1].cli("pool", "export", "default")
@@ -346,7 +346,7 @@ def the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_noth
         for node in nodes[:2]:
             said = refusal_of(node, "replica", "remove", "db", "default", "--yes")
             expect(all(pool in said for pool in ALL), said)
-            expect("NODE/POOL" in refusal_of(node, "copy", "forget", "db", "default", "--yes"), "the old verb guessed")
+            expect("NODE/POOL" in refusal_of(node, "replica", "remove", "db", "default", "--yes"), "the old verb guessed")
         expect("has no replica" in refusal_of(nodes[1], "replica", "remove", "db", "n7/default", "--yes"), "an unknown pool")
         expect(not nodes[0].api.events("copy.forgotten"), "a replica was removed")
         for node in nodes[1:]:

@@ -162,7 +162,7 @@ def an_old_order_to_delete_a_replica_spares_the_replica_that_was_added_since():
         primary, other = machines = s.cluster(2)
         volume_id = primary.volume_make("db", "p0,p1", 1)
         other.kill()
-        primary.oxbow("copy", "forget", "db", "p1", "--yes")
+        primary.oxbow("replica", "remove", "db", "p1", "--yes")
         s.back_up()
         start_all(machines)
         other.wait_logged("copy.reaped")

@@ -4,7 +4,9 @@
     tests/cluster/trash_test.py [NAME ...]
 """
 import os
+import pty
 import shutil
+import subprocess
 import sys
 
 sys.dont_write_bytecode = True
@@ -288,7 +290,8 @@ def the_trash_gives_way_when_the_file_system_under_its_pool_fills_up():
             wait_until(lambda: not trash(node) and shutil.disk_usage(small).free >= 35 * MIB + size - MIB,
                        "the trash's space in the file system")
             os.posix_fallocate(log.fileno(), log.seek(0, os.SEEK_END), shutil.disk_usage(small).free - 30 * MIB)
-            wait_until(lambda: "cannot be undone" in node.text("volume", "delete", "d", status=2), "the warning")
+            wait_until(lambda: "trash_limit_bytes" in node.api.space(), "the pool's limit")
+            node.refuses("could not be undone", "volume", "delete", "d", "--yes")
         node.pool_check()
     return None
 
@@ -315,28 +318,72 @@ def what_deleted_clones_pin_is_listed_and_does_not_keep_a_replica_from_moving():
         holds(first, "db", 8)
 
 
-def a_deletion_or_revert_that_cannot_be_undone_says_so_beforehand():
+def a_deletion_or_revert_that_cannot_be_undone_needs_purge():
     with clusters.cluster(pool_bytes=(64 * MIB, 64 * MIB, 128 * MIB), alive=True) as (_, (first, second, last)):
         first.cli("cluster", "set", "--trash-for", "1d", "--rebalance", "off")
         for name, place in (("final", ("--pools", "p0,p1")), ("kept", ("--pools", "p0,p1,p2")), ("solo", ("--pool", "p0"))):
             first.cli("volume", "create", name, "--size", "8M", *place)
             write(first, name, 1, "64K")
         first.api.snapshot_create("final", "s")
-        expect("undone" not in first.text("volume", "delete", "final", status=2), "a warning in an empty pool")
+        write(first, "final", 2, "64K")
         for node, pool in ((first, "p0"), (second, "p1")):
             node.cli("volume", "create", "filler", "--size", "64M", "--pool", pool)
             space = node.api.space()
             write(node, "filler", 1, (space["free_bytes"] - space["reserve_bytes"]) // MIB * MIB - MIB)
-        # Without a terminal, the command ends where it would ask.
         clusters.wait_known(last, "final")
-        for node, words, warning in ((last, ("delete", "final"), "deleting final"), (first, ("revert", "final@s"), "reverting final"),
-                                     (first, ("delete", "solo"), "deleting solo")):
-            expect(f"{warning} cannot be undone" in (said := node.text("volume", *words, status=2)), said)
-        expect("cannot be undone" in first.text("-q", "volume", "delete", "solo", status=2), "no warning with -q")
-        expect("cannot be undone" in first.oxbow("volume", "delete", "solo", "--yes")["warnings"][0], "no warning in JSON")
-        expect("undelete" not in (said := first.text("volume", "delete", "final", "--yes")) and "cannot be undone" in said, said)
-        expect("undelete" in (said := first.text("volume", "delete", "kept", "--yes")) and "cannot be undone" not in said, said)
-        wait_until(lambda: [(e["name"], len(e["pools"])) for e in trash(first)] == [("kept", 1)], "what was foreseen")
+        for node, words, subject in ((last, ("delete", "final"), 'deleting "final"'), (first, ("revert", "final@s"), 'reverting "final"'),
+                                     (first, ("delete", "solo"), 'deleting "solo"')):
+            node.refuses(f"{subject} could not be undone", "volume", *words, "--yes")
+        expect(harness.refusal(last.api.volume_delete, "final").body["reason"] == "TrashFull", "the API deletes it")
+        with first.connected("final") as handle:
+            expect(handle.pread(4096, 0) == bytes([2]) * 4096, "a refusal has changed the volume")
+        for words in (("revert", "final@s"), ("delete", "final"), ("delete", "solo")):
+            expect("undelete" not in (said := first.text("volume", *words, "--yes", "--purge")), said)
+        expect("undelete" in (said := first.text("volume", "delete", "kept", "--yes")), said)
+        wait_until(lambda: [(e["name"], len(e["pools"])) for e in trash(first)] == [("kept", 1)], "the one replica that had space")
+
+
+def a_revert_keeps_the_size():
+    with clusters.cluster(alive=True) as (_, (node, *_)):
+        for name in PLACES:
+            make(node, name)
+            node.cli("volume", "grow", name, "--size", "16M")
+            with node.connected(name) as handle:
+                handle.pwrite(b"x" * 4096, 12 * MIB)
+            head_id = harness.new_id()
+            for _ in range(2):
+                expect(f"{name} stays 16 MiB" in (said := node.text("volume", "revert", f"{name}@s", "--yes", "--id", head_id)), said)
+            holds(node, name, 1)
+            with node.connected(name) as handle:
+                expect(handle.get_size() == 16 * MIB and handle.pread(4096, 12 * MIB) == bytes(4096), f"the end of {name}")
+            node.cli("volume", "revert", name, "--undo", "--yes")
+            with node.connected(name) as handle:
+                expect(handle.pread(4096, 12 * MIB) == b"x" * 4096, f"the end of {name} after the undo")
+
+
+def only_a_word_that_means_delete_deletes():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory) as node:
+        node.cli("pool", "create", f"{directory}/pool", "--name", "p0", "--size", "64M")
+        make(node, "solo")
+        for verb in ("forget", "revoke"):
+            for words in (("volume", verb, "solo"), ("snapshot", verb, "solo@s"), ("replica", verb, "solo", "p0")):
+                expect("has no verb" in (said := node.text(*words, "--yes", status=2)), said)
+        for words in (("snapshot", "delete", "solo@s"), ("pool", "export", "p0")):
+            ours, theirs = pty.openpty()
+            os.write(ours, b"n\n")
+            done = subprocess.run([harness.OXBOW, "-s", node.socket, *words], stdin=theirs, capture_output=True, text=True, check=False)
+            os.close(ours)
+            os.close(theirs)
+            expect(done.returncode == 1 and "[y/N]" in done.stderr and node.api.snapshots("solo"), f"{words}: {done}")
+
+        node.cli("volume", "protect", "solo")
+        node.refuses("would also end the protection", "volume", "label", "solo", "tier=gold", "deletion/protected-")
+        expect(node.api.volume("solo")["labels"] == {"deletion/protected": "true"}, "a part of the labels was set")
+        expect("warning:" in node.text("-q", "volume", "label", "solo", "deletion/protected=no"), "-q hides a warning")
+
+        with node.connected("solo"):
+            node.refuses("p0/solo is in use", "pool", "export", "p0")
+            node.cli("pool", "export", "p0", "--force")
 
 
 def an_undeleted_volume_names_the_snapshots_that_have_lost_their_group():
@@ -372,7 +419,9 @@ TESTS = [
     the_trash_gives_way_when_the_file_system_under_its_pool_fills_up,
     harness.in_format(3, the_trash_gives_way_when_the_file_system_under_its_pool_fills_up),
     what_deleted_clones_pin_is_listed_and_does_not_keep_a_replica_from_moving,
-    a_deletion_or_revert_that_cannot_be_undone_says_so_beforehand,
+    a_deletion_or_revert_that_cannot_be_undone_needs_purge,
+    a_revert_keeps_the_size,
+    only_a_word_that_means_delete_deletes,
 ]
 
 if __name__ == "__main__":

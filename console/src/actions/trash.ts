@@ -38,7 +38,7 @@ export const undoRevert = ({ id, name, volume_id, deleted }: Schemas["TrashEntry
     title: `Undo the revert of ${name}`,
     verb: "Undo revert",
     about: "No host may be using the volume. It keeps its name, snapshots and settings. The command undoes the latest revert.",
-    loss: () => ({ what: `${name} gets the content from before its revert${deleted ? ` of ${clock(deleted)}` : ""}. Its present content goes to the trash, unless the pools are nearly full.`, name }),
+    loss: () => ({ what: `${name} gets the content from before its revert${deleted ? ` of ${clock(deleted)}` : ""}. Its present content goes to the trash.`, name }),
     commands: () => [oxbow("volume", "revert", volume_id, "--undo")],
     async run() {
       const after = await change("post", "/v1/volumes/{volume}/undo-revert", { path: { volume: volume_id }, query: ANY_NODE, body: { entry_id: id } });

@@ -197,7 +197,8 @@ export const setLabels = (volume: Volume) =>
     },
   });
 
-const TRASH = "If the cluster has a trash and the pools are not nearly full, you can bring the data back from the Volumes page for a while.";
+const TRASH = "Unless you skip the trash, you can bring the data back from the Volumes page for a while.";
+export const PURGE: Field = { label: "Skip the trash", kind: "checkbox", help: "Then this cannot be undone. It is needed while the pools are nearly full." };
 
 export function deleteVolumes(volumes: Volume[]) {
   const each = forEach(volumes);
@@ -208,9 +209,10 @@ export function deleteVolumes(volumes: Volume[]) {
     title: `Delete ${nameOf(volumes)}`,
     verb: "Delete",
     loss: () => ({ what: what + (claims.length ? ` Kubernetes still has the claim ${claims.join(", ")}.` : ""), name: nameOf(volumes) }),
-    commands: () => volumes.map((volume) => oxbow("volume", "delete", refOf(volume))),
-    async run() {
-      await each(({ id }) => change("delete", "/v1/volumes/{volume}", { path: { volume: id }, query: ANY_NODE }));
+    fields: { purge: PURGE },
+    commands: (v) => volumes.map((volume) => oxbow("volume", "delete", refOf(volume), !!v.purge && "--purge")),
+    async run(v) {
+      await each(({ id }) => change("delete", "/v1/volumes/{volume}", { path: { volume: id }, query: { ...ANY_NODE, purge: !!v.purge } }));
       if (location.hash.startsWith("#/volumes/")) location.hash = "#/volumes";
       return `Deleted ${nameOf(volumes)}.`;
     },
@@ -283,9 +285,10 @@ export const revertVolume = (volume: Volume, snapshot: Snapshot) =>
       what: `Everything written to ${volume.name} since ${snapshot.created ? clock(snapshot.created) : "that snapshot"} will be lost, unless a newer snapshot holds it. Snapshots are kept. ${TRASH}`,
       name: volume.name,
     }),
-    commands: () => [oxbow("volume", "revert", `${refOf(volume)}@${snapshot.name}`)],
-    async run() {
-      const after = await change("post", "/v1/volumes/{volume}/revert", { path: { volume: volume.id }, query: ANY_NODE, body: { snapshot: snapshot.name } });
+    fields: { purge: PURGE },
+    commands: (v) => [oxbow("volume", "revert", `${refOf(volume)}@${snapshot.name}`, !!v.purge && "--purge")],
+    async run(v) {
+      const after = await change("post", "/v1/volumes/{volume}/revert", { path: { volume: volume.id }, query: { ...ANY_NODE, purge: !!v.purge }, body: { snapshot: snapshot.name } });
       return `${after.restore ? "Reverting" : "Reverted"} ${volume.name} to ${snapshot.name}.`;
     },
   });

@@ -118,10 +118,6 @@ class Rollback:
             self.has_changed = had_changed or not self.is_unchanged(change, before, job_id)
             raise Failure(f"the {self.record.request[0]} of {change.title} did not complete. "
                           f"See: kubectl oxbow volume why {change.volume_id}")
-        # A revert can bring back a smaller size than Kubernetes has recorded.
-        size = bytes_of(bound_volume(cluster, change.title)["spec"]["capacity"]["storage"])
-        if self.volume_show(change)["size_bytes"] < size:
-            cluster.oxbow("volume", "grow", change.volume_id, f"--size={size}")
 
     def change_all(self) -> None:
         record = self.record

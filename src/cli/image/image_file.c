@@ -265,19 +265,20 @@ _Noreturn static void fail_truncated(const char *path)
 }
 
 /* A raw image has no length of its own, and neither has a series of compressed frames. Some are published without their empty end. */
-static void shortness_warn(const struct cli *cli, struct image_file *f)
+static void shortness_check(const struct cli *cli, struct image_file *f)
 {
 	char size[SIZE_TEXT_MAX], needed[SIZE_TEXT_MAX];
 	uint8_t *head = mem_alloc(IMAGE_HEAD_BYTES);
 	image_file_read(f, head, 0, IMAGE_HEAD_BYTES);
 	const uint64_t needed_bytes = image_format_needed_bytes(head);
 	free(head);
-	if (needed_bytes > f->size_bytes)
-		show_warning(cli,
-			     "%s may be cut off: its partition table or file system needs %s, and it lacks "
-			     "%s of that.",
-			     f->path, size_format(needed_bytes, needed),
-			     size_format(needed_bytes - f->size_bytes, size));
+	if (needed_bytes > f->size_bytes && !cli->values[OPT_ALLOW_SHORT])
+		fail(EXIT_FAILED,
+		     "copy or download it again; or, if it was published without its empty end, add "
+		     "--allow-short",
+		     "%s is cut off: its partition table or file system needs %s, and it lacks %s of that",
+		     f->path, size_format(needed_bytes, needed),
+		     size_format(needed_bytes - f->size_bytes, size));
 }
 
 /* If the file is a VMDK descriptor of one raw file beside it, that one takes its place. QEMU would open any path that a descriptor names. */
@@ -316,9 +317,18 @@ void image_file_open(struct image_file *f, const struct cli *cli, const char *so
 		     const enum image_format *format)
 {
 	const bool is_said_raw = format && *format == IMAGE_RAW;
-	const int fd = image_source_open(cli, source, path, is_said_raw);
+	const char *extension = strrchr(path, '.');
+	const bool is_named_raw = !format && extension && strcasecmp(extension, ".raw") == 0;
+	const int fd = image_source_open(cli, source, path, is_said_raw || is_named_raw);
 	*f = (struct image_file){.path = path, .fd = fd, .server_messages_fd = -1};
 	struct image_probe probe = file_probe(f, is_said_raw);
+	/* A guest can make its disk begin like any image. */
+	if (is_named_raw && probe.format != IMAGE_RAW)
+		fail(EXIT_FAILED,
+		     "to import its bytes as they are, add --image-format raw; to import the disk inside it, "
+		     "give "
+		     "its format or rename it",
+		     "%s is named like a raw image, but looks like %s", path, probe.what);
 	if (image_format_is_compressed(probe.format) && is_said_raw) {
 		show_warning(
 			cli,
@@ -359,7 +369,7 @@ void image_file_open(struct image_file *f, const struct cli *cli, const char *so
 		server_start(f, true);
 	if (f->size_bytes == 0)
 		fail(EXIT_FAILED, "", "%s is empty", path);
-	shortness_warn(cli, f);
+	shortness_check(cli, f);
 }
 
 /* qemu-img prints one extent on each line. They must cover the disk, so that a line which is not understood loses no data. */

@@ -233,9 +233,32 @@ static int pool_usage_get(struct call *c)
 	return err ? err : pool_usage_show(c);
 }
 
+struct pool_in_use {
+	const char *pool;
+	struct node_why *why;
+	int err;
+};
+
+static void client_refuse(void *ctx, const struct node_client *client)
+{
+	struct pool_in_use *p = ctx;
+	const size_t len_bytes = strlen(p->pool);
+	if (strncmp(client->volume, p->pool, len_bytes) != 0 || client->volume[len_bytes] != '/')
+		return;
+	p->err = why_set(p->why, OXE_BUSY, "local volume %s is in use", client->volume);
+	why_hint(p->why, "detach it, or add --force to cut its clients off; see 'oxbow volume clients'");
+}
+
 static int pool_export_post(struct call *c)
 {
+	struct node_pool_info pool;
 	int err = pool_route(c, false);
+	if (!err && !arg_bool(c, "force") &&
+	    node_pool_get(c->api->node, param(c, 0), &pool, &(struct node_why){0}) == 0) {
+		struct pool_in_use in_use = {pool.name, &c->why};
+		node_client_walk(c->api->node, client_refuse, &in_use);
+		err = in_use.err;
+	}
 	return result_none(c, err ? err : node_pool_export(c->api->node, param(c, 0), &c->why));
 }
 
@@ -483,7 +506,7 @@ const struct route api_routes[] = {
 	 .statuses = "200 201 403 404 409 507"},
 	{"GET",    "/v1/pools/{pool}", pool_show, API_READ, .query = {ALL}, .statuses = "200 404"},
 	{"GET",    "/v1/pools/{pool}/usage", pool_usage_get, API_READ, .statuses = "200 404"},
-	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .statuses = "204 404 409 507"},
+	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .query = {{"force", FIELD_BOOL, false}}, .statuses = "204 404 409 507"},
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
 	{"POST",   "/v1/pools/{pool}/measure", pool_measure_post, API_OPERATE, .statuses = "200 404"},
@@ -506,8 +529,8 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/volumes/{volume}/labels", volume_labels_patch, API_OPERATE, ANY_NODE, .body = {{"labels", FIELD_LABELS, true}}, .statuses = "200 404"},
 	{"PUT",    "/v1/volumes/{volume}/claim", volume_claim_put, API_OPERATE, .body = {{"claim", FIELD_TEXT, true}}, .statuses = "200 404"},
 	{"GET",    "/v1/volumes/{volume}/why", volume_why_get, API_READ, .query = {ALL}, .statuses = "200 404"},
-	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, .needs_no_clients = true, .deletes_by_id = true, .reaches_other_nodes = true, .query = {ALL, {"purge", FIELD_BOOL, false}},
-	 .statuses = "204 404 409"},
+	{"DELETE", "/v1/volumes/{volume}", volume_delete_call, API_OPERATE, .needs_no_clients = true, .deletes_by_id = true, .reaches_other_nodes = true, .query = {ALL, {"purge", FIELD_BOOL, false}, {"force", FIELD_BOOL, false}},
+	 .statuses = "204 404 409 507"},
 	{"GET",    "/v1/trash", trash_get, API_READ, .query = {{"volume", FIELD_REF, false}}, .statuses = "200"},
 	{"POST",   "/v1/trash/{entry}/undelete", trash_undelete_post, API_OPERATE, .creates = true, .body = {{"name", FIELD_NAME, false}},
 	 .statuses = "200 404 409 507"},
@@ -575,7 +598,8 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/snapshots", snapshots_list, API_READ, .lists = LISTS_RECORDS, .query = {{"home", FIELD_BOOL, false}, {"name", FIELD_NAME, false}}, .statuses = "200"},
 	{"GET",    "/v1/snapshots/{snapshot}", snapshot_show, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"PATCH",  "/v1/snapshots/{snapshot}", snapshot_patch, API_OPERATE, ANY_NODE, .body = {NAME}, .statuses = "200 404 409"},
-	{"DELETE", "/v1/snapshots/{snapshot}", snapshot_delete_call, API_OPERATE, .needs_no_clients = true, .deletes_by_id = true, ANY_NODE, .statuses = "204 404 409"},
+	{"DELETE", "/v1/snapshots/{snapshot}", snapshot_delete_call, API_OPERATE, .needs_no_clients = true, .deletes_by_id = true, .reaches_other_nodes = true, .query = {ALL, {"force", FIELD_BOOL, false}},
+	 .statuses = "204 404 409"},
 	{"GET",    "/v1/snapshots/{snapshot}/usage", snapshot_usage_get, API_READ, ANY_NODE, .statuses = "200 404"},
 	{"POST",   "/v1/snapshots/{snapshot}/clone", snapshot_clone, API_OPERATE, .creates = true, ANY_NODE,
 	 .body = {NAME, ID, SIZE, {"full_copy", FIELD_BOOL, false}}, .statuses = "200 201 404 409 507"},
@@ -586,7 +610,7 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/snapshot-groups", groups_create, API_OPERATE, .creates = true, .body = {NAME, {"volumes", FIELD_REFS, true}, ID},
 	 .statuses = "200 201 404 409 507"},
 	{"GET",    "/v1/snapshot-groups/{group}", group_show, API_READ, .statuses = "200 404"},
-	{"DELETE", "/v1/snapshot-groups/{group}", group_delete_call, API_OPERATE, .query = {{"keep_snapshots", FIELD_BOOL, false}}, .statuses = "204 404 409"},
+	{"DELETE", "/v1/snapshot-groups/{group}", group_delete_call, API_OPERATE, .query = {{"keep_snapshots", FIELD_BOOL, false}, {"force", FIELD_BOOL, false}}, .statuses = "204 404 409"},
 	{"POST",   "/v1/snapshot-group-orders", group_order_post, API_OPERATE, .is_report = true,
 	 .body = {{"step", FIELD_REF, true}, NAME, {"attempt", FIELD_UUID, true}, {"volume", FIELD_UUID, false}},
 	 .statuses = "204 403"},
@@ -764,7 +788,7 @@ const struct route api_routes[] = {
 	 .query = {TARGET, {"created", FIELD_TEXT, false}, {"offset_bytes", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/backups/{backup}/data", backup_data_get, API_OPERATE, .returns_data = true,
 	 .query = {TARGET, {"created", FIELD_TEXT, false}, {"offset_bytes", FIELD_BYTES, true}, {"length_bytes", FIELD_BYTES, true}}, .statuses = "200 404 409"},
-	{"DELETE", "/v1/backups/{backup}", backup_delete_call, API_OPERATE, .query = {TARGET}, .statuses = "204 404 409"},
+	{"DELETE", "/v1/backups/{backup}", backup_delete_call, API_OPERATE, .query = {TARGET, {"force", FIELD_BOOL, false}}, .statuses = "204 404 409"},
 #define RESTORE {"job_id", FIELD_UUID, false}, TARGET, {"at", FIELD_TEXT, false}, {"skip_damaged", FIELD_BOOL, false}, RATE_LIMIT
 	{"POST",   "/v1/backups/{backup}/restore", backup_restore_post, API_OPERATE, .creates = true,
 	 .body = {NAME, ID, SIZE, {"pool", FIELD_REF, false}, {"copies", FIELD_REF, false}, WISH, QUORUM, {"allow_degraded", FIELD_BOOL, false},

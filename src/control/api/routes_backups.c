@@ -1,6 +1,7 @@
 /* routes_backups.c: backups made, listed, read, verified and deleted (control/backup). */
 #include "control/api/routes_backups.h"
 
+#include "control/api/routes_readers.h"
 #include "backup/repo/repo_point.h"
 #include "control/api/restored_cluster.h"
 #include "control/api/standby_follower.h"
@@ -431,7 +432,15 @@ int restore_plan_get(struct call *c)
 
 int backup_delete_call(struct call *c)
 {
-	char ref[REF_TEXT_MAX];
+	char ref[REF_TEXT_MAX], target[POOL_NAME_MAX + 1];
+	struct backup_info info;
+	struct node_why ignored; /* the deletion says what is wrong with the request */
+	if (backup_target_resolve(c->api->backups, arg_text(c, "target"), target, &ignored) == 0 &&
+	    backup_find_info(c->api->backups, target, ref_tidy(param(c, 0), ref), &info, &ignored) == 0) {
+		const int err = readers_refuse(c, "image_id", &info.id, 1, target);
+		if (err)
+			return err;
+	}
 	return result_none(c, backup_delete(c->api->backups, arg_text(c, "target"),
 					    ref_tidy(param(c, 0), ref), &c->why));
 }

@@ -1,6 +1,7 @@
 /* routes_groups.c: /v1/snapshot-groups (control/group), and the orders that a coordinator sends to other nodes through their API. */
 #include "control/api/routes_groups.h"
 
+#include "control/api/routes_readers.h"
 #include "base/wording.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
@@ -82,6 +83,16 @@ int group_show(struct call *c)
 
 int group_delete_call(struct call *c)
 {
+	struct fact_group g;
+	if (!arg_bool(c, "keep_snapshots") &&
+	    group_get(c->api->groups, param(c, 0), &g, &(struct node_why){0}) == 0) {
+		struct uuid ids[GROUP_MEMBERS_MAX];
+		for (uint32_t i = 0; i < g.count; i++)
+			ids[i] = group_snapshot_id(&g, i);
+		const int err = readers_refuse(c, "image_id", ids, g.count, "");
+		if (err)
+			return err;
+	}
 	return result_none(c, (arg_bool(c, "keep_snapshots") ? group_dissolve : group_delete)(
 				      c->api->groups, param(c, 0), &c->why));
 }

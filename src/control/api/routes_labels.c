@@ -2,7 +2,6 @@
 #include "control/api/routes_labels.h"
 
 #include "control/record/labels.h"
-#include "control/record/trash_record.h"
 
 struct js *show_labels(const struct node *n, const struct uuid *volume_id)
 {
@@ -10,18 +9,35 @@ struct js *show_labels(const struct node *n, const struct uuid *volume_id)
 	return labels ? js_copy(labels) : node_facts(n) ? js_object() : js_null();
 }
 
+/* A program that replaces all labels removes those that it does not know. */
+static int protection_kept_check(struct call *c, const struct node_volume *v)
+{
+	const struct js *change = js_get(c->labels, LABEL_PROTECTED);
+	if (!change || !js_is_null(change) || js_length(c->labels) == 1)
+		return 0;
+	node_facts_catch_up(c->api->node);
+	const char *value = js_text(js_get(labels_of(c->api->node, &v->info.id), LABEL_PROTECTED));
+	if (!value || strcmp(value, "false") == 0)
+		return 0;
+	why_set(&c->why, OXE_BUSY, "these labels would also end the protection of \"%s\" from deletion",
+		v->info.name);
+	why_hint(&c->why, "keep the label " LABEL_PROTECTED ", or first run: oxbow volume unprotect %s",
+		 v->info.name);
+	c->why.reason = "VolumeProtected";
+	return OXE_BUSY;
+}
+
 int volume_labels_patch(struct call *c)
 {
 	struct node_volume v;
 	int err = node_volume_get(c->api->node, param(c, 0), &v, &c->why);
 	if (!err)
+		err = protection_kept_check(c, &v);
+	if (!err)
 		err = labels_change(c->api->node, &v.info.id, c->labels, &c->why);
 	if (err)
 		return err;
 	c->result = show_volume(c->api, &v);
-	const struct fact_node *older = trash_older_node(node_facts(c->api->node));
-	if (older && js_text(js_get(c->labels, LABEL_PROTECTED)))
-		result_warn(c, "node %s ignores the protection until it is upgraded", older->name);
 	const char *value = js_text(js_get(c->labels, LABEL_PROTECTED));
 	if (value && strcmp(value, "true") != 0 && strcmp(value, "false") != 0)
 		result_warn(c,

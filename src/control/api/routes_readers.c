@@ -1,6 +1,8 @@
 /* routes_readers.c: see routes_readers.h. */
 #include "control/api/routes_readers.h"
 
+#include "control/record/document.h"
+
 #define READERS_MAX 256u	    /* of one node; then the one that reported longest ago goes */
 #define READER_NS   (20 * NS_PER_S) /* four reports */
 #define LIST_NS	    (2 * NS_PER_S)  /* a deletion does not wait longer for a node */
@@ -63,7 +65,7 @@ int reader_delete(struct call *c)
 	return reader_set(c, NULL);
 }
 
-int readers_list(struct call *c)
+static struct js *readers_gather(struct call *c, bool asks_others)
 {
 	char here[NODE_NAME_SIZE];
 	const uint64_t now_ns = rt_now_ns(node_rt(c->api->node));
@@ -74,10 +76,39 @@ int readers_list(struct call *c)
 			js_push(list, js_copy(r->shown));
 	struct elsewhere *others = elsewhere_all(c->api->node, here);
 	others->deadline_ns = now_ns + LIST_NS;
-	elsewhere_get(c, others, "/v1/readers");
+	if (asks_others)
+		elsewhere_fetch(c->api, c->request->caller, others, "/v1/readers", 0);
 	for (uint32_t i = 0; i < others->count; i++)
 		js_push_all(list, js_get(others->of[i].answer, "readers"));
 	elsewhere_free(others);
-	result_list(c, "readers", list);
+	return list;
+}
+
+int readers_list(struct call *c)
+{
+	result_list(c, "readers", readers_gather(c, !c->request->is_passed_on));
 	return 0;
+}
+
+int readers_refuse(struct call *c, const char *field, const struct uuid *ids, size_t count,
+		   const char *target)
+{
+	if (arg_bool(c, "force"))
+		return 0;
+	struct js *list = readers_gather(c, true);
+	int err = 0;
+	for (size_t i = 0; i < js_length(list); i++) {
+		const struct js *r = js_at(list, i);
+		const struct uuid id = document_uuid(r, field);
+		for (size_t k = 0; k < count && !err; k++) {
+			if (!uuid_equal(&id, &ids[k]) || strcmp(document_text(r, "target"), target) != 0)
+				continue;
+			err = why_set(&c->why, OXE_BUSY, "%s %.130s is open on host %.64s, at %.200s",
+				      *target ? "backup" : "snapshot", document_text(r, "reference"),
+				      document_text(r, "host"), document_text(r, "place"));
+			why_hint(&c->why, "unmount it there, or add --force to make its reads fail");
+		}
+	}
+	js_free(list);
+	return err;
 }

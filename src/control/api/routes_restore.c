@@ -215,7 +215,16 @@ static int revert_post(struct call *c, bool is_undo)
 	struct job job;
 	uint64_t damaged_bytes = 0, entry_bytes = 0;
 	char volume[REF_TEXT_MAX];
+	struct volume_requests requests;
 	int err = revert_request_check(c, &head_id, volume);
+	if (!err && node_volume_get(c->api->node, volume, &v, &(struct node_why){0}) == 0 &&
+	    (!v.is_mirrored || v.mirror.is_here)) {
+		node_volume_requests(c->api->node, &v.info.id, &requests);
+		const bool is_repeat = uuid_equal(&requests.revert_id, &head_id) ||
+				       mirrored_revert_is_repeat(c->api->node, &v.info.id, &head_id) ||
+				       document_find_id(node_facts(c->api->node), DOCUMENT_JOB, &head_id);
+		err = is_repeat ? 0 : trash_space_check(c, &v, true);
+	}
 	if (!err && is_undo)
 		err = restore_revert_undo(c->api->restores, volume,
 					  arg_text_or_null(c, "entry_id") ?: "latest", undo_entry_find, c,
@@ -249,7 +258,6 @@ static int revert_post(struct call *c, bool is_undo)
 		err = node_volume_get(c->api->node, volume, &v, &c->why);
 	if (err)
 		return err;
-	struct volume_requests requests;
 	c->result = show_volume(c->api, &v);
 	node_volume_requests(c->api->node, &v.info.id, &requests);
 	if (c->status != 202 && !uuid_is_nil(&requests.undo_entry_id))

@@ -6,6 +6,10 @@
 #include "control/volume/trash.h"
 #include "control/volume/volume_io.h"
 
+#include <stdio.h>
+
+#define POOL_ASK_NS (2 * NS_PER_S)
+
 static struct elsewhere *nodes_with_trash(const struct node *n)
 {
 	struct elsewhere *e = elsewhere_every(n, node_id(n));
@@ -243,6 +247,70 @@ int undo_entry_find(void *call, const struct volume_io *io, const struct uuid *l
 	}
 	js_free(found);
 	return err || trash_pool_with(c->api->node, entry_id) ? err : primary_move_to_entry(c, io, entry_id);
+}
+
+/* As pool_stats has it. False: the pool does not say. */
+static bool trash_limit_get(struct call *c, const struct uuid *pool_id, uint64_t *limit_bytes)
+{
+	struct node *n = c->api->node;
+	char id[UUID_TEXT_LEN + 1], target[64];
+	struct node_pool_info own;
+	struct node_why ignored;
+	if (node_pool_get(n, uuid_format(pool_id, id), &own, &ignored) == 0) {
+		*limit_bytes = own.stats.trash_limit_bytes;
+		return own.has_stats;
+	}
+	const struct fact_pool *pool = facts_pool(node_facts(n), pool_id);
+	if (!pool || !node_is_alive(n, &pool->node_id))
+		return false;
+	const struct uuid holder_id = pool->node_id;
+	struct js *answer;
+	snprintf(target, sizeof(target), "/v1/pools/%s", id);
+	(void)elsewhere_send(c->api, &holder_id, "GET", target, NULL, POOL_ASK_NS, &answer, &ignored);
+	const bool has_space = js_is_object(js_get(answer, "space"));
+	if (!js_u64(js_get(js_get(answer, "space"), "trash_limit_bytes"), limit_bytes))
+		*limit_bytes = UINT64_MAX;
+	js_free(answer);
+	return has_space;
+}
+
+int trash_space_check(struct call *c, const struct node_volume *v, bool is_revert)
+{
+	const uint64_t data_bytes = !node_volume_has_usage(v) ? v->info.size_bytes
+				    : is_revert		      ? v->info.head_bytes
+							      : v->info.own_bytes;
+	if (arg_bool(c, "purge") || !node_facts(c->api->node) || !trash_keep_s(node_facts(c->api->node)) ||
+	    (!data_bytes && (is_revert || !v->info.is_clone)))
+		return 0;
+	/* One in-sync replica in the trash is enough. This node's costs no request, so it is asked first. */
+	struct uuid pools[VIEW_REPLICAS_MAX] = {v->pool_id};
+	uint32_t count = !v->is_mirrored;
+	for (uint32_t i = 0; v->is_mirrored && i < v->mirror.copy_count; i++) {
+		const struct node_copy_info *r = &v->mirror.copies[i];
+		if (strcmp(r->role, "member") != 0)
+			continue;
+		const uint32_t at = strcmp(r->node_name, v->mirror.home_name) == 0 ? 0 : count;
+		pools[count++] = pools[at];
+		pools[at] = r->pool_id;
+	}
+	bool is_full = false;
+	for (uint32_t i = 0; i < count; i++) {
+		uint64_t limit_bytes;
+		if (!trash_limit_get(c, &pools[i], &limit_bytes))
+			continue;
+		if (limit_bytes && data_bytes <= limit_bytes)
+			return 0;
+		is_full = true;
+	}
+	if (!is_full)
+		return 0;
+	why_set(&c->why, OXE_NOSPC,
+		"%s \"%s\" could not be undone: its pools, or the file systems that hold them, have too "
+		"little free space for the trash",
+		is_revert ? "reverting" : "deleting", v->info.name);
+	why_hint(&c->why, "add --purge to do it for good, or free some space; see 'oxbow pool list'");
+	c->why.reason = TRASH_FULL;
+	return OXE_NOSPC;
 }
 
 int trash_delete(struct call *c)

@@ -4,9 +4,11 @@
 #include "control/api/routes_backups.h"
 #include "control/api/routes_groups.h"
 #include "control/api/routes_keys.h"
+#include "control/api/routes_readers.h"
 #include "control/api/routes_restore.h"
 #include "control/api/routes_schedules.h"
 #include "control/backup/backup_history.h"
+#include "control/api/routes_trash.h"
 #include "control/api/routes_usage.h"
 #include "control/api/salvage_hosts.h"
 #include "control/api/volume_requests.h"
@@ -323,8 +325,15 @@ int volume_delete_call(struct call *c)
 	struct node *n = c->api->node;
 	int err = volume_protection_check(n, param(c, 0), &c->why);
 	const struct disposal how = arg_bool(c, "purge") ? (struct disposal){0} : trash_disposal(n);
-	if (!err && arg_bool(c, "purge") && !node_records_wait(n)) /* it may be protected */
+	if (!err && !node_records_wait(n)) /* it may be protected */
 		err = node_meta_away(n, &c->why);
+	struct node_volume v;
+	const bool is_here = !err && node_volume_get(n, param(c, 0), &v, &(struct node_why){0}) == 0 &&
+			     (!v.is_mirrored || (v.mirror.is_here && strcmp(v.mirror.state, "live") == 0));
+	if (is_here && (v.info.snapshot_count || !node_volume_has_snapshot_count(&v)))
+		err = readers_refuse(c, "volume_id", &v.info.id, 1, "");
+	if (is_here && !err)
+		err = trash_space_check(c, &v, false);
 	if (!err)
 		err = backed_up_volume_refuse(c, param(c, 0));
 	if (!err)
@@ -576,6 +585,10 @@ int snapshot_delete_call(struct call *c)
 		err = backed_up_snapshot_refuse(c, param(c, 0));
 	if (!err)
 		err = restore_snapshot_check(c->api->restores, param(c, 0), &c->why);
+	struct node_snapshot s;
+	if (!err && node_snapshot_get(c->api->node, param(c, 0), &s, &(struct node_why){0}) == 0 &&
+	    !is_exempt_from_cap(s.info.name))
+		err = readers_refuse(c, "image_id", &s.info.id, 1, "");
 	return result_none(c, err ? err : node_snapshot_delete(c->api->node, param(c, 0), &c->why));
 }
 

@@ -172,6 +172,19 @@ const struct js *csi_ask(struct csi_call *c, const char *method, const char *tar
 	return asked(c, status, answer);
 }
 
+void csi_discard(struct csi_call *c, const char *method, const char *target, struct js *body, int tolerated)
+{
+	int status = 0;
+	const struct js *answer = ask(c, method, target, body ? js_copy(body) : NULL, &status);
+	if (strcmp(csi_field(answer, "reason"), "TrashFull") == 0) {
+		csi_ask_or(c, method, csi_text(c, "%s?purge=true", target), body, tolerated);
+		return;
+	}
+	js_free(body);
+	if (status != tolerated)
+		asked(c, status, answer);
+}
+
 const struct js *csi_ask_or(struct csi_call *c, const char *method, const char *target, struct js *body,
 			    int tolerated)
 {

@@ -147,7 +147,9 @@ OX_PRINTF(3, 4) bool csi_fail(struct csi_call *c, enum csi_code code, const char
 
 /* The answer lives as long as the call; NULL: it failed, and the call with it. `target` as csi_text makes it, of names that need no escapes. */
 const struct js *csi_ask(struct csi_call *c, const char *method, const char *target, struct js *body);
-/* The same where 404 is an answer, too: then NULL, and the call has not failed. */
+/* As csi_ask_or, for a volume's deletion or revert. If the trash has no space, it is done for good, since Kubernetes would retry for ever. */
+void csi_discard(struct csi_call *c, const char *method, const char *target, struct js *body, int tolerated);
+/* As csi_ask, where 404 is an answer, too: then NULL, and the call has not failed. */
 const struct js *csi_find(struct csi_call *c, const char *target);
 /* As csi_ask, but the status `tolerated` is no failure: then NULL, and the call has not failed. */
 const struct js *csi_ask_or(struct csi_call *c, const char *method, const char *target, struct js *body,

@@ -68,7 +68,7 @@ CSI_VERB(delete_volume)
 	c->deletes = true;
 	const char *target = csi_text(c, "/v1/volumes/%s", id);
 	if (csi_lost_take_over(c, id)) {
-		csi_ask(c, "DELETE", target, NULL);
+		csi_discard(c, "DELETE", target, NULL, 204);
 		return;
 	}
 	const struct js *volume = csi_find(c, csi_text(c, "%s?home=true", target));
@@ -79,7 +79,7 @@ CSI_VERB(delete_volume)
 	bool is_going = strcmp(csi_field(js_get(volume, "mirror"), "state"), "deleting") == 0;
 	const struct js *snapshots = is_going ? NULL : csi_snapshots(c, id);
 	if (csi_snapshots_of_users(snapshots) == 0) {
-		csi_ask(c, "DELETE", target, NULL);
+		csi_discard(c, "DELETE", target, NULL, 204);
 		return;
 	}
 	const char *protection = js_text(js_get(js_get(volume, "labels"), "deletion/protected"));
@@ -98,7 +98,7 @@ CSI_VERB(delete_volume)
 	/* This frees what was written after the latest snapshot, by way of the trash if there is one. If it fails, that space is freed with the last snapshot. */
 	struct js *body = js_object();
 	js_set_text(body, "snapshot", csi_field(js_at(snapshots, js_length(snapshots) - 1), "name"));
-	csi_ask(c, "POST", csi_text(c, "%s/revert", target), body);
+	csi_discard(c, "POST", csi_text(c, "%s/revert", target), body, 200);
 	c->code = CSI_OK;
 	csi_deleted_collect(c, id); /* the last snapshot may have been deleted meanwhile */
 }

@@ -266,7 +266,7 @@ static void cloning_snapshot_remove(struct csi_call *c, const struct creation *w
 /* By name, not by id: a volume that another driver has committed meanwhile must not be hit. */
 static void leftovers_remove(struct csi_call *c, const struct creation *w)
 {
-	csi_ask_or(c, "DELETE", csi_text(c, "/v1/volumes/%s", w->temporary), NULL, 404);
+	csi_discard(c, "DELETE", csi_text(c, "/v1/volumes/%s", w->temporary), NULL, 404);
 	cloning_snapshot_remove(c, w);
 }
 

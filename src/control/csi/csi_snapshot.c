@@ -101,7 +101,7 @@ void csi_deleted_collect(struct csi_call *c, const char *volume_id)
 	const struct js *volume = csi_find(c, csi_text(c, "/v1/volumes/%s?home=true", volume_id));
 	if (csi_has_prefix(csi_field(volume, "name"), CSI_DELETED) &&
 	    csi_snapshots_of_users(csi_snapshots(c, volume_id)) == 0)
-		csi_ask(c, "DELETE", csi_text(c, "/v1/volumes/%s", volume_id), NULL);
+		csi_discard(c, "DELETE", csi_text(c, "/v1/volumes/%s", volume_id), NULL, 204);
 }
 
 /* The snapshot in `list` that was created under the name that `id` stands for. */
@@ -206,7 +206,7 @@ void csi_snapshot_delete(struct csi_call *c, const char *handle)
 	/* The snapshot went with its nodes. */
 	const struct js *lost = csi_lost_take_over(c, volume_id);
 	if (csi_has_prefix(csi_field(lost, "name"), CSI_DELETED))
-		csi_ask(c, "DELETE", csi_text(c, "/v1/volumes/%s", volume_id), NULL);
+		csi_discard(c, "DELETE", csi_text(c, "/v1/volumes/%s", volume_id), NULL, 204);
 	if (lost)
 		return;
 	const struct js *snapshots = csi_snapshots(c, volume_id);

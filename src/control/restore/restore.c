@@ -1021,7 +1021,8 @@ static int revert_locked(struct restores *r, const struct restore_wanted *wanted
 	if (err)
 		return err == OXE_UNSUPPORTED ? OXE_BUSY : err; /* as 0.1.0 answers for an older snapshot */
 
-	if (!uuid_is_nil(&io.pool_id)) { /* a pool goes back to any snapshot in one step */
+	/* A pool goes back to any snapshot in one step, but takes its size. */
+	if (!uuid_is_nil(&io.pool_id) && s.info.size_bytes >= io.size_bytes) {
 		if (!volume_io_is_marked(&io))
 			return why_set(why, OXE_BUSY, "volume \"%s\" was in use; try again", io.name);
 		err = latest_revert_set(r->node, volume_id, latest, why);
@@ -1066,6 +1067,18 @@ static bool revert_discards(struct node *n, const struct volume_ref *v, const st
 				    : uuid_equal(&v->local.volume.head_id, head_id))
 		return false;
 	return volume_complete_check(n, &v->id, v->name, "revert", &ignored) == 0;
+}
+
+/* An instant revert gives the volume its snapshot's size, so one that has grown is reverted by copying. */
+static bool revert_would_shrink(struct node *n, const struct volume_ref *v, const char *snapshot,
+				const struct uuid *head_id)
+{
+	struct node_snapshot target;
+	struct volume_io io;
+	struct node_why ignored; /* the revert says what is wrong with the request */
+	return revert_discards(n, v, head_id) && volume_io_open(n, &v->id, &io, &ignored) == 0 &&
+	       snapshot_of_volume(n, &io, snapshot, &target, &ignored) == 0 &&
+	       target.info.size_bytes < io.size_bytes;
 }
 
 /* After a call that may have suspended. */
@@ -1150,18 +1163,24 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 		return err;
 	bool needs_more =
 		v.ops->is_cluster_wide || volume_complete_check(r->node, &v.id, v.name, "revert", why);
-	struct node_volume *reverted = mem_alloc(sizeof(*reverted));
-	err = v.ops->revert(&v, snapshot, head_id, reverted, why);
-	free(reverted);
+	const bool would_shrink = is_new && revert_would_shrink(r->node, &v, snapshot, head_id);
+	if (would_shrink) {
+		err = OXE_BUSY;
+		needs_more = true;
+	} else if ((err = volume_again(r->node, &v, why)) == 0) {
+		struct node_volume *reverted = mem_alloc(sizeof(*reverted));
+		err = v.ops->revert(&v, snapshot, head_id, reverted, why);
+		free(reverted);
+	}
 	if (err && !job_error_is_temporary(err)) /* it has not happened */
 		(void)!latest_revert_set(r->node, &volume_id,
 					 (struct latest_revert){latest.entry_id, latest.earlier_id},
 					 &(struct node_why){0});
 	if (err != OXE_BUSY || !needs_more)
 		return err;
-	/* A client that left before the next check would turn this into a revert by copying, which keeps the size. */
+	/* A client that left before the next check would turn this into a revert by copying. */
 	struct incomplete marker;
-	if (engines_is_open(node_engines(r->node), &v.id) &&
+	if (!would_shrink && engines_is_open(node_engines(r->node), &v.id) &&
 	    !engines_incomplete_get(node_engines(r->node), &v.id, &marker))
 		return err;
 	err = request_lock(r, &wanted, out, why);

@@ -6,7 +6,6 @@
  */
 #include "control/restore/restore_impl.h"
 
-#include "base/log.h"
 #include "control/volume/trash.h"
 
 #include <stdio.h>
@@ -88,18 +87,13 @@ int revert_trash(struct restores *r, const struct volume_io *io, const struct uu
 		duty_wake(&r->tidying);
 	if (err || !failure)
 		return err;
-	/* A full pool, damage, or a limit on volumes or snapshots is often the reason for the revert. */
-	if (failure == OXE_NOSPC || failure == OXE_NOMEM || failure == OXE_CORRUPT) {
-		LOG_WARN("trash.skipped", "what this revert discards does not go to the trash",
-			 F_UUID("volume", &how.reverted_id), F_STR("volume_name", io->name),
-			 F_STR("cause", cause.message));
-		return 0;
-	}
+	const bool stays = failure == OXE_NOSPC || failure == OXE_NOMEM || failure == OXE_CORRUPT;
 	why_set(why, OXE_NOTREADY,
 		"volume \"%s\" was not reverted, because its content could not be put into the trash: %.280s",
 		io->name, cause.message);
-	why_hint(why, "try again, or add --purge to revert without that");
-	return OXE_NOTREADY;
+	why_hint(why, "%sadd --purge to revert without that", stays ? "" : "try again, or ");
+	why->reason = stays ? TRASH_FULL : NULL;
+	return stays ? OXE_NOSPC : OXE_NOTREADY;
 }
 
 /* ---- which entry is of the latest revert ---- */

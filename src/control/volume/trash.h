@@ -11,6 +11,9 @@
 #include "control/record/trash_record.h"
 #include "control/volume/volume.h"
 
+/* The reason for refusing what the trash cannot keep. */
+#define TRASH_FULL "TrashFull"
+
 /* For a deletion that begins now. Does not suspend. */
 struct disposal trash_disposal(struct node *n);
 /* OXE_BUSY if the reference names a protected volume. */

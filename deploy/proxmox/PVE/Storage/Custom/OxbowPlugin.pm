@@ -83,7 +83,7 @@ sub try_oxbow {
     my $error = eval { decode_json($said[-1]) } // {};
     my $text = join '; ', grep { length } @$error{qw(message hint)};
     $text ||= join('; ', @said) =~ s/\Aoxbow: //r || 'the command could not be run, or was interrupted';
-    return (undef, { error => $error->{error} // '', text => $text });
+    return (undef, { error => $error->{error} // '', reason => $error->{reason} // '', text => $text });
 }
 
 # Errors are one line, because a task's status is the last line of its log.
@@ -91,6 +91,17 @@ sub oxbow {
     my ($verb, $names, $timeout_s) = @_;
     my ($answer, $error) = try_oxbow($verb, $names // [], $timeout_s);
     return $answer // die "oxbow: $error->{text}\n";
+}
+
+# Proxmox has asked its user, and has no way to ask again. So a full trash does not stop a deletion or a rollback.
+sub discard {
+    my ($verb, $name, $timeout_s) = @_;
+    my (undef, $error) = try_oxbow([@$verb, '--yes'], [$name], $timeout_s);
+    return if !$error;
+    die "oxbow: $error->{text}\n" if ($error->{reason} // '') ne 'TrashFull';
+    warn "oxbow: the trash has no space, so this cannot be undone\n";
+    oxbow([@$verb, qw(--yes --purge)], [$name], $timeout_s);
+    return;
 }
 
 # ---- names --------------------------------------------------------------------------------------------------------------
@@ -408,7 +419,7 @@ sub alloc_image {
 
 sub free_image {
     my ($class, $storeid, $scfg, $volname) = @_;
-    oxbow([qw(volume delete --yes)], [vacate($storeid, $scfg, $volname)]);
+    discard([qw(volume delete)], vacate($storeid, $scfg, $volname));
     return;
 }
 
@@ -493,7 +504,7 @@ sub volume_snapshot_delete {
     my ($class, $scfg, $storeid, $volname, $snapname) = @_;
     my $snapshot = snapshot_of($scfg, $volname, $snapname);
     oxbow(['detach'], [$snapshot]);
-    oxbow([qw(snapshot delete)], [$snapshot]);
+    oxbow([qw(snapshot delete --yes)], [$snapshot]);
     return;
 }
 
@@ -507,7 +518,7 @@ sub volume_rollback_is_possible {
 sub volume_snapshot_rollback {
     my ($class, $scfg, $storeid, $volname, $snapname) = @_;
     vacate($storeid, $scfg, $volname);
-    oxbow([qw(volume revert --yes)], [snapshot_of($scfg, $volname, $snapname)], 0);    # it may have much to copy
+    discard([qw(volume revert)], snapshot_of($scfg, $volname, $snapname), 0);    # it may have much to copy
     return;
 }
 
@@ -518,7 +529,7 @@ sub create_base {
     die "the disk name '$volname' is too long for a template\n" if volume_of($scfg, $base) ne prefix_of($scfg) . ".$base";
     my $volume = vacate($storeid, $scfg, $volname);
     # An earlier attempt may have left one, with older content.
-    my (undef, $error) = try_oxbow([qw(snapshot delete)], ["$volume\@$TEMPLATE_SNAPSHOT"]);
+    my (undef, $error) = try_oxbow([qw(snapshot delete --yes)], ["$volume\@$TEMPLATE_SNAPSHOT"]);
     die "oxbow: $error->{text}\n" if $error && $error->{error} ne 'NOENT';
     oxbow([qw(snapshot create)], ["$volume\@$TEMPLATE_SNAPSHOT"]);
     oxbow([qw(volume rename)], [$volume, volume_of($scfg, $base)]);
