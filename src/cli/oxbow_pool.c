@@ -109,10 +109,7 @@ int pool_export(struct cli *cli)
 				 "import it again.",
 				 cli->args[0]))
 		return EXIT_FAILED;
-	struct answer a = daemon_ask(cli, "POST",
-				     target_of("/v1/pools/", cli->args[0],
-					       cli->values[OPT_IN_USE] ? "/export?force=true" : "/export"),
-				     NULL);
+	struct answer a = daemon_ask(cli, "POST", target_of("/v1/pools/", cli->args[0], "/export"), NULL);
 	show_done(cli, &a, "pool %s exported: %s", cli->args[0],
 		  was_open ? "its disk can now be moved" : "its node no longer looks for its disk");
 	return answer_done(&a);

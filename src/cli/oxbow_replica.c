@@ -1,5 +1,5 @@
 /*
- * oxbow_replica.c: `oxbow replica list|add|remove|replace`, which 0.1.0 called `oxbow copy add|forget|move`.
+ * oxbow_replica.c: `oxbow replica list|add|remove|replace`.
  *
  * Pool names are unique only within a node, and a request may be passed on to the volume's primary. So a name is resolved here, among the
  * pools that could be meant, and its uuid is sent. Under the noun `copy` the name is sent as typed, because scripts rely on a bare name meaning

@@ -391,7 +391,7 @@ const struct verb verbs[] = {
 	 "Use it after moving a disk from another node, or when a pool's disk has a new path.", OPTIONS(OPT_POOL_NODE), 0, 1, 1, pool_import},
 	{"pool", "export", "POOL", "remove a pool from its node; its data stays on the disk",
 	 "This writes no file: it is the opposite of 'oxbow pool import'. The pool's replicas and local volumes go offline, so to retire a disk, run 'oxbow pool evacuate' first. "
-	 "Name another node's pool as NODE/POOL.", OPTIONS(OPT_YES, OPT_IN_USE), 0, 1, 1, pool_export},
+	 "Name another node's pool as NODE/POOL.", OPTIONS(OPT_YES), 0, 1, 1, pool_export},
 	{"pool", "list", "", "list the pools of all nodes and their health", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 0, 0, pool_list},
 	{"pool", "show", "POOL", "show a pool and any problems with it", NULL, OPTIONS(OPT_WHOLE_CLUSTER), 0, 1, 1, pool_show},
 	{"pool", "usage", "POOL", "show what uses a pool's space, largest first", NULL, 0, 0, 1, 1, pool_usage},

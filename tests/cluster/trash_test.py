@@ -382,8 +382,7 @@ def only_a_word_that_means_delete_deletes():
         expect("warning:" in node.text("-q", "volume", "label", "solo", "deletion/protected=no"), "-q hides a warning")
 
         with node.connected("solo"):
-            node.refuses("p0/solo is in use", "pool", "export", "p0")
-            node.cli("pool", "export", "p0", "--force")
+            node.refuses("is in use", "pool", "export", "p0")
 
 
 def an_undeleted_volume_names_the_snapshots_that_have_lost_their_group():

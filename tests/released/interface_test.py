@@ -124,21 +124,22 @@ def shape(value, where, key=None):
 HOST = "nqn.2014-08.org.nvmexpress:uuid:00000000-0000-4000-8000-000000000001"
 SESSION = f"""version; ready --wait 10; pool create ROOT/more.img --name more --size 32M; pool grow more --size 48M
 pool tag p0 ssd,new; volume create one --size 8M --pool p0 --block-size 4096 --iops 5000 --id 00000000-0000-4000-8000-000000000002
-volume create db --size 8M --replicas 3 --spread node --locality best-effort; volume create two --size 4M --copies p0,p1; WRITE
+volume create db --size 8M --replicas 3 --spread node --locality best-effort; volume create two --size 4M --pools p0,p1; WRITE
 volume create one --size 4M --pool p0; volume show none-such; volume create bad; volume grow one --size 4M; volume grow one --size 16M
 volume grow db --size 12M; volume limit one --write-bandwidth 100M --burst 2; volume show one; volume show p0/one
 snapshot create one a; snapshot create db a; snapshot rename one@a b; snapshot show one@b; snapshot show db@a; snapshot usage one@b
 snapshot list; snapshot list db; volume extents one; volume extents one@b; volume clone one@b twin; volume clone db@a db2
 volume flatten twin --wait; volume revert one@b --yes; volume rename twin other; volume allow one {HOST} --generate-secret
 GET /v1/volumes/one/hosts; volume disallow one --all --yes; GET /v1/volumes/one/reservation; volume unreserve one --yes
-volume limit one --none; volume set db --replicas 3 --locality none; copy add two p2; WHOLE two 3; copy forget two p1 --yes
+volume limit one --none; volume set db --replicas 3 --locality none; replica add two p2; WHOLE two 3; replica remove two p1 --yes
 volume scrub db; SCRUBBED; volume why db; volume show db; volume list; OPEN; volume clients; volume delete one; volume delete one --yes
 GET /v1/stats; METRICS; CLOSE; volume move two --to n2; node list; node pools; node cordon n1; node uncordon n1; cluster status
-token create ci --role operate --expires 30; token list; token revoke ci; job throttle 100M; job list; job throttle none; nvme list
+token create ci --role operate --expires 30d; token list; token revoke ci; job throttle 100M; job list; job throttle none; nvme list
 ublk list; pool list; pool show p0; pool check p0; pool export more; pool import ROOT/more.img; snapshot delete one@b
 volume delete other --yes; status; GET /v1/health; EVENTS; GET /v1/attachments; -q volume list; -q pool list
 volume label db tier=gold; replica list db; lease show db; cluster settings; cluster set --scrub-every never; key list; FOLDER
-target add shelf file://ROOT/shelf; target list; target show shelf; target check shelf; backup create db first --wait; backup list
+target add shelf file://ROOT/shelf --passphrase-file ROOT/passphrase
+target list; target show shelf; target check shelf; backup create db first --wait; backup list
 backup show db@first; backup verify db; backup restore db@first back --replicas 2 --wait; backup show db@none-such
 snapshot create-group both db back; snapshot list-groups
 schedule create nightly --cron @yearly --backup shelf --label tier=gold --keep-daily 7; schedule show nightly; schedule list
@@ -150,8 +151,6 @@ def session_facts(root):
     node, facts, metrics = nodes[0], set(), set()
     for step in re.split(r"; |\n", SESSION):
         words = step.replace("ROOT", root).split()
-        if words[:2] == ["target", "add"] and "--no-encrypt" in run("oxbow", *words[:2], "--help").stdout:
-            words.append("--no-encrypt")
         if step == "WRITE":
             for export in ("one", "p0/one", "db"):
                 handle = until(lambda: node.open(export), f"NBD export {export}")
@@ -164,6 +163,8 @@ def session_facts(root):
             handle.shutdown()
         elif step == "FOLDER":
             os.mkdir(f"{root}/shelf")
+            with open(f"{root}/passphrase", "w", encoding="ascii") as file:
+                file.write("a passphrase for the shelf")
         elif step == "SCRUBBED":
             until(lambda: node.api("GET", "/v1/volumes/db")["scrub"]["last_finished"], "result of the scrub")
         elif step == "METRICS":
@@ -208,7 +209,7 @@ def is_of_passing_condition(fact, facts):
     """Just after its replicas change, a volume holds requests for a moment, and an answer may or may not catch that as a condition.
     If it does, the condition's fields are compared."""
     answer, found, _ = fact.partition(".mirror.conditions[]")
-    return bool(found) and answer.startswith(("copy add ", "copy forget ")) and answer + found not in facts
+    return bool(found) and answer.startswith(("replica add ", "replica remove ")) and answer + found not in facts
 
 
 def is_announced(part, fact, notes):

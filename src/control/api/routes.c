@@ -233,32 +233,9 @@ static int pool_usage_get(struct call *c)
 	return err ? err : pool_usage_show(c);
 }
 
-struct pool_in_use {
-	const char *pool;
-	struct node_why *why;
-	int err;
-};
-
-static void client_refuse(void *ctx, const struct node_client *client)
-{
-	struct pool_in_use *p = ctx;
-	const size_t len_bytes = strlen(p->pool);
-	if (strncmp(client->volume, p->pool, len_bytes) != 0 || client->volume[len_bytes] != '/')
-		return;
-	p->err = why_set(p->why, OXE_BUSY, "local volume %s is in use", client->volume);
-	why_hint(p->why, "detach it, or add --force to cut its clients off; see 'oxbow volume clients'");
-}
-
 static int pool_export_post(struct call *c)
 {
-	struct node_pool_info pool;
 	int err = pool_route(c, false);
-	if (!err && !arg_bool(c, "force") &&
-	    node_pool_get(c->api->node, param(c, 0), &pool, &(struct node_why){0}) == 0) {
-		struct pool_in_use in_use = {pool.name, &c->why};
-		node_client_walk(c->api->node, client_refuse, &in_use);
-		err = in_use.err;
-	}
 	return result_none(c, err ? err : node_pool_export(c->api->node, param(c, 0), &c->why));
 }
 
@@ -506,7 +483,7 @@ const struct route api_routes[] = {
 	 .statuses = "200 201 403 404 409 507"},
 	{"GET",    "/v1/pools/{pool}", pool_show, API_READ, .query = {ALL}, .statuses = "200 404"},
 	{"GET",    "/v1/pools/{pool}/usage", pool_usage_get, API_READ, .statuses = "200 404"},
-	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .query = {{"force", FIELD_BOOL, false}}, .statuses = "204 404 409 507"},
+	{"POST",   "/v1/pools/{pool}/export", pool_export_post, API_ADMIN, .statuses = "204 404 409 507"},
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
 	{"POST",   "/v1/pools/{pool}/measure", pool_measure_post, API_OPERATE, .statuses = "200 404"},
