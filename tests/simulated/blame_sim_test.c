@@ -183,6 +183,14 @@ static void volume_make(const char *pools)
 	fiber_sleep(world_chance(4 * NS_PER_S));
 }
 
+static void minimum_drop(void)
+{
+	CHECK_EQ(world_call_end(world_call_begin(a, "PATCH", "/v1/volumes/v/wish", "{\"min_in_sync\":1}"),
+				UINT64_MAX, NULL),
+		 200);
+	fiber_sleep(NS_PER_S);
+}
+
 /* ---- faults ---- */
 
 /* In both directions or in one, by the variant. */
@@ -352,6 +360,7 @@ STORY(a_primary_that_is_cut_off_while_a_write_waits_for_a_hung_disk_keeps_its_su
 	static struct write io;
 	struct sim_disk_faults *disk = sim_disk_faults(sim_disk_find(c->sim_node, WORLD_DISK_PATH));
 	volume_make("a,b,c");
+	minimum_drop(); /* b will be alone */
 	disk->stall_one_in = 1;
 	disk->stall_ns = 3 * PROGRESS_NS;
 	io = (struct write){.len_bytes = BLOCK};
@@ -448,9 +457,10 @@ STORY(a_given_fail_over_time_delays_the_hand_over_and_costs_no_other_replica, 1,
 	CHECK_STR(removed, "a");
 }
 
-STORY(a_primary_keeps_serving_a_client_on_its_own_machine_and_names_itself, 1, 3)
+STORY(with_a_minimum_of_one_a_primary_keeps_serving_a_client_on_its_own_machine_and_names_itself, 1, 3)
 {
 	volume_make("a,b,c");
+	minimum_drop();
 	storage_cut(a);
 	write_within(PROGRESS_NS, true);
 	CHECK(primary() == a);

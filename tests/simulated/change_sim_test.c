@@ -232,7 +232,7 @@ static void no_space_plot(void)
 {
 	const bool is_remote = w.seed % 2;
 	AWAIT(call(&w.machines[is_remote], "POST", "/v1/volumes",
-		   "{\"name\":\"neighbour\",\"size_bytes\":2097152}") == 201);
+		   "{\"name\":\"neighbour\",\"size_bytes\":2097152,\"replicas\":0}") == 201);
 	volume_make(8 * MiB, is_remote ? "\"copies\":\"b\"" : "\"copies\":\"a\"");
 	log_sink_set(reverts_count, NULL, LOG_LEVEL_INFO);
 	(void)call(&w.machines[0], "POST", VOLUME "/revert", REVERT);
@@ -357,7 +357,6 @@ static void revert_to(const char *snapshot)
 
 static void undoable_make(uint64_t size_bytes, const char *placement)
 {
-	must("PATCH", "/v1/cluster/settings", "{\"trash_s\":86400}");
 	volume_make(size_bytes, placement);
 	fill("v", TODAY);
 }
@@ -494,7 +493,8 @@ static const struct command {
 	{"/v1/volumes/local/snapshots", "{\"name\":\"s\"}"},
 	{"/v1/snapshots/local@s/clone", "{\"name\":\"local-copy\",\"id\":\"" ID(8) "\"}"},
 	{"/v1/snapshot-groups", "{\"name\":\"g\",\"volumes\":[\"v\",\"copy\"],\"id\":\"" ID(9) "\"}"},
-	{"/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"id\":\"" ID(a) "\"}"},
+	{"/v1/targets",
+	 "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false,\"id\":\"" ID(a) "\"}"},
 	{VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(b) "\"}"},
 	{"/v1/backups/v@first/restore", "{\"name\":\"restored\",\"id\":\"" ID(c) "\",\"job_id\":\"" ID(
 						d) "\",\"node\":\"a\"," ON_ALL_POOLS "}"},
@@ -539,6 +539,8 @@ static void repeats_plot(void)
 /* No time passes in which the other nodes could learn of the volumes in the background. */
 static void prompt_repeat_plot(void)
 {
+	must("PATCH", "/v1/cluster/settings", "{\"default_replicas\":0}");
+	fiber_sleep(NS_PER_S); /* for every node to hear of it */
 	volume_make(MiB, ON_ALL_POOLS);
 	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", VOLUME "/backups", "{\"name\":\"first\",\"id\":\"" ID(4) "\"}");
@@ -562,6 +564,8 @@ TEST(a_restore_that_is_repeated_at_once_on_another_node_makes_no_second_volume)
 /* Every node has a snapshot by the name that the clones are asked of. */
 static void prompt_local_repeat_plot(void)
 {
+	must("PATCH", "/v1/cluster/settings", "{\"default_replicas\":0}");
+	fiber_sleep(NS_PER_S); /* for every node to hear of it */
 	machines_for_each (m) {
 		CHECK(succeeds(m, "POST", "/v1/volumes", "{\"name\":\"own\",\"size_bytes\":1048576}"));
 		CHECK(succeeds(m, "POST", "/v1/volumes/own/snapshots", "{\"name\":\"s\"}"));

@@ -278,11 +278,18 @@ static void version_write(uint32_t version)
 	content_write("v", &story.content);
 }
 
+/* For stories in which one replica takes writes alone. */
+static void volume_make_without_minimum(void)
+{
+	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	must("PATCH", VOLUME "/wish", "{\"min_in_sync\":1}");
+}
+
 /* Replica c has version 1, and the others version 2. Returns the revision of that moment. */
 static uint64_t c_falls_behind(void)
 {
 	story = (struct story){0};
-	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	volume_make_without_minimum();
 	version_write(1);
 	machine_power_cut(c, 0);
 	version_write(2);
@@ -428,7 +435,7 @@ static void replaced_plot(void)
 	uint64_t revision;
 	if (scenario.variant == 2) {
 		story = (struct story){0};
-		volume_make(BLOCKS * POOL_BLOCK_BYTES);
+		volume_make_without_minimum();
 		version_write(1);
 		fiber_sleep(FAULT_NS);
 		revision = meta_memory_revision(w.store);
@@ -525,7 +532,7 @@ enum { REVERT_WITHOUT_C, REVERT_WITH_C_ALONE, REVERT_TWICE, REVERT_VARIANTS };
 static void used_up_revert_plot(void)
 {
 	story = (struct story){0};
-	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	volume_make_without_minimum();
 	version_write(1);
 	const struct content first = story.content;
 	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
@@ -583,7 +590,7 @@ TEST(a_revert_is_not_undone_although_later_claims_have_used_its_epochs_up)
 
 static void never_written_plot(void)
 {
-	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	volume_make_without_minimum();
 	AWAIT(export_holds("v", &(struct content){.block_count = BLOCKS}));
 	machine_power_cut(c, 0);
 	AWAIT(says(a, WHY, "\"in_sync\":2") && export_holds("v", &(struct content){.block_count = BLOCKS}));
@@ -703,7 +710,7 @@ static void renamed_plot(void)
 	const uint64_t empty = meta_memory_revision(w.store);
 	struct machine *const order[][3] = {{a, b, c}, {a, b, c}, {c, b, a}};
 	story = (struct story){0};
-	volume_make(BLOCKS * POOL_BLOCK_BYTES);
+	volume_make_without_minimum();
 	version_write(1);
 	for (unsigned i = 0; i < 3; i++) {
 		if (i == (scenario.variant ? 2 : 0)) {

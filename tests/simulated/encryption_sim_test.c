@@ -264,7 +264,8 @@ static void edit_and_undo_plot(void)
 	EXPECT(rotation_says("nodes disagree"));
 	key_files_set(key + 1, key);
 	fiber_sleep(10 * NS_PER_S);
-	must("POST", "/v1/volumes", "{\"name\":\"local\",\"size_bytes\":16384,\"encrypted\":true}");
+	must("POST", "/v1/volumes",
+	     "{\"name\":\"local\",\"size_bytes\":16384,\"replicas\":0,\"encrypted\":true}");
 	must("POST", "/v1/volumes",
 	     "{\"name\":\"second\",\"size_bytes\":16384,\"replicas\":1,\"encrypted\":true}");
 	fiber_sleep(10 * NS_PER_S);
@@ -339,7 +340,8 @@ static void slow_creation_plot(void)
 	disk->stall_one_in = 1;
 	disk->stall_ns = 2 * NS_PER_S;
 	struct world_call *creation = world_call_begin(
-		b, "POST", "/v1/volumes", "{\"name\":\"late\",\"size_bytes\":16384,\"encrypted\":true}");
+		b, "POST", "/v1/volumes",
+		"{\"name\":\"late\",\"size_bytes\":16384,\"replicas\":0,\"encrypted\":true}");
 	fiber_sleep(100 * NS_PER_MS);
 	key_files_set(1, 0);
 	for (size_t i = 0; i < 3; i++) /* they conflict, too */
@@ -391,7 +393,7 @@ static void lagging_plot(void)
 	a->meta->ops = &lagging;
 	fiber_sleep(10 * NS_PER_S);
 	EXPECT(call(b, "POST", "/v1/volumes",
-		    "{\"name\":\"late\",\"size_bytes\":16384,\"encrypted\":true}") == 201);
+		    "{\"name\":\"late\",\"size_bytes\":16384,\"replicas\":0,\"encrypted\":true}") == 201);
 	key_files_set(1, 0);
 	fiber_sleep(10 * NS_PER_S);
 	disk->stall_one_in = 1;

@@ -72,7 +72,7 @@ static void story_run(void (*story)(void), uint64_t variants)
 /* ---- orders ---- */
 
 struct order {
-	enum { CREATE, ADD, REMOVE } kind;
+	enum { CREATE, CREATE_WITHOUT_MINIMUM, ADD, REMOVE } kind;
 	const char *pools;
 	int err;
 };
@@ -83,8 +83,10 @@ static void order_main(void *arg)
 	struct node_volume volume;
 	struct node_why why;
 	bool created;
-	if (o->kind == CREATE)
-		o->err = node_volume_create_mirrored(a->node, o->pools, NULL, &spec, &created, &volume, &why);
+	const struct volume_wish wish = {.has_chosen_minimum = o->kind == CREATE_WITHOUT_MINIMUM};
+	if (o->kind == CREATE || o->kind == CREATE_WITHOUT_MINIMUM)
+		o->err =
+			node_volume_create_mirrored(a->node, o->pools, &wish, &spec, &created, &volume, &why);
 	else
 		o->err = (o->kind == ADD ? node_copy_add : node_copy_forget)(a->node, "v", o->pools, &volume,
 									     &why);
@@ -246,12 +248,17 @@ static void all_start(void)
 }
 
 /* With a as its primary. Returns a revision of the metastore at which the first block holds 1. */
-static uint64_t volume_make(const char *pools)
+static uint64_t volume_make_as(int kind, const char *pools)
 {
-	order(CREATE, pools);
+	order(kind, pools);
 	CHECK_EQ(io_within(SETTLE_NS, 1), 1);
 	fiber_sleep(2 * NS_PER_S);
 	return meta_memory_revision(w.store);
+}
+
+static uint64_t volume_make(const char *pools)
+{
+	return volume_make_as(CREATE, pools);
 }
 
 /* ---- restores ---- */
@@ -411,7 +418,7 @@ TEST(a_replica_that_rejoined_after_the_backup_takes_over_from_rolled_back_or_del
 /* Of the restored set, a missed writes and b is deleted. Nothing shows whether a has served since, so a person chooses. */
 static void stale_and_deleted_story(void)
 {
-	volume_make("b,c");
+	volume_make_as(CREATE_WITHOUT_MINIMUM, "b,c");
 	uint64_t backup = meta_memory_revision(w.store);
 	machine_kill(c, 0);
 	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2);
@@ -435,7 +442,7 @@ TEST(a_stale_replica_is_not_served_while_a_later_one_is_in_a_pool_that_the_resto
 /* The restored set is a and b. Meanwhile c has become the only in-sync replica, under the same engine. */
 static void fallen_behind_story(void)
 {
-	volume_make("a,b,c");
+	volume_make_as(CREATE_WITHOUT_MINIMUM, "a,b,c");
 	machine_kill(c, 0);
 	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2 && in_sync_on(a) == 2);
 	fiber_sleep(SETTLE_NS);
@@ -1246,7 +1253,7 @@ TEST(an_open_whose_connection_broke_unnoticed_is_repeated_soon)
 static void deleted_member_story(void)
 {
 	struct machine *d = &w.machines[3];
-	volume_make("a,b,c");
+	volume_make_as(CREATE_WITHOUT_MINIMUM, "a,b,c");
 	machine_kill(c, 0);
 	AWAIT(SETTLE_NS, io_on(a, 2, now_ns() + SETTLE_NS) == 2 && in_sync_on(a) == 2);
 	fiber_sleep(SETTLE_NS);

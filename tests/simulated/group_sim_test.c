@@ -101,7 +101,7 @@ static void story_begin(void (*at_order)(struct machine *m, enum group_step step
 			    "{\"name\":\"%s\",\"id\":\"0%u000000-0000-4000-8000-000000000000\",\"size_"
 			    "bytes\":1048576%s}",
 			    volumes[v].name, v ? v : VOLUMES,
-			    volumes[v].is_replicated ? ",\"copies\":\"b,c\"" : "") == 201);
+			    volumes[v].is_replicated ? ",\"copies\":\"b,c\"" : ",\"replicas\":0") == 201);
 	machines_for_each (m)
 		m->peers.answer = order_answer;
 	fiber_spawn_big(rt_current(), "application", application_main, NULL);
@@ -266,7 +266,8 @@ TEST(groups_that_overlap_neither_end_nor_prolong_each_others_holds)
 static void bystander_main(void *arg)
 {
 	(void)arg;
-	EXPECT(call(a, "POST", "/v1/volumes", "{\"name\":\"bystander\",\"size_bytes\":4096}") == 201);
+	EXPECT(call(a, "POST", "/v1/volumes",
+		    "{\"name\":\"bystander\",\"size_bytes\":4096,\"pool\":\"a\"}") == 201);
 }
 
 static void disk_stall(struct machine *m, enum group_step step, bool is_done)

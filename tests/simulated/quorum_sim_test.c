@@ -68,9 +68,9 @@ static bool says(struct machine *m, const char *path, const char *text)
 
 /* ---- the majority rule ---- */
 
-static void c_is_left_behind(void)
+static void c_is_left_behind(const char *settings)
 {
-	begin("\"replicas\":3");
+	begin(settings);
 	EXPECT(says(a, VOLUME, "\"quorum\":\"majority\""));
 	meta_memory_outage(w.store, OUTAGE_NS);
 	const uint64_t began_ns = sim_now_ns(w.sim);
@@ -101,7 +101,7 @@ TEST(writes_go_on_within_five_simulated_seconds_of_losing_the_metastore_and_a_re
 
 static void successor(void)
 {
-	c_is_left_behind();
+	c_is_left_behind("\"replicas\":3");
 	machine_kill(a, 0);
 	machine_kill(b, 0);
 	machine_start(c);
@@ -186,7 +186,7 @@ TEST(a_volume_that_a_revert_made_smaller_is_not_grown_to_its_recorded_size)
 
 static void minority(void)
 {
-	c_is_left_behind();
+	c_is_left_behind("\"replicas\":3,\"min_in_sync\":1");
 	machine_kill(b, 0);
 	EXPECT(!a_write_ends());
 	AWAIT(recorded_on(a) == 1);
@@ -201,7 +201,7 @@ TEST(going_below_a_majority_needs_the_metastore)
 
 static void override(void)
 {
-	begin("\"replicas\":3");
+	begin("\"replicas\":3,\"min_in_sync\":1");
 	must("PATCH", VOLUME "/wish", "{\"quorum\":\"metastore\"}");
 	AWAIT(says(c, VOLUME, "\"quorum\":\"metastore\""));
 	machine_kill(a, 0);

@@ -145,10 +145,10 @@ static void expect_at_most(uint64_t bytes, uint64_t percent, uint64_t of_bytes)
 	EXPECT(100 * bytes <= percent * of_bytes);
 }
 
-/* In the later variants there is no snapshot, so an internal layer has all the data. */
+/* In the later variants there is no snapshot, so an internal layer has all the data. The volume must go on with one of its two sources. */
 static void rebuild_plot(void)
 {
-	volume_age("\"copies\":\"a,b\"", scenario.variant < INTERRUPTIONS ? 3 : 0, 200);
+	volume_age("\"copies\":\"a,b\",\"min_in_sync\":1", scenario.variant < INTERRUPTIONS ? 3 : 0, 200);
 	throttle(MiB / 4);
 	const uint64_t before_bytes = read_bytes(A) + read_bytes(B);
 	must("PUT", VOLUME "/copies/c", "%s", "");

@@ -305,7 +305,8 @@ static void cluster_prepare(void)
 		must(call(m, "POST", mem_strdup("/v1/volumes"),
 			  mem_printf("{\"name\": \"v%u\", \"id\": \"%s\", \"size_bytes\": 1048576, "
 				     "\"labels\": {\"tier\": \"db\"}%s}",
-				     v, volume_ref(v), v < REPLICATED ? ", \"copies\": \"a,b,c\"" : "")));
+				     v, volume_ref(v),
+				     v < REPLICATED ? ", \"copies\": \"a,b,c\"" : ", \"replicas\": 0")));
 		must(call(m, "POST", mem_printf("/v1/volumes/v%u/snapshots", v),
 			  mem_printf("{\"name\": \"%s\"}", item_name(HALF, FOREIGN_S))));
 		must(call(m, "POST", mem_printf("/v1/volumes/v%u/backups", v),
@@ -458,7 +459,7 @@ static void many_main(void *arg)
 	fiber_sleep(10 * NS_PER_S);
 	for (uint32_t v = 0; v < many_count; v++)
 		must(call(m, "POST", mem_strdup("/v1/volumes"),
-			  mem_printf("{\"name\": \"v%u\", \"size_bytes\": 65536}", v)));
+			  mem_printf("{\"name\": \"v%u\", \"size_bytes\": 65536, \"replicas\": 0}", v)));
 	must(call(m, "POST", mem_strdup("/v1/schedules"),
 		  mem_strdup("{\"name\": \"s\", \"action\": \"snapshot\", \"cron\": \"@daily\", "
 			     "\"all_volumes\": true, \"parallel\": 3}")));

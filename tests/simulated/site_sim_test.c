@@ -980,7 +980,8 @@ static void follow_begin(uint32_t interval_s)
 		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
 	EXPECT(ask(HOME, "POST", "/v1/targets",
 		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") < 300);
-	EXPECT(ask(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":%u}", interval_s) == 200);
+	EXPECT(ask(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":%u%s}", interval_s,
+		   scenario.is_local ? ",\"pool\":\"a\"" : "") == 200);
 }
 
 static void source_promote(uint32_t number)

@@ -9,9 +9,9 @@
 
 static void order(struct volume *v)
 {
-	static const char *const bodies[] = {"{\"min_in_sync\":2}", "{\"min_in_sync\":2,\"replicas\":3}",
-					     "{\"min_in_sync\":1}", "{\"quorum\":\"metastore\"}",
-					     "{\"quorum\":\"majority\",\"replicas\":3}"};
+	static const char *const bodies[] = {
+		"{\"min_in_sync\":2}", "{\"automatic_minimum\":true,\"replicas\":3}", "{\"min_in_sync\":1}",
+		"{\"quorum\":\"metastore\"}", "{\"quorum\":\"majority\",\"replicas\":3}"};
 	if (world_chance(2)) {
 		api(NULL, "PATCH", bodies[world_chance(ARRAY_COUNT(bodies))], "/v1/volumes/%s/wish?all=true",
 		    v->name);

@@ -173,6 +173,8 @@ static const char *placement_is_wrong(const struct volume *v)
 		return "is served by a node that is being drained";
 	if (view->count != v->wanted)
 		return "has another number of replicas than wanted";
+	if (!record->wish.has_chosen_minimum && (record->wish.min_in_sync == 2) != (v->wanted >= 3))
+		return "has a minimum of in-sync replicas that does not follow its count";
 	for (uint32_t i = 0; i < view->count; i++) {
 		const struct fact_pool *pool = facts_pool(f, &view->pools[i]);
 		const struct fact_node *node = pool ? facts_node(f, &pool->node_id) : NULL;

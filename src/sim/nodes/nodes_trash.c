@@ -160,8 +160,6 @@ static void trash_order(struct volume *v)
 
 static void trash_begin(void)
 {
-	api_insist("PATCH", "{\"trash_s\":86400}", "/v1/cluster/settings");
-	fiber_sleep(NS_PER_S); /* for every node to hear of it */
 	trash_order(NULL);
 }
 
