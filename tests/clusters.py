@@ -96,6 +96,11 @@ def patient_node(directory, index):
     return Node(directory, index, options=("--fail-over", "600"))
 
 
+def open_node(directory, index, options=(), **more):
+    """It admits NVMe hosts that no list has."""
+    return Node(directory, index, options=("--nvme-insecure", *options), **more)
+
+
 def quick_node(directory, index, options=()):
     """With short times, in a zone of its own."""
     return Node(directory, index, options=("--fail-over", str(FAIL_OVER_S), "--replace-after", str(REPLACE_S), "--copy-grace", "0.5",
@@ -108,7 +113,7 @@ def tls_node(directory, index, options=(), **more):
     if not key.exists():
         key.touch(0o600)
         key.write_text(os.urandom(24).hex(), encoding="ascii")
-    return Node(directory, index, options=["--cluster-key-file", str(key), "--cluster-tls", "required", "--copy-timeout", "30",
+    return Node(directory, index, options=["--cluster-key-file", str(key), "--copy-timeout", "30",
                                            "--fail-over", "120", *options], **more)
 
 

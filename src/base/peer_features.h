@@ -32,14 +32,12 @@ enum release_feature {
 	FEATURE_INCOMPLETE_VOLUMES = RELEASE_0_2, /* serves a volume while its content is replaced */
 	FEATURE_POOL_CHECKSUMS = RELEASE_0_2,
 
-	FEATURE_NAMED_RELEASE = RELEASE_0_3,   /* its record and its heartbeat state its release */
-	FEATURE_AUTOMATIC_HOSTS = RELEASE_0_3, /* adds NVMe hosts to a volume's list by itself */
+	FEATURE_NAMED_RELEASE = RELEASE_0_3, /* its record and its heartbeat state its release */
 	FEATURE_FORWARDED_CLIENTS = RELEASE_0_3,
 	FEATURE_LEASE_HANDOVER = RELEASE_0_3,  /* a lease can be handed over, or taken by force */
 	FEATURE_LATE_HEARTBEATS = RELEASE_0_3, /* asks the holder before it ends a lease that is late */
 	FEATURE_AUDIT_TRAIL = RELEASE_0_3,
-	FEATURE_FORWARDED_ADMIN = RELEASE_0_3,	/* takes admin requests from other nodes */
-	FEATURE_EXPOSURE_REPORTS = RELEASE_0_3, /* reports whether it uses TLS */
+	FEATURE_FORWARDED_ADMIN = RELEASE_0_3, /* takes admin requests from other nodes */
 	FEATURE_SINGLE_SIGN_ON = RELEASE_0_3,
 	FEATURE_SHARED_TOKENS = RELEASE_0_3,
 	FEATURE_BACKUP_LOCKS = RELEASE_0_3,
@@ -78,6 +76,7 @@ enum release_feature {
 	FEATURE_POINTS = RELEASE_0_5, /* sends restore points, and replays them in a restore */
 	FEATURE_REVERT_UNDO = RELEASE_0_5, /* records a volume's latest revert, and copies from the trash */
 
+	FEATURE_RELAYED_HOSTS = RELEASE_0_6, /* takes the NVMe connections that another node relays */
 	FEATURE_SAFE_DEFAULTS = RELEASE_0_6, /* reads an absent setting as the safe value */
 };
 

@@ -3,7 +3,6 @@
  * this once, with the answer.
  */
 #include "health_output.h"
-#include "base/host_mask.h"
 #include "oxbow_verbs.h"
 
 #include "data/nvme/nvme_nqn.h"
@@ -84,32 +83,13 @@ static void bare_attachments_warn(struct cli *cli, const char *id)
 	const struct js *hosts = js_get(a.body, "hosts");
 	for (size_t i = 0; i < js_length(hosts); i++) {
 		const char *host = nvme_nqn_to_attachment(js_path_text(js_at(hosts, i), "nqn"), NULL);
-		if (host)
+		if (host && !js_true(js_get(js_at(hosts, i), "has_tls_key")))
 			show_warning(cli,
 				     "%s has the volume attached and is still admitted by its name alone; "
-				     "detach it there, and give it a secret too",
+				     "detach it there, and attach it again",
 				     terminal_line(host));
 	}
 	answer_free(&a);
-}
-
-/* The command replaces all of a host's secrets, so one that is left out goes. NULL, or what the host has and `request` lacks. */
-static const char *secret_left_out(struct cli *cli, const char *id, const struct js *request)
-{
-	static const char *const kinds[][3] = {
-		{"has_secret", "secret", "secret"},
-		{"has_tls_key", "tls_key", "TLS key"},
-		{"has_controller_secret", "controller_secret", "controller secret"}};
-	const char *left_out = NULL;
-	struct answer a = daemon_get_all(cli, target_of("/v1/volumes/", id, "/hosts"));
-	const struct js *hosts = js_get(a.body, "hosts");
-	for (size_t i = 0; i < js_length(hosts); i++)
-		for (size_t k = 0; !left_out && k < ARRAY_COUNT(kinds); k++)
-			if (host_name_matches(cli->args[1], js_path_text(js_at(hosts, i), "nqn")) &&
-			    js_true(js_get(js_at(hosts, i), kinds[k][0])) && !js_get(request, kinds[k][1]))
-				left_out = kinds[k][2];
-	answer_free(&a);
-	return left_out;
 }
 
 int volume_allow(struct cli *cli)
@@ -130,15 +110,11 @@ int volume_allow(struct cli *cli)
 		js_set_text(body, "controller_secret", controller_secret);
 	if (tls_key)
 		js_set_text(body, "tls_key", tls_key);
+	if (cli->values[OPT_NAME_ONLY])
+		js_set_bool(body, "name_only", true);
 	daemon_resolve(cli, "/v1/volumes/", cli->args[0], id, &found);
 	answer_free(&found);
-	const char *removed = secret_left_out(cli, id, body);
 	struct answer a = daemon_ask(cli, "PUT", host_target(cli, id, ""), body);
-	if (removed)
-		show_warning(cli,
-			     "%s no longer has a %s; to keep it, repeat the command with all of the host's "
-			     "secrets",
-			     cli->args[1], removed);
 	if (secret || tls_key)
 		bare_attachments_warn(cli, id);
 	show_allowed(cli, &a, &made);
@@ -151,7 +127,8 @@ int volume_allow(struct cli *cli)
 static int volume_disallow_all(struct cli *cli, const char *id)
 {
 	struct answer mode = daemon_get(cli, "/v1/nvme", "", "");
-	const bool requires_listing = js_true(js_get(mode.body, "requires_listing"));
+	const bool requires_listing =
+		js_true(js_get(mode.body, "requires_listing")) || !js_true(js_get(mode.body, "is_served"));
 	answer_free(&mode);
 	bool is_sure =
 		requires_listing
@@ -172,14 +149,6 @@ static int volume_disallow_all(struct cli *cli, const char *id)
 	return answer_done(&a);
 }
 
-static size_t hosts_count(struct cli *cli, const char *id)
-{
-	struct answer a = daemon_get_all(cli, target_of("/v1/volumes/", id, "/hosts"));
-	const size_t count = js_length(js_get(a.body, "hosts"));
-	answer_free(&a);
-	return count;
-}
-
 int volume_disallow(struct cli *cli)
 {
 	reach_other_nodes(cli);
@@ -193,16 +162,10 @@ int volume_disallow(struct cli *cli)
 	answer_free(&found);
 	if (is_all)
 		return volume_disallow_all(cli, id);
-	const char *how = cli->values[OPT_YES] ? "?to_anyone=true" : "";
-	const size_t count = hosts_count(cli, id);
+	char how[40];
+	snprintf(how, sizeof(how), "?to_anyone=%s%s", cli->values[OPT_YES] ? "true" : "false",
+		 cli->values[OPT_IF_LISTED] ? "&if_listed=true" : "");
 	struct answer a = daemon_ask(cli, "DELETE", host_target(cli, id, how), NULL);
-	if (!count)
-		show_warning(cli, "volume %s has no access list, so nothing has changed", cli->args[0]);
-	else if (hosts_count(cli, id) == count)
-		show_warning(
-			cli,
-			"that host was not on the list, so nothing has changed; see 'oxbow volume show %s'",
-			cli->args[0]);
 	show_done(cli, &a, "%s may no longer connect to volume %s", cli->args[1], cli->args[0]);
 	return answer_done(&a);
 }

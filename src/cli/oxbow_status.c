@@ -291,15 +291,12 @@ static void exposures_print(const struct js *nodes)
 	} kinds[] = {
 		{"no-cluster-secret", "replication has no authentication or TLS",
 		 "use --cluster-secret-file"},
-		{"replication-in-clear", "replication is not encrypted",
-		 "use --cluster-tls on, then required"},
-		{"clear-replication-accepted", "unencrypted replication is accepted",
-		 "use --cluster-tls required"},
-		{"any-nvme-host", "volumes without an access list admit any host", "use --nvme-listed-hosts"},
-		{"nbd-without-tls", "NBD is served without TLS", "use --tls required"},
+		{"replication-in-clear", "replication is not encrypted", "remove --cluster-tls off"},
+		{"clear-replication-accepted", "unencrypted replication is accepted", "upgrade every node"},
+		{"any-nvme-host", "volumes without an access list admit any host", "remove --nvme-insecure"},
+		{"nbd-without-tls", "NBD is served without TLS", "use --tls-cert, --tls-key and --tls-ca"},
+		{"any-nbd-client", "NBD admits any client", "use --tls-ca"},
 		{"api-without-tls", "the API is served without TLS", "use --api-cert and --api-key"},
-		{"older-release", "an older release can exchange secrets in clear text",
-		 "upgrade, or use --cluster-tls required"},
 	};
 	for (size_t k = 0; k < ARRAY_COUNT(kinds); k++) {
 		struct text names = {0};

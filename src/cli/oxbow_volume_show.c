@@ -303,9 +303,9 @@ static void volume_add_nvme(struct cli *cli, struct js *volume)
 	    (strcmp(health, "unavailable") == 0 || strcmp(health, "unknown") == 0))
 		return;
 	struct answer a = daemon_get_any(cli, "/v1/nvme?volume=", id, "");
-	const char *if_empty = js_true(js_get(a.body, "is_open_on_loopback")) ? "any on loopback"
-			       : js_true(js_get(a.body, "requires_listing"))  ? NULL
-									      : "any";
+	const char *if_empty =
+		js_true(js_get(a.body, "is_served")) && !js_true(js_get(a.body, "requires_listing")) ? "any"
+												     : NULL;
 	if (a.status == 200)
 		js_set(volume, "connected", connected_as_text(js_get(a.body, "associations")));
 	answer_free(&a);

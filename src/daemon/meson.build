@@ -27,6 +27,7 @@ daemon_sources = files(
   'oxbowd_limits.c', 'oxbowd_memory.c', 'oxbowd_listen.c',
   'oxbowd_load.c',
   'oxbowd_log.c',
+  'oxbowd_loopback.c',
   'oxbowd_meta.c',
   'oxbowd_nbd.c',
   'oxbowd_curl.c',

@@ -17,6 +17,7 @@
  *     oxbowd_sso.c      requests to the identity provider, and its signatures
  *     oxbowd_nbd.c      NBD's listeners: brought up, kept up
  *     oxbowd_nvmf.c     those of NVMe over TCP
+ *     oxbowd_loopback.c hosts that 0.5.0 admitted on loopback without an entry
  *     oxbowd_ublk.c     block devices of this host: record, links, readiness
  *     oxbowd_meta.c     where the metastore is (oxbowd_meta.h)
  *     oxbowd_keys.c     where master keys come from
@@ -39,9 +40,6 @@
 #include "host/host.h"
 
 #define OPTION_LIST_MAX 16
-
-/* Between nodes: whether it is used to ask others, and whether they must. */
-enum cluster_tls { CLUSTER_TLS_OFF, CLUSTER_TLS_ON, CLUSTER_TLS_REQUIRED };
 
 struct pool_option {
 	const char *name, *path;
@@ -73,8 +71,7 @@ struct daemon_options {
 	size_t kept_pool_count;
 	const char *node_name;	    /* NULL: the host's */
 	const char *cluster_secret; /* of copies behind NVMe; NULL: none */
-	enum cluster_tls cluster_tls;
-	bool cluster_tls_is_given;
+	bool cluster_tls_is_off;
 	uint64_t copy_timeout_ns, copy_grace_ns; /* 0: the usual */
 	const char *advertise;			 /* "tcp:IP:PORT"; NULL: the first --nvme address */
 	const char *zone;			 /* of this node; NULL: one of its own */
@@ -205,16 +202,19 @@ int files_ublk_save(void *ctx, const char *text);
 /* The same for NVMe over TCP. */
 void nvmf_start(const struct daemon_options *options, struct node *node, struct engines *engines,
 		struct api *api);
-/* For a managed cluster, after nvmf_start: other machines reach the node at this IP address. Unless the options serve them already, only listed hosts
- * are admitted there. These two do not suspend. */
+/* For a managed cluster, after nvmf_start: other machines reach the node at this IP address. Does not suspend. */
 void nvmf_cluster_listen(const char *address);
-void nvmf_cluster_tls_require(bool is_required);
 void nvmf_stop(struct rt *rt);
 void nvmf_pool_evict(const char *pool_name);
 void nvmf_volume_evict(const struct uuid *volume_id);
 void nvmf_volumes_changed(void *ctx);
 void nvmf_secret_changed(void);
 void nvmf_access_changed(void *ctx, const struct uuid *volume_id);
+
+/* In a fiber, before nvmf_start: finds those hosts, and goes on to list them. Suspends. */
+void loopback_hosts_start(const struct daemon_options *options, struct node *node, struct engines *engines);
+/* For struct nvmf_options. */
+bool loopback_host_is_being_listed(const char *subnqn, const char *hostnqn);
 
 /* Runs a reactor of its own; the exit status: 0 clean, 1 problems or unreadable. */
 int check_run(const struct daemon_options *options);

@@ -28,7 +28,7 @@ struct nvmf_foreign copies_start(const struct daemon_options *o, struct node *no
 	services = (struct service_pair){copy_service(copies), service_pair(&node_services)};
 	struct nvmf_foreign both = service_pair(&services);
 	both.secret = cluster_secret();
-	both.tls_required = o->cluster_tls == CLUSTER_TLS_REQUIRED;
+	both.tls_required = node_requires_cluster_tls(node);
 	both.insecure = o->nvme_insecure;
 	return both;
 }

@@ -16,6 +16,14 @@
 
 static struct nvmf_server *server; /* NULL: not asked for, or not started yet */
 
+static struct {
+	const struct daemon_options *options;
+	struct node *node;
+	struct engines *engines;
+	struct api *api;
+	size_t listener_count;
+} host;
+
 void nvmf_pool_evict(const char *pool_name)
 {
 	if (server)
@@ -40,6 +48,7 @@ static void changes_tell(struct rt_timer *timer)
 	uint64_t began_ns = rt_now_exact_ns(changes.rt);
 	timer_cancel(changes.rt, timer);
 	nvmf_server_changed(server);
+	nvmf_server_foreign_tls_require(server, node_requires_cluster_tls(host.node));
 	changes.not_before_ns =
 		began_ns + u64_min(20 * (rt_now_exact_ns(changes.rt) - began_ns), CHANGES_LATE_NS);
 }
@@ -56,8 +65,10 @@ void nvmf_volumes_changed(void *ctx)
 /* Of copies: this node came to a cluster. */
 void nvmf_secret_changed(void)
 {
-	if (server)
-		nvmf_server_foreign_secret(server, cluster_secret());
+	if (!server)
+		return;
+	nvmf_server_foreign_secret(server, cluster_secret());
+	nvmf_server_foreign_tls_require(server, node_requires_cluster_tls(host.node));
 }
 
 void nvmf_access_changed(void *ctx, const struct uuid *volume_id)
@@ -86,14 +97,6 @@ static void listener_main(void *arg)
 	address_bring_up(arg, false);
 }
 
-static struct {
-	const struct daemon_options *options;
-	struct node *node;
-	struct engines *engines;
-	struct api *api;
-	size_t listener_count;
-} host;
-
 static void server_make(void)
 {
 	const struct daemon_options *o = host.options;
@@ -109,10 +112,13 @@ static void server_make(void)
 		.foreign = &foreign,
 		.paths = &paths,
 		.is_local_host = host_kernel_is_connecting,
+		.is_own_socket = host_socket_is_own,
+		.is_being_listed = loopback_host_is_being_listed,
 		.boot_id =
 			host_boot_id(), /* what is not to persist through power loss lasts as long as this; if it is nil, it lasts */
 		.authenticated_only = o->nvme_authenticated,
-		.listed_only = o->nvme_listed_hosts,
+		.listed_only = o->nvme_listed_hosts || !o->nvme_insecure,
+		.admits_plaintext_nodes = o->cluster_tls_is_off,
 		.tls = o->nvme_tls,
 		.auth_group = o->nvme_dh_group,
 		.discovers_snapshots = o->nvme_discover_snapshots,
@@ -163,7 +169,7 @@ void nvmf_cluster_listen(const char *address)
 		const bool is_specific = etcd_address_parse(a.host, ip);
 		if (is_specific && strcmp(ip, address) != 0 && address_is_loopback(&a))
 			continue;
-		/* The user has chosen an address for other machines, and its security. It may be on a network of its own. */
+		/* The user has chosen an address for other machines. It may be on a network of its own. */
 		if (is_specific && strcmp(ip, address) != 0)
 			return;
 		port = is_specific || !address_is_loopback(&a) ? a.port : 0;
@@ -177,13 +183,6 @@ void nvmf_cluster_listen(const char *address)
 	struct address *a = listener_start(own);
 	a->earlier = latest;
 	latest = a;
-	nvmf_server_listed_beyond_loopback(server, !o->nvme_insecure);
-}
-
-void nvmf_cluster_tls_require(bool is_required)
-{
-	if (server)
-		nvmf_server_foreign_tls_require(server, is_required);
 }
 
 void nvmf_stop(struct rt *rt)

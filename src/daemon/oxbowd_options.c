@@ -46,11 +46,9 @@ static const char help[] =
 	"                          secret that authenticates replication ('nvme gen-dhchap-key');\n"
 	"                          without it, replicas are served only to loopback addresses\n"
 	"  --cluster-key-file FILE derive that secret from 32 or more random characters instead\n"
-	"  --cluster-tls off|on|required\n"
-	"                          TLS 1.3 between nodes, keyed from the cluster secret; on: use it;\n"
-	"                          required: also refuse nodes that do not [required in a cluster\n"
-	"                          whose etcd Oxbow manages, else off]\n"
-	"  --kernel-tls            has no effect; earlier releases let the kernel encrypt with it\n"
+	"  --cluster-tls required|off\n"
+	"                          TLS 1.3 between nodes, keyed from the cluster secret; two nodes that\n"
+	"                          both have off exchange the volumes' data unencrypted [required]\n"
 	"  --copy-timeout SECONDS  time until an unresponsive replica counts as unreachable [3]\n"
 	"  --copy-grace SECONDS    time to wait for an unreachable replica before continuing without it\n"
 	"                          [2; none if its node refuses connections]\n"
@@ -84,29 +82,27 @@ static const char help[] =
 	"                          a final * matches the rest of a name; repeatable\n"
 	"  --no-discard            do not discard (TRIM) freed space\n"
 	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
-	"  --nbd-insecure          allow --nbd on non-loopback addresses without requiring TLS\n"
+	"  --nbd-insecure          allow --nbd on TCP without --tls-ca: whoever connects can use any volume\n"
 	"  --nvme tcp:HOST:PORT    serve NVMe/TCP here (standard port: 4420); repeatable [none]\n"
 	"  --advertise IP[:PORT]   where other nodes and hosts reach --nvme; needed in a cluster if that\n"
 	"                          is 0.0.0.0 or [::], or is behind NAT [the first --nvme address]\n"
 	"  --nvme-tls off|allowed|required\n"
-	"                          TLS 1.3 with the keys on access lists (oxbow volume allow);\n"
-	"                          required permits a non-loopback --nvme address [off]\n"
-	"  --nvme-authenticated    serve a volume only to hosts with a secret or key on its access list;\n"
-	"                          permits a non-loopback --nvme address, but does not encrypt\n"
+	"                          TLS 1.3 with the keys on access lists (oxbow volume allow) [allowed]\n"
+	"  --nvme-authenticated    serve a volume only to hosts with a secret or key on its access list\n"
 	"  --nvme-dh-group GROUP   weakest DH group allowed: null, ffdhe2048, ffdhe3072, ffdhe4096,\n"
 	"                          ffdhe6144 or ffdhe8192 [ffdhe2048, or null if a host has no other]\n"
 	"  --nvme-discover-snapshots  include snapshots in discovery; otherwise hosts need their NQN\n"
 	"  --nvme-referral tcp:IP:PORT  refer hosts to another discovery service; repeatable\n"
-	"  --nvme-listed-hosts     serve a volume only to hosts on its access list, with or without a\n"
-	"                          secret; permits a non-loopback --nvme address\n"
-	"  --nvme-insecure         allow --nvme on non-loopback addresses without TLS or authentication\n"
+	"  --nvme-listed-hosts     serve a volume only to hosts on its access list [the default]\n"
+	"  --nvme-insecure         serve a volume that lists no host to anyone, and without a cluster\n"
+	"                          secret its replicas too\n"
 	"  --tls off|optional|required   TLS for NBD [off, or required if --tls-cert is given]\n"
 	"  --tls-cert FILE, --tls-key FILE, --tls-ca FILE\n"
 	"                          PEM files for NBD; with a CA, clients need a certificate signed by it\n"
 	"  --log-format text|json  [text; with journal priorities when started by systemd]\n"
 	"  --log-level LEVEL       debug, info, warn or error [info]\n"
 	"  --check PATH            check the pool on PATH without changing it, and exit\n"
-	"  --routes                print the API's routes, and exit\n"
+	"  --routes                check the other options, print the API's routes, and exit\n"
 	"  --version, --help\n\n"
 	"Sizes look like 512M or 10GiB (powers of 1024, also GB). SECONDS may have units: 30s, 1m30s, 2h.\n"
 	"Addresses may leave out tcp:. A bare port is on 127.0.0.1, and :PORT is on every interface.\n\n"
@@ -351,16 +347,10 @@ static void master_key_file_option(const char *value)
 	list_add(given.master_key_files, &given.master_key_file_count, value, "master-key-file");
 }
 
-static void kernel_tls_option(const char *value)
-{
-	(void)value;
-}
-
 static void cluster_tls_option(const char *value)
 {
-	static const char *const modes[] = {"off", "on", "required", NULL};
-	given.cluster_tls = (enum cluster_tls)choice("cluster-tls", value, modes);
-	given.cluster_tls_is_given = true;
+	static const char *const modes[] = {"required", "off", NULL};
+	given.cluster_tls_is_off = choice("cluster-tls", value, modes) == 1;
 }
 
 /* 1 + its number. */
@@ -418,7 +408,6 @@ static const struct option_row {
 	{"copy-grace", .take = copy_grace_option},
 	{"copy-timeout", .take = copy_timeout_option},
 	{"fail-over", .take = fail_over_option},
-	{"kernel-tls", .take = kernel_tls_option, .is_bare = true},
 	{"kube-ca", .text = &given.kube.ca_file},
 	{"kube-namespace", .text = &given.kube.namespace},
 	{"kube-server", .text = &given.kube.server},
@@ -507,16 +496,16 @@ static void api_address_option(const struct daemon_options *o, const char **text
 		mistake("--api %s needs --api-cert and --api-key", given_text);
 }
 
-/* Data in the clear on a network is somebody's explicit decision. */
+/* NBD has no access lists, and loopback proves nothing: only a client's certificate does. */
 static void nbd_address_check(const struct daemon_options *o, const char *address)
 {
 	if (strncmp(address, "unix:/", 6) == 0)
 		return;
 	if (strncmp(address, "tcp:", 4) != 0)
 		mistake("--nbd takes a socket's absolute path, like unix:/run/nbd.sock, not \"%s\"", address);
-	if (!address_text_is_loopback(address + 4) && o->tls.mode != NBD_TLS_REQUIRED && !o->nbd_insecure)
-		mistake("%s is reachable from other hosts without TLS: add --tls-cert and --tls-key, or "
-			"--nbd-insecure",
+	if ((o->tls.mode != NBD_TLS_REQUIRED || !o->tls.client_ca_file) && !o->nbd_insecure)
+		mistake("--nbd %s would serve every volume to whoever connects: require client certificates "
+			"with --tls-cert, --tls-key and --tls-ca, use a unix socket, or add --nbd-insecure",
 			address);
 }
 
@@ -525,16 +514,6 @@ static void api_address_check(const struct daemon_options *o, const char *addres
 	if (!address_text_is_loopback(address + 4) && !o->api_certificate && !o->api_insecure)
 		mistake("%s is reachable from other hosts without TLS: add --api-cert and --api-key, or "
 			"--api-insecure",
-			address);
-}
-
-static void nvme_address_check(const struct daemon_options *o, const char *address)
-{
-	if (!address_text_is_loopback(address + 4) && o->nvme_tls != NVMF_TLS_REQUIRED &&
-	    !o->nvme_authenticated && !o->nvme_listed_hosts && !o->nvme_insecure)
-		mistake("%s is reachable from other hosts, and a volume without an access list is open to "
-			"all: add --nvme-tls required, --nvme-authenticated, --nvme-listed-hosts or "
-			"--nvme-insecure",
 			address);
 }
 
@@ -699,11 +678,9 @@ static void options_complete(struct daemon_options *o)
 		address_option("nbd", &o->nbd[i], (struct address_form){"unix nbd", NBD_USUAL_PORT, true});
 		nbd_address_check(o, o->nbd[i]);
 	}
-	for (size_t i = 0; i < o->nvme_count; i++) {
+	for (size_t i = 0; i < o->nvme_count; i++)
 		address_option("nvme", &o->nvme[i],
 			       (struct address_form){"nvme nvme+tcp", NVME_USUAL_PORT, true});
-		nvme_address_check(o, o->nvme[i]);
-	}
 	if (o->advertise)
 		advertise_option(o);
 	for (size_t i = 0; i < o->nvme_referral_count; i++)
@@ -727,8 +704,10 @@ void options_parse(int argc, char **argv, struct daemon_options *out)
 				   : rows[i].is_bare ? no_argument
 						     : required_argument;
 	}
-	given = (struct daemon_options){
-		.data_dir = "/var/lib/oxbow", .ublk_links = "/dev/oxbow", .log_level = LOG_LEVEL_INFO};
+	given = (struct daemon_options){.data_dir = "/var/lib/oxbow",
+					.ublk_links = "/dev/oxbow",
+					.log_level = LOG_LEVEL_INFO,
+					.nvme_tls = NVMF_TLS_ALLOWED};
 	while ((answer = getopt_long(argc, argv, "hV", forms, &index)) == 0)
 		option_take(&rows[index], optarg);
 	if (answer == 'h' || (answer == -1 && optind < argc && strcmp(argv[optind], "help") == 0))

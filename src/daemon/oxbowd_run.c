@@ -154,6 +154,7 @@ static void start_main(void *arg)
 						       etcd->key_file, etcd->ca_file});
 	api_start(&d->options, d->node, d->api, d->http);
 	nbd_start(&d->options, d->node, d->engines);
+	loopback_hosts_start(&d->options, d->node, d->engines);
 	nvmf_start(&d->options, d->node, d->engines, d->api);
 	ublk_start(&d->options, d->node, d->engines);
 	managed_start();
@@ -240,7 +241,7 @@ static void rooms_make(struct daemon *d)
 	node.meta_is_shared = d->options.metastore != NULL;
 	node.platform.copies_evict = copies_evict;
 	node.cluster_secret = d->options.cluster_secret;
-	node.cluster_tls = d->options.cluster_tls != CLUSTER_TLS_OFF;
+	node.cluster_tls = !d->options.cluster_tls_is_off;
 	node.copy_timeout_ns = d->options.copy_timeout_ns;
 	node.copy_grace_ns = d->options.copy_grace_ns;
 	node.advertised_address = d->options.advertise;

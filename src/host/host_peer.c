@@ -1,10 +1,18 @@
 /* host_peer.c: see host_peer.h. */
 #include "host/host_peer.h"
 
+#include "base/address.h"
+
+#include <arpa/inet.h>
 #include <dirent.h>
+#include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
 #include <limits.h>
+#include <linux/inet_diag.h>
+#include <linux/netlink.h>
+#include <linux/sock_diag.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -97,4 +105,81 @@ bool host_kernel_is_connecting(const char *hostnqn)
 	if (dir)
 		closedir(dir);
 	return is_found;
+}
+
+void host_kernel_loopback_walk(void (*fn)(void *ctx, const char *subnqn, const char *hostnqn), void *ctx)
+{
+	static const char prefix[] = "traddr=";
+	char path[PATH_MAX], address[256], subnqn[256], hostnqn[256];
+	DIR *dir = opendir("/sys/class/nvme");
+	for (const struct dirent *e; dir && (e = readdir(dir));) {
+		snprintf(path, sizeof(path), "/sys/class/nvme/%s/address", e->d_name);
+		const char *host = line_read(path, address, sizeof(address)) + strlen(prefix);
+		if (strncmp(address, prefix, strlen(prefix)) != 0 ||
+		    !address_host_is_loopback(host, strcspn(host, ",")))
+			continue;
+		snprintf(path, sizeof(path), "/sys/class/nvme/%s/subsysnqn", e->d_name);
+		line_read(path, subnqn, sizeof(subnqn));
+		snprintf(path, sizeof(path), "/sys/class/nvme/%s/hostnqn", e->d_name);
+		fn(ctx, subnqn, line_read(path, hostnqn, sizeof(hostnqn)));
+	}
+	if (dir)
+		closedir(dir);
+}
+
+/* One end of a connection, as the kernel looks sockets up. Returns its family, or 0. */
+static uint8_t endpoint_read(const char *text, uint32_t ip[4], uint16_t *port)
+{
+	struct net_address a;
+	if (address_read(text, (struct address_form){0}, &a) != 0)
+		return 0;
+	*port = htons((uint16_t)a.port);
+	return inet_pton(AF_INET, a.host, ip) == 1    ? AF_INET
+	       : inet_pton(AF_INET6, a.host, ip) == 1 ? AF_INET6
+						      : 0;
+}
+
+/* 1: *found is the socket. 0: the end of an empty list. Else a negative errno. The kernel has answered when send() returns. */
+static int diag_ask(int fd, uint16_t flags, const struct inet_diag_req_v2 *request,
+		    struct inet_diag_msg *found)
+{
+	const struct {
+		struct nlmsghdr head;
+		struct inet_diag_req_v2 body;
+	} question = {{sizeof(question), SOCK_DIAG_BY_FAMILY, NLM_F_REQUEST | flags}, *request};
+	struct {
+		struct nlmsghdr head;
+		union {
+			int error;
+			struct inet_diag_msg socket;
+		};
+	} answer = {0};
+	if (send(fd, &question, sizeof(question), 0) < 0 ||
+	    recv(fd, &answer, sizeof(answer), MSG_DONTWAIT) < 0)
+		return -errno;
+	*found = answer.socket;
+	return answer.head.nlmsg_type == SOCK_DIAG_BY_FAMILY ? 1 : answer.error;
+}
+
+bool host_socket_is_own(const char *local, const char *peer, bool if_unknown)
+{
+	struct inet_diag_req_v2 request = {.sdiag_protocol = IPPROTO_TCP,
+					   .id.idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}};
+	struct inet_diag_msg found;
+	request.sdiag_family = endpoint_read(peer, request.id.idiag_src, &request.id.idiag_sport);
+	if (!request.sdiag_family ||
+	    endpoint_read(local, request.id.idiag_dst, &request.id.idiag_dport) != request.sdiag_family)
+		return false;
+	/* Kept open, so that the answer does not depend on a free descriptor. */
+	static int fd = -1;
+	if (fd < 0)
+		fd = socket(AF_NETLINK, SOCK_DGRAM | SOCK_CLOEXEC, NETLINK_SOCK_DIAG);
+	if (fd < 0)
+		return if_unknown && (errno == EPROTONOSUPPORT || errno == EAFNOSUPPORT);
+	/* A socket that was closed has no owner, and would pass for root's. */
+	if (diag_ask(fd, 0, &request, &found) == 1)
+		return found.idiag_state == TCP_ESTABLISHED &&
+		       (found.idiag_uid == 0 || found.idiag_uid == geteuid());
+	/* A kernel that cannot tell says ENOENT too, but also when it is asked for the sockets in no state. */
+	return if_unknown && diag_ask(fd, NLM_F_DUMP, &request, &found) == -ENOENT;
 }

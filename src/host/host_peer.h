@@ -15,5 +15,10 @@ bool host_process_is_nbd_client(uint32_t pid);
 bool host_process_is_qemu(uint32_t pid);
 /* Is this machine's kernel connecting an NVMe controller under that host NQN right now? */
 bool host_kernel_is_connecting(const char *hostnqn);
+/* Each NVMe controller that this machine's kernel has, or is connecting, at a loopback address. Only root can have made one. */
+void host_kernel_loopback_walk(void (*fn)(void *ctx, const char *subnqn, const char *hostnqn), void *ctx);
+/* Of a TCP connection, as rt_conn_local and rt_conn_peer name it: is the peer's socket on this machine, and root's or this process's user's? A kernel
+ * that tells no socket's owner (CONFIG_INET_DIAG) gives `if_unknown`. For one thread. */
+bool host_socket_is_own(const char *local, const char *peer, bool if_unknown);
 
 #endif

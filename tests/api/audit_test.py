@@ -227,7 +227,7 @@ def only_those_who_may_reach_the_data_see_what_admits_a_host_and_a_forgotten_nod
         hosts = ["nqn.2026-01.com.example:web", f"nqn.2026-11.dev.oxbow:csi:{node_id}:{tag}",
                  f"nqn.2026-11.dev.oxbow:attach:{node_id}:00000000:nqn.2014-08.org.nvmexpress:uuid:{host_id}"]
         for host in hosts:
-            a.oxbow("volume", "allow", "db", host)
+            a.oxbow("volume", "allow", "db", host, "--name-only")
         lease = a.api.call("POST", "/v1/volumes/db/lease", {"claim": str(uuid.uuid4())})["token"]
 
         def told(text):

@@ -47,7 +47,9 @@ def hosts_are_allowed_and_disallowed(daemon, directory):
     with open(file, "w", encoding="utf-8") as out:
         out.write(made + "\n")
     daemon.cli("volume", "allow", "data", "nqn.x:b", "--secret-file", file, "--controller-secret-file", file)
-    daemon.cli("volume", "allow", "data", "nqn.x:c")
+    expect("--name-only" in daemon.cli("volume", "allow", "data", "nqn.x:c", status=1).stderr, "a new host without a secret")
+    daemon.cli("volume", "allow", "data", "nqn.x:c", "--name-only")
+    daemon.cli("volume", "allow", "data", "nqn.x:b")
     shown = daemon.cli("volume", "show", "data").stdout
     for line in ("nqn.x:a, with a secret\n", "nqn.x:b, with a secret (mutual authentication)\n", "nqn.x:c\n"):
         expect(line in shown, f"{line} in {shown}")
@@ -58,18 +60,18 @@ def hosts_are_allowed_and_disallowed(daemon, directory):
     expect("nqn.x:c, with TLS, with a secret\n" in shown and both[-1] not in shown, shown)
     with open(file, "w", encoding="utf-8") as out:
         out.write(both[-1] + "\n")
-    said = daemon.cli("volume", "allow", "data", "nqn.x:c", "--tls-key-file", file).stderr
-    expect("no longer has a secret" in said, said)
+    daemon.cli("volume", "allow", "data", "nqn.x:c", "--tls-key-file", file)
+    expect("nqn.x:c, with TLS, with a secret\n" in daemon.cli("volume", "show", "data").stdout, "the secret that was left out is gone")
     daemon.cli("volume", "allow", "data", "nqn.x:c", "--secret-file", file, status=1)
     daemon.cli("volume", "allow", "data", "nqn.x:d", "--secret-file", directory + "/none", status=2)
     daemon.cli("volume", "allow", "data", "nqn.x:d", "--secret-file", file, "--generate-secret", status=2)
     daemon.cli("volume", "disallow", "data", "nqn.x:a")
-    daemon.cli("volume", "disallow", "data", "nqn.x:a")
+    daemon.cli("volume", "disallow", "data", "nqn.x:a", "--if-listed")
     daemon.cli("volume", "disallow", "data", "nqn.x:b")
-    expect("was not on the list" in daemon.cli("volume", "disallow", "data", "nqn.x:typo").stderr, "a mistyped name")
+    expect("is not on the access list" in daemon.cli("-q", "volume", "disallow", "data", "nqn.x:typo", status=1).stderr, "a mistyped name")
     expect("--yes" in daemon.cli("volume", "disallow", "data", "nqn.x:c", status=1).stderr, "the last one")
     daemon.cli("volume", "disallow", "data", "nqn.x:c", "--yes")
-    daemon.cli("volume", "allow", "data", "nqn.x:c")
+    daemon.cli("volume", "allow", "data", "nqn.x:c", "--name-only")
     daemon.cli("volume", "disallow", "data", status=2)
     daemon.cli("volume", "disallow", "data", "nqn.x:c", "--all", status=2)
     expect("--yes" in daemon.cli("volume", "disallow", "data", "--all", status=2).stderr, "nobody is there to ask")
@@ -97,7 +99,7 @@ def hosts_and_reservations_are_listed_and_taken_away(daemon):
 
 
 def every_verb_does_what_its_help_says():
-    with harness.scratch_dir() as directory, harness.running_daemon(directory, "--nvme", "tcp:127.0.0.1:0") as daemon:
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, "--nvme", "tcp:127.0.0.1:0", "--nvme-insecure") as daemon:
         disk = os.path.join(directory, "disk")
         expect("created" in daemon.cli("pool", "create", disk, "--name", "fast", "--size", "256M").stdout, "pool create")
         daemon.cli("volume", "create", "db", "--size", "1.1G", "--block-size", "4096")
@@ -426,11 +428,13 @@ def jobs_are_listed_throttled_cancelled_and_waited_for():
 # ---- the daemon's own command line -----------------------------------------------------------------------------------------
 
 def the_daemon_refuses_mistakes_with_status_2_and_a_hint():
-    mistakes = (["--nonsense"], ["extra"], ["--nbd", "tcp:0.0.0.0:10809"], ["--nbd", "nonsense"], ["--nvme", "tcp:0.0.0.0:4420"],
+    mistakes = (["--nonsense"], ["extra"], ["--nbd", "tcp:0.0.0.0:10809"], ["--nbd", "nonsense"], ["--nbd", "tcp:127.0.0.1:10809"],
                 ["--nvme", "unix:/tmp/x"], ["--init-pool", "x"], ["--nvme-referral", "tcp:other:8009"],
                 ["--nvme-referral", "tcp:10.0.0.1:"], ["--nvme-referral", "tcp:10.0.0.1:0"], ["--nvme-referral", "tcp:fd00::1:8009"],
                 ["--nvme-dh-group", "ffdhe1024"],
-                ["--nvme-tls", "optional"], ["--nvme", "tcp:0.0.0.0:4420", "--nvme-tls", "allowed"],
+                ["--nvme-tls", "optional"], ["--cluster-tls", "on"],
+                ["--nbd", "tcp:10.0.0.1:10809", "--tls-cert", "c", "--tls-key", "k"],
+                ["--nbd", "tcp:10.0.0.1:10809", "--tls-cert", "c", "--tls-key", "k", "--tls-ca", "a", "--tls", "optional"],
                 ["--init-pool", "x,1GX"], ["--log-format", "xml"], ["--log-level", "all"], ["--tls", "required"], ["--cache-size", "-1"])
     for arguments in mistakes:
         done = run(harness.OXBOWD, "--routes", *arguments)  # so that one that is accepted starts no daemon

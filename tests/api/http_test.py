@@ -239,7 +239,7 @@ def metrics_show_no_name_that_a_volume_admits():
         name, queues = wire.host_nqn(wire.HOST_ID), []
         for volume in ("listed", "open"):
             daemon.api.volume_create(volume, MIB)
-        daemon.api.call("PUT", f"/v1/volumes/listed/hosts/{name}", {})
+        daemon.api.call("PUT", f"/v1/volumes/listed/hosts/{name}", {"name_only": True})
         queues += [*reserve(daemon, "listed"), *reserve(daemon, "open")]
         text = daemon.api.call("GET", "/metrics")["text"]
         for queue in queues:

@@ -212,7 +212,7 @@ def addresses_and_secret_files_are_read_by_every_program():
         expect(str(file) in err and "it holds an NVMe secret" in err and "NVMeTLSkey-1:" in err, err)
         _, err = oxbow(daemon, "volume", "allow", "db", NQN, "--secret-file", harness.SECRET, status=2)
         expect("not a file's name" in err and harness.SECRET not in err, err)
-        for option, value, cause in (("--nvme", ":4420", "reachable from other hosts"), ("--api", "node1", "port is missing"),
+        for option, value, cause in (("--nbd", ":10809", "whoever connects"), ("--api", "node1", "port is missing"),
                                      ("--fail-over", "1s", "2s to 1h"), ("--log-level", "loud", "warn or error")):
             _, err = run(harness.OXBOWD, "--routes", option, value, status=2)
             expect(value in err and cause in err, err)
@@ -323,16 +323,15 @@ def an_empty_put_clears_nothing():
     with with_a_volume() as daemon:
         limits, host = "/v1/volumes/db/limits", f"/v1/volumes/db/hosts/{NQN}"
         oxbow(daemon, "volume", "limit", "db", "--iops", "100")
-        expect(request(daemon, "PUT", host, b"")[0] == 201, "a new host has nothing to lose")
+        expect(request(daemon, "PUT", host, b"")[0] == 400, "a new host needs a secret")
         oxbow(daemon, "volume", "allow", "db", NQN, "--generate-secret")
 
         def state():
             return [(daemon.oxbow("volume", "show", "db")["limits"] or {}).get("iops") or 0,
                     daemon.api.call("GET", "/v1/volumes/db/hosts")["hosts"][0]["has_secret"]]
-        for body, status, after in ((b"", 400, [100, True]), (b"\r\n", 400, [100, True]), (b"{}", 200, [0, False])):
-            for target in (limits, host):
-                answer = request(daemon, "PUT", target, body)
-                expect(answer[0] == status, f"{target} with {body}: {answer}")
+        for body, statuses, after in ((b"", [400, 200], [100, True]), (b"\r\n", [400, 400], [100, True]), (b"{}", [200, 200], [0, True])):
+            answers = [request(daemon, "PUT", target, body) for target in (limits, host)]
+            expect([answer[0] for answer in answers] == statuses, f"with {body}: {answers}")
             expect(state() == after, f"after {body}: {state()}")
 
 

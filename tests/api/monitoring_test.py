@@ -253,7 +253,7 @@ def secret_planted_everywhere(directory):
     with open(path, "w", encoding="utf-8") as file:
         file.write(secrets["cluster"] + "\n")
     daemon = harness.Daemon(directory, "--init-pool", os.path.join(directory, "pool") + ",1G", "--nvme", "tcp:127.0.0.1:0", "--cluster-secret-file", path,
-                            "--nbd", "tcp:127.0.0.1:0", "--tls-cert", certificate, "--tls-key", key, "--node", "n-token=in-a-name")
+                            "--nbd", "tcp:127.0.0.1:0", "--nbd-insecure", "--tls-cert", certificate, "--tls-key", key, "--node", "n-token=in-a-name")
     parts = [secret.split(":")[2] for secret in secrets.values()] + read(key).splitlines()[1:-1] + ["in-a-name", "in-a-file"]
     return daemon, secrets, parts
 

@@ -58,7 +58,7 @@ class Place:
         node.pool_make(256 * MIB)
         self.id = node.oxbow("volume", "create", "db", "--size", "4M", "--replicas", "1")["id"]
         node.cli("snapshot", "create", "db", "s")
-        node.api.call("PUT", f"/v1/volumes/db/hosts/{self.host}", {})
+        node.api.call("PUT", f"/v1/volumes/db/hosts/{self.host}", {"name_only": True})
         node.api.call("PUT", f"/v1/volumes/db/hosts/{self.keyed_host}", {"secret": harness.SECRET})
         expect(not admits(node, self.stranger), "a host that is not listed")
         self.lease = node.api.call("POST", "/v1/volumes/db/lease", {"claim": new_id(), "shared": True})["token"]
@@ -155,12 +155,12 @@ def a_masked_name_means_the_one_host_that_has_it_or_is_refused():
             clusters.wait_known(b, name)
             clusters.wait_known(c, name)
         refused, of_web, stays = new_host(), new_host(), new_host()
-        a.cli("volume", "allow", "db", stays)
-        a.cli("volume", "allow", "web", of_web)
+        a.cli("volume", "allow", "db", stays, "--name-only")
+        a.cli("volume", "allow", "web", of_web, "--name-only")
         a.refuses("no known host", "volume", "allow", "db", masked(refused))
         expect(not admits(b, refused), "a host that is not listed")
         for host in (refused, of_web):
-            c.cli("volume", "allow", "db", masked(host) + ":lease:ffffffff-xxxx-xxxx-xxxx-xxxxxxxxxxxx" * (host == of_web))
+            c.cli("volume", "allow", "db", masked(host) + ":lease:ffffffff-xxxx-xxxx-xxxx-xxxxxxxxxxxx" * (host == of_web), "--name-only")
             expect(admits(a, host) and not admits(a, masked(host)), "the masked name itself was listed")
             c.cli("volume", "disallow", "db", masked(host))
             harness.wait_until(lambda host=host: not admits(a, host), "the refusal")
@@ -170,7 +170,7 @@ def a_masked_name_means_the_one_host_that_has_it_or_is_refused():
         expect(not admits(c, twin), "a host that is not listed")
         a.refuses("several hosts", "volume", "allow", "db", masked(refused))
         for host in (refused, twin):
-            a.cli("volume", "allow", "db", host)
+            a.cli("volume", "allow", "db", host, "--name-only")
         a.refuses("several hosts", "volume", "disallow", "db", masked(refused))
         expect(admits(a, refused) and admits(a, twin), "a refused command has changed the list")
 

@@ -290,7 +290,7 @@ def a_device_is_handed_over_and_taken_by_force():
 
 def requests_that_make_no_sense_are_refused():
     port = harness.free_port("127.0.0.1")
-    with host_and_daemon("db", options=("--node", "n", "--nbd", f"tcp:127.0.0.1:{port}")) as (_, daemon):
+    with host_and_daemon("db", options=("--node", "n", "--nbd", f"tcp:127.0.0.1:{port}", "--nbd-insecure")) as (_, daemon):
         wait_until(lambda: not take_refusal(daemon), "the lease")
         for words in ("lease take db --incoming --force", "attach db --force", "attach db --incoming --shared",
                       "attach db --incoming --exclusive --force", "attach db --incoming --on n"):

@@ -26,7 +26,7 @@ from frontends import nvme_wire  # noqa: E402
 from frontends.paths_kernel_test import wait_paths  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 
-LISTED = (f"--nvme=tcp:{ADDRESS}", "--nvme-listed-hosts")
+LISTED = (f"--nvme=tcp:{ADDRESS}",)
 OTHER = "nqn.2026-11.test:another-host"
 ENTRY = "nqn.2026-11.dev.oxbow:attach:"
 
@@ -69,14 +69,14 @@ def each_attachment_has_an_entry_until_it_is_detached_also_after_a_reboot():
 def what_an_admin_listed_stays_and_disallow_cuts_an_attached_host_off():
     with host_and_daemon("db", options=LISTED) as (host, daemon):
         host.attach("db")
-        daemon.oxbow("volume", "allow", "db", name_of(host))
+        daemon.oxbow("volume", "allow", "db", name_of(host), "--name-only")
         host.detach("db")
         host.attach("db")
         expect(hosts(daemon) == [name_of(host)], f"{hosts(daemon)}")
         host.detach("db")
         expect(hosts(daemon) == [name_of(host)], f"{hosts(daemon)}")
 
-        daemon.oxbow("volume", "allow", "db", OTHER)
+        daemon.oxbow("volume", "allow", "db", OTHER, "--name-only")
         daemon.oxbow("volume", "disallow", "db", name_of(host))
         host.attach("db")
         expect(admits(daemon, OTHER), "attach has displaced a listed host")
@@ -97,7 +97,7 @@ def an_attachment_changes_nothing_for_other_hosts_where_an_empty_list_admits_all
     with host_and_daemon("db", options=LISTED) as (host, daemon):
         host.attach("db")
         daemon.kill()
-        daemon.arguments.remove("--nvme-listed-hosts")
+        daemon.arguments.append("--nvme-insecure")
         daemon.start()
         expect(len(hosts(daemon)) == 1 and admits(daemon, OTHER), "an attachment's entry keeps other hosts out")
         host.detach("db")
@@ -118,7 +118,7 @@ def a_list_with_secrets_gets_no_bare_name_and_the_error_says_what_to_do():
 def a_full_list_is_named_as_the_cause():
     with host_and_daemon("db", options=LISTED) as (host, daemon):
         for index in range(32):
-            daemon.api.call("PUT", f"/v1/volumes/db/hosts/{OTHER}-{index}")
+            daemon.api.call("PUT", f"/v1/volumes/db/hosts/{OTHER}-{index}", {"name_only": True})
         error = host.refused("attach", "db")
         expect("is full" in error["message"] and "detach one" in error["hint"], f"{error}")
         host.expect_nothing("refused")
@@ -164,7 +164,7 @@ def a_killed_attach_or_detach_leaves_no_entry_behind():
 
 
 def attach_on_a_node_has_every_path_and_goes_on_through_a_fail_over():
-    with cluster(pool_bytes=SIZES, options=("--nvme-listed-hosts",)) as (directory, nodes):
+    with cluster(pool_bytes=SIZES) as (directory, nodes):
         volume_make(nodes[0], size_bytes=24 * MIB)
         for node in nodes:
             wait_known(node)

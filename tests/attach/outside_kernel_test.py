@@ -28,7 +28,7 @@ OWN_ADDRESS = "10.0.2.15"  # the guest's
 
 
 def a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node():
-    with cluster(pool_bytes=SIZES) as (directory, (first, second, old)):
+    with cluster(clusters.open_node, SIZES) as (directory, (first, second, old)):
         volume_make(first, size_bytes=8 * MIB)
         wait_known(old)
         host, nqn = GuestHost(directory, NO_DAEMON), first.api.volume("db")["nqn"]
@@ -44,7 +44,7 @@ def a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node():
 
         keeper = subprocess.Popen(host.command("attachment", "keep", "--paths-only"))
         try:
-            with harness.running(clusters.Node(directory, 3)) as new:
+            with harness.running(clusters.open_node(directory, 3)) as new:
                 new.pool_make(SIZES[0])
                 wait_until(lambda: len(connections()) == 4, "path to the new node", 60)
                 wait_until(lambda: not any(n["is_alive"] for n in first.api.nodes() if n["name"] == old.name), "end of the heartbeat", 60)
@@ -70,7 +70,7 @@ def a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node():
 
 
 def a_snapshot_follows_its_replicas_to_another_node():
-    with cluster(pool_bytes=SIZES) as (directory, (first, second, new)):
+    with cluster(clusters.open_node, SIZES) as (directory, (first, second, new)):
         first.oxbow("volume", "create", "db", "--size", "8M", "--pools", f"{first.pool},{second.pool}")
         snapshot = first.api.snapshot_create("db", "s")
         host = GuestHost(directory, first.socket)
@@ -88,7 +88,7 @@ def a_snapshot_follows_its_replicas_to_another_node():
 
 
 def a_node_that_is_reached_at_another_address_gets_no_second_path():
-    with cluster(pool_bytes=SIZES) as (directory, nodes):
+    with cluster(clusters.open_node, SIZES) as (directory, nodes):
         volume_make(nodes[0], size_bytes=8 * MIB)
         wait_known(nodes[1])
         host, tunnel = GuestHost(directory, NO_DAEMON), clusters.Relay(nodes[1].address)
@@ -137,7 +137,7 @@ def a_device_never_writes_again_once_another_host_has_had_a_lease():
 
 
 def every_path_of_a_device_ends_with_another_hosts_lease():
-    with cluster(pool_bytes=SIZES) as (directory, nodes):
+    with cluster(clusters.open_node, SIZES) as (directory, nodes):
         volume_make(nodes[0], size_bytes=8 * MIB)
         wait_known(nodes[1])
         host, volume = GuestHost(directory, NO_DAEMON), nodes[0].api.volume("db")
@@ -170,7 +170,7 @@ def a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine():
 
 
 def a_host_without_the_api_is_warned_of_another_writer_and_refused_under_the_rule():
-    with cluster(pool_bytes=SIZES) as (directory, (first, second, _)):
+    with cluster(clusters.open_node, SIZES) as (directory, (first, second, _)):
         volume_make(first, size_bytes=8 * MIB)
         wait_known(second)
         host, local = GuestHost(directory, NO_DAEMON), GuestHost(os.path.join(directory, "local"), second.socket)

@@ -62,7 +62,7 @@ def nvme_read(address, nqn, offset, length):
 
 def it_serves_at_once_keeps_every_change_and_ends_as_an_ordinary_volume():
     address = ("127.0.0.1", harness.free_port())
-    with site("--nvme", f"tcp:{address[0]}:{address[1]}") as node:
+    with site("--nvme", f"tcp:{address[0]}:{address[1]}", "--nvme-insecure") as node:
         node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=32 * MIB).write((0, 12 * MIB), (24 * MIB, 8 * MIB))
         disk.back_up("one")

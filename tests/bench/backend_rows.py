@@ -37,7 +37,7 @@ class Run(NamedTuple):
 def daemons_start(stack: contextlib.ExitStack, layout: Layout, backend: str) -> Nodes:
     """The first is the primary of a full volume named vol."""
     directory = stack.enter_context(harness.bench_dir())
-    nodes = [stack.enter_context(harness.running(clusters.Node(directory, index, options=("--io-backend", backend))))
+    nodes = [stack.enter_context(harness.running(clusters.open_node(directory, index, options=("--io-backend", backend))))
              for index in range(layout.replicas)]
     for node in nodes:
         path = f"mem:{GIB}:{node.pool}" if layout.in_memory else node.pool_path

@@ -52,7 +52,7 @@ def round_of(case: Case, home: clusters.Node, other: clusters.Node) -> tuple[flo
 def rows(rounds: int) -> list[list[str]]:
     found: dict[Case, list[tuple[float, float, float]]] = {case: [] for case in CASES}
     with harness.bench_dir() as directory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(clusters.Node(directory, i, options=("--nvme", "tcp:127.0.0.1:0"))))
+        nodes = [stack.enter_context(harness.running(clusters.open_node(directory, i, options=("--nvme", "tcp:127.0.0.1:0"))))
                  for i in range(3)]
         for node in nodes:
             node.pool_make(2 * GIB)

@@ -63,7 +63,7 @@ class Served:
         self.directory = os.path.join(directory, re.sub(r"\W+", "-", name))
         os.makedirs(self.directory)
         self.daemon = harness.Daemon(self.directory, "--init-pool", pool or f"{self.directory}/pool,{4 * GIB}",
-                                     "--nvme", "tcp:127.0.0.1:0", *options)
+                                     "--nvme", "tcp:127.0.0.1:0", "--nvme-insecure", *options)
         self.size, self.chain = size, chain
 
     def start(self):

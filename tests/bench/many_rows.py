@@ -39,7 +39,7 @@ WRITE_EVERY_S = 0.25
 
 def roomy_node(directory, index, **more):
     limit = min(DESCRIPTORS, resource.getrlimit(resource.RLIMIT_NOFILE)[1])
-    return clusters.Node(directory, index, started_by=["prlimit", f"--nofile={limit}"], **more)
+    return clusters.open_node(directory, index, started_by=["prlimit", f"--nofile={limit}"], **more)
 
 
 def is_well(volume):

@@ -138,7 +138,7 @@ ONE_DAEMON = (("local", {"pool": "a"}), ("1 replica", {"copies": "a"}), ("2 repl
 
 def one_daemon(place, size, table):
     with harness.bench_dir(place) as directory, \
-         harness.running_daemon(directory, "--nvme", "tcp:127.0.0.1:0") as daemon:
+         harness.running_daemon(directory, "--nvme", "tcp:127.0.0.1:0", "--nvme-insecure") as daemon:
         clusters.pools_make(daemon, POOL_BYTES)
         groups, nbd, nvme = {"server": [daemon.process.pid]}, [], []
         for title, where in ONE_DAEMON:
@@ -167,7 +167,7 @@ def tables(table, lists, rows, size, what):
 def cluster():
     """p0 is in tmpfs, and m0 in the daemon's own memory. The metastore, which pauses wait for, stays on the disk."""
     with harness.bench_dir() as directory, harness.bench_dir(MEMORY) as memory, contextlib.ExitStack() as stack:
-        nodes = [stack.enter_context(harness.running(clusters.Node(directory, i, pool_path=f"{memory}/p{i}"))) for i in range(clusters.NODES)]
+        nodes = [stack.enter_context(harness.running(clusters.open_node(directory, i, pool_path=f"{memory}/p{i}"))) for i in range(clusters.NODES)]
         for node in nodes:
             pools_make(node)
         harness.wait_until(lambda: all(n["pool_count"] == 2 for n in nodes[0].api.nodes()), "the pools on record")

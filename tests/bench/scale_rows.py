@@ -29,7 +29,7 @@ LARGE_GOAL = headline.Goal(0.85)
 
 
 def memory_node(directory: str, index: int) -> clusters.Node:
-    return clusters.Node(directory, index, pool_path=f"mem:{GIB}:p{index}")
+    return clusters.open_node(directory, index, pool_path=f"mem:{GIB}:p{index}")
 
 
 def fill(daemon: harness.Daemon, name: str) -> None:

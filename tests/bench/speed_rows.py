@@ -48,7 +48,7 @@ def oxbow(layout: Layout, *options: str) -> Iterator[clusters.Node]:
     """The primary of a full volume named vol, with a daemon for each replica."""
     with harness.bench_dir() as directory, contextlib.ExitStack() as stack:
         settings = {"options": ("--reactors", "1", *options), "started_by": ["taskset", "-c", str(SERVER_CORE)]}
-        nodes = [stack.enter_context(harness.running(clusters.Node(directory, index, **settings)))
+        nodes = [stack.enter_context(harness.running(clusters.open_node(directory, index, **settings)))
                  for index in range(layout.replicas)]
         for node in nodes:
             path = f"mem:{GIB}:{node.pool}" if layout.in_memory else node.pool_path

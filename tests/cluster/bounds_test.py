@@ -26,7 +26,7 @@ BENCH = os.path.join(harness.BUILD, "cmd", "oxbow-bench")
 
 def small_node(directory, index):
     """The first node has 160 descriptors: 96 connections, of which NVMe hosts may have 48 and NBD clients 12."""
-    return clusters.Node(directory, index, started_by=["prlimit", "--nofile=160"] if index == 0 else [])
+    return clusters.open_node(directory, index, started_by=["prlimit", "--nofile=160"] if index == 0 else [])
 
 
 def resource(node, metric, name):
@@ -181,7 +181,7 @@ def why_of(node, volume):
 
 def little_memory_node(directory, index):
     """The first node has 512 requests and 16 MiB of payload for NVMe."""
-    return clusters.Node(directory, index, started_by=["prlimit", f"--as={2048 * MIB}"] if index == 0 else [])
+    return clusters.open_node(directory, index, started_by=["prlimit", f"--as={2048 * MIB}"] if index == 0 else [])
 
 
 def nvme_requests_that_wait_at_a_limit_are_named_on_every_node():

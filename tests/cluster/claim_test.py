@@ -41,7 +41,7 @@ def every_verb_takes_a_claim_on_a_node_that_is_not_the_primary():
         node.api.call("PUT", f"/v1/attachments/shop%2Fdata/{node.name}")
         expect(len(node.api.call("GET", "/v1/attachments?volume=shop%2Fdata")["attachments"]) == 1, "the request is not found by the claim")
         for words in (f"detach V --on {node.name}", "volume show V", "volume why V", "volume grow V --size 64M",
-                      "volume limit V --iops 500", "volume extents V", "volume clients V", f"volume allow V {HOST}",
+                      "volume limit V --iops 500", "volume extents V", "volume clients V", f"volume allow V {HOST} --name-only",
                       f"volume disallow V {HOST} --yes", "volume scrub V", "nvme list V", "lease show V", "lease revoke V --yes",
                       "volume unreserve V --yes",
                       "snapshot create V one", "snapshot list V", "snapshot show V@one", "snapshot usage V@one",

@@ -6,6 +6,7 @@
 Runs in a network namespace of its own, whose packets it captures, so it needs root.
 """
 import base64
+import contextlib
 import os
 import pathlib
 import re
@@ -99,7 +100,7 @@ def exposures(node):
 
 
 def without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear():
-    with cluster(node_with(lambda _: ("--nvme-listed-hosts",)), POOLS) as (directory, (first, second, third)):
+    with cluster(node_with(lambda _: ("--cluster-tls", "off")), POOLS) as (directory, (first, second, third)):
         wait_until(lambda: clusters.all_are_alive((first, second, third)), "the heartbeats")
         capture = Capture()
         first.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1"})
@@ -146,29 +147,115 @@ def without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear():
 
 
 def status_names_what_each_node_leaves_open_and_does_not_fail():
-    options = (("--nvme-insecure", "--nbd", "tcp:10.0.9.1:10809", "--nbd-insecure", "--api", "tcp:0.0.0.0:7443", "--api-insecure"),
-               ("--nvme-insecure", "--cluster-tls", "on", "--nbd", "tcp:127.0.0.1:10809", "--api", "tcp:127.0.0.1:7444"),
-               ("--nvme-listed-hosts", "--cluster-tls", "required"))
+    options = (("--cluster-tls", "off", "--nvme-insecure", "--nbd", "tcp:127.0.0.1:10809", "--nbd-insecure", "--api", "tcp:0.0.0.0:7443",
+                "--api-insecure"), ("--nvme-insecure", "--api", "tcp:127.0.0.1:7444"), ())
     with cluster(node_with(options.__getitem__), POOLS, alive=True) as (_, nodes):
+        wanted = {"n0": ["replication-in-clear", "any-nvme-host", "nbd-without-tls", "api-without-tls"], "n1": ["any-nvme-host"], "n2": []}
         for node in nodes[1:]:
-            found = exposures(node)
-            expect(found == {"n0": ["replication-in-clear", "any-nvme-host", "nbd-without-tls", "api-without-tls"],
-                             "n1": ["clear-replication-accepted", "any-nvme-host"], "n2": []}, f"{found}")
+            wait_until(lambda node=node: exposures(node) == wanted, f"{wanted} on {node.name}", every_s=0.1)
         lines = security_lines(nodes[2])
-        expect(lines == ["security: replication is not encrypted on n0; use --cluster-tls on, then required",
-                         "security: unencrypted replication is accepted on n1; use --cluster-tls required",
-                         "security: volumes without an access list admit any host on n0, n1; use --nvme-listed-hosts",
-                         "security: NBD is served without TLS on n0; use --tls required",
+        expect(lines == ["security: replication is not encrypted on n0; remove --cluster-tls off",
+                         "security: volumes without an access list admit any host on n0, n1; remove --nvme-insecure",
+                         "security: NBD is served without TLS on n0; use --tls-cert, --tls-key and --tls-ca",
                          "security: the API is served without TLS on n0; use --api-cert and --api-key"], f"{lines}")
 
 
-def a_node_on_loopback_says_nothing_and_one_without_a_secret_says_so():
-    for address, wanted in (("127.0.0.1", []), ("[::1]", []), ("10.0.9.1", ["no-cluster-secret", "any-nvme-host"])):
+def a_single_node_is_closed_on_every_address_or_says_that_it_is_not():
+    for address, options, wanted in (("127.0.0.1", (), []), ("10.0.9.1", (), []), ("127.0.0.1", ("--nvme-insecure",), ["any-nvme-host"]),
+                                     ("10.0.9.1", ("--nvme-insecure",), ["no-cluster-secret", "any-nvme-host"])):
+        with harness.scratch_dir() as directory, harness.running(Node(directory, 0, f"{address}:4420", options, metastore=None)) as node:
+            node.pool_make(POOLS[0])
+            node.api.volume_create("db", MIB)
+            found = wait_until(lambda: exposures(node), "the node's record")
+            expect(admits(node, HOST) == bool(wanted), f"an unlisted host at {address} with {options}")
+            expect(found == {"n0": wanted} and len(security_lines(node)) == len(wanted), f"{address}: {found}")
+
+
+@contextlib.contextmanager
+def as_nobody():
+    """A socket belongs to the user who made it."""
+    os.seteuid(65534)
+    try:
+        yield
+    finally:
+        os.seteuid(0)
+
+
+def another_user_gets_neither_an_attached_volume_nor_its_replica():
+    for listener, address in (("127.0.0.1", "127.0.0.1"), ("[::1]", "::1"), ("[::]", "127.0.0.1")):
         with harness.scratch_dir() as directory, harness.running_daemon(
-                directory, "--node", "n", "--nvme", f"tcp:{address}:4420", "--nvme-insecure", "--nbd", "tcp:[::1]:10809",
-                "--api", "tcp:[::1]:7443", "--init-pool", f"{directory}/pool,{POOLS[0]}") as daemon:
-            found = wait_until(lambda: exposures(daemon), "the node's record")
-            expect(found == {"n": wanted} and len(security_lines(daemon)) == len(wanted), f"{address}: {found}")
+                directory, "--nvme", f"tcp:{listener}:4420", "--nvme-listed-hosts", "--init-pool", f"{directory}/pool,{POOLS[0]}") as daemon:
+            daemon.api.volume_create("db", MIB)
+            volume, node_id = daemon.api.volume("db"), daemon.api.call("GET", "/v1/host/paths")["node_id"]
+            daemon.api.call("PUT", f"/v1/volumes/db/hosts/nqn.2026-11.dev.oxbow:attach:{node_id}:00000000:{HOST}")
+            for subsystem in (volume["nqn"], f"nqn.2026-11.dev.oxbow:copy:{volume['pool_id']}:{volume['id']}"):
+                with as_nobody():
+                    queue = nvme_wire.Queue((address, 4420))
+                with queue:
+                    expect(queue.connect(subsystem, hostnqn=HOST).status != 0, f"nobody has {subsystem} at {listener}")
+                with nvme_wire.Queue((address, 4420)) as queue:
+                    expect(queue.connect(subsystem, hostnqn=HOST).status == 0, f"root is refused {subsystem} at {listener}")
+
+
+def a_relay_is_for_root_and_ends_the_association_that_its_host_has_given_up():
+    with cluster(node_with(lambda _: ()), POOLS, alive=True) as (_, (first, _, third)):
+        first.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1"})
+        wait_healthy(first)
+        wait_known(third)
+        nqn, said = first.api.volume("db")["nqn"], third.api.call("GET", "/v1/host/paths")
+        third.api.call("PUT", f"/v1/volumes/db/hosts/nqn.2026-11.dev.oxbow:attach:{said['node_id']}:00000000:{HOST}",
+                       {"tls_key": as_text("NVMeTLSkey-1:01", os.urandom(32))})
+        host, port = next(route["relay"] for route in said["routes"] if route["address"] == first.address).split(":")
+        relay = (host, int(port))
+        with contextlib.suppress(ConnectionError, nvme_wire.Closed):
+            with as_nobody():
+                nvme_wire.Queue(relay)
+            raise harness.Broken("another user was relayed")
+        host, port = first.address.split(":")
+        with as_nobody():
+            queue = nvme_wire.Queue((host, int(port)), source="10.0.9.99")
+        with queue:
+            expect(queue.connect(nqn, hostnqn=HOST).status != 0, "the name alone admits another machine")
+
+        def associations():
+            return [(one["is_tls"], one["controller"]) for one in first.api.call("GET", "/v1/nvme?volume=db")["associations"]]
+        with nvme_wire.Queue(relay) as old, nvme_wire.Queue(relay) as new:
+            expect(old.connect(nqn, hostnqn=HOST).status == 0, "root is not relayed")
+            (before,) = associations()
+            expect(new.connect(nqn, hostnqn=HOST).status == 0, "the host cannot connect again")
+            (after,) = associations()
+            expect(before != after and after[0], f"{before}, then {after}")
+
+
+def a_cluster_of_0_5_0_without_tls_has_it_after_one_round_of_restarts():
+    old_bin = os.environ.get("OXBOW_0_5_0_BIN")
+    if not old_bin:
+        return "no $OXBOW_0_5_0_BIN"
+
+    def make(directory, index):
+        node = node_with(lambda _: ("--nvme-listed-hosts", "--fail-over", "600"))(directory, index)
+        node.program = f"{old_bin}/oxbowd"
+        return node
+
+    def writes_in_clear(node):
+        capture, text = Capture(), os.urandom(32)
+        with node.connected("db") as client:
+            client.pwrite(text * 128, 0)
+        return text * 2 in capture.end()
+
+    with cluster(make, POOLS, alive=True) as (_, nodes):
+        nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": MIB, "copies": "p0,p1,p2"})
+        wait_healthy(nodes[0])
+        for node in (nodes[1], nodes[0], nodes[2]):
+            wait_known(nodes[2])
+            expect(writes_in_clear(nodes[2]), "0.5.0 encrypts, or the capture is blind")
+            node.kill()
+            node.program = harness.OXBOWD
+            node.start()
+            wait_healthy(nodes[0])
+        wait_until(lambda: not security_lines(nodes[0]), "TLS to be required everywhere", every_s=0.1)
+        expect(not any(writes_in_clear(node) for node in nodes), "the upgraded cluster sends data in clear")
+    return None
 
 
 def without_a_secret_another_machine_is_at_most_an_operator():
@@ -190,7 +277,10 @@ def without_a_secret_another_machine_is_at_most_an_operator():
 TESTS = [
     without_cluster_tls_only_the_data_of_plain_volumes_crosses_in_clear,
     status_names_what_each_node_leaves_open_and_does_not_fail,
-    a_node_on_loopback_says_nothing_and_one_without_a_secret_says_so,
+    a_single_node_is_closed_on_every_address_or_says_that_it_is_not,
+    another_user_gets_neither_an_attached_volume_nor_its_replica,
+    a_relay_is_for_root_and_ends_the_association_that_its_host_has_given_up,
+    a_cluster_of_0_5_0_without_tls_has_it_after_one_round_of_restarts,
     without_a_secret_another_machine_is_at_most_an_operator,
 ]
 

@@ -302,30 +302,27 @@ def on_the_way(node, name):
 
 
 def nodes_change_to_tls_one_by_one_and_then_nothing_can_be_read_between_them():
-    with cluster(node_with_secret) as (_, nodes):
+    def without_tls(directory, index):
+        node = node_with_secret(directory, index)
+        node.arguments += ["--cluster-tls", "off"]
+        return node
+
+    with cluster(without_tls) as (_, nodes):
         home, other = nodes[0], nodes[2]
         volume_id = volume_make(home)
         expect(on_the_way(home, "db") == 2, "in the clear it is not seen on its way to two copies")
-        for mode in ("on", "required"):
-            for node in nodes:
-                node.kill()
-                node.arguments += ["--cluster-tls", mode]
-                node.start()
-                wait_healthy(home)
+        for node in reversed(nodes):
+            node.kill()
+            node.arguments += ["--cluster-tls", "required"]
+            node.start()
+            wait_healthy(home)
         expect(on_the_way(home, "db") == 0, "it can be read on the way")
         expect(other.api.snapshots("db") == [], "nodes do not ask each other through TLS")
         other.kill()
         other.arguments += ["--cluster-tls", "off"]
         other.start()
-        expect(other.api.snapshots("db") == [], "a node without --cluster-tls does not ask through TLS")
-        with subprocess.Popen(["qemu-io", "-r", "-f", "raw", "-c", "read 0 4k", other.uri("db")],
-                              stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as reader:
-            try:
-                harness.wait_until(lambda: "TLS is required" in home.log_tail(), "refusal of data in clear in the primary's log")
-                expect(reader.poll() != 0, "the volume was read in clear")
-            finally:
-                reader.kill()
         wait_healthy(home)
+        expect(on_the_way(other, "db") == 0, "one node's option has turned TLS off for the others")
         copies_are_the_same(nodes, volume_id)
 
 

@@ -54,7 +54,7 @@ def concurrent_changes_of_one_record_all_take_effect():
 
             together(nodes, *[("PATCH", "/v1/nodes/n2", {"duty": ("serves", "cordoned")[i % 2]})] * 3)
 
-            together(nodes, *(("PUT", f"/v1/volumes/db/hosts/nqn.2026-01.example:{i}-{n}", {}) for n in range(3)))
+            together(nodes, *(("PUT", f"/v1/volumes/db/hosts/nqn.2026-01.example:{i}-{n}", {"name_only": True}) for n in range(3)))
             settles(nodes[0], "/v1/volumes/db/hosts", lambda a: len(a["hosts"]), 3 * i)
 
             together(nodes, *[("POST", "/v1/volumes", {"name": f"v{i}", "id": harness.new_id(), "size_bytes": MIB, "replicas": 2})] * 3)

@@ -66,7 +66,7 @@ def requests(rng):
         ("PATCH", f"{volume}/wish", {"replicas": rng.randint(1, 3), "spread": rng.choice(("node", "zone", "pool")), "locality": rng.choice(("none", "best-effort"))}),
         ("POST", f"{volume}/move", {"node": node}),
         ("PUT", f"{volume}/limits", {"iops": rng.choice((0, 1000))}),
-        (rng.choice(("PUT", "DELETE")), f"{volume}/hosts/{HOST}", None),
+        rng.choice((("PUT", f"{volume}/hosts/{HOST}", {"name_only": True}), ("DELETE", f"{volume}/hosts/{HOST}?if_listed=true", None))),
         ("PATCH", f"nodes/{node}", {"duty": rng.choice(("serves",) * 4 + ("cordoned", "draining"))}),
         ("DELETE", f"nodes/{node}", None),
         ("PATCH", f"pool-records/{pool}", {"is_evacuating": rng.random() < 0.2}),
@@ -269,7 +269,7 @@ def nothing_is_left(nodes):
 
 
 def run(seconds, seed, kills):
-    with clusters.cluster(functools.partial(clusters.quick_node, options=("--overcommit", "10000")), (4 * GIB,) * 3) as (_, nodes):
+    with clusters.cluster(functools.partial(clusters.quick_node, options=("--overcommit", "10000", "--nvme-insecure")), (4 * GIB,) * 3) as (_, nodes):
         for node in nodes:
             node.api.call("POST", "/v1/pools", {"name": f"q{node.index}", "path": node.pool_path + "2", "size_bytes": 32 * MIB})
         nodes[0].api.call("POST", "/v1/volumes", {"name": "kept", "size_bytes": KEPT["kept"], "copies": "p0,p1"})

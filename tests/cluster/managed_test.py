@@ -602,7 +602,7 @@ def a_host_without_a_path_to_the_primary_is_named():
         form(a, b)
         volume_make(a, [a, b])
         a.oxbow("volume", "move", "db", "--to", a.name)
-        a.oxbow("volume", "allow", "db", HOST_NQN)
+        a.oxbow("volume", "allow", "db", HOST_NQN, "--name-only")
         run("ip", "address", "add", "10.9.9.9/32", "dev", "lo")
         nqn = a.api.volume("db")["nqn"]
         wait_until(lambda: "has_secret" in str(b.api.call("GET", "/v1/volumes/db/hosts")), "the access list on the other node")
@@ -641,7 +641,7 @@ def a_new_cluster_encrypts_replication_and_admits_listed_hosts_unless_options_re
         a.cli("volume", "move", "db", "--to", "a")
         expect(not is_written_in_clear(a), "replication is in clear")
         expect(not is_admitted(a), "a host that is on no list was admitted")
-        a.cli("volume", "allow", "db", HOST_NQN)
+        a.cli("volume", "allow", "db", HOST_NQN, "--name-only")
         expect(is_admitted(a), "a listed host was refused")
         a.cli("volume", "disallow", "db", HOST_NQN, "--yes")
         expect(not is_admitted(a), "an empty list admits a host")

@@ -105,7 +105,7 @@ def a_snapshot_of_etcd_undoes_neither_a_salvage_nor_the_removal_of_a_host():
         clusters.volume_make(first)
         clusters.wait_healthy(first)
         for host in (friend, rogue):
-            first.cli("volume", "allow", "db", host)
+            first.cli("volume", "allow", "db", host, "--name-only")
         expect(is_admitted(nodes, rogue), "a listed host was refused")
         first.qemu_io("db", "write -P 1 0 1M", "flush")
         last.kill()
@@ -163,7 +163,7 @@ def an_etcd_that_is_out_of_space_is_named_until_it_has_space():
         clusters.wait_healthy(first)
         wait_until(lambda: etcd.ctl("put", "ballast", stdin="x" * 200000, check=False).returncode, "full etcd")
         expect_named(second, "MetastoreFull", "NOSPACE")
-        for change in (("create", "new", "--size", "8M", "--replicas", "2"), ("allow", "db", "nqn.2026-01.test:host")):
+        for change in (("create", "new", "--size", "8M", "--replicas", "2"), ("allow", "db", "nqn.2026-01.test:host", "--name-only")):
             refusal = second.cli("volume", *change, status=1).stderr
             expect("NOSPACE" in refusal and "pool grow" not in refusal, refusal)
         first.kill()

@@ -34,7 +34,7 @@ def a_lost_metastore_is_made_anew_and_every_byte_is_there():
         home.api.snapshot_create("db", "s")
         clone_id = home.api.clone("db@s", "copy")["id"]
         home.oxbow("volume", "rename", "copy", "second")
-        home.oxbow("volume", "allow", "second", HOST)
+        home.oxbow("volume", "allow", "second", HOST, "--name-only")
         nodes[2].kill()  # it misses what comes, and must not be taken for up to date
         harness.wait_until(lambda: clusters.role_of(home, "p2") == "absent", "a view without p2", 30)
         verifier.load_start("db", seed=2, depth=8, commands=2000)

@@ -112,7 +112,7 @@ def expect_held_up(primary):
 
 
 def an_nvme_host_without_a_lease_holds_a_salvage_up_on_any_node():
-    with forward_test.volume() as (_, nodes):
+    with forward_test.volume(clusters.open_node) as (_, nodes):
         primary, nqn = nodes[2], nodes[0].api.volume("db")["nqn"]
         forward_test.move(primary)
         with nvme_queue(primary) as queue:
@@ -129,7 +129,7 @@ def an_nvme_host_without_a_lease_holds_a_salvage_up_on_any_node():
 
 
 def so_does_one_that_is_about_to_try_again_unless_the_salvage_is_forced():
-    with forward_test.volume() as (_, nodes):
+    with forward_test.volume(clusters.open_node) as (_, nodes):
         nqn = nodes[0].api.volume("db")["nqn"]
         lose_the_newer_replica(nodes, nodes[1])
         with nvme_queue(nodes[1]) as queue:

@@ -64,7 +64,7 @@ def a_volume_comes_back_whole_and_replaces_nothing():
             for node in nodes:
                 node.refuses("is protected", "volume", "delete", volume_id, "--yes", "--purge")
             nodes[1].cli("volume", "unprotect", volume_id)
-            first.cli("volume", "allow", name, HOST)
+            first.cli("volume", "allow", name, HOST, "--name-only")
             before = settings_of(first, name)
             expect(f"oxbow volume undelete {name}" in first.text("volume", "delete", name, "--yes"), "no word of the trash")
             expect(volume_id not in first.text("volume", "list", "-o", "json") + first.text("metrics"), "it is still listed")

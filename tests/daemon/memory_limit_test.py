@@ -63,7 +63,7 @@ def backs_up_and_restores(node, directory):
 def everything_at_once(directory, wrapper, disks, target):
     """`disks` are bodies for POST /v1/pools. Returns the limited daemon's peak resident memory."""
     options = (*PATIENT, "--master-key-file", secret_file(directory))
-    node, peer = (clusters.Node(directory, i, options=options) for i in range(2))
+    node, peer = (clusters.open_node(directory, i, options=options) for i in range(2))
     node.started_by = wrapper
     with harness.running(node), harness.running(peer), concurrent.futures.ThreadPoolExecutor(32) as threads:
         expect(f"memory_bytes={LIMIT_BYTES}" in node.log_tail(100), "the daemon did not see its limit")

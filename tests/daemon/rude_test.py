@@ -244,7 +244,7 @@ def neither_a_knock_at_the_dead_nor_a_neighbours_deleted_file_delays_the_restart
     """The kernel takes a killed process's ring apart in its own time, and releases the files of all dead rings in one row."""
     with harness.scratch_dir() as directory:
         outside, port = os.path.join(directory, "outside.sock"), harness.free_port()
-        listen = ["--nbd", f"unix:{directory}/data/nbd.sock", "--nbd", f"unix:{outside}", "--nbd", f"tcp:127.0.0.1:{port}"]
+        listen = ["--nbd", f"unix:{directory}/data/nbd.sock", "--nbd", f"unix:{outside}", "--nbd", f"tcp:127.0.0.1:{port}", "--nbd-insecure"]
         with harness.running_daemon(directory, *pool_option(directory), *listen) as daemon:
             daemon.api.volume_create("v", VOLUME_BYTES)
             verifier = harness.Verifier(daemon, directory, 4096, VOLUME_BYTES)

@@ -26,7 +26,7 @@ BLOCK, VOLUME_BYTES, VOLUMES = 4096, 64 * MIB, 100
 def spinning_node(directory, index):
     """n0 has one data reactor, and the others more."""
     preload = ["env", f"LD_PRELOAD={harness.BUILD}/tests/libspinning_handler.so", f"SPINNING={directory}/n{index}/spinning"]
-    return clusters.Node(directory, index, options=("--reactors", str(index + 1)), started_by=preload)
+    return clusters.open_node(directory, index, options=("--reactors", str(index + 1)), started_by=preload)
 
 
 def nbd_client(node, name):

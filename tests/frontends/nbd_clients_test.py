@@ -427,6 +427,7 @@ def served_over_tls(mode, client_ca=True):
         make_certificate(pki, "ca", "friend")
         make_certificate(pki, "stranger", "enemy")
         ca = (f"--tls-ca={pki}/ca.pem",) if client_ca else ()
+        ca += () if client_ca and mode == "required" else ("--nbd-insecure",)
         with served("--nbd=tcp:127.0.0.1:0", f"--tls={mode}", f"--tls-cert={pki}/server.pem",
                     f"--tls-key={pki}/server-key.pem", *ca) as (daemon, directory):
             daemon.api.volume_create("disk", SIZE)

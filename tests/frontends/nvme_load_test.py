@@ -22,7 +22,8 @@ KILLS = int(os.environ.get("OXBOW_KILLS", "12"))
 def served(directory, *options):
     """A daemon with an NVMe address that stays the same through restarts."""
     pool = os.path.join(directory, "pool")
-    return running_daemon(directory, *options, "--init-pool", f"{pool},2G", "--nvme", f"tcp:127.0.0.1:{harness.free_port()}")
+    return running_daemon(directory, *options, "--init-pool", f"{pool},2G", "--nvme", f"tcp:127.0.0.1:{harness.free_port()}",
+                          "--nvme-insecure")
 
 
 def bench_command(daemon, *arguments):

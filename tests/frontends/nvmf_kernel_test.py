@@ -63,7 +63,7 @@ class Outside:
         self.daemon.api.volume_grow("disk", int(size_bytes))
 
     def allow(self, nqn, *secrets):
-        self.daemon.api.call("PUT", f"/v1/volumes/disk/hosts/{nqn}", dict(zip(("secret", "controller_secret"), secrets)))
+        self.daemon.api.call("PUT", f"/v1/volumes/disk/hosts/{nqn}", dict(zip(("secret", "controller_secret"), secrets)) or {"name_only": True})
 
     def disallow(self, nqn):
         self.daemon.api.call("DELETE", f"/v1/volumes/disk/hosts/{nqn}")

@@ -165,7 +165,7 @@ def what_is_in_the_clear_is_told_so_where_tls_is_required():
 
 
 def a_client_of_tls_is_named_in_the_log_where_tls_is_off():
-    with served("--nvme=tcp:127.0.0.1:0") as (daemon, port, key):
+    with served("--nvme=tcp:127.0.0.1:0", "--nvme-tls=off") as (daemon, port, key):
         answer, _ = s_client(port, *session_key(key, 1))
         expect(not answer, f"{answer!r}")
         logged(daemon, r'nvmf\.dropped: .*because="the host uses TLS, which is disabled on this node')

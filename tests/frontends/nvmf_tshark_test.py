@@ -123,7 +123,7 @@ class Seen:
 def served(*options):
     with harness.scratch_dir() as directory:
         port = harness.free_port()
-        daemon = harness.Daemon(directory, "--init-pool", f"{directory}/pool,1G", "--nvme", f"tcp:127.0.0.1:{port}", *options)
+        daemon = harness.Daemon(directory, "--init-pool", f"{directory}/pool,1G", "--nvme", f"tcp:127.0.0.1:{port}", "--nvme-insecure", *options)
         with harness.running(daemon):
             daemon.api.volume_create("one", 64 * MIB)
             daemon.where = ("127.0.0.1", port)

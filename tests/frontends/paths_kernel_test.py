@@ -164,7 +164,7 @@ def attached(directory, nodes, _):
 def load_on_a_volume_of_three_nodes(connect, *fio_options):
     """ext4 on it, verified fio, and a pulse; in the end the copies are the same."""
     with contextlib.ExitStack() as stack:
-        directory, nodes = stack.enter_context(cluster(pool_bytes=field_kernel.SIZES))
+        directory, nodes = stack.enter_context(cluster(clusters.open_node, field_kernel.SIZES))
         volume_id = volume_make(nodes[0], size_bytes=24 * MIB)
         nqn = nodes[0].api.volume("db")["nqn"]
         wait_until(lambda: state_at(nodes[1]) == "live", "the volume, in the eyes of another node")
@@ -239,7 +239,7 @@ def a_home_that_stands_still_as_a_dead_machine_does_and_is_given_up_for_another_
 
 
 def a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping():
-    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+    with cluster(clusters.open_node, field_kernel.SIZES) as (directory, nodes):
         volume_make(nodes[0], size_bytes=24 * MIB)
         nqn = nodes[0].api.volume("db")["nqn"]
         wait_until(lambda: state_at(nodes[1]) == "live", "the volume, in the eyes of another node")
@@ -259,7 +259,7 @@ def a_way_to_a_node_that_comes_later_is_had_with_the_next_reaping():
 
 
 def a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_system():
-    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+    with cluster(clusters.open_node, field_kernel.SIZES) as (directory, nodes):
         nqn = nodes[0].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 24 * MIB, "pool": nodes[0].pool})["nqn"]
         host = attach_kernel.GuestHost(directory, nodes[0].socket)
         disk = host.attach("db")["link"]
@@ -280,7 +280,7 @@ def a_volume_of_one_pool_is_given_replicas_and_leaves_its_node_under_a_file_syst
 
 
 def a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_another_is_a_pause():
-    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+    with cluster(clusters.open_node, field_kernel.SIZES) as (directory, nodes):
         volume_make(nodes[0], copies="p0", size_bytes=24 * MIB)
         nqn = nodes[0].api.volume("db")["nqn"]
         wait_until(lambda: state_at(nodes[1]) == "live", "the volume, in the eyes of another node")
@@ -310,7 +310,7 @@ def dd(*words):
 
 
 def an_attached_snapshot_follows_the_primary_and_keeps_the_access_list():
-    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+    with cluster(clusters.open_node, field_kernel.SIZES) as (directory, nodes):
         volume_make(nodes[0], size_bytes=8 * MIB)
         host = attach_kernel.GuestHost(directory, nodes[0].socket)
         link = host.attach("db", "--by", "nvme", "--exclusive")["link"]
@@ -332,7 +332,7 @@ def an_attached_snapshot_follows_the_primary_and_keeps_the_access_list():
             call("nvme", "disconnect", "-n", nqn)
             return done.returncode == 0
         expect(connects(), "without an access list, a node that is not the primary admits any host")
-        nodes[0].oxbow("volume", "allow", "db", "nqn.2026-11.dev.example:another")
+        nodes[0].oxbow("volume", "allow", "db", "nqn.2026-11.dev.example:another", "--name-only")
         wait_until(lambda: not connects(), "the refusal of a host that is not on the volume's list", 30, every_s=0.2)
 
 
@@ -341,7 +341,7 @@ def ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_thei
         read = dd(f"if={link}", "iflag=direct")
         return read.communicate(timeout=60)[0] == content and read.returncode == 0
 
-    with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+    with cluster(clusters.open_node, field_kernel.SIZES) as (directory, nodes):
         node, content = nodes[2], os.urandom(256 * 1024)
         volume_make(nodes[0], "p0,p1", size_bytes=8 * MIB)
         wait_until(lambda: state_at(node) == "live", "the volume in the eyes of the host's node")
@@ -380,7 +380,7 @@ def ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_thei
 
 
 def a_ublk_device_fails_if_its_volume_was_reverted_while_its_daemon_was_frozen_or_dead():
-    with cluster(pool_bytes=field_kernel.SIZES) as (directory, (primary, _, node)):
+    with cluster(clusters.open_node, field_kernel.SIZES) as (directory, (primary, _, node)):
         volume_make(primary, "p0,p1", size_bytes=8 * MIB)
         primary.api.snapshot_create("db", "s")
         wait_until(lambda: state_at(node) == "live", "the volume in the eyes of the host's node")
@@ -412,7 +412,7 @@ def a_ublk_device_fails_if_its_volume_was_reverted_while_its_daemon_was_frozen_o
 def devices_fail_after_a_salvage_and_their_waiting_writes_do_not_reach_it():
     for options, daemon_is_dead in ((("--by", "ublk"), False), (("--by", "ublk"), True), (("--by", "nvme", "--shared"), False),
                                     (("--by", "nvme"), False)):
-        with cluster(pool_bytes=field_kernel.SIZES) as (directory, nodes):
+        with cluster(clusters.open_node, field_kernel.SIZES) as (directory, nodes):
             _, older, node = nodes
             volume_make(nodes[0], "p0,p1", size_bytes=8 * MIB)
             wait_until(lambda node=node: state_at(node) == "live", "the volume in the eyes of the host's node")

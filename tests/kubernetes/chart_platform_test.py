@@ -82,6 +82,8 @@ def the_upgrade_check_refuses_the_options_that_the_daemon_would():
         ({"daemon": {"extraArgs": ["--advertise=127.0.0.1", "--api=:9000", "--api-insecure"]}}, ""),
         ({"daemon": {"extraArgs": ["--metastore", "sqlite:/var/lib/oxbow/db"]}}, ""),
         ({"daemon": {"extraArgs": ["--reactors=0"]}}, "--reactors"),
+        ({"daemon": {"extraArgs": ["--cluster-tls=on"]}}, "--cluster-tls"),
+        ({"daemon": {"extraArgs": ["--nbd=tcp:127.0.0.1:10809"]}}, "--nbd-insecure"),
         ({"daemon": {"extraArgs": ["--api=:9000"]}}, "without TLS"),
         ({"encryption": {"namespace": "my.keys"}}, "--master-key-namespace"),
     ):

@@ -47,7 +47,7 @@ EVERYTHING = {
             }
         }
     },
-    "network": {"cidr": "fd00:1::/64", "port": 4421, "tls": True},
+    "network": {"cidr": "fd00:1::/64", "port": 4421, "tls": False},
     "replacement": {"onCordon": True, "markers": ["example.com/retire=soon"]},
     "podFailOver": False,
     "drainProtection": False,
@@ -175,7 +175,7 @@ def values_reach_the_containers_as_people_write_them():
         f"zones, network and folders: {config}, {variables}",
     )
     expect(
-        daemon["image"] == "registry.example.com:5000/oxbow:20260101" and "--cluster-tls=on" in daemon["args"],
+        daemon["image"] == "registry.example.com:5000/oxbow:20260101" and "--cluster-tls=off" in daemon["args"],
         f"a numeric tag, and a bare on: {daemon}",
     )
     folders = {v["hostPath"]["path"] for v in node["spec"]["template"]["spec"]["volumes"] if "hostPath" in v}

@@ -17,8 +17,7 @@ from kubernetes import apiserver, chart_test  # noqa: E402
 from kubernetes.chart_test import CHART, IMAGE, containers, helm, rendered, server  # noqa: E402
 from kubernetes.operator_world import CONTAINERS, MERGE, OXBOW_CSI, process, wait  # noqa: E402
 
-RELEASES = {"0.2.0": "ac6894f17440b56b9b8eb93335587b6c4ca77fee", "0.3.0": "3b1ef887794f559f9b7132791f22759812933549",
-            "0.4.0": "12954edfd53400535de5c37031f822f8df0c6d25"}
+RELEASES = {"0.5.0": "21f6e14a207809bee8171417766b703e8b9ca020"}
 APPS = "/apis/apps/v1/namespaces/oxbow"
 JOBS = "/apis/batch/v1/namespaces/oxbow/jobs"
 PODS = "/api/v1/namespaces/oxbow/pods"
@@ -48,7 +47,7 @@ def token_variables(metrics_pods):
     return {v["name"]: v["value"] for v in containers(metrics_pods)["metrics"]["env"] if v["name"] == "OXBOW_METRICS_TOKEN_FILE"}
 
 
-def an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them():
+def an_upgrade_encrypts_replication_and_closes_the_metrics_unless_the_values_say_otherwise():
     api, charts = server(), {}
     for version, commit in RELEASES.items():
         charts[version] = f"{chart_test.home()}/{version}.tgz"
@@ -60,7 +59,7 @@ def an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them():
     wait(lambda: len(api.kubectl("api-resources", "--api-group=monitoring.coreos.com", "-oname").split()) == 2, "discovery of the CRDs")
 
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as daemon:
-        def expect_scrape(status, notes):
+        def expect_scrape(status):
             """Without a token, of the metrics command with its pod's setting."""
             variables = dict.fromkeys(token_variables(items(f"{APPS}/daemonsets")["oxbow-metrics"]), api.write("scrape", "t" * 48))
             reply = subprocess.run([harness.OXBOW, "-s", daemon.socket, "metrics", "--http"], input="GET /metrics HTTP/1.0\r\n\r\n",
@@ -68,46 +67,34 @@ def an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them():
             expect(int(reply.split()[1]) == status, f"not {status}: {reply[:100]}")
             (endpoint,) = items("/apis/monitoring.coreos.com/v1/namespaces/oxbow/servicemonitors")["oxbow"]["spec"]["endpoints"]
             expect(("authorization" in endpoint) == (status == 401), f"the chart's own scraper: {endpoint}")
-            expect(("monitoring.authentication=true" in notes) == (status == 200), notes)
 
         def token():
             return items("/api/v1/namespaces/oxbow/secrets")["oxbow-metrics-token"]["data"]
 
-        def expect_defaults(tls, replicas):
+        def expect_closed():
             container = items(f"{APPS}/daemonsets")["oxbow-node"]["spec"]["template"]["spec"]["containers"][0]
-            expect(f"--cluster-tls={tls}" in container["args"] and chart_test.replicas_of(api) == replicas, f"{container['args']}")
-            expect(("OXBOW_NEW_CLUSTER" in str(container["env"])) == (replicas == "auto"), f"{container['env']}")
+            expect("--cluster-tls=required" in container["args"], f"{container['args']}")
+            expect_scrape(401)
 
-        with installed(charts["0.2.0"], *MONITORED):
-            for words in (["--reuse-values"], ["--reset-then-reuse-values"], MONITORED):
-                expect_scrape(200, upgrade(*words))
-            expect_scrape(401, upgrade(*MONITORED, "--set=monitoring.authentication=true"))
-            expect_scrape(401, upgrade(*MONITORED))
-        with installed(charts["0.3.0"], *MONITORED):
-            before = token()
-            expect_scrape(401, upgrade(*MONITORED))
-            expect(token() == before, "the token has changed")
-            expect_defaults("off", "2")
-            helm("rollback", "oxbow", "1", api=api)
-            expect_scrape(401, upgrade("--reuse-values"))
-            expect_scrape(200, upgrade(*MONITORED, "--set=monitoring.authentication=false"))
-        with installed(charts["0.4.0"], *MONITORED):
-            before = token()
-            expect_scrape(401, upgrade(*MONITORED))
-            expect(token() == before, "the token has changed")
-            expect_defaults("required", "auto")
-        with installed(charts["0.2.0"], *PLAIN):
-            expect_scrape(401, upgrade(*MONITORED))
-        with installed(CHART, *MONITORED) as notes:
-            expect_scrape(401, notes)
+        # As a cluster that has come from 0.2.0 has them.
+        with installed(charts["0.5.0"], *MONITORED, "--set=network.tls=off,monitoring.authentication=false"):
+            expect_scrape(200)
             upgrade(*MONITORED)
-            expect_defaults("required", "auto")
+            expect_closed()
+            upgrade(*MONITORED, "--set=monitoring.authentication=false")
+            expect_scrape(200)
+        with installed(charts["0.5.0"], *MONITORED):
+            before = token()
+            upgrade("--reset-then-reuse-values")
+            expect_closed()
+            expect(token() == before, "the token has changed")
+        with installed(CHART, *MONITORED):
+            expect_closed()
     return None
 
 
-def without_a_cluster_only_an_upgrade_that_names_no_token_has_open_metrics():
-    for words, is_closed in (((), True), (("--is-upgrade",), False), (("--is-upgrade", "--set=monitoring.existingSecret=s"), True),
-                             (("--is-upgrade", "--set=monitoring.authentication=true"), True)):
+def without_a_cluster_an_upgrade_has_closed_metrics_too():
+    for words, is_closed in (((), True), (("--is-upgrade",), True), (("--is-upgrade", "--set=monitoring.authentication=false"), False)):
         objects = rendered(*MONITORED, *words)
         expect(bool(token_variables(objects["DaemonSet", "oxbow-metrics"])) == is_closed, f"{words}")
         expect(("Job", "oxbow-rollback") not in objects, "`kubectl apply` would run the rollback's hook")
@@ -194,8 +181,8 @@ def a_taint_that_evicts_pods_leaves_the_storage_pod():
 
 
 TESTS = (
-    an_upgrade_keeps_the_metrics_open_or_closed_and_says_how_to_close_them,
-    without_a_cluster_only_an_upgrade_that_names_no_token_has_open_metrics,
+    an_upgrade_encrypts_replication_and_closes_the_metrics_unless_the_values_say_otherwise,
+    without_a_cluster_an_upgrade_has_closed_metrics_too,
     a_rollback_across_growth_restores_the_class_and_leaves_no_schedule_or_deployment,
     a_taint_that_evicts_pods_leaves_the_storage_pod,
 )

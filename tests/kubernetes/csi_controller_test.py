@@ -349,7 +349,7 @@ def nodes_that_change_a_list_of_hosts_at_once_lose_no_entry():
 
         def allow(node):
             for i in range(8):
-                node.api.call("PUT", f"/v1/volumes/db/hosts/nqn.2014-08.org.example:{node.name}-{i}", {})
+                node.api.call("PUT", f"/v1/volumes/db/hosts/nqn.2014-08.org.example:{node.name}-{i}", {"name_only": True})
 
         list(threads.map(allow, nodes))
         hosts = nodes[0].api.call("GET", "/v1/volumes/db/hosts")["hosts"]

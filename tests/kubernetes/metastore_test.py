@@ -398,7 +398,7 @@ def volumes_are_recovered_when_the_objects_are_deleted_under_running_daemons():
         clusters.volume_make(nodes[1], "p1", "solo")
         verifier = written(nodes[0], directory)
         nodes[0].api.snapshot_create("db", "s")
-        nodes[1].oxbow("volume", "allow", "solo", HOST)
+        nodes[1].oxbow("volume", "allow", "solo", HOST, "--name-only")
         renewals_wait(space, 1)
         verifier.load_start("db", seed=2, depth=8)
         space.wipe()

@@ -220,7 +220,7 @@ WATCHED(what_is_unprotected_gets_advice)
 WATCHED(an_access_list_that_waits_for_a_person_is_told)
 {
 	volume_add("v", MiB, ON_ALL);
-	must("PUT", "/v1/volumes/v/hosts/nqn.2026-11.dev.oxbow:undecided", "%s", "");
+	must("PUT", "/v1/volumes/v/hosts/nqn.2026-11.dev.oxbow:undecided", "%s", "{\"name_only\": true}");
 	condition_begins("AccessListUndecided");
 	must("DELETE", "/v1/volumes/v/hosts/nqn.2026-11.dev.oxbow:undecided?to_anyone=true", "%s", "");
 	condition_ends("AccessListUndecided");

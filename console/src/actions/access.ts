@@ -12,7 +12,7 @@ const PROOFS = {
   "generate-tls-key": "A new TLS key",
   "secret-file": "A secret that it has",
   "tls-key-file": "A TLS key that it has",
-  "": "Nothing: its name is enough",
+  "name-only": "Nothing: its name is enough",
 };
 
 /** Made by `oxbow attach`, and removed by `oxbow detach`. Such entries do not close a volume to other hosts. */
@@ -29,24 +29,27 @@ export const allowHost = (volume: Volume, listed: Host[], requiresListing: boole
       proof: { label: "It proves itself with", options: Object.entries(PROOFS) },
       own: { label: "Secret or key", kind: "secret", help: "DHHC-1:… or NVMeTLSkey-1:…", shownIf: (v) => !!v.proof?.endsWith("-file") },
     },
-    warning: (v) => (v.proof ? undefined : "Any host can claim this name."),
+    warning: (v) => (v.proof === "name-only" ? "Any host can claim this name." : undefined),
     loss(v) {
       const old = listed.find(({ nqn }) => nqn === v.nqn);
       const lose = (what: string) => ({ what, name: volume.name });
-      if (old?.has_secret || old?.has_tls_key) return lose("This host is already listed. Its present secrets and key stop working from its next connection.");
-      if (v.proof && (old ?? listed.some((host) => isWhileAttached(host) && host.nqn.endsWith(`:${v.nqn}`)))) return lose("This host is listed by its name alone. It is cut off until it has the secret or key, and may lose what it has not yet written.");
+      const isNameOnly = v.proof === "name-only";
+      if (old?.has_secret || old?.has_tls_key) {
+        return lose(`This host is already listed. ${isNameOnly ? "Oxbow forgets its secrets and key." : "From its next connection it needs the new one, and still any secret or key of another kind."}`);
+      }
+      if (!isNameOnly && (old ?? listed.some((host) => isWhileAttached(host) && host.nqn.endsWith(`:${v.nqn}`)))) return lose("This host is listed by its name alone. It is cut off until it has the secret or key, and may lose what it has not yet written.");
       if (hasList(listed) || requiresListing) return undefined;
       return lose("Once one host is listed, all others are refused over NVMe/TCP. Those that use the volume now may be disconnected, and lose what they have not yet written.");
     },
-    commands: (v) => [oxbow("volume", "allow", refOf(volume), v.nqn || "HOSTNQN", !!v.proof && `--${v.proof}`, v.proof.endsWith("-file") && "FILE")],
+    commands: (v) => [oxbow("volume", "allow", refOf(volume), v.nqn || "HOSTNQN", `--${v.proof}`, v.proof.endsWith("-file") && "FILE")],
     async run(v) {
       const isKey = v.proof.includes("tls-key");
       const made = v.proof.startsWith("generate") && newSecret(isKey ? "NVMeTLSkey-1" : "DHHC-1");
       const text = made || v.own.trim() || undefined;
-      if (v.proof && !text) throw new Error("The secret or key has only spaces.");
-      await change("put", "/v1/volumes/{volume}/hosts/{host}", { path: { volume: volume.id, host: v.nqn }, query: ANY_NODE, body: isKey ? { tls_key: text } : { secret: text } });
+      if (v.proof !== "name-only" && !text) throw new Error("The secret or key has only spaces.");
+      await change("put", "/v1/volumes/{volume}/hosts/{host}", { path: { volume: volume.id, host: v.nqn }, query: ANY_NODE, body: v.proof === "name-only" ? { name_only: true } : isKey ? { tls_key: text } : { secret: text } });
       if (!made) return `${v.nqn} may use ${volume.name}.`;
-      const attach = oxbow("attach", refOf(volume), isKey ? "--tls-key-file" : "--secret-file", "FILE");
+      const attach = oxbow("attach", refOf(volume), isKey ? "--tls-key-file" : "--secret-file", "FILE", !isKey && "--plaintext");
       return secretOnce(`The host may use ${volume.name}`, isKey ? "TLS key" : "secret", made, `Save it on the host in a file that only root can read, and run: ${attach}`);
     },
   });
@@ -54,7 +57,7 @@ export const allowHost = (volume: Volume, listed: Host[], requiresListing: boole
 export function disallowHost(volume: Volume, host: Host, listed: Host[]) {
   const isLast = listed.length === 1 || (!isWhileAttached(host) && !hasList(listed.filter(({ nqn }) => nqn !== host.nqn)));
   const secrets = host.has_secret || host.has_tls_key ? " Oxbow forgets its secrets and key." : "";
-  const last = isLast ? " It is the last one listed: afterwards any host may connect, unless the cluster admits only listed hosts." : "";
+  const last = isLast ? " It is the last one listed: afterwards any host may connect through a node that runs with --nvme-insecure." : "";
   return action({
     title: `Remove a host from ${volume.name}`,
     verb: "Remove",

@@ -47,10 +47,10 @@ export function Lease({ volume }: { volume: Volume }) {
 
 const proofsOf = (host: Schemas["Host"]) => [host.has_secret && "a secret", host.has_tls_key && "a TLS key"].filter(Boolean).join(" and ");
 
-function unlistedText({ is_served, requires_listing, is_open_on_loopback }: Schemas["Nvme"]): string {
+function unlistedText({ is_served, requires_listing }: Schemas["Nvme"]): string {
   if (!is_served) return "NVMe/TCP is turned off.";
   if (!requires_listing) return "Any host may connect over NVMe/TCP.";
-  return `Only listed hosts may connect over NVMe/TCP${is_open_on_loopback ? ", except through a node's loopback address" : ""}. A host is listed while oxbow attach has it attached.`;
+  return "Only listed hosts may connect over NVMe/TCP. A host is listed while oxbow attach has it attached.";
 }
 
 export function AllowedHosts({ volume }: { volume: Volume }) {

@@ -15,11 +15,9 @@ export const tests: Tests = {
       const hosts = async () => (await a.api<Schemas["HostList"]>("GET", `/v1/volumes/${id}/hosts`)).hosts.map((host) => [host.nqn, host.has_secret, host.has_tls_key]).sort();
       await go(page, `volumes/${id}`, "None is listed");
       await openAction(page, ["Allow a host"], { "Host NQN": "web-1" });
-      await page.getByLabel(`Type ${name} to confirm`).fill(name);
       await refused(page, /nqn\./);
       await fill(page, { "Host NQN": ` ${ONE} ` });
-      await page.getByText("Those that use the volume now may be disconnected").waitFor();
-      await submit(page, name);
+      await submit(page);
       if (name === "db") await inspect(page, "secret");
       const secret = await takeSecret(page);
       await act(page, ["Allow a host"], { "Host NQN": TWO, "It proves itself with": "A new TLS key" });
@@ -33,7 +31,7 @@ export const tests: Tests = {
       const command = await act(page, ["Allow a host"], { "Host NQN": TWO, "It proves itself with": "A secret that it has", "Secret or key": `${secret} ` }, name);
       const logged = JSON.stringify([command, await b.api("GET", "/v1/audit"), await b.api("GET", "/v1/events?all=true")]);
       assert(!logged.includes(secret.split(":")[2] ?? ""), "the secret is in the command line, the audit trail or the events");
-      assert.deepEqual(await hosts(), [[ONE, true, false], [TWO, true, false]]);
+      assert.deepEqual(await hosts(), [[ONE, true, false], [TWO, true, true]]);
       await act(page, [`Remove ${ONE}`], {}, name);
       await page.getByRole("region", { name: "Allowed hosts" }).getByText(ONE).waitFor({ state: "detached" });
       await (await openAction(page, [`Remove ${TWO}`])).getByText("afterwards any host may connect").waitFor();

@@ -47,9 +47,8 @@ network:
   port: 4420
   # For ReadWriteMany file systems, between nodes. It is opened once a node uses one, and is always encrypted.
   sharePort: 4421
-  # Encrypts replication: off, on or required. In a running cluster, go through "on" first.
-  # auto: what the installed release does, and required in a new one. `helm template` and Argo CD get "on".
-  tls: auto
+  # Encrypts the traffic between nodes: required or off. One rollout changes it.
+  tls: required
   # A Secret with the key `secret`, of at least 32 random characters, with which nodes authenticate each other.
   # By default one is generated and kept. Name your own if you deploy with `helm template` or Argo CD.
   # Its content must not change while nodes run.
@@ -157,8 +156,7 @@ monitoring:
   dashboardLabels: {grafana_dashboard: "1"}
   interval: 30s
   # Scrapes need a bearer token, which the ServiceMonitor sends.
-  # auto: yes, unless the installed release serves metrics without one and existingSecret is not set.
-  authentication: auto
+  authentication: true
   # A Secret with that token under the key `token`. By default one is generated. Name your own with `helm template` or Argo CD.
   existingSecret: ""
 

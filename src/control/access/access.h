@@ -19,7 +19,7 @@ uint32_t node_volume_handles(struct node *n, const struct uuid *volume_id);
 
 /* ---- who may connect to a volume over NVMe (node_access.c) ------------------------------------------------------------- */
 
-/* One on a volume's list; with an empty list anybody who reaches the listener may. Secrets go in and never come out. */
+/* One on a volume's list. Secrets go in and never come out. */
 struct node_host {
 	char nqn[NODE_NQN_SIZE];
 	bool has_secret, has_controller_secret, has_tls_key;
@@ -28,19 +28,21 @@ struct node_host {
 /* The NQN within the entry of an attachment; NULL for any other entry. */
 const char *node_host_attached(const struct node_host *host);
 
-/* "": none. */
+/* "": the host keeps the one that it has. */
 struct node_host_secrets {
 	const char *secret, *controller_secret; /* text as `nvme gen-dhchap-key` makes it */
 	const char *tls_key;			/* the same of `nvme gen-tls-key` */
+	bool is_name_only;			/* it is to have none */
 };
 
-/* Put a host on the list, or give one that is there these secrets and no others. OXE_RANGE: the list is
+/* Put a host on the list, or change its secrets. A new one needs one, or is_name_only, unless a node lists its own host. OXE_RANGE: the list is
  * full. */
 OX_CHECKED int node_volume_allow(struct node *n, const char *ref, const char *nqn,
 				 const struct node_host_secrets *secrets, bool *created,
 				 struct node_host *out, struct node_why *why);
-/* Take a host off it, and its connections away. The last one only `to_anyone`: an empty list keeps nobody out (else
- * OXE_BUSY). One that is not on it is off it already: 0. */
+/* Take a host off it, and its connections away. The last one only `to_anyone`: with --nvme-insecure an empty list keeps nobody out
+ * (else OXE_BUSY). OXE_NOENT with this reason: it is not on it. */
+#define HOST_NOT_LISTED "HostNotListed"
 OX_CHECKED int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone,
 				    struct node_why *why);
 /* Take the whole list away, also one that cannot be read; only `to_anyone` (else OXE_BUSY). OXE_CORRUPT: not even the page it is
@@ -101,6 +103,9 @@ void node_volume_paths_walk(struct node *n, const struct uuid *volume_id,
 void node_host_paths_walk(struct node *n, const struct uuid *volume_id,
 			  void (*fn)(void *ctx, const char *address, bool is_alive, bool can_serve),
 			  void *ctx);
+/* Each address of each node beyond loopback, with that of its relay here (nvmf_relay.c); NULL: it is reached in the clear. Does not suspend, nor may `fn`. */
+void node_routes_walk(const struct node *n, void (*fn)(void *ctx, const char *address, const char *relay),
+		      void *ctx);
 /* Changes whenever that may have, for any volume. Does not suspend. */
 uint64_t node_host_paths_version(const struct node *n);
 /* The target; not the node's to free. Does not suspend. */

@@ -33,9 +33,11 @@ static int entries_remove(struct node *n, const char *volume, const struct uuid 
 	struct host_search search = {node_id, js_array()};
 	node_nvme_admission(n, &stats);
 	int err = node_volume_hosts(n, volume, host_note, &search, why);
-	for (size_t i = 0; !err && i < js_length(search.names); i++)
+	for (size_t i = 0; !err && i < js_length(search.names); i++) {
 		err = node_volume_disallow(n, volume, js_text(js_at(search.names, i)), stats.requires_listing,
 					   why);
+		err = err == OXE_NOENT ? 0 : err;
+	}
 	js_free(search.names);
 	return err;
 }

@@ -108,14 +108,17 @@ static void tell_frontend(struct node *n, const struct access *a, const char *ev
 }
 
 /* Makes way for the entry of an attachment, or says why there is to be none. Nodes that were removed could not take theirs back, so they go now. */
-static int attachment_prepare(struct node *n, struct access *a, struct node_why *why)
+static int attachment_prepare(struct node *n, struct access *a, bool has_key, struct node_why *why)
 {
 	const struct facts *facts = node_facts(n);
-	const struct fact_node *f;
 	for (uint32_t i = a->list.count; i-- > 0;) {
 		const struct nvmf_access_host *h = &a->list.hosts[i];
 		struct uuid id;
-		if (nvme_secret_is_set(&h->secret) || nvme_secret_is_set(&h->tls_key))
+		const bool is_by_person = !nvme_nqn_is_automatic(h->nqn);
+		if (strcmp(h->nqn, NVMF_UNDECIDED_NQN) == 0)
+			return why_set(why, OXE_INVAL, "the list is undecided; see 'oxbow volume why'");
+		if (!has_key &&
+		    (nvme_secret_is_set(&h->secret) || (is_by_person && nvme_secret_is_set(&h->tls_key))))
 			return why_set(
 				why, OXE_INVAL,
 				"other hosts on the list have secrets, and a name alone would weaken it");
@@ -125,25 +128,56 @@ static int attachment_prepare(struct node *n, struct access *a, struct node_why 
 			assert(!err);
 		}
 	}
-	if (!facts || !facts_volume(facts, &a->volume.id))
-		return 0;
-	/* An older node would take the entry for another host's, and refuse everybody. */
-	list_for_each (f, &facts->nodes, link)
-		if (!release_has(f->release, FEATURE_AUTOMATIC_HOSTS) && !uuid_equal(&f->id, &n->id))
-			return why_set(why, OXE_INVAL,
-				       "hosts are added automatically once node %s runs 0.3.0 or later",
-				       f->name);
 	return 0;
 }
 
-static int allow(struct node *n, const char *ref, const struct nvmf_access_host *host, bool *created,
-		 struct node_why *why)
+/* The entry that was asked for, with the secrets of the present one where the request has none. */
+static int entry_make(const struct access *a, const char *nqn, const struct node_host_secrets *given,
+		      struct nvmf_access_host *out, struct node_why *why)
+{
+	const struct nvmf_access_host *old = nvmf_access_find(&a->list, nqn);
+	const bool is_listed = old && strcmp(old->nqn, nqn) == 0;
+	struct nvmf_access_texts texts = {given->secret, given->controller_secret, given->tls_key};
+	char kept[3][NVME_SECRET_TEXT_SIZE];
+	const char *because;
+	if (given->is_name_only && (*texts.secret || *texts.controller_secret || *texts.tls_key))
+		return why_set(why, OXE_INVAL,
+			       "a host that is admitted by its name only has no secret or key");
+	if (is_listed && !given->is_name_only) {
+		if (!*texts.secret && nvme_secret_is_set(&old->secret))
+			texts.secret = nvme_secret_format(&old->secret, kept[0]);
+		if (!*texts.controller_secret && nvme_secret_is_set(&old->controller_secret))
+			texts.controller_secret = nvme_secret_format(&old->controller_secret, kept[1]);
+		if (!*texts.tls_key && nvme_secret_is_set(&old->tls_key))
+			texts.tls_key = nvme_tls_key_format(&old->tls_key, kept[2]);
+	}
+	int err = nvmf_access_host_make(nqn, &texts, out, &because);
+	explicit_bzero(kept, sizeof(kept));
+	if (err)
+		return why_set(why, err, "%s", because);
+	if (is_listed || *given->secret || *given->tls_key || given->is_name_only ||
+	    nvme_nqn_is_automatic(nqn))
+		return 0;
+	why_set(why, OXE_INVAL,
+		"a new host of \"%s\" needs a secret or a TLS key, because anyone can claim its name",
+		a->volume.name);
+	why->reason = "SecretNeeded";
+	why_hint(why, "add --generate-tls-key or --generate-secret; if its kernel can use neither, as on "
+		      "Debian 12, "
+		      "add --name-only (in the API, name_only)");
+	return OXE_INVAL;
+}
+
+static int allow(struct node *n, const char *ref, const char *nqn, const struct node_host_secrets *secrets,
+		 struct nvmf_access_host *host, bool *created, struct node_why *why)
 {
 	struct access *a;
 	int err = access_enter(n, ref, &a, why);
 	if (err)
 		return err;
-	err = nvme_nqn_to_attachment(host->nqn, NULL) ? attachment_prepare(n, a, why) : 0;
+	err = entry_make(a, nqn, secrets, host, why);
+	if (!err && nvme_nqn_to_attachment(nqn, NULL))
+		err = attachment_prepare(n, a, nvme_secret_is_set(&host->tls_key), why);
 	if (err) {
 		access_leave(a, 0);
 		return err;
@@ -170,18 +204,11 @@ int node_volume_allow(struct node *n, const char *ref, const char *nqn,
 		      const struct node_host_secrets *secrets, bool *created, struct node_host *out,
 		      struct node_why *why)
 {
-	const struct nvmf_access_texts texts = {.secret = secrets->secret,
-						.controller_secret = secrets->controller_secret,
-						.tls_key = secrets->tls_key};
-	struct nvmf_access_host host;
-	const char *because;
-	int err = nvmf_access_host_make(nqn, &texts, &host, &because);
-	if (err)
-		return why_set(why, err, "%s", because);
-	*out = host_out(&host);
+	struct nvmf_access_host host = {0};
 	fmutex_lock(&n->pools->notes_lock);
-	err = allow(n, ref, &host, created, why);
+	int err = allow(n, ref, nqn, secrets, &host, created, why);
 	fmutex_unlock(&n->pools->notes_lock);
+	*out = host_out(&host);
 	explicit_bzero(&host, sizeof(host));
 	return err;
 }
@@ -191,12 +218,11 @@ static const char *who_connects_without_list(const struct node *n)
 {
 	struct nvmf_stats stats = {0};
 	node_nvme_admission(n, &stats);
-	return !stats.requires_listing	   ? "any host can connect"
-	       : stats.is_open_on_loopback ? "any host can connect on loopback, and others are refused"
-					   : "hosts are refused until they are listed";
+	return stats.is_open ? "any host can connect" : "hosts are refused until they are listed";
 }
 
-static int disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone, struct node_why *why)
+static int disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone, bool *was_listed,
+		    struct node_why *why)
 {
 	struct access *a;
 	int err = access_enter(n, ref, &a, why);
@@ -217,7 +243,8 @@ static int disallow(struct node *n, const char *ref, const char *nqn, bool to_an
 			      a->volume.name, who_connects_without_list(n));
 		why_hint(why, "allow another host first, or confirm with --yes");
 	}
-	if (!err && a->list.count < count) { /* else it is so already */
+	*was_listed = a->list.count < count;
+	if (!err && *was_listed) {
 		err = list_write(a, why);
 		if (!err)
 			tell_frontend(n, a, "host removed from the volume's access list", nqn);
@@ -229,15 +256,21 @@ static int disallow(struct node *n, const char *ref, const char *nqn, bool to_an
 int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone,
 			 struct node_why *why)
 {
+	bool was_listed = false;
 	fmutex_lock(&n->pools->notes_lock);
-	int err = disallow(n, ref, nqn, to_anyone, why);
+	int err = disallow(n, ref, nqn, to_anyone, &was_listed, why);
 	fmutex_unlock(&n->pools->notes_lock);
 	/* V25. A host that detaches is not cut off. */
 	const struct fact_volume *f =
 		err || nvme_nqn_to_attachment(nqn, NULL) ? NULL : mirrored_by_ref(n, ref);
 	if (f)
 		mirrored_hosts_kept_wait(n, f->id);
-	return err;
+	if (err || was_listed)
+		return err;
+	why_set(why, OXE_NOENT, "%.223s is not on the access list of \"%.128s\"", nqn, ref);
+	why->reason = HOST_NOT_LISTED;
+	why_hint(why, "see 'oxbow volume show %.128s'; to accept that, add --if-listed", ref);
+	return OXE_NOENT;
 }
 
 /* Whatever the note holds, the empty list replaces it. */

@@ -109,7 +109,7 @@ static struct engine_remote *remote_new(void *ctx, struct rt *rt, const struct u
 	assert(!would_expose_plaintext(n, f, primary->addresses[0])); /* V18 */
 	return forward_client_new(rt, &(struct forward_options){.address = primary->addresses[0],
 								.secret = secret,
-								.tls = node_cluster_tls(n) ||
+								.tls = node_cluster_tls(n, primary) ||
 								       (secret && volume_key_is_set(&f->key)),
 								.key = primary->ask_key,
 								.volume_id = *volume_id,

@@ -5,6 +5,7 @@
  *     volumes     those on record as live; their home is the way to the data
  *     addresses   of the nodes that are alive
  *     number      this node's: "number/N" is created once, by compare-and-swap, and kept. One whose node is not on record any more is free
+ *     relays      a loopback address for each node, which follows from the two nodes' ids, so it outlives restarts and new addresses
  *     lists       who may connect is changed on any node: the others hear of it by the note's key
  */
 #include "control/access/access.h"
@@ -13,12 +14,15 @@
 #include "base/prng.h"
 #include "control/access/node_lease.h"
 #include "control/context/node_impl.h"
+#include "control/peer/peer.h"
 #include "data/nvme/nvme_directory.h"
 #include "control/record/node_bounds.h"
 #include "data/export/engine_route.h"
 #include "data/frontend/where.h"
 
 #include <stdio.h>
+
+#define RELAY_PORT 4425u
 
 /* ---- the number ------------------------------------------------------------------------------------------------------------ */
 
@@ -200,6 +204,54 @@ static void path_addresses_walk(void *ctx, void (*fn)(void *fn_ctx, const char *
 	}
 }
 
+/* 127.2.0.0 to 127.254.255.255, since people and programs pick the first ones. */
+static uint32_t relay_ip(const struct node *n, const struct fact_node *f, uint64_t salt)
+{
+	const uint64_t hash =
+		hash_u64(hash_bytes(n->id.b, sizeof(n->id.b)) + salt) ^ hash_bytes(f->id.b, sizeof(f->id.b));
+	return (2u << 16) + (uint32_t)(hash % (253u << 16));
+}
+
+/* False: this machine's kernel connects to that node directly. */
+static bool relay_of(const struct node *n, const struct fact_node *f, char out[FACT_TEXT_MAX])
+{
+	const char *address = address_of(n, f);
+	if (!address || is_loopback(address) || !is_usable(address, false) || !node_cluster_tls(n, f) ||
+	    !release_has(f->release, FEATURE_RELAYED_HOSTS))
+		return false;
+	uint32_t ip = relay_ip(n, f, 0);
+	const struct fact_node *other;
+	list_for_each (other, &n->meta->facts.nodes, link)
+		if (memcmp(&other->id, &f->id, sizeof(f->id)) < 0 && relay_ip(n, other, 0) == ip)
+			ip = relay_ip(n, f, 1);
+	snprintf(out, FACT_TEXT_MAX, "tcp:127.%u.%u.%u:%u", ip >> 16, ip >> 8 & 0xff, ip & 0xff, RELAY_PORT);
+	return true;
+}
+
+static void path_relays_walk(void *ctx, void (*fn)(void *fn_ctx, const char *relay, const char *address),
+			     void *fn_ctx)
+{
+	const struct node *n = ctx;
+	const struct fact_node *f;
+	char relay[FACT_TEXT_MAX];
+	list_for_each (f, &n->meta->facts.nodes, link)
+		if (relay_of(n, f, relay))
+			fn(fn_ctx, relay, address_of(n, f));
+}
+
+void node_routes_walk(const struct node *n, void (*fn)(void *ctx, const char *address, const char *relay),
+		      void *ctx)
+{
+	const struct fact_node *f;
+	char relay[FACT_TEXT_MAX];
+	list_for_each (f, &n->meta->facts.nodes, link) {
+		const bool is_relayed = relay_of(n, f, relay);
+		for (uint32_t i = 0; i < f->address_count; i++)
+			if (is_usable(f->addresses[i], false) && !is_loopback(f->addresses[i]))
+				fn(ctx, f->addresses[i], is_relayed ? relay : NULL);
+	}
+}
+
 static bool has_snapshots(const struct facts *facts, const struct uuid *node_id, const struct uuid *volume_id)
 {
 	const struct fact_volume *volume = facts_volume(facts, volume_id);
@@ -282,6 +334,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .volumes_walk = path_volumes_walk,
 				   .addresses_walk = path_addresses_walk,
 				   .nodes_walk = path_nodes_walk,
+				   .relays_walk = path_relays_walk,
 				   .replication_connections = path_replication_connections,
 				   .host_waits = path_host_waits,
 				   .unleased_token = path_unleased_token,
@@ -373,7 +426,7 @@ void paths_hear(struct node *n, const struct meta_entry *e)
 {
 	char key[FACT_KEY_SIZE], text[UUID_TEXT_LEN + 1] = "";
 	struct uuid id;
-	if (strncmp(e->key, "volume/", 7) == 0)
+	if (strncmp(e->key, "volume/", 7) == 0 || strncmp(e->key, "node/", 5) == 0)
 		n->access->paths_changed = true;
 	if (strncmp(e->key, "note/", 5) != 0)
 		return;

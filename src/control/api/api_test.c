@@ -252,7 +252,8 @@ static void unreadable(struct world *w)
 	note_spoil(w, POOL_NOTE_RESERVATION);
 	expect_refused("GET", "/v1/volumes/disk/hosts", NULL, 500, "CORRUPT", "access list");
 	expect_refused("DELETE", "/v1/volumes/disk/hosts/nqn.x:a", NULL, 500, "CORRUPT", "access list");
-	expect_refused("DELETE", "/v1/volumes/disk/hosts", NULL, 409, "BUSY", "any host can connect");
+	expect_refused("DELETE", "/v1/volumes/disk/hosts", NULL, 409, "BUSY",
+		       "hosts are refused until they are listed");
 	struct world_answer a = world_call(w, "GET", "/v1/volumes/disk/reservation", NULL);
 	CHECK_EQ(a.status, 200);
 	CHECK(js_true(js_get(a.body, "is_unreadable")));

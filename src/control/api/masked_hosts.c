@@ -100,6 +100,8 @@ int masked_host_resolve(struct call *c, const char *volume_ref, const char *show
 		      s.is_ambiguous ? "several hosts may have"
 		      : is_to_remove ? "no host on the volume's access list has"
 				     : "no known host has");
+	if (is_to_remove && !s.is_ambiguous)
+		c->why.reason = HOST_NOT_LISTED;
 	why_hint(&c->why, "give the whole name, from %s",
 		 is_to_remove ? "'oxbow volume show'" : "the host's /etc/nvme/hostnqn");
 	return err;

@@ -18,41 +18,16 @@ int volume_hosts_list(struct call *c)
 	return err;
 }
 
-struct host_search {
-	const char *nqn;
-	bool has_secrets;
-};
-
-static void host_search_step(void *ctx, const struct node_host *host)
-{
-	struct host_search *s = ctx;
-	s->has_secrets |= strcmp(host->nqn, s->nqn) == 0 && (host->has_secret || host->has_tls_key);
-}
-
-/* Without a body a host may be added, but it does not lose its secrets. */
-static int secrets_kept_check(struct call *c, const char *nqn)
-{
-	struct host_search search = {.nqn = nqn};
-	int err = node_volume_hosts(c->api->node, param(c, 0), host_search_step, &search, &c->why);
-	if (err || !search.has_secrets)
-		return err;
-	snprintf(c->why.message, sizeof(c->why.message),
-		 "the body is empty, which would remove this host's secrets");
-	snprintf(c->why.hint, sizeof(c->why.hint), "send the secrets, or {} to remove them");
-	return OXE_INVAL;
-}
-
 int volume_host_put(struct call *c)
 {
 	struct node_host host;
 	bool created;
 	const struct node_host_secrets secrets = {.secret = arg_text(c, "secret"),
 						  .controller_secret = arg_text(c, "controller_secret"),
-						  .tls_key = arg_text(c, "tls_key")};
+						  .tls_key = arg_text(c, "tls_key"),
+						  .is_name_only = arg_bool(c, "name_only")};
 	char nqn[REF_TEXT_MAX];
 	int err = masked_host_resolve(c, param(c, 0), param(c, 1), false, nqn);
-	if (!err && !c->request->body_len_bytes)
-		err = secrets_kept_check(c, nqn);
 	if (!err)
 		err = node_volume_allow(c->api->node, param(c, 0), nqn, &secrets, &created, &host, &c->why);
 	if (!err)
@@ -66,7 +41,8 @@ int volume_host_delete(struct call *c)
 	int err = masked_host_resolve(c, param(c, 0), param(c, 1), true, nqn);
 	if (!err)
 		err = node_volume_disallow(c->api->node, param(c, 0), nqn, arg_bool(c, "to_anyone"), &c->why);
-	return result_none(c, err);
+	const bool is_not_listed = err && c->why.reason && strcmp(c->why.reason, HOST_NOT_LISTED) == 0;
+	return result_none(c, is_not_listed && arg_bool(c, "if_listed") ? 0 : err);
 }
 
 int volume_hosts_delete(struct call *c)
@@ -106,7 +82,6 @@ int nvme_get(struct call *c)
 	result_list(c, "associations", list);
 	js_set_bool(c->result, "is_served", is_served);
 	js_set_bool(c->result, "requires_listing", stats.requires_listing);
-	js_set_bool(c->result, "is_open_on_loopback", stats.is_open_on_loopback);
 	js_set(c->result, "stats", show_nvme_stats(&stats));
 	js_set(c->result, "refused_hosts", js_array());
 	node_refused_hosts_walk(c->api->node, push_refused, js_get(c->result, "refused_hosts"));
@@ -122,6 +97,15 @@ static void push_host_path(void *ctx, const char *address, bool is_alive, bool c
 	js_push(ctx, path);
 }
 
+static void push_route(void *ctx, const char *address, const char *relay)
+{
+	struct js *route = js_object();
+	js_set_text(route, "address", strchr(address, ':') + 1);
+	if (relay)
+		js_set_text(route, "relay", strchr(relay, ':') + 1);
+	js_push(ctx, route);
+}
+
 /* Never passed on: a host needs this most while the primary is changing. */
 int host_paths_get(struct call *c)
 {
@@ -131,6 +115,11 @@ int host_paths_get(struct call *c)
 		node_host_paths_walk(c->api->node, &id, push_host_path, list);
 	}
 	result_list(c, "paths", list);
+	const struct facts *facts = node_facts(c->api->node);
+	js_set_bool(c->result, "takes_own_keys",
+		    !facts || !facts_peer_without(facts, FEATURE_RELAYED_HOSTS, node_id(c->api->node)));
+	js_set(c->result, "routes", js_array());
+	node_routes_walk(c->api->node, push_route, js_get(c->result, "routes"));
 	js_set_u64(c->result, "version", node_host_paths_version(c->api->node));
 	struct nvmf_stats stats = {0};
 	node_nvme_admission(c->api->node, &stats);

@@ -276,7 +276,8 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 	       !uuid_equal(&was->boot_id, &is->boot_id) || was->release != is->release ||
 	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
 	       was->replicas_max != is->replicas_max || was->connections_max != is->connections_max ||
-	       was->reactors != is->reactors || was->stopping_lease != is->stopping_lease ||
+	       was->has_tls_off != is->has_tls_off || was->reactors != is->reactors ||
+	       was->stopping_lease != is->stopping_lease ||
 	       memcmp(was->master_key_ids, is->master_key_ids, sizeof(is->master_key_ids)) != 0 ||
 	       memcmp(was->addresses, is->addresses, sizeof(is->addresses)) != 0;
 }
@@ -287,6 +288,7 @@ static void node_describe(const struct node *n, struct fact_node *out)
 	*out = (struct fact_node){.id = n->id,
 				  .boot_id = n->options.boot_id,
 				  .release = RELEASE_CURRENT,
+				  .has_tls_off = !n->options.cluster_tls,
 				  .volumes_max = n->options.volumes_max,
 				  .replicas_max = n->options.replicas_max,
 				  .connections_max = n->options.connections_max,

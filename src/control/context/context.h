@@ -245,10 +245,6 @@ bool node_cluster_look(const struct node *n, struct node_cluster *out);
 void node_cluster_confirm(const struct node *n);
 /* What nodes prove to each other for copies; NULL: nothing. */
 const char *node_cluster_secret(const struct node *n);
-/* Are other nodes asked through TLS? Its key follows from the secret. */
-bool node_cluster_tls(const struct node *n);
-/* As `cluster_tls` of the options, for connections that are made from now on. */
-void node_cluster_tls_set(struct node *n, bool is_on);
 
 /* ---- node_signals.c ------------------------------------------------------------------------------------ */
 

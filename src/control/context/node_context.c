@@ -61,16 +61,6 @@ const char *node_cluster_secret(const struct node *n)
 					   : n->options.cluster_secret;
 }
 
-bool node_cluster_tls(const struct node *n)
-{
-	return n->options.cluster_tls && node_cluster_secret(n);
-}
-
-void node_cluster_tls_set(struct node *n, bool is_on)
-{
-	n->options.cluster_tls = is_on;
-}
-
 bool node_cluster_look(const struct node *n, struct node_cluster *out)
 {
 	*out = (struct node_cluster){.name = "", .refusal = ""};

@@ -94,6 +94,10 @@ struct csi_admission csi_admit(struct csi_call *c, const char *volume_id, const 
 			 "this kernel has no NVMe authentication, so the volume admits this node by its name "
 			 "alone",
 			 F_STR("of", volume_id));
+		/* The entry may be from before a reboot into this kernel, and would keep its secret. */
+		const struct js *own = csi_element(hosts, "nqn", admission.host_nqn);
+		if (js_true(js_get(own, "has_secret")))
+			js_set_bool(body, "name_only", true);
 	}
 	csi_ask(c, "PUT",
 		csi_text(c, "/v1/volumes/%s/hosts/%s", volume_id, csi_escape(c, admission.host_nqn)), body);

@@ -146,6 +146,18 @@ int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const 
 	return err ? OXE_NOTREADY : 0;
 }
 
+bool node_cluster_tls(const struct node *n, const struct fact_node *peer)
+{
+	return node_cluster_secret(n) && (n->options.cluster_tls || !peer || !peer->has_tls_off);
+}
+
+bool node_requires_cluster_tls(const struct node *n)
+{
+	const struct facts *facts = &n->meta->facts;
+	return node_cluster_secret(n) && n->options.cluster_tls && facts_node(facts, &n->id) &&
+	       !facts_peer_without(facts, FEATURE_SAFE_DEFAULTS, &n->id);
+}
+
 int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns, bool large_frames)
 {
 	char address[FACT_TEXT_MAX];
@@ -156,7 +168,7 @@ int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns, 
 	const struct peer_options options = {.address = address,
 					     .node_id = *node_id,
 					     .secret = node_cluster_secret(n),
-					     .tls = node_cluster_tls(n),
+					     .tls = node_cluster_tls(n, f),
 					     .connect_ns = timeout_ns};
 	return peer_probe(n->options.rt, &options, large_frames);
 }

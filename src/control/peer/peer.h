@@ -91,4 +91,11 @@ struct fact_node;
 /* Is this the key in that node's record? `f` may be NULL. Takes as long wherever the key is wrong. */
 bool peer_is_key_of(const struct fact_node *f, const char text[static UUID_TEXT_LEN]);
 
+/* ---- TLS between nodes (node_elsewhere.c); neither suspends ---- */
+
+/* Does data go to that node through TLS? Always if there is a secret, from which the key follows, unless both nodes have it off. `peer` may be NULL. */
+bool node_cluster_tls(const struct node *n, const struct fact_node *peer);
+/* Are other nodes refused without it? Not while one of 0.5.0, whose default is none, may be left. */
+bool node_requires_cluster_tls(const struct node *n);
+
 #endif

@@ -3,6 +3,7 @@
 
 #include "base/prng.h"
 #include "control/context/node_impl.h"
+#include "control/peer/peer.h"
 #include "data/replica/replica_remote.h"
 
 #include <stdio.h>
@@ -12,7 +13,7 @@ static void place_far(const struct node *n, const struct uuid *pool_id, struct w
 	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
 	const struct fact_node *node = p ? facts_node(&n->meta->facts, &p->node_id) : NULL;
 	const char *secret = node_cluster_secret(n);
-	out->secret_hash = secret ? hash_bytes(secret, strlen(secret)) + node_cluster_tls(n) : 0;
+	out->secret_hash = secret ? hash_bytes(secret, strlen(secret)) + node_cluster_tls(n, node) : 0;
 	if (!p)
 		snprintf(out->why, sizeof(out->why), "no node has registered this pool");
 	else if (uuid_equal(&p->node_id, &n->id))
@@ -50,12 +51,14 @@ static struct replica *remote_new(void *ctx, struct ways *ways, const char *addr
 				  const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	struct node *n = ctx;
+	const struct fact_pool *p = facts_pool(&n->meta->facts, pool_id);
+	const struct fact_node *node = p ? facts_node(&n->meta->facts, &p->node_id) : NULL;
 	const struct replica_remote_options options = {.address = address,
 						       .pool_id = *pool_id,
 						       .volume_id = *volume_id,
 						       .host_id = n->id,
 						       .secret = node_cluster_secret(n),
-						       .tls = node_cluster_tls(n),
+						       .tls = node_cluster_tls(n, node),
 						       .channels = &ways->channels,
 						       .ping_timeout_ns = n->options.copy_timeout_ns};
 	return replica_remote_new(ways->rt, &options);

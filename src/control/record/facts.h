@@ -5,7 +5,7 @@
  *     format                 {"format": 1}                                                 whoever comes first
  *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
  *                             "volumes_max", "replicas_max", "connections_max", "reactors", "master_keys",
- *                             "stopping_lease", "zone_is_assigned", "is_outdated", "is_lost"}
+ *                             "stopping_lease", "zone_is_assigned", "is_outdated", "is_lost", "has_tls_off"}
  *     alive/NODE             {"format", "node", "lease", "starts", "first_wall_ns"},       that node: it lives
  *                            under that lease
  *     leader                 the same                                                      whose manager acts (control/manager)
@@ -83,6 +83,7 @@ struct fact_node {
 	bool zone_is_assigned; /* through the API or by --default-zone; else it is that of --zone */
 	bool is_outdated;      /* it will be replaced, so other nodes are preferred for new replicas */
 	bool is_lost;	       /* its machine was deleted. Its daemon clears this if it starts again */
+	bool has_tls_off;      /* --cluster-tls off */
 	uint64_t
 		maintenance_ms; /* when its maintenance began; 0: it is in none, or an older release began it */
 	uint64_t maintenance_ended_ns; /* when that was last seen; 0: never */

@@ -53,6 +53,8 @@ char *fact_node_value(const struct fact_node *node)
 		js_set_bool(o, "is_outdated", true);
 	if (node->is_lost)
 		js_set_bool(o, "is_lost", true);
+	if (node->has_tls_off)
+		js_set_bool(o, "has_tls_off", true);
 	js_set_uuid(o, "ask_key", &node->ask_key);
 	js_set_uuid(o, "boot", &node->boot_id);
 	js_set_bool(o, "enforces_leases",
@@ -421,6 +423,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->zone_is_assigned = js_true(js_get(o, "zone_is_assigned"));
 	n->is_outdated = js_true(js_get(o, "is_outdated"));
 	n->is_lost = js_true(js_get(o, "is_lost"));
+	n->has_tls_off = js_true(js_get(o, "has_tls_off"));
 	n->is_upgrading = js_true(js_get(o, "is_upgrading"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	(void)!js_u64(js_get(o, "maintenance_ms"), &n->maintenance_ms);

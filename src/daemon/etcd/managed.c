@@ -477,20 +477,14 @@ static void snapshots_main(void *arg)
 
 /* ---- begin ---- */
 
-/* A managed cluster requires TLS between nodes, unless --cluster-tls says otherwise. */
 static void settings_apply(void)
 {
-	const struct daemon_options *o = managed.options;
 	const struct standing *s = &managed.now;
-	const enum cluster_tls tls =
-		s->is_joined && !o->cluster_tls_is_given ? CLUSTER_TLS_REQUIRED : o->cluster_tls;
-	node_cluster_tls_set(managed.node, tls != CLUSTER_TLS_OFF);
 	if (!is_started)
 		return;
 	managed_nodes_admit();
 	if (s->is_joined)
 		nvmf_cluster_listen(s->ticket.address);
-	nvmf_cluster_tls_require(tls == CLUSTER_TLS_REQUIRED);
 	if (!s->ticket.name || has_fibers)
 		return;
 	has_fibers = true;

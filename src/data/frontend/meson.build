@@ -50,7 +50,7 @@ nvmf_lib = static_library('nvmf',
   'nvmf/nvmf_fence.c', 'nvmf/nvmf_foreign.c', 'nvmf/nvmf_gate.c', 'nvmf/nvmf_lease.c',
   'nvmf/nvmf_identify.c', 'nvmf/nvmf_io.c', 'nvmf/nvmf_log.c', 'nvmf/nvmf_path.c', 'nvmf/nvmf_receive.c', 'nvmf/nvmf_reply.c',
   'nvmf/nvmf_request.c',
-  'nvmf/nvmf_reservation.c', 'nvmf/nvmf_server.c', 'nvmf/nvmf_status.c', 'nvmf/nvmf_tls.c',
+  'nvmf/nvmf_relay.c', 'nvmf/nvmf_reservation.c', 'nvmf/nvmf_server.c', 'nvmf/nvmf_status.c', 'nvmf/nvmf_tls.c',
   include_directories: inc, c_args: lto, dependencies: [frontend_dep, nvme_dep])
 nvmf_dep = declare_dependency(link_with: nvmf_lib, dependencies: [frontend_dep, nvme_dep])
 

@@ -127,6 +127,12 @@ const char *nvme_nqn_to_attachment(const char *name, struct uuid *node_id)
 	return uuid_parse(node, node_id ? node_id : &id) == 0 ? name + host_at : NULL;
 }
 
+bool nvme_nqn_is_automatic(const char *name)
+{
+	return nvme_nqn_to_attachment(name, NULL) ||
+	       strncmp(name, NVME_NQN_CSI_PREFIX, strlen(NVME_NQN_CSI_PREFIX)) == 0;
+}
+
 enum log_level nvme_nqn_log_level(const char *name)
 {
 	struct uuid node_id;

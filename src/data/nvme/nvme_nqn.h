@@ -17,6 +17,7 @@
 #define NVME_NQN_FORWARD_PREFIX	 "nqn.2026-11.dev.oxbow:forward:"
 #define NVME_NQN_ATTACH_PREFIX	 "nqn.2026-11.dev.oxbow:attach:"
 #define NVME_NQN_CSI_PREFIX	 "nqn.2026-11.dev.oxbow:csi:" /* hosts of the CSI driver */
+#define NVME_NQN_RELAY		 "nqn.2026-11.dev.oxbow:relay" /* only in the name of a TLS key (nvmf_relay.c) */
 #define NVME_NQN_HOST_PREFIX	 "nqn.2014-08.org.nvmexpress:uuid:"
 
 /* A field from outside: true if it is terminated, not empty, at most NVME_NQN_MAX bytes, printable, and begins as an NQN. */
@@ -45,6 +46,8 @@ OX_CHECKED int nvme_nqn_of_attachment(const struct uuid *node_id, const struct u
 				      char field[NVME_NQN_FIELD]);
 /* The host that it admits, inside `name`; NULL: it is no such entry. `node_id` may be NULL. */
 const char *nvme_nqn_to_attachment(const char *name, struct uuid *node_id);
+/* Has a node made this entry for its own host: is it an attachment's, or the CSI driver's? */
+bool nvme_nqn_is_automatic(const char *name);
 /* Nodes connect to each other for every question, also for each metrics scrape, so those connections are logged only for debugging. */
 enum log_level nvme_nqn_log_level(const char *name);
 

@@ -4,42 +4,9 @@
 {{- if lookup "v1" "Namespace" "" "kube-system" }}true{{ end }}
 {{- end }}
 
-{{/*
-What the installed release does, for a default that only new installs get. Takes (list $ DAEMONSET NAME NEW OLD).
-NAME is a variable of the DaemonSet's first container, or an option that it gets as NAME=VALUE. The result is
-  its value, or "" if the DaemonSet lacks it;
-  NEW, if there is no such DaemonSet;
-  OLD, under `helm template --is-upgrade`. Argo CD renders every sync as an install, so it gets NEW.
-*/}}
-{{- define "oxbow.installed" -}}
-{{- $root := first . }}
-{{- $name := index . 2 }}
-{{- $value := ternary (index . 4) (index . 3) (and $root.Release.IsUpgrade (not (include "oxbow.seesCluster" $root))) }}
-{{- with lookup "apps/v1" "DaemonSet" $root.Release.Namespace (index . 1) }}
-  {{- $container := first .spec.template.spec.containers }}
-  {{- $value = "" }}
-  {{- range $container.env }}{{ if eq .name $name }}{{ $value = .value | default "" }}{{ end }}{{ end }}
-  {{- range $container.args }}{{ if hasPrefix (print $name "=") . }}{{ $value = trimPrefix (print $name "=") . }}{{ end }}{{ end }}
-{{- end }}
-{{- $value }}
-{{- end }}
-
-{{/* What looks like an install without a cluster may be an upgrade, whose older pods "required" would refuse. */}}
-{{- define "oxbow.clusterTls" -}}
-{{- if eq (toString .Values.network.tls) "auto" }}
-{{- include "oxbow.installed" (list . "oxbow-node" "--cluster-tls" (ternary "on" "required" (empty (include "oxbow.seesCluster" .))) "") | default "off" }}
-{{- else }}
-{{- include "oxbow.onOff" .Values.network.tls }}
-{{- end }}
-{{- end }}
-
-{{/* The Secret with the token that a scrape needs. Empty if it needs none, as in 0.2.0. */}}
+{{/* The Secret with the token that a scrape needs. Empty if it needs none. */}}
 {{- define "oxbow.metricsSecret" -}}
-{{- $needsToken := dig "monitoring" "authentication" "auto" .Values.AsMap }}
-{{- if not (kindIs "bool" $needsToken) }}
-  {{- $needsToken = or .Values.monitoring.existingSecret (include "oxbow.installed" (list . "oxbow-metrics" "OXBOW_METRICS_TOKEN_FILE" "true" "")) }}
-{{- end }}
-{{- if $needsToken }}{{ .Values.monitoring.existingSecret | default "oxbow-metrics-token" }}{{ end }}
+{{- if dig "monitoring" "authentication" true .Values.AsMap }}{{ .Values.monitoring.existingSecret | default "oxbow-metrics-token" }}{{ end }}
 {{- end }}
 
 {{/* Takes (list $ MORE-TOLERATION ...). The names of the nodes that nodeSelector and the tolerations admit. Node affinity is not evaluated. */}}

@@ -89,7 +89,7 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 {{- define "oxbow.daemonArgs" -}}
 - --metastore=kubernetes
 - --cluster-key-file=/etc/oxbow/secret
-- --cluster-tls={{ include "oxbow.clusterTls" . }}
+- --cluster-tls={{ include "oxbow.onOff" .Values.network.tls }}
 - --nvme-listed-hosts
 {{- with dig "console" "port" 0 .Values.AsMap }}
 {{- if dig "console" "tlsSecret" "" $.Values.AsMap }}

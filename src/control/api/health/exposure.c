@@ -8,23 +8,23 @@
 static bool is_beyond_loopback(const char *address)
 {
 	struct net_address a;
-	return strncmp(address, "unix:", 5) != 0 &&
-	       !(address_read(address, (struct address_form){.schemes = "http"}, &a) == 0 &&
+	return !(address_read(address, (struct address_form){.schemes = "http"}, &a) == 0 &&
 		 address_is_loopback(&a));
 }
 
 struct js *exposures_own(const struct api *api)
 {
 	const struct node *n = api->node;
+	const struct fact_node *own = node_facts(n) ? facts_node(node_facts(n), node_id(n)) : NULL;
 	struct js *names = js_array();
 
 	struct nvmf_stats nvme = {0};
 	node_nvme_admission(n, &nvme);
 	if (nvme.takes_clear_replication)
-		js_push_text(names, !node_cluster_secret(n) ? "no-cluster-secret"
-				    : node_cluster_tls(n)   ? "clear-replication-accepted"
-							    : "replication-in-clear");
-	if (nvme.is_open_beyond_loopback)
+		js_push_text(names, !node_cluster_secret(n)   ? "no-cluster-secret"
+				    : own && own->has_tls_off ? "replication-in-clear"
+							      : "clear-replication-accepted");
+	if (nvme.is_open)
 		js_push_text(names, "any-nvme-host");
 
 	struct nbd_stats nbd = {0};
@@ -32,9 +32,9 @@ struct js *exposures_own(const struct api *api)
 	const size_t count = node_addresses(n, &addresses);
 	bool has_nbd = false;
 	for (size_t i = 0; i < count; i++)
-		has_nbd |= addresses[i].protocol == NODE_NBD && is_beyond_loopback(addresses[i].text);
-	if (has_nbd && node_nbd_stats(n, &nbd) && !nbd.requires_tls)
-		js_push_text(names, "nbd-without-tls");
+		has_nbd |= addresses[i].protocol == NODE_NBD && strncmp(addresses[i].text, "unix:", 5) != 0;
+	if (has_nbd && node_nbd_stats(n, &nbd) && !nbd.requires_certificates)
+		js_push_text(names, nbd.requires_tls ? "any-nbd-client" : "nbd-without-tls");
 
 	bool has_http = false;
 	for (size_t i = 0; i < js_length(api->urls); i++) {
@@ -57,16 +57,5 @@ struct js *exposures_of(const struct survey *s, const struct uuid *id)
 	for (size_t i = 0; i < js_length(said); i++)
 		if (js_text(js_at(said, i)))
 			js_push_text(names, js_text(js_at(said, i)));
-
-	const struct fact_node *f = node_facts(n) ? facts_node(node_facts(n), id) : NULL;
-	bool is_reachable = false;
-	for (uint32_t i = 0; f && i < f->address_count; i++)
-		is_reachable |= is_beyond_loopback(f->addresses[i]);
-	/* It does not say whether it uses TLS, but it must if this node requires that. */
-	struct nvmf_stats nvme = {0};
-	node_nvme_admission(n, &nvme);
-	if (is_reachable && !release_has(f->release, FEATURE_EXPOSURE_REPORTS) &&
-	    (nvme.takes_clear_replication || !node_cluster_tls(n)))
-		js_push_text(names, "older-release");
 	return names;
 }

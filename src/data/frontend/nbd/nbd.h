@@ -86,7 +86,8 @@ struct nbd_stats {
 	uint64_t payloads_delayed; /* ever, by buffer_budget_bytes */
 	uint64_t payload_bytes, payload_bytes_max;
 	uint32_t connections, requests_running;
-	bool requires_tls; /* on TCP */
+	bool requires_tls;	    /* on TCP */
+	bool requires_certificates; /* of those clients too */
 };
 /* A connection that has its export. Pointers are good for the call. */
 struct nbd_client {

@@ -254,6 +254,7 @@ void nbd_server_stats(const struct nbd_server *server, struct nbd_stats *out)
 {
 	*out = server->stats;
 	out->requires_tls = server->options.tls.mode == NBD_TLS_REQUIRED;
+	out->requires_certificates = out->requires_tls && server->options.tls.client_ca_file;
 	out->connections = server->listeners.connections;
 	out->connections_accepted = server->listeners.accepted;
 	out->connections_refused = server->listeners.refused;

@@ -88,12 +88,17 @@ struct nvmf_options {			 /* 0 means the default in brackets */
 	size_t referral_count;
 	bool discovers_snapshots; /* hosts that ask are told of them, too: they may be many */
 	bool authenticated_only; /* a volume is only for hosts that its list has a secret or, through TLS, a key for */
-	bool listed_only;		    /* an empty list admits nobody */
-	enum nvmf_tls_mode tls;		    /* [off] but for what is foreign */
+	bool listed_only;	     /* an empty list admits nobody */
+	bool admits_plaintext_nodes; /* a node's own host need not use TLS, though its entry has a key */
+	enum nvmf_tls_mode tls;	     /* [off] but for what is foreign */
 	const struct nvmf_foreign *foreign; /* [none] copied */
 	const struct nvmf_paths *paths;	    /* [none] copied */
 	/* [none is] Is the host that connects under this name known to be this machine? Only then has it a write cache (V11). */
 	bool (*is_local_host)(const char *hostnqn);
+	/* [`if_unknown`] Of a connection, as rt_conn_local and rt_conn_peer name it: is its other end this machine's root, or this process's user? */
+	bool (*is_own_socket)(const char *local, const char *peer, bool if_unknown);
+	/* [none is] Is this host of this machine about to be put on the volume's list? Does not suspend. */
+	bool (*is_being_listed)(const char *subnqn, const char *hostnqn);
 };
 
 /* `options` may be NULL. */
@@ -104,8 +109,6 @@ OX_CHECKED int nvmf_server_listen(struct nvmf_server *server, const char *addres
 void nvmf_server_changed(struct nvmf_server *server);
 /* Who may connect to this volume has changed (nvmf_access.h): whoever may not any more is disconnected. Suspends. */
 void nvmf_server_access_changed(struct nvmf_server *server, const struct uuid *volume_id);
-/* As `listed_only`, but only on listeners that are not bound to a loopback address, and for whoever connects from now on. Does not suspend. */
-void nvmf_server_listed_beyond_loopback(struct nvmf_server *server, bool is_on);
 /* End the associations with this pool's volumes: the pool failed, and can only be opened again once nobody holds it. Hosts
  * connect anew by themselves and go on when it is back. Does not suspend. */
 void nvmf_server_evict(struct nvmf_server *server, const char *pool_name);
@@ -129,11 +132,10 @@ struct nvmf_stats {
 	uint64_t connections_dropped;			    /* for breaking the protocol, or its pace */
 	uint64_t commands, errors;			    /* errors: commands answered with a status */
 	uint64_t hosts_refused;				    /* by a volume's list */
-	bool requires_listing;				    /* an empty list admits nobody, */
-	bool is_open_on_loopback;	      /* except on a listener that is bound to loopback */
-	bool is_open_beyond_loopback;	      /* there, it admits any host that reaches a listener */
-	bool takes_clear_replication;	      /* from other machines */
-	uint64_t hosts_proved, proofs_failed; /* authentications, a queue each */
+	bool requires_listing;				    /* an empty list admits nobody */
+	bool is_open;					    /* it admits any host that reaches a listener */
+	bool takes_clear_replication;			    /* from other machines */
+	uint64_t hosts_proved, proofs_failed;		    /* authentications, a queue each */
 	uint32_t connections, controllers;
 	uint32_t client_connections; /* to volumes */
 	uint64_t clients_refused;    /* beyond client_connections_max */

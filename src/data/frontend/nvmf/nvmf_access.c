@@ -70,16 +70,17 @@ const struct nvmf_access_host *nvmf_access_find(const struct nvmf_access *a, con
 	return i < a->count ? &a->hosts[i] : NULL;
 }
 
-bool nvmf_access_is_attached(const struct nvmf_access *a, const char *nqn)
+const struct nvmf_access_host *nvmf_access_next_attachment(const struct nvmf_access *a, const char *nqn,
+							   const struct nvmf_access_host *after)
 {
 	struct uuid token;
 	const size_t length = lease_token_split(nqn, &token);
-	for (uint32_t i = 0; i < a->count; i++) {
-		const char *host = nvme_nqn_to_attachment(a->hosts[i].nqn, NULL);
+	for (const struct nvmf_access_host *h = after ? after + 1 : a->hosts; h < a->hosts + a->count; h++) {
+		const char *host = nvme_nqn_to_attachment(h->nqn, NULL);
 		if (host && strlen(host) == length && memcmp(host, nqn, length) == 0)
-			return true;
+			return h;
 	}
-	return false;
+	return NULL;
 }
 
 uint32_t nvmf_access_listed_count(const struct nvmf_access *a)

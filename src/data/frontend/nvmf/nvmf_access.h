@@ -2,7 +2,7 @@
  * nvmf_access.h: who may connect to a volume over NVMe: a list of host NQNs, each with the secret the host must prove (or none),
  * the one the volume proves to it (or none), and the key it has to come through TLS with (or none). Kept in the volume's note POOL_NOTE_ACCESS (nvmf_access_format.h).
  *
- *   an empty list     anybody who reaches the listener may connect
+ *   an empty list     admits nobody, or with --nvme-insecure anybody
  *   attachments       entries that 'oxbow attach' made (nvme_nqn_of_attachment). One admits its host by name, unless that has an entry of its
  *                     own, and changes nothing for others: a list that has only these counts as empty
  *   who owns memory   lists are plain values; wipe one that held secrets (nvmf_access_wipe)
@@ -38,8 +38,9 @@ OX_CHECKED int nvmf_access_host_make(const char *nqn, const struct nvmf_access_t
 
 /* A lease token at the end of the name (base/lease_token.h) does not make it another host. */
 const struct nvmf_access_host *nvmf_access_find(const struct nvmf_access *a, const char *nqn);
-/* Is there an attachment's entry for this host? The same about a lease token. */
-bool nvmf_access_is_attached(const struct nvmf_access *a, const char *nqn);
+/* The entry of this host's next attachment, or with `after` NULL of its first; NULL: there is none. The same about a lease token. */
+const struct nvmf_access_host *nvmf_access_next_attachment(const struct nvmf_access *a, const char *nqn,
+							   const struct nvmf_access_host *after);
 /* How many entries are not those of attachments. */
 uint32_t nvmf_access_listed_count(const struct nvmf_access *a);
 /* Add, or replace the one with this NQN. OXE_RANGE: 32 are there, or the note would have no room. */

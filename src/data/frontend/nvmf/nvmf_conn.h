@@ -15,6 +15,7 @@
  *     nvmf_io.c           I/O commands
  *     nvmf_foreign.c      subsystems that are somebody else's
  *     nvmf_path.c         volumes that another node serves
+ *     nvmf_relay.c        this machine's connections to other nodes, passed on through TLS
  *     nvmf_auth_run.c     authentication, on a queue
  *     nvmf_auth.c         the messages and states of that, and what proves a secret (pure; proofs: data/nvme/nvme_auth_proof.h)
  *     nvmf_gate.c         who may connect, by the volume's list
@@ -65,6 +66,14 @@ struct nvmf_auth_failures {
 
 struct nvmf_auth;
 
+/* Where a connection comes from. */
+enum nvmf_origin {
+	NVMF_FROM_AFAR,	 /* another machine */
+	NVMF_FROM_ROOT,	 /* this machine's root, who can read the pools anyway, or the daemon's own user */
+	NVMF_FROM_RELAY, /* another node's root, through TLS by the cluster's key (nvmf_relay.c) */
+	NVMF_FROM_OTHER_USER /* of this machine */
+};
+
 /* A refused Connect that was logged. */
 struct nvmf_refusal {
 	uint32_t key;
@@ -96,7 +105,10 @@ struct nvmf_server {
 	struct rt_timer outdated; /* for the earliest ends_ns of a controller */
 	struct nvmf_paths paths;  /* find is NULL: there are none */
 	uint64_t access_changes;  /* of all lists: what hosts discover may be another */
-	bool listed_beyond_loopback;
+	struct listeners relay_listeners;
+	struct list relays;  /* their connections */
+	uint32_t relay_turn; /* of the data reactors */
+	bool is_adding_relays;
 	struct rt_group fibers;
 	struct nvmf_stats stats; /* but what the listeners and the shards count */
 };
@@ -161,10 +173,10 @@ struct nvmf_controller {
 	bool is_forwarded; /* it is foreign, but carries a client's requests and gets a client's share */
 	uint16_t cntlid;
 	bool has_lease_checked;
-	bool is_tls;	     /* its connections came through TLS, by the host's key */
-	bool is_on_loopback; /* they came to a listener that is bound to a loopback address */
-	bool must_prove;     /* itself, on every queue: the list has a secret for it */
-	bool is_near;	     /* the connection comes from this machine, perhaps from a proxy */
+	bool is_tls;		 /* its connections came through TLS, by the host's key */
+	enum nvmf_origin origin; /* of each of them */
+	bool must_prove;	 /* itself, on every queue: the list has a secret for it */
+	bool is_near;		 /* the connection comes from this machine, perhaps from a proxy */
 	bool is_local; /* so does the host, by evidence: what takes our memory away takes the host, too (V11), */
 	bool has_paths;	  /* but it may have other ways to the volume, and not know of a write cache */
 	bool was_flushed; /* it knows of one */
@@ -253,7 +265,8 @@ struct nvmf_conn {
 	struct link link;
 	struct nvmetcp_terms terms;
 	const char *dropped_because; /* static text; NULL: the host left in order */
-	bool tls_required, is_on_loopback;
+	bool tls_required;
+	enum nvmf_origin origin;
 	struct nvmf_tls_peer *tls_peer; /* whose key it came with; NULL: in the clear */
 
 	/* What Connect agreed upon. */
@@ -454,10 +467,22 @@ void nvmf_foreign_upgrade(struct nvmf_request *r);
 OX_CHECKED int nvmf_gate_read(struct nvmf_server *server, const struct uuid *volume_id,
 			      struct nvmf_access **out);
 void nvmf_gate_free(struct nvmf_access *access);
+/* Does not suspend. */
+enum nvmf_origin nvmf_origin_of(const struct nvmf_server *server, const struct rt_conn *conn);
 /* May this host have the volume? 0, or a status; a refusal is logged. Suspends. */
 OX_CHECKED uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer);
 /* Is the volume there for the host of this discovery controller; and only through TLS? Suspends. */
 bool nvmf_gate_shows(const struct nvmf_controller *ctrl, const struct uuid *volume_id, bool *by_tls);
+
+/* ---- nvmf_relay.c: none of these suspends ------------------------------------------------------------------------------------ */
+
+void nvmf_relays_init(struct nvmf_server *server);
+/* Nodes may have come. */
+void nvmf_relays_update(struct nvmf_server *server);
+/* May a host be half-way through connecting? */
+bool nvmf_relays_are_connecting(const struct nvmf_server *server);
+/* Their fibers end soon. */
+void nvmf_relays_close(struct nvmf_server *server);
 
 /* ---- nvmf_lease.c ----------------------------------------------------------------------------------------------------------- */
 

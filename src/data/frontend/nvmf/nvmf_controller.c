@@ -78,6 +78,14 @@ static bool has_left_commands(struct nvmf_server *server, const struct nvme_conn
 	return false;
 }
 
+/* A kernel discards what it has not sent when it gives a connection up. A relay's socket may deliver that much later, after the host's newer writes. */
+static void relayed_end(struct nvmf_server *server, const struct nvme_connect_data *data)
+{
+	for (struct nvmf_controller *ctrl = NULL; (ctrl = nvmf_controller_next(server, data->subnqn, ctrl));)
+		if (ctrl->origin == NVMF_FROM_RELAY && nvmf_is_volume(ctrl) && nvmf_is_of_host(ctrl, data))
+			nvmf_controller_end(ctrl, "the same host reconnected");
+}
+
 /* Whatever Connect waits for, it is answered: well before the time is over that the host has to connect in. */
 static uint64_t answer_by_ns(const struct nvmf_conn *c)
 {
@@ -263,7 +271,7 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 	ctrl->queues_granted = nvmf_queues_to_grant(server);
 	ctrl->since_wall_ns = rt_wall_ns(server->rt);
 	ctrl->is_tls = c->tls_peer != NULL;
-	ctrl->is_on_loopback = c->is_on_loopback;
+	ctrl->origin = c->origin;
 	ctrl->is_near = where_is_near(rt_conn_local(c->link.conn), rt_conn_peer(c->link.conn));
 	memcpy(ctrl->hostid, data->hostid, sizeof(ctrl->hostid));
 	memcpy(ctrl->hostnqn, data->hostnqn, sizeof(ctrl->hostnqn));
@@ -425,6 +433,8 @@ uint16_t nvmf_controller_new(struct nvmf_conn *c, const struct nvme_connect *sqe
 	bool is_foreign = nvmf_foreign_knows(c->server, data->subnqn);
 	if (status == 0 && subject.engine)
 		status = wait_until_served(c, data, subject.engine, until_ns);
+	if (status == 0 && (c->origin == NVMF_FROM_RELAY || c->tls_peer))
+		relayed_end(c->server, data);
 	if (status == 0 && !(is_foreign ? nvmf_foreign_end_older(c, data, until_ns)
 					: wait_for_departures(c, data, until_ns)))
 		status = NVME_STATUS_CONNECT_BUSY;
@@ -481,7 +491,7 @@ uint16_t nvmf_controller_join(struct nvmf_conn *c, const struct nvme_connect *sq
 		return ANSWER(NVME_CONNECT_IN_DATA(cntlid), NVME_STATUS_CONNECT_INVALID | NVME_STATUS_DNR);
 	if (!nvmf_is_of_host(ctrl, data) || ctrl->is_tls != (c->tls_peer != NULL))
 		return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
-	if (ctrl->is_on_loopback && !c->is_on_loopback) /* the gate may be stricter there */
+	if (ctrl->origin != c->origin) /* the gate has seen only the admin queue */
 		return NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 	if (!(ctrl->csts & NVME_CSTS_RDY))
 		return NVME_STATUS_SEQUENCE_ERROR | NVME_STATUS_DNR;

@@ -130,11 +130,15 @@ static const char *why_not(const struct nvmf_controller *ctrl, const char *peer)
 	const struct nvmf_server *server = ctrl->server;
 	struct where where = where_of(peer);
 	if (server->foreign.tls_required && !ctrl->is_tls)
-		return "TLS is required (--cluster-tls)";
-	if (nvme_secret_is_set(&server->foreign_secret) || server->foreign.insecure ||
-	    where_is_loopback(&where))
+		return "TLS is required, unless both nodes have --cluster-tls off";
+	if (nvme_secret_is_set(&server->foreign_secret) || server->foreign.insecure)
 		return NULL;
-	return "the connection is from another machine and the cluster has no secret (--cluster-secret-file)";
+	if (!where_is_loopback(&where))
+		return "the connection is from another machine and the cluster has no secret "
+		       "(--cluster-secret-file)";
+	return ctrl->origin == NVMF_FROM_ROOT ? NULL
+					      : "the connection is another user's and the cluster has no "
+						"secret (--cluster-secret-file)";
 }
 
 uint16_t nvmf_foreign_check(struct nvmf_controller *ctrl, const char *peer)

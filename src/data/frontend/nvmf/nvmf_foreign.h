@@ -9,7 +9,7 @@
  * subsystem, and is answered when the last command of those has ended. So nothing it ever sent before can be carried out after.
  *
  * Who may connect: who proves the secret; in the clear, unless `tls_required`, or through TLS, by the key that follows from it
- * (nvme_psk.h). Without a secret loopback addresses alone, unless `insecure`.
+ * (nvme_psk.h). Without a secret only root and this process's user, from loopback addresses, unless `insecure`.
  */
 #ifndef OXBOW_DATA_FRONTEND_NVMF_NVMF_FOREIGN_H
 #define OXBOW_DATA_FRONTEND_NVMF_NVMF_FOREIGN_H

@@ -5,6 +5,9 @@
  *     Connect     the list is read once the controller is known to the server: a change that comes later finds it, and ends it
  *     discovery   shows a volume to those it would let in
  *     a change    ends the associations of whoever would be refused now
+ *
+ * Every user of a machine can read its host's name in sysfs. So an entry that a node has made for its own host admits no other user by name.
+ * If it has a key, another machine must show that key, or be a node that relays its root's connection.
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
@@ -48,27 +51,54 @@ struct admission {
 	const char *because;
 };
 
+enum nvmf_origin nvmf_origin_of(const struct nvmf_server *server, const struct rt_conn *conn)
+{
+	const char *local = rt_conn_local(conn), *peer = rt_conn_peer(conn);
+	const bool is_near = where_is_near(local, peer);
+	if (server->options.is_own_socket ? server->options.is_own_socket(local, peer, is_near) : is_near)
+		return NVMF_FROM_ROOT;
+	return is_near ? NVMF_FROM_OTHER_USER : NVMF_FROM_AFAR;
+}
+
+static bool is_being_listed(const struct nvmf_controller *ctrl)
+{
+	const struct nvmf_options *o = &ctrl->server->options;
+	return ctrl->origin == NVMF_FROM_ROOT && o->is_being_listed &&
+	       o->is_being_listed(ctrl->subnqn, ctrl->hostnqn);
+}
+
 static struct admission admission_of(const struct nvmf_controller *ctrl, const struct nvmf_access *access,
 				     bool is_tls)
 {
 	const struct nvmf_server *server = ctrl->server;
 	const struct nvmf_access_host *host = nvmf_access_find(access, ctrl->hostnqn);
-	const bool must_be_listed =
-		server->options.listed_only || (server->listed_beyond_loopback && !ctrl->is_on_loopback);
+	bool is_of_node = host && nvme_nqn_is_automatic(host->nqn);
+	bool has_key = host && nvme_secret_is_set(&host->tls_key);
+	for (const struct nvmf_access_host *h = NULL;
+	     !host && (h = nvmf_access_next_attachment(access, ctrl->hostnqn, h));) {
+		has_key = nvme_secret_is_set(&h->tls_key) &&
+			  (has_key || !is_of_node); /* each of its attachments has one */
+		is_of_node = true;
+	}
+	const bool needs_no_key =
+		is_of_node && (ctrl->origin != NVMF_FROM_AFAR || server->options.admits_plaintext_nodes);
 	struct admission a = {.because = "the host is not on the volume's access list",
 			      .must_prove = host && nvme_secret_is_set(&host->secret),
-			      .by_tls = host && nvme_secret_is_set(&host->tls_key)};
+			      .by_tls = has_key && !needs_no_key};
 	if (host_name_is_masked(ctrl->hostnqn)) /* 0.4.0 has listed such names, which every log shows */
 		a.because = "the host's name is a masked one";
 	else if (a.by_tls && !is_tls)
 		a.because = server->options.tls == NVMF_TLS_OFF
 				    ? "this host must use TLS, which is disabled on this node (--nvme-tls)"
 				    : "this host must use TLS";
-	else if (server->options.authenticated_only)
-		a.is_admitted = a.must_prove || a.by_tls;
+	else if (a.must_prove || a.by_tls || server->options.authenticated_only)
+		a.is_admitted = a.must_prove || (a.by_tls && (host || !server->options.authenticated_only));
+	else if (!server->options.listed_only && nvmf_access_listed_count(access) == 0)
+		a.is_admitted = true;
+	else if (is_of_node && ctrl->origin == NVMF_FROM_OTHER_USER)
+		a.because = "only root may connect as this node's own host";
 	else
-		a.is_admitted = host || nvmf_access_is_attached(access, ctrl->hostnqn) ||
-				(!must_be_listed && nvmf_access_listed_count(access) == 0);
+		a.is_admitted = host || is_of_node;
 	return a;
 }
 
@@ -117,12 +147,14 @@ void nvmf_server_refused_walk(const struct nvmf_server *server, void (*fn)(void 
 uint16_t nvmf_gate_check(struct nvmf_controller *ctrl, const char *peer)
 {
 	struct nvmf_access *access;
+	const bool is_awaited = is_being_listed(ctrl); /* first: its entry may come while the list is read */
 	int err = nvmf_gate_read(ctrl->server, &ctrl->subsystem->volume_id, &access);
 	if (err) {
 		log_refusal(ctrl, peer, err_text(err));
 		return NVME_STATUS_INTERNAL;
 	}
 	struct admission a = admission_of(ctrl, access, ctrl->is_tls);
+	a.is_admitted |= is_awaited && nvmf_access_listed_count(access) == 0;
 	nvmf_gate_free(access);
 	ctrl->must_prove = a.must_prove;
 	if (a.is_admitted)
@@ -155,8 +187,10 @@ static void end_refused(struct nvmf_server *server, const struct uuid *volume_id
 		struct admission a = {0};
 		if (!nvmf_is_volume(ctrl) || !uuid_equal(&ctrl->subsystem->volume_id, volume_id))
 			continue;
-		if (access)
+		if (access) {
 			a = admission_of(ctrl, access, ctrl->is_tls);
+			a.is_admitted |= is_being_listed(ctrl) && nvmf_access_listed_count(access) == 0;
+		}
 		if (!a.is_admitted)
 			nvmf_controller_end(ctrl,
 					    a.by_tls ? "this host must now use TLS"
@@ -174,15 +208,6 @@ void nvmf_server_access_changed(struct nvmf_server *server, const struct uuid *v
 	end_refused(server, volume_id, access);
 	if (access)
 		nvmf_gate_free(access);
-	server->access_changes++;
-	nvmf_server_changed(server);
-}
-
-void nvmf_server_listed_beyond_loopback(struct nvmf_server *server, bool is_on)
-{
-	if (server->listed_beyond_loopback == is_on)
-		return;
-	server->listed_beyond_loopback = is_on;
 	server->access_changes++;
 	nvmf_server_changed(server);
 }

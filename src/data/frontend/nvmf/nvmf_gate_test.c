@@ -152,27 +152,44 @@ WITH_OPTIONS(where_hosts_must_be_listed_a_name_is_enough_and_an_empty_list_admit
 	expect_connect(HOST_NQN, 0);
 }
 
-WITH_TARGET(listing_beyond_loopback_leaves_the_loopback_listener_as_it_was)
-{
-	static const char public[] = "tcp:10.0.0.1:4420";
-	struct host mine = host_begin(ADDRESS, target.nqn, 0);
-	struct nvmf_stats stats;
-	CHECK_OK(nvmf_server_listen(target.server, public, NULL));
-	for (int is_on = 1; is_on >= 0; is_on--) {
-		nvmf_server_listed_beyond_loopback(target.server, is_on);
-		nvmf_server_access_changed(target.server, &frame.volume);
-		nvmf_server_stats(target.server, &stats);
-		CHECK(stats.requires_listing == is_on && stats.is_open_on_loopback == is_on &&
-		      stats.is_open_beyond_loopback != is_on);
-		expect_connect(OTHER, 0);
+static bool is_root;
 
-		struct host h = host_open(public, 0, 0);
-		h.hostnqn = OTHER;
-		CHECK_EQ(host_connect(&h, NVME_ADMIN_QUEUE, NVME_CNTLID_ANY, target.nqn, 32),
-			 is_on ? REFUSED : 0);
-		host_close(&h);
+static bool is_own_socket(const char *local, const char *peer, bool if_unknown)
+{
+	(void)if_unknown;
+	(void)local;
+	(void)peer;
+	return is_root;
+}
+
+WITH_OPTIONS(another_user_cannot_claim_the_name_of_the_nodes_own_host, .listed_only = true,
+	     .is_own_socket = is_own_socket)
+{
+	static const char of_driver[] = NVME_NQN_CSI_PREFIX "node:tag";
+	char entry[NVME_NQN_FIELD];
+	CHECK_OK(nvme_nqn_of_attachment(&frame.volume, &frame.volume, OTHER, entry));
+	for (int i = 0; i < 2; i++) {
+		is_root = i;
+		allow_only(entry);
+		expect_connect(OTHER, is_root ? 0 : REFUSED);
+		expect_connect(entry, is_root ? 0 : REFUSED);
+		allow_only(of_driver);
+		expect_connect(of_driver, is_root ? 0 : REFUSED);
+		allow_only(OTHER); /* a person has said that the name is enough */
+		expect_connect(OTHER, 0);
 	}
-	CHECK_EQ(host_property_set(&mine, NVME_PROPERTY_CC, NVME_CC_EN), 0);
+}
+
+WITH_OPTIONS(another_user_cannot_add_a_queue_to_the_controller_of_root, .is_own_socket = is_own_socket)
+{
+	is_root = true;
+	struct host mine = host_begin(ADDRESS, target.nqn, 0);
+	for (int i = 0; i < 2; i++) {
+		is_root = i;
+		struct host queue = host_open(ADDRESS, 0, 0);
+		CHECK_EQ(host_connect(&queue, 1, mine.cntlid, target.nqn, 32), is_root ? 0 : REFUSED);
+		host_close(&queue);
+	}
 	host_close(&mine);
 }
 

@@ -36,6 +36,9 @@ struct nvmf_paths {
 	/* Every node of the cluster, this one too. `address` is NULL if none could be told to a host. May be NULL. */
 	/* With `snapshots_of`, only those that have the snapshots of that volume. */
 	void (*nodes_walk)(void *ctx, const struct uuid *snapshots_of, nvmf_node_fn fn, void *fn_ctx);
+	/* The nodes that this machine's kernel reaches through a relay: each one's loopback address here, and its own; both tcp:HOST:PORT. May be NULL. */
+	void (*relays_walk)(void *ctx, void (*fn)(void *fn_ctx, const char *relay, const char *address),
+			    void *fn_ctx);
 	/* How many connections this node's replicas need once all are connected. May be NULL. */
 	uint32_t (*replication_connections)(void *ctx);
 	/* This host's Connect waits for an unavailable volume, so it has no controller. Called again while that lasts. May be NULL. */

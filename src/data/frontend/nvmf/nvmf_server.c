@@ -129,8 +129,7 @@ static void conn_start(struct listener *l, struct rt_conn *conn)
 	list_add_tail(&c->shard->connections, &c->link_in_shard);
 	c->terms = terms_at_first();
 	c->tls_required = nvmf_tls_is_required(server, l->address);
-	const struct where bound = where_of(l->address);
-	c->is_on_loopback = where_is_loopback(&bound);
+	c->origin = nvmf_origin_of(server, conn);
 	c->entries = 1;
 	link_init(&c->link, server->rt, conn, NVMF_RECEIVE_MIN, server->options.stall_timeout_ns);
 	fmutex_init(&c->memory_turn);
@@ -195,9 +194,12 @@ static struct nvmf_options with_defaults(const struct nvmf_options *given)
 		.discovers_snapshots = o->discovers_snapshots,
 		.authenticated_only = o->authenticated_only,
 		.listed_only = o->listed_only,
+		.admits_plaintext_nodes = o->admits_plaintext_nodes,
 		.tls = o->tls,
 		.boot_id = o->boot_id,
 		.is_local_host = o->is_local_host,
+		.is_own_socket = o->is_own_socket,
+		.is_being_listed = o->is_being_listed,
 		.referral_count = o->referral_count,
 	};
 	assert(o->referral_count <= NVMF_REFERRALS_MAX);
@@ -224,6 +226,7 @@ struct nvmf_server *nvmf_server_new(struct engines *engines, const struct nvmf_o
 	waitq_init(&server->departures);
 	list_init(&server->connections);
 	listeners_init(&server->listeners, server->rt, &listening, server, server->options.connections_max);
+	nvmf_relays_init(server);
 	list_init(&server->controllers);
 	group_init(&server->fibers);
 	return server;
@@ -254,6 +257,7 @@ void nvmf_server_changed(struct nvmf_server *server)
 	struct nvmf_controller *ctrl;
 	uint64_t hash = 0;
 	waitq_wake_all(&server->changes);
+	nvmf_relays_update(server);
 	list_for_each (ctrl, &server->controllers, link_in_server) {
 		if (nvmf_is_volume(ctrl) && !ctrl->engine)
 			nvmf_path_look(ctrl);
@@ -291,9 +295,10 @@ static bool is_connecting(const struct nvmf_conn *c)
 void nvmf_server_quiesce(struct nvmf_server *server, uint64_t deadline_ns)
 {
 	listeners_close(&server->listeners);
+	listeners_close(&server->relay_listeners);
 	while (rt_now_ns(server->rt) < deadline_ns) {
 		const struct nvmf_conn *c;
-		bool any = false;
+		bool any = nvmf_relays_are_connecting(server);
 		list_for_each (c, &server->connections, link_in_server)
 			any |= is_connecting(c);
 		if (!any)
@@ -308,7 +313,9 @@ void nvmf_server_close(struct nvmf_server *server)
 	listeners_close(&server->listeners);
 	list_for_each (c, &server->connections, link_in_server)
 		nvmf_conn_break(c);
+	nvmf_relays_close(server);
 	group_wait(&server->fibers);
+	listeners_fini(&server->relay_listeners);
 	timer_cancel(server->rt, &server->outdated);
 	listeners_fini(&server->listeners);
 	shards_free(server->shards);

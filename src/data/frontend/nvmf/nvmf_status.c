@@ -7,29 +7,20 @@
 
 #include <stdio.h>
 
-static bool has_listener(const struct nvmf_server *server, bool on_loopback)
-{
-	const struct listener *l;
-	list_for_each (l, &server->listeners.all, link) {
-		const struct where bound = where_of(l->address);
-		if (where_is_loopback(&bound) == on_loopback)
-			return true;
-	}
-	return false;
-}
-
 void nvmf_server_admission(const struct nvmf_server *server, struct nvmf_stats *out)
 {
-	const bool is_everywhere = server->options.listed_only || server->options.authenticated_only;
-	out->requires_listing = is_everywhere || server->listed_beyond_loopback;
-	out->is_open_on_loopback =
-		!is_everywhere && server->listed_beyond_loopback && has_listener(server, true);
-	const bool is_reachable = has_listener(server, false);
-	out->is_open_beyond_loopback =
-		is_reachable && !out->requires_listing && server->options.tls != NVMF_TLS_REQUIRED;
-	out->takes_clear_replication =
-		is_reachable && !server->foreign.tls_required && server->options.tls != NVMF_TLS_REQUIRED &&
-		(nvme_secret_is_set(&server->foreign_secret) || server->foreign.insecure);
+	const struct listener *l;
+	out->requires_listing = server->options.listed_only || server->options.authenticated_only;
+	out->is_open = out->takes_clear_replication = false;
+	list_for_each (l, &server->listeners.all, link) {
+		const struct where bound = where_of(l->address);
+		if (nvmf_tls_is_required(server, l->address))
+			continue;
+		out->is_open |= !out->requires_listing;
+		out->takes_clear_replication |=
+			!where_is_loopback(&bound) && !server->foreign.tls_required &&
+			(nvme_secret_is_set(&server->foreign_secret) || server->foreign.insecure);
+	}
 }
 
 void nvmf_server_stats(const struct nvmf_server *server, struct nvmf_stats *out)
@@ -103,7 +94,7 @@ static void describe(const struct nvmf_controller *ctrl, const struct nvmf_conn 
 		.since_wall_ns = ctrl->since_wall_ns,
 		.commands = ctrl->command_count,
 		.errors = ctrl->error_count,
-		.is_tls = ctrl->is_tls,
+		.is_tls = ctrl->is_tls || ctrl->origin == NVMF_FROM_RELAY,
 		.is_authenticated = nvmf_auth_has_proved(admin),
 		.header_digest = admin->terms.header_digest,
 		.data_digest = admin->terms.data_digest,

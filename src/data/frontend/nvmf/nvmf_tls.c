@@ -53,6 +53,8 @@ static int find_in_volume(struct nvmf_server *server, const struct uuid *volume_
 		return err;
 	const struct nvmf_access_host *host = nvmf_access_find(access, name->hostnqn);
 	bool is_it = host && is_key(&host->tls_key, identity, name, out);
+	for (host = NULL; !is_it && (host = nvmf_access_next_attachment(access, name->hostnqn, host));)
+		is_it = is_key(&host->tls_key, identity, name, out);
 	nvmf_gate_free(access);
 	return is_it ? 0 : OXE_NOENT;
 }
@@ -145,6 +147,12 @@ static bool find_key(void *ctx, const char *identity, struct tls_psk *out)
 	bool is_found = false;
 	if (nvme_psk_name_parse(identity, &name))
 		return false;
+	if (strcmp(name.subnqn, NVME_NQN_RELAY) == 0) {
+		/* Any host may follow, and has proved nothing but where it runs. */
+		is_found = is_key(&c->server->foreign_tls_key, identity, &name, out);
+		c->origin = is_found ? NVMF_FROM_RELAY : c->origin;
+		return is_found;
+	}
 	if (nvmf_foreign_knows(c->server, name.subnqn))
 		is_found = is_key(&c->server->foreign_tls_key, identity, &name, out);
 	else if (nvme_nqn_to_node(name.subnqn, &(struct uuid){0}) == 0)
