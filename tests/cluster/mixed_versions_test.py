@@ -135,9 +135,7 @@ class LoadedCluster:
         self.wait_verified()
 
     def upgrade(self, node):
-        expect(node.stop() == 0, f"{node.name} did not stop cleanly")
-        node.program = program_of(NEW)
-        node.start()
+        upgrade(node)
         self.settle()
 
     def wait_quorum(self, node, rule):
@@ -278,18 +276,71 @@ def a_rolling_upgrade_keeps_the_data():
         c.finish()
 
 
+def minimums(node):
+    return {volume["name"]: volume["mirror"]["min_in_sync"] for volume in node.api.volumes() if volume["mirror"]}
+
+
+def upgrade(node):
+    expect(node.stop() == 0, f"{node.name} did not stop cleanly")
+    node.program = program_of(NEW)
+    node.start()
+
+
+def the_defaults_start_once_the_last_node_is_upgraded():
+    with mixed((OLD, OLD, OLD)) as c:
+        first, second, last = c.nodes
+        for name, *options in (("fixed", "--replicas", "3"), ("two", "--replicas", "2"), ("gone", "--replicas", "3"), ("local",),
+                               ("bold", "--replicas", "auto", "--min-in-sync", "1"), ("all", "--replicas", "3", "--min-in-sync", "3")):
+            own_oxbow(first, "volume", "create", name, "--size", "1M", *options)
+        own_oxbow(first, "target", "add", "t", f"{first.directory}/t")
+        own_oxbow(first, "backup", "create", "gone", "b", "--wait")
+        own_oxbow(first, "volume", "delete", "gone", "--yes")
+        for node in (first, second):
+            upgrade(node)
+            wait_until(lambda: all(v["health"] == "healthy" for v in first.api.volumes()), "healthy volumes", 60, 0.1)
+        first.cli("volume", "create", "chosen", "--size", "1M", "--replicas", "3", "--min-in-sync", "1")
+        before = {"db": 1, "fixed": 1, "two": 1, "bold": 1, "all": 3, "chosen": 1}
+        wait_until(lambda: minimums(last) == before, "the same volumes on the old node")
+        settings = first.oxbow("cluster", "settings")
+        expect(not settings["has_trash"] and not settings["automatic_replicas"], f"beside an old node: {settings}")
+        first.cli("volume", "delete", "chosen", "--yes")  # the old node may drop its choice
+
+        upgrade(last)
+        del before["chosen"]
+        wait_until(lambda: minimums(first) == before | {"db": 2, "fixed": 2}, "the new minimums", 60, 0.1)
+        settings = first.oxbow("cluster", "settings")
+        expect(settings["has_trash"] and settings["automatic_replicas"], settings)
+        expect(first.api.events("cluster.safe_defaults") and any("min_in_sync=2" in n.log_text() for n in c.nodes), "no events")
+        first.cli("backup", "restore", "gone", "gone", "--wait")
+        expect(minimums(first)["gone"] == 2 and not first.api.volume("local")["mirror"], minimums(first))
+        c.served_by(clusters.wait_primary(c.nodes))
+        c.finish()
+
+
+def settings_that_a_person_set_to_0_stay_after_the_upgrade():
+    with mixed((OLD, OLD, OLD)) as c:
+        own_oxbow(c.primary, "cluster", "set", "--trash-for", "0", "--default-replicas", "0")
+        for node in c.nodes:
+            upgrade(node)
+        wait_until(lambda: c.primary.api.events("cluster.safe_defaults"), "the end of the upgrade")
+        c.primary.cli("cluster", "set", "--rebalance", "off")
+        settings = c.primary.oxbow("cluster", "settings")
+        expect(not settings["trash_s"] and not settings["automatic_replicas"], settings)
+
+
 def a_loaded_cluster_is_upgraded_with_all_its_settings():
     with contextlib.ExitStack() as stack:
         c = LoadedCluster(stack)
         first, _, last = c.nodes
         c.wait_quorum(first, "majority")
-        for name in c.VOLUMES:
-            own_oxbow(first, "volume", "set", name, "--min-in-sync", "2")
+        own_oxbow(first, "volume", "set", "db", "--min-in-sync", "2")
         own_oxbow(first, "target", "add", "t", f"{c.directory}/t")
         own_oxbow(first, "backup", "create", "db", "first", "--wait")
         for node in c.nodes:
             c.upgrade(node)
             c.wait_quorum(node, "majority")
+        wait_until(lambda: set(minimums(first).values()) == {2}, "a minimum of 2 for every volume", 60, 0.1)
+        c.wait_verified()
         own_oxbow(first, "backup", "create", "db", "second", "--wait")
         own_oxbow(last, "backup", "verify", "db")
         c.finish()
@@ -353,6 +404,8 @@ TESTS = [
     what_needs_every_node_works_beside_the_release,
     an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
     a_rolling_upgrade_keeps_the_data,
+    the_defaults_start_once_the_last_node_is_upgraded,
+    settings_that_a_person_set_to_0_stay_after_the_upgrade,
     a_loaded_cluster_is_upgraded_with_all_its_settings,
 ]
 
