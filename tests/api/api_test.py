@@ -31,7 +31,7 @@ def openapi():
 
 
 def pool_option(directory):
-    return ["--init-pool", f"{directory}/pool,{GIB}", "--nvme", "tcp:127.0.0.1:0"]
+    return ["--init-pool", f"{directory}/pool,{GIB}", "--nvme", "tcp:127.0.0.1:0", "--nvme-insecure"]
 
 
 def make_pool(daemon, path, name):
@@ -493,7 +493,7 @@ def walk_mirrored(check, daemon, directory):
     leave(daemon, client, "mirrored")
     check.call("DELETE", "/v1/snapshots/mirrored@s2", status=204)
     check.call("PATCH", "/v1/volumes/mirrored", {"name": "other", "size_bytes": 8 * MIB})
-    check.call("PUT", "/v1/volumes/other/hosts/nqn.2014-08.org.example:h", {}, status=201)
+    check.call("PUT", "/v1/volumes/other/hosts/nqn.2014-08.org.example:h", {"name_only": True}, status=201)
     check.call("GET", "/v1/volumes/other/hosts")
     check.call("GET", "/v1/volumes/other/reservation")
     check.call("GET", "/v1/volumes")
@@ -566,31 +566,38 @@ def walk_wishes(check):
 
 def walk_hosts(check):
     hosts = "/v1/volumes/v/hosts"
-    expect(check.call("GET", hosts)["hosts"] == [], "anybody may connect at first")
-    host = check.call("PUT", f"{hosts}/{HOST}", status=201)
+    expect(check.call("GET", hosts)["hosts"] == [], "the list is empty at first")
+    expect(check.call("PUT", f"{hosts}/{HOST}", status=400)["reason"] == "SecretNeeded", "a new host without a secret")
+    host = check.call("PUT", f"{hosts}/{HOST}", {"name_only": True}, status=201)
     expect(host == {"nqn": HOST, "has_secret": False, "has_controller_secret": False, "has_tls_key": False}, f"{host}")
     host = check.call("PUT", f"{hosts}/{HOST}", {"secret": SECRET, "controller_secret": SECRET})
     expect(host["has_secret"] and host["has_controller_secret"], f"{host}")
     listed = check.call("GET", hosts)
     expect(listed["hosts"] == [host] and SECRET not in json.dumps(listed), f"{listed}")
     host = check.call("PUT", f"{hosts}/{HOST}", {"tls_key": TLS_KEY})
-    expect(host == {"nqn": HOST, "has_secret": False, "has_controller_secret": False, "has_tls_key": True}, f"{host}")
+    expect(host == {"nqn": HOST, "has_secret": True, "has_controller_secret": True, "has_tls_key": True}, f"{host}")
+    for body in (None, {}, {"controller_secret": SECRET}):
+        expect(check.call("PUT", f"{hosts}/{HOST}", body) == host, f"{body} has removed a secret")
+    check.call("PUT", f"{hosts}/{HOST}", {"name_only": True, "secret": SECRET}, status=400)
+    host = check.call("PUT", f"{hosts}/{HOST}", {"name_only": True})
+    expect(host == {"nqn": HOST, "has_secret": False, "has_controller_secret": False, "has_tls_key": False}, f"{host}")
     for bad, body in ((HOST, {"secret": SECRET[:-2] + ":"}), (HOST, {"tls_key": SECRET}), (HOST, {"controller_secret": SECRET}), ("iqn.x", {})):
         check.call("PUT", f"{hosts}/{bad}", body, status=400)
     check.call("PUT", f"/v1/volumes/w/hosts/{HOST}", status=404)
     check.call("GET", "/v1/volumes/w/hosts", status=404)
-    check.call("DELETE", f"{hosts}/nqn.x:other", status=204)  # it is off the list already
-    check.call("DELETE", "/v1/volumes/w/hosts/nqn.x:other", status=404)
+    expect(check.call("DELETE", f"{hosts}/nqn.x:other", status=404)["reason"] == "HostNotListed", "a host that is not listed")
+    check.call("DELETE", f"{hosts}/nqn.x:other?if_listed=true", status=204)
+    check.call("DELETE", "/v1/volumes/w/hosts/nqn.x:other?if_listed=true", status=404)
     check.call("DELETE", f"{hosts}/{HOST}", status=409)
     check.call("DELETE", hosts, status=409)
     check.call("DELETE", "/v1/volumes/w/hosts?to_anyone=true", status=404)
     for i in range(31):
-        check.call("PUT", f"{hosts}/{HOST[:-2]}{i + 10}", status=201)
-    check.call("PUT", f"{hosts}/{HOST[:-2]}99", status=400)
+        check.call("PUT", f"{hosts}/{HOST[:-2]}{i + 10}", {"name_only": True}, status=201)
+    check.call("PUT", f"{hosts}/{HOST[:-2]}99", {"name_only": True}, status=400)
     for i in range(31):
         check.call("DELETE", f"{hosts}/{HOST[:-2]}{i + 10}", status=204)
     for _ in range(2):
-        check.call("DELETE", f"{hosts}/{HOST}?to_anyone=true", status=204)
+        check.call("DELETE", f"{hosts}/{HOST}?to_anyone=true&if_listed=true", status=204)
         check.call("DELETE", f"{hosts}?to_anyone=true", status=204)
     check.call("DELETE", f"{hosts}/{HOST}?to_anyone=yes", status=400)
 
@@ -1200,7 +1207,7 @@ def walk_full_pool(check):
         check.call("POST", "/v1/snapshots/v@s/clone", {"name": "one-more"}, status=507)
         check.call("POST", "/v1/volumes/n0/snapshots", {"name": "s"}, status=507)
         check.call("POST", "/v1/snapshot-groups", {"name": "g", "volumes": ["n0", "n1"]}, status=507)
-        check.call("PUT", f"/v1/volumes/n0/hosts/{HOST}", status=507)
+        check.call("PUT", f"/v1/volumes/n0/hosts/{HOST}", {"name_only": True}, status=507)
         check.call("PUT", "/v1/volumes/n0/limits", {"iops": 100}, status=507)
         daemon.api.close_wait("volume", "v")
         check.call("DELETE", "/v1/volumes/v", status=507)

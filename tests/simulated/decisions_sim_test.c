@@ -10,12 +10,13 @@
 #include "data/frontend/nvmf/nvmf_reservation.h"
 #include "data/nvme/host/nvme_host.h"
 
-#define WHY    VOLUME "/why"
-#define HOSTS  VOLUME "/hosts"
-#define FRIEND "nqn.2026-11.test:friend"
-#define ROGUE  "nqn.2026-11.test:rogue"
-#define LATER  "nqn.2026-11.test:late"
-#define BLOCKS 8u
+#define WHY	  VOLUME "/why"
+#define HOSTS	  VOLUME "/hosts"
+#define NAME_ONLY "{\"name_only\": true}"
+#define FRIEND	  "nqn.2026-11.test:friend"
+#define ROGUE	  "nqn.2026-11.test:rogue"
+#define LATER	  "nqn.2026-11.test:late"
+#define BLOCKS	  8u
 
 static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *const c = &w.machines[2],
 			     *const d = &w.machines[3];
@@ -98,12 +99,12 @@ static void rogues_start(void)
 static uint64_t rogue_cut_off(bool had_list)
 {
 	uint64_t revision = meta_memory_revision(w.store);
-	must("PUT", HOSTS "/" FRIEND, "%s", "");
-	must("PUT", HOSTS "/" ROGUE, "%s", "");
+	must("PUT", HOSTS "/" FRIEND, "%s", NAME_ONLY);
+	must("PUT", HOSTS "/" ROGUE, "%s", NAME_ONLY);
 	AWAIT(writes(ROGUE));
 	fiber_sleep(NS_PER_S);
 	revision = had_list ? meta_memory_revision(w.store) : revision;
-	must("PUT", HOSTS "/" LATER, "%s", "");
+	must("PUT", HOSTS "/" LATER, "%s", NAME_ONLY);
 	EXPECT(call(b, "DELETE", HOSTS "/" ROGUE, "%s", "") == 204);
 	return revision;
 }
@@ -122,12 +123,12 @@ static void three_lists_plot(void)
 {
 	struct machine *away = scenario.variant ? a : b;
 	volume_make(MiB);
-	must("PUT", HOSTS "/" FRIEND, "%s", "");
-	must("PUT", HOSTS "/" ROGUE, "%s", "");
+	must("PUT", HOSTS "/" FRIEND, "%s", NAME_ONLY);
+	must("PUT", HOSTS "/" ROGUE, "%s", NAME_ONLY);
 	AWAIT(writes(ROGUE));
 	fiber_sleep(NS_PER_S);
 	const uint64_t revision = meta_memory_revision(w.store);
-	must("PUT", HOSTS "/" LATER, "%s", "");
+	must("PUT", HOSTS "/" LATER, "%s", NAME_ONLY);
 	fiber_sleep(NS_PER_S);
 	machine_power_cut(away, 0);
 	AWAIT(writes(LATER));
@@ -213,7 +214,7 @@ TEST(a_primary_without_a_replica_leaves_the_correction_to_one_that_has_the_list)
 static void undecided_plot(void)
 {
 	volume_make(MiB);
-	must("PUT", HOSTS "/nqn.2026-11.test:other", "%s", "");
+	must("PUT", HOSTS "/nqn.2026-11.test:other", "%s", NAME_ONLY);
 	const uint64_t revision = rogue_cut_off(true);
 	all_stop();
 	restore(revision);
@@ -225,7 +226,7 @@ static void undecided_plot(void)
 	EXPECT(strstr(scenario.reply, "oxbow volume disallow v " NVMF_UNDECIDED_NQN));
 	AWAIT(writes(FRIEND));
 	EXPECT(!writes(LATER) && !writes("nqn.2026-11.test:other") && !writes(NVMF_UNDECIDED_NQN));
-	must("PUT", HOSTS "/" LATER, "%s", "");
+	must("PUT", HOSTS "/" LATER, "%s", NAME_ONLY);
 	must("DELETE", HOSTS "/" NVMF_UNDECIDED_NQN, "%s", "");
 	list_expect_later();
 	EXPECT(!says(b, WHY, "AccessListUndecided"));
