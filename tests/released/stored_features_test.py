@@ -45,6 +45,14 @@ class Hook(http.server.BaseHTTPRequestHandler):
         pass
 
 
+def upgraded(record):
+    """What an upgrade changes on purpose. No fixture has a trash that a person turned off."""
+    record.pop("has_automatic_minimum", None)
+    if record.get("trash_s") == 0:
+        record |= {"trash_s": 86400, "has_trash": True}
+    return record
+
+
 def check_export(export, wanted):
     node = home_of(nodes, export.partition("@")[0])
     need(hashlib.sha256(until(lambda: node.read(export), f"read of {export}")).hexdigest() == wanted, f"{export} has other bytes")
@@ -171,7 +179,7 @@ try:
     subprocess.run(["tar", "-C", folder, "--no-same-owner", "-xf", sys.argv[1]], check=True)
     nodes = fixed_nodes(folder)
     oxbow = nodes[0].oxbow
-    manifest = json.loads(pathlib.Path(ROOT, "manifest.json").read_text(encoding="utf-8"))
+    manifest = json.loads(pathlib.Path(ROOT, "manifest.json").read_text(encoding="utf-8"), object_hook=upgraded)
 
     for name, (place, digest) in manifest["backups"].items():
         check_backup(name, place, digest)
