@@ -340,7 +340,7 @@ def a_pool_check_shows_how_far_it_is_on_a_terminal_and_json_stays_clean():
 def after_a_kill_or_a_restart_a_volume_is_kept_for_the_client_that_is_about_to_come_back():
     address = ("127.0.0.1", harness.free_port())
     with harness.scratch_dir() as directory, \
-            harness.running_daemon(directory, *pool_option(directory), "--nvme", f"tcp:{address[0]}:{address[1]}") as daemon:
+            harness.running_daemon(directory, *pool_option(directory), "--nvme", f"tcp:{address[0]}:{address[1]}", "--nvme-insecure") as daemon:
         attached = pathlib.Path(daemon.data_dir, "attached")
         for end in (daemon.kill, daemon.stop):
             for name in ("used", "unused"):
