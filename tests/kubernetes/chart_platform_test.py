@@ -52,8 +52,8 @@ def the_values_of_the_last_release_give_what_the_present_defaults_give():
     shutil.copy(pathlib.Path(__file__).with_name("chart_values_0.2.0.yaml"), f"{older}/values.yaml")
     words = (
         IMAGE,
-        "--set=monitoring.enabled=true,monitoring.existingSecret=m,network.existingSecret=n,encryption.enabled=true",
-        "--set=network.tls=off",  # the default of 0.2.0, which an upgrade keeps either way, but which "auto" cannot see without a cluster
+        "--set=monitoring.enabled=true,monitoring.existingSecret=m,network.existingSecret=n,encryption.enabled=true,encryption.namespace=keys",
+        "--set=network.tls=off",  # the default of 0.2.0, which --reuse-values keeps
         "--no-hooks",
         "--api-versions=snapshot.storage.k8s.io/v1,groupsnapshot.storage.k8s.io/v1,security.openshift.io/v1",
     )
