@@ -587,7 +587,7 @@ def a_standby_says_that_its_source_was_replaced_and_is_not_misled_by_a_namesake(
                 checked = restore_of(node, "spare")["standby"]["checked"]
                 wait_until(lambda was=checked: restore_of(node, "spare")["standby"]["checked"] != was, "a look at the target", 60, 0.05)
 
-        node.oxbow("target", "add", "t", source.folder, "--no-encrypt")
+        node.oxbow("target", "add", "t", source.folder, "--no-encrypt", "--read-write")
         namesake = Disk(node, size_bytes=MIB).fill()
         namesake.back_up("early")
         disk.scatter(2).back_up("two")

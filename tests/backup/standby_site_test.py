@@ -178,6 +178,7 @@ def a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume
         expect(standby(b, db, "second")["labels"] == {"tier": "gold"}, "a later label, which may choose a schedule, has not arrived")
 
         a.oxbow("volume", "delete", "orders", "--yes")
+        until(pathlib.Path(a.folder, "names", f"{db.id}.deleted").exists, "the deletion in the target")
         again = backed_up(a, "orders")
         standby(b, again)
         expect(volumes(b)[db.id]["name"] == f"orders-{db.id[:8]}", "the old standby has not given way")
@@ -326,7 +327,7 @@ def a_pool_without_room_is_a_condition_until_there_is_room():
 def schedules_pass_over_the_local_standbys_of_another_node():
     with site("--node", "a") as a, clusters.quick_cluster() as (_, nodes):
         for node in (a, nodes[0]):
-            node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
+            node.oxbow("target", "add", "t", a.folder, "--no-encrypt", "--read-write")
         db = Disk(a, "db", MIB).fill()
         a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes", "--keep-last", "2")
         a.oxbow("schedule", "run", "s", "--wait")
@@ -351,6 +352,8 @@ def a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing():
         a.oxbow("schedule", "create", "s", *NEVER, "--backup", "t", "--group", "--all-volumes")
         a.oxbow("schedule", "run", "s", "--wait")
         b.oxbow(*FOLLOW, "--wait")
+        b.text("status", "--check")
+        b.oxbow("target", "update", "t", "--read-write")  # as a site with volumes of its own does
         for disk in disks:
             standby(b, disk)
             says(b, "standby's clone", "volume", "clone", f"{disk.name}@{b.api.snapshots(disk.name)[-1]['name']}", f"{disk.name}-test")
@@ -446,7 +449,7 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
         says(b, "it was set in this cluster, and stays 8; to change it: oxbow cluster set --max-rebuilds 3", *ALL, "--yes", "--wait")
         a.oxbow("cluster", "set", "--trash-for", "5h", "--default-replicas", "3")
         db.back_up("second", "--target", "t")
-        says(b, "cannot place so many replicas", *ALL, "--yes")
+        says(b, "cannot place so many replicas", *ALL, "--yes", "--accept-loss")
         wanted = {"rebuilds_max": 8, "scrub_interval_s": 2 * 86400, "trash_s": 5 * 3600, "default_replicas": 1, "rebalance": False}
         expect(wanted.items() <= b.oxbow("cluster", "settings").items(), f"{b.oxbow('cluster', 'settings')}")
 

@@ -297,14 +297,15 @@ def a_claim_waits_for_a_volume_that_has_survived_the_metastore():
         wait_until(lambda: old in (plan := it.node.oxbow("cluster", "rebuild-meta", check=False)).stdout + plan.stderr,
                    "the replicas", 60, 0.2)
         it.node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
-        it.driver_restart(ON)
-        it.expect_pending("shop/db", "is not recovered yet")
+        for options in ((ON,), ()):
+            it.driver_restart(*options)
+            it.expect_pending("shop/db", "is not recovered yet")
         wait_until(lambda: it.node.oxbow("cluster", "rebuild-meta", "--yes", check=False) and len(it.node.api.volumes()) == 2,
                    "volumes", 60, 0.2)
         for claim in ("shop/db", "shop/web"):
             it.expect_pending(claim, "waits for its previous volume")
 
-        it.driver_restart()
+        it.driver_restart("--restore-except=shop/db")
         expect(it.claim("shop/db") == EMPTY and it.node.api.volume(old)["former_claim"] == "shop/db", "the old volume is nameless")
         it.delete("shop/db")
         it.driver_restart(ON)
@@ -433,7 +434,7 @@ def a_gap_in_the_index_of_names_hides_no_backup():
         with cluster(folder) as it:
             it.claim("shop/db")
             data = it.back_up("shop/db")
-        first, second = pathlib.Path(folder).glob("names/[!.]*")
+        first, second = (path for path in pathlib.Path(folder).glob("names/[!.]*") if path.suffix != ".schedules")
         for entry in (first, second):
             entry.unlink()
             with cluster(folder, ON) as it:
@@ -606,7 +607,7 @@ def a_volume_that_is_restored_under_its_name_continues_that_names_history():
             expect(exported(it.node, "db", f"file://{folder}") == disk.digest(), "without the volume in the middle")
             expect(exported(it.node, "db@first", f"file://{folder}") != disk.digest(), "an earlier volume's backup")
             Disk(it.node, size_bytes=MIB).back_up("unrelated")
-            refused(it.node, "several volumes", "backup", "restore", "db", "other")
+            refused(it.node, "Several volumes", "backup", "restore", "db", "other")
 
 
 TESTS = (

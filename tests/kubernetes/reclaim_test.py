@@ -163,6 +163,7 @@ def an_empty_claim_hears_where_its_data_is_and_the_plugin_brings_it_back():
         old = {claim: it.filled(claim) for claim in ("shop/bound", "shop/later", "shop/former", "shop/backup", "shop/trash")}
         it.node.oxbow("target", "add", "t", f"file://{folder}", "--no-encrypt")
         it.node.oxbow("backup", "create", "shop/backup", "monday", "--wait")
+        it.node.oxbow("cluster", "set", "--trash-for", "0")  # so that only its backup is left
         it.delete("shop/backup", "Delete")
         it.node.oxbow("target", "remove", "t")
         it.node.oxbow("cluster", "set", "--trash-for", "1d")

@@ -333,9 +333,9 @@ static void survivor_note(void *ctx, const struct node_rebuilt *v)
 	struct survivor *s = ctx;
 	if (strcmp(v->claim, s->claim) != 0)
 		return;
-	s->err =
-		why_set(s->why, OXE_BUSY,
-			"the claim's previous volume, %s, is on the disks but is not recovered yet", v->name);
+	s->err = why_set(s->why, OXE_BUSY,
+			 "the previous volume of claim %.200s, %s, is on the disks but is not recovered yet",
+			 s->claim, v->name);
 	why_hint(s->why, "start all nodes, or see 'oxbow cluster rebuild-meta'");
 }
 
