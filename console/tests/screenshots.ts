@@ -34,7 +34,7 @@ createServer((_request, answer) => answer.end()).listen(hookPort, "127.0.0.1").u
 await withCluster(({ nodes: [a, b, c], folder: top }) =>
   withBrowser(async (browser) => {
     mkdirSync(join(top, "backups"));
-    await a.shell(`oxbow cluster set --second-writer refuse; oxbow target add nas file://${top}/backups --no-encrypt
+    await a.shell(`oxbow target add nas file://${top}/backups --no-encrypt
       oxbow notify add on-call http://127.0.0.1:${hookPort}/ --delay 10s
       oxbow volume create orders-db --size 20G --label tier=db,team=shop
       oxbow volume create search-index --size 8G --label team=shop`);

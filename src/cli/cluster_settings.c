@@ -90,13 +90,6 @@ static void trash_add(struct text *t, const struct js *settings)
 		 js_true(js_get(settings, "has_trash")) ? "" : ", but is off until every node is upgraded");
 }
 
-static void second_writer_add(struct text *t, const struct js *settings)
-{
-	if (js_get(settings, "refuse_second_writer")) /* else an older daemon */
-		text_printf(t, "%ssecond writer: %s", t->len_bytes ? "\n" : "",
-			    js_true(js_get(settings, "refuse_second_writer")) ? "refuse" : "warn");
-}
-
 int cluster_settings(struct cli *cli)
 {
 	struct answer a = daemon_get(cli, "/v1/cluster/settings", "", "");
@@ -113,7 +106,6 @@ int cluster_settings(struct cli *cli)
 	rebalance_add(&t, a.body);
 	background_add(&t, a.body);
 	trash_add(&t, a.body);
-	second_writer_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
 	text_free(&t);
 	return answer_done(&a);
@@ -139,20 +131,15 @@ int cluster_set(struct cli *cli)
 	const char *replicas = cli->values[OPT_DEFAULT_REPLICAS], *every = cli->values[OPT_SCRUB_EVERY],
 		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER],
 		   *rebalance = cli->values[OPT_REBALANCE], *share = cli->values[OPT_BACKGROUND_SHARE],
-		   *rebuilds = cli->values[OPT_MAX_REBUILDS], *trash = cli->values[OPT_TRASH_FOR],
-		   *second = cli->values[OPT_SECOND_WRITER];
-	if (!replicas && !every && !limit && !after && !rebalance && !share && !rebuilds && !trash && !second)
+		   *rebuilds = cli->values[OPT_MAX_REBUILDS], *trash = cli->values[OPT_TRASH_FOR];
+	if (!replicas && !every && !limit && !after && !rebalance && !share && !rebuilds && !trash)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
 		     "give --default-replicas, --scrub-every, --scrub-limit, "
-		     "--add-checksums-after, --trash-for, --second-writer, "
+		     "--add-checksums-after, --trash-for, "
 		     "--rebalance, --background-share or --max-rebuilds");
 	if (rebalance && strcasecmp(rebalance, "on") != 0 && strcasecmp(rebalance, "off") != 0)
 		fail(EXIT_USAGE, "", "--rebalance must be on or off, not \"%s\"", rebalance);
-	if (second && strcasecmp(second, "warn") != 0 && strcasecmp(second, "refuse") != 0)
-		fail(EXIT_USAGE, "", "--second-writer must be warn or refuse, not \"%s\"", second);
 	struct js *body = js_object();
-	if (second)
-		js_set_bool(body, "refuse_second_writer", strcasecmp(second, "refuse") == 0);
 	if (rebalance)
 		js_set_bool(body, "rebalance", strcasecmp(rebalance, "on") == 0);
 	if (replicas && strcmp(replicas, "auto") == 0)
@@ -208,8 +195,6 @@ int cluster_set(struct cli *cli)
 		background_add(&t, a.body);
 	if (trash)
 		trash_add(&t, a.body);
-	if (second)
-		second_writer_add(&t, a.body);
 	show_done(cli, &a, "%s", text_get(&t));
 	text_free(&t);
 	return answer_done(&a);

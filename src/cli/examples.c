@@ -162,7 +162,7 @@ static const struct {
 	{"ublk detach db", NULL},
 	{"ublk list", NULL},
 
-	{"attach db --exclusive", "As /dev/oxbow/db, and keep other writers out"},
+	{"attach db", "As /dev/oxbow/db, and keep other writers out"},
 	{"attach db --at 10.0.0.1", "On a host that runs no daemon"},
 	{"attach db --on node-b", "On another node"},
 	{"detach db", NULL},

@@ -109,7 +109,7 @@ static void overview_print(void)
 	       "    oxbow cluster init                 # prints how the other nodes join\n"
 	       "    oxbow pool create /dev/DISK        # on each node, with an empty disk\n"
 	       "    oxbow volume create db --size 10G\n"
-	       "    oxbow attach db --exclusive        # makes /dev/oxbow/db\n"
+	       "    oxbow attach db                    # makes /dev/oxbow/db\n"
 	       "    oxbow status                       # says what is left to do\n\n");
 	for (size_t i = 0; i < ARRAY_COUNT(overview); i++) {
 		if (overview[i].noun)

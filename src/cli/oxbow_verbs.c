@@ -323,7 +323,7 @@ const struct option_text option_texts[OPT_COUNT] = {
 		    "act on that node's host, which keeps the requested state across failures and reboots"},
 	[OPT_EXCLUSIVE] =
 		{"exclusive", NULL,
-		 "take the volume's lease: no other host can write until this one detaches or is gone"},
+		 "take the exclusive lease, which is the default unless the volume is declared shared"},
 	[OPT_SHARED] = {"shared", NULL,
 			"take a shared lease: others may write too, but none can take it exclusively"},
 	[OPT_INCOMING] = {"incoming", NULL,
@@ -359,9 +359,6 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_TRASH_FOR] =
 		{"trash-for", "DURATION",
 		 "how long the trash keeps what is deleted or reverted from now on, such as 1d; 0: no trash"},
-	[OPT_SECOND_WRITER] =
-		{"second-writer", "warn|refuse",
-		 "what to do when a second host would write to a volume that is not declared shared [warn]"},
 	[OPT_WRITERS] =
 		{"writers", "one|many",
 		 "declare whether several hosts may write at once, as with a cluster file system [one]"},
@@ -544,7 +541,7 @@ const struct verb verbs[] = {
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "Settings that you omit are unchanged. 'oxbow cluster settings' shows them all.",
-	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR, OPT_SECOND_WRITER), 0,
+	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command continues until they are within 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "
@@ -658,7 +655,7 @@ const struct verb verbs[] = {
 
 	{"attach", NULL, "VOLUME", "attach a volume as a block device on this host and print its path",
 	 "Run it as root on the host that needs the device. VOLUME@SNAPSHOT also works. Repeating it gives the same device, which stays "
-"until 'oxbow detach'. With --at, this host needs no daemon.",
+"until 'oxbow detach'. No other host can write meanwhile, unless the volume is declared shared. With --at, this host needs no daemon.",
 	 OPTIONS(OPT_EXCLUSIVE, OPT_SHARED, OPT_INCOMING, OPT_FORCE_LEASE, OPT_BY, OPT_AS, OPT_OWNER, OPT_UNTIL_REBOOT, OPT_AT, OPT_HOST_NQN, OPT_HOST_SECRET_FILE, OPT_VOLUME_SECRET_FILE, OPT_HOST_TLS_KEY_FILE, OPT_PLAINTEXT, OPT_STATE_DIR, OPT_LINKS, OPT_ON),
 	 0, 1, 1, attach_run},
 	{"detach", NULL, "VOLUME...", "detach a block device, by volume, link, device or UUID",
@@ -687,7 +684,7 @@ const struct verb verbs[] = {
 	 "It succeeds if this node has none. The leases of other nodes and of attached devices stay.",
 	 0, 0, 1, 1, lease_give_up},
 	{"lease", "revoke", "VOLUME", "revoke a volume's lease, even from connected hosts",
-	 "The holders' I/O fails from then on. A dead holder does not need revoking: the next 'oxbow attach --exclusive' displaces it.",
+	 "The holders' I/O fails from then on. A dead holder does not need revoking: the next 'oxbow attach' displaces it.",
 	 OPTIONS(OPT_HOLDER, OPT_YES), 0, 1, 1, lease_revoke},
 	{"lease", "forget", "VOLUME", "declare that no guest runs on the hosts that were cut off from a volume",
 	 "Live migrations are refused while 'oxbow lease show' lists a host as cut off. Use this when that host is switched off, and so cannot detach the volume. Hosts that were cut off and have no lease may then connect again.",

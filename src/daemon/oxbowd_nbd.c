@@ -84,7 +84,10 @@ static struct nbd_server *server_make(const struct daemon_options *o, struct nod
 				      .connections_max = limits->nbd_connections,
 				      .all_requests_max = limits->requests,
 				      .is_local_client = host_process_is_nbd_client,
-				      .reconnects_by_itself = host_process_is_qemu};
+				      .reconnects_by_itself = host_process_is_qemu,
+				      .has_ended = host_process_has_ended,
+				      .silence_limit_set = host_conn_silence_limit_set,
+				      .silence_ns = o->fail_over_ns};
 	struct nbd_server *made;
 	int err = nbd_server_new(engines, &options, &made);
 	if (!err)

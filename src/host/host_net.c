@@ -22,6 +22,7 @@
 
 #include "base/log.h"
 #include "host/host_addr.h"
+#include "host/host_peer.h"
 #include "host/host_survivor.h"
 
 #include <linux/sockios.h>
@@ -128,7 +129,7 @@ static bool connection_fits(struct rt *rt)
 	return false;
 }
 
-/* NBD has no keep-alive of its own, so a client that gave up during an outage would keep its volume in use for ever. An idle connection survives
+/* A peer that gave up during an outage would keep its connection for ever. An idle connection survives
  * an outage for 15 minutes, about as long as a busy one. */
 static void tcp_options_set(int fd)
 {
@@ -138,6 +139,16 @@ static void tcp_options_set(int fd)
 	setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
 	setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof(probes));
 	setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof(on));
+}
+
+void host_conn_silence_limit_set(struct rt_conn *conn, uint64_t silence_ns)
+{
+	const int fd = conn_of(conn)->fd, interval_s = (int)u64_max(silence_ns / NS_PER_S / 10, 1);
+	const unsigned limit_ms = (unsigned)(silence_ns / NS_PER_MS);
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &interval_s, sizeof(interval_s));
+	setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s, sizeof(interval_s));
+	setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &limit_ms,
+		   sizeof(limit_ms)); /* overrides TCP_KEEPCNT */
 }
 
 static struct rt_conn *conn_new(struct rt *rt, int fd)

@@ -13,6 +13,7 @@
 #include <linux/netlink.h>
 #include <linux/sock_diag.h>
 #include <netinet/tcp.h>
+#include <signal.h>
 #include <stdio.h>
 #include <sys/xattr.h>
 #include <unistd.h>
@@ -66,6 +67,18 @@ static const char *process_name(uint32_t pid, char *name, size_t size_bytes)
 	char path[32];
 	snprintf(path, sizeof(path), "/proc/%u/comm", pid);
 	return line_read(path, name, size_bytes);
+}
+
+bool host_process_has_ended(uint32_t pid)
+{
+	const unsigned long exiting = 4; /* PF_EXITING */
+	char path[32], line[512];
+	snprintf(path, sizeof(path), "/proc/%u/stat", pid);
+	/* Field 9 has the flags. The second is the program's name, in parentheses, and may contain anything. */
+	const char *at = strrchr(line_read(path, line, sizeof(line)), ')');
+	for (unsigned field = 2; at && field < 9; field++)
+		at = strchr(at + 1, ' ');
+	return at ? strtoul(at, NULL, 10) & exiting : kill((pid_t)pid, 0) != 0 && errno == ESRCH;
 }
 
 bool host_process_is_qemu(uint32_t pid)

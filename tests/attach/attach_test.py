@@ -407,8 +407,13 @@ def without_a_daemon_it_can_be_detached_and_listed_and_not_attached():
         host.attach("disk")
         daemon.kill()
         expect(host.listed()[0]["state"] == "attached", f"{host.listed()}")
-        expect(host.detach("disk")["state"] == "detached", "without a daemon")
+        expect("its lease was not released" in host.refused("detach", "disk")["message"], "without a daemon")
+        expect(not os.path.lexists(f"{host.links}/disk") and host.listed()[0]["state"] == "leaving", "the device is still there")
+        daemon.start()
+        host.oxbow("attachment", "reap")
         host.expect_nothing("detached without a daemon")
+        expect(daemon.api.volume("disk")["lease"]["mode"] == "none", "the lease stays")
+        daemon.kill()
         expect(host.run("attach", "disk").returncode == 3, "nobody knows the volume")
         host.expect_nothing("not attached")
 
@@ -571,7 +576,7 @@ def an_nbdfuse_that_has_not_mounted_yet_is_ended_too():
         with subprocess.Popen(["nbdfuse", mountpoint, daemon.uri("default/disk")]) as late:
             try:
                 with open(record, "w", encoding="utf-8") as file:
-                    file.write(text.replace("phase made", "phase intended"))
+                    file.write(re.sub(r"(?m)^lease.*\n", "", text.replace("phase made", "phase intended")))  # a release would wait
                 host.detach(done["id"])
                 wait_until(lambda: late.poll() is not None, "end of nbdfuse", 5)
             finally:
@@ -605,11 +610,12 @@ def a_forced_detach_takes_it_away_from_its_users():
         done = host.attach("disk")
         with open(done["link"], "rb", buffering=0) as user:
             daemon.kill()
-            host.detach("disk", "--force")
+            expect("its lease was not released" in host.refused("detach", "disk", "--force")["message"], "without a daemon")
             wait_until(lambda: not os.path.lexists(done["link"]), "the link to go")
             user.close()
-        wait_until(lambda: not host.traces(), "everything to go")
         daemon.start()
+        host.detach("disk")
+        wait_until(lambda: not host.traces(), "everything to go")
 
 
 def mistakes_are_told_and_change_nothing():

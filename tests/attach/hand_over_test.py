@@ -155,6 +155,9 @@ def qemu_keeps_its_export_through_restarts_and_never_gets_a_later_lease():
 
 
 def qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected():
+    def is_written_by_another():
+        return subprocess.run(["qemu-io", "-f", "raw", "-c", "write 0 4k", nodes[1].uri("db")], capture_output=True).returncode == 0
+
     with three_nodes(60) as (_, nodes):
         nodes[0].cli("snapshot", "create", "db", "old")
         nodes[0].cli("snapshot", "create", "db", "latest")
@@ -163,8 +166,7 @@ def qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected():
                 expect(running.writes(1), "a new process cannot write")
                 nodes[1].restart()
                 expect(running.writes(2), "a restart alone has cut it off")
-                other = connect(nodes[1])
-                expect(can_write(other), "another program cannot write")
+                expect(is_written_by_another(), "another program cannot write")
                 nodes[1].kill()
                 wait_until(lambda: not nodes[0].api.volume("db")["open_count"], "the end of its connection")
                 nodes[1].start()  # an idle QEMU reconnects only with its next request
@@ -175,7 +177,7 @@ def qemu_does_not_go_on_in_a_volume_that_was_reverted_before_it_reconnected():
                 expect(not running.writes(3), "it goes on with other data")
                 nodes[1].restart()
                 expect(not running.writes(4), "it goes on after the next restart")
-            other = connect(nodes[1])  # libnbd does not reconnect, so this is a new client
+            other = connect(nodes[1])
             expect(other.pread(BLOCK, 0) == bytes(BLOCK), "a refused write was applied")
             other.shutdown()
 
@@ -292,7 +294,7 @@ def requests_that_make_no_sense_are_refused():
     port = harness.free_port("127.0.0.1")
     with host_and_daemon("db", options=("--node", "n", "--nbd", f"tcp:127.0.0.1:{port}", "--nbd-insecure")) as (_, daemon):
         wait_until(lambda: not take_refusal(daemon), "the lease")
-        for words in ("lease take db --incoming --force", "attach db --force", "attach db --incoming --shared",
+        for words in ("lease take db --incoming --force", "attach db --force --shared", "attach db --incoming --shared",
                       "attach db --incoming --exclusive --force", "attach db --incoming --on n"):
             expect(daemon.oxbow(*words.split(), check=False).returncode == 2, f"{words} is no usage error")
         for body in ({"claim": new_id(), "incoming": True, "force": True}, {"claim": new_id(), "shared": True, "force": True},

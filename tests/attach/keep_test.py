@@ -184,6 +184,7 @@ def any_node_is_told_what_a_host_is_to_have_and_what_it_has():
             stack.callback(Keeper(host).kill)
         nodes[0].oxbow("volume", "create", "disk", "--size", "64M", "--replicas", "2")
         wait_until(nodes[2].api.volumes, "the volume in the eyes of another node")
+        nodes[2].cli("volume", "set", "disk", "--writers", "many")
         link = nodes[2].oxbow("attach", "disk", "--on", "n0")["link"]
         expect(link == hosts[0].links + "/disk" and len(hosts[0].listed()) == 1, f"{link}")
         nodes[2].api.call("PUT", "/v1/attachments/disk/n1")

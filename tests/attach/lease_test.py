@@ -9,6 +9,7 @@ import concurrent.futures
 import contextlib
 import json
 import os
+import pathlib
 import socket
 import sqlite3
 import struct
@@ -24,6 +25,7 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from attach.attach_test import Host, host_and_daemon, why_not  # noqa: E402
 from clusters import cluster, copies_found, metastore_lose, volume_make, wait_healthy, wait_known  # noqa: E402
+from etcd import etcd_running  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import Refused, expect, new_id, wait_until  # noqa: E402
 from attach.keep_test import Keeper  # noqa: E402
@@ -184,6 +186,7 @@ def clients_without_a_lease_come_first_and_a_held_volume_is_not_deleted():
 
 def a_client_without_a_lease_never_writes_again_once_another_host_has_had_one():
     with three_nodes(60) as (_, nodes):
+        nodes[0].cli("volume", "set", "db", "--writers", "many")
         near, forwarded = connect(nodes[0]), connect(nodes[1])
         release(nodes[0], acquire(nodes[0], shared=True))
         move(nodes, nodes[2])
@@ -273,6 +276,7 @@ def an_nvme_reservation_fences_nbd_clients_on_every_node():
     with three_nodes(60) as (_, nodes):
         nodes[0].api.volume_create("local", harness.MIB)
         for name, others in (("db", nodes[:2]), ("local", nodes[:1])):
+            nodes[0].cli("volume", "set", name, "--writers", "many")
             clients = [node.nbd_client(name) for node in others]
             with nvme_host(nodes[0].address, nodes[0].api.volume(name)["nqn"]) as send:
                 send(REGISTER)
@@ -337,7 +341,7 @@ def a_rebuilt_metastore_gets_the_lease_from_the_replicas():
 
 
 def a_local_volume_is_protected_while_the_metastore_cannot_be_opened():
-    with host_and_daemon("db", "free", options=("--node", "n")) as (_, daemon):
+    with host_and_daemon("db", "free", options=("--node", "n")) as (host, daemon):
         daemon.name = "n"
         grant = wait_until(lambda: (answer := acquire(daemon)).get("token") and answer, "lease")
         daemon.kill()
@@ -353,6 +357,13 @@ def a_local_volume_is_protected_while_the_metastore_cannot_be_opened():
         expect(is_admitted(daemon, grant) and not is_admitted(daemon), "the wrong host writes")
         free = daemon.nbd_client("free")
         expect(can_write(free), "a volume that nobody holds waits for the metastore")
+        free.shutdown()
+        for _ in range(2):
+            attached = host.attach("free")
+            expect(attached["lease"] == "exclusive" and device_writes(attached["device"]), f"{attached}")
+            other = Host(os.path.join(daemon.directory, "other"), daemon.socket)
+            expect(other.refused("attach", "free")["error"] == "BUSY", "a second host has attached it")
+            host.detach("free")
 
 
 def device_writes(path):
@@ -386,7 +397,8 @@ def attach_exclusive_keeps_other_hosts_out_and_a_refused_attach_leaves_nothing()
         expect((lease["mode"], lease["generation"]) == ("none", 2), f"a failed attach left {lease}")
         other.expect_nothing("failed")
 
-        host.attach("db")
+        host.attach("db", "--shared")
+        expect(host.attach("db")["lease"] == "shared", "a repeat without the option changed the lease")
         expect(host.refused("attach", "db", "--exclusive")["error"] == "EXISTS", "a device without the lease was taken for exclusive")
 
 
@@ -435,8 +447,9 @@ def attach_on_a_node_takes_the_lease_too():
     with host_and_daemon("db", options=("--node", "n")) as (host, daemon):
         keeper = Keeper(host)
         try:
-            link = daemon.oxbow("attach", "db", "--on", "n", "--exclusive")["link"]
+            link = daemon.oxbow("attach", "db", "--on", "n")["link"]
             expect(device_writes(link) and not can_write(connect(daemon)), "the wrong host writes")
+            expect(daemon.api.call("GET", LEASE)["holders"][0]["is_assigned"], "the node does not keep the lease")
             daemon.oxbow("detach", "db", "--on", "n")
             wait_until(lambda: daemon.api.call("GET", LEASE)["mode"] == "none", "release")
         finally:
@@ -447,79 +460,185 @@ def conditions_of(node):
     return {c["name"]: c["severity"] for c in node.api.call("GET", "/v1/health/cluster")["conditions"]}
 
 
-def a_second_attach_warns_and_is_refused_once_the_cluster_says_so():
+def a_second_attach_is_refused_unless_the_volume_is_declared_shared():
     with three_nodes(60) as (directory, nodes):
         first, second = (Host(os.path.join(directory, f"host-{node.name}"), node.socket) for node in nodes[1:])
         try:
-            done = first.run("attach", "db")
-            expect(done.returncode == 0 and "several hosts" not in done.stderr, f"{done}")
-            expect(device_writes(json.loads(done.stdout)["device"]), "the device is not writable")
-            done = second.run("attach", "db")
-            expect(done.returncode == 0 and "several hosts can now write to db: node n1, node n2" in done.stderr, f"{done}")
-            expect(device_writes(json.loads(done.stdout)["device"]), "a call that used to succeed has failed")
-            status = nodes[2].text("status", "--check", status=1)
-            expect("several hosts write to volume db" in status and "cluster set --second-writer refuse" in status, status)
-            second.detach("db")
-            expect(conditions_of(nodes[0]).keys() & {"SeveralWriters", "SecondWriterAllowed"} == {"SecondWriterAllowed"}, "no advice")
-            nodes[0].cli("status", "--check")
-
-            expect("second writer: refuse" in nodes[2].text("cluster", "set", "--second-writer", "refuse"), "the setting is not shown")
+            expect(device_writes(first.attach("db")["device"]), "the device is not writable")
             refusal = second.refused("attach", "db")
-            expect(refusal["error"] == "BUSY" and "in use by node n1" in refusal["message"], f"{refusal}")
+            expect(refusal["error"] == "BUSY" and "held exclusively by node n1" in refusal["message"], f"{refusal}")
             second.expect_nothing("refused")
-            wait_until(lambda: "writes without a lease: node n1" in nodes[0].text("lease", "show", "db"), "the record of the first")
-            expect(connect(nodes[2]).is_read_only(), "a second NBD client can write")
+            expect(not is_admitted(nodes[2]), "an NBD client can write beside it")
             first.detach("db")
             expect(device_writes(second.attach("db")["device"]), "the volume is not free after a detach")
+            second.detach("db")
+
+            client = connect(nodes[1])
+            expect(can_write(client), "an NBD client cannot write")
+            wait_until(lambda: "writes without a lease: node n1" in nodes[0].text("lease", "show", "db"), "its record")
+            expect(connect(nodes[2]).is_read_only() and second.refused("attach", "db")["error"] == "BUSY", "a second host can write")
             nodes[0].cli("volume", "set", "db", "--writers", "many")
-            done = first.run("attach", "db")
-            expect(done.returncode == 0 and "several hosts" not in done.stderr, f"{done}")
-            expect(device_writes(json.loads(done.stdout)["device"]), "the device is not writable")
+            for host in (first, second):
+                wait_until(lambda host=host: "writers/shared" in harness.Api(host.socket).volume("db")["labels"], "the label")
+                attached = host.attach("db")
+                expect(attached["lease"] == "shared" and device_writes(attached["device"]), f"{attached}")
+            expect(can_write(client), "the first writer was cut off")
             expect("SeveralWriters" not in conditions_of(nodes[0]), "a shared volume has the condition")
         finally:
             for host in (first, second):
                 host.run("detach", "db", "--force")
 
 
+def a_device_from_before_the_rule_gets_a_lease_when_it_is_made_again():
+    with host_and_daemon("db") as (host, daemon):
+        volume_id = host.attach("db")["id"]
+        record, = (path for path in pathlib.Path(host.state).glob(f"{volume_id}*") if path.read_text().startswith("oxbow-attachment"))
+        unleased = "".join(line for line in record.read_text().splitlines(True) if not line.startswith("lease"))
+        host.detach("db")
+        record.write_text(unleased)  # as a reboot leaves it
+        host.oxbow("attachment", "reap")
+        attached, = host.listed()
+        expect(attached["lease"] == "exclusive" and device_writes(attached["device"]), f"{attached}")
+        expect(daemon.api.call("GET", LEASE)["mode"] == "exclusive", "the daemon knows of no lease")
+
+
+def the_last_writer_attaches_again_while_the_metastore_is_down():
+    with etcd_running(1) as etcd, cluster(metastore=None, options=etcd.daemon_options, alive=True) as (directory, nodes):
+        volume_make(nodes[0])
+        wait_healthy(nodes[0])
+        for node in nodes:
+            wait_known(node)
+        last, other = (Host(os.path.join(directory, f"host-{node.name}"), node.socket) for node in nodes[1:])
+        try:
+            last.attach("db")
+            etcd.members[0].kill()
+            for _ in range(2):
+                last.detach("db")
+                expect(device_writes(last.attach("db")["device"]), "the device is not writable")
+            expect(other.refused("attach", "db")["error"] == "BUSY", "a second host has attached it")
+            etcd.start()
+            wait_until(lambda: nodes[2].api.call("GET", LEASE)["generation"] == 3, "the lease in the metastore")
+            expect(device_writes(last.attach("db")["device"]), "the device has lost its lease")
+        finally:
+            last.run("detach", "db", "--force")
+
+
+WRITER = "import nbd, sys; h = nbd.NBD(); h.connect_uri(sys.argv[1]); h.pwrite(bytes(4096), 0); print(flush=True); input()"
+
+
+def a_program_that_ends_has_left_and_a_tunnel_that_closes_has_not():
+    @contextlib.contextmanager
+    def tunnel():
+        path = f"{directory}/tunnel"
+        with subprocess.Popen(["socat", f"UNIX-LISTEN:{path}", f"UNIX-CONNECT:{nodes[1].nbd}"], stderr=subprocess.DEVNULL) as socat:
+            try:
+                wait_until(lambda: f" {path}\n" in pathlib.Path("/proc/net/unix").read_text(encoding="utf-8"), "the tunnel")
+                yield f"nbd+unix:///db?socket={path}"
+            finally:
+                socat.terminate()
+
+    def writes_and_dies(uri):
+        with subprocess.Popen([sys.executable, "-c", WRITER, uri], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                              stderr=subprocess.DEVNULL) as writer:
+            has_written = bool(writer.stdout.readline())
+            writer.kill()
+        return has_written
+
+    with three_nodes(60) as (directory, nodes):
+        nodes[0].cli("snapshot", "create", "db", "s")
+        expect(writes_and_dies(nodes[1].uri("db")) and is_admitted(nodes[2]), "a program that was killed keeps the volume")
+        with tunnel() as uri:
+            expect(writes_and_dies(uri), "nothing can be written through the tunnel")
+        expect(not is_admitted(nodes[2]), "another host got in before the tunnel's client could return")
+        with tunnel() as uri:
+            expect(writes_and_dies(uri), "it cannot return")
+        nodes[0].cli("volume", "revert", "db@s", "--yes")
+        with tunnel() as uri:
+            expect(not writes_and_dies(uri), "it is back as a new client")
+        expect(is_admitted(nodes[1]), "the node's own programs are cut off with it")
+
+
+def the_connection_of_a_dead_nbd_client_ends_after_the_fail_over_time():
+    if why := clusters.why_no_network():
+        harness.skip(why)
+    options = ("--fail-over", "2", "--nbd", "tcp:10.91.0.2:10809", "--nbd-insecure")
+    with (harness.scratch_dir() as directory, clusters.network(),
+          harness.running(clusters.net_node(directory, 0, options)) as node):
+        node.pool_make(64 * harness.MIB)
+        node.oxbow("volume", "create", "db", "--size", "4M", "--pool", node.pool)
+        machine = clusters.net_node(directory, 1)
+        with subprocess.Popen([*machine.wrapper(), sys.executable, "-c", WRITER, "nbd://10.91.0.2/db"], stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE) as writer:
+            try:
+                expect(writer.stdout.readline(), "it cannot write")
+                machine.cut("both")
+                wait_until(lambda: not node.api.call("GET", "/v1/volumes/db/writers")["writers"], "a free volume", every_s=0.1)
+            finally:
+                writer.kill()
+
+
+def tcp_client(port, address, export="db"):
+    client, link = nbd.NBD(), socket.create_connection(("127.0.0.2", port), source_address=(address, 0))
+    client.set_export_name(export)
+    client.connect_socket(link.detach())
+    return client
+
+
+def a_volume_that_two_hosts_write_through_an_upgrade_becomes_shared():
+    port = harness.free_port("127.0.0.2")
+    options = ("--fail-over", "2", "--nbd", f"tcp:127.0.0.2:{port}", "--nbd-insecure")
+    with (harness.scratch_dir() as directory,
+          harness.running(clusters.Node(directory, 0, options=options, program=os.path.join(harness.released_bin(), "oxbowd"))) as node):
+        node.pool_make(64 * harness.MIB)
+        for name in ("db", "single"):
+            node.oxbow("volume", "create", name, "--size", "4M", "--pool", node.pool)
+        node.program = harness.OXBOWD
+        for _ in range(2):  # the second is a crash before the clients have returned
+            node.restart()
+        clients = [tcp_client(port, "127.0.0.8"), tcp_client(port, "127.0.0.9"), tcp_client(port, "127.0.0.8", "single")]
+        expect(all(map(can_write, clients)), "a client cannot return")
+        wait_until(lambda: node.api.call("GET", "/v1/volumes/db/writers")["refuses_second_writer"], "the rule", every_s=0.1)
+        expect(all(map(can_write, clients)), "a client was cut off")
+        expect(tcp_client(port, "127.0.0.9", "single").is_read_only(), "a second host can write to another volume")
+        node.restart()
+        expect(all(can_write(tcp_client(port, address)) for address in ("127.0.0.8", "127.0.0.9")), "a client cannot return")
+        expect(conditions_of(node).get("SeveralWriters") == "warning", "nobody is asked to confirm it")
+        node.cli("volume", "set", "db", "--writers", "many")
+        expect("SeveralWriters" not in conditions_of(node), "the condition stays")
+
+
 def an_nbd_client_over_tcp_that_was_cut_off_stays_out_until_it_is_forgotten():
     port = harness.free_port("127.0.0.2")
 
-    def client_at(address):
-        client, link = nbd.NBD(), socket.create_connection(("127.0.0.2", port), source_address=(address, 0))
-        client.set_export_name("db")
-        client.connect_socket(link.detach())
-        return client
-
     def make(directory, index):
-        return clusters.Node(directory, index, options=["--nbd", f"unix:{directory}/nbd", "--nbd", f"tcp:127.0.0.2:{port}"] * (index == 0))
+        return clusters.Node(directory, index, options=["--nbd", f"unix:{directory}/nbd", "--nbd", f"tcp:127.0.0.2:{port}", "--nbd-insecure"] * (index == 0))
 
     with cluster(make, alive=True) as (_, nodes):
         volume_make(nodes[1], "p1,p2,p0")
         wait_healthy(nodes[1])
         wait_known(nodes[0])
         nodes[1].cli("snapshot", "create", "db", "s")
-        nodes[1].cli("cluster", "set", "--second-writer", "refuse")
-        client = client_at("127.0.0.8")
-        expect(can_write(client) and client_at("127.0.0.9").is_read_only(), "two addresses are one host")
+        client = tcp_client(port, "127.0.0.8")
+        expect(can_write(client) and tcp_client(port, "127.0.0.9").is_read_only(), "two addresses are one host")
         client.shutdown()
-        client = client_at("127.0.0.9")
+        client = tcp_client(port, "127.0.0.9")
         expect(can_write(client), "the volume is not free after a disconnection")
         del client  # it only hangs up
         nodes[1].cli("volume", "revert", "db@s", "--yes")
         for _ in range(2):
             try:
-                client_at("127.0.0.9")
+                tcp_client(port, "127.0.0.9")
                 expect(False, "it is back as a new client")
             except nbd.Error:
                 nodes[0].restart()
                 wait_known(nodes[0])
         expect("cut off without a lease" in nodes[2].text("lease", "show", "db"), "nothing tells of it")
         nodes[2].cli("lease", "forget", "db", "--yes")
-        expect(can_write(client_at("127.0.0.9")), "it stays out")
+        expect(can_write(tcp_client(port, "127.0.0.9")), "it stays out")
 
 
 def a_local_volume_keeps_an_nvme_host_out_that_a_revert_has_cut_off():
-    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0)) as node:
+    with harness.scratch_dir() as directory, harness.running(clusters.lone_node(directory, 0, options=("--nvme-insecure",))) as node:
         def bench(host, seconds):
             return subprocess.Popen([os.path.join(os.path.dirname(harness.OXBOW), "oxbow-bench"), "--address", f"tcp:{node.address}",
                                      "--nqn", nqn, "--host-nqn", f"nqn.2026-01.com.example:{host}", "--depth", "1", "--connect", "1",
@@ -528,7 +647,6 @@ def a_local_volume_keeps_an_nvme_host_out_that_a_revert_has_cut_off():
         node.pool_make(64 * harness.MIB)
         nqn = node.oxbow("volume", "create", "db", "--size", "4M", "--pool", node.pool)["nqn"]
         node.cli("snapshot", "create", "db", "s")
-        node.cli("cluster", "set", "--second-writer", "refuse")
         with bench("first", 600) as first:
             try:
                 wait_until(lambda: node.api.call("GET", LEASE)["unleased_writers"], "its record")
@@ -573,7 +691,12 @@ TESTS = [
     a_revoked_host_attaches_anew_only_after_it_has_dropped_its_device,
     an_exclusive_attach_or_detach_that_is_killed_leaves_no_lease_once_it_is_reaped,
     attach_on_a_node_takes_the_lease_too,
-    a_second_attach_warns_and_is_refused_once_the_cluster_says_so,
+    a_second_attach_is_refused_unless_the_volume_is_declared_shared,
+    a_device_from_before_the_rule_gets_a_lease_when_it_is_made_again,
+    the_last_writer_attaches_again_while_the_metastore_is_down,
+    a_program_that_ends_has_left_and_a_tunnel_that_closes_has_not,
+    the_connection_of_a_dead_nbd_client_ends_after_the_fail_over_time,
+    a_volume_that_two_hosts_write_through_an_upgrade_becomes_shared,
     an_nbd_client_over_tcp_that_was_cut_off_stays_out_until_it_is_forgotten,
     a_local_volume_keeps_an_nvme_host_out_that_a_revert_has_cut_off,
     a_deletion_waits_for_a_client_that_is_leaving,

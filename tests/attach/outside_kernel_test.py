@@ -169,26 +169,25 @@ def a_token_for_one_volume_takes_and_releases_its_lease_from_another_machine():
         expect("/detached" in daemon.oxbow("audit", "--about", "db")["entries"][-1]["what"], "the audit trail lacks the detach")
 
 
-def a_host_without_the_api_is_warned_of_another_writer_and_refused_under_the_rule():
+def a_host_without_the_api_is_refused_beside_another_writer_and_keeps_others_out():
     with cluster(clusters.open_node, SIZES) as (directory, (first, second, _)):
         volume_make(first, size_bytes=8 * MIB)
         wait_known(second)
         host, local = GuestHost(directory, NO_DAEMON), GuestHost(os.path.join(directory, "local"), second.socket)
         attach = ("attach", "db", "--at", second.address)
-        expect("several hosts" not in host.run(*attach).stderr, "its own paths count as other hosts")
+        host.oxbow(*attach)  # its own paths are no other hosts
         host.detach("db")
+        with second.connected("db") as client:
+            client.pwrite(bytes(4096), 0)
+            done = host.run(*attach)
+            expect(done.returncode == 1 and "second writer" in done.stderr, f"{done}")
         ublk = local.attach("db", "--by", "ublk")["device"]
-        done = host.run(*attach)
-        expect(done.returncode == 0 and "several hosts can now write" in done.stderr, f"{done}")
-        host.detach("db")
-
-        first.cli("cluster", "set", "--second-writer", "refuse")
         for device, writer, other, attempts in ((ublk, local, host, [attach, ("attach", "db", "--at", first.address)]),
                                                 (None, host, local, [("attach", "db", "--by", by) for by in ("ublk", "knbd")])):
             opened = Device(device or host.oxbow(*attach)["device"])
             expect(opened.write(b"a"), "the only writer is refused")
             for done in (other.run(*words) for words in attempts):
-                expect(done.returncode == 1 and "second writer" in done.stderr, f"{done}")
+                expect(done.returncode == 1 and "is in use" in done.stderr, f"{done}")
             opened.close()
             writer.detach("db")
             other.expect_nothing("refused")
@@ -196,7 +195,7 @@ def a_host_without_the_api_is_warned_of_another_writer_and_refused_under_the_rul
 
 
 TESTS = [
-    a_host_without_the_api_is_warned_of_another_writer_and_refused_under_the_rule,
+    a_host_without_the_api_is_refused_beside_another_writer_and_keeps_others_out,
     a_host_attaches_by_name_and_one_address_and_follows_a_replaced_node,
     a_snapshot_follows_its_replicas_to_another_node,
     a_node_that_is_reached_at_another_address_gets_no_second_path,

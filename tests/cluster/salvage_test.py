@@ -58,6 +58,7 @@ def nbd_clients_fail(primary_stays):
         primary = nodes[2 if primary_stays else 1]
         if primary_stays:
             forward_test.move(primary)
+        primary.cli("volume", "set", "db", "--writers", "many")
         clusters.wait_known(far)
         guests = [rolling_machine.Qemu(node.nbd, "db") for node in (nodes[2], far)]  # they reconnect if they can
         for guest in guests:
@@ -115,6 +116,7 @@ def an_nvme_host_without_a_lease_holds_a_salvage_up_on_any_node():
     with forward_test.volume(clusters.open_node) as (_, nodes):
         primary, nqn = nodes[2], nodes[0].api.volume("db")["nqn"]
         forward_test.move(primary)
+        primary.cli("volume", "set", "db", "--writers", "many")
         with nvme_queue(primary) as queue:
             expect(queue.connect(nqn).status == 0, "the host is refused")
             lose_the_newer_replica(nodes, primary)

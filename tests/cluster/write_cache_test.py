@@ -84,6 +84,7 @@ def a_connected_client_loses_the_cache_with_the_local_replica():
 
 def a_connected_client_has_the_cache_only_while_the_primary_is_on_its_node():
     with volume("p0,p1,p2") as nodes, nodes[0].connected("db") as client:
+        nodes[0].cli("volume", "set", "db", "--writers", "many")
         forward_test.move(nodes[1])
         with nodes[1].connected("db") as near:
             wait_cached(lambda: flushes_during_writes(near, nodes[2]))

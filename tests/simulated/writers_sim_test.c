@@ -2,6 +2,8 @@
  * writers_sim_test.c: hosts without a lease on whole simulated nodes: the condition, and the rule against a second writer
  * (control/access/node_writers.c). The volume's primary is node a.
  */
+#include "control/access/node_lease.h"
+#include "control/record/facts_value.h"
 #include "data/export/engine_route.h"
 #include "data/nvme/host/nvme_host.h"
 #include "doubles/watched.h"
@@ -20,6 +22,7 @@ struct host {
 	struct uuid token; /* that the first primary has given its device */
 	struct nvme_host *nvme;
 	struct engine *route;
+	uint32_t pid;
 	uint64_t starts;
 	void (*step)(struct host *h);
 	bool is_done, leaves;
@@ -48,7 +51,7 @@ static int route_do(struct host *h, void (*step)(struct host *h))
 
 static void route_open(struct host *h)
 {
-	struct engine_client client = {.token = h->token};
+	struct engine_client client = {.token = h->token, .pid = h->pid};
 	if (h->way == BY_TCP_ROUTE)
 		client.host = (struct engine_host){.is_anonymous = true,
 						   .id = engine_host_id(h->name, strlen(h->name))};
@@ -146,12 +149,34 @@ static bool returns_and_writes(struct host *h)
 	return has_written;
 }
 
-static void rule_set(bool is_on)
+static struct fact_node other_node;
+static bool is_stored;
+
+static void other_node_store(void *arg)
 {
-	must("PATCH", "/v1/cluster/settings", "{\"refuse_second_writer\":%s}", is_on ? "true" : "false");
+	char key[FACT_KEY_SIZE];
+	const struct fact_node *was = facts_node(node_facts(A->node), &other_node.id);
+	(void)arg;
+	fact_key(key, "node", &other_node.id);
+	char *value = other_node.release ? fact_node_value(&other_node) : NULL;
+	EXPECT(node_meta_put(A->node, key, value, was ? was->revision : 0, "a node", &(struct node_why){0}) ==
+	       0);
+	is_stored = true;
+}
+
+enum upgrade { NOT_BEGUN, CLIENTS_RETURN, ENDED };
+
+/* By the record of a fourth node, which is removed in the end. */
+static void upgrade_set(enum upgrade step)
+{
+	other_node = (struct fact_node){.id = {{9}}, .name = "last", .is_upgrading = step == CLIENTS_RETURN};
+	if (step != ENDED)
+		other_node.release = step == NOT_BEGUN ? RELEASE_0_5 : RELEASE_CURRENT;
+	is_stored = false;
+	fiber_spawn_big(A->rt, "record", other_node_store, NULL);
+	AWAIT(is_stored);
 	machines_for_each (m)
-		AWAIT(call(m, "GET", "/v1/cluster/settings", "%s", "") == 200 &&
-		      js_true(js_get(scenario.json, "refuse_second_writer")) == is_on);
+		AWAIT(node_refuses_second_writer(m->node) == (step == ENDED));
 }
 
 static void shared_set(bool is_shared)
@@ -175,28 +200,28 @@ WATCHED(two_writers_are_told_until_the_volume_is_declared_shared)
 {
 	hosts_make();
 	second.way = BY_OWN_ROUTE;
-	condition_begins("SecondWriterAllowed");
+	shared_set(true);
 	EXPECT(connects(&first) && writes(&first) && connects(&second));
+	shared_set(false);
 	EXPECT(shows("/v1/health/cluster", "several hosts can write"));
 	all_stays_quiet(); /* it may be a reader */
+	shared_set(true);
 	EXPECT(writes(&second));
+	shared_set(false);
 	condition_begins("SeveralWriters");
 	shared_set(true);
 	condition_ends("SeveralWriters");
 	shared_set(false);
-	rule_set(true);
 	EXPECT(writes(&first) && writes(&second)); /* the rule cuts off nobody who is there */
 	condition_begins("SeveralWriters");
 	disconnect(&second, true);
 	condition_ends("SeveralWriters");
-	condition_ends("SecondWriterAllowed");
 	disconnect(&first, true);
 }
 
 static void second_plot(void)
 {
 	hosts_make();
-	rule_set(true);
 	EXPECT(connects(&first) && !connects(&second));
 	EXPECT(writes(&first) && !connects(&second));
 	struct host same = first; /* another path or process of the same host */
@@ -219,11 +244,28 @@ TEST(a_second_host_is_refused_whichever_way_either_connects)
 	scenario_play(second_plot, WAYS * WAYS);
 }
 
+static void reader_plot(void)
+{
+	hosts_make();
+	first.way = BY_OWN_ROUTE;
+	struct host reader = first;
+	reader.pid = 2;
+	EXPECT(connects(&first) && writes(&first) && connects(&reader));
+	disconnect(&first, true);
+	disconnect(&reader, true);
+	EXPECT(connects(&second) && writes(&second));
+	disconnect(&second, true);
+}
+
+TEST(a_reader_that_outlasts_its_hosts_writer_does_not_keep_the_volume)
+{
+	scenario_play(reader_plot, 1);
+}
+
 /* The second host tries all the time, and the first is slow to return. */
 static void gap_plot(void)
 {
 	hosts_make();
-	rule_set(true);
 	EXPECT(connects(&first) && writes(&first));
 	fault_inject(scenario.variant / (WAYS * WAYS) ? KILL : RESTART, A);
 	disconnect(&first, false);
@@ -293,7 +335,6 @@ static void cut_off_plot(void)
 {
 	hosts_make();
 	second.way = BY_OWN_ROUTE;
-	rule_set(true);
 	EXPECT(connects(&first) && writes(&first));
 	disconnect(&first, false);
 	causes[scenario.variant / WAYS]();
@@ -337,7 +378,6 @@ static void closing_plot(void)
 	must("POST", "/v1/volumes",
 	     "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":1048576,\"pool\":\"a\"}");
 	must("POST", VOLUME "/snapshots", "{\"name\":\"s\"}");
-	rule_set(true);
 	EXPECT(connects(&first) && writes(&first));
 	fiber_spawn_big(A->rt, "client", unflushed_close, &first);
 	fiber_sleep(scenario.variant * 100 * NS_PER_US);
@@ -350,33 +390,78 @@ TEST(a_revert_cuts_off_a_host_whose_connection_breaks_at_that_moment)
 	scenario_play(closing_plot, 30);
 }
 
-static void unruled_plot(void)
+static void upgrade_plot(void)
 {
 	hosts_make();
-	EXPECT(connects(&first) && writes(&first));
+	upgrade_set(NOT_BEGUN);
+	const bool is_idle = scenario.variant / (WAYS * WAYS);
+	EXPECT(connects(&first) && writes(&first) && connects(&second) && (is_idle || writes(&second)));
+	upgrade_set(CLIENTS_RETURN);
+	if (!is_idle)
+		AWAIT(shows(VOLUME, "unconfirmed"));
+	upgrade_set(ENDED);
+	AWAIT(shows(VOLUME, "unconfirmed"));
+	EXPECT(writes(&first) && writes(&second));
 	disconnect(&first, false);
-	lease_pass();
-	EXPECT(returns_and_writes(&first));
-	EXPECT(shows(VOLUME "/lease", "\"generation\":1,")); /* nothing was recorded */
+	disconnect(&second, false);
+	EXPECT(returns_and_writes(&second) && returns_and_writes(&first));
+	AWAIT(shows("/v1/health/cluster", "SeveralWriters"));
+	shared_set(true);
+	AWAIT(!shows("/v1/health/cluster", "SeveralWriters"));
 }
 
-TEST(without_the_rule_such_a_host_returns_as_it_always_has)
+TEST(two_hosts_go_on_through_an_upgrade_and_a_person_is_asked_to_confirm_that)
 {
-	scenario_play(unruled_plot, 2);
+	scenario_play(upgrade_plot, 2 * WAYS * WAYS);
+}
+
+static void metastore_cut(bool is_cut)
+{
+	machines_for_each (m) {
+		m->is_cut_from_metastore = is_cut;
+		machine_faults_set(m);
+	}
+}
+
+static void outage_plot(void)
+{
+	hosts_make();
+	first.way = scenario.variant ? BY_OWN_ROUTE : BY_TCP_ROUTE; /* an NVMe host needs the access list */
+	second.way = BY_OWN_ROUTE;
+	AWAIT(shows(VOLUME, "\"health\":\"healthy\""));
+	EXPECT(connects(&first) && writes(&first));
+	disconnect(&first, true);
+	AWAIT(shows(VOLUME "/lease", "\"unleased_writers\":[]"));
+	metastore_cut(true);
+	AWAIT(!node_meta_is_usable(A->node));
+	EXPECT(connects(&first) && writes(&first) && !connects(&second));
+	machine_kill(A, 0); /* so only the replicas know of it */
+	metastore_cut(false);
+	disconnect(&first, false);
+	AWAIT(call(C, "GET", VOLUME "/lease", "%s", "") == 200 &&
+	      js_length(js_get(scenario.json, "unleased_writers")) == 1);
+	machine_start(A);
+	AWAIT(returns_and_writes(&first));
+}
+
+TEST(the_last_writer_returns_without_the_metastore_and_the_next_primary_knows_of_it)
+{
+	scenario_play(outage_plot, 2);
 }
 
 static void earlier_plot(void)
 {
 	hosts_make();
+	upgrade_set(NOT_BEGUN);
 	EXPECT(connects(&first) && writes(&first));
-	rule_set(true);
+	upgrade_set(ENDED);
 	AWAIT(shows(VOLUME "/lease", "\"is_cut_off\":false"));
 	disconnect(&first, false);
 	revert();
 	stays_out();
 }
 
-TEST(a_host_that_wrote_before_the_rule_was_set_is_covered_too)
+TEST(a_host_that_wrote_before_the_rule_started_is_covered_too)
 {
 	scenario_play(earlier_plot, WAYS);
 }
@@ -385,7 +470,6 @@ static void recording_plot(void)
 {
 	hosts_make();
 	first.way = BY_TCP_ROUTE;
-	rule_set(true);
 	moments_begin(AT_RECORDS, A);
 	AWAIT(returns_and_writes(&first));
 	revocation();

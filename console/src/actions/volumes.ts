@@ -238,11 +238,10 @@ export const attachVolume = (volume: Volume, { health }: Cluster) =>
     about: "The node's host gets the volume as a block device in /dev/oxbow, and keeps it across reboots. It must run oxbow-attachments.service.",
     fields: {
       node: { label: "Node", options: health?.nodes.map(({ name }) => [name, name]) ?? [], initial: volume.node },
-      exclusive: { label: "Only this host may write", kind: "checkbox", initial: "yes" },
     },
-    commands: (v) => [oxbow("attach", refOf(volume), option("on", v.node), !!v.exclusive && "--exclusive")],
+    commands: (v) => [oxbow("attach", refOf(volume), option("on", v.node))],
     async run(v) {
-      await change("put", "/v1/attachments/{volume}/{node}", { path: { volume: volume.id, node: v.node }, body: { exclusive: !!v.exclusive } });
+      await change("put", "/v1/attachments/{volume}/{node}", { path: { volume: volume.id, node: v.node }, body: {} });
       return `Asked ${v.node} to attach ${volume.name}.`;
     },
   });

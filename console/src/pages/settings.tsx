@@ -31,8 +31,6 @@ export function Settings() {
               <dd>{rebalance === false ? "only on request" : "automatic"}</dd>
               <dt>Trash</dt>
               <dd>{now?.has_trash ? `keeps deleted volumes for ${duration(now.trash_s ?? 0)}` : "off"}</dd>
-              <dt>A second writer</dt>
-              <dd>{now?.refuse_second_writer ? "is refused" : "gets a warning"}</dd>
               <dt>Scrubs</dt>
               <dd>{scrub_interval_s ? `every ${duration(scrub_interval_s)}, ${scrub_bytes_per_s ? "at most " : "with "}${rate(scrub_bytes_per_s)}` : "never by themselves"}</dd>
               {hasOldPools && (

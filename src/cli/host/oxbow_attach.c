@@ -42,8 +42,9 @@ struct work {
 	char daemon_paths[ATTACH_PATHS_SIZE];
 	bool is_daemon_silent;
 	bool shows_new_names;
-	struct uuid named_id; /* of what has the name that a list was asked for; nil: not known */
-	uint64_t asked_ns;    /* what ask_briefly has taken so far */
+	struct uuid named_id;	 /* of what has the name that a list was asked for; nil: not known */
+	const struct js *volume; /* while it is being attached: what the daemon has said of it */
+	uint64_t asked_ns;	 /* what ask_briefly has taken so far */
 };
 
 static struct work *work_of(struct attach *a)
@@ -482,6 +483,7 @@ static const char *owner_of(const struct cli *cli)
 	return owner;
 }
 
+/* None: the options name none, and attach_usual_lease decides. */
 static enum attach_lease lease_of(const struct cli *cli)
 {
 	if (cli->values[OPT_EXCLUSIVE] && cli->values[OPT_SHARED])
@@ -489,9 +491,9 @@ static enum attach_lease lease_of(const struct cli *cli)
 	if (cli->values[OPT_INCOMING] && (cli->values[OPT_SHARED] || cli->values[OPT_FORCE_LEASE]))
 		fail(EXIT_USAGE, "", "--incoming and --%s cannot be combined",
 		     cli->values[OPT_SHARED] ? "shared" : "force");
-	if (cli->values[OPT_FORCE_LEASE] && !cli->values[OPT_EXCLUSIVE])
-		fail(EXIT_USAGE, "", "--force needs --exclusive");
-	if (cli->values[OPT_EXCLUSIVE] || cli->values[OPT_INCOMING])
+	if (cli->values[OPT_FORCE_LEASE] && cli->values[OPT_SHARED])
+		fail(EXIT_USAGE, "", "--force and --shared cannot be combined");
+	if (cli->values[OPT_EXCLUSIVE] || cli->values[OPT_INCOMING] || cli->values[OPT_FORCE_LEASE])
 		return ATTACH_LEASE_EXCLUSIVE;
 	return cli->values[OPT_SHARED] ? ATTACH_LEASE_SHARED : ATTACH_LEASE_NONE;
 }
@@ -610,7 +612,9 @@ static void record_fill(const struct work *w, const struct found *f, struct atta
 	if (r->lease && r->read_only)
 		fail(EXIT_USAGE, "omit the option",
 		     "a snapshot is read-only and has no lease, so --%s does not apply",
-		     w->cli->values[OPT_INCOMING] ? "incoming" : attach_lease_name(r->lease));
+		     w->cli->values[OPT_INCOMING]      ? "incoming"
+		     : w->cli->values[OPT_FORCE_LEASE] ? "force"
+						       : attach_lease_name(r->lease));
 	r->block_size_bytes = (uint32_t)js_path_u64(f->volume.body, "block_size_bytes");
 	names_set(w, f, r);
 }
@@ -866,6 +870,25 @@ static unsigned records_find(struct work *w, const char *ref, struct attach_reco
 
 /* ---- attach ---------------------------------------------------------------------------------------------------------- */
 
+enum attach_lease attach_usual_lease(struct attach *a, const struct attach_record *r)
+{
+	char id[UUID_TEXT_LEN + 1], at[ATTACH_PATHS_SIZE];
+	struct work *w = work_of(a);
+	struct found f = {0};
+	const struct js *volume = w->volume;
+	/* The daemon of this host may be of another cluster, whose standby has the same id. */
+	if (!volume && ask_briefly(w, "/v1/volumes/", uuid_format(&r->id, id), &f.volume) &&
+	    (r->by != ATTACH_BY_NVME || daemon_is_far(w) ||
+	     (nvme_where(&f, at) && attach_paths_overlap(at, r->at))))
+		volume = f.volume.body;
+	const char *shared = js_text(js_get(js_get(volume, "labels"), "writers/shared"));
+	const enum attach_lease lease = !volume					 ? ATTACH_LEASE_NONE
+					: shared && strcmp(shared, "false") != 0 ? ATTACH_LEASE_SHARED
+										 : ATTACH_LEASE_EXCLUSIVE;
+	found_free(&f);
+	return lease;
+}
+
 /* With --at and a uuid, or the name of a subsystem, no daemon is asked. */
 static bool is_foreign(const struct cli *cli, struct uuid *id)
 {
@@ -963,16 +986,11 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		bool has_record = attach_load(&w->attach, &r->id, &have) == 0;
 		(void)nvme_where(&f, w->daemon_paths);
 		far_loopback_replace(w, false, w->daemon_paths);
+		w->volume = f.volume.body;
 		w->attach.daemon_paths = w->daemon_paths;
 		w->attach.daemon_stamp = is_snapshot(&f) ? 0 : stamp_of(f.volume.body);
 		if (!is_snapshot(&f) && restore_refuses_clients(f.volume.body))
 			err = incomplete_explain(w, r, &f);
-		else if (!r->lease && !r->read_only && !(has_record && have.lease) &&
-			 attach_unleased_check(&w->attach, r))
-			err = OXE_BUSY;
-		else if (!r->lease && !r->read_only && !has_record &&
-			 attach_second_writer_check(&w->attach, r))
-			err = OXE_BUSY;
 		else if (w->cli->values[OPT_BY])
 			err = one_way_make(w, &f, r, owner);
 		else if (has_record && have.phase == ATTACH_MADE) {
@@ -993,6 +1011,7 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 	} else {
 		err = known_make(w, &f, owner, r);
 	}
+	w->volume = NULL;
 	found_free(&f);
 	return err;
 }
@@ -1009,16 +1028,6 @@ static void hints_give(struct work *w, const struct attach_record *r)
 		on_note(&w->attach,
 			"using the NBD fallback (nbdfuse and a loop device): it is slower, does not grow "
 			"with the volume, and fails and must be reattached if the daemon is killed");
-}
-
-static void writers_warn(struct work *w, struct attach_record *r)
-{
-	char id[UUID_TEXT_LEN + 1];
-	const char *volume = r->volume + (*r->volume == '/');
-	if (r->lease || r->read_only || second_writer_look(w->cli, uuid_format(&r->id, id), volume))
-		return;
-	if (r->by == ATTACH_BY_NVME && attach_has_other_writer(&w->attach, r))
-		second_writer_warn(w->cli, volume, "");
 }
 
 /* Nothing else can be said of what another host does. */
@@ -1060,7 +1069,6 @@ int attach_run(struct cli *cli)
 		fail_attach(&w, err);
 	audit_tell(&w, &r, owner, "/attached");
 	hints_give(&w, &r);
-	writers_warn(&w, &r);
 	show_attached(&w, &r);
 	return work_end(&w, EXIT_DONE);
 }

@@ -9,9 +9,9 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define LOOK_TIMEOUT_MS	 3000
-#define LEAVING_US	 500000
-#define TOKEN_TIMEOUT_MS 15000 /* the daemon asks the metastore first */
+#define LOOK_TIMEOUT_MS	   3000
+#define RELEASE_TIMEOUT_MS 30000 /* a detach must end even if the daemon is frozen */
+#define TOKEN_TIMEOUT_MS   15000 /* the daemon asks the metastore first */
 
 /* Takes the body, which may be NULL. */
 static void volume_call(struct attach *a, const struct attach_record *r, const char *method, const char *rest,
@@ -23,7 +23,8 @@ static void volume_call(struct attach *a, const struct attach_record *r, const c
 	js_free(body);
 }
 
-/* A daemon behind a unix socket runs on this host, so its heartbeats vouch for the host. One behind TCP may be anywhere. */
+/* A daemon behind a unix socket runs on this host, so its heartbeats vouch for the host. One behind TCP may be anywhere, and one that has not
+ * read the metastore knows no nodes and has no heartbeat. */
 static int node_add(struct attach *a, struct js *body)
 {
 	struct answer answer;
@@ -38,8 +39,9 @@ static int node_add(struct attach *a, struct js *body)
 		snprintf(a->hint, sizeof(a->hint),
 			 "a lease needs the API. Start oxbowd; or, outside the cluster, add -s "
 			 "https://NODE:4422 --ca-file FILE --token-file FILE");
+	const bool knows_nodes = js_length(js_get(answer.body, "nodes")) > 0;
 	answer_free(&answer);
-	if (err || js_get(body, "node"))
+	if (err || js_get(body, "node") || !knows_nodes)
 		return err;
 	snprintf(a->why, sizeof(a->why), "oxbowd has not registered this node in the metastore yet");
 	snprintf(a->hint, sizeof(a->hint), "see 'oxbow ready', then try again");
@@ -81,8 +83,7 @@ static int acquire(struct attach *a, struct attach_record *r, bool *is_in_doubt)
 	for (size_t i = 0; !err && i < js_length(warnings); i++)
 		a->note(a, js_text(js_at(warnings, i)));
 	if (answer.status == 404)
-		snprintf(a->hint, sizeof(a->hint),
-			 "a lease needs a daemon that knows the volume and is newer than 0.1.0");
+		snprintf(a->hint, sizeof(a->hint), "a lease needs a daemon that knows the volume");
 	answer_free(&answer);
 	return err;
 }
@@ -92,7 +93,9 @@ static int release(struct attach *a, const struct attach_record *r)
 	struct answer answer;
 	struct js *body = js_object();
 	js_set_text(body, "claim", r->lease_claim);
+	client_time_limit_set(attach_client(a), RELEASE_TIMEOUT_MS);
 	volume_call(a, r, "POST", "/lease/release", body, &answer);
+	client_time_limit_set(attach_client(a), 0);
 	int err = answer.status == 204 || answer.status == 404 ? 0 : attach_answer_failed(a, &answer);
 	answer_free(&answer);
 	return err;
@@ -134,96 +137,8 @@ static struct uuid unleased_token(struct attach *a, const struct attach_record *
 	return token;
 }
 
-const struct attach_leases attach_leases_by_api = {
-	.acquire = acquire, .release = release, .is_revoked = is_revoked, .unleased_token = unleased_token};
-
-int attach_unleased_check(struct attach *a, const struct attach_record *r)
-{
-	struct answer answer;
-	volume_call(a, r, "GET", "/lease", NULL, &answer);
-	const char *node = js_path_text(answer.body, "holders.0.node");
-	bool is_held = strcmp(js_path_text(answer.body, "mode"), "exclusive") == 0;
-	if (is_held) {
-		snprintf(a->why, sizeof(a->why), "%s is in use: it is held exclusively by %s %s",
-			 r->volume + (*r->volume == '/'), *node ? "node" : "host",
-			 *node ? node : js_path_text(answer.body, "holders.0.host"));
-		snprintf(a->hint, sizeof(a->hint),
-			 "detach it there; if that host is gone, attach with --exclusive");
-		snprintf(a->reason, sizeof(a->reason), "LeaseHeld");
-	}
-	answer_free(&answer);
-	return is_held ? OXE_BUSY : 0;
-}
-
-/* The attachment must not depend on it, so it is waited for briefly. */
-static void writers_ask(struct client *client, const char *volume_id, struct answer *out)
-{
-	char *target = target_of("/v1/volumes/", volume_id, "/writers");
-	client_time_limit_set(client, LOOK_TIMEOUT_MS);
-	client_call(client, "GET", target, NULL, CLIENT_ONCE, out);
-	client_time_limit_set(client, 0);
-	free(target);
-}
-
-static int second_writer_check(struct attach *a, const struct attach_record *r)
-{
-	char id[UUID_TEXT_LEN + 1];
-	struct answer answer;
-	const char *other = NULL;
-	writers_ask(attach_client(a), uuid_format(&r->id, id), &answer);
-	const struct js *writers = js_get(answer.body, "writers");
-	const bool is_refused = js_true(js_get(answer.body, "refuses_second_writer")) &&
-				!js_true(js_get(answer.body, "is_shared")) && js_length(writers);
-	struct js *own = js_object();
-	if (is_refused)
-		(void)node_add(a, own);
-	for (size_t i = 0; is_refused && i < js_length(writers); i++)
-		if (!js_get(own, "node") ||
-		    !js_path_is(js_at(writers, i), "node_id", js_path_text(own, "node")))
-			other = js_path_text(js_at(writers, i), "name");
-	const int err = other ? attach_second_writer_why(a, r, other) : 0;
-	js_free(own);
-	answer_free(&answer);
-	return err;
-}
-
-/* A host that has just detached takes a moment to go. */
-int attach_second_writer_check(struct attach *a, const struct attach_record *r)
-{
-	const struct attach before = *a;
-	if (second_writer_check(a, r) == 0)
-		return 0;
-	*a = before;
-	usleep(LEAVING_US);
-	return second_writer_check(a, r);
-}
-
-void second_writer_warn(const struct cli *cli, const char *volume, const char *hosts)
-{
-	char *text = mem_printf(
-		"several hosts can now write to %s%s%s. That destroys a file system such as ext4 or XFS. "
-		"Attach it with --exclusive, or declare it shared: oxbow volume set %s --writers many",
-		volume, *hosts ? ": " : "", hosts, volume);
-	show_warning(cli, "%s", text);
-	warning_insist(cli, text);
-	free(text);
-}
-
-bool second_writer_look(const struct cli *cli, const char *volume_id, const char *volume)
-{
-	struct answer answer;
-	struct text names = {0};
-	size_t count = 0;
-	writers_ask(cli->client, volume_id, &answer);
-	const struct js *writers = js_get(answer.body, "writers");
-	for (size_t i = 0; i < js_length(writers); i++)
-		if (js_true(js_get(js_at(writers, i), "is_connected")))
-			text_printf(&names, "%s%s", count++ ? ", " : "",
-				    js_path_text(js_at(writers, i), "name"));
-	if (count > 1 && !js_true(js_get(answer.body, "is_shared")))
-		second_writer_warn(cli, volume, text_get(&names));
-	const bool is_known = answer.status == 200;
-	text_free(&names);
-	answer_free(&answer);
-	return is_known;
-}
+const struct attach_leases attach_leases_by_api = {.usual = attach_usual_lease,
+						   .acquire = acquire,
+						   .release = release,
+						   .is_revoked = is_revoked,
+						   .unleased_token = unleased_token};

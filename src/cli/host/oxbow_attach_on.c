@@ -4,7 +4,6 @@
  */
 #include "cli/oxbow_verbs.h"
 #include "host/attach/attach.h"
-#include "oxbow_attach_lease.h"
 
 #include <stdio.h>
 #include <unistd.h>
@@ -103,14 +102,12 @@ static char *target(const struct cli *cli)
 int attach_on(struct cli *cli)
 {
 	struct place place;
-	struct js *body = cli->values[OPT_EXCLUSIVE] ? js_object() : NULL; /* 0.1.0 takes no body */
+	struct js *body = cli->values[OPT_EXCLUSIVE] ? js_object() : NULL;
 	if (body)
 		js_set_bool(body, "exclusive", true);
 	struct answer a = daemon_ask(cli, "PUT", target(cli), body);
 	place_take(a.body, &place);
 	host_wait(cli, &place, true);
-	if (!cli->values[OPT_EXCLUSIVE])
-		(void)second_writer_look(cli, place.volume_id, cli->args[0]);
 	return answer_done(&a);
 }
 

@@ -184,9 +184,11 @@ struct node_leases {
 	struct fmutex changing, saving;
 	struct list users; /* node_lease_users.c */
 	struct fmutex users_lock;
-	struct list recordings;	 /* node_writers.c */
-	uint64_t quiet_until_ns; /* a recording that fails is not logged before */
+	struct list recordings;	  /* node_writers.c */
+	uint64_t quiet_until_ns;  /* a recording that fails is not logged before */
+	unsigned repairs_waiting; /* fibers that write leases back once the metastore works */
 	bool is_restarting;
+	bool follows_upgrade, have_clients_returned; /* node_writers_upgrade.c */
 };
 
 struct node_forward {

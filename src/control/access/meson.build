@@ -15,6 +15,7 @@ access_sources = files(
   'node_paths.c',
   'node_ublk.c',
   'node_writers.c',
+  'node_writers_upgrade.c',
 )
 access_dep = declare_dependency(dependencies: access_deps,
   link_with: static_library('access', access_sources, include_directories: inc, dependencies: access_deps))

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/context/node_impl.h"
+#include "control/record/labels.h"
 
 #include <stdio.h>
 
@@ -76,8 +77,8 @@ static int want_with_lease(struct node *n, const struct fact_attachment *a, bool
 	const struct fact_attachment *was = facts_attachment(&n->meta->facts, &a->volume_id, &a->node_id);
 	const struct lease *l = node_lease(n, &a->volume_id);
 	if (was && was->is_exclusive != a->is_exclusive) {
-		why_set(why, OXE_EXISTS, "%s is already attached to that node %s --exclusive", a->volume,
-			was->is_exclusive ? "with" : "without");
+		why_set(why, OXE_EXISTS, "%s is already attached to that node without --exclusive",
+			a->volume);
 		why_hint(why, "detach it first");
 		return OXE_EXISTS;
 	}
@@ -107,8 +108,11 @@ int node_attachment_want(struct node *n, const char *volume_ref, const char *nod
 		err = volume_seek(n, volume_ref, &a, why);
 	if (!err)
 		err = volume_attach_check(n, &a.volume_id, a.volume, why);
-	if (!err)
-		err = want_with_lease(n, &a, created, why);
+	if (err)
+		return err;
+	const struct fact_attachment *was = facts_attachment(&n->meta->facts, &a.volume_id, &a.node_id);
+	a.is_exclusive |= was ? was->is_exclusive : !labels_declare_shared(labels_of(n, &a.volume_id));
+	err = want_with_lease(n, &a, created, why);
 	if (err)
 		return err;
 	if (*created)

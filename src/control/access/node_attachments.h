@@ -34,8 +34,8 @@ struct node_attachment {
 };
 
 /* That host is to have it from now on, until it is unwanted. A volume that lies in one pool alone can only be wanted where it is. OXE_NOENT,
- * OXE_INVAL, OXE_NOTREADY. An exclusive one assigns the volume's lease to the node. OXE_BUSY: another holds that. OXE_EXISTS: it is
- * wanted in the other mode. */
+ * OXE_INVAL, OXE_NOTREADY. The volume's lease is assigned to the node if `is_exclusive`, or the volume is not declared shared.
+ * OXE_BUSY: another holds that. OXE_EXISTS: `is_exclusive`, and it is wanted without the lease. */
 OX_CHECKED int node_attachment_want(struct node *n, const char *volume_ref, const char *node_ref,
 				    bool is_exclusive, bool *created, struct node_attachment *out,
 				    struct node_why *why);

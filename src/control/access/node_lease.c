@@ -237,11 +237,11 @@ static void hand_over_log(struct node *n, const struct uuid *volume_id, const ch
 }
 
 /* Fills `name`. With the lease refreshed first, nothing that follows has to suspend before the swap. */
-static int volume_look(struct node *n, const struct uuid *volume_id, char name[POOL_NAME_MAX + 1],
-		       struct node_why *why)
+static int volume_look(struct node *n, const struct uuid *volume_id, enum lease_change kind,
+		       char name[POOL_NAME_MAX + 1], struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
-	int err = node_lease_refresh(n, volume_id, why);
+	int err = lease_change_prepare(n, volume_id, kind, why);
 	if (err)
 		return err;
 	struct node_volume *v = mem_alloc(sizeof(*v));
@@ -386,7 +386,12 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 {
 	char name[POOL_NAME_MAX + 1];
 	uint32_t index = 0;
-	int err = volume_look(n, volume_id, name, why);
+	const enum lease_change kind = request->is_incoming || request->is_forced ||
+						       request->holder.is_assigned ||
+						       !uuid_is_nil(&request->holder.token)
+					       ? LEASE_CHANGE_OTHER
+					       : LEASE_CHANGE_ROUTINE;
+	int err = volume_look(n, volume_id, kind, name, why);
 	if (err)
 		return err;
 	const struct lease was = *node_lease(n, volume_id);
@@ -451,7 +456,7 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 		(void)writers_cut_off(n, volume_id, &next);
 	(void)lease_cut_off_forget(&next, own->claim); /* a node that takes its own lease again */
 	if (!err && next.serial != was.serial)
-		err = lease_store(n, volume_id, &next, why);
+		err = lease_store(n, volume_id, &next, kind, why);
 	if (err)
 		return err;
 	lease_touch(n, volume_id);
@@ -472,11 +477,17 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 
 /* A machine that replaces a lost one has its name, until the lost one is forgotten. The name then means the one that holds `lease`
  * (NULL: none is being released), else the one that is online. */
-static int holder_resolve(const struct node *n, const char *ref, const struct lease *lease, struct uuid *id,
+static int holder_resolve(struct node *n, const char *ref, const struct lease *lease, struct uuid *id,
 			  struct node_why *why)
 {
 	const struct fact_node *node;
 	unsigned online = 0;
+	if (!n->meta->is_known) {
+		const bool is_this =
+			uuid_parse(ref, id) == 0 ? uuid_equal(id, &n->id) : strcmp(ref, n->name) == 0;
+		*id = n->id;
+		return is_this ? 0 : node_meta_away(n, why);
+	}
 	int err = node_resolve(n, ref, id, why);
 	if (err != OXE_INVAL)
 		return err;
@@ -533,7 +544,9 @@ static int grant_undo_once(struct node *n, const struct uuid *volume_id, const s
 		lease_release(&next, LEASE_UNASSIGNED, &added->node_id, rt_random_uuid(n->options.rt));
 	if (!uuid_is_nil(&added->claim))
 		lease_release(&next, LEASE_DETACHED, &added->claim, rt_random_uuid(n->options.rt));
-	const int err = next.serial == was.serial ? 0 : lease_store(n, volume_id, &next, &ignored);
+	const int err = next.serial == was.serial
+				? 0
+				: lease_store(n, volume_id, &next, LEASE_CHANGE_ROUTINE, &ignored);
 	if (!err)
 		changes_log(n, volume_id, name, &was, &next, "lease.released", "was released");
 	return err;
@@ -571,22 +584,22 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 {
 	char warning[480];
 	struct lease_request filled = *request;
-	int err = n->meta->is_known ? 0 : node_meta_away(n, why);
-	if (!err && node_ref)
-		err = holder_resolve(n, node_ref, NULL, &filled.holder.node_id, why);
+	int err = node_ref ? holder_resolve(n, node_ref, NULL, &filled.holder.node_id, why) : 0;
 	if (!err)
 		err = former_user_check(n, volume_id, request, why);
 	if (err)
 		return err;
 	const struct fact_node *node = facts_node(&n->meta->facts, &filled.holder.node_id);
-	if (node && until_reboot)
-		filled.holder.boot_id = node->boot_id;
+	if (node_ref && until_reboot)
+		filled.holder.boot_id = node ? node->boot_id : n->options.boot_id;
 	filled.holder.since_wall_ns = rt_wall_ns(n->options.rt);
 
 	/* V13: the replicas may know a later lease than the metastore, and no host gets a token before they know of it. */
 	const bool is_grant = uuid_is_nil(&request->holder.token) || request->is_forced;
 	const bool asks_replicas = is_grant && lease_is_served_here(n, volume_id);
-	err = asks_replicas ? mirrored_lease_wait(n, volume_id, why) : 0;
+	if (asks_replicas && !request->is_shared && !request->is_forced)
+		writers_leaving_wait(n, volume_id);
+	err = asks_replicas ? lease_replicas_wait(n, volume_id, why) : 0;
 	if (err)
 		return err;
 	fmutex_lock(&n->access->leases.changing);
@@ -598,7 +611,7 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 	const uint64_t serial = node_lease(n, volume_id)->serial;
 	fmutex_unlock(&n->access->leases.changing);
 	if (!err && is_grant && (asks_replicas || lease_is_served_here(n, volume_id))) {
-		err = mirrored_lease_wait(n, volume_id, why);
+		err = lease_replicas_wait(n, volume_id, why);
 		fmutex_lock(&n->access->leases.changing);
 		/* An idle volume may only now have found out that it is unavailable. */
 		if (err && lease_is_served_here(n, volume_id) && !node_is_stopping(n))
@@ -620,7 +633,7 @@ static int hand_over_once(struct node *n, const struct uuid *volume_id, const st
 			  struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1];
-	int err = volume_look(n, volume_id, name, why);
+	int err = volume_look(n, volume_id, LEASE_CHANGE_OTHER, name, why);
 	if (err)
 		return err;
 	const struct lease was = *node_lease(n, volume_id);
@@ -629,7 +642,7 @@ static int hand_over_once(struct node *n, const struct uuid *volume_id, const st
 	struct lease next = was;
 	lease_hand_over(&next);
 	cut_off_update(n, &next, &was); /* a source that takes the migration for failed resumes its guest */
-	err = lease_store(n, volume_id, &next, why);
+	err = lease_store(n, volume_id, &next, LEASE_CHANGE_OTHER, why);
 	if (!err)
 		hand_over_log(n, volume_id, name, &was, &next, "the incoming host began to write");
 	return err;
@@ -641,7 +654,7 @@ int lease_hand_over_try(struct node *n, const struct uuid *volume_id, const stru
 	int err = 0;
 	/* A host that is the holder already does not need the metastore. */
 	if (lease_index_of(node_lease(n, volume_id), token) == LEASE_INCOMING) {
-		err = mirrored_lease_wait(n, volume_id, why); /* V13: the replicas may know a later lease */
+		err = lease_replicas_wait(n, volume_id, why); /* V13: the replicas may know a later lease */
 		if (err)
 			return err;
 		fmutex_lock(&n->access->leases.changing);
@@ -653,7 +666,7 @@ int lease_hand_over_try(struct node *n, const struct uuid *volume_id, const stru
 	if (!err && !lease_holder_of(node_lease(n, volume_id), token))
 		err = OXE_REVOKED;
 	/* V13: else a restored metastore could admit the former holder again, after this one has written. */
-	return err ? err : mirrored_lease_wait(n, volume_id, why);
+	return err ? err : lease_replicas_wait(n, volume_id, why);
 }
 
 void lease_hand_over_end(struct node *n, const struct uuid *volume_id, const struct uuid *token)
@@ -666,7 +679,7 @@ void lease_hand_over_end(struct node *n, const struct uuid *volume_id, const str
 	    next.holders[0].was_incoming) {
 		next.holders[0].was_incoming = false;
 		next.serial++;
-		(void)!lease_store(n, volume_id, &next, &why);
+		(void)!lease_store(n, volume_id, &next, LEASE_CHANGE_OTHER, &why);
 	}
 	fmutex_unlock(&n->access->leases.changing);
 }
@@ -677,7 +690,8 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 			const struct uuid *id, struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1];
-	int err = volume_look(n, volume_id, name, why);
+	const enum lease_change kind = how == LEASE_DETACHED ? LEASE_CHANGE_ROUTINE : LEASE_CHANGE_OTHER;
+	int err = volume_look(n, volume_id, kind, name, why);
 	if (err)
 		return err;
 	const struct lease was = *node_lease(n, volume_id);
@@ -693,7 +707,7 @@ static int release_once(struct node *n, const struct uuid *volume_id, enum lease
 		next.serial = was.serial + 1;
 	}
 	if (next.serial != was.serial)
-		err = lease_store(n, volume_id, &next, why);
+		err = lease_store(n, volume_id, &next, kind, why);
 	if (!err && how == LEASE_REVOKED)
 		changes_log(n, volume_id, name, &was, &next, "lease.revoked", "was revoked on request");
 	else if (!err)
@@ -733,8 +747,8 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 		       struct node_why *why)
 {
 	struct uuid id = {0};
-	int err = n->meta->is_known ? 0 : node_meta_away(n, why);
-	if (!err && ref && uuid_parse(ref, &id)) /* by its id also a node that was forgotten */
+	int err = 0;
+	if (ref && uuid_parse(ref, &id)) /* by its id also a node that was forgotten */
 		err = holder_resolve(n, ref, node_lease(n, volume_id), &id, why);
 	if (!err && ref && uuid_is_nil(&id))
 		err = why_set(why, OXE_INVAL, "%s is not a lease holder", ref);
@@ -742,17 +756,22 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 		return err;
 
 	err = release_store(n, volume_id, how, &id, why);
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	/* Without the metastore, only the primary knows the lease, and can change it. */
+	if (how == LEASE_DETACHED && !lease_is_served_here(n, volume_id) && !node_meta_is_usable(n))
+		return mirrored_elsewhere(n, f, why);
+	if (!err && how == LEASE_DETACHED && lease_is_unkept(n, volume_id))
+		return lease_replicas_wait(n, volume_id, why);
 	if (err || how != LEASE_REVOKED)
 		return err;
 
 	/* A primary that is down or cut off is fenced before its successor admits anybody (V3). */
-	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	if (!lease_is_served_here(n, volume_id))
 		return node_is_alive(n, &f->home_id) && primary_enforces(n, f) ? mirrored_elsewhere(n, f, why)
 									       : 0;
 	if (engines_lease_drain(n->options.engines, volume_id, rt_now_ns(n->options.rt) + DRAIN_NS) == 0) {
 		/* The lease of an unavailable volume can be revoked too. Its replicas hear of that before the next grant. */
-		(void)!mirrored_lease_wait(n, volume_id, &(struct node_why){0});
+		(void)!lease_replicas_wait(n, volume_id, &(struct node_why){0});
 		return 0;
 	}
 	why_set(why, OXE_NOTREADY,

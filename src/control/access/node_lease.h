@@ -60,6 +60,7 @@ struct node_writers {
 bool node_writers_get(struct node *n, const struct uuid *volume_id, struct node_writers *out);
 /* The volumes to which several hosts without a lease are connected here. */
 void node_volumes_with_several_writers(struct node *n, struct id_list *out);
+/* False only while a cluster is being upgraded from a release without that rule (node_writers_upgrade.c). */
 bool node_refuses_second_writer(const struct node *n);
 
 /* The daemon is about to stop on request. The other nodes are told, so that they wait longer for its host's leases and its replicas. */

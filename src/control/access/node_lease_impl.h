@@ -13,9 +13,19 @@ void lease_touch(struct node *n, const struct uuid *volume_id);
 /* Notes that a host gets a token of the lease as it is now; and whether one has. */
 void lease_tell(struct node *n, const struct uuid *volume_id);
 bool lease_was_told(const struct node *n, const struct uuid *volume_id);
+
+/* A host's arrival or departure is routine. A replicated volume's other changes need the metastore. */
+enum lease_change { LEASE_CHANGE_ROUTINE, LEASE_CHANGE_OTHER };
+/* As node_lease_refresh, but without an error if such a change needs no metastore. Suspends. */
+OX_CHECKED int lease_change_prepare(struct node *n, const struct uuid *volume_id, enum lease_change kind,
+				    struct node_why *why);
 /* `next` must follow from node_lease() with no suspension in between. OXE_DIFFERS: decide again. Suspends. */
 OX_CHECKED int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next,
-			   struct node_why *why);
+			   enum lease_change kind, struct node_why *why);
+/* Was the last change stored without the metastore? Then it counts only after lease_replicas_wait. */
+bool lease_is_unkept(const struct node *n, const struct uuid *volume_id);
+/* Until every in-sync replica has the lease, and this node what they know. As mirrored_lease_wait. Suspends. */
+OX_CHECKED int lease_replicas_wait(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* Writes the data directory's copy. A failure is logged. Suspends. */
 void lease_table_save(struct node *n);
 
@@ -38,8 +48,15 @@ void writer_closed(void *node, const struct uuid *volume_id, const struct engine
 		   bool has_left);
 /* Is a host recorded that is not cut off? */
 bool writers_are_recorded(struct node *n, const struct uuid *volume_id);
-/* Cuts off in `next` every host that is recorded or connected. False: there is none, or the rule is off. The caller revokes the unleased tokens. */
+/* Cuts off in `next` every host that is recorded or connected. False: there is none, or the rule has not started. The caller revokes the unleased tokens. */
 bool writers_cut_off(struct node *n, const struct uuid *volume_id, struct lease *next);
+/* Waits briefly while hosts without a lease are connected, since they may just have left. Suspends. */
+void writers_leaving_wait(struct node *n, const struct uuid *volume_id);
+
+/* ---- node_writers_upgrade.c ---- */
+
+/* After news of a node. Does not suspend. */
+void writers_upgrade_review(struct node *n);
 
 /* ---- node_nvme.c ---- */
 

@@ -6,6 +6,10 @@
  * them (lease_merge). So a local volume is protected before the metastore has been reached, and a metastore that is
  * restored from a backup does not readmit a revoked host.
  *
+ * While the metastore is away, those copies take its place: for any change of a local volume's lease, which no other node decides, and for a
+ * replicated volume's routine changes. These count once every in-sync replica has them, which a deposed primary cannot achieve, and which its
+ * successor reads before it serves. The metastore is then behind, as after a restore, and is repaired in the same way.
+ *
  * V13 rests on these rules for each change, which lease_store asserts:
  *
  *   - A node makes one change at a time, and decides it on the lease that it knows at that moment.
@@ -33,6 +37,8 @@ struct served_lease {
 	struct uuid volume_id;
 	struct lease lease;
 	bool is_local;	      /* the volume is in a pool here, and the metastore does not list it */
+	bool is_ahead;	      /* it was changed without the metastore, which has not been told yet */
+	bool is_unkept;	      /* nor are the replicas known to have that change, so nobody relies on it */
 	uint64_t active_ns;   /* when a holder was last connected, or asked for it */
 	uint64_t told_serial; /* of the lease with which a request for a grant was last answered */
 	/* A host that was incoming writes only once the replicas know that it is the holder. */
@@ -164,10 +170,13 @@ static int table_load(struct node *n)
 		const char *volume = js_text(js_get(js_at(list, i), "volume"));
 		struct uuid id;
 		struct lease l;
-		if (!volume || uuid_parse(volume, &id) || lease_decode(js_at(list, i), &l))
+		if (!volume || uuid_parse(volume, &id) || lease_decode(js_at(list, i), &l)) {
 			err = OXE_CORRUPT;
-		else
-			served_put(n, &id, &l)->is_local = js_true(js_get(js_at(list, i), "is_local"));
+			break;
+		}
+		struct served_lease *s = served_put(n, &id, &l);
+		s->is_local = js_true(js_get(js_at(list, i), "is_local"));
+		s->active_ns = rt_now_ns(n->options.rt); /* its hosts get the time to reconnect */
 	}
 	if (!err)
 		err = lease_users_decode(n, js_get(file, "users"));
@@ -220,11 +229,10 @@ static bool lease_follows(const struct lease *next, const struct lease *known)
 	return !lease_holder_of(known, &next->incoming.token);
 }
 
-int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next, struct node_why *why)
+static int lease_commit(struct node *n, const struct uuid *volume_id, const struct lease *next,
+			struct node_why *why)
 {
 	char lease_key[FACT_KEY_SIZE], volume_key[FACT_KEY_SIZE];
-	assert(n->access->leases.changing.holder);
-	assert(lease_follows(next, node_lease(n, volume_id))); /* V13 */
 	const struct fact_lease *stored = facts_lease(&n->meta->facts, volume_id);
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	char *value = fact_lease_value(next);
@@ -244,7 +252,8 @@ int lease_store(struct node *n, const struct uuid *volume_id, const struct lease
 	free(value);
 	if (err || !lease_is_served_here(n, volume_id))
 		return err;
-	served_put(n, volume_id, next);
+	struct served_lease *s = served_put(n, volume_id, next);
+	s->is_ahead = s->is_unkept = false;
 	engines_lease_changed(n->options.engines, volume_id);
 	lease_table_save(n); /* it is logged, and the metastore has the lease */
 	return 0;
@@ -287,11 +296,15 @@ static bool repair(struct node *n)
 		if (!s || !is_behind(n, s) || !lease_is_served_here(n, &behind.ids[i]))
 			continue;
 		struct lease known = *node_lease(n, &behind.ids[i]);
-		int err = lease_store(n, &behind.ids[i], &known, &why);
-		LOG_WARN("lease.restored",
-			 "the metastore had an older lease than this node; the newer one is enforced and "
-			 "written back",
-			 F_UUID("volume", &behind.ids[i]), F_U64("generation", known.generation), F_ERR(err));
+		const bool is_expected = s->is_ahead;
+		int err = lease_commit(n, &behind.ids[i], &known, &why);
+		if (!is_expected)
+			LOG_WARN("lease.restored",
+				 "the metastore had an older lease than this node; the newer one is enforced "
+				 "and "
+				 "written back",
+				 F_UUID("volume", &behind.ids[i]), F_U64("generation", known.generation),
+				 F_ERR(err));
 		has_failed |= err != 0;
 	}
 	fmutex_unlock(&n->access->leases.changing);
@@ -302,24 +315,98 @@ static bool repair(struct node *n)
 static void repair_main(void *arg)
 {
 	struct node *n = arg;
-	while (!repair(n) && !n->meta->leaving)
+	while (!repair(n) && !n->meta->leaving) {
+		n->access->leases.repairs_waiting++;
 		do
 			node_facts_wait(n, UINT64_MAX, rt_now_ns(n->options.rt) + REPAIR_RETRY_NS);
 		while (!node_meta_is_usable(n) && !n->meta->leaving);
+		n->access->leases.repairs_waiting--;
+	}
 	group_done(&n->keepers);
 }
 
 static void repair_start(struct node *n)
 {
+	if (n->access->leases.repairs_waiting)
+		return;
 	group_add(&n->keepers, 1);
 	fiber_spawn_big(n->options.rt, "lease-repair", repair_main, n);
+}
+
+/* ---- a change, with the metastore or without ---- */
+
+static bool is_in_a_pool_here(struct node *n, const struct uuid *volume_id)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct volume_ref v;
+	return volume_resolve(n, uuid_format(volume_id, id), &v, &(struct node_why){0}) == 0 &&
+	       !v.ops->is_cluster_wide;
+}
+
+static bool can_do_without_metastore(struct node *n, const struct uuid *volume_id, enum lease_change kind)
+{
+	return facts_volume(&n->meta->facts, volume_id) ? kind == LEASE_CHANGE_ROUTINE
+							: is_in_a_pool_here(n, volume_id);
+}
+
+int lease_change_prepare(struct node *n, const struct uuid *volume_id, enum lease_change kind,
+			 struct node_why *why)
+{
+	const struct node_why before = *why;
+	const int err = node_lease_refresh(n, volume_id, why);
+	if (!err || !can_do_without_metastore(n, volume_id, kind))
+		return err;
+	*why = before;
+	return 0;
+}
+
+int lease_store(struct node *n, const struct uuid *volume_id, const struct lease *next,
+		enum lease_change kind, struct node_why *why)
+{
+	assert(n->access->leases.changing.holder);
+	assert(lease_follows(next, node_lease(n, volume_id))); /* V13 */
+	const struct node_why before = *why;
+	const uint64_t serial = node_lease(n, volume_id)->serial;
+	const bool is_tried = node_meta_is_usable(n) || !can_do_without_metastore(n, volume_id, kind);
+	const int err = is_tried ? lease_commit(n, volume_id, next, why) : node_meta_away(n, why);
+	if (!err || err == OXE_DIFFERS || !lease_is_served_here(n, volume_id) || n->meta->leaving ||
+	    !can_do_without_metastore(n, volume_id, kind))
+		return err;
+	if (node_lease(n, volume_id)->serial != serial)
+		return OXE_DIFFERS;
+	*why = before;
+	struct served_lease *s = served_put(n, volume_id, next);
+	s->is_ahead = true;
+	s->is_unkept = !s->is_local;
+	engines_lease_changed(n->options.engines, volume_id);
+	n->access->paths_changed = true;
+	if (n->meta->is_known) /* else its first reading starts that */
+		repair_start(n);
+	lease_table_save(n);
+	return 0;
+}
+
+bool lease_is_unkept(const struct node *n, const struct uuid *volume_id)
+{
+	const struct served_lease *s = served_find(n, volume_id);
+	return s && s->is_unkept;
+}
+
+int lease_replicas_wait(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	const int err = mirrored_lease_wait(n, volume_id, why);
+	if (!err && lease_is_unkept(n, volume_id)) {
+		served_find(n, volume_id)->is_unkept = false;
+		engines_lease_changed(n->options.engines, volume_id);
+	}
+	return err;
 }
 
 /* A restored metastore may name another primary, and then this one again. An engine that ran throughout asks no replica, so its lease stays. */
 static bool outlives_its_record(const struct node *n, const struct uuid *volume_id)
 {
 	const struct mirrored *v = mirrored_find(n, volume_id);
-	return !lease_is_served_here(n, volume_id) && v && v->mirror;
+	return !lease_is_served_here(n, volume_id) && v && v->mirror && !lease_is_unkept(n, volume_id);
 }
 
 void leases_hear(struct node *n, const struct meta_entry *e)
@@ -327,12 +414,16 @@ void leases_hear(struct node *n, const struct meta_entry *e)
 	struct uuid id;
 	if (strcmp(e->key, "settings") == 0)
 		engines_lease_changed(n->options.engines, NULL);
+	if (fact_key_after(e->key, "node/"))
+		writers_upgrade_review(n);
 	const char *rest = fact_key_after(e->key, "volume/");
-	if (rest && uuid_parse(rest, &id) == 0 && facts_volume(&n->meta->facts, &id) &&
-	    lease_is_served_here(n, &id)) {
-		const struct served_lease *kept = served_find(n, &id);
-		if (kept && is_behind(n, kept))
+	if (rest && uuid_parse(rest, &id) == 0 && facts_volume(&n->meta->facts, &id)) {
+		struct served_lease *kept = served_find(n, &id);
+		if (kept && lease_is_served_here(n, &id) && is_behind(n, kept))
 			repair_start(n);
+		else if (kept && !lease_is_served_here(n, &id) &&
+			 kept->is_unkept) /* the successor may grant the same generation */
+			served_drop(n, kept);
 	}
 	rest = fact_key_after(e->key, "lease/");
 	if (!rest || uuid_parse(rest, &id))
@@ -371,6 +462,7 @@ void leases_hear_anew(struct node *n)
 	engines_lease_changed(n->options.engines, NULL);
 	if (needs_repair)
 		repair_start(n);
+	writers_upgrade_review(n);
 }
 
 /* ---- the copy in the replicas ---- */

@@ -1,7 +1,7 @@
 /*
- * node_writers.c: the hosts that write to a volume without a lease, and the cluster's rule against a second one (V13).
+ * node_writers.c: the hosts that write to a volume without a lease, and the rule against a second one (V13).
  *
- * Under that rule a host is recorded in the volume's lease before its first write, so that a later daemon or primary knows it:
+ * A host is recorded in the volume's lease before its first write, so that a later daemon or primary knows it:
  *
  *     (nothing) --its first write--> RECORDED --an exclusive lease, a revocation, a revert, a restore, a salvage, or another host--> CUT OFF
  *         ^                             |                                                                                              |
@@ -20,27 +20,16 @@
 
 #include <stdio.h>
 
-#define SWAP_TRIES 8u
-#define RETRY_NS   (200 * NS_PER_MS)
-#define QUIET_NS   (60 * NS_PER_S)
-#define LEAVING_NS (500 * NS_PER_MS) /* from a client's exit until its host is no longer recorded */
-#define LOOK_NS	   (10 * NS_PER_MS)
-
-bool node_refuses_second_writer(const struct node *n)
-{
-	return node_facts(n) && node_facts(n)->settings.refuses_second_writer;
-}
-
-/* Until the metastore has been read, only the data directory's copy of the lease tells of the rule. */
-static bool rule_applies(const struct node *n, const struct lease *l)
-{
-	return node_facts(n) ? node_refuses_second_writer(n) : l->writers.count > 0;
-}
+#define SWAP_TRIES   8u
+#define RETRY_NS     (200 * NS_PER_MS)
+#define QUIET_NS     (60 * NS_PER_S)
+#define LEAVING_NS   (500 * NS_PER_MS) /* from a client's exit until its handle is closed here */
+#define DEPARTURE_NS (5 * NS_PER_S)    /* and until its host is no longer recorded */
+#define LOOK_NS	     (10 * NS_PER_MS)
 
 static bool is_shared(const struct node *n, const struct uuid *volume_id, const struct lease *l)
 {
-	const char *label = js_text(js_get(labels_of(n, volume_id), LABEL_SHARED));
-	return (label && strcmp(label, "false") != 0) || (l->count && !lease_is_exclusive(l));
+	return labels_declare_shared(labels_of(n, volume_id)) || (l->count && !lease_is_exclusive(l));
 }
 
 /* ---- who is connected ---- */
@@ -85,7 +74,7 @@ static uint32_t writer_find(const struct lease_writers *all, const struct lease_
 struct company {
 	const struct node *node;
 	const struct lease_writer *of;
-	bool has_own, has_other_host;
+	bool has_own, has_own_writer, has_other_host;
 };
 
 static void company_note(void *ctx, const struct uuid *volume_id, const struct engine_client *client)
@@ -96,7 +85,9 @@ static void company_note(void *ctx, const struct uuid *volume_id, const struct e
 		return;
 	const bool is_own_host = host_of(c->node, client) == c->of->host;
 	c->has_other_host |= !is_own_host;
-	c->has_own |= is_own_host && client->host.is_anonymous == c->of->is_anonymous;
+	const bool is_own = is_own_host && client->host.is_anonymous == c->of->is_anonymous;
+	c->has_own |= is_own;
+	c->has_own_writer |= is_own && client->has_written;
 }
 
 static struct company company_of(const struct node *n, const struct uuid *volume_id,
@@ -162,7 +153,8 @@ bool node_writers_get(struct node *n, const struct uuid *volume_id, struct node_
 	const struct lease *l = node_lease(n, volume_id);
 	*out = (struct node_writers){.is_shared = is_shared(n, volume_id, l)};
 	engines_clients_walk(n->options.engines, volume_id, client_list, &(struct listing){n, out});
-	for (uint32_t i = 0; rule_applies(n, l) && are_awaited(n, volume_id) && i < l->writers.count; i++)
+	for (uint32_t i = 0;
+	     node_refuses_second_writer(n) && are_awaited(n, volume_id) && i < l->writers.count; i++)
 		if (!l->writers.hosts[i].is_cut_off)
 			(void)listed(out, &l->writers.hosts[i]);
 	for (uint32_t i = 0; i < out->count; i++)
@@ -211,12 +203,17 @@ enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
 {
 	struct node *n = node;
 	const struct lease *l = node_lease(n, volume_id);
-	if (!rule_applies(n, l))
+	if (!node_refuses_second_writer(n))
 		return ENGINE_WRITER_ADMITTED;
 	const struct lease_writer w = {.host = host_of(n, client), .is_anonymous = client->host.is_anonymous};
 	const uint32_t own = writer_find(&l->writers, &w);
+	if (own < l->writers.count && l->writers.hosts[own].is_cut_off)
+		return ENGINE_WRITER_CUT_OFF;
+	if (own < l->writers.count && l->writers.hosts[own].generation == l->generation &&
+	    lease_is_unkept(n, volume_id))
+		return ENGINE_WRITER_UNRECORDED;
 	if (own < l->writers.count && w.is_anonymous)
-		return l->writers.hosts[own].is_cut_off ? ENGINE_WRITER_CUT_OFF : ENGINE_WRITER_ADMITTED;
+		return ENGINE_WRITER_ADMITTED;
 	/* Each token is older than its host's entry, so that it is revoked with that. */
 	if (own < l->writers.count)
 		return since_generation(l, client) < l->writers.hosts[own].generation
@@ -234,22 +231,52 @@ enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
 	return company_of(n, volume_id, &w).has_other_host ? ENGINE_WRITER_SECOND : ENGINE_WRITER_UNRECORDED;
 }
 
+/* A change of the record that a fiber makes for a client, which may be gone by then. */
+struct recording {
+	struct list link;
+	struct node *node;
+	struct uuid volume_id;
+	struct engine_client client;
+	bool has_left;
+};
+
+static bool is_being_recorded(const struct node *n, const struct uuid *volume_id, bool has_left)
+{
+	const struct recording *r;
+	list_for_each (r, &n->access->leases.recordings, link)
+		if (r->has_left == has_left && uuid_equal(&r->volume_id, volume_id))
+			return true;
+	return false;
+}
+
+/* The goodbye of a client that has just exited may still be on its way here, or to the metastore. */
+static bool may_be_leaving(const struct node *n, const struct uuid *volume_id, uint64_t since_ns)
+{
+	return rt_now_ns(n->options.rt) <
+	       since_ns + (is_being_recorded(n, volume_id, true) ? DEPARTURE_NS : LEAVING_NS);
+}
+
+void writers_leaving_wait(struct node *n, const struct uuid *volume_id)
+{
+	const uint64_t since_ns = rt_now_ns(n->options.rt);
+	while (company_of(n, volume_id, &(struct lease_writer){0}).has_other_host &&
+	       may_be_leaving(n, volume_id, since_ns))
+		fiber_sleep(LOOK_NS);
+}
+
 void writer_refresh(void *node, const struct uuid *volume_id, const struct engine_client *client)
 {
 	struct node *n = node;
-	const struct lease *l = node_lease(n, volume_id);
-	const struct lease_writer w = {.host = host_of(n, client)};
-	if (rule_applies(n, l) ? writer_verdict(n, volume_id, client) < ENGINE_WRITER_SECOND
-			       : is_shared(n, volume_id, l) || !company_of(n, volume_id, &w).has_other_host)
+	if (writer_verdict(n, volume_id, client) < ENGINE_WRITER_SECOND)
 		return;
-	/* Through another node, the rule may just have been set, the host forgotten, or the volume declared shared. */
-	if (node_meta_is_usable(n))
+	/* Through another node, the host may just have been forgotten, or the volume declared shared. */
+	if (node_records_wait(n) && node_meta_is_usable(n))
 		node_facts_catch_up(n);
 	if (!lease_is_served_here(n, volume_id) || lease_check(node_lease(n, volume_id), &client->token))
 		return;
-	const uint64_t until_ns = rt_now_ns(n->options.rt) + LEAVING_NS;
+	const uint64_t since_ns = rt_now_ns(n->options.rt);
 	while (writer_verdict(n, volume_id, client) == ENGINE_WRITER_SECOND) {
-		if (rt_now_ns(n->options.rt) < until_ns) {
+		if (may_be_leaving(n, volume_id, since_ns)) {
 			fiber_sleep(LOOK_NS);
 			continue;
 		}
@@ -276,7 +303,7 @@ static void writer_add(struct lease *l, const struct lease_writer *w)
 bool writers_are_recorded(struct node *n, const struct uuid *volume_id)
 {
 	const struct lease *l = node_lease(n, volume_id);
-	for (uint32_t i = 0; rule_applies(n, l) && i < l->writers.count; i++)
+	for (uint32_t i = 0; node_refuses_second_writer(n) && i < l->writers.count; i++)
 		if (!l->writers.hosts[i].is_cut_off)
 			return true;
 	return false;
@@ -302,21 +329,12 @@ static void client_cut_off(void *ctx, const struct uuid *volume_id, const struct
 bool writers_cut_off(struct node *n, const struct uuid *volume_id, struct lease *next)
 {
 	struct cutting c = {n, next, writers_are_recorded(n, volume_id)};
-	if (!rule_applies(n, next))
+	if (!node_refuses_second_writer(n))
 		return false;
 	engines_clients_walk(n->options.engines, volume_id, client_cut_off, &c);
 	lease_writers_cut_off(&next->writers);
 	return c.has_any;
 }
-
-/* A change of the record that a fiber makes for a client, which may be gone by then. */
-struct recording {
-	struct list link;
-	struct node *node;
-	struct uuid volume_id;
-	struct engine_client client;
-	bool has_left;
-};
 
 /* The hosts that it displaces are away, or the verdict would have been another. */
 static bool arrival_edit(const struct recording *r, const struct lease_writer *w, struct lease *l)
@@ -345,11 +363,12 @@ static bool arrival_edit(const struct recording *r, const struct lease_writer *w
 	return true;
 }
 
+/* A reader of the same host does not keep the record, since its own end would not remove it. */
 static bool departure_edit(const struct recording *r, const struct lease_writer *w, struct lease *l)
 {
 	const uint32_t own = writer_find(&l->writers, w);
 	if (own == l->writers.count || l->writers.hosts[own].is_cut_off ||
-	    company_of(r->node, &r->volume_id, w).has_own)
+	    company_of(r->node, &r->volume_id, w).has_own_writer)
 		return false;
 	lease_writer_remove(&l->writers, own);
 	return true;
@@ -358,7 +377,7 @@ static bool departure_edit(const struct recording *r, const struct lease_writer 
 static int recording_try(const struct recording *r, struct node_why *why)
 {
 	struct node *n = r->node;
-	const int err = node_lease_refresh(n, &r->volume_id, why);
+	const int err = lease_change_prepare(n, &r->volume_id, LEASE_CHANGE_ROUTINE, why);
 	if (err || !lease_is_served_here(n, &r->volume_id))
 		return err;
 	const struct lease_writer w = writer_of(n, &r->client);
@@ -366,7 +385,7 @@ static int recording_try(const struct recording *r, struct node_why *why)
 	if (!(r->has_left ? departure_edit : arrival_edit)(r, &w, &next))
 		return 0;
 	next.serial++;
-	return lease_store(n, &r->volume_id, &next, why);
+	return lease_store(n, &r->volume_id, &next, LEASE_CHANGE_ROUTINE, why);
 }
 
 /* A host whose departure is not stored stays recorded, which is the safe side. An arrival is asked for again by the write that waits. */
@@ -376,7 +395,7 @@ static void recording_main(void *arg)
 	struct node *n = r->node;
 	struct node_why why = {0};
 	/* V13: the replicas may know a later lease. */
-	int err = r->has_left ? 0 : mirrored_lease_wait(n, &r->volume_id, &why);
+	int err = r->has_left ? 0 : lease_replicas_wait(n, &r->volume_id, &why);
 	if (!err) {
 		fmutex_lock(&n->access->leases.changing);
 		err = OXE_DIFFERS;
@@ -384,6 +403,8 @@ static void recording_main(void *arg)
 			err = recording_try(r, &why);
 		fmutex_unlock(&n->access->leases.changing);
 	}
+	if (!err && lease_is_unkept(n, &r->volume_id))
+		err = lease_replicas_wait(n, &r->volume_id, &why);
 	if (err && !r->has_left && rt_now_ns(n->options.rt) >= n->access->leases.quiet_until_ns) {
 		n->access->leases.quiet_until_ns = rt_now_ns(n->options.rt) + QUIET_NS;
 		LOG_WARN("volume.writer_waiting",
@@ -400,13 +421,9 @@ static void recording_main(void *arg)
 static void recording_start(struct node *n, const struct uuid *volume_id, const struct engine_client *client,
 			    bool has_left)
 {
-	struct recording *r;
-	if (n->meta->leaving)
+	if (n->meta->leaving || (!has_left && is_being_recorded(n, volume_id, false)))
 		return;
-	list_for_each (r, &n->access->leases.recordings, link)
-		if (!has_left && !r->has_left && uuid_equal(&r->volume_id, volume_id))
-			return;
-	r = mem_alloc(sizeof(*r));
+	struct recording *r = mem_alloc(sizeof(*r));
 	*r = (struct recording){.node = n, .volume_id = *volume_id, .client = *client, .has_left = has_left};
 	list_add_tail(&n->access->leases.recordings, &r->link);
 	group_add(&n->keepers, 1);

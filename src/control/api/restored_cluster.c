@@ -23,7 +23,6 @@ static const struct setting {
 	{"background-share", "background_share_percent", NULL, "%"},
 	{"max-rebuilds", "rebuilds_max", NULL, ""},
 	{"trash-for", "trash_s", NULL, "s"},
-	{"second-writer", NULL, "refuse_second_writer", "", "refuse", "warn"},
 };
 
 static const char *value_of(const struct setting *s, const struct js *fields, char out[VALUE_SIZE])

@@ -682,7 +682,7 @@ const struct route api_routes[] = {
 	 .body = {{"automatic_replicas", FIELD_BOOL, false},
 		  {"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
 		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}, {"rebalance", FIELD_BOOL, false},
-		  {"trash_s", FIELD_BYTES, false}, {"refuse_second_writer", FIELD_BOOL, false},
+		  {"trash_s", FIELD_BYTES, false},
 		  {"background_share_percent", FIELD_BYTES, false}, {"rebuilds_max", FIELD_BYTES, false}, {"pool_format", FIELD_BYTES, false},
 		  {"is_restored", FIELD_BOOL, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/rebalance", rebalance_get, API_READ, .statuses = "200"},

@@ -28,7 +28,6 @@ struct js *show_settings(const struct api *api)
 	js_set_u64(o, "pool_format", cluster_pool_format(api->node));
 	js_set_u64(o, "trash_s", settings_trash_s(facts));
 	js_set_bool(o, "has_trash", trash_keep_s(facts) > 0);
-	js_set_bool(o, "refuse_second_writer", facts->settings.refuses_second_writer);
 	return o;
 }
 
@@ -93,24 +92,6 @@ static int trash_arg(struct call *c, struct fact_settings *s)
 	return 0;
 }
 
-static int second_writer_arg(struct call *c, struct fact_settings *s)
-{
-	const struct fact_node *node;
-	if (!arg_is_set(c, "refuse_second_writer"))
-		return 0;
-	s->refuses_second_writer = arg_bool(c, "refuse_second_writer");
-	list_for_each (node, &node_facts(c->api->node)->nodes, link) {
-		if (!s->refuses_second_writer || release_has(node->release, FEATURE_SINGLE_WRITER) ||
-		    uuid_equal(&node->id, node_id(c->api->node)))
-			continue;
-		why_set(&c->why, OXE_INVAL,
-			"node %s runs an older release, which cannot refuse a second writer", node->name);
-		why_hint(&c->why, "upgrade all nodes first");
-		return OXE_INVAL;
-	}
-	return 0;
-}
-
 static void older_node_warn(struct call *c)
 {
 	const struct fact_node *node;
@@ -152,14 +133,12 @@ int settings_patch(struct call *c)
 	if (!err)
 		err = trash_arg(c, &next);
 	if (!err)
-		err = second_writer_arg(c, &next);
-	if (!err)
 		err = scrub_settings_patch(c);
 	if (!err && sets_background)
 		err = background_settings_store(c->api->node, &background, &c->why);
 	if (!err)
 		err = rebalance_setting_patch(c);
-	if (!err && (sets_replicas || arg_is_set(c, "trash_s") || arg_is_set(c, "refuse_second_writer")))
+	if (!err && (sets_replicas || arg_is_set(c, "trash_s")))
 		err = node_meta_put(c->api->node, "settings", fact_settings_value(&next), next.revision,
 				    "the cluster settings", &c->why);
 	if (!err)

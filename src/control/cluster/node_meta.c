@@ -274,10 +274,10 @@ static bool node_differs(const struct fact_node *was, const struct fact_node *is
 	       was->zone_is_assigned != is->zone_is_assigned || was->is_lost ||
 	       strcmp(was->zone, is->zone) != 0 || was->address_count != is->address_count ||
 	       !uuid_equal(&was->boot_id, &is->boot_id) || was->release != is->release ||
-	       was->is_restarting != is->is_restarting || was->volumes_max != is->volumes_max ||
-	       was->replicas_max != is->replicas_max || was->connections_max != is->connections_max ||
-	       was->has_tls_off != is->has_tls_off || was->reactors != is->reactors ||
-	       was->stopping_lease != is->stopping_lease ||
+	       was->is_upgrading != is->is_upgrading || was->is_restarting != is->is_restarting ||
+	       was->volumes_max != is->volumes_max || was->replicas_max != is->replicas_max ||
+	       was->connections_max != is->connections_max || was->has_tls_off != is->has_tls_off ||
+	       was->reactors != is->reactors || was->stopping_lease != is->stopping_lease ||
 	       memcmp(was->master_key_ids, is->master_key_ids, sizeof(is->master_key_ids)) != 0 ||
 	       memcmp(was->addresses, is->addresses, sizeof(is->addresses)) != 0;
 }
@@ -323,6 +323,8 @@ static int node_register(struct node *n)
 		snprintf(is.zone, sizeof(is.zone), "%s", assigned);
 	if (is.is_restarting || (was && was->stopping_lease == n->cluster->lease))
 		is.stopping_lease = n->cluster->lease;
+	is.is_upgrading = was && !n->access->leases.have_clients_returned &&
+			  (was->is_upgrading || !release_has(was->release, FEATURE_SAFE_DEFAULTS));
 	if (!node_differs(was, &is))
 		return 0;
 	if (!was)

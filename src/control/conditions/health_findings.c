@@ -584,8 +584,6 @@ static void protection_add(struct findings *all, const struct js *protection, si
 					   count == 1 ? "volume has" : "volumes have"));
 		text_free(&list);
 	}
-	if (node_count > 1 && js_true(js_get(protection, "allows_second_writer")))
-		FIND(all, "SecondWriterAllowed");
 }
 
 void health_findings(struct findings *all, const struct js *health, const struct js *watched)

@@ -251,9 +251,9 @@ const struct condition_row condition_table[] = {
 	 "Its clients are slow too.",
 	 "Look for a slow disk with 'iostat -x'. To look for a busy volume", "oxbow top"},
 	{"SeveralWriters", SEVERITY_WARNING, 0, "SeveralWriters", "writers/{volume}",
-	 "several hosts {amount} to volume {volume}, which is not declared shared: {detail}",
+	 "several hosts {amount} to volume {volume}, which nobody has declared shared: {detail}",
 	 "A file system such as ext4 or XFS is destroyed by that.",
-	 "Detach it on all but one, or declare it with 'oxbow volume set {volume} --writers many'. To refuse a second writer from now on", "oxbow cluster set --second-writer refuse"},
+	 "If that is intended, run 'oxbow volume set {volume} --writers many'. Otherwise detach it on all but one, and run", "oxbow volume set {volume} --writers one"},
 	{"NotAttached", SEVERITY_WARNING, 0, "OxbowNotAttached", "attachments/{node}",
 	 "attachment of {volume} on {node}: {detail}",
 	 "That host lacks the volume's device.",
@@ -391,10 +391,6 @@ const struct condition_row condition_table[] = {
 	 "unprotected: {amount} only one replica{detail}",
 	 NOT_YET " Such a volume is lost with its disk.",
 	 "To add replicas", "oxbow volume set {name} --replicas auto"},
-	{"SecondWriterAllowed", SEVERITY_ADVICE, 0, "SeveralWriters", "unprotected/writers",
-	 "unprotected: two hosts can write to a volume that is attached without --exclusive",
-	 NOT_AFFECTED,
-	 "To refuse the second one", "oxbow cluster set --second-writer refuse"},
 };
 /* clang-format on */
 

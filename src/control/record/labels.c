@@ -27,6 +27,12 @@ uint64_t label_since_ms(const struct node *n, const struct uuid *volume_id, cons
 	return document_u64(record_member(n, volume_id, "since"), key);
 }
 
+bool labels_declare_shared(const struct js *labels)
+{
+	const char *value = js_text(js_get(labels, LABEL_SHARED));
+	return value && strcmp(value, "false") != 0;
+}
+
 static int label_check(const char *key, const char *value, struct node_why *why)
 {
 	if (!strspn(key, ALPHANUMERIC) || key[strspn(key, ALPHANUMERIC "._/-")] ||

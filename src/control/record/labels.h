@@ -26,6 +26,10 @@
 #define LABEL_PROTECTED "deletion/protected"
 /* With any value but "false", several hosts may write to the volume at once. */
 #define LABEL_SHARED "writers/shared"
+/* Its value if an upgrade has found several hosts writing, until a person sets another. */
+#define LABEL_SHARED_UNCONFIRMED "unconfirmed"
+/* `labels` may be NULL. */
+bool labels_declare_shared(const struct js *labels);
 /* The value of one of these. 0: it is missing or invalid. `labels` may be NULL. */
 uint64_t label_number(const struct js *labels, const char *key);
 

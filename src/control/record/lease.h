@@ -49,7 +49,7 @@ struct lease_cut_off {
 	struct lease_holder hosts[LEASE_CUT_OFF_MAX];
 };
 
-/* A host that writes without a lease. They are recorded only while the cluster refuses second writers (control/access/node_writers.c). */
+/* A host that writes without a lease (control/access/node_writers.c). */
 struct lease_writer {
 	uint32_t host;	     /* as in struct engine_host, but never 0 */
 	uint32_t generation; /* that its recording began: a device that is older has missed its writes */

@@ -351,10 +351,35 @@ static int lease_ensure(struct attach *a, struct attach_record *r)
 	return err ? err : state_save(a, r);
 }
 
+/* Is there anything of this kind that belongs to the volume? What the daemon has by ublk is on a record of its own. */
+static bool is_stray(struct attach *a, const struct attach_record *r)
+{
+	struct nvme_found f;
+	nvme_find(a, &r->id, &f);
+	return r->by == ATTACH_BY_NVME ? f.controller_count > 0 : nbd_is_there(a, &r->id);
+}
+
+/* For a record that names no lease. A device that is there keeps its token, and so does one that the daemon makes again by itself. */
+static int usual_lease_take(struct attach *a, struct attach_record *r)
+{
+	struct attach_device d;
+	const bool was_made = r->phase == ATTACH_MADE;
+	if (r->read_only || !a->leases || !a->leases->usual ||
+	    (attach_is_by_daemon(r->by) ? was_made || look(a, r, &d) == 0 : is_stray(a, r)))
+		return 0;
+	r->lease = a->leases->usual(a, r);
+	const int err = r->lease ? lease_ensure(a, r) : 0;
+	if (!err || !was_made || *r->lease_claim)
+		return err;
+	/* Two hosts may have shared the volume without leases. Whether this one may go on is for its primary to say. */
+	r->lease = ATTACH_LEASE_NONE;
+	return state_save(a, r) ?: strcmp(a->reason, "LeaseHeld") == 0 ? err : 0;
+}
+
 /* From a record on disk to a device that answers and a link to it. */
 static int bring_up(struct attach *a, struct attach_record *r)
 {
-	int err = r->lease ? lease_ensure(a, r) : 0;
+	int err = r->lease ? lease_ensure(a, r) : usual_lease_take(a, r);
 	if (!err) {
 		guest_mark_before(a, r);
 		err = device_ensure(a, r);
@@ -438,14 +463,6 @@ static int intend(struct attach *a, struct attach_record *r, const char *owner)
 	return err;
 }
 
-/* Is there anything of this kind that belongs to the volume? What the daemon has by ublk is on a record of its own. */
-static bool is_stray(struct attach *a, const struct attach_record *r)
-{
-	struct nvme_found f;
-	nvme_find(a, &r->id, &f);
-	return r->by == ATTACH_BY_NVME ? f.controller_count > 0 : nbd_is_there(a, &r->id);
-}
-
 static int make_new(struct attach *a, struct attach_record *r, const char *owner)
 {
 	struct attach_device d;
@@ -513,8 +530,9 @@ static int make_again(struct attach *a, struct attach_record *r, const struct at
 static bool is_obsolete(const struct attach_record *have, const struct attach_record *wanted)
 {
 	return have->phase == ATTACH_LEAVING ||
-	       (have->phase == ATTACH_INTENDED && (have->by != wanted->by || have->lease != wanted->lease ||
-						   strcmp(have->at, wanted->at) != 0));
+	       (have->phase == ATTACH_INTENDED &&
+		(have->by != wanted->by || (wanted->lease && have->lease != wanted->lease) ||
+		 strcmp(have->at, wanted->at) != 0));
 }
 
 static int make_locked(struct attach *a, struct attach_record *r, const char *owner, bool any_way)

@@ -12,7 +12,8 @@
  * unless told by force.
  *
  *     phases        intended -> made -> leaving -> no record
- *     leases        taken before the device is made, released after it is gone; a device never gets a second token
+ *     leases        taken before the device is made, released after it is gone; a device never gets a second token. Every new device of a
+ *                   volume gets one, unless no daemon can be asked
  *     owners        names on the record; the device goes with the last one
  *     links         LINKS/NAME leads to the device. udev makes it where it runs (dist/60-oxbow.rules), else this does
  *     at once       one process a volume: a lock in the state directory, which is free when its holder is dead
@@ -49,6 +50,8 @@ struct attach_way {
 
 /* The daemon's side of a lease (docs/attaching.md). */
 struct attach_leases {
+	/* Optional. What a new device gets unless its record names a lease. None: no daemon that knows the volume can be asked. */
+	enum attach_lease (*usual)(struct attach *a, const struct attach_record *r);
 	/* Without r->lease_token: takes the lease for r->lease_claim, and fills that in. With one: confirms it. OXE_BUSY: another host holds
 	 * the volume. OXE_REVOKED. *is_in_doubt: it may have been granted although an error is returned. */
 	int (*acquire)(struct attach *a, struct attach_record *r, bool *is_in_doubt);
@@ -130,10 +133,6 @@ OX_CHECKED int attach_nbd_probe(struct attach *a);
 
 /* Asks the nodes in r->at which volume is called r->volume, and fills r->id. OXE_NOENT: none that this host may use. */
 OX_CHECKED int attach_name_resolve(struct attach *a, struct attach_record *r);
-/* Asks the nodes in r->at, for a host without the API. False also if the volume is declared shared, or none of them can tell. Changes a->why. */
-bool attach_has_other_writer(struct attach *a, struct attach_record *r);
-/* Says that the cluster refuses the device because `other` writes. Returns OXE_BUSY. */
-int attach_second_writer_why(struct attach *a, const struct attach_record *r, const char *other);
 
 /* `r` says id, by, volume, link, at and so on; it becomes what is on record, which counts where there is one already. Again, it is
  * the same device. OXE_EXISTS: it is attached by another way (`any_way` false) or the link leads elsewhere. */

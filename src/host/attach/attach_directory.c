@@ -192,31 +192,23 @@ static uint8_t primary_flags(struct attach *a, struct attach_record *r)
 	return 0;
 }
 
-bool attach_has_other_writer(struct attach *a, struct attach_record *r)
-{
-	return primary_flags(a, r) & NVME_VOLUME_HAS_OTHER_WRITER;
-}
-
-int attach_second_writer_why(struct attach *a, const struct attach_record *r, const char *other)
-{
-	const char *volume = r->volume + (*r->volume == '/');
-	snprintf(a->why, sizeof(a->why), "%s is in use by %s, and this cluster refuses a second writer",
-		 volume, other);
-	snprintf(a->hint, sizeof(a->hint),
-		 "detach it there. If that host is gone, try again in a minute, or cut it off: oxbow lease "
-		 "revoke %.128s",
-		 volume);
-	snprintf(a->reason, sizeof(a->reason), "SecondWriter");
-	return OXE_BUSY;
-}
-
 int nvme_second_writer_check(struct attach *a, struct attach_record *r)
 {
 	const uint8_t both = NVME_VOLUME_HAS_OTHER_WRITER | NVME_VOLUME_REFUSES_SECOND_WRITER;
 	const struct attach before = *a;
 	const bool is_refused = !r->lease && !r->read_only && (primary_flags(a, r) & both) == both;
 	*a = before;
-	return is_refused ? attach_second_writer_why(a, r, "another host") : 0;
+	if (!is_refused)
+		return 0;
+	const char *volume = r->volume + (*r->volume == '/');
+	snprintf(a->why, sizeof(a->why), "%s is in use by another host, and a second writer is refused",
+		 volume);
+	snprintf(a->hint, sizeof(a->hint),
+		 "detach it there. If that host is gone, try again in a minute, or cut it off: oxbow lease "
+		 "revoke %.128s",
+		 volume);
+	snprintf(a->reason, sizeof(a->reason), "SecondWriter");
+	return OXE_BUSY;
 }
 
 /* ---- following the nodes ---- */

@@ -29,7 +29,8 @@ static bool client_connect(struct client *c)
 	struct machine *other = machine_random();
 	uint64_t size_bytes = v->size_bytes;
 	struct machine *primary = path_target(v);
-	c->path.stays = !c->has_tried_other && v->was_replicated && !v->is_encrypted && world_chance(2);
+	c->path.stays = !c->has_tried_other && v->was_replicated && !v->is_encrypted && world_chance(2) &&
+			(v->use != USED_BY_NVME || !uuid_is_nil(&v->token));
 	c->has_tried_other = c->path.stays || (!c->has_tried_other && other != primary &&
 					       engine_status(other, &v->id, &status));
 	c->path.token = v->token;

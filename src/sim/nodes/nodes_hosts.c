@@ -99,6 +99,9 @@ static void guests_main(void *unused)
 static void hosts_begin(void)
 {
 	char rest[80];
+	/* Or a guest would stay out as a second writer, whatever the list says. */
+	if (api_for(guarded(), NULL, "PATCH", "{\"labels\":{\"writers/shared\":\"true\"}}", "/labels") != 200)
+		return;
 	if (api_for(guarded(), NULL, "PUT", NULL, "/hosts/" PATH_HOST_NQN) / 100 != 2)
 		return;
 	for (uint32_t guest = 0; guest < GUESTS; guest++) {

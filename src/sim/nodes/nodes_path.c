@@ -201,9 +201,12 @@ bool path_open(struct path *p, struct machine *m, const struct uuid *id, const c
 	p->m = m;
 	p->starts = m->starts;
 	timer_init(&p->timer, path_look);
-	int err = export_name && (p->stays || world_chance(2))
-			  ? nbd_open(p, export_name)
-			  : nvme_open(p, id, export_name && strchr(export_name, '@'));
+	bool is_by_nbd = export_name && (p->stays || world_chance(2));
+	volumes_for_each (v)
+		if (export_name && uuid_equal(&v->id, id) && uuid_is_nil(&p->token) && v->use != USED_BY_BOTH)
+			is_by_nbd = v->use == USED_BY_NBD;
+	int err = is_by_nbd ? nbd_open(p, export_name)
+			    : nvme_open(p, id, export_name && strchr(export_name, '@'));
 	if (err)
 		path_close(p);
 	return p->m != NULL;

@@ -161,6 +161,8 @@ struct volume {
 	bool had_user_removal; /* the operator has asked for the removal of a replica */
 	bool is_snapshot_busy;
 	bool is_encrypted;
+	/* Without a lease, clients by NBD and by NVMe count as two hosts. So only a shared volume is used by both. */
+	enum { USED_BY_BOTH, USED_BY_NBD, USED_BY_NVME, USES } use;
 	uint32_t lba_bytes;
 	struct uuid token;	     /* of the lease that its clients show; nil: none */
 	uint32_t written_generation; /* the latest of a token under which one of them has written */

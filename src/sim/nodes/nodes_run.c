@@ -200,18 +200,20 @@ static void log_take(void *ctx, const struct log_event *event)
 
 static void volume_make(struct volume *v)
 {
-	char body[200], id[UUID_TEXT_LEN + 1];
+	char body[260], id[UUID_TEXT_LEN + 1];
 	v->index = (uint32_t)(v - run.volumes);
 	v->id = rt_random_uuid(rt_current());
+	v->use = v->id.b[0] % USES;
 	v->size_bytes = VOLUME_BYTES;
 	v->lba_bytes = world_chance(2) ? SECTOR_BYTES : CELL_BYTES;
 	v->wanted = (uint32_t[]){0, 1, 2, 2, 3, 3, 3, 3}[world_chance(8)];
 	snprintf(v->name, sizeof(v->name), "v%u", v->index);
 	snprintf(body, sizeof(body),
 		 "{\"name\":\"%s\",\"id\":\"%s\",\"size_bytes\":%llu,\"block_size_bytes\":%u,\"replicas\":%u,"
-		 "\"encrypted\":%s}",
+		 "\"encrypted\":%s,\"labels\":{%s}}",
 		 v->name, uuid_format(&v->id, id), (unsigned long long)v->size_bytes, v->lba_bytes, v->wanted,
-		 v->is_encrypted ? "true" : "false");
+		 v->is_encrypted ? "true" : "false",
+		 v->use == USED_BY_BOTH ? "\"writers/shared\":\"true\"" : "");
 	struct machine *m = machine_random();
 	v->last_primary = v->birthplace = v->wanted ? NULL : m;
 	int status = api_on(m, NULL, "POST", body, "/v1/volumes");

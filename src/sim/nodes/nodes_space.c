@@ -288,7 +288,8 @@ static void begin(void)
 	hog.size_bytes = u64_div_up(run.disk_bytes * 5 / 4, WRITERS * MiB) * WRITERS * MiB;
 	snprintf(body, sizeof(body),
 		 "{\"name\":\"hog\",\"id\":\"" HOG_ID_TEXT
-		 "\",\"size_bytes\":%llu,\"replicas\":3,\"min_in_sync\":2}",
+		 "\",\"size_bytes\":%llu,\"replicas\":3,\"min_in_sync\":2,\"labels\":{\"writers/"
+		 "shared\":\"true\"}}",
 		 (unsigned long long)hog.size_bytes);
 	api_insist("POST", body, "/v1/volumes");
 	for (uint32_t i = 0; i < WRITERS; i++) {

@@ -132,17 +132,12 @@ static void protection_add(struct census *census, const struct volume_report *vo
 			    !backup_protection_of(census->api->backups, &volume->id).wall_ns);
 }
 
-static struct js *show_protection(const struct census *census, const struct facts *facts)
+static struct js *show_protection(const struct census *census)
 {
 	struct js *o = js_object();
 	js_set_u64(o, "with_one_replica", census->with_one_replica);
 	js_set_u64(o, "without_backup", census->without_backup);
 	js_set_also(o, "examples", census->examples);
-	const struct fact_node *node;
-	bool is_refused = facts->settings.refuses_second_writer;
-	list_for_each (node, &facts->nodes, link) /* one may have gone back since */
-		is_refused &= release_has(node->release, FEATURE_SINGLE_WRITER);
-	js_set_bool(o, "allows_second_writer", !is_refused);
 	return o;
 }
 
@@ -288,7 +283,7 @@ struct js *census_of(const struct survey *s, struct census_cache *entries_to)
 	js_set(o, "imports", census.imports);
 	js_set(o, "leftovers", census.leftovers);
 	if (node_facts(api->node))
-		js_set(o, "protection", show_protection(&census, node_facts(api->node)));
+		js_set(o, "protection", show_protection(&census));
 	js_set_time(o, "backups_checked", census.backups.checked_wall_ns);
 	js_set(o, "left_out", other_volumes_left_out(s));
 	js_set(o, "nodes", nodes);

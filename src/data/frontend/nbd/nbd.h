@@ -62,6 +62,11 @@ struct nbd_options { /* 0 means the default in brackets */
 	bool (*is_local_client)(uint32_t pid);
 	/* [none does] Does it hide a broken connection from its users, whose caches then outlast it? */
 	bool (*reconnects_by_itself)(uint32_t pid);
+	/* [none has] Has it ended, or begun to? */
+	bool (*has_ended)(uint32_t pid);
+	/* [the system's limit] Makes a TCP connection end once its peer has been unreachable for silence_ns. */
+	void (*silence_limit_set)(struct rt_conn *conn, uint64_t silence_ns);
+	uint64_t silence_ns; /* [20 s] */
 };
 
 /* `options` may be NULL. OXE_INVAL if a certificate, key or CA cannot be used (logged which, and why). */

@@ -73,7 +73,9 @@ struct nbd_conn {
 	bool tls_required, is_unix;
 	bool is_near;  /* the connection comes from this machine, perhaps from a proxy */
 	bool is_local; /* so does the client, by evidence: what takes our memory away takes it, too (V11) */
-	bool reconnects_by_itself;   /* as in struct nbd_options */
+	bool reconnects_by_itself; /* as in struct nbd_options */
+	uint32_t pid;		   /* of the peer on a unix socket; 0: not known */
+	bool has_said_goodbye;
 	const char *dropped_because; /* static text; NULL: the client left in order */
 
 	char refusal[ENGINE_WHY_SIZE + 40]; /* why the last export's primary cannot be used; "": it can */

@@ -160,10 +160,12 @@ static uint32_t peer_pid(const struct nbd_conn *c)
 	return pid;
 }
 
-/* A client at the node's own address is on the node's host, like one on its socket. */
+/* A client at the node's own address is on the node's host, like one on its socket. Only a known program there is told by its process: the next
+ * tunnel of the same client is another. */
 static struct engine_host host_of(const struct nbd_conn *c, const struct engine_client *client)
 {
-	struct engine_host host = {.is_anonymous = uuid_is_nil(&client->token) && !client->pid};
+	struct engine_host host = {.is_anonymous =
+					   uuid_is_nil(&client->token) && !(client->pid && c->is_local)};
 	const struct where local = where_of(rt_conn_local(c->link.conn)),
 			   peer = where_of(rt_conn_peer(c->link.conn));
 	if (c->is_unix || where_is_same_host(&local, &peer) || where_is_host(&peer, "127.0.0.1"))
@@ -208,8 +210,12 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 		name_len = before_node;
 		client.uses_node_lease = true;
 	}
-	if (uuid_is_nil(&client.token) && c->is_unix)
-		client.pid = peer_pid(c);
+	const struct nbd_options *o = &c->server->options;
+	c->pid = peer_pid(c);
+	c->is_local = c->is_unix && o->is_local_client && o->is_local_client(c->pid);
+	c->reconnects_by_itself = c->is_unix && o->reconnects_by_itself && o->reconnects_by_itself(c->pid);
+	if (uuid_is_nil(&client.token))
+		client.pid = c->pid;
 	client.host = host_of(c, &client);
 	/* If it were disconnected, QEMU would hold its guest's requests, and come back as a new client. They are to fail. */
 	if (uuid_is_nil(&client.token))
@@ -238,10 +244,9 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 	if (err == OXE_REVOKED && client.uses_node_lease)
 		snprintf(c->refusal, sizeof(c->refusal),
 			 "this process has used a lease on the volume that has ended; restart it");
-	else if (err == OXE_REVOKED && client.pid)
+	else if (err == OXE_REVOKED && client.pid && !client.host.is_anonymous)
 		snprintf(c->refusal, sizeof(c->refusal),
-			 "a host has held the volume exclusively since this process first connected; restart "
-			 "it");
+			 "this process was cut off from the volume, and its caches are outdated; restart it");
 	else if (err == OXE_REVOKED && client.host.is_anonymous)
 		snprintf(c->refusal, sizeof(c->refusal),
 			 "this host was cut off from the volume; stop its clients, then run 'oxbow lease "
@@ -272,10 +277,6 @@ static uint16_t transmission_flags(const struct nbd_conn *c, const struct engine
 /* The export is agreed upon: contexts chosen for another one are void. */
 static enum next begin(struct nbd_conn *c, struct engine *e)
 {
-	const struct nbd_options *o = &c->server->options;
-	c->is_local = c->is_unix && o->is_local_client && o->is_local_client(peer_pid(c));
-	c->reconnects_by_itself =
-		c->is_unix && o->reconnects_by_itself && o->reconnects_by_itself(peer_pid(c));
 	nbd_conn_attach(c, e);
 	if (strcmp(c->contexts_of, engine_name(e)) != 0)
 		c->context_count = 0;

@@ -6,10 +6,13 @@
  */
 #include "data/frontend/nbd/nbd_conn.h"
 
+#include "base/liveness.h"
 #include "base/log.h"
 #include "data/frontend/nbd/nbd_tls.h"
 #include "data/frontend/where.h"
 
+#define EXIT_NS		(100 * NS_PER_MS) /* from a program's closing of its socket to its end */
+#define EXIT_LOOK_NS	(10 * NS_PER_MS)
 #define HANDSHAKE_BYTES (NBD_OPTION_MAX + 1 * KiB)
 #define BUDGET_MIN_BYTES                                                                                     \
 	(UINT64_C(2) * nbd_buffer_max()) /* the largest buffer, and as much left for others */
@@ -92,6 +95,22 @@ static void conn_free(struct nbd_conn *c)
 	free(c);
 }
 
+/* A connection that merely ends may be a tunnel's, or be made again, and the client's caches outlast it. */
+static bool client_has_left(const struct nbd_conn *c)
+{
+	bool (*has_ended)(uint32_t pid) = c->server->options.has_ended;
+	if (c->has_said_goodbye || !c->is_local || !has_ended)
+		return c->has_said_goodbye;
+	const uint64_t until_ns =
+		rt_now_ns(c->server->rt) + (c->is_broken || engine_is_read_only(c->engine) ? 0 : EXIT_NS);
+	while (!has_ended(c->pid)) {
+		if (rt_now_ns(c->server->rt) >= until_ns)
+			return false;
+		fiber_sleep(EXIT_LOOK_NS);
+	}
+	return true;
+}
+
 static void conn_run(void *arg)
 {
 	struct nbd_conn *c = arg;
@@ -110,7 +129,11 @@ static void conn_run(void *arg)
 		nbd_transmission(c);
 		fiber_move(server->rt);
 		link_move(&c->link, server->rt);
-		engine_use_note(c->engine, c->is_broken ? ENGINE_USE_BREAKS : ENGINE_USE_ENDS);
+		const bool has_left = client_has_left(c);
+		if (has_left)
+			engine_sign_off(c->engine);
+		const bool may_return = !has_left && (c->is_broken || c->reconnects_by_itself);
+		engine_use_note(c->engine, may_return ? ENGINE_USE_BREAKS : ENGINE_USE_ENDS);
 	}
 	conn_free(c);
 	group_done(&server->fibers);
@@ -124,6 +147,8 @@ static void conn_start(struct listener *l, struct rt_conn *conn)
 	c->tls_required = server->options.tls.mode == NBD_TLS_REQUIRED && !l->is_unix;
 	c->is_unix = l->is_unix;
 	c->is_near = l->is_unix || where_is_near(rt_conn_local(conn), rt_conn_peer(conn));
+	if (!l->is_unix && server->options.silence_limit_set)
+		server->options.silence_limit_set(conn, server->options.silence_ns);
 	link_init(&c->link, server->rt, conn, HANDSHAKE_BYTES, server->options.stall_timeout_ns);
 	waitq_init(&c->room);
 	list_init(&c->replies);
@@ -182,6 +207,9 @@ static struct nbd_options with_defaults(const struct nbd_options *given)
 		.options_max = (uint32_t)u64_or(o->options_max, 256),
 		.is_local_client = o->is_local_client,
 		.reconnects_by_itself = o->reconnects_by_itself,
+		.has_ended = o->has_ended,
+		.silence_limit_set = o->silence_limit_set,
+		.silence_ns = u64_or(o->silence_ns, NODE_FAIL_OVER_NS),
 	};
 }
 

@@ -438,9 +438,7 @@ void nbd_transmission(struct nbd_conn *c)
 	if (err && err != OXE_CLOSED) { /* who only stopped sending still gets its answers */
 		nbd_conn_break(c);
 	}
-	/* Over TCP, a client also hangs up in order to reconnect. */
-	if (is_disconnect || (c->is_unix && !c->is_broken))
-		engine_sign_off(c->engine);
+	c->has_said_goodbye = is_disconnect;
 	engine_abandon(c->engine);
 	group_wait(&c->requests);
 }

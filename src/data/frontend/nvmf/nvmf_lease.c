@@ -22,7 +22,7 @@ static const char *reason_of(const struct nvmf_controller *ctrl, int err)
 		return "the host was cut off from the volume; disconnect it, then run 'oxbow lease forget'";
 	if (err == OXE_BUSY &&
 	    !engines_lease_check(ctrl->server->engines, &ctrl->subsystem->volume_id, &token))
-		return "another host writes to the volume, and the cluster refuses a second writer";
+		return "another host writes to the volume, which is not declared shared";
 	if (err == OXE_BUSY)
 		return "another host holds the volume exclusively";
 	if (err == OXE_REVOKED)
