@@ -684,7 +684,7 @@ static void backup_replace(bool is_job_of_0_2_0, const char *name)
 	}
 	world_other_start();
 	AWAIT(call(&w.other, "POST", "/v1/targets",
-		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") == 201);
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"is_read_only\":false}") == 201);
 	EXPECT(call(&w.other, "DELETE", "/v1/backups/src@b0", "%s", "") == 204);
 	content_write("src", &story.versions[1]);
 	must("POST", "/v1/volumes/src/backups", "{\"name\":\"%s\",\"id\":\"" ID(3) "\"}", name);

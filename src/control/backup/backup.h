@@ -86,6 +86,8 @@ OX_CHECKED int backup_target_resolve(struct backups *b, const char *name, char o
 OX_CHECKED int backup_target_take_over(struct backups *b, const char *name, struct node_why *why);
 OX_CHECKED int backup_target_restore_note(struct backups *b, const char *name, const struct uuid *volume_id,
 					  struct node_why *why);
+/* May a reader mark a damaged restore point there? Also while it awaits its takeover: the mark makes the other cluster begin a new window. Does not suspend. */
+bool backup_target_takes_marks(const struct node *n, const char *name);
 /* Is it this cluster's to write, and not merely unclaimed? Does not suspend. */
 bool backup_target_is_own(const struct node *n, const struct document *target);
 /* OXE_ROFS. Does not suspend. */

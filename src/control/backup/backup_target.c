@@ -154,6 +154,13 @@ int target_writable_check(struct backups *b, const char *name, struct node_why *
 	return OXE_ROFS;
 }
 
+bool backup_target_takes_marks(const struct node *n, const char *name)
+{
+	const struct document *d = document_find(node_facts(n), DOCUMENT_TARGET, name);
+	return d &&
+	       (!js_true(js_get(d->value, "is_read_only")) || js_true(js_get(d->value, "awaits_take_over")));
+}
+
 /* ---- opening ---- */
 
 int target_failed(const struct open_target *t, int err, const struct objects_why *said, struct node_why *why)

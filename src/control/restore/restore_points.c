@@ -155,15 +155,13 @@ int restore_points_finish(struct job_run *run, struct volume_io *io, struct targ
 {
 	const struct job *job = job_of(run);
 	const struct uuid replay_id = restore_job_replay_id(job);
-	const struct document *record = document_find(node_facts(io->node), DOCUMENT_TARGET, job->target);
 	struct point_list chain = {0};
 	struct restore_points points = {target,
 					backup->volume_id,
 					&chain,
 					position_store,
 					.earlier_bytes = backup->data_bytes,
-					.marks_damage =
-						record && !js_true(js_get(record->value, "is_read_only"))};
+					.marks_damage = backup_target_takes_marks(io->node, job->target)};
 	struct objects_why cause = {""};
 	struct point_position at;
 	bool is_source_at_fault = false;

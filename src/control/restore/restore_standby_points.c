@@ -108,8 +108,6 @@ static int point_reached(void *ctx, const struct point_position *at, struct node
 static int head_replay(struct standby *s, const struct point_list *chain, struct point_position *at,
 		       bool goes_forward, struct node_why *why)
 {
-	const struct document *record =
-		document_find(node_facts(s->io.node), DOCUMENT_TARGET, s->target_name);
 	struct replay replay = {s, goes_forward ? now_ns(s) + KEEP_NS : UINT64_MAX};
 	const struct restore_points points = {
 		s->target->target,
@@ -117,7 +115,7 @@ static int head_replay(struct standby *s, const struct point_list *chain, struct
 		chain,
 		point_reached,
 		&replay,
-		.marks_damage = record && !js_true(js_get(record->value, "is_read_only"))};
+		.marks_damage = backup_target_takes_marks(s->io.node, s->target_name)};
 	int err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &(struct uuid){0}, why);
 	if (!err)
 		err = restore_points_apply(s->run, &s->io, &points, at, &s->is_target_at_fault, why);
