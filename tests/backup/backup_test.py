@@ -133,7 +133,7 @@ def mistakes_are_named_and_a_repeated_request_changes_nothing():
 def a_repeated_target_or_schedule_warns_of_what_differs():
     with site() as node:
         Disk(node, size_bytes=MIB)
-        add = ("target", "add", "t", node.folder, "--no-encrypt", "--id", new_id())
+        add = ("target", "add", "t", node.folder, "--id", new_id())
         secret = ("--passphrase-file", file_with(node, "secret", PASSPHRASE))
         for more, wanted in ((secret, "added"), (secret, "added"), ((*secret, "--timeout", "50"), "already exists"),
                              (("--passphrase-file", file_with(node, "other", "another one")), "already exists")):
@@ -354,7 +354,7 @@ def a_bucket_that_keeps_deleted_objects_is_named():
     s3().request("PUT", "/" + versioned.split("/")[2], [("versioning", "")], enabled)
     with site() as node:
         for name, url in (("plain", plain), ("versioned", versioned)):
-            for words in (("add", name, url, *s3().flags), ("update", name, "--timeout", "90")):
+            for words in (("add", name, url, "--no-encrypt", *s3().flags), ("update", name, "--timeout", "90")):
                 said = node.text("target", *words)
                 expect(("lifecycle rule" in said) == (url == versioned), f"{words}: {said}")
 

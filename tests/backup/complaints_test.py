@@ -321,10 +321,9 @@ def a_restore_of_everything_says_what_to_do_first():
         old.kill()
         new.oxbow("target", "add", "old", old.folder, "--read-only")
         everything = ("backup", "restore", "--all", "--yes", "--wait")
-        refused(new, "1 node, and volumes had up to 3 replicas", *everything, "--dry-run")
-        expect("schedule create" not in refused(new, "Once target old is writable", *everything), "two ways are given")
-        new.oxbow("target", "update", "old", "--read-write")
-        refused(new, "one that was deleted after it comes back", *everything, status=0)
+        refused(new, "1 node, and volumes had up to 3 replicas", *everything, "--dry-run", status=0)
+        said = refused(new, "oxbow target update old --read-write", *everything, "--replicas", "1", status=0)
+        expect("schedule create" not in said and "one that was deleted after it comes back" in said, said)
         expect(new.oxbow("schedule", "show", "nightly")["volume_count"] == 1, "the schedule does not cover the restored volume")
 
 

@@ -609,8 +609,6 @@ int schedule_request(struct schedules *ss, const char *ref, int64_t rest_s, stru
 	int err = OXE_DIFFERS;
 	for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++) {
 		err = schedule_get(ss, ref, out, why);
-		if (!err && out->action == SCHEDULE_BACKUP)
-			err = target_writable_check(ss->backups, out->target, why);
 		if (err || llabs(schedule_now_s(ss->node) - out->request_s) < rest_s)
 			return err;
 		request_set(ss->node, out);

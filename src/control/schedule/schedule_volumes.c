@@ -277,6 +277,6 @@ bool schedule_status_get(struct schedules *ss, const struct schedule *s, const s
 	bool is_unclaimed = schedule_request_is_open(s, out->selected_ms, run);
 	bool is_under_way =
 		run->slot_s == s->request_s && (due == DUE_RESUME || (is_retried && !run->is_failing));
-	out->has_request = !cannot_go_on && !is_read_only && (is_unclaimed || is_under_way);
+	out->has_request = !cannot_go_on && (is_unclaimed || is_under_way);
 	return true;
 }

@@ -73,9 +73,11 @@ static void runs_find(struct duty *d)
 	struct schedule_clock clock = {0};
 	struct schedule_run run;
 	size_t count;
-	if (a->is_deleted || (s->action == SCHEDULE_BACKUP &&
-			      target_writable_check(ss->backups, s->target, &(struct node_why){0}) != 0))
+	if (a->is_deleted)
 		return;
+	const bool waits_for_target =
+		s->action == SCHEDULE_BACKUP &&
+		target_writable_check(ss->backups, s->target, &(struct node_why){0}) != 0;
 	schedule_clock_set(&clock, s, schedule_now_s(d->node));
 	if (clock.latest_s == a->awaited_s && clock.now_s < clock.latest_s + S_PER_MINUTE)
 		a->reached_s = clock.latest_s;
@@ -92,6 +94,9 @@ static void runs_find(struct duty *d)
 			continue;
 		schedule_run_load(d->node, s, &v->id, &run);
 		enum run_due due = schedule_run_due(s, &clock, selected_ms, &run);
+		/* A run that a person asked for fails instead. */
+		if (waits_for_target && due != DUE_RESUME && !schedule_request_is_open(s, selected_ms, &run))
+			continue;
 		if (schedule_run_is_stuck(ss, s, &v->id, &run))
 			duty_due_in(d, STUCK_POLL_NS);
 		else if (due != DUE_NOTHING)
