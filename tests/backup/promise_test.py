@@ -188,6 +188,7 @@ def a_restore_or_a_promotion_notices_that_the_last_backup_has_vanished():
                                         ("has vanished", 1, ("backup", "restore", "db", "older", "--wait")),
                                         ("has vanished", 1, ("backup", "restore", "db", "older", "--at", "latest")),
                                         ("has vanished", 1, ("backup", "serve", "db")),
+                                        ("has vanished", 1, ("backup", "show", "db", "--at", "latest")),
                                         ("no backup named two", 1, ("backup", "restore", "db@two", "none"))):
             disk.scatter(2).back_up("two")
             node.text("status", "--check")
@@ -208,7 +209,8 @@ def another_cluster_is_warned_when_the_record_of_the_last_backup_is_damaged():
         min(pathlib.Path(source.folder).glob("volumes/*/log/[0-9]*")).write_bytes(b"")
         warning = "newest record of volume db is damaged"
         Disk(node, "older", MIB)
-        for command in (("restore", "db", "new"), ("restore", "db", "--into", "older", "--yes"), ("serve", "db"),
+        for command in (("restore", "db", "new"), ("restore", "db", "new", "--at", "latest"),
+                        ("restore", "db", "--into", "older", "--yes"), ("serve", "db"),
                         ("export", "db", node.folder, "--from", source.folder), ("serve", "db", "--from", source.folder)):
             expect("name db@one" in refused(node, warning, "backup", *command), "the way out is not named")
         for command in (("restore", "db", "spare", "--standby", "--wait"), ("list", "db"), ("list", "--from", source.folder)):

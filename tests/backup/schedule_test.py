@@ -163,7 +163,7 @@ def a_manual_backup_that_fails_shows_in_the_metrics_until_one_succeeds():
 def any_node_runs_a_schedule_on_all_primaries_and_an_offline_node_is_named():
     with clusters.cluster() as (_, nodes):
         clusters.volume_make(nodes[1], size_bytes=4 * MIB)
-        nodes[2].api.volume_create("solo", MIB)
+        nodes[2].oxbow("volume", "create", "solo", "--size", "1M", "--pool", "p2")
         nodes[0].oxbow("schedule", "create", "s", *NEVER, "--snapshot", "--volume", "db,p2/solo", "--keep-last", "1")
         nodes[0].oxbow("volume", "label", "p2/solo", "schedule/check")
         nodes[0].oxbow("schedule", "create", "check", *NEVER, "--scrub", "--all-volumes")

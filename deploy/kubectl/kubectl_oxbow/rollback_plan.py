@@ -249,7 +249,10 @@ class Planner:
         backups = self.backups_of(title, volume_id)
         backup = self.latest_of(title, backups)
         if self.options.source or not (self.at or any(b.get("takes_points") for b in backups)):
-            return self.with_run(title, volume_id, backup)
+            changes = self.with_run(title, volume_id, backup)
+            for change in [] if self.options.source else changes:
+                self.point_of(change, "latest")  # fails if a later backup is lost
+            return changes
         at = self.at or "latest"
         if at != "latest" or not is_grouped(backup):  # it may be in a target without points
             backup = self.latest_of(title, [b for b in backups if b.get("takes_points")] or [backup])

@@ -270,6 +270,8 @@ int backup_show(struct call *c)
 						  &choice, &c->why)
 			    : backup_find_info(c->api->backups, target, ref_tidy(param(c, 0), ref),
 					       &choice.base, &c->why);
+	if (!err && at_ms == POINT_LATEST)
+		err = backup_newest_check(c->api->backups, target, &choice, &c->why);
 	if (!err) {
 		c->result = show_backup(target, &choice.base);
 		js_set_text(c->result, "kept_snapshot",

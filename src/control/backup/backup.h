@@ -104,7 +104,7 @@ bool backup_damage_check(struct backup_target *t, const struct image *image);
 /* Whether the volume's last backup has vanished, and is newer than the one that the caller has found (0: none). If the metastore still reports
  * a newer one, this asks the target and records the answer. */
 bool backup_newer_has_vanished(struct backup_target *t, const struct uuid *volume_id, uint64_t found_wall_ns);
-/* The same as a refusal, OXE_RANGE, for a request that wants the newest data and has found this backup, and the point of that time (0: none). */
+/* The same as a refusal, OXE_RANGE, also if a damaged record may hide a later backup. It is for a request that wants the newest data and has found this backup, and the point of that time (0: none). */
 OX_CHECKED int backup_vanished_check(struct backup_target *t, const struct backup_info *found,
 				     uint64_t point_ms, struct objects_why *said);
 /* The same record is made after the target did not have `ref`, which is VOLUME or VOLUME@NAME. */
@@ -175,6 +175,9 @@ OX_CHECKED int backup_point_windows(struct backups *b, const char *target, const
 struct point_choice;
 OX_CHECKED int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
 				   struct point_choice *out, struct node_why *why);
+/* backup_vanished_check for what that has chosen for POINT_LATEST. OXE_INVAL. */
+OX_CHECKED int backup_newest_check(struct backups *b, const char *target, const struct point_choice *choice,
+				   struct node_why *why);
 /* Makes that error of its OXE_RANGE. Does not suspend. */
 int backup_point_refuse(const char *target, const struct backup_info *any, const struct objects_why *cause,
 			struct node_why *why);

@@ -136,6 +136,18 @@ int backup_point_refuse(const char *target, const struct backup_info *any, const
 	return OXE_INVAL;
 }
 
+int backup_newest_check(struct backups *b, const char *target, const struct point_choice *choice,
+			struct node_why *why)
+{
+	struct objects_why said = {""};
+	struct open_target *t;
+	int err = target_visit(b, target, 0, &t, why);
+	if (!err && backup_vanished_check(&t->public, &choice->base, choice->wall_ms, &said) != 0)
+		err = backup_point_refuse(target, &choice->base, &said, why);
+	target_leave(t);
+	return err;
+}
+
 int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
 			struct point_choice *out, struct node_why *why)
 {

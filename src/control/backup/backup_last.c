@@ -494,6 +494,10 @@ bool backup_newer_has_vanished(struct backup_target *target, const struct uuid *
 int backup_vanished_check(struct backup_target *t, const struct backup_info *found, uint64_t point_ms,
 			  struct objects_why *said)
 {
+	if (backup_may_lack_successor(found))
+		return objects_fail(said, OXE_RANGE,
+				    BACKUP_LOG_DAMAGED_FORMAT ". To get what is left, name %s@%s.",
+				    found->volume_name, found->volume_name, found->name);
 	if (!backup_newer_has_vanished(t, &found->volume_id,
 				       u64_max(found->created_wall_ns, point_ms * NS_PER_MS)))
 		return 0;
