@@ -1257,6 +1257,7 @@ def walk_full_file_system(check, directory):
 
 # (method, path, status) in the file that no test can bring about here, and why not.
 NEVER_HERE = {
+    ("get", "/v1/claim-recovery", "409"): "needs a lost metastore, as in tests/kubernetes/csi_restore_test.py",
     ("post", "/v1/trash/{entry}/undelete", "507"): "needs a node at its limit on volumes",
     ("delete", "/v1/tokens/{token}", "200"): "needs a node that is down, as in tests/api/any_node_test.py",
     ("post", "/v1/pools/{pool}/grow", "507"): "needs a file system that allocates when a file is made longer",
