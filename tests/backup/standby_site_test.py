@@ -420,7 +420,7 @@ def a_restored_schedule_verifies_daily_unless_its_share_was_chosen():
 
 
 CHOSEN = ("--trash-for", "3h", "--scrub-every", "7d", "--scrub-limit", "10M", "--rebalance", "off", "--background-share", "20%",
-          "--max-rebuilds", "3", "--second-writer", "refuse", "--add-checksums-after", "never", "--default-replicas", "1")
+          "--max-rebuilds", "3", "--add-checksums-after", "never", "--default-replicas", "1")
 
 
 def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():

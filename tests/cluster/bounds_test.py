@@ -59,6 +59,7 @@ def hosts_that_take_all_their_connections_leave_replication_and_the_api_working(
         volume_make(nodes[0])
         wait_healthy(nodes[0])
         nodes[0].oxbow("volume", "limit", "db", "--iops", "100")
+        nodes[0].oxbow("volume", "set", "db", "--writers", "many")
         expect(resource(nodes[0], "limit", "nvme_connections") == 48, "the limit was not fitted to the descriptors")
         for used in (17, 22, 27, 32, 37, 42, 47):  # after the first, each gets four I/O queues
             hosts.enter_context(bench(nodes[0], "--queues", "16", "--depth", "1"))
