@@ -114,6 +114,7 @@ def the_same_manifests_bring_back_forty_claims_twice():
         values = {"backups": {"targets": [{"name": "offsite", "url": f"file://{folder}", "passphraseSecret": "phrase"}]},
                   "schedules": [{**NIGHTLY, "allVolumes": True}]}
         live(values, 0)
+        values["backups"]["targets"][0]["readOnly"] = False  # these are no rehearsals
         for life in (1, 2):
             live({**values, "restore": {"fromTarget": "offsite"}}, life)
 
