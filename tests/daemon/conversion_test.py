@@ -40,7 +40,8 @@ def is_converted(node):
 
 
 def upgraded(node):
-    """Gives it the pool list of an older release."""
+    """Gives it the pool list of an older release, and has it make pools as that did."""
+    node.started_by = ("env", "OXBOW_POOL_FORMAT=3")
     pathlib.Path(node.data_dir, "pools.json").write_text(json.dumps({"format": 1, "pools": []}), encoding="ascii")
     return node
 
@@ -75,36 +76,34 @@ def a_fresh_daemon_makes_format_4_and_converts_nothing_unasked():
         expect("keep-format-3" not in daemon.text("status", "--check"), "status lists kept pools as waiting")
 
 
-def a_fresh_node_follows_an_upgraded_cluster():
+def a_fresh_pool_has_format_4_in_a_cluster_that_is_not_converted():
     with harness.scratch_dir() as directory, etcd_running(1) as etcd, \
             harness.running(upgraded(clusters.lone_node(directory, 0))) as old, harness.running(clusters.lone_node(directory, 1)) as fresh:
-        expect((new_pool_format(old, "a"), new_pool_format(fresh, "b")) == (3, 4), "the formats of lone daemons")
-        said = fresh.text("cluster", "join", stdin=clusters.cluster_init(old, etcd))
-        expect("pool b has format 4, but this cluster is not converted" in said, said)
-        expect(new_pool_format(fresh, "c") == 3, "the format after the join")
+        expect(new_pool_format(old, "a") == 3, "the older release's pool")
+        fresh.cli("cluster", "join", stdin=clusters.cluster_init(old, etcd))
+        old.started_by = ()
+        old.restart()
+        expect((new_pool_format(old, "b"), new_pool_format(fresh, "c"), format_of(old, "a")["version"]) == (4, 4, 3), "the formats")
 
 
-def a_first_pool_waits_for_the_metastore_that_knows_its_format():
-    for version in (3, 4):
-        with harness.scratch_dir() as directory:
-            os.mkdir(f"{directory}/away")
-            first = clusters.Node(directory, 0, metastore=f"sqlite:{directory}/away/db")
-            with harness.running(upgraded(first) if version == 3 else first):
-                expect(new_pool_format(first, "a") == version, "the first node's format")
-            late = clusters.Node(directory, 1, options=("--pool", f"p1={directory}/p1,16M"), metastore=f"sqlite:{directory}/here/db")
-            late.process = late.spawn()
-            try:
-                late.wait_logged("metastore.away")
-                said = late.text("pool", "create", f"{directory}/blind", "--name", "blind", "--size", "16M")
-                expect("has format 3, because the metastore" in said and format_of(late, "blind")["version"] == 3, said)
-                os.rename(f"{directory}/away", f"{directory}/here")
-                late.wait_ready()
-                expect(format_of(late)["version"] == version, f"not format {version}")
-            finally:
-                late.kill()
+def a_first_pool_has_format_4_whatever_the_metastore_knows():
+    with harness.scratch_dir() as directory:
+        os.mkdir(f"{directory}/away")
+        with harness.running(upgraded(clusters.Node(directory, 0, metastore=f"sqlite:{directory}/away/db"))) as first:
+            expect(new_pool_format(first, "a") == 3, "the first node's format")
+        late = clusters.Node(directory, 1, options=("--pool", f"p1={directory}/p1,16M"), metastore=f"sqlite:{directory}/here/db")
+        late.process = late.spawn()
+        try:
+            late.wait_logged("metastore.away")
+            expect(new_pool_format(late, "blind") == 4, "without the metastore")
+            os.rename(f"{directory}/away", f"{directory}/here")
+            late.wait_ready()
+            expect(format_of(late)["version"] == 4, "with it")
+        finally:
+            late.kill()
 
 
-def pools_are_converted_under_a_writer_and_new_ones_get_the_format():
+def pools_are_converted_under_a_writer():
     dice = random.Random(1)
     with clusters.cluster(lambda *place: upgraded(clusters.Node(*place)), (128 * MIB,) * 3, alive=True) as (_, nodes):
         clusters.volume_make(nodes[0], size_bytes=SIZE)
@@ -136,8 +135,6 @@ def pools_are_converted_under_a_writer_and_new_ones_get_the_format():
                 expect(handle.pread(SIZE, 0) == wanted, f"{export} has changed")
         clusters.wait_healthy(primary)
         clusters.scrub_finds_nothing(primary, "db")
-        nodes[2].oxbow("pool", "create", nodes[2].pool_path + "2", "--name", "new", "--size", "32M")
-        expect(format_of(nodes[2], "new")["version"] == 4, "the format of a new pool")
         try:
             nodes[0].api.call("PATCH", "/v1/cluster/settings", {"pool_format": 3})
             expect(False, "the way back was accepted")
@@ -150,7 +147,7 @@ def a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other():
         return upgraded(clusters.Node(directory, index))
 
     with clusters.cluster(node_make, (32 * MIB,) * 3, alive=True) as (_, nodes):
-        nodes[0].api.volume_create("ballast", 32 * MIB)
+        nodes[0].api.volume_create("ballast", 32 * MIB, pool="p0")
         nodes[0].qemu_io("ballast", *(f"write -P 1 {at * 256}k 256k" for at in range(128)), check=False)
         nodes[0].arguments.append("--convert-pools")
         nodes[0].restart()
@@ -230,7 +227,7 @@ def one_pool_is_converted_alone_and_a_dry_run_converts_none():
 def the_advice_for_a_full_pool_gets_its_data_out_of_format_3():
     with old_cluster() as (_, nodes):
         for node in nodes[:2]:
-            node.api.volume_create(f"on-{node.name}", 32 * MIB)
+            node.api.volume_create(f"on-{node.name}", 32 * MIB, pool=node.pool)
             node.qemu_io(f"on-{node.name}", *(f"write -P 1 {at * 256}k 256k" for at in range(128)), check=False)
         advice_follow(nodes[0], "p0", "PoolTooFull", "pool grow")
         convert(nodes[0], "p0")
@@ -250,7 +247,7 @@ def the_advice_for_damaged_maps_gets_the_data_out_of_format_3():
         nodes[0].qemu_io("db", "write -P 1 0 1M")
         nodes[0].oxbow("snapshot", "create", "db", "s")
         for name in ("local", "deleted"):
-            node.api.volume_create(name, 16132 * harness.KIB)
+            node.api.volume_create(name, 16132 * harness.KIB, pool=node.pool)
             node.qemu_io(name, "write -P 2 0 1M")
         node.qemu_io("local", "write -P 3 16128k 4k")  # under a second leaf, which covers little: a salvage tries each sector
         node.api.close_wait("volume", "deleted")
@@ -272,7 +269,7 @@ def the_advice_for_a_damaged_catalog_gets_the_data_out_of_format_3():
         node.cli("volume", "create", "db", "--size", "4M", "--replicas", "3")
         node.qemu_io("db", "write -P 1 0 1M")
         for number in range(20):
-            node.api.volume_create(f"v{number}", MIB)
+            node.api.volume_create(f"v{number}", MIB, pool=node.pool)
         node.qemu_io("v19", "write -P 2 0 1M")
         pages_damage(node, "CATALOG", lambda leaves: leaves[1:2])
         copy = salvaged(node, "v19")
@@ -334,11 +331,11 @@ def a_stored_half_converted_pool_opens_whole_and_its_conversion_goes_on():
 
 TESTS = [
     a_fresh_daemon_makes_format_4_and_converts_nothing_unasked,
-    a_fresh_node_follows_an_upgraded_cluster,
-    a_first_pool_waits_for_the_metastore_that_knows_its_format,
+    a_fresh_pool_has_format_4_in_a_cluster_that_is_not_converted,
+    a_first_pool_has_format_4_whatever_the_metastore_knows,
     a_stored_pool_of_format_4_opens_whole,
     a_stored_half_converted_pool_opens_whole_and_its_conversion_goes_on,
-    pools_are_converted_under_a_writer_and_new_ones_get_the_format,
+    pools_are_converted_under_a_writer,
     a_pool_that_cannot_be_converted_says_why_and_holds_up_no_other,
     one_pool_is_converted_alone_and_a_dry_run_converts_none,
     the_advice_for_a_full_pool_gets_its_data_out_of_format_3,

@@ -269,7 +269,7 @@ def secret_of(api):
 
 
 def replicas_of(api):
-    return api.call("GET", "/apis/storage.k8s.io/v1/storageclasses/oxbow")["parameters"]["replicas"]
+    return api.call("GET", "/apis/storage.k8s.io/v1/storageclasses/oxbow")["parameters"].get("replicas")
 
 
 def controller_of(api):
@@ -303,7 +303,7 @@ def a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_u
     expect("Oxbow runs on 2 nodes" in notes, "the tainted node does not count")
     expect(
         "on each node" in helm("install", "oxbow", CHART, IMAGE, "--set=backups.snapshotClass.target=s3", api=api)
-        and replicas_of(api) == "auto",
+        and replicas_of(api) is None,
         "the class follows the nodes",
     )
     secret, definitions = secret_of(api), api.call("GET", CRDS)["items"]
@@ -335,7 +335,7 @@ def a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_u
     snapshot_class = api.call("GET", "/apis/snapshot.storage.k8s.io/v1/volumesnapshotclasses/oxbow")
     expect(snapshot_class["deletionPolicy"] == "Retain", "an upgrade takes over the class that the Job created")
     expect(
-        secret_of(api) == secret and replicas_of(api) == "auto" and "snapshot-controller" in controller_of(api),
+        secret_of(api) == secret and replicas_of(api) is None and "snapshot-controller" in controller_of(api),
         "an upgrade changes none of them",
     )
     helm("uninstall", "oxbow", api=api)
@@ -346,7 +346,7 @@ def a_bare_cluster_of_two_nodes_gets_working_classes_and_keeps_its_secret_over_u
     )
     helm("install", "oxbow", CHART, IMAGE, values=tolerant, api=api)
     expect(
-        secret_of(api) == secret and replicas_of(api) == "auto" and "snapshot-controller" in controller_of(api),
+        secret_of(api) == secret and replicas_of(api) is None and "snapshot-controller" in controller_of(api),
         "a new install finds them",
     )
     helm("uninstall", "oxbow", api=api)
