@@ -280,9 +280,9 @@ class Api:
     def volume(self, ref):
         return self.call("GET", f"/v1/volumes/{ref}")
 
-    def volume_create(self, name, size_bytes, volume_id=None, block_size_bytes=512):
+    def volume_create(self, name, size_bytes, volume_id=None, block_size_bytes=512, **placement):
         return self.call("POST", "/v1/volumes", {"name": name, "size_bytes": size_bytes, "id": volume_id or new_id(),
-                                                 "block_size_bytes": block_size_bytes})
+                                                 "block_size_bytes": block_size_bytes, **placement})
 
     def volume_grow(self, ref, size_bytes):
         return self.call("PATCH", f"/v1/volumes/{ref}", {"size_bytes": size_bytes})

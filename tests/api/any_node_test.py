@@ -181,7 +181,7 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
     with clusters.api_cluster() as (a, b, c):
         admin, operator = a.token("root"), a.token("ops", "operate")
         clusters.placed_volume_make(b, 1, locality="strict")
-        b.api.volume_create("solo", MIB)
+        b.api.volume_create("solo", MIB, pool=b.pool)
         clusters.wait_known(a)
         expect([a.ask("PUT", f"/v1/volumes/db/hosts/{HOST}", token, {"name_only": True})[0] for token in (operator, admin)] == [403, 201], "allowing a host")
         a.oxbow("volume", "allow", "p1/solo", HOST, "--name-only")
@@ -262,7 +262,7 @@ def jobs_and_waits_cover_scrubs_and_every_replica_s_merge():
 def jobs_and_throttles_cover_the_cluster():
     with clusters.api_cluster() as (a, b, c):
         clusters.placed_volume_make(a, 1, locality="strict")
-        a.api.volume_create("solo", 8 * MIB)
+        a.api.volume_create("solo", 8 * MIB, pool=a.pool)
         for name in ("db", "solo"):
             a.qemu_io(name, "write -P 1 0 8M")
         expect([r["bytes_per_s"] for r in b.oxbow("job", "throttle", "64K")["rates"]] == [65536] * 3, "the throttle of all nodes")
@@ -412,7 +412,7 @@ def errors_that_programs_decide_by_have_a_reason():
     with clusters.api_cluster() as (a, b, c):
         token, occupied = a.token("root"), pathlib.Path(a.directory, "occupied")
         occupied.write_bytes(b"LUKS\xba\xbe\0\1".ljust(64 * MIB, b"\0"))
-        b.api.volume_create("solo", MIB)
+        b.api.volume_create("solo", MIB, pool=b.pool)
         for reason, method, target, body in (
             ("NoSuchRoute", "GET", "/v1/none", None), ("UnknownField", "GET", "/v1/nodes?none=1", None),
             ("PoolNotFound", "GET", "/v1/pools/none", None), ("LocalVolumeElsewhere", "GET", "/v1/volumes/solo", None),

@@ -187,7 +187,7 @@ def pages_are_searched_and_sorted_over_all_nodes():
         for i in range(7):
             nodes[i % 3].api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": (8 - i) * MIB, "replicas": 2,
                                                           "labels": {"tier": "db" if i < 2 else "web"}})
-        solo = last.api.volume_create("Solo", 64 * MIB)["id"]
+        solo = last.api.volume_create("Solo", 64 * MIB, pool=last.pool)["id"]
         first.api.call("PUT", "/v1/volumes/v3/claim", {"claim": "shop/orders"})
 
         def page(**query):
@@ -219,7 +219,7 @@ def the_what_if_changes_nothing_and_comes_true():
             first, _, last = nodes
             for name, replicas in (("one", 1), ("two", 2), ("three", 3)):
                 clusters.placed_volume_make(last, replicas, name, locality="best-effort")
-            last.api.volume_create("local", MIB)
+            last.api.volume_create("local", MIB, pool=last.pool)
             last.qemu_io("two", f"write -P 1 0 {16 * MIB}")
 
             def what_if(node=first):

@@ -274,7 +274,7 @@ def can_read(client):
 
 def an_nvme_reservation_fences_nbd_clients_on_every_node():
     with three_nodes(60) as (_, nodes):
-        nodes[0].api.volume_create("local", harness.MIB)
+        nodes[0].api.volume_create("local", harness.MIB, pool=nodes[0].pool)
         for name, others in (("db", nodes[:2]), ("local", nodes[:1])):
             nodes[0].cli("volume", "set", name, "--writers", "many")
             clients = [node.nbd_client(name) for node in others]

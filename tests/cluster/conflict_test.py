@@ -115,7 +115,7 @@ def a_creation_succeeds_although_the_volume_pauses_for_snapshots():
 
 def a_local_volume_is_scrubbed_while_it_gains_snapshots():
     with clusters.cluster(pool_bytes=(32 * MIB,) * 3) as (_, (node, *_)):
-        node.api.volume_create("db", MIB)
+        node.api.volume_create("db", MIB, pool=node.pool)
         beside_snapshots(node, "POST", "/v1/volumes/db/scrub")
 
 

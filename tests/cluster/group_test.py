@@ -69,7 +69,7 @@ def no_dependent_write_is_split_across_primaries_and_local_volumes():
     with clusters.cluster() as (_, nodes):
         for node, name in zip(nodes, ("db", "wal", "index"), strict=True):
             clusters.volume_make(node, name=name)
-        nodes[1].api.volume_create("scratch", MIB)
+        nodes[1].api.volume_create("scratch", MIB, pool=nodes[1].pool)
         volumes = [(nodes[0], "db"), (nodes[1], "wal"), (nodes[2], "index"), (nodes[1], "scratch")]
         with chain(volumes), concurrent.futures.ThreadPoolExecutor(2) as threads:
             def take(i):
@@ -89,7 +89,7 @@ def a_group_is_repeated_listed_and_deleted_as_a_whole_and_mistakes_leave_nothing
         a, b, c = nodes
         clusters.volume_make(a, name="db")
         clusters.volume_make(b, name="wal")
-        c.api.volume_create("scratch", MIB)
+        c.api.volume_create("scratch", MIB, pool=c.pool)
         group_id, time = new_id(), "2026-01-02T03:04:05"
         first = a.oxbow("snapshot", "create-group", time, "db", "wal", "p2/scratch", "--id", group_id)
         again = c.oxbow("snapshot", "create-group", time, "scratch", "wal", "db", "--id", group_id)
@@ -142,8 +142,8 @@ def a_snapshot_does_not_count_as_deleted_while_its_primary_is_away():
 
 def a_group_with_a_dead_node_is_refused_and_its_deletion_ends_when_the_node_returns():
     with clusters.cluster() as (_, (a, _b, c)):
-        a.api.volume_create("here", MIB)
-        c.api.volume_create("there", MIB)
+        a.api.volume_create("here", MIB, pool=a.pool)
+        c.api.volume_create("there", MIB, pool=c.pool)
         a.oxbow("snapshot", "create-group", "old", "here", "p2/there")
         c.kill()
         expect("n2" in refusal(a, "create-group", "new", "here", "p2/there"), "the refusal names the node")

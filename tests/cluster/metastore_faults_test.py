@@ -449,7 +449,7 @@ def a_node_that_has_not_read_the_metastore_says_so_in_lists_and_to_other_nodes()
         with (running(clusters.Node(directory, 0, options=patient, metastore=f"sqlite:{link}/metastore.db")) as node,
               running(clusters.Node(directory, 1, options=patient)) as other):
             clusters.pools_register([node, other], [64 * MIB] * 2)
-            node.api.volume_create("local", MIB)
+            node.api.volume_create("local", MIB, pool=node.pool)
             clusters.volume_make(node, "p0")
             clusters.wait_known(other)
             node.kill()

@@ -411,7 +411,7 @@ def every_node_calls_the_volumes_of_a_deleted_pool_file_degraded_until_the_pool_
     with cluster(256, 256, 256) as nodes:
         primary, other, hurt = nodes
         create(primary, "db", 8, replicas=3)
-        hurt.api.volume_create("solo", 8 * MIB)
+        hurt.api.volume_create("solo", 8 * MIB, pool=hurt.pool)
         clusters.wait_healthy(primary)
         write(primary, "db", 1, range(8))
         write(hurt, "solo", 2, range(8))

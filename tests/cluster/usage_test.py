@@ -35,7 +35,7 @@ def is_refused(node, *words):
 def every_node_says_what_deleting_frees_and_enforces_the_cap_with_or_without_a_replica():
     with clusters.cluster(alive=True) as (_, nodes):
         clusters.volume_make(nodes[0], "p1,p2")
-        nodes[1].api.volume_create("own", 64 * MIB)
+        nodes[1].api.volume_create("own", 64 * MIB, pool=nodes[1].pool)
         for volume, primary in (("db", nodes[0]), ("p1/own", nodes[1])):
             history_make(primary, volume)
             for node in nodes:

@@ -204,7 +204,7 @@ class History:
 
 def the_ranges_restore_every_snapshot_byte_for_byte_after_trims_growth_merges_and_in_clones():
     with cluster_and_driver() as (nodes, it):
-        nodes[1].api.volume_create("local", SIZE)
+        nodes[1].api.volume_create("local", SIZE, pool=nodes[1].pool)
         clusters.volume_make(nodes[1], "p1,p2", "replicated", SIZE)
         for name in ("local", "replicated"):
             volume = History(nodes[1], name, random.Random(name))
@@ -263,7 +263,7 @@ def a_large_fragmented_volume_is_streamed_and_stalled_readers_block_no_other_cal
     import grpc
     count, size_bytes = 12000, 64 * 1024 * GIB
     with cluster_and_driver() as (nodes, it):
-        nodes[0].api.volume_create("large", size_bytes)
+        nodes[0].api.volume_create("large", size_bytes, pool=nodes[0].pool)
         wanted = [(2 * i * BLOCK, (2 * i + 1) * BLOCK) for i in range(count)] + [(size_bytes - BLOCK, size_bytes)]
         client = nodes[0].nbd_client("large")
         for begin, _ in wanted:
