@@ -239,7 +239,10 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 	while (err == OXE_TIMEOUT && may_wait(c));
 	if (err == OXE_TIMEOUT)
 		nbd_drop(c, "no replica of the volume responded in time");
-	if (!err && engine_refusal(*out))
+	/* A QEMU that was cut off while it was away gets errors. If it were refused, it would hold its requests and try again. */
+	const bool is_to_fail =
+		c->reconnects_by_itself && !client.uses_node_lease && client.pid && !client.host.is_anonymous;
+	if (!err && engine_refusal(*out) && !is_to_fail)
 		err = OXE_REVOKED;
 	if (err == OXE_REVOKED && client.uses_node_lease)
 		snprintf(c->refusal, sizeof(c->refusal),
