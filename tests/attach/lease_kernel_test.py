@@ -72,8 +72,11 @@ def a_revoked_ublk_device_fails_for_good_and_the_host_can_attach_anew():
 
 def a_device_without_a_lease_never_writes_again_once_another_host_has_had_one():
     with host_and_daemon("db") as (host, daemon):
-        for way in ("nvme", "ublk"):
-            path = host.attach("db", "--by", way)["device"]
+        host.socket = "/tmp/no-daemon"  # with the API, it would take a lease
+        for way, attach, detach in (
+                ("nvme", lambda: host.attach("db", "--at", ADDRESS), lambda: host.detach("db")),
+                ("ublk", lambda: daemon.oxbow("ublk", "attach", "db"), lambda: daemon.oxbow("ublk", "detach", "db"))):
+            path = attach()["device"]
             old = Device(path)
             daemon.restart()
             expect(old.write(b"a"), f"{way}: it cannot write after a restart")
@@ -85,11 +88,11 @@ def a_device_without_a_lease_never_writes_again_once_another_host_has_had_one():
             daemon.restart()
             expect(not old.write(b"x"), f"{way}: it has written after another host's lease")
             old.close()
-            host.detach("db")
-            new = Device(host.attach("db", "--by", way)["device"])
+            detach()
+            new = Device(attach()["device"])
             expect(new.first_byte() == b"a" and new.write(b"b"), f"{way}: a refused write came back, or the new device cannot write")
             new.close()
-            host.detach("db")
+            detach()
 
 
 def a_held_volume_refuses_devices_that_are_made_by_hand():
