@@ -255,6 +255,22 @@ def a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_b
         expect([m.node_id() for m in machines] == ids, "the restore changed a node id")
 
 
+def the_removal_of_a_host_fails_until_the_replicas_have_it():
+    host, other = "nqn.2026-01.com.example:web", "nqn.2026-01.com.example:other"
+    with clusters.quick_cluster() as (_, (*holders, spare)):
+        holders[0].cli("volume", "create", "db", "--size", "4M", "--pools", "p0,p1")
+        for name in (host, other):
+            holders[0].cli("volume", "allow", "db", name, "--name-only")
+        clusters.kill_all(holders)
+        wait_until(lambda: sum(node["is_alive"] for node in spare.api.nodes()) == 1, "the end of their heartbeats")
+        for words in ((host,), (host, "--if-listed")):
+            spare.refuses("replicas have not stored", "volume", "disallow", "db", *words)
+        clusters.start_all(holders)
+        clusters.wait_primary([*holders, spare])
+        spare.cli("volume", "disallow", "db", host, "--if-listed")
+        expect([entry["nqn"] for entry in spare.api.call("GET", "/v1/volumes/db/hosts")["hosts"]] == [other], "the list is another")
+
+
 def a_new_replica_is_not_logged_as_an_orphan():
     with clusters.cluster(alive=True) as (_, nodes):
         for i in range(10):
@@ -329,6 +345,7 @@ TESTS = [
     a_volume_that_was_being_deleted_spares_a_new_volume_with_the_same_id,
     a_volume_that_was_being_created_keeps_what_was_written_since,
     a_volume_that_is_newer_than_the_metastore_is_named_on_each_node_and_can_be_brought_back,
+    the_removal_of_a_host_fails_until_the_replicas_have_it,
     a_new_replica_is_not_logged_as_an_orphan,
     a_new_replica_is_not_shown_as_an_orphan,
     orphaned_replicas_fail_the_check_on_a_node_that_has_none,

@@ -253,6 +253,22 @@ static int disallow(struct node *n, const char *ref, const char *nqn, bool to_an
 	return err;
 }
 
+/* V25: a removal that only the metastore knows would be undone by a restore of that. */
+static int removal_confirm(struct node *n, const char *ref, struct node_why *why)
+{
+	const struct fact_volume *f = mirrored_by_ref(n, ref);
+	if (!f || mirrored_hosts_kept_wait(n, f->id))
+		return 0;
+	why_set(why, OXE_BUSY,
+		"the access list of \"%.128s\" was changed, but its replicas have not stored that, so a "
+		"restore "
+		"of the metastore would undo it",
+		ref);
+	why->reason = "RemovalUnconfirmed";
+	why_hint(why, "they store it once the volume is served; see 'oxbow volume why %.128s'", ref);
+	return OXE_BUSY;
+}
+
 int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool to_anyone,
 			 struct node_why *why)
 {
@@ -260,11 +276,8 @@ int node_volume_disallow(struct node *n, const char *ref, const char *nqn, bool 
 	fmutex_lock(&n->pools->notes_lock);
 	int err = disallow(n, ref, nqn, to_anyone, &was_listed, why);
 	fmutex_unlock(&n->pools->notes_lock);
-	/* V25. A host that detaches is not cut off. */
-	const struct fact_volume *f =
-		err || nvme_nqn_to_attachment(nqn, NULL) ? NULL : mirrored_by_ref(n, ref);
-	if (f)
-		mirrored_hosts_kept_wait(n, f->id);
+	if (!err && !nvme_nqn_is_automatic(nqn)) /* a host that detaches is not cut off */
+		err = removal_confirm(n, ref, why);
 	if (err || was_listed)
 		return err;
 	why_set(why, OXE_NOENT, "%.223s is not on the access list of \"%.128s\"", nqn, ref);
@@ -299,7 +312,7 @@ int node_volume_disallow_all(struct node *n, const char *ref, bool to_anyone, st
 	fmutex_lock(&n->pools->notes_lock);
 	int err = disallow_all(n, ref, why);
 	fmutex_unlock(&n->pools->notes_lock);
-	return err;
+	return err ? err : removal_confirm(n, ref, why);
 }
 
 int node_volume_hosts(struct node *n, const char *ref, void (*fn)(void *ctx, const struct node_host *host),

@@ -604,8 +604,9 @@ bool mirrored_notes_are_behind(const struct node *n, const struct uuid *id);
 OX_CHECKED int mirrored_note_correct(const struct mirrored *v, struct volume_notes *stored,
 				     enum pool_note_kind kind);
 bool mirrored_hosts_are_undecided(const struct mirrored *v);
-/* On any node: waits until the in-sync replicas keep the present access list, but only for some seconds, and not for a primary that is offline. */
-void mirrored_hosts_kept_wait(struct node *n, struct uuid id);
+/* On any node: waits until the in-sync replicas keep the present access list, but only for some seconds, and not for a primary that is offline.
+ * False: they are not known to keep it. */
+OX_CHECKED bool mirrored_hosts_kept_wait(struct node *n, struct uuid id);
 
 /* ---- mirrored_erase.c ------------------------------------------------------------------------------------------------ */
 

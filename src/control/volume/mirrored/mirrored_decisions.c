@@ -314,12 +314,12 @@ int mirrored_notes_confirm(struct mirrored *v)
 	return err;
 }
 
-void mirrored_hosts_kept_wait(struct node *n, struct uuid id)
+bool mirrored_hosts_kept_wait(struct node *n, struct uuid id)
 {
 	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + KEPT_WAIT_NS;
 	struct volume_notes *notes;
 	if (volume_notes_read(n, &id, &notes))
-		return;
+		return false;
 	const uint64_t serial = notes->version.serial, digest = digest_of(&notes->of[POOL_NOTE_ACCESS]);
 	const bool is_numbered = notes->version.digests[POOL_NOTE_ACCESS] == digest;
 	volume_notes_free(notes);
@@ -327,11 +327,13 @@ void mirrored_hosts_kept_wait(struct node *n, struct uuid id)
 		const struct fact_volume *f = facts_volume(&n->meta->facts, &id);
 		const struct fact_node *primary = f ? facts_node(&n->meta->facts, &f->home_id) : NULL;
 		const struct notes_version *stored = facts_notes_version(&n->meta->facts, &id);
-		if (!primary || f->state != FACT_LIVE || !node_is_alive(n, &primary->id) ||
-		    !release_has(primary->release, FEATURE_KEPT_DECISIONS) || (is_numbered && !serial) ||
+		if (!f || f->state == FACT_DELETING || (is_numbered && !serial) ||
 		    (stored && stored->is_kept && stored->serial >= serial + !is_numbered))
-			return;
+			return true;
+		if (!primary || !node_is_alive(n, &primary->id))
+			return false;
 	} while (waitq_wait_until(&n->meta->facts_changed, deadline_ns) && !n->meta->leaving);
+	return false;
 }
 
 /* ---- the keeper ---- */
