@@ -1,6 +1,7 @@
 """Nodes with a disk, a boot id and a /dev/shm of their own, which can lose power, and one volume with a replica on each."""
 import contextlib
 import os
+import pathlib
 import shutil
 
 import clusters
@@ -96,12 +97,17 @@ def stored_check(nodes, volume_id):
 
 
 @contextlib.contextmanager
-def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, stores_crcs=False):
+def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, stores_crcs=False,
+            has_secret=False):
     """Yields a directory and the nodes. The first is the primary."""
     with harness.scratch_dir("oxbow-applications.") as directory, contextlib.ExitStack() as stack:
-        nodes = []
+        nodes, options = [], ["--fail-over", str(fail_over_s)]
+        if has_secret:
+            (secret := pathlib.Path(directory, "secret")).touch(0o600)
+            secret.write_text(harness.SECRET, encoding="ascii")
+            options += ["--cluster-secret-file", str(secret)]
         for index in range(replicas):
-            nodes.append(node := Node(directory, index, disk_bytes or 3 * volume_bytes + 128 * MIB, ("--fail-over", str(fail_over_s))))
+            nodes.append(node := Node(directory, index, disk_bytes or 3 * volume_bytes + 128 * MIB, options))
             node.program = program
             stack.callback(lambda node=node: node.process and node.kill())
             stack.callback(node.disk.remove)  # first, because a daemon cannot end while its disk is stalled

@@ -1,7 +1,8 @@
 #!/usr/bin/python3
-"""A cluster of 0.5.0 is upgraded under PostgreSQL and SQLite, and loses power at every stage.
+"""A cluster of 0.5.0 is upgraded under PostgreSQL and SQLite.
 
-Its pools are at least 70 % full of a table and its snapshots.
+    tests/applications/upgrade_test.py [NAME ...]
+
 The release is built from git history, or taken from OXBOW_0_5_0_BIN.
 Needs root, FUSE and loop devices, and runs in namespaces of its own.
 """
@@ -16,6 +17,8 @@ import clusters  # noqa: E402
 import harness  # noqa: E402
 from applications import faults, rig  # noqa: E402
 from applications.client import TOOLS, VOLUME_BYTES, installed  # noqa: E402
+from capture import Capture  # noqa: E402
+from frontends import nvme_wire  # noqa: E402
 from harness import MIB, expect, wait_until  # noqa: E402
 
 POOL_BYTES, FULL_WITHOUT_SNAPSHOTS, FULL = 320 * MIB, 0.45, 0.7
@@ -54,7 +57,67 @@ def pools_age(nodes, postgres):
     return names
 
 
+def hazards(nodes, name):
+    """Which old defaults are in force, each found by trying it. The volumes that this makes begin with `name`."""
+    first, second, _ = nodes
+    found = {"one replica takes writes": first.api.volume(rig.VOLUME)["mirror"]["min_in_sync"] < 2}
+    first.api.call("POST", "/v1/volumes", {"name": f"{name}-plain", "size_bytes": MIB})
+    found["a new volume is local"] = not first.api.volume(f"{name}-plain")["mirror"]
+    with first.connected(f"{name}-plain") as handle:
+        handle.pwrite(b"x" * 4096, 0)
+    first.api.close_wait("volume", f"{name}-plain")
+    first.api.volume_delete(f"{name}-plain")
+    found["a deletion is final"] = not first.api.call("GET", f"/v1/trash?volume={name}-plain")["entries"]
+
+    first.api.call("POST", "/v1/volumes", {"name": name, "size_bytes": MIB, "replicas": 3})
+    clusters.wait_known(second, name)
+    host, port = first.address.split(":")
+    with nvme_wire.Queue((host, int(port))) as queue:
+        found["an unlisted host connects"] = queue.connect(first.api.volume(name)["nqn"], hostnqn="nqn.2026-11.test:unlisted").status == 0
+    first.api.close_wait("volume", name)
+    with first.connected(name) as handle:
+        capture, text = Capture(), os.urandom(32)
+        handle.pwrite(text * 128, 0)
+        handle.flush()
+        found["replication is in clear"] = text * 2 in capture.end()
+        with second.connected(name) as other:
+            found["a second host can write"] = not other.is_read_only()
+
+    os.mkdir(folder := f"{first.directory}/{name}")
+    try:
+        found["a new target is unencrypted"] = not first.api.call("POST", "/v1/targets", {"name": name, "url": folder})["is_encrypted"]
+    except harness.Refused as no:
+        expect("passphrase" in str(no), str(no))
+        found["a new target is unencrypted"] = False
+    return found
+
+
+def the_old_defaults_give_way_to_the_new_ones_with_no_error():
+    with installed("ext4", 3, program=OLD, has_secret=True) as (nodes, client):
+        first = nodes[0]
+        expect(all((before := hazards(nodes, "before")).values()), f"0.5.0 lacks an old default: {before}")
+        client.load_start()
+        for node in nodes:
+            client.wait_commits(10)
+            rig.wait_in_sync(nodes)
+            rig.stop([node])
+            node.program = harness.OXBOWD
+            node.start()
+        wait_until(lambda: first.api.volume(rig.VOLUME)["mirror"]["min_in_sync"] == 2 and
+                   all(node.api.call("GET", f"/v1/volumes/{rig.VOLUME}/writers")["refuses_second_writer"] for node in nodes),
+                   "end of the upgrade", rig.PATIENCE_S, every_s=0.2)
+        expect(not any((after := hazards(nodes, "after")).values()), f"an old default is left: {after}")
+        first.cli("backup", "create", "before", "--target", "before", "--wait")
+        client.wait_commits(10)
+        client.stop()
+        client.start_and_check(nodes[2])
+        client.stop()
+        rig.replicas_check(nodes)
+        print(f"    all {sum(database.acknowledged for database in client.databases):,} commits kept; ended: {'; '.join(after)}")
+
+
 def nothing_is_lost_in_an_upgrade_with_power_cuts():
+    """At every stage. The pools are at least 70 % full of a table and its snapshots."""
     def table_hash():
         return postgres.sql("select count(*), sum(hashtextextended(text, n)) from bulk;")
 
@@ -102,4 +165,5 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
 if __name__ == "__main__":
     OLD = os.path.join(harness.released_bin(), "oxbowd")
     rig.isolate(*TOOLS)
-    sys.exit(harness.run_tests([nothing_is_lost_in_an_upgrade_with_power_cuts], []))
+    sys.exit(harness.run_tests([the_old_defaults_give_way_to_the_new_ones_with_no_error, nothing_is_lost_in_an_upgrade_with_power_cuts],
+                               sys.argv[1:]))

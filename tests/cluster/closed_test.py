@@ -10,11 +10,8 @@ import contextlib
 import os
 import pathlib
 import re
-import socket
-import struct
 import subprocess
 import sys
-import threading
 import uuid
 import zlib
 
@@ -23,37 +20,13 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import encryption  # noqa: E402
 import harness  # noqa: E402
+from capture import Capture  # noqa: E402
 from clusters import Node, cluster, wait_healthy, wait_known  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import MIB, expect, new_id, wait_until  # noqa: E402
 
 HOST = "nqn.2026-11.test:listed-host"
 POOLS = (128 * MIB,) * 3
-ETH_P_ALL, SOL_PACKET, PACKET_STATISTICS, SO_RCVBUFFORCE = 3, 263, 6, 33
-
-
-class Capture:
-    """Every packet of this namespace."""
-
-    def __init__(self):
-        self.tap = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(ETH_P_ALL))
-        self.tap.setsockopt(socket.SOL_SOCKET, SO_RCVBUFFORCE, 256 * MIB)
-        self.tap.bind(("lo", 0))
-        self.last, self.packets = os.urandom(16), bytearray()
-        self.reader = threading.Thread(target=self.read, daemon=True)
-        self.reader.start()
-
-    def read(self):
-        while self.last not in (packet := self.tap.recv(MIB)):
-            self.packets += packet
-
-    def end(self):
-        with self.tap, socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
-            sender.sendto(self.last, ("127.0.0.1", 9))
-            self.reader.join(60)
-            dropped = struct.unpack("II", self.tap.getsockopt(SOL_PACKET, PACKET_STATISTICS, 8))[1]
-        expect(not self.reader.is_alive() and not dropped, f"the capture lost packets: {dropped}")
-        return bytes(self.packets)
 
 
 def node_with(options_of):
@@ -184,7 +157,7 @@ def as_nobody():
 def another_user_gets_neither_an_attached_volume_nor_its_replica():
     for listener, address in (("127.0.0.1", "127.0.0.1"), ("[::1]", "::1"), ("[::]", "127.0.0.1")):
         with harness.scratch_dir() as directory, harness.running_daemon(
-                directory, "--nvme", f"tcp:{listener}:4420", "--nvme-listed-hosts", "--init-pool", f"{directory}/pool,{POOLS[0]}") as daemon:
+                directory, "--nvme", f"tcp:{listener}:4420", "--init-pool", f"{directory}/pool,{POOLS[0]}") as daemon:
             daemon.api.volume_create("db", MIB)
             volume, node_id = daemon.api.volume("db"), daemon.api.call("GET", "/v1/host/paths")["node_id"]
             daemon.api.call("PUT", f"/v1/volumes/db/hosts/nqn.2026-11.dev.oxbow:attach:{node_id}:00000000:{HOST}")
