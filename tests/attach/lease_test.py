@@ -37,9 +37,9 @@ WRITE_EXCLUSIVE, EXCLUSIVE_ACCESS = 1, 2  # and two of their types
 
 
 @contextlib.contextmanager
-def three_nodes(fail_over_s=FAIL_OVER_S):
+def three_nodes(fail_over_s=FAIL_OVER_S, *options):
     """With the volume db, whose primary is the first."""
-    with cluster(options=("--fail-over", str(fail_over_s))) as (directory, nodes):
+    with cluster(options=("--fail-over", str(fail_over_s), *options)) as (directory, nodes):
         volume_make(nodes[0])
         wait_healthy(nodes[0])
         for node in nodes:
@@ -273,7 +273,7 @@ def can_read(client):
 
 
 def an_nvme_reservation_fences_nbd_clients_on_every_node():
-    with three_nodes(60) as (_, nodes):
+    with three_nodes(60, "--nvme-insecure") as (_, nodes):
         nodes[0].api.volume_create("local", harness.MIB, pool=nodes[0].pool)
         for name, others in (("db", nodes[:2]), ("local", nodes[:1])):
             nodes[0].cli("volume", "set", name, "--writers", "many")

@@ -68,6 +68,7 @@ def each_attachment_has_an_entry_until_it_is_detached_also_after_a_reboot():
 
 def what_an_admin_listed_stays_and_disallow_cuts_an_attached_host_off():
     with host_and_daemon("db", options=LISTED) as (host, daemon):
+        daemon.oxbow("volume", "set", "db", "--writers", "many")  # so that only the list keeps other hosts out
         host.attach("db")
         daemon.oxbow("volume", "allow", "db", name_of(host), "--name-only")
         host.detach("db")
@@ -87,6 +88,8 @@ def what_an_admin_listed_stays_and_disallow_cuts_an_attached_host_off():
             expect(hosts(daemon) == [OTHER], f"{words} has undone it: {done}")
         host.attach("db")
         expect(len(hosts(daemon)) == 2, "a user's attach has not added the host again")
+        host.detach("db")
+        host.attach("db", "--plaintext")
         warnings = daemon.oxbow("volume", "allow", "db", OTHER, "--generate-secret")["warnings"]
         expect("by its name alone" in warnings[0], f"{warnings}")
         host.detach("db")
@@ -95,6 +98,7 @@ def what_an_admin_listed_stays_and_disallow_cuts_an_attached_host_off():
 
 def an_attachment_changes_nothing_for_other_hosts_where_an_empty_list_admits_all():
     with host_and_daemon("db", options=LISTED) as (host, daemon):
+        daemon.oxbow("volume", "set", "db", "--writers", "many")  # so that only the list keeps other hosts out
         host.attach("db")
         daemon.kill()
         daemon.arguments.append("--nvme-insecure")
@@ -108,10 +112,12 @@ def an_attachment_changes_nothing_for_other_hosts_where_an_empty_list_admits_all
 def a_list_with_secrets_gets_no_bare_name_and_the_error_says_what_to_do():
     with host_and_daemon("db", options=LISTED) as (host, daemon):
         daemon.oxbow("volume", "allow", "db", OTHER, "--generate-secret")
-        error = host.refused("attach", "db")
+        host.attach("db")  # its entry has a key
+        host.detach("db")
+        error = host.refused("attach", "db", "--plaintext")
         expect("have secrets" in error["message"] and hosts(daemon) == [OTHER], f"{error}")
         host.expect_nothing("refused")
-        pathlib.Path("/tmp/secret").write_text(daemon.oxbow(*command_in(error))["secret"] + "\n", encoding="ascii")
+        pathlib.Path("/tmp/secret").write_text(daemon.oxbow(*command_in(error)[:-1], "--generate-secret")["secret"] + "\n", encoding="ascii")
         host.attach("db", "--secret-file", "/tmp/secret")
 
 
@@ -131,14 +137,14 @@ def a_host_that_is_no_node_cannot_list_itself_and_is_given_the_command():
         pathlib.Path("/tmp/token").write_text(token + "\n", encoding="ascii")
         host.socket = "http://127.0.0.1:7443"
         error = host.refused("attach", "db", "--token-file", "/tmp/token")
-        expect(command_in(error) == ["volume", "allow", "default/db", name_of(host)], f"{error}")
+        expect(command_in(error) == ["volume", "allow", "default/db", name_of(host), "--generate-tls-key"], f"{error}")
         expect("not on the access list" in error["message"], f"{error}")
         by_hand = subprocess.run([harness.OXBOW, "-s", host.socket, "--token-file", "/tmp/token", "volume", "allow", "db",
                                   f"{ENTRY}{new_id()}:00000000:{name_of(host)}"], capture_output=True, text=True, check=False)
         expect(by_hand.returncode == 1 and "admin" in by_hand.stderr and hosts(daemon) == [], f"{by_hand}")
 
         host.socket, volume_id = "/tmp/no-daemon", daemon.api.volume("db")["id"]
-        daemon.oxbow(*command_in(host.refused("attach", volume_id, "--at", ADDRESS)))
+        daemon.oxbow(*command_in(host.refused("attach", volume_id, "--at", ADDRESS))[:-1], "--name-only")
         host.attach(volume_id, "--at", ADDRESS)
 
 
@@ -155,9 +161,10 @@ def a_killed_attach_or_detach_leaves_no_entry_behind():
                     break
             expect(count > 1, f"{verb} was never killed at {call}")
 
-        host.attach("db")
+        daemon.api.snapshot_create("db", "s")  # it has no lease, whose release would fail first
+        host.attach("db@s")
         daemon.kill()
-        expect("still on its access list" in host.refused("detach", "db")["message"] and not connections(), "detach hid the entry")
+        expect("still on its access list" in host.refused("detach", "db@s")["message"] and not connections(), "detach hid the entry")
         daemon.start()
         host.oxbow("attachment", "reap")
         expect(hosts(daemon) == [], f"{hosts(daemon)}")
@@ -186,7 +193,40 @@ def attach_on_a_node_has_every_path_and_goes_on_through_a_fail_over():
         host.expect_nothing("detached")
 
 
+def hosts_that_0_5_0_served_on_loopback_keep_their_devices_and_are_listed_once():
+    old_bin = os.environ.get("OXBOW_0_5_0_BIN")
+    if not old_bin:
+        return "no $OXBOW_0_5_0_BIN"
+    with host_and_daemon(options=LISTED) as (host, daemon):
+        done_file = pathlib.Path(daemon.data_dir, "loopback-hosts-listed")
+        wait_until(done_file.exists, "the first start")
+        daemon.stop()
+        done_file.unlink()
+        daemon.program = f"{old_bin}/oxbowd"
+        daemon.start()
+        daemon.api.volume_create("db", 8 * MIB)
+        daemon.api.snapshot_create("db", "s")
+        device, snapshot = Device(host.attach("db", "--exclusive")["device"]), host.attach("db@s")["device"]
+        expect(hosts(daemon) == [], "0.5.0 is closed on loopback")
+
+        daemon.stop()
+        daemon.program = harness.OXBOWD
+        daemon.start()
+        expect(device.write(b"a"), "the device is lost")
+        subprocess.run(["dd", f"if={snapshot}", "of=/dev/null", "bs=4k", "count=1", "iflag=direct"], check=True, timeout=60)
+        wait_until(lambda: len(hosts(daemon)) == 2 and done_file.exists(), "the entries")
+        daemon.restart()
+        expect(device.write(b"b"), "the device is lost at the next restart")
+        device.close()
+        host.oxbow("attachment", "reap")
+        host.detach("db")
+        host.detach("db@s")
+        expect(hosts(daemon) == [] and not admits(daemon, OTHER), f"{hosts(daemon)}")
+    return None
+
+
 TESTS = [
+    hosts_that_0_5_0_served_on_loopback_keep_their_devices_and_are_listed_once,
     each_attachment_has_an_entry_until_it_is_detached_also_after_a_reboot,
     what_an_admin_listed_stays_and_disallow_cuts_an_attached_host_off,
     an_attachment_changes_nothing_for_other_hosts_where_an_empty_list_admits_all,

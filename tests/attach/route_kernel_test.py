@@ -27,7 +27,7 @@ OWN, RELAY, TLS, PLAIN = "own", "relay", "TLS", "plain"
 
 @contextlib.contextmanager
 def node_without_a_replica(*options: str) -> Iterator[tuple[GuestHost, list[clusters.Node]]]:
-    guest.call("ip", "address", "add", "10.0.9.1/24", "dev", "lo")
+    guest.call("ip", "address", "replace", "10.0.9.1/24", "dev", "lo")
     with clusters.cluster(node_with(lambda _: options), SIZES, alive=True) as (directory, nodes):
         nodes[1].api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 8 * MIB, "copies": "p1,p2"})
         clusters.wait_healthy(nodes[1])
@@ -146,7 +146,11 @@ TESTS = [
 
 
 def in_guest(name: str, *_: str) -> None:
-    next(test for test in TESTS if test.__name__ == name)()
+    try:
+        next(test for test in TESTS if test.__name__ == name)()
+    except BaseException:
+        guest.call("/bin/sh", "-c", "grep -h 'warn  nvmf' /tmp/oxbow-test.*/n*/oxbowd.log | tail -8; dmesg | tail -20")
+        raise
 
 
 if __name__ == "__main__":

@@ -102,7 +102,7 @@ def wait_applied(node, name, backup):
 
 @contextlib.contextmanager
 def site_with_backup(size_bytes=16 * MIB):
-    with site("--nvme", "tcp:127.0.0.1:0") as node:
+    with site("--nvme", "tcp:127.0.0.1:0", "--nvme-insecure") as node:
         node.oxbow("target", "add", "t", node.folder, "--no-encrypt")
         disk = Disk(node, size_bytes=size_bytes).fill()
         disk.back_up("one")
@@ -429,7 +429,7 @@ def a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_oth
             expect("db has 1 replica, and its original had 3" in said and "--locality best-effort --tags 'ssd'" in said, said)
         small.text("status", "--check")
 
-        node.oxbow("volume", "allow", "db", "nqn.2014-08.org.example:host")
+        node.oxbow("volume", "allow", "db", "nqn.2014-08.org.example:host", "--name-only")
         node.api.call("PATCH", "/v1/volumes/db/labels", {"labels": {f"{i}" + "k" * 100: "v" * 60 for i in range(20)}})
         disk.back_up("two")
         nodes[2].kill()

@@ -105,9 +105,9 @@ def is_listening():
     return any(row[1] == "16" and int(row[3], 16) for row in rows)
 
 
-def handshakes_begin():
+def handshakes_begin(*targets):
     """tlshd asks for the name of whom it speaks to, and would wait for a DNS that is not there: so it has an /etc/hosts."""
-    guest.put("/tmp/hosts", f"{guest.HOST} target\n")
+    guest.put("/tmp/hosts", "".join(f"{address} target\n" for address in (guest.HOST, *targets)))
     guest.put("/tmp/tlshd.conf", "[debug]\nloglevel=1\n")
     command = ["unshare", "-m", "/bin/sh", "-c", 'mount --bind /tmp/hosts /etc/hosts && exec "$@"', "sh", *tool("tlshd"), "-s", "-c", "/tmp/tlshd.conf"]
     with open("/tmp/tlshd.log", "w", encoding="utf-8") as log:

@@ -1003,7 +1003,7 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		const bool is_refused = err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn;
 		if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
 			missing_key_explain(w, r, &f);
-		else if (is_refused && !*r->tls_key_file)
+		else if (is_refused && !*r->tls_key_file && !nvme_nqn_is_automatic(r->host_nqn))
 			tls_explain(w, r);
 	} else if (w->cli->values[OPT_AT] && (!f.volume.status || f.volume.status == 404) &&
 		   attach_link_is_sane(w->cli->args[0]) && !strchr(w->cli->args[0], '@')) {
@@ -1062,6 +1062,7 @@ int attach_run(struct cli *cli)
 	w.attach.is_incoming = cli->values[OPT_INCOMING] != NULL;
 	w.attach.is_forced = cli->values[OPT_FORCE_LEASE] != NULL;
 	w.attach.until_reboot = cli->values[OPT_UNTIL_REBOOT] != NULL;
+	w.attach.is_plaintext = cli->values[OPT_PLAINTEXT] != NULL;
 	w.attach.has_given_paths = cli->values[OPT_AT] != NULL;
 	struct uuid id;
 	int err = is_foreign(cli, &id) ? foreign_make(&w, &id, &r, owner) : volume_make(&w, &r, owner);

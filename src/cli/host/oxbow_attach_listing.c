@@ -5,12 +5,15 @@
  * The file ID.listed in the state directory has the volume's id and that name. It is written before the entry is asked for, so the entry
  * can be removed whatever came of that. It is not part of the attachment's record, which earlier releases must be able to read.
  * The file ID.admitted says that the host has been on the list. If it is not there now, an administrator has removed it, and only a user adds it again.
+ *
+ * The entry, or the CSI driver's, gets the attachment's own TLS key if all its paths can be encrypted. The name alone then admits no other machine.
  */
 #include "oxbow_attach_listing.h"
 
 #include "base/host_mask.h"
 #include "cli/oxbow_verbs.h"
 #include "data/nvme/nvme_nqn.h"
+#include "data/nvme/nvme_secret.h"
 #include "host/host_text.h"
 #include "oxbow_attach_lease.h"
 
@@ -45,14 +48,15 @@ static bool entry_load(const struct attach *a, const struct attach_record *r, st
 	return is_whole;
 }
 
-static void entry_call(struct attach *a, const char *method, const struct entry *e, struct answer *out)
+static void entry_call(struct attach *a, const char *method, const struct entry *e, const struct js *body,
+		       struct answer *out)
 {
 	struct text target = {0};
 	text_add(&target, "/v1/volumes/");
 	target_add(&target, e->volume_id);
 	text_add(&target, "/hosts/");
 	target_add(&target, e->nqn);
-	client_call(attach_client(a), method, text_get(&target), NULL, CLIENT_RESEND, out);
+	client_call(attach_client(a), method, text_get(&target), body, CLIENT_RESEND, out);
 	text_free(&target);
 }
 
@@ -63,22 +67,53 @@ static void get(struct attach *a, const char *before, const char *ref, const cha
 	free(target);
 }
 
-/* The daemon's node, if it admits only listed hosts; else NULL. A host with --at needs no daemon, so it is waited for briefly, and only once. */
-static const struct uuid *listing_node(struct attach *a)
+/* What the daemon says of itself and of the other nodes; NULL: nothing. A host with --at needs no daemon, so it is waited for briefly, and only once. */
+static const struct js *daemon_view(struct attach *a)
 {
-	static struct uuid node_id;
-	static bool was_asked, requires_listing;
+	static struct answer answer;
+	static bool was_asked;
 	if (!was_asked) {
-		struct answer answer;
 		was_asked = true;
 		client_time_limit_set(attach_client(a), LOOK_TIMEOUT_MS);
 		client_call(attach_client(a), "GET", "/v1/host/paths", NULL, CLIENT_ONCE, &answer);
 		client_time_limit_set(attach_client(a), 0);
-		requires_listing = js_true(js_get(answer.body, "requires_listing")) &&
-				   uuid_parse(js_path_text(answer.body, "node_id"), &node_id) == 0;
-		answer_free(&answer);
 	}
-	return requires_listing ? &node_id : NULL;
+	return answer.status == 200 ? answer.body : NULL;
+}
+
+/* A daemon behind a unix socket runs on this host. One behind TCP may be anywhere. */
+static bool is_node(struct attach *a)
+{
+	return !strstr(client_socket(attach_client(a)), "://");
+}
+
+static enum attach_route route(struct attach *a, const char *at, char relay[ATTACH_NAME_SIZE])
+{
+	if (!is_node(a) || !daemon_view(a))
+		return ATTACH_ROUTE_UNKNOWN;
+	const struct js *routes = js_get(daemon_view(a), "routes");
+	for (size_t i = 0; i < js_length(routes); i++) {
+		if (!js_path_is(js_at(routes, i), "address", at))
+			continue;
+		snprintf(relay, ATTACH_NAME_SIZE, "%s", js_path_text(js_at(routes, i), "relay"));
+		return *relay ? ATTACH_ROUTE_RELAY : ATTACH_ROUTE_PLAIN;
+	}
+	return routes ? ATTACH_ROUTE_UNKNOWN : ATTACH_ROUTE_PLAIN; /* a daemon of 0.5.0 has no relays */
+}
+
+/* The attachment's key as text. False: it has none, or one on the list would shut a path out. */
+static bool key_to_list(struct attach *a, const struct attach_record *r, char text[NVME_SECRET_TEXT_SIZE])
+{
+	struct nvme_secret key;
+	const struct js *routes = js_get(daemon_view(a), "routes");
+	if (!js_true(js_get(daemon_view(a), "takes_own_keys")) || !attach_own_key(a, r, &key))
+		return false;
+	for (size_t i = 0; i < js_length(routes); i++)
+		if (!js_get(js_at(routes, i), "relay") &&
+		    !attach_is_own_address(js_path_text(js_at(routes, i), "address")))
+			return false;
+	nvme_tls_key_format(&key, text);
+	return true;
 }
 
 /* A snapshot is covered by its volume's list. Only the primary finds it by its id, and its name may be another's by now. */
@@ -101,14 +136,13 @@ static int volume_find(struct attach *a, const struct attach_record *r, char vol
 }
 
 /* In front of the cause, which is in a->why. */
-static int not_listed(struct attach *a, const struct attach_record *r, bool needs_secret)
+static int not_listed(struct attach *a, const struct attach_record *r)
 {
 	char because[sizeof(a->why)];
 	memcpy(because, a->why, sizeof(because));
 	snprintf(a->why, sizeof(a->why), "this host is not on the access list of %.128s: %.400s",
 		 r->volume + (*r->volume == '/'), because);
-	attach_allow_hint(a, r, "on a node, run",
-			  needs_secret ? " --generate-secret', then attach with --secret-file" : "'");
+	attach_allow_hint(a, r, "run");
 	return OXE_PERM;
 }
 
@@ -121,74 +155,120 @@ static int admitted_note(struct attach *a, const struct entry *e)
 	return err;
 }
 
-static int ensure(struct attach *a, const struct attach_record *r, bool lacks_path)
+/* What the volume's list has of this host. */
+struct listed {
+	bool is_unknown;	  /* the volume: with --at, it may be another cluster's */
+	bool has_host, has_entry; /* under the host's own name; under the entry's */
+	bool entry_has_key;
+};
+
+static int list_read(struct attach *a, const struct attach_record *r, const struct entry *e,
+		     struct listed *out)
+{
+	struct answer answer;
+	get(a, "/v1/volumes/", e->volume_id, "/hosts", &answer);
+	*out = (struct listed){.is_unknown = answer.status == 404};
+	const struct js *hosts = js_get(answer.body, "hosts");
+	for (size_t i = 0; i < js_length(hosts); i++) {
+		const char *nqn = js_path_text(js_at(hosts, i), "nqn");
+		out->has_host |= host_name_matches(nqn, r->host_nqn);
+		if (host_name_matches(nqn, e->nqn)) {
+			out->has_entry = true;
+			out->entry_has_key = js_true(js_get(js_at(hosts, i), "has_tls_key"));
+		}
+	}
+	const int err = answer.status == 200 || out->is_unknown ? 0 : attach_answer_failed(a, &answer);
+	answer_free(&answer);
+	return err;
+}
+
+/* Adds the entry, or gives it the key that the device needs. *is_refused: it was certainly not added. */
+static int entry_put(struct attach *a, const struct attach_record *r, const struct entry *e,
+		     const struct listed *l, bool is_first, bool *is_refused)
+{
+	char key[NVME_SECRET_TEXT_SIZE];
+	const bool has_key = is_first && key_to_list(a, r, key);
+	/* An entry that was there before a new attachment has another key. */
+	if (l->has_entry &&
+	    (!is_first || (has_key == l->entry_has_key && (!has_key || r->phase == ATTACH_MADE))))
+		return 0;
+	struct answer answer;
+	struct js *body = js_object();
+	if (has_key)
+		js_set_text(body, "tls_key", key);
+	else if (l->entry_has_key && !*r->secret_file)
+		js_set_bool(body, "name_only", true);
+	entry_call(a, "PUT", e, body, &answer);
+	js_free(body);
+	const int err = answer.status / 100 == 2 ? 0 : attach_answer_failed(a, &answer);
+	*is_refused = answer.status / 100 == 4 && !l->has_entry;
+	a->is_key_listed = has_key && !err;
+	answer_free(&answer);
+	return err;
+}
+
+static int ensure(struct attach *a, const struct attach_record *r, bool lacks_path, bool is_first)
 {
 	struct entry e;
-	struct answer answer;
+	struct listed l;
+	struct uuid node_id;
+	bool is_refused = false;
+	const bool is_of_driver = nvme_nqn_is_automatic(r->host_nqn), was_asked = entry_load(a, r, &e);
+	a->is_key_listed = false;
 	/* Only an entry that an administrator or the CSI driver has made can hold a secret. */
-	if (*r->secret_file || *r->tls_key_file ||
-	    strncmp(r->host_nqn, NVME_NQN_CSI_PREFIX, strlen(NVME_NQN_CSI_PREFIX)) == 0)
+	if (*r->tls_key_file || (is_of_driver ? !lacks_path : *r->secret_file))
 		return 0;
-	const bool was_asked = entry_load(a, r, &e);
-	const struct uuid *node_id = was_asked && !lacks_path && !a->is_by_user ? NULL : listing_node(a);
-	if (!node_id)
+	if ((was_asked && !lacks_path && !a->is_by_user) ||
+	    !js_true(js_get(daemon_view(a), "requires_listing")) ||
+	    uuid_parse(js_path_text(daemon_view(a), "node_id"), &node_id) != 0)
 		return 0;
 	int err = was_asked ? 0 : volume_find(a, r, e.volume_id);
 	if (err)
-		return not_listed(a, r, false);
-	const bool fits = was_asked || nvme_nqn_of_attachment(node_id, &r->id, r->host_nqn, e.nqn) == 0;
+		return not_listed(a, r);
+	if (is_of_driver)
+		snprintf(e.nqn, sizeof(e.nqn), "%s", r->host_nqn);
+	const bool fits = was_asked || is_of_driver ||
+			  nvme_nqn_of_attachment(&node_id, &r->id, r->host_nqn, e.nqn) == 0;
 
-	bool is_listed = false, has_secrets = false;
-	get(a, "/v1/volumes/", e.volume_id, "/hosts", &answer);
-	const struct js *hosts = js_get(answer.body, "hosts");
-	for (size_t i = 0; i < js_length(hosts); i++) {
-		const struct js *host = js_at(hosts, i);
-		const char *nqn = js_path_text(host, "nqn");
-		is_listed |= host_name_matches(nqn, r->host_nqn) || host_name_matches(nqn, e.nqn);
-		has_secrets |= js_true(js_get(host, "has_secret")) || js_true(js_get(host, "has_tls_key"));
-	}
-	const bool is_unknown = answer.status == 404; /* with --at, it may be another cluster's */
-	err = answer.status == 200 || is_unknown ? 0 : attach_answer_failed(a, &answer);
-	answer_free(&answer);
-	if (err || is_unknown)
+	err = list_read(a, r, &e, &l);
+	if (err || l.is_unknown)
 		return err;
-	if (is_listed)
+	a->is_key_listed = l.entry_has_key;
+	if (is_of_driver) /* which adds and removes its entry itself */
+		return l.has_entry ? entry_put(a, r, &e, &l, is_first, &is_refused) : 0;
+	if (l.has_entry ? !is_node(a) : l.has_host)
 		return admitted_note(a, &e);
-	if (!a->is_by_user && access(e.admitted_path, F_OK) == 0) {
+	if (!l.has_entry && !a->is_by_user && access(e.admitted_path, F_OK) == 0) {
 		snprintf(a->why, sizeof(a->why),
 			 "it was removed from the list, and is added again only if you attach the volume "
 			 "again");
-		return not_listed(a, r, has_secrets);
+		return not_listed(a, r);
 	}
-
-	/* A daemon behind a unix socket runs on this host. One behind TCP may be anywhere. */
-	const bool is_node = !strstr(client_socket(attach_client(a)), "://");
-	if (!is_node || !fits) {
+	if (!is_node(a) || !fits) {
 		snprintf(a->why, sizeof(a->why), "%s",
-			 is_node ? "its NQN is too long to be added automatically"
-				 : "only a node's own host is added automatically");
-		return not_listed(a, r, has_secrets);
+			 is_node(a) ? "its NQN is too long to be added automatically"
+				    : "only a node's own host is added automatically");
+		return not_listed(a, r);
 	}
 
+	/* Also for the entry that the daemon has made when it replaced 0.5.0, so that it goes with the attachment. */
 	char text[sizeof(e.volume_id) + sizeof(e.nqn) + 1];
 	snprintf(text, sizeof(text), "%s %s\n", e.volume_id, e.nqn);
 	err = was_asked ? 0 : host_text_replace(a->state_dir, e.file, text);
 	if (err) {
 		snprintf(a->why, sizeof(a->why), "cannot write %.400s: %s", e.path, err_text(err));
-		return not_listed(a, r, has_secrets);
+		return not_listed(a, r);
 	}
-	entry_call(a, "PUT", &e, &answer);
-	err = answer.status / 100 == 2 ? 0 : attach_answer_failed(a, &answer);
-	if (answer.status / 100 == 4)
+	err = entry_put(a, r, &e, &l, is_first, &is_refused);
+	if (is_refused)
 		unlink(e.path);
-	const bool is_full = answer_reason_is(&answer, "AccessListFull");
-	answer_free(&answer);
 	if (!err)
 		return admitted_note(a, &e);
-	err = not_listed(a, r, has_secrets);
+	const bool is_full = strcmp(a->reason, "AccessListFull") == 0;
+	err = not_listed(a, r);
 	if (is_full) /* 'oxbow volume allow' would be refused too */
 		snprintf(a->hint, sizeof(a->hint),
-			 "the list holds about 20 attachments of a volume and its snapshots; detach one, or "
+			 "the list holds about 16 attachments of a volume and its snapshots; detach one, or "
 			 "list each host once with 'oxbow volume allow' before it attaches");
 	return err;
 }
@@ -200,7 +280,7 @@ static int take_back(struct attach *a, const struct attach_record *r)
 	char beside[PATH_MAX + sizeof(".new")];
 	int err = 0;
 	if (entry_load(a, r, &e)) {
-		entry_call(a, "DELETE", &e, &answer);
+		entry_call(a, "DELETE", &e, NULL, &answer);
 		err = answer.status == 204 || answer.status == 404 ? 0 : attach_answer_failed(a, &answer);
 		answer_free(&answer);
 	}
@@ -215,4 +295,5 @@ static int take_back(struct attach *a, const struct attach_record *r)
 	return 0;
 }
 
-const struct attach_listing attach_listing_by_api = {.ensure = ensure, .take_back = take_back};
+const struct attach_listing attach_listing_by_api = {
+	.ensure = ensure, .route = route, .take_back = take_back};

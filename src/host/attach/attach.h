@@ -29,6 +29,7 @@
 #include <sys/types.h>
 
 struct attach;
+struct nvme_secret;
 
 struct attach_device {
 	char path[ATTACH_NAME_SIZE];
@@ -62,11 +63,20 @@ struct attach_leases {
 	struct uuid (*unleased_token)(struct attach *a, const struct attach_record *r);
 };
 
-/* The daemon's side of a volume's list of allowed hosts, for attachments by NVMe. */
+/* What this host's own daemon says of a node's address. */
+enum attach_route {
+	ATTACH_ROUTE_UNKNOWN, /* nothing: this host is no node of that cluster, or its daemon is down */
+	ATTACH_ROUTE_PLAIN,   /* the two nodes do not encrypt */
+	ATTACH_ROUTE_RELAY,   /* it passes connections on to there, through TLS */
+};
+
+/* The daemon's side of an attachment by NVMe: the volume's list of allowed hosts, and the routes to other nodes. */
 struct attach_listing {
-	/* Has this host put on the list, where it must and may be. `lacks_path`: a connection is about to be made. An error does not keep that
-	 * from being tried, and explains a refusal. */
-	int (*ensure)(struct attach *a, const struct attach_record *r, bool lacks_path);
+	/* Has this host put on the list, where it must and may be, and sets a->is_key_listed. `lacks_path`: a connection is about to be made.
+	 * `is_first`: it is the device's first, so a key on the list cuts none off. An error does not keep that from being tried, and explains a refusal. */
+	int (*ensure)(struct attach *a, const struct attach_record *r, bool lacks_path, bool is_first);
+	/* `at` and `relay` are HOST:PORT, in numbers. */
+	enum attach_route (*route)(struct attach *a, const char *at, char relay[ATTACH_NAME_SIZE]);
 	/* Removes what `ensure` has added for this attachment, and nothing else. */
 	int (*take_back)(struct attach *a, const struct attach_record *r);
 };
@@ -94,6 +104,8 @@ struct attach {
 	const char *host_nqn; /* attach_make: of a new attachment; NULL: the host's own */
 	/* attach_make: how an exclusive lease is asked for. The record does not keep that, so nobody is displaced when a device is made again. */
 	bool is_incoming, is_forced;
+	bool is_plaintext;    /* attach_make: a new attachment by NVMe may cross the network unencrypted */
+	bool is_key_listed;   /* the volume's list has attach_own_key() */
 	bool has_given_paths; /* attach_make: r->at is the user's, and is added to what is on record */
 	/* attach_make: what the daemon says of the volume, for attach_cluster_check; NULL: none was asked */
 	const char *daemon_paths;
@@ -109,6 +121,7 @@ struct attach {
 	void (*nbd_locate)(struct attach *a, struct attach_record *r);
 	/* A sentence that a person should read though nothing failed. Whoever needs more has this struct in one of its own. */
 	void (*note)(struct attach *a, const char *text);
+	int connect_errno; /* what the kernel said to the last NVMe connection; 0: it was made, or not tried */
 	char why[600], hint[600];
 	char reason[48]; /* of the daemon's refusal, for programs; "": none */
 };
@@ -125,9 +138,12 @@ bool attach_knbd_is_of(const struct attach *a, const char *device, const struct 
 OX_CHECKED int attach_knbd_disconnect(struct attach *a, const struct attach_record *r);
 /* Until way->look finds the device that the daemon is making, or 15 s have passed. Returns what that said last. */
 OX_CHECKED int attach_device_wait(struct attach *a, const struct attach_record *r);
-/* Sets a->hint to the 'oxbow volume allow' command for this attachment, between two texts. `after` closes the quote. */
-void attach_allow_hint(struct attach *a, const struct attach_record *r, const char *before,
-		       const char *after);
+/* Sets a->hint to the 'oxbow volume allow' command for this attachment, after a text. */
+void attach_allow_hint(struct attach *a, const struct attach_record *r, const char *before);
+/* The TLS key that was made for this attachment. False: it has none. */
+bool attach_own_key(const struct attach *a, const struct attach_record *r, struct nvme_secret *out);
+/* Does a connection to HOST:PORT, in numbers, stay on this machine? */
+bool attach_is_own_address(const char *at);
 /* OXE_UNSUPPORTED: no FUSE, loop devices or nbdfuse. */
 OX_CHECKED int attach_nbd_probe(struct attach *a);
 

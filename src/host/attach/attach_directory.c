@@ -97,7 +97,7 @@ static int name_ask(struct attach *a, struct attach_record *r, const char *at)
 		return 0;
 	attach_why(a, OXE_NOENT, "", "the node at %s has no volume %s, or does not allow this host to use it",
 		   at, r->volume);
-	attach_allow_hint(a, r, "on a node, see 'oxbow volume list', and run", "'");
+	attach_allow_hint(a, r, "see 'oxbow volume list', and run");
 	return OXE_NOENT;
 }
 

@@ -91,7 +91,7 @@ OX_CHECKED int attach_uuid_new(struct attach *a, char text[UUID_TEXT_LEN + 1]);
 /* What the kernel is told to connect; OXE_INVAL: a value would say more than it should. Secrets "": none. */
 OX_CHECKED int nvme_connect_text(const struct attach_record *r, const char *host, const char *port,
 				 const char *secret, const char *controller_secret, struct text *out);
-/* attach_tls.c: puts the key of r->tls_key_file for that subsystem where the kernel finds it; *serial is what it is called there. */
+/* attach_tls.c: puts the key of r->tls_key_file, or else the attachment's own, for that subsystem where the kernel finds it; *serial is what it is called there. */
 OX_CHECKED int nvme_tls_key_give(struct attach *a, const struct attach_record *r, const char *nqn,
 				 long *serial);
 /* "HOST:PORT", "[HOST]:PORT" or HOST alone, which is port 4420. OXE_INVAL. */
@@ -99,12 +99,23 @@ OX_CHECKED int nvme_address_split(const char *at, char host[ATTACH_NAME_SIZE], c
 
 /* The kernel takes numbers only. */
 OX_CHECKED int nvme_host_resolve(struct attach *a, char host[ATTACH_NAME_SIZE]);
-OX_CHECKED int nvme_connect(struct attach *a, const struct attach_record *r, const char *host,
-			    const char *port);
+/* One path to the node at `at`, by a connection to `via`, which is that or its relay. Both are HOST:PORT, in numbers. */
+OX_CHECKED int nvme_connect(struct attach *a, const struct attach_record *r, const char *at, const char *via,
+			    bool by_tls);
 /* A controller of the discovery service at HOST:PORT. If it is not disconnected, it goes once the node ends the idle connection. */
 OX_CHECKED int nvme_discovery_connect(struct attach *a, const struct attach_record *r, const char *at,
 				      char controller[NVME_CONTROLLER_SIZE]);
 void nvme_disconnect(const struct attach *a, const char *controller);
+
+/* ---- attach_route.c: how a path is encrypted ------------------------------------------------------------------------------- */
+
+#define ROUTE_PREFIX "route-" /* and the volume's id, in the state directory */
+/* Before the first connection of a new attachment. */
+OX_CHECKED int route_begin(struct attach *a, const struct attach_record *r);
+/* One path to the node at HOST:PORT, in numbers. OXE_PERM: it would be unencrypted. */
+OX_CHECKED int route_connect(struct attach *a, const struct attach_record *r, const char *at);
+/* Replaces the addresses of relays with those of their nodes. */
+void route_nodes_find(const struct attach *a, const struct uuid *id, struct nvme_found *f);
 
 /* ---- attach_paths.c: several ways to one volume -------------------------------------------------------------------------- */
 

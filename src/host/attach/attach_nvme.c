@@ -134,6 +134,7 @@ void nvme_find(const struct attach *a, const struct uuid *id, struct nvme_found 
 	memset(out, 0, sizeof(*out));
 	names_look(a, "class/nvme", id, out, controller_look);
 	names_look(a, "block", id, out, block_look);
+	route_nodes_find(a, id, out);
 }
 
 void nvme_walk(struct attach *a, void (*fn)(void *ctx, const struct uuid *id), void *ctx)
@@ -320,19 +321,20 @@ static int secret_read(struct attach *a, const char *file, char secret[SECRET_SI
 		       : attach_why(a, OXE_INVAL, "'oxbow volume allow' creates one", "%s", message);
 }
 
-void attach_allow_hint(struct attach *a, const struct attach_record *r, const char *before, const char *after)
+void attach_allow_hint(struct attach *a, const struct attach_record *r, const char *before)
 {
 	const char *volume = r->volume + (*r->volume == '/');
-	snprintf(a->hint, sizeof(a->hint), "%s 'oxbow volume allow %.*s %s%s", before,
-		 (int)strcspn(volume, "@"), volume, r->host_nqn, after);
+	snprintf(a->hint, sizeof(a->hint),
+		 "%s 'oxbow volume allow %.*s %s --generate-tls-key' on a node, then attach with "
+		 "--tls-key-file; without NVMe TLS, use --generate-secret or --name-only, and --plaintext",
+		 before, (int)strcspn(volume, "@"), volume, r->host_nqn);
 }
 
-static int refused(struct attach *a, const struct attach_record *r, const char *host, const char *port,
-		   int os_errno)
+static int refused(struct attach *a, const struct attach_record *r, const char *at, int os_errno)
 {
 	const char *hint = "see 'dmesg' for the kernel's message";
 	if (os_errno == ECONNREFUSED || os_errno == EHOSTUNREACH || os_errno == ENETUNREACH ||
-	    os_errno == ETIMEDOUT)
+	    os_errno == ETIMEDOUT || os_errno == ECONNRESET)
 		hint = "is oxbowd running there with --nvme?";
 	else if (os_errno == ESRCH)
 		hint = "the kernel needs tlshd (ktls-utils) for the TLS handshake, and it is not running";
@@ -345,13 +347,12 @@ static int refused(struct attach *a, const struct attach_record *r, const char *
 		hint = "the kernel does not support one of the options (too old, or built without "
 		       "authentication), the volume is not served there, or this host is not allowed; see "
 		       "'dmesg'";
-	int err = attach_why(a, os_errno == ECONNREFUSED ? OXE_CLOSED : err_from_errno(os_errno), hint,
-			     "the kernel could not connect to %s at %s:%s: %s", r->volume, host, port,
-			     strerror(os_errno));
+	int err =
+		attach_why(a, os_errno == ECONNREFUSED ? OXE_CLOSED : err_from_errno(os_errno), hint,
+			   "the kernel could not connect to %s at %s: %s", r->volume, at, strerror(os_errno));
 	/* EIO is all that the kernel says of a refusal by the target. The CSI driver lists its own NQN, which is a secret. */
 	if (os_errno == EIO && strncmp(r->host_nqn, NVME_NQN_CSI_PREFIX, strlen(NVME_NQN_CSI_PREFIX)) != 0)
-		attach_allow_hint(a, r, "see 'dmesg'; if it says that this host is not allowed, run",
-				  "' on a node");
+		attach_allow_hint(a, r, "see 'dmesg'; if it says that this host is not allowed, run");
 	return err;
 }
 
@@ -403,26 +404,30 @@ int nvme_discovery_connect(struct attach *a, const struct attach_record *r, cons
 	if (!err && *r->tls_key_file)
 		err = tls_add(a, r, NVME_NQN_DISCOVERY, &text);
 	if (!err && (failed = text_tell(a, &text, controller)))
-		err = refused(a, r, host, port, failed);
+		err = refused(a, r, at, failed);
 	text_free(&text);
 	return err;
 }
 
-int nvme_connect(struct attach *a, const struct attach_record *r, const char *host, const char *port)
+int nvme_connect(struct attach *a, const struct attach_record *r, const char *at, const char *via,
+		 bool by_tls)
 {
+	char host[ATTACH_NAME_SIZE], port[8];
 	char secret[SECRET_SIZE], controller_secret[SECRET_SIZE] = "", nqn[NVME_NQN_FIELD];
 	struct text text = {0};
-	int failed, err = secret_read(a, r->secret_file, secret);
+	int failed = 0, err = secret_read(a, r->secret_file, secret);
 	if (!err)
 		err = secret_read(a, r->controller_secret_file, controller_secret);
-	if (!err && nvme_connect_text(r, host, port, secret, controller_secret, &text))
+	if (!err && (nvme_address_split(via, host, port) ||
+		     nvme_connect_text(r, host, port, secret, controller_secret, &text)))
 		err = attach_why(a, OXE_INVAL, "",
 				 "the address, host NQN or secret contains a comma or space");
 	nqn_of(r, nqn);
-	if (!err && *r->tls_key_file)
+	if (!err && by_tls)
 		err = tls_add(a, r, nqn, &text);
 	if (!err && (failed = text_tell(a, &text, NULL)))
-		err = refused(a, r, host, port, failed);
+		err = refused(a, r, at, failed);
+	a->connect_errno = failed;
 	explicit_bzero(secret, sizeof(secret));
 	explicit_bzero(controller_secret, sizeof(controller_secret));
 	if (text.data)
@@ -532,8 +537,10 @@ static int connect_all(struct attach *a, struct attach_record *r)
 		r->unleased_token = a->leases->unleased_token(a, r);
 		is_token_unknown = uuid_is_nil(&r->unleased_token) && !nvme_unleased_token_ask(a, r);
 	}
+	int err = r->phase == ATTACH_INTENDED && !f.controller_count ? route_begin(a, r) : 0;
 	/* Made by hand, at an address that nobody else knows of: that is the way that was chosen. */
-	int err = *paths.now || !f.controller_count ? paths_connect(a, r, &f) : 0;
+	if (!err && (*paths.now || !f.controller_count))
+		err = paths_connect(a, r, &f);
 	if (!err && is_token_unknown)
 		attach_note(a,
 			    "%s: no node answered for its lease, so this device could write again after "

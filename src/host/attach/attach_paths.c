@@ -104,7 +104,11 @@ int path_ensure(struct attach *a, const struct attach_record *r, const struct nv
 		return attach_why(a, OXE_INVAL, "use HOST:PORT or [HOST]:PORT",
 				  "\"%s\" is not a valid address", at);
 	int err = nvme_host_resolve(a, host);
-	return err || is_connected(f, host, port) ? err : nvme_connect(a, r, host, port);
+	if (err || is_connected(f, host, port))
+		return err;
+	char in_numbers[ATTACH_NAME_SIZE + 12];
+	address_format(host, strlen(host), port, strlen(port), in_numbers, sizeof(in_numbers));
+	return route_connect(a, r, in_numbers);
 }
 
 /* One that answers, and does not know the volume yet, will in a moment. */
@@ -115,7 +119,7 @@ static int path_ensure_soon(struct attach *a, const struct attach_record *r, con
 	int err;
 	do
 		err = path_ensure(a, r, f, at);
-	while (err && err != OXE_CLOSED && err != OXE_TIMEOUT && deadline_wait(&end));
+	while (err && err != OXE_CLOSED && err != OXE_TIMEOUT && err != OXE_PERM && deadline_wait(&end));
 	return err;
 }
 
@@ -131,7 +135,7 @@ int paths_connect(struct attach *a, const struct attach_record *r, const struct 
 			i++;
 		lacks_path |= i == f->controller_count;
 	}
-	if (a->listing && (unlisted_err = a->listing->ensure(a, r, lacks_path)) != 0) {
+	if (a->listing && (unlisted_err = a->listing->ensure(a, r, lacks_path, !count)) != 0) {
 		memcpy(why, a->why, sizeof(why));
 		memcpy(hint, a->hint, sizeof(hint));
 	}

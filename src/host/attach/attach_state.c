@@ -134,6 +134,10 @@ int state_remove(struct attach *a, const struct uuid *id)
 	unlink(path);
 	path_format(path, "%s/" STAMP_PREFIX "%s", a->state_dir, name);
 	unlink(path);
+	path_format(path, "%s/" ROUTE_PREFIX "%s.new", a->state_dir, name);
+	unlink(path);
+	path_format(path, "%s/" ROUTE_PREFIX "%s", a->state_dir, name);
+	unlink(path);
 	path_format(path, "%s/%s", a->state_dir, name);
 	if (unlink(path) != 0 && errno != ENOENT)
 		return attach_why(a, err_from_errno(errno), "", "cannot remove %s: %m", path);

@@ -63,7 +63,9 @@ int nvme_tls_key_give(struct attach *a, const struct attach_record *r, const cha
 	if (!keyring)
 		return attach_why(a, OXE_UNSUPPORTED, "",
 				  "this kernel's NVMe/TCP host driver does not support TLS");
-	int err = key_read(a, r->tls_key_file, &key);
+	int err = *r->tls_key_file	       ? key_read(a, r->tls_key_file, &key)
+		  : attach_own_key(a, r, &key) ? 0
+					       : attach_why(a, OXE_NOENT, "", "%s has no TLS key", r->volume);
 	if (err)
 		return err;
 	char host_nqn[ATTACH_HOST_NQN_SIZE];

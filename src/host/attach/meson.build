@@ -1,6 +1,6 @@
 attach_lib = static_library('attach',
   'attach.c', 'attach_directory.c', 'attach_hold.c', 'attach_knbd.c', 'attach_nbd.c', 'attach_nvme.c', 'attach_paths.c', 'attach_record.c', 'attach_state.c', 'attach_tls.c',
-  'attach_cluster.c', 'attach_guest.c',
+  'attach_cluster.c', 'attach_guest.c', 'attach_route.c',
   include_directories: inc, dependencies: [nvme_dep, host_dep, host_text_dep])
 attach_dep = declare_dependency(link_with: attach_lib, include_directories: inc,
   dependencies: [nvme_dep, host_dep, host_text_dep])

@@ -96,17 +96,19 @@ static void guests_main(void *unused)
 	group_done(&run.orders);
 }
 
+static const char name_only[] = "{\"name_only\": true}";
+
 static void hosts_begin(void)
 {
 	char rest[80];
 	/* Or a guest would stay out as a second writer, whatever the list says. */
 	if (api_for(guarded(), NULL, "PATCH", "{\"labels\":{\"writers/shared\":\"true\"}}", "/labels") != 200)
 		return;
-	if (api_for(guarded(), NULL, "PUT", NULL, "/hosts/" PATH_HOST_NQN) / 100 != 2)
+	if (api_for(guarded(), NULL, "PUT", name_only, "/hosts/" PATH_HOST_NQN) / 100 != 2)
 		return;
 	for (uint32_t guest = 0; guest < GUESTS; guest++) {
 		snprintf(rest, sizeof(rest), "/hosts/" GUEST_NQN, guest);
-		if (api_for(guarded(), NULL, "PUT", NULL, rest) / 100 != 2)
+		if (api_for(guarded(), NULL, "PUT", name_only, rest) / 100 != 2)
 			break;
 	}
 	fiber_sleep(NS_PER_S); /* so that no backup of the metastore is older than the list's first version */
@@ -119,9 +121,10 @@ static const char *hosts_finish(void)
 {
 	if (!run.was_restored)
 		return NULL;
-	const int status = api_for(guarded(), NULL, "DELETE", NULL, "/hosts/" NVMF_UNDECIDED_NQN);
+	const int status =
+		api_for(guarded(), NULL, "DELETE", NULL, "/hosts/" NVMF_UNDECIDED_NQN "?if_listed=true");
 	if (status == 409) /* no host was on both lists, and an empty list would admit all */
-		api_for(guarded(), NULL, "PUT", NULL, "/hosts/" PATH_HOST_NQN);
+		api_for(guarded(), NULL, "PUT", name_only, "/hosts/" PATH_HOST_NQN);
 	return status / 100 == 2 ? NULL : "the access list cannot be confirmed";
 }
 
