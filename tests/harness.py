@@ -529,6 +529,8 @@ class Daemon:
     def qemu_io(self, export, *commands, check=True):
         """The finished process. With check, every command must succeed."""
         words = [word for command in commands for word in ("-c", command)]
+        if all(command.startswith("read") for command in commands):  # else it is refused beside another host's writer
+            words.append("-r")
         done = subprocess.run(["qemu-io", "-f", "raw", *words, self.uri(export)], capture_output=True, text=True, timeout=120)
         expect(not check or (done.returncode == 0 and "failed" not in done.stdout),
                f"qemu-io {commands} on {self.uri(export)}: {done.stdout}{done.stderr}")

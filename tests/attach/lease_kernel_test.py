@@ -71,7 +71,7 @@ def a_revoked_ublk_device_fails_for_good_and_the_host_can_attach_anew():
 
 
 def a_device_without_a_lease_never_writes_again_once_another_host_has_had_one():
-    with host_and_daemon("db") as (host, daemon):
+    with host_and_daemon("db", options=(f"--nvme=tcp:{ADDRESS}", "--nvme-insecure")) as (host, daemon):
         host.socket = "/tmp/no-daemon"  # with the API, it would take a lease
         for way, attach, detach in (
                 ("nvme", lambda: host.attach("db", "--at", ADDRESS), lambda: host.detach("db")),

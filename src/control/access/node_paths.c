@@ -299,7 +299,11 @@ static void path_host_waits(void *ctx, const struct uuid *volume_id, const char 
 static uint8_t path_writer_flags(void *ctx, const struct uuid *volume_id, uint32_t host_id)
 {
 	struct node_writers writers;
-	if (!node_writers_get(ctx, volume_id, &writers))
+	const bool is_served_here = node_writers_get(ctx, volume_id, &writers);
+	if (lease_is_exclusive(node_lease(ctx, volume_id))) /* every node refuses the host then */
+		return (is_served_here ? NVME_VOLUME_IS_SERVED_HERE : 0) | NVME_VOLUME_REFUSES_SECOND_WRITER |
+		       NVME_VOLUME_HAS_OTHER_WRITER;
+	if (!is_served_here)
 		return 0;
 	const bool has_other = writers.count > 1 || (writers.count && writers.hosts[0].host != host_id);
 	return NVME_VOLUME_IS_SERVED_HERE |

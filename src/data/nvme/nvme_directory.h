@@ -25,7 +25,7 @@ enum {
 	NVME_VOLUME_TAKES_UNLEASED_TOKEN = 4, /* all its nodes know such tokens (base/lease_token.h) */
 	NVME_VOLUME_IS_SERVED_HERE = 8,
 	NVME_VOLUME_HAS_OTHER_WRITER =
-		16, /* than the host that asks, and is not declared shared; only where it is served */
+		16, /* than the host that asks, and is not declared shared; only where it is served, unless it is held exclusively */
 	NVME_VOLUME_REFUSES_SECOND_WRITER = 32,
 };
 

@@ -170,7 +170,7 @@ bool nvme_unleased_token_ask(struct attach *a, struct attach_record *r)
 	return false;
 }
 
-/* The flags that its primary gives the volume. 0: that is none of the nodes in r->at, nor of those that a connected one names. */
+/* The flags that its primary gives the volume, or any node while it is held exclusively. 0: that is none of the nodes in r->at, nor of those that a connected one names. */
 static uint8_t primary_flags(struct attach *a, struct attach_record *r)
 {
 	char at[ATTACH_NAME_SIZE];
@@ -178,7 +178,8 @@ static uint8_t primary_flags(struct attach *a, struct attach_record *r)
 	struct nvme_found f;
 	struct page nodes = {0};
 	for (const char *list = r->at; paths_next(&list, at);)
-		if (entry_ask(a, r, at, &v) == 0 && v.flags & NVME_VOLUME_IS_SERVED_HERE)
+		if (entry_ask(a, r, at, &v) == 0 &&
+		    v.flags & (NVME_VOLUME_IS_SERVED_HERE | NVME_VOLUME_HAS_OTHER_WRITER))
 			return v.flags;
 	nvme_find(a, &r->id, &f);
 	for (unsigned i = 0; i < f.controller_count && !nodes.count; i++)
