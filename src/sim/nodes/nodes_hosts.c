@@ -52,7 +52,6 @@ static const struct notes_version *list_version(void)
 	return records() ? facts_notes_version(records(), &guarded()->id) : NULL;
 }
 
-/* A removal is confirmed without the replicas if the volume is unavailable. */
 static bool list_is_kept(uint64_t serial_before)
 {
 	const struct notes_version *version = list_version();
@@ -71,8 +70,7 @@ static void hosts_order(struct volume *any)
 	snprintf(rest, sizeof(rest), "/hosts/" GUEST_NQN, guest);
 	hosts.is_removing = true;
 	const bool is_confirmed = api_for(guarded(), NULL, "DELETE", NULL, rest) / 100 == 2;
-	hosts.is_cut_off[guest] =
-		is_confirmed && was_restored == run.was_restored && (was_restored || list_is_kept(serial));
+	hosts.is_cut_off[guest] = is_confirmed && was_restored == run.was_restored;
 	hosts.is_removing =
 		!is_confirmed; /* it may yet be done, and its version be taken for the next one's */
 	fiber_sleep(NS_PER_S);
