@@ -394,8 +394,6 @@ void wrapped_print(FILE *stream, const char *text, int width);
 void show_remark(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
 /* "warning: ..." on standard error, also with -q. With -o json it joins the "warnings" array of the result, so call it before that is printed. */
 void show_warning(const struct cli *cli, const char *format, ...) OX_PRINTF(2, 3);
-/* After that: this one reaches standard error with -o json too. */
-void warning_insist(const struct cli *cli, const char *text);
 /* show_warning for each text in the object's "warnings". daemon_ask does this for every answer to a change. Its "placement_warnings"
  * reach standard error with -o json too. */
 void show_warnings_of(const struct cli *cli, const struct js *object);

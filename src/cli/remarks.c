@@ -49,7 +49,8 @@ void show_warning(const struct cli *cli, const char *format, ...)
 	fprintf(stderr, "warning: %s\n", text);
 }
 
-void warning_insist(const struct cli *cli, const char *text)
+/* This one reaches standard error with -o json too. */
+static void warning_insist(const struct cli *cli, const char *text)
 {
 	if (list_contains(insistent, text))
 		return;

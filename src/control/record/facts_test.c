@@ -159,6 +159,29 @@ TEST(the_fields_that_0_5_0_added_to_nodes_and_volumes_are_read)
 	facts_clear(&f);
 }
 
+TEST(the_fields_that_0_6_0_added_are_read)
+{
+	static const char node[] =
+		"{\"format\":1,\"name\":\"a\",\"addresses\":[],\"zone\":\"\",\"duty\":\"serves\","
+		"\"enforces_leases\":true,\"release\":5,\"is_upgrading\":true,\"has_tls_off\":true}";
+	static const char volume[] =
+		"{\"format\":1,\"name\":\"db\",\"home\":\"" ANOTHER_ID "\",\"state\":\"deleting\","
+		"\"size_bytes\":1073741824,\"block_size_bytes\":512,\"created_wall_ns\":77,"
+		"\"chosen_minimum\":true}";
+	static const char settings[] =
+		"{\"format\":1,\"default_replicas\":0,\"is_local_chosen\":true,\"is_trash_off\":true}";
+	struct facts f;
+	facts_init(&f);
+	CHECK_OK(apply(&f, "node/" AN_ID, node, 1));
+	const struct fact_node *n = facts_node(&f, &an_id);
+	CHECK(n->release == RELEASE_0_6 && n->is_upgrading && n->has_tls_off);
+	CHECK_OK(apply(&f, "volume/" AN_ID, volume, 2));
+	CHECK(facts_volume(&f, &an_id)->wish.has_chosen_minimum);
+	CHECK_OK(apply(&f, "settings", settings, 3));
+	CHECK(f.settings.is_local_chosen && f.settings.is_trash_off);
+	facts_clear(&f);
+}
+
 TEST(an_attachment_is_one_of_a_volume_and_a_node)
 {
 	struct facts f;
