@@ -396,7 +396,7 @@ def verified_load_loses_nothing_through_kills_fail_overs_a_rebuild_and_the_loss_
     with clusters.cluster(options=("--fail-over", "4")) as (directory, nodes):
         folder = os.path.join(directory, "backups")
         nodes[0].oxbow("target", "add", "t", folder, "--no-encrypt")
-        nodes[0].api.volume_create("db", size)
+        nodes[0].api.volume_create("db", size, pool="p0")
         verifier = harness.Verifier(nodes[0], directory, 512, size)
         verifier.load_start("db", 1, 16, 15000)
         verifier.load_end(False, 120)

@@ -185,7 +185,7 @@ def a_coordinator_that_is_killed_leaves_whole_groups_or_nothing_and_writes_go_on
 
 def a_group_takes_a_hundred_volumes():
     with clusters.cluster() as (_, nodes):
-        ids = [nodes[i % 3].api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": MIB})["id"] for i in range(100)]
+        ids = [nodes[i % 3].api.call("POST", "/v1/volumes", {"name": f"v{i}", "size_bytes": MIB, "replicas": 0})["id"] for i in range(100)]
         expect(len(nodes[0].oxbow("snapshot", "create-group", "all", *ids)["snapshots"]) == 100, "the members")
         expect(sum(len(node.api.call("GET", "/v1/snapshots")["snapshots"]) for node in nodes) == 100, "the snapshots")
         nodes[1].oxbow("snapshot", "delete-group", "all")

@@ -135,7 +135,7 @@ def without_a_spare_pool_the_advice_is_a_lower_replica_count():
 def a_killed_primary_is_seen_at_once_and_the_fail_over_is_announced():
     with cluster() as nodes:
         run(nodes[0], "volume create db --size 8M --replicas 3")
-        run(nodes[0], "volume create solo --size 8M")
+        run(nodes[0], "volume create solo --size 8M --pool p0")
         for node in nodes[1:]:
             wait_in_inventory(node, "solo")
         wait_health(nodes, "db", "healthy")
@@ -158,7 +158,7 @@ def a_killed_primary_is_seen_at_once_and_the_fail_over_is_announced():
 def a_volume_without_a_replica_left_is_named_and_the_advice_leads_out():
     with cluster(options=("--fail-over", "4")) as nodes:
         left = nodes[2]
-        run(nodes[0], "volume create solo --size 8M")
+        run(nodes[0], "volume create solo --size 8M --pool p0")
         wait_in_inventory(left, "solo")
         nodes[0].kill()
         says(left.text("status"), "'oxbow volume why p0/solo' says")
@@ -195,7 +195,7 @@ def a_frozen_primary_is_unavailable_and_does_not_hold_up_the_answer():
 def a_missing_pool_is_named_from_every_node():
     with cluster() as nodes:
         run(nodes[0], "volume create db --size 8M --pools p0,p1")
-        run(nodes[1], "volume create solo --size 8M")
+        run(nodes[1], "volume create solo --size 8M --pool p1")
         wait_in_inventory(nodes[0], "solo")
         nodes[1].kill()
         os.unlink(nodes[1].pool_path)
@@ -274,7 +274,7 @@ def scripts_reach_no_further_than_before():
     with cluster() as nodes:
         here, there = nodes[:2]
         for name in ("one", "two"):
-            run(there, f"volume create {name} --size 8M")
+            run(there, f"volume create {name} --size 8M --pool p1")
         two = listed(here)["two"]["id"]
         wait_in_inventory(here, "two")
         expect(not here.api.volumes() and not here.oxbow("volume", "list")["volumes"], "JSON")
@@ -309,6 +309,8 @@ def scripts_reach_no_further_than_before():
 
 def creating_says_what_is_not_replicated_and_warns_of_a_name_in_use():
     with cluster() as nodes:
+        run(nodes[0], "cluster set --default-replicas 0")
+        wait_until(lambda: not any(node.oxbow("cluster", "settings")["automatic_replicas"] for node in nodes), "the setting on every node")
         done = run(nodes[0], "volume create data --size 8M")
         expect("not replicated" in done.stderr and "replicated" not in done.stdout and "warning" not in done.stderr, f"{done}")
         done = run(nodes[1], "-o json volume create data --size 8M")
@@ -336,7 +338,7 @@ def what_another_node_has_is_located_and_listed():
     with cluster() as nodes:
         here = nodes[0]
         run(here, "volume create db --size 8M --replicas 3")
-        run(nodes[1], "volume create solo --size 8M")
+        run(nodes[1], "volume create solo --size 8M --pool p1")
         run(nodes[1], "snapshot create solo s")
         wait_in_inventory(here, "solo")
         says(run(here, "volume clone db new", 1).stderr, "is a volume, not a snapshot", "VOLUME@SNAPSHOT")

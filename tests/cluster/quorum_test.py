@@ -56,7 +56,7 @@ def writes_wait_for_the_minimum_and_say_so():
         for words, refusal in ((("--replicas", "2", "--min-in-sync", "3"), "more than the replica count, 2"),
                                (("--pools", "p0,p1", "--min-in-sync", "3"), "more than the replica count, 2"),
                                (("--replicas", "2", "--min-in-sync", "0"), "between 1 and"),
-                               (("--min-in-sync", "2"), "require a replicated volume"),
+                               (("--pool", "p0", "--min-in-sync", "2"), "require a replicated volume"),
                                (("--replicas", "2", "--quorum", "majority"), "at least 3 replicas"),
                                (("--replicas", "3", "--quorum", "most"), "auto, majority, metastore")):
             text = primary.text("volume", "create", "db", "--size", "8M", *words, status=None)

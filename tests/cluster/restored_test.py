@@ -116,7 +116,7 @@ def with_its_default_metastore_restored_too_newer_pools_and_volumes_are_named_an
 def a_disk_from_a_backup_is_served_and_named():
     with site() as s:
         (machine,) = s.cluster(1, options=[])
-        machine.api.volume_create("local", MIB)
+        machine.api.volume_create("local", MIB, replicas=0)
         machine.qemu_io("local", "write -P 1 0 1M")
         machine.kill()
         copy(machine.disk, machine.disk + ".backup")

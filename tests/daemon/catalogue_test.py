@@ -440,7 +440,7 @@ def many_small_volumes(daemon, count, size_bytes):
     for number in range(count):
         name = f"volume-{number:02}"
         contents[name] = RNG.randbytes(size_bytes)
-        daemon.api.volume_create(name, MIB)
+        daemon.api.volume_create(name, MIB, replicas=0)
         client = daemon.nbd_client(name)
         client.pwrite(contents[name], 0)
         client.shutdown()
