@@ -69,6 +69,17 @@ def two_of_three_nodes_serve_after_a_shutdown_one_by_one():
         expect(nodes[1].stop() == 0, "SIGTERM is status 0")
         wait_until(lambda: role_of(nodes[0], "p1") == "absent", "removal of the first replica")
         expect(nodes[0].stop() == 0, "SIGTERM is status 0")
+        wait_until(lambda: nodes[2].api.volume("db")["status"]["reason"] == "BelowMinInSync", "a volume that waits on the last node")
+        expect(nodes[2].stop() == 0, "SIGTERM is status 0")
+    return two_of_three_serve_after(end)
+
+
+def so_they_do_with_a_minimum_of_one_whose_last_node_could_have_served_alone():
+    def end(nodes):
+        oxbow(nodes[0], "volume", "set", "db", "--min-in-sync", "1")
+        expect(nodes[1].stop() == 0, "SIGTERM is status 0")
+        wait_until(lambda: role_of(nodes[0], "p1") == "absent", "removal of the first replica")
+        expect(nodes[0].stop() == 0, "SIGTERM is status 0")
         wait_until(lambda: "engine.dormant" in nodes[2].log_tail(), "a dormant volume on the last node")
         expect(nodes[2].api.volume("db")["health"] == "degraded", oxbow(nodes[2], "volume", "why", "db"))
         expect(nodes[2].stop() == 0, "SIGTERM is status 0")
@@ -143,7 +154,7 @@ def the_boot_continues_without_a_disk_or_a_metastore_and_systemd_is_told_why():
 
 def a_node_in_maintenance_is_rebooted_with_three_replicas_on_three_nodes():
     with clusters.quick_cluster() as (_, nodes):
-        volume_id = clusters.placed_volume_make(nodes[0], 3)
+        volume_id = clusters.placed_volume_make(nodes[0], 3, min_in_sync=1)  # two nodes will be in maintenance at once
         rollback_test.write(nodes[0], rollback_test.OLD + 1)
         expect("can be rebooted" in oxbow(nodes[0], "node", "maintenance", "n0", "--wait"), "ready for the reboot")
         primary = clusters.wait_primary(nodes[1:])
@@ -282,6 +293,7 @@ TESTS = [
     a_volume_whose_replica_cannot_be_created_is_deleted_again,
     two_of_three_nodes_serve_after_all_were_shut_down_at_once,
     two_of_three_nodes_serve_after_a_shutdown_one_by_one,
+    so_they_do_with_a_minimum_of_one_whose_last_node_could_have_served_alone,
     a_volume_that_kept_a_shut_down_replica_serves_when_it_is_asked_to,
     one_clean_shutdown_is_enough_even_if_the_primary_crashed,
     without_a_clean_shutdown_the_volume_waits_for_the_third_replica,
