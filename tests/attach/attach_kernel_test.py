@@ -28,6 +28,7 @@ from attach.attach_test import call, mounted  # noqa: E402
 from harness import GIB, MIB, expect, wait_until  # noqa: E402
 
 ADDRESS = "127.0.0.1:4420"
+OPEN = (f"--nvme=tcp:{ADDRESS}", "--nvme-insecure")  # for a host that does not list itself
 PREFIX = "nqn.2026-11.dev.oxbow:volume:"
 KILLS = int(os.environ.get("OXBOW_KILLS", "5"))
 VOLUME_BYTES = 128 * MIB
@@ -166,7 +167,8 @@ def a_detach_killed_at_any_step_is_finished_or_undone():
 
 def it_is_connected_as_the_host_that_this_is():
     with host_and_daemon("disk") as (host, daemon):
-        host.attach("disk")
+        daemon.api.snapshot_create("disk", "s")  # a volume's device has its lease in both names
+        host.attach("disk@s")
         (seen,) = daemon.api.call("GET", "/v1/nvme")["associations"]
         for name, field in (("hostnqn", "host"), ("hostid", "host_id")):
             known = f"/etc/nvme/{name}" if os.path.exists(f"/etc/nvme/{name}") else f"{host.state}/{name}"
@@ -186,7 +188,7 @@ def where_nobody_listens_it_fails_and_leaves_nothing():
 
 
 def a_volume_of_another_hosts_daemon_is_attached_by_its_uuid():
-    with host_and_daemon("disk") as (host, daemon):
+    with host_and_daemon("disk", options=OPEN) as (host, daemon):
         volume_id, host.socket = daemon.api.volume("disk")["id"], "/nonexistent"
         done = host.attach(volume_id, "--at", ADDRESS)
         expect(done["link"] == f"{host.links}/{volume_id}" and done["by"] == "nvme", f"{done}")
@@ -239,13 +241,20 @@ def a_missing_master_key_is_named():
         expect(f"lacks master key {encryption.key_id(encryption.OLD).hex()}" in error["message"], f"{error}")
 
 
-def a_detach_does_not_need_the_daemon():
+def detach_without_the_daemon(host, *words):
+    """The device goes. Its lease and its entry on the access list are the daemon's, so the command says that they are left."""
+    error = host.refused("detach", *words)
+    expect("was removed, but" in error["message"] and not connections(), f"{error}")
+
+
+def a_detach_removes_the_device_without_the_daemon():
     with host_and_daemon("disk") as (host, daemon):
         host.attach("disk")
         daemon.kill()
-        host.detach("disk")
-        host.expect_nothing("detached")
+        detach_without_the_daemon(host, "disk")
         daemon.start()
+        host.oxbow("attachment", "reap")
+        host.expect_nothing("detached")
 
 
 def a_daemon_that_stands_still_does_not_hold_a_detach_up_for_good():
@@ -256,7 +265,7 @@ def a_daemon_that_stands_still_does_not_hold_a_detach_up_for_good():
         wait_until(lambda: read(f"/sys/block/{os.path.basename(device)}/inflight").split()[0] == "1", "read under way")
         expect(host.refused("detach", device)["error"] == "BUSY", "somebody reads")
         began = time.monotonic()
-        host.detach(device, "--force")
+        detach_without_the_daemon(host, device, "--force")
         print(f"NOTE detached within {time.monotonic() - began:.1f} s")
         reader.wait(60)
         daemon.process.send_signal(signal.SIGCONT)
@@ -284,10 +293,11 @@ def a_forced_detach_takes_it_away_from_a_mount_whose_daemon_is_gone():
             writer = subprocess.Popen(["dd", "if=/dev/zero", f"of={mountpoint}/x", "bs=1M", "count=1", "oflag=direct"],
                                       stderr=subprocess.DEVNULL)
             expect(host.refused("detach", "disk")["error"] in ("BUSY", "TIMEOUT"), "without force")
-            host.detach("disk", "--force")
+            detach_without_the_daemon(host, "disk", "--force")
             expect(writer.wait(30) != 0, "a write to nowhere succeeded")
-        wait_until(lambda: not host.traces(), "everything to go")
         daemon.start()
+        host.oxbow("attachment", "reap")
+        wait_until(lambda: not host.traces(), "everything to go")
 
 
 # ---- inside: what nobody owns --------------------------------------------------------------------------------------------
@@ -313,7 +323,7 @@ def somebody_elses_target(nqn, port):
 
 def a_connection_that_nobody_owns_is_reaped_and_only_one_of_ours():
     other = f"nqn.2026-11.dev.other:volume:{harness.new_id()}"
-    with host_and_daemon("disk", "used", "kept") as (host, daemon), somebody_elses_target(other, "4421"):
+    with host_and_daemon("disk", "used", "kept", options=OPEN) as (host, daemon), somebody_elses_target(other, "4421"):
         kept = host.attach("kept")
         for nqn, address in ((nqn_of(daemon, "disk"), ADDRESS), (nqn_of(daemon, "used"), ADDRESS), (other, "127.0.0.1:4421")):
             connect_by_hand(nqn, address)
@@ -333,7 +343,7 @@ def a_connection_that_nobody_owns_is_reaped_and_only_one_of_ours():
 
 
 def a_connection_made_by_hand_becomes_ours_when_it_is_attached_and_goes_when_it_is_detached():
-    with host_and_daemon("disk") as (host, daemon):
+    with host_and_daemon("disk", options=OPEN) as (host, daemon):
         nqn = nqn_of(daemon, "disk")
         connect_by_hand(nqn)
         controller = controller_of(nqn)
@@ -595,7 +605,7 @@ def udev_makes_the_link_and_follows_the_device():
         out.write(rules.read().replace("@bindir@", os.path.dirname(harness.OXBOW)))
     subprocess.run([UDEVD, "--daemon"], check=True)
     wait_until(lambda: os.path.exists("/run/udev/control"), "udev's socket")
-    with host_and_daemon("disk", "disk-part1") as (host, daemon):
+    with host_and_daemon("disk", "disk-part1", options=OPEN) as (host, daemon):
         host.state, host.links = "/var/lib/oxbow/attach", "/dev/oxbow"
         done = host.attach("disk")
         expect(done["link"] == "/dev/oxbow/disk" and not done["notes"], f"not by udev: {done}")
@@ -636,7 +646,7 @@ TESTS = [
     a_secret_is_read_from_a_file_and_without_it_nothing_is_left,
     a_host_that_has_to_come_through_tls_is_told_what_it_lacks,
     a_missing_master_key_is_named,
-    a_detach_does_not_need_the_daemon,
+    a_detach_removes_the_device_without_the_daemon,
     a_daemon_that_stands_still_does_not_hold_a_detach_up_for_good,
     a_disk_without_a_node_in_dev_is_not_taken_away,
     a_forced_detach_takes_it_away_from_a_mount_whose_daemon_is_gone,

@@ -104,7 +104,7 @@ def a_name_is_told_only_to_a_host_that_may_use_the_volume():
         error = host.refused("attach", "db", "--at", ADDRESS)
         expect(error["error"] == "NOENT" and not connections(), f"{error}")
         expect(host.refused("attach", "db", "--at", "127.0.0.1:4499")["error"] == "CLOSED", "where nobody listens")
-        secret = daemon.oxbow(*command_in({"hint": error["hint"].partition("and run")[2]}), "--generate-secret")["secret"]
+        secret = daemon.oxbow(*command_in({"hint": error["hint"].partition("and run")[2]})[:-1], "--generate-secret")["secret"]
         pathlib.Path("/tmp/secret").write_text(secret + "\n", encoding="ascii")
         done = host.attach("db", "--at", f"127.0.0.1:4499,{ADDRESS}", "--secret-file", "/tmp/secret")
         expect(done["id"] == daemon.api.volume("db")["id"] and done["link"] == f"{host.links}/db", f"{done}")
@@ -131,7 +131,7 @@ def outdated_and_attached_anew(host, daemon, volume, at, reconnect):
 
 
 def a_device_never_writes_again_once_another_host_has_had_a_lease():
-    with host_and_daemon("db") as (host, daemon):
+    with host_and_daemon("db", options=(*LISTED, "--nvme-insecure")) as (host, daemon):
         host.socket = NO_DAEMON
         outdated_and_attached_anew(host, daemon, daemon.api.volume("db"), f"127.0.0.1:4499,{ADDRESS}", daemon.restart)
 

@@ -78,6 +78,7 @@ def a_host_that_has_the_volume_from_one_cluster_is_refused_the_other_until_it_de
                 expect(addresses() == {A} and site_of(device) == b"a", f"after a reap: {addresses()}")
                 for host.socket, again in ways_to(a, A, volume):
                     expect(host.attach(*again)["device"] == device, "its own cluster gives another device")
+                host.socket = a.socket  # which has the lease, if the device took one
                 host.detach(volume["id"])
             host.socket = b.socket
             expect(site_of(host.attach("db")["device"]) == b"b", "after the detach")
