@@ -7,7 +7,6 @@ tests/attach/lease_kernel_test.py has NVMe/TCP and ublk. Needs root, FUSE and lo
 """
 import concurrent.futures
 import contextlib
-import json
 import os
 import pathlib
 import socket
@@ -611,7 +610,8 @@ def an_nbd_client_over_tcp_that_was_cut_off_stays_out_until_it_is_forgotten():
     port = harness.free_port("127.0.0.2")
 
     def make(directory, index):
-        return clusters.Node(directory, index, options=["--nbd", f"unix:{directory}/nbd", "--nbd", f"tcp:127.0.0.2:{port}", "--nbd-insecure"] * (index == 0))
+        options = ["--nbd", f"unix:{directory}/nbd", "--nbd", f"tcp:127.0.0.2:{port}", "--nbd-insecure"]
+        return clusters.Node(directory, index, options=options * (index == 0))
 
     with cluster(make, alive=True) as (_, nodes):
         volume_make(nodes[1], "p1,p2,p0")
