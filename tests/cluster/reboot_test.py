@@ -79,7 +79,7 @@ def no_reboot_is_approved_that_ends_the_majority_of_etcd():
 
 def maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caught_up():
     with clusters.quick_cluster() as (_, (n0, n1, n2)):
-        clusters.placed_volume_make(n0, 3)
+        clusters.placed_volume_make(n0, 3, min_in_sync=1)  # with 2, the next node is refused outright
         wait_healthy(n0)
         oxbow(n1, "node", "maintenance", "n2", "--wait")
         expect(role_of(n0, "p2") == "absent", "the reboot was approved before the replica had left the set")
