@@ -178,7 +178,7 @@ bool host_socket_is_own(const char *local, const char *peer, bool if_unknown)
 {
 	struct inet_diag_req_v2 request = {.sdiag_protocol = IPPROTO_TCP,
 					   .id.idiag_cookie = {INET_DIAG_NOCOOKIE, INET_DIAG_NOCOOKIE}};
-	struct inet_diag_msg found;
+	struct inet_diag_msg found = {0};
 	request.sdiag_family = endpoint_read(peer, request.id.idiag_src, &request.id.idiag_sport);
 	if (!request.sdiag_family ||
 	    endpoint_read(local, request.id.idiag_dst, &request.id.idiag_dport) != request.sdiag_family)
