@@ -120,7 +120,7 @@ static void filler_main(void *arg)
 	snprintf(body, sizeof(body),
 		 "{\"name\":\"filler\",\"id\":\"%s\",\"size_bytes\":%llu,\"pool\":\"%.11s\"}",
 		 uuid_format(&id, text), (unsigned long long)FILLER_BYTES, m->name);
-	snprintf(target, sizeof(target), "/v1/volumes/%s", text);
+	snprintf(target, sizeof(target), "/v1/volumes/%s?purge=true", text);
 	if (api_on(m, NULL, "POST", body, "/v1/volumes") == 201 && m->rt)
 		fiber_spawn_big(m->rt, "filler", filler_write_main, m);
 	while (f->kind == FAULT_FULL_POOL)
