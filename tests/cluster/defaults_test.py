@@ -114,7 +114,8 @@ def three_replicas_need_two_in_sync_however_the_count_came_about():
             first.cli("snapshot", "create", name, "s")
             first.cli("volume", "clone", f"{name}@s", f"{name}-clone")
             first.cli("volume", "delete", name, "--yes")
-            wait_until(lambda name=name: first.cli("volume", "undelete", name, status=None).returncode == 0, f"{name} in the trash", 30, 0.1)
+            wait_until(lambda name=name: first.cli("volume", "undelete", name, status=None).returncode == 0,
+                       f"{name} in the trash", 30, 0.1)
         found = {v["name"]: v["mirror"]["min_in_sync"] for v in first.api.volumes()}
         expect(len(found) == 9 and all(least == (1 if "bold" in name else 2) for name, least in found.items()), found)
         first.cli("volume", "set", "bold", "--min-in-sync", "auto")
@@ -138,7 +139,8 @@ def the_minimum_waits_for_a_second_replica_and_pauses_no_write():
         first.cli("volume", "create", "db", "--size", "1M", "--pool", "p0")
         clusters.kill_all((second, third))
         wait_until(lambda: sum(node["is_alive"] for node in first.api.nodes()) == 1, "the end of the heartbeats", 90, 0.2)
-        for options in ((), ("--allow-degraded",), ("--replicas", "3", "--allow-degraded"), ("--replicas", "2", "--min-in-sync", "2", "--allow-degraded")):
+        for options in ((), ("--allow-degraded",), ("--replicas", "3", "--allow-degraded"),
+                        ("--replicas", "2", "--min-in-sync", "2", "--allow-degraded")):
             first.refuses("writes need 2 replicas in sync", "volume", "create", "alone", "--size", "1M", *options)
         first.cli("volume", "create", "bold", "--size", "1M", "--min-in-sync", "1")
         expect(policy(first, "bold") == (3, 1, 1), "a chosen minimum")
@@ -157,7 +159,8 @@ def without_the_metastore_only_a_volume_that_names_its_pool_is_made():
             node.process = node.spawn()
             wait_until(lambda: node.cli("pool", "show", "p0", status=None).returncode == 0, "the pool", 30, 0.1)
         expect(not node.api.volumes(), "a refusal has left a volume")
-        wait_until(lambda: node.cli("volume", "create", "db", "--size", "1M", "--pool", "p0", status=None).returncode == 0, "a local volume", 30, 0.1)
+        wait_until(lambda: node.cli("volume", "create", "db", "--size", "1M", "--pool", "p0", status=None).returncode == 0,
+                   "a local volume", 30, 0.1)
 
 
 def a_single_machine_has_the_trash_and_its_volumes_are_local():
@@ -205,7 +208,8 @@ def one_command_lets_default_volumes_go_on_after_two_lost_nodes():
         left.cli("volume", "create", "asked", "--size", "1M", "--min-in-sync", "2")
         for node, name, count in zip(nodes, names, ("auto", "3")):
             node.cli("volume", "create", name, "--size", "1M", "--replicas", count)
-            node.qemu_io(name, "write -P 7 0 4k")
+            clusters.wait_known(left, name)
+            left.qemu_io(name, "write -P 7 0 4k")
         clusters.kill_all(nodes[1:])
         wait_until(lambda: sum(node["is_alive"] for node in left.api.nodes()) == 1, "the end of the heartbeats", 90, 0.2)
         wait_until(lambda: all(v["health"] == "unavailable" for v in left.api.volumes()), "unavailable volumes", 90, 0.2)

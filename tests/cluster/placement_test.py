@@ -71,7 +71,8 @@ def the_default_gives_no_fewer_replicas_for_lack_of_space_unasked():
         is_silent(node, "volume create a --size 50M")
         is_silent(node, "volume create b --size 50M")
         node.refuses("only 2 can be placed", "volume", "create", "few", "--size", "30M")
-        warns(node, "volume create few-FORM --size 30M --allow-degraded", "has 2 replicas instead of 3: .*1 would exceed .*--overcommit", "FewerReplicas")
+        warns(node, "volume create few-FORM --size 30M --allow-degraded",
+              "has 2 replicas instead of 3: .*1 would exceed .*--overcommit", "FewerReplicas")
         node.refuses("only 1 can be placed", "volume", "create", "one", "--size", "200M", "--allow-degraded")
         node.oxbow("volume", "create", "c", "--size", "200M", "--replicas", "1")
         with open(f"{directory}/image", "wb") as image:
@@ -79,7 +80,8 @@ def the_default_gives_no_fewer_replicas_for_lack_of_space_unasked():
         is_silent(node, "volume create asked --size 150M --pool p2")
         node.oxbow("target", "add", "t", f"{directory}/backups", "--no-encrypt")
         node.oxbow("backup", "create", "asked", "b", "--wait")
-        for command in ("volume create local --size 150M", f"volume import {directory}/image local --size 150M", "backup restore asked@b local"):
+        for command in ("volume create local --size 150M", f"volume import {directory}/image local --size 150M",
+                        "backup restore asked@b local"):
             node.refuses("3 would exceed", *command.split())
         node.oxbow("snapshot", "create", "a", "s")
         warns(node, "volume clone a@s clone-FORM", "above the overcommit limit", "Overcommitted")

@@ -99,11 +99,11 @@ def a_volume_is_created_on_its_pods_node():
         here = it.ask("Node/NodeGetInfo", "Nothing", "NodeGetInfoResponse").accessible_topology
         expect(2 in services and here == it.types["Topology"](**at("n0")), f"{services} {here}")
         for node in ("n2", "n1", "n0"):
-            volume = create(it, f"on-{node}", SIZE, **on(node))
+            volume = create(it, f"on-{node}", SIZE, parameters=pairs(replicas=1), **on(node))
             mirror = shown(it, volume)["mirror"]
             expect((mirror["home"], replicas_of(it, volume), mirror["wish"]["locality"]) == (node, [node], "best-effort"), f"{mirror}")
             expect(not volume.accessible_topology, "a replicated volume would tie its pod to one node")
-            expect(create(it, f"on-{node}", SIZE, **on(node)) == volume, "a repeat")
+            expect(create(it, f"on-{node}", SIZE, parameters=pairs(replicas=1), **on(node)) == volume, "a repeat")
         local = create(it, "local", SIZE, parameters=pairs(replicas=0), **on("n0"))
         expect(list(local.accessible_topology) == [here], f"{local}")
 
@@ -111,7 +111,7 @@ def a_volume_is_created_on_its_pods_node():
         request = {"name": "refused", "capacity_range": {"required_bytes": SIZE}, "volume_capabilities": [FILES]}
         for node, parameters in (("n1", pairs(locality="strict")), ("absent", pairs(locality="strict")), ("n2", pairs(replicas=0))):
             expect_code(it, "RESOURCE_EXHAUSTED", it.controller, "CreateVolume", **request, parameters=parameters, **on(node))
-        expect(replicas_of(it, create(it, "elsewhere", SIZE, **on("n1"))) != ["n1"], "a cordoned node got a replica")
+        expect("n1" not in replicas_of(it, create(it, "elsewhere", SIZE, **on("n1"))), "a cordoned node got a replica")
 
 
 def capacity_is_what_can_be_created():
