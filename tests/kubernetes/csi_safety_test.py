@@ -270,7 +270,8 @@ def restores_and_clones_have_their_own_class_and_not_their_sources():
         everywhere = ["p0", "p1", "p2"]
         for i, (before, after, pools) in enumerate((({"replicas": 0}, {"replicas": 3, "iops": 100}, everywhere),
                                                     ({"replicas": 1}, {"replicas": 3, "spread": "pool"}, everywhere),
-                                                    ({"replicas": 3, "iops": 5000, "spread": "pool"}, {"tags": "ssd"}, ["p2"]))):
+                                                    ({"replicas": 3, "iops": 5000, "spread": "pool"},
+                                                     {"replicas": 1, "tags": "ssd"}, ["p2"]))):
             source = create(it, f"source{i}", SIZE, parameters=pairs(**before))
             with raw(nodes[0], f"source{i}") as client:
                 client.pwrite(DATA, 0)
@@ -279,6 +280,7 @@ def restores_and_clones_have_their_own_class_and_not_their_sources():
                 shown = nodes[0].api.volume(made.volume_id)
                 policy = {"replicas": 1, "spread": "node", "locality": "none", "tags": ""}
                 expect(shown["mirror"]["wish"] == {key: after.get(key, value) for key, value in policy.items()}, f"{name}: {shown}")
+                expect(shown["mirror"]["min_in_sync"] < 2 or after["replicas"] == 3, f"{name} has its source's minimum")
                 expect((shown["limits"] or {}).get("iops") == after.get("iops"), f"{name}: {shown['limits']}")
                 wait_until(lambda m=made, p=pools: pools_in_sync(m) == p, f"the replicas of {name}")
                 with raw(nodes[0], name) as client:
@@ -289,7 +291,9 @@ def restores_and_clones_have_their_own_class_and_not_their_sources():
 
 def a_class_that_allows_it_gets_a_degraded_volume():
     with driver() as it:
-        volume = create(it, "pvc", SIZE, parameters=pairs(replicas=3, allow_degraded="true"))
+        expect_code(it, "RESOURCE_EXHAUSTED", it.controller, "CreateVolume", name="pvc", capacity_range={"required_bytes": SIZE},
+                    volume_capabilities=[FILES], parameters=pairs(replicas=3, allow_degraded="true"))  # below its minimum
+        volume = create(it, "pvc", SIZE, parameters=pairs(replicas=3, min_in_sync=1, allow_degraded="true"))
         mirror = it.daemon.api.volume(volume.volume_id)["mirror"]
         expect((len(mirror["copies"]), mirror["wish"]["replicas"]) == (1, 3), f"{mirror}")
 
