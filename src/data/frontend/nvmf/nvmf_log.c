@@ -197,20 +197,14 @@ static void put_name(struct nvme_discovery_entry *w, const struct subject *s)
 		nvme_nqn_of_snapshot(&s->id, w->subnqn);
 }
 
-static uint8_t treq_of(const struct discovery *d, bool is_tls)
-{
-	if (is_tls)
-		return NVME_TREQ_SECURE_REQUIRED;
-	return d->server->options.tls == NVMF_TLS_OFF ? NVME_TREQ_NOT_SPECIFIED
-						      : NVME_TREQ_SECURE_NOT_REQUIRED;
-}
-
 static void entry_add(struct discovery *d, const struct subject *s, const struct where *at, uint16_t port_id)
 {
 	struct nvme_discovery_entry w = {
 		.trtype = NVME_TRTYPE_TCP,
 		.subtype = NVME_SUBTYPE_NVM,
-		.treq = treq_of(d, s->by_tls) | NVME_TREQ_NO_SQ_FLOW_CONTROL,
+		/* Told "not required", nvme-cli tries TLS, and fails for a host without a key. */
+		.treq = (s->by_tls ? NVME_TREQ_SECURE_REQUIRED : NVME_TREQ_NOT_SPECIFIED) |
+			NVME_TREQ_NO_SQ_FLOW_CONTROL,
 		.portid = le16_of(port_id),
 		.cntlid = le16_of(NVME_CNTLID_ANY),
 		.asqsz = le16_of(NVMF_ENTRIES_MAX),

@@ -325,7 +325,7 @@ WITH_OPTIONS(discovery_says_what_is_to_be_reached_through_tls, .tls = NVMF_TLS_R
 	struct found f = discover(&h);
 	CHECK_EQ(le64_get(f.head.records), 1);
 	CHECK_EQ(f.entries[0].tsas[0], NVME_TCP_SECTYPE_NONE);
-	CHECK_EQ(f.entries[0].treq & 3, NVME_TREQ_SECURE_NOT_REQUIRED);
+	CHECK_EQ(f.entries[0].treq & 3, NVME_TREQ_NOT_SPECIFIED);
 	CHECK_OK(nvmf_server_listen(target.server, FAR, NULL));
 	h = host_open(ADDRESS, 0, 0);
 	f = discover(&h); /* the far one is nothing for a host without a key */
