@@ -691,6 +691,14 @@ class Verifier:
     def hash(self, export):
         return self.on("hash", export, self.unit_bytes)
 
+    def expect_reverted(self, export, size_bytes, snapshot_hash, snapshot_bytes):
+        """It has kept its size, begins with the snapshot, and is empty after that."""
+        begin, whole = self.on("hash", export, self.unit_bytes, snapshot_bytes), self.hash(export)
+        expect(begin == snapshot_hash, f"{export} was reverted, and has {begin}, not {snapshot_hash}")
+        (units, zero), (all_units, all_zero) = (map(int, re.findall(r" \w+=(\d+)", text)) for text in (begin, whole))
+        expect(all_units * self.unit_bytes == size_bytes and all_units - units == all_zero - zero,
+               f"{export} had {size_bytes} bytes, was reverted to {begin}, and has {whole}")
+
     def copy(self, name):
         """The ledger as it is now, for `within`."""
         path = f"{self.ledger}.{name}"

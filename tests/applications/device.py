@@ -13,13 +13,16 @@ from harness import expect, run, wait_until
 PATIENCE_S = 120
 
 
-def connect(socket_path, export):
+def connect(socket_path, export, is_new=False):
+    """A new client waits while the volume is kept for a host that has died. One that reconnects must be let in at once."""
     def attempt():
         with contextlib.suppress(nbd.Error):
             handle = nbd.NBD()
             handle.set_export_name(export)
             handle.connect_unix(socket_path)
-            return handle
+            if not (is_new and handle.is_read_only()):
+                return handle
+            handle.shutdown()
         return None
     return wait_until(attempt, f"connection to {export}", PATIENCE_S, every_s=0.05)
 
@@ -45,7 +48,7 @@ def serve(path, socket_path, export):
     """Ends at the first I/O error, and prints it."""
     folder, name = os.path.split(socket_path)
     os.chdir(folder)
-    handle = connect(name, export)
+    handle = connect(name, export, is_new=True)
     mount = fuse_file.Mount(path, handle.get_size())
     mark, is_mark_written = None, False
     while True:

@@ -96,7 +96,7 @@ def a_proxy_is_used_from_the_target_or_the_environment():
         works(plain.bucket(), plain.endpoint, env={"HTTP_PROXY": proxy.endpoint})
         expect(len(proxy.requests) == 4, f"{proxy.requests}")
     fails("INVAL", "proxy", url, plain.endpoint, proxy="http://me:hunter2@127.0.0.1:port")
-    fails("NOTREADY", "proxy", url, plain.endpoint, calls="get a 9", proxy="gopher://me:hunter2@127.0.0.1:1", patience_ms=30)
+    fails("NOTREADY", "proxy", url, plain.endpoint, calls="get a 9", proxy="gopher://me:hunter2@127.0.0.1:1", patience_ms=1000)
 
 
 def the_region_is_found_unless_a_wrong_one_is_given():

@@ -190,6 +190,7 @@ def nvme_requests_that_wait_at_a_limit_are_named_on_every_node():
         volume_make(nodes[0])
         volume_make(nodes[0], name="other")
         nodes[0].oxbow("volume", "limit", "db", "--iops", "20")
+        nodes[0].oxbow("volume", "set", "db", "--writers", "many")  # the first host is killed, and the next comes at once
         with bench(nodes[0], "--queues", "8", "--depth", "1000"):
             expect_delay_named(nodes[:2], "nvme_requests")
             expect("delays" not in why_of(nodes[1], "other"), "an idle volume is said to be delayed")

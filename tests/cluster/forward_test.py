@@ -214,12 +214,13 @@ def a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client():
                "the reader has gained the right to write, or lost its connection")
 
 
-def only_the_data_of_a_volume_that_is_not_encrypted_crosses_the_network_in_the_clear():
+def without_cluster_tls_only_a_plain_volume_crosses_the_network_in_the_clear():
     def tapped_node(directory, index):
         secret = pathlib.Path(directory, f"n{index}.secret")
         secret.touch(0o600)
         secret.write_text(harness.SECRET)
-        return keyed_node(directory, index, ("--log-level", "debug", "--cluster-secret-file", str(secret)), relayed=True)
+        return keyed_node(directory, index, ("--log-level", "debug", "--cluster-secret-file", str(secret), "--cluster-tls", "off"),
+                          relayed=True)
 
     with volume(tapped_node, encrypted=True) as (_, nodes):
         nodes[0].api.call("POST", "/v1/volumes", {"name": "plain", "size_bytes": MIB, "copies": "p0"})
@@ -287,7 +288,7 @@ TESTS = [
     a_forwarded_client_is_listed_once_and_limited_and_keeps_its_volume_in_use,
     clients_whose_node_was_frozen_during_a_revert_or_a_restore_get_errors,
     a_lease_holds_across_the_hop_and_its_revocation_reaches_an_idle_client,
-    only_the_data_of_a_volume_that_is_not_encrypted_crosses_the_network_in_the_clear,
+    without_cluster_tls_only_a_plain_volume_crosses_the_network_in_the_clear,
     a_write_that_the_node_repeats_is_not_overtaken_by_its_first_copy,
     a_write_that_the_client_repeats_after_its_daemon_was_killed_is_not_overtaken,
     a_write_that_the_client_repeats_on_a_new_connection_is_not_overtaken,

@@ -323,9 +323,8 @@ def snapshots_growth_and_names_are_the_same_on_every_copy():
                 for no in (harness.refusal(daemon.api.volume_revert, "data", foreign),
                            harness.refusal(daemon.api.call, "GET", f"/v1/volumes/data/extents?since={foreign}")):
                     expect(no.error == "NOENT", f"{foreign}: {no}")
-        daemon.api.volume_revert("data", "data@s2")
-        expect(daemon.api.volume("data")["size_bytes"] == VOLUME_BYTES, "a revert takes the size of then")
-        expect(verifier.hash("data") == before, "reverted, the volume is not its snapshot")
+        daemon.cli("volume", "revert", "data@s2", "--yes", "--purge")
+        verifier.expect_reverted("data", 2 * VOLUME_BYTES, before, VOLUME_BYTES)
         wait_whole(daemon, "data")
         daemon.kill()
         said = copies_are_the_same(daemon, volume_id)

@@ -90,7 +90,7 @@ def nbd_clients_fail_if_their_writes_wait_for_a_primary():
 
 
 def a_lease_is_revoked_although_its_holder_is_not_connected():
-    with forward_test.volume() as (_, nodes):
+    with forward_test.volume(clusters.open_node) as (_, nodes):
         grant = lease_test.acquire_soon(nodes[2])
         suffix = f":lease:{grant['token']}"
         expect(closed_test.admits(nodes[0], closed_test.HOST + suffix), "the holder is refused")

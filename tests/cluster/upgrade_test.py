@@ -39,7 +39,7 @@ def newer_program(directory, version):
 
 
 def three_daemons_restarted_in_turn_with_a_new_program_are_pauses_to_a_host_and_no_error():
-    with cluster() as (directory, nodes):
+    with cluster(clusters.open_node) as (directory, nodes):
         home = nodes[0]
         volume_id = clusters.volume_make(home, size_bytes=16 * MIB)
         program, version = newer_program(directory, version_of(home))
@@ -141,8 +141,7 @@ def a_metastore_of_a_newer_version_is_left_alone_with_the_reason():
         with sqlite3.connect(path) as store:
             store.execute(f"PRAGMA user_version = {version}")
         store.close()
-        for node in nodes:
-            node.start()
+        clusters.start_all(nodes)
         clusters.wait_healthy(nodes[0])
         clusters.copies_are_the_same(nodes, volume_id)
 

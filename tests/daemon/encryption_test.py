@@ -124,7 +124,7 @@ def it_behaves_like_any_volume_through_sector_writes_trims_snapshots_clones_grow
             expect(read(node, export) == content, f"{export} differs after a kill")
         node.api.close_wait("volume", "db")
         node.oxbow("volume", "revert", "db@one", "--yes")
-        expect(read(node, "db") == kept["db@one"], "the reverted volume differs")
+        expect(read(node, "db") == kept["db@one"] + bytes(MIB), "the reverted volume differs")
         node.api.close_wait("volume", "db")
         node.api.volume_delete("db")
         node.api.jobs_wait()

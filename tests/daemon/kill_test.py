@@ -241,17 +241,23 @@ class World:
         self.close_all(volume)
 
         def settle():
-            found = volume.verifier.hash(volume.name)
-            expect(found == snapshot.hash, f"{volume.name}, reverted to {snapshot.export}, has {found}, not {snapshot.hash}")
-            volume.size_bytes = snapshot.size_bytes
+            volume.verifier.expect_reverted(volume.name, volume.size_bytes, snapshot.hash, snapshot.size_bytes)
             volume.verifier.adopt(volume.name)
             self.load_start(volume)
 
+        def job_wait():
+            """A volume that has grown is reverted by a job, which goes on after a kill."""
+            harness.wait_until(lambda: all(job["id"] != head_id for job in self.api.jobs()), "end of the revert")
+
+        def go():
+            self.api.volume_revert(volume.id, snapshot.id, head_id)
+            job_wait()
+
         def look():
+            job_wait()
             return self.api.volume(volume.id)["head_id"] == head_id
 
-        operation = Operation(f"volume revert {snapshot.export}",
-                              lambda: self.api.volume_revert(volume.id, snapshot.id, head_id), settle, look)
+        operation = Operation(f"volume revert {snapshot.export}", go, settle, look)
         operation.reverts = volume
         return operation
 

@@ -47,7 +47,8 @@ class Hook(http.server.BaseHTTPRequestHandler):
 
 def upgraded(record):
     """What an upgrade changes on purpose. No fixture has a trash that a person turned off."""
-    record.pop("has_automatic_minimum", None)
+    for gone in ("has_automatic_minimum", "refuse_second_writer"):
+        record.pop(gone, None)
     if record.get("trash_s") == 0:
         record |= {"trash_s": 86400, "has_trash": True}
     return record

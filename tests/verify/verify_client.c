@@ -6,7 +6,7 @@
  *     verify_client check  ADDRESS EXPORT LEDGER [settle|after-power-cut]
  *     verify_client within ADDRESS EXPORT LEDGER_BEFORE LEDGER_AFTER
  *     verify_client adopt  ADDRESS EXPORT LEDGER
- *     verify_client hash   ADDRESS EXPORT UNIT_BYTES
+ *     verify_client hash   ADDRESS EXPORT UNIT_BYTES [SIZE_BYTES]
  *
  * load    writes, zeroes, trims, flushes and reads back at random, DEPTH at a time, until SIGTERM, COMMANDS or the loss of
  *         the connection, and keeps the ledger. Each command's units are its own while it is in flight, so a read has one
@@ -15,7 +15,7 @@
  *         writes down what it found, so that what was seen once is the only right answer from then on.
  * within  reads a snapshot that was taken between two copies of the ledger: each unit as of some moment in between.
  * adopt   takes what is there for right (a clone, a revert), and forbids what the ledger's own commands wrote until now.
- * hash    prints the hash alone; every unit must be whole.
+ * hash    prints the hash alone, of all or of the first SIZE_BYTES; every unit must be whole.
  *
  * check, within, adopt and hash print `hash=H units=N zero=N`. Two contents are equal if and only if their hashes are.
  * Exit status: 0 well, 1 a promise broken (what and where is on stderr), 2 could not ask, 3 the connection was lost.
@@ -488,8 +488,9 @@ static int command_adopt(char **args, int count)
 
 static int command_hash(char **args, int count)
 {
-	(void)count;
 	struct nbd_client nbd = open_or_exit(args[0], args[1]);
+	if (count > 3)
+		nbd.size_bytes = strtoull(args[3], NULL, 10);
 	struct survey s = {.is_right = right_anything, .unit_bytes = (uint32_t)atoi(args[2])};
 	return survey_print(&s, survey_run(&s, &nbd));
 }
@@ -507,7 +508,7 @@ static const struct verb {
 	int (*fn)(char **args, int count);
 } verbs[] = {
 	{"init", 4, 4, command_init},	  {"load", 5, 6, command_load},	  {"check", 3, 4, command_check},
-	{"within", 4, 4, command_within}, {"adopt", 3, 3, command_adopt}, {"hash", 3, 3, command_hash},
+	{"within", 4, 4, command_within}, {"adopt", 3, 3, command_adopt}, {"hash", 3, 4, command_hash},
 };
 
 int main(int argc, char **argv)
