@@ -415,8 +415,8 @@ const struct verb verbs[] = {
 	 "The pool stays in service. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 
 	{"volume", "create", "NAME --size SIZE", "create a volume",
-	 "In a new cluster it gets one replica on each node, up to three, and Oxbow chooses the pools. 'oxbow cluster settings' shows your default. "
-	 "Without a cluster, or with an older cluster's defaults, it is a local volume, which is not replicated.",
+	 "In a cluster it gets one replica on each node, up to three, and Oxbow chooses the pools. 'oxbow cluster settings' shows your default. "
+	 "Without a cluster, or with --pool or --replicas 0, it is a local volume, which is not replicated.",
 	 OPTIONS(OPT_SIZE, OPT_LABEL, OPT_ENCRYPT, OPT_MASTER_KEY, OPT_REPLICAS, OPT_MIN_IN_SYNC, OPT_ALLOW_DEGRADED, OPT_SPREAD, OPT_LOCALITY, OPT_TAGS, OPT_QUORUM, OPT_COPIES, OPT_POOL, OPT_BLOCK_SIZE, LIMITS, OPT_ID), OPTIONS(OPT_SIZE), 1, 1,
 	 volume_create},
 	{"volume", "list", "", "list the volumes of all nodes and their health", NULL, OPTIONS(OPT_LIST_POOL, OPT_SELECTOR, OPT_WHOLE_CLUSTER, OPT_VOLUME_SORT), 0, 0, 0, volume_list},

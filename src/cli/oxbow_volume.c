@@ -102,8 +102,7 @@ int volume_create(struct cli *cli)
 	    !js_find(js_get(a.body, "placement_warnings"), "reason", "FewerReplicas"))
 		show_remark(cli, "%s has %llu replica%s, the cluster's default.", name,
 			    (unsigned long long)replicas, replicas == 1 ? "" : "s");
-	else if (!cli->values[OPT_REPLICAS] && !cli->json && !cli->quiet &&
-		 !js_is_object(js_get(a.body, "mirror")) && is_in_a_cluster(cli))
+	else if (!cli->json && !cli->quiet && !js_is_object(js_get(a.body, "mirror")) && is_in_a_cluster(cli))
 		show_remark(cli,
 			    "%s is not replicated: it is unavailable whenever %s is down.\n"
 			    "To replicate it: oxbow volume set %s/%s --replicas auto",

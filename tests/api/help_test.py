@@ -24,7 +24,7 @@ from harness import GIB, MIB, expect, wait_until  # noqa: E402
 FOR_PROGRAMS = {"attachment keep", "attachment link", "attachment shutdown", "libvirt hook"}
 
 # The examples that must succeed on three nodes, in this order. Each stands for the first example that has not run and begins with it.
-STORY = """pool create /srv; cluster set --safe; cluster set --trash; cluster settings; cluster status; pool list; pool show
+STORY = """pool create /srv; cluster set --trash; cluster settings; cluster status; pool list; pool show
 pool usage; pool grow node-a-1 --size; pool tag; pool clear-errors; pool convert; pool convert; pool check; node list; node show
 node pools; volume create db; volume create wal; volume list; volume list; volume show; volume protect; volume unprotect; volume grow
 volume limit; volume limit; volume label; volume label; volume set; volume set; volume clients; volume why; volume allow
@@ -192,7 +192,7 @@ def the_same_verb_means_the_same_for_every_noun():
 
 def a_mistake_gets_one_short_hint():
     with harness.scratch_dir() as directory:
-        for words, hint in {"ls": "'oxbow volume ls'", "join": "'oxbow cluster join'", "volume delete db --force": "--yes?",
+        for words, hint in {"ls": "'oxbow volume ls'", "join": "'oxbow cluster join'", "volume revert db@s --force": "--yes?",
                             "volume rm db -f": "--yes?", "volume set db --iops 5": "'oxbow volume limit'",
                             "volume update db --size 1G": "'oxbow volume grow'", "pool rm p": "'oxbow pool evacuate"}.items():
             done = oxbow("-s", f"{directory}/none", *words.split())

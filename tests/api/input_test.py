@@ -184,7 +184,8 @@ def standard_output_has_the_result_and_nothing_else():
             expect(re.fullmatch(form, out) and not err, f"{out!r} {err!r}")
         out, err = oxbow(daemon, "snapshot", "create", "db", "01:00")
         expect(err.startswith("warning: ") and "warning" not in out, f"{out!r} {err!r}")
-        expect(oxbow(daemon, "-q", "snapshot", "create", "db", "02:00") == ("", ""), "-q prints nothing")
+        out, err = oxbow(daemon, "-q", "snapshot", "create", "db", "02:00")
+        expect(not out and err.startswith("warning: "), f"-q prints more than the warning, or hides it: {out!r} {err!r}")
         out, err = oxbow(daemon, "-o", "json", "snapshot", "create", "db", "03:00")
         expect(len(json.loads(out)["warnings"]) == 1 and not err, f"{out!r} {err!r}")
 
@@ -316,7 +317,7 @@ def a_mistyped_field_is_answered_with_all_that_exist():
         fields = json.load(file)["paths"]["/v1/volumes"]["post"]["requestBody"]["content"]["application/json"]["schema"]["properties"]
     with with_a_volume() as daemon:
         _, answer = request(daemon, "POST", "/v1/volumes", b'{"x": 1}')
-        expect(set(fields) <= set(json.loads(answer)["hint"].split()), f"{answer}")
+        expect(set(fields) <= set(re.findall(r"\w+", str(json.loads(answer)))), f"{answer}")
 
 
 def an_empty_put_clears_nothing():

@@ -51,13 +51,14 @@ def an_incremental_backup_reads_only_the_changes_and_misses_none_after_trim_grow
         disk.write((len(disk.content) - 4 * KIB, 4 * KIB))
         expect(back_up("grown") <= 64 * KIB, "growth made it read everything")
         expect(back_up("same") == 0, "nothing had changed")
-        node.api.volume_revert("db", "mine")
-        disk.content = bytearray(at_mine)
+        node.cli("volume", "revert", "db@mine", "--yes")
+        disk.content = at_mine.ljust(len(disk.content), b"\0")
         back_up("reverted")
         disk.scatter(3)
         disk.back_up("2026-01-02T03:04", "--snapshot", "mine")
         digests["db@2026-01-02T03-04"] = digests["db@full"]
-        expect(back_up("last") < MIB, "a backup of an old snapshot made the next one read everything")
+        # Since that snapshot, the revert has written back what "changed" had changed.
+        expect(back_up("last") < 2 * MIB, "a backup of an old snapshot made the next one read everything")
         expect(len(disk.snapshots()) == 2 and "mine" in disk.snapshots(), f"the snapshots: {disk.snapshots()}")
         expect(node.oxbow("backup", "show", "db@last")["kept_snapshot"] in disk.snapshots(), "the kept snapshot is not shown")
 

@@ -67,6 +67,7 @@ def it_serves_at_once_keeps_every_change_and_ends_as_an_ordinary_volume():
         disk = Disk(node, size_bytes=32 * MIB).write((0, 12 * MIB), (24 * MIB, 8 * MIB))
         disk.back_up("one")
         job = instant(node, "db@one", "new", *CRAWL, "--size", "33M")
+        node.oxbow("volume", "set", "new", "--writers", "many")  # by NBD, and by NVMe/TCP
         content = disk.content + bytes(MIB)
         with client_of(node, "new") as client:
             expect(client.pread(4 * KIB, 31 * MIB) == content[31 * MIB:31 * MIB + 4 * KIB], "the first read")

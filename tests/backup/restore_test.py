@@ -420,7 +420,8 @@ def a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_oth
         expect(wish == (2, "node", "none", "ssd") and "warning" not in said, f"{wish}: {said}")
         for name, more in (("bare", ("--content-only",)), ("csi-creating-1", ())):
             said, volume, wish = restored(node, name, *more)
-            expect((wish, volume["labels"], volume["limits"]) == (None, {}, None) and "warning" not in said, f"{volume}: {said}")
+            expect((wish, volume["labels"], volume["limits"]) == ((3, "node", "none", ""), {}, None) and "warning" not in said,
+                   f"{wish} is not the cluster's default: {volume}: {said}")
 
         small.oxbow("target", "add", "t", folder, "--no-encrypt")
         words = ("backup", "restore", "db@one", "db", "--wait", "--id", harness.new_id())

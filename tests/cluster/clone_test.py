@@ -73,7 +73,9 @@ def a_clone_made_without_one_pool_gets_its_copy_there_when_the_pool_returns():
         origin_make(daemon)
         mirror_test.without_pools(daemon, "c")
         harness.wait_until(lambda: clusters.serves(daemon), "service without pool c", 30)
-        clone_id = daemon.api.clone("db@s", "copy")["id"]
+        clone = daemon.api.clone("db@s", "copy")
+        clone_id = clone["id"]
+        expect(any("2 of its 3 replicas" in warning for warning in clone["warnings"]), f"{clone}")
         daemon.qemu_io("copy", "read -P 1 0 8M", "write -P 3 0 64k")
         mirror_test.pool_returns(daemon, "c")
         mirror_test.wait_whole(daemon, "copy")

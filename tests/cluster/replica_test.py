@@ -112,7 +112,7 @@ def a_lost_disk_is_replaced_under_its_old_name_without_a_spare():
         expect_identical(nodes[0], nodes, volume_id)
 
 
-def a_lost_disk_is_replaced_by_adding_a_replica_beside_it_with_the_verbs_of_0_1_0():
+def a_lost_disk_is_replaced_by_adding_a_replica_beside_it():
     with cluster() as (directory, nodes):
         volume_id = volume_make(nodes, "--replicas", "3")
         disk_lose(nodes[1])
@@ -120,7 +120,7 @@ def a_lost_disk_is_replaced_by_adding_a_replica_beside_it_with_the_verbs_of_0_1_
         nodes[1].cli("pool", "create", f"{directory}/new", "--name", "new", "--size", "256M")
         nodes[2].cli("copy", "add", "db", "new")
         wait_in_sync(nodes[2], ["n0/default", "n1/new", "n2/default"])
-        nodes[2].cli("replica", "remove", "db", "n1/default", "--yes")
+        wait_until(lambda: "n1/default" not in roles(nodes[2]), "the removal of the lost replica", every_s=0.1)
         expect(mirror(nodes[2])["wish"]["replicas"] == 3, "the replica count changed")
         nodes[2].cli("pool", "evacuate", "n1/default", "--wait")
         nodes[1].cli("pool", "export", "default")
@@ -321,7 +321,7 @@ def a_replica_that_differs_is_replaced_on_request():
 
 def a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints():
     with cluster() as (_, nodes):
-        volume_id = volume_make(nodes, "--replicas", "3")
+        volume_id = volume_make(nodes, "--replicas", "3", "--min-in-sync", "1")
         for node in nodes[1:]:
             node.kill()
             nodes[0].qemu_io("db", "flush")
@@ -346,11 +346,12 @@ def the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_noth
         for node in nodes[:2]:
             said = refusal_of(node, "replica", "remove", "db", "default", "--yes")
             expect(all(pool in said for pool in ALL), said)
-            expect("NODE/POOL" in refusal_of(node, "replica", "remove", "db", "default", "--yes"), "the old verb guessed")
         expect("has no replica" in refusal_of(nodes[1], "replica", "remove", "db", "n7/default", "--yes"), "an unknown pool")
         expect(not nodes[0].api.events("copy.forgotten"), "a replica was removed")
         for node in nodes[1:]:
             node.kill()
+        expect("lacks its minimum" in refusal_of(nodes[0], "replica", "remove", "db", "n0/default", "--yes"), "the others are dead")
+        nodes[0].cli("volume", "set", "db", "--min-in-sync", "1")
         expect("last in-sync replica" in refusal_of(nodes[0], "replica", "remove", "db", "n0/default", "--yes"), "the others are dead")
         nodes[0].cli("replica", "remove", "db", "n1/default", "--yes")
         nodes[0].cli("replica", "remove", "db", "n2/default", "--yes")
@@ -519,7 +520,7 @@ def a_pool_created_a_moment_ago_on_another_node_is_found():
 
 TESTS = [
     a_lost_disk_is_replaced_under_its_old_name_without_a_spare,
-    a_lost_disk_is_replaced_by_adding_a_replica_beside_it_with_the_verbs_of_0_1_0,
+    a_lost_disk_is_replaced_by_adding_a_replica_beside_it,
     a_pool_with_a_damaged_volume_list_is_reformatted_without_a_spare,
     a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place,
     a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool,

@@ -377,7 +377,8 @@ def only_a_word_that_means_delete_deletes():
             expect(done.returncode == 1 and "[y/N]" in done.stderr and node.api.snapshots("solo"), f"{words}: {done}")
 
         node.cli("volume", "protect", "solo")
-        node.refuses("would also end the protection", "volume", "label", "solo", "tier=gold", "deletion/protected-")
+        for change in ("deletion/protected-", "deletion/protected=false"):
+            node.refuses("would also end the protection", "volume", "label", "solo", "tier=gold", change)
         expect(node.api.volume("solo")["labels"] == {"deletion/protected": "true"}, "a part of the labels was set")
         expect("warning:" in node.text("-q", "volume", "label", "solo", "deletion/protected=no"), "-q hides a warning")
 

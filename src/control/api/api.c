@@ -381,13 +381,16 @@ static const struct field *field_find(const struct field *fields, const char *na
 
 static int unknown_field(struct call *c, const struct field *fields, const char *place, const char *name)
 {
-	refuse(c, "%s has an unknown field \"%.60s\"", place, name);
+	struct text known = {0};
+	text_add(&known, fields[0].name ? "fields:" : "no fields are accepted there");
+	for (size_t i = 0; fields[i].name; i++)
+		text_printf(&known, " %s", fields[i].name);
+	const bool fits_hint = known.len_bytes < sizeof(c->why.hint);
+	refuse(c, "%s has an unknown field \"%.60s\"%s%s", place, name, fits_hint ? "" : "; ",
+	       fits_hint ? "" : text_get(&known));
+	why_hint(&c->why, "%s", fits_hint ? text_get(&known) : "see GET /v1/openapi.json");
 	c->why.reason = "UnknownField";
-	size_t used = (size_t)snprintf(c->why.hint, sizeof(c->why.hint), "%s",
-				       fields[0].name ? "fields:" : "no fields are accepted there");
-	for (size_t i = 0; fields[i].name && used < sizeof(c->why.hint); i++)
-		used += (size_t)snprintf(c->why.hint + used, sizeof(c->why.hint) - used, " %s",
-					 fields[i].name);
+	text_free(&known);
 	return OXE_INVAL;
 }
 

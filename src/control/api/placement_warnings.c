@@ -101,3 +101,17 @@ void replication_warn(struct call *c, const struct node_volume *v)
 			name, f->placed_count, f->placed_count == 1 ? "" : "s", expected,
 			cause_of(c, f, cause));
 }
+
+void lagging_clone_warn(struct call *c, const struct node_volume *v)
+{
+	const struct fact_volume *f = facts_volume(node_facts(c->api->node), &v->info.id);
+	uint32_t in_sync = 0;
+	for (uint32_t i = 0; i < v->mirror.copy_count; i++)
+		in_sync += strcmp(v->mirror.copies[i].role, "member") == 0;
+	const uint32_t count = (uint32_t)u64_max(f ? f->placed_count : 0, v->mirror.copy_count);
+	if (in_sync < count)
+		placement_warning_add(c, &v->info.id, "FewerReplicas",
+				      "%s has %u of its %u replicas in sync, as many as its source. Oxbow "
+				      "rebuilds the rest",
+				      v->info.name, in_sync, count);
+}

@@ -16,6 +16,8 @@ void placement_warning_add(struct call *c, const struct uuid *volume_id, const c
 void size_warn(struct call *c, const struct node_volume *v, uint64_t size_bytes);
 /* Has an automatic count given it fewer replicas than the cluster has nodes for? */
 void replication_warn(struct call *c, const struct node_volume *v);
+/* Of a replicated clone that was just made. */
+void lagging_clone_warn(struct call *c, const struct node_volume *v);
 
 /* The smallest of the volume's pools, if it cannot hold that size; else NULL. By the records. */
 const struct fact_pool *volume_small_pool(const struct facts *facts, const struct node_volume *v,

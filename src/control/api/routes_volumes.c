@@ -270,6 +270,8 @@ int snapshot_clone(struct call *c)
 	size_warn(c, &v, v.info.size_bytes);
 	if (v.is_mirrored) /* a local volume's clone is local whatever the default */
 		replication_warn(c, &v);
+	if (v.is_mirrored && created)
+		lagging_clone_warn(c, &v);
 	move_obstacle_warn(c, &v);
 	return 0;
 }

@@ -329,6 +329,16 @@ static int removal_wait(struct mirrored *v, const struct uuid *pool_id, struct n
 		}
 		mirrored_verify_review(v, f, &s);
 		err = mirrored_verify_request(v, &s, pool_id);
+		if (err == OXE_NOTREADY && s.lacks_minimum) { /* the scrub would wait for ever */
+			why_set(why, OXE_BUSY,
+				"%s lacks its minimum of %u in-sync replicas, so none is removed", v->name,
+				v->policy.min_in_sync);
+			why_hint(why,
+				 "bring a replica back, add one, or lower --min-in-sync; see 'oxbow volume "
+				 "why %s'",
+				 v->name);
+			return OXE_BUSY;
+		}
 		if (err != OXE_NOTREADY || rt_now_ns(n->options.rt) >= deadline_ns)
 			break;
 	}
