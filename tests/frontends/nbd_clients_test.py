@@ -193,7 +193,7 @@ def what_is_trimmed_or_deleted_goes_back_to_the_file_system_under_a_sparse_pool(
         expect(h.pread(4 * MIB, 60 * MIB) == kept and h.pread(MIB, 0) == bytes(MIB), "other bytes after the trim")
         h.shutdown()
         daemon.api.close_wait("volume", "disk")
-        daemon.api.call("DELETE", "/v1/volumes/disk")
+        daemon.api.call("DELETE", "/v1/volumes/disk?purge=true")
         harness.wait_until(lambda: held() <= full - 60 * MIB, "a smaller file after a delete", limit_s=60, every_s=0.1)
         daemon.pool_check()
 

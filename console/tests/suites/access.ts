@@ -10,7 +10,7 @@ export const tests: Tests = {
   async "hosts are allowed and removed, and their secrets are shown once"({ nodes: [a, b], visit }) {
     const page = await visit(await b.link());
     const viewer = await visit(await b.link("--role", "read"));
-    for (const [name, placement] of [["db", ["--replicas", "2"]], ["solo", []]] as const) {
+    for (const [name, placement] of [["db", ["--replicas", "2"]], ["solo", ["--pool", "ssd1"]]] as const) {
       const { id } = await a.oxbow<Schemas["Volume"]>("volume", "create", name, "--size", "1M", ...placement);
       const hosts = async () => (await a.api<Schemas["HostList"]>("GET", `/v1/volumes/${id}/hosts`)).hosts.map((host) => [host.nqn, host.has_secret, host.has_tls_key]).sort();
       await go(page, `volumes/${id}`, "None is listed");
@@ -49,7 +49,7 @@ export const tests: Tests = {
   async "a lease is shown, and revoked from one holder or from all"({ nodes: [a, b], visit }) {
     const page = await visit(await b.link("--role", "operate"));
     const viewer = await visit(await b.link("--role", "read"));
-    for (const [name, placement] of [["db", ["--replicas", "2"]], ["solo", []]] as const) {
+    for (const [name, placement] of [["db", ["--replicas", "2"]], ["solo", ["--pool", "ssd1"]]] as const) {
       const { id } = await a.oxbow<Schemas["Volume"]>("volume", "create", name, "--size", "1M", ...placement);
       const path = `/v1/volumes/${id}/lease`;
       const holders = async () => (await a.api<Schemas["Lease"]>("GET", path)).holders.map(({ node }) => node);

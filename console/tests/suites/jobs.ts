@@ -59,7 +59,7 @@ export const tests: Tests = {
   },
 
   async "another node's flatten is cancelled"({ nodes: [a, b], visit }) {
-    await a.oxbow("volume", "create", "base", "--size", "1G");
+    await a.oxbow("volume", "create", "base", "--size", "1G", "--pool", "ssd1");
     await a.io("base", "write -P 1 0 128M");
     await a.shell("oxbow job throttle 1M; oxbow snapshot create base s; oxbow volume clone base@s twin --full");
     const { subject } = await until("the job", async () => (await a.api<Schemas["JobList"]>("GET", "/v1/jobs")).jobs.find(({ kind }) => kind === "flatten"));

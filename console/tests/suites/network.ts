@@ -14,8 +14,8 @@ import { type Tests, act, button, go, inspect, populate, takeSecret, viewsOf } f
 export const tests: Tests = {
   async "an unavailable volume comes first, and an old page is not shown as current"({ nodes: [a, b, c], folder, visit }) {
     mkdirSync(join(folder, "share"));
-    await c.shell(`oxbow volume create zed --size 1M; oxbow target add nas file://${folder}/share --no-encrypt; oxbow backup create zed first --wait`);
-    await a.shell("oxbow volume create bare --size 1M; oxbow volume create db --size 1M --replicas 3");
+    await c.shell(`oxbow volume create zed --size 1M --pool ssd1; oxbow target add nas file://${folder}/share --no-encrypt; oxbow backup create zed first --wait`);
+    await a.shell("oxbow volume create bare --size 1M --pool ssd1; oxbow volume create db --size 1M --replicas 3");
     const { id } = await a.volume("db");
     const page = await visit(await b.link());
     await c.kill();

@@ -49,7 +49,7 @@ export const tests: Tests = {
   async "the drawing shows a killed primary, the fail-over and the rebuild, and a page outlives its daemon"({ nodes: [a, b, c], visit }) {
     const page = await visit(await b.link());
     await go(page, "volumes", "There are no volumes yet");
-    assert.equal(await act(page, ["Create volume"], { Name: "logs", Size: "1 GiB" }), "oxbow volume create logs --size 1G --replicas 3");
+    assert.equal(await act(page, ["Create volume"], { Name: "logs", Size: "1 GiB" }), "oxbow volume create logs --size 1G --replicas auto");
     await until("three replicas", async () => (await b.volume("logs")).health === "healthy");
     await b.oxbow("volume", "move", "logs", "--to", "node-a");
     const [primary, replicas] = [page.getByRole("list", { name: "Primary" }), page.getByRole("list", { name: "Replicas" })];

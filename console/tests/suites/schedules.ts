@@ -17,7 +17,7 @@ with s3_running() as s3:
 export const tests: Tests = {
   async "a schedule is edited, and what somebody else changed meanwhile stays"({ nodes: [a, b], folder, visit }) {
     mkdirSync(join(folder, "share"));
-    await a.shell(`oxbow target add nas file://${folder}/share --no-encrypt; oxbow volume create solo --size 1M; oxbow volume create db --size 1M --replicas 2
+    await a.shell(`oxbow target add nas file://${folder}/share --no-encrypt; oxbow volume create solo --size 1M --pool ssd1; oxbow volume create db --size 1M --replicas 2
       for name in one two; do oxbow schedule create $name --cron @yearly --snapshot --volume solo --keep-last 7 --keep-weekly 4; done`);
     const schedule = (name: string) => a.api<Schemas["Schedule"]>("GET", `/v1/schedules/${name}`);
     const settings = async (name: string) => {

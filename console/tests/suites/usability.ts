@@ -103,7 +103,7 @@ export const tests: Tests = {
   },
 
   async "the keyboard is enough, and a search has a URL"({ nodes: [a], visit }) {
-    await a.shell("for i in $(seq 10 39); do oxbow volume create v$i --size 1M; done");
+    await a.shell("for i in $(seq 10 39); do oxbow volume create v$i --size 1M --pool ssd1; done");
     const page = await visit(await a.link());
     const tabTo = async (target: Locator) => {
       await target.waitFor();

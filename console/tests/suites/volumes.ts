@@ -8,7 +8,7 @@ export const tests: Tests = {
   async "a volume is grown, limited, snapshotted, reverted, cloned, attached and deleted"({ nodes: [a, b], visit }) {
     const page = await visit(await b.link("--role", "operate"));
     // Of another node than the console's: a replicated volume, and a local one.
-    for (const [name, placement] of [["db", ["--replicas", "2"]], ["solo", []]] as const) {
+    for (const [name, placement] of [["db", ["--replicas", "2"]], ["solo", ["--pool", "ssd1"]]] as const) {
       const { id } = await a.oxbow<Schemas["Volume"]>("volume", "create", name, "--size", "64M", ...placement);
       await go(page, "volumes", name);
       await page.getByRole("link", { name, exact: true }).click();
@@ -59,7 +59,7 @@ export const tests: Tests = {
   },
 
   async "a volume is protected, deleted, and brought back from the trash"({ nodes: [a, b], visit }) {
-    await a.shell("oxbow volume create db --size 1M --replicas 2; oxbow volume create junk --size 1M");
+    await a.shell("oxbow volume create db --size 1M --replicas 2; oxbow volume create junk --size 1M --pool ssd1");
     const { id } = await a.volume("db");
     const page = await visit(await b.link("--role", "admin"));
     await go(page, "settings", "Rebalancing");
@@ -82,7 +82,7 @@ export const tests: Tests = {
   },
 
   async "volumes are renamed, and snapshotted as a group"({ nodes: [a, b], visit }) {
-    await a.shell("oxbow volume create db --size 1M --replicas 2; oxbow volume create solo --size 1M; oxbow volume create other --size 1M --replicas 1");
+    await a.shell("oxbow volume create db --size 1M --replicas 2; oxbow volume create solo --size 1M --pool ssd1; oxbow volume create other --size 1M --replicas 1");
     const page = await visit(await b.link("--role", "operate"));
     for (const [name, renamed] of [["db", "data"], ["solo", "wal"]] as const) {
       const { id } = await a.volume(name);
