@@ -130,7 +130,8 @@ def what_the_last_release_has_made_is_asked_for_again():
         node.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 256 * MIB})
         script = volume_script(node) + [(*command, "--id", new_id()) for command in (
             ("volume", "revert", "db@s", "--yes"),
-            ("snapshot", "create-group", "g", "db", "local"), ("target", "add", "t", f"{directory}/t", "--no-encrypt"),
+            ("snapshot", "create-group", "g", "db", "local"),
+            ("target", "add", "t", f"{directory}/t", "--passphrase-file", file_with(node, "passphrase", "long enough to be one")),
             ("backup", "create", "db", "one", "--wait"), ("backup", "restore", "db@one", "restored", "--wait"),
             ("schedule", "create", "nightly", "--cron", "@yearly", "--snapshot", "--volume", "db"))]
         run(node, script)
