@@ -468,7 +468,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_SECRET_FILE, OPT_GENERATE_SECRET, OPT_CONTROLLER_SECRET_FILE, OPT_TLS_KEY_FILE, OPT_GENERATE_TLS_KEY, OPT_NAME_ONLY), 0, 2, 2,
 	 volume_allow},
 	{"volume", "disallow", "VOLUME HOSTNQN", "remove a host from a volume's access list and disconnect it",
-	 "Removing the last host or the whole list (--all) needs confirmation, because a daemon with --nvme-insecure then admits any host.",
+	 "Removing the last host or the whole list (--all) needs confirmation, because a daemon that serves NVMe insecurely then admits any host.",
 	 OPTIONS(OPT_YES, OPT_ALL, OPT_IF_LISTED), 0, 1, 2, volume_disallow},
 	{"volume", "unreserve", "VOLUME", "clear a volume's NVMe reservation and all registrations",
 	 "This also clears a damaged reservation that locks out every host. Hosts that relied on it for fencing are no longer protected.",

@@ -265,7 +265,7 @@ def issue_10718_a_full_pool_refuses_writes_and_stays_healthy():
         daemon.restart()
         verifier.check("v")
         daemon.api.close_wait("volume", "v")
-        daemon.api.volume_delete("v")
+        daemon.api.call("DELETE", "/v1/volumes/v?purge=true")
         daemon.api.jobs_wait()
         expect(daemon.api.space()["data_bytes"] == 0, "the space of the deleted volume did not return")
         daemon.pool_check()

@@ -255,7 +255,9 @@ class World:
 
         def look():
             job_wait()
-            return self.api.volume(volume.id)["head_id"] == head_id
+            job = self.exists("job", head_id)
+            expect(not job or job["state"] == "done", f"the revert has failed: {job}")
+            return bool(job) or self.api.volume(volume.id)["head_id"] == head_id
 
         operation = Operation(f"volume revert {snapshot.export}", go, settle, look)
         operation.reverts = volume
