@@ -1,6 +1,5 @@
 /* snapshot_groups.c: group snapshots taken, listed and deleted. */
 #include "oxbow_verbs.h"
-#include "oxbow_verbs.h"
 
 /* "create-group db wal" reads like two volumes. */
 static void name_of_volume_warn(const struct cli *cli, const struct js *group)

@@ -349,7 +349,7 @@ static void point_choose(struct export *e, struct target *target)
 			  ? repo_point_choose(target, &latest.volume_id, POINT_LATEST, moment_format,
 					      &e->point, &why)
 			  : repo_point_newest(target, &latest, moment_format, &e->point, &why);
-	if (!err && e->point.base.is_complete) {
+	if (!err && e->point.base.is_complete && !uuid_equal(&e->point.base.id, &latest.id)) {
 		image_close(e->image);
 		err = target_image_open(target, &e->point.base.volume_id, &e->point.base.id, &e->image, &why);
 	}
