@@ -66,8 +66,9 @@ def no_request_waits_while_a_handler_spins_on_every_node():
                 clusters.volume_make(node, name=replicated, size_bytes=VOLUME_BYTES)
                 clusters.wait_healthy(node, name=replicated)
                 names += [(node, local), (node, replicated)]
-        # They have connected, and send their first request only once the handlers spin.
         clients = {name: nbd_client(node, name) if name.startswith("nbd") else nvme_client(stack, node, name) for node, name in names}
+        for use in clients.values():  # a host is recorded before its first write
+            use(0, bytes(BLOCK))
         calls = [threads.submit(harness.Api(node.socket).call, "POST", "/v1/volumes",
                                 {"name": "spin", "size_bytes": MIB, "pool": node.pool})
                  for node in nodes]

@@ -653,6 +653,10 @@ STORY(a_node_with_more_hosts_than_it_lists_lacks_no_path, 1, 3, .process_begin =
 {
 	static struct path paths[2][HOST_PATHS_HOSTS_MAX + 1];
 	volume_make("a,b,c");
+	const char *shared = "{\"labels\":{\"writers/shared\":\"true\"}}";
+	CHECK_EQ(world_call_end(world_call_begin(a, "PATCH", "/v1/volumes/v/labels", shared), UINT64_MAX,
+				NULL),
+		 200);
 	for (unsigned i = 0; i <= HOST_PATHS_HOSTS_MAX; i++) {
 		paths[0][i] = path_open_as(a, i);
 		paths[1][i] = path_open_as(b, HOST_PATHS_HOSTS_MAX - i);

@@ -219,7 +219,8 @@ static void undecided_plot(void)
 	all_stop();
 	restore(revision);
 	machine_start(c);
-	AWAIT(call(c, "DELETE", HOSTS "/nqn.2026-11.test:other", "%s", "") == 204);
+	AWAIT(call(c, "DELETE", HOSTS "/nqn.2026-11.test:other", "%s", "") == 409 &&
+	      strstr(scenario.reply, "RemovalUnconfirmed"));
 	all_start();
 	rogues_start();
 	AWAIT(says(b, WHY, "AccessListUndecided"));

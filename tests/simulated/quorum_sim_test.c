@@ -158,7 +158,7 @@ TEST(a_salvaged_replica_that_missed_a_growth_is_grown_however_late_it_serves)
 	scenario_play(salvage_after_growth, 4);
 }
 
-/* The restored record has the size from before the revert. In variant 1 only the replicas remember the revert. */
+/* The restored record is from before the revert. In variant 1 only the replicas remember the revert. */
 static void revert_after_growth(void)
 {
 	begin("\"replicas\":3");
@@ -176,10 +176,10 @@ static void revert_after_growth(void)
 	fiber_sleep(OUTAGE_NS);
 	struct content found;
 	client_insist("v", content_read, &found);
-	EXPECT(found.block_count == BLOCKS);
+	EXPECT(found.block_count == 2 * BLOCKS);
 }
 
-TEST(a_volume_that_a_revert_made_smaller_is_not_grown_to_its_recorded_size)
+TEST(a_reverted_volume_keeps_its_size_through_a_restore_of_the_metastore)
 {
 	scenario_play(revert_after_growth, 2);
 }
