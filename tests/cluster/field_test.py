@@ -84,7 +84,7 @@ class Rounds:
 
 def all_killed_with_writes_in_flight_no_copies_differ_and_no_block_reads_two_ways():
     rng = random.Random(20)
-    with cluster() as (directory, nodes):
+    with cluster(clusters.open_node) as (directory, nodes):
         rounds = Rounds(directory, nodes, nodes[0], nodes[1])
         for turn in range(KILLS - KILLS // 2):
             rounds.one(rng, turn)
@@ -93,7 +93,7 @@ def all_killed_with_writes_in_flight_no_copies_differ_and_no_block_reads_two_way
 
 def all_killed_with_a_home_that_has_no_copy_it_is_the_same_whichever_is_read():
     rng = random.Random(21)
-    with cluster() as (directory, nodes), harness.running(clusters.Node(directory, len(nodes))) as home:
+    with cluster(clusters.open_node) as (directory, nodes), harness.running(clusters.open_node(directory, len(nodes))) as home:
         rounds = Rounds(directory, [*nodes, home], home, home)
         for turn in range(max(KILLS // 2, 1)):
             rounds.one(rng, turn)
@@ -196,7 +196,7 @@ def a_home_cut_off_and_given_up_for_another_serves_no_more_and_its_writes_are_th
 
 def a_host_over_nvme_sees_pauses_while_replicas_and_its_home_are_killed():
     rng = random.Random(40)
-    with cluster() as (_, nodes):
+    with cluster(clusters.open_node) as (_, nodes):
         home = nodes[0]
         volume_id = volume_make(home, size_bytes=VOLUME_BYTES)
         host = load_test.start(home, "--volume", "db", "--rw", "mixed", "--depth", "32", "--queues", "2", "--verify", "--time", "12")

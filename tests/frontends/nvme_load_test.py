@@ -90,6 +90,7 @@ def a_killed_daemon_is_a_pause_and_nothing_answered_is_lost():
 def what_somebody_else_writes_under_it_is_noticed():
     with scratch_dir() as directory, served(directory) as daemon:
         daemon.api.volume_create("one", 16 * MIB)
+        daemon.cli("volume", "set", "one", "--writers", "many")
         load = start(daemon, "--volume", "one", "--rw", "mixed", "--time", "3", "--verify", "--depth", "2")
         while load.poll() is None:
             daemon.qemu_io("one", "write -z 0 16M")

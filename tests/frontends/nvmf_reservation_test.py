@@ -45,6 +45,7 @@ class Outside(kernel.Outside):
 
 def with_daemon(what):
     with kernel.daemon_beside(GUEST, "--nvme-insecure", size_bytes=SIZE) as daemon:
+        daemon.cli("volume", "set", daemon.api.volumes()[0]["id"], "--writers", "many")
         kernel.run_guest(GUEST, Outside(daemon), what)
 
 
