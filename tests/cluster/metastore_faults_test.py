@@ -103,6 +103,7 @@ def a_snapshot_of_etcd_undoes_neither_a_salvage_nor_the_removal_of_a_host():
     with etcd_running(1) as etcd, joined(etcd) as nodes:
         first, second, last = nodes
         clusters.volume_make(first)
+        first.cli("volume", "set", "db", "--min-in-sync", "1")  # the salvaged replica takes writes alone
         clusters.wait_healthy(first)
         for host in (friend, rogue):
             first.cli("volume", "allow", "db", host, "--name-only")

@@ -434,8 +434,10 @@ static void build_main(void *arg)
 	fiber_sleep(10 * NS_PER_S);
 	js_free(call("POST", "/v1/targets",
 		     "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}"));
+	/* Shared, because the database goes on from another machine as soon as its own is killed. */
 	struct js *volume = call("POST", "/v1/volumes",
-				 "{\"name\":\"db\",\"size_bytes\":%" PRIu64 ",\"copies\":\"a,b,c\"}",
+				 "{\"name\":\"db\",\"size_bytes\":%" PRIu64 ",\"copies\":\"a,b,c\","
+				 "\"labels\":{\"writers/shared\":\"true\"}}",
 				 scale("size_bytes"));
 	scene.volume_id = document_uuid(volume, "id");
 	js_free(volume);
