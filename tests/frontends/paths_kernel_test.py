@@ -415,16 +415,19 @@ def devices_fail_after_a_salvage_and_their_waiting_writes_do_not_reach_it():
         with cluster(clusters.open_node, field_kernel.SIZES) as (directory, nodes):
             _, older, node = nodes
             volume_make(nodes[0], "p0,p1", size_bytes=8 * MIB)
-            wait_until(lambda node=node: state_at(node) == "live", "the volume in the eyes of the host's node")
-            host = attach_kernel.GuestHost(directory, node.socket)
-            link = host.attach("db", *options)["link"]
+            nodes[0].cli("volume", "set", "db", "--writers", "many")  # an NBD client makes the writes that are lost
+            wait_until(lambda node=node: state_at(node) == "live" and node.api.volume("db")["labels"], "the volume on the host's node")
+            has_no_lease = options[-1] == "nvme"
+            host = attach_kernel.GuestHost(directory, "/tmp/no-daemon" if has_no_lease else node.socket)
+            where = ("--at", ",".join(one.address for one in nodes)) * has_no_lease
+            link = host.attach("db", *options, *where)["link"]
             device = os.open(link, os.O_WRONLY | os.O_DIRECT)
             salvage_test.lose_the_newer_replica(nodes, older)
             write = subprocess.Popen(["dd", "if=/dev/urandom", "bs=4096", "count=1", "status=none"], stdout=device, stderr=subprocess.PIPE)
             os.close(device)
             if daemon_is_dead:
                 node.kill()
-            if options[-1] == "nvme":
+            if has_no_lease:
                 salvage_test.expect_held_up(older)
                 host.detach(link, "--force")
             wait_until(lambda older=older: salvage_test.salvage(older, "--accept-loss").returncode == 0, "a salvage", 60, 1)
@@ -436,7 +439,7 @@ def devices_fail_after_a_salvage_and_their_waiting_writes_do_not_reach_it():
             expect(b"Input/output error" in write.communicate(timeout=60)[1], f"the write got no EIO with {options}")
             salvage_test.expect_old(older)
             host.detach("db", "--force")
-            link = host.attach("db", *options)["link"]
+            link = host.attach("db", *options, *where)["link"]
             expect(dd("if=/dev/zero", f"of={link}", "oflag=direct").wait(60) == 0, f"a new device fails with {options}")
             host.detach(link)
 
