@@ -470,6 +470,7 @@ def claims_are_restored_to_a_time(world):
             def reached(moment):
                 group.write(byte)
                 return min(lasts()) > moment
+            group.write(byte)  # before the first moment, or the point after that may lack it
             for _ in range(2):
                 moment = max(*lasts(), datetime.datetime.now(datetime.UTC).isoformat(timespec="milliseconds"))
                 wait_until(lambda moment=moment: reached(moment), "a restore point", 120, 0.5)
