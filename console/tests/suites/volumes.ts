@@ -63,7 +63,7 @@ export const tests: Tests = {
     const { id } = await a.volume("db");
     const page = await visit(await b.link("--role", "admin"));
     await go(page, "settings", "Rebalancing");
-    await act(page, ["Edit settings"], { "Keep deleted volumes for": "1d" });
+    await act(page, ["Edit settings"], { "Keep deleted volumes for": "2d" });
     await go(page, `volumes/${id}`, "Data path");
     await act(page, ["More actions", "Protect from deletion"], {});
     await a.shell("! oxbow volume delete db --yes && oxbow volume delete junk --yes");
