@@ -1,6 +1,7 @@
 /* routes_labels.c: see routes_labels.h. */
 #include "control/api/routes_labels.h"
 
+#include "control/record/document.h"
 #include "control/record/labels.h"
 
 struct js *show_labels(const struct node *n, const struct uuid *volume_id)
@@ -13,8 +14,8 @@ struct js *show_labels(const struct node *n, const struct uuid *volume_id)
 static int protection_kept_check(struct call *c, const struct node_volume *v)
 {
 	const struct js *change = js_get(c->labels, LABEL_PROTECTED);
-	const bool ends = js_is_null(change) || (js_text(change) && strcmp(js_text(change), "false") == 0);
-	if (!change || !ends || js_length(c->labels) == 1)
+	const bool ends = (change && js_is_null(change)) || document_is(c->labels, LABEL_PROTECTED, "false");
+	if (!ends || js_length(c->labels) == 1)
 		return 0;
 	node_facts_catch_up(c->api->node);
 	const char *value = js_text(js_get(labels_of(c->api->node, &v->info.id), LABEL_PROTECTED));
