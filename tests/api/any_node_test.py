@@ -183,7 +183,8 @@ def admin_calls_and_pool_calls_work_on_any_node_with_the_callers_role():
         clusters.placed_volume_make(b, 1, locality="strict")
         b.api.volume_create("solo", MIB, pool=b.pool)
         clusters.wait_known(a)
-        expect([a.ask("PUT", f"/v1/volumes/db/hosts/{HOST}", token, {"name_only": True})[0] for token in (operator, admin)] == [403, 201], "allowing a host")
+        statuses = [a.ask("PUT", f"/v1/volumes/db/hosts/{HOST}", token, {"name_only": True})[0] for token in (operator, admin)]
+        expect(statuses == [403, 201], "allowing a host")
         a.oxbow("volume", "allow", "p1/solo", HOST, "--name-only")
         expect(b.oxbow("audit", "--about", "solo")["entries"][-1]["who"].endswith(" on n0, via another node"), "the caller's machine")
         expect([len(b.api.call("GET", f"/v1/volumes/{name}/hosts")["hosts"]) for name in ("db", "solo")] == [1, 1], "the allowed hosts")

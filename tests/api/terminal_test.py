@@ -44,7 +44,8 @@ def world():
                  "snapshot create-group both db", f"target add offsite {directory}/backups --no-encrypt", "backup create gone last --wait",
                  f"backup create {LONG} --wait", "volume delete gone --yes",
                  "schedule create nightly --cron @yearly --snapshot --volume db",
-                 f"notify add pager http://127.0.0.1:{harness.free_port()}/", "token create robot --role read", f"volume allow db {HOST} --name-only"):
+                 f"notify add pager http://127.0.0.1:{harness.free_port()}/", "token create robot --role read",
+                 f"volume allow db {HOST} --name-only"):
         node.cli(*line.split())
     other.cli("volume", "create", "scratch", "--size", "1M", "--pool", "p1")
     os.makedirs(f"{directory}/work/mount-here")

@@ -117,7 +117,8 @@ def a_list_with_secrets_gets_no_bare_name_and_the_error_says_what_to_do():
         error = host.refused("attach", "db", "--plaintext")
         expect("have secrets" in error["message"] and hosts(daemon) == [OTHER], f"{error}")
         host.expect_nothing("refused")
-        pathlib.Path("/tmp/secret").write_text(daemon.oxbow(*command_in(error)[:-1], "--generate-secret")["secret"] + "\n", encoding="ascii")
+        allowed = daemon.oxbow(*command_in(error)[:-1], "--generate-secret")
+        pathlib.Path("/tmp/secret").write_text(allowed["secret"] + "\n", encoding="ascii")
         host.attach("db", "--secret-file", "/tmp/secret")
 
 

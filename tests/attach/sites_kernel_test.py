@@ -26,7 +26,8 @@ A, B, NO_DAEMON = "127.0.0.2:4420", "127.0.0.3:4420", "/tmp/no-daemon"
 @contextlib.contextmanager
 def sites(*placement):
     """Site b has taken db over by force, so both serve it. Its first byte is the site's name."""
-    with (site("--node=a", f"--nvme=tcp:{A}", "--nvme-insecure", pool_bytes=128 * MIB) as a, site("--node=b", f"--nvme=tcp:{B}", "--nvme-insecure", pool_bytes=128 * MIB) as b):
+    with (site("--node=a", f"--nvme=tcp:{A}", "--nvme-insecure", pool_bytes=128 * MIB) as a,
+          site("--node=b", f"--nvme=tcp:{B}", "--nvme-insecure", pool_bytes=128 * MIB) as b):
         for node in (a, b):
             node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         volume = a.oxbow("volume", "create", "db", "--size", "4M", *placement)

@@ -363,7 +363,8 @@ def a_bucket_that_keeps_deleted_objects_is_named():
 def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_until_it_takes_over():
     url = s3().bucket()
     with site() as first, site() as second, s3_server.FaultyProxy(s3()) as proxy:
-        expect(not first.oxbow("target", "add", "t", first.folder, "--no-encrypt", "--single-writer")["is_single_writer"], "a folder needs no owner")
+        added = first.oxbow("target", "add", "t", first.folder, "--no-encrypt", "--single-writer")
+        expect(not added["is_single_writer"], "a folder needs no owner")
         first.oxbow("target", "remove", "t")
         proxy.refuses_conditions = True
         add = ("target", "add", "t", url, "--no-encrypt", *proxy.flags)
@@ -396,7 +397,8 @@ def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_unt
 def a_private_ca_reaches_every_node():
     with s3_server.s3_running(tls=True) as server, clusters.cluster() as (_, (a, b, _c)):
         url = server.bucket()
-        refused(a, "certificate", "target", "add", "t", url, "--no-encrypt", "--endpoint", server.endpoint, "--credentials-file", server.credentials_file)
+        refused(a, "certificate", "target", "add", "t", url, "--no-encrypt", "--endpoint", server.endpoint,
+                "--credentials-file", server.credentials_file)
         a.oxbow("target", "add", "t", url, "--no-encrypt", *server.flags)
         disk = Disk(b, size_bytes=MIB).fill()
         disk.back_up("one")
@@ -544,7 +546,8 @@ def only_an_administrator_changes_targets():
             expect(done.returncode == 0 or "requires the role" in done.stderr, f"{words}: {done.stderr}")
             return done.returncode == 0
 
-        for least, *words in (("admin", "target", "add", "t", node.folder, "--no-encrypt"), ("admin", "target", "update", "t", "--read-write"),
+        for least, *words in (("admin", "target", "add", "t", node.folder, "--no-encrypt"),
+                              ("admin", "target", "update", "t", "--read-write"),
                               ("operate", "backup", "create", "db", "one", "--wait"), ("read", "backup", "list"),
                               ("read", "target", "show", "t"),
                               ("operate", "backup", "verify"), ("operate", "backup", "delete", "db@one", "--yes"),

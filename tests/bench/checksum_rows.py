@@ -149,7 +149,8 @@ def text(quick: bool, table: Callable[[list[str], list[list[str]]], str]) -> str
         for options in ((), ("--no-checksums",)):
             directory = stack.enter_context(harness.bench_dir())
             pair.append(stack.enter_context(harness.running(harness.Daemon(
-                directory, "--nvme", f"tcp:127.0.0.1:{harness.free_port()}", "--nvme-insecure", "--init-pool", f"{directory}/pool,{pool_bytes}", *options))))
+                directory, "--nvme", f"tcp:127.0.0.1:{harness.free_port()}", "--nvme-insecure",
+                "--init-pool", f"{directory}/pool,{pool_bytes}", *options))))
         with concurrent.futures.ThreadPoolExecutor() as both:  # together, or a cache below the disk would hold more of the second
             list(both.map(lambda daemon: fill(daemon, size), pair))
         pool = pair[0].api.call("GET", "/v1/pools")["pools"][0]

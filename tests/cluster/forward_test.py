@@ -3,7 +3,8 @@
 
     tests/cluster/forward_test.py [NAME ...]
 
-Durability is in write_cache_test.py, primaries of the last release are in mixed_versions_test.py, and ublk is in tests/frontends/paths_kernel_test.py.
+Durability is in write_cache_test.py, primaries of the last release are in mixed_versions_test.py,
+and ublk is in tests/frontends/paths_kernel_test.py.
 """
 import contextlib
 import os

@@ -34,7 +34,8 @@ def nbd_read(node, name):
 
 
 def volumes_that_clients_wait_for_start_before_the_others():
-    with clusters.cluster(clusters.open_node, options=("--fail-over", "600")) as (_, nodes), concurrent.futures.ThreadPoolExecutor() as clients:
+    with (clusters.cluster(clusters.open_node, options=("--fail-over", "600")) as (_, nodes),
+          concurrent.futures.ThreadPoolExecutor() as clients):
         primary, replica, other = nodes
         ids = volumes_make(primary, 6 * STARTS_MAX, "p0,p1")
         near, forwarded, over_nvme = awaited = sorted(ids)[-3:]  # the last in line

@@ -179,7 +179,8 @@ def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_k
 
 def a_write_that_waited_in_its_socket_beyond_the_keep_alive_time_is_not_carried_out():
     port, block = harness.free_port(), {"nsid": 1, "cdw": (0, 0, 7)}
-    with scratch_dir() as directory, harness.running_daemon(directory, "--reactors", "2", "--nvme", f"tcp:127.0.0.1:{port}", "--nvme-insecure",
+    with scratch_dir() as directory, harness.running_daemon(directory, "--reactors", "2", "--nvme", f"tcp:127.0.0.1:{port}",
+                                                            "--nvme-insecure",
                                                             "--init-pool", f"mem:{GIB}:pool,{GIB}") as daemon:
         nqn = daemon.api.volume_create("one", MIB)["nqn"]
         for _ in range(10):

@@ -63,7 +63,8 @@ def the_values_become_targets_and_schedules_and_follow_changes():
         longhorns = {k.strip().upper(): v.strip() + "\n" for k, _, v in (line.partition("=") for line in keys.splitlines()) if v}
         secrets = {"keys": {**longhorns, "AWS_ENDPOINTS": endpoint}, "velero": {"cloud": keys}, "phrase": {"passphrase": PASSPHRASE}}
         values = {"backups": {"targets": [{"name": "a", "url": s3.bucket(), "credentialsSecret": "keys", "passphraseSecret": "phrase"},
-                                          {"name": "b", "url": s3.bucket(), "endpoint": endpoint, "credentialsSecret": "velero", "encrypt": False},
+                                          {"name": "b", "url": s3.bucket(), "endpoint": endpoint, "credentialsSecret": "velero",
+                                           "encrypt": False},
                                           {"name": "nas", "url": f"file://{node.folder}", "encrypt": False}]},
                   "schedules": [{**NIGHTLY, "target": "a", "timeZone": "Europe/Berlin", "selector": "tier=gold, !old",
                                  "bytesPerSecond": 50000000, "group": True, "every": "1m",

@@ -17,7 +17,7 @@ import json
 import subprocess
 import uuid
 
-from .cluster import CLAIMS, Cluster, Failure, Object, bytes_of, confirm, name_of, oxbow_id, say
+from .cluster import CLAIMS, Cluster, Failure, Object, confirm, name_of, oxbow_id, say
 from .hold import BINDINGS, POLICIES, Hold, check_restartable, describe
 from .rollback_plan import Change, Planner, bound_volume, command_of
 
