@@ -153,7 +153,7 @@ const struct pool_mutant cluster_mutants[] = {
 	{4203, "V24: a refused write is undone without a flush"},
 	{4204, "V24: a full replica's version stands although it may have been rolled back"},
 	{4205, "V24: a write is undone from a replica that has lost its cache meanwhile"},
-	{4400, "V19: a pool that is to store hashes stores CRCs", .cow = true},
+	{4400, "V19: a pool that is to store hashes stores CRCs"},
 	{4401, "V20: a matching CRC proves a stale replica's version"},
 	{4300, "V8: a replica that is admitted keeps its rebuild, which only mirror_check() sees"},
 	{4301, "a rebuild that has ended is queued again, which its table of moves forbids"},

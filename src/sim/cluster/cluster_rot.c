@@ -272,9 +272,9 @@ bool commit_rot(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_volume *v = e->volume;
 	const uint64_t count = POOL_BLOCK_BYTES / HISTORY_SECTOR_BYTES;
-	/* With --cow only, so that the recorded seeds stay as they are. The engines of inspected volumes do not start again. */
-	if (!run_is_cow || !r->has_checksums || v->commit.value || v->index + 1 < r->volume_count ||
-	    !members_keep_lists(r, v))
+	/* The engines of inspected volumes do not start again. */
+	if (run_is_mixed || run_converts || !r->has_checksums || v->commit.value ||
+	    v->index + 1 < r->volume_count || !members_keep_lists(r, v))
 		return false;
 	const uint64_t first = shape_place(&v->shape, r->cluster.rng, SHAPE_WRITE, v->size_bytes).first;
 	uint8_t *data = cluster_buffer(POOL_BLOCK_BYTES);

@@ -14,7 +14,6 @@ struct pool_mutant {
 	const char *text;
 	bool rare;   /* caught only after a long search: left to --rare */
 	bool narrow; /* it shows in high trees, or when pages are evicted: base/narrow.h */
-	bool cow;    /* it is in pool format 4 */
 };
 extern const struct pool_mutant pool_mutants[]; /* ends with number 0 */
 

@@ -28,7 +28,7 @@
 #define VIRTUAL_LIMIT_NS  (NARROW(2, 100) * 3600 * NS_PER_S) /* any page that is read may stall */
 
 void (*run_progress)(uint64_t seed, uint64_t state_id);
-bool run_is_quiet, run_has_checksums, run_is_cow, run_converts;
+bool run_is_quiet, run_has_checksums, run_converts;
 uint32_t run_event_lines = 80;
 
 struct run {
@@ -537,7 +537,7 @@ static void fates_exact(uint32_t subset, size_t count, uint8_t *fates)
 /* Half of the starts do not find the log of checksums. One that is only missing comes back after the next kill. */
 static void scratch_draw(struct life *l, struct prng *rng)
 {
-	if (run_has_checksums && prng_one_in(rng, 2))
+	if (prng_one_in(rng, 2))
 		sim_disk_set_scratch(l->disk, prng_one_in(rng, 2) ? SIM_SCRATCH_EMPTY : SIM_SCRATCH_MISSING);
 }
 
@@ -553,7 +553,7 @@ static void crash_disk(struct life *l, const struct sim_frozen *frozen, const st
 	if (crash->exact) {
 		l->how = "power cut, one subset";
 		fates_exact(crash->subset, count, fates);
-	} else if ((run_is_cow || run_converts) && prng_one_in(&l->rng, 3)) {
+	} else if (prng_one_in(&l->rng, 3)) {
 		/* A lost journal block hides all later records, and with them whatever they depend on. */
 		l->how = "power cut, journal kept, some others lost or torn";
 		for (size_t i = 0; i < u64_min(count, UNFLUSHED_MAX); i++) {
@@ -757,7 +757,7 @@ static void life_main(void *arg)
 	if (pool && life_learn(l, pool, learned)) {
 		l->model = learned;
 		/* Every other seed gets them only in its second life, when the pool has data. */
-		if (run_has_checksums && l->run->report->lives > l->run->spec->seed % 2) {
+		if (l->run->report->lives > l->run->spec->seed % 2) {
 			int err = pool_checksums_enable(pool);
 			const enum run_hashes hashes = run_pool_hashes(l->run->spec->seed);
 			if (!err && pool_is_cow(pool) &&
@@ -939,7 +939,7 @@ static void draw_merges(struct run *run)
 	p->flush_one_in = 400;
 	p->durable_one_in = 60;
 	run->faults.flush_ns = run->faults.latency_max_ns;
-	if (run_is_cow) /* a step of such a merge takes no time */
+	if (!run_converts) /* a step of such a merge takes no time */
 		run->options.background_bytes_per_s = 16 * MiB;
 }
 
@@ -968,9 +968,9 @@ static void draw_fault(struct run *run, struct prng *rng)
 		draw_errors(run, rng);
 	else if (kind == 2)
 		draw_full(run, rng);
-	else if (kind < (run_has_checksums ? 8 : 5))
+	else if (kind < 8)
 		run->damages = true;
-	else if (run_is_cow && kind >= (run->profile.merges ? 10 : 14))
+	else if (!run_converts && kind >= (run->profile.merges ? 10 : 14))
 		run->profile.errors_expected = run->profile.fails_data = true;
 }
 
@@ -993,11 +993,11 @@ static void run_draw(struct run *run)
 	draw_disk(run, &rng);
 	run->faults.at_once_one_in = sim_at_once_of(run->spec->seed);
 	draw_work(run, &rng);
-	if (run->spec->seed % (run_is_cow ? 5 : 10) == 0 && !run->profile.tight)
+	if (run->spec->seed % (run_converts ? 10 : 5) == 0 && !run->profile.tight)
 		draw_merges(run);
 	prng_fill(&rng, id, sizeof(id));
 	run->format.id = uuid_from_random(id);
-	run->format.version = run_is_cow ? POOL_FORMAT_COW : 0;
+	run->format.version = run_converts ? 3 : POOL_FORMAT_COW;
 	snprintf(run->format.name, sizeof(run->format.name), "pool-%llu",
 		 (unsigned long long)run->spec->seed);
 	draw_fault(run, &rng);
@@ -1047,26 +1047,15 @@ bool pool_run(const struct run_spec *spec, struct run_report *report)
 
 bool run_is_mixed;
 
-/* It draws nothing, and spares the seeds that tests/run and tests/mutant-seeds have recorded with format 3. */
 uint32_t run_pool_format(uint64_t seed, uint32_t machine)
 {
-	const bool is_recorded = seed < 1000000 || (seed >= 1798000000000000 && seed < 1798900000000000);
-	enum {
-		NONE,
-		SOME,
-		ALL
-	} kind = run_is_mixed  ? SOME
-		 : run_is_cow  ? ALL
-		 : is_recorded ? NONE
-			       : hash_u64(~seed) % 3;
-	return kind == ALL || (kind == SOME && (hash_u64(seed) / 3 + machine) % 3) ? POOL_FORMAT_COW : 3;
+	const bool has_format_3 = run_is_mixed ? (hash_u64(seed) / 3 + machine) % 3 == 0 : run_converts;
+	return has_format_3 ? 3 : POOL_FORMAT_COW;
 }
 
 bool run_converts_pools(uint64_t seed)
 {
-	const uint32_t first = run_pool_format(seed, 0);
-	return run_converts ||
-	       (seed % 2 && (first != run_pool_format(seed, 1) || first != run_pool_format(seed, 2)));
+	return run_converts || (run_is_mixed && seed % 2);
 }
 
 enum run_hashes run_pool_hashes(uint64_t seed)
@@ -1078,6 +1067,5 @@ bool run_fills;
 
 bool run_fills_pools(uint64_t seed)
 {
-	const bool is_recorded = seed < 10000000 || (seed >= 1798000000000000 && seed < 1798900000000000);
-	return run_fills || (!is_recorded && hash_u64(seed + 1) % 4 == 0);
+	return run_fills || (seed >= 10000000 && hash_u64(seed + 1) % 4 == 0);
 }

@@ -33,15 +33,13 @@ extern void (*run_progress)(uint64_t seed, uint64_t state_id);
 
 /* Say nothing on stderr when a run fails. */
 extern bool run_is_quiet;
-/* The pool has data checksums, so a false alarm fails the run as any unexplained error does. */
+/* Every cluster has data checksums, and over half of them disks that return wrong data. */
 extern bool run_has_checksums;
-/* The pool has format 4. */
-extern bool run_is_cow;
-/* It begins in format 3, and is converted at some step. */
+/* Pools begin in format 3, and are converted at some step. */
 extern bool run_converts;
 /* Two of three pools in a cluster have format 4. */
 extern bool run_is_mixed;
-/* The format of that machine's pool. Without either option, seeds from 1,000,000 on choose among the three kinds of cluster. */
+/* The format of that machine's pool. It draws nothing. */
 uint32_t run_pool_format(uint64_t seed, uint32_t machine);
 /* Are that cluster's pools converted while they serve? */
 bool run_converts_pools(uint64_t seed);

@@ -199,7 +199,7 @@ static struct span pick_span(struct work *w, const struct model_volume *v, uint6
 /* To be zeroed or trimmed: the gaps of the spread between them go with them, unless zeroes take room. */
 static struct span pick_clear_span(struct work *w, const struct model_volume *v)
 {
-	if (w->profile.merges && run_is_cow && !v->is_fresh) { /* across the place where a merge is */
+	if (w->profile.merges && !run_converts && !v->is_fresh) { /* across the place where a merge is */
 		const uint64_t first = pick_any_span(w, v, MiB).first;
 		return (struct span){first, u64_min((1 + below(w, 6)) * CONTENT_CLUSTER_SECTORS,
 						    v->content->sector_count - first)};
@@ -722,7 +722,7 @@ static void control_snapshot(struct work *w)
 	bool undone;
 	if (!s || !snapshot_take(w, v, s, "s") || !w->profile.merges || work_over(w))
 		return;
-	if (run_is_cow) /* so that the head has entries to move down */
+	if (!run_converts) /* so that the head has entries to move down */
 		fiber_sleep(below(w, 6 * sim_disk_faults(w->disk)->latency_max_ns));
 	snapshot_drop(w, v, s);
 	if (!work_over(w)) /* the next control call would flush */
@@ -1161,7 +1161,7 @@ static void client_main(void *arg)
 		reserve_check(w);
 		if (one_in(w, 30))
 			room_change(w);
-		if ((run_converts || pool_is_cow(w->pool)) && one_in(w, 80))
+		if (one_in(w, 80))
 			step_upkeep(w);
 		bool keeps_writing = w->profile.merges && w->control.holder;
 		if (!pick_volume(w) || (!keeps_writing && one_in(w, w->profile.control_one_in)))

@@ -117,12 +117,11 @@ static bool search_finds(void)
 }
 
 /* A rare one is searched for only where that is asked for; its hint is tried always. */
-static bool mutant_try(const struct pool_mutant *m, bool may_search, bool all_are_cow)
+static bool mutant_try(const struct pool_mutant *m, bool may_search)
 {
 	uint64_t start_s = clock_s();
 	mutant_active = m->number;
 	narrow_active = m->narrow;
-	run_is_cow = m->cow || (all_are_cow && mutant_list() != pool_mutants);
 	options.checker = options.nodes ? m->text : NULL;
 	bool caught = hint_holds(m->number);
 	if (!caught && test_notices(m->number))
@@ -162,12 +161,11 @@ static bool has_test(const struct pool_mutant *m)
 static int run_mutants(bool rare)
 {
 	uint32_t caught = 0, total = 0, left = 0;
-	const bool all_are_cow = run_is_cow;
 	run_is_quiet = true;
 	for (const struct pool_mutant *m = mutant_list(); m->number; m++) {
 		if (rare && !m->rare)
 			continue;
-		bool may_search = m->rare == rare, is_caught = mutant_try(m, may_search, all_are_cow);
+		bool may_search = m->rare == rare, is_caught = mutant_try(m, may_search);
 		caught += is_caught ? 1 : 0;
 		left += !is_caught && !may_search && !has_test(m) ? 1 : 0;
 		total += is_caught || may_search ? 1 : 0;

@@ -32,12 +32,11 @@ static void usage(FILE *out)
 		"  --node-count N  with --nodes: this many nodes (3 to 5, by the seed)\n"
 		"  --volumes N     with --nodes: this many volumes with clients (2 or 3, by the seed)\n"
 		"  --twice         with --nodes: run each seed twice, and fail if the runs differ\n"
-		"  --checksums     give pools data checksums. With --cluster, most seeds have them anyway;\n"
-		"                  with this flag all do, and disks return wrong data in half of them.\n"
-		"                  With --nodes, pools always have them\n"
-		"  --cow           give pools format 4\n"
-		"  --convert       with --checksums: convert the pool from format 3 to 4 while it is used\n"
-		"  --points        with --nodes --cow: a schedule makes restore points\n"
+		"  --checksums     with --cluster: all seeds have data checksums, instead of most, and "
+		"disks\n"
+		"                  return wrong data in half of them\n"
+		"  --convert       begin in pool format 3, and convert to 4 while the pools are used\n"
+		"  --points        with --nodes: a schedule makes restore points\n"
 		"  --mixed         with --cluster or --nodes: give two of three pools format 4\n"
 		"  --fill          with --cluster or --nodes: fill all pools together. A quarter of the\n"
 		"                  seeds from 10,000,000 on do that anyway\n"
@@ -165,7 +164,6 @@ static const struct option_row {
 	{"volumes", .take = volumes_option},
 	{"twice", .flag = &options.twice},
 	{"checksums", .flag = &run_has_checksums},
-	{"cow", .flag = &run_is_cow},
 	{"convert", .flag = &run_converts},
 	{"mixed", .flag = &run_is_mixed},
 	{"points", .flag = &run_has_points},
@@ -226,6 +224,8 @@ void options_parse(int argc, char **argv)
 		mistake("--nodes cannot be combined with --cluster or --wire");
 	if (!options.nodes && (options.node_count || options.volume_count || options.twice))
 		mistake("--node-count, --volumes and --twice need --nodes");
+	if (run_has_checksums && !options.cluster)
+		mistake("--checksums needs --cluster; other pools always have checksums");
 	if ((options.mutants || options.mutant || narrow_active) && !mutants_are_built)
 		mistake("built without mutants: use oxbow-sim-mutants");
 }

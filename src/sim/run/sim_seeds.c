@@ -62,8 +62,6 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		narrow_active ? " --narrow" : "", (unsigned long long)seed);
 	if (run_has_checksums)
 		fprintf(out, " --checksums");
-	if (run_is_cow)
-		fprintf(out, " --cow");
 	if (run_converts)
 		fprintf(out, " --convert");
 	if (run_has_points)
