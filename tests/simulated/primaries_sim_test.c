@@ -119,28 +119,7 @@ static void stays(void)
 	EXPECT(primary("v") == a);
 }
 
-/* Of a node that is down. */
-static void older_node_record(void *arg)
-{
-	char key[FACT_KEY_SIZE];
-	struct node_why why;
-	const struct fact_node node = {.id = {{9}}, .name = "old", .release = RELEASE_0_2};
-	(void)arg;
-	fact_key(key, "node", &node.id);
-	EXPECT(node_meta_put(a->node, key, fact_node_value(&node), 0, "a node", &why) == 0);
-}
-
-enum obstacle {
-	NO_PATH,
-	PINNED,
-	OLDER_NODE,
-	SECOND_HOST,
-	CORDONED,
-	RESTARTS,
-	SHORT_LIVED,
-	BACKUP,
-	OBSTACLES
-};
+enum obstacle { NO_PATH, PINNED, SECOND_HOST, CORDONED, RESTARTS, SHORT_LIVED, BACKUP, OBSTACLES };
 
 /* Each obstacle is then taken away, which shows that it was the only one. */
 static void follow_plot(void)
@@ -163,11 +142,6 @@ static void follow_plot(void)
 		must("POST", "/v1/volumes/v/move", "{\"node\":\"a\"}");
 		stays();
 		must("DELETE", "/v1/volumes/v/pin", "%s", "");
-		break;
-	case OLDER_NODE:
-		fiber_spawn_big(a->rt, "record", older_node_record, NULL);
-		stays();
-		must("DELETE", "/v1/nodes/old", "%s", "");
 		break;
 	case SECOND_HOST:
 		lease_take(&second, b);

@@ -81,9 +81,6 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 			return 0;
 		cause = "lacks its master key; see 'oxbow key list'";
 		err = OXE_NOKEY;
-	} else if (node && !release_has(node->release, FEATURE_FORWARDED_CLIENTS)) {
-		cause = "runs a release that takes no forwarded clients; upgrade it, or connect there";
-		err = OXE_VERSION;
 	} else if (!node || !node->address_count || node_lacks_address(n, node)) {
 		cause = "has no address that this node can reach; start its oxbowd with --advertise IP";
 	} else if (would_expose_plaintext(n, f, node->addresses[0])) {

@@ -3,7 +3,7 @@
  *
  * Besides the rules of node_lease_table.c, these are asserted (V13):
  *
- *   - Only the node that serves a volume grants its lease, unless that node runs 0.1.0.
+ *   - Only the node that serves a volume grants its lease.
  *   - A holder that is connected is displaced only by force, by the first write of the incoming host, by its own node after a reboot,
  *     or by a token that is later than the lease, as after a restore of the metastore.
  *   - The requester's token is admitted by the lease that results, and an exclusive holder keeps out hosts without a token.
@@ -34,29 +34,6 @@ static const char *holder_name(const struct node *n, const struct lease_holder *
 	else
 		snprintf(out, HOLDER_NAME_SIZE, "node %s", node_call(n, &h->node_id, node));
 	return out;
-}
-
-bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes)
-{
-	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
-	const struct fact_node *node;
-	struct text names = {0};
-	bool is_unenforced = false;
-	list_for_each (node, &n->meta->facts.nodes, link) {
-		if (!f || release_has(node->release, FEATURE_LEASES) || uuid_equal(&node->id, &n->id))
-			continue;
-		text_printf(&names, "%s%s", names.len_bytes ? ", " : "", node->name);
-		is_unenforced |= uuid_equal(&node->id, &f->home_id);
-	}
-	bool has_any = names.len_bytes > 0;
-	if (has_any)
-		snprintf(text, size_bytes,
-			 "The lease on %s is not enforced %s runs 0.1.0, which cannot fence hosts. Upgrade: "
-			 "%s.",
-			 f->name, is_unenforced ? "now: its primary" : "if its primary moves to a node that",
-			 text_get(&names));
-	text_free(&names);
-	return has_any;
 }
 
 /* ---- who is connected, and who may be displaced ------------------------------------------------------------------------- */
@@ -252,24 +229,18 @@ static int volume_look(struct node *n, const struct uuid *volume_id, enum lease_
 	return err;
 }
 
-static bool primary_enforces(const struct node *n, const struct fact_volume *f)
-{
-	const struct fact_node *primary = facts_node(&n->meta->facts, &f->home_id);
-	return primary && release_has(primary->release, FEATURE_LEASES);
-}
-
-/* 0 if this node may grant the lease: it serves the volume, or the node that does knows nothing of leases. */
+/* 0 if this node may grant the lease, because it serves the volume. */
 static int grantor_check(struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
 	char primary[NODE_NAME_SIZE];
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	bool is_here = lease_is_served_here(n, volume_id);
 	/* Before the state is looked at: the primary's knowledge of it is newer than ours. */
-	if (!is_here && node_is_alive(n, &f->home_id) && primary_enforces(n, f))
+	if (!is_here && node_is_alive(n, &f->home_id))
 		return mirrored_elsewhere(n, f, why);
 	if (f && (f->state == FACT_CREATING || f->state == FACT_DELETING))
 		return why_set(why, OXE_NOTREADY, "%s is still %s", f->name, fact_state_name(f->state));
-	if (is_here || node_is_alive(n, &f->home_id))
+	if (is_here)
 		return 0;
 	why_set(why, OXE_NOTREADY, "%s is unavailable: its primary, %s, is unreachable", f->name,
 		node_call(n, &f->home_id, primary));
@@ -297,35 +268,6 @@ static int unleased_users_check(const struct node *n, const struct uuid *volume_
 			node_call(n, &a->node_id, node));
 		why_hint(why, "oxbow detach %s --on %.100s", name, node);
 		return OXE_BUSY;
-	}
-	return 0;
-}
-
-static int primary_release_check(const struct node *n, const struct uuid *volume_id,
-				 const struct lease_request *request, struct node_why *why)
-{
-	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
-	const struct fact_node *primary = f ? facts_node(&n->meta->facts, &f->home_id) : NULL;
-	if ((!request->is_incoming && !request->is_forced) || lease_is_served_here(n, volume_id) ||
-	    !primary || release_has(primary->release, FEATURE_LEASE_HANDOVER))
-		return 0;
-	why_set(why, OXE_UNSUPPORTED, "the lease on %s cannot be %s: its primary, %s, runs 0.2.0 or older",
-		f->name, request->is_forced ? "taken by force" : "handed over", primary->name);
-	why_hint(why, "upgrade that node, or move the primary: oxbow volume move %s --to NODE", f->name);
-	return OXE_UNSUPPORTED;
-}
-
-/* A node of release 0.2.0 would refuse the incoming host's paths, and revoke its lease by rewriting the record. */
-static int node_releases_check(const struct node *n, const struct uuid *volume_id, struct node_why *why)
-{
-	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
-	const struct fact_node *node = facts_peer_without(&n->meta->facts, FEATURE_LEASE_HANDOVER, &n->id);
-	if (f && node) {
-		why_set(why, OXE_UNSUPPORTED,
-			"the lease on %s cannot be handed over: node %s runs 0.2.0 or older", f->name,
-			node->name);
-		why_hint(why, "upgrade every node before a live migration");
-		return OXE_UNSUPPORTED;
 	}
 	return 0;
 }
@@ -400,8 +342,6 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	const bool is_grant =
 		uuid_is_nil(token) || lease_token_generation(token) > was.generation || request->is_forced;
 	if (is_grant)
-		err = primary_release_check(n, volume_id, request, why);
-	if (!err && is_grant)
 		err = grantor_check(n, volume_id, why);
 	if (!err)
 		err = volume_attach_check(n, volume_id, name, why);
@@ -436,16 +376,14 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 			name);
 		return OXE_BUSY;
 	}
-	assert(next.serial == was.serial || lease_is_served_here(n, volume_id) ||
-	       !primary_enforces(n, facts_volume(&n->meta->facts, volume_id)));
+	assert(next.serial == was.serial || lease_is_served_here(n, volume_id));
 	assert(request->is_forced || keeps_connected_holders(&next, &c, &request->holder) ||
 	       lease_token_generation(token) > was.generation);
 	const struct lease_holder *own = lease_host(&next, index);
 	assert(own && lease_check(&next, &own->token) == 0);
 	assert(lease_token_is_shared(&own->token) || lease_check(&next, &(struct uuid){0}) == OXE_BUSY);
-	if (next.generation != was.generation && index == LEASE_INCOMING)
-		err = node_releases_check(n, volume_id, why);
-	else if (next.generation != was.generation && lease_is_exclusive(&next) && !request->is_forced)
+	if (next.generation != was.generation && index != LEASE_INCOMING && lease_is_exclusive(&next) &&
+	    !request->is_forced)
 		err = unleased_users_check(n, volume_id, name, &c, &request->holder.node_id, why);
 	if (!err && next.generation != was.generation && request->is_incoming)
 		err = migration_check(n, name, &was, &request->holder, why);
@@ -582,7 +520,6 @@ static int former_user_check(struct node *n, const struct uuid *volume_id,
 int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref, bool until_reboot,
 		       const struct lease_request *request, struct lease_holder *out, struct node_why *why)
 {
-	char warning[480];
 	struct lease_request filled = *request;
 	int err = node_ref ? holder_resolve(n, node_ref, NULL, &filled.holder.node_id, why) : 0;
 	if (!err)
@@ -622,8 +559,6 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 			lease_tell(n, volume_id);
 		fmutex_unlock(&n->access->leases.changing);
 	}
-	if (!err && is_grant && node_lease_warning(n, volume_id, warning, sizeof(warning)))
-		LOG_WARN("lease.unenforced", warning, F_UUID("volume", volume_id));
 	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
@@ -767,8 +702,7 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 
 	/* A primary that is down or cut off is fenced before its successor admits anybody (V3). */
 	if (!lease_is_served_here(n, volume_id))
-		return node_is_alive(n, &f->home_id) && primary_enforces(n, f) ? mirrored_elsewhere(n, f, why)
-									       : 0;
+		return node_is_alive(n, &f->home_id) ? mirrored_elsewhere(n, f, why) : 0;
 	if (engines_lease_drain(n->options.engines, volume_id, rt_now_ns(n->options.rt) + DRAIN_NS) == 0) {
 		/* The lease of an unavailable volume can be revoked too. Its replicas hear of that before the next grant. */
 		(void)!lease_replicas_wait(n, volume_id, &(struct node_why){0});

@@ -14,17 +14,14 @@
 const struct lease *node_lease(struct node *n, const struct uuid *volume_id);
 /* Waits until that is what the metastore has now. OXE_NOTREADY. */
 OX_CHECKED int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node_why *why);
-/* For a host's new device without a lease. Nil if the volume has a node that would not understand it. Does not suspend. */
+/* For a host's new device without a lease. Does not suspend. */
 struct uuid node_lease_unleased_token(struct node *n, const struct uuid *volume_id);
-/* False if every node that could serve the volume enforces leases; else a sentence that names those that do not. Does not suspend. */
-bool node_lease_warning(const struct node *n, const struct uuid *volume_id, char *text, size_t size_bytes);
 
 /* May the guest of a host that was cut off still run? Only a reboot, or the end of its node, shows that it does not. Does not suspend. */
 bool node_lease_guest_may_run(const struct node *n, const struct lease_holder *h);
 
 /* `node_ref` (NULL: none) fills the request's node, and `until_reboot` its boot. Errors of lease_acquire; OXE_BUSY also if a client without
- * a lease has the volume open. OXE_NOTREADY, with why->elsewhere_id if another node serves the volume. OXE_UNSUPPORTED: a node runs a release
- * that knows no incoming or forced leases. */
+ * a lease has the volume open. OXE_NOTREADY, with why->elsewhere_id if another node serves the volume. */
 OX_CHECKED int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char *node_ref,
 				  bool until_reboot, const struct lease_request *request,
 				  struct lease_holder *out, struct node_why *why);

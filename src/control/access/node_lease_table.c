@@ -204,13 +204,6 @@ int node_lease_refresh(struct node *n, const struct uuid *volume_id, struct node
 
 struct uuid node_lease_unleased_token(struct node *n, const struct uuid *volume_id)
 {
-	/* An NVMe host shows its token to every node, and older ones would take it for a lease. */
-	const struct facts *facts = node_facts(n);
-	const struct fact_node *node;
-	if (facts && facts_volume(facts, volume_id))
-		list_for_each (node, &facts->nodes, link)
-			if (!release_has(node->release, FEATURE_UNLEASED_TOKENS))
-				return (struct uuid){0};
 	return lease_token_make_unleased(node_lease(n, volume_id)->generation);
 }
 

@@ -772,9 +772,7 @@ static void call_answer(struct call *c, struct api_reply *reply)
 		const struct uuid asked_id = c->why.elsewhere_id;
 		if (elsewhere_ask(c, reply) != 0)
 			break;
-		const struct facts *facts = node_facts(c->api->node);
-		const struct fact_node *asked = facts ? facts_node(facts, &asked_id) : NULL;
-		c->is_recorded = asked && release_has(asked->release, FEATURE_AUDIT_TRAIL);
+		c->is_recorded = true;
 		if (reply->status != 503 || hops == HOPS_MAX)
 			return;
 		call_reset(c);

@@ -159,25 +159,11 @@ static int maker_check(struct call *c, const struct tokens *table)
 	return 0;
 }
 
-/* Before 0.3.0 each node had its own names, and scripts make a token of one name on each. */
+/* Scripts make a token of one name on each node, and expect all of them to work. */
 static bool is_of_other_node(const struct node *n, const struct token *token)
 {
 	return !uuid_is_nil(&token->node_id) && !uuid_equal(&token->node_id, node_id(n)) &&
 	       (!node_facts(n) || facts_node(node_facts(n), &token->node_id));
-}
-
-static void older_nodes_warn(struct call *c)
-{
-	const struct facts *facts = node_facts(c->api->node);
-	const struct fact_node *f;
-	if (!facts)
-		return;
-	list_for_each (f, &facts->nodes, link)
-		if (!release_has(f->release, FEATURE_ATTACH_ROLE))
-			result_warn(c,
-				    "node %s runs a release before 0.4.0: it refuses this token, and cannot "
-				    "list or revoke it",
-				    f->name);
 }
 
 /* Again on this node, it is another secret, and the one before is good for nothing: whoever lost the answer asks once more. */
@@ -210,8 +196,6 @@ int token_put(struct call *c)
 			    "tokens named %s that were created on other nodes stay valid; "
 			    "'oxbow token revoke %s' ends them all, and this one too",
 			    token.name, token.name);
-	if (!err && token.role == API_ATTACH)
-		older_nodes_warn(c);
 	return err;
 }
 

@@ -158,7 +158,7 @@ static struct uuid node_after(const struct node *n, const struct uuid *after)
 	if (!node_facts(n))
 		return *lowest;
 	list_for_each (f, &node_facts(n)->nodes, link) {
-		if (!release_has(f->release, FEATURE_AUDIT_TRAIL) || !node_is_alive(n, &f->id))
+		if (!node_is_alive(n, &f->id))
 			continue;
 		if (memcmp(&f->id, lowest, sizeof(*after)) < 0)
 			lowest = &f->id;

@@ -80,19 +80,14 @@ static int others_check(struct call *c, const struct uuid *id, struct id_holder 
 	char here[NODE_NAME_SIZE], text[UUID_TEXT_LEN + 1];
 	struct node *n = c->api->node;
 	struct elsewhere *others = elsewhere_all(n, here);
-	for (uint32_t i = 0; i < others->count; i++) {
-		const struct fact_node *f = facts_node(node_facts(n), &others->of[i].id);
-		/* An older node tells only of the snapshots that it serves. */
-		others->of[i].target = mem_printf(
-			"/v1/%s/%s", f && !release_has(f->release, FEATURE_ID_HOLDERS) ? "snapshots" : "ids",
-			uuid_format(id, text));
-	}
+	char *target = mem_printf("/v1/ids/%s", uuid_format(id, text));
 	others->deadline_ns = rt_now_ns(node_rt(n)) + ASK_NS;
-	elsewhere_fetch(c->api, &caller, others, NULL, 0);
+	elsewhere_fetch(c->api, &caller, others, target, 0);
+	free(target);
 	int err = 0;
 	for (uint32_t i = 0; !err && i < others->count; i++) {
 		const struct js *answer = others->of[i].answer;
-		struct id_holder found = {answer ? ID_SNAPSHOT : ID_FREE, document_uuid(answer, "volume_id")};
+		struct id_holder found = {ID_FREE, document_uuid(answer, "volume_id")};
 		for (enum id_kind kind = ID_VOLUME; kind <= ID_HEAD; kind++)
 			if (strcmp(document_text(answer, "kind"), kind_names[kind]) == 0)
 				found.kind = kind;

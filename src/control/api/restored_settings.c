@@ -54,7 +54,6 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 {
 	struct node *n = c->api->node;
 	struct backup_settings settings;
-	struct node_why ignored;
 	backup_settings_read(backup, &settings);
 	struct volume_wish saved = settings.wish,
 			   plain = {.replicas = saved.replicas, .automatic_from = saved.automatic_from};
@@ -66,8 +65,8 @@ bool restored_wish_choose(struct call *c, const struct backup_info *backup, uint
 		rules_take(&saved, count, out);
 		return true;
 	}
-	if (!saved.replicas || names_pools(c) || !node_facts(n) || volume_io_versions_check(n, &ignored) ||
-	    wish_take(c, &saved) || wish_take(c, &plain) || !saved.replicas)
+	if (!saved.replicas || names_pools(c) || !node_facts(n) || wish_take(c, &saved) ||
+	    wish_take(c, &plain) || !saved.replicas)
 		return false;
 	if (!arg_is_set(c, "replicas")) {
 		saved.replicas =

@@ -51,12 +51,6 @@ int snapshot_cap_patch(struct call *c)
 	if (err)
 		return err;
 	c->result = show_volume(c->api, &v);
-	const struct fact_node *node;
-	if (v.is_mirrored && node_facts(n) && js_is_object(js_get(c->result, "snapshot_cap")))
-		list_for_each (node, &node_facts(n)->nodes, link)
-			if (!release_has(node->release, FEATURE_SNAPSHOT_CAPS))
-				result_warn(c, "node %s ignores snapshot caps until it is upgraded",
-					    node->name);
 	return 0;
 }
 

@@ -13,22 +13,7 @@
 
 /* ---- volumes ---- */
 
-/* Release 0.1.0 ignores such a volume, so as the leader it would neither fail it over nor replace its replicas. */
-static int versions_check(const struct node *n, struct node_why *why)
-{
-	if (!node_facts(n))
-		return 0;
-	const struct fact_node *node = facts_peer_without(node_facts(n), FEATURE_ENCRYPTION, node_id(n));
-	if (node) {
-		why_set(why, OXE_UNSUPPORTED,
-			"node %s runs Oxbow 0.1.0, which cannot manage encrypted volumes", node->name);
-		why_hint(why, "upgrade that node first, or remove it; see 'oxbow node list'");
-		return OXE_UNSUPPORTED;
-	}
-	return 0;
-}
-
-int encryption_take(struct call *c, const char *inherited, bool is_replicated, struct volume_spec *spec)
+int encryption_take(struct call *c, const char *inherited, struct volume_spec *spec)
 {
 	const char *name = arg_is_set(c, "master_key") ? arg_text(c, "master_key") : inherited;
 	bool encrypts = arg_is_set(c, "encrypted") ? arg_bool(c, "encrypted") : *name != '\0';
@@ -36,9 +21,7 @@ int encryption_take(struct call *c, const char *inherited, bool is_replicated, s
 		return why_set(&c->why, OXE_INVAL, "a volume that is not encrypted takes no master key");
 	if (!encrypts)
 		return 0;
-	int err = is_replicated ? versions_check(c->api->node, &c->why) : 0;
-	if (!err)
-		err = master_keys_data_key_create(c->api->node, name, &spec->key, &c->why);
+	int err = master_keys_data_key_create(c->api->node, name, &spec->key, &c->why);
 	if (err == OXE_NOKEY && name == inherited && *inherited) {
 		c->why.reason = "BackupNeedsMasterKey";
 		why_hint(&c->why, "the backup is of an encrypted volume; give each node a master key (oxbowd "
@@ -147,8 +130,7 @@ struct key_use {
 
 struct key_holder {
 	const struct fact_node *node;
-	const struct js *report; /* NULL: it did not answer, or runs 0.1.0 */
-	bool has_answered;
+	const struct js *report; /* NULL: it did not answer */
 };
 
 /* Good until the next suspension. */
@@ -288,8 +270,7 @@ static struct cluster_keys *cluster_keys_gather(struct api *api)
 				: js_get(elsewhere_answer(all->survey.nodes, &node->id), "master_keys");
 		if (js_true(js_get(report, "is_loading")))
 			report = NULL;
-		all->holders[all->holder_count++] = (struct key_holder){
-			node, report, report || !release_has(node->release, FEATURE_ENCRYPTION)};
+		all->holders[all->holder_count++] = (struct key_holder){node, report};
 	}
 	qsort(all->holders, all->holder_count, sizeof(*all->holders), by_node_name);
 	for (const struct key_holder *h = all->holders; h < all->holders + all->holder_count; h++) {
@@ -349,7 +330,7 @@ static void disagreement_describe(const struct cluster_keys *all, struct text *o
 				text_printf(out, "%s %s", named++ ? "," : "", h->node->name);
 	}
 	for (const struct key_holder *h = all->holders; h < end && !out->len_bytes; h++)
-		if (!h->has_answered && node_is_alive(all->node, &h->node->id))
+		if (!h->report && node_is_alive(all->node, &h->node->id))
 			text_printf(out, "node %s is running, but has not said which master keys it has",
 				    h->node->name);
 }
@@ -362,7 +343,7 @@ static struct js *cluster_keys_show(const struct cluster_keys *all)
 	for (size_t i = 0; i < all->count; i++)
 		js_push(keys, key_show(all, &all->keys[i]));
 	for (size_t i = 0; i < all->holder_count; i++)
-		if (!all->holders[i].has_answered)
+		if (!all->holders[i].report)
 			js_push_text(silent, all->holders[i].node->name);
 	disagreement_describe(all, &disagreement);
 	js_set(o, "keys", keys);

@@ -18,8 +18,7 @@ struct js *master_keys_report(const struct node *n);
 
 /* Gives a new volume its data key if the call's ENCRYPTION_FIELDS ask for one. A call that says nothing gets the master key named `inherited`,
  * unless that is "". May suspend. */
-OX_CHECKED int encryption_take(struct call *c, const char *inherited, bool is_replicated,
-			       struct volume_spec *spec);
+OX_CHECKED int encryption_take(struct call *c, const char *inherited, struct volume_spec *spec);
 /* Of a new volume: warns if its master key could be taken for one that nothing needs. */
 void encryption_warn(struct call *c, const struct node_volume *v);
 /* Sets the members "encrypted" and "encryption". */

@@ -38,13 +38,10 @@ static struct js *show_recorded_writers(const struct node *n, const struct lease
 
 struct js *show_lease(struct node *n, const struct uuid *volume_id)
 {
-	char warning[480];
 	const struct lease *l = node_lease(n, volume_id);
-	struct js *o = js_object(), *holders = js_array(), *warnings = js_array();
+	struct js *o = js_object(), *holders = js_array();
 	for (uint32_t i = 0; i < l->count; i++)
 		js_push(holders, show_holder(n, &l->holders[i]));
-	if (node_lease_warning(n, volume_id, warning, sizeof(warning)))
-		js_push_text(warnings, warning);
 	js_set_text(o, "mode", !l->count ? "none" : lease_is_exclusive(l) ? "exclusive" : "shared");
 	js_set_u64(o, "generation", l->generation);
 	js_set(o, "holders", holders);
@@ -61,7 +58,7 @@ struct js *show_lease(struct node *n, const struct uuid *volume_id)
 	}
 	js_set(o, "cut_off_hosts", cut_off);
 	js_set(o, "shared_with", show_share_names(n, volume_id));
-	js_set(o, "warnings", warnings);
+	js_set(o, "warnings", js_array());
 	js_set_u64(o, "exclusive_generation", l->exclusive_generation);
 	js_set(o, "unleased_writers", show_recorded_writers(n, &l->writers));
 	return o;

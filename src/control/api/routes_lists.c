@@ -65,22 +65,12 @@ static struct js *left_out_ask(struct snapshot_list *l)
 	struct elsewhere *homes = mem_zalloc(sizeof(*homes));
 	for (size_t i = 0; i < l->left_count; i++)
 		elsewhere_put(homes, &l->left[i].home_id);
-	if (l->name) { /* a node before 0.3.0 refuses this, and is asked again for all */
-		char *filtered = mem_printf("/v1/snapshots?home=true&name=%s", l->name);
-		elsewhere_get(l->c, homes, filtered);
-		free(filtered);
-		/* One that is overloaded must not be asked for more. */
-		for (uint32_t i = 0; i < homes->count; i++)
-			homes->of[i].is_unreachable |= homes->of[i].status > 400;
-	}
-	elsewhere_get(l->c, homes, "/v1/snapshots?home=true");
+	char *target = mem_printf("/v1/snapshots?home=true%s%s", l->name ? "&name=" : "", l->name ?: "");
+	elsewhere_get(l->c, homes, target);
+	free(target);
 	for (uint32_t i = 0; i < homes->count; i++) {
 		const struct js *snapshots = js_get(homes->of[i].answer, "snapshots");
-		for (size_t k = 0; l->name && k < js_length(snapshots); k++)
-			if (strcmp(document_text(js_at(snapshots, k), "name"), l->name) == 0)
-				js_push(l->list, js_copy(js_at(snapshots, k)));
-		if (!l->name)
-			js_push_all(l->list, snapshots);
+		js_push_all(l->list, snapshots);
 		js_push_all(names, js_get(homes->of[i].answer, "left_out"));
 		l->c->shown += (unsigned)js_length(snapshots);
 	}

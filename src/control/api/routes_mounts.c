@@ -175,15 +175,8 @@ static int trim_route(struct call *c, struct uuid *volume_id)
 		return err ? err : node_meta_away(n, &c->why);
 	*volume_id = v.info.id;
 	const struct lease *lease = mount_lease(n, volume_id);
-	if (lease && !is_leased_here(n, volume_id)) {
-		const struct fact_node *holder = facts_node(node_facts(n), &lease->holders[0].node_id);
-		if (holder && !release_has(holder->release, FEATURE_MOUNT_TRIM))
-			return why_set(
-				&c->why, OXE_BUSY,
-				"cannot trim %s: it is attached to node %s, which must be upgraded first",
-				v.info.name, holder->name);
+	if (lease && !is_leased_here(n, volume_id))
 		return call_forward(c, &lease->holders[0].node_id);
-	}
 	if (lease && (ts->pollers || rt_now_ns(ts->rt) < ts->polled_until_ns))
 		return 0;
 	why_set(&c->why, OXE_BUSY, "cannot trim %s: %s", v.info.name,

@@ -29,14 +29,11 @@ static void check_here(struct node_check *check)
 static void check_elsewhere(struct node_check *check)
 {
 	struct node *n = check->api->node;
-	const struct fact_node *f = facts_node(node_facts(n), &check->node_id);
 	char path[POOL_NAME_MAX + 32];
 	struct js *answer = NULL;
 	check->state = "unknown";
 	snprintf(path, sizeof(path), "/v1/targets/%s/check", check->target);
-	if (f && !release_has(f->release, FEATURE_BACKUPS)) {
-		why_set(&check->why, OXE_UNSUPPORTED, "it runs Oxbow 0.1.0, which has no backups");
-	} else if (!node_is_alive(n, &check->node_id)) {
+	if (!node_is_alive(n, &check->node_id)) {
 		why_set(&check->why, OXE_NOTREADY, "it is offline");
 	} else if (elsewhere_send(check->api, &check->node_id, "POST", path, NULL, CHECK_ANSWER_NS, &answer,
 				  &check->why) != 0) {

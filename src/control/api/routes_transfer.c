@@ -115,9 +115,7 @@ static int pass_on(struct call *c, struct uuid node_id, const char *target, char
 	c->why.elsewhere_id = (struct uuid){0};
 	if (err)
 		return OXE_NOTREADY;
-	const struct facts *facts = node_facts(c->api->node);
-	const struct fact_node *asked = facts ? facts_node(facts, &node_id) : NULL;
-	c->is_recorded = asked && release_has(asked->release, FEATURE_AUDIT_TRAIL);
+	c->is_recorded = true;
 	if (reply->status < 300)
 		return 0;
 	struct js *refusal = reply->body ? js_load(reply->body, reply->body_len_bytes) : NULL;

@@ -10,17 +10,6 @@
 
 #define POOL_ASK_NS (2 * NS_PER_S)
 
-static struct elsewhere *nodes_with_trash(const struct node *n)
-{
-	struct elsewhere *e = elsewhere_every(n, node_id(n));
-	const struct fact_node *f;
-	if (node_facts(n))
-		list_for_each (f, &node_facts(n)->nodes, link)
-			if (release_has(f->release, FEATURE_TRASH))
-				elsewhere_put(e, &f->id);
-	return e;
-}
-
 static int field_compare(const void *a, const void *b, const char *field)
 {
 	return strcmp(document_text(*(struct js *const *)a, field),
@@ -41,7 +30,7 @@ static int latest_first(const void *a, const void *b)
 /* {"entries", "left_out"}, with one element for all replicas of a volume. */
 static struct js *entries_gather(struct call *c, const char *ref)
 {
-	struct elsewhere *nodes = nodes_with_trash(c->api->node);
+	struct elsewhere *nodes = elsewhere_every(c->api->node, NULL);
 	struct text target = {0};
 	query_add(&target, *ref ? "/v1/trash?volume=" : "/v1/trash", ref);
 	elsewhere_fetch(c->api, c->request->caller, nodes, text_get(&target),
@@ -319,7 +308,7 @@ int trash_delete(struct call *c)
 	int err = entry_param(c, &entry_id);
 	if (err || c->request->is_passed_on)
 		return result_none(c, err ? err : trash_purge(c->api->node, &entry_id, &c->why));
-	struct elsewhere *nodes = nodes_with_trash(c->api->node);
+	struct elsewhere *nodes = elsewhere_every(c->api->node, NULL);
 	char name[NODE_NAME_SIZE];
 	nodes->method = "DELETE";
 	elsewhere_get(c, nodes, c->request->target);

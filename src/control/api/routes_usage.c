@@ -183,8 +183,7 @@ int snapshot_range_get(struct call *c)
 	}
 	if (other_node_has(n, &v.id, &source))
 		return call_forward(c, &source);
-	why_set(&c->why, OXE_NOTREADY,
-		"volume \"%s\" has no in-sync replica on a running node with Oxbow 0.4.0 or newer", v.name);
+	why_set(&c->why, OXE_NOTREADY, "volume \"%s\" has no in-sync replica on a running node", v.name);
 	why_hint(&c->why, "see 'oxbow volume why %s' and 'oxbow node list'", v.name);
 	return OXE_NOTREADY;
 }

@@ -99,7 +99,7 @@ static int create_as_wished(struct call *c, const struct volume_spec *asked, con
 	if (!err)
 		err = wish_take(c, &wish);
 	if (!err)
-		err = encryption_take(c, master_key, wish.replicas || arg_is_set(c, "copies"), &keyed);
+		err = encryption_take(c, master_key, &keyed);
 	if (err)
 		return err;
 	struct key_creation creation;

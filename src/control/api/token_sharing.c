@@ -334,7 +334,7 @@ static bool others_tell(struct api *api, struct js *list, bool have_all, struct 
 	}
 	struct elsewhere *others = mem_zalloc(sizeof(*others));
 	list_for_each (f, &facts->nodes, link)
-		if (release_has(f->release, FEATURE_SHARED_TOKENS) && !uuid_equal(&f->id, node_id(api->node)))
+		if (!uuid_equal(&f->id, node_id(api->node)))
 			elsewhere_put(others, &f->id);
 	struct js *changes = js_object(), *body = js_object();
 	js_set(changes, "tokens", list);

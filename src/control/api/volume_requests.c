@@ -529,14 +529,13 @@ static bool renamed_has_snapshot(struct call *c, const struct uuid *id)
 	return status == 200;
 }
 
-/* A primary that the call is passed on to asks the other nodes itself, if it is new enough. */
+/* A primary that the call is passed on to asks the other nodes itself. */
 static int snapshot_id_claim(struct call *c, const struct uuid *id, const struct uuid *volume_id)
 {
 	const struct facts *facts = node_facts(c->api->node);
 	const struct fact_volume *f = facts ? facts_volume(facts, volume_id) : NULL;
 	const struct fact_node *primary = f ? facts_node(facts, &f->home_id) : NULL;
-	if (primary && !uuid_equal(&primary->id, node_id(c->api->node)) &&
-	    release_has(primary->release, FEATURE_ID_HOLDERS))
+	if (primary && !uuid_equal(&primary->id, node_id(c->api->node)))
 		return 0;
 	return object_id_claim(c, id, volume_id);
 }

@@ -100,8 +100,7 @@ static int request_resolve(struct node *n, const struct backup_request *request,
 	}
 	if (!f || uuid_equal(&f->home_id, node_id(n)))
 		return 0;
-	err = job_node_check(n, job, &f->home_id, why);
-	return err ? err : mirrored_elsewhere(n, f, why);
+	return mirrored_elsewhere(n, f, why);
 }
 
 static int snapshot_find_named(struct node *n, const struct uuid *volume_id, const char *name,

@@ -277,18 +277,6 @@ int backup_target_restore_note(struct backups *b, const char *name, const struct
 
 /* ---- storing ---- */
 
-/* A node of an earlier release would write packs without locks. */
-static int lockers_check(const struct node *n, struct node_why *why)
-{
-	const struct fact_node *f;
-	list_for_each (f, &node_facts(n)->nodes, link)
-		if (!uuid_equal(&f->id, node_id(n)) && !release_has(f->release, FEATURE_BACKUP_LOCKS))
-			return why_set(why, OXE_UNSUPPORTED,
-				       "node %.60s runs a release before 0.3.0, which cannot lock backups",
-				       f->name);
-	return 0;
-}
-
 /* Tests the record with these settings, and stores it. Takes `record`. */
 static int record_store(struct backups *b, const char *name, struct js *record, uint64_t revision,
 			const struct target_settings *settings, struct node_why *why)
@@ -300,8 +288,6 @@ static int record_store(struct backups *b, const char *name, struct js *record, 
 	t->may_be_plain = settings->declines_encryption;
 	t->is_trial = true;
 	int err = settings_apply(record, settings, why);
-	if (!err && t->probes_locks)
-		err = lockers_check(b->node, why);
 	if (!err)
 		err = target_secrets_unwrap(b->node, name, record, why);
 	if (!err && (settings->is_single_writer || settings->takes_over))

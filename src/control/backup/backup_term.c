@@ -19,20 +19,6 @@
 
 /* ---- reading ---- */
 
-int term_nodes_check(struct node *n, struct node_why *why)
-{
-	if (!node_facts(n))
-		return node_meta_away(n, why);
-	const struct fact_node *f = facts_peer_without(node_facts(n), FEATURE_TERMS, node_id(n));
-	if (f) {
-		why_set(why, OXE_UNSUPPORTED,
-			"node %s runs a release that cannot move a volume between clusters", f->name);
-		why_hint(why, "upgrade that node first, or remove it; see 'oxbow node list'");
-		return OXE_UNSUPPORTED;
-	}
-	return 0;
-}
-
 /* Most clusters keep the default name, which tells no two sites apart. */
 static struct term term_here(struct node *n, uint32_t number, uint32_t tag)
 {
@@ -46,7 +32,7 @@ static struct term term_here(struct node *n, uint32_t number, uint32_t tag)
 struct term term_held(struct node *n, const struct uuid *volume_id)
 {
 	const struct term term = term_parse(document_text(history_record(n, volume_id), "term"));
-	return term.number || term_nodes_check(n, &(struct node_why){0}) ? term : term_here(n, 1, 0);
+	return term.number || !node_facts(n) ? term : term_here(n, 1, 0);
 }
 
 struct term term_next(struct node *n, const struct uuid *volume_id, const struct term *log,

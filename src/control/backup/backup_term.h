@@ -31,7 +31,7 @@ struct term_loss {
 
 /* ---- these do not suspend ---- */
 
-/* For a backup. Without a promotion that is term 1, or none while a node runs a release that ignores terms. */
+/* For a backup. Without a promotion that is term 1, or none while the metastore has not been read. */
 struct term term_held(struct node *n, const struct uuid *volume_id);
 /* The term that follows `log`, for this cluster. A repeat with the same `request_id` gets the same. */
 struct term term_next(struct node *n, const struct uuid *volume_id, const struct term *log,
@@ -42,8 +42,6 @@ bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss
 const char *term_pending(struct node *n, const struct uuid *volume_id, const char **target);
 /* The member "take_over" of a volume in the API, for js_free. */
 struct js *term_show(struct node *n, const struct uuid *volume_id);
-/* OXE_UNSUPPORTED if a node runs a release that ignores terms. */
-OX_CHECKED int term_nodes_check(struct node *n, struct node_why *why);
 
 /* ---- these do ---- */
 

@@ -373,7 +373,7 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 		stage_begin(t, &stage);
 		if (!err)
 			err = repo_collect(t->public.target, &volume_id, &t->control, &collected, &said);
-		if (!err && !collected.kept_bytes && term_nodes_check(b->node, &(struct node_why){0}) == 0)
+		if (!err && !collected.kept_bytes)
 			err = repo_empty_mark(t->public.target, &volume_id, &said);
 		err = target_failed(t, err == OXE_DIFFERS ? OXE_NOTREADY : err, &said, why);
 	}
@@ -440,8 +440,7 @@ static void targets_tidy(struct duty *duty, const struct uuid *unused)
 static void untidy_find(struct duty *duty)
 {
 	const struct backups *b = duty->ctx;
-	if ((b->untidy && !js_length(b->untidy)) || !node_leads(b->node) ||
-	    term_nodes_check(b->node, &(struct node_why){0}) != 0)
+	if ((b->untidy && !js_length(b->untidy)) || !node_leads(b->node) || !node_facts(b->node))
 		return;
 	duty->rest_ns = TIDY_REST_NS;
 	duty_offer(duty, NULL, 0);

@@ -40,21 +40,6 @@ struct step {
 	const struct point_revert *revert; /* set while `from` is the snapshot that the volume went back to */
 };
 
-int point_nodes_check(struct node *n, struct node_why *why)
-{
-	const struct fact_node *f;
-	if (!node_facts(n))
-		return node_meta_away(n, why);
-	list_for_each (f, &node_facts(n)->nodes, link) {
-		if (release_has(f->release, FEATURE_POINTS) || uuid_equal(&f->id, node_id(n)))
-			continue;
-		why_set(why, OXE_UNSUPPORTED, "node %s runs a release without restore points", f->name);
-		why_hint(why, "upgrade that node first, or remove it; see 'oxbow node list'");
-		return OXE_UNSUPPORTED;
-	}
-	return 0;
-}
-
 /* ---- the senders ---- */
 
 struct list *point_senders(struct backups *b)

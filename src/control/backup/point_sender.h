@@ -91,9 +91,6 @@ void point_senders_suspect(struct backups *b);
 /* Ends the requests of all steps, for good. */
 void point_senders_cancel(struct backups *b);
 
-/* OXE_UNSUPPORTED if a node runs a release without restore points. Does not suspend. */
-OX_CHECKED int point_nodes_check(struct node *n, struct node_why *why);
-
 /* Lists the volume's points, notes gaps in `s`, and deletes what has expired. Steps may run meanwhile. */
 OX_CHECKED int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why);
 /* Tells standbys that no point will follow. It fails only while that is worth another try. */

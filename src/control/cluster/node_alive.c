@@ -209,16 +209,6 @@ static enum meta_holder holder_ask(void *ctx, uint64_t lease, uint64_t timeout_n
 	return META_HOLDER_RUNS;
 }
 
-/* 0.2.0 asks no holder, and ends a lease that is only a little late. */
-static bool has_older_node(const struct node *n)
-{
-	const struct fact_sign *sign;
-	list_for_each (sign, &n->meta->facts.signs, link)
-		if (sign->is_there && !release_has(sign->release, FEATURE_LATE_HEARTBEATS))
-			return true;
-	return false;
-}
-
 static bool has_sign(const struct node *n)
 {
 	const struct fact_sign *sign = facts_sign(&n->meta->facts, &n->id);
@@ -235,13 +225,12 @@ static void renewer_main(void *arg)
 	int err = 0;
 	while (!n->meta->leaving) {
 		struct meta_pace *pace = node_meta_pace(n);
-		bool is_mixed = has_older_node(n);
 		if (pace) {
 			pace->holder_ask = holder_ask;
 			pace->ctx = n;
-			pace->patience_ns = is_mixed ? 0 : n->options.fail_over_ns / 2;
+			pace->patience_ns = n->options.fail_over_ns / 2;
 		}
-		uint64_t due_ns = began_ns + (err || !pace || is_mixed || ttl_s < HEARTBEAT_PACED_TTL_S
+		uint64_t due_ns = began_ns + (err || !pace || ttl_s < HEARTBEAT_PACED_TTL_S
 						      ? keep_ns
 						      : u64_max(keep_ns, HEARTBEAT_PACED_NS));
 		bool has_ended = had_sign && !has_sign(n);

@@ -13,7 +13,7 @@
 /* Its daemon would write the zone of its command line again. */
 static bool zone_is_fixed(const struct fact_node *f)
 {
-	return !release_has(f->release, FEATURE_ASSIGNED_ZONES) || (*f->zone && !f->zone_is_assigned);
+	return *f->zone && !f->zone_is_assigned;
 }
 
 static void node_describe(const struct node *n, const struct fact_node *f, struct node_info *out)
@@ -72,9 +72,7 @@ static int change_record(struct node *n, const struct uuid *id, const struct nod
 		return why_set(why, OXE_INVAL, "a zone's name has at most %zu bytes", sizeof(next.zone) - 1);
 	if (change->zone && zone_is_fixed(f)) {
 		why_set(why, OXE_BUSY, "node %s takes its zone from its command line", f->name);
-		why_hint(why, !release_has(f->release, FEATURE_ASSIGNED_ZONES)
-				      ? "upgrade it, or restart it with 'oxbowd --zone'"
-				      : "change or remove its 'oxbowd --zone'");
+		why_hint(why, "change or remove its 'oxbowd --zone'");
 		return OXE_BUSY;
 	}
 	if (change->zone) {

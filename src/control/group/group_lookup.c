@@ -197,20 +197,10 @@ int group_nodes_check(struct node *n, const struct fact_group *g, struct node_wh
 	char node[NODE_NAME_SIZE], volume[POOL_NAME_MAX + 1];
 	for (uint32_t i = 0; i < g->count; i++) {
 		const struct group_member *member = &g->members[i];
-		const struct fact_node *f = facts_node(node_facts(n), &member->node_id);
 		if (uuid_equal(&member->node_id, node_id(n)))
 			continue;
 		node_call(n, &member->node_id, node);
 		group_volume_name(n, &member->volume_id, volume);
-		if (f && !release_has(f->release, FEATURE_GROUP_SNAPSHOTS)) {
-			why_set(why, OXE_UNSUPPORTED,
-				"volume \"%s\" is served by node %s, which runs Oxbow 0.1.0 and cannot take "
-				"part in a group snapshot",
-				volume, node);
-			why_hint(why,
-				 "upgrade that node, or choose another primary with 'oxbow volume move'");
-			return OXE_UNSUPPORTED;
-		}
 		if (!node_is_alive(n, &member->node_id)) {
 			why_set(why, OXE_NOTREADY, "volume \"%s\" is unavailable: its node, %s, is offline",
 				volume, node);

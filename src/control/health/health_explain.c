@@ -158,8 +158,7 @@ static void explain_confirmation(const struct volume_health_facts *f, const stru
 		is_any_down |= r->contact == CONTACT_UNREACHABLE || !r->pool_is_open;
 	}
 	PUT(out->message,
-	    "the metastore was rolled back, so every in-sync replica has to confirm the replica set%s",
-	    awaited ? "" : ". A node that runs 0.1.0 cannot do that: upgrade it");
+	    "the metastore was rolled back, so every in-sync replica has to confirm the replica set");
 	if (!awaited || is_any_down) {
 		advise_salvage(f, h, out);
 		return;

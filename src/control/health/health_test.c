@@ -237,10 +237,9 @@ TEST(after_a_metastore_restore_no_salvage_is_advised_while_the_awaited_replicas_
 	struct volume_health_facts f = whole();
 	f.serves = false;
 	f.wait = WAIT_CONFIRMATION;
-	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "0.1.0"));
+	CHECK(strstr(explained(&f, NEXT_NOTHING).message, "rolled back"));
 	f.replicas[2].link = LINK_NOT_REPORTED;
-	CHECK(advises(&f, NEXT_NOTHING, "oxbow node list") &&
-	      !strstr(explained(&f, NEXT_NOTHING).message, "0.1.0"));
+	CHECK(advises(&f, NEXT_NOTHING, "oxbow node list"));
 	f.replicas[2].link = LINK_LOST;
 	CHECK(strstr(explained(&f, NEXT_NOTHING).advice, "Wait: n2 is running"));
 	lose(&f, 1, ROLE_IN_SET);

@@ -299,7 +299,7 @@ static void volume_check(const struct reboot_facts *f, uint32_t index, uint32_t 
 		note(out, REBOOT_REPLICA_LEAVING, index, "%s", v->name);
 
 	/* Without etcd, writes go on only if the replica has left the set before, or can leave it under the majority rule. */
-	const bool leaves_before = !v->primary_is_old && t.staying > v->replica_count / 2;
+	const bool leaves_before = v->primary != REBOOT_NONE && t.staying > v->replica_count / 2;
 	const bool leaves_after = v->has_majority_rule && t.staying_in_set > t.in_set / 2;
 	if (etcd_stops && (v->has_instant_restore || (t.is_in_set && !leaves_before && !leaves_after)))
 		note(out, REBOOT_NEEDS_METASTORE, index, "%s", v->name);

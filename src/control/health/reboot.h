@@ -39,7 +39,6 @@ struct reboot_volume {
 	uint32_t primary;	   /* an index, or REBOOT_NONE */
 	uint32_t former_primary;   /* that has not let go yet, or REBOOT_NONE */
 	bool is_served, has_majority_rule;
-	bool primary_is_old; /* it takes no replica out before a stop */
 	bool is_being_restored, has_instant_restore, instant_restore_is_stalled;
 	uint32_t wanted, min_in_sync;
 	uint32_t replica_count; /* a local volume has one */

@@ -224,7 +224,7 @@ TEST(the_only_member_of_etcd_may_go_if_every_volume_goes_on_without_it)
 	world_start("0");
 	struct reboot_volume *v = volume_add("sPs");
 	CHECK(check(0) == REBOOT_READY && says(REBOOT_ETCD_PAUSES, "1 of 1"));
-	v->primary_is_old = true;
+	v->primary = REBOOT_NONE; /* nobody takes the replica out beforehand */
 	CHECK(check(0) == REBOOT_BLOCKED && says(REBOOT_NEEDS_METASTORE, "db"));
 	v->has_majority_rule = true;
 	CHECK_EQ(check(0), REBOOT_READY);

@@ -46,8 +46,6 @@ struct balance_obstacle balance_obstacle(const struct picture *p)
 		if (facts_is_silent(p->facts, &node->id, &since_ns) ||
 		    facts_keeps_restarting(p->facts, &node->id))
 			return (struct balance_obstacle){OBSTACLE_NODE_DOWN, node->id};
-		if (!release_has(node->release, FEATURE_BALANCING))
-			return (struct balance_obstacle){OBSTACLE_NODE_OLD, node->id};
 	}
 	for (const struct placement_pool *pool = p->pools; pool < p->pools + p->pool_count; pool++)
 		if (pool->is_away && pool->promised_bytes)

@@ -43,7 +43,6 @@ struct balance_obstacle {
 		OBSTACLE_NONE,
 		OBSTACLE_NODE_DOWN,
 		OBSTACLE_NODE_STOPS, /* or is in maintenance */
-		OBSTACLE_NODE_OLD,   /* it would drop the cool-down and the pins from records */
 		OBSTACLE_POOL_OFFLINE,
 		OBSTACLE_REBUILD, /* of a volume; also a move */
 		OBSTACLE_REMOVAL  /* of a volume's replica, whose space is not free yet */

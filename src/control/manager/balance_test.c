@@ -283,8 +283,6 @@ TEST(rebalancing_waits_for_nodes_and_repairs)
 	CHECK_EQ(obstacle(), OBSTACLE_REBUILD);
 	w.pools[1].is_open = false;
 	CHECK_EQ(obstacle(), OBSTACLE_POOL_OFFLINE);
-	w.nodes[2].release = RELEASE_0_2;
-	CHECK_EQ(obstacle(), OBSTACLE_NODE_OLD);
 	w.nodes[1].duty = DUTY_MAINTENANCE;
 	CHECK_EQ(obstacle(), OBSTACLE_NODE_STOPS);
 }

@@ -22,7 +22,6 @@ static const char *const said[] = {
 	[DEED_HOME_SILENT] = "failover: the primary missed heartbeats, so another node took over",
 	[DEED_HOME_RESTARTING] = "failover: the primary kept restarting, so another node took over",
 	[DEED_HOME_DRAINED] = "the primary moved to another node because its node is being drained",
-	[DEED_HOME_DOWNGRADED] = "the primary moved to another node because its node was downgraded",
 	[DEED_HOME_MAINTENANCE] = "the primary moved to another node because its node is in maintenance",
 	[DEED_COPY_MISSING] = "adding a replica to reach the replica count",
 	[DEED_COPY_MOVED] = "adding a replica to replace one that is lost or must move",

@@ -158,7 +158,6 @@ static const char *obstacle_text(const struct node *n, const struct picture *p, 
 	static_assert(NODE_NAME_SIZE >= POOL_REF_SIZE, "one buffer serves both");
 	static const char *const says[] = {[OBSTACLE_NODE_DOWN] = "is down",
 					   [OBSTACLE_NODE_STOPS] = "is in maintenance or stopping",
-					   [OBSTACLE_NODE_OLD] = "runs an older release",
 					   [OBSTACLE_POOL_OFFLINE] = "is offline",
 					   [OBSTACLE_REBUILD] =
 						   "has a replica that is being rebuilt or moved",

@@ -192,11 +192,10 @@ static void decide_home(struct manager *m, struct picture *p, const struct fact_
 {
 	const struct fact_node *home = facts_node(p->facts, &f->home_id);
 	const bool is_dead = step->cause == CAUSE_HOME_DEAD;
-	enum fact_deed_kind kind = step->cause == CAUSE_HOME_SILENT || is_dead	    ? DEED_HOME_SILENT
-				   : step->cause == CAUSE_HOME_RESTARTING	    ? DEED_HOME_RESTARTING
-				   : quorum_is_refused_by(p->facts, f, &f->home_id) ? DEED_HOME_DOWNGRADED
-				   : home && home->duty == DUTY_MAINTENANCE	    ? DEED_HOME_MAINTENANCE
-										    : DEED_HOME_DRAINED;
+	enum fact_deed_kind kind = step->cause == CAUSE_HOME_SILENT || is_dead ? DEED_HOME_SILENT
+				   : step->cause == CAUSE_HOME_RESTARTING      ? DEED_HOME_RESTARTING
+				   : home && home->duty == DUTY_MAINTENANCE    ? DEED_HOME_MAINTENANCE
+									       : DEED_HOME_DRAINED;
 	struct order *o = manager_order_add(m, f, MANAGER_HOME, kind);
 	/* Thousands of fail-overs take seconds. Volumes in use go first: their primaries store progress marks in the view at least once a minute. */
 	const struct fact_view *view = facts_view(p->facts, &f->id);
@@ -215,12 +214,9 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 			    const struct manager_facts *facts, struct manager_step step, struct verdict *out)
 {
 	const struct managed_copy *own = manager_member_on(facts, &p->self_id);
-	/* A leader that was downgraded cannot read the volume's records, and will never act. A downgraded primary may become that leader. */
-	const bool has_leader = !quorum_is_refused_by(p->facts, f, &p->facts->leader_id) &&
-				!quorum_is_refused_by(p->facts, f, &f->home_id);
 	if (step.cause == CAUSE_HOME_DEAD) /* a leader that is dead too is replaced at once */
 		return;
-	if (!own || (has_leader && (step.cause == CAUSE_HOME_DRAINED || !m->options.probes)))
+	if (!own || step.cause == CAUSE_HOME_DRAINED || !m->options.probes)
 		return;
 	if (step.cause == CAUSE_HOME_SILENT) {
 		uint64_t at_ns =
@@ -236,9 +232,6 @@ static void decide_stand_in(struct manager *m, struct picture *p, const struct f
 		}
 		step.copy = (uint32_t)(own - facts->copies);
 	}
-	/* Nodes may differ on which of them is best, so each that is fit tries, and one wins the swap. */
-	if (!has_leader && !primary_refusals(MOVE_PLANNED, own->obstacles))
-		step.copy = (uint32_t)(own - facts->copies);
 	if (own == &facts->copies[step.copy])
 		decide_home(m, p, f, facts, &step);
 }

@@ -460,7 +460,6 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		out->cut_off_until_ns = v->home_ns + PRIMARY_SHUNNED_NS;
 	}
 	copies_ask(p, v, out);
-	out->home_must_go |= quorum_is_refused_by(p->facts, v, &v->home_id);
 	out->home_has_hosts = document_count(p->facts, DOCUMENT_HOST_PATHS) &&
 			      js_length(host_paths_to(p->facts, &v->home_id, &v->id)) &&
 			      !host_path_is_missing(p->facts, v, &v->home_id);

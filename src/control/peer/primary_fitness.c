@@ -18,10 +18,6 @@ uint32_t primary_obstacles(const struct fitness_evidence *e, const struct fact_v
 	uint32_t set = 0;
 	if (!node)
 		return UNFIT_OFFLINE;
-	/* Just after a downgrade, only the heartbeat shows it. */
-	if (!release_has(node->release, FEATURE_FORWARDED_CLIENTS) ||
-	    (sign && sign->is_there && !release_has(sign->release, FEATURE_FORWARDED_CLIENTS)))
-		set |= UNFIT_OLD;
 	if (node->duty != DUTY_SERVES)
 		set |= node->duty == DUTY_DRAINING || node->duty == DUTY_MAINTENANCE ? UNFIT_LEAVING
 										     : UNFIT_CORDONED;
@@ -39,8 +35,6 @@ uint32_t primary_obstacles(const struct fitness_evidence *e, const struct fact_v
 		set |= UNFIT_OFFLINE;
 	if (volume && host_path_is_missing(e->facts, volume, node_id))
 		set |= UNFIT_NO_PATH;
-	if (volume && quorum_is_refused_by(e->facts, volume, node_id))
-		set |= UNFIT_REFUSES;
 	if (volume && fact_node_lacks_key(node, &volume->key))
 		set |= UNFIT_NO_KEY;
 	return set;
@@ -50,7 +44,7 @@ uint32_t primary_refusals(enum primary_move move, uint32_t obstacles)
 {
 	enum {
 		GONE = UNFIT_OFFLINE | UNFIT_DEAD,
-		UNABLE = GONE | UNFIT_NO_KEY | UNFIT_REFUSES,
+		UNABLE = GONE | UNFIT_NO_KEY,
 		UNWILLING = UNFIT_AT_LIMIT | UNFIT_LEAVING | UNFIT_STOPPING
 	};
 	static const uint32_t refused[] = {
@@ -60,7 +54,7 @@ uint32_t primary_refusals(enum primary_move move, uint32_t obstacles)
 		[MOVE_FOR_KEY] = UNABLE | UNFIT_RESTARTS | UNFIT_AT_LIMIT | UNFIT_CUT_OFF,
 		[MOVE_ASKED] = UNABLE | UNWILLING | UNFIT_CRASH_LOOP | UNFIT_CUT_OFF,
 		[MOVE_RESCUE] = UNABLE | UNWILLING,
-		[MOVE_PLANNED] = ~(uint32_t)(UNFIT_OLD | UNFIT_NO_PATH),
+		[MOVE_PLANNED] = ~(uint32_t)UNFIT_NO_PATH,
 		[MOVE_OPTIONAL] = ~0u};
 	return obstacles & refused[move];
 }

@@ -12,20 +12,18 @@
 
 /* From the mildest to the worst. */
 enum {
-	UNFIT_OLD = 1u << 0, /* its release takes no forwarded clients */
-	UNFIT_CORDONED = 1u << 1,
-	UNFIT_AT_LIMIT = 1u << 2, /* of primaries */
-	UNFIT_NO_PATH = 1u << 3,  /* from a host that uses the volume */
-	UNFIT_LEAVING = 1u << 4,  /* it is being drained, or in maintenance */
-	UNFIT_STOPPING = 1u << 5,
-	UNFIT_IMPAIRED = 1u << 6, /* its link to the storage network is */
-	UNFIT_CUT_OFF = 1u << 7,
-	UNFIT_RESTARTS = 1u << 8,   /* its daemon has, several times in a row, */
-	UNFIT_CRASH_LOOP = 1u << 9, /* and so often that the manager replaces it */
-	UNFIT_REFUSES = 1u << 10,   /* its release cannot serve the volume */
-	UNFIT_NO_KEY = 1u << 11,
-	UNFIT_DEAD = 1u << 12,	  /* although its heartbeat lasts */
-	UNFIT_OFFLINE = 1u << 13, /* or not on record */
+	UNFIT_CORDONED = 1u << 0,
+	UNFIT_AT_LIMIT = 1u << 1, /* of primaries */
+	UNFIT_NO_PATH = 1u << 2,  /* from a host that uses the volume */
+	UNFIT_LEAVING = 1u << 3,  /* it is being drained, or in maintenance */
+	UNFIT_STOPPING = 1u << 4,
+	UNFIT_IMPAIRED = 1u << 5, /* its link to the storage network is */
+	UNFIT_CUT_OFF = 1u << 6,
+	UNFIT_RESTARTS = 1u << 7,   /* its daemon has, several times in a row, */
+	UNFIT_CRASH_LOOP = 1u << 8, /* and so often that the manager replaces it */
+	UNFIT_NO_KEY = 1u << 9,
+	UNFIT_DEAD = 1u << 10,	  /* although its heartbeat lasts */
+	UNFIT_OFFLINE = 1u << 11, /* or not on record */
 };
 
 enum primary_move {

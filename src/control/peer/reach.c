@@ -87,8 +87,7 @@ static const struct fact_node *reporter_after(const struct node *n, const struct
 	const struct fact_node *f, *best = NULL;
 	list_for_each (f, &n->meta->facts.nodes, link)
 		if (memcmp(&f->id, after, sizeof(*after)) > 0 &&
-		    (!best || memcmp(&f->id, &best->id, sizeof(f->id)) < 0) &&
-		    release_has(f->release, FEATURE_REACH_REPORTS) && can_be_probed(n, f))
+		    (!best || memcmp(&f->id, &best->id, sizeof(f->id)) < 0) && can_be_probed(n, f))
 			best = f;
 	return best;
 }

@@ -117,10 +117,9 @@ void successor_prepare(struct node *n, struct uuid volume_id, struct uuid succes
 	const struct facts *facts = &n->meta->facts;
 	const struct fact_volume *f = facts_volume(facts, &volume_id);
 	const struct fact_view *view = facts_view(facts, &volume_id);
-	const struct fact_node *successor = facts_node(facts, &successor_id);
 	/* Without a working primary, the clients are waiting already. */
-	if (!f || !view || !successor || !release_has(successor->release, FEATURE_SUCCESSOR_HINTS) ||
-	    is_out_of_reach(n, &f->home_id) || is_out_of_reach(n, &successor_id))
+	if (!f || !view || !facts_node(facts, &successor_id) || is_out_of_reach(n, &f->home_id) ||
+	    is_out_of_reach(n, &successor_id))
 		return;
 
 	const uint64_t deadline_ns = rt_now_ns(n->options.rt) + WAIT_NS;

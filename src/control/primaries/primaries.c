@@ -98,20 +98,15 @@ static bool is_in_service(struct node *n, const struct uuid *id)
 	return sign && sign->is_there && !sign->starts && !(node_obstacles(n, NULL, id) & ~UNFIT_AT_LIMIT);
 }
 
-/* No node is stable while the records are in doubt, or any node runs 0.2.0 or older: that one would drop the history and the pin from a record. */
+/* No node is stable while the records are in doubt. */
 static void nodes_observe(struct primaries *p)
 {
 	struct node *n = p->node;
 	const struct facts *facts = node_facts(n);
 	const struct fact_node *node;
 	struct sighting *s, *next;
-	bool may_move = node_meta_is_usable(n) && p->rewinds == n->meta->rewinds;
+	const bool may_move = node_meta_is_usable(n) && p->rewinds == n->meta->rewinds;
 	p->rewinds = n->meta->rewinds;
-	list_for_each (node, &facts->nodes, link) {
-		const struct fact_sign *sign = facts_sign(facts, &node->id);
-		may_move &= release_has(node->release, FEATURE_PRIMARY_MOVES) &&
-			    (!sign || !sign->is_there || release_has(sign->release, FEATURE_PRIMARY_MOVES));
-	}
 	list_for_each_safe (s, next, &p->nodes.all, link)
 		if (!may_move || !is_in_service(n, &s->id) || facts_sign(facts, &s->id)->lease != s->lease)
 			sighting_free(&p->nodes, s);
@@ -328,34 +323,6 @@ static bool is_busy(const struct primaries *p, const struct uuid *volume_id)
 	return has_job;
 }
 
-/* ---- clients that cannot be forwarded ---- */
-
-/* An older release takes no forwarded clients. So after a fail-over or maintenance, a client here would wait until the primary is upgraded. */
-static bool fetch_find(const struct primaries *p, const struct uuid *volume_id, struct fact_deed *out)
-{
-	const struct node *n = p->node;
-	const struct facts *facts = node_facts(n);
-	const struct fact_volume *v = facts_volume(facts, volume_id);
-	const struct fact_node *primary = v ? facts_node(facts, &v->home_id) : NULL;
-	if (!primary || release_has(primary->release, FEATURE_FORWARDED_CLIENTS) || v->state != FACT_LIVE ||
-	    uuid_equal(&primary->id, &n->id) || !is_in_service(p->node, &n->id) ||
-	    primary_refusals(MOVE_PLANNED, node_obstacles(p->node, v, &n->id)))
-		return false;
-	*out = (struct fact_deed){.wall_ns = rt_wall_ns(node_rt(n)),
-				  .kind = DEED_HOME_CLIENT,
-				  .id = n->id,
-				  .from_id = v->home_id};
-	return primary_may_be_fetched(v, &n->id, out->wall_ns);
-}
-
-static void fetch_offer(void *ctx, const struct engine_route_trouble *t)
-{
-	struct primaries *p = ctx;
-	struct fact_deed move;
-	if (fetch_find(p, t->volume_id, &move))
-		duty_offer(&p->duty, t->volume_id, -1);
-}
-
 /* ---- the duty ---- */
 
 static void primaries_find(struct duty *d)
@@ -385,7 +352,6 @@ static void primaries_find(struct duty *d)
 		if (move_find(p, &v->id, 0, &move))
 			duty_offer(d, &v->id, move.kind == DEED_HOME_SPREAD);
 	}
-	engines_troubles_walk(p->node->options.engines, fetch_offer, p);
 	if (may_change)
 		duty_due_in(d, LOOK_NS);
 }
@@ -410,10 +376,6 @@ static void primaries_work(struct duty *d, const struct uuid *volume_id)
 {
 	struct primaries *p = d->ctx;
 	struct fact_deed move, again;
-	if (fetch_find(p, volume_id, &move)) {
-		move_make(p, volume_id, &move);
-		return;
-	}
 	if (!p->moves_left || !move_find(p, volume_id, 0, &move) || is_busy(p, volume_id))
 		return;
 	p->moves_left--;

@@ -50,15 +50,6 @@ uint64_t primary_cool_down_ns(const struct fact_volume *v)
 	return strikes ? COOL_DOWN_NS << 2 * (u64_min(strikes, STRIKES_MAX) - 1) : PRIMARY_STABLE_NS;
 }
 
-bool primary_may_be_fetched(const struct fact_volume *v, const struct uuid *node_id, uint64_t wall_ns)
-{
-	const struct fact_deed *last = last_move(v);
-	if (uuid_equal(&v->pinned_home_id, &v->home_id))
-		return false;
-	return !last || !uuid_equal(&last->from_id, node_id) || strikes_of(last->kind) <= 1 ||
-	       u64_max(wall_ns, last->wall_ns) - u64_min(wall_ns, last->wall_ns) >= primary_cool_down_ns(v);
-}
-
 static bool was_forced(const struct fact_deed *move)
 {
 	return move && move->kind != DEED_HOME_ASKED && move->kind != DEED_HOME_CLIENT &&

@@ -53,7 +53,5 @@ struct primary_facts {
 bool primary_plan(const struct primary_facts *f, struct fact_deed *out);
 /* For how long after its last move the primary stays. It follows from the history in the record, so every node gets the same. */
 uint64_t primary_cool_down_ns(const struct fact_volume *v);
-/* May this node take the primary from a node that cannot serve its clients? Not soon after it had to give it up for a fault of its own. */
-bool primary_may_be_fetched(const struct fact_volume *v, const struct uuid *node_id, uint64_t wall_ns);
 
 #endif

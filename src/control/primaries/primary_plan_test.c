@@ -179,21 +179,3 @@ TEST(a_client_that_changes_its_node_every_minute_moves_the_primary_a_few_times_a
 	moved(&f, DEED_HOME_MAINTENANCE, 1);
 	CHECK_EQ(primary_cool_down_ns(&volume), PRIMARY_STABLE_NS);
 }
-
-TEST(a_node_fetches_the_primary_unless_it_is_pinned_or_has_just_left_for_a_fault)
-{
-	struct primary_facts f = idle();
-	const struct uuid first = id_of(1), third = id_of(3);
-	moved(&f, DEED_HOME_MAINTENANCE, 2);
-	CHECK(primary_may_be_fetched(&volume, &first, f.wall_ns));
-	volume.pinned_home_id = id_of(2);
-	CHECK(!primary_may_be_fetched(&volume, &first, f.wall_ns));
-
-	f = idle();
-	moved(&f, DEED_HOME_CUT_OFF, 2);
-	CHECK(primary_may_be_fetched(&volume, &third, f.wall_ns));
-	CHECK(!primary_may_be_fetched(&volume, &first, f.wall_ns + MINUTE_NS));
-	CHECK(primary_may_be_fetched(&volume, &first, f.wall_ns + 8 * MINUTE_NS));
-	CHECK(primary_may_be_fetched(&volume, &first,
-				     f.wall_ns - 60 * MINUTE_NS)); /* the clock was set back */
-}

@@ -45,8 +45,7 @@ bool host_path_is_missing(const struct facts *facts, const struct fact_volume *v
 	if (own ? js_length(own) >= HOST_PATHS_HOSTS_MAX
 		: paths_of(facts, node_id, &(struct uuid){0}) != NULL)
 		return false;
-	for (uint32_t i = 0;
-	     node && release_has(node->release, FEATURE_HOST_PATHS) && view && i <= view->count; i++) {
+	for (uint32_t i = 0; node && view && i <= view->count; i++) {
 		const struct fact_pool *pool = i < view->count ? facts_pool(facts, &view->pools[i]) : NULL;
 		const struct js *hosts =
 			host_paths_to(facts, pool ? &pool->node_id : &volume->home_id, &volume->id);

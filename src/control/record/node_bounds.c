@@ -15,16 +15,13 @@ uint32_t bounds_volumes_left(const struct facts *f, const struct uuid *node_id)
 	return left(node ? node->volumes_max : 0, load ? load->homes : 0);
 }
 
-/* One from each of its reactors to each pool of another node, and one from each other node's reactor to each of its own.
- * With a 0.1.0 node, replicas share none. */
+/* One from each of its reactors to each pool of another node, and one from each other node's reactor to each of its own. */
 static uint64_t channels_max(const struct facts *f, const struct uuid *node_id)
 {
 	const struct fact_node *node;
 	const struct fact_pool *pool;
 	uint64_t own_reactors = 1, other_reactors = 0, channels = 0;
 	list_for_each (node, &f->nodes, link) {
-		if (!release_has(node->release, FEATURE_SHARED_CHANNELS))
-			return UINT32_MAX;
 		if (uuid_equal(&node->id, node_id))
 			own_reactors = u64_or(node->reactors, 1);
 		else

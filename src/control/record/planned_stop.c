@@ -20,8 +20,7 @@ bool facts_replica_should_leave(const struct facts *facts, const struct fact_vol
 {
 	const struct fact_view *view = facts_view(facts, &volume->id);
 	const struct fact_node *primary = facts_node(facts, &volume->home_id);
-	if (!view || volume->state != FACT_LIVE || !primary ||
-	    !release_has(primary->release, FEATURE_PLANNED_STOPS) || !keeps_running(facts, &primary->id))
+	if (!view || volume->state != FACT_LIVE || !primary || !keeps_running(facts, &primary->id))
 		return false;
 	uint32_t staying = 0;
 	bool is_announced = false;

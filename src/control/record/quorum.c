@@ -3,25 +3,6 @@
 
 #include "base/address.h"
 
-const struct fact_node *quorum_old_node(const struct facts *facts)
-{
-	const struct fact_node *node;
-	list_for_each (node, &facts->nodes, link)
-		if (!release_has(node->release, FEATURE_QUORUM))
-			return node;
-	return NULL;
-}
-
-bool quorum_is_refused_by(const struct facts *facts, const struct fact_volume *volume,
-			  const struct uuid *node_id)
-{
-	const struct fact_node *node = facts_node(facts, node_id);
-	if (!node || release_has(node->release, FEATURE_QUORUM))
-		return false;
-	const struct fact_view *view = facts_view(facts, &volume->id);
-	return volume->wish.min_in_sync > 1 || (view && view->has_majority_rule);
-}
-
 /* Is this endpoint, "SCHEME://HOST:PORT", an IP address that no node has? A host name may be any node's. */
 static bool is_apart(const struct facts *facts, const char *endpoint)
 {
@@ -58,7 +39,7 @@ bool quorum_wants_majority(const struct facts *facts, const struct node_cluster 
 {
 	const struct fact_view *view = facts_view(facts, &volume->id);
 	if (volume->wish.quorum == QUORUM_METASTORE ||
-	    u64_or(volume->wish.replicas, view ? view->count : 0) < 3 || quorum_old_node(facts))
+	    u64_or(volume->wish.replicas, view ? view->count : 0) < 3)
 		return false;
 	return volume->wish.quorum == QUORUM_MAJORITY || quorum_metastore_is_at_risk(facts, cluster);
 }

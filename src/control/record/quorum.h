@@ -5,11 +5,6 @@
 #include "control/context/context.h"
 #include "control/record/facts.h"
 
-/* A node whose release knows neither the rule nor the minimum of in-sync replicas. NULL: there is none. */
-const struct fact_node *quorum_old_node(const struct facts *facts);
-/* Is this such a node, and does the volume have either? Then it cannot be the primary. */
-bool quorum_is_refused_by(const struct facts *facts, const struct fact_volume *volume,
-			  const struct uuid *node_id);
 /* Could the loss of one machine take the metastore and leave other replicas running? True unless it is known not to. `cluster` may be NULL. */
 bool quorum_metastore_is_at_risk(const struct facts *facts, const struct node_cluster *cluster);
 bool quorum_wants_majority(const struct facts *facts, const struct node_cluster *cluster,

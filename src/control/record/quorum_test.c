@@ -43,7 +43,7 @@ TEST(only_a_file_or_three_etcd_members_on_other_machines_are_known_to_be_safe)
 	CHECK(quorum_metastore_is_at_risk(&facts, &(struct node_cluster){.is_kubernetes = true}));
 }
 
-TEST(the_rule_needs_three_replicas_and_every_node_and_a_volume_overrides_the_layout)
+TEST(the_rule_needs_three_replicas_and_a_volume_overrides_the_layout)
 {
 	const struct node_cluster file = {0};
 	struct fact_volume v = {.wish.replicas = 3};
@@ -53,9 +53,6 @@ TEST(the_rule_needs_three_replicas_and_every_node_and_a_volume_overrides_the_lay
 	CHECK(!quorum_wants_majority(&facts, NULL, &v));
 	v.wish.quorum = QUORUM_MAJORITY;
 	CHECK(quorum_wants_majority(&facts, &file, &v));
-	node.release = RELEASE_0_2;
-	CHECK(!quorum_wants_majority(&facts, NULL, &v));
-	node.release = RELEASE_0_3;
 	v.wish.replicas = 2;
 	CHECK(!quorum_wants_majority(&facts, NULL, &v));
 }

@@ -121,8 +121,6 @@ static int volume_free_check(struct restores *r, const struct volume_io *io, str
 		return OXE_BUSY;
 	}
 	err = attached_check(r->node, &io->id, io->name, why);
-	if (!err && uuid_is_nil(&io->pool_id) && !volume_io_is_marked(io))
-		err = volume_io_versions_check(r->node, why);
 	/* Without the metastore the volume would be closed, and get no job. */
 	return err || node_meta_is_usable(r->node) ? err : node_meta_away(r->node, why);
 }
@@ -207,7 +205,7 @@ static int source_term_find(struct restores *r, struct source *source, struct no
 	source->term = term_of_list(&list);
 	backup_list_free(&list);
 	if (err || latest.number)
-		return err ? err : term_nodes_check(r->node, why);
+		return err;
 	why_set(why, OXE_UNSUPPORTED,
 		"cannot keep the id of volume %s: its latest backup is from a cluster that would not notice "
 		"a promotion",
@@ -228,10 +226,7 @@ static int source_find(struct restores *r, const struct restore_request *request
 		return why_set(why, OXE_INVAL,
 			       "a restore to a time names a volume and no backup, is neither instant nor a "
 			       "standby, and skips no damage");
-	/* An older primary would finish the job without the points. */
-	int err = request->at_ms ? point_nodes_check(r->node, why) : 0;
-	if (!err)
-		err = backup_target_resolve(r->backups, request->target, out->target, why);
+	int err = backup_target_resolve(r->backups, request->target, out->target, why);
 	if (!err)
 		err = backup_target_open(r->backups, out->target, NULL, &t, why);
 	if (err)
@@ -743,7 +738,7 @@ int restore_new(struct restores *r, const struct restore_request *request,
 }
 
 int restore_job_snapshot(struct restores *r, const struct uuid *job_id, const struct uuid *volume_id,
-			 const char *prefix, bool as_0_2_0, struct uuid *id, char name[POOL_NAME_MAX + 1],
+			 const char *prefix, struct uuid *id, char name[POOL_NAME_MAX + 1],
 			 struct node_why *why)
 {
 	char ref[2 * (UUID_TEXT_LEN + 1)], volume[UUID_TEXT_LEN + 1], text[UUID_TEXT_LEN + 1];
@@ -756,8 +751,6 @@ int restore_job_snapshot(struct restores *r, const struct uuid *job_id, const st
 	int err = node_snapshot_get(r->node, ref, &s, why);
 	if (err ? err != OXE_NOENT : strcmp(s.info.name, name) == 0)
 		return err;
-	if (err && as_0_2_0)
-		return 0;
 	*id = uuid_derive(job_id);
 	snprintf(name, POOL_NAME_MAX + 1, "%s-%.8s", prefix, uuid_format(id, text));
 	return 0;
@@ -771,7 +764,7 @@ static int safety_snapshot_take(struct restores *r, const struct volume_io *io, 
 	struct uuid id;
 	uint64_t pause_ns;
 	bool created;
-	int err = restore_job_snapshot(r, job_id, &io->id, "before-restore", false, &id, name, why);
+	int err = restore_job_snapshot(r, job_id, &io->id, "before-restore", &id, name, why);
 	return err ? err
 		   : node_snapshot_create(r->node, uuid_format(&io->id, text), &id, name, &created, &pause_ns,
 					  &snapshot, why);
@@ -1196,16 +1189,6 @@ int restore_revert(struct restores *r, const char *volume_ref, const char *snaps
 static int undo_check(struct restores *r, const char *volume_ref, struct volume_io *io, struct node_why *why)
 {
 	struct volume_ref v;
-	const struct fact_node *older = undo_older_node(r->node);
-	if (older) {
-		why_set(why, OXE_UNSUPPORTED, "node %s runs an older release, which cannot undo a revert",
-			older->name);
-		why_hint(why,
-			 "upgrade that node, or get the previous content as a new volume: oxbow trash "
-			 "restore %.80s NEW",
-			 volume_ref);
-		return OXE_UNSUPPORTED;
-	}
 	int err = volume_resolve(r->node, volume_ref, &v, why);
 	if (!err)
 		err = volume_io_open(r->node, &v.id, io, why);

@@ -460,7 +460,7 @@ int restore_demote(struct restores *r, const char *volume_ref, const char *targe
 	job.volume_id = v.id;
 	job.spec = js_object();
 	fmutex_lock(&r->lock);
-	err = node_facts_catch_up(r->node) ? node_meta_away(r->node, why) : term_nodes_check(r->node, why);
+	err = node_facts_catch_up(r->node) ? node_meta_away(r->node, why) : 0;
 	if (!err)
 		err = target_choose(r, &job.volume_id, target, job.target, why);
 	/* A repeat finds no backups of its own any more, and its job has the target. */

@@ -222,10 +222,10 @@ OX_CHECKED int restore_copy(struct job_run *run, struct volume_io *io, const str
 			    bool *is_source_at_fault, struct node_why *why);
 
 /* The id and name of the snapshot that a job takes, or took. They follow from the job's id, so that a repeat takes no second one. The id is
- * not the job's, because a merge is a job with its snapshot's id. `as_0_2_0`: a new one gets the id by which that release would find it. */
+ * not the job's, because a merge is a job with its snapshot's id. */
 OX_CHECKED int restore_job_snapshot(struct restores *r, const struct uuid *job_id,
-				    const struct uuid *volume_id, const char *prefix, bool as_0_2_0,
-				    struct uuid *id, char name[POOL_NAME_MAX + 1], struct node_why *why);
+				    const struct uuid *volume_id, const char *prefix, struct uuid *id,
+				    char name[POOL_NAME_MAX + 1], struct node_why *why);
 
 /* ---- restore_points.c ---- */
 
@@ -267,8 +267,6 @@ struct latest_revert latest_revert_next(struct node *n, const struct uuid *volum
 /* Changes nothing unless the volume still has earlier_id. */
 OX_CHECKED int latest_revert_set(struct node *n, const struct uuid *volume_id, struct latest_revert change,
 				 struct node_why *why);
-/* A node that would neither record its reverts, nor understand the job of an undo. NULL: there is none. Does not suspend. */
-const struct fact_node *undo_older_node(const struct node *n);
 /* Before a revert. 0 also if there is no trash, or no room in it. `entry_id` nil: any. */
 OX_CHECKED int revert_trash(struct restores *r, const struct volume_io *io, const struct uuid *entry_id,
 			    struct node_why *why);

@@ -482,7 +482,7 @@ int plan_standby_check(struct node *n, const char *target, struct node_why *why)
 		why_hint(why, "make each standby with 'oxbow backup restore VOLUME NAME --standby'");
 		return OXE_UNSUPPORTED;
 	}
-	return term_nodes_check(n, why);
+	return 0;
 }
 
 const char *plan_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE])

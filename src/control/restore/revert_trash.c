@@ -98,23 +98,13 @@ int revert_trash(struct restores *r, const struct volume_io *io, const struct uu
 
 /* ---- which entry is of the latest revert ---- */
 
-const struct fact_node *undo_older_node(const struct node *n)
-{
-	const struct fact_node *f;
-	if (node_facts(n))
-		list_for_each (f, &node_facts(n)->nodes, link)
-			if (!release_has(f->release, FEATURE_REVERT_UNDO))
-				return f;
-	return NULL;
-}
-
 struct latest_revert latest_revert_next(struct node *n, const struct uuid *volume_id)
 {
 	struct volume_requests requests;
 	node_volume_requests(n, volume_id, &requests);
 	struct latest_revert change = {requests.undo_entry_id};
 	const bool has_trash = node_facts(n) && trash_keep_s(node_facts(n));
-	if (!undo_older_node(n) && (has_trash || !uuid_is_nil(&change.earlier_id)))
+	if (has_trash || !uuid_is_nil(&change.earlier_id))
 		change.entry_id = rt_random_uuid(node_rt(n));
 	return change;
 }

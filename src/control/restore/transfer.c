@@ -140,10 +140,7 @@ static int snapshot_of(struct restores *r, const struct job *job, struct export_
 		       struct node_why *why)
 {
 	char volume[UUID_TEXT_LEN + 1], snapshot[UUID_TEXT_LEN + 1];
-	/* The job follows its volume, perhaps to an older node, which then has to delete the snapshot. */
-	const bool as_0_2_0 = !job->checkpoint && quorum_old_node(node_facts(r->node));
-	int err = restore_job_snapshot(r, &job->id, &job->volume_id, "export", as_0_2_0, &out->id, out->name,
-				       why);
+	int err = restore_job_snapshot(r, &job->id, &job->volume_id, "export", &out->id, out->name, why);
 	snprintf(out->ref, sizeof(out->ref), "%s@%s", uuid_format(&job->volume_id, volume),
 		 uuid_format(&out->id, snapshot));
 	return err;

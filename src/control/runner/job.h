@@ -125,9 +125,6 @@ struct uuid job_place(struct node *n, const struct job *job, bool *is_volume_gon
 /* The same for other work on a volume, which that node did last. */
 struct uuid job_place_of(struct node *n, struct incarnation volume, const struct uuid *last_node_id,
 			 bool *is_volume_gone);
-/* OXE_UNSUPPORTED if that node runs 0.1.0. Does not suspend. */
-OX_CHECKED int job_node_check(struct node *n, const struct job *job, const struct uuid *place,
-			      struct node_why *why);
 
 /* ---- for a kind's `run` and `finish` ---- */
 

@@ -166,19 +166,6 @@ static int job_load(struct jobs *js, const struct uuid *id, struct job *out, str
 
 /* ---- looking ---- */
 
-/* Later versions all have this mark. */
-int job_node_check(struct node *n, const struct job *job, const struct uuid *place, struct node_why *why)
-{
-	const struct fact_node *f = facts_node(node_facts(n), place);
-	if (!f || release_has(f->release, FEATURE_BACKUPS) || uuid_equal(place, node_id(n)))
-		return 0;
-	why_set(why, OXE_UNSUPPORTED,
-		"the %s of %s needs a newer primary: node %.100s runs Oxbow 0.1.0, which has no backups",
-		job->kind, job->subject, f->name);
-	why_hint(why, "upgrade that node, or choose another primary with 'oxbow volume move'");
-	return OXE_UNSUPPORTED;
-}
-
 /* Adds what the record cannot say: the latest progress, or that no node is working on the job. */
 static void job_freshen(struct jobs *js, struct job *job)
 {
@@ -201,7 +188,7 @@ static void job_freshen(struct jobs *js, struct job *job)
 		why_set(&job->why, OXE_NOTREADY, "node %s, which has the volume, is offline",
 			node_call(js->node, &place, node));
 		why_hint(&job->why, "see 'oxbow node list'");
-	} else if (job_node_check(js->node, job, &place, &job->why) == 0) {
+	} else {
 		return;
 	}
 	if (job->state != JOB_ENDING)
@@ -350,7 +337,6 @@ static int first_store(struct jobs *js, const struct job *job, bool *created, st
 {
 	struct node *n = js->node;
 	char name[UUID_TEXT_LEN + 1], key[FACT_KEY_SIZE];
-	bool is_volume_gone;
 	const struct document *d = document_find_id(node_facts(n), DOCUMENT_JOB, &job->id);
 	if (d)
 		return rival_check(job, d, why);
@@ -366,10 +352,7 @@ static int first_store(struct jobs *js, const struct job *job, bool *created, st
 	memcpy(first.kind, job->kind, sizeof(first.kind));
 	memcpy(first.subject, job->subject, sizeof(first.subject));
 	memcpy(first.target, job->target, sizeof(first.target));
-	struct uuid place = job_place(n, &first, &is_volume_gone);
-	int err = job_node_check(n, &first, &place, why);
-	if (!err)
-		err = room_check(n, why);
+	int err = room_check(n, why);
 	if (err)
 		return err;
 

@@ -483,8 +483,6 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		err = action_apply(ss, spec, s, why);
 	if (!err)
 		err = points_apply(spec, s, why);
-	if (!err && s->every_s && !was->every_s)
-		err = point_nodes_check(n, why);
 	if (!err)
 		err = selection_apply(n, spec, was, s, why);
 	if (!err && s->is_group && (spec->is_group || spec->action))

@@ -17,18 +17,11 @@ static struct uuid group_id_of(const struct schedule *s, int64_t slot_s)
 
 int schedule_group_check(struct node *n, const struct schedule *s, struct node_why *why)
 {
-	const struct fact_node *f;
 	size_t count, covered = 0;
 	if (s->action == SCHEDULE_SCRUB)
 		return why_set(why, OXE_INVAL, "a scrub takes no snapshot, so its schedule takes no group");
 	if (!node_facts(n))
 		return node_meta_away(n, why);
-	list_for_each (f, &node_facts(n)->nodes, link)
-		if (!uuid_equal(&f->id, node_id(n)) && !release_has(f->release, FEATURE_GROUP_SCHEDULES))
-			return why_set(
-				why, OXE_INVAL,
-				"node %.60s runs a release before 0.4.0, whose schedules take no groups",
-				f->name);
 	struct scheduled_volume *all = scheduled_volumes(n, false, &count);
 	for (size_t i = 0; i < count; i++)
 		covered += schedule_selected_ms(n, s, &all[i]) >= 0;

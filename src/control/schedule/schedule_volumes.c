@@ -227,12 +227,9 @@ static bool is_blocked(struct schedules *ss, const struct schedule *s, const str
 		       struct schedule_run *run)
 {
 	char node[NODE_NAME_SIZE];
-	const struct fact_node *record = facts_node(node_facts(ss->node), &v->node_id);
 	const char *trouble = !node_is_alive(ss->node, &v->node_id) ? "is offline"
-			      : record && !release_has(record->release, FEATURE_SCHEDULES)
-				      ? "runs Oxbow 0.1.0, which has no schedules"
-			      : !v->is_served ? "does not have its pool open"
-					      : NULL;
+			      : !v->is_served			    ? "does not have its pool open"
+								    : NULL;
 	if (trouble) {
 		snprintf(run->message, sizeof(run->message), "its node, %s, %s",
 			 node_call(ss->node, &v->node_id, node), trouble);

@@ -52,8 +52,7 @@ struct uuid volume_space_node(const struct node *n, const struct uuid *volume_id
 	for (uint32_t i = 0; view && i < view->count; i++) {
 		pool = view->roles[i] == VIEW_MEMBER ? facts_pool(facts, &view->pools[i]) : NULL;
 		const struct fact_node *node = pool ? facts_node(facts, &pool->node_id) : NULL;
-		if (!node || !release_has(node->release, FEATURE_SNAPSHOT_CAPS) ||
-		    (!uuid_equal(&node->id, &n->id) && !node_is_alive(n, &node->id)))
+		if (!node || (!uuid_equal(&node->id, &n->id) && !node_is_alive(n, &node->id)))
 			continue;
 		if (uuid_is_nil(&found) || uuid_equal(&node->id, &volume->home_id))
 			found = node->id;

@@ -112,8 +112,7 @@ static const struct fact_node *node_left_out(const struct node *n, uint64_t key_
 {
 	const struct fact_node *f;
 	list_for_each (f, &node_facts(n)->nodes, link)
-		if (!uuid_equal(&f->id, node_id(n)) &&
-		    (!release_has(f->release, FEATURE_WRAPPED_SECRETS) || !fact_node_has_key(f, key_id)))
+		if (!uuid_equal(&f->id, node_id(n)) && !fact_node_has_key(f, key_id))
 			return f;
 	return NULL;
 }
@@ -154,8 +153,6 @@ bool target_secrets_are_exposed(const struct node *n, const struct js *record, s
 		return false;
 	if (!key_id)
 		why_set(why, OXE_NOKEY, "the node has no master key: %.400s", master_keys_error(n));
-	else if (left_out && !release_has(left_out->release, FEATURE_WRAPPED_SECRETS))
-		why_set(why, OXE_NOKEY, "node %.60s runs a release before 0.3.0", left_out->name);
 	else if (left_out || !key)
 		why_set(why, OXE_NOKEY, "node %.60s lacks master key %s",
 			left_out ? left_out->name : node_call(n, node_id(n), own_name),

@@ -445,13 +445,6 @@ static int undelete(struct undeletion *u, const struct uuid *entry_id, const cha
 		return why_failed(why, err, "cannot read the deleted volume in pool \"%s\"", u->pool->name);
 	if (node_facts_catch_up(n) && u->is_replicated)
 		return node_meta_away(n, why);
-	const struct fact_node *older = u->is_replicated ? trash_older_node(&n->meta->facts) : NULL;
-	if (older) {
-		why_set(why, OXE_UNSUPPORTED, "node %s runs an older release, which cannot undelete",
-			older->name);
-		why_hint(why, "upgrade that node");
-		return OXE_UNSUPPORTED;
-	}
 	if (was_undeleted(n, &u->entry))
 		return why_set(why, OXE_EXISTS, "it has just been undeleted by another request");
 	err = identity_choose(u, name, why);

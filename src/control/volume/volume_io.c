@@ -125,23 +125,6 @@ int volume_io_open(struct node *n, const struct uuid *volume_id, struct volume_i
 
 /* ---- the marker ---- */
 
-int volume_io_versions_check(const struct node *n, struct node_why *why)
-{
-	const struct fact_node *node;
-	list_for_each (node, &n->meta->facts.nodes, link) {
-		if (release_has(node->release, FEATURE_INCOMPLETE_VOLUMES) || uuid_equal(&node->id, &n->id))
-			continue;
-		why_set(why, OXE_UNSUPPORTED,
-			"node %s runs Oxbow 0.1.0, which cannot serve a replicated volume while its content "
-			"is being "
-			"replaced",
-			node->name);
-		why_hint(why, "upgrade that node first, or remove it; see 'oxbow node list'");
-		return OXE_UNSUPPORTED;
-	}
-	return 0;
-}
-
 /* A change of the marker that waited through a salvage was made on a replica that may lack the writes it speaks for, and must be taken back. */
 static bool was_salvaged(const struct volume_io *io, const struct entered *e)
 {
@@ -212,11 +195,10 @@ static int mark(struct volume_io *io, enum incomplete_kind kind, const struct uu
 		return 0;
 	if (volume_io_is_marked(io))
 		return mirrored_engine_said(why, marker_rename(io, &next), io->name, "rename a snapshot of");
-	int err = uuid_is_nil(&io->pool_id) ? volume_io_versions_check(io->node, why) : 0;
 	next.snapshot_id = rt_random_uuid(io->node->options.rt);
 	if (tag)
 		memcpy(next.snapshot_id.b + sizeof(struct uuid) - tag_bytes, tag, tag_bytes);
-	return err ? err : marker_create(io, &next, why);
+	return marker_create(io, &next, why);
 }
 
 int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,

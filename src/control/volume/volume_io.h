@@ -52,8 +52,6 @@ void volume_io_undoable_list(struct node *n, struct id_list *volume_ids); /* of 
 OX_CHECKED int volume_io_checkpoint(struct volume_io *io, uint64_t done_bytes);
 /* Flushes, then deletes the marker: the volume is served again. */
 OX_CHECKED int volume_io_complete(struct volume_io *io);
-/* OXE_UNSUPPORTED: a node runs 0.1.0, which would serve a replicated volume whatever its marker says. Does not suspend. */
-OX_CHECKED int volume_io_versions_check(const struct node *n, struct node_why *why);
 
 /* Every replica is in sync. Does not suspend. */
 bool volume_io_is_in_sync(const struct volume_io *io);

@@ -127,7 +127,7 @@ OX_CHECKED int managed_offer_find(const struct standing *s, struct offer *out, c
 
 struct survey_reply {
 	char address[ETCD_ADDRESS_SIZE], name[NODE_NAME_SIZE]; /* without a reply, the name is the address */
-	enum { SURVEY_ABSENT, SURVEY_TOO_OLD, SURVEY_FAILED, SURVEY_REPLIED } outcome;
+	enum { SURVEY_ABSENT, SURVEY_REFUSED, SURVEY_FAILED, SURVEY_REPLIED } outcome;
 	char words[ETCD_HTTP_WORDS_SIZE]; /* why it has not replied */
 	bool is_this_node, has_metastore;
 	uint64_t generation, closed_port;

@@ -292,7 +292,7 @@ bool managed_rotation_is_due(const struct etcd_state *state)
 	       state->rotation_steps < document_u64(d->value, "rotation_steps");
 }
 
-/* Each member restarts, so no node may be down or about to reboot. Releases before 0.4.0 would drop the API's CA. */
+/* Each member restarts, so no node may be down or about to reboot. */
 void managed_rotation_obstacles(struct text *out)
 {
 	const struct facts *facts = node_facts(managed.node);
@@ -302,9 +302,7 @@ void managed_rotation_obstacles(struct text *out)
 	list_for_each (node, &facts->nodes, link) {
 		const char *obstacle = !node_is_alive(managed.node, &node->id) ? "offline"
 				       : node->duty == DUTY_MAINTENANCE	       ? "in maintenance"
-				       : !release_has(node->release, FEATURE_MANAGED_ETCD)
-					       ? "older than 0.4.0"
-					       : NULL;
+									       : NULL;
 		if (obstacle)
 			text_printf(out, ", %s (%s)", node->name, obstacle);
 	}

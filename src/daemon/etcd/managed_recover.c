@@ -74,9 +74,8 @@ static int offers_complete(const struct standing *s, const struct survivors *mem
 		if (r->outcome != SURVEY_REPLIED && !r->offer.revision &&
 		    (runs || r->outcome == SURVEY_FAILED)) {
 			why_set(why, OXE_BUSY, "the node at %s may have later records, and does not say: %s",
-				r->address,
-				r->outcome == SURVEY_TOO_OLD ? "its oxbowd is too old" : r->words);
-			why_hint(why, "start, upgrade or repair its oxbowd. To recover without its records, "
+				r->address, r->words);
+			why_hint(why, "start or repair its oxbowd. To recover without its records, "
 				      "switch that machine off");
 			return OXE_BUSY;
 		}
@@ -229,7 +228,7 @@ int managed_regroup(struct standing *s, const char *address, const char *peers, 
 	size_t voters = 0;
 	bool is_done = false;
 	for (const struct survey_reply *r = survey.replies; r < survey.replies + survey.count; r++) {
-		if (r->outcome == SURVEY_ABSENT || r->outcome == SURVEY_TOO_OLD)
+		if (r->outcome == SURVEY_ABSENT || r->outcome == SURVEY_REFUSED)
 			text_printf(awaited, "%s%s", awaited->len_bytes ? ", " : "", r->address);
 		is_done |= r->generation > generation;
 		voters += r->generation == generation && r->offer.is_of_voter && !r->is_this_node;

@@ -158,10 +158,9 @@ static void question_main(void *arg)
 				 .ctx = q};
 	etcd_http_call(q->http, &call);
 	const struct js *a = q->answer;
-	/* 0.3.0 does not know the token. */
 	r->outcome = call.outcome == ETCD_UNSENT	    ? SURVEY_ABSENT
 		     : q->status == 200			    ? SURVEY_REPLIED
-		     : q->status == 401 || q->status == 429 ? SURVEY_TOO_OLD
+		     : q->status == 401 || q->status == 429 ? SURVEY_REFUSED
 							    : SURVEY_FAILED;
 	text_utf8(r->words, sizeof(r->words), *call.words ? call.words : document_text(a, "message"));
 	text_utf8(r->name, sizeof(r->name),

@@ -166,29 +166,27 @@ static void volume_collect(void *ctx, const struct volume_report *report)
 	char obstacle[MOVE_OBSTACLE_SIZE];
 	const struct volume_state state = volume_state(k->s, report);
 	const struct restore_status *restore = volume_as_served(k->s, report)->restore;
-	const struct fact_node *primary = facts_node(facts, &state.primary_id);
 	k->volumes = array_grow(k->volumes, k->facts.volume_count, sizeof(*k->volumes));
 	id_push(&k->volume_ids, &report->id);
 	struct reboot_volume *v = &k->volumes[k->facts.volume_count++];
-	*v = (struct reboot_volume){
-		.name = text_keep(k, report->name),
-		.move_obstacle =
-			master_keys_move_obstacle(n, &report->id, obstacle) ? text_keep(k, obstacle) : NULL,
-		.primary = node_index(k, &state.primary_id),
-		.former_primary = record && node_is_alive(n, &record->leaving_id)
-					  ? node_index(k, &record->leaving_id)
-					  : REBOOT_NONE,
-		.is_served =
-			state.health.health != HEALTH_UNAVAILABLE && state.health.health != HEALTH_UNKNOWN,
-		.has_majority_rule = view && view->has_majority_rule,
-		.primary_is_old = !primary || !release_has(primary->release, FEATURE_PLANNED_STOPS),
-		.is_being_restored = restore && (strcmp(restore->state, "running") == 0 ||
-						 strcmp(restore->state, "waiting") == 0),
-		.has_instant_restore = state.has_instant_restore,
-		.instant_restore_is_stalled = state.instant_restore_is_stalled,
-		.wanted = state.health.wanted,
-		.min_in_sync = record ? record->wish.min_in_sync : 0,
-		.replica_count = state.replica_count};
+	*v = (struct reboot_volume){.name = text_keep(k, report->name),
+				    .move_obstacle = master_keys_move_obstacle(n, &report->id, obstacle)
+							     ? text_keep(k, obstacle)
+							     : NULL,
+				    .primary = node_index(k, &state.primary_id),
+				    .former_primary = record && node_is_alive(n, &record->leaving_id)
+							      ? node_index(k, &record->leaving_id)
+							      : REBOOT_NONE,
+				    .is_served = state.health.health != HEALTH_UNAVAILABLE &&
+						 state.health.health != HEALTH_UNKNOWN,
+				    .has_majority_rule = view && view->has_majority_rule,
+				    .is_being_restored = restore && (strcmp(restore->state, "running") == 0 ||
+								     strcmp(restore->state, "waiting") == 0),
+				    .has_instant_restore = state.has_instant_restore,
+				    .instant_restore_is_stalled = state.instant_restore_is_stalled,
+				    .wanted = state.health.wanted,
+				    .min_in_sync = record ? record->wish.min_in_sync : 0,
+				    .replica_count = state.replica_count};
 	for (uint32_t i = 0; i < state.replica_count; i++) {
 		const struct uuid *pool_id = &state.pool_ids[i];
 		const struct fact_pool *pool = facts_pool(facts, pool_id);

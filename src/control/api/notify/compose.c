@@ -181,10 +181,10 @@ static const struct channel_kind kinds[] = {
 	{"ping", NULL, 2000},
 	{"ntfy", ntfy_fill, 4000, .has_title = true},
 	{"slack", slack_fill, 2000, MARKUP_SLACK}, /* Discord takes this format too, with its own limit */
-	{"discord", discord_fill, 2000, MARKUP_MARKDOWN, .needs_options = true},
-	{"teams", teams_fill, 4000, .needs_options = true}, /* as a card, that stays below 28 KB */
-	{"telegram", telegram_fill, 4096, .needs_options = true},
-	{"gotify", gotify_fill, 16 * KiB, .has_title = true, .needs_options = true},
+	{"discord", discord_fill, 2000, MARKUP_MARKDOWN},
+	{"teams", teams_fill, 4000}, /* as a card, that stays below 28 KB */
+	{"telegram", telegram_fill, 4096},
+	{"gotify", gotify_fill, 16 * KiB, .has_title = true},
 };
 
 const struct channel_kind *channel_kind_find(const struct js *channel)

@@ -67,8 +67,7 @@ struct channel_kind {
 	void (*fill)(const struct draft *d); /* NULL: it sends no body */
 	size_t text_max_bytes;
 	enum { MARKUP_NONE, MARKUP_SLACK, MARKUP_MARKDOWN } markup;
-	bool has_title;	    /* apart from the text */
-	bool needs_options; /* FEATURE_CHANNEL_OPTIONS */
+	bool has_title; /* apart from the text */
 };
 /* NULL: the record's kind is unknown. */
 const struct channel_kind *channel_kind_find(const struct js *channel);

@@ -256,8 +256,7 @@ static void turn_main(void *arg)
 /* One that keeps restarting would never see a delay end, and one that is cut off would blame the others. */
 static bool can_send(const struct node *n, const struct fact_node *f)
 {
-	return release_has(f->release, FEATURE_NOTIFICATIONS) &&
-	       !facts_keeps_restarting(node_facts(n), &f->id) && !reach_is_cut_off(n, &f->id);
+	return !facts_keeps_restarting(node_facts(n), &f->id) && !reach_is_cut_off(n, &f->id);
 }
 
 /* The leader; or, while that cannot send, the running node with the lowest id that can. */

@@ -101,8 +101,7 @@ void notifier_copy_update(struct api *api)
 		return;
 	struct js *peers = js_array();
 	list_for_each (f, &node_facts(n)->nodes, link) {
-		if (uuid_equal(&f->id, node_id(n)) || !f->address_count ||
-		    !release_has(f->release, FEATURE_NOTIFICATIONS))
+		if (uuid_equal(&f->id, node_id(n)) || !f->address_count)
 			continue;
 		struct js *o = js_object();
 		js_set_uuid(o, "id", &f->id);

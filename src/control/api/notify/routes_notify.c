@@ -253,17 +253,6 @@ static void oldest_removal_forget(struct node *n)
 		return; /* the next change tries again */
 }
 
-/* One that may become the sender, and then ignores what 0.4.0 lacks. NULL: there is none. */
-static const struct fact_node *older_sender(const struct node *n)
-{
-	const struct fact_node *f;
-	list_for_each (f, &node_facts(n)->nodes, link)
-		if (release_has(f->release, FEATURE_NOTIFICATIONS) &&
-		    !release_has(f->release, FEATURE_CHANNEL_OPTIONS) && !uuid_equal(&f->id, node_id(n)))
-			return f;
-	return NULL;
-}
-
 struct change {
 	const struct document
 		*stored;      /* may be a removal; NULL: there is none. Good until the caller suspends */
@@ -311,10 +300,6 @@ static int change_store(struct call *c, struct change *change, bool is_patch)
 	if (!change->old && count >= CHANNELS_MAX)
 		return why_set(&c->why, OXE_INVAL, "a cluster can have at most %u notification channels",
 			       CHANNELS_MAX);
-	if (older_sender(n) && channel_kind_find(change->record)->needs_options)
-		return why_set(&c->why, OXE_INVAL,
-			       "node %.60s runs 0.4.0, which cannot send to %s; upgrade it first",
-			       older_sender(n)->name, document_text(change->record, "kind"));
 
 	const struct uuid id = change->old ? document_uuid(change->old, "id") : rt_random_uuid(node_rt(n));
 	uint64_t silence_end_ms = is_ping ? 0 : document_u64(change->old, "silence_end_ms");
@@ -347,12 +332,6 @@ static void change_report(struct call *c, const struct change *change)
 	if (d && target_secrets_are_exposed(n, d->value, &obstacle))
 		result_warn(c, "the channel's secrets are stored in clear text, because %s",
 			    obstacle.message);
-	if (node_facts(n) && older_sender(n) &&
-	    (js_true(js_get(c->result, "urgent_only")) || !js_is_null(js_get(c->result, "silenced_until"))))
-		result_warn(c,
-			    "node %.60s runs 0.4.0, and ignores --urgent-only and --silence while it is the "
-			    "leader",
-			    older_sender(n)->name);
 	oldest_removal_forget(n);
 }
 

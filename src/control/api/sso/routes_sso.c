@@ -200,17 +200,10 @@ int sso_patch(struct call *c)
 	if (!err)
 		err = settings_store(c, js_copy(next), revision, ends_sessions);
 	if (!err) {
-		const struct fact_node *f;
-		bool has_older = false;
 		settings_show(c, next);
 		if (!js_length(js_get(next, "roles")))
 			result_warn(
 				c, "no group has a role, so nobody can log in yet: oxbow sso set GROUP=ROLE");
-		list_for_each (f, &node_facts(n)->nodes, link)
-			has_older |= !release_has(f->release, FEATURE_SINGLE_SIGN_ON);
-		if (has_older)
-			result_warn(c,
-				    "some nodes run an older version of Oxbow, and offer no single sign-on");
 	}
 	js_free(next);
 	js_free(configuration);

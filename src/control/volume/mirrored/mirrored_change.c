@@ -373,13 +373,6 @@ static int home_check(struct node *n, const struct uuid *volume_id, const struct
 		why_set(why, OXE_BUSY, "the daemon of node %s keeps restarting", name);
 		why_hint(why, "try again when it has run for %u s; 'journalctl -u oxbowd' there shows why",
 			 (unsigned)(NODE_STEADY_NS / NS_PER_S));
-	} else if (refusals & UNFIT_REFUSES) {
-		why_set(why, OXE_UNSUPPORTED,
-			"node %s runs an older release, which cannot serve volume \"%s\"", name, f->name);
-		why_hint(why,
-			 "upgrade that node, or run 'oxbow volume set %s --min-in-sync 1 --quorum metastore'",
-			 f->name);
-		return OXE_UNSUPPORTED;
 	} else if (refusals & UNFIT_CUT_OFF) {
 		why_set(why, OXE_BUSY, "node %s is cut off from the storage network", name);
 		why_hint(why, "check its link, firewall and MTU; 'oxbow node list' shows its address");

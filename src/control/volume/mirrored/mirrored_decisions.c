@@ -199,9 +199,7 @@ static int primary_pass_on(struct mirrored *v)
 		const struct fact_pool *pool = facts_pool(&n->meta->facts, &view->pools[i]);
 		if (view->roles[i] != VIEW_MEMBER || !pool || uuid_equal(&pool->node_id, &n->id) ||
 		    !pool_is_served(n, pool) ||
-		    primary_refusals(MOVE_FOR_KEY, node_obstacles(n, f, &pool->node_id)) ||
-		    !release_has(facts_node(&n->meta->facts, &pool->node_id)->release,
-				 FEATURE_KEPT_DECISIONS))
+		    primary_refusals(MOVE_FOR_KEY, node_obstacles(n, f, &pool->node_id)))
 			continue;
 		struct fact_volume next = *f;
 		fact_home_set(&next, &pool->node_id);

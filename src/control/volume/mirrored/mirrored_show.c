@@ -302,10 +302,10 @@ static bool rollback_describe(const struct mirrored *v, const struct mirror_stat
 		snprintf(c->message, sizeof(c->message),
 			 "is unavailable: the metastore was rolled back, so every in-sync replica has to "
 			 "confirm the replica set. It waits for %s",
-			 any_missing ? names : "a node that runs release 0.1.0 and cannot do that");
+			 any_missing ? names : "their answers");
 		snprintf(c->hint, sizeof(c->hint),
 			 "%s. If that is not possible, salvage the volume as 'oxbow volume why %s' shows",
-			 any_missing ? "bring the pool or its node back" : "upgrade the node", v->name);
+			 any_missing ? "bring the pool or its node back" : "wait a moment", v->name);
 	} else {
 		return false;
 	}

@@ -334,16 +334,6 @@ bool mirrored_revert_is_repeat(const struct node *n, const struct uuid *id, cons
 	return v && v->mirror && revert_is_repeated(v, head_id, &digest);
 }
 
-/* As a later primary, such a node would recognise only the plain id, and revert again. */
-static bool has_node_before_0_4(const struct node *n)
-{
-	const struct fact_node *f;
-	list_for_each (f, &n->meta->facts.nodes, link)
-		if (!release_has(f->release, FEATURE_REVERT_DIGESTS) && !uuid_equal(&f->id, &n->id))
-			return true;
-	return false;
-}
-
 int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *snapshot,
 		    const struct uuid *head_id, struct node_why *why)
 {
@@ -378,10 +368,9 @@ int mirrored_revert(struct node *n, const struct uuid *volume_id, const char *sn
 		return mirrored_engine_leave(v, OXE_BUSY);
 	}
 	if (!is_repeat)
-		digest = has_node_before_0_4(n) || uuid_is_nil(head_id)
-				 ? 0
-				 : (uint64_t)r.digest.parts[REQUEST_REFERENCES] << 32 |
-					   r.digest.parts[REQUEST_SOURCE];
+		digest = uuid_is_nil(head_id) ? 0
+					      : (uint64_t)r.digest.parts[REQUEST_REFERENCES] << 32 |
+							r.digest.parts[REQUEST_SOURCE];
 	const struct uuid stored_id = revert_head_id(*head_id, digest);
 	err = mirror_revert(v->mirror, &layer.id, &stored_id, NULL);
 	if (err == OXE_BUSY) /* control/restore reverts to an older one by copying */
