@@ -18,8 +18,6 @@ POST pools/*/export              export pool $1
 POST pools/*/grow                grow pool $1
 POST pools/*/measure             measure pool $1
 POST pools/*/check               check pool $1
-POST pools/*/check-conversion    check whether pool $1 can be converted
-POST pools/*/convert             convert pool $1
 DELETE pool-records/*/errors     clear the errors of pool $1
 PATCH pool-records/*             tag or evacuate pool $1
 POST volumes                     create volume $3

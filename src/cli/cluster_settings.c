@@ -5,8 +5,7 @@
 
 #include <strings.h>
 
-#define DURATION_MAX_S	      (UINT64_C(3650) * 86400)
-#define ADD_CHECKSUMS_AFTER_S 86400u /* the default */
+#define DURATION_MAX_S (UINT64_C(3650) * 86400)
 
 static void duration_add(struct text *t, uint64_t seconds)
 {
@@ -44,24 +43,6 @@ static void scrubs_add(struct text *t, const struct js *settings)
 			    size_format(js_path_u64(settings, "scrub_bytes_per_s"), rate));
 }
 
-static void checksums_add(struct text *t, const struct js *settings)
-{
-	text_add(t, "pools without the strongest checksums get them: ");
-	if (!js_true(js_get(settings, "add_checksums"))) {
-		text_add(t, "never");
-		return;
-	}
-	duration_add(t, js_path_u64(settings, "add_checksums_after_s"));
-	text_add(t, " after every node is upgraded");
-}
-
-/* Every pool of format 4 has checksums. A setting that somebody has changed is shown all the same. */
-static bool checksums_matter(const struct js *settings)
-{
-	return js_path_u64(settings, "pool_format") < 4 || !js_true(js_get(settings, "add_checksums")) ||
-	       js_path_u64(settings, "add_checksums_after_s") != ADD_CHECKSUMS_AFTER_S;
-}
-
 static void rebalance_add(struct text *t, const struct js *settings)
 {
 	text_printf(t, "automatic rebalancing: %s", js_true(js_get(settings, "rebalance")) ? "on" : "off");
@@ -69,16 +50,13 @@ static void rebalance_add(struct text *t, const struct js *settings)
 
 static void background_add(struct text *t, const struct js *settings)
 {
-	if (js_get(settings, "rebuilds_max")) /* an older daemon has neither */
-		text_printf(t, "%sbackground share: %llu%%\nrebuilds at once: %llu", t->len_bytes ? "\n" : "",
-			    (unsigned long long)js_path_u64(settings, "background_share_percent"),
-			    (unsigned long long)js_path_u64(settings, "rebuilds_max"));
+	text_printf(t, "%sbackground share: %llu%%\nrebuilds at once: %llu", t->len_bytes ? "\n" : "",
+		    (unsigned long long)js_path_u64(settings, "background_share_percent"),
+		    (unsigned long long)js_path_u64(settings, "rebuilds_max"));
 }
 
 static void trash_add(struct text *t, const struct js *settings)
 {
-	if (!js_get(settings, "trash_s")) /* an older daemon */
-		return;
 	text_printf(t, "%strash: ", t->len_bytes ? "\n" : "");
 	if (!js_path_u64(settings, "trash_s")) {
 		text_add(t, "off");
@@ -86,8 +64,6 @@ static void trash_add(struct text *t, const struct js *settings)
 	}
 	text_add(t, "keeps deleted volumes for ");
 	duration_add(t, js_path_u64(settings, "trash_s"));
-	text_add(t,
-		 js_true(js_get(settings, "has_trash")) ? "" : ", but is off until every node is upgraded");
 }
 
 int cluster_settings(struct cli *cli)
@@ -99,10 +75,6 @@ int cluster_settings(struct cli *cli)
 	text_add(&t, "\n");
 	scrubs_add(&t, a.body);
 	text_add(&t, "\n");
-	if (checksums_matter(a.body)) {
-		checksums_add(&t, a.body);
-		text_add(&t, "\n");
-	}
 	rebalance_add(&t, a.body);
 	background_add(&t, a.body);
 	trash_add(&t, a.body);
@@ -129,14 +101,13 @@ static uint64_t percent_value(const char *text, const char *what)
 int cluster_set(struct cli *cli)
 {
 	const char *replicas = cli->values[OPT_DEFAULT_REPLICAS], *every = cli->values[OPT_SCRUB_EVERY],
-		   *limit = cli->values[OPT_SCRUB_LIMIT], *after = cli->values[OPT_ADD_CHECKSUMS_AFTER],
-		   *rebalance = cli->values[OPT_REBALANCE], *share = cli->values[OPT_BACKGROUND_SHARE],
-		   *rebuilds = cli->values[OPT_MAX_REBUILDS], *trash = cli->values[OPT_TRASH_FOR];
-	if (!replicas && !every && !limit && !after && !rebalance && !share && !rebuilds && !trash)
+		   *limit = cli->values[OPT_SCRUB_LIMIT], *rebalance = cli->values[OPT_REBALANCE],
+		   *share = cli->values[OPT_BACKGROUND_SHARE], *rebuilds = cli->values[OPT_MAX_REBUILDS],
+		   *trash = cli->values[OPT_TRASH_FOR];
+	if (!replicas && !every && !limit && !rebalance && !share && !rebuilds && !trash)
 		fail(EXIT_USAGE, "'oxbow cluster settings' shows the present values",
 		     "give --default-replicas, --scrub-every, --scrub-limit, "
-		     "--add-checksums-after, --trash-for, "
-		     "--rebalance, --background-share or --max-rebuilds");
+		     "--trash-for, --rebalance, --background-share or --max-rebuilds");
 	if (rebalance && strcasecmp(rebalance, "on") != 0 && strcasecmp(rebalance, "off") != 0)
 		fail(EXIT_USAGE, "", "--rebalance must be on or off, not \"%s\"", rebalance);
 	struct js *body = js_object();
@@ -153,11 +124,6 @@ int cluster_set(struct cli *cli)
 				   : duration_value(every, "--scrub-every", DURATION_MAX_S, NS_PER_S));
 	if (limit)
 		js_set_u64(body, "scrub_bytes_per_s", rate_value(cli, limit, "--scrub-limit"));
-	if (after)
-		js_set_bool(body, "add_checksums", !is_never(after));
-	if (after && !is_never(after))
-		js_set_u64(body, "add_checksums_after_s",
-			   duration_value(after, "--add-checksums-after", DURATION_MAX_S, NS_PER_S));
 	if (share)
 		js_set_u64(body, "background_share_percent", percent_value(share, "--background-share"));
 	if (rebuilds)
@@ -169,12 +135,6 @@ int cluster_set(struct cli *cli)
 				   : retention_value(trash, "--trash-for", DURATION_MAX_S));
 	struct answer a = daemon_ask(cli, "PATCH", mem_strdup("/v1/cluster/settings"), body);
 	struct text t = {0};
-	if (after && !is_never(after))
-		show_warning(cli, "once a pool has stronger checksums, 0.4.0 and older cannot open it");
-	else if (after)
-		show_warning(cli,
-			     "pools that already have stronger checksums keep them, and 0.4.0 cannot open "
-			     "those. To check a pool, read 'hashes' in: oxbow pool show POOL");
 	if (replicas) {
 		text_add(&t, "default replicas set to ");
 		replicas_add(&t, a.body);
@@ -182,10 +142,6 @@ int cluster_set(struct cli *cli)
 	if (every || limit) {
 		text_add(&t, t.len_bytes ? "\n" : "");
 		scrubs_add(&t, a.body);
-	}
-	if (after) {
-		text_add(&t, t.len_bytes ? "\n" : "");
-		checksums_add(&t, a.body);
 	}
 	if (rebalance) {
 		text_add(&t, t.len_bytes ? "\n" : "");

@@ -27,8 +27,6 @@ static const struct {
 	{"pool evacuate node-c-1 --wait", NULL},
 	{"pool replace node-a-1 /dev/disk/by-id/nvme-SSD2", NULL},
 	{"pool clear-errors node-a-1", NULL},
-	{"pool convert --dry-run", "See whether all pools can be converted"},
-	{"pool convert node-a-1", "Convert one"},
 	{"pool check node-a-1", NULL},
 
 	{"volume create db --size 10G", NULL},

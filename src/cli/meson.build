@@ -64,7 +64,7 @@ cli_sources = files(
   'oxbow_volume.c',
   'oxbow_volume_show.c',
   'oxbow_wish.c',
-  'pool_convert.c', 'pool_replace.c',
+  'pool_replace.c',
   'readers.c',
   'remarks.c',
   'restore.c',

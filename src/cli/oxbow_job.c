@@ -41,20 +41,6 @@ static void throttle_set(struct js *job, const struct js *rates)
 	js_set_text(job, "throttle", bytes_per_s ? text : NULL);
 }
 
-/* A pool that waits for its conversion has no job yet. */
-static void conversions_remark(struct cli *cli)
-{
-	struct answer a = daemon_get_any(cli, "/v1/pools?all=true", "", "");
-	const struct js *pools = js_get(a.body, "pools");
-	for (size_t i = 0; i < js_length(pools); i++) {
-		const struct js *pool = js_at(pools, i);
-		if (*js_path_text(pool, "format.note") && !js_true(js_path(pool, "format.is_kept")))
-			show_remark(cli, "Pool %s/%s: %s.", js_path_text(pool, "node"),
-				    js_path_text(pool, "name"), js_path_text(pool, "format.note"));
-	}
-	answer_free(&a);
-}
-
 int job_list(struct cli *cli)
 {
 	char *target = mem_strdup(cli->values[OPT_ENDED_JOBS] ? "/v1/jobs?ended=true" : "/v1/jobs"),
@@ -75,8 +61,6 @@ int job_list(struct cli *cli)
 				    js_path_text(job, "subject"), js_path_text(job, "state"),
 				    js_path_text(job, "message"));
 	}
-	if (!js_length(jobs) && !cli->json && !cli->quiet)
-		conversions_remark(cli);
 	const struct js *scrubs = js_get(a.body, "automatic_scrubs");
 	for (size_t i = 0; i < js_length(scrubs); i++) {
 		const struct js *job = js_at(scrubs, i);

@@ -146,8 +146,7 @@ void pools_table(const struct cli *cli, struct answer *answer)
 						{"PROVISIONED", "provisioned_bytes", COLUMN_SIZE},
 						{"REPLICAS", "record.copy_count", COLUMN_COUNT},
 						{"LOCAL VOLUMES", "volume_count", COLUMN_COUNT},
-						{"DATA", "space.data_bytes", COLUMN_SIZE},
-						{"FORMAT", "format.version", COLUMN_COUNT}};
+						{"DATA", "space.data_bytes", COLUMN_SIZE}};
 	if (!cli->quiet)
 		list_sort(answer->body, "pools", "node", "name");
 	const struct js *pools = js_get(answer->body, "pools");
@@ -210,17 +209,13 @@ static const struct column pool_details[] = {
 	{"Metadata pages lost", "damage.metadata_pages_lost", COLUMN_COUNT},
 	{"Checksums", "checksums.is_enabled", COLUMN_YES},
 	{"  because", "checksums.note", COLUMN_TEXT},
-	{"  hashes", "checksums.stores_hashes", COLUMN_YES},
-	{"    because", "checksums.hashes_note", COLUMN_TEXT},
 	{"  errors", "checksums.uncleared_errors", COLUMN_COUNT},
 	{"  left to sum", "checksums.unverified_bytes", COLUMN_SIZE},
 	{"  accepted unverified", "checksums.accepted_blocks", COLUMN_COUNT},
 	{"Opened in (us)", "recovery.open_us", COLUMN_COUNT},
-	{"Format", "format.version", COLUMN_COUNT},
-	{"  note", "format.note", COLUMN_TEXT},
+	{"Import", "format.note", COLUMN_TEXT},
 	{"  hint", "format.hint", COLUMN_TEXT},
-	{"  left to convert", "format.unconverted_bytes", COLUMN_SIZE},
-	{"  defragmented", "format.defragmented_bytes", COLUMN_SIZE},
+	{"Defragmented", "format.defragmented_bytes", COLUMN_SIZE},
 	{"Disk model", "disk.model", COLUMN_TEXT},
 	{"Disk serial number", "disk.serial", COLUMN_TEXT},
 	{"Disk wear (%)", "disk.wear_percent", COLUMN_COUNT},

@@ -262,27 +262,6 @@ static void conditions_print(const struct js *health)
 	}
 }
 
-static void conversions_print(const struct js *pools)
-{
-	size_t count = 0;
-	for (size_t i = 0; i < js_length(pools); i++) {
-		const struct js *pool = js_at(pools, i);
-		const char *note = js_path_text(pool, "format.note");
-		if (!*note || js_true(js_get(js_get(pool, "format"), "is_kept")) || ++count > PROBLEMS_MAX)
-			continue;
-		char *line = mem_printf("pool %s/%s: %s", js_path_text(pool, "node"),
-					js_path_text(pool, "name"), note);
-		printf("%s\n", terminal_line(line));
-		free(line);
-		line = mem_strdup(js_path_text(pool, "format.hint"));
-		if (*line)
-			printf("  hint: %s\n", terminal_line(line));
-		free(line);
-	}
-	if (count > PROBLEMS_MAX)
-		printf("and %zu more to convert: see 'oxbow pool show POOL'\n", count - PROBLEMS_MAX);
-}
-
 /* One line for each thing that nodes leave open. It is their configuration, and no problem. */
 static void exposures_print(const struct js *nodes)
 {
@@ -343,13 +322,6 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	conditions_print(health);
 	managed_etcd_print(cli, &all[STATS]);
 	exposures_print(js_get(health, "nodes"));
-	conversions_print(js_get(health, "pools"));
-	if (js_true(js_get(health, "can_convert_pools")))
-		printf("pools can be converted to format 4, which has atomic writes and smaller snapshots\n"
-		       "  hint: run 'oxbow pool convert' once you will not go back to 0.3.0 or older\n");
-	if (js_true(js_get(health, "can_convert_pools")))
-		show_remark(cli, "  Format 4 is made for SSDs, and there is no way back. 'oxbow pool convert "
-				 "--dry-run' finds hard disks.");
 	if (js_length(js_get(health, "nodes")) > 1) {
 		printf("\n");
 		show_list(cli, &all[HEALTH], "nodes", node_columns, ARRAY_COUNT(node_columns));

@@ -349,10 +349,6 @@ const struct option_text option_texts[OPT_COUNT] = {
 	[OPT_SCRUB_EVERY] = {"scrub-every", "DURATION", "how often each volume is scrubbed, or never [30d]"},
 	[OPT_SCRUB_LIMIT] = {"scrub-limit", "RATE",
 			     "bytes per second for automatic scrubs; 0: no limit [64M]"},
-	[OPT_ADD_CHECKSUMS_AFTER] =
-		{"add-checksums-after", "DURATION",
-		 "add or strengthen the checksums of older pools this long after an upgrade, or never. "
-		 "Older releases cannot open them then [1d]"},
 	[OPT_BACKGROUND_SHARE] =
 		{"background-share", "PERCENT",
 		 "share of the disks for rebuilds beside clients; backups get half of it [50]"},
@@ -407,10 +403,6 @@ const struct verb verbs[] = {
 	 "The old pool is kept if anything is left in it. If the command is interrupted, repeat it. Without --name, ssd1 is replaced by ssd1-r2.",
 	 OPTIONS(OPT_NAME, OPT_SIZE, OPT_FORCE), 0, 2, 2, pool_replace},
 	{"pool", "clear-errors", "POOL", "reset a pool's count of checksum errors, so that it gets new replicas again", NULL, 0, 0, 1, 1, pool_clear_errors},
-	{"pool", "convert", "[POOL]", "convert one pool, or all pools of the cluster, to format 4, for good",
-	 "Without POOL, new pools get format 4 too. A dry run reads all maps, says what to do about a pool that is damaged or too full, and then fails. "
-	 "Volumes stay in use. Pools without checksums get them first. 0.3.0 and older cannot open format 4. oxbowd(8) says how to keep hard disks in format 3.",
-	 OPTIONS(OPT_YES, OPT_DRY_RUN), 0, 0, 1, pools_convert},
 	{"pool", "check", "POOL", "verify all metadata of an open pool",
 	 "The pool stays in service. To check a pool that is not open, see --check in oxbowd(8).", 0, 0, 1, 1, pool_check},
 
@@ -541,7 +533,7 @@ const struct verb verbs[] = {
 	{"cluster", "status", "", "show etcd's members, each node's version, and which node may be rebooted next", NULL, 0, 0, 0, 0, cluster_status},
 	{"cluster", "settings", "", "show the cluster's settings", NULL, 0, 0, 0, 0, cluster_settings},
 	{"cluster", "set", "", "change the cluster's settings", "Settings that you omit are unchanged. 'oxbow cluster settings' shows them all.",
-	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_ADD_CHECKSUMS_AFTER, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR), 0,
+	 OPTIONS(OPT_DEFAULT_REPLICAS, OPT_SCRUB_EVERY, OPT_SCRUB_LIMIT, OPT_REBALANCE, OPT_BACKGROUND_SHARE, OPT_MAX_REBUILDS, OPT_TRASH_FOR), 0,
 	 0, 0, cluster_set},
 	{"cluster", "rebalance", "", "move replicas now, until the pools are evenly used",
 	 "Oxbow does this by itself when pools differ by more than 8 percentage points of used space, or by 24 % in provisioned size. This command continues until they are within 2 points and 6 %, and also works after 'oxbow cluster set --rebalance off'. "

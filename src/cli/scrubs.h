@@ -6,7 +6,6 @@
 
 int volume_accept_damage(struct cli *cli);
 int pool_clear_errors(struct cli *cli);
-int pools_convert(struct cli *cli);
 
 /* Sets the volume's "scrub_progress" and "scrub_result" to text. */
 void volume_add_scrub(struct js *volume);

@@ -65,10 +65,7 @@ struct daemon_options {
 	unsigned reactors; /* 0: fitted to the process */
 	enum host_backend io_backend;
 	const char *ublk_links; /* directory */
-	bool no_discard, no_checksums, converts_pools;
-	uint32_t pool_format;
-	const char *kept_pools[OPTION_LIST_MAX];
-	size_t kept_pool_count;
+	bool no_discard;
 	const char *node_name;	    /* NULL: the host's */
 	const char *cluster_secret; /* of copies behind NVMe; NULL: none */
 	bool cluster_tls_is_off;

@@ -76,10 +76,6 @@ static const char help[] =
 	"  --io-backend auto|io_uring|epoll\n"
 	"                          auto: io_uring, or epoll where that is refused; ublk needs io_uring\n"
 	"                          [$OXBOW_IO_BACKEND, else auto]\n"
-	"  --no-checksums          create pools without data checksums\n"
-	"  --convert-pools         as 'oxbow pool convert', once every node is upgraded\n"
-	"  --keep-format-3 POOL    create this pool in format 3 and never convert it, as for a hard disk;\n"
-	"                          a final * matches the rest of a name; repeatable\n"
 	"  --no-discard            do not discard (TRIM) freed space\n"
 	"  --nbd ADDRESS           serve NBD on unix:PATH or tcp:HOST:PORT; repeatable [unix:DIR/nbd.sock]\n"
 	"  --nbd-insecure          allow --nbd on TCP without --tls-ca: whoever connects can use any volume\n"
@@ -248,19 +244,6 @@ static void init_pool_option(const char *value)
 	given.init_pool.name = "default";
 }
 
-static void keep_format_option(const char *value)
-{
-	char *name = mem_strdup(value), *star = strchr(name, '*');
-	if (star && !star[1])
-		*star = 'x';
-	if (pool_name_check(name) != 0)
-		mistake("--keep-format-3 takes a pool's name, which may end in *, not \"%s\"", value);
-	free(name);
-	if (given.kept_pool_count == OPTION_LIST_MAX)
-		mistake("at most %d --keep-format-3 options are allowed", OPTION_LIST_MAX);
-	given.kept_pools[given.kept_pool_count++] = value;
-}
-
 static void pool_option(const char *value)
 {
 	char *name = mem_strdup(value), *path = strchr(name, '=');
@@ -424,9 +407,6 @@ static const struct option_row {
 	{"replace-after", .take = replace_after_option},
 	{"zone", .text = &given.zone},
 	{"default-zone", .text = &given.default_zone},
-	{"convert-pools", .flag = &given.converts_pools},
-	{"keep-format-3", .take = keep_format_option},
-	{"no-checksums", .flag = &given.no_checksums},
 	{"no-discard", .flag = &given.no_discard},
 	{"nbd", .list = given.nbd, &given.nbd_count},
 	{"nbd-insecure", .flag = &given.nbd_insecure},
@@ -720,10 +700,6 @@ void options_parse(int argc, char **argv, struct daemon_options *out)
 	}
 	if (optind < argc)
 		mistake("unexpected argument \"%s\"", argv[optind]);
-	const char *format = getenv("OXBOW_POOL_FORMAT");
-	if (format && *format && strcmp(format, "3") != 0 && strcmp(format, "4") != 0)
-		mistake("OXBOW_POOL_FORMAT is \"%s\"; it must be 3 or 4", format);
-	given.pool_format = format && *format ? (uint32_t)(*format - '0') : 0;
 	options_complete(&given);
 	*out = given;
 }

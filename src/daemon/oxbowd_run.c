@@ -221,11 +221,6 @@ static void rooms_make(struct daemon *d)
 	struct node_options node = {.rt = d->rt,
 				    .cache_bytes = d->options.cache_bytes,
 				    .no_discard = d->options.no_discard,
-				    .no_checksums = d->options.no_checksums,
-				    .pool_format = d->options.pool_format,
-				    .kept_pools = d->options.kept_pools,
-				    .kept_pool_count = d->options.kept_pool_count,
-				    .converts_pools = d->options.converts_pools,
 				    .replaces_soon =
 					    d->options.replace_ns && d->options.replace_ns < 120 * NS_PER_S,
 				    .name = d->options.node_name,

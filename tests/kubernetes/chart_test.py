@@ -59,7 +59,7 @@ EVERYTHING = {
     },
     "schedules": [{"name": "nightly", "action": "backup", "target": "s3", "cron": "0 2 * * *", "keep": {"daily": 7}}],
     "monitoring": {"enabled": True, "labels": {"release": "prometheus"}},
-    "daemon": {"extraArgs": ["--reactors", 2], "keepFormat3": ["hdd*"]},
+    "daemon": {"extraArgs": ["--reactors", 2]},
     "resources": {"daemon": {"limits": {"memory": "1Gi"}}},
 }
 cleanup = contextlib.ExitStack()
@@ -113,7 +113,7 @@ def wrong_values_are_refused_by_name():
     for values, said in (
         ({"kubeletdir": "/x"}, "kubeletdir"),
         ({"dataDir": "oxbow"}, "dataDir"),
-        ({"daemon": {"keepFormat3": ["*hdd"]}}, "keepFormat3"),
+        ({"daemon": {"keepFormat3": ["hdd*"]}}, "keepFormat3"),
         ({"podFailOver": "5s"}, "podFailOver"),
         ({"storageClass": {"parameters": {"numberOfReplicas": 2}}}, "numberOfReplicas"),
         ({"network": {"cidr": "10.1.0.0"}}, "cidr"),
@@ -159,7 +159,6 @@ def a_node_with_the_charts_rights_reads_master_keys_from_labelled_secrets_alone(
 
 def values_reach_the_containers_as_people_write_them():
     objects = rendered("--set=image.tag=20260101", values=EVERYTHING)
-    expect("--keep-format-3=hdd*" in str(objects), "keepFormat3 does not reach the daemon")
     node = objects["DaemonSet", "oxbow-node"]
     daemon = containers(node)["daemon"]
     variables = {v["name"]: v.get("value") for v in daemon["env"]}

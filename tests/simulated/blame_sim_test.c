@@ -2,11 +2,13 @@
 #include "base/log.h"
 #include "base/liveness.h"
 #include "base/test.h"
+#include "control/context/node_impl.h"
 #include "control/peer/reach.h"
 #include "control/record/document.h"
 #include "control/record/host_paths.h"
 #include "control/volume/mirrored/mirrored.h"
 #include "data/frontend/nvmf/nvmf.h"
+#include "data/replica/replica_copy.h"
 #include "doubles/nodes_double.h"
 #include "doubles/nvmf_host_double.h"
 
@@ -736,14 +738,17 @@ STORY(a_busy_writer_is_slowed_down_to_the_speed_of_a_link, 3, 3)
 	CHECK_STR(removed, variant == 2 ? "c" : "");
 }
 
-static void conversions_start(struct machine *m)
+static void session_end(void *machine)
 {
-	api_scrubs_start(m->api);
+	const struct machine *m = machine;
+	struct replica *r = replica_local_new(list_first(&m->node->pools->list, struct node_pool, link)->door,
+					      &volume_id);
+	local_of(r)->copy->current->session = SESSION_OVER;
+	r->ops->close(r);
 }
 
-/* The conversion ends the session. The link is too slow to release that one's buffers in time, which ends the next session too. */
-STORY(a_conversion_behind_a_saturated_link_removes_no_replica, 3, 3, .pool_format = world_format_3,
-      .process_begin = conversions_start)
+/* The link is too slow to release the buffers of the session in time, which ends the next session too. */
+STORY(a_session_that_ends_behind_a_saturated_link_removes_no_replica, 3, 3)
 {
 	static struct write ios[16];
 	volume_make("a,b");
@@ -752,11 +757,10 @@ STORY(a_conversion_behind_a_saturated_link_removes_no_replica, 3, 3, .pool_forma
 		ios[i] = (struct write){.offset_bytes = i * MiB, .len_bytes = MiB};
 		write_start(&ios[i]);
 	}
-	CHECK_EQ(world_call_end(world_call_begin(c, "PATCH", "/v1/cluster/settings", "{\"pool_format\":4}"),
-				UINT64_MAX, NULL),
-		 200);
+	fiber_sleep(2 * NS_PER_S);
+	CHECK(!ios[ARRAY_COUNT(ios) - 1].is_done);
+	rt_call(b->rt, session_end, b);
 	for (uint64_t i = 0; i < ARRAY_COUNT(ios); i++)
 		AWAIT(SETTLE_NS, ios[i].is_done && !ios[i].err);
-	CHECK(says(b, "/v1/pools/b", "\"version\":4"));
 	CHECK_STR(removed, "");
 }

@@ -77,16 +77,23 @@ WATCHED(a_block_that_no_replica_has_is_told_until_it_is_written)
 	condition_ends("BlocksDamaged");
 }
 
-static void checksums_omit(struct machine *m)
+/* Behind the engine's back, so the block gets a checksum that fits. */
+static void replica_change(void *machine)
 {
-	m->node->options.no_checksums = true;
+	static _Alignas(RT_IO_ALIGN) const uint8_t block[POOL_BLOCK_BYTES] = {1};
+	const struct node *n = ((struct machine *)machine)->node;
+	struct vol *vol;
+	CHECK_OK(vol_open(list_first(&n->pools->list, struct node_pool, link)->pool,
+			  &facts_volume_named(node_facts(n), "v")->id, &vol));
+	CHECK_OK(vol_write(vol, block, 0, sizeof(block), VOL_FUA));
+	vol_close(vol);
 }
 
-WATCHED(replicas_that_differ_are_told, .pool_format = world_format_3, .process_begin = checksums_omit)
+WATCHED(replicas_that_differ_are_told)
 {
 	volume_add("v", MiB, ON_AB);
 	EXPECT(volume_fill(A, "v", 0, 64 * KiB) == 0);
-	blocks_damage(B, 1);
+	rt_call(B->rt, replica_change, B);
 	must("POST", "/v1/volumes/v/scrub", "{}");
 	condition_begins("ReplicasDiffer");
 	EXPECT(volume_fill(A, "v", 0, 64 * KiB) == 0);

@@ -917,24 +917,6 @@ static void overwrite_plot(void)
 	EXPECT(story.hidden_count == 0);
 }
 
-static void format_3_plot(void)
-{
-	const struct uuid id = volume_id();
-	volume_make(BLOCKS * POOL_BLOCK_BYTES);
-	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
-	must("POST", "/v1/schedules", SCHEDULE);
-	fiber_sleep(10 * EVERY_NS);
-	const struct point_sender *s = point_sender_find(w.machines->api->backups, &id);
-	EXPECT(s && s->err == OXE_UNSUPPORTED && strstr(s->why.message, "has format 3"));
-	EXPECT(js_length(listed("/v1/backups?volume=v", "backups")) == 0);
-}
-
-static uint32_t format_3_in_one(uint64_t seed, uint32_t machine)
-{
-	(void)seed;
-	return machine == !scenario.is_local ? 3 : POOL_FORMAT_COW;
-}
-
 /* ---- the tests ---- */
 
 static void options_set(bool is_local)
@@ -1006,15 +988,6 @@ TEST(a_write_that_needs_the_space_of_hidden_snapshots_gets_it)
 TEST(a_write_gets_that_space_without_the_metastore_too)
 {
 	both_kinds_play(no_metastore_plot, 2);
-}
-
-TEST(a_volume_with_a_pool_of_format_3_is_skipped_with_the_reason)
-{
-	for (int is_local = 0; is_local < 2; is_local++) {
-		options_set(is_local);
-		scenario.options.pool_format = format_3_in_one;
-		scenario_play(format_3_plot, 1);
-	}
 }
 
 static void moves_plot(void)

@@ -4,7 +4,7 @@ import { durationWord, option, oxbow, parseDuration, parseSize, plural, retentio
 import { action, rateField } from "../parts/dialog";
 import { replicaOptions } from "./volumes";
 
-export const editSettings = (now: Schemas["Settings"], hasOldPools: boolean) =>
+export const editSettings = (now: Schemas["Settings"]) =>
   action({
     title: "Edit the cluster's settings",
     verb: "Save",
@@ -14,14 +14,12 @@ export const editSettings = (now: Schemas["Settings"], hasOldPools: boolean) =>
       trash: { label: "Keep deleted volumes for", kind: "duration", check: retentionMistake, isOptional: true, initial: durationWord(now.trash_s), help: "Like 1d. Empty: no trash." },
       every: { label: "Scrub each volume every", kind: "duration", isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
       limit: rateField("Limit of those scrubs", now.scrub_bytes_per_s),
-      checksums: { label: "Add checksums to old pools after", shownIf: () => hasOldPools, kind: "duration", isOptional: true, initial: now.add_checksums ? durationWord(now.add_checksums_after_s) || "1s" : "", help: "Counted from the upgrade of the last node. Empty: never." },
     },
     isEdit: true,
     warning(v, changed) {
       const warnings = [
         changed.trash === "" && "Without a trash, a deletion or a revert cannot be undone.",
         changed.every === "" && "Without scrubs, damage is found only when a client reads it.",
-        !!changed.checksums && "Release 0.1.0 cannot open a pool that has gained checksums.",
         "replicas" in changed && Number(v.replicas) > now.node_count && `The cluster has only ${plural(now.node_count, "node")}, so creating a volume with the default will fail.`,
       ];
       return warnings.filter(Boolean).join("\n");
@@ -33,7 +31,6 @@ export const editSettings = (now: Schemas["Settings"], hasOldPools: boolean) =>
         "trash" in changed && option("trash-for", typedDuration(v.trash, "0")),
         "every" in changed && option("scrub-every", typedDuration(v.every, "never")),
         "limit" in changed && option("scrub-limit", typedRate(v.limit, "0")),
-        "checksums" in changed && option("add-checksums-after", typedDuration(v.checksums, "never")),
       ];
       return [oxbow("cluster", "set", words)];
     },
@@ -44,7 +41,6 @@ export const editSettings = (now: Schemas["Settings"], hasOldPools: boolean) =>
         ...("trash" in changed && { trash_s: parseDuration(v.trash) ?? 0 }),
         ...("every" in changed && { scrub_interval_s: parseDuration(v.every) ?? 0 }),
         ...("limit" in changed && { scrub_bytes_per_s: parseSize(v.limit) ?? 0 }),
-        ...("checksums" in changed && { add_checksums: !!v.checksums, add_checksums_after_s: parseDuration(v.checksums) }),
       };
       return withWarnings("Saved the settings.", (await change("patch", "/v1/cluster/settings", { body })).warnings);
     },

@@ -10,11 +10,10 @@ import { Tokens } from "../parts/tokens";
 
 export function Settings() {
   const settings = useLive(source("/v1/cluster/settings", {}), 30_000);
-  const { session, health } = useCluster();
+  const { session } = useCluster();
   const now = settings.data;
-  const hasOldPools = !!health?.pools.some(({ checksums }) => checksums?.is_enabled === false);
   const edit = now && (
-    <ActionButton role="admin" opens={() => editSettings(now, hasOldPools)}>
+    <ActionButton role="admin" opens={() => editSettings(now)}>
       Edit settings
     </ActionButton>
   );
@@ -23,7 +22,7 @@ export function Settings() {
       <PageHead title="Settings" about={`Logged in ${session.user ? "as" : "with"} ${callerOf(session) || "a link"}, in the role ${session.role}.`} />
       <Card title="Cluster" tools={edit}>
         <Loaded from={settings}>
-          {({ automatic_replicas, default_replicas, rebalance, scrub_interval_s, scrub_bytes_per_s, add_checksums, add_checksums_after_s = 0 }) => (
+          {({ automatic_replicas, default_replicas, rebalance, scrub_interval_s, scrub_bytes_per_s }) => (
             <dl>
               <dt>New volumes</dt>
               <dd>{automatic_replicas ? "a replica on each node, up to 3" : default_replicas ? plural(default_replicas, "replica") : "local, not replicated"}, unless a replica count is given</dd>
@@ -33,12 +32,6 @@ export function Settings() {
               <dd>{now?.has_trash ? `keeps deleted volumes for ${duration(now.trash_s ?? 0)}` : "off"}</dd>
               <dt>Scrubs</dt>
               <dd>{scrub_interval_s ? `every ${duration(scrub_interval_s)}, ${scrub_bytes_per_s ? "at most " : "with "}${rate(scrub_bytes_per_s)}` : "never by themselves"}</dd>
-              {hasOldPools && (
-                <>
-                  <dt>Pools without checksums</dt>
-                  <dd>{add_checksums ? `gain them ${duration(add_checksums_after_s)} after all nodes are upgraded` : "stay without"}</dd>
-                </>
-              )}
             </dl>
           )}
         </Loaded>

@@ -12,33 +12,25 @@ export const tests: Tests = {
   async "the cluster's settings are edited"({ nodes: [a, b], visit }) {
     const settings = async () => {
       const s = await a.api<Schemas["Settings"]>("GET", "/v1/cluster/settings");
-      return [s.default_replicas, s.rebalance, s.scrub_interval_s, s.scrub_bytes_per_s, s.add_checksums, s.add_checksums_after_s];
+      return [s.default_replicas, s.rebalance, s.scrub_interval_s, s.scrub_bytes_per_s];
     };
     const becomes = (expected: unknown[]) => until(`the settings ${expected.join()}`, async () => isDeepStrictEqual(await settings(), expected));
     const page = await visit(await b.link());
     await go(page, "settings", "every 30 days");
     await page.locator("header").getByText("healthy").waitFor();
-    assert.equal(await page.getByText("checksums").count(), 0, "a new cluster has no old pools");
-    await page.route("**/v1/health/cluster*", async (route) => {
-      const health = await a.api<Schemas["ClusterHealth"]>("GET", "/v1/health/cluster");
-      await route.fulfill({ json: { ...health, pools: health.pools.map((pool) => ({ ...pool, checksums: { ...pool.checksums, is_enabled: false } })) } });
-    });
-    const some = { "Default replicas": "2 replicas", "Automatic rebalancing": "Off", "Scrub each volume every": "1 week", "Limit of those scrubs": "20M", "Add checksums to old pools after": "1h30m" };
-    const none = { "Default replicas": "None: a local volume", "Automatic rebalancing": "On", "Scrub each volume every": "", "Limit of those scrubs": "", "Add checksums to old pools after": "" };
+    const some = { "Default replicas": "2 replicas", "Automatic rebalancing": "Off", "Scrub each volume every": "1 week", "Limit of those scrubs": "20M" };
+    const none = { "Default replicas": "None: a local volume", "Automatic rebalancing": "On", "Scrub each volume every": "", "Limit of those scrubs": "" };
     for (const carryOut of [(fields: typeof some) => act(page, ["Edit settings"], fields), (fields: typeof some) => actByCommand(page, b, ["Edit settings"], fields)]) {
-      await page.getByText("Pools without checksums").waitFor();
       await carryOut(some);
-      await becomes([2, false, 7 * 86400, 20 << 20, true, 5400]);
+      await becomes([2, false, 7 * 86400, 20 << 20]);
       await page.getByText("every 7 days, at most 20 MiB/s").waitFor();
-      await page.getByText("Pools without checksums").waitFor();
       await carryOut(none);
-      await becomes([0, true, 0, 0, false, 5400]);
+      await becomes([0, true, 0, 0]);
       await page.getByText("never by themselves").waitFor();
     }
     await openAction(page, ["Edit settings"], { "Default replicas": "5 replicas" });
     await page.getByText("The cluster has only 3 nodes").waitFor();
     await inspect(page, "edit-settings");
-    await page.unrouteAll({ behavior: "ignoreErrors" });
     await page.keyboard.press("Escape");
 
     const operator = await visit(await b.link("--role", "operate"));

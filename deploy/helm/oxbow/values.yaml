@@ -178,10 +178,6 @@ daemon:
   # More variables for oxbowd, as in a pod. A proxy for S3, STS and single sign-on:
   #   [{name: HTTPS_PROXY, value: "http://proxy.example.com:3128"}, {name: NO_PROXY, value: .svc}]
   extraEnv: []
-  # Convert all pools to format 4, once every node is upgraded. This cannot be undone.
-  convertPools: false
-  # Pools on hard disks, which get and keep format 3, such as ["bulk", "hdd*"] (docs/pool-format.md).
-  keepFormat3: []
 
 # Provisioning, attaching, resizing and snapshots. These pods call the daemon of their node, so they run on Oxbow's nodes.
 controller:

@@ -18,7 +18,6 @@ static const struct setting {
 	{"default-replicas", "default_replicas", "automatic_replicas", "", "auto", NULL},
 	{"scrub-every", "scrub_interval_s", NULL, "s"},
 	{"scrub-limit", "scrub_bytes_per_s", NULL, "B"},
-	{"add-checksums-after", "add_checksums_after_s", "add_checksums", "s", NULL, "never"},
 	{"rebalance", NULL, "rebalance", "", "on", "off"},
 	{"background-share", "background_share_percent", NULL, "%"},
 	{"max-rebuilds", "rebuilds_max", NULL, ""},

@@ -192,15 +192,6 @@ static int pools_create(struct call *c)
 		err = node_pool_create(c->api->node, &spec, &created, &pool, &c->why);
 	if (!err)
 		result_created(c, created, show_pool(c->api, &pool));
-	if (!err && pool.slow_seek_ns)
-		result_warn(c,
-			    "the disk of pool %s seeks slowly (%llu ms a read), and format 4 is made for "
-			    "SSDs. For a hard "
-			    "disk, restart oxbowd with --keep-format-3 %s%s",
-			    spec.name, (unsigned long long)(pool.slow_seek_ns / NS_PER_MS), spec.name,
-			    document_u64(js_get(c->result, "format"), "version") == 4
-				    ? ", then export the pool and create it again with --force"
-				    : " before you convert pools");
 	return err;
 }
 
@@ -261,35 +252,6 @@ static int pool_measure_post(struct call *c)
 		return err;
 	c->result = js_object();
 	js_set_u64(c->result, "slow_seek_us", pool.slow_seek_ns / NS_PER_US);
-	return 0;
-}
-
-static int pool_convert_post(struct call *c)
-{
-	struct node_pool_info pool;
-	int err = pool_route(c, true);
-	if (!err)
-		err = pool_conversion_order(c->api->scrubs, param(c, 0), &c->why);
-	if (!err)
-		err = node_pool_get(c->api->node, param(c, 0), &pool, &c->why);
-	if (!err)
-		c->result = show_pool(c->api, &pool);
-	return err;
-}
-
-static int pool_check_conversion_post(struct call *c)
-{
-	struct node_why obstacle = {0};
-	int err = pool_route(c, true);
-	if (!err)
-		err = pool_conversion_check(c->api->scrubs, param(c, 0), &obstacle, &c->why);
-	if (err)
-		return err;
-	c->result = js_object();
-	js_set_bool(c->result, "can_convert", !*obstacle.message);
-	js_set_text(c->result, "reason", obstacle.reason ? obstacle.reason : "");
-	js_set_text(c->result, "message", obstacle.message);
-	js_set_text(c->result, "hint", obstacle.hint);
 	return 0;
 }
 
@@ -487,8 +449,6 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/{pool}/grow", pool_grow_post, API_ADMIN, .body = {SIZE}, .statuses = "200 404 507"},
 	{"POST",   "/v1/pools/{pool}/check", pool_check_post, API_OPERATE, .statuses = "200 404"},
 	{"POST",   "/v1/pools/{pool}/measure", pool_measure_post, API_OPERATE, .statuses = "200 404"},
-	{"POST",   "/v1/pools/{pool}/check-conversion", pool_check_conversion_post, API_OPERATE, .statuses = "200 404"},
-	{"POST",   "/v1/pools/{pool}/convert", pool_convert_post, API_ADMIN, .statuses = "200 404 409"},
 
 	{"GET",    "/v1/volumes", volumes_list, API_READ, .lists = LISTS_RECORDS, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
 		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
@@ -681,9 +641,8 @@ const struct route api_routes[] = {
 	{"PATCH",  "/v1/cluster/settings", settings_patch, API_ADMIN,
 	 .body = {{"automatic_replicas", FIELD_BOOL, false},
 		  {"default_replicas", FIELD_BYTES, false}, {"scrub_interval_s", FIELD_BYTES, false}, {"scrub_bytes_per_s", FIELD_BYTES, false},
-		  {"add_checksums", FIELD_BOOL, false}, {"add_checksums_after_s", FIELD_BYTES, false}, {"rebalance", FIELD_BOOL, false},
-		  {"trash_s", FIELD_BYTES, false},
-		  {"background_share_percent", FIELD_BYTES, false}, {"rebuilds_max", FIELD_BYTES, false}, {"pool_format", FIELD_BYTES, false},
+		  {"rebalance", FIELD_BOOL, false}, {"trash_s", FIELD_BYTES, false},
+		  {"background_share_percent", FIELD_BYTES, false}, {"rebuilds_max", FIELD_BYTES, false},
 		  {"is_restored", FIELD_BOOL, false}}, .statuses = "200"},
 	{"GET",    "/v1/cluster/rebalance", rebalance_get, API_READ, .statuses = "200"},
 	{"POST",   "/v1/cluster/rebalance", rebalance_post, API_ADMIN, .statuses = "200"},

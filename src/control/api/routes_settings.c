@@ -6,7 +6,6 @@
 #include "control/record/record.h"
 #include "control/record/settings.h"
 #include "control/record/trash_record.h"
-#include "control/scrub/scrub.h"
 #include "control/scrub/scrub_record.h"
 
 struct js *show_settings(const struct api *api)
@@ -25,7 +24,7 @@ struct js *show_settings(const struct api *api)
 	js_set_u64(o, "node_count", node_count);
 	const struct background_settings background = background_settings_load(facts);
 	background_settings_encode(&background, o);
-	js_set_u64(o, "pool_format", cluster_pool_format(api->node));
+	js_set_u64(o, "pool_format", POOL_FORMAT_COW);
 	js_set_u64(o, "trash_s", settings_trash_s(facts));
 	js_set_bool(o, "has_trash", trash_keep_s(facts) > 0);
 	return o;
@@ -42,18 +41,12 @@ int settings_get(struct call *c)
 static int scrub_settings_patch(struct call *c)
 {
 	struct scrub_settings s = scrub_settings_load(c->api->node);
-	if (!arg_is_set(c, "scrub_interval_s") && !arg_is_set(c, "scrub_bytes_per_s") &&
-	    !arg_is_set(c, "add_checksums") && !arg_is_set(c, "add_checksums_after_s"))
+	if (!arg_is_set(c, "scrub_interval_s") && !arg_is_set(c, "scrub_bytes_per_s"))
 		return 0;
 	s.interval_s = arg_number(c, "scrub_interval_s", s.interval_s);
 	s.bytes_per_s = arg_number(c, "scrub_bytes_per_s", s.bytes_per_s);
-	s.add_after_s = arg_number(c, "add_checksums_after_s", s.add_after_s);
-	if (arg_is_set(c, "add_checksums"))
-		s.adds_checksums = arg_bool(c, "add_checksums");
-	if (s.interval_s > SCRUB_DURATION_MAX_S || s.add_after_s > SCRUB_DURATION_MAX_S)
-		return why_set(&c->why, OXE_INVAL, "%s must be at most %llu (10 years)",
-			       s.interval_s > SCRUB_DURATION_MAX_S ? "scrub_interval_s"
-								   : "add_checksums_after_s",
+	if (s.interval_s > SCRUB_DURATION_MAX_S)
+		return why_set(&c->why, OXE_INVAL, "scrub_interval_s must be at most %llu (10 years)",
 			       (unsigned long long)SCRUB_DURATION_MAX_S);
 	return document_put(c->api->node, DOCUMENT_SCRUB_SETTINGS, DOCUMENT_SCRUB_SETTINGS_NAME,
 			    scrub_settings_encode(&s), s.revision, &c->why);
@@ -143,8 +136,6 @@ int settings_patch(struct call *c)
 				    "the cluster settings", &c->why);
 	if (!err)
 		err = settings_origin_note(c);
-	if (!err && arg_is_set(c, "pool_format")) /* last, since it cannot be undone */
-		err = pool_format_set(c->api->node, arg_number(c, "pool_format", 0), &c->why);
 	if (!err)
 		err = settings_get(c);
 	if (!err && sets_background)

@@ -333,10 +333,6 @@ static int node_register(struct node *n)
 	if (is.duty == DUTY_MAINTENANCE) /* one that an older release has begun counts from here */
 		is.maintenance_ms = u64_or(was->maintenance_ms, rt_wall_ns(n->options.rt) / NS_PER_MS);
 	is.is_outdated = was && was->is_outdated;
-	if (was)
-		is.left_0_4_ms = release_has(was->release, FEATURE_HASHED_CHECKSUMS)
-					 ? was->left_0_4_ms
-					 : rt_wall_ns(n->options.rt) / NS_PER_MS;
 	is.upgraded_ms = was ? was->upgraded_ms : 0;
 	const struct fact_node *any;
 	list_for_each (any, &n->meta->facts.nodes, link)
@@ -430,18 +426,6 @@ static int pool_register(struct node *n, struct fact_pool *is)
 	return node_pool_record_swap(n, is, &why);
 }
 
-/* For the nodes that come later (pool/format_choice.c). */
-static int pool_format_register(struct node *n)
-{
-	struct node_why why;
-	if (document_count(&n->meta->facts, DOCUMENT_POOL_FORMAT) || cluster_pool_format(n) != 3)
-		return 0;
-	struct js *value = js_object();
-	js_set_u64(value, "version", 3);
-	const int err = document_put(n, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME, value, 0, &why);
-	return err == OXE_DIFFERS ? 0 : err;
-}
-
 /* Whoever rebuilds the metastore takes a registered pool to have reported its replicas. A hung disk delays the others only briefly. */
 static void new_pools_report(struct node *n)
 {
@@ -461,7 +445,7 @@ static int register_all(struct node *n)
 	pools_review(n);
 	mirrored_review(n);
 	new_pools_report(n);
-	int err = pool_format_register(n) ?: identity_register(n);
+	int err = identity_register(n);
 	/* The other nodes would take an older heartbeat beside this daemon's record for a downgrade (api/api_releases.c). */
 	if (!err)
 		err = node_heartbeat_is_of_another_release(n) ? OXE_NOTREADY : node_register(n);

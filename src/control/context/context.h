@@ -139,12 +139,7 @@ struct node_options {
 	uint64_t cache_bytes;	      /* for each pool's metadata; 0: the store's default */
 	uint64_t cache_reserve_bytes; /* that all pools share beyond it (pool_cache.h) */
 	bool no_discard;	      /* as in struct pool_options */
-	uint32_t pool_format;	      /* of new pools; 0: the cluster's */
-	const char *const *
-		kept_pools; /* names, or prefixes with a *, of pools that keep format 3. They stay the caller's */
-	size_t kept_pool_count;
-	bool converts_pools; /* it asks for format 4, once all nodes can */
-	bool no_checksums;   /* for new pools */
+	uint32_t pool_format;	      /* of new pools, for the simulator; 0: the current one */
 	/* The wait for a replacement is short. It begins when a replica leaves the set, so no dormant engine may put that off. */
 	bool replaces_soon;
 	const char *name;    /* of this node, for people; NULL: its id */

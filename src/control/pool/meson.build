@@ -1,6 +1,5 @@
 pools_deps = [peer_dep, record_dep, replica_remote_dep]
 pools_sources = files(
-  'format_choice.c',
   'keeper.c',
   'node_identity_pools.c',
   'node_keeper.c',

@@ -286,7 +286,6 @@ static bool keeper_may_have_held(struct node *n, uint64_t seen, uint64_t deadlin
 static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 		      const struct request_digest *made, struct node_pool_info *out, struct node_why *why)
 {
-	const bool adds_checksums = made && !n->options.no_checksums; /* NULL: it is imported */
 	struct pool_options options = {.cache_bytes = n->options.cache_bytes,
 				       .no_discard = n->options.no_discard,
 				       .boot_id = n->options.boot_id};
@@ -298,9 +297,8 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 	if (err)
 		return why_failed(why, err, "cannot open the pool on %s", path);
 	uint64_t open_ns = rt_now_exact_ns(n->options.rt) - start_ns;
-	err = adds_checksums ? pool_checksums_enable(pool) : 0;
-	if (!err && adds_checksums && pool_is_cow(pool) && new_pool_stores_hashes(n))
-		err = pool_hashes_enable(pool);
+	if (made) /* else it is imported, and may need a scrub first */
+		err = pool_checksums_enable(pool) ?: pool_is_cow(pool) ? pool_hashes_enable(pool) : 0;
 	if (err) {
 		int close_err = pool_close(pool);
 		assert(close_err != OXE_BUSY);
@@ -524,7 +522,8 @@ static int other_node_check(struct node *n, const struct uuid *id, struct node_w
 static int pool_make(struct node *n, const struct node_pool_spec *spec, struct node_pool_info *out,
 		     struct node_why *why)
 {
-	struct pool_format_spec format = {.id = spec->id, .version = pool_format_choose(n, spec->name)};
+	struct pool_format_spec format = {.id = spec->id,
+					  .version = n->options.pool_format ?: POOL_FORMAT_COW};
 	struct rt_disk *disk;
 	memcpy(format.name, spec->name, sizeof(format.name));
 	int err = create_check(n, spec, why);
@@ -534,7 +533,6 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 		err = disk_take(n, spec, &disk, why);
 	if (err)
 		return err;
-	const uint64_t seek_ns = pool_keeps_format_3(n, spec->name) ? 0 : slow_seek_ns(n, spec->path);
 	err = pool_format(disk, &format, *spec->force != '\0');
 	if (err) {
 		const bool is_file = !rt_disk_info(disk)->is_block_device;
@@ -547,15 +545,8 @@ static int pool_make(struct node *n, const struct node_pool_spec *spec, struct n
 	}
 	LOG_INFO("pool.created", "pool created", F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
 		 F_STR("path", spec->path));
-	if (seek_ns)
-		LOG_WARN("pool.slow_disk",
-			 "the pool's disk seeks slowly, like a hard disk; see --keep-format-3 in oxbowd(8)",
-			 F_UUID("pool", &spec->id), F_STR("pool_name", spec->name),
-			 F_U64("seek_us", seek_ns / NS_PER_US));
 	const struct request_match asked = spec_describe(spec, NULL);
-	err = pool_adopt(n, disk, spec->path, &asked.digest, out, why);
-	out->slow_seek_ns = seek_ns;
-	return err;
+	return pool_adopt(n, disk, spec->path, &asked.digest, out, why);
 }
 
 /* The same call again: the pool is known under this id. */
@@ -589,10 +580,6 @@ int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *cr
 	struct node_pool_spec with_id = *spec;
 	if (uuid_is_nil(&spec->id))
 		with_id.id = rt_random_uuid(n->options.rt);
-	if (pool_format_is_unknown(n, spec->name))
-		node_records_wait(n);
-	else if (node_facts(n) && !n->options.pool_format && node_meta_answers(n))
-		node_facts_catch_up(n); /* a node may just have joined, or given the order to convert */
 	fmutex_lock(&n->pools->membership);
 	struct node_pool *known = pool_by_id(n, &with_id.id);
 	*created = !known;
@@ -744,9 +731,6 @@ int node_pool_ensure(struct node *n, const char *path, uint64_t size_bytes, cons
 	int err = node_pool_import(n, path, &created, &info, why);
 	if (err != OXE_NOENT && err != OXE_NOTPOOL)
 		return err;
-	/* Such a node is not ready without its metastore anyway. */
-	while (n->options.meta_is_shared && pool_format_is_unknown(n, name) && !node_is_stopping(n))
-		waitq_wait(&n->meta->facts_changed);
 	snprintf(spec.path, sizeof(spec.path), "%s", path);
 	snprintf(spec.name, sizeof(spec.name), "%s", name);
 	return node_pool_create(n, &spec, &created, &info, why);

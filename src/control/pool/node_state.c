@@ -2,7 +2,7 @@
  * node_state.c: the list of known pools as text, in and out.
  *
  *     {"format": 1, "node_id": "...", "former_node_id": null, "registrations": 7, "generation": 12, "background_bytes_per_s": 0,
- *      "pools": [{"id": "...", "name": "fast", "path": "/dev/sdb", "link": "/dev/disk/by-id/..."}], "places": ["/dev/sdc"], "is_fresh": true}
+ *      "pools": [{"id": "...", "name": "fast", "path": "/dev/sdb", "link": "/dev/disk/by-id/..."}], "places": ["/dev/sdc"]}
  *
  * It holds hints only; losing it loses no data ('oxbow pool import' brings each pool back). All the same a list that cannot
  * be read is never written over: a person looks at it first.
@@ -85,7 +85,6 @@ static int state_decode(struct node *n, const struct js *root)
 	js_u64(js_get(root, "registrations"), &n->pools->registrations);
 	js_u64(js_get(root, "generation"), &n->pools->list_generation);
 	n->pools->loaded_list_generation = n->pools->list_generation;
-	n->pools->is_upgraded = !js_true(js_get(root, "is_fresh")); /* older releases drop the field */
 	places_load(n, js_get(root, "places"));
 	for (size_t i = 0; i < js_length(pools); i++) {
 		int err = pool_entry_load(n, js_at(pools, i));
@@ -166,7 +165,6 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 	js_set_uuid(root, "former_node_id", &n->pools->former_id);
 	js_set_u64(root, "registrations", n->pools->registrations);
 	js_set_u64(root, "generation", generation);
-	js_set_bool(root, "is_fresh", !n->pools->is_upgraded);
 	js_set_u64(root, "background_bytes_per_s", n->pools->background_bytes_per_s);
 	list_for_each (p, &n->pools->list, link) {
 		if (pool_is_remembered(p))

@@ -47,13 +47,12 @@ struct node_pool_info {
 	struct disk_health disk;	    /* as last seen, also if the pool has closed since */
 	struct pool_stats stats;
 	struct pool_checksum_stats checksums;
-	uint64_t open_ns;     /* how long opening took the last time; 0: never opened */
-	uint64_t opens;	      /* how often it was opened since the daemon started */
-	uint64_t attempts;    /* how often that was tried */
-	uint32_t failures;    /* in a row; 0: it opened, and stayed open */
-	bool is_block_device; /* known while it is open */
-	uint64_t
-		slow_seek_ns; /* as in struct node_platform. Only node_pool_create and node_pool_measure set it */
+	uint64_t open_ns;      /* how long opening took the last time; 0: never opened */
+	uint64_t opens;	       /* how often it was opened since the daemon started */
+	uint64_t attempts;     /* how often that was tried */
+	uint32_t failures;     /* in a row; 0: it opened, and stayed open */
+	bool is_block_device;  /* known while it is open */
+	uint64_t slow_seek_ns; /* as in struct node_platform. Only node_pool_measure sets it */
 };
 
 struct node_pool_spec {
@@ -62,16 +61,6 @@ struct node_pool_spec {
 	uint64_t size_bytes;	   /* of a file to be made; 0: what is there is taken as it is */
 	char force[NODE_PATH_MAX]; /* the path again: overwrite what is there. Else "" */
 };
-
-/* 3: a release before 0.4.0 has run in the cluster, and nobody has had its pools converted (format_choice.c). None of these five suspends. */
-uint32_t cluster_pool_format(const struct node *n);
-bool pool_keeps_format_3(const struct node *n, const char *name);
-/* Only the metastore could tell, and it has not been read. A pool that is made now gets no hashes. */
-bool pool_format_is_unknown(const struct node *n, const char *name);
-/* For a pool that is made now. The caller then saves the pool list. */
-uint32_t pool_format_choose(struct node *n, const char *name);
-/* May a new pool store hashes from its first write? Otherwise it gets them with the cluster's older pools (scrub/scrub_pools.c). */
-bool new_pool_stores_hashes(const struct node *n);
 
 /* A new pool on a disk or file. What holds anything is refused (OXE_OCCUPIED) unless forced by name. */
 OX_CHECKED int node_pool_create(struct node *n, const struct node_pool_spec *spec, bool *created,
@@ -213,7 +202,6 @@ struct node_pools {
 	uint64_t background_bytes_per_s;
 	uint64_t registrations;	  /* daemon starts that have registered in a shared metastore */
 	uint64_t list_generation; /* saves of the file */
-	bool is_upgraded;	  /* a release before 0.4.0 has run here, or in the cluster of its pools */
 	struct uuid former_id;	  /* the node id that this machine was cloned with; nil: none */
 
 	uint64_t loaded_list_generation;

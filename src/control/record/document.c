@@ -198,20 +198,3 @@ bool document_scrub_differs(const struct facts *facts, const struct uuid *volume
 	const struct fact_volume *v = d ? facts_volume(facts, volume_id) : NULL;
 	return v && document_u64(volume_document_value(d, INCARNATION_OF(v)), "differing_bytes");
 }
-
-bool document_adds_checksums(const struct js *value)
-{
-	return !js_get(value, "add_checksums") || js_true(js_get(value, "add_checksums"));
-}
-
-uint64_t document_adds_checksums_after_s(const struct js *value)
-{
-	uint64_t after_s;
-	return js_u64(js_get(value, "add_checksums_after_s"), &after_s) ? after_s : 86400;
-}
-
-uint32_t document_pool_format(const struct facts *facts)
-{
-	const struct document *d = document_find(facts, DOCUMENT_POOL_FORMAT, DOCUMENT_POOL_FORMAT_NAME);
-	return d && document_u64(d->value, "version") >= 4 ? 4 : 3;
-}

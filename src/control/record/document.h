@@ -40,8 +40,7 @@
 	X(PAST, "past/")                                                                                     \
 	X(BROKEN_MOUNT, "broken-mount/")                                                                     \
 	X(SCRUB, "scrub/")                                                                                   \
-	X(SCRUB_SETTINGS, "scrub-settings/")                                                                 \
-	X(POOL_FORMAT, "pool-format/")
+	X(SCRUB_SETTINGS, "scrub-settings/")
 
 enum document_kind {
 #define DOCUMENT_ENUM(name, prefix) DOCUMENT_##name,
@@ -107,14 +106,7 @@ bool document_key_is(const char *key);
 OX_CHECKED int documents_apply(struct facts *f, const struct meta_entry *e, uint64_t now_ns);
 void documents_free(struct facts *f);
 
-#define DOCUMENT_POOL_FORMAT_NAME "cluster"
-/* The format that the cluster's pools are to have (scrub/pool_conversion.c): 3 or 4. */
-uint32_t document_pool_format(const struct facts *facts);
 #define DOCUMENT_SCRUB_SETTINGS_NAME "cluster"
-/* May pools gain checksums, or stronger ones, which older releases cannot open? `value` is that of the scrub settings, or NULL. */
-bool document_adds_checksums(const struct js *value);
-/* How long after the last upgrade they do. */
-uint64_t document_adds_checksums_after_s(const struct js *value);
 /* Did the volume's last stored scrub leave blocks that differ between its replicas (scrub/scrub_record.h)? */
 bool document_scrub_differs(const struct facts *facts, const struct uuid *volume_id);
 

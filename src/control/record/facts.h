@@ -92,7 +92,6 @@ struct fact_node {
 	struct uuid boot_id;
 	enum release release; /* of the daemon that runs there, or ran last (api/api_releases.c) */
 	uint64_t upgraded_ms; /* when it replaced or joined a daemon of 0.3.0 or older; 0: it never did */
-	uint64_t left_0_4_ms; /* when it replaced a daemon of 0.4.0 or older; 0: it never did */
 	bool is_upgrading;    /* it has replaced a daemon of 0.5.0 or older, whose clients may still return */
 	bool is_restarting;   /* it stopped on request, and has not started again */
 	uint64_t

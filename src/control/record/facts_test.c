@@ -150,7 +150,7 @@ TEST(the_fields_that_0_5_0_added_to_nodes_and_volumes_are_read)
 	CHECK_OK(apply(&f, "node/" AN_ID, node, 1));
 	const struct fact_node *n = facts_node(&f, &an_id);
 	CHECK(n->release == RELEASE_0_5);
-	CHECK(n->left_0_4_ms == 1800000000000 && n->maintenance_ms == 1800000000001);
+	CHECK(n->maintenance_ms == 1800000000001);
 	CHECK_OK(apply(&f, "volume/" AN_ID, volume, 2));
 	const struct fact_volume *v = facts_volume(&f, &an_id);
 	CHECK(v->growing_to_bytes == 2 * GiB && v->replaced_wall_ns == 88);

@@ -63,8 +63,6 @@ char *fact_node_value(const struct fact_node *node)
 		js_set_u64(o, "release", node->release);
 	if (node->upgraded_ms)
 		js_set_u64(o, "upgraded_ms", node->upgraded_ms);
-	if (node->left_0_4_ms)
-		js_set_u64(o, "left_0_4_ms", node->left_0_4_ms);
 	if (node->is_upgrading)
 		js_set_bool(o, "is_upgrading", true);
 	js_set_bool(o, "is_restarting", node->is_restarting);
@@ -428,7 +426,6 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	(void)!js_u64(js_get(o, "maintenance_ms"), &n->maintenance_ms);
 	(void)!js_u64(js_get(o, "upgraded_ms"), &n->upgraded_ms);
-	(void)!js_u64(js_get(o, "left_0_4_ms"), &n->left_0_4_ms);
 	(void)!js_u64(js_get(o, "stopping_lease"), &n->stopping_lease);
 	n->volumes_max = limit_member(o, "volumes_max");
 	n->replicas_max = limit_member(o, "replicas_max");

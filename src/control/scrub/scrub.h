@@ -42,21 +42,11 @@ bool scrub_job_get(const struct scrubs *ss, const struct uuid *id, struct node_j
 /* As node_job_end. */
 const char *scrub_job_end(const struct scrubs *ss, const struct node_job *job);
 
-/* Adds to one of this node's pools in the API: its errors and their condition, or why it has no checksums. Does not suspend. */
+/* Adds to one of this node's pools in the API: its errors and their condition, and what is left of its import. Does not suspend. */
 void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info, struct js *pool);
 /* Checksum errors since they were last cleared. Does not suspend. */
 uint64_t pool_uncleared_errors(const struct node *n, const struct uuid *pool_id);
 /* Forgets the checksum errors of a pool on any node, so that it gets replicas again. */
 OX_CHECKED int pool_errors_clear(struct node *n, const char *pool_ref, struct node_why *why);
-
-/* Has all pools of the cluster converted, for good. OXE_INVAL, also while a node runs an older release. */
-OX_CHECKED int pool_format_set(struct node *n, uint64_t version, struct node_why *why);
-/* Has one of this node's pools converted, for good. OXE_BUSY: it cannot be, and `why` says what to do. Reads all its maps first. */
-OX_CHECKED int pool_conversion_order(struct scrubs *ss, const char *ref, struct node_why *why);
-/* The same without the order. What would refuse it is no error here, but goes to `obstacle`, whose message is otherwise "". */
-OX_CHECKED int pool_conversion_check(struct scrubs *ss, const char *ref, struct node_why *obstacle,
-				     struct node_why *why);
-/* Would pool_format_set succeed, and change anything? `pools`: those of the cluster, as the API shows them. Does not suspend. */
-bool pool_conversion_is_suggested(const struct node *n, const struct js *pools);
 
 #endif

@@ -17,21 +17,15 @@ struct scrub_pool {
 	uint64_t opens, errors_recorded; /* of the errors since that opening, how many its record has */
 	size_t unverified_asked; /* how many of its volumes with unverified blocks have their request */
 	uint64_t requested_ns;	 /* when its errors last asked for a scrub; 0: not since the daemon started */
-	char note[160];		 /* why it has no checksums, or no hashes */
-	int conversion_err;
-	bool had_obstacle; /* conversion_obstacle explained that, so its end is seen at once */
-	uint64_t conversion_due_ns, conversion_pause_ns;
+	char note[160];		 /* why it has no checksums yet */
 };
 
 struct scrubs {
 	struct node *node;
 	struct list runs, pools;
-	struct duty scrubbing, tending, converting;
-	struct node_pool *converting_pool; /* inside pool_convert */
+	struct duty scrubbing, tending;
 	struct owned_records records;
 	uint64_t started_ns;
-	uint64_t upgraded_since_ns;	/* no node has run 0.1.0 since then; 0: one does */
-	uint64_t hashes_known_since_ns; /* the same for 0.4.0 and older */
 };
 
 struct scrub_run {
@@ -73,19 +67,5 @@ OX_CHECKED int scrub_local(struct scrub_run *run);
 
 /* Suspends. */
 void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings);
-
-/* NULL until the pool is registered and open. Valid until the caller suspends. */
-struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *pool_id);
-
-/* ---- conversion_advice.c ---- */
-
-/* OXE_CORRUPT or OXE_NOSPC, with advice, if what the open pool knows now keeps it in format 3. Does not suspend. */
-OX_CHECKED int conversion_obstacle(const struct node_pool *p, struct node_why *why);
-
-/* ---- pool_conversion.c ---- */
-
-void pool_conversion_start(struct scrubs *ss);
-bool pool_is_to_convert(const struct node_pool *p); /* it is open */
-void pool_conversion_show(const struct scrubs *ss, const struct uuid *pool_id, struct js *pool);
 
 #endif

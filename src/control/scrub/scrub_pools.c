@@ -2,13 +2,15 @@
  * scrub_pools.c: what this node's pools need of scrubs.
  *
  * A pool with checksums adds its errors to its record, and asks for a scrub, because a disk seldom damages only the blocks that were read.
- * A pool without them asks for a scrub too, and gains them once that is done: summing makes whatever is on the disk the truth, so replicas
- * are compared first. A pool of format 4 that stores CRCs goes over to hashes, which needs no scrub: its blocks keep their CRCs until they are written.
+ * An imported pool without them asks for a scrub too, and gains them once that is done: summing makes whatever is on the disk the truth, so replicas
+ * are compared first.
  */
 #include "control/scrub/scrub_impl.h"
 
 #include "base/log.h"
+#include "base/size.h"
 #include "control/context/node_impl.h"
+#include "data/store/pool_upkeep.h"
 
 #include <stdio.h>
 
@@ -93,19 +95,10 @@ static void errors_record(struct node_pool *p, struct scrub_pool *state, const s
 }
 
 /* A crash has left unverified blocks in the volume. A scrub reads them, so they are decided and reported now, and not whenever a client gets to them. */
-static int unverified_request(struct node_pool *p, const struct fact_pool *f, const struct uuid *volume_id)
+static int unverified_request(struct node *n, const struct uuid *volume_id)
 {
-	struct node *n = p->node;
 	struct node_why why;
 	struct scrub_record record;
-	const struct fact_node *node;
-	list_for_each (node, &node_facts(n)->nodes, link) {
-		if (release_has(node->release, FEATURE_VOLUME_SCRUB_REQUESTS))
-			continue;
-		struct fact_pool next = *f; /* as a primary it would hear only a request for the whole pool */
-		next.scrub_request_ms = request_time_ms(n, f);
-		return node_pool_record_swap(n, &next, &why);
-	}
 	scrub_record_load(n, volume_id, &record);
 	record.asked_ms =
 		u64_max(scrub_now_ms(n), u64_max(record.last.request_ms, record.progress.request_ms) + 1);
@@ -117,21 +110,6 @@ static int unverified_request(struct node_pool *p, const struct fact_pool *f, co
 #define NOTE(state, ...) snprintf((state)->note, sizeof((state)->note), __VA_ARGS__)
 
 /* False, and the pool's note says why. */
-static bool adding_is_allowed(const struct scrubs *ss, struct scrub_pool *state,
-			      const struct scrub_settings *settings, bool is_to_convert)
-{
-	const struct fact_node *old = facts_node_without(node_facts(ss->node), FEATURE_POOL_CHECKSUMS);
-	if (ss->node->options.no_checksums && !is_to_convert)
-		NOTE(state, "its daemon runs with --no-checksums");
-	else if (!settings->adds_checksums && !is_to_convert)
-		NOTE(state, "adding them is turned off for the cluster");
-	else if (old)
-		NOTE(state, "node %.100s still runs Oxbow 0.1.0", old->name);
-	else
-		return true;
-	return false;
-}
-
 static bool replicas_are_compared(const struct node_pool *p, struct scrub_pool *state, uint64_t request_ms)
 {
 	const struct facts *facts = node_facts(p->node);
@@ -158,71 +136,22 @@ static bool replicas_are_compared(const struct node_pool *p, struct scrub_pool *
 	return true;
 }
 
-static void checksums_add(struct scrubs *ss, struct node_pool *p, struct scrub_pool *state,
-			  const struct fact_pool *f, const struct scrub_settings *settings)
+static void checksums_add(struct node_pool *p, struct scrub_pool *state, const struct fact_pool *f)
 {
-	struct node *n = ss->node;
-	struct node_why why;
-	struct fact_pool next = *f;
-	const uint64_t now_ns = rt_now_ns(node_rt(n));
-	const uint64_t allowed_ns = ss->upgraded_since_ns + settings->add_after_s * NS_PER_S;
-	const bool is_to_convert = pool_is_to_convert(p); /* which needs them, and ends the way back anyway */
-	if (!adding_is_allowed(ss, state, settings, is_to_convert)) {
-		next.scrub_request_ms = 0; /* by the time that it is allowed again, the comparison is old */
-	} else if (!f->scrub_request_ms && now_ns < allowed_ns && !is_to_convert) {
-		NOTE(state, "they will be added in %llu min, and then 0.1.0 cannot open the pool",
-		     (unsigned long long)u64_div_up(allowed_ns - now_ns, 60 * NS_PER_S));
-	} else if (!f->scrub_request_ms) {
-		next.scrub_request_ms = request_time_ms(n, f);
+	if (!f->scrub_request_ms) {
+		struct node_why why;
+		struct fact_pool next = *f;
+		next.scrub_request_ms = request_time_ms(p->node, f);
+		(void)!node_pool_record_swap(p->node, &next, &why);
 	} else if (replicas_are_compared(p, state, f->scrub_request_ms)) {
-		int err = pool_checksums_enable(p->pool);
-		if (err == OXE_NOSPC)
-			NOTE(state, "the pool is too full for them; they take a thousandth of its size");
-		else
-			NOTE(state, "%s", err ? err_text(err) : "");
-		return;
-	}
-	if (next.scrub_request_ms != f->scrub_request_ms)
-		(void)!node_pool_record_swap(n, &next, &why);
-}
-
-static void hashes_add(struct scrubs *ss, struct node_pool *p, struct scrub_pool *state,
-		       const struct scrub_settings *settings)
-{
-	const struct fact_node *old = facts_node_without(node_facts(ss->node), FEATURE_HASHED_CHECKSUMS);
-	const uint64_t now_ns = rt_now_ns(node_rt(ss->node));
-	const uint64_t allowed_ns =
-		u64_or(ss->hashes_known_since_ns, now_ns) + settings->add_after_s * NS_PER_S;
-	if (!settings->adds_checksums) {
-		NOTE(state, "adding them is turned off for the cluster");
-	} else if (old) {
-		NOTE(state, "node %.100s still runs Oxbow 0.4.0 or older", old->name);
-	} else if (now_ns < allowed_ns) {
-		NOTE(state, "it gets them in %llu min, and then 0.4.0 cannot open the pool",
-		     (unsigned long long)u64_div_up(allowed_ns - now_ns, 60 * NS_PER_S));
-	} else {
-		const int err = pool_hashes_enable(p->pool);
+		const int err = pool_checksums_enable(p->pool);
 		NOTE(state, "%s", err ? err_text(err) : "");
-		if (!err)
-			LOG_INFO(
-				"pool.hashes_enabled",
-				"the pool stores hashes as checksums from now on; Oxbow 0.4.0 cannot open it",
-				F_UUID("pool", &p->id), F_STR("pool_name", p->name));
 	}
-}
-
-/* Keeps *since_ns at the time from which every node has had the feature; 0 while one lacks it. */
-static void upgrade_follow(const struct node *n, enum release_feature feature, uint64_t *since_ns)
-{
-	if (facts_node_without(node_facts(n), feature))
-		*since_ns = 0;
-	else if (!*since_ns)
-		*since_ns = rt_now_ns(node_rt(n));
 }
 
 /* ---- each pool ---- */
 
-struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *pool_id)
+static struct scrub_pool *scrub_pool_state(const struct scrubs *ss, const struct uuid *pool_id)
 {
 	struct scrub_pool *state;
 	list_for_each (state, &ss->pools, link)
@@ -242,6 +171,31 @@ static void states_prune(struct scrubs *ss)
 	}
 }
 
+static void upkeep_show(struct node_pool *p, struct js *pool)
+{
+	char note[200] = "", left[SIZE_TEXT_MAX];
+	struct pool_upkeep_stats stats;
+	struct node_why why;
+	if (!p || pool_enter(p, &why) != 0)
+		return;
+	pool_upkeep_stats(p->pool, &stats);
+	pool_leave(p, 0);
+	const int err = stats.is_converting ? stats.conversion_err : 0;
+	if (stats.is_converting)
+		snprintf(note, sizeof(note), "unfinished: the maps of %s are still to be rewritten%s%s",
+			 size_format(stats.unconverted_bytes, left), err ? ", which waits: " : "",
+			 err ? err_text(err) : "");
+	struct js *format = js_object();
+	js_set_u64(format, "version", POOL_FORMAT_COW);
+	js_set_text(format, "note", note);
+	js_set_text(format, "hint", err == OXE_NOSPC ? "delete snapshots or volumes, or grow the pool" : "");
+	js_set_bool(format, "is_converting", stats.is_converting);
+	js_set_u64(format, "unconverted_bytes", stats.unconverted_bytes);
+	js_set_bool(format, "is_defragmenting", stats.is_defragmenting);
+	js_set_u64(format, "defragmented_bytes", stats.defragmented_bytes);
+	js_set(pool, "format", format);
+}
+
 void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info, struct js *pool)
 {
 	const struct scrub_pool *state = scrub_pool_state(ss, &info->id);
@@ -250,12 +204,10 @@ void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info,
 	struct js *checksums = js_get(pool, "checksums");
 	if (!checksums)
 		return;
-	pool_conversion_show(ss, &info->id, pool);
+	upkeep_show(pool_by_id(ss->node, &info->id), pool);
 	js_set_u64(checksums, "uncleared_errors", errors);
 	js_set_bool(checksums, "is_failing", is_failing);
 	js_set_text(checksums, "note", state && !info->checksums.is_enabled ? state->note : "");
-	js_set_text(checksums, "hashes_note",
-		    state && info->checksums.is_enabled && !info->checksums.stores_hashes ? state->note : "");
 	if (!errors)
 		return;
 	char text[300];
@@ -278,8 +230,6 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 {
 	struct node *n = ss->node;
 	struct id_list pools = {0};
-	upgrade_follow(n, FEATURE_POOL_CHECKSUMS, &ss->upgraded_since_ns);
-	upgrade_follow(n, FEATURE_HASHED_CHECKSUMS, &ss->hashes_known_since_ns);
 	states_prune(ss);
 	const struct node_pool *each;
 	list_for_each (each, &n->pools->list, link)
@@ -306,15 +256,12 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 		if (stats.errors < state->errors_recorded) /* exported and imported since the last look */
 			state->errors_recorded = 0;
 		struct uuid volume_id;
-		if (settings->interval_s &&
-		    pool_unverified_volume(p->pool, state->unverified_asked, &volume_id))
-			state->unverified_asked += unverified_request(p, f, &volume_id) == 0;
+		if (pool_unverified_volume(p->pool, state->unverified_asked, &volume_id))
+			state->unverified_asked += unverified_request(n, &volume_id) == 0;
 		else if (stats.is_enabled)
 			errors_record(p, state, f, stats.errors, settings);
 		else
-			checksums_add(ss, p, state, f, settings);
-		if (stats.is_enabled && !stats.stores_hashes && pool_is_cow(p->pool) && node_facts(n))
-			hashes_add(ss, p, state, settings);
+			checksums_add(p, state, f);
 		pool_leave(p, pool_has_failed(p->pool) ? OXE_FAILED : 0);
 	}
 	free(pools.ids);

@@ -11,11 +11,7 @@
 
 struct scrub_settings scrub_settings_decode(const struct js *value)
 {
-	struct scrub_settings s = {
-		.interval_s = 30 * SCRUB_DAY_S,
-		.bytes_per_s = 64 * MiB,
-		.adds_checksums = document_adds_checksums(value),
-		.add_after_s = u64_min(document_adds_checksums_after_s(value), SCRUB_DURATION_MAX_S)};
+	struct scrub_settings s = {.interval_s = 30 * SCRUB_DAY_S, .bytes_per_s = 64 * MiB};
 	uint64_t number;
 	if (js_u64(js_get(value, "scrub_interval_s"), &number))
 		s.interval_s = u64_min(number, SCRUB_DURATION_MAX_S);
@@ -29,8 +25,6 @@ struct js *scrub_settings_encode(const struct scrub_settings *s)
 	struct js *o = js_object();
 	js_set_u64(o, "scrub_interval_s", s->interval_s);
 	js_set_u64(o, "scrub_bytes_per_s", s->bytes_per_s);
-	js_set_bool(o, "add_checksums", s->adds_checksums);
-	js_set_u64(o, "add_checksums_after_s", s->add_after_s);
 	return o;
 }
 

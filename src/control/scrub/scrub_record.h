@@ -17,10 +17,8 @@
 
 struct scrub_settings {
 	uint64_t revision;
-	uint64_t interval_s;  /* 0: no scrub starts by itself, except for adding checksums */
+	uint64_t interval_s;  /* 0: no scrub starts by itself, except for a pool's import */
 	uint64_t bytes_per_s; /* of those that do; 0: no limit */
-	bool adds_checksums;  /* to pools that have none, and hashes to those of format 4, */
-	uint64_t add_after_s; /* when every node has been able to open the result for so long */
 };
 
 /* `value` NULL: the defaults. */

@@ -119,6 +119,5 @@ void scrubs_start(struct scrubs *ss)
 	ss->records = (struct owned_records){DOCUMENT_SCRUB, record_expiry};
 	duty_start(ss->node, &ss->tending);
 	duty_start(ss->node, &ss->scrubbing);
-	pool_conversion_start(ss);
 	owned_records_start(ss->node, &ss->records, 0);
 }

@@ -44,17 +44,6 @@ static const char *pool_name_of(const struct node *n, const struct uuid *pool_id
 int point_volume_check(const struct volume_io *io, bool was_low, struct node_why *why)
 {
 	const struct node *n = io->node;
-	const struct mirrored *v = uuid_is_nil(&io->pool_id) ? mirrored_find(n, &io->id) : NULL;
-	const struct node_pool *p = pool_by_id(n, &io->pool_id);
-	struct uuid old_id = io->pool_id;
-	if (v ? v->mirror && mirror_has_format_3(v->mirror, &old_id)
-	      : p && pool_is_open(p) && !pool_is_cow(p->pool)) {
-		why_set(why, OXE_UNSUPPORTED,
-			"pool %s has format 3, in which restore points would slow down every write",
-			pool_name_of(n, &old_id));
-		why_hint(why, "convert it: oxbow pool convert %s", pool_name_of(n, &old_id));
-		return OXE_UNSUPPORTED;
-	}
 	const struct uuid *low_id =
 		low_pool_find(n, &io->id, &io->pool_id, was_low ? RESUME_PARTS : FACT_LOW_PARTS);
 	if (!low_id)

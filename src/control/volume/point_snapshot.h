@@ -11,8 +11,7 @@
 #include "control/volume/volume_io.h"
 #include "data/store/point_layer.h"
 
-/* May it have any? OXE_UNSUPPORTED: one of its pools has format 3. OXE_NOSPC: one is low (P5); with `was_low` it needs more free space.
- * Does not suspend. */
+/* May it have any? OXE_NOSPC: one of its pools is low (P5); with `was_low` it needs more free space. Does not suspend. */
 OX_CHECKED int point_volume_check(const struct volume_io *io, bool was_low, struct node_why *why);
 /* The volumes served here that have some; with `only_low`, in a pool that is low. Does not suspend. */
 void point_volumes_list(struct node *n, bool only_low, struct id_list *volume_ids);

@@ -271,8 +271,6 @@ static void director_main(void *arg)
 	for (uint64_t steps = 4 + world_chance(12); steps > 0; steps--) {
 		/* The budget is the process's, so all nodes run out of memory together. */
 		budget_measured(run.spec->seed % 8 == 5 && steps % 3 ? 2 * BUDGET_UNLIMITED : 0);
-		if (run_converts_pools(run.spec->seed) && world_chance(3) == 0)
-			api(NULL, "PATCH", "{\"pool_format\":4}", "/v1/cluster/settings");
 		if (world_chance(3))
 			feature_order_give();
 		if (world_chance(2)) {

@@ -107,12 +107,6 @@ imagePullSecrets: {{ $values.imagePullSecrets | default list | toJson }}
 - --master-key-namespace={{ . }}
 {{- end }}
 {{- end }}
-{{- if .Values.daemon.convertPools }}
-- --convert-pools
-{{- end }}
-{{- range .Values.daemon.keepFormat3 }}
-- {{ printf "--keep-format-3=%s" . | quote }}
-{{- end }}
 {{- range .Values.daemon.extraArgs }}
 - {{ quote . }}
 {{- end }}

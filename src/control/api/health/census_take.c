@@ -290,8 +290,6 @@ struct js *census_of(const struct survey *s, struct census_cache *entries_to)
 	js_set(o, "pools", show_pools_assessed(s, &pools));
 	if (node_facts(api->node))
 		js_set(o, "capacity", show_capacity(api, js_get(o, "pools")));
-	js_set_bool(o, "can_convert_pools",
-		    !lacks_metastore && pool_conversion_is_suggested(api->node, js_get(o, "pools")));
 	snapshot_caps_report(api->node, s->nodes, o);
 	judge(s, o);
 	js_free(census.examples);
