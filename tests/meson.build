@@ -3,9 +3,8 @@ test('frees', executable('frees_test', '../src/data/store/frees_test.c', depende
   suite: 'unit', timeout: 300)
 test('backing', executable('backing_test', '../src/data/store/backing_test.c', dependencies: [store_dep, host_dep, test_dep],
   link_args: '-Wl,--wrap=rt_disk_space,--wrap=rt_disk_expect'), suite: ['unit', 'heavy'], timeout: 120)
-program = executable('store_test', '../src/data/store/store_test.c', dependencies: [store_dep, host_dep, test_dep])
-test('store', program, suite: 'unit', timeout: 300)
-test('store_4', program, env: format_4, suite: ['unit', 'heavy'], timeout: 300)
+test('store', executable('store_test', '../src/data/store/store_test.c', dependencies: [store_dep, host_dep, test_dep]),
+  suite: 'unit', timeout: 300)
 
 # The clients the whole-process tests steer (tests/*/*_test.py). They share nothing with the daemon but base/.
 verify_client = executable('verify_client',

@@ -16,20 +16,15 @@ sim_pool_lib = static_library('sim_pool',
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_pool_dep = declare_dependency(link_with: sim_pool_lib, dependencies: sim_dep, include_directories: inc)
 
-# See either_format_test.h.
-format_4 = {'OXBOW_POOL_FORMAT': '4'}
-
 test('pool_content', executable('pool_content_test', 'pool/pool_content_test.c', dependencies: [sim_pool_dep, test_dep]),
   suite: 'unit')
-program = executable('pool_discard_test', 'pool/pool_discard_test.c', dependencies: [sim_dep, store_dep, test_dep])
-test('pool_discard', program, suite: 'unit')
-test('pool_discard_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)
+test('pool_discard', executable('pool_discard_test', 'pool/pool_discard_test.c', dependencies: [sim_dep, store_dep, test_dep]),
+  suite: 'unit', timeout: 120)
 test('pool_upkeep',
   executable('pool_upkeep_test', 'pool/pool_upkeep_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
-program = executable('pool_meanwhile_test', 'pool/pool_meanwhile_test.c', dependencies: [sim_pool_dep, store_dep, test_dep])
-test('pool_meanwhile', program, suite: ['unit', 'solo'])
-test('pool_meanwhile_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)
+test('pool_meanwhile', executable('pool_meanwhile_test', 'pool/pool_meanwhile_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
+  suite: ['unit', 'solo'], timeout: 120)
 test('pool_format',
   executable('pool_format_test', 'pool/pool_format_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
@@ -41,17 +36,14 @@ foreach name : ['pool_cow_cost', 'pool_cow_layout', 'pool_cow_full', 'pool_cow_h
     suite: ['unit', 'solo'] + (name == 'pool_cow_hurt' ? [] : ['heavy']), timeout: 120)
 endforeach
 # solo: one thread under a seed, where TSan sees nothing and takes a hundred times as long.
-program = executable('pool_nth_test', 'pool/pool_nth_test.c', dependencies: [sim_pool_dep, store_dep, test_dep],
-  link_args: ['-Wl,--wrap=aligned_alloc', '-Wl,--wrap=mem_try_realloc'])
-test('pool_nth', program, suite: ['unit', 'solo'])
-test('pool_nth_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)
+test('pool_nth', executable('pool_nth_test', 'pool/pool_nth_test.c', dependencies: [sim_pool_dep, store_dep, test_dep],
+  link_args: ['-Wl,--wrap=aligned_alloc', '-Wl,--wrap=mem_try_realloc']),
+  suite: ['unit', 'solo'], timeout: 120)
 # heavy: minutes under ASan, where it is left to `make asan`. sweep: `make test` runs a sample of its cases (OXBOW_SWEEP_STEP).
-program = executable('pool_rot_test', 'pool/pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep])
-test('pool_rot', program, suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
-test('pool_rot_4', program, env: format_4, suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
-program = executable('pool_forge_test', 'pool/pool_forge_test.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep, test_dep])
-test('pool_forge', program, suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
-test('pool_forge_4', program, env: format_4, suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
+test('pool_rot', executable('pool_rot_test', 'pool/pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
+  suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
+test('pool_forge', executable('pool_forge_test', 'pool/pool_forge_test.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep, test_dep]),
+  suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
 if fuzzing
   executable('pool_fuzz', 'pool/pool_fuzz.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep], link_args: '-fsanitize=fuzzer')
 endif
@@ -59,11 +51,9 @@ endif
 if products
   foreach name : ['pool_checksum', 'pool_crash', 'pool_decay', 'pool_hurt', 'pool_large', 'pool_note', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
   'pool_readahead']
-    program = executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_pool_dep, store_mutants_dep, test_dep])
-    test(name + '_4', program, suite: ['unit', 'solo', 'planted'], timeout: 120,
-      env: format_4 + (name in ['pool_checksum', 'pool_decay', 'pool_note'] ? {'ASAN_OPTIONS': 'detect_leaks=0'} : {}))
-    test(name, program,
-      suite: ['unit', 'solo', 'planted'], env: name in ['pool_checksum', 'pool_decay', 'pool_note'] ? killed_processes : environment())
+    test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_pool_dep, store_mutants_dep, test_dep]),
+      suite: ['unit', 'solo', 'planted'], timeout: 120,
+      env: name in ['pool_checksum', 'pool_decay', 'pool_note'] ? killed_processes : environment())
   endforeach
 endif
 
@@ -112,9 +102,8 @@ mirror_tests = files(
   '../data/replication/layers/mirror_snapshot_test.c',
   '../data/replication/rollback/mirror_rollback_test.c',
   '../data/replication/membership/mirror_second_fault_test.c')
-program = executable('mirror_test', mirror_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep])
-test('mirror', program, suite: 'unit', timeout: 120)
-test('mirror_4', program, env: format_4, suite: ['unit', 'solo', 'heavy'], timeout: 120)
+test('mirror', executable('mirror_test', mirror_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
+  suite: 'unit', timeout: 120)
 # Two tests with bugs to plant, which they must notice (oxbow-sim-mutants --by).
 executable('mirror_mutants_test', mirror_tests, 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])

@@ -2,7 +2,7 @@
 #include "doubles/mirror_world.h"
 
 struct world *the_world;
-unsigned cow_places;
+unsigned format_3_places;
 bool all_are_far;
 const struct replica_ops *real_ops;
 
@@ -273,8 +273,7 @@ void place_up(struct world *w, uint32_t index)
 	const struct uuid boot_id = place_boot_id(w, index);
 	struct pool_format_spec spec = {.id = an_id(POOL_ID + index),
 					.name = "p",
-					.version = cow_places >> index & 1 ? POOL_FORMAT_COW
-									   : test_pool_format()};
+					.version = format_3_places >> index & 1 ? 3 : POOL_FORMAT_COW};
 	struct volume_spec volume = {
 		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
 	struct rt_disk *disk;
@@ -484,7 +483,8 @@ void copy_diverges(struct world *w, uint32_t index, uint64_t offset_bytes, int v
 {
 	struct vol *vol;
 	CHECK_OK(vol_open(w->places[index].pool, &w->view.volume_id, &vol));
-	CHECK_ERR(vol_recent_add(vol, offset_bytes, BLOCK, 0, &(bool){false}), test_is_cow() ? 0 : OXE_NOENT);
+	CHECK_ERR(vol_recent_add(vol, offset_bytes, BLOCK, 0, &(bool){false}),
+		  format_3_places >> index & 1 ? OXE_NOENT : 0);
 	vol_close(vol);
 	copy_changes(w, index, offset_bytes, value);
 }
@@ -521,7 +521,7 @@ bool writes_are_cached(struct world *w)
 
 void caching_begins(struct world *w)
 {
-	if (test_is_cow())
+	if (!format_3_places)
 		waits_for(w, writes_are_cached);
 }
 
@@ -532,7 +532,7 @@ static bool lists_are_empty(struct world *w)
 
 void lists_are_trimmed(struct world *w)
 {
-	if (test_is_cow())
+	if (!format_3_places)
 		waits_for(w, lists_are_empty);
 }
 

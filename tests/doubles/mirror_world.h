@@ -13,7 +13,6 @@
 #include "data/replication/resync/resync.h"
 #include "data/replica/call.h"
 #include "data/store/format3/checksum_impl.h"
-#include "data/store/either_format_test.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"
 #include "sim/sim.h"
@@ -123,8 +122,8 @@ struct world {
 };
 
 extern struct world *the_world;
-extern unsigned cow_places; /* by bit: their pools get format 4 */
-extern bool all_are_far;    /* but the second, of the copies that are made now */
+extern unsigned format_3_places; /* by bit: their pools get format 3 */
+extern bool all_are_far;	 /* but the second, of the copies that are made now */
 extern const struct replica_ops *real_ops;
 
 struct uuid an_id(unsigned n);
@@ -149,14 +148,18 @@ void world_run(uint32_t copies, void (*body)(struct world *w));
 	}                                                                                                    \
 	static void name##_body(struct world *w)
 
-/* Of write intents, writes in place, or unverified blocks. */
-#define FORMAT_3_TEST(copies, name)                                                                          \
+#define FORMATS_TEST(copies, format_3, name)                                                                 \
 	static void name##_body(struct world *w);                                                            \
-	FORMAT_TEST(3, name)                                                                                 \
+	TEST(name)                                                                                           \
 	{                                                                                                    \
+		format_3_places = format_3;                                                                  \
 		world_run(copies, name##_body);                                                              \
+		format_3_places = 0;                                                                         \
 	}                                                                                                    \
 	static void name##_body(struct world *w)
+
+/* Of write intents, writes in place, or unverified blocks. */
+#define FORMAT_3_TEST(copies, name) FORMATS_TEST(copies, ~0u, name)
 
 void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value);
 bool all_are(const uint8_t *data, uint64_t len_bytes, int value);

@@ -1,7 +1,6 @@
 # The store on disks with large sectors.
-program = executable('pool_alignment_test', 'pool_alignment_test.c', dependencies: [sim_dep, store_dep, test_dep])
-test('pool_alignment', program, suite: 'unit')
-test('pool_alignment_4', program, env: format_4, suite: ['unit', 'heavy'], timeout: 300)
+test('pool_alignment', executable('pool_alignment_test', 'pool_alignment_test.c', dependencies: [sim_dep, store_dep, test_dep]),
+  suite: 'unit', timeout: 300)
 
 # Preloaded into a daemon by tests/platform/sectors_kernel_test.py and machine_test.py.
 shared_module('other_clock', 'other_clock.c', build_by_default: products, override_options: ['b_sanitize=none', 'b_coverage=false'])

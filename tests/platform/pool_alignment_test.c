@@ -3,7 +3,7 @@
  * either sector size. The runtime asserts the alignment of every request that reaches a disk (rt_io_submit).
  */
 #include "base/prng.h"
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/pool.h"
 #include "sim/sim.h"
 
@@ -37,7 +37,7 @@ static void requests(void *arg)
 	static const uint64_t addresses[] = {0, 1, SECTOR, 7 * SECTOR};
 	static const uint64_t offsets[] = {0, SECTOR, 7 * SECTOR, 64 * KiB - SECTOR};
 	static const uint64_t lengths[] = {SECTOR, 4 * KiB, 64 * KiB + SECTOR, 192 * KiB};
-	struct pool_format_spec format = {.id = {{1}}, .name = "p", .version = test_pool_format()};
+	struct pool_format_spec format = {.id = {{1}}, .name = "p"};
 	struct volume_spec spec = {.id = {{2}}, .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
 	uint8_t *memory = mem_alloc_aligned(RT_IO_ALIGN, VOLUME_BYTES + RT_IO_ALIGN);
 	uint8_t *expected = mem_alloc(VOLUME_BYTES);

@@ -17,7 +17,6 @@
 #define ID(n)	     (&(struct uuid){{0x0b, (uint8_t)(n), [6] = 0x40, [8] = 0x80}})
 
 static struct {
-	uint32_t format;
 	struct pool_options options;
 	uint64_t pool_bytes;
 	struct rt_disk *disk;
@@ -64,7 +63,7 @@ static void test_main(void *path)
 	CHECK_OK(rt_disk_open(rt_current(), path, RT_DISK_CREATE, w.pool_bytes, &w.disk));
 	w.fd = open(path, O_WRONLY | O_CLOEXEC);
 	CHECK(w.fd >= 0 && unlink(path) == 0);
-	CHECK_OK(pool_format(w.disk, &(struct pool_format_spec){*ID(0), "p", 4 * MiB, w.format}, true));
+	CHECK_OK(pool_format(w.disk, &(struct pool_format_spec){*ID(0), "p", 4 * MiB}, true));
 	CHECK_OK(pool_open(w.disk, &w.options, &w.pool));
 	w.story();
 	CHECK_OK(pool_close(w.pool));
@@ -73,12 +72,11 @@ static void test_main(void *path)
 }
 
 /* Nothing is discarded unless it is hurried. */
-static void tell(void (*story)(void), uint32_t format, uint64_t pool_bytes, bool no_discard)
+static void tell(void (*story)(void), uint64_t pool_bytes, bool no_discard)
 {
 	char *path = mem_printf("%s/oxbow-backing.%d", getenv("TMPDIR") ?: "/tmp", (int)getpid());
 	struct rt *rt = host_rt_new(&(struct host_options){0});
 	w = (typeof(w)){
-		.format = format,
 		.options = {.cache_bytes = 4 * MiB, .no_discard = no_discard, .discard_after_ms = 3600000},
 		.pool_bytes = pool_bytes,
 		.story = story};
@@ -86,12 +84,6 @@ static void tell(void (*story)(void), uint32_t format, uint64_t pool_bytes, bool
 	host_rt_run(rt);
 	host_rt_free(rt);
 	free(path);
-}
-
-static void tell_in_both_formats(void (*story)(void), bool no_discard)
-{
-	for (uint32_t format = 3; format <= 4; format++)
-		tell(story, format, POOL_BYTES, no_discard);
 }
 
 static struct vol *volume_new(unsigned number)
@@ -156,13 +148,13 @@ static void write_after_large_trim(void)
 
 TEST(trimmed_space_is_offered_at_once_and_written_without_the_margin)
 {
-	tell_in_both_formats(write_after_small_trim, false);
-	tell_in_both_formats(write_after_large_trim, false);
+	tell(write_after_small_trim, POOL_BYTES, false);
+	tell(write_after_large_trim, POOL_BYTES, false);
 }
 
 TEST(a_file_without_discards_reuses_its_own_space_and_keeps_the_margin)
 {
-	tell_in_both_formats(write_after_large_trim, true);
+	tell(write_after_large_trim, POOL_BYTES, true);
 }
 
 #define CHURNERS 6u
@@ -198,7 +190,7 @@ static void churn_at_the_margin(void)
 
 TEST(clients_that_write_and_trim_at_the_margin_are_never_refused)
 {
-	tell_in_both_formats(churn_at_the_margin, false);
+	tell(churn_at_the_margin, POOL_BYTES, false);
 }
 
 static void write_to_many_volumes(void)
@@ -222,7 +214,7 @@ static void write_to_many_volumes(void)
 
 TEST(what_is_set_aside_for_many_volumes_is_not_taken_from_the_margin)
 {
-	tell_in_both_formats(write_to_many_volumes, false);
+	tell(write_to_many_volumes, POOL_BYTES, false);
 }
 
 static void write_beside_forgotten_space(void)
@@ -238,7 +230,7 @@ static void write_beside_forgotten_space(void)
 
 TEST(free_space_that_the_file_holds_since_a_crash_is_written_without_the_margin)
 {
-	tell_in_both_formats(write_beside_forgotten_space, false);
+	tell(write_beside_forgotten_space, POOL_BYTES, false);
 }
 
 /* ---- the trash ---- */
@@ -292,8 +284,8 @@ static void trash_beside_others(void)
 
 TEST(the_trash_leaves_a_file_system_a_fifth_and_gives_up_only_what_helps)
 {
-	tell_in_both_formats(trash_beside_others, false);
-	tell_in_both_formats(trash_beside_others, true);
+	tell(trash_beside_others, POOL_BYTES, false);
+	tell(trash_beside_others, POOL_BYTES, true);
 }
 
 /* ---- defragmenting ---- */
@@ -322,5 +314,5 @@ static void defragment_in_a_short_file_system(void)
 
 TEST(a_file_is_defragmented_without_growing_if_its_file_system_is_short_of_space)
 {
-	tell(defragment_in_a_short_file_system, 4, 96 * MiB, false);
+	tell(defragment_in_a_short_file_system, 96 * MiB, false);
 }

@@ -1,4 +1,4 @@
-/* frees_test.c: what the store says about space, against what deleting really frees, in both formats. */
+/* frees_test.c: what the store says about space, against what deleting really frees. */
 #include "base/prng.h"
 #include "base/test.h"
 #include "data/store/pool_checksums.h"
@@ -44,16 +44,14 @@ static void test_main(void *body)
 	host_rt_stop(rt_current());
 }
 
-#define FORMATS_TEST(name)                                                                                   \
+#define POOL_TEST(name)                                                                                      \
 	static void name##_body(void);                                                                       \
 	TEST(name)                                                                                           \
 	{                                                                                                    \
-		for (format = 3; format <= 4; format++) {                                                    \
-			struct rt *rt = host_rt_new(&(struct host_options){0});                              \
-			fiber_spawn(rt, "test", test_main, (void *)name##_body);                             \
-			host_rt_run(rt);                                                                     \
-			host_rt_free(rt);                                                                    \
-		}                                                                                            \
+		struct rt *rt = host_rt_new(&(struct host_options){0});                                      \
+		fiber_spawn(rt, "test", test_main, (void *)name##_body);                                     \
+		host_rt_run(rt);                                                                             \
+		host_rt_free(rt);                                                                            \
 	}                                                                                                    \
 	static void name##_body(void)
 
@@ -121,7 +119,7 @@ static uint64_t one_frees(const struct uuid *id)
 	return f.bytes;
 }
 
-FORMATS_TEST(deleting_frees_what_was_counted_among_clones_reverts_and_trims)
+POOL_TEST(deleting_frees_what_was_counted_among_clones_reverts_and_trims)
 {
 	struct uuid volumes[VOLUMES];
 	char name[POOL_NAME_MAX + 1];
@@ -166,7 +164,7 @@ FORMATS_TEST(deleting_frees_what_was_counted_among_clones_reverts_and_trims)
 	CHECK(freeing > 50);
 }
 
-FORMATS_TEST(a_deletion_that_is_under_way_is_not_counted_again)
+POOL_TEST(a_deletion_that_is_under_way_is_not_counted_again)
 {
 	const struct uuid v = volume_new(GiB, NULL);
 	struct uuid s[2];
@@ -182,7 +180,7 @@ FORMATS_TEST(a_deletion_that_is_under_way_is_not_counted_again)
 	CHECK_EQ(one_frees(&s[0]), 4 * MiB);
 }
 
-FORMATS_TEST(a_day_of_snapshots_of_2_tib_is_counted_at_the_cost_of_its_changes)
+POOL_TEST(a_day_of_snapshots_of_2_tib_is_counted_at_the_cost_of_its_changes)
 {
 	const struct uuid v = volume_new(2 * TiB, NULL);
 	struct uuid s[DAY];
@@ -199,14 +197,14 @@ FORMATS_TEST(a_day_of_snapshots_of_2_tib_is_counted_at_the_cost_of_its_changes)
 		struct snapshot_frees f;
 		CHECK_OK(snapshot_frees_step(pool, &s[i], &f));
 		CHECK_EQ(f.state, FREES_EXACT);
-		CHECK_EQ(f.bytes, format == 3 ? 64 * KiB : 4 * KiB);
+		CHECK_EQ(f.bytes, 4 * KiB);
 	}
 	CHECK(stats().cache_misses - before <= UINT64_C(5) * DAY);
 }
 
 static void scattered_count(uint64_t gap_bytes)
 {
-	const uint64_t places = 2000, bytes = places / 2 * (format == 3 ? 64 * KiB : 4 * KiB);
+	const uint64_t places = 2000, bytes = places / 2 * 4 * KiB;
 	const struct uuid v = volume_new(places * gap_bytes, NULL);
 	struct snapshot_frees f;
 	for (uint64_t i = 0; i < places; i++)
@@ -231,13 +229,13 @@ static void scattered_count(uint64_t gap_bytes)
 	CHECK(f.state == FREES_EXACT && f.bytes == bytes);
 }
 
-FORMATS_TEST(scattered_changes_are_estimated_early_and_counted_once_beside_a_writer)
+POOL_TEST(scattered_changes_are_estimated_early_and_counted_once_beside_a_writer)
 {
 	scattered_count(WINDOW_BYTES);
 	scattered_count(GiB);
 }
 
-FORMATS_TEST(a_rebuilt_replica_has_its_snapshots_in_the_order_of_its_chain)
+POOL_TEST(a_rebuilt_replica_has_its_snapshots_in_the_order_of_its_chain)
 {
 	const struct uuid v = volume_new(GiB, NULL);
 	struct volume_spec fresh = {.size_bytes = GiB};
@@ -280,7 +278,7 @@ static void writer_main(void *writers)
 }
 
 /* Nobody calls pool_trash_tend, and the only other job would never end. */
-FORMATS_TEST(writers_get_the_space_of_the_trash_and_no_more_of_it)
+POOL_TEST(writers_get_the_space_of_the_trash_and_no_more_of_it)
 {
 	struct rt_disk *disk;
 	struct rt_group writers;
@@ -387,7 +385,7 @@ static struct uuid clone_trashed(const struct uuid *volume)
 	return entry;
 }
 
-FORMATS_TEST(snapshots_that_only_the_trash_pins_are_free_space_and_listed)
+POOL_TEST(snapshots_that_only_the_trash_pins_are_free_space_and_listed)
 {
 	const struct uuid volume = volume_new(GiB, NULL);
 	struct uuid entries[4];
@@ -421,7 +419,7 @@ FORMATS_TEST(snapshots_that_only_the_trash_pins_are_free_space_and_listed)
 	CHECK_EQ(listed_bytes(NULL), 3 * MiB);
 }
 
-FORMATS_TEST(purging_frees_what_the_trash_counted_among_clones_reverts_and_trims)
+POOL_TEST(purging_frees_what_the_trash_counted_among_clones_reverts_and_trims)
 {
 	struct uuid volumes[VOLUMES], entries[40];
 	char name[POOL_NAME_MAX + 1];
@@ -465,8 +463,7 @@ FORMATS_TEST(purging_frees_what_the_trash_counted_among_clones_reverts_and_trims
 		trash_recount();
 		const uint64_t used_bytes = settled_data_bytes();
 		CHECK_EQ(really_used_bytes() - listed_bytes(NULL), used_bytes);
-		CHECK(format == 3 ||
-		      early_bytes >= used_bytes); /* there, a trim can make a cluster's overlap void */
+		CHECK(early_bytes >= used_bytes);
 		for (unsigned i = 0; i < VOLUMES; i++)
 			pinning += catalog_volume_by_id(pool->catalog, &volumes[i])->trash.held_bytes > 0;
 		while (entry_count)
@@ -476,7 +473,7 @@ FORMATS_TEST(purging_frees_what_the_trash_counted_among_clones_reverts_and_trims
 	CHECK(pinning >= 12);
 }
 
-FORMATS_TEST(a_full_pool_gives_up_no_more_pinned_snapshots_than_it_must)
+POOL_TEST(a_full_pool_gives_up_no_more_pinned_snapshots_than_it_must)
 {
 	pool_replace("mem:100663296:pinned");
 	const struct uuid volume = volume_new(GiB, NULL);
@@ -500,7 +497,7 @@ FORMATS_TEST(a_full_pool_gives_up_no_more_pinned_snapshots_than_it_must)
 	CHECK(pool_trash_has(pool, &entries[oldest + 1]));
 }
 
-FORMATS_TEST(what_the_trash_pins_of_2_tib_is_counted_at_the_cost_of_the_changes)
+POOL_TEST(what_the_trash_pins_of_2_tib_is_counted_at_the_cost_of_the_changes)
 {
 	const struct uuid volume = volume_new(2 * TiB, NULL);
 	for (uint64_t at = 0; at < 2 * TiB; at += GiB)
@@ -516,7 +513,7 @@ FORMATS_TEST(what_the_trash_pins_of_2_tib_is_counted_at_the_cost_of_the_changes)
 	CHECK(stats().cache_misses - misses <= 40);
 }
 
-FORMATS_TEST(empty_entries_push_out_none_that_has_data)
+POOL_TEST(empty_entries_push_out_none_that_has_data)
 {
 	const struct uuid template = volume_new(GiB, NULL), volume = volume_new(GiB, NULL);
 	size_t count;
@@ -535,7 +532,7 @@ FORMATS_TEST(empty_entries_push_out_none_that_has_data)
 	CHECK(count == TRASH_ENTRIES_MAX && pool_trash_has(pool, &pinning) && pool_trash_has(pool, &sharing));
 }
 
-FORMATS_TEST(the_metadata_of_empty_entries_pushes_out_none_that_has_data)
+POOL_TEST(the_metadata_of_empty_entries_pushes_out_none_that_has_data)
 {
 	pool_replace("mem:67108864:empties");
 	const struct uuid volume = volume_new(GiB, NULL);
@@ -552,15 +549,17 @@ FORMATS_TEST(the_metadata_of_empty_entries_pushes_out_none_that_has_data)
 	CHECK(pool_trash_has(pool, &entry));
 }
 
-FORMATS_TEST(the_trash_gives_way_to_a_conversion)
+POOL_TEST(the_trash_gives_way_to_a_conversion)
 {
+	format = 3;
 	pool_replace("mem:134217728:conversion");
+	format = 0;
 	CHECK_OK(pool_checksums_enable(pool));
 	const struct uuid volume = volume_new(GiB, NULL);
 	write_all(&volume, stats().free_bytes - stats().reserve_bytes - 2 * MiB);
 	CHECK_EQ(stats().trash_limit_bytes, 0);
-	CHECK_ERR(pool_convert(pool), format == 3 ? OXE_NOSPC : 0);
+	CHECK_ERR(pool_convert(pool), OXE_NOSPC);
 	const struct uuid entry = trashed(&volume);
 	CHECK_OK(pool_convert(pool));
-	CHECK_EQ(pool_trash_has(pool, &entry), format == 4);
+	CHECK(!pool_trash_has(pool, &entry));
 }

@@ -103,7 +103,8 @@ static int write_first_super(struct rt_disk *disk, const struct pool_format_spec
 	struct super s = {
 		.pool_id = spec->id,
 		.generation = 1,
-		.version = spec->version,
+		.version = spec->version ?: POOL_FORMAT_COW,
+		.features = spec->version ? 0 : SUPER_VERIFIES | SUPER_HAS_HASHES,
 		.created_wall_ns = rt_wall_ns(rt),
 		.cluster_count = clusters,
 		.journal_blocks = journal_bytes / JOURNAL_BLOCK_BYTES,

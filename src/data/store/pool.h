@@ -58,7 +58,7 @@ struct pool_format_spec {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1];
 	uint64_t journal_bytes; /* 0: chosen from the disk's size */
-	uint32_t version;	/* POOL_FORMAT_COW; anything else is format 3 */
+	uint32_t version;	/* 0: format 4 with hashes. 3 or POOL_FORMAT_COW: without checksums */
 };
 
 /* Write an empty pool onto `disk`. Idempotent by id: a disk that already holds the pool `id` is left as it is, 0. Another

@@ -4,7 +4,7 @@
  */
 #include "base/crc32c.h"
 #include "base/prng.h"
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/placeholder.h"
 #include "data/store/pool.h"
 #include "data/store/super_format.h"
@@ -45,7 +45,7 @@ static struct rt_disk *disk_new(uint64_t size_bytes)
 static struct pool *pool_on(struct rt_disk *disk)
 {
 	struct pool *pool;
-	struct pool_format_spec spec = {.id = an_id(1), .name = "p", .version = test_pool_format()};
+	struct pool_format_spec spec = {.id = an_id(1), .name = "p"};
 	CHECK_OK(pool_format(disk, &spec, false));
 	CHECK_OK(pool_open(disk, NULL, &pool));
 	return pool;
@@ -143,10 +143,9 @@ static void run(void (*fn)(void))
 	host_rt_free(rt);
 }
 
-#define STORE_TEST(name) STORE_FORMAT_TEST(test_pool_format(), name)
-#define STORE_FORMAT_TEST(format, name)                                                                      \
+#define STORE_TEST(name)                                                                                     \
 	static void name##_body(void);                                                                       \
-	FORMAT_TEST(format, name)                                                                            \
+	TEST(name)                                                                                           \
 	{                                                                                                    \
 		run(name##_body);                                                                            \
 	}                                                                                                    \
@@ -266,7 +265,7 @@ STORE_TEST(deleting_snapshots_merges_them_and_gives_space_back)
 	check_clean(pool);
 	pool_stats(pool, &after);
 	CHECK(after.data_bytes < before.data_bytes);
-	CHECK_EQ(after.data_bytes, 1 * MiB - (test_is_cow() ? 5 * 4096 : 0));
+	CHECK_EQ(after.data_bytes, 1 * MiB - 5 * 4096);
 	CHECK_EQ(after.layer_count, 1);
 	vol_close(v);
 	CHECK_OK(pool_close(pool));
@@ -522,8 +521,7 @@ STORE_TEST(formatting_refuses_another_pool_and_repeats_its_own)
 	struct pool *pool = pool_fresh();
 	CHECK_OK(pool_close(pool));
 	struct rt_disk *disk = disk_again();
-	struct pool_format_spec same = {.id = an_id(1), .name = "p", .version = test_pool_format()},
-				other = {.id = an_id(9), .name = "q"};
+	struct pool_format_spec same = {.id = an_id(1), .name = "p"}, other = {.id = an_id(9), .name = "q"};
 	struct pool_ident ident;
 	CHECK_OK(pool_format(disk, &same, false));
 	CHECK_ERR(pool_format(disk, &other, false), OXE_OCCUPIED);
@@ -700,7 +698,7 @@ STORE_TEST(many_large_notes_fill_the_journal_and_are_all_there)
 	CHECK_OK(pool_close(pool));
 }
 
-/* ---- older formats ---- */
+/* ---- other formats ---- */
 
 static void super_set_version(struct rt_disk *disk, unsigned slot, uint32_t version)
 {
@@ -713,44 +711,6 @@ static void super_set_version(struct rt_disk *disk, unsigned slot, uint32_t vers
 	free(image);
 }
 
-static uint32_t super_version(struct rt_disk *disk, unsigned slot)
-{
-	uint8_t *image = aligned_alloc(4096, SUPER_BYTES);
-	CHECK_OK(rt_disk_read(disk, image, SUPER_BYTES, (uint64_t)slot * SUPER_SLOT_BYTES));
-	uint32_t version = le32_get(((struct super_disk *)image)->version);
-	free(image);
-	return version;
-}
-
-STORE_FORMAT_TEST(3, a_pool_of_the_first_format_opens_and_both_its_superblocks_are_of_the_newest_then)
-{
-	struct pool *pool = pool_fresh();
-	struct uuid id = make_volume(pool, 2, "v", 4 * MiB);
-	struct vol *v = open_id(pool, id);
-	write_pattern(v, 0, 256 * KiB, 1);
-	vol_close(v);
-	CHECK_OK(pool_close(pool));
-	struct rt_disk *disk = disk_again();
-	super_set_version(disk, 0, 1);
-	super_set_version(disk, 1, 1);
-	rt_disk_close(disk);
-	CHECK_OK(pool_open(disk_again(), NULL, &pool));
-	CHECK_EQ(pool_ident(pool)->format_version, SUPER_FORMAT_VERSION);
-	struct pool_stats stats;
-	pool_stats(pool, &stats);
-	CHECK_EQ(stats.checkpoints, 2); /* before anybody could make a record */
-	v = open_id(pool, id);
-	expect(v, 0, 256 * KiB, 1);
-	vol_close(v);
-	note_put(pool, id, POOL_NOTE_LIMITS, "new");
-	check_clean(pool);
-	CHECK_OK(pool_close(pool));
-	disk = disk_again();
-	CHECK_EQ(super_version(disk, 0), SUPER_FORMAT_VERSION);
-	CHECK_EQ(super_version(disk, 1), SUPER_FORMAT_VERSION);
-	rt_disk_close(disk);
-}
-
 STORE_TEST(a_pool_with_one_superblock_of_a_newer_format_is_left_alone)
 {
 	struct pool *pool = pool_fresh();
@@ -761,7 +721,7 @@ STORE_TEST(a_pool_with_one_superblock_of_a_newer_format_is_left_alone)
 		rt_disk_close(disk);
 		CHECK_ERR(pool_open(disk_again(), NULL, &pool), OXE_VERSION);
 		disk = disk_again();
-		super_set_version(disk, slot, test_pool_format());
+		super_set_version(disk, slot, POOL_FORMAT_COW);
 		rt_disk_close(disk);
 	}
 	CHECK_OK(pool_open(disk_again(), NULL, &pool));
@@ -814,38 +774,6 @@ STORE_TEST(what_is_lost_is_an_error_until_it_is_written_and_stays_one_in_snapsho
 	vol_close(v);
 	check_clean(pool);
 	CHECK_OK(pool_close(pool));
-}
-
-static uint64_t super_features(void)
-{
-	uint64_t features = 0;
-	uint8_t *image = aligned_alloc(4096, SUPER_BYTES);
-	struct rt_disk *disk = disk_again();
-	for (unsigned slot = 0; slot < 2; slot++) {
-		CHECK_OK(rt_disk_read(disk, image, SUPER_BYTES, slot * SUPER_SLOT_BYTES));
-		features |= le64_get(((struct super_disk *)image)->features);
-	}
-	rt_disk_close(disk);
-	free(image);
-	return features;
-}
-
-STORE_FORMAT_TEST(3, a_program_that_knows_of_no_lost_blocks_is_sent_away_before_there_is_one)
-{
-	struct pool_stats before, after;
-	struct pool *pool = pool_fresh();
-	struct uuid id = make_volume(pool, 2, "v", 4 * MiB);
-	CHECK_OK(pool_close(pool));
-	CHECK_EQ(super_features(), 0);
-	CHECK_OK(pool_open(disk_again(), NULL, &pool));
-	struct vol *v = open_id(pool, id);
-	pool_stats(pool, &before);
-	CHECK_OK(vol_lose(v, 0, 4096));
-	pool_stats(pool, &after);
-	CHECK_EQ(after.checkpoints, before.checkpoints + 1); /* which says so */
-	vol_close(v);
-	CHECK_OK(pool_close(pool));
-	CHECK_EQ(super_features(), SUPER_HAS_LOST);
 }
 
 /* ---- large things ---- */

@@ -2,10 +2,10 @@
 #include "sim/mutant.h"
 #include "sim/nodes/nodes_run.h"
 
-enum { MUTANT_FIRST_TOUCH_NOT_FLUSHED = 29 }; /* in the store (sim/pool/pool_mutants.c) */
+enum { MUTANT_DURABLE_WRITE_NOT_FLUSHED = 29 }; /* in the store (sim/pool/pool_mutants.c) */
 
 const struct pool_mutant nodes_mutants[] = {
-	{MUTANT_FIRST_TOUCH_NOT_FLUSHED, "data: a durable write to a new block is not flushed"},
+	{MUTANT_DURABLE_WRITE_NOT_FLUSHED, "data: a durable write is not flushed"},
 	{MUTANT_STALLED_REPLICA_KEPT, "Progress: a replica that completes nothing stays in sync"},
 	{MUTANT_NO_FAIL_OVER, "Progress: a dead primary is waited for"},
 	{MUTANT_STALL_NOT_REPORTED, "Candour: a volume that waits for a hung replica is reported healthy"},

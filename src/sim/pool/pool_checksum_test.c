@@ -1,5 +1,4 @@
 /* pool_checksum_test.c: what data checksums find (S10), when they find it, and that they never raise a false alarm. */
-#include "data/store/either_format_test.h"
 #include "data/store/format3/checksum_impl.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
@@ -7,6 +6,7 @@
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
 #include "sim/mutant.h"
+#include "sim/pool/format_3_test.h"
 #include "sim/pool/pool_value.h"
 #include "sim/sim.h"
 
@@ -99,8 +99,12 @@ static void scan_wait(void)
 
 static void life_main(void *arg)
 {
-	const struct pool_format_spec format = {
-		.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_format()};
+	const struct pool_format_spec format = {.id = {{0x0b, 0x10}},
+						.name = "p",
+						.version = test_pool_version
+								   ?: w.starts_without_checksums
+								      ? POOL_FORMAT_COW
+								      : 0};
 	const struct volume_spec volume = {.id = volume_id, .name = "v", .size_bytes = VOLUME_BYTES};
 	struct rt_disk *disk;
 	(void)arg;
@@ -285,7 +289,7 @@ static void repair_story(void)
 
 TEST(a_repair_takes_only_the_data_that_was_written)
 {
-	for (unsigned is_planted = 0; is_planted <= !test_is_cow(); is_planted++) {
+	for (unsigned is_planted = 0; is_planted < 2; is_planted++) {
 		mutant_active = is_planted ? CHECKSUM_MUTANT_REPAIR_UNCHECKED : 0;
 		world_new(1);
 		live(repair_story, sim_node_kill);
@@ -383,7 +387,7 @@ static void unverified_repair_story(void)
 	CHECK_OK(block_read(7, 2));
 }
 
-FORMAT_TEST(3, flushed_checksums_survive_power_cuts_as_evidence_for_a_repair)
+FORMAT_3_TEST(flushed_checksums_survive_power_cuts_as_evidence_for_a_repair)
 {
 	for (uint64_t seed = 1; seed <= 6; seed++) {
 		world_new(seed);
@@ -424,7 +428,7 @@ static void repair_many_clusters(void)
 	}
 }
 
-FORMAT_TEST(3, unverified_blocks_keep_their_checksums_when_their_page_has_no_free_mark)
+FORMAT_3_TEST(unverified_blocks_keep_their_checksums_when_their_page_has_no_free_mark)
 {
 	world_new(1);
 	live(write_many_clusters, sim_node_power_cut);
@@ -453,7 +457,7 @@ static void volume_is_named_if_it_uses_block_7(void)
 	CHECK(uuid_equal(&id, &volume_id) && !pool_unverified_volume(w.pool, 1, &id));
 }
 
-FORMAT_TEST(3, an_unverified_block_asks_for_a_scrub_only_of_a_volume_that_uses_it)
+FORMAT_3_TEST(an_unverified_block_asks_for_a_scrub_only_of_a_volume_that_uses_it)
 {
 	for (int is_used = 0; is_used <= 1; is_used++) {
 		world_new(1);
@@ -472,7 +476,7 @@ static void accept_story(void)
 	CHECK_EQ(w.pool->checksums->report.end_bytes, 8 * BLOCK);
 }
 
-FORMAT_TEST(3, a_local_volume_accepts_an_unverified_block_and_reports_its_range)
+FORMAT_3_TEST(a_local_volume_accepts_an_unverified_block_and_reports_its_range)
 {
 	world_new(1);
 	live(overwrite_some, sim_node_power_cut);
@@ -553,7 +557,7 @@ static void version_3_is_verified(void)
 		CHECK_OK(block_read(block, 3));
 }
 
-FORMAT_TEST(3, a_page_of_checksums_without_space_does_not_cost_its_neighbours)
+FORMAT_3_TEST(a_page_of_checksums_without_space_does_not_cost_its_neighbours)
 {
 	world_new(1);
 	live(full_file_system_story, sim_node_power_cut);
@@ -590,7 +594,7 @@ static void write_once_and_flush(void)
 	CHECK_OK(vol_flush(w.vol));
 }
 
-FORMAT_TEST(3, a_damaged_first_write_does_not_give_way_to_what_was_there_before)
+FORMAT_3_TEST(a_damaged_first_write_does_not_give_way_to_what_was_there_before)
 {
 	world_new(1);
 	live(write_once, sim_node_kill);
@@ -614,7 +618,7 @@ static void block_7_is_unverified_despite_a_read_error(void)
 	CHECK(sum && again == sum);
 }
 
-FORMAT_TEST(3, one_read_that_fails_does_not_hide_what_an_unverified_block_holds)
+FORMAT_3_TEST(one_read_that_fails_does_not_hide_what_an_unverified_block_holds)
 {
 	world_new(1);
 	live(write_once_and_flush, sim_node_power_cut);
@@ -696,8 +700,10 @@ TEST(a_stale_block_with_the_same_crc_does_not_pass_for_a_first_write)
 {
 	CHECK(!stale_block_shows(0, sim_node_power_cut));
 	CHECK(!stale_block_shows(0, sim_node_kill));
-	if (test_is_cow())
-		return;
+}
+
+FORMAT_3_TEST(a_stale_block_is_seen_when_recovery_trusts_its_crc)
+{
 	CHECK(stale_block_shows(43, sim_node_power_cut));
 	CHECK(stale_block_shows(44, sim_node_kill));
 }
@@ -772,7 +778,7 @@ static void overwrite_and_find_the_table(void)
 	w.table_at = (uint64_t)w.pool->table.runs[0].first * POOL_CLUSTER_BYTES;
 }
 
-FORMAT_TEST(3, a_damaged_page_or_header_of_the_table_makes_no_damage_readable)
+FORMAT_3_TEST(a_damaged_page_or_header_of_the_table_makes_no_damage_readable)
 {
 	static const uint64_t places[] = {0, 40, CHECKSUM_SLOT_BYTES, CHECKSUM_SLOT_BYTES + 17,
 					  CHECKSUM_SLOT_BYTES + 4000};
@@ -818,7 +824,7 @@ static void no_block_is_verified(void)
 	CHECK_EQ(block_read(7, 2), OXE_IO);
 }
 
-FORMAT_TEST(3, data_is_not_summed_as_it_is_when_the_start_of_the_table_is_lost)
+FORMAT_3_TEST(data_is_not_summed_as_it_is_when_the_start_of_the_table_is_lost)
 {
 	static const uint8_t zeroes[POOL_CLUSTER_BYTES];
 	world_new(1);
@@ -839,7 +845,7 @@ static void lost_page_story(void)
 	}
 }
 
-FORMAT_TEST(3, blocks_whose_checksums_are_lost_are_errors_until_another_replica_confirms_them)
+FORMAT_3_TEST(blocks_whose_checksums_are_lost_are_errors_until_another_replica_confirms_them)
 {
 	static const uint8_t zeroes[CHECKSUM_SLOT_BYTES];
 	world_new(1);
@@ -869,7 +875,7 @@ static void block_7_is_verified(void)
 	CHECK_OK(block_read(7, 2));
 }
 
-FORMAT_TEST(3, verified_data_replaces_a_block_only_if_its_checksum_is_unusable)
+FORMAT_3_TEST(verified_data_replaces_a_block_only_if_its_checksum_is_unusable)
 {
 	static const uint8_t zeroes[CHECKSUM_SLOT_BYTES];
 	world_new(1);
@@ -923,7 +929,7 @@ static void volume_doubts_read(void)
 	doubts_read(&volume_id, false);
 }
 
-FORMAT_TEST(3, a_log_that_comes_back_after_a_start_without_it_is_not_believed)
+FORMAT_3_TEST(a_log_that_comes_back_after_a_start_without_it_is_not_believed)
 {
 	for (unsigned is_planted = 0; is_planted < 2; is_planted++) {
 		mutant_active = is_planted ? CHECKSUM_MUTANT_OLD_LOG_RETURNS : 0;
@@ -977,7 +983,7 @@ static void all_doubts_read(void)
 	doubts_read(&volume_id, false);
 }
 
-FORMAT_TEST(3, writes_that_a_kill_left_unverified_stay_readable_whatever_builds_on_them)
+FORMAT_3_TEST(writes_that_a_kill_left_unverified_stay_readable_whatever_builds_on_them)
 {
 	for (uint64_t seed = 0; seed < 120; seed++) {
 		world_new(seed);
@@ -1037,7 +1043,7 @@ static void accepted_damage_read(void)
 
 TEST(accepted_damage_reads_as_zeroes_unless_one_flipped_bit_explains_it)
 {
-	for (unsigned i = 0; i < (test_is_cow() ? 2 : 4); i++) {
+	for (unsigned i = 0; i < 4; i++) {
 		mutant_active = i / 2 ? CHECKSUM_MUTANT_ACCEPTS_ANY_BYTES : 0;
 		damage_is_shared = i % 2;
 		world_new(1);
@@ -1054,7 +1060,7 @@ static void doubts_accept_story(void)
 	doubts_read(&volume_id, true);
 }
 
-FORMAT_TEST(3, an_unverified_block_is_accepted_as_it_lies)
+FORMAT_3_TEST(an_unverified_block_is_accepted_as_it_lies)
 {
 	world_new(1);
 	live(doubts_write, sim_node_kill);
@@ -1147,7 +1153,7 @@ static void growth_story(void)
 	CHECK_EQ(check.problem_count, 0);
 }
 
-FORMAT_TEST(3, the_table_grows_with_the_pool)
+FORMAT_3_TEST(the_table_grows_with_the_pool)
 {
 	world_new(1);
 	live(growth_story, sim_node_kill);
@@ -1165,7 +1171,7 @@ static void full_story(void)
 	CHECK_OK(block_read(0, 2));
 }
 
-FORMAT_TEST(3, a_full_pool_stays_usable_without_checksums)
+FORMAT_3_TEST(a_full_pool_stays_usable_without_checksums)
 {
 	world_new(1);
 	w.starts_without_checksums = true;
@@ -1218,8 +1224,10 @@ static bool overlap_raises_alarm(unsigned mutant)
 TEST(overlapping_reads_and_writes_raise_no_alarm)
 {
 	CHECK(!overlap_raises_alarm(0));
-	if (test_is_cow())
-		return;
+}
+
+FORMAT_3_TEST(an_alarm_is_seen_when_a_write_in_place_overlaps_another_request)
+{
 	CHECK(overlap_raises_alarm(CHECKSUM_MUTANT_WRITES_OVERLAP));
 	CHECK(overlap_raises_alarm(CHECKSUM_MUTANT_NO_SECOND_READ));
 }
@@ -1270,7 +1278,7 @@ static void unread_overwrite_story(void)
 	CHECK_OK(block_read(39, 2));
 }
 
-FORMAT_TEST(3, a_block_keeps_its_checksum_if_it_cannot_be_read_just_after_a_failed_write)
+FORMAT_3_TEST(a_block_keeps_its_checksum_if_it_cannot_be_read_just_after_a_failed_write)
 {
 	world_new(1);
 	live(unread_overwrite_story, sim_node_kill);
@@ -1329,13 +1337,13 @@ static void many_refusals_story(void)
 	every_cluster_is_verified();
 }
 
-FORMAT_TEST(3, writes_without_space_leave_no_block_unverified_however_many_they_are)
+FORMAT_3_TEST(writes_without_space_leave_no_block_unverified_however_many_they_are)
 {
 	world_new(1);
 	live(many_refusals_story, sim_node_kill);
 }
 
-FORMAT_TEST(3, writes_without_space_leave_no_block_unverified_that_is_still_to_be_summed)
+FORMAT_3_TEST(writes_without_space_leave_no_block_unverified_that_is_still_to_be_summed)
 {
 	world_new(1);
 	w.starts_without_checksums = true;
@@ -1349,7 +1357,7 @@ static void durable_refusal_story(void)
 	overwrite_without_space(0, VOL_FUA);
 }
 
-FORMAT_TEST(3, a_power_cut_just_after_a_write_without_space_leaves_no_block_unverified)
+FORMAT_3_TEST(a_power_cut_just_after_a_write_without_space_leaves_no_block_unverified)
 {
 	for (uint64_t seed = 1; seed <= 12; seed++) {
 		world_new(seed);
@@ -1381,7 +1389,7 @@ static void all_verified_story(void)
 		CHECK_OK(block_read(block, 2));
 }
 
-FORMAT_TEST(3, a_torn_first_write_of_a_page_leaves_no_false_checksums)
+FORMAT_3_TEST(a_torn_first_write_of_a_page_leaves_no_false_checksums)
 {
 	for (uint64_t seed = 1; seed <= 200; seed++) {
 		world_new(seed);
@@ -1405,7 +1413,7 @@ static void read_all(void)
 	w.errors += vol_read(w.vol, data, 0, sizeof(data)) != 0;
 }
 
-FORMAT_TEST(3, each_rule_against_false_alarms_after_a_crash_is_needed)
+FORMAT_3_TEST(each_rule_against_false_alarms_after_a_crash_is_needed)
 {
 	static const struct {
 		unsigned mutant;
@@ -1469,7 +1477,7 @@ static void overwrites_are_verified(void)
 	CHECK_EQ(stats().errors, 1);
 }
 
-FORMAT_TEST(3, an_overwrite_reads_its_page_of_checksums_beside_the_write_of_its_data)
+FORMAT_3_TEST(an_overwrite_reads_its_page_of_checksums_beside_the_write_of_its_data)
 {
 	world_new(1);
 	live(uncached_overwrite_story, sim_node_kill);
@@ -1493,7 +1501,7 @@ static uint64_t pages_load(uint64_t count)
 static void reserve_main(void *arg)
 {
 	const struct pool_format_spec format = {
-		.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_format()};
+		.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_version};
 	const struct pool_options options = {.cache_bytes = OWN_PAGES * CHECKSUM_SLOT_BYTES};
 	struct cache_reserve reserve;
 	struct rt_disk *disk;
@@ -1517,7 +1525,7 @@ static void reserve_main(void *arg)
 	w.is_done = true;
 }
 
-FORMAT_TEST(3, cached_checksums_borrow_from_the_reserve_and_no_more)
+FORMAT_3_TEST(cached_checksums_borrow_from_the_reserve_and_no_more)
 {
 	world_new(1);
 	sim_disk_new(w.node, "/dev/sdb", 7 * GiB, 512);
@@ -1568,7 +1576,7 @@ static void durable_writes_are_verified(void)
 		CHECK_OK(block_read(block, 2 + DURABLE_ROUNDS));
 }
 
-FORMAT_TEST(3, durable_writes_that_share_a_flush_share_the_write_of_their_checksums)
+FORMAT_3_TEST(durable_writes_that_share_a_flush_share_the_write_of_their_checksums)
 {
 	world_new(1);
 	live(durable_clients_story, sim_node_power_cut);

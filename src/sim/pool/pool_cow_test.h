@@ -36,7 +36,6 @@ static inline void world_begin(const char *path, uint64_t disk_bytes)
 {
 	w = (struct world){.m = machine_begin(1),
 			   .path = path,
-			   .format = POOL_FORMAT_COW,
 			   .versions = mem_zalloc(KNOWN_BLOCKS * sizeof(*w.versions))};
 	w.disk = sim_disk_new(w.m.node, path, disk_bytes, 4096);
 	group_init(&w.clients);

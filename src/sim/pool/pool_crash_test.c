@@ -135,7 +135,7 @@ TEST(a_clone_that_is_flattened_has_everything_whenever_the_power_goes)
 	CHECK_EQ(harm_of_power_cuts(&flattened, 0), 0);
 }
 
-FORMAT_TEST(3, it_is_seen_when_it_lets_go_of_its_origin_before_the_copies_are_durable)
+TEST(it_is_seen_when_it_lets_go_of_its_origin_before_the_copies_are_durable)
 {
 	CHECK(harm_of_power_cuts(&flattened, 13) > 0);
 }
@@ -174,7 +174,7 @@ TEST(a_durable_write_into_a_cluster_that_a_merge_has_just_moved_is_there_wheneve
 	CHECK_EQ(harm_of_power_cuts(&moved, 0), 0);
 }
 
-FORMAT_TEST(3, it_is_seen_when_it_does_not_wait_for_the_move)
+FORMAT_3_TEST(it_is_seen_when_it_does_not_wait_for_the_move)
 {
 	CHECK(harm_of_power_cuts(&moved, 16) > 0);
 }
@@ -182,7 +182,7 @@ FORMAT_TEST(3, it_is_seen_when_it_does_not_wait_for_the_move)
 /* ---- a cluster that is given back under a slow read ---------------------------------------------------------------------------- */
 
 #define SLOW_NS (30 * NS_PER_S)
-#define SEEDS	16u /* by its seed a device looks at the data when the read comes, or when it is answered */
+#define SEEDS	4u /* by its seed a device looks at the data when the read comes, or when it is answered */
 
 static void slow_read(void *arg)
 {
@@ -235,7 +235,7 @@ static unsigned slow_reads_harmed(unsigned mutant)
 {
 	unsigned harmed = 0;
 	mutant_active = mutant;
-	for (uint64_t seed = 1; seed <= (test_is_cow() ? SEEDS / 4 : SEEDS); seed++) {
+	for (uint64_t seed = 1; seed <= SEEDS; seed++) {
 		struct life l = {.m = machine_begin(seed)};
 		l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
 		machine_run(&l.m, given_back_main, &l);

@@ -6,7 +6,7 @@
  *
  * Format 4 interrupts no write. There a write that was hit just before a crash may read as an earlier version, which recovery counts.
  */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/format3/checksum.h"
 #include "data/store/pool_checksums.h"
 #include "sim/mutant.h"
@@ -20,8 +20,7 @@
 #define BLOCKS	   48u
 #define CLIENTS	   3u /* each has every third block */
 #define STEPS	   30u
-#define SEEDS	   6u
-#define DIRTY_NS   (8 * NS_PER_S)
+#define SEEDS	   3u
 #define LIMIT_NS   (3600 * NS_PER_S)
 #define MARK	   UINT64_C(0xdeca7ed0000)
 
@@ -40,14 +39,13 @@ static struct world {
 	struct vol *vol;
 	struct prng rng;
 	struct block blocks[BLOCKS];
-	uint64_t written_ns;
-	bool is_done, is_controlled;
+	bool is_done;
 	struct rt_group clients;
 	char violation[200];
 } w;
 
 static struct {
-	uint64_t states, errors, unverified;
+	uint64_t states, errors;
 } seen;
 
 static bool disk_is_sound;
@@ -79,47 +77,21 @@ static int block_read(struct vol *vol, uint64_t block, uint64_t oldest, bool *is
 	return err;
 }
 
-static uint64_t accepted_blocks(const struct pool *pool)
-{
-	struct pool_checksum_stats stats;
-	pool_checksum_stats(pool, &stats);
-	return stats.accepted_blocks;
-}
-
 static void block_check(struct pool *pool, struct vol *vol, uint64_t block, enum crash crash)
 {
 	static const char *const when[] = {"in service", "after a kill", "after a power cut"};
 	const struct block *b = &w.blocks[block];
-	const uint64_t oldest = crash == POWER_CUT ? b->flushed : b->acked, accepted = accepted_blocks(pool);
-	const bool is_dirty = w.is_controlled || sim_now_ns(w.sim) < w.written_ns + DIRTY_NS;
-	const bool was_interrupted = !test_is_cow() && crash != NO_CRASH && b->issued > oldest;
-	const char *fault = NULL;
+	const uint64_t oldest = crash == POWER_CUT ? b->flushed : b->acked;
 	bool is_right;
-	vol_refuse_unverified(vol, true);
 	int err = block_read(vol, block, oldest, &is_right);
-	if (!err && !is_right && test_is_cow() && b->hit >= oldest && pool->recovery_blocks_rejected)
+	if (!err && !is_right && b->hit >= oldest && pool->recovery_blocks_rejected)
 		err = block_read(vol, block, b->checkpointed, &is_right);
 	if (is_right || *w.violation)
 		return;
-	if (!err)
-		fault = "is wrong without an error";
-	else if (err != OXE_IO || (b->hit < oldest && !was_interrupted))
-		fault = "is a false alarm";
-	if (!fault && crash != NO_CRASH) {
-		vol_refuse_unverified(vol, false);
-		err = block_read(vol, block, oldest, &is_right);
-		if (!is_right && b->hit < oldest)
-			fault = err ? "is a false alarm for a local volume" : "was not hit, and is wrong";
-		else if (!err && accepted_blocks(pool) != accepted + 1)
-			fault = "was accepted, and not reported";
-		else if (!err && !was_interrupted && !(crash == POWER_CUT && is_dirty))
-			fault = "was accepted, though no write can explain it";
-	}
-	if (fault)
-		snprintf(w.violation, sizeof(w.violation), "%s, block %llu %s", when[crash],
-			 (unsigned long long)block, fault);
+	if (err != OXE_IO || b->hit < oldest)
+		snprintf(w.violation, sizeof(w.violation), "%s, block %llu is %s", when[crash],
+			 (unsigned long long)block, err ? "a false alarm" : "wrong without an error");
 	seen.errors += err != 0;
-	seen.unverified += !err && !is_right;
 }
 
 /* ---- crash states ---- */
@@ -212,9 +184,7 @@ static void block_write(uint64_t block)
 	struct block *b = &w.blocks[block];
 	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, BLOCK);
 	block_fill(data, block, ++b->issued);
-	w.written_ns = UINT64_MAX - DIRTY_NS;
 	CHECK_OK(vol_write(w.vol, data, block * BLOCK, BLOCK, 0));
-	w.written_ns = sim_now_ns(w.sim);
 	b->acked = b->issued;
 	free(data);
 }
@@ -263,34 +233,26 @@ static void life_main(void *arg)
 	(void)arg;
 	group_init(&w.clients);
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
-	CHECK_OK(pool_format(
-		disk,
-		&(struct pool_format_spec){.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_format()},
-		false));
+	CHECK_OK(pool_format(disk, &(struct pool_format_spec){.id = {{0x0b, 0x10}}, .name = "p"}, false));
 	CHECK_OK(pool_open(disk, NULL, &w.pool));
-	CHECK_OK(pool_checksums_enable(w.pool));
 	CHECK_OK(volume_create(
 		w.pool, &(struct volume_spec){.id = volume_id, .name = "v", .size_bytes = BLOCKS * BLOCK}));
 	CHECK_OK(vol_open(w.pool, &volume_id, &w.vol));
 	for (uint64_t block = 0; block < BLOCKS; block++)
 		block_write(block);
 	flush(true);
-	CHECK_OK(pool_checksums_settle(w.pool));
 	sim_disk_watch(w.disk, watch, NULL);
 
 	clients_run();
 	CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
 	clients_run();
 	flush(true);
-	w.is_controlled = true;
 	CHECK_OK(snapshot_delete(w.pool, &snapshot_id));
 	CHECK_OK(pool_jobs_wait(w.pool));
-	w.is_controlled = false;
-	w.written_ns = sim_now_ns(w.sim);
 	clients_run();
 	flush(true);
-	fiber_sleep(DIRTY_NS + NS_PER_S);
-	for (unsigned i = 0; i < 4; i++) /* now nothing can be unverified */
+	fiber_sleep(NS_PER_S);
+	for (unsigned i = 0; i < 4; i++) /* now the flush mark covers every write */
 		fault_strike();
 	CHECK_OK(pool_checkpoint(w.pool));
 	CHECK_OK(volume_rename(w.pool, &volume_id, "w"));
@@ -303,7 +265,7 @@ static void life_main(void *arg)
 static const char *seeds_run(unsigned mutant)
 {
 	mutant_active = mutant;
-	for (uint64_t seed = 1; seed <= (test_is_cow() ? SEEDS / 2 : SEEDS); seed++) {
+	for (uint64_t seed = 1; seed <= SEEDS; seed++) {
 		w = (struct world){.sim = sim_new(seed)};
 		prng_seed(&w.rng, seed);
 		struct sim_node *node = sim_node_new(w.sim, "alive");
@@ -325,18 +287,15 @@ static const char *seeds_run(unsigned mutant)
 TEST(a_read_gives_the_right_bytes_or_an_error_whatever_decays_and_whenever_it_crashes)
 {
 	CHECK(!*seeds_run(0));
-	printf("%llu crash states, %llu reads failed, %llu were accepted unverified and wrong\n",
-	       (unsigned long long)seen.states, (unsigned long long)seen.errors,
-	       (unsigned long long)seen.unverified);
+	printf("%llu crash states, %llu reads failed\n", (unsigned long long)seen.states,
+	       (unsigned long long)seen.errors);
 	CHECK(seen.errors > 0);
 }
 
-FORMAT_TEST(3, the_checker_sees_wrong_bytes_and_false_alarms)
+TEST(the_checker_sees_wrong_bytes_and_false_alarms)
 {
 	CHECK(strstr(seeds_run(CHECKSUM_MUTANT_READ_UNVERIFIED), "without an error"));
-	CHECK(strstr(seeds_run(CHECKSUM_MUTANT_MERGE_UNVERIFIED), "without an error"));
 	disk_is_sound = true;
-	CHECK(strstr(seeds_run(CHECKSUM_MUTANT_LOG_IGNORED), "false alarm"));
-	CHECK(strstr(seeds_run(CHECKSUM_MUTANT_NO_DIRTY_BIT), "false alarm"));
+	CHECK(strstr(seeds_run(2701), "false alarm"));
 	disk_is_sound = false;
 }

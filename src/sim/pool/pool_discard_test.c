@@ -1,6 +1,6 @@
 /* pool_discard_test.c: when what became free is discarded, and that nobody has to suffer for it (src/data/store/discard.h). What a
  * discard must never touch is the affair of the runs with crashes (pool_run.c), whose disks lie about discards. */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/pool.h"
 #include "data/store/space.h"
 #include "data/store/store.h"
@@ -27,7 +27,7 @@ struct life {
 static void story_main(void *arg)
 {
 	struct life *l = arg;
-	struct pool_format_spec format = {.id = {{0x0b, 0x0d}}, .name = "p", .version = test_pool_format()};
+	struct pool_format_spec format = {.id = {{0x0b, 0x0d}}, .name = "p"};
 	struct volume_spec spec = {.id = volume_id, .name = "v", .size_bytes = VOLUME_BYTES};
 	struct rt_disk *disk;
 	struct pool *pool;

@@ -1,5 +1,5 @@
 /* pool_forge_test.c: each field of a pool's metadata is false in turn, in each of a few ways, with all checksums right. See pool_forge.h. */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "sim/pool/pool_forge.h"
 
 #include <signal.h>
@@ -30,14 +30,14 @@ static unsigned field_try(const struct forge *f, uint32_t field)
 
 TEST(a_pool_that_tells_the_truth_is_put_to_every_use_without_an_error)
 {
-	struct forge *f = forge_new(test_pool_format());
+	struct forge *f = forge_new(0);
 	CHECK_OK(forge_try(f, NULL, 0));
 	forge_free(f);
 }
 
 TEST(whichever_field_is_false_every_call_ends_with_an_answer)
 {
-	struct forge *f = forge_new(test_pool_format());
+	struct forge *f = forge_new(0);
 	unsigned noticed = 0;
 	signal(SIGABRT, say_where);
 	signal(SIGSEGV, say_where);

@@ -99,7 +99,7 @@ static void maps_damage(struct sim_disk *disk)
 	unsigned damaged = 0;
 	for (uint64_t at = 0; at < DISK_BYTES; at += PAGE_BYTES) {
 		sim_disk_peek(disk, &h, sizeof(h), at);
-		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) != 0 || h.kind != test_map_kind() ||
+		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) != 0 || h.kind != PAGE_BLOCKS ||
 		    le64_get(h.page) != at / PAGE_BYTES)
 			continue;
 		sim_disk_flip_bit(disk, at + 2000, 3);
@@ -214,7 +214,7 @@ TEST(a_deleted_snapshot_with_a_block_that_cannot_be_read_is_merged_all_the_same)
 	CHECK_OK(merge_beside_a_bad_block(0));
 }
 
-FORMAT_TEST(3, it_is_seen_when_such_a_block_is_in_the_way_of_a_merge)
+FORMAT_3_TEST(it_is_seen_when_such_a_block_is_in_the_way_of_a_merge)
 {
 	CHECK_ERR(merge_beside_a_bad_block(94), OXE_IO);
 }
@@ -242,7 +242,7 @@ static uint64_t own_clusters(const struct pool *pool, const struct uuid *id)
 {
 	struct volume_info info;
 	CHECK_OK(volume_get(pool, id, &info));
-	return info.own_bytes / test_unit_bytes();
+	return info.own_bytes / POOL_BLOCK_BYTES;
 }
 
 /* The first block stays an error until it is written. The job then finishes by itself. */
@@ -258,16 +258,6 @@ static void overwrite_and_finish(struct life *l, const struct uuid *id)
 	CHECK_OK(pool_close(l->pool));
 }
 
-static void merge_past_damage_main(void *arg)
-{
-	struct life *l = arg;
-	life_open(l);
-	CHECK_OK(snapshot_delete(l->pool, &layer_id));
-	CHECK_ERR(pool_jobs_wait(l->pool), OXE_IO);
-	CHECK_EQ(own_clusters(l->pool, &old_id), JOB_CLUSTERS + 1);
-	overwrite_and_finish(l, &old_id);
-}
-
 static void flatten_past_damage_main(void *arg)
 {
 	struct life *l = arg;
@@ -278,15 +268,13 @@ static void flatten_past_damage_main(void *arg)
 	overwrite_and_finish(l, &new_id);
 }
 
-TEST(a_merge_and_a_flatten_leave_only_the_damaged_cluster_and_finish_once_it_is_written)
+TEST(a_flatten_leaves_only_the_damaged_cluster_and_finishes_once_it_is_written)
 {
-	for (unsigned i = test_is_cow(); i < 2; i++) { /* a merge of format 4 reads no data */
-		struct life l = life_after(clusters_story, 0);
-		block_damage(l.disk, 0, OLD);
-		block_damage(l.disk, 1, NEW);
-		machine_run(&l.m, i ? flatten_past_damage_main : merge_past_damage_main, &l);
-		life_end(&l);
-	}
+	struct life l = life_after(clusters_story, 0);
+	block_damage(l.disk, 0, OLD);
+	block_damage(l.disk, 1, NEW);
+	machine_run(&l.m, flatten_past_damage_main, &l);
+	life_end(&l);
 }
 
 static struct {
@@ -308,7 +296,6 @@ static void rot_copy_main(void *arg)
 	struct life *l = arg;
 	uint8_t data[POOL_BLOCK_BYTES];
 	merged_story(l);
-	CHECK_OK(pool_checksums_enable(l->pool));
 	fiber_sleep(60 * NS_PER_S);
 	for (uint64_t at = 0; at < DISK_BYTES; at += POOL_BLOCK_BYTES) {
 		sim_disk_peek(l->disk, data, sizeof(data), at);
@@ -393,7 +380,7 @@ static void flatten_too_large_main(void *arg)
 	format();
 	life_open(l);
 	CHECK_OK(volume_create(l->pool, &spec));
-	for (unsigned i = 0; i < DISK_BYTES / POOL_BLOCK_BYTES / 2; i += test_is_cow() ? 1 : CLUSTER_BLOCKS)
+	for (unsigned i = 0; i < DISK_BYTES / POOL_BLOCK_BYTES / 2; i++)
 		block_write(l->pool, &old_id, i, OLD);
 	CHECK_OK(snapshot_create(l->pool, &old_id, &layer_id, "s", NULL));
 	CHECK_OK(volume_clone(l->pool, &(struct volume_spec){.id = new_id, .name = "new"}, &layer_id, true));
@@ -422,7 +409,7 @@ static void grow_look_main(void *arg)
 	CHECK_OK(pool_close(l->pool));
 	for (uint64_t at = 0; at < DISK_BYTES; at += PAGE_BYTES) {
 		sim_disk_peek(l->disk, &h, sizeof(h), at);
-		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) == 0 && h.kind == test_map_kind())
+		if (memcmp(h.pool_id, pool_id.b, sizeof(h.pool_id)) == 0 && h.kind == PAGE_BLOCKS)
 			sim_disk_make_unreadable(l->disk, at, PAGE_BYTES);
 	}
 	for (unsigned start = 0; start < 2; start++) {
@@ -463,8 +450,8 @@ static void grafted_story(void *arg)
 	block_write(l->pool, &new_id, 0, OLD);
 	CHECK_OK(layer_seal(l->pool, &new_id, &layer_id, "~layer", 0, NULL));
 	settle(l->pool);
-	if (test_is_cow()) /* else the head would take over the layer's map, and the page would be its own */
-		block_write(l->pool, &new_id, 1, OLD);
+	/* Else the head would take over the layer's map, and the page would be its own. */
+	block_write(l->pool, &new_id, 1, OLD);
 	CHECK_OK(snapshot_delete(l->pool, &layer_id));
 	CHECK_OK(pool_jobs_wait(l->pool));
 	block_write(l->pool, &new_id, 1, NEW);
@@ -481,10 +468,9 @@ static void grafted_look_main(void *arg)
 	l->err = pool_try_open(&l->pool);
 	l->whole = false;
 	if (!l->err) {
-		l->whole = block_is(l->pool, &old_id, 0, OLD) == (test_is_cow() ? IS_LOST : IS_RIGHT) &&
+		l->whole = block_is(l->pool, &old_id, 0, OLD) == IS_LOST &&
 			   block_is(l->pool, &old_id, 1, NEW) == IS_RIGHT &&
-			   block_is(l->pool, &old_id, (test_is_cow() ? LEAF_CLUSTERS : 1) * CLUSTER_BLOCKS,
-				    0) == IS_RIGHT &&
+			   block_is(l->pool, &old_id, LEAF_CLUSTERS * CLUSTER_BLOCKS, 0) == IS_RIGHT &&
 			   volume_get_any(l->pool, &new_id, &info) == OXE_NOENT;
 		if (l->whole) {
 			block_write(l->pool, &old_id, 2, NEW);
@@ -823,7 +809,7 @@ static unsigned wrong_after_return(unsigned kind, unsigned mutant)
 TEST(a_page_that_comes_back_after_records_about_it_were_passed_over_is_not_believed)
 {
 	CHECK_EQ(wrong_after_return(PAGE_CATALOG, 0), 0);
-	CHECK_EQ(wrong_after_return(test_map_kind(), 0), 0);
+	CHECK_EQ(wrong_after_return(PAGE_BLOCKS, 0), 0);
 }
 
 TEST(it_is_seen_when_a_page_that_was_given_up_is_read_again)

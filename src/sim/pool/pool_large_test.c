@@ -112,7 +112,7 @@ static bool reads_beside_a_slow_checkpoint(struct life *l)
 	return block_is(l->pool, &volume_id, 1, TAG) == IS_RIGHT;
 }
 
-FORMAT_TEST(3, a_page_is_not_evicted_before_its_checkpoint_has_written_it)
+FORMAT_3_TEST(a_page_is_not_evicted_before_its_checkpoint_has_written_it)
 {
 	tell(reads_beside_a_slow_checkpoint, GiB, 95);
 }
@@ -124,7 +124,7 @@ static bool grows(struct life *l)
 	sim_disk_enlarge(l->disk, 8 * GiB);
 	CHECK_OK(pool_grow(l->pool));
 	life_restart(l);
-	return data_bytes(l) == test_unit_bytes();
+	return data_bytes(l) == POOL_BLOCK_BYTES;
 }
 
 TEST(a_pool_that_has_grown_has_all_its_free_space_after_the_next_start)
@@ -137,7 +137,7 @@ static bool grows_and_is_checked(struct life *l)
 	CHECK(!grows(l));
 	(void)is_whole(l);
 	life_restart(l);
-	return is_whole(l) && data_bytes(l) == test_unit_bytes();
+	return is_whole(l) && data_bytes(l) == POOL_BLOCK_BYTES;
 }
 
 TEST(a_check_gives_back_free_space_that_was_counted_wrong)
@@ -157,7 +157,7 @@ static bool bitmap_leaf_rots(struct life *l)
 {
 	CHECK(!bitmap_rots(l, 0));
 	life_restart(l);
-	return is_whole(l) && data_bytes(l) == test_unit_bytes();
+	return is_whole(l) && data_bytes(l) == POOL_BLOCK_BYTES;
 }
 
 TEST(a_bitmap_leaf_that_a_check_found_damaged_is_made_anew_by_the_next_start)
@@ -202,7 +202,7 @@ static bool trims_a_full_pool(struct life *l)
 	return !err && data_bytes(l) == shared_count * POOL_CLUSTER_BYTES;
 }
 
-FORMAT_TEST(3, a_trim_gives_space_back_however_full_the_pool_is)
+FORMAT_3_TEST(a_trim_gives_space_back_however_full_the_pool_is)
 {
 	tell(trims_a_full_pool, 64 * MiB, 99);
 }

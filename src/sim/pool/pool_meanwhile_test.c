@@ -6,7 +6,7 @@
  * before that is written down. And one operation that takes long lets others have their turn. And a write fails while
  * its volume is flattened.
  */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/page_format.h"
 #include "data/store/pool.h"
 #include "sim/machine.h"
@@ -74,11 +74,11 @@ static struct rt_disk *disk_open(void)
 
 static void pool_make(struct life *l)
 {
-	struct pool_format_spec format = {.id = {{0x0b, 0x12}}, .name = "p", .version = test_pool_format()};
+	struct pool_format_spec format = {.id = {{0x0b, 0x12}}, .name = "p"};
 	struct volume_spec crowd = {.id = crowd_id, .name = "crowd", .size_bytes = TiB};
 	struct volume_spec volume = {.id = volume_id, .name = "v", .size_bytes = MiB};
 	struct rt_disk *disk = disk_open();
-	format.journal_bytes = test_is_cow() ? 256 * KiB : 0;
+	format.journal_bytes = 256 * KiB;
 	CHECK_OK(pool_format(disk, &format, false));
 	rt_disk_close(disk);
 	CHECK_OK(pool_open(disk_open(), NULL, &l->pool));
@@ -94,12 +94,9 @@ static void pool_make(struct life *l)
  * In format 4 it is the journal that fills, with requests that need no more of it than a control operation does. */
 static void writer_main(void *arg)
 {
-	static _Alignas(4096) uint8_t data[POOL_BLOCK_BYTES];
 	struct life *l = arg;
 	while (!l->enough)
-		CHECK_OK(test_is_cow() ? vol_lose(l->crowd_vol, l->next_leaf++ * sizeof(data), sizeof(data))
-				       : vol_write(l->crowd_vol, data, l->next_leaf++ * LEAF_BYTES,
-						   sizeof(data), 0));
+		CHECK_OK(vol_lose(l->crowd_vol, l->next_leaf++ * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES));
 	group_done(&l->crowd);
 }
 

@@ -1,5 +1,5 @@
 /* pool_note_test.c: a note that is set to what it is costs no journal record, and is durable all the same. */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/pool.h"
 #include "sim/sim.h"
 
@@ -12,8 +12,7 @@ static bool is_done;
 
 static struct vol *volume_open(struct pool **pool)
 {
-	const struct pool_format_spec format = {
-		.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_format()};
+	const struct pool_format_spec format = {.id = {{0x0b, 0x10}}, .name = "p"};
 	const struct volume_spec volume = {.id = volume_id, .name = "v", .size_bytes = MiB};
 	struct rt_disk *disk;
 	struct vol *vol;

@@ -12,7 +12,7 @@
  * The process is not killed but its disk forked as a kill would leave it: so the process can go on and close its pool, which
  * must work after any error, and leaves no memory behind.
  */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/pool.h"
 #include "sim/machine.h"
 #include "sim/pool/pool_value.h"
@@ -179,7 +179,7 @@ static void life_end(struct life *l)
 
 static int run_format(struct life *l)
 {
-	struct pool_format_spec spec = {.id = pool_id, .name = "p", .version = test_pool_format()};
+	struct pool_format_spec spec = {.id = pool_id, .name = "p"};
 	struct rt_disk *disk = disk_open();
 	(void)l;
 	int err = pool_format(disk, &spec, false);

@@ -6,7 +6,7 @@
  * one cluster, and an idle writer gives each a block of its own. Their blocks must not go round the ring into those that the
  * older superblock needs: the newest is lost at the worst moment.
  */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/pool.h"
 #include "data/store/super_format.h"
 #include "sim/machine.h"
@@ -66,19 +66,15 @@ static void moment_look(void *ctx, struct sim_disk *disk)
 static void trim_main(void *arg)
 {
 	struct life *l = arg;
-	/* In format 4 a trim that changes nothing has no record. */
-	CHECK_OK(test_is_cow() ? vol_zero(l->vol, 0, POOL_BLOCK_BYTES, VOL_NO_HOLE)
-			       : vol_trim(l->vol, 0, POOL_BLOCK_BYTES));
+	/* A trim that changes nothing would have no record. */
+	CHECK_OK(vol_zero(l->vol, 0, POOL_BLOCK_BYTES, VOL_NO_HOLE));
 	group_done(&l->requests);
 }
 
 static void pool_make(struct life *l)
 {
 	static _Alignas(4096) uint8_t data[POOL_BLOCK_BYTES] = {1};
-	struct pool_format_spec format = {.id = {{0x0b, 0x11}},
-					  .name = "p",
-					  .version = test_pool_format(),
-					  .journal_bytes = JOURNAL_BYTES};
+	struct pool_format_spec format = {.id = {{0x0b, 0x11}}, .name = "p", .journal_bytes = JOURNAL_BYTES};
 	struct volume_spec volume = {.id = volume_id, .name = "v", .size_bytes = MiB};
 	struct rt_disk *disk = disk_open();
 	CHECK_OK(pool_format(disk, &format, false));

@@ -9,7 +9,7 @@
  * At the end a kill inside the checkpoint that follows a fall-back: it has the number of the damaged one, and writes over its
  * pages. If that one's superblock were still there, it would be whole again with another's pages.
  */
-#include "data/store/either_format_test.h"
+#include "base/test.h"
 #include "data/store/page_format.h"
 #include "data/store/pool.h"
 #include "sim/machine.h"
@@ -246,8 +246,7 @@ static void write_close_and_write_over(struct life *l)
 static void make_main(void *arg)
 {
 	struct life *l = arg;
-	struct pool_format_spec spec = {
-		.id = id_of(0, 0), .name = "p", .version = test_pool_format(), .journal_bytes = 4 * MiB};
+	struct pool_format_spec spec = {.id = id_of(0, 0), .name = "p", .journal_bytes = 4 * MiB};
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &spec, false));
@@ -294,9 +293,8 @@ struct found {
 
 static bool is_hurt(int err)
 {
-	/* In format 4 the replay of a merge marks as lost what it could not move. */
-	return err == OXE_CORRUPT ||
-	       (err == OXE_IO && (now.unreadable || (test_is_cow() && now.moment == JOURNAL_FULL)));
+	/* The replay of a merge marks as lost what it could not move. */
+	return err == OXE_CORRUPT || (err == OXE_IO && (now.unreadable || now.moment == JOURNAL_FULL));
 }
 
 static bool block_reads(struct vol *vol, const struct content *content, unsigned block)
@@ -472,7 +470,7 @@ static void judge(const struct found *found, unsigned volumes)
 	if (now.kind == 0 || now.kind == PAGE_BITMAP || now.kind == PAGE_HOLES || now.kind == PAGE_USAGE ||
 	    now.kind == PAGE_NOTE)
 		CHECK_EQ(found->broken, 0);
-	else if (now.kind == test_map_kind())
+	else if (now.kind == PAGE_BLOCKS)
 		CHECK(found->broken <= 3);
 	else if (now.level == 0)
 		CHECK(found->broken < volumes);
@@ -550,20 +548,20 @@ static void sweep(enum moment moment, bool unreadable)
 	for (now.page = 0; now.page < DISK_BYTES / PAGE_BYTES; now.page++) {
 		if (!page_is_metadata(l.disk, now.page) && !page_is_superblock(now.page))
 			continue;
-		bool is_numerous = now.kind == test_map_kind() || now.kind == PAGE_NOTE;
+		bool is_numerous = now.kind == PAGE_BLOCKS || now.kind == PAGE_NOTE;
 		if (!is_numerous || numerous++ % test_sweep_step() == 0)
 			page_try(frozen, now.page);
 	}
 	machine_end(&l.m);
 	for (unsigned kind = 0; kind <= PAGE_HOLES; kind++) {
-		if (test_is_cow() ? kind == PAGE_MAP : kind > PAGE_NOTE)
+		if (kind == PAGE_MAP)
 			continue;
 		printf("   %s: of %u pages of kind %u each had its turn, %u did harm, to %u volumes\n",
 		       moment_names[moment], totals[kind].pages, kind, totals[kind].hurt,
 		       totals[kind].volumes_broken);
 		CHECK(totals[kind].pages > 0);
 	}
-	CHECK(totals[test_map_kind()].hurt > 0 && totals[PAGE_CATALOG].hurt > 0);
+	CHECK(totals[PAGE_BLOCKS].hurt > 0 && totals[PAGE_CATALOG].hurt > 0);
 	/* With the newest superblock gone: a map that had been emptied before a checkpoint left a page behind for ever when its layer
 	 * was removed after it. */
 	CHECK(totals[0].hurt == 0 && totals[PAGE_BITMAP].hurt == 0 && totals[PAGE_USAGE].hurt == 0);
@@ -720,7 +718,7 @@ TEST(a_kill_in_the_checkpoint_after_a_fall_back_never_brings_back_the_damaged_on
 	for (uint64_t page = 0; page < DISK_BYTES / PAGE_BYTES; page++)
 		newest = u64_max(newest, generation_of(l.disk, page));
 	for (now.page = 0; now.page < DISK_BYTES / PAGE_BYTES; now.page++) {
-		if (generation_of(l.disk, now.page) != newest || now.kind == test_map_kind())
+		if (generation_of(l.disk, now.page) != newest || now.kind == PAGE_BLOCKS)
 			continue; /* that a map is damaged only those find out who read it */
 		fall_back_and_cut(frozen, now.page);
 		tried++;

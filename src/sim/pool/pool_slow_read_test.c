@@ -10,8 +10,8 @@
  * What v writes may go over the data in place, or be copied over it by the merge itself. A write of c to a part of a block reads
  * the rest of it, and would keep for good what it should never have seen.
  */
-#include "data/store/either_format_test.h"
 #include "data/store/pool.h"
+#include "sim/pool/format_3_test.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_value.h"
 #include "sim/sim.h"
@@ -119,7 +119,7 @@ static void others_go_on(struct life *l)
 static void story_main(void *arg)
 {
 	struct life *l = arg;
-	struct pool_format_spec format = {.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_format()};
+	struct pool_format_spec format = {.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_version};
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &format, false));
@@ -184,7 +184,7 @@ TEST(a_write_to_a_part_of_a_block_never_keeps_what_the_origin_wrote_after_the_cl
 	CHECK_EQ(tag_found(sector_write, true, 0), SHARED);
 }
 
-FORMAT_TEST(3, the_later_write_is_seen_when_a_merge_does_not_wait_for_reads)
+FORMAT_3_TEST(the_later_write_is_seen_when_a_merge_does_not_wait_for_reads)
 {
 	CHECK_EQ(tag_found(block_look, false, MUTANT_NO_WAIT), LATER);
 	CHECK_EQ(tag_found(block_look, true, MUTANT_NO_WAIT), LATER);

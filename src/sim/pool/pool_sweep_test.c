@@ -23,9 +23,8 @@
 #define ROOM	    4u
 #define LATER_COUNT (BELOW_COUNT + ABOVE_COUNT + ROOM - 2) /* all that there is in the end */
 #define MOMENTS_MAX 400u
-/* Of a cluster. In format 4 so much fills the pool as fast, and leaves holes. */
-#define WRITTEN_BYTES (test_is_cow() ? POOL_CLUSTER_BYTES - POOL_BLOCK_BYTES : POOL_BLOCK_BYTES)
-#define TAKEN_BYTES   u64_align_up(WRITTEN_BYTES, test_unit_bytes())
+/* Of a cluster. So much fills the pool as fast as whole clusters would, and leaves holes. */
+#define WRITTEN_BYTES (POOL_CLUSTER_BYTES - POOL_BLOCK_BYTES)
 
 static const struct uuid old_id = {{0x0b, 0x10, 1, 0, 0, 0, 0x40, 0, 0x80}};
 static const struct uuid other_id = {{0x0b, 0x10, 2, 0, 0, 0, 0x40, 0, 0x80}};
@@ -97,13 +96,13 @@ static void story(void *arg)
 	clusters_write(l, &old_id, FAR, BELOW_COUNT, OLD);
 	CHECK_OK(snapshot_create(l->pool, &old_id, &snapshot_id, "s", NULL));
 	clusters_write(l, &old_id, 0, ABOVE_COUNT, NEW);
-	const uint64_t added_bytes = clusters_complete(l, test_is_cow() ? ABOVE_COUNT / 2 : 0);
+	const uint64_t added_bytes = clusters_complete(l, ABOVE_COUNT / 2);
 	spec = (struct volume_spec){.id = other_id, .size_bytes = 256 * MiB, .name = "other"};
 	CHECK_OK(volume_create(l->pool, &spec));
 	clusters_write(l, &other_id, OTHERS, OTHER_COUNT, OLD);
 	pool_fill(l, FILL);
 	settle(l->pool);
-	l->other_bytes = stats_of(l).data_bytes - (BELOW_COUNT + ABOVE_COUNT) * TAKEN_BYTES - added_bytes;
+	l->other_bytes = stats_of(l).data_bytes - (BELOW_COUNT + ABOVE_COUNT) * WRITTEN_BYTES - added_bytes;
 	CHECK_OK(pool_close(l->pool));
 }
 
@@ -114,8 +113,7 @@ static struct life life_begin(unsigned layer)
 	l = (struct life){.m = machine_begin(1)};
 	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
 	machine_run(&l.m, story, &l);
-	owned_page_damage(l.disk, test_map_kind(), layer, 0,
-			  layer == BELOW && !test_is_cow() ? FAR / PAGE_FANOUT : 0);
+	owned_page_damage(l.disk, PAGE_BLOCKS, layer, 0, 0);
 	sim_disk_faults(l.disk)->latency_min_ns = 20 * NS_PER_US; /* a checkpoint takes longer than a write */
 	sim_disk_faults(l.disk)->latency_max_ns = 200 * NS_PER_US;
 	return l;
@@ -152,7 +150,7 @@ static void writer(void *arg)
 	       rt_now_ns(rt_current()) < end_ns)
 		fiber_sleep(50 * NS_PER_US);
 	CHECK(!err || mutant_active);
-	l->other_bytes += err ? 0 : TAKEN_BYTES;
+	l->other_bytes += err ? 0 : WRITTEN_BYTES;
 	vol_close(vol);
 	free(data);
 	group_done(&l->writers);
@@ -195,7 +193,7 @@ static void zeroes_story(void *arg)
 	clusters_write(l, &old_id, FAR, 1, NEW);
 	CHECK_OK(vol_open(l->pool, &old_id, &vol));
 	CHECK_OK(vol_zero(vol, FAR * POOL_CLUSTER_BYTES, POOL_CLUSTER_BYTES, 0));
-	for (uint64_t i = 0; test_is_cow() && i < 300; i++) /* more entries than one leaf takes */
+	for (uint64_t i = 0; i < 300; i++) /* more entries than one leaf takes */
 		CHECK_OK(vol_lose(vol, 2 * i * POOL_CLUSTER_BYTES, POOL_BLOCK_BYTES));
 	vol_close(vol);
 	settle(l->pool);
@@ -219,7 +217,7 @@ TEST(the_pages_under_a_lost_page_are_given_back_though_they_name_no_cluster)
 	l = (struct life){.m = machine_begin(1)};
 	l.disk = sim_disk_new(l.m.node, DISK, DISK_BYTES, 4096);
 	machine_run(&l.m, zeroes_story, &l);
-	page_damage(l.disk, test_map_kind(), 1, 0);
+	page_damage(l.disk, PAGE_BLOCKS, 1, 0);
 	machine_run(&l.m, zeroes_delete_main, &l);
 	life_end(&l);
 }

@@ -17,12 +17,12 @@
  * follows copies what was written over into the snapshot's cluster. If that is on the disk and the record of the deletion is not, the
  * snapshot is back with other content.
  */
-#include "data/store/either_format_test.h"
 #include "data/store/pool.h"
 #include "data/store/store.h"
 #include "data/store/super_format.h"
 #include "data/store/vol.h"
 #include "sim/machine.h"
+#include "sim/pool/format_3_test.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_value.h"
 
@@ -101,7 +101,7 @@ static void torn_by_an_error(struct life *l, struct vol *vol, struct pool *pool)
 {
 	(void)pool;
 	block_write(vol, 0, BELOW);
-	sim_disk_faults(l->disk)->fail_write_nth = test_is_cow() ? 1 : 2;
+	sim_disk_faults(l->disk)->fail_write_nth = test_pool_version == 3 ? 2 : 1;
 	l->watching = true;
 	CHECK_ERR(block_try(vol, 0, OVER), OXE_IO);
 }
@@ -109,7 +109,7 @@ static void torn_by_an_error(struct life *l, struct vol *vol, struct pool *pool)
 static void story_main(void *arg)
 {
 	struct life *l = arg;
-	struct pool_format_spec format = {.id = {{0x0b, 0x0f}}, .name = "p", .version = test_pool_format()};
+	struct pool_format_spec format = {.id = {{0x0b, 0x0f}}, .name = "p", .version = test_pool_version};
 	struct volume_spec spec = {.id = volume_id, .name = "v", .size_bytes = MiB};
 	struct rt_disk *disk = disk_open();
 	struct pool *pool;
@@ -203,7 +203,7 @@ TEST(a_flushed_write_is_not_lost_to_a_zero_and_a_write_over_it_that_a_power_cut_
 	CHECK(o.seen[FLUSHED] && o.seen[0] && o.seen[OVER]);
 }
 
-FORMAT_TEST(3, the_loss_is_seen_when_a_first_touch_does_not_ask_for_zeroed_blocks)
+FORMAT_3_TEST(the_loss_is_seen_when_a_first_touch_does_not_ask_for_zeroed_blocks)
 {
 	CHECK(outcomes_of(6).lost > 0);
 }
@@ -238,10 +238,10 @@ TEST(a_write_is_not_lost_to_one_over_it_that_a_device_error_tears_before_a_kill)
 {
 	unsigned mixed;
 	CHECK_EQ(losses_after_error(0, &mixed), 0);
-	CHECK_EQ(mixed > 0, !test_is_cow());
+	CHECK_EQ(mixed, 0);
 }
 
-FORMAT_TEST(3, the_loss_is_seen_when_recovery_takes_a_mixed_block_for_none)
+FORMAT_3_TEST(the_loss_is_seen_when_recovery_takes_a_mixed_block_for_none)
 {
 	unsigned mixed;
 	CHECK(losses_after_error(40, &mixed) > 0);
@@ -468,7 +468,7 @@ TEST(a_snapshot_whose_deletion_a_power_cut_takes_has_what_it_had)
 	CHECK_EQ(snapshots_with_other_content(0), 0);
 }
 
-FORMAT_TEST(3, the_loss_is_seen_when_a_merge_does_not_wait_for_the_deletion_to_be_durable)
+FORMAT_3_TEST(the_loss_is_seen_when_a_merge_does_not_wait_for_the_deletion_to_be_durable)
 {
 	CHECK(snapshots_with_other_content(14) > 0);
 }
@@ -528,7 +528,7 @@ static void trimmed_while_the_pool_fails(struct life *l, struct vol *vol, struct
 	(void)l, (void)pool;
 	gate_close(vol->volume);
 	fiber_spawn(rt_current(), "fail", pool_fails_behind_the_gate, vol);
-	CHECK_EQ(vol_trim(vol, 0, POOL_CLUSTER_BYTES), mutant_active && !test_is_cow() ? 0 : OXE_FAILED);
+	CHECK_EQ(vol_trim(vol, 0, POOL_CLUSTER_BYTES), mutant_active ? 0 : OXE_FAILED);
 }
 
 TEST(a_trim_with_nothing_to_do_fails_if_the_pool_has_failed_meanwhile)

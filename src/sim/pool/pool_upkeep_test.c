@@ -1,4 +1,4 @@
-/* pool_upkeep_test.c: what defragmenting and converting achieve and cost. `oxbow-sim --cow` and `--convert` crash them. */
+/* pool_upkeep_test.c: what defragmenting and converting achieve and cost. `oxbow-sim` and its `--convert` crash them. */
 #include "base/prng.h"
 #include "base/test.h"
 #include "data/store/pool_checksums.h"
@@ -144,7 +144,7 @@ static void aged_and_restarted(void)
 
 TEST(an_aged_pool_is_defragmented_for_less_than_twice_its_data_and_then_left_alone)
 {
-	story_run(POOL_FORMAT_COW, aged_and_restarted);
+	story_run(0, aged_and_restarted);
 }
 
 static void written_every_minute(void)
@@ -162,7 +162,7 @@ static void written_every_minute(void)
 
 TEST(data_is_defragmented_only_once_it_has_rested)
 {
-	story_run(POOL_FORMAT_COW, written_every_minute);
+	story_run(0, written_every_minute);
 }
 
 static void one_block_of_each_cluster_written(void)
@@ -178,7 +178,7 @@ static void one_block_of_each_cluster_written(void)
 
 TEST(a_stray_block_is_left_alone_and_on_request_goes_home_without_a_copy_of_its_cluster)
 {
-	story_run(POOL_FORMAT_COW, one_block_of_each_cluster_written);
+	story_run(0, one_block_of_each_cluster_written);
 }
 
 /* ---- converting ---- */

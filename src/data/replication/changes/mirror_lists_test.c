@@ -331,7 +331,7 @@ static void world_begin(struct world *w)
 	}                                                                                                    \
 	TEST(name)                                                                                           \
 	{                                                                                                    \
-		cow_places = format_4;                                                                       \
+		format_3_places = ~(format_4);                                                               \
 		all_are_far = true;                                                                          \
 		for (one = 0; one < (rounds); one++) {                                                       \
 			other = (one + 1) % (copies);                                                        \

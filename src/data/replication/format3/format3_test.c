@@ -494,7 +494,7 @@ MIRROR_TEST(2, equal_damage_on_two_disks_is_no_write_where_none_was_under_way)
 	CHECK_OK(vol_open(w->places[0].pool, &id, &vol));
 	CHECK_OK(vol_unverified(vol, 0, BLOCK, &sum));
 	vol_close(vol);
-	CHECK_EQ(sum != 0, !test_is_cow());
+	CHECK_EQ(sum, 0);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
@@ -728,7 +728,7 @@ MIRROR_TEST(2, a_write_that_is_flushed_after_its_checksum_was_lost_survives_a_po
 {
 	first_is_left_alone_without_its_log(w);
 	CHECK_OK(mirror_flush(w->m));
-	CHECK_EQ(w->m->repair->unverified_accepted, !test_is_cow());
+	CHECK_EQ(w->m->repair->unverified_accepted, 0);
 	writes(w, BLOCK, BLOCK, 2);
 	w->places[0].stays_up = false;
 	power_goes(w, 0, 0);
@@ -741,7 +741,7 @@ MIRROR_TEST(2, a_clone_reads_a_write_whose_checksum_was_lost_before_its_snapshot
 {
 	first_is_left_alone_without_its_log(w);
 	snapshot(w, LAYER, "one");
-	CHECK_EQ(w->m->repair->unverified_accepted, !test_is_cow());
+	CHECK_EQ(w->m->repair->unverified_accepted, 0);
 	becomes_a_clone(w, 1);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }

@@ -84,7 +84,7 @@ MIRROR_TEST(3, an_occasional_commit_has_its_mark_before_its_reply_and_costs_one_
 			CHECK(after.is_marked && after.progress > before.progress);
 			fiber_sleep(1200 * NS_PER_MS);
 		}
-		const uint64_t each = 1 + test_is_cow(); /* the flush mark's, in the background */
+		const uint64_t each = 2; /* with the flush mark's, in the background */
 		CHECK(device_flushes(w, 2) - flushes >= 50 * each &&
 		      device_flushes(w, 2) - flushes <= 55 * each);
 	}
@@ -120,7 +120,7 @@ MIRROR_TEST(2, the_floor_of_the_last_commit_is_flushed_if_the_metastore_does_not
 	const uint64_t flushes = device_flushes(w, 1);
 	fiber_sleep(3 * NS_PER_S);
 	CHECK(w->view.progress.floor < w->m->marks->floor);
-	CHECK_EQ(device_flushes(w, 1), flushes + 1 + test_is_cow()); /* and the flush mark's */
+	CHECK_EQ(device_flushes(w, 1), flushes + 2); /* with the flush mark's */
 	w->swaps_are_in_doubt = false;
 }
 

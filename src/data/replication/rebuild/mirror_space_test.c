@@ -147,7 +147,7 @@ MIRROR_TEST(3, a_resync_takes_space_that_clients_cannot_have)
 	CHECK_ERR(write_try(w, CHUNK, BLOCK, NEW), OXE_NOSPC);
 	mirror_again(w);
 	waits_for(w, nobody_may_lack);
-	CHECK(all_are_members(w) && members_read_as(w, 0, test_is_cow() ? NEW : OLD));
+	CHECK(all_are_members(w) && members_read_as(w, 0, NEW));
 }
 
 static void full_pool_is_outvoted(struct world *w, void (*hurt)(struct sim_disk *, uint64_t))

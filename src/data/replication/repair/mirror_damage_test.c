@@ -275,7 +275,7 @@ MIRROR_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
 	for (uint8_t found[BLOCK] = {0}; !all_are(found, BLOCK, 0xa7);)
 		sim_disk_peek(disk, found, BLOCK, at += BLOCK);
 	writes(w, 0, BLOCK, 0);
-	at += test_is_cow() ? BLOCK : 0; /* the next free block */
+	at += BLOCK; /* the next free block */
 	w->places[1].away = true;
 	writes(w, 9 * BLOCK, BLOCK, 2);
 	waits_for(w, one_is_out);
@@ -946,14 +946,6 @@ MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_writt
 
 /* ---- pools that store hashes ---- */
 
-#define HASHES_TEST(copies, name)                                                                            \
-	static void name##_body(struct world *w);                                                            \
-	FORMAT_TEST(POOL_FORMAT_COW, name)                                                                   \
-	{                                                                                                    \
-		world_run(copies, name##_body);                                                              \
-	}                                                                                                    \
-	static void name##_body(struct world *w)
-
 /* In the places of the mask. */
 static void hashes_enable(struct world *w, uint32_t places)
 {
@@ -976,7 +968,7 @@ static bool reads_version(struct world *w, int value)
 	return mirror_read(w->m, data, 0, BLOCK) == 0 && memcmp(data, version_of(value), BLOCK) == 0;
 }
 
-HASHES_TEST(2, a_lost_write_of_a_block_with_its_own_crc_is_noticed_and_repaired)
+MIRROR_TEST(2, a_lost_write_of_a_block_with_its_own_crc_is_noticed_and_repaired)
 {
 	hashes_enable(w, ~0u);
 	writes_version(w, 1);
@@ -986,7 +978,7 @@ HASHES_TEST(2, a_lost_write_of_a_block_with_its_own_crc_is_noticed_and_repaired)
 	CHECK(copy_has_version(w, 0, 2));
 }
 
-HASHES_TEST(2, a_stale_replica_does_not_repair_a_lost_write_that_has_also_rotted)
+MIRROR_TEST(2, a_stale_replica_does_not_repair_a_lost_write_that_has_also_rotted)
 {
 	hashes_enable(w, ~0u);
 	second_misses_a_version(w);
@@ -997,7 +989,7 @@ HASHES_TEST(2, a_stale_replica_does_not_repair_a_lost_write_that_has_also_rotted
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-HASHES_TEST(2, a_hash_proves_a_version_that_was_written_just_before_its_replica_left)
+MIRROR_TEST(2, a_hash_proves_a_version_that_was_written_just_before_its_replica_left)
 {
 	hashes_enable(w, ~0u);
 	second_leaves_without_a_proof(w);
@@ -1006,7 +998,7 @@ HASHES_TEST(2, a_hash_proves_a_version_that_was_written_just_before_its_replica_
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
 }
 
-HASHES_TEST(2, a_placeholder_in_a_pool_with_crcs_is_repaired_by_the_hash_that_it_was_given)
+MIRROR_TEST(2, a_placeholder_in_a_pool_with_crcs_is_repaired_by_the_hash_that_it_was_given)
 {
 	hashes_enable(w, 1);
 	second_leaves_without_a_proof(w);
@@ -1027,7 +1019,7 @@ static void both_rot_in_other_sectors(struct world *w)
 	}
 }
 
-HASHES_TEST(2, two_in_sync_replicas_with_different_damage_in_one_block_repair_it)
+MIRROR_TEST(2, two_in_sync_replicas_with_different_damage_in_one_block_repair_it)
 {
 	hashes_enable(w, ~0u);
 	both_rot_in_other_sectors(w);
@@ -1035,7 +1027,7 @@ HASHES_TEST(2, two_in_sync_replicas_with_different_damage_in_one_block_repair_it
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
 }
 
-HASHES_TEST(2, one_hash_is_enough_to_put_a_block_together)
+MIRROR_TEST(2, one_hash_is_enough_to_put_a_block_together)
 {
 	hashes_enable(w, 2);
 	both_rot_in_other_sectors(w);

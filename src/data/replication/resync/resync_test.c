@@ -62,7 +62,7 @@ MIRROR_TEST(1, a_resync_gives_a_rebuilding_replica_only_what_it_would_have_wrong
 	mirror_again(w);
 	waits_for(w, nobody_may_lack);
 	/* Blocks 2 to 4 are new, in a cluster that it has. */
-	CHECK_EQ(data_bytes(w, 1), before_bytes + (test_is_cow() ? 3 * BLOCK : 0));
+	CHECK_EQ(data_bytes(w, 1), before_bytes + 3 * BLOCK);
 	w->places[0].answer[LAYER_READ] = 0;
 	waits_for(w, all_are_members);
 	const int expected[] = {6, 1, 1, 0, 5, 1};

@@ -578,8 +578,7 @@ MIRROR_TEST(2, a_view_that_went_back_by_one_epoch_is_told_by_the_keepsakes_alone
 MIRROR_TEST(2, a_running_engine_puts_its_view_back_when_the_store_went_back)
 {
 	store_goes_back(w);
-	if (test_is_cow()) /* its floor is recorded by now, and only the next swap tells */
-		is_written(w, 2);
+	is_written(w, 2); /* its floor is recorded by now, and only the next swap tells */
 	fiber_sleep(5 * NS_PER_S);
 	CHECK(one_is_out(w));
 	w->places[0].away = false;

@@ -346,17 +346,6 @@ MIRROR_TEST(3, a_pool_that_has_failed_does_not_show_that_its_machines_clients_ar
 
 /* ---- recent lists ---- */
 
-/* It chooses the formats of its pools, so one run is enough. */
-#define LISTS_TEST(copies, cow, name)                                                                        \
-	static void name##_body(struct world *w);                                                            \
-	FORMAT_TEST(3, name)                                                                                 \
-	{                                                                                                    \
-		cow_places = cow;                                                                            \
-		world_run(copies, name##_body);                                                              \
-		cow_places = 0;                                                                              \
-	}                                                                                                    \
-	static void name##_body(struct world *w)
-
 static struct sim_disk *present_disk(struct world *w, uint32_t index)
 {
 	char path[20];
@@ -412,7 +401,7 @@ static uint64_t flushes_of_commit(struct world *w, uint64_t offset_bytes, int va
 	return sim_disk_counts(present_disk(w, 0))->flushes - before;
 }
 
-LISTS_TEST(3, 7, with_lists_a_commit_takes_one_flush_and_a_rewrite_none)
+MIRROR_TEST(3, with_lists_a_commit_takes_one_flush_and_a_rewrite_none)
 {
 	w->expects_checksums = true;
 	mirror_again(w);
@@ -427,7 +416,7 @@ LISTS_TEST(3, 7, with_lists_a_commit_takes_one_flush_and_a_rewrite_none)
 	CHECK_EQ(w->places[0].calls[INTENTS], 0);
 }
 
-LISTS_TEST(3, 7, with_lists_a_new_primary_compares_only_what_was_being_written)
+MIRROR_TEST(3, with_lists_a_new_primary_compares_only_what_was_being_written)
 {
 	lists_begin(w);
 	one_gets(w, 2, MiB + BLOCK, 2, ++changes_of(w->m)->lists.number);
@@ -440,7 +429,7 @@ LISTS_TEST(3, 7, with_lists_a_new_primary_compares_only_what_was_being_written)
 	CHECK_EQ(sim_disk_counts(present_disk(w, 1))->read_bytes - before, BLOCK);
 }
 
-LISTS_TEST(2, 7, with_lists_a_replica_that_lost_a_write_and_its_entry_is_no_source)
+MIRROR_TEST(2, with_lists_a_replica_that_lost_a_write_and_its_entry_is_no_source)
 {
 	lists_begin(w);
 	waits_for(w, writes_are_cached);
@@ -452,7 +441,7 @@ LISTS_TEST(2, 7, with_lists_a_replica_that_lost_a_write_and_its_entry_is_no_sour
 	all_have(w, 0, 0);
 }
 
-LISTS_TEST(3, 7, with_lists_a_commit_that_rots_on_a_majority_at_a_power_cut_survives)
+MIRROR_TEST(3, with_lists_a_commit_that_rots_on_a_majority_at_a_power_cut_survives)
 {
 	lists_begin(w);
 	flushes_of_commit(w, 0, 0xb2);
@@ -465,7 +454,7 @@ LISTS_TEST(3, 7, with_lists_a_commit_that_rots_on_a_majority_at_a_power_cut_surv
 }
 
 /* Damage to the last block of a journal leaves the same traces. */
-LISTS_TEST(2, 7, with_lists_a_write_wins_over_a_replica_that_has_no_trace_of_it)
+MIRROR_TEST(2, with_lists_a_write_wins_over_a_replica_that_has_no_trace_of_it)
 {
 	w->has_keepsakes = true;
 	mirror_again(w);
@@ -474,7 +463,7 @@ LISTS_TEST(2, 7, with_lists_a_write_wins_over_a_replica_that_has_no_trace_of_it)
 	all_have(w, 0, 0xb2);
 }
 
-LISTS_TEST(2, 7, with_lists_the_later_of_two_rejections_wins)
+MIRROR_TEST(2, with_lists_the_later_of_two_rejections_wins)
 {
 	lists_begin(w);
 	flushes_of_commit(w, 0, 0xb2);
@@ -486,7 +475,7 @@ LISTS_TEST(2, 7, with_lists_the_later_of_two_rejections_wins)
 	all_have(w, 0, 0xb2);
 }
 
-LISTS_TEST(2, 7, with_lists_a_rejection_does_not_cost_a_cached_write_that_the_other_has_lost)
+MIRROR_TEST(2, with_lists_a_rejection_does_not_cost_a_cached_write_that_the_other_has_lost)
 {
 	lists_begin(w);
 	waits_for(w, writes_are_cached);
@@ -499,7 +488,7 @@ LISTS_TEST(2, 7, with_lists_a_rejection_does_not_cost_a_cached_write_that_the_ot
 	all_have(w, 0, 0xb2);
 }
 
-LISTS_TEST(3, 7, with_lists_a_replica_returns_cheaply_under_another_primary)
+MIRROR_TEST(3, with_lists_a_replica_returns_cheaply_under_another_primary)
 {
 	lists_begin(w);
 	one_gets(w, 2, 0, 2, ++changes_of(w->m)->lists.number);
@@ -527,7 +516,7 @@ MIRROR_TEST(2, what_a_copy_could_not_read_when_it_left_is_written_to_it_when_it_
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
-LISTS_TEST(2, 7, with_lists_what_a_replica_could_not_read_when_it_left_is_written_to_it_when_it_returns)
+MIRROR_TEST(2, with_lists_what_a_replica_could_not_read_when_it_left_is_written_to_it_when_it_returns)
 {
 	what_a_copy_could_not_read_when_it_left_is_written_to_it_when_it_returns_body(w);
 }
@@ -550,7 +539,7 @@ static void gets_scattered_writes(struct world *w)
 		all_have(w, at, 2);
 }
 
-LISTS_TEST(3, 7, with_lists_a_return_walks_no_map_of_the_older_layers)
+MIRROR_TEST(3, with_lists_a_return_walks_no_map_of_the_older_layers)
 {
 	misses_scattered_writes(w);
 	for (uint32_t i = 0; i < 3; i++)
@@ -561,7 +550,7 @@ LISTS_TEST(3, 7, with_lists_a_return_walks_no_map_of_the_older_layers)
 		CHECK_EQ(w->places[i].calls[EXTENTS], 0);
 }
 
-LISTS_TEST(3, 7, with_lists_scattered_changes_that_the_source_cannot_read_come_from_another)
+MIRROR_TEST(3, with_lists_scattered_changes_that_the_source_cannot_read_come_from_another)
 {
 	misses_scattered_writes(w);
 	w->places[0].answer[LAYER_READ] = OXE_IO;
@@ -569,14 +558,14 @@ LISTS_TEST(3, 7, with_lists_scattered_changes_that_the_source_cannot_read_come_f
 	CHECK(w->places[0].calls[CHANGES] > 0 && w->places[1].calls[LAYER_READ] > 0);
 }
 
-LISTS_TEST(3, 7, with_lists_changes_that_cannot_be_listed_are_copied_by_windows)
+MIRROR_TEST(3, with_lists_changes_that_cannot_be_listed_are_copied_by_windows)
 {
 	misses_scattered_writes(w);
 	w->places[0].answer[CHANGES] = OXE_IO;
 	gets_scattered_writes(w);
 }
 
-LISTS_TEST(3, 7, with_lists_a_rebuild_from_two_sources_keeps_nothing_that_only_one_ever_had)
+MIRROR_TEST(3, with_lists_a_rebuild_from_two_sources_keeps_nothing_that_only_one_ever_had)
 {
 	writes(w, 0, BLOCK, 1);
 	one_gets(w, 0, 0, 2, ++changes_of(w->m)->lists.number);
@@ -594,7 +583,7 @@ LISTS_TEST(3, 7, with_lists_a_rebuild_from_two_sources_keeps_nothing_that_only_o
 	all_have(w, BLOCK, 0);
 }
 
-LISTS_TEST(2, 7, lists_that_overflow_still_name_every_change)
+MIRROR_TEST(2, lists_that_overflow_still_name_every_change)
 {
 	struct recent_list list;
 	struct vol *vol;
@@ -620,7 +609,7 @@ static bool lists_are_on(struct world *w)
 	return w->m->changes->has_lists;
 }
 
-LISTS_TEST(2, 1, lists_wait_for_the_conversion_of_the_last_pool)
+FORMATS_TEST(2, 6, lists_wait_for_the_conversion_of_the_last_pool)
 {
 	checksums_enable(w, 0);
 	checksums_enable(w, 1);
