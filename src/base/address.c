@@ -115,7 +115,7 @@ int address_read(const char *text, struct address_form form, struct net_address 
 		/* Where a port is required, tcp:::1:8443 has one meaning. */
 		cause = tcp_read(rest, rest == input + strlen("tcp:") && !form.default_port, &form, out);
 	} else {
-		/* A path in the form of 0.1.0 is taken byte for byte, with any white space at its end. */
+		/* A path after a plain "unix:" is taken byte for byte, with any white space at its end. */
 		const char *path = strncmp(text, "unix:/", 6) == 0 && text[6] != '/' ? text + 5 : rest;
 		if (!*path || strlen(path) >= sizeof(out->host))
 			cause = *path ? "it is too long" : "the path is missing";

@@ -225,12 +225,6 @@ static int duration_read(struct parser *p, uint64_t bare_ns, uint64_t *out)
 		return clock_read(p, out);
 	bool is_iso = text_has_prefix_any_case(p->at, "pt");
 	p->at += is_iso ? 2 : *p->at == '+';
-	if (text_has_prefix_any_case(p->at, "0x")) { /* 0.1.0 read seconds with strtod */
-		char *end;
-		double ns = strtod(p->at, &end) * (double)bare_ns;
-		*out = ns < 1e19 ? (uint64_t)ns : 0;
-		return *end ? invalid(p, "it is not a number") : ns < 1e19 ? 0 : OXE_RANGE;
-	}
 	for (bool is_first = true; is_first || *p->at; is_first = false) {
 		struct decimal number;
 		char unit[WORD_SIZE];

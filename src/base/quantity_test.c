@@ -144,13 +144,23 @@ TEST(counts_are_decimal_and_whole)
 
 TEST(durations_are_read_as_go_systemd_and_strtod_write_them)
 {
-	static const struct example examples[] = {
-		{"30", 30 * SECOND},	     {"0.1", SECOND / 10},	    {"5.", 5 * SECOND},
-		{"+1e1", 10 * SECOND},	     {"0x10", 16 * SECOND},	    {"30s", 30 * SECOND},
-		{"1m30s", 90 * SECOND},	     {"1min 30sec", 90 * SECOND},   {"1.5h", 90 * (60 * SECOND)},
-		{"2 hours", 2 * HOUR},	     {"1 day, 2 hours", 26 * HOUR}, {"90d", 2160 * HOUR},
-		{"1w", 168 * HOUR},	     {"500ms", SECOND / 2},	    {"5\xc2\xb5s", 5000},
-		{"01:30:00", 5400 * SECOND}, {"PT1M30S", 90 * SECOND},	    {"1h0m0s", HOUR}};
+	static const struct example examples[] = {{"30", 30 * SECOND},
+						  {"0.1", SECOND / 10},
+						  {"5.", 5 * SECOND},
+						  {"+1e1", 10 * SECOND},
+						  {"30s", 30 * SECOND},
+						  {"1m30s", 90 * SECOND},
+						  {"1min 30sec", 90 * SECOND},
+						  {"1.5h", 90 * (60 * SECOND)},
+						  {"2 hours", 2 * HOUR},
+						  {"1 day, 2 hours", 26 * HOUR},
+						  {"90d", 2160 * HOUR},
+						  {"1w", 168 * HOUR},
+						  {"500ms", SECOND / 2},
+						  {"5\xc2\xb5s", 5000},
+						  {"01:30:00", 5400 * SECOND},
+						  {"PT1M30S", 90 * SECOND},
+						  {"1h0m0s", HOUR}};
 	static const char *const bad[] = {"",	 "s",  "1m30", "1 2", "1M", "1:30",
 					  "-5s", "5x", "inf",  "nan", "PT"};
 	check_examples(QUANTITY_DURATION, examples, ARRAY_COUNT(examples));

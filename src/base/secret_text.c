@@ -134,7 +134,7 @@ static void comments_blank(char *text)
 static const char *secret_choose(enum secret_kind kind, const char *text, char *found, char *other)
 {
 	const char *at = text, *first = secret_next(kind, &at, found);
-	/* 0.1.0 read the first line and ignored the rest. */
+	/* A file that begins with a secret may hold others after it, which are ignored. */
 	while (first && first != text && secret_next(kind, &at, other)) {
 		if (strcmp(found, other) != 0)
 			return "it holds several different ones";

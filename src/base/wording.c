@@ -3,69 +3,15 @@
 
 #include <stdio.h>
 
-/* As releases up to 0.3.0 worded them, so a row never changes with today's message. A * stands for any text. */
-static const struct {
-	const char *reason, *message, *hint;
-} older[] = {
-	{"AccessListFull", "the access list of * is full*", "*"},
-	{"DiskOccupied", "*", "to erase it: oxbow pool create *"},
-	{"LeaseHeld", "*", "detach it there*"},
-	{"LocalVolumeElsewhere", "* is a local volume of node *", "*"},
-	{"NoPool", "no pool can take a new replica: *", "*"},
-	{"NoSuchRoute", "*", "* lists every path"},
-	{"PoolFileNeedsSize", "*", "to create a pool file, *"},
-	{"PoolNotFound", "pool \"*\" not found", "*"},
-	{"SalvageLosesWrites", "*", "* --accept-loss*"},
-	{"TargetKeyMissing", "target *: node * lacks master key *", "*"},
-	{"UnknownField", "* has an unknown field \"*", "*"},
-	{"UnknownField", "the query has no \"*", "*"},
-	{"VolumeUnreadable", "*", "to save the rest, repeat the command with --skip-damaged"},
-};
-
-static bool matches(const char *pattern, const char *text)
-{
-	const char *after_star = NULL, *retry = NULL;
-	while (*text) {
-		if (*pattern == '*') {
-			after_star = ++pattern;
-			retry = text;
-		} else if (*pattern == *text) {
-			pattern++;
-			text++;
-		} else if (after_star) {
-			pattern = after_star;
-			text = ++retry;
-		} else {
-			return false;
-		}
-	}
-	return !pattern[strspn(pattern, "*")];
-}
-
-const char *reason_of(const char *given, const char *message, const char *hint)
-{
-	for (size_t i = 0; !*given && i < ARRAY_COUNT(older); i++)
-		if (matches(older[i].message, message) && matches(older[i].hint, hint))
-			return older[i].reason;
-	return given;
-}
-
 const char *reason_of_stored(const char *given, const char *message, const char *hint)
 {
-	const char *reason = reason_of(given, message, hint);
-	for (size_t i = 0; i < ARRAY_COUNT(older); i++)
-		if (strcmp(reason, older[i].reason) == 0)
-			return older[i].reason;
+	if (*given ? strcmp(given, "TargetKeyMissing") == 0
+		   : strstr(message, " lacks master key ") && strncmp(message, "target ", 7) == 0)
+		return "TargetKeyMissing";
+	if (*given ? strcmp(given, "VolumeUnreadable") == 0
+		   : strcmp(hint, "to save the rest, repeat the command with --skip-damaged") == 0)
+		return "VolumeUnreadable";
 	return NULL;
-}
-
-size_t hint_command_at(const char *given, const char *hint)
-{
-	const size_t separator = strlen(": "), length = strlen(hint);
-	if (*given)
-		return strlen(given) + separator <= length ? length - strlen(given) : 0;
-	const char *found = strstr(hint, ": oxbow ");
-	return found ? (size_t)(found - hint) + separator : 0;
 }
 
 const char *stored_error_without_target(const char *message, const char *target)
@@ -73,13 +19,6 @@ const char *stored_error_without_target(const char *message, const char *target)
 	char opening[128];
 	snprintf(opening, sizeof(opening), "target %s: ", target);
 	return strncmp(message, opening, strlen(opening)) == 0 ? message + strlen(opening) : message;
-}
-
-bool older_hint_leaves_out(const char *hint, const char *node)
-{
-	char quoted[256];
-	snprintf(quoted, sizeof(quoted), "\"%s\"", node ? node : "");
-	return strstr(hint, "unreachable") && (!node || strstr(hint, quoted));
 }
 
 static const struct {

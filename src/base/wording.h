@@ -1,7 +1,7 @@
 /*
  * wording.h: the only place where a decision depends on the words of a message. tests/check_words.py keeps it so.
  *
- * An error's reason is a CamelCase name that programs compare (node_why.reason). Releases up to 0.3.0 sent and stored most errors without one,
+ * An error's reason is a CamelCase name that programs compare (node_why.reason). A stored error may have none,
  * and some other programs give nothing but text. Pure functions; what they return is static, unless it is the argument.
  */
 #ifndef OXBOW_BASE_WORDING_H
@@ -9,16 +9,10 @@
 
 #include "base/base.h"
 
-/* The reason of one of Oxbow's errors: `given` unless that is empty, else what its words meant in an older release. "": it has none. */
-const char *reason_of(const char *given, const char *message, const char *hint);
-/* The same for an error that was read from a record, and outlives it. NULL: it has none that a decision depends on. */
+/* The reason of an error that was read from a record, and outlives it: `given`, or else what its words mean. NULL: no decision depends on it. */
 const char *reason_of_stored(const char *given, const char *message, const char *hint);
-/* Where the command begins in a condition's hint, "ADVICE: COMMAND". Older releases have not `given` it apart. 0: there is none. */
-size_t hint_command_at(const char *given, const char *hint);
 /* A backup target's error as any release has stored it, for a sentence that names the target already. */
 const char *stored_error_without_target(const char *message, const char *target);
-/* Does an older release's hint for a job that it has not found name this node as unreachable? NULL: any node. */
-bool older_hint_leaves_out(const char *hint, const char *node);
 
 enum foreign_message {
 	SAYS_ETCD_COMPACTED,

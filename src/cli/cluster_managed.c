@@ -183,9 +183,6 @@ int cluster_init_managed(struct cli *cli)
 		client_call(cli->client, "POST", "/v1/cluster", body, CLIENT_RESEND, &a);
 	}
 	js_free(body);
-	if (a.status == 405)
-		fail(EXIT_FAILED, "upgrade oxbowd, or give the URLs of your own etcd",
-		     "this oxbowd is too old to manage etcd");
 	if (a.status != 200)
 		fail_answer(cli, &a);
 	show_remark(cli, "This node is in cluster %s, at %s.", js_path_text(a.body, "name"),
@@ -256,12 +253,7 @@ int cluster_rotate_secret(struct cli *cli)
 		     "forget NODE'",
 		     "the old secret is not replaced yet: waiting for %s",
 		     js_path_text(a.body, "managed.rotation_waits_for"));
-	const bool has_revoked = js_path(a.body, "managed.lock_out_waits_for") != NULL;
-	show_done(cli, &a, "The cluster has a new secret and a new CA%s.",
-		  has_revoked ? ", and earlier join tokens are revoked" : "");
-	if (!has_revoked)
-		show_warning(cli, "this daemon is older than 0.4.0, so join tokens can fetch the new secret. "
-				  "Run the command again with that node's own 'oxbow'");
+	show_done(cli, &a, "The cluster has a new secret and a new CA, and earlier join tokens are revoked.");
 	show_remark(cli, "Clients of the API on port 4422 need the new %s.",
 		    js_path_text(a.body, "managed.ca_file"));
 	return answer_done(&a);

@@ -1,8 +1,7 @@
 /*
  * command_line.c: see command_line.h.
  *
- * getopt_long cannot do this: the options depend on the verb, which may come after them, and an abbreviation that
- * 0.1.0 accepted must not become ambiguous when an option is added.
+ * getopt_long cannot do this: the options depend on the verb, which may come after them.
  */
 #include "command_line.h"
 
@@ -45,16 +44,6 @@ static const struct option_text global_options[OPTION_END - OPT_COUNT] = {
 	[GLOBAL_VERSION - OPT_COUNT] = {.name = "version", .letter = 'V'},
 };
 
-/* The option names of 0.1.0. An abbreviation goes to one of these before it goes to a newer name. */
-static const char released_names[] =
-	" about accept-loss all as at bandwidth block-size burst by ca ca-file cancel cert cert-file"
-	" controller-secret-file copies count exclusive expires follow force full generate-secret "
-	"generate-tls-key"
-	" help http id interval iops key key-file links locality name node none on output owner pool quiet"
-	" read-bandwidth read-iops replicas role secret-file shared since size socket sort spread state-dir "
-	"tags"
-	" tls-key-file to token-file until-reboot version wait write-bandwidth write-iops yes ";
-
 static const struct option_text *option_at(int id)
 {
 	return id < OPT_COUNT ? &option_texts[id] : &global_options[id - OPT_COUNT];
@@ -65,20 +54,16 @@ static bool verb_takes(const struct verb *v, int id)
 	return id >= OPT_COUNT || (v && has_option(v->options, id));
 }
 
-/* 3: `typed` is the name; 2: it abbreviates a name of 0.1.0; 1: a newer one; 0: no match. '_' may stand for '-'. */
+/* 2: `typed` is the name; 1: it abbreviates the name; 0: no match. '_' may stand for '-'. */
 static int name_match(const char *name, const char *typed, size_t len)
 {
-	char spaced[64];
 	if (!name || len == 0 || len > strlen(name))
 		return 0;
 	for (size_t i = 0; i < len; i++) {
 		if (name[i] != (typed[i] == '_' ? '-' : typed[i]))
 			return 0;
 	}
-	if (!name[len])
-		return 3;
-	snprintf(spaced, sizeof(spaced), " %s ", name);
-	return strstr(released_names, spaced) ? 2 : 1;
+	return name[len] ? 1 : 2;
 }
 
 static int option_match(int id, const char *typed, size_t len)

@@ -126,8 +126,7 @@ void replica_count_add(struct text *out, const struct js *volume)
 void cause_add(struct text *out, const struct js *volume)
 {
 	const struct js *status = js_get(volume, "status");
-	text_add(out,
-		 status ? js_path_text(status, "message") : "oxbowd is older than this command; restart it");
+	text_add(out, js_path_text(status, "message"));
 	if (js_is_null(js_get(status, "since")))
 		return;
 	text_add(out, " (since ");

@@ -6,7 +6,7 @@
 
 /* Tables show the whole cluster. Output for scripts (-o json, -q) does only with --all. */
 bool lists_whole_cluster(const struct cli *cli);
-/* GET with all=true added to the query, and without it if the daemon is too old for that. Takes `target`; any status is returned. */
+/* GET with all=true added to the query. Takes `target`; any status is returned. */
 struct answer daemon_get_all(struct cli *cli, char *target);
 /* The answer, if it is a success; else the program ends. */
 struct answer answer_checked(const struct cli *cli, struct answer answer);
@@ -22,7 +22,7 @@ const struct js *obstacle_of(const struct js *volume, unsigned what);
 
 /* "21:18:06", with the date unless it is within 12 hours, and with "UTC" where local time differs. */
 void clock_add(struct text *out, const struct js *time);
-/* "unknown" if the daemon is too old to say. */
+/* "unknown" if the object has none. */
 const char *health_of(const struct js *object);
 /* "2/3 (41%)" */
 void replica_count_add(struct text *out, const struct js *volume);

@@ -9,11 +9,9 @@
 #define BLOCKED_MS 1000u  /* a volume with two replicas may be just about to do without this one */
 #define STUCK_MS   15000u /* without one obstacle fewer, or a rebuild under way */
 
-/* Its status is 404 if the daemon is older than 0.3.0. */
 static struct answer check_ask(struct cli *cli, const char *node_id)
 {
-	struct answer a = daemon_get_any(cli, "/v1/reboot-check?node=", node_id, "");
-	return a.status == 404 ? a : answer_checked(cli, a);
+	return daemon_get(cli, "/v1/reboot-check?node=", node_id, "");
 }
 
 static struct answer check_wait(struct cli *cli, const char *node_id)
@@ -68,13 +66,6 @@ int node_maintenance(struct cli *cli)
 	const bool waits = cli->values[OPT_WAIT];
 	struct answer check = waits ? check_wait(cli, id) : check_ask(cli, id);
 	const struct js *node = js_path(check.body, "nodes.0"), *obstacles = js_get(node, "obstacles");
-	if (!node && waits)
-		fail(EXIT_FAILED,
-		     staying_hint(name, "run this command on a node that is already upgraded, or with the "
-					"'oxbow' of this oxbowd's release"),
-		     "node %s is in maintenance, but this oxbowd is too old to say whether it can be "
-		     "rebooted",
-		     name);
 
 	/* The worst is first. */
 	const bool has_failed = waits && !js_path_is(node, "state", "ready");

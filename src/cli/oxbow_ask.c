@@ -29,10 +29,6 @@ void daemon_call_all(struct cli *cli, const char *method, const char *target, co
 	text_printf(&all, "%s%call=true", target, strchr(target, '?') ? '&' : '?');
 	client_call(cli->client, method, text_get(&all), body, CLIENT_RESEND, out);
 	text_free(&all);
-	if (answer_reason_is(out, "UnknownField")) { /* if it is another than "all", it is refused again */
-		answer_free(out);
-		client_call(cli->client, method, target, body, CLIENT_RESEND, out);
-	}
 }
 
 void reach_other_nodes(struct cli *cli)

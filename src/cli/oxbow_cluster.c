@@ -267,9 +267,6 @@ int cluster_status(struct cli *cli)
 		       js_path_text(fault, "hint"));
 	if (!cli->json && check.status == 200)
 		nodes_print(cli, &check);
-	else if (check.status == 404)
-		show_remark(cli, "This oxbowd is too old to say which node may be rebooted next. Ask an "
-				 "upgraded node.");
 	answer_free(&check);
 	return answer_done(&a);
 }

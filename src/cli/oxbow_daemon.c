@@ -127,11 +127,6 @@ static size_t events_page(struct follower *f)
 	char *target = events_target(f, "/v1/events");
 	client_call(f->cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
 	free(target);
-	if (f->is_cluster && answer_reason_is(&a, "UnknownField")) {
-		f->is_cluster = false; /* the daemon is older */
-		answer_free(&a);
-		return 1;
-	}
 	if (a.status != 200)
 		fail_answer(f->cli, &a);
 	const struct js *list = js_get(a.body, "events");
@@ -184,7 +179,7 @@ static int events_follow(struct follower *f)
 {
 	if (!f->cli->json) /* the client cannot ask while it reads the stream */
 		event_names_load(&names);
-	if (f->is_cluster) /* it tells whether the daemon can do that, and how many nodes there are */
+	if (f->is_cluster) /* it tells how many nodes there are */
 		events_page(f);
 	while (fflush(stdout) == 0 && !ferror(stdout)) {
 		struct answer a;

@@ -148,7 +148,7 @@ static void follow(struct cli *cli, const struct js *job)
 		printf("%s: done\n", label);
 }
 
-/* A rebuild is a job only once its primary has begun it. An older daemon refuses the question. `polls` counts them for each volume, since
+/* A rebuild is a job only once its primary has begun it. `polls` counts them for each volume, since
  * one whose rebuild keeps failing is due again and again. */
 static bool is_rebuild_due(struct cli *cli, struct js *polls)
 {
@@ -176,9 +176,7 @@ static int job_watch_all(struct cli *cli)
 		struct answer a = answer_checked(cli, daemon_get_all(cli, mem_strdup("/v1/jobs")));
 		const struct js *jobs = js_get(a.body, "jobs");
 		size_t i = 0;
-		/* A standby never ends by itself, and 0.4.0 lists automatic scrubs, which may follow each other for days. */
-		while (js_path_is(js_at(jobs, i), "kind", "standby") ||
-		       js_path_is(js_at(jobs, i), "kind", "scrub"))
+		while (js_path_is(js_at(jobs, i), "kind", "standby")) /* which never ends by itself */
 			i++;
 		if (js_at(jobs, i)) {
 			follow(cli, js_at(jobs, i));

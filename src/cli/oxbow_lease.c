@@ -13,10 +13,10 @@ static void host_line_add(struct js *lines, const struct js *h, const char *mode
 	free(line);
 }
 
-/* NULL after the last. A daemon of 0.3.0 names only one. */
+/* NULL after the last. */
 static const struct js *cut_off_host(const struct js *lease, size_t index)
 {
-	const struct js *h = index ? js_at(js_get(lease, "cut_off_hosts"), index) : js_get(lease, "cut_off");
+	const struct js *h = js_at(js_get(lease, "cut_off_hosts"), index);
 	return js_is_object(h) ? h : NULL;
 }
 
@@ -144,12 +144,12 @@ int lease_revoke(struct cli *cli)
 	return answer_done(&a);
 }
 
-static void claim_forget(struct cli *cli, const struct js *host, bool can_forget)
+static void claim_forget(struct cli *cli, const struct js *host)
 {
 	struct js *body = js_object();
 	js_set_text(body, "claim", js_path_text(host, "claim"));
-	if (can_forget)
-		js_set_bool(body, "only_cut_off", true);
+	/* A node that has taken its lease again during the question holds it under the same claim. */
+	js_set_bool(body, "only_cut_off", true);
 	struct answer a =
 		daemon_ask(cli, "POST", target_of("/v1/volumes/", cli->args[0], "/lease/release"), body);
 	answer_free(&a);
@@ -168,13 +168,7 @@ int lease_forget(struct cli *cli)
 			     "corrupt the volume.",
 			     volume, *node ? node : js_path_text(h, "host")))
 			return EXIT_FAILED;
-		/* A node that has taken its lease again during the question holds it under the same claim. A daemon of 0.3.0 can only release. */
-		struct answer now = daemon_get(cli, "/v1/volumes/", volume, "/lease");
-		const bool can_forget = js_get(now.body, "cut_off_hosts") != NULL;
-		const bool is_listed = js_path_is(now.body, "cut_off.claim", js_path_text(h, "claim"));
-		answer_free(&now);
-		if (can_forget || is_listed)
-			claim_forget(cli, h, can_forget);
+		claim_forget(cli, h);
 	}
 	const struct js *writers = js_get(before.body, "unleased_writers");
 	for (size_t i = 0; i < js_length(writers); i++) {
@@ -186,7 +180,7 @@ int lease_forget(struct cli *cli)
 			     "corrupt the volume.",
 			     js_path_text(h, "name"), volume))
 			return EXIT_FAILED;
-		claim_forget(cli, h, true);
+		claim_forget(cli, h);
 	}
 	answer_free(&before);
 	struct answer a = daemon_get(cli, "/v1/volumes/", volume, "/lease");

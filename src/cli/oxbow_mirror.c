@@ -80,8 +80,7 @@ int volume_salvage(struct cli *cli)
 	answer_free(&found);
 	js_set_text(body, "pool", cli->values[OPT_SALVAGE_POOL]);
 	js_set_bool(body, "accept_loss", cli->values[OPT_ACCEPT_LOSS]);
-	if (cli->values[OPT_FORCE_SALVAGE]) /* daemons before 0.4.0 refuse the field */
-		js_set_bool(body, "force", true);
+	js_set_bool(body, "force", cli->values[OPT_FORCE_SALVAGE]);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/volumes/", id, "/salvage"), body);
 	if (js_path_u64(a.body, "mirror.min_in_sync") > 1)
 		show_warning(cli,

@@ -372,23 +372,11 @@ static bool replacement_wait(struct cli *cli, const struct js *listed, const str
 		if (!waited_ms)
 			show_remark(
 				cli,
-				"Waiting until %s has replaced its replica in %s, which its minimum needs. "
-				"While a node runs 0.3.0, that may begin only when --replace-after ends.",
+				"Waiting until %s has replaced its replica in %s, which its minimum needs.",
 				name, pool->label);
 		usleep(POLL_MS * 1000);
 	}
 	return true;
-}
-
-/* Takes `body`. */
-static void node_patch_try(struct cli *cli, const struct js *node, struct js *body)
-{
-	char *target = target_of("/v1/nodes/", js_path_text(node, "id"), "");
-	struct answer a;
-	client_call(cli->client, "PATCH", target, body, CLIENT_RESEND, &a);
-	answer_free(&a);
-	js_free(body);
-	free(target);
 }
 
 void lost_node_replicas_remove(struct cli *cli, const char *ref)
@@ -456,16 +444,12 @@ void lost_node_replicas_remove(struct cli *cli, const char *ref)
 	if (count && !is_needed && !cli->values[OPT_YES])
 		show_remark(cli, "With --yes, the replicas on this node are removed first (%zu).", count);
 	if (count && !is_needed && cli->values[OPT_YES]) {
-		/* From now on the manager rebuilds its replicas elsewhere. A daemon of 0.2.0 refuses this, and has no minimum to wait for. */
+		/* From now on the manager rebuilds its replicas elsewhere. */
 		struct js *body = js_object();
 		js_set_bool(body, "is_lost", true);
-		node_patch_try(cli, node, body);
-		/* A leader that runs 0.3.0 ignores that, and never replaces the replicas of a node in maintenance. */
-		if (js_path_is(node, "duty", "maintenance")) {
-			body = js_object();
-			js_set_text(body, "duty", "cordoned");
-			node_patch_try(cli, node, body);
-		}
+		struct answer a =
+			daemon_ask(cli, "PATCH", target_of("/v1/nodes/", js_path_text(node, "id"), ""), body);
+		answer_free(&a);
 	}
 	for (size_t v = 0; cli->values[OPT_YES] && !is_needed && v < js_length(volumes); v++) {
 		const struct js *volume = js_at(volumes, v);
@@ -532,22 +516,9 @@ int replica_replace(struct cli *cli)
 
 /* ---- listing --------------------------------------------------------------------------------------------------------- */
 
-/* A daemon of release 0.1.0 reports a role instead of a state. */
-static const char *state_of(const struct js *replica)
-{
-	const char *state = js_path_text(replica, "state"), *role = js_path_text(replica, "role");
-	if (*state)
-		return state;
-	if (strcmp(role, "joining") == 0)
-		return "rebuilding";
-	return is_in_sync(replica) && !*js_path_text(replica, "why") ? "in-sync" : "offline";
-}
-
 static void rows_add(struct js *rows, const struct js *volume, const char *only_pool_id)
 {
-	const struct js *states = js_path(volume, "status.replicas");
-	const struct pool_list list = {js_is_array(states) ? states : replicas_of(volume), "pool", "pool_id",
-				       NULL};
+	const struct pool_list list = {js_path(volume, "status.replicas"), "pool", "pool_id", NULL};
 	for (size_t i = 0; replicas_of(volume) && i < js_length(list.entries); i++) {
 		const struct js *r = js_at(list.entries, i);
 		const struct pool_choice pool = choice_of(&list, r);
@@ -561,10 +532,10 @@ static void rows_add(struct js *rows, const struct js *volume, const char *only_
 		js_set_text(row, "pool", js_path_text(r, "pool"));
 		js_set_text(row, "pool_id", pool.id);
 		js_set_text(row, "ref", *js_path_text(r, "pool") ? pool.label : pool.id);
-		js_set_text(row, "state", state_of(r));
-		if (strcmp(state_of(r), "rebuilding") == 0 && js_u64(js_get(r, "rebuild_percent"), &percent))
+		js_set_text(row, "state", js_path_text(r, "state"));
+		if (js_path_is(r, "state", "rebuilding") && js_u64(js_get(r, "rebuild_percent"), &percent))
 			js_set_u64(row, "rebuild_percent", percent);
-		const char *reason = js_path_text(r, js_is_array(states) ? "reason" : "why");
+		const char *reason = js_path_text(r, "reason");
 		js_set_text(row, "reason", *reason ? reason : NULL);
 		js_push(rows, row);
 	}

@@ -2,7 +2,6 @@
 #include "oxbow_verbs.h"
 
 #include "base/size.h"
-#include "base/wording.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -394,11 +393,7 @@ void bar_clear(const struct cli *cli)
 
 bool job_node_is_left_out(const struct answer *answer, const char *node)
 {
-	const struct js *names = js_get(answer->body, "left_out");
-	if (answer->status != 404)
-		return false;
-	if (!names)
-		return older_hint_leaves_out(js_path_text(answer->body, "hint"), node);
+	const struct js *names = answer->status == 404 ? js_get(answer->body, "left_out") : NULL;
 	for (size_t i = 0; i < js_length(names); i++)
 		if (!node || (js_text(js_at(names, i)) && strcmp(js_text(js_at(names, i)), node) == 0))
 			return true;
@@ -414,11 +409,6 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 	for (bool running = true, was_blocked = false; running;) {
 		struct answer answer;
 		client_call(cli->client, "GET", target, NULL, CLIENT_PATIENT, &answer);
-		if (answer.status == 400 && strstr(target, "&all=")) { /* the daemon is older */
-			*strstr(target, "&all=") = '\0';
-			answer_free(&answer);
-			continue;
-		}
 		/* 503: the daemon was restarted and its pools are not open yet; the job goes on by itself. */
 		if (answer.status != 200 && answer.status != 404 && answer.status != 503)
 			fail_answer(cli, &answer);

@@ -20,10 +20,6 @@ static void name_change_tell(const struct cli *cli, const char *given, const str
 	const char *stored = js_path_text(a->body, "name");
 	if (js_get(a->body, "differences")) /* it was renamed, and the daemon warns of that */
 		return;
-	if (strcmp(given, stored) != 0 && !strpbrk(given, ":+"))
-		fail(EXIT_FAILED, "use a new id",
-		     "this id belongs to snapshot %s, so no snapshot %s was created", stored,
-		     given); /* a daemon before 0.4.0 does not refuse it */
 	if (strcmp(given, stored) != 0)
 		show_warning(cli,
 			     "names cannot contain ':' or '+', so %s is stored as %s; commands accept both",

@@ -1,5 +1,4 @@
 /* oxbow_status.c: one screen: the cluster's health, the daemon that was asked, each condition, and all nodes and pools. */
-#include "control/conditions/conditions.h"
 #include "health_output.h"
 
 #include <stdio.h>
@@ -21,7 +20,7 @@ static const struct {
 	{"attachments", "/v1/attachments"},   {"pools", "/v1/pools", true},	{"nodes", "/v1/nodes"},
 	{"pool_records", "/v1/pool-records"}, {"volumes", "/v1/volumes", true},
 };
-enum { HEALTH, STATS, JOBS, ATTACHMENTS, SCREEN_PARTS, PARTS = ARRAY_COUNT(parts) };
+enum { HEALTH, STATS, JOBS, SCREEN_PARTS, PARTS = ARRAY_COUNT(parts) };
 
 static void capacity_print(const struct answer *health)
 {
@@ -72,10 +71,7 @@ static void summary_print(const struct js *health, bool needs_attention)
 	/* A node that started without the metastore knows no replicated volume. */
 	const char *none =
 		js_true(js_get(health, "has_metastore")) ? "none" : "none known without the metastore";
-	if (js_get(health, "health"))
-		printf("volumes: %s\n", counts.len_bytes ? text_get(&counts) : none);
-	else
-		printf("  hint: oxbowd is older than this command; restart it\n");
+	printf("volumes: %s\n", counts.len_bytes ? text_get(&counts) : none);
 	const char *checked = js_path_text(health, "backups_checked");
 	if (strlen(checked) > strlen("YYYY-MM-DDThh:mm:ss"))
 		printf("backups: all compared with their targets since %.10s %.8s UTC\n", checked,
@@ -99,22 +95,20 @@ static void daemon_print(const struct answer *ready, const struct answer *all)
 	const struct js *reasons = js_get(ready->body, "reasons");
 	struct js *others = js_array();
 	for (size_t i = 0; i < js_length(reasons); i++)
-		if (all[HEALTH].status != 200 || !*js_path_text(js_at(reasons, i), "pool"))
+		if (!*js_path_text(js_at(reasons, i), "pool"))
 			js_push_also(others, js_at(reasons, i));
 	reasons_print(others);
 	js_free(others);
 }
 
-/* What the daemon found out about its own data directory since it started. An older one gives only that time, which compares as text. */
+/* What the daemon found out about its own data directory since it started. */
 static void notices_print(struct cli *cli, const struct answer *stats)
 {
 	struct answer answer = daemon_get(cli, "/v1/events?about=status-notice", "", "");
 	const struct js *events = js_get(answer.body, "events");
 	for (size_t i = 0; i < js_length(events); i++) {
 		const struct js *e = js_at(events, i);
-		if (js_get(stats->body, "first_event_id")
-			    ? js_path_u64(e, "id") < js_path_u64(stats->body, "first_event_id")
-			    : strcmp(js_path_text(e, "time"), js_path_text(stats->body, "started")) < 0)
+		if (js_path_u64(e, "id") < js_path_u64(stats->body, "first_event_id"))
 			continue;
 		printf("%s\n", js_path_text(e, "message"));
 		if (*js_path_text(e, "hint"))
@@ -315,8 +309,6 @@ static void screen_print(struct cli *cli, const struct answer *ready, struct ans
 	capacity_print(&all[HEALTH]);
 	daemon_print(ready, all);
 	notices_print(cli, &all[STATS]);
-	if (all[HEALTH].status != 200)
-		return;
 	list_sort(health, "nodes", "name", "id");
 	nodes_scheduling_set(js_get(health, "nodes"));
 	conditions_print(health);
@@ -349,27 +341,6 @@ static bool has_orphans(const struct js *health)
 	return false;
 }
 
-/* A daemon of 0.4.0 or older has the facts, but no conditions. */
-static void older_daemon_judge(const struct answer *all)
-{
-	struct js *health = all[HEALTH].body;
-	const struct js *nodes = js_get(health, "nodes"),
-			*attachments = js_get(all[ATTACHMENTS].body, "attachments");
-	const bool needs_attention = js_true(js_get(health, "needs_attention"));
-	struct findings found = {js_array(), (uint64_t)time(NULL) * NS_PER_S};
-	js_set_also(health, "metastore_fault", js_get(all[STATS].body, "metastore_fault") ?: js_null());
-	for (size_t i = 0; i < js_length(nodes); i++)
-		if (js_at(nodes, i) == own_node(nodes))
-			js_set_also(js_at(nodes, i), "certificates",
-				    js_get(all[STATS].body, "certificates") ?: js_null());
-	health_findings(&found, health, NULL);
-	for (size_t i = 0; i < js_length(attachments); i++)
-		attachment_findings(&found, js_at(attachments, i));
-	conditions_set(health, &found);
-	js_set_bool(health, "needs_attention", needs_attention || js_true(js_get(health, "needs_attention")));
-	js_free(found.list);
-}
-
 int status_run(struct cli *cli)
 {
 	struct answer ready = ready_ask(cli, 0), all[PARTS];
@@ -382,7 +353,7 @@ int status_run(struct cli *cli)
 			daemon_call_all(cli, "GET", parts[i].target, NULL, &all[i]);
 		else
 			client_call(cli->client, "GET", parts[i].target, NULL, CLIENT_RESEND, &all[i]);
-		if (all[i].status != 200 && !(i == HEALTH && all[i].status == 404)) /* 0.1.0 has no health */
+		if (all[i].status != 200)
 			fail_answer(cli, &all[i]);
 	}
 	/* A node gets a new replica a moment before it hears of the volume, and takes it for an orphan until then. */
@@ -394,10 +365,7 @@ int status_run(struct cli *cli)
 		if (all[HEALTH].status != 200)
 			fail_answer(cli, &all[HEALTH]);
 	}
-	if (all[HEALTH].status == 200 && !js_get(all[HEALTH].body, "conditions"))
-		older_daemon_judge(all);
-	bool needs_attention = ready.status != 200 || all[HEALTH].status != 200 ||
-			       js_true(js_get(all[HEALTH].body, "needs_attention"));
+	bool needs_attention = ready.status != 200 || js_true(js_get(all[HEALTH].body, "needs_attention"));
 	if (cli->json)
 		json_print(&ready, all);
 	else if (!(check && cli->quiet))

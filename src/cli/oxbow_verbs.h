@@ -20,7 +20,7 @@ struct answer daemon_ask(struct cli *cli, const char *method, char *target, stru
 struct answer daemon_get(struct cli *cli, const char *before, const char *ref, const char *after);
 /* The same, but any status is returned, and it never reaches another node. */
 struct answer daemon_get_any(const struct cli *cli, const char *before, const char *ref, const char *after);
-/* As client_call, with all=true added to the query; without it if the daemon is too old for that. */
+/* As client_call, with all=true added to the query. */
 void daemon_call_all(struct cli *cli, const char *method, const char *target, const struct js *body,
 		     struct answer *out);
 /* If the first argument is an id or POOL/NAME, daemon_ask may from now on reach a local volume of another node. A bare name never does. */

@@ -1,6 +1,6 @@
 /*
  * readers.h: a command that keeps a snapshot or a backup open tells its daemon, and a command that deletes one asks
- * (control/api/routes_readers.h). Neither fails if the daemon is away or of an older release.
+ * (control/api/routes_readers.h). Neither fails if the daemon is away.
  */
 #ifndef OXBOW_CLI_READERS_H
 #define OXBOW_CLI_READERS_H

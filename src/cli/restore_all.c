@@ -308,7 +308,7 @@ static void standby_refreshed(struct cli *cli, const struct js *s, struct js *le
 		standby_await(cli, js_path_text(s, "first_job_id"), name, false);
 }
 
-/* A daemon that does not know the request renames no standby. The promotion itself reports a target that cannot be read. */
+/* The promotion itself reports a target that cannot be read. */
 struct js *standbys_refresh(struct cli *cli)
 {
 	struct js *left_out = js_object();

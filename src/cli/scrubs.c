@@ -109,10 +109,9 @@ int volume_scrub(struct cli *cli)
 		answer_free(&found);
 		return status;
 	}
-	const struct js *was_running = js_path(found.body, "scrub.is_running"); /* 0.1.0 does not say */
-	const char *said = !is_cancelled			  ? "scrub started"
-			   : was_running && !js_true(was_running) ? "no scrub is running"
-								  : "scrub stopped";
+	const char *said = !is_cancelled				       ? "scrub started"
+			   : !js_true(js_path(found.body, "scrub.is_running")) ? "no scrub is running"
+									       : "scrub stopped";
 	answer_free(&found);
 	show_done(cli, &a, "volume %s: %s", cli->args[0], said);
 	if (!is_cancelled)

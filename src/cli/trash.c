@@ -58,7 +58,7 @@ void undelete_tell(struct cli *cli, const char *name)
 
 void revert_undo_tell(struct cli *cli, const char *name, const struct js *reverted)
 {
-	const char *entry = js_path_text(reverted, "undo_entry_id"); /* none beside an older release */
+	const char *entry = js_path_text(reverted, "undo_entry_id"); /* none if there is no trash */
 	if (cli->json || cli->quiet)
 		return;
 	if (is_revert_known_lost(cli, *entry ? entry : name)) {

@@ -24,7 +24,7 @@ static size_t frees_ask(struct cli *cli, const struct js *snapshots, size_t *nex
 		text_printf(&target, "%s%s", count++ ? "," : "/v1/snapshot-space?volumes=", volume);
 		last = volume;
 	}
-	if (target.len_bytes) /* a daemon before 0.4.0 lacks the route */
+	if (target.len_bytes)
 		client_call(cli->client, "GET", text_get(&target), NULL, CLIENT_ONCE, &a);
 	const struct js *told = js_get(a.body, "snapshots");
 	for (size_t i = 0; i < js_length(told); i++) {

@@ -3,7 +3,6 @@
 
 #include "base/address.h"
 #include "base/new_id_key.h"
-#include "base/wording.h"
 
 #include <curl/curl.h>
 #include <stdio.h>
@@ -92,10 +91,7 @@ void answer_free(struct answer *answer)
 
 const char *answer_reason(const struct answer *answer)
 {
-	const struct js *error = answer->status >= 400 ? answer->body : NULL;
-	const char *reason = js_text(js_get(error, "reason")), *message = js_text(js_get(error, "message")),
-		   *hint = js_text(js_get(error, "hint"));
-	return reason_of(reason ? reason : "", message ? message : "", hint ? hint : "");
+	return (answer->status >= 400 ? js_text(js_get(answer->body, "reason")) : NULL) ?: "";
 }
 
 bool answer_reason_is(const struct answer *answer, const char *reason)

@@ -65,7 +65,7 @@ void client_call_bytes(struct client *client, const char *method, const char *ta
 void client_lines(struct client *client, const char *target, uint64_t last_event_id,
 		  bool (*fn)(void *ctx, const char *line), void *ctx, struct answer *out);
 void answer_free(struct answer *answer);
-/* Of an error, also from an older daemon (base/wording.h). "": it has none. */
+/* Of an error. "": it has none. */
 const char *answer_reason(const struct answer *answer);
 bool answer_reason_is(const struct answer *answer, const char *reason);
 /* Appends `text` percent-encoded, so that it may be one part of a path or a query's value. */

@@ -285,7 +285,7 @@ static void *requests_main(void *arg)
 		for (size_t i = 0; i < js_length(requests); i++)
 			job_start(js_at(requests, i));
 		if (!js_u64(js_get(answer.body, "serial"), &after))
-			sleep(answer.status ? POLL_WAIT_S : 1); /* a 0.1.0 daemon has no such route */
+			sleep(1); /* the daemon is down */
 		answer_free(&answer);
 	}
 	return NULL;

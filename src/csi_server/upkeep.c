@@ -206,7 +206,7 @@ static void *upkeep_main(void *arg)
 			volume_look(&c, &host, js_at(entries, i));
 		}
 		csi_call_free(&c);
-		if (!after) /* the daemon is down, or older than this route */
+		if (!after) /* the daemon is down */
 			sleep(LOOK_S);
 	}
 	return NULL;

@@ -6,8 +6,6 @@
  */
 #include "operator/operator_impl.h"
 
-#include "base/wording.h"
-
 #define FORECAST_NS (300 * NS_PER_S)
 
 /* NULL: the daemon did not answer. */
@@ -32,8 +30,7 @@ static struct js *forecast_ask(struct pass *p, const char *node_id, const char *
 	js_set_text(forecast, "obstacle",
 		    pass_text(p, "%s%s cannot leave it: %s", name,
 			      count > 1 ? pass_text(p, " and %u more", (unsigned)count - 1) : "", reason));
-	js_set_bool(forecast, "lacks_pool",
-		    strcmp(reason_of(field_text(worst, "cause"), reason, ""), "NoPool") == 0);
+	js_set_bool(forecast, "lacks_pool", field_is(worst, "cause", "NoPool"));
 	return forecast;
 }
 

@@ -176,14 +176,14 @@ static void node_remove(struct pass *p, uint32_t node)
 
 /* ---- one node ---- */
 
-/* What placement and the CSI driver need to know of Kubernetes' node. Older daemons show and take none of it. */
+/* What placement and the CSI driver need to know of Kubernetes' node. */
 static void node_annotate(struct pass *p, uint32_t index)
 {
 	const struct js *node = js_at(p->nodes, index);
 	const struct node_plan *plan = &p->plans[index];
 	const struct js *kube = plan->is_gone ? NULL : js_get(p->kube[KIND_NODE], field_text(node, "name"));
 	const char *key = p->op->options.zone_label;
-	if (!js_get(node, "is_lost") || !plan->memory.was_in_kubernetes)
+	if (!plan->memory.was_in_kubernetes)
 		return;
 	struct js *body = js_object();
 	if (kube && key && !js_true(js_get(node, "zone_is_fixed"))) {

@@ -258,14 +258,12 @@ class Adoption:
                 copier.wait(self.cluster, self.namespace, move.temporary, move.name)
             except Failure as why:
                 report = copier.report_of(self.cluster, self.cluster.get("pods", move.temporary, self.namespace))
-                if "usage: oxbow-copy" in str(why):
-                    raise OldChanged("Oxbow's image is too old to check the old volumes. Upgrade the chart") from None
                 if not copier.digest_in(report):
                     raise
                 say(f"  The copy back would destroy this in {move.old}:\n    " + "\n    ".join(report.splitlines()))
                 move.shown = copier.digest_in(report)
                 refusals.append(f"{move.old}, the old volume of {self.namespace}/{move.name}, " + (
-                    "may have changed since the switch, of which an older release kept no digest" if not move.digest else
+                    "may have changed since the switch, of which no digest was kept" if not move.digest else
                     "was changed by an unfinished undo, or by others" if self.record.is_old_changed else "has changed since the switch"))
         if refusals:
             self.save(self.record.phase)

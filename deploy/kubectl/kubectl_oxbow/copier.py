@@ -64,7 +64,7 @@ def report_of(cluster: Cluster, ended: Object) -> str:
 
 
 def digest_in(report: str) -> str:
-    """Of the old volume. Empty if the pod did not get so far, or has the image of release 0.4.0."""
+    """Of the old volume. Empty if the pod did not get so far."""
     return match[1] if (match := re.search(r"; digest ([0-9a-f]{32})\s*\Z", report)) else ""
 
 

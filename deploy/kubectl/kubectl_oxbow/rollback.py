@@ -184,14 +184,7 @@ def prepared(cluster: Cluster, options: argparse.Namespace) -> tuple[Rollback, l
             own, record.phase, record.done = policy, earlier.phase, earlier.done if is_same else 0
         else:
             obsolete.append(Rollback(cluster, earlier, policy))
-    rollback = Rollback(cluster, record, own)
-    for name in (PREFIX + claim["metadata"]["uid"] for claim in rollback.claims):
-        if (policy := cluster.find(POLICIES, name)) and not text_of(policy):  # of release 0.4.0, which holds one claim, and has no record
-            check_held(cluster, name)
-            if len(rollback.claims) > 1:
-                raise Failure(f"an older plugin was interrupted on one of these claims. Repeat this command after: {giving_up(name)}")
-            record.phase, rollback.has_changed = "changing", True
-    return rollback, obsolete
+    return Rollback(cluster, record, own), obsolete
 
 
 def plan_show(rollback: Rollback, is_only: bool) -> None:

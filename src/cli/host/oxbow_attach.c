@@ -116,7 +116,7 @@ static bool name_update(struct work *w, struct attach_record *r)
 	return true;
 }
 
-/* For the audit trail: NVMe and NBD need no other call that leaves an entry. A daemon that is down, frozen or older gets none. */
+/* For the audit trail: NVMe and NBD need no other call that leaves an entry. A daemon that is down or frozen gets none. */
 static void audit_tell(const struct work *w, const struct attach_record *r, const char *owner,
 		       const char *route)
 {
@@ -228,11 +228,6 @@ static int ublk_make(struct attach *a, struct attach_record *r)
 	client_call(work_of(a)->cli->client, "POST", "/v1/ublk", body, CLIENT_RESEND, &answer);
 	js_free(body);
 	int err = answer.status / 100 == 2 ? 0 : attach_answer_failed(a, &answer);
-	/* A daemon before 0.4.0 does not know the field. */
-	if (is_nbd && err && strcmp(a->reason, "UnknownField") == 0) {
-		snprintf(a->hint, sizeof(a->hint), "knbd needs oxbowd 0.4.0 or later");
-		err = OXE_UNSUPPORTED;
-	}
 	/* After a reboot, the daemon may have been waiting for the module that was just loaded. */
 	if (!err && is_nbd && (err = attach_device_wait(a, r)) == OXE_NOENT)
 		snprintf(a->why, sizeof(a->why), "the device of %s did not appear: %s", r->volume,
@@ -346,7 +341,7 @@ static void nodes_add(const struct work *w, char list[ATTACH_PATHS_SIZE])
 	answer_free(&answer);
 }
 
-/* Without a process that follows changes, any node may be needed later. False: the daemon lists none, or is 0.1.0. */
+/* Without a process that follows changes, any node may be needed later. False: the daemon lists none. */
 static bool host_paths_get(struct attach *a, const struct uuid *volume_id, struct attach_paths *out)
 {
 	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
@@ -657,7 +652,7 @@ static void nbd_locate(struct attach *a, struct attach_record *r)
 	char id[UUID_TEXT_LEN + 1], at[ATTACH_ADDRESS_SIZE];
 	struct found f;
 	uuid_format(&r->id, id);
-	/* The record may be of a daemon with another API socket. From 0.3.0 on, that takes the id as the export's name. */
+	/* The record may be of a daemon with another API socket. That takes the id as the export's name. */
 	if (!volume_ask(work_of(a), is_named_snapshot(work_of(a), r, id) ? r->volume : id, &f) ||
 	    !nbd_where(&f, at))
 		snprintf(at, sizeof(at), "nbd+unix:///%s%s", id, r->at + strcspn(r->at, "?"));
@@ -843,8 +838,7 @@ static bool is_meant(const struct work *w, const struct attach_record *r, const 
 		if (leads_elsewhere)
 			return strcmp(ref, r->link) == 0;
 	}
-	return strcmp(ref, r->link) == 0 || strcmp(ref, r->device) == 0 || was_called(r, ref) ||
-	       (*ref == '/' && strcmp(ref + 1, r->volume) == 0); /* as 0.1.0 listed a replicated volume */
+	return strcmp(ref, r->link) == 0 || strcmp(ref, r->device) == 0 || was_called(r, ref);
 }
 
 static void record_compare(void *ctx, const struct attach_record *r, int err)

@@ -65,10 +65,8 @@ static int acquire(struct attach *a, struct attach_record *r, bool *is_in_doubt)
 	js_set_text(body, "claim", r->lease_claim);
 	js_set_bool(body, "shared", r->lease == ATTACH_LEASE_SHARED);
 	js_set_bool(body, "until_reboot", *r->boot_id);
-	if (a->is_incoming) /* older daemons refuse these two, even if they are false */
-		js_set_bool(body, "incoming", true);
-	if (a->is_forced)
-		js_set_bool(body, "force", true);
+	js_set_bool(body, "incoming", a->is_incoming);
+	js_set_bool(body, "force", a->is_forced);
 	if (!is_new)
 		js_set_text(body, "token", r->lease_token);
 	volume_call(a, r, "POST", "/lease", body, &answer);

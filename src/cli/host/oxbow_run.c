@@ -2,7 +2,6 @@
 #include "oxbow_run.h"
 
 #include "base/text.h"
-#include "base/wording.h"
 
 #include <signal.h>
 #include <stdio.h>
@@ -80,8 +79,7 @@ static void words_take(struct run_result *out, const char *text, size_t len, int
 		snprintf(out->message, sizeof(out->message), "it exited with status %#x", (unsigned)status);
 	snprintf(out->hint, sizeof(out->hint), "%s", hint ? hint : "");
 	const char *reason = js_text(js_get(said, "reason"));
-	snprintf(out->reason, sizeof(out->reason), "%s",
-		 reason_of(reason ? reason : "", out->message, out->hint));
+	snprintf(out->reason, sizeof(out->reason), "%s", reason ? reason : "");
 	js_free(said);
 }
 

@@ -95,12 +95,6 @@ static struct answer ask(struct cli *cli, const char *method, char *target, stru
 			client_call_bytes(cli->client, method, target, data, len_bytes, &a);
 		if (a.status >= 200 && a.status <= 299)
 			break;
-		if (a.status == 400 && js_get(body, "image_hash")) { /* a daemon before 0.5.0 */
-			js_free(body);
-			body = js_object();
-			answer_free(&a);
-			continue;
-		}
 		if (!until_s)
 			until_s = clock_s() + patience_s;
 		if ((a.status != 0 && a.status != 503) || clock_s() >= until_s) {
@@ -230,16 +224,13 @@ static struct js *import_request(struct cli *cli, const char *name, const struct
 	return body;
 }
 
-/* The repeat of a finished import is refused, by a daemon before 0.4.0 without a reason. *volume is then replaced by that volume. */
+/* The repeat of a finished import is refused. *volume is then replaced by that volume. */
 static bool import_is_done(struct cli *cli, const struct js *request, struct answer *volume)
 {
-	if (volume->status != 409 || js_path_is(volume->body, "reason", "OtherSettings"))
+	if (!answer_reason_is(volume, "AlreadyImported"))
 		return false;
 	struct answer has = daemon_get_any(cli, "/v1/volumes/", js_path_text(request, "id"), "?all=true");
-	const bool is_alike = js_path_is(has.body, "name", js_path_text(request, "name")) &&
-			      js_path_u64(has.body, "size_bytes") == js_path_u64(request, "size_bytes");
-	const bool is_done = has.status == 200 && !js_is_object(js_get(has.body, "restore")) &&
-			     (is_alike || js_path_is(volume->body, "reason", "AlreadyImported"));
+	const bool is_done = has.status == 200 && !js_is_object(js_get(has.body, "restore"));
 	answer_free(is_done ? volume : &has);
 	if (is_done)
 		*volume = has;
@@ -254,18 +245,7 @@ static struct answer import_restart(struct cli *cli, const struct js *request)
 	js_set_bool(restart, "restart", true);
 	client_call(cli->client, "POST", "/v1/imports", restart, CLIENT_RESEND, &a);
 	js_free(restart);
-	if (a.status != 400)
-		return a;
-
-	/* A daemon before 0.4.0 can only delete it, and the id is taken until the replicas have been removed. */
-	answer_free(&a);
-	a = daemon_ask(cli, "DELETE", target_of("/v1/imports/", js_path_text(request, "id"), ""), NULL);
-	for (unsigned tries = 0;; tries++, usleep(100 * 1000)) {
-		answer_free(&a);
-		client_call(cli->client, "POST", "/v1/imports", request, CLIENT_RESEND, &a);
-		if (a.status != 409 || tries == 300)
-			return a;
-	}
+	return a;
 }
 
 /* Sends the image to the import `id`, unless that is NULL. Returns a hash of the disk, which is the same in every format, and is stored. */
@@ -310,7 +290,7 @@ static struct js *commit_request(uint32_t hash)
 	return body;
 }
 
-/* Fails if the finished import is known to be of another image. A daemon before 0.5.0 cannot tell. */
+/* Fails if the finished import is known to be of another image. */
 static void same_image_check(struct cli *cli, const char *id, uint32_t hash)
 {
 	struct answer a;
@@ -318,7 +298,7 @@ static void same_image_check(struct cli *cli, const char *id, uint32_t hash)
 	char *target = target_of("/v1/imports/", id, "/commit");
 	client_call(cli->client, "POST", target, body, CLIENT_RESEND, &a);
 	bar_clear(cli);
-	if (a.status != 200 && a.status != 400)
+	if (a.status != 200)
 		fail_answer(cli, &a);
 	answer_free(&a);
 	free(target);

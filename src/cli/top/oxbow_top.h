@@ -27,7 +27,7 @@ struct top_volume {
 	uint32_t members;	      /* by bit */
 	unsigned asked;		      /* copies of which is known whether they answer */
 	bool waits;
-	char health[16], node[TOP_NAME_MAX]; /* "": a snapshot, or the daemon is too old to say */
+	char health[16], node[TOP_NAME_MAX]; /* "": a snapshot */
 	bool is_elsewhere;		     /* another node serves it: only its health is known */
 	/* Since the last look, a second; latencies in seconds, 0: nothing passed */
 	double ops_s[TOP_DIRECTIONS], bytes_s[TOP_DIRECTIONS], latency[TOP_DIRECTIONS], latency_99;

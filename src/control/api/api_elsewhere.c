@@ -4,7 +4,7 @@
  *     oxbow -> this node -> elsewhere_ask() ~~~ api_answer() of the node that serves it -> api_handle()
  *
  * The other node never passes it on; this one follows a volume that has moved meanwhile (call_answer). The other node believes us who asks, as it believes us what we write to its
- * pools. Before 0.3.0, and between machines without a cluster secret, nobody is more to it than an operator.
+ * pools. Between machines without a cluster secret, nobody is more to it than an operator.
  *
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
  */
@@ -13,7 +13,6 @@
 #include "control/pool/successor.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
-#include "base/wording.h"
 
 #include <stdio.h>
 
@@ -64,7 +63,7 @@ static char *question_of(const struct node *n, const struct api_request *request
 	return text;
 }
 
-/* A node that has not read the metastore since it started lacks the key that questions come with. Every release then refuses them with 403
+/* A node that has not read the metastore since it started lacks the key that questions come with. It then refuses them with 403
  * and no revision. That becomes a 503, which callers may repeat, and *lacks_records is set unless it is NULL. */
 static int ask(struct api *api, const struct uuid *node_id, bool is_primary,
 	       const struct api_request *request, const struct patience *patience, struct api_reply *reply,
@@ -121,42 +120,10 @@ static void query_remove(char *target, const char *field)
 		*at = '\0';
 }
 
-/* Gives an older node's error its reason, so that no client needs the words. Returns whether the route is unknown there. */
-static bool reason_add(struct api_reply *reply)
-{
-	struct js *error =
-		reply->status >= 400 && reply->body ? js_load(reply->body, reply->body_len_bytes) : NULL;
-	const char *given = document_text(error, "reason");
-	const char *reason = reason_of(given, document_text(error, "message"), document_text(error, "hint"));
-	const bool is_unknown = strcmp(reason, "NoSuchRoute") == 0;
-	if (*reason && !*given) {
-		js_set_text(error, "reason", reason);
-		free(reply->body);
-		reply->body = js_print(error, false);
-		reply->body_len_bytes = strlen(reply->body);
-	}
-	js_free(error);
-	return is_unknown;
-}
-
 int elsewhere_ask(struct call *c, struct api_reply *reply)
 {
 	const struct uuid node_id = c->why.elsewhere_id;
-	const struct fact_node *f =
-		node_facts(c->api->node) ? facts_node(node_facts(c->api->node), &node_id) : NULL;
-	const enum release release = f ? f->release : RELEASE_CURRENT;
-	char node[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 120];
 	uint8_t first_digest[DIGEST_BYTES];
-	node_call(c->api->node, &node_id, node);
-	if (c->route->role == API_ADMIN && !release_has(release, FEATURE_FORWARDED_ADMIN)) {
-		snprintf(message, sizeof(message),
-			 "this is for node %s, whose older version of Oxbow takes no admin requests from "
-			 "other nodes",
-			 node);
-		api_reply_error(reply, 403, OXE_PERM, message,
-				"send the request to that node, or upgrade it");
-		return 0;
-	}
 	struct api_request request = *c->request;
 	if (request.request_id) {
 		repeat_digest(c->request, first_digest);
@@ -164,26 +131,29 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 	}
 	request.body = c->tidy_body;
 	request.body_len_bytes = c->tidy_body ? strlen(c->tidy_body) : 0;
-	/* The other node has the volume itself, and may be too old to know "all". */
+	/* The other node has the volume itself. */
 	char *target = mem_strdup(request.target);
 	if (c->route->reaches_other_nodes || strstr(c->route->path, "/{pool}") ||
 	    strstr(c->route->path, "/{job}"))
 		query_remove(target, "all=");
-	if (!release_has(release, FEATURE_TRASH)) /* it has no trash */
-		query_remove(target, "purge=");
 	request.target = target;
 	int err = ask(c->api, &node_id, !c->is_for_a_node, &request,
 		      &(struct patience){.answer_ns = ANSWER_NS, .catch_up_ns = CATCH_UP_NS}, reply, NULL,
 		      &c->why);
 	free(target);
-	if (!err && reason_add(reply)) {
+	struct js *error = !err && reply->status == 404 && reply->body
+				   ? js_load(reply->body, reply->body_len_bytes)
+				   : NULL;
+	if (document_is(error, "reason",
+			"NoSuchRoute")) { /* during an upgrade. A 404 would say that the volume is gone */
+		char node[NODE_NAME_SIZE], message[NODE_NAME_SIZE + 120];
 		snprintf(message, sizeof(message),
-			 "node %s has the volume, but runs %s, which cannot do this", node,
-			 !release_has(release, FEATURE_LATER_THAN_FIRST) ? "Oxbow 0.1.0"
-									 : "an older version of Oxbow");
+			 "node %s has the volume, but runs an older version of Oxbow, which cannot do this",
+			 node_call(c->api->node, &node_id, node));
 		api_reply_free(reply);
 		api_reply_error(reply, 409, OXE_UNSUPPORTED, message, "upgrade that node");
 	}
+	js_free(error);
 	return err;
 }
 

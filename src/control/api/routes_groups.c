@@ -2,7 +2,6 @@
 #include "control/api/routes_groups.h"
 
 #include "control/api/routes_readers.h"
-#include "base/wording.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
 #include "control/schedule/schedule_record.h"
@@ -165,7 +164,6 @@ static int error_named(const char *name)
 int group_order_send(void *api, const struct uuid *node_id, const struct group_order *order,
 		     uint64_t timeout_ns, struct node_why *why)
 {
-	char node[NODE_NAME_SIZE];
 	struct js *body = js_object(), *answer;
 	js_set_text(body, "step", group_step_name(order->step));
 	js_set_text(body, "name", order->name);
@@ -177,14 +175,7 @@ int group_order_send(void *api, const struct uuid *node_id, const struct group_o
 		return OXE_NOTREADY;
 	const char *message = js_text(js_get(answer, "message")), *hint = js_text(js_get(answer, "hint"));
 	int err = status == 204 ? 0 : error_named(js_text(js_get(answer, "error")));
-	const char *reason =
-		reason_of(document_text(answer, "reason"), message ? message : "", hint ? hint : "");
-	if (strcmp(reason, "NoSuchRoute") == 0) {
-		err = why_set(why, OXE_UNSUPPORTED,
-			      "node %s runs a version of Oxbow that cannot take part in a group snapshot",
-			      node_call(((struct api *)api)->node, node_id, node));
-		why_hint(why, "upgrade that node, or choose another primary with 'oxbow volume move'");
-	} else if (err) {
+	if (err) {
 		why_set(why, err, "%s", message ? message : err_text(err));
 		why_hint(why, "%s", hint ? hint : "");
 	}

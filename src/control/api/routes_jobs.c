@@ -82,11 +82,10 @@ static void rates_show(struct call *c, const struct elsewhere *nodes, const char
 	js_set(c->result, "left_out", elsewhere_left_out(c->api, nodes));
 }
 
-/* Scripts wait until "jobs" is empty, and automatic scrubs may follow each other for days. 0.4.0 does not say which are automatic. */
+/* Scripts wait until "jobs" is empty, and automatic scrubs may follow each other for days. */
 static struct js *list_for(const struct call *c, const struct js *job)
 {
-	const struct js *is_automatic = js_get(job, "is_automatic");
-	const bool is_apart = document_is(job, "kind", "scrub") && (!is_automatic || js_true(is_automatic));
+	const bool is_apart = document_is(job, "kind", "scrub") && js_true(js_get(job, "is_automatic"));
 	return js_get(c->result, is_apart ? "automatic_scrubs" : "jobs");
 }
 

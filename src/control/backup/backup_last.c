@@ -137,8 +137,9 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 	const struct js *failure = out->usable_wall_ns ? js_get(o, "check_failure") : NULL;
 	snprintf(out->check_error, sizeof(out->check_error), "%s", document_text(failure, "message"));
 	snprintf(out->check_hint, sizeof(out->check_hint), "%s", document_text(failure, "hint"));
-	const char *reason = reason_of(document_text(failure, "reason"), out->check_error, out->check_hint);
-	out->check_lacked_key = strcmp(reason, "TargetKeyMissing") == 0;
+	const char *reason =
+		reason_of_stored(document_text(failure, "reason"), out->check_error, out->check_hint);
+	out->check_lacked_key = reason && strcmp(reason, "TargetKeyMissing") == 0;
 	if (out->usable_wall_ns && !*out->check_error && last_suspect(d).len_bytes)
 		snprintf(out->check_error, sizeof(out->check_error),
 			 "a restore has met damage that no check has read yet");

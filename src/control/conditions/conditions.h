@@ -68,7 +68,7 @@ void findings_advise(struct findings *all, const char *row, const char *advice, 
 const struct js *finding_of_cause(const struct findings *all, const char *cause);
 #define FIND(all, ...) finding_add(all, &(struct finding){__VA_ARGS__})
 
-/* Adds what follows from an answer to GET /v1/health/cluster, also one of an older release, and the nodes' own findings, which may be NULL. */
+/* Adds what follows from an answer to GET /v1/health/cluster, and the nodes' own findings, which may be NULL. */
 void health_findings(struct findings *all, const struct js *health, const struct js *watched);
 /* Adds those of elements of GET /v1/attachments. */
 void attachment_findings(struct findings *all, const struct js *attachment);

@@ -224,8 +224,6 @@ void csi_group_drop(struct csi_call *c, const struct js *group);
 
 /* This node; NULL: the call has failed. */
 const struct js *csi_node_here(struct csi_call *c);
-/* False: the daemon that showed this volume is 0.1.0. */
-bool csi_leases_exist(const struct js *volume);
 /* Reserves the lease for this node (csi_node_here), displacing a dead holder, and returns it. NULL: the call has failed (CSI_PRECONDITION: the volume is in use).
  * A reservation that is not used lapses after the fail-over time. */
 const struct js *csi_lease_reserve(struct csi_call *c, const char *volume_id, const struct js *node,
@@ -251,7 +249,7 @@ const struct js *csi_snapshots(struct csi_call *c, const char *volume_id);
 const struct js *csi_element(const struct js *list, const char *key, const char *value);
 /* By the id that CreateSnapshot gave. NULL: there is none, and the call has not failed; or it has. */
 const struct js *csi_snapshot_find(struct csi_call *c, const char *snapshot_id);
-/* The same, also of another node's local volume; it needs a daemon newer than 0.1.0. */
+/* The same, also of another node's local volume. */
 const struct js *csi_snapshot_reach(struct csi_call *c, const char *snapshot_id);
 /* The driver's own snapshots. Deleting one that is not there succeeds. */
 const struct js *csi_snapshot_take(struct csi_call *c, const char *volume_id, const char *name);

@@ -202,7 +202,7 @@ Csi__Snapshot *csi_backup_get(struct csi_call *c, const char *handle)
 
 Csi__Snapshot **csi_backups_list(struct csi_call *c, const char *volume_id, size_t *count)
 {
-	/* 404: there is no target, or the daemon is 0.1.0. */
+	/* 404: there is no target. */
 	const struct js *answer =
 		csi_find(c, volume_id ? csi_text(c, "/v1/backups?volume=%s", volume_id) : "/v1/backups");
 	const struct js *backups = js_get(answer, "backups"), *jobs = js_get(answer, "jobs");

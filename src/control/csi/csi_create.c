@@ -153,7 +153,7 @@ static const char *primary_choose(struct csi_call *c, const struct creation *w)
 	return NULL;
 }
 
-/* A clone starts in its origin's pools, so nothing else would refuse a class that cannot be met. A 0.1.0 daemon cannot be asked (404). */
+/* A clone starts in its origin's pools, so nothing else would refuse a class that cannot be met. */
 static void placement_check(struct csi_call *c, const struct creation *w, uint64_t size_bytes)
 {
 	if (w->class.replicas)

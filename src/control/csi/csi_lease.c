@@ -23,11 +23,6 @@ const struct js *csi_node_here(struct csi_call *c)
 	return NULL;
 }
 
-bool csi_leases_exist(const struct js *volume)
-{
-	return js_is_object(js_get(volume, "lease"));
-}
-
 /* Takes the body, which has the other members of the request. */
 static const struct js *lease_take(struct csi_call *c, const char *volume_id, const char *node,
 				   bool is_shared, struct js *body)
@@ -43,9 +38,6 @@ static const struct js *lease_take(struct csi_call *c, const char *volume_id, co
 		const struct csi_failure refusal = csi_cleanup_begin(c);
 		csi_fail(c, refusal.code, "volume %s is in use elsewhere: %s", volume_id, refusal.message);
 	}
-	const char *warning = js_text(js_at(js_get(lease, "warnings"), 0));
-	if (warning)
-		LOG_WARN("csi.unfenced", warning, F_STR("of", volume_id));
 	return lease;
 }
 
@@ -121,8 +113,6 @@ CSI_VERB(controller_publish)
 		volume = csi_reservation_end(c, volume);
 	if (!volume || csi_is_standby(volume))
 		return;
-	if (!csi_leases_exist(volume))
-		csi_fail(c, CSI_UNAVAILABLE, "this node's oxbowd is 0.1.0, which has no leases: restart it");
 
 	bool is_shared = csi_is_shared(q->volume_capability);
 	bool was_shared = strcmp(csi_field(js_get(volume, "lease"), "mode"), "shared") == 0;
@@ -165,8 +155,6 @@ CSI_VERB(controller_unpublish)
 	const struct js *volume = id ? csi_find(c, csi_text(c, "/v1/volumes/%s", id)) : NULL;
 	if (!volume)
 		return;
-	if (!csi_leases_exist(volume))
-		csi_fail(c, CSI_UNAVAILABLE, "this node's oxbowd is 0.1.0, which has no leases: restart it");
 	csi_lost_take_over(c, id);
 	const char *query = *q->node_id ? csi_text(c, "?node=%s", csi_escape(c, q->node_id)) : "";
 	csi_ask_or(c, "DELETE", csi_text(c, "/v1/volumes/%s/lease%s", id, query), NULL, 404);

@@ -52,8 +52,7 @@ Csi__VolumeCondition *csi_volume_condition(struct csi_call *c, const struct js *
 	bool is_moving = strcmp(health, "rebuilding") == 0 &&
 			 csi_number(status, "in_sync") >= csi_number(status, "wanted");
 	condition->abnormal = *health && strcmp(health, "healthy") != 0 && !is_moving;
-	condition->message = *health ? csi_text(c, "%s%s%s", health, *message ? ": " : "", message)
-				     : csi_text(c, "oxbowd 0.1.0 does not report a volume's health");
+	condition->message = csi_text(c, "%s%s%s", health, *message ? ": " : "", message);
 	return condition;
 }
 

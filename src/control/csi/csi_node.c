@@ -16,7 +16,7 @@
  *     VOLUME.share    PATH                        see csi_share.h
  *     PATH-HASH       VOLUME CAPABILITY ro|rw     what is published there; counts only while something is mounted there
  *
- * A mount without a note (version 0.1.0 kept none) is compared as far as the mount table allows.
+ * A mount without a note is compared as far as the mount table allows.
  */
 #include "control/csi/csi_reclaim.h"
 #include "control/csi/csi_share.h"
@@ -147,23 +147,12 @@ static const char *unseen(const struct csi_host *host)
 
 /* ---- the disk ---- */
 
-/* A 0.1.0 daemon grants no lease, or does not count its clients against one, but it can say how many it has. */
-static void unopened_check(struct csi_call *c, const char *volume_id)
-{
-	const struct js *volume = csi_ask(c, "GET", csi_text(c, "/v1/volumes/%s?home=true", volume_id), NULL);
-	if (csi_number(volume, "open_count"))
-		csi_fail(c, CSI_PRECONDITION,
-			 "volume %s is in use elsewhere: it can be used here once it is released", volume_id);
-}
-
-/* No person has chosen this node, so the primary is not pinned to it. Daemons before 0.3.0 know no pins, and refuse the field. */
-static void primary_move(struct csi_call *c, const char *volume_id, const char *node_id,
-			 const struct js *mirror)
+/* No person has chosen this node, so the primary is not pinned to it. */
+static void primary_move(struct csi_call *c, const char *volume_id, const char *node_id)
 {
 	struct js *body = js_object();
 	js_set_text(body, "node", node_id);
-	if (js_get(mirror, "pinned_to"))
-		js_set_bool(body, "pin", false);
+	js_set_bool(body, "pin", false);
 	/* A node at one of its limits refuses, and then uses the volume through its present primary. */
 	csi_ask_or(c, "POST", csi_text(c, "/v1/volumes/%s/move", volume_id), body, 507);
 }
@@ -177,7 +166,7 @@ static void home_take(struct csi_call *c, const char *volume_id, const struct js
 	    strcmp(csi_field(node, "duty"), "draining") == 0 ||
 	    csi_element(js_get(lease, "holders"), "node_id", csi_field(mirror, "home_id")))
 		return;
-	primary_move(c, volume_id, csi_field(node, "id"), mirror);
+	primary_move(c, volume_id, csi_field(node, "id"));
 	/* NBD and ublk need the engine to run. This request waits a few seconds for it; NVMe would wait longer by itself. */
 	csi_ask_or(c, "GET", csi_text(c, "/v1/volumes/%s/extents?length_bytes=0", volume_id), NULL, 503);
 }
@@ -192,7 +181,7 @@ static void primary_hand_over(struct csi_call *c, const char *volume_id)
 	for (size_t i = 0; js_true(js_get(mirror, "is_here")) && i < js_length(holders); i++) {
 		const char *node_id = csi_field(js_at(holders, i), "node_id");
 		if (*node_id && *csi_field(js_at(holders, i), "claim")) {
-			primary_move(c, volume_id, node_id, mirror);
+			primary_move(c, volume_id, node_id);
 			break;
 		}
 	}
@@ -206,8 +195,7 @@ static const struct js *lease_ensure(struct csi_call *c, const struct js *volume
 	const struct js *lease = js_get(volume, "lease");
 	const struct js *holder = csi_element(js_get(lease, "holders"), "node_id", csi_field(node, "id"));
 	if (js_true(js_get(js_get(volume, "mirror"), "is_here")) && js_true(js_get(holder, "is_assigned")) &&
-	    strcmp(csi_field(lease, "mode"), is_shared ? "shared" : "exclusive") == 0 &&
-	    !js_length(js_get(lease, "warnings")))
+	    strcmp(csi_field(lease, "mode"), is_shared ? "shared" : "exclusive") == 0)
 		return lease;
 	return csi_lease_reserve(c, csi_field(volume, "id"), node, is_shared);
 }
@@ -227,20 +215,8 @@ static void disk_attach(struct csi_call *c, struct csi_host *host, bool is_share
 	if (!host->is_attached) { /* else the driver only joins the owners of an administrator's device */
 		const struct js *volume = csi_volume(c, id), *node = csi_node_here(c);
 		/* The lease comes first: a node that is refused must not have moved the primary away from the holder. */
-		const struct js *lease =
-			csi_leases_exist(volume) ? lease_ensure(c, volume, node, is_shared) : NULL;
-		if (lease)
-			words[count++] = is_shared ? "--shared" : "--exclusive";
-		else if (is_shared)
-			csi_fail(c, CSI_UNAVAILABLE,
-				 "this node's oxbowd is 0.1.0, which has no leases: restart it");
-		else if (!c->code)
-			LOG_WARN("csi.unfenced",
-				 "this node's oxbowd is 0.1.0, so the volume is staged without a lease",
-				 F_STR("of", id));
-		if (!lease ||
-		    (js_length(js_get(lease, "warnings")) && js_length(js_get(lease, "holders")) == 1))
-			unopened_check(c, id);
+		const struct js *lease = lease_ensure(c, volume, node, is_shared);
+		words[count++] = is_shared ? "--shared" : "--exclusive";
 		home_take(c, id, node, lease);
 		const struct csi_admission admission =
 			lease ? csi_admit(c, id, csi_field(node, "id"), is_shared)
@@ -425,8 +401,7 @@ static bool stage(struct csi_call *c, struct csi_host *host, struct use use, con
 	if (c->code)
 		return false;
 
-	bool is_in_use =
-		false; /* by publications whose staging mount is gone, or as a block device of version 0.1.0 */
+	bool is_in_use = false; /* by publications whose staging mount is gone */
 	for (size_t i = 0; host->is_attached && i < host->mount_count; i++) {
 		const struct csi_mount *m = &host->mounts[i];
 		is_in_use |= csi_mount_is_of(host, m);
@@ -583,9 +558,6 @@ static bool publish_repeat(struct csi_call *c, const Csi__NodePublishVolumeReque
 	} else if (!host->is_attached) {
 		csi_fail(c, CSI_PRECONDITION, "the device of volume %s has failed: unpublish it first",
 			 host->volume_id);
-	} else if (mount->is_block && is_read_only(c, q) && strcmp(mount->device, host->loop) != 0) {
-		/* Version 0.1.0 bound the writable device. */
-		return !csi_run(c, CSI_WORDS("umount", "--lazy", mount->target));
 	}
 	flags_apply(c, q, host, mount->target); /* the driver may have been killed before it */
 	return true;

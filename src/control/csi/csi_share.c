@@ -102,7 +102,8 @@ void csi_share_disk_stage(struct csi_call *c, const Csi__NodeStageVolumeRequest 
 	how.mount = &mount;
 	request.volume_capability = &how;
 	csi_node_stage(c, &request, NULL);
-	if (c->code == CSI_EXISTS) { /* an older driver has mounted it */
+	if (c->code ==
+	    CSI_EXISTS) { /* it is mounted with the flags of its note, and must stay so while it has clients */
 		c->code = CSI_OK;
 		csi_node_stage(c, disk, NULL);
 	}
@@ -110,7 +111,7 @@ void csi_share_disk_stage(struct csi_call *c, const Csi__NodeStageVolumeRequest 
 
 /* ---- staging ---- */
 
-/* The claim's flags, and one more. Drivers up to 0.3.0 mount the volume with just these, and may resume the share after a rollback. */
+/* The claim's flags, and one more: the form that the share's note has. */
 static Csi__VolumeCapability *disk_capability(struct csi_call *c, const Csi__MountVolume *asked)
 {
 	Csi__VolumeCapability *how = CSI_NEW(c, volume_capability);

@@ -123,9 +123,7 @@ static const struct js *snapshot_create(struct csi_call *c, const char *volume_i
 		return snapshot;
 	/* The cluster may have millions. One that was renamed on another volume has given up the name. */
 	const char *filtered = csi_text(c, "/v1/snapshots?name=%s", csi_name_of(c, name, &first_id));
-	const struct js *others = csi_ask_or(c, "GET", filtered, NULL, 400);
-	if (!others) /* a daemon before 0.3.0 has no filter */
-		others = csi_ask(c, "GET", "/v1/snapshots", NULL);
+	const struct js *others = csi_ask(c, "GET", filtered, NULL);
 	snapshot = named_find(js_get(others, "snapshots"), &first_id);
 	if (snapshot && strcmp(csi_field(snapshot, "volume_id"), volume_id) == 0)
 		return snapshot; /* another call has just taken it */

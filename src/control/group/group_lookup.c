@@ -97,6 +97,7 @@ static int inventory_resolve(const struct node *n, const char *ref, struct group
 			why_set(why, OXE_NOENT, "%s is a local volume of node %s, not of this node", ref,
 				node_call(n, &pool->node_id, node));
 			why_hint(why, "call it %s", qualified);
+			why->reason = "LocalVolumeElsewhere";
 		}
 	}
 	if (count <= 1)

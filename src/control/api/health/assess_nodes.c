@@ -76,7 +76,7 @@ struct js *show_pools_assessed(const struct survey *s, const struct pool_verdict
 			show_pool_provisioned(s->api, &p->report.id, pool);
 			pool_health_set(s->api->node, &p->report, pool);
 		}
-		if (!js_get(pool, "disk")) /* its node is away, or of an older release */
+		if (!js_get(pool, "disk")) /* its node is away */
 			js_set(pool, "disk", show_disk(&(struct disk_health){0}));
 		if (p->has_record)
 			js_set(pool, "record", show_record_assessed(p));

@@ -218,8 +218,6 @@ static void judge(const struct survey *s, struct js *health)
 		const struct js *theirs = js_get(other->answer, "findings");
 		for (size_t i = 0; i < 2 * (size_t)WATCH_FINDINGS_MAX && js_is_object(js_at(theirs, i)); i++)
 			js_push_also(watched.list, js_at(theirs, i));
-		if (!theirs && survey_contact(s, &other->id) != CONTACT_UNREACHABLE) /* an older release */
-			attachments_find(api, &other->id, &watched);
 	}
 	health_findings(&all, health, watched.list);
 	js_free(watched.list);

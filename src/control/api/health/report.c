@@ -3,7 +3,6 @@
 
 #include "base/crc32c.h"
 #include "base/prng.h"
-#include "base/wording.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
@@ -89,16 +88,7 @@ static struct replica_report replica_of(const struct node_copy_info *c)
 				       .lost_wall_ns = c->lost_since_wall_ns};
 }
 
-/* Releases up to 0.4.0 do not say. But before it has a majority, a primary has only opened its replicas, so one with an error is empty. */
-static bool is_empty_decode(const struct js *copy, enum volume_wait wait)
-{
-	if (js_get(copy, "is_empty"))
-		return js_true(js_get(copy, "is_empty"));
-	return wait == WAIT_MAJORITY && document_is(copy, "session", "open") &&
-	       *document_text(copy, "last_error");
-}
-
-static struct replica_report replica_decode(const struct js *copy, enum volume_wait wait)
+static struct replica_report replica_decode(const struct js *copy)
 {
 	return (struct replica_report){.pool_id = document_uuid(copy, "pool_id"),
 				       .role = role_named(document_text(copy, "role")),
@@ -112,7 +102,7 @@ static struct replica_report replica_decode(const struct js *copy, enum volume_w
 				       .blocks_requests = js_true(js_get(copy, "blocks_requests")),
 				       .is_full = js_true(js_get(copy, "is_full")),
 				       .is_needed = js_true(js_get(copy, "is_needed")),
-				       .is_empty = is_empty_decode(copy, wait),
+				       .is_empty = js_true(js_get(copy, "is_empty")),
 				       .pause = pause_decode(document_text(copy, "rebuild_pause")),
 				       .why = document_text(copy, "why"),
 				       .done_bytes = document_u64(copy, "fill_done_bytes"),
@@ -220,10 +210,14 @@ void volume_report_decode(struct js *volume, const struct uuid *from, struct vol
 	out->condition.reason = document_text(condition, "reason");
 	out->condition.message = document_text(condition, "message");
 	out->condition.hint = document_text(condition, "hint");
-	out->condition.command_at = hint_command_at(document_text(condition, "command"), out->condition.hint);
+	/* The hint is "ADVICE: COMMAND". */
+	const size_t command_len = strlen(document_text(condition, "command")),
+		     hint_len = strlen(out->condition.hint);
+	out->condition.command_at =
+		command_len && command_len + strlen(": ") <= hint_len ? hint_len - command_len : 0;
 	out->condition.since_wall_ns = member_time(condition, "since");
 	for (size_t i = 0; i < js_length(copies) && out->replica_count < HEALTH_REPLICAS_MAX; i++)
-		out->replicas[out->replica_count++] = replica_decode(js_at(copies, i), out->wait);
+		out->replicas[out->replica_count++] = replica_decode(js_at(copies, i));
 	for (size_t i = 0; i < js_length(in_sync) && out->replica_count < HEALTH_REPLICAS_MAX; i++) {
 		struct uuid pool_id;
 		const char *text = js_text(js_at(in_sync, i));

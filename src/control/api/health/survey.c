@@ -181,8 +181,6 @@ void survey_ask(struct survey *s, enum report_detail detail)
 		exceptions_decode(s);
 	}
 	fetch(s, targets[detail]);
-	if (detail != REPORT_NO_VOLUMES)
-		fetch(s, "/v1/volumes"); /* only the nodes that responded without a report */
 	accounts_index(s);
 }
 
@@ -196,7 +194,6 @@ void survey_ask_for(struct survey *s, const struct uuid *volume_ids, size_t coun
 		text_printf(&target, "%s%s", i ? "," : "", uuid_format(&volume_ids[i], id));
 	fetch(s, text_get(&target));
 	text_free(&target);
-	fetch(s, "/v1/volumes"); /* only the nodes that responded without a report */
 	accounts_index(s);
 }
 

@@ -3,10 +3,10 @@
  * concerned, all at once, however many volumes there are. Nothing is cached, and a node that accepts no connection delays it by 2 s at most.
  *
  * A node's report (GET /v1/health/report) has its pools and the volumes that it serves. Its volumes have the fields of GET /v1/volumes, or
- * some of them, so a 0.1.0 node, which has no report, is asked for that list instead.
+ * some of them.
  *
  * For REPORT_BRIEF a node lists only the exceptions, and gives one hash of its plain volumes (report.h). Their accounts are made here, from the
- * metastore's records. If those give another hash, or the node is older than 0.3.0, it is asked for all its volumes.
+ * metastore's records. If those give another hash, the node is asked for all its volumes.
  *
  * A survey belongs to one fiber. Only the survey_ask functions suspend.
  */

@@ -128,6 +128,7 @@ static int not_found(struct node *n, const struct ref *ref, const char *text, st
 	if (!pool_known && *ref->pool) {
 		why_set(why, OXE_NOENT, "pool \"%s\" not found", ref->pool);
 		why_hint(why, "see 'oxbow pool list'; for NAMESPACE/CLAIM, see 'oxbow volume list'");
+		why->reason = "PoolNotFound";
 		return OXE_NOENT;
 	}
 	list_for_each (p, &n->pools->list, link) {
