@@ -384,7 +384,7 @@ def members_of(node, name="db"):
 
 
 def reaped(node):
-    return len(node.api.events("copy.reaped"))
+    return len(node.api.events("replica.deleted"))
 
 
 def serves(node, name="db"):

@@ -11,8 +11,8 @@ const NOT_DETAILS = /^(id|time|level|event|message|on_node|reported_by|engine|ep
 /** Connections and the replication engine's own steps, which `oxbow events` hides too. */
 export function isInternal({ event, level }: LoggedEvent): boolean {
   return (
-    /^(copy\.open|nbd\.(at|de)tached|nvme\.host_(live|lost|waits)|nvmf\.(arrived|authenticated|connected|left)|replica\.(reached|remote_lost))$/.test(event) ||
-    (level === "info" && /^(engine\.(claimed|settled)|view\.(copy_added|copy_forgotten|settled))$/.test(event))
+    /^(nbd\.(at|de)tached|nvme\.host_(live|lost|waits)|nvmf\.(arrived|authenticated|connected|left)|replica\.(connected|reached|remote_lost))$/.test(event) ||
+    (level === "info" && /^(engine\.(claimed|resynced)|replica_set\.(replica_added|replica_removed|sealed))$/.test(event))
   );
 }
 

@@ -14,7 +14,7 @@ static bool is_one_of(const char *word, const char *const *list)
 
 bool event_is_internal(const struct js *event)
 {
-	static const char *const connections[] = {"copy.open",
+	static const char *const connections[] = {"replica.connected",
 						  "nbd.attached",
 						  "nbd.detached",
 						  "nvme.host_live",
@@ -27,8 +27,12 @@ bool event_is_internal(const struct js *event)
 						  "replica.reached",
 						  "replica.remote_lost",
 						  NULL};
-	static const char *const steps[] = {"engine.claimed",	   "engine.settled", "view.copy_added",
-					    "view.copy_forgotten", "view.settled",   NULL};
+	static const char *const steps[] = {"engine.claimed",
+					    "engine.resynced",
+					    "replica_set.replica_added",
+					    "replica_set.replica_removed",
+					    "replica_set.sealed",
+					    NULL};
 	const char *name = js_path_text(event, "event");
 	return is_one_of(name, connections) ||
 	       (is_one_of(name, steps) && strcmp(js_path_text(event, "level"), "info") == 0);

@@ -129,9 +129,9 @@ def back_after_kill(nodes, ids, attached):
         return found
 
     # Its engine, a copy in each node, and the return of any that was marked failed.
-    healthy = [max(steps) for steps in times("engine.claimed", "copy.open", "view.admitted").values()]
+    healthy = [max(steps) for steps in times("engine.claimed", "replica.connected", "replica_set.admitted").values()]
     harness.expect(len(healthy) == count, f"the logs tell of {len(healthy)} of {count} volumes")
-    return awaited_s, min(healthy), max(healthy), cpu_s, *(sum(map(len, times(event).values())) for event in ("copy.out", "volume.home_changed"))
+    return awaited_s, min(healthy), max(healthy), cpu_s, *(sum(map(len, times(event).values())) for event in ("replica.offline", "volume.primary_changed"))
 
 
 def longest_pause(nodes, name, stop):
@@ -170,10 +170,10 @@ def one_node_away(nodes, count):
             time.sleep(3)
             killed = time.time()
             victim.kill()
-            removed = wait_for_all("copy.out")
+            removed = wait_for_all("replica.offline")
             started = time.time()
             victim.process = victim.spawn()
-            admitted = wait_for_all("view.admitted")
+            admitted = wait_for_all("replica_set.admitted")
         finally:
             stop.set()
     pauses = [writer.result() for writer in writers]
@@ -181,7 +181,7 @@ def one_node_away(nodes, count):
     moved = pauses[victim.index::len(nodes)]
     del pauses[victim.index::len(nodes)]
     return [f"{count:,}", f"{max(pauses):.1f} s", f"{max(moved):.1f} s", f"{removed - killed:.1f} s", f"{admitted - started:.1f} s",
-            f"{len(events('copy.out')) - count:,}"]
+            f"{len(events('replica.offline')) - count:,}"]
 
 
 def metric(node, name):

@@ -199,7 +199,7 @@ def any_node_tells_what_happened_to_a_volume_on_all_of_them():
         wait_known(nodes[2])
         harness.wait_until(lambda: story(nodes[2])[1] == story(nodes[0])[1], "the same story, whoever tells it")
         mirror, events = story(nodes[2])
-        expect(mirror["serves"] and ("n0", "copy.lost") in events and ("n0", "copy.open") in events, f"{mirror} {events}")
+        expect(mirror["serves"] and ("n0", "replica.disconnected") in events and ("n0", "replica.connected") in events, f"{mirror} {events}")
         nodes[0].kill()
         harness.wait_until(lambda: not story(nodes[2])[0]["serves"], "the story without its home")
 

@@ -138,7 +138,7 @@ def the_primary_is_a_node_that_has_the_key_and_replicas_need_none():
         first.kill()
         for name in ("db", "db2", "db3", "pair"):  # the last has no replica there
             expect(primary(nodes, name) is third and read(third, name) == CONTENT, f"{name} is not served by the node with the key")
-        detours = [e for e in keyless.api.events("volume.home_changed") if "master key" in e["message"]]
+        detours = [e for e in keyless.api.events("volume.primary_changed") if "master key" in e["message"]]
         expect(len(detours) == 1, f"the node without the key was chosen: {detours}")
 
         third.kill()

@@ -221,7 +221,7 @@ def a_running_cluster_moves_to_etcd_and_its_clients_do_not_notice(etcd):
 
         def changes():
             """Not the epoch, which also grows when the majority rule comes into force with etcd."""
-            return [home.log_tail(10000).count(f" {event}:") for event in ("engine.claimed", "view.removed", "view.joining")]
+            return [home.log_tail(10000).count(f" {event}:") for event in ("engine.claimed", "replica_set.reduced", "replica_set.rebuilding")]
         before = changes()
         expect(before[0] == 2, f"the log shows {before[0]} engines")
         with Pulse(home, "pulse") as pulse, concurrent.futures.ThreadPoolExecutor() as pool:

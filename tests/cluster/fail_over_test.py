@@ -33,7 +33,7 @@ def primary_is_replaced(fail):
         try:
             successor = clusters.wait_primary(nodes, but=nodes[0])
             successor.qemu_io("db", "read -P 1 0 1M")
-            changes = wait_until(lambda: logged(nodes[1:], "volume.home_changed"), "the event")
+            changes = wait_until(lambda: logged(nodes[1:], "volume.primary_changed"), "the event")
             return str(changes + logged(nodes[1:], "node.probe_unanswered"))
         finally:
             nodes[0].kill()
@@ -59,7 +59,7 @@ def writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little
         volume_id = clusters.volume_make(home)
         clusters.wait_healthy(home)
         home.oxbow("volume", "set", "db", "--quorum", "majority")  # which a metastore file would not get by itself
-        wait_until(lambda: logged([home], "view.rule"), "the majority rule")
+        wait_until(lambda: logged([home], "replica_set.rule"), "the majority rule")
         writer = home.nbd_client("db")
         for offset in range(0, clusters.VOLUME_BYTES, MIB):
             writer.pwrite(b"a" * MIB, offset)
@@ -69,7 +69,7 @@ def writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little
         killed.kill()
         writer.pwrite(b"b" * 4096, 5 * MIB)
         writer.shutdown()
-        causes = [str(event) for event in logged([home], "copy.out")]
+        causes = [str(event) for event in logged([home], "replica.offline")]
         expect(len(causes) == 1 and "'refused'" in causes[0], f"{causes}")
         killed.start()
         clusters.wait_healthy(home)

@@ -367,7 +367,7 @@ def what_another_node_has_is_located_and_listed():
         says(run(here, "replica list db").stdout, r"\bp0\b")
         events = run(here, "events").stdout
         says(events, " volume=db", " pool=n./p")
-        expect(not re.search(rf"error=OK|view\.settled|{listed(here)['db']['id']}", events), events)
+        expect(not re.search(rf"error=OK|replica_set\.sealed|{listed(here)['db']['id']}", events), events)
         says(run(here, "events --all").stdout, "error=OK")
 
 

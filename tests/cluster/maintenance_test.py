@@ -256,7 +256,7 @@ def a_local_volume_whose_id_was_reused_while_its_node_was_down_survives():
             nodes[0].api.call("POST", "/v1/volumes", {"name": "twin", "size_bytes": 8 * MIB, "copies": "p0,p2", "id": local["id"]})
         nodes[0].api.call("DELETE", "/v1/volumes/twin")
         nodes[2].start()
-        wait_until(lambda: nodes[2].api.events("copy.reaped"), "the end of the deletion order", 60, 0.05)
+        wait_until(lambda: nodes[2].api.events("replica.deleted"), "the end of the deletion order", 60, 0.05)
         nodes[2].qemu_io("db", "read -P 7 0 1M")
 
 

@@ -373,7 +373,7 @@ def a_new_secret_shuts_out_the_old_credentials_while_a_volume_is_written():
             b.cli("cluster", "rotate-secret")
             wait_until(lambda: all(n.log_text().count("the TLS setting changed") > ended[n.name] for n in (a, b, c)),
                        "end of the connections that proved the old secret", every_s=0.2)
-        expect(not a.logged("view.removed"), "a replica has left the in-sync set")
+        expect(not a.logged("replica_set.reduced"), "a replica has left the in-sync set")
         wait_members((a, b, c), voters=(a, b, c))
         new = [unwrap(n.api.call("GET", "/v1/cluster/ticket")["ticket"]) for n in (a, b, c)]
         expect(len({t["secret"] for t in new}) == 1 and new[0]["secret"] != old["secret"], "the secret is not new on every node")

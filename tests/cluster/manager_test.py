@@ -84,7 +84,7 @@ def a_node_that_is_gone_is_forgotten_once_nothing_needs_it_and_known_again_if_it
         home.oxbow("node", "forget", gone.name)
         expect(all_are_alive([home]) and not node_of_pool(home, gone.pool), "it is still on record")
         gone.start()
-        harness.wait_until(lambda: gone.api.events("copy.reaped"), "removal of its old copy")
+        harness.wait_until(lambda: gone.api.events("replica.deleted"), "removal of its old copy")
         home.oxbow("volume", "set", "db", "--replicas", "3")
         wait_members(home, [n.pool for n in nodes])
         pools_with_equal_replicas(nodes, volume_id)
@@ -168,7 +168,7 @@ def a_home_that_is_away_for_less_than_the_time_keeps_its_volumes():
             nodes[0].restart()
             clusters.wait_healthy(nodes[0], SLACK_S)
         expect(home_of(nodes[1]) == "n0", "the home has moved")
-        expect(not any(n.api.events("volume.home_changed") for n in nodes), "a home was moved and came back")
+        expect(not any(n.api.events("volume.primary_changed") for n in nodes), "a home was moved and came back")
 
 
 def replicas_go_up_and_down_as_they_are_asked_for():

@@ -347,7 +347,7 @@ def the_last_in_sync_replica_is_never_removed_and_an_ambiguous_name_removes_noth
             said = refusal_of(node, "replica", "remove", "db", "default", "--yes")
             expect(all(pool in said for pool in ALL), said)
         expect("has no replica" in refusal_of(nodes[1], "replica", "remove", "db", "n7/default", "--yes"), "an unknown pool")
-        expect(not nodes[0].api.events("copy.forgotten"), "a replica was removed")
+        expect(not nodes[0].api.events("replica.removed"), "a replica was removed")
         for node in nodes[1:]:
             node.kill()
         expect("lacks its minimum" in refusal_of(nodes[0], "replica", "remove", "db", "n0/default", "--yes"), "the others are dead")
@@ -450,7 +450,7 @@ def the_hints_of_a_drain_and_a_failed_job_cancel_work_as_printed():
         wait_until(lambda: not mirror(nodes[0])["conditions"], "the end of the condition", every_s=0.05)
         nodes[0].cli("job", "throttle", "1")
         nodes[0].cli("node", "uncordon", "n1")
-        wait_until(lambda: nodes[1].api.events("copy.reaped"), "deletion of the old replica", every_s=0.05)
+        wait_until(lambda: nodes[1].api.events("replica.deleted"), "deletion of the old replica", every_s=0.05)
         nodes[0].cli("replica", "replace", "db", "n2", "n1")
         job, = wait_until(nodes[0].api.jobs, "the rebuild", every_s=0.05)
         wait_until(lambda: len(nodes[1].api.volume("db")["mirror"]["copies"]) == 3, "the new replica, as n1 sees it", every_s=0.05)
@@ -504,7 +504,7 @@ def the_events_table_leaves_out_connections_and_a_request_says_what_it_was():
             expect(event not in node.cli("events").stdout, f"{event} is in the table")
             expect(event in node.cli("events", "--all").stdout and event in node.cli("-o", "json", "events").stdout,
                    f"{event} cannot be seen")
-        expect("copy.forgotten" in nodes[0].cli("events").stdout, "the table lacks a change")
+        expect("replica.removed" in nodes[0].cli("events").stdout, "the table lacks a change")
         history = nodes[1].cli("volume", "why", "db").stdout
         expect(re.search(r"DELETE /v1/volumes/db/copies/n2/default by \S", history), history)
         expect("Removed the replica in n2/default" in history, history)

@@ -157,7 +157,7 @@ def replicas_decide(is_late):
                 flip(node.pool_path, 13, at=1600 * (1 + node.index))
         if is_late:
             nodes[0].start()
-            harness.wait_until(lambda: "copy.out" in nodes[0].log_tail(10000), "the other replica to be marked failed", every_s=0.05)
+            harness.wait_until(lambda: "replica.offline" in nodes[0].log_tail(10000), "the other replica to be marked failed", every_s=0.05)
             expect(unreadable(nodes[0]) == [7, 11], "the remaining replica took damage for an interrupted write")
         nodes[1].start()
         if not is_late:

@@ -94,7 +94,7 @@ def a_first_pool_has_format_4_whatever_the_metastore_knows():
         late = clusters.Node(directory, 1, options=("--pool", f"p1={directory}/p1,16M"), metastore=f"sqlite:{directory}/here/db")
         late.process = late.spawn()
         try:
-            late.wait_logged("metastore.away")
+            late.wait_logged("metastore.unreachable")
             expect(new_pool_format(late, "blind") == 4, "without the metastore")
             os.rename(f"{directory}/away", f"{directory}/here")
             late.wait_ready()
@@ -126,7 +126,7 @@ def pools_are_converted_under_a_writer():
 
             harness.wait_until(write_and_look, "the conversion", 120)
             clusters.wait_healthy(nodes[0])  # each converted replica reconnects once
-            expect(not nodes[0].logged("copy.out"), "a replica has left the in-sync set")
+            expect(not nodes[0].logged("replica.offline"), "a replica has left the in-sync set")
         clusters.kill_all(nodes)
         clusters.start_all(nodes)
         primary = clusters.wait_primary(nodes)

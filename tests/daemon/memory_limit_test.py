@@ -155,7 +155,7 @@ def many_primaries(directory, wrapper, disks):
             while not client.aio_command_completed(cookie):
                 expect(client.poll(60_000), "a write does not end")
             expect(client.pread(MIB, 0) == data, "a volume has the wrong data")
-        expect("copy.lost" not in peer.log_tail(10_000), "waiting cost a replica its session")
+        expect("replica.disconnected" not in peer.log_tail(10_000), "waiting cost a replica its session")
         return peak_bytes(node)
 
 

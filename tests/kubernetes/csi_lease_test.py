@@ -182,7 +182,7 @@ def volumes_of_a_lost_node_can_be_deleted_and_do_not_return_but_an_offline_node_
         gone.arguments += ["--zone", "back"]  # shows when it has rewritten its record: the mark is hidden while it runs
         gone.start()
         wait_until(lambda: "back" in [n["zone"] for n in it.daemon.api.nodes()], "its new record")
-        wait_until(lambda: all(any("copy.reaped" in line and one.volume_id in line for line in gone.log_text().splitlines())
+        wait_until(lambda: all(any("replica.deleted" in line and one.volume_id in line for line in gone.log_text().splitlines())
                                for one in (used, held)), "the deletion of its two replicas")
         expect([v["id"] for v in gone.api.volumes()] == [replicated.volume_id], f"{gone.api.volumes()}")
         gone.kill()

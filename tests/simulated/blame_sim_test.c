@@ -38,14 +38,15 @@ static void log_take(void *ctx, const struct log_event *event)
 {
 	char text[700];
 	(void)ctx;
-	for (size_t i = 0; strcmp(event->event, "copy.out") == 0 && i < event->field_count; i++)
+	for (size_t i = 0; strcmp(event->event, "replica.offline") == 0 && i < event->field_count; i++)
 		if (strcmp(event->fields[i].key, "pool") == 0 && strlen(removed) + 1 < sizeof(removed))
 			removed[strlen(removed)] =
 				facts_pool(node_facts(b->node), event->fields[i].uuid)->name[0];
-	for (size_t i = 0; strcmp(event->event, "view.admitted") == 0 && i < event->field_count; i++)
+	for (size_t i = 0; strcmp(event->event, "replica_set.admitted") == 0 && i < event->field_count; i++)
 		if (event->fields[i].type == LOG_FIELD_ERR && event->fields[i].err == OXE_INDOUBT)
 			admission_was_in_doubt = true;
-	const bool is_step = !strcmp(event->event, "copy.filled") || !strcmp(event->event, "view.settled");
+	const bool is_step =
+		!strcmp(event->event, "replica.layers_copied") || !strcmp(event->event, "replica_set.sealed");
 	if (is_step && steps_to_admission && --steps_to_admission == 0) {
 		a->is_cut_from_metastore = true;
 		machine_faults_set(a);

@@ -904,7 +904,7 @@ TEST(a_node_that_is_being_drained_takes_over_if_only_its_replica_works)
 static void replacement_cut_at_removal(void *ctx, const struct log_event *event)
 {
 	bool *was_cut = ctx;
-	if (*was_cut || strcmp(event->event, "copy.removing") != 0)
+	if (*was_cut || strcmp(event->event, "replica.removing") != 0)
 		return;
 	link_set(a, c, false);
 	*was_cut = true;

@@ -174,6 +174,6 @@ int node_gone_forget(struct node *n, const char *ref,
 	if (!err)
 		err = node_records_forget(n, &id, why);
 	if (!err)
-		LOG_INFO("node.forgotten", "lost node removed from the cluster", F_UUID("node", &id));
+		LOG_INFO("node.removed", "lost node removed from the cluster", F_UUID("node", &id));
 	return err;
 }

@@ -169,7 +169,7 @@ int node_pool_wish_set(struct node *n, const char *ref, const char *tags, const 
 	if (!f)
 		return why_set(why, OXE_NOENT, "the pool was just removed");
 	pool_describe(n, f, out);
-	LOG_INFO("pool.wish", "pool tags or evacuation state changed", F_UUID("pool", &id),
+	LOG_INFO("pool.changed", "pool tags or evacuation state changed", F_UUID("pool", &id),
 		 F_STR("pool_name", out->name), F_STR("tags", out->tags),
 		 F_STR("evacuating", out->is_evacuating ? "yes" : "no"));
 	return 0;

@@ -36,14 +36,14 @@ static void order_log(const struct order *o)
 {
 	bool is_home = o->todo == MANAGER_HOME;
 	if (o->todo == MANAGER_REST) {
-		LOG_INFO("volume.wish",
+		LOG_INFO("volume.policy_changed",
 			 "the replica count or the minimum of in-sync replicas was adjusted automatically",
 			 F_UUID("volume", &o->next.id), F_STR("volume_name", o->next.name),
 			 F_U64("replicas", o->next.wish.replicas),
 			 F_U64("min_in_sync", u64_max(o->next.wish.min_in_sync, 1)));
 		return;
 	}
-	LOG_INFO(is_home ? "volume.home_changed" : "volume.placed",
+	LOG_INFO(is_home ? "volume.primary_changed" : "volume.placed",
 		 o->is_for_dead ? "failover: the primary's daemon is not running or not answering, so "
 				  "another node took over"
 				: said[o->deed.kind],

@@ -118,7 +118,7 @@ static bool primary_move(struct hand_over *h, const struct uuid *volume_id)
 		fact_home_set(&next, &successor->node_id);
 		if (node_volume_record_swap(n, &next, &why) != 0)
 			return false;
-		LOG_INFO("volume.home_changed",
+		LOG_INFO("volume.primary_changed",
 			 "the primary moved to another node because its daemon is stopping",
 			 F_UUID("volume", volume_id), F_STR("volume_name", next.name),
 			 F_UUID("node", &next.home_id), F_UUID("from", node_id(n)));

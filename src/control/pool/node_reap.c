@@ -126,7 +126,7 @@ static int order_drop(struct node *n, const struct fact_reap *r)
 	int err = record(n, r, NULL);
 	if (err)
 		return err;
-	LOG_WARN("copy.reap_refused",
+	LOG_WARN("replica.deletion_refused",
 		 "The metastore ordered the deletion of a replica that is newer than the order. Was the "
 		 "metastore restored from a "
 		 "backup? The replica was kept and the order dropped; see 'oxbow status'.",
@@ -158,7 +158,7 @@ static int reap_one(struct node *n, const struct fact_reap *r, struct js **whole
 	if (!err)
 		err = record(n, r, NULL);
 	if (!err)
-		LOG_INFO("copy.reaped",
+		LOG_INFO("replica.deleted",
 			 js_get(*whole, "trash") ? "moved a deleted volume's replica to the trash"
 						 : "deleted the data of a removed replica",
 			 F_UUID("volume", &r->volume_id), F_UUID("pool", &r->pool_id));

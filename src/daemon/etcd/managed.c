@@ -397,8 +397,7 @@ static bool tick(struct standing *s)
 	if (s->is_joined && (record_follow(s, may_start) || !is_ticket_current)) {
 		const int store_err = managed_ticket_store(s, words);
 		if (store_err && store_err != OXE_DIFFERS)
-			trouble("cluster.ticket_unsaved",
-				"cannot store the cluster's new addresses or certificates",
+			trouble("cluster.unsaved", "cannot store the cluster's new addresses or certificates",
 				*words ? words : err_text(store_err),
 				"check the free space in the data directory");
 		if (store_err)

@@ -494,7 +494,7 @@ OX_CHECKED int filler_make(struct cluster_node *n, struct pool *pool);
 /* All pools fill up, or have space again. */
 void fillers_act(struct run *r);
 void fillers_delete(struct run *r);
-/* An engine has logged "copy.failed". */
+/* An engine has logged "replica.failed". */
 void space_failure_check(struct run *r, struct cluster_volume *v, const struct log_event *event);
 
 /* ---- cluster_peace.c ---- */

@@ -146,10 +146,10 @@ void status_event_check(struct run *r, const struct log_event *event)
 		volumes_for_each (v, r)
 			if (uuid_equal(event->fields[0].uuid, &v->id))
 				lost_unproven(v, NULL, event->fields[event->field_count - 1].u64);
-	if (strcmp(event->event, "copy.failed") == 0 || strcmp(event->event, "replica.stale") == 0)
+	if (strcmp(event->event, "replica.failed") == 0 || strcmp(event->event, "replica.stale") == 0)
 		volumes_for_each (v, r)
 			v->has_failed_replica |= uuid_equal(event->fields[0].uuid, &v->id);
-	if (strcmp(event->event, "copy.failed") == 0)
+	if (strcmp(event->event, "replica.failed") == 0)
 		volumes_for_each (v, r)
 			if (uuid_equal(event->fields[0].uuid, &v->id))
 				space_failure_check(r, v, event);
@@ -163,10 +163,10 @@ void status_event_check(struct run *r, const struct log_event *event)
 	} troubles[] = {
 		{"replica.stale", r->report->rollbacks || may_lose_notes},
 		{"replica.ahead", r->report->rollbacks},
-		{"view.restored", r->report->rollbacks},
+		{"replica_set.restored", r->report->rollbacks},
 		{"block.lost", may_fail_reads(r)},
 		{"scrub.lost", may_fail_reads(r)},
-		{"copy.damaged", r->damage_count},
+		{"replica.damaged", r->damage_count},
 		{"pool.checksum_error", r->decayed_count || r->damage_count || r->report->rollbacks},
 		{"replica.note_lost", may_fail_reads(r)},
 	};

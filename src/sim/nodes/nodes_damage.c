@@ -241,13 +241,14 @@ static void verification_note(const struct log_event *event, struct volume *v)
 		if (strcmp(f->key, "pool") == 0 && f->type == LOG_FIELD_UUID)
 			m = machine_of_pool(f->uuid);
 	const bool is_scrub = m && strcmp(event->event, "volume.scrub") == 0,
-		   begins = is_scrub || (m && strcmp(event->event, "copy.added") == 0),
-		   has_left = m && m == y->leaving && strcmp(event->event, "copy.forgotten") == 0;
+		   begins = is_scrub || (m && strcmp(event->event, "replica.added") == 0),
+		   has_left = m && m == y->leaving && strcmp(event->event, "replica.removed") == 0;
 	if (begins)
 		*y = (struct verification){.is_scrub = is_scrub, .built = is_scrub ? NULL : m};
-	else if (!y->ended_ns && m == y->built && strcmp(event->event, m ? "copy.filled" : "scrub.done") == 0)
+	else if (!y->ended_ns && m == y->built &&
+		 strcmp(event->event, m ? "replica.layers_copied" : "scrub.done") == 0)
 		y->ended_ns = now_ns();
-	else if (strcmp(event->event, "copy.removing") == 0)
+	else if (strcmp(event->event, "replica.removing") == 0)
 		y->leaving = y->ended_ns && now_ns() <= y->ended_ns + PROMPT_NS ? m : NULL;
 	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
 		h->follows_read &= h->v != v || !begins;
@@ -321,9 +322,9 @@ static void damage_logged(const struct log_event *event)
 		if (event->field_count && strcmp(event->fields[0].key, "volume") == 0 &&
 		    event->fields[0].type == LOG_FIELD_UUID && uuid_equal(event->fields[0].uuid, &v->id))
 			verification_note(event, v);
-	if (strcmp(event->event, "copy.forgotten") == 0)
+	if (strcmp(event->event, "replica.removed") == 0)
 		removal_note(event);
-	else if (strcmp(event->event, "view.let_go") == 0)
+	else if (strcmp(event->event, "replica_set.layers_released") == 0)
 		layers_gone_note(event);
 	else if (strcmp(event->event, "block.unverified") == 0)
 		report_note(event);

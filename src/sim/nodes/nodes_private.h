@@ -330,7 +330,7 @@ complaint_fn balance_goes_on;
 
 bool pools_are_being_filled(void);
 bool pool_may_be_full(const struct machine *m);
-/* A primary has logged "copy.out". Does not suspend. */
+/* A primary has logged "replica.offline". Does not suspend. */
 void space_removed(const struct log_event *event);
 
 /* ---- nodes_points.c ---- */
@@ -495,7 +495,7 @@ bool quorum_is_met(const struct volume *v, const struct machine *server, const s
 void conditions_check_stopped(const struct js *status);
 void candour_check(struct volume *v);
 void candour_check_metastore(void);
-/* That primary has logged "copy.out". Does not suspend. */
+/* That primary has logged "replica.offline". Does not suspend. */
 void blame_removed(const struct machine *primary, const struct log_event *event);
 void blame_check(void);
 /* Ends the faults, and returns when everything is verified and deleted. */

@@ -144,12 +144,12 @@ static const struct uuid *event_id(const struct log_event *event, const char *ke
 /* A removal is logged for each replica, once the set has changed. The heads are sealed next, and then the set is settled. */
 static void set_change_take(const struct machine *speaker, const struct log_event *event)
 {
-	bool is_removal = strcmp(event->event, "copy.out") == 0;
+	bool is_removal = strcmp(event->event, "replica.offline") == 0;
 	if (is_removal) {
 		blame_removed(speaker, event);
 		space_removed(event);
 	}
-	if (!is_removal && strncmp(event->event, "view.", 5) != 0)
+	if (!is_removal && strncmp(event->event, "replica_set.", strlen("replica_set.")) != 0)
 		return;
 	volumes_for_each (v) {
 		if (!uuid_equal(&v->id, event_id(event, "volume")))

@@ -80,7 +80,7 @@ static void member_away(struct client *c, unsigned index, const char *words)
 {
 	struct member *member = &c->members[index];
 	if (!member->is_away)
-		LOG_WARN("metastore.member_away", "an etcd member is unreachable",
+		LOG_WARN("metastore.member_unreachable", "an etcd member is unreachable",
 			 F_STR("endpoint", member->endpoint), F_STR("why", words));
 	member->is_away = true;
 	member->is_leader = false;

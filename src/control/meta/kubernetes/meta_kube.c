@@ -69,7 +69,7 @@ static void fault_note(struct kube_store *s, int err, const struct kube_reply *r
 	text_utf8(s->fault.message, sizeof(s->fault.message), message);
 	s->fault_until_ns = kind == META_FAULT_DENIED && reply->status != 401 ? now_ns + REFUSAL_NS : 0;
 	if (is_new)
-		LOG_WARN("metastore.server_away", message, F_STR("server", server));
+		LOG_WARN("metastore.server_unreachable", message, F_STR("server", server));
 	free(message);
 }
 

@@ -89,7 +89,7 @@ int mirrored_copy_add(struct mirrored *v, const struct uuid *pool_id, struct nod
 				      v->name, VIEW_REPLICAS_MAX);
 	}
 	if (!err)
-		LOG_INFO("copy.added", "replica added; rebuild started", F_UUID("volume", &v->id),
+		LOG_INFO("replica.added", "replica added; rebuild started", F_UUID("volume", &v->id),
 			 F_UUID("pool", pool_id));
 	return err;
 }
@@ -127,7 +127,7 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, uint32_
 	struct node_why ignored;
 	int err = 0;
 	if (is_a_copy(v, pool_id)) {
-		LOG_INFO("copy.removing", "removing a replica", F_UUID("volume", &v->id),
+		LOG_INFO("replica.removing", "removing a replica", F_UUID("volume", &v->id),
 			 F_UUID("pool", pool_id));
 		err = reap_promise(n, pool_id, &v->id, 0, why);
 	}
@@ -152,7 +152,7 @@ int mirrored_copy_forget(struct mirrored *v, const struct uuid *pool_id, uint32_
 		(void)reap_cancel(n, pool_id, &v->id, &ignored);
 	}
 	if (!err) {
-		LOG_INFO("copy.forgotten", "replica removed; its data is being deleted",
+		LOG_INFO("replica.removed", "replica removed; its data is being deleted",
 			 F_UUID("volume", &v->id), F_UUID("pool", pool_id));
 		if (out)
 			err = mirrored_get(n, &v->id, out, why);

@@ -362,7 +362,7 @@ bool mirrored_cut_off_step(struct mirrored *v, const struct fact_volume *f, cons
 	fact_deed_add(&next, &deed);
 	fact_home_set(&next, &deed.id);
 	if (node_volume_record_swap(n, &next, &why) == 0)
-		LOG_WARN("volume.home_changed",
+		LOG_WARN("volume.primary_changed",
 			 kind == DEED_HOME_NO_NETWORK ? "failover: the primary has a fault on the storage "
 							"network, so another node took over"
 						      : "failover: the primary could use no in-sync replica, "

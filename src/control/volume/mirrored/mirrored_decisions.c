@@ -205,7 +205,7 @@ static int primary_pass_on(struct mirrored *v)
 		fact_home_set(&next, &pool->node_id);
 		const int err = node_volume_record_swap(n, &next, &why);
 		if (!err)
-			LOG_WARN("volume.home_changed",
+			LOG_WARN("volume.primary_changed",
 				 "failover: the metastore was rolled back, so a node whose replica has the "
 				 "later list of hosts took over",
 				 F_UUID("volume", &v->id), F_STR("volume_name", v->name),

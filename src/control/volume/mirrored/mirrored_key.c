@@ -134,7 +134,7 @@ int mirrored_key_seek(struct mirrored *v, const struct fact_volume *known)
 	fact_home_set(&f, &deed.id);
 	int err = node_volume_record_swap(n, &f, &why);
 	if (!err)
-		LOG_WARN("volume.home_changed",
+		LOG_WARN("volume.primary_changed",
 			 "failover: the primary lacks the volume's master key, so a node that has it took "
 			 "over",
 			 F_UUID("volume", &f.id), F_STR("volume_name", f.name), F_UUID("node", &deed.id),

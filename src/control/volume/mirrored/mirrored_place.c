@@ -134,7 +134,7 @@ static void errand_main(void *arg)
 			  ? mirrored_copy_add(v, &v->errand.pool_id, &why)
 			  : mirrored_copy_forget(v, &v->errand.pool_id, v->errand.members_min, NULL, &why);
 	if (err && err != OXE_SHUTDOWN && err != v->errand_err)
-		LOG_WARN("copy.not_placed", why.message, F_UUID("volume", &v->id),
+		LOG_WARN("replica.not_placed", why.message, F_UUID("volume", &v->id),
 			 F_UUID("pool", &v->errand.pool_id));
 	if (!err && v->errand.is_new && v->mirror)
 		mirrored_verify_by_rebuild(v, &v->errand.pool_id);

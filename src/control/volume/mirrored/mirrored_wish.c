@@ -114,7 +114,7 @@ int node_volume_wish_set(struct node *n, const char *ref, const struct volume_wi
 		err = f ? mirrored_record_edit(n, &id, edit_wish, &edit, why)
 			: mirrored_adopt(n, ref, wish, &id, why);
 	if (!err)
-		LOG_INFO("volume.wish", "placement policy changed", F_UUID("volume", &id),
+		LOG_INFO("volume.policy_changed", "placement policy changed", F_UUID("volume", &id),
 			 F_U64("replicas", wish->replicas), F_STR("spread", wish_spread_name(wish->spread)),
 			 F_STR("locality", wish_locality_name(wish->locality)), F_STR("tags", wish->tags),
 			 F_U64("min_in_sync", u64_max(wish->min_in_sync, 1)),

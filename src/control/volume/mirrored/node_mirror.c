@@ -215,8 +215,9 @@ static void step_create(struct mirrored *v, const struct fact_volume *known)
 		err = node_volume_record_swap(v->node, &f, &why);
 	if (!err) {
 		went_well(v);
-		LOG_INFO("volume.copies_made", "the volume's creation is complete", F_UUID("volume", &v->id),
-			 F_STR("volume_name", f.name), F_U64("copies", view->replica_count));
+		LOG_INFO("volume.replicas_made", "the volume's creation is complete",
+			 F_UUID("volume", &v->id), F_STR("volume_name", f.name),
+			 F_U64("copies", view->replica_count));
 	} else if (err != OXE_DIFFERS) {
 		retry_later(v);
 	}

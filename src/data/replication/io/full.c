@@ -92,7 +92,7 @@ bool space_may_return(struct mirror *m, uint32_t refusers, struct space_wait *wa
 		io->awaited_in_vain_epoch = m->set->view.epoch;
 	for_each_replica (r, m, refusers) {
 		if (!io_has_met_full_pool(m, r->bit))
-			LOG_WARN("copy.full", "writes fail because a replica's pool is full", F_VOLUME(m),
+			LOG_WARN("replica.full", "writes fail because a replica's pool is full", F_VOLUME(m),
 				 F_POOL(r));
 		if (!r->io->full_ns || now_ns - r->io->full_ns >= NS_PER_S) {
 			io_of(r)->full_ns = now_ns;

@@ -103,7 +103,7 @@ static bool replica_tell(struct mirror_replica *r)
 	const enum flatten wanted = marks_of(m)->flatten;
 	err = session_call(r, call_flatten(wanted == FLATTEN_START));
 	if (err && !call_is_lost(err))
-		LOG_WARN("copy.not_flattened",
+		LOG_WARN("replica.not_flattened",
 			 "cannot flatten a replica; it still shares data with the clone's origin",
 			 F_VOLUME(m), F_POOL(r), F_ERR(err));
 	if (err && err != OXE_UNSUPPORTED)

@@ -18,7 +18,7 @@ static void role_changed(struct mirror_replica *r, enum view_role before)
 	const enum mirror_removal removal = m->membership->removals[replica_index(r)];
 	const bool is_planned = removal == REMOVAL_PLANNED;
 	if (role == VIEW_ABSENT)
-		LOG_AT(is_planned ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "copy.out",
+		LOG_AT(is_planned ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "replica.offline",
 		       is_planned ? "replica taken offline for a planned stop of its node"
 				  : "replica marked failed",
 		       F_VOLUME(m), F_POOL(r), F_EPOCH(m), F_ERR(r->session->last_err),
@@ -83,8 +83,9 @@ static void set_changed(struct mirror *m, const struct view *view, uint64_t revi
 
 void view_restored_log(const struct mirror *m, uint64_t stored_epoch)
 {
-	LOG_WARN("view.restored", "the metastore has an older replica set than the primary; rewriting it",
-		 F_VOLUME(m), F_EPOCH(m), F_U64("stored_epoch", stored_epoch));
+	LOG_WARN("replica_set.restored",
+		 "the metastore has an older replica set than the primary; rewriting it", F_VOLUME(m),
+		 F_EPOCH(m), F_U64("stored_epoch", stored_epoch));
 }
 
 void view_install(struct mirror *m, const struct view *view, uint64_t revision)

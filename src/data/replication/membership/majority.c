@@ -80,7 +80,7 @@ void majority_ask(struct mirror *m)
 	all->recorded = NULL;
 	set_recording_move(m, RECORDING_NONE);
 	if (is_current && m->set->dropped)
-		LOG_INFO("view.recorded", "the metastore has the smaller in-sync set", F_VOLUME(m),
+		LOG_INFO("replica_set.recorded", "the metastore has the smaller in-sync set", F_VOLUME(m),
 			 F_U64("epoch", view->epoch));
 	if (is_current) {
 		set_drop(m, 0);
@@ -101,8 +101,9 @@ void majority_drop(struct mirror *m, struct view *next, uint32_t leaving)
 	view_install(m, next, m->set->revision);
 	layers_disagree(m, false);
 	assert(!m->layers->seals_are_done); /* so the notes are stored before the gate opens */
-	LOG_INFO("view.removed", "removing failed or unreachable replicas from the in-sync set, by majority",
-		 F_VOLUME(m), F_UUID("engine", &m->options.engine_id), F_EPOCH(m),
+	LOG_INFO("replica_set.reduced",
+		 "removing failed or unreachable replicas from the in-sync set, by majority", F_VOLUME(m),
+		 F_UUID("engine", &m->options.engine_id), F_EPOCH(m),
 		 F_U64("members", view_count(next, VIEW_MEMBER)),
 		 F_U64("joining", view_count(next, VIEW_JOINING)));
 	free(next);

@@ -22,7 +22,7 @@ static int replica_add(struct mirror *m, const struct order *o)
 		return OXE_NOSPC;
 	struct view *next = swap_begin(m, true);
 	next->replicas[next->replica_count++] = (struct view_replica){.pool_id = *o->id, .role = VIEW_ABSENT};
-	return swap_end(m, next, "view.copy_added", "replica added") ? ORDER_AGAIN : 0;
+	return swap_end(m, next, "replica_set.replica_added", "replica added") ? ORDER_AGAIN : 0;
 }
 
 /* An in-sync replica goes only when those that stay have just been flushed. One of them may have died unnoticed. */
@@ -45,7 +45,7 @@ static int replica_remove(struct mirror *m, const struct order *o)
 	memmove(&next->replicas[index], &next->replicas[index + 1],
 		(--next->replica_count - index) * sizeof(next->replicas[0]));
 	memset(&next->replicas[next->replica_count], 0, sizeof(next->replicas[0]));
-	return swap_end(m, next, "view.copy_forgotten", "replica removed") ? ORDER_AGAIN : 0;
+	return swap_end(m, next, "replica_set.replica_removed", "replica removed") ? ORDER_AGAIN : 0;
 }
 
 /* ---- reverts ---- */
@@ -75,7 +75,7 @@ static int revert_record(struct mirror *m, const struct order *o)
 	next->revert_head_id = *o->head_id;
 	for_each_replica (r, m, ~m->set->in_sync)
 		view_replica_unknown(&next->replicas[replica_index(r)]);
-	(void)swap_end(m, next, "view.reverting",
+	(void)swap_end(m, next, "replica_set.reverting",
 		       is_undo(m, o->id) ? "undoing an unfinished restore or revert"
 					 : "reverting the volume to a snapshot");
 	return ORDER_AGAIN;
@@ -90,7 +90,7 @@ void step_revert(struct mirror *m)
 	struct view *next = swap_begin(m, true);
 	next->revert_layer_id = (struct uuid){0};
 	if (!err) {
-		(void)swap_end(m, next, "view.reverted",
+		(void)swap_end(m, next, "replica_set.reverted",
 			       is_undo(m, &m->set->view.revert_layer_id)
 				       ? "discarded the writes of an unfinished restore or revert"
 				       : "volume reverted to the snapshot");
@@ -99,7 +99,7 @@ void step_revert(struct mirror *m)
 	m->membership->revert_refused_id = next->revert_head_id;
 	m->membership->revert_err = err;
 	next->revert_head_id = (struct uuid){0};
-	(void)swap_end(m, next, "view.revert_refused", "revert cancelled: every replica refused it");
+	(void)swap_end(m, next, "replica_set.revert_refused", "revert cancelled: every replica refused it");
 }
 
 bool mirror_was_reverted(const struct mirror *m, const struct uuid *head_id)

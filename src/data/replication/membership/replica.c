@@ -46,7 +46,7 @@ static void replica_opened(struct mirror_replica *r, const struct replica_state 
 	doubts_share(m);
 	changes_opened(r, is_news);
 	m->format3->doubts_note(r);
-	LOG_INFO("copy.open", "replica connected", F_VOLUME(m), F_POOL(r), F_EPOCH(m),
+	LOG_INFO("replica.connected", "replica connected", F_VOLUME(m), F_POOL(r), F_EPOCH(m),
 		 F_U64("epoch_before", state->epoch_before));
 	mirror_kick(m);
 }

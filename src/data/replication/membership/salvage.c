@@ -71,8 +71,8 @@ static void salvage_swap(struct mirror_replica *r)
 		view_replica_unknown(&next->replicas[replica_index(other)]);
 	}
 	next->replicas[replica_index(r)] = (struct view_replica){.pool_id = r->pool_id, .role = VIEW_MEMBER};
-	const int err =
-		swap_end(m, next, "view.salvaged", "the salvaged replica is now the only in-sync replica");
+	const int err = swap_end(m, next, "replica_set.salvaged",
+				 "the salvaged replica is now the only in-sync replica");
 	LOG_WARN("volume.salvaged",
 		 "the volume was salvaged from one replica on request; newer writes on other replicas are "
 		 "discarded",

@@ -127,7 +127,7 @@ void step_remove(struct mirror *m, uint32_t leaving)
 		majority_drop(m, next, leaving);
 	else
 		(void)swap_end(
-			m, next, "view.removed",
+			m, next, "replica_set.reduced",
 			reserved ? "rebuilding without unreachable replicas; they stay in the in-sync set "
 				   "while the minimum needs them"
 				 : "removing failed, unreachable or stopping replicas from the in-sync set");
@@ -144,14 +144,14 @@ void step_tidy(struct mirror *m)
 		next->seal_count = 0;
 		memset(next->seals, 0, sizeof(next->seals));
 		next->must_wait = false;
-		(void)swap_end(m, next, "view.settled",
+		(void)swap_end(m, next, "replica_set.sealed",
 			       "all active replicas have sealed their current layer");
 		return;
 	}
 	mirror_gate_hold(m); /* a new policy takes a new epoch, so that the replicas store it too */
 	struct view *next = swap_begin(m, true);
 	next->has_majority_rule = m->set->policy.has_majority_rule;
-	(void)swap_end(m, next, "view.rule",
+	(void)swap_end(m, next, "replica_set.rule",
 		       next->has_majority_rule
 			       ? "a majority of the in-sync replicas can go on without the metastore"
 			       : "removing a replica from the in-sync set needs the metastore");
@@ -165,7 +165,7 @@ void step_let_go(struct mirror *m, uint32_t offline)
 	for_each_replica (r, m, offline)
 		view_replica_unknown(&next->replicas[replica_index(r)]);
 	(void)swap_end(
-		m, next, "view.let_go",
+		m, next, "replica_set.layers_released",
 		"stopped keeping layers for an offline replica; it needs a full comparison if it returns");
 }
 
@@ -180,7 +180,7 @@ void step_join(struct mirror_replica *r)
 		return;
 	all->joins_meanwhile = replicas_rebuilding(m) ? all->joins_meanwhile + 1 : 0;
 	if (all->joins_meanwhile == JOINS_MEANWHILE_USUAL)
-		LOG_WARN("copy.joins_limited",
+		LOG_WARN("replica.rebuilds_limited",
 			 "a replica keeps leaving during the rebuild of another; if it leaves again, it "
 			 "waits for the end of that",
 			 F_VOLUME(m), F_POOL(r));
@@ -196,7 +196,8 @@ void step_join(struct mirror_replica *r)
 		regions_or(&e->missed, &r->session->state.intents);
 	e->role = VIEW_JOINING;
 	e->join_id = seal_add(next, rt_random_uuid(m->rt));
-	(void)swap_end(m, next, "view.joining", "rebuild started: the replica now receives all writes");
+	(void)swap_end(m, next, "replica_set.rebuilding",
+		       "rebuild started: the replica now receives all writes");
 }
 
 static bool all_flush(struct mirror *m)
@@ -236,5 +237,5 @@ void step_admit(struct mirror_replica *r)
 	next->replicas[replica_index(r)] = (struct view_replica){.pool_id = r->pool_id, .role = VIEW_MEMBER};
 	if (drops_seal)
 		next->seals[--next->seal_count] = (struct uuid){0};
-	(void)swap_end(m, next, "view.admitted", "rebuild finished: the replica is in sync");
+	(void)swap_end(m, next, "replica_set.admitted", "rebuild finished: the replica is in sync");
 }

@@ -207,7 +207,7 @@ static void copier_fiber(void *arg)
 
 	const enum rebuild_stage stage = r->rebuild->stage;
 	const bool is_complete = c->is_complete || stage == REBUILD_COPIED;
-	LOG_INFO("copy.filled",
+	LOG_INFO("replica.layers_copied",
 		 is_complete ? "all layers were copied to the rebuilding replica"
 			     : "the rebuild was interrupted",
 		 F_VOLUME(m), F_POOL(r), F_U64("copied_bytes", h->copied_bytes),

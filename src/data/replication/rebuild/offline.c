@@ -117,7 +117,7 @@ static void damaged_replace(struct mirror_replica *r, extents_fn *extents_ask)
 		return;
 	if (err)
 		rebuild_back_off(r, OXE_CORRUPT);
-	LOG_WARN("copy.damaged",
+	LOG_WARN("replica.damaged",
 		 r->history->is_needed
 			 ? "a replica is damaged, but is kept because the in-sync replicas cannot read "
 			   "all data"
@@ -143,7 +143,7 @@ static void space_release(struct mirror_replica *r)
 	const bool did_not_fit = h->is_new && !h->is_empty && !h->gave_way;
 	if (is_incomplete && did_not_fit && replicas_complete(m)) {
 		const int err = replica_erase(r);
-		LOG_WARN("copy.did_not_fit", "deleting a new replica that did not fit into its pool",
+		LOG_WARN("replica.did_not_fit", "deleting a new replica that did not fit into its pool",
 			 F_VOLUME(m), F_POOL(r), F_ERR(err));
 	} else if (
 		is_incomplete) { /* beginning another new head discards the last, as the next rebuild would */

@@ -363,7 +363,7 @@ void resync_fiber(void *arg)
 			if (has_unsettled(m))
 				position_store(m);
 			else
-				LOG_INFO("engine.settled", "resync finished", F_VOLUME(m), F_EPOCH(m));
+				LOG_INFO("engine.resynced", "resync finished", F_VOLUME(m), F_EPOCH(m));
 			mirror_kick(m);
 			break;
 		case RESYNC_RESTORING:

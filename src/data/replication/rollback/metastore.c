@@ -89,7 +89,7 @@ void metastore_restore(struct mirror *m, const char *seen_at, const struct uuid 
 		if (is_from_in_sync && !m->rollback->repair_epoch)
 			m->rollback->repair_epoch = next->epoch;
 		err = store->swap(store, next, revision, &revision);
-		LOG_WARN("view.restored",
+		LOG_WARN("replica_set.restored",
 			 "a replica has a newer epoch than the metastore; restoring the replica set from the "
 			 "replicas",
 			 F_VOLUME(m), F_UUID("pool", pool_id), F_U64("epoch", next->epoch),

@@ -137,7 +137,7 @@ void session_time_compare(struct mirror_replica *r, uint64_t took_ns, uint64_t f
 	if (s->slow.is_slow || s->slow.votes < SLOW_VOTES)
 		return;
 	s->slow.is_slow = true;
-	LOG_WARN("copy.slow", "a replica is much slower than the others, and every write waits for it",
+	LOG_WARN("replica.slow", "a replica is much slower than the others, and every write waits for it",
 		 F_VOLUME(r->m), F_POOL(r), F_U64("took_ms", took_ns / NS_PER_MS),
 		 F_U64("fastest_ms", fastest_ns / NS_PER_MS));
 }

@@ -109,7 +109,8 @@ static void session_lose(struct mirror_replica *r, int err)
 	lost_ns[0] = mirror_now_ns(m);
 	s->pub.last_err = err;
 	if (!m->gate->is_stopped && !replica_is_stopping(r)) /* else it is no surprise */
-		LOG_WARN("copy.lost", "replica unreachable", F_VOLUME(m), F_POOL(r), F_EPOCH(m), F_ERR(err));
+		LOG_WARN("replica.disconnected", "replica unreachable", F_VOLUME(m), F_POOL(r), F_EPOCH(m),
+			 F_ERR(err));
 	mirror_kick(m);
 }
 

@@ -107,7 +107,7 @@ static void stall_declare(struct mirror_replica *r)
 	s->until_ns = mirror_now_ns(m) + m->times.stall_ns;
 	stalls_of(m)->has_new_stall = true;
 	if (s->trouble)
-		LOG_WARN("copy.stalled", "a replica holds up requests that the others have completed",
+		LOG_WARN("replica.stalled", "a replica holds up requests that the others have completed",
 			 F_VOLUME(m), F_POOL(r), F_STR("trouble", mirror_trouble_name(s->trouble)),
 			 F_U64("waited_ms",
 			       u64_max(sessions_waited_ns(m), session_call_age_ns(r)) / NS_PER_MS));

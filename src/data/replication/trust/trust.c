@@ -156,7 +156,7 @@ bool replica_fail(struct mirror_replica *r, int err, const char *why)
 	if (r->trust->failed)
 		return true;
 	trust_of(r)->failed = err;
-	LOG_WARN("copy.failed", why, F_VOLUME(r->m), F_POOL(r), F_EPOCH(r->m), F_ERR(err));
+	LOG_WARN("replica.failed", why, F_VOLUME(r->m), F_POOL(r), F_EPOCH(r->m), F_ERR(err));
 	mirror_kick(r->m);
 	return true;
 }
@@ -238,8 +238,9 @@ bool trust_lack_report(struct mirror_replica *r)
 	struct mirror *m = r->m;
 	if (!replica_may_lack(r) || !r->session->state.exists || !replica_is_active(r))
 		return false;
-	LOG_WARN("copy.may_lack", "a replica's machine was restarted; unflushed writes may be missing there",
-		 F_VOLUME(m), F_POOL(r), F_EPOCH(m), F_U64("regions", regions_count(&r->trust->may_lack)));
+	LOG_WARN("replica.may_lack_writes",
+		 "a replica's machine was restarted; unflushed writes may be missing there", F_VOLUME(m),
+		 F_POOL(r), F_EPOCH(m), F_U64("regions", regions_count(&r->trust->may_lack)));
 	trust_comparisons_void(m);
 	for_each_replica (other, m, m->set->all) /* a failed one may now be the only one with every write */
 		if (replica_is_the_last(other))
