@@ -16,7 +16,7 @@ BELOW = ("base", "rt")
 # The folders of a node, bottom up: each may use those before it.
 NODE = ("control/context", "control/record", "control/peer", "control/pool", "control/volume/common", "control/volume/local",
         "control/volume/mirrored", "control/volume", "control/access", "control/cluster", "control/node")
-UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "data/store", "data/replica", "data/replication", "data/export", "data/forward", "data/frontend",
+UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "control/migrate", "data/store", "data/replica", "data/replication", "data/export", "data/forward", "data/frontend",
                       "data/nvme")
 UNDER_BACKUP = UNDER_NODE + NODE + ("backup", "backup/objects", "control/runner")
 
@@ -36,6 +36,7 @@ ROOMS = {
     "data/forward": BELOW + ("data/export", "data/frontend", "data/nvme", "data/nvme/host", "data/replica", "data/store"),  # clients of another node's volumes
     "control": BELOW,  # the files that lie there themselves: what all of control/ shares
     "control/meta": BELOW + ("control",),
+    "control/migrate": ("base", "control", "control/meta"),  # it knows records by their stored words, and none of their decoders
     "control/events": BELOW,
     "control/health": ("base",),
     "control/conditions": ("base", "control"),
@@ -51,7 +52,7 @@ ROOMS = {
     "control/primaries": UNDER_NODE + NODE + ("control/runner",),
     "control/schedule": UNDER_BACKUP + ("control/backup", "control/group", "control/manager", "control/restore", "control/scrub"),
     "control/csi": BELOW + ("control",),
-    "control/api": BELOW + ("control", "control/conditions", "control/events", "control/group", "control/health", "control/manager") + NODE +
+    "control/api": BELOW + ("control", "control/conditions", "control/events", "control/group", "control/health", "control/manager", "control/migrate") + NODE +
                    ("backup", "backup/objects", "control/backup", "control/primaries", "control/restore", "control/runner", "control/schedule", "control/scrub"),
     "backup/objects": BELOW,
     "backup": BELOW + ("backup/objects",),  # with its formats, repo/ and longhorn/
@@ -100,6 +101,14 @@ OFFERED_HEADERS = {
 FENCES = {
     "data/store/format3/": {"format3.h": ("data/store/",), "checksum_format.h": ("data/store/cow/cow_legacy.c",)},
     "data/store/cow/": {"cow.h": ("data/store/",), "cow_leaf.h": ("data/store/cache.c",)},
+}
+
+# The two folders that know the forms of earlier releases -> how the paths begin that may include their migrate.h, which is all that they offer.
+# Those are the places where stored data enters.
+MIGRATIONS = {
+    "control/migrate/": ("control/record/facts_value.c", "control/volume/trash.c", "control/cluster/node_meta.c", "control/backup/backup_roster.c",
+                         "control/api/tokens.c"),
+    "data/store/migrate/": ("data/store/",),
 }
 
 # The parts of the replication engine, bottom up: each may include and call only those before it. "" is the engine's own folder.
@@ -246,6 +255,17 @@ def fence_complaint(path, target):
             return f"{header} is private to its pool format; add an operation to data/store/format_ops.h"
     return None
 
+def migration_complaint(path, target):
+    inside, header = path.removeprefix("src/"), target.removeprefix("src/")
+    for folder, entrances in MIGRATIONS.items():
+        if not header.startswith(folder) or inside.startswith(folder):
+            continue
+        if header != folder + "migrate.h":
+            return f"{header} is private: only {folder} knows the forms of earlier releases"
+        if not inside.startswith(entrances):
+            return f"{header} is only for where stored data enters: {', '.join(entrances)}"
+    return None
+
 def part_of(path):
     return os.path.dirname(path.removeprefix(ENGINE))
 
@@ -303,7 +323,7 @@ def complaint_about(root, path, is_system, header):
     target = resolve(root, path, header)
     if not target:
         return f'"{header}" is no file of the project'
-    return room_complaint(path, target) or fence_complaint(path, target) or part_complaint(path, target)
+    return room_complaint(path, target) or migration_complaint(path, target) or fence_complaint(path, target) or part_complaint(path, target)
 
 def circles(graph):
     """Each circle once, as a list of nodes."""
@@ -382,6 +402,16 @@ SAMPLES = (
     ({"src/data/store/s.c": '#include "cow/cow_impl.h"\n', "src/data/store/cow/cow_impl.h": ""}, "private to its pool format"),
     ({"src/data/replica/r.c": '#include "data/store/format3/format3.h"\n', "src/data/store/format3/format3.h": ""}, "private to its pool format"),
     ({"src/data/store/format3/w.c": '#include "data/store/cow/cow.h"\n', "src/data/store/cow/cow.h": ""}, "format 3 may not include format 4"),
+    ({"src/control/record/facts_value.c": '#include "control/migrate/migrate.h"\n', "src/control/migrate/migrate.h": ""}, None),
+    ({"src/control/record/lease.c": '#include "control/migrate/migrate.h"\n', "src/control/migrate/migrate.h": ""}, "only for where stored data enters"),
+    ({"src/control/record/facts_value.c": '#include "control/migrate/private.h"\n', "src/control/migrate/private.h": ""}, "private.h is private"),
+    ({"src/cli/c.c": '#include "control/migrate/migrate.h"\n', "src/control/migrate/migrate.h": ""}, "cli/ may not include control/migrate/"),
+    ({"src/control/migrate/m.c": '#include "control/record/facts.h"\n', "src/control/record/facts.h": ""}, "control/migrate/ may not include control/record/"),
+    ({"src/data/store/s.c": '#include "data/store/migrate/migrate.h"\n', "src/data/store/migrate/migrate.h": ""}, None),
+    ({"src/data/store/migrate/m.c": '#include "data/store/migrate/old.h"\n', "src/data/store/migrate/old.h": ""}, None),
+    ({"src/data/store/s.c": '#include "migrate/old.h"\n', "src/data/store/migrate/old.h": ""}, "only data/store/migrate/ knows"),
+    ({"src/data/replica/r.c": '#include "data/store/migrate/migrate.h"\n', "src/data/store/migrate/migrate.h": ""}, "only for where stored data enters"),
+    ({"src/sim/s.c": '#include "data/store/migrate/migrate.h"\n', "src/data/store/migrate/migrate.h": ""}, "only for where stored data enters"),
     ({ENGINE + "io/i.c": '#include "data/replication/set/set.h"\n', ENGINE + "set/set.h": ""}, None),
     ({ENGINE + "set/s.c": '#include "data/replication/io/io.h"\n', ENGINE + "io/io.h": ""}, "set/ may not include the later part io/"),
     ({ENGINE + "io/i.c": '#include "data/replication/marks/private.h"\n', ENGINE + "marks/private.h": ""}, "private to its part"),

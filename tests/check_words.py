@@ -64,7 +64,7 @@ PROSE = r"\b(?:\w*_)?(?:message|hint|why|words|error|detail|advice)\b"
 WORD_SEARCH = re.compile(rf"\b(?:strstr|strcasestr|strncmp|strncasecmp|text_has_prefix\w*)\((?:[^;,()]|\([^;()]*\))*?"
                          rf'(?:{PROSE}[\w.>-]*|\([^;()]*{PROSE}"\)),\s*"'
                          rf"|{PROSE}\??\.(?:includes|startsWith|endsWith|match|search|indexOf)\(|/\w*\.test\([\w.?]*{PROSE}\)")
-MAY_SEARCH_WORDS = {"src/base/wording.c"}
+MAY_SEARCH_WORDS = {"src/base/wording.c", "src/control/migrate/records.c"}
 
 
 def word_searches(root: Path) -> Iterator[str]:

@@ -3,17 +3,6 @@
 
 #include <stdio.h>
 
-const char *reason_of_stored(const char *given, const char *message, const char *hint)
-{
-	if (*given ? strcmp(given, "TargetKeyMissing") == 0
-		   : strstr(message, " lacks master key ") && strncmp(message, "target ", 7) == 0)
-		return "TargetKeyMissing";
-	if (*given ? strcmp(given, "VolumeUnreadable") == 0
-		   : strcmp(hint, "to save the rest, repeat the command with --skip-damaged") == 0)
-		return "VolumeUnreadable";
-	return NULL;
-}
-
 const char *stored_error_without_target(const char *message, const char *target)
 {
 	char opening[128];

@@ -1,17 +1,15 @@
 /*
  * wording.h: the only place where a decision depends on the words of a message. tests/check_words.py keeps it so.
  *
- * An error's reason is a CamelCase name that programs compare (node_why.reason). A stored error may have none,
- * and some other programs give nothing but text. Pure functions; what they return is static, unless it is the argument.
+ * An error's reason is a CamelCase name that programs compare (node_why.reason). Some other programs give nothing but text.
+ * Pure functions; what they return is static, unless it is the argument.
  */
 #ifndef OXBOW_BASE_WORDING_H
 #define OXBOW_BASE_WORDING_H
 
 #include "base/base.h"
 
-/* The reason of an error that was read from a record, and outlives it: `given`, or else what its words mean. NULL: no decision depends on it. */
-const char *reason_of_stored(const char *given, const char *message, const char *hint);
-/* A backup target's error as any release has stored it, for a sentence that names the target already. */
+/* A backup target's stored error, for a sentence that names the target already. */
 const char *stored_error_without_target(const char *message, const char *target);
 
 enum foreign_message {

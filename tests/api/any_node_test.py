@@ -157,8 +157,8 @@ def a_refused_join_keeps_the_tokens_and_forgotten_revocations_bring_none_back():
         a.kill()
         path = pathlib.Path(a.data_dir, "tokens")
         table = json.loads(path.read_text())
-        [revoked] = table["others"]
-        table["others"] += [
+        [revoked] = [token for token in table["tokens"] if token.get("is_revoked")]
+        table["tokens"] += [
             {**revoked, "digest": f"{i:064x}", "created_wall_ns": revoked["created_wall_ns"] + 1 + i, "is_shared": False}
             for i in range(2040)
         ]

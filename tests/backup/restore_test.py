@@ -354,21 +354,6 @@ def ids_in_sequence_do_not_collide_with_the_snapshots_of_restores_and_exports():
         refused(node, "hint: use a new id", "backup", "restore", "db@one", "other", "--id", numbered(5))
 
 
-def a_repeated_restore_or_export_finds_the_snapshot_that_release_0_2_0_took():
-    with site_with_backup(MIB) as (node, _):
-        def names():
-            return {snapshot["name"] for snapshot in node.api.snapshots("db")}
-        node.oxbow("snapshot", "create", "db", "before-restore-44444444", "--id", numbered(3))
-        before = names()
-        job = node.oxbow("backup", "restore", "db@one", "--into", "db", "--id", numbered(2), "--yes", "--wait")
-        expect(job["spec"]["safety_snapshot"] == "before-restore-44444444", f"{job}")
-        node.oxbow("snapshot", "create", "db", "export-44444444", "--id", numbered(5))
-        found = node.api.call("POST", "/v1/exports", {"volume": "db", "id": numbered(4)})
-        expect(found["id"] == numbered(5), f"{found}")
-        node.api.call("DELETE", f"/v1/exports/{numbered(4)}")
-        expect(names() == before, f"{names()}")
-
-
 def a_replicated_volume_cannot_have_the_id_of_a_snapshot():
     with site_with_backup(MIB) as (node, _):
         node.oxbow("snapshot", "create", "db", "taken", "--id", numbered(1))
@@ -831,7 +816,6 @@ TESTS = [
     damage_names_its_range_and_can_be_left_as_unreadable_blocks,
     into_takes_a_safety_snapshot_and_writes_only_what_differs,
     ids_in_sequence_do_not_collide_with_the_snapshots_of_restores_and_exports,
-    a_repeated_restore_or_export_finds_the_snapshot_that_release_0_2_0_took,
     a_replicated_volume_cannot_have_the_id_of_a_snapshot,
     mistakes_are_named_and_leave_nothing_behind,
     a_restore_brings_back_the_settings_that_the_cluster_allows_and_names_the_others,

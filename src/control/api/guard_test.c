@@ -161,7 +161,7 @@ TEST(tokens_come_back_from_their_file_and_what_is_none_is_refused)
 {
 	struct tokens t = {0}, found;
 	fill(&t);
-	char *text = tokens_print(&t, &t.cluster_id);
+	char *text = tokens_print(&t);
 	CHECK(!strstr(text, texts[0] + sizeof("reader"))); /* its secret */
 	CHECK_OK(tokens_parse(text, &found));
 	CHECK_EQ(found.count, 3);
@@ -172,7 +172,7 @@ TEST(tokens_come_back_from_their_file_and_what_is_none_is_refused)
 	text[strlen(text) / 2] ^= 1;
 	CHECK(tokens_parse(text, &found) != 0 || found.count == 3);
 	tokens_free(&found);
-	CHECK_ERR(tokens_parse("{\"format\":2,\"tokens\":[]}", &found), OXE_VERSION);
+	CHECK_ERR(tokens_parse("{\"format\":3,\"tokens\":[]}", &found), OXE_VERSION);
 	CHECK_ERR(tokens_parse("{\"format\":1,\"tokens\":[{}]}", &found), OXE_CORRUPT);
 	free(text);
 	tokens_free(&t);

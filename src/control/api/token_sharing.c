@@ -61,7 +61,7 @@ static bool record_is_revoked(const struct document *record)
 
 static int table_save(struct api *api, const struct tokens *table)
 {
-	char *text = tokens_print(table, node_id(api->node));
+	char *text = tokens_print(table);
 	int err = api->token_store->save(api->token_store->ctx, text);
 	free(text);
 	return err;
@@ -104,18 +104,18 @@ static void records_merge(const struct api *api, struct tokens *t)
 		struct token *known = tokens_by_digest(t, token.digest);
 		token.is_shared = true;
 		token.is_from_before_join = false;
-		if (known && uuid_is_nil(&known->node_id)) { /* an older release has dropped these fields */
+		if (known && uuid_is_nil(&known->node_id)) { /* the file had it without these fields */
 			known->node_id = token.node_id;
 			known->parent_id = token.parent_id;
 			memcpy(known->user, token.user, sizeof(token.user));
 		}
-		if (!known && t->is_of_older_release && uuid_equal(&token.node_id, self))
+		if (!known && t->lacks_revocations && uuid_equal(&token.node_id, self))
 			token_set_revoked(&token);
 		(void)!tokens_put(t, &token); /* a full table admits no more */
 	}
 	for (size_t i = 0; has_moved && !has_left && i < t->count; i++)
 		t->list[i].is_from_before_join |= uuid_equal(&t->list[i].node_id, self);
-	t->is_of_older_release = false;
+	t->lacks_revocations = false;
 }
 
 /* Brings the table up to date with the facts, the clock and `pushed`, which may be NULL. A revocation counts even if the file cannot be written. */
@@ -125,7 +125,8 @@ static void table_refresh(struct api *api, const struct js *pushed)
 	struct token token;
 	fmutex_lock(&api->tokens_change);
 	tokens_copy(&api->tokens, &next);
-	if (metastore_is_current(api->node))
+	const bool has_records = metastore_is_current(api->node);
+	if (has_records)
 		records_merge(api, &next);
 	for (size_t i = 0; i < js_length(pushed); i++) {
 		if (token_decode(js_at(pushed, i), &token) != 0)
@@ -135,12 +136,12 @@ static void table_refresh(struct api *api, const struct js *pushed)
 	}
 	table_tidy(api, &next);
 	const bool has_changed =
-		next.count != api->tokens.count ||
-		next.is_of_older_release != api->tokens.is_of_older_release ||
+		next.count != api->tokens.count || next.lacks_revocations != api->tokens.lacks_revocations ||
 		(next.count && (!uuid_equal(&next.cluster_id, &api->tokens.cluster_id) ||
 				memcmp(next.list, api->tokens.list, next.count * sizeof(*next.list)) != 0));
 	table_take(api, &next);
-	if (has_changed || api->tokens_are_unsaved) {
+	/* Tidying alone can wait, so a daemon that may not start beside its peers leaves the file as it found it. */
+	if ((has_changed && (has_records || pushed)) || api->tokens_are_unsaved) {
 		int err = table_save(api, &api->tokens);
 		if (err && !api->tokens_are_unsaved)
 			LOG_WARN("api.tokens_not_saved", "cannot write the token list; Oxbow keeps trying",

@@ -1,11 +1,12 @@
 /* tokens.c: the table of tokens, as text and in memory. See tokens.h. */
 #include "control/api/tokens.h"
 
+#include "control/migrate/migrate.h"
 #include "control/record/document.h"
 
 #include <stdio.h>
 
-#define TOKENS_FORMAT 1
+#define TOKENS_FORMAT 2
 #define ID_BYTES      7 /* so that JSON holds an id as an integer */
 #define SKEW_MAX_NS   (3600 * NS_PER_S)
 #define NOTICED_NS                                                                                           \
@@ -116,7 +117,7 @@ int tokens_put(struct tokens *t, const struct token *token)
 {
 	struct token *old = tokens_by_digest(t, token->digest);
 	if (old) {
-		old->is_of_join_token |= token->is_of_join_token; /* 0.3.0 drops it */
+		old->is_of_join_token |= token->is_of_join_token;
 		if (token->is_revoked)
 			token_set_revoked(old);
 		if (token->is_shared) /* a restored metastore may lack the revocation again */
@@ -277,59 +278,32 @@ int token_decode(const struct js *o, struct token *out)
 	return 0;
 }
 
-char *tokens_print(const struct tokens *t, const struct uuid *node_id)
+char *tokens_print(const struct tokens *t)
 {
-	struct js *root = js_object(), *list = js_array(), *own = js_array(), *others = js_array(),
-		  *limited = js_array();
-	for (size_t i = 0; i < t->count; i++) {
-		const struct token *token = &t->list[i];
-		js_push(token->role == API_ATTACH	       ? limited
-			: token->is_link || token->is_revoked  ? others
-			: uuid_equal(&token->node_id, node_id) ? own
-							       : list,
-			token_encode(token));
-	}
-	js_push_all(list, own);
-	js_free(own);
+	struct js *root = js_object(), *list = js_array();
+	for (size_t i = 0; i < t->count; i++)
+		js_push(list, token_encode(&t->list[i]));
 	js_set_u64(root, "format", TOKENS_FORMAT);
 	js_set_uuid(root, "cluster", &t->cluster_id);
-	js_set_bool(root, "is_of_older_release", t->is_of_older_release);
+	js_set_bool(root, "lacks_revocations", t->lacks_revocations);
 	js_set(root, "tokens", list);
-	js_set(root, "others", others);
-	js_set(root, "limited", limited);
 	char *text = js_print(root, true);
 	js_free(root);
 	return text;
 }
 
-static int list_read(const struct js *list, struct tokens *out)
-{
-	struct token token;
-	int err = 0;
-	for (size_t i = 0; !err && i < js_length(list); i++) {
-		err = token_decode(js_at(list, i), &token);
-		if (!err)
-			err = tokens_put(out, &token);
-	}
-	return err;
-}
-
 static int tokens_read(const struct js *root, struct tokens *out)
 {
-	const struct js *list = js_get(root, "tokens"), *others = js_get(root, "others");
+	const struct js *list = js_get(root, "tokens");
+	struct token token;
 	uint64_t format;
 	if (!js_u64(js_get(root, "format"), &format) || !js_is_array(list))
 		return OXE_CORRUPT;
-	int err = format == TOKENS_FORMAT ? list_read(list, out) : OXE_VERSION;
-	if (!err)
-		err = list_read(others, out);
-	if (!err)
-		err = list_read(js_get(root, "limited"), out);
+	int err = format == TOKENS_FORMAT ? 0 : OXE_VERSION;
+	for (size_t i = 0; !err && i < js_length(list); i++)
+		err = token_decode(js_at(list, i), &token) ?: tokens_put(out, &token);
 	out->cluster_id = document_uuid(root, "cluster");
-	out->is_of_older_release = !others || js_true(js_get(root, "is_of_older_release"));
-	for (size_t i = 0; !others && i < out->count; i++)
-		if (out->list[i].parent_id && !token_with_id(out, out->list[i].parent_id))
-			token_set_revoked(&out->list[i]);
+	out->lacks_revocations = js_true(js_get(root, "lacks_revocations"));
 	return err;
 }
 
@@ -340,6 +314,7 @@ int tokens_parse(const char *text, struct tokens *out)
 	*out = (struct tokens){0};
 	if (js_parse(text, strlen(text), &root, why, sizeof(why)) != 0)
 		return OXE_CORRUPT;
+	migrate_tokens(root);
 	int err = tokens_read(root, out);
 	js_free(root);
 	if (err)

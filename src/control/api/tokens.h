@@ -2,9 +2,7 @@
  * tokens.h: a table of API tokens, console sessions and login links, each known by the digest of its text.
  *
  *     text       NAME.SECRET, the secret being 32 random bytes in hex. It is told once, when it is made, and kept nowhere
- *     kept as    {"format": 1, "cluster", "tokens": [TOKEN], "others": [TOKEN], "limited": [TOKEN]}. Releases before 0.3.0 read only "tokens",
- *                so login links and revoked tokens are in "others". Tokens with the role "attach" are in "limited": releases before 0.4.0
- *                skip a record with that role, but would refuse a file whose other lists have one
+ *     kept as    {"format": 2, "cluster", "lacks_revocations", "tokens": [TOKEN]}
  *     TOKEN      {"name", "role", "digest", "created_wall_ns", "expires_wall_ns", "parent", "node", "user", "is_link", "is_revoked", "is_shared",
  *                "is_from_before_join", "is_of_join_token", "volumes"}
  *
@@ -39,7 +37,8 @@ struct token {
 	uint64_t created_wall_ns, expires_wall_ns; /* 0: it does not expire */
 	uint64_t
 		parent_id; /* of a login link or a session: the token that it came from, and ends with; 0: none */
-	struct uuid node_id; /* that made it; nil: this one, under an earlier release */
+	struct uuid
+		node_id; /* that made it; nil: not known, and this one unless the metastore says otherwise */
 	bool is_link, is_revoked;
 	bool is_of_join_token;	  /* it was made with one, directly or through other tokens */
 	bool is_shared;		  /* the metastore has had it in this state */
@@ -52,8 +51,8 @@ struct token {
 struct tokens {
 	struct token *list; /* sorted by digest, none twice */
 	size_t count;
-	struct uuid cluster_id;	  /* whose tokens these are; nil: the node has joined none */
-	bool is_of_older_release; /* which wrote the file last, and revokes by deleting */
+	struct uuid cluster_id; /* whose tokens these are; nil: the node has joined none */
+	bool lacks_revocations; /* so a token of this node that only the metastore has was revoked */
 };
 
 void tokens_free(struct tokens *t);
@@ -64,8 +63,8 @@ OX_CHECKED int token_role_parse(const char *name, enum api_role *out);
 struct js *token_volumes_encode(const struct token *token); /* an array of UUIDs */
 struct js *token_encode(const struct token *token);
 OX_CHECKED int token_decode(const struct js *value, struct token *out); /* OXE_CORRUPT */
-/* Text of a file, to be free()d. An older release keeps the last token of each name, so those of `node_id` come last. */
-char *tokens_print(const struct tokens *t, const struct uuid *node_id);
+/* Text of a file, to be free()d. */
+char *tokens_print(const struct tokens *t);
 /* OXE_CORRUPT, OXE_VERSION: and `out` is empty. */
 OX_CHECKED int tokens_parse(const char *text, struct tokens *out);
 

@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	char *text = mem_zalloc(size + 1);
 	memcpy(text, data, size);
 	if (tokens_parse(text, &first) == 0) {
-		char *printed = tokens_print(&first, &first.cluster_id);
+		char *printed = tokens_print(&first);
 		int err = tokens_parse(printed, &again);
 		assert(err == 0 && again.count == first.count);
 		tokens_free(&again);

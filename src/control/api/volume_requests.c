@@ -275,18 +275,6 @@ static void identity_describe(struct call *c, enum volume_kind kind, const struc
 		request_differs(r, REQUEST_IDENTITY, "is %sencrypted", encrypts ? "not " : "");
 }
 
-/* For a volume without a digest: is its placement known to be that of its creation? */
-static bool has_first_placement(const struct earlier *e)
-{
-	const struct node_mirror_info *m = &e->volume.mirror;
-	struct uuid pools[VIEW_REPLICAS_MAX];
-	if (!e->volume.is_mirrored)
-		return true;
-	for (uint32_t i = 0; i < m->copy_count; i++)
-		pools[i] = m->copies[i].pool_id;
-	return e->requests.first_placement == wish_digest(&m->wish, pools, m->copy_count);
-}
-
 int volume_request_check(struct call *c, enum volume_kind kind, struct volume_spec *spec,
 			 struct volume_repeat *out)
 {
@@ -299,12 +287,8 @@ int volume_request_check(struct call *c, enum volume_kind kind, struct volume_sp
 	/* A restore goes on with any volume whose marker names its backup. */
 	if (kind != VOLUME_RESTORED || !e->exists)
 		request_kind(&r, kinds[kind]);
-	if (!request_digest_is_known(&e->requests.made)) {
+	if (!request_digest_is_known(&e->requests.made))
 		r.differs[REQUEST_SOURCE] = kind == VOLUME_EMPTY && !uuid_is_nil(&e->origin_snapshot_id);
-		r.differs[REQUEST_IDENTITY] |=
-			r.differs[REQUEST_SETTINGS] && has_first_placement(e) &&
-			!(kind == VOLUME_EMPTY && e->is_unfinished && arg_bool(c, "cancel_if_stuck"));
-	}
 	if (kind == VOLUME_EMPTY) {
 		struct label_walk labels = {.has = labels_of(c->api->node, &spec->id), .match = &r};
 		out->has_other_limits = limits_describe(c, &e->volume, &r);
@@ -393,9 +377,6 @@ static int clone_describe(struct call *c, const struct volume_spec *spec, const 
 		!e->volume.is_mirrored &&
 		(has->own_bytes || (!err && !s.info.own_bytes && uuid_is_nil(&s.info.parent_id)));
 	r->differs[REQUEST_SOURCE] |= !has_digest && uuid_is_nil(&e->origin_snapshot_id) && !may_be_flat;
-	r->differs[REQUEST_SOURCE] |=
-		!err && incarnation_stamps_differ(e->requests.origin_stamp,
-						  incarnation_stamp(INCARNATION_OF(&s.info)));
 	return err;
 }
 

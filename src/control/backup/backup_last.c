@@ -2,7 +2,6 @@
 #include "control/backup/backup_impl.h"
 
 #include "base/log.h"
-#include "base/wording.h"
 #include "control/backup/backup_term.h"
 
 #include <inttypes.h>
@@ -93,7 +92,7 @@ static uint64_t usable_of(const struct js *record)
 	return document_u64(record, js_get(record, "usable_wall_ns") ? "usable_wall_ns" : "good_wall_ns");
 }
 
-/* The note is about the backups up to one, because release 0.2.0 keeps it when it records a later one. */
+/* The note is about the backups up to one, so a later backup ends it. */
 static uint64_t missing_of(const struct js *record)
 {
 	return document_is(record, "missing_up_to", document_text(record, "backup"))
@@ -137,9 +136,7 @@ static bool last_decode(const struct document *d, struct backup_last *out)
 	const struct js *failure = out->usable_wall_ns ? js_get(o, "check_failure") : NULL;
 	snprintf(out->check_error, sizeof(out->check_error), "%s", document_text(failure, "message"));
 	snprintf(out->check_hint, sizeof(out->check_hint), "%s", document_text(failure, "hint"));
-	const char *reason =
-		reason_of_stored(document_text(failure, "reason"), out->check_error, out->check_hint);
-	out->check_lacked_key = reason && strcmp(reason, "TargetKeyMissing") == 0;
+	out->check_lacked_key = document_is(failure, "reason", "TargetKeyMissing");
 	if (out->usable_wall_ns && !*out->check_error && last_suspect(d).len_bytes)
 		snprintf(out->check_error, sizeof(out->check_error),
 			 "a restore has met damage that no check has read yet");
@@ -267,7 +264,7 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 		else if (js_true(js_get(job->spec, "takes_snapshot")))
 			js_set_uuid(record, "kept_snapshot", &snapshot_id);
 		/* A backup of an old snapshot leaves the newest backed-up data as new as it was. */
-		if (js_get(job->checkpoint, "usable_wall_ns")) /* by its check; release 0.2.0 makes none */
+		if (js_get(job->checkpoint, "usable_wall_ns")) /* by its check, if it made one */
 			js_set_u64(record, "usable_wall_ns", document_u64(job->checkpoint, "usable_wall_ns"));
 		else if (js_get(record, "usable_wall_ns"))
 			js_set_u64(record, "usable_wall_ns", u64_max(usable_of(record), taken_ns));

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/backup/backup_impl.h"
+#include "control/migrate/migrate.h"
 #include "control/record/facts_value.h"
 #include "control/record/record.h"
 #include "control/record/settings.h"
@@ -202,6 +203,8 @@ static void roster_work(struct duty *duty, const struct uuid *unused)
 	if (!r->copy && r->load(FILE_NAME, &text) == 0) {
 		r->copy = js_load(text, strlen(text));
 		free(text);
+		migrate_record("background/" RECORD_NAME, js_get(r->copy, "record"));
+		migrate_record("settings", js_get(r->copy, "settings"));
 	}
 	r->copy = r->copy ? r->copy : js_object();
 	struct fact_settings kept = {0};

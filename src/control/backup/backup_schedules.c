@@ -25,13 +25,6 @@ void backup_cluster_describer_set(struct backups *b, struct js *(*describe)(void
 	b->cluster_ctx = ctx;
 }
 
-bool backup_schedule_verifies_daily(const struct js *record)
-{
-	return js_get(record, "verifies_daily")
-		       ? js_true(js_get(record, "verifies_daily"))
-		       : document_u64(record, "verify_percent") == BACKUP_VERIFY_PERCENT;
-}
-
 struct js *backup_schedule_describe(const struct node *n, const struct document *d)
 {
 	static const char *const same[] = {"id",	   "action",	  "target",	  "cron",
@@ -46,9 +39,9 @@ struct js *backup_schedule_describe(const struct node *n, const struct document 
 	for (size_t i = 0; i < ARRAY_COUNT(same); i++)
 		if (js_get(d->value, same[i]))
 			js_set_also(request, same[i], js_get(d->value, same[i]));
-	/* The default is left out, because older releases do not know the second field. */
+	/* The default is left out. */
 	const uint64_t percent = document_u64(d->value, "verify_percent");
-	const bool is_daily = backup_schedule_verifies_daily(d->value);
+	const bool is_daily = js_true(js_get(d->value, "verifies_daily"));
 	if (!is_daily || percent != BACKUP_VERIFY_PERCENT) {
 		js_set_u64(request, "verify_percent", percent);
 		if (is_daily)

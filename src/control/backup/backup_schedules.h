@@ -25,7 +25,4 @@ OX_CHECKED int backup_schedules_store(struct backups *b, struct target *target, 
 OX_CHECKED int backup_schedules_load(struct target *target, const struct backup_info *info, struct js **out,
 				     struct objects_why *why);
 
-/* Of a schedule's record. Older releases do not say, and store their default as if it had been given. Does not suspend. */
-bool backup_schedule_verifies_daily(const struct js *record);
-
 #endif

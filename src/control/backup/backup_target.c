@@ -6,7 +6,6 @@
 #include "base/log.h"
 #include "base/master_key_id.h"
 #include "base/text.h"
-#include "base/uuid_derive.h"
 #include "control/volume/target_secrets.h"
 
 #include <stdio.h>
@@ -23,20 +22,6 @@
 const struct document *target_document(const struct backups *b, const char *name)
 {
 	return document_find(node_facts(b->node), DOCUMENT_TARGET, name);
-}
-
-/* Up to release 0.3.0, targets could share an id. Clients remove a target by the id that it shows, so each of those shows one of its own. */
-static struct uuid target_shown_id(const struct backups *b, const struct document *target)
-{
-	struct uuid id = document_uuid(target->value, "id");
-	document_for_each(d, node_facts(b->node), DOCUMENT_TARGET)
-	{
-		if (d == target || !document_is(d->value, "id", document_text(target->value, "id")))
-			continue;
-		id = incarnation_fold(incarnation_of(id, hash_bytes(target->name, strlen(target->name))));
-		return uuid_derive(&id);
-	}
-	return id;
 }
 
 void backup_target_name(struct backups *b, const char *ref, char out[POOL_NAME_MAX + 1])
@@ -58,10 +43,8 @@ int backup_target_resolve(struct backups *b, const char *name, char out[POOL_NAM
 	const bool is_id = !found && uuid_parse(name, &id) == 0;
 	document_for_each(d, facts, DOCUMENT_TARGET)
 	{
-		const struct uuid shown_id = is_id ? target_shown_id(b, d) : (struct uuid){0};
-		if (!found &&
-		    (*name ? is_id && (uuid_equal(&shown_id, &id) || document_is(d->value, "id", name))
-			   : count == 1))
+		const struct uuid its_id = document_uuid(d->value, "id");
+		if (!found && (*name ? is_id && uuid_equal(&its_id, &id) : count == 1))
 			found = d;
 		text_printf(&names, "%s%s", names.len_bytes ? ", " : "", d->name);
 	}
@@ -106,8 +89,6 @@ struct js *backup_target_describe(struct backups *b, const char *name)
 		const char *text = document_text(d->value, shown[i]);
 		js_set_text(o, shown[i], *text ? text : NULL);
 	}
-	const struct uuid id = target_shown_id(b, d);
-	js_set_uuid(o, "id", &id);
 	js_set_bool(o, "is_encrypted", js_true(js_get(d->value, "is_encrypted")));
 	js_set_bool(o, "is_read_only", js_true(js_get(d->value, "is_read_only")));
 	js_set_bool(o, "awaits_take_over", js_true(js_get(d->value, "awaits_take_over")));

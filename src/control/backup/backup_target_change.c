@@ -393,10 +393,7 @@ static int name_taken(const struct node *n, const struct document *d, const stru
 	const struct request_match r = target_describe(n, d->name, d->value, settings);
 	const bool has_id = uuid_equal(&stored_id, id);
 	*how = *r.differences ? CREATION_DIFFERS : CREATION_FOUND;
-	/* 0.4.0 stored no digest, but whether the target has changed since. */
-	const bool is_known_to_differ =
-		js_true(js_get(d->value, "is_as_created")) && r.differs[REQUEST_SETTINGS];
-	if (has_id && request_is_repeat(&r, &made) && !is_known_to_differ)
+	if (has_id && request_is_repeat(&r, &made))
 		return 0;
 	why_set(why, OXE_EXISTS, "backup target %s already exists, with URL %.150s%s%.220s", d->name,
 		document_text(d->value, "url"), has_id ? ": " : "", has_id ? r.differences : "");
@@ -445,11 +442,7 @@ int backup_target_change(struct backups *b, const char *ref, const struct target
 	if (err)
 		return err;
 	const struct document *d = target_document(b, name);
-	struct js *record = js_copy(d->value);
-	if (js_get(record,
-		   "is_as_created")) /* or a node of release 0.4.0 would refuse the request that made it */
-		js_set_bool(record, "is_as_created", false);
-	err = record_store(b, name, record, d->revision, settings, why);
+	err = record_store(b, name, js_copy(d->value), d->revision, settings, why);
 	if (!err)
 		LOG_INFO("target.updated", "backup target updated", F_STR("target", name));
 	return err;

@@ -303,16 +303,11 @@ int collect_request(struct backups *b, const char *target, const struct uuid *vo
 		    const char *volume_name, const struct uuid *abandoned_id, struct node_why *why)
 {
 	struct node *n = b->node;
-	struct job job = {.id = abandoned_id ? *abandoned_id : rt_random_uuid(node_rt(n)), .kind = "collect"};
+	/* Asking again for an abandoned backup is the same job. */
+	struct job job = {.id = abandoned_id ? uuid_derive(abandoned_id) : rt_random_uuid(node_rt(n)),
+			  .kind = "collect"};
 	bool created;
 	node_facts_catch_up(n);
-	/* Asking again for an abandoned backup is the same job. Release 0.2.0 may have submitted it, with this id. */
-	job.id.b[0] ^= 0xff;
-	const struct document *earlier = document_find_id(node_facts(n), DOCUMENT_JOB, &job.id);
-	const struct uuid its_backup =
-		document_uuid(earlier ? js_get(earlier->value, "spec") : NULL, "abandoned");
-	if (abandoned_id && !uuid_equal(&its_backup, abandoned_id))
-		job.id = uuid_derive(abandoned_id);
 	document_for_each(d, abandoned_id ? NULL : node_facts(n), DOCUMENT_JOB)
 	{
 		const struct uuid its_volume = document_uuid(js_get(d->value, "spec"), "volume");
@@ -390,7 +385,7 @@ int collect_job_run(void *backups, struct job_run *run, struct node_why *why)
 	return 0;
 }
 
-/* ---- volumes that an older release has emptied, and so not marked. Each new leader goes through each target once ---- */
+/* ---- volumes that have no backups left, and no mark that says so. Each new leader goes through each target once ---- */
 
 struct tidying {
 	struct open_target *t;

@@ -172,6 +172,7 @@ struct node_membership {
 	struct node_identity identity;
 	struct fmutex registering; /* held while this node's records are written, or removed when it leaves */
 	struct fmutex entering;
+	uint64_t migrated_opens;	/* the opening of the metastore whose records were last migrated */
 	uint64_t lease, lease_until_ns; /* node_alive.c; 0: none */
 	uint64_t late_renewals;		/* of that lease, as in node_late_renewal_wait() */
 	bool renewal_failed;		/* the last one */

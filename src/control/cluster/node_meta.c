@@ -15,6 +15,7 @@
 #include "control/context/node_impl.h"
 #include "control/meta/meta_guard.h"
 #include "control/meta/meta_pace.h"
+#include "control/migrate/migrate.h"
 #include "control/record/document.h"
 #include "control/volume/master_keys.h"
 
@@ -330,14 +331,9 @@ static int node_register(struct node *n)
 	if (!was)
 		n->access->number_opens = 0; /* if it was forgotten, another may have its number */
 	is.duty = was ? was->duty : DUTY_SERVES;
-	if (is.duty == DUTY_MAINTENANCE) /* one that an older release has begun counts from here */
+	if (is.duty == DUTY_MAINTENANCE) /* if its beginning is not known, it counts from here */
 		is.maintenance_ms = u64_or(was->maintenance_ms, rt_wall_ns(n->options.rt) / NS_PER_MS);
 	is.is_outdated = was && was->is_outdated;
-	is.upgraded_ms = was ? was->upgraded_ms : 0;
-	const struct fact_node *any;
-	list_for_each (any, &n->meta->facts.nodes, link)
-		if (!release_has(any->release, FEATURE_BLOCK_HASHES))
-			is.upgraded_ms = rt_wall_ns(n->options.rt) / NS_PER_MS;
 	is.ask_key = was && !uuid_is_nil(&was->ask_key) ? was->ask_key : rt_random_uuid(n->options.rt);
 	fact_key(key, "node", &n->id);
 	return node_meta_put(n, key, fact_node_value(&is), was ? was->revision : 0, "this node", &why);
@@ -437,6 +433,26 @@ static void new_pools_report(struct node *n)
 		(void)orphans_published_wait(n, rt_now_ns(n->options.rt) + REPORT_NS);
 }
 
+/* Once for each opening, since the metastore may have been restored. A release that has written any record has written its node's too. */
+static int records_migrate(struct node *n)
+{
+	const uint64_t opens = n->meta->opens;
+	const struct fact_node *node;
+	bool has_other_release = false;
+	list_for_each (node, &n->meta->facts.nodes, link)
+		has_other_release |= node->release != RELEASE_CURRENT;
+	if (!has_other_release || n->cluster->migrated_opens == opens)
+		return 0;
+	struct meta *m = node_meta_enter(n);
+	if (!m)
+		return OXE_NOTREADY;
+	const int err = migrate_metastore(m, &n->id, rt_wall_ns(n->options.rt) / NS_PER_MS);
+	node_meta_leave(n, err);
+	if (!err)
+		n->cluster->migrated_opens = opens;
+	return err;
+}
+
 static int register_all(struct node *n)
 {
 	struct fact_pool is;
@@ -445,7 +461,7 @@ static int register_all(struct node *n)
 	pools_review(n);
 	mirrored_review(n);
 	new_pools_report(n);
-	int err = identity_register(n);
+	int err = identity_register(n) ?: records_migrate(n);
 	/* The other nodes would take an older heartbeat beside this daemon's record for a downgrade (api/api_releases.c). */
 	if (!err)
 		err = node_heartbeat_is_of_another_release(n) ? OXE_NOTREADY : node_register(n);

@@ -124,17 +124,6 @@ bool mover_index(const struct mover *m, const struct placement_pool *pool, uint3
 	return false;
 }
 
-/* Older releases store no pins, but their deeds tell while they last. */
-bool mover_is_pinned(const struct mover *m, uint32_t index)
-{
-	const struct fact_volume *v = m->volume;
-	for (const struct fact_deed *d = v->deeds; d < v->deeds + v->deed_count; d++)
-		if ((d->kind == DEED_COPY_ASKED || d->kind == DEED_COPY_ADDED) &&
-		    uuid_equal(&d->id, &v->placed[index]))
-			return true;
-	return v->is_pinned[index];
-}
-
 static bool has_member_in(const struct picture *p, const struct uuid *volume_id,
 			  const struct placement_pool *pool)
 {
@@ -356,7 +345,7 @@ static struct mover *mover_choose(const struct plan *plan, const struct placemen
 			continue;
 		const uint64_t cost = u64_max(gap, fall + rise) - u64_min(gap, fall + rise) +
 				      (leaves_primary(v, from, to) ? BALANCE_WHOLE : 0);
-		if (cost < best_cost && !mover_is_pinned(m, index) &&
+		if (cost < best_cost && !m->volume->is_pinned[index] &&
 		    mover_may_go(plan->picture, m, index, to, false)) {
 			best = m;
 			best_cost = cost;
@@ -503,7 +492,7 @@ static bool provisioned_move_add(struct plan *plan, struct placement_pool *from,
 	size_t count = 0;
 	for (struct mover *m = plan->movers; m < plan->movers + plan->mover_count; m++) {
 		uint32_t index;
-		if (m->is_healthy && mover_index(m, from, &index) && !mover_is_pinned(m, index) &&
+		if (m->is_healthy && mover_index(m, from, &index) && !m->volume->is_pinned[index] &&
 		    !is_cooling_down(m->volume, s.is_beyond_limit ? from : NULL, plan->wall_ns))
 			own[count++] = m;
 	}

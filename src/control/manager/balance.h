@@ -85,8 +85,6 @@ struct mover {
 struct mover *movers_find(const struct picture *p, bool must_hold_data, size_t *count);
 /* Which of its replicas is in that pool. False: none. */
 bool mover_index(const struct mover *m, const struct placement_pool *pool, uint32_t *index);
-/* Did a user choose that replica's pool? */
-bool mover_is_pinned(const struct mover *m, uint32_t index);
 /* `is_urgent`: writes are refused, so it may cost a clone's sharing, and what the policy merely prefers. */
 bool mover_may_go(const struct picture *p, const struct mover *m, uint32_t index,
 		  const struct placement_pool *to, bool is_urgent);

@@ -191,7 +191,7 @@ static struct goal goal_make(struct search *s, struct placement_pool *pool, cons
 		struct candidate c = {.mover = m};
 		bool has_target = false;
 		if (!mover_index(m, pool, &c.index) ||
-		    (!is_refused(m->volume) && (!m->is_healthy || mover_is_pinned(m, c.index))))
+		    (!is_refused(m->volume) && (!m->is_healthy || m->volume->is_pinned[c.index])))
 			continue;
 		for (size_t k = 0; !has_target && k < s->target_count; k++)
 			has_target = may_go(s, &c, s->targets[k]);

@@ -203,7 +203,7 @@ TEST(what_a_user_placed_stays)
 	struct fact_volume *v = one_to_move();
 	v->is_pinned[0] = true;
 	CHECK_EQ(sources(), 0x2);
-	fact_deed_add(v, &(struct fact_deed){.kind = DEED_COPY_ADDED, .id = w.pools[1].id});
+	v->is_pinned[1] = true;
 	CHECK_EQ(sources(), 0);
 	fact_deed_add(one_to_move(), &(struct fact_deed){.kind = DEED_COPY_REMOVED, .id = w.pools[2].id});
 	CHECK_EQ(sources(), 0);

@@ -80,18 +80,16 @@ struct fact_node {
 	char addresses[FACT_ADDRESSES_MAX][FACT_TEXT_MAX]; /* of its copies' service */
 	uint32_t address_count;
 	enum node_duty duty;
-	bool zone_is_assigned; /* through the API or by --default-zone; else it is that of --zone */
-	bool is_outdated;      /* it will be replaced, so other nodes are preferred for new replicas */
-	bool is_lost;	       /* its machine was deleted. Its daemon clears this if it starts again */
-	bool has_tls_off;      /* --cluster-tls off */
-	uint64_t
-		maintenance_ms; /* when its maintenance began; 0: it is in none, or an older release began it */
+	bool zone_is_assigned;	 /* through the API or by --default-zone; else it is that of --zone */
+	bool is_outdated;	 /* it will be replaced, so other nodes are preferred for new replicas */
+	bool is_lost;		 /* its machine was deleted. Its daemon clears this if it starts again */
+	bool has_tls_off;	 /* --cluster-tls off */
+	uint64_t maintenance_ms; /* when its maintenance began; 0: it is in none, or that is not known */
 	uint64_t maintenance_ended_ns; /* when that was last seen; 0: never */
 	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
 	struct uuid ask_key;
 	struct uuid boot_id;
 	enum release release; /* of the daemon that runs there, or ran last (api/api_releases.c) */
-	uint64_t upgraded_ms; /* when it replaced or joined a daemon of 0.3.0 or older; 0: it never did */
 	bool is_upgrading;    /* it has replaced a daemon of 0.5.0 or older, whose clients may still return */
 	bool is_restarting;   /* it stopped on request, and has not started again */
 	uint64_t

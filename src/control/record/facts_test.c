@@ -109,7 +109,6 @@ TEST(the_fields_that_0_4_0_added_to_nodes_and_pools_are_read)
 	facts_init(&f);
 	CHECK_OK(apply(&f, "node/" AN_ID, node, 1));
 	CHECK(facts_node(&f, &an_id)->release == RELEASE_0_4);
-	CHECK_EQ(facts_node(&f, &an_id)->upgraded_ms, 1800000000000);
 	CHECK_OK(apply(&f, "pool/" AN_ID, pool, 2));
 	const struct fact_pool *p = facts_pool(&f, &an_id);
 	CHECK(fact_pool_capacity_bytes(p) == 700 && p->is_file_system_full);
@@ -130,7 +129,7 @@ TEST(the_fields_that_0_4_0_added_to_volumes_are_read)
 	const struct fact_volume *v = facts_volume(&f, &an_id);
 	CHECK(uuid_equal(&v->disposal.entry_id, &another_id) && v->disposal.keep_s == 86400);
 	CHECK(uuid_equal(&v->disposal.reverted_id, &an_id));
-	CHECK(uuid_equal(&v->size_revert_id, &another_id) && v->requests.origin_stamp == 4000000000u);
+	CHECK(uuid_equal(&v->size_revert_id, &another_id));
 	facts_clear(&f);
 }
 

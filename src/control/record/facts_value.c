@@ -1,16 +1,16 @@
 /* facts_value.c: records of the metastore, to and from JSON. See facts.h. */
 #include "control/record/facts_value.h"
 
+#include "control/migrate/migrate.h"
 #include "control/record/document.h"
 #include "control/record/key_record.h"
 #include "control/record/limits.h"
 
 #include <stdio.h>
 
-/* Before the state of an encrypted volume, so that release 0.1.0 leaves it alone (V18). */
+/* The state of a volume with a key, or with a minimum of in-sync replicas, begins with these. Release 0.5.0 refuses the record otherwise. */
+#define MINIMUM_PREFIX	 "minimum-"
 #define ENCRYPTED_PREFIX "encrypted-"
-/* Before that, for a minimum of in-sync replicas: 0.1.0 and 0.2.0 would neither enforce nor keep it (V23). */
-#define MINIMUM_PREFIX "minimum-"
 
 /* ---- out ------------------------------------------------------------------------------------------------------------ */
 
@@ -41,7 +41,6 @@ char *fact_node_value(const struct fact_node *node)
 		js_push_text(addresses, node->addresses[i]);
 	js_set(o, "addresses", addresses);
 	js_set_text(o, "zone", node->zone);
-	/* Release 0.1.0 would drop the whole record for a duty that it does not know. */
 	js_set_text(o, "duty", node_duty_name(node->duty == DUTY_MAINTENANCE ? DUTY_CORDONED : node->duty));
 	if (node->duty == DUTY_MAINTENANCE)
 		js_set_bool(o, "in_maintenance", true);
@@ -57,12 +56,8 @@ char *fact_node_value(const struct fact_node *node)
 		js_set_bool(o, "has_tls_off", true);
 	js_set_uuid(o, "ask_key", &node->ask_key);
 	js_set_uuid(o, "boot", &node->boot_id);
-	js_set_bool(o, "enforces_leases",
-		    release_has(node->release, FEATURE_LEASES)); /* by which 0.2.0 knows its like */
-	if (release_has(node->release, FEATURE_NAMED_RELEASE))
-		js_set_u64(o, "release", node->release);
-	if (node->upgraded_ms)
-		js_set_u64(o, "upgraded_ms", node->upgraded_ms);
+	js_set_bool(o, "enforces_leases", true); /* or 0.5.0 does not read the release */
+	js_set_u64(o, "release", node->release);
 	if (node->is_upgrading)
 		js_set_bool(o, "is_upgrading", true);
 	js_set_bool(o, "is_restarting", node->is_restarting);
@@ -186,15 +181,6 @@ static void wish_add(struct js *o, const struct fact_volume *v)
 		js_set(o, "pinned", pinned);
 }
 
-/* What a record without "pinned_home" means: releases before 0.3.0 do not write that member, and drop it. */
-static struct uuid last_asked_home(const struct fact_volume *v)
-{
-	for (uint32_t i = v->deed_count; i-- > 0;)
-		if (v->deeds[i].kind == DEED_HOME_ASKED)
-			return v->deeds[i].id;
-	return (struct uuid){0};
-}
-
 char *fact_volume_value(const struct fact_volume *v)
 {
 	struct js *o = record_begin(), *deeds = js_array();
@@ -204,12 +190,10 @@ char *fact_volume_value(const struct fact_volume *v)
 	js_set_uuid(o, "home", &v->home_id);
 	if (!uuid_is_nil(&v->leaving_id))
 		js_set_uuid(o, "leaving", &v->leaving_id);
-	const struct uuid asked_id = last_asked_home(v);
 	if (!uuid_is_nil(&v->pinned_home_id))
 		js_set_uuid(o, "pinned_home", &v->pinned_home_id);
-	else if (!uuid_is_nil(&asked_id))
+	else
 		js_set_text(o, "pinned_home", "");
-	/* Release 0.1.0 neither serves nor changes a volume whose state it does not know (V16). */
 	char state[32];
 	snprintf(state, sizeof(state), "%s%s%s", v->wish.min_in_sync > 1 ? MINIMUM_PREFIX : "",
 		 volume_key_is_set(&v->key) ? ENCRYPTED_PREFIX : "",
@@ -374,6 +358,8 @@ int fact_record_parse(const struct meta_entry *e, struct js **out)
 	if (err) {
 		js_free(*out);
 		*out = NULL;
+	} else if (e->key) {
+		migrate_record(e->key, *out);
 	}
 	return err;
 }
@@ -395,7 +381,7 @@ int fact_number_decode(const struct meta_entry *e, uint32_t *number, struct uuid
 	return err;
 }
 
-/* 0, for no limit, if it is missing as in 0.1.0's records. */
+/* 0, for no limit, if it is missing. */
 static uint32_t limit_member(const struct js *o, const char *key)
 {
 	uint64_t value;
@@ -415,9 +401,7 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 		return OXE_CORRUPT;
 	if (n->duty == DUTY_CORDONED && js_true(js_get(o, "in_maintenance")))
 		n->duty = DUTY_MAINTENANCE;
-	if (js_true(js_get(o, "enforces_leases")))
-		n->release =
-			(enum release)u64_max(RELEASE_0_2, u64_min(limit_member(o, "release"), UINT8_MAX));
+	n->release = (enum release)u64_min(limit_member(o, "release"), UINT8_MAX);
 	n->zone_is_assigned = js_true(js_get(o, "zone_is_assigned"));
 	n->is_outdated = js_true(js_get(o, "is_outdated"));
 	n->is_lost = js_true(js_get(o, "is_lost"));
@@ -425,7 +409,6 @@ int fact_node_decode(const struct js *o, struct fact_node *n)
 	n->is_upgrading = js_true(js_get(o, "is_upgrading"));
 	n->is_restarting = js_true(js_get(o, "is_restarting"));
 	(void)!js_u64(js_get(o, "maintenance_ms"), &n->maintenance_ms);
-	(void)!js_u64(js_get(o, "upgraded_ms"), &n->upgraded_ms);
 	(void)!js_u64(js_get(o, "stopping_lease"), &n->stopping_lease);
 	n->volumes_max = limit_member(o, "volumes_max");
 	n->replicas_max = limit_member(o, "replicas_max");
@@ -491,8 +474,7 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 	    !js_u64(js_get(o, "free_bytes"), &p->free_bytes))
 		return OXE_CORRUPT;
 	p->is_open = js_true(js_get(o, "is_open"));
-	p->has_volumes =
-		!js_get(o, "has_volumes") || js_true(js_get(o, "has_volumes")); /* old ones do not say */
+	p->has_volumes = !js_get(o, "has_volumes") || js_true(js_get(o, "has_volumes"));
 	p->is_damaged = js_true(js_get(o, "is_damaged"));
 	p->is_full = js_true(js_get(o, "is_full"));
 	p->is_file_system_full = js_true(js_get(o, "is_file_system_full"));
@@ -661,9 +643,6 @@ int fact_volume_decode(const struct js *o, struct fact_volume *v)
 	    !claim_is_valid(v->former_claim))
 		v->former_claim[0] = '\0';
 	deeds_decode(o, v);
-	if (!js_get(o, "pinned_home"))
-		v->pinned_home_id = last_asked_home(v);
-	else if (uuid_member(o, "pinned_home", &v->pinned_home_id))
-		v->pinned_home_id = (struct uuid){0};
+	v->pinned_home_id = document_uuid(o, "pinned_home");
 	return limits_read(js_get(o, "limits"), &v->limits);
 }

@@ -5,7 +5,7 @@
 #include "control/js.h"
 #include "control/record/facts.h"
 
-/* Any record: its format is checked. To be js_free()d if it returns 0. */
+/* Any record: its format is checked and, if `e` has a key, it is migrated. To be js_free()d if it returns 0. */
 OX_CHECKED int fact_record_parse(const struct meta_entry *e, struct js **out);
 OX_CHECKED int fact_node_decode(const struct js *o, struct fact_node *out);
 OX_CHECKED int fact_leader_decode(const struct js *o, struct uuid *node_id);

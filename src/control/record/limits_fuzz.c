@@ -19,7 +19,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	volume_requests_decode(o, &requests_again);
 	/* In two parts, around the padding after `is_set_up`. */
 	const size_t gap = offsetof(struct volume_requests, is_set_up) + sizeof(bool);
-	const size_t rest = offsetof(struct volume_requests, first_placement);
+	const size_t rest = offsetof(struct volume_requests, image_hash);
 	assert(memcmp(&requests, &requests_again, gap) == 0);
 	assert(memcmp((char *)&requests + rest, (char *)&requests_again + rest, sizeof(requests) - rest) ==
 	       0);

@@ -1,4 +1,4 @@
-record_deps = [context_dep, js_dep, meta_dep, engine_dep, mirror_dep, replica_dep, store_dep]
+record_deps = [context_dep, js_dep, meta_dep, migrate_dep, engine_dep, mirror_dep, replica_dep, store_dep]
 record_sources = files(
   'background.c',
   'decisions.c',

@@ -170,10 +170,6 @@ void volume_requests_encode(struct js *record, const struct volume_requests *r)
 	request_digest_set(record, &r->made);
 	if (r->is_set_up)
 		js_set_bool(record, "is_set_up", true);
-	if (r->first_placement)
-		js_set_u64(record, "first_placement", r->first_placement);
-	if (r->origin_stamp)
-		js_set_u64(record, "origin_stamp", r->origin_stamp);
 	if (r->image_hash)
 		js_set_u64(record, "image_hash", r->image_hash);
 	if (!uuid_is_nil(&r->revert_id)) {
@@ -197,8 +193,6 @@ void volume_requests_decode(const struct js *record, struct volume_requests *out
 	const struct js *revert = js_get(record, "revert");
 	*out = (struct volume_requests){.made = request_digest_get(record),
 					.is_set_up = js_true(js_get(record, "is_set_up")),
-					.first_placement = (uint32_t)document_u64(record, "first_placement"),
-					.origin_stamp = (uint32_t)document_u64(record, "origin_stamp"),
 					.image_hash = (uint32_t)document_u64(record, "image_hash"),
 					.revert_id = document_uuid(revert, "id"),
 					.undo_entry_id = document_uuid(record, "undo_entry")};

@@ -6,8 +6,8 @@
  *     its identity, and likewise its settings, are those of that request, or are true of the object as it is now; and
  *     each reference names the incarnation that it named then, or names nothing now and has the same words.
  *
- * Every other request is refused. An object of an older release has no digest, so only its present state counts. Its settings may have been
- * changed since, so they refuse nothing, unless 0.4.0 stored enough to show that they were not.
+ * Every other request is refused. Of an object without a digest only the present state counts. Its settings may have been changed since its
+ * creation, so they refuse nothing.
  *
  * The caller describes the request field by field, each beside the object's present value. The order does not matter, and a default counts as
  * not given. Digests are stored, so every release must compute the same. They are not cryptographic: never describe a secret. Nothing suspends.
@@ -71,8 +71,6 @@ struct request_digest request_digest_get(const struct js *record);
 struct volume_requests {
 	struct request_digest made;
 	bool is_set_up; /* it has got that request's limits, labels and schedules, so a repeat leaves those alone */
-	/* What 0.4.0 stored in place of a digest: the wish_digest at its creation, and the incarnation_stamp of a clone's snapshot. Else 0. */
-	uint32_t first_placement, origin_stamp;
 	uint32_t image_hash; /* of what an import copied, as its client computed it; 0: not known */
 	/* The last revert of a local volume. A replicated one's is in the id of its head. */
 	struct uuid revert_id;

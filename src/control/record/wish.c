@@ -1,8 +1,6 @@
 /* wish.c: see wish.h. */
 #include "control/record/wish.h"
 
-#include "base/prng.h"
-
 static const char *const spreads[] = {"node", "zone", "pool"};
 static const char *const localities[] = {"none", "best-effort", "strict"};
 static const char *const quorums[] = {"auto", "majority", "metastore"};
@@ -127,17 +125,4 @@ void wish_minimum_follow(struct volume_wish *wish, uint32_t placed, uint32_t in_
 	const uint32_t minimum = wish_minimum(wish, placed);
 	if (minimum <= u64_max(in_sync, u64_max(wish->min_in_sync, 1)))
 		wish->min_in_sync = minimum;
-}
-
-uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count)
-{
-	const bool had_minimum = wish->has_chosen_minimum || wish->automatic_from;
-	const uint64_t numbers[] = {wish->replicas, wish->spread, wish->locality,
-				    had_minimum ? u64_max(wish->min_in_sync, 1) : 1, wish->quorum};
-	uint64_t hash = hash_bytes(wish->tags, strlen(wish->tags));
-	for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
-		hash = hash_u64(hash + numbers[i]);
-	for (uint32_t i = 0; !wish->replicas && i < pool_count; i++)
-		hash += uuid_hash(&pools[i]);
-	return (uint32_t)hash | 1;
 }

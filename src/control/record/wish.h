@@ -62,7 +62,4 @@ uint32_t wish_minimum(const struct volume_wish *wish, uint32_t placed);
 /* Sets min_in_sync to that. It rises only while so many replicas are in sync, so that no write pauses for it. */
 void wish_minimum_follow(struct volume_wish *wish, uint32_t placed, uint32_t in_sync);
 
-/* Of a policy and, if replicas are placed by hand, their pools in any order, as 0.4.0 stored it. Never 0. */
-uint32_t wish_digest(const struct volume_wish *wish, const struct uuid *pools, uint32_t pool_count);
-
 #endif

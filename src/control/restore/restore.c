@@ -737,23 +737,12 @@ int restore_new(struct restores *r, const struct restore_request *request,
 	return err;
 }
 
-int restore_job_snapshot(struct restores *r, const struct uuid *job_id, const struct uuid *volume_id,
-			 const char *prefix, struct uuid *id, char name[POOL_NAME_MAX + 1],
-			 struct node_why *why)
+void restore_job_snapshot(const struct uuid *job_id, const char *prefix, struct uuid *id,
+			  char name[POOL_NAME_MAX + 1])
 {
-	char ref[2 * (UUID_TEXT_LEN + 1)], volume[UUID_TEXT_LEN + 1], text[UUID_TEXT_LEN + 1];
-	struct node_snapshot s;
-	/* Release 0.2.0 may have taken it, with this id and name. */
-	*id = *job_id;
-	id->b[sizeof(id->b) - 1] ^= 1;
-	snprintf(name, POOL_NAME_MAX + 1, "%s-%.8s", prefix, uuid_format(job_id, text));
-	snprintf(ref, sizeof(ref), "%s@%s", uuid_format(volume_id, volume), uuid_format(id, text));
-	int err = node_snapshot_get(r->node, ref, &s, why);
-	if (err ? err != OXE_NOENT : strcmp(s.info.name, name) == 0)
-		return err;
+	char text[UUID_TEXT_LEN + 1];
 	*id = uuid_derive(job_id);
 	snprintf(name, POOL_NAME_MAX + 1, "%s-%.8s", prefix, uuid_format(id, text));
-	return 0;
 }
 
 static int safety_snapshot_take(struct restores *r, const struct volume_io *io, const struct uuid *job_id,
@@ -764,10 +753,9 @@ static int safety_snapshot_take(struct restores *r, const struct volume_io *io, 
 	struct uuid id;
 	uint64_t pause_ns;
 	bool created;
-	int err = restore_job_snapshot(r, job_id, &io->id, "before-restore", &id, name, why);
-	return err ? err
-		   : node_snapshot_create(r->node, uuid_format(&io->id, text), &id, name, &created, &pause_ns,
-					  &snapshot, why);
+	restore_job_snapshot(job_id, "before-restore", &id, name);
+	return node_snapshot_create(r->node, uuid_format(&io->id, text), &id, name, &created, &pause_ns,
+				    &snapshot, why);
 }
 
 static int into_locked(struct restores *r, const struct restore_wanted *wanted,

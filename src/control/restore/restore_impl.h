@@ -223,9 +223,8 @@ OX_CHECKED int restore_copy(struct job_run *run, struct volume_io *io, const str
 
 /* The id and name of the snapshot that a job takes, or took. They follow from the job's id, so that a repeat takes no second one. The id is
  * not the job's, because a merge is a job with its snapshot's id. */
-OX_CHECKED int restore_job_snapshot(struct restores *r, const struct uuid *job_id,
-				    const struct uuid *volume_id, const char *prefix, struct uuid *id,
-				    char name[POOL_NAME_MAX + 1], struct node_why *why);
+void restore_job_snapshot(const struct uuid *job_id, const char *prefix, struct uuid *id,
+			  char name[POOL_NAME_MAX + 1]);
 
 /* ---- restore_points.c ---- */
 

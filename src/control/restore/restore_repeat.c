@@ -73,7 +73,7 @@ static int wanted_check(struct restores *r, struct restore_wanted wanted, const 
 	*why = (struct node_why){0};
 	if (!is_by_id && request_digest_is_known(&made))
 		asked.digest.parts[REQUEST_IDENTITY] = made.parts[REQUEST_IDENTITY];
-	/* Release 0.4.0 stored the words in place of a digest. */
+	/* Without a digest, the words by which it named its backup decide. */
 	asked.differs[REQUEST_SOURCE] |= wanted.backup && !wanted.source && !request_digest_is_known(&made) &&
 					 js_get(job->spec, "requested_backup") &&
 					 !document_is(job->spec, "requested_backup", wanted.backup);

@@ -136,14 +136,16 @@ struct export_snapshot {
 	char ref[2 * (UUID_TEXT_LEN + 1)]; /* VOLUME@SNAPSHOT by ids */
 };
 
-static int snapshot_of(struct restores *r, const struct job *job, struct export_snapshot *out,
-		       struct node_why *why)
+static struct export_snapshot snapshot_of(const struct job *job)
 {
 	char volume[UUID_TEXT_LEN + 1], snapshot[UUID_TEXT_LEN + 1];
-	int err = restore_job_snapshot(r, &job->id, &job->volume_id, "export", &out->id, out->name, why);
-	snprintf(out->ref, sizeof(out->ref), "%s@%s", uuid_format(&job->volume_id, volume),
-		 uuid_format(&out->id, snapshot));
-	return err;
+	struct export_snapshot s;
+	restore_job_snapshot(&job->id, "export", &s.id, s.name);
+	if (js_get(job->checkpoint, "snapshot_id"))
+		s.id = document_uuid(job->checkpoint, "snapshot_id");
+	snprintf(s.ref, sizeof(s.ref), "%s@%s", uuid_format(&job->volume_id, volume),
+		 uuid_format(&s.id, snapshot));
+	return s;
 }
 
 /* Only until the checkpoint: from then on the client reads, and a second snapshot would give it a mixture of two. */
@@ -151,19 +153,18 @@ static int snapshot_take(struct restores *r, struct job_run *run, struct node_wh
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct node_snapshot snapshot;
-	struct export_snapshot s;
 	uint64_t pause_ns;
 	bool created;
 	if (job_of(run)->checkpoint)
 		return job_checkpoint_confirm(run, why);
-	int err = snapshot_of(r, job_of(run), &s, why);
-	if (!err)
-		err = node_snapshot_create(r->node, uuid_format(&job_of(run)->volume_id, id), &s.id, s.name,
-					   &created, &pause_ns, &snapshot, why);
+	const struct export_snapshot s = snapshot_of(job_of(run));
+	const int err = node_snapshot_create(r->node, uuid_format(&job_of(run)->volume_id, id), &s.id, s.name,
+					     &created, &pause_ns, &snapshot, why);
 	if (err)
 		return err;
 	struct js *checkpoint = js_object();
 	js_set_text(checkpoint, "snapshot", s.name);
+	js_set_uuid(checkpoint, "snapshot_id", &s.id);
 	return job_checkpoint(run, checkpoint, why);
 }
 
@@ -191,10 +192,8 @@ int export_run(void *restores, struct job_run *run, struct node_why *why)
 int export_finish(void *restores, struct job_run *run, struct node_why *why)
 {
 	struct restores *r = restores;
-	struct export_snapshot s;
-	int err = snapshot_of(r, job_of(run), &s, why);
-	if (!err)
-		err = node_snapshot_delete(r->node, s.ref, why);
+	const struct export_snapshot s = snapshot_of(job_of(run));
+	const int err = node_snapshot_delete(r->node, s.ref, why);
 	return err == OXE_NOENT ? 0 : err == OXE_BUSY ? OXE_NOTREADY : err; /* a read may have it open */
 }
 
@@ -249,7 +248,6 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 		 struct node_why *why)
 {
 	const struct restore_wanted wanted = {.job_id = id, .kind = "export", .volume_ref = volume_ref};
-	struct export_snapshot s;
 	struct job job = {0};
 	int err = document_find_id(node_facts(r->node), DOCUMENT_JOB, id)
 			  ? restore_repeat_find(r, &wanted, &job, why)
@@ -268,8 +266,7 @@ int export_begin(struct restores *r, const struct uuid *id, const char *volume_r
 			err = export_waits(r, &job, why);
 		}
 	}
-	if (!err)
-		err = snapshot_of(r, &job, &s, why);
+	const struct export_snapshot s = snapshot_of(&job);
 	if (!err)
 		err = node_snapshot_get(r->node, s.ref, out, why);
 	job_clear(&job);

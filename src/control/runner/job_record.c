@@ -1,8 +1,6 @@
 /* job_record.c: a job's record, and what users do with it on any node. See job.h. */
 #include "control/runner/job_impl.h"
 
-#include "base/wording.h"
-
 #include <stdio.h>
 
 #define EDIT_TRIES	 8u
@@ -137,7 +135,8 @@ bool job_decode(const struct document *d, struct job *out)
 	snprintf(out->target, sizeof(out->target), "%s", document_text(o, "target"));
 	snprintf(out->why.message, sizeof(out->why.message), "%s", document_text(o, "message"));
 	snprintf(out->why.hint, sizeof(out->why.hint), "%s", document_text(o, "hint"));
-	out->why.reason = reason_of_stored(document_text(o, "reason"), out->why.message, out->why.hint);
+	/* A reason must outlive the record, and only this one decides anything later. */
+	out->why.reason = document_is(o, "reason", "VolumeUnreadable") ? "VolumeUnreadable" : nullptr;
 	return true;
 }
 

@@ -449,10 +449,7 @@ static int repeat_answer(struct schedules *ss, const struct schedule *was, const
 		return name_taken(was, "", why);
 	const struct request_match r = spec_describe(ss, spec, was);
 	*how = *r.differences ? CREATION_DIFFERS : CREATION_FOUND;
-	const bool is_known_to_differ = was->is_as_created && r.differs[REQUEST_SETTINGS];
-	return request_is_repeat(&r, &was->made) && !is_known_to_differ
-		       ? 0
-		       : name_taken(was, ", with other settings", why);
+	return request_is_repeat(&r, &was->made) ? 0 : name_taken(was, ", with other settings", why);
 }
 
 /* `was` is the present record, or zeroed but for what identifies a new schedule. */
@@ -471,7 +468,6 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 	memcpy(s->name, was->name, sizeof(s->name));
 	if (mode == SCHEDULE_UPDATE)
 		*s = *was;
-	s->is_as_created = was->is_as_created;
 	if (spec->is_paused)
 		s->is_paused = *spec->is_paused;
 	if (spec->is_group)
@@ -500,7 +496,6 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		has_same_times(s, was) && s->is_paused == was->is_paused ? was->since_s : schedule_now_s(n);
 	if (was->revision && is_same_record(s, was))
 		return 0;
-	s->is_as_created = false;
 	err = document_put(n, DOCUMENT_SCHEDULE, s->name, schedule_encode(s), was->revision, why);
 	if (!err)
 		LOG_INFO(was->revision ? "schedule.changed" : "schedule.created",

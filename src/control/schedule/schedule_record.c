@@ -66,8 +66,6 @@ struct js *schedule_encode(const struct schedule *s)
 		js_set_u64(o, "keep_points_s", s->keep_points_s);
 	}
 	js_set_bool(o, "is_paused", s->is_paused);
-	if (s->is_as_created)
-		js_set_bool(o, "is_as_created", true);
 	request_digest_set(o, &s->made);
 	if (s->is_group)
 		js_set_bool(o, "is_group", true);
@@ -110,12 +108,11 @@ int schedule_decode(const char *name, const struct js *value, uint64_t revision,
 		.revision = revision,
 		.parallel = (uint32_t)parallel,
 		.verify_percent = (uint32_t)u64_min(document_u64(value, "verify_percent"), 100),
-		.verifies_daily = backup_schedule_verifies_daily(value),
+		.verifies_daily = js_true(js_get(value, "verifies_daily")),
 		.bytes_per_s = document_u64(value, "bytes_per_s"),
 		.every_s = u64_min(document_u64(value, "every_s"), SCHEDULE_EVERY_MAX_S),
 		.keep_points_s = document_u64(value, "every_s") ? document_u64(value, "keep_points_s") : 0,
 		.is_paused = js_true(js_get(value, "is_paused")),
-		.is_as_created = js_true(js_get(value, "is_as_created")),
 		.made = request_digest_get(value),
 		.is_group = js_true(js_get(value, "is_group")),
 		.created_s = time_of(value, "created"),

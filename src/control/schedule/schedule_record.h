@@ -39,13 +39,12 @@ struct schedule {
 	struct retention retention;
 	uint32_t parallel;	 /* volumes at a time, on each node */
 	uint32_t verify_percent; /* of the backups' data that each run reads, */
-	bool verifies_daily;	 /* or each day. Older releases drop it */
+	bool verifies_daily;	 /* or each day */
 	uint64_t bytes_per_s;
 	uint64_t every_s, keep_points_s; /* of restore points; 0: it makes none */
 	struct request_digest made;
 	bool is_paused;
-	bool is_as_created; /* 0.4.0 made it, and stored this in place of a digest; any change ends it */
-	bool is_group;	    /* all its volumes are taken at one instant */
+	bool is_group; /* all its volumes are taken at one instant */
 	int64_t created_s;
 	int64_t since_s;   /* it was created or resumed, or got other times: no earlier slot is made up for */
 	int64_t request_s; /* the slot of the last run that was asked for; 0: none */
@@ -59,7 +58,7 @@ struct schedule {
 	struct schedule_volume {
 		struct uuid id;
 		int64_t since_ms;
-		/* When it was listed, and before it was last renamed or deleted. "": not known; older releases drop both. */
+		/* When it was listed, and before it was last renamed or deleted. "": not known. */
 		char name[SCHEDULE_VOLUME_NAME_SIZE], later_name[SCHEDULE_VOLUME_NAME_SIZE];
 	} volumes[SCHEDULE_VOLUMES_MAX];
 };

@@ -40,32 +40,28 @@ struct scrub_settings scrub_settings_load(const struct node *n)
 void scrub_record_decode(const struct js *value, struct scrub_record *out)
 {
 	const struct js *ranges = js_get(value, "ranges"), *run = js_get(value, "run");
-	/* Releases up to 0.3.0 read one snapshot after the other, so their offset does not hold for all. */
-	const struct uuid done_id = document_uuid(run, "done"), layer_id = document_uuid(run, "layer");
-	*out = (struct scrub_record){
-		.finished_ms = u64_min(document_u64(value, "finished_ms"), TIME_MAX_MS),
-		.cancelled_ms = u64_min(document_u64(value, "cancelled_ms"), TIME_MAX_MS),
-		.asked_ms = u64_min(document_u64(value, "asked_ms"), TIME_MAX_MS),
-		.has_lost_blocks = js_true(js_get(value, "has_lost_blocks")),
-		.wants_scrub = js_true(js_get(value, "wants_scrub")),
-		.last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
-			 .accepted_bytes = document_u64(value, "accepted_bytes"),
-			 .unreadable_bytes = document_u64(value, "unreadable_bytes"),
-			 .absent_bytes = document_u64(value, "absent_bytes"),
-			 .differing_bytes = document_u64(value, "differing_bytes"),
-			 .request_ms = document_u64(value, "request_ms"),
-			 .replicas = document_u64(value, "replicas"),
-			 .is_partial = js_true(js_get(value, "is_partial"))},
-		.progress = {.is_running = js_is_object(run),
-			     .is_by_hand = js_true(js_get(run, "is_by_hand")),
-			     .position_bytes = uuid_is_nil(&done_id) && uuid_is_nil(&layer_id)
-						       ? document_u64(run, "offset_bytes")
-						       : 0,
-			     .bytes_per_s = document_u64(run, "bytes_per_s"),
-			     .done_bytes = document_u64(run, "done_bytes"),
-			     .total_bytes = document_u64(run, "total_bytes"),
-			     .repaired_bytes = document_u64(run, "repaired_bytes"),
-			     .request_ms = document_u64(run, "request_ms")}};
+	*out = (struct scrub_record){.finished_ms = u64_min(document_u64(value, "finished_ms"), TIME_MAX_MS),
+				     .cancelled_ms =
+					     u64_min(document_u64(value, "cancelled_ms"), TIME_MAX_MS),
+				     .asked_ms = u64_min(document_u64(value, "asked_ms"), TIME_MAX_MS),
+				     .has_lost_blocks = js_true(js_get(value, "has_lost_blocks")),
+				     .wants_scrub = js_true(js_get(value, "wants_scrub")),
+				     .last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
+					      .accepted_bytes = document_u64(value, "accepted_bytes"),
+					      .unreadable_bytes = document_u64(value, "unreadable_bytes"),
+					      .absent_bytes = document_u64(value, "absent_bytes"),
+					      .differing_bytes = document_u64(value, "differing_bytes"),
+					      .request_ms = document_u64(value, "request_ms"),
+					      .replicas = document_u64(value, "replicas"),
+					      .is_partial = js_true(js_get(value, "is_partial"))},
+				     .progress = {.is_running = js_is_object(run),
+						  .is_by_hand = js_true(js_get(run, "is_by_hand")),
+						  .position_bytes = document_u64(run, "offset_bytes"),
+						  .bytes_per_s = document_u64(run, "bytes_per_s"),
+						  .done_bytes = document_u64(run, "done_bytes"),
+						  .total_bytes = document_u64(run, "total_bytes"),
+						  .repaired_bytes = document_u64(run, "repaired_bytes"),
+						  .request_ms = document_u64(run, "request_ms")}};
 	for (size_t i = 0; js_is_array(ranges) && i < u64_min(js_length(ranges), MIRROR_FINDINGS_MAX); i++) {
 		const struct js *one = js_at(ranges, i);
 		struct scrub_range *range = &out->last.ranges[out->last.range_count++];

@@ -62,15 +62,3 @@ TEST(a_cancelled_scrub_is_left_alone_for_a_day)
 	record.cancelled_ms = 140 * DAY_MS;
 	CHECK(on_day(140) == SCRUB_NOT_DUE && on_day(141) == SCRUB_PERIODIC);
 }
-
-TEST(an_older_release_s_offset_within_one_snapshot_is_no_position)
-{
-	struct js *value = scrub_record_encode(
-		&(struct scrub_record){.progress = {.is_running = true, .position_bytes = MiB}});
-	scrub_record_decode(value, &record);
-	CHECK_EQ(record.progress.position_bytes, MiB);
-	js_set_uuid(js_get(value, "run"), "layer", &(struct uuid){{1}});
-	scrub_record_decode(value, &record);
-	CHECK_EQ(record.progress.position_bytes, 0);
-	js_free(value);
-}

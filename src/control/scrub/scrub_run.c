@@ -22,32 +22,15 @@ struct scrub_run *scrub_run_find(const struct scrubs *ss, const struct uuid *vol
 	return NULL;
 }
 
-/* Releases up to 0.3.0 compare replicas by CRC, which can leave them different. So the end of the upgrade is a request for a scrub. 0: it has
- * not ended, or there was none. */
-static uint64_t upgrade_end_ms(const struct facts *facts)
-{
-	const struct fact_node *node;
-	uint64_t end_ms = 0;
-	list_for_each (node, &facts->nodes, link) {
-		if (!release_has(node->release, FEATURE_BLOCK_HASHES))
-			return 0;
-		end_ms = u64_max(end_ms, node->upgraded_ms);
-	}
-	return end_ms;
-}
-
 /* `pool_id` is that of a local volume. */
 static struct scrub_subject subject_of(const struct facts *facts, const struct uuid *volume_id,
 				       const struct uuid *pool_id, uint64_t created_wall_ns)
 {
 	struct scrub_subject s = {.created_ms = created_wall_ns / NS_PER_MS};
 	const struct fact_view *view = facts && uuid_is_nil(pool_id) ? facts_view(facts, volume_id) : NULL;
-	const uint64_t upgraded_ms = view && view->count > 1 ? upgrade_end_ms(facts) : 0;
-	if (upgraded_ms >= s.created_ms)
-		s.request_ms = upgraded_ms;
 	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, volume_id);
 	const struct js *record = volume_document_value(d, incarnation_of(*volume_id, created_wall_ns));
-	s.request_ms = u64_max(s.request_ms, document_u64(record, "asked_ms"));
+	s.request_ms = document_u64(record, "asked_ms");
 	for (uint32_t i = 0; facts && i < (view ? view->count : 1); i++) {
 		const struct fact_pool *pool = facts_pool(facts, view ? &view->pools[i] : pool_id);
 		if (pool && pool->scrub_request_ms >= s.created_ms)

@@ -6,6 +6,7 @@
 #include "base/prng.h"
 #include "control/csi_names.h"
 #include "control/context/node_impl.h"
+#include "control/migrate/migrate.h"
 #include "control/record/facts_value.h"
 #include "control/record/group_record.h"
 #include "control/record/key_record.h"
@@ -261,8 +262,9 @@ static int replicated_decode(struct undeletion *u)
 	static_assert(VIEW_BYTES_MAX >= POOL_NOTE_BYTES_MAX, "any text of a note fits");
 	if (base64_decode(view, strlen(view), u->bytes, &len_bytes))
 		return OXE_CORRUPT;
-	return keepsake_decode(u->bytes, len_bytes, &u->kept)
-		       ?: fact_volume_decode(js_get(u->entry.note, "record"), &u->record);
+	struct js *record = js_get(u->entry.note, "record");
+	migrate_record("volume/", record);
+	return keepsake_decode(u->bytes, len_bytes, &u->kept) ?: fact_volume_decode(record, &u->record);
 }
 
 static bool is_online(const struct node *n, const struct uuid *pool_id)

@@ -68,16 +68,6 @@ TEST(a_milder_condition_with_the_same_cause_ends_the_worse_one_and_is_told)
 	channel_end(&c);
 }
 
-TEST(what_the_last_release_told_of_a_target_ends_only_with_the_targets_fault)
-{
-	struct channel c = {parsed(
-		"{'open':[{'cause':'schedule/s','weight':1},{'cause':'backups/waiting','weight':1}]}")};
-	CHECK(live_until(&c, "[{'cause':'target/t','name':'BackupWaiting','severity':'warning','weight':1}]",
-			 1000) == 1);
-	CHECK(live_until(&c, NONE, 2000) == 4);
-	channel_end(&c);
-}
-
 TEST(the_delay_counts_from_the_start_of_a_cause_and_ends_early)
 {
 	struct channel c = {.at_s = 23};

@@ -109,7 +109,7 @@ static void end_tell(struct plan *p, const struct js *told, uint64_t gone_ns)
 	text_free(&message);
 }
 
-/* A cause that 0.4.0 told has no time, and the clock may have been set back. The next day then counts from now. */
+/* The time at which it was told may be missing, and the clock may have been set back. The next day then counts from now. */
 static void open_keep(struct plan *p, struct js *told)
 {
 	struct js *kept = js_is_object(told) ? js_copy(told) : js_object();
@@ -158,14 +158,6 @@ static bool is_hidden(const struct outbox_look *look, const struct js *told)
 		return true;
 	if (document_is(told, "cause", "other"))
 		return js_length(causes) > 0;
-	/* Release 0.4.0 stored no name, and told of each effect of a failing target apart. */
-	const char *cause = document_text(told, "cause");
-	const bool may_be_of_target =
-		!*document_text(told, "name") && (strncmp(cause, "schedule/", strlen("schedule/")) == 0 ||
-						  strncmp(cause, "backups/", strlen("backups/")) == 0);
-	for (size_t i = 0; may_be_of_target && js_at(causes, i); i++)
-		if (strncmp(document_text(js_at(causes, i), "cause"), "target/", strlen("target/")) == 0)
-			return true;
 	char *id = mem_printf("node/%s", document_text(told, "node"));
 	const struct js *node = document_element(causes, "cause", id);
 	free(id);
