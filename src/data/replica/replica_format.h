@@ -2,8 +2,6 @@
  * replica_format.h: a copy's note POOL_NOTE_REPLICA, byte by byte: a header, then the intents as whichever is shorter of a list of
  * regions and a bitmap, then where it may lack something: a bit for each region of the intents, in their order. Nothing follows.
  * Little-endian.
- *
- * Version 1, which had neither boot nor lacks, is read: nobody knows what machine it was opened on.
  */
 #ifndef OXBOW_DATA_REPLICA_REPLICA_FORMAT_H
 #define OXBOW_DATA_REPLICA_REPLICA_FORMAT_H
@@ -34,12 +32,10 @@ struct replica_note_wire {
 	uint8_t engine[16];	 /* by whom */
 	uint8_t join[16];	 /* the join layer that its new head was begun for; zero: none */
 	uint8_t join_ending[16]; /* once this is the volume's head, the two chains are one */
-	/* From version 2 on. */
 	uint8_t boot[16]; /* of the machine, when opened last; zero: not known; all ones: clean shutdown */
 	le16 lacks_bytes; /* of the bits, the last byte not zero */
 	uint8_t reserved2[6];
 };
-#define REPLICA_NOTE_HEADER_1_BYTES 72u
 
 static_assert(sizeof(struct replica_note_wire) == 96 && offsetof(struct replica_note_wire, crc) == 4 &&
 		      offsetof(struct replica_note_wire, flags) == 10 &&
@@ -48,7 +44,7 @@ static_assert(sizeof(struct replica_note_wire) == 96 && offsetof(struct replica_
 		      offsetof(struct replica_note_wire, engine) == 24 &&
 		      offsetof(struct replica_note_wire, join) == 40 &&
 		      offsetof(struct replica_note_wire, join_ending) == 56 &&
-		      offsetof(struct replica_note_wire, boot) == REPLICA_NOTE_HEADER_1_BYTES &&
+		      offsetof(struct replica_note_wire, boot) == 72 &&
 		      offsetof(struct replica_note_wire, lacks_bytes) == 88,
 	      "replica note");
 

@@ -820,23 +820,10 @@ TEST(a_note_says_exactly_where_a_copy_may_lack_something_or_all_its_intents_when
 	CHECK(regions_equal(&back.may_lack, &note.intents));
 }
 
-TEST(a_note_of_version_1_is_read_and_its_copy_may_lack_whatever_it_had_intents_for)
+TEST(a_replica_whose_boot_is_not_known_may_lack_whatever_it_had_intents_for)
 {
-	struct replica_note_wire w = {.magic = le32_of(REPLICA_NOTE_MAGIC),
-				      .version = le16_of(1),
-				      .form = REPLICA_NOTE_LIST,
-				      .shift = 20,
-				      .count = le16_of(1),
-				      .epoch = le64_of(9)};
-	uint8_t data[REPLICA_NOTE_HEADER_1_BYTES + 2] = {0};
-	struct replica_note note;
+	struct replica_note note = {.shift = 20, .intents = regions_of(5, 1, 1)};
 	struct uuid boot_id = an_id(7);
-	data[REPLICA_NOTE_HEADER_1_BYTES] = 5;
-	memcpy(data, &w, REPLICA_NOTE_HEADER_1_BYTES);
-	w.crc = le32_of(crc32c(0, data, sizeof(data)));
-	memcpy(data, &w, REPLICA_NOTE_HEADER_1_BYTES);
-	CHECK_OK(replica_note_decode(data, sizeof(data), &note));
-	CHECK(note.epoch == 9 && regions_has(&note.intents, 5) && regions_empty(&note.may_lack));
 	CHECK(replica_note_boot(&note, &boot_id));
 	CHECK(regions_has(&note.may_lack, 5));
 	CHECK(!replica_note_boot(&note, &boot_id));

@@ -144,29 +144,6 @@ static int lacks_decode(const struct replica_note_wire *w, const uint8_t *data, 
 	return regions_next(&bits, at) < REPLICA_REGIONS ? OXE_CORRUPT : 0;
 }
 
-/* *header_bytes: how long it is, in that version. */
-static int header_decode(const uint8_t *data, uint32_t len_bytes, struct replica_note_wire *w,
-			 uint32_t *header_bytes)
-{
-	*w = (struct replica_note_wire){0};
-	*header_bytes = REPLICA_NOTE_HEADER_1_BYTES;
-	if (len_bytes < *header_bytes)
-		return OXE_CORRUPT;
-	memcpy(w, data, *header_bytes);
-	if (le32_get(w->magic) != REPLICA_NOTE_MAGIC ||
-	    le32_get(w->crc) != crc32c_around(data, len_bytes, offsetof(struct replica_note_wire, crc)))
-		return OXE_CORRUPT;
-	if (le16_get(w->version) == 1)
-		return w->flags & REPLICA_NOTE_LACKS_ALL ? OXE_CORRUPT : 0;
-	if (le16_get(w->version) != REPLICA_NOTE_VERSION)
-		return OXE_VERSION;
-	*header_bytes = sizeof(*w);
-	if (len_bytes < sizeof(*w))
-		return OXE_CORRUPT;
-	memcpy(w, data, sizeof(*w));
-	return 0;
-}
-
 static bool header_is_sound(const struct replica_note_wire *w)
 {
 	static const uint8_t zeroes[sizeof(w->reserved2)];
@@ -178,11 +155,16 @@ static bool header_is_sound(const struct replica_note_wire *w)
 int replica_note_decode(const uint8_t *data, uint32_t len_bytes, struct replica_note *out)
 {
 	struct replica_note_wire w;
-	uint32_t header_bytes, used_bytes;
+	uint32_t used_bytes;
 	*out = (struct replica_note){0};
-	int err = header_decode(data, len_bytes, &w, &header_bytes);
-	if (err)
-		return err;
+	if (len_bytes < sizeof(w))
+		return OXE_CORRUPT;
+	memcpy(&w, data, sizeof(w));
+	if (le32_get(w.magic) != REPLICA_NOTE_MAGIC ||
+	    le32_get(w.crc) != crc32c_around(data, len_bytes, offsetof(struct replica_note_wire, crc)))
+		return OXE_CORRUPT;
+	if (le16_get(w.version) != REPLICA_NOTE_VERSION)
+		return OXE_VERSION;
 	if (!header_is_sound(&w))
 		return OXE_CORRUPT;
 	out->epoch = le64_get(w.epoch);
@@ -192,9 +174,9 @@ int replica_note_decode(const uint8_t *data, uint32_t len_bytes, struct replica_
 	memcpy(out->boot_id.b, w.boot, sizeof(w.boot));
 	out->shift = w.shift;
 	out->fill_begun = w.flags & REPLICA_NOTE_FILL_BEGUN;
-	data += header_bytes;
-	len_bytes -= header_bytes;
-	err = intents_decode(&w, data, len_bytes, &out->intents, &used_bytes);
+	data += sizeof(w);
+	len_bytes -= sizeof(w);
+	const int err = intents_decode(&w, data, len_bytes, &out->intents, &used_bytes);
 	return err ? err : lacks_decode(&w, data + used_bytes, len_bytes - used_bytes, out);
 }
 

@@ -18,8 +18,7 @@ struct replica_note {
 /* The same bytes, at least, in regions of another size: a volume that changed its own has others. */
 void regions_rescale(struct replica_regions *r, unsigned shift, unsigned new_shift);
 
-/* In place of a boot id: everything was flushed, and the replica has not been opened since (replica_shutdown.h). Release 0.1.0 takes it for
- * another boot, which is safe. */
+/* In place of a boot id: everything was flushed, and the replica has not been opened since (replica_shutdown.h). */
 extern const struct uuid replica_boot_clean;
 
 /* It is opened on a machine of this boot. On another one than before, what was acknowledged and not flushed may be gone: that can be

@@ -56,7 +56,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 	size_bytes--;
 	copy = memcpy(mem_alloc(size_bytes + !size_bytes), data + 1,
 		      size_bytes); /* reading past its end is seen */
-	if (size_bytes >= REPLICA_NOTE_HEADER_1_BYTES) {
+	if (size_bytes >= sizeof(struct replica_note_wire)) {
 		struct replica_note_wire *w = (void *)copy;
 		w->magic = le32_of(REPLICA_NOTE_MAGIC);
 		w->crc = le32_of(crc32c_around(copy, size_bytes, offsetof(struct replica_note_wire, crc)));
