@@ -3,8 +3,11 @@
 A variant of a node is a function (directory, index) -> Node, which cluster() calls for each node.
 """
 import contextlib
+import ctypes
 import fcntl
+import functools
 import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -507,6 +510,39 @@ def replicas_are_sound_and_equal(nodes, *volume_ids):
         expect(check.returncode == 0, f"the check of pool {node.pool}: {check.stdout}{check.stderr}")
     for volume_id in volume_ids:
         copies_are_the_same(nodes, volume_id)
+
+
+def stored_hash(block):
+    """What a pool keeps of it: the low 32 bits of its XXH3-128, which come first in the library's result."""
+    function = xxhash().XXH3_128bits
+    function.restype = ctypes.c_uint32
+    return function(block, ctypes.c_size_t(len(block))).to_bytes(4, "little")
+
+
+@functools.cache
+def xxhash():
+    return ctypes.CDLL("libxxhash.so.0")
+
+
+@functools.cache
+def twin_blocks():
+    """Two blocks with the same checksum, so that one passes for the other on a disk. The search takes some 80,000 tries."""
+    def block(number):
+        return b"twin %10d\n" % number * 256
+
+    seen = {}
+    for number in itertools.count():
+        if (first := seen.setdefault(stored_hash(block(number)), number)) != number:
+            return block(first), block(number)
+    raise AssertionError
+
+
+def twin_swap(path):
+    """Puts the second twin where the pool has the first."""
+    right, wrong = twin_blocks()
+    with open(path, "r+b") as pool:
+        block = next(at for at in range(0, os.path.getsize(path), 4096) if os.pread(pool.fileno(), 4096, at) == right)
+        os.pwrite(pool.fileno(), wrong, block)
 
 
 def rot_one_block(path, byte):

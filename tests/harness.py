@@ -555,24 +555,6 @@ class Daemon:
         client.shutdown()
 
 
-@contextlib.contextmanager
-def pool_format(version):
-    """Daemons that start inside it create pools of this format. Also a decorator."""
-    before = os.environ.get("OXBOW_POOL_FORMAT", "")
-    os.environ["OXBOW_POOL_FORMAT"] = str(version)
-    try:
-        yield
-    finally:
-        os.environ["OXBOW_POOL_FORMAT"] = before
-
-
-def in_format(version, test):
-    """A second test, for what the formats do by different means."""
-    variant = pool_format(version)(test)
-    variant.__name__ += f"_in_format_{version}"
-    return variant
-
-
 def running_daemon(directory, *arguments, **more):
     return running(Daemon(directory, *arguments, **more))
 

@@ -344,12 +344,6 @@ def walk_pools(check, directory):
     check.call("POST", "/v1/pools/third/check", status=404)
     check.call("POST", "/v1/pools/second/measure")
     check.call("POST", "/v1/pools/third/measure", status=404)
-    for verb in ("check-conversion", "convert"):
-        check.call("POST", f"/v1/pools/second/{verb}")
-        check.call("POST", f"/v1/pools/third/{verb}", status=404)
-    check.call("POST", "/v1/pools", {"name": "kept", "path": path + ".kept", "size_bytes": 16 * MIB}, status=201)
-    check.call("POST", "/v1/pools/kept/convert", status=409)
-    check.call("POST", "/v1/pools/kept/export", status=204)
     check.call("POST", "/v1/volumes", {"name": "nowhere", "size_bytes": MIB}, status=400)  # which pool?
     check.call("POST", "/v1/pools/second/export", status=204)
     check.call("POST", "/v1/pools/second/export", status=404)
@@ -1311,7 +1305,7 @@ def without_root(directory):
 
 def every_answer_has_the_form_the_file_gives_it_and_every_status_of_every_route_is_seen():
     with harness.scratch_dir() as directory:
-        daemon = harness.Daemon(directory, *pool_option(directory), "--master-key-file", f"{directory}/master.key", "--keep-format-3", "kept",
+        daemon = harness.Daemon(directory, *pool_option(directory), "--master-key-file", f"{directory}/master.key",
                                 program=without_root(directory))
         with harness.running(daemon):
             check = Checker(daemon.api)

@@ -123,7 +123,7 @@ def commands_are_understood_in_the_words_of_other_tools():
         for words in ("volume describe db --json", "-ojson get volume db", "volumes inspect -o JSON db"):
             expect(json.loads(oxbow(daemon, *words.split())[0])["name"] == "db", words)
         for verb in ("rm", "del", "destroy"):
-            oxbow(daemon, "--size", "8M", "volume", "create", "help", "--po", "default")  # 0.1.0 took abbreviations
+            oxbow(daemon, "--size", "8M", "volume", "create", "help", "--pool", "default", "--block-s", "4096")  # an abbreviation
             oxbow(daemon, "volume", "-y", verb, "help")
             expect(oxbow(daemon, "-q", "volume", "list")[0] == listed, verb)
         usage = oxbow(daemon, "help", "volume", "create")[0]

@@ -14,7 +14,6 @@ import namespaces  # noqa: E402
 from applications import rig  # noqa: E402
 from applications.client import MKFS, TOOLS, VOLUME_BYTES, Client  # noqa: E402
 from applications.device import Device  # noqa: E402
-from crc32c import with_own_crc  # noqa: E402
 from harness import MIB, expect, failing, run  # noqa: E402
 from tearing_disk import BLOCK_BYTES, SECTORS, Disk  # noqa: E402
 
@@ -48,9 +47,9 @@ def replace_block(node, old, new):
         os.pwrite(file.fileno(), new, file.read().index(old))
 
 
-def replicas_with_equal_crcs_differ_and_a_swallowed_error_counts():
-    right, wrong = (with_own_crc(letter * (BLOCK_BYTES - 4)) for letter in (b"r", b"w"))
-    with rig.cluster(2, 4 * MIB, stores_crcs=True) as (_, nodes):  # a hash would notice the other block
+def replicas_with_equal_checksums_differ_and_a_swallowed_error_counts():
+    right, wrong = clusters.twin_blocks()
+    with rig.cluster(2, 4 * MIB) as (_, nodes):
         volume_id = nodes[0].api.volume(rig.VOLUME)["id"]
         with nodes[0].connected(rig.VOLUME) as handle:
             handle.pwrite(right, MIB)
@@ -121,5 +120,5 @@ def lost_commits_wrong_rows_and_wrong_indexes_are_caught():
 if __name__ == "__main__":
     rig.isolate(*TOOLS)
     sys.exit(harness.run_tests([a_power_cut_tears_only_what_is_not_durable, a_machine_finds_its_dev_shm_full_missing_or_empty,
-                                replicas_with_equal_crcs_differ_and_a_swallowed_error_counts, a_damaged_file_system_is_caught,
+                                replicas_with_equal_checksums_differ_and_a_swallowed_error_counts, a_damaged_file_system_is_caught,
                                 lost_commits_wrong_rows_and_wrong_indexes_are_caught], sys.argv[1:]))

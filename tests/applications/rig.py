@@ -97,8 +97,7 @@ def stored_check(nodes, volume_id):
 
 
 @contextlib.contextmanager
-def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, stores_crcs=False,
-            has_secret=False):
+def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, has_secret=False):
     """Yields a directory and the nodes. The first is the primary."""
     with harness.scratch_dir("oxbow-applications.") as directory, contextlib.ExitStack() as stack:
         nodes, options = [], ["--fail-over", str(fail_over_s)]
@@ -112,8 +111,6 @@ def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes
             stack.callback(lambda node=node: node.process and node.kill())
             stack.callback(node.disk.remove)  # first, because a daemon cannot end while its disk is stalled
             node.start()
-            if stores_crcs:
-                node.oxbow("cluster", "set", "--add-checksums-after", "never")
             node.oxbow("pool", "create", node.pool_path, "--name", node.pool)
         wait_until(lambda: all(clusters.pools_known(node) == replicas for node in nodes) and clusters.all_are_alive(nodes), "whole cluster")
         nodes[0].oxbow("volume", "create", VOLUME, "--size", str(volume_bytes), "--replicas", str(replicas), *volume_options)

@@ -398,7 +398,7 @@ def a_replicated_volume_goes_by_its_name_alone():
     with host_and_daemon() as (host, daemon):
         daemon.api.call("POST", "/v1/volumes", {"name": "db", "size_bytes": 64 * MIB, "replicas": 1})
         expect(host.attach("db")["volume"] == host.listed()[0]["volume"] == "db", f"{host.listed()}")
-        host.detach("/db")  # as 0.1.0 listed it
+        host.detach("db")
         host.expect_nothing("detached")
 
 

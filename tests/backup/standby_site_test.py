@@ -420,7 +420,7 @@ def a_restored_schedule_verifies_daily_unless_its_share_was_chosen():
 
 
 CHOSEN = ("--trash-for", "3h", "--scrub-every", "7d", "--scrub-limit", "10M", "--rebalance", "off", "--background-share", "20%",
-          "--max-rebuilds", "3", "--add-checksums-after", "never", "--default-replicas", "1")
+          "--max-rebuilds", "3", "--default-replicas", "1")
 
 
 def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
@@ -439,7 +439,7 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
 
         c.oxbow("target", "add", "t", a.folder, "--no-encrypt")
         said = c.text(*ALL, "--yes", "--wait")
-        expect(all(words in said for words in ("with 8 cluster settings", "notification channel chat", "tokens", "backup target nas"))
+        expect(all(words in said for words in ("with 7 cluster settings", "notification channel chat", "tokens", "backup target nas"))
                and "removed" not in said and "single sign-on" not in said, said)
         expect({"3h", "7d", "10M"} <= set(said.split()), f"the plan's values are not as a person types them: {said}")
         expect(c.oxbow("cluster", "settings") == a.oxbow("cluster", "settings"), "the settings differ")

@@ -20,7 +20,6 @@ from harness import GIB, MIB  # noqa: E402
 VOLUME_BYTES = 128 * MIB
 FLUSH_RUN_MS = 300  # a flush can be fast for seconds and then slow: both sides of a ratio should meet the same
 REBUILD_BYTES = 512 * MIB
-VARIANTS = {"plain": ("--no-checksums",), "checksums": ()}
 
 
 def flushed_writes(target: str) -> float:
@@ -32,19 +31,16 @@ def flushed_writes(target: str) -> float:
 
 def flush_rows(rounds: int) -> Sequence[Sequence[str]]:
     with contextlib.ExitStack() as stack:
-        targets = {}
-        for name, options in VARIANTS.items():
-            daemon = stack.enter_context(harness.running_daemon(stack.enter_context(harness.bench_dir()), *options))
-            clusters.pools_make(daemon, GIB, ["a"])
-            mirror_rows.volume_make(daemon, "vol", VOLUME_BYTES, copies="a")
-            targets[name] = daemon.uri("vol")
+        daemon = stack.enter_context(harness.running_daemon(stack.enter_context(harness.bench_dir())))
+        clusters.pools_make(daemon, GIB, ["a"])
+        mirror_rows.volume_make(daemon, "vol", VOLUME_BYTES, copies="a")
+        targets = {"oxbow": daemon.uri("vol")}
         targets["fio"] = os.path.join(stack.enter_context(harness.bench_dir()), "raw")
         measure.fio(targets["fio"], "write", "1M", 4, 0, VOLUME_BYTES)
-        subjects = {name: functools.partial(flushed_writes, targets[name]) for name in ("plain", "fio", "checksums")}
+        subjects = {name: functools.partial(flushed_writes, target) for name, target in targets.items()}
         headline.interleaved(subjects, 1)  # the first flushes pay for the filling
         runs = headline.interleaved(subjects, 2 * rounds + 1)
-    return [headline.row("file: 4 KiB write + flush, one job", runs["plain"], "fio", runs["fio"], "/s", headline.Goal(0.75),
-                         runs["checksums"])]
+    return [headline.row("file: 4 KiB write + flush, one job", runs["oxbow"], "fio", runs["fio"], "/s", headline.Goal(0.75))]
 
 
 def rebuild_rate(primary: clusters.Node, name: str) -> float:
@@ -70,17 +66,12 @@ def rebuild_rows(rounds: int) -> Sequence[Sequence[str]]:
     """Nothing is deleted until the end, since the discards would slow the next round."""
     names = (f"v{number}" for number in itertools.count())
     with harness.bench_dir() as directory, frontend_rows.cubic(), contextlib.ExitStack() as stack:
-        primaries = {}
-        for name, options in VARIANTS.items():
-            nodes = [stack.enter_context(harness.running(clusters.Node(os.path.join(directory, name), index, options=options)))
-                     for index in range(2)]
-            for node in nodes:
-                node.pool_make(rounds * REBUILD_BYTES + 2 * GIB)
-            harness.wait_until(lambda nodes=nodes: clusters.pools_known(nodes[0]) == 2, "the pools in the metastore")
-            primaries[name] = nodes[0]
+        nodes = [stack.enter_context(harness.running(clusters.Node(directory, index))) for index in range(2)]
+        for node in nodes:
+            node.pool_make(rounds * REBUILD_BYTES + 2 * GIB)
+        harness.wait_until(lambda: clusters.pools_known(nodes[0]) == 2, "the pools in the metastore")
         source = os.path.join(directory, "source")
         measure.fio(source, "write", "1M", 4, 0, REBUILD_BYTES, ("--end_fsync=1",))
-        runs = headline.interleaved({"plain": lambda: rebuild_rate(primaries["plain"], next(names)),
-                                     "dd": lambda: copy_rate(source, os.path.join(directory, next(names))),
-                                     "checksums": lambda: rebuild_rate(primaries["checksums"], next(names))}, rounds)
-    return [headline.row("rebuild with no clients", runs["plain"], "dd", runs["dd"], " MiB/s", headline.Goal(0.7), runs["checksums"])]
+        runs = headline.interleaved({"oxbow": lambda: rebuild_rate(nodes[0], next(names)),
+                                     "dd": lambda: copy_rate(source, os.path.join(directory, next(names)))}, rounds)
+    return [headline.row("rebuild with no clients", runs["oxbow"], "dd", runs["dd"], " MiB/s", headline.Goal(0.7))]

@@ -6,7 +6,7 @@ import statistics
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
-HEADER = ("", "Oxbow", "compared with", "ratio", "range", "with checksums", "goal")
+HEADER = ("", "Oxbow", "compared with", "ratio", "range", "goal")
 PEERS = {"Vitastor": "#0b6b78", "Ceph": "#b06a00"}
 Runs = dict[str, list[float]]
 
@@ -31,21 +31,17 @@ def interleaved(subjects: Mapping[str, Callable[[], float]], rounds: int) -> Run
     return runs
 
 
-def row(title: str, ours: Sequence[float], baseline: str, theirs: Sequence[float], unit: str, goal: Goal | None,
-        with_checksums: Sequence[float] = ()) -> list[str]:
+def row(title: str, ours: Sequence[float], baseline: str, theirs: Sequence[float], unit: str, goal: Goal | None) -> list[str]:
     """A ratio is taken within each round, because the machine's speed drifts between rounds."""
-    def ratios(figures: Sequence[float]) -> list[float]:
-        return [figure / other for figure, other in zip(figures, theirs, strict=True)]
-
     def median(figures: Sequence[float]) -> str:
         value = statistics.median(figures)
         return f"{value:,.{0 if value >= 100 else 1}f}{unit}"
 
-    found = ratios(ours)
+    found = [figure / other for figure, other in zip(ours, theirs, strict=True)]
     ratio = round(statistics.median(found), 2)
     return [title, median(ours), f"{baseline}: {median(theirs)}",
             f"**{ratio:.2f}**" if goal and not goal.is_met(ratio) else f"{ratio:.2f}", f"{min(found):.2f}–{max(found):.2f}",
-            f"{statistics.median(ratios(with_checksums)):.2f}" if with_checksums else "", str(goal or "")]
+            str(goal or "")]
 
 
 def cells(line: str) -> list[str]:

@@ -44,10 +44,10 @@ REPLICATED = Layout("3 replicas, memory", True, 3, {small("write", 1): 1, small(
 
 
 @contextlib.contextmanager
-def oxbow(layout: Layout, *options: str) -> Iterator[clusters.Node]:
+def oxbow(layout: Layout) -> Iterator[clusters.Node]:
     """The primary of a full volume named vol, with a daemon for each replica."""
     with harness.bench_dir() as directory, contextlib.ExitStack() as stack:
-        settings = {"options": ("--reactors", "1", *options), "started_by": ["taskset", "-c", str(SERVER_CORE)]}
+        settings = {"options": ("--reactors", "1"), "started_by": ["taskset", "-c", str(SERVER_CORE)]}
         nodes = [stack.enter_context(harness.running(clusters.open_node(directory, index, **settings)))
                  for index in range(layout.replicas)]
         for node in nodes:
@@ -96,18 +96,18 @@ def bare_baseline(directory: str, layout: Layout) -> tuple[str, Load]:
 def rows(layout: Layout, rounds: int) -> Sequence[Sequence[str]]:
     lines = []
     with harness.bench_dir() as directory, frontend_rows.cubic(), contextlib.ExitStack() as stack:
-        nodes = {"plain": stack.enter_context(oxbow(layout, "--no-checksums")), "checksums": stack.enter_context(oxbow(layout))}
+        node = stack.enter_context(oxbow(layout))
         if spdk.DIRECTORY:
             target = stack.enter_context(contextlib.closing(spdk.Target(directory, SERVER_CORE, CLIENT_CORE)))
             baseline, theirs = "SPDK", spdk_volume(target, layout)
-            ours = {name: under_spdk_client(target, node) for name, node in nodes.items()}
+            ours = under_spdk_client(target, node)
         else:
             baseline, theirs = bare_baseline(directory, layout)
-            ours = {name: under_own_client(node) for name, node in nodes.items()}
-        loads = {"plain": ours["plain"], baseline: theirs, "checksums": ours["checksums"]}
+            ours = under_own_client(node)
+        loads = {"oxbow": ours, baseline: theirs}
         for row, goal in layout.goals.items():
             runs = headline.interleaved({name: functools.partial(load, row) for name, load in loads.items()}, rounds)
-            lines.append(headline.row(f"{layout.title}: {row.title}", runs["plain"], baseline, runs[baseline], "/s",
-                                      headline.Goal(goal) if goal and spdk.DIRECTORY else None, runs["checksums"]))
+            lines.append(headline.row(f"{layout.title}: {row.title}", runs["oxbow"], baseline, runs[baseline], "/s",
+                                      headline.Goal(goal) if goal and spdk.DIRECTORY else None))
             print(f"speed: {' | '.join(lines[-1])}", file=sys.stderr)
     return lines

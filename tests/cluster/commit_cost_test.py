@@ -42,7 +42,7 @@ def disk(path, cache):
 @contextlib.contextmanager
 def replicated(cache):
     """Yields the nodes. The first serves the volume db."""
-    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack, harness.pool_format(4):
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
         key = pathlib.Path(f"{directory}/key")
         key.write_text(os.urandom(32).hex(), "ascii")
         key.chmod(0o600)

@@ -41,7 +41,7 @@ def concurrent_changes_of_one_record_all_take_effect():
             settles(nodes[0], "/v1/pool-records", lambda a: [p["tags"] for p in a["pools"] if p["name"] == "p0"], [f"t{i}"])
 
             path = "/v1/cluster/settings"
-            settings = {"scrub_interval_s": 1000 * i, "scrub_bytes_per_s": i * MIB, "add_checksums_after_s": i}
+            settings = {"scrub_interval_s": 1000 * i, "scrub_bytes_per_s": i * MIB, "rebuilds_max": i}
             together(nodes, *(("PATCH", path, {key: value, "default_replicas": 2}) for key, value in settings.items()))
             settles(nodes[0], path, lambda a, keys=settings: {key: a[key] for key in keys}, settings)
 

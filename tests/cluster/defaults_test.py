@@ -271,10 +271,6 @@ def commands_say_what_is_surprising_and_leave_out_what_is_not():
             return sorted(row[header.index("USED") - len(header)] for row in rows)
         wait_until(lambda: used("pool") == used("node"), "the same USED for a node and its only pool", 20, 0.2)
 
-        expect("checksums" not in first.cli("cluster", "settings").stdout, "a new cluster speaks of old pools")
-        first.cli("cluster", "set", "--add-checksums-after", "2d")
-        expect("checksums get them: 2d" in first.cli("cluster", "settings").stdout, "a changed setting is hidden")
-
 
 TESTS = (
     commands_say_what_is_surprising_and_leave_out_what_is_not,

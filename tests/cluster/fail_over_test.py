@@ -15,7 +15,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 from clusters import cluster_init  # noqa: E402
 from etcd import etcd_running  # noqa: E402
-from harness import MIB, expect, in_format, run_tests, wait_until  # noqa: E402
+from harness import MIB, expect, run_tests, wait_until  # noqa: E402
 
 SILENCE_S = 17  # the default fail-over time, less the heartbeat's
 
@@ -64,8 +64,7 @@ def writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little
         for offset in range(0, clusters.VOLUME_BYTES, MIB):
             writer.pwrite(b"a" * MIB, offset)
         writer.flush()
-        if home.api.pools()[0]["format"]["version"] == 4:  # its lists keep the last second of writes, flushed or not
-            wait_until(lambda: not clusters.mirror_of(home)["intents"], "empty recent lists", 60)
+        wait_until(lambda: not clusters.mirror_of(home)["intents"], "empty recent lists", 60)  # they keep the last second of writes
         killed.kill()
         writer.pwrite(b"b" * 4096, 5 * MIB)
         writer.shutdown()
@@ -112,7 +111,6 @@ TESTS = [
     a_killed_primary_is_replaced_early,
     a_frozen_primary_is_replaced_early,
     writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little,
-    in_format(3, writes_go_on_at_once_without_a_killed_replica_and_its_return_compares_little),
     a_primary_that_lacks_only_etcd_is_named_and_waited_for,
     a_node_that_is_slow_to_follow_the_move_to_etcd_gets_the_full_wait,
 ]

@@ -252,15 +252,17 @@ def fails(sentence, check, *arguments):
         raise harness.Broken(f"nobody complained that {sentence}")
 
 
-def rot_is_found(complaint, *options):
-    with cluster(pool_bytes=(64 * MIB,) * clusters.NODES, options=options) as (_, nodes):
+def rot_is_found(complaint, rot):
+    with cluster(pool_bytes=(64 * MIB,) * clusters.NODES) as (_, nodes):
         home = nodes[0]
         home.oxbow("cluster", "set", "--scrub-every", "never")  # another scrub could repair the block first
         volume_id = volume_make(home, size_bytes=VOLUME_BYTES)
+        with home.connected("db") as handle:
+            handle.pwrite(clusters.twin_blocks()[0], MIB)
         qemu_io(home, "write -P 0xab 0 1M", "flush")
         harness.wait_until(lambda: clusters.mirror_of(home)["intents"] == 0, "regions at rest", 30, every_s=0.05)
         replicas_are_sound_and_equal(nodes, volume_id)
-        clusters.rot_one_block(nodes[1].pool_path, 0xab)
+        rot(nodes[1].pool_path)
         fails(complaint, replicas_are_sound_and_equal, nodes, volume_id)
         start_all(nodes)
         wait_healthy(home)
@@ -271,8 +273,9 @@ def rot_is_found(complaint, *options):
 
 
 def what_is_written_into_one_copy_behind_a_daemons_back_is_found_by_scrub_and_by_comparing():
-    rot_is_found("n1/pool: device I/O error")  # the block fails its checksum, so the comparison cannot read it
-    rot_is_found("the replicas differ", "--no-checksums")
+    # The block fails its checksum, so the comparison cannot read it.
+    rot_is_found("n1/pool: device I/O error", lambda path: clusters.rot_one_block(path, 0xab))
+    rot_is_found("the replicas differ", clusters.twin_swap)
 
 
 TESTS = [

@@ -257,7 +257,8 @@ def a_deleted_volume_is_freed_on_every_node(versions):
         c.write()
         c.primary.api.close_wait("volume", "db")
         c.primary.api.volume_delete("db")
-        wait_until(lambda: all(clusters.reaped(node) == 1 for node in c.nodes), "deletion of the replicas", 60, every_s=0.05)
+        wait_until(lambda: all(clusters.reaped(node) + len(node.api.events("copy.reaped")) == 1 for node in c.nodes),  # as 0.5.0 calls it
+                   "deletion of the replicas", 60, every_s=0.05)
 
 
 def a_rolling_upgrade_keeps_the_data():

@@ -139,8 +139,7 @@ def a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum():
             says(primary, r"n2/p2 +in-sync", "replica", "list", "db")
 
 
-def forgetting_a_node_ends_its_maintenance():
-    """A leader that runs 0.3.0 would never replace its replicas otherwise."""
+def forgetting_a_node_in_maintenance_declares_it_lost():
     with clusters.cluster(alive=True) as (_, (primary, _, lost)):
         primary.oxbow("volume", "create", "db", "--size", "8M", "--pools", "p0,p2")
         primary.oxbow("volume", "set", "db", "--min-in-sync", "2")
@@ -148,8 +147,8 @@ def forgetting_a_node_ends_its_maintenance():
         lost.kill()
         wait_until(lambda: not clusters.all_are_alive([primary]), "the end of n2's heartbeat", 60)
         expect("placed manually" in primary.text("node", "forget", "n2", "--yes", status=1), "the needed replica was removed")
-        duties = {node["name"]: node["duty"] for node in primary.api.call("GET", "/v1/nodes")["nodes"]}
-        expect(duties["n2"] == "cordoned", f"{duties}")
+        lost_names = [node["name"] for node in primary.api.call("GET", "/v1/nodes")["nodes"] if node["is_lost"]]
+        expect(lost_names == ["n2"], f"{lost_names}")
 
 
 def a_volume_whose_writes_wait_can_be_deleted_once_its_client_has_gone():
@@ -177,5 +176,5 @@ if __name__ == "__main__":
     sys.exit(run_tests([writes_go_on_without_the_only_etcd_and_a_replica, writes_wait_for_the_minimum_and_say_so,
                         an_idle_volume_below_its_minimum_grants_no_lease_and_a_scrub_says_why_it_waits,
                         a_node_that_is_declared_lost_is_replaced_at_once_under_a_minimum,
-                        forgetting_a_node_ends_its_maintenance,
+                        forgetting_a_node_in_maintenance_declares_it_lost,
                         a_volume_whose_writes_wait_can_be_deleted_once_its_client_has_gone], sys.argv[1:]))

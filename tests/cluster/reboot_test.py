@@ -6,7 +6,6 @@
 import contextlib
 import json
 import os
-import socket
 import subprocess
 import sys
 import threading
@@ -120,26 +119,6 @@ def clients_and_local_volumes_of_another_node_are_named():
         oxbow(n1, "node", "uncordon", "n0")
         n0.api.call("POST", "/v1/volumes", {"name": "solo", "size_bytes": MIB, "pool": "p0"})
         expect("unavailable while it is down: solo" in oxbow(n1, "node", "maintenance", "n0", "--wait", status=1), "a local volume")
-
-
-def an_older_daemon_approves_nothing():
-    """It takes the duty, and has no other route."""
-    def serve(listener):
-        with contextlib.suppress(OSError):
-            while True:
-                with listener.accept()[0] as connection:
-                    is_patch = connection.recv(65536).startswith(b"PATCH")
-                    body = json.dumps({"id": harness.new_id(), "name": "n0"} if is_patch else {"message": "no such route"})
-                    head = f"HTTP/1.1 {200 if is_patch else 404} X\r\nConnection: close\r\nContent-Length: {len(body)}"
-                    connection.sendall(f"{head}\r\n\r\n{body}".encode())
-
-    with harness.scratch_dir() as directory, socket.socket(socket.AF_UNIX) as listener:
-        listener.bind(f"{directory}/old.sock")
-        listener.listen()
-        threading.Thread(target=serve, args=(listener,), daemon=True).start()
-        done = subprocess.run([harness.OXBOW, "-s", f"{directory}/old.sock", "node", "maintenance", "n0", "--wait"],
-                              capture_output=True, text=True, timeout=60, check=False)
-        expect(done.returncode == 1 and "too old to say" in done.stderr, f"{done}")
 
 
 # ---- disks -----------------------------------------------------------------------------------------------------------
@@ -320,7 +299,6 @@ TESTS = [
     no_reboot_is_approved_that_ends_the_majority_of_etcd,
     maintenance_is_no_fault_and_the_next_node_waits_until_the_previous_has_caught_up,
     clients_and_local_volumes_of_another_node_are_named,
-    an_older_daemon_approves_nothing,
     a_dead_disk_is_replaced_in_its_slot_by_one_command_that_can_be_interrupted,
     what_may_be_the_last_copy_is_neither_erased_nor_forgotten,
     a_replacement_that_cannot_finish_names_the_command_that_helps,

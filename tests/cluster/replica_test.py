@@ -18,7 +18,7 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
 from cluster.manager_test import first_remark, list_of_volumes_rots, refusal_of  # noqa: E402
-from clusters import rot_one_block, run_copy_print  # noqa: E402
+from clusters import run_copy_print  # noqa: E402
 from harness import GIB, MIB, expect, wait_until  # noqa: E402
 
 POOL_BYTES = 256 * MIB
@@ -159,14 +159,26 @@ def a_primary_lost_for_good_is_forgotten_and_a_new_node_takes_its_place():
             expect_identical(primary, [*nodes[1:], new], volume_id)
 
 
+def twin_write(primary):
+    with primary.connected("db") as handle:
+        handle.pwrite(clusters.twin_blocks()[0], 0)
+        handle.flush()
+    wait_until(lambda: mirror(primary)["intents"] == 0, "empty recent lists", 60, 0.1)  # or a resync would repair it
+
+
+def expect_right_twin(node):
+    with node.connected("db") as handle:
+        expect(handle.pread(2 * MIB, 0) == clusters.twin_blocks()[0].ljust(2 * MIB, b"\xab"), "the wrong replica has survived")
+
+
 def a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool():
-    """With checksums the scrub would know which is wrong, and repair it."""
-    with cluster(options=("--no-checksums",)) as (_, nodes):
+    """Both pass their checksums, so the scrub cannot know which is wrong."""
+    with cluster() as (_, nodes):
         nodes[0].cli("node", "cordon", "n2")
         volume_id = volume_make(nodes, "--replicas", "2")
-        wait_until(lambda: mirror(nodes[0])["intents"] == 0, "a clean write-intent bitmap", 60, 0.1)  # or a resync would repair it
+        twin_write(nodes[0])
         nodes[1].kill()
-        rot_one_block(nodes[1].pool_path, 0xab)
+        clusters.twin_swap(nodes[1].pool_path)
         nodes[1].start()
         clusters.wait_healthy(nodes[0])
         nodes[2].cli("volume", "scrub", "db")
@@ -181,8 +193,8 @@ def differing_volume_make(nodes):
     """On the first two nodes, of which the second is wrong."""
     nodes[0].cli("node", "cordon", "n2")
     volume_make(nodes, "--replicas", "2")
-    wait_until(lambda: mirror(nodes[0])["intents"] == 0, "a clean write-intent bitmap", 60, 0.1)
-    rot_one_block(nodes[1].pool_path, 0xab)
+    twin_write(nodes[0])
+    clusters.twin_swap(nodes[1].pool_path)
     nodes[0].cli("node", "uncordon", "n2")
 
 
@@ -192,7 +204,7 @@ def wait_kept(node):
 
 
 def a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one():
-    with cluster(options=("--no-checksums",)) as (_, nodes):
+    with cluster() as (_, nodes):
         differing_volume_make(nodes)
         expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
         expect("replicas differ" in nodes[0].cli("node", "drain", "n0").stderr, "the drain gave no warning")
@@ -204,11 +216,11 @@ def a_drain_keeps_replicas_that_differ_until_a_user_names_the_wrong_one():
         wait_until(lambda: nodes[2].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 0,
                    "a scrub that finds no difference")
         wait_in_sync(nodes[2], ALL[1:])
-        nodes[2].qemu_io("db", "read -P 0xab 0 2M")
+        expect_right_twin(nodes[2])
 
 
 def a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritten():
-    with cluster(options=("--no-checksums",)) as (_, nodes):
+    with cluster() as (_, nodes):
         differing_volume_make(nodes)
         nodes[0].cli("volume", "set", "db", "--replicas", "1")
         follow(nodes[0], wait_kept(nodes[0]), "volume scrub")
@@ -220,7 +232,7 @@ def a_surplus_replica_that_turns_out_to_differ_stays_until_the_block_is_rewritte
 
 
 def a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held():
-    with cluster(options=("--no-checksums",)) as (_, nodes):
+    with cluster() as (_, nodes):
         differing_volume_make(nodes)
         nodes[0].cli("volume", "set", "db", "--replicas", "1")
         wait_kept(nodes[0])
@@ -232,7 +244,7 @@ def a_drain_ends_its_wait_for_a_removal_that_only_the_primary_knows_to_be_held()
 
 
 def rebalancing_does_not_wait_for_such_a_removal():
-    with cluster(options=("--no-checksums",)) as (_, nodes):
+    with cluster() as (_, nodes):
         differing_volume_make(nodes)
         nodes[0].cli("volume", "set", "db", "--replicas", "1")
         wait_kept(nodes[0])
@@ -241,7 +253,7 @@ def rebalancing_does_not_wait_for_such_a_removal():
 
 
 def a_backup_warns_of_replicas_that_differ():
-    with cluster(options=("--no-checksums",)) as (directory, nodes):
+    with cluster() as (directory, nodes):
         differing_volume_make(nodes)
         nodes[0].cli("target", "add", "t", f"{directory}/t", "--no-encrypt")
         expect("differ" not in nodes[0].text("backup", "create", "db", "before", "--wait"), "a warning before any scrub")
@@ -310,13 +322,13 @@ def waits_say_what_they_have_left_out_and_what_holds_them_up():
 
 
 def a_replica_that_differs_is_replaced_on_request():
-    with cluster(options=("--no-checksums",)) as (_, nodes):
+    with cluster() as (_, nodes):
         differing_volume_make(nodes)
         expect(nodes[0].oxbow("volume", "scrub", "db", "--wait", check=False).returncode == 1, "the scrub found nothing")
         nodes[0].cli("replica", "replace", "db", "n1")
         wait_in_sync(nodes[0], [ALL[0], ALL[2]])
         nodes[0].cli("volume", "scrub", "db", "--wait")
-        nodes[0].qemu_io("db", "read -P 0xab 0 2M")
+        expect_right_twin(nodes[0])
 
 
 def a_volume_with_only_a_stale_replica_left_is_salvaged_by_following_the_hints():

@@ -56,7 +56,6 @@ def every_node_says_what_deleting_frees_and_enforces_the_cap_with_or_without_a_r
             expect("refuses" not in primary.cli("status").stdout, "the status still names the cap")
             primary.cli("snapshot", "create", volume, "d")
 
-            # In format 3 this frees a whole cluster.
             primary.qemu_io(volume, "write -P 3 0 4k")
             left = data_bytes(nodes[1]) - nodes[2].oxbow("snapshot", "usage", f"{volume}@d")["exclusive_bytes"]
             primary.cli("snapshot", "delete", f"{volume}@d", "--wait")

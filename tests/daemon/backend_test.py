@@ -125,7 +125,7 @@ def every_flush_reaches_the_device():
 
     for rules, in_file in ((CONTAINER, True), (CONTAINER, False), (NO_AIO, False)):
         with scratch_dir() as directory, harness.loop_device(f"{directory}/image", 200 * MIB) as device, \
-                pool_on(device, directory, in_file) as pool, running(daemon_under(rules, directory, "--no-checksums", pool=pool)) as daemon:
+                pool_on(device, directory, in_file) as pool, running(daemon_under(rules, directory, pool=pool)) as daemon:
             daemon.api.volume_create("vol", MIB)
             client = daemon.nbd_client("vol")
             for number in range(FLUSHES):

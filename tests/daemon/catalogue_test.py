@@ -388,7 +388,7 @@ def issue_spdk_3864_an_unclean_stop_of_a_large_pool_costs_what_the_journal_costs
 # ---- damage ---------------------------------------------------------------------------------------------------------
 
 PAGE_BYTES = 4096
-KINDS = {1: "MAP", 2: "BITMAP", 3: "CATALOG", 4: "USAGE", 6: "MAP", 7: "HOLES"}  # docs/internals/format.md; 6 and 7 are of format 4
+KINDS = {1: "MAP", 2: "BITMAP", 3: "CATALOG", 4: "USAGE", 6: "MAP", 7: "HOLES"}  # docs/internals/format.md
 HEADER = struct.Struct("<IBB2xQQQQ16sQ")
 
 
@@ -468,13 +468,12 @@ def issue_13944_a_broken_metadata_page_is_named_and_costs_what_hangs_under_it_an
         contents = many_small_volumes(daemon, 20, 16384)
         pool_id = uuid.UUID(daemon.api.pools()[0]["id"])
         ids = {v["name"]: v["id"] for v in daemon.api.volumes()}
-        version = daemon.api.pools()[0]["format"]["version"]
         check_told(daemon, None, set(), ids)
         daemon.kill()
         path, whole = os.path.join(directory, "pool"), os.path.join(directory, "whole")
         subprocess.run(["cp", "--sparse=always", path, whole], check=True)
         pages = newest_pages(path, pool_id)
-        kinds = ["MAP", "BITMAP", "CATALOG", "USAGE", *(["HOLES"] if version == 4 else [])]
+        kinds = ["MAP", "BITMAP", "CATALOG", "USAGE", "HOLES"]
         broken = {kind: RNG.choice([p for p in pages if p.kind == kind and p.level == 0]) for kind in kinds}
         expect(sum(p.kind == "CATALOG" and p.level == 0 for p in pages) >= 3, "too few pages to tell what hangs under one")
         for kind, page in broken.items():

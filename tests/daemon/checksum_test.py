@@ -33,7 +33,7 @@ def block(number):
 
 
 def fill(daemon):
-    """In format 3 the last writes are in place, so the journal has no checksum of them."""
+    """Twice, so that what is read is no first write."""
     with daemon.connected("db") as handle:
         for first in (1000, 0):
             handle.pwrite(b"".join(block(first + i) for i in range(BLOCKS)), 0)
@@ -41,7 +41,7 @@ def fill(daemon):
 
 
 def flip(path, number, at=1600, wrong=b"B"):
-    """Wherever the pool has that block: format 4 leaves earlier writes of it in free space."""
+    """Wherever the pool has that block: earlier writes of it are left in free space."""
     with open(path, "r+b") as file:
         image, wanted = file.read(), block(number)
         places = [place for place in range(0, len(image), BLOCK) if image.startswith(wanted, place)]
@@ -76,19 +76,15 @@ def crash(daemon, path):
 def a_bit_that_flips_after_a_kill_is_an_error_for_its_block():
     with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory)) as daemon:
         daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 16 * MIB})
-        if not checksums(daemon, "p")["survives_kill"]:
-            return "/dev/shm cannot be used"
         daemon.api.volume_create("db", MIB)
         fill(daemon)
-        if daemon.api.pools()[0]["format"]["version"] == 4:
-            daemon.qemu_io("db", "write 512k 4k")  # its record carries the mark of the flush before
+        daemon.qemu_io("db", "write 512k 4k")  # its record carries the mark of the flush before
         daemon.kill()
         flip(f"{directory}/pool", 7)
         daemon.start()
         expect(unreadable(daemon) == [7], "not exactly the damaged block is an error")
         expect('oxbow_pool_checksum_errors_total{pool="p"} 1\n' in daemon.api.call("GET", "/metrics")["text"], "it is not counted once")
         expect("pool.checksum_error" in daemon.log_tail(), "it is not logged")
-    return None
 
 
 def of_two_replicas_the_wrong_one_is_known_and_repaired():
@@ -163,8 +159,7 @@ def replicas_decide(is_late):
         if not is_late:
             nodes[0].start()
         clusters.wait_healthy(nodes[0])
-        lost = [11] if is_late or checksums(nodes[0], "p0")["stores_hashes"] else [11, 13]  # a CRC proves no mixture
-        expect(unreadable(nodes[0]) == lost, "not exactly the blocks that no disk has are errors")
+        expect(unreadable(nodes[0]) == [11], "not exactly the blocks that no disk has are errors")
         with nodes[0].connected("db") as handle:
             expect(handle.pread(BLOCK, 3 * MIB) == block(501), "the write that was not flushed is lost")
         expect(is_late or "block.unverified" not in nodes[0].log_tail(10000), "a block was accepted although the replicas could decide")
@@ -176,12 +171,6 @@ def after_a_crash_the_replicas_decide_together():
 
 def a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written():
     replicas_decide(is_late=True)
-
-
-def pools_can_be_created_without_checksums():
-    with harness.scratch_dir() as directory, harness.running(harness.Daemon(directory, "--no-checksums")) as daemon:
-        daemon.api.call("POST", "/v1/pools", {"name": "p", "path": f"{directory}/pool", "size_bytes": 16 * MIB})
-        expect(not checksums(daemon, "p")["is_enabled"], "it has checksums")
 
 
 def scrub_of(daemon):
@@ -208,25 +197,12 @@ def local_volume(size_bytes=MIB):
         yield daemon, f"{directory}/pool"
 
 
-@harness.pool_format(3)
-def a_local_volume_reports_what_it_accepts_unverified_without_being_read():
-    with local_volume() as (daemon, pool):
-        with daemon.connected("db") as handle:
-            handle.pwrite(block(500), 5 * BLOCK)
-        crash(daemon, pool)
-        daemon.start()
-        report = r"block.unverified: .* offset=(\d+) bytes=(\d+)"
-        reports = harness.wait_until(lambda: re.findall(report, daemon.log_tail()), "the report", every_s=0.05)
-        expect(reports == [(str(5 * BLOCK), str(BLOCK))], f"the reports are {reports}")
-
-
-@harness.pool_format(3)
-def unverified_writes_survive_a_backup_and_the_conversion_of_a_clone():
+def unflushed_writes_survive_a_backup_and_the_conversion_of_a_clone():
     with local_volume() as (daemon, pool):
         daemon.oxbow("cluster", "set", "--scrub-every", "never")
         daemon.oxbow("target", "add", "x", f"{daemon.directory}/backups", "--no-encrypt")
 
-        def leave_unverified():
+        def leave_unflushed():
             with daemon.connected("db") as handle:
                 handle.pwrite(block(500), 5 * BLOCK)
                 handle.flush()
@@ -234,10 +210,10 @@ def unverified_writes_survive_a_backup_and_the_conversion_of_a_clone():
             crash(daemon, pool)
             daemon.start()
 
-        leave_unverified()
+        leave_unflushed()
         daemon.oxbow("backup", "create", "db", "one", "--wait")
         daemon.oxbow("backup", "restore", "db@one", "restored", "--pool", "p", "--wait")
-        leave_unverified()
+        leave_unflushed()
         daemon.api.snapshot_create("db", "old")
         daemon.oxbow("volume", "clone", "db@old", "clone")
         daemon.oxbow("volume", "set", "clone", "--replicas", "1")
@@ -258,24 +234,8 @@ def acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm():
             mount = f'mount -t tmpfs -o {options} none /dev/shm && exec "$@"'
             daemon.started_by = ["unshare", "--mount", "sh", "-c", mount, "sh"] if options else []  # at last the first log is back
             daemon.start()
-            survives = options == "size=8m" or daemon.api.pools()[0]["format"]["version"] == 4
-            expect(not options or checksums(daemon, "p")["survives_kill"] == survives, f"{options} is misreported")
             expect(unreadable(daemon) == [], f"a write is lost with {options}")
     return None
-
-
-@harness.pool_format(3)
-def what_an_earlier_pool_with_the_same_inode_left_in_dev_shm_is_replaced():
-    with local_volume() as (daemon, pool):
-        status = os.stat(pool)
-        left = f"/dev/shm/oxbow-pool-{status.st_dev:x}-{status.st_ino:x}"
-        for what, size_bytes, mode in (("the page of format 4", 256 + BLOCK, 0o600), ("a file that is not private", MIB, 0o666)):
-            daemon.stop()
-            with open(left, "wb") as file:
-                file.truncate(size_bytes)
-            os.chmod(left, mode)
-            daemon.start()
-            expect(checksums(daemon, "p")["survives_kill"], f"{what} takes the place of the log")
 
 
 def a_write_that_a_crash_tore_reads_as_the_version_before_and_is_reported():
@@ -495,11 +455,8 @@ TESTS = [
     stored_first_writes_that_no_flush_covers_are_recovered,
     after_a_crash_the_replicas_decide_together,
     a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written,
-    pools_can_be_created_without_checksums,
-    a_local_volume_reports_what_it_accepts_unverified_without_being_read,
-    unverified_writes_survive_a_backup_and_the_conversion_of_a_clone,
+    unflushed_writes_survive_a_backup_and_the_conversion_of_a_clone,
     acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm,
-    what_an_earlier_pool_with_the_same_inode_left_in_dev_shm_is_replaced,
     a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error,
     a_local_volume_is_scrubbed_by_itself_and_its_damage_is_listed_and_can_be_accepted,
     a_backup_stores_no_damaged_block,
@@ -510,13 +467,6 @@ TESTS = [
     a_scrub_that_a_pool_asks_for_starts_when_all_replicas_are_back,
     a_flatten_finishes_with_a_damaged_block_that_can_still_be_accepted,
     a_write_that_a_crash_tore_reads_as_the_version_before_and_is_reported,
-    *(harness.in_format(3, test) for test in (
-        a_bit_that_flips_after_a_kill_is_an_error_for_its_block,
-        after_a_crash_the_replicas_decide_together,
-        a_replica_that_is_left_alone_after_a_crash_accepts_only_what_may_have_been_written,
-        acknowledged_writes_survive_kills_with_an_empty_full_or_unusable_dev_shm,
-        a_first_write_that_is_damaged_after_an_orderly_stop_is_an_error,
-        accepted_damage_shows_no_foreign_bytes_on_any_replica)),
 ]
 
 if __name__ == "__main__":

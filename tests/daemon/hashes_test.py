@@ -4,7 +4,6 @@
     tests/daemon/hashes_test.py [NAME ...]      only the tests whose names contain NAME
 """
 import contextlib
-import ctypes
 import functools
 import lzma
 import os
@@ -68,13 +67,6 @@ def a_lost_write_is_an_error_alone_and_is_repaired_from_another_replica():
         expect(read(nodes[0], 4) is None, "a write that both disks have lost is no error")
 
 
-def stored_hash(data):
-    """The low 32 bits of its XXH3-128, which come first in the library's result."""
-    function = ctypes.CDLL("libxxhash.so.0").XXH3_128bits
-    function.restype = ctypes.c_uint32
-    return function(data, ctypes.c_size_t(len(data))).to_bytes(4, "little")
-
-
 def a_block_that_is_damaged_together_with_the_page_of_its_hash_comes_from_another_replica():
     with clusters.cluster(pool_bytes=(16 * MIB,) * 3) as (_, nodes):
         first = nodes[0]
@@ -84,7 +76,7 @@ def a_block_that_is_damaged_together_with_the_page_of_its_hash_comes_from_anothe
         journal_end = 128 * 1024 + first.api.space()["journal_bytes"]  # it follows the superblocks
         expect(first.stop() == 0, "no clean stop, so no checkpoint")
         with open(first.pool_path, "r+b") as file:
-            os.pwrite(file.fileno(), b"rot!", file.read().index(stored_hash(block(7)), journal_end))
+            os.pwrite(file.fileno(), b"rot!", file.read().index(clusters.stored_hash(block(7)), journal_end))
         flip(first.pool_path, 7)
         first.start()
         first.oxbow("volume", "move", "db", "--to", first.name)

@@ -47,20 +47,6 @@ def installed(*words):
         helm("uninstall", "oxbow", api=server())
 
 
-def the_values_of_the_last_release_give_what_the_present_defaults_give():
-    older = shutil.copytree(CHART, f"{chart_test.home()}/reused")
-    shutil.copy(pathlib.Path(__file__).with_name("chart_values_0.2.0.yaml"), f"{older}/values.yaml")
-    words = (
-        IMAGE,
-        "--set=monitoring.enabled=true,monitoring.existingSecret=m,network.existingSecret=n,encryption.enabled=true,encryption.namespace=keys",
-        "--set=network.tls=off",  # the default of 0.2.0, which --reuse-values keeps
-        "--no-hooks",
-        "--api-versions=snapshot.storage.k8s.io/v1,groupsnapshot.storage.k8s.io/v1,security.openshift.io/v1",
-    )
-    now, reused = (helm("template", "oxbow", chart, *words).splitlines() for chart in (CHART, older))
-    expect(now == reused, f"--reuse-values would differ in {set(now) ^ set(reused)}")
-
-
 def without_a_cluster_the_image_is_checked_before_a_sync():
     def check(*words):
         (job,) = (o for (kind, name), o in rendered(*words, values=EVERYTHING).items() if kind == "Job" and "upgrade-check" in name)
@@ -449,7 +435,6 @@ def an_upgrade_can_move_the_cluster_secret_and_cannot_change_it():
 
 
 TESTS = (
-    the_values_of_the_last_release_give_what_the_present_defaults_give,
     without_a_cluster_the_image_is_checked_before_a_sync,
     the_upgrade_check_refuses_the_options_that_the_daemon_would,
     with_a_certificate_the_console_is_served_behind_a_service,

@@ -19,7 +19,6 @@ import nbd
 
 sys.dont_write_bytecode = True
 sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-import clusters  # noqa: E402
 import guest  # noqa: E402
 import harness  # noqa: E402
 from guest import call  # noqa: E402
@@ -110,7 +109,7 @@ def serves(stack, device, size_bytes=VOLUME_BYTES):
         content[MIB:5 * MIB] = bytes(4 * MIB)
         for first in range(0, REQUEST_BYTES, 64 * KIB):
             holds(daemon, content, first)
-        problems = [line for line in daemon.log_text().splitlines() if " error " in line or " warn " in line and "slow_disk" not in line]
+        problems = [line for line in daemon.log_text().splitlines() if " error " in line or " warn " in line]
         expect(not problems, f"the daemon logged: {problems}")
         daemon.restart()
         holds(daemon, content)
@@ -262,45 +261,23 @@ def drive_of(stack, device):
     return wait_until(lambda: glob.glob("/dev/nvme*n1"), "the drive")[0]
 
 
-def create_warning(daemon, path, name, *options):
-    return " ".join(daemon.oxbow("pool", "create", path, "--name", name, *options).get("warnings", []))
+def slow_seek_us(daemon, path, *options):
+    daemon.oxbow("pool", "create", path, "--name", "p", *options)
+    return daemon.api.call("POST", "/v1/pools/p/measure")["slow_seek_us"]
 
 
-def pool_create_warns_of_a_disk_by_its_reads_and_not_by_its_flag(stack):
+def a_slow_disk_is_known_by_its_reads_and_not_by_its_flag(stack):
     slow = slow_disk(stack, "slow")
     pathlib.Path(f"/sys/block/dm-{os.minor(os.stat(slow).st_rdev)}/queue/rotational").write_text("0", encoding="ascii")
-    daemon = stack.daemon("--keep-format-3", "hdd*")
-    said = daemon.cli("pool", "create", slow, "--name", "bulk").stderr
-    expect("pool bulk seeks slowly" in said and "--keep-format-3 bulk, then export" in said, said)
-    expect(daemon.logged("pool.slow_disk"), "it is not in the log")
-
-    daemon.oxbow("pool", "export", "bulk")
-    expect(not (said := create_warning(daemon, slow, "hdd1", "--force")), said)
-    expect(daemon.oxbow("pool", "show", "hdd1")["format"]["version"] == 3, "the advice does not give format 3")
+    expect((found := slow_seek_us(stack.daemon(), slow)) >= 10_000, f"{found} us")
 
 
-def pool_create_warns_of_the_drive_under_a_new_file(stack):
+def a_slow_drive_is_known_under_a_new_file(stack):
     device, folder = drive_of(stack, slow_disk(stack, "slow")), tempfile.mkdtemp()
     call("mkfs.ext4", "-q", device)
     call("mount", device, folder)
     stack.callback(call_when_free, "umount", folder)
-    said = create_warning(stack.daemon(), f"{folder}/pool", "p", "--size", "16M")
-    expect("pool p seeks slowly" in said, said)
-
-
-def pool_convert_warns_of_the_slow_disks_of_every_node_that_it_would_convert(stack):
-    disks = {"bulk": slow_disk(stack, "one"), "hdd": slow_disk(stack, "two")}
-    directory = tempfile.mkdtemp()
-    with harness.pool_format(3):
-        nodes = [clusters.Node(directory, i, options=("--keep-format-3", "hdd")) for i in (0, 1)]
-        asked, other = (stack.enter_context(harness.running(node)) for node in nodes)
-    warned = [name for name, device in disks.items() if "before you convert" in create_warning(other, device, name)]
-    expect(warned == ["bulk"], f"pool create warns of {warned}")
-    wait_until(lambda: sum("format" in pool for pool in asked.api.call("GET", "/v1/health/cluster")["pools"]) == 2, "the pools")
-    unconfirmed = asked.cli("pool", "convert", status=2).stderr
-    expect(unconfirmed.count("seeks slowly") == 1, unconfirmed)
-    expect("pool n1/bulk seeks" in unconfirmed and "--keep-format-3 bulk" in unconfirmed, unconfirmed)
-    expect("pool n1/bulk seeks" in str(asked.oxbow("pool", "convert", "--yes")["warnings"]), "no warning in JSON")
+    expect((found := slow_seek_us(stack.daemon(), f"{folder}/pool", "--size", "16M")) >= 10_000, f"{found} us")
 
 
 TESTS = (
@@ -316,9 +293,8 @@ TESTS = (
     a_pool_grows_with_its_logical_volume,
     a_full_thin_pool_that_fails_writes_gives_enospc_and_loses_nothing,
     a_full_thin_pool_that_holds_writes_is_reported_and_they_go_on_when_it_is_extended,
-    pool_create_warns_of_a_disk_by_its_reads_and_not_by_its_flag,
-    pool_create_warns_of_the_drive_under_a_new_file,
-    pool_convert_warns_of_the_slow_disks_of_every_node_that_it_would_convert,
+    a_slow_disk_is_known_by_its_reads_and_not_by_its_flag,
+    a_slow_drive_is_known_under_a_new_file,
 )
 
 

@@ -217,7 +217,7 @@ try:
         check_plan(nodes[0], manifest["plans"]["here"])
     if "trash" in manifest:
         check_trash(manifest["trash"])
-    for name in manifest.get("unconverted", ()):  # only --keep-format-3 kept it from the cluster's order to convert
+    for name in manifest.get("unconverted", ()):  # it was stored in format 3
         check_record(f"/v1/pools/{name}", {"format": {"version": 4}})
     for name, settings in manifest.get("restores", {}).items():
         oxbow("backup", "restore", name, name.replace("@", "-"), "--target", manifest["backups"][name][0], "--wait")

@@ -15,7 +15,7 @@ START_READ_BYTES_MAX = (3 * 64 + 32) * MIB  # three passes over the journal, and
 SPARE_LAYERS = 7  # the head, two of backups, those of a rebuild, and one that is being merged
 SCRUB_READS_MAX = 1.2
 FIRST_COMMIT_PASSES_MAX = 0.25
-RETURN_READS_MAX = 0.03  # in format 4, like the next two
+RETURN_READS_MAX = 0.03
 REBUILD_READS_MAX = 1.1
 REBUILD_PASSES_MAX = 2.6  # 4 hours at 2 TiB
 LINEAR_MAX = 3  # a quadratic count would give 10
@@ -130,7 +130,7 @@ def extrapolate(small: Run, large: Run, event: str) -> Report:
 def extrapolation_print(small: Run, large: Run) -> None:
     """If the smaller run of an event did not end, there is no line to draw."""
     events = events_of(small, large)
-    full = Run(scale_of(FULL_BYTES, large.scale.pages_per_s, large.scale.day_hours, large.scale.format),
+    full = Run(scale_of(FULL_BYTES, large.scale.pages_per_s, large.scale.day_hours),
                {event: extrapolate(small, large, event) for event in events if small.reports[event]["has_ended"]})
     runs = {size_of(small): small, size_of(large): large, "2 TiB, extrapolated": full}
     events_print(runs)
@@ -170,10 +170,10 @@ def slopes_print(small: Run, large: Run) -> bool:
             checks.append(("power-cut: passes over the data that the first commit waits for", passes, FIRST_COMMIT_PASSES_MAX))
         if event == "scrub":
             checks.append(("scrub: reads of each stored byte", growth(event, "own_read_bytes") / REPLICAS, SCRUB_READS_MAX))
-        if large.scale.format == 4 and event in ("node-away", "power-cut", "primary-killed", "lost-disk"):
+        if event in ("node-away", "power-cut", "primary-killed", "lost-disk"):
             checks.append((f"{event}: reads of each stored byte", growth(event, "recovery_read_bytes"),
                            REBUILD_READS_MAX if event == "lost-disk" else RETURN_READS_MAX))
-        if large.scale.format == 4 and event == "lost-disk":
+        if event == "lost-disk":
             passes = growth(event, "recovery_ns") / S * large.scale.disk_bytes_per_s
             checks.append(("lost-disk: passes over the data that the rebuild lasts", passes, REBUILD_PASSES_MAX))
         for name in ("read", "written", "sent"):

@@ -10,7 +10,7 @@ KIB, MIB, GIB, TIB = 1 << 10, 1 << 20, 1 << 30, 1 << 40
 FULL_BYTES = 2 * TIB
 FULL_CACHE_BYTES = GIB  # of maps, and as much of checksums: what a node with 32 GiB has
 CACHE_BYTES_MIN = 4 * MIB  # the store's
-PAGE_BYTES, CLUSTER_BYTES = 8 * KIB, 64 * KIB
+PAGE_BYTES = 8 * KIB
 PAGES_PER_S = 1000
 REPLICAS, DAY_HOURS = 3, 24
 POOL_FULLNESS = 0.7
@@ -22,7 +22,6 @@ Report = dict[str, Any]  # of one event; report_print() in scene.c has the field
 class Scale(NamedTuple):
     size_bytes: int
     stored_bytes: int  # the blocks of one replica, with its snapshots
-    format: int  # of the pools
     pool_bytes: int
     cache_bytes: int
     pages_per_s: int
@@ -40,18 +39,15 @@ class Run(NamedTuple):
     has_failed: bool = False
 
 
-def scale_of(size_bytes: int, pages_per_s: int, day_hours: int, pool_format: int) -> Scale:
+def scale_of(size_bytes: int, pages_per_s: int, day_hours: int) -> Scale:
     share = size_bytes / FULL_BYTES
     hour_pages = round(3600 * PAGES_PER_S * share)
-
-    def with_snapshots(unit_bytes: int) -> float:
-        """Each hour takes one more of each unit that it writes to. Events begin in the middle of an hour."""
-        return size_bytes * (1 - (day_hours - 0.5) * math.expm1(-hour_pages * unit_bytes / size_bytes))
+    # Each hour takes one more of each page that it writes to. Events begin in the middle of an hour.
+    stored_bytes = size_bytes * (1 - (day_hours - 0.5) * math.expm1(-hour_pages * PAGE_BYTES / size_bytes))
 
     return Scale(size_bytes=size_bytes,
-                 stored_bytes=round(with_snapshots(PAGE_BYTES)),
-                 format=pool_format,
-                 pool_bytes=math.ceil(with_snapshots(CLUSTER_BYTES if pool_format == 3 else PAGE_BYTES) / POOL_FULLNESS / MIB) * MIB,
+                 stored_bytes=round(stored_bytes),
+                 pool_bytes=math.ceil(stored_bytes / POOL_FULLNESS / MIB) * MIB,
                  cache_bytes=max(CACHE_BYTES_MIN, round(FULL_CACHE_BYTES * share)),
                  pages_per_s=pages_per_s,
                  hour_pages=hour_pages,

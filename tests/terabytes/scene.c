@@ -466,12 +466,6 @@ static void run(void (*fn)(void *arg), void *arg)
 		errx(1, "the scene hangs");
 }
 
-static uint32_t format_given(uint64_t seed, uint32_t machine)
-{
-	(void)seed, (void)machine;
-	return (uint32_t)scale("format");
-}
-
 int main(int argc, char **argv)
 {
 	scene.scale = argc > 1 ? js_load(argv[1], strlen(argv[1])) : NULL;
@@ -488,7 +482,6 @@ int main(int argc, char **argv)
 					  .pool_path =
 						  js_true(js_get(scene.scale, "has_files")) ? "/pool" : NULL,
 					  .is_plain = true,
-					  .pool_format = format_given,
 					  .objects = objects_memory_factory(scene.target)});
 	if (js_true(js_get(scene.scale, "tells")))
 		log_sink_set(log_print, NULL, LOG_LEVEL_INFO);
