@@ -6,8 +6,7 @@
  * reconnect, so a token stays with the block device that was made under it. It is an identity, not a secret.
  *
  * A device without a lease can have an *unleased* token, which names the lease's generation when the device was made. It grants nothing, and
- * is revoked by any later exclusive lease: the device's caches are outdated then. It has the highest generation, so releases up to 0.3.0 admit it
- * while nobody holds a lease.
+ * is revoked by any later exclusive lease: the device's caches are outdated then. It has the highest generation.
  */
 #ifndef OXBOW_BASE_LEASE_TOKEN_H
 #define OXBOW_BASE_LEASE_TOKEN_H

@@ -17,10 +17,9 @@
 
 /* ---- a replica, as its primary judges it ---- */
 
-#define REPLICA_GRACE_NS   (2 * NS_PER_S) /* --copy-grace */
-#define REPLICA_TIMEOUT_NS (3 * NS_PER_S) /* --copy-timeout, and its least value */
-#define REPLICA_LEASE_NS                                                                                     \
-	(2 * NS_PER_S) /* V5: the longest read lease. An open grants it, and so does a ping up to 0.2.0 */
+#define REPLICA_GRACE_NS   (2 * NS_PER_S)   /* --copy-grace */
+#define REPLICA_TIMEOUT_NS (3 * NS_PER_S)   /* --copy-timeout, and its least value */
+#define REPLICA_LEASE_NS   (2 * NS_PER_S)   /* V5: the longest read lease, which an open grants */
 #define REPLICA_REFUSAL_NS NS_PER_S	    /* an open that fails sooner was refused, and not lost */
 #define REPLICA_BEHIND_NS  (20 * NS_PER_MS) /* no younger call makes it behind or slow */
 #define REPLICA_SAMPLES	   20u		    /* within stall_ns */

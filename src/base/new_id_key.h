@@ -2,7 +2,7 @@
 #ifndef OXBOW_BASE_NEW_ID_KEY_H
 #define OXBOW_BASE_NEW_ID_KEY_H
 
-/* Of the Idempotency-Key. Older daemons accept that and pass it on, which they would not do with a field or a header. */
+/* Of the Idempotency-Key. A node passes that on with the request. */
 #define NEW_ID_KEY_PREFIX "new-id:"
 
 #endif

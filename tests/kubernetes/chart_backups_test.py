@@ -195,7 +195,7 @@ def the_class_and_the_folder_are_rendered_and_wrong_values_are_refused():
     passive = {**values, "standby": {"fromTarget": "nas"}, "restore": {"except": ["ci/*"]}}
     flags = containers(rendered(values=passive)["Deployment", "oxbow-controller"])["driver"]["args"]
     expect(flags == ["--standby-from=nas", "--restore-except=ci/*"], f"{flags}")
-    expect("args" not in containers(rendered("--set=restore=null")["Deployment", "oxbow-controller"])["driver"], "older values")
+    expect("args" not in containers(rendered("--set=restore=null")["Deployment", "oxbow-controller"])["driver"], "values without restore")
     expect(("Deployment", "oxbow-backups") in rendered("--set=standby=null", values=values), "values without standby")
     for values, said in (({"schedules": [NIGHTLY]}, "name its target"),
                          ({"schedules": [{**NIGHTLY, "cron": "0 2 * *"}]}, "cron"),

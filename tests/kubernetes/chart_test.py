@@ -225,7 +225,6 @@ def disks_and_zones_change_no_pod_and_no_pod_is_in_an_autoscalers_way():
     expect({"operator": "Exists", "effect": "NoExecute"} in before["oxbow-node"]["spec"]["tolerations"], "a taint evicts the storage pod")
     before = pods({"tolerations": [{"operator": "Exists"}]})
     expect(not tolerates("oxbow-guard", "karpenter.sh/disrupted"), "Karpenter would not wait for the guard")
-    # As `helm upgrade --reuse-values` gives them from a release without these keys.
     expect("--zone-label=topology.kubernetes.io/zone" in str(pods({"zoneLabel": None, "replacement": None})), "the label is not read")
 
 

@@ -212,7 +212,7 @@ def is_of_passing_condition(fact, facts):
     return bool(found) and answer.startswith(("replica add ", "replica remove ")) and answer + found not in facts
 
 
-def is_announced(part, fact, notes):
+def is_announced(part, fact, notes, facts):
     words = fact.split()
     if part == "metrics":
         names = words[:1]
@@ -221,8 +221,9 @@ def is_announced(part, fact, notes):
     else:
         where = words[2:4] if part == "openapi" else fact.partition(": ")[2].split()[:1]
         names = [f"`{field}`" for field in re.findall(r"\.(\w+)", " ".join(where))]
-        if not names:
-            names = [" ".join(words[:2])]
+        route = " ".join(words[:2])
+        if not names or (part == "openapi" and not any(now.startswith(f"{route} ") for now in facts)):
+            names = [route]
     return any(re.search(rf"(?<![\w-]){re.escape(name)}(?![\w-])", notes) for name in names)
 
 
@@ -237,9 +238,9 @@ def compare(surface, now):
         count += len(then)
         broken += [f"gone ({part}): {fact}" for fact in sorted(then - facts)
                    if not fact.endswith("MUST be given") and not (part == "commands" and is_still_understood(fact))
-                   and not is_of_passing_condition(fact, facts) and not is_announced(part, fact, notes)]
+                   and not is_of_passing_condition(fact, facts) and not is_announced(part, fact, notes, facts)]
         for fact in sorted(facts - then):
-            if fact.endswith("MUST be given") and not is_announced(part, fact, notes):
+            if fact.endswith("MUST be given") and not is_announced(part, fact, notes, facts):
                 method, path, field = fact.split()[:3]
                 parent = field.rpartition(".")[0]  # of a new operation, or inside a new field, anything may be demanded
                 if any(old.startswith(f"{method} {path} " + ("is " if "." not in parent else f"{parent} ")) for old in then):

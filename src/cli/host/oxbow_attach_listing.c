@@ -3,7 +3,7 @@
  *
  * As with the CSI driver, the entry is made through the admin routes and is told from an administrator's by its name (nvme_nqn_of_attachment).
  * The file ID.listed in the state directory has the volume's id and that name. It is written before the entry is asked for, so the entry
- * can be removed whatever came of that. It is not part of the attachment's record, which earlier releases must be able to read.
+ * can be removed whatever came of that. It is not part of the attachment's record.
  * The file ID.admitted says that the host has been on the list. If it is not there now, an administrator has removed it, and only a user adds it again.
  *
  * The entry, or the CSI driver's, gets the attachment's own TLS key if all its paths can be encrypted. The name alone then admits no other machine.

@@ -1,8 +1,7 @@
 /*
  * api_attach_role.c: what a token with the role "attach" may do: the calls of `oxbow attach` and `oxbow detach`, for its own volumes.
  *
- * The node that is shown the token decides. It passes a permitted call on as an operator's, so the primary may be of any release.
- * An older node cannot decode such a token (tokens.h), and refuses it.
+ * The node that is shown the token decides. It passes a permitted call on as an operator's.
  */
 #include "control/api/route.h"
 

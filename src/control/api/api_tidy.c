@@ -12,7 +12,7 @@ static bool is_named(const struct field *f, const char *names)
 	return strstr(names, word) != NULL;
 }
 
-/* Snapshots are often named after a time, but the pool format, which 0.1.0 nodes read too, has no ':' or '+' in names. */
+/* Snapshots are often named after a time, but the pool format has no ':' or '+' in names. */
 void snapshot_name_tidy(char *name)
 {
 	for (; name && *name; name++) {

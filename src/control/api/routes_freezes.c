@@ -215,8 +215,7 @@ static int request_begin(struct call *c, struct request *r)
 		if (uuid_parse(js_text(js_at(c->refs, r->count)), &v->volume_id) != 0)
 			return why_set(&c->why, OXE_INVAL, "the volumes must be specified by their UUIDs");
 		const struct uuid *holder = lease_holder(c, &v->volume_id);
-		v->node_id =
-			*(holder ? holder : node_id(c->api->node)); /* 0.1.0 staged volumes without a lease */
+		v->node_id = *(holder ? holder : node_id(c->api->node));
 	}
 	if (fs->request_count == REQUESTS_MAX)
 		return why_set(&c->why, OXE_NOTREADY, "%u freeze requests are already in progress",

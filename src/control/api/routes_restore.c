@@ -68,7 +68,7 @@ int backup_restore_post(struct call *c)
 	struct job job;
 	request.mode = is_standby ? RESTORE_STANDBY : arg_bool(c, "instant") ? RESTORE_INSTANT : RESTORE_FULL;
 	request.interval_s = arg_number(c, "interval_s", 0);
-	/* A StorageClass decides the settings of the CSI driver's volumes. Older drivers cannot say "content_only". */
+	/* A StorageClass decides the settings of the CSI driver's volumes. */
 	request.takes_settings = !arg_bool(c, "content_only") &&
 				 strncmp(volume.spec.name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) != 0;
 	if (is_standby && arg_bool(c, "instant"))

@@ -2,7 +2,7 @@
  * attach_cluster.c: a volume and its standby in another cluster have one id, and so one NVMe name. The kernel would make one device of them,
  * with paths to different data. Their stamps (base/volume_stamp.h) tell them apart.
  *
- * The stamp of an attachment is noted beside its record, which older releases would refuse with another line. So it is known even when the
+ * The stamp of an attachment is noted beside its record. So it is known even when the
  * cluster that it came from is gone.
  */
 #include "host/attach/attach_impl.h"
@@ -38,7 +38,7 @@ static int refuse(struct attach *a, const struct attach_record *r, const char *p
 	return OXE_BUSY;
 }
 
-/* What the nodes of the live paths say. False: none answers. One of an older release says 0. */
+/* What the nodes of the live paths say. False: none answers. */
 static bool device_stamp_ask(struct attach *a, const struct attach_record *r, const struct nvme_found *f,
 			     uint32_t *stamp)
 {

@@ -75,10 +75,6 @@ static int name_ask(struct attach *a, struct attach_record *r, const char *at)
 		return err;
 	err = page_read(a, controller, NVME_LOG_NAMES, nvme_directory_key(r->volume), &names);
 	nvme_disconnect(a, controller);
-	if (err == OXE_UNSUPPORTED)
-		return attach_why(a, err, "give the volume's UUID, or upgrade that node",
-				  "the node at %s runs a release before 0.4.0, which cannot look up %s", at,
-				  r->volume);
 	if (err)
 		return attach_why(a, err, "see 'dmesg' for the kernel's message",
 				  "cannot look up %s at %s: %s", r->volume, at, err_text(err));
@@ -126,7 +122,7 @@ int attach_name_resolve(struct attach *a, struct attach_record *r)
 
 /* ---- a device without a lease ---- */
 
-/* What one node says of the volume. OXE_UNSUPPORTED: it is an older one. */
+/* What one node says of the volume. */
 static int entry_ask(struct attach *a, const struct attach_record *r, const char *at,
 		     struct nvme_directory_entry *out)
 {
@@ -149,11 +145,10 @@ static int entry_ask(struct attach *a, const struct attach_record *r, const char
 bool nvme_stamp_ask(struct attach *a, const struct attach_record *r, const char *at, uint32_t *stamp)
 {
 	struct nvme_directory_entry v;
-	const int err = entry_ask(a, r, at, &v);
-	if (!err || err == OXE_UNSUPPORTED)
-		*stamp = err ? 0
-			     : (uint32_t)v.stamp[0] | (uint32_t)v.stamp[1] << 8 | (uint32_t)v.stamp[2] << 16;
-	return !err || err == OXE_UNSUPPORTED;
+	if (entry_ask(a, r, at, &v) != 0)
+		return false;
+	*stamp = (uint32_t)v.stamp[0] | (uint32_t)v.stamp[1] << 8 | (uint32_t)v.stamp[2] << 16;
+	return true;
 }
 
 bool nvme_unleased_token_ask(struct attach *a, struct attach_record *r)
@@ -161,11 +156,11 @@ bool nvme_unleased_token_ask(struct attach *a, struct attach_record *r)
 	char at[ATTACH_NAME_SIZE];
 	struct nvme_directory_entry v;
 	for (const char *list = r->at; paths_next(&list, at);) {
-		const int err = entry_ask(a, r, at, &v);
-		if (!err && v.flags & NVME_VOLUME_TAKES_UNLEASED_TOKEN)
+		if (entry_ask(a, r, at, &v) != 0)
+			continue;
+		if (v.flags & NVME_VOLUME_TAKES_UNLEASED_TOKEN)
 			r->unleased_token = lease_token_make_unleased(le32_get(v.lease_generation));
-		if (!err || err == OXE_UNSUPPORTED) /* an older node would take the token for a lease */
-			return true;
+		return true;
 	}
 	return false;
 }

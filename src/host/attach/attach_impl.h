@@ -125,7 +125,7 @@ bool paths_has(const char *list, const char *at);
 /* What sysfs says of a controller, as it stands in such a list; "": it says nothing. */
 void path_of_kernel(const char *text, char out[ATTACH_NAME_SIZE]);
 bool path_is_connected(struct attach *a, const struct nvme_found *f, const char *at);
-/* attach_directory.c: the volume's stamp at that node, which is 0 if that runs an older release. False: it does not tell. */
+/* attach_directory.c: the volume's stamp at that node. False: it does not tell. */
 bool nvme_stamp_ask(struct attach *a, const struct attach_record *r, const char *at, uint32_t *stamp);
 /* Connects to one address, unless `f` has it. */
 OX_CHECKED int path_ensure(struct attach *a, const struct attach_record *r, const struct nvme_found *f,

@@ -6,7 +6,7 @@
  *     from a node to another      through the kernel's TLS with the attachment's own key, if that works; else through this node's daemon
  *     any other                   only with --plaintext, or between nodes that do not encrypt
  *
- * The file route-ID beside the record, which older releases would refuse with more lines, begins with that own key, or with "plaintext". An attachment
+ * The file route-ID beside the record begins with that own key, or with "plaintext". An attachment
  * that 0.5.0 made has neither, and keeps its paths. Each further line is "RELAY NODE", so everything else knows a path by its node's address.
  */
 #include "host/attach/attach_impl.h"
