@@ -194,14 +194,13 @@ MADE = {"src/control/csi/csi.pb-c.h": "src/control/csi/csi.proto"}
 INCLUDE = re.compile(r'^\s*#\s*include\s*([<"])([^">]+)[">]')
 
 # A release or a protocol level, compared with a constant.
-LEVEL = r"(RELEASE_\d\w*|REPLICA_WIRE_MINOR\b|(WIRE_)?FEATURE_\w+)"
+LEVEL = r"(RELEASE_\d\w*|REPLICA_WIRE_MINOR\b|FEATURE_\w+)"
 LEVEL_COMPARISON = re.compile(rf"( [<>]=?|[=!]=)\s+{LEVEL}|\b{LEVEL}\s+([<>]=?|[=!]=)\s"
                               r"| [<>]=?\s+RELEASE_CURRENT|(\brelease|[>.]minor)\)?\s+([<>]=?|[=!]=)\s+\d")
 ASKS_FOR_FEATURES = ("src/control/", "src/data/", "src/daemon/")
-FINDS_RELEASES = "src/control/api/api_releases.c"  # it works out which release a node runs
 
 def level_complaints(root, path):
-    if not path.startswith(ASKS_FOR_FEATURES) or path == FINDS_RELEASES or OUTSIDE.search(path):
+    if not path.startswith(ASKS_FOR_FEATURES) or OUTSIDE.search(path):
         return
     with open(os.path.join(root, path), encoding="utf-8") as source:
         text = source.read()
@@ -393,10 +392,10 @@ SAMPLES = (
     ({"cmd/m.c": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "cmd/ may not include control/node/"),
     ({"src/data/store/s.c": '#include "rt/rt_platform.h"\n', "src/rt/rt_platform.h": ""}, "is for rt, host, sim only"),
     ({"src/base/a.h": '#include "base/b.h"\n', "src/base/b.h": '#include "base/a.h"\n'}, "includes run in a circle"),
-    ({"src/control/a.c": "\nif (f->release < RELEASE_0_4)\n"}, "src/control/a.c:2: this compares a release"),
-    ({"src/control/a.c": "if (RELEASE_0_1 == f->release)\n"}, "compares a release"),
+    ({"src/control/a.c": "\nif (f->release < RELEASE_0_6)\n"}, "src/control/a.c:2: this compares a release"),
+    ({"src/control/a.c": "if (RELEASE_0_5 == f->release)\n"}, "compares a release"),
     ({"src/data/replica/r.c": "if (le16_get(w->minor) >= 9)\n"}, "compares a release"),
-    ({"src/control/a.c": "if (!release_has(f->release, FEATURE_TRASH))\n"}, None),
+    ({"src/control/a.c": "if (!release_has(f->release, FEATURE_RELAYED_HOSTS))\n"}, None),
     ({"src/data/store/s.c": '#include "data/store/format3/format3.h"\n', "src/data/store/format3/format3.h": ""}, None),
     ({"src/data/store/s.c": '#include "format3/inplace.h"\n', "src/data/store/format3/inplace.h": ""}, "private to its pool format"),
     ({"src/data/store/s.c": '#include "cow/cow_impl.h"\n', "src/data/store/cow/cow_impl.h": ""}, "private to its pool format"),

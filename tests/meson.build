@@ -36,10 +36,9 @@ test('large_volume', executable('large_volume_test', 'simulated/large_volume_tes
 
 # A copy on another node: client, network, target, server, pool.
 replica_wire_deps = [replica_service_dep, replica_remote_dep, store_dep, sim_dep, test_dep]
-test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', dependencies: replica_wire_deps),
+test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_test.c', 'doubles/channel_double.c',
+  dependencies: replica_wire_deps),
   suite: ['unit', 'heavy', 'sweep'], timeout: 240, env: killed_processes)
-test('replica_wire_shared', executable('replica_wire_shared_test', 'simulated/replica_wire_test.c', c_args: '-DSHARES_CONNECTIONS=1',
-  dependencies: replica_wire_deps), suite: 'unit', timeout: 240, env: killed_processes)
 test('channel', executable('channel_test', 'simulated/channel_test.c', 'doubles/replica_double.c', dependencies: replica_wire_deps),
   suite: 'unit', timeout: 120)
 
@@ -104,7 +103,7 @@ if products and get_option('b_sanitize') == 'none'
 endif
 
 if fuzzing
-  executable('replica_remote_fuzz', '../src/data/replica/replica_remote_fuzz.c',
+  executable('replica_remote_fuzz', '../src/data/replica/replica_remote_fuzz.c', 'doubles/channel_double.c',
     dependencies: [nvmf_dep, replica_remote_dep, engine_test_dep], link_args: '-fsanitize=fuzzer')
   executable('channel_fuzz', '../src/data/replica/service/channel_fuzz.c', 'doubles/replica_double.c', 'doubles/engine_testrt.c',
     dependencies: [replica_service_dep, replica_remote_dep, store_dep], link_args: '-fsanitize=fuzzer')

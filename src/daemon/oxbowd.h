@@ -105,7 +105,9 @@ bool etcd_is_in_the_clear(const char *endpoints);
 void daemon_log_start(const struct daemon_options *options, struct rt *rt, struct events *ring);
 
 /* Keeps what comes into the ring in the data directory, and brings back what earlier processes left there. Right after the ring is made. */
-void events_start(const struct daemon_options *options, struct rt *rt, struct events *ring);
+void events_start(const struct daemon_options *options, struct events *ring);
+/* Nothing is written there before this call. */
+void events_store_start(struct rt *rt);
 /* Once the reactor has ended: the last words. */
 void events_end(void);
 

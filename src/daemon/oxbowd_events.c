@@ -238,12 +238,16 @@ static void events_main(void *arg)
 	follow();
 }
 
-void events_start(const struct daemon_options *options, struct rt *rt, struct events *ring)
+void events_start(const struct daemon_options *options, struct events *ring)
 {
 	file.ring = ring;
 	file.path = mem_printf("%s/events", options->data_dir);
 	file.older_path = mem_printf("%s.1", file.path);
 	events_follow(ring, last_id_read(file.path) ?: last_id_read(file.older_path));
 	file.written_id = events_last_id(ring);
+}
+
+void events_store_start(struct rt *rt)
+{
 	fiber_spawn(rt, "events", events_main, NULL);
 }

@@ -41,6 +41,7 @@ struct daemon {
 	struct manager *manager;
 	struct api *api;
 	struct http_server *http;
+	bool may_write; /* the start check no longer holds it up */
 };
 
 static struct rt *signalled_rt;
@@ -128,6 +129,9 @@ static void start_main(void *arg)
 		 F_STR("reason", backend->reason));
 	fiber_spawn(d->rt, "ready", ready_main, d);
 	fiber_spawn(d->rt, "trim", trim_main, d->rt);
+	node_upgrade_await(d->node);
+	d->may_write = true;
+	events_store_start(d->rt);
 	memory_watch_start(d->node);
 	audit_start(&d->options, d->api);
 	node_start(d->node);
@@ -138,7 +142,6 @@ static void start_main(void *arg)
 	disk_watch_start(d->node, d->options.data_dir);
 	load_watch_start(node_rt(d->node));
 	api_cleanup_start(d->api);
-	api_releases_start(d->api);
 	api_history_start(d->api);
 	api_past_start(d->api);
 	api_backups_start(d->api, host_objects_factory());
@@ -227,7 +230,7 @@ static void rooms_make(struct daemon *d)
 				    .boot_id = host_boot_id()};
 	d->events = events_new(d->rt, EVENTS_CAPACITY);
 	daemon_log_start(&d->options, d->rt, d->events);
-	events_start(&d->options, d->rt, d->events);
+	events_start(&d->options, d->events);
 	d->engines = engines_new(d->rt);
 	node.engines = d->engines;
 	node.platform = files_platform(&d->options);
@@ -285,10 +288,13 @@ int daemon_run(const struct daemon_options *options)
 		return failed(d->options.socket_path, err, "choose another path with --socket");
 	fiber_spawn_big(d->rt, "start", start_main, d);
 	host_rt_run(d->rt);
-	fiber_spawn(d->rt, "stop", stop_main, d);
-	host_rt_run(d->rt);
+	if (d->may_write) {
+		fiber_spawn(d->rt, "stop", stop_main, d);
+		host_rt_run(d->rt);
+	}
 	LOG_INFO("daemon.stopped", "stopped on request", F_U64("signal", (uint64_t)signalled));
-	events_end();
+	if (d->may_write)
+		events_end();
 	notify(stopping);
 	return 0;
 }

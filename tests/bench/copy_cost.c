@@ -11,6 +11,7 @@
 #include "data/replica/call.h"
 #include "data/replica/service/copy_service.h"
 #include "data/export/engine.h"
+#include "data/replica/channel_peers.h"
 #include "data/replica/replica_remote.h"
 #include "host/host.h"
 
@@ -135,7 +136,9 @@ static void copy_up(struct replica *r)
 
 static void world_up(void)
 {
-	struct replica_remote_options o = {.address = w.address, .pool_id = w.pool_id};
+	static struct channel_peers channels;
+	channel_peers_init(&channels);
+	struct replica_remote_options o = {.address = w.address, .pool_id = w.pool_id, .channels = &channels};
 	w.volume_id = o.volume_id = rt_random_uuid(w.here.rt);
 	o.host_id = rt_random_uuid(w.here.rt);
 	place_up(&w.here, "here");

@@ -161,7 +161,7 @@ def another_user_gets_neither_an_attached_volume_nor_its_replica():
             daemon.api.volume_create("db", MIB)
             volume, node_id = daemon.api.volume("db"), daemon.api.call("GET", "/v1/host/paths")["node_id"]
             daemon.api.call("PUT", f"/v1/volumes/db/hosts/nqn.2026-11.dev.oxbow:attach:{node_id}:00000000:{HOST}")
-            for subsystem in (volume["nqn"], f"nqn.2026-11.dev.oxbow:copy:{volume['pool_id']}:{volume['id']}"):
+            for subsystem in (volume["nqn"], f"nqn.2026-11.dev.oxbow:copy:{volume['pool_id']}:00000000-0000-0000-0000-000000000000"):
                 with as_nobody():
                     queue = nvme_wire.Queue((address, 4420))
                 with queue:

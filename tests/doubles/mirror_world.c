@@ -51,11 +51,11 @@ static int told_open(struct replica *r, const struct replica_call *call)
 	fiber_sleep(p->open_ns);
 	int err = told(r, OPEN);
 	if (!err)
-		err = p->is_old && epoch == 0 ? OXE_FENCED : real_ops->call(r, call);
+		err = real_ops->call(r, call);
 	out->is_refused = err && p->refuses;
 	if (p->is_blank)
 		out->exists = false;
-	if (!err && p->is_old) {
+	if (!err && p->tells_little) {
 		out->keepsake_is_known = false;
 		out->keepsake_bytes = 0;
 		out->lease_wait_ns = 0;

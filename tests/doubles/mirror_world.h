@@ -79,12 +79,12 @@ struct place {
 	bool garbles_reads;	/* of the head; its checksums are right */
 	int answer[TOLD_VERBS]; /* instead of its own; 0: its own */
 	uint64_t calls[TOLD_VERBS];
-	const int *read_errors;	      /* of its next reads, up to a 0 */
-	uint64_t cached_changes;      /* writes, zeroes and trims without VOL_FUA */
-	bool stays_up;		      /* in a power cut only its daemon is killed, and loses its log */
-	bool only_its_disk_fails;     /* in a power cut, so its machine's clients go on */
-	bool is_old;		      /* its node runs release 0.1.0 */
-	uint64_t asked_ns;	      /* when it was asked last whether it is there */
+	const int *read_errors;	  /* of its next reads, up to a 0 */
+	uint64_t cached_changes;  /* writes, zeroes and trims without VOL_FUA */
+	bool stays_up;		  /* in a power cut only its daemon is killed, and loses its log */
+	bool only_its_disk_fails; /* in a power cut, so its machine's clients go on */
+	bool tells_little; /* its open reports neither its keepsake nor the leases that it has granted */
+	uint64_t asked_ns; /* when it was asked last whether it is there */
 	struct replica_regions noted; /* the intents it was told last */
 	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
 	uint64_t sums_ns;	      /* how long it takes to sum a window */

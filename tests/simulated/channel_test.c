@@ -40,7 +40,6 @@ static struct {
 	struct channel_peers channels;
 	struct volume volumes[VOLUMES];
 	const char *secret;
-	bool is_old;
 	bool signals, was_signalled; /* the server's node, whenever it answers */
 	void (*step)(void);
 	bool is_done;
@@ -80,8 +79,6 @@ static void serve(void)
 	struct nvmf_foreign foreign = copy_service(w.server);
 	foreign.insecure = true;
 	foreign.secret = w.secret;
-	if (w.is_old)
-		foreign.can_upgrade = NULL;
 	w.nvmf = nvmf_server_new(w.engines, &(struct nvmf_options){.foreign = &foreign});
 	CHECK_OK(nvmf_server_listen(w.nvmf, "tcp:0.0.0.0:4420", NULL));
 }
@@ -109,11 +106,10 @@ static void run_on(struct sim_node *node, void (*step)(void))
 	CHECK_EQ(sim_run(w.sim, &w.is_done, sim_now_ns(w.sim) + 3600 * NS_PER_S), SIM_DONE);
 }
 
-static void world_start(uint64_t seed, const char *secret, bool is_old)
+static void world_start(uint64_t seed, const char *secret)
 {
 	memset(&w, 0, sizeof(w));
 	w.secret = secret;
-	w.is_old = is_old;
 	w.sim = sim_new(seed);
 	sim_shuffle(w.sim, seed & 1);
 	w.there = sim_node_new(w.sim, "there");
@@ -150,7 +146,7 @@ static void world_end(void)
 static void scenario(void (*step)(void))
 {
 	for (uint64_t seed = 1; seed <= 2; seed++) {
-		world_start(seed, NULL, false);
+		world_start(seed, NULL);
 		run_on(w.here, step);
 		world_end();
 	}
@@ -427,19 +423,7 @@ static void open_three_and_write(void)
 	open_first(3);
 	CHECK_OK(volume_write(&w.volumes[2], MiB));
 	fiber_sleep(NS_PER_S);
-	CHECK_EQ(connections(), w.is_old ? 6 : 2);
-}
-
-TEST(a_node_without_channels_gets_connections_for_each_replica_until_it_is_upgraded)
-{
-	world_start(1, NULL, true);
-	for (int restart = 0; restart < 3; restart++) {
-		run_on(w.here, open_three_and_write);
-		run_on(w.there, unserve);
-		w.is_old = !w.is_old;
-		run_on(w.there, serve);
-	}
-	world_end();
+	CHECK_EQ(connections(), 2);
 }
 
 static void secret_set(void)
@@ -455,7 +439,7 @@ static void open_is_refused(void)
 
 TEST(no_session_begins_on_a_channel_that_proved_an_earlier_secret)
 {
-	world_start(1, SECRET, false);
+	world_start(1, SECRET);
 	run_on(w.here, open_three_and_write);
 	run_on(w.there, secret_set);
 	run_on(w.here, open_three_and_write);
@@ -487,7 +471,7 @@ static void signals_cross(void)
 
 TEST(a_congestion_signal_goes_with_commands_and_replies_and_does_not_circle)
 {
-	world_start(1, NULL, false);
+	world_start(1, NULL);
 	run_on(w.here, signals_cross);
 	world_end();
 }
@@ -509,7 +493,7 @@ static void wait_for_the_end(void)
 
 TEST(open_sessions_go_on_for_a_while_when_the_secret_is_replaced)
 {
-	world_start(1, SECRET, false);
+	world_start(1, SECRET);
 	run_on(w.here, open_three_and_write);
 	w.secret = OTHER_SECRET;
 	run_on(w.there, secret_set);
@@ -525,7 +509,7 @@ static void tls_require(void)
 
 TEST(sessions_in_clear_end_a_while_after_tls_becomes_required)
 {
-	world_start(1, SECRET, false);
+	world_start(1, SECRET);
 	run_on(w.here, open_three_and_write);
 	run_on(w.there, tls_require);
 	run_on(w.here, write_and_keep);
@@ -564,7 +548,7 @@ static int raw_command(struct link *lane, uint64_t session, uint8_t opcode, uint
 	struct channel_request request = {
 		.type = CHANNEL_COMMAND, .data_bytes = le32_of(data_bytes), .session = le64_of(session)};
 	struct channel_reply reply;
-	sqe.version.major = le16_of(REPLICA_WIRE_MAJOR);
+	sqe.version = (struct replica_wire_version){le16_of(REPLICA_WIRE_MAJOR), le16_of(REPLICA_WIRE_MINOR)};
 	raw_send(lane, request, &sqe, sizeof(sqe));
 	if (link_read(lane, &reply, sizeof(reply)))
 		return OXE_PROTO;

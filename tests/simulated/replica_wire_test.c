@@ -13,21 +13,16 @@
 #include "data/replica/service/copy_service.h"
 #include "data/export/engine.h"
 #include "base/prng.h"
-#include "data/nvme/nvme_nqn.h"
-#include "data/nvme/host/nvme_host.h"
 #include "data/replica/channel_peers.h"
 #include "data/replica/replica_remote.h"
+#include "data/replica/replica_server_impl.h"
 #include "data/replica/replica_wire.h"
 #include "data/store/pool_checksums.h"
+#include "doubles/channel_double.h"
 #include "sim/sim.h"
 
 #include <stdarg.h>
 #include <stdio.h>
-
-/* Built twice: with an association for each replica, as 0.1.0 has, and with channels. */
-#ifndef SHARES_CONNECTIONS
-#define SHARES_CONNECTIONS 0
-#endif
 
 #define DISK	     "/dev/sda"
 #define DISK_BYTES   (64 * MiB)
@@ -150,7 +145,7 @@ static void world_start(uint64_t seed, const char *secret, bool tls)
 						    .host_id = an_id(4),
 						    .secret = secret,
 						    .tls = tls,
-						    .channels = SHARES_CONNECTIONS ? &w.channels : NULL};
+						    .channels = &w.channels};
 	channel_peers_init(&w.channels);
 	fiber_spawn_big(sim_node_start(w.there), "serve", serve, NULL);
 	CHECK_EQ(sim_run(w.sim, &w.is_up, UINT64_MAX), SIM_DONE);
@@ -805,7 +800,7 @@ TEST(a_connection_that_breaks_at_any_message_of_any_verb_loses_nothing_and_does_
 	char *whole, *story;
 	uint64_t nth = 1;
 	CHECK(!cut_at(0, &whole));
-	for (; cut_at(nth, &story); nth += test_sweep_step() * (SHARES_CONNECTIONS ? 5 : 1)) {
+	for (; cut_at(nth, &story); nth += test_sweep_step()) {
 		check_same(whole, story);
 		free(story);
 	}
@@ -1212,89 +1207,82 @@ TEST(without_a_secret_nobody_comes_from_another_machine)
 
 /* ---- nonsense --------------------------------------------------------------------------------------------------------------------- */
 
-static struct nvme_host *client_new(void)
+static const struct replica_wire_version our_version = {{{REPLICA_WIRE_MAJOR}}, {{REPLICA_WIRE_MINOR}}};
+
+/* Straight to the server, so on its node: a client would not send all that these tests do. */
+static struct replica_session *session_new(void)
 {
-	char nqn[NVME_NQN_FIELD];
-	struct nvme_host *h;
-	struct nvme_host_options o = {.address = ADDRESS,
-				      .subsystem_nqn =
-					      nvme_nqn_of_copy(&w.options.pool_id, &w.options.volume_id, nqn),
-				      .host_id = an_id(5),
-				      .is_copy = true};
-	CHECK_OK(nvme_host_new(rt_current(), &o, &h));
-	CHECK_OK(nvme_host_wait(h, rt_now_ns(rt_current()) + 10 * NS_PER_S));
-	return h;
+	return replica_session_new(w.server, replica_server_shard(w.server, &w.options.pool_id),
+				   &w.options.pool_id, &w.options.volume_id, &w.server->secret);
 }
 
-static int ask(struct nvme_host *h, const struct replica_wire_sqe *e, void *data, uint64_t len_bytes,
+static int ask(struct replica_session *s, const struct replica_wire_sqe *e, void *data, uint64_t len_bytes,
 	       uint64_t *value)
 {
-	struct nvme_host_io io = {.op = NVME_HOST_OTHER,
-				  .entry = (const struct nvme_sqe *)e,
-				  .data = data,
-				  .len_bytes = len_bytes};
-	int err = nvme_host_do(h, &io);
-	*value = io.value;
-	return err;
+	struct replica_wire_sqe sqe = *e;
+	uint32_t answer_bytes;
+	sqe.nsid = le32_of(1);
+	const uint16_t status =
+		replica_session_command(s, (void *)&sqe, data, (uint32_t)len_bytes, &answer_bytes, value);
+	return !status							   ? 0
+	       : replica_wire_status_is_ours(status)			   ? replica_wire_error_of(status)
+	       : (status & ~NVME_STATUS_DNR) == NVME_STATUS_INVALID_OPCODE ? OXE_UNSUPPORTED
+									   : OXE_INVAL;
 }
 
-static void connects_anew(void)
+static void names_a_lease(void)
 {
-	struct nvme_host *first = client_new(), *second;
-	struct replica_wire_sqe open = {.opcode = REPLICA_WIRE_OPEN, .value = le64_of(3)};
+	struct replica_session *s = session_new();
+	struct replica_wire_sqe open = {
+		.opcode = REPLICA_WIRE_OPEN, .value = le64_of(3), .id = {1}, .version = our_version};
 	struct replica_wire_state state;
 	uint64_t value;
-	open.version.major = le16_of(REPLICA_WIRE_MAJOR);
-	open.id[0] = 1;
-	CHECK_OK(ask(first, &open, &state, sizeof(state), &value));
-	CHECK_ERR(ask(first, &(struct replica_wire_sqe){.opcode = REPLICA_WIRE_PING}, NULL, 0, &value),
-		  OXE_NOENT);
-	second = client_new(); /* the same host: nothing that it sent before may be carried out any more */
-	int err = ask(first, &(struct replica_wire_sqe){.opcode = REPLICA_WIRE_PING}, NULL, 0, &value);
-	CHECK(err == OXE_CLOSED || err == OXE_INDOUBT);
-	CHECK_OK(ask(second, &open, &state, sizeof(state), &value));
-	nvme_host_close(first);
-	nvme_host_close(second);
-}
-
-TEST(a_client_that_connects_anew_ends_all_that_it_had)
-{
-	world_start(1, NULL, false);
-	run_body(w.here, connects_anew);
-	world_end();
-}
-
-static void names_no_lease(void)
-{
-	struct nvme_host *h = client_new();
-	struct replica_wire_sqe open = {.opcode = REPLICA_WIRE_OPEN, .value = le64_of(3)};
-	struct replica_wire_state state;
-	uint64_t value;
-	open.version.major = le16_of(REPLICA_WIRE_MAJOR);
-	open.id[0] = 1;
-	CHECK_OK(ask(h, &open, &state, sizeof(state), &value));
-	for (uint64_t lease_ns = 0; lease_ns <= NS_PER_S; lease_ns += NS_PER_S) {
+	CHECK_OK(ask(s, &open, &state, sizeof(state), &value));
+	for (uint64_t lease_ns = NS_PER_S; lease_ns <= 10 * NS_PER_S; lease_ns *= 10) {
 		const struct replica_wire_sqe ping = {.opcode = REPLICA_WIRE_PING,
 						      .value = le64_of(lease_ns)};
 		fiber_sleep(3 * NS_PER_S);
-		CHECK_ERR(ask(h, &ping, NULL, 0, &value), OXE_NOENT);
-		CHECK_OK(ask(h, &open, &state, sizeof(state), &value));
-		CHECK_EQ(le32_get(state.lease_wait_us) / 100000, lease_ns ? 12 : 24);
+		CHECK_ERR(ask(s, &ping, NULL, 0, &value), OXE_NOENT);
+		CHECK_OK(ask(s, &open, &state, sizeof(state), &value));
+		CHECK_EQ((le32_get(state.lease_wait_us) + 10000) / 50000, lease_ns == NS_PER_S ? 25 : 50);
 	}
-	nvme_host_close(h);
+	replica_session_end(s);
 }
 
-TEST(a_ping_of_an_older_release_is_granted_the_longest_lease)
+TEST(a_ping_is_granted_the_lease_that_it_names_up_to_the_longest)
 {
 	world_start(1, NULL, false);
-	run_body(w.here, names_no_lease);
+	run_body(w.there, names_a_lease);
+	world_end();
+}
+
+static void earlier_primary(void)
+{
+	struct replica *r = opened(3, ENGINE);
+	struct replica_session *s = session_new();
+	struct replica_wire_sqe open = {
+		.opcode = REPLICA_WIRE_OPEN, .value = le64_of(4), .id = {1}, .version = our_version};
+	struct replica_wire_state state;
+	uint64_t value;
+	open.version.minor = le16_of(WIRE_MINOR_OLDEST_PEER - 1);
+	CHECK_ERR(ask(s, &open, &state, sizeof(state), &value), OXE_VERSION);
+	CHECK_EQ(value, REPLICA_WIRE_MAJOR | REPLICA_WIRE_MINOR << 16);
+	CHECK_OK(write_pattern(r, 0, 4096, 1, 0));
+	replica_session_end(s);
+	r->ops->close(r);
+}
+
+TEST(a_primary_of_an_unsupported_minor_is_refused_and_fences_nobody)
+{
+	world_start(1, NULL, false);
+	run_body(w.there, earlier_primary);
 	world_end();
 }
 
 static void nonsense_client(void)
 {
 	struct replica *r = opened(3, ENGINE);
-	struct nvme_host *h = client_new();
+	struct replica_session *h = session_new();
 	uint8_t *data = room(64 * KiB);
 	uint64_t value, random = 1;
 	struct replica_wire_sqe other = {.opcode = REPLICA_WIRE_OPEN, .version = {.major = le16_of(7)}};
@@ -1302,7 +1290,7 @@ static void nonsense_client(void)
 	CHECK_EQ(value, REPLICA_WIRE_MAJOR | REPLICA_WIRE_MINOR << 16);
 	CHECK_ERR(ask(h, &(struct replica_wire_sqe){.opcode = 0xf0}, NULL, 0, &value), OXE_UNSUPPORTED);
 	CHECK_ERR(ask(h, &(struct replica_wire_sqe){.opcode = REPLICA_WIRE_INTENTS_SET + 2}, data, 8, &value),
-		  OXE_INVAL); /* both ways at once */
+		  OXE_UNSUPPORTED); /* both ways at once */
 	CHECK_ERR(ask(h, &(struct replica_wire_sqe){.opcode = REPLICA_WIRE_CREATE}, data, 92, &value),
 		  OXE_INVAL);
 	CHECK_ERR(ask(h, &(struct replica_wire_sqe){.opcode = REPLICA_WIRE_PING}, NULL, 0, &value),
@@ -1325,7 +1313,7 @@ static void nonsense_client(void)
 	}
 	CHECK_OK(replica_run(r, call_ping(0))); /* nobody noticed */
 	CHECK_OK(write_pattern(r, 0, 4096, 1, 0));
-	nvme_host_close(h);
+	replica_session_end(h);
 	r->ops->close(r);
 	free(data);
 }
@@ -1333,11 +1321,10 @@ static void nonsense_client(void)
 TEST(a_client_that_talks_nonsense_is_refused_and_others_do_not_notice)
 {
 	world_start(1, NULL, false);
-	run_body(w.here, nonsense_client);
+	run_body(w.there, nonsense_client);
 	world_end();
 }
 
-/* Straight to the server: a host would not send these. */
 static void malformed_commands(void)
 {
 	static const struct {
@@ -1358,9 +1345,7 @@ static void malformed_commands(void)
 		{REPLICA_WIRE_KEEP, 4, (uint64_t)5 << 32},
 		{REPLICA_WIRE_KEEP, 4096, (uint64_t)(POOL_NOTE_BYTES_MAX + 1) << 32},
 	};
-	char nqn[NVME_NQN_FIELD];
-	struct replica_session *s = replica_session_new(
-		w.server, nvme_nqn_of_copy(&w.options.pool_id, &w.options.volume_id, nqn));
+	struct replica_session *s = session_new();
 	union {
 		struct nvme_sqe sqe;
 		struct replica_wire_sqe wire;
@@ -1368,7 +1353,7 @@ static void malformed_commands(void)
 	uint8_t *data = room(64 * KiB);
 	uint32_t answer_bytes;
 	uint64_t result;
-	e.wire.version.major = le16_of(REPLICA_WIRE_MAJOR);
+	e.wire.version = our_version;
 	e.sqe.nsid = le32_of(1);
 	CHECK_EQ(replica_session_command(s, &e.sqe, data, 64 * KiB, &answer_bytes, &result), 0);
 	for (size_t i = 0; i < ARRAY_COUNT(commands); i++) {
@@ -1390,7 +1375,6 @@ static void malformed_commands(void)
 	memcpy(spec.id, w.options.volume_id.b, sizeof(spec.id));
 	e.sqe = (struct nvme_sqe){.opcode = REPLICA_WIRE_CREATE, .nsid = le32_of(1)};
 	CHECK_EQ(replica_session_command(s, &e.sqe, &spec, sizeof(spec), &answer_bytes, &result), 0);
-	CHECK_EQ(replica_session_size(s), 5 * GiB);
 	replica_session_end(s);
 	free(data);
 }
@@ -1407,16 +1391,17 @@ static struct {
 	uint64_t random;
 	uint32_t commands;
 	bool opens_well;
+	uint16_t minor;
 } liar;
 
-static uint16_t lie(void *session, const struct nvme_sqe *sqe, void *data, uint32_t data_bytes,
-		    uint32_t *answer_bytes, uint64_t *result)
+static uint16_t lie(const struct nvme_sqe *sqe, void *data, uint32_t data_bytes, uint32_t *answer_bytes,
+		    uint64_t *result)
 {
-	(void)session;
 	liar.commands++;
 	liar.random = hash_u64(liar.random);
 	if (sqe->opcode == REPLICA_WIRE_OPEN && liar.opens_well) {
-		struct replica_wire_state state = {.major = le16_of(1), .flags = REPLICA_WIRE_EXISTS};
+		struct replica_wire_state state = {
+			.major = le16_of(1), .minor = le16_of(liar.minor), .flags = REPLICA_WIRE_EXISTS};
 		state.size_bytes = le64_of(VOLUME_BYTES);
 		state.lba_bytes = le32_of(512);
 		memcpy(data, &state, sizeof(state));
@@ -1430,40 +1415,9 @@ static uint16_t lie(void *session, const struct nvme_sqe *sqe, void *data, uint3
 	return liar.random % 4 ? 0 : (uint16_t)(liar.random >> 17);
 }
 
-static void *liar_attach(void *ctx, const char *subnqn, struct uuid *id)
-{
-	(void)ctx;
-	(void)subnqn;
-	*id = an_id(9);
-	return &liar;
-}
-
-static void liar_detach(void *session)
-{
-	(void)session;
-}
-
-static bool liar_knows(void *ctx, const char *subnqn)
-{
-	(void)ctx;
-	return strstr(subnqn, ":copy:") != NULL;
-}
-
-static uint64_t liar_size(const void *session)
-{
-	(void)session;
-	return 0;
-}
-
 static void liar_serve(void *arg)
 {
-	struct nvmf_foreign foreign = {.model = "liar",
-				       .insecure = true,
-				       .knows = liar_knows,
-				       .attach = liar_attach,
-				       .detach = liar_detach,
-				       .run = lie,
-				       .size_bytes = liar_size};
+	struct nvmf_foreign foreign = channel_double_service(lie);
 	(void)arg;
 	w.engines = engines_new(rt_current());
 	w.nvmf = nvmf_server_new(w.engines, &(struct nvmf_options){.foreign = &foreign});
@@ -1507,21 +1461,23 @@ static void believe_nothing(void)
 	r->ops->close(r);
 }
 
-TEST(a_server_that_talks_nonsense_is_not_believed)
+static void liar_meet(void (*client)(void), uint16_t minor)
 {
 	free(w.story);
 	memset(&w, 0, sizeof(w));
-	liar.random = 1;
+	liar = (typeof(liar)){.random = 1, .opens_well = true, .minor = minor};
+	channel_peers_init(&w.channels);
 	w.sim = sim_new(1);
 	w.there = sim_node_new(w.sim, "there");
 	w.here = sim_node_new(w.sim, "here");
-	w.options = (struct replica_remote_options){
-		.address = ADDRESS, .pool_id = an_id(POOL_ID), .volume_id = an_id(VOLUME_ID)};
+	w.options = (struct replica_remote_options){.address = ADDRESS,
+						    .pool_id = an_id(POOL_ID),
+						    .volume_id = an_id(VOLUME_ID),
+						    .channels = &w.channels};
 	fiber_spawn_big(sim_node_start(w.there), "serve", liar_serve, NULL);
 	CHECK_EQ(sim_run(w.sim, &w.is_up, UINT64_MAX), SIM_DONE);
 	sim_node_start(w.here);
-	run_body(w.here, believe_nothing);
-	CHECK(liar.commands > 800);
+	run_body(w.here, client);
 	fiber_spawn_big(sim_node_rt(w.there), "unserve", liar_unserve, NULL);
 	CHECK_EQ(sim_run(w.sim, &w.is_down, UINT64_MAX), SIM_DONE);
 	CHECK_EQ(sim_run(w.sim, NULL, UINT64_MAX), SIM_DONE);
@@ -1530,20 +1486,39 @@ TEST(a_server_that_talks_nonsense_is_not_believed)
 	sim_free(w.sim);
 }
 
+TEST(a_server_that_talks_nonsense_is_not_believed)
+{
+	liar_meet(believe_nothing, REPLICA_WIRE_MINOR);
+	CHECK(liar.commands > 800);
+}
+
+static void earlier_server_refuse(void)
+{
+	struct replica *r = remote_new();
+	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_VERSION);
+	CHECK(strstr(replica_remote_why(r), "uses replication protocol 1.10;"));
+	CHECK_ERR(write_pattern(r, 0, 4096, 1, 0), OXE_CLOSED);
+	r->ops->close(r);
+}
+
+TEST(a_server_of_an_unsupported_minor_gets_nothing_but_an_open)
+{
+	liar_meet(earlier_server_refuse, 10);
+	CHECK_EQ(liar.commands, 1);
+}
+
 /* ---- order ------------------------------------------------------------------------------------------------------------------------ */
 
 static void late_intents(void)
 {
-	char nqn[NVME_NQN_FIELD];
-	struct replica_session *s = replica_session_new(
-		w.server, nvme_nqn_of_copy(&w.options.pool_id, &w.options.volume_id, nqn));
+	struct replica_session *s = session_new();
 	struct replica_wire_sqe e = {.opcode = REPLICA_WIRE_OPEN, .nsid = le32_of(1), .value = le64_of(3)};
 	struct replica_wire_state state;
 	struct replica_wire_spec spec = {.size_bytes = le64_of(VOLUME_BYTES), .name = {"~copy"}};
 	struct replica_regions regions = {{0}};
 	uint32_t answer_bytes;
 	uint64_t result;
-	e.version.major = le16_of(REPLICA_WIRE_MAJOR);
+	e.version = our_version;
 	e.id[0] = 1;
 	CHECK_EQ(replica_session_command(s, (void *)&e, &state, sizeof(state), &answer_bytes, &result), 0);
 	e.opcode = REPLICA_WIRE_CREATE;

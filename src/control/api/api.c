@@ -866,6 +866,9 @@ void api_handle(struct api *api, const struct api_request *request, struct api_r
 	else if (bad)
 		api_reply_error(reply, 400, OXE_INVAL,
 				"the path has invalid percent-encoding, or a segment is too long", "");
+	else if (strcmp(c->route->path, "/v1/ready") != 0 && strcmp(c->route->path, "/v1/version") != 0 &&
+		 node_upgrade_holds_start(api->node, &c->why))
+		reply_why(reply, OXE_NOTREADY, c);
 	else
 		call_permitted(c, reply);
 	if (reply->body != c->text.data)

@@ -31,8 +31,6 @@ struct api *api_new(struct node *node, struct manager *manager, struct events *e
 void api_free(struct api *api);
 /* Starts removing, in the background, what failed group snapshots leave. Does not suspend. */
 void api_cleanup_start(struct api *api);
-/* From now on the records of nodes that were downgraded are corrected. Does not suspend. */
-void api_releases_start(struct api *api);
 struct objects_factory;
 /* Starts running durable jobs, with this way to reach backup targets. Does not suspend. */
 void api_backups_start(struct api *api, struct objects_factory *factory);

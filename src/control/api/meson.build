@@ -2,7 +2,7 @@
 openapi = custom_target('openapi', input: '../../../docs/openapi.json', output: 'openapi.c',
   command: [find_program('../../../scripts/embed'), '@INPUT@', 'api_openapi', '@OUTPUT@'])
 api_lib = static_library('api', openapi,
-  'api.c', 'api_attach_role.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c', 'api_releases.c',
+  'api.c', 'api_attach_role.c', 'api_audit.c', 'api_elsewhere.c', 'api_events.c',
   'api_repeat.c', 'api_tidy.c', 'api_tokens.c', 'api_turns.c', 'audit_trail.c', 'cluster_events.c', 'routes_jobs.c', 'token_sharing.c',
   'notify/causes.c', 'notify/compose.c', 'notify/notifier.c', 'notify/outage.c', 'notify/outbox.c', 'notify/routes_notify.c',
   'notify/refusal.c', 'notify/settings.c', 'notify/wording.c',

@@ -70,33 +70,13 @@ static int background_args(struct call *c, struct background_settings *s)
 static int trash_arg(struct call *c, struct fact_settings *s)
 {
 	const uint64_t keep_s = arg_number(c, "trash_s", 0);
-	const struct fact_node *older = trash_older_node(node_facts(c->api->node));
 	if (!arg_is_set(c, "trash_s"))
 		return 0;
 	if (keep_s > TRASH_MAX_S)
 		return why_set(&c->why, OXE_INVAL, "the trash can keep volumes for at most 365 days");
-	if (keep_s && older) {
-		why_set(&c->why, OXE_INVAL, "node %s runs an older release, which has no trash", older->name);
-		why_hint(&c->why, "upgrade all nodes first");
-		return OXE_INVAL;
-	}
 	s->trash_s = (uint32_t)keep_s;
 	s->is_trash_off = !keep_s;
 	return 0;
-}
-
-static void older_node_warn(struct call *c)
-{
-	const struct fact_node *node;
-	list_for_each (node, &node_facts(c->api->node)->nodes, link) {
-		if (!release_has(node->release, FEATURE_BACKGROUND_SETTINGS)) {
-			result_warn(c,
-				    "node %s ignores the background share and the number of rebuilds until "
-				    "it is upgraded",
-				    node->name);
-			return;
-		}
-	}
 }
 
 int settings_patch(struct call *c)
@@ -138,8 +118,6 @@ int settings_patch(struct call *c)
 		err = settings_origin_note(c);
 	if (!err)
 		err = settings_get(c);
-	if (!err && sets_background)
-		older_node_warn(c);
 	struct node_why why;
 	if (!err && replicas &&
 	    manager_placement_check(c->api->manager, &(struct volume_wish){.replicas = next.default_replicas},

@@ -168,8 +168,27 @@ OX_CHECKED int node_rebuild(struct node *n, unsigned flags,
 
 /* ---- state --------------------------------------------------------------------------------------------- */
 
+/* upgrade_check.c */
+struct node_upgrade {
+	bool is_early;	  /* the check of node_upgrade_await has the metastore, so nobody else may open it */
+	bool holds_start; /* and that call still waits for it */
+	bool has_read;	  /* the metastore has answered */
+	struct node_condition refusal; /* the latest; reason NULL: none */
+};
+
+/* Before node_start, and before anything else is written. At the first start after an upgrade it suspends for as long as a node runs that this
+ * one cannot work with. A metastore that does not answer delays it by 2 s at most, and leaves the check to upgrade_admit. */
+void node_upgrade_await(struct node *n);
+/* Is that call under way? Then `why` says what it waits for. Does not suspend. */
+bool node_upgrade_holds_start(const struct node *n, struct node_why *why);
+/* As node_facts_read, with the same check. Once that has passed, pools may be imported, and the record `format` is brought up to date.
+ * OXE_CANCELLED: it has not, and the node_hold with that name says why. */
+OX_CHECKED int upgrade_admit(struct node *n, struct meta *m, const char *hold, struct facts *facts,
+			     uint64_t *revision);
+
 struct node_membership {
 	struct node_identity identity;
+	struct node_upgrade upgrade;
 	struct fmutex registering; /* held while this node's records are written, or removed when it leaves */
 	struct fmutex entering;
 	uint64_t migrated_opens;	/* the opening of the metastore whose records were last migrated */

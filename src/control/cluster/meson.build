@@ -16,6 +16,7 @@ cluster_sources = files(
   'node_rebuild.c',
   'node_recovery.c',
   'rebuild.c',
+  'upgrade_check.c',
 )
 cluster_dep = declare_dependency(dependencies: cluster_deps,
   link_with: static_library('cluster', cluster_sources, include_directories: inc, dependencies: cluster_deps))

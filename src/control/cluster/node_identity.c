@@ -251,7 +251,7 @@ static int liveness_judge(struct admission *a, const char *address, enum verdict
 			return 0;
 		}
 		a->listening_ns = err ? 0 : a->listening_ns ? a->listening_ns : rt_now_ns(rt);
-		/* 0.1.0 answers no challenge. The heartbeat of a dead daemon ends after half of the fail-over time. */
+		/* It may be unable to answer a challenge. The heartbeat of a dead daemon ends after half of the fail-over time. */
 		if (a->listening_ns && rt_now_ns(rt) - a->listening_ns > n->options.fail_over_ns) {
 			a->evidence = "that node keeps sending heartbeats";
 			*verdict = ANOTHER_MACHINE;

@@ -46,16 +46,6 @@ static void facts_tell(struct node *n, uint64_t revision, bool is_all)
 	paths_tell(n);
 }
 
-/* The first to come says which format it is. */
-static int format_ensure(struct meta *m)
-{
-	uint64_t revision;
-	char *value = fact_format_value();
-	int err = meta_put(m, "format", value, strlen(value), 0, 0, &revision);
-	free(value);
-	return err == OXE_DIFFERS ? 0 : err;
-}
-
 static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 {
 	int err = meta_watch_open(m, "", revision + 1, &n->meta->watch);
@@ -97,9 +87,7 @@ static int follow(struct node *n, struct meta *m)
 	struct facts fresh;
 	uint64_t revision;
 	facts_init(&fresh);
-	int err = node_facts_read(n, m, &fresh, &revision);
-	if (!err && !fresh.has_format)
-		err = format_ensure(m);
+	int err = upgrade_admit(n, m, HOLD, &fresh, &revision);
 	if (!err)
 		err = identity_admit(n, m, &fresh);
 	if (err) {
@@ -224,6 +212,8 @@ static void metastore_main(void *arg)
 	uint64_t wait_ns = RETRY_MIN_NS;
 	char words[NODE_META_WHY];
 	pools_first(n);
+	while (n->cluster->upgrade.is_early)
+		waitq_wait(&n->meta->changed);
 	while (!n->meta->leaving) {
 		uint64_t began_ns = rt_now_ns(n->options.rt);
 		int err = metastore_use(n, words);
@@ -462,7 +452,7 @@ static int register_all(struct node *n)
 	mirrored_review(n);
 	new_pools_report(n);
 	int err = identity_register(n) ?: records_migrate(n);
-	/* The other nodes would take an older heartbeat beside this daemon's record for a downgrade (api/api_releases.c). */
+	/* A node of 0.5.0 would take the previous heartbeat beside this daemon's record for a downgrade, and rewrite the record. */
 	if (!err)
 		err = node_heartbeat_is_of_another_release(n) ? OXE_NOTREADY : node_register(n);
 	if (!err && identity_is_held(n))

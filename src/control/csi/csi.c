@@ -384,8 +384,8 @@ CSI_VERB(plugin_capabilities)
 
 bool csi_daemon_is_usable(int status, const struct js *readiness)
 {
-	static const char *const obstacles[] = {"Starting", "Recovering", "MetastoreAway", "MetastoreTooNew",
-						"NodeIdInUse"};
+	static const char *const obstacles[] = {"Starting",	   "Recovering",  "MetastoreAway",
+						"MetastoreTooNew", "NodeIdInUse", "OlderNodeRunning"};
 	const struct js *reasons = js_get(readiness, "reasons");
 	for (size_t i = 0; i < ARRAY_COUNT(obstacles); i++)
 		if (csi_element(reasons, "reason", obstacles[i]))

@@ -370,6 +370,13 @@ static void pool_try_open(struct node_pool *p, bool may_search)
 	keeper_step(&p->keeper, is_down ? KEEPER_DISK_DOWN : outcome, rt_now_ns(rt), rt_random_u64(rt));
 }
 
+void pools_upgrade_allow(struct node *n)
+{
+	if (n->pools->is_upgrade_checked)
+		return;
+	n->pools->is_upgrade_checked = n->pools->must_save_checkpoints = true;
+}
+
 /* ---- closing --------------------------------------------------------------------------------------------------------- */
 
 /* Copies in the pool end as if they had died: their engines look for them again, here and elsewhere. */

@@ -2,7 +2,7 @@
  * node_state.c: the list of known pools as text, in and out.
  *
  *     {"format": 1, "node_id": "...", "former_node_id": null, "registrations": 7, "generation": 12, "background_bytes_per_s": 0,
- *      "pools": [{"id": "...", "name": "fast", "path": "/dev/sdb", "link": "/dev/disk/by-id/..."}], "places": ["/dev/sdc"]}
+ *      "pools": [{"id": "...", "name": "fast", "path": "/dev/sdb", "link": "/dev/disk/by-id/..."}], "places": ["/dev/sdc"], "checked_release": 5}
  *
  * It holds hints only; losing it loses no data ('oxbow pool import' brings each pool back). All the same a list that cannot
  * be read is never written over: a person looks at it first.
@@ -11,6 +11,7 @@
 
 #include "control/context/node_impl.h"
 #include "control/js.h"
+#include "control/record/document.h"
 
 #include <stdio.h>
 
@@ -67,6 +68,26 @@ static int pool_entry_load(struct node *n, const struct js *entry)
 	return 0;
 }
 
+static bool state_is_checked(const struct js *root)
+{
+	return release_has((enum release)u64_min(document_u64(root, "checked_release"), UINT8_MAX),
+			   FEATURE_ONE_POOL_FORMAT);
+}
+
+bool node_state_is_unchecked(struct node *n)
+{
+	char *text;
+	if (n->options.platform.state_load(n->options.platform.ctx, &text) != 0)
+		return false;
+	struct js *root = js_load(text, strlen(text));
+	const bool is_unchecked = root && !state_is_checked(root);
+	if (is_unchecked)
+		n->id = document_uuid(root, "node_id");
+	js_free(root);
+	free(text);
+	return is_unchecked;
+}
+
 static int state_decode(struct node *n, const struct js *root)
 {
 	const struct js *pools = js_get(root, "pools");
@@ -85,6 +106,7 @@ static int state_decode(struct node *n, const struct js *root)
 	js_u64(js_get(root, "registrations"), &n->pools->registrations);
 	js_u64(js_get(root, "generation"), &n->pools->list_generation);
 	n->pools->loaded_list_generation = n->pools->list_generation;
+	n->pools->is_upgrade_checked |= state_is_checked(root);
 	places_load(n, js_get(root, "places"));
 	for (size_t i = 0; i < js_length(pools); i++) {
 		int err = pool_entry_load(n, js_at(pools, i));
@@ -165,6 +187,8 @@ static int state_save(struct node *n, uint64_t generation, struct node_why *why)
 	js_set_uuid(root, "former_node_id", &n->pools->former_id);
 	js_set_u64(root, "registrations", n->pools->registrations);
 	js_set_u64(root, "generation", generation);
+	if (n->pools->is_upgrade_checked)
+		js_set_u64(root, "checked_release", RELEASE_CURRENT);
 	js_set_u64(root, "background_bytes_per_s", n->pools->background_bytes_per_s);
 	list_for_each (p, &n->pools->list, link) {
 		if (pool_is_remembered(p))

@@ -203,6 +203,7 @@ struct node_pools {
 	uint64_t registrations;	  /* daemon starts that have registered in a shared metastore */
 	uint64_t list_generation; /* saves of the file */
 	struct uuid former_id;	  /* the node id that this machine was cloned with; nil: none */
+	bool is_upgrade_checked; /* the start check has passed under this release, so pools may be imported */
 
 	uint64_t loaded_list_generation;
 	bool must_save_checkpoints;
@@ -257,6 +258,10 @@ int node_state_load(struct node *n, struct node_why *why);
 int node_state_save(struct node *n, struct node_why *why);
 /* For when only checkpoint numbers have changed. The list keeps its generation, so the metastore is not written. */
 int node_state_save_checkpoints(struct node *n, struct node_why *why);
+/* Before node_state_load: is there a list, and has the start check yet to pass on it? Then n->id is set. */
+bool node_state_is_unchecked(struct node *n);
+/* The start check has passed. Does not suspend. */
+void pools_upgrade_allow(struct node *n);
 /* The pool is somewhere else than its hint says. Not saved yet. */
 void pool_path_set(struct node_pool *p, const char *path);
 /* Does pools.json list it? Does not suspend. */

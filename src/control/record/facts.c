@@ -588,7 +588,8 @@ void facts_take(struct facts *f, struct facts *from, uint64_t now_ns)
 	f->leader_revision = from->leader_revision;
 	f->leader_lease = from->leader_lease;
 	f->known_ns = from->known_ns;
-	f->has_format = from->has_format;
+	f->store_format = from->store_format;
+	f->store_format_revision = from->store_format_revision;
 	f->settings = from->settings;
 	facts_init(from);
 }
@@ -743,7 +744,7 @@ static void sign_apply(struct facts *f, const struct meta_entry *e, const struct
 	if (starts != sign->starts && u64_max(starts, sign->starts) >= FACT_RESTARTING_STARTS)
 		users_changed(f, id);
 	sign->starts = (uint32_t)starts;
-	uint64_t release = RELEASE_0_1;
+	uint64_t release = RELEASE_UNNAMED;
 	(void)!js_u64(js_get(o, "release"), &release);
 	sign->release = (enum release)u64_min(release, UINT8_MAX);
 	sign->first_wall_ns = 0;
@@ -901,9 +902,12 @@ static int record_apply(struct facts *f, const struct meta_entry *e, const struc
 {
 	struct uuid id;
 	const char *rest, *slash = strchr(e->key, '/');
-	if (strcmp(e->key, "format") == 0)
-		f->has_format = o != NULL;
-	else if (strcmp(e->key, "leader") == 0)
+	if (strcmp(e->key, "format") == 0) {
+		f->store_format = (uint32_t)document_u64(o, "format");
+		f->store_format_revision = e->deleted ? 0 : e->mod_revision;
+		return 0;
+	}
+	if (strcmp(e->key, "leader") == 0)
 		return leader_apply(f, e, o);
 	else if (strcmp(e->key, "settings") == 0)
 		return settings_apply(f, e, o);

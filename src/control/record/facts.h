@@ -2,7 +2,7 @@
  * facts.h: what the metastore says of nodes, pools and mirrored volumes, as a table in memory that follows it.
  *
  *     key                    value                                                         written by
- *     format                 {"format": 1}                                                 whoever comes first
+ *     format                 {"format": STORE_FORMAT}                                      cluster/upgrade_check.c
  *     node/NODE              {"format", "name", "addresses": [...], "zone", "duty", "ask_key",  that node, when they change; duty: people
  *                             "volumes_max", "replicas_max", "connections_max", "reactors", "master_keys",
  *                             "stopping_lease", "zone_is_assigned", "is_outdated", "is_lost", "has_tls_off"}
@@ -66,6 +66,9 @@
 #include "control/record/wish.h"
 #include "data/replication/record/view.h"
 
+/* What the record `format` says of the whole store. No release uses a store with a higher number than its own. */
+enum { STORE_FORMAT_OF_PEERS = 1, STORE_FORMAT = 2 };
+
 #define FACT_FORMAT	   1
 #define FACT_TEXT_MAX	   128 /* with the NUL: a node's name, an address, a zone */
 #define FACT_ADDRESSES_MAX 4
@@ -89,7 +92,7 @@ struct fact_node {
 	/* Shown to it by whoever asks it (node_elsewhere.c); nil: it cannot be asked yet. */
 	struct uuid ask_key;
 	struct uuid boot_id;
-	enum release release; /* of the daemon that runs there, or ran last (api/api_releases.c) */
+	enum release release; /* of the daemon that runs there, or ran last */
 	bool is_upgrading;    /* it has replaced a daemon of 0.5.0 or older, whose clients may still return */
 	bool is_restarting;   /* it stopped on request, and has not started again */
 	uint64_t
@@ -109,7 +112,7 @@ struct fact_sign {
 	uint64_t revision;
 	bool is_there;
 	bool denies_death; /* its daemon does that while it runs (peer/reach.h), and was given no --fail-over */
-	enum release release; /* of its daemon, at least: 0.2.0 does not say */
+	enum release release; /* of its daemon */
 	uint64_t lease, since_ns;
 	uint32_t
 		starts; /* of its daemon in a row, none of which has served for long yet (cluster/node_alive.c) */
@@ -390,7 +393,8 @@ struct facts {
 	uint64_t deletions;	      /* how many records of volumes, pools, nodes and the like have gone */
 	struct uuid leader_id;	      /* nil: there is none */
 	uint64_t leader_revision, leader_lease, known_ns; /* known: since when there is a table at all */
-	bool has_format;
+	uint32_t store_format;				  /* 0: there is no such record */
+	uint64_t store_format_revision;
 	struct fact_settings settings;
 };
 
@@ -465,7 +469,7 @@ void fact_local_key(char key[FACT_KEY_SIZE], const struct uuid *pool_id, const s
 void fact_note_key(char key[FACT_KEY_SIZE], const struct uuid *volume_id, unsigned kind);
 
 /* Values, to be free()d; their length is that of the text. */
-char *fact_format_value(void);
+char *fact_format_value(uint32_t store_format);
 char *fact_node_value(const struct fact_node *node);
 char *fact_sign_value(const struct uuid *node_id, uint64_t lease, uint32_t starts, uint64_t first_wall_ns,
 		      bool denies_death); /* of alive/ and leader */

@@ -67,7 +67,7 @@ TEST(nodes_pools_and_copies_to_be_reaped_come_back_as_they_were_written)
 			      .free_bytes = 5};
 	char key[FACT_KEY_SIZE],
 		*values[] = {fact_node_value(&n), fact_pool_value(&p),
-			     mem_strdup("{\"format\":1,\"begun\":true}"), fact_format_value()};
+			     mem_strdup("{\"format\":1,\"begun\":true}"), fact_format_value(STORE_FORMAT)};
 	facts_init(&f);
 	fact_key(key, "node", &an_id);
 	CHECK(apply(&f, key, values[0], 1) == 0);
@@ -87,7 +87,11 @@ TEST(nodes_pools_and_copies_to_be_reaped_come_back_as_they_were_written)
 	CHECK(apply(&f, key, values[2], 3) == 0);
 	CHECK(facts_reap(&f, &an_id, &another_id)->begun && !facts_reap(&f, &another_id, &an_id));
 	CHECK(apply(&f, key, NULL, 4) == 0 && !facts_reap(&f, &an_id, &another_id));
-	CHECK(!f.has_format && apply(&f, "format", values[3], 5) == 0 && f.has_format);
+	CHECK(!f.store_format && apply(&f, "format", "{\"format\":1}", 5) == 0 &&
+	      f.store_format == STORE_FORMAT_OF_PEERS);
+	CHECK(apply(&f, "format", values[3], 6) == 0 && f.store_format == STORE_FORMAT &&
+	      f.store_format_revision == 6);
+	CHECK_ERR(apply(&f, "format", "{\"format\":3}", 7), OXE_VERSION);
 	for (size_t i = 0; i < ARRAY_COUNT(values); i++)
 		free(values[i]);
 	facts_clear(&f);
@@ -108,7 +112,7 @@ TEST(the_fields_that_0_4_0_added_to_nodes_and_pools_are_read)
 	struct facts f;
 	facts_init(&f);
 	CHECK_OK(apply(&f, "node/" AN_ID, node, 1));
-	CHECK(facts_node(&f, &an_id)->release == RELEASE_0_4);
+	CHECK(facts_node(&f, &an_id)->release == 3);
 	CHECK_OK(apply(&f, "pool/" AN_ID, pool, 2));
 	const struct fact_pool *p = facts_pool(&f, &an_id);
 	CHECK(fact_pool_capacity_bytes(p) == 700 && p->is_file_system_full);

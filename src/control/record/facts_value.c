@@ -28,9 +28,11 @@ static char *record_end(struct js *o)
 	return text;
 }
 
-char *fact_format_value(void)
+char *fact_format_value(uint32_t store_format)
 {
-	return record_end(record_begin());
+	struct js *o = js_object();
+	js_set_u64(o, "format", store_format);
+	return record_end(o);
 }
 
 char *fact_node_value(const struct fact_node *node)
@@ -353,7 +355,8 @@ int fact_record_parse(const struct meta_entry *e, struct js **out)
 	if (js_parse(e->value, e->value_len_bytes, out, why, sizeof(why)) != 0)
 		return OXE_CORRUPT;
 	int err = js_u64(js_get(*out, "format"), &format) ? 0 : OXE_CORRUPT;
-	if (!err && format != FACT_FORMAT)
+	const bool is_of_store = e->key && strcmp(e->key, "format") == 0;
+	if (!err && format != FACT_FORMAT && !(is_of_store && format == STORE_FORMAT))
 		err = OXE_VERSION;
 	if (err) {
 		js_free(*out);

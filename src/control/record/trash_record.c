@@ -8,20 +8,11 @@
 
 #define MARK_LEN 8 /* of a snapshot's id, as text */
 
-const struct fact_node *trash_older_node(const struct facts *facts)
-{
-	const struct fact_node *node;
-	list_for_each (node, &facts->nodes, link)
-		if (!release_has(node->release, FEATURE_TRASH))
-			return node;
-	return NULL;
-}
-
 uint32_t trash_keep_s(const struct facts *facts)
 {
 	if (settings_defaults_apply(facts))
 		return settings_trash_s(facts);
-	return trash_older_node(facts) ? 0 : facts->settings.trash_s;
+	return facts->settings.trash_s;
 }
 
 struct js *trash_note_begin(const char *name, const struct uuid *volume_id, const struct disposal *how,

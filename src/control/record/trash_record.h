@@ -14,8 +14,6 @@
 #define TRASH_DEFAULT_S 86400u
 #define TRASH_MAX_S	(365 * 86400u)
 
-/* A node that would delete its replicas for good, and ignore a volume's protection. NULL: there is none. */
-const struct fact_node *trash_older_node(const struct facts *facts);
 /* The setting as it is in force; 0: there is no trash. */
 uint32_t trash_keep_s(const struct facts *facts);
 

@@ -115,19 +115,10 @@ static inline size_t call_data_bytes(const struct replica_call *call)
 							   : 1);
 }
 
-/* Suspends. A verb that the replica's release lacks is answered as by call_unsupported. */
+/* Suspends. */
 OX_CHECKED static inline int replica_run(struct replica *r, const struct replica_call *call)
 {
 	return r->ops->call(r, call);
-}
-
-/* The answer of a replica that lacks the verb: OXE_UNSUPPORTED, except that UNCHANGED_SKIP skips nothing. */
-static inline int call_unsupported(const struct replica_call *call)
-{
-	if (call->verb != VERB_UNCHANGED_SKIP)
-		return OXE_UNSUPPORTED;
-	*(uint64_t *)call->out = call->offset_bytes;
-	return 0;
 }
 
 /* ---- the constructors. Each gives a pointer that is valid to the end of the enclosing block ---- */
@@ -151,8 +142,7 @@ static inline int call_unsupported(const struct replica_call *call)
 
 /* Opens a session, and fences all earlier ones. The same engine may open again with the same epoch. If the
  * state has `exists` false, other verbs return OXE_NOENT until a create or clone. With epoch 0 and a nil
- * engine id it only reports the state: no session begins or ends, and nothing is stored. Release 0.1.0
- * answers that with OXE_FENCED. */
+ * engine id it only reports the state: no session begins or ends, and nothing is stored. */
 #define call_open(epoch, engine_id, state)                                                                   \
 	CALL_OF(VERB_OPEN, .number = (epoch), .id = (engine_id), CALL_OUT(struct replica_state, state))
 
@@ -214,7 +204,7 @@ static inline int call_unsupported(const struct replica_call *call)
  * It costs and waits like intents_set. */
 #define call_made_good() CALL_OF(VERB_MADE_GOOD)
 /* The same only for the regions that end at or below this offset, which is not 0, so that the next engine goes
- * on from there. It does nothing in a replica with a recent list, or of release 0.4.0 or older. */
+ * on from there. It does nothing in a replica with a recent list. */
 #define call_made_good_below(offset) CALL_OF(VERB_MADE_GOOD, .len_bytes = (offset))
 
 /* Cuts the recent list. The first cut creates the list, or returns OXE_NOSPC. The three list verbs are only
@@ -243,7 +233,7 @@ static inline int call_unsupported(const struct replica_call *call)
 
 /* Seals the head as a layer (S6), and raises the replica's epoch to at least `epoch`. A rebuilding replica
  * seals its new head. 0 if the chain has the layer. The caller has no write in flight. wall_ns is the layer's
- * time of creation, the same on every replica; with 0, or in an older release, the replica uses its own
+ * time of creation, the same on every replica; with 0, the replica uses its own
  * clock. A layer that exists after a power cut has all that was written before it. OXE_EXISTS: the replica is
  * rebuilding, and its old chain has a snapshot with that id. */
 #define call_seal(epoch, layer_id, layer_name, wall_ns)                                                      \
@@ -272,7 +262,7 @@ static inline int call_unsupported(const struct replica_call *call)
 		.filled_count = (filled))
 
 /* As vol_read and vol_extents. The volume's own id stands for the new head of a rebuilding replica, in which
- * unwritten blocks read as zeroes; up to release 0.2.0 that is OXE_NOENT. */
+ * unwritten blocks read as zeroes. */
 #define call_layer_read(layer_id, data, offset, len)                                                         \
 	CALL_OF(VERB_LAYER_READ, .id = (layer_id), .out = (data), CALL_RANGE(offset, len))
 #define call_layer_extents(layer_id, since_id, offset, len, extents, max, count)                             \

@@ -34,7 +34,7 @@ struct channel_peer {
 	uint64_t silence_ns;
 	uint32_t users;
 	struct channel *channel; /* NULL: none is live */
-	bool is_unsupported, is_connecting, has_refused;
+	bool is_connecting, has_refused;
 	struct waitq connected;
 	struct rt_group fibers; /* of all its channels */
 	char why[CHANNEL_WHY_SIZE];
@@ -596,10 +596,8 @@ static void peer_connect(struct channel_peer *peer)
 		return;
 	}
 	err = nvme_host_wait(host, rt_now_ns(peer->rt) + peer->options.connect_timeout_ns + NS_PER_S);
-	if (!err) {
+	if (!err)
 		err = nvme_host_upgrade(host, streams);
-		peer->is_unsupported = err == OXE_UNSUPPORTED;
-	}
 	nvme_host_status(host, &status);
 	peer->has_refused = err && status.last_error == OXE_CLOSED;
 	snprintf(peer->why, sizeof(peer->why), "%s",
@@ -613,7 +611,7 @@ void channel_peer_connect(struct channel_peer *peer)
 {
 	if (peer->is_connecting) {
 		waitq_wait(&peer->connected); /* one attempt, and one result, for all who need it */
-	} else if (!peer->channel && !peer->is_unsupported) {
+	} else if (!peer->channel) {
 		peer->is_connecting = true;
 		peer_connect(peer);
 		peer->is_connecting = false;
@@ -628,7 +626,7 @@ int channel_attach(struct channel_peer *peer, const struct channel_user *user, s
 	struct channel *ch = peer->channel;
 	if (!ch) {
 		memcpy(why, peer->why, CHANNEL_WHY_SIZE);
-		return peer->is_unsupported ? OXE_UNSUPPORTED : OXE_CLOSED;
+		return OXE_CLOSED;
 	}
 
 	struct channel_session *s = mem_zalloc(sizeof(*s));
@@ -705,11 +703,6 @@ struct channel_peer *channel_peer_get(struct channel_peers *peers, struct rt *rt
 	group_init(&peer->fibers);
 	list_add_tail(&peers->all, &peer->link);
 	return peer;
-}
-
-void channel_peer_recheck(struct channel_peer *peer)
-{
-	peer->is_unsupported = false;
 }
 
 void channel_peer_put(struct channel_peer *peer)

@@ -28,8 +28,6 @@ struct channel_peer *channel_peer_get(struct channel_peers *peers, struct rt *rt
 void channel_peer_put(struct channel_peer *peer);
 /* Tries to make the channel ahead of an attach. Suspends as that does. */
 void channel_peer_connect(struct channel_peer *peer);
-/* The node may have restarted, so the next attach asks again whether it has channels. */
-void channel_peer_recheck(struct channel_peer *peer);
 
 struct channel_user {
 	struct uuid volume_id;
@@ -39,8 +37,8 @@ struct channel_user {
 	void *ctx;
 };
 
-/* A new session, whose first command must be an open. OXE_UNSUPPORTED: the node has no channels, as in release 0.1.0. OXE_CLOSED: it cannot be
- * reached, and `why` says why. Suspends, for about the connect timeout at most. */
+/* A new session, whose first command must be an open. OXE_CLOSED: the node cannot be reached,
+ * and `why` says why. Suspends, for about the connect timeout at most. */
 OX_CHECKED int channel_attach(struct channel_peer *peer, const struct channel_user *user,
 			      struct channel_session **out, char why[CHANNEL_WHY_SIZE]);
 /* Did the node refuse or close the last connection, rather than leave it unanswered? */

@@ -137,7 +137,7 @@ static int session_attach(struct channel_server *ch, uint64_t number, const stru
 	s->info = (struct channel_session_info){
 		.volume_id = volume_id, .client_id = client_id, .since_wall_ns = rt_wall_ns(rt_current())};
 	s->number = number;
-	s->replica = replica_session_new_in(ch->server, ch->shard, &ch->pool_id, &volume_id, &ch->secret);
+	s->replica = replica_session_new(ch->server, ch->shard, &ch->pool_id, &volume_id, &ch->secret);
 	list_add_tail(&ch->sessions, &s->link);
 	htab_insert(&ch->by_number, &s->by_number, number);
 	htab_insert(&ch->shard->sessions_by_client, &s->by_client, uuid_hash(&client_id));

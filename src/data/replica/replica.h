@@ -144,7 +144,7 @@ struct replica_state {
 	bool has_checksums; /* all data in its pool has had a checksum */
 	bool can_list, has_list;
 	bool has_rejections; /* its list has */
-	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read, or the replica's node runs release 0.1.0. */
+	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read. */
 	bool keepsake_is_known;
 	uint32_t keepsake_bytes;
 	uint8_t keepsake[POOL_NOTE_BYTES_MAX];
@@ -157,7 +157,7 @@ enum replica_space {
 	REPLICA_HAS_SPACE,
 	REPLICA_POOL_FULL,
 	REPLICA_FILE_SYSTEM_FULL, /* the pool has free space, but the file system under its file has none */
-	REPLICA_POOL_STAYS_FULL /* and no merge or deletion is under way. To 0.4.0 this is REPLICA_POOL_FULL */
+	REPLICA_POOL_STAYS_FULL	  /* and no merge or deletion is under way */
 };
 
 struct replica; /* a copy, and how to reach it */
@@ -177,8 +177,6 @@ struct replica {
 	const struct replica_ops *ops;
 	struct uuid pool_id, volume_id;
 	bool is_local; /* reading costs no network */
-	/* Who has a local replica may set it, for a primary that cannot decide about unverified blocks: reads accept them. */
-	bool accepts_unverified;
 
 	/* Who has the replica may set it: the session may be over, though nobody has asked; ping tells. Called on its reactor, any number of times; it
 	 * neither suspends nor calls the replica. Not every way to a copy can tell. */

@@ -350,9 +350,9 @@ int call_enter(struct local *l)
 	assert(err || c->current == l); /* V4: only the last session is served */
 	if (err)
 		return err;
-	vol_refuse_unverified(c->vol, !l->base.accepts_unverified); /* V19 */
+	vol_refuse_unverified(c->vol, true); /* V19 */
 	if (c->fresh)
-		vol_refuse_unverified(c->fresh, !l->base.accepts_unverified);
+		vol_refuse_unverified(c->fresh, true);
 	group_add(&c->calls, 1);
 	return 0;
 }

@@ -199,7 +199,7 @@ static int seal(struct copy *c, uint64_t epoch, const struct uuid *layer_id, con
 		const bool is_earlier = c->fresh && !pool_name_is_system(name) &&
 					layer_get_any(c->pool, layer_id, &info) == 0 &&
 					!uuid_equal(&info.volume_id, &c->fresh_id);
-		/* A primary of an older release does not know that a deleted snapshot may still have the id. */
+		/* A deleted snapshot that a rebuild holds still has its id. */
 		const bool is_held =
 			layer_get_any(c->pool, layer_id, &info) == 0 && layer_name_is_held(info.name);
 		return is_earlier || is_held ? OXE_EXISTS : 0;
@@ -376,7 +376,7 @@ static int layer_enter(struct local *l, const struct uuid *layer_id, struct vol 
 		return err;
 	err = layer_open(l->copy, layer_id, out);
 	if (!err)
-		vol_refuse_unverified(*out, !l->base.accepts_unverified);
+		vol_refuse_unverified(*out, true);
 	return err ? call_leave(l, err, false) : 0;
 }
 

@@ -1,7 +1,7 @@
 /*
- * replica_remote.c: the verbs of call.h as NVMe commands. A session is on a shared channel or, with a 0.1.0 node, an NVMe host of its own.
+ * replica_remote.c: the verbs of call.h as NVMe commands. A session is on a channel, which other replicas share.
  *
- *     open ---> the host before is closed ---> a new one, live ---> OPEN ---> is_open
+ *     open ---> the session before ends -----> a new one ---------> OPEN ---> is_open
  *                 what was in flight ends                                        |
  *                                                                               | said INDOUBT, CLOSED or NOTREADY, or broke
  *                                                                               v
@@ -25,8 +25,7 @@
 
 #define PIECES 8u /* of one call, in flight at once */
 /* An engine asks often enough while it matters. This is for the target, which must learn some time that a host is gone for good. */
-#define KEEP_ALIVES  40u
-#define OPEN_PING_NS NS_PER_S
+#define KEEP_ALIVES 40u
 
 struct remote {
 	struct replica base;
@@ -34,14 +33,12 @@ struct remote {
 	struct replica_remote_options options; /* defaults filled in; texts owned */
 	char *address, *secret;
 	struct nvme_secret key; /* the same secret */
-	char hostnqn[NVME_NQN_FIELD], subnqn[NVME_NQN_FIELD];
-	struct uuid user_id;		/* of this struct, as the target knows it */
-	struct channel_peer *peer;	/* NULL: it shares no connections */
-	struct channel_session *shared; /* the session is this, */
-	struct nvme_host *host;		/* or this; both NULL: none */
+	char hostnqn[NVME_NQN_FIELD];
+	struct uuid user_id; /* of this struct, as the target knows it */
+	struct channel_peer *peer;
+	struct channel_session *shared; /* NULL: there is no session */
 	struct fmutex opening;
 	uint64_t session; /* its number */
-	uint16_t minor;	  /* of the protocol, as the server speaks it */
 	bool is_open;
 	bool wraps;    /* REPLICA_WIRE_WRAPS */
 	bool was_told; /* that it cannot be reached, since it was the last time */
@@ -64,15 +61,10 @@ OX_PRINTF(2, 3) static void say_why(struct remote *m, const char *format, ...)
 
 /* ---- what is said ------------------------------------------------------------------------------------------------------------ */
 
-/* Why the association ended, if it has. */
+/* Why the session ended, if it has. */
 static void note_why(struct remote *m, int err)
 {
-	struct nvme_host_status status;
 	const char *why = m->shared ? channel_why(m->shared) : NULL;
-	if (m->host) {
-		nvme_host_status(m->host, &status);
-		why = status.state == NVME_HOST_LIVE && !status.last_error ? NULL : status.why;
-	}
 	if (why)
 		say_why(m, "%s", why);
 	else
@@ -104,10 +96,6 @@ static int said(struct remote *m, uint64_t session, int err, bool changes)
 /* False: it has its result already, and `done` will not be called. */
 static bool io_submit(struct remote *m, struct nvme_host_io *io)
 {
-	if (m->host) {
-		nvme_host_submit(m->host, io);
-		return true;
-	}
 	io->result = channel_submit(m->shared, io);
 	return io->result == 0;
 }
@@ -189,14 +177,6 @@ static int remote_plain(struct replica *r, const struct replica_call *call)
 	return do_control(remote_of(r), &w, NULL, 0);
 }
 
-/* An older server would ignore the offset. */
-static int remote_made_good(struct replica *r, const struct replica_call *call)
-{
-	return call->len_bytes && !wire_has(remote_of(r)->minor, WIRE_FEATURE_MADE_GOOD_BELOW)
-		       ? 0
-		       : remote_plain(r, call);
-}
-
 /* A command whose data is a layer's name. */
 static int remote_named(struct replica *r, const struct replica_call *call)
 {
@@ -265,7 +245,7 @@ static int pieces_run(struct remote *m, const struct ranged *c, uint64_t *at_byt
 {
 	struct pieces all; /* large: each piece is filled in when it is used */
 	uint64_t session = m->session;
-	uint64_t max_bytes = m->host ? nvme_host_max_bytes(m->host, c->op) : channel_max_bytes(c->op);
+	uint64_t max_bytes = channel_max_bytes(c->op);
 	uint32_t count = 0;
 	int err = 0;
 	all.fiber = fiber_current();
@@ -396,10 +376,8 @@ static int remote_keep(struct replica *r, const struct replica_call *call)
 	uint32_t len_bytes = (uint32_t)call->len_bytes;
 	struct remote *m = remote_of(r);
 	uint8_t words[POOL_NOTE_BYTES_MAX + sizeof(struct nvme_wrap)] = {0};
-	const unsigned unknown =
-		!wire_has(m->minor, WIRE_FEATURE_KEEP_FLAGS) ? call->flags & REPLICA_KEEP_FLAGS : 0;
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_KEEP, NULL,
-					     (uint64_t)len_bytes << 32 | (call->flags & ~unknown) |
+					     (uint64_t)len_bytes << 32 | call->flags |
 						     (m->wraps ? REPLICA_WIRE_KEEP_WRAPPED : 0));
 	if (len_bytes > POOL_NOTE_BYTES_MAX)
 		return OXE_INVAL;
@@ -409,8 +387,7 @@ static int remote_keep(struct replica *r, const struct replica_call *call)
 		nvme_wrap(m->rt, &m->key, words, len_bytes, (struct nvme_wrap *)(words + len_bytes));
 		len_bytes += sizeof(struct nvme_wrap);
 	}
-	int err = do_control(m, &w, words, u64_align_up(len_bytes, sizeof(le32)));
-	return !err && (unknown & REPLICA_KEEP_FLUSH) ? remote_flush(r, call_flush()) : err;
+	return do_control(m, &w, words, u64_align_up(len_bytes, sizeof(le32)));
 }
 
 /* ---- layers --------------------------------------------------------------------------------------------------------------------- */
@@ -550,8 +527,6 @@ static int remote_blocks(struct replica *r, const struct replica_call *call)
 	const size_t item_bytes =
 		call->verb == VERB_RAW_READ ? POOL_BLOCK_BYTES : verb_data(call->verb).item_bytes;
 	int err = 0;
-	if (call->verb == VERB_LAYER_HASHES && m->is_open && !wire_has(m->minor, WIRE_FEATURE_HASHES))
-		return OXE_UNSUPPORTED; /* without a round trip for each window */
 	if (!u64_is_aligned(call->offset_bytes | call->len_bytes, REPLICA_CHECKSUM_BYTES))
 		return OXE_ALIGN;
 	w.seed = le64_of(call->number);
@@ -670,24 +645,18 @@ static int remote_flatten(struct replica *r, const struct replica_call *call)
 }
 
 /* Whatever is under way ends with it. */
-static void host_end(struct remote *m)
+static void session_end(struct remote *m)
 {
-	struct nvme_host *h = m->host;
 	m->is_open = false;
 	m->session++;
-	m->host = NULL;
 	if (m->shared)
 		channel_detach(m->shared);
 	m->shared = NULL;
-	if (h)
-		nvme_host_close(h);
 }
 
-static void association_lost(void *ctx)
+static void session_lost(void *ctx)
 {
 	const struct remote *m = ctx;
-	if (m->host && m->peer)
-		channel_peer_recheck(m->peer);
 	replica_tell_lost(&m->base);
 }
 
@@ -696,57 +665,24 @@ static struct nvme_host_options host_options(struct remote *m)
 	const struct replica_remote_options *o = &m->options;
 	return (struct nvme_host_options){
 		.address = m->address,
-		.subsystem_nqn = m->subnqn,
 		.host_nqn = m->hostnqn,
-		.host_id = m->user_id,
 		.tls_by_secret = o->tls,
 		.secret = m->secret,
 		.controller_secret = m->secret,
-		.queues = o->queues,
-		.waiting_max = UINT32_MAX, /* the engine bounds its requests */
-		.lost = NVME_HOST_REPORT,
-		.is_copy = true,
 		.connect_timeout_ns = o->connect_timeout_ns,
 		.command_timeout_ns = o->command_timeout_ns,
 		.keep_alive_ns = KEEP_ALIVES * o->ping_timeout_ns,
-		.on_lost = association_lost,
-		.ctx = m,
 	};
-}
-
-static int host_start(struct remote *m)
-{
-	const struct replica_remote_options *o = &m->options;
-	struct nvme_host_options options = host_options(m);
-	int err = nvme_host_new(m->rt, &options, &m->host);
-	if (err) {
-		m->host = NULL;
-		say_why(m, "cannot connect: %s", err_text(err));
-		return OXE_CLOSED;
-	}
-	err = nvme_host_wait(m->host, rt_now_ns(m->rt) + o->connect_timeout_ns + NS_PER_S);
-	if (err)
-		note_why(m, err);
-	return err ? OXE_CLOSED : 0;
 }
 
 static int session_start(struct remote *m)
 {
-	if (!m->peer)
-		return host_start(m);
-	struct channel_user user = {.volume_id = m->base.volume_id,
-				    .client_id = m->user_id,
-				    .on_lost = association_lost,
-				    .ctx = m};
+	struct channel_user user = {
+		.volume_id = m->base.volume_id, .client_id = m->user_id, .on_lost = session_lost, .ctx = m};
 	char why[CHANNEL_WHY_SIZE];
 	int err = channel_attach(m->peer, &user, &m->shared, why);
-	if (err == OXE_UNSUPPORTED) {
-		err = host_start(m);
-		if (err)
-			channel_peer_recheck(m->peer);
-	} else if (err) {
+	if (err)
 		say_why(m, "%s", why);
-	}
 	return err;
 }
 
@@ -780,7 +716,6 @@ static bool answer_take(struct remote *m, struct replica_wire_open_wrapped *answ
 			struct replica_state *out)
 {
 	struct replica_wire_open *w = &answer->open;
-	m->minor = le16_get(w->state.minor);
 	m->wraps = m->secret && (w->state.flags & REPLICA_WIRE_WRAPS);
 	if (got_bytes == sizeof(w->state))
 		return state_take(&w->state, out);
@@ -796,27 +731,6 @@ static bool answer_take(struct remote *m, struct replica_wire_open_wrapped *answ
 	return true;
 }
 
-/* An open may wait long for the disk, and the engine sends no pings before it has a session. A ping that is refused shows that the connection
- * works; one that is late ends the association, and the open with it. */
-static int open_await(struct remote *m, struct nvme_host_io *io)
-{
-	struct awaited o;
-	if (m->shared) /* a channel watches its connections itself */
-		return io_run(m, io);
-	awaited_start(m, &o, io);
-	while (!o.is_done) {
-		if (waitq_wait_until(&o.done, rt_now_ns(m->rt) + OPEN_PING_NS) || o.is_done)
-			continue;
-		struct replica_wire_sqe w = entry_of(REPLICA_WIRE_PING, NULL, 0);
-		struct nvme_host_io ping = io_of(&w, NULL, 0);
-		ping.timeout_ns = m->options.ping_timeout_ns;
-		ping.is_urgent = true;
-		(void)!nvme_host_do(m->host, &ping);
-	}
-	*io = o.io;
-	return io->result;
-}
-
 static int ask_open(struct remote *m, uint64_t epoch, const struct uuid *engine_id, struct replica_state *out)
 {
 	struct replica_wire_sqe w = entry_of(REPLICA_WIRE_OPEN, engine_id, epoch);
@@ -825,14 +739,21 @@ static int ask_open(struct remote *m, uint64_t epoch, const struct uuid *engine_
 						  .minor = le16_of(REPLICA_WIRE_MINOR)};
 	struct nvme_host_io io = io_of(&w, state, m->secret ? sizeof(*state) : sizeof(state->open));
 	io.timeout_ns = m->options.control_timeout_ns;
-	int err = open_await(m, &io);
+	int err = io_run(m, &io);
+	uint64_t version = io.value; /* of a server that refuses */
+	if (!err && io.got_bytes >= sizeof(state->open.state) &&
+	    !wire_is_supported(le16_get(state->open.state.minor))) {
+		version = REPLICA_WIRE_MAJOR | (uint64_t)le16_get(state->open.state.minor) << 16;
+		err = OXE_VERSION;
+	}
 	bool is_whole = answer_take(m, state, io.got_bytes, out);
 	free(state);
 	err = said(m, m->session, err ? err : is_whole ? 0 : OXE_PROTO, true);
 	if (err == OXE_VERSION)
-		say_why(m, "the node uses replication protocol %u.%u; this node uses %u.%u",
-			(uint16_t)io.value, (uint16_t)(io.value >> 16), REPLICA_WIRE_MAJOR,
-			REPLICA_WIRE_MINOR);
+		say_why(m,
+			"the node uses replication protocol %u.%u; this node uses %u.%u. Upgrade the older "
+			"one",
+			(uint16_t)version, (uint16_t)(version >> 16), REPLICA_WIRE_MAJOR, REPLICA_WIRE_MINOR);
 	else if (err)
 		note_why(m, err);
 	return err;
@@ -860,14 +781,14 @@ static int remote_open(struct replica *r, const struct replica_call *call)
 	struct remote *m = remote_of(r);
 	*out = (struct replica_state){0};
 	fmutex_lock(&m->opening);
-	host_end(m);
+	session_end(m);
 	int err = session_start(m);
-	out->is_refused = err && m->peer && channel_peer_refused(m->peer);
+	out->is_refused = err && channel_peer_refused(m->peer);
 	if (!err)
 		err = ask_open(m, call->number, call->id, out);
 	tell(m, err);
 	if (err) {
-		host_end(m);
+		session_end(m);
 	} else {
 		m->is_open = true;
 		m->why[0] = 0;
@@ -882,16 +803,13 @@ static void remote_abort(struct replica *r)
 	const char *why = "the replica did not complete its requests in time";
 	if (m->shared)
 		channel_abort(m->shared, why);
-	if (m->host)
-		nvme_host_drop(m->host, why);
 }
 
 static void remote_close(struct replica *r)
 {
 	struct remote *m = remote_of(r);
-	host_end(m);
-	if (m->peer)
-		channel_peer_put(m->peer);
+	session_end(m);
+	channel_peer_put(m->peer);
 	if (m->secret)
 		explicit_bzero(m->secret, strlen(m->secret));
 	explicit_bzero(&m->key, sizeof(m->key));
@@ -900,10 +818,11 @@ static void remote_close(struct replica *r)
 	free(m);
 }
 
-static int remote_lacks(struct replica *r, const struct replica_call *call)
+/* The protocol has no such verb, so nothing is skipped. */
+static int remote_unchanged_skip(struct replica *, const struct replica_call *call)
 {
-	(void)r;
-	return call_unsupported(call);
+	*(uint64_t *)call->out = call->offset_bytes;
+	return 0;
 }
 
 static const struct {
@@ -923,7 +842,7 @@ static const struct {
 	[VERB_FLUSH] = {.run = remote_flush},
 	[VERB_LOSE] = {.run = remote_lose},
 	[VERB_INTENTS_SET] = {.run = remote_intents_set},
-	[VERB_MADE_GOOD] = {remote_made_good, REPLICA_WIRE_MADE_GOOD},
+	[VERB_MADE_GOOD] = {remote_plain, REPLICA_WIRE_MADE_GOOD},
 	[VERB_LIST_CUT] = {.run = remote_list_cut},
 	[VERB_LIST_KEEP] = {remote_plain, REPLICA_WIRE_LIST_KEEP},
 	[VERB_LIST_READ] = {.run = remote_list_read},
@@ -937,7 +856,7 @@ static const struct {
 	[VERB_LAYER_READ] = {.run = remote_layer_read},
 	[VERB_LAYER_EXTENTS] = {remote_extents, REPLICA_WIRE_EXTENTS},
 	[VERB_LAYER_CHANGES] = {remote_extents, REPLICA_WIRE_CHANGES},
-	[VERB_UNCHANGED_SKIP] = {.run = remote_lacks},
+	[VERB_UNCHANGED_SKIP] = {.run = remote_unchanged_skip},
 	[VERB_LAYER_CHECKSUMS] = {remote_blocks, REPLICA_WIRE_CHECKSUMS},
 	[VERB_LAYER_HASHES] = {remote_blocks, REPLICA_WIRE_HASHES},
 	[VERB_REPAIR] = {.run = remote_repair},
@@ -983,7 +902,6 @@ static void names_put(struct remote *m, const struct uuid *host_id)
 {
 	char text[UUID_TEXT_LEN + 1];
 	snprintf(m->hostnqn, sizeof(m->hostnqn), "%s%s", NVME_NQN_HOST_PREFIX, uuid_format(host_id, text));
-	nvme_nqn_of_copy(&m->base.pool_id, &m->base.volume_id, m->subnqn);
 }
 
 struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_options *options)
@@ -995,7 +913,6 @@ struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_op
 		.ops = &remote_ops, .pool_id = options->pool_id, .volume_id = options->volume_id};
 	m->rt = rt;
 	m->options = *options;
-	m->options.queues = (uint32_t)u64_or(options->queues, 1);
 	m->options.connect_timeout_ns = u64_or(options->connect_timeout_ns, 3 * NS_PER_S);
 	m->options.ping_timeout_ns = u64_or(options->ping_timeout_ns, REPLICA_TIMEOUT_NS);
 	m->options.command_timeout_ns = u64_or(options->command_timeout_ns, 30 * NS_PER_S);
@@ -1008,19 +925,15 @@ struct replica *replica_remote_new(struct rt *rt, const struct replica_remote_op
 	m->user_id = rt_random_uuid(rt);
 	fmutex_init(&m->opening);
 	names_put(m, &options->host_id);
-	if (options->channels) {
-		struct nvme_host_options host = host_options(m);
-		m->peer = channel_peer_get(options->channels, rt, &options->pool_id, &host,
-					   m->options.ping_timeout_ns);
-	}
+	const struct nvme_host_options host = host_options(m);
+	m->peer =
+		channel_peer_get(options->channels, rt, &options->pool_id, &host, m->options.ping_timeout_ns);
 	return &m->base;
 }
 
 void replica_remote_connect(struct replica *r)
 {
-	struct remote *m = remote_of(r);
-	assert(m->peer);
-	channel_peer_connect(m->peer);
+	channel_peer_connect(remote_of(r)->peer);
 }
 
 const char *replica_remote_why(const struct replica *r)

@@ -1,7 +1,7 @@
 /*
  * replica_remote.h: a copy on another node (replica.h), reached by NVMe/TCP through its node's target (docs/internals/protocol.md).
  *
- *     open      makes a new session on a channel, or else a new association with the copy's subsystem, after the one before has been ended; nothing is sent anew on it
+ *     open      makes a new session on a channel, after the one before has been ended; nothing is sent anew on it
  *     a verb    is one command, or several where one would be too long: those run side by side
  *     lost      a connection, an answer that is wrong or late, a session that is over: everything under way ends with OXE_INDOUBT
  *               or OXE_CLOSED, and so does everything that follows, until open
@@ -27,9 +27,8 @@ struct replica_remote_options { /* 0 means the default in brackets */
 	struct uuid host_id; /* this node's, for its host NQN: for ever the same */
 	const char *secret;  /* [none] the cluster's, DHHC-1:...: both sides prove that they have it */
 	bool tls; /* all goes through it, by the key that follows from the secret, which there is then */
-	/* [none] Replicas made with the same one share connections (channel_client.h), if their node can. It outlives them. */
+	/* Replicas made with the same one share connections (channel_client.h). It outlives them. */
 	struct channel_peers *channels;
-	uint32_t queues;	     /* [1] of an association of its own */
 	uint64_t connect_timeout_ns; /* [3 s] of an open, until it can be asked */
 	uint64_t ping_timeout_ns;    /* [3 s] */
 	uint64_t command_timeout_ns; /* [30 s] of a command that moves data */

@@ -10,6 +10,8 @@
 #include "base/fuzz.h"
 #include "data/export/engine.h"
 #include "data/replica/call.h"
+#include "data/replica/channel_peers.h"
+#include "doubles/channel_double.h"
 #include "doubles/engine_testrt.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/replica/replica_remote.h"
@@ -30,47 +32,23 @@ static struct {
 
 /* ---- the server --------------------------------------------------------------------------------------------------------------- */
 
-static bool knows(void *ctx, const char *subnqn)
-{
-	(void)ctx;
-	return strstr(subnqn, ":copy:") != NULL;
-}
-
-static void *attach(void *ctx, const char *subnqn, struct uuid *id)
-{
-	(void)ctx;
-	(void)subnqn;
-	id->b[0] = 1;
-	return &f;
-}
-
-static void detach(void *session)
-{
-	(void)session;
-}
-
-static uint64_t size_bytes(const void *session)
-{
-	(void)session;
-	return 0;
-}
-
 static uint32_t open_well(void *data, uint32_t data_bytes)
 {
-	struct replica_wire_state state = {
-		.flags = REPLICA_WIRE_EXISTS, .size_bytes = le64_of(MiB), .lba_bytes = le32_of(512)};
+	struct replica_wire_state state = {.minor = le16_of(REPLICA_WIRE_MINOR),
+					   .flags = REPLICA_WIRE_EXISTS,
+					   .size_bytes = le64_of(MiB),
+					   .lba_bytes = le32_of(512)};
 	if (data_bytes < sizeof(state))
 		abort();
 	memcpy(data, &state, sizeof(state));
 	return sizeof(state);
 }
 
-static uint16_t answer(void *session, const struct nvme_sqe *sqe, void *data, uint32_t data_bytes,
-		       uint32_t *answer_bytes, uint64_t *result)
+static uint16_t answer(const struct nvme_sqe *sqe, void *data, uint32_t data_bytes, uint32_t *answer_bytes,
+		       uint64_t *result)
 {
 	bool gives = sqe->opcode & NVME_OPCODE_DATA_TO_HOST;
 	uint8_t how = (uint8_t)take(&f.in, 1);
-	(void)session;
 	if (gives)
 		memset(data, 0, data_bytes);
 	*answer_bytes = gives ? data_bytes : 0;
@@ -157,17 +135,13 @@ static void check_state(const struct replica_state *s)
 
 static void main_fiber(void *arg)
 {
-	struct nvmf_foreign foreign = {.model = "fuzz",
-				       .insecure = true,
-				       .knows = knows,
-				       .attach = attach,
-				       .detach = detach,
-				       .run = answer,
-				       .size_bytes = size_bytes};
-	struct replica_remote_options options = {.address = ADDRESS, .queues = 1};
+	struct nvmf_foreign foreign = channel_double_service(answer);
+	struct channel_peers channels;
+	struct replica_remote_options options = {.address = ADDRESS, .channels = &channels};
 	struct replica_state state;
 	struct uuid engine_id = {{9}};
 	(void)arg;
+	channel_peers_init(&channels);
 	f.engines = engines_new(f.rt);
 	f.server = nvmf_server_new(f.engines, &(struct nvmf_options){.foreign = &foreign});
 	struct replica *r = replica_remote_new(f.rt, &options);

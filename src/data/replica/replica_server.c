@@ -26,7 +26,6 @@ struct replica_session {
 	struct rt_group under_way; /* of the replica */
 	bool is_closing, is_misplaced;
 	struct waitq closed;
-	uint64_t size_bytes;
 	uint64_t intents_number; /* the newest set, */
 	struct replica_regions intents;
 	struct pacer_client paced[2]; /* reads, and writes */
@@ -144,10 +143,9 @@ static int verb_flush(struct asked *a)
 
 /* ---- sessions' own ------------------------------------------------------------------------------------------------------------- */
 
-/* Older releases name no lease, and take the longest. */
 static int verb_ping(struct asked *a)
 {
-	return replica_run(a->replica, call_ping(u64_min(u64_or(value_of(a), UINT64_MAX), REPLICA_LEASE_NS)));
+	return replica_run(a->replica, call_ping(u64_min(value_of(a), REPLICA_LEASE_NS)));
 }
 
 /* As both have it; layer_id NULL: the copy is empty. */
@@ -160,11 +158,8 @@ static int create(struct asked *a, const struct uuid *layer_id)
 	if (!name_of(&w->name))
 		return malformed(a);
 	memcpy(spec.name, w->name.name, sizeof(spec.name));
-	int err = layer_id ? replica_run(a->replica, call_clone(&spec, layer_id))
-			   : replica_run(a->replica, call_create(&spec));
-	if (!err)
-		a->session->size_bytes = spec.size_bytes;
-	return err;
+	return layer_id ? replica_run(a->replica, call_clone(&spec, layer_id))
+			: replica_run(a->replica, call_create(&spec));
 }
 
 static int verb_create(struct asked *a)
@@ -219,17 +214,14 @@ static int verb_open(struct asked *a)
 	struct replica_session *s = a->session;
 	struct uuid engine_id = id_of(a->wire->id);
 	struct replica_state state;
-	a->replica->accepts_unverified = !wire_has(le16_get(a->wire->version.minor), WIRE_FEATURE_UNVERIFIED);
 	int err = replica_run(a->replica, call_open(value_of(a), &engine_id, &state));
 	if (err)
 		return err;
-	s->size_bytes = state.size_bytes;
 	s->intents_number = 0;
 	state_put(&state, a->data);
 	a->answer_bytes = sizeof(struct replica_wire_state);
-	const bool wraps = nvme_secret_is_set(&s->secret) &&
-			   wire_has(le16_get(a->wire->version.minor), WIRE_FEATURE_WRAP) &&
-			   a->data_bytes >= sizeof(struct replica_wire_open_wrapped);
+	const bool wraps =
+		nvme_secret_is_set(&s->secret) && a->data_bytes >= sizeof(struct replica_wire_open_wrapped);
 	if (wraps)
 		((struct replica_wire_state *)a->data)->flags |= REPLICA_WIRE_WRAPS;
 	if (!state.keepsake_is_known || a->data_bytes < sizeof(struct replica_wire_open))
@@ -307,10 +299,7 @@ static int verb_revert(struct asked *a)
 
 static int verb_grow(struct asked *a)
 {
-	int err = replica_run(a->replica, call_grow(value_of(a)));
-	if (!err)
-		a->session->size_bytes = value_of(a);
-	return err;
+	return replica_run(a->replica, call_grow(value_of(a)));
 }
 
 /* Each where the layer itself was. */
@@ -475,10 +464,7 @@ static int verb_usage(struct asked *a)
 static int verb_join_begin(struct asked *a)
 {
 	struct uuid join_id = id_of(a->wire->id);
-	int err = replica_run(a->replica, call_join_begin(&join_id, value_of(a)));
-	if (!err)
-		a->session->size_bytes = value_of(a);
-	return err;
+	return replica_run(a->replica, call_join_begin(&join_id, value_of(a)));
 }
 
 static int verb_fill(struct asked *a)
@@ -657,12 +643,14 @@ static uint16_t run(struct asked *a, const struct verb *v)
 static bool speaks_ours(struct asked *a)
 {
 	const struct replica_wire_version *w = &a->wire->version;
-	if (le16_get(w->major) == REPLICA_WIRE_MAJOR)
+	if (le16_get(w->major) == REPLICA_WIRE_MAJOR && wire_is_supported(le16_get(w->minor)))
 		return true;
 	a->result = REPLICA_WIRE_MAJOR | REPLICA_WIRE_MINOR << 16;
 	LOG_WARN("replica.version", "a primary uses an incompatible replication protocol version",
 		 F_UUID("pool", &a->session->pool_id), F_UUID("volume", &a->session->volume_id),
-		 F_U64("its", le16_get(w->major)), F_U64("ours", REPLICA_WIRE_MAJOR));
+		 F_U64("its", le16_get(w->major)), F_U64("its_minor", le16_get(w->minor)),
+		 F_U64("ours", REPLICA_WIRE_MAJOR), F_U64("our_minor", REPLICA_WIRE_MINOR),
+		 F_STR("hint", "upgrade the node that has the older version"));
 	return false;
 }
 
@@ -672,7 +660,7 @@ static struct rt *replica_server_reactor(const struct replica_server *server, co
 	return server->reactor_find ? server->reactor_find(server->ctx, pool_id) : rt_current();
 }
 
-/* One at a time: each association has one replica. */
+/* One at a time: each session has one replica. */
 static uint16_t open(struct asked *a, const struct verb *v)
 {
 	struct replica_session *s = a->session;
@@ -706,9 +694,9 @@ uint16_t replica_session_command(struct replica_session *s, const struct nvme_sq
 	return status;
 }
 
-struct replica_session *replica_session_new_in(struct replica_server *server, struct replica_shard *shard,
-					       const struct uuid *pool_id, const struct uuid *volume_id,
-					       const struct nvme_secret *secret)
+struct replica_session *replica_session_new(struct replica_server *server, struct replica_shard *shard,
+					    const struct uuid *pool_id, const struct uuid *volume_id,
+					    const struct nvme_secret *secret)
 {
 	RT_CLAIM(shard->rt);
 	struct replica_session *s = mem_zalloc(sizeof(*s));
@@ -724,15 +712,6 @@ struct replica_session *replica_session_new_in(struct replica_server *server, st
 	return s;
 }
 
-struct replica_session *replica_session_new(struct replica_server *server, const char *subnqn)
-{
-	struct uuid pool_id, volume_id;
-	if (nvme_nqn_to_copy(subnqn, &pool_id, &volume_id))
-		return NULL;
-	return replica_session_new_in(server, replica_server_shard(server, &pool_id), &pool_id, &volume_id,
-				      &server->secret);
-}
-
 bool replica_session_is_misplaced(const struct replica_session *s)
 {
 	return s->is_misplaced;
@@ -743,7 +722,6 @@ static void session_close(struct replica_session *s)
 {
 	struct replica *r = s->replica;
 	s->replica = NULL;
-	s->size_bytes = 0;
 	s->is_closing = true;
 	group_wait(&s->under_way);
 	r->ops->close(r);
@@ -762,17 +740,6 @@ void replica_session_end(struct replica_session *s)
 	list_del(&s->link);
 	explicit_bzero(&s->secret, sizeof(s->secret));
 	free(s);
-}
-
-struct rt *replica_session_reactor(const struct replica_session *s)
-{
-	return s->shard->rt;
-}
-
-uint64_t replica_session_size(const struct replica_session *s)
-{
-	RT_CLAIM(s->shard->rt);
-	return s->size_bytes;
 }
 
 /* ---- the server ----------------------------------------------------------------------------------------------------------------- */

@@ -1,10 +1,10 @@
 /*
  * replica_server.h: the copies of this process's pools, for engines elsewhere: commands of NVMe (replica_wire.h) become verbs of
- * replica.h. Knows of no connection: who serves them (the NVMe/TCP target) makes a session for each association, hands it the
- * commands one by one, and ends it with the association.
+ * replica.h. Knows of no connection: a channel (channel_server.h) makes a session for each attach, hands it the
+ * commands one by one, and ends it.
  *
  *     server     all of them; asks door_find which pools are open
- *     session    one association with one copy. A local replica, from the first open on
+ *     session    one client's with one copy. A local replica, from the first open on
  *
  *   who owns memory   the caller ends every session before it frees the server
  *   which reactor     a session's commands run on its pool's. Calls suspend unless they say otherwise
@@ -36,12 +36,10 @@ void replica_server_set_payload_budget(struct replica_server *server, uint64_t b
  * proved another keeps its sessions, and gets no new one. On the reactor that makes them. Does not suspend. */
 void replica_server_set_secret(struct replica_server *server, const struct nvme_secret *secret);
 void replica_server_free(struct replica_server *server);
-/* Ends what every association has of this pool, and waits for what is under way: when it returns no replica of the pool's door is
+/* Ends what every session has of this pool, and waits for what is under way: when it returns no replica of the pool's door is
  * left here, and none will be made while door_find says NULL. Commands that come are OXE_CLOSED, and an open is OXE_NOTREADY. */
 void replica_server_evict(struct replica_server *server, const struct uuid *pool_id);
 
-/* Does not suspend, nor fails for a copy that is not there: what is there is open's to say. NULL: that is no copy's name. */
-struct replica_session *replica_session_new(struct replica_server *server, const char *subnqn);
 /* Nothing is under way. */
 void replica_session_end(struct replica_session *s);
 
@@ -49,8 +47,5 @@ void replica_session_end(struct replica_session *s);
  * of them are its answer. Returns a status. */
 OX_CHECKED uint16_t replica_session_command(struct replica_session *s, const struct nvme_sqe *sqe, void *data,
 					    uint32_t data_bytes, uint32_t *answer_bytes, uint64_t *result);
-struct rt *replica_session_reactor(const struct replica_session *s);
-/* Of the head, as far as is known; 0: nothing is open. Does not suspend. */
-uint64_t replica_session_size(const struct replica_session *s);
 
 #endif

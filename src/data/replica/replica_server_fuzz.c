@@ -9,7 +9,6 @@
  */
 #include "base/fuzz.h"
 #include "doubles/engine_testrt.h"
-#include "data/nvme/nvme_nqn.h"
 #include "doubles/replica_double.h"
 #include "data/replica/replica_server_impl.h"
 #include "data/replica/replica_wire.h"
@@ -123,7 +122,8 @@ static void command_start(void)
 	if (take(&f.in, 1) % 16)
 		c->sqe.nsid = le32_of(1);
 	if (c->sqe.opcode == REPLICA_WIRE_OPEN && take(&f.in, 1) % 8)
-		((struct replica_wire_sqe *)&c->sqe)->version.major = le16_of(REPLICA_WIRE_MAJOR);
+		((struct replica_wire_sqe *)&c->sqe)->version = (struct replica_wire_version){
+			le16_of(REPLICA_WIRE_MAJOR), le16_of(REPLICA_WIRE_MINOR)};
 	c->data_bytes = take_size(c->sqe.opcode, &c->sqe);
 	c->data = c->data_bytes ? mem_alloc(c->data_bytes) : NULL;
 	if (c->data)
@@ -147,12 +147,12 @@ static void step(void)
 
 static void main_fiber(void *arg)
 {
-	char nqn[NVME_NQN_FIELD];
 	(void)arg;
 	f.server = replica_server_new(NULL, NULL);
 	f.server->replica_new = copy_new;
 	replica_server_set_secret(f.server, &(struct nvme_secret){.len_bytes = 32});
-	f.session = replica_session_new(f.server, nvme_nqn_of_copy(&f.pool_id, &f.volume_id, nqn));
+	f.session = replica_session_new(f.server, replica_server_shard(f.server, &f.pool_id), &f.pool_id,
+					&f.volume_id, &f.server->secret);
 	if (!f.session)
 		abort();
 	for (unsigned i = 0; i < COMMANDS_MAX && f.in.at < f.in.end; i++)

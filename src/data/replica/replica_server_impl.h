@@ -37,9 +37,9 @@ struct replica_server {
 
 /* Of the reactor that has this pool now. They suspend, except on the control reactor. */
 struct replica_shard *replica_server_shard(struct replica_server *server, const struct uuid *pool_id);
-struct replica_session *replica_session_new_in(struct replica_server *server, struct replica_shard *shard,
-					       const struct uuid *pool_id, const struct uuid *volume_id,
-					       const struct nvme_secret *secret);
+struct replica_session *replica_session_new(struct replica_server *server, struct replica_shard *shard,
+					    const struct uuid *pool_id, const struct uuid *volume_id,
+					    const struct nvme_secret *secret);
 /* Its last open failed because the pool came later, and is on another reactor. The primary has to connect again. */
 bool replica_session_is_misplaced(const struct replica_session *s);
 

@@ -16,7 +16,7 @@
 #include "data/nvme/nvme_wrap.h"
 #include "data/replica/replica.h"
 
-/* Another major is refused by open. A higher minor has more verbs, or fields in what was reserved: see base/peer_features.h. */
+/* Open refuses another major, and a minor that is not supported. A higher minor has more verbs, or fields in what was reserved: see base/peer_features.h. */
 #define REPLICA_WIRE_MAJOR 1u
 #define REPLICA_WIRE_MINOR 11u
 
@@ -134,7 +134,7 @@ struct replica_wire_state {
 	uint8_t flags, list_flags, reserved_6[2];
 	le64 epoch_before, size_bytes;
 	le32 lba_bytes;
-	le32 lease_wait_us; /* 0 before minor 9 */
+	le32 lease_wait_us;
 	uint8_t boot_id[16], join_id[16];
 	struct replica_regions intents, may_lack;
 };

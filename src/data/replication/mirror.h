@@ -193,8 +193,7 @@ bool mirror_is_deposed(struct mirror *m, uint64_t deadline_ns);
 /* Of a snapshot, as mirror_read: from a member, under the lease, and from another if that one cannot. OXE_NOENT. */
 OX_CHECKED int mirror_layer_read(struct mirror *m, const struct uuid *layer_id, void *data,
 				 uint64_t offset_bytes, uint64_t len_bytes);
-/* What a snapshot takes, in the pool of one member, the nearest: pools may share differently. Takes long, see pool.h. OXE_NOENT,
- * OXE_UNSUPPORTED: that member's node runs an older program. */
+/* What a snapshot takes, in the pool of one member, the nearest: pools may share differently. Takes long, see pool.h. OXE_NOENT. */
 OX_CHECKED int mirror_layer_usage(struct mirror *m, const struct uuid *layer_id, struct snapshot_usage *out);
 /* A clone's copies begin, or stop, to copy what they share, each in its pool, until they need nothing of another volume. Wanted from then on, also of
  * copies that become members later; the next engine has to be told. Does not suspend. */

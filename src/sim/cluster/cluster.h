@@ -66,10 +66,9 @@ struct cluster_node {
 	bool is_up;	      /* the process runs */
 	bool is_dead;	      /* it could not open its pool, and is to be started again */
 	bool has_damaged_pages;
-	bool has_filler;       /* a volume that takes the room of its pool */
-	uint64_t filler_bytes; /* of that, which stay until it is deleted */
-	bool is_fresh;	       /* in place of one that was lost: its disk has no pool yet */
-	bool is_old; /* its program knows no verb of the last minor version (docs/internals/protocol.md) */
+	bool has_filler;	 /* a volume that takes the room of its pool */
+	uint64_t filler_bytes;	 /* of that, which stay until it is deleted */
+	bool is_fresh;		 /* in place of one that was lost: its disk has no pool yet */
 	uint32_t refuses_one_in; /* of control operations (cluster_refuse.c); 0: none */
 	struct pool *pool;	 /* NULL: not opened (yet) */
 	struct replica_door *door;

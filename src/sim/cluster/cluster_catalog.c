@@ -90,7 +90,7 @@ static int usage_check(struct run *r, struct cluster_engine *e, const struct sna
 		cluster_fail(&r->cluster, "snapshot %s is said to take %llu bytes, %llu of them alone",
 			     s->name, (unsigned long long)u.referenced_bytes,
 			     (unsigned long long)u.exclusive_bytes);
-	return err == OXE_UNSUPPORTED && r->has_old ? 0 : err;
+	return err;
 }
 
 int catalog_ask(struct run *r, struct cluster_engine *e)

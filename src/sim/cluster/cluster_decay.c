@@ -131,7 +131,7 @@ static void decay_main(void *arg)
 
 void decay_begin(struct cluster_node *n)
 {
-	if (n->is_up && n->pool && !n->is_old)
+	if (n->is_up && n->pool)
 		fiber_spawn_big(sim_node_rt(n->machine), "decay", decay_main, n);
 }
 

@@ -56,8 +56,7 @@ static void sectors_lose(struct run *r, struct cluster_node *n)
 		if (!history_is_data(page))
 			continue;
 		page_lose(r, disk, at);
-		if (lost == 0 && !r->has_old &&
-		    chance(r, 2)) /* release 0.1.0 cannot be told of a lost block */
+		if (lost == 0 && chance(r, 2))
 			twins_lose(r, page);
 		lost_note(r, n, page, UINT64_MAX);
 		lost++;
@@ -477,20 +476,6 @@ static void net_follow(struct run *r)
 	}
 }
 
-/* All run the new program in the end: behind an older one a copy cannot join while members have blocks that nobody can read. */
-static void upgrade_end(struct run *r)
-{
-	for (uint32_t i = 0;
-	     (r->versions_change || r->decayed_count || r->climate == LOST_SECTORS) && i < CLUSTER_NODES;
-	     i++) {
-		struct cluster_node *n = &r->cluster.nodes[i];
-		if (!n->is_old)
-			continue;
-		node_down(r, n, false);
-		version_change(n);
-	}
-}
-
 static void fill_limits_lift(struct cluster_volume *v)
 {
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
@@ -522,7 +507,6 @@ void director(void *arg)
 		net_follow(r);
 		sectors_heal(r);
 		pages_heal(r);
-		upgrade_end(r);
 		if (narrow_active) /* a walk of its maps can take seconds, which the real protocol allows */
 			r->cluster.faults.call_timeout_ns = 30 * NS_PER_S;
 		r->faults_are_over = true;

@@ -95,7 +95,6 @@ static void call_there(void *arg)
 {
 	struct call *c = arg;
 	struct cluster *cl = c->from->cluster;
-	c->there->accepts_unverified = c->to->is_old; /* an older store refuses no such block */
 	c->result = replica_run(c->there, &c->args);
 	c->to_incarnation = 0;
 	if (cl->faults.call_lost_one_in && prng_one_in(cl->rng, cl->faults.call_lost_one_in))
@@ -241,12 +240,6 @@ static int link_open(struct link_replica *l, const struct replica_call *asked)
 	int err = call_do(c);
 	if (!err) {
 		memcpy(out, c->data, sizeof(*out));
-		if (c->to->is_old) { /* it stores a keepsake, and does not send it back */
-			out->keepsake_is_known = false;
-			out->keepsake_bytes = 0;
-			out->lease_wait_ns = 0;
-			out->can_list = out->has_list = out->has_rejections = false;
-		}
 		c->owner->there = c->there;
 		c->owner->there_incarnation = c->there_incarnation;
 	}
@@ -255,28 +248,13 @@ static int link_open(struct link_replica *l, const struct replica_call *asked)
 	return err;
 }
 
-static bool node_lacks_verb(const struct cluster_node *node, enum replica_verb verb)
-{
-	static const bool old_lacks[VERBS] = {[VERB_CLONE] = true,
-					      [VERB_FLATTEN] = true,
-					      [VERB_SPACE] = true,
-					      [VERB_LAYER_USAGE] = true,
-					      [VERB_LOSE] = true,
-					      [VERB_LOSE_WITH_CHECKSUMS] = true,
-					      [VERB_LAYER_HASHES] = true,
-					      [VERB_RAW_READ] = true,
-					      [VERB_REPAIR] = true,
-					      [VERB_REPLACE] = true,
-					      [VERB_STORED_CHECKSUMS] = true};
-	return verb == VERB_UNCHANGED_SKIP /* the real wire has none either */ ||
-	       (node->is_old && old_lacks[verb]);
-}
-
 static int link_call(struct replica *r, const struct replica_call *asked)
 {
 	struct link_replica *l = container_of(r, struct link_replica, replica);
-	if (node_lacks_verb(l->to, asked->verb))
-		return call_unsupported(asked);
+	if (asked->verb == VERB_UNCHANGED_SKIP) { /* the real wire has none either */
+		*(uint64_t *)asked->out = asked->offset_bytes;
+		return 0;
+	}
 	if (asked->verb == VERB_OPEN)
 		return link_open(l, asked);
 	struct call *c = call_new(l, asked);

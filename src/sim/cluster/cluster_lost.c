@@ -34,16 +34,6 @@ void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *secto
 	v->lost_blocks[v->lost_block_count++] = (struct lost_block){number, holders};
 }
 
-/* If the replica with the mark is the only one in sync when a holder returns, nothing proves the holder's copy. A mark on a holder itself is no
- * excuse. */
-void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,
-		 uint64_t len_bytes)
-{
-	for (struct lost_block *b = v->lost_blocks; b < v->lost_blocks + v->lost_block_count; b++)
-		if (b->number * POOL_BLOCK_BYTES - offset_bytes < len_bytes && !(b->holders >> n->index & 1))
-			b->holders = 0;
-}
-
 void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_bytes)
 {
 	const uint64_t number = offset_bytes / POOL_BLOCK_BYTES;

@@ -273,8 +273,7 @@ static void lists_compare(struct run *r, struct replica_layer *const layers[2], 
 			return;
 		const struct replica_layer *a = &layers[0][i], *b = &layers[1][j];
 		if (i == counts[0] || j == counts[1] || !uuid_equal(&a->id, &b->id) ||
-		    a->size_bytes != b->size_bytes ||
-		    (a->created_wall_ns != b->created_wall_ns && !r->has_old)) {
+		    a->size_bytes != b->size_bytes || a->created_wall_ns != b->created_wall_ns) {
 			cluster_fail(&r->cluster,
 				     "members differ in the list, size or time of their snapshots, at %s",
 				     i < counts[0] ? a->name : b->name);

@@ -25,7 +25,6 @@ static void faults_draw(struct run *r)
 		run_has_checksums || (!narrow_active && chance(r, r->climate == LOST_SECTORS ? 2 : 5) > 0);
 	r->tears = chance(r, 2);
 	r->loses_scratch = r->has_checksums && chance(r, 2);
-	bool decays = r->has_checksums && r->climate == LOST_SECTORS;
 	r->actions_left = 10 + (uint32_t)chance(r, 30);
 	r->pauses = chance(r, 4) == 0;
 	r->clocks_differ = chance(r, r->pauses ? 2 : 6) == 0;
@@ -36,10 +35,9 @@ static void faults_draw(struct run *r)
 	r->ambushes = chance(r, 3) == 0;
 	r->orders_often = chance(r, 3) == 0;
 	r->serves_remotely = chance(r, 4) == 0;
-	r->has_old = chance(r, 4) == 0 && r->climate != DAMAGED_PAGES;
-	r->versions_change = r->has_old && chance(r, 2) && !decays; /* 0.1.0 opens no pool with checksums */
-	r->rolls_back = chance(r, 2) && (r->climate == FAIR || r->climate == DISK_ERRORS) &&
-			!r->loses_machines && !r->has_old;
+	(void)chance(r, 4); /* the seeds that the tests keep count on this draw */
+	r->rolls_back =
+		chance(r, 2) && (r->climate == FAIR || r->climate == DISK_ERRORS) && !r->loses_machines;
 	r->revokes_hosts = chance(r, 3) == 0;
 	r->has_ailments = chance(r, r->climate == FAIR ? 2 : 6) == 0 && !r->rolls_back;
 	r->refuses = chance(r, 4) == 0 && !r->fills; /* those pools refuse by themselves */
@@ -126,7 +124,6 @@ static void nodes_draw(struct run *r)
 		/* Each up to a tenth off, either way: as much as a lease has to bear (V5, mirror.h). */
 		sim_node_set_clock(n->machine, r->clocks_differ ? 900 + (uint32_t)chance(r, 201) : 1000);
 		prng_fill(r->cluster.rng, &n->pool_id, sizeof(n->pool_id));
-		n->is_old = r->has_old && chance(r, 2);
 		struct sim_disk *disk = sim_disk_new(n->machine, "/dev/sda", r->disk_bytes,
 						     chance(r, r->tears ? 12 : 2) ? 512 : 4096);
 		sim_disk_faults(disk)->tears_often = r->tears;

@@ -165,7 +165,6 @@ struct replica_probe {
 	/* Of the layer that is being rebuilt: when that began, the data sent since, and the status then. */
 	uint64_t fill_begin_ns, fill_sent_bytes;
 	struct mirror_copy_status fill_before;
-	bool was_sent_note; /* the one that rest_check orders */
 };
 
 static inline struct replica_probe *probe_of(const struct replica *r)
@@ -230,8 +229,6 @@ struct run {
 	bool reuses_ids;   /* new snapshots take those of deleted ones */
 	bool ambushes; /* faults are aimed at the middle of calls and requests, and at the moment after an answer */
 	bool loses_machines;  /* for good */
-	bool has_old;	      /* some nodes know no verb of the protocol's last minor version */
-	bool versions_change; /* and a process that starts again may be of the other version */
 	bool rolls_back;      /* disks and the store of views go back in time */
 	bool serves_remotely; /* engines start where the volume has no replica, if they can */
 	bool revokes_hosts;   /* the lease goes from host to host */
@@ -426,7 +423,6 @@ void rollback_end(struct run *r);
 bool is_member(struct cluster_volume *v, const struct cluster_node *n);
 void process_start(struct cluster_node *n);
 /* What starts there next is an upgrade, or the way back from one. */
-void version_change(struct cluster_node *n);
 /* The last in-sync replica whose machine stayed on may have left the set. */
 void history_follow_view(struct run *r, struct cluster_volume *v);
 /* By a kill, or with its machine. Not from one of its fibers. */
@@ -516,9 +512,6 @@ void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *secto
 void lost_unproven(struct cluster_volume *v, const struct cluster_node *keeper, uint64_t offset_bytes);
 /* An engine has logged block.undecided. Only damage explains that. */
 void lost_undecided(struct run *r, struct cluster_volume *v, uint64_t offset_bytes);
-/* An engine marks the range as lost on this node, whose release cannot keep the checksums. */
-void lost_marked(struct cluster_volume *v, const struct cluster_node *n, uint64_t offset_bytes,
-		 uint64_t len_bytes);
 /* From the minder. */
 void lost_look(struct run *r, struct cluster_volume *v);
 

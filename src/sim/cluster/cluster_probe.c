@@ -206,16 +206,11 @@ static int probe_call(struct replica *r, const struct replica_call *call)
 		if (call->verb == VERB_WRITE)
 			ailment_write(p->engine, p->node->index);
 		return probe_change(r, call);
-	case VERB_LOSE:
-		if (p->node->is_old)
-			lost_marked(p->engine->volume, p->node, call->offset_bytes, call->len_bytes);
-		return probe_change(r, call);
-	case VERB_KEEP:
-		p->was_sent_note |= call->flags == POOL_NOTE_ACCESS;
-		return probe_change(r, call);
 	case VERB_FILL:
 		p->fill_sent_bytes += call_data_bytes(call);
 		return probe_change(r, call);
+	case VERB_LOSE:
+	case VERB_KEEP:
 	case VERB_SEAL:
 	case VERB_FLUSH:
 	case VERB_LOSE_WITH_CHECKSUMS:

@@ -69,13 +69,6 @@ static void process_main(void *arg)
 	}
 }
 
-void version_change(struct cluster_node *n)
-{
-	n->is_old = !n->is_old;
-	LOG_INFO("world.version", n->is_old ? "a node goes back to the program before" : "a node is upgraded",
-		 F_STR("node", n->name));
-}
-
 static void scratch_draw(struct run *r, struct cluster_node *n)
 {
 	enum sim_scratch state = SIM_SCRATCH_KEPT;
@@ -90,9 +83,6 @@ static void scratch_draw(struct run *r, struct cluster_node *n)
 
 void process_start(struct cluster_node *n)
 {
-	if (the_run->versions_change && n->incarnation && !the_run->faults_are_over &&
-	    chance(the_run, 3) == 0)
-		version_change(n);
 	if (uuid_is_nil(&n->boot_id))
 		prng_fill(n->cluster->rng, &n->boot_id, sizeof(n->boot_id));
 	scratch_draw(the_run, n);

@@ -10,8 +10,6 @@
 void quorum_draw(const struct run *r, struct cluster_volume *v)
 {
 	const uint64_t bits = uuid_hash(&v->id);
-	if (r->has_old) /* the control plane allows neither then */
-		return;
 	v->options.policy.has_majority_rule = v->view.replica_count >= 3 && bits % 4 != 0;
 	/* Where replicas fail for good, only a person could lower it. */
 	if (v->view.replica_count >= 2 && r->climate != DAMAGED_PAGES && (bits >> 8) % 4 == 0)

@@ -314,7 +314,7 @@ void keepsakes_check(struct run *r, struct cluster_volume *v)
 	uint32_t len_bytes;
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
-		if (!view_find(&v->view, &n->pool_id) || n->is_old)
+		if (!view_find(&v->view, &n->pool_id))
 			continue;
 		int err = pool_note_get(n->pool, &v->id, KEEPSAKE_NOTE, bytes, &len_bytes);
 		if ((err == OXE_NOENT && space_may_be_short(r)) || (err == OXE_CORRUPT && r->damage_count))

@@ -43,8 +43,6 @@ static const char *replica_leftover(const struct cluster_engine *e, const struct
 		return "a replica keeps an internal layer";
 	if (info.size_bytes != mirror_size_bytes(e->mirror) || info.lba_bytes != v->shape.lba_bytes)
 		return "a replica has another size or block size than the volume";
-	if (n->is_old) /* it refuses the note */
-		return e->probes[n->index]->was_sent_note ? NULL : "a replica was not sent its note";
 	if (v->options.flatten && info.is_clone)
 		return "a replica of a clone was not flattened";
 	if (pool_note_get(n->pool, &v->id, POOL_NOTE_ACCESS, note, &len_bytes) ||

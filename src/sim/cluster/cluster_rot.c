@@ -224,8 +224,7 @@ int rot_one(struct run *r, struct cluster_engine *e)
 static bool members_keep_lists(struct run *r, struct cluster_volume *v)
 {
 	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)
-		if (is_member(v, n) &&
-		    (n->is_old || n->has_damaged_pages || !pool_is_cow(n->pool) || !node_verifies(n)))
+		if (is_member(v, n) && (n->has_damaged_pages || !pool_is_cow(n->pool) || !node_verifies(n)))
 			return false;
 	return view_count(&v->view, VIEW_MEMBER) > 1;
 }

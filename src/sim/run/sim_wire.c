@@ -20,8 +20,6 @@ static void serve(struct cluster_node *node)
 {
 	struct nvmf_foreign foreign = copy_service(replica_server_new(door_find, node));
 	foreign.insecure = true;
-	if (node->is_old)
-		foreign.can_upgrade = NULL;
 	struct nvmf_server *server =
 		nvmf_server_new(engines_new(rt_current()), &(struct nvmf_options){.foreign = &foreign});
 	int err = nvmf_server_listen(server, "tcp:0.0.0.0:" PORT, NULL);
@@ -37,7 +35,7 @@ static struct replica *copy_there(struct cluster_node *from, struct cluster_node
 						 .pool_id = to->pool_id,
 						 .volume_id = *volume_id,
 						 .host_id = from->pool_id,
-						 .channels = from->is_old ? NULL : &from->channels};
+						 .channels = &from->channels};
 	snprintf(address, sizeof(address), "tcp:%s:" PORT, sim_node_address(to->machine));
 	return replica_remote_new(rt_current(), &options);
 }

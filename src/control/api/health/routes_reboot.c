@@ -63,14 +63,16 @@ static uint32_t node_at(const struct collection *k, const char *address)
 
 static const char *version_of(const struct survey *s, const struct fact_node *node)
 {
-	static const char *const released[] = {"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"};
-	static_assert(ARRAY_COUNT(released) == RELEASE_CURRENT, "each earlier release has its version");
+	static const char *const released[] = {[RELEASE_0_5] = "0.5.0"};
+	static_assert(ARRAY_COUNT(released) == RELEASE_CURRENT, "the previous release has its version");
 	const char *reported = document_text(elsewhere_answer(s->nodes, &node->id), "version");
 	if (uuid_equal(&node->id, node_id(s->api->node)))
 		return OXBOW_VERSION;
 	if (*reported)
 		return reported;
-	return node->release < ARRAY_COUNT(released) ? released[node->release] : "";
+	return release_is_supported(node->release) && node->release < ARRAY_COUNT(released)
+		       ? released[node->release]
+		       : "";
 }
 
 /* With "down", the caller says which nodes may go down, and vouches for the others that are in maintenance. */

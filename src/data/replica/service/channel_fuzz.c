@@ -27,7 +27,8 @@ static struct {
 } f;
 
 static const struct uuid pool_id = {{1}}, no_volume;
-static uint8_t zeroes[DATA_MAX_BYTES];
+/* All data. It begins as the state of a server that the client accepts. */
+static uint8_t zeroes[DATA_MAX_BYTES] = {REPLICA_WIRE_MAJOR, 0, REPLICA_WIRE_MINOR};
 
 static bool has_input(void)
 {
@@ -71,7 +72,8 @@ static int frame_send(struct link *lane)
 {
 	uint8_t how = (uint8_t)take(&f.in, 1);
 	struct channel_request request = {.type = CHANNEL_ATTACH + how % 4, .session = le64_of(how >> 2 & 3)};
-	struct replica_wire_sqe sqe = {.nsid = le32_of(1), .version.major = le16_of(REPLICA_WIRE_MAJOR)};
+	struct replica_wire_sqe sqe = {.nsid = le32_of(1),
+				       .version = {le16_of(REPLICA_WIRE_MAJOR), le16_of(REPLICA_WIRE_MINOR)}};
 	struct channel_attach attach = {.client_id = {how >> 4 & 1}};
 	if (how >= 240) {
 		take_into(&f.in, &sqe, sizeof(sqe));

@@ -6,11 +6,8 @@
 #include "data/replica/channel_server.h"
 #include "data/replica/channel_wire.h"
 
-static_assert(NVMF_FOREIGN_LBA == REPLICA_WIRE_LBA, "both speak of the same blocks");
-
-/* An association is for one replica or, if it names no volume, becomes a channel. */
+/* An association names a pool and no volume, and becomes a channel. */
 struct association {
-	struct replica_session *replica;
 	struct channel_server *channel;
 	struct uuid pool_id;
 };
@@ -24,7 +21,7 @@ static bool knows(void *ctx, const char *subnqn)
 {
 	struct uuid pool_id, volume_id;
 	(void)ctx;
-	return nvme_nqn_to_copy(subnqn, &pool_id, &volume_id) == 0;
+	return nvme_nqn_to_copy(subnqn, &pool_id, &volume_id) == 0 && uuid_is_nil(&volume_id);
 }
 
 static void *attach(void *ctx, const char *subnqn, struct uuid *id)
@@ -34,48 +31,36 @@ static void *attach(void *ctx, const char *subnqn, struct uuid *id)
 	assert(err == 0);
 	struct association *a = mem_zalloc(sizeof(*a));
 	a->pool_id = pool_id;
-	if (uuid_is_nil(id))
-		a->channel = channel_server_new(ctx, &pool_id);
-	else
-		a->replica = replica_session_new(ctx, subnqn);
+	a->channel = channel_server_new(ctx, &pool_id);
 	return a;
 }
 
 static void detach(void *session)
 {
 	struct association *a = session;
-	if (a->channel)
-		channel_server_free(a->channel);
-	else
-		replica_session_end(a->replica);
+	channel_server_free(a->channel);
 	free(a);
 }
 
-static uint16_t run(void *session, const struct nvme_sqe *sqe, void *data, uint32_t data_bytes,
-		    uint32_t *answer_bytes, uint64_t *result)
+static uint16_t run(void *, const struct nvme_sqe *, void *, uint32_t, uint32_t *, uint64_t *)
 {
-	const struct association *a = session;
-	if (!a->replica)
-		return NVME_STATUS_INVALID_OPCODE | NVME_STATUS_DNR;
-	return replica_session_command(a->replica, sqe, data, data_bytes, answer_bytes, result);
+	return NVME_STATUS_INVALID_OPCODE | NVME_STATUS_DNR;
 }
 
-static uint64_t size_bytes(const void *session)
+static uint64_t size_bytes(const void *)
 {
-	const struct association *a = session;
-	return a->replica ? replica_session_size(a->replica) : 0;
+	return 0;
 }
 
 static struct rt *reactor(const void *session)
 {
 	const struct association *a = session;
-	return a->channel ? channel_server_reactor(a->channel) : replica_session_reactor(a->replica);
+	return channel_server_reactor(a->channel);
 }
 
-static bool can_upgrade(const void *session, uint16_t qid)
+static bool can_upgrade(const void *, uint16_t qid)
 {
-	const struct association *a = session;
-	return a->channel && qid < CHANNEL_LANES;
+	return qid < CHANNEL_LANES;
 }
 
 static void serve_upgraded(void *session, uint16_t qid, struct link *link)

@@ -106,7 +106,7 @@ static bool replica_tell(struct mirror_replica *r)
 		LOG_WARN("replica.not_flattened",
 			 "cannot flatten a replica; it still shares data with the clone's origin",
 			 F_VOLUME(m), F_POOL(r), F_ERR(err));
-	if (err && err != OXE_UNSUPPORTED)
+	if (err)
 		return false;
 	replica_marks_of(r)->flatten = wanted;
 	return true;

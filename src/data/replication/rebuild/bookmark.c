@@ -6,8 +6,8 @@
  *
  *     1  It is stored in the replica's own metadata copy, after a flush. So it goes back in time with the disk, and is
  *        deleted with the replica.
- *     2  It counts only while the set has a bookmark of the same series for that replica. A salvage, a revert, a layer
- *        that differs and a primary of 0.3.0 or older all drop that one. It may lag, and otherwise only says which
+ *     2  It counts only while the set has a bookmark of the same series for that replica. A salvage, a revert and a layer
+ *        that differs all drop that one. It may lag, and otherwise only says which
  *        layers to keep.
  *     3  Before the rebuild writes to what a bookmark covers, a smaller one is stored.
  *     4  It covers only what is right whichever in-sync replicas remain. Snapshots are the same on all. In an internal

@@ -52,7 +52,7 @@ static enum copy_result layers_look(struct copier *c)
 /* ---- the replica's own layers ---- */
 
 /* V8: what was sealed since the rebuild began belongs above the new head. If the old chain has that id, the replica
- * has missed the seal. It would have refused, but it may not have been asked, or run an older release. */
+ * has missed the seal. It would have refused, but it may not have been asked. */
 static enum copy_result missed_seal_look(struct copier *c, const struct uuid *join_id)
 {
 	for (size_t i = their_index(c, join_id) + 1; i < c->their_count; i++)

@@ -22,7 +22,7 @@
 #define LOOK_AGAIN_NS	  NS_PER_S
 #define LAYERS_FEW	  32u /* every volume that starts is looked at, and a whole list has 400 KiB */
 #define HELD_MAX	  8u  /* they fit in a chain beside the layers of replicas that leave and join */
-#define MERGE_BYTES_PER_S (256 * MiB) /* 0.4.0 and older do not say when a merge ends, so assume a slow one */
+#define MERGE_BYTES_PER_S (256 * MiB) /* a slow merge, which bounds the wait for its space */
 
 int layers_list(struct mirror_replica *r, size_t few, struct replica_layer **layers, size_t *count,
 		size_t *filled_count)
@@ -236,15 +236,10 @@ void rebuilds_merge_fiber(void *arg)
 static int hold_send(struct mirror_replica *r, struct request *q)
 {
 	struct rebuilds_private *all = rebuilds_of(r->m);
-	struct block_hash hash;
-	/* A replica of 0.3.0 or older, which has no hashes, would take the layer for a new snapshot with that id under a
-	 * primary of its own release. */
-	int err = session_call(r, call_layer_hashes(q->call->id, 0, 0, POOL_BLOCK_BYTES, &hash));
-	if (!err || is_unreadable(err))
-		err = session_call(r, q->call);
+	const int err = session_call(r, q->call);
 	all->renames++;
-	all->hold_is_refused |= err == OXE_UNSUPPORTED || (err == OXE_NOENT && replica_is_in_sync(r));
-	return err == OXE_NOENT || err == OXE_UNSUPPORTED ? 0 : err;
+	all->hold_is_refused |= err == OXE_NOENT && replica_is_in_sync(r);
+	return err == OXE_NOENT ? 0 : err;
 }
 
 bool layer_hold(struct mirror *m, const struct uuid *id)

@@ -34,7 +34,7 @@
  *
  * Resuming. Up to twice a second a rebuild stores a bookmark, by the rules in bookmark.c. The bookmark's
  * layer and the one below it are not merged, and are held if they are deleted snapshots. Nothing is held
- * while a pool is full, or beside a replica of 0.3.0 or older. A new snapshot with a held layer's id releases
+ * while a pool is full. A new snapshot with a held layer's id releases
  * that layer. Two steps keep a held layer's space from growing with the length of the rebuild:
  *
  *   - Catching up (rule 5 of bookmark.c). If another rebuild needs the held layer, this waits until a pool is

@@ -47,7 +47,6 @@ static uint64_t new_head_skip(struct mirror_replica *r, uint64_t offset_bytes, u
 	     len_bytes = u64_align_down(len_bytes / 2, POOL_BLOCK_BYTES))
 		err = session_call(r, call_layer_extents(&r->m->options.volume_id, NULL, offset_bytes,
 							 len_bytes, &extent, 1, &count));
-	/* Up to release 0.2.0 a replica cannot be asked for its new head, and has nothing to offer. */
 	if (call_is_lost(err) || err == OXE_RANGE || err == OXE_NOENT)
 		return left_bytes;
 	if (err || count == 0)

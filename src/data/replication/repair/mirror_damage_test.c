@@ -826,14 +826,6 @@ MIRROR_TEST(2, a_returning_replica_gets_a_version_with_the_same_crc)
 	CHECK(copy_has_version(w, 1, 2));
 }
 
-MIRROR_TEST(2, a_replica_that_knows_no_hashes_gets_a_version_with_the_same_crc)
-{
-	second_misses_a_version(w);
-	w->places[1].answer[SUMS] = OXE_UNSUPPORTED;
-	comes_back(w, 1);
-	CHECK(copy_has_version(w, 1, 2));
-}
-
 MIRROR_TEST(2, a_resync_tells_versions_with_the_same_crc_apart)
 {
 	writes_version(w, 1);

@@ -20,18 +20,7 @@ int hashes_ask(struct mirror_replica *r, const struct uuid *layer_id, uint64_t o
 	       uint64_t len_bytes, struct block_hash *hashes)
 {
 	assert(len_bytes <= WINDOW_BYTES && u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES));
-	int err =
-		session_call(r, call_layer_hashes(layer_id, seed_of(r->m), offset_bytes, len_bytes, hashes));
-	if (err != OXE_UNSUPPORTED)
-		return err;
-
-	/* An older replica sends the data instead. Callers hold m->buffers, so waiting for one could deadlock. */
-	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, len_bytes);
-	err = session_call(r, call_layer_read(layer_id, data, offset_bytes, len_bytes));
-	for (uint64_t at = 0; !err && at < len_bytes; at += POOL_BLOCK_BYTES)
-		*hashes++ = hash_of(r->m, data + at);
-	free(data);
-	return err;
+	return session_call(r, call_layer_hashes(layer_id, seed_of(r->m), offset_bytes, len_bytes, hashes));
 }
 
 int hashes_ask_each(struct mirror_replica *r, const struct uuid *layer_id, uint64_t offset_bytes,

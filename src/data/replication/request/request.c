@@ -116,7 +116,7 @@ bool request_require_call(struct mirror *m, const struct replica_call *call, uin
 bool replica_space_ask(struct mirror_replica *r, enum replica_space *out)
 {
 	const int err = session_call(r, call_space(out));
-	if (err) /* releases up to 0.3.0 do not say */
+	if (err)
 		*out = replica_pool_space(r).is_full ? REPLICA_POOL_FULL : REPLICA_HAS_SPACE;
 	return !call_is_lost(err);
 }

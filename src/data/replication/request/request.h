@@ -12,8 +12,7 @@
  * pool is full.
  *
  * Replicas are compared by 128-bit XXH3, under a seed of the engine. A CRC only finds damage: a block that
- * carries its own CRC32C has the same one in every version. A replica of 0.3.0 or older sends its data
- * instead of hashes.
+ * carries its own CRC32C has the same one in every version.
  *
  * Rebuilds and scrubs work in windows of 256 KiB, under the pacer (rt/pacer.h). Beside clients they take
  * 64 KiB, except for a rebuild in its slice, or on a disk or link so slow that small pieces would not reach

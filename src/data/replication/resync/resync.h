@@ -16,8 +16,8 @@
  * right already, so that a rebuild may take layers from different sources. Holes are compared too.
  *
  * A rebuilding replica gets the blocks that differed, those that its new head has wrong, and those that only
- * others have changed since its join layer. The rebuild brings the rest. It gets whole windows if it runs
- * 0.3.0 or older, if the rebuild left an unreadable block to the resync, or if a source has left since the
+ * others have changed since its join layer. The rebuild brings the rest. It gets whole windows if the
+ * rebuild left an unreadable block to the resync, or if a source has left since the
  * last layer was copied.
  *
  * Snapshots, growth, reverts, changes of replicas and the scrub of the head wait for the resync's end. No

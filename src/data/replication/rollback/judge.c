@@ -141,7 +141,7 @@ static bool replica_judge(struct mirror_replica *r, const struct replica_state *
 	else if (is_in_sync)
 		floor_learn(m, kept->progress.floor);
 
-	/* What it says of itself. One behind release 0.1.0 reports only its epoch, and has the mark that this engine gave it last. */
+	/* What it says of itself. One that cannot read its keepsake reports only its epoch, and has the mark that this engine gave it last. */
 	if (kept->progress.floor < r->changes->departure.mark)
 		departure_forget(r);
 	if (!is_known)

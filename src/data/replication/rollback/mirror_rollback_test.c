@@ -509,7 +509,7 @@ MIRROR_TEST(2, after_the_view_went_back_a_replica_that_cannot_report_its_own_is_
 	mirror_close(w->m);
 	w->view = old;
 	w->places[0].away = false;
-	w->places[1].is_old = true;
+	w->places[1].tells_little = true;
 	engines_run(w);
 	stays_unavailable(w, &status);
 	CHECK(status.view_was_restored && status.awaited == 2);
@@ -631,13 +631,13 @@ MIRROR_TEST(2, a_replica_that_has_the_last_mark_and_missed_only_the_floor_is_not
 	starts_with_all_in_sync(w);
 }
 
-MIRROR_TEST(2, a_replica_behind_release_0_1_0_is_not_stale_for_reporting_no_mark)
+MIRROR_TEST(2, a_replica_that_cannot_read_its_keepsake_is_not_stale_for_reporting_no_mark)
 {
 	marks_begin(w);
 	is_written(w, 1);
 	fiber_sleep(10 * NS_PER_S);
 	mirror_close(w->m);
-	w->places[1].is_old = true;
+	w->places[1].tells_little = true;
 	starts_with_all_in_sync(w);
 }
 

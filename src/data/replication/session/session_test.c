@@ -78,7 +78,7 @@ MIRROR_TEST(3, an_engine_that_leaves_two_unfenced_waits_for_the_longest_lease)
 
 MIRROR_TEST(3, an_engine_waits_for_the_longest_lease_if_a_replica_does_not_say_what_it_granted)
 {
-	w->places[1].is_old = true;
+	w->places[1].tells_little = true;
 	CHECK(takeover_ms(w, 1) >= 2500);
 }
 
