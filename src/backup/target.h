@@ -76,7 +76,7 @@ OX_CHECKED int target_list(struct target *target, const struct uuid *volume_id, 
  * unless it finds nothing. */
 OX_CHECKED int target_list_named(struct target *target, const char *volume, struct backup_list *out,
 				 struct objects_why *why);
-/* The same, and as cheap if it finds nothing. It may miss a name that only release 0.2.0 has used. A volume that the index has under this
+/* The same, and as cheap if it finds nothing. It may miss a name that no backup has stored in names/. A volume that the index has under this
  * name, and whose log is lost, counts as unreadable. */
 OX_CHECKED int target_list_indexed(struct target *target, const char *volume, struct backup_list *out,
 				   struct objects_why *why);

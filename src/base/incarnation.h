@@ -12,7 +12,7 @@
 
 struct incarnation {
 	struct uuid id;
-	uint64_t created_wall_ns; /* 0: not known, as in what an older release has stored */
+	uint64_t created_wall_ns; /* 0: not known */
 	bool is_in_ms;		  /* it was stored in milliseconds, and is compared so */
 };
 

@@ -366,13 +366,9 @@ int backup_target_remove(struct cli *cli)
 		     "%s?",
 		     js_path_text(found.body, "name")))
 		fail(EXIT_FAILED, "", "nothing was removed");
-	/* By its id the request is safe to send again, but earlier releases let two targets have one id. */
 	const char *name = js_path_text(found.body, "name");
-	struct answer by_id = daemon_get(cli, "/v1/targets/", id, "");
-	struct answer a = daemon_ask(
-		cli, "DELETE",
-		target_of("/v1/targets/", js_path_is(by_id.body, "name", name) ? id : name, ""), NULL);
-	answer_free(&by_id);
+	/* By its id the request is safe to send again. */
+	struct answer a = daemon_ask(cli, "DELETE", target_of("/v1/targets/", id, ""), NULL);
 	show_done(cli, &a, "target %s removed; its backups stay in %s", name,
 		  js_path_text(found.body, "url"));
 	answer_free(&found);

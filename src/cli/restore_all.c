@@ -420,11 +420,10 @@ static void omissions_remark(struct cli *cli, const struct js *plan)
 			    js_path_text(one, "name"), js_path_text(one, "command"));
 	}
 	if (js_is_bool(js_get(plan, "has_settings")) && !js_true(js_get(plan, "has_settings")))
-		show_remark(
-			cli,
-			"The latest backup has no cluster settings, as with releases before 0.5.0. Compare "
-			"'oxbow cluster settings' with what you had, and make its tokens, single sign-on "
-			"and other targets again.");
+		show_remark(cli,
+			    "The latest backup has no cluster settings. Compare "
+			    "'oxbow cluster settings' with what you had, and make its tokens, single sign-on "
+			    "and other targets again.");
 	if (js_find(lacked, "kind", "notification channel"))
 		return;
 	struct answer a = daemon_get_any(cli, "/v1/channels", "", "");

@@ -667,7 +667,7 @@ static void options_complete(struct daemon_options *o)
 		referral_option(&o->nvme_referrals[i]);
 	if (o->init_pool.path)
 		o->init_pool.path = absolute(o->init_pool.path);
-	/* The list of pools is JSON. A pool that 0.1.0 made at such a path is still opened by this option. */
+	/* The list of pools is JSON. A pool that exists at such a path is still opened by this option. */
 	if (o->init_pool.path && !text_is_utf8(o->init_pool.path) && access(o->init_pool.path, F_OK) != 0)
 		mistake("--init-pool: the path \"%s\" is not valid UTF-8; use another, or a symbolic link to "
 			"its directory",

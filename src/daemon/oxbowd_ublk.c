@@ -103,7 +103,7 @@ static void link_work(void *arg)
 	if (is_wanted ? is_of_daemon : is_ours)
 		w->err = link_remove(w->dir, path);
 	if (!w->err && is_wanted) {
-		rmdir(path); /* a release before 0.3.0 leaves empty folders */
+		rmdir(path); /* an empty folder may have been left there */
 		w->err = host_link_make(ours, path);
 	}
 	w->is_taken = w->err && is_wanted && n > 0;

@@ -119,9 +119,9 @@ struct repo_collected {
 OX_CHECKED int repo_collect(struct target *target, const struct uuid *volume_id, struct repo_control *control,
 			    struct repo_collected *result, struct objects_why *why);
 
-/* If the volume's backups are all gone, lets listings skip it until its next one. That must not be made by release 0.2.0. */
+/* If the volume's backups are all gone, lets listings skip it until its next one. */
 OX_CHECKED int repo_empty_mark(struct target *target, const struct uuid *volume_id, struct objects_why *why);
-/* The volumes that have a name in names/, so not those that are marked, or that only 0.2.0 has backed up. free(*ids) whatever this returns. */
+/* The volumes that have a name in names/, so not those that are marked, or whose backups stored none. free(*ids) whatever this returns. */
 OX_CHECKED int repo_named_list(struct target *target, struct uuid **ids, size_t *count,
 			       struct objects_why *why);
 

@@ -67,7 +67,7 @@ static inline bool entry_is_hole(const struct entry *e)
 	return e->len_bytes == 0;
 }
 
-/* A chunk that could not be read from the volume points to a pack that no writer makes, so older releases see it as damaged too. */
+/* A chunk that could not be read from the volume points to a pack that no writer makes, so any reader sees it as damaged. */
 #define ENTRY_LOST                                                                                           \
 	((struct entry){.pack.session = 1, .len_bytes = BLOB_OVERHEAD_BYTES + 1, .chunks = 1, .hash = "lost"})
 

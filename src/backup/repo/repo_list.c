@@ -5,7 +5,7 @@
  * a volume that has none is always read, and so are all volumes if no other has the name.
  * The object names/VOLUME.deleted says when that volume, or its claim, was deleted.
  * The empty object names/VOLUME.empty says that its backups are all gone, so listings skip it. It counts only while the volume has no name
- * here, because older releases do not know it, but store a name with each backup.
+ * here, because a writer may store a backup and its name without removing it.
  */
 #include "backup/repo/repo_impl.h"
 
@@ -370,7 +370,7 @@ int repo_list(struct target *target, const struct target_query *query, struct ba
 	err = listing_begin(&run, &count, why);
 	if (!err)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
-	run.reads_others = true; /* release 0.2.0 stores no names */
+	run.reads_others = true; /* a backup may have stored no name */
 	if (!err && query->volume && !query->trusts_index && !out->count)
 		err = parallel_run(count, LIST_WIDTH, listing_step, &run, why);
 	listing_end(&run);

@@ -501,7 +501,7 @@ static struct js *record_js(const struct work *w, const struct attach_record *r,
 	struct js *o = js_object(), *owners = js_array();
 	snprintf(link, sizeof(link), "%s/%s", w->links_dir, r->link);
 	js_set_text(o, "id", uuid_format(&r->id, id));
-	js_set_text(o, "volume", r->volume + (*r->volume == '/')); /* 0.1.0 stored "/db" */
+	js_set_text(o, "volume", r->volume + (*r->volume == '/')); /* a record may name an empty pool */
 	js_set_text(o, "link", *r->link ? link : NULL);
 	js_set_text(o, "device", *r->device ? r->device : NULL);
 	js_set_text(o, "by", attach_by_name(r->by));

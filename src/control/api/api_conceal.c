@@ -14,7 +14,7 @@ static bool sees_hosts(const struct api_caller *caller)
 	return !caller || caller->role == API_OPERATE || caller->role == API_ADMIN;
 }
 
-/* They are kept for long and copied around, and may come from an earlier release. */
+/* They are kept for long and copied around, and may have been stored unmasked. */
 static bool is_log(const struct route *route)
 {
 	return route->fn == events_get || route->fn == audit_get;

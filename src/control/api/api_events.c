@@ -311,7 +311,7 @@ bool api_stream_next(struct api_stream *s, struct text *out)
 		text_printf(out, "event: lost\ndata: {\"lost\":%llu}\n\n", (unsigned long long)r->lost);
 	s->api->events_lost += r->lost;
 	r->lost = 0;
-	host_mask(page.data, page.len_bytes); /* an earlier release may have logged them */
+	host_mask(page.data, page.len_bytes); /* the log may have them unmasked */
 	text_add(out, page.len_bytes ? text_get(&page) : ": nothing new\n\n");
 	text_free(&page);
 	return true;

@@ -356,8 +356,8 @@ static int own_find(struct call *c, const char *name)
 	int err = c->api->audit ? c->api->audit->store->find(&query, entries, found_ids, &is_cut) : 0;
 	struct node_why unknown;
 	struct uuid id;
-	if (*name && node_export_id(c->api->node, name, &id, &unknown) ==
-			     0) /* it may have been renamed by an older release */
+	if (*name &&
+	    node_export_id(c->api->node, name, &id, &unknown) == 0) /* the trail may lack its rename */
 		id_add(found_ids, uuid_format(&id, text));
 	result_list(c, "entries", entries);
 	js_set(c->result, "volume_ids", found_ids);

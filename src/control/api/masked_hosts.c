@@ -10,7 +10,7 @@ struct search {
 	char masked[REF_TEXT_MAX];
 	char found[REF_TEXT_MAX]; /* "": none yet */
 	bool is_ambiguous;
-	bool is_listed_masked; /* 0.4.0 has put the masked name itself on the list */
+	bool is_listed_masked; /* the masked name itself is on the list */
 };
 
 static void name_try(struct search *s, const char *nqn)

@@ -6,7 +6,7 @@
  *
  *     background/settings-origin    {OPTION: "person" or "restore"}, by the options of 'oxbow cluster set'
  *
- * A restore never replaces what a person has chosen here. Older releases note no origin, so any value but the default counts as such.
+ * A restore never replaces what a person has chosen here. Without an origin, any value but the default counts as such.
  */
 #ifndef OXBOW_CONTROL_API_RESTORED_CLUSTER_H
 #define OXBOW_CONTROL_API_RESTORED_CLUSTER_H

@@ -7,7 +7,7 @@
 int snapshot_space_list(struct call *c);
 int snapshot_range_get(struct call *c);
 int pool_usage_show(struct call *c);
-/* Counts to the end. Leaves *bytes alone if only nodes of an older release have the snapshot. Suspends. */
+/* Counts to the end. Leaves *bytes alone if no running node can count. Suspends. */
 OX_CHECKED int snapshot_frees_count(struct call *c, const struct snapshot_info *s, uint64_t *bytes);
 
 #endif

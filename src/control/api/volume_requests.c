@@ -101,8 +101,7 @@ static int earlier_judge(struct call *c, const struct earlier *e, const struct r
 	    (!*r->differences || has_other_name ||
 	     (spec->size_bytes && spec->size_bytes < e->volume.info.size_bytes))) {
 		why_set(&c->why, OXE_EXISTS,
-			"%s \"%s\"%s%s%s. It has no record of the request that made it, as with releases "
-			"before 0.5.0, "
+			"%s \"%s\"%s%s%s. It has no record of the request that made it, "
 			"so it is compared as it is now",
 			has_other_name ? "this id belongs to volume" : "volume", name,
 			has_other_name ? "" : " already exists with this id", *r->differences ? ", and " : "",

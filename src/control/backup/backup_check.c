@@ -80,7 +80,7 @@ bool backup_damage_check(struct backup_target *target, const struct image *image
 	return true;
 }
 
-/* Release 0.2.0 made no checks, so after an upgrade the first one is given time. */
+/* If there has been no check, the first one is given time from the daemon's start. */
 bool backup_check_is_overdue(const struct backups *b, const struct backup_last *last, int64_t clock_ahead_s)
 {
 	return last->usable_wall_ns &&

@@ -205,11 +205,11 @@ static int usable_check(struct open_target *t, const struct backup_info *b, stru
 	if (b->damaged_bytes)
 		return why_set(why, OXE_BUSY, "the latest backup, %s@%s, is damaged", b->volume_name,
 			       b->name);
-	/* Such a release has left no record, and this cluster could write to the target at the time. */
+	/* A backup without a history has left no record of its claim, and this cluster could write to the target at the time. */
 	if (target && !js_true(js_get(target->value, "is_read_only")) && !history_read(b, &history) &&
 	    b->created_wall_ns > document_u64(target->value, "created_wall_ns"))
 		return why_set(why, OXE_BUSY,
-			       "backup %s@%s was made before release 0.4.0, and its claim may have been "
+			       "backup %s@%s has no record of deletions, and its claim may have been "
 			       "deleted from this cluster on purpose",
 			       b->volume_name, b->name);
 	return 0;

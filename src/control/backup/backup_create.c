@@ -25,7 +25,7 @@
 #define NAME_PATIENCE_NS   NS_PER_S
 #define VOLUME_BACKUPS_MAX 8u /* unfinished; each holds a snapshot */
 #define ID_VERSION_BYTE	   6
-#define ID_VERSION	   0x70u /* of the ids of our own snapshots; release 0.2.0 gave them version 4 */
+#define ID_VERSION	   0x70u /* of the ids of our own snapshots whose time counts (snapshot_content_id) */
 
 /* ---- requests ---- */
 
@@ -385,7 +385,7 @@ int backup_source_check(struct backups *b, const struct uuid *volume_id, const s
 /* ---- the job ---- */
 
 /* What the target calls a snapshot's content. A user may delete a snapshot and give its id to another, and a job that a restored metastore
- * brings back takes its snapshot again. So the time counts too, except for the snapshots of release 0.2.0, which targets know by their ids. */
+ * brings back takes its snapshot again. So the time counts too, except for our snapshots without ID_VERSION, which targets know by their ids. */
 struct uuid snapshot_content_id(const struct node_snapshot *s, const char *target)
 {
 	char own_name[POOL_NAME_MAX + 1];
@@ -591,7 +591,7 @@ static bool is_wanted(struct node *n, const struct job *job, const struct backup
 		backup_option_get(found, BACKUP_OPTION_REQUEST, text, sizeof(text)) ? text : "");
 	if (request_digest_is_known(&asked) && request_digest_is_known(&made))
 		return request_digests_agree(&asked, &made);
-	/* Of an older release's backup, only its age shows that it is of a deleted volume with this id. */
+	/* Without digests, only its age shows that a backup is of a deleted volume with this id. */
 	const bool is_of_volume =
 		uuid_equal(&found->snapshot_id, &wanted->snapshot_id) ||
 		found->created_wall_ns >= job_volume_find(n, &found->volume_id).created_wall_ns;

@@ -5,7 +5,7 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_settings.h"
 
-/* They are stored beside the request, because releases before 0.5.0 would refuse it with them. */
+/* A target has them beside the request. */
 static const char *const later_fields[] = {"every_s", "keep_points_s"};
 
 static struct js *later_fields_move(struct js *from, struct js *to)

@@ -2,11 +2,11 @@
  * backup_schedules.h: the cluster's schedules and settings as they were at a backup, kept in the target for a later cluster.
  *
  *     [{"request": a body of POST /v1/schedules without volumes, "volumes": [ID], "repository": that of its target,
- *       "every_s", "keep_points_s": members of the request that older releases would refuse,
- *       "verifies_each_run": its 3 % were chosen. Releases before 0.5.0 store their default as if it had been given},
+ *       "every_s", "keep_points_s": further members of the request,
+ *       "verifies_each_run": its 3 % were chosen. Without it, they are the default, a share for each day},
  *      {"cluster": as in api/restored_cluster.h}]
  *
- * Releases before 0.5.0 store no "cluster", and pass over it. Nothing in the text is secret. Schedules that a program maintains, such as the
+ * The element "cluster" may be absent. Nothing in the text is secret. Schedules that a program maintains, such as the
  * chart, are left to that program. Storing and loading suspend.
  */
 #ifndef OXBOW_CONTROL_BACKUP_BACKUP_SCHEDULES_H

@@ -2,8 +2,8 @@
  * backup_settings.h: what a backup records of its volume besides the content, so that a restore can bring it back as it was.
  *
  *     labels    KEY=VALUE,KEY=VALUE
- *     options   replicas, spread, locality, tags   of a replicated volume. Release 0.2.0 recorded only the first
- *               min_in_sync, quorum                if a person has set them. Releases before 0.6.0 left out a minimum of 1
+ *     options   replicas, spread, locality, tags   of a replicated volume. All but the first may be absent
+ *               min_in_sync, quorum                if a person has set them. An absent minimum is the default
  *               iops, bytes_per_s, ...             the limits that are set (limits.h)
  *               hosts=1                            it had a list of allowed hosts, which is not recorded because it holds secrets
  *               auto=count, auto=both              its replica count followed the nodes; so did its minimum

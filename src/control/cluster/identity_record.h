@@ -4,7 +4,7 @@
  *     {"format": 1, "instance": "...", "displaced": null, "data_dir": "...", "registrations": 7, "list_generation": 12,
  *      "pools": [{"id": "...", "path": "/dev/sdb"}]}
  *
- * 0.1.0 neither reads nor writes it, so a node that is in the metastore may have none, or one from before a rollback.
+ * A node that is in the metastore may have none, or an outdated one.
  */
 #ifndef OXBOW_CONTROL_NODE_IDENTITY_RECORD_H
 #define OXBOW_CONTROL_NODE_IDENTITY_RECORD_H

@@ -151,7 +151,7 @@ int node_gone_forget(struct node *n, const char *ref,
 {
 	struct uuid id;
 	int err = n->meta->is_known ? node_resolve(n, ref, &id, why) : node_meta_away(n, why);
-	if (err == OXE_NOENT && uuid_parse(ref, &id) == 0) /* an older daemon may have left pools behind */
+	if (err == OXE_NOENT && uuid_parse(ref, &id) == 0) /* its pools may have outlasted its record */
 		return a_pool_of(&n->meta->facts, &id) ? node_records_forget(n, &id, why) : 0;
 	if (err)
 		return err;

@@ -101,7 +101,7 @@ static void existing_check(struct csi_call *c, const struct creation *w, const s
 			 w->name);
 		return;
 	}
-	/* Version 0.1.0 left the source out of the id. */
+	/* A clone's id may follow from its name alone. */
 	bool is_same_source = uuid_equal(&id, &w->name_id) && js_true(js_get(volume, "is_clone"))
 				      ? w->snapshot_id || w->volume_id
 				      : memcmp(&id, &w->id, CSI_ID_NAME_BYTES + SOURCE_BYTES) == 0;

@@ -8,7 +8,7 @@
  *
  * A format is recorded as a snapshot (CSI_FORMATTING), taken before mkfs and deleted before the first mount and before any use as a block
  * device. Every node sees it, and a clone does not inherit it. The record alone is not enough, because somebody who does not know of it (an
- * older driver, an administrator) may have used the volume since.
+ * driver without the record, an administrator) may have used the volume since.
  */
 #include "control/csi/csi_host.h"
 
@@ -193,7 +193,7 @@ static void file_system_ensure(struct csi_call *c, const struct csi_host *host, 
 {
 	bool is_recorded = format_is_recorded(c, host);
 	content_read(c, host->device, content);
-	/* Version 0.1.0 kept no record but the flag of XFS. */
+	/* Without a record, only the flag of XFS tells. */
 	bool is_interrupted = is_recorded ? looks_interrupted(content)
 					  : strcmp(wanted, "xfs") == 0 && is_unfinished_xfs(content);
 	if (is_interrupted || (!*content->fs_type && holds_no_data(c, host->volume_id))) {

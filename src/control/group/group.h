@@ -72,7 +72,7 @@ struct group_outcome {
 };
 
 /* After OXE_INDOUBT the group may yet become ready. After any other error it is gone, or will be once its nodes can be reached. OXE_EXISTS: the
- * name or id is another group's, or a volume has a snapshot of that name. OXE_UNSUPPORTED: a volume's node runs 0.1.0. OXE_NOTREADY: try again. */
+ * name or id is another group's, or a volume has a snapshot of that name. OXE_NOTREADY: try again. */
 OX_CHECKED int group_create(struct groups *gs, const struct group_spec *spec, struct group_outcome *out,
 			    struct node_why *why);
 /* By name or id, as the metastore has it now if it can be reached. OXE_NOENT. */

@@ -32,7 +32,7 @@ OX_CHECKED int group_members_resolve(struct node *n, const struct group_spec *sp
 				     struct node_why *why);
 /* Of a request with the name and the id of `earlier` (request.h). Suspends. */
 bool group_is_repeat(struct node *n, const struct group_spec *spec, const struct fact_group *earlier);
-/* Refuses a group with a member whose node is dead or runs 0.1.0. Does not suspend. */
+/* Refuses a group with a member whose node is dead. Does not suspend. */
 OX_CHECKED int group_nodes_check(struct node *n, const struct fact_group *g, struct node_why *why);
 /* The node that has the member's volume now. False: it has left the cluster. Does not suspend. */
 bool group_member_node(const struct node *n, const struct group_member *member, struct uuid *out);

@@ -8,7 +8,6 @@
  *
  * The lock is never released, and has no lease. Any node takes it once it is `hold_ms` old. That fences what the last holder has not stored
  * yet, which then decides again. So a node that dies delays the others by no more than that time, and no clock matters for safety.
- * Releases before 0.5.0 ignore the lock.
  */
 #ifndef OXBOW_CONTROL_MANAGER_PLACEMENT_LOCK_H
 #define OXBOW_CONTROL_MANAGER_PLACEMENT_LOCK_H

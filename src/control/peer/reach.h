@@ -18,7 +18,7 @@
  * repeated every 2 s, and lapses after 8 s.
  *
  * A dead daemon's volumes fail over and it is replaced as leader, although its heartbeat lasts. The read
- * lease is still waited out. No daemon counts as dead with --fail-over, up to release 0.2.0, after an
+ * lease is still waited out. No daemon counts as dead with --fail-over, after an
  * announced stop, or from a volume's fourth recent fail-over.
  *
  * What a primary does about a silent or late replica (control/volume/mirrored/mirrored_cut_off.c):
@@ -49,8 +49,7 @@
  *
  * A volume that has not served since returns to a node that gave it up only after 8 s, doubling each time,
  * unless it needs several replicas and its primary is now cut off. A node that is draining or in maintenance
- * takes over if no other can, and the manager does not send the volume back for 15 s. Nodes of 0.2.0 and
- * older are probed, but report nothing and do not hand over.
+ * takes over if no other can, and the manager does not send the volume back for 15 s.
  *
  * All of it runs on the control reactor, and no function suspends.
  */

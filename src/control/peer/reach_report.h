@@ -37,7 +37,7 @@ struct reach_entry {
 struct reach_report {
 	struct uuid author_id;
 	bool denies_death;     /* the author has read that it refuses connections */
-	uint64_t denial_round; /* changes while the author repeats that; 0: it does not, like release 0.3.0 */
+	uint64_t denial_round; /* changes while the author repeats that; 0: it does not */
 	uint32_t count;
 	struct reach_entry entries[REACH_ENTRIES_MAX]; /* no node twice, and not the author */
 };

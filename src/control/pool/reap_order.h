@@ -18,7 +18,7 @@
 
 struct reap_order {
 	bool has_begun;
-	/* 0: not known. Orders of 0.1.0 have neither, and the removal of one replica gets its epoch when the replica has left. */
+	/* 0: not known. The removal of one replica gets its epoch when the replica has left. */
 	uint64_t epoch;		  /* of a view that the replica was no longer in */
 	uint64_t created_wall_ns; /* of the volume */
 };

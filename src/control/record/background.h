@@ -2,8 +2,6 @@
  * background.h: the cluster's settings for background work.
  *
  *     background/cluster    {"format", "background_share_percent", "rebuilds_max"}
- *
- * They have a record of their own, because an older release that rewrites `settings` drops the fields that it does not know.
  */
 #ifndef OXBOW_CONTROL_RECORD_BACKGROUND_H
 #define OXBOW_CONTROL_RECORD_BACKGROUND_H

@@ -4,8 +4,8 @@
  * Replicas keep it with the volume's record. Of two versions the merge is the later one, so a metastore that went back in time is recognised and
  * corrected (mirrored_decisions.c). A lease has its own order (lease.h).
  *
- * The access list and the reservation are too large for that record, and any node of any release may change them. So the primary numbers each state
- * of the two that it sees. That *version* is in the metastore under note/VOLUME/3, which every release deletes with the volume.
+ * The access list and the reservation are too large for that record, and any node may change them. So the primary numbers each state
+ * of the two that it sees. That *version* is in the metastore under note/VOLUME/3, which is deleted with the volume.
  */
 #ifndef OXBOW_CONTROL_RECORD_DECISIONS_H
 #define OXBOW_CONTROL_RECORD_DECISIONS_H

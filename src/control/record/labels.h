@@ -3,8 +3,7 @@
  *
  *     labels/VOLUME    {"format", "labels": {KEY: VALUE}, "since": {KEY: milliseconds since 1970}}
  *
- * They have a record of their own because a 0.1.0 node drops the fields that it does not know when it rewrites a volume's record.
- * Each replica keeps a copy with its volume's record, as "labels" and "labels_left_out", which older releases ignore.
+ * Each replica keeps a copy with its volume's record, as "labels" and "labels_left_out".
  *
  * A selector is a list of conditions that must all hold: "tier=db", "tier!=db", "tier" (it has that key) and "!tier".
  */

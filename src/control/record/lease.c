@@ -434,7 +434,7 @@ static void encode(const struct lease *l, bool is_brief, struct js *object)
 		js_set(object, "incoming", host_encode(&l->incoming, is_brief));
 	if (is_brief || !l->cut_off.count)
 		return;
-	js_set(object, "cut_off", host_encode(&l->cut_off.hosts[0], false)); /* all that 0.3.0 knows */
+	js_set(object, "cut_off", host_encode(&l->cut_off.hosts[0], false));
 	struct js *earlier = js_array();
 	for (uint32_t i = 1; i < l->cut_off.count; i++)
 		js_push(earlier, host_encode(&l->cut_off.hosts[i], false));
@@ -524,7 +524,7 @@ int lease_decode(const struct js *object, struct lease *out)
 	for (uint32_t i = 0; i < out->cut_off.count; i++)
 		if (!host_decode(i ? js_at(earlier, i - 1) : latest, &out->cut_off.hosts[i]))
 			return OXE_CORRUPT;
-	/* 0.3.0 keeps listing a node that has taken its lease again. */
+	/* A node that has taken its lease again may still be listed. */
 	lease_for_each (i, out)
 		(void)lease_cut_off_forget(out, lease_host(out, i)->claim);
 	return is_consistent(out) ? 0 : OXE_CORRUPT;

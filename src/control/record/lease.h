@@ -13,8 +13,7 @@
  *         +------------------------- release, revoke, or displaced when stale -----------------------+
  *
  * For a live migration, an exclusive holder can have an *incoming* host beside it. That host has a token and may read. It becomes the holder,
- * with the same token, at its first write or when the holder's lease ends. Release 0.2.0 does not know the member `incoming`: it takes that
- * token for a revoked one, and revokes it by rewriting the record.
+ * with the same token, at its first write or when the holder's lease ends.
  */
 #ifndef OXBOW_CONTROL_NODE_LEASE_H
 #define OXBOW_CONTROL_NODE_LEASE_H
@@ -68,12 +67,12 @@ struct lease {
 	uint64_t serial;     /* counts changes, so that a record that went back in time is recognised */
 	uint32_t generation; /* of the latest grant */
 	uint32_t
-		exclusive_generation; /* of the latest grant that began an exclusive lease; releases up to 0.3.0 drop it */
+		exclusive_generation; /* of the latest grant that began an exclusive lease; 0: none is known */
 	uint32_t count;
 	struct lease_holder holders[LEASE_HOLDERS_MAX]; /* one exclusive, or any number of shared */
 	struct lease_holder incoming;			/* its token is nil if there is none */
 	struct lease_cut_off cut_off;
-	struct lease_writers writers; /* releases up to 0.4.0 drop them */
+	struct lease_writers writers;
 };
 
 struct lease_request {

@@ -14,7 +14,7 @@ static inline struct js *volume_document_stamp(struct js *value, struct incarnat
 	return value;
 }
 
-/* NULL if `d` is, or is about a deleted volume with that id. Releases up to 0.3.0 do not say, and theirs count. */
+/* NULL if `d` is, or is about a deleted volume with that id. One that does not say which counts. */
 static inline const struct js *volume_document_value(const struct document *d, struct incarnation volume)
 {
 	if (!d || uuid_is_nil(&volume.id))

@@ -1000,7 +1000,7 @@ static int revert_locked(struct restores *r, const struct restore_wanted *wanted
 	if (!err)
 		err = volume_free_check(r, &io, why);
 	if (err)
-		return err == OXE_UNSUPPORTED ? OXE_BUSY : err; /* as 0.1.0 answers for an older snapshot */
+		return err;
 
 	/* A pool goes back to any snapshot in one step, but takes its size. */
 	if (!uuid_is_nil(&io.pool_id) && s.info.size_bytes >= io.size_bytes) {

@@ -205,7 +205,7 @@ static bool is_source_gone(const struct job *job)
 	return *document_text(js_get(job->spec, "source_now"), "fate");
 }
 
-/* One on a node of an older release does not say which group it is in. It has no "origins" until its source is listed. */
+/* One that has not stored its group yet may be in this one. It has no "origins" until its source is listed. */
 static void other_add(struct members *m, const struct job *own, const struct document *d)
 {
 	const struct js *state = js_get(js_get(d->value, "checkpoint"), "group");

@@ -90,7 +90,7 @@ int export_finish(void *restores, struct job_run *run, struct node_why *why);
 int restore_run(void *restores, struct job_run *run, struct node_why *why);
 int revert_run(void *restores, struct job_run *run, struct node_why *why);
 
-/* Its time is not known in a job of release 0.2.0, until restore_backup_pin has stored it. */
+/* Its time may not be known until restore_backup_pin has stored it. */
 struct incarnation restore_job_backup(const struct job *job);
 OX_CHECKED int restore_backup_pin(struct restores *r, struct job_run *run, const struct backup_info *backup,
 				  struct node_why *why);

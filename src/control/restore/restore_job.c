@@ -28,7 +28,7 @@ static bool has_other_name(const struct backup_info *backup, const struct job *j
 	return at && strcmp(at + 1, backup->name) != 0;
 }
 
-/* Release 0.2.0 has stored only an id and a name, so beyond those the clocks are all the evidence: only a complete backup can be restored. */
+/* Without the backup's time, beyond its id and its name the clocks are all the evidence: only a complete backup can be restored. */
 static bool was_finished_after(const struct backup_info *backup, uint64_t wall_ns)
 {
 	return backup->finished_wall_ns > wall_ns + CLOCKS_DIFFER_NS;
@@ -193,7 +193,7 @@ static int copy_end(struct job_run *run, struct volume_io *io, int err, struct n
 	return err;
 }
 
-/* For a job of release 0.2.0, whose position may be of a deleted backup with the same id. Starting again fetches only what differs. */
+/* For a job without its backup's time, whose position may be of a deleted backup with the same id. Starting again fetches only what differs. */
 static int undated_restart(struct restores *r, struct job_run *run, struct volume_io *io,
 			   const struct backup_info *backup, struct node_why *why)
 {

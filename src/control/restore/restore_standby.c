@@ -3,7 +3,7 @@
  *
  * It keeps its marker all the while. Each backup is written into the head, and then kept as a snapshot that replaces the previous one,
  * unless its group still needs that (restore_group.c). So the latest snapshot is always a whole backup, and the marker's source says what
- * the head holds. It is the backup's incarnation_fold, or its plain id, which is all that release 0.2.0 stores:
+ * the head holds. It is the backup's incarnation_fold, or its plain id if its time was not stored:
  *
  *     the snapshot's backup   nothing more
  *     another backup          part of that one
@@ -11,8 +11,7 @@
  *
  * The differences come from the two backups' indexes. If the previous backup was deleted, they come from comparing the volume with the hashes.
  *
- * A restore point (restore_standby_points.c) is kept in the same way, with its content's id and its time in place of a backup's. An older
- * release takes that for a backup that was deleted: it promotes the standby at the point, or goes on with the next backup.
+ * A restore point (restore_standby_points.c) is kept in the same way, with its content's id and its time in place of a backup's.
  */
 #include "control/restore/restore_standby.h"
 

@@ -56,8 +56,7 @@ struct job {
 };
 void job_clear(struct job *job);
 
-/* Its volume, and not a later one with that id. The time is "volume_created_ms" in the spec, because older releases keep only that whole.
- * Jobs of 0.2.0 have none, and of 0.3.0 only restores. */
+/* Its volume, and not a later one with that id. The time is "volume_created_ms" in the spec. Without it, the id decides. */
 struct incarnation job_volume(const struct job *job);
 struct incarnation job_document_volume(const struct document *job);
 
@@ -94,9 +93,9 @@ void job_service_free(struct jobs *js); /* nothing may be under way */
 /* ---- for whoever wants work done, on any node ---- */
 
 /* Stores the first part of `job`, which stays the caller's. If a job has its id, nothing changes: *created is false, and the result is that of
- * job_request_check. OXE_UNSUPPORTED: the volume's primary runs 0.1.0. */
+ * job_request_check. */
 OX_CHECKED int jobs_submit(struct jobs *js, const struct job *job, bool *created, struct node_why *why);
-/* OXE_EXISTS unless `asked` repeats the request whose digest is in the spec of `earlier`, because older releases keep only that whole. `like` has
+/* OXE_EXISTS unless `asked` repeats the request whose digest is in the spec of `earlier`. `like` has
  * the request's kind, and its target and subject unless they are not known; the subject stands in for a missing digest. Does not suspend. */
 OX_CHECKED int job_request_check(const struct job *earlier, const struct job *like,
 				 const struct request_match *asked, struct node_why *why);

@@ -77,7 +77,7 @@ struct js *scrub_ranges_encode(const struct scrub_result *r);
 /* What decides when a volume is scrubbed. */
 struct scrub_subject {
 	uint64_t created_ms;
-	uint64_t request_ms; /* the latest request since then, of its pools or of an upgrade */
+	uint64_t request_ms; /* the latest request since then, of its pools */
 	bool is_out_of_sync; /* a replica is, so a scrub would not answer the request */
 	uint64_t replicas;   /* as in struct scrub_result */
 };

@@ -5,7 +5,7 @@
  *
  * A notification channel keeps its secrets in the same fields (api/notify/notify.h).
  *
- * A secret that is in the record itself, as 0.2.0 stores it, takes precedence over a wrapped one.
+ * A secret that is in the record itself takes precedence over a wrapped one.
  *
  * Any node may have to run a backup, so secrets are first wrapped once every node could unwrap them. After that they stay wrapped, and follow a
  * rotation as the key of a replicated volume does (V18, V21). Only the last three calls suspend, and they need a big stack.

@@ -17,7 +17,7 @@
 static const uint8_t undoable_tag[] = {'u', 'n', 'd', 'o'};
 #define UNDOABLE_TAG_AT (sizeof(struct uuid) - sizeof(undoable_tag))
 
-/* Ends the id of a dated marker. It is not in the name, so that release 0.2.0 can go on with the restore. */
+/* Ends the id of a dated marker. */
 struct date_tag {
 	le32 time, source;
 };

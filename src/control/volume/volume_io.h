@@ -33,7 +33,7 @@ OX_CHECKED int volume_io_open(struct node *n, const struct uuid *volume_id, stru
 			      struct node_why *why);
 
 /* Takes the marker, or gives the one it has another kind and source, with nothing done yet. Changes nothing if those are the same. The caller has
- * checked that no host is attached. OXE_BUSY: a client has it open. OXE_UNSUPPORTED: it is replicated, and a node runs 0.1.0. */
+ * checked that no host is attached. OXE_BUSY: a client has it open. */
 OX_CHECKED int volume_io_mark(struct volume_io *io, enum incomplete_kind kind, const struct uuid *source_id,
 			      struct node_why *why);
 /* The same for a volume whose content is worth going back to. If this takes the marker, the marker says so in its id. */

@@ -12,7 +12,7 @@
 #define ETCD_KEY_DIGEST_SIZE 45
 
 OX_CHECKED int etcd_ca_make(struct etcd_ca *out);
-/* The PEM text by which to trust that CA, to be free()d. Release 0.3.0 gave a CA dates from its clock, so such a certificate is signed again
+/* The PEM text by which to trust that CA, to be free()d. A certificate that has dates from a clock is signed again
  * without them, unless `trusted_before` has that already. That may be NULL. */
 char *etcd_ca_trusted(const struct etcd_ca *ca, const char *trusted_before);
 

@@ -385,7 +385,7 @@ static bool member_tend(const struct standing *s)
 /* Returns whether to look again soon. */
 static bool tick(struct standing *s)
 {
-	static bool is_ticket_current; /* an earlier release may have left other certificates */
+	static bool is_ticket_current; /* the stored one may have other certificates */
 	char words[NODE_WORDS_SIZE];
 	struct etcd_host_files files;
 	/* Before the node's records have arrived, only a founder has anything to do. */

@@ -90,7 +90,7 @@ struct engine_wanted {
 struct engine_content {
 	struct uuid revert_id; /* mirror_last_revert */
 	uint64_t replaced_ns;  /* as in struct engine_primary */
-	uint32_t stamp;	       /* incarnation_stamp of the volume or snapshot; 0 from releases up to 0.3.0 */
+	uint32_t stamp;	       /* incarnation_stamp of the volume or snapshot; 0: not known */
 };
 
 bool engine_content_was_replaced(const struct engine_content *first, const struct engine_content *now);

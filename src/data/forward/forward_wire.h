@@ -33,7 +33,7 @@ struct forward_command {
 	struct uuid since_id; /* of FORWARD_EXTENTS; nil: none */
 };
 
-/* An unleased token, in bytes that 0.3.0 ignores: as a token, it would make that release refuse the client beside a shared lease. */
+/* An unleased token. */
 struct forward_unleased_wire {
 	uint8_t is_set, reserved;
 	le32 since_generation;
@@ -44,7 +44,7 @@ struct forward_open_wire {
 	char snapshot[POOL_NAME_MAX + 1];
 	uint8_t accepts_read_only, is_read_only;
 	struct forward_unleased_wire unleased;
-	le32 host_id; /* these two are of struct engine_host; releases up to 0.4.0 send zeroes */
+	le32 host_id; /* these two are of struct engine_host */
 	uint8_t is_anonymous, reserved[3];
 };
 

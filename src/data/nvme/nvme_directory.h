@@ -6,7 +6,7 @@
  *     NVME_LOG_NODES   of a volume's controller: every node of the cluster, if the volume is replicated; else none. Of a snapshot's:
  *                      those that have it
  *
- * A page is a run of entries that ends with one whose id is nil. Releases before 0.4.0 answer Invalid Log Page. Pure functions.
+ * A page is a run of entries that ends with one whose id is nil. Pure functions.
  */
 #ifndef OXBOW_DATA_NVME_NVME_DIRECTORY_H
 #define OXBOW_DATA_NVME_NVME_DIRECTORY_H
@@ -32,7 +32,7 @@ enum {
 struct nvme_directory_entry {
 	struct uuid id; /* of the volume or node */
 	uint8_t flags;
-	uint8_t stamp[3];      /* of a volume (base/volume_stamp.h), little-endian; 0 from release 0.4.0 */
+	uint8_t stamp[3];      /* of a volume (base/volume_stamp.h), little-endian; 0: not known */
 	le32 lease_generation; /* with NVME_VOLUME_TAKES_UNLEASED_TOKEN */
 	char text
 		[136]; /* NUL-padded: the volume's name; the node's HOST:PORT, or "" if this host could not use it */

@@ -680,7 +680,7 @@ static int made_keep(struct attach *a, struct attach_record *r)
 	memcpy(at, r->at, sizeof(at));
 	if (way_of(a, r)->adopt)
 		way_of(a, r)->adopt(a, r);
-	guest_mark_after(a, r, true); /* an older release may have attached it */
+	guest_mark_after(a, r, true); /* it may have been attached without the mark */
 	int err = link_make(a, r);
 	return err || strcmp(at, r->at) == 0 ? err : state_save(a, r);
 }

@@ -78,7 +78,7 @@ int attach_cluster_check(struct attach *a, const struct attach_record *r, const 
 	const bool has_answered = is_nvme && device_stamp_ask(a, r, &f, &own);
 	if (incarnation_stamps_differ(own, *stamp))
 		return refuse(a, r, "from another cluster");
-	/* A record without a stamp is an older release's, whose nodes may all have been replaced. */
+	/* The nodes of a record without a stamp may all have been replaced. */
 	return have || has_answered ? 0
 				    : refuse(a, r, "from a node that does not say which cluster it is in");
 }

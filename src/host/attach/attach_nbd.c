@@ -175,7 +175,7 @@ static bool loop_find(const struct attach *a, const struct uuid *id, char device
 	return *device;
 }
 
-/* 0.2.0 set no size limit, so without its nbdfuse only the record says whose "loop3" is. If the record is wrong, a device is taken for ours
+/* If "loop3" has no size limit as a mark, and no nbdfuse, only the record says whose it is. If the record is wrong, a device is taken for ours
  * that can only fail anyway. */
 static bool loop_is_dead_and_unmarked(const struct attach *a, const char *name, char device[ATTACH_NAME_SIZE])
 {

@@ -7,7 +7,7 @@
  *
  * "credentials" is the URL and "passphrase" the password, so that both are wrapped as a target's are (volume/target_secrets.h).
  *
- * "delivery_version" is the "version" that last changed how messages are delivered. A record of 0.4.0 has none.
+ * "delivery_version" is the "version" that last changed how messages are delivered. Without it, that is the "version".
  *
  * The leader sends. It stores an event before it sends it, and removes it afterwards, so only a failure between the two repeats one.
  *

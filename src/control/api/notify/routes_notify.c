@@ -8,7 +8,7 @@
 #define TESTS_MAX   4u
 #define STORE_TRIES 4u
 
-/* A channel is not "ok" before a message has reached it. One that 0.4.0 stored cannot tell. */
+/* A channel is not "ok" before a message has reached it. One without a "delivery_version" cannot tell. */
 static const char *warning_of(const struct js *record, const struct js *outbox)
 {
 	if (document_u64(outbox, "warned_version") == channel_delivery_version(record))

@@ -45,7 +45,7 @@ void snapshot_out(const struct node_pool *p, const struct snapshot_info *info, c
 OX_CHECKED int local_limits_store(struct node_pool *p, const struct uuid *id,
 				  const struct engine_limits *limits);
 void local_requests_get(struct node_pool *p, const struct uuid *id, struct volume_requests *out);
-/* These two cannot fail the change that they go with, so a full pool or a crash leaves the volume as an older release would. */
+/* These two cannot fail the change that they go with, so a full pool or a crash leaves the volume without what they store. */
 void local_requests_edit(struct node_pool *p, const struct uuid *id,
 			 void (*edit)(struct volume_requests *r, const void *arg), const void *arg);
 void local_request_store(struct node_pool *p, const struct volume_spec *spec);

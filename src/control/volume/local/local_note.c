@@ -1,7 +1,7 @@
 /*
  * local_note.c: the note that holds a local volume's I/O limits and its requests (request.h).
  *
- * They share it because a new kind of note would be a new pool format. Older releases read the limits, and drop the rest when they set those.
+ * They share it because a new kind of note would be a new pool format.
  */
 #include "control/volume/local/local.h"
 

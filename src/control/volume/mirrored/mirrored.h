@@ -45,7 +45,7 @@ enum pool_probe {
 	PROBE_SILENT,
 	PROBE_NOTHING,
 	PROBE_LOCAL_VOLUME,
-	PROBE_UNCERTAIN /* a replica that the metastore does not know, or its node runs 0.1.0 and does not say */
+	PROBE_UNCERTAIN /* a replica that the metastore does not know */
 };
 /* Stores nothing. */
 enum pool_probe mirrored_pool_probe(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id);
@@ -367,7 +367,7 @@ OX_CHECKED int mirrored_growth_reserve(struct node *n, const struct fact_volume 
 				       const struct meta_compare *fence, struct node_why *why);
 /* The size that its engine knows is put on record, and clients are told. */
 OX_CHECKED int mirrored_size_record(struct mirrored *v, struct node_why *why);
-/* Stores in its record whether it has a marker (V16), unless that says so already. Other nodes show it, and 0.1.0 does not serve it. */
+/* Stores in its record whether it has a marker (V16), unless that says so already. Other nodes show it. */
 OX_CHECKED int mirrored_incomplete_record(struct mirrored *v, struct node_why *why);
 bool mirrored_incomplete_is_recorded(const struct mirrored *v, const struct fact_volume *f);
 

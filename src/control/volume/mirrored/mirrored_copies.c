@@ -362,7 +362,7 @@ static int copy_forget(struct node *n, const char *ref, const char *pool_ref, bo
 		return mirrored_missing(n, ref, why);
 	struct uuid id = f->id, pool_id;
 	struct mirrored *v;
-	/* Since 0.1.0 a bare name, given to the primary of a manually placed volume, means the primary's pool. */
+	/* A bare name, given to the primary of a manually placed volume, means the primary's pool. */
 	bool prefers_local = !f->wish.replicas && uuid_equal(&f->home_id, &n->id);
 	int err = node_replica_resolve(n, &id, pool_ref, prefers_local, &pool_id, why);
 	if (!err)

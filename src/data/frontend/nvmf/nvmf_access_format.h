@@ -5,7 +5,7 @@
  *     a host      its head; its name: NQN_BYTES characters, or the 16 bytes of the uuid of nqn.2014-08.org.nvmexpress:uuid:UUID;
  *                 its secret; the controller's secret; in version 2 the head of its key for TLS before its name, and the key at the end
  *
- * A list without keys for TLS is of version 1, and one with any of version 2: what can be read by an older program is.
+ * A list without keys for TLS is of version 1, and one with any of version 2.
  *
  * With the short form of names 32 hosts with the longest secrets have room; with controller secrets too, as many as do.
  */

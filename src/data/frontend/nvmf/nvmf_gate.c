@@ -85,7 +85,8 @@ static struct admission admission_of(const struct nvmf_controller *ctrl, const s
 	struct admission a = {.because = "the host is not on the volume's access list",
 			      .must_prove = host && nvme_secret_is_set(&host->secret),
 			      .by_tls = has_key && !needs_no_key};
-	if (host_name_is_masked(ctrl->hostnqn)) /* 0.4.0 has listed such names, which every log shows */
+	if (host_name_is_masked(
+		    ctrl->hostnqn)) /* a stored list may have such a name, which every log shows */
 		a.because = "the host's name is a masked one";
 	else if (a.by_tls && !is_tls)
 		a.because = server->options.tls == NVMF_TLS_OFF

@@ -9,7 +9,7 @@
  * A line an attachment: the id of the volume or snapshot, the device's number ('-': none yet; an NBD device's is as in blk_nbd.h), what is wanted, with the
  * lease token if the device was made under one, and the name
  * when it was last seen (for people; '-': none). A replicated volume's snapshot has its volume's id in place of a pool's
- * name, which is how its primary is found, and which older releases can read. A volume's name follows REVERTID_REPLACEDNS/, the content
+ * name, which is how its primary is found. A volume's name follows REVERTID_REPLACEDNS/, the content
  * that the device's users know. If the device has an unleased token, //GENERATION follows that name.
  */
 #ifndef OXBOW_DATA_FRONTEND_UBLK_UBLK_RECORD_H
