@@ -261,7 +261,7 @@ static void state_check(struct run *r, const struct cluster_volume *v, const str
 			     regions_count(&s->intents));
 }
 
-/* Two replicas have the same snapshots in the same order. Release 0.1.0 gives a layer its own time. */
+/* Two replicas have the same snapshots in the same order. */
 static void lists_compare(struct run *r, struct replica_layer *const layers[2], const size_t counts[2])
 {
 	for (size_t i = 0, j = 0;; i++, j++) {

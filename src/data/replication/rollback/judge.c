@@ -71,8 +71,8 @@ static void floor_learn(struct mirror *m, uint64_t floor)
 }
 
 /* The metastore forgot just one view, whose engine cannot have served: one of its in-sync replicas has been opened, and did not
- * store it. In case that one went back with the metastore, this replica must also have no higher mark than it had. Release 0.1.0
- * gives none, which proves nothing. */
+ * store it. In case that one went back with the metastore, this replica must also have no higher mark than it had. A set
+ * without marks proves nothing. */
 static bool was_never_served(const struct mirror_replica *r, const struct replica_state *state,
 			     struct view *kept)
 {
@@ -110,7 +110,7 @@ static bool replica_judge(struct mirror_replica *r, const struct replica_state *
 {
 	struct mirror *m = r->m;
 	const bool is_in_sync = replica_is_in_sync(r);
-	/* Engines of release 0.1.0 give no marks. What they stored counts as the start of their epoch. */
+	/* A set without marks counts as the start of its epoch. */
 	uint64_t mark = kept->progress.mark || kept->progress.whole_mark ? kept->progress.mark
 									 : epoch_mark(kept->epoch);
 
