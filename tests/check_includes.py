@@ -96,11 +96,10 @@ OFFERED_HEADERS = {
     "control/cluster": ("cluster.h", "ticket.h"),
 }
 
-# A pool format's folder -> each header that it offers, and how the paths that may include it begin. The store reaches the rest through
-# format_ops.h. The simulator damages pools and checks their insides, so it may include any.
+# A folder -> each header that it offers, and how the paths that may include it begin. The simulator damages pools and checks their insides, so it
+# may include any.
 FENCES = {
-    "data/store/format3/": {"format3.h": ("data/store/",), "checksum_format.h": ("data/store/cow/cow_legacy.c",)},
-    "data/store/cow/": {"cow.h": ("data/store/",), "cow_leaf.h": ("data/store/cache.c",)},
+    "data/store/cow/": {"cow.h": ("data/store/",), "cow_leaf.h": ("data/store/cache.c",), "cow_impl.h": ("data/store/migrate/",)},
 }
 
 # The two folders that know the forms of earlier releases -> how the paths begin that may include their migrate.h, which is all that they offer.
@@ -113,7 +112,7 @@ MIGRATIONS = {
 
 # The parts of the replication engine, bottom up: each may include and call only those before it. "" is the engine's own folder.
 ENGINE = "src/data/replication/"
-ENGINE_PARTS = ("record", "plan", "", "set", "gate", "session", "trust", "request", "marks", "changes", "repair", "format3", "rebuild", "resync",
+ENGINE_PARTS = ("record", "plan", "", "set", "gate", "session", "trust", "request", "marks", "changes", "repair", "rebuild", "resync",
                 "io", "scrub", "stall", "layers", "rollback", "membership", "loop")
 ENGINE_OFFERS = re.compile(r"record/|plan/|mirror\w*\.h|incomplete\.h|scrub_order\.h")
 FUNCTION = re.compile(r"^(?!static)\w[^\n(;]*\b(\w+)\([^;{]*\)\n\{", re.M)
@@ -247,17 +246,17 @@ def foreign_complaint(path, header):
 
 def fence_complaint(path, target):
     inside, header = path.removeprefix("src/"), target.removeprefix("src/")
-    if inside.startswith("data/store/format3/") and header.startswith("data/store/cow/"):
-        return "format 3 may not include format 4"
     for folder, offered in FENCES.items():
         if header.startswith(folder) and not inside.startswith((folder, "sim/", *offered.get(header.removeprefix(folder), ()))):
-            return f"{header} is private to its pool format; add an operation to data/store/format_ops.h"
+            return f"{header} is private to its folder"
     return None
 
 def migration_complaint(path, target):
     inside, header = path.removeprefix("src/"), target.removeprefix("src/")
     for folder, entrances in MIGRATIONS.items():
         if not header.startswith(folder) or inside.startswith(folder):
+            continue
+        if (inside, header) == ("sim/pool/pool_damage.c", "data/store/migrate/format_3.h"):  # it aims at old maps too
             continue
         if header != folder + "migrate.h":
             return f"{header} is private: only {folder} knows the forms of earlier releases"
@@ -279,8 +278,6 @@ def part_complaint(path, target):
         return None
     if other not in ENGINE_PARTS[:ENGINE_PARTS.index(part)]:
         return f"{part}/ may not include the later part {other}/"
-    if other == "format3" and part != "loop":
-        return f"{header} is private to format 3; add an operation to format3_ops.h"
     return f"{header} is private to its part" if other and os.path.basename(header) in ("private.h", "copier.h") else None
 
 def upward_calls(root, paths):
@@ -396,11 +393,8 @@ SAMPLES = (
     ({"src/control/a.c": "if (RELEASE_0_5 == f->release)\n"}, "compares a release"),
     ({"src/data/replica/r.c": "if (le16_get(w->minor) >= 9)\n"}, "compares a release"),
     ({"src/control/a.c": "if (!release_has(f->release, FEATURE_RELAYED_HOSTS))\n"}, None),
-    ({"src/data/store/s.c": '#include "data/store/format3/format3.h"\n', "src/data/store/format3/format3.h": ""}, None),
-    ({"src/data/store/s.c": '#include "format3/inplace.h"\n', "src/data/store/format3/inplace.h": ""}, "private to its pool format"),
-    ({"src/data/store/s.c": '#include "cow/cow_impl.h"\n', "src/data/store/cow/cow_impl.h": ""}, "private to its pool format"),
-    ({"src/data/replica/r.c": '#include "data/store/format3/format3.h"\n', "src/data/store/format3/format3.h": ""}, "private to its pool format"),
-    ({"src/data/store/format3/w.c": '#include "data/store/cow/cow.h"\n', "src/data/store/cow/cow.h": ""}, "format 3 may not include format 4"),
+    ({"src/data/store/s.c": '#include "cow/cow_impl.h"\n', "src/data/store/cow/cow_impl.h": ""}, "private to its folder"),
+    ({"src/data/replica/r.c": '#include "data/store/cow/cow.h"\n', "src/data/store/cow/cow.h": ""}, "private to its folder"),
     ({"src/control/record/facts_value.c": '#include "control/migrate/migrate.h"\n', "src/control/migrate/migrate.h": ""}, None),
     ({"src/control/record/lease.c": '#include "control/migrate/migrate.h"\n', "src/control/migrate/migrate.h": ""}, "only for where stored data enters"),
     ({"src/control/record/facts_value.c": '#include "control/migrate/private.h"\n', "src/control/migrate/private.h": ""}, "private.h is private"),
@@ -414,7 +408,6 @@ SAMPLES = (
     ({ENGINE + "io/i.c": '#include "data/replication/set/set.h"\n', ENGINE + "set/set.h": ""}, None),
     ({ENGINE + "set/s.c": '#include "data/replication/io/io.h"\n', ENGINE + "io/io.h": ""}, "set/ may not include the later part io/"),
     ({ENGINE + "io/i.c": '#include "data/replication/marks/private.h"\n', ENGINE + "marks/private.h": ""}, "private to its part"),
-    ({ENGINE + "io/i.c": '#include "data/replication/format3/format3.h"\n', ENGINE + "format3/format3.h": ""}, "private to format 3"),
     ({"src/data/export/e.c": '#include "data/replication/core.h"\n', ENGINE + "core.h": ""}, "private to the replication engine"),
     ({ENGINE + "set/s.c": "void f(void)\n{\n\tmirror_flush();\n}\n", ENGINE + "io/i.c": "int mirror_flush(void)\n{\n}\n"}, "calls mirror_flush of the later part io/"),
     ({"src/stray/a.c": '#include "base/b.h"\n', "src/base/b.h": ""}, "in no room"),

@@ -52,7 +52,6 @@ static struct engine *volume_make(struct engines *set, struct rt *rt, const char
 	must(pool_format(disk, &format, false), "format");
 	rt_disk_move(disk, rt);
 	must(pool_open(disk, NULL, &pool), "open");
-	must(pool_checksums_enable(pool), "checksums");
 	must(volume_create(pool, &spec), "create");
 	engines_add_pool(set, pool);
 	must(engine_open_volume(set, &spec.id, &e), "export");

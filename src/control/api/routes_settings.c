@@ -24,7 +24,7 @@ struct js *show_settings(const struct api *api)
 	js_set_u64(o, "node_count", node_count);
 	const struct background_settings background = background_settings_load(facts);
 	background_settings_encode(&background, o);
-	js_set_u64(o, "pool_format", POOL_FORMAT_COW);
+	js_set_u64(o, "pool_format", POOL_FORMAT);
 	js_set_u64(o, "trash_s", settings_trash_s(facts));
 	js_set_bool(o, "has_trash", trash_keep_s(facts) > 0);
 	return o;

@@ -332,7 +332,7 @@ static int pool_attempt(struct node_pool *p, bool may_search, struct node_why *w
 	struct pool_options options = {.cache_bytes = p->node->options.cache_bytes,
 				       .no_discard = p->node->options.no_discard,
 				       .background_bytes_per_s = p->node->pools->background_bytes_per_s,
-				       .boot_id = p->node->options.boot_id};
+				       .may_import = true};
 	struct rt_disk *disk;
 	struct pool *pool;
 	uint64_t start_ns = rt_now_exact_ns(rt);

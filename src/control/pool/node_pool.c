@@ -288,7 +288,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 {
 	struct pool_options options = {.cache_bytes = n->options.cache_bytes,
 				       .no_discard = n->options.no_discard,
-				       .boot_id = n->options.boot_id};
+				       .may_import = true};
 	struct pool *pool;
 	const struct node_disk named = pool_disk_look(n, path);
 	uint64_t start_ns = rt_now_exact_ns(n->options.rt);
@@ -297,13 +297,6 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 	if (err)
 		return why_failed(why, err, "cannot open the pool on %s", path);
 	uint64_t open_ns = rt_now_exact_ns(n->options.rt) - start_ns;
-	if (made) /* else it is imported, and may need a scrub first */
-		err = pool_checksums_enable(pool) ?: pool_is_cow(pool) ? pool_hashes_enable(pool) : 0;
-	if (err) {
-		int close_err = pool_close(pool);
-		assert(close_err != OXE_BUSY);
-		return why_file_failed(why, err, "cannot create the checksum table of the pool on %s", path);
-	}
 	struct node_pool *p = node_pool_new(n, &pool_ident(pool)->id, pool_ident(pool)->name, path);
 	p->request = made ? *made : (struct request_digest){0};
 	p->rt = pool_reactor(pool);
@@ -522,8 +515,7 @@ static int other_node_check(struct node *n, const struct uuid *id, struct node_w
 static int pool_make(struct node *n, const struct node_pool_spec *spec, struct node_pool_info *out,
 		     struct node_why *why)
 {
-	struct pool_format_spec format = {.id = spec->id,
-					  .version = n->options.pool_format ?: POOL_FORMAT_COW};
+	struct pool_format_spec format = {.id = spec->id};
 	struct rt_disk *disk;
 	memcpy(format.name, spec->name, sizeof(format.name));
 	int err = create_check(n, spec, why);

@@ -4,7 +4,7 @@
  * The node that serves a volume scrubs it, and keeps the position and the result in the metastore (scrub_record.h). So a scrub goes on after a
  * restart or a fail-over, and every node can show it. Of the scrubs that start by themselves, each node runs one at a time.
  *
- * A pool asks for a scrub of all its volumes through its own record: when it has found checksum errors, and before it gains checksums.
+ * A pool asks for a scrub of all its volumes through its own record: when it has found checksum errors, and when it was imported.
  * After a crash it asks only for the volumes that have unverified blocks, through their records.
  *
  * Everything runs on the node's reactor. Its fibers end with node_stop.

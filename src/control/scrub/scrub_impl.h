@@ -15,9 +15,8 @@ struct scrub_pool {
 	struct list link;
 	struct uuid id;
 	uint64_t opens, errors_recorded; /* of the errors since that opening, how many its record has */
-	size_t unverified_asked; /* how many of its volumes with unverified blocks have their request */
-	uint64_t requested_ns;	 /* when its errors last asked for a scrub; 0: not since the daemon started */
-	char note[160];		 /* why it has no checksums yet */
+	bool has_asked_for_import;	 /* for a scrub, since that opening */
+	uint64_t requested_ns; /* when its errors last asked for a scrub; 0: not since the daemon started */
 };
 
 struct scrubs {

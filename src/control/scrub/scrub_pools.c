@@ -1,9 +1,8 @@
 /*
  * scrub_pools.c: what this node's pools need of scrubs.
  *
- * A pool with checksums adds its errors to its record, and asks for a scrub, because a disk seldom damages only the blocks that were read.
- * An imported pool without them asks for a scrub too, and gains them once that is done: summing makes whatever is on the disk the truth, so replicas
- * are compared first.
+ * A pool adds its checksum errors to its record, and asks for a scrub, because a disk seldom damages only the blocks that were read.
+ * An imported pool asks for one too: that decides its interrupted blocks, and compares replicas that had no checksums.
  */
 #include "control/scrub/scrub_impl.h"
 
@@ -94,59 +93,12 @@ static void errors_record(struct node_pool *p, struct scrub_pool *state, const s
 			 F_U64("errors", next.checksum_errors));
 }
 
-/* A crash has left unverified blocks in the volume. A scrub reads them, so they are decided and reported now, and not whenever a client gets to them. */
-static int unverified_request(struct node *n, const struct uuid *volume_id)
+static bool scrub_request(struct node *n, const struct fact_pool *f)
 {
 	struct node_why why;
-	struct scrub_record record;
-	scrub_record_load(n, volume_id, &record);
-	record.asked_ms =
-		u64_max(scrub_now_ms(n), u64_max(record.last.request_ms, record.progress.request_ms) + 1);
-	return scrub_record_store(n, volume_id, &record, &why);
-}
-
-/* ---- adding checksums ---- */
-
-#define NOTE(state, ...) snprintf((state)->note, sizeof((state)->note), __VA_ARGS__)
-
-/* False, and the pool's note says why. */
-static bool replicas_are_compared(const struct node_pool *p, struct scrub_pool *state, uint64_t request_ms)
-{
-	const struct facts *facts = node_facts(p->node);
-	const struct fact_load *load = facts_load(facts, &p->id);
-	const struct fact_use *use;
-	struct scrub_record r;
-	if (!load)
-		return true;
-	list_for_each (use, &load->uses, link) {
-		const struct fact_volume *v = use->volume;
-		const struct fact_view *view = facts_view(facts, &v->id);
-		if (!view || view->count < 2 || v->created_wall_ns / NS_PER_MS > request_ms)
-			continue;
-		scrub_record_load(p->node, &v->id, &r);
-		if (r.last.request_ms < request_ms)
-			NOTE(state, "waiting for a scrub of volume %s with all its replicas in sync",
-			     v->name);
-		else if (r.last.differing_bytes)
-			NOTE(state, "the replicas of volume %s differ; see 'oxbow volume why'", v->name);
-		else
-			continue;
-		return false;
-	}
-	return true;
-}
-
-static void checksums_add(struct node_pool *p, struct scrub_pool *state, const struct fact_pool *f)
-{
-	if (!f->scrub_request_ms) {
-		struct node_why why;
-		struct fact_pool next = *f;
-		next.scrub_request_ms = request_time_ms(p->node, f);
-		(void)!node_pool_record_swap(p->node, &next, &why);
-	} else if (replicas_are_compared(p, state, f->scrub_request_ms)) {
-		const int err = pool_checksums_enable(p->pool);
-		NOTE(state, "%s", err ? err_text(err) : "");
-	}
+	struct fact_pool next = *f;
+	next.scrub_request_ms = request_time_ms(n, f);
+	return node_pool_record_swap(n, &next, &why) == 0;
 }
 
 /* ---- each pool ---- */
@@ -174,31 +126,31 @@ static void states_prune(struct scrubs *ss)
 static void upkeep_show(struct node_pool *p, struct js *pool)
 {
 	char note[200] = "", left[SIZE_TEXT_MAX];
-	struct pool_upkeep_stats stats;
+	struct pool_import_stats stats;
 	struct node_why why;
 	if (!p || pool_enter(p, &why) != 0)
 		return;
-	pool_upkeep_stats(p->pool, &stats);
+	pool_import_stats(p->pool, &stats);
+	const struct pool_defragment_stats defragment = pool_defragment_stats(p->pool);
 	pool_leave(p, 0);
-	const int err = stats.is_converting ? stats.conversion_err : 0;
-	if (stats.is_converting)
+	const int err = stats.is_unfinished ? stats.err : 0;
+	if (stats.is_unfinished)
 		snprintf(note, sizeof(note), "unfinished: the maps of %s are still to be rewritten%s%s",
-			 size_format(stats.unconverted_bytes, left), err ? ", which waits: " : "",
+			 size_format(stats.left_bytes, left), err ? ", which waits: " : "",
 			 err ? err_text(err) : "");
 	struct js *format = js_object();
-	js_set_u64(format, "version", POOL_FORMAT_COW);
+	js_set_u64(format, "version", POOL_FORMAT);
 	js_set_text(format, "note", note);
 	js_set_text(format, "hint", err == OXE_NOSPC ? "delete snapshots or volumes, or grow the pool" : "");
-	js_set_bool(format, "is_converting", stats.is_converting);
-	js_set_u64(format, "unconverted_bytes", stats.unconverted_bytes);
-	js_set_bool(format, "is_defragmenting", stats.is_defragmenting);
-	js_set_u64(format, "defragmented_bytes", stats.defragmented_bytes);
+	js_set_bool(format, "is_converting", stats.is_unfinished);
+	js_set_u64(format, "unconverted_bytes", stats.left_bytes);
+	js_set_bool(format, "is_defragmenting", defragment.is_running);
+	js_set_u64(format, "defragmented_bytes", defragment.copied_bytes);
 	js_set(pool, "format", format);
 }
 
 void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info, struct js *pool)
 {
-	const struct scrub_pool *state = scrub_pool_state(ss, &info->id);
 	const uint64_t errors = pool_uncleared_errors(ss->node, &info->id);
 	const bool is_failing = errors >= FACT_FAILING_ERRORS;
 	struct js *checksums = js_get(pool, "checksums");
@@ -207,7 +159,7 @@ void scrub_pool_show(const struct scrubs *ss, const struct node_pool_info *info,
 	upkeep_show(pool_by_id(ss->node, &info->id), pool);
 	js_set_u64(checksums, "uncleared_errors", errors);
 	js_set_bool(checksums, "is_failing", is_failing);
-	js_set_text(checksums, "note", state && !info->checksums.is_enabled ? state->note : "");
+	js_set_text(checksums, "note", "");
 	if (!errors)
 		return;
 	char text[300];
@@ -249,19 +201,18 @@ void scrub_pools_tend(struct scrubs *ss, const struct scrub_settings *settings)
 		}
 		if (state->opens != p->opens) {
 			state->errors_recorded = 0;
-			state->unverified_asked = 0;
+			state->has_asked_for_import = false;
 		}
 		state->opens = p->opens;
 		pool_checksum_stats(p->pool, &stats);
 		if (stats.errors < state->errors_recorded) /* exported and imported since the last look */
 			state->errors_recorded = 0;
-		struct uuid volume_id;
-		if (pool_unverified_volume(p->pool, state->unverified_asked, &volume_id))
-			state->unverified_asked += unverified_request(n, &volume_id) == 0;
-		else if (stats.is_enabled)
-			errors_record(p, state, f, stats.errors, settings);
+		struct pool_import_stats import;
+		pool_import_stats(p->pool, &import);
+		if (import.was_begun && !state->has_asked_for_import)
+			state->has_asked_for_import = scrub_request(n, f);
 		else
-			checksums_add(p, state, f);
+			errors_record(p, state, f, stats.errors, settings);
 		pool_leave(p, pool_has_failed(p->pool) ? OXE_FAILED : 0);
 	}
 	free(pools.ids);

@@ -207,8 +207,7 @@ OX_CHECKED static inline int replica_run(struct replica *r, const struct replica
  * on from there. It does nothing in a replica with a recent list. */
 #define call_made_good_below(offset) CALL_OF(VERB_MADE_GOOD, .len_bytes = (offset))
 
-/* Cuts the recent list. The first cut creates the list, or returns OXE_NOSPC. The three list verbs are only
- * for a replica whose state has can_list. */
+/* Cuts the recent list. The first cut creates the list, or returns OXE_NOSPC. */
 #define call_list_cut(cut) CALL_OF(VERB_LIST_CUT, CALL_IN(struct replica_cut, cut))
 
 /* As vol_recent_keep; the seal makes it durable. It does nothing without a list, or once the layer is
@@ -269,7 +268,7 @@ OX_CHECKED static inline int replica_run(struct replica *r, const struct replica
 	CALL_OF(VERB_LAYER_EXTENTS, CALL_LAYERS(layer_id, since_id), CALL_RANGE(offset, len),                \
 		CALL_OUT(struct vol_extent, extents), CALL_ITEMS(max, count))
 
-/* As vol_changes. Only for a replica whose state has can_list. */
+/* As vol_changes. */
 #define call_layer_changes(layer_id, since_id, offset, len, extents, max, count)                             \
 	CALL_OF(VERB_LAYER_CHANGES, CALL_LAYERS(layer_id, since_id), CALL_RANGE(offset, len),                \
 		CALL_OUT(struct vol_extent, extents), CALL_ITEMS(max, count))
@@ -296,7 +295,7 @@ OX_CHECKED static inline int replica_run(struct replica *r, const struct replica
 #define call_repair(layer_id, data, offset, len)                                                             \
 	CALL_OF(VERB_REPAIR, .id = (layer_id), .in = (data), CALL_RANGE(offset, len))
 
-/* As vol_unverified. The replica's reads refuse such blocks. */
+/* As vol_interrupted. The replica's reads refuse such blocks. */
 #define call_unverified(layer_id, offset, len, sums)                                                         \
 	CALL_OF(VERB_UNVERIFIED, .id = (layer_id), CALL_RANGE(offset, len), CALL_OUT(uint32_t, sums))
 

@@ -59,8 +59,7 @@
 #include "data/store/pool.h"
 #include "data/store/recent.h"
 
-#define REPLICA_WRITE_ALONE	 128u /* among the flags of a write: no other replica gets it */
-#define REPLICA_TAG_SHIFT	 8u   /* where the flags of a write or zero have its tag (recent.h) */
+#define REPLICA_TAG_SHIFT	 8u /* where the flags of a write or zero have its tag (recent.h) */
 #define REPLICA_TAG_FLAGS	 (RECENT_TAG_MASK << REPLICA_TAG_SHIFT)
 #define REPLICA_LIST_PIECE	 4096u /* entries in one answer */
 #define REPLICA_LAYERS_MAX	 4096u /* of one chain */
@@ -139,10 +138,7 @@ struct replica_state {
 	struct replica_regions may_lack; /* some of the intents: what was acknowledged there may be gone */
 	/* And its machine was off since the epoch before this one: what that acknowledged in the end may be gone, too. */
 	bool lacks_the_last;
-	bool was_off;	 /* and has lost no checksum since, so its unverified blocks are from a power cut */
-	bool has_doubts; /* a crash may have left unverified blocks in it, and no made_good has followed */
-	bool has_checksums; /* all data in its pool has had a checksum */
-	bool can_list, has_list;
+	bool has_list;
 	bool has_rejections; /* its list has */
 	/* Its REPLICA_KEEPSAKE_NOTE, 0 bytes if it has none. Not known if the note cannot be read. */
 	bool keepsake_is_known;

@@ -1,23 +1,15 @@
 /* replica_copy.c: doors, copies, sessions, the fence and the note. See replica_copy.h. */
 #include "data/replica/replica_copy.h"
-#include "data/store/pool_checksums.h"
 
 #include "base/log.h"
 #include "data/store/pool_trash.h"
 
 #define LEASE_SLOTS 256u
 
-struct volume_ids {
-	struct uuid *ids;
-	size_t count;
-};
-
 struct replica_door {
 	struct pool *pool;
 	struct uuid boot_id;
 	struct htab copies;
-	/* Volumes whose replicas were found to have lost power, and those made good since a crash. That outlasts their sessions. */
-	struct volume_ids off, made_good;
 	/* V5: leases outlast sessions. Volumes that share a slot only wait longer. */
 	uint64_t leases_end_ns[LEASE_SLOTS];
 };
@@ -25,27 +17,6 @@ struct replica_door {
 static uint64_t *door_leases_end_ns(struct replica_door *d, const struct uuid *volume_id)
 {
 	return &d->leases_end_ns[uuid_hash(volume_id) % LEASE_SLOTS];
-}
-
-static bool ids_have(const struct volume_ids *set, const struct uuid *id)
-{
-	for (size_t i = 0; i < set->count; i++)
-		if (uuid_equal(&set->ids[i], id))
-			return true;
-	return false;
-}
-
-static void ids_add(struct volume_ids *set, const struct uuid *id)
-{
-	if (ids_have(set, id))
-		return;
-	set->ids = mem_realloc(set->ids, (set->count + 1) * sizeof(*id));
-	set->ids[set->count++] = *id;
-}
-
-void copy_doubts_end(struct copy *c)
-{
-	ids_add(&c->door->made_good, &c->volume_id);
 }
 
 struct replica_door *replica_door_new(struct pool *pool, const struct uuid *boot_id)
@@ -70,8 +41,6 @@ void replica_door_free(struct replica_door *d)
 	RT_CLAIM(pool_reactor(d->pool));
 	assert(d->copies.count == 0);
 	htab_free(&d->copies);
-	free(d->off.ids);
-	free(d->made_good.ids);
 	free(d);
 }
 
@@ -350,9 +319,6 @@ int call_enter(struct local *l)
 	assert(err || c->current == l); /* V4: only the last session is served */
 	if (err)
 		return err;
-	vol_refuse_unverified(c->vol, true); /* V19 */
-	if (c->fresh)
-		vol_refuse_unverified(c->fresh, true);
 	group_add(&c->calls, 1);
 	return 0;
 }
@@ -433,12 +399,6 @@ static void state_tell(const struct copy *c, struct replica_state *out)
 	out->intents = c->note.intents;
 	out->may_lack = c->note.may_lack;
 	out->lacks_the_last = c->off_epoch == c->note.epoch;
-	struct pool_checksum_stats sums;
-	pool_checksum_stats(c->pool, &sums);
-	out->has_checksums = sums.is_complete;
-	out->was_off =
-		sums.is_after_power_cut || (sums.was_interrupted && ids_have(&c->door->off, &c->volume_id));
-	out->has_doubts = sums.was_interrupted && !ids_have(&c->door->made_good, &c->volume_id);
 }
 
 /* A note that is damaged is no reason to refuse the open: it is only not known. */
@@ -510,8 +470,6 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	err = keepsake_tell(c, out);
 	if (err)
 		return err;
-	if (c->was_off)
-		ids_add(&c->door->off, &c->volume_id);
 	c->off_epoch = c->was_off ? epoch : c->off_epoch;
 	c->was_off = false;
 	l->session = SESSION_OPEN;
@@ -523,7 +481,6 @@ static int open_locked(struct local *l, uint64_t epoch, const struct uuid *engin
 	copy_lease_grant(c, REPLICA_LEASE_NS);
 	state_tell(c, out);
 	err = copy_list_tell(c, out);
-	l->can_list = out->can_list;
 	if (err)
 		sessions_end(c);
 	return err;

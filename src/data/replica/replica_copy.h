@@ -21,7 +21,6 @@ struct local {
 	struct replica base;
 	struct copy *copy;
 	enum session session;
-	bool can_list;	 /* as its open said */
 	uint64_t serial; /* of the session: another one since a call began, and the call is fenced */
 };
 
@@ -70,8 +69,6 @@ OX_CHECKED int fill_enter(struct local *l);
 
 /* Before the answer that grants it is sent. Does not suspend. */
 void copy_lease_grant(struct copy *c, uint64_t lease_ns);
-/* Its state no longer has_doubts. Does not suspend. */
-void copy_doubts_end(struct copy *c);
 
 /* With `control` held: calls wait, and none is under way, until it is released. */
 void copy_hold(struct copy *c);

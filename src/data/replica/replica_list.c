@@ -95,8 +95,7 @@ void copy_lacks_end_below(struct copy *c, uint64_t offset_bytes)
 
 int copy_list_tell(const struct copy *c, struct replica_state *out)
 {
-	out->can_list = pool_is_cow(c->pool);
-	if (!out->can_list || !c->vol)
+	if (!c->vol)
 		return 0;
 	if (!c->fresh && has_list(c->vol)) /* what it has lost is in the lists of the others */
 		regions_subtract(&out->intents, &out->may_lack);

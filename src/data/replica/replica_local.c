@@ -15,8 +15,6 @@
 static int local_ping(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
-	if (l->session == SESSION_OPEN && !l->can_list && pool_is_cow(l->copy->pool))
-		l->session = SESSION_OVER; /* the next open tells the primary of the conversion */
 	int err = call_enter(l);
 	/* A primary takes OXE_NOENT for an answer too. */
 	if (!err || err == OXE_NOENT)
@@ -43,14 +41,6 @@ static int joins_whole_blocks(const struct copy *c, uint64_t offset_bytes, uint6
 	return c->fresh && !u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES) ? OXE_ALIGN : 0;
 }
 
-/* If the others lose power, only this one knows of a cached write. Without its checksum, that would look like damage (V19). */
-static unsigned store_flags(unsigned flags)
-{
-	flags &= ~REPLICA_TAG_FLAGS;
-	return flags & (VOL_FUA | REPLICA_WRITE_ALONE) ? flags & ~REPLICA_WRITE_ALONE
-						       : flags | VOL_WITH_CHECKSUMS;
-}
-
 static int local_write(struct replica *r, const struct replica_call *call)
 {
 	struct local *l = local_of(r);
@@ -66,7 +56,7 @@ static int local_write(struct replica *r, const struct replica_call *call)
 	if (err)
 		return call_leave(l, err, true);
 	err = vol_write(copy_top(l->copy), call->in, call->offset_bytes, call->len_bytes,
-			store_flags(call->flags) | (change.is_resync ? VOL_USE_RESERVE : 0));
+			(call->flags & ~REPLICA_TAG_FLAGS) | (change.is_resync ? VOL_USE_RESERVE : 0));
 	err = copy_change_end(l->copy, &change, err);
 	return call_leave(l, err, true);
 }
@@ -82,7 +72,8 @@ static int local_zero(struct replica *r, const struct replica_call *call)
 	err = err ?: copy_change_begin(l->copy, &change, call->offset_bytes, call->len_bytes, call->flags);
 	if (err)
 		return call_leave(l, err, true);
-	err = vol_zero(copy_top(l->copy), call->offset_bytes, call->len_bytes, store_flags(call->flags));
+	err = vol_zero(copy_top(l->copy), call->offset_bytes, call->len_bytes,
+		       call->flags & ~REPLICA_TAG_FLAGS);
 	err = copy_change_end(l->copy, &change, err);
 	return call_leave(l, err, true);
 }
@@ -148,12 +139,10 @@ static int local_made_good(struct replica *r, const struct replica_call *call)
 	int err = call_enter(l);
 	if (err)
 		return err;
-	if (call->len_bytes) {
+	if (call->len_bytes)
 		copy_lacks_end_below(l->copy, call->len_bytes);
-	} else {
+	else
 		copy_lacks_end(l->copy);
-		copy_doubts_end(l->copy);
-	}
 	return call_leave(l, copy_note_store(l->copy), true);
 }
 
@@ -375,8 +364,6 @@ static int layer_enter(struct local *l, const struct uuid *layer_id, struct vol 
 	if (err)
 		return err;
 	err = layer_open(l->copy, layer_id, out);
-	if (!err)
-		vol_refuse_unverified(*out, true);
 	return err ? call_leave(l, err, false) : 0;
 }
 
@@ -418,7 +405,8 @@ static int local_unverified(struct replica *r, const struct replica_call *call)
 	struct vol *vol;
 	int err = layer_enter(l, call->id, &vol);
 	return err ? err
-		   : layer_leave(l, vol, vol_unverified(vol, call->offset_bytes, call->len_bytes, call->out));
+		   : layer_leave(l, vol,
+				 vol_interrupted(vol, call->offset_bytes, call->len_bytes, call->out));
 }
 
 static int local_raw_read(struct replica *r, const struct replica_call *call)

@@ -697,10 +697,6 @@ static bool state_take(const struct replica_wire_state *w, struct replica_state 
 		.is_joining = w->flags & REPLICA_WIRE_JOINING,
 		.fill_begun = w->flags & REPLICA_WIRE_FILL_BEGUN,
 		.lacks_the_last = w->flags & REPLICA_WIRE_LACKS_THE_LAST,
-		.was_off = w->flags & REPLICA_WIRE_WAS_OFF,
-		.has_doubts = w->flags & REPLICA_WIRE_HAS_DOUBTS,
-		.has_checksums = w->flags & REPLICA_WIRE_HAS_CHECKSUMS,
-		.can_list = w->list_flags & REPLICA_WIRE_CAN_LIST,
 		.has_list = w->list_flags & REPLICA_WIRE_HAS_LIST,
 		.has_rejections = w->list_flags & REPLICA_WIRE_HAS_REJECTIONS,
 		.intents = w->intents,
@@ -747,9 +743,13 @@ static int ask_open(struct remote *m, uint64_t epoch, const struct uuid *engine_
 		err = OXE_VERSION;
 	}
 	bool is_whole = answer_take(m, state, io.got_bytes, out);
+	const bool is_too_old = !err && is_whole && !(state->open.state.list_flags & REPLICA_WIRE_CAN_LIST);
 	free(state);
-	err = said(m, m->session, err ? err : is_whole ? 0 : OXE_PROTO, true);
-	if (err == OXE_VERSION)
+	err = said(m, m->session, is_too_old ? OXE_VERSION : err ? err : is_whole ? 0 : OXE_PROTO, true);
+	if (is_too_old)
+		say_why(m, "the pool has an older format than its node may keep in this cluster. Upgrade "
+			   "that node");
+	else if (err == OXE_VERSION)
 		say_why(m,
 			"the node uses replication protocol %u.%u; this node uses %u.%u. Upgrade the older "
 			"one",

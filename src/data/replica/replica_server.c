@@ -191,13 +191,11 @@ static void state_put(const struct replica_state *state, struct replica_wire_sta
 		.flags = (uint8_t)((state->exists ? REPLICA_WIRE_EXISTS : 0) |
 				   (state->is_joining ? REPLICA_WIRE_JOINING : 0) |
 				   (state->fill_begun ? REPLICA_WIRE_FILL_BEGUN : 0) |
-				   (state->has_checksums ? REPLICA_WIRE_HAS_CHECKSUMS : 0) |
-				   (state->was_off ? REPLICA_WIRE_WAS_OFF : 0) |
-				   (state->has_doubts ? REPLICA_WIRE_HAS_DOUBTS : 0) |
+				   REPLICA_WIRE_HAS_CHECKSUMS |
 				   (state->lacks_the_last ? REPLICA_WIRE_LACKS_THE_LAST : 0)),
-		.list_flags = (uint8_t)((state->can_list ? REPLICA_WIRE_CAN_LIST : 0) |
-					(state->has_list ? REPLICA_WIRE_HAS_LIST : 0) |
-					(state->has_rejections ? REPLICA_WIRE_HAS_REJECTIONS : 0)),
+		.list_flags =
+			(uint8_t)(REPLICA_WIRE_CAN_LIST | (state->has_list ? REPLICA_WIRE_HAS_LIST : 0) |
+				  (state->has_rejections ? REPLICA_WIRE_HAS_REJECTIONS : 0)),
 		.epoch_before = le64_of(state->epoch_before),
 		.size_bytes = le64_of(state->size_bytes),
 		.lba_bytes = le32_of(state->lba_bytes),

@@ -63,8 +63,6 @@ struct mirror {
 	const struct marks *marks;
 	const struct changes *changes;
 	const struct repair *repair;
-	const struct format3_ops *format3;
-	struct format3 *format3_state;
 	const struct rebuilds *rebuilds;
 	const struct resync *resync;
 	struct io *io;

@@ -104,10 +104,9 @@ struct mirror_options { /* 0 means the default in brackets */
 	/* Of a clone: the other volume's snapshot that it began as. A copy that is made begins on it, too, if it is in that pool, and shares what it
 	 * holds; else it is filled with all there is. [nil] */
 	struct uuid origin_layer_id;
-	bool estimates_fills;	/* for progress reports; it costs a pass over the source's extents */
-	bool expects_checksums; /* pools may gain them while their replicas are open */
-	bool flatten;		/* as mirror_flatten(m, true) */
-	uint64_t grace_ns;	/* [2 s] how long a silent copy is waited for */
+	bool estimates_fills; /* for progress reports; it costs a pass over the source's extents */
+	bool flatten;	      /* as mirror_flatten(m, true) */
+	uint64_t grace_ns;    /* [2 s] how long a silent copy is waited for */
 	/* A write does not wait for a replica whose node refuses connections, if the volume can do without it (mirror_plan.h). */
 	bool skips_grace_if_refused;
 	/* [3 s, and never less] of the replicas' transport. A replica that is behind the others holds a request up for this plus grace_ns, as a dead one does. */
@@ -316,7 +315,6 @@ struct mirror_status {
 	uint32_t lba_bytes;
 	uint32_t intent_count; /* regions that the copies have noted: after a crash those are compared */
 	struct mirror_resync_status resync;
-	bool is_searching; /* for unverified blocks (V19) */
 	uint64_t
 		power_wait_ns; /* so much longer it waits for machines to start, and then goes on without them; 0: not so */
 	uint32_t unsettled_count, copy_count, held_requests;

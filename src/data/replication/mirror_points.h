@@ -8,8 +8,6 @@
 /* As mirror_snapshot_walk, with the hidden ones. */
 void mirror_snapshot_walk_any(const struct mirror *m,
 			      bool (*fn)(void *ctx, const struct replica_layer *layer), void *ctx);
-/* Is an in-sync replica known to be in a pool of format 3? *pool_id is then that pool. Does not suspend. */
-bool mirror_has_format_3(const struct mirror *m, struct uuid *pool_id);
 /* Has an in-sync replica's pool just refused a write? That is known without its record. Does not suspend. */
 bool mirror_was_refused_space(const struct mirror *m);
 

@@ -16,6 +16,10 @@
 
 #include <string.h>
 
+/* In place of a checksum: a crash in format 3 may have interrupted a write of the block, so it is neither right nor damaged (V19). Only an import
+ * gives a block this. One whose real checksum it is matches as any other. */
+#define CHECKSUM_INTERRUPTED 0xfffffffeu
+
 static inline uint32_t checksum_crc(const void *block)
 {
 	return crc32c(0, block, POOL_BLOCK_BYTES) ?: 1;

@@ -11,7 +11,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "data/store/cache_quota.h"
-#include "data/store/format3/format3.h"
+#include "data/store/migrate/migrate.h"
 #include "data/store/cow/cow.h"
 #include "data/store/cow/cow_leaf.h"
 #include "data/store/space.h"
@@ -76,7 +76,6 @@ void pool_cache_share(struct pool *pool, struct cache_reserve *reserve)
 {
 	RT_CLAIM(pool->rt);
 	cache_quota_join(&pool->cache->quota, pool->rt, reserve);
-	checksums_cache_share(pool, reserve);
 	cow_cache_share(pool, reserve);
 }
 
@@ -235,35 +234,17 @@ void cache_free(struct cache *c)
 
 /* ---- believing what was read ------------------------------------------------------------------------------------------ */
 
-static const char *map_entry_fault(const struct map_entry *e, uint64_t cluster_count)
-{
-	uint16_t data = e->defined & (uint16_t)~e->zero;
-	if (e->zero & ~e->defined)
-		return "a block is zero but not defined";
-	if (e->lost & ~e->zero)
-		return "a block is marked lost but has data";
-	if ((data != 0) != (e->cluster != 0))
-		return "data blocks and cluster disagree";
-	if (e->cluster >= cluster_count)
-		return "a cluster lies beyond the end of the pool";
-	return NULL;
-}
-
 static const char *payload_fault(struct pool *pool, const uint8_t *image, enum page_kind kind, unsigned level)
 {
 	const void *payload = image + PAGE_HEADER_BYTES;
-	const struct map_entry *entries = payload;
 	const struct inner_entry *inner = payload;
 	uint64_t page_count = pool->cluster_count * PAGES_PER_CLUSTER;
 	for (unsigned i = 0; level > 0 && i < PAGE_FANOUT; i++) {
 		if (inner[i].page >= page_count)
 			return "a child page lies beyond the end of the pool";
 	}
-	for (unsigned i = 0; level == 0 && kind == PAGE_MAP && i < PAGE_FANOUT; i++) {
-		const char *fault = map_entry_fault(&entries[i], pool->cluster_count);
-		if (fault)
-			return fault;
-	}
+	if (level == 0 && kind == PAGE_MAP)
+		return old_leaf_fault(payload, pool->cluster_count);
 	const uint64_t index = le64_get(((const struct page_header_disk *)image)->index);
 	if (level == 0 && kind == PAGE_BLOCKS)
 		return leaf_fault(payload, index * LEAF_CLUSTERS, pool->first_cluster * COW_BLOCKS,

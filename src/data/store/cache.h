@@ -44,7 +44,7 @@ struct tree {
 		uint64_t index;
 	} damaged;	  /* of a map: the last page that could not be believed, until it can */
 	uint64_t version; /* of a BLOCKS tree: counts its changes */
-	uint32_t fetches; /* its pages that tries of format 4 are loading or keeping */
+	uint32_t fetches; /* its pages that tries are loading or keeping */
 };
 
 struct frozen;

@@ -421,7 +421,6 @@ static struct layer *layer_new(struct catalog *c, uint64_t number, uint32_t slot
 	list_init(&l->children);
 	list_init(&l->sibling);
 	list_init(&l->in_volume);
-	list_init(&l->window.link);
 	list_init(&l->nameless);
 	tree_init(&l->map, c->pool, PAGE_MAP, number, (struct root){0});
 	l->map.layer = l;
@@ -577,7 +576,6 @@ static void layer_forget(struct catalog *c, struct layer *l)
 void catalog_layer_remove(struct catalog *c, struct layer *l)
 {
 	assert(l->child_count == 0 && l->open_count == 0);
-	space_window_release(c->pool->space, &l->window);
 	catalog_layer_set_parent(l, NULL);
 	catalog_layer_set_volume(l, NULL);
 	tree_discard(&l->map);
@@ -619,7 +617,6 @@ void catalog_free(struct catalog *c)
 {
 	while (!list_empty(&c->layers)) {
 		struct layer *l = list_first(&c->layers, struct layer, age);
-		space_window_release(c->pool->space, &l->window);
 		layer_forget(c, l);
 	}
 	while (!list_empty(&c->lost_layers))
@@ -762,7 +759,8 @@ static void volume_encode(const struct volume *v, struct catalog_entry_disk *e)
 static void layer_encode(const struct layer *l, struct catalog_entry_disk *e)
 {
 	e->kind = CATALOG_LAYER;
-	e->flags = (uint8_t)((l->sealed ? LAYER_SEALED : 0) | (l->named ? LAYER_NAMED : 0));
+	e->flags = (uint8_t)((l->sealed ? LAYER_SEALED : 0) | (l->named ? LAYER_NAMED : 0) |
+			     (l->was_shared ? LAYER_WAS_SHARED : 0));
 	e->number = le64_of(l->number);
 	memcpy(e->id, l->id.b, sizeof(e->id));
 	memcpy(e->name, l->name, strlen(l->name));
@@ -837,9 +835,8 @@ static bool entry_is_sane(const struct catalog *c, const struct catalog_entry_di
 		return false;
 	if (e->kind == CATALOG_VOLUME)
 		return le32_get(e->lba_bytes) == 512 || le32_get(e->lba_bytes) == 4096;
-	if (c->pool->format == &cow_ops &&
-	    (le32_get(e->blocks.height) > PAGE_LEVELS_MAX ||
-	     le64_get(e->blocks.page) >= c->pool->cluster_count * PAGES_PER_CLUSTER))
+	if (le32_get(e->blocks.height) > PAGE_LEVELS_MAX ||
+	    le64_get(e->blocks.page) >= c->pool->cluster_count * PAGES_PER_CLUSTER)
 		return false;
 	return e->kind == CATALOG_LAYER && le64_get(e->link) < c->next_number &&
 	       (!named || (le64_get(e->volume) && (e->flags & LAYER_SEALED)));
@@ -881,13 +878,12 @@ static int layer_decode(struct catalog *c, const struct loaded *at)
 	l->created_wall_ns = le64_get(e->created_wall_ns);
 	layer_count_clusters(l, (int64_t)le64_get(e->cluster_count));
 	l->map.root = root_from_disk(&e->map);
-	if (c->pool->format == &cow_ops) {
-		l->blocks->root = root_from_disk(&e->blocks);
-		l->blocks->root.aux = le32_get(e->blocks_end);
-		l->blocks->owner = u64_or(le64_get(e->blocks_owner), l->number);
-		layer_count_blocks(l, (int64_t)le64_get(e->block_count));
-		l->scattered = le64_get(e->scattered);
-	}
+	l->blocks->root = root_from_disk(&e->blocks);
+	l->blocks->root.aux = le32_get(e->blocks_end);
+	l->blocks->owner = u64_or(le64_get(e->blocks_owner), l->number);
+	layer_count_blocks(l, (int64_t)le64_get(e->block_count));
+	l->scattered = le64_get(e->scattered);
+	l->was_shared = e->flags & LAYER_WAS_SHARED;
 	c->has_younger_parent |= le64_get(e->link) >= l->number;
 	return 0;
 }

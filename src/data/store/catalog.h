@@ -35,10 +35,9 @@ struct layer {
 	struct list children, sibling, in_volume;
 	uint32_t child_count, open_count;
 	bool holds_lost; /* under pages that cannot be believed; the rest was merged into its child (job.c) */
-	struct tree map;
-	struct space_window window;
-	/* Format 4 (cow/cow_impl.h). */
-	struct tree *blocks;
+	struct tree map; /* its old map (migrate/migrate.h), whose clusters are cluster_count; mostly empty */
+	bool was_shared; /* a replica of another volume stood on it when the pool was imported */
+	struct tree *blocks;  /* its map (cow/cow_impl.h) */
 	uint64_t block_count; /* with data */
 	struct list locks;
 	uint32_t merged_end;

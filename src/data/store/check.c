@@ -17,6 +17,7 @@
 #include "base/u32map.h"
 #include "data/store/cow/cow.h"
 #include "data/store/metapage.h"
+#include "data/store/migrate/migrate.h"
 #include "data/store/vol.h"
 
 #include <stdarg.h>
@@ -31,7 +32,7 @@ struct check {
 	uint8_t *owned;	     /* a bit for each cluster: some map entry names it */
 	struct u32map pages; /* metadata cluster -> mask of pages found in trees */
 	uint64_t owned_count;
-	struct census census;		  /* format 4 */
+	struct census census;
 	uint64_t unreadable;		  /* pages */
 	uint64_t dropped_clusters;	  /* that layers count, and no page names any more */
 	uint64_t clusters_may, pages_may; /* marked, and may belong to what those named */
@@ -129,17 +130,17 @@ static bool own(struct check *c, uint32_t cluster)
 static void check_leaf(struct check *c, struct tree *t, const struct page *leaf)
 {
 	for (uint32_t i = 0; i < PAGE_FANOUT; i++) {
-		const struct map_entry *e = map_entry_view(leaf, i);
-		if (!e->cluster)
+		const uint32_t cluster = old_leaf_cluster(leaf, i);
+		if (!cluster)
 			continue;
 		c->out->clusters_reachable++;
-		if (e->cluster < c->pool->first_cluster || e->cluster >= c->pool->cluster_count)
+		if (cluster < c->pool->first_cluster || cluster >= c->pool->cluster_count)
 			problem(c, POOL_PROBLEM_CHAIN,
 				"layer %llu refers to cluster %u, which is outside the pool",
-				(unsigned long long)t->owner, e->cluster);
-		else if (!own(c, e->cluster))
+				(unsigned long long)t->owner, cluster);
+		else if (!own(c, cluster))
 			problem(c, POOL_PROBLEM_OWNED_TWICE, "cluster %u is owned twice, once by layer %llu",
-				e->cluster, (unsigned long long)t->owner);
+				cluster, (unsigned long long)t->owner);
 	}
 }
 
@@ -417,8 +418,7 @@ static void check_everything(struct check *c)
 	list_for_each (l, catalog_layers(c->pool->catalog), age)
 		check_layer(c, l);
 	check_volumes(c);
-	if (c->census.used)
-		check_holes(c);
+	check_holes(c);
 	walk_tree(c, space_bitmap(c->pool->space), NULL);
 	metapages_walk_table_pages(c->pool->metapages, usage_page_found, c);
 	metapages_walk(c->pool->metapages, check_usage, c);
@@ -454,10 +454,8 @@ static int check_run(struct check *c, struct pool *pool)
 	*c->out = (struct pool_check_result){0};
 	c->pool = pool;
 	c->owned = calloc(1, pool->cluster_count / 8 + 1);
-	c->census.used = c->owned && pool->format == &cow_ops
-				 ? calloc(pool->cluster_count, sizeof(*c->census.used))
-				 : NULL;
-	if (!c->owned || (pool->format == &cow_ops && !c->census.used)) {
+	c->census.used = c->owned ? calloc(pool->cluster_count, sizeof(*c->census.used)) : NULL;
+	if (!c->census.used) {
 		free(c->owned);
 		return OXE_NOMEM;
 	}

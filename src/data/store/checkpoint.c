@@ -3,7 +3,7 @@
  *
  *     reserve   enough metadata pages for everything dirty                             may suspend, repeat
  *     freeze    cut the journal at J; every dirty page gets an address and an image    one breath
- *     write     the images; wait until the journal and the data of its DEFINEs up to J are written
+ *     write     the images; wait until the journal and the data of its records up to J are written
  *     flush     all of that is on stable storage
  *     super     the new superblock, durably: from here on recovery starts at J + 1
  *     release   what only the superblock before last needed: held pages, journal up to the previous J
@@ -25,6 +25,8 @@
 #define WRITE_PAGES 16u		    /* images side by side in one write: a cluster */
 #define WRITES_MAX  8u		    /* of those at once */
 #define SPREAD_NS   (2 * NS_PER_MS) /* between two, while there is time */
+#define DIRTY_EIGHTHS                                                                                        \
+	7u /* of the limit: every write dirties pages, and the longer they wait, the more writes share one */
 #define CRAMPED_NS  NS_PER_S
 #define SPARE_PAGES 64u /* for what is under way */
 
@@ -36,6 +38,7 @@ struct checkpoint {
 	bool asked, stopping, stopped;
 	bool is_spread; /* it is only due, and nobody has asked for it */
 	bool keeps_larder;
+	bool blames_file_system; /* for being cramped; else the pool itself has no cluster left, as after an import */
 	bool larder_is_due; /* it is being filled, or will be: whether there is space for it is not known yet */
 	struct waitq work, done;
 };
@@ -163,13 +166,17 @@ static bool has_pages_to_spare(const struct pool *pool)
 
 bool checkpoint_is_affordable(const struct pool *pool)
 {
-	return !pool->is_cramped || has_pages_to_spare(pool);
+	return checkpoint_affords(pool, 0);
 }
 
+/* An imported pool may be far below the reserve. */
 bool checkpoint_affords(const struct pool *pool, uint64_t more_pages)
 {
-	return !pool->is_cramped ||
-	       metapages_ready(pool->metapages) >= pages_needed(pool) + SPARE_PAGES + more_pages;
+	if (!pool->is_cramped && !pool_is_importing(pool))
+		return true;
+	const uint64_t free_pages =
+		pool->is_cramped ? 0 : space_usable_clusters(pool->space) * PAGES_PER_CLUSTER;
+	return metapages_ready(pool->metapages) + free_pages >= pages_needed(pool) + SPARE_PAGES + more_pages;
 }
 
 static int reserve_pages(struct pool *pool)
@@ -218,7 +225,7 @@ static void freeze(struct pool *pool, struct freeze *f)
 	f->super.bitmap = space_bitmap_root(pool->space);
 	f->super.catalog = catalog_root(pool->catalog);
 	f->super.holes = holes_tree(pool)->root;
-	f->super.version = pool->stored_version;
+	f->super.version = POOL_FORMAT;
 	f->super.features = pool->features;
 	f->super.table = pool->table;
 }
@@ -292,12 +299,14 @@ static void larder_fill(struct checkpoint *c)
 	if ((err && err != OXE_NOSPC) || (err == OXE_NOSPC) == pool->is_cramped)
 		return;
 	pool->is_cramped = err == OXE_NOSPC;
-	if (pool->is_cramped)
+	const bool has_blamed = c->blames_file_system;
+	c->blames_file_system = pool->is_cramped && space_usable_clusters(pool->space);
+	if (c->blames_file_system)
 		LOG_WARN("pool.cramped",
 			 "the file system that holds the pool file is full: requests that need more space "
 			 "fail, others continue",
 			 F_UUID("pool", &pool->ident.id), F_STR("path", rt_disk_info(pool->disk)->path));
-	else
+	else if (has_blamed)
 		LOG_INFO("pool.roomy", "the file system that holds the pool file has free space again",
 			 F_UUID("pool", &pool->ident.id));
 }
@@ -386,8 +395,8 @@ void checkpoint_poll(struct pool *pool)
 	uint64_t since = journal_open_seq(pool->journal) - c->replay_seq;
 	if (!c->asked && c->started == c->finished &&
 	    (since > pool->journal_blocks / 4 ||
-	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) * pool->format->dirty_eighths / 8))
-		pool->format->checkpoint_due(pool);
+	     cache_dirty_count(pool->cache) > cache_dirty_max(pool->cache) * DIRTY_EIGHTHS / 8))
+		checkpoint_ask_spread(pool);
 }
 
 /* Data that overtook the larder could take the file system's last space, and leave none for the pages that describe it. */

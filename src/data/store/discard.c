@@ -357,7 +357,7 @@ static void hurried_pass(struct discard *d)
 	d->wants_space = false;
 	d->added_clusters += d->quarantined_clusters; /* so that one that never comes is forgotten */
 	d->quarantined_clusters = 0;
-	if (space_has_quarantine(pool->space) && pool->format->reusable_wait(pool, 0) == 0)
+	if (space_has_quarantine(pool->space) && flush_settle_changes(pool->flush) == 0)
 		space_drain(pool->space);
 	pass(d);
 	if (wants_space)

@@ -25,11 +25,10 @@ bool pool_is_full(const struct pool *pool)
 {
 	struct space_numbers n;
 	space_numbers(pool->space, &n);
-	return pool_space_is_full(pool->ident.size_bytes,
-				  n.free_clusters * POOL_CLUSTER_BYTES +
-					  cow_hole_blocks(pool) * POOL_BLOCK_BYTES,
-				  n.reserve_clusters * POOL_CLUSTER_BYTES +
-					  pool->format->reserve(pool).blocks * POOL_BLOCK_BYTES);
+	return pool_space_is_full(
+		pool->ident.size_bytes,
+		n.free_clusters * POOL_CLUSTER_BYTES + cow_hole_blocks(pool) * POOL_BLOCK_BYTES,
+		n.reserve_clusters * POOL_CLUSTER_BYTES + cow_reserve(pool).blocks * POOL_BLOCK_BYTES);
 }
 
 /* The volume may be renamed, grown, or gone, until the record that says it is not to be flattened any more commits. */
@@ -60,14 +59,13 @@ static int flatten_finish(struct pool *pool, uint64_t number, struct layer *l)
 	/* Blocks that an earlier life, or a cancelled try, left unsettled count too. */
 	int err = flush_settle(pool->flush, journal_open_seq(pool->journal) - 1);
 	if (!err)
-		err = pool->format->copies_settle(pool);
+		err = flush_settle_changes(pool->flush);
 	if (!err && l->parent)
 		err = record_do(pool, &detach.head, false);
 	return err ? err : flatten_unmark(pool, number);
 }
 
-static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_t *buffer, bool *has_skipped,
-			bool *finished)
+static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, bool *has_skipped, bool *finished)
 {
 	struct pool *pool = j->pool;
 	struct volume *v = catalog_volume(pool->catalog, number);
@@ -76,10 +74,10 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 		return 0;
 	struct layer *l = lowest_own(v);
 	j->total_clusters = u64_div_up(v->size_bytes, POOL_CLUSTER_BYTES);
-	int err = l->parent ? resolve_next(pool, resolve_from, l->parent, NULL, *index, index) : OXE_NOENT;
+	int err = l->parent ? cow_next(pool, resolve_from, l->parent, NULL, index) : OXE_NOENT;
 	j->done_clusters = *index;
 	if (!err) {
-		err = pool->format->flatten_step(j, l, index, buffer);
+		err = cow_flatten_step(j, l, index);
 		*has_skipped |= err == OXE_IO;
 		return err == OXE_IO ? 0 : err;
 	}
@@ -97,10 +95,9 @@ static int flatten_step(struct jobs *j, uint64_t number, uint32_t *index, uint8_
 
 int flatten(struct jobs *j, uint64_t number)
 {
-	uint8_t *buffer = io_alloc(POOL_CLUSTER_BYTES);
 	uint32_t index = 0;
 	bool has_skipped = false, finished = false;
-	int err = buffer ? 0 : OXE_NOMEM;
+	int err = 0;
 	uint64_t target = 0; /* the layer copied into: another one has to be looked at from its beginning */
 	j->number = number;
 	while (!err && !finished) {
@@ -115,8 +112,7 @@ int flatten(struct jobs *j, uint64_t number)
 			index = 0;
 			has_skipped = false;
 		}
-		err = flatten_step(j, number, &index, buffer, &has_skipped, &finished);
+		err = flatten_step(j, number, &index, &has_skipped, &finished);
 	}
-	free(buffer);
 	return err;
 }

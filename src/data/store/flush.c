@@ -1,7 +1,6 @@
 /* flush.c: see flush.h for the rules. */
 #include "data/store/flush.h"
 
-#include "data/store/format3/format3.h"
 #include "data/store/journal.h"
 #include "data/store/space.h"
 
@@ -9,9 +8,7 @@
 #define GATHER_MIN_NS	(500 * NS_PER_US) /* a faster flush is not worth waiting for */
 #define NEXT_WRITE_NS	(500 * NS_PER_US) /* a flush waits so long for the next write at the disk to end */
 #define ALL_WRITES_NS	(4 * NS_PER_MS)
-#define CROWD_ASKERS	8u /* with fewer, a write of checksums for each costs less than one before the flush */
 
-/* Format 4. */
 #define FLUSH_WORK     NARROW(40960u, 200u) /* 8,192 overwrites of 4 KiB, or 128 MiB of large ones */
 #define UNSETTLED_WORK (3 * FLUSH_WORK)
 #define PORTION_MIN    (FLUSH_WORK / 16)
@@ -81,7 +78,6 @@ static void settled_advance(struct flush *f, uint64_t seq)
 		f->promises[0] = f->promises[1];
 		f->promises[1].seq = 0;
 	}
-	unsettled_forget(f->pool->unsettled, seq);
 }
 
 void flush_free(struct flush *f)
@@ -129,8 +125,7 @@ int flush_defines_wait(struct flush *f, uint64_t seq)
 
 int flush_throttle(struct flush *f)
 {
-	while (!f->pool->failed &&
-	       (unsettled_is_full(f->pool->unsettled) || f->work_added - f->work_settled >= UNSETTLED_WORK)) {
+	while (!f->pool->failed && f->work_added - f->work_settled >= UNSETTLED_WORK) {
 		flush_ask(f);
 		waitq_wait(&f->done);
 	}
@@ -170,7 +165,6 @@ static void flush_run(struct flush *f)
 	struct pool *pool = f->pool;
 	flush_gather(f);
 	f->running = true;
-	unsettled_flush_begin(pool->unsettled);
 	uint64_t number = ++f->begun;
 	const uint32_t askers = f->askers;
 	const uint64_t work = f->work_added - f->work_flushed;
@@ -178,7 +172,6 @@ static void flush_run(struct flush *f)
 	f->work_flushed = f->work_added;
 	uint64_t complete = complete_seq(f), written = journal_written_seq(pool->journal);
 	uint64_t mark = journal_written_mark(pool->journal);
-	checksums_store(pool);
 	const uint64_t begin_ns = rt_now_ns(pool->rt);
 	int err = pool->failed ? OXE_FAILED : rt_disk_flush(pool->disk);
 	/* One stall does not make a slow disk. */
@@ -196,7 +189,7 @@ static void flush_run(struct flush *f)
 		journal_set_mark(pool->journal, f->flushed_seq);
 		settled_advance(f, mark);
 		f->durable_seq = u64_max(f->durable_seq, written);
-		space_durable(pool->space, pool->format->reusable_seq(f)); /* W2 */
+		space_durable(pool->space, f->settled_seq); /* W2 */
 		if (f->settled_seq >= u64_min(f->sample_seq, f->changed_seq)) {
 			f->work_settled = f->settled_seq >= f->changed_seq ? f->work_added : f->sample_work;
 			f->sample_seq = complete;
@@ -234,20 +227,17 @@ int flush_wait_first(struct flush *f)
 	return flush_wait_for(f, 1);
 }
 
-bool flush_has_changes(const struct pool *pool)
+static bool has_changes(const struct flush *f)
 {
-	return pool->flush->changed_seq > pool->flush->settled_seq;
+	return f->changed_seq > f->settled_seq;
 }
 
 void flush_changed(struct flush *f, uint64_t seq)
 {
-	f->changed_seq = seq;
-}
-
-void flush_changed_unsettled(struct flush *f, uint64_t seq)
-{
-	if (f->changed_seq <= f->settled_seq)
-		flush_settle_later(f);
+	if (!has_changes(f)) {
+		settle_later(f);
+		waitq_wake_one(&f->work);
+	}
 	f->changed_seq = seq;
 }
 
@@ -286,14 +276,8 @@ void flush_damage_found(struct flush *f)
 int flush_promise(struct flush *f, uint64_t wanted)
 {
 	const uint64_t seq = u64_min(f->changed_seq, journal_written_seq(f->pool->journal));
-	return flush_wait_for(f, wanted) ?: f->pool->format->promise(f->pool, seq);
-}
-
-int flush_promise_later(struct pool *pool, uint64_t seq)
-{
-	struct flush *f = pool->flush;
 	/* V19: the mark passes no unfinished write, of any volume. */
-	int err = flush_defines_wait(f, seq);
+	int err = flush_wait_for(f, wanted) ?: flush_defines_wait(f, seq);
 	if (err)
 		return err;
 	promise_add(f, seq);
@@ -334,54 +318,18 @@ static int settle_locked(struct flush *f, uint64_t seq)
 	return err;
 }
 
-int flush_settle_in_turn(struct flush *f, uint64_t seq)
-{
-	fmutex_lock(&f->settle_lock);
-	int err = settle_locked(f, seq);
-	fmutex_unlock(&f->settle_lock);
-	return err;
-}
-
-/* Under the lock, a write that stalls would hold up earlier promises. None joins a block that is written. */
-int flush_settle_when_written(struct flush *f, uint64_t seq)
-{
-	return journal_wait(f->pool->journal, seq) ?: flush_defines_wait(f, seq) ?: flush_settle_in_turn(f, seq);
-}
-
 int flush_settle(struct flush *f, uint64_t seq)
 {
-	return f->settled_seq >= seq ? 0 : f->pool->format->settle(f, seq);
-}
-
-uint64_t flush_settled_seq(const struct flush *f)
-{
-	return f->settled_seq;
-}
-
-uint64_t flush_durable_seq(const struct flush *f)
-{
-	return f->durable_seq;
-}
-
-bool flush_is_running(const struct flush *f)
-{
-	return f->running;
-}
-
-void flush_settle_later(struct flush *f)
-{
-	settle_later(f);
-	flush_wake(f);
-}
-
-void flush_wake(struct flush *f)
-{
-	waitq_wake_one(&f->work);
-}
-
-bool flush_is_crowded(const struct flush *f)
-{
-	return f->expected_askers >= CROWD_ASKERS;
+	if (f->settled_seq >= seq)
+		return 0;
+	/* Under the lock, a write that stalls would hold up earlier promises. None joins a block that is written. */
+	int err = journal_wait(f->pool->journal, seq) ?: flush_defines_wait(f, seq);
+	if (err)
+		return err;
+	fmutex_lock(&f->settle_lock);
+	err = settle_locked(f, seq);
+	fmutex_unlock(&f->settle_lock);
+	return err;
 }
 
 uint64_t flush_count(const struct flush *f)
@@ -392,7 +340,7 @@ uint64_t flush_count(const struct flush *f)
 /* ---- the background settler ------------------------------------------------------------------------------------------- */
 
 /*
- * While first touches go on, a flush now and then is all it takes: the journal blocks after it carry its mark, and the next flush
+ * While writes go on, a flush now and then is all it takes: the journal blocks after it carry its mark, and the next flush
  * makes that durable. What is left when they end is settled when its time has come, by a block and a flush of its own.
  */
 enum due { DUE_NOTHING, DUE_MARK, DUE_FLUSH, DUE_SETTLE };
@@ -406,12 +354,12 @@ static enum due settler_look(const struct flush *f)
 {
 	if (f->asked)
 		return DUE_SETTLE;
-	if (unsettled_needs_flush(f->pool->unsettled) || f->work_added - f->work_flushed >= f->portion_work)
+	if (f->work_added - f->work_flushed >= f->portion_work)
 		return DUE_FLUSH;
 	if (f->mark_at_ns && rt_now_ns(f->pool->rt) >= f->mark_at_ns)
 		return DUE_MARK;
 	bool is_time = rt_now_ns(f->pool->rt) >= settle_due_ns(f);
-	return is_time && f->pool->format->has_unsettled(f->pool) ? DUE_SETTLE : DUE_NOTHING;
+	return is_time && has_changes(f) ? DUE_SETTLE : DUE_NOTHING;
 }
 
 /* Woken by the first unsettled block, by enough of them, by flush_ask, or when it is time. */
@@ -419,7 +367,7 @@ static enum due settler_wait(struct flush *f)
 {
 	enum due due;
 	while (!f->stopping && !f->pool->failed && (due = settler_look(f)) == DUE_NOTHING) {
-		if (!f->pool->format->has_unsettled(f->pool) && !f->mark_at_ns)
+		if (!has_changes(f) && !f->mark_at_ns)
 			waitq_wait(&f->work); /* idle is idle */
 		else
 			(void)waitq_wait_until(&f->work, u64_or(f->mark_at_ns, settle_due_ns(f)));
@@ -427,14 +375,8 @@ static enum due settler_wait(struct flush *f)
 	return f->stopping || f->pool->failed ? DUE_NOTHING : due;
 }
 
-int flush_settle_complete(struct flush *f, bool is_asked)
-{
-	(void)is_asked;
-	return flush_settle(f, complete_seq(f));
-}
-
 /* Promises that fall due are kept meanwhile, since the disk may hold back a later write. */
-int flush_settle_punctually(struct flush *f, bool is_asked)
+static int settle_punctually(struct flush *f, bool is_asked)
 {
 	const uint64_t seq = u64_or(is_asked ? 0 : f->promises[0].seq, f->changed_seq);
 	int err = journal_wait(f->pool->journal, seq);
@@ -467,8 +409,8 @@ static void settler(void *arg)
 		f->asked = false;
 		settle_later(f); /* also when there is nothing yet that could be */
 		int err = 0;
-		if (due == DUE_SETTLE && f->pool->format->has_unsettled(f->pool))
-			err = f->pool->format->settle_due(f, asked);
+		if (due == DUE_SETTLE && has_changes(f))
+			err = settle_punctually(f, asked);
 		if (!err && (asked || due == DUE_FLUSH))
 			err = flush_wait(f);
 		(void)err; /* a failed flush has already failed the pool, which logged it */

@@ -22,12 +22,12 @@ OX_CHECKED int flush_wait(struct flush *f);
 OX_CHECKED int flush_wait_first(struct flush *f);
 /* The number of a flush that covers what has completed by now. Does not suspend. */
 uint64_t flush_next(struct flush *f);
-/* Waits for that flush, for whoever tells a client that its data is durable. Format 4 also waits for the data of the records so far, and
- * settles them in the background, within 200 ms (V19). Format 3 has unsettled_promise. Suspends. */
+/* Waits for that flush, for whoever tells a client that its data is durable. It also waits for the data of the records so far, and
+ * settles them in the background, within 200 ms (V19). Suspends. */
 OX_CHECKED int flush_promise(struct flush *f, uint64_t wanted);
 /* Recovery would take a damaged block past the mark for an interrupted write. So the next promise waits for its mark. Does not suspend. */
 void flush_damage_found(struct flush *f);
-/* Format 4: a record has added so much to what recovery would verify, or to the quarantine, counted in blocks. Does not suspend. */
+/* A record has added so much to what recovery would verify, or to the quarantine, counted in blocks. Does not suspend. */
 void flush_work_add(struct flush *f, uint32_t work);
 /* flush_settle, of all records so far that change what some volume reads, or where its data lies. */
 OX_CHECKED int flush_settle_changes(struct flush *f);
@@ -37,13 +37,13 @@ OX_CHECKED int flush_records(struct flush *f, uint64_t seq);
 void flush_ask(struct flush *f);
 /* Every record up to `seq`, with its data, is durable and a durable mark says so. Suspends. */
 OX_CHECKED int flush_settle(struct flush *f, uint64_t seq);
-/* Wait until every DEFINE up to `seq` has its data written (or rejected). Suspends. */
+/* Wait until every write up to `seq` has its data written (or rejected). Suspends. */
 OX_CHECKED int flush_defines_wait(struct flush *f, uint64_t seq);
 
 /* Wait while so many blocks are unsettled that a recovery would take long to verify them (S5). Suspends. */
 OX_CHECKED int flush_throttle(struct flush *f);
 
-/* A DEFINE whose data is on its way. begin: right after the append, so that they are in order of seq. */
+/* A record whose data is on its way. begin: right after the append, so that they are in order of seq. */
 struct define_op {
 	struct list link;
 	uint64_t seq;
@@ -51,26 +51,9 @@ struct define_op {
 void flush_define_begin(struct flush *f, struct define_op *op, uint64_t seq);
 void flush_define_end(struct flush *f, struct define_op *op);
 
-/* For format_ops.h. Format 4 settles every change, and keeps promises in the background. */
-void flush_changed_unsettled(struct flush *f, uint64_t seq);
-bool flush_has_changes(const struct pool *pool);
-OX_CHECKED int flush_promise_later(struct pool *pool, uint64_t seq);
-OX_CHECKED int flush_settle_when_written(struct flush *f, uint64_t seq);
-OX_CHECKED int flush_settle_punctually(struct flush *f, bool is_asked);
-/* Format 3 has to settle only first writes, and keeps its own table of them. */
+/* That record changes a volume's data or its place. Does not suspend. */
 void flush_changed(struct flush *f, uint64_t seq);
-OX_CHECKED int flush_settle_in_turn(struct flush *f, uint64_t seq);
-OX_CHECKED int flush_settle_complete(struct flush *f, bool is_asked);
 
-/* For the formats. None suspends. */
-uint64_t flush_settled_seq(const struct flush *f);
-uint64_t flush_durable_seq(const struct flush *f);
-bool flush_is_running(const struct flush *f);
-void flush_settle_later(struct flush *f); /* something is unsettled, and nothing was before */
-void flush_wake(struct flush *f);	  /* a flush may be due */
-
-/* Many waited for the last flush, or came during it. Does not suspend. */
-bool flush_is_crowded(const struct flush *f);
 uint64_t flush_count(const struct flush *f); /* of device flushes */
 
 #endif

@@ -144,17 +144,16 @@ static void plan_free(struct plan *p)
 /* ---- counting. The tree of layers must stand still ---- */
 
 /* Puts `lower` under a run, and returns by how much the run's space grows. */
-static uint64_t run_extend(struct layer_masks *run, const struct layer_masks *lower, uint32_t unit_bytes)
+static uint64_t run_extend(struct layer_masks *run, const struct layer_masks *lower)
 {
-	uint64_t units = 0;
+	uint64_t blocks = 0;
 	for (unsigned i = 0; i < PAGE_FANOUT; i++) {
 		const uint16_t seen = lower->data[i] & (uint16_t)~run->defined[i];
-		units += unit_bytes == POOL_BLOCK_BYTES ? (unsigned)__builtin_popcount(seen)
-							: seen && !run->data[i];
+		blocks += (unsigned)__builtin_popcount(seen);
 		run->defined[i] |= lower->defined[i];
 		run->data[i] |= seen;
 	}
-	return units * unit_bytes;
+	return blocks * POOL_BLOCK_BYTES;
 }
 
 static int window_count(const struct plan *p, uint64_t window, uint64_t *freed_bytes)
@@ -170,8 +169,7 @@ static int window_count(const struct plan *p, uint64_t window, uint64_t *freed_b
 			if (m->fate[o].ends_in == p->order[i])
 				runs[o] = (struct layer_masks){0};
 			if (m->fate[o].ends_in != NONE)
-				bytes[o] +=
-					run_extend(&runs[o], &masks, m->layer->map.pool->format->unit_bytes);
+				bytes[o] += run_extend(&runs[o], &masks);
 		}
 		if (i % LAYERS_A_TURN == LAYERS_A_TURN - 1)
 			fiber_yield();
@@ -249,11 +247,10 @@ static int lower_window_next(struct layer *top, const struct layer *floor, uint6
 	return 0;
 }
 
-static bool masks_cover(const struct layer_masks *lower, const struct layer_masks *upper, uint32_t unit_bytes)
+static bool masks_cover(const struct layer_masks *lower, const struct layer_masks *upper)
 {
 	for (unsigned i = 0; i < PAGE_FANOUT; i++)
-		if (upper->defined[i] &&
-		    ((unit_bytes == POOL_BLOCK_BYTES ? upper->defined[i] : UINT16_MAX) & ~lower->defined[i]))
+		if (upper->defined[i] & ~lower->defined[i])
 			return false;
 	return true;
 }
@@ -261,7 +258,6 @@ static bool masks_cover(const struct layer_masks *lower, const struct layer_mask
 int layers_overlap_step(struct layer *child, const struct layer *floor, uint64_t *window, uint64_t *bytes,
 			uint64_t *reads)
 {
-	const uint32_t unit_bytes = child->map.pool->format->unit_bytes;
 	struct layer_masks upper, lower = {0}, masks;
 	int err = layer_window_next(child, true, window);
 	if (err == OXE_NOENT) {
@@ -274,14 +270,14 @@ int layers_overlap_step(struct layer *child, const struct layer *floor, uint64_t
 		return err;
 	err = layer_masks_get(child, *window, &upper);
 	uint64_t lower_bytes = 0;
-	for (struct layer *l = child->parent; !err && l != floor && !masks_cover(&lower, &upper, unit_bytes);
+	for (struct layer *l = child->parent; !err && l != floor && !masks_cover(&lower, &upper);
 	     l = l->parent) {
 		err = layer_masks_get(l, *window, &masks);
-		lower_bytes += err ? 0 : run_extend(&lower, &masks, unit_bytes);
+		lower_bytes += err ? 0 : run_extend(&lower, &masks);
 		if (++*reads % LAYERS_A_TURN == 0)
 			fiber_yield();
 	}
-	*bytes += err ? 0 : lower_bytes - run_extend(&upper, &lower, unit_bytes);
+	*bytes += err ? 0 : lower_bytes - run_extend(&upper, &lower);
 	++*window;
 	return err;
 }
@@ -303,7 +299,6 @@ static struct frees_memo *memo_of(struct layer *snapshot, const struct plan *p)
 		const struct member *m = &p->members[p->order[i]];
 		const struct layer *l = m->layer;
 		const uint64_t facts[] = {fresh.shape,
-					  l->map.pool->format->unit_bytes,
 					  l->number,
 					  l->parent ? l->parent->number : 0,
 					  l->sealed ? layer_bytes(l) : UINT64_MAX,

@@ -2,10 +2,10 @@
  * job.c: background work, derived from the catalog alone, so that a restart resumes it (S6).
  *
  *     a sealed layer without a name ...          job       one step
- *       and without children                     drop      some clusters of a leaf are given back (RECORD_DROP)
- *       with one child                           merge     some clusters move into the child (RECORD_MERGE)
+ *       and without children                     drop      some blocks are given back
+ *       with one child                           merge     some entries move into the child
  *       with several                             -         it stays until one is left
- *     a volume marked VOLUME_FLATTEN             flatten   a cluster is copied into its lowest own layer (RECORD_DEFINE)
+ *     a volume marked VOLUME_FLATTEN             flatten   a cluster is copied into its lowest own layer
  *
  * One fiber does one step after another; each step is whole or absent. Only this fiber removes layers, so a layer it works on
  * stays valid while it waits. Volumes may go at any time and are looked up again for each step.
@@ -21,6 +21,7 @@
 #include "data/store/cow/cow.h"
 #include "data/store/held_layer.h"
 #include "data/store/job.h"
+#include "data/store/migrate/migrate.h"
 #include "data/store/pool_upkeep.h"
 #include "data/store/trash.h"
 
@@ -167,12 +168,11 @@ static bool pass(struct jobs *j)
 		j->pool->may_have_flattens = volumes.count > 0;
 	}
 	for (size_t i = 0; i < layers.count && !j->stopping; i++)
-		progress = job_ended(j, layers.numbers[i], j->pool->format->reap(j, layers.numbers[i])) ||
-			   progress;
+		progress = job_ended(j, layers.numbers[i], cow_reap(j, layers.numbers[i])) || progress;
 	for (size_t i = 0; i < volumes.count && !j->stopping; i++)
 		progress = job_ended(j, volumes.numbers[i], flatten(j, volumes.numbers[i])) || progress;
 	if (!progress && !j->stopping)
-		job_ended(j, 0, cow_convert(j));
+		job_ended(j, 0, import_run(j));
 	free(layers.numbers);
 	free(volumes.numbers);
 	return progress;
@@ -265,7 +265,7 @@ int pool_jobs_wait(struct pool *pool)
 int pool_defragment(struct pool *pool)
 {
 	RT_VISIT(pool->rt);
-	return pool->format->defragment(pool);
+	return cow_defragment(pool);
 }
 
 const char *pool_job_kind_name(enum pool_job_kind kind)

@@ -13,7 +13,6 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
 #include "data/store/store.h"
 
@@ -299,7 +298,6 @@ static void write_done(struct rt_io *io)
 		pool_fail(j->pool, io->result, "a journal write failed");
 	} else {
 		advance_written(j);
-		checksums_journal_written(j->pool, j->written_seq);
 		cow_journal_written(j->pool, j->written_seq);
 	}
 	waitq_wake_all(&j->written);

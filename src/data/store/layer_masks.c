@@ -1,6 +1,7 @@
 /* layer_masks.c: see layer_masks.h. */
 #include "data/store/layer_masks.h"
 
+#include "data/store/cow/cow.h"
 #include "data/store/job.h"
 
 void layers_hold(struct pool *pool)
@@ -16,17 +17,12 @@ void layers_release(struct pool *pool)
 	fiber_yield(); /* jobs, and who waits, go on */
 }
 
-int layer_masks_get(struct layer *l, uint64_t window, struct layer_masks *out)
-{
-	return l->map.pool->format->layer_masks(l, window, out);
-}
-
 int layer_window_next(struct layer *l, bool with_zeroes, uint64_t *window)
 {
 	if (*window > VOLUME_SIZE_MAX / POOL_CLUSTER_BYTES / PAGE_FANOUT)
 		return OXE_NOENT;
 	uint32_t at = (uint32_t)*window * PAGE_FANOUT;
-	int err = l->map.pool->format->layer_next(l, with_zeroes, &at);
+	int err = cow_layer_next(l, with_zeroes, &at);
 	*window = at / PAGE_FANOUT;
 	return err;
 }

@@ -1,4 +1,4 @@
-/* layer_masks.h: how usage.c and frees.c read maps of either format: in windows of PAGE_FANOUT clusters. */
+/* layer_masks.h: how usage.c and frees.c read maps: in windows of PAGE_FANOUT clusters. */
 #ifndef OXBOW_DATA_STORE_LAYER_MASKS_H
 #define OXBOW_DATA_STORE_LAYER_MASKS_H
 

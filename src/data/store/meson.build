@@ -7,14 +7,10 @@ store_sources = files(
   'frees.c', 'job.c', 'journal.c', 'layer_masks.c', 'metapage.c', 'pool.c', 'pool_checksums.c', 'readahead.c', 'record.c', 'record_check.c', 'recover.c',
   'space.c', 'super.c', 'sweep.c', 'trash.c', 'usage.c', 'vol.c', 'vol_repair.c', 'vol_write.c', 'volume.c')
 store_sources += files(
-  'cow/cow_alloc.c', 'cow/cow_change.c', 'cow/cow_convert.c', 'cow/cow_copy.c', 'cow/cow_defrag.c', 'cow/cow_fetch.c', 'cow/cow_filter.c', 'cow/cow_holes.c', 'cow/cow_leaf.c',
-  'cow/cow_legacy.c', 'cow/cow_lookup.c', 'cow/cow_map.c', 'cow/cow_merge.c', 'cow/cow_near.c', 'cow/cow_pool.c', 'cow/cow_read.c', 'cow/cow_repair.c', 'cow/cow_replay.c', 'cow/cow_scatter.c', 'cow/cow_write.c', 'cow/cow_zero.c')
+  'cow/cow_alloc.c', 'cow/cow_change.c', 'cow/cow_copy.c', 'cow/cow_defrag.c', 'cow/cow_fetch.c', 'cow/cow_filter.c', 'cow/cow_holes.c', 'cow/cow_leaf.c',
+  'cow/cow_lookup.c', 'cow/cow_map.c', 'cow/cow_merge.c', 'cow/cow_near.c', 'cow/cow_pool.c', 'cow/cow_read.c', 'cow/cow_repair.c', 'cow/cow_replay.c', 'cow/cow_scatter.c', 'cow/cow_write.c', 'cow/cow_zero.c')
 store_sources += files('cow/cow_journal_end.c', 'cow/cow_recent.c', 'cow/cow_rejections.c')
-store_sources += files(
-  'format3/checksum_accept.c', 'format3/checksum_cache.c', 'format3/checksum_io.c', 'format3/checksum_journal.c', 'format3/checksum_log.c',
-  'format3/checksum_repair.c', 'format3/checksum_scan.c', 'format3/checksum_state.c', 'format3/checksum_sync.c', 'format3/checksum_table.c',
-  'format3/cluster_op.c', 'format3/format3.c', 'format3/inplace_flatten.c', 'format3/inplace_read.c', 'format3/inplace_reap.c', 'format3/inplace_record.c',
-  'format3/inplace_recover.c', 'format3/inplace_unsettled.c', 'format3/merge.c', 'format3/resolve.c', 'format3/write.c', 'format3/zero.c')
+store_sources += files('migrate/first_writes.c', 'migrate/import.c', 'migrate/old_checksums.c', 'migrate/old_map.c', 'migrate/old_record.c')
 store_lib = static_library('store', store_sources,
   dependencies: [base_dep, rt_dep], include_directories: inc, c_args: lto, override_options: busy)
 store_dep = declare_dependency(link_with: store_lib, dependencies: [base_dep, rt_dep, placeholder_dep])

@@ -229,7 +229,7 @@ uint64_t metapages_larder(const struct metapages *m)
 	struct space_numbers n;
 	space_numbers(m->pool->space, &n);
 	return 2 * (m->pool->dirty_limit + 128 + 2 * (uint64_t)metapages_table_pages(m)) +
-	       (m->pool->cluster_count - n.free_clusters) * m->pool->format->growth_permille / 1000;
+	       (m->pool->cluster_count - n.free_clusters) * MAP_GROWTH_PERMILLE / 1000;
 }
 
 int metapages_reserve(struct metapages *m, uint64_t pages)

@@ -4,13 +4,13 @@
  * Pages form copy-on-write radix trees with 252 entries a page:
  *
  *     tree      leaf holds                                owner
- *     MAP       252 map entries (15.75 MiB of a volume)   layer number
+ *     MAP       a layer's old map (migrate/format_3.h)    layer number
  *     BITMAP    32,256 bits, one a cluster: 1 is in use   0
  *     CATALOG   15 volume or layer records                0
  *     NOTE      one note of a volume, by its kind         volume number
  *     USAGE     not a tree: 504 usage entries a page      0
- *     BLOCKS    format 4: a layer's map (cow_format.h)    the layer that first had it
- *     HOLES     format 4: free blocks in used clusters    0
+ *     BLOCKS    a layer's map (cow_format.h)              the layer that first had it
+ *     HOLES     free blocks in used clusters              0
  *
  * A page is believed when its CRC holds and its header says it is exactly the page the parent meant: kind, owner, level,
  * index, own address, and the generation its parent remembers. That catches rot, misdirected and lost writes.
@@ -72,17 +72,6 @@ struct inner_entry {
 static_assert(sizeof(struct inner_entry) == 16, "layout");
 static_assert(PAGE_ENTRIES * sizeof(struct inner_entry) == PAGE_PAYLOAD_BYTES, "layout");
 
-/* S1. What one layer says about one cluster. Bit i of a mask is the 4 KiB block i of the cluster. */
-struct map_entry {
-	uint32_t cluster; /* physical; 0: none */
-	uint16_t defined; /* this layer says what the block is */
-	uint16_t zero;	  /* and it says: zeroes. A subset of `defined` */
-	uint16_t lost;	  /* and not even that: nobody knows what was there. A subset of `zero` */
-	uint16_t pad0;
-	uint32_t pad1;
-};
-static_assert(sizeof(struct map_entry) == 16, "layout");
-
 /* One metadata cluster: which of its pages the newest tree uses, and which only the one before it. */
 struct usage_entry {
 	uint32_t cluster;
@@ -92,7 +81,7 @@ static_assert(sizeof(struct usage_entry) * USAGE_ENTRIES == PAGE_PAYLOAD_BYTES, 
 
 enum catalog_kind { CATALOG_FREE = 0, CATALOG_VOLUME = 1, CATALOG_LAYER = 2 };
 
-enum { LAYER_SEALED = 1, LAYER_NAMED = 2 };
+enum { LAYER_SEALED = 1, LAYER_NAMED = 2, LAYER_WAS_SHARED = 4 }; /* the last only in the catalog */
 enum { VOLUME_FLATTEN = 1, VOLUME_FRESH = 2 }; /* FRESH: it is to be grafted upon something (pool.h) */
 
 /* struct volume_key. All zero: the volume is not encrypted. */
@@ -114,11 +103,11 @@ struct catalog_entry_disk {
 	le64 created_wall_ns; /* a layer's: when it was sealed */
 	le64 volume;	      /* layer: the volume number it belongs to, 0 if none */
 	le64 link;	      /* volume: head layer number; layer: parent layer number, 0 if none */
-	struct root_disk map; /* layer; volume: its notes */
-	le64 cluster_count;   /* layer: clusters its map names */
+	struct root_disk map; /* layer: its old map; volume: its notes */
+	le64 cluster_count;   /* layer: clusters that its old map names, or that await a sweep */
 	union {
 		struct volume_key_disk key; /* volume */
-		struct {		    /* layer, in format 4 */
+		struct {		    /* layer */
 			struct root_disk blocks;
 			le64 blocks_owner; /* 0: itself */
 			le64 block_count, scattered;
@@ -132,7 +121,7 @@ static_assert(CATALOG_ENTRIES * CATALOG_ENTRY_BYTES <= PAGE_PAYLOAD_BYTES, "layo
 
 #define NOTE_BYTES_MAX 3072u
 #define NOTE_KINDS     4u
-#define NOTE_LEAVES    252u /* in format 4; those after the notes hold a recent list (cow_recent.h) */
+#define NOTE_LEAVES    252u /* those after the notes hold a recent list (cow_recent.h) */
 
 /* The leaf of a NOTE tree, whose index is the kind. All zero: there is none. */
 struct note_disk {

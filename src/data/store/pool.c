@@ -1,7 +1,6 @@
 /* pool.c: format, identify, open, close, grow, and what the pool says about itself. See pool.h; the parts are in store.h. */
 #include "base/log.h"
 #include "data/store/backing.h"
-#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
@@ -10,7 +9,7 @@
 #include "data/store/super.h"
 #include "data/store/trash.h"
 #include "data/store/vol.h"
-#include "data/store/pool_checksums.h"
+#include "data/store/migrate/migrate.h"
 #include "data/store/super_format.h"
 #include "data/store/metapage.h"
 #include "data/store/store.h"
@@ -103,8 +102,7 @@ static int write_first_super(struct rt_disk *disk, const struct pool_format_spec
 	struct super s = {
 		.pool_id = spec->id,
 		.generation = 1,
-		.version = spec->version ?: POOL_FORMAT_COW,
-		.features = spec->version ? 0 : SUPER_VERIFIES | SUPER_HAS_HASHES,
+		.features = SUPER_VERIFIES,
 		.created_wall_ns = rt_wall_ns(rt),
 		.cluster_count = clusters,
 		.journal_blocks = journal_bytes / JOURNAL_BLOCK_BYTES,
@@ -167,7 +165,7 @@ int pool_identify(struct rt_disk *disk, struct pool_ident *out)
 
 void pool_size_limits(struct pool *pool)
 {
-	uint64_t maps = pool->cluster_count / pool->format->leaf_clusters() +
+	uint64_t maps = pool->cluster_count / LEAF_CLUSTERS +
 			64; /* pages that the map of a full pool takes, and a few */
 	pool->dirty_limit =
 		u64_min(maps, u64_min(DIRTY_PAGES_MAX, pool->options.cache_bytes / PAGE_BYTES / 2));
@@ -189,6 +187,8 @@ static void state_free(struct pool *pool)
 		journal_free(pool->journal);
 	catalog_free(pool->catalog);
 	cow_free(pool->cow);
+	import_free(pool->import);
+	pool->import = NULL;
 	cache_free(pool->cache);
 	space_free(pool->space);
 	metapages_free(pool->metapages);
@@ -199,7 +199,6 @@ static struct pool *pool_new(struct rt_disk *disk, const struct pool_options *op
 	struct pool *pool = mem_zalloc(sizeof(*pool));
 	pool->rt = rt_disk_reactor(disk);
 	pool->disk = disk;
-	pool->format = &format3_ops; /* until a superblock is read */
 	if (options)
 		pool->options = *options;
 	if (pool->options.cache_bytes == 0)
@@ -210,11 +209,8 @@ static struct pool *pool_new(struct rt_disk *disk, const struct pool_options *op
 	pool->discard = discard_new(pool);
 	state_new(pool);
 	pool->flush = flush_new(pool);
-	pool->unsettled = unsettled_new(pool->flush);
 	pool->checkpoint = checkpoint_new(pool);
 	pool->jobs = jobs_new(pool);
-	pool->ops = cluster_ops_new();
-	pool->resolved = resolve_cache_new(pool->options.cache_bytes / 8);
 	pool->readahead = readahead_new(pool);
 	return pool;
 }
@@ -233,7 +229,6 @@ static void pool_end(struct pool *pool)
 {
 	jobs_stop(pool->jobs);
 	cow_stop(pool);
-	checksums_close(pool);
 	discard_stop(pool->discard);
 	checkpoint_stop(pool->checkpoint);
 	flush_stop(pool->flush);
@@ -241,10 +236,7 @@ static void pool_end(struct pool *pool)
 		journal_stop(pool->journal);
 	cow_journal_end_close(pool);
 	state_free(pool);
-	cluster_ops_free(pool->ops);
-	resolve_cache_free(pool->resolved);
 	readahead_free(pool->readahead);
-	unsettled_free(pool->unsettled);
 	flush_free(pool->flush);
 	checkpoint_free(pool->checkpoint);
 	jobs_free(pool->jobs);
@@ -274,8 +266,9 @@ int pool_open(struct rt_disk *disk, const struct pool_options *options, struct p
 	struct pool *pool = pool_new(disk, options);
 	int err = pool_recover(pool);
 	if (err) {
-		LOG_ERROR("pool.open_failed", "cannot open the pool", F_STR("path", rt_disk_info(disk)->path),
-			  F_ERR(err));
+		if (err != OXE_NOTREADY)
+			LOG_ERROR("pool.open_failed", "cannot open the pool",
+				  F_STR("path", rt_disk_info(disk)->path), F_ERR(err));
 		pool->failed = true; /* nothing that waits should wait on */
 		pool_end(pool);
 		return err;
@@ -354,8 +347,7 @@ int pool_shutdown(struct pool *pool)
 	group_add(&stop.done, 1);
 	fiber_spawn(pool->rt, "write-stop", write_stop_main, &stop);
 	group_wait(&stop.done);
-	int err = checkpoint_wait(pool);
-	return err ? err : pool_checksums_settle(pool);
+	return checkpoint_wait(pool);
 }
 
 /* Superblocks and the journal's first block, twice each: they are no holes, which a file reads without its disk. */
@@ -390,7 +382,6 @@ void pool_fail(struct pool *pool, int err, const char *why)
 	checkpoint_fail(pool->checkpoint);
 	flush_fail(pool->flush);
 	discard_fail(pool->discard);
-	checksums_fail(pool);
 	jobs_kick(pool->jobs);
 }
 
@@ -456,8 +447,6 @@ int pool_grow(struct pool *pool)
 		err = record_do(pool, &r.head, true);
 	if (!err)
 		err = checkpoint_wait(pool); /* the superblock knows the new size from here on */
-	if (!err)
-		err = checksums_extend(pool);
 	fmutex_unlock(&pool->control);
 	return err;
 }
@@ -537,7 +526,7 @@ void pool_stats_with_trash(const struct pool *pool, struct pool_stats *out)
 	};
 	const uint64_t hole_bytes = u64_min(cow_hole_blocks(pool) * POOL_BLOCK_BYTES, out->data_bytes);
 	out->data_bytes -= hole_bytes;
-	const struct format_reserve reserve = pool->format->reserve(pool);
+	const struct cow_reserve reserve = cow_reserve(pool);
 	out->reserve_bytes += reserve.blocks * POOL_BLOCK_BYTES;
 	const uint64_t kept_bytes = out->reserve_bytes - reserve.backed_blocks * POOL_BLOCK_BYTES;
 	const uint64_t usable_bytes = out->free_bytes - u64_min(out->free_bytes, kept_bytes);

@@ -52,13 +52,12 @@ static inline bool pool_name_is_system(const char *name)
 
 /* ---- the pool ------------------------------------------------------------------------------------------------------ */
 
-#define POOL_FORMAT_COW 4u /* never overwrites a live block (cow/cow.h) */
+#define POOL_FORMAT 4u /* a pool of an earlier one is imported when it is opened */
 
 struct pool_format_spec {
 	struct uuid id;
 	char name[POOL_NAME_MAX + 1];
 	uint64_t journal_bytes; /* 0: chosen from the disk's size */
-	uint32_t version;	/* 0: format 4 with hashes. 3 or POOL_FORMAT_COW: without checksums */
 };
 
 /* Write an empty pool onto `disk`. Idempotent by id: a disk that already holds the pool `id` is left as it is, 0. Another
@@ -82,7 +81,8 @@ struct pool_options {
 	bool no_discard;		 /* keep what becomes free, instead of giving it back to the device */
 	uint32_t
 		discard_after_ms; /* freed space rests so long, up to ten times while there is much to do; 0: 2 s */
-	struct uuid boot_id; /* of the machine, to tell a power cut from a kill; nil: not known */
+	bool may_import; /* without it, opening a pool of format 3, or one without hashes, for writing is OXE_NOTREADY, and changes nothing */
+	bool stores_crcs; /* for tests, which need data as it was stored before there were hashes */
 };
 
 /* Recover and open: newest valid superblock, replay, verify, one flush (S5). `options` may be NULL. The pool takes the disk
@@ -101,7 +101,6 @@ OX_CHECKED int pool_checkpoint(struct pool *pool);
 /* Do not suspend. */
 const struct pool_ident *pool_ident(const struct pool *pool); /* id and name; the rest only under a claim */
 uint64_t pool_generation(const struct pool *pool);
-bool pool_is_cow(const struct pool *pool);
 struct rt *pool_reactor(const struct pool *pool);
 void pool_set_background_rate(struct pool *pool, uint64_t bytes_per_s);
 
@@ -345,10 +344,8 @@ struct vol_info {
 enum {
 	VOL_FUA = 1,	 /* durable when it returns */
 	VOL_NO_HOLE = 2, /* vol_zero: allocate the zeroes rather than mark them */
-	/* vol_write in format 4: it finishes what another replica has accepted, and may take half of the clusters that are kept for maps. */
+	/* vol_write: it finishes what another replica has accepted, and may take half of the clusters that are kept for maps. */
 	VOL_USE_RESERVE = 32,
-	/* The checksums of overwritten blocks are sent to the disk too before it returns, so a kill that loses their log leaves no doubt. */
-	VOL_WITH_CHECKSUMS = 64,
 	/* As VOL_USE_RESERVE, but only a quarter of those clusters, so that some are left for that. */
 	VOL_IS_REBUILD = 128,
 };

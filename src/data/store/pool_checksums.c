@@ -1,10 +1,8 @@
-/* pool_checksums.c: what data checksums have in common in both pool formats. */
+/* pool_checksums.c: helpers for verifying and repairing blocks. */
 #include "data/store/pool_checksums.h"
 
 #include "base/crc32c.h"
-#include "base/log.h"
-#include "data/store/format3/format3.h"
-#include "data/store/cow/cow.h"
+#include "data/store/store.h"
 
 void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums)
 {
@@ -49,27 +47,4 @@ bool layer_serves_other_replica(const struct layer *root, const struct volume *o
 			return false;
 		l = container_of(l->sibling.next, struct layer, sibling);
 	}
-}
-
-int pool_checksums_enable(struct pool *pool)
-{
-	RT_VISIT(pool->rt);
-	if (pool->options.read_only)
-		return OXE_ROFS;
-	fmutex_lock(&pool->control);
-	bool was_enabled = pool_verifies(pool);
-	int err = pool->failed ? OXE_FAILED : pool->format->checksums_enable(pool);
-	fmutex_unlock(&pool->control);
-	if (pool_verifies(pool) && !was_enabled)
-		LOG_INFO("pool.checksums_enabled", "data checksums are enabled",
-			 F_UUID("pool", &pool->ident.id));
-	return err;
-}
-
-void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
-{
-	RT_CLAIM(pool->rt);
-	*out = (struct pool_checksum_stats){0};
-	cow_checksum_stats(pool, out);
-	inplace_checksum_stats(pool, out);
 }

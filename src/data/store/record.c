@@ -7,7 +7,6 @@
 #include "base/log.h"
 #include "data/store/cow/cow.h"
 #include "data/store/flush.h"
-#include "data/store/format3/format3.h"
 #include "data/store/journal.h"
 #include "data/store/store.h"
 #include "data/store/trash.h"
@@ -112,14 +111,13 @@ static void layer_orphan(struct pool *pool, struct layer *l)
 	l->sealed = true;
 	catalog_layer_set_name(pool->catalog, l, NULL);
 	catalog_layer_set_volume(l, NULL);
-	space_window_release(pool->space, &l->window);
 }
 
 /* Notes that are not resident could not be given back. The pins go before anything can suspend, and nothing else evicts. */
 static int bring_notes(struct volume *v, struct pins *pins)
 {
 	int err = v ? 0 : OXE_CORRUPT;
-	for (unsigned kind = 0; !err && kind < v->notes.pool->format->note_leaves; kind++) {
+	for (unsigned kind = 0; !err && kind < NOTE_LEAVES; kind++) {
 		err = page_get(&v->notes, 0, kind, false, &pins->pages[pins->count]);
 		pins->count += !err;
 		if (err == OXE_NOENT || err == OXE_CORRUPT)
@@ -170,14 +168,6 @@ static int prepare_snapshot(struct pool *pool, const void *record, struct pins *
 	return v && !volume_head(v) ? 0 : catalog_slot_prepare(pool->catalog, r->new_head_slot);
 }
 
-/* The volume may be lost, and with it what size it had. */
-static uint64_t sealed_size(const struct layer *l, const struct record_snapshot *r)
-{
-	if (r->head.len_bytes >= sizeof(*r))
-		return number_get(r->size_bytes);
-	return l->volume->lost ? l->size_bytes : l->volume->size_bytes;
-}
-
 /* What was a layer of this id, and is kept for clones, or not merged yet, is known by its number from now on. */
 static void id_make_free(struct pool *pool, const struct uuid *id)
 {
@@ -201,10 +191,9 @@ static void head_seal(struct pool *pool, struct layer *l, const struct record_sn
 	name_copy(name, r->name);
 	id_make_free(pool, &id);
 	catalog_layer_set_name(pool->catalog, l, name);
-	l->size_bytes = sealed_size(l, r);
+	l->size_bytes = number_get(r->size_bytes);
 	l->created_wall_ns = number_get(r->created_wall_ns);
 	catalog_layer_set_id(pool->catalog, l, &id);
-	space_window_release(pool->space, &l->window);
 }
 
 static int apply_snapshot(struct pool *pool, uint64_t seq, const void *record)
@@ -329,7 +318,7 @@ static int apply_graft(struct pool *pool, uint64_t seq, const void *record)
 	head_set(pool, v, top);
 	tree_give_back_lost(&fresh->notes);
 	catalog_volume_remove(c, fresh);
-	resolve_forget_all(pool);
+	pool->chain_changes++;
 	return 0;
 }
 
@@ -347,7 +336,7 @@ static int apply_layer_remove(struct pool *pool, uint64_t seq, const void *recor
 	if (l->child_count == 1)
 		catalog_layer_set_parent(list_first(&l->children, struct layer, sibling), l->parent);
 	catalog_layer_remove(pool->catalog, l);
-	resolve_forget_all(pool);
+	pool->chain_changes++;
 	return 0;
 }
 
@@ -360,7 +349,7 @@ static int apply_layer_detach(struct pool *pool, uint64_t seq, const void *recor
 		return OXE_CORRUPT;
 	pool->records_lost += l->map.lost;
 	catalog_layer_set_parent(l, NULL);
-	resolve_forget_all(pool);
+	pool->chain_changes++;
 	return 0;
 }
 
@@ -445,8 +434,7 @@ static int apply_volume_move(struct pool *pool, uint64_t seq, const void *record
 static int prepare_note_patch(struct pool *pool, const void *record, struct pins *pins)
 {
 	const struct record_note_patch *r = record;
-	return r->leaf < pool->format->note_leaves ? pin_note(pool, r->volume, r->leaf, r->replaces, pins)
-						   : OXE_CORRUPT;
+	return pin_note(pool, r->volume, r->leaf, r->replaces, pins);
 }
 
 static int apply_note_patch(struct pool *pool, uint64_t seq, const void *record)
@@ -523,8 +511,7 @@ static const struct {
 int record_prepare(struct pool *pool, const struct record_head *record, struct pins *pins)
 {
 	pins->count = 0;
-	int err = record_is_inplace(record) ? inplace_record_prepare(pool, record, pins)
-					    : types[record->type].prepare(pool, record, pins);
+	int err = types[record->type].prepare(pool, record, pins);
 	if (err)
 		pins_release(pins);
 	return err;
@@ -532,8 +519,7 @@ int record_prepare(struct pool *pool, const struct record_head *record, struct p
 
 int record_apply(struct pool *pool, uint64_t seq, const struct record_head *record)
 {
-	return record_is_inplace(record) ? inplace_record_apply(pool, seq, record)
-					 : types[record->type].apply(pool, seq, record);
+	return types[record->type].apply(pool, seq, record);
 }
 
 uint64_t record_commit(struct pool *pool, const struct record_head *record)
@@ -542,7 +528,7 @@ uint64_t record_commit(struct pool *pool, const struct record_head *record)
 	int err = record_apply(pool, seq, record);
 	assert(!err); /* the operation that made the record checked what it says */
 	if (record->type != RECORD_NOTE_SET && record->type != RECORD_NOTE_PATCH)
-		pool->format->changed(pool->flush, seq);
+		flush_changed(pool->flush, seq);
 	checkpoint_poll(pool);
 	return seq;
 }

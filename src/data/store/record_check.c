@@ -4,7 +4,7 @@
  * For every type there is a row: its least length, how much may follow, and what must hold of its fields.
  */
 #include "data/store/cow/cow.h"
-#include "data/store/format3/format3.h"
+#include "data/store/migrate/migrate.h"
 #include "data/store/store.h"
 
 static bool size_is_sane(struct number_disk size)
@@ -43,9 +43,7 @@ static bool volume_set_is_sane(const void *record)
 static bool snapshot_is_sane(const void *record)
 {
 	const struct record_snapshot *r = record;
-	bool has_no_size = r->head.len_bytes == offsetof(struct record_snapshot, size_bytes);
-	return name_is_sane(r->name) &&
-	       (has_no_size || (r->head.len_bytes == sizeof(*r) && size_is_sane(r->size_bytes)));
+	return name_is_sane(r->name) && size_is_sane(r->size_bytes);
 }
 
 static bool layer_set_is_sane(const void *record)
@@ -90,8 +88,7 @@ static const struct shape {
 	[RECORD_VOLUME_SET] = {sizeof(struct record_volume_set), sizeof(struct volume_key_disk),
 			       volume_set_is_sane},
 	[RECORD_VOLUME_DELETE] = {sizeof(struct record_volume_delete)},
-	[RECORD_SNAPSHOT] = {offsetof(struct record_snapshot, size_bytes), sizeof(struct number_disk),
-			     snapshot_is_sane},
+	[RECORD_SNAPSHOT] = {sizeof(struct record_snapshot), 0, snapshot_is_sane},
 	[RECORD_LAYER_SET] = {sizeof(struct record_layer_set), 0, layer_set_is_sane},
 	[RECORD_REVERT] = {sizeof(struct record_revert)},
 	[RECORD_LAYER_REMOVE] = {sizeof(struct record_layer_one)},
@@ -108,8 +105,8 @@ int record_check(const struct record_head *head)
 {
 	if (record_is_cow(head))
 		return cow_record_is_sane(head) ? 0 : OXE_CORRUPT;
-	if (record_is_inplace(head))
-		return inplace_record_is_sane(head) ? 0 : OXE_CORRUPT;
+	if (record_is_old(head))
+		return old_record_is_sane(head) ? 0 : OXE_CORRUPT;
 	if (head->type >= ARRAY_COUNT(shapes) || !shapes[head->type].len_bytes)
 		return OXE_CORRUPT;
 	const struct shape *s = &shapes[head->type];

@@ -5,26 +5,25 @@
  *     space, catalog  as of its checkpoint
  *     scan            how far the journal goes, and the newest flush mark in it
  *     replay          every record: prepare and apply, exactly as the live pool did
- *     verify          writes past the mark count only if their data matches: cow/cow_replay.c, format3/inplace_recover.c
+ *     verify          writes past the mark count only if their data matches: cow/cow_replay.c, migrate/first_writes.c
  *     start           journal, flusher, checkpointer; make the verdict durable; jobs
  *
  * Being interrupted anywhere and starting again gives the same result: until the verdict is durable nothing is written that
  * the next recovery could take for something else, and after it the records in question are not looked at again.
  */
 #include "base/log.h"
-#include "data/store/format3/format3.h"
 #include "data/store/cow/cow.h"
 #include "data/store/discard.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/super.h"
 #include "data/store/metapage.h"
+#include "data/store/migrate/migrate.h"
 #include "data/store/store.h"
 
 struct recovery {
 	struct pool *pool;
 	uint64_t mark; /* records of blocks up to here need no proof */
-	struct doubts *doubts;
 };
 
 /* ---- replay -------------------------------------------------------------------------------------------------------------------- */
@@ -35,15 +34,15 @@ static int replay(void *ctx, uint64_t seq, const struct record_head *record)
 	struct pool *pool = r->pool;
 	struct pins pins;
 	int err = record_check(record);
-	if (!err)
-		err = record_is_cow(record) ? cow_replay(pool, seq, record)
-					    : record_prepare(pool, record, &pins);
-	pool->recovery_records += !err;
-	if (!err && !record_is_cow(record)) {
-		doubts_follow(r->doubts, record, seq > r->mark);
-		err = record_apply(pool, seq, record);
+	if (!err && record_is_cow(record)) {
+		err = cow_replay(pool, seq, record);
+	} else if (!err && record_is_old(record)) {
+		err = old_record_replay(pool, record, seq > r->mark);
+	} else if (!err) {
+		err = record_prepare(pool, record, &pins) ?: record_apply(pool, seq, record);
 		pins_release(&pins);
 	}
+	pool->recovery_records += !err;
 	if (err)
 		LOG_ERROR("pool.replay_failed", "a journal record contradicts the checkpoint",
 			  F_UUID("pool", &pool->ident.id), F_U64("block", seq), F_U64("type", record->type),
@@ -59,8 +58,6 @@ static void adopt(struct pool *pool, const struct super *s)
 	memcpy(pool->ident.name, s->name, sizeof(pool->ident.name));
 	pool->ident.generation = s->generation;
 	pool->ident.format_version = s->version;
-	pool->format = s->version == POOL_FORMAT_COW ? &cow_ops : &format3_ops;
-	pool->stored_version = pool->format->version;
 	pool->created_wall_ns = s->created_wall_ns;
 	pool->cluster_count = s->cluster_count;
 	pool->ident.size_bytes = s->cluster_count * POOL_CLUSTER_BYTES;
@@ -91,7 +88,7 @@ static int replay_journal(struct recovery *r, const struct super *s, struct jour
 	*at = start;
 	int err = journal_scan(pool, s->journal_blocks, at, UINT64_MAX, NULL, NULL);
 	r->mark = at->settled_seq;
-	if (!err)
+	if (!err && s->version == POOL_FORMAT)
 		err = cow_writes_verify(pool, &start, at);
 	pool->replaying = true;
 	if (!err)
@@ -100,38 +97,42 @@ static int replay_journal(struct recovery *r, const struct super *s, struct jour
 	return err || !pool->records_lost ? err : catalog_disown_lost(pool->catalog);
 }
 
-/* From here on nobody may look at those records again: what they describe may be overwritten in place. With nothing rejected
+static uint64_t features_wanted(const struct pool *pool)
+{
+	return SUPER_VERIFIES | (pool->options.stores_crcs ? 0 : SUPER_HAS_HASHES);
+}
+
+/* Would opening it make it unreadable for the release that wrote it? A pool of generation 1 has just been formatted. */
+static bool needs_import(const struct pool *pool, const struct super *s)
+{
+	return s->version != POOL_FORMAT || (s->generation > 1 && (features_wanted(pool) & ~s->features));
+}
+
+/* From here on nobody may look at those records again. With nothing rejected
  * a durable flush mark says that they need no proof. With something rejected only a checkpoint can, and a second one, so that
  * the fallback superblock does not need them either. The first of the two says that it overrules: should we die between them, the
  * next start rejects nothing, but a mark of its would vouch for what was rejected if the newest superblock were lost after. */
 static int make_verdict_durable(struct pool *pool, const struct super *s, const struct journal_position *at)
 {
-	bool has_rejected = pool->recovery_blocks_rejected > 0;
-	if (!has_rejected && !s->overrules)
+	/* In the same way, both superblocks have a format or a feature before any record needs it. */
+	const uint64_t features = features_wanted(pool);
+	const bool overrules = pool->recovery_blocks_rejected > 0 || (s->features & features) != features;
+	pool->features |= features;
+	if (!overrules && !s->overrules)
 		return flush_settle(pool->flush, at->last_seq);
-	pool->overruling = has_rejected;
+	pool->overruling = overrules;
 	int err = checkpoint_wait(pool);
 	pool->overruling = false;
-	return err || !has_rejected ? err : checkpoint_wait(pool);
-}
-
-/* Before any record that an older program does not know: both superblocks send it away. */
-static int upgrade(struct pool *pool)
-{
-	LOG_INFO("pool.upgraded", "upgraded the pool to the latest format", F_UUID("pool", &pool->ident.id),
-		 F_U64("version", SUPER_FORMAT_VERSION));
-	int err = checkpoint_wait(pool);
-	return err ? err : checkpoint_wait(pool);
+	return err || !overrules ? err : checkpoint_wait(pool);
 }
 
 static int start(struct recovery *r, const struct journal_position *at, const struct super *s,
 		 uint64_t vouched_seq)
 {
 	struct pool *pool = r->pool;
-	int err = doubts_reject(r->doubts);
-	if (err || pool->options.read_only)
-		return err;
-	err = space_rebuild_lost(pool->space);
+	if (pool->options.read_only)
+		return 0;
+	int err = space_rebuild_lost(pool->space);
 	if (!err)
 		err = holes_rebuild_lost(pool);
 	pool->recovering = false;
@@ -141,17 +142,15 @@ static int start(struct recovery *r, const struct journal_position *at, const st
 	/* Only what both superblocks vouch for is certainly durable: a mark that was read may still be in the device's cache. */
 	flush_start(pool->flush, vouched_seq);
 	checkpoint_start(pool->checkpoint, s->replay_seq);
-	checksums_old_log_retire(pool);
 	err = make_verdict_durable(pool, s, at);
-	if (!err && s->version < SUPER_FORMAT_VERSION)
-		err = upgrade(pool);
-	if (!err)
-		err = checksums_open(pool);
 	if (err)
 		return err;
+	if (s->version != POOL_FORMAT)
+		LOG_INFO("pool.converting",
+			 "imported the pool from an older format; its maps are rewritten in the background",
+			 F_UUID("pool", &pool->ident.id), F_U64("version", s->version));
 	checkpoint_larder_start(pool->checkpoint);
-	if (pool->format->start)
-		pool->format->start(pool);
+	cow_start(pool);
 	jobs_start(pool->jobs);
 	discard_start(pool->discard);
 	return 0;
@@ -161,11 +160,12 @@ static int start(struct recovery *r, const struct journal_position *at, const st
 static int fold(struct recovery *r, const struct super *s, struct journal_position *at)
 {
 	struct pool *pool = r->pool;
-	doubts_clear(r->doubts);
 	pool_state_reset(pool);
 	int err = journal_new(pool, s->journal_blocks, &pool->journal);
 	if (!err)
 		err = pool_load(pool, s);
+	if (!err)
+		import_begin(pool, s);
 	return err ? err : replay_journal(r, s, at);
 }
 
@@ -222,18 +222,16 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 	int err = fold_either(r, newest, older, &at);
 	if (!err) {
 		damage_log(r->pool);
-		err = cow_replay_end(r->pool);
+		err = cow_replay_end(r->pool) ?: import_replay_end(r->pool);
 	}
-	if (!err) {
-		r->pool->format->replayed(r->pool, at.last_seq);
-		err = doubts_verify(r->doubts);
-	}
+	if (!err)
+		cow_journal_end_open(r->pool, at.last_seq);
 	if (!err && unreadable)
 		err = unreadable_super_wipe(r->pool, newest);
 	if (err)
 		return err;
 	at.tail_seq = older->generation ? older->replay_seq : newest->replay_seq;
-	/* Everything before the newest superblock is settled by it, and may be written over in place. Should it be lost, the journal must
+	/* Everything before the newest superblock is settled by it. Should it be lost, the journal must
 	 * say so to the one before: a mark is due. */
 	if (at.settled_seq < newest->replay_seq)
 		at.settled_seq = at.tail_seq - 1;
@@ -242,16 +240,17 @@ static int recover_with(struct recovery *r, struct super *newest, struct super *
 
 int pool_recover(struct pool *pool)
 {
-	struct recovery r = {.pool = pool, .doubts = doubts_new(pool)};
+	struct recovery r = {.pool = pool};
 	struct super newest, older;
 	uint64_t begin_ns = rt_now_exact_ns(pool->rt);
 	bool unreadable;
 	int err = super_read(pool->disk, &newest, &older, &unreadable);
+	if (!err && needs_import(pool, &newest) && !pool->options.may_import && !pool->options.read_only)
+		err = OXE_NOTREADY;
 	pool->recovering = true;
 	if (!err)
 		err = recover_with(&r, &newest, &older, unreadable);
 	pool->recovering = false;
-	doubts_free(r.doubts);
 	pool->recovery_ns = rt_now_exact_ns(pool->rt) - begin_ns;
 	return err;
 }

@@ -16,16 +16,15 @@
 #include "data/store/flush.h"
 #include "data/store/journal.h"
 #include "data/store/metapage.h"
+#include "data/store/migrate/migrate.h"
 #include "data/store/store.h"
 
 #define WINDOW_MAX     64u
 #define AHEAD_CLUSTERS (BACKING_AHEAD_BYTES / POOL_CLUSTER_BYTES)
-#define QUARANTINE_MAX 4096u /* beyond this a flush is asked for in the background */
 
 struct freed {
 	uint32_t cluster;
-	uint16_t mask; /* of blocks, unless it is the cluster that is free */
-	bool has_mask;
+	uint16_t mask; /* of blocks */
 	uint64_t seq;
 };
 
@@ -93,11 +92,6 @@ static void size_to_pool(struct space *s)
 		s->free_in_leaf[i] = leaf_span(s, i, &first);
 		s->lost[i] = s->counted[i] = false;
 	}
-	space_reserve_fit(s);
-}
-
-void space_reserve_fit(struct space *s)
-{
 	/* Two thirds of it are taken already where there is a larder (checkpoint.c). */
 	uint64_t parts = pool_is_thin(s->pool) ? 1 : 3;
 	s->reserve_clusters = 2 + parts * (s->pool->dirty_limit + 64) / PAGES_PER_CLUSTER;
@@ -283,50 +277,23 @@ void space_grow(struct space *s, uint64_t old_cluster_count)
 
 /* ---- making lost pages again -------------------------------------------------------------------------------------------- */
 
-static void bits_set(uint8_t *bits, const struct space *s, uint32_t cluster)
+static void bit_set(void *bits, uint32_t cluster)
 {
-	if (cluster && cluster < s->pool->cluster_count)
-		bits[cluster / 8] |= (uint8_t)(1u << cluster % 8);
+	((uint8_t *)bits)[cluster / 8] |= (uint8_t)(1u << cluster % 8);
 }
 
-static int bits_of_layer(struct space *s, struct layer *l, uint8_t *bits)
+static void bits_of_usage(void *bits, const struct usage_entry *e)
 {
-	for (uint64_t leaf = 0;; leaf++) {
-		struct page *p;
-		int err = page_next_leaf(&l->map, &leaf, &p);
-		if (err)
-			return err == OXE_NOENT ? 0 : err;
-		for (uint32_t i = 0; i < PAGE_FANOUT; i++)
-			bits_set(bits, s, map_entry_view(p, i)->cluster);
-		page_unpin(p);
-	}
-}
-
-struct bits_of_metadata {
-	const struct space *s;
-	uint8_t *bits;
-};
-
-static void bits_of_usage(void *ctx, const struct usage_entry *e)
-{
-	struct bits_of_metadata *m = ctx;
-	bits_set(m->bits, m->s, e->cluster);
+	bit_set(bits, e->cluster);
 }
 
 /* A bit for each cluster that has an owner. OXE_CORRUPT: not all owners are known. */
 static int owners_collect(struct space *s, uint8_t *bits)
 {
-	struct bits_of_metadata m = {s, bits};
-	struct layer *l;
-	int err = catalog_is_damaged(s->pool->catalog) || s->pool->records_lost ? OXE_CORRUPT : 0;
-	list_for_each (l, catalog_layers(s->pool->catalog), age)
-		err = err ? err : bits_of_layer(s, l, bits);
-	metapages_walk(s->pool->metapages, bits_of_usage, &m);
-	const struct table *t = &s->pool->table;
-	for (const struct table_run *r = t->runs; r < t->runs + t->run_count; r++)
-		for (uint32_t cluster = r->first; cluster < r->first + r->count; cluster++)
-			bits_set(bits, s, cluster);
-	return err ? err : cow_owners_collect(s->pool, bits);
+	if (catalog_is_damaged(s->pool->catalog) || s->pool->records_lost)
+		return OXE_CORRUPT;
+	metapages_walk(s->pool->metapages, bits_of_usage, bits);
+	return old_clusters_walk(s->pool, bit_set, bits) ?: cow_owners_collect(s->pool, bits);
 }
 
 static int leaf_rebuild(struct space *s, uint64_t leaf, const uint8_t *bits)
@@ -383,12 +350,8 @@ static void release_drained(struct space *s)
 	while (s->readers[old] == 0) {
 		struct freed_list *l = &s->draining[old];
 		bool younger_wait = s->draining[old ^ 1].count + s->waiting[old ^ 1] > 0;
-		for (size_t i = 0; i < l->count; i++) {
-			if (l->items[i].has_mask)
-				holes_release(s->pool, l->items[i].cluster, l->items[i].mask);
-			else
-				space_cluster_usable(s, l->items[i].cluster);
-		}
+		for (size_t i = 0; i < l->count; i++)
+			holes_release(s->pool, l->items[i].cluster, l->items[i].mask);
 		if (l->count + s->waiting[old] > 0)
 			waitq_wake_all(&s->drained);
 		l->count = 0;
@@ -451,7 +414,7 @@ static void freed_queue_add(struct freed_queue *q, struct freed freed)
 
 void space_quarantine_blocks(struct space *s, uint32_t cluster, uint16_t mask, uint64_t seq)
 {
-	freed_queue_add(&s->quarantine, (struct freed){cluster, mask, true, seq});
+	freed_queue_add(&s->quarantine, (struct freed){cluster, mask, seq});
 }
 
 void space_quarantine_cancel(struct space *s, uint64_t address)
@@ -479,17 +442,6 @@ void space_drain(struct space *s)
 		waitq_wait(&s->drained);
 }
 
-static void quarantine_add(struct space *s, uint32_t cluster, uint64_t seq)
-{
-	struct freed_queue *q = &s->quarantine;
-	freed_queue_add(q, (struct freed){.cluster = cluster, .seq = seq});
-	u32map_put(&s->blocked, cluster, 0);
-	discard_count_quarantined(s->pool->discard);
-	discard_expect(s->pool->discard);
-	if (q->count == QUARANTINE_MAX)
-		flush_ask(s->pool->flush);
-}
-
 bool space_has_quarantine(const struct space *s)
 {
 	return s->quarantine.count + s->draining[0].count + s->draining[1].count > 0;
@@ -501,6 +453,11 @@ static uint64_t usable(const struct space *s, uint64_t keep)
 {
 	uint64_t taken = s->blocked.count + keep;
 	return s->free_bits > taken ? s->free_bits - taken : 0;
+}
+
+uint64_t space_usable_clusters(const struct space *s)
+{
+	return usable(s, 0);
 }
 
 int space_bitmap_pin(struct space *s, uint32_t cluster, struct page **out)
@@ -539,10 +496,8 @@ static int mark(struct space *s, uint32_t cluster, bool used)
 int space_mark_used(struct space *s, uint32_t cluster)
 {
 	int err = mark(s, cluster, true);
-	if (!err) {
+	if (!err)
 		u32map_remove(&s->blocked, cluster); /* it left its window */
-		cow_cluster_marked(s->pool, cluster);
-	}
 	return err;
 }
 
@@ -553,12 +508,6 @@ static bool unmark(struct space *s, uint32_t cluster)
 	if (err)
 		pool_contradicted(s->pool, "cluster", cluster);
 	return !err && !s->lost[cluster / BITMAP_BITS_PER_PAGE];
-}
-
-void space_mark_free(struct space *s, uint32_t cluster, uint64_t seq)
-{
-	if (unmark(s, cluster))
-		quarantine_add(s, cluster, seq);
 }
 
 int space_claim(struct space *s, uint32_t cluster)
@@ -641,30 +590,14 @@ static void windows_take_back(struct space *s)
 		space_window_release(s, list_first(&s->windows, struct space_window, link));
 }
 
-/* Something comes back by itself: when readers leave, or a discard ends. */
-static bool will_drain(const struct space *s)
-{
-	return s->held > 0 || (space_has_quarantine(s) && s->quarantine.count == 0);
-}
-
-/* Try to have an ordinary cluster available: reclaim quarantine and other writers' windows before saying the pool is full. */
-static int make_usable(struct space *s, bool may_flush)
+/* Takes other writers' windows back before it says that the pool is full. */
+static int make_usable(struct space *s)
 {
 	if (!checkpoint_is_affordable(s->pool))
 		return OXE_NOSPC;
-	while (usable(s, s->reserve_clusters) == 0) {
+	if (usable(s, s->reserve_clusters) == 0)
 		windows_take_back(s);
-		if (usable(s, s->reserve_clusters) > 0)
-			return 0;
-		if (!may_flush || (!space_has_quarantine(s) && s->held == 0))
-			return OXE_NOSPC;
-		int err = space_has_quarantine(s) ? flush_wait(s->pool->flush) : 0;
-		if (err)
-			return err;
-		if (usable(s, s->reserve_clusters) == 0 && will_drain(s))
-			waitq_wait(&s->drained);
-	}
-	return 0;
+	return usable(s, s->reserve_clusters) ? 0 : OXE_NOSPC;
 }
 
 /* Writers move through the pool in one direction: tell the disk where they will be next, before they are there. */
@@ -681,13 +614,13 @@ static void expect_ahead(struct space *s, uint64_t start)
 			       from * POOL_CLUSTER_BYTES);
 }
 
-int space_window_fill(struct space *s, struct space_window *w, bool may_flush)
+int space_window_fill(struct space *s, struct space_window *w)
 {
 	struct page *page;
 	uint64_t start;
 	uint32_t length;
 	while (w->next == w->end) {
-		int err = make_usable(s, may_flush);
+		int err = make_usable(s);
 		if (err)
 			return err;
 		w->want = (uint32_t)u64_min(w->want ? w->want * 2 : 1, WINDOW_MAX);
@@ -716,13 +649,7 @@ int space_window_fill(struct space *s, struct space_window *w, bool may_flush)
 		}
 		if (!below.supply_bytes && start * POOL_CLUSTER_BYTES >= below.allocated_bytes) {
 			page_unpin(page);
-			/* As in make_usable. */
-			err = !may_flush || !space_has_quarantine(s) ? OXE_NOSPC : flush_wait(s->pool->flush);
-			if (err)
-				return err;
-			if (will_drain(s))
-				waitq_wait(&s->drained);
-			continue;
+			return OXE_NOSPC;
 		}
 		if (below.supply_bytes >= 4 * BACKING_AHEAD_BYTES)
 			expect_ahead(s, start);
@@ -814,31 +741,6 @@ int space_cluster_take(struct space *s, uint32_t *cluster)
 	return err;
 }
 
-int space_run_take(struct space *s, uint32_t least, uint32_t most, uint32_t *first, uint32_t *count)
-{
-	for (uint64_t leaf = 0; leaf < s->leaf_count; leaf++) {
-		struct page *page;
-		uint64_t start = 0;
-		for (*count = 1; *count; start += *count) {
-			int err = search_leaf(s, leaf, start, most, &page, &start, count);
-			if (err)
-				return err;
-			if (!*count)
-				break;
-			bool fits = *count >= least && usable(s, s->reserve_clusters) >= *count;
-			for (uint32_t i = 0; fits && i < *count; i++)
-				if (mark(s, (uint32_t)start + i, true))
-					assert(false); /* it was free, and its page is pinned */
-			page_unpin(page);
-			*first = (uint32_t)start;
-			if (fits)
-				return 0;
-		}
-		fiber_yield();
-	}
-	return OXE_NOSPC;
-}
-
 bool space_cluster_cool(struct space *s, uint32_t cluster)
 {
 	bool is_free = unmark(s, cluster);
@@ -857,7 +759,7 @@ void space_cluster_usable(struct space *s, uint32_t cluster)
 static int admit_above(const struct space *s, uint64_t kept_clusters)
 {
 	const uint64_t for_overwrites =
-		s->pool->cluster_count * s->pool->format->growth_permille / 1000 / PAGES_PER_CLUSTER;
+		s->pool->cluster_count * MAP_GROWTH_PERMILLE / 1000 / PAGES_PER_CLUSTER;
 	bool has_room = s->free_bits + s->held > s->blocked.count + kept_clusters + for_overwrites;
 	return has_room && checkpoint_is_affordable(s->pool) ? 0 : OXE_NOSPC;
 }
@@ -879,7 +781,7 @@ int space_admit_metadata_wait(struct space *s)
 	int err = space_admit_metadata(s);
 	if (!err || !space_has_quarantine(s))
 		return err;
-	err = q->count ? pool->format->reusable_wait(pool, q->items[q->first + q->count - 1].seq) : 0;
+	err = q->count ? flush_settle_changes(pool->flush) : 0;
 	if (err)
 		return err;
 	draining_wait(s);

@@ -29,7 +29,9 @@ void space_free(struct space *s);
 OX_CHECKED int space_load(struct space *s, struct root bitmap);
 struct root space_bitmap_root(const struct space *s);
 uint64_t space_bitmap_leaves(uint64_t cluster_count);
-void space_reserve_fit(struct space *s); /* to the pool's dirty_limit */
+
+#define MAP_GROWTH_PERMILLE                                                                                  \
+	25u /* map pages that overwrites may add, for 1,000 clusters: a leaf of contiguous ones becomes two */
 
 /* ---- clusters ---- */
 
@@ -41,9 +43,9 @@ struct space_window {
 	struct list link;    /* among all windows that are not empty: taken back when space runs out */
 };
 
-/* Make the window non-empty, and keep the bitmap page of its clusters resident. OXE_NOSPC at the reserve. Without `may_flush` the caller
+/* Make the window non-empty, and keep the bitmap page of its clusters resident. OXE_NOSPC at the reserve. The caller
  * waits for the quarantine itself. Suspends. */
-OX_CHECKED int space_window_fill(struct space *s, struct space_window *w, bool may_flush);
+OX_CHECKED int space_window_fill(struct space *s, struct space_window *w);
 /* The next cluster of a non-empty window. Does not suspend. */
 uint32_t space_window_take(struct space_window *w);
 /* Give back what was not taken. */
@@ -52,20 +54,17 @@ void space_window_release(struct space *s, struct space_window *w);
 /* A cluster that was taken but will not be used after all. */
 void space_untake(struct space *s, uint32_t cluster);
 
-/* Bring the bitmap page of `cluster` in and pin it into *out, so that the next two cannot wait. *out is NULL if it is lost.
+/* Bring the bitmap page of `cluster` in and pin it into *out, so that marking it cannot wait. *out is NULL if it is lost.
  * Suspends. */
 OX_CHECKED int space_bitmap_pin(struct space *s, uint32_t cluster, struct page **out);
-/* The fold: set or clear the bit of a resident page; a cleared one goes into quarantine until block `seq` of the journal is
- * durable. OXE_CORRUPT if the bit is set already or the cluster can be nobody's: two records disagree about an owner. Of one
- * that is clear already see pool_contradicted. */
+/* The fold: set the bit of a resident page. OXE_CORRUPT if it is set already or the cluster can be nobody's: two records disagree about an owner. */
 OX_CHECKED int space_mark_used(struct space *s, uint32_t cluster);
-void space_mark_free(struct space *s, uint32_t cluster, uint64_t seq);
 /* As space_mark_used, but a cluster that is somebody's already is no error. For recovery beside lost metadata: the owner may
  * be among what was lost. */
 OX_CHECKED int space_claim(struct space *s, uint32_t cluster);
 /* Would space_bitmap_pin have nothing to do but pin? */
 bool space_bitmap_is_ready(struct space *s, uint32_t cluster);
-/* Format 4: blocks wait as a freed cluster does, and then go to holes_release. One that is used again is taken out. Neither suspends. */
+/* Freed blocks wait until block `seq` of the journal is settled and their readers have left, and then go to holes_release. One that is used again is taken out. Neither suspends. */
 void space_quarantine_blocks(struct space *s, uint32_t cluster, uint16_t mask, uint64_t seq);
 void space_quarantine_cancel(struct space *s, uint64_t address);
 /* Until what waits only for readers or a discard is usable. Suspends. */
@@ -110,9 +109,8 @@ bool space_has_quarantine(const struct space *s);
 
 /* Take one, marked used without a record: a checkpoint makes it so. It has space under it, also in a sparse file. Suspends. */
 OX_CHECKED int space_cluster_take(struct space *s, uint32_t *cluster);
-/* The same for the first free run of at least `least` clusters, cut at `most`. A sparse file may have no space under them. Suspends. */
-OX_CHECKED int space_run_take(struct space *s, uint32_t least, uint32_t most, uint32_t *first,
-			      uint32_t *count);
+/* How many of those there are now. Does not suspend. */
+uint64_t space_usable_clusters(const struct space *s);
 /* Marked free, its bitmap page resident, but not usable until space_cluster_usable; false if no bit changed. Do not suspend. */
 bool space_cluster_cool(struct space *s, uint32_t cluster);
 void space_cluster_usable(struct space *s, uint32_t cluster);

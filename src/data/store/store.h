@@ -2,7 +2,7 @@
  * store.h: the pool from inside: what the files of this room share. Everything outside uses pool.h.
  *
  *     pool.c        format, identify, open, close, grow, stats         vol.c         open handles; reads
- *     recover.c     superblock -> replay -> verify -> ready            vol_write.c   writes and zeroes, up to the format
+ *     recover.c     superblock -> replay -> verify -> ready            vol_write.c   writes and zeroes, up to cow/
  *     checkpoint.c  freeze, write, superblock                          volume.c      create, clone, snapshot, revert, delete ...
  *     record.c      the fold: what each record makes true              job.c         background work: merge, flatten and drop
  *     catalog.c     volumes and layers in memory and in pages          check.c       everything reachable against what is marked
@@ -10,7 +10,7 @@
  *     space.c       clusters                                           discard.c     free clusters go back to the device
  *     cache.c       metadata pages in memory                           metapage.c    metadata pages on disk
  *
- * Data and maps belong to the pool's format, behind format_ops.h. Format 4 writes in cow/cow_write.c, and format 3 in format3/write.c.
+ * Data and maps are in cow/. What only an imported pool has is in migrate/.
  *
  * The state of a pool is the fold of its records over its last checkpoint. A live operation does:
  *
@@ -26,7 +26,6 @@
 #include "base/htab.h"
 #include "data/store/cache.h"
 #include "data/store/catalog.h"
-#include "data/store/format_ops.h"
 #include "data/store/journal_format.h"
 #include "data/store/pool.h"
 #include "data/store/space.h"
@@ -37,15 +36,16 @@ struct flush;
 struct checkpoint;
 struct jobs;
 struct discard;
-struct cluster_ops;
-struct resolve_cache;
+struct import;
 struct metapages;
+struct super;
+
+/* The top of a chain of layers. A walk asks again after it suspends, since a snapshot may change it. */
+typedef struct layer *resolve_top_fn(void *ctx);
 
 struct pool {
 	struct rt *rt;
 	struct rt_disk *disk;
-	const struct format_ops *format;
-	uint32_t stored_version; /* of the next superblock: a conversion stores it before it switches */
 	struct pool_options options;
 	struct pool_ident ident; /* generation: of the newest durable superblock */
 	uint64_t created_wall_ns, cluster_count, first_cluster, journal_blocks;
@@ -71,19 +71,18 @@ struct pool {
 	struct metapages *metapages;
 	struct journal *journal;
 	struct flush *flush;
-	struct unsettled_table *unsettled;
 	struct catalog *catalog;
 	struct checkpoint *checkpoint;
 	struct jobs *jobs;
 	bool may_have_flattens; /* if not, the jobs need not look through all volumes after each deletion */
 	struct discard *discard;
-	struct cluster_ops *ops;
-	struct resolve_cache *resolved;
+	uint64_t
+		chain_changes; /* of sealed layers and the shapes of chains: what was remembered before may be wrong */
 	struct readahead *readahead;
 	struct cow *cow;
-	struct table table;	     /* of the next superblock */
-	struct checksums *checksums; /* NULL: data has none, or not yet */
-	struct fmutex control;	     /* one control operation at a time */
+	struct table table;    /* of the next superblock */
+	struct import *import; /* NULL: it had no old maps when it was opened */
+	struct fmutex control; /* one control operation at a time */
 	struct pool_trash {
 		uint32_t entry_count, snapshot_count;
 		uint64_t held_bytes, counts;
@@ -143,10 +142,10 @@ static inline bool pool_is_thin(const struct pool *pool)
 	return disk_is_thin(pool->disk);
 }
 
-/* Has its data checksums, in a table (format 3) or in the maps (format 4)? */
-static inline bool pool_verifies(const struct pool *pool)
+/* May a layer have entries in its old map (migrate/migrate.h)? */
+static inline bool pool_is_importing(const struct pool *pool)
 {
-	return pool->checksums || pool->features & SUPER_VERIFIES;
+	return pool->features & SUPER_HAS_OLD_MAPS;
 }
 
 /* A user's name or a system's. */
@@ -207,15 +206,8 @@ static inline struct number_disk number_of(uint64_t n)
 	return (struct number_disk){.low = (uint32_t)n, .high = (uint32_t)(n >> 32)};
 }
 
-/* The map entry of a cluster in a resident leaf page, for reading. */
-static inline const struct map_entry *map_entry_view(const struct page *leaf, uint32_t index)
-{
-	return (const struct map_entry *)page_view(leaf) + index % PAGE_FANOUT;
-}
-
 /* ---- checkpoint.c ---- */
 
-struct super;
 struct checkpoint *checkpoint_new(struct pool *pool);
 void checkpoint_free(struct checkpoint *c);
 void checkpoint_start(struct checkpoint *c, uint64_t replay_seq);
@@ -226,7 +218,7 @@ void checkpoint_ask(struct pool *pool);
 void checkpoint_ask_spread(struct pool *pool); /* its writes take their time, unless somebody waits */
 /* Called after each commit: asks when the journal or the dirty pages call for it. Does not suspend. */
 void checkpoint_poll(struct pool *pool);
-/* Are there pages for what is dirty, and a little more? Only a cramped pool has to ask. */
+/* Are there pages for what is dirty, and a little more? Only a cramped pool has to ask, and one that is being imported. */
 bool checkpoint_is_affordable(const struct pool *pool);
 /* The same with so many more. */
 bool checkpoint_affords(const struct pool *pool, uint64_t more_pages);
@@ -241,10 +233,6 @@ const struct super *checkpoint_newest(const struct checkpoint *c);
 /* ---- vol.c ---- */
 /* A resolve_top_fn for a chain whose top stands still: ctx is the layer. */
 struct layer *resolve_from(void *ctx);
-/* The first cluster index >= index of which some layer of the chain, from the top down to but without `stop` (NULL: to the
- * root), may define something; OXE_NOENT if none. Suspends. */
-OX_CHECKED int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
-			    uint32_t index, uint32_t *found);
 
 /* ---- pool_checksums.c ---- */
 /* Of `count` consecutive blocks. */
@@ -253,8 +241,7 @@ void checksums_compute(const uint8_t *data, unsigned count, uint32_t *sums);
 bool checksum_is_one_flipped_bit(uint32_t difference);
 /* C10. Is the layer, or one that stands on it, of a replica other than `own`? Does not suspend. */
 bool layer_serves_other_replica(const struct layer *root, const struct volume *own);
-/* Reads 4 KiB, also in a pool without checksums, and tries again at once: a passing error would leave sound blocks unverified for good, or keep
- * a write that never arrived. Suspends. */
+/* Reads 4 KiB, and tries again at once: a passing error would keep a write that never arrived. Suspends. */
 OX_CHECKED int checksum_evidence_read(struct pool *pool, void *data, uint64_t offset_bytes);
 /* ---- check.c ---- */
 /* A cluster, or some pages of a metadata cluster, or some blocks of another. Does not suspend. */

@@ -5,7 +5,7 @@
  * that bytes with a good checksum are still data and not trusted (a bug of ours, or a hostile disk).
  */
 #include "base/crc32c.h"
-#include "data/store/format3/checksum_format.h"
+#include "data/store/migrate/format_3.h"
 #include "data/store/journal.h"
 #include "data/store/store.h"
 #include "data/store/super.h"

@@ -10,7 +10,7 @@ void super_encode(const struct super *s, uint8_t *image)
 	struct super_disk *d = (void *)image;
 	memset(image, 0, SUPER_BYTES);
 	memcpy(d->magic, SUPER_MAGIC, sizeof(d->magic));
-	d->version = le32_of(s->version == POOL_FORMAT_COW ? POOL_FORMAT_COW : SUPER_FORMAT_VERSION);
+	d->version = le32_of(POOL_FORMAT);
 	*(struct root_disk *)(image + SUPER_HOLES_OFFSET) = root_to_disk(s->holes);
 	memcpy(d->pool_id, s->pool_id.b, sizeof(d->pool_id));
 	memcpy(d->name, s->name, strlen(s->name));
@@ -84,8 +84,10 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 		return OXE_CORRUPT;
 	uint32_t version = le32_get(d->version);
 	const uint64_t known = SUPER_HAS_LOST | SUPER_HAS_KEYS |
-			       (version == POOL_FORMAT_COW ? SUPER_VERIFIES | SUPER_HAS_HASHES : 0);
-	if (version < SUPER_FORMAT_OLDEST || version > POOL_FORMAT_COW ||
+			       (version == POOL_FORMAT ? SUPER_VERIFIES | SUPER_HAS_HASHES |
+								 SUPER_HAS_OLD_MAPS | SUPER_TABLE_IN_DOUBT
+						       : 0);
+	if (version < SUPER_FORMAT_OLDEST || version > POOL_FORMAT ||
 	    (le64_get(d->features) & ~(known | SUPER_HAS_CHECKSUMS)))
 		return OXE_VERSION;
 	*s = (struct super){
@@ -105,11 +107,12 @@ int super_decode(const uint8_t *image, uint64_t disk_bytes, struct super *s)
 		.features = le64_get(d->features) & known,
 		.overrules = le64_get(d->flags) & SUPER_OVERRULES,
 	};
-	if (version == POOL_FORMAT_COW)
+	if (version == POOL_FORMAT)
 		s->holes = root_from_disk((const void *)(image + SUPER_HOLES_OFFSET));
 	memcpy(s->pool_id.b, d->pool_id, sizeof(s->pool_id.b));
 	memcpy(s->name, d->name, sizeof(s->name));
 	bool has_table = le64_get(d->features) & SUPER_HAS_CHECKSUMS;
+	s->features |= has_table || version != POOL_FORMAT ? SUPER_HAS_OLD_MAPS : 0;
 	return is_sane(s, disk_bytes) && (!has_table || table_decode((const void *)(d + 1), s)) ? 0
 												: OXE_CORRUPT;
 }

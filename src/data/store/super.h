@@ -25,7 +25,7 @@ struct super {
 	uint32_t replay_chain, usage_pages;
 	uint64_t usage_page, next_number, free_clusters;
 	struct root bitmap, catalog, holes;
-	uint32_t version;
+	uint32_t version;  /* as it was read: only POOL_FORMAT is written */
 	uint64_t features; /* without SUPER_HAS_CHECKSUMS, which follows from the table */
 	struct table table;
 	bool overrules; /* SUPER_OVERRULES */

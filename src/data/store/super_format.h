@@ -16,12 +16,11 @@
 #include "base/bytes.h"
 #include "base/uuid.h"
 
-#define SUPER_MAGIC	     "OXBOWSB1"
-#define SUPER_FORMAT_VERSION 3u /* 2: notes; 3: names of the system's, grafts */
-#define SUPER_FORMAT_OLDEST  1u /* that is read; opening it for writing makes it the newest */
-#define SUPER_BYTES	     4096u
-#define SUPER_SLOT_BYTES     65536u /* slot i starts at i * SUPER_SLOT_BYTES */
-#define SUPER_NAME_BYTES     64u
+#define SUPER_MAGIC	    "OXBOWSB1"
+#define SUPER_FORMAT_OLDEST 3u /* that is read; it is imported when it is opened (migrate/migrate.h) */
+#define SUPER_BYTES	    4096u
+#define SUPER_SLOT_BYTES    65536u /* slot i starts at i * SUPER_SLOT_BYTES */
+#define SUPER_NAME_BYTES    64u
 
 /* Generations, journal blocks, and numbers of volumes and layers only ever grow, and never so far: whoever says so lies. */
 #define NUMBER_END (1ull << 62)
@@ -59,7 +58,7 @@ struct super_disk {
 };
 static_assert(sizeof(struct super_disk) == 216, "layout");
 
-/* With SUPER_HAS_CHECKSUMS these follow it: the clusters of the checksum table (checksum_format.h). The first with no clusters ends the list. */
+/* With SUPER_HAS_CHECKSUMS these follow it: the clusters of the old checksum table (migrate/format_3.h). The first with no clusters ends the list. */
 struct table_run_disk {
 	le32 first, count;
 	le64 nonce;
@@ -68,20 +67,24 @@ struct table_run_disk {
 static_assert(sizeof(struct super_disk) + SUPER_RUNS_MAX * sizeof(struct table_run_disk) <= SUPER_BYTES,
 	      "layout");
 
-/* In format 4, the root of the HOLES tree lies behind those. */
+/* The root of the HOLES tree lies behind those. */
 #define SUPER_HOLES_OFFSET (sizeof(struct super_disk) + SUPER_RUNS_MAX * sizeof(struct table_run_disk))
 static_assert(SUPER_HOLES_OFFSET + sizeof(struct root_disk) <= SUPER_BYTES, "layout");
 
-/* Some layer has, or had, blocks that are lost (page_format.h): a program that does not know of them would read zeroes there. */
+/* Some layer has, or had, blocks that are lost: a program that does not know of them would read zeroes there. */
 #define SUPER_HAS_LOST 1u
-/* Data has checksums: a program that does not know of them would write without updating them. */
+/* It lists an old checksum table. In format 4, the pool then has old maps too. */
 #define SUPER_HAS_CHECKSUMS 2u
 /* Some volume has, or had, a key: a program that does not know of it would serve ciphertext, and store plaintext. */
 #define SUPER_HAS_KEYS 16u
-/* Format 4 always stores checksums. With this, reads verify them. */
+/* Reads verify the checksums. Without it they are there all the same, and a start sets it. */
 #define SUPER_VERIFIES 32u
-/* Some checksums of format 4 are hashes (block_checksum.h): a program that does not know of them would take those blocks for damaged. */
+/* Some checksums are hashes (block_checksum.h): a program that does not know of them would take those blocks for damaged. A start sets it. */
 #define SUPER_HAS_HASHES 64u
+/* The import has not ended. */
+#define SUPER_HAS_OLD_MAPS 128u
+/* The old table's header and journal count. Without it, every checksum there is as its block was last written. */
+#define SUPER_TABLE_IN_DOUBT 256u
 
 /* Recovery had rejected records when it wrote this: they may still be in the journal after the superblock before, and no flush mark may
  * vouch for them. Until that superblock is overwritten no mark is written. Or clusters went back to data that the superblock

@@ -47,7 +47,8 @@ static int garbage_collect(struct jobs *j)
 	jobs_step_end(j);
 	int err = garbage_walk(j->pool, garbage_add, &g);
 	if (!err)
-		err = j->pool->format->before_sweep(j->pool);
+		err = checkpoint_wait(
+			j->pool); /* blocks are freed by records, which the older superblock would replay too */
 	if (!err && !jobs_step_begin(j))
 		err = OXE_SHUTDOWN;
 	for (size_t i = 0; !err && i < g.count; i++)

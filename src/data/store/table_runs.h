@@ -1,4 +1,4 @@
-/* table_runs.h: which clusters the checksum table has, as the superblock lists them. */
+/* table_runs.h: which clusters the checksum table of format 3 has, as the superblock lists them. */
 #ifndef OXBOW_DATA_STORE_TABLE_RUNS_H
 #define OXBOW_DATA_STORE_TABLE_RUNS_H
 
@@ -10,7 +10,7 @@ struct table_run {
 };
 
 struct table {
-	uint32_t run_count; /* 0: the pool has no checksums */
+	uint32_t run_count; /* 0: there is none */
 	struct table_run runs[SUPER_RUNS_MAX];
 };
 

@@ -202,7 +202,7 @@ uint64_t volume_live_bytes(const struct volume *v)
 
 static uint64_t heir_shape(const struct layer *heir)
 {
-	const uint64_t facts[] = {heir->map.pool->format->unit_bytes, heir->number, layer_bytes(heir),
+	const uint64_t facts[] = {heir->number, layer_bytes(heir),
 				  heir->sealed ? UINT64_MAX : heir->volume->changes};
 	return hash_bytes(facts, sizeof(facts)) | 1;
 }

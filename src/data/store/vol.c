@@ -4,6 +4,7 @@
 #include "data/store/vol.h"
 #include "data/store/vol_changes.h"
 
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 
 /* ---- handles -------------------------------------------------------------------------------------------------------------- */
@@ -194,11 +195,6 @@ int io_batch_run(struct io_batch *b)
 
 /* ---- reading -------------------------------------------------------------------------------------------------------------- */
 
-int vol_read_stored(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	return vol->pool->format->read(vol, data, offset_bytes, len_bytes);
-}
-
 /* The device wants whole sectors and aligned memory; the caller may have neither. */
 static int read_bounced(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
@@ -229,9 +225,7 @@ int vol_read(struct vol *vol, void *data, uint64_t offset_bytes, uint64_t len_by
 	uint32_t lba_bytes = rt_disk_info(vol->pool->disk)->lba_bytes;
 	group_add(&vol->calls, 1);
 	vol->reading++;
-	const uint32_t unit_bytes =
-		vol->pool->checksums ? POOL_BLOCK_BYTES : vol->pool->format->read_unit_bytes;
-	bool is_verifiable = u64_is_aligned(offset_bytes | len_bytes, unit_bytes);
+	const bool is_verifiable = u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES);
 	if (is_verifiable && u64_is_aligned((uintptr_t)data | offset_bytes | len_bytes, lba_bytes))
 		err = readahead_read(vol, data, offset_bytes, len_bytes)
 			      ? 0
@@ -296,19 +290,6 @@ struct layer *resolve_from(void *ctx)
 	return ctx;
 }
 
-int resolve_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop, uint32_t index,
-		 uint32_t *found)
-{
-	const struct format_ops *format;
-	int err;
-	do {
-		format = pool->format;
-		*found = index;
-		err = format->chain_next(pool, top, ctx, stop, found);
-	} while (err > 0 || format != pool->format); /* the chain or the format changed meanwhile */
-	return err;
-}
-
 static struct layer *ancestor(struct vol *vol, const struct uuid *id)
 {
 	struct layer *l = vol_top(vol);
@@ -350,12 +331,7 @@ static int extents_list(struct vol *vol, bool needs_base, struct layer *base, ui
 	group_add(&vol->calls, 1);
 	if (base)
 		base->open_count++; /* it must not be merged away under our feet */
-	const struct format_ops *format;
-	do {
-		format = vol->pool->format;
-		list.count = 0;
-		err = format->extents(vol, base, offset_bytes, len_bytes, &list);
-	} while (format != vol->pool->format); /* it was converted meanwhile */
+	err = cow_extents(vol, base, offset_bytes, len_bytes, &list);
 	if (base)
 		base->open_count--;
 	group_done(&vol->calls);
@@ -396,24 +372,16 @@ int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offs
 	RT_VISIT(vol->pool->rt);
 	int err = vol_check(vol, *offset_bytes, 0, false);
 	struct layer *base = ancestor(vol, since);
-	uint32_t next;
+	uint32_t next = (uint32_t)(*offset_bytes / POOL_CLUSTER_BYTES);
 	if (err || !base)
 		return err ? err : OXE_NOENT;
 	group_add(&vol->calls, 1);
 	base->open_count++; /* it must not be merged away meanwhile */
-	err = resolve_next(vol->pool, vol_top, vol, base, (uint32_t)(*offset_bytes / POOL_CLUSTER_BYTES),
-			   &next);
+	err = cow_next(vol->pool, vol_top, vol, base, &next);
 	base->open_count--;
 	group_done(&vol->calls);
 	if (err && err != OXE_NOENT)
 		return err;
 	*offset_bytes = err ? UINT64_MAX : u64_max(*offset_bytes, (uint64_t)next * POOL_CLUSTER_BYTES);
 	return 0;
-}
-
-int vol_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask)
-{
-	const struct format_ops *format = vol->pool->format;
-	const int err = format->defined_blocks(vol, index, mask);
-	return format == vol->pool->format ? err : vol->pool->format->defined_blocks(vol, index, mask);
 }

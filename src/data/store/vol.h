@@ -18,7 +18,7 @@ struct vol {
 	uint32_t reading; /* reads of the handle's user under way */
 	struct flush_early early;
 	struct fmutex recent_lock;
-	bool refuses_unverified;
+	bool has_met_interrupted; /* a read has taken such a block as it lies */
 };
 
 /* Checks every door: range, alignment, failed pool. 0 or OXE_RANGE, OXE_ALIGN, OXE_FAILED, OXE_ROFS. */

@@ -1,5 +1,7 @@
-/* vol_repair.c: finds the damaged blocks of a volume or snapshot, and has the pool's format repair them. See pool_checksums.h. */
+/* vol_repair.c: finds the damaged blocks of a volume or snapshot, and has cow/cow_repair.c repair them. See pool_checksums.h. */
+#include "data/store/block_checksum.h"
 #include "data/store/cow/cow.h"
+#include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/vol.h"
@@ -12,31 +14,24 @@ static int range_repair(struct vol *vol, const void *data, uint64_t offset_bytes
 	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
 	if (err)
 		return err;
-	if (!pool_verifies(vol->pool) || vol->pool->options.read_only)
+	if (vol->pool->options.read_only)
 		return OXE_UNSUPPORTED;
-	uint8_t *buffer = io_alloc(POOL_BLOCK_BYTES);
-	if (!buffer)
-		return OXE_NOMEM;
 	group_add(&vol->calls, 1);
 	for (uint64_t at = 0; at < len_bytes && !vol->pool->failed; at += POOL_BLOCK_BYTES) {
 		const uint8_t *block = data ? (const uint8_t *)data + at : NULL;
 		const bool may_write = !data && vol->volume;
 		if (may_write)
 			gate_enter(vol->volume);
-		cow_switch_wait(vol->pool);
-		int one = vol->pool->format->repair(vol, block, offset_bytes + at, is_verified, buffer);
+		int one = cow_block_repair(vol, block, offset_bytes + at, is_verified);
 		if (may_write)
 			gate_leave(vol->volume);
 		err = err ? err : one;
 	}
-	if (vol->pool->format->copies_settle(vol->pool) != 0)
+	if (flush_settle_changes(vol->pool->flush) != 0)
 		err = OXE_FAILED;
-	if (!err && is_verified) /* the replica that verified the data may be removed next */
-		err = pool_checksums_settle(vol->pool);
 	if (!err && vol->pool->jobs->stuck_err) /* a merge or flatten may have stopped at this block */
 		jobs_kick(vol->pool->jobs);
 	group_done(&vol->calls);
-	free(buffer);
 	return vol->pool->failed ? OXE_FAILED : err;
 }
 
@@ -59,21 +54,12 @@ int vol_stored_checksums(struct vol *vol, uint64_t offset_bytes, uint64_t len_by
 	if (err)
 		return err;
 	group_add(&vol->calls, 1);
-	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES)
-		*sums++ =
-			pool_verifies(vol->pool) ? vol->pool->format->stored_sum(vol, offset_bytes + at) : 0;
+	for (uint64_t at = 0; at < len_bytes; at += POOL_BLOCK_BYTES) {
+		const uint32_t sum = cow_stored_sum(vol, offset_bytes + at);
+		*sums++ = sum == CHECKSUM_INTERRUPTED ? 0 : sum;
+	}
 	group_done(&vol->calls);
 	return vol->pool->failed ? OXE_FAILED : 0;
-}
-
-int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes)
-{
-	const struct format_ops *format = vol->pool->format;
-	int err = pool_verifies(vol->pool) ? format->lose_with_checksums(vol, sums, offset_bytes, len_bytes)
-					   : OXE_UNSUPPORTED;
-	if (err == OXE_UNSUPPORTED && format != vol->pool->format) /* it was converted meanwhile */
-		err = vol->pool->format->lose_with_checksums(vol, sums, offset_bytes, len_bytes);
-	return err;
 }
 
 /* ---- finding damage ---- */
@@ -87,13 +73,40 @@ int vol_raw_read(struct vol *vol, void *data, uint64_t offset_bytes)
 	uint8_t *buffer = page_image_alloc();
 	group_add(&vol->calls, 1);
 	const uint32_t ticket = space_read_enter(pool->space);
-	err = pool->format->raw_read(vol, buffer, offset_bytes);
+	err = cow_raw_read(vol, buffer, offset_bytes);
 	if (!err)
 		memcpy(data, buffer, POOL_BLOCK_BYTES);
 	space_read_leave(pool->space, ticket);
 	group_done(&vol->calls);
 	free(buffer);
 	return pool->failed ? OXE_FAILED : err;
+}
+
+int vol_interrupted(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t *sums)
+{
+	RT_VISIT(vol->pool->rt);
+	uint8_t block[POOL_BLOCK_BYTES];
+	int err = vol_check_blocks(vol, offset_bytes, len_bytes, false);
+	if (err)
+		return err;
+	group_add(&vol->calls, 1);
+	for (uint64_t at = offset_bytes; at < offset_bytes + len_bytes; at += POOL_BLOCK_BYTES) {
+		const bool is_interrupted = cow_stored_sum(vol, at) == CHECKSUM_INTERRUPTED &&
+					    vol_raw_read(vol, block, at) == 0 &&
+					    !checksum_matches(CHECKSUM_INTERRUPTED, block);
+		*sums++ = is_interrupted ? checksum_crc(block) : 0;
+	}
+	group_done(&vol->calls);
+	return vol->pool->failed ? OXE_FAILED : 0;
+}
+
+/* What a read has reported becomes the truth, so that later damage shows. Whatever fails stays as it is, and is still read. */
+static void interrupted_accept(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	for (uint64_t at = offset_bytes; vol->has_met_interrupted && at < offset_bytes + len_bytes;
+	     at += POOL_BLOCK_BYTES)
+		if (cow_stored_sum(vol, at) == CHECKSUM_INTERRUPTED)
+			(void)!vol_repair(vol, NULL, at, POOL_BLOCK_BYTES);
 }
 
 static bool is_damage(int err)
@@ -187,6 +200,8 @@ int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verif
 		group_init(&vol.calls);
 		if (v->offset_bytes < vol.info.size_bytes)
 			err = window_verify(&vol, v, buffer);
+		if (!err && !v->damaged)
+			interrupted_accept(&vol, v->offset_bytes, v->len_bytes);
 	}
 	fmutex_unlock(&pool->control);
 	free(buffer);

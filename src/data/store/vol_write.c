@@ -1,4 +1,5 @@
-/* vol_write.c: the calls that change a volume's data. They check, pass its gate, and leave the rest to the pool's format. */
+/* vol_write.c: the calls that change a volume's data. They check, pass its gate, and leave the rest to cow/. */
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/trash.h"
 #include "data/store/vol.h"
@@ -42,7 +43,7 @@ int vol_write(struct vol *vol, const void *data, uint64_t offset_bytes, uint64_t
 	do {
 		gate_enter(vol->volume);
 		readahead_changing(vol, offset_bytes, len_bytes);
-		err = vol->pool->format->write(vol, data, offset_bytes, len_bytes, flags);
+		err = cow_write(vol, data, offset_bytes, len_bytes, flags);
 		gate_leave(vol->volume);
 	} while (unlikely(err) && (trash_retry(vol->pool, &retry, err) || points_retry(vol, err)));
 	if (!err && !(flags & VOL_FUA))
@@ -61,7 +62,7 @@ static int blocks_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 		/* Space that was freed a moment ago, perhaps by this call, may be enough for a map page that was refused. */
 		unsigned tries = 0;
 		do
-			err = vol->pool->format->zero(vol, offset_bytes, len_bytes, is_lost);
+			err = cow_zero(vol, offset_bytes, len_bytes, is_lost);
 		while (err == OXE_NOSPC && ++tries < ZERO_TRIES && space_has_quarantine(vol->pool->space) &&
 		       space_admit_metadata_wait(vol->pool->space) == 0);
 		gate_leave(vol->volume);
@@ -69,12 +70,12 @@ static int blocks_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_byte
 	return err;
 }
 
-static int write_zeroes(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
+static int write_zeroes(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	int err = 0;
 	while (!err && len_bytes > 0) {
 		uint64_t step = u64_min(len_bytes, sizeof(zeroes));
-		err = vol_write(vol, zeroes, offset_bytes, step, flags & VOL_WITH_CHECKSUMS);
+		err = vol_write(vol, zeroes, offset_bytes, step, 0);
 		offset_bytes += step;
 		len_bytes -= step;
 	}
@@ -90,16 +91,16 @@ static void inner_blocks(uint64_t offset_bytes, uint64_t len_bytes, uint64_t *st
 		*end = *start;
 }
 
-static int zero_with_edges(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigned flags)
+static int zero_with_edges(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	uint64_t start, end, last = offset_bytes + len_bytes;
 	inner_blocks(offset_bytes, len_bytes, &start, &end);
 	uint64_t head_end = u64_min(start, last);
-	int err = write_zeroes(vol, offset_bytes, head_end - offset_bytes, flags);
+	int err = write_zeroes(vol, offset_bytes, head_end - offset_bytes);
 	if (!err && end > start)
 		err = blocks_zero(vol, start, end - start, false);
 	if (!err && last > u64_max(end, head_end))
-		err = write_zeroes(vol, u64_max(end, head_end), last - u64_max(end, head_end), flags);
+		err = write_zeroes(vol, u64_max(end, head_end), last - u64_max(end, head_end));
 	return err;
 }
 
@@ -111,9 +112,9 @@ int vol_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, unsigne
 		return err;
 	group_add(&vol->calls, 1);
 	if (flags & VOL_NO_HOLE)
-		err = write_zeroes(vol, offset_bytes, len_bytes, flags);
+		err = write_zeroes(vol, offset_bytes, len_bytes);
 	else
-		err = zero_with_edges(vol, offset_bytes, len_bytes, flags);
+		err = zero_with_edges(vol, offset_bytes, len_bytes);
 	if (!err && (flags & VOL_FUA))
 		err = flush_promise(vol->pool->flush, flush_next(vol->pool->flush));
 	group_done(&vol->calls);

@@ -7,6 +7,7 @@
 #include "base/array.h"
 #include "base/log.h"
 #include "base/text.h"
+#include "data/store/cow/cow.h"
 #include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/journal.h"
@@ -462,7 +463,7 @@ static int move(struct pool *pool, const struct volume *v, const struct uuid *id
 static int move_leave(struct pool *pool, int err)
 {
 	jobs_kick(pool->jobs);
-	return control_leave(pool, err) ? err : pool->format->after_move(pool);
+	return control_leave(pool, err);
 }
 
 int volume_trash(struct pool *pool, const struct uuid *volume_id, const struct trash_spec *spec)
@@ -747,7 +748,7 @@ static bool sizes_fit(const struct layer *base, const struct volume *fresh)
 static int layer_is_empty(struct layer *l)
 {
 	uint32_t index = 0;
-	int err = layer_bytes(l) ? 0 : l->map.pool->format->layer_next(l, true, &index);
+	int err = layer_bytes(l) ? 0 : cow_layer_next(l, true, &index);
 	return err == OXE_NOENT ? 0 : err ? err : OXE_INVAL;
 }
 

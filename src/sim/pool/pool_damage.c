@@ -3,6 +3,7 @@
 
 #include "base/crc32c.h"
 #include "data/store/block_checksum.h"
+#include "data/store/migrate/format_3.h"
 #include "data/store/cow/cow_leaf.h"
 #include "data/store/journal_format.h"
 #include "data/store/store.h"
@@ -373,7 +374,7 @@ bool damage_do(struct damage *d, struct sim_disk *disk, struct prng *rng, bool a
 	s->disk = disk;
 	s->rng = rng;
 	survey_disk(s);
-	d->is_cow = s->newest.version == POOL_FORMAT_COW;
+	d->is_cow = s->newest.version == POOL_FORMAT;
 	d->has_older = s->older.generation != 0;
 	bool done = damage_draw(s, d);
 	if (done && d->kind == DAMAGE_UNREADABLE)
@@ -394,7 +395,7 @@ bool damage_data_silently(struct damage *d, struct sim_disk *disk, struct prng *
 	*d = (struct damage){.target = DAMAGE_DATA,
 			     .kind = kinds[prng_below(rng, ARRAY_COUNT(kinds))],
 			     .at_rest = true,
-			     .is_cow = s->newest.version == POOL_FORMAT_COW,
+			     .is_cow = s->newest.version == POOL_FORMAT,
 			     .page = s->data_page,
 			     .bad_block = UINT64_MAX};
 	page_peek_at(disk, d->page, d->before);

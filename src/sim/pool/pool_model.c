@@ -343,15 +343,30 @@ static bool check_damaged(struct checking *c, const struct expected *e, struct v
 	return true;
 }
 
+/* V19: flushed data had durable checksums. A fresh volume is a replica's, whose engine would decide the others. */
+static bool check_interrupted(struct checking *c, const struct expected *e, struct vol *vol, uint64_t first,
+			      uint64_t count)
+{
+	const uint64_t offset_bytes = spread_offset(&c->model->spread, first);
+	uint32_t found[CONTENT_CLUSTER_SECTORS / CONTENT_BLOCK_SECTORS];
+	int err = vol_interrupted(vol, offset_bytes, count * VALUE_BYTES, found);
+	for (uint64_t b = 0; !err && b < count / CONTENT_BLOCK_SECTORS; b++) {
+		if (found[b] && !e->content->touched[first / CONTENT_CLUSTER_SECTORS] && !c->check->damage)
+			return differs(c, "%s %s has an interrupted block in flushed cluster %llu", e->what,
+				       e->name, (unsigned long long)(first / CONTENT_CLUSTER_SECTORS));
+		if (found[b] && (e->content->is_fresh || c->check->accepts_all))
+			err = vol_repair(vol, NULL, offset_bytes + b * POOL_BLOCK_BYTES, POOL_BLOCK_BYTES);
+	}
+	return !err || c->check->damage || unreadable(c, e, first, err);
+}
+
 static bool check_cluster(struct checking *c, const struct expected *e, struct vol *vol, uint64_t cluster,
 			  struct content *learned)
 {
 	uint64_t first = cluster * CONTENT_CLUSTER_SECTORS;
 	uint64_t count = u64_min(CONTENT_CLUSTER_SECTORS, e->content->sector_count - first);
-	bool is_flushed = true;
-	for (uint64_t i = 0; i < count; i++)
-		is_flushed &= !e->content->sets[first + i];
-	vol_refuse_unverified(vol, is_flushed); /* V19: such data has durable checksums */
+	if (c->model->is_kept && !check_interrupted(c, e, vol, first, count))
+		return false;
 	int err = c->check->damage ? vol_read(vol, c->buf, spread_offset(&c->model->spread, first),
 					      count * VALUE_BYTES)
 				   : model_read(c->model, vol, c->buf, first, count);

@@ -61,6 +61,7 @@ struct model {
 		spread; /* sizes and sectors here are the model's; this says where they are in the pool's volumes */
 	uint64_t clock, version, serial;
 	uint64_t pool_bytes, new_pool_bytes; /* new: the pool is growing; else 0 */
+	bool is_kept; /* it is from pool_kept.h, so `touched` says which clusters the crash found unflushed */
 	bool flattened; /* a clone was copied, or was to be: equal data of two volumes may be two copies */
 };
 
@@ -103,7 +104,8 @@ void model_usage_most(const struct model *m, const struct model_volume *v, const
 int model_read(const struct model *m, struct vol *vol, uint8_t *data, uint64_t first, uint64_t count);
 
 struct model_check {
-	bool power_cut; /* else only kills happened */
+	bool power_cut;	  /* else only kills happened */
+	bool accepts_all; /* interrupted blocks, and not only those that cannot be read otherwise */
 	bool full; /* read everything, rather than what is open, what was touched lately and a few others */
 	struct prng *rng;
 	struct model *learned; /* NULL, or an empty model to fill with what was found; needs `full` */

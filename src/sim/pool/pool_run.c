@@ -8,10 +8,10 @@
 
 #include "base/crc32c.h"
 #include "base/log.h"
-#include "data/store/flush.h"
-#include "data/store/format3/inplace_unsettled.h"
-#include "data/store/pool_checksums.h"
+#include "data/store/pool_upkeep.h"
+#include "data/store/store.h"
 #include "data/store/super_format.h"
+#include "sim/pool/pool_kept.h"
 #include "sim/pool/pool_value.h"
 #include "sim/pool/pool_work.h"
 
@@ -28,7 +28,7 @@
 #define VIRTUAL_LIMIT_NS  (NARROW(2, 100) * 3600 * NS_PER_S) /* any page that is read may stall */
 
 void (*run_progress)(uint64_t seed, uint64_t state_id);
-bool run_is_quiet, run_has_checksums, run_converts;
+bool run_is_quiet, run_has_checksums;
 uint32_t run_event_lines = 80;
 
 struct run {
@@ -45,6 +45,7 @@ struct run {
 	uint32_t lba_bytes, expected_points, states_aim;
 	struct sim_disk_faults faults;
 	uint32_t super_lost_one_in; /* crash states */
+	bool accepts_all;	    /* as in struct model_check */
 	bool damages;		    /* of its crash states, some have a damaged page */
 	/* Where the next life begins. */
 	struct sim_frozen *next_disk;
@@ -60,7 +61,6 @@ struct life {
 	struct sim_node *node;
 	struct sim_disk *disk;
 	struct rt_disk *rt_disk;    /* while the pool is open, which owns it */
-	struct pool *pool;	    /* while its clients work */
 	const struct model *before; /* what the disk held when this began */
 	struct model *model;	    /* what it holds now; NULL until recovered */
 	bool power_cut;		    /* a power cut is among the crashes since `before` */
@@ -226,23 +226,12 @@ static bool life_check(struct life *l, struct pool *pool, struct model *learned)
 {
 	struct model_check check = {
 		.power_cut = l->power_cut,
+		.accepts_all = l->run->accepts_all,
 		.full = learned || l->full,
 		.rng = sim_prng(l->sim),
 		.learned = learned,
 	};
 	return model_check_pool(l->before, pool, &check, l->why, sizeof(l->why));
-}
-
-/* What is learned counts as flushed, also where a read has accepted an unverified block. A job may have copied one just before that. */
-static bool life_learn(struct life *l, struct pool *pool, struct model *learned)
-{
-	struct pool_checksum_stats stats;
-	if (!life_check(l, pool, learned))
-		return false;
-	pool_checksum_stats(pool, &stats);
-	l->full = true;
-	return (!stats.accepted_blocks || life_check(l, pool, NULL)) &&
-	       life_says(l, "pool_checksums_settle", pool_checksums_settle(pool));
 }
 
 /* ---- crash states ---------------------------------------------------------------------------------------------------------------- */
@@ -315,20 +304,6 @@ static void damaged_says(struct damaged *x, const char *what, int err)
 		snprintf(l->why, sizeof(l->why), "%s returned %s though %s", what, err_name(err), l->damage);
 }
 
-/* After a crash, and a read of everything. False: the pool has none. */
-static bool checksums_wait(struct pool *pool)
-{
-	struct pool_checksum_stats stats;
-	pool_checksum_stats(pool, &stats);
-	if (!stats.is_enabled || stats.uncovered_bytes)
-		return false;
-	do {
-		fiber_sleep(30 * NS_PER_S); /* also for the blocks that were being written */
-		pool_checksum_stats(pool, &stats);
-	} while (stats.unverified_bytes);
-	return true;
-}
-
 /* The pool in a known state, and closed: what is not crashed any more has one value for each sector. */
 static void settle_and_close(struct damaged *x)
 {
@@ -337,8 +312,11 @@ static void settle_and_close(struct damaged *x)
 	struct model *learned = mem_alloc(sizeof(*learned));
 	model_init(learned);
 	if (pool) {
-		life_learn(l, pool, learned);
-		x->is_summed = checksums_wait(pool);
+		life_check(l, pool, learned);
+		struct pool_import_stats import;
+		(void)!pool_jobs_wait(pool);
+		pool_import_stats(pool, &import);
+		x->is_summed = !import.is_unfinished && (!kept_count() || l->run->accepts_all);
 		life_says(l, "pool_close", pool_close(pool));
 	}
 	model_free(x->model);
@@ -534,7 +512,7 @@ static void fates_exact(uint32_t subset, size_t count, uint8_t *fates)
 		fates[i] = subset & (1u << i) ? SIM_KEPT : SIM_LOST;
 }
 
-/* Half of the starts do not find the log of checksums. One that is only missing comes back after the next kill. */
+/* Half of the starts do not find what the last process left in memory. One that is only missing comes back after the next kill. */
 static void scratch_draw(struct life *l, struct prng *rng)
 {
 	if (prng_one_in(rng, 2))
@@ -660,9 +638,6 @@ static void life_point(struct life *l, struct sim_disk *disk)
 		l->power_cut && l->points < 60; /* what recovery left behind matters most just after it */
 	if (early)
 		draw /= 4;
-	if (run->profile.merges && l->pool &&
-	    l->pool->format == &format3_ops) /* most crashes come just after a merge's record */
-		draw = unsettled_moves_are_durable(l->pool->unsettled) ? draw * 4 : draw / 8;
 	if (!exhaustive && draw * 3 >= run->states_aim) /* a burst makes about three, with what is nested */
 		return;
 	if (!exhaustive && run->next_state >= run->life_first_state + 2 * run->states_aim)
@@ -719,9 +694,7 @@ static bool life_work(struct life *l, struct pool *pool)
 	struct work *work = mem_alloc(sizeof(*work));
 	work_init(work, l->sim, l->disk, l->rt_disk, pool, l->model, &l->run->profile);
 	*sim_disk_faults(l->disk) = l->run->faults;
-	l->pool = pool;
 	work_run(work);
-	l->pool = NULL;
 	no_errors(l->disk);
 	l->run->report->steps += l->run->profile.operations - work->steps_left;
 	snprintf(l->why, sizeof(l->why), "%s", work->why);
@@ -754,18 +727,8 @@ static void life_main(void *arg)
 	struct model *learned = mem_alloc(sizeof(*learned));
 	l->opened = pool != NULL;
 	model_init(learned);
-	if (pool && life_learn(l, pool, learned)) {
+	if (pool && life_check(l, pool, learned)) {
 		l->model = learned;
-		/* Every other seed gets them only in its second life, when the pool has data. */
-		if (l->run->report->lives > l->run->spec->seed % 2) {
-			int err = pool_checksums_enable(pool);
-			const enum run_hashes hashes = run_pool_hashes(l->run->spec->seed);
-			if (!err && pool_is_cow(pool) &&
-			    (hashes == HASHES_AT_ONCE ||
-			     (hashes == HASHES_LATER && l->run->report->lives > 2)))
-				err = pool_hashes_enable(pool);
-			life_says(l, "pool_checksums_enable", err == OXE_NOSPC ? 0 : err);
-		}
 		bool failed = life_work(l, pool);
 		if (!l->why[0] && !failed) {
 			life_check_end(l, pool);
@@ -810,6 +773,8 @@ static void life_run(struct run *run, const struct model *before, struct sim_fro
 {
 	uint64_t number = run->report->lives++;
 	struct life l = {.run = run, .before = before, .formatted = formatted, .power_cut = power_cut};
+	const enum run_hashes hashes = run_pool_hashes(run->spec->seed);
+	run->options.stores_crcs = hashes == HASHES_NEVER || (hashes == HASHES_LATER && number < 2);
 	run->life_first_state = run->next_state;
 	if (run_progress)
 		run_progress(run->spec->seed, 0);
@@ -939,8 +904,7 @@ static void draw_merges(struct run *run)
 	p->flush_one_in = 400;
 	p->durable_one_in = 60;
 	run->faults.flush_ns = run->faults.latency_max_ns;
-	if (!run_converts) /* a step of such a merge takes no time */
-		run->options.background_bytes_per_s = 16 * MiB;
+	run->options.background_bytes_per_s = 16 * MiB; /* a step of a merge takes no time */
 }
 
 /* A few runs have their pool in a sparse file on a file system that is full at times. */
@@ -970,7 +934,7 @@ static void draw_fault(struct run *run, struct prng *rng)
 		draw_full(run, rng);
 	else if (kind < 8)
 		run->damages = true;
-	else if (!run_converts && kind >= (run->profile.merges ? 10 : 14))
+	else if (kind >= (run->profile.merges ? 10 : 14))
 		run->profile.errors_expected = run->profile.fails_data = true;
 }
 
@@ -993,11 +957,11 @@ static void run_draw(struct run *run)
 	draw_disk(run, &rng);
 	run->faults.at_once_one_in = sim_at_once_of(run->spec->seed);
 	draw_work(run, &rng);
-	if (run->spec->seed % (run_converts ? 10 : 5) == 0 && !run->profile.tight)
+	if (run->spec->seed % 5 == 0 && !run->profile.tight)
 		draw_merges(run);
 	prng_fill(&rng, id, sizeof(id));
 	run->format.id = uuid_from_random(id);
-	run->format.version = run_converts ? 3 : POOL_FORMAT_COW;
+	run->options.may_import = true;
 	snprintf(run->format.name, sizeof(run->format.name), "pool-%llu",
 		 (unsigned long long)run->spec->seed);
 	draw_fault(run, &rng);
@@ -1015,6 +979,26 @@ static void run_draw(struct run *run)
 	run->states_aim = u64_max(1, run->spec->states / LIVES);
 }
 
+/* The first life begins with a pool of format 3. Returns its disk. */
+static struct sim_frozen *draw_kept(struct run *run, struct model *model)
+{
+	const struct kept_state state = kept_get(run->spec->seed % kept_count(), model);
+	struct work_profile *p = &run->profile;
+	run->disk_path = state.is_file ? DISK_FILE : DISK_DEVICE;
+	run->faults.torn_bytes = (uint32_t)u64_max(run->faults.torn_bytes, state.lba_bytes);
+	run->accepts_all = prng_one_in(&run->rng, 2);
+	run->next_formatted = true;
+	if (!state.is_file || state.fill_seed)
+		p->room_bytes = 0;
+	if (state.has_lost_blocks) {
+		p->loses = true;
+		p->errors_expected = p->fails_data = run->damages = false;
+		p->room_bytes = run->faults.read_error_one_in = run->faults.write_error_one_in =
+			run->faults.flush_error_one_in = 0;
+	}
+	return state.disk;
+}
+
 bool pool_run(const struct run_spec *spec, struct run_report *report)
 {
 	struct run run = {.spec = spec, .report = report};
@@ -1026,6 +1010,8 @@ bool pool_run(const struct run_spec *spec, struct run_report *report)
 	run_draw(&run);
 	model->pool_bytes = run.disk_bytes;
 	model->spread = run.spread;
+	if (kept_count())
+		frozen = draw_kept(&run, model);
 	for (uint32_t i = 0; i < LIVES && !report->failed; i++) {
 		life_run(&run, model, frozen, run.next_formatted, run.next_power_cut);
 		if (frozen)
@@ -1043,19 +1029,6 @@ bool pool_run(const struct run_spec *spec, struct run_report *report)
 	model_free(run.next_model);
 	model_free(model);
 	return !report->failed;
-}
-
-bool run_is_mixed;
-
-uint32_t run_pool_format(uint64_t seed, uint32_t machine)
-{
-	const bool has_format_3 = run_is_mixed ? (hash_u64(seed) / 3 + machine) % 3 == 0 : run_converts;
-	return has_format_3 ? 3 : POOL_FORMAT_COW;
-}
-
-bool run_converts_pools(uint64_t seed)
-{
-	return run_converts || (run_is_mixed && seed % 2);
 }
 
 enum run_hashes run_pool_hashes(uint64_t seed)

@@ -35,15 +35,7 @@ extern void (*run_progress)(uint64_t seed, uint64_t state_id);
 extern bool run_is_quiet;
 /* Every cluster has data checksums, and over half of them disks that return wrong data. */
 extern bool run_has_checksums;
-/* Pools begin in format 3, and are converted at some step. */
-extern bool run_converts;
-/* Two of three pools in a cluster have format 4. */
-extern bool run_is_mixed;
-/* The format of that machine's pool. It draws nothing. */
-uint32_t run_pool_format(uint64_t seed, uint32_t machine);
-/* Are that cluster's pools converted while they serve? */
-bool run_converts_pools(uint64_t seed);
-/* When a pool of format 4 with checksums goes over to hashes. Most seeds do so at once, as new clusters do. */
+/* When a pool goes over to hashes. Most seeds do so at once, as new clusters do. */
 enum run_hashes { HASHES_NEVER, HASHES_LATER, HASHES_AT_ONCE };
 enum run_hashes run_pool_hashes(uint64_t seed);
 /* All pools of a cluster fill up together. Without that option, they do in a quarter of the seeds from 10,000,000 on. */

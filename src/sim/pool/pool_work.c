@@ -5,7 +5,6 @@
 #include "data/store/pool_upkeep.h"
 #include "data/store/store.h"
 #include "data/store/super.h"
-#include "sim/pool/pool_run.h"
 #include "sim/pool/pool_value.h"
 
 #include <stdarg.h>
@@ -199,7 +198,7 @@ static struct span pick_span(struct work *w, const struct model_volume *v, uint6
 /* To be zeroed or trimmed: the gaps of the spread between them go with them, unless zeroes take room. */
 static struct span pick_clear_span(struct work *w, const struct model_volume *v)
 {
-	if (w->profile.merges && !run_converts && !v->is_fresh) { /* across the place where a merge is */
+	if (w->profile.merges && !v->is_fresh) { /* across the place where a merge is */
 		const uint64_t first = pick_any_span(w, v, MiB).first;
 		return (struct span){first, u64_min((1 + below(w, 6)) * CONTENT_CLUSTER_SECTORS,
 						    v->content->sector_count - first)};
@@ -255,7 +254,7 @@ static void failure_cancel(void *arg)
 	group_done(&w->clients);
 }
 
-/* A write of format 4 sends its data first, unless it has to wait. */
+/* A write sends its data first, unless it has to wait. */
 static void next_data_fail(struct work *w)
 {
 	sim_disk_faults(w->disk)->fail_write_nth = 1;
@@ -722,8 +721,9 @@ static void control_snapshot(struct work *w)
 	bool undone;
 	if (!s || !snapshot_take(w, v, s, "s") || !w->profile.merges || work_over(w))
 		return;
-	if (!run_converts) /* so that the head has entries to move down */
-		fiber_sleep(below(w, 6 * sim_disk_faults(w->disk)->latency_max_ns));
+	fiber_sleep(
+		below(w, 6 * sim_disk_faults(w->disk)
+					 ->latency_max_ns)); /* so that the head has entries to move down */
 	snapshot_drop(w, v, s);
 	if (!work_over(w)) /* the next control call would flush */
 		control_answered(w, "op.jobs_wait", pool_jobs_wait(w->pool), true, &undone);
@@ -1142,14 +1142,13 @@ static void step_data(struct client *c)
 	}
 }
 
-/* Neither changes what anything reads, so they run beside all other steps. */
-static void step_upkeep(struct work *w)
+/* It changes nothing that is read, so it runs beside all other steps. */
+static void step_defragment(struct work *w)
 {
-	const bool is_cow = pool_is_cow(w->pool);
-	int err = is_cow ? pool_defragment(w->pool) : pool_convert(w->pool);
-	sim_trace(w->sim, is_cow ? "op.defragment" : "op.convert", 0, (uint64_t)-err, 0);
-	if (err && err != OXE_UNSUPPORTED && err != OXE_BUSY && err != OXE_DIFFERS && err != OXE_NOSPC)
-		error_is_expected(w, is_cow ? "pool_defragment" : "pool_convert", err);
+	const int err = pool_defragment(w->pool);
+	sim_trace(w->sim, "op.defragment", 0, (uint64_t)-err, 0);
+	if (err && err != OXE_BUSY && err != OXE_NOSPC)
+		error_is_expected(w, "pool_defragment", err);
 }
 
 static void client_main(void *arg)
@@ -1162,7 +1161,7 @@ static void client_main(void *arg)
 		if (one_in(w, 30))
 			room_change(w);
 		if (one_in(w, 80))
-			step_upkeep(w);
+			step_defragment(w);
 		bool keeps_writing = w->profile.merges && w->control.holder;
 		if (!pick_volume(w) || (!keeps_writing && one_in(w, w->profile.control_one_in)))
 			step_control(w);

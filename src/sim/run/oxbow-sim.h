@@ -32,8 +32,9 @@ struct options {
 	bool mutants, rare, keep_going, print_hash, cluster, wire, nodes, twice, tell, learn;
 	const char *
 		checker; /* of whole nodes: only failures that begin like this, up to its colon, count; NULL: all */
-	const char *hints; /* file; NULL: none */
-	const char *by;	   /* programs, with commas between them; NULL: none */
+	const char *hints;  /* file; NULL: none */
+	const char *import; /* NULL, or a file for pool_kept.h */
+	const char *by;	    /* programs, with commas between them; NULL: none */
 };
 extern struct options options;
 /* A mistake ends the program with EXIT_USAGE. */

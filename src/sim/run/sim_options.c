@@ -4,15 +4,19 @@
 
 #include "base/narrow.h"
 #include "sim/nodes/nodes_run.h"
+#include "sim/pool/pool_kept.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_run.h"
 #include "sim/sim.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <getopt.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <time.h>
+#include <unistd.h>
 
 struct options options = {.first_seed = 1, .last_seed = 200, .states = 100, .workers = 1};
 
@@ -35,9 +39,8 @@ static void usage(FILE *out)
 		"  --checksums     with --cluster: all seeds have data checksums, instead of most, and "
 		"disks\n"
 		"                  return wrong data in half of them\n"
-		"  --convert       begin in pool format 3, and convert to 4 while the pools are used\n"
+		"  --import FILE   begin with one of the pools of format 3 in that file\n"
 		"  --points        with --nodes: a schedule makes restore points\n"
-		"  --mixed         with --cluster or --nodes: give two of three pools format 4\n"
 		"  --fill          with --cluster or --nodes: fill all pools together. A quarter of the\n"
 		"                  seeds from 10,000,000 on do that anyway\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
@@ -115,6 +118,18 @@ static void volumes_option(const char *text)
 	options.volume_count = (uint32_t)quantity(text, QUANTITY_COUNT, 1, NODES_VOLUMES_MAX);
 }
 
+static void import_option(const char *path)
+{
+	const int fd = open(path, O_RDONLY | O_CLOEXEC);
+	const size_t size_bytes = (size_t)lseek(fd, 0, SEEK_END);
+	const uint8_t *file = fd < 0 ? MAP_FAILED : mmap(NULL, size_bytes, PROT_READ, MAP_PRIVATE, fd, 0);
+	if (file == MAP_FAILED)
+		mistake("cannot read %s: %s", path, strerror(errno));
+	close(fd);
+	kept_load(file, size_bytes);
+	options.import = path;
+}
+
 static void mutant_option(const char *text)
 {
 	mutant_active = options.mutant = (uint32_t)number(text);
@@ -164,8 +179,7 @@ static const struct option_row {
 	{"volumes", .take = volumes_option},
 	{"twice", .flag = &options.twice},
 	{"checksums", .flag = &run_has_checksums},
-	{"convert", .flag = &run_converts},
-	{"mixed", .flag = &run_is_mixed},
+	{"import", .take = import_option},
 	{"points", .flag = &run_has_points},
 	{"fill", .flag = &run_fills},
 	{"narrow", .flag = &narrow_active},
@@ -224,6 +238,8 @@ void options_parse(int argc, char **argv)
 		mistake("--nodes cannot be combined with --cluster or --wire");
 	if (!options.nodes && (options.node_count || options.volume_count || options.twice))
 		mistake("--node-count, --volumes and --twice need --nodes");
+	if (options.import && (options.cluster || options.nodes || narrow_active))
+		mistake("--import cannot be combined with --cluster, --nodes or --narrow");
 	if (run_has_checksums && !options.cluster)
 		mistake("--checksums needs --cluster; other pools always have checksums");
 	if ((options.mutants || options.mutant || narrow_active) && !mutants_are_built)

@@ -62,12 +62,10 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		narrow_active ? " --narrow" : "", (unsigned long long)seed);
 	if (run_has_checksums)
 		fprintf(out, " --checksums");
-	if (run_converts)
-		fprintf(out, " --convert");
+	if (options.import)
+		fprintf(out, " --import %s", options.import);
 	if (run_has_points)
 		fprintf(out, " --points");
-	if (run_is_mixed)
-		fprintf(out, " --mixed");
 	if (run_fills)
 		fprintf(out, " --fill");
 	if (options.node_count)

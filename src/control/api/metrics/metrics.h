@@ -82,7 +82,7 @@
 	X(POOL_LIST_DAMAGED, "oxbow_pool_list_damaged", GAUGE, "1 if part of the pool's volume catalog is lost.") \
 	X(POOL_DAMAGED_VOLUMES, "oxbow_pool_damaged_volumes", GAUGE, "Volumes that are known to have lost data.") \
 	X(POOL_PAGES_LOST, "oxbow_pool_metadata_pages_lost", GAUGE, "Damaged metadata pages, excluding those of volume maps.") \
-	X(POOL_CHECKSUMS, "oxbow_pool_checksums_enabled", GAUGE, "1 if the pool's data has checksums.") \
+	X(POOL_CHECKSUMS, "oxbow_pool_checksums_enabled", GAUGE, "Always 1: all data has checksums.") \
 	X(POOL_UNCLEARED_ERRORS, "oxbow_pool_uncleared_errors", GAUGE, "Checksum errors since they were last cleared. From 16 on, the pool gets no new replicas.") \
 	X(POOL_CHECKSUM_ERRORS, "oxbow_pool_checksum_errors_total", COUNTER, "Data blocks that did not match their checksum since the pool was opened.") \
 	X(VOLUME_IN_MAINTENANCE, "oxbow_volume_in_maintenance", GAUGE, "Always 1; present while a volume is degraded only because nodes with its replicas are in maintenance.") \

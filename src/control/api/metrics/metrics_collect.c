@@ -210,7 +210,7 @@ static bool pool_add(void *ctx, const struct node_pool_info *p)
 		     {"reason", p->disk_heat.reason});
 	if (p->has_stats) {
 		pool_stats_add(m, labels, &p->stats);
-		metric_add(m, METRIC_POOL_CHECKSUMS, labels, p->checksums.is_enabled);
+		metric_add(m, METRIC_POOL_CHECKSUMS, labels, 1);
 		metric_add(m, METRIC_POOL_CHECKSUM_ERRORS, labels, (double)p->checksums.errors);
 	}
 	metric_add(m, METRIC_POOL_UNCLEARED_ERRORS, labels, (double)pool_uncleared_errors(c->node, &p->id));

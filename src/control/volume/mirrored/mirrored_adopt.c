@@ -18,7 +18,6 @@
 #include "data/store/point_layer.h"
 #include "control/record/node_bounds.h"
 #include "data/frontend/nvmf/nvmf_reservation.h"
-#include "data/store/pool_checksums.h"
 
 #define START_NS (3 * NS_PER_S) /* for a mirror to serve. Clients go on meanwhile */
 
@@ -201,10 +200,7 @@ static int clients_lead_over(struct mirrored *v, const struct fact_volume *f, st
 	struct node *n = v->node;
 	struct engine_mirror_options served;
 	char copy_name[POOL_NAME_MAX + 1];
-	int err = volume_unverified_accept(pool, &v->id);
-	if (err)
-		return why_failed(why, err, "cannot start replication");
-	err = mirrored_engine_new(v, f, &served);
+	int err = mirrored_engine_new(v, f, &served);
 	/* Once it is a replica the pool serves nobody, and only an engine that is kept can say what it waits for. */
 	if (!err && !is_a_copy(pool, &v->id))
 		err = serve_wait(n, served.mirror);

@@ -283,7 +283,6 @@ int mirrored_engine_new(struct mirrored *v, const struct fact_volume *f, struct 
 					 .origin_layer_id = f->origin_layer_id,
 					 .flatten = f->is_flat,
 					 .estimates_fills = true,
-					 .expects_checksums = true,
 					 .grace_ns = n->options.copy_grace_ns,
 					 .skips_grace_if_refused = !n->options.copy_grace_ns,
 					 .ping_timeout_ns = n->options.copy_timeout_ns,

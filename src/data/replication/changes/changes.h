@@ -8,9 +8,9 @@
  *     unsettled    a region in which the active replicas may differ now. resync/ works these off
  *     departure    where an offline replica may differ from the layer that the others sealed when it left
  *
- * After a crash, the replicas must be able to say where they may differ. In pool format 4 each lists its changes in
- * its journal, at no cost. While one active replica cannot, they all store the active regions instead, before those
- * are written: that is the write-intent bitmap (format3/). Either is reported as a replica's `intents`.
+ * After a crash, the replicas must be able to say where they may differ. Each lists its changes in
+ * its journal, at no cost. While one active replica has no space to begin a list, they all store the active regions
+ * instead, before those are written: that is the write-intent bitmap. An imported pool brings one too. Either is reported as a replica's `intents`.
  *
  * The lists. Any two active replicas differ only where the list of one has an entry.
  *
@@ -34,9 +34,6 @@
  *
  * The limits of the lists:
  *
- *   - A replica reports the regions of its list as intents, so a primary of any release can take over. But a
- *     primary of 0.3.0 or older knows nothing of rejections. After its pool is converted, a replica ends its
- *     session, and the engine chooses between lists and the bitmap again.
  *   - Beyond 23,040 entries, and in a full pool, the oldest entries are kept by region. So the progress mark
  *     that a cut waits for comes early after 8,192 changes.
  *   - A replica that lost power while it had the flag of rule 2 may lack writes anywhere.
@@ -52,7 +49,7 @@
  * awaits its resync. The regions in the recorded set stand in then. They also do for a third offline replica,
  * beside a full pool, and if the primary changes during the comparison.
  *
- * In either format, the primary also has up to 65,536 extents in memory: those written since the last mark
+ * The primary also has up to 65,536 extents in memory: those written since the last mark
  * that all replicas stored. A replica that returns with that mark as its floor is compared only there. That
  * does not hold if the extents overflowed, if a resync or a change of replicas followed the mark, or under
  * another primary.
@@ -142,8 +139,6 @@ void changes_resize(struct mirror *m, uint64_t size_bytes, bool renumbers);
 bool changes_clear(struct mirror *m, bool *are_cleared_in_part);
 /* In a hold: all heads are empty, on a snapshot of that size. */
 void changes_reverted(struct mirror *m, uint64_t size_bytes);
-/* From outside the gate, for the bitmap: every replica stores these regions too. Suspends. */
-OX_CHECKED int changes_regions_add(struct mirror *m, const struct replica_regions *wanted);
 /* A replica may store regions that are not active. They are sent again after a delay, unless a clearing will. */
 void changes_regions_resend(struct mirror *m, uint64_t delay_ns);
 /* Have they all been cleared since the present drain began? */
@@ -164,8 +159,9 @@ void changes_pin(struct mirror *m, struct pin *pin, uint64_t offset_bytes, uint6
 void changes_unpin(struct mirror *m, struct pin *pin);
 /* Once its blocks are locked, and equal on all replicas. */
 void changes_number(struct mirror *m, struct pin *pin);
-/* May it begin? If not, it waits for the bitmap. */
+/* May it begin? If not, it waits for the bitmap, outside the gate. That fails if a replica has no space even for the bitmap. */
 bool changes_are_covered(const struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
+OX_CHECKED int changes_cover(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes);
 /* Inside the gate, before each round of its request. True: it must be written through. */
 bool changes_prepare(struct mirror *m, struct pin *pin, struct request *q, bool may_be_cached);
 /* What goes among its flags. */
@@ -234,8 +230,7 @@ uint64_t departure_skip(const struct mirror_replica *r, const struct uuid *layer
 			uint64_t end_bytes);
 uint64_t departure_span(const struct mirror_replica *r, const struct uuid *layer_id, uint64_t offset_bytes,
 			uint64_t len_bytes);
-/* Had it marked the block's region when it was opened? May the block have been written as it left? */
-bool replica_has_intent(const struct mirror_replica *r, uint64_t offset_bytes);
+/* May the block have been written as it left? */
 bool replica_may_have_missed(const struct mirror_replica *r, uint64_t offset_bytes);
 void changes_layers_compared(struct mirror_replica *r, bool are_equal, uint64_t departures);
 

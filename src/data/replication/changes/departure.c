@@ -53,7 +53,7 @@ bool changes_lists_keep(struct mirror *m, const struct uuid *seal_id)
 		return true; /* no list names that block, so the return compares the recorded regions */
 	for_each_replica (r, m, m->set->all) {
 		is_departure |= uuid_equal(&replica_entry(r)->seal_id, seal_id);
-		keepers |= replica_is_in_sync(r) && r->session->state.can_list ? r->bit : 0;
+		keepers |= replica_is_in_sync(r) ? r->bit : 0;
 	}
 	if (is_departure && keepers)
 		request_once(m, &q, keepers);
@@ -71,8 +71,7 @@ bool departure_fetch(struct mirror_replica *r)
 	struct departure d = {
 		.seal_id = replica_entry(r)->seal_id, .mark = m->marks->floor, .is_listed = true};
 	struct recent_list list = {0};
-	if (uuid_is_nil(&d.seal_id) || !r->session->state.can_list ||
-	    (known->is_listed && uuid_equal(&known->seal_id, &d.seal_id)))
+	if (uuid_is_nil(&d.seal_id) || (known->is_listed && uuid_equal(&known->seal_id, &d.seal_id)))
 		return false;
 	const bool has_own = !has_unsettled(m) && list_fetch(r, &d.seal_id, &list, &d.list) == 0;
 	bool has_one = false, has_all = true;
@@ -123,7 +122,7 @@ uint64_t departure_span(const struct mirror_replica *r, const struct uuid *layer
 	return extents[i - 1].end_bytes > offset_bytes ? extents[i - 1].end_bytes - offset_bytes : len_bytes;
 }
 
-bool replica_has_intent(const struct mirror_replica *r, uint64_t offset_bytes)
+static bool replica_has_intent(const struct mirror_replica *r, uint64_t offset_bytes)
 {
 	const struct replica_state *state = &r->session->state;
 	return offset_bytes < state->size_bytes &&

@@ -1,6 +1,5 @@
 /* lists.c: numbers the changes, and cuts the replicas' lists. The rules are in changes.h. */
 #include "data/replication/changes/private.h"
-#include "data/replication/mirror_points.h"
 
 /* After a cut. Then the mark does not wait for its time, or the lists would spill. */
 #define HURRY_CHANGES NARROW(8192u, 16u)
@@ -25,26 +24,6 @@ static void growth_note(struct mirror *m)
 	l->changed_ns = mirror_now_ns(m);
 }
 
-bool mirror_has_format_3(const struct mirror *m, struct uuid *pool_id)
-{
-	RT_CLAIM(m->rt);
-	for_each_replica (r, m, m->set->in_sync) {
-		if (session_is_open(r) && !r->session->state.can_list) {
-			*pool_id = r->pool_id;
-			return true;
-		}
-	}
-	return false;
-}
-
-static bool all_can_list(const struct mirror *m)
-{
-	for_each_replica (r, m, m->set->active)
-		if (!r->session->state.can_list)
-			return false;
-	return true;
-}
-
 void changes_opened(struct mirror_replica *r, bool is_news)
 {
 	struct mirror *m = r->m;
@@ -53,7 +32,7 @@ void changes_opened(struct mirror_replica *r, bool is_news)
 	const struct replica_state *s = &r->session->state;
 	if (s->has_rejections) /* it may lack a write that a mark has followed */
 		departure_forget(r);
-	if (!replica_is_active(r) || !s->exists || (!c->has_lists && !s->can_list))
+	if (!replica_is_active(r) || !s->exists)
 		return;
 	const bool has_entries = !regions_empty(&s->intents) || !regions_empty(&r->trust->may_lack);
 	if (has_entries || l->cut.number)
@@ -62,8 +41,8 @@ void changes_opened(struct mirror_replica *r, bool is_news)
 	l->has_flag = false;
 	c->has_rejections |= s->has_rejections;
 	const bool has_news = s->has_list && has_entries && (is_news || s->has_rejections);
-	/* Its pool was converted, or its node runs another release now. */
-	const bool has_switched = m->gate->has_served && (c->has_lists ? !s->has_list : all_can_list(m));
+	/* It has no list any more, or may have space for one again. */
+	const bool has_switched = m->gate->has_served && !(c->has_lists && s->has_list);
 	if (has_news || has_switched) {
 		c->must_gather = true;
 		trust_comparisons_void(m);
@@ -123,11 +102,6 @@ void changes_own_write(struct mirror *m)
 
 /* ---- cuts ---- */
 
-static int cut_send(struct mirror_replica *r, struct request *q)
-{
-	return r->session->state.can_list ? session_call(r, q->call) : OXE_UNSUPPORTED;
-}
-
 /* Inside the gate or a hold, once. OXE_UNSUPPORTED: a replica has refused. OXE_NOTREADY: one has not answered. */
 static int cut_make(struct mirror *m, uint64_t floor, bool flushes)
 {
@@ -144,7 +118,7 @@ static int cut_make(struct mirror *m, uint64_t floor, bool flushes)
 	if (!c->pub.has_lists)
 		cut->regions = changes_regions_at_risk(m);
 	l->has_grown = !list_empty(&c->pins);
-	struct request q = {call_list_cut(cut), cut_send};
+	struct request q = {call_list_cut(cut)};
 	request_once(m, &q, active);
 	free(cut);
 
@@ -166,14 +140,10 @@ bool lists_agree(struct mirror *m)
 {
 	struct changes *c = &changes_of(m)->pub;
 	struct lists *l = lists_of(m);
-	int err = OXE_UNSUPPORTED;
 	assert(gate_is_held(m));
-	if (all_can_list(m)) {
-		l->has_grown |= !c->has_lists && (m->gate->has_served || !regions_empty(&c->active));
-		l->wants_flag |=
-			has_unsettled(m); /* or each of the resync's writes would be written through */
-		err = cut_make(m, 0, true);
-	}
+	l->has_grown |= !c->has_lists && (m->gate->has_served || !regions_empty(&c->active));
+	l->wants_flag |= has_unsettled(m); /* or each of the resync's writes would be written through */
+	const int err = cut_make(m, 0, true);
 	if (err == OXE_NOTREADY)
 		return false;
 	c->has_lists = !err;

@@ -3,7 +3,6 @@
 #define OXBOW_DATA_REPLICATION_CHANGES_PRIVATE_H
 
 #include "data/replication/changes/changes.h"
-#include "data/replication/format3_ops.h"
 
 /* What the gathered lists say. It lasts until the resync ends, and no replica is added or removed meanwhile. */
 struct gathered {
@@ -24,6 +23,9 @@ struct changes_private {
 	struct list pins;
 	uint64_t changes_before; /* marks->changes when `used` was last emptied */
 	uint64_t resend_ns;	 /* 0: no resend is due */
+	bool wants_cover;	 /* a change waits in changes_cover */
+	uint64_t cover_failures; /* how often that could not be stored, */
+	int cover_err;		 /* and why, the last time */
 	uint64_t drained;	 /* gate->drains, when all was last cleared for one */
 
 	uint8_t *sources; /* by region, as sets; NULL: none was named */

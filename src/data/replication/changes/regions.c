@@ -139,11 +139,14 @@ static int regions_store(struct mirror *m, struct replica_regions *regions)
 	return err;
 }
 
-int changes_regions_add(struct mirror *m, const struct replica_regions *wanted)
+/* Each update costs every replica a flush, and only a pool that has no space for a list needs any. So all regions are stored at once. */
+static void regions_update(struct mirror *m)
 {
 	struct changes_private *c = changes_of(m);
 	struct replica_regions regions = changes_regions_at_risk(m);
-	regions_or(&regions, wanted);
+	if (c->wants_cover)
+		regions_add_range(&regions, region_shift(m), 0, volume_size(m));
+	c->wants_cover = false;
 	c->resend_ns = 0;
 	const int err = regions_store(m, &regions);
 	if (!err && c->pub.has_lists)
@@ -154,7 +157,27 @@ int changes_regions_add(struct mirror *m, const struct replica_regions *wanted)
 		changes_regions_resend(m, m->options.intent_idle_ns);
 	else if (err != OXE_BUSY && regions_empty(&c->pub.active))
 		regions_or(&c->clearing, &regions); /* some replicas may have accepted them */
-	return err;
+	if (err && err != OXE_BUSY) {		    /* after OXE_BUSY they ask again */
+		c->cover_failures++;
+		c->cover_err = err;
+	}
+	waitq_wake_all(&m->intents_changed);
+}
+
+int changes_cover(struct mirror *m, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct changes_private *c = changes_of(m);
+	const uint64_t failures = c->cover_failures;
+	/* A revert may have shrunk the volume under it. */
+	while (offset_bytes + len_bytes <= volume_size(m) &&
+	       !changes_are_covered(m, offset_bytes, len_bytes)) {
+		if (mirror_over(m) || c->cover_failures != failures)
+			return mirror_over(m) ?: c->cover_err;
+		c->wants_cover = true;
+		mirror_kick(m);
+		waitq_wait(&m->intents_changed);
+	}
+	return 0;
 }
 
 void changes_regions_resend(struct mirror *m, uint64_t delay_ns)
@@ -179,7 +202,6 @@ void changes_resize(struct mirror *m, uint64_t size_bytes, bool renumbers)
 	list_for_each (pin, &c->pins, link)
 		pin_count(m, pin);
 	memset(&c->pub.used, 0xff, sizeof(c->pub.used));
-	m->format3->bitmap_reset(m, true);
 }
 
 bool changes_clear(struct mirror *m, bool *are_cleared_in_part)
@@ -235,7 +257,6 @@ static int idle_regions_clear(struct mirror *m)
 	struct replica_regions idle = c->pub.active;
 	regions_or(&idle, &c->clearing);
 	regions_subtract(&idle, &c->pub.unsettled);
-	m->format3->doubts_subtract(m, &idle); /* V19: an intent is the evidence of a write */
 	regions_subtract(&idle, &c->pub.used);
 	if (regions_count(&c->pub.active) <= m->options.intents_max)
 		regions_subtract(&idle, &c->used_before);
@@ -292,8 +313,7 @@ static void drain(struct mirror *m)
 
 static bool must_update(const struct mirror *m)
 {
-	return m->format3->bitmap_is_wanted(m) ||
-	       mirror_now_ns(m) >= u64_or(changes_of(m)->resend_ns, UINT64_MAX);
+	return changes_of(m)->wants_cover || mirror_now_ns(m) >= u64_or(changes_of(m)->resend_ns, UINT64_MAX);
 }
 
 void changes_fiber(void *arg)
@@ -311,12 +331,11 @@ void changes_fiber(void *arg)
 		if (mirror_now_ns(m) >= lists_due_ns(m) && lists_step(m))
 			c->lists.retry_ns = mirror_now_ns(m) + m->options.lease_ns / 4;
 		if (must_update(m))
-			m->format3->bitmap_update(m);
+			regions_update(m);
 		if (must_drain(m))
 			drain(m);
 		if (mirror_now_ns(m) < next_ns)
 			continue;
-		m->format3->bitmap_reset(m, false);
 		(void)idle_regions_clear(m); /* what fails is tried again next time */
 		next_ns = mirror_now_ns(m) + m->options.intent_idle_ns;
 	}

@@ -85,7 +85,7 @@ void unsettled_mark_lacking(struct mirror *m, uint32_t set)
 int list_fetch(struct mirror_replica *r, const struct uuid *layer_id, struct recent_list *list,
 	       struct extent_list *extents)
 {
-	int err = !session_is_open(r) ? OXE_CLOSED : r->session->state.can_list ? 0 : OXE_UNSUPPORTED;
+	int err = session_is_open(r) ? 0 : OXE_CLOSED;
 	list->count = 0;
 	for (size_t count = REPLICA_LIST_PIECE; !err && count == REPLICA_LIST_PIECE;) {
 		list->entries = mem_realloc(list->entries, (list->count + count) * sizeof(*list->entries));

@@ -1,5 +1,4 @@
 /* change.c: one write, zero or trim, from its lock to its mark. See io.h. */
-#include "data/replication/format3_ops.h"
 #include "data/replication/io/private.h"
 #include "data/replication/incomplete.h"
 
@@ -124,7 +123,7 @@ static int change_prepare(struct mirror *m, struct change *c)
 
 static int change_wait(struct mirror *m, struct change *c)
 {
-	const int err = m->format3->bitmap_wait(m, c->call.offset_bytes, c->call.len_bytes);
+	const int err = changes_cover(m, c->call.offset_bytes, c->call.len_bytes);
 	if (err || !is_partial(m, &c->call))
 		return err;
 	if (c->whole) { /* a block could not be fetched */
@@ -150,8 +149,6 @@ static int change_send(struct mirror_replica *r, struct request *q)
 		call.flags &= ~VOL_FUA;
 		return session_call(r, &call) ?: marks_send(r, q);
 	}
-	if (call.verb == VERB_WRITE && at_most_one(r->m->set->active))
-		call.flags |= REPLICA_WRITE_ALONE;
 	return session_call(r, &call);
 }
 
@@ -203,7 +200,7 @@ static int change_rounds(struct mirror *m, struct change *c, bool overwrites)
 	struct request *q = &c->request.q;
 	const uint64_t generation = m->trust->generation, holds = m->gate->holds;
 	bool is_undone = false;
-	int err = overwrites ? m->format3->rewrite_prepare(m, c->call.offset_bytes, c->call.len_bytes) : 0;
+	int err = 0;
 	while (request_goes_on(q, err) && !(err = request_enter(m, q))) {
 		err = change_prepare(m, c);
 		if (!err)
@@ -246,8 +243,6 @@ static int change_run(struct mirror *m, struct change *c)
 	if (!err)
 		changes_count(m, len_bytes, !overwrites);
 	marks_written(m, offset_bytes, len_bytes, is_cached);
-	if (is_cached && overwrites)
-		m->format3->rewrite_note(m, offset_bytes, len_bytes);
 	if (!err && !is_cached)
 		marks_promise(m, &c->request, 0);
 	return err;

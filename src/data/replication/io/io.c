@@ -1,5 +1,4 @@
 /* io.c: the calls of clients: their checks, and how long ones are divided. See io.h. */
-#include "data/replication/format3_ops.h"
 #include "data/replication/io/private.h"
 #include "data/replication/mirror_changes.h"
 #include "data/replication/incomplete.h"
@@ -204,7 +203,7 @@ static int blocks_clear(struct mirror *m, struct client_wait *wait, enum replica
 	if (end_bytes - begin_bytes <= step_bytes)
 		return change_make(m, verb, NULL, begin_bytes, end_bytes - begin_bytes, flags);
 	changes_pin(m, &pin, begin_bytes, end_bytes - begin_bytes);
-	int err = m->format3->bitmap_wait(m, begin_bytes, end_bytes - begin_bytes);
+	int err = changes_cover(m, begin_bytes, end_bytes - begin_bytes);
 	for (uint64_t at = begin_bytes; !err && at < end_bytes; at += step_bytes) {
 		err = change_make(m, verb, NULL, at, u64_min(step_bytes, end_bytes - at), flags);
 		list_del(&wait->link);
@@ -272,7 +271,7 @@ static bool flush_must_wait(const struct mirror *m)
 	for_each_replica (r, m, m->set->in_sync)
 		if (replica_is_incomplete(r))
 			return true;
-	return m->format3->doubted_replica(m, DOUBT_HOLDING_FLUSH);
+	return false;
 }
 
 static int flush_send(struct mirror_replica *r, struct request *q)

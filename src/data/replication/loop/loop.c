@@ -1,8 +1,6 @@
 /* loop.c: see loop.h. */
 #include "data/replication/loop/loop.h"
 
-#include "data/replication/format3/format3.h"
-
 #define RETRY_NS	 (50 * NS_PER_MS)
 #define INTENT_IDLE_NS	 (5 * NS_PER_S)
 #define MARK_INTERVAL_NS (500 * NS_PER_MS)
@@ -213,10 +211,10 @@ int mirror_new(struct rt *rt, const struct mirror_options *options, struct mirro
 	waitq_init(&m->changed);
 	waitq_init(&m->intents_changed);
 
-	void (*const inits[])(struct mirror *) = {
-		set_init,     gate_init,   sessions_init, trust_init,	 requests_init, marks_init,
-		changes_init, repair_init, format3_init,  rebuilds_init, resync_init,	io_init,
-		scrubs_init,  stalls_init, layers_init,	  rollback_init, swaps_init};
+	void (*const inits[])(struct mirror *) = {set_init,	 gate_init,   sessions_init, trust_init,
+						  requests_init, marks_init,  changes_init,  repair_init,
+						  rebuilds_init, resync_init, io_init,	     scrubs_init,
+						  stalls_init,	 layers_init, rollback_init, swaps_init};
 	for (size_t i = 0; i < ARRAY_COUNT(inits); i++)
 		inits[i](m);
 	struct loop *loop = part_new(&m->parts, sizeof(*loop));
@@ -243,7 +241,6 @@ void mirror_close(struct mirror *m)
 	timer_cancel(m->rt, &m->sample_timer);
 	swaps_free(m);
 	rebuilds_free(m);
-	format3_free(m);
 	repair_free(m);
 	changes_free(m);
 	marks_free(m);

@@ -1,5 +1,4 @@
 /* status.c: what an engine shows of itself. */
-#include "data/replication/format3_ops.h"
 #include "data/replication/loop/loop.h"
 
 static void replica_status(const struct mirror_replica *r, struct mirror_copy_status *out)
@@ -61,7 +60,6 @@ void mirror_status(const struct mirror *m, struct mirror_status *out)
 				      .hold_ns_max = m->gate->hold_ns_max};
 	if (!s->is_claimed)
 		return;
-	out->is_searching = m->format3->doubted_replica(m, DOUBT_TO_SEARCH) != NULL;
 	out->resync = mirror_resync_status(m);
 	out->needs_store_to_wake = m->step->is_dormant && lost && !majority_may_drop(m, lost);
 	out->lacks_majority = majority_unheard(m) != 0;

@@ -1,5 +1,4 @@
 /* marks.c: when marks are written. See marks.h. */
-#include "data/replication/format3_ops.h"
 #include "data/replication/marks/private.h"
 
 /* Budgets: so many at once, then one for each refill. Durable writes leave half of theirs to flushes. */
@@ -181,7 +180,6 @@ static void marking_fiber(void *arg)
 			p->pub.changes_flushed = before.changes;
 			recent_trim(&p->pub.recent, &before.recent, first.mark);
 		}
-		m->format3->rewrites_prune(m);
 		p->pub.changes_marked = before.changes;
 		recording_begin(m);
 		mirror_kick(m);

@@ -7,7 +7,6 @@
  * A revert is recorded in the set first. Then each replica makes it, and then the set says that it is done. In between nothing is
  * written or sealed, and whoever finds such a set does all of it again. If no replica will, and none has, it is cancelled.
  */
-#include "data/replication/format3_ops.h"
 #include "data/replication/membership/private.h"
 #include "data/replication/incomplete.h"
 #include "data/store/point_layer.h"
@@ -123,13 +122,10 @@ static bool changes_content(const struct order *o)
 	       o->kind == ORDER_REVERT;
 }
 
-/* It needs equal replicas, and a reserved one may differ (V23). It would outdate a search for unverified blocks (V19). Or it needs
- * the metastore, which the engine is doing without (V22). */
+/* It needs equal replicas, and a reserved one may differ (V23). Or it needs the metastore, which the engine is doing without (V22). */
 static bool is_put_off(const struct mirror *m, const struct order *o)
 {
-	const bool awaits_search =
-		o->kind != ORDER_RENAME && !o->has_begun && m->format3->doubted_replica(m, DOUBT_ANY);
-	if (changes_content(o) && (m->set->has_reserved || awaits_search))
+	if (changes_content(o) && m->set->has_reserved)
 		return true;
 	return set_is_recording(m) &&
 	       (o->kind == ORDER_REVERT || o->kind == ORDER_ADD || o->kind == ORDER_REMOVE);

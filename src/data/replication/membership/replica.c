@@ -1,5 +1,4 @@
 /* replica.c: a replica's own fiber. It opens the replica under the set's epoch, pings it, and opens it again for ever. */
-#include "data/replication/format3_ops.h"
 #include "data/replication/membership/private.h"
 
 /* V14: see trust_doubt_share. */
@@ -45,7 +44,6 @@ static void replica_opened(struct mirror_replica *r, const struct replica_state 
 	}
 	doubts_share(m);
 	changes_opened(r, is_news);
-	m->format3->doubts_note(r);
 	LOG_INFO("replica.connected", "replica connected", F_VOLUME(m), F_POOL(r), F_EPOCH(m),
 		 F_U64("epoch_before", state->epoch_before));
 	mirror_kick(m);

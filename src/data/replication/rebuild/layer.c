@@ -35,9 +35,8 @@ static uint64_t scatter_try(struct copier *c, struct scatter *s, struct skip *sk
 {
 	skip->end_bytes = s->end_bytes;
 	const bool is_plain = c->base && skip->since_id && source_id(c, c->next) && !goes_by_regions(c);
-	const bool both_list = c->from->session->state.can_list && c->to->session->state.can_list;
 	const bool is_twin = c->base && !c->has_switched && uuid_equal(&c->twin_id, &c->base->id);
-	if (!is_plain || !both_list || sources_may_differ(c->m) || (may_have_surplus(c) && !is_twin))
+	if (!is_plain || sources_may_differ(c->m) || (may_have_surplus(c) && !is_twin))
 		return 0;
 	const uint64_t len_bytes = scatter_copy(c, s, offset_bytes);
 	if (s->windows_end_bytes > offset_bytes)

@@ -108,7 +108,7 @@ int changes_ask(struct mirror_replica *r, const struct uuid *layer_id, const str
 {
 	struct replica_call call = *call_layer_extents(layer_id, layer_id_of(base), offset_bytes, len_bytes,
 						       extents, max, count);
-	if (base && r->session->state.can_list)
+	if (base)
 		call.verb = VERB_LAYER_CHANGES;
 	return session_call(r, &call);
 }

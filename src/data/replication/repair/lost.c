@@ -83,7 +83,6 @@ void rescue_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set)
 		const int err = session_call(
 			r, call_raw_read(w->layer_id, w->raw[replica_index(r)], w->offset_bytes));
 		w->raw_read |= err ? 0 : r->bit;
-		w->raw_failed |= err && err != OXE_UNSUPPORTED ? r->bit : 0;
 	}
 }
 
@@ -135,7 +134,7 @@ static int candidate_send(struct mirror_replica *r, const struct uuid *layer_id,
 	placeholder_pack(data);
 	const int err = session_call(r, call_repair(layer_id, data, offset_bytes, POOL_BLOCK_BYTES));
 	free(data);
-	/* OXE_DIFFERS: its own bytes are worth keeping, or it runs 0.3.0. */
+	/* OXE_DIFFERS: its own bytes are worth keeping. OXE_UNSUPPORTED: it has no checksum there. */
 	return err == OXE_DIFFERS || err == OXE_UNSUPPORTED ? 0 : err;
 }
 

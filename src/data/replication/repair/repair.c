@@ -20,14 +20,6 @@ void repair_scrub_report(struct mirror *m, bool accepts_damage, bool has_differe
 
 /* ---- votes ---- */
 
-uint32_t replicas_verifying(const struct mirror *m)
-{
-	uint32_t set = 0;
-	for_each_replica (r, m, m->set->all)
-		set |= r->session->state.has_checksums ? r->bit : 0;
-	return set;
-}
-
 /* The readers that hold the same as the first of `set`. */
 static uint32_t readers_like(const struct ballot *b, uint32_t set)
 {
@@ -45,8 +37,7 @@ uint32_t ballot_winners(const struct ballot *b)
 			best = readers_like(b, left);
 	if (best == b->readers)
 		return best;
-	const bool overrules_checksums = !(best & b->verifiers) && (b->readers & b->verifiers);
-	return copies_are_majority(best, b->voters) && !overrules_checksums ? best : 0;
+	return copies_are_majority(best, b->voters) ? best : 0;
 }
 
 /* The readers whose block lies above a snapshot that the others' block lies in, with those that hold the same.
@@ -125,7 +116,7 @@ bool vote_run(struct mirror *m, uint32_t set, struct vote *v)
 	assert(v->len_bytes <= WINDOW_BYTES && u64_is_aligned(v->len_bytes, POOL_BLOCK_BYTES));
 	if (set & ~replicas_open(m))
 		return false;
-	const struct ballot ballot = {.voters = set, .verifiers = replicas_verifying(m)};
+	const struct ballot ballot = {.voters = set};
 	struct voter *voters = mem_zalloc(VIEW_REPLICAS_MAX * sizeof(*voters));
 	bool ok = true;
 	for_each_replica (r, m, set) {
@@ -163,7 +154,7 @@ uint32_t repair_offer(struct mirror *m, uint32_t set, const struct uuid *layer_i
 	return repaired;
 }
 
-/* A pool would keep the bytes of an unverified block. But the replicas have found that no write explains them,
+/* A pool would keep the bytes of an interrupted block. But no write explains them, or it would have been accepted,
  * so they may be another volume's. */
 bool repair_damage_accept(struct mirror_replica *r, const struct uuid *layer_id, uint64_t offset_bytes)
 {

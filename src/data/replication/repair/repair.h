@@ -11,7 +11,7 @@
  *     candidate     a version of a lost block that matches its CRC, but may be old. Placeholders carry it, and
  *                   only a person has it served. There are none where the checksum is a hash
  *
- * If a block's checksum is lost or the block is unverified, a read or a scrub *replaces* it with data that
+ * If a block's checksum is lost or the block is interrupted, a read or a scrub *replaces* it with data that
  * matches the checksums of the other in-sync replicas. Older snapshots and clones may share the block. So
  * that never happens while a replica may lack writes, in a region that waits for its resync, or in an
  * internal layer. A block that another volume's replica shares changes only to what its own checksum proves,
@@ -22,7 +22,7 @@
  * rebuild, and from its layers. A replica that is marked failed keeps its data, so it takes part too.
  * rescue.c lists what proves that such a version is the latest. If that version is damaged too, a mixture of
  * the two disks' bytes takes its place (torn_block.h); so does one of the in-sync replicas' own, under a hash. Once a request has waited for 5 s, a resync asks no
- * slow offline replica, unless the block is unverified. A scrub, a rebuild or a read of the block still does,
+ * slow offline replica, unless the block is interrupted. A scrub, a rebuild or a read of the block still does,
  * and waits for it.
  *
  * A rebuild or a resync gives its target a placeholder for each lost block. That reads as an error, and is
@@ -31,8 +31,8 @@
  * candidate. An unreadable block of an internal layer gets one too, but is not lost if it was overwritten
  * before the next snapshot. If its region waits for a resync, the resync decides.
  *
- * The target gets only a mark without a checksum if the sources have no checksum, if its own pool
- * has none yet or is too full for a resync, or if either side runs 0.2.0 or older. Once the damaged replica
+ * The target gets only a mark without a checksum if the sources have no checksum, or if its own pool
+ * is too full for a resync. Once the damaged replica
  * is gone, only a shared layer can then prove another replica's version.
  *
  * A candidate is logged as block.unproven. The damaged replicas get a placeholder with it at once, unless
@@ -57,7 +57,7 @@
 struct repair {
 	enum lost_blocks lost_blocks;
 	uint64_t losses;	      /* how often blocks were found lost */
-	uint64_t unverified_accepted; /* blocks (V19) */
+	uint64_t interrupted_decided; /* blocks (V19) */
 	bool accepts_damage;	      /* a scrub that does so is running */
 	bool has_differences;	      /* the present scrub, or the last, has left some */
 };
@@ -82,16 +82,14 @@ OX_CHECKED int reading_data(struct mirror *m, struct reading *reading);
 /* What the replicas hold in one block. */
 struct ballot {
 	uint32_t voters, readers; /* that were asked; of these, that can read it */
-	uint32_t verifiers;	  /* whose pools have checksums */
 	struct block_hash hashes[VIEW_REPLICAS_MAX];
 };
 
-/* Neither suspends. The winners are all readers if they agree, or else more than half of the voters; 0: nobody
- * knows. Replicas without checksums never outvote one that has them. */
-uint32_t replicas_verifying(const struct mirror *m);
+/* Does not suspend. The winners are all readers if they agree, or else more than half of the voters; 0: nobody
+ * knows. */
 uint32_t ballot_winners(const struct ballot *b);
 /* The same for a repair, inside the gate. Blocks that differ under one CRC are not damaged: they are versions that
- * a release up to 0.3.0 took for equal, and most replicas may have the older one. Then only the layers can tell. */
+ * were once taken for equal, and most replicas may have the older one. Then only the layers can tell. */
 uint32_t ballot_decide(struct mirror *m, const struct ballot *b, const struct uuid *layer_id,
 		       uint64_t offset_bytes);
 
@@ -141,36 +139,5 @@ bool rescue_block(struct mirror *m, uint32_t damaged, const struct uuid *layer_i
 		  bool blocks_others);
 /* The same for all in-sync replicas, from outside the gate. */
 bool rescue_for_all(struct mirror *m, const struct uuid *layer_id, uint64_t offset_bytes);
-
-/* One rescue. format3/ takes part in it, and fills in what concerns unverified blocks. */
-struct wanted_block {
-	const struct uuid *layer_id;
-	uint64_t offset_bytes;
-	uint32_t damaged;
-	uint32_t unverified; /* of those, where it is unverified */
-	uint32_t written;    /* of those, where a write may have been under way */
-	uint32_t
-		may_be_newer; /* where the disk may hold an acknowledged write that is newer than its checksum */
-	uint64_t sessions;    /* of `damaged`, in which all this was found */
-	uint32_t found[VIEW_REPLICAS_MAX],
-		stored[VIEW_REPLICAS_MAX];	  /* by call_unverified and call_stored_checksums */
-	uint32_t raw_asked, raw_read, raw_failed; /* an older replica is asked, and is neither */
-	uint8_t raw[VIEW_REPLICAS_MAX][POOL_BLOCK_BYTES];
-	bool is_last_resort;	   /* the bytes of a single disk would be accepted otherwise */
-	bool may_hurry;		   /* a slow offline replica may be left for later */
-	bool is_damaged_elsewhere; /* on an in-sync replica that lost power, and no write explains that */
-	bool is_accepted;	   /* as unverified */
-	bool has_sums;		   /* `stored` is filled in for `damaged` */
-	uint32_t sum;		   /* then: the one that they all have; 0: there is none */
-	const struct mirror_replica *candidate_from; /* NULL: there is no candidate */
-	uint8_t candidate[POOL_BLOCK_BYTES];
-};
-
-/* Into w->raw. Each disk is asked once, because a bad sector can take it seconds. */
-void rescue_raw_read(struct mirror *m, struct wanted_block *w, uint32_t set);
-/* What those of `set` have returned there, with their checksums. The caller frees it. Does not suspend. */
-struct torn_block *torn_block_gather(struct mirror *m, const struct wanted_block *w, uint32_t set);
-/* Looks for the block on a replica that may lack writes. True: one of w->damaged can read it now. */
-bool rescue_from(struct mirror_replica *r, struct wanted_block *w);
 
 #endif

@@ -11,12 +11,7 @@
  *     the replica is being rebuilt, and was given the write
  *     the damaged disk holds the same bytes, but for at most 32 consecutive bits. Two blocks with one CRC never
  *     differ so little
- *
- * As a last resort, the second and third need not rule out a write that was cached or under way as the replica left
- * or lost power. If a crash interrupted that write, the version before it is valid. If none did, the bytes that
- * would be accepted instead are damaged for certain.
  */
-#include "data/replication/format3_ops.h"
 #include "data/replication/repair/private.h"
 #include "data/replication/repair/torn_block.h"
 #include "data/store/block_checksum.h"
@@ -46,8 +41,7 @@ static size_t places_list(struct mirror_replica *r, const struct wanted_block *w
 	const struct view_replica *e = replica_entry(r);
 	const bool takes_writes =
 		replica_is_active(r) && !region_is_unsettled(m, region_of(m, w->offset_bytes));
-	const bool may_have_missed =
-		w->is_last_resort ? uuid_is_nil(&e->seal_id) : replica_may_have_missed(r, w->offset_bytes);
+	const bool may_have_missed = replica_may_have_missed(r, w->offset_bytes);
 	const bool left_with_it = !may_have_missed && !replica_went_back(r) && !r->marks->is_ahead;
 	const bool has_same_layers =
 		left_with_it || (takes_writes && (replica_is_in_sync(r) || r->changes->is_compared));
@@ -55,8 +49,7 @@ static size_t places_list(struct mirror_replica *r, const struct wanted_block *w
 
 	places[count++] = (struct place){
 		.twin_id = left_with_it && has_old_head ? e->seal_id : (struct uuid){{0}},
-		.is_current = replica_is_in_sync(r) &&
-			      (w->is_last_resort || !replica_is_owed_block(r, w->offset_bytes))};
+		.is_current = replica_is_in_sync(r) && !replica_is_owed_block(r, w->offset_bytes)};
 	places[count++] = (struct place){.id = m->options.volume_id, .is_current = takes_writes};
 	while (layer_count-- > 0) {
 		const struct replica_layer *own = &layers[layer_count], *theirs = snapshot_by_id(m, &own->id);
@@ -92,21 +85,13 @@ static bool differs_by_a_burst(const uint8_t *a, const uint8_t *b)
 	return first < end && end - first <= BURST_BYTES;
 }
 
-/* The damaged replicas on which a small difference is no acknowledged write. One of several stores the checksum
- * of each write, if it has raw reads. */
-static uint32_t comparable_set(const struct mirror *m, const struct wanted_block *w)
-{
-	return w->written && !at_most_one(m->set->in_sync) ? w->damaged : w->damaged & ~w->may_be_newer;
-}
-
-/* The damaged replicas that have stored the hash of `data`. In format 3 that is a placeholder's, and counts only
- * while no write may have replaced the placeholder. */
+/* The damaged replicas that have stored the hash of `data`. */
 static uint32_t hash_proves(struct mirror *m, struct wanted_block *w, const uint8_t *data)
 {
 	const uint32_t hash = checksum_hash(data);
 	uint32_t set = 0;
 	(void)wanted_sum(m, w);
-	for_each_replica (r, m, w->has_sums ? w->damaged & ~w->unverified & ~w->may_be_newer : 0)
+	for_each_replica (r, m, w->has_sums ? w->damaged : 0)
 		set |= w->stored[replica_index(r)] == hash ? r->bit : 0;
 	return set;
 }
@@ -121,7 +106,7 @@ static uint32_t proven_set(const struct mirror_replica *r, struct wanted_block *
 	uint32_t set = 0;
 	for_each_replica (damaged, r->m, w->damaged) {
 		/* That rests on this disk's own checksum, so it says nothing about the others. */
-		if ((w->raw_read & comparable_set(r->m, w) & damaged->bit) &&
+		if ((w->raw_read & ~w->interrupted & damaged->bit) &&
 		    differs_by_a_burst(w->raw[replica_index(damaged)], data))
 			set |= damaged->bit;
 		if (set == w->damaged || (!may_be_absent && layers_prove(w, damaged, place)))
@@ -186,14 +171,15 @@ static bool is_left_for_later(const struct mirror_replica *r, const struct wante
 	       sessions_waited_ns(r->m) >= r->m->times.stall_ns;
 }
 
-bool rescue_from(struct mirror_replica *r, struct wanted_block *w)
+/* Looks for the block on a replica that may lack writes. True: one of w->damaged can read it now. */
+static bool rescue_from(struct mirror_replica *r, struct wanted_block *w)
 {
 	struct mirror *m = r->m;
 	const uint64_t session = r->session->number;
 	assert(m->gate->inside > 0 && !(w->damaged & r->bit));
 	if (!session_is_open(r) || is_left_for_later(r, w))
 		return false;
-	rescue_raw_read(m, w, comparable_set(m, w));
+	rescue_raw_read(m, w, w->damaged);
 	uint8_t *data = mem_alloc(POOL_BLOCK_BYTES);
 	struct place *places = mem_alloc((REPLICA_LAYERS_MAX + 2) * sizeof(*places));
 	const struct place *end = places + places_list(r, w, places);
@@ -205,14 +191,14 @@ bool rescue_from(struct mirror_replica *r, struct wanted_block *w)
 		const int err = session_read(r, call_layer_read(id, data, w->offset_bytes, POOL_BLOCK_BYTES));
 		if (call_is_lost(err))
 			break;
-		w->is_damaged_elsewhere |=
-			err == OXE_IO && !id && replica_is_in_sync(r) && !w->found[replica_index(r)];
 		if (err && !(err == OXE_IO && parts_combine(r, w, id, data)))
 			continue;
 		const uint32_t proven = proven_set(r, w, p, data);
 		if (proven)
-			is_rescued =
-				repair_offer(m, proven, w->layer_id, data, w->offset_bytes, POOL_BLOCK_BYTES);
+			is_rescued = repair_offer(m, proven & ~w->interrupted, w->layer_id, data,
+						  w->offset_bytes, POOL_BLOCK_BYTES) ||
+				     (proven == w->damaged && !uuid_is_nil(&p->twin_id) &&
+				      interrupted_replace(m, w, data));
 		else
 			candidate_offer(r, w, data);
 	}
@@ -227,9 +213,11 @@ bool rescue_block(struct mirror *m, uint32_t damaged, const struct uuid *layer_i
 	assert(m->gate->inside > 0 && u64_is_aligned(offset_bytes, POOL_BLOCK_BYTES));
 	assert(!(damaged & ~m->set->in_sync)); /* V20: only their checksums prove anything */
 	struct wanted_block *w = wanted_new(damaged, layer_id, offset_bytes);
-	bool is_rescued = m->format3->unverified_prove(m, w);
-	/* An unverified block is decided now and for good, so that waits for every replica (V19). */
-	w->may_hurry = blocks_others && !w->unverified;
+	const uint64_t sessions = sessions_sum(m, damaged);
+	const bool is_known = interrupted_find(m, w);
+	bool is_rescued = false;
+	/* An interrupted block is decided now and for good, so that waits for every replica (V19). */
+	w->may_hurry = blocks_others && !w->interrupted;
 	for_each_replica (r, m, is_rescued ? 0 : ~damaged) {
 		is_rescued = rescue_from(r, w);
 		if (is_rescued)
@@ -237,10 +225,9 @@ bool rescue_block(struct mirror *m, uint32_t damaged, const struct uuid *layer_i
 				 "repaired a block that no in-sync replica could read, from another replica",
 				 F_VOLUME(m), F_POOL(r), F_U64("offset", offset_bytes));
 	}
-	is_rescued = is_rescued || damaged_combine(m, w) || m->format3->unverified_accept(m, w);
+	is_rescued = is_rescued || damaged_combine(m, w) || (is_known && interrupted_accept(m, w, sessions));
 	if (!is_rescued)
 		candidate_keep(m, w);
-	repair_of(m)->pub.unverified_accepted += w->is_accepted;
 	free(w);
 	return is_rescued;
 }
@@ -264,21 +251,15 @@ bool rescue_for_all(struct mirror *m, const struct uuid *layer_id, uint64_t offs
 int repair_block_offer(struct mirror *m, const void *data, uint64_t offset_bytes, bool needs_hash)
 {
 	struct wanted_block *w = wanted_new(sources_next(m, offset_bytes, 0), NULL, offset_bytes);
-	const bool is_readable = m->format3->unverified_prove(m, w);
-	/* A repair would take equal bytes as confirming an unverified block. But a lost write leaves them too. */
-	uint32_t set = w->damaged & ~w->may_be_newer;
-	const uint32_t crc = checksum_crc(data);
-	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
-		set &= ~((uint32_t)(w->found[i] == crc) << i);
-	repair_of(m)->pub.unverified_accepted += w->is_accepted;
+	/* A repair would take equal bytes as confirming an interrupted block. But a lost write leaves them too. */
+	uint32_t set = interrupted_find(m, w) ? w->damaged & ~w->interrupted : 0;
 	free(w);
-	for_each_replica (r, m, needs_hash && !is_readable ? set : 0) {
+	for_each_replica (r, m, needs_hash ? set : 0) {
 		const uint32_t bit = r->bit;
 		uint32_t sum;
 		if (!stored_checksums_ask(m, bit, NULL, offset_bytes, POOL_BLOCK_BYTES, &sum) ||
 		    sum != checksum_hash(data))
 			set &= ~bit;
 	}
-	return is_readable || !repair_offer(m, set, NULL, data, offset_bytes, POOL_BLOCK_BYTES) ? OXE_DIFFERS
-												: 0;
+	return repair_offer(m, set, NULL, data, offset_bytes, POOL_BLOCK_BYTES) ? 0 : OXE_DIFFERS;
 }

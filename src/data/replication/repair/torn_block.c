@@ -119,9 +119,5 @@ enum torn_verdict torn_block_merge(struct torn_block *t)
 		for (uint32_t j = i + 1; j < t->count; j++)
 			if (mixture_find(t, t->found[i], t->found[j]))
 				return TORN_VERIFIED;
-	const unsigned confirmed = sectors_vote(t);
-	if (confirmed == SECTORS)
-		return TORN_CONFIRMED;
-	return confirmed || bytes_are_zero(t->stored, t->count * sizeof(*t->stored)) ? TORN_DISPUTED
-										     : TORN_UNRELATED;
+	return sectors_vote(t) == SECTORS ? TORN_CONFIRMED : TORN_DISPUTED;
 }

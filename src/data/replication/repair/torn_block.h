@@ -15,7 +15,6 @@ enum torn_verdict {
 	TORN_VERIFIED,	/* `merged` matches a stored checksum */
 	TORN_CONFIRMED, /* two disks hold each of its sectors */
 	TORN_DISPUTED,	/* it has the first disk's sectors where no two agree */
-	TORN_UNRELATED, /* no two agree anywhere, nor do their sectors match the checksum. It is the first disk's */
 };
 
 enum torn_verdict torn_block_merge(struct torn_block *t);

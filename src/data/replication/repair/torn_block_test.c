@@ -47,7 +47,7 @@ TEST(two_torn_blocks_are_never_taken_for_damage)
 			tear(0, a);
 			tear(1, others[i]);
 			const enum torn_verdict verdict = torn_block_merge(&t);
-			CHECK(verdict != TORN_UNRELATED && is_old_or_new());
+			CHECK(is_old_or_new());
 			CHECK_EQ(verdict == TORN_VERIFIED, !(a & others[i]));
 		}
 	}
@@ -115,5 +115,5 @@ TEST(a_foreign_block_beside_a_damaged_one_is_no_torn_write)
 	begin(2);
 	prng_fill(&rng, t.found[0], BLOCK);
 	t.found[1][7] ^= 1;
-	CHECK_EQ(torn_block_merge(&t), TORN_UNRELATED);
+	CHECK_EQ(torn_block_merge(&t), TORN_DISPUTED);
 }

@@ -1,5 +1,4 @@
 /* resync.c: which blocks are made equal next: for a request, and in the background. See resync.h. */
-#include "data/replication/format3_ops.h"
 #include "data/replication/resync/private.h"
 
 #define SHOWN_AFTER_NS	  NS_PER_S
@@ -169,12 +168,10 @@ static bool comparison_holds(const struct mirror *m, uint64_t generation)
 	return !mirror_over(m) && !m->changes->is_marked_again && m->trust->generation == generation;
 }
 
-static void region_end(struct mirror *m, uint32_t region, uint16_t sessions_ended)
+static void region_end(struct mirror *m, uint32_t region)
 {
 	changes_region_settled(m, region);
 	resync_of(m)->done_regions++;
-	if (sessions_ended == m->sessions->ended && !at_most_one(m->set->active))
-		m->format3->doubts_region_read(m, region);
 }
 
 /* All regions of a thin volume can be unsettled. Those from `first` on that are empty cost one step together. */
@@ -183,7 +180,6 @@ static void empty_regions_resync(struct mirror *m, uint32_t first)
 	const unsigned shift = region_shift(m);
 	const uint64_t begin_bytes = (uint64_t)first << shift, region_bytes = (uint64_t)1 << shift;
 	const uint64_t generation = m->trust->generation, size_bytes = volume_size(m);
-	const uint16_t sessions_ended = m->sessions->ended;
 	struct skip skip = {.end_bytes = begin_bytes};
 	uint32_t count = 0;
 	for (; count < EMPTY_REGIONS_MAX && skip.end_bytes + region_bytes <= size_bytes; count++) {
@@ -200,7 +196,7 @@ static void empty_regions_resync(struct mirror *m, uint32_t first)
 	assert(empty_count <= count);
 	if (comparison_holds(m, generation) && volume_size(m) == size_bytes)
 		for (uint32_t i = 0; i < empty_count; i++)
-			region_end(m, first + i, sessions_ended);
+			region_end(m, first + i);
 }
 
 static void region_resync(struct mirror *m)
@@ -212,7 +208,6 @@ static void region_resync(struct mirror *m)
 	const unsigned shift = region_shift(m);
 	const uint64_t begin_bytes = (uint64_t)region << shift, generation = m->trust->generation;
 	const uint64_t end_bytes = u64_min(begin_bytes + ((uint64_t)1 << shift), volume_size(m));
-	const uint16_t sessions_ended = m->sessions->ended;
 	struct skip skip = {0};
 	uint64_t step_bytes = 0;
 	s->has_first = false;
@@ -235,7 +230,7 @@ static void region_resync(struct mirror *m)
 	s->region_done_bytes = 0;
 	if (!comparison_holds(m, generation))
 		return;
-	region_end(m, region, sessions_ended);
+	region_end(m, region);
 	if (step_bytes >> shift &&
 	    !s->has_first) /* only a hole is passed in one step, and holes come in runs */
 		empty_regions_resync(m, region + 1);
@@ -260,7 +255,7 @@ static void owed_repay(struct mirror *m)
 static struct mirror_replica *replica_to_restore(const struct mirror *m)
 {
 	for_each_replica (r, m, has_unsettled(m) ? 0 : m->set->active & replicas_open(m))
-		if (!regions_empty(&r->trust->may_lack) || m->format3->doubts_are_over(r, false))
+		if (!regions_empty(&r->trust->may_lack))
 			return r;
 	return NULL;
 }
@@ -275,12 +270,10 @@ static void replicas_restore(struct mirror *m, uint32_t *tries)
 		err = session_call(r, call_made_good());
 		/* Until now it kept the intents of what it may lack, whatever it was told. A failed call may have been done. */
 		changes_regions_resend(m, err && !call_is_lost(err) ? m->options.intent_idle_ns : 0);
-		if (!err) {
+		if (!err)
 			trust_restore(r);
-			m->format3->doubts_are_over(r, true);
-		} else if (!call_is_lost(err)) {
+		else if (!call_is_lost(err))
 			session_error_note(r, err);
-		}
 	}
 	mirror_gate_leave(m);
 	*tries = err ? *tries + 1 : 0;
@@ -314,21 +307,19 @@ static void resync_move(struct mirror *m, enum resync_stage stage)
 	static const uint8_t moves[] = {[RESYNC_IDLE] = UINT8_MAX,
 					[RESYNC_REPAYING] = STAGE(RESYNC_IDLE),
 					[RESYNC_COMPARING] = STAGE(RESYNC_IDLE),
-					[RESYNC_RESTORING] = STAGE(RESYNC_IDLE),
-					[RESYNC_SEARCHING] = STAGE(RESYNC_IDLE)};
+					[RESYNC_RESTORING] = STAGE(RESYNC_IDLE)};
 	assert(stage == RESYNC_IDLE || m->gate->is_open);
 	assert(stage != RESYNC_COMPARING || has_unsettled(m));
-	assert((stage != RESYNC_RESTORING && stage != RESYNC_SEARCHING) || !has_unsettled(m)); /* V6 */
+	assert(stage != RESYNC_RESTORING || !has_unsettled(m)); /* V6 */
 	STAGE_MOVE(resync_of(m)->pub.stage, stage, moves);
 }
 
 /* Also takes or gives up the turn. */
-static enum resync_stage stage_choose(struct mirror *m, const struct mirror_replica *doubted)
+static enum resync_stage stage_choose(struct mirror *m)
 {
 	struct resync_private *s = resync_of(m);
 	const bool is_open = m->gate->is_open, restores = is_open && replica_to_restore(m);
-	const bool needs_turn =
-		is_open && (has_unsettled(m) || (!restores && doubted && session_is_open(doubted)));
+	const bool needs_turn = is_open && has_unsettled(m);
 	if (!needs_turn)
 		turn_end(&s->turn);
 	s->pub.is_queued = needs_turn && !turn_request(&s->turn, MIRROR_QUEUE_RESYNCS) && !gate_is_awaited(m);
@@ -340,17 +331,14 @@ static enum resync_stage stage_choose(struct mirror *m, const struct mirror_repl
 		return RESYNC_REPAYING;
 	if (restores)
 		return RESYNC_RESTORING;
-	if (!needs_turn || s->pub.is_queued)
-		return RESYNC_IDLE;
-	return has_unsettled(m) ? RESYNC_COMPARING : RESYNC_SEARCHING;
+	return needs_turn && !s->pub.is_queued ? RESYNC_COMPARING : RESYNC_IDLE;
 }
 
 void resync_fiber(void *arg)
 {
 	struct mirror *m = arg;
 	for (uint32_t tries = 0; !mirror_over(m); resync_move(m, RESYNC_IDLE)) {
-		struct mirror_replica *doubted = m->format3->doubted_replica(m, DOUBT_TO_SEARCH);
-		resync_move(m, stage_choose(m, doubted));
+		resync_move(m, stage_choose(m));
 		switch (m->resync->stage) {
 		case RESYNC_IDLE:
 			mirror_pause(m, UINT64_MAX);
@@ -368,9 +356,6 @@ void resync_fiber(void *arg)
 			break;
 		case RESYNC_RESTORING:
 			replicas_restore(m, &tries);
-			break;
-		case RESYNC_SEARCHING:
-			m->format3->doubts_search(doubted, &resync_of(m)->turn);
 			break;
 		}
 	}

@@ -8,11 +8,10 @@
  *     IDLE  <--->  REPAYING     the writes that a replica is owed, because flushes wait for those
  *           <--->  COMPARING    the unsettled regions
  *           <--->  RESTORING    none is left, and each replica is told that it lacks nothing any more
- *           <--->  SEARCHING    for unverified blocks that no resync has read (format 3)
  *
  * All replicas are asked for hashes at once, and data moves only where they differ (window.c). A request in a
- * region where a write has just failed waits for that region too. A replica with checksums is the preferred
- * source, and a majority overrules the source. What differed is written to every replica, first where it is
+ * region where a write has just failed waits for that region too. A majority overrules the
+ * source. What differed is written to every replica, first where it is
  * right already, so that a rebuild may take layers from different sources. Holes are compared too.
  *
  * A rebuilding replica gets the blocks that differed, those that its new head has wrong, and those that only
@@ -29,15 +28,13 @@
  * again: a replica that has no space for a block keeps its version, and the others take that. window.c says
  * why that is right, and needs no space.
  *
- *   - If all replicas have format 4, the block may first take half of the clusters that a pool keeps for
- *     maps.
+ *   - The block may first take half of the clusters that a pool keeps for maps.
  *   - If the heads were sealed while they differed, the resync waits for the merge of that layer.
  *   - If the replica cannot read its version either, the block is marked lost there, until a read or a scrub
  *     finds space to repair it.
  *   - A replica that may lack an acknowledged write cannot keep its version, and is marked failed. It has
- *     lost power and is owed a cached write; or its intents in format 3 show that it may have been rolled
- *     back; or it has no checksums and is outvoted, so that its block could as well have rotted.
- *   - After a crash in format 4, a write that never reached a replica looks like a last commit that has
+ *     lost power and is owed a cached write, or its bitmap shows that it may have been rolled back.
+ *   - After a crash, a write that never reached a replica looks like a last commit that has
  *     rotted there. If the pool's reserve is used up, marking that replica failed would cost up to two of
  *     three replicas at every power cut in full pools. So the block goes back, and block.reverted reports it
  *     (V19).
@@ -51,7 +48,7 @@
 
 #include "data/replication/rebuild/rebuild.h"
 
-enum resync_stage { RESYNC_IDLE, RESYNC_REPAYING, RESYNC_COMPARING, RESYNC_RESTORING, RESYNC_SEARCHING };
+enum resync_stage { RESYNC_IDLE, RESYNC_REPAYING, RESYNC_COMPARING, RESYNC_RESTORING };
 
 struct resync {
 	enum resync_stage stage;

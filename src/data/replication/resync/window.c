@@ -347,24 +347,13 @@ static bool rebuilding_write(const struct window *w, struct mirror_replica *r)
 /* May all take this replica's version of a block? Not if it may lack an acknowledged write there (V3, V14). */
 static bool version_may_stand(const struct window *w, struct mirror_replica *r, uint64_t b)
 {
-	const uint64_t offset_bytes = offset_of(w, b);
-	const uint32_t in_sync = w->m->set->in_sync;
 	if (w->is_undo) /* they were equal before the write, unless one has lost its cache since */
 		return w->generation == w->m->trust->generation;
-	if ((regions_has(&r->trust->may_lack, w->region) && replica_is_owed_block(r, offset_bytes)) ||
-	    regions_has(&r->trust->doubted, w->region))
-		return false;
-	/* Without checksums, only the others tell a block that has rotted. A block that is not stored cannot have. */
-	if (r->session->state.has_checksums || !copies_are_majority(~(uint32_t)w->lacking[b], in_sync))
-		return true;
-	struct vol_extent extent;
-	size_t count = 0;
-	return !session_call(r, call_layer_extents(NULL, NULL, offset_bytes, POOL_BLOCK_BYTES, &extent, 1,
-						   &count)) &&
-	       count && (extent.flags & VOL_EXTENT_ZERO);
+	return !(regions_has(&r->trust->may_lack, w->region) && replica_is_owed_block(r, offset_of(w, b))) &&
+	       !regions_has(&r->trust->doubted, w->region);
 }
 
-/* V19. After a crash in format 4, a write that never reached a replica looks like a last commit that has rotted there.
+/* V19. After a crash, a write that never reached a replica looks like a last commit that has rotted there.
  * The pool's reserve is there to copy it in either case. If that is used up, failing the replica would cost up to two
  * of three at every power cut in full pools. So the block goes back, and that is reported. */
 static void revert_log(const struct window *w, struct mirror_replica *r, uint64_t offset_bytes)

@@ -31,7 +31,7 @@ static uint32_t unreaders(const struct scrub *s, uint64_t block)
 
 static struct ballot ballot_of(const struct scrub *s, uint64_t block)
 {
-	struct ballot b = {s->asked, s->asked & ~unreaders(s, block), replicas_verifying(s->m)};
+	struct ballot b = {s->asked, s->asked & ~unreaders(s, block)};
 	for (uint32_t i = 0; i < VIEW_REPLICAS_MAX; i++)
 		b.hashes[i] = s->answers[i].hashes[block];
 	return b;
@@ -190,13 +190,13 @@ static enum comparison window_rescue(struct scrub *s)
 {
 	bool any = false;
 	for (uint64_t b = 0; b < block_count(s); b++) {
-		const uint64_t accepted = s->m->repair->unverified_accepted;
+		const uint64_t accepted = s->m->repair->interrupted_decided;
 		if (unreaders(s, b) != s->asked ||
 		    !rescue_block(s->m, s->asked, s->layer_id, offset_of(s, b), false))
 			continue;
 		any = true;
 		if (accepted ==
-		    s->m->repair->unverified_accepted) /* an interrupted write is no fault of a replica */
+		    s->m->repair->interrupted_decided) /* an interrupted write is no fault of a replica */
 			finding_add(s, b, s->asked, true, true);
 	}
 	return any ? window_compare(s) : DIFFERS;

@@ -145,12 +145,6 @@ int session_call(struct mirror_replica *r, const struct replica_call *call)
 
 int session_read(struct mirror_replica *r, const struct replica_call *call)
 {
-	struct replica_call extents;
-	if (unlikely(call->verb == VERB_LAYER_CHANGES && !r->session->state.can_list)) {
-		extents = *call;
-		extents.verb = VERB_LAYER_EXTENTS;
-		call = &extents;
-	}
 	session_of(r)->pub.reads++;
 	const int err = session_call(r, call);
 	session_of(r)->pub.reads--;

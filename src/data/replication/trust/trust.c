@@ -99,8 +99,6 @@ static bool is_better_to_read(const struct mirror_replica *r, const struct mirro
 	const struct session *s = r->session, *other = than->session;
 	if (!r->trust->failed != !than->trust->failed)
 		return !r->trust->failed;
-	if (!is_for_client && s->state.has_checksums != other->state.has_checksums)
-		return s->state.has_checksums;
 	if (s->is_local != other->is_local)
 		return s->is_local;
 	return is_for_client && s->reads < other->reads;
@@ -257,9 +255,9 @@ void trust_doubt_share(struct mirror_replica *r, const struct mirror_replica *ot
 	const struct replica_state *state = &r->session->state;
 	struct replica_regions doubtful = other->trust->may_lack;
 	regions_subtract(&doubtful, &state->intents);
-	t->is_only_doubted |= !replica_may_lack(r) && !state->was_off;
+	t->is_only_doubted |= !replica_may_lack(r);
 	regions_or(&t->may_lack, &doubtful);
-	if (!state->can_list) /* with lists, one that is merely late differs there too */
+	if (!state->has_list) /* with lists, one that is merely late differs there too */
 		regions_or(&t->doubted, &doubtful);
 	t->has_lost_cache = replica_may_lack(r);
 }

@@ -81,19 +81,19 @@ uint32_t alloc_clusters_max(const struct pool *pool)
 				 RESERVE_CLUSTERS_MAX);
 }
 
-uint64_t cow_reserve_blocks(const struct pool *pool)
+static uint64_t cow_reserve_blocks(const struct pool *pool)
 {
 	return (alloc_clusters_max(pool) + pool->cluster_count / MAP_PARTS) * COW_BLOCKS;
 }
 
 /* The larder of pages is large, and is filled in the background. */
-struct format_reserve cow_reserve(const struct pool *pool)
+struct cow_reserve cow_reserve(const struct pool *pool)
 {
 	const uint64_t pages = metapages_larder(pool->metapages);
-	return (struct format_reserve){.blocks = cow_reserve_blocks(pool),
-				       .backed_blocks = (uint64_t)alloc_clusters_max(pool) * COW_BLOCKS,
-				       .unbacked_pages =
-					       pages - u64_min(pages, metapages_ready(pool->metapages))};
+	return (struct cow_reserve){.blocks = cow_reserve_blocks(pool),
+				    .backed_blocks = (uint64_t)alloc_clusters_max(pool) * COW_BLOCKS,
+				    .unbacked_pages =
+					    pages - u64_min(pages, metapages_ready(pool->metapages))};
 }
 
 /* Holes beyond the reserve. */
@@ -178,7 +178,7 @@ static void stock_record(struct pool *pool, uint32_t cluster, bool is_kept)
 	const uint64_t seq = journal_append_lazily(pool->journal, &r.head);
 	journal_unreserve(pool->journal, (struct journal_room){.blocks = 1});
 	if (!is_kept) /* it is flushed while the cluster rests for its discard */
-		flush_changed_unsettled(pool->flush, seq);
+		flush_changed(pool->flush, seq);
 }
 
 /* Makes a run of free clusters empty ones. Those of the large window get no space under them, so they must be taken at once. */
@@ -189,7 +189,7 @@ static int clusters_add(struct allocator *a, struct space_window *w, uint64_t mo
 	struct fetch f = {.pool = pool};
 	uint32_t count = 1;
 	most = u64_min(most, free_clusters(pool) ?: free_clusters_for(pool, flags) > 0);
-	int err = most ? space_window_fill(pool->space, w, false) : OXE_NOSPC;
+	int err = most ? space_window_fill(pool->space, w) : OXE_NOSPC;
 	if (err)
 		return err;
 	for (*first = space_window_take(w); count < most && w->next < w->end; count++)
@@ -420,8 +420,7 @@ static void window_align(struct allocator *a)
 {
 	struct space_window *w = &a->large;
 	for (unsigned i = 1;
-	     i < ZONE_CLUSTERS && space_window_fill(a->pool->space, w, false) == 0 && w->next % ZONE_CLUSTERS;
-	     i++)
+	     i < ZONE_CLUSTERS && space_window_fill(a->pool->space, w) == 0 && w->next % ZONE_CLUSTERS; i++)
 		space_untake(a->pool->space, space_window_take(w));
 }
 

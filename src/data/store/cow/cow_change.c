@@ -1,5 +1,5 @@
 /*
- * cow_change.c: what the records of format 4 make true. The live pool and recovery run the same steps.
+ * cow_change.c: what the records about maps make true. The live pool and recovery run the same steps.
  *
  * A step is a try for a stretch of clusters that are alike: it makes sure of all its pages, and then changes them. The live pool runs steps
  * until one lacks a page, and appends the record for the range that they covered. Recovery has other leaves, and loads pages between steps.
@@ -8,8 +8,8 @@
  */
 #include "base/block_hash.h"
 #include "data/store/cow/cow_impl.h"
-#include "data/store/format3/format3.h"
 #include "data/store/flush.h"
+#include "data/store/migrate/migrate.h"
 
 #define STEPS_MAX      NARROW(256u, 3u) /* of one record, so that others run */
 #define REQUEST_BLOCKS 3u		/* verifying a write costs as much as so many more blocks */
@@ -162,11 +162,11 @@ static int side_find(struct change *c, struct number_disk number, uint32_t *end,
 	if (!s->is_lost)
 		return err;
 	pool->records_lost++;
-	if (cow_is_converting(pool)) {
+	if (pool_is_importing(pool)) {
 		s->was_lost =
 			map_leaf(c->fetch, s->layer->blocks, c->index, end, &(struct map_place){0}) == 0;
 		s->is_lost = !s->was_lost;
-		err = legacy_forget(c->fetch, s->layer, c->index, end);
+		err = old_map_forget(c->fetch, s->layer, c->index, end);
 		if (err && err != OXE_CORRUPT)
 			return err;
 	}
@@ -186,13 +186,13 @@ static void side_set(struct change *c, struct side *s, uint32_t end, const struc
 	if (!s->leaf)
 		return;
 	if (s->old.is_legacy)
-		legacy_remove(s->layer, c->index, end, c->seq);
+		old_map_remove(s->layer, c->index, end, c->seq);
 	layer_count_blocks(s->layer, (int64_t)mask_count(entry_data(e) & mask) -
 					     mask_count(entry_data(&s->old) & mask));
 	entry_copy(&s->old, e, mask);
 	leaf_set(page_edit(s->leaf), c->index, end, &s->old);
 	s->layer->blocks->version++;
-	resolve_forget(c->fetch->pool, s->layer, c->index);
+	c->fetch->pool->chain_changes += s->layer->sealed;
 	s->layer->scattered +=
 		!c->is_copy && entry_data(&s->old) == UINT16_MAX && !entry_is_contiguous(&s->old);
 	c->has_changed = true;
@@ -206,29 +206,43 @@ static bool entry_changes(const struct cow_entry *old, const struct cow_entry *e
 
 /* ---- steps ---- */
 
+/* I3, for a step that would leave these blocks of an entry with their data. */
+static int side_admit(const struct change *c, const struct side *s, uint16_t kept)
+{
+	return s->old.is_legacy && (entry_data(&s->old) & kept) && !import_has_space(c->fetch->pool)
+		       ? OXE_NOSPC
+		       : 0;
+}
+
 static int set_step(struct change *c, const struct record_blocks_set *r)
 {
-	uint16_t mask = r->mask & (uint16_t)~c->left_out;
+	const uint16_t mask = r->mask & (uint16_t)~c->left_out;
+	uint16_t moved = mask;
 	uint32_t end = r->range.end;
 	struct places used, freed;
 	struct cow_entry e;
 	struct side s;
+	const bool skips_sums = c->fetch->skips_sums;
+	c->fetch->skips_sums = mask == UINT16_MAX; /* none of the old ones stays */
 	int err = side_find(c, r->range.layer, &end, &s);
+	c->fetch->skips_sums = skips_sums;
 	if (err)
 		return err;
 	record_set_entry(r, &e);
+	/* It takes back a write that recovery has left out, or changes only a checksum. */
 	FOR_EACH_BLOCK (b, entry_data(&e) & entry_data(&s.old))
-		if (e.address[b] == s.old.address[b]) /* it takes back a write that recovery has left out */
-			mask &= (uint16_t) ~(1u << b);
+		if (e.address[b] == s.old.address[b])
+			moved &= (uint16_t) ~(1u << b);
 	c->is_copy = r->range.flags & SET_IS_COPY;
 	c->is_unbacked = r->range.flags & SET_IS_UNBACKED;
 	/* S8: what frees space is not refused. */
 	if (s.old.is_legacy || s.was_lost || entry_changes(&s.old, &e, mask))
-		err = side_prepare(c, &s, c->may_grow || (entry_data(&s.old) & mask));
+		err = side_admit(c, &s, (uint16_t)~mask)
+			      ?: side_prepare(c, &s, c->may_grow || (entry_data(&s.old) & mask));
 	if (err == OXE_NOSPC && !c->has_changed)
 		c->index = end;
-	err = err ?: places_prepare(c, &e, mask, &used);
-	err = err ?: places_prepare(c, &s.old, mask, &freed);
+	err = err ?: places_prepare(c, &e, moved, &used);
+	err = err ?: places_prepare(c, &s.old, moved, &freed);
 	if (err)
 		return err;
 
@@ -261,16 +275,18 @@ static int move_step(struct change *c, const struct record_blocks_move *r)
 	struct cow_entry e = from.old;
 	if (r->range.flags & MOVE_DROPS_ZEROES)
 		entry_copy(&e, &undefined, e.zero & (uint16_t)~e.lost);
-	err = side_prepare(c, &from, true);
+	err = side_admit(c, &from, moved) ?: side_prepare(c, &from, true);
 	if (!err && entry_changes(&to.old, &e, moved))
-		err = side_prepare(c, &to, true);
+		err = side_admit(c, &to, UINT16_MAX) ?: side_prepare(c, &to, true);
+	if (err == OXE_NOSPC && !c->has_changed)
+		c->index = end;
 	err = err ?: places_prepare(c, overrides ? &to.old : &from.old, to.is_lost ? 0 : both, &freed);
 	if (err)
 		return err;
 
-	places_free(c, &freed, false);
 	side_set(c, &to, end, &e, moved);
 	side_set(c, &from, end, &undefined, UINT16_MAX);
+	places_free(c, &freed, false);
 	c->index = end;
 	return 0;
 }
@@ -299,7 +315,7 @@ static int maps_swap(struct pool *pool, const struct record_maps_swap *r)
 	child->scattered += l->scattered;
 	layer_count_blocks(l, -more);
 	layer_count_blocks(child, more);
-	resolve_forget_all(pool);
+	pool->chain_changes++;
 	return 0;
 }
 
@@ -374,7 +390,7 @@ static void append(const struct change *c, const struct record_head *record, str
 			  (struct journal_room){RECORD_COST - journal_room_of(record).records, 1});
 	room->records -= RECORD_COST;
 	room->blocks--;
-	flush_changed_unsettled(pool->flush, seq);
+	flush_changed(pool->flush, seq);
 	flush_work_add(pool->flush, c->work);
 	if (!c->is_copy)
 		defrag_expect(pool);

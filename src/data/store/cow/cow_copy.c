@@ -13,13 +13,16 @@ int block_copy_begin(struct block_copy *c, unsigned alloc_flags)
 	c->place.mask = c->source.mask;
 	c->data = io_alloc(POOL_CLUSTER_BYTES);
 	int err = c->data ? change_begin(pool, 1, &c->room) : OXE_NOMEM;
-	err = err ?: alloc_take(pool, &c->place, 1, alloc_flags | (pool->disk_full_ns ? ALLOC_BACKED : 0));
+	if (!err && !c->stays)
+		err = alloc_take(pool, &c->place, 1, alloc_flags | (pool->disk_full_ns ? ALLOC_BACKED : 0));
 	if (err)
 		return err;
 	c->ticket = space_read_enter(pool->space);
 	c->has_ticket = true;
 	err = lookup_run(pool, &c->source);
 	memcpy(c->place.entry.sum, c->source.found.sum, sizeof(c->place.entry.sum));
+	if (c->stays)
+		c->place.entry = c->source.found;
 	return err;
 }
 
@@ -66,7 +69,7 @@ int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask)
 	struct pool *pool = c->pool;
 	struct fetch f = {.pool = pool};
 	uint64_t seq = 0;
-	int err = entry_io(pool, RT_IO_WRITE, &c->place.entry, *mask, c->data);
+	int err = c->stays ? 0 : entry_io(pool, RT_IO_WRITE, &c->place.entry, *mask, c->data);
 	if (err == OXE_NOSPC)
 		pool->disk_full_ns = rt_now_ns(pool->rt);
 	if (err)
@@ -132,9 +135,8 @@ static int lost_copy(struct pool *pool, struct layer *l, struct lookup *q)
 	return err;
 }
 
-int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index, uint8_t *buffer)
+int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index)
 {
-	(void)buffer;
 	struct lookup q = {.top = resolve_from,
 			   .ctx = l,
 			   .since = l->parent,

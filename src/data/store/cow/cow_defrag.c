@@ -194,7 +194,7 @@ static bool compaction_is_due(const struct pool *pool, uint64_t allowed_clusters
 {
 	const struct hole_counts *h = holes_counts(pool);
 	const uint64_t scattered = (uint64_t)(h->blocks - h->empty_clusters * COW_BLOCKS);
-	return scattered > 2 * cow_reserve_blocks(pool) &&
+	return scattered > 2 * cow_reserve(pool).blocks &&
 	       alloc_whole_clusters(pool, allowed_clusters) * COW_BLOCKS < scattered / WHOLE_PARTS;
 }
 
@@ -301,9 +301,7 @@ uint64_t cow_defrag_run(struct jobs *j)
 	d->is_running = true;
 	p.file_bytes = backing_space(pool).allocated_bytes;
 	/* Whoever looks at a damaged pool shall find its data where it was (S9). */
-	int err = cow_is_converting(pool) || pool->contradictions || catalog_is_damaged(pool->catalog)
-			  ? OXE_CORRUPT
-			  : 0;
+	int err = pool->contradictions || catalog_is_damaged(pool->catalog) ? OXE_CORRUPT : 0;
 	list_for_each (l, catalog_layers(pool->catalog), age)
 		if (!err && (p.is_forced || gathering_is_due(l)))
 			err = layer_gather(&p, l);

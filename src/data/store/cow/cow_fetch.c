@@ -1,6 +1,7 @@
 /* cow_fetch.c: loads the pages that a try lacks. See cow_impl.h. */
 #include "base/array.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/migrate/migrate.h"
 
 int fetch_want(struct fetch *f, struct tree *t, unsigned level, uint64_t index, bool creates)
 {
@@ -53,7 +54,7 @@ bool fetch_again(struct fetch *f, int *err)
 			item.tree->fetches++;
 			item.err = load(f->pool, &item);
 		} else {
-			item.sums = sums_page_load(f->pool, (uint32_t)item.index);
+			item.err = old_checksums_load(f, &item);
 		}
 		ARRAY_MAKE_SPACE(f->items, f->count, f->capacity);
 		f->items[f->count++] = item;
@@ -68,7 +69,7 @@ void fetch_end(struct fetch *f)
 	for (size_t i = 0; i < f->count; i++) {
 		if (f->items[i].page)
 			page_unpin(f->items[i].page);
-		sums_page_release(f->items[i].sums);
+		free(f->items[i].sums);
 		if (f->items[i].tree && --f->items[i].tree->fetches == 0)
 			waitq_wake_all(&f->pool->cow->fetch_ended);
 	}

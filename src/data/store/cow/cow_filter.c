@@ -7,6 +7,7 @@
 #include "base/prng.h"
 #include "data/store/cache_quota.h"
 #include "data/store/cow/cow_impl.h"
+#include "data/store/migrate/migrate.h"
 
 #define REGION_CLUSTERS (PAGE_FANOUT * LEAF_CLUSTERS)
 #define UNIT_BYTES	((uint64_t)2 * PAGE_BYTES) /* what a page costs the memory budget */
@@ -143,7 +144,7 @@ int filtered_find(struct fetch *f, struct layer *l, uint32_t index, uint16_t mas
 	struct filters *fs = f->pool->cow->filters;
 	/* Over a long way, the tree skips more at once. */
 	const bool is_worthwhile =
-		l->blocks->root.height && *end - index <= REGION_CLUSTERS && !cow_is_converting(f->pool);
+		l->blocks->root.height && *end - index <= REGION_CLUSTERS && !layer_has_old_map(l);
 	struct filter *filter = is_worthwhile ? filter_find(fs, l->blocks, index) : NULL;
 	if (!filter) {
 		int err = map_find(f, l, index, end, out);

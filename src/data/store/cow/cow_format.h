@@ -1,5 +1,5 @@
 /*
- * cow_format.h: the pages and journal records that pool format 4 adds.
+ * cow_format.h: the pages and journal records of maps and free blocks.
  *
  * A block's address is its byte offset on the disk / 4 KiB. An index counts the clusters of a volume, and bit i of a mask is block i of one.
  */
@@ -33,7 +33,8 @@ static inline struct address_disk address_of(uint64_t address)
 }
 
 /*
- * An entry of a BLOCKS leaf. The masks are those of struct map_entry. What follows it depends on how many blocks have data:
+ * An entry of a BLOCKS leaf. Each mask is a subset of the one before: the layer says what the block is; it says zeroes; and not even that, for
+ * nobody knows what was there (S1). What follows the entry depends on how many blocks have data:
  *
  *     none    a le32: the number of clusters that are like this
  *     some    a le32 checksum for each, and then an address for each; or only the first one's, if they lie as they do in the volume
@@ -88,7 +89,7 @@ static_assert(sizeof(struct written_block) == 16, "layout");
 
 struct record_blocks_set {
 	struct record_range range; /* one cluster, if there is data */
-	uint16_t mask; /* the blocks that change, in each cluster; none, to convert their entries */
+	uint16_t mask; /* the blocks that change, in each cluster; none, to move entries out of an old map */
 	uint16_t defined, zero, lost;
 	struct written_block blocks[COW_BLOCKS]; /* only as many as have data, lowest first */
 };

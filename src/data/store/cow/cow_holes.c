@@ -13,6 +13,7 @@
 #include "data/store/cow/cow_impl.h"
 #include "data/store/discard.h"
 #include "data/store/metapage.h"
+#include "data/store/migrate/migrate.h"
 
 struct leaf_state {
 	struct hole_counts counts;
@@ -173,7 +174,6 @@ int cow_load(struct pool *pool, struct root holes)
 {
 	struct holes *h = pool->cow->holes;
 	h->tree.root = holes;
-	pool->cow->stores_hashes = pool->features & SUPER_HAS_HASHES;
 	for (uint64_t first = 0; holes.height && first < pool_leaves(pool); first += PAGE_FANOUT) {
 		struct page *p = NULL;
 		int err = page_get(&h->tree, 1, first / PAGE_FANOUT, false, &p);
@@ -417,8 +417,6 @@ static int census_take(struct pool *pool, struct census *c)
 int cow_owners_collect(struct pool *pool, uint8_t *bits)
 {
 	struct census c;
-	if (pool->format != &cow_ops)
-		return 0;
 	uint16_t *masks = mem_zalloc(PAGE_PAYLOAD_BYTES);
 	int err = census_take(pool, &c);
 	for (uint64_t cluster = 0; !err && cluster < pool->cluster_count; cluster++) {
@@ -434,9 +432,14 @@ int cow_owners_collect(struct pool *pool, uint8_t *bits)
 	return err;
 }
 
+static void census_add_whole(void *ctx, uint32_t cluster)
+{
+	((struct census *)ctx)->used[cluster] = UINT16_MAX;
+}
+
 static void census_add_metadata(void *ctx, const struct usage_entry *e)
 {
-	((struct census *)ctx)->used[e->cluster] = UINT16_MAX;
+	census_add_whole(ctx, e->cluster);
 }
 
 static int leaf_rebuild(struct holes *h, uint64_t leaf, const struct census *c)
@@ -475,7 +478,7 @@ int holes_rebuild_lost(struct pool *pool)
 		leaf++;
 	if (leaf == h->leaf_count)
 		return 0;
-	int err = census_take(pool, &c) ?: legacy_census_add(pool, &c);
+	int err = census_take(pool, &c) ?: old_clusters_walk(pool, census_add_whole, &c);
 	if (!err)
 		metapages_walk(pool->metapages, census_add_metadata, &c);
 	for (; !err && leaf < h->leaf_count; leaf++)

@@ -1,5 +1,5 @@
 /*
- * cow_impl.h: what the files of format 4 share.
+ * cow_impl.h: what the files of cow/ and migrate/ share.
  *
  * Maps and free space are only used by *tries*, which never suspend. A try that lacks a page, or must wait, says so in a `struct fetch` and
  * returns COW_AGAIN. Its caller runs the fetch, and tries again from the start. So nothing that a try has seen can be out of date.
@@ -17,8 +17,6 @@
 
 #define COW_AGAIN	      1
 #define COW_ERRORS_REMEMBERED 64u
-
-#define COW_SUMS_PAGES 256u
 
 struct defrag {
 	uint64_t due_ns;	  /* 0: nothing has changed since the last pass */
@@ -38,60 +36,24 @@ struct cow {
 	struct defrag defrag;
 	struct rt_bufpool *span_buffers; /* cow_scatter.c */
 	struct journal_end *journal_end; /* in scratch memory; NULL: there is none */
-	struct sums_page *sums_pages[COW_SUMS_PAGES];
-	struct late_clusters *late; /* while a conversion gives used clusters space */
-	int conversion_err;
-	bool is_deciding, is_switching; /* pool_convert is under way; it has paused the pool */
-	bool is_cancelled, is_paused;
-	bool stores_hashes;  /* a durable superblock has SUPER_HAS_HASHES */
+	bool is_paused;
 	bool expects_hashes; /* the block that was verified last had one */
 	uint32_t ungated;    /* changes under way that cow_pause waits for */
 	struct waitq fetch_ended, pause_changed;
 	uint64_t errors, error_addresses[COW_ERRORS_REMEMBERED], error_logged_ns;
+	uint64_t accepted_blocks,
+		accepted_addresses[COW_ERRORS_REMEMBERED]; /* the same for interrupted blocks */
 };
-
-static inline bool cow_is_converting(const struct pool *pool)
-{
-	return pool->format == &cow_ops && pool->table.run_count;
-}
 
 /* Of the kind that new data gets. */
 static inline uint32_t cow_checksum(const struct pool *pool, const uint8_t *block)
 {
-	return pool->cow->stores_hashes ? checksum_hash(block) : checksum_crc(block);
+	return pool->features & SUPER_HAS_HASHES ? checksum_hash(block) : checksum_crc(block);
 }
 
 /* Around such a change. The first suspends. */
 void ungated_enter(struct pool *pool);
 void ungated_leave(struct pool *pool);
-
-/* ---- the operations: see format_ops.h ---- */
-
-OX_CHECKED int cow_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes);
-OX_CHECKED int cow_write(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes,
-			 unsigned flags);
-OX_CHECKED int cow_zero(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, bool is_lost);
-OX_CHECKED int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes,
-				       uint64_t len_bytes);
-OX_CHECKED int cow_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes);
-OX_CHECKED int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
-				uint8_t *buffer);
-uint32_t cow_stored_sum(struct vol *vol, uint64_t offset_bytes);
-OX_CHECKED int cow_extents(struct vol *vol, const struct layer *since, uint64_t offset_bytes,
-			   uint64_t len_bytes, struct extent_list *list);
-OX_CHECKED int cow_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask);
-OX_CHECKED int cow_next(struct pool *pool, resolve_top_fn *top, void *ctx, const struct layer *stop,
-			uint32_t *index);
-OX_CHECKED int cow_layer_next(struct layer *l, bool with_zeroes, uint32_t *index);
-OX_CHECKED int cow_layer_masks(struct layer *l, uint64_t window, struct layer_masks *out);
-OX_CHECKED int cow_reap(struct jobs *j, uint64_t number);
-OX_CHECKED int cow_flatten_step(struct jobs *j, struct layer *l, uint32_t *index, uint8_t *buffer);
-OX_CHECKED int cow_defragment(struct pool *pool);
-/* Sets pool->has_lost_writes if an earlier process of this boot wrote more of the journal, and keeps count for the next. */
-void cow_journal_end_open(struct pool *pool, uint64_t seq);
-void cow_start(struct pool *pool);
-struct format_reserve cow_reserve(const struct pool *pool);
-uint64_t cow_reserve_blocks(const struct pool *pool);
 
 /* ---- cow_fetch.c ---- */
 
@@ -102,15 +64,17 @@ struct fetched {
 	bool creates;
 	bool is_optional;  /* the change can do without it, so it misses no record */
 	struct page *page; /* pinned */
-	bool is_sums;	   /* instead, it is a page of the old checksum table */
-	struct sums_page *sums;
+	bool is_sums; /* instead, it is the checksums of these blocks of cluster `index`, for an old map */
+	uint16_t blocks;
+	struct old_checksums *sums;
 	int err;
 };
 
 /* It keeps what it has loaded until it ends, so the smallest cache lets a try succeed. Begin with only `pool` set. */
 struct fetch {
 	struct pool *pool;
-	bool skips_sums; /* the caller needs no checksums */
+	bool skips_sums;	/* the caller needs no checksums */
+	bool leaves_unreadable; /* it wants OXE_IO, rather than old checksums that count as lost */
 	struct fetched wanted;
 	struct waitq *awaited;
 	struct fetched *items;
@@ -143,22 +107,6 @@ OX_CHECKED int map_leaf_prepare(struct fetch *f, struct layer *l, uint32_t index
 				struct page **leaf);
 /* S9: a record could not be applied under this page, so nothing there must be believed again. Suspends. */
 OX_CHECKED int map_page_disown(struct tree *t, unsigned level, uint64_t index);
-
-/* ---- cow_legacy.c and cow_convert.c ---- */
-
-/* As map_find, in the old map. */
-OX_CHECKED int legacy_find(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end,
-			   struct cow_entry *out);
-/* What that has found goes to the new map. Its cluster is prepared for holes. */
-void legacy_remove(struct layer *l, uint32_t index, uint32_t end, uint64_t seq);
-/* A try, for a replay where the new map is lost. The old entry goes without its blocks, which later records may give to others. */
-OX_CHECKED int legacy_forget(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end);
-/* The clusters of old maps and of the table have no holes. Suspends. */
-OX_CHECKED int legacy_census_add(struct pool *pool, struct census *c);
-struct sums_page *sums_page_load(struct pool *pool, uint32_t index); /* Suspends. */
-void sums_page_release(struct sums_page *p);
-/* Empties its old map. With `gives_way`, OXE_BUSY if the worker is kicked. Suspends. */
-OX_CHECKED int layer_convert(struct jobs *j, struct layer *l, bool gives_way);
 
 /* ---- cow_defrag.c. Neither suspends ---- */
 
@@ -365,6 +313,7 @@ struct block_copy {
 	struct journal_room room;
 	uint32_t ticket;
 	bool has_ticket;
+	bool stays; /* the blocks keep their places and their bytes, and only get other checksums */
 };
 /* Takes places for source.mask, and then looks the source up. Needs block_copy_end also if it fails. Suspends. */
 OX_CHECKED int block_copy_begin(struct block_copy *c, unsigned alloc_flags);

@@ -17,7 +17,7 @@ void cow_journal_end_open(struct pool *pool, uint64_t seq)
 {
 	size_t len_bytes = PAGE_BYTES;
 	struct journal_end *end = !pool->options.read_only ? rt_scratch_attach(pool->disk, &len_bytes) : NULL;
-	if (end && len_bytes != PAGE_BYTES) { /* the log of checksums, from before a conversion */
+	if (end && len_bytes != PAGE_BYTES) { /* what format 3 kept there */
 		rt_scratch_remove(pool->disk);
 		len_bytes = PAGE_BYTES;
 		end = rt_scratch_attach(pool->disk, &len_bytes);

@@ -1,7 +1,7 @@
 /* cow_lookup.c: what a chain of layers says about a cluster, and the locks that hide unfinished changes from that (W4). */
 #include "base/prng.h"
 #include "data/store/cow/cow_impl.h"
-#include "data/store/format3/format3.h"
+#include "data/store/vol_changes.h"
 
 #define SHORTCUTS	NARROW(65536u, 64u)
 #define SHORTCUT_LAYERS NARROW(8u, 1u) /* fewer are passed as fast one by one */
@@ -65,7 +65,7 @@ static int sealed_skip(struct fetch *f, struct layer **l, uint32_t index, uint16
 {
 	struct pool *pool = f->pool;
 	struct shortcut way = {
-		.from = (*l)->number, .generation = resolve_generation(pool), .to = *l, .index = index};
+		.from = (*l)->number, .generation = pool->chain_changes, .to = *l, .index = index};
 	const struct shortcut *known = pool->cow->shortcuts ? shortcut_slot(pool, way.from, index) : NULL;
 	unsigned layers = 0;
 	int err = 0;
@@ -133,7 +133,7 @@ int lookup_run(struct pool *pool, struct lookup *q)
 	return err;
 }
 
-int cow_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask)
+int vol_defined_blocks(struct vol *vol, uint32_t index, uint16_t *mask)
 {
 	struct lookup q = {
 		.top = vol_top, .ctx = vol, .skips_sums = true, .index = index, .mask = UINT16_MAX};

@@ -8,6 +8,7 @@
  */
 #include "data/store/cow/cow_impl.h"
 #include "data/store/layer_masks.h"
+#include "data/store/migrate/migrate.h"
 
 uint32_t map_page_end(const struct page *p)
 {
@@ -97,7 +98,7 @@ int map_find(struct fetch *f, struct layer *l, uint32_t index, uint32_t *end, st
 	entry_clear(out);
 	if (at.leaf)
 		*end = (uint32_t)u64_min(*end, leaf_find(page_view(at.leaf), index, out));
-	return err || out->defined || !cow_is_converting(f->pool) ? err : legacy_find(f, l, index, end, out);
+	return err || out->defined || !pool_is_importing(f->pool) ? err : old_map_find(f, l, index, end, out);
 }
 
 /* Adds leaf `point`, with what `before` has from there on, unless that is NULL. Success is COW_AGAIN. */
@@ -200,7 +201,7 @@ int cow_layer_next(struct layer *l, bool with_zeroes, uint32_t *index)
 	return OXE_NOENT;
 }
 
-int cow_layer_masks(struct layer *l, uint64_t window, struct layer_masks *out)
+int layer_masks_get(struct layer *l, uint64_t window, struct layer_masks *out)
 {
 	const uint32_t count = PAGE_FANOUT, first = (uint32_t)window * count;
 	for (uint32_t i = 0; i < count;) {

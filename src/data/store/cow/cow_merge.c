@@ -6,9 +6,13 @@
  * the same, so a merge may start again in either direction.
  *
  * S9: beside a damaged page the entries move up, so that the child can still be written there. The layer stays, with what could not move.
+ *
+ * Old maps cannot be exchanged, so their entries move up too. In a full pool only those may that the child hides (I3), which makes space for others.
  */
 #include "data/store/cow/cow_impl.h"
+#include "data/store/flush.h"
 #include "data/store/job.h"
+#include "data/store/migrate/migrate.h"
 
 #define STEP_RECORDS 8u
 
@@ -48,10 +52,10 @@ static int drop_some(struct jobs *j, struct layer *l, uint32_t *index, struct jo
 /* After a try has failed at *index: goes on behind the damaged page of either map. */
 static int damage_skip(struct fetch *f, struct layer *l, struct layer *child, uint32_t *index)
 {
-	struct tree *const maps[] = {l->blocks, child->blocks};
-	for (size_t i = 0; i < ARRAY_COUNT(maps); i++) {
+	struct layer *const layers[] = {l, child};
+	for (size_t i = 0; i < ARRAY_COUNT(layers); i++) {
 		uint32_t end = COW_INDEX_END;
-		if (map_leaf(f, maps[i], *index, &end, &(struct map_place){0}) == OXE_CORRUPT) {
+		if (map_find(f, layers[i], *index, &end, &(struct cow_entry){0}) == OXE_CORRUPT) {
 			*index = end;
 			return 0;
 		}
@@ -59,7 +63,12 @@ static int damage_skip(struct fetch *f, struct layer *l, struct layer *child, ui
 	return OXE_CORRUPT;
 }
 
-static int move_some(struct layer *l, struct layer *child, bool is_down, uint32_t *index, bool *has_skipped,
+/* What a pass has left where it was. */
+struct left {
+	bool is_damaged, lacks_space;
+};
+
+static int move_some(struct layer *l, struct layer *child, bool is_down, uint32_t *index, struct left *left,
 		     struct journal_room *room)
 {
 	struct fetch f = {.pool = l->map.pool};
@@ -79,10 +88,14 @@ static int move_some(struct layer *l, struct layer *child, bool is_down, uint32_
 		err = range_await(&f, child, *index, UINT16_MAX, &r.range.end)
 			      ?: change_try(&f, &r.range, true, room, &seq);
 	} while (fetch_again(&f, &err));
+	if (err == OXE_NOSPC && !is_down) {
+		left->lacks_space = true;
+		err = 0;
+	}
 	if (!err)
 		*index = r.range.end;
 	if (err == OXE_CORRUPT && !is_down) {
-		*has_skipped = true;
+		left->is_damaged = true;
 		err = damage_skip(&f, l, child, index);
 	}
 	child->merged_end = is_down ? *index : 0;
@@ -127,38 +140,40 @@ static int layer_remove(struct pool *pool, const struct layer *l)
 static int map_empty(struct jobs *j, struct layer *l, struct layer *child, bool is_down)
 {
 	struct pool *pool = j->pool;
-	bool has_skipped = false;
+	struct left left = {};
 	int err = 0;
 	const struct layer *source = is_down ? child : l;
-	j->total_clusters = u64_div_up(source->block_count, COW_BLOCKS);
+	j->total_clusters = u64_div_up(layer_bytes(source), POOL_CLUSTER_BYTES);
 	for (uint32_t index = 0; !err && index < COW_INDEX_END;) {
 		struct journal_room room = {0};
 		err = jobs_step_begin(j) ? change_begin(pool, STEP_RECORDS, &room) : OXE_SHUTDOWN;
 		for (unsigned i = 0; !err && i < NARROW(STEP_RECORDS, 1) && index < COW_INDEX_END; i++) {
-			err = child ? move_some(l, child, is_down, &index, &has_skipped, &room)
+			err = child ? move_some(l, child, is_down, &index, &left, &room)
 				    : drop_some(j, l, &index, &room);
 			jobs_spend(j, child ? PAGE_BYTES : 0);
 			if (cache_dirty_count(pool->cache) >= cache_dirty_max(pool->cache))
 				break;
 		}
 		change_end(pool, &room);
-		j->done_clusters = j->total_clusters -
-				   u64_min(j->total_clusters, u64_div_up(source->block_count, COW_BLOCKS));
+		j->done_clusters =
+			j->total_clusters -
+			u64_min(j->total_clusters, u64_div_up(layer_bytes(source), POOL_CLUSTER_BYTES));
 	}
 	if (!err && is_down)
 		err = maps_swap(pool, l, child);
 	if (child)
 		child->merged_end = 0;
-	l->holds_lost = !err && has_skipped;
+	err = err ?: left.lacks_space ? OXE_NOSPC : 0;
+	l->holds_lost = !err && left.is_damaged;
 	return l->holds_lost ? OXE_CORRUPT : err;
 }
 
 static int merge(struct jobs *j, struct layer *l, struct layer *child)
 {
-	int err = layer_convert(j, l, false) ?: layer_convert(j, child, false);
-	if (err)
-		return err;
-	if (child->block_count < l->block_count && !l->blocks->damaged.exists) {
+	struct pool *pool = j->pool;
+	int err;
+	if (child->block_count < l->block_count && !l->blocks->damaged.exists && !layer_has_old_map(l) &&
+	    !layer_has_old_map(child)) {
 		/* After a restart, damage that an earlier merge has left is the first thing in the map. */
 		err = cow_next(j->pool, resolve_from, l, l->parent, &(uint32_t){0});
 		if (!err || err == OXE_NOENT)
@@ -166,7 +181,19 @@ static int merge(struct jobs *j, struct layer *l, struct layer *child)
 		if (err != OXE_CORRUPT)
 			return err;
 	}
-	return map_empty(j, l, child, false);
+	for (bool is_first = true;; is_first = false) {
+		const uint64_t before_bytes = layer_bytes(l);
+		err = map_empty(j, l, child, false);
+		if (err != OXE_NOSPC || !pool_is_importing(pool) ||
+		    (!is_first && layer_bytes(l) == before_bytes))
+			return err;
+		/* Then the clusters and the pages that it has freed are usable. */
+		jobs_step_end(j);
+		err = flush_settle_changes(pool->flush) ?: checkpoint_wait(pool);
+		err = err ?: checkpoint_wait(pool);
+		if (err)
+			return err;
+	}
 }
 
 int cow_reap(struct jobs *j, uint64_t number)

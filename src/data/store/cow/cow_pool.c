@@ -1,7 +1,7 @@
-/* cow_pool.c: what a pool keeps in memory for format 4, and the table of its operations. */
+/* cow_pool.c: what a pool keeps in memory for its data and maps. */
 #include "data/store/cow/cow_impl.h"
-#include "data/store/flush.h"
 #include "data/store/pool_checksums.h"
+#include "data/store/pool_upkeep.h"
 
 #define SPAN_BUFFERS_BYTES (32 * MiB)
 
@@ -19,8 +19,6 @@ struct cow *cow_new(struct pool *pool)
 
 void cow_free(struct cow *cow)
 {
-	for (size_t i = 0; i < COW_SUMS_PAGES; i++)
-		sums_page_release(cow->sums_pages[i]);
 	free(cow->defrag.hot);
 	free(cow->shortcuts);
 	rt_bufpool_free(cow->span_buffers);
@@ -57,105 +55,16 @@ void cow_resume(struct pool *pool)
 	waitq_wake_all(&pool->cow->pause_changed);
 }
 
-bool pool_is_cow(const struct pool *pool)
+void pool_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
 {
 	RT_CLAIM(pool->rt);
-	return pool->format == &cow_ops;
+	*out = (struct pool_checksum_stats){.has_lost_writes = pool->has_lost_writes,
+					    .errors = pool->cow->errors,
+					    .accepted_blocks = pool->cow->accepted_blocks};
 }
 
-static int feature_store(struct pool *pool, uint64_t feature)
+struct pool_defragment_stats pool_defragment_stats(const struct pool *pool)
 {
-	pool->features |= feature;
-	int err = checkpoint_wait(pool);
-	return err ?: checkpoint_wait(pool); /* either superblock says so */
+	RT_CLAIM(pool->rt);
+	return (struct pool_defragment_stats){pool->cow->defrag.is_running, pool->cow->defrag.copied_bytes};
 }
-
-static int checksums_enable(struct pool *pool)
-{
-	return pool->features & SUPER_VERIFIES ? 0 : feature_store(pool, SUPER_VERIFIES);
-}
-
-int pool_hashes_enable(struct pool *pool)
-{
-	RT_VISIT(pool->rt);
-	if (pool->options.read_only)
-		return OXE_ROFS;
-	fmutex_lock(&pool->control);
-	int err = pool->failed							   ? OXE_FAILED
-		  : pool->format != &cow_ops || !(pool->features & SUPER_VERIFIES) ? OXE_UNSUPPORTED
-										   : 0;
-	if (!err && !pool->cow->stores_hashes) {
-		err = feature_store(pool, SUPER_HAS_HASHES);
-		pool->cow->stores_hashes = !err;
-	}
-	fmutex_unlock(&pool->control);
-	return err;
-}
-
-void cow_checksum_stats(const struct pool *pool, struct pool_checksum_stats *out)
-{
-	out->has_lost_writes = pool->has_lost_writes;
-	if (!(pool->features & SUPER_VERIFIES))
-		return;
-	out->is_enabled = out->survives_kill = out->is_complete = true;
-	out->stores_hashes = pool->cow->stores_hashes;
-	out->errors += pool->cow->errors;
-}
-
-static int changes_settle(struct pool *pool)
-{
-	return flush_settle_changes(pool->flush);
-}
-
-static int reusable_wait(struct pool *pool, uint64_t seq)
-{
-	(void)seq;
-	return changes_settle(pool);
-}
-
-static uint32_t leaf_clusters(void)
-{
-	return LEAF_CLUSTERS;
-}
-
-const struct format_ops cow_ops = {
-	.version = POOL_FORMAT_COW,
-	.unit_bytes = POOL_BLOCK_BYTES,
-	.read_unit_bytes = POOL_BLOCK_BYTES,
-	.growth_permille = 25, /* a leaf of contiguous clusters becomes two */
-	.note_leaves = NOTE_LEAVES,
-	/* Every write dirties pages, and the longer they wait, the more writes share one. */
-	.dirty_eighths = 7,
-	.leaf_clusters = leaf_clusters,
-	.read = cow_read,
-	.write = cow_write,
-	.zero = cow_zero,
-	.lose_with_checksums = cow_lose_with_checksums,
-	.raw_read = cow_raw_read,
-	.repair = cow_block_repair,
-	.stored_sum = cow_stored_sum,
-	.extents = cow_extents,
-	.defined_blocks = cow_defined_blocks,
-	.chain_next = cow_next,
-	.layer_next = cow_layer_next,
-	.layer_masks = cow_layer_masks,
-	.reap = cow_reap,
-	.flatten_step = cow_flatten_step,
-	.defragment = cow_defragment,
-	.changed = flush_changed_unsettled,
-	.has_unsettled = flush_has_changes,
-	.reusable_seq = flush_settled_seq, /* W2 */
-	.reusable_wait = reusable_wait,
-	.promise = flush_promise_later,
-	.settle = flush_settle_when_written,
-	.settle_due = flush_settle_punctually,
-	.copies_settle = changes_settle,
-	.replayed = cow_journal_end_open,
-	.start = cow_start,
-	.checksums_enable = checksums_enable,
-	/* Blocks are freed by records, which the older superblock would replay too. */
-	.before_sweep = checkpoint_wait,
-	.after_move = format_nothing,
-	.checkpoint_due = checkpoint_ask_spread,
-	.reserve = cow_reserve,
-};

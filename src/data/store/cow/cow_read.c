@@ -44,9 +44,31 @@ static void damage_note(struct pool *pool, uint64_t address)
 		  F_U64("disk_offset", address * POOL_BLOCK_BYTES), F_U64("errors", cow->errors));
 }
 
-/* `data` has the blocks of the lookup. One that does not match is read again, since the fault may have been on the way. */
-static int verify(struct pool *pool, const struct lookup *q, uint8_t *data)
+/* V19: a local volume has no other copy that could know better. Repeated reads of a block mostly report it once. */
+static bool interrupted_is_served(struct vol *vol, const struct lookup *q, unsigned block)
 {
+	struct cow *cow = vol->pool->cow;
+	const struct volume *v = vol_top(vol)->volume;
+	if (!v || pool_name_is_system(v->name))
+		return false;
+	vol->has_met_interrupted = true;
+	for (unsigned i = 0; i < COW_ERRORS_REMEMBERED; i++)
+		if (cow->accepted_addresses[i] == q->found.address[block])
+			return true;
+	cow->accepted_addresses[cow->accepted_blocks++ % COW_ERRORS_REMEMBERED] = q->found.address[block];
+	LOG_WARN("block.unverified",
+		 "accepted a block that does not match its checksum, because a crash before the upgrade may "
+		 "have interrupted its write",
+		 F_UUID("volume", &vol->info.id), F_UUID("pool", &vol->pool->ident.id),
+		 F_U64("offset", ((uint64_t)q->index * COW_BLOCKS + block) * POOL_BLOCK_BYTES),
+		 F_U64("bytes", POOL_BLOCK_BYTES), F_U64("blocks", 1));
+	return true;
+}
+
+/* `data` has the blocks of the lookup. One that does not match is read again, since the fault may have been on the way. */
+static int verify(struct vol *vol, const struct lookup *q, uint8_t *data)
+{
+	struct pool *pool = vol->pool;
 	const unsigned first = (unsigned)__builtin_ctz(q->mask);
 	const bool expects_hashes = pool->cow->expects_hashes;
 	uint32_t crcs[COW_BLOCKS];
@@ -64,6 +86,11 @@ static int verify(struct pool *pool, const struct lookup *q, uint8_t *data)
 		}
 		if (checksum_is_placeholder(checksum_crc(block)))
 			return OXE_IO;
+		if (q->found.sum[b] == CHECKSUM_INTERRUPTED) {
+			if (!interrupted_is_served(vol, q, b))
+				return OXE_IO;
+			continue;
+		}
 		int err = rt_disk_read(pool->disk, block, POOL_BLOCK_BYTES,
 				       q->found.address[b] * POOL_BLOCK_BYTES);
 		if (err)
@@ -77,9 +104,9 @@ static int verify(struct pool *pool, const struct lookup *q, uint8_t *data)
 	return 0;
 }
 
-static int read_some(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t *data, uint64_t offset_bytes,
-		     uint64_t len_bytes)
+static int read_some(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
+	struct pool *pool = vol->pool;
 	const size_t blocks = len_bytes / POOL_BLOCK_BYTES;
 	const size_t clusters = u64_div_up(offset_bytes % POOL_CLUSTER_BYTES + len_bytes, POOL_CLUSTER_BYTES);
 	struct lookup *lookups = mem_alloc(clusters * sizeof(*lookups) + blocks * sizeof(struct batch_io));
@@ -90,7 +117,7 @@ static int read_some(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t 
 	for (size_t i = 0, done = 0; !err && i < clusters; i++) {
 		const struct cut c = cut_at(offset_bytes + done, len_bytes - done);
 		struct lookup *q = &lookups[i];
-		*q = (struct lookup){.top = top, .ctx = ctx, .index = c.index, .mask = c.mask};
+		*q = (struct lookup){.top = vol_top, .ctx = vol, .index = c.index, .mask = c.mask};
 		err = lookup_run(pool, q) ?: q->found.lost ? OXE_IO : 0;
 		FOR_EACH_BLOCK (b, c.mask & (uint16_t)~entry_data(&q->found))
 			memset(data + done + ((size_t)b * POOL_BLOCK_BYTES - c.offset_bytes), 0,
@@ -99,8 +126,8 @@ static int read_some(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t 
 		done += c.len_bytes;
 	}
 	err = err ?: scattered_read(pool, &batch);
-	for (size_t i = 0; !err && (pool->features & SUPER_VERIFIES) && i < clusters; i++) {
-		err = verify(pool, &lookups[i], data);
+	for (size_t i = 0; !err && i < clusters; i++) {
+		err = verify(vol, &lookups[i], data);
 		data += (size_t)mask_count(lookups[i].mask) * POOL_BLOCK_BYTES;
 	}
 	space_read_leave(pool->space, ticket);
@@ -108,13 +135,12 @@ static int read_some(struct pool *pool, resolve_top_fn *top, void *ctx, uint8_t 
 	return err;
 }
 
-int cow_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
+int vol_read_stored(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	const uint64_t step_bytes = (uint64_t)READ_BLOCKS * POOL_BLOCK_BYTES;
 	int err = 0;
 	assert(u64_is_aligned(offset_bytes | len_bytes, POOL_BLOCK_BYTES));
 	for (uint64_t done = 0; !err && done < len_bytes; done += step_bytes)
-		err = read_some(vol->pool, vol_top, vol, data + done, offset_bytes + done,
-				u64_min(len_bytes - done, step_bytes));
+		err = read_some(vol, data + done, offset_bytes + done, u64_min(len_bytes - done, step_bytes));
 	return err;
 }

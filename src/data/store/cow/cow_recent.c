@@ -231,15 +231,10 @@ int recent_rank_find(struct volume *v, uint64_t offset_bytes, uint64_t *rank)
 
 /* ---- calls ---- */
 
-static bool can_list(const struct vol *vol)
-{
-	return vol->pool->format->note_leaves > RECENT_HEADER_LEAF;
-}
-
 /* As a writer, so that a check of the pool waits for it. */
 static struct volume *call_begin(struct vol *vol)
 {
-	assert(vol->volume && can_list(vol));
+	assert(vol->volume);
 	group_add(&vol->calls, 1);
 	fmutex_lock(&vol->recent_lock);
 	gate_enter(vol->volume);
@@ -257,13 +252,11 @@ static int call_end(struct vol *vol, int err)
 
 int vol_settle(struct vol *vol)
 {
-	return vol->pool->format->copies_settle(vol->pool);
+	return flush_settle_changes(vol->pool->flush);
 }
 
 int vol_recent_begin(struct vol *vol, const uint8_t *regions, uint32_t region_count, unsigned shift)
 {
-	if (!can_list(vol))
-		return OXE_UNSUPPORTED;
 	struct volume *v = call_begin(vol);
 	struct recent_header_disk *h = mem_alloc(sizeof(*h));
 	int err = state_read(v, &h->state);
@@ -280,8 +273,6 @@ int vol_recent_begin(struct vol *vol, const uint8_t *regions, uint32_t region_co
 
 int vol_recent_end(struct vol *vol, bool kept_too)
 {
-	if (!can_list(vol))
-		return 0;
 	struct volume *v = call_begin(vol);
 	const int err = leaves_free(v, RECENT_HEADER_LEAF, kept_too ? NOTE_LEAVES : RECENT_KEPT_LEAF);
 	return call_end(vol, err) ?: flush_records(vol->pool->flush, v->note_seq);
@@ -289,8 +280,6 @@ int vol_recent_end(struct vol *vol, bool kept_too)
 
 int vol_recent_add(struct vol *vol, uint64_t offset_bytes, uint64_t len_bytes, uint32_t tag, bool *flag)
 {
-	if (!can_list(vol))
-		return OXE_NOENT;
 	int err = vol_check(vol, offset_bytes, len_bytes, len_bytes > 0);
 	if (err)
 		return err;
@@ -399,13 +388,11 @@ static int kept_prune(struct volume *v, unsigned *unused)
 int vol_recent_prune(struct vol *vol)
 {
 	unsigned unused;
-	return can_list(vol) ? call_end(vol, kept_prune(call_begin(vol), &unused)) : 0;
+	return call_end(vol, kept_prune(call_begin(vol), &unused));
 }
 
 int vol_recent_keep(struct vol *vol, const struct uuid *layer_id)
 {
-	if (!can_list(vol))
-		return OXE_NOENT;
 	struct volume *v = call_begin(vol);
 	struct recent_list list = {0};
 	unsigned copy;
@@ -450,8 +437,6 @@ static int kept_read(struct volume *v, const struct uuid *layer_id, struct recen
 int vol_recent_read(struct vol *vol, const struct uuid *layer_id, struct recent_list *out)
 {
 	*out = (struct recent_list){0};
-	if (!can_list(vol))
-		return OXE_NOENT;
 	struct volume *v = call_begin(vol);
 	const int err = layer_id ? kept_read(v, layer_id, out) : list_read(v, out);
 	if (err) {

@@ -1,7 +1,8 @@
-/* cow_repair.c: repairing or accepting one damaged block, by the rules C9 to C11 of format3/checksum.h. It gets a new place, in the layer that has it. */
+/* cow_repair.c: repairing or accepting one damaged block, by the rules C9 to C11 of pool_checksums.h. It gets a new place, in the layer that has it. */
 #include "data/store/cow/cow_impl.h"
 #include "data/store/flush.h"
 #include "data/store/placeholder.h"
+#include "data/store/pool_checksums.h"
 
 #define BITS_AT_ONCE 2048u /* that are tried before others run */
 
@@ -30,10 +31,15 @@ int cow_raw_read(struct vol *vol, uint8_t *data, uint64_t offset_bytes)
 				      q.found.address[__builtin_ctz(q.mask)] * POOL_BLOCK_BYTES);
 }
 
-/* C10. It may say so of a block that a later layer hides from the other replica. */
-static bool is_shared(struct vol *vol, const struct layer *owner)
+static bool is_interrupted(const struct lookup *q)
 {
-	return owner && layer_serves_other_replica(owner, vol_top(vol)->volume);
+	return entry_data(&q->found) && q->found.sum[__builtin_ctz(q->mask)] == CHECKSUM_INTERRUPTED;
+}
+
+/* C10. It may say so of a block that a later layer hides from the other replica. */
+static bool is_shared(struct vol *vol, const struct lookup *q)
+{
+	return q->owner && !is_interrupted(q) && layer_serves_other_replica(q->owner, vol_top(vol)->volume);
 }
 
 /* `block` has what the disk holds, with the CRC `found`, or 0 if it is unreadable. It and *sum become what is to be stored. */
@@ -78,17 +84,17 @@ static int remains_choose(const struct pool *pool, uint8_t *block, uint32_t foun
 		placeholder_unpack(block, *sum);
 	else if (*sum && !bytes_are_zero(block, POOL_BLOCK_BYTES) &&
 		 !checksum_is_one_flipped_bit(found ^ *sum) &&
-		 !(pool->cow->stores_hashes && hash_is_one_flipped_bit(block, *sum)))
+		 !((pool->features & SUPER_HAS_HASHES) && hash_is_one_flipped_bit(block, *sum)))
 		memset(block, 0, POOL_BLOCK_BYTES);
 	*sum = cow_checksum(pool, block);
 	return 0;
 }
 
-/* COW_AGAIN: the block has moved or changed meanwhile. */
+/* COW_AGAIN: the block has moved or changed meanwhile, or cannot stay where it is. */
 static int repair(struct vol *vol, struct block_copy *c, const uint8_t *data, bool is_verified)
 {
 	const unsigned b = (unsigned)__builtin_ctz(c->source.mask);
-	const bool shared = is_shared(vol, c->source.owner);
+	const bool shared = is_shared(vol, &c->source);
 	uint8_t *block = c->data + (size_t)b * POOL_BLOCK_BYTES;
 	uint32_t found = 0, *sum = &c->place.entry.sum[b];
 	uint16_t mask = c->source.mask;
@@ -102,6 +108,11 @@ static int repair(struct vol *vol, struct block_copy *c, const uint8_t *data, bo
 		return !data || memcmp(block, data, POOL_BLOCK_BYTES) == 0 ? 0 : OXE_DIFFERS;
 	if (!data && shared && !vol->volume)
 		return OXE_IO;
+	if (c->stays &&
+	    (!is_interrupted(&c->source) || !found || (data && memcmp(block, data, POOL_BLOCK_BYTES) != 0)))
+		return COW_AGAIN;
+	if (is_interrupted(&c->source))
+		*sum = 0;
 
 	int err = data ? replacement_choose(c->pool, block, found, sum, data, is_verified, shared)
 		       : remains_choose(c->pool, block, found, sum);
@@ -113,19 +124,16 @@ static int repair(struct vol *vol, struct block_copy *c, const uint8_t *data, bo
 	return err ?: mask ? 0 : COW_AGAIN;
 }
 
-int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified,
-		     uint8_t *buffer)
+int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes, bool is_verified)
 {
-	(void)buffer;
 	const bool may_write = !data && vol->volume;
 	int err = COW_AGAIN;
 	ungated_enter(vol->pool);
-	while (err == COW_AGAIN) {
+	for (bool may_stay = true; err == COW_AGAIN; may_stay = false) {
 		struct block_copy c = {.pool = vol->pool, .source = block_lookup(vol, offset_bytes)};
 		err = lookup_run(vol->pool, &c.source);
-		err = err
-			      ?: block_copy_begin(
-					 &c, may_write && is_shared(vol, c.source.owner) ? ALLOC_GROWS : 0);
+		c.stays = may_stay && !err && is_interrupted(&c.source); /* that works in a full pool too */
+		err = err ?: block_copy_begin(&c, may_write && is_shared(vol, &c.source) ? ALLOC_GROWS : 0);
 		err = err ?: repair(vol, &c, data, is_verified);
 		block_copy_end(&c);
 	}
@@ -133,7 +141,7 @@ int cow_block_repair(struct vol *vol, const uint8_t *data, uint64_t offset_bytes
 	return err;
 }
 
-int cow_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes)
+int vol_lose_with_checksums(struct vol *vol, const uint32_t *sums, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	int err = vol_lose(vol, offset_bytes, len_bytes);
 	if (err)

@@ -141,8 +141,6 @@ static void verifier_main(void *arg)
 int cow_writes_verify(struct pool *pool, const struct journal_position *from,
 		      const struct journal_position *to)
 {
-	if (pool->format != &cow_ops)
-		return 0;
 	struct verdicts *v = pool->cow->verdicts = mem_zalloc(sizeof(*v));
 	struct journal_position at = *from;
 	v->pool = pool;

@@ -47,9 +47,10 @@ static int blocks_fill(struct write *w, uint64_t offset_bytes, uint64_t len_byte
 		return OXE_NOMEM;
 	const bool lacks_front = offset_bytes > begin_bytes,
 		   lacks_back = (offset_bytes + len_bytes) % POOL_BLOCK_BYTES;
-	int err = lacks_front ? cow_read(w->vol, w->bounce, begin_bytes, POOL_BLOCK_BYTES) : 0;
+	int err = lacks_front ? vol_read_stored(w->vol, w->bounce, begin_bytes, POOL_BLOCK_BYTES) : 0;
 	if (!err && lacks_back && (last_bytes || !lacks_front))
-		err = cow_read(w->vol, w->bounce + last_bytes, begin_bytes + last_bytes, POOL_BLOCK_BYTES);
+		err = vol_read_stored(w->vol, w->bounce + last_bytes, begin_bytes + last_bytes,
+				      POOL_BLOCK_BYTES);
 	memcpy(w->bounce + (offset_bytes - begin_bytes), w->data, len_bytes);
 	w->data = w->bounce;
 	return err;
@@ -98,7 +99,8 @@ static int places_take(struct write *w, bool may_guess)
 		has_guessed |= err == COW_AGAIN;
 		p->stream = alloc_stream_number(w->vol->volume, w->index + i);
 		p->begins_zone = (w->index + i) % ZONE_CLUSTERS == 0 && i + ZONE_CLUSTERS <= w->count;
-		if (p->mask & ~entry_data(old))
+		/* I3: an entry of an old map takes more pages in the new one. */
+		if (p->mask & ~entry_data(old) || (old->is_legacy && space_admit_metadata(w->pool->space)))
 			w->alloc_flags |= ALLOC_GROWS;
 		if (p->mask != UINT16_MAX)
 			neighbours_find(w, w->index + i, old, p);
@@ -113,7 +115,7 @@ static int piece_commit(struct write *w, uint32_t i, const uint8_t *data)
 	struct placement *p = &w->places[i];
 	struct record_blocks_set r;
 	int err;
-	const bool stores_hashes = w->pool->cow->stores_hashes;
+	const bool stores_hashes = w->pool->features & SUPER_HAS_HASHES;
 	if (!stores_hashes)
 		checksums_compute(data, mask_count(p->mask), p->entry.sum + __builtin_ctz(p->mask));
 	record_set_init(&r, w->index + i, p->mask, &p->entry, data);

@@ -1,11 +1,9 @@
-/* inplace_recover.c: S2 in the recovery of pool format 3. Blocks whose last DEFINE lies past the flush mark are verified after the replay, and
- * taken back if their data does not match. */
+/* first_writes.c: in format 3, only the first write of a block has a record. Blocks whose last DEFINE lies past the flush mark are verified after
+ * the replay, and taken back if their data does not match. */
 #include "base/array.h"
 #include "base/crc32c.h"
 #include "base/prng.h"
-#include "data/store/format3/checksum.h"
-#include "data/store/format3/inplace.h"
-#include "data/store/format3/sector_hash.h"
+#include "data/store/migrate/import.h"
 
 #define VERIFY_FIBERS 32u
 
@@ -32,7 +30,7 @@ struct tentative {
 	struct candidate *candidates;
 };
 
-struct doubts {
+struct first_writes {
 	struct pool *pool;
 	struct htab table;
 	struct list all;
@@ -43,7 +41,7 @@ struct doubts {
 
 /* ---- doubt --------------------------------------------------------------------------------------------------------------------- */
 
-static struct tentative *tentative_find(struct doubts *r, uint64_t layer, uint32_t index)
+static struct tentative *tentative_find(struct first_writes *r, uint64_t layer, uint32_t index)
 {
 	uint64_t hash = hash_u64(layer << 32 ^ index);
 	for (struct hnode *n = htab_first(&r->table, hash); n; n = htab_next(n)) {
@@ -54,7 +52,7 @@ static struct tentative *tentative_find(struct doubts *r, uint64_t layer, uint32
 	return NULL;
 }
 
-static struct tentative *tentative_get(struct doubts *r, uint64_t layer, uint32_t index)
+static struct tentative *tentative_get(struct first_writes *r, uint64_t layer, uint32_t index)
 {
 	struct tentative *t = tentative_find(r, layer, index);
 	if (t)
@@ -67,7 +65,7 @@ static struct tentative *tentative_get(struct doubts *r, uint64_t layer, uint32_
 	return t;
 }
 
-static void tentative_free(struct doubts *r, struct tentative *t)
+static void tentative_free(struct first_writes *r, struct tentative *t)
 {
 	htab_remove(&r->table, &t->node);
 	list_del(&t->link);
@@ -105,7 +103,7 @@ static void doubt_over(struct tentative *t, unsigned block, enum define_proof pr
 }
 
 /* Before a DEFINE past the mark is applied. Blocks that hold proven data stay proven: at worst they hold the older content. */
-static void doubt_define(struct doubts *r, const struct record_define *d)
+static void doubt_define(struct first_writes *r, const struct record_define *d)
 {
 	const struct over_block *over = d->head.type == RECORD_DEFINE_OVER ? (const void *)d->crc : NULL;
 	struct layer *l = catalog_layer(r->pool->catalog, number_get(d->layer));
@@ -116,7 +114,7 @@ static void doubt_define(struct doubts *r, const struct record_define *d)
 	struct tentative *t = tentative_get(r, l->number, d->index);
 	uint16_t proven = e->defined & (uint16_t)~e->zero & (uint16_t)~t->mask;
 	const uint32_t *crc = d->crc;
-	for (unsigned block = 0; block < BLOCKS_PER_CLUSTER; block++) {
+	for (unsigned block = 0; block < COW_BLOCKS; block++) {
 		uint16_t bit = (uint16_t)(1u << block);
 		if (!(d->mask & bit))
 			continue;
@@ -136,7 +134,7 @@ static void doubt_define(struct doubts *r, const struct record_define *d)
 	}
 }
 
-static void doubt_none(struct doubts *r, uint64_t layer, uint32_t index, uint32_t count, uint16_t mask)
+static void doubt_none(struct first_writes *r, uint64_t layer, uint32_t index, uint32_t count, uint16_t mask)
 {
 	for (uint32_t i = 0; r->table.count > 0 && i < count; i++) {
 		struct tentative *t = tentative_find(r, layer, index + i);
@@ -146,7 +144,7 @@ static void doubt_none(struct doubts *r, uint64_t layer, uint32_t index, uint32_
 }
 
 /* Records after which earlier doubts about the blocks do not matter. */
-static void doubt_settled_by(struct doubts *r, const struct record_head *head)
+static void doubt_settled_by(struct first_writes *r, const struct record_head *head)
 {
 	const struct record_reject *reject = (const void *)head;
 	const struct record_zero *zero = (const void *)head;
@@ -164,7 +162,7 @@ static void doubt_settled_by(struct doubts *r, const struct record_head *head)
 	}
 }
 
-void doubts_follow(struct doubts *r, const struct record_head *record, bool is_past_mark)
+void first_writes_follow(struct first_writes *r, const struct record_head *record, bool is_past_mark)
 {
 	if (is_past_mark && (record->type == RECORD_DEFINE || record->type == RECORD_DEFINE_OVER))
 		doubt_define(r, (const void *)record);
@@ -185,6 +183,12 @@ static bool is_candidate(const struct tentative *t, unsigned block, unsigned sec
 	return false;
 }
 
+/* Of a sector's bytes, or for a block, of its sectors' hashes. */
+static uint32_t hash_of(const void *data, size_t len_bytes)
+{
+	return (uint32_t)le64_get(block_hash(0, data, len_bytes).low);
+}
+
 /* Is it one of the contents the records tell of, or after a device error two of them, sector by sector? */
 static bool matches(const struct tentative *t, unsigned block, const uint8_t *data)
 {
@@ -192,9 +196,10 @@ static bool matches(const struct tentative *t, unsigned block, const uint8_t *da
 	uint32_t hashes[SECTORS_PER_BLOCK], crcs[SECTORS_PER_BLOCK];
 	if (is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC, crc))
 		return true;
-	sector_hashes_compute(data, hashes);
+	for (size_t i = 0; i < SECTORS_PER_BLOCK; i++)
+		hashes[i] = hash_of(data + i * SECTOR_BYTES, SECTOR_BYTES);
 	if (is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC_AND_HASH, crc) &&
-	    is_candidate(t, block, WHOLE_BLOCK, PROOF_HASH, sector_hashes_join(hashes)))
+	    is_candidate(t, block, WHOLE_BLOCK, PROOF_HASH, hash_of(hashes, sizeof(hashes))))
 		return true;
 	crc32c_each(data, SECTOR_BYTES, SECTORS_PER_BLOCK, crcs);
 	for (unsigned i = 0; i < SECTORS_PER_BLOCK; i++) {
@@ -205,33 +210,21 @@ static bool matches(const struct tentative *t, unsigned block, const uint8_t *da
 	return true;
 }
 
-/* After a kill it is known which writes had ended. Their data is damaged, not absent, and must not give way to what was there before.
- * But other bytes with the write's CRC are a stale block, and reads would not notice that. */
-static bool has_arrived(struct pool *pool, const struct tentative *t, unsigned block, uint32_t cluster,
-			const uint8_t *data)
-{
-	const uint32_t sum = checksum_of_last_write(pool, cluster, block);
-	if (sum == CHECKSUM_UNKNOWN || sum == crc32c(0, data, POOL_BLOCK_BYTES))
-		return false;
-	return is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC, sum) ||
-	       is_candidate(t, block, WHOLE_BLOCK, PROOF_CRC_AND_HASH, sum);
-}
-
 /* A block that cannot be read is not proven to be absent: it stays, and reading it is an error (V10 in miniature). */
-static int verify_block(struct doubts *r, struct tentative *t, unsigned block, uint32_t cluster,
+static int verify_block(struct first_writes *r, struct tentative *t, unsigned block, uint32_t cluster,
 			uint8_t *buffer)
 {
 	uint64_t offset_bytes = (uint64_t)cluster * POOL_CLUSTER_BYTES + block * POOL_BLOCK_BYTES;
 	int err = checksum_evidence_read(r->pool, buffer, offset_bytes);
 	r->pool->recovery_blocks_verified++;
 	if (!err && matches(t, block, buffer))
-		checksum_recovered(r->pool, cluster, block, buffer);
-	else if (!err && !has_arrived(r->pool, t, block, cluster, buffer))
+		old_table_learn(r->pool->import->table, cluster, block, checksum_crc(buffer));
+	else if (!err)
 		t->rejected |= (uint16_t)(1u << block);
 	return err == OXE_IO ? 0 : err;
 }
 
-static int verify_cluster(struct doubts *r, struct tentative *t, uint8_t *buffer)
+static int verify_cluster(struct first_writes *r, struct tentative *t, uint8_t *buffer)
 {
 	struct layer *l = catalog_layer(r->pool->catalog, t->layer);
 	struct page *leaf;
@@ -242,7 +235,7 @@ static int verify_cluster(struct doubts *r, struct tentative *t, uint8_t *buffer
 		return err;
 	uint32_t cluster = map_entry_view(leaf, t->index)->cluster;
 	page_unpin(leaf);
-	for (unsigned block = 0; !err && block < BLOCKS_PER_CLUSTER; block++) {
+	for (unsigned block = 0; !err && block < COW_BLOCKS; block++) {
 		if (t->mask >> block & 1)
 			err = verify_block(r, t, block, cluster, buffer);
 	}
@@ -251,7 +244,7 @@ static int verify_cluster(struct doubts *r, struct tentative *t, uint8_t *buffer
 
 static void verifier(void *arg)
 {
-	struct doubts *r = arg;
+	struct first_writes *r = arg;
 	uint8_t *buffer = page_image_alloc();
 	struct tentative *t;
 	while (!r->err && (t = list_pop(&r->unverified, struct tentative, link))) {
@@ -263,8 +256,10 @@ static void verifier(void *arg)
 	group_done(&r->verifiers);
 }
 
-int doubts_verify(struct doubts *r)
+/* No record says what is taken back: the checkpoints of the switch do. */
+int first_writes_verify(struct first_writes *r)
 {
+	struct tentative *t;
 	list_splice_tail(&r->unverified, &r->all);
 	group_init(&r->verifiers);
 	group_add(&r->verifiers, VERIFY_FIBERS);
@@ -272,60 +267,33 @@ int doubts_verify(struct doubts *r)
 		fiber_spawn(r->pool->rt, "verify", verifier, r);
 	group_wait(&r->verifiers);
 	list_splice_tail(&r->all, &r->unverified);
+	list_for_each (t, &r->all, link) {
+		const struct record_reject record = {
+			.head = {.type = RECORD_REJECT, .len_bytes = sizeof(record)},
+			.layer = number_of(t->layer),
+			.index = t->index,
+			.undefined = t->rejected & (uint16_t)(~t->zero | t->lost),
+			.zero = t->rejected & t->zero};
+		if (!r->err && t->rejected)
+			r->err = old_record_replay(r->pool, &record.head, false);
+		r->pool->recovery_blocks_rejected += mask_count(t->rejected);
+	}
 	return r->err;
 }
 
-/* Take back in memory what did not arrive. No record says so: make_verdict_durable does. */
-static int reject(struct doubts *r, const struct tentative *t)
+struct first_writes *first_writes_new(struct pool *pool)
 {
-	struct pool *pool = r->pool;
-	struct record_reject record = {.head = {.type = RECORD_REJECT, .len_bytes = sizeof(record)},
-				       .layer = number_of(t->layer),
-				       .index = t->index,
-				       .undefined = t->rejected & (uint16_t)(~t->zero | t->lost),
-				       .zero = t->rejected & t->zero};
-	struct pins pins;
-	int err = record_prepare(pool, &record.head, &pins);
-	if (err)
-		return err;
-	err = record_apply(pool, 0, &record.head);
-	pins_release(&pins);
-	pool->recovery_blocks_rejected += (unsigned)__builtin_popcount(t->rejected);
-	return err;
-}
-
-int doubts_reject(struct doubts *r)
-{
-	int err = 0;
-	struct tentative *t;
-	list_for_each (t, &r->all, link) {
-		if (!err && t->rejected)
-			err = reject(r, t);
-	}
-	return err;
-}
-
-void doubts_clear(struct doubts *r)
-{
-	struct tentative *t, *tmp;
-	list_for_each_safe (t, tmp, &r->all, link)
-		tentative_free(r, t);
-	list_for_each_safe (t, tmp, &r->unverified, link)
-		tentative_free(r, t);
-}
-
-struct doubts *doubts_new(struct pool *pool)
-{
-	struct doubts *r = mem_zalloc(sizeof(*r));
+	struct first_writes *r = mem_zalloc(sizeof(*r));
 	r->pool = pool;
 	list_init(&r->all);
 	list_init(&r->unverified);
 	return r;
 }
 
-void doubts_free(struct doubts *r)
+void first_writes_free(struct first_writes *r)
 {
-	doubts_clear(r);
+	while (!list_empty(&r->all))
+		tentative_free(r, list_first(&r->all, struct tentative, link));
 	htab_free(&r->table);
 	free(r);
 }

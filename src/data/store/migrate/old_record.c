@@ -1,5 +1,5 @@
-/* inplace_record.c: the records that change the maps of pool format 3. See record.c and record_check.c for the others. */
-#include "data/store/format3/inplace.h"
+/* old_record.c: replays the records that change the maps of pool format 3. See record.c and record_check.c for the others. */
+#include "data/store/migrate/import.h"
 
 static int pin_leaf(struct pool *pool, uint64_t layer_number, uint32_t index, struct pins *pins,
 		    struct page **leaf)
@@ -11,7 +11,7 @@ static int pin_leaf(struct pool *pool, uint64_t layer_number, uint32_t index, st
 	int err = tree_raise(&l->map, index / PAGE_FANOUT + 1);
 	if (!err)
 		err = page_get(&l->map, 0, index / PAGE_FANOUT, true, leaf);
-	if (err == OXE_CORRUPT && pool->replaying) {
+	if (err == OXE_CORRUPT) {
 		pool->records_lost++;
 		*leaf = NULL;
 		return l->map.lost ? 0 : page_disown(&l->map, index / PAGE_FANOUT);
@@ -36,10 +36,9 @@ static uint32_t cluster_at(const struct page *leaf, uint32_t index)
 }
 
 /* The entry in a leaf that is resident, for changing. NULL: it is lost. */
-static struct map_entry *entry_edit(struct pool *pool, struct layer *l, uint32_t index)
+static struct map_entry *entry_edit(struct layer *l, uint32_t index)
 {
 	struct page *leaf = page_peek(&l->map, 0, index / PAGE_FANOUT, NULL);
-	assert(leaf || pool->replaying);
 	return leaf ? (struct map_entry *)page_edit(leaf) + index % PAGE_FANOUT : NULL;
 }
 
@@ -47,6 +46,13 @@ static struct map_entry *entry_edit(struct pool *pool, struct layer *l, uint32_t
 static int cluster_own(struct pool *pool, uint32_t cluster)
 {
 	return pool->records_lost ? space_claim(pool->space, cluster) : space_mark_used(pool->space, cluster);
+}
+
+/* No data is written before what recovery found is durable, so it needs no quarantine. */
+static void cluster_free(struct pool *pool, uint32_t cluster)
+{
+	if (space_cluster_cool(pool->space, cluster))
+		space_cluster_usable(pool->space, cluster);
 }
 
 /* ---- the fold ---- */
@@ -59,12 +65,11 @@ static int prepare_define(struct pool *pool, const void *record, struct pins *pi
 	return err ? err : pin_bitmap(pool, r->cluster, pins);
 }
 
-static int apply_define(struct pool *pool, uint64_t seq, const void *record)
+static int apply_define(struct pool *pool, const void *record)
 {
-	(void)seq;
 	const struct record_define *r = record;
 	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	struct map_entry *e = entry_edit(pool, l, r->index);
+	struct map_entry *e = entry_edit(l, r->index);
 	if (!e)
 		return cluster_own(pool, r->cluster);
 	if (e->cluster == 0) {
@@ -80,12 +85,11 @@ static int apply_define(struct pool *pool, uint64_t seq, const void *record)
 	e->defined |= r->mask;
 	e->zero &= (uint16_t)~r->mask;
 	e->lost &= e->zero;
-	resolve_forget(pool, l, r->index);
 	return 0;
 }
 
 /* Give the cluster back if no block of it holds data any more. */
-static void entry_shed(struct pool *pool, struct layer *l, struct map_entry *e, uint64_t seq)
+static void entry_shed(struct pool *pool, struct layer *l, struct map_entry *e)
 {
 	if (e->cluster == 0 || (e->defined & (uint16_t)~e->zero))
 		return;
@@ -93,7 +97,7 @@ static void entry_shed(struct pool *pool, struct layer *l, struct map_entry *e, 
 	e->cluster = 0;
 	layer_count_clusters(l, -1);
 	catalog_layer_touch(l);
-	space_mark_free(pool->space, cluster, seq);
+	cluster_free(pool, cluster);
 }
 
 static int prepare_reject(struct pool *pool, const void *record, struct pins *pins)
@@ -104,18 +108,17 @@ static int prepare_reject(struct pool *pool, const void *record, struct pins *pi
 	return err ? err : pin_bitmap(pool, cluster_at(leaf, r->index), pins);
 }
 
-static int apply_reject(struct pool *pool, uint64_t seq, const void *record)
+static int apply_reject(struct pool *pool, const void *record)
 {
 	const struct record_reject *r = record;
 	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
-	struct map_entry *e = entry_edit(pool, l, r->index);
+	struct map_entry *e = entry_edit(l, r->index);
 	if (!e)
 		return 0;
 	e->defined = (uint16_t)((e->defined & ~r->undefined) | r->zero);
 	e->zero = (uint16_t)((e->zero & ~r->undefined) | r->zero);
 	e->lost = (uint16_t)((e->lost & ~r->undefined) | (r->undefined & r->zero));
-	resolve_forget(pool, l, r->index);
-	entry_shed(pool, l, e, seq);
+	entry_shed(pool, l, e);
 	return 0;
 }
 
@@ -148,19 +151,18 @@ static void entry_zero(struct map_entry *e, const struct record_zero *r, bool hi
 	e->lost |= r->flags & ZERO_LOST ? r->mask : 0;
 }
 
-static int apply_zero(struct pool *pool, uint64_t seq, const void *record)
+static int apply_zero(struct pool *pool, const void *record)
 {
 	const struct record_zero *r = record;
 	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
 	if (r->flags & ZERO_LOST) /* replayed after the older superblock, which may not say it */
 		pool->features |= SUPER_HAS_LOST;
 	for (uint32_t i = 0; i < r->count; i++) {
-		struct map_entry *e = entry_edit(pool, l, r->index + i);
+		struct map_entry *e = entry_edit(l, r->index + i);
 		if (!e)
 			return 0;
 		entry_zero(e, r, l->parent);
-		resolve_forget(pool, l, r->index + i);
-		entry_shed(pool, l, e, seq);
+		entry_shed(pool, l, e);
 	}
 	return 0;
 }
@@ -171,17 +173,16 @@ static int prepare_drop(struct pool *pool, const void *record, struct pins *pins
 	return pin_clusters(pool, number_get(r->layer), r->index, r->count, pins);
 }
 
-static int apply_drop(struct pool *pool, uint64_t seq, const void *record)
+static int apply_drop(struct pool *pool, const void *record)
 {
 	const struct record_drop *r = record;
 	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
 	for (uint32_t i = 0; i < r->count; i++) {
-		struct map_entry *e = entry_edit(pool, l, r->index + i);
+		struct map_entry *e = entry_edit(l, r->index + i);
 		if (!e)
 			return 0;
 		e->defined = e->zero = e->lost = 0;
-		resolve_forget(pool, l, r->index + i);
-		entry_shed(pool, l, e, seq);
+		entry_shed(pool, l, e);
 	}
 	return 0;
 }
@@ -211,8 +212,8 @@ static struct map_entry merged_entry(const struct record_merge *r)
 }
 
 /* One of the two entries is lost. The other becomes what the record says; what the lost one may have owned stays in use. */
-static int merge_half(struct pool *pool, uint64_t seq, const struct record_merge *r, struct layer *own,
-		      struct map_entry *e, bool is_child)
+static int merge_half(struct pool *pool, const struct record_merge *r, struct layer *own, struct map_entry *e,
+		      bool is_child)
 {
 	uint32_t old = e ? e->cluster : 0;
 	int err = r->cluster ? cluster_own(pool, r->cluster) : 0;
@@ -223,20 +224,19 @@ static int merge_half(struct pool *pool, uint64_t seq, const struct record_merge
 	*e = is_child ? merged_entry(r) : (struct map_entry){0};
 	catalog_layer_touch(own);
 	if (old && old != r->cluster)
-		space_mark_free(pool->space, old, seq);
+		cluster_free(pool, old);
 	return 0;
 }
 
 /* Of the two old clusters the one that is not the new one is given back. */
-static int apply_merge(struct pool *pool, uint64_t seq, const void *record)
+static int apply_merge(struct pool *pool, const void *record)
 {
 	const struct record_merge *r = record;
 	struct layer *l = catalog_layer(pool->catalog, number_get(r->layer));
 	struct layer *child = catalog_layer(pool->catalog, number_get(r->child));
-	struct map_entry *from = entry_edit(pool, l, r->index), *to = entry_edit(pool, child, r->index);
+	struct map_entry *from = entry_edit(l, r->index), *to = entry_edit(child, r->index);
 	if (!from || !to)
-		return to ? merge_half(pool, seq, r, child, to, true)
-			  : merge_half(pool, seq, r, l, from, false);
+		return to ? merge_half(pool, r, child, to, true) : merge_half(pool, r, l, from, false);
 	uint32_t old[2] = {from->cluster, to->cluster};
 	if (r->cluster && r->cluster != old[0] && r->cluster != old[1])
 		return OXE_CORRUPT;
@@ -246,11 +246,10 @@ static int apply_merge(struct pool *pool, uint64_t seq, const void *record)
 	*to = merged_entry(r);
 	for (unsigned i = 0; i < 2; i++) {
 		if (old[i] && old[i] != r->cluster)
-			space_mark_free(pool->space, old[i], seq);
+			cluster_free(pool, old[i]);
 	}
 	catalog_layer_touch(l);
 	catalog_layer_touch(child);
-	resolve_forget(pool, l, r->index);
 	return 0;
 }
 
@@ -302,7 +301,7 @@ static bool drop_is_sane(const void *record)
 
 static const struct type {
 	int (*prepare)(struct pool *pool, const void *record, struct pins *pins);
-	int (*apply)(struct pool *pool, uint64_t seq, const void *record);
+	int (*apply)(struct pool *pool, const void *record);
 	uint32_t len_bytes, more_bytes;
 	bool (*is_sane)(const void *record);
 } types[] = {
@@ -316,24 +315,27 @@ static const struct type {
 	[RECORD_DROP] = {prepare_drop, apply_drop, sizeof(struct record_drop), 0, drop_is_sane},
 };
 
-bool record_is_inplace(const struct record_head *record)
+bool record_is_old(const struct record_head *record)
 {
 	return record->type < ARRAY_COUNT(types) && types[record->type].apply;
 }
 
-bool inplace_record_is_sane(const struct record_head *record)
+bool old_record_is_sane(const struct record_head *record)
 {
 	const struct type *t = &types[record->type];
 	return record->len_bytes >= t->len_bytes && record->len_bytes <= t->len_bytes + t->more_bytes &&
 	       t->is_sane(record);
 }
 
-int inplace_record_prepare(struct pool *pool, const struct record_head *record, struct pins *pins)
+int old_record_replay(struct pool *pool, const struct record_head *record, bool is_past_mark)
 {
-	return types[record->type].prepare(pool, record, pins);
-}
-
-int inplace_record_apply(struct pool *pool, uint64_t seq, const struct record_head *record)
-{
-	return types[record->type].apply(pool, seq, record);
+	struct first_writes *first_writes = pool->import ? pool->import->first_writes : nullptr;
+	struct pins pins = {};
+	int err = first_writes ? types[record->type].prepare(pool, record, &pins) : OXE_CORRUPT;
+	if (!err) {
+		first_writes_follow(first_writes, record, is_past_mark);
+		err = types[record->type].apply(pool, record);
+	}
+	pins_release(&pins);
+	return err;
 }
