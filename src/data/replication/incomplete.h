@@ -9,7 +9,7 @@
  * Any other name with that prefix is a marker too, of a kind that this version does not know.
  *
  * A standby's SOURCE is the backup's id with the backup's time XORed in, because a deleted backup's id can be
- * used again. The plain id that 0.2.0 stores is understood too.
+ * used again. A plain id is understood too.
  */
 #ifndef OXBOW_DATA_MIRROR_INCOMPLETE_H
 #define OXBOW_DATA_MIRROR_INCOMPLETE_H

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #define HELD_LAYER_PREFIX                                                                                    \
-	"~held-" /* then its id. To releases up to 0.3.0 it is an internal layer like any other */
+	"~held-" /* then its id */
 
 static inline bool layer_name_is_held(const char *name)
 {

@@ -2,7 +2,7 @@
  * point_layer.h: the hidden snapshots between which restore points are made (control/volume/point_snapshot.h).
  *
  * Their name is the prefix, 16 hex digits, a dot, and 16 more that are a hash of the first. So a snapshot that a person has given the prefix is
- * none. It does not depend on the id, which changes in the trash. Releases up to 0.4.0 take them for ordinary snapshots.
+ * none. It does not depend on the id, which changes in the trash.
  *
  * No lookup, walk or count of pool.h or mirror.h has them, but for volume_chain and layer_get_any. Their space counts as that of the layer above.
  */

@@ -652,8 +652,7 @@ int snapshot_rename(struct pool *pool, const struct uuid *snapshot_id, const cha
 	return err ? err : layer_rename(pool, snapshot_id, name);
 }
 
-/* Recovery takes the size from the snapshot's catalog page, which may be lost (S9). So a second record repeats it; release 0.2.0 would refuse a
- * longer one. */
+/* Recovery takes the size from the snapshot's catalog page, which may be lost (S9). So a second record repeats it. */
 static int revert_end_with_size(struct pool *pool, const struct volume *v, const struct layer *l,
 				const struct record_revert *revert, struct record_try *revert_try)
 {

@@ -75,8 +75,8 @@ uint32_t marks_without_clients(const struct mirror *m)
 /* ---- the mark at which a replica left ---- */
 
 /* It is kept in the id of the layer that is sealed then. The set holds that id for as long as it believes
- * anything of the offline replica, also under primaries of 0.1.0. Such an id is a UUID of version 8, which is
- * for custom layouts; theirs are of version 4. */
+ * anything of the offline replica. Such an id is a UUID of version 8, which is
+ * for custom layouts; one of version 4 has no mark. */
 #define ID_VERSION_BYTE 6
 #define ID_VERSION	0x80u
 static const uint8_t id_mark_bytes[8] = {7, 9, 10, 11, 12, 13, 14, 15}; /* the highest first */

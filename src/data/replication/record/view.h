@@ -77,11 +77,11 @@ struct view_replica {
 
 /* For whom a replica may hold writes that are not flushed (V11, trust/trust.h). */
 struct view_cache {
-	bool is_known;		      /* releases up to 0.3.0 do not say */
+	bool is_known;		      /* a set may not say */
 	struct uuid pool_id, boot_id; /* the clients on that pool's machine, in that boot; nil: nobody */
 };
 
-/* Progress marks (V14, marks/marks.h). All zero in a view that release 0.1.0 wrote. */
+/* Progress marks (V14, marks/marks.h). All zero in a view that was stored without them. */
 struct view_progress {
 	uint64_t floor; /* every member and joining replica has durably held this mark, or a later one */
 	/* Not 0: the store of views was found to have gone back in time, and the replica list is as of this epoch. It is not trusted until every member

@@ -5,16 +5,15 @@
  *
  * `revert` is there if its flag is set. Version 1 knew no revert; a view that has none is still written as one of that version.
  *
- * Version 3 is written only for a view with the majority rule, or with a reserved or dropped replica. Releases 0.1.0 and 0.2.0 refuse it: they
- * would serve from a replica that a majority has left behind.
+ * Version 3 is written only for a view with the majority rule, or with a reserved or dropped replica.
  *
- * With VIEW_FLAG_PROGRESS the last two seal slots hold a view_progress_disk. Release 0.1.0 looks neither at that flag nor at unused slots, so it reads
- * such a view, and drops the marks when it writes one. A view that needs those slots for seals is written without marks.
+ * With VIEW_FLAG_PROGRESS the last two seal slots hold a view_progress_disk.
+ * A view that needs those slots for seals is written without marks.
  *
- * With VIEW_FLAG_BOOKMARKS the free slots between the seals and those two hold a view_bookmark_disk in each pair. Releases up to 0.3.0 drop them
- * in the same way. A bookmark that finds no slots is left out.
+ * With VIEW_FLAG_BOOKMARKS the free slots between the seals and those two hold a view_bookmark_disk in each pair.
+ * A bookmark that finds no slots is left out.
  *
- * With VIEW_FLAG_CACHE the view has no seals or bookmarks, and the first two slots hold the pool id and the boot id of a view_cache. Releases up to 0.3.0 drop it likewise.
+ * With VIEW_FLAG_CACHE the view has no seals or bookmarks, and the first two slots hold the pool id and the boot id of a view_cache.
  */
 #ifndef OXBOW_DATA_ENGINE_VIEW_FORMAT_H
 #define OXBOW_DATA_ENGINE_VIEW_FORMAT_H

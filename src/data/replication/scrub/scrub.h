@@ -21,7 +21,7 @@
  * scrub's position is one offset (scrub_order.h). control/scrub starts scrubs, and stores their position and
  * result. A scrub that found lost blocks runs again when the set of in-sync replicas changes.
  *
- * Blocks that differ under one CRC are versions that an older release took for equal, so no majority decides
+ * Blocks that differ under one CRC are versions that a comparison by CRC took for equal, so no majority decides
  * them. The version that lies above a snapshot wins over one that lies in it, unless a majority is against
  * that, or the volume was ever reverted.
  *

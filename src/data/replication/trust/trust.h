@@ -36,8 +36,8 @@
  *     nothing also drops the resynced regions every 5 s, but for the last, so that a new primary goes on.
  *
  * Before the first cached write, each in-sync replica stores the pool and the boot id of the clients'
- * machine. Until then, writes are written through. A primary of 0.3.0 or older stores nothing, so its
- * replicas are owed UNKNOWN. A flush thus does not cover the cached writes of a client whose machine has lost
+ * machine. Until then, writes are written through. Replicas that have stored nothing about
+ * that are owed UNKNOWN. A flush thus does not cover the cached writes of a client whose machine has lost
  * power since, unless they were read afterwards.
  *
  * A replica flushes before it seals. A new engine flushes every replica before it serves.
