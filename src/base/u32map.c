@@ -80,3 +80,19 @@ bool u32map_remove(struct u32map *m, uint32_t key)
 	m->slots[hole].key = EMPTY;
 	return true;
 }
+
+static int key_compare(const void *a, const void *b)
+{
+	const uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+	return (x > y) - (x < y);
+}
+
+uint32_t *u32map_keys(const struct u32map *m)
+{
+	uint32_t *keys = mem_alloc((m->count + 1) * sizeof(*keys)), count = 0;
+	for (uint32_t i = 0; i < m->capacity; i++)
+		if (m->slots[i].key != EMPTY)
+			keys[count++] = m->slots[i].key;
+	qsort(keys, count, sizeof(*keys), key_compare);
+	return keys;
+}

@@ -19,6 +19,8 @@ void u32map_free(struct u32map *m);
 void u32map_put(struct u32map *m, uint32_t key, uint32_t value);
 /* True, with the value in *value (may be NULL), if present. */
 bool u32map_get(const struct u32map *m, uint32_t key, uint32_t *value);
+/* m->count of them in ascending order, to free(). */
+uint32_t *u32map_keys(const struct u32map *m);
 /* True if it was there. */
 bool u32map_remove(struct u32map *m, uint32_t key);
 

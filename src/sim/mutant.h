@@ -24,6 +24,14 @@ enum {
 	CHECKSUM_MUTANT_ACCEPTS_ANY_BYTES,
 };
 
+/* The store: runs on a disk that seeks slowly, for hard_disk_sim_test and pool_runs_test. */
+enum {
+	RUN_MUTANT_IN_PIECES = 2801,
+	RUN_MUTANT_NEVER_ENDS,
+	RUN_MUTANT_TAKES_LAST_SPACE,
+	RUN_MUTANT_NEVER_GIVES_WAY,
+};
+
 /* The mirror. sim/cluster/cluster_mutants.c describes each. */
 enum {
 	MUTANT_CACHE_WITHOUT_LOCAL_REPLICA = 310,

@@ -102,6 +102,7 @@ struct sim_disk_faults {
 	uint64_t latency_min_ns, latency_max_ns; /* reads and writes, evenly between */
 	uint64_t flush_ns;
 	uint64_t bytes_per_s;  /* for reads and writes together, which queue for it in order; 0: no limit */
+	uint64_t seek_ns;      /* with that: for one that does not begin where the one before it ended */
 	uint32_t stall_one_in; /* a request that takes stall_ns */
 	uint64_t stall_ns;
 	uint32_t
@@ -155,6 +156,7 @@ void sim_disk_set_scratch(struct sim_disk *disk, enum sim_scratch state);
 
 struct sim_disk_counts {
 	uint64_t reads, writes, flushes, discards, read_bytes, written_bytes;
+	uint64_t seeks;	   /* reads and writes that did not begin where the one before had ended */
 	uint64_t errors;   /* requests that failed, and may have been done in part */
 	uint64_t refusals; /* writes for which there was no room: nothing of them was done */
 };

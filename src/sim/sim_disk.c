@@ -28,6 +28,7 @@ struct sim_disk {
 	struct sim_disk_faults faults;
 	struct sim_disk_counts counts;
 	uint64_t busy_until_ns; /* see bytes_per_s */
+	uint64_t head_bytes;	/* where the last read or write ended */
 	struct scratch scratch;
 	bool is_scratch_missing;
 	struct disk_handle *handle; /* NULL: not open */
@@ -445,10 +446,14 @@ static uint64_t request_delay_ns(struct sim_disk *disk, enum rt_io_op op)
 static uint64_t request_queue_ns(struct sim_disk *disk, const struct rt_io *io)
 {
 	const uint64_t now_ns = disk->node->sim->now_ns, bytes = io->op == RT_IO_DISCARD ? 0 : io->len_bytes;
+	const bool seeks = bytes && io->offset_bytes != disk->head_bytes;
+	disk->counts.seeks += seeks;
+	if (bytes)
+		disk->head_bytes = io->offset_bytes + bytes;
 	if (!disk->faults.bytes_per_s)
 		return 0;
-	disk->busy_until_ns =
-		u64_max(disk->busy_until_ns, now_ns) + bytes * NS_PER_S / disk->faults.bytes_per_s;
+	disk->busy_until_ns = u64_max(disk->busy_until_ns, now_ns) + seeks * disk->faults.seek_ns +
+			      bytes * NS_PER_S / disk->faults.bytes_per_s;
 	return disk->busy_until_ns - now_ns;
 }
 

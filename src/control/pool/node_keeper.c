@@ -341,6 +341,7 @@ static int pool_attempt(struct node_pool *p, bool may_search, struct node_why *w
 		err = disk_elsewhere(p, err, &disk, why);
 	if (err)
 		return err;
+	options.seeks_slowly = pool_disk_seeks_slowly(p->node, p->path);
 	rt_disk_move(disk, p->rt);
 	err = pool_open(disk, &options, &pool);
 	if (err)

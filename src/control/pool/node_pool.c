@@ -203,6 +203,16 @@ static uint64_t slow_seek_ns(const struct node *n, const char *path)
 	return n->options.platform.disk_slow_seek_ns ? n->options.platform.disk_slow_seek_ns(path) : 0;
 }
 
+bool pool_disk_seeks_slowly(const struct node *n, const char *path)
+{
+	const uint64_t seek_ns = slow_seek_ns(n, path);
+	if (seek_ns)
+		LOG_INFO("pool.slow_disk",
+			 "the disk seeks slowly, so scattered data will be rewritten in order",
+			 F_STR("path", path), F_U64("seek_us", seek_ns / NS_PER_US));
+	return seek_ns != 0;
+}
+
 int node_pool_measure(struct node *n, const char *ref, struct node_pool_info *out, struct node_why *why)
 {
 	int err;
@@ -287,6 +297,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 		      const struct request_digest *made, struct node_pool_info *out, struct node_why *why)
 {
 	struct pool_options options = {.cache_bytes = n->options.cache_bytes,
+				       .seeks_slowly = pool_disk_seeks_slowly(n, path),
 				       .no_discard = n->options.no_discard,
 				       .may_import = true};
 	struct pool *pool;

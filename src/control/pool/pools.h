@@ -273,6 +273,8 @@ void keeper_start(struct node_pool *p);
 /* Suspends. */
 struct node_disk pool_disk_look(const struct node *n, const char *path);
 /* Publishes an open pool: engines, background rate, state. */
+/* Measured before each open, while the pool keeps the disk idle. Suspends. */
+bool pool_disk_seeks_slowly(const struct node *n, const char *path);
 void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, uint64_t open_ns);
 /* Ends the keeper and closes the pool. OXE_BUSY, and nothing happened, if clients hold it. */
 int pool_retire(struct node_pool *p);

@@ -570,6 +570,7 @@ static void layer_forget(struct catalog *c, struct layer *l)
 	free(l->blocks);
 	free(l->frees);
 	free(l->overlap);
+	u32map_free(&l->changed_runs);
 	free(l);
 }
 
@@ -883,6 +884,7 @@ static int layer_decode(struct catalog *c, const struct loaded *at)
 	l->blocks->owner = u64_or(le64_get(e->blocks_owner), l->number);
 	layer_count_blocks(l, (int64_t)le64_get(e->block_count));
 	l->scattered = le64_get(e->scattered);
+	l->needs_survey = l->scattered != 0;
 	l->was_shared = e->flags & LAYER_WAS_SHARED;
 	c->has_younger_parent |= le64_get(e->link) >= l->number;
 	return 0;

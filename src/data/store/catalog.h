@@ -17,6 +17,7 @@
 #define OXBOW_DATA_STORE_CATALOG_H
 
 #include "base/htab.h"
+#include "base/u32map.h"
 #include "data/store/pool.h"
 #include "data/store/space.h"
 
@@ -46,6 +47,9 @@ struct layer {
 	uint32_t gathered_end; /* how far its walk is; */
 	uint64_t scattered_before,
 		passed_over; /* `scattered` when that began; clusters that had not rested */
+	/* On a disk that seeks slowly: the runs that those changes were in (cow_defrag.c). A start forgets them, and so needs a survey. */
+	struct u32map changed_runs;
+	bool needs_survey;
 	struct hnode number_node, id_node, name_node; /* the last if it is named */
 	struct list age, nameless;
 	struct frees_memo *frees; /* frees.c; NULL until somebody asks */

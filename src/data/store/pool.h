@@ -78,7 +78,8 @@ struct pool_options {
 	uint64_t cache_bytes;		 /* metadata kept in memory; 0: 64 MiB */
 	uint64_t background_bytes_per_s; /* limit on merge and flatten copying; 0: no limit */
 	bool read_only;			 /* inspect without writing a byte; volumes open read-only */
-	bool no_discard;		 /* keep what becomes free, instead of giving it back to the device */
+	bool seeks_slowly; /* a hard disk: scattered data is rewritten in runs, and reads go across larger gaps */
+	bool no_discard; /* keep what becomes free, instead of giving it back to the device */
 	uint32_t
 		discard_after_ms; /* freed space rests so long, up to ten times while there is much to do; 0: 2 s */
 	bool may_import; /* without it, opening a pool of format 3, or one without hashes, for writing is OXE_NOTREADY, and changes nothing */

@@ -691,6 +691,33 @@ void space_window_release(struct space *s, struct space_window *w)
 	w->want = 0;
 }
 
+int space_row_take(struct space *s, uint32_t count, uint64_t *cursor, uint32_t *first)
+{
+	const uint64_t first_leaf = *cursor / BITMAP_BITS_PER_PAGE;
+	for (uint64_t i = 0; i <= s->leaf_count; i++, fiber_yield()) {
+		uint64_t start = i ? 0 : *cursor;
+		for (uint32_t length = 1; length; start += length) {
+			struct page *page;
+			int err = search_leaf(s, (first_leaf + i) % s->leaf_count, start, count, &page,
+					      &start, &length);
+			if (err)
+				return err;
+			if (length)
+				page_unpin(page);
+			if (length < count)
+				continue;
+			if (usable(s, s->reserve_clusters) < count)
+				return OXE_NOSPC;
+			for (uint32_t c = 0; c < count; c++)
+				u32map_put(&s->blocked, (uint32_t)start + c, 0);
+			*first = (uint32_t)start;
+			*cursor = (start + count) % s->pool->cluster_count;
+			return 0;
+		}
+	}
+	return OXE_NOSPC;
+}
+
 void space_untake(struct space *s, uint32_t cluster)
 {
 	u32map_remove(&s->blocked, cluster);

@@ -51,6 +51,9 @@ uint32_t space_window_take(struct space_window *w);
 /* Give back what was not taken. */
 void space_window_release(struct space *s, struct space_window *w);
 
+/* Takes the next `count` free clusters in a row, from *cursor on. It waits for no quarantine. OXE_NOSPC. Suspends. */
+OX_CHECKED int space_row_take(struct space *s, uint32_t count, uint64_t *cursor, uint32_t *first);
+
 /* A cluster that was taken but will not be used after all. */
 void space_untake(struct space *s, uint32_t cluster);
 

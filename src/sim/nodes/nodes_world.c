@@ -184,6 +184,11 @@ static void process_main(void *arg)
 	m->is_ready = true;
 }
 
+static uint64_t disk_slow_seek_ns(const char *)
+{
+	return w.options.seek_ns;
+}
+
 void machine_start(struct machine *m)
 {
 	sim_node_set_reactors(m->sim_node, w.options.is_plain ? 1 : 1 + world_chance(WORLD_REACTORS_MAX));
@@ -217,6 +222,7 @@ void machine_start(struct machine *m)
 			     .leases_save = leases_save,
 			     .paths_scan = paths_scan,
 			     .process_stats = process_stats,
+			     .disk_slow_seek_ns = disk_slow_seek_ns,
 			     .pool_evict = pool_evict,
 			     .volume_evict = volume_evict,
 			     .volumes_changed = volumes_changed,

@@ -34,7 +34,8 @@ struct world_options { /* 0 means the product's default */
 		*pool_path; /* [WORLD_DISK_PATH, which the faults need]; outside /dev it is a sparse file */
 	uint64_t fail_over_ns, replace_ns, cache_bytes;
 	uint32_t (*pool_format)(uint64_t seed, uint32_t machine);
-	bool is_plain; /* each process has one data reactor and the usual queues, instead of varied ones */
+	uint64_t seek_ns; /* that a node measures, as on a hard disk. It makes no disk slow */
+	bool is_plain;	  /* each process has one data reactor and the usual queues, instead of varied ones */
 	/* With it, nodes also run backup jobs, scrubs and the cleanup of group snapshots, and move primaries at will. */
 	struct objects_factory *objects;
 	/* As in struct node_platform; `ctx` is the machine. */

@@ -26,6 +26,7 @@
 #define KEPT_PARTS	     16u
 #define MAP_PARTS	     128u /* of the pool stays free: maps grow as data scatters, and cannot use holes */
 #define HOLE_PARTS	     8u
+#define RUN_PARTS	     32u  /* of the pool must be free clusters, or no run is rewritten */
 #define STOCK_CLUSTERS	     16u  /* at a time */
 #define SEARCH_CLUSTERS	     32u  /* that are looked at for a hole that takes a write whole */
 #define RECYCLE_CLUSTERS_MIN 256u /* that are worth the flushes */
@@ -38,6 +39,8 @@ struct allocator {
 	struct fmutex lock; /* so that two writes do not wait with half of the reserve each */
 	struct space_window large, small;
 	uint32_t empty_cursor, hole_cursor, idle_cursor;
+	uint64_t run_cursor;
+	uint32_t run_tail; /* the last cluster of the last run */
 	uint32_t *streams, shared_stream;
 	uint64_t stream_count;
 	int64_t taken_blocks;
@@ -589,4 +592,94 @@ void alloc_end(struct pool *pool, struct placement *p, uint16_t used)
 	a->taken_blocks -= mask_count(p->taken);
 	p->taken = 0;
 	waitq_wake_all(&a->returned);
+}
+
+/* ---- runs ---- */
+
+bool alloc_spares_runs(const struct pool *pool)
+{
+	return free_clusters(pool) >= pool->cluster_count / RUN_PARTS + RUN_CLUSTERS;
+}
+
+static int row_prepare(struct fetch *f, uint32_t first, uint32_t count)
+{
+	int err;
+	do {
+		err = 0;
+		for (uint32_t i = 0; !err && i < count; i++)
+			err = holes_prepare(f, first + i);
+	} while (fetch_again(f, &err));
+	return err;
+}
+
+/* Makes free clusters in a row empty ones, which must be taken at once. */
+static int row_add(struct allocator *a, unsigned blocks, uint32_t *first)
+{
+	struct pool *pool = a->pool;
+	const uint32_t count = (uint32_t)u64_div_up(blocks, COW_BLOCKS);
+	int err = alloc_spares_runs(pool) ? space_row_take(pool->space, count, &a->run_cursor, first)
+					  : OXE_NOSPC;
+	if (err)
+		return err;
+	struct fetch f = {.pool = pool};
+	if (blocks % COW_BLOCKS && pool_is_thin(pool)) /* W5: the rest of the last one will be holes */
+		err = zeroes_write(pool, *first + count - 1, 1);
+	err = err ?: row_prepare(&f, *first, count);
+	if (!err && pool->pages_lost) /* no hole is usable under such a page */
+		err = OXE_NOSPC;
+	for (uint32_t cluster = *first; cluster < *first + count; cluster++) {
+		if (err)
+			space_untake(pool->space, cluster);
+		else
+			holes_use(pool, cluster, 0);
+	}
+	fetch_end(&f);
+	a->run_tail = *first + count - 1;
+	return err;
+}
+
+int alloc_run_take(struct pool *pool, struct placement *places[static RUN_CLUSTERS])
+{
+	struct allocator *a = pool->cow->allocator;
+	unsigned blocks = 0;
+	for (unsigned i = 0; i < RUN_CLUSTERS; i++) {
+		entry_clear(&places[i]->entry);
+		places[i]->entry.defined = places[i]->mask;
+		blocks += mask_count(places[i]->mask);
+	}
+	if (!blocks)
+		return 0;
+	/* Short runs share clusters, or a sparse layer would turn the free space into holes. */
+	const bool may_share = blocks < COW_BLOCKS && spare_blocks(pool) >= blocks;
+	struct hole_run at = may_share ? holes_run(pool, a->run_tail, blocks) : (struct hole_run){};
+	const int err = at.mask ? 0 : row_add(a, blocks, &at.cluster);
+	for (unsigned i = 0; !err && i < RUN_CLUSTERS; i++) {
+		while (places[i]->taken != places[i]->mask) {
+			const uint16_t holes = holes_usable(pool, at.cluster) & (at.mask ?: UINT16_MAX);
+			if (holes)
+				place_in(a, places[i], at.cluster, holes);
+			else
+				at.cluster++;
+		}
+	}
+	return err;
+}
+
+void alloc_run_return(struct pool *pool, struct placement *places[static RUN_CLUSTERS])
+{
+	uint32_t first = UINT32_MAX, end = 0;
+	for (unsigned i = 0; i < RUN_CLUSTERS; i++) {
+		FOR_EACH_BLOCK (b, places[i]->taken) {
+			end = (uint32_t)(places[i]->entry.address[b] / COW_BLOCKS) + 1;
+			first = (uint32_t)u64_min(first, end - 1);
+		}
+	}
+	struct fetch f = {.pool = pool};
+	const int err = end ? row_prepare(&f, first, end - first) : 0;
+	for (unsigned i = 0; i < RUN_CLUSTERS; i++)
+		alloc_end(pool, places[i], 0);
+	for (uint32_t cluster = first; !err && cluster < end; cluster++)
+		if (holes_usable(pool, cluster) == UINT16_MAX)
+			holes_cluster_return(pool, cluster);
+	fetch_end(&f);
 }

@@ -195,6 +195,8 @@ static void side_set(struct change *c, struct side *s, uint32_t end, const struc
 	c->fetch->pool->chain_changes += s->layer->sealed;
 	s->layer->scattered +=
 		!c->is_copy && entry_data(&s->old) == UINT16_MAX && !entry_is_contiguous(&s->old);
+	if (entry_data(&s->old))
+		defrag_changed(s->layer, c->index, c->is_copy);
 	c->has_changed = true;
 }
 
@@ -312,7 +314,7 @@ static int maps_swap(struct pool *pool, const struct record_maps_swap *r)
 	child->blocks = lower;
 	child->blocks->layer = child;
 	child->merged_end = 0;
-	child->scattered += l->scattered;
+	defrag_inherit(child, l);
 	layer_count_blocks(l, -more);
 	layer_count_blocks(child, more);
 	pool->chain_changes++;

@@ -1,5 +1,5 @@
 /*
- * cow_copy.c: copying blocks to new places, and flattening with that.
+ * cow_copy.c: copying blocks and runs to new places, and flattening with that.
  *
  * A damaged block keeps its checksum in a copy, so damage stays damage that can be repaired. The read ticket keeps the source's
  * address from being used again, so an unchanged address means unchanged data.
@@ -26,10 +26,10 @@ int block_copy_begin(struct block_copy *c, unsigned alloc_flags)
 	return err;
 }
 
-uint16_t block_copy_read(struct block_copy *c, uint16_t mask)
+/* Of the blocks that were read, those that match their checksums. */
+static uint16_t copy_verify(struct block_copy *c, uint16_t mask)
 {
 	const struct cow_entry *e = &c->source.found;
-	mask = entry_io(c->pool, RT_IO_READ, e, mask, c->data) == 0 ? mask & entry_data(e) : 0;
 	FOR_EACH_BLOCK (b, mask) {
 		const uint8_t *block = c->data + (size_t)b * POOL_BLOCK_BYTES;
 		const uint32_t sum = cow_checksum(c->pool, block);
@@ -41,8 +41,15 @@ uint16_t block_copy_read(struct block_copy *c, uint16_t mask)
 	return mask;
 }
 
+uint16_t block_copy_read(struct block_copy *c, uint16_t mask)
+{
+	const struct cow_entry *e = &c->source.found;
+	return entry_io(c->pool, RT_IO_READ, e, mask, c->data) == 0 ? copy_verify(c, mask & entry_data(e))
+								    : 0;
+}
+
 static int commit_try(struct block_copy *c, struct fetch *f, struct layer *into, uint16_t *mask,
-		      uint64_t *seq)
+		      struct journal_room *room)
 {
 	const struct cow_entry *was = &c->source.found;
 	struct lookup now = c->source;
@@ -61,25 +68,28 @@ static int commit_try(struct block_copy *c, struct fetch *f, struct layer *into,
 			c->data + (size_t)__builtin_ctz(*mask) * POOL_BLOCK_BYTES);
 	r.range.layer = number_of((into ? layer_for_change(into, now.index) : now.owner)->number);
 	r.range.flags |= SET_IS_COPY;
-	return change_try(f, &r.range, true, &c->room, seq);
+	return change_try(f, &r.range, true, room, &(uint64_t){});
+}
+
+/* The data is written. */
+static int copy_record(struct block_copy *c, struct layer *into, uint16_t *mask, struct journal_room *room)
+{
+	struct fetch f = {.pool = c->pool};
+	int err;
+	do
+		err = commit_try(c, &f, into, mask, room);
+	while (fetch_again(&f, &err));
+	fetch_end(&f);
+	alloc_end(c->pool, &c->place, err ? 0 : *mask);
+	return err;
 }
 
 int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask)
 {
-	struct pool *pool = c->pool;
-	struct fetch f = {.pool = pool};
-	uint64_t seq = 0;
-	int err = c->stays ? 0 : entry_io(pool, RT_IO_WRITE, &c->place.entry, *mask, c->data);
+	int err = c->stays ? 0 : entry_io(c->pool, RT_IO_WRITE, &c->place.entry, *mask, c->data);
 	if (err == OXE_NOSPC)
-		pool->disk_full_ns = rt_now_ns(pool->rt);
-	if (err)
-		return err;
-	do
-		err = commit_try(c, &f, into, mask, &seq);
-	while (fetch_again(&f, &err));
-	fetch_end(&f);
-	alloc_end(pool, &c->place, err ? 0 : *mask);
-	return err;
+		c->pool->disk_full_ns = rt_now_ns(c->pool->rt);
+	return err ?: copy_record(c, into, mask, &c->room);
 }
 
 void block_copy_end(struct block_copy *c)
@@ -89,6 +99,81 @@ void block_copy_end(struct block_copy *c)
 		space_read_leave(c->pool->space, c->ticket);
 	change_end(c->pool, &c->room);
 	free(c->data);
+}
+
+/* ---- runs ---- */
+
+struct run_copy {
+	struct block_copy clusters[RUN_CLUSTERS];
+	struct placement *places[RUN_CLUSTERS];
+	struct batch_io ios[RUN_CLUSTERS * COW_BLOCKS];
+};
+
+/* Leaves the blocks that can be copied in the masks of the places. */
+static int run_read(struct pool *pool, struct run_copy *r)
+{
+	struct io_batch batch;
+	io_batch_init(&batch, r->ios, ARRAY_COUNT(r->ios));
+	for (struct block_copy *c = r->clusters; c < r->clusters + RUN_CLUSTERS; c++) {
+		const int err = lookup_run(pool, &c->source);
+		if (err)
+			return err;
+		entry_io_add(pool, &batch, RT_IO_READ, &c->source.found, UINT16_MAX, c->data);
+	}
+	const int err = scattered_read(pool, &batch);
+	for (struct block_copy *c = r->clusters; !err && c < r->clusters + RUN_CLUSTERS; c++)
+		c->place.mask = copy_verify(c, entry_data(&c->source.found));
+	return err;
+}
+
+static int run_write(struct pool *pool, struct run_copy *r)
+{
+	struct io_batch batch;
+	io_batch_init(&batch, r->ios, ARRAY_COUNT(r->ios));
+	for (const struct block_copy *c = r->clusters; c < r->clusters + RUN_CLUSTERS; c++)
+		entry_io_add(pool, &batch, RT_IO_WRITE, &c->place.entry, UINT16_MAX, c->data);
+	const int err = io_batch_run(&batch);
+	if (err == OXE_NOSPC)
+		pool->disk_full_ns = rt_now_ns(pool->rt);
+	if (err)
+		alloc_run_return(pool, r->places);
+	return err;
+}
+
+int run_copy(struct pool *pool, struct layer *l, uint32_t run, uint64_t *copied_bytes)
+{
+	struct journal_room room;
+	uint8_t *data = io_alloc((size_t)RUN_CLUSTERS * POOL_CLUSTER_BYTES);
+	int err = data ? change_begin(pool, RUN_CLUSTERS, &room) : OXE_NOMEM;
+	if (err) {
+		free(data);
+		return err;
+	}
+	struct run_copy *r = mem_alloc(sizeof(*r));
+	for (uint32_t i = 0; i < RUN_CLUSTERS; i++) {
+		r->clusters[i] = (struct block_copy){.pool = pool,
+						     .source = {.top = resolve_from,
+								.ctx = l,
+								.is_of_top_alone = true,
+								.index = run * RUN_CLUSTERS + i,
+								.mask = UINT16_MAX},
+						     .data = data + (size_t)i * POOL_CLUSTER_BYTES};
+		r->places[i] = &r->clusters[i].place;
+	}
+
+	const uint32_t ticket = space_read_enter(pool->space);
+	err = run_read(pool, r) ?: alloc_run_take(pool, r->places) ?: run_write(pool, r);
+	for (struct block_copy *c = r->clusters; c < r->clusters + RUN_CLUSTERS; c++) {
+		uint16_t mask = c->place.mask;
+		err = err ?: mask ? copy_record(c, l, &mask, &room) : 0;
+		*copied_bytes += err ? 0 : (uint64_t)mask_count(mask) * POOL_BLOCK_BYTES;
+		alloc_end(pool, &c->place, 0);
+	}
+	space_read_leave(pool->space, ticket);
+	change_end(pool, &room);
+	free(r);
+	free(data);
+	return err;
 }
 
 /* ---- flattening ---- */

@@ -2,17 +2,22 @@
  * cow_defrag.c: the defragmenter. The pool's worker runs it when it has no job, and it takes no lock that a write needs (cow_copy.c).
  *
  *     gather    a cluster of a layer that is scattered and has rested gets its stray blocks back, if their homes are free, or else a new place
+ *     rewrite   instead of that on a disk that seeks slowly: a run that is scattered and has rested is copied to one place
  *     compact   if nearly all free space is holes, the emptiest clusters are cleared into the holes of the others
  *
  * A layer's map is walked only after a share of its blocks has been written in small pieces, so the cost follows the change.
+ * A slow disk cannot afford that walk, nor to wait so long. There a layer notes which runs have changed, and only those are looked at.
+ * The defragmenter's own copies count as no change, so it comes to an end.
  * A pool file whose file system is short of space does not grow by this: it gathers into what compacting has freed, as a full pool does.
  */
 #include "base/prng.h"
 #include "data/store/backing.h"
 #include "data/store/cow/cow_impl.h"
 #include "data/store/discard.h"
+#include "data/store/flush.h"
 #include "data/store/job.h"
 #include "data/store/pool_upkeep.h"
+#include "data/store/trash.h"
 
 #define REST_NS		(120 * NS_PER_S) /* to twice that */
 #define PIECES_MIN	4u		 /* that are worth copying a whole cluster for */
@@ -23,6 +28,10 @@
 #define WHOLE_PARTS	8u  /* of the free space should be whole clusters */
 #define STEP_CLUSTERS	64u /* are looked at between two pauses */
 #define DISCARD_LOOK_NS (20 * NS_PER_MS)
+#define RUN_PIECES_MAX	2u  /* that are not worth a copy */
+#define GROUP_RUNS	32u /* share an entry of changed_runs */
+#define BUSY_DISK_PARTS 10u /* of a slow disk's time is for rewriting, while others want it too */
+#define GIVE_WAY_MAX_NS (5 * NS_PER_S)
 
 /* ---- what has rested ---- */
 
@@ -57,6 +66,7 @@ void defrag_written(struct pool *pool, const struct volume *v, uint32_t index)
 		d->hot_bytes = u64_min(pool->cluster_count, HOT_BYTES_MAX);
 		d->hot = mem_zalloc(d->hot_bytes);
 	}
+	d->is_disk_wanted = true;
 	hot_age(pool);
 	*hot_byte(d, v, index) |= (uint8_t)(1u << index / HOT_CLUSTERS % 4);
 }
@@ -69,13 +79,65 @@ static bool is_hot(struct pool *pool, const struct layer *l, uint32_t index)
 	       (*hot_byte(d, l->volume, index) & 0x11u << index / HOT_CLUSTERS % 4);
 }
 
+/* Also in a snapshot: one of a region that is being written may soon be merged, and get new blocks. */
+static bool run_is_hot(struct pool *pool, const struct layer *l, uint32_t run)
+{
+	static_assert(RUN_CLUSTERS == 4 * HOT_CLUSTERS, "a byte is for one run");
+	const struct defrag *d = &pool->cow->defrag;
+	hot_age(pool);
+	return d->hot && l->volume && *hot_byte(d, l->volume, run * RUN_CLUSTERS);
+}
+
+/* ---- which runs have changed ---- */
+
+static uint32_t runs_of_group(const struct layer *l, uint32_t group)
+{
+	uint32_t runs;
+	return u32map_get(&l->changed_runs, group, &runs) ? runs : 0;
+}
+
+static void run_note(struct layer *l, uint32_t run, bool is_changed)
+{
+	const uint32_t group = run / GROUP_RUNS, bit = 1u << run % GROUP_RUNS;
+	const uint32_t runs = is_changed ? runs_of_group(l, group) | bit : runs_of_group(l, group) & ~bit;
+	if (runs)
+		u32map_put(&l->changed_runs, group, runs);
+	else
+		u32map_remove(&l->changed_runs, group);
+}
+
+void defrag_changed(struct layer *l, uint32_t index, bool is_copy)
+{
+	struct pool *pool = l->map.pool;
+	if (!pool->options.seeks_slowly || (is_copy && pool->cow->defrag.is_running))
+		return;
+	run_note(l, index / RUN_CLUSTERS, true);
+	l->scattered = u64_max(l->scattered, 1);
+	if (!pool->replaying)
+		defrag_expect(pool);
+}
+
+void defrag_inherit(struct layer *child, struct layer *l)
+{
+	const struct u32map moved = child->changed_runs; /* they were noted in `l` too, as they moved down */
+	child->changed_runs = l->changed_runs;
+	l->changed_runs = moved;
+	child->scattered += l->scattered;
+	if (l->needs_survey && l->map.pool->options.seeks_slowly) {
+		child->needs_survey = true;
+		child->gathered_end = 0;
+	}
+}
+
 /* ---- moving blocks ---- */
 
 struct pass {
 	struct jobs *jobs;
 	struct pool *pool;
 	bool is_forced;
+	bool has_copied;	     /* runs, since it last waited for their old places */
 	struct cluster_set *victims; /* that are being cleared */
+	uint32_t surveyed_end;	     /* the first run of this layer that has not been looked at */
 	uint64_t file_bytes;	     /* that a pool file took when the pass began */
 };
 
@@ -257,6 +319,143 @@ static int discards_await(struct pass *p)
 	return step_begin(p);
 }
 
+/* ---- rewriting runs ---- */
+
+/* In how many places a read finds it. It passes over blocks that were trimmed since. */
+static int run_pieces(struct pool *pool, struct layer *l, uint32_t run, unsigned *pieces)
+{
+	struct lookup q = {.top = resolve_from,
+			   .ctx = l,
+			   .is_of_top_alone = true,
+			   .skips_sums = true,
+			   .mask = UINT16_MAX};
+	uint64_t last_address = 0, last_block = 0;
+	*pieces = 0;
+	for (uint32_t i = 0; i < RUN_CLUSTERS; i++) {
+		q.index = run * RUN_CLUSTERS + i;
+		const int err = lookup_run(pool, &q);
+		if (err)
+			return err;
+		FOR_EACH_BLOCK (b, entry_data(&q.found)) {
+			const uint64_t address = q.found.address[b], block = i * COW_BLOCKS + b;
+			*pieces += !*pieces || address < last_address ||
+				   address - last_address > block - last_block;
+			last_address = address;
+			last_block = block;
+		}
+	}
+	return 0;
+}
+
+/* The pacer's floor is more than a hard disk can copy, and a replica's pool sees no client's latency. */
+static int disk_turn_await(struct pass *p)
+{
+	struct defrag *d = &p->pool->cow->defrag;
+	struct jobs *j = p->jobs;
+	jobs_step_end(j);
+	while (d->is_disk_wanted && !p->is_forced && !j->kicked && !j->stopping &&
+	       waitq_wait_until(&j->work, d->resumes_ns))
+		;
+	const int err = step_begin(p);
+	d->is_disk_wanted &= err != 0;
+	return err;
+}
+
+static void disk_turn_end(struct pass *p)
+{
+	const uint64_t now_ns = rt_now_ns(p->pool->rt), took_ns = now_ns - p->jobs->step.begin_ns;
+	p->pool->cow->defrag.resumes_ns = now_ns + u64_min(took_ns * (BUSY_DISK_PARTS - 1), GIVE_WAY_MAX_NS);
+}
+
+static int entry_survey(struct pass *p, struct layer *l, const struct lookup *q)
+{
+	const uint32_t run = q->index / RUN_CLUSTERS;
+	unsigned pieces;
+	if (!entry_data(&q->found) || run < p->surveyed_end)
+		return 0;
+	const int err = run_pieces(p->pool, l, run, &pieces);
+	if (!err && pieces > RUN_PIECES_MAX)
+		run_note(l, run, true);
+	p->surveyed_end = run + 1;
+	disk_turn_end(p);
+	return err ?: disk_turn_await(p);
+}
+
+static bool run_may_be_taken(const struct pass *p)
+{
+	return alloc_spares_runs(p->pool) && !p->pool->disk_full_ns && clusters_allowed(p) >= RUN_CLUSTERS;
+}
+
+static int run_move(struct pass *p, struct layer *l, uint32_t run)
+{
+	uint64_t bytes = 0;
+	const int err = run_may_be_taken(p) ? run_copy(p->pool, l, run, &bytes) : OXE_NOSPC;
+	p->pool->cow->defrag.copied_bytes += bytes;
+	p->has_copied |= bytes != 0;
+	jobs_spend(p->jobs, bytes);
+	return err;
+}
+
+/* A run that cannot be read is left to the scrub. */
+static int run_rewrite(struct pass *p, struct layer *l, uint32_t run)
+{
+	unsigned pieces = 0;
+	int err = disk_turn_await(p);
+	if (err || (!p->is_forced && run_is_hot(p->pool, l, run)))
+		return err;
+	run_note(l, run, false); /* a write meanwhile notes it again */
+	err = run_pieces(p->pool, l, run, &pieces);
+	if (!err && pieces > RUN_PIECES_MAX)
+		err = run_move(p, l, run);
+	disk_turn_end(p);
+	if (err == OXE_NOSPC && p->has_copied) { /* what it has freed itself may be all that there is */
+		p->has_copied = false;
+		err = flush_settle_changes(p->pool->flush);
+		space_drain(p->pool->space);
+		err = err ?: discards_await(p) ?: run_move(p, l, run);
+	}
+	if (err == OXE_CORRUPT || err == OXE_IO)
+		return 0;
+	if (err)
+		run_note(l, run, true);
+	return err;
+}
+
+/* OXE_NOSPC: the rest waits for the next change of the pool, which may free space. */
+static int layer_rewrite(struct pass *p, struct layer *l)
+{
+	if (!(l->scattered || p->is_forced) || layer_is_trashed(l))
+		return 0;
+	if (!run_may_be_taken(p) && !p->has_copied)
+		return OXE_NOSPC;
+	p->surveyed_end = 0;
+	int err = l->needs_survey || p->is_forced ? layer_walk(p, l, &l->gathered_end, entry_survey) : 0;
+	l->scattered = u64_max(l->scattered, 1);
+	if (err)
+		return err;
+	l->needs_survey = false;
+	l->gathered_end = 0;
+
+	const uint32_t count = l->changed_runs.count;
+	uint32_t *groups = u32map_keys(&l->changed_runs);
+	for (uint32_t i = 0; !err && i < count; i++) {
+		for (uint32_t runs = runs_of_group(l, groups[i]); !err && runs; runs &= runs - 1) {
+			const uint32_t run = groups[i] * GROUP_RUNS + (uint32_t)__builtin_ctz(runs);
+			if (p->is_forced || !run_is_hot(p->pool, l, run))
+				err = run_rewrite(p, l, run);
+		}
+	}
+	free(groups);
+	if (!l->changed_runs.count) {
+		u32map_free(&l->changed_runs);
+		l->scattered = 0;
+		catalog_layer_touch(l);
+	} else if (!err) {
+		defrag_expect(p->pool);
+	}
+	return err;
+}
+
 /* ---- a pass ---- */
 
 static bool gathering_is_due(const struct layer *l)
@@ -302,9 +501,14 @@ uint64_t cow_defrag_run(struct jobs *j)
 	p.file_bytes = backing_space(pool).allocated_bytes;
 	/* Whoever looks at a damaged pool shall find its data where it was (S9). */
 	int err = pool->contradictions || catalog_is_damaged(pool->catalog) ? OXE_CORRUPT : 0;
-	list_for_each (l, catalog_layers(pool->catalog), age)
-		if (!err && (p.is_forced || gathering_is_due(l)))
+	list_for_each (l, catalog_layers(pool->catalog), age) {
+		if (!err && pool->options.seeks_slowly)
+			err = layer_rewrite(&p, l);
+		else if (!err && (p.is_forced || gathering_is_due(l)))
 			err = layer_gather(&p, l);
+	}
+	if (err == OXE_NOSPC && pool->options.seeks_slowly)
+		err = 0;
 	if (!err && (compaction_is_due(pool, UINT64_MAX) || p.is_forced))
 		err = compact(&p);
 	if (err == OXE_BUSY)

@@ -18,12 +18,17 @@
 #define COW_AGAIN	      1
 #define COW_ERRORS_REMEMBERED 64u
 
+/* A *run* is what a layer has of one MiB of its volume. On a disk that seeks slowly, the defragmenter keeps each in one piece. */
+#define RUN_CLUSTERS 16u
+
 struct defrag {
 	uint64_t due_ns;	  /* 0: nothing has changed since the last pass */
 	uint64_t asked, answered; /* calls of pool_defragment */
 	uint8_t *hot;
 	uint64_t hot_bytes, aged_ns;
 	uint64_t copied_bytes;
+	uint64_t resumes_ns; /* it leaves a disk that seeks slowly to others until then, */
+	bool is_disk_wanted; /* if they have read or written since its last run */
 	bool is_running;
 };
 
@@ -108,10 +113,14 @@ OX_CHECKED int map_leaf_prepare(struct fetch *f, struct layer *l, uint32_t index
 /* S9: a record could not be applied under this page, so nothing there must be believed again. Suspends. */
 OX_CHECKED int map_page_disown(struct tree *t, unsigned level, uint64_t index);
 
-/* ---- cow_defrag.c. Neither suspends ---- */
+/* ---- cow_defrag.c. None suspends ---- */
 
 void defrag_expect(struct pool *pool);
 void defrag_written(struct pool *pool, const struct volume *v, uint32_t index);
+/* That cluster of the layer has changed, and has data. */
+void defrag_changed(struct layer *l, uint32_t index, bool is_copy);
+/* The child has got the layer's map. */
+void defrag_inherit(struct layer *child, struct layer *l);
 
 /* ---- cow_filter.c. None suspends ---- */
 
@@ -267,6 +276,12 @@ bool alloc_is_easy(const struct pool *pool);
 bool alloc_keeps_cluster(const struct pool *pool, unsigned freed_blocks, bool is_overwritten);
 /* All or nothing. OXE_NOSPC. Suspends. */
 OX_CHECKED int alloc_take(struct pool *pool, struct placement *places, size_t count, unsigned flags);
+/* Is there so much space that no write will miss a run? */
+bool alloc_spares_runs(const struct pool *pool);
+/* For the defragmenter: places the blocks in a row, in this order. It waits for no reader, so the caller may hold a ticket. OXE_NOSPC. Suspends. */
+OX_CHECKED int alloc_run_take(struct pool *pool, struct placement *places[static RUN_CLUSTERS]);
+/* In place of alloc_end, if writing them has failed: a sparse file may have no space under their clusters (W5). Suspends. */
+void alloc_run_return(struct pool *pool, struct placement *places[static RUN_CLUSTERS]);
 /* A record has used these blocks, and the others go back. Harmless if it has none. */
 void alloc_end(struct pool *pool, struct placement *p, uint16_t used);
 
@@ -323,5 +338,7 @@ uint16_t block_copy_read(struct block_copy *c, uint16_t mask);
  * journal. Suspends. */
 OX_CHECKED int block_copy_commit(struct block_copy *c, struct layer *into, uint16_t *mask);
 void block_copy_end(struct block_copy *c);
+/* Copies a run of a layer to one place, in the same way. A damaged block stays for the scrub. OXE_NOSPC: there is no such place. Suspends. */
+OX_CHECKED int run_copy(struct pool *pool, struct layer *l, uint32_t run, uint64_t *copied_bytes);
 
 #endif

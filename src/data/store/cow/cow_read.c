@@ -125,6 +125,7 @@ static int read_some(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint
 		entry_io_add(pool, &batch, RT_IO_READ, &q->found, c.mask, data + done);
 		done += c.len_bytes;
 	}
+	pool->cow->defrag.is_disk_wanted = true;
 	err = err ?: scattered_read(pool, &batch);
 	for (size_t i = 0; !err && i < clusters; i++) {
 		err = verify(vol, &lookups[i], data);

@@ -1,9 +1,13 @@
 /* cow_scatter.c: reads many pieces that lie close together on the disk, in any order, with one request. */
 #include "data/store/cow/cow_impl.h"
 
-#define GAP_BYTES_MAX	(32 * KiB) /* reading that much costs about what a request does */
-#define SPAN_BYTES_MAX	MiB
-#define SPAN_PIECES_MIN 4u /* that are worth the copy */
+struct span_limits {
+	uint64_t gap_bytes; /* reading that much costs about what a request does */
+	uint64_t len_bytes;
+	uint32_t pieces; /* at least, to be worth the copy */
+};
+
+static const struct span_limits fast_limits = {32 * KiB, MiB, 4}, seeking_limits = {MiB, 4 * MiB, 2};
 
 struct span {
 	uint32_t first, count; /* of the sorted pieces */
@@ -17,13 +21,14 @@ static int piece_compare(const void *a, const void *b)
 	return (x->offset_bytes > y->offset_bytes) - (x->offset_bytes < y->offset_bytes);
 }
 
-static struct span span_from(const struct rt_io *const *pieces, uint32_t first, uint32_t end)
+static struct span span_from(const struct rt_io *const *pieces, uint32_t first, uint32_t end,
+			     const struct span_limits *limits)
 {
 	struct span s = {.first = first, .offset_bytes = pieces[first]->offset_bytes};
 	for (uint32_t i = first; i < end; i++, s.count++) {
 		const uint64_t at = pieces[i]->offset_bytes - s.offset_bytes;
 		if (s.count &&
-		    (at > s.len_bytes + GAP_BYTES_MAX || at + pieces[i]->len_bytes > SPAN_BYTES_MAX))
+		    (at > s.len_bytes + limits->gap_bytes || at + pieces[i]->len_bytes > limits->len_bytes))
 			break;
 		s.len_bytes = u64_max(s.len_bytes, at + pieces[i]->len_bytes);
 	}
@@ -32,7 +37,8 @@ static struct span span_from(const struct rt_io *const *pieces, uint32_t first, 
 
 int scattered_read(struct pool *pool, struct io_batch *b)
 {
-	if (b->count < SPAN_PIECES_MIN)
+	const struct span_limits *limits = pool->options.seeks_slowly ? &seeking_limits : &fast_limits;
+	if (b->count < limits->pieces)
 		return io_batch_run(b);
 	struct batch_io *ios = mem_alloc(b->count * (sizeof(*ios) + sizeof(struct span) + sizeof(void *)));
 	struct span *spans = (void *)(ios + b->count), *end = spans;
@@ -43,8 +49,8 @@ int scattered_read(struct pool *pool, struct io_batch *b)
 		pieces[i] = &b->ios[i].io;
 	qsort(pieces, b->count, sizeof(void *), piece_compare);
 	for (uint32_t next = 0; next < b->count; next += end++->count) {
-		*end = span_from(pieces, next, b->count);
-		if (end->count >= SPAN_PIECES_MIN)
+		*end = span_from(pieces, next, b->count, limits);
+		if (end->count >= limits->pieces)
 			end->data = rt_buf_try(pool->cow->span_buffers, end->len_bytes);
 		if (end->data)
 			io_batch_add(&fewer, pool->disk, RT_IO_READ, end->data, end->offset_bytes,
