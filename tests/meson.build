@@ -45,7 +45,7 @@ test('channel', executable('channel_test', 'simulated/channel_test.c', 'doubles/
 # Two of these with bugs to plant, which they must notice (oxbow-sim-mutants --by).
 executable('channel_mutants_test', 'simulated/channel_test.c', 'doubles/replica_double.c', plant.process('../src/data/replica/channel_server.c'),
   '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: replica_wire_deps)
-executable('large_volume_mutants_test', 'simulated/large_volume_test.c', plant.process('../src/data/replication/format3/bitmap.c'),
+executable('large_volume_mutants_test', 'simulated/large_volume_test.c', plant.process('../src/data/replication/changes/regions.c'),
   '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: mirror_double_dep)
 
 if products
