@@ -75,8 +75,11 @@ meson install -C obj --no-rebuild --destdir %{buildroot}
 install -D -m 644 dist/group.conf %{buildroot}%{unitdir}/oxbowd.service.d/group.conf
 install -D -m 644 debian/oxbow.oxbowd.default %{buildroot}%{_sysconfdir}/default/oxbowd
 
-%pre
+# The file follows these lines. The client has it too, because the earlier oxbow is needed to remove an obstacle.
+%pre -f dist/oxbow-upgrade-check
 getent group oxbow >/dev/null || groupadd --system oxbow
+
+%pre client -f dist/oxbow-upgrade-check
 
 %post
 [ "$1" != 1 ] || systemctl -q enable oxbowd.service || :

@@ -12,7 +12,7 @@ struct world {
 	struct plan_node nodes[NODES];
 	struct plan_volume volumes[VOLUMES];
 	struct node_plan plans[NODES];
-	bool has_device[NODES], has_deleted_file[NODES], is_being_deleted[VOLUMES], daemon_is_old;
+	bool has_device[NODES], has_deleted_file[NODES], is_being_deleted[VOLUMES], daemon_is_silent;
 };
 
 static struct world w;
@@ -38,7 +38,7 @@ static struct plan_verdict check(void *ctx, uint32_t node, const bool *may_go_do
 	struct reboot_volume volumes[VOLUMES];
 	struct reboot_facts f = {.node_count = w.facts.node_count, .nodes = nodes, .volumes = volumes};
 	(void)ctx;
-	if (w.daemon_is_old)
+	if (w.daemon_is_silent)
 		return (struct plan_verdict){0};
 	for (uint32_t i = 0; i < f.node_count; i++)
 		nodes[i] = (struct reboot_node){w.nodes[i].name, w.nodes[i].is_reachable, may_go_down[i],
@@ -226,7 +226,7 @@ TEST(a_ublk_or_nbd_device_keeps_its_primary_until_it_is_detached)
 TEST(without_an_answer_of_the_daemon_only_a_person_ends_a_drain)
 {
 	world_start(3, "sPs");
-	w.nodes[0].is_cordoned = w.daemon_is_old = true;
+	w.nodes[0].is_cordoned = w.daemon_is_silent = true;
 	settle();
 	CHECK_EQ(w.plans[0].state, PLAN_MOVING);
 	w.nodes[0].allows_outage = true;

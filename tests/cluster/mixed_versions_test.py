@@ -80,10 +80,11 @@ class Workload:
 
 @contextlib.contextmanager
 def mixed(versions, copies="p0,p1,p2", options=()):
-    def make(directory, index):
-        return clusters.Node(directory, index, options=options, program=program_of(versions[index]))
-
-    with clusters.cluster(make) as (directory, nodes):
+    """All begin with the release, which could not join a cluster that this build has founded."""
+    with clusters.cluster(alive=True, options=options, program=program_of(OLD)) as (directory, nodes):
+        for node, version in zip(nodes, versions, strict=True):
+            if version == NEW:
+                upgrade(node)
         yield Workload(directory, nodes, copies)
 
 

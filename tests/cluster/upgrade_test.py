@@ -3,7 +3,6 @@
 
     tests/cluster/upgrade_test.py [NAME ...]
 """
-import json
 import os
 import sqlite3
 import struct
@@ -15,7 +14,6 @@ sys.path.insert(1, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import clusters  # noqa: E402
 import harness  # noqa: E402
 from clusters import cluster  # noqa: E402
-from etcd import etcd_running  # noqa: E402
 from frontends import nvme_load_test as load_test  # noqa: E402
 from daemon.catalogue_test import crc32c  # noqa: E402
 from harness import MIB, expect  # noqa: E402
@@ -146,40 +144,10 @@ def a_metastore_of_a_newer_version_is_left_alone_with_the_reason():
         clusters.copies_are_the_same(nodes, volume_id)
 
 
-def a_heartbeat_from_before_an_upgrade_is_not_taken_for_a_downgrade():
-    """Nodes of every release would take it so if the record named the new release first, however briefly."""
-    with etcd_running(1) as etcd, clusters.joined(etcd, count=2, options=()) as (watcher, node):
-        node_id = next(n["id"] for n in watcher.api.call("GET", "/v1/nodes")["nodes"] if n["name"] == node.name)
-
-        def key_of(kind):
-            keys = etcd.ctl("get", "--prefix", "", "--keys-only").stdout.split()
-            return next((key for key in keys if key.endswith(f"{kind}/{node_id}")), None)
-
-        def value_of(key):
-            return json.loads(etcd.ctl("get", key, "--print-value-only").stdout)
-
-        def make_older(key):
-            etcd.ctl("put", "--ignore-lease", key, json.dumps(value_of(key) | {"release": 3}))
-
-        record, heartbeat = key_of("node"), harness.wait_until(lambda: key_of("alive"), "the node's heartbeat")
-        for _ in range(3):
-            node.kill()
-            make_older(record)
-            make_older(heartbeat)
-            node.start()
-            harness.wait_until(lambda: value_of(record)["release"] > 3, "the new release in the node's record")
-        expect(not watcher.api.events("node.downgraded"), "the upgraded node is reported as downgraded")
-
-        node.kill()
-        make_older(heartbeat)
-        harness.wait_until(lambda: watcher.api.events("node.downgraded"), "a warning of a real downgrade")
-
-
 TESTS = [
     three_daemons_restarted_in_turn_with_a_new_program_are_pauses_to_a_host_and_no_error,
     a_pool_of_a_newer_format_is_left_alone_with_the_reason_and_others_serve,
     a_metastore_of_a_newer_version_is_left_alone_with_the_reason,
-    a_heartbeat_from_before_an_upgrade_is_not_taken_for_a_downgrade,
 ]
 
 if __name__ == "__main__":

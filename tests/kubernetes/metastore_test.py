@@ -4,7 +4,7 @@
     tests/kubernetes/metastore_test.py [NAME ...]
 
 Each test has a namespace of its own, and a service account with only the rights of apiserver.METASTORE_RULES.
-With OXBOW_0_5_0_BIN, a folder with the programs of 0.5.0, one test runs those beside this tree's.
+With OXBOW_0_5_0_BIN, a folder with the programs of 0.5.0, two tests run those beside this tree's.
 """
 import base64
 import concurrent.futures
@@ -316,6 +316,28 @@ def nodes_of_0_5_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead():
     return None
 
 
+def nodes_of_0_5_0_that_were_all_stopped_start_in_spite_of_their_leases():
+    if not os.environ.get("OXBOW_0_5_0_BIN"):
+        return "OXBOW_0_5_0_BIN is not set (make compat)"
+    released = os.path.join(os.environ["OXBOW_0_5_0_BIN"], "oxbowd")
+    with clusters.cluster(node_make, alive=True, space=Space(), options=(), program=released,
+                          started_by=("env", "OXBOW_POOL_FORMAT=3")) as (directory, nodes):
+        clusters.volume_make(nodes[0])
+        verifier = written(nodes[0], directory)
+        nodes[2].freeze()  # like a machine that is off, it refuses no connection. So the only daemon that runs has to end its lease
+        clusters.kill_all(nodes[:2])
+        for node in nodes:
+            node.program = harness.OXBOWD
+        nodes[0].process = nodes[0].spawn()
+        wait_until(lambda: nodes[0].logged("metastore.format_raised"), "the end of the start check", LIMIT_S, 0.1)
+        nodes[2].kill()
+        clusters.start_all(nodes[1:])
+        verifier.daemon = primary_of(nodes)
+        clusters.wait_healthy(verifier.daemon)
+        verifier.check("db")
+    return None
+
+
 def a_token_is_replaced_and_a_refusal_is_named():
     space = Space()
     with harness.scratch_dir() as directory, harness.running(node_make(directory, 0, space)) as node:
@@ -503,6 +525,7 @@ TESTS = [wrong_options_are_named, the_contract_is_kept, each_key_is_one_register
          sixteen_nodes_make_few_requests_for_a_change_each_and_when_idle,
          a_slow_api_server_that_also_throttles_fails_no_change_and_ends_no_heartbeat,
          nodes_of_0_5_0_are_upgraded_one_at_a_time_and_nobody_is_taken_for_dead,
+         nodes_of_0_5_0_that_were_all_stopped_start_in_spite_of_their_leases,
          a_token_is_replaced_and_a_refusal_is_named, volumes_serve_while_the_api_server_is_frozen_and_nothing_fails_over_afterwards,
          a_daemon_stops_although_its_request_to_a_frozen_api_server_is_under_way,
          changes_arrive_although_watches_expire_and_throttling_is_named,

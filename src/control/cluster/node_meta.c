@@ -138,7 +138,7 @@ static void trouble(struct node *n, int err, const char *words)
 	snprintf(n->meta->why, sizeof(n->meta->why), "%s", *words ? words : err_text(err));
 	snprintf(message, sizeof(message), "the metastore is unavailable: %.300s", n->meta->why);
 	if (is_new)
-		LOG_ERROR("metastore.away", message, F_ERR(err));
+		LOG_ERROR("metastore.unreachable", message, F_ERR(err));
 	if (!n->meta->is_known)
 		node_hold(n, HOLD, err == OXE_VERSION ? "MetastoreTooNew" : "MetastoreAway", message,
 			  err == OXE_VERSION ? "upgrade oxbowd on this host"

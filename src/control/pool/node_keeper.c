@@ -15,7 +15,8 @@
 
 #include <stdio.h>
 
-#define WATCH_NS NS_PER_S
+#define WATCH_NS     NS_PER_S
+#define IMPORT_WAITS "ImportWaits"
 #define DEVICE_HINT                                                                                          \
 	"check 'dmesg' for device errors; if the pool is a file, check whether its file system is full "     \
 	"('df'); if it is on a thin logical volume, check its thin pool ('lvs')"
@@ -62,6 +63,8 @@ static const char *reason_for(int err)
 		return "PoolCorrupt";
 	case OXE_VERSION:
 		return "FormatTooNew";
+	case OXE_NOTREADY:
+		return IMPORT_WAITS;
 	case OXE_PERM:
 		return "NotPermitted";
 	case OXE_FAILED:
@@ -318,8 +321,26 @@ void pool_opened(struct node_pool *p, struct rt_disk *disk, struct pool *pool, u
 	node_ready_check(n);
 }
 
+bool pools_may_import(const struct node *n)
+{
+	return n->pools->is_upgrade_checked || !n->options.platform.meta_open;
+}
+
+int pool_import_waits(const char *path, struct node_why *why)
+{
+	why_set(why, OXE_NOTREADY,
+		"the pool on %s is from before the upgrade, and is imported once this node has checked the "
+		"others",
+		path);
+	why_hint(why, "'oxbow ready' shows what that waits for");
+	why->reason = IMPORT_WAITS;
+	return OXE_NOTREADY;
+}
+
 static int recovery_failed(const struct node_pool *p, int err, struct node_why *why)
 {
+	if (err == OXE_NOTREADY)
+		return pool_import_waits(p->path, why);
 	why_failed(why, err, "cannot recover the pool on %s", p->path);
 	if (strcmp(reason_for(err), "DeviceFailed") == 0)
 		why_hint(why, "%s", DEVICE_HINT);
@@ -332,7 +353,7 @@ static int pool_attempt(struct node_pool *p, bool may_search, struct node_why *w
 	struct pool_options options = {.cache_bytes = p->node->options.cache_bytes,
 				       .no_discard = p->node->options.no_discard,
 				       .background_bytes_per_s = p->node->pools->background_bytes_per_s,
-				       .may_import = true};
+				       .may_import = pools_may_import(p->node)};
 	struct rt_disk *disk;
 	struct pool *pool;
 	uint64_t start_ns = rt_now_exact_ns(rt);
@@ -359,7 +380,10 @@ static void pool_try_open(struct node_pool *p, bool may_search)
 {
 	struct rt *rt = p->node->options.rt;
 	struct node_why why;
+	const bool could_import = pools_may_import(p->node);
 	int err = pool_attempt(p, may_search, &why);
+	if (err == OXE_NOTREADY && !could_import && pools_may_import(p->node)) /* allowed meanwhile */
+		err = pool_attempt(p, may_search, &why);
 	p->attempts++;
 	waitq_wake_all(&p->changed);
 	node_ready_check(p->node);
@@ -376,6 +400,16 @@ void pools_upgrade_allow(struct node *n)
 	if (n->pools->is_upgrade_checked)
 		return;
 	n->pools->is_upgrade_checked = n->pools->must_save_checkpoints = true;
+	struct node_pool *p;
+	list_for_each (p, &n->pools->list, link) {
+		if (p->pool || !p->has_condition || strcmp(p->condition.reason, IMPORT_WAITS) != 0)
+			continue;
+		/* It is recovering again, so it is neither registered as failed nor taken as evidence of a clone. */
+		pool_condition_clear(p);
+		p->attempts = 0;
+		p->poked = true;
+		waitq_wake_all(&p->changed);
+	}
 }
 
 /* ---- closing --------------------------------------------------------------------------------------------------------- */

@@ -299,12 +299,14 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 	struct pool_options options = {.cache_bytes = n->options.cache_bytes,
 				       .seeks_slowly = pool_disk_seeks_slowly(n, path),
 				       .no_discard = n->options.no_discard,
-				       .may_import = true};
+				       .may_import = made || pools_may_import(n)};
 	struct pool *pool;
 	const struct node_disk named = pool_disk_look(n, path);
 	uint64_t start_ns = rt_now_exact_ns(n->options.rt);
 	rt_disk_move(disk, pool_reactor_choose(n));
 	int err = pool_open(disk, &options, &pool);
+	if (err == OXE_NOTREADY)
+		return pool_import_waits(path, why);
 	if (err)
 		return why_failed(why, err, "cannot open the pool on %s", path);
 	uint64_t open_ns = rt_now_exact_ns(n->options.rt) - start_ns;

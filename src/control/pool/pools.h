@@ -262,6 +262,10 @@ int node_state_save_checkpoints(struct node *n, struct node_why *why);
 bool node_state_is_unchecked(struct node *n);
 /* The start check has passed. Does not suspend. */
 void pools_upgrade_allow(struct node *n);
+/* For struct pool_options. Does not suspend. */
+bool pools_may_import(const struct node *n);
+/* Explains the OXE_NOTREADY of pool_open, and returns it. */
+int pool_import_waits(const char *path, struct node_why *why);
 /* The pool is somewhere else than its hint says. Not saved yet. */
 void pool_path_set(struct node_pool *p, const char *path);
 /* Does pools.json list it? Does not suspend. */

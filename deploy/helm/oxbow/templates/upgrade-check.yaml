@@ -1,7 +1,7 @@
 {{- /*
 A storage pod is deleted before its successor's image is pulled, and the node's volumes pause in between. So the nodes pull
-the image first. An image that does not exist, an option that the daemon refuses, or a new network in which a node has no
-address fails the upgrade before any pod is touched.
+the image first. An image that does not exist, an option that the daemon refuses, a new network in which a node has no
+address, or a cluster that this release cannot join one node at a time fails the upgrade before any pod is touched.
 Argo CD renders the chart without a cluster, and runs this hook before every sync. The nodes are unknown then, so one pulls the image.
 */}}
 {{- $nodes := list }}
@@ -11,6 +11,8 @@ Argo CD renders the chart without a cluster, and runs this hook before every syn
 {{- $arguments := include "oxbow.daemonArgs" . | fromYamlArray }}
 {{- $network := .Values.network.cidr | default "" }}
 {{- $checksNetwork := false }}
+{{- /* On OpenShift that takes an account which the first sync has yet to create. */}}
+{{- $checksCluster := and $isBlind (not (include "oxbow.isOpenShift" .)) }}
 {{- range (lookup "v1" "Pod" .Release.Namespace "").items }}
   {{- if eq (dig "metadata" "labels" "app.kubernetes.io/component" "" .) "node" }}
     {{- $pod := . }}
@@ -22,7 +24,8 @@ Argo CD renders the chart without a cluster, and runs this hook before every syn
         {{- range $daemon.env }}
           {{- if and $network (eq .name "OXBOW_NETWORK") (ne (.value | default "") $network) }}{{ $checksNetwork = true }}{{ end }}
         {{- end }}
-        {{- $changes = or $changes $checksNetwork (ne $daemon.image $image) (ne (toJson $daemon.args) (toJson $arguments)) }}
+        {{- $checksCluster = or $checksCluster (ne $daemon.image $image) }}
+        {{- $changes = or $changes $checksNetwork $checksCluster (ne (toJson $daemon.args) (toJson $arguments)) }}
       {{- end }}
     {{- end }}
   {{- end }}
@@ -69,9 +72,14 @@ spec:
               labelSelector:
                 matchLabels: {{ include "oxbow.labels" "upgrade-check" }}
       {{- end }}
+      {{- if $checksCluster }}
+      volumes: [{name: data, hostPath: {path: {{ clean .Values.dataDir | quote }}, type: DirectoryOrCreate}}]
+      {{- end }}
       {{- if $checksNetwork }}
-      # OpenShift lets only this account onto the host's network. Its token is not mounted.
       hostNetwork: true
+      {{- end }}
+      {{- if or $checksNetwork (and $checksCluster (not $isBlind)) }}
+      # OpenShift lets only this account use the host's network and folders. Its token is not mounted.
       serviceAccountName: oxbow-node
       automountServiceAccountToken: false
       securityContext: {runAsNonRoot: true, runAsUser: 65534, runAsGroup: 65534, seccompProfile: {type: RuntimeDefault}}
@@ -81,7 +89,7 @@ spec:
       containers:
         - name: check
           {{- include "oxbow.image" . | nindent 10 }}
-          # With --routes the daemon checks its options, also against each other, and exits. This pod gets no secret and no token.
+          # With --routes the daemon checks its options, also against each other, and exits. This container gets no secret and no token.
           command: [oxbowd]
           args:
             - --routes
@@ -100,6 +108,16 @@ spec:
             {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+        {{- if $checksCluster }}
+        - name: cluster
+          {{- include "oxbow.image" . | nindent 10 }}
+          # It asks the node's running daemon, whose socket belongs to root.
+          command: [oxbow-upgrade-check, --all]
+          volumeMounts: [{name: data, mountPath: /var/lib/oxbow, readOnly: true}]
+          terminationMessagePolicy: FallbackToLogsOnError
+          securityContext:
+            {runAsNonRoot: false, runAsUser: 0, seLinuxOptions: {type: spc_t}, allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+        {{- end }}
         {{- if $checksNetwork }}
         - name: network
           {{- include "oxbow.image" . | nindent 10 }}
