@@ -139,6 +139,7 @@ struct node_options {
 	uint64_t cache_bytes;	      /* for each pool's metadata; 0: the store's default */
 	uint64_t cache_reserve_bytes; /* that all pools share beyond it (pool_cache.h) */
 	bool no_discard;	      /* as in struct pool_options */
+	bool stores_crcs;	      /* likewise, for the simulator */
 	/* The wait for a replacement is short. It begins when a replica leaves the set, so no dormant engine may put that off. */
 	bool replaces_soon;
 	const char *name;    /* of this node, for people; NULL: its id */

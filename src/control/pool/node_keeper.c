@@ -352,6 +352,7 @@ static int pool_attempt(struct node_pool *p, bool may_search, struct node_why *w
 	struct rt *rt = p->node->options.rt;
 	struct pool_options options = {.cache_bytes = p->node->options.cache_bytes,
 				       .no_discard = p->node->options.no_discard,
+				       .stores_crcs = p->node->options.stores_crcs,
 				       .background_bytes_per_s = p->node->pools->background_bytes_per_s,
 				       .may_import = pools_may_import(p->node)};
 	struct rt_disk *disk;

@@ -299,6 +299,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 	struct pool_options options = {.cache_bytes = n->options.cache_bytes,
 				       .seeks_slowly = pool_disk_seeks_slowly(n, path),
 				       .no_discard = n->options.no_discard,
+				       .stores_crcs = n->options.stores_crcs,
 				       .may_import = made || pools_may_import(n)};
 	struct pool *pool;
 	const struct node_disk named = pool_disk_look(n, path);

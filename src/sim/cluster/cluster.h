@@ -58,10 +58,8 @@ struct cluster_node {
 	const char *name; /* "a" to "d" */
 	struct sim_node *machine;
 	struct uuid pool_id, boot_id;
-	uint32_t pool_format;
 	bool has_only_hashes; /* its pool has stored them from its first write */
-	bool gains_hashes;    /* at some time, once it has format 4 */
-	bool converts;	      /* to format 4, at some time */
+	uint64_t hashes_from; /* the incarnation that goes over to them */
 	uint64_t incarnation; /* of the process; 0: none has started */
 	bool is_up;	      /* the process runs */
 	bool is_dead;	      /* it could not open its pool, and is to be started again */

@@ -116,7 +116,7 @@ static void disk_act(struct run *r)
 		LOG_INFO("world.disk_errors", "requests to a disk fail now and then", F_STR("node", n->name));
 		break;
 	case LOST_SECTORS:
-		if (r->has_checksums)
+		if (r->decays)
 			decay_begin(n);
 		else
 			sectors_lose(r, &r->cluster.nodes[0]);
@@ -217,7 +217,7 @@ static void blackout_strike(void *arg)
 	struct run *r = the_run;
 	if (r->is_done || r->faults_are_over || r->rollback.is_under_way)
 		return;
-	const bool spares_clients = r->loses_scratch && (!r->tears || chance(r, 2));
+	const bool spares_clients = r->spares_primaries && (!r->tears || chance(r, 2));
 	const uint64_t off_ns = chance(r, 2) ? NS_PER_S : 8 * NS_PER_S;
 	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++) {
 		const bool is_spared = spares_clients && engine_on(v, n);
@@ -551,7 +551,7 @@ void director(void *arg)
 		origin_delete(&r->cluster.nodes[chance(r, CLUSTER_NODES)]);
 	if (chance(r, r->serves_remotely ? 6 : 40) == 0)
 		power_cut_around(r, v);
-	if ((r->tears || r->loses_scratch) && chance(r, 8) == 0)
+	if ((r->tears || r->spares_primaries) && chance(r, 8) == 0)
 		v->awaits_blackout = true;
 	else if (r->flickers && chance(r, 4) > 0)
 		power_flicker(r);

@@ -373,7 +373,7 @@ static int read_all(struct run *r, struct cluster_engine *e)
 }
 
 /* An engine that began before peace may be on its way to take the volume over: OXE_FENCED is its word, and then nothing is judged yet. */
-static int inspect(struct run *r, struct cluster_engine *e, const struct mirror_status *status)
+static int inspect(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_volume *v = e->volume;
 	int err = read_all(r, e);
@@ -384,9 +384,7 @@ static int inspect(struct run *r, struct cluster_engine *e, const struct mirror_
 		commit_heal(r, v);
 	if (!err && !r->cluster.failed && is_first)
 		err = rest_check(r, e);
-	/* A replica that is alone refuses a snapshot's unverified block until its engine has read it, so a node scrubs it after a crash. */
-	const bool may_have_unverified = r->has_checksums && status->copy_count == 1;
-	if (!err && !r->cluster.failed && (r->damage_count || r->decayed_count || may_have_unverified))
+	if (!err && !r->cluster.failed && (r->damage_count || r->decayed_count))
 		err = damage_seek(r, e);
 	if (!err && !r->cluster.failed && is_first && chance(r, 2)) {
 		v->is_at_rest = false;
@@ -416,7 +414,7 @@ static void inspector(void *arg)
 		return;
 	}
 	mirror_status(e->mirror, &status);
-	const int err = inspect(r, e, &status);
+	const int err = inspect(r, e);
 	if (v->commit.value != commit)
 		return; /* commit_rot has the next word */
 	if (is_over_error(err) && !r->cluster.failed) {

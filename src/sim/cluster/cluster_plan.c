@@ -16,15 +16,13 @@ static void faults_draw(struct run *r)
 		LOST_SECTORS, NO_SPACE_BELOW, NO_SPACE_BELOW, DAMAGED_PAGES, /* the rest is FAIR */
 	};
 	r->climate = climates[chance(r, ARRAY_COUNT(climates))];
-	if (run_has_checksums && chance(r, 2))
+	if (r->prefers_decay && chance(r, 2))
 		r->climate = LOST_SECTORS;
 	if (r->fills)
 		r->climate = SMALL_POOLS;
-	/* Lost sectors are another fault without checksums, which needs its share of the seeds. */
-	r->has_checksums =
-		run_has_checksums || (!narrow_active && chance(r, r->climate == LOST_SECTORS ? 2 : 5) > 0);
+	r->decays = r->prefers_decay || chance(r, 2);
 	r->tears = chance(r, 2);
-	r->loses_scratch = r->has_checksums && chance(r, 2);
+	r->spares_primaries = chance(r, 2);
 	r->actions_left = 10 + (uint32_t)chance(r, 30);
 	r->pauses = chance(r, 4) == 0;
 	r->clocks_differ = chance(r, r->pauses ? 2 : 6) == 0;
@@ -106,8 +104,7 @@ static void replicas_place(struct run *r, struct cluster_volume *v)
 	LOG_INFO("world.volume", "a volume is made", F_UUID("volume", &v->id), F_U64("bytes", v->size_bytes),
 		 F_U64("grows_to", shape_size_max(&v->shape)), F_U64("lba_bytes", v->shape.lba_bytes),
 		 F_U64("request_bytes_max", v->shape.request_bytes_max), F_U64("clients", v->clients),
-		 F_U64("own_crc", v->own_crc), F_U64("checksums", r->has_checksums),
-		 F_U64("majority", v->options.policy.has_majority_rule),
+		 F_U64("own_crc", v->own_crc), F_U64("majority", v->options.policy.has_majority_rule),
 		 F_U64("min_in_sync", v->options.policy.min_in_sync));
 }
 

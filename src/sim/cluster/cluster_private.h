@@ -217,25 +217,25 @@ struct run {
 
 	/* What kind of run it is (cluster_plan.c). */
 	enum climate climate;
-	bool has_checksums;
+	bool prefers_decay; /* as in struct cluster_spec */
+	bool decays;	    /* lost sectors return wrong data, instead of an error */
 	bool tears; /* all machines lose power under writes, and every power cut tears most of what is unflushed */
-	bool loses_scratch; /* most processes start with an empty /dev/shm, or without one */
-	bool clocks_differ; /* each by up to a tenth */
-	bool pauses;	    /* processes are stopped, and go on */
-	bool hands_over;    /* engines drain, and give their volume away */
-	bool moves_copies;  /* replicas are added and removed, whatever they are doing */
+	bool spares_primaries; /* when all machines lose power, those with engines are only killed */
+	bool clocks_differ;    /* each by up to a tenth */
+	bool pauses;	       /* processes are stopped, and go on */
+	bool hands_over;       /* engines drain, and give their volume away */
+	bool moves_copies;     /* replicas are added and removed, whatever they are doing */
 	bool flickers; /* machines are back before they are marked failed; clients hardly flush, and keep to one place */
 	bool orders_often; /* every fourth request is a snapshot, or the like */
 	bool reuses_ids;   /* new snapshots take those of deleted ones */
 	bool ambushes; /* faults are aimed at the middle of calls and requests, and at the moment after an answer */
-	bool loses_machines;  /* for good */
-	bool rolls_back;      /* disks and the store of views go back in time */
-	bool serves_remotely; /* engines start where the volume has no replica, if they can */
-	bool revokes_hosts;   /* the lease goes from host to host */
-	bool fills;	      /* all pools fill up at once, again and again */
-	bool refuses;	      /* replicas refuse control operations */
-	uint32_t
-		scatters_left; /* bursts of changes to many regions, which the write-intent bitmap marks ahead */
+	bool loses_machines;	/* for good */
+	bool rolls_back;	/* disks and the store of views go back in time */
+	bool serves_remotely;	/* engines start where the volume has no replica, if they can */
+	bool revokes_hosts;	/* the lease goes from host to host */
+	bool fills;		/* all pools fill up at once, again and again */
+	bool refuses;		/* replicas refuse control operations */
+	uint32_t scatters_left; /* bursts of changes to many regions */
 
 	bool has_ailments, has_ailed; /* nodes fall half dead; one has */
 
@@ -250,16 +250,9 @@ struct run {
 		uint64_t offset_bytes;
 	} lost[LOST_MAX]; /* of node 0, and the same blocks on other nodes */
 	uint32_t lost_count;
-	struct decayed_block {
-		const struct cluster_node *node;
-		uint64_t incarnation, offset_bytes;
-		uint64_t source_bytes; /* where the wrong bytes belong on the disk */
-		uint8_t right[POOL_BLOCK_BYTES], wrong[POOL_BLOCK_BYTES];
-		bool was_suspect; /* the scan after a power cut had yet to read it, so it could as well have been hit before */
-	} decayed[DECAYED_MAX];
 	uint64_t disk_errors_ns; /* when another disk began to fail requests */
 	uint32_t decayed_count;
-	bool has_rotted;		    /* rot_one has damaged a block that has a checksum */
+	bool has_rotted;		    /* rot_one has damaged a block */
 	struct damage damages[DAMAGES_MAX]; /* to pages of node 0 */
 	uint32_t damage_count;
 	struct rollback rollback;
@@ -436,8 +429,6 @@ void engine_over(struct cluster_engine *e);
 bool each_was_opened_since(const struct run *r, const struct cluster_volume *v);
 /* V3, V11: is there a machine that stays on, and has everything that was acknowledged, for each volume? */
 bool another_has_all(struct run *r, const struct cluster_node *cut);
-/* Its pool is open and has checksums. One that replaces a lost pool has none. */
-bool node_verifies(const struct cluster_node *n);
 /* A fiber in the engine's process. It calls group_done(&e->users) when it no longer needs the mirror. */
 void engine_spawn(struct cluster_engine *e, const char *name, void (*fn)(void *arg));
 /* Does anything account for OXE_NOSPC? */
@@ -505,8 +496,8 @@ void judge_peace(void *arg);
 
 /* ---- cluster_lost.c ---- */
 
-/* The page of this node that begins with `sector` cannot be read any more. It has held that since `since_ns`; UINT64_MAX: no other replica's
- * copy can be proved right, because there are no checksums. */
+/* The page of this node that begins with `sector` cannot be read any more. It has held that since `since_ns`; UINT64_MAX: no other replica
+ * need have it. */
 void lost_note(struct run *r, const struct cluster_node *n, const uint8_t *sector, uint64_t since_ns);
 /* An engine has logged block.unproven; or with a node, has stored the candidate there. */
 void lost_unproven(struct cluster_volume *v, const struct cluster_node *keeper, uint64_t offset_bytes);
@@ -563,8 +554,5 @@ void commit_heal(struct run *r, const struct cluster_volume *v);
 
 /* Soon some data blocks of this node's disk go wrong. */
 void decay_begin(struct cluster_node *n);
-/* The engine is about to accept what this node's disk holds in a block of its volume. */
-void decay_accepted(struct run *r, const struct cluster_engine *e, const struct cluster_node *n,
-		    uint64_t offset_bytes);
 
 #endif

@@ -130,8 +130,6 @@ static int probe_change(struct replica *r, const struct replica_call *call)
 static int probe_repair(struct replica *r, const struct replica_call *call)
 {
 	struct replica_probe *p = probe_of(r);
-	if (!call->in && view_count(&p->engine->volume->view, VIEW_MEMBER) == 1)
-		decay_accepted(the_run, p->engine, p->node, call->offset_bytes);
 	const int err = probe_pass(r, call);
 	if (!err && call->in && call->len_bytes == POOL_BLOCK_BYTES && placeholder_has_candidate(call->in))
 		lost_unproven(p->engine->volume, p->node, call->offset_bytes);

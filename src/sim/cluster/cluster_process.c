@@ -6,9 +6,6 @@
  * process whose pool has failed is killed, and where no engine is left one is started somewhere.
  */
 #include "base/log.h"
-#include "data/replica/way.h"
-#include "data/store/pool_checksums.h"
-#include "data/store/pool_upkeep.h"
 #include "sim/cluster/cluster_private.h"
 
 #define SHORT_OF_SPACE_BYTES (8 * MiB) /* beyond the reserve: what is freed is not usable at once */
@@ -16,24 +13,10 @@
 
 static int pool_make_fresh(struct cluster_node *n, struct rt_disk *disk)
 {
-	struct pool_format_spec spec = {.id = n->pool_id, .name = "fresh", .version = n->pool_format};
+	struct pool_format_spec spec = {.id = n->pool_id, .name = "fresh"};
 	int err = pool_format(disk, &spec, true);
 	n->is_fresh = err != 0;
-	n->has_only_hashes = false;
 	return err;
-}
-
-/* A daemon's ways name replicas so, and a conversion tells them from local volumes by that. */
-static int replicas_name(struct pool *pool)
-{
-	char name[POOL_NAME_MAX + 1];
-	for (uint32_t i = 0; i < the_run->volume_count; i++) {
-		const struct uuid *id = &the_run->volumes[i].id;
-		const int err = volume_rename_any(pool, id, way_copy_name(id, name));
-		if (err && err != OXE_NOENT)
-			return err;
-	}
-	return 0;
 }
 
 static void process_main(void *arg)
@@ -41,11 +24,13 @@ static void process_main(void *arg)
 	struct cluster_node *n = arg;
 	struct rt_disk *disk;
 	struct pool *pool;
+	const struct pool_options options = {.may_import = true,
+					     .stores_crcs = n->incarnation < n->hashes_from};
 	int err = rt_disk_open(rt_current(), "/dev/sda", 0, 0, &disk);
 	if (!err && n->is_fresh)
 		err = pool_make_fresh(n, disk);
 	if (!err)
-		err = pool_open(disk, &(struct pool_options){.boot_id = n->boot_id}, &pool);
+		err = pool_open(disk, &options, &pool);
 	if (err && the_run->climate == FAIR) {
 		cluster_fail(n->cluster, "node %u does not open its pool: %s", n->index, err_name(err));
 		return;
@@ -57,35 +42,12 @@ static void process_main(void *arg)
 	n->door = replica_door_new(pool, &n->boot_id);
 	if (n->cluster->wire)
 		n->cluster->wire->serve(n);
-	while (n->converts && !the_run->faults_are_over && !pool_is_cow(pool)) {
-		fiber_sleep(chance(the_run, 20 * NS_PER_S));
-		if (!the_run->faults_are_over && replicas_name(pool) == 0)
-			(void)!pool_convert(pool); /* it has many reasons to refuse */
-	}
-	if (n->gains_hashes && pool_is_cow(pool)) {
-		fiber_sleep(chance(the_run, 20 * NS_PER_S));
-		if (!the_run->faults_are_over && n->pool == pool)
-			(void)!pool_hashes_enable(pool); /* a replaced pool has no checksums */
-	}
-}
-
-static void scratch_draw(struct run *r, struct cluster_node *n)
-{
-	enum sim_scratch state = SIM_SCRATCH_KEPT;
-	if (r->loses_scratch && chance(r, 3) > 0) {
-		state = chance(r, 3) ? SIM_SCRATCH_EMPTY : SIM_SCRATCH_MISSING;
-		LOG_INFO("world.scratch",
-			 state == SIM_SCRATCH_EMPTY ? "/dev/shm is empty" : "/dev/shm is missing",
-			 F_STR("node", n->name));
-	}
-	sim_disk_set_scratch(disk_of_node(n), state);
 }
 
 void process_start(struct cluster_node *n)
 {
 	if (uuid_is_nil(&n->boot_id))
 		prng_fill(n->cluster->rng, &n->boot_id, sizeof(n->boot_id));
-	scratch_draw(the_run, n);
 	struct rt *rt = sim_node_start(n->machine);
 	channel_peers_init(&n->channels);
 	n->incarnation++;
@@ -375,14 +337,6 @@ void node_down(struct run *r, struct cluster_node *n, bool power_too)
 }
 
 /* ---- the minder ---------------------------------------------------------------------------------------------------------------------------- */
-
-bool node_verifies(const struct cluster_node *n)
-{
-	struct pool_checksum_stats stats = {0};
-	if (n->pool)
-		pool_checksum_stats(n->pool, &stats);
-	return stats.is_enabled;
-}
 
 static bool pool_failed(const struct cluster_node *n)
 {

@@ -1,13 +1,10 @@
 /*
  * cluster_rot.c: a bit that rots in one member, when all else is well.
  *
- * Comparing the members must find it. Of three and more that one is repaired; of two nobody knows which is right, so that it is reported
- * and left, and healed by hand for what is looked at next.
- * With checksums it is repaired of two as well.
+ * Its pool must see it, and a scrub must repair it from any other member.
  *
- * And a commit that rots in pools of format 4 just before a crash, on all members but one.
+ * And a commit that rots just before a crash, on all members but one.
  */
-#include "data/store/pool_checksums.h"
 #include "sim/cluster/cluster_private.h"
 
 /* What a pool has read ahead is gone by then, and the disk is asked (src/data/store/readahead.c). */
@@ -49,29 +46,6 @@ static int sector_check(const struct cluster_volume *v, const struct cluster_nod
 		err = OXE_DIFFERS;
 	free(found);
 	return err;
-}
-
-static void scrub_judge(struct run *r, const struct mirror_scrub_status *s, const struct cluster_node *n,
-			uint64_t number, uint32_t members)
-{
-	uint64_t block = number * HISTORY_SECTOR_BYTES / POOL_BLOCK_BYTES * POOL_BLOCK_BYTES;
-	bool found = false;
-	for (uint32_t i = 0; i < s->finding_count; i++) {
-		const struct mirror_finding *f = &s->findings[i];
-		if (f->offset_bytes != block || !uuid_is_nil(&f->layer_id))
-			continue;
-		found = true;
-		if (f->len_bytes != POOL_BLOCK_BYTES || f->is_unreadable || f->is_lost ||
-		    (members > 2 &&
-		     (!uuid_equal(&f->pool_ids[0], &n->pool_id) || s->repaired_bytes < POOL_BLOCK_BYTES)))
-			cluster_fail(&r->cluster, "the finding of a rotten block on node %u is wrong",
-				     n->index);
-		if (f->is_repaired != (members > 2) || f->pool_count != (members > 2 ? 1 : members))
-			cluster_fail(&r->cluster, "of %u members one rotted: %u named, %s", members,
-				     f->pool_count, f->is_repaired ? "repaired" : "left");
-	}
-	if (!found && s->finding_count < MIRROR_FINDINGS_MAX)
-		cluster_fail(&r->cluster, "a rotten block of one of %u members was not found", members);
 }
 
 /* Until then a copy that was wrong in a snapshot is filled anew. */
@@ -150,73 +124,41 @@ int damage_seek(struct run *r, struct cluster_engine *e)
 	return 0;
 }
 
-/* With checksums: the pool sees it, and a scrub repairs it from any other member. */
-static int rot_one_verified(struct run *r, struct cluster_engine *e, struct cluster_node *n, uint64_t number,
-			    uint8_t *sector)
-{
-	struct cluster_volume *v = e->volume;
-	struct mirror_scrub_status status;
-	struct pool_checksum_stats stats;
-	scrub_begin(e, 0); /* what a crash left without a checksum gets one when it is read */
-	scrub_wait(e, &status);
-	fiber_sleep(READ_AHEAD_GONE_NS);
-	pool_checksum_stats(n->pool, &stats);
-	if (was_fenced(e) || !stats.is_enabled || stats.unverified_bytes || status.differed_bytes ||
-	    v->lost_block_count)
-		return was_fenced(e) ? OXE_FENCED : 0;
-	r->has_rotted = true;
-	sector_flip(disk_of_node(n), sector);
-	if (sector_check(v, n, number, sector) != OXE_IO)
-		cluster_fail(&r->cluster, "node %u reads a rotten block without an error", n->index);
-	scrub_begin(e, 0);
-	scrub_wait(e, &status);
-	if (!was_fenced(e) && (status.left_bytes || sector_check(v, n, number, sector) != 0))
-		cluster_fail(&r->cluster, "a scrub did not repair a rotten block on node %u", n->index);
-	even_wait(r, v);
-	sector_flip_back(disk_of_node(n), sector); /* where no snapshot shows it */
-	return was_fenced(e) ? OXE_FENCED : 0;
-}
-
-/* A bit rots in one member. Of three and more that one is repaired; of two nobody knows, and it is healed by hand. */
 int rot_one(struct run *r, struct cluster_engine *e)
 {
 	struct cluster_node *n = &r->cluster.nodes[chance(r, CLUSTER_NODES)];
 	struct cluster_volume *v = e->volume;
-	uint64_t number = shape_place(&v->shape, r->cluster.rng, SHAPE_WRITE, v->size_bytes).first;
+	const uint64_t number = shape_place(&v->shape, r->cluster.rng, SHAPE_WRITE, v->size_bytes).first;
 	uint8_t *sector = cluster_buffer(v->shape.lba_bytes);
-	struct sim_disk *disk = disk_of_node(n);
 	struct mirror_scrub_status status;
-	bool fenced = false;
 	scrub_end(e);
-	mirror_scrub_status(e->mirror, &status);
-	uint64_t runs_before = status.runs_done;
-	fiber_sleep(READ_AHEAD_GONE_NS);
-	/* Counted only now, because an order from before the peace may have added one. */
-	const uint32_t members = view_count(&v->view, VIEW_MEMBER);
-	bool can_rot =
-		members > 1 && view_find(&v->view, &n->pool_id) &&
+	scrub_begin(e, 0);
+	scrub_wait(e, &status);
+	/* The members are counted only now, because an order from before the peace may have added one. */
+	const bool can_rot =
+		!was_fenced(e) && !status.differed_bytes && !v->lost_block_count &&
+		view_count(&v->view, VIEW_MEMBER) > 1 && view_find(&v->view, &n->pool_id) &&
 		mirror_read(e->mirror, sector, number * HISTORY_SECTOR_BYTES, v->shape.lba_bytes) == 0 &&
 		memcmp(sector, &(uint64_t){0}, 8) != 0;
-	if (can_rot && r->has_checksums) {
-		fenced = rot_one_verified(r, e, n, number, sector) != 0;
-	} else if (can_rot) {
-		sector_flip(disk, sector);
-		bool rotten = sector_check(v, n, number, sector) == OXE_DIFFERS;
+	if (can_rot) {
+		const uint64_t runs_before = status.runs_done;
+		fiber_sleep(READ_AHEAD_GONE_NS);
+		r->has_rotted = true;
+		sector_flip(disk_of_node(n), sector);
+		if (sector_check(v, n, number, sector) != OXE_IO)
+			cluster_fail(&r->cluster, "node %u reads a rotten block without an error", n->index);
 		scrub_begin(e, 0);
 		scrub_wait(e, &status);
-		fenced = was_fenced(e);
-		if (!fenced)
+		if (!was_fenced(e))
 			totals_judge(r, e, &status, runs_before);
-		if (rotten && !fenced)
-			scrub_judge(r, &status, n, number, members);
-		even_wait(r, e->volume);
-		if (members == 2 || fenced) {
-			sector_flip_back(disk, sector);
-			fiber_sleep(READ_AHEAD_GONE_NS);
-		}
+		if (!was_fenced(e) && (status.left_bytes || sector_check(v, n, number, sector) != 0))
+			cluster_fail(&r->cluster, "a scrub did not repair a rotten block on node %u",
+				     n->index);
+		even_wait(r, v);
+		sector_flip_back(disk_of_node(n), sector); /* where no snapshot shows it */
 	}
 	free(sector);
-	return fenced ? OXE_FENCED : 0;
+	return was_fenced(e) ? OXE_FENCED : 0;
 }
 
 /* ---- a commit that rots before its flush mark is durable (V19) ---- */
@@ -224,7 +166,7 @@ int rot_one(struct run *r, struct cluster_engine *e)
 static bool members_keep_lists(struct run *r, struct cluster_volume *v)
 {
 	for (struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)
-		if (is_member(v, n) && (n->has_damaged_pages || !pool_is_cow(n->pool) || !node_verifies(n)))
+		if (is_member(v, n) && (n->has_damaged_pages || !n->pool))
 			return false;
 	return view_count(&v->view, VIEW_MEMBER) > 1;
 }
@@ -272,8 +214,7 @@ bool commit_rot(struct run *r, struct cluster_engine *e)
 	struct cluster_volume *v = e->volume;
 	const uint64_t count = POOL_BLOCK_BYTES / HISTORY_SECTOR_BYTES;
 	/* The engines of inspected volumes do not start again. */
-	if (run_is_mixed || run_converts || !r->has_checksums || v->commit.value ||
-	    v->index + 1 < r->volume_count || !members_keep_lists(r, v))
+	if (v->commit.value || v->index + 1 < r->volume_count || !members_keep_lists(r, v))
 		return false;
 	const uint64_t first = shape_place(&v->shape, r->cluster.rng, SHAPE_WRITE, v->size_bytes).first;
 	uint8_t *data = cluster_buffer(POOL_BLOCK_BYTES);

@@ -8,7 +8,6 @@
  */
 #include "sim/cluster/cluster_run.h"
 
-#include "data/store/pool_checksums.h"
 #include "sim/cluster/cluster_private.h"
 
 #include <stdarg.h>
@@ -44,18 +43,14 @@ static void pool_make(void *arg)
 {
 	struct cluster_node *n = arg;
 	struct rt_disk *disk;
-	struct pool_format_spec spec = {.id = n->pool_id, .version = n->pool_format};
+	struct pool_format_spec spec = {.id = n->pool_id};
 	struct pool *pool;
 	snprintf(spec.name, sizeof(spec.name), "pool%u", n->index);
 	int err = rt_disk_open(rt_current(), "/dev/sda", 0, 0, &disk);
 	if (!err)
 		err = pool_format(disk, &spec, false);
 	if (!err)
-		err = pool_open(disk, NULL, &pool);
-	if (!err && the_run->has_checksums)
-		err = pool_checksums_enable(pool);
-	if (!err && n->has_only_hashes)
-		err = pool_hashes_enable(pool);
+		err = pool_open(disk, &(struct pool_options){.stores_crcs = !n->has_only_hashes}, &pool);
 	volumes_for_each (v, the_run)
 		err = err ? err : replica_make(v, n, pool);
 	if (!err && the_run->climate == SMALL_POOLS && (the_run->fills || chance(the_run, 2)))
@@ -98,11 +93,9 @@ static void run_live(struct run *r, uint64_t seed)
 	plan_draw(r);
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
-		const enum run_hashes hashes = r->has_checksums ? run_pool_hashes(seed) : HASHES_NEVER;
-		n->pool_format = run_pool_format(seed, i);
-		n->converts = run_converts_pools(seed);
-		n->has_only_hashes = hashes == HASHES_AT_ONCE && n->pool_format == POOL_FORMAT_COW;
-		n->gains_hashes = hashes != HASHES_NEVER && !n->has_only_hashes;
+		const enum run_hashes hashes = run_pool_hashes(seed);
+		n->has_only_hashes = hashes == HASHES_AT_ONCE;
+		n->hashes_from = n->has_only_hashes ? 0 : hashes == HASHES_LATER ? 2 + i % 2 : UINT64_MAX;
 	}
 	volumes_for_each (v, r)
 		history_begin(v);
@@ -154,6 +147,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	r->fills = run_fills_pools(spec->seed);
 	r->cluster.rng = sim_prng(r->cluster.sim);
 	r->tell = spec->tell;
+	r->prefers_decay = spec->prefers_decay;
 	story_begin(r);
 	run_live(r, spec->seed);
 	volumes_for_each (v, r)

@@ -22,6 +22,7 @@ struct cluster_spec {
 	cluster_tell_fn *tell;		 /* the whole story while it happens; NULL: nobody wants it */
 	cluster_tell_fn *tell_end;	 /* else, if it fails, the last lines of it; NULL: the same */
 	uint32_t end_lines;
+	bool prefers_decay; /* disks return wrong data in over half of the seeds, instead of a few */
 };
 
 struct cluster_report {

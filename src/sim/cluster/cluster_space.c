@@ -20,9 +20,7 @@ int filler_make(struct cluster_node *n, struct pool *pool)
 	memset(data, 1, MiB);
 	pool_stats(pool, &stats);
 	uint64_t left_bytes = (4 + chance(the_run, 16)) * MiB;
-	uint64_t room_bytes =
-		stats.free_bytes -
-		(narrow_active || pool_is_cow(pool) ? stats.reserve_bytes + 2 * MiB : 0); /* for its maps */
+	uint64_t room_bytes = stats.free_bytes - (stats.reserve_bytes + 2 * MiB); /* for its maps */
 	for (n->filler_bytes = 0; !err && n->filler_bytes + left_bytes < room_bytes; n->filler_bytes += MiB)
 		err = vol_write(vol, data, n->filler_bytes, MiB, 0);
 	if (vol)
@@ -92,11 +90,10 @@ void space_failure_check(struct run *r, struct cluster_volume *v, const struct l
 {
 	const struct log_field *pool = &event->fields[1], *error = &event->fields[3];
 	assert(strcmp(pool->key, "pool") == 0 && strcmp(error->key, "error") == 0);
-	/* Without checksums, a block in which one replica differs from the others could as well have rotted. */
 	if (!r->fills || error->err != OXE_NOSPC)
 		return;
 	for (const struct cluster_node *n = r->cluster.nodes; n < r->cluster.nodes + CLUSTER_NODES; n++)
-		if (uuid_equal(&n->pool_id, pool->uuid) && is_member(v, n) && node_verifies(n) &&
+		if (uuid_equal(&n->pool_id, pool->uuid) && is_member(v, n) && n->pool &&
 		    v->has_all[n->index]) /* else it may lack cached writes */
 			cluster_fail(&r->cluster,
 				     "V24: volume %u loses its replica on node %u to a full pool", v->index,

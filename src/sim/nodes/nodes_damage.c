@@ -3,17 +3,15 @@
  * as the seed has them, and no damage is undone for their sake.
  *
  * An error is right while no replica that was spared can be reached, and once the faults have stopped, only if none was spared. So a good copy that
- * is overwritten or dropped fails the seed. So do wrong bytes, unless the product reported the block as unverified while none was connected, or
- * while it was being written (V19). So does the version before, unless none was spared and a crash followed the commit within 200 ms (V19).
+ * is overwritten or dropped fails the seed. So do wrong bytes.
+ * So does the version before, unless none was spared and a crash followed the commit within 200 ms (V19).
  *
  * A good copy must not be served if only a CRC shows that it is the latest. The product must then have reported it, and a replica must keep it for accept-damage.
  */
 #include "data/store/placeholder.h"
 #include "data/export/engine_encryption.h"
 #include "sim/nodes/nodes_private.h"
-#include "sim/pool/pool_run.h"
 
-#define REPORT_NS (10 * NS_PER_S)
 #define PROMPT_NS (5 * NS_PER_S)    /* from the end of a verification to the order to remove a replica */
 #define MARK_NS	  (200 * NS_PER_MS) /* after which a commit's flush mark is durable (V19) */
 #define HITS_MAX  6u		    /* a pool with 16 errors takes no new replica */
@@ -30,7 +28,6 @@ static struct {
 		uint32_t spared_count;
 		uint64_t acknowledged_ns; /* 0: it is no longer the head's version */
 		uint64_t known_lost_ns; /* from when the product must act on the loss; 0: it has not met it */
-		bool is_reported;	/* as unverified, by a volume that had no good copy */
 		bool follows_read; /* by the volume's latest verification, which therefore cannot find it */
 		bool is_unproven;  /* as the product has reported */
 		bool is_reverted;  /* likewise, and rightly */
@@ -208,19 +205,10 @@ static void removal_note(const struct log_event *event)
 	}
 }
 
-/* Pools that are made in format 4 store hashes, which prove a version. Those that are converted keep CRCs for a day. */
-static bool some_pool_has_crcs(void)
-{
-	for (uint32_t i = 0; i < w.machine_count; i++)
-		if (run_pool_format(w.options.seed, i) != POOL_FORMAT_COW)
-			return true;
-	return false;
-}
-
 /* V20: under a CRC only the layers that are kept for an offline replica prove its version, and a full pool has to give them up. */
 static void layers_gone_note(const struct log_event *event)
 {
-	for (struct hit *h = damage.hits; some_pool_has_crcs() && h < damage.hits + damage.count; h++) {
+	for (struct hit *h = damage.hits; w.options.stores_crcs && h < damage.hits + damage.count; h++) {
 		const struct machine *primary = primary_of(h->v);
 		struct mirror_status s;
 		if (!uuid_equal(event_field(event, "volume")->uuid, &h->v->id) || !primary ||
@@ -266,41 +254,9 @@ static void loss_note(const struct log_event *event, uint64_t len_bytes, uint64_
 			h->known_lost_ns = u64_min(u64_or(h->known_lost_ns, UINT64_MAX), now_ns() + delay_ns);
 }
 
-static bool write_was_cut_short(const struct volume *v, uint32_t cell)
-{
-	/* A client may send its latest version again. */
-	for (const struct client *c = v->clients; v->is_frozen[cell] && c < v->clients + CLIENTS; c++)
-		if (c->began_ns)
-			return true;
-	return v->head.least[cell] < v->head.most[cell];
-}
-
-static void report_note(const struct log_event *event)
-{
-	const uint64_t offset_bytes = event_field(event, "offset")->u64,
-		       len_bytes = event_field(event, "bytes")->u64;
-	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++) {
-		bool had_good_copy = false;
-		uint32_t in_sync = 0;
-		/* This runs on the reactor of the event's volume, which may not look at another's engine. */
-		const bool is_own = uuid_equal(event_field(event, "volume")->uuid, &h->v->id);
-		machines_for_each (m)
-			in_sync += is_own && has_replica(h->v, m, true);
-		const uint32_t cell = (uint32_t)(offset_bytes / CELL_STRIDE);
-		if (in_sync > 1 &&
-		    (offset_bytes % CELL_STRIDE || cell >= CELLS || !write_was_cut_short(h->v, cell)))
-			nodes_fail("damage: %s has %u in-sync replicas, and accepted a block unverified that "
-				   "nobody was writing",
-				   h->v->name, in_sync);
-		for (uint32_t i = 0; is_own && in_sync <= 1 && i < h->spared_count; i++)
-			had_good_copy |= has_replica(h->v, h->spared[i], false);
-		h->is_reported |= !had_good_copy && h->cell * CELL_STRIDE - offset_bytes < len_bytes;
-	}
-}
-
 static void unproven_note(const struct log_event *event)
 {
-	if (!some_pool_has_crcs())
+	if (!w.options.stores_crcs)
 		nodes_fail("damage: a block is called unproven, although it has a hash");
 	for (struct hit *h = damage.hits; h < damage.hits + damage.count; h++)
 		h->is_unproven |= uuid_equal(event_field(event, "volume")->uuid, &h->v->id) &&
@@ -327,7 +283,7 @@ static void damage_logged(const struct log_event *event)
 	else if (strcmp(event->event, "replica_set.layers_released") == 0)
 		layers_gone_note(event);
 	else if (strcmp(event->event, "block.unverified") == 0)
-		report_note(event);
+		nodes_fail("damage: a block was accepted unverified, although no pool was imported");
 	else if (strcmp(event->event, "block.unproven") == 0)
 		unproven_note(event);
 	else if (strcmp(event->event, "block.reverted") == 0)
@@ -336,15 +292,6 @@ static void damage_logged(const struct log_event *event)
 		loss_note(event, event_field(event, "blocks")->u64 * CELL_BYTES, 0);
 	else if (strcmp(event->event, "scrub.lost") == 0)
 		loss_note(event, event_field(event, "bytes")->u64, ORDERED_NS);
-}
-
-bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most)
-{
-	for (uint64_t until_ns = now_ns() + REPORT_NS; now_ns() < until_ns; fiber_sleep(TICK_NS))
-		for (uint32_t version = least; version <= most; version++)
-			if (hit_find(v, cell, version) && hit_find(v, cell, version)->is_reported)
-				return true;
-	return false;
 }
 
 bool damage_has_reverted(const struct volume *v, uint32_t cell, uint32_t version)

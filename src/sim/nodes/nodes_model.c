@@ -130,12 +130,9 @@ static bool sectors_check(const uint64_t *block, const struct volume *v, const c
 		allowed |= sectors_of_version(block, cell, version);
 	for (size_t at = 0; at < CELL_WORDS; at += SECTOR_WORDS) {
 		sector_fill(right, v, cell, at, (uint32_t)block[at]);
-		if (memcmp(block + at, right, sizeof(right)) != 0) {
-			if (damage_was_reported(v, cell, least, most))
-				return false;
+		if (memcmp(block + at, right, sizeof(right)) != 0)
 			nodes_fail("data: cell %u of the %s of %s has bytes that nobody wrote there", cell,
 				   what, v->name);
-		}
 		if (!(allowed >> at / SECTOR_WORDS & 1) && !is_reverted)
 			nodes_fail("data: sector %zu of cell %u of the %s of %s has stamp %llu, which is not "
 				   "of versions %u to %u",

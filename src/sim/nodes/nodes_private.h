@@ -429,8 +429,6 @@ void key_file_load(void *machine, bool is_urgent, struct keyring *out, char *wor
 
 /* nodes_damage.c: may a read of that cell fail, in the volume or its snapshots (`is_own`), or in a clone or restore of it? */
 bool damage_explains_error(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most, bool is_own);
-/* Did the product report that cell as unverified, when no connected replica had it right? Waits a moment for that. */
-bool damage_was_reported(const struct volume *v, uint32_t cell, uint32_t least, uint32_t most);
 /* Did that version rot on every replica, after a crash within V19's 200 ms of its commit, and did the product report that? */
 bool damage_has_reverted(const struct volume *v, uint32_t cell, uint32_t version);
 /* Has any block of it been damaged? */

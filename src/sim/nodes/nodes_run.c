@@ -338,7 +338,7 @@ bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report)
 					  .machine_count = nodes,
 					  .disk_bytes = run.disk_bytes,
 					  .replace_ns = REPLACE_NS,
-					  .pool_format = run_pool_format,
+					  .stores_crcs = run_pool_hashes(spec->seed) == HASHES_NEVER,
 					  .objects = objects_memory_factory(run.objects),
 					  .master_keys_load = key_file_load,
 					  .process_begin = process_begin});

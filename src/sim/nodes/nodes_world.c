@@ -198,39 +198,35 @@ void machine_start(struct machine *m)
 	m->is_ready = m->was_shut_down = false;
 	m->events = events_new(m->rt, EVENTS_KEPT);
 	m->engines = engines_new(m->rt);
-	const struct node_options options = {
-		.rt = m->rt,
-		.engines = m->engines,
-		.name = m->name,
-		.boot_id = m->boot_id,
-		.meta_is_shared = true,
-		.fail_over_ns = w.options.fail_over_ns,
-		.cache_bytes = w.options.cache_bytes,
-		.pool_format = w.options.pool_format
-				       ? w.options.pool_format(w.options.seed,
-							       m == &w.other ? 0 : (uint32_t)(m - w.machines))
-				       : 0,
-		/* so that a few volumes queue */
-		.turns_max = w.options.is_plain ? 0 : m->starts % 2,
-		.engines_skew_max = 2, /* and leave their pool's reactor */
-		.platform = {.ctx = m,
-			     .state_load = state_load,
-			     .state_save = state_save,
-			     .attached_load = attached_load,
-			     .attached_save = attached_save,
-			     .leases_load = leases_load,
-			     .leases_save = leases_save,
-			     .paths_scan = paths_scan,
-			     .process_stats = process_stats,
-			     .disk_slow_seek_ns = disk_slow_seek_ns,
-			     .pool_evict = pool_evict,
-			     .volume_evict = volume_evict,
-			     .volumes_changed = volumes_changed,
-			     .access_changed = access_changed,
-			     .copies_evict = copies_evict,
-			     .master_keys_load = w.options.master_keys_load,
-			     .meta_open = meta_start,
-			     .meta_close = meta_end}};
+	const struct node_options options = {.rt = m->rt,
+					     .engines = m->engines,
+					     .name = m->name,
+					     .boot_id = m->boot_id,
+					     .meta_is_shared = true,
+					     .fail_over_ns = w.options.fail_over_ns,
+					     .cache_bytes = w.options.cache_bytes,
+					     .stores_crcs = w.options.stores_crcs,
+					     /* so that a few volumes queue */
+					     .turns_max = w.options.is_plain ? 0 : m->starts % 2,
+					     .engines_skew_max = 2, /* and leave their pool's reactor */
+					     .platform = {.ctx = m,
+							  .state_load = state_load,
+							  .state_save = state_save,
+							  .attached_load = attached_load,
+							  .attached_save = attached_save,
+							  .leases_load = leases_load,
+							  .leases_save = leases_save,
+							  .paths_scan = paths_scan,
+							  .process_stats = process_stats,
+							  .disk_slow_seek_ns = disk_slow_seek_ns,
+							  .pool_evict = pool_evict,
+							  .volume_evict = volume_evict,
+							  .volumes_changed = volumes_changed,
+							  .access_changed = access_changed,
+							  .copies_evict = copies_evict,
+							  .master_keys_load = w.options.master_keys_load,
+							  .meta_open = meta_start,
+							  .meta_close = meta_end}};
 	m->node = node_new(&options);
 	m->manager =
 		manager_new(&(struct manager_options){.node = m->node, .replace_ns = w.options.replace_ns});

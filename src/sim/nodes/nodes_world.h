@@ -33,7 +33,7 @@ struct world_options { /* 0 means the product's default */
 	const char
 		*pool_path; /* [WORLD_DISK_PATH, which the faults need]; outside /dev it is a sparse file */
 	uint64_t fail_over_ns, replace_ns, cache_bytes;
-	uint32_t (*pool_format)(uint64_t seed, uint32_t machine);
+	bool stores_crcs; /* as in struct pool_options */
 	uint64_t seek_ns; /* that a node measures, as on a hard disk. It makes no disk slow */
 	bool is_plain;	  /* each process has one data reactor and the usual queues, instead of varied ones */
 	/* With it, nodes also run backup jobs, scrubs and the cleanup of group snapshots, and move primaries at will. */
@@ -42,14 +42,6 @@ struct world_options { /* 0 means the product's default */
 	void (*master_keys_load)(void *ctx, bool is_urgent, struct keyring *out, char *words);
 	void (*process_begin)(struct machine *m); /* in each new process, once its node has started */
 };
-
-/* For pool_format. */
-static inline uint32_t world_format_3(uint64_t seed, uint32_t machine)
-{
-	(void)seed;
-	(void)machine;
-	return 3;
-}
 
 struct machine {
 	char name[12]; /* "a" to "z", then "n26" and so on; also its pool's */

@@ -29,7 +29,7 @@ enum {
 struct options {
 	uint64_t first_seed, last_seed, only_state, for_s;
 	uint32_t states, workers, mutant, node_count, volume_count;
-	bool mutants, rare, keep_going, print_hash, cluster, wire, nodes, twice, tell, learn;
+	bool mutants, rare, keep_going, print_hash, cluster, wire, decay, nodes, twice, tell, learn;
 	const char *
 		checker; /* of whole nodes: only failures that begin like this, up to its colon, count; NULL: all */
 	const char *hints;  /* file; NULL: none */

@@ -36,9 +36,7 @@ static void usage(FILE *out)
 		"  --node-count N  with --nodes: this many nodes (3 to 5, by the seed)\n"
 		"  --volumes N     with --nodes: this many volumes with clients (2 or 3, by the seed)\n"
 		"  --twice         with --nodes: run each seed twice, and fail if the runs differ\n"
-		"  --checksums     with --cluster: all seeds have data checksums, instead of most, and "
-		"disks\n"
-		"                  return wrong data in half of them\n"
+		"  --decay         with --cluster: disks return wrong data in half of the seeds\n"
 		"  --import FILE   begin with one of the pools of format 3 in that file\n"
 		"  --points        with --nodes: a schedule makes restore points\n"
 		"  --fill          with --cluster or --nodes: fill all pools together. A quarter of the\n"
@@ -178,7 +176,7 @@ static const struct option_row {
 	{"node-count", .take = node_count_option},
 	{"volumes", .take = volumes_option},
 	{"twice", .flag = &options.twice},
-	{"checksums", .flag = &run_has_checksums},
+	{"decay", .flag = &options.decay},
 	{"import", .take = import_option},
 	{"points", .flag = &run_has_points},
 	{"fill", .flag = &run_fills},
@@ -240,8 +238,8 @@ void options_parse(int argc, char **argv)
 		mistake("--node-count, --volumes and --twice need --nodes");
 	if (options.import && (options.cluster || options.nodes || narrow_active))
 		mistake("--import cannot be combined with --cluster, --nodes or --narrow");
-	if (run_has_checksums && !options.cluster)
-		mistake("--checksums needs --cluster; other pools always have checksums");
+	if (options.decay && !options.cluster)
+		mistake("--decay needs --cluster");
 	if ((options.mutants || options.mutant || narrow_active) && !mutants_are_built)
 		mistake("built without mutants: use oxbow-sim-mutants");
 }

@@ -60,8 +60,8 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 {
 	fprintf(out, "replay: oxbow-sim%s%s --seed %llu", mutants_are_built ? "-mutants" : "",
 		narrow_active ? " --narrow" : "", (unsigned long long)seed);
-	if (run_has_checksums)
-		fprintf(out, " --checksums");
+	if (options.decay)
+		fprintf(out, " --decay");
 	if (options.import)
 		fprintf(out, " --import %s", options.import);
 	if (run_has_points)
@@ -164,7 +164,8 @@ static bool cluster_seed_run(uint64_t seed)
 				    .wire = options.wire ? &sim_wire : NULL,
 				    .tell = options.tell ? tell : NULL,
 				    .tell_end = run_is_quiet ? NULL : complain,
-				    .end_lines = run_event_lines};
+				    .end_lines = run_event_lines,
+				    .prefers_decay = options.decay};
 	note_progress(seed, 0);
 	limit_set(mutants_are_built ? CLUSTER_LIMIT_S : LARGEST_LIMIT_S);
 	bool ok = cluster_run(&spec, &report);
