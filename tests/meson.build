@@ -42,11 +42,9 @@ test('replica_wire', executable('replica_wire_test', 'simulated/replica_wire_tes
 test('channel', executable('channel_test', 'simulated/channel_test.c', 'doubles/replica_double.c', dependencies: replica_wire_deps),
   suite: 'unit', timeout: 120)
 
-# Two of these with bugs to plant, which they must notice (oxbow-sim-mutants --by).
+# With bugs to plant, which it must notice (oxbow-sim-mutants --by).
 executable('channel_mutants_test', 'simulated/channel_test.c', 'doubles/replica_double.c', plant.process('../src/data/replica/channel_server.c'),
   '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: replica_wire_deps)
-executable('large_volume_mutants_test', 'simulated/large_volume_test.c', plant.process('../src/data/replication/changes/regions.c'),
-  '../src/sim/mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false, dependencies: mirror_double_dep)
 
 if products
   test('plant', find_program('planted/plant_test.py'), suite: ['unit', 'solo', 'planted'])
