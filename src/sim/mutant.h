@@ -26,7 +26,7 @@ enum {
 
 /* The store: runs on a disk that seeks slowly, for hard_disk_sim_test and pool_runs_test. */
 enum {
-	RUN_MUTANT_IN_PIECES = 2801,
+	RUN_MUTANT_PASSED_OVER = 2801,
 	RUN_MUTANT_NEVER_ENDS,
 	RUN_MUTANT_TAKES_LAST_SPACE,
 	RUN_MUTANT_NEVER_GIVES_WAY,

@@ -26,7 +26,8 @@
 #define KEPT_PARTS	     16u
 #define MAP_PARTS	     128u /* of the pool stays free: maps grow as data scatters, and cannot use holes */
 #define HOLE_PARTS	     8u
-#define RUN_PARTS	     32u  /* of the pool must be free clusters, or no run is rewritten */
+#define RUN_PARTS	     32u /* of the pool must be free clusters, or no run is rewritten */
+#define SHORT_RUN_BLOCKS     64u
 #define STOCK_CLUSTERS	     16u  /* at a time */
 #define SEARCH_CLUSTERS	     32u  /* that are looked at for a hole that takes a write whole */
 #define RECYCLE_CLUSTERS_MIN 256u /* that are worth the flushes */
@@ -601,13 +602,13 @@ bool alloc_spares_runs(const struct pool *pool)
 	return free_clusters(pool) >= pool->cluster_count / RUN_PARTS + RUN_CLUSTERS;
 }
 
-static int row_prepare(struct fetch *f, uint32_t first, uint32_t count)
+static int clusters_prepare(struct fetch *f, const uint32_t *clusters, size_t count)
 {
 	int err;
 	do {
 		err = 0;
-		for (uint32_t i = 0; !err && i < count; i++)
-			err = holes_prepare(f, first + i);
+		for (size_t i = 0; !err && i < count; i++)
+			err = holes_prepare(f, clusters[i]);
 	} while (fetch_again(f, &err));
 	return err;
 }
@@ -624,7 +625,10 @@ static int row_add(struct allocator *a, unsigned blocks, uint32_t *first)
 	struct fetch f = {.pool = pool};
 	if (blocks % COW_BLOCKS && pool_is_thin(pool)) /* W5: the rest of the last one will be holes */
 		err = zeroes_write(pool, *first + count - 1, 1);
-	err = err ?: row_prepare(&f, *first, count);
+	uint32_t clusters[RUN_CLUSTERS];
+	for (uint32_t i = 0; i < count; i++)
+		clusters[i] = *first + i;
+	err = err ?: clusters_prepare(&f, clusters, count);
 	if (!err && pool->pages_lost) /* no hole is usable under such a page */
 		err = OXE_NOSPC;
 	for (uint32_t cluster = *first; cluster < *first + count; cluster++) {
@@ -638,6 +642,17 @@ static int row_add(struct allocator *a, unsigned blocks, uint32_t *first)
 	return err;
 }
 
+/* Gives the next blocks these holes. Returns how many it has used. */
+static unsigned run_place_in(struct allocator *a, struct placement *places[static RUN_CLUSTERS],
+			     uint32_t cluster, uint16_t holes)
+{
+	const int64_t before = a->taken_blocks;
+	for (unsigned i = 0; i < RUN_CLUSTERS && (holes &= holes_usable(a->pool, cluster)); i++)
+		if (places[i]->taken != places[i]->mask)
+			place_in(a, places[i], cluster, holes);
+	return (unsigned)(a->taken_blocks - before);
+}
+
 int alloc_run_take(struct pool *pool, struct placement *places[static RUN_CLUSTERS])
 {
 	struct allocator *a = pool->cow->allocator;
@@ -647,39 +662,36 @@ int alloc_run_take(struct pool *pool, struct placement *places[static RUN_CLUSTE
 		places[i]->entry.defined = places[i]->mask;
 		blocks += mask_count(places[i]->mask);
 	}
-	if (!blocks)
-		return 0;
-	/* Short runs share clusters, or a sparse layer would turn the free space into holes. */
-	const bool may_share = blocks < COW_BLOCKS && spare_blocks(pool) >= blocks;
-	struct hole_run at = may_share ? holes_run(pool, a->run_tail, blocks) : (struct hole_run){};
-	const int err = at.mask ? 0 : row_add(a, blocks, &at.cluster);
-	for (unsigned i = 0; !err && i < RUN_CLUSTERS; i++) {
-		while (places[i]->taken != places[i]->mask) {
-			const uint16_t holes = holes_usable(pool, at.cluster) & (at.mask ?: UINT16_MAX);
-			if (holes)
-				place_in(a, places[i], at.cluster, holes);
-			else
-				at.cluster++;
-		}
+	/* A short run goes on where the last one ended, or a sparse layer would turn the free space into holes. */
+	if (blocks < SHORT_RUN_BLOCKS && spare_blocks(pool) >= COW_BLOCKS) {
+		const unsigned left =
+			(unsigned)__builtin_clzg((uint16_t)~holes_usable(pool, a->run_tail), 16);
+		blocks -= run_place_in(a, places, a->run_tail, (uint16_t) ~(UINT16_MAX >> left));
 	}
+	uint32_t cluster = 0;
+	const int err = blocks ? row_add(a, blocks, &cluster) : 0;
+	while (!err && blocks)
+		blocks -= run_place_in(a, places, cluster++, UINT16_MAX);
 	return err;
 }
 
 void alloc_run_return(struct pool *pool, struct placement *places[static RUN_CLUSTERS])
 {
-	uint32_t first = UINT32_MAX, end = 0;
+	uint32_t clusters[RUN_CLUSTERS + 1];
+	size_t count = 0;
 	for (unsigned i = 0; i < RUN_CLUSTERS; i++) {
 		FOR_EACH_BLOCK (b, places[i]->taken) {
-			end = (uint32_t)(places[i]->entry.address[b] / COW_BLOCKS) + 1;
-			first = (uint32_t)u64_min(first, end - 1);
+			const uint32_t cluster = (uint32_t)(places[i]->entry.address[b] / COW_BLOCKS);
+			if (!count || clusters[count - 1] != cluster)
+				clusters[count++] = cluster;
 		}
 	}
 	struct fetch f = {.pool = pool};
-	const int err = end ? row_prepare(&f, first, end - first) : 0;
+	const int err = clusters_prepare(&f, clusters, count);
 	for (unsigned i = 0; i < RUN_CLUSTERS; i++)
 		alloc_end(pool, places[i], 0);
-	for (uint32_t cluster = first; !err && cluster < end; cluster++)
-		if (holes_usable(pool, cluster) == UINT16_MAX)
-			holes_cluster_return(pool, cluster);
+	for (size_t i = 0; !err && i < count; i++)
+		if (holes_usable(pool, clusters[i]) == UINT16_MAX)
+			holes_cluster_return(pool, clusters[i]);
 	fetch_end(&f);
 }

@@ -383,7 +383,7 @@ static int entry_survey(struct pass *p, struct layer *l, const struct lookup *q)
 
 static bool run_may_be_taken(const struct pass *p)
 {
-	return alloc_spares_runs(p->pool) && !p->pool->disk_full_ns && clusters_allowed(p) >= RUN_CLUSTERS;
+	return alloc_spares_runs(p->pool) && clusters_allowed(p) >= RUN_CLUSTERS;
 }
 
 static int run_move(struct pass *p, struct layer *l, uint32_t run)
