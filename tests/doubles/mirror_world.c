@@ -1,8 +1,10 @@
 /* mirror_world.c: see mirror_world.h. */
 #include "doubles/mirror_world.h"
 
+#include "data/store/cow/cow_impl.h"
+
 struct world *the_world;
-unsigned format_3_places;
+unsigned crc_places, listless_places;
 bool all_are_far;
 const struct replica_ops *real_ops;
 
@@ -271,9 +273,7 @@ void place_up(struct world *w, uint32_t index)
 {
 	struct place *p = &w->places[index];
 	const struct uuid boot_id = place_boot_id(w, index);
-	struct pool_format_spec spec = {.id = an_id(POOL_ID + index),
-					.name = "p",
-					.version = format_3_places >> index & 1 ? 3 : POOL_FORMAT_COW};
+	struct pool_format_spec spec = {.id = an_id(POOL_ID + index), .name = "p"};
 	struct volume_spec volume = {
 		.id = an_id(VOLUME_ID), .name = "v", .size_bytes = VOLUME_BYTES, .lba_bytes = 512};
 	struct rt_disk *disk;
@@ -282,7 +282,7 @@ void place_up(struct world *w, uint32_t index)
 	p->pool_id = spec.id;
 	CHECK_OK(rt_disk_open(rt_current(), path, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &spec, false));
-	CHECK_OK(pool_open(disk, &(struct pool_options){.boot_id = boot_id}, &p->pool));
+	CHECK_OK(pool_open(disk, &(struct pool_options){.stores_crcs = crc_places >> index & 1}, &p->pool));
 	p->door = replica_door_new(p->pool, &boot_id);
 	if (index < w->copies)
 		CHECK_OK(volume_create(p->pool, &volume));
@@ -339,7 +339,6 @@ void mirror_up(struct world *w)
 					 .pools_list = pools_list,
 					 .is_own_keepsake = is_own_keepsake,
 					 .estimates_fills = w->estimates_fills,
-					 .expects_checksums = w->expects_checksums,
 					 .intent_idle_ns = NS_PER_S,
 					 .grace_ns = w->grace_ns,
 					 .skips_grace_if_refused = w->skips_grace_if_refused,
@@ -378,6 +377,7 @@ static void world_main(void *arg)
 	w->view = (struct view){.volume_id = an_id(VOLUME_ID), .epoch = 1, .replica_count = w->copies};
 	for (uint32_t i = 0; i < PLACES; i++) {
 		place_up(w, i);
+		w->places[i].answer[LIST_CUT] = listless_places >> i & 1 ? OXE_NOSPC : 0;
 		if (i < w->copies)
 			w->view.replicas[i] =
 				(struct view_replica){.pool_id = w->places[i].pool_id, .role = VIEW_MEMBER};
@@ -484,7 +484,7 @@ void copy_diverges(struct world *w, uint32_t index, uint64_t offset_bytes, int v
 	struct vol *vol;
 	CHECK_OK(vol_open(w->places[index].pool, &w->view.volume_id, &vol));
 	CHECK_ERR(vol_recent_add(vol, offset_bytes, BLOCK, 0, &(bool){false}),
-		  format_3_places >> index & 1 ? OXE_NOENT : 0);
+		  listless_places >> index & 1 ? OXE_NOENT : 0);
 	vol_close(vol);
 	copy_changes(w, index, offset_bytes, value);
 }
@@ -521,7 +521,7 @@ bool writes_are_cached(struct world *w)
 
 void caching_begins(struct world *w)
 {
-	if (!format_3_places)
+	if (!listless_places)
 		waits_for(w, writes_are_cached);
 }
 
@@ -532,7 +532,7 @@ static bool lists_are_empty(struct world *w)
 
 void lists_are_trimmed(struct world *w)
 {
-	if (!format_3_places)
+	if (!listless_places)
 		waits_for(w, lists_are_empty);
 }
 
@@ -788,6 +788,47 @@ void disk_rots(struct world *w, uint32_t index, int value)
 	disk_is_hurt(w, index, value, bit_flips);
 }
 
+void block_plant(struct world *w, uint32_t index, unsigned id, uint64_t offset_bytes, const uint8_t *data,
+		 uint32_t sum)
+{
+	struct pool *pool = w->places[index].pool;
+	const struct uuid vol_id = an_id(id);
+	const struct cut cut = cut_at(offset_bytes, BLOCK);
+	const unsigned b = (unsigned)__builtin_ctz(cut.mask);
+	uint16_t mask = cut.mask;
+	struct vol *vol;
+	char path[20];
+	disk_path(index, path);
+	CHECK_OK(pool_checkpoint(pool));
+	CHECK_OK(vol_open(pool, &vol_id, &vol));
+	struct block_copy c = {.pool = pool,
+			       .source = {.top = vol_top, .ctx = vol, .index = cut.index, .mask = mask},
+			       .stays = true};
+	ungated_enter(pool);
+	CHECK_OK(block_copy_begin(&c, 0));
+	if (data)
+		sim_disk_poke(sim_disk_find(w->node, path), data, BLOCK, c.source.found.address[b] * BLOCK);
+	c.place.entry.sum[b] = sum;
+	CHECK_OK(block_copy_commit(&c, NULL, &mask));
+	CHECK(mask);
+	block_copy_end(&c);
+	ungated_leave(pool);
+	vol_close(vol);
+	CHECK_OK(pool_checkpoint(pool));
+}
+
+void rots_unnoticed(struct world *w, uint32_t index, unsigned id, uint64_t offset_bytes)
+{
+	alignas(BLOCK) static uint8_t data[BLOCK];
+	const struct uuid vol_id = an_id(id);
+	struct vol *vol;
+	CHECK_OK(vol_open(w->places[index].pool, &vol_id, &vol));
+	CHECK_OK(vol_read_exactly(vol, data, offset_bytes, BLOCK));
+	vol_close(vol);
+	data[100] ^= 1;
+	block_plant(w, index, id, offset_bytes, data, cow_checksum(w->places[index].pool, data));
+}
+
 bool copy_snapshot_reads_as(struct world *w, uint32_t index, unsigned layer, uint64_t offset_bytes, int value)
 {
 	uint8_t data[BLOCK];
@@ -985,14 +1026,6 @@ void write_and_count(void *arg)
 	w->alone++;
 }
 
-void checksums_enable(struct world *w, uint32_t first)
-{
-	for (uint32_t i = first; i < PLACES; i++)
-		CHECK_OK(pool_checksums_enable(w->places[i].pool));
-	fiber_sleep(NS_PER_S);
-	mirror_again(w);
-}
-
 uint64_t again_ns(struct world *w)
 {
 	uint64_t begin_ns = rt_now_ns(rt_current());
@@ -1101,4 +1134,21 @@ uint64_t device_flushes(const struct world *w, uint32_t index)
 	struct pool_stats stats;
 	pool_stats(w->places[index].pool, &stats);
 	return stats.device_flushes;
+}
+
+void power_goes_and_third_is_filled_before_the_resync(struct world *w, struct range *held)
+{
+	w->places[2].away = true;
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	w->places[0].away = true; /* the one that answers first becomes the source */
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	gate_range_lock(w->m, held, 0, BLOCK, true);
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 3}); /* or the rebuild would wait */
+	while (!(replicas_open(w->m) & 1u << 1))
+		fiber_sleep(NS_PER_MS);
+	w->places[0].away = w->places[2].away = false;
+	serves(w);
+	while (!w->m->set->replicas[2]->rebuild || w->m->set->replicas[2]->rebuild->stage != REBUILD_COPIED)
+		fiber_sleep(NS_PER_MS);
+	mirror_policy_set(w->m, (struct mirror_policy){0});
 }

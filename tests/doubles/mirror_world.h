@@ -12,7 +12,7 @@
 #include "data/replication/rebuild/private.h"
 #include "data/replication/resync/resync.h"
 #include "data/replica/call.h"
-#include "data/store/format3/checksum_impl.h"
+#include "data/store/block_checksum.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"
 #include "sim/sim.h"
@@ -112,7 +112,7 @@ struct world {
 	unsigned alone;		       /* fibers of a test's own that have ended */
 	unsigned power_cuts;	       /* each place has another disk, and another boot, after each */
 	unsigned claims_refused;
-	bool refuses_claims, estimates_fills, expects_checksums, skips_grace_if_refused;
+	bool refuses_claims, estimates_fills, skips_grace_if_refused;
 	struct mirror_queue *queues; /* of the next mirror */
 	bool has_keepsakes;	     /* the next mirror keeps them, and so gives progress marks */
 	bool power_cut_tears;
@@ -122,7 +122,8 @@ struct world {
 };
 
 extern struct world *the_world;
-extern unsigned format_3_places; /* by bit: their pools get format 3 */
+extern unsigned crc_places;	 /* by bit: their pools store CRCs, as in data that was imported */
+extern unsigned listless_places; /* by bit: they have no space for a recent list, so the bitmap is used */
 extern bool all_are_far;	 /* but the second, of the copies that are made now */
 extern const struct replica_ops *real_ops;
 
@@ -148,18 +149,18 @@ void world_run(uint32_t copies, void (*body)(struct world *w));
 	}                                                                                                    \
 	static void name##_body(struct world *w)
 
-#define FORMATS_TEST(copies, format_3, name)                                                                 \
+#define PLACES_TEST(copies, which, places, name)                                                             \
 	static void name##_body(struct world *w);                                                            \
 	TEST(name)                                                                                           \
 	{                                                                                                    \
-		format_3_places = format_3;                                                                  \
+		which = places;                                                                              \
 		world_run(copies, name##_body);                                                              \
-		format_3_places = 0;                                                                         \
+		which = 0;                                                                                   \
 	}                                                                                                    \
 	static void name##_body(struct world *w)
 
-/* Of write intents, writes in place, or unverified blocks. */
-#define FORMAT_3_TEST(copies, name) FORMATS_TEST(copies, ~0u, name)
+#define CRC_TEST(copies, name)	  PLACES_TEST(copies, crc_places, ~0u, name)
+#define BITMAP_TEST(copies, name) PLACES_TEST(copies, listless_places, ~0u, name)
 
 void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value);
 bool all_are(const uint8_t *data, uint64_t len_bytes, int value);
@@ -234,6 +235,11 @@ void disk_is_hurt(struct world *w, uint32_t index, int value,
 		  void (*hurt)(struct sim_disk *disk, uint64_t at));
 
 void disk_rots(struct world *w, uint32_t index, int value);
+/* The block of that volume or layer keeps its place, and gets these bytes (NULL: its own) and this checksum, as an import may leave it. */
+void block_plant(struct world *w, uint32_t index, unsigned id, uint64_t offset_bytes, const uint8_t *data,
+		 uint32_t sum);
+/* As in a pool that had no checksums until it was imported: a bit of the block is wrong, and its checksum matches. */
+void rots_unnoticed(struct world *w, uint32_t index, unsigned id, uint64_t offset_bytes);
 bool copy_snapshot_reads_as(struct world *w, uint32_t index, unsigned layer, uint64_t offset_bytes,
 			    int value);
 /* Blocks 0 and 5 have values of their own, to be found on a disk by. */
@@ -280,8 +286,6 @@ void image_restore(struct world *w, uint32_t index, const struct image *image);
 
 void is_resynced(struct world *w, uint32_t index, int value);
 void write_and_count(void *arg);
-/* Pools from `first` on get them, and the next engine hears of it. */
-void checksums_enable(struct world *w, uint32_t first);
 /* How long mirror_again takes. */
 uint64_t again_ns(struct world *w);
 
@@ -309,5 +313,7 @@ void both_have_it(struct world *w, int value);
 /* With the second place on the engine's machine. The last write is to the last block. */
 void all_is_written(struct world *w, unsigned vol_flags);
 uint64_t device_flushes(const struct world *w, uint32_t index);
+/* The resync waits until the caller unlocks `held`. */
+void power_goes_and_third_is_filled_before_the_resync(struct world *w, struct range *held);
 
 #endif

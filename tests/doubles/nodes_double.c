@@ -10,7 +10,7 @@ static struct {
 	void (*join)(void *machine);
 } faults;
 
-bool world_has_format_3;
+bool world_stores_crcs;
 
 struct sim_node *world_begin(uint64_t seed, uint32_t machines)
 {
@@ -18,7 +18,7 @@ struct sim_node *world_begin(uint64_t seed, uint32_t machines)
 	world_new(&(struct world_options){.seed = seed,
 					  .machine_count = machines,
 					  .disk_bytes = DISK_BYTES,
-					  .pool_format = world_has_format_3 ? world_format_3 : NULL,
+					  .stores_crcs = world_stores_crcs,
 					  .fail_over_ns = FAIL_OVER_NS,
 					  .replace_ns = REPLACE_NS});
 	return w.host;

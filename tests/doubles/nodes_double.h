@@ -20,7 +20,7 @@ extern const char *const machine_names[MACHINES]; /* and those of their pools */
 /* With this many machines, which run. Returns one more, which no daemon runs on. */
 struct sim_node *world_begin(uint64_t seed, uint32_t machines);
 extern uint64_t world_limit_ns; /* of simulated time */
-extern bool world_has_format_3; /* set before world_begin */
+extern bool world_stores_crcs;	/* set before world_begin */
 /* Runs until w.is_done. */
 void world_end(struct sim_node *director);
 

@@ -23,7 +23,6 @@ static struct machine *const a = &w.machines[0], *const b = &w.machines[1], *con
 static const struct volume_spec spec = {
 	.id = {{1, 1, 0, 0, 0, 0, 0x40, 0, 0x80}}, .name = "v", .size_bytes = 4 * MiB, .lba_bytes = BLOCK};
 static uint64_t variant; /* of the story that runs */
-static bool needs_intents;
 
 static uint64_t now_ns(void)
 {
@@ -54,9 +53,7 @@ static void log_print(void *ctx, const struct log_event *event)
 static void story_run_on(uint32_t machine_count, void (*story)(void), uint64_t variants)
 {
 	for (variant = 0; variant < variants; variant++) {
-		world_new(&(struct world_options){.seed = 1 + variant,
-						  .machine_count = machine_count,
-						  .pool_format = needs_intents ? world_format_3 : NULL});
+		world_new(&(struct world_options){.seed = 1 + variant, .machine_count = machine_count});
 		if (getenv("OXBOW_TELL"))
 			log_sink_set(log_print, NULL, LOG_LEVEL_INFO);
 		fiber_spawn_big(sim_node_rt(w.host), "story", story_main, (void *)story);
@@ -999,9 +996,7 @@ static void slow_calls_story(void)
 
 TEST(a_few_punctual_pings_do_not_make_a_lossy_network_pass_for_a_busy_disk)
 {
-	needs_intents = true;
 	story_run(slow_calls_story, 2);
-	needs_intents = false;
 }
 
 /* One of a's two remote replicas hangs. */

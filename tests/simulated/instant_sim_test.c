@@ -764,7 +764,7 @@ static void rotted(struct engine *e, uint8_t *data)
 TEST(a_block_that_rots_in_the_volume_is_waited_for_even_if_the_backup_has_a_version_with_the_same_crc)
 {
 	for (unsigned i = 0; i < 4; i++) {
-		world_has_format_3 = i < 2; /* whose checksums are CRCs */
+		world_stores_crcs = i < 2;
 		aimed_pass = i % 2 ? INCOMPLETE_INSTANT_CLEANUP : INCOMPLETE_INSTANT;
 		directed_run(rotted, VOLUME_BYTES, UINT64_MAX);
 	}
@@ -898,9 +898,7 @@ TEST(a_power_cut_that_tears_the_writes_of_either_pass_costs_no_flushed_data)
 		story = (struct story){
 			.size_bytes = VOLUME_BYTES, .is_replicated = true, .damaged_bytes = UINT64_MAX};
 		aimed_pass = seed % 2 ? INCOMPLETE_INSTANT_CLEANUP : INCOMPLETE_INSTANT;
-		world_has_format_3 = true; /* which rewrites blocks in place */
 		world_run(seed, torn_main);
-		world_has_format_3 = false;
 		CHECK_STR(story.detail, "");
 	}
 }

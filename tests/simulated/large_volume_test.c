@@ -1,4 +1,4 @@
-/* large_volume_test.c: the write-intent bitmap and the metadata cache adapt to large volumes, and only as far as a workload needs. */
+/* large_volume_test.c: the metadata cache adapts to large volumes, and only as far as a workload needs. */
 #include "base/budget.h"
 #include "data/store/page_format.h"
 #include "data/store/pool_cache.h"
@@ -7,86 +7,6 @@
 
 #define BLOCK_BYTES  4096u
 #define VOLUME_BYTES (200 * GiB)
-#define REGION_BYTES (16 * MiB)
-#define WRITES	     500u
-
-/* ---- the bitmap ---- */
-
-static struct engine *large_volume(void)
-{
-	struct engine *e;
-	CHECK_OK(engine_open(mirrored.engines, "disk", &e));
-	CHECK_OK(engine_wait(e, UINT64_MAX / 2));
-	CHECK_OK(mirror_grow(mirrored.mirror, VOLUME_BYTES));
-	return e;
-}
-
-static uint32_t marked_regions(void)
-{
-	static struct mirror_status status;
-	mirror_status(mirrored.mirror, &status);
-	return status.intent_count;
-}
-
-static uint64_t device_flushes(void)
-{
-	struct pool_stats stats;
-	pool_stats(mirrored.pools[0], &stats);
-	return stats.device_flushes;
-}
-
-/* Zeroes need an intent like any write, and no space. */
-static void zero_somewhere(struct engine *e, uint64_t first_bytes, uint64_t len_bytes)
-{
-	uint64_t block = rt_random_u64(mirrored.rt) % (len_bytes / BLOCK_BYTES);
-	CHECK_OK(engine_zero(e, first_bytes + block * BLOCK_BYTES, BLOCK_BYTES, 0));
-}
-
-/* Returns the flushes that the writes cost one replica. */
-static uint64_t scatter(struct engine *e, uint64_t first_bytes, uint64_t len_bytes)
-{
-	uint64_t before = device_flushes();
-	for (unsigned i = 0; i < WRITES; i++)
-		zero_somewhere(e, first_bytes, len_bytes);
-	return device_flushes() - before;
-}
-
-static void rest(void)
-{
-	fiber_sleep(16 * NS_PER_S);
-	CHECK_EQ(marked_regions(), 0);
-}
-
-WITH_COPIES(a_burst_of_scattered_writes_marks_the_area_that_it_covers_and_no_other, 3)
-{
-	struct engine *e = large_volume();
-	rest();
-	CHECK(scatter(e, 0, VOLUME_BYTES) < WRITES / 4);
-	CHECK_EQ(marked_regions(), VOLUME_BYTES / REGION_BYTES);
-	rest();
-	CHECK(scatter(e, 64 * GiB, 32 * GiB) < WRITES / 4);
-	CHECK_EQ(marked_regions(), 32 * GiB / REGION_BYTES);
-	rest();
-	engine_close(e);
-}
-
-WITH_COPIES(a_trickle_of_scattered_writes_and_a_sequential_writer_mark_little_more_than_they_write, 3)
-{
-	struct engine *e = large_volume();
-	rest();
-	for (unsigned i = 0; i < WRITES; i++) {
-		zero_somewhere(e, 0, VOLUME_BYTES);
-		CHECK(marked_regions() <= i + 1); /* each time: what is marked ahead is soon cleared again */
-		fiber_sleep(50 * NS_PER_MS);
-	}
-	rest();
-	for (uint32_t i = 0; i < WRITES; i++)
-		CHECK_OK(engine_zero(e, i * REGION_BYTES, BLOCK_BYTES, 0));
-	CHECK(marked_regions() <= WRITES * 4 / 3 + 16);
-	engine_close(e);
-}
-
-/* ---- the cache ---- */
 
 #define OWN_BYTES     (4 * MiB)
 #define RESERVE_BYTES (8 * MiB)

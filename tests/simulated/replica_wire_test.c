@@ -611,14 +611,6 @@ static void check_same(const char *a, const char *b)
 	CHECK(!*b);
 }
 
-static void checksums_on(void)
-{
-	struct pool_checksum_stats stats;
-	CHECK_OK(pool_checksums_enable(w.pool));
-	for (pool_checksum_stats(w.pool, &stats); !stats.is_complete; pool_checksum_stats(w.pool, &stats))
-		fiber_sleep(NS_PER_MS);
-}
-
 static void checksums_cross(void)
 {
 	struct replica *r = remote_new();
@@ -646,7 +638,6 @@ static void checksums_cross(void)
 TEST(the_checksum_of_a_lost_block_crosses_the_network)
 {
 	world_start(1, NULL, false);
-	run_body(w.there, checksums_on);
 	run_body(w.here, checksums_cross);
 	world_end();
 	free(w.story);
@@ -1392,6 +1383,7 @@ static struct {
 	uint32_t commands;
 	bool opens_well;
 	uint16_t minor;
+	bool has_old_pool;
 } liar;
 
 static uint16_t lie(const struct nvme_sqe *sqe, void *data, uint32_t data_bytes, uint32_t *answer_bytes,
@@ -1402,6 +1394,7 @@ static uint16_t lie(const struct nvme_sqe *sqe, void *data, uint32_t data_bytes,
 	if (sqe->opcode == REPLICA_WIRE_OPEN && liar.opens_well) {
 		struct replica_wire_state state = {
 			.major = le16_of(1), .minor = le16_of(liar.minor), .flags = REPLICA_WIRE_EXISTS};
+		state.list_flags = liar.has_old_pool ? 0 : REPLICA_WIRE_CAN_LIST;
 		state.size_bytes = le64_of(VOLUME_BYTES);
 		state.lba_bytes = le32_of(512);
 		memcpy(data, &state, sizeof(state));
@@ -1490,6 +1483,23 @@ TEST(a_server_that_talks_nonsense_is_not_believed)
 {
 	liar_meet(believe_nothing, REPLICA_WIRE_MINOR);
 	CHECK(liar.commands > 800);
+}
+
+static void old_pool_refuse(void)
+{
+	struct replica *r = remote_new();
+	liar.has_old_pool = true;
+	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_VERSION);
+	CHECK(strstr(replica_remote_why(r), "the pool has an older format"));
+	CHECK_ERR(write_pattern(r, 0, 4096, 1, 0), OXE_CLOSED);
+	liar.has_old_pool = false;
+	CHECK_OK(open_as(r, 3, ENGINE, NULL));
+	r->ops->close(r);
+}
+
+TEST(a_replica_that_cannot_keep_a_list_is_refused)
+{
+	liar_meet(old_pool_refuse, REPLICA_WIRE_MINOR);
 }
 
 static void earlier_server_refuse(void)

@@ -269,40 +269,9 @@ static void merge_plot(void)
 	client_insist("v", pages_check, NULL);
 }
 
-/* Without the power cut, after which the checksum scan reads what the merge has just written. */
 TEST(a_merge_keeps_its_place)
 {
-	scenario.options.pool_format = world_format_3; /* whose merges copy data */
 	scenario_play(merge_plot, OTHER_NODE_REBOOTS);
-	scenario.options.pool_format = NULL;
-}
-
-static void power_cut_plot(void)
-{
-	struct sim_disk *disk = sim_disk_find(A->sim_node, WORLD_DISK_PATH);
-	must("POST", "/v1/volumes", "{\"name\":\"idle\",\"size_bytes\":1048576,\"copies\":\"a,b\"}");
-	volume_age(NULL, 0, 200);
-	pages_change();
-	fault_inject(BLACKOUT, A);
-	AWAIT(!A->rt);
-	for (uint64_t at = 0, word; at < DISK_BYTES; at += POOL_BLOCK_BYTES) {
-		sim_disk_peek(disk, &word, sizeof(word), at);
-		if (word == word_at(PAGE_BYTES))
-			sim_disk_flip_bit(disk, at, 0);
-	}
-	fault_await_end();
-	AWAIT(shows(VOLUME, "\"last_result\":\""));
-	fiber_sleep(30 * NS_PER_S);
-	EXPECT(shows("/v1/volumes/idle", "\"last_result\":null"));
-}
-
-TEST(a_power_cut_scrubs_only_the_volume_with_an_unverified_block)
-{
-	scenario.is_local = true;
-	scenario.options.pool_format = world_format_3;
-	scenario_play(power_cut_plot, 1);
-	scenario.options.pool_format = NULL;
-	scenario.is_local = false;
 }
 
 /* 0 unless it is the primary. */
@@ -347,7 +316,5 @@ static void resync_plot(void)
 
 TEST(a_resync_after_a_power_cut_keeps_its_place)
 {
-	scenario.options.pool_format = world_format_3;
 	scenario_play(resync_plot, 1);
-	scenario.options.pool_format = NULL;
 }

@@ -135,29 +135,3 @@ TEST(every_route_answers_at_every_stage_of_a_start)
 		}
 	}
 }
-
-static uint32_t format_4(uint64_t seed, uint32_t machine)
-{
-	(void)seed;
-	(void)machine;
-	return POOL_FORMAT_COW;
-}
-
-static void hashes_main(void *unused)
-{
-	char *reply;
-	(void)unused;
-	fiber_sleep(5 * NS_PER_S);
-	CHECK_EQ(world_call_end(world_call_begin(a, "GET", "/v1/pools/a", NULL), UINT64_MAX, &reply), 200);
-	CHECK(strstr(reply, "\"stores_hashes\":true"));
-	free(reply);
-	w.is_done = true;
-}
-
-/* Only the metastore knows whether an older node needs CRCs. */
-TEST(a_pool_that_is_made_in_format_4_at_the_first_start_stores_hashes)
-{
-	world_new(&(struct world_options){.seed = 1, .machine_count = 2, .pool_format = format_4});
-	fiber_spawn_big(sim_node_rt(w.host), "story", hashes_main, NULL);
-	world_end(w.host);
-}

@@ -1,5 +1,5 @@
 /*
- * mirror_lists_test.c: the rules of recent lists (changes.h), in pools of format 4.
+ * mirror_lists_test.c: the rules of recent lists (changes.h).
  *
  * Crashes are real: each pool recovers from an image of its disk. The tests look at the replicas and at the mirror's interface, not at its state.
  * Built with the bugs of tests/planted/lists.patch, the last test requires each of them to fail the test of its rule.
@@ -246,7 +246,7 @@ static void replica_recovers(struct world *w, uint32_t index, enum fate fate)
 	m->boots += fate != KILLED;
 	boot_id.b[14] = m->boots;
 	CHECK_OK(rt_disk_open(rt_current(), path, 0, 0, &disk));
-	CHECK_OK(pool_open(disk, &(struct pool_options){.boot_id = boot_id}, &pool));
+	CHECK_OK(pool_open(disk, NULL, &pool));
 	struct replica_door *door = replica_door_new(pool, &boot_id);
 	if (w->m)
 		replica_restart(p->replica, door);
@@ -316,13 +316,12 @@ static void world_begin(struct world *w)
 	}
 	last_number = 100000; /* above the primary's own */
 	write_may_fail = false;
-	checksums_enable(w, 0);
 	writes(w, 0, VOLUME_BYTES, OLD);
 	waits_for(w, is_at_rest);
 }
 
-/* `format_4` has a bit for each pool of that format. */
-#define WORLD_TEST(copies, format_4, rounds, name)                                                           \
+/* `listing` has a bit for each pool that has space for a list. */
+#define WORLD_TEST(copies, listing, rounds, name)                                                            \
 	static void name##_body(struct world *w);                                                            \
 	static void name##_main(struct world *w)                                                             \
 	{                                                                                                    \
@@ -331,7 +330,7 @@ static void world_begin(struct world *w)
 	}                                                                                                    \
 	TEST(name)                                                                                           \
 	{                                                                                                    \
-		format_3_places = ~(format_4);                                                               \
+		listless_places = ALL & ~(listing);                                                          \
 		all_are_far = true;                                                                          \
 		for (one = 0; one < (rounds); one++) {                                                       \
 			other = (one + 1) % (copies);                                                        \
@@ -340,8 +339,8 @@ static void world_begin(struct world *w)
 	}                                                                                                    \
 	static void name##_body(struct world *w)
 
-#define MIXED_TEST(copies, format_4, name) WORLD_TEST(copies, format_4, 1, name)
-#define LIST_TEST(copies, name)		   WORLD_TEST(copies, ALL, 1, name)
+#define MIXED_TEST(copies, listing, name) WORLD_TEST(copies, listing, 1, name)
+#define LIST_TEST(copies, name)		  WORLD_TEST(copies, ALL, 1, name)
 /* With each replica as `one` in turn, so that it does not matter which of them the resync prefers as its source. */
 #define ROTATING_TEST(copies, name) WORLD_TEST(copies, ALL, copies, name)
 
@@ -411,9 +410,10 @@ LIST_TEST(2, a_replica_reports_its_list_as_intents)
 	free(state);
 }
 
-MIXED_TEST(2, 1, lists_begin_when_the_last_pool_has_been_converted)
+MIXED_TEST(2, 1, lists_begin_when_the_last_pool_has_space_for_one)
 {
-	UNTIL(pool_convert(w->places[1].pool) == 0);
+	w->places[1].answer[LIST_CUT] = 0;
+	replica_crashes(w, 1, KILLED);
 	stays_busy(w, 5 * NS_PER_S);
 	CHECK(listing_of(w, 0, 0).exists && listing_of(w, 1, 0).exists);
 }
@@ -1008,9 +1008,8 @@ static const struct bug {
 	{4107, "a list that replaces intents begins empty",
 	 a_new_list_begins_with_the_intents_that_it_replaces},
 	{4108, "a list is not reported as intents", a_replica_reports_its_list_as_intents},
-	{4109, "a conversion does not end the session", lists_begin_when_the_last_pool_has_been_converted},
-	{4110, "the primary does not decide again after a conversion",
-	 lists_begin_when_the_last_pool_has_been_converted},
+	{4110, "the primary does not decide again when a replica has space for a list",
+	 lists_begin_when_the_last_pool_has_space_for_one},
 	{4111, "a cut does not wait for writes in flight", an_entry_stays_while_its_write_is_in_flight},
 	{4112, "a cut does not wait for a progress mark",
 	 an_entry_stays_until_a_progress_mark_has_flushed_all_replicas},

@@ -70,7 +70,6 @@ static void commits(struct world *w, int value, bool is_one_request)
 MIRROR_TEST(3, an_occasional_commit_has_its_mark_before_its_reply_and_costs_one_flush)
 {
 	struct mirror_status before, after;
-	checksums_enable(w, 0);
 	marks_begin(w);
 	w->m->options.intent_idle_ns = 5 * NS_PER_S; /* as in the daemon */
 	commits(w, 1, true);

@@ -57,7 +57,6 @@ static bool members_read_as(struct world *w, uint64_t offset_bytes, int value)
 /* Every overwrite of the first MiB then needs space. The write behind it gives its region an intent. */
 static void has_a_snapshot(struct world *w)
 {
-	checksums_enable(w, 0);
 	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = 2});
 	writes(w, 0, MiB, OLD);
 	snapshot(w, LAYER, "before");
@@ -163,8 +162,7 @@ static void full_pool_is_outvoted(struct world *w, void (*hurt)(struct sim_disk 
 	CHECK(copy_reads_as(w, 1, 0, OLD) && copy_reads_as(w, 2, 0, OLD));
 }
 
-/* Its block could as well have rotted. */
-FORMAT_3_TEST(3, a_full_pool_without_checksums_does_not_outvote_the_others)
+MIRROR_TEST(3, a_full_pool_whose_block_has_rotted_does_not_outvote_the_others)
 {
 	full_pool_is_outvoted(w, bit_flips);
 }
@@ -175,12 +173,12 @@ static void block_is_zeroed(struct sim_disk *disk, uint64_t at)
 		sim_disk_flip_bit(disk, at + i, __builtin_ctz(OLD));
 }
 
-FORMAT_3_TEST(3, nor_does_one_whose_block_has_turned_to_zeroes)
+MIRROR_TEST(3, nor_does_one_whose_block_has_turned_to_zeroes)
 {
 	full_pool_is_outvoted(w, block_is_zeroed);
 }
 
-FORMAT_3_TEST(3, but_one_that_a_write_never_reached_keeps_its_replica)
+MIRROR_TEST(3, but_one_that_a_write_never_reached_keeps_its_replica)
 {
 	writes(w, 0, BLOCK, OLD);
 	copy_diverges(w, 0, CHUNK, NEW);
@@ -190,8 +188,8 @@ FORMAT_3_TEST(3, but_one_that_a_write_never_reached_keeps_its_replica)
 	CHECK(members_read_as(w, CHUNK, 0) && all_are_members(w));
 }
 
-/* Format 4 has the reserve for this. */
-FORMAT_3_TEST(2, a_full_pool_that_went_back_one_flush_does_not_take_that_commit_from_the_other)
+/* Only a bitmap shows that. */
+BITMAP_TEST(2, a_full_pool_that_went_back_one_flush_does_not_take_that_commit_from_the_other)
 {
 	static struct image image;
 	image_take(w, 0, &image);
@@ -220,7 +218,6 @@ static void first_loses_power_during_the_undo(void *arg)
 MIRROR_TEST(3, a_write_is_not_undone_from_a_replica_that_has_lost_its_cache_meanwhile)
 {
 	second_is_local(w);
-	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, OLD);
 	caching_begins(w);
 	writes(w, 0, BLOCK, NEW);

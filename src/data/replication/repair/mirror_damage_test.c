@@ -81,11 +81,10 @@ MIRROR_TEST(3, who_left_with_a_layer_that_differs_is_made_equal_also_when_nobody
 	w->places[0].answer[DELETE] = 0;
 }
 
-/* ---- pools with checksums ------------------------------------------------------------------------------------------------------ */
+/* ---- wrong data ---------------------------------------------------------------------------------------------------------------- */
 
 MIRROR_TEST(2, a_read_of_a_snapshot_repairs_it_in_place)
 {
-	checksums_enable(w, 0);
 	snapshot_of_two_marked(w);
 	disk_rots(w, 0, 0xa7);
 	uint64_t epoch = w->view.epoch;
@@ -97,7 +96,6 @@ MIRROR_TEST(2, a_read_of_a_snapshot_repairs_it_in_place)
 
 MIRROR_TEST(2, two_replicas_with_different_damage_in_a_snapshot_repair_each_other_without_a_rebuild)
 {
-	checksums_enable(w, 0);
 	snapshot_of_two_marked(w);
 	disk_rots(w, 0, 0xa7);
 	disk_rots(w, 1, 0xa8);
@@ -111,7 +109,6 @@ MIRROR_TEST(2, two_replicas_with_different_damage_in_a_snapshot_repair_each_othe
 
 MIRROR_TEST(2, a_rebuild_takes_each_block_from_the_replica_that_verifies)
 {
-	checksums_enable(w, 0);
 	snapshot_of_two_marked(w);
 	disk_rots(w, 0, 0xa7);
 	disk_rots(w, 1, 0xa8);
@@ -125,7 +122,7 @@ MIRROR_TEST(2, a_rebuild_gives_no_majority_to_one_of_two_versions)
 {
 	writes_two_marked(w);
 	fiber_sleep(20 * NS_PER_S);
-	disk_rots(w, 0, 0xa7);
+	rots_unnoticed(w, 0, VOLUME_ID, 0);
 	scrubs(w);
 	CHECK_EQ(scrubbed.left_bytes, BLOCK);
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
@@ -138,7 +135,6 @@ MIRROR_TEST(2, a_rebuild_gives_no_majority_to_one_of_two_versions)
 /* A vote would call blocks lost in which the replicas rightly differ: in a layer that they sealed before a resync. */
 MIRROR_TEST(2, a_scrub_that_found_only_lost_blocks_puts_no_rebuild_to_the_vote)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	fiber_sleep(20 * NS_PER_S);
 	disk_rots(w, 0, 0xa7);
@@ -151,20 +147,8 @@ MIRROR_TEST(2, a_scrub_that_found_only_lost_blocks_puts_no_rebuild_to_the_vote)
 	CHECK(copy_reads_as(w, 2, 5 * BLOCK, 0xa8));
 }
 
-MIRROR_TEST(3, replicas_without_checksums_do_not_outvote_one_that_has_them)
-{
-	checksums_enable(w, 2);
-	writes_two_marked(w);
-	disk_rots(w, 0, 0xa7);
-	disk_rots(w, 1, 0xa7);
-	scrubs(w);
-	CHECK_EQ(scrubbed.left_bytes, BLOCK);
-	CHECK(copy_reads_as(w, 2, 0, 0xa7));
-}
-
 MIRROR_TEST(2, damage_is_accepted_only_where_no_replica_has_the_block)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	disk_rots(w, 0, 0xa7);
 	disk_rots(w, 0, 0xa8);
@@ -220,7 +204,6 @@ MIRROR_TEST(2, an_engine_that_reaches_no_replica_stops_when_a_later_set_is_store
 /* The second replica leaves while the region is being written, so all of it is compared when it returns. */
 static void second_leaves_and_first_rots_unnoticed(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	w->places[1].away = true;
 	writes(w, 9 * BLOCK, BLOCK, 2);
@@ -234,7 +217,7 @@ static void second_leaves_and_first_rots(struct world *w)
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(2, a_returning_replica_repairs_the_block_that_only_it_has)
+CRC_TEST(2, a_returning_replica_repairs_the_block_that_only_it_has)
 {
 	second_leaves_and_first_rots(w);
 	comes_back(w, 1);
@@ -249,7 +232,7 @@ static void writes_last_block(void *arg)
 }
 
 /* That replica may be removed once the scrub has ended. */
-MIRROR_TEST(2, a_scrub_takes_a_block_from_a_slow_offline_replica_although_a_request_is_overdue)
+CRC_TEST(2, a_scrub_takes_a_block_from_a_slow_offline_replica_although_a_request_is_overdue)
 {
 	second_leaves_and_first_rots_unnoticed(w);
 	rebuild_delay(w->m->set->replicas[1], ALWAYS_NS);
@@ -266,9 +249,8 @@ MIRROR_TEST(2, a_scrub_takes_a_block_from_a_slow_offline_replica_although_a_requ
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
-MIRROR_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
+CRC_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
 {
-	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa7);
 	uint64_t at = 0;
 	struct sim_disk *disk = sim_disk_find(w->node, "/dev/sda");
@@ -285,9 +267,8 @@ MIRROR_TEST(2, a_returning_replica_repairs_stored_zeroes_that_are_damaged)
 	both_have_it(w, 0);
 }
 
-MIRROR_TEST(2, a_returning_replica_does_not_pass_an_older_version_off_as_the_block)
+CRC_TEST(2, a_returning_replica_does_not_pass_an_older_version_off_as_the_block)
 {
-	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa6);
 	w->places[1].away = true;
 	writes(w, 0, BLOCK, 0xa7);
@@ -297,7 +278,7 @@ MIRROR_TEST(2, a_returning_replica_does_not_pass_an_older_version_off_as_the_blo
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(2, a_block_that_was_lost_in_a_rebuild_is_back_when_a_replica_returns_with_it)
+CRC_TEST(2, a_block_that_was_lost_in_a_rebuild_is_back_when_a_replica_returns_with_it)
 {
 	second_leaves_and_first_rots(w);
 	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
@@ -328,19 +309,18 @@ static bool rebuild_finds_a_loss_after_an_overwrite(struct world *w)
 
 static void first_rots_in_an_internal_layer(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	goes_away(w, 1);
 	disk_rots(w, 0, 0xa7);
 }
 
-MIRROR_TEST(2, an_unreadable_block_of_an_internal_layer_is_not_lost_once_it_is_overwritten)
+CRC_TEST(2, an_unreadable_block_of_an_internal_layer_is_not_lost_once_it_is_overwritten)
 {
 	first_rots_in_an_internal_layer(w);
 	CHECK(!rebuild_finds_a_loss_after_an_overwrite(w));
 }
 
-MIRROR_TEST(2, an_unreadable_block_of_an_internal_layer_is_lost_if_a_snapshot_shows_it)
+CRC_TEST(2, an_unreadable_block_of_an_internal_layer_is_lost_if_a_snapshot_shows_it)
 {
 	first_rots_in_an_internal_layer(w);
 	snapshot(w, LAYER, "one");
@@ -355,10 +335,9 @@ static void third_replaces_the_first(struct world *w)
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(2, a_rebuilt_replica_keeps_the_checksum_that_proves_a_lost_block)
+CRC_TEST(2, a_rebuilt_replica_keeps_the_checksum_that_proves_a_lost_block)
 {
 	struct pool_checksum_stats stats;
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	fiber_sleep(60 * NS_PER_S); /* its intent is cleared */
 	goes_away(w, 1);
@@ -374,9 +353,8 @@ MIRROR_TEST(2, a_rebuilt_replica_keeps_the_checksum_that_proves_a_lost_block)
 	CHECK_EQ(stats.errors, 0);
 }
 
-MIRROR_TEST(2, the_checksum_of_a_lost_block_does_not_prove_an_older_version)
+CRC_TEST(2, the_checksum_of_a_lost_block_does_not_prove_an_older_version)
 {
-	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa6);
 	w->places[1].away = true;
 	writes(w, 0, BLOCK, 0xa7);
@@ -387,7 +365,7 @@ MIRROR_TEST(2, the_checksum_of_a_lost_block_does_not_prove_an_older_version)
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(2, a_replica_of_an_older_release_gets_the_mark_of_a_lost_block)
+CRC_TEST(2, a_replica_of_an_older_release_gets_the_mark_of_a_lost_block)
 {
 	second_leaves_and_first_rots(w);
 	w->places[2].answer[LOSE_WITH_SUMS] = OXE_UNSUPPORTED;
@@ -398,7 +376,6 @@ MIRROR_TEST(2, a_replica_of_an_older_release_gets_the_mark_of_a_lost_block)
 /* The third replica seals the version before, and is told in a later layer that the block is lost. The first has nothing in that layer. */
 static void third_seals_what_it_lacks(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa6);
 	writes(w, 0, BLOCK, 0xa7);
 	mirror_close(w->m);
@@ -411,7 +388,7 @@ static void third_seals_what_it_lacks(struct world *w)
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(3, a_rebuild_does_not_take_a_lost_block_from_the_layer_of_a_replica_that_lacked_it)
+CRC_TEST(3, a_rebuild_does_not_take_a_lost_block_from_the_layer_of_a_replica_that_lacked_it)
 {
 	third_seals_what_it_lacks(w);
 	comes_back(w, 1);
@@ -437,7 +414,7 @@ static void second_takes_the_first_layer(struct world *w)
 	CHECK(mirror_lost_blocks(w->m) != LOST_BLOCKS_FOUND);
 }
 
-MIRROR_TEST(3, a_rebuild_compares_its_layers_again_when_the_replica_that_lacked_a_lost_block_fails)
+CRC_TEST(3, a_rebuild_compares_its_layers_again_when_the_replica_that_lacked_a_lost_block_fails)
 {
 	third_seals_what_it_lacks(w);
 	second_takes_the_first_layer(w);
@@ -446,7 +423,7 @@ MIRROR_TEST(3, a_rebuild_compares_its_layers_again_when_the_replica_that_lacked_
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(3, a_rebuild_compares_every_block_where_a_replica_cannot_tell_what_it_has_changed)
+CRC_TEST(3, a_rebuild_compares_every_block_where_a_replica_cannot_tell_what_it_has_changed)
 {
 	third_seals_what_it_lacks(w);
 	second_takes_the_first_layer(w);
@@ -456,7 +433,7 @@ MIRROR_TEST(3, a_rebuild_compares_every_block_where_a_replica_cannot_tell_what_i
 }
 
 /* The rebuild is interrupted before its next layer, and the internal layer that it could compare is merged meanwhile. */
-MIRROR_TEST(3, a_rebuild_seals_no_snapshot_that_it_began_before_the_replica_that_lacked_a_lost_block_left)
+CRC_TEST(3, a_rebuild_seals_no_snapshot_that_it_began_before_the_replica_that_lacked_a_lost_block_left)
 {
 	struct place *second = &w->places[1];
 	third_seals_what_it_lacks(w);
@@ -475,10 +452,9 @@ MIRROR_TEST(3, a_rebuild_seals_no_snapshot_that_it_began_before_the_replica_that
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-MIRROR_TEST(1, accepted_damage_is_taken_from_the_damaged_disk_and_not_from_a_placeholder)
+CRC_TEST(1, accepted_damage_is_taken_from_the_damaged_disk_and_not_from_a_placeholder)
 {
 	uint8_t data[BLOCK];
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	disk_rots(w, 0, 0xa7);
 	CHECK_OK(mirror_copy_add(w->m, &w->places[1].pool_id));
@@ -496,12 +472,11 @@ MIRROR_TEST(1, accepted_damage_is_taken_from_the_damaged_disk_and_not_from_a_pla
 	CHECK(all_are(data + 512, BLOCK - 512, 0xa7));
 }
 
-MIRROR_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_returns)
+CRC_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_returns)
 {
 	w->places[2].answer[LOSE_WITH_SUMS] = OXE_UNSUPPORTED; /* so nothing else proves it */
 	w->absent_max_ns = 60 * NS_PER_S;
 	mirror_again(w);
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	CHECK_OK(mirror_flush(w->m));
 	fiber_sleep(60 * NS_PER_S); /* until the region is no longer noted as being written */
@@ -519,7 +494,7 @@ MIRROR_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_retu
 	CHECK_EQ(mirror_lost_blocks(w->m), LOST_BLOCKS_NONE);
 }
 
-MIRROR_TEST(2, a_returning_replica_keeps_a_block_of_a_shared_snapshot_that_cannot_be_repaired)
+CRC_TEST(2, a_returning_replica_keeps_a_block_of_a_shared_snapshot_that_cannot_be_repaired)
 {
 	writes_two_marked(w);
 	snapshot(w, LAYER, "one");
@@ -539,7 +514,7 @@ static void second_answers_and_cannot_join(struct world *w)
 	CHECK_EQ(view_count(&w->view, VIEW_MEMBER), 1);
 }
 
-MIRROR_TEST(2, a_read_takes_a_block_from_a_replica_that_is_not_in_sync)
+CRC_TEST(2, a_read_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
 	second_leaves_and_first_rots_unnoticed(w);
 	second_answers_and_cannot_join(w);
@@ -549,7 +524,6 @@ MIRROR_TEST(2, a_read_takes_a_block_from_a_replica_that_is_not_in_sync)
 /* The second replica misses a revert, so it has the head's block only in a snapshot. */
 static void second_misses_a_revert_and_first_rots(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	snapshot(w, LAYER, "one");
 	writes(w, 0, BLOCK, 3);
@@ -561,14 +535,14 @@ static void second_misses_a_revert_and_first_rots(struct world *w)
 	disk_rots(w, 0, 0xa7);
 }
 
-MIRROR_TEST(2, a_read_takes_a_block_from_a_snapshot_of_a_replica_that_missed_a_revert)
+CRC_TEST(2, a_read_takes_a_block_from_a_snapshot_of_a_replica_that_missed_a_revert)
 {
 	second_misses_a_revert_and_first_rots(w);
 	second_answers_and_cannot_join(w);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
-MIRROR_TEST(2, a_returning_replica_repairs_a_block_from_a_snapshot_that_the_volume_has_deleted)
+CRC_TEST(2, a_returning_replica_repairs_a_block_from_a_snapshot_that_the_volume_has_deleted)
 {
 	const struct uuid layer_id = an_id(LAYER);
 	second_misses_a_revert_and_first_rots(w);
@@ -577,7 +551,7 @@ MIRROR_TEST(2, a_returning_replica_repairs_a_block_from_a_snapshot_that_the_volu
 	both_have_it(w, 0xa7);
 }
 
-MIRROR_TEST(2, a_replica_supplies_a_lost_block_before_it_joins_and_snapshots_are_deleted_on_it)
+CRC_TEST(2, a_replica_supplies_a_lost_block_before_it_joins_and_snapshots_are_deleted_on_it)
 {
 	second_misses_a_revert_and_first_rots(w);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
@@ -585,8 +559,7 @@ MIRROR_TEST(2, a_replica_supplies_a_lost_block_before_it_joins_and_snapshots_are
 	CHECK(copy_reads_as(w, 0, 0, 0xa7));
 }
 
-MIRROR_TEST(2,
-	    a_snapshot_that_is_deleted_during_a_rebuild_first_supplies_blocks_that_nobody_knew_were_damaged)
+CRC_TEST(2, a_snapshot_that_is_deleted_during_a_rebuild_first_supplies_blocks_that_nobody_knew_were_damaged)
 {
 	const struct uuid layer_id = an_id(LAYER);
 	second_misses_a_revert_and_first_rots(w);
@@ -607,7 +580,6 @@ MIRROR_TEST(2,
 /* Returns when the volume is being verified, so that the second replica can be erased. Only that one has the snapshot's last block right. */
 static void second_is_about_to_be_erased(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes(w, 0, VOLUME_BYTES, 1);
 	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
 	snapshot(w, LAYER, "s");
@@ -621,7 +593,7 @@ static void second_is_about_to_be_erased(struct world *w)
 	CHECK_EQ(w->places[1].calls[ERASE], 0);
 }
 
-MIRROR_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_that_is_deleted_just_before_it_is_erased)
+CRC_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_that_is_deleted_just_before_it_is_erased)
 {
 	const struct uuid layer_id = an_id(LAYER);
 	second_is_about_to_be_erased(w);
@@ -631,7 +603,7 @@ MIRROR_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_that_is_deleted_just_
 	CHECK(reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7));
 }
 
-MIRROR_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_whose_deletion_is_still_under_way)
+CRC_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_whose_deletion_is_still_under_way)
 {
 	const struct uuid layer_id = an_id(LAYER);
 	second_is_about_to_be_erased(w);
@@ -643,7 +615,7 @@ MIRROR_TEST(2, a_replica_supplies_the_blocks_of_a_snapshot_whose_deletion_is_sti
 	CHECK(reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7));
 }
 
-MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
+CRC_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 {
 	second_leaves_and_first_rots_unnoticed(w);
 	second_answers_and_cannot_join(w);
@@ -655,20 +627,19 @@ MIRROR_TEST(2, a_scrub_takes_a_block_from_a_replica_that_is_not_in_sync)
 
 static void first_rots_where_only_a_rebuilding_replica_was_written(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes(w, MiB, BLOCK, 1);
 	second_joins(w);
 	writes(w, 0, BLOCK, 0xa7);
 	disk_rots(w, 0, 0xa7);
 }
 
-MIRROR_TEST(1, a_read_takes_a_block_from_the_new_writes_of_a_rebuilding_replica)
+CRC_TEST(1, a_read_takes_a_block_from_the_new_writes_of_a_rebuilding_replica)
 {
 	first_rots_where_only_a_rebuilding_replica_was_written(w);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 }
 
-MIRROR_TEST(1, a_rebuild_that_starts_again_discards_no_write_that_is_damaged_elsewhere)
+CRC_TEST(1, a_rebuild_that_starts_again_discards_no_write_that_is_damaged_elsewhere)
 {
 	first_rots_where_only_a_rebuilding_replica_was_written(w);
 	goes_away(w, 1);
@@ -679,9 +650,8 @@ MIRROR_TEST(1, a_rebuild_that_starts_again_discards_no_write_that_is_damaged_els
 	both_have_it(w, 0xa7);
 }
 
-MIRROR_TEST(2, a_write_of_part_of_a_damaged_block_repairs_it_and_fails_no_replica)
+CRC_TEST(2, a_write_of_part_of_a_damaged_block_repairs_it_and_fails_no_replica)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	disk_rots(w, 0, 0xa7);
 	disk_rots(w, 1, 0xa8);
@@ -694,10 +664,9 @@ MIRROR_TEST(2, a_write_of_part_of_a_damaged_block_repairs_it_and_fails_no_replic
 		CHECK(copy_reads_as(w, i, 0, 0xa7) && copy_reads_as(w, i, 5 * BLOCK, 0xa8));
 }
 
-MIRROR_TEST(2, a_write_of_part_of_a_lost_block_fails_and_leaves_the_replicas_equal)
+CRC_TEST(2, a_write_of_part_of_a_lost_block_fails_and_leaves_the_replicas_equal)
 {
 	static uint8_t data[2 * BLOCK];
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	disk_rots(w, 0, 0xa7);
 	disk_rots(w, 1, 0xa7);
@@ -708,9 +677,8 @@ MIRROR_TEST(2, a_write_of_part_of_a_lost_block_fails_and_leaves_the_replicas_equ
 	CHECK(scrubbed.left_bytes == BLOCK && all_are_members(w));
 }
 
-MIRROR_TEST(2, a_replica_with_damaged_metadata_gives_its_good_blocks_before_it_is_deleted)
+CRC_TEST(2, a_replica_with_damaged_metadata_gives_its_good_blocks_before_it_is_deleted)
 {
-	checksums_enable(w, 0);
 	snapshot_of_two_marked(w);
 	writes(w, 2 * MiB, BLOCK, 0xa9);
 	disk_rots(w, 0, 0xa7);
@@ -721,9 +689,8 @@ MIRROR_TEST(2, a_replica_with_damaged_metadata_gives_its_good_blocks_before_it_i
 	CHECK(snapshot_reads_as(w, LAYER, 0, 0xa7) && reads_as(w, 2 * MiB, BLOCK, 0xa9));
 }
 
-MIRROR_TEST(3, the_search_for_good_blocks_does_not_go_through_holes_while_an_in_sync_replica_is_away)
+CRC_TEST(3, the_search_for_good_blocks_does_not_go_through_holes_while_an_in_sync_replica_is_away)
 {
-	checksums_enable(w, 0);
 	CHECK_OK(mirror_grow(w->m, 4 * GiB));
 	w->places[1].answer[EXTENTS] = OXE_CLOSED;
 	calls_itself_damaged(w, 2);
@@ -733,10 +700,9 @@ MIRROR_TEST(3, the_search_for_good_blocks_does_not_go_through_holes_while_an_in_
 }
 
 /* The second is rebuilt from its damaged snapshot on, which writes that snapshot's data over its head. */
-MIRROR_TEST(2, a_replica_gives_its_good_blocks_before_it_is_rebuilt_from_a_lower_layer)
+CRC_TEST(2, a_replica_gives_its_good_blocks_before_it_is_rebuilt_from_a_lower_layer)
 {
 	w->absent_max_ns = NS_PER_S;
-	checksums_enable(w, 0);
 	snapshot_of_two_marked(w);
 	writes(w, 0, BLOCK, 0xa9);
 	goes_away(w, 1);
@@ -812,21 +778,20 @@ static void version_rots(struct world *w, uint32_t index, int value, size_t len_
 
 static void second_misses_a_version(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	w->places[1].away = true;
 	writes_version(w, 2);
 	waits_for(w, one_is_out);
 }
 
-MIRROR_TEST(2, a_returning_replica_gets_a_version_with_the_same_crc)
+CRC_TEST(2, a_returning_replica_gets_a_version_with_the_same_crc)
 {
 	second_misses_a_version(w);
 	comes_back(w, 1);
 	CHECK(copy_has_version(w, 1, 2));
 }
 
-MIRROR_TEST(2, a_resync_tells_versions_with_the_same_crc_apart)
+CRC_TEST(2, a_resync_tells_versions_with_the_same_crc_apart)
 {
 	writes_version(w, 1);
 	copy_gets_version(w, 1, 2);
@@ -835,7 +800,7 @@ MIRROR_TEST(2, a_resync_tells_versions_with_the_same_crc_apart)
 	CHECK_EQ(copy_has_version(w, 0, 2), copy_has_version(w, 1, 2));
 }
 
-MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_being_written)
+CRC_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_being_written)
 {
 	second_misses_a_version(w);
 	version_rots(w, 0, 2, 1);
@@ -846,7 +811,6 @@ MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_being
 /* It has the latest version, but to the next engine it looks as it does after second_misses_a_version. */
 static void second_leaves_without_a_proof(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	w->places[1].away = true;
 	writes(w, BLOCK, BLOCK, 2);
@@ -868,14 +832,14 @@ static void only_a_user_restores_it(struct world *w, uint32_t index)
 	CHECK(copy_has_version(w, index, 1));
 }
 
-MIRROR_TEST(2, a_returning_replica_keeps_a_version_that_nothing_proves)
+CRC_TEST(2, a_returning_replica_keeps_a_version_that_nothing_proves)
 {
 	second_leaves_without_a_proof(w);
 	comes_back(w, 1);
 	only_a_user_restores_it(w, 0);
 }
 
-MIRROR_TEST(2, a_version_that_nothing_proves_outlives_the_replica_that_had_it)
+CRC_TEST(2, a_version_that_nothing_proves_outlives_the_replica_that_had_it)
 {
 	second_leaves_without_a_proof(w);
 	comes_back(w, 1);
@@ -883,7 +847,7 @@ MIRROR_TEST(2, a_version_that_nothing_proves_outlives_the_replica_that_had_it)
 	only_a_user_restores_it(w, 0);
 }
 
-MIRROR_TEST(2, a_version_that_nothing_proves_moves_to_a_later_replica)
+CRC_TEST(2, a_version_that_nothing_proves_moves_to_a_later_replica)
 {
 	second_leaves_without_a_proof(w);
 	comes_back(w, 1);
@@ -895,7 +859,7 @@ MIRROR_TEST(2, a_version_that_nothing_proves_moves_to_a_later_replica)
 	only_a_user_restores_it(w, 2);
 }
 
-MIRROR_TEST(2, a_version_that_nothing_proves_moves_to_an_earlier_placeholder)
+CRC_TEST(2, a_version_that_nothing_proves_moves_to_an_earlier_placeholder)
 {
 	second_leaves_without_a_proof(w);
 	third_replaces_the_first(w);
@@ -904,9 +868,8 @@ MIRROR_TEST(2, a_version_that_nothing_proves_moves_to_an_earlier_placeholder)
 	only_a_user_restores_it(w, 2);
 }
 
-MIRROR_TEST(2, a_replica_that_lost_power_keeps_a_version_that_nothing_proves)
+CRC_TEST(2, a_replica_that_lost_power_keeps_a_version_that_nothing_proves)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	mirror_close(w->m);
 	loses_power(w, 1, BLOCK, 0);
@@ -921,13 +884,12 @@ MIRROR_TEST(2, a_replica_that_lost_power_keeps_a_version_that_nothing_proves)
 
 static void second_leaves_with_a_version(struct world *w)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	fiber_sleep(60 * NS_PER_S);
 	goes_away(w, 1);
 }
 
-MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_written_later)
+CRC_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_written_later)
 {
 	second_leaves_with_a_version(w);
 	writes_version(w, 2);
@@ -937,15 +899,6 @@ MIRROR_TEST(2, a_stale_version_with_the_same_crc_repairs_no_block_that_was_writt
 }
 
 /* ---- pools that store hashes ---- */
-
-/* In the places of the mask. */
-static void hashes_enable(struct world *w, uint32_t places)
-{
-	checksums_enable(w, 0);
-	for (uint32_t i = 0; i < PLACES; i++)
-		if (places >> i & 1)
-			CHECK_OK(pool_hashes_enable(w->places[i].pool));
-}
 
 /* Where the disk has that version, it gets the one before. */
 static void version_is_lost(struct world *w, uint32_t index, int value)
@@ -962,7 +915,6 @@ static bool reads_version(struct world *w, int value)
 
 MIRROR_TEST(2, a_lost_write_of_a_block_with_its_own_crc_is_noticed_and_repaired)
 {
-	hashes_enable(w, ~0u);
 	writes_version(w, 1);
 	writes_version(w, 2);
 	version_is_lost(w, 0, 2);
@@ -972,7 +924,6 @@ MIRROR_TEST(2, a_lost_write_of_a_block_with_its_own_crc_is_noticed_and_repaired)
 
 MIRROR_TEST(2, a_stale_replica_does_not_repair_a_lost_write_that_has_also_rotted)
 {
-	hashes_enable(w, ~0u);
 	second_misses_a_version(w);
 	const uint64_t at = version_find(disk_of(w, 0), 2);
 	version_is_lost(w, 0, 2);
@@ -983,16 +934,14 @@ MIRROR_TEST(2, a_stale_replica_does_not_repair_a_lost_write_that_has_also_rotted
 
 MIRROR_TEST(2, a_hash_proves_a_version_that_was_written_just_before_its_replica_left)
 {
-	hashes_enable(w, ~0u);
 	second_leaves_without_a_proof(w);
 	comes_back(w, 1);
 	CHECK(reads_version(w, 1));
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
 }
 
-MIRROR_TEST(2, a_placeholder_in_a_pool_with_crcs_is_repaired_by_the_hash_that_it_was_given)
+PLACES_TEST(2, crc_places, ~1u, a_placeholder_in_a_pool_with_crcs_is_repaired_by_the_hash_that_it_was_given)
 {
-	hashes_enable(w, 1);
 	second_leaves_without_a_proof(w);
 	third_replaces_the_first(w);
 	comes_back(w, 1);
@@ -1013,31 +962,28 @@ static void both_rot_in_other_sectors(struct world *w)
 
 MIRROR_TEST(2, two_in_sync_replicas_with_different_damage_in_one_block_repair_it)
 {
-	hashes_enable(w, ~0u);
 	both_rot_in_other_sectors(w);
 	CHECK(reads_version(w, 1));
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
 }
 
-MIRROR_TEST(2, one_hash_is_enough_to_put_a_block_together)
+PLACES_TEST(2, crc_places, ~2u, one_hash_is_enough_to_put_a_block_together)
 {
-	hashes_enable(w, 2);
 	both_rot_in_other_sectors(w);
 	CHECK(reads_version(w, 1));
 	scrubs(w);
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
 }
 
-MIRROR_TEST(2, a_crc_alone_proves_no_mixture_of_two_damaged_blocks)
+CRC_TEST(2, a_crc_alone_proves_no_mixture_of_two_damaged_blocks)
 {
-	checksums_enable(w, 0);
 	both_rot_in_other_sectors(w);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
 /* ---- more of replicas that are not in sync ---- */
 
-MIRROR_TEST(2, a_stale_replica_repairs_a_block_that_was_not_written_since_it_left)
+CRC_TEST(2, a_stale_replica_repairs_a_block_that_was_not_written_since_it_left)
 {
 	second_leaves_with_a_version(w);
 	version_rots(w, 0, 1, BLOCK);
@@ -1048,9 +994,8 @@ MIRROR_TEST(2, a_stale_replica_repairs_a_block_that_was_not_written_since_it_lef
 	CHECK(copy_has_version(w, 0, 1));
 }
 
-MIRROR_TEST(2, a_replica_that_lost_power_repairs_a_block_from_a_snapshot_that_both_have)
+CRC_TEST(2, a_replica_that_lost_power_repairs_a_block_from_a_snapshot_that_both_have)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	snapshot(w, LAYER, "one");
 	writes(w, BLOCK, BLOCK, 2);
@@ -1063,18 +1008,16 @@ MIRROR_TEST(2, a_replica_that_lost_power_repairs_a_block_from_a_snapshot_that_bo
 	CHECK(copy_has_version(w, 0, 1));
 }
 
-MIRROR_TEST(3, two_stale_replicas_do_not_outvote_a_version_with_the_same_crc)
+CRC_TEST(3, two_stale_replicas_do_not_outvote_a_version_with_the_same_crc)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	copy_gets_version(w, 2, 2);
 	scrubs(w);
 	CHECK(scrubbed.left_bytes == BLOCK && copy_has_version(w, 2, 2));
 }
 
-MIRROR_TEST(2, a_scrub_takes_the_version_that_was_written_after_a_snapshot)
+CRC_TEST(2, a_scrub_takes_the_version_that_was_written_after_a_snapshot)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	snapshot(w, LAYER, "one");
 	copy_gets_version(w, 1, 2);
@@ -1082,9 +1025,8 @@ MIRROR_TEST(2, a_scrub_takes_the_version_that_was_written_after_a_snapshot)
 	CHECK(scrubbed.repaired_bytes == BLOCK && copy_has_version(w, 0, 2));
 }
 
-MIRROR_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
+CRC_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
 {
-	checksums_enable(w, 0);
 	for (uint32_t i = 0; i < w->copies; i++)
 		CHECK_OK(pool_checksums_settle(w->places[i].pool));
 	writes_version(w, 1);
@@ -1102,7 +1044,6 @@ MIRROR_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
 
 static int read_after_the_second_lost_power(struct world *w, int unflushed)
 {
-	checksums_enable(w, 0);
 	marks_begin(w);
 	caching_begins(w);
 	writes_version(w, 1);
@@ -1121,20 +1062,19 @@ static int read_after_the_second_lost_power(struct world *w, int unflushed)
 	return read_err(w, 0);
 }
 
-MIRROR_TEST(2, a_replica_that_lost_power_repairs_a_block_that_its_primary_had_flushed)
+CRC_TEST(2, a_replica_that_lost_power_repairs_a_block_that_its_primary_had_flushed)
 {
 	CHECK_OK(read_after_the_second_lost_power(w, 0));
 	CHECK(copy_has_version(w, 0, 1));
 }
 
-MIRROR_TEST(2, a_replica_that_lost_power_does_not_bring_back_the_version_before_an_unflushed_write)
+CRC_TEST(2, a_replica_that_lost_power_does_not_bring_back_the_version_before_an_unflushed_write)
 {
 	CHECK_ERR(read_after_the_second_lost_power(w, 2), OXE_IO);
 }
 
-MIRROR_TEST(2, a_replica_that_lost_its_log_keeps_a_cached_write_and_does_not_spread_rot_beside_it)
+CRC_TEST(2, a_replica_that_lost_its_log_keeps_a_cached_write_and_does_not_spread_rot_beside_it)
 {
-	checksums_enable(w, 0);
 	for (uint32_t i = 0; i < w->copies; i++)
 		CHECK_OK(pool_checksums_settle(w->places[i].pool));
 	writes_version(w, 1);
@@ -1149,9 +1089,8 @@ MIRROR_TEST(2, a_replica_that_lost_its_log_keeps_a_cached_write_and_does_not_spr
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
 }
 
-MIRROR_TEST(2, a_stale_replica_repairs_rot_in_a_region_that_was_marked_when_it_left)
+CRC_TEST(2, a_stale_replica_repairs_rot_in_a_region_that_was_marked_when_it_left)
 {
-	checksums_enable(w, 0);
 	writes_version(w, 1);
 	lists_are_trimmed(w);
 	w->places[1].away = true;
@@ -1164,4 +1103,112 @@ MIRROR_TEST(2, a_stale_replica_repairs_rot_in_a_region_that_was_marked_when_it_l
 	comes_back(w, 1);
 	CHECK_OK(read_err(w, 0));
 	CHECK(copy_has_version(w, 0, 1) && copy_has_version(w, 1, 1));
+}
+
+/* ---- damage and power cuts ---- */
+
+/* Block 0 is flushed, and after a power cut both disks return the same wrong bytes. Only another region was being written. */
+MIRROR_TEST(2, equal_damage_on_two_disks_is_no_write_where_none_was_under_way)
+{
+	writes_two_marked(w);
+	CHECK_OK(mirror_flush(w->m));
+	fiber_sleep(60 * NS_PER_S);
+	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 2);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa7);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+	CHECK_ERR(read_err(w, 0), OXE_IO);
+}
+
+static void first_is_killed_and_second_loses_power(struct world *w)
+{
+	writes(w, 0, BLOCK, 0xa6);
+	CHECK_OK(mirror_flush(w->m));
+	writes(w, 0, BLOCK, 0xa7);
+	w->places[0].stays_up = true;
+	power_goes(w, SIZE_MAX, 0);
+	serves(w);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+	both_have_it(w, 0xa7);
+}
+
+MIRROR_TEST(2, an_acknowledged_write_that_only_a_killed_replica_has_does_not_give_way_to_the_version_before)
+{
+	first_is_killed_and_second_loses_power(w);
+}
+
+MIRROR_TEST(2, an_earlier_power_cut_does_not_let_an_acknowledged_write_give_way_either)
+{
+	writes(w, MiB, BLOCK, 1);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	waits_for(w, nobody_may_lack);
+	first_is_killed_and_second_loses_power(w);
+}
+
+MIRROR_TEST(2, a_block_is_not_undecided_while_the_next_source_of_its_resync_can_read_it)
+{
+	struct range held;
+	writes_two_marked(w);
+	loses_power(w, 1, 0, 0xa6);
+	w->places[1].away = false;
+	CHECK_OK(mirror_flush(w->m));
+	CHECK_OK(pool_checkpoint(w->places[1].pool));
+	disk_rots(w, 1, 0xa6);
+	power_goes_and_third_is_filled_before_the_resync(w, &held);
+	CHECK_EQ(sources_next(w->m, 0, 0), 1u << 1);
+	CHECK(verify_all(w->m->set->replicas[2]));
+	CHECK(mirror_lost_blocks(w->m) != LOST_BLOCKS_FOUND);
+	CHECK(rescue_for_all(w->m, NULL, 0)); /* as if the first had only just repaired it */
+	gate_range_unlock(w->m, &held);
+	CHECK(reads_as(w, 0, BLOCK, 0xa7));
+}
+
+/* Another request has had the block decided. Then a power cut undoes that. */
+MIRROR_TEST(1, a_read_that_fails_in_a_new_session_has_its_block_decided_again)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[0].read_errors = (const int[]){OXE_IO, OXE_IO, OXE_CLOSED, OXE_IO, 0};
+	CHECK(reads_as(w, 0, BLOCK, 1));
+	CHECK_EQ(*w->places[0].read_errors, 0);
+}
+
+static void power_goes_after_the_first_rots(struct world *w)
+{
+	writes_two_marked(w);
+	w->places[1].away = true;
+	writes(w, 9 * BLOCK, BLOCK, 2);
+	waits_for(w, one_is_out);
+	CHECK_OK(mirror_flush(w->m));
+	disk_rots(w, 0, 0xa7);
+	power_goes(w, SIZE_MAX, SIZE_MAX);
+	serves(w);
+}
+
+MIRROR_TEST(2, damage_from_before_a_power_cut_is_not_copied_over_a_returning_replica)
+{
+	power_goes_after_the_first_rots(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
+MIRROR_TEST(2, an_engine_that_knows_of_no_power_cut_takes_the_block_from_a_returning_replica)
+{
+	power_goes_after_the_first_rots(w);
+	mirror_again(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
+}
+
+/* The engine no longer knows where the second replica left, as after a rebuild that had to start again. */
+MIRROR_TEST(2, its_hash_proves_a_block_also_if_nobody_knows_when_the_replica_left)
+{
+	power_goes_after_the_first_rots(w);
+	waits_for(w, nothing_is_unsettled);
+	mirror_close(w->m);
+	view_replica_unknown(&w->view.replicas[1]);
+	mirror_up(w);
+	serves(w);
+	comes_back(w, 1);
+	both_have_it(w, 0xa7);
 }

@@ -110,8 +110,6 @@ MIRROR_TEST(2, copies_are_settled_though_the_last_that_has_everything_can_neithe
 /* The region has an intent, so the next engine resyncs it. The first replica is the nearest. */
 static void a_resync_keeps_the_right_data(struct world *w)
 {
-	writes_two_marked(w);
-	disk_rots(w, 0, 0xa7);
 	mirror_again(w);
 	waits_for(w, nothing_is_unsettled);
 	for (uint32_t i = 0; i < w->copies; i++)
@@ -120,24 +118,20 @@ static void a_resync_keeps_the_right_data(struct world *w)
 
 MIRROR_TEST(2, a_resync_repairs_the_replica_that_fails_its_checksum)
 {
-	checksums_enable(w, 0);
+	writes_two_marked(w);
+	disk_rots(w, 0, 0xa7);
 	a_resync_keeps_the_right_data(w);
 }
 
-MIRROR_TEST(2, a_resync_reads_from_the_pool_that_has_checksums)
+MIRROR_TEST(3, a_resync_follows_the_majority_where_no_checksum_tells)
 {
-	checksums_enable(w, 1);
-	a_resync_keeps_the_right_data(w);
-}
-
-MIRROR_TEST(3, a_resync_without_checksums_follows_the_majority)
-{
+	writes_two_marked(w);
+	rots_unnoticed(w, 0, VOLUME_ID, 0);
 	a_resync_keeps_the_right_data(w);
 }
 
 MIRROR_TEST(3, a_resync_passes_on_the_checksum_of_a_lost_block)
 {
-	checksums_enable(w, 0);
 	writes(w, 0, BLOCK, 0xa6);
 	writes(w, 0, BLOCK, 0xa7);
 	w->places[1].away = true;
@@ -163,7 +157,6 @@ MIRROR_TEST(3, a_resync_passes_on_the_checksum_of_a_lost_block)
 
 MIRROR_TEST(2, a_resync_takes_a_block_from_the_replica_that_lost_power)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	mirror_close(w->m);
 	loses_power(w, 1, 9 * BLOCK, 0);
@@ -305,7 +298,7 @@ static void flushes_alone(void *arg)
 	the_world->alone++;
 }
 
-FORMAT_3_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_replica)
+BITMAP_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_replica)
 {
 	all_is_written(w, 0);
 	mirror_close(w->m);

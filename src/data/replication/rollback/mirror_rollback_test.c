@@ -100,7 +100,6 @@ static uint64_t commits_of(struct world *w, uintptr_t clients)
 
 MIRROR_TEST(3, clients_share_a_slow_flush_and_a_lone_one_waits_for_nobody)
 {
-	checksums_enable(w, 0);
 	prng_seed(&w->rng, 1);
 	writes(w, 0, MiB, 1);
 	CHECK_OK(mirror_flush(w->m));

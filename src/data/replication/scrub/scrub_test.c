@@ -309,7 +309,6 @@ MIRROR_TEST(3, neighbouring_blocks_beyond_4_gib_that_differ_are_one_finding)
 
 MIRROR_TEST(1, a_scrub_of_one_replica_finds_its_damage)
 {
-	checksums_enable(w, 0);
 	writes_two_marked(w);
 	disk_rots(w, 0, 0xa8);
 	scrubs(w);
@@ -318,7 +317,6 @@ MIRROR_TEST(1, a_scrub_of_one_replica_finds_its_damage)
 
 MIRROR_TEST(2, a_scrub_repairs_a_snapshot_that_is_taken_while_it_runs)
 {
-	checksums_enable(w, 0);
 	writes(w, 0, VOLUME_BYTES, 1);
 	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
 	disk_rots(w, 0, 0xa7);
@@ -338,7 +336,6 @@ MIRROR_TEST(2, a_scrub_repairs_a_snapshot_that_is_taken_while_it_runs)
 MIRROR_TEST(2, a_scrub_misses_no_block_of_a_snapshot_that_only_one_replica_has_deleted_so_far)
 {
 	const struct uuid layer_id = an_id(LAYER);
-	checksums_enable(w, 0);
 	writes(w, VOLUME_BYTES - BLOCK, BLOCK, 0xa7);
 	snapshot(w, LAYER, "s");
 	disk_rots(w, 0, 0xa7);

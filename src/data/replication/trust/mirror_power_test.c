@@ -403,8 +403,6 @@ static uint64_t flushes_of_commit(struct world *w, uint64_t offset_bytes, int va
 
 MIRROR_TEST(3, with_lists_a_commit_takes_one_flush_and_a_rewrite_none)
 {
-	w->expects_checksums = true;
-	mirror_again(w);
 	lists_begin(w);
 	for (uint64_t at = 0; at < VOLUME_BYTES; at += MiB)
 		CHECK_EQ(flushes_of_commit(w, at, 2), 1);
@@ -609,10 +607,8 @@ static bool lists_are_on(struct world *w)
 	return w->m->changes->has_lists;
 }
 
-FORMATS_TEST(2, 6, lists_wait_for_the_conversion_of_the_last_pool)
+PLACES_TEST(2, listless_places, 2, lists_wait_until_the_last_pool_has_space_for_one)
 {
-	checksums_enable(w, 0);
-	checksums_enable(w, 1);
 	lists_begin(w);
 	w->checks_first_intent = true;
 	flushes_of_commit(w, 0, 0xb1);
@@ -621,10 +617,8 @@ FORMATS_TEST(2, 6, lists_wait_for_the_conversion_of_the_last_pool)
 	newest_rots(w, 0, 0xb2);
 	power_goes(w, 0, 0);
 	all_have(w, 0, 0xb2);
-	int err = OXE_BUSY;
-	for (int i = 0; err == OXE_BUSY && i < 100; i++, fiber_sleep(NS_PER_S))
-		err = pool_convert(w->places[1].pool);
-	CHECK_OK(err);
+	w->places[1].answer[LIST_CUT] = 0;
+	session_reopen(w->m->set->replicas[1]);
 	waits_for(w, lists_are_on);
 	waits_for(w, lists_rest);
 	CHECK_EQ(flushes_of_commit(w, 0, 0xb3), 1);
