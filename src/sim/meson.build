@@ -85,6 +85,7 @@ test('mirror_window',
   suite: 'unit')
 # A volume on several copies, each of which does as a test says.
 mirror_tests = files(
+  '../../tests/doubles/checksum_plant.c',
   '../../tests/doubles/mirror_world.c',
   '../data/replication/set/set_test.c',
   '../data/replication/gate/gate_test.c',
@@ -113,7 +114,8 @@ executable('replica_mutants_test', '../data/replica/replica_local_test.c', 'muta
   build_by_default: false,
   dependencies: [replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])
 # The rules of recent lists. The second program also plants a bug in each rule.
-lists_tests = files('../../tests/doubles/mirror_world.c', '../../tests/doubles/replica_restart.c', '../data/replication/changes/mirror_lists_test.c')
+lists_tests = files('../../tests/doubles/checksum_plant.c', '../../tests/doubles/mirror_world.c', '../../tests/doubles/replica_restart.c',
+  '../data/replication/changes/mirror_lists_test.c')
 test('mirror_lists', executable('mirror_lists_test', lists_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
   suite: ['unit', 'solo'], timeout: 120)
 if products

@@ -1,7 +1,8 @@
 /* mirror_world.c: see mirror_world.h. */
 #include "doubles/mirror_world.h"
 
-#include "data/store/cow/cow_impl.h"
+#include "data/replica/way.h"
+#include "doubles/checksum_plant.h"
 
 struct world *the_world;
 unsigned crc_places, listless_places;
@@ -205,8 +206,6 @@ static int told_call(struct replica *r, const struct replica_call *call)
 		return told_or_real(r, STORED_SUMS, call);
 	case VERB_REPLACE:
 		return told_or_real(r, REPLACE, call);
-	case VERB_LOSE_WITH_CHECKSUMS:
-		return told_or_real(r, LOSE_WITH_SUMS, call);
 	default:
 		return real_ops->call(r, call);
 	}
@@ -793,26 +792,15 @@ void block_plant(struct world *w, uint32_t index, unsigned id, uint64_t offset_b
 {
 	struct pool *pool = w->places[index].pool;
 	const struct uuid vol_id = an_id(id);
-	const struct cut cut = cut_at(offset_bytes, BLOCK);
-	const unsigned b = (unsigned)__builtin_ctz(cut.mask);
-	uint16_t mask = cut.mask;
 	struct vol *vol;
 	char path[20];
+	char name[POOL_NAME_MAX + 1];
 	disk_path(index, path);
+	/* A pool tells a replica from a local volume by its name. */
+	CHECK_OK(volume_rename_any(pool, &w->view.volume_id, way_copy_name(&w->view.volume_id, name)));
 	CHECK_OK(pool_checkpoint(pool));
 	CHECK_OK(vol_open(pool, &vol_id, &vol));
-	struct block_copy c = {.pool = pool,
-			       .source = {.top = vol_top, .ctx = vol, .index = cut.index, .mask = mask},
-			       .stays = true};
-	ungated_enter(pool);
-	CHECK_OK(block_copy_begin(&c, 0));
-	if (data)
-		sim_disk_poke(sim_disk_find(w->node, path), data, BLOCK, c.source.found.address[b] * BLOCK);
-	c.place.entry.sum[b] = sum;
-	CHECK_OK(block_copy_commit(&c, NULL, &mask));
-	CHECK(mask);
-	block_copy_end(&c);
-	ungated_leave(pool);
+	checksum_plant(vol, sim_disk_find(w->node, path), offset_bytes, data, sum);
 	vol_close(vol);
 	CHECK_OK(pool_checkpoint(pool));
 }
@@ -826,7 +814,7 @@ void rots_unnoticed(struct world *w, uint32_t index, unsigned id, uint64_t offse
 	CHECK_OK(vol_read_exactly(vol, data, offset_bytes, BLOCK));
 	vol_close(vol);
 	data[100] ^= 1;
-	block_plant(w, index, id, offset_bytes, data, cow_checksum(w->places[index].pool, data));
+	block_plant(w, index, id, offset_bytes, data, checksum_hash(data));
 }
 
 bool copy_snapshot_reads_as(struct world *w, uint32_t index, unsigned layer, uint64_t offset_bytes, int value)

@@ -51,7 +51,6 @@ enum verb {
 	KEEP,
 	STORED_SUMS,
 	REPLACE,
-	LOSE_WITH_SUMS,
 	CREATE,
 	TOLD_VERBS
 };

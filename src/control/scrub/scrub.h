@@ -5,7 +5,6 @@
  * restart or a fail-over, and every node can show it. Of the scrubs that start by themselves, each node runs one at a time.
  *
  * A pool asks for a scrub of all its volumes through its own record: when it has found checksum errors, and when it was imported.
- * After a crash it asks only for the volumes that have unverified blocks, through their records.
  *
  * Everything runs on the node's reactor. Its fibers end with node_stop.
  */

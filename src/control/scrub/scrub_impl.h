@@ -2,7 +2,7 @@
  * scrub_impl.h: what the files behind scrub.h share.
  *
  *     scrub_run.c     one scrub, from its start to its stored result      scrubber.c      which volume is due
- *     scrub_local.c   reading a local volume through                      scrub_pools.c   checksum errors, and adding checksums
+ *     scrub_local.c   reading a local volume through                      scrub_pools.c   checksum errors, and imports
  */
 #ifndef OXBOW_CONTROL_SCRUB_SCRUB_IMPL_H
 #define OXBOW_CONTROL_SCRUB_SCRUB_IMPL_H

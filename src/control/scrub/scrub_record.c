@@ -43,7 +43,6 @@ void scrub_record_decode(const struct js *value, struct scrub_record *out)
 	*out = (struct scrub_record){.finished_ms = u64_min(document_u64(value, "finished_ms"), TIME_MAX_MS),
 				     .cancelled_ms =
 					     u64_min(document_u64(value, "cancelled_ms"), TIME_MAX_MS),
-				     .asked_ms = u64_min(document_u64(value, "asked_ms"), TIME_MAX_MS),
 				     .has_lost_blocks = js_true(js_get(value, "has_lost_blocks")),
 				     .wants_scrub = js_true(js_get(value, "wants_scrub")),
 				     .last = {.repaired_bytes = document_u64(value, "repaired_bytes"),
@@ -104,8 +103,6 @@ struct js *scrub_record_encode(const struct scrub_record *r)
 		js_set_u64(o, "absent_bytes", r->last.absent_bytes);
 	if (r->last.is_partial)
 		js_set_bool(o, "is_partial", true);
-	if (r->asked_ms)
-		js_set_u64(o, "asked_ms", r->asked_ms);
 	if (r->has_lost_blocks)
 		js_set_bool(o, "has_lost_blocks", true);
 	if (r->wants_scrub)

@@ -54,8 +54,6 @@ struct scrub_progress {
 
 struct scrub_record {
 	uint64_t finished_ms, cancelled_ms;
-	uint64_t
-		asked_ms; /* when a pool last asked for a scrub of this volume alone; written by that pool's node */
 	bool has_lost_blocks; /* the primary's to set and clear (mirrored_verify.c) */
 	bool wants_scrub; /* to bring `last` up to date: set when that changes, and cleared by the end of a scrub that began later */
 	struct scrub_result last;

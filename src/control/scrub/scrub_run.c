@@ -28,9 +28,6 @@ static struct scrub_subject subject_of(const struct facts *facts, const struct u
 {
 	struct scrub_subject s = {.created_ms = created_wall_ns / NS_PER_MS};
 	const struct fact_view *view = facts && uuid_is_nil(pool_id) ? facts_view(facts, volume_id) : NULL;
-	const struct document *d = document_find_id(facts, DOCUMENT_SCRUB, volume_id);
-	const struct js *record = volume_document_value(d, incarnation_of(*volume_id, created_wall_ns));
-	s.request_ms = document_u64(record, "asked_ms");
 	for (uint32_t i = 0; facts && i < (view ? view->count : 1); i++) {
 		const struct fact_pool *pool = facts_pool(facts, view ? &view->pools[i] : pool_id);
 		if (pool && pool->scrub_request_ms >= s.created_ms)
@@ -90,7 +87,6 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 		uint64_t request_ms = u64_max(record.last.request_ms, u64_min(run->progress.request_ms,
 									      request_answered_ms(&subject)));
 		record = (struct scrub_record){.finished_ms = scrub_now_ms(n),
-					       .asked_ms = record.asked_ms,
 					       .has_lost_blocks = record.has_lost_blocks,
 					       .wants_scrub = run->is_outdated,
 					       .last = run->result};

@@ -32,7 +32,7 @@
  * flushed: that can be where it has an intent, and those regions it calls may_lack from then on, to every engine, until one says that
  * they have been made good. While it may lack something there it keeps the intent.
  *
- * Lists (V6). In a pool of format 4 a replica can list its changes itself (recent.h), from the first list_cut until the next intents_set. It reports
+ * Lists (V6). A replica lists its changes itself (recent.h), from the first list_cut until the next intents_set. It reports
  * the list's regions as its intents, so any primary can take over. A change with a tag takes one flush, and if it rots before its flush mark is
  * durable, the list says so (V19). For any other change, a flush waits for that mark too.
  *

@@ -113,7 +113,7 @@ int copy_fresh_extents(struct copy *c, uint64_t offset_bytes, uint64_t len_bytes
 		       size_t max_extents, size_t *extent_count);
 void local_close(struct replica *r);
 
-/* ---- replica_list.c. All suspend, but not in a pool of format 3 ---- */
+/* ---- replica_list.c. All suspend ---- */
 
 struct copy_change {
 	bool is_numbered, is_durable;

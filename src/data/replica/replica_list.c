@@ -1,5 +1,5 @@
 /*
- * replica_list.c: a replica's recent list, which stands in for its write intents in a pool of format 4 (replica.h, V6).
+ * replica_list.c: a replica's recent list, which stands in for its write intents (replica.h, V6).
  *
  * The list belongs to the volume that takes the writes. So during a rebuild the old head still has the one with which the replica left.
  */

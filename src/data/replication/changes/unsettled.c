@@ -115,7 +115,7 @@ bool lists_gather(struct mirror *m)
 		/* While lists are kept, only a replica that has just begun or ended its rebuild has none, and it has had no
 		 * write since. */
 		has_all &= !err || (err == OXE_NOENT && c->pub.has_lists);
-		if (err && err != OXE_NOENT && err != OXE_UNSUPPORTED)
+		if (err && err != OXE_NOENT)
 			has_answers =
 				!call_is_lost(err) &&
 				!replica_fail(r, err, "the replica did not return its list of recent writes");

@@ -28,7 +28,7 @@
  * above an internal layer the rebuild looks at what any in-sync replica has changed. If one of those leaves,
  * or the primary changes, the rebuild compares its internal layers again before it seals another on top.
  *
- * Between pools of format 4, scattered changes are copied 512 KiB at a time, and only the maps of the layer
+ * Scattered changes are copied 512 KiB at a time, and only the maps of the layer
  * itself are read (scatter.c). Above an internal layer, that needs the same attempt to have copied all of
  * that layer from the same source. Otherwise the rebuild walks the maps of all layers, to compare holes.
  *

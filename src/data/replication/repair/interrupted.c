@@ -6,6 +6,7 @@
  */
 #include "data/replication/repair/private.h"
 #include "data/replication/repair/torn_block.h"
+#include "data/store/block_checksum.h"
 
 bool interrupted_find(struct mirror *m, struct wanted_block *w)
 {
@@ -24,15 +25,18 @@ bool interrupted_find(struct mirror *m, struct wanted_block *w)
 
 bool interrupted_replace(struct mirror *m, struct wanted_block *w, const uint8_t *data)
 {
+	bool is_decided = false;
+	/* All of them, because one that kept its mark would take its own version once the others are gone. */
 	for_each_replica (r, m, w->interrupted & m->set->in_sync) {
 		repair_of(m)->pub.interrupted_decided++;
 		const int err =
 			session_call(r, call_replace(w->layer_id, data, w->offset_bytes, POOL_BLOCK_BYTES));
 		/* It may have been decided there, and then the next must not take another version. */
-		if (!err || err == OXE_DIFFERS || call_is_lost(err))
+		if (!is_decided && (err == OXE_DIFFERS || call_is_lost(err)))
 			return !call_is_lost(err);
+		is_decided |= !err;
 	}
-	return false;
+	return is_decided;
 }
 
 /* Another request may have had it decided since the caller tried to read it. */
@@ -62,9 +66,11 @@ bool interrupted_accept(struct mirror *m, struct wanted_block *w, uint64_t sessi
 	const enum torn_verdict verdict = t->count > 1 ? torn_block_merge(t) : TORN_DISPUTED;
 	/* Where no write was under way on one disk, the others may be damaged just as that is. */
 	const bool is_explained = w->interrupted == w->damaged;
-	const bool is_accepted = verdict == TORN_VERIFIED || is_explained;
+	/* A disk that returns nothing took no part in the merge, but has its checksum. */
+	const bool is_verified = verdict == TORN_VERIFIED || (w->sum && checksum_matches(w->sum, t->merged));
+	const bool is_accepted = is_verified || is_explained;
 	/* First, so that no crash leaves a block accepted and unreported. Two disks do not fail alike. */
-	if (is_accepted && verdict == TORN_DISPUTED)
+	if (is_explained && verdict == TORN_DISPUTED)
 		LOG_WARN("block.unverified",
 			 "accepted a block that cannot be verified, because a crash before the upgrade may "
 			 "have interrupted its write",

@@ -419,7 +419,7 @@ MIRROR_TEST(2, a_returning_replica_does_not_replace_a_block_that_has_lost_its_ch
 	w->places[1].away = true;
 	writes(w, 0, BLOCK, NEW);
 	waits_for(w, one_is_out);
-	block_plant(w, 0, VOLUME_ID, 0, torn(NEW, 7), CHECKSUM_UNKNOWN);
+	block_plant(w, 0, VOLUME_ID, 0, torn(NEW, 7), 0);
 	comes_back(w, 1);
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }

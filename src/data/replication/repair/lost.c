@@ -190,9 +190,9 @@ void candidate_keep(struct mirror *m, struct wanted_block *w)
 static int blocks_lose(struct mirror_replica *r, const uint32_t *sums, uint64_t offset_bytes,
 		       uint64_t len_bytes, bool is_fill)
 {
-	int err = OXE_UNSUPPORTED;
-	if (!bytes_are_zero(sums, len_bytes / POOL_BLOCK_BYTES * sizeof(*sums)))
-		err = session_call(r, call_lose_with_checksums(sums, offset_bytes, len_bytes, is_fill));
+	if (bytes_are_zero(sums, len_bytes / POOL_BLOCK_BYTES * sizeof(*sums)))
+		return session_call(r, call_lose(offset_bytes, len_bytes, is_fill));
+	int err = session_call(r, call_lose_with_checksums(sums, offset_bytes, len_bytes, is_fill));
 	/* The volume's id names the new head of a replica that is being rebuilt. */
 	const struct uuid *head_id =
 		!is_fill && r->session->state.is_joining ? &r->m->options.volume_id : NULL;
@@ -200,7 +200,7 @@ static int blocks_lose(struct mirror_replica *r, const uint32_t *sums, uint64_t 
 	if (kept)
 		err = candidate_send(r, head_id, offset_bytes, kept->data);
 	/* A mark needs no space, so a full pool costs an in-sync replica only the proof. */
-	if (err == OXE_UNSUPPORTED || (err == OXE_NOSPC && !is_fill))
+	if (err == OXE_NOSPC && !is_fill)
 		err = session_call(r, call_lose(offset_bytes, len_bytes, is_fill));
 	return err;
 }

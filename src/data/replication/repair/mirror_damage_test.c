@@ -365,14 +365,6 @@ CRC_TEST(2, the_checksum_of_a_lost_block_does_not_prove_an_older_version)
 	CHECK_ERR(read_err(w, 0), OXE_IO);
 }
 
-CRC_TEST(2, a_replica_of_an_older_release_gets_the_mark_of_a_lost_block)
-{
-	second_leaves_and_first_rots(w);
-	w->places[2].answer[LOSE_WITH_SUMS] = OXE_UNSUPPORTED;
-	third_replaces_the_first(w);
-	CHECK(w->places[2].calls[LOSE_WITH_SUMS] > 0);
-}
-
 /* The third replica seals the version before, and is told in a later layer that the block is lost. The first has nothing in that layer. */
 static void third_seals_what_it_lacks(struct world *w)
 {
@@ -474,7 +466,7 @@ CRC_TEST(1, accepted_damage_is_taken_from_the_damaged_disk_and_not_from_a_placeh
 
 CRC_TEST(2, the_layer_that_proves_a_lost_block_is_kept_until_its_replica_returns)
 {
-	w->places[2].answer[LOSE_WITH_SUMS] = OXE_UNSUPPORTED; /* so nothing else proves it */
+	w->places[0].answer[STORED_SUMS] = OXE_IO; /* so nothing else proves it */
 	w->absent_max_ns = 60 * NS_PER_S;
 	mirror_again(w);
 	writes_two_marked(w);
@@ -1027,8 +1019,6 @@ CRC_TEST(2, a_scrub_takes_the_version_that_was_written_after_a_snapshot)
 
 CRC_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
 {
-	for (uint32_t i = 0; i < w->copies; i++)
-		CHECK_OK(pool_checksums_settle(w->places[i].pool));
 	writes_version(w, 1);
 	writes(w, BLOCK, BLOCK, 2);
 	version_rots(w, 0, 1, BLOCK);
@@ -1075,8 +1065,6 @@ CRC_TEST(2, a_replica_that_lost_power_does_not_bring_back_the_version_before_an_
 
 CRC_TEST(2, a_replica_that_lost_its_log_keeps_a_cached_write_and_does_not_spread_rot_beside_it)
 {
-	for (uint32_t i = 0; i < w->copies; i++)
-		CHECK_OK(pool_checksums_settle(w->places[i].pool));
 	writes_version(w, 1);
 	writes(w, BLOCK, BLOCK, 2);
 	CHECK_OK(mirror_flush(w->m));

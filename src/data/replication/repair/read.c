@@ -3,7 +3,7 @@
 
 #define READ_PARTS 16u /* into which a read that fails is divided */
 
-/* A replica with checksums is repaired where the block lies. In others the head is resynced, and a snapshot
+/* The block is repaired where it lies. If that fails, the head is resynced, and a snapshot
  * waits for a scrub. */
 static void read_repair(struct mirror *m, const struct reading *reading)
 {

@@ -165,10 +165,7 @@ bool repair_damage_accept(struct mirror_replica *r, const struct uuid *layer_id,
 		return false;
 	if (err || !found)
 		return repair_offer(r->m, r->bit, layer_id, NULL, offset_bytes, POOL_BLOCK_BYTES) != 0;
-	err = session_call(r, call_replace(layer_id, zeroes, offset_bytes, POOL_BLOCK_BYTES));
-	if (!layer_id && (err == OXE_DIFFERS || err == OXE_UNSUPPORTED)) /* C10: another volume shares it */
-		err = session_call(r, call_zero(offset_bytes, POOL_BLOCK_BYTES, VOL_FUA));
-	return !err;
+	return session_call(r, call_replace(layer_id, zeroes, offset_bytes, POOL_BLOCK_BYTES)) == 0;
 }
 
 bool stored_checksums_ask(struct mirror *m, uint32_t set, const struct uuid *layer_id, uint64_t offset_bytes,
@@ -188,7 +185,7 @@ bool stored_checksums_ask(struct mirror *m, uint32_t set, const struct uuid *lay
 		const int err = ok ? session_call(held[i], call_stored_checksums(layer_id, offset_bytes,
 										 len_bytes, theirs))
 				   : OXE_BUSY;
-		ok = replica_is_in_sync(held[i]) && (!err || err == OXE_UNSUPPORTED || is_unreadable(err));
+		ok = replica_is_in_sync(held[i]) && (!err || is_unreadable(err));
 		for (uint64_t b = 0; ok && !err && b < count; b++)
 			sums[b] = sums[b] ?: theirs[b];
 		replica_release(held[i]);
