@@ -57,7 +57,7 @@ static const char *leftover(struct run *r, const struct cluster_engine *e)
 	struct mirror_status s;
 	const char *what = NULL;
 	mirror_status(e->mirror, &s);
-	if (!all_is_even(r, v) || s.doing != MIRROR_WAIT || s.awaited || s.waits || s.is_searching)
+	if (!all_is_even(r, v) || s.doing != MIRROR_WAIT || s.awaited || s.waits)
 		return "the engine is still at work";
 	if (s.intent_count)
 		return "write intents are kept";

@@ -1030,7 +1030,7 @@ CRC_TEST(2, a_flushed_neighbour_that_both_disks_have_lost_is_no_torn_write)
 	both_have_it(w, 0); /* the bytes may be another volume's */
 }
 
-/* ---- a kill that loses the log of checksums ---- */
+/* ---- one replica is killed, and the other loses power ---- */
 
 static int read_after_the_second_lost_power(struct world *w, int unflushed)
 {
