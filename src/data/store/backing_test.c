@@ -294,7 +294,6 @@ static void defragment_in_a_short_file_system(void)
 {
 	const uint64_t len_bytes = 24 * MiB, left_bytes = TOTAL_BYTES / 8;
 	struct vol *vol = volume_new(1);
-	struct pool_upkeep_stats upkeep;
 	struct prng rng;
 	prng_seed(&rng, 1);
 	others_leave(left_bytes + len_bytes);
@@ -307,8 +306,7 @@ static void defragment_in_a_short_file_system(void)
 	others_leave(left_bytes);
 	CHECK_OK(pool_defragment(w.pool));
 	CHECK(u64_min(available_bytes(), w.least_bytes) + SLACK_BYTES >= left_bytes);
-	pool_upkeep_stats(w.pool, &upkeep);
-	CHECK(upkeep.defragmented_bytes >= len_bytes / 2);
+	CHECK(pool_defragment_stats(w.pool).copied_bytes >= len_bytes / 2);
 	vol_close(vol);
 }
 

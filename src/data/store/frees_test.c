@@ -1,8 +1,6 @@
 /* frees_test.c: what the store says about space, against what deleting really frees. */
 #include "base/prng.h"
 #include "base/test.h"
-#include "data/store/pool_checksums.h"
-#include "data/store/pool_upkeep.h"
 #include "data/store/pool_usage.h"
 #include "data/store/trash.h"
 #include "host/host.h"
@@ -15,7 +13,7 @@
 
 static struct pool *pool;
 static struct prng rng;
-static uint32_t format, serial;
+static uint32_t serial;
 
 static struct uuid id_new(char name[POOL_NAME_MAX + 1])
 {
@@ -28,7 +26,7 @@ static struct uuid id_new(char name[POOL_NAME_MAX + 1])
 static void pool_start(bool is_new)
 {
 	struct rt_disk *disk;
-	struct pool_format_spec spec = {.version = format};
+	struct pool_format_spec spec = {};
 	spec.id = id_new(spec.name);
 	CHECK_OK(rt_disk_open(rt_current(), "mem:1073741824:frees", 0, 0, &disk));
 	if (is_new)
@@ -282,7 +280,7 @@ POOL_TEST(writers_get_the_space_of_the_trash_and_no_more_of_it)
 {
 	struct rt_disk *disk;
 	struct rt_group writers;
-	struct pool_format_spec spec = {.version = format};
+	struct pool_format_spec spec = {};
 	spec.id = id_new(spec.name);
 	CHECK_OK(pool_close(pool));
 	CHECK_OK(rt_disk_open(rt_current(), "mem:100663296:trash", 0, 0, &disk));
@@ -319,7 +317,7 @@ POOL_TEST(writers_get_the_space_of_the_trash_and_no_more_of_it)
 static void pool_replace(const char *path)
 {
 	struct rt_disk *disk;
-	struct pool_format_spec spec = {.version = format};
+	struct pool_format_spec spec = {};
 	spec.id = id_new(spec.name);
 	CHECK_OK(pool_close(pool));
 	CHECK_OK(rt_disk_open(rt_current(), path, 0, 0, &disk));
@@ -547,19 +545,4 @@ POOL_TEST(the_metadata_of_empty_entries_pushes_out_none_that_has_data)
 		}
 	}
 	CHECK(pool_trash_has(pool, &entry));
-}
-
-POOL_TEST(the_trash_gives_way_to_a_conversion)
-{
-	format = 3;
-	pool_replace("mem:134217728:conversion");
-	format = 0;
-	CHECK_OK(pool_checksums_enable(pool));
-	const struct uuid volume = volume_new(GiB, NULL);
-	write_all(&volume, stats().free_bytes - stats().reserve_bytes - 2 * MiB);
-	CHECK_EQ(stats().trash_limit_bytes, 0);
-	CHECK_ERR(pool_convert(pool), OXE_NOSPC);
-	const struct uuid entry = trashed(&volume);
-	CHECK_OK(pool_convert(pool));
-	CHECK(!pool_trash_has(pool, &entry));
 }

@@ -717,11 +717,11 @@ STORE_TEST(a_pool_with_one_superblock_of_a_newer_format_is_left_alone)
 	CHECK_OK(pool_close(pool));
 	for (unsigned slot = 0; slot < 2; slot++) {
 		struct rt_disk *disk = disk_again();
-		super_set_version(disk, slot, POOL_FORMAT_COW + 1);
+		super_set_version(disk, slot, POOL_FORMAT + 1);
 		rt_disk_close(disk);
 		CHECK_ERR(pool_open(disk_again(), NULL, &pool), OXE_VERSION);
 		disk = disk_again();
-		super_set_version(disk, slot, POOL_FORMAT_COW);
+		super_set_version(disk, slot, POOL_FORMAT);
 		rt_disk_close(disk);
 	}
 	CHECK_OK(pool_open(disk_again(), NULL, &pool));

@@ -1,20 +1,20 @@
 /* pool_checksum_test.c: what data checksums find (S10), when they find it, and that they never raise a false alarm. */
-#include "data/store/format3/checksum_impl.h"
+#include "base/test.h"
 #include "data/store/flush.h"
 #include "data/store/journal.h"
-#include "data/store/pool_cache.h"
 #include "data/store/pool_checksums.h"
+#include "data/store/store.h"
 #include "data/store/super_format.h"
 #include "sim/mutant.h"
-#include "sim/pool/format_3_test.h"
 #include "sim/pool/pool_value.h"
 #include "sim/sim.h"
 
-#define DISK	     "/dev/sda"
-#define DISK_BYTES   (32 * MiB)
-#define VOLUME_BYTES (8 * MiB)
-#define BLOCK	     ((uint64_t)POOL_BLOCK_BYTES)
-#define LIMIT_NS     (3600 * NS_PER_S)
+#define DISK	       "/dev/sda"
+#define DISK_BYTES     (32 * MiB)
+#define VOLUME_BYTES   (8 * MiB)
+#define BLOCK	       ((uint64_t)POOL_BLOCK_BYTES)
+#define CLUSTER_BLOCKS (POOL_CLUSTER_BYTES / BLOCK)
+#define LIMIT_NS       (3600 * NS_PER_S)
 
 static const struct uuid volume_id = {{0x0b, 0x10, 1, 0, 0, 0, 0x40, 0, 0x80}};
 static const struct uuid snapshot_id = {{0x0b, 0x10, 2, 0, 0, 0, 0x40, 0, 0x80}};
@@ -26,10 +26,10 @@ static struct world {
 	struct pool *pool;
 	struct vol *vol;
 	void (*story)(void);
-	bool is_done, starts_without_checksums;
+	bool is_done, stores_crcs;
 	struct rt_group clients;
 	uint32_t errors;
-	uint64_t versions, table_at;
+	uint64_t versions;
 } w;
 
 /* ---- blocks that say which they are ---- */
@@ -89,30 +89,17 @@ static struct pool_checksum_stats stats(void)
 	return s;
 }
 
-static void scan_wait(void)
-{
-	while (stats().unverified_bytes)
-		fiber_sleep(NS_PER_MS);
-}
-
 /* ---- lives of a process ---- */
 
 static void life_main(void *arg)
 {
-	const struct pool_format_spec format = {.id = {{0x0b, 0x10}},
-						.name = "p",
-						.version = test_pool_version
-								   ?: w.starts_without_checksums
-								      ? POOL_FORMAT_COW
-								      : 0};
+	const struct pool_format_spec format = {.id = {{0x0b, 0x10}}, .name = "p"};
 	const struct volume_spec volume = {.id = volume_id, .name = "v", .size_bytes = VOLUME_BYTES};
 	struct rt_disk *disk;
 	(void)arg;
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &format, false));
-	CHECK_OK(pool_open(disk, NULL, &w.pool));
-	if (!w.starts_without_checksums)
-		CHECK_OK(pool_checksums_enable(w.pool));
+	CHECK_OK(pool_open(disk, &(struct pool_options){.stores_crcs = w.stores_crcs}, &w.pool));
 	CHECK_OK(volume_create(w.pool, &volume));
 	CHECK_OK(vol_open(w.pool, &volume_id, &w.vol));
 	w.story();
@@ -138,7 +125,7 @@ static void live(void (*story)(void), void (*end)(struct sim_node *node))
 	end(w.node);
 }
 
-/* Blocks 0 to 39 have version 2, written in place over version 1, and flushed. */
+/* Blocks 0 to 39 have version 2, written over version 1, and flushed. */
 static void overwrite_some(void)
 {
 	for (uint64_t version = 1; version <= 2; version++) {
@@ -322,9 +309,8 @@ static void overwrite_and_rest(void)
 static void overwrite_and_settle(void)
 {
 	overwrite_some();
-	if (pool_is_cow(w.pool)) /* V19: rot before the flush mark passes for an interrupted write */
-		CHECK_OK(flush_settle_changes(w.pool->flush));
-	CHECK_OK(pool_checksums_settle(w.pool));
+	/* V19: rot before the flush mark passes for an interrupted write. */
+	CHECK_OK(flush_settle_changes(w.pool->flush));
 }
 
 static void overwrite_and_shut_down(void)
@@ -337,7 +323,6 @@ static void overwrite_and_shut_down(void)
 static void nothing_is_in_doubt(void)
 {
 	CHECK_EQ(w.pool->recovery_records, 0);
-	CHECK_EQ(stats().unverified_bytes, 0);
 	CHECK_EQ(block_read(100, 1), OXE_IO);
 }
 
@@ -357,133 +342,6 @@ TEST(a_power_cut_leaves_nothing_suspect_after_eight_seconds_without_a_write)
 	live(only_block_7_is_damaged, sim_node_kill);
 }
 
-static void only_block_7_is_unverified(void)
-{
-	uint32_t sums[40];
-	vol_refuse_unverified(w.vol, true);
-	CHECK_OK(vol_unverified(w.vol, 0, 40 * BLOCK, sums));
-	for (uint64_t block = 0; block < 40; block++) {
-		CHECK_EQ(block_read(block, 2), block == 7 ? OXE_IO : 0);
-		CHECK_EQ(sums[block] != 0, block == 7);
-	}
-	CHECK_EQ(stats().errors + stats().accepted_blocks, 0);
-}
-
-static void scan_and_look(void)
-{
-	scan_wait();
-	only_block_7_is_unverified();
-	CHECK_OK(pool_checksums_settle(w.pool));
-}
-
-static void unverified_repair_story(void)
-{
-	static uint8_t data[BLOCK];
-	only_block_7_is_unverified();
-	block_fill(data, 7, 1);
-	CHECK_EQ(vol_repair(w.vol, data, 7 * BLOCK, BLOCK), OXE_DIFFERS);
-	block_fill(data, 7, 2);
-	CHECK_OK(vol_repair(w.vol, data, 7 * BLOCK, BLOCK));
-	CHECK_OK(block_read(7, 2));
-}
-
-FORMAT_3_TEST(flushed_checksums_survive_power_cuts_as_evidence_for_a_repair)
-{
-	for (uint64_t seed = 1; seed <= 6; seed++) {
-		world_new(seed);
-		live(overwrite_some, sim_node_power_cut);
-		block_rot(7, 2);
-		live(only_block_7_is_unverified, seed % 2 ? sim_node_power_cut : sim_node_kill);
-		live(scan_and_look, sim_node_power_cut);
-		live(unverified_repair_story, sim_node_kill);
-	}
-}
-
-#define MARKED_CLUSTERS (2 * CHECKSUM_MARKS + 2) /* so more than a page can mark, even if they lie in two */
-
-static void write_many_clusters(void)
-{
-	scan_wait();
-	CHECK_OK(pool_checksums_settle(w.pool));
-	for (uint64_t i = 0; i < MARKED_CLUSTERS; i++)
-		CHECK_OK(block_write(i * CHECKSUM_BLOCKS, 2));
-	CHECK_OK(vol_flush(w.vol));
-}
-
-static void repair_many_clusters(void)
-{
-	static _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK];
-	scan_wait();
-	CHECK(w.pool->checksums->evidence_count > 0);
-	vol_refuse_unverified(w.vol, true);
-	for (uint64_t block = 0; block < MARKED_CLUSTERS * CHECKSUM_BLOCKS; block += CHECKSUM_BLOCKS) {
-		uint32_t stored, expected;
-		block_fill(data, block, 2);
-		checksums_compute(data, 1, &expected);
-		CHECK_OK(vol_stored_checksums(w.vol, block * BLOCK, BLOCK, &stored));
-		CHECK_EQ(stored, expected);
-		CHECK_EQ(block_read(block, 2), OXE_IO);
-		CHECK_OK(vol_repair(w.vol, data, block * BLOCK, BLOCK));
-		CHECK_OK(block_read(block, 2));
-	}
-}
-
-FORMAT_3_TEST(unverified_blocks_keep_their_checksums_when_their_page_has_no_free_mark)
-{
-	world_new(1);
-	live(write_many_clusters, sim_node_power_cut);
-	for (uint64_t i = 0; i < MARKED_CLUSTERS; i++)
-		block_rot(i * CHECKSUM_BLOCKS, 2);
-	live(repair_many_clusters, sim_node_kill);
-}
-
-static void overwrite_and_trim_block_7(void)
-{
-	overwrite_some();
-	CHECK_OK(vol_trim(w.vol, 7 * BLOCK, BLOCK));
-	CHECK_OK(vol_flush(w.vol));
-}
-
-static void volume_is_named_if_it_uses_block_7(void)
-{
-	struct uuid id = volume_id;
-	uint32_t sum;
-	scan_wait();
-	while (!regions_are_none(&w.pool->checksums->unowned))
-		fiber_sleep(NS_PER_MS);
-	CHECK(stats().unverified_blocks > 0);
-	CHECK_OK(vol_unverified(w.vol, 7 * BLOCK, BLOCK, &sum));
-	CHECK_EQ(pool_unverified_volume(w.pool, 0, &id), sum != 0);
-	CHECK(uuid_equal(&id, &volume_id) && !pool_unverified_volume(w.pool, 1, &id));
-}
-
-FORMAT_3_TEST(an_unverified_block_asks_for_a_scrub_only_of_a_volume_that_uses_it)
-{
-	for (int is_used = 0; is_used <= 1; is_used++) {
-		world_new(1);
-		live(is_used ? overwrite_some : overwrite_and_trim_block_7, sim_node_power_cut);
-		block_rot(7, 2);
-		live(volume_is_named_if_it_uses_block_7, sim_node_kill);
-	}
-}
-
-static void accept_story(void)
-{
-	static _Alignas(RT_IO_ALIGN) uint8_t data[40 * BLOCK];
-	CHECK_OK(vol_read(w.vol, data, 0, sizeof(data)));
-	CHECK_EQ(stats().accepted_blocks, 1);
-	CHECK_EQ(w.pool->checksums->report.begin_bytes, 7 * BLOCK);
-	CHECK_EQ(w.pool->checksums->report.end_bytes, 8 * BLOCK);
-}
-
-FORMAT_3_TEST(a_local_volume_accepts_an_unverified_block_and_reports_its_range)
-{
-	world_new(1);
-	live(overwrite_some, sim_node_power_cut);
-	block_rot(7, 2);
-	live(accept_story, sim_node_kill);
-}
-
 static void damage_then_write(void)
 {
 	overwrite_some();
@@ -501,7 +359,7 @@ TEST(known_damage_stays_an_error_after_a_power_cut)
 
 #define ALL_BLOCKS (VOLUME_BYTES / BLOCK)
 
-/* More than the checksum journal holds: without a flush, and then with many. */
+/* Without a flush, and then with many. */
 static void many_overwrites_story(void)
 {
 	for (uint64_t version = 1; version <= w.versions; version++)
@@ -515,12 +373,11 @@ static void many_overwrites_story(void)
 
 static void all_are_verified(void)
 {
-	vol_refuse_unverified(w.vol, true);
 	for (uint64_t block = 0; block < ALL_BLOCKS; block++)
 		CHECK_OK(block_read(block, w.versions));
 }
 
-TEST(flushed_data_is_never_unverified_however_much_was_written)
+TEST(flushed_data_is_readable_after_a_power_cut_however_much_was_written)
 {
 	for (uint64_t versions = 5; versions <= 13; versions += 4) {
 		world_new(versions);
@@ -530,49 +387,14 @@ TEST(flushed_data_is_never_unverified_however_much_was_written)
 	}
 }
 
-/* A scan leaves pages to be written under which no data was ever stored. */
-static void full_file_system_story(void)
-{
-	struct checksums *cs = w.pool->checksums;
-	overwrite_some();
-	CHECK_OK(pool_checksums_settle(w.pool));
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_OK(block_write(block, 3));
-	CHECK_OK(vol_flush(w.vol));
-	for (uint32_t i = 0; i < cs->page_count; i++) {
-		struct checksum_page *p = checksum_page_get(cs, i);
-		checksum_page_dirty(p);
-		checksum_page_unpin(p);
-	}
-	sim_disk_faults(w.disk)->space_bytes = 1;
-	CHECK_OK(pool_checksums_settle(w.pool));
-	CHECK(sim_disk_counts(w.disk)->refusals > 0);
-	sim_disk_faults(w.disk)->space_bytes = 0;
-}
-
-static void version_3_is_verified(void)
-{
-	vol_refuse_unverified(w.vol, true);
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_OK(block_read(block, 3));
-}
-
-FORMAT_3_TEST(a_page_of_checksums_without_space_does_not_cost_its_neighbours)
-{
-	world_new(1);
-	live(full_file_system_story, sim_node_power_cut);
-	live(version_3_is_verified, sim_node_kill);
-}
-
 static void version_2_is_verified(void)
 {
 	sim_disk_faults(w.disk)->fail_read_nth = 0;
-	vol_refuse_unverified(w.vol, true);
 	for (uint64_t block = 0; block < 40; block++)
 		CHECK_OK(block_read(block, 2));
 }
 
-TEST(one_read_that_fails_at_a_start_after_a_power_cut_leaves_no_flushed_block_unverified)
+TEST(one_read_that_fails_at_a_start_after_a_power_cut_costs_no_flushed_block)
 {
 	for (uint32_t nth = 1; nth <= 60; nth++) {
 		world_new(1);
@@ -588,49 +410,10 @@ static void write_once(void)
 		CHECK_OK(block_write(block, 2));
 }
 
-static void write_once_and_flush(void)
-{
-	write_once();
-	CHECK_OK(vol_flush(w.vol));
-}
-
-FORMAT_3_TEST(a_damaged_first_write_does_not_give_way_to_what_was_there_before)
-{
-	world_new(1);
-	live(write_once, sim_node_kill);
-	block_rot(7, 2);
-	live(only_block_7_is_damaged, sim_node_kill);
-
-	world_new(1);
-	live(write_once_and_flush, sim_node_power_cut);
-	block_rot(7, 2);
-	live(only_block_7_is_unverified, sim_node_kill);
-}
-
-static void block_7_is_unverified_despite_a_read_error(void)
-{
-	uint32_t sum, again;
-	CHECK_OK(pool_checksums_settle(w.pool));
-	fiber_sleep(60 * NS_PER_S); /* until the scan has read everything */
-	CHECK_OK(vol_unverified(w.vol, 7 * BLOCK, BLOCK, &sum));
-	sim_disk_faults(w.disk)->fail_read_nth = 1;
-	CHECK_OK(vol_unverified(w.vol, 7 * BLOCK, BLOCK, &again));
-	CHECK(sum && again == sum);
-}
-
-FORMAT_3_TEST(one_read_that_fails_does_not_hide_what_an_unverified_block_holds)
-{
-	world_new(1);
-	live(write_once_and_flush, sim_node_power_cut);
-	block_rot(7, 2);
-	live(block_7_is_unverified_despite_a_read_error, sim_node_kill);
-}
-
-static void no_block_is_unverified(void)
+static void all_blocks_are_readable(void)
 {
 	static _Alignas(RT_IO_ALIGN) uint8_t found[40 * BLOCK];
 	sim_disk_faults(w.disk)->fail_read_nth = 0;
-	vol_refuse_unverified(w.vol, true);
 	CHECK_OK(vol_read(w.vol, found, 0, sizeof(found)));
 }
 
@@ -640,7 +423,7 @@ TEST(one_read_that_fails_at_a_start_after_a_power_cut_keeps_no_first_write_that_
 		world_new(trial);
 		live(write_once, sim_node_power_cut);
 		sim_disk_faults(w.disk)->fail_read_nth = 1 + trial % 60;
-		live(no_block_is_unverified, sim_node_kill);
+		live(all_blocks_are_readable, sim_node_kill);
 	}
 }
 
@@ -650,7 +433,7 @@ static void own_crc_write(void *arg)
 {
 	static _Alignas(RT_IO_ALIGN) uint8_t data[POOL_CLUSTER_BYTES];
 	(void)arg;
-	for (uint64_t i = 0;; i++) { /* each cluster twice: DEFINE, then DEFINE_OVER */
+	for (uint64_t i = 0;; i++) { /* each cluster twice */
 		const uint64_t at = i / 2 * sizeof(data);
 		value_fill(data, at / VALUE_BYTES, sizeof(data) / VALUE_BYTES,
 			   value_tag(1, i) | own_crc_flag);
@@ -682,6 +465,7 @@ static bool stale_block_shows(unsigned mutant, void (*crash)(struct sim_node *no
 	w.errors = 0;
 	for (uint64_t seed = 1; seed <= 40 && !w.errors; seed++) {
 		world_new(seed);
+		w.stores_crcs = true;
 		own_crc_flag = seed % 2 ? VALUE_SECTOR_CRC : VALUE_BLOCK_CRC;
 		value_fill(stale, 0, BLOCK / VALUE_BYTES, value_tag(2, 1) | own_crc_flag);
 		live(nothing, sim_node_kill);
@@ -702,10 +486,9 @@ TEST(a_stale_block_with_the_same_crc_does_not_pass_for_a_first_write)
 	CHECK(!stale_block_shows(0, sim_node_kill));
 }
 
-FORMAT_3_TEST(a_stale_block_is_seen_when_recovery_trusts_its_crc)
+TEST(a_stale_block_is_seen_when_recovery_trusts_its_crc)
 {
-	CHECK(stale_block_shows(43, sim_node_power_cut));
-	CHECK(stale_block_shows(44, sim_node_kill));
+	CHECK(stale_block_shows(2702, sim_node_power_cut));
 }
 
 static void write_and_damage_the_journal(void)
@@ -754,43 +537,6 @@ TEST(a_start_that_fails_does_not_forget_a_damaged_end_of_the_journal)
 	CHECK(w.errors);
 }
 
-static void summed_story(void)
-{
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_OK(block_read(block, 2));
-	scan_wait();
-	block_rot(7, 2);
-	only_block_7_is_damaged();
-}
-
-TEST(data_from_before_checksums_gains_them)
-{
-	world_new(1);
-	w.starts_without_checksums = true;
-	live(overwrite_some, sim_node_kill);
-	w.starts_without_checksums = false;
-	live(summed_story, sim_node_kill);
-}
-
-static void overwrite_and_find_the_table(void)
-{
-	overwrite_and_settle();
-	w.table_at = (uint64_t)w.pool->table.runs[0].first * POOL_CLUSTER_BYTES;
-}
-
-FORMAT_3_TEST(a_damaged_page_or_header_of_the_table_makes_no_damage_readable)
-{
-	static const uint64_t places[] = {0, 40, CHECKSUM_SLOT_BYTES, CHECKSUM_SLOT_BYTES + 17,
-					  CHECKSUM_SLOT_BYTES + 4000};
-	for (size_t i = 0; i < ARRAY_COUNT(places); i++) {
-		world_new(1);
-		live(overwrite_and_find_the_table, sim_node_power_cut);
-		sim_disk_flip_bit(w.disk, w.table_at + places[i], 1);
-		block_rot(7, 2);
-		live(only_block_7_is_damaged, sim_node_kill);
-	}
-}
-
 static void overwrite_story(void)
 {
 	CHECK_EQ(block_read(7, 2), OXE_IO);
@@ -816,52 +562,11 @@ TEST(a_damaged_block_that_was_overwritten_is_like_any_other)
 	}
 }
 
-static void no_block_is_verified(void)
-{
-	vol_refuse_unverified(w.vol, true);
-	CHECK_EQ(block_read(7, 2), OXE_IO);
-	scan_wait();
-	CHECK_EQ(block_read(7, 2), OXE_IO);
-}
-
-FORMAT_3_TEST(data_is_not_summed_as_it_is_when_the_start_of_the_table_is_lost)
-{
-	static const uint8_t zeroes[POOL_CLUSTER_BYTES];
-	world_new(1);
-	live(overwrite_and_find_the_table, sim_node_power_cut);
-	sim_disk_poke(w.disk, zeroes, sizeof(zeroes), w.table_at);
-	block_rot(7, 2);
-	live(no_block_is_verified, sim_node_kill);
-}
-
-static void lost_page_story(void)
-{
-	static uint8_t data[BLOCK];
-	for (uint64_t block = 0; block < 40; block++) {
-		CHECK_EQ(block_read(block, 2), OXE_IO);
-		block_fill(data, block, 2);
-		CHECK_EQ(vol_repair(w.vol, data, block * BLOCK, BLOCK), block == 7 ? OXE_UNSUPPORTED : 0);
-		CHECK_EQ(block_read(block, 2), block == 7 ? OXE_IO : 0);
-	}
-}
-
-FORMAT_3_TEST(blocks_whose_checksums_are_lost_are_errors_until_another_replica_confirms_them)
-{
-	static const uint8_t zeroes[CHECKSUM_SLOT_BYTES];
-	world_new(1);
-	live(overwrite_and_find_the_table, sim_node_power_cut);
-	sim_disk_poke(w.disk, zeroes, sizeof(zeroes), w.table_at + CHECKSUM_SLOT_BYTES);
-	block_rot(7, 2);
-	live(lost_page_story, sim_node_kill);
-}
-
 static void replace_story(void)
 {
 	static uint8_t data[BLOCK];
-	vol_refuse_unverified(w.vol, true);
-	block_fill(data, 7, 2);
-	CHECK_OK(vol_replace(w.vol, data, 7 * BLOCK, BLOCK));
-	block_fill(data, 7, 1); /* now it has a checksum, which counts also when the block is damaged */
+	overwrite_and_settle();
+	block_fill(data, 7, 1);
 	CHECK_EQ(vol_replace(w.vol, data, 7 * BLOCK, BLOCK), OXE_DIFFERS);
 	block_rot(7, 2);
 	CHECK_EQ(vol_replace(w.vol, data, 7 * BLOCK, BLOCK), OXE_DIFFERS);
@@ -871,140 +576,19 @@ static void replace_story(void)
 
 static void block_7_is_verified(void)
 {
-	vol_refuse_unverified(w.vol, true);
 	CHECK_OK(block_read(7, 2));
 }
 
-FORMAT_3_TEST(verified_data_replaces_a_block_only_if_its_checksum_is_unusable)
+TEST(verified_data_does_not_replace_a_block_whose_checksum_proves_another)
 {
-	static const uint8_t zeroes[CHECKSUM_SLOT_BYTES];
 	world_new(1);
-	live(overwrite_and_find_the_table, sim_node_power_cut);
-	sim_disk_poke(w.disk, zeroes, sizeof(zeroes), w.table_at + CHECKSUM_SLOT_BYTES);
-	sim_disk_make_unreadable(w.disk, place_of(7, 2), BLOCK);
 	live(replace_story, sim_node_power_cut);
 	live(block_7_is_verified, sim_node_kill);
 }
 
-/* ---- without the log ---- */
-
-/* Version 3 of every eighth block is acknowledged, and not flushed: in more clusters than a page has marks. */
-#define DOUBT_BLOCKS (MARKED_CLUSTERS * CHECKSUM_BLOCKS)
-
-static void doubts_write(void)
-{
-	for (uint64_t version = 2; version <= 3; version++) {
-		CHECK_OK(vol_flush(w.vol));
-		for (uint64_t block = 0; block < DOUBT_BLOCKS; block += 8)
-			CHECK_OK(block_write(block, version));
-	}
-}
-
-static void doubts_read(const struct uuid *id, bool is_replica)
-{
-	struct vol *vol;
-	CHECK_OK(vol_open(w.pool, id, &vol));
-	vol_refuse_unverified(vol, is_replica);
-	for (uint64_t block = 0; block < DOUBT_BLOCKS; block += 8)
-		w.errors += block_read_from(vol, block, 3) != 0;
-	vol_close(vol);
-}
-
-/* The pages on the disk are then later than the checksum journal, and the log has dropped what they have. */
-static void doubts_write_and_fill_the_log(void)
-{
-	CHECK_OK(block_write(1, 1));
-	doubts_write();
-	for (uint64_t i = 0; i < w.pool->checksums->log_capacity; i++)
-		CHECK_OK(block_write(1, i));
-}
-
-static void live_for_a_moment(void)
-{
-	fiber_sleep(prng_below(sim_prng(w.sim), NS_PER_MS));
-}
-
-static void volume_doubts_read(void)
-{
-	doubts_read(&volume_id, false);
-}
-
-FORMAT_3_TEST(a_log_that_comes_back_after_a_start_without_it_is_not_believed)
-{
-	for (unsigned is_planted = 0; is_planted < 2; is_planted++) {
-		mutant_active = is_planted ? CHECKSUM_MUTANT_OLD_LOG_RETURNS : 0;
-		w.errors = 0;
-		for (uint64_t seed = 1; seed <= 20 && !w.errors; seed++) {
-			world_new(seed);
-			live(doubts_write_and_fill_the_log, sim_node_kill);
-			sim_disk_set_scratch(w.disk, SIM_SCRATCH_MISSING);
-			live(live_for_a_moment, sim_node_kill);
-			sim_disk_set_scratch(w.disk, SIM_SCRATCH_KEPT);
-			live(volume_doubts_read, sim_node_kill);
-		}
-		CHECK_EQ(w.errors > 0, is_planted);
-	}
-	mutant_active = 0;
-}
-
-static const struct volume_spec doubts_clone = {.id = {{0x0b, 0x10, 3, 0, 0, 0, 0x40, 0, 0x80}}, .name = "c"};
-static enum { BY_FLUSH, BY_MERGE, BY_CLONE, BY_FLATTEN, BY_CONVERSION, BY_BARE_CONVERSION } built_by;
-
-/* Nothing reads the blocks. */
-static void doubts_build_on(void)
-{
-	if (prng_one_in(sim_prng(w.sim), 2))
-		scan_wait();
-	CHECK_OK(vol_flush(w.vol));
-	if (built_by != BY_FLUSH)
-		CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
-	if (built_by == BY_MERGE) {
-		for (uint64_t block = 1; block < DOUBT_BLOCKS;
-		     block += 4) /* so they are the side that is copied */
-			CHECK_OK(block_write(block, 4));
-		CHECK_OK(snapshot_delete(w.pool, &snapshot_id));
-	}
-	if (built_by >= BY_CLONE)
-		CHECK_OK(volume_clone(w.pool, &doubts_clone, &snapshot_id, built_by == BY_FLATTEN));
-	if (built_by == BY_CONVERSION)
-		CHECK_OK(volume_unverified_accept(w.pool, &doubts_clone.id));
-	if (built_by >= BY_CONVERSION)
-		CHECK_OK(volume_rename_any(w.pool, &doubts_clone.id, "~replica"));
-	fiber_sleep(prng_below(sim_prng(w.sim), 30 * NS_PER_MS));
-}
-
-static void all_doubts_read(void)
-{
-	CHECK_OK(pool_jobs_wait(w.pool));
-	if (built_by >= BY_CLONE) {
-		doubts_read(&doubts_clone.id, built_by >= BY_CONVERSION);
-		doubts_read(&snapshot_id, false);
-	}
-	doubts_read(&volume_id, false);
-}
-
-FORMAT_3_TEST(writes_that_a_kill_left_unverified_stay_readable_whatever_builds_on_them)
-{
-	for (uint64_t seed = 0; seed < 120; seed++) {
-		world_new(seed);
-		built_by = seed % (BY_BARE_CONVERSION + 1);
-		live(doubts_write, sim_node_kill);
-		sim_disk_set_scratch(w.disk, prng_one_in(sim_prng(w.sim), 2) ? SIM_SCRATCH_EMPTY
-									     : SIM_SCRATCH_MISSING);
-		void (*const stories[])(void) = {doubts_build_on, live_for_a_moment, all_doubts_read,
-						 all_doubts_read};
-		for (size_t i = 0; i < ARRAY_COUNT(stories); i++) {
-			live(stories[i],
-			     prng_one_in(sim_prng(w.sim), 2) ? sim_node_kill : sim_node_power_cut);
-			sim_disk_set_scratch(w.disk, (enum sim_scratch)prng_below(sim_prng(w.sim), 3));
-		}
-		CHECK_EQ(w.errors > 0,
-			 built_by == BY_BARE_CONVERSION); /* which shows that the check can fail */
-	}
-}
-
 /* ---- accepted damage (C11) ---- */
 
+static const struct volume_spec replica = {.id = {{0x0b, 0x10, 3, 0, 0, 0, 0x40, 0, 0x80}}, .name = "c"};
 static bool damage_is_shared;
 
 /* Block 7 holds foreign bytes, and block 8 some of them. Blocks 9 and 10 have their first and their last bit flipped. */
@@ -1014,8 +598,8 @@ static void damage_accept_story(void)
 	overwrite_and_settle();
 	if (damage_is_shared) {
 		CHECK_OK(snapshot_create(w.pool, &volume_id, &snapshot_id, "s", NULL));
-		CHECK_OK(volume_clone(w.pool, &doubts_clone, &snapshot_id, false));
-		CHECK_OK(volume_rename_any(w.pool, &doubts_clone.id, "~replica"));
+		CHECK_OK(volume_clone(w.pool, &replica, &snapshot_id, false));
+		CHECK_OK(volume_rename_any(w.pool, &replica.id, "~replica"));
 	}
 	block_fill(foreign, 1000, 1);
 	sim_disk_poke(w.disk, foreign, BLOCK, place_of(7, 2));
@@ -1031,7 +615,6 @@ static void damage_accept_story(void)
 static void accepted_damage_read(void)
 {
 	static _Alignas(RT_IO_ALIGN) uint8_t found[4 * BLOCK], flipped[2 * BLOCK];
-	vol_refuse_unverified(w.vol, true);
 	CHECK_OK(vol_read(w.vol, found, 7 * BLOCK, sizeof(found)));
 	w.errors = !bytes_are_zero(found, 2 * BLOCK);
 	block_fill(flipped, 9, 2);
@@ -1043,35 +626,21 @@ static void accepted_damage_read(void)
 
 TEST(accepted_damage_reads_as_zeroes_unless_one_flipped_bit_explains_it)
 {
-	for (unsigned i = 0; i < 4; i++) {
-		mutant_active = i / 2 ? CHECKSUM_MUTANT_ACCEPTS_ANY_BYTES : 0;
+	for (unsigned i = 0; i < 8; i++) {
+		mutant_active = i / 4 ? CHECKSUM_MUTANT_ACCEPTS_ANY_BYTES : 0;
 		damage_is_shared = i % 2;
 		world_new(1);
+		w.stores_crcs = i / 2 % 2;
 		live(damage_accept_story, sim_node_power_cut);
 		live(accepted_damage_read, sim_node_kill);
-		CHECK_EQ(w.errors, i / 2);
+		CHECK_EQ(w.errors, i / 4);
 	}
 	mutant_active = 0;
 }
 
-static void doubts_accept_story(void)
-{
-	CHECK_OK(vol_repair(w.vol, NULL, 0, DOUBT_BLOCKS * BLOCK));
-	doubts_read(&volume_id, true);
-}
-
-FORMAT_3_TEST(an_unverified_block_is_accepted_as_it_lies)
-{
-	world_new(1);
-	live(doubts_write, sim_node_kill);
-	sim_disk_set_scratch(w.disk, SIM_SCRATCH_EMPTY);
-	live(doubts_accept_story, sim_node_kill);
-	CHECK_EQ(w.errors, 0);
-}
-
 /* ---- placeholders (C9) ---- */
 
-#define LOST_BLOCKS (20 * CHECKSUM_BLOCKS) /* in more clusters than a page has marks */
+#define LOST_BLOCKS (20 * CLUSTER_BLOCKS)
 
 static void versions_3_are_lost(void *arg)
 {
@@ -1091,7 +660,6 @@ static bool lose_has_ended;
 static void lose_story(void)
 {
 	overwrite_some();
-	scan_wait();
 	lose_has_ended = false;
 	fiber_spawn_big(rt_current(), "lose", versions_3_are_lost, &lose_has_ended);
 	for (uint64_t until_ns = rt_now_ns(rt_current()) + lose_for_ns;
@@ -1102,10 +670,9 @@ static void lose_story(void)
 static void placeholders_story(void)
 {
 	static uint8_t data[BLOCK];
-	scan_wait();
 	for (uint64_t block = 0; block < LOST_BLOCKS; block++) {
 		uint32_t sum;
-		/* What it was before is the only data that it may be. This handle would accept an unverified block. */
+		/* What it was before is the only data that it may be. */
 		if (!lose_has_ended && vol_read(w.vol, data, block * BLOCK, BLOCK) == 0) {
 			CHECK(block < 40 ? block_read(block, 2) == 0 : bytes_are_zero(data, BLOCK));
 			continue;
@@ -1134,48 +701,6 @@ TEST(a_placeholder_is_never_data_or_a_disk_error_and_takes_its_repair_whenever_a
 			live(placeholders_story, sim_node_kill);
 		}
 	}
-}
-
-static void growth_story(void)
-{
-	const uint64_t table_bytes = stats().table_bytes;
-	struct pool_check_result check;
-	sim_disk_enlarge(w.disk, 2 * GiB);
-	CHECK_OK(pool_grow(w.pool));
-	CHECK(stats().table_bytes > table_bytes);
-	CHECK_EQ(stats().uncovered_bytes, 0);
-	CHECK_OK(volume_grow(w.pool, &volume_id, GiB));
-	for (uint64_t block = 0; block < 1100 * 16; block += 16) /* beyond what the first run covers */
-		CHECK_OK(block_write(block, 1));
-	block_rot(1099 * 16, 1);
-	CHECK_EQ(block_read(1099 * 16, 1), OXE_IO);
-	CHECK_OK(pool_check(w.pool, NULL, NULL, &check));
-	CHECK_EQ(check.problem_count, 0);
-}
-
-FORMAT_3_TEST(the_table_grows_with_the_pool)
-{
-	world_new(1);
-	live(growth_story, sim_node_kill);
-}
-
-static void full_story(void)
-{
-	CHECK_OK(volume_grow(w.pool, &volume_id, GiB));
-	uint64_t block = 0;
-	while (block_write(block, 1) == 0)
-		block += 16;
-	CHECK_EQ(pool_checksums_enable(w.pool), OXE_NOSPC);
-	CHECK(!stats().is_enabled);
-	CHECK_OK(block_write(0, 2));
-	CHECK_OK(block_read(0, 2));
-}
-
-FORMAT_3_TEST(a_full_pool_stays_usable_without_checksums)
-{
-	world_new(1);
-	w.starts_without_checksums = true;
-	live(full_story, sim_node_kill);
 }
 
 /* ---- no false alarm ---- */
@@ -1208,56 +733,22 @@ static void overlap_story(void)
 	group_wait(&w.clients);
 }
 
-static bool overlap_raises_alarm(unsigned mutant)
-{
-	bool has_errors = false;
-	mutant_active = mutant;
-	for (uint64_t seed = 1; seed <= 10 && !has_errors; seed++) {
-		world_new(seed);
-		live(overlap_story, sim_node_kill);
-		has_errors = w.errors > 0;
-	}
-	mutant_active = 0;
-	return has_errors;
-}
-
 TEST(overlapping_reads_and_writes_raise_no_alarm)
 {
-	CHECK(!overlap_raises_alarm(0));
-}
-
-FORMAT_3_TEST(an_alarm_is_seen_when_a_write_in_place_overlaps_another_request)
-{
-	CHECK(overlap_raises_alarm(CHECKSUM_MUTANT_WRITES_OVERLAP));
-	CHECK(overlap_raises_alarm(CHECKSUM_MUTANT_NO_SECOND_READ));
-}
-
-static void unflushed_story(void)
-{
-	overwrite_some();
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_OK(block_write(block, 3));
-	CHECK_OK(pool_checksums_settle(w.pool));
-}
-
-static void failed_write_story(void)
-{
-	overwrite_some();
-	sim_disk_faults(w.disk)->write_error_one_in = 1;
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_EQ(block_write(block, 3), OXE_IO);
-	sim_disk_faults(w.disk)->write_error_one_in = 0;
+	for (uint64_t seed = 1; seed <= 10; seed++) {
+		world_new(seed);
+		live(overlap_story, sim_node_kill);
+		CHECK_EQ(w.errors, 0);
+	}
 }
 
 /* The same bytes stand for a write that the disk refuses whole. */
 static void refused_overwrite_story(void)
 {
 	overwrite_some();
-	vol_refuse_unverified(w.vol, true);
 	sim_disk_faults(w.disk)->fail_write_nth = 1;
 	CHECK_ERR(block_write(39, 2), OXE_IO);
 	CHECK_OK(block_read(39, 2));
-	vol_refuse_unverified(w.vol, false);
 	block_rot(39, 2);
 	CHECK_ERR(block_read(39, 2), OXE_IO);
 }
@@ -1266,22 +757,6 @@ TEST(a_block_that_a_failed_write_has_left_alone_is_still_verified)
 {
 	world_new(1);
 	live(refused_overwrite_story, sim_node_kill);
-}
-
-static void unread_overwrite_story(void)
-{
-	overwrite_some();
-	vol_refuse_unverified(w.vol, true);
-	sim_disk_faults(w.disk)->fail_write_nth = sim_disk_faults(w.disk)->fail_read_nth = 1;
-	CHECK_ERR(block_write(39, 2), OXE_IO);
-	CHECK_EQ(sim_disk_faults(w.disk)->fail_read_nth, 0);
-	CHECK_OK(block_read(39, 2));
-}
-
-FORMAT_3_TEST(a_block_keeps_its_checksum_if_it_cannot_be_read_just_after_a_failed_write)
-{
-	world_new(1);
-	live(unread_overwrite_story, sim_node_kill);
 }
 
 static void failed_overwrite_and_flush(void)
@@ -1299,239 +774,6 @@ TEST(a_block_that_a_failed_write_has_left_alone_is_verified_after_a_crash)
 		live(failed_overwrite_and_flush, is_kill ? sim_node_kill : sim_node_power_cut);
 		live(version_2_is_verified, sim_node_kill);
 	}
-}
-
-static void write_every_cluster(void)
-{
-	for (uint64_t block = 0; block < ALL_BLOCKS; block += CHECKSUM_BLOCKS)
-		CHECK_OK(block_write(block, 2));
-	CHECK_OK(vol_flush(w.vol));
-}
-
-/* The file system has no space under the second block, and refuses both. */
-static void overwrite_without_space(uint64_t block, unsigned flags)
-{
-	static _Alignas(RT_IO_ALIGN) uint8_t data[2 * BLOCK];
-	const uint64_t refusals = sim_disk_counts(w.disk)->refusals;
-	sim_disk_faults(w.disk)->space_bytes = 1;
-	CHECK_ERR(vol_write(w.vol, data, block * BLOCK, sizeof(data), flags), OXE_NOSPC);
-	CHECK(sim_disk_counts(w.disk)->refusals > refusals);
-	sim_disk_faults(w.disk)->space_bytes = 0;
-}
-
-static void every_cluster_is_verified(void)
-{
-	vol_refuse_unverified(w.vol, true);
-	for (uint64_t block = 0; block < ALL_BLOCKS; block += CHECKSUM_BLOCKS)
-		CHECK_OK(block_read(block, 2));
-}
-
-static void many_refusals_story(void)
-{
-	write_every_cluster();
-	pool_set_background_rate(w.pool, 1); /* so the scan of a new table stops after one page */
-	CHECK_OK(pool_checksums_enable(w.pool));
-	for (uint64_t i = 1; i <= MARKED_CLUSTERS; i++)
-		overwrite_without_space(ALL_BLOCKS - i * CHECKSUM_BLOCKS, 0);
-	CHECK_EQ(stats().is_complete, !w.starts_without_checksums);
-	every_cluster_is_verified();
-}
-
-FORMAT_3_TEST(writes_without_space_leave_no_block_unverified_however_many_they_are)
-{
-	world_new(1);
-	live(many_refusals_story, sim_node_kill);
-}
-
-FORMAT_3_TEST(writes_without_space_leave_no_block_unverified_that_is_still_to_be_summed)
-{
-	world_new(1);
-	w.starts_without_checksums = true;
-	live(many_refusals_story, sim_node_kill);
-}
-
-/* A durable write stores its checksums while its data is on the way. */
-static void durable_refusal_story(void)
-{
-	write_every_cluster();
-	overwrite_without_space(0, VOL_FUA);
-}
-
-FORMAT_3_TEST(a_power_cut_just_after_a_write_without_space_leaves_no_block_unverified)
-{
-	for (uint64_t seed = 1; seed <= 12; seed++) {
-		world_new(seed);
-		live(durable_refusal_story, sim_node_power_cut);
-		live(every_cluster_is_verified, sim_node_kill);
-	}
-}
-
-static void settle_main(void *arg)
-{
-	(void)arg;
-	CHECK_OK(block_write(40, 1));
-	CHECK_OK(pool_checksums_settle(w.pool));
-}
-
-static void first_page_write_story(void)
-{
-	overwrite_some();
-	CHECK_OK(pool_checksums_enable(w.pool));
-	sim_disk_faults(w.disk)->flush_ns = 10 * NS_PER_MS; /* so that most cuts meet an unflushed page */
-	fiber_spawn(rt_current(), "settle", settle_main, NULL);
-	fiber_sleep(prng_below(sim_prng(w.sim), 25 * NS_PER_MS));
-}
-
-static void all_verified_story(void)
-{
-	vol_refuse_unverified(w.vol, true);
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_OK(block_read(block, 2));
-}
-
-FORMAT_3_TEST(a_torn_first_write_of_a_page_leaves_no_false_checksums)
-{
-	for (uint64_t seed = 1; seed <= 200; seed++) {
-		world_new(seed);
-		w.starts_without_checksums = true;
-		sim_disk_fill(w.disk, seed);
-		live(first_page_write_story, sim_node_power_cut);
-		live(all_verified_story, sim_node_kill);
-	}
-}
-
-static void overwrite_settled_story(void)
-{
-	overwrite_and_settle();
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_OK(block_write(block, 3));
-}
-
-static void read_all(void)
-{
-	static _Alignas(RT_IO_ALIGN) uint8_t data[40 * BLOCK];
-	w.errors += vol_read(w.vol, data, 0, sizeof(data)) != 0;
-}
-
-FORMAT_3_TEST(each_rule_against_false_alarms_after_a_crash_is_needed)
-{
-	static const struct {
-		unsigned mutant;
-		void (*story)(void);
-		void (*end)(struct sim_node *node);
-	} rules[] = {{CHECKSUM_MUTANT_NO_DIRTY_BIT, overwrite_settled_story, sim_node_power_cut},
-		     {CHECKSUM_MUTANT_CLEARED_UNFLUSHED, unflushed_story, sim_node_power_cut},
-		     {CHECKSUM_MUTANT_LOG_IGNORED, overwrite_settled_story, sim_node_kill},
-		     {CHECKSUM_MUTANT_FAILED_WRITE_TRUSTED, failed_write_story, sim_node_kill}};
-	for (size_t i = 0; i < 2 * ARRAY_COUNT(rules); i++) {
-		uint32_t errors = 0;
-		mutant_active = i % 2 ? rules[i / 2].mutant : 0;
-		for (uint64_t seed = 1; seed <= 12; seed++) {
-			world_new(seed);
-			live(rules[i / 2].story, rules[i / 2].end);
-			live(read_all, sim_node_kill);
-			errors += w.errors;
-		}
-		CHECK_EQ(errors > 0, i % 2);
-	}
-	mutant_active = 0;
-}
-
-/* ---- the cache ---- */
-
-static void pages_drop(void)
-{
-	struct checksums *cs = w.pool->checksums;
-	fmutex_lock(&cs->sync_lock);
-	CHECK_OK(checksum_sync(cs, UINT64_MAX)); /* the regions stay dirty */
-	fmutex_unlock(&cs->sync_lock);
-	while (!list_empty(&cs->idle_pages))
-		cs->quota.evict(&cs->quota);
-	CHECK_EQ(stats().cache_bytes, 0);
-}
-
-static void uncached_overwrite_story(void)
-{
-	struct sim_disk_faults *faults = sim_disk_faults(w.disk);
-	overwrite_some();
-	faults->latency_min_ns = faults->latency_max_ns = NS_PER_MS;
-	pages_drop();
-	const uint64_t misses = stats().cache_misses, began_ns = sim_now_ns(w.sim);
-	CHECK_OK(block_write(38, 3));
-	CHECK_EQ((sim_now_ns(w.sim) - began_ns) / NS_PER_MS,
-		 1); /* requests to the disk, one after the other */
-	CHECK_EQ(stats().cache_misses - misses, 1);
-
-	pages_drop();
-	faults->fail_read_nth = 1;
-	CHECK_OK(block_write(39, 3));
-	CHECK_EQ(faults->fail_read_nth, 0);
-}
-
-static void overwrites_are_verified(void)
-{
-	vol_refuse_unverified(w.vol, true);
-	block_rot(39, 3);
-	for (uint64_t block = 0; block < 40; block++)
-		CHECK_EQ(block_read(block, block < 38 ? 2 : 3), block == 39 ? OXE_IO : 0);
-	CHECK_EQ(stats().errors, 1);
-}
-
-FORMAT_3_TEST(an_overwrite_reads_its_page_of_checksums_beside_the_write_of_its_data)
-{
-	world_new(1);
-	live(uncached_overwrite_story, sim_node_kill);
-	live(overwrites_are_verified, sim_node_kill);
-}
-
-#define OWN_PAGES     1024u /* the least that a pool takes */
-#define RESERVE_PAGES 512u
-
-/* Returns the cache misses. */
-static uint64_t pages_load(uint64_t count)
-{
-	const uint64_t before = stats().cache_misses;
-	for (uint64_t page = 0; page < count; page++) {
-		checksum_prefetch(w.pool, page * CHECKSUM_PAGE_CLUSTERS * POOL_CLUSTER_BYTES, BLOCK);
-		fiber_sleep(NS_PER_S);
-	}
-	return stats().cache_misses - before;
-}
-
-static void reserve_main(void *arg)
-{
-	const struct pool_format_spec format = {
-		.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_version};
-	const struct pool_options options = {.cache_bytes = OWN_PAGES * CHECKSUM_SLOT_BYTES};
-	struct cache_reserve reserve;
-	struct rt_disk *disk;
-	(void)arg;
-	cache_reserve_init(&reserve, RESERVE_PAGES * CHECKSUM_SLOT_BYTES);
-	/* A new pool gains checksums after it has joined the reserve, and any other has them before. */
-	for (int is_new = 1; is_new >= 0; is_new--) {
-		CHECK_OK(rt_disk_open(rt_current(), "/dev/sdb", 0, 0, &disk));
-		if (is_new)
-			CHECK_OK(pool_format(disk, &format, false));
-		CHECK_OK(pool_open(disk, &options, &w.pool));
-		pool_cache_share(w.pool, &reserve);
-		CHECK_OK(pool_checksums_enable(w.pool));
-		CHECK(pages_load(OWN_PAGES + RESERVE_PAGES) > 0);
-		CHECK_EQ(pages_load(OWN_PAGES + RESERVE_PAGES), 0);
-		CHECK_EQ(pages_load(OWN_PAGES + RESERVE_PAGES + 10), 10);
-		CHECK_EQ(stats().cache_bytes, (OWN_PAGES + RESERVE_PAGES) * CHECKSUM_SLOT_BYTES);
-		CHECK_OK(pool_close(w.pool));
-		CHECK(list_empty(&reserve.groups[0].caches));
-	}
-	w.is_done = true;
-}
-
-FORMAT_3_TEST(cached_checksums_borrow_from_the_reserve_and_no_more)
-{
-	world_new(1);
-	sim_disk_new(w.node, "/dev/sdb", 7 * GiB, 512);
-	fiber_spawn_big(sim_node_start(w.node), "life", reserve_main, NULL);
-	CHECK_EQ(sim_run(w.sim, &w.is_done, 10 * LIMIT_NS), SIM_DONE);
-	sim_node_kill(w.node);
 }
 
 /* ---- what durable writes cost ---- */
@@ -1571,12 +813,11 @@ static void durable_clients_story(void)
 
 static void durable_writes_are_verified(void)
 {
-	vol_refuse_unverified(w.vol, true);
 	for (uint64_t block = 0; block < DURABLE_CLIENTS; block++)
 		CHECK_OK(block_read(block, 2 + DURABLE_ROUNDS));
 }
 
-FORMAT_3_TEST(durable_writes_that_share_a_flush_share_the_write_of_their_checksums)
+TEST(durable_writes_that_share_a_flush_share_the_write_of_their_records)
 {
 	world_new(1);
 	live(durable_clients_story, sim_node_power_cut);

@@ -1,4 +1,4 @@
-/* pool_cow_full_test.c: in pool format 4, overwrites go on in a full pool and in a full file system (W5). */
+/* pool_cow_full_test.c: overwrites go on in a full pool and in a full file system (W5). */
 #include "sim/pool/pool_cow_test.h"
 
 #define CLIENTS 8u
@@ -155,38 +155,6 @@ TEST(overwrites_go_on_in_a_file_system_that_the_pool_has_filled_also_after_a_res
 	overwrite_in_every_life();
 }
 
-static void sparse_writer_main(void *arg)
-{
-	(void)arg;
-	for (uint64_t block = 64 * MIB_BLOCKS; !pool_is_cow(w.pool); block += COW_BLOCKS)
-		CHECK_OK(blocks_write(block, 1, VOL_FUA));
-	group_done(&w.clients);
-}
-
-static void convert_partly_written_clusters(void)
-{
-	for (uint64_t i = 0; i < 100; i++)
-		CHECK_OK(blocks_write(32 * MIB_BLOCKS + i * COW_BLOCKS, 1, 0));
-	fill(MIB_BLOCKS, MIB_BLOCKS);
-	fiber_sleep(30 * NS_PER_S);
-	sim_disk_faults(w.disk)->space_bytes = 1;
-	CHECK_ERR(pool_convert(w.pool), OXE_NOSPC);
-	sim_disk_faults(w.disk)->space_bytes = 0;
-	client_start(sparse_writer_main, 0);
-	CHECK_OK(pool_convert(w.pool));
-	CHECK_OK(pool_jobs_wait(w.pool));
-	holes_are_backed();
-}
-
-TEST(overwrites_go_on_in_a_converted_file_whose_file_system_fills)
-{
-	world_begin(SPARSE_FILE, 64 * MiB);
-	w.format = 3;
-	live(convert_partly_written_clusters, KILL);
-	file_system_fill();
-	overwrite_in_every_life();
-}
-
 /* ---- maps grow as data scatters ---- */
 
 #define SCATTERERS 128u
@@ -195,7 +163,7 @@ TEST(overwrites_go_on_in_a_converted_file_whose_file_system_fills)
 static void reserves_shrink(void)
 {
 	w.pool->dirty_limit = 16;
-	space_reserve_fit(w.pool->space);
+	space_grow(w.pool->space, w.pool->cluster_count); /* by nothing, but it fits the reserve */
 	checkpoints_write();
 }
 

@@ -1,4 +1,4 @@
-/* pool_cow_test.h: for tests of pool format 4: one volume through several lives of a process, and the version that each of its blocks must have. */
+/* pool_cow_test.h: for tests: one volume through several lives of a process, and the version that each of its blocks must have. */
 #ifndef OXBOW_SIM_POOL_COW_TEST_H
 #define OXBOW_SIM_POOL_COW_TEST_H
 
@@ -19,7 +19,6 @@ enum { POOL = 1, VOLUME, OTHER, SNAPSHOT };
 static struct world {
 	struct machine m;
 	const char *path;
-	uint32_t format;
 	struct sim_disk *disk;
 	struct sim_frozen *left; /* by the last life */
 	struct pool *pool;
@@ -51,9 +50,8 @@ static inline void life_main(void *ends_in_crash)
 {
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), w.path, 0, 0, &disk));
-	CHECK_OK(pool_format(disk, &(struct pool_format_spec){*ID(POOL), "p", 4 * MiB, w.format}, false));
+	CHECK_OK(pool_format(disk, &(struct pool_format_spec){*ID(POOL), "p", 4 * MiB}, false));
 	CHECK_OK(pool_open(disk, &(struct pool_options){.cache_bytes = 4 * MiB}, &w.pool));
-	CHECK_OK(pool_checksums_enable(w.pool));
 	if (vol_open(w.pool, ID(VOLUME), &w.vol) != 0) {
 		CHECK_OK(volume_create(w.pool, &(struct volume_spec){*ID(VOLUME), "v", 2 * TiB}));
 		CHECK_OK(vol_open(w.pool, ID(VOLUME), &w.vol));

@@ -174,11 +174,6 @@ TEST(a_durable_write_into_a_cluster_that_a_merge_has_just_moved_is_there_wheneve
 	CHECK_EQ(harm_of_power_cuts(&moved, 0), 0);
 }
 
-FORMAT_3_TEST(it_is_seen_when_it_does_not_wait_for_the_move)
-{
-	CHECK(harm_of_power_cuts(&moved, 16) > 0);
-}
-
 /* ---- a cluster that is given back under a slow read ---------------------------------------------------------------------------- */
 
 #define SLOW_NS (30 * NS_PER_S)

@@ -1,14 +1,11 @@
 /*
  * pool_decay_test.c: bit rot, lost writes and misdirected writes of data at any moment, with a kill and a power cut before every device write.
  *
- * As a replica reads it, a block is right or an error (V19), and an error only if it was hit or a crash may have interrupted its write. As a local
- * volume reads it, it is an error only if it was hit, and wrong only if it was also reported as unverified.
- *
- * Format 4 interrupts no write. There a write that was hit just before a crash may read as an earlier version, which recovery counts.
+ * A block is right or an error (V19), and an error only if it was hit. A write that was hit just before a crash may read as an earlier version,
+ * which recovery counts.
  */
 #include "base/test.h"
-#include "data/store/format3/checksum.h"
-#include "data/store/pool_checksums.h"
+#include "data/store/store.h"
 #include "sim/mutant.h"
 #include "sim/sim.h"
 
@@ -110,7 +107,7 @@ static void state_main(void *arg)
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_open(disk, NULL, &pool));
 	CHECK_OK(vol_open(pool, &volume_id, &vol));
-	for (uint64_t block = BLOCKS; block-- > 0;) /* backwards, so that nothing is accepted by read-ahead */
+	for (uint64_t block = BLOCKS; block-- > 0;) /* backwards, so that nothing is read ahead */
 		block_check(pool, vol, block, s->crash);
 	vol_close(vol);
 	CHECK_OK(pool_close(pool));

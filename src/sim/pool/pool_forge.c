@@ -173,8 +173,7 @@ static void blocks_write(struct life *l, const struct uuid *id, uint64_t offset_
 
 static void original_format(struct life *l)
 {
-	struct pool_format_spec spec = {
-		.id = *ID(POOL), .name = "p", .journal_bytes = RING_BYTES, .version = l->making->pool_format};
+	struct pool_format_spec spec = {.id = *ID(POOL), .name = "p", .journal_bytes = RING_BYTES};
 	struct rt_disk *disk;
 	if (!note(l, rt_disk_open(rt_current(), DISK, 0, 0, &disk)))
 		return;

@@ -200,9 +200,9 @@ static void merged_look_main(void *arg)
 	CHECK_OK(pool_close(l->pool));
 }
 
-static int merge_beside_a_bad_block(unsigned mutant)
+static int merge_beside_a_bad_block(void)
 {
-	struct life l = life_after(merged_story, mutant);
+	struct life l = life_after(merged_story, 0);
 	block_damage(l.disk, BAD_BLOCK, OLD);
 	machine_run(&l.m, merged_look_main, &l);
 	life_end(&l);
@@ -211,12 +211,7 @@ static int merge_beside_a_bad_block(unsigned mutant)
 
 TEST(a_deleted_snapshot_with_a_block_that_cannot_be_read_is_merged_all_the_same)
 {
-	CHECK_OK(merge_beside_a_bad_block(0));
-}
-
-FORMAT_3_TEST(it_is_seen_when_such_a_block_is_in_the_way_of_a_merge)
-{
-	CHECK_ERR(merge_beside_a_bad_block(94), OXE_IO);
+	CHECK_OK(merge_beside_a_bad_block());
 }
 
 /* ---- jobs that meet damage, or a full pool (V21) ----------------------------------------------------------------------------- */

@@ -112,7 +112,7 @@ static bool reads_beside_a_slow_checkpoint(struct life *l)
 	return block_is(l->pool, &volume_id, 1, TAG) == IS_RIGHT;
 }
 
-FORMAT_3_TEST(a_page_is_not_evicted_before_its_checkpoint_has_written_it)
+TEST(a_page_is_not_evicted_before_its_checkpoint_has_written_it)
 {
 	tell(reads_beside_a_slow_checkpoint, GiB, 95);
 }
@@ -199,10 +199,10 @@ static bool trims_a_full_pool(struct life *l)
 	leaves_fill(vol, shared_count);
 	const int err = vol_trim(vol, 0, 64 * GiB);
 	vol_close(vol);
-	return !err && data_bytes(l) == shared_count * POOL_CLUSTER_BYTES;
+	return !err && data_bytes(l) == shared_count * POOL_BLOCK_BYTES;
 }
 
-FORMAT_3_TEST(a_trim_gives_space_back_however_full_the_pool_is)
+TEST(a_trim_gives_space_back_however_full_the_pool_is)
 {
 	tell(trims_a_full_pool, 64 * MiB, 99);
 }

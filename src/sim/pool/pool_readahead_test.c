@@ -7,8 +7,8 @@
  * no newer than what has been sent. (While a write is under way one read may see it and the next one not: so do disks.) With either
  * rule of readahead.h left out it finds older ones.
  */
+#include "base/test.h"
 #include "data/store/pool.h"
-#include "sim/pool/format_3_test.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/sim.h"
 
@@ -165,7 +165,7 @@ static void reader(void *arg)
 
 static void pool_begin(struct run *r)
 {
-	struct pool_format_spec format = {.id = {{0x0b, 0x0f}}, .name = "p", .version = test_pool_version};
+	struct pool_format_spec format = {.id = {{0x0b, 0x0f}}, .name = "p"};
 	struct volume_spec spec = {.id = volume_id, .name = "v", .size_bytes = BLOCKS * POOL_BLOCK_BYTES};
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
@@ -353,7 +353,7 @@ TEST(old_sectors_are_seen_when_a_write_leaves_what_was_read_ahead)
 	CHECK(wrong_sectors(90, 20) > 0);
 }
 
-FORMAT_3_TEST(old_sectors_are_seen_when_blocks_are_read_ahead_during_a_write)
+TEST(old_sectors_are_seen_when_blocks_are_read_ahead_during_a_write)
 {
 	CHECK(wrong_sectors(91, 20) > 0);
 }

@@ -1,18 +1,16 @@
 /*
- * pool_slow_read_test.c: a read that the device keeps for half a minute, while the cluster it is of changes hands;
- * and once more without the rule that has the merge wait for it, which must be seen.
+ * pool_slow_read_test.c: a read that the device keeps for half a minute, while the cluster it is of changes hands.
  *
  *     v (head) ---.                       v (head) ---.
  *                  snapshot with data                  snapshot, deleted: merged into v      the data is v's alone
  *     c ----------'   ^                   c (flattened)
  *                     '-- a read of c is under way ------------------------------------------ still is, when v writes there
  *
- * What v writes may go over the data in place, or be copied over it by the merge itself. A write of c to a part of a block reads
+ * What v writes, before the merge or after it, frees the block that c is reading. A write of c to a part of a block reads
  * the rest of it, and would keep for good what it should never have seen.
  */
+#include "base/test.h"
 #include "data/store/pool.h"
-#include "sim/pool/format_3_test.h"
-#include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_value.h"
 #include "sim/sim.h"
 
@@ -22,7 +20,6 @@
 #define SLOW_NS		 (30 * NS_PER_S)
 #define SOON_NS		 NS_PER_S
 #define VIRTUAL_LIMIT_NS (600 * NS_PER_S)
-#define MUTANT_NO_WAIT	 68u
 
 enum { SHARED = 1, LATER, CLONE_S }; /* tags: in the snapshot, what the origin and the clone write after it */
 
@@ -36,7 +33,7 @@ struct life {
 	struct pool *pool;
 	struct vol *volume, *clone;
 	void (*slow)(struct life *l); /* what of the clone has to wait for its read of block 0 */
-	bool is_copied;		      /* by the merge; else the origin writes over it in place */
+	bool writes_early;	      /* the origin writes before the merge; else after it */
 	bool slow_over, over;
 	uint64_t tags[BLOCK_SECTORS]; /* what was found in block 0 */
 };
@@ -98,7 +95,7 @@ static void family_make(struct life *l)
 	/* Into this it is flattened: beside a write to its head, which would have to end first. */
 	CHECK_OK(snapshot_create(l->pool, &clone_id, &own_id, "own", NULL));
 	CHECK_OK(vol_open(l->pool, &clone_id, &l->clone));
-	if (l->is_copied)
+	if (l->writes_early)
 		blocks_write(l->volume, 0, 1, LATER); /* one block into three others' cluster */
 }
 
@@ -119,7 +116,7 @@ static void others_go_on(struct life *l)
 static void story_main(void *arg)
 {
 	struct life *l = arg;
-	struct pool_format_spec format = {.id = {{0x0b, 0x10}}, .name = "p", .version = test_pool_version};
+	struct pool_format_spec format = {.id = {{0x0b, 0x10}}, .name = "p"};
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &format, false));
@@ -142,51 +139,42 @@ static void story_main(void *arg)
 }
 
 /* The tag of the block's last sector: `slow` may have written the first. */
-static uint64_t tag_found_in(uint64_t seed, void (*slow)(struct life *l), bool is_copied, unsigned mutant)
+static uint64_t tag_found_in(uint64_t seed, void (*slow)(struct life *l), bool writes_early)
 {
-	struct life l = {.slow = slow, .is_copied = is_copied};
+	struct life l = {.slow = slow, .writes_early = writes_early};
 	struct sim *sim = sim_new(seed);
 	struct sim_node *node = sim_node_new(sim, "a");
-	mutant_active = mutant;
 	l.disk = sim_disk_new(node, DISK, DISK_BYTES, 512);
 	sim_node_start(node);
 	fiber_spawn_big(sim_node_rt(node), "story", story_main, &l);
 	CHECK_EQ(sim_run(sim, &l.over, VIRTUAL_LIMIT_NS), SIM_DONE);
 	sim_node_stop(node);
 	sim_free(sim);
-	mutant_active = 0;
 	CHECK_EQ(l.tags[0], slow == sector_write ? CLONE_S : l.tags[1]);
 	return l.tags[BLOCK_SECTORS - 1];
 }
 
 /* By its seed a device looks at the data when the read comes, or when it is answered: the latest that was found in some of them. */
-static uint64_t tag_found(void (*slow)(struct life *l), bool is_copied, unsigned mutant)
+static uint64_t tag_found(void (*slow)(struct life *l), bool writes_early)
 {
 	uint64_t latest = 0;
 	for (uint64_t seed = 1; seed <= 16; seed++)
-		latest = u64_max(latest, tag_found_in(seed, slow, is_copied, mutant));
+		latest = u64_max(latest, tag_found_in(seed, slow, writes_early));
 	return latest;
 }
 
-TEST(a_slow_read_of_a_clone_never_finds_what_its_origin_wrote_in_place_after_the_clone_was_flattened)
+TEST(a_slow_read_of_a_clone_never_finds_what_its_origin_wrote_after_the_clone_was_flattened)
 {
-	CHECK_EQ(tag_found(block_look, false, 0), SHARED);
+	CHECK_EQ(tag_found(block_look, false), SHARED);
 }
 
-TEST(a_slow_read_of_a_clone_never_finds_what_a_merge_copied_over_it_after_the_clone_was_flattened)
+TEST(a_slow_read_of_a_clone_never_finds_what_a_merge_put_in_its_place_after_the_clone_was_flattened)
 {
-	CHECK_EQ(tag_found(block_look, true, 0), SHARED);
+	CHECK_EQ(tag_found(block_look, true), SHARED);
 }
 
 TEST(a_write_to_a_part_of_a_block_never_keeps_what_the_origin_wrote_after_the_clone_was_flattened)
 {
-	CHECK_EQ(tag_found(sector_write, false, 0), SHARED);
-	CHECK_EQ(tag_found(sector_write, true, 0), SHARED);
-}
-
-FORMAT_3_TEST(the_later_write_is_seen_when_a_merge_does_not_wait_for_reads)
-{
-	CHECK_EQ(tag_found(block_look, false, MUTANT_NO_WAIT), LATER);
-	CHECK_EQ(tag_found(block_look, true, MUTANT_NO_WAIT), LATER);
-	CHECK_EQ(tag_found(sector_write, true, MUTANT_NO_WAIT), LATER);
+	CHECK_EQ(tag_found(sector_write, false), SHARED);
+	CHECK_EQ(tag_found(sector_write, true), SHARED);
 }

@@ -6,10 +6,10 @@
 #ifndef OXBOW_SIM_POOL_STORY_TEST_H
 #define OXBOW_SIM_POOL_STORY_TEST_H
 
+#include "base/test.h"
 #include "data/store/page_format.h"
 #include "data/store/pool.h"
 #include "data/store/super_format.h"
-#include "sim/pool/format_3_test.h"
 #include "sim/pool/pool_value.h"
 #include "sim/sim.h"
 
@@ -24,8 +24,7 @@ static const struct uuid pool_id = {{0x0b, 0x10, 0, 0, 0, 0, 0x40, 0, 0x80}};
 
 static inline void format(void)
 {
-	struct pool_format_spec spec = {
-		.id = pool_id, .name = "p", .version = test_pool_version, .journal_bytes = 4 * MiB};
+	struct pool_format_spec spec = {.id = pool_id, .name = "p", .journal_bytes = 4 * MiB};
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), DISK, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &spec, false));

@@ -1,6 +1,5 @@
 /*
- * pool_unsettled_test.c: four stories of a block within the second before it is settled (inplace_unsettled.h), each told with a crash at every
- * moment; and once more with the rule left out that prevents a loss, which must be seen.
+ * pool_unsettled_test.c: four stories of a block within the second before it is settled (cow.h), each told with a crash at every moment.
  *
  * Written, flushed, zeroed beside other data, written again, and a power cut. The flushed data lies where the last write goes. If that write is on the disk and the records of the zero and of the write are
  * not, the flushed record finds other data than its own, and the block falls back to what the snapshot below says of it: a
@@ -17,12 +16,12 @@
  * follows copies what was written over into the snapshot's cluster. If that is on the disk and the record of the deletion is not, the
  * snapshot is back with other content.
  */
+#include "base/test.h"
 #include "data/store/pool.h"
 #include "data/store/store.h"
 #include "data/store/super_format.h"
 #include "data/store/vol.h"
 #include "sim/machine.h"
-#include "sim/pool/format_3_test.h"
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_value.h"
 
@@ -96,12 +95,11 @@ static void flushed_and_zeroed(struct life *l, struct vol *vol, struct pool *poo
 	block_write(vol, 0, OVER);
 }
 
-/* In format 3 the record goes first, and the data is the second write. */
 static void torn_by_an_error(struct life *l, struct vol *vol, struct pool *pool)
 {
 	(void)pool;
 	block_write(vol, 0, BELOW);
-	sim_disk_faults(l->disk)->fail_write_nth = test_pool_version == 3 ? 2 : 1;
+	sim_disk_faults(l->disk)->fail_write_nth = 1;
 	l->watching = true;
 	CHECK_ERR(block_try(vol, 0, OVER), OXE_IO);
 }
@@ -109,7 +107,7 @@ static void torn_by_an_error(struct life *l, struct vol *vol, struct pool *pool)
 static void story_main(void *arg)
 {
 	struct life *l = arg;
-	struct pool_format_spec format = {.id = {{0x0b, 0x0f}}, .name = "p", .version = test_pool_version};
+	struct pool_format_spec format = {.id = {{0x0b, 0x0f}}, .name = "p"};
 	struct volume_spec spec = {.id = volume_id, .name = "v", .size_bytes = MiB};
 	struct rt_disk *disk = disk_open();
 	struct pool *pool;
@@ -176,11 +174,10 @@ struct outcomes {
 	bool seen[OVER + 1];
 };
 
-static struct outcomes outcomes_of(unsigned mutant)
+static struct outcomes outcomes_of(void)
 {
 	struct outcomes o = {0};
 	struct life l, after;
-	mutant_active = mutant;
 	story_tell(&l, 1, flushed_and_zeroed);
 	for (unsigned m = 0; m < l.moment_count; m++) {
 		for (uint32_t kept = 0; kept < 1u << sim_frozen_unflushed(l.moments[m]); kept++) {
@@ -191,29 +188,22 @@ static struct outcomes outcomes_of(unsigned mutant)
 		}
 	}
 	life_end(&l);
-	mutant_active = 0;
 	printf("   %u power cuts, %u lost the flushed write\n", o.tried, o.lost);
 	return o;
 }
 
 TEST(a_flushed_write_is_not_lost_to_a_zero_and_a_write_over_it_that_a_power_cut_takes)
 {
-	struct outcomes o = outcomes_of(0);
+	struct outcomes o = outcomes_of();
 	CHECK_EQ(o.lost, 0);
 	CHECK(o.seen[FLUSHED] && o.seen[0] && o.seen[OVER]);
 }
 
-FORMAT_3_TEST(the_loss_is_seen_when_a_first_touch_does_not_ask_for_zeroed_blocks)
-{
-	CHECK(outcomes_of(6).lost > 0);
-}
-
 /* How many kills, at any moment after the error, lost the first write from a sector; and how many blocks were part old, part new. */
-static unsigned losses_after_error(unsigned mutant, unsigned *mixed)
+static unsigned losses_after_error(unsigned *mixed)
 {
 	unsigned lost = 0, tried = 0;
 	*mixed = 0;
-	mutant_active = mutant;
 	for (uint64_t seed = 1; seed <= 20; seed++) { /* what the error leaves is drawn */
 		struct life l, after;
 		story_tell(&l, seed, torn_by_an_error);
@@ -229,7 +219,6 @@ static unsigned losses_after_error(unsigned mutant, unsigned *mixed)
 		}
 		life_end(&l);
 	}
-	mutant_active = 0;
 	printf("   %u kills, %u lost the first write, %u blocks mixed\n", tried, lost, *mixed);
 	return lost;
 }
@@ -237,14 +226,8 @@ static unsigned losses_after_error(unsigned mutant, unsigned *mixed)
 TEST(a_write_is_not_lost_to_one_over_it_that_a_device_error_tears_before_a_kill)
 {
 	unsigned mixed;
-	CHECK_EQ(losses_after_error(0, &mixed), 0);
+	CHECK_EQ(losses_after_error(&mixed), 0);
 	CHECK_EQ(mixed, 0);
-}
-
-FORMAT_3_TEST(the_loss_is_seen_when_recovery_takes_a_mixed_block_for_none)
-{
-	unsigned mixed;
-	CHECK(losses_after_error(40, &mixed) > 0);
 }
 
 /* ---- rejected, by a start that is killed ----------------------------------------------------------------------------------- */
@@ -444,10 +427,9 @@ static bool snapshot_is_other(const struct sim_frozen *frozen, size_t lost)
 	return l.found[0] != BELOW;
 }
 
-static unsigned snapshots_with_other_content(unsigned mutant)
+static unsigned snapshots_with_other_content(void)
 {
 	unsigned tried = 0, other = 0;
-	mutant_active = mutant;
 	for (unsigned i = 0; i < DELAYS; i++) {
 		struct life l;
 		deletion_delay_ns = i * DELAY_STEP_NS;
@@ -458,19 +440,13 @@ static unsigned snapshots_with_other_content(unsigned mutant)
 		}
 		life_end(&l);
 	}
-	mutant_active = 0;
 	printf("   %u power cuts, after %u a snapshot was back with other content\n", tried, other);
 	return other;
 }
 
 TEST(a_snapshot_whose_deletion_a_power_cut_takes_has_what_it_had)
 {
-	CHECK_EQ(snapshots_with_other_content(0), 0);
-}
-
-FORMAT_3_TEST(the_loss_is_seen_when_a_merge_does_not_wait_for_the_deletion_to_be_durable)
-{
-	CHECK(snapshots_with_other_content(14) > 0);
+	CHECK_EQ(snapshots_with_other_content(), 0);
 }
 
 /* ---- a flush that is started before it is asked for (flush_early.h) ---- */
@@ -479,7 +455,7 @@ static void written_after_a_habit_of_flushing(struct life *l, struct vol *vol, s
 {
 	(void)pool;
 	block_write(vol, 0, BELOW);
-	fiber_sleep(3 * NS_PER_S); /* settled: the overwrites leave no record */
+	fiber_sleep(3 * NS_PER_S); /* until it is settled */
 	for (unsigned i = 0; i < 20; i++) {
 		block_write(vol, 0, BELOW);
 		CHECK_OK(vol_flush(vol));
