@@ -16,6 +16,10 @@ sim_pool_lib = static_library('sim_pool',
   include_directories: inc, dependencies: sim_dep, override_options: busy)
 sim_pool_dep = declare_dependency(link_with: sim_pool_lib, dependencies: sim_dep, include_directories: inc)
 
+sim_stories_dep = declare_dependency(dependencies: sim_pool_dep,
+  link_with: static_library('sim_stories', 'pool/pool_stories.c', include_directories: inc, dependencies: sim_dep,
+    c_args: '-DSTORIES_PATH="@0@"'.format(meson.project_source_root() / 'tests/released/format-3/stories.xz')))
+
 test('pool_content', executable('pool_content_test', 'pool/pool_content_test.c', dependencies: [sim_pool_dep, test_dep]),
   suite: 'unit')
 test('pool_discard', executable('pool_discard_test', 'pool/pool_discard_test.c', dependencies: [sim_dep, store_dep, test_dep]),
@@ -42,16 +46,16 @@ test('pool_nth', executable('pool_nth_test', 'pool/pool_nth_test.c', dependencie
 # heavy: minutes under ASan, where it is left to `make asan`. sweep: `make test` runs a sample of its cases (OXBOW_SWEEP_STEP).
 test('pool_rot', executable('pool_rot_test', 'pool/pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
-test('pool_forge', executable('pool_forge_test', 'pool/pool_forge_test.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep, test_dep]),
+test('pool_forge', executable('pool_forge_test', 'pool/pool_forge_test.c', 'pool/pool_forge.c', dependencies: [sim_stories_dep, store_dep, test_dep]),
   suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
 if fuzzing
-  executable('pool_fuzz', 'pool/pool_fuzz.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep], link_args: '-fsanitize=fuzzer')
+  executable('pool_fuzz', 'pool/pool_fuzz.c', 'pool/pool_forge.c', dependencies: [sim_stories_dep, store_dep], link_args: '-fsanitize=fuzzer')
 endif
 # With the planted bugs, to show that the loss would be seen.
 if products
-  foreach name : ['pool_checksum', 'pool_crash', 'pool_decay', 'pool_hurt', 'pool_large', 'pool_note', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
+  foreach name : ['pool_checksum', 'pool_crash', 'pool_decay', 'pool_hurt', 'pool_import', 'pool_large', 'pool_note', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
   'pool_readahead']
-    test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_pool_dep, store_mutants_dep, test_dep]),
+    test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_stories_dep, store_mutants_dep, test_dep]),
       suite: ['unit', 'solo', 'planted'], timeout: 120,
       env: name in ['pool_checksum', 'pool_decay', 'pool_note'] ? killed_processes : environment())
   endforeach

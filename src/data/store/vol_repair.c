@@ -200,7 +200,7 @@ int pool_verify_step(struct pool *pool, const struct uuid *id, struct pool_verif
 		group_init(&vol.calls);
 		if (v->offset_bytes < vol.info.size_bytes)
 			err = window_verify(&vol, v, buffer);
-		if (!err && !v->damaged)
+		if (!err)
 			interrupted_accept(&vol, v->offset_bytes, v->len_bytes);
 	}
 	fmutex_unlock(&pool->control);

@@ -268,6 +268,8 @@ static void repair_story(void)
 	block_rot(7, 2);
 	block_fill(data, 7, 1);
 	w.errors += vol_repair(snapshot, data, 7 * BLOCK, BLOCK) != OXE_DIFFERS;
+	if (w.errors)
+		return;
 	block_fill(data, 7, 2);
 	CHECK_OK(vol_repair(snapshot, data, 7 * BLOCK, BLOCK));
 	CHECK_OK(block_read_from(snapshot, 7, 2));

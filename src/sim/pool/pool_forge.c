@@ -4,8 +4,10 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/journal_format.h"
+#include "data/store/migrate/format_3.h"
 #include "data/store/pool_upkeep.h"
 #include "sim/machine.h"
+#include "sim/pool/pool_stories.h"
 
 #define DISK	    "/dev/sda"
 #define DISK_BYTES  (2 * GiB)  /* two leaves of the bitmap */
@@ -24,12 +26,13 @@ struct field {
 	uint64_t offset_bytes;
 	uint32_t value;
 	const char *where;
+	uint32_t sealed_bytes; /* that its CRC covers: a page, or a sector */
 };
 
 struct forge {
 	struct sim_frozen *original;
 	struct field fields[FIELDS_MAX];
-	uint32_t field_count, pool_format;
+	uint32_t field_count;
 	uint64_t replay_seq;
 };
 
@@ -55,7 +58,7 @@ static bool life_open(struct life *l)
 {
 	struct rt_disk *disk;
 	return note(l, rt_disk_open(rt_current(), DISK, 0, 0, &disk)) &&
-	       note(l, pool_open(disk, &(struct pool_options){.cache_bytes = 4 * MiB}, &l->pool));
+	       note(l, pool_open(disk, &(struct pool_options){.cache_bytes = 4 * MiB, .may_import = true}, &l->pool));
 }
 
 /* ---- the fields -------------------------------------------------------------------------------------------------------- */
@@ -65,35 +68,37 @@ static bool is_in_journal(uint64_t offset_bytes)
 	return offset_bytes >= JOURNAL_AT && offset_bytes < JOURNAL_AT + RING_BYTES;
 }
 
-static le32 crc_of(const uint8_t *image, uint64_t page_bytes, size_t *at)
+/* Of the page or sector that lies there. */
+static le32 crc_of(const uint8_t *image, uint64_t offset_bytes, uint32_t len_bytes, size_t *at)
 {
-	*at = page_bytes < JOURNAL_AT ? offsetof(struct super_disk, crc) : 0;
-	return le32_of(crc32c_around(image, PAGE_BYTES, *at));
+	*at = offset_bytes < JOURNAL_AT && len_bytes == PAGE_BYTES ? offsetof(struct super_disk, crc) : 0;
+	return le32_of(crc32c_around(image, len_bytes, *at));
 }
 
-static bool is_sealed(const uint8_t *image, uint64_t page_bytes)
+static bool is_sealed(const uint8_t *image, uint64_t offset_bytes, uint32_t len_bytes)
 {
 	size_t at;
-	le32 crc = crc_of(image, page_bytes, &at);
+	le32 crc = crc_of(image, offset_bytes, len_bytes, &at);
 	return memcmp(image + at, &crc, sizeof(crc)) == 0;
 }
 
-static void fields_add(struct forge *f, const uint32_t *words, uint64_t page_bytes, size_t from_bytes,
-		       const char *where)
+static void fields_add(struct forge *f, const uint32_t *words, uint64_t offset_bytes, size_t from_bytes,
+		       uint32_t len_bytes, const char *where)
 {
-	for (size_t i = from_bytes / sizeof(*words); i + 1 < PAGE_BYTES / sizeof(*words); i++) {
-		if (!(words[i - 1] | words[i] | words[i + 1]))
+	const size_t count = len_bytes / sizeof(*words);
+	for (size_t i = from_bytes / sizeof(*words); i < count; i++) {
+		if (!(words[i - 1] | words[i] | (i + 1 < count ? words[i + 1] : 0)))
 			continue;
 		assert(f->field_count < FIELDS_MAX);
 		f->fields[f->field_count++] =
-			(struct field){page_bytes + i * sizeof(*words), words[i], where};
+			(struct field){offset_bytes + i * sizeof(*words), words[i], where, len_bytes};
 	}
 }
 
 /* Not what says which page it is: that is damage as pool_damage.h does it. */
 static void fields_find(struct forge *f, const struct sim_disk *disk)
 {
-	static const char *const kinds[] = {[PAGE_MAP] = "a map page",
+	static const char *const kinds[] = {[PAGE_MAP] = "a page of an old map",
 					    [PAGE_BITMAP] = "a bitmap page",
 					    [PAGE_CATALOG] = "a catalog page",
 					    [PAGE_USAGE] = "a usage page",
@@ -107,17 +112,27 @@ static void fields_find(struct forge *f, const struct sim_disk *disk)
 		struct journal_block_disk block;
 		struct page_header_disk page;
 	} u;
+	struct table_run_disk table;
+	sim_disk_peek(disk, &table, sizeof(table), sizeof(struct super_disk));
 	for (uint64_t at = 0; at < USED_BYTES; at += PAGE_BYTES) {
 		sim_disk_peek(disk, &u, PAGE_BYTES, at);
-		if (!is_sealed(u.bytes, at))
+		for (uint32_t in = 0; in < PAGE_BYTES; in += SECTOR_BYTES)
+			if (is_sealed(u.bytes + in, at + in, SECTOR_BYTES))
+				fields_add(f, u.words + in / sizeof(uint32_t), at + in, sizeof(le32), SECTOR_BYTES, at < JOURNAL_AT ? "the journal of checksums" : "the header of the checksum table");
+		if (!is_sealed(u.bytes, at, PAGE_BYTES))
 			continue;
-		if (at < JOURNAL_AT) {
+		if (at / POOL_CLUSTER_BYTES - le32_get(table.first) < le32_get(table.count)) {
+			/* Most of them are empty. */
+			const size_t sums_at = offsetof(struct checksum_page_disk, sums);
+			if (!bytes_are_zero(u.bytes + sums_at, PAGE_BYTES - sums_at))
+				fields_add(f, u.words, at, sizeof(le32), PAGE_BYTES, "a page of checksums");
+		} else if (at < JOURNAL_AT) {
 			f->replay_seq = u64_max(f->replay_seq, le64_get(u.super.replay_seq));
-			fields_add(f, u.words, at, offsetof(struct super_disk, version), "a superblock");
+			fields_add(f, u.words, at, offsetof(struct super_disk, version), PAGE_BYTES, "a superblock");
 		} else if (!is_in_journal(at)) {
-			fields_add(f, u.words, at, PAGE_HEADER_BYTES, kinds[u.page.kind]);
+			fields_add(f, u.words, at, PAGE_HEADER_BYTES, PAGE_BYTES, kinds[u.page.kind]);
 		} else if (le64_get(u.block.seq) >= f->replay_seq) {
-			fields_add(f, u.words, at, offsetof(struct journal_block_disk, settled_seq),
+			fields_add(f, u.words, at, offsetof(struct journal_block_disk, settled_seq), PAGE_BYTES,
 				   "a journal block");
 		}
 	}
@@ -142,20 +157,20 @@ const char *forge_field_text(const struct forge *f, uint32_t field, char *text, 
 }
 
 /* The blocks of the journal that follow are made to fit: each has the checksum of the one before. */
-static void word_set(struct sim_disk *disk, uint64_t offset_bytes, le32 value)
+static void word_set(struct sim_disk *disk, uint64_t offset_bytes, uint32_t sealed_bytes, le32 value)
 {
 	uint8_t image[PAGE_BYTES];
-	uint64_t page_bytes = u64_align_down(offset_bytes, PAGE_BYTES);
+	const uint64_t begin_bytes = u64_align_down(offset_bytes, sealed_bytes);
 	size_t crc_at;
-	sim_disk_peek(disk, image, PAGE_BYTES, page_bytes);
-	if (!is_sealed(image, page_bytes))
+	sim_disk_peek(disk, image, sealed_bytes, begin_bytes);
+	if (!is_sealed(image, begin_bytes, sealed_bytes))
 		return;
-	memcpy(image + offset_bytes % PAGE_BYTES, &value, sizeof(value));
-	le32 crc = crc_of(image, page_bytes, &crc_at);
+	memcpy(image + offset_bytes % sealed_bytes, &value, sizeof(value));
+	le32 crc = crc_of(image, begin_bytes, sealed_bytes, &crc_at);
 	memcpy(image + crc_at, &crc, sizeof(crc));
-	sim_disk_poke(disk, image, PAGE_BYTES, page_bytes);
-	if (is_in_journal(page_bytes + PAGE_BYTES))
-		word_set(disk, page_bytes + PAGE_BYTES + offsetof(struct journal_block_disk, prev_crc), crc);
+	sim_disk_poke(disk, image, sealed_bytes, begin_bytes);
+	if (is_in_journal(begin_bytes) && is_in_journal(begin_bytes + PAGE_BYTES))
+		word_set(disk, begin_bytes + PAGE_BYTES + offsetof(struct journal_block_disk, prev_crc), PAGE_BYTES, crc);
 }
 
 /* ---- the original ------------------------------------------------------------------------------------------------------ */
@@ -234,14 +249,19 @@ static void original_main(void *arg)
 	note(l, pool_close(l->pool));
 }
 
-struct forge *forge_new(uint32_t pool_format)
+struct forge *forge_new(bool is_format_3)
 {
+	const struct sim_frozen *stored = is_format_3 ? story_disk(STORY_FORGED) : nullptr;
 	struct machine m = machine_begin(1);
-	struct life l = {.disk = sim_disk_new(m.node, DISK, DISK_BYTES, 4096),
+	struct life l = {.disk = stored ? sim_disk_fork_kill(m.node, DISK, stored) : sim_disk_new(m.node, DISK, DISK_BYTES, 4096),
 			 .making = mem_zalloc(sizeof(*l.making))};
-	l.making->pool_format = pool_format;
 	log_sink_set(NULL, NULL, LOG_LEVEL_ERROR);
-	machine_run(&m, original_main, &l);
+	if (stored) {
+		fields_find(l.making, l.disk);
+		l.making->original = sim_disk_freeze(l.disk);
+	} else {
+		machine_run(&m, original_main, &l);
+	}
 	machine_end(&m);
 	assert(l.err == 0);
 	return l.making;
@@ -353,7 +373,7 @@ int forge_try(const struct forge *f, const struct forge_lie *lies, size_t lie_co
 	struct machine m = machine_begin(2);
 	struct life l = {.disk = sim_disk_fork_kill(m.node, DISK, f->original)};
 	for (size_t i = 0; i < lie_count; i++)
-		word_set(l.disk, f->fields[lies[i].field].offset_bytes, le32_of(lies[i].value));
+		word_set(l.disk, f->fields[lies[i].field].offset_bytes, f->fields[lies[i].field].sealed_bytes, le32_of(lies[i].value));
 	machine_run(&m, copy_main, &l);
 	machine_end(&m);
 	return l.err;

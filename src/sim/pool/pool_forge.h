@@ -20,7 +20,8 @@ struct forge_lie {
 	uint32_t value;
 };
 
-struct forge *forge_new(uint32_t pool_format);
+/* In format 3 it is a stored pool with the same history, which every try imports. */
+struct forge *forge_new(bool is_format_3);
 void forge_free(struct forge *f);
 
 uint32_t forge_field_count(const struct forge *f);

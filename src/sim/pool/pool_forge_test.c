@@ -30,14 +30,15 @@ static unsigned field_try(const struct forge *f, uint32_t field)
 
 TEST(a_pool_that_tells_the_truth_is_put_to_every_use_without_an_error)
 {
-	struct forge *f = forge_new(0);
+	for (unsigned is_format_3 = 0; is_format_3 < 2; is_format_3++) {
+	struct forge *f = forge_new(is_format_3);
 	CHECK_OK(forge_try(f, NULL, 0));
 	forge_free(f);
 }
+}
 
-TEST(whichever_field_is_false_every_call_ends_with_an_answer)
+static void fields_try(struct forge *f)
 {
-	struct forge *f = forge_new(0);
 	unsigned noticed = 0;
 	signal(SIGABRT, say_where);
 	signal(SIGSEGV, say_where);
@@ -46,4 +47,14 @@ TEST(whichever_field_is_false_every_call_ends_with_an_answer)
 	printf("%u fields, %u lies noticed\n", forge_field_count(f), noticed);
 	CHECK(noticed > 0);
 	forge_free(f);
+}
+
+TEST(whichever_field_is_false_every_call_ends_with_an_answer)
+{
+	fields_try(forge_new(false));
+}
+
+TEST(whichever_field_of_format_3_is_false_the_import_and_every_call_end_with_an_answer)
+{
+	fields_try(forge_new(true));
 }

@@ -32,7 +32,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size_bytes)
 	struct forge_lie lies[LIES_MAX];
 	size_t count = u64_min(size_bytes / sizeof(struct input), LIES_MAX);
 	if (!forges[is_cow])
-		forges[is_cow] = forge_new(is_cow ? 4 : 3);
+		forges[is_cow] = forge_new(!is_cow);
 	const struct forge *forge = forges[is_cow];
 	for (size_t i = 0; i < count; i++)
 		lies[i] = lie_of(forge, (const struct input *)data + i);

@@ -1,7 +1,7 @@
 /*
  * pool_large_test.c: what happens only to large pools and volumes, told at their real size.
  *
- * The bitmap of a pool beyond 2 GiB has several leaves, a map beyond 16 MiB has, and maps beyond the cache are evicted. Seeds meet this in narrow
+ * The bitmap of a pool beyond 2 GiB has several leaves, and maps beyond the cache are evicted. Seeds meet this in narrow
  * pools (base/narrow.h); these are the stories that they found. Each is told twice: with its bug planted it must come to a bad end.
  */
 #include "sim/machine.h"
@@ -101,14 +101,19 @@ static void slow_checkpoint_start(struct life *l)
 
 static bool reads_beside_a_slow_checkpoint(struct life *l)
 {
-	const unsigned leaf_count = 3 * CACHE_PAGES;
-	for (unsigned i = 1; i < leaf_count; i++)
-		block_write(l->pool, &volume_id, i * LEAF_BLOCKS, TAG);
+	struct uuid ids[2 * CACHE_PAGES]; /* of volumes, each with pages of its own */
+	for (unsigned i = 0; i < ARRAY_COUNT(ids); i++) {
+		char name[16];
+		snprintf(name, sizeof(name), "v%u", i);
+		ids[i] = (struct uuid){{1, (uint8_t)(i >> 8), (uint8_t)i}};
+		volume_make(l->pool, &ids[i], name);
+		block_write(l->pool, &ids[i], 0, TAG);
+	}
 	settle(l->pool);
 	block_write(l->pool, &volume_id, 1, TAG);
 	slow_checkpoint_start(l);
-	for (unsigned i = 1; i < leaf_count; i++)
-		CHECK_EQ(block_is(l->pool, &volume_id, i * LEAF_BLOCKS, TAG), IS_RIGHT);
+	for (unsigned i = 0; i < ARRAY_COUNT(ids); i++)
+		CHECK_EQ(block_is(l->pool, &ids[i], 0, TAG), IS_RIGHT);
 	return block_is(l->pool, &volume_id, 1, TAG) == IS_RIGHT;
 }
 

@@ -277,9 +277,9 @@ static void believe_main(void *arg)
 	newest_superblock_damage(l->disk);
 	CHECK_OK(pool_open(disk_open(), NULL, &pool));
 	CHECK_OK(vol_open(pool, &volume_id, &vol));
-	CHECK_OK(vol_read(vol, data, 0, sizeof(data)));
+	const int err = vol_read(vol, data, 0, sizeof(data)); /* a record that is believed has a checksum */
 	for (unsigned i = 0; i < BLOCK_SECTORS; i++)
-		l->found[i] = value_is(data + i * VALUE_BYTES, i, 0) ? 0 : OVER;
+		l->found[i] = !err && value_is(data + i * VALUE_BYTES, i, 0) ? 0 : OVER;
 	vol_close(vol);
 	CHECK_OK(pool_close(pool));
 }
