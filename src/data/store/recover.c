@@ -165,7 +165,7 @@ static int fold(struct recovery *r, const struct super *s, struct journal_positi
 	if (!err)
 		err = pool_load(pool, s);
 	if (!err)
-		import_begin(pool, s);
+		import_open(pool, s);
 	return err ? err : replay_journal(r, s, at);
 }
 

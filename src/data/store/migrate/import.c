@@ -13,7 +13,7 @@
 
 /* ---- the switch ---- */
 
-void import_begin(struct pool *pool, const struct super *s)
+void import_open(struct pool *pool, const struct super *s)
 {
 	if (!pool_is_importing(pool))
 		return;

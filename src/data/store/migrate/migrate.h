@@ -30,7 +30,7 @@ struct fetched;
 /* ---- recovery, in this order. All but the first do nothing in a pool that has no old maps ---- */
 
 /* With the superblock from which the journal is to be replayed. */
-void import_begin(struct pool *pool, const struct super *s);
+void import_open(struct pool *pool, const struct super *s);
 bool record_is_old(const struct record_head *record);	   /* Does not suspend. */
 bool old_record_is_sane(const struct record_head *record); /* Does not suspend. */
 /* Applies it. OXE_CORRUPT: it contradicts the state, or that superblock has format 4. */
