@@ -1,7 +1,6 @@
 /* mirror_world.c: see mirror_world.h. */
 #include "doubles/mirror_world.h"
 
-#include "data/replica/way.h"
 #include "doubles/checksum_plant.h"
 
 struct world *the_world;
@@ -794,10 +793,10 @@ void block_plant(struct world *w, uint32_t index, unsigned id, uint64_t offset_b
 	const struct uuid vol_id = an_id(id);
 	struct vol *vol;
 	char path[20];
-	char name[POOL_NAME_MAX + 1];
 	disk_path(index, path);
 	/* A pool tells a replica from a local volume by its name. */
-	CHECK_OK(volume_rename_any(pool, &w->view.volume_id, way_copy_name(&w->view.volume_id, name)));
+	const char *name = w->volume ? "~clone" : "~replica";
+	CHECK_OK(volume_rename_any(pool, &w->view.volume_id, name));
 	CHECK_OK(pool_checkpoint(pool));
 	CHECK_OK(vol_open(pool, &vol_id, &vol));
 	checksum_plant(vol, sim_disk_find(w->node, path), offset_bytes, data, sum);
