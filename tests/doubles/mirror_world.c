@@ -203,6 +203,8 @@ static int told_call(struct replica *r, const struct replica_call *call)
 		return told_or_real(r, CREATE, call);
 	case VERB_STORED_CHECKSUMS:
 		return told_or_real(r, STORED_SUMS, call);
+	case VERB_REPAIR:
+		return told_or_real(r, REPAIR, call);
 	case VERB_REPLACE:
 		return told_or_real(r, REPLACE, call);
 	default:
@@ -282,8 +284,8 @@ void place_up(struct world *w, uint32_t index)
 	CHECK_OK(pool_format(disk, &spec, false));
 	CHECK_OK(pool_open(disk, &(struct pool_options){.stores_crcs = crc_places >> index & 1}, &p->pool));
 	p->door = replica_door_new(p->pool, &boot_id);
-	if (index < w->copies)
-		CHECK_OK(volume_create(p->pool, &volume));
+	const int err = index < w->copies ? volume_create(p->pool, &volume) : 0;
+	CHECK(!err || err == OXE_EXISTS); /* block_plant() renames it */
 }
 
 static void look_again(void *ctx, const struct uuid *volume_id)

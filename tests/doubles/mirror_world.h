@@ -50,6 +50,7 @@ enum verb {
 	ERASE,
 	KEEP,
 	STORED_SUMS,
+	REPAIR,
 	REPLACE,
 	CREATE,
 	TOLD_VERBS

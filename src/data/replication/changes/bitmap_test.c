@@ -54,7 +54,8 @@ BITMAP_TEST(2, write_intents_that_one_replica_missed_are_sent_again_only_to_that
 	fiber_sleep(200 * NS_PER_MS);
 	w->places[1].answer[INTENTS] = w->places[1].away = false;
 	waits_for(w, one_alone_is_done);
-	CHECK_EQ(w->places[0].calls[INTENTS], calls + 1);
+	CHECK_EQ(w->places[0].calls[INTENTS],
+		 calls + 2); /* one follows the attempt at lists that each open brings */
 	CHECK(regions_has(&w->places[1].noted, 0));
 }
 

@@ -694,7 +694,7 @@ CRC_TEST(3, the_search_for_good_blocks_does_not_go_through_holes_while_an_in_syn
 /* The second is rebuilt from its damaged snapshot on, which writes that snapshot's data over its head. */
 CRC_TEST(2, a_replica_gives_its_good_blocks_before_it_is_rebuilt_from_a_lower_layer)
 {
-	w->absent_max_ns = NS_PER_S;
+	mirror_with_limits(w, NS_PER_S, 0);
 	snapshot_of_two_marked(w);
 	writes(w, 0, BLOCK, 0xa9);
 	goes_away(w, 1);

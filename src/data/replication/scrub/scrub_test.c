@@ -59,6 +59,12 @@ MIRROR_TEST(2, what_one_of_two_members_cannot_read_is_written_again_from_the_oth
 	CHECK(copy_reads_as(w, 1, 0, 1));
 }
 
+static void chunk_rots_unnoticed(struct world *w, uint32_t index, unsigned layer)
+{
+	for (uint64_t at = CHUNK; at < 2 * CHUNK; at += BLOCK)
+		rots_unnoticed(w, index, layer, at);
+}
+
 MIRROR_TEST(3, a_bit_that_rots_in_a_snapshot_of_one_of_three_has_that_copy_filled_anew_from_there)
 {
 	struct uuid two = an_id(LAYER + 1);
@@ -68,7 +74,7 @@ MIRROR_TEST(3, a_bit_that_rots_in_a_snapshot_of_one_of_three_has_that_copy_fille
 	snapshot(w, LAYER + 1, "two");
 	writes(w, CHUNK, CHUNK, 3);
 	snapshot(w, LAYER + 2, "three");
-	disk_rots(w, 2, 0xa7);
+	chunk_rots_unnoticed(w, 2, LAYER + 1);
 	CHECK(!copy_snapshot_reads_as(w, 2, LAYER + 1, CHUNK, 0xa7));
 	scrubs(w);
 	CHECK_EQ(scrubbed.finding_count, 1);
@@ -135,9 +141,17 @@ static bool all_is_repaired(struct world *w)
 	return scrub_is_over(w) && scrubbed.repaired_bytes == scrubbed.differed_bytes;
 }
 
-static void a_snapshot_that_one_cannot_read(struct world *w)
+/* Then only a rebuild can mend it. */
+static void snapshot_that_takes_no_repair(struct world *w)
 {
 	snapshot_of_two_marked(w);
+	for (struct place *p = w->places; p < w->places + PLACES; p++)
+		p->answer[REPAIR] = p->answer[REPLACE] = OXE_NOSPC;
+}
+
+static void a_snapshot_that_one_cannot_read(struct world *w)
+{
+	snapshot_that_takes_no_repair(w);
 	disk_is_hurt(w, 1, 0xa7, block_is_lost);
 	scrubs(w);
 	CHECK_EQ(scrubbed.finding_count, 1);
@@ -169,7 +183,7 @@ static bool second_was_rebuilt(struct world *w)
 
 MIRROR_TEST(2, a_block_that_every_replica_has_lost_does_not_stop_the_repair_of_a_snapshot)
 {
-	snapshot_of_two_marked(w);
+	snapshot_that_takes_no_repair(w);
 	disk_is_hurt(w, 0, 0xa8, block_is_lost);
 	disk_is_hurt(w, 1, 0xa8, block_is_lost);
 	disk_is_hurt(w, 1, 0xa7, block_is_lost);
@@ -180,7 +194,7 @@ MIRROR_TEST(2, a_block_that_every_replica_has_lost_does_not_stop_the_repair_of_a
 
 MIRROR_TEST(3, of_two_copies_that_cannot_read_a_snapshot_one_at_a_time_is_filled_anew)
 {
-	snapshot_of_two_marked(w);
+	snapshot_that_takes_no_repair(w);
 	disk_is_hurt(w, 0, 0xa7, block_is_lost);
 	disk_is_hurt(w, 1, 0xa8, block_is_lost);
 	for (unsigned left = 2; left > 0; left--) {
@@ -195,7 +209,7 @@ MIRROR_TEST(3, of_two_copies_that_cannot_read_a_snapshot_one_at_a_time_is_filled
 /* Each has what the other lacks: filled anew, a copy would lose it. */
 MIRROR_TEST(2, two_copies_that_each_cannot_read_another_block_of_a_snapshot_are_left)
 {
-	snapshot_of_two_marked(w);
+	snapshot_that_takes_no_repair(w);
 	disk_is_hurt(w, 0, 0xa7, block_is_lost);
 	disk_is_hurt(w, 1, 0xa8, block_is_lost);
 	scrubs(w);
@@ -208,7 +222,7 @@ MIRROR_TEST(2, two_copies_that_each_cannot_read_another_block_of_a_snapshot_are_
 /* The other version of what differs would be gone. */
 MIRROR_TEST(2, a_copy_that_cannot_read_a_snapshot_is_left_while_nobody_knows_who_is_right_elsewhere)
 {
-	snapshot_of_two_marked(w);
+	snapshot_that_takes_no_repair(w);
 	copy_changes(w, 1, 2 * BLOCK, 9);
 	disk_is_hurt(w, 1, 0xa7, block_is_lost);
 	scrubs(w);
@@ -222,7 +236,7 @@ MIRROR_TEST(2, a_bit_that_rots_in_a_snapshot_of_one_of_two_is_reported_and_left)
 	writes(w, CHUNK, CHUNK, 0xa7);
 	snapshot(w, LAYER, "one");
 	writes(w, CHUNK, CHUNK, 3);
-	disk_rots(w, 1, 0xa7);
+	chunk_rots_unnoticed(w, 1, LAYER);
 	scrubs(w);
 	CHECK_EQ(scrubbed.finding_count, 1);
 	CHECK_EQ(scrubbed.findings[0].pool_count, 2);

@@ -132,6 +132,8 @@ TEST(a_block_that_a_power_cut_tears_keeps_its_flushed_sectors)
 
 TEST(damage_on_all_replicas_does_not_pass_for_writes_that_a_power_cut_interrupted)
 {
+	crc_places = ~0u; /* under hashes the disks' parts would be put together */
 	power_cut_trials(BLOCKS_ROT, 3);
+	crc_places = 0;
 	CHECK(overwrites.errors > 0);
 }
