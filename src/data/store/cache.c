@@ -79,11 +79,6 @@ void pool_cache_share(struct pool *pool, struct cache_reserve *reserve)
 	cow_cache_share(pool, reserve);
 }
 
-struct cache_reserve *cache_reserve_of(const struct cache *c)
-{
-	return c->quota.reserve;
-}
-
 static void buckets_double(struct cache *c)
 {
 	struct page **old = c->buckets;
@@ -329,11 +324,12 @@ static struct inner_entry entry_above(const struct tree *t, struct page *parent,
 		      : (struct inner_entry){t->root.page, t->root.generation, t->root.aux};
 }
 
-/* Free space can be found again, and a recent list can stand for the whole volume. */
+/* Free space can be found again, also that of a deleted layer, and a recent list can stand for the whole volume. */
 static bool is_expendable(const struct page *p)
 {
 	const enum page_kind kind = p->tree->kind;
 	return kind == PAGE_BITMAP || kind == PAGE_HOLES ||
+	       (p->tree->layer && layer_is_unread(p->tree->layer)) ||
 	       (kind == PAGE_NOTE && p->level == 0 && p->index >= NOTE_KINDS);
 }
 
@@ -636,16 +632,6 @@ int page_drop_lost(struct tree *t, uint64_t index)
 		place_give_back(t, entry_above(t, lost.above, lost.at).page);
 		lost_entry_set(t, &lost, (struct inner_entry){0});
 	}
-	return err == OXE_NOENT ? 0 : err;
-}
-
-int page_lost_end(struct tree *t, uint64_t index, uint64_t *end)
-{
-	struct lost_page lost;
-	int err = lost_find(t, index, &lost);
-	*end = err ? index + 1 : (lost.at + 1) * tree_leaf_capacity(lost.level + 1);
-	if (!err && lost.above)
-		page_unpin(lost.above);
 	return err == OXE_NOENT ? 0 : err;
 }
 

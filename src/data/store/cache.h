@@ -107,8 +107,6 @@ OX_CHECKED int page_disown(struct tree *t, uint64_t index);
 /* Leaf `index` cannot be believed, and what it said is known from elsewhere, or of no use to anybody: take it out of the tree, with all
  * that hangs under the topmost page that cannot be believed. The next page_get creates it. Suspends. */
 OX_CHECKED int page_drop_lost(struct tree *t, uint64_t index);
-/* *end is the first leaf after `index` that does not hang under that page. Suspends. */
-OX_CHECKED int page_lost_end(struct tree *t, uint64_t index, uint64_t *end);
 /* Leaf `index` cannot be believed, and is to be written anew, all of it: an empty page in its place, pinned. OXE_CORRUPT if what
  * cannot be believed is above it. For who changes the page in the same breath. Suspends. */
 OX_CHECKED int page_renew(struct tree *t, uint64_t index, struct page **out);

@@ -1,7 +1,7 @@
 /*
  * cache_quota.h: how many pages a cache may hold: its own limit, and its share of the node's reserve (pool_cache.h).
  *
- * A pool has one for its metadata and one for its data checksums. All calls are made on the pool's reactor, and none suspends.
+ * A pool has one for its metadata and one for its filters. All calls are made on the pool's reactor, and none suspends.
  */
 #ifndef OXBOW_DATA_STORE_CACHE_QUOTA_H
 #define OXBOW_DATA_STORE_CACHE_QUOTA_H
@@ -30,8 +30,5 @@ void cache_quota_take(struct cache_quota *q);
 void cache_quota_return(struct cache_quota *q);
 /* How many pages may be dirty, and so cannot be evicted: `usual_pages`, or fewer with little memory. */
 uint64_t cache_quota_dirty_max(const struct cache_quota *q, uint64_t usual_pages);
-
-/* That of a pool's metadata cache, or NULL. */
-struct cache_reserve *cache_reserve_of(const struct cache *c);
 
 #endif

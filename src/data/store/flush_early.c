@@ -16,11 +16,6 @@ static void flush_run_early(void *arg)
 	group_done(&vol->calls);
 }
 
-bool flush_early_is_expected(const struct vol *vol)
-{
-	return vol->early.streak >= STREAK_MIN && vol->volume->changes == vol->early.flushed_changes;
-}
-
 void flush_early_written(struct vol *vol)
 {
 	struct flush_early *e = &vol->early;

@@ -18,8 +18,6 @@ struct flush_early {
 	uint64_t changes, journal_seq; /* when it was started */
 };
 
-/* Before a write: will a flush follow it? Does not suspend. */
-bool flush_early_is_expected(const struct vol *vol);
 /* After a write that succeeded and is not durable yet. Does not suspend. */
 void flush_early_written(struct vol *vol);
 /* For a request to flush: the number of the device flush to wait for (flush_promise). Does not suspend. */

@@ -130,11 +130,6 @@ static uint32_t record_cost(const struct record_head *record)
 		       : 2 * RECORDS_PER_BLOCK;
 }
 
-struct journal_room journal_room_for(uint32_t records)
-{
-	return (struct journal_room){records, (uint32_t)u64_div_up(records, RECORDS_PER_BLOCK)};
-}
-
 struct journal_room journal_room_of(const struct record_head *record)
 {
 	return (struct journal_room){record_cost(record), 1};

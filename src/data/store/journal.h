@@ -37,8 +37,6 @@ struct journal_room {
 	uint32_t records; /* a large one counts for several */
 	uint32_t blocks;
 };
-/* For `records` usual ones that are appended in one breath; for this one. */
-struct journal_room journal_room_for(uint32_t records);
 struct journal_room journal_room_of(const struct record_head *record);
 #define JOURNAL_RECORDS_PER_BLOCK (JOURNAL_PAYLOAD_BYTES / RECORD_BYTES_USUAL)
 /* For everything that one request can ask for. Two of them fit the smallest ring, beside what a checkpoint leaves in it. */

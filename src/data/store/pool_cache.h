@@ -1,5 +1,5 @@
 /*
- * pool_cache.h: memory that the caches of metadata and of data checksums in a node's pools share, beyond the cache_bytes that each has for itself.
+ * pool_cache.h: memory that the caches of metadata in a node's pools share, beyond the cache_bytes that each has for itself.
  *
  * A cache takes from it as it reads pages. Once it is used up, the cache that has taken most gives pages back, so an idle one cannot keep a busy one
  * from an equal share. A cache of another reactor does so in batches, on a message that nobody waits for.

@@ -1,7 +1,7 @@
 /*
  * pool_usage.h: what holds a pool's space (accounts.c), and what deleting snapshots would free (frees.c).
  *
- * All figures are allocated space, as in pool_stats: whole clusters in format 3, and blocks in format 4. Volumes may be replicas.
+ * All figures are allocated space, as in pool_stats. Volumes may be replicas.
  * Threading is as in pool.h.
  */
 #ifndef OXBOW_DATA_STORE_POOL_USAGE_H

@@ -1,5 +1,5 @@
 /*
- * recent.h: a volume's recent list, in pools of format 4: where it was changed since its owner last trimmed the list (V6).
+ * recent.h: a volume's recent list: where it was changed since its owner last trimmed the list (V6).
  *
  * An entry goes into the journal before its change, and what survives of a journal is a prefix. So no change is visible without its entry, and
  * nothing waits for one. The list is bounded, and may name more than was changed, never less: what does not fit is kept by region, and a
@@ -59,7 +59,7 @@ struct recent_list {
 	size_t count, capacity;
 };
 
-/* Makes a list, unless there is one. It begins with the regions that are set among `region_count` bits. OXE_UNSUPPORTED in format 3, OXE_NOSPC. */
+/* Makes a list, unless there is one. It begins with the regions that are set among `region_count` bits. OXE_NOSPC. */
 OX_CHECKED int vol_recent_begin(struct vol *vol, const uint8_t *regions, uint32_t region_count,
 				unsigned shift);
 /* Removes it, and with `kept_too` its kept copies. 0 if there is none. Durable when it returns. */
@@ -79,7 +79,7 @@ OX_CHECKED int vol_recent_prune(struct vol *vol);
 /* The list, or the copy that was kept for that layer. `out` is empty after an error. */
 OX_CHECKED int vol_recent_read(struct vol *vol, const struct uuid *layer_id, struct recent_list *out);
 
-/* Every change so far is durable, and no recovery will reject it. It does nothing in format 3, where a flush promises that. */
+/* Every change so far is durable, and no recovery will reject it. */
 OX_CHECKED int vol_settle(struct vol *vol);
 
 #endif

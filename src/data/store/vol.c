@@ -130,7 +130,6 @@ struct cut cut_at(uint64_t offset_bytes, uint64_t len_bytes)
 	c.len_bytes = (uint32_t)u64_min(len_bytes, POOL_CLUSTER_BYTES - c.offset_bytes);
 	c.mask = block_mask(c.offset_bytes / POOL_BLOCK_BYTES,
 			    (c.offset_bytes + c.len_bytes - 1) / POOL_BLOCK_BYTES);
-	c.whole_blocks = u64_is_aligned(c.offset_bytes | c.len_bytes, POOL_BLOCK_BYTES);
 	return c;
 }
 

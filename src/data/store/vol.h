@@ -38,7 +38,6 @@ struct cut {
 	uint32_t index;
 	uint32_t offset_bytes, len_bytes; /* inside the cluster */
 	uint16_t mask;			  /* blocks touched, also in part */
-	bool whole_blocks;
 };
 struct cut cut_at(uint64_t offset_bytes, uint64_t len_bytes);
 

@@ -8,7 +8,7 @@
  * UINT64_MAX if there is no further change. It reads only the maps of layers newer than `since`. Errors as vol_extents. Suspends. */
 OX_CHECKED int vol_unchanged_skip(struct vol *vol, const struct uuid *since, uint64_t *offset_bytes);
 
-/* As vol_extents, but an extent that has not changed may lack its flags. In format 4 it reads only the maps of layers newer than `since`. */
+/* As vol_extents, but an extent that has not changed may lack its flags. It reads only the maps of layers newer than `since`. */
 OX_CHECKED int vol_changes(struct vol *vol, const struct uuid *since, uint64_t offset_bytes,
 			   uint64_t len_bytes, struct vol_extent *extents, size_t max_extents,
 			   size_t *extent_count);

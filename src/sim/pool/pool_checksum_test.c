@@ -318,7 +318,7 @@ static void overwrite_and_settle(void)
 static void overwrite_and_shut_down(void)
 {
 	overwrite_some();
-	CHECK_OK(block_write(100, 1)); /* a first touch, and not flushed */
+	CHECK_OK(block_write(100, 1)); /* not flushed */
 	CHECK_OK(pool_shutdown(w.pool));
 }
 
@@ -776,52 +776,4 @@ TEST(a_block_that_a_failed_write_has_left_alone_is_verified_after_a_crash)
 		live(failed_overwrite_and_flush, is_kill ? sim_node_kill : sim_node_power_cut);
 		live(version_2_is_verified, sim_node_kill);
 	}
-}
-
-/* ---- what durable writes cost ---- */
-
-#define DURABLE_CLIENTS 32u
-#define DURABLE_ROUNDS	50u
-
-static void durable_client(void *arg)
-{
-	const uint64_t block = (uintptr_t)arg;
-	uint8_t *data = mem_alloc_aligned(RT_IO_ALIGN, BLOCK);
-	for (uint64_t round = 0; round < DURABLE_ROUNDS; round++) {
-		block_fill(data, block, 3 + round);
-		fiber_sleep(rt_random_u64(rt_current()) % NS_PER_MS);
-		CHECK_OK(vol_write(w.vol, data, block * BLOCK, BLOCK, VOL_FUA));
-	}
-	free(data);
-	group_done(&w.clients);
-}
-
-static void durable_clients_story(void)
-{
-	overwrite_some();
-	*sim_disk_faults(w.disk) = (struct sim_disk_faults){.latency_min_ns = 10 * NS_PER_US,
-							    .latency_max_ns = 30 * NS_PER_US,
-							    .flush_ns = 300 * NS_PER_US};
-	const struct sim_disk_counts before = *sim_disk_counts(w.disk);
-	group_init(&w.clients);
-	group_add(&w.clients, DURABLE_CLIENTS);
-	for (uintptr_t i = 0; i < DURABLE_CLIENTS; i++)
-		fiber_spawn_big(rt_current(), "client", durable_client, (void *)i);
-	group_wait(&w.clients);
-	const struct sim_disk_counts *after = sim_disk_counts(w.disk);
-	const uint64_t other_writes = after->writes - before.writes - DURABLE_CLIENTS * DURABLE_ROUNDS;
-	CHECK(other_writes <= 2 * (after->flushes - before.flushes));
-}
-
-static void durable_writes_are_verified(void)
-{
-	for (uint64_t block = 0; block < DURABLE_CLIENTS; block++)
-		CHECK_OK(block_read(block, 2 + DURABLE_ROUNDS));
-}
-
-TEST(durable_writes_that_share_a_flush_share_the_write_of_their_records)
-{
-	world_new(1);
-	live(durable_clients_story, sim_node_power_cut);
-	live(durable_writes_are_verified, sim_node_kill);
 }

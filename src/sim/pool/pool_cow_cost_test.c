@@ -1,4 +1,4 @@
-/* pool_cow_cost_test.c: what commits, snapshots, merges and trims cost in pool format 4, counted at the disk. */
+/* pool_cow_cost_test.c: what commits, snapshots, merges and trims cost, counted at the disk. */
 #include "sim/pool/pool_cow_test.h"
 
 /* ---- commits ---- */

@@ -1,4 +1,4 @@
-/* pool_cow_layout_test.c: what a long read costs in a used pool of format 4, and what the defragmenter copies, counted at the disk. */
+/* pool_cow_layout_test.c: what a long read costs in a used pool, and what the defragmenter copies, counted at the disk. */
 #include "sim/pool/pool_cow_test.h"
 
 #define VOLUME_BLOCKS (32 * MIB_BLOCKS)

@@ -3,7 +3,7 @@
  * Each is told once as it is, and once with the rule left out that prevents a loss: the simulator's own workload meets that by rare seeds only.
  *
  *     flattened   a clone copies what it sees of its origin, and lets go of it: not before the copies are durable
- *     moved       a merge moves a cluster, and a durable write goes into it in place: it waits until the move is durable
+ *     moved       a merge moves a cluster, and a durable write follows into it
  *
  * And two without a power cut: a cluster is given back while a slow read of it is under way, and nobody else writes there until that has ended; and
  * a record in which a bit has flipped is not believed.

@@ -28,7 +28,7 @@ struct survey {
 	struct place places[PLACES_MAX];
 	size_t count;
 	uint64_t data_page, data_pages_seen; /* one of them, drawn */
-	uint32_t data_sum;		     /* its checksum in format 4 */
+	uint32_t data_sum;		     /* its checksum */
 };
 
 static void page_peek_at(const struct sim_disk *disk, uint64_t page, uint8_t *image)

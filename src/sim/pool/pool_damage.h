@@ -15,7 +15,7 @@
  *     data          unreadable; or wrong,    reads of that one block may fail, whoever sees it
  *                   if it has a checksum
  *
- * In format 4 a leaf of a map reaches up to the next one, a merge hands the loss on to the child, and the pages of holes count as bitmap.
+ * A leaf of a map reaches up to the next one, a merge hands the loss on to the child, and the pages of holes count as bitmap.
  *
  * A page that cannot be read is as one that cannot be believed.
  *

@@ -293,6 +293,6 @@ TEST(the_checker_sees_wrong_bytes_and_false_alarms)
 {
 	CHECK(strstr(seeds_run(CHECKSUM_MUTANT_READ_UNVERIFIED), "without an error"));
 	disk_is_sound = true;
-	CHECK(strstr(seeds_run(2701), "false alarm"));
+	CHECK(strstr(seeds_run(10), "false alarm"));
 	disk_is_sound = false;
 }

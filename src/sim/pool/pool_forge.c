@@ -58,7 +58,8 @@ static bool life_open(struct life *l)
 {
 	struct rt_disk *disk;
 	return note(l, rt_disk_open(rt_current(), DISK, 0, 0, &disk)) &&
-	       note(l, pool_open(disk, &(struct pool_options){.cache_bytes = 4 * MiB, .may_import = true}, &l->pool));
+	       note(l, pool_open(disk, &(struct pool_options){.cache_bytes = 4 * MiB, .may_import = true},
+				 &l->pool));
 }
 
 /* ---- the fields -------------------------------------------------------------------------------------------------------- */
@@ -118,7 +119,10 @@ static void fields_find(struct forge *f, const struct sim_disk *disk)
 		sim_disk_peek(disk, &u, PAGE_BYTES, at);
 		for (uint32_t in = 0; in < PAGE_BYTES; in += SECTOR_BYTES)
 			if (is_sealed(u.bytes + in, at + in, SECTOR_BYTES))
-				fields_add(f, u.words + in / sizeof(uint32_t), at + in, sizeof(le32), SECTOR_BYTES, at < JOURNAL_AT ? "the journal of checksums" : "the header of the checksum table");
+				fields_add(f, u.words + in / sizeof(uint32_t), at + in, sizeof(le32),
+					   SECTOR_BYTES,
+					   at < JOURNAL_AT ? "the journal of checksums"
+							   : "the header of the checksum table");
 		if (!is_sealed(u.bytes, at, PAGE_BYTES))
 			continue;
 		if (at / POOL_CLUSTER_BYTES - le32_get(table.first) < le32_get(table.count)) {
@@ -128,12 +132,13 @@ static void fields_find(struct forge *f, const struct sim_disk *disk)
 				fields_add(f, u.words, at, sizeof(le32), PAGE_BYTES, "a page of checksums");
 		} else if (at < JOURNAL_AT) {
 			f->replay_seq = u64_max(f->replay_seq, le64_get(u.super.replay_seq));
-			fields_add(f, u.words, at, offsetof(struct super_disk, version), PAGE_BYTES, "a superblock");
+			fields_add(f, u.words, at, offsetof(struct super_disk, version), PAGE_BYTES,
+				   "a superblock");
 		} else if (!is_in_journal(at)) {
 			fields_add(f, u.words, at, PAGE_HEADER_BYTES, PAGE_BYTES, kinds[u.page.kind]);
 		} else if (le64_get(u.block.seq) >= f->replay_seq) {
-			fields_add(f, u.words, at, offsetof(struct journal_block_disk, settled_seq), PAGE_BYTES,
-				   "a journal block");
+			fields_add(f, u.words, at, offsetof(struct journal_block_disk, settled_seq),
+				   PAGE_BYTES, "a journal block");
 		}
 	}
 }
@@ -170,7 +175,8 @@ static void word_set(struct sim_disk *disk, uint64_t offset_bytes, uint32_t seal
 	memcpy(image + crc_at, &crc, sizeof(crc));
 	sim_disk_poke(disk, image, sealed_bytes, begin_bytes);
 	if (is_in_journal(begin_bytes) && is_in_journal(begin_bytes + PAGE_BYTES))
-		word_set(disk, begin_bytes + PAGE_BYTES + offsetof(struct journal_block_disk, prev_crc), PAGE_BYTES, crc);
+		word_set(disk, begin_bytes + PAGE_BYTES + offsetof(struct journal_block_disk, prev_crc),
+			 PAGE_BYTES, crc);
 }
 
 /* ---- the original ------------------------------------------------------------------------------------------------------ */
@@ -253,7 +259,8 @@ struct forge *forge_new(bool is_format_3)
 {
 	const struct sim_frozen *stored = is_format_3 ? story_disk(STORY_FORGED) : nullptr;
 	struct machine m = machine_begin(1);
-	struct life l = {.disk = stored ? sim_disk_fork_kill(m.node, DISK, stored) : sim_disk_new(m.node, DISK, DISK_BYTES, 4096),
+	struct life l = {.disk = stored ? sim_disk_fork_kill(m.node, DISK, stored)
+					: sim_disk_new(m.node, DISK, DISK_BYTES, 4096),
 			 .making = mem_zalloc(sizeof(*l.making))};
 	log_sink_set(NULL, NULL, LOG_LEVEL_ERROR);
 	if (stored) {
@@ -373,7 +380,8 @@ int forge_try(const struct forge *f, const struct forge_lie *lies, size_t lie_co
 	struct machine m = machine_begin(2);
 	struct life l = {.disk = sim_disk_fork_kill(m.node, DISK, f->original)};
 	for (size_t i = 0; i < lie_count; i++)
-		word_set(l.disk, f->fields[lies[i].field].offset_bytes, f->fields[lies[i].field].sealed_bytes, le32_of(lies[i].value));
+		word_set(l.disk, f->fields[lies[i].field].offset_bytes, f->fields[lies[i].field].sealed_bytes,
+			 le32_of(lies[i].value));
 	machine_run(&m, copy_main, &l);
 	machine_end(&m);
 	return l.err;

@@ -31,10 +31,10 @@ static unsigned field_try(const struct forge *f, uint32_t field)
 TEST(a_pool_that_tells_the_truth_is_put_to_every_use_without_an_error)
 {
 	for (unsigned is_format_3 = 0; is_format_3 < 2; is_format_3++) {
-	struct forge *f = forge_new(is_format_3);
-	CHECK_OK(forge_try(f, NULL, 0));
-	forge_free(f);
-}
+		struct forge *f = forge_new(is_format_3);
+		CHECK_OK(forge_try(f, NULL, 0));
+		forge_free(f);
+	}
 }
 
 static void fields_try(struct forge *f)

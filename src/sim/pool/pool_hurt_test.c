@@ -455,7 +455,7 @@ static void grafted_story(void *arg)
 	CHECK_OK(volume_graft(l->pool, &old_id, &new_id, &fresh.head_id));
 }
 
-/* The records of a merge in format 4 name a range, not its entries. So the range of the leaf is lost, until it is written. */
+/* The records of a merge name a range, not its entries. So the range of the leaf is lost, until it is written. */
 static void grafted_look_main(void *arg)
 {
 	struct life *l = arg;

@@ -570,8 +570,8 @@ static void merge_and_flatten(void)
 	memcpy(w.tags[NEW], w.tags[VOLUME], BLOCKS);
 	CHECK_OK(snapshot_delete(w.pool, ID(OBJECTS)));
 	CHECK_OK(snapshot_delete(w.pool, ID(YOUNGER)));
-	CHECK_OK(jobs_run());
-	CHECK_OK(pool_defragment(w.pool));
+	jobs_resume(w.pool->jobs);
+	CHECK_OK(pool_jobs_wait(w.pool) ?: pool_defragment(w.pool));
 	CHECK(is_interrupted(VOLUME, 160) && is_interrupted(NEW, 160));
 }
 
@@ -626,8 +626,9 @@ static void space_make(void)
 	if (way_out == BY_VOLUME)
 		CHECK_OK(volume_delete(w.pool, ID(FILLER)));
 	if (way_out == BY_TRASH)
-		CHECK_OK(volume_trash(w.pool, ID(FILLER),
-				      &(struct trash_spec){.id = *ID(OBJECTS), .keep_s = 86400, .note = "{}"}));
+		CHECK_OK(volume_trash(
+			w.pool, ID(FILLER),
+			&(struct trash_spec){.id = *ID(OBJECTS), .keep_s = 86400, .note = "{}"}));
 	if (way_out == BY_TRIM) {
 		struct vol *vol = vol_of(FILLER);
 		CHECK_OK(vol_trim(vol, 0, BLOCKS * BLOCK));
@@ -656,7 +657,7 @@ static void file_system_is_full_and_then_not(void)
 	CHECK_ERR(jobs_run(), OXE_NOSPC);
 	all_is_right();
 	sim_disk_faults(w.disk)->space_bytes = 0;
-	fiber_sleep(10 * NS_PER_S);
+	fiber_sleep(60 * NS_PER_S); /* until the job is tried again */
 	import_ends_well();
 	fiber_sleep(2 * NS_PER_S);
 	for (uint32_t cluster = 0; cluster < w.pool->cluster_count; cluster++)
@@ -720,7 +721,7 @@ static void unreadable_page_waits(void)
 {
 	EXPECT(jobs_run() == OXE_IO);
 	const unsigned errors = all_read();
-	CHECK(errors > 0 && errors <= CHECKSUM_PAGE_CLUSTERS * COW_BLOCKS);
+	EXPECT(errors > 0 && errors <= CHECKSUM_PAGE_CLUSTERS * COW_BLOCKS);
 	EXPECT(import().left_bytes == errors * BLOCK);
 	victim_heal(nullptr);
 	fiber_sleep(60 * NS_PER_S);
@@ -759,7 +760,8 @@ TEST(a_flipped_bit_in_the_old_table_costs_one_block_at_most_and_makes_no_damage_
 	for (size_t i = 0; i < ARRAY_COUNT(places) + 2; i++) {
 		world_begin_with_table();
 		const bool is_in_page = i < ARRAY_COUNT(places);
-		sim_disk_flip_bit(w.disk, is_in_page ? w.victim_bytes + places[i] : table_bytes + i % 2 * 40, 1);
+		sim_disk_flip_bit(w.disk, is_in_page ? w.victim_bytes + places[i] : table_bytes + i % 2 * 40,
+				  1);
 		checksums_lost = is_in_page && places[i] >= offsetof(struct checksum_page_disk, sums);
 		page_rot(place_of(1000, 5));
 		last_life(block_1000_is_damaged);

@@ -8,13 +8,10 @@
 #include "sim/pool/pool_mutants.h"
 #include "sim/pool/pool_story_test.h"
 
-#define LEAF_BLOCKS (PAGE_FANOUT * CLUSTER_BLOCKS)
-#define LEAF_BYTES  ((uint64_t)LEAF_BLOCKS * POOL_BLOCK_BYTES)
 #define CACHE_PAGES 1024u /* the least there can be */
 #define TAG	    1u
 
 static const struct uuid volume_id = {{0x0b, 0x10, 1, 0, 0, 0, 0x40, 0, 0x80}};
-static const struct uuid snapshot_id = {{0x0b, 0x10, 2, 0, 0, 0, 0x40, 0, 0x80}};
 
 struct life {
 	struct sim_disk *disk;
@@ -182,29 +179,27 @@ TEST(the_leaves_under_a_damaged_bitmap_page_are_not_leaked)
 
 /* ---- a full pool ------------------------------------------------------------------------------------------------------- */
 
-/* A block in each leaf, from that one on, until there is no room. */
-static void leaves_fill(struct vol *vol, unsigned leaf)
-{
-	static _Alignas(4096) uint8_t data[POOL_BLOCK_BYTES];
-	int err = 0;
-	while (!err)
-		err = vol_write(vol, data, leaf++ * LEAF_BYTES, sizeof(data), 0);
-	CHECK_ERR(err, OXE_NOSPC);
-}
-
-/* To hide what the snapshot has takes more new pages than there is room for. What the head has lies behind that, and pays for them. */
+/* Data takes all that it may, and then maps do, until a leaf cannot be split. A trim there must split it too, but it frees a block. */
 static bool trims_a_full_pool(struct life *l)
 {
-	const unsigned shared_count = 800;
+	static _Alignas(4096) uint8_t data[POOL_CLUSTER_BYTES];
+	const uint64_t step_bytes = 32 * POOL_CLUSTER_BYTES;
 	struct vol *vol;
-	for (unsigned i = 1; i < shared_count; i++)
-		block_write(l->pool, &volume_id, i * LEAF_BLOCKS, TAG);
-	CHECK_OK(snapshot_create(l->pool, &volume_id, &snapshot_id, "s", NULL));
+	uint64_t at;
+	int err;
 	CHECK_OK(vol_open(l->pool, &volume_id, &vol));
-	leaves_fill(vol, shared_count);
-	const int err = vol_trim(vol, 0, 64 * GiB);
+	for (at = GiB; at < 13 * GiB; at += step_bytes)
+		CHECK_OK(vol_write(vol, data, at, POOL_BLOCK_BYTES, 0));
+	for (at = 0; (err = vol_write(vol, data, at, sizeof(data), 0)) == 0;)
+		at += sizeof(data);
+	CHECK_ERR(err, OXE_NOSPC);
+	for (at = GiB + POOL_CLUSTER_BYTES; (err = vol_lose(vol, at, POOL_BLOCK_BYTES)) == 0;)
+		at += 2 * POOL_CLUSTER_BYTES;
+	CHECK_ERR(err, OXE_NOSPC);
+	const uint64_t before_bytes = data_bytes(l);
+	err = vol_trim(vol, u64_align_down(at, step_bytes), POOL_BLOCK_BYTES);
 	vol_close(vol);
-	return !err && data_bytes(l) == shared_count * POOL_BLOCK_BYTES;
+	return !err && data_bytes(l) == before_bytes - POOL_BLOCK_BYTES;
 }
 
 TEST(a_trim_gives_space_back_however_full_the_pool_is)

@@ -90,8 +90,7 @@ static void pool_make(struct life *l)
 	block_write(l, &volume_id, AFTER);
 }
 
-/* Each write makes another page of the map dirty: as many as may be are soon, and until they are written down nobody commits.
- * In format 4 it is the journal that fills, with requests that need no more of it than a control operation does. */
+/* The journal fills, with requests that need no more of it than a control operation does. Until a checkpoint frees it, nobody commits. */
 static void writer_main(void *arg)
 {
 	struct life *l = arg;

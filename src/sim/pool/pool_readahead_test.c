@@ -106,7 +106,10 @@ static void writer(void *arg)
 		place_draw(a, &first, &count);
 		first *= BLOCK_SECTORS;
 		count *= BLOCK_SECTORS;
-		CHECK_OK(change(a, first, count, (unsigned)below(r, 8)));
+		const unsigned how = (unsigned)below(r, 8);
+		count -=
+			how == 7; /* such a write reads its last block first, and changes the map only then */
+		CHECK_OK(change(a, first, count, how));
 		for (uint64_t i = 0; i < count; i++)
 			r->sectors[first + i].acked = r->sectors[first + i].sent;
 		fiber_sleep(below(r, 8) * 100 * NS_PER_US);

@@ -233,7 +233,7 @@ static void flush(struct pool *pool, unsigned v)
 	vol_close(vol);
 }
 
-/* What a checkpoint has settled is written in place after it: the checkpoint before, with the journal, must not doubt it. */
+/* What a checkpoint has settled is written over after it: the checkpoint before, with the journal, must not doubt it. */
 static void write_close_and_write_over(struct life *l)
 {
 	volume_make(l->pool, 23);

@@ -23,7 +23,6 @@ const struct sim_frozen *story_disk(enum story story)
 		model_init(none);
 		disks[story] = kept_get(story, none).disk;
 		model_free(none);
-		free(none);
 	}
 	return disks[story];
 }

@@ -24,7 +24,8 @@ enum story {
 	 *     VOLUME 300              a first write
 	 *     VOLUME 7                a first write whose data never arrived */
 	STORY_CRASHED,
-	/* Blocks 0 to 3,071 of BIG_SNAPSHOT have tag 6, and 512 to 3,583 of BIG have tag 7. FILLER got tag 8 until a write was refused. */
+	/* Blocks 0 to 3,071 of BIG_SNAPSHOT have tag 6, and 512 to 3,583 of BIG have tag 7. FILLER got tag 8 until a write was refused,
+	 * and then lost blocks beyond 1 GiB until a page for its map was. */
 	STORY_FULL,
 	STORY_SPARSE,	  /* in a file; the first block of the next 100 clusters of OTHER has tag 5 too */
 	STORY_CONVERTING, /* 0.5.0 was killed after its own switch to format 4, with few entries moved */

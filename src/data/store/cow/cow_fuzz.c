@@ -1,4 +1,4 @@
-/* cow_fuzz.c: any bytes as a leaf or a record of format 4. What is accepted must stay so when it is used. pool_fuzz.c replays such records. */
+/* cow_fuzz.c: any bytes as a leaf or a record of a map. What is accepted must stay so when it is used. pool_fuzz.c replays such records. */
 #include "data/store/cow/cow_impl.h"
 
 static bool leaf_is_sane(const struct leaf_disk *leaf)
