@@ -131,7 +131,8 @@ struct meta_db {
 	uint64_t revision, compacted, keep_revisions;
 	uint64_t begun_revision, begun_compacted; /* when the transaction began */
 	int wal_pages;				  /* after the last commit */
-	int answered_fd;			  /* the second file; -1: it could not be opened */
+	char *answered_path;			  /* the second file */
+	int answered_fd;			  /* -1: it is not open */
 	bool failed, is_shared;
 	/* The beginning of the WAL's index, in memory that all processes share: https://sqlite.org/walformat.html, 2.1. NULL: there is none. */
 	const volatile uint32_t *wal_index;
@@ -271,8 +272,10 @@ struct answered_disk {
 };
 
 /* If this fails, the file stays behind. */
-static void answered_write(const struct meta_db *db)
+static void answered_write(struct meta_db *db)
 {
+	if (db->answered_fd < 0)
+		db->answered_fd = open(db->answered_path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
 	const struct answered_disk a = {le64_of(db->revision), le64_of(store_crc(&db->id, db->revision, 0))};
 	(void)!pwrite(db->answered_fd, &a, sizeof(a), 0);
 }
@@ -953,6 +956,7 @@ void meta_db_close(struct meta_db *db)
 	sqlite3_close(db->sql);
 	if (db->answered_fd >= 0)
 		close(db->answered_fd);
+	free(db->answered_path);
 	free(db);
 }
 
@@ -994,7 +998,8 @@ static int check_answered(struct meta_db *db, const char *path, const struct ans
 	if (is_behind)
 		LOG_WARN("metastore.restored", "the metastore file was replaced by an older one",
 			 F_STR("path", path), F_U64("lost_changes", revision - db->revision));
-	answered_write(db);
+	if (db->answered_fd >= 0) /* only a commit makes the file, so a daemon that just looks leaves none */
+		answered_write(db);
 	return 0;
 }
 
@@ -1008,17 +1013,17 @@ static int db_open(const char *path, uint64_t keep_revisions, bool is_shared, st
 	db->answered_fd = -1;
 	struct answered_disk answered = {0};
 	struct stat wal;
-	char *wal_path = mem_printf("%s-wal", path), *answered_path = mem_printf("%s" ANSWERED_SUFFIX, path);
+	char *wal_path = mem_printf("%s-wal", path);
+	db->answered_path = mem_printf("%s" ANSWERED_SUFFIX, path);
 	const bool had_wal = stat(wal_path, &wal) == 0 && wal.st_size > 0;
 	int err = file_open(path, 0, is_shared, &db->sql, why);
 	if (!err)
 		err = whose_file(db->sql, &schema, why);
 	if (!err) { /* before the store's revision is read, since another process may raise both */
-		db->answered_fd = open(answered_path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
+		db->answered_fd = open(db->answered_path, O_RDWR | O_CLOEXEC);
 		(void)!pread(db->answered_fd, &answered, sizeof(answered), 0);
 	}
 	free(wal_path);
-	free(answered_path);
 	if (!err)
 		err = check_integrity(db->sql, why);
 	if (!err)
