@@ -23,6 +23,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.parse
 import uuid
 
 ROOT = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -524,7 +525,7 @@ class Daemon:
         return self.api.pool_check()
 
     def uri(self, export):
-        return f"nbd+unix:///{export}?socket={self.nbd}"
+        return f"nbd+unix:///{export}?socket={urllib.parse.quote(self.nbd)}"
 
     def qemu_io(self, export, *commands, check=True):
         """The finished process. With check, every command must succeed."""

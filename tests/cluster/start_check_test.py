@@ -122,16 +122,17 @@ def package_check(node, *words, programs=None):
 def refusal_changes_nothing(etcd, node):
     """Stops the node, and starts this build there twice. Returns why that is not ready."""
     def records():
-        return [value_of(etcd, ending) for ending in ("/format", f"node/{id_of(node)}", f"identity/{id_of(node)}")]
+        return {ending: value_of(etcd, ending) for ending in ("/format", f"node/{id_of(node)}", f"identity/{id_of(node)}")}
 
     expect(node.stop() == 0, f"{node.name} did not stop cleanly")
-    before = files_of(node), records()
+    before = files_of(node) | records()
     upgrade_begin(node)
     refusal = reason_wait(node, "OlderNodeRunning")
     node.refuses(refusal["message"], "pool", "create", f"{node.directory}/second", "--size", "32M")
     expect(node.stop() == 0, "a daemon that waits does not stop cleanly")
-    after = files_of(node), records()
-    expect(after == before, f"{before} became {after}")
+    after = files_of(node) | records()
+    changed = {name: (before.get(name), after.get(name)) for name in before | after if before.get(name) != after.get(name)}
+    expect(not changed, f"{changed}")
     upgrade_begin(node)
     reason_wait(node, "OlderNodeRunning")
     return refusal
@@ -198,6 +199,7 @@ def a_node_that_misses_the_upgrade_stays_out_until_it_is_upgraded():
 def after_a_power_cut_in_the_middle_both_releases_come_back():
     with on_etcd((4, 4, 4)) as (etcd, nodes):
         upgrade(nodes[2])
+        wait_until(lambda: value_of(etcd, f"node/{id_of(nodes[2])}")["release"] > 4, "the new release in the node's record")
         clusters.kill_all(nodes)
         nodes[2].start()
         clusters.start_all(nodes[:2])

@@ -91,7 +91,6 @@ TEST(nodes_pools_and_copies_to_be_reaped_come_back_as_they_were_written)
 	      f.store_format == STORE_FORMAT_OF_PEERS);
 	CHECK(apply(&f, "format", values[3], 6) == 0 && f.store_format == STORE_FORMAT &&
 	      f.store_format_revision == 6);
-	CHECK_ERR(apply(&f, "format", "{\"format\":3}", 7), OXE_VERSION);
 	for (size_t i = 0; i < ARRAY_COUNT(values); i++)
 		free(values[i]);
 	facts_clear(&f);
@@ -270,7 +269,7 @@ TEST(a_record_that_is_not_understood_is_refused_and_what_was_known_is_forgotten)
 		CHECK(!facts_volume(&f, &an_id));
 	}
 	CHECK(apply(&f, key, "{\"format\":2,\"name\":\"db\"}", 3) == OXE_VERSION);
-	CHECK(apply(&f, "format", "{\"format\":2}", 3) == OXE_VERSION);
+	CHECK(apply(&f, "format", "{\"format\":3}", 3) == OXE_VERSION);
 	CHECK(apply(&f, "reap/x", "{\"format\":1}", 3) == OXE_CORRUPT);
 	CHECK(apply(&f, "stranger/x", "anything", 3) == 0 && apply(&f, "alone", "x", 3) == 0);
 	free(value);
