@@ -983,7 +983,8 @@ static void run_draw(struct run *run)
 /* The first life begins with a pool of format 3. Returns its disk. */
 static struct sim_frozen *draw_kept(struct run *run, struct model *model)
 {
-	const struct kept_state state = kept_get(run->spec->seed % kept_count(), model);
+	/* Neighbours in the file are from one story, so a few seeds stride over it. */
+	const struct kept_state state = kept_get(run->spec->seed * 37 % kept_count(), model);
 	struct work_profile *p = &run->profile;
 	run->disk_path = state.is_file ? DISK_FILE : DISK_DEVICE;
 	run->faults.torn_bytes = (uint32_t)u64_max(run->faults.torn_bytes, state.lba_bytes);
