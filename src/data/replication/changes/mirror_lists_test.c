@@ -661,6 +661,23 @@ LIST_TEST(2, a_running_primary_resyncs_a_commit_that_a_killed_replica_has_reject
 	ALL_HAVE(w, 0, NEW);
 }
 
+/* The one that has it was opened before it had a list. */
+ROTATING_TEST(3, a_running_primary_keeps_a_commit_that_a_killed_majority_has_rejected)
+{
+	const uint32_t third = (other + 1) % w->copies;
+	commits(w, 0, NEW);
+	rots(other, NEW);
+	rots(third, NEW);
+	journal_ends_here(other);
+	journal_ends_here(third);
+	w->places[other].answer[OPEN] = w->places[third].answer[OPEN] = OXE_BUSY;
+	replica_recovers(w, other, KILLED);
+	replica_recovers(w, third, KILLED);
+	w->places[other].answer[OPEN] = w->places[third].answer[OPEN] = 0;
+	UNTIL(value_on(w, other, 0) == NEW && value_on(w, third, 0) == NEW);
+	ALL_HAVE(w, 0, NEW);
+}
+
 /* ---- a replica that leaves ---- */
 
 /* No primary remembers what was written before it left. */

@@ -82,8 +82,6 @@ struct mirror_replica *source_newest(struct mirror_replica *source, uint64_t off
 	const bool all_may_lack = regions_has(&source->trust->may_lack, region);
 	if (unsettled_source(m, region) && !first.is_rejected)
 		return NULL; /* it has refused the newest write */
-	if (!source->session->state.has_list && !first.is_rejected && !all_may_lack)
-		return NULL; /* it has every write, however far the lists of the others go */
 
 	struct standing best = first;
 	bool differ = false;
