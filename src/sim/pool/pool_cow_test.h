@@ -19,6 +19,7 @@ enum { POOL = 1, VOLUME, OTHER, SNAPSHOT };
 static struct world {
 	struct machine m;
 	const char *path;
+	bool seeks_slowly;
 	struct sim_disk *disk;
 	struct sim_frozen *left; /* by the last life */
 	struct pool *pool;
@@ -51,7 +52,9 @@ static inline void life_main(void *ends_in_crash)
 	struct rt_disk *disk;
 	CHECK_OK(rt_disk_open(rt_current(), w.path, 0, 0, &disk));
 	CHECK_OK(pool_format(disk, &(struct pool_format_spec){*ID(POOL), "p", 4 * MiB}, false));
-	CHECK_OK(pool_open(disk, &(struct pool_options){.cache_bytes = 4 * MiB}, &w.pool));
+	CHECK_OK(pool_open(disk,
+			   &(struct pool_options){.cache_bytes = 4 * MiB, .seeks_slowly = w.seeks_slowly},
+			   &w.pool));
 	if (vol_open(w.pool, ID(VOLUME), &w.vol) != 0) {
 		CHECK_OK(volume_create(w.pool, &(struct volume_spec){*ID(VOLUME), "v", 2 * TiB}));
 		CHECK_OK(vol_open(w.pool, ID(VOLUME), &w.vol));
