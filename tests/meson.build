@@ -67,6 +67,9 @@ if products
   test('group_sim', executable('group_sim_test', 'simulated/group_sim_test.c', '../src/sim/mutant_choice.c',
     plant.process('../src/data/export/engine_hold.c', group_sources),
     c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
+  test('hard_disk_sim', executable('hard_disk_sim_test', 'simulated/hard_disk_sim_test.c', '../src/sim/mutant_choice.c',
+    plant.process('../src/data/store/cow/cow_defrag.c'),
+    c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 300, env: killed_processes)
 endif
 test('lookup_sim', executable('lookup_sim_test', 'simulated/lookup_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
