@@ -261,6 +261,60 @@ STORY(a_primary_that_was_blamed_a_moment_ago_hands_over_instead_of_removing_a_re
 	write_within(PROGRESS_NS, false);
 }
 
+static void node_pause(void *node)
+{
+	sim_node_pause(node);
+}
+
+static void node_resume(void *node)
+{
+	sim_node_resume(node);
+}
+
+/* The only referee's report takes longer than a replica's grace. */
+STORY(a_primary_that_reaches_nobody_waits_for_a_late_referee_before_it_removes_a_replica, 3, 3)
+{
+	volume_make("a,b");
+	storage_cut(a);
+	AWAIT(PROGRESS_NS, document_count(node_facts(b->node), DOCUMENT_REACH));
+	sim_at(w.sim, now_ns(), node_pause, c->sim_node);
+	sim_at(w.sim, now_ns() + REPLICA_GRACE_NS + 2 * NS_PER_S, node_resume, c->sim_node);
+	AWAIT(PROGRESS_NS, primary() == b);
+	write_within(PROGRESS_NS, false);
+	CHECK_STR(removed, "a");
+}
+
+/* Each start takes its report back. */
+STORY(a_primary_behind_a_firewall_hands_over_although_a_referee_keeps_restarting, 3, 3)
+{
+	volume_make("a,b");
+	sim_net_firewall(a->sim_node, true);
+	AWAIT(PROGRESS_NS, reach_self(a->node).verdict == REACH_CUT_OFF);
+	for (const uint64_t deadline_ns = now_ns() + PRIMARY_CUT_OFF_NS + 2 * REACH_PROBE_NS;
+	     primary() == a;) {
+		CHECK(now_ns() < deadline_ns);
+		machine_kill(c, 0);
+		machine_start(c);
+		fiber_sleep((2 + variant) * NS_PER_S / 2);
+	}
+}
+
+/* While no link worked, each node gave the volume to the next, and the pause before it may return has grown. */
+STORY(a_primary_that_stays_cut_off_gives_the_volume_back_as_soon_as_the_others_reach_each_other, 6, 3)
+{
+	static struct write ios[16];
+	volume_make("a,b,c");
+	machines_for_each (m)
+		storage_cut(m);
+	for (uint64_t i = 0; i < 10 + variant; i++, fiber_sleep(4 * NS_PER_S)) {
+		ios[i] = (struct write){.len_bytes = BLOCK};
+		write_start(&ios[i]);
+	}
+	sim_net_heal_all(w.sim);
+	storage_cut(primary());
+	write_follows_within(PROGRESS_NS);
+}
+
 STORY(a_primary_behind_a_firewall_hands_over_to_the_only_other_node, 1, 2)
 {
 	volume_make("a,b");

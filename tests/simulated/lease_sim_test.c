@@ -6,6 +6,8 @@
  */
 #include "doubles/scenario.h"
 
+#include "control/access/node_lease.h"
+#include "control/context/node_impl.h"
 #include "data/export/engine_route.h"
 
 #define WORDS (POOL_BLOCK_BYTES / sizeof(uint64_t))
@@ -524,6 +526,37 @@ static void restore_plot(void)
 	must("DELETE", VOLUME "/lease", "%s", "");
 	AWAIT(lease_ask(b, b, &third) / 100 == 2);
 	EXPECT(lease_token_generation(&third) == 3);
+}
+
+/* The restored records name a, which is gone, and an older lease. Node b gets the volume again before its engine has stopped. */
+static void same_engine_plot(void)
+{
+	story = (struct story){.host = c};
+	volume_make(MiB);
+	AWAIT(lease_ask(a, a, &story.successor) / 100 == 2);
+	const uint64_t revision = meta_memory_revision(w.store);
+	must("DELETE", VOLUME "/lease", "%s", "");
+	AWAIT(call(b, "POST", VOLUME "/move", "{\"node\":\"b\"}") == 200);
+	AWAIT(lease_ask(b, c, &story.first) / 100 == 2);
+	fiber_spawn_big(rt_current(), "device", device_main, b);
+	AWAIT(story.writes);
+	machine_power_cut(a, 1);
+	fiber_sleep(2 * FAIL_OVER_NS);
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	struct uuid id;
+	EXPECT(uuid_parse(ID(1), &id) == 0);
+	while (uuid_equal(&facts_volume(node_facts(b->node), &id)->home_id, node_id(b->node)))
+		fiber_sleep(NS_PER_MS);
+	AWAIT(call(b, "POST", VOLUME "/move", "{\"node\":\"b\"}") == 200);
+	EXPECT(node_lease(b->node, &id)->generation == lease_token_generation(&story.first));
+	const uint64_t writes = story.writes;
+	AWAIT(story.writes > writes);
+}
+
+TEST(a_holder_keeps_its_lease_when_a_restored_metastore_names_another_primary_for_a_while)
+{
+	scenario_play(same_engine_plot, 1);
 }
 
 TEST(a_restored_metastore_and_a_new_primary_do_not_admit_a_revoked_host_again)

@@ -551,10 +551,11 @@ static void outdated_list_plot(void)
 	AWAIT(!node_meta_is_usable(b->node));
 	EXPECT(call(b, "GET", "/v1/jobs?ended=true&all=true", "%s", "") == 200);
 	EXPECT(strstr(scenario.reply, "cannot read the metastore, so jobs may have begun"));
+	EXPECT(call(b, "GET", "/v1/jobs/" JOB "?wait=1", "%s", "") == 503);
 	fault_await_end();
 }
 
-TEST(a_list_of_jobs_says_when_it_may_show_an_earlier_run)
+TEST(a_list_of_jobs_says_when_it_may_show_an_earlier_run_and_a_wait_does_not_end_on_one)
 {
 	scenario_play(outdated_list_plot, 1);
 }

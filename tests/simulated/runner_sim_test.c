@@ -75,6 +75,22 @@ TEST(nothing_is_searched_while_nothing_is_due_and_a_deleted_volume_leaves_no_rec
 	scenario.is_local = false;
 }
 
+static void clock_jump_plot(void)
+{
+	volume_make(MiB);
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
+	must("POST", VOLUME "/backups", "{\"id\":\"" ID(2) "\",\"name\":\"one\"}");
+	job_await_done(ID(2));
+	days_skip(8);
+	fiber_sleep(900 * NS_PER_S);
+	EXPECT(call(w.machines, "GET", "/v1/jobs/" ID(2), "%s", "") == 200);
+}
+
+TEST(a_clock_that_jumps_ahead_does_not_erase_the_jobs_of_the_day)
+{
+	scenario_play(clock_jump_plot, 1);
+}
+
 /* ---- the records of failed jobs ---- */
 
 static void failure_plot(void)

@@ -333,6 +333,18 @@ TEST(a_revert_waits_for_a_member_that_is_silent_until_it_is_out)
 	wants(MIRROR_REVERT, 0);
 }
 
+TEST(a_revert_goes_on_without_a_replica_that_the_minimum_needs_once_another_can_be_rebuilt)
+{
+	all_is_well();
+	facts.min_in_sync = 3;
+	view.revert_layer_id = view.revert_head_id = (struct uuid){{9}};
+	copy_silent(0, NOW_NS - 1);
+	facts.now_ns += GRACE_NS;
+	wants(MIRROR_WAIT, 0);
+	facts.has_placement_order = true;
+	wants(MIRROR_PUT_OUT, 1);
+}
+
 TEST(sealing_waits_for_a_copy_in_the_view_that_is_silent)
 {
 	all_is_well();

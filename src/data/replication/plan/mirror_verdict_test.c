@@ -114,6 +114,18 @@ TEST(a_stalled_replica_has_no_grace_and_is_tried_again_once_it_is_the_last)
 	CHECK(judged(&e).stall_ends);
 }
 
+TEST(a_stalled_replica_is_tried_again_if_the_metastore_is_silent_too_unless_its_disk_is_to_blame)
+{
+	struct replica_evidence e = just_lost();
+	e.stalled_until_ns = NOW_NS + 1;
+	e.metastore_since_ns = NOW_NS;
+	CHECK(!judged(&e).stall_ends);
+	e.metastore_since_ns = NOW_NS - REPLICA_GRACE_NS;
+	CHECK(judged(&e).stall_ends);
+	e.stalled_for = MIRROR_TROUBLE_HUNG;
+	CHECK(!judged(&e).stall_ends);
+}
+
 TEST(the_relations_of_the_times_hold_for_every_value_of_the_options)
 {
 	for (uint64_t grace_ns = 100 * NS_PER_MS; grace_ns <= 3600 * NS_PER_S; grace_ns *= 2)
