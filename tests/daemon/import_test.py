@@ -7,6 +7,7 @@ import contextlib
 import lzma
 import os
 import random
+import re
 import sys
 
 sys.dont_write_bytecode = True
@@ -29,8 +30,7 @@ def format_of(node, pool=None):
 
 
 def is_imported(node):
-    pool = node.api.call("GET", f"/v1/pools/{node.pool}")
-    return pool["checksums"]["is_enabled"] and pool["checksums"]["stores_hashes"] and not pool["format"]["is_converting"]
+    return not format_of(node)["is_converting"]
 
 
 @contextlib.contextmanager
@@ -50,7 +50,8 @@ def old_cluster(*options, pool_bytes=128 * MIB):
 
 def upgrade(nodes, *old_options, meanwhile=lambda: None):
     for node in nodes:
-        node.stop()
+        if node.process.poll() is None:
+            node.stop()
         node.program, node.started_by = harness.OXBOWD, ()
         node.arguments = [word for word in node.arguments if word not in old_options]
     meanwhile()
@@ -58,7 +59,7 @@ def upgrade(nodes, *old_options, meanwhile=lambda: None):
     return clusters.wait_primary(nodes)
 
 
-def a_new_pool_has_hashes_even_without_the_metastore():
+def a_new_pool_needs_no_import_even_without_the_metastore():
     with harness.scratch_dir() as directory:
         node = clusters.Node(directory, 1, options=("--pool", f"p1={directory}/p1,16M"), metastore=f"sqlite:{directory}/away/db")
         node.process = node.spawn()
@@ -106,24 +107,103 @@ def pools_are_imported_under_a_writer_and_say_so_until_it_is_done():
         clusters.scrub_finds_nothing(primary, "db")
 
 
-def pools_without_checksums_get_them_only_once_their_replicas_agree():
-    """Although the old cluster has turned off both that and scrubs."""
+def pools_without_checksums_have_their_replicas_compared_and_then_notice_damage():
+    """Although the old cluster has turned off both checksums and scrubs."""
     with old_cluster("--no-checksums") as nodes:
         nodes[0].api.call("PATCH", "/v1/cluster/settings", {"add_checksums": False, "scrub_interval_s": 0})
-        clusters.volume_make(nodes[0], "p0,p1", size_bytes=MIB)
+        for name, pools, byte in (("pair", "p0,p1", 0xab), ("db", "p0,p1,p2", 0xac)):
+            clusters.volume_make(nodes[0], pools, name, MIB)
+            clusters.wait_healthy(nodes[0], name=name)
+            nodes[0].qemu_io(name, f"write -P {byte} 0 1M", "flush")
+        harness.wait_until(lambda: not any(clusters.mirror_of(nodes[0], name)["intents"] for name in ("pair", "db")), "clean bitmaps", 60, 0.1)
+        nodes[0].oxbow("snapshot", "create", "db", "s")
+        nodes[0].api.volume_create("local", MIB, pool="p0")
+        nodes[0].qemu_io("local", "write -P 0xad 0 1M", "flush")
+        upgrade(nodes, "--no-checksums", meanwhile=lambda: [clusters.rot_one_block(nodes[0].pool_path, byte) for byte in (0xab, 0xac)])
+
+        # Of two, nobody knows which is right. Of three, two do.
+        harness.wait_until(lambda: "differ" in nodes[0].text("volume", "why", "pair", check=False), "word of the difference", 60, 0.1)
+        harness.wait_until(lambda: any("scrub.differs" in node.log_tail(10000) and "repaired=4096" in node.log_tail(10000) for node in nodes),
+                           "the repair", 60, 0.1)
+        primary = clusters.wait_primary(nodes)
+        clusters.wait_healthy(primary)
+        clusters.scrub_finds_nothing(primary, "db")
+        for export in ("db", "db@s"):
+            with primary.connected(export) as handle:
+                expect(handle.pread(MIB, 0) == b"\xac" * MIB, f"{export} has the rotten block")
+
+        harness.wait_until(lambda: is_imported(nodes[0]), "the import", 60, 0.1)
+        clusters.rot_one_block(nodes[0].pool_path, 0xad)
+        expect(nodes[0].qemu_io("local", "read 0 1M", check=False).returncode != 0, "damage after the import is not noticed")
+
+
+def sectors_set(node, old, sectors):
+    """Makes the block that is all `old` hold these bytes, one in each sector."""
+    with open(node.pool_path, "r+b") as pool:
+        content = pool.read()
+        at = next(at for at in range(0, len(content), 4096) if content[at:at + 4096] == bytes([old]) * 4096)
+        os.pwrite(pool.fileno(), b"".join(bytes([byte]) * 512 for byte in sectors), at)
+
+
+def reports_of(nodes):
+    return sorted({(volume, int(offset) // 4096) for node in nodes
+                   for volume, offset in re.findall(r"block\.unverified: .* volume=(\S+) .*offset=(\d+)", node.log_tail(10000))})
+
+
+def a_torn_block_becomes_neither_damage_nor_truth():
+    """Blocks 0 to 2 are overwritten without a flush, and then torn on some disks."""
+    with old_cluster() as nodes:
+        nodes[0].api.call("PATCH", "/v1/cluster/settings", {"scrub_interval_s": 0})
+        db = clusters.volume_make(nodes[0], size_bytes=MIB)
         clusters.wait_healthy(nodes[0])
-        nodes[0].qemu_io("db", "write -P 0xab 0 1M", "flush")
-        harness.wait_until(lambda: clusters.mirror_of(nodes[0])["intents"] == 0, "a clean write-intent bitmap", 60, 0.1)
-        primary = upgrade(nodes, "--no-checksums", meanwhile=lambda: clusters.rot_one_block(nodes[1].pool_path, 0xab))
-        harness.wait_until(lambda: is_imported(nodes[2]), "checksums in the pool without a replica", 120, 0.1)
-        for node in nodes[:2]:
-            harness.wait_until(lambda node=node: "the replicas of volume db differ" in node.text("pool", "show", node.pool),
-                               "word of the difference", 120, 0.1)
-            expect(not is_imported(node), "one side of a difference has become the truth")
-        primary.qemu_io("db", "write -P 0xcd 0 1M", "flush")
-        primary.cli("volume", "scrub", "db", "--wait")
-        harness.wait_until(lambda: all(map(is_imported, nodes)), "the checksums", 120, 0.1)
-        primary.qemu_io("db", "read -P 0xcd 0 1M")
+        local = nodes[0].api.volume_create("local", MIB, pool="p0")["id"]
+        with nodes[0].connected("db") as replicated, nodes[0].connected("local") as alone:
+            for handle in (replicated, alone):
+                handle.pwrite(b"\1" * MIB, 0)
+                handle.flush()
+            for handle, first in ((replicated, 10), (alone, 20)):
+                handle.pwrite(b"".join(bytes([first + n]) * 4096 for n in range(3)), 0)
+            clusters.kill_all(nodes)
+        sectors_set(nodes[0], 10, [10] * 4 + [1] * 4)
+        for node in nodes:
+            sectors_set(node, 11, [11] * (node.index + 1) + [1] * (7 - node.index))
+        sectors_set(nodes[0], 20, [20] * 4 + [1] * 4)
+        primary = upgrade(nodes)
+
+        # Nobody has read it yet.
+        harness.wait_until(lambda: (local, 0) in reports_of(nodes), "the report of the local volume", 60, 0.1)
+        with nodes[0].connected("local") as handle:
+            expect(handle.pread(MIB, 0) == bytes([20] * 2048 + [1] * 2048 + [21] * 4096 + [22] * 4096).ljust(MIB, b"\1"), "local has changed")
+        clusters.wait_healthy(primary)
+        with primary.connected("db") as handle:
+            found = handle.pread(MIB, 0)
+        expect(found[:4096] == bytes([10]) * 4096, "a torn block has won over two whole ones")
+        expect(all(found[at:at + 512] in (bytes([1]) * 512, bytes([11]) * 512) for at in range(4096, 8192, 512)), "a sector is neither old nor new")
+        expect(found[8192:] == (bytes([12]) * 4096).ljust(MIB - 8192, b"\1"), "db has changed")
+        expect(not [block for volume, block in reports_of(nodes) if volume == db and block != 1], "a whole block was reported")
+        clusters.scrub_finds_nothing(primary, "db")
+        for node in nodes:
+            expect(node.api.call("GET", f"/v1/pools/{node.pool}")["checksums"]["errors"] == 0, f"{node.pool} is blamed for it")
+
+
+def encrypted_volumes_are_imported_after_a_crash():
+    with harness.scratch_dir() as directory:
+        with open(f"{directory}/key", "w", opener=lambda path, flags: os.open(path, flags, 0o600)) as key:
+            key.write(os.urandom(32).hex())
+        with old_cluster("--master-key-file", key.name) as nodes:
+            content = random.Random(2).randbytes(MIB)
+            for name, place in (("db", ("--replicas", "3")), ("local", ("--pool", "p0"))):
+                nodes[0].cli("volume", "create", name, "--size", "1M", "--encrypt", *place)
+                with nodes[0].connected(name) as handle:
+                    handle.pwrite(content[::-1], 0)
+                    handle.flush()
+                    handle.pwrite(content, 0)
+            clusters.kill_all(nodes)
+            primary = upgrade(nodes)
+            harness.wait_until(lambda: all(map(is_imported, nodes)), "the import", 60, 0.1)
+            for node, name in ((primary, "db"), (nodes[0], "local")):
+                with node.connected(name) as handle:
+                    expect(handle.pread(MIB, 0) == content, f"{name} has lost an acknowledged write")
 
 
 def an_order_to_convert_that_a_full_pool_has_left_waiting_stops_nothing():
@@ -188,11 +268,13 @@ def a_stored_half_converted_pool_opens_whole_and_its_conversion_goes_on():
 
 
 TESTS = [
-    a_new_pool_has_hashes_even_without_the_metastore,
+    a_new_pool_needs_no_import_even_without_the_metastore,
     a_stored_pool_of_format_4_opens_whole,
     a_stored_half_converted_pool_opens_whole_and_its_conversion_goes_on,
     pools_are_imported_under_a_writer_and_say_so_until_it_is_done,
-    pools_without_checksums_get_them_only_once_their_replicas_agree,
+    pools_without_checksums_have_their_replicas_compared_and_then_notice_damage,
+    a_torn_block_becomes_neither_damage_nor_truth,
+    encrypted_volumes_are_imported_after_a_crash,
     an_order_to_convert_that_a_full_pool_has_left_waiting_stops_nothing,
 ]
 
