@@ -10,6 +10,7 @@ import hashlib
 import os
 import random
 import sys
+import unittest.mock
 
 sys.dont_write_bytecode = True
 sys.path[0] = os.path.dirname(os.path.dirname(os.path.abspath(__file__)))
@@ -162,8 +163,38 @@ def nothing_is_lost_in_an_upgrade_with_power_cuts():
         print(f"    all {sum(database.acknowledged for database in client.databases):,} commits kept, clean checks, equal replicas")
 
 
+def a_stopped_cluster_of_format_3_is_imported_after_a_power_cut():
+    """OXBOW_0_5_0_BIN may name any earlier release for this one."""
+    rng = random.Random(int(os.environ.get("OXBOW_SEED", "1")))
+    with (unittest.mock.patch.dict(os.environ, OXBOW_POOL_FORMAT="3"),
+          installed("ext4", 3, program=OLD, disk_bytes=POOL_BYTES) as (nodes, client)):
+        postgres = client.databases[0]
+        names = pools_age(nodes, postgres)
+        query = "select count(*), sum(hashtextextended(text, n)) from bulk;"
+        table, snapshot = postgres.sql(query), snapshot_hash(nodes[0], names[0])
+        for release in ("the old release", "the import"):
+            client.load_start()
+            client.wait_commits(20)
+            faults.stall_in_a_commit(rng, nodes, postgres.name)
+            torn = rig.power_cut(nodes, rng.getrandbits(32))
+            client.crash()
+            for node in nodes:
+                node.program = harness.OXBOWD
+            clusters.start_all(nodes)
+            client.start_and_check(nodes[0])
+            expect(postgres.sql(query) == table, f"the large table has changed after {release}")
+            print(f"    power cut under {release}: torn blocks {torn}", flush=True)
+        expect(all("pool.converting" in node.log_tail(100000) for node in nodes), "a pool had format 4 already")
+        client.stop()
+        wait_until(lambda: not any(node.api.call("GET", f"/v1/pools/{node.pool}")["format"]["is_converting"] for node in nodes),
+                   "end of the import", rig.PATIENCE_S, every_s=0.2)
+        expect(snapshot_hash(rig.wait_in_sync(nodes), names[0]) == snapshot, "a snapshot has changed")
+        rig.replicas_check(nodes)
+        print(f"    all {sum(database.acknowledged for database in client.databases):,} commits kept, clean checks, equal replicas")
+
+
 if __name__ == "__main__":
     OLD = os.path.join(harness.released_bin(), "oxbowd")
     rig.isolate(*TOOLS)
-    sys.exit(harness.run_tests([the_old_defaults_give_way_to_the_new_ones_with_no_error, nothing_is_lost_in_an_upgrade_with_power_cuts],
-                               sys.argv[1:]))
+    sys.exit(harness.run_tests([the_old_defaults_give_way_to_the_new_ones_with_no_error, nothing_is_lost_in_an_upgrade_with_power_cuts,
+                                a_stopped_cluster_of_format_3_is_imported_after_a_power_cut], sys.argv[1:]))
