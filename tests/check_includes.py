@@ -256,7 +256,7 @@ def migration_complaint(path, target):
     for folder, entrances in MIGRATIONS.items():
         if not header.startswith(folder) or inside.startswith(folder):
             continue
-        if (inside, header) == ("sim/pool/pool_damage.c", "data/store/migrate/format_3.h"):  # it aims at old maps too
+        if inside in ("sim/pool/pool_damage.c", "sim/pool/pool_forge.c") and header == "data/store/migrate/format_3.h":  # they aim at it
             continue
         if header != folder + "migrate.h":
             return f"{header} is private: only {folder} knows the forms of earlier releases"

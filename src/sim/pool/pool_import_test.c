@@ -12,6 +12,8 @@
 #include "sim/pool/pool_stories.h"
 #include "sim/pool/pool_value.h"
 
+#define DEVICE	      "/dev/sda"
+#define SPARSE_FILE   "/var/pool"
 #define BLOCK	      ((uint64_t)POOL_BLOCK_BYTES)
 #define BLOCK_SECTORS (BLOCK / VALUE_BYTES)
 #define ID(n)	      (&(struct uuid){{0x0b, (uint8_t)(n)}})
@@ -92,13 +94,18 @@ static void tags_begin(enum story story)
 	}
 }
 
-static void world_begin(enum story story)
+static void world_begin_at(enum story story, const char *path)
 {
 	const struct sim_frozen *stored = story_disk(story);
-	w = (struct world){.m = machine_begin(1), .path = story == STORY_SPARSE ? "/var/pool" : "/dev/sda"};
+	w = (struct world){.m = machine_begin(1), .path = path};
 	w.disk = sim_disk_fork_kill(w.m.node, w.path, stored);
 	tags_begin(story);
 	log_sink_set(report_count, nullptr, LOG_LEVEL_WARN);
+}
+
+static void world_begin(enum story story)
+{
+	world_begin_at(story, story == STORY_SPARSE ? SPARSE_FILE : DEVICE);
 }
 
 static int pool_open_with(struct pool_options options)
@@ -605,7 +612,7 @@ TEST(a_doubted_block_that_another_replica_shares_keeps_its_checksum)
 
 /* ---- a full pool (I3) ---- */
 
-static enum { BY_SNAPSHOT, BY_VOLUME, BY_TRIM, BY_TRASH, WAYS_OUT } way_out;
+static enum { BY_SNAPSHOT, BY_VOLUME, BY_TRIM, BY_TRASH, BY_GROWTH, WAYS_OUT } way_out;
 
 static void full_pool_serves(void)
 {
@@ -629,6 +636,10 @@ static void space_make(void)
 		CHECK_OK(volume_trash(
 			w.pool, ID(FILLER),
 			&(struct trash_spec){.id = *ID(OBJECTS), .keep_s = 86400, .note = "{}"}));
+	if (way_out == BY_GROWTH) {
+		sim_disk_enlarge(w.disk, 80 * MiB);
+		CHECK_OK(pool_grow(w.pool));
+	}
 	if (way_out == BY_TRIM) {
 		struct vol *vol = vol_of(FILLER);
 		CHECK_OK(vol_trim(vol, 0, BLOCKS * BLOCK));
@@ -647,6 +658,32 @@ TEST(a_full_pool_serves_reads_and_finishes_its_import_once_something_is_deleted)
 	for (way_out = 0; way_out < WAYS_OUT; way_out++) {
 		world_begin(STORY_FULL);
 		live(full_pool_serves, KILL);
+		live(space_make, KILL);
+		last_life(import_ends_well);
+	}
+}
+
+/* The merge frees nothing, and may take pages that the import may not. */
+static void full_pool_rests(void)
+{
+	const uint64_t layer_count = stats().layer_count;
+	CHECK_OK(snapshot_delete(w.pool, ID(YOUNGER)));
+	jobs_resume(w.pool->jobs);
+	fiber_sleep(600 * NS_PER_S);
+	const uint64_t writes = sim_disk_counts(w.disk)->writes;
+	fiber_sleep(1800 * NS_PER_S);
+	CHECK_EQ(sim_disk_counts(w.disk)->writes, writes);
+	CHECK_EQ(stats().layer_count, layer_count - 1);
+	CHECK(import().is_unfinished);
+	all_is_right();
+}
+
+TEST(a_full_pool_merges_a_small_snapshot_and_then_writes_nothing_until_there_is_space)
+{
+	for (unsigned is_file = 0; is_file < 2; is_file++) {
+		world_begin_at(STORY_FULL, is_file ? SPARSE_FILE : DEVICE);
+		live(full_pool_rests, KILL);
+		way_out = BY_SNAPSHOT;
 		live(space_make, KILL);
 		last_life(import_ends_well);
 	}
