@@ -159,7 +159,18 @@ void world_run(uint32_t copies, void (*body)(struct world *w));
 	}                                                                                                    \
 	static void name##_body(struct world *w)
 
-#define CRC_TEST(copies, name)	  PLACES_TEST(copies, crc_places, ~0u, name)
+#define CRC_TEST(copies, name) PLACES_TEST(copies, crc_places, ~0u, name)
+/* With recent lists, and then with the bitmap. */
+#define BOTH_WAYS_TEST(copies, name)                                                                         \
+	static void name##_body(struct world *w);                                                            \
+	TEST(name)                                                                                           \
+	{                                                                                                    \
+		world_run(copies, name##_body);                                                              \
+		listless_places = ~0u;                                                                       \
+		world_run(copies, name##_body);                                                              \
+		listless_places = 0;                                                                         \
+	}                                                                                                    \
+	static void name##_body(struct world *w)
 #define BITMAP_TEST(copies, name) PLACES_TEST(copies, listless_places, ~0u, name)
 
 void writes(struct world *w, uint64_t offset_bytes, uint64_t len_bytes, int value);

@@ -1015,7 +1015,7 @@ static void map_is_lost(struct world *w)
 	for (unsigned pass = 0; pass < 2; pass++) {
 		for (uint64_t at = 0; at < DISK_BYTES; at += BLOCK) {
 			sim_disk_peek(w->disk, &h, sizeof(h), at);
-			if (h.kind != PAGE_MAP || le64_get(h.page) != at / BLOCK)
+			if (h.kind != PAGE_BLOCKS || le64_get(h.page) != at / BLOCK)
 				continue;
 			first = u64_min(first, le64_get(h.owner));
 			if (pass == 1 && le64_get(h.owner) == first)

@@ -6,7 +6,6 @@ BITMAP_TEST(3, an_intent_that_a_lost_copy_has_not_noted_is_still_noted_in_the_ot
 {
 	uint64_t offset_bytes = VOLUME_BYTES / 2;
 	uint32_t region = (uint32_t)(offset_bytes >> replica_region_shift(VOLUME_BYTES));
-	writes(w, 0, BLOCK, 1);
 	w->places[2].away = true;
 	writes(w, offset_bytes, BLOCK, 2);
 	CHECK(w->view.replicas[2].role == VIEW_ABSENT);

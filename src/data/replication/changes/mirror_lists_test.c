@@ -981,10 +981,10 @@ LIST_TEST(1, what_a_rebuild_has_copied_before_a_bookmark_is_never_rejected)
 	rot_is_damage(w, 1, NEW);
 }
 
-MIXED_TEST(2, 1, a_commit_under_intents_is_never_rejected)
+WORLD_TEST(2, 0, 2, a_commit_under_intents_is_never_rejected)
 {
 	commits(w, 0, NEW);
-	rots(0, NEW);
+	rots(one, NEW);
 	CRASH(w, LOSES_CACHE, LOSES_CACHE);
 	mirror_up(w);
 	ALL_HAVE(w, 0, NEW);

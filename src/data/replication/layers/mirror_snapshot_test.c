@@ -625,7 +625,7 @@ MIRROR_TEST(1, a_snapshot_that_is_asked_for_again_while_a_copy_joins_does_not_ke
 	nothing_differs(w);
 }
 
-MIRROR_TEST(3, a_copy_that_is_filled_from_two_members_in_turn_keeps_nothing_that_only_the_first_ever_had)
+BOTH_WAYS_TEST(3, a_copy_that_is_filled_from_two_members_in_turn_keeps_nothing_that_only_the_first_ever_had)
 {
 	copy_changes(w, 0, 0, 3);
 	w->places[2].away = true;

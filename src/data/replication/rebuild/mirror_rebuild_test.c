@@ -520,7 +520,7 @@ static bool the_first_may_lack(struct world *w)
 }
 
 /* For as long as it cannot be read it may lack something. */
-MIRROR_TEST(1, what_the_only_member_refuses_is_the_client_s_answer_also_when_it_may_lack_something)
+BOTH_WAYS_TEST(1, what_the_only_member_refuses_is_the_client_s_answer_also_when_it_may_lack_something)
 {
 	uint8_t data[BLOCK] = {5};
 	writes(w, 0, CHUNK, 1);

@@ -328,6 +328,7 @@ static void readers_meet(struct world *w)
 	for (uintptr_t i = 0; i < READERS; i++)
 		fiber_spawn_big(rt_current(), "reader", reads_later, (void *)i);
 	waits_for(w, all_have_read);
+	CHECK(rescue_for_all(w->m, nullptr, 0)); /* as for one that failed to read it just before */
 	one_version_has_won(w, VOLUME_ID);
 }
 

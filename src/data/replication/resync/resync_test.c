@@ -1,7 +1,7 @@
 /* resync_test.c: replicas are made equal where they may differ (V6), while clients are served. */
 #include "doubles/mirror_world.h"
 
-MIRROR_TEST(2, a_write_that_took_long_and_reached_one_copy_is_made_the_same_in_both_by_the_next_engine)
+BOTH_WAYS_TEST(2, a_write_that_took_long_and_reached_one_copy_is_made_the_same_in_both_by_the_next_engine)
 {
 	w->grace_ns = 60 * NS_PER_S;
 	mirror_again(w);
@@ -166,7 +166,7 @@ MIRROR_TEST(2, a_resync_takes_a_block_from_the_replica_that_lost_power)
 	both_have_it(w, 0xa7);
 }
 
-MIRROR_TEST(2, a_new_engine_makes_a_copy_that_lost_power_equal_to_the_one_that_did_not)
+BOTH_WAYS_TEST(2, a_new_engine_makes_a_copy_that_lost_power_equal_to_the_one_that_did_not)
 {
 	writes(w, 0, BLOCK, 1);
 	CHECK_OK(mirror_flush(w->m));
@@ -198,7 +198,7 @@ MIRROR_TEST(2, copies_that_all_lost_power_are_made_equal_and_serve)
 	CHECK(copy_reads_as(w, 0, BLOCK, 0) == copy_reads_as(w, 1, BLOCK, 0));
 }
 
-MIRROR_TEST(2, a_flush_is_not_answered_before_what_a_copy_lost_has_been_given_back_to_it)
+BOTH_WAYS_TEST(2, a_flush_is_not_answered_before_what_a_copy_lost_has_been_given_back_to_it)
 {
 	writes(w, 0, BLOCK, 2);
 	loses_power(w, 0, 0, 1);
