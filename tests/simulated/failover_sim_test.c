@@ -978,14 +978,14 @@ TEST(a_primary_whose_own_network_is_at_fault_does_not_try_every_replica_first)
 static void slow_calls_story(void)
 {
 	volume_make("b");
-	fiber_sleep(SETTLE_NS); /* the next write needs an intent, which is one more call */
+	fiber_sleep(SETTLE_NS);
 	CHECK_EQ(io_within(SETTLE_NS, 0), 1);
 	if (variant)
 		sim_net_degrade(a->sim_node, 0, 35);
 	fiber_sleep(4 * NS_PER_S);
 	sim_net_degrade(a->sim_node, 0, 0);
 	*sim_disk_faults(disk_of(b)) =
-		(struct sim_disk_faults){.stall_one_in = 1, .stall_ns = 1500 * NS_PER_MS};
+		(struct sim_disk_faults){.stall_one_in = 1, .stall_ns = 1700 * NS_PER_MS};
 	uint64_t began_ns = now_ns();
 	(void)io_on(a, 2, began_ns + PROGRESS_NS);
 	CHECK(variant ||

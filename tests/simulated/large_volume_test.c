@@ -5,17 +5,22 @@
 #include "doubles/mirror_double.h"
 #include "sim/machine.h"
 
-#define BLOCK_BYTES  4096u
-#define VOLUME_BYTES (200 * GiB)
+#include <stdio.h>
+
+#define BLOCK_BYTES 4096u
 
 #define OWN_BYTES     (4 * MiB)
 #define RESERVE_BYTES (8 * MiB)
 #define LEAVES	      2500u /* more than a pool's own cache and half the reserve hold, fewer than with all of it */
-#define LEAF_BYTES    ((uint64_t)PAGE_FANOUT * POOL_CLUSTER_BYTES)
 
 static const char *const disks[] = {"/dev/sda", "/dev/sdb"};
-static const struct uuid volume_id = {{1, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
 static _Alignas(RT_IO_ALIGN) uint8_t block[BLOCK_BYTES];
+
+/* A leaf packs hundreds of entries, so each is made by a volume of its own. */
+static struct uuid volume_of(uint32_t leaf)
+{
+	return (struct uuid){{1, (uint8_t)leaf, (uint8_t)(leaf >> 8), 0, 0, 0, 0x40, 0, 0x80}};
+}
 
 static struct pool *pool_with_a_large_map(unsigned index, struct cache_reserve *reserve)
 {
@@ -28,14 +33,15 @@ static struct pool *pool_with_a_large_map(unsigned index, struct cache_reserve *
 	CHECK_OK(pool_format(disk, &spec, false));
 	rt_disk_move(disk, rt_reactor(rt_current(), rt_reactor_count(rt_current()) > 1 ? index + 1 : 0));
 	CHECK_OK(pool_open(disk, &options, &pool));
-	CHECK_OK(volume_create(
-		pool, &(struct volume_spec){.id = volume_id, .name = "v", .size_bytes = VOLUME_BYTES}));
-	CHECK_OK(vol_open(pool, &volume_id, &vol));
 	for (uint32_t leaf = 0; leaf < LEAVES; leaf++) {
+		struct volume_spec volume = {.id = volume_of(leaf), .size_bytes = MiB};
+		snprintf(volume.name, sizeof(volume.name), "v%u", leaf);
+		CHECK_OK(volume_create(pool, &volume));
+		CHECK_OK(vol_open(pool, &volume.id, &vol));
 		memcpy(block, &(uint32_t){leaf + 1}, sizeof(uint32_t));
-		CHECK_OK(vol_write(vol, block, leaf * LEAF_BYTES, sizeof(block), 0));
+		CHECK_OK(vol_write(vol, block, 0, sizeof(block), 0));
+		vol_close(vol);
 	}
-	vol_close(vol);
 	CHECK_OK(pool_checkpoint(pool));
 	pool_cache_share(pool, reserve);
 	return pool;
@@ -53,14 +59,15 @@ static uint64_t read_all(struct pool *pool)
 {
 	uint64_t before = stats_of(pool).cache_misses;
 	struct vol *vol;
-	CHECK_OK(vol_open(pool, &volume_id, &vol));
 	struct rt *caller = fiber_move(pool_reactor(pool));
 	for (uint32_t leaf = 0; leaf < LEAVES; leaf++) {
-		CHECK_OK(vol_read(vol, block, leaf * LEAF_BYTES, sizeof(block)));
+		const struct uuid id = volume_of(leaf);
+		CHECK_OK(vol_open(pool, &id, &vol));
+		CHECK_OK(vol_read(vol, block, 0, sizeof(block)));
+		vol_close(vol);
 		CHECK(memcmp(block, &(uint32_t){leaf + 1}, sizeof(uint32_t)) == 0);
 	}
 	fiber_move(caller);
-	vol_close(vol);
 	return stats_of(pool).cache_misses - before;
 }
 
@@ -123,7 +130,9 @@ static void tight_memory(void *arg)
 	cache_reserve_shrink(&reserve);
 	struct pool *busy = pool_with_a_large_map(1, &reserve);
 	CHECK(read_all(busy) > 0);
-	CHECK(stats_of(idle).cache_used_bytes <= MiB && stats_of(busy).cache_used_bytes <= MiB);
+	/* The catalog stays in memory, with two entries for each volume. */
+	const uint64_t most_bytes = 2 * LEAVES / CATALOG_ENTRIES * PAGE_BYTES + MiB / 4;
+	CHECK(stats_of(idle).cache_used_bytes <= most_bytes && stats_of(busy).cache_used_bytes <= most_bytes);
 
 	budget_measured(0);
 	CHECK(read_all(busy) > 0);

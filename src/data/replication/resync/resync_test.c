@@ -330,6 +330,24 @@ MIRROR_TEST(3, a_resync_keeps_its_place_when_a_replica_reconnects)
 	CHECK_EQ(regions_count(&w->m->changes->unsettled), 1);
 }
 
+/* Every region has an intent at the power cut. With lists only the last writes would be compared. */
+BITMAP_TEST(3, a_resync_after_a_power_cut_keeps_its_place_under_the_next_primary)
+{
+	all_is_written(w, 0);
+	power_goes(w, SIZE_MAX, 0);
+	serves(w);
+	const uint32_t all = regions_count(&w->m->changes->unsettled);
+	while (regions_count(&w->m->changes->unsettled) > 1)
+		fiber_sleep(NS_PER_MS);
+	mirror_again(w);
+	uint32_t lacking = 0;
+	for_each_replica (r, w->m, w->m->set->in_sync)
+		lacking = u64_max(lacking, regions_count(&r->trust->may_lack));
+	CHECK(lacking > 0 && lacking < all);
+	waits_for(w, nobody_may_lack);
+	CHECK(reads_as(w, VOLUME_BYTES - BLOCK, BLOCK, 7));
+}
+
 MIRROR_TEST(3, a_snapshot_that_waits_for_a_resync_costs_no_replica)
 {
 	all_is_written(w, 0);
