@@ -315,6 +315,25 @@ static void overwrite_and_settle(void)
 	CHECK_OK(flush_settle_changes(w.pool->flush));
 }
 
+static void block_7_read(void)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK];
+	w.errors = vol_read(w.vol, data, 7 * BLOCK, BLOCK) == OXE_IO;
+}
+
+TEST(a_settled_block_that_rots_is_an_error_after_a_power_cut_and_not_the_version_before)
+{
+	for (unsigned is_planted = 0; is_planted < 2; is_planted++) {
+		mutant_active = is_planted ? 26 : 0;
+		world_new(1);
+		live(overwrite_and_settle, sim_node_power_cut);
+		block_rot(7, 2);
+		live(block_7_read, sim_node_kill);
+		CHECK_EQ(w.errors, !is_planted);
+	}
+	mutant_active = 0;
+}
+
 static void overwrite_and_shut_down(void)
 {
 	overwrite_some();

@@ -20,7 +20,7 @@ const struct pool_mutant pool_mutants[] = {
 	{23, "the CRC of journal blocks is not checked (pool_crash_test)", .rare = true},
 	{24, "the journal runs over blocks that are still needed"},
 	{25, "a flush vouches for records whose data is still on its way"},
-	{26, "blocks count as settled before the mark is durable"},
+	{26, "blocks count as settled before the mark is durable (pool_checksum_test)", .rare = true},
 	{27, "a flush under way serves those who ask during it"},
 	{29, "a durable write does not flush"},
 	{30, "a write does not wait for its record"},
