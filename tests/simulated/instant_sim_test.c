@@ -847,13 +847,20 @@ static void blocks_write_partly(void *arg)
 }
 
 /* Whether a disk has, perhaps only in its cache, the first block as that pass leaves it. */
-static bool is_rewritten(const struct machine *m, uint64_t at)
+static bool is_rewritten(struct sim_disk *disk)
 {
 	uint8_t page[POOL_BLOCK_BYTES];
-	sim_disk_peek(sim_disk_find(m->sim_node, WORLD_DISK_PATH), page, sizeof(page), at);
-	return aimed_pass == INCOMPLETE_INSTANT
-		       ? !bytes_are_zero(page + (size_t)5 * SECTOR, (size_t)3 * SECTOR)
-		       : bytes_are_zero(page, SECTOR);
+	for (uint64_t at = 0; at < DISK_BYTES; at += sizeof(page)) {
+		if (!sim_disk_was_written(disk, at))
+			continue;
+		sim_disk_peek(disk, page, sizeof(page), at);
+		if (sector_value(page + SECTOR, 1) == FIRST_WRITTEN &&
+		    (aimed_pass == INCOMPLETE_INSTANT
+			     ? !bytes_are_zero(page + (size_t)5 * SECTOR, (size_t)3 * SECTOR)
+			     : bytes_are_zero(page, SECTOR)))
+			return true;
+	}
+	return false;
 }
 
 static void torn_main(void *arg)
@@ -874,8 +881,11 @@ static void torn_main(void *arg)
 			break;
 	}
 	fiber_spawn_big(home->rt, "job", job_main, home);
-	while (!is_rewritten(holder, at))
-		fiber_sleep(100 * NS_PER_US);
+	struct sim_disk *disk = sim_disk_find(holder->sim_node, WORLD_DISK_PATH);
+	while (!is_rewritten(disk))
+		for (const uint64_t writes = sim_disk_counts(disk)->writes;
+		     sim_disk_counts(disk)->writes == writes;)
+			fiber_sleep(100 * NS_PER_US);
 	fiber_sleep(world_chance(5 * NS_PER_MS));
 	machines_for_each (m) {
 		sim_disk_faults(sim_disk_find(m->sim_node, WORLD_DISK_PATH))->torn_bytes = SECTOR;
