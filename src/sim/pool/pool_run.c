@@ -28,7 +28,7 @@
 #define VIRTUAL_LIMIT_NS  (NARROW(2, 100) * 3600 * NS_PER_S) /* any page that is read may stall */
 
 void (*run_progress)(uint64_t seed, uint64_t state_id);
-bool run_is_quiet, run_has_checksums;
+bool run_is_quiet;
 uint32_t run_event_lines = 80;
 
 struct run {

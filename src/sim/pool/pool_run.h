@@ -33,8 +33,6 @@ extern void (*run_progress)(uint64_t seed, uint64_t state_id);
 
 /* Say nothing on stderr when a run fails. */
 extern bool run_is_quiet;
-/* Every cluster has data checksums, and over half of them disks that return wrong data. */
-extern bool run_has_checksums;
 /* When a pool goes over to hashes. Most seeds do so at once, as new clusters do. */
 enum run_hashes { HASHES_NEVER, HASHES_LATER, HASHES_AT_ONCE };
 enum run_hashes run_pool_hashes(uint64_t seed);
