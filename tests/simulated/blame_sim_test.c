@@ -561,6 +561,18 @@ STORY(a_volume_whose_primary_dies_goes_to_the_node_behind_a_firewall_in_time, 12
 	write_within(deadline_ns - now_ns(), false);
 }
 
+/* Hosts cannot reach b, so it must not keep the volume for the whole pause. */
+STORY(a_last_resort_behind_a_firewall_hands_over_once_another_node_can_serve, 6, 3)
+{
+	volume_make("a,b,c");
+	machine_power_cut(a, 0);
+	sim_net_firewall(b->sim_node, true);
+	AWAIT(PROGRESS_NS, primary() == b);
+	machine_start(a);
+	AWAIT(PRIMARY_RETURN_NS - 2 * NS_PER_S, primary() != b);
+	write_within(PROGRESS_NS, false);
+}
+
 /* With c's disk hung, only a can gather a majority. */
 STORY(a_primary_behind_a_firewall_keeps_a_volume_that_no_other_node_can_serve, 6, 3)
 {

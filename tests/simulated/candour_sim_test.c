@@ -2,6 +2,7 @@
 #include "base/test.h"
 #include "control/context/node_impl.h"
 #include "control/peer/reach.h"
+#include "control/volume/mirrored/mirrored.h"
 #include "data/export/engine_waits.h"
 #include "data/nvme/host/nvme_host.h"
 #include "data/store/page_format.h"
@@ -384,6 +385,51 @@ static void held_up_start_main(void *arg)
 TEST(a_new_primary_says_after_a_second_what_keeps_a_client_from_connecting)
 {
 	scenario_run(held_up_start_main);
+}
+
+static void old_requests_main(void *)
+{
+	volume_create_on_a("\"copies\":\"a,b,c\"");
+	writer_start(a, 100 * NS_PER_MS);
+	fiber_sleep(NS_PER_S);
+	disk_of(a)->stall_one_in = 1;
+	disk_of(a)->stall_ns = 4 * CANDOUR_NS;
+	fiber_sleep(NS_PER_S / 2);
+	(void)world_call_end(world_call_begin(b, "POST", "/v1/volumes/v/move", "{\"node\":\"b\"}"),
+			     sim_now_ns(w.sim) + 2 * NS_PER_S, NULL);
+	(void)world_call_end(world_call_begin(b, "POST", "/v1/volumes/v/move", "{\"node\":\"a\"}"),
+			     sim_now_ns(w.sim) + 2 * NS_PER_S, NULL);
+	says_within(CANDOUR_NS, WHY, "a/a has not finished earlier requests");
+	w.is_done = true;
+}
+
+TEST(a_primary_that_gets_a_volume_back_names_the_disk_that_holds_its_earlier_requests)
+{
+	scenario_run(old_requests_main);
+}
+
+static void held_up_adoption_main(void *)
+{
+	struct uuid id;
+	CHECK_OK(uuid_parse(VOLUME_ID, &id));
+	volume_create_on_a("\"pool\":\"a\"");
+	writer_start(a, 100 * NS_PER_MS);
+	struct world_call *add =
+		world_call_begin(a, "PATCH", "/v1/volumes/v/wish", "{\"replicas\":3,\"min_in_sync\":2}");
+	while (!mirrored_find(a->node, &id) || !mirrored_find(a->node, &id)->mirror)
+		fiber_sleep(10 * NS_PER_US);
+	a->is_cut_from_metastore = true;
+	machine_faults_set(a);
+	fiber_sleep(2 * CANDOUR_NS);
+	CHECK(engines_waited_ns(a->engines, &id) > CANDOUR_NS);
+	CHECK(says(c, WHY, "needs the metastore and cannot reach it"));
+	(void)world_call_end(add, 0, NULL);
+	w.is_done = true;
+}
+
+TEST(a_volume_that_is_becoming_replicated_says_what_its_clients_wait_for)
+{
+	scenario_run(held_up_adoption_main);
 }
 
 static void many_calls_main(void *arg)

@@ -321,6 +321,23 @@ MIRROR_TEST(3, overwrites_go_on_when_a_replica_leaves_pools_that_have_long_been_
 	writes(w, 0, MiB, NEW);
 }
 
+/* Its client may have been connecting, or had it queued, for as long as the removal took. */
+MIRROR_TEST(3, a_write_that_comes_just_after_a_removal_waits_for_space_only_for_the_rest_of_the_bound)
+{
+	writes(w, 0, MiB, OLD);
+	pools_fill(w);
+	for (uint32_t i = 0; i < w->copies; i++)
+		w->places[i].space =
+			(struct mirror_pool_space){.free_bytes = 1, .is_low = true, .is_full = true};
+	w->places[0].next_delete_ns = 30 * NS_PER_S;
+	goes_away(w, 2);
+	const uint64_t began_ns = rt_now_ns(rt_current());
+	CHECK_ERR(write_try(w, 2 * MiB, CHUNK, NEW), OXE_NOSPC);
+	const uint64_t took_ns = rt_now_ns(rt_current()) - began_ns;
+	CHECK(took_ns >= NS_PER_S && w->m->times.stall_ns + took_ns < PROGRESS_NS);
+	waits_for(w, none_is_left);
+}
+
 /* No layer is merged until the metastore has the set (V22), and writes to the same blocks would wait one after another. */
 MIRROR_TEST(3, after_a_trim_refused_writes_do_not_each_wait_for_a_merge_that_needs_the_metastore)
 {

@@ -231,6 +231,17 @@ static void writes_last_block(void *arg)
 	w->alone++;
 }
 
+/* On a slow link each call takes long, and clients may be waiting for the comparison. */
+MIRROR_TEST(2, an_unreadable_block_is_found_without_a_call_for_each_block_of_its_window)
+{
+	writes_two_marked(w);
+	disk_is_hurt(w, 1, 0xa7, block_is_lost);
+	const uint64_t calls[] = {w->places[0].calls[SUMS], w->places[1].calls[SUMS]};
+	scrubs(w);
+	CHECK_EQ(scrubbed.repaired_bytes, BLOCK);
+	CHECK(w->places[1].calls[SUMS] - calls[1] <= w->places[0].calls[SUMS] - calls[0] + WINDOW_BLOCKS / 2);
+}
+
 /* That replica may be removed once the scrub has ended. */
 CRC_TEST(2, a_scrub_takes_a_block_from_a_slow_offline_replica_although_a_request_is_overdue)
 {
