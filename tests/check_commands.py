@@ -24,6 +24,9 @@ WORD = re.compile(r"[a-z][a-z-]*")
 OPTION = re.compile(r"(?<![\w-])(--[a-z][a-z-]*|-[a-z])(?![\w-])")
 GLOBALS_WITH_VALUE = ("-s", "--socket", "-o", "--output", "--token-file", "--ca-file", "--cert-file", "--key-file")
 GLOBALS = {*GLOBALS_WITH_VALUE, "-q", "--quiet", "-h", "--help", "--version"}
+# These tell a person what to run under 0.5.0, before the upgrade.
+BEFORE_UPGRADE = {(path, "pool convert")
+                  for path in ("src/control/cluster/upgrade_check.c", "dist/oxbow-upgrade-check", "docs/release-notes.md", "docs/upgrading.md")}
 NOT_COMMANDS = ("asks the daemon", "copies through TLS")  # prose in the man page, and a key derivation label
 
 
@@ -99,7 +102,7 @@ def main(build_dir: str) -> int:
         if path in GENERATED or path.endswith("_test.c"):
             continue
         with open(os.path.join(ROOT, path), encoding="utf-8", errors="replace") as file:
-            commands = list(commands_in(path, file.read()))
+            commands = [c for c in commands_in(path, file.read()) if (path, c.strip()) not in BEFORE_UPGRADE]
         count += len(commands)
         complaints += [f"{path}: 'oxbow {c.strip()}': {said}" for c in commands if (said := complaint(oxbow, c))]
     print("\n".join(complaints) or f"{count} quoted commands exist")

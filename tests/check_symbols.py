@@ -43,6 +43,7 @@ EXCEPTIONS = {
     "sim/sim_disk.c": (DYING_WORDS, "tells a person about the run"),
     "sim/sim_trace.c": (DYING_WORDS, "the same"),
     "sim/pool/pool_run.c": (DYING_WORDS, "the same"),
+    "sim/pool/pool_stories.c": (r"popen|fread|pclose", "unpacks the stored pools for tests"),
     **{path.removeprefix("src/"): (foreign.symbols, foreign.why) for path, foreign in FOREIGN_FILES.items()},
 }
 

@@ -4,8 +4,7 @@
 
 #include <string.h>
 
-#define HELD_LAYER_PREFIX                                                                                    \
-	"~held-" /* then its id */
+#define HELD_LAYER_PREFIX "~held-" /* then its id */
 
 static inline bool layer_name_is_held(const char *name)
 {

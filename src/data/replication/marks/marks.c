@@ -306,7 +306,8 @@ bool marks_set_store(struct mirror *m, bool has_resync)
 	q.mark = q.whole_mark = mark_next(m);
 	/* The floor follows in the background, unless this is only a new engine on a volume at rest: thousands of
 	 * those may start at once. */
-	const bool has_unmarked_past = !p->floor && p->claim_epoch > FIRST_CLAIM_EPOCH; /* a set without marks */
+	const bool has_unmarked_past =
+		!p->floor && p->claim_epoch > FIRST_CLAIM_EPOCH; /* a set without marks */
 	if (m->set->view.epoch != p->claim_epoch || has_resync || has_unmarked_past)
 		marks_changed(m);
 	return request_require(m, &q.q, m->set->active);
