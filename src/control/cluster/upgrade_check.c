@@ -70,7 +70,7 @@ static int other_get(struct inquiry *q, const char *target, struct js **body)
 	*body = !err && status == 200 && json ? js_load(json, strlen(json)) : nullptr;
 	if (!err && !*body) {
 		snprintf(q->detail, sizeof(q->detail), "it answers with status %u", status);
-		err = status == 403 ? OXE_PERM : OXE_PROTO;
+		err = status == 403 && !strtoull(text_get(&answer), nullptr, 10) ? OXE_PERM : OXE_PROTO;
 	}
 	text_free(&question);
 	text_free(&answer);
