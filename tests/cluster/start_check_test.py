@@ -209,8 +209,11 @@ def after_a_power_cut_in_the_middle_both_releases_come_back():
 
 def the_heartbeat_from_before_an_upgrade_is_not_taken_for_a_downgrade():
     """A node of 0.5.0 would take it so if the record named the new release first, however briefly."""
-    with on_etcd((4, 4, 4)) as (etcd, (watcher, _, node)):
+    with on_etcd((4, 4, 4)) as (etcd, (*watchers, node)):
         record, heartbeat = f"node/{id_of(node)}", f"alive/{id_of(node)}"
+
+        def downgrades():
+            return [event for watcher in watchers for event in watcher.api.events("node.downgraded")]
 
         def make_older(ending):
             etcd.ctl("put", "--ignore-lease", key_of(etcd, ending), json.dumps(value_of(etcd, ending) | {"release": 4}))
@@ -221,11 +224,11 @@ def the_heartbeat_from_before_an_upgrade_is_not_taken_for_a_downgrade():
             make_older(heartbeat)
             upgrade(node)
             wait_until(lambda: value_of(etcd, record)["release"] > 4, "the new release in the node's record")
-        expect(not watcher.api.events("node.downgraded"), "the upgraded node is reported as downgraded")
+        expect(not downgrades(), "the upgraded node is reported as downgraded")
 
         node.kill()
         make_older(heartbeat)
-        wait_until(lambda: watcher.api.events("node.downgraded"), "a warning of a real downgrade")
+        wait_until(downgrades, "a warning of a real downgrade")
 
 
 # ---- all nodes stopped -----------------------------------------------------------------------------------------------
