@@ -22,7 +22,7 @@ static const struct js *cut_off_host(const struct js *lease, size_t index)
 
 struct js *lease_lines(const struct js *lease)
 {
-	const struct js *holders = js_get(lease, "holders"), *warnings = js_get(lease, "warnings");
+	const struct js *holders = js_get(lease, "holders");
 	struct js *lines = js_array();
 	struct text line = {0};
 	for (size_t i = 0; i < js_length(holders); i++) {
@@ -49,8 +49,6 @@ struct js *lease_lines(const struct js *lease)
 	if (line.len_bytes)
 		js_push_text(lines, text_get(&line));
 	text_free(&line);
-	if (js_length(holders))
-		js_push_all(lines, warnings);
 	return lines;
 }
 

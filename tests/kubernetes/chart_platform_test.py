@@ -56,7 +56,8 @@ def without_a_cluster_the_image_is_checked_before_a_sync():
     expect(job["metadata"]["annotations"]["helm.sh/hook"] == "pre-upgrade" and job["spec"]["completions"] == 1, f"{job}")
     expect(containers(job)["check"]["image"].endswith(":next") and job["metadata"]["name"] != check()["metadata"]["name"], f"{job}")
     cluster, (folder,) = containers(job)["cluster"], job["spec"]["template"]["spec"]["volumes"]
-    expect(cluster["command"] == ["oxbow-upgrade-check", "--all"] and folder["hostPath"]["path"] == os.path.normpath(EVERYTHING["dataDir"]), f"{job}")
+    expect(cluster["command"] == ["oxbow-upgrade-check", "--all"], f"{cluster}")
+    expect(folder["hostPath"]["path"] == os.path.normpath(EVERYTHING["dataDir"]), f"{job}")
     expect(cluster["volumeMounts"] == [{"name": folder["name"], "mountPath": "/var/lib/oxbow", "readOnly": True}], f"{cluster}")
     objects = rendered("--set=image.architecture=arm64", values=EVERYTHING)
     for name, pod in pods_of(objects).items():
