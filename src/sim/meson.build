@@ -54,7 +54,7 @@ endif
 # With the planted bugs, to show that the loss would be seen.
 if products
   foreach name : ['pool_checksum', 'pool_crash', 'pool_decay', 'pool_hurt', 'pool_import', 'pool_large', 'pool_note', 'pool_ring', 'pool_slow_read', 'pool_sweep', 'pool_unsettled',
-  'pool_readahead', 'pool_runs']
+  'pool_readahead', 'pool_rules', 'pool_runs']
     test(name, executable(name + '_test', 'pool' / name + '_test.c', dependencies: [sim_stories_dep, store_mutants_dep, test_dep]),
       suite: ['unit', 'solo', 'planted'], timeout: 120,
       env: name in ['pool_checksum', 'pool_decay', 'pool_note'] ? killed_processes : environment())

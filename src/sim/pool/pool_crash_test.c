@@ -2,6 +2,7 @@
  * pool_crash_test.c: short stories with a power cut before every write of the disk, which loses any one of the writes that were not flushed, or all of them.
  * Each is told once as it is, and once with the rule left out that prevents a loss: the simulator's own workload meets that by rare seeds only.
  *
+ *     undone      a failed write is taken back: not before the version that returns is durable
  *     flattened   a clone copies what it sees of its origin, and lets go of it: not before the copies are durable
  *     moved       a merge moves a cluster, and a durable write follows into it
  *
@@ -98,6 +99,43 @@ static unsigned harm_of_power_cuts(const struct story *story, unsigned mutant)
 	mutant_active = 0;
 	printf("   %u power cuts, %u did harm\n", cuts, harm);
 	return harm;
+}
+
+/* ---- a failed write that is taken back ---- */
+
+static void old_write(struct life *l)
+{
+	volume_make(l->pool, &volume_id, "v");
+	block_write(l->pool, &volume_id, 0, OLD);
+}
+
+static void write_fails_over_a_cached_one(struct life *l)
+{
+	alignas(POOL_BLOCK_BYTES) static uint8_t data[POOL_BLOCK_BYTES];
+	struct vol *vol;
+	CHECK_OK(vol_open(l->pool, &volume_id, &vol));
+	value_fill(data, 0, BLOCK_SECTORS, NEW);
+	CHECK_OK(vol_write(vol, data, 0, sizeof(data), 0));
+	sim_disk_faults(l->disk)->fail_write_nth = 1;
+	value_fill(data, 0, BLOCK_SECTORS, LATER);
+	CHECK_ERR(vol_write(vol, data, 0, sizeof(data), 0), OXE_IO);
+	CHECK_OK(vol_flush(vol));
+	vol_close(vol);
+}
+
+static bool block_has_no_version(struct life *l)
+{
+	for (uint64_t tag = OLD; tag <= LATER; tag++)
+		if (block_is(l->pool, &volume_id, 0, tag) == IS_RIGHT)
+			return false;
+	return true;
+}
+
+TEST(a_failed_write_leaves_a_version_of_its_block_whenever_the_power_goes)
+{
+	static const struct story undone = {old_write, write_fails_over_a_cached_one, block_has_no_version};
+	CHECK_EQ(harm_of_power_cuts(&undone, 0), 0);
+	CHECK(harm_of_power_cuts(&undone, 2704) > 0);
 }
 
 /* ---- a clone that is flattened ----------------------------------------------------------------------------------------------- */

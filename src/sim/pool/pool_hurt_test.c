@@ -498,6 +498,48 @@ TEST(it_is_seen_when_a_layer_that_could_not_be_removed_is_in_the_way_of_a_graft)
 	CHECK(!graft_survives(79));
 }
 
+/* The merged layer is older than any of the clone's own, and stands on nothing. */
+static void grafted_clone_story(void *arg)
+{
+	struct life *l = arg;
+	const struct uuid origin_id = {{0x0b, 0x10, 7}}, snapshot_id = {{0x0b, 0x10, 8}};
+	struct volume_info fresh;
+	format();
+	life_open(l);
+	fresh_make(l->pool);
+	block_write(l->pool, &new_id, 0, OLD);
+	CHECK_OK(layer_seal(l->pool, &new_id, &layer_id, "~layer", 0, NULL));
+	settle(l->pool);
+	block_write(l->pool, &new_id, 1, OLD);
+	CHECK_OK(snapshot_delete(l->pool, &layer_id));
+	CHECK_OK(pool_jobs_wait(l->pool));
+	volume_make(l->pool, &origin_id, "origin");
+	CHECK_OK(snapshot_create(l->pool, &origin_id, &snapshot_id, "s", NULL));
+	CHECK_OK(volume_clone(l->pool, &(struct volume_spec){old_id, "old"}, &snapshot_id, false));
+	CHECK_OK(layer_seal(l->pool, &old_id, &base_id, "~base", 0, NULL));
+	CHECK_OK(volume_get_any(l->pool, &new_id, &fresh));
+	CHECK_OK(volume_graft(l->pool, &old_id, &new_id, &fresh.head_id));
+}
+
+static void clone_look_main(void *arg)
+{
+	struct life *l = arg;
+	struct volume_info info;
+	life_open(l);
+	CHECK_OK(volume_get(l->pool, &old_id, &info));
+	CHECK(info.is_clone);
+	CHECK_OK(pool_close(l->pool));
+}
+
+TEST(a_clone_keeps_its_origin_beside_a_layer_that_could_not_be_removed)
+{
+	struct life l = life_after(grafted_clone_story, 0);
+	maps_damage(l.disk);
+	for (unsigned start = 0; start < 2; start++)
+		machine_run(&l.m, clone_look_main, &l);
+	life_end(&l);
+}
+
 /* ---- grafts upon a volume that is lost ------------------------------------------------------------------------------------------- */
 
 #define BESIDE                                                                                               \

@@ -352,6 +352,120 @@ TEST(the_belief_is_seen_when_a_start_writes_a_mark_over_what_another_rejected)
 	CHECK(times_believed(67) > 0);
 }
 
+/* ---- the superblock to fall back to ---- */
+
+/* Each superblock has pages of its own. */
+static void checkpointed_and_touched(struct life *l, struct vol *vol, struct pool *pool)
+{
+	for (unsigned i = 0; i < 6; i++) {
+		l->watching = i >= 3;
+		block_write(vol, 1, FLUSHED);
+		CHECK_OK(pool_checkpoint(pool));
+	}
+	CHECK_OK(vol_flush(vol));
+	block_write(vol, 0, OVER);
+}
+
+/* found[0] is FLUSHED if the pool has that write. */
+static void fall_back_main(void *arg)
+{
+	alignas(POOL_BLOCK_BYTES) static uint8_t data[POOL_BLOCK_BYTES];
+	struct life *l = arg;
+	struct pool *pool;
+	struct vol *vol;
+	newest_superblock_damage(l->disk);
+	if (pool_open(disk_open(), NULL, &pool))
+		return;
+	if (vol_open(pool, &volume_id, &vol) == 0) {
+		if (vol_read(vol, data, POOL_BLOCK_BYTES, sizeof(data)) == 0)
+			l->found[0] = value_tag_of(data);
+		vol_close(vol);
+	}
+	CHECK_OK(pool_close(pool));
+}
+
+/* The power cut takes the unflushed writes that begin in this range. */
+static void life_after_loss(struct life *l, const struct sim_frozen *frozen, uint64_t begin_bytes,
+			    uint64_t end_bytes, void (*fn)(void *arg))
+{
+	uint8_t fates[MOMENTS_MAX];
+	CHECK(sim_frozen_unflushed(frozen) <= MOMENTS_MAX);
+	for (size_t i = 0; i < sim_frozen_unflushed(frozen); i++) {
+		uint64_t offset_bytes, len_bytes;
+		sim_frozen_write(frozen, i, &offset_bytes, &len_bytes);
+		fates[i] = begin_bytes <= offset_bytes && offset_bytes < end_bytes ? SIM_LOST : SIM_KEPT;
+	}
+	*l = (struct life){.m = machine_begin(1)};
+	l->disk = sim_disk_fork_power_cut(l->m.node, DISK, frozen, fates);
+	machine_run(&l->m, fn, l);
+}
+
+/* At each moment of a life, a power cut takes any unflushed superblock, and the newest that is left is damaged. */
+static unsigned fallbacks_lost_in(const struct life *l)
+{
+	unsigned lost = 0;
+	for (unsigned m = 0; m < l->moment_count; m++) {
+		struct life next;
+		life_after_loss(&next, l->moments[m], 0, 2 * SUPER_SLOT_BYTES, fall_back_main);
+		lost += next.found[0] != FLUSHED;
+		life_end(&next);
+	}
+	return lost;
+}
+
+static unsigned fallbacks_lost_to_checkpoints(unsigned mutant)
+{
+	struct life l;
+	mutant_active = mutant;
+	story_tell(&l, 1, checkpointed_and_touched);
+	const unsigned lost = fallbacks_lost_in(&l);
+	life_end(&l);
+	mutant_active = 0;
+	return lost;
+}
+
+TEST(a_superblock_is_durable_before_the_pages_of_the_one_that_it_replaces_are_reused)
+{
+	CHECK_EQ(fallbacks_lost_to_checkpoints(0), 0);
+	CHECK(fallbacks_lost_to_checkpoints(36) > 0);
+}
+
+/* A start that rejects a record is killed while it writes a superblock, which stays in the cache. The next start begins with a
+ * checkpoint. */
+static unsigned fallbacks_lost_to_starts(unsigned mutant)
+{
+	struct life first, rejecting, second;
+	uint64_t data_bytes = 0, offset_bytes, len_bytes;
+	unsigned lost = 0;
+	mutant_active = mutant;
+	first = (struct life){.m = machine_begin(1), .story = checkpointed_and_touched};
+	first.disk = sim_disk_new(first.m.node, DISK, DISK_BYTES, 512);
+	machine_run(&first.m, story_main, &first);
+	for (size_t i = 0; i < sim_frozen_unflushed(first.moments[0]);
+	     i++) { /* data lies behind the journal */
+		sim_frozen_write(first.moments[0], i, &offset_bytes, &len_bytes);
+		data_bytes = u64_max(data_bytes, offset_bytes);
+	}
+	life_after_loss(&rejecting, first.moments[0], data_bytes, DISK_BYTES, start_main);
+	for (unsigned kill = 0; kill < 4 * rejecting.moment_count; kill++) { /* what a kill leaves is drawn */
+		second = (struct life){.m = machine_begin(kill)};
+		second.disk = sim_disk_fork_kill(second.m.node, DISK, rejecting.moments[kill / 4]);
+		machine_run(&second.m, start_main, &second);
+		lost += fallbacks_lost_in(&second);
+		life_end(&second);
+	}
+	life_end(&rejecting);
+	life_end(&first);
+	mutant_active = 0;
+	return lost;
+}
+
+TEST(a_start_keeps_the_fallback_whole_until_the_superblock_that_it_read_is_durable)
+{
+	CHECK_EQ(fallbacks_lost_to_starts(0), 0);
+	CHECK(fallbacks_lost_to_starts(41) > 0);
+}
+
 /* ---- copied over a snapshot whose deletion may be lost ----------------------------------------------------------------------- */
 
 #define DELAY_STEP_NS (100 * NS_PER_US)
