@@ -1,6 +1,7 @@
 /* mirror_world.c: see mirror_world.h. */
 #include "doubles/mirror_world.h"
 
+#include "data/store/super_format.h"
 #include "doubles/checksum_plant.h"
 
 struct world *the_world;
@@ -22,7 +23,7 @@ struct uuid an_id(unsigned n)
 
 static struct place *place_of(const struct uuid *pool_id)
 {
-	for (uint32_t i = 0; i < PLACES; i++)
+	for (uint32_t i = 0; i < ARRAY_COUNT(the_world->places); i++)
 		if (uuid_equal(&the_world->places[i].pool_id, pool_id))
 			return &the_world->places[i];
 	CHECK(false);
@@ -169,7 +170,7 @@ static int told_call(struct replica *r, const struct replica_call *call)
 	case VERB_LAYER_HASHES:
 		if (is_bad(r, call->offset_bytes, call->len_bytes))
 			return OXE_IO;
-		delay(p->sums_ns);
+		delay(p->sums_half_at_once && p->calls[SUMS] % 2 ? 0 : p->sums_ns);
 		return told_or_real(r, SUMS, call);
 	case VERB_LAYER_EXTENTS:
 		while (p->holds_extents)
@@ -196,6 +197,7 @@ static int told_call(struct replica *r, const struct replica_call *call)
 	case VERB_REVERT:
 		return told_or_real(r, REVERT, call);
 	case VERB_LAYER_READ:
+		delay(p->layer_read_ns);
 		return told_or_real(r, LAYER_READ, call);
 	case VERB_LAYER_CHANGES:
 		return told_or_real(r, CHANGES, call);
@@ -553,7 +555,8 @@ void goes_away(struct world *w, uint32_t index)
 }
 
 /* Of what it has not flushed only the last `kept` writes have reached it. */
-static void disk_loses_power(struct world *w, uint32_t index, struct sim_frozen *frozen, size_t kept)
+static void disk_loses_power(struct world *w, uint32_t index, struct sim_frozen *frozen, size_t kept,
+			     uint64_t journal_end_bytes)
 {
 	size_t count = sim_frozen_unflushed(frozen);
 	uint8_t *fates = mem_zalloc(count + 1);
@@ -564,6 +567,11 @@ static void disk_loses_power(struct world *w, uint32_t index, struct sim_frozen 
 				? (uint8_t)prng_below(&w->rng, w->power_cut_tears ? SIM_TORN + 1 : SIM_TORN)
 			: count - i <= kept ? SIM_KEPT
 					    : SIM_LOST;
+	for (size_t i = 0; kept == KEPT_JOURNAL && i < count; i++) {
+		uint64_t offset_bytes, len_bytes;
+		sim_frozen_write(frozen, i, &offset_bytes, &len_bytes);
+		fates[i] = offset_bytes < journal_end_bytes ? SIM_KEPT : SIM_LOST;
+	}
 	disk_path(index, path);
 	sim_disk_fork_power_cut(w->node, path, frozen, fates);
 	free(fates);
@@ -580,12 +588,15 @@ void disks_freeze(struct world *w, struct sim_frozen *frozen[PLACES])
 
 void power_went(struct world *w, struct sim_frozen *frozen[PLACES], size_t first_kept, size_t others_kept)
 {
+	struct pool_stats stats; /* all journals have one size */
+	pool_stats(w->places[0].pool, &stats);
 	mirror_close(w->m);
 	for (uint32_t i = 0; i < PLACES; i++)
 		place_down(w, i);
 	w->power_cuts++;
 	for (uint32_t i = 0; i < PLACES; i++) {
-		disk_loses_power(w, i, frozen[i], i ? others_kept : first_kept);
+		disk_loses_power(w, i, frozen[i], i ? others_kept : first_kept,
+				 JOURNAL_FIRST_CLUSTER * POOL_CLUSTER_BYTES + stats.journal_bytes);
 		sim_frozen_free(frozen[i]);
 		place_up(w, i);
 	}

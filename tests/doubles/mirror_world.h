@@ -89,6 +89,8 @@ struct place {
 	uint64_t open_ns, seal_ns;    /* how long it takes to be opened, and to seal */
 	uint64_t sums_ns;	      /* how long it takes to sum a window */
 	uint64_t layers_ns;	      /* and to list its layers */
+	uint64_t layer_read_ns;
+	bool sums_half_at_once; /* sums_ns is for every other call, as over a lossy link */
 	uint64_t next_delete_ns;
 	uint64_t heard_ns; /* when it answered about others; 0: that is not known */
 };
@@ -96,7 +98,7 @@ struct place {
 struct world {
 	struct sim *sim;
 	struct sim_node *node;
-	struct place places[PLACES];
+	struct place places[PLACES + 1]; /* a test that needs the last one brings it up and down */
 	struct view_store store;
 	struct view view;
 	uint64_t revision, swap_ns;			    /* how long a swap takes */
@@ -203,6 +205,7 @@ bool all_are_members(struct world *w);
 bool one_is_out(struct world *w);
 void goes_away(struct world *w, uint32_t index);
 #define KEPT_BY_CHANCE (SIZE_MAX - 1)
+#define KEPT_JOURNAL   (SIZE_MAX - 2) /* all records, and none of their data */
 
 void disks_freeze(struct world *w, struct sim_frozen *frozen[PLACES]);
 /* Everywhere, in the engine's machine, too. So many unflushed writes are kept by the first disk, and by the others. */

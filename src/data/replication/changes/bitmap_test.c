@@ -140,3 +140,16 @@ BITMAP_TEST(2, what_was_written_is_flushed_before_a_copy_forgets_that_it_may_lac
 	waits_for(w, nobody_may_lack);
 	CHECK(copy_reads_as(w, 0, 0, 2) && copy_reads_as(w, 1, 0, 2));
 }
+
+/* A replica may cache what it is not told to write through, whether or not this one does. */
+BITMAP_TEST(2, a_replica_is_told_to_flush_a_cached_write_before_its_intent_is_cleared)
+{
+	const struct place *p = &w->places[1];
+	is_written(w, 1);
+	const uint64_t cached = p->cached_changes, flushes = p->calls[FLUSH];
+	writes(w, 0, BLOCK, 2);
+	CHECK(p->cached_changes > cached && p->calls[FLUSH] == flushes && regions_has(&p->noted, 0));
+	while (regions_has(&p->noted, 0))
+		fiber_sleep(100 * NS_PER_US);
+	CHECK(p->calls[FLUSH] > flushes);
+}

@@ -319,6 +319,17 @@ MIRROR_TEST(3, a_member_on_this_node_is_read_before_all_others)
 
 /* ---- large and thin ----------------------------------------------------------------------------------------------------------- */
 
+MIRROR_TEST(2, a_rebuild_copies_a_run_beyond_4_gib_to_its_own_offset)
+{
+	thin_make(w);
+	writes(w, FAR_BYTES, MiB, 2); /* single blocks are copied in another way */
+	snapshot(w, LAYER + 1, "far");
+	CHECK_OK(mirror_copy_add(w->m, &w->places[2].pool_id));
+	waits_for(w, all_are_members);
+	CHECK(copy_snapshot_reads_as(w, 2, LAYER + 1, FAR_BYTES, 2));
+	CHECK(copy_reads_as(w, 2, (uint32_t)FAR_BYTES, 0));
+}
+
 MIRROR_TEST(2, a_thin_volume_is_filled_by_what_it_holds_and_not_by_its_size)
 {
 	thin_make(w);

@@ -35,6 +35,20 @@ MIRROR_TEST(2, what_those_cannot_read_who_have_it_is_an_error_and_not_what_anoth
 	CHECK(copy_reads_as(w, 0, 0, 3) && copy_reads_as(w, 1, 0, 3));
 }
 
+MIRROR_TEST(2, a_returning_replica_keeps_a_snapshot_block_that_the_other_can_neither_read_nor_repair)
+{
+	mirror_with_limits(w, 10 * NS_PER_S, 0);
+	writes_two_marked(w);
+	snapshot(w, LAYER, "s");
+	goes_away(w, 1);
+	writes(w, 0, BLOCK, 2);
+	waits_for(w, none_is_left);
+	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	w->places[0].answer[REPAIR] = w->places[0].answer[REPLACE] = OXE_NOSPC;
+	comes_back(w, 1);
+	CHECK(copy_snapshot_reads_as(w, 1, LAYER, 0, 0xa7));
+}
+
 MIRROR_TEST(2, a_copy_that_returns_brings_back_what_no_member_can_read_of_a_snapshot)
 {
 	mirror_with_limits(w, 10 * NS_PER_S, 0);

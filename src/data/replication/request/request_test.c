@@ -175,3 +175,16 @@ MIRROR_TEST(2, a_mistake_of_the_caller_is_its_answer_and_fails_no_replica)
 		CHECK(!replicas_failed(w->m) && all_are_members(w));
 	}
 }
+
+MIRROR_TEST(2, overlapping_writes_reach_all_replicas_in_the_same_order)
+{
+	writes(w, 0, BLOCK, 1);
+	w->places[1].is_stuck = true;
+	fiber_spawn_big(rt_current(), "write", write_alone, w);
+	while (!copy_reads_as(w, 0, 0, 2))
+		fiber_sleep(NS_PER_MS);
+	w->places[1].is_stuck = false; /* the first write has yet to notice */
+	writes(w, 0, BLOCK, 3);
+	waits_for(w, one_alone_is_done);
+	CHECK(copy_reads_as(w, 0, 0, 3) && copy_reads_as(w, 1, 0, 3));
+}

@@ -317,6 +317,92 @@ BITMAP_TEST(3, a_flush_that_needs_the_whole_resync_is_reported_and_costs_no_repl
 	CHECK(w->m->set->departures == 0 && mirror_resync_status(w->m).total_bytes == 0);
 }
 
+BITMAP_TEST(3, the_prompt_steps_of_a_resync_do_not_excuse_a_replica_for_the_slow_ones)
+{
+	all_is_written(w, 0);
+	mirror_close(w->m);
+	loses_power(w, 2, VOLUME_BYTES - BLOCK, 0);
+	w->places[2].away = false;
+	w->places[0].sums_ns = 0;
+	w->places[2].sums_ns = 2 * NS_PER_S;
+	w->places[2].sums_half_at_once = all_are_far = true;
+	mirror_up(w);
+	serves(w);
+	all_are_far = false;
+	const uint64_t begin_ns = rt_now_ns(rt_current());
+	CHECK_OK(mirror_flush(w->m));
+	CHECK(rt_now_ns(rt_current()) - begin_ns < 10 * NS_PER_S);
+	CHECK_EQ(w->m->set->departures, 1);
+	fiber_sleep(w->places[2].sums_ns); /* an aborted call outlives its mirror */
+}
+
+/* The last replica is new. Its rebuild would begin with a seal, which a full pool may refuse. */
+static void rebuild_waits_for_the_resync(struct world *w, uint32_t min_in_sync)
+{
+	struct place *added = &w->places[w->copies];
+	struct range held;
+	added->away = true;
+	CHECK_OK(mirror_copy_add(w->m, &added->pool_id));
+	writes(w, 0, BLOCK, 1);
+	mirror_close(w->m);
+	for (uint32_t i = 0; i < w->copies; i++) {
+		loses_power(w, i, 0, 1);
+		w->places[i].away = false;
+	}
+	added->away = false;
+	mirror_up(w);
+	gate_range_lock(w->m, &held, 0, BLOCK, true); /* holds the resync up */
+	mirror_policy_set(w->m, (struct mirror_policy){.min_in_sync = min_in_sync});
+	fiber_sleep(3 * NS_PER_S);
+	CHECK(has_unsettled(w->m) && copy_status(w, w->copies).session == MIRROR_OPEN);
+	CHECK_EQ(w->m->set->is_below_minimum, min_in_sync > w->copies);
+	CHECK_EQ(w->view.replicas[w->copies].role, VIEW_ABSENT);
+	gate_range_unlock(w->m, &held);
+	waits_for(w, all_are_members);
+	CHECK(copy_reads_as(w, w->copies, 0, 1));
+}
+
+MIRROR_TEST(2, a_rebuild_waits_for_the_resync_after_a_power_cut)
+{
+	rebuild_waits_for_the_resync(w, 0);
+}
+
+MIRROR_TEST(3, even_an_urgent_rebuild_waits_for_the_resync_of_three_replicas)
+{
+	char path[20];
+	disk_path(PLACES, path);
+	sim_disk_new(w->node, path, DISK_BYTES, 512);
+	place_up(w, PLACES);
+	rebuild_waits_for_the_resync(w, PLACES + 1);
+	mirror_close(w->m);
+	place_down(w, PLACES);
+	w->view.replica_count = PLACES;
+	mirror_up(w);
+}
+
+BITMAP_TEST(3, a_resync_does_not_keep_clients_waiting_while_it_searches_a_slow_offline_replica)
+{
+	for (unsigned i = 0; i < 20; i++)
+		snapshot(w, LAYER + i, (char[]){(char)('a' + i), 0});
+	goes_away(w, 2);
+	writes_two_marked(w);
+	CHECK_OK(mirror_flush(w->m));
+	mirror_close(w->m);
+	disk_rots(w, 0, 0xa7);
+	disk_rots(w, 1, 0xa7);
+	w->places[2].away = false;
+	w->places[2].layer_read_ns = NS_PER_S;
+	mirror_up(w);
+	serves(w);
+	while (!w->places[2].calls[LAYER_READ])
+		fiber_sleep(NS_PER_MS);
+	const uint64_t begin_ns = rt_now_ns(rt_current());
+	writes(w, BLOCK, BLOCK, 2);
+	CHECK(rt_now_ns(rt_current()) - begin_ns < 10 * NS_PER_S);
+	w->places[2].layer_read_ns = 0;
+	fiber_sleep(NS_PER_S); /* an aborted call outlives its mirror */
+}
+
 MIRROR_TEST(3, a_resync_keeps_its_place_when_a_replica_reconnects)
 {
 	all_is_written(w, 0);

@@ -608,6 +608,59 @@ static void mark_advance(struct view_progress *progress)
 	progress->mark += 1000;
 }
 
+static void whole_mark_advance(struct view_progress *progress)
+{
+	progress->whole_mark++;
+}
+
+/* The first alone got the last mark and an intent, and lost power. The second shares its doubt, and can serve. */
+BITMAP_TEST(3, a_replica_that_kept_its_power_and_is_a_mark_behind_waits_for_no_other_machine)
+{
+	struct replica_regions first = {};
+	marks_begin(w);
+	is_written(w, 1);
+	fiber_sleep(10 * NS_PER_S);
+	regions_add(&first, 0);
+	CHECK_OK(real_ops->call(w->places[0].replica, call_intents_set(&first)));
+	mirror_close(w->m);
+	marks_edit(w, 0, whole_mark_advance);
+	loses_power(w, 0, 0, 1);
+	w->places[0].away = false;
+	w->places[2].away = true;
+	const uint64_t begin_ns = rt_now_ns(rt_current());
+	mirror_up(w);
+	fiber_sleep(100 * NS_PER_MS);
+	CHECK(copy_status(w, 1).may_lack);
+	is_written(w, 2);
+	CHECK(rt_now_ns(rt_current()) - begin_ns < w->m->times.majority_ns);
+}
+
+/* An engine claimed the volume, stored its set on this replica alone, and never served. The replica has also missed a mark. */
+static void next_set_store(struct view_progress *progress)
+{
+	struct view *kept = container_of(progress, struct view, progress);
+	kept->epoch++;
+	kept->engine_id = an_id(999);
+	progress->mark--;
+	progress->floor = u64_min(progress->floor, progress->mark);
+}
+
+MIRROR_TEST(3, an_offline_replica_with_a_forgotten_set_that_never_served_and_a_lower_mark_is_not_ahead)
+{
+	marks_begin(w);
+	is_written(w, 1);
+	is_written(w, 2);
+	fiber_sleep(10 * NS_PER_S);
+	mirror_close(w->m);
+	marks_edit(w, 2, next_set_store);
+	w->places[2].away = true;
+	mirror_up(w);
+	is_written(w, 3);
+	waits_for(w, one_is_out);
+	comes_back(w, 2);
+	CHECK(!copy_status(w, 2).is_ahead && copy_reads_as(w, 2, 0, 3));
+}
+
 /* Only the claim changes the view. */
 static void starts_with_all_in_sync(struct world *w)
 {

@@ -165,7 +165,7 @@ MIRROR_TEST(1, a_snapshot_whose_record_alone_has_survived_a_power_cut_has_all_th
 	while (layer_get_any(w->places[0].pool, &id, &info) != 0)
 		fiber_sleep(10 * NS_PER_MS);
 	fiber_sleep(10 * NS_PER_MS);
-	power_goes(w, 1, 0);
+	power_goes(w, KEPT_JOURNAL, 0);
 	CHECK_OK(layer_get_any(w->places[0].pool, &id, &info));
 	CHECK(reads_as(w, 0, BLOCK, 2));
 }
@@ -502,13 +502,15 @@ MIRROR_TEST(3, with_lists_a_replica_returns_cheaply_under_another_primary)
 }
 
 /* No intent says so: nobody has written there for long. */
-MIRROR_TEST(2, what_a_copy_could_not_read_when_it_left_is_written_to_it_when_it_returns)
+BOTH_WAYS_TEST(2, what_a_copy_could_not_read_when_it_left_is_written_to_it_when_it_returns)
 {
 	writes(w, 0, BLOCK, 0xa7);
 	fiber_sleep(20 * NS_PER_S);
 	disk_is_hurt(w, 0, 0xa7, block_is_lost);
+	w->places[0].answer[REPAIR] = w->places[0].answer[WRITE] = OXE_CLOSED;
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
 	goes_away(w, 0); /* before it could be repaired */
+	w->places[0].answer[REPAIR] = w->places[0].answer[WRITE] = 0;
 	comes_back(w, 0);
 	goes_away(w, 1);
 	CHECK(reads_as(w, 0, BLOCK, 0xa7));
