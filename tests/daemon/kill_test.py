@@ -246,8 +246,9 @@ class World:
             self.load_start(volume)
 
         def job_wait():
-            """A volume that has grown is reverted by a job, which goes on after a kill."""
-            harness.wait_until(lambda: all(job["id"] != head_id for job in self.api.jobs()), "end of the revert")
+            """A volume that has grown is reverted by a job, which goes on after a kill. One that was not stored yet is taken back."""
+            harness.wait_until(lambda: all(job["id"] != head_id for job in self.api.jobs()) and not self.api.volume(volume.id).get("restore"),
+                               "end of the revert")
 
         def go():
             self.api.volume_revert(volume.id, snapshot.id, head_id)

@@ -8,6 +8,7 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/log.h"
+#include "control/pool/pools.h"
 
 #define LOOK_NS	  (30 * NS_PER_S)
 #define UNDOS_MAX 32u
@@ -59,13 +60,14 @@ static bool has_job(struct restores *r, const struct uuid *volume_id)
 	return is_active;
 }
 
-/* It waits first, because a former primary may still be storing the job. */
+/* A replicated volume waits first, because a former primary may still be storing the job. */
 static void abandoned_undo(struct duty *d, const struct uuid *volume_id)
 {
 	struct restores *r = d->ctx;
 	struct volume_io io;
 	struct node_why why;
-	node_facts_wait(r->node, UINT64_MAX, rt_now_ns(node_rt(r->node)) + LOOK_NS);
+	if (volume_io_open(r->node, volume_id, &io, &why) != 0 || uuid_is_nil(&io.pool_id))
+		node_facts_wait(r->node, UINT64_MAX, rt_now_ns(node_rt(r->node)) + LOOK_NS);
 	if (node_is_stopping(r->node))
 		return;
 	fmutex_lock(&r->lock);
@@ -84,6 +86,8 @@ static void jobless_find(struct duty *d)
 		if (!has_job(d->ctx, &marked.ids[i]))
 			duty_offer(d, &marked.ids[i], 0);
 	free(marked.ids);
+	if (!pools_are_tried(d->node)) /* a crash leaves such markers, and their volumes refuse clients */
+		duty_due_in(d, NS_PER_S);
 }
 
 void restores_start(struct restores *r)
