@@ -79,8 +79,11 @@ def hint_of(node, reason):
     return wait_until(lambda: [c["hint"] for c in mirror(node)["conditions"] if c["reason"] == reason], reason, 60, 0.05)[0]
 
 
-def expect_identical(primary, nodes, volume_id, paths=None):
-    primary.qemu_io("db", "read -P 0xab 0 2M")
+def expect_identical(primary, nodes, volume_id, paths=None, has_twin=False):
+    if has_twin:
+        expect_right_twin(primary)
+    else:
+        primary.qemu_io("db", "read -P 0xab 0 2M")
     for node in nodes:
         node.kill()
     contents = {run_copy_print(path, volume_id) for path in paths or [node.pool_path for node in nodes]}
@@ -186,7 +189,7 @@ def a_damaged_replica_of_two_is_removed_and_rebuilt_in_its_own_pool():
         expect(scrub["differed_bytes"] > scrub["repaired_bytes"], f"two replicas have no majority: {scrub}")
         nodes[2].cli("replica", "remove", "db", "n1", "--yes", "--wait")
         expect(roles(nodes[0]) == dict.fromkeys(ALL[:2], "member"), f"--wait ended early: {roles(nodes[0])}")
-        expect_identical(nodes[0], nodes[:2], volume_id)
+        expect_identical(nodes[0], nodes[:2], volume_id, has_twin=True)
 
 
 def differing_volume_make(nodes):

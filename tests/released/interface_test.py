@@ -217,7 +217,12 @@ def is_announced(part, fact, notes, facts):
     if part == "metrics":
         names = words[:1]
     elif part == "commands":
+        command = [word for word in words if not word.startswith("-")]
         names = [words[-1] if words[-1].startswith("-") else " ".join(words[1:])]
+        if " ".join(command) not in facts and command[1:]:  # its options go with a command
+            names = [" ".join(command[1:])]
+        if words[-1].endswith("-"):  # the recording cuts a name at a digit
+            names = re.findall(rf"{words[-1]}\d+", notes)
     else:
         where = words[2:4] if part == "openapi" else fact.partition(": ")[2].split()[:1]
         names = [f"`{field}`" for field in re.findall(r"\.(\w+)", " ".join(where))]

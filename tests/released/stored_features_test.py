@@ -47,7 +47,7 @@ class Hook(http.server.BaseHTTPRequestHandler):
 
 def upgraded(record):
     """What an upgrade changes on purpose. No fixture has a trash that a person turned off."""
-    for gone in ("has_automatic_minimum", "refuse_second_writer"):
+    for gone in ("has_automatic_minimum", "refuse_second_writer", "add_checksums", "add_checksums_after_s"):
         record.pop(gone, None)
     if record.get("trash_s") == 0:
         record |= {"trash_s": 86400, "has_trash": True}
