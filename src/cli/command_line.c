@@ -118,7 +118,7 @@ static bool option_wants_next(const char *word, const char *next)
 	int global = option_by_name(NULL, word + 2, len);
 	bool with_value = false, without = false;
 	for (int id = 0; id < OPT_COUNT; id++) {
-		if (option_match(id, word + 2, len) == 3)
+		if (option_match(id, word + 2, len) == 2)
 			*(option_at(id)->metavar ? &with_value : &without) = true;
 	}
 	if (global >= 0 && !noun_lookup(next))

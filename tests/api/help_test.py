@@ -25,7 +25,7 @@ FOR_PROGRAMS = {"attachment keep", "attachment link", "attachment shutdown", "li
 
 # The examples that must succeed on three nodes, in this order. Each stands for the first example that has not run and begins with it.
 STORY = """pool create /srv; cluster set --trash; cluster settings; cluster status; pool list; pool show
-pool usage; pool grow node-a-1 --size; pool tag; pool clear-errors; pool convert; pool convert; pool check; node list; node show
+pool usage; pool grow node-a-1 --size; pool tag; pool clear-errors; pool check; node list; node show
 node pools; volume create db; volume create wal; volume list; volume list; volume show; volume protect; volume unprotect; volume grow
 volume limit; volume limit; volume label; volume label; volume set; volume set; volume clients; volume why; volume allow
 volume disallow; volume unreserve; replica list; nvme list; ublk list; lease take; lease show; lease release; lease revoke

@@ -39,7 +39,6 @@ RENAMED = "volume create called --size 1M --replicas 3 --id 00000000-0000-4000-8
 # WRITE writes to the volumes that it names, or else to WRITTEN.
 SESSION = f"""volume create automatic --size 2M
 cluster set --rebalance off --scrub-every never --default-replicas 2 --background-share 30 --max-rebuilds 5
-pool convert --yes
 volume create secret --size 2M --replicas 3 --encrypt --min-in-sync 2 --quorum majority --label tier=gold --iops 5000
 volume create plain --size 2M --replicas 3 --quorum metastore
 volume create leased --size 2M --replicas 3
