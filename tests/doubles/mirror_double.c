@@ -187,6 +187,20 @@ void mirror_double_usurp(void)
 	}
 }
 
+void mirror_double_caches(void)
+{
+	static _Alignas(RT_IO_ALIGN) const uint8_t block[POOL_BLOCK_BYTES];
+	for (unsigned tries = 0;; tries++) {
+		const uint64_t before = mirrored.durable;
+		CHECK(tries < 100);
+		CHECK_OK(mirror_write(mirrored.mirror, block, MIRROR_DOUBLE_BYTES - sizeof(block),
+				      sizeof(block), 0));
+		if (mirrored.durable == before)
+			return;
+		fiber_sleep(NS_PER_MS);
+	}
+}
+
 void mirror_double_whole(void)
 {
 	struct mirror_status s;

@@ -53,6 +53,8 @@ void mirror_double_down(void (*evict)(void));
 void mirror_double_up(void);
 /* Suspends until all copies are members. */
 void mirror_double_whole(void);
+/* Suspends until the copies may cache writes, which lasts for 5 s without one (changes.h, rule 2). It zeroes the last block. */
+void mirror_double_caches(void);
 
 #define WITH_COPIES(test_name, copies)                                                                       \
 	static void test_name##_body(void);                                                                  \

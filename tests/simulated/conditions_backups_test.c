@@ -173,6 +173,7 @@ static void backup_fail(void)
 	AWAIT(shows("/v1/jobs?ended=true", "\"state\":\"failed\""));
 	EXPECT(volume_fill(A, "v", 0, 256 * KiB) == 0);
 	must("POST", VOLUME "/scrub", "{}");
+	AWAIT(shows("/v1/pools/a", "\"uncleared_errors\":1"));
 	must("DELETE", "/v1/pool-records/a/errors", "%s", "");
 	clocks_advance(10 * MINUTE_S);
 }

@@ -505,7 +505,8 @@ static void pool_again_plot(void)
 
 	moments_begin(AT_RECORDS, heir);
 	AWAIT(call(heir, "POST", "/v1/pools", POOL "100663296}") / 100 == 2);
-	must("PUT", VOLUME "/copies/p", "%s", "");
+	AWAIT(call(heir, "PUT", VOLUME "/copies/p", "%s", "") / 100 ==
+	      2); /* the old replica may still be being deleted */
 	AWAIT(shows(VOLUME "/why", "\"in_sync\":3"));
 	moments_end();
 	fault_await_end();

@@ -218,6 +218,7 @@ WITH_COPIES(while_one_copy_on_another_node_is_all_there_is_every_write_is_durabl
 	mirror_double_up();
 	struct engine *e = opened();
 	mirror_double_whole();
+	mirror_double_caches();
 	uint64_t before = mirrored.durable;
 	CHECK_OK(engine_write(e, block, 0, 4096, 0));
 	CHECK_EQ(mirrored.durable, before);

@@ -385,6 +385,7 @@ WITH_COPIES(a_near_host_is_told_of_a_cache_and_a_write_that_one_distant_copy_hol
 	p = attach();
 	mirror_double_whole();
 	CHECK(has_write_cache(&p));
+	mirror_double_caches();
 	uint64_t before = mirrored.durable;
 	CHECK_EQ(write_page(&p, 0, 1), 0);
 	CHECK_EQ(mirrored.durable, before);

@@ -455,6 +455,7 @@ WITH_COPIES(a_near_host_that_may_have_found_another_way_first_has_no_cache_until
 	mirror_double_whole();
 	struct pair p = attach(NVME_ANA_OPTIMIZED);
 	CHECK_EQ(write_page(&p, 0, 1), 0);
+	mirror_double_caches();
 	uint64_t before = mirrored.durable;
 	CHECK_EQ(write_page(&p, 0, 2), 0);
 	CHECK_EQ(mirrored.durable, before + 2);

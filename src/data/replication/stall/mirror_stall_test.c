@@ -142,6 +142,7 @@ WITH_COPIES(disks_that_hang_together_are_waited_for_and_named, 2)
 	group_wait(&writer);
 	CHECK_EQ(mirrored.view.epoch, epoch);
 	CHECK(all_replicas_have(2, 2) && !replica(0).trouble);
+	fiber_sleep(20 * NS_PER_S); /* the disks still hold what came behind the write */
 }
 
 WITH_COPIES(a_stalled_replica_is_used_again_if_the_metastore_is_away, 2)
