@@ -28,7 +28,7 @@ test('pool_upkeep',
   executable('pool_upkeep_test', 'pool/pool_upkeep_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
 test('pool_meanwhile', executable('pool_meanwhile_test', 'pool/pool_meanwhile_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
-  suite: ['unit', 'solo'], timeout: 120)
+  suite: ['unit', 'solo', 'heavy'], timeout: 120)
 test('pool_format',
   executable('pool_format_test', 'pool/pool_format_test.c', dependencies: [sim_dep, store_dep, test_dep]),
   suite: 'unit')
@@ -42,7 +42,7 @@ endforeach
 # solo: one thread under a seed, where TSan sees nothing and takes a hundred times as long.
 test('pool_nth', executable('pool_nth_test', 'pool/pool_nth_test.c', dependencies: [sim_pool_dep, store_dep, test_dep],
   link_args: ['-Wl,--wrap=aligned_alloc', '-Wl,--wrap=mem_try_realloc']),
-  suite: ['unit', 'solo'], timeout: 120)
+  suite: ['unit', 'solo', 'heavy'], timeout: 120)
 # heavy: minutes under ASan, where it is left to `make asan`. sweep: `make test` runs a sample of its cases (OXBOW_SWEEP_STEP).
 test('pool_rot', executable('pool_rot_test', 'pool/pool_rot_test.c', dependencies: [sim_pool_dep, store_dep, test_dep]),
   suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
@@ -110,7 +110,7 @@ mirror_tests = files(
   '../data/replication/rollback/mirror_rollback_test.c',
   '../data/replication/membership/mirror_second_fault_test.c')
 test('mirror', executable('mirror_test', mirror_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
-  suite: 'unit', timeout: 120)
+  suite: ['unit', 'heavy'], timeout: 120)
 # Two tests with bugs to plant, which they must notice (oxbow-sim-mutants --by).
 executable('mirror_mutants_test', mirror_tests, 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS', build_by_default: false,
   dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, sim_dep, test_dep])
@@ -121,11 +121,11 @@ executable('replica_mutants_test', '../data/replica/replica_local_test.c', 'muta
 lists_tests = files('../../tests/doubles/checksum_plant.c', '../../tests/doubles/mirror_world.c', '../../tests/doubles/replica_restart.c',
   '../data/replication/changes/mirror_lists_test.c')
 test('mirror_lists', executable('mirror_lists_test', lists_tests, dependencies: [mirror_dep, replica_dep, store_dep, sim_dep, test_dep]),
-  suite: ['unit', 'solo'], timeout: 120)
+  suite: ['unit', 'solo', 'heavy'], timeout: 120)
 if products
   test('mirror_lists_mutants', executable('mirror_lists_mutants_test', lists_tests, 'mutant_choice.c', c_args: '-DOXBOW_MUTANTS',
     dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, sim_dep, test_dep]),
-    suite: ['unit', 'solo', 'planted'], timeout: 120)
+    suite: ['unit', 'solo', 'planted', 'long'], timeout: 120)
 endif
 test('replica_run',
   executable('replica_run_test', 'replica_run_test.c', dependencies: [replica_dep, store_dep, sim_dep, test_dep]),

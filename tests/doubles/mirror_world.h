@@ -155,9 +155,9 @@ void world_run(uint32_t copies, void (*body)(struct world *w));
 	static void name##_body(struct world *w);                                                            \
 	TEST(name)                                                                                           \
 	{                                                                                                    \
-		which = places;                                                                              \
+		(which) = places;                                                                            \
 		world_run(copies, name##_body);                                                              \
-		which = 0;                                                                                   \
+		(which) = 0;                                                                                 \
 	}                                                                                                    \
 	static void name##_body(struct world *w)
 

@@ -164,7 +164,7 @@ static void volume_fill(void)
 	memset(versions, 0, volume_mib * MiB / PAGE_BYTES * sizeof(*versions));
 	must("POST", "/v1/volumes",
 	     "{\"name\":\"v\",\"id\":\"" ID(1) "\",\"size_bytes\":%llu,\"copies\":\"a\"}",
-	     (unsigned long long)(volume_mib * MiB));
+	     (unsigned long long)volume_mib * MiB);
 	client_insist("v", all_write, NULL);
 }
 

@@ -256,7 +256,7 @@ class Adoption:
         for move in moves:
             try:
                 copier.wait(self.cluster, self.namespace, move.temporary, move.name)
-            except Failure as why:
+            except Failure:
                 report = copier.report_of(self.cluster, self.cluster.get("pods", move.temporary, self.namespace))
                 if not copier.digest_in(report):
                     raise

@@ -14,7 +14,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 	for (char *rest = input, *line; (line = strsep(&rest, "\n"));) {
 		const char *key = strsep(&line, " ");
 		struct js *value = line ? js_load(line, strlen(line)) : nullptr;
-		if (js_is_object(value)) {
+		if (line && js_is_object(value)) {
 			struct js *before = js_load(line, strlen(line));
 			const bool has_changed = migrate(key, value);
 			assert(has_changed != js_equal(before, value));

@@ -349,6 +349,7 @@ static void client_reads(void)
 		reads += copied_bytes() ? count : 0;
 		seconds += copied_bytes() != 0;
 	}
+	assert(seconds > 0);
 	printf("   %llu reads a second alone, and %llu during %llu s of rewriting\n",
 	       (unsigned long long)alone, (unsigned long long)(reads / seconds), (unsigned long long)seconds);
 	went_well = reads / seconds >= alone * 85 / 100;

@@ -12,6 +12,7 @@ const struct sim_frozen *story_disk(enum story story)
 	static uint8_t file[FILE_BYTES_MAX];
 	static struct sim_frozen *disks[STORY_FORGED + 1];
 	if (!kept_count()) {
+		/* NOLINTNEXTLINE(bugprone-command-processor,cert-env33-c): the command is a constant */
 		FILE *xz = popen("xz -dc '" STORIES_PATH "'", "r");
 		const size_t size_bytes = xz ? fread(file, 1, sizeof(file), xz) : 0;
 		if (!xz || pclose(xz) != 0)
