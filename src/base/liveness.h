@@ -111,6 +111,7 @@ static inline struct replica_times replica_times_of(uint64_t grace_ns, uint64_t 
 
 /* ---- a node's heartbeat in the metastore (control/cluster/node_alive.c) ---- */
 
+#define HEARTBEAT_RENEWALS 4u		     /* in the life of a lease */
 #define HEARTBEAT_LATE_NS  (750 * NS_PER_MS) /* of a renewal; etcd takes longer to elect a leader */
 #define HEARTBEAT_LAPSE_NS (2 * NS_PER_S)    /* a renewal that takes longer is reported as an outage */
 #define HEARTBEAT_END_NS   (10 * NS_PER_S) /* within which a dead node's ends, after the metastore was late */

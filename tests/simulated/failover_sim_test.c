@@ -693,27 +693,39 @@ TEST(a_killed_primary_that_is_restarted_at_once_keeps_its_volumes)
 	story_run(prompt_restart_story, 2);
 }
 
-/* Only the primary was given it, or only the others. */
+enum { GIVEN_TO_PRIMARY, GIVEN_TO_OTHERS, GIVEN_TO_ALL, GIVEN_KINDS };
+constexpr uint64_t GIVEN_PHASES = 10;
+
+/* The time runs from the last heartbeat. Its first part is the primary's lease, and the others wait for the rest if they were given it. */
 static void given_time_story(void)
 {
+	const uint64_t given_to = variant % GIVEN_KINDS, given_ns = 20 * NS_PER_S;
 	fiber_sleep(NS_PER_S);
-	w.options.fail_over_ns = 20 * NS_PER_S;
+	w.options.fail_over_ns = given_ns;
 	machines_for_each (m) {
-		if ((m == a) == (variant == 0)) {
+		if (given_to != (m == a ? GIVEN_TO_OTHERS : GIVEN_TO_PRIMARY)) {
 			machine_kill(m, 0);
 			machine_start(m);
 		}
 	}
 	fiber_sleep(PROGRESS_NS);
 	volume_make("a,b,c");
+	const uint64_t lease_ns =
+		given_to == GIVEN_TO_OTHERS ? node_heartbeat_ttl_s(a->node) * NS_PER_S : given_ns / 2;
+	const uint64_t silence_ns = lease_ns + (given_to == GIVEN_TO_PRIMARY ? 0 : given_ns / 2);
+	const uint64_t renewal_ns = lease_ns / HEARTBEAT_RENEWALS;
+	fiber_sleep(variant / GIVEN_KINDS * renewal_ns / GIVEN_PHASES);
+	const uint64_t heartbeat_ns = a->node->cluster->lease_until_ns - lease_ns;
+	CHECK(now_ns() - heartbeat_ns <= renewal_ns + POLL_NS);
 	machine_kill(a, 0);
-	fiber_sleep(8 * NS_PER_S);
+	fiber_sleep(heartbeat_ns + silence_ns - now_ns());
 	CHECK(primary_known_to(c) == a);
+	AWAIT(NS_PER_S, primary_known_to(c) != a);
 }
 
 TEST(a_fail_over_time_that_was_given_applies_to_a_killed_primary)
 {
-	story_run(given_time_story, 2);
+	story_run(given_time_story, GIVEN_KINDS * GIVEN_PHASES);
 }
 
 static void repeated_kills_story(void)

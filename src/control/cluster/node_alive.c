@@ -21,7 +21,6 @@
 #include "control/volume/mirrored/mirrored.h"
 
 #define RETRY_NS (200 * NS_PER_MS)
-#define KEEPS	 4 /* times in the life of a lease */
 
 bool node_has_lease(const struct node *n)
 {
@@ -219,7 +218,7 @@ static void renewer_main(void *arg)
 {
 	struct node *n = arg;
 	const uint32_t ttl_s = node_heartbeat_ttl_s(n);
-	const uint64_t keep_ns = ttl_s * NS_PER_S / KEEPS;
+	const uint64_t keep_ns = ttl_s * NS_PER_S / HEARTBEAT_RENEWALS;
 	uint64_t began_ns = n->cluster->lease_until_ns - ttl_s * NS_PER_S;
 	bool had_sign = false;
 	int err = 0;
@@ -279,7 +278,7 @@ static bool is_missing(struct node *n)
 static void alive_main(void *arg)
 {
 	struct node *n = arg;
-	uint64_t keep_ns = node_heartbeat_ttl_s(n) * NS_PER_S / KEEPS;
+	uint64_t keep_ns = node_heartbeat_ttl_s(n) * NS_PER_S / HEARTBEAT_RENEWALS;
 	bool has_renewer = false;
 	while (!n->meta->leaving) {
 		bool was_held = identity_is_held(n);
