@@ -395,6 +395,31 @@ STORY(a_primary_that_stays_cut_off_after_it_admits_a_replica_hands_over_to_that_
 	CHECK_STR(removed, "a");
 }
 
+/* The write has used up its time on the metastore, and a lost call holds up a's report for a time that depends on the phase. */
+STORY(a_replica_that_is_admitted_late_is_spared_until_the_referees_have_reported, 240, 3)
+{
+	static struct write io;
+	primary_cut_during_admission(&io, 4 * NS_PER_S + variant % 80 * NS_PER_S / 8);
+	AWAIT(PROGRESS_NS, primary() == b);
+	CHECK(admission_was_in_doubt && !strchr(removed, 'b'));
+}
+
+STORY(a_replica_that_is_admitted_late_is_not_spared_beyond_the_progress_bound, 40, 3)
+{
+	static struct write io;
+	volume_make("a");
+	replica_add_until_its_admission();
+	storage_cut(a);
+	storage_cut(b);
+	io = (struct write){.len_bytes = BLOCK};
+	write_start(&io);
+	fiber_sleep(4 * NS_PER_S + variant * NS_PER_S / 4);
+	a->is_cut_from_metastore = false;
+	machine_faults_set(a);
+	AWAIT(PROGRESS_NS, strchr(removed, 'b') || primary() == b); /* a's heartbeat may come back too late */
+	CHECK(admission_was_in_doubt);
+}
+
 STORY(a_replica_that_dies_while_it_is_admitted_leaves_within_the_progress_bound, 6, 3)
 {
 	static struct write io;

@@ -41,6 +41,8 @@
  *   - If nobody has reported on the replica yet, and the primary reaches none of the two or more nodes that
  *     it probes, the replica stays in sync until a request has waited for 4.5 s, or as above if a hand-over
  *     may follow.
+ *   - For a replica that was admitted while the request waited, these times count from its admission, as long
+ *     as a hand-over may follow, or the primary reaches none of those nodes and nobody has reported on it.
  *   - If nobody reaches the replica, or there is no answer, the primary removes it at the usual time.
  *
  * A volume that is being written from the primary's own machine is not handed over, because that client would

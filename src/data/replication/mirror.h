@@ -133,7 +133,8 @@ OX_CHECKED int mirror_wait(struct mirror *m, uint64_t deadline_ns);
 void mirror_wake(struct mirror *m);
 /* What the cluster says of the replicas' nodes (mirror_verdict.h). Those of which it says nothing are left out. */
 struct mirror_testimony {
-	uint64_t spare_wait_ns; /* for which a request waits for a replica that is vouched for */
+	uint64_t spare_wait_ns;	     /* for which a request waits for a replica that is vouched for */
+	uint64_t admission_spare_ns; /* or so long after its admission, however old the request is */
 	size_t count;
 	struct uuid pool_ids[VIEW_REPLICAS_MAX];
 	struct node_testimony of[VIEW_REPLICAS_MAX];

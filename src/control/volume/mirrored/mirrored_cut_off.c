@@ -206,17 +206,21 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 		const uint32_t pending =
 			self.reaches_nobody && !self.lacks_reports ? r.unjudged & s->suspects : 0;
 		vouched = is_isolated ? r.working : r.vouched | pending;
+		const bool may_hand_over = self.is_in_doubt && successor_on_network(v, f, s, &r);
 		if (is_isolated)
 			testimony.spare_wait_ns = PRIMARY_SPARE_NS;
-		else if (self.is_in_doubt && successor_on_network(v, f, s, &r))
+		else if (may_hand_over)
 			testimony.spare_wait_ns =
 				(self.verdict == REACH_CUT_OFF ? PRIMARY_ISOLATED_NS : PRIMARY_SPARE_NS) +
 				given_fail_over_ns(n);
 		else if (pending)
 			testimony.spare_wait_ns = PRIMARY_OVERDUE_NS;
+		/* A request may have used that time up while an admission waited for the metastore, before anybody was asked. */
+		if (may_hand_over || (self.reaches_nobody && (r.unjudged & s->suspects)))
+			testimony.admission_spare_ns = testimony.spare_wait_ns;
 	}
 	if (!vouched)
-		testimony.spare_wait_ns = 0;
+		testimony.spare_wait_ns = testimony.admission_spare_ns = 0;
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		const struct fact_pool *pool = facts_pool(facts, &s->copies[i].pool_id);
 		if (!pool)
@@ -234,7 +238,7 @@ void mirrored_suspects_review(struct mirrored *v, const struct fact_volume *f, c
 			testimony.of[testimony.count++] = said;
 		}
 	}
-	static_assert(sizeof(testimony) == 16 + VIEW_REPLICAS_MAX * 20, "no padding");
+	static_assert(sizeof(testimony) == 24 + VIEW_REPLICAS_MAX * 20, "no padding");
 	if (memcmp(&testimony, &v->testimony, sizeof(testimony)) != 0) {
 		v->testimony = testimony;
 		mirror_testify(v->mirror, &testimony);

@@ -71,7 +71,8 @@ struct replica_verdict replica_verdict(const struct replica_evidence *e, const s
 
 	/* A removal during a hand-over could leave the next primary with no in-sync replica that it reaches. */
 	v.is_spared = e->testimony.is_vouched_for && may_be_unreachable(e) &&
-		      (e->is_handing_over || e->wait_ns < e->spare_wait_ns || (!is_open && e->is_idle));
+		      (e->is_handing_over || e->wait_ns < e->spare_wait_ns ||
+		       is_within(e->admitted_ns, e->admission_spare_ns, now_ns) || (!is_open && e->is_idle));
 	const bool is_late =
 		is_open ? e->wait_ns >= t->late_ns && (uint8_t)e->behind
 			: e->session == MIRROR_LOST || now_ns >= e->silent_since_ns + t->unopened_ns;

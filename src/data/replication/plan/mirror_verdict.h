@@ -63,12 +63,14 @@ struct replica_evidence {
 	uint64_t fallback_age_ns; /* the same of the quickest fallback; UINT64_MAX: there is none */
 	uint64_t own_wait_ns;	  /* the part of wait_ns that may be its doing */
 	uint32_t behind;	  /* a bit for each earlier sample, the latest lowest */
+	uint64_t admitted_ns;	  /* 0: not by this engine */
 	uint64_t stalled_until_ns;
 	enum mirror_trouble stalled_for;
 
 	struct node_testimony testimony;
-	bool is_shut_down;	/* its node stopped on request, or is about to */
-	uint64_t spare_wait_ns; /* for which a request waits for a replica that is vouched for */
+	bool is_shut_down;	     /* its node stopped on request, or is about to */
+	uint64_t spare_wait_ns;	     /* for which a request waits for a replica that is vouched for */
+	uint64_t admission_spare_ns; /* or so long after its admission, however old the request is */
 	uint64_t stop_retry_ns; /* until then a stopping replica that answers stays: the metastore did not */
 
 	/* Of the volume. */

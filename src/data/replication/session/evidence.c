@@ -116,6 +116,7 @@ void session_evidence(const struct mirror_replica *r, struct replica_evidence *e
 		.testimony = testimony_of(r),
 		.is_shut_down = may_be_gone && o->is_shut_down && o->is_shut_down(o->ctx, &r->pool_id),
 		.spare_wait_ns = sessions_of(m)->testimony.spare_wait_ns,
+		.admission_spare_ns = sessions_of(m)->testimony.admission_spare_ns,
 		.wait_ns = sessions_waited_ns(m),
 		.first_answer_ns = m->sessions->first_answer_ns};
 }

@@ -67,6 +67,7 @@ struct replica_verdict stall_verdict(const struct mirror_replica *r)
 	e.has_failed = r->trust->failed != 0;
 	e.fallback_age_ns = fallback_age_ns(r);
 	e.behind = stall_of(r)->behind;
+	e.admitted_ns = stall_of(r)->admitted_ns;
 	e.stalled_until_ns = r->stall->until_ns;
 	e.stalled_for = r->stall->trouble;
 	e.stop_retry_ns = m->stalls->stop_retry_ns;
