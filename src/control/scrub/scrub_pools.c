@@ -137,7 +137,9 @@ static void upkeep_show(struct node_pool *p, struct js *pool)
 	if (stats.is_unfinished)
 		snprintf(note, sizeof(note), "unfinished: the maps of %s are still to be rewritten%s%s",
 			 size_format(stats.left_bytes, left), err ? ", which waits: " : "",
-			 err ? err_text(err) : "");
+			 err == OXE_NOSPC ? "it found too little free space, and tries again each minute"
+			 : err		  ? err_text(err)
+					  : "");
 	struct js *format = js_object();
 	js_set_u64(format, "version", POOL_FORMAT);
 	js_set_text(format, "note", note);

@@ -747,8 +747,8 @@ static int ask_open(struct remote *m, uint64_t epoch, const struct uuid *engine_
 	free(state);
 	err = said(m, m->session, is_too_old ? OXE_VERSION : err ? err : is_whole ? 0 : OXE_PROTO, true);
 	if (is_too_old)
-		say_why(m, "the pool has an older format than its node may keep in this cluster. Upgrade "
-			   "that node");
+		say_why(m, "its pool has format 3, to which an upgraded primary does not write. Upgrade that "
+			   "pool's node");
 	else if (err == OXE_VERSION)
 		say_why(m,
 			"the node uses replication protocol %u.%u; this node uses %u.%u. Upgrade the older "
