@@ -319,8 +319,9 @@ MIRROR_TEST(2, an_internal_layer_that_one_member_lacks_does_not_make_a_rebuild_c
 MIRROR_TEST(3, a_replica_that_left_for_a_planned_stop_gets_only_what_was_written_meanwhile)
 {
 	overwrites_all(w, 1);
-	mirror_testify(w->m,
-		       &(struct mirror_testimony){0, 1, {w->places[2].pool_id}, {{.is_stopping = true}}});
+	mirror_testify(w->m, &(struct mirror_testimony){.count = 1,
+							.pool_ids = {w->places[2].pool_id},
+							.of = {{.is_stopping = true}}});
 	while (copy_status(w, 2).role != VIEW_ABSENT)
 		fiber_sleep(NS_PER_MS);
 	writes(w, 0, BLOCK, 2);
