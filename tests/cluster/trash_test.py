@@ -361,6 +361,20 @@ def a_revert_keeps_the_size():
                 expect(handle.pread(4096, 12 * MIB) == b"x" * 4096, f"the end of {name} after the undo")
 
 
+def a_grown_volume_is_reverted_to_a_snapshot_that_an_earlier_revert_has_left():
+    with harness.scratch_dir() as directory, harness.running_daemon(directory) as node:
+        node.cli("pool", "create", f"{directory}/pool", "--name", "p0", "--size", "64M")
+        node.cli("volume", "create", "solo", "--size", "1M")
+        for snapshot, at in (("early", 0), ("late", 8)):
+            node.qemu_io("solo", f"write -P {1 + at} {at}k 4k")
+            node.cli("snapshot", "create", "solo", snapshot)
+        node.cli("volume", "revert", "solo@early", "--yes")
+        node.cli("volume", "grow", "solo", "--size", "2M")
+        node.qemu_io("solo", "write -P 5 0 8k", "write -P 5 1M 4k")
+        node.cli("volume", "revert", "solo@late", "--yes")
+        node.qemu_io("solo", "read -P 1 0 4k", "read -P 0 4k 4k", "read -P 9 8k 4k", "read -P 0 12k 2036k")
+
+
 def only_a_word_that_means_delete_deletes():
     with harness.scratch_dir() as directory, harness.running_daemon(directory) as node:
         node.cli("pool", "create", f"{directory}/pool", "--name", "p0", "--size", "64M")
@@ -419,6 +433,7 @@ TESTS = [
     what_deleted_clones_pin_is_listed_and_does_not_keep_a_replica_from_moving,
     a_deletion_or_revert_that_cannot_be_undone_needs_purge,
     a_revert_keeps_the_size,
+    a_grown_volume_is_reverted_to_a_snapshot_that_an_earlier_revert_has_left,
     only_a_word_that_means_delete_deletes,
 ]
 

@@ -120,6 +120,13 @@ static int scan_volume(struct copy *c, enum scan_kind kind, uint64_t offset_byte
 			  : volume_io_extents(c->io, kind == SCAN_SOURCE ? snapshot_id : NULL,
 					      kind == SCAN_DIFFERS ? snapshot_id : NULL, offset_bytes,
 					      len_bytes, extents, SCAN_RANGES, &count);
+	/* After a revert to an earlier snapshot, a local volume no longer stands on this one. If it is gone, SCAN_SOURCE says so. */
+	if (err == OXE_NOENT && kind == SCAN_DIFFERS && !is_from_trash(c)) {
+		extents[0] = (struct vol_extent){
+			.offset_bytes = offset_bytes, .len_bytes = len_bytes, .flags = VOL_EXTENT_CHANGED};
+		count = 1;
+		err = 0;
+	}
 	for (const struct vol_extent *e = extents; !err && e < extents + count; e++) {
 		if (kind == SCAN_DIFFERS ? e->flags & VOL_EXTENT_CHANGED : !(e->flags & VOL_EXTENT_ZERO))
 			(void)image_ranges_add(s->ranges, SCAN_RANGES, &s->count, e->offset_bytes,
