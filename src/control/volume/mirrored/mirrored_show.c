@@ -317,7 +317,7 @@ static enum volume_wait start_waits_for(const struct mirrored *v, const struct m
 {
 	if (v->is_stopping)
 		return v->view_calls ? WAIT_CLAIM : WAIT_OLD_REQUESTS;
-	if (v->is_letting_go && (!v->mirror || s->was_fenced))
+	if ((v->is_letting_go && (!v->mirror || s->was_fenced)) || (!v->mirror && v->view_calls))
 		return WAIT_CLAIM;
 	if (s->was_fenced || v->was_fenced)
 		return WAIT_NEW_EPOCH;

@@ -584,7 +584,10 @@ static void serving_note(struct mirrored *v, const struct mirror_status *s)
 static void notes_keep(struct mirrored *v)
 {
 	v->are_notes_kept = true;
-	if (mirrored_notes_keep(v) == 0)
+	v->view_calls++;
+	const int err = mirrored_notes_keep(v);
+	v->view_calls--;
+	if (!err)
 		mirrored_poke(v);
 	else
 		v->are_notes_kept = false;
