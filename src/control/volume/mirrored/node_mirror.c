@@ -584,10 +584,7 @@ static void serving_note(struct mirrored *v, const struct mirror_status *s)
 static void notes_keep(struct mirrored *v)
 {
 	v->are_notes_kept = true;
-	v->view_calls++;
-	const int err = mirrored_notes_keep(v);
-	v->view_calls--;
-	if (!err)
+	if (mirrored_notes_keep(v) == 0)
 		mirrored_poke(v);
 	else
 		v->are_notes_kept = false;
@@ -600,6 +597,15 @@ static void step_end(struct mirrored *v, int err)
 		retry_later(v);
 	else
 		mirrored_poke(v);
+}
+
+/* No engine runs until the metastore has answered, and 'volume why' says so. */
+static void step_decisions(struct mirrored *v, const struct fact_volume *f)
+{
+	v->view_calls++;
+	const int err = mirrored_decisions_step(v, f);
+	v->view_calls--;
+	step_end(v, err);
 }
 
 /* A restore has undone the fail-over that made this node the primary. The next primary must not start from the set of before (views_rewrite). */
@@ -668,7 +674,7 @@ static bool step(struct mirrored *v)
 	else if (f->state == FACT_ADOPTING)
 		step_adopt(v, f);
 	else if (mirrored_decisions_are_due(v, f))
-		step_end(v, mirrored_decisions_step(v, f));
+		step_decisions(v, f);
 	else if (!v->mirror && mirrored_key_is_missing(n, f))
 		step_key_seek(v, f);
 	else if (!v->mirror && (must_wait(v, f) || is_beyond_bound(v) || !mirrored_start_take(v)))
