@@ -1490,7 +1490,7 @@ static void old_pool_refuse(void)
 	struct replica *r = remote_new();
 	liar.has_old_pool = true;
 	CHECK_ERR(open_as(r, 3, ENGINE, NULL), OXE_VERSION);
-	CHECK(strstr(replica_remote_why(r), "the pool has an older format"));
+	CHECK(strstr(replica_remote_why(r), "its pool has format 3"));
 	CHECK_ERR(write_pattern(r, 0, 4096, 1, 0), OXE_CLOSED);
 	liar.has_old_pool = false;
 	CHECK_OK(open_as(r, 3, ENGINE, NULL));
