@@ -25,8 +25,8 @@ OPTION = re.compile(r"(?<![\w-])(--[a-z][a-z-]*|-[a-z])(?![\w-])")
 GLOBALS_WITH_VALUE = ("-s", "--socket", "-o", "--output", "--token-file", "--ca-file", "--cert-file", "--key-file")
 GLOBALS = {*GLOBALS_WITH_VALUE, "-q", "--quiet", "-h", "--help", "--version"}
 # These tell a person what to run under 0.5.0, before the upgrade.
-BEFORE_UPGRADE = {(path, "pool convert")
-                  for path in ("src/control/cluster/upgrade_check.c", "dist/oxbow-upgrade-check", "docs/release-notes.md", "docs/upgrading.md")}
+BEFORE_UPGRADE = {(path, "pool convert") for path in ("src/control/cluster/upgrade_check.c", "dist/oxbow-upgrade-check",
+                                                      "docs/release-notes.md", "docs/upgrading.md")}
 NOT_COMMANDS = ("asks the daemon", "copies through TLS")  # prose in the man page, and a key derivation label
 
 

@@ -198,10 +198,9 @@ static uint32_t since_generation(const struct lease *l, const struct engine_clie
 	return uuid_is_nil(&client->token) ? l->generation : lease_token_unleased_since(&client->token);
 }
 
-enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
-				  const struct engine_client *client)
+static enum engine_writer verdict_as_known(struct node *n, const struct uuid *volume_id,
+					   const struct engine_client *client)
 {
-	struct node *n = node;
 	const struct lease *l = node_lease(n, volume_id);
 	if (!node_refuses_second_writer(n))
 		return ENGINE_WRITER_ADMITTED;
@@ -229,6 +228,17 @@ enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
 		    (are_awaited(n, volume_id) || since_generation(l, client) < other->generation))
 			return ENGINE_WRITER_SECOND;
 	return company_of(n, volume_id, &w).has_other_host ? ENGINE_WRITER_SECOND : ENGINE_WRITER_UNRECORDED;
+}
+
+/* Only the metastore says whether a local volume is shared. Until that has been read, a second host's writes wait. */
+enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
+				  const struct engine_client *client)
+{
+	struct node *n = node;
+	const enum engine_writer verdict = verdict_as_known(n, volume_id, client);
+	return verdict == ENGINE_WRITER_SECOND && n->options.platform.meta_open && !node_facts(n)
+		       ? ENGINE_WRITER_UNRECORDED
+		       : verdict;
 }
 
 /* A change of the record that a fiber makes for a client, which may be gone by then. */
@@ -340,7 +350,7 @@ bool writers_cut_off(struct node *n, const struct uuid *volume_id, struct lease 
 static bool arrival_edit(const struct recording *r, const struct lease_writer *w, struct lease *l)
 {
 	struct node *n = r->node;
-	if (writer_verdict(n, &r->volume_id, &r->client) != ENGINE_WRITER_UNRECORDED ||
+	if (verdict_as_known(n, &r->volume_id, &r->client) != ENGINE_WRITER_UNRECORDED ||
 	    lease_check(l, &r->client.token) || !company_of(n, &r->volume_id, w).has_own)
 		return false;
 	const uint32_t own = writer_find(&l->writers, w);
