@@ -43,6 +43,7 @@ EXCEPTIONS = {
     "sim/sim_disk.c": (DYING_WORDS, "tells a person about the run"),
     "sim/sim_trace.c": (DYING_WORDS, "the same"),
     "sim/pool/pool_run.c": (DYING_WORDS, "the same"),
+    "sim/pool/pool_keep.c": ({"open", "open64", "write", "close"}, "keeps crash states in a file"),
     **{path.removeprefix("src/"): (foreign.symbols, foreign.why) for path, foreign in FOREIGN_FILES.items()},
 }
 

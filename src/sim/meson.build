@@ -10,7 +10,7 @@ test('sim_reactors', executable('sim_reactors_test', 'sim_reactors_test.c', depe
 
 # The pool checker: clients, model, crash states. Linked with the store, or with the store that has bugs planted.
 sim_pool_lib = static_library('sim_pool',
-  'pool/pool_content.c', 'pool/pool_damage.c', 'pool/pool_model.c', 'pool/pool_mutants.c', 'pool/pool_run.c',
+  'pool/pool_content.c', 'pool/pool_damage.c', 'pool/pool_keep.c', 'pool/pool_model.c', 'pool/pool_mutants.c', 'pool/pool_run.c',
   'pool/pool_spread.c', 'pool/pool_value.c', 'pool/pool_work.c',
   c_args: ['-DOXBOW_MUTANTS'] + untraced, # it reads pools that are narrow, too
   include_directories: inc, dependencies: sim_dep, override_options: busy)

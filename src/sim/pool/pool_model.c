@@ -351,6 +351,8 @@ static bool check_cluster(struct checking *c, const struct expected *e, struct v
 	bool is_flushed = true;
 	for (uint64_t i = 0; i < count; i++)
 		is_flushed &= !e->content->sets[first + i];
+	if (learned)
+		learned->touched[cluster] = !is_flushed;
 	vol_refuse_unverified(vol, is_flushed); /* V19: such data has durable checksums */
 	int err = c->check->damage ? vol_read(vol, c->buf, spread_offset(&c->model->spread, first),
 					      count * VALUE_BYTES)

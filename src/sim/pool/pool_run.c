@@ -12,6 +12,7 @@
 #include "data/store/format3/inplace_unsettled.h"
 #include "data/store/pool_checksums.h"
 #include "data/store/super_format.h"
+#include "sim/pool/pool_keep.h"
 #include "sim/pool/pool_value.h"
 #include "sim/pool/pool_work.h"
 
@@ -286,6 +287,36 @@ static void state_main(void *arg)
 	l->done = true;
 }
 
+/* Keeps a crash state, and what a start finds in it without the log of checksums. */
+static void kept_main(void *arg)
+{
+	struct life *l = arg;
+	const struct run *run = l->run;
+	struct model *found = mem_alloc(sizeof(*found));
+	struct text state = {0};
+	struct rt_disk *disk;
+	model_init(found);
+	sim_disk_set_scratch(l->disk, SIM_SCRATCH_MISSING);
+	if (rt_disk_open(rt_current(), run->disk_path, 0, 0, &disk) != 0)
+		abort();
+	const uint64_t size_bytes = rt_disk_info(disk)->size_bytes;
+	const uint64_t numbers[] = {run->spec->seed, l->state_id,    size_bytes,
+				    run->lba_bytes,  run->fill_seed, !rt_disk_info(disk)->is_block_device};
+	rt_disk_close(disk);
+	for (size_t i = 0; i < ARRAY_COUNT(numbers); i++)
+		keep_number(&state, numbers[i]);
+	keep_disk(&state, l->disk, size_bytes);
+	l->opened = true;
+	struct pool *pool = life_open(l);
+	if (pool && life_check(l, pool, found))
+		keep_end(&state, found);
+	if (pool)
+		life_says(l, "pool_close", pool_close(pool));
+	text_free(&state);
+	model_free(found);
+	l->done = true;
+}
+
 /* ---- damaged states ----------------------------------------------------------------------------------------------------------------- */
 
 /* A crash state in which one page of the pool is damaged besides, before recovery or after a close. What the damage does not
@@ -472,7 +503,8 @@ static void damaged_main(void *arg)
 
 static void state_run_sim(struct life *l)
 {
-	fiber_spawn_big(sim_node_start(l->node), "recover", l->damaged ? damaged_main : state_main, l);
+	void (*run)(void *) = l->damaged ? damaged_main : state_main;
+	fiber_spawn_big(sim_node_start(l->node), "recover", keep_path && l->formatted ? kept_main : run, l);
 	enum sim_end end = life_simulate(l);
 	if (end != SIM_DONE && !l->why[0])
 		snprintf(l->why, sizeof(l->why), "recovery %s", end == SIM_STUCK ? "hangs" : "never ends");
@@ -824,6 +856,11 @@ static void life_run(struct run *run, const struct model *before, struct sim_fro
 		snprintf(l.why, sizeof(l.why), "the run %s", end == SIM_STUCK ? "hangs" : "never ends");
 	if (l.why[0])
 		life_failed(&l, l.why);
+	if (keep_path && l.model) { /* the pool as it was closed */
+		struct sim_frozen *closed = sim_disk_freeze(l.disk);
+		life_state(&l, closed, &(struct crash){.kill = true});
+		sim_frozen_free(closed);
+	}
 	run->report->device_writes += sim_disk_counts(l.disk)->writes;
 	hash_add(run, l.sim);
 	if (!run->report->failed)

@@ -5,6 +5,7 @@
 #include "base/narrow.h"
 #include "sim/nodes/nodes_run.h"
 #include "sim/pool/pool_mutants.h"
+#include "sim/pool/pool_keep.h"
 #include "sim/pool/pool_run.h"
 #include "sim/sim.h"
 
@@ -36,6 +37,7 @@ static void usage(FILE *out)
 		"                  with this flag all do, and disks return wrong data in half of them.\n"
 		"                  With --nodes, pools always have them\n"
 		"  --cow           give pools format 4\n"
+		"  --keep-states F append the crash states of pools to the file F, with what they hold\n"
 		"  --convert       with --checksums: convert the pool from format 3 to 4 while it is used\n"
 		"  --points        with --nodes --cow: a schedule makes restore points\n"
 		"  --mixed         with --cluster or --nodes: give two of three pools format 4\n"
@@ -165,6 +167,7 @@ static const struct option_row {
 	{"volumes", .take = volumes_option},
 	{"twice", .flag = &options.twice},
 	{"checksums", .flag = &run_has_checksums},
+	{"keep-states", .text = &keep_path},
 	{"cow", .flag = &run_is_cow},
 	{"convert", .flag = &run_converts},
 	{"mixed", .flag = &run_is_mixed},
