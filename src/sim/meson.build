@@ -52,6 +52,7 @@ test('pool_rot_4', program, env: format_4, suite: ['unit', 'solo', 'heavy', 'swe
 program = executable('pool_forge_test', 'pool/pool_forge_test.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep, test_dep])
 test('pool_forge', program, suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
 test('pool_forge_4', program, env: format_4, suite: ['unit', 'solo', 'heavy', 'sweep'], timeout: 120)
+executable('pool_stories_keep', 'pool/pool_stories_keep.c', 'pool/pool_forge.c', dependencies: [sim_pool_dep, store_dep])
 if fuzzing
   executable('pool_fuzz', 'pool/pool_fuzz.c', 'pool/pool_forge.c', dependencies: [sim_dep, store_dep], link_args: '-fsanitize=fuzzer')
 endif

@@ -4,6 +4,7 @@
 #include "base/crc32c.h"
 #include "base/log.h"
 #include "data/store/journal_format.h"
+#include "data/store/pool_checksums.h"
 #include "data/store/pool_upkeep.h"
 #include "sim/machine.h"
 
@@ -194,6 +195,7 @@ static void original_checkpoint(struct life *l)
 	note(l, volume_clone(pool, &(struct volume_spec){*ID(CLONE), "c"}, ID(OLDER), false));
 	blocks_write(l, ID(CLONE), 16 * KiB);
 	note(l, pool_note_set(pool, ID(VOLUME), POOL_NOTE_LIMITS, "{}", 2));
+	note(l, pool_checksums_settle(pool));
 	note(l, pool_checkpoint(pool));
 	note(l, pool_checkpoint(pool));
 }
@@ -218,6 +220,9 @@ static void original_journal(struct life *l)
 	note(l, pool_jobs_wait(pool));
 	blocks_write(l, ID(VOLUME), 24 * KiB);
 	blocks_write(l, ID(VOLUME), 24 * KiB);
+	note(l, volume_rename(pool, ID(CLONE), "e")); /* its flush writes the journal of checksums */
+	blocks_write(l, ID(VOLUME), 40 * KiB);
+	blocks_write(l, ID(VOLUME), 40 * KiB);
 }
 
 static void original_main(void *arg)
@@ -226,6 +231,8 @@ static void original_main(void *arg)
 	original_format(l);
 	if (!life_open(l))
 		return;
+	if (l->making->pool_format == 3)
+		note(l, pool_checksums_enable(l->pool));
 	original_checkpoint(l);
 	uint64_t generation = pool_ident(l->pool)->generation;
 	original_journal(l);
@@ -246,6 +253,11 @@ struct forge *forge_new(uint32_t pool_format)
 	machine_end(&m);
 	assert(l.err == 0);
 	return l.making;
+}
+
+const struct sim_frozen *forge_original(const struct forge *f)
+{
+	return f->original;
 }
 
 void forge_free(struct forge *f)

@@ -21,6 +21,7 @@ struct forge_lie {
 };
 
 struct forge *forge_new(uint32_t pool_format);
+const struct sim_frozen *forge_original(const struct forge *f);
 void forge_free(struct forge *f);
 
 uint32_t forge_field_count(const struct forge *f);
