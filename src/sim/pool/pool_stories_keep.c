@@ -98,6 +98,12 @@ static void story_main(void *arg)
 		CHECK_OK(snapshot_create(pool, ID(BIG), ID(BIG_SNAPSHOT), "s", NULL));
 		CHECK_OK(put(BIG, 512, 3072, 7));
 		CHECK_ERR(put(FILLER, 0, 16384, 8), OXE_NOSPC);
+		struct vol *filler; /* maps take what data may not */
+		CHECK_OK(volume_grow(pool, ID(FILLER), TiB));
+		CHECK_OK(vol_open(pool, ID(FILLER), &filler));
+		for (uint64_t at = GiB; vol_lose(filler, at, BLOCK) == 0;)
+			at += 16 * MiB;
+		vol_close(filler);
 	}
 	fiber_sleep(60 * NS_PER_S);
 	for (unsigned i = 0; i < 3; i++)
