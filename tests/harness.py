@@ -36,6 +36,7 @@ OWN_PORTS = (10000, 32768)  # below /proc/sys/net/ipv4/ip_local_port_range
 OPTIONS = shlex.split(os.environ.get("OXBOW_OPTIONS", ""))  # for every daemon, like --reactors 2
 SCRATCH = os.environ.get("OXBOW_SCRATCH", "/var/tmp")  # on a disk: tmpfs would hide what O_DIRECT and FLUSH do
 KIB, MIB, GIB = 1 << 10, 1 << 20, 1 << 30
+LOCAL_HOST_NQN = "nqn.2014-08.org.nvmexpress:uuid:6f78626f-7762-4e63-8800-000000000001"
 
 
 class Broken(Exception):
@@ -180,6 +181,15 @@ def loop_device(path, size_bytes):
         yield device
     finally:
         subprocess.run(["losetup", "--detach", device], check=True)
+
+
+def local_host_wrapper(directory):
+    """The words before a daemon that takes the NVMe host LOCAL_HOST_NQN for this machine's kernel, as its sysfs says so. Needs root."""
+    controller = pathlib.Path(directory, "classes", "nvme", "nvme0")
+    controller.mkdir(parents=True, exist_ok=True)
+    (controller / "state").write_text("connecting\n", encoding="ascii")
+    (controller / "hostnqn").write_text(f"{LOCAL_HOST_NQN}\n", encoding="ascii")
+    return ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /sys/class && exec "$@"', str(controller.parents[1])]
 
 
 @contextlib.contextmanager

@@ -66,6 +66,22 @@ def every_kind_of_load_is_counted_and_verified():
         daemon.pool_check()
 
 
+def a_commit_has_a_flush_only_if_the_target_reports_a_cache():
+    """Only the kernel's own host is told of a cache, so the daemon is shown one."""
+    if os.geteuid() != 0:
+        harness.skip("needs root, for a mount namespace")
+    with scratch_dir() as directory, served(directory) as daemon:
+        daemon.api.volume_create("one", 16 * MIB)
+        daemon.started_by = harness.local_host_wrapper(directory)
+        daemon.restart()
+        load = ("--volume", "one", "--rw", "mixed", "--time", "0.1", "--verify")
+        local = ("--host-nqn", harness.LOCAL_HOST_NQN)
+        for more, flushes_a_write in (((*local, "--fsync"), 1), (local, 0), (("--fsync",), 0)):
+            report = fine(bench(daemon, *load, *more))
+            writes = report["write"]["operations"]
+            expect(writes > 0 and report["flushes"] == writes * flushes_a_write, f"{more}: {report}")
+
+
 def a_killed_daemon_is_a_pause_and_nothing_answered_is_lost():
     """With one reactor, with two, or with three, as it comes."""
     rng = random.Random(7)
@@ -159,6 +175,7 @@ def mistakes_and_absent_targets_have_a_status_of_their_own():
 
 if __name__ == "__main__":
     sys.exit(harness.run_tests((every_kind_of_load_is_counted_and_verified,
+                                a_commit_has_a_flush_only_if_the_target_reports_a_cache,
                                 a_killed_daemon_is_a_pause_and_nothing_answered_is_lost,
                                 what_somebody_else_writes_under_it_is_noticed,
                                 a_load_proves_its_secret_and_has_the_target_prove_its_own,
