@@ -621,15 +621,33 @@ TESTS = [
 ]
 
 
-def main(names):
+@contextlib.contextmanager
+def booted(count):
+    """So many nodes of three. Only in a network namespace of its own."""
+
     def daemon(directory, index):
         keys_put(f"{directory}/key", OLD)
         with open(os.open(f"{directory}/secret", os.O_WRONLY | os.O_CREAT, 0o600), "w", encoding="utf-8") as file:
             file.write("the secret of this test's cluster, and of no other")
         options = ("--nvme-listed-hosts", "--overcommit=10000", f"--cluster-key-file={directory}/secret",
-                   f"--master-key-file={directory}/key")
+                   f"--master-key-file={directory}/key",
+                   "--cluster-tls=off")  # a guest has no tlshd, and its daemon's relay listens outside it
         return clusters.Node(directory, index, f"10.0.9.1:{4420 + index}", options)
 
+    guest.ip("link", "set", "lo", "up")
+    guest.ip("addr", "add", "10.0.9.1/32", "dev", "lo")
+    with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="utf-8") as setting:
+        setting.write("1")
+    with clusters.cluster(daemon) as (_, daemons), contextlib.ExitStack() as stack:
+        nodes = [NfsDriver(d, stack) for d in daemons[:count]]
+        with concurrent.futures.ThreadPoolExecutor(3) as threads:
+            list(threads.map(NfsDriver.boot, nodes))
+        if nodes and nodes[0].run("grep -qw nfs4 /proc/filesystems")[0]:
+            harness.skip("the guest kernel has no NFS client: remove build/uml, and run make guest")
+        yield nodes
+
+
+def main(names):
     def bound(test):
         def run():
             test(*nodes[: test.__code__.co_argcount])
@@ -638,16 +656,7 @@ def main(names):
         return run
 
     tests = harness.tests_named(TESTS, names)
-    guest.ip("link", "set", "lo", "up")
-    guest.ip("addr", "add", "10.0.9.1/32", "dev", "lo")
-    with open("/proc/sys/net/ipv4/ip_forward", "w", encoding="utf-8") as setting:
-        setting.write("1")
-    with clusters.cluster(daemon) as (_, daemons), contextlib.ExitStack() as stack:
-        nodes = [NfsDriver(d, stack) for d in daemons[: max((test.__code__.co_argcount for test in tests), default=0)]]
-        with concurrent.futures.ThreadPoolExecutor(3) as threads:
-            list(threads.map(NfsDriver.boot, nodes))
-        if nodes and nodes[0].run("grep -qw nfs4 /proc/filesystems")[0]:
-            harness.skip("the guest kernel has no NFS client: remove build/uml, and run make guest")
+    with booted(max((test.__code__.co_argcount for test in tests), default=0)) as nodes:
         expect(harness.run_tests([bound(test) for test in tests], []) == 0, "a test has failed")
 
 
