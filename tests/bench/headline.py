@@ -1,4 +1,4 @@
-"""The table of ratios that opens docs/internals/measurements.md, and its chart. The page is their only store: a run replaces its rows."""
+"""Tables of ratios in docs/internals/measurements.md, and the chart of its comparison. The page is their only store."""
 import html
 import math
 import re
@@ -7,7 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 HEADER = ("", "Oxbow", "compared with", "ratio", "range", "goal")
-PEERS = {"Vitastor": "#0b6b78", "Ceph": "#b06a00"}
+PEERS = {"SPDK": "#6a3d9a", "SPDK, polling": "#b06a00", "Vitastor": "#0b6b78", "Ceph": "#a02020"}
+COMPARISON = "## The comparison"
+TABLES = re.compile(r"^\|.*\n(\n?\|.*\n)*", re.MULTILINE)  # that follow each other
 Runs = dict[str, list[float]]
 
 
@@ -49,50 +51,59 @@ def cells(line: str) -> list[str]:
 
 
 def rows_replaced(page: str, measured: str) -> str:
-    """Each table row of `measured` in place of the page's row with the same title. Rows that the page lacks are left out,
-    and so are those in which a system failed: it might have been the best one."""
-    new = {cells(line)[0]: line for line in measured.splitlines()
-           if line.startswith("| ") and cells(line)[0] and "failed" not in cells(line)}
+    """Each table row of `measured` in place of the page's row with the same title. Rows that the page lacks are left out."""
+    new = {cells(line)[0]: line for line in measured.splitlines() if line.startswith("| ") and cells(line)[0]}
     return "".join(new.get(cells(line)[0], line.rstrip("\n")) + "\n" if line.startswith("| ") else line
                    for line in page.splitlines(keepends=True))
 
 
-def chart(page: str) -> str:
-    """An SVG of the rates in the page's first table: a bar from 1 to Oxbow's ratio to each peer, on a logarithmic axis.
+def comparison_tables(page: str) -> re.Match[str]:
+    found = TABLES.search(page, page.index(f"\n{COMPARISON}\n"))
+    assert found
+    return found
 
-    Only the ratio that the table has is a median with a range. The other is the quotient of two figures."""
-    first_table = re.search(r"(^\|.*\n)+", page, re.MULTILINE)
-    assert first_table
-    header, _, *lines = map(cells, first_table[0].splitlines())
-    rows = [dict(zip(header, line, strict=True)) for line in lines]
-    rows = [found for found in rows if re.search(r"\d", found["ratio"]) and "at most" not in found["goal"]]
-    left, width, top, step = 350, 450, 52, 32
-    bottom = top + step * len(rows)
-    ticks = (0.5, 1, 2, 4, 8, 16)
+
+def comparison_replaced(page: str, measured: str) -> str:
+    """The page with the tables that `measured` starts with, if it does, in place of all those of its comparison."""
+    old, new = comparison_tables(page), TABLES.match(measured)
+    return page[:old.start()] + new[0] + page[old.end():] if new else page
+
+
+def chart(page: str) -> str:
+    """An SVG of the rates in the page's comparison: a bar from 1 to Oxbow's ratio to each peer, on a logarithmic axis."""
+    left, width, top, bar = 440, 400, 52, 12
+    ticks = (0.5, 1, 2, 4, 8)
 
     def x(ratio: float) -> float:
         return round(left + width * math.log2(min(max(ratio, ticks[0]), ticks[-1]) / ticks[0]) / (len(ticks) - 1), 1)
 
-    def figure(cell: str) -> float:
-        return float(cell.split()[0].replace(",", ""))
-
-    legend = "".join(f'<tspan fill="{colour}">■</tspan> times as fast as {peer}   ' for peer, colour in PEERS.items())
-    shapes = ['<rect width="100%" height="100%" fill="#fff"/>'
-              f'<text x="{left}" y="18" xml:space="preserve">{legend}— range of the rounds</text>']
-    for tick in ticks:
-        shapes.append(f'<path d="M{x(tick)} {top - 6}V{bottom}" stroke="{"#555" if tick == 1 else "#ddd"}"/>'
-                      f'<text x="{x(tick)}" y="{top - 11}" text-anchor="middle">{tick:g}</text>')
-    for index, found in enumerate(rows):
-        shapes.append(f'<text x="{left - 10}" y="{top + step * index + 19}" text-anchor="end">{html.escape(found[""])}</text>')
-        for place, (peer, colour) in enumerate(PEERS.items()):
-            if not re.match(r"\d", found.get(peer, "")):
+    rows, colours, bottom = [], {}, top
+    for table in comparison_tables(page)[0].split("\n\n"):
+        header, _, *lines = map(cells, table.splitlines())
+        heading = [header[0]]
+        for line in lines:
+            bars = {peer: found for peer, cell in zip(header, line, strict=True)
+                    if peer in PEERS and (found := re.search(r"([\d.]+)x\** \(([\d.]+)–([\d.]+)\)", cell))}
+            if not bars or "at most" in line[-1]:
                 continue
-            y, has_range = top + step * index + 9 + 12 * place, found["compared with"] == peer
-            ratio = float(found["ratio"].strip("*")) if has_range else figure(found["Oxbow"]) / figure(found[peer])
-            low, high = map(float, found["range"].split("–")) if has_range else (ratio, ratio)
-            shapes.append(f'<path d="M{x(1)} {y}H{x(ratio)}" stroke="{colour}" stroke-width="10"/>'
-                          f'<path d="M{x(low)} {y}H{x(high)}" stroke="#222"/>'
-                          f'<text x="{x(max(high, 1)) + 5}" y="{y + 4}" fill="{colour}" font-weight="bold">{ratio:.1f}</text>')
+            if heading:
+                rows.append(f'<text x="10" y="{bottom + 14}" font-weight="bold">{html.escape(heading.pop())}</text>')
+                bottom += 20
+            rows.append(f'<text x="{left - 10}" y="{bottom + bar * len(bars) // 2 + 4}" text-anchor="end">{html.escape(line[0])}</text>')
+            for peer, found in bars.items():
+                (ratio, low, high), y = map(float, found.groups()), bottom + bar // 2
+                colour = colours[peer] = PEERS[peer]
+                rows.append(f'<path d="M{x(1)} {y}H{x(ratio)}" stroke="{colour}" stroke-width="10"/>'
+                            f'<path d="M{x(low)} {y}H{x(high)}" stroke="#222"/>'
+                            f'<text x="{x(max(high, 1)) + 5}" y="{y + 4}" fill="{colour}" font-weight="bold">{ratio:.1f}</text>')
+                bottom += bar
+            bottom += 8
+    legend = "".join(f'<tspan fill="{colour}">■</tspan> {peer}   ' for peer, colour in colours.items())
+    shapes = ['<rect width="100%" height="100%" fill="#fff"/>'
+              f'<text x="{left + width}" y="18" text-anchor="end" xml:space="preserve">'
+              f'times as fast as   {legend}— range of the rounds</text>',
+              *(f'<path d="M{x(tick)} {top - 6}V{bottom}" stroke="{"#555" if tick == 1 else "#ddd"}"/>'
+                f'<text x="{x(tick)}" y="{top - 11}" text-anchor="middle">{tick:g}</text>' for tick in ticks), *rows]
     return (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {left + width + 60} {bottom + 10}" '
             'font-family="sans-serif" font-size="12">\n'
             "<title>Oxbow's speed as a multiple of its peers'</title>\n" + "\n".join(shapes) + "\n</svg>\n")

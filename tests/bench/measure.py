@@ -19,14 +19,14 @@ def cpu_seconds(pid):
     return time.clock_gettime(~pid << 3 | CPU_CLOCK)
 
 
-def thread_cpu_seconds(pid):
-    """The same by the names of threads; those of one name together."""
+def thread_cpu_seconds(pid, by_name=True):
+    """The same by the names of threads, with those of one name together; or by their ids."""
     found = {}
     for task in os.listdir(f"/proc/{pid}/task"):
         with contextlib.suppress(FileNotFoundError, ProcessLookupError), \
                 open(f"/proc/{pid}/task/{task}/comm", encoding="ascii") as comm, \
                 open(f"/proc/{pid}/task/{task}/schedstat", encoding="ascii") as spent:
-            name = comm.read().strip() if int(task) != pid else FIRST_THREAD
+            name = task if not by_name else comm.read().strip() if int(task) != pid else FIRST_THREAD
             found[name] = found.get(name, 0) + int(spent.read().split()[0]) / 1e9
     return found
 

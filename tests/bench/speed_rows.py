@@ -1,4 +1,4 @@
-"""Oxbow over NVMe/TCP beside SPDK, with SPDK's client for both. Without $SPDK_DIR: beside TCP alone and fio, with oxbow-bench."""
+"""Oxbow over NVMe/TCP beside its limits: TCP alone for pools in memory, and fio for a pool in a file."""
 import contextlib
 import functools
 import os
@@ -13,7 +13,6 @@ import harness  # noqa: E402
 import headline  # noqa: E402
 import measure  # noqa: E402
 import mirror_rows  # noqa: E402
-import spdk  # noqa: E402
 from frontend_rows import Row  # noqa: E402
 from harness import GIB, MIB  # noqa: E402
 
@@ -27,7 +26,7 @@ class Layout(NamedTuple):
     title: str
     in_memory: bool
     replicas: int
-    goals: dict[Row, float | None]
+    rows: tuple[Row, ...]
 
 
 def small(kind: str, depth: int) -> Row:
@@ -38,9 +37,9 @@ def large(kind: str) -> Row:
     return Row(f"128 KiB {kind}, depth 8", kind, 131072, 8)
 
 
-FILE = Layout("file", False, 1, {small("read", 1): 1, small("write", 1): 1, small("read", 32): 1, small("write", 32): 1, large("write"): 1})
-MEMORY = Layout("memory", True, 1, {small("read", 32): None, small("write", 32): None, large("read"): 1})
-REPLICATED = Layout("3 replicas, memory", True, 3, {small("write", 1): 1, small("write", 32): 1.5, small("write", 128): 2})
+FILE = Layout("file", False, 1, (small("read", 1), small("write", 1), small("read", 32), small("write", 32), large("write")))
+MEMORY = Layout("memory", True, 1, (small("read", 32), small("write", 32), large("read")))
+REPLICATED = Layout("3 replicas, memory", True, 3, (small("write", 1), small("write", 32), small("write", 128)))
 
 
 @contextlib.contextmanager
@@ -59,28 +58,11 @@ def oxbow(layout: Layout) -> Iterator[clusters.Node]:
         yield nodes[0]
 
 
-def under_spdk_client(target: spdk.Target, node: clusters.Node) -> Load:
-    host, port = node.address.split(":")
-    return functools.partial(target.load, spdk.Address(host, int(port), node.api.volume("vol")["nqn"]), seconds=SECONDS)
-
-
 def under_own_client(node: clusters.Node) -> Load:
     def load(row: Row) -> float:
         client = mirror_rows.bench_start(node, "vol", row.rw, row.block_bytes, row.depth, SECONDS)
         os.sched_setaffinity(client.pid, {CLIENT_CORE})
         return float(mirror_rows.bench_end(client)["iops"])
-    return load
-
-
-def spdk_volume(target: spdk.Target, layout: Layout) -> Load:
-    with target.running():
-        version = target.prepare()
-        address = target.volume(VOLUME_BYTES, layout.in_memory, layout.replicas)
-    print(f"speed: {version}, {'with' if target.uses_huge_pages else 'without'} huge pages", file=sys.stderr)
-
-    def load(row: Row) -> float:
-        with target.running():
-            return target.load(address, row, SECONDS)
     return load
 
 
@@ -95,19 +77,11 @@ def bare_baseline(directory: str, layout: Layout) -> tuple[str, Load]:
 
 def rows(layout: Layout, rounds: int) -> Sequence[Sequence[str]]:
     lines = []
-    with harness.bench_dir() as directory, frontend_rows.cubic(), contextlib.ExitStack() as stack:
-        node = stack.enter_context(oxbow(layout))
-        if spdk.DIRECTORY:
-            target = stack.enter_context(contextlib.closing(spdk.Target(directory, SERVER_CORE, CLIENT_CORE)))
-            baseline, theirs = "SPDK", spdk_volume(target, layout)
-            ours = under_spdk_client(target, node)
-        else:
-            baseline, theirs = bare_baseline(directory, layout)
-            ours = under_own_client(node)
-        loads = {"oxbow": ours, baseline: theirs}
-        for row, goal in layout.goals.items():
+    with harness.bench_dir() as directory, frontend_rows.cubic(), oxbow(layout) as node:
+        baseline, theirs = bare_baseline(directory, layout)
+        loads = {"oxbow": under_own_client(node), baseline: theirs}
+        for row in layout.rows:
             runs = headline.interleaved({name: functools.partial(load, row) for name, load in loads.items()}, rounds)
-            lines.append(headline.row(f"{layout.title}: {row.title}", runs["oxbow"], baseline, runs[baseline], "/s",
-                                      headline.Goal(goal) if goal and spdk.DIRECTORY else None))
+            lines.append(headline.row(f"{layout.title}: {row.title}", runs["oxbow"], baseline, runs[baseline], "/s", None))
             print(f"speed: {' | '.join(lines[-1])}", file=sys.stderr)
     return lines

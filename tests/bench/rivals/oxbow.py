@@ -4,32 +4,35 @@ import os
 import clusters
 import harness
 from harness import MIB
-from rivals.loads import Client, Fio, NvmeHost
+from rivals import plan
+from rivals.loads import NVME_PORT, PROGRAMS, Fio, NvmeHost
 from rivals.system import System
 from rivals.testbed import NEAR, NODES, SUBNETS, Machine, run
 
-NVME_PORT = 4420
-SHIPPED = os.path.join(harness.ROOT, "build", "shipped", "cmd")
+NBD_PORT = 10809
 
 
 class TestbedDaemon(harness.Daemon):
     """On a machine of the testbed, with the programs of the build that is measured."""
 
-    def __init__(self, directory: str, machine: Machine, programs: str, subnet: str) -> None:
+    def __init__(self, directory: str, machine: Machine, programs: str, subnet: str, reactors: int) -> None:
         self.machine, self.name, self.address = machine, machine.name, f"{subnet}.{machine.number}"
-        super().__init__(os.path.join(directory, machine.name), "--node", machine.name,
+        home = os.path.join(directory, machine.name)
+        super().__init__(home, "--node", machine.name, *(("--reactors", str(reactors)) if reactors else ()),
                          "--no-discard",  # which would make holes in the file that stands for a disk
                          "--nvme", f"tcp:{self.address}:{NVME_PORT}", "--nvme-insecure",
-                         program=os.path.join(programs, "oxbowd"), started_by=machine.wrapper)
+                         "--nbd", f"unix:{home}/data/nbd.sock", "--nbd", f"tcp:{self.address}:{NBD_PORT}", "--nbd-insecure",
+                         program=os.path.join(programs, "oxbowd"), started_by=[*machine.wrapper, *harness.local_host_wrapper(home)])
 
     def command(self, *words: str) -> str:
-        return run(*self.wrapper(), os.path.join(os.path.dirname(self.program), "oxbow"), "-s", self.socket, "-q", *words).strip()
+        return run(*self.machine.wrapper, os.path.join(os.path.dirname(self.program), "oxbow"), "-s", self.socket, "-q", *words).strip()
 
 
 class Oxbow(System):
-    name, is_peer = "Oxbow", False
+    name = "Oxbow"
+    tables = tuple(plan.TABLES)
     overhead_bytes = 512 * MIB
-    programs, subnet = SHIPPED, SUBNETS[0]
+    programs, subnet = PROGRAMS, SUBNETS[0]
 
     def start(self) -> None:
         self.nodes: list[TestbedDaemon] = []
@@ -40,7 +43,7 @@ class Oxbow(System):
         self.wait(lambda: len(first.api.call("GET", "/v1/cluster")["members"]) == len(NODES), "three voters in etcd")
 
     def node_add(self, machine: Machine) -> TestbedDaemon:
-        node = TestbedDaemon(self.directory, machine, self.programs, self.subnet)
+        node = TestbedDaemon(self.directory, machine, self.programs, self.subnet, self.part.reactors)
         node.start()
         self.servers[machine.name] = node.process
         words = ["join", self.nodes[0].command("cluster", "join-token")] if self.nodes else ["init"]
@@ -54,6 +57,8 @@ class Oxbow(System):
     def create(self, volume: str, size_bytes: int) -> None:
         self.nodes[0].command("volume", "create", volume, "--size", str(size_bytes), "--block-size", "4096",
                               "--pools", ",".join(machine.name for machine in NODES), "--min-in-sync", "2")
+        if "--writers" in self.nodes[0].command("volume", "set", "--help"):  # 0.5.0 admits any number
+            self.nodes[0].command("volume", "set", volume, "--writers", "many")  # a far fio never says that it leaves
         clusters.wait_healthy(self.nodes[0], name=volume)
 
     def snapshot(self, volume: str, name: str) -> None:
@@ -71,12 +76,11 @@ class Oxbow(System):
                        f"{volume} is degraded, or its primary has moved")
 
     def fio(self, machine: Machine, volume: str) -> Fio:
-        assert machine == NEAR
-        return Fio(machine, "--ioengine=nbd", f"--uri={self.nbd_uri(volume)}")
+        uri = self.nbd_uri(volume) if machine == NEAR else f"nbd://{self.nodes[0].address}:{NBD_PORT}/{volume}"
+        return Fio(machine, "--ioengine=nbd", f"--uri={uri}")
 
-    def nvme_host(self, volume: str) -> Client:
-        return NvmeHost(os.path.join(SHIPPED, "oxbow-bench"), "--address", f"tcp:{self.nodes[0].address}:{NVME_PORT}",
-                        "--nqn", self.nodes[0].api.volume(volume)["nqn"])
+    def nvme_host(self, machine: Machine, volume: str) -> NvmeHost:
+        return NvmeHost(machine, f"{self.nodes[0].address}:{NVME_PORT}", self.nodes[0].api.volume(volume)["nqn"])
 
     def nbd_uri(self, volume: str) -> str:
         return str(self.nodes[0].uri(volume))
@@ -84,7 +88,7 @@ class Oxbow(System):
 
 class Released(Oxbow):
     """The previous release."""
-    name, variables = "0.5.0", ("OXBOW_0_5_0_BIN",)
+    name, variables = plan.RELEASED, ("OXBOW_0_5_0_BIN",)
     programs, subnet = os.path.abspath(os.environ.get("OXBOW_0_5_0_BIN", "")), SUBNETS[1]
 
 

@@ -1,4 +1,4 @@
-"""The figures of a comparison, and their tables. Titles are unique, because docs/internals/measurements.md takes rows by them."""
+"""The figures of a comparison, and their tables."""
 import collections
 import statistics
 from collections.abc import Iterable, Sequence
@@ -6,21 +6,37 @@ from typing import NamedTuple
 
 import headline
 import measure
+from rivals import plan
 from rivals.loads import Figures
-from rivals.oxbow import Released
-from rivals.system import OneFile, System
 
-RAW = "raw disks"
-VERDICT = ["compared with", "ratio", "range", "goal", "ratio of 0.5.0"]
-DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "reads": ("reads", 2),
-           "writes": ("writes", 2), "flushes": ("flushes", 2), "kib": ("KiB written", 1)}
+OURS, RAW = "Oxbow", "raw disks"
+DETAILS = {"rate": ("a second", 0), "p99_us": ("p99, µs", 0), "cpu_us": ("servers' CPU, µs", 0), "thread_us": ("busiest thread, µs", 1),
+           "reads": ("reads", 2), "writes": ("writes", 2), "flushes": ("flushes", 2), "kib": ("KiB written", 1)}
 Rounds = dict[int, Figures]  # without those that failed
 
 
 class Line(NamedTuple):
+    table: str
+    title: str
     goal: float
     columns: dict[str, Rounds]  # by the name of the system, for those that take part
     key: str = "rate"  # of any other figure, less is better
+
+    def cell(self, name: str) -> str:
+        """Its median, and Oxbow's ratio to it. That is bold if it misses the goal, or if every round was worse than the release."""
+        if not (rounds := self.columns.get(name)):
+            return "" if rounds is None else "failed"
+        ours, is_cost = self.columns[OURS], self.key != "rate"
+        ratios = [ours[number][self.key] / figures[self.key] for number, figures in rounds.items() if number in ours]
+        if name == OURS or not ratios:
+            return median(rounds, self.key)
+        ratio = round(statistics.median(ratios), 2)
+        if name == plan.TABLES[self.table]:
+            is_met = headline.Goal(self.goal, is_cost).is_met(ratio)
+        else:
+            is_met = name != plan.RELEASED or any(map(headline.Goal(1, is_cost).is_met, ratios))
+        mark = "" if is_met else "**"
+        return f"{median(rounds, self.key)}: {mark}{ratio:.2f}x{mark} ({min(ratios):.2f}–{max(ratios):.2f})"
 
 
 def table(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
@@ -28,62 +44,37 @@ def table(header: Sequence[str], lines: Iterable[Sequence[str]]) -> str:
     return "".join([rows[0], "|---" + "|---:" * (len(header) - 1) + "|\n", *rows[1:]])
 
 
-def median(rounds: Rounds, key: str) -> float:
-    return statistics.median(figures[key] for figures in rounds.values())
-
-
-def paired(ours: Rounds, theirs: Rounds, key: str) -> tuple[list[float], list[float]]:
-    """The figures of the rounds that both have."""
-    both = [number for number in ours if number in theirs]
-    return [ours[number][key] for number in both], [theirs[number][key] for number in both]
+def median(rounds: Rounds, key: str) -> str:
+    return f"{statistics.median(figures[key] for figures in rounds.values()):,.{DETAILS[key][1]}f}"
 
 
 class Report:
-    def __init__(self, kinds: Sequence[type[System]]) -> None:
-        """Oxbow comes first."""
-        self.kinds = kinds
-        self.lines: dict[str, Line] = {}
+    def __init__(self) -> None:
+        self.lines: list[Line] = []
         self.facts: dict[str, dict[str, str]] = collections.defaultdict(dict)  # by title, then by system
         self.failures: list[str] = []
 
-    def speed_cells(self, title: str, line: Line, peers: Sequence[str], others: Sequence[str]) -> list[str]:
-        ours, is_cost = line.columns.get(self.kinds[0].name, {}), line.key != "rate"
-
-        def cell(name: str) -> str:
-            if not (rounds := line.columns.get(name)):
-                return "" if rounds is None else "failed"
-            ratios = [a / b for a, b in zip(*paired(ours, rounds, line.key))] if name in others else []
-            return f"{median(rounds, line.key):,.0f}" + (f" ({statistics.median(ratios):.2f}x)" if ratios else "")
-
-        cells = [title, *map(cell, (self.kinds[0].name, *peers, *others))]
-        if not peers:
-            return cells
-        if not (measured := [name for name in peers if paired(ours, line.columns.get(name, {}), line.key)[0]]):
-            return [*cells, *[""] * len(VERDICT)]
-        best = (min if is_cost else max)(measured, key=lambda name: median(line.columns[name], line.key))
-        our_figures, their_figures = paired(ours, line.columns[best], line.key)
-        found = dict(zip(headline.HEADER, headline.row(title, our_figures, best, their_figures, "", headline.Goal(line.goal, is_cost))))
-        earlier = [a / b for a, b in zip(*paired(line.columns.get(Released.name, {}), line.columns[best], line.key))]
-        return [*cells, best, found["ratio"], found["range"], found["goal"], f"{statistics.median(earlier):.2f}" if earlier else ""]
-
-    def speed_table(self) -> str:
-        peers = [kind.name for kind in self.kinds if kind.is_peer]
-        others = [*(kind.name for kind in self.kinds[1:] if kind.name not in peers), OneFile.name, RAW]
-        header = ["", self.kinds[0].name, *peers, *others, *(VERDICT if peers else [])]
-        return table(header, (self.speed_cells(title, line, peers, others) for title, line in self.lines.items()))
-
-    def details_table(self) -> str:
-        lines = [[title, name, *(f"{median(rounds, key):,.{digits}f}" for key, (_, digits) in DETAILS.items())]
-                 for title, line in self.lines.items() for name, rounds in line.columns.items() if rounds and line.key == "rate"]
-        return table(["", "", *(heading for heading, _ in DETAILS.values())], lines)
+    def speed_tables(self) -> list[str]:
+        tables = []
+        for title, peer in plan.TABLES.items():
+            if lines := [line for line in self.lines if line.table == title]:
+                names = list(dict.fromkeys(name for line in lines for name in line.columns))
+                tables.append(table([title, *names, f"goal, against {peer}"],
+                                    ([line.title, *map(line.cell, names), str(headline.Goal(line.goal, line.key != "rate"))]
+                                     for line in lines)))
+        return tables
 
     def text(self, method: str) -> str:
-        names = [kind.name for kind in self.kinds]
-        caption = f"Requests a second. {method} In parentheses: Oxbow's ratio to that column. Bold ratios miss their goal.\n"
-        parts = [self.speed_table(), caption] if self.lines else []
-        parts.append(table(["", *names], ([title, *(found.get(name, "failed") for name in names)] for title, found in self.facts.items())))
-        parts += [f"Failed: {failure}\n" for failure in self.failures]
-        if self.lines:
-            note = "Figures are for one request: CPU time and reads of all nodes together, and the others of one replica.\n"
-            parts += [measure.DETAILS.lstrip(), note, self.details_table()]
-        return "\n".join(parts)
+        names = list(self.facts["version"])
+        counts = sorted({len(line.columns[OURS]) for line in self.lines}) or [0]
+        rounds = " to ".join(map(str, dict.fromkeys((counts[0], counts[-1]))))
+        details = [[line.table, line.title, name, *(median(found, key) for key in DETAILS)]
+                   for line in self.lines for name, found in line.columns.items() if found and line.key == "rate"]
+        return "\n".join([
+            *self.speed_tables(),
+            table(["", *names], ([title, *(found.get(name, "") for name in names)] for title, found in self.facts.items())),
+            f"Requests a second, then Oxbow's ratio to that column and its range. Medians of {rounds} interleaved rounds {method}.\n",
+            *(f"Failed: {failure}\n" for failure in self.failures), measure.DETAILS.lstrip(),
+            "Figures are for one request: CPU time and reads of all nodes together, the primary's busiest thread, and the others of "
+            "one replica.\n",
+            table(["", "", "", *(heading for heading, _ in DETAILS.values())], details)])

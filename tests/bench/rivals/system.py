@@ -8,8 +8,8 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 import harness
-from rivals import testbed
-from rivals.loads import Client, Fio
+from rivals import loads, plan, testbed
+from rivals.loads import Fio, NvmeHost
 
 FAILURES = (harness.Broken, harness.Gone, harness.Refused, OSError, subprocess.SubprocessError)
 
@@ -17,15 +17,15 @@ FAILURES = (harness.Broken, harness.Gone, harness.Refused, OSError, subprocess.S
 class System:
     name = ""
     variables: Sequence[str] = ()  # it is left out unless all are set
-    is_peer = True
+    tables: Sequence[str] = (plan.FIO,)  # in which it has a column
     unit_bytes = 64 * harness.KIB  # what a small first write may allocate
     overhead_bytes = 0  # of each disk, for journals and metadata
 
-    def __init__(self, directory: str, write_through: bool) -> None:
+    def __init__(self, directory: str, part: plan.Part) -> None:
         """`directory` takes logs and monitors' data."""
-        self.directory, self.write_through = os.path.join(directory, type(self).__name__.lower()), write_through
+        self.directory, self.part = os.path.join(directory, type(self).__name__.lower()), part
         self.disks: list[str] = []  # one for each node, before the start
-        self.servers: dict[str, subprocess.Popen] = {}  # the processes that requests pass through
+        self.servers: dict[str, subprocess.Popen] = {}  # the processes that requests pass through, with the primary first
         self.spawned: dict[str, subprocess.Popen] = {}
         os.mkdir(self.directory)
 
@@ -38,6 +38,17 @@ class System:
 
     def create(self, volume: str, size_bytes: int) -> None:
         raise NotImplementedError
+
+    def fill(self, volume: str, size_bytes: int) -> None:
+        """Makes it a used volume."""
+        client = self.fio(testbed.NEAR, volume)
+        client.fill(size_bytes)
+        overwrites = loads.WRITE_32._replace(requests=size_bytes // loads.WRITE_32.block_bytes * plan.USED_PERCENT // 100)
+        client.measure(overwrites, size_bytes, 600)
+
+    def running(self) -> contextlib.AbstractContextManager[object]:
+        """Around every use, for a system that takes CPU time even when it is idle."""
+        return contextlib.nullcontext()
 
     def snapshot(self, volume: str, name: str) -> None:
         raise NotImplementedError
@@ -56,9 +67,8 @@ class System:
     def fio(self, machine: testbed.Machine, volume: str) -> Fio:
         raise NotImplementedError
 
-    def nvme_host(self, volume: str) -> Client:
-        """A peer has only its own protocol."""
-        return self.fio(testbed.FAR, volume)
+    def nvme_host(self, machine: testbed.Machine, volume: str) -> NvmeHost:
+        raise NotImplementedError
 
     def nbd_uri(self, volume: str) -> str:
         """Serves it on a Unix socket of the near node."""
@@ -125,7 +135,7 @@ class System:
 
 class OneFile(System):
     """What a database gets through the same attachment with no replicas, checksums or thin space."""
-    name, is_peer = "one file", False
+    name = "one file"
 
     def check(self, volume: str) -> None:
         pass

@@ -7,14 +7,16 @@ import itertools
 import os
 import pathlib
 import subprocess
+import tempfile
 import time
+from collections.abc import Iterator
 from typing import NamedTuple
 
 import harness
 
 SUBNETS = ("192.0.2", "198.51.100", "203.0.113")  # the others are for more clusters on the same ports
 MTU = "65520"  # in place of a network card's segmentation offload
-QUIET_S, QUIET_KIB = 0.25, 512  # heartbeats write less
+QUIET_S, QUIET_KIB = 0.1, 256  # heartbeats write less
 
 
 def run(*command: str, limit_s: float = 120) -> str:
@@ -77,7 +79,7 @@ class Disks(contextlib.ExitStack):
     def add(self, name: str, size_bytes: int) -> str:
         """A file that is written all over, because a disk has no holes; or a write-through loop device on that."""
         file = os.path.join(self.directory, f"{name}.disk")
-        zero_bytes = min(size_bytes, self.HEAD_BYTES) if os.path.exists(file) else size_bytes
+        zero_bytes = min(size_bytes, self.HEAD_BYTES) if os.path.exists(file) and os.path.getsize(file) >= size_bytes else size_bytes
         run("dd", "if=/dev/zero", f"of={file}", "bs=4M", f"count={zero_bytes}B", "oflag=direct", "conv=fsync,notrunc", "status=none",
             limit_s=1200)
         if not self.write_through:
@@ -88,6 +90,25 @@ class Disks(contextlib.ExitStack):
         self.callback(cache.write_text, "write back")  # or the next user of this loop device would lose its flushes
         cache.write_text("write through")
         return path
+
+
+@contextlib.contextmanager
+def reads_limited(disks: list[str], pids: list[int], rate: int) -> Iterator[None]:
+    """These processes get `rate` reads a second from each of these devices, in a cgroup of their own."""
+    is_v1 = os.path.isdir("/sys/fs/cgroup/blkio")
+    root = pathlib.Path("/sys/fs/cgroup", "blkio" if is_v1 else "")
+    memberships = (line.split(":", 2) for line in pathlib.Path("/proc/self/cgroup").read_text(encoding="utf-8").splitlines())
+    home = root / next(path for _, controllers, path in memberships if controllers == ("blkio" if is_v1 else "")).lstrip("/")
+    with contextlib.ExitStack() as stack:
+        group = pathlib.Path(tempfile.mkdtemp(prefix="oxbow-bench.", dir=root))
+        stack.callback(group.rmdir)
+        for device in (os.stat(disk).st_rdev for disk in disks):
+            name, value = ("blkio.throttle.read_iops_device", rate) if is_v1 else ("io.max", f"riops={rate}")
+            (group / name).write_text(f"{os.major(device)}:{os.minor(device)} {value}")
+        for pid in pids:
+            (group / "cgroup.procs").write_text(str(pid))
+            stack.callback((home / "cgroup.procs").write_text, str(pid))
+        yield
 
 
 def counters(disks: list[str]) -> dict[str, float]:

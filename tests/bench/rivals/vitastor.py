@@ -30,7 +30,7 @@ class Vitastor(System):
                    "--advertise-client-urls", ETCD, "--listen-peer-urls", ETCD_PEER, "--initial-advertise-peer-urls", ETCD_PEER,
                    "--initial-cluster", f"m={ETCD_PEER}")
         # nbdkit_vitastor.c answers no pings while it is idle.
-        settings = {"immediate_commit": "all" if self.write_through else "none", "osd_idle_timeout": 86400, "etcd_report_interval": 30}
+        settings = {"immediate_commit": "all" if self.part.write_through else "none", "osd_idle_timeout": 86400, "etcd_report_interval": 30}
         self.wait(lambda: self.put("config/global", settings), "answer of Vitastor's etcd")
         self.put("config/pools", {"1": {"name": "p", "scheme": "replicated", "pg_size": 3, "pg_minsize": 2, "pg_count": GROUPS,
                                         "failure_domain": "host", "local_reads": "nearest"}})
@@ -39,7 +39,8 @@ class Vitastor(System):
             self.servers[machine.name] = self.spawn(
                 machine.name, machine, "unshare", "--uts", "sh", "-c", 'hostname "$0" && exec "$@"', machine.name,  # for local reads
                 os.path.join(self.tree, "build/src/osd/vitastor-osd"), "--config_path", self.config(machine),
-                "--osd_num", str(machine.number), "--bind_address", machine.address, *(WRITE_THROUGH if self.write_through else WRITE_BACK),
+                "--osd_num", str(machine.number), "--bind_address", machine.address,
+                *(WRITE_THROUGH if self.part.write_through else WRITE_BACK),
                 "--data_csum_type", "crc32c", "--csum_block_size", "4096", "--meta_format", "3", "--data_device", disk,
                 "--journal_offset", "0", "--data_offset", str(self.overhead_bytes))
         self.wait(self.is_whole, "three replicas of Vitastor in sync")
