@@ -9,7 +9,8 @@
  * every command that was received is done: a write is never carried out after its repetition was answered.
  *
  * Unlike ublk, the driver does not give a payload twice, so it is kept here until its command is answered. A device holds at most
- * HELD_BYTES, or one larger command; then the rest waits in the socket.
+ * HELD_BYTES, or one larger command; then the rest waits in the socket. Buffers are kept for the next command: the allocator would give
+ * large ones back to the system, and each page would be faulted in again.
  */
 #include "host/host_nbd.h"
 
@@ -55,6 +56,7 @@ struct host_nbd {
 	bool is_receiving, has_ended;
 	uint32_t command_count;
 	uint64_t held_bytes, done_ns; /* done_ns: of the latest piece */
+	struct rt_bufpool *payloads;  /* from the start until it has ended */
 	struct list unused, ready, answered;
 	struct waitq receiver, taker, sender;
 	struct command commands[RT_BLK_DEPTH];
@@ -70,6 +72,11 @@ static struct host_nbd *nbd_of(struct rt_blk *blk)
 static uint64_t payload_bytes(const struct rt_blk_request *r)
 {
 	return r->op == RT_BLK_READ || r->op == RT_BLK_WRITE ? r->len_bytes : 0;
+}
+
+static bool is_pooled(uint64_t bytes)
+{
+	return bytes > 0 && bytes <= HELD_BYTES;
 }
 
 /* ---- the socket -------------------------------------------------------------------------------------------------------- */
@@ -117,9 +124,13 @@ static bool request_read(const struct nbd_request *wire, struct rt_blk_request *
 
 static void command_free(struct host_nbd *b, struct command *c)
 {
-	free(c->data);
+	const uint64_t bytes = payload_bytes(&c->whole);
+	if (is_pooled(bytes))
+		rt_buf_put(b->payloads, c->data, bytes);
+	else
+		free(c->data);
 	c->data = NULL;
-	b->held_bytes -= payload_bytes(&c->whole);
+	b->held_bytes -= bytes;
 	b->command_count--;
 	list_add_tail(&b->unused, &c->link);
 	waitq_wake_one(&b->receiver);
@@ -140,7 +151,7 @@ static void receiver_main(void *arg)
 		c->whole = r;
 		c->whole.tag = (uint32_t)(c - b->commands);
 		c->done_bytes = 0;
-		c->data = bytes ? mem_alloc(bytes) : NULL;
+		c->data = is_pooled(bytes) ? rt_buf_get(b->payloads, bytes) : bytes ? mem_alloc(bytes) : NULL;
 		c->reply = (struct nbd_reply){.magic = htobe32(NBD_REPLY_MAGIC)};
 		memcpy(c->reply.handle, wire.handle, sizeof(wire.handle));
 		if (r.op == RT_BLK_WRITE && !receive(b, c->data, bytes)) {
@@ -175,6 +186,8 @@ static void sender_main(void *arg)
 		for (size_t i = 0; i < count; i++)
 			command_free(b, batch[i]);
 	}
+	rt_bufpool_free(b->payloads);
+	b->payloads = NULL;
 	b->has_ended = true;
 	waitq_wake_one(&b->taker);
 }
@@ -357,6 +370,7 @@ static int blk_start(struct rt_blk *blk)
 		b->conn = host_conn_adopt(rt_current(), fd);
 	}
 	RT_CLAIM(blk->rt);
+	b->payloads = rt_bufpool_new(blk->rt, 2 * HELD_BYTES); /* it rounds up to powers of two */
 	b->is_receiving = true;
 	fiber_spawn(blk->rt, "nbd-receiver", receiver_main, b);
 	fiber_spawn(blk->rt, "nbd-sender", sender_main, b);

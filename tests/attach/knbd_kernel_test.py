@@ -114,6 +114,19 @@ def the_largest_requests_are_carried_out_in_pieces():
             expect(get(fd, 2 * MIB) == bytes(MIB) + data[MIB : 2 * MIB], "zeroing went wrong")
 
 
+def large_requests_use_the_same_memory_again():
+    def page_faults():
+        return int(read(f"/proc/{daemon.process.pid}/stat").rpartition(")")[2].split()[7])
+
+    with host_and_daemon("disk") as (host, daemon):
+        device = host.attach("disk", *KNBD)["device"]
+        for kind in ("write", "read"):
+            before = page_faults()
+            call("fio", "--name=large", f"--filename={device}", f"--rw={kind}", "--bs=1M", "--iodepth=4", "--ioengine=libaio", "--direct=1")
+            share = (page_faults() - before) * mmap.PAGESIZE / VOLUME_BYTES
+            expect(share < 0.15, f"{kind}: the daemon had {share:.2f} page faults for each page")
+
+
 def kills_stops_and_growth_under_load_are_pauses():
     for backend in ("io_uring", "epoll"):
         with harness.scratch_dir() as directory, harness.running(
@@ -308,6 +321,7 @@ def the_csi_driver_chooses_it_and_a_pod_outlasts_a_restart_and_grows():
 TESTS = [
     file_systems_trims_and_snapshots_work_on_both_block_sizes,
     the_largest_requests_are_carried_out_in_pieces,
+    large_requests_use_the_same_memory_again,
     kills_stops_and_growth_under_load_are_pauses,
     a_request_outlasts_its_timer_and_is_repeated_after_a_kill,
     a_device_that_lost_its_lease_or_was_forced_away_never_writes_again,

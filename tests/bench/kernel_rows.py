@@ -27,7 +27,7 @@ ROWS = (("4 KiB random read, depth 1", "randread", "4k", 1, ()), ("4 KiB random 
         ("1 MiB sequential read, depth 4", "read", "1m", 4, ()), ("1 MiB sequential write, depth 4", "write", "1m", 4, ()))
 WAYS = {"ublk": "ublk", "nvme": "NVMe over TCP", "knbd": "the kernel's NBD driver", "nbd": "nbdfuse and a loop device"}
 LOOP = "a loop device over a file"
-OTHERS = 30  # devices that a busy host has already
+OTHERS = 16  # devices that a busy host has already
 LIMIT_S = 1200
 
 
@@ -74,11 +74,11 @@ def attach_cost(host, volume, way, rounds):
 
 def attach_costs(host, daemon, rounds):
     """{row: {name: attach_cost()}}"""
-    daemon.api.volume_create("large", 1 << 40)
+    daemon.api.volume_create("large", 64 * harness.GIB)
     others = [f"other{number}" for number in range(OTHERS)]
     for other in others:
         daemon.api.volume_create(other, VOLUME_BYTES)
-    found = {"128 MiB": {}, "1 TiB": {}, f"beside {OTHERS} devices": {}}
+    found = {"128 MiB": {}, "64 GiB": {}, f"beside {OTHERS} devices": {}}
     small, large, crowded = found.values()
     for way, name in WAYS.items():
         small[name], large[name] = attach_cost(host, way, way, rounds), attach_cost(host, "large", way, rounds)
@@ -91,7 +91,7 @@ def attach_costs(host, daemon, rounds):
 
 
 def in_guest(rounds, seconds):
-    options = (f"--nvme=tcp:{attach_kernel_test.ADDRESS}", "--overcommit=1000000")
+    options = (f"--nvme=tcp:{attach_kernel_test.ADDRESS}", "--overcommit=10000")
     with attach_kernel_test.host_and_daemon(*WAYS, options=options) as (host, daemon), \
             harness.loop_device("/tmp/loop.img", VOLUME_BYTES) as loop:
         attaching = attach_costs(host, daemon, int(rounds))
