@@ -24,8 +24,9 @@
  *                             told to try again
  *     entries of a queue      NVMF_ENTRIES_MAX; a larger queue is refused, more commands than entries are dropped with their host
  *     data of one command     MDTS, 1 MiB; more is refused with the command
- *     data in a capsule       8 KiB; more ends the connection. Beyond the payload bytes below there are buffer_budget_bytes for it, and when
- *                             they are gone who holds most of them is dropped
+ *     data in a capsule       64 KiB on an I/O queue, else 8 KiB; more ends the connection. Beyond the payload bytes below there are
+ *                             buffer_budget_bytes for it, and when they are gone who holds most of them is dropped. A connection
+ *                             takes them for one capsule of over 8 KiB at a time, and is not read meanwhile
  *     payload bytes           connection_bytes_max a connection, buffer_budget_bytes in all, and no connection more than it
  *                             leaves for all others, nor a volume more than three times that; then commands wait for memory,
  *                             and at most a queue of them

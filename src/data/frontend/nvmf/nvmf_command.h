@@ -9,7 +9,8 @@
 
 #define NVMF_MDTS_SHIFT	   8 /* in pages of 4 KiB: 1 MiB */
 #define NVMF_DATA_MAX	   ((uint32_t)(4096u << NVMF_MDTS_SHIFT))
-#define NVMF_CAPSULE_MAX   8192u /* data in a command capsule */
+#define NVMF_CAPSULE_MAX   65536u /* data in a command capsule of an I/O queue */
+#define NVMF_CAPSULE_SMALL 8192u  /* of any other; and the most that Compare and Write takes */
 #define NVMF_LOG_BYTES_MAX NVMF_DATA_MAX
 
 enum nvmf_data { NVMF_NO_DATA, NVMF_DATA_TO_CONTROLLER, NVMF_DATA_TO_HOST };

@@ -282,6 +282,9 @@ struct nvmf_conn {
 	uint32_t awaiting;	 /* commands whose data was asked for */
 	uint32_t awaiting_large; /* of these, so large that it should land where it is wanted */
 	struct nvmf_request *fused_first;
+	struct nvmf_request
+		*large_extra; /* its large capsule has extra memory, so the next one waits for it */
+	bool is_paused;	      /* the receiver waits for that */
 	struct fmutex memory_turn;
 	struct delay delays[DELAY_LIMITS];
 	struct list free_requests, out;
@@ -340,8 +343,10 @@ struct nvmf_request *nvmf_request_new(struct nvmf_conn *c, const struct nvme_sqe
 void nvmf_request_free(struct nvmf_request *r);
 /* Memory for the payload, from the connection's share. Suspends. OXE_CLOSED if the connection broke meanwhile. */
 OX_CHECKED int nvmf_payload_get(struct nvmf_request *r, uint64_t bytes);
-/* The same for data that came in a capsule (at most NVMF_CAPSULE_MAX), without waiting: from beyond the budget if need be. */
-void nvmf_payload_get_capsule(struct nvmf_request *r, uint64_t bytes);
+/* The same without waiting: from beyond the budget if need be. */
+void nvmf_payload_get_now(struct nvmf_request *r, uint64_t bytes);
+/* By the receiver, for the data that follows in the capsule. A large one may suspend, and fail as nvmf_payload_get does. */
+OX_CHECKED int nvmf_payload_get_capsule(struct nvmf_request *r, uint32_t capsule_bytes);
 /* Start its fiber, now or when there is capacity: data, then nvmf_io_run() or nvmf_admin_run(), then the answer. Suspends: an I/O command is begun at once, and may be gone. */
 void nvmf_request_start(struct nvmf_request *r);
 /* Data came for a request in state NVMF_AWAITING_DATA: all of it. */

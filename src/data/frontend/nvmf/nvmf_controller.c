@@ -296,6 +296,8 @@ static void queue_add(struct nvmf_controller *ctrl, struct nvmf_conn *c, const s
 	c->controller = ctrl;
 	c->qid = le16_get(sqe->qid);
 	c->entries = (uint16_t)(le16_get(sqe->sqsize) + 1);
+	if (c->qid != NVME_ADMIN_QUEUE)
+		c->terms.rx_capsule_data_max = NVMF_CAPSULE_MAX;
 	c->sq_head = 1; /* Connect was the first */
 	c->no_flow_control = sqe->cattr & NVME_CATTR_NO_SQ_FLOW_CONTROL;
 	ctrl->queues[c->qid] = c;

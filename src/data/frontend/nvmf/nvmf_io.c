@@ -261,16 +261,16 @@ static uint16_t check_pair(const struct nvmf_request *first, const struct nvmf_r
 		return NVME_STATUS_INVALID_FIELD | NVME_STATUS_DNR;
 	if (a->offset_bytes != b->offset_bytes || a->len_bytes != b->len_bytes)
 		return NVME_STATUS_INVALID_FIELD | NVME_STATUS_DNR;
-	return a->data_bytes > NVMF_CAPSULE_MAX ? NVME_STATUS_ATOMIC_UNIT | NVME_STATUS_DNR : 0;
+	return a->data_bytes > NVMF_CAPSULE_SMALL ? NVME_STATUS_ATOMIC_UNIT | NVME_STATUS_DNR : 0;
 }
 
 /* Both have their memory at once, beyond the budget if need be: they are small, and one may not wait while the other holds some. */
 static int prepare_pair(struct nvmf_request *first, struct nvmf_request *second)
 {
 	if (!first->payload)
-		nvmf_payload_get_capsule(first, nvmf_payload_need(first));
+		nvmf_payload_get_now(first, nvmf_payload_need(first));
 	if (!second->payload)
-		nvmf_payload_get_capsule(second, nvmf_payload_need(second));
+		nvmf_payload_get_now(second, nvmf_payload_need(second));
 	int err = nvmf_fetch_data(first);
 	return err ? err : nvmf_fetch_data(second);
 }

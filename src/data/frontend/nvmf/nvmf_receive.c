@@ -4,7 +4,8 @@
  *     common header -> header -> (a capsule's data | a transfer's data, straight into its command's memory) -> the next
  *
  * Many small PDUs come out of one receive. While data is expected that is large, a header is received alone, so that the data
- * after it lands where the disk will take it from. Only the receiver reads the socket, and it waits for nothing but the host.
+ * after it lands where the disk will take it from. Only the receiver reads the socket. It waits for the host, and
+ * sometimes for the memory of a large capsule (nvmf_request.c).
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
 
@@ -109,8 +110,8 @@ static int take_capsule_data(struct nvmf_request *r, const struct nvmetcp_pdu *p
 	int err = skip_padding(c, pdu);
 	if (err || r->status || !command->in_capsule)
 		return err ? err : skip_data(c, pdu);
-	nvmf_payload_get_capsule(r, u64_max(pdu->data_bytes, nvmf_payload_need(r)));
-	err = receive_data(c, pdu, r->payload, &r->data_is_bad);
+	err = nvmf_payload_get_capsule(r, pdu->data_bytes)
+		      ?: receive_data(c, pdu, r->payload, &r->data_is_bad);
 	if (err == 0 && command->capsule_offset > 0)
 		memmove(r->payload, (uint8_t *)r->payload + command->capsule_offset, command->data_bytes);
 	return err;

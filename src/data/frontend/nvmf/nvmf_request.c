@@ -3,8 +3,8 @@
  *
  *     its fiber   memory -> (a write: R2T, and sleep until the receiver has put the data there) -> run -> answer
  *
- * The receiver, which brings the data that lets others end, never waits for memory: so those who wait wait for commands that
- * can end. Commands of one connection wait in a line, so that only the first of them
+ * The receiver brings the data that lets others end. So it waits for memory only while a command that needs nothing more from it
+ * will return some: those who wait wait for commands that can end. Commands of one connection wait in a line, so that only the first of them
  * is woken when memory comes back.
  *
  * A command that there is no capacity to run waits without a fiber. It holds nothing of the payload pool meanwhile: the running
@@ -61,6 +61,10 @@ static void payload_return(struct nvmf_request *r)
 		free(r->payload);
 		c->extra_bytes -= r->payload_bytes;
 		c->shard->extra_bytes -= c->is_broken ? 0 : r->payload_bytes;
+		if (c->large_extra == r) {
+			c->large_extra = NULL;
+			waitq_wake_all(&c->shard->memory);
+		}
 	} else {
 		rt_buf_put(c->shard->payloads, r->payload, r->payload_bytes);
 		c->in_flight_bytes -= r->payload_bytes;
@@ -168,28 +172,71 @@ static void extra_take(struct nvmf_conn *c, uint64_t bytes)
 	nvmf_conn_break(most);
 }
 
-void nvmf_payload_get_capsule(struct nvmf_request *r, uint64_t bytes)
+static void payload_take_extra(struct nvmf_request *r, uint64_t bytes)
 {
-	bytes = shard_buffer_bytes(bytes);
-	assert(bytes <= 2 * NVMF_CAPSULE_MAX);
-	if (!r->may_wait && has_memory(r->conn, bytes)) {
-		payload_take(r, bytes);
-		return;
-	}
 	r->payload = mem_alloc_aligned(RT_IO_ALIGN, bytes);
 	r->payload_bytes = bytes;
 	r->payload_is_extra = true;
 	extra_take(r->conn, bytes);
 }
 
-/* ---- its fiber ----------------------------------------------------------------------------------------------------------- */
+void nvmf_payload_get_now(struct nvmf_request *r, uint64_t bytes)
+{
+	bytes = shard_buffer_bytes(bytes);
+	assert(bytes <= 2 * NVMF_CAPSULE_MAX);
+	if (!r->may_wait && has_memory(r->conn, bytes))
+		payload_take(r, bytes);
+	else
+		payload_take_extra(r, bytes);
+}
 
-/* By when some of the data that is expected must come. */
+/* By when some of the data that is expected must come. It cannot while the receiver pauses. */
 static void watch_data(struct nvmf_conn *c)
 {
 	uint64_t now_ns = rt_now_ns(c->server->rt);
-	link_deadline(&c->link, c->awaiting ? now_ns + c->server->options.stall_timeout_ns : 0);
+	link_deadline(&c->link,
+		      c->awaiting && !c->is_paused ? now_ns + c->server->options.stall_timeout_ns : 0);
 }
+
+/* Will the command of `large_extra` end without the receiver? Not if it has no fiber yet, and those that have one wait for data. */
+static bool may_pause(const struct nvmf_conn *c)
+{
+	return c->large_extra && (list_empty(&c->waiting) || !c->awaiting);
+}
+
+/* A host that fills its queues with large capsules would soon use up the extra memory, and be dropped. So a connection takes that for
+ * one of them at a time, and the others stay in the socket. They do not pass a command that waits for memory either. */
+int nvmf_payload_get_capsule(struct nvmf_request *r, uint32_t capsule_bytes)
+{
+	struct nvmf_conn *c = r->conn;
+	const uint64_t bytes = shard_buffer_bytes(u64_max(capsule_bytes, nvmf_payload_need(r)));
+	if (capsule_bytes <= NVMF_CAPSULE_SMALL || nvmf_fuse(&r->sqe)) {
+		nvmf_payload_get_now(r, bytes);
+		return 0;
+	}
+	for (bool is_first = true; !c->is_broken; is_first = false) {
+		r->may_wait = !list_empty(&c->waiting) || !nvmf_command_fits(c);
+		if (!r->may_wait && !c->memory_turn.holder && has_memory(c, bytes) &&
+		    !shard_memory_is_short(c->in_flight_bytes, bytes)) {
+			payload_take(r, bytes);
+			return 0;
+		}
+		if (!may_pause(c)) {
+			c->large_extra = r;
+			payload_take_extra(r, bytes);
+			return 0;
+		}
+		c->shard->counts.payloads_delayed += is_first && !r->may_wait && !has_own_share(c, bytes);
+		c->is_paused = true;
+		watch_data(c);
+		waitq_wait(&c->shard->memory);
+		c->is_paused = false;
+		watch_data(c);
+	}
+	return OXE_CLOSED;
+}
+
+/* ---- its fiber ----------------------------------------------------------------------------------------------------------- */
 
 static int receive_asked_data(struct nvmf_request *r)
 {
@@ -202,6 +249,8 @@ static int receive_asked_data(struct nvmf_request *r)
 	r->waiter = fiber_current();
 	c->awaiting++;
 	c->awaiting_large += is_large;
+	if (c->is_paused && !may_pause(c))
+		waitq_wake_all(&c->shard->memory);
 	watch_data(c);
 	nvmf_ask_data(r);
 	fiber_park();

@@ -115,7 +115,7 @@ static struct nvmetcp_terms terms_at_first(void)
 {
 	return (struct nvmetcp_terms){
 		.side = NVMETCP_SIDE_CONTROLLER,
-		.rx_capsule_data_max = NVMF_CAPSULE_MAX,
+		.rx_capsule_data_max = NVMF_CAPSULE_SMALL,
 		.rx_data_max = NVMF_DATA_MAX,
 	};
 }

@@ -905,7 +905,7 @@ WITH_TARGET(lengths_that_cannot_be_end_the_connection)
 {
 	static const struct nvmetcp_ch odd[] = {
 		{NVMETCP_COMMAND, 0, 72, 72, {{0xff, 0xff, 0xff, 0xff}}},
-		{NVMETCP_COMMAND, 0, 72, 72, {{0x49, 0x20, 0, 0}}}, /* 8193 bytes of data */
+		{NVMETCP_COMMAND, 0, 72, 72, {{0x49, 0, 1, 0}}}, /* 65537 bytes of data */
 		{NVMETCP_COMMAND, 0, 72, 72, {{0, 0, 0, 0}}},
 		{NVMETCP_COMMAND, 0, 255, 0, {{0xff, 0, 0, 0}}},
 		{NVMETCP_H2C_DATA, 0, 24, 24, {{24, 0, 0, 0}}},
@@ -1043,6 +1043,119 @@ WITH_OPTIONS(who_sends_more_than_there_is_memory_for_is_dropped_and_others_are_s
 	host_close(&admins[0]);
 	host_close(&admins[1]);
 	detach(&other);
+	free(data);
+}
+
+static uint16_t write_send(struct host *h, const uint8_t *data, uint64_t offset_bytes, uint32_t len_bytes)
+{
+	struct nvme_sqe sqe = {.opcode = NVME_IO_WRITE, .nsid = le32_of(1)};
+	nvme_rw_set(&sqe, offset_bytes / frame.lba_bytes, len_bytes / frame.lba_bytes, 0);
+	return host_command(h, &sqe, data, len_bytes, len_bytes <= NVMF_CAPSULE_MAX);
+}
+
+WITH_TARGET(a_write_of_up_to_64_kib_takes_one_round_trip)
+{
+	static struct nvme_id_ctrl c;
+	struct pair p = attach(BOTH);
+	uint8_t *out = pattern(68 * KiB, 1), *in = mem_alloc(64 * KiB);
+	CHECK_EQ(host_admin(&p.admin, NVME_ADMIN_IDENTIFY, 0, NVME_CNS_CONTROLLER, 0, &c, sizeof(c), NULL),
+		 0);
+	CHECK_EQ(le32_get(c.ioccsz) * NVME_CAPSULE_UNIT, sizeof(struct nvme_sqe) + 64 * KiB);
+	for (uint32_t bytes = 16 * KiB; bytes <= 64 * KiB; bytes *= 2) {
+		struct host_pdu answer;
+		write_send(&p.io, out, bytes, bytes);
+		CHECK(host_pdu(&p.io, &answer));
+		CHECK_EQ(answer.pdu.type, NVMETCP_RESPONSE);
+		free(answer.data);
+		CHECK_EQ(host_io(&p.io, NVME_IO_READ, bytes / 512, bytes / 512, 0, in, NULL, bytes), 0);
+		CHECK(memcmp(in, out, bytes) == 0);
+	}
+	uint8_t head[NVMETCP_HEAD_MAX];
+	const struct nvme_sqe sqe = {.opcode = NVME_IO_WRITE, .nsid = le32_of(1)};
+	host_send(&p.io, head, nvmetcp_command_build(head, &p.io.terms, &sqe, 68 * KiB));
+	expect_cut(&p.io, NVMETCP_FES_INVALID_HEADER);
+	detach(&p);
+	free(in);
+	free(out);
+}
+
+#define FLOOD_QUEUES 8u
+#define FLOOD_WRITES 120u
+
+static void writes_finish(struct host *h, const uint8_t *data)
+{
+	for (unsigned answers = 0; answers < FLOOD_WRITES;) {
+		struct host_pdu got;
+		CHECK(host_pdu(h, &got));
+		if (got.pdu.type == NVMETCP_R2T) {
+			const struct nvmetcp_data *r2t = (const void *)got.head;
+			host_data(h, NVMETCP_FLAG_LAST, le16_get(r2t->cccid), le16_get(r2t->ttag), 0, data,
+				  128 * KiB);
+		} else {
+			CHECK_EQ(le16_get(((const struct nvmetcp_response *)got.head)->cqe.status), 0);
+			answers++;
+		}
+		free(got.data);
+	}
+}
+
+struct flood {
+	struct host host;
+	const uint8_t *data;
+	struct rt_group *done;
+};
+
+/* Every 40th write is too large for a capsule, so its data comes behind all the capsules. */
+static void flood_run(void *arg)
+{
+	struct flood *f = arg;
+	for (unsigned i = 0; i < FLOOD_WRITES; i++)
+		write_send(&f->host, f->data, i * 64 * KiB, i % 40 ? 64 * KiB : 128 * KiB);
+	writes_finish(&f->host, f->data);
+	group_done(f->done);
+}
+
+static void flood(uint64_t disk_ns)
+{
+	struct host admin = host_begin(ADDRESS, target.nqn, 0);
+	struct flood floods[FLOOD_QUEUES];
+	struct rt_group done;
+	uint8_t *data = pattern(128 * KiB, 1);
+	group_init(&done);
+	group_add(&done, FLOOD_QUEUES);
+	pool_double_delay(frame.pool, disk_ns);
+	for (uint16_t i = 0; i < FLOOD_QUEUES; i++) {
+		floods[i] = (struct flood){host_queue(ADDRESS, &admin, target.nqn, i + 1, 0), data, &done};
+		fiber_spawn(frame.rt, "flood", flood_run, &floods[i]);
+	}
+	group_wait(&done);
+	CHECK_EQ(dropped(), 0);
+	for (size_t i = 0; i < FLOOD_QUEUES; i++)
+		host_close(&floods[i].host);
+	host_close(&admin);
+	free(data);
+}
+
+/* They hold 60 MiB, and the budget with all extra memory is 32. */
+WITH_OPTIONS(a_host_whose_large_capsules_exceed_the_memory_waits_for_a_slow_disk_and_is_not_dropped,
+	     .buffer_budget_bytes = 16 * MiB)
+{
+	flood(5 * NS_PER_S);
+}
+
+WITH_OPTIONS(large_capsules_that_wait_for_a_fiber_do_not_hold_up_the_data_of_those_that_have_one,
+	     .requests_max = 1)
+{
+	struct pair p = attach(0);
+	uint8_t *data = pattern(128 * KiB, 1);
+	struct nvmf_stats stats;
+	const uint64_t begin_ns = rt_now_ns(frame.rt);
+	for (unsigned i = 0; i < FLOOD_WRITES; i++)
+		write_send(&p.io, data, 0, i < FLOOD_WRITES - 8 ? 128 * KiB : 64 * KiB);
+	writes_finish(&p.io, data);
+	nvmf_server_stats(target.server, &stats);
+	CHECK(stats.requests_delayed > 0 && rt_now_ns(frame.rt) - begin_ns < NS_PER_S);
+	detach(&p);
 	free(data);
 }
 
