@@ -2,6 +2,7 @@
 #include "daemon/oxbowd_disks.h"
 
 #include "base/text.h"
+#include "host/write_cache.h"
 
 #include <glob.h>
 #include <stdio.h>
@@ -133,6 +134,7 @@ static void look_work(void *arg)
 	l->disk.has_kernel_name = is_kernel_name(l->path);
 	l->disk.exists = stat(l->path, &st) == 0 && S_ISBLK(st.st_mode);
 	l->disk.is_volume = l->disk.exists && device_is_volume(st.st_rdev);
+	l->disk.is_write_through = l->disk.exists && cache_kind_read(st.st_rdev) == CACHE_WRITES_THROUGH;
 	if (l->disk.exists && l->disk.has_kernel_name)
 		link_find(st.st_rdev, l->disk.link);
 }

@@ -305,6 +305,48 @@ def a_host_that_follows_connects_only_to_nodes_that_can_serve_and_a_move_to_anot
         host.expect_nothing("detached")
 
 
+def commits_cost(disk, pool_disk, size_bytes, count=20):
+    """For each commit: the flushes that the kernel sends to the volume, and those that the pool's disk gets."""
+    def flushes():
+        head = os.path.basename(os.path.realpath(disk))
+        ways = pathlib.Path("/sys/block").glob(head.replace("n1", "c*n1"))
+        return [sum(int((device / "stat").read_text().split()[15]) for device in devices)
+                for devices in (ways, [pathlib.Path("/sys/block", os.path.basename(pool_disk))])]
+    before, block, back = flushes(), mmap.mmap(-1, size_bytes), mmap.mmap(-1, size_bytes)
+    with open(os.open(disk, os.O_RDWR | os.O_DIRECT), "r+b", buffering=0) as file:
+        for i in range(count):
+            block[:] = os.urandom(size_bytes)
+            os.pwrite(file.fileno(), block, i * size_bytes)
+            os.fdatasync(file.fileno())
+            expect(os.preadv(file.fileno(), [back], i * size_bytes) == size_bytes and back[:] == block[:], "a commit reads otherwise")
+    return [(after - was) / count for after, was in zip(flushes(), before)]
+
+
+def a_commit_needs_no_flush_on_disks_without_a_cache_and_stays_durable_when_one_with_a_cache_joins():
+    with harness.scratch_dir() as directory, contextlib.ExitStack() as stack:
+        disks = [stack.enter_context(harness.loop_device(f"{directory}/disk{i}", field_kernel.POOL_BYTES)) for i in range(3)]
+        for disk in disks[:2]:
+            pathlib.Path(f"/sys/block/{os.path.basename(disk)}/queue/write_cache").write_text("write through")
+        directory, nodes = stack.enter_context(cluster(lambda at, i: clusters.open_node(at, i, pool_path=disks[i]), field_kernel.SIZES))
+        volume_make(nodes[0], copies="p0,p1", size_bytes=8 * MIB)
+        nqn = nodes[0].api.volume("db")["nqn"]
+        wait_until(lambda: state_at(nodes[1]) == "live", "the volume, in the eyes of another node")
+        host = attach_kernel.GuestHost(directory, nodes[0].socket)
+        link = host.attach("db", "--by", "nvme")["link"]
+        wait_paths(nqn, nodes[0])
+        with explained(nodes, nqn):
+            for size_bytes in (4096, 16384, 65536):
+                expect(commits_cost(link, disks[0], size_bytes)[0] == 0, f"a commit of {size_bytes} bytes takes a flush")
+            nodes[0].api.call("PUT", "/v1/volumes/db/copies/p2")
+            wait_until(lambda: len(clusters.members_of(nodes[0])) == 3, "the third replica")
+            for primary in (nodes[0], nodes[2], nodes[0]):
+                move(primary)
+                wait_paths(nqn, primary)
+                expect(commits_cost(link, disks[2], 16384)[1] >= 1, f"a commit at {primary.name} was left in a disk's cache")
+        host.detach("db")
+        host.expect_nothing("detached")
+
+
 def dd(*words):
     return subprocess.Popen(["dd", "bs=64k", "count=4", "status=none", *words], stdout=subprocess.PIPE)
 
@@ -464,6 +506,7 @@ def a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_
 
 TESTS = [
     a_primary_that_is_killed_or_frozen_fails_over_at_the_defaults_and_that_is_a_pause,
+    a_commit_needs_no_flush_on_disks_without_a_cache_and_stays_durable_when_one_with_a_cache_joins,
     an_attached_snapshot_follows_the_primary_and_keeps_the_access_list,
     ublk_devices_on_a_node_without_a_replica_follow_the_primary_and_outlive_their_daemon,
     a_ublk_device_fails_if_its_volume_was_reverted_while_its_daemon_was_frozen_or_dead,

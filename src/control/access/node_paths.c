@@ -124,6 +124,17 @@ static uint32_t path_number(void *ctx, const struct uuid *volume_id)
 	return n->access->number;
 }
 
+static bool disks_are_write_through(const struct facts *facts, const struct uuid *volume_id)
+{
+	const struct fact_view *view = facts_view(facts, volume_id);
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+		if (!pool || !pool->is_write_through)
+			return false;
+	}
+	return view != NULL;
+}
+
 static bool path_find(void *ctx, const struct uuid *volume_id, struct nvmf_path_volume *out)
 {
 	const struct node *n = ctx;
@@ -132,7 +143,8 @@ static bool path_find(void *ctx, const struct uuid *volume_id, struct nvmf_path_
 		return false;
 	*out = (struct nvmf_path_volume){
 		.info = {.id = f->id, .size_bytes = f->size_bytes, .lba_bytes = f->lba_bytes},
-		.is_home = uuid_equal(&f->home_id, &n->id)};
+		.is_home = uuid_equal(&f->home_id, &n->id),
+		.is_write_through = disks_are_write_through(&n->meta->facts, volume_id)};
 	memcpy(out->name, f->name, sizeof(out->name));
 	return true;
 }

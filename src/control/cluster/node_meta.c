@@ -346,6 +346,7 @@ static void pool_describe(const struct node_pool *p, const struct fact_pool *was
 	if (!is->is_open)
 		return;
 	pool_stats(p->pool, &stats);
+	is->is_write_through = p->is_write_through;
 	is->size_bytes = stats.total_bytes;
 	is->free_bytes = stats.free_bytes;
 	is->unbacked_bytes = stats.unbacked_bytes;
@@ -376,7 +377,7 @@ static bool pool_differs(const struct node_pool *p, const struct fact_pool *was,
 	       was->has_volumes != is->has_volumes || was->is_damaged != is->is_damaged ||
 	       was->size_bytes != is->size_bytes || was->is_full != is->is_full ||
 	       (!was->overhead_bytes && is->overhead_bytes) || was->is_stalled != is->is_stalled ||
-	       was->is_file_deleted != is->is_file_deleted ||
+	       was->is_file_deleted != is->is_file_deleted || was->is_write_through != is->is_write_through ||
 	       was->is_file_system_full != is->is_file_system_full || was->disk_errors != is->disk_errors ||
 	       !is_near(was->free_bytes, is->free_bytes, fact_pool_capacity_bytes(is) / free_parts);
 }

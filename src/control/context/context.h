@@ -54,6 +54,7 @@ struct node_disk {
 	bool exists;		  /* as a block device */
 	bool has_kernel_name;	  /* as /dev/sdb, which may be another disk after the next boot */
 	bool is_volume;		  /* an attached volume, or built on one: reading it may hang */
+	bool is_write_through;	  /* it has no volatile cache */
 	char link[NODE_PATH_MAX]; /* a name that follows the disk; "": it has none */
 };
 

@@ -364,6 +364,7 @@ static int pool_attempt(struct node_pool *p, bool may_search, struct node_why *w
 	if (err)
 		return err;
 	options.seeks_slowly = pool_disk_seeks_slowly(p->node, p->path);
+	p->is_write_through = pool_disk_look(p->node, p->path).is_write_through;
 	rt_disk_move(disk, p->rt);
 	err = pool_open(disk, &options, &pool);
 	if (err)

@@ -314,6 +314,7 @@ static int pool_adopt(struct node *n, struct rt_disk *disk, const char *path,
 	struct node_pool *p = node_pool_new(n, &pool_ident(pool)->id, pool_ident(pool)->name, path);
 	p->request = made ? *made : (struct request_digest){0};
 	p->rt = pool_reactor(pool);
+	p->is_write_through = named.is_write_through;
 	p->keeper.state = KEEPER_OPENING;
 	p->identity.generation = pool_generation(pool);
 	memcpy(p->identity.link, named.link, sizeof(named.link));

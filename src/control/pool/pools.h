@@ -155,6 +155,7 @@ struct node_pool {
 	struct pool *pool;	   /* NULL unless open */
 	struct replica_door *door; /* for copies in it; NULL unless open, and while it is being closed */
 	bool is_shut_down;	   /* the daemon is about to exit: the pool gets no door again */
+	bool is_write_through;	   /* its disk had no volatile cache when it was opened */
 	struct rt_disk *disk;
 	uint32_t users;
 	uint32_t point_calls, point_stops; /* see point_calls_stop */

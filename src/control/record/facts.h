@@ -13,7 +13,7 @@
  *                             "free_bytes", "has_volumes", "is_damaged", "tags",
  *                             "is_evacuating", "is_full", "is_stalled", "is_file_deleted",
  *                             "unbacked_bytes", "is_file_system_full", "overhead_bytes",
- *                             "checksum_errors", "scrub_request_ms"}
+ *                             "checksum_errors", "scrub_request_ms", "is_write_through"}
  *     volume/VOLUME          {"format", "name", "size_bytes", "block_size_bytes",          create, rename, grow, move, delete;
  *                             "home", "state", "created_wall_ns", "limits",                home, placed, deeds: also the manager
  *                             "replicas", "spread", "locality", "tags", "placed", "deeds",
@@ -126,9 +126,10 @@ struct fact_pool {
 	struct uuid id, node_id;
 	uint64_t revision;
 	bool is_open, is_evacuating, is_full, is_file_system_full, is_file_deleted;
-	bool is_stalled;  /* pool_is_stalled(): it gets no new replicas */
-	bool is_damaged;  /* part of its list of volumes is lost: nothing new can be made in it */
-	bool has_volumes; /* that are in it alone; true as long as nobody knows */
+	bool is_write_through; /* its disk has no volatile cache. Only speed may depend on that */
+	bool is_stalled;       /* pool_is_stalled(): it gets no new replicas */
+	bool is_damaged;       /* part of its list of volumes is lost: nothing new can be made in it */
+	bool has_volumes;      /* that are in it alone; true as long as nobody knows */
 	uint64_t size_bytes, free_bytes;	   /* as they were when it mattered last */
 	uint64_t unbacked_bytes;		   /* as in pool_stats */
 	uint64_t overhead_bytes;		   /* pool_overhead_bytes(); 0: its node does not say */

@@ -116,6 +116,8 @@ char *fact_pool_value(const struct fact_pool *pool)
 		js_set_bool(o, "is_file_system_full", true);
 	if (pool->is_stalled)
 		js_set_bool(o, "is_stalled", true);
+	if (pool->is_write_through)
+		js_set_bool(o, "is_write_through", true);
 	if (pool->is_file_deleted)
 		js_set_bool(o, "is_file_deleted", true);
 	if (pool->checksum_errors)
@@ -485,6 +487,7 @@ int fact_pool_decode(const struct js *o, struct fact_pool *p)
 		p->unbacked_bytes = 0;
 	p->overhead_bytes = document_u64(o, "overhead_bytes");
 	p->is_stalled = js_true(js_get(o, "is_stalled"));
+	p->is_write_through = js_true(js_get(o, "is_write_through"));
 	p->is_file_deleted = js_true(js_get(o, "is_file_deleted"));
 	p->is_evacuating = js_true(js_get(o, "is_evacuating"));
 	js_u64(js_get(o, "checksum_errors"), &p->checksum_errors);

@@ -261,6 +261,8 @@ const char *engine_name(
 	const struct engine *e); /* "POOL/VOLUME[@SNAPSHOT]"; of a mirrored volume without "POOL/" */
 const struct uuid *engine_volume_id(const struct engine *e);	       /* of a snapshot: its volume's */
 bool engine_is_of_pool(const struct engine *e, const char *pool_name); /* no mirrored volume is */
+/* False only for a replicated volume whose acknowledged writes are all durable. Not of a route. Does not suspend. */
+bool engine_needs_flush(const struct engine *e);
 bool engine_is_of_volume(const struct engine *e, const struct uuid *volume_id);
 /* The names of the volume's snapshots in order of age, of a snapshot those of its volume. Not all need be ancestors:
  * engine_extents says. Does not suspend, nor may `fn`; it returns false to stop. */

@@ -9,6 +9,7 @@
 
 #include "base/prng.h"
 #include "data/replication/incomplete.h"
+#include "data/replication/mirror_changes.h"
 
 #include <stdio.h>
 
@@ -142,6 +143,12 @@ bool engine_mirror_serves(const struct engine_mirror *m)
 static struct mirror *mirror_of(const struct engine *e)
 {
 	return e->target.mirror->mirror;
+}
+
+bool engine_needs_flush(const struct engine *e)
+{
+	assert(!e->route);
+	return !e->target.mirror || mirror_needs_flush(mirror_of(e));
 }
 
 /* Does not wait until it serves: that is for whoever opens it (engine_wait). */

@@ -14,5 +14,7 @@ OX_CHECKED int mirror_changes(struct mirror *m, const struct uuid *layer_id, con
 			      size_t max, size_t *count);
 /* What clients have written, zeroed and trimmed through this engine. It grows before a change is acknowledged. Does not suspend. */
 uint64_t mirror_changed_bytes(const struct mirror *m);
+/* Is an acknowledged change only cached, or would a flush report that one is lost (V11)? Does not suspend. */
+bool mirror_needs_flush(const struct mirror *m);
 
 #endif

@@ -15,15 +15,10 @@ static uint32_t queues_answer(const struct nvmf_controller *ctrl)
 	return (ctrl->queues_granted - 1u) | (ctrl->queues_granted - 1u) << 16;
 }
 
-static bool has_write_cache(const struct nvmf_controller *ctrl)
-{
-	return nvmf_is_volume(ctrl) && ctrl->is_local && !nvmf_info(ctrl)->read_only;
-}
-
 /* Where there is one it cannot be turned off, only flushed. */
 static uint16_t set_write_cache(const struct nvmf_controller *ctrl, uint32_t value)
 {
-	if (!has_write_cache(ctrl))
+	if (!ctrl->has_cache)
 		return NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	return value & 1 ? 0 : NVME_NO_RETRY(NVME_STATUS_FEATURE_NOT_CHANGEABLE);
 }
@@ -149,7 +144,7 @@ static uint16_t get_feature(struct nvmf_request *r, uint8_t feature, bool is_def
 		return 0;
 	case NVME_FEATURE_WRITE_CACHE:
 		r->result = 1;
-		return has_write_cache(ctrl) ? 0 : NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
+		return ctrl->has_cache ? 0 : NVME_NO_RETRY(NVME_STATUS_INVALID_FIELD);
 	case NVME_FEATURE_QUEUES:
 		r->result = queues_answer(r->conn->controller);
 		return 0;

@@ -177,9 +177,8 @@ struct nvmf_controller {
 	enum nvmf_origin origin; /* of each of them */
 	bool must_prove;	 /* itself, on every queue: the list has a secret for it */
 	bool is_near;		 /* the connection comes from this machine, perhaps from a proxy */
-	bool is_local; /* so does the host, by evidence: what takes our memory away takes the host, too (V11), */
-	bool has_paths;	  /* but it may have other ways to the volume, and not know of a write cache */
-	bool was_flushed; /* it knows of one */
+	bool has_cache; /* it reports a volatile write cache. That is decided once, and binds its writes (V11) */
+	bool knows_cache;		/* the host is known to flush it */
 	uint64_t ana_changes, ana_seen; /* of its state as a way; the host has read the log as of then, */
 	bool follows_paths;		/* if it ever has */
 	uint8_t hostid[16];
@@ -437,10 +436,8 @@ static inline const char *nvmf_name(const struct nvmf_controller *ctrl)
 /* Does more than one node answer for the volume? Then also what is on record of it. Does not suspend. */
 bool nvmf_path_find(const struct nvmf_server *server, const struct uuid *volume_id,
 		    struct nvmf_path_volume *out);
-/* Does one beside this node? Does not suspend. */
 bool nvmf_path_find_snapshot(const struct nvmf_server *server, const struct uuid *snapshot_id,
 			     struct nvmf_path_volume *out);
-bool nvmf_path_has_others(const struct nvmf_server *server, const struct uuid *volume_id);
 /* A note of any volume that may be asked for here (engines_note_get). Suspends. */
 OX_CHECKED int nvmf_note_get(struct nvmf_server *server, const struct uuid *volume_id,
 			     enum pool_note_kind kind, void *data, uint32_t *len_bytes);

@@ -238,7 +238,6 @@ struct subject {
 	struct engine *engine; /* NULL: discovery, what is foreign, and */
 	bool is_away;	       /* a volume that is served elsewhere */
 	struct nvmf_path_volume away;
-	bool has_paths;
 	uint16_t cntlid; /* for its next controller */
 };
 
@@ -257,6 +256,28 @@ static void subsystem_join(struct nvmf_controller *ctrl, const struct subject *s
 	list_add_tail(&ctrl->subsystem->controllers, &ctrl->link_in_subsystem);
 }
 
+/*
+ * V11: a host that outlives our power loss would never learn that acknowledged writes are gone. So there is a volatile cache only for one
+ * that is on this machine, by evidence.
+ *
+ * Where no replica's disk has a cache, a flush would only cost a second round trip, so none is reported. But the host may have unflushed
+ * writes from an earlier association, and must then be left a reason to flush them.
+ *
+ * The host of a replicated volume may have been told of no cache before, on another path or in an earlier association. Linux goes on
+ * believing that for a moment after it reconnects, and before 6.11 for ever. So its writes are durable until it has flushed.
+ */
+static void cache_decide(struct nvmf_controller *ctrl, const struct subject *s)
+{
+	const struct nvmf_options *o = &ctrl->server->options;
+	struct nvmf_path_volume known;
+	const bool is_replicated = nvmf_path_find(ctrl->server, subject_volume_id(s), &known);
+	const bool is_local = ctrl->is_near && o->is_local_host && o->is_local_host(ctrl->hostnqn);
+	const bool needs_none =
+		is_replicated && known.is_write_through && !(s->engine && engine_needs_flush(s->engine));
+	ctrl->has_cache = is_local && !needs_none && !nvmf_info(ctrl)->read_only;
+	ctrl->knows_cache = !is_replicated;
+}
+
 static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct nvme_connect_data *data,
 					       const struct subject *subject)
 {
@@ -266,7 +287,6 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 	ctrl->rt = server->rt;
 	ctrl->engine = subject->engine;
 	ctrl->away = subject->away;
-	ctrl->has_paths = subject->has_paths;
 	ctrl->cntlid = subject->cntlid;
 	ctrl->queues_granted = nvmf_queues_to_grant(server);
 	ctrl->since_wall_ns = rt_wall_ns(server->rt);
@@ -283,8 +303,7 @@ static struct nvmf_controller *controller_make(struct nvmf_conn *c, const struct
 	htab_insert(&server->controllers_by_name, &ctrl->by_name, name_hash(ctrl->subnqn));
 	server->stats.controllers++;
 	if (subject->engine || subject->is_away) {
-		const struct nvmf_options *o = &server->options;
-		ctrl->is_local = ctrl->is_near && o->is_local_host && o->is_local_host(ctrl->hostnqn);
+		cache_decide(ctrl, subject);
 		subsystem_join(ctrl, subject);
 	}
 	return ctrl;
@@ -331,7 +350,6 @@ static int open_volume(struct nvmf_server *server, const struct uuid *id, struct
 	if (err)
 		out->engine = NULL;
 	out->is_away = err && nvmf_path_find(server, id, &out->away);
-	out->has_paths = nvmf_path_has_others(server, id);
 	return out->is_away ? 0 : err;
 }
 

@@ -77,7 +77,7 @@ static void put_io(const struct nvmf_controller *ctrl, struct nvme_id_ctrl *w)
 	put_queues(w);
 	w->oncs = le16_of(NVME_ONCS_COMPARE | NVME_ONCS_VERIFY | (can_write ? ONCS_OF_WRITERS : 0));
 	w->fuses = le16_of(can_write ? NVME_FUSES_COMPARE_WRITE : 0);
-	w->vwc = NVME_VWC_FLUSH_ALL | (can_write && ctrl->is_local ? NVME_VWC_PRESENT : 0);
+	w->vwc = NVME_VWC_FLUSH_ALL | (ctrl->has_cache ? NVME_VWC_PRESENT : 0);
 	w->acwu = le16_of((uint16_t)(NVMF_CAPSULE_SMALL / nvmf_info(ctrl)->lba_bytes - 1));
 }
 

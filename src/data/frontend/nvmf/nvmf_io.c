@@ -72,18 +72,11 @@ static struct engine *engine_of(const struct nvmf_request *r)
 	return r->conn->controller->engine;
 }
 
-/* V11: a host that outlives our power loss would never learn that acknowledged writes are gone, and go on without them. So for
- * one that is not on this node there is no volatile cache: what is answered is durable. And one that is, but has ways over other nodes
- * as well, may believe what those say: Linux before 6.11 believes whichever it found first, and never flushes if that had no cache.
- * So there is none for it until it flushes. */
-static bool counts_on_cache(const struct nvmf_controller *ctrl)
-{
-	return ctrl->is_local && (!ctrl->has_paths || ctrl->was_flushed);
-}
-
+/* V11: what is answered is durable, unless the host knows that it has to flush. */
 static unsigned fua_of(const struct nvmf_request *r)
 {
-	return r->command.fua || !counts_on_cache(r->conn->controller) ? VOL_FUA : 0;
+	const struct nvmf_controller *ctrl = r->conn->controller;
+	return r->command.fua || !ctrl->has_cache || !ctrl->knows_cache ? VOL_FUA : 0;
 }
 
 static int run_read(struct nvmf_request *r)
@@ -185,7 +178,7 @@ static int run_on_data(struct nvmf_request *r, uint16_t *status)
 	case NVME_IO_WRITE:
 		return run_write(r);
 	case NVME_IO_FLUSH:
-		r->conn->controller->was_flushed = true;
+		r->conn->controller->knows_cache = true;
 		return engine_flush(engine_of(r));
 	case NVME_IO_WRITE_ZEROES:
 		return run_zero(r);

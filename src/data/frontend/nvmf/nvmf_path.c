@@ -43,22 +43,6 @@ static bool is_snapshot(const struct nvmf_subsystem *s)
 	return !uuid_equal(&s->id, &s->volume_id);
 }
 
-static void count_one(void *ctx, const char *address)
-{
-	(void)address;
-	++*(uint32_t *)ctx;
-}
-
-bool nvmf_path_has_others(const struct nvmf_server *server, const struct uuid *volume_id)
-{
-	struct nvmf_path_volume known;
-	uint32_t count = 0;
-	if (!nvmf_path_find(server, volume_id, &known))
-		return false;
-	server->paths.addresses_walk(server->paths.ctx, count_one, &count);
-	return count > 0;
-}
-
 int nvmf_note_get(struct nvmf_server *server, const struct uuid *volume_id, enum pool_note_kind kind,
 		  void *data, uint32_t *len_bytes)
 {

@@ -13,7 +13,7 @@
 /* ---- the other nodes, as a test says ------------------------------------------------------------------------------------- */
 
 static struct {
-	bool is_known, is_home;
+	bool is_known, is_home, is_write_through;
 	uint32_t number, others;
 	uint64_t size_bytes;
 } record;
@@ -33,7 +33,8 @@ static bool find(void *ctx, const struct uuid *volume_id, struct nvmf_path_volum
 	*out = (struct nvmf_path_volume){
 		.info = {.id = *volume_id, .size_bytes = record.size_bytes, .lba_bytes = 512},
 		.name = "disk",
-		.is_home = record.is_home};
+		.is_home = record.is_home,
+		.is_write_through = record.is_write_through};
 	return true;
 }
 
@@ -80,6 +81,7 @@ static void serve(void)
 						.addresses_walk = addresses_walk,
 						.note_get = note_get};
 	record.is_known = record.is_home = true;
+	record.is_write_through = false;
 	record.number = 7;
 	record.others = 2;
 	record.size_bytes = MIRROR_DOUBLE_BYTES;
@@ -464,10 +466,79 @@ WITH_COPIES(a_near_host_that_may_have_found_another_way_first_has_no_cache_until
 	CHECK_EQ(write_page(&p, 0, 3), 0);
 	CHECK_EQ(mirrored.durable, before);
 	detach(&p);
-	record.others = 0; /* alone there is one way */
+	record.others = 0; /* an earlier association may have told it of no cache */
 	p = attach(NVME_ANA_OPTIMIZED);
 	CHECK_EQ(write_page(&p, 0, 4), 0);
-	CHECK_EQ(mirrored.durable, before);
+	CHECK_EQ(mirrored.durable, before + 2);
+	detach(&p);
+	nvmf_server_close(server);
+}
+
+static bool has_write_cache(struct pair *p)
+{
+	static struct nvme_id_ctrl c;
+	CHECK_EQ(host_admin(&p->admin, NVME_ADMIN_IDENTIFY, 0, NVME_CNS_CONTROLLER, 0, &c, sizeof(c), NULL),
+		 0);
+	return c.vwc & NVME_VWC_PRESENT;
+}
+
+/* After a flush, by which a host shows that it knows of a cache. */
+static bool write_is_durable(struct pair *p)
+{
+	CHECK_EQ(host_io(&p->io, NVME_IO_FLUSH, 0, 1, 0, NULL, NULL, 0), 0);
+	mirror_double_caches();
+	const uint64_t before = mirrored.durable;
+	CHECK_EQ(write_page(p, 0, 1), 0);
+	return mirrored.durable >= before + 2;
+}
+
+WITH_COPIES(a_local_host_is_told_of_no_cache_where_no_disk_has_one_and_that_holds_when_one_joins, 2)
+{
+	serve();
+	mirror_double_whole();
+	record.is_write_through = true;
+	struct pair p = attach(NVME_ANA_OPTIMIZED);
+	CHECK(!has_write_cache(&p) && write_is_durable(&p));
+	record.is_write_through = false;
+	nvmf_server_changed(server);
+	CHECK(!has_write_cache(&p) && write_is_durable(&p));
+	detach(&p);
+	p = attach(NVME_ANA_OPTIMIZED);
+	CHECK(has_write_cache(&p) && !write_is_durable(&p));
+	detach(&p);
+	nvmf_server_close(server);
+}
+
+WITH_COPIES(a_path_without_a_cache_keeps_its_word_when_the_volume_comes_to_it, 2)
+{
+	serve();
+	record.is_write_through = true;
+	leave();
+	struct pair p = attach(NVME_ANA_INACCESSIBLE);
+	CHECK(!has_write_cache(&p));
+	record.is_write_through = false;
+	come();
+	mirror_double_whole();
+	CHECK_EQ(state_of(&p), NVME_ANA_OPTIMIZED);
+	CHECK(!has_write_cache(&p) && write_is_durable(&p));
+	detach(&p);
+	nvmf_server_close(server);
+}
+
+WITH_COPIES(a_host_that_reconnects_keeps_its_cache_while_writes_are_unflushed, 2)
+{
+	serve();
+	mirror_double_whole();
+	struct pair p = attach(NVME_ANA_OPTIMIZED);
+	CHECK(!write_is_durable(&p));
+	detach(&p);
+	record.is_write_through = true;
+	p = attach(NVME_ANA_OPTIMIZED);
+	CHECK(has_write_cache(&p));
+	CHECK_EQ(host_io(&p.io, NVME_IO_FLUSH, 0, 1, 0, NULL, NULL, 0), 0);
+	detach(&p);
+	p = attach(NVME_ANA_OPTIMIZED);
+	CHECK(!has_write_cache(&p));
 	detach(&p);
 	nvmf_server_close(server);
 }

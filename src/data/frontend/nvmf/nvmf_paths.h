@@ -16,7 +16,8 @@ struct nvmf_path_volume {
 	struct vol_info info;  /* as it is on record; it follows the volume a moment later */
 	struct uuid volume_id; /* set only for a snapshot: whose it is */
 	char name[POOL_NAME_MAX + 1];
-	bool is_home; /* an engine of it runs here, or will in a moment */
+	bool is_home;	       /* an engine of it runs here, or will in a moment */
+	bool is_write_through; /* no replica's disk has a volatile cache */
 };
 
 typedef void (*nvmf_node_fn)(void *ctx, const struct uuid *id, const char *address, bool is_alive,

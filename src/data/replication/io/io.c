@@ -1,6 +1,7 @@
 /* io.c: the calls of clients: their checks, and how long ones are divided. See io.h. */
 #include "data/replication/io/private.h"
 #include "data/replication/mirror_changes.h"
+#include "data/replication/mirror_lost.h"
 #include "data/replication/incomplete.h"
 
 #define WIDEN_BYTES_MAX	   NARROW(MiB, 16 * KiB)
@@ -296,6 +297,12 @@ static int flush_rounds(struct mirror *m, struct mark_request *flush)
 			resync_await(m, mirror_now_ns(m) + m->options.lease_ns / 4);
 	}
 	return request_end(m, q, err);
+}
+
+bool mirror_needs_flush(const struct mirror *m)
+{
+	RT_CLAIM(m->rt);
+	return m->marks->cached_writes != m->marks->cached_writes_flushed || mirror_owes_flush_error(m);
 }
 
 int mirror_flush(struct mirror *m)
