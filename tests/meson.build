@@ -71,6 +71,7 @@ if products
     plant.process('../src/data/store/cow/cow_defrag.c'),
     c_args: '-DOXBOW_MUTANTS', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 300, env: killed_processes)
 endif
+test('reads_sim', executable('reads_sim_test', 'simulated/reads_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], env: killed_processes)
 test('lookup_sim', executable('lookup_sim_test', 'simulated/lookup_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], env: killed_processes)
 test('adopt_sim', executable('adopt_sim_test', 'simulated/adopt_sim_test.c', dependencies: nodes_double_dep), suite: ['unit', 'heavy'], timeout: 120, env: killed_processes)
 test('encryption_sim', executable('encryption_sim_test', 'simulated/encryption_sim_test.c', '../src/sim/mutant_choice.c', dependencies: nodes_double_dep),

@@ -18,7 +18,8 @@
  * That wait lasts up to 8 s, and ends sooner if the pool says that no merge is under way. The undone blocks
  * are flushed, and their region needs no resync. Each further stop of a rebuild takes twice as many trims.
  *
- * Reads go to a replica on this node, or else to the least busy one. Every change is written through while
+ * Reads go to a replica on this node, or else to the least busy one. While the local disk is their limit,
+ * other replicas take a share (request/request.c). Every change is written through while
  * this node has no usable in-sync replica, or while any in-sync replica may lack writes (V11). So are
  * *commits*: while at least two of three writes are followed by a flush and a replica is remote, writes are
  * made durable at once. A flush after durable writes asks no remote replica, so a commit takes one round

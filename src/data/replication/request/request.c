@@ -273,11 +273,33 @@ int request_flush(struct mirror *m)
 
 /* ---- one in-sync replica ---- */
 
+/* A remote read costs three times the CPU time. So a read leaves only if the local disk is the limit, and another replica promises half
+ * the wait. That one must be beyond all doubt, although an in-sync replica that may lack writes is equal where it is read (V3, V6). */
+static struct mirror_replica *replica_for_client(const struct mirror *m, const struct reading *reading)
+{
+	struct mirror_replica *best = replica_to_read(m, reading->could_not, true);
+	if (!best || !best->session->is_local || likely(!session_limits_reads(best)) ||
+	    reading->call->verb != VERB_READ)
+		return best;
+	uint64_t least_ns = session_read_wait_ns(best, reading->call) / 2;
+	for_each_replica (r, m, m->set->in_sync & ~reading->could_not) {
+		if (r->session->is_local || !session_is_open(r) || replica_may_lack(r) || r->trust->failed ||
+		    replica_is_stopping(r))
+			continue;
+		const uint64_t wait_ns = session_read_wait_ns(r, reading->call);
+		if (wait_ns < least_ns) {
+			least_ns = wait_ns;
+			best = r;
+		}
+	}
+	return best;
+}
+
 void reading_try(struct mirror *m, struct reading *reading)
 {
 	struct mirror_replica *r;
 	assert(m->gate->inside > 0);
-	while (!m->gate->is_fenced && lease_lasts(m) && (r = replica_to_read(m, reading->could_not, true))) {
+	while (!m->gate->is_fenced && lease_lasts(m) && (r = replica_for_client(m, reading))) {
 		/* What is read before the lease ends was the newest then. */
 		const int err = session_read(r, reading->call);
 		if (err && call_is_lost(err))

@@ -1,6 +1,16 @@
 /* session.c: see session.h. */
 #include "data/replication/session/private.h"
 
+/* A disk that is asked for many reads at once, and gives under 10,000 a second or 500 MB/s, is slower than a reactor. */
+#define READ_WORK_NS	  NARROW(100 * NS_PER_US, NS_PER_US)
+#define READS_QUEUED	  NARROW(4u, 1u) /* fewer show its latency, and not its rate */
+#define READ_BYTE_NS	  2u
+#define PACE_PERIOD_NS	  NARROW(100 * NS_PER_MS, 100 * NS_PER_US)
+#define PACE_SMOOTHING	  8u
+#define PACE_LASTS_READS  100u /* so trying a slow replica again and again keeps it 1 % busy */
+#define PACE_LASTS_MIN_NS (20 * NS_PER_MS)
+#define PACE_LASTS_MAX_NS (10 * NS_PER_S)
+
 #define STOP_WAIT_NS (500 * NS_PER_MS)
 #define IDLE_LEASES  4	/* between two pings of an idle volume, */
 #define IDLE_MAX     8	/* and at most so many times that, if the node answers other volumes */
@@ -143,12 +153,52 @@ int session_call(struct mirror_replica *r, const struct replica_call *call)
 	return session_is_open(r) ? result_judge(r, number, session_send(r, call)) : OXE_CLOSED;
 }
 
+static uint64_t read_work_ns(const struct replica_call *call)
+{
+	return call->verb == VERB_READ ? READ_WORK_NS + READ_BYTE_NS * call->len_bytes : 0;
+}
+
 int session_read(struct mirror_replica *r, const struct replica_call *call)
 {
-	session_of(r)->pub.reads++;
+	struct session *s = &session_of(r)->pub;
+	struct read_pace *pace = &s->pace;
+	const uint64_t begin_ns = mirror_now_ns(r->m), work_ns = read_work_ns(call);
+	const uint64_t queue_ns = pace->work_ns += work_ns;
+	const bool tells_pace = (++s->reads >= READS_QUEUED || !s->is_local) && work_ns;
 	const int err = session_call(r, call);
-	session_of(r)->pub.reads--;
+	s->reads--;
+	pace->work_ns -= work_ns;
+	if (!tells_pace)
+		return err;
+	const uint64_t now_ns = mirror_now_ns(r->m), took_ns = now_ns - begin_ns;
+	const uint64_t percent = 1 + 100 * took_ns / queue_ns;
+	pace->percent = begin_ns >= pace->stale_ns && !s->is_local
+				? percent
+				: ((PACE_SMOOTHING - 1) * pace->percent + percent) / PACE_SMOOTHING;
+	pace->stale_ns =
+		now_ns + u64_min(u64_max(PACE_LASTS_READS * took_ns, PACE_LASTS_MIN_NS), PACE_LASTS_MAX_NS);
+	pace->period_ns += work_ns * percent / 100;
+	pace->period_work_ns += work_ns;
+	if (u64_max(pace->period_ns, pace->period_work_ns) >= PACE_PERIOD_NS) {
+		pace->was_slow = pace->period_ns > pace->period_work_ns;
+		pace->period_ns = pace->period_work_ns = 0;
+	}
 	return err;
+}
+
+bool session_limits_reads(const struct mirror_replica *r)
+{
+	const struct session *s = r->session;
+	return s->pace.was_slow && s->pace.percent > 100 && s->reads >= READS_QUEUED;
+}
+
+/* A replica that hangs ends no read, so only the age of its calls shows that. */
+uint64_t session_read_wait_ns(const struct mirror_replica *r, const struct replica_call *call)
+{
+	const struct read_pace *pace = &r->session->pace;
+	if (!r->session->is_local && mirror_now_ns(r->m) >= pace->stale_ns)
+		return r->session->reads ? UINT64_MAX : session_call_age_ns(r);
+	return u64_max(pace->percent * (pace->work_ns + read_work_ns(call)) / 100, session_call_age_ns(r));
 }
 
 int session_erase(struct mirror_replica *r)

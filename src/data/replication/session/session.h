@@ -43,6 +43,17 @@
 
 #include "data/replication/gate/gate.h"
 
+/* How fast a replica reads clients' data. A read's *work* is what a disk that is not the limit may take for it. */
+struct read_pace {
+	uint64_t work_ns; /* of the reads under way */
+	uint64_t
+		percent; /* what reads take, of the work that was under way as they began; smoothed. 0: not known */
+	uint64_t stale_ns; /* from then on `percent` is too old to keep reads away from it */
+	/* A hiccup is no limit. So reads' shares of the time, and their work, are also added up over a longer period. */
+	uint64_t period_ns, period_work_ns;
+	bool was_slow; /* in the last period */
+};
+
 struct session {
 	enum mirror_session stage;
 	uint64_t number; /* grows with each attempt to open it */
@@ -53,6 +64,7 @@ struct session {
 	bool is_refused; /* its node refused the last open */
 	int last_err;
 	uint32_t reads; /* under way, of those that a client waits for */
+	struct read_pace pace;
 	uint64_t silent_since_ns;
 	uint64_t lost_ns[3]; /* when its last three sessions ended, the latest first */
 	uint64_t heard_ns;   /* when the last ping or open that it answered was sent */
@@ -123,6 +135,10 @@ static inline bool call_is_lost(int err)
 OX_CHECKED int session_call(struct mirror_replica *r, const struct replica_call *call);
 /* The same for a read that a client waits for. */
 OX_CHECKED int session_read(struct mirror_replica *r, const struct replica_call *call);
+/* Do clients' reads queue for its disk? Does not suspend. */
+bool session_limits_reads(const struct mirror_replica *r);
+/* How long this read would take there. 0: it should be tried, to find that out. Does not suspend. */
+uint64_t session_read_wait_ns(const struct mirror_replica *r, const struct replica_call *call);
 /* For the few calls that are made without a session, such as an open. Its result changes nothing. */
 OX_CHECKED int session_send(struct mirror_replica *r, const struct replica_call *call);
 /* Ends the session first, so that nobody goes on with the replica meanwhile. */
