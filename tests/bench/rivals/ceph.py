@@ -27,7 +27,7 @@ SETTINGS = {
 
 class Ceph(System):
     name, variables = "Ceph", ("CEPH_BIN",)
-    overhead_bytes = 2048 * MIB
+    overhead_bytes, head_bytes = 2048 * MIB, 384 * MIB
     programs = os.path.abspath(os.environ.get("CEPH_BIN", ""))
 
     def start(self) -> None:

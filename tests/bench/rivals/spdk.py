@@ -14,7 +14,7 @@ from typing import Any
 import harness
 from harness import MIB
 from rivals import plan
-from rivals.loads import NVME_PORT, NvmeHost
+from rivals.loads import NvmeHost
 from rivals.system import System
 from rivals.testbed import NEAR, NODES, Machine, run
 
@@ -39,7 +39,7 @@ class Spdk(System):
     program = os.path.join(os.path.abspath(os.environ.get("SPDK_DIR", "")), "build", "bin", "nvmf_tgt")
     machines = tuple(NODES)  # of each replica
     options: tuple[str, ...] = ("--interrupt-mode",)
-    port = NVME_PORT + 1
+    port = 14420
 
     def start(self) -> None:
         memory = ["--no-huge"]
@@ -147,4 +147,4 @@ class Spdk(System):
 class PollingSpdk(Spdk):
     """One process has all replicas, and reaches two of them over TCP, because three that poll cannot share two cores."""
     name = "SPDK, polling"
-    machines, options, port = (NEAR,) * len(NODES), (), NVME_PORT + 2
+    machines, options, port = (NEAR,) * len(NODES), (), 14421

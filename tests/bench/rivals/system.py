@@ -20,6 +20,7 @@ class System:
     tables: Sequence[str] = (plan.FIO,)  # in which it has a column
     unit_bytes = 64 * harness.KIB  # what a small first write may allocate
     overhead_bytes = 0  # of each disk, for journals and metadata
+    head_bytes = 4 * harness.MIB  # at the start of a disk, must be zero
 
     def __init__(self, directory: str, part: plan.Part) -> None:
         """`directory` takes logs and monitors' data."""

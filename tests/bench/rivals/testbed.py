@@ -70,16 +70,17 @@ def network_create() -> None:
 
 class Disks(contextlib.ExitStack):
     """Makes disks of one kind. Their files outlast it, because writing them again for the next kind would take minutes."""
-    HEAD_BYTES = 384 * harness.MIB  # holds every system's superblock and journal
 
     def __init__(self, directory: str, write_through: bool) -> None:
         super().__init__()
         self.directory, self.write_through = directory, write_through
 
-    def add(self, name: str, size_bytes: int) -> str:
-        """A file that is written all over, because a disk has no holes; or a write-through loop device on that."""
+    def add(self, name: str, size_bytes: int, head_bytes: int = 0) -> str:
+        """A file that is written all over, because a disk has no holes; or a write-through loop device on that.
+
+        Of a file that is there already, only `head_bytes` are zeroed."""
         file = os.path.join(self.directory, f"{name}.disk")
-        zero_bytes = min(size_bytes, self.HEAD_BYTES) if os.path.exists(file) and os.path.getsize(file) >= size_bytes else size_bytes
+        zero_bytes = head_bytes if os.path.exists(file) and os.path.getsize(file) >= size_bytes else size_bytes
         run("dd", "if=/dev/zero", f"of={file}", "bs=4M", f"count={zero_bytes}B", "oflag=direct", "conv=fsync,notrunc", "status=none",
             limit_s=1200)
         if not self.write_through:

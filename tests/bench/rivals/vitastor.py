@@ -20,6 +20,7 @@ WRITE_THROUGH = ("--immediate_commit", "all", "--meta_offset", str(32 * MIB), "-
 class Vitastor(System):
     name, variables = "Vitastor", ("VITASTOR_DIR",)
     unit_bytes, overhead_bytes = 128 * KIB, 384 * MIB
+    head_bytes = overhead_bytes
     tree = os.path.abspath(os.environ.get("VITASTOR_DIR", ""))
 
     def start(self) -> None:
