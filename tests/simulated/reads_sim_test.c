@@ -6,6 +6,7 @@
 #define BLOCKS	      1024u
 #define READS	      3000u
 #define DEPTH_MAX     48u
+#define TRIES_MAX     4u
 #define LIMITED_PER_S 1000u /* reads, as a cloud rents them */
 
 static const struct sim_disk_faults limited = {.bytes_per_s = LIMITED_PER_S * POOL_BLOCK_BYTES};
@@ -114,12 +115,12 @@ static void limit_plot(void)
 	EXPECT(read_at_depth(DEPTH_MAX).percent[0] < 50);
 	EXPECT(read_at_depth(DEPTH_MAX).per_s >= 3 * LIMITED_PER_S * 95 / 100);
 	EXPECT(is_local(read_at_depth(1)));
-	/* A latency is no limit. */
+	/* A latency is no limit. With four reads under way it looks like one, so the others may be tried. */
 	disks_set((struct sim_disk_faults){.latency_min_ns = 400 * NS_PER_US,
 					   .latency_max_ns = 600 * NS_PER_US});
 	EXPECT(read_at_depth(DEPTH_MAX).percent[0] >= 95);
 	for (uint32_t depth = 1; depth <= DEPTH_MAX; depth *= 2)
-		EXPECT(is_local(read_at_depth(depth)));
+		EXPECT(read_at_depth(depth).remote <= TRIES_MAX);
 	/* Nor is a hiccup. */
 	*sim_disk_faults(disk_of(A)) = (struct sim_disk_faults){.latency_min_ns = 50 * NS_PER_US,
 								.latency_max_ns = 50 * NS_PER_US,
