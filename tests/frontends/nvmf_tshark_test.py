@@ -151,7 +151,7 @@ def data_in_capsules_is_read_by_tshark():
 
 def data_that_was_asked_for_is_read_by_tshark():
     with served() as daemon:
-        captured(daemon, bench_with("--block", "64k")).expect(("C2HData", "H2CData", "R2T"), (READ, WRITE))
+        captured(daemon, bench_with("--block", "128k")).expect(("C2HData", "H2CData", "R2T"), (READ, WRITE))
         captured(daemon, bench_with("--no-in-capsule", "--queues", "3")).expect(("H2CData", "R2T"), (READ, WRITE), (CONNECT,))
 
 
