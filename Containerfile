@@ -12,7 +12,8 @@ RUN OXBOW_CONSOLE=required scripts/build shipped cmd/oxbowd cmd/oxbow cmd/oxbow-
 FROM $BASE
 COPY deploy/image/packages /tmp/
 RUN apt-get update && \
-    grep '^[a-z]' /tmp/packages | DEBIAN_FRONTEND=noninteractive xargs apt-get install -y --no-install-recommends && \
+    awk -v arch="$(dpkg --print-architecture)" '/^[a-z]/ && (NF == 1 || $2 == arch) { print $1 }' /tmp/packages | \
+    DEBIAN_FRONTEND=noninteractive xargs apt-get install -y --no-install-recommends && \
     rm -rf /tmp/packages /var/lib/apt/lists/*
 COPY --from=build /programs /
 ENV PATH=/usr/sbin:/usr/bin:/sbin:/bin

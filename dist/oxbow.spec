@@ -20,6 +20,11 @@ BuildRequires:  gcc meson >= 1.0 python3 /usr/bin/protoc-c
 BuildRequires:  pkgconfig(blkid) pkgconfig(cjose) pkgconfig(expat) pkgconfig(gnutls) pkgconfig(grpc) pkgconfig(jansson)
 BuildRequires:  pkgconfig(libcurl) >= 7.85 pkgconfig(liblz4) pkgconfig(libmicrohttpd) pkgconfig(libprotobuf-c) pkgconfig(liburing)
 BuildRequires:  pkgconfig(libxxhash) pkgconfig(libzstd) pkgconfig(openssl) >= 3.0 pkgconfig(sqlite3) pkgconfig(zlib)
+BuildRequires:  pkgconfig(libgcrypt) >= 1.10
+%ifarch x86_64
+# Either has AES-GCM with vector instructions.
+BuildRequires:  (pkgconfig(openssl) >= 3.1 or intel-ipsec-mb-devel)
+%endif
 %if %{with console}
 BuildRequires:  /usr/bin/esbuild
 %endif

@@ -1,4 +1,4 @@
-"""What the tests of encrypted volumes share: key files, marked data, and the stored format computed by Nettle instead of OpenSSL."""
+"""What the tests of encrypted volumes share: key files, marked data, and the stored format computed by Nettle instead of libgcrypt."""
 import base64
 import ctypes
 import ctypes.util

@@ -3,7 +3,7 @@ engine_sources = files('engine.c', 'engine_adopt.c', 'engine_hold.c', 'engine_in
   'engine_instant_fetch.c', 'engine_lease.c', 'engine_limit.c', 'engine_mirror.c', 'engine_names.c',
   'engine_route.c', 'engine_wanted.c',
   'engine_stats.c', 'engine_store.c', 'engine_waits.c', 'engine_encryption.c', 'keyring.c', 'secret_wrap.c', 'volume_cipher.c')
-crypto_dep = dependency('libcrypto', version: '>=3.0')
+crypto_dep = [dependency('libcrypto', version: '>=3.0'), dependency('libgcrypt', version: '>=1.10')]
 engine_lib = static_library('engine', engine_sources,
   include_directories: inc, c_args: lto, dependencies: [mirror_dep, crypto_dep])
 engine_dep = declare_dependency(link_with: engine_lib, dependencies: [mirror_dep, crypto_dep])

@@ -1,50 +1,33 @@
-/* volume_cipher.c: see volume_cipher.h. AES-256-XTS comes from OpenSSL. */
+/* volume_cipher.c: see volume_cipher.h. AES-256-XTS comes from libgcrypt, which uses VAES; OpenSSL does only from 3.5. */
 #include "data/export/volume_cipher.h"
 
 #include "base/bytes.h"
 #include "rt/bulk.h"
 
-#include <openssl/evp.h>
+#include <gcrypt.h>
 
 #define PIECE_BYTES  MiB
 #define BUDGET_BYTES (32 * MiB)
 #define TWEAK_BYTES  16
 
-/* A context serves one thread at a time, so a worker borrows a copy of the reactor's. */
-struct direction {
-	EVP_CIPHER_CTX *own, *spares[CIPHER_OFFLOADED_MAX];
-	uint32_t spare_count;
-};
-
 struct volume_cipher {
 	struct rt *rt; /* owns all but `users`, which is the control reactor's */
 	uint32_t users;
 	uint32_t requests, offloaded; /* in flight; those of them that are with the workers */
-	struct direction encrypt, decrypt;
+	/* A context serves one thread at a time, so a worker borrows a spare. Those are made from `key` when they are first needed. */
+	gcry_cipher_hd_t own, spares[CIPHER_OFFLOADED_MAX];
+	uint32_t spare_count;
+	uint8_t key[DATA_KEY_BYTES];
 	struct rt_bufpool *buffers;
 };
 
-static EVP_CIPHER_CTX *context_new(const uint8_t key[DATA_KEY_BYTES], bool encrypts)
+static gcry_cipher_hd_t context_new(const struct volume_cipher *c)
 {
-	EVP_CIPHER_CTX *ctx = EVP_CIPHER_CTX_new();
-	if (!ctx || !EVP_CipherInit_ex(ctx, EVP_aes_256_xts(), NULL, key, NULL, encrypts))
+	gcry_cipher_hd_t ctx;
+	if (gcry_cipher_open(&ctx, GCRY_CIPHER_AES256, GCRY_CIPHER_MODE_XTS, 0) ||
+	    gcry_cipher_setkey(ctx, c->key, sizeof(c->key)))
 		mem_exhausted("a cipher");
 	return ctx;
-}
-
-static EVP_CIPHER_CTX *context_copy(const EVP_CIPHER_CTX *from)
-{
-	EVP_CIPHER_CTX *ctx = EVP_CIPHER_CTX_new();
-	if (!ctx || !EVP_CIPHER_CTX_copy(ctx, from))
-		mem_exhausted("a cipher");
-	return ctx;
-}
-
-static void direction_free(struct direction *d)
-{
-	EVP_CIPHER_CTX_free(d->own);
-	while (d->spare_count)
-		EVP_CIPHER_CTX_free(d->spares[--d->spare_count]);
 }
 
 int volume_cipher_new(struct rt *rt, const struct keyring *ring, const struct volume_key *key,
@@ -58,11 +41,10 @@ int volume_cipher_new(struct rt *rt, const struct keyring *ring, const struct vo
 	if (err)
 		return err;
 	*out = mem_alloc(sizeof(**out));
-	**out = (struct volume_cipher){.rt = rt,
-				       .users = 1,
-				       .encrypt.own = context_new(data_key, true),
-				       .decrypt.own = context_new(data_key, false),
-				       .buffers = rt_bufpool_new(rt, BUDGET_BYTES)};
+	**out = (struct volume_cipher){.rt = rt, .users = 1, .buffers = rt_bufpool_new(rt, BUDGET_BYTES)};
+	memcpy((*out)->key, data_key, sizeof(data_key));
+	gcry_check_version(NULL); /* the first call sets the library up */
+	(*out)->own = context_new(*out);
 	explicit_bzero(data_key, sizeof(data_key));
 	return 0;
 }
@@ -78,29 +60,30 @@ void volume_cipher_put(struct volume_cipher *c)
 {
 	if (!c || --c->users)
 		return;
-	direction_free(&c->encrypt);
-	direction_free(&c->decrypt);
+	gcry_cipher_close(c->own); /* which wipes it */
+	while (c->spare_count)
+		gcry_cipher_close(c->spares[--c->spare_count]);
+	explicit_bzero(c->key, sizeof(c->key));
 	rt_bufpool_free(c->buffers);
 	free(c);
 }
 
 /* Sectors of one block. `out` may be `in`. */
-static void block_run(EVP_CIPHER_CTX *ctx, uint8_t *out, const uint8_t *in, uint64_t offset_bytes,
-		      uint64_t len_bytes)
+static void block_run(gcry_cipher_hd_t ctx, typeof(gcry_cipher_encrypt) *run, uint8_t *out, const uint8_t *in,
+		      uint64_t offset_bytes, uint64_t len_bytes)
 {
 	uint8_t tweak[TWEAK_BYTES] = {0}, block[POOL_BLOCK_BYTES];
 	size_t lead_bytes = offset_bytes % POOL_BLOCK_BYTES;
-	int done_bytes;
 	assert(len_bytes && lead_bytes + len_bytes <= POOL_BLOCK_BYTES);
 	memcpy(tweak, le64_of(offset_bytes / POOL_BLOCK_BYTES).b, sizeof(le64));
-	/* OpenSSL starts only at the beginning of a unit, so filler brings it to the right place. */
+	/* The library starts only at the beginning of a unit, so filler brings it to the right place. */
 	if (lead_bytes) {
 		memset(block, 0, lead_bytes);
 		memcpy(block + lead_bytes, in, len_bytes);
 	}
-	if (!EVP_CipherInit_ex2(ctx, NULL, NULL, tweak, -1, NULL) ||
-	    !EVP_CipherUpdate(ctx, lead_bytes ? block : out, &done_bytes, lead_bytes ? block : in,
-			      (int)(lead_bytes + len_bytes)))
+	if (gcry_cipher_setiv(ctx, tweak, sizeof(tweak)) ||
+	    run(ctx, lead_bytes ? block : out, lead_bytes + len_bytes, lead_bytes ? block : in,
+		lead_bytes + len_bytes))
 		mem_exhausted("a cipher");
 	if (lead_bytes)
 		memcpy(out, block + lead_bytes, len_bytes);
@@ -113,7 +96,7 @@ static uint64_t block_end(uint64_t at, uint64_t end)
 
 /* Whole sectors. `out` may be `in`, and must be for decryption. */
 struct span {
-	EVP_CIPHER_CTX *ctx;
+	gcry_cipher_hd_t ctx;
 	uint8_t *out;
 	const uint8_t *in;
 	uint64_t offset_bytes, len_bytes;
@@ -123,8 +106,8 @@ static void span_encrypt(void *arg)
 {
 	const struct span *s = arg;
 	for (uint64_t at = s->offset_bytes, end = at + s->len_bytes; at < end; at = block_end(at, end))
-		block_run(s->ctx, s->out + (at - s->offset_bytes), s->in + (at - s->offset_bytes), at,
-			  block_end(at, end) - at);
+		block_run(s->ctx, gcry_cipher_encrypt, s->out + (at - s->offset_bytes),
+			  s->in + (at - s->offset_bytes), at, block_end(at, end) - at);
 }
 
 static void span_decrypt(void *arg)
@@ -137,35 +120,35 @@ static void span_decrypt(void *arg)
 		while (run_bytes < most_bytes && !bytes_are_zero(run + run_bytes, CIPHER_SECTOR_BYTES))
 			run_bytes += CIPHER_SECTOR_BYTES;
 		if (run_bytes)
-			block_run(s->ctx, run, run, at, run_bytes);
+			block_run(s->ctx, gcry_cipher_decrypt, run, run, at, run_bytes);
 		at += run_bytes ? run_bytes : CIPHER_SECTOR_BYTES;
 	}
 }
 
 /* A worker pays only if the reactor has other requests to go on with. Once the workers have enough, the reactor does its share. */
-static void span_run(struct volume_cipher *c, struct direction *d, void (*fn)(void *span), struct span s)
+static void span_run(struct volume_cipher *c, void (*fn)(void *span), struct span s)
 {
 	assert(c->requests > 0 && c->offloaded <= CIPHER_OFFLOADED_MAX);
 	const bool is_large = s.len_bytes >= CIPHER_OFFLOAD_BYTES;
 	if (is_large && c->requests == 1)
 		fiber_yield(); /* reads that were read ahead never suspend, so each would seem to be alone */
 	if (!is_large || c->requests == 1 || c->offloaded == CIPHER_OFFLOADED_MAX) {
-		s.ctx = d->own;
+		s.ctx = c->own;
 		fn(&s);
 		return;
 	}
-	s.ctx = d->spare_count ? d->spares[--d->spare_count] : context_copy(d->own);
+	s.ctx = c->spare_count ? c->spares[--c->spare_count] : context_new(c);
 	c->offloaded++;
 	rt_offload_request(fn, &s);
 	c->offloaded--;
-	assert(d->spare_count < ARRAY_COUNT(d->spares));
-	d->spares[d->spare_count++] = s.ctx;
+	assert(c->spare_count < ARRAY_COUNT(c->spares));
+	c->spares[c->spare_count++] = s.ctx;
 }
 
 void volume_cipher_decrypt(struct volume_cipher *c, void *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	RT_VISIT(c->rt);
-	span_decrypt(&(struct span){c->decrypt.own, data, data, offset_bytes, len_bytes});
+	span_decrypt(&(struct span){c->own, data, data, offset_bytes, len_bytes});
 }
 
 int volume_cipher_read(struct volume_cipher *c, void *data, uint64_t offset_bytes, uint64_t len_bytes,
@@ -176,8 +159,7 @@ int volume_cipher_read(struct volume_cipher *c, void *data, uint64_t offset_byte
 	c->requests++;
 	int err = load(ctx, data, offset_bytes, len_bytes);
 	if (!err)
-		span_run(c, &c->decrypt, span_decrypt,
-			 (struct span){NULL, data, data, offset_bytes, len_bytes});
+		span_run(c, span_decrypt, (struct span){NULL, data, data, offset_bytes, len_bytes});
 	c->requests--;
 	return err;
 }
@@ -200,8 +182,7 @@ int volume_cipher_write(struct volume_cipher *c, const void *data, uint64_t offs
 	for (uint64_t piece = offset_bytes; !err && piece < end; piece += PIECE_BYTES) {
 		const uint64_t piece_bytes = u64_min(PIECE_BYTES, end - piece);
 		const uint8_t *plain = (const uint8_t *)data + (piece - offset_bytes);
-		span_run(c, &c->encrypt, span_encrypt,
-			 (struct span){NULL, buffer, plain, piece, piece_bytes});
+		span_run(c, span_encrypt, (struct span){NULL, buffer, plain, piece, piece_bytes});
 		err = store(ctx, buffer, piece, piece_bytes);
 	}
 	c->requests--;
