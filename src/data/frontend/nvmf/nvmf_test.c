@@ -1136,11 +1136,11 @@ static void flood(uint64_t disk_ns)
 	free(data);
 }
 
-/* They hold 60 MiB, and the budget with all extra memory is 32. */
+/* They hold 60 MiB, and the budget with all extra memory is 32. A write takes longer than requested data may. */
 WITH_OPTIONS(a_host_whose_large_capsules_exceed_the_memory_waits_for_a_slow_disk_and_is_not_dropped,
 	     .buffer_budget_bytes = 16 * MiB)
 {
-	flood(5 * NS_PER_S);
+	flood(40 * NS_PER_S);
 }
 
 WITH_OPTIONS(large_capsules_that_wait_for_a_fiber_do_not_hold_up_the_data_of_those_that_have_one,
