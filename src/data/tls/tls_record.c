@@ -3,6 +3,7 @@
 
 #include <openssl/core_names.h>
 #include <openssl/evp.h>
+#include <stdatomic.h>
 
 #define HEAD_BYTES	   5u
 #define TAG_BYTES	   16u
@@ -25,7 +26,9 @@ struct tls_records {
 	enum tls_hash hash;
 	uint64_t records_per_key;
 	struct direction sealing, opening;
-	bool owes_update, awaits_update, has_ended;
+	/* All that opening tells sealing, which may run on another thread: the peer has asked for a new key; its own is worn; it has failed. */
+	atomic_bool owes_update, wants_update, is_broken;
+	bool has_ended;
 	const uint8_t *rest; /* of a record that did not fit, and was opened in place */
 	size_t rest_bytes;
 	uint8_t message[MESSAGE_HEAD_BYTES]; /* a handshake message may come in several records */
@@ -155,15 +158,14 @@ size_t tls_records_seal(struct tls_records *r, struct tls_cursor *from, size_t l
 	struct direction *d = &r->sealing;
 	size_t update_bytes = 0;
 	assert(len_bytes <= TLS_RECORD_BYTES);
-	const bool asks = r->opening.number >= r->records_per_key && !r->awaits_update;
-	if (unlikely(asks || r->owes_update || d->number >= r->records_per_key)) {
+	if (unlikely(r->wants_update || r->owes_update || d->number >= r->records_per_key)) {
+		const bool asks = atomic_exchange(&r->wants_update, false);
 		uint8_t update[] = {MESSAGE_KEY_UPDATE, 0, 0, 1, asks};
-		r->awaits_update |= asks;
+		r->owes_update = false;
 		const struct rt_iovec part = {update, sizeof(update)};
 		update_bytes =
 			record_seal(d, TYPE_HANDSHAKE, &(struct tls_cursor){&part}, sizeof(update), out);
 		d->has_failed |= !keys_update(r, d);
-		r->owes_update = false;
 	}
 	const size_t record_bytes = record_seal(d, TYPE_DATA, from, len_bytes, out + update_bytes);
 	return record_bytes ? update_bytes + record_bytes : 0;
@@ -173,9 +175,9 @@ size_t tls_records_seal_goodbye(struct tls_records *r, uint8_t *out)
 {
 	uint8_t alert[] = {ALERT_WARNING, ALERT_CLOSE_NOTIFY};
 	const struct rt_iovec part = {alert, sizeof(alert)};
-	return r->opening.has_failed ? 0
-				     : record_seal(&r->sealing, TYPE_ALERT, &(struct tls_cursor){&part},
-						   sizeof(alert), out);
+	return r->is_broken ? 0
+			    : record_seal(&r->sealing, TYPE_ALERT, &(struct tls_cursor){&part}, sizeof(alert),
+					  out);
 }
 
 /* ---- opening ---- */
@@ -212,8 +214,9 @@ static bool messages_take(struct tls_records *r, const uint8_t *content, size_t 
 			continue;
 		r->message_bytes = 0;
 		if (m[0] == MESSAGE_KEY_UPDATE) {
-			r->owes_update |= content[i] == 1;
-			r->awaits_update = false;
+			if (content[i] == 1)
+				r->owes_update = true;
+			r->wants_update = false;
 			return content[i] <= 1 && i + 1 == len_bytes && keys_update(r, &r->opening);
 		}
 	}
@@ -262,11 +265,15 @@ int tls_records_open(struct tls_records *r, uint8_t *in, size_t in_bytes, size_t
 		d->has_failed = !record_open(d, head, to, &content_bytes, &type) ||
 				!content_check(r, type, to, content_bytes);
 		*used_bytes += HEAD_BYTES + body_bytes;
+		if (unlikely(d->number == r->records_per_key))
+			r->wants_update = true;
 		if (d->has_failed || type != TYPE_DATA)
 			continue;
 		r->rest = to;
 		*(fits ? got_bytes : &r->rest_bytes) += content_bytes;
 	}
+	if (unlikely(d->has_failed))
+		r->is_broken = true;
 	return d->has_failed && !*got_bytes ? OXE_PROTO : 0;
 }
 

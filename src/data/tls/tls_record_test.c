@@ -3,6 +3,8 @@
 #include "base/test.h"
 #include "doubles/tls_peer.h"
 
+#include <pthread.h>
+
 #define DATA_BYTES (100 * KiB)
 
 static uint8_t sent[DATA_BYTES], received[2 * DATA_BYTES], wire[4 * DATA_BYTES];
@@ -160,4 +162,47 @@ TEST(no_byte_of_a_damaged_or_repeated_record_is_delivered_nor_any_after_it)
 		CHECK_EQ(got_bytes, LEN);
 		end(r);
 	}
+}
+
+/* ---- one thread seals while another opens ---- */
+
+#define DUPLEX_RECORDS 2000u
+#define DUPLEX_BYTES   (DUPLEX_RECORDS * (sizeof(unsigned) + TLS_SEAL_EXTRA))
+
+/* Each thread seals for one end of the session, and opens for the other. */
+struct one_way {
+	struct tls_records *sealer, *opener;
+	uint8_t wire[DUPLEX_BYTES];
+	size_t wire_bytes;
+};
+
+static void *one_way_main(void *arg)
+{
+	struct one_way *w = arg;
+	for (unsigned number = 0, got; number < DUPLEX_RECORDS; number++) {
+		const struct rt_iovec part = {&number, sizeof(number)};
+		uint8_t *at = w->wire + w->wire_bytes;
+		size_t used_bytes, got_bytes;
+		const size_t bytes =
+			tls_records_seal(w->sealer, &(struct tls_cursor){&part}, sizeof(number), at);
+		w->wire_bytes += bytes;
+		CHECK_OK(tls_records_open(w->opener, at, bytes, &used_bytes, (uint8_t *)&got, sizeof(got),
+					  &got_bytes));
+		CHECK(used_bytes == bytes && got_bytes == sizeof(got) && got == number);
+	}
+	return nullptr;
+}
+
+TEST(the_two_directions_change_their_keys_on_threads_of_their_own)
+{
+	static const uint8_t secrets[2][TLS_KEY_MAX] = {{1}, {2}};
+	static struct one_way there, back;
+	pthread_t thread;
+	there.sealer = back.opener = tls_records_new(TLS_SHA256, secrets[0], secrets[1], 3);
+	back.sealer = there.opener = tls_records_new(TLS_SHA256, secrets[1], secrets[0], 1000);
+	CHECK_EQ(pthread_create(&thread, nullptr, one_way_main, &there), 0);
+	one_way_main(&back);
+	CHECK_EQ(pthread_join(thread, nullptr), 0);
+	tls_records_free(there.sealer);
+	tls_records_free(back.sealer);
 }
