@@ -15,6 +15,7 @@
 
 #include "base/array.h"
 #include "base/budget.h"
+#include "rt/read_loan.h"
 #include "rt/rt_sanitize.h"
 
 #define CLASS_MIN_SHIFT 12
@@ -262,17 +263,27 @@ struct rt_loan {
 	uint8_t *buf;
 	uint64_t bytes;
 	uint32_t borrowers;
-	bool is_large;
+	bool is_large, is_spoiled;
 };
 
-struct rt_loan *rt_loan_begin(struct rt_bufpool *p, void *buf, size_t len_bytes)
+static struct rt_loan *loan_begin(struct list *loans, struct rt_bufpool *p, void *buf, size_t len_bytes)
 {
 	if (!rt_may_change(p->rt))
 		return NULL;
 	struct rt_loan *loan = mem_alloc(sizeof(*loan));
 	*loan = (struct rt_loan){.rt = p->rt, .pool = p, .buf = buf, .bytes = charge_bytes(p, len_bytes)};
-	list_add_tail(&p->rt->loans, &loan->link);
+	list_add_tail(loans, &loan->link);
 	return loan;
+}
+
+struct rt_loan *rt_loan_begin(struct rt_bufpool *p, void *buf, size_t len_bytes)
+{
+	return loan_begin(&p->rt->loans, p, buf, len_bytes);
+}
+
+struct rt_loan *rt_read_loan_begin(struct rt_bufpool *p, void *buf, size_t len_bytes)
+{
+	return loan_begin(&p->rt->read_loans, p, buf, len_bytes);
 }
 
 void *rt_loan_end(struct rt_loan *loan)
@@ -288,20 +299,50 @@ void *rt_loan_end(struct rt_loan *loan)
 	loan->pool = NULL;
 	loan->is_large = is_large(p, loan->bytes);
 	p->held_bytes -= loan->bytes;
-	return memcpy(buf_alloc(p, loan->bytes), buf, loan->bytes);
+	void *other = buf_alloc(p, loan->bytes);
+	return loan->is_spoiled ? other : memcpy(other, buf, loan->bytes);
+}
+
+static struct rt_loan *loan_find(struct list *loans, const void *data, size_t len_bytes)
+{
+	struct rt_loan *loan;
+	list_for_each (loan, loans, link) {
+		const uintptr_t at = (uintptr_t)data - (uintptr_t)loan->buf;
+		if (at < loan->bytes && len_bytes <= loan->bytes - at)
+			return loan;
+	}
+	return NULL;
+}
+
+static struct rt_loan *loan_borrow(struct list *loans, const void *data, size_t len_bytes)
+{
+	struct rt_loan *loan = loan_find(loans, data, len_bytes);
+	if (loan)
+		loan->borrowers++;
+	return loan;
 }
 
 struct rt_loan *rt_loan_borrow(struct rt *rt, const void *data, size_t len_bytes)
 {
-	struct rt_loan *loan;
-	list_for_each (loan, &rt->loans, link) {
-		const uintptr_t at = (uintptr_t)data - (uintptr_t)loan->buf;
-		if (at < loan->bytes && len_bytes <= loan->bytes - at) {
-			loan->borrowers++;
-			return loan;
-		}
-	}
-	return NULL;
+	return loan_borrow(&rt->loans, data, len_bytes);
+}
+
+struct rt_loan *rt_read_loan_borrow(struct rt *rt, void *data, size_t len_bytes)
+{
+	return loan_borrow(&rt->read_loans, data, len_bytes);
+}
+
+void rt_read_loan_spoil(struct rt_loan *loan)
+{
+	assert(loan->borrowers > 0 && loan->pool && rt_may_change(loan->rt));
+	loan->is_spoiled = true;
+	list_del(&loan->link);
+	list_add_tail(&loan->rt->spoiled_loans, &loan->link);
+}
+
+bool rt_read_loan_is_spoiled(struct rt *rt, const void *data)
+{
+	return loan_find(&rt->spoiled_loans, data, 1) != NULL;
 }
 
 void rt_loan_return(struct rt_loan *loan)

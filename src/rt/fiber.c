@@ -239,6 +239,8 @@ void rt_core_init(struct rt *rt, const struct rt_ops *ops)
 	list_init(&rt->fibers);
 	list_init(&rt->trimmed);
 	list_init(&rt->loans);
+	list_init(&rt->read_loans);
+	list_init(&rt->spoiled_loans);
 	list_init(&rt->invariants);
 	list_init(&rt->free_stacks[0]);
 	list_init(&rt->free_stacks[1]);

@@ -131,7 +131,7 @@ struct rt {
 	struct list trimmed;   /* those that have not run since rt_core_trim took their spare stack */
 	uint64_t trimmed_count;
 	struct list invariants;
-	struct list loans;	    /* of payload buffers (bufpool.c) */
+	struct list loans, read_loans, spoiled_loans; /* of payload buffers (bufpool.c) */
 	struct list free_stacks[2]; /* pooled: normal, big */
 	uint32_t free_stack_count[2];
 	struct fiber *current;	  /* NULL on the loop's stack */

@@ -9,6 +9,7 @@
 
 #include "data/export/engine_internal.h"
 #include "data/replication/incomplete.h"
+#include "rt/read_loan.h"
 
 #define IN_FLIGHT_MAX                                                                                        \
 	1024 /* calls of one engine; the next waits its turn, and with it whoever reads the client's socket */
@@ -544,7 +545,10 @@ int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t le
 		err = OXE_PERM;
 	if (!err)
 		err = transfer(e, ENGINE_READ, data, offset_bytes, len_bytes, 0);
-	return op_end(e, ENGINE_READ, &call, len_bytes, err);
+	/* The buffer's owner repeats it (engine_lent.h). So it has not failed, and a route is not to take it to another primary. */
+	const bool is_spoiled = err && rt_read_loan_is_spoiled(e->rt, data);
+	err = op_end(e, ENGINE_READ, &call, is_spoiled ? 0 : len_bytes, is_spoiled ? 0 : err);
+	return is_spoiled ? OXE_CANCELLED : err;
 }
 
 int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint64_t len_bytes,

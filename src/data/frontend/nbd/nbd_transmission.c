@@ -7,6 +7,7 @@
  * All waiting for memory is the receiver's: a request fiber holds what it needs from its first moment, so requests cannot
  * wait for one another, and a client that asks faster than it is served finds its socket unread.
  */
+#include "data/export/engine_lent.h"
 #include "data/frontend/nbd/nbd_conn.h"
 
 #define RECEIVE_BYTES	 (256 * KiB)
@@ -126,7 +127,8 @@ static void answer_read(struct nbd_request *r)
 	if (c->length >= HOLE_READ_MIN && r->conn->form != NBD_FORM_SIMPLE && !(c->flags & NBD_CMD_FLAG_DF) &&
 	    answer_read_holes(r))
 		return;
-	int err = engine_read(r->conn->engine, r->payload, c->offset, c->length);
+	int err = engine_read_lent(r->conn->engine, r->conn->shard->payloads, &r->payload, r->payload_bytes,
+				   c->offset, c->length);
 	if (err || c->length == 0)
 		nbd_reply_done(r, err);
 	else

@@ -4,6 +4,7 @@
  * COMPARE fused with WRITE is one step to all hosts of the volume: while it is under way nothing else that changes its blocks
  * is. Everything that writes says which range it is at; a fused pair waits for those that overlap, and lets none follow.
  */
+#include "data/export/engine_lent.h"
 #include "data/frontend/nvmf/nvmf_conn.h"
 
 #define VERIFY_STEP_BYTES ((uint64_t)(256 * KiB))
@@ -83,8 +84,11 @@ static int run_read(struct nvmf_request *r)
 {
 	const struct nvmf_command *c = &r->command;
 	int err = c->fua ? engine_flush(engine_of(r)) : 0; /* what it reads is durable, then */
-	if (err == 0)
+	if (err == 0 && r->payload_is_extra)
 		err = engine_read(engine_of(r), r->payload, c->offset_bytes, c->len_bytes);
+	else if (err == 0)
+		err = engine_read_lent(engine_of(r), r->conn->shard->payloads, &r->payload, r->payload_bytes,
+				       c->offset_bytes, c->len_bytes);
 	r->answer_bytes = c->data_bytes;
 	return err;
 }

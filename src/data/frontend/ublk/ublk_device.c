@@ -11,6 +11,7 @@
 #include "data/frontend/ublk/ublk_device.h"
 
 #include "base/err.h"
+#include "data/export/engine_lent.h"
 
 struct request {
 	struct ublk_device *device;
@@ -47,13 +48,11 @@ static unsigned vol_flags_of(const struct rt_blk_request *r)
 
 /* ---- one request ------------------------------------------------------------------------------------------------------- */
 
-static int engine_call(struct engine *e, const struct rt_blk_request *r, void *data)
+static int engine_call(struct engine *e, const struct rt_blk_request *r)
 {
 	unsigned flags = vol_flags_of(r);
 	int err;
 	switch (r->op) {
-	case RT_BLK_READ:
-		return engine_read(e, data, r->offset_bytes, r->len_bytes);
 	case RT_BLK_ZERO:
 		return engine_zero(e, r->offset_bytes, r->len_bytes, flags);
 	case RT_BLK_DISCARD:
@@ -106,7 +105,8 @@ static int payload_call(struct ublk_device *d, struct engine *e, const struct rt
 		err = engine_write_lent(e, d->shard->payloads, &data, shard_buffer_bytes(r->len_bytes),
 					r->offset_bytes, r->len_bytes, vol_flags_of(r) & VOL_FUA);
 	else if (!err)
-		err = engine_call(e, r, data);
+		err = engine_read_lent(e, d->shard->payloads, &data, shard_buffer_bytes(r->len_bytes),
+				       r->offset_bytes, r->len_bytes);
 	if (!err && r->op == RT_BLK_READ)
 		err = rt_blk_payload_put(d->blk, r, data);
 	payload_return(d, data, r->len_bytes);
@@ -142,7 +142,7 @@ static int request_carry_out(struct ublk_device *d, const struct rt_blk_request 
 		struct engine *e = engine_enter(d);
 		if (!e)
 			return OXE_SHUTDOWN;
-		int err = op_moves_data(r->op) ? payload_call(d, e, r) : engine_call(e, r, NULL);
+		int err = op_moves_data(r->op) ? payload_call(d, e, r) : engine_call(e, r);
 		engine_leave(d, err);
 		if (!engine_is_lost(err))
 			return err;

@@ -1,6 +1,8 @@
 /* request.c: one call to all active replicas, or to one in-sync replica. See request.h. */
 #include "data/replication/request/request.h"
 
+#include "rt/read_loan.h"
+
 #define SPACE_RETRY_MAX_NS (200 * NS_PER_MS)
 
 struct requests_private {
@@ -300,6 +302,11 @@ void reading_try(struct mirror *m, struct reading *reading)
 	struct mirror_replica *r;
 	assert(m->gate->inside > 0);
 	while (!m->gate->is_fenced && lease_lasts(m) && (r = replica_for_client(m, reading))) {
+		if (unlikely(rt_read_loan_is_spoiled(m->rt, reading->call->out))) {
+			reading->err = OXE_CANCELLED; /* its owner reads again, into another buffer */
+			reading->is_done = true;
+			return;
+		}
 		/* What is read before the lease ends was the newest then. */
 		const int err = session_read(r, reading->call);
 		if (err && call_is_lost(err))

@@ -3,10 +3,12 @@
  *
  * A call to a remote replica ends when its connection is dropped. A request that a local disk holds cannot be
  * taken back, and the disk may use its buffer at any later time. So a call to a local replica runs *detached*:
- * in a fiber of its own, on a private copy of its arguments and data, or on a loan of a write's buffer (rt.h).
+ * in a fiber of its own, on a private copy of its arguments and data, or on a loan of the request's buffer (rt.h, read_loan.h).
  * An abort releases the caller with OXE_INDOUBT, and the call becomes an *orphan*.
  */
 #include "data/replication/session/private.h"
+
+#include "rt/read_loan.h"
 
 #include <stdio.h>
 
@@ -105,13 +107,15 @@ static struct detached *detached_new(struct calls *calls, struct flight *flight,
 		.calls = calls, .flight = flight, .call = *call, .data_bytes = call_data_bytes(call)};
 	if (call->verb == VERB_WRITE && d->data_bytes >= RT_LOAN_BYTES_MIN)
 		d->loan = rt_loan_borrow(calls->rt, call->in, d->data_bytes);
+	if (call->verb == VERB_READ && d->data_bytes >= RT_LOAN_BYTES_MIN)
+		d->loan = rt_read_loan_borrow(calls->rt, call->out, d->data_bytes);
 	if ((call->in || call->out) && !d->loan && !(d->data = data_get(d))) {
 		free(d);
 		return NULL;
 	}
 	if (call->in && !d->loan)
 		d->call.in = memcpy(d->data, call->in, d->data_bytes);
-	if (call->out)
+	if (call->out && !d->loan)
 		d->call.out = d->data;
 	if (call->out && call->verb == VERB_OPEN) /* it may answer in part even if it fails */
 		memset(d->data, 0, d->data_bytes);
@@ -160,7 +164,7 @@ static int detached_run(struct calls *calls, struct flight *flight, const struct
 	if (call->out && call->count)
 		memcpy(call->out, d->data,
 		       u64_min(d->count * verb_data(call->verb).item_bytes, d->data_bytes));
-	else if (call->out && (!err || call->verb == VERB_OPEN))
+	else if (call->out && !d->loan && (!err || call->verb == VERB_OPEN))
 		memcpy(call->out, d->data, d->data_bytes);
 	flight->detached = NULL;
 	detached_free(d);
@@ -288,6 +292,8 @@ void calls_abort(struct calls *calls)
 	list_for_each (flight, &calls->in_flight, link) {
 		if (!flight->detached || flight->detached->is_done)
 			continue;
+		if (flight->detached->loan && flight->detached->call.out)
+			rt_read_loan_spoil(flight->detached->loan);
 		flight->detached->flight = NULL;
 		flight->detached = NULL;
 		calls->orphans++;
