@@ -370,6 +370,22 @@ bool host_io_try(struct rt_io *io)
 	return true;
 }
 
+/* It takes no slot in its helper's ring, which only that thread could clear when the disk is closed. */
+struct rt_disk *host_disk_reader_new(struct rt_disk *disk)
+{
+	const struct host_disk *d = disk_of(disk);
+	struct host_disk *reader = mem_alloc(sizeof(*reader));
+	assert(!d->mem);
+	*reader = (struct host_disk){.fd = d->fd,
+				     .slot = -1,
+				     .was_slot_sought = true,
+				     .read_only = true,
+				     .is_memory_file = d->is_memory_file,
+				     .callers = d->callers,
+				     .takes_aio = d->takes_aio};
+	return &reader->disk;
+}
+
 /* ---- opening --------------------------------------------------------------------------------------------------------- */
 
 /* One call to the kernel's disk side, made on a worker. */

@@ -103,6 +103,8 @@ struct host {
 	/* Of a data reactor. */
 	pthread_t thread;
 	bool has_thread, is_nudged;
+	int schedstat_fd; /* of its thread; -1 until it is needed */
+	uint64_t spun_ns; /* looking for work */
 	struct host_msg nudge;
 };
 
@@ -191,6 +193,7 @@ void host_reactors_stop(struct host *control);
 void host_reactor_claim(struct rt *rt);
 void host_reactor_release(struct rt *rt);
 struct rt_reactor_stats host_reactor_stats(struct rt *rt);
+uint64_t host_reactor_busy_ns(struct rt *rt);
 /* Around a data reactor's turn. */
 void host_gate_enter(struct host *h);
 void host_gate_leave(struct host *h);
@@ -248,6 +251,7 @@ struct host_disk {
 int host_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes,
 		   struct rt_disk **out);
 void host_disk_close(struct rt_disk *disk);
+struct rt_disk *host_disk_reader_new(struct rt_disk *disk);
 void host_disk_leave(struct rt_disk *disk);
 bool host_disk_is_deleted(struct rt_disk *disk);
 bool host_disk_space(struct rt_disk *disk, struct rt_disk_space *out);

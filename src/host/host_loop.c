@@ -481,7 +481,9 @@ static bool spin(struct host *h, uint64_t limit_ns)
 				return true;
 			host_cpu_relax();
 		}
+		const uint64_t before_ns = now_ns;
 		now_ns = host_clock_ns(CLOCK_MONOTONIC);
+		h->spun_ns += now_ns - before_ns;
 	}
 	return false;
 }
@@ -619,11 +621,13 @@ static const struct rt_ops host_ops = {
 	.claim = host_reactor_claim,
 	.release = host_reactor_release,
 	.stats = host_reactor_stats,
+	.busy_ns = host_reactor_busy_ns,
 	.offload = host_offload,
 	.offload_request = host_offload_request,
 	.offload_bulk = host_offload_bulk,
 	.disk_open = host_disk_open,
 	.disk_close = host_disk_close,
+	.disk_reader_new = host_disk_reader_new,
 	.disk_leave = host_disk_leave,
 	.disk_space = host_disk_space,
 	.disk_allocate = host_disk_allocate,
@@ -672,6 +676,7 @@ static struct rt *reactor_new(const struct host_options *options, bool uses_epol
 	}
 	rt_core_init(&h->rt, &host_ops);
 	h->rt.now_ns = host_clock_ns(CLOCK_MONOTONIC);
+	h->schedstat_fd = -1;
 	h->plain_ring_fd = options->plain_ring_fd;
 	h->connections_max = (uint32_t)u64_or(options->connections_max, UINT32_MAX);
 	list_init(&h->done_ios);
@@ -747,6 +752,8 @@ static void reactor_free(struct host *h)
 	else
 		io_uring_queue_exit(&h->ring);
 	close(h->wake_fd);
+	if (h->schedstat_fd >= 0)
+		close(h->schedstat_fd);
 	free(h->stash);
 	rt_core_fini(rt);
 	free(h);

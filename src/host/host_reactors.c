@@ -14,6 +14,9 @@
  */
 #include "host/host_internal.h"
 
+#include "host/host_clock.h"
+
+#include <fcntl.h>
 #include <linux/futex.h>
 #include <signal.h>
 #include <stdio.h>
@@ -114,6 +117,22 @@ struct rt_reactor_stats host_reactor_stats(struct rt *rt)
 	    !clock_gettime(clock, &spent))
 		stats.cpu_ns = (uint64_t)spent.tv_sec * NS_PER_S + (uint64_t)spent.tv_nsec;
 	return stats;
+}
+
+/* The second number of schedstat is the time spent waiting for a processor. The first lags by up to a tick, so the clock is asked for that. */
+uint64_t host_reactor_busy_ns(struct rt *rt)
+{
+	struct host *h = host_of(rt);
+	char text[80] = "";
+	if (!h->has_thread) /* the control reactor is not helped */
+		return 0;
+	if (h->schedstat_fd < 0)
+		h->schedstat_fd = open("/proc/thread-self/schedstat", O_RDONLY | O_CLOEXEC);
+	const char *waited =
+		pread(h->schedstat_fd, text, sizeof(text) - 1, 0) > 0 ? strchr(text, ' ') : nullptr;
+	const uint64_t busy_ns =
+		host_clock_ns(CLOCK_THREAD_CPUTIME_ID) + (waited ? strtoull(waited, nullptr, 10) : 0);
+	return busy_ns - u64_min(busy_ns, h->spun_ns);
 }
 
 static void *reactor_main(void *rt)

@@ -152,6 +152,7 @@ static struct fiber *fiber_new(struct rt *rt, unsigned kind, const char *name, v
 	f->state = FIBER_READY;
 	f->trims = f->trims_to_skip = 0;
 	f->claims = 0;
+	f->guest = 0;
 	rt->fibers_live++;
 	list_add_tail(&rt->fibers, &f->alive);
 	return f;
@@ -235,6 +236,7 @@ void rt_core_init(struct rt *rt, const struct rt_ops *ops)
 {
 	*rt = (struct rt){.ops = ops, .control = rt, .reactor_count = 1, .reactors = {rt}};
 	rt->pacer.share_percent = PACER_SHARE_PERCENT;
+	rt->load.cost_min_bytes = RT_HELP_COST_MIN_BYTES;
 	list_init(&rt->run_queue);
 	list_init(&rt->fibers);
 	list_init(&rt->trimmed);
@@ -348,6 +350,7 @@ static void fiber_run(struct rt *rt, struct fiber *f)
 	}
 	rt->current = f;
 	rt->switches++;
+	rt->load.runs[f->guest]++;
 	loop_to_fiber(rt, f);
 	rt->current = NULL;
 	if (unlikely(f->unguarded_bytes))
@@ -372,6 +375,8 @@ bool rt_core_run(struct rt *rt, uint64_t max_switches)
 	assert(!rt->current);
 	struct rt *outer = current_rt;
 	current_rt = rt;
+	if (unlikely(rt->now_ns >= rt->load.review_ns))
+		helpers_review(rt);
 	timers_fire(rt);
 	uint64_t end = max_switches ? rt->switches + max_switches : UINT64_MAX;
 	while (rt->switches < end) {

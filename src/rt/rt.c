@@ -125,6 +125,7 @@ int rt_disk_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_
 
 void rt_disk_close(struct rt_disk *disk)
 {
+	rt_disk_readers_free(disk);
 	disk->rt->ops->disk_close(disk);
 }
 

@@ -25,6 +25,7 @@ struct fiber {
 	bool entered; /* has a frame to return to; false for a new or abandoned stack */
 	bool is_trimmed;
 	uint8_t trims, trims_to_skip;
+	uint8_t guest; /* on a helper, and on its way there: 1 + the index of its own reactor. Else 0 */
 	unsigned kind;
 	uint32_t unguarded_bytes; /* below stack_low */
 	void *stack_low;
@@ -45,6 +46,9 @@ static inline uint64_t claim_bit(const struct rt *rt)
 
 /* Takes and releases claims until the control reactor holds exactly these. */
 void claims_set(struct rt *control, uint64_t claims);
+
+/* Measures the reactor's load, chooses its helpers, and sets the time of the next review. */
+void helpers_review(struct rt *rt);
 
 /* Run the timers that were due when the turn began. */
 void timers_fire(struct rt *rt);

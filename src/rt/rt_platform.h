@@ -70,7 +70,9 @@ struct rt_ops {
 	void (*claim)(struct rt *data);
 	void (*release)(struct rt *data);
 	struct rt_reactor_stats (*stats)(struct rt *rt); /* or NULL */
-	bool checks_invariants;				 /* see struct rt_invariant */
+	/* On that reactor: for how long its thread has had work so far, running or waiting for a processor. NULL: nobody helps. */
+	uint64_t (*busy_ns)(struct rt *rt);
+	bool checks_invariants; /* see struct rt_invariant */
 	void (*offload)(struct rt *rt, void (*fn)(void *arg), void *arg);
 	void (*offload_bulk)(struct rt *rt, void (*fn)(void *arg), void *arg);	  /* NULL: offload */
 	void (*offload_request)(struct rt *rt, void (*fn)(void *arg), void *arg); /* NULL: offload */
@@ -78,6 +80,8 @@ struct rt_ops {
 	int (*disk_open)(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes,
 			 struct rt_disk **out);
 	void (*disk_close)(struct rt_disk *disk);
+	/* A reader (helpers.h), with the platform's own fields set and the rest zero. It is only ever given to free(). */
+	struct rt_disk *(*disk_reader_new)(struct rt_disk *disk);
 	void (*disk_leave)(struct rt_disk *disk);      /* before it moves to another reactor; or NULL */
 	bool (*disk_is_deleted)(struct rt_disk *disk); /* or NULL */
 	bool (*disk_space)(struct rt_disk *disk, struct rt_disk_space *out); /* or NULL */
@@ -121,6 +125,21 @@ struct rt_pacer {
 	_Atomic uint64_t congested_until_ns[3]; /* by enum fairness_hops */
 };
 
+/* Less work is done sooner than a thread is woken and the fiber is back. */
+#define RT_HELP_COST_MIN_BYTES (32 * KiB)
+
+/* A reactor's own part of helpers.c. */
+struct rt_load {
+	uint64_t helpers; /* by index */
+	uint64_t review_ns;
+	uint64_t cost_min_bytes;		 /* the simulator lowers it */
+	uint64_t reviewed_ns, busy_ns, switches; /* at the last review */
+	uint64_t percent; /* of a thread that its work takes, wherever it runs; smoothed */
+	_Atomic uint64_t helps;
+	uint8_t last;			    /* the helper that was given out */
+	uint32_t runs[1 + RT_REACTORS_MAX]; /* since the review, by fiber.guest */
+};
+
 /* The common head of a reactor. The fields are the core's; a platform sets now_ns and lag_ns, and reads the rest. */
 struct rt {
 	const struct rt_ops *ops;
@@ -132,7 +151,7 @@ struct rt {
 	uint64_t trimmed_count;
 	struct list invariants;
 	struct list loans, read_loans, spoiled_loans; /* of payload buffers (bufpool.c) */
-	struct list free_stacks[2]; /* pooled: normal, big */
+	struct list free_stacks[2];		      /* pooled: normal, big */
 	uint32_t free_stack_count[2];
 	struct fiber *current;	  /* NULL on the loop's stack */
 	struct rt_timer **timers; /* binary heap by deadline, from index 1 */
@@ -141,6 +160,7 @@ struct rt {
 	uint64_t fibers_live, switches; /* for metrics and leak checks */
 	uint64_t tried_switches;	/* at the last rt_io_try() */
 	void *loop_context[8];		/* where the loop's own registers rest, and sanitizer handles */
+	struct rt_load load;
 
 	uint64_t claims;	/* that it holds, by index; only the control reactor has any */
 	uint64_t claim_count;	/* ever made on it */
@@ -153,6 +173,11 @@ struct rt {
 	struct rt *reactors[RT_REACTORS_MAX];
 	struct rt_pacer pacer; /* likewise */
 	char pacer_apart[RT_CACHE_LINE_BYTES];
+	struct {				    /* what the reviews of other reactors use (helpers.c) */
+		_Atomic uint64_t occupied_until_ns; /* with work of its own */
+		_Atomic uint64_t helped_ns;	    /* that others have worked for it since its last review */
+	} shown;
+	char shown_apart[RT_CACHE_LINE_BYTES];
 };
 
 /* Common heads, embedded first by the platform's own structs. */
@@ -172,6 +197,8 @@ struct rt_disk {
 		struct rt_io *failed; /* ends after it, which keeps the disk open. NULL: there is no trial */
 		uint8_t room[2 * RT_IO_ALIGN];
 	} trial;
+	struct rt_disk *readers[RT_REACTORS_MAX]; /* by helper; made at their first use */
+	uint8_t lanes[3], turn;			  /* more helpers would each be woken for less */
 };
 struct rt_conn {
 	struct rt *rt;
@@ -186,6 +213,8 @@ struct rt_blk {
 
 /* Ends a submitted request whose result is set. */
 void rt_io_complete(struct rt_io *io);
+/* For a disk that ends without rt_disk_close(). */
+void rt_disk_readers_free(struct rt_disk *disk);
 
 void rt_core_init(struct rt *rt, const struct rt_ops *ops);
 /* Before either runs: `data` becomes a data reactor of `control`. */

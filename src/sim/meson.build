@@ -127,6 +127,12 @@ if products
     dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, sim_dep, test_dep]),
     suite: ['unit', 'solo', 'planted', 'long'], timeout: 120)
 endif
+if products
+  test('helpers', executable('helpers_test', 'helpers_test.c', '../../tests/doubles/checksum_plant.c', '../../tests/doubles/mirror_world.c',
+    'mutant_choice.c', plant.process('../rt/helpers.c', '../data/tls/link.c'), c_args: '-DOXBOW_MUTANTS',
+    dependencies: [mirror_mutants_dep, replica_mutants_dep, store_mutants_dep, tls_dep, sim_dep, test_dep]),
+    suite: ['unit', 'solo', 'planted'])
+endif
 test('replica_run',
   executable('replica_run_test', 'replica_run_test.c', dependencies: [replica_dep, store_dep, sim_dep, test_dep]),
   suite: ['unit', 'solo'], timeout: 120)

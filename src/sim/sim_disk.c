@@ -270,6 +270,13 @@ void disk_op_close(struct rt_disk *base)
 	free(container_of(base, struct disk_handle, base));
 }
 
+struct rt_disk *disk_op_reader_new(struct rt_disk *base)
+{
+	struct disk_handle *reader = mem_zalloc(sizeof(*reader));
+	reader->disk = disk_of(base);
+	return &reader->base;
+}
+
 int disk_op_allocate(struct rt_disk *base, uint64_t len_bytes, uint64_t offset_bytes)
 {
 	struct sim_disk *disk = disk_of(base);
@@ -716,6 +723,8 @@ static void disk_crash(struct sim_disk *disk, bool power_cut)
 		r->io = NULL;
 	while ((r = list_pop(&disk->untold, struct request, link)) != NULL)
 		request_free(r);
+	if (disk->handle)
+		rt_disk_readers_free(&disk->handle->base);
 	free(disk->handle);
 	disk->handle = NULL;
 	disk->medium.torn_bytes = disk->faults.torn_bytes;

@@ -215,8 +215,12 @@ static void end_wake(struct end *e)
 {
 	if (!e->open || !e->node->runs)
 		return;
+	/* The kernel wakes them, on whichever reactor they wait. */
+	struct rt *rt = rt_current();
+	rt_core_enter(NULL);
 	waitq_wake_all(&e->receiver);
 	waitq_wake_all(&e->sender);
+	rt_core_enter(rt);
 }
 
 static void end_reset(struct end *e)

@@ -4,6 +4,7 @@
 
 #include "rt/rt_platform.h"
 #include "sim/sim.h"
+#include "sim/sim_load.h"
 
 struct sim_event {
 	uint64_t when_ns, order; /* order settles equal times */
@@ -38,6 +39,7 @@ struct sim {
 	struct sim_cut *cuts;
 	size_t cut_count;
 	uint32_t next_port;
+	uint64_t helps; /* of processes that have ended */
 };
 
 struct sim_node {
@@ -60,7 +62,8 @@ struct sim_node {
 	uint64_t link_bytes_per_s;		    /* as in sim_net_throttle */
 	uint64_t sends_until_ns, receives_until_ns; /* that link is busy */
 	unsigned data_reactors;			    /* from its next start on; 0: `rt` is alone */
-	struct list mail[RT_REACTORS_MAX];	    /* on its way to each reactor, the oldest first */
+	bool is_busy;
+	struct list mail[RT_REACTORS_MAX]; /* on its way to each reactor, the oldest first */
 };
 
 static inline struct sim_node *node_of(struct rt *rt)
@@ -83,12 +86,14 @@ bool sim_chance(struct sim *sim, uint32_t one_in);		    /* 0: never */
 void node_reactors_start(struct sim_node *node);
 /* Frees its data reactors. A crash abandons the fibers of all its reactors first. */
 void node_reactors_end(struct sim_node *node, bool is_crash);
+uint64_t reactors_op_busy_ns(struct rt *rt);
 void reactors_op_post(struct rt *target, void (*fn)(void *arg), void *arg);
 void reactors_op_transfer(struct rt *target, struct rt_transfer *transfer);
 
 /* ---- sim_disk.c ---- */
 int disk_op_open(struct rt *rt, const char *path, unsigned flags, uint64_t size_bytes, struct rt_disk **out);
 void disk_op_close(struct rt_disk *base);
+struct rt_disk *disk_op_reader_new(struct rt_disk *base);
 void *disk_op_scratch_attach(struct rt_disk *base, size_t *len_bytes);
 void disk_op_scratch_remove(struct rt_disk *base);
 int disk_op_allocate(struct rt_disk *base, uint64_t len_bytes, uint64_t offset_bytes);

@@ -4,6 +4,7 @@
  * Each message takes a time that the seed chooses, and those for one reactor keep their order, as on the host. The reactors take turns, so the
  * simulator finds wrong orders of events and, through the runtime's asserts, a use of another reactor's objects. Data races are ThreadSanitizer's.
  */
+#include "rt/helpers.h"
 #include "sim/sim_private.h"
 
 #define DELAY_MAX_NS	  (30 * NS_PER_US) /* a sleeping thread is woken */
@@ -30,6 +31,30 @@ void sim_node_set_reactors(struct sim_node *node, unsigned count)
 	node->data_reactors = count;
 }
 
+void sim_node_make_busy(struct sim_node *node)
+{
+	node->is_busy = true;
+}
+
+uint64_t sim_helps(const struct sim *sim)
+{
+	uint64_t helps = sim->helps;
+	struct sim_node *node;
+	list_for_each (node, &sim->nodes, link)
+		for (unsigned i = 0; node->runs && i < node->rt.reactor_count; i++)
+			helps += rt_helps(node->rt.reactors[i]);
+	return helps;
+}
+
+/* Code takes no time here. So a reactor that has run a fiber is said to have been busy all the while, and so is one that pauses while it has helpers. */
+uint64_t reactors_op_busy_ns(struct rt *rt)
+{
+	const struct sim_node *node = node_of(rt);
+	const bool has_run = rt->switches != rt->load.switches;
+	const bool is_busy = node->is_busy && (has_run ? !sim_chance(node->sim, 16) : rt->load.helpers != 0);
+	return rt->load.busy_ns + (is_busy ? rt->now_ns - rt->load.reviewed_ns : 0);
+}
+
 void node_reactors_start(struct sim_node *node)
 {
 	for (unsigned i = 0; i < node->data_reactors; i++) {
@@ -38,8 +63,12 @@ void node_reactors_start(struct sim_node *node)
 		data->now_ns = node->rt.now_ns;
 		rt_core_join(&node->rt, data);
 	}
-	for (unsigned i = 0; i < node->rt.reactor_count; i++)
+	const bool helps_with_all = node->is_busy && !sim_chance(node->sim, 4);
+	for (unsigned i = 0; i < node->rt.reactor_count; i++) {
 		list_init(&node->mail[i]);
+		if (helps_with_all)
+			node->rt.reactors[i]->load.cost_min_bytes = 0;
+	}
 }
 
 void node_reactors_end(struct sim_node *node, bool is_crash)
@@ -53,6 +82,7 @@ void node_reactors_end(struct sim_node *node, bool is_crash)
 			free(m);
 		}
 		list_init(&node->mail[i]);
+		node->sim->helps += rt_helps(rt);
 		if (is_crash)
 			rt_core_abandon(rt);
 		if (i > 0) {

@@ -23,11 +23,15 @@ REQUESTS = 2000
 WRITE, READ, SET_FEATURES, KEEP_ALIVE_TIMER = 0x01, 0x02, 0x09, 0x0F
 
 
-def turns(daemon):
+def counted(daemon, what):
     """By reactor; the control reactor is the first."""
     text = daemon.api.call("GET", "/metrics")["text"]
-    found = dict(re.findall(r'^oxbow_reactor_turns_total\{reactor="(\d+)"\} (\S+)$', text, re.M))
+    found = dict(re.findall(rf'^oxbow_reactor_{what}_total\{{reactor="(\d+)"\}} (\S+)$', text, re.M))
     return [float(found[str(index)]) for index in range(len(found))]
+
+
+def turns(daemon):
+    return counted(daemon, "turns")
 
 
 def turns_during(daemon, work):
@@ -177,6 +181,34 @@ def volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_k
             verifier.check(name)
 
 
+def one_busy_volume_spreads_its_work_over_idle_reactors():
+    def node(directory, index):
+        return clusters.tls_node(directory, index, ("--reactors", "8", "--nvme-insecure", "--copy-timeout", "30", "--fail-over", "600"))
+
+    with clusters.cluster(node) as (_, nodes):
+        primary = nodes[0]
+        clusters.volume_make(primary, size_bytes=64 * MIB)
+        clusters.wait_healthy(primary)
+        fine(bench(primary, "--volume", "db", "--rw", "write", "--block", "1M", "--time", "1"))
+
+        def is_spread(*load):
+            before = counted(primary, "cpu_seconds")
+            fine(bench(primary, "--volume", "db", "--rw", *load, "--queues", "2", "--time", "1"))
+            spent = [now - then for now, then in zip(counted(primary, "cpu_seconds"), before, strict=True)]
+            return max(spent[1:]) <= sum(spent[1:]) / 2
+
+        def is_verified_with_help():
+            helps = sum(counted(primary, "helps"))
+            fine(bench(primary, "--volume", "db", "--rw", "mixed", "--block", "256K", "--depth", "16", "--queues", "2", "--time", "1", "--verify"))
+            return sum(counted(primary, "helps")) > helps + 100
+
+        # While another program has the disk or the client's processor, the volume's reactor is not busy, and rightly gets no help.
+        wait_until(lambda: is_spread("write", "--block", "1M", "--depth", "8"), "no reactor has over half of the writes' CPU time", 120)
+        wait_until(lambda: is_spread("randread", "--block", "128K", "--depth", "32"), "no reactor has over half of the reads' CPU time", 120)
+        wait_until(is_verified_with_help, "helpers have a part in a verified load", 120)
+        expect(clusters.is_healthy(primary), "a replica has left")
+
+
 def a_write_that_waited_in_its_socket_beyond_the_keep_alive_time_is_not_carried_out():
     port, block = harness.free_port(), {"nsid": 1, "cdw": (0, 0, 7)}
     with scratch_dir() as directory, harness.running_daemon(directory, "--reactors", "2", "--nvme", f"tcp:127.0.0.1:{port}",
@@ -205,4 +237,5 @@ if __name__ == "__main__":
                                 each_volume_is_served_by_its_pools_reactor_alone_and_idle_reactors_sleep,
                                 a_pool_that_is_imported_after_its_primary_has_connected_rejoins,
                                 volumes_of_one_pool_spread_over_the_reactors_and_keep_their_data_through_a_kill,
+                                one_busy_volume_spreads_its_work_over_idle_reactors,
                                 a_write_that_waited_in_its_socket_beyond_the_keep_alive_time_is_not_carried_out), sys.argv[1:]))

@@ -7,7 +7,7 @@
  */
 #include "data/tls/link.h"
 
-#include "rt/reactors.h"
+#include "rt/helpers.h"
 
 #define SLOWEST_BYTES_PER_S 17476ull   /* a MiB a minute: slower peers hold memory others wait for */
 #define DIRECT_MIN_BYTES    (16 * KiB) /* a rest of a payload worth a receive of its own */
@@ -113,16 +113,40 @@ void link_shutdown(struct link *l)
 	rt_conn_shutdown(l->conn);
 }
 
-/* One receive of at least a byte. */
-static int receive_some(struct link *l, void *data, size_t len_bytes, size_t *got_bytes)
+static struct rt *helper_for(const struct link *l, uint64_t cost_bytes, uint8_t *lane)
 {
-	int err = l->tls ? tls_recv(l->tls, data, len_bytes, got_bytes)
-			 : rt_recv(l->conn, data, len_bytes, got_bytes);
-	if (l->timed_out)
-		return OXE_TIMEOUT;
-	if (err)
-		return err;
-	return *got_bytes == 0 ? OXE_CLOSED : 0;
+	struct rt *helper = rt_helper(cost_bytes, lane);
+	return helper && (!l->tls || tls_is_duplex(l->tls)) ? helper : nullptr;
+}
+
+/* From least_bytes to len_bytes; expected_bytes is a guess. */
+static int receive(struct link *l, uint8_t *data, size_t least_bytes, size_t len_bytes, size_t expected_bytes,
+		   size_t *got_bytes)
+{
+	int err = 0;
+	*got_bytes = 0;
+	{
+		RT_HELP(helper_for(l, expected_bytes, &l->rx_lane));
+		for (size_t got = 0; !err && *got_bytes < least_bytes; *got_bytes += got) {
+			uint8_t *to = data + *got_bytes;
+			const size_t left_bytes = len_bytes - *got_bytes;
+			err = l->tls ? tls_recv(l->tls, to, left_bytes, &got)
+				     : rt_recv(l->conn, to, left_bytes, &got);
+			if (!err && got == 0)
+				err = OXE_CLOSED;
+		}
+	}
+	return l->timed_out ? OXE_TIMEOUT : err;
+}
+
+/* At least a byte more into the buffer, and at most len_bytes. */
+static int buffer_receive(struct link *l, size_t len_bytes)
+{
+	const int err = receive(l, l->buffer + l->end, 1, len_bytes, u64_min(l->received_bytes, len_bytes),
+				&l->received_bytes);
+	if (!err)
+		l->end += l->received_bytes;
+	return err;
 }
 
 /* Make room for `need` bytes from start on, and for a good receive. */
@@ -145,14 +169,11 @@ static int fill_slowly(struct link *l, size_t need, bool exactly)
 	int err = 0;
 	while (err == 0 && link_buffered(l) < need) {
 		size_t room = exactly ? need - link_buffered(l) : l->capacity - l->end;
-		size_t got = 0;
 		if (!watched && link_buffered(l) > 0) {
 			rx_watch(l, need);
 			watched = true;
 		}
-		err = receive_some(l, l->buffer + l->end, room, &got);
-		if (err == 0)
-			l->end += got;
+		err = buffer_receive(l, room);
 	}
 	l->rx_deadline_ns = 0;
 	return err;
@@ -174,11 +195,9 @@ static size_t copy_buffered(struct link *l, void *data, size_t n)
 
 static int receive_directly(struct link *l, uint8_t *data, size_t n)
 {
-	int err = 0;
-	size_t got = 0;
+	size_t got;
 	rx_watch(l, n);
-	for (size_t done = 0; err == 0 && done < n; done += got)
-		err = receive_some(l, data + done, n - done, &got);
+	const int err = receive(l, data, n, n, n, &got);
 	l->rx_deadline_ns = 0;
 	return err;
 }
@@ -208,11 +227,8 @@ int link_skip(struct link *l, uint64_t n)
 		n -= step;
 		if (n == 0)
 			break;
-		size_t got = 0;
 		l->start = l->end = 0;
-		err = receive_some(l, l->buffer, l->capacity, &got);
-		if (err == 0)
-			l->end = got;
+		err = buffer_receive(l, l->capacity);
 	}
 	l->rx_deadline_ns = 0;
 	return err;
@@ -228,9 +244,14 @@ static uint64_t parts_bytes(const struct rt_iovec *parts, size_t part_count)
 
 int link_send(struct link *l, const struct rt_iovec *parts, size_t part_count)
 {
-	l->tx_deadline_ns = pace_deadline_ns(l, parts_bytes(parts, part_count), SEND_PATIENCE);
+	const uint64_t bytes = parts_bytes(parts, part_count);
+	int err;
+	l->tx_deadline_ns = pace_deadline_ns(l, bytes, SEND_PATIENCE);
 	watch(l, l->tx_deadline_ns);
-	int err = l->tls ? tls_send(l->tls, parts, part_count) : rt_send(l->conn, parts, part_count);
+	{
+		RT_HELP(helper_for(l, bytes + part_count * RT_HELP_ITEM_BYTES, &l->tx_lane));
+		err = l->tls ? tls_send(l->tls, parts, part_count) : rt_send(l->conn, parts, part_count);
+	}
 	l->tx_deadline_ns = 0;
 	return l->timed_out ? OXE_TIMEOUT : err;
 }

@@ -2,7 +2,8 @@
  * link.h: one client's stream of bytes, plain or TLS, buffered on the way in, with deadlines both ways.
  *
  * Small messages are decoded out of a large buffer, many to one receive; a large payload goes around it, straight to where
- * it is wanted. One fiber receives, one may send besides.
+ * it is wanted. One fiber receives, one may send besides. Either may go to a helper (rt/helpers.h) for the socket and the cipher;
+ * the buffer's bounds, the deadlines and their timer stay with the link's own reactor.
  */
 #ifndef OXBOW_DATA_TLS_LINK_H
 #define OXBOW_DATA_TLS_LINK_H
@@ -19,6 +20,8 @@ struct link {
 	uint64_t overall_deadline_ns, rx_deadline_ns, tx_deadline_ns; /* 0: none */
 	struct rt_timer timer;
 	bool timed_out;
+	uint8_t rx_lane, tx_lane;
+	size_t received_bytes; /* at the last filling of the buffer, which tells what the next may bring */
 };
 
 /* Takes the connection. */

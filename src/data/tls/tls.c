@@ -212,6 +212,11 @@ static int records_send(struct tls *t, const struct rt_iovec *parts, size_t part
 	return err;
 }
 
+bool tls_is_duplex(const struct tls *t)
+{
+	return t->records != NULL;
+}
+
 int tls_recv(struct tls *t, void *data, size_t len_bytes, size_t *got_bytes)
 {
 	if (t->records)

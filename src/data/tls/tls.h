@@ -61,6 +61,8 @@ OX_CHECKED int tls_accept_key(const struct tls_keys *keys, struct rt_conn *conn,
 /* The handshake as client, which offers one key. Suspends. */
 OX_CHECKED int tls_connect_key(const struct tls_psk *psk, struct rt_conn *conn, struct tls **out,
 			       const char **because);
+/* May it send on one thread while it receives on another? A session by keys may. One by certificates has libssl's state for both. */
+bool tls_is_duplex(const struct tls *t);
 void tls_free(struct tls *tls);
 
 /* As rt_recv and rt_send. Suspend. */

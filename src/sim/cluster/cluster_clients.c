@@ -6,6 +6,7 @@
  * whether that can be; an error that nothing in the world accounts for fails the seed. A request lies on its client's stack and in the list of what is
  * being done: when the process is gone, nobody knows its outcome.
  */
+#include "data/export/engine_lent.h"
 #include "sim/cluster/cluster_private.h"
 
 #define BLOCK_SECTORS		 (POOL_BLOCK_BYTES / HISTORY_SECTOR_BYTES)
@@ -223,6 +224,18 @@ static void client_scatter(struct run *r, struct cluster_engine *e)
 	}
 }
 
+/* As a frontend does. The pool is the request's own, so that a process that is killed leaves no waiter behind. */
+static int read_lent(struct engine *handle, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
+{
+	struct rt_bufpool *pool = rt_bufpool_new(rt_current(), len_bytes);
+	void *buf = memcpy(rt_buf_get(pool, len_bytes), data, len_bytes);
+	const int err = engine_read_lent(handle, pool, &buf, len_bytes, offset_bytes, len_bytes);
+	memcpy(data, buf, len_bytes);
+	rt_buf_put(pool, buf, len_bytes);
+	rt_bufpool_free(pool);
+	return err;
+}
+
 static void client_read(struct run *r, struct cluster_engine *e, struct place at)
 {
 	const struct asked asked = asked_now(r, e);
@@ -231,8 +244,12 @@ static void client_read(struct run *r, struct cluster_engine *e, struct place at
 	char why[700];
 	looking_begin(r, &d, e);
 	r->report->requests++;
-	int err = engine_read(host_request_begin(r, e, &d, false), p.data, at.first * HISTORY_SECTOR_BYTES,
-			      at.count * HISTORY_SECTOR_BYTES);
+	struct engine *handle = host_request_begin(r, e, &d, false);
+	const uint64_t offset_bytes = at.first * HISTORY_SECTOR_BYTES,
+		       len_bytes = at.count * HISTORY_SECTOR_BYTES;
+	const int err = r->has_helpers && p.data == p.memory
+				? read_lent(handle, p.data, offset_bytes, len_bytes)
+				: engine_read(handle, p.data, offset_bytes, len_bytes);
 	host_request_end(r, &d, err);
 	lost_judge(r, e, &asked, at, "a read", err);
 	if (!err && !history_read_end(e->volume->history, d.reader.asked, at.first, at.count, p.data, why,

@@ -228,6 +228,7 @@ struct run {
 	bool flickers; /* machines are back before they are marked failed; clients hardly flush, and keep to one place */
 	bool orders_often; /* every fourth request is a snapshot, or the like */
 	bool reuses_ids;   /* new snapshots take those of deleted ones */
+	bool has_helpers;  /* and its reads lend their buffers */
 	bool ambushes; /* faults are aimed at the middle of calls and requests, and at the moment after an answer */
 	bool loses_machines;	/* for good */
 	bool rolls_back;	/* disks and the store of views go back in time */

@@ -9,6 +9,7 @@
 #include "sim/cluster/cluster_run.h"
 
 #include "sim/cluster/cluster_private.h"
+#include "sim/sim_load.h"
 
 #include <stdarg.h>
 #include <stdio.h>
@@ -94,6 +95,10 @@ static void run_live(struct run *r, uint64_t seed)
 	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
 		struct cluster_node *n = &r->cluster.nodes[i];
 		const enum run_hashes hashes = run_pool_hashes(seed);
+		if (r->has_helpers) { /* the node's work stays on its first reactor */
+			sim_node_set_reactors(n->machine, 2 + i % 2);
+			sim_node_make_busy(n->machine);
+		}
 		n->has_only_hashes = hashes == HASHES_AT_ONCE;
 		n->hashes_from = n->has_only_hashes ? 0 : hashes == HASHES_LATER ? 2 + i % 2 : UINT64_MAX;
 	}
@@ -144,6 +149,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 	r->cluster.wire = spec->wire;
 	r->cluster.sim = sim_new(spec->seed);
 	r->reuses_ids = spec->seed % 10 >= 6; /* not drawn, so that it changes no other seed */
+	r->has_helpers = sim_seed_has_helpers(spec->seed);
 	r->fills = run_fills_pools(spec->seed);
 	r->cluster.rng = sim_prng(r->cluster.sim);
 	r->tell = spec->tell;
@@ -154,6 +160,7 @@ bool cluster_run(const struct cluster_spec *spec, struct cluster_report *report)
 		report->swaps += v->swaps;
 	report->virtual_ns = now_ns(r);
 	report->hash = sim_trace_hash(r->cluster.sim);
+	report->helps = sim_helps(r->cluster.sim);
 	report->failed = r->cluster.failed;
 	memcpy(report->what, r->cluster.what, sizeof(report->what));
 	if (report->failed)

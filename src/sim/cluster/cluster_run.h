@@ -26,8 +26,8 @@ struct cluster_spec {
 };
 
 struct cluster_report {
-	uint64_t requests, kills, power_cuts, engines, swaps, rollbacks, grants, filled_bytes, virtual_ns,
-		hash;
+	uint64_t requests, kills, power_cuts, engines, swaps, rollbacks, grants, filled_bytes, helps,
+		virtual_ns, hash;
 	bool failed;
 	char what[1000];
 };

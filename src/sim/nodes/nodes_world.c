@@ -6,6 +6,7 @@
 #include "control/peer/reach.h"
 #include "data/frontend/nbd/nbd.h"
 #include "data/replica/service/copy_service.h"
+#include "sim/sim_load.h"
 
 #define WORLD_REACTORS_MAX 4
 #define EVENTS_KEPT	   256u
@@ -192,6 +193,10 @@ static uint64_t disk_slow_seek_ns(const char *)
 void machine_start(struct machine *m)
 {
 	sim_node_set_reactors(m->sim_node, w.options.is_plain ? 1 : 1 + world_chance(WORLD_REACTORS_MAX));
+	if (!w.options.is_plain && sim_seed_has_helpers(w.seed) && w.seed % 2) {
+		sim_node_set_reactors(m->sim_node, WORLD_REACTORS_MAX);
+		sim_node_make_busy(m->sim_node);
+	}
 	m->rt = sim_node_start(m->sim_node);
 	m->starts++;
 	m->restart_ns = m->revision_told = 0;

@@ -48,8 +48,8 @@ struct worker {
 /* Of the last run, in memory that all processes share. */
 struct shared {
 	_Atomic uint64_t next_seed, seeds, states, points, writes, steps, failures, failed_seed;
-	_Atomic uint64_t requests, kills, engines, rollbacks, grants, virtual_ms; /* of clusters */
-	_Atomic uint64_t api_calls, faults, causes_named, undetectable;		  /* of whole nodes */
+	_Atomic uint64_t requests, kills, engines, rollbacks, grants, helps, virtual_ms; /* of clusters */
+	_Atomic uint64_t api_calls, faults, causes_named, undetectable;			 /* of whole nodes */
 	_Atomic bool stop;
 	char failure[400];
 	struct worker workers[WORKERS_MAX];

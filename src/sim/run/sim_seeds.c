@@ -175,6 +175,7 @@ static bool cluster_seed_run(uint64_t seed)
 	shared->kills += report.kills + report.power_cuts;
 	shared->rollbacks += report.rollbacks;
 	shared->grants += report.grants;
+	shared->helps += report.helps;
 	shared->engines += report.engines;
 	shared->virtual_ms += report.virtual_ns / NS_PER_MS;
 	print_hash(seed, report.hash);
@@ -285,13 +286,13 @@ static void cluster_progress_print(uint64_t elapsed_s, bool final)
 {
 	fprintf(stdout,
 		"%s%llu clusters, %llu requests, %llu processes killed or machines cut off, %llu engines, "
-		"%llu rollbacks, %llu hosts revoked, %llu s of their time, "
+		"%llu rollbacks, %llu hosts revoked, %llu visits to helpers, %llu s of their time, "
 		"%llu failures, %llu s%s",
 		final ? "" : "\r", (unsigned long long)shared->seeds, (unsigned long long)shared->requests,
 		(unsigned long long)shared->kills, (unsigned long long)shared->engines,
 		(unsigned long long)shared->rollbacks, (unsigned long long)shared->grants,
-		(unsigned long long)shared->virtual_ms / 1000, (unsigned long long)shared->failures,
-		(unsigned long long)elapsed_s, final ? "\n" : "");
+		(unsigned long long)shared->helps, (unsigned long long)shared->virtual_ms / 1000,
+		(unsigned long long)shared->failures, (unsigned long long)elapsed_s, final ? "\n" : "");
 	fflush(stdout);
 }
 

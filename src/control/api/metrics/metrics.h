@@ -148,6 +148,7 @@
 	X(REACTOR_CPU, "oxbow_reactor_cpu_seconds_total", COUNTER, "CPU time of a reactor's thread. Reactor 0 runs the control plane.") \
 	X(REACTOR_PAUSED, "oxbow_reactor_paused_seconds_total", COUNTER, "Time for which a data reactor had work, and waited for a claim of the control plane to end.") \
 	X(REACTOR_CLAIMS, "oxbow_reactor_claims_total", COUNTER, "Times that the control plane stopped a data reactor briefly, to read or change something of it.") \
+	X(REACTOR_HELPS, "oxbow_reactor_helps_total", COUNTER, "Sends, receives and disk reads that an idle reactor made for a busy one.") \
 	X(REACTOR_TURNS, "oxbow_reactor_turns_total", COUNTER, "Turns of a reactor's event loop.") \
 	X(RESOURCE_USED, "oxbow_resource_used", GAUGE, "Connections, running requests, bytes of payload or memory, volumes or replicas of this kind.") \
 	X(RESOURCE_LIMIT, "oxbow_resource_limit", GAUGE, "Their limit, fitted at start to the descriptors and memory of the process.") \

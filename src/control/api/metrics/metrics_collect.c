@@ -6,6 +6,7 @@
 #include "control/api/route.h"
 #include "control/manager/manager_balance.h"
 #include "control/record/record.h"
+#include "rt/helpers.h"
 
 #include <stdio.h>
 
@@ -121,6 +122,8 @@ static void reactors_add(struct node *n, struct metrics *m)
 		metric_add(m, METRIC_REACTOR_PAUSED, LABELS(m, {"reactor", number}),
 			   (double)s.paused_ns / NS_PER_S);
 		metric_add(m, METRIC_REACTOR_CLAIMS, LABELS(m, {"reactor", number}), (double)s.claims);
+		metric_add(m, METRIC_REACTOR_HELPS, LABELS(m, {"reactor", number}),
+			   (double)rt_helps(rt_reactor(node_rt(n), i)));
 		metric_add(m, METRIC_REACTOR_TURNS, LABELS(m, {"reactor", number}), (double)s.turns);
 	}
 }

@@ -225,6 +225,9 @@ struct hole_run holes_in_zone(struct pool *pool, const struct cow_entry *e, unsi
 
 /* As io_batch_run, for reads. Suspends. */
 OX_CHECKED int scattered_read(struct pool *pool, struct io_batch *b);
+/* The same by a helper, which then asks `is_intact` too (H1 in rt/helpers.h). False: there is none, or something is wrong, and the batch is as it was. */
+bool scattered_read_helped(struct pool *pool, struct io_batch *b, uint64_t len_bytes,
+			   bool (*is_intact)(const void *ctx), const void *ctx);
 
 /* ---- cow_alloc.c ---- */
 

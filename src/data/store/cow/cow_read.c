@@ -104,6 +104,31 @@ static int verify(struct vol *vol, const struct lookup *q, uint8_t *data)
 	return 0;
 }
 
+struct blocks_read {
+	const struct lookup *lookups;
+	size_t clusters;
+	const uint8_t *data;
+	bool expects_hashes;
+};
+
+/* What a helper can tell without the pool's state. Everything else is for verify(). */
+static bool blocks_match(const void *ctx)
+{
+	const struct blocks_read *r = ctx;
+	const uint8_t *data = r->data;
+	for (const struct lookup *q = r->lookups; q < r->lookups + r->clusters; q++) {
+		const unsigned first = (unsigned)__builtin_ctz(q->mask);
+		FOR_EACH_BLOCK (b, entry_data(&q->found)) {
+			const uint8_t *block = data + (size_t)(b - first) * POOL_BLOCK_BYTES;
+			const bool is_crc = !r->expects_hashes && q->found.sum[b] == checksum_crc(block);
+			if (!is_crc && !checksum_matches(q->found.sum[b], block))
+				return false;
+		}
+		data += (size_t)mask_count(q->mask) * POOL_BLOCK_BYTES;
+	}
+	return true;
+}
+
 static int read_some(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint64_t len_bytes)
 {
 	struct pool *pool = vol->pool;
@@ -126,8 +151,11 @@ static int read_some(struct vol *vol, uint8_t *data, uint64_t offset_bytes, uint
 		done += c.len_bytes;
 	}
 	pool->cow->defrag.is_disk_wanted = true;
-	err = err ?: scattered_read(pool, &batch);
-	for (size_t i = 0; !err && i < clusters; i++) {
+	const struct blocks_read read = {lookups, clusters, data, pool->cow->expects_hashes};
+	const bool is_verified = !err && scattered_read_helped(pool, &batch, len_bytes, blocks_match, &read);
+	if (!err && !is_verified)
+		err = scattered_read(pool, &batch);
+	for (size_t i = 0; !err && !is_verified && i < clusters; i++) {
 		err = verify(vol, &lookups[i], data);
 		data += (size_t)mask_count(lookups[i].mask) * POOL_BLOCK_BYTES;
 	}

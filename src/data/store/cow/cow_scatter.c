@@ -1,5 +1,6 @@
 /* cow_scatter.c: reads many pieces that lie close together on the disk, in any order, with one request. */
 #include "data/store/cow/cow_impl.h"
+#include "rt/helpers.h"
 
 struct span_limits {
 	uint64_t gap_bytes; /* reading that much costs about what a request does */
@@ -35,40 +36,94 @@ static struct span span_from(const struct rt_io *const *pieces, uint32_t first, 
 	return s;
 }
 
-int scattered_read(struct pool *pool, struct io_batch *b)
-{
-	const struct span_limits *limits = pool->options.seeks_slowly ? &seeking_limits : &fast_limits;
-	if (b->count < limits->pieces)
-		return io_batch_run(b);
-	struct batch_io *ios = mem_alloc(b->count * (sizeof(*ios) + sizeof(struct span) + sizeof(void *)));
-	struct span *spans = (void *)(ios + b->count), *end = spans;
-	const struct rt_io **pieces = (void *)(spans + b->count);
+/* The requests that stand for a batch of reads. */
+struct scatter {
 	struct io_batch fewer;
-	io_batch_init(&fewer, ios, b->count);
+	struct span *spans, *end;
+	const struct rt_io **pieces; /* by their place on the disk */
+};
+
+static const struct span_limits *limits_of(const struct pool *pool)
+{
+	return pool->options.seeks_slowly ? &seeking_limits : &fast_limits;
+}
+
+/* `disk` is the pool's, or a reader of it. */
+static void scatter_begin(struct scatter *sc, struct pool *pool, struct rt_disk *disk,
+			  const struct io_batch *b)
+{
+	const struct span_limits *limits = limits_of(pool);
+	struct batch_io *ios = mem_alloc(b->count * (sizeof(*ios) + sizeof(struct span) + sizeof(void *)));
+	sc->spans = sc->end = (void *)(ios + b->count);
+	const struct rt_io **pieces = sc->pieces = (void *)(sc->spans + b->count);
+	io_batch_init(&sc->fewer, ios, b->count);
 	for (uint32_t i = 0; i < b->count; i++)
 		pieces[i] = &b->ios[i].io;
 	qsort(pieces, b->count, sizeof(void *), piece_compare);
-	for (uint32_t next = 0; next < b->count; next += end++->count) {
-		*end = span_from(pieces, next, b->count, limits);
-		if (end->count >= limits->pieces)
-			end->data = rt_buf_try(pool->cow->span_buffers, end->len_bytes);
-		if (end->data)
-			io_batch_add(&fewer, pool->disk, RT_IO_READ, end->data, end->offset_bytes,
-				     end->len_bytes, 0);
-		for (uint32_t i = next; !end->data && i < next + end->count; i++)
-			io_batch_add(&fewer, pool->disk, RT_IO_READ, pieces[i]->data, pieces[i]->offset_bytes,
+	for (uint32_t next = 0; next < b->count; next += sc->end++->count) {
+		struct span *s = sc->end;
+		*s = span_from(pieces, next, b->count, limits);
+		if (s->count >= limits->pieces)
+			s->data = rt_buf_try(pool->cow->span_buffers, s->len_bytes);
+		if (s->data)
+			io_batch_add(&sc->fewer, disk, RT_IO_READ, s->data, s->offset_bytes, s->len_bytes, 0);
+		for (uint32_t i = next; !s->data && i < next + s->count; i++)
+			io_batch_add(&sc->fewer, disk, RT_IO_READ, pieces[i]->data, pieces[i]->offset_bytes,
 				     pieces[i]->len_bytes, 0);
 	}
-	const int err = io_batch_run(&fewer);
+}
+
+/* On the reactor of that disk. */
+static int scatter_run(struct scatter *sc)
+{
+	const int err = io_batch_run(&sc->fewer);
+	for (const struct span *s = sc->spans; !err && s < sc->end; s++)
+		for (uint32_t i = s->first; s->data && i < s->first + s->count; i++) {
+			const struct rt_io *piece = sc->pieces[i];
+			memcpy(piece->data, s->data + (piece->offset_bytes - s->offset_bytes),
+			       piece->len_bytes);
+		}
+	return err;
+}
+
+/* Returns whether more than the pieces may have been read. */
+static bool scatter_end(struct scatter *sc, struct pool *pool)
+{
 	bool has_gaps = false;
-	for (const struct span *s = spans; s < end; s++) {
-		for (uint32_t i = s->first; !err && s->data && i < s->first + s->count; i++)
-			memcpy(pieces[i]->data, s->data + (pieces[i]->offset_bytes - s->offset_bytes),
-			       pieces[i]->len_bytes);
+	for (const struct span *s = sc->spans; s < sc->end; s++) {
 		if (s->data)
 			rt_buf_put(pool->cow->span_buffers, s->data, s->len_bytes);
 		has_gaps |= s->data != NULL;
 	}
-	free(ios);
+	free(sc->fewer.ios);
+	return has_gaps;
+}
+
+int scattered_read(struct pool *pool, struct io_batch *b)
+{
+	struct scatter sc;
+	if (b->count < limits_of(pool)->pieces)
+		return io_batch_run(b);
+	scatter_begin(&sc, pool, pool->disk, b);
+	const int err = scatter_run(&sc);
+	const bool has_gaps = scatter_end(&sc, pool);
 	return err && has_gaps ? io_batch_run(b) : err; /* the bad sector may be in a gap */
+}
+
+bool scattered_read_helped(struct pool *pool, struct io_batch *b, uint64_t len_bytes,
+			   bool (*is_intact)(const void *ctx), const void *ctx)
+{
+	struct rt_disk *reader = b->count ? rt_disk_reader_take(pool->disk, len_bytes) : nullptr;
+	struct scatter sc;
+	bool is_read;
+	if (likely(!reader))
+		return false;
+	scatter_begin(&sc, pool, reader, b);
+	{
+		RT_HELP(rt_disk_reactor(reader));
+		is_read = scatter_run(&sc) == 0 && is_intact(ctx);
+	}
+	scatter_end(&sc, pool);
+	rt_disk_reader_return(pool->disk, is_read);
+	return is_read;
 }
