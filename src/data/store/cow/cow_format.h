@@ -17,11 +17,12 @@ struct address_disk {
 	uint8_t b[5];
 };
 
+/* In two parts, since a word that is put together in memory cannot be read until its parts have reached the cache. */
 static inline uint64_t address_get(const struct address_disk *a)
 {
-	le64 wide = {0};
-	memcpy(&wide, a, sizeof(*a));
-	return le64_get(wide);
+	le32 low;
+	memcpy(&low, a->b, sizeof(low));
+	return le32_get(low) | (uint64_t)a->b[sizeof(low)] << 32;
 }
 
 static inline struct address_disk address_of(uint64_t address)

@@ -63,16 +63,20 @@ static uint64_t pool_leaves(const struct pool *pool)
 	return u64_div_up(pool->cluster_count, HOLES_PER_PAGE);
 }
 
+__attribute__((cold, noinline)) static void leaves_grow(struct holes *h)
+{
+	const uint64_t count = pool_leaves(h->pool);
+	h->leaves = mem_realloc(h->leaves, count * sizeof(*h->leaves));
+	memset(h->leaves + h->leaf_count, 0, (count - h->leaf_count) * sizeof(*h->leaves));
+	h->leaf_count = count;
+}
+
 /* Valid until anything suspends: the pool may grow. */
 static struct leaf_state *leaf_state(struct holes *h, uint64_t leaf)
 {
-	if (leaf >= h->leaf_count) {
-		const uint64_t count = pool_leaves(h->pool);
-		assert(leaf < count);
-		h->leaves = mem_realloc(h->leaves, count * sizeof(*h->leaves));
-		memset(h->leaves + h->leaf_count, 0, (count - h->leaf_count) * sizeof(*h->leaves));
-		h->leaf_count = count;
-	}
+	if (leaf >= h->leaf_count)
+		leaves_grow(h);
+	assert(leaf < h->leaf_count);
 	return &h->leaves[leaf];
 }
 
@@ -265,8 +269,12 @@ static struct cluster_state state_get(struct holes *h, uint32_t cluster)
 static void state_change(struct holes *h, uint32_t cluster, struct cluster_state old, uint16_t holes,
 			 uint16_t busy)
 {
-	counts_add(h, cluster / HOLES_PER_PAGE, counts_of(old), -1);
-	counts_add(h, cluster / HOLES_PER_PAGE, counts_of((struct cluster_state){holes, busy}), 1);
+	const struct hole_counts was = counts_of(old), is = counts_of((struct cluster_state){holes, busy});
+	counts_add(h, cluster / HOLES_PER_PAGE,
+		   (struct hole_counts){is.blocks - was.blocks, is.empty_clusters - was.empty_clusters,
+					is.usable_blocks - was.usable_blocks,
+					is.usable_clusters - was.usable_clusters},
+		   1);
 	if (holes != old.holes && !is_lost(h, cluster))
 		((uint16_t *)page_edit(leaf_peek(h, cluster)))[cluster % HOLES_PER_PAGE] = holes;
 	if (busy)

@@ -46,7 +46,7 @@ static uint64_t stored_end(const struct leaf_entry_disk *d)
 	       (d->len_bytes == RUN_BYTES ? le32_get(*(const le32 *)(d + 1)) : 1);
 }
 
-static void decode(const struct leaf_entry_disk *d, struct cow_entry *e)
+static void decode(const struct leaf_entry_disk *restrict d, struct cow_entry *restrict e)
 {
 	e->defined = le16_get(d->defined);
 	e->zero = le16_get(d->zero);
@@ -55,6 +55,13 @@ static void decode(const struct leaf_entry_disk *d, struct cow_entry *e)
 	const le32 *sum = (const void *)(d + 1);
 	const struct address_disk *address = (const void *)(sum + mask_count(data));
 	const bool is_contiguous = d->len_bytes == DATA_BYTES(mask_count(data), 1);
+	if (data == UINT16_MAX) { /* the usual entry, in loops that the compiler can unroll */
+		for (unsigned b = 0; b < COW_BLOCKS; b++)
+			e->sum[b] = le32_get(sum[b]);
+		for (unsigned b = 0; b < COW_BLOCKS; b++)
+			e->address[b] = is_contiguous ? address_get(address) + b : address_get(address + b);
+		return;
+	}
 	FOR_EACH_BLOCK (b, data) {
 		e->sum[b] = le32_get(*sum++);
 		e->address[b] = is_contiguous ? address_get(address) + (b - (unsigned)__builtin_ctz(data))
@@ -118,13 +125,15 @@ const char *leaf_fault(const struct leaf_disk *leaf, uint64_t first_index, uint6
 static size_t seek(const struct leaf_disk *leaf, uint32_t index)
 {
 	const size_t used_bytes = le16_get(leaf->used_bytes);
-	size_t at = 0;
+	size_t at = 0, last = 0;
 	/* Each step needs the one before, so the misses of a cold leaf would come one after another. */
+#pragma GCC unroll 8
 	for (size_t ahead = 0; ahead < used_bytes; ahead += CACHE_LINE)
 		__builtin_prefetch(leaf->entries + ahead);
-	while (at < used_bytes && stored_end(stored_at(leaf, at)) <= index)
-		at += stored_at(leaf, at)->len_bytes;
-	return at;
+	for (; at < used_bytes && le32_get(stored_at(leaf, at)->index) <= index;
+	     at += stored_at(leaf, at)->len_bytes)
+		last = at;
+	return at && stored_end(stored_at(leaf, last)) > index ? last : at;
 }
 
 uint32_t leaf_find(const struct leaf_disk *leaf, uint32_t index, struct cow_entry *out)
@@ -180,6 +189,11 @@ void leaf_set(struct leaf_disk *leaf, uint32_t index, uint32_t end, const struct
 	struct leaf_cursor c = {.offset_bytes = from};
 	uint8_t bytes[3 * ENTRY_BYTES_MAX];
 	size_t len_bytes = 0;
+	/* Nothing stays of an entry with data that is overwritten, so it is not decoded. */
+	const struct leaf_entry_disk *old = stored_at(leaf, from);
+	if (entry_data(e) && from < used_bytes && le32_get(old->index) == index &&
+	    old->len_bytes != RUN_BYTES)
+		c.offset_bytes += old->len_bytes;
 	for (const uint32_t limit = end + reach; c.offset_bytes < used_bytes &&
 						 le32_get(stored_at(leaf, c.offset_bytes)->index) < limit &&
 						 leaf_next(leaf, &c);) {

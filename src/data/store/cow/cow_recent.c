@@ -29,7 +29,11 @@ static int leaf_write(struct volume *v, uint64_t leaf, size_t offset_bytes, cons
 		      size_t len_bytes, bool replaces)
 {
 	struct pool *pool = v->notes.pool;
-	struct record_note_patch *r = mem_alloc(sizeof(*r) + len_bytes);
+	/* Every change makes two short ones. */
+	alignas(struct record_note_patch)
+		uint8_t brief[sizeof(struct record_note_patch) + sizeof(struct recent_state_disk)];
+	const bool is_brief = len_bytes <= sizeof(struct recent_state_disk);
+	struct record_note_patch *r = is_brief ? (void *)brief : mem_alloc(sizeof(*r) + len_bytes);
 	struct record_try t;
 	assert(leaf < NOTE_LEAVES && offset_bytes + len_bytes <= NOTE_BYTES_MAX);
 	*r = (struct record_note_patch){
@@ -48,7 +52,8 @@ static int leaf_write(struct volume *v, uint64_t leaf, size_t offset_bytes, cons
 	} else if (!err) {
 		record_finish(pool, &r->head, &t);
 	}
-	free(r);
+	if (!is_brief)
+		free(r);
 	return err;
 }
 

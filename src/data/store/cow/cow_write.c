@@ -24,6 +24,8 @@ struct write {
 	uint32_t index, count, committed; /* clusters */
 	unsigned alloc_flags;
 	uint64_t seq;
+	uint64_t
+		found_records; /* the journal's count of them when all `old` entries were found, or UINT64_MAX */
 	struct journal_room room;
 	struct range_lock lock;
 	struct define_op op;
@@ -84,6 +86,7 @@ static void neighbours_find(const struct write *w, uint32_t index, const struct 
 /* Finds the neighbours, and whether the write grows. With `may_guess` it waits for no leaf, which then loads while the data is written. */
 static int places_take(struct write *w, bool may_guess)
 {
+	const uint64_t records = journal_records_written(w->pool->journal);
 	bool has_guessed = false;
 	w->alloc_flags &= ~(unsigned)ALLOC_GROWS;
 	for (uint32_t i = 0; i < w->count; i++) {
@@ -105,6 +108,7 @@ static int places_take(struct write *w, bool may_guess)
 		if (p->mask != UINT16_MAX)
 			neighbours_find(w, w->index + i, old, p);
 	}
+	w->found_records = has_guessed ? UINT64_MAX : records;
 	int err =
 		alloc_take(w->pool, w->places, w->count, w->alloc_flags | (has_guessed ? ALLOC_GUESSED : 0));
 	return err == OXE_NOSPC && has_guessed ? COW_AGAIN : err;
@@ -121,8 +125,12 @@ static int piece_commit(struct write *w, uint32_t i, const uint8_t *data)
 	record_set_init(&r, w->index + i, p->mask, &p->entry, data);
 	for (unsigned b = 0; stores_hashes && b < mask_count(p->mask); b++)
 		r.blocks[b].sum = checksum_from_hash(r.blocks[b].hash);
+	/* No entry changes without a record. */
+	bool is_found = w->found_records == journal_records_written(w->pool->journal) &&
+			w->pieces[i].layer == layer_for_change(w->head, w->index + i);
 	do {
-		err = piece_find(w, i);
+		err = is_found ? 0 : piece_find(w, i);
+		is_found = false;
 		r.range.layer = number_of(w->pieces[i].layer->number);
 		err = err ?: change_try(&w->fetch, &r.range, true, &w->room, &w->seq);
 	} while (fetch_again(&w->fetch, &err));
@@ -210,8 +218,13 @@ static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 	int err = change_begin(pool, 2 * w.count, &w.room); /* and to undo each */
 	if (err)
 		return err;
-	w.places = mem_alloc(w.count * (sizeof(*w.places) + sizeof(*w.pieces)) +
-			     (end - first) * sizeof(struct batch_io));
+	/* Too many small writes are under way at once for malloc's fast path. */
+	alignas(struct placement)
+		uint8_t small[sizeof(*w.places) + sizeof(*w.pieces) + 2 * sizeof(struct batch_io)];
+	const size_t bytes =
+		w.count * (sizeof(*w.places) + sizeof(*w.pieces)) + (end - first) * sizeof(struct batch_io);
+	void *large = bytes > sizeof(small) ? mem_alloc(bytes) : NULL;
+	w.places = large ?: small;
 	w.pieces = (void *)(w.places + w.count);
 	io_batch_init(&w.batch, (void *)(w.pieces + w.count), (uint32_t)(end - first));
 	for (uint64_t i = 0, done = 0; i < w.count; i++) {
@@ -234,7 +247,7 @@ static int batch_write(struct vol *vol, const uint8_t *data, uint64_t offset_byt
 	fetch_end(&w.fetch);
 	change_end(pool, &w.room);
 	free(w.bounce);
-	free(w.places);
+	free(large);
 	return err == OXE_NOSPC && is_overwrite ? COW_AGAIN : err;
 }
 
