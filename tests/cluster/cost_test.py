@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""What real daemons copy for a large write, and what they ask of a disk to read a used volume from end to end.
+"""What real daemons copy for a large write, and what they ask of a disk to read a used volume, and what small requests cost the store.
 
     tests/cluster/cost_test.py [NAME ...]
 
@@ -9,6 +9,7 @@ import contextlib
 import os
 import pathlib
 import random
+import shutil
 import struct
 import sys
 
@@ -85,6 +86,61 @@ def reads_of_a_used_volume_take_few_requests():
     return None
 
 
+def instructions_of(profile, part):
+    """That a profile of callgrind has in the source files with this part in their path."""
+    total, counts, is_call = 0, False, False
+    for line in profile.splitlines():
+        if line.startswith(("fl=", "fi=", "fe=")):
+            counts = part in line
+        elif line[:1].isdigit() and counts and not is_call:
+            total += int(line.split()[1])
+        is_call = line.startswith("calls=")
+    return total
+
+
+def small_requests_take_few_instructions_in_the_store():
+    """Overwrites of a replica, and reads that pass a snapshot with many leaves."""
+    if not shutil.which("valgrind") or os.path.basename(harness.BUILD) != "release":
+        return "needs valgrind and the release build"
+    block, cluster = b"x" * 4 * KIB, 64 * KIB
+    with harness.scratch_dir() as directory, harness.running_daemon(directory, "--io-backend", "epoll") as node:
+        clusters.pools_make(node, names=["p"])
+        clusters.volume_make(node, "p", size_bytes=8 * MIB)
+        clusters.volume_make(node, "p", "layered", 256 * MIB)
+        node.api.snapshot_create("layered", "empty")
+        with node.connected("layered") as client:
+            for offset in range(0, 256 * MIB, cluster):
+                client.pwrite(block * 15, offset + len(block))
+        node.api.snapshot_create("layered", "scattered")
+        blocks = random.Random(1).sample(range(0, 8 * MIB, len(block)), 2048)
+        with node.connected("db") as client:
+            for offset in blocks:
+                client.pwrite(block, offset)
+        node.stop()
+        node.started_by = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--compress-strings=no", "--compress-pos=no",
+                           f"--callgrind-out-file={directory}/profile"]
+        node.start()
+        with node.connected("db") as writer, node.connected("layered") as reader:
+            def profile(number, request, offsets):
+                for offset in offsets:  # loads the maps
+                    request(offset)
+                harness.run("callgrind_control", "--instr=on", str(node.process.pid))
+                for offset in offsets:
+                    request(offset)
+                harness.run("callgrind_control", "--dump", str(node.process.pid))
+                harness.run("callgrind_control", "--instr=off", str(node.process.pid))
+                return pathlib.Path(directory, f"profile.{number}").read_text(encoding="utf-8")
+
+            writes = profile(1, lambda offset: writer.pwrite(block, offset), blocks[:256])
+            reads = profile(2, lambda offset: reader.pread(len(block), offset), range(0, 256 * MIB, MIB))
+    found = {"a write": instructions_of(writes, "src/data/store/") // 256, "its leaf": instructions_of(writes, "/cow_leaf.") // 256,
+             "a read's filter": instructions_of(reads, "/cow_filter.c") // 256}
+    print(f"instructions: {found}")
+    limits = {"a write": 12500, "its leaf": 2800, "a read's filter": 350}
+    expect(all(0 < found[name] <= limit for name, limit in limits.items()), f"the store takes these instructions: {found}")
+    return None
+
+
 if __name__ == "__main__":
-    sys.exit(harness.run_tests([a_large_write_is_copied_less_than_once_on_each_node, reads_of_a_used_volume_take_few_requests],
-                               sys.argv[1:]))
+    sys.exit(harness.run_tests([a_large_write_is_copied_less_than_once_on_each_node, reads_of_a_used_volume_take_few_requests,
+                                small_requests_take_few_instructions_in_the_store], sys.argv[1:]))

@@ -2,7 +2,7 @@
  * cow_filter.c: which blocks the leaves of sealed layers define, so that a read passes a snapshot without loading its pages (S7).
  *
  * A filter is exact, takes 4 bytes an entry, and outlives its leaf in memory. It covers the part of the leaf that lies under one inner page,
- * a *region*, and is found by that. Any change of the tree makes its filters stale.
+ * a *region*, which has its filters in order. Any change of the tree makes its filters stale.
  */
 #include "base/prng.h"
 #include "data/store/cache_quota.h"
@@ -20,16 +20,27 @@ struct point {
 };
 
 struct filter {
-	struct hnode node;
+	struct region *region;
 	struct list link;
-	uint64_t tree, version;
+	uint64_t version;
 	uint32_t first, end, count;
 	bool is_referenced;
 	struct point points[];
 };
 
+/* Of one tree. It goes with its last filter. */
+struct region {
+	struct hnode node;
+	uint64_t tree;
+	uint32_t number, count;
+	struct slot {
+		uint32_t first; /* the filter's, so that a search touches no other */
+		struct filter *filter;
+	} * slots;
+};
+
 struct filters {
-	struct htab table;
+	struct htab table; /* of regions */
 	struct list by_age;
 	struct cache_quota quota;
 	uint64_t bytes;
@@ -37,12 +48,36 @@ struct filters {
 
 static size_t filter_bytes(size_t point_count)
 {
-	return sizeof(struct filter) + point_count * sizeof(struct point);
+	return sizeof(struct filter) + sizeof(struct slot) + point_count * sizeof(struct point);
+}
+
+/* How many of its filters begin at that cluster or before. */
+static uint32_t slots_until(const struct region *region, uint32_t index)
+{
+	uint32_t after = 0;
+	for (uint32_t high = region->count; after < high;) {
+		const uint32_t middle = (after + high) / 2;
+		if (region->slots[middle].first <= index)
+			after = middle + 1;
+		else
+			high = middle;
+	}
+	return after;
 }
 
 static void filter_remove(struct filters *fs, struct filter *filter)
 {
-	htab_remove(&fs->table, &filter->node);
+	struct region *region = filter->region;
+	const uint32_t after = slots_until(region, filter->first);
+	assert(after && region->slots[after - 1].filter == filter);
+	memmove(region->slots + after - 1, region->slots + after,
+		(region->count - after) * sizeof(struct slot));
+	if (--region->count == 0) {
+		htab_remove(&fs->table, &region->node);
+		fs->bytes -= sizeof(*region);
+		free(region->slots);
+		free(region);
+	}
 	list_del(&filter->link);
 	fs->bytes -= filter_bytes(filter->count);
 	free(filter);
@@ -92,19 +127,59 @@ static uint64_t region_hash(const struct tree *t, uint32_t index)
 	return hash_u64(t->owner << 32 ^ index / REGION_CLUSTERS);
 }
 
-static struct filter *filter_find(struct filters *fs, const struct tree *t, uint32_t index)
+static struct region *region_find(const struct filters *fs, const struct tree *t, uint32_t index)
 {
-	for (struct hnode *n = htab_first(&fs->table, region_hash(t, index)), *next; n; n = next) {
-		struct filter *filter = container_of(n, struct filter, node);
-		next = htab_next(n);
-		if (filter->tree != t->owner)
-			continue;
-		if (filter->version != t->version)
-			filter_remove(fs, filter);
-		else if (index >= filter->first && index < filter->end)
-			return filter;
+	for (struct hnode *n = htab_first(&fs->table, region_hash(t, index)); n; n = htab_next(n)) {
+		struct region *region = container_of(n, struct region, node);
+		if (region->tree == t->owner && region->number == index / REGION_CLUSTERS)
+			return region;
 	}
 	return NULL;
+}
+
+/* The last of its region that begins at that cluster or before. */
+static struct filter *filter_before(const struct filters *fs, const struct tree *t, uint32_t index)
+{
+	const struct region *region = region_find(fs, t, index);
+	const uint32_t after = region ? slots_until(region, index) : 0;
+	return after ? region->slots[after - 1].filter : NULL;
+}
+
+static struct filter *filter_find(struct filters *fs, const struct tree *t, uint32_t index)
+{
+	for (struct filter *filter; (filter = filter_before(fs, t, index));) {
+		if (filter->version != t->version)
+			filter_remove(fs, filter);
+		else
+			return index < filter->end ? filter : NULL;
+	}
+	return NULL;
+}
+
+/* It replaces those that begin in its range. */
+static void filter_insert(struct filters *fs, const struct tree *t, struct filter *filter)
+{
+	for (struct filter *old;
+	     (old = filter_before(fs, t, filter->end - 1)) && old->first >= filter->first;)
+		filter_remove(fs, old);
+	/* First, since that may evict a region. */
+	fs->bytes += filter_bytes(filter->count) + sizeof(struct region);
+	while (fs->bytes > fs->quota.page_count * UNIT_BYTES)
+		cache_quota_take(&fs->quota);
+	struct region *region = region_find(fs, t, filter->first);
+	if (region) {
+		fs->bytes -= sizeof(*region);
+	} else {
+		region = mem_alloc(sizeof(*region));
+		*region = (struct region){.tree = t->owner, .number = filter->first / REGION_CLUSTERS};
+		htab_insert(&fs->table, &region->node, region_hash(t, filter->first));
+	}
+	const uint32_t at = slots_until(region, filter->first);
+	region->slots = mem_realloc(region->slots, (region->count + 1) * sizeof(struct slot));
+	memmove(region->slots + at + 1, region->slots + at, (region->count++ - at) * sizeof(struct slot));
+	region->slots[at] = (struct slot){filter->first, filter};
+	filter->region = region;
+	list_add_tail(&fs->by_age, &filter->link);
 }
 
 /* Of a resident leaf, or of a gap between leaves. */
@@ -125,17 +200,13 @@ static void filter_add(struct filters *fs, struct fetch *f, struct tree *t, uint
 			filter->points[count++] = (struct point){.offset = (to - base) & INT16_MAX};
 	}
 	filter = mem_realloc(filter, filter_bytes(count));
-	filter->tree = t->owner;
 	filter->version = t->version;
 	filter->first = (uint32_t)u64_max(base, at.first * LEAF_CLUSTERS);
 	filter->end = end;
 	filter->count = count;
 	filter->is_referenced = false;
-	fs->bytes += filter_bytes(count);
-	while (fs->bytes > fs->quota.page_count * UNIT_BYTES)
-		cache_quota_take(&fs->quota);
-	htab_insert(&fs->table, &filter->node, region_hash(t, index));
-	list_add_tail(&fs->by_age, &filter->link);
+	assert(filter->first < end);
+	filter_insert(fs, t, filter);
 }
 
 int filtered_find(struct fetch *f, struct layer *l, uint32_t index, uint16_t mask, uint32_t *end,
