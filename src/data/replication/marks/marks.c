@@ -145,6 +145,14 @@ static void recent_trim(struct marks_recent *recent, const struct marks_recent *
 	}
 }
 
+/* A mark flushes each replica's pool. So those of all volumes fall on the same instants, and share the flushes. While clients wait for
+ * marks, they set the pace, and the pools flush for them anyway. */
+static uint64_t mark_due_ns(const struct mirror *m)
+{
+	const uint64_t now_ns = mirror_now_ns(m), interval_ns = m->options.mark_interval_ns;
+	return now_ns + interval_ns - (now_ns < marks_of(m)->wait_budget_ns ? 0 : now_ns % interval_ns);
+}
+
 static void marking_fiber(void *arg)
 {
 	struct mirror *m = arg;
@@ -161,7 +169,7 @@ static void marking_fiber(void *arg)
 		struct mark_request first = {.q = {.send = marks_send, .prepare = mark_choose},
 					     .mark = was_carried ? p->carried.mark : 0};
 		p->is_awaited = false;
-		p->next_ns = mirror_now_ns(m) + m->options.mark_interval_ns;
+		p->next_ns = mark_due_ns(m);
 		p->carried.mark = 0;
 		p->is_in_round = true;
 		int err = was_carried ? 0 : request_run(m, &first.q);

@@ -30,6 +30,8 @@
  * The metastore gets the floor with each change of the set, when the volume turns quiet, and once a minute
  * under load. For an offline replica, the id of the layer that was sealed at its departure carries its mark.
  *
+ * While no client waits for marks, those of all volumes fall on the same instants, so they share their flushes.
+ *
  * Invariants: the floor never falls, except in a salvage. While a replica is reserved, neither marks nor the floor
  * rise (V23). Every active replica stores a set before anything is acknowledged under it.
  */

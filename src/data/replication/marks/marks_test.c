@@ -57,6 +57,100 @@ MIRROR_TEST(2, a_cached_write_is_followed_by_a_mark_and_waits_for_none)
 	CHECK_EQ(w->places[0].calls[KEEP], keeps + 2);
 }
 
+/* One of many volumes in the world's pools, with a client that never flushes. */
+struct neighbour {
+	struct view_store store;
+	struct view view;
+	uint64_t revision;
+	struct mirror *m;
+	bool is_stopping;
+	struct rt_group client;
+};
+
+static int neighbour_view_get(struct view_store *s, const struct uuid *, struct view *out, uint64_t *revision)
+{
+	const struct neighbour *n = container_of(s, struct neighbour, store);
+	*out = n->view;
+	*revision = n->revision;
+	return 0;
+}
+
+static int neighbour_view_swap(struct view_store *s, const struct view *v, uint64_t revision,
+			       uint64_t *new_revision)
+{
+	struct neighbour *n = container_of(s, struct neighbour, store);
+	CHECK_EQ(revision, n->revision);
+	n->view = *v;
+	*new_revision = ++n->revision;
+	return 0;
+}
+
+static struct replica *neighbour_replica_new(void *, const struct uuid *pool_id, const struct uuid *volume_id)
+{
+	const struct place *p = the_world->places;
+	while (!uuid_equal(&p->pool_id, pool_id))
+		p++;
+	return replica_local_new(p->door, volume_id);
+}
+
+static void neighbour_writes(void *arg)
+{
+	static const _Alignas(RT_IO_ALIGN) uint8_t data[BLOCK] = {1};
+	struct neighbour *n = arg;
+	for (; !n->is_stopping; fiber_sleep(100 * NS_PER_MS))
+		CHECK_OK(mirror_write(n->m, data, 0, sizeof(data), 0));
+	group_done(&n->client);
+}
+
+static struct neighbour *neighbour_new(struct world *w, unsigned number)
+{
+	struct volume_spec spec = {.id = an_id(1000 + number), .size_bytes = MiB, .lba_bytes = 512};
+	struct neighbour *n = mem_zalloc(sizeof(*n));
+	snprintf(spec.name, sizeof(spec.name), "n%u", number);
+	n->store = (struct view_store){.get = neighbour_view_get, .swap = neighbour_view_swap};
+	n->view = (struct view){.volume_id = spec.id, .epoch = 1, .replica_count = w->copies};
+	n->revision = 1;
+	for (uint32_t i = 0; i < w->copies; i++) {
+		CHECK_OK(volume_create(w->places[i].pool, &spec));
+		n->view.replicas[i] =
+			(struct view_replica){.pool_id = w->places[i].pool_id, .role = VIEW_MEMBER};
+	}
+	const struct mirror_options options = {
+		.volume_id = spec.id, .views = &n->store, .replica_new = neighbour_replica_new};
+	CHECK_OK(mirror_new(rt_current(), &options, &n->m));
+	mirror_keep(n->m, KEEPSAKE_NOTE, "record", 6);
+	group_init(&n->client);
+	group_add(&n->client, 1);
+	fiber_spawn_big(rt_current(), "client", neighbour_writes, n);
+	return n;
+}
+
+static uint64_t steady_flushes(struct world *w)
+{
+	fiber_sleep(2 * NS_PER_S); /* the first writes are durable ones */
+	const uint64_t before = device_flushes(w, 1);
+	fiber_sleep(2 * NS_PER_S);
+	return device_flushes(w, 1) - before;
+}
+
+MIRROR_TEST(2, the_marks_of_many_volumes_share_their_flushes)
+{
+	struct neighbour *all[16] = {neighbour_new(w, 0)};
+	const uint64_t of_one = steady_flushes(w);
+	for (unsigned i = 1; i < ARRAY_COUNT(all); i++) {
+		fiber_sleep(37 * NS_PER_MS);
+		all[i] = neighbour_new(w, i);
+	}
+	const uint64_t of_all = steady_flushes(w);
+	CHECK(of_one >= 8 && of_all <= 6 * of_one);
+	for (unsigned i = 0; i < ARRAY_COUNT(all); i++) {
+		all[i]->is_stopping = true;
+		group_wait(&all[i]->client);
+		mirror_close(all[i]->m);
+		free(all[i]);
+	}
+}
+
 /* A durable write, or a write and a flush. */
 static void commits(struct world *w, int value, bool is_one_request)
 {

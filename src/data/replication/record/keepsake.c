@@ -36,7 +36,7 @@ static void view_make_brief(const struct view *view, struct view *out)
 uint32_t keepsake_encode(const struct view *view, const void *record, size_t record_bytes,
 			 uint8_t bytes[KEEPSAKE_BYTES_MAX])
 {
-	struct view *brief = mem_zalloc(sizeof(*brief));
+	struct view *brief = mem_alloc(sizeof(*brief));
 	struct keepsake_disk head = {.magic = le32_of(KEEPSAKE_MAGIC), .version = le16_of(KEEPSAKE_VERSION)};
 	uint8_t *view_bytes = mem_alloc(VIEW_BYTES_MAX);
 	view_make_brief(view, brief);
