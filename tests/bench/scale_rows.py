@@ -51,14 +51,20 @@ def reactor_rows(rounds: int) -> list[list[str]]:
 
 
 def write_cpu_us(nodes: Sequence[clusters.Node], names: Sequence[str]) -> float:
-    """CPU time of all daemons for a 4 KiB write, with VOLUMES writes in flight in all."""
-    targets = [word for name in names for word in ("--volume", name)]
-    command = [frontend_rows.BENCH, "--socket", nodes[0].socket, *targets, "--rw", "randwrite", "--depth", str(VOLUMES // len(names)),
-               "--time", str(SECONDS), "--json"]
-    before = sum(measure.cpu_seconds(node.process.pid) for node in nodes)
-    result = json.loads(subprocess.run(command, check=True, capture_output=True, timeout=120).stdout)
-    spent = sum(measure.cpu_seconds(node.process.pid) for node in nodes) - before
-    return float(spent * 1e6 / result["write"]["operations"])
+    """CPU time of all daemons for a 4 KiB write, with VOLUMES writes in flight in all.
+
+    It is the difference between a long run and a short one, since connecting to a volume costs as much as hundreds of writes.
+    """
+    def run(seconds: float) -> tuple[float, int]:
+        targets = [word for name in names for word in ("--volume", name)]
+        command = [frontend_rows.BENCH, "--socket", nodes[0].socket, *targets, "--rw", "randwrite", "--depth", str(VOLUMES // len(names)),
+                   "--time", str(seconds), "--json"]
+        before = sum(measure.cpu_seconds(node.process.pid) for node in nodes)
+        result = json.loads(subprocess.run(command, check=True, capture_output=True, timeout=120).stdout)
+        return sum(measure.cpu_seconds(node.process.pid) for node in nodes) - before, result["write"]["operations"]
+
+    (short_s, few), (long_s, many) = run(SECONDS / 2), run(3 * SECONDS)
+    return (long_s - short_s) * 1e6 / (many - few)
 
 
 def many_rows(rounds: int) -> list[list[str]]:
@@ -70,7 +76,7 @@ def many_rows(rounds: int) -> list[list[str]]:
         for name in ("one", *names):
             fill(nodes[0], name)
         subjects = {"one": lambda: write_cpu_us(nodes, ["one"]), "many": lambda: write_cpu_us(nodes, names)}
-        headline.interleaved(subjects, 2)  # until the write-intent bitmaps are marked and the filling has settled
+        headline.interleaved(subjects, 1)  # until the filling has settled
         runs = headline.interleaved(subjects, rounds)
     return [headline.row(f"{VOLUMES} volumes: CPU time of a write", runs["many"], "1 volume", runs["one"], " µs",
                          headline.Goal(2, is_limit=True))]
