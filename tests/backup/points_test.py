@@ -6,6 +6,7 @@
 import datetime
 import os
 import pathlib
+import re
 import sys
 import time
 
@@ -139,6 +140,26 @@ def points_are_compressed_and_encrypted():
         expect(restored_at(node, moment, "new") == content, "the point differs")
 
 
+def scattered_pages_cost_a_point_few_claims_and_little_fresh_memory():
+    def counts():
+        metrics = node.api.call("GET", "/metrics")["text"]
+        return (sum(map(float, re.findall(r"^oxbow_reactor_claims_total\S* (\S+)", metrics, re.MULTILINE))),
+                int(pathlib.Path(f"/proc/{node.process.pid}/stat").read_text(encoding="ascii").split()[9]))
+
+    with site() as node:
+        disk = Disk(node, size_bytes=32 * MIB)
+        protect(node, node.folder, "db")
+        pages = [(offset, 8 * KIB) for offset in range(0, 32 * MIB - 8 * KIB, 12 * KIB)]
+        before = counts()
+        moment, content = point_of(disk.write(*pages))
+        claims, faults = ((after - earlier) / len(pages) for after, earlier in zip(counts(), before, strict=True))
+        print(f"for a page of 8 KiB: {claims:.2f} claims, {faults:.2f} page faults")
+        expect(0 < claims <= 2, f"a page stops a data reactor {claims:.2f} times")
+        if os.path.basename(harness.BUILD) == "release":  # a sanitizer has its own allocator
+            expect(faults <= 3.3, f"a page takes {faults:.2f} page faults")
+        expect(restored_at(node, moment, "new") == content, "the point differs")
+
+
 def a_site_that_was_taken_over_sends_no_points():
     with site("--node", "a") as node, site("--node", "b") as new:
         disk = Disk(node, size_bytes=MIB).fill()
@@ -161,6 +182,7 @@ TESTS = [
     each_moment_is_restored_and_exported_across_a_backup_growth_and_a_move,
     the_option_is_shown_changed_refused_and_copied_to_the_target,
     points_are_compressed_and_encrypted,
+    scattered_pages_cost_a_point_few_claims_and_little_fresh_memory,
     a_site_that_was_taken_over_sends_no_points,
 ]
 

@@ -29,6 +29,10 @@ struct stored_range {
 };
 
 static_assert(sizeof(struct stored_header) == 68 && sizeof(struct stored_range) == 17, "the format");
+static_assert(PREFIX_BYTES + sizeof(struct stored_header) + POINT_RANGES_MAX * sizeof(struct stored_range) +
+			      (1 + POINT_DATA_BYTES_MAX / BLOB_BYTES) * (sizeof(le32) + 1 + SEAL_TAG_BYTES) <
+		      POINT_OVERHEAD_BYTES,
+	      "an object that is encoded in place does not overtake its data");
 static_assert(sizeof(struct stored_header) + POINT_RANGES_MAX * sizeof(struct stored_range) <= BLOB_BYTES,
 	      "a header is one blob");
 

@@ -13,6 +13,7 @@
 #define POINT_DATA_BYTES_MAX   (8 * MiB) /* in one part */
 #define POINT_RANGES_MAX       4096u
 #define POINT_OBJECT_BYTES_MAX (9 * MiB)
+#define POINT_OVERHEAD_BYTES   (72 * KiB) /* an object is less than this longer than its data */
 #define POINT_NAME_SIZE	       128
 #define POINT_WALL_MS_MAX      99999999999999u /* a name has 14 digits for it */
 #define POINT_VOLUME_END       UINT64_MAX      /* where the span of a point's last part ends */
@@ -61,7 +62,7 @@ const char *point_name_parse(const char *text, struct point_name *out);
 void point_header_encode(const struct point_part *part, struct text *out);
 OX_CHECKED int point_header_decode(const uint8_t *bytes, size_t len_bytes, struct point_part *out);
 
-/* `salt` is random, and used for no other object. */
+/* `salt` is random, and used for no other object. The data may lie in the capacity of `out`, from POINT_OVERHEAD_BYTES on, and is then lost. */
 void point_encode(const struct repo_keys *keys, const struct uuid *volume_id, const struct uuid *salt,
 		  const struct point_part *part, struct text *out);
 /* Overwrites `bytes`. Free `out` in any case. OXE_CORRUPT, OXE_VERSION. */

@@ -12,6 +12,8 @@ struct sending {
 	size_t stored_count, stored_next;
 	uint64_t next_bytes; /* where the next part begins */
 	struct point_part parts[PARTS_AT_ONCE];
+	/* Each part is read into one of these, and encoded in place. They are used again, since fresh pages cost more than the encoding. */
+	struct text objects[PARTS_AT_ONCE];
 };
 
 static void stored_skip(struct sending *s)
@@ -65,41 +67,45 @@ static int part_cut(struct sending *s, struct point_part *part, struct objects_w
 
 struct sealing {
 	const struct repo_volume *volume;
-	struct point_part *part;
+	const struct point_part *part;
 	struct uuid salt;
-	struct text object;
+	struct text *object;
 };
 
 static void part_seal(void *arg)
 {
 	struct sealing *work = arg;
-	point_encode(&work->volume->repo->keys, &work->volume->id, &work->salt, work->part, &work->object);
-	point_part_free(work->part);
+	point_encode(&work->volume->repo->keys, &work->volume->id, &work->salt, work->part, work->object);
 }
 
 static int part_send(void *ctx, size_t index, struct objects_why *why)
 {
 	char key[OBJECTS_KEY_MAX];
 	struct sending *s = ctx;
-	struct point_part *part = &s->parts[index];
+	const struct point_part *part = &s->parts[index];
+	struct text *object = &s->objects[index];
 	int err = task_pace(&s->task, part->data_bytes, why);
-	if (!err && part->data_bytes) {
-		part->data = mem_alloc_aligned(RT_IO_ALIGN, part->data_bytes);
-		err = s->source->read(s->source->ctx, part);
-		if (err)
-			objects_fail(why, err, "Cannot read the volume's changes: %s.", err_text(err));
-	}
 	if (err)
 		return err;
+	const size_t wanted_bytes = POINT_OVERHEAD_BYTES + part->data_bytes;
+	if (object->capacity_bytes < wanted_bytes) {
+		bulk_free(object->data);
+		*object = (struct text){mem_alloc_aligned(RT_IO_ALIGN, wanted_bytes), 0, wanted_bytes};
+	}
+	object->len_bytes = 0;
+	struct point_part filled = *part;
+	filled.data = (uint8_t *)object->data + POINT_OVERHEAD_BYTES;
+	err = part->data_bytes ? s->source->read(s->source->ctx, &filled) : 0;
+	if (err)
+		return objects_fail(why, err, "Cannot read the volume's changes: %s.", err_text(err));
 	/* P3: the salt is in the name, so no name is used for other bytes. */
-	struct sealing work = {&s->volume, part, rt_random_uuid(rt_current())};
+	struct sealing work = {&s->volume, &filled, rt_random_uuid(rt_current()), object};
 	const struct point_name name = point_name_of(part, point_tag(&work.salt));
 	rt_offload_bulk(part_seal, &work);
-	err = objects_put(s->volume.repo->target.store, point_key(&s->volume, &name, "", key),
-			  work.object.data, work.object.len_bytes, why);
+	err = objects_put(s->volume.repo->target.store, point_key(&s->volume, &name, "", key), object->data,
+			  object->len_bytes, why);
 	if (!err)
-		task_advance(&s->task, 0, work.object.len_bytes);
-	bulk_free(work.object.data);
+		task_advance(&s->task, 0, object->len_bytes);
 	return err;
 }
 
@@ -127,6 +133,8 @@ int repo_point_send(struct target *target, const struct uuid *volume_id, const s
 		while (count > 0)
 			point_part_free(&s.parts[--count]);
 	}
+	for (size_t i = 0; i < PARTS_AT_ONCE; i++)
+		bulk_free(s.objects[i].data);
 	free(s.stored);
 	return err;
 }

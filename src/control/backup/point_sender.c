@@ -8,6 +8,7 @@
 #include "control/record/group_record.h"
 #include "control/runner/paced_io.h"
 #include "control/volume/point_snapshot.h"
+#include "rt/pacer.h"
 
 #include <stdio.h>
 
@@ -364,27 +365,38 @@ static int changes_list(void *ctx, uint64_t offset_bytes, struct point_range *ra
 struct part_reading {
 	struct step *step;
 	const struct point_part *part;
-	size_t taken_bytes;
+	size_t taken, taken_bytes; /* of its ranges, and of its data */
 };
 
-/* parallel_run() begins the ranges in order. */
-static int range_read(void *ctx, size_t index, struct objects_why *unused)
+/* Reads the next ranges, as many as make one piece. So the last calls find none left. */
+static int ranges_read(void *ctx, size_t index, struct objects_why *unused)
 {
 	struct part_reading *r = ctx;
-	const struct point_range *range = &r->part->ranges[index];
+	struct vol_extent extents[PACER_PIECE_BYTES / POINT_BLOCK_BYTES];
 	uint8_t *data = r->part->data + r->taken_bytes;
-	(void)unused;
-	if (range->is_zero)
-		return 0;
-	r->taken_bytes += range->len_bytes;
-	return volume_failed(r->step, paced_read(&r->step->io, &r->step->to->id, data, range->offset_bytes,
-						 range->len_bytes));
+	size_t count = 0;
+	(void)index, (void)unused;
+	for (uint64_t bytes = 0; r->taken < r->part->count; r->taken++) {
+		const struct point_range *range = &r->part->ranges[r->taken];
+		if (range->is_zero)
+			continue;
+		bytes += range->len_bytes;
+		if (count && bytes > PACER_PIECE_BYTES)
+			break;
+		assert(count < ARRAY_COUNT(extents));
+		extents[count++] = (struct vol_extent){.offset_bytes = range->offset_bytes,
+						       .len_bytes = range->len_bytes};
+		r->taken_bytes += range->len_bytes;
+	}
+	return count ? volume_failed(r->step,
+				     paced_gather(&r->step->io, &r->step->to->id, data, extents, count))
+		     : 0;
 }
 
 static int part_read(void *ctx, const struct point_part *part)
 {
 	((struct step *)ctx)->sender->unchecked_parts++;
-	return parallel_run(part->count, READS_AT_ONCE, range_read, &(struct part_reading){ctx, part}, NULL);
+	return parallel_run(part->count, READS_AT_ONCE, ranges_read, &(struct part_reading){ctx, part}, NULL);
 }
 
 /* A standby in another cluster can tell of damage only by its mark. The hourly check finds what is older, or what a failure here misses. */

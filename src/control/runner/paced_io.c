@@ -21,6 +21,22 @@ int paced_read(const struct volume_io *io, const struct uuid *snapshot_id, void 
 	return err;
 }
 
+int paced_gather(const struct volume_io *io, const struct uuid *snapshot_id, void *data,
+		 const struct vol_extent *extents, size_t count)
+{
+	if (count == 1)
+		return paced_read(io, snapshot_id, data, extents->offset_bytes, extents->len_bytes);
+	uint64_t bytes = 0;
+	for (size_t i = 0; i < count; i++)
+		bytes += extents[i].len_bytes;
+	assert(bytes <= PACER_PIECE_BYTES);
+	pacer_yield(PACER_JOB, bytes);
+	pacer_piece_begin();
+	const int err = volume_io_gather(io, snapshot_id, data, extents, count);
+	pacer_piece_end();
+	return err;
+}
+
 struct clusters {
 	const uint8_t *data;
 	uint64_t offset_bytes, len_bytes;

@@ -378,21 +378,36 @@ bool volume_io_would_crowd(const struct volume_io *io)
 
 /* ---- data ---- */
 
-int volume_io_read(const struct volume_io *io, const struct uuid *snapshot_id, void *data,
-		   uint64_t offset_bytes, uint64_t len_bytes)
+int volume_io_gather(const struct volume_io *io, const struct uuid *snapshot_id, void *data,
+		     const struct vol_extent *extents, size_t count)
 {
 	struct entered e;
 	int err = enter(io, snapshot_id, &e);
 	if (err)
 		return err;
 	err = engines_cipher_get(io->node->options.engines, &io->id, &e.cipher);
-	if (!err)
-		err = !e.mirror	    ? vol_read(e.vol, data, offset_bytes, len_bytes)
-		      : snapshot_id ? mirror_layer_read(e.mirror, snapshot_id, data, offset_bytes, len_bytes)
-				    : mirror_read(e.mirror, data, offset_bytes, len_bytes);
-	if (!err && e.cipher)
-		volume_cipher_decrypt(e.cipher, data, offset_bytes, len_bytes);
+	if (!err) {
+		RT_VISIT(e.mirror ? mirror_reactor(e.mirror) : pool_reactor(e.pool->pool));
+		uint8_t *at = data;
+		for (const struct vol_extent *x = extents; !err && x < extents + count; at += x++->len_bytes)
+			err = !e.mirror	    ? vol_read(e.vol, at, x->offset_bytes, x->len_bytes)
+			      : snapshot_id ? mirror_layer_read(e.mirror, snapshot_id, at, x->offset_bytes,
+								x->len_bytes)
+					    : mirror_read(e.mirror, at, x->offset_bytes, x->len_bytes);
+	}
+	uint8_t *at = data;
+	for (const struct vol_extent *x = extents; !err && e.cipher && x < extents + count;
+	     at += x++->len_bytes)
+		volume_cipher_decrypt(e.cipher, at, x->offset_bytes, x->len_bytes);
 	return leave(&e, err);
+}
+
+int volume_io_read(const struct volume_io *io, const struct uuid *snapshot_id, void *data,
+		   uint64_t offset_bytes, uint64_t len_bytes)
+{
+	return volume_io_gather(io, snapshot_id, data,
+				&(struct vol_extent){.offset_bytes = offset_bytes, .len_bytes = len_bytes},
+				1);
 }
 
 int volume_io_extents(const struct volume_io *io, const struct uuid *snapshot_id, const struct uuid *since_id,

@@ -63,6 +63,9 @@ bool volume_io_would_crowd(const struct volume_io *io);
 /* As in pool.h. `snapshot_id` NULL: the volume itself. */
 OX_CHECKED int volume_io_read(const struct volume_io *io, const struct uuid *snapshot_id, void *data,
 			      uint64_t offset_bytes, uint64_t len_bytes);
+/* Reads the extents one after the other into `data`, in one visit to the volume's reactor, which costs more than a small read. */
+OX_CHECKED int volume_io_gather(const struct volume_io *io, const struct uuid *snapshot_id, void *data,
+				const struct vol_extent *extents, size_t count);
 OX_CHECKED int volume_io_extents(const struct volume_io *io, const struct uuid *snapshot_id,
 				 const struct uuid *since_id, uint64_t offset_bytes, uint64_t len_bytes,
 				 struct vol_extent *extents, size_t max_extents, size_t *extent_count);
