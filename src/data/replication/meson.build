@@ -15,6 +15,7 @@ mirror_sources = files(
   'rebuild/layer.c', 'rebuild/offline.c', 'rebuild/scatter.c', 'rebuild/source.c', 'rebuild/space.c', 'rebuild/verify.c', 'rebuild/window.c',
   'resync/resync.c', 'resync/window.c',
   'io/change.c', 'io/drain.c', 'io/full.c', 'io/io.c',
+  'scrub/batch.c',
   'scrub/scrub.c', 'scrub/window.c',
   'stall/stall.c',
   'layers/chains.c', 'layers/seal.c', 'layers/snapshot.c',

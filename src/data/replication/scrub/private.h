@@ -35,8 +35,14 @@ struct scrub {
 	/* The last finding, for as long as it goes on; and its place in the status, or NULL. */
 	struct mirror_finding finding, *slot;
 
-	/* The window. */
+	/* The turn. */
 	const struct uuid *layer_id; /* NULL: the head */
+	uint64_t stride_bytes;	     /* how far the next batch looks */
+	uint64_t windows_end_bytes;  /* no batch begins before */
+
+	uint32_t extra_runs; /* that a batch may have under way, beyond one */
+
+	/* The window. */
 	uint64_t offset_bytes, len_bytes;
 	bool is_deleted; /* a replica has deleted the layer already */
 	uint32_t asked;
@@ -63,6 +69,12 @@ static inline bool scrub_goes_on(const struct scrub *s)
 	return s->all->pub.is_wanted && !mirror_over(s->m);
 }
 
+/* ---- batch.c ---- */
+
+/* From outside the gate. Returns how many bytes from the turn's offset on are equal, and adds what it has read to *read_bytes.
+ * 0: the next window is for scrub_window. Suspends. */
+uint64_t scrub_batch(struct scrub *s, const struct scrub_turn *turn, uint64_t *read_bytes);
+
 /* ---- window.c ---- */
 
 /* Compares and repairs it, from outside the gate. Suspends. False: a replica did not answer, so it is to be repeated. */
@@ -70,5 +82,7 @@ bool scrub_window(struct scrub *s);
 /* Logs the last finding. */
 void finding_end(struct scrub *s);
 void replicas_not_right(struct mirror *m, uint32_t set);
+/* Only `asked` were compared somewhere, so the others are not known to be right. Nor is one that was compared with nobody. */
+void replicas_unasked_note(struct mirror *m, uint32_t asked);
 
 #endif

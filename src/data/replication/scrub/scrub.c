@@ -97,11 +97,13 @@ static void turn_scrub(struct scrub *s, const struct scrub_turn *turn)
 	const uint64_t holds = m->gate->holds;
 	s->layer_id = uuid_is_nil(&of->layer.id) ? NULL : &of->layer.id;
 	s->is_deleted = false;
+	s->stride_bytes = s->windows_end_bytes = 0;
 	for (uint64_t read_bytes = 0;
 	     of->offset_bytes < turn->end_bytes && read_bytes < turn->budget_bytes;) {
 		bool touched[WINDOW_BLOCKS] = {false};
 		progress_update(s);
-		const uint64_t len_bytes = window_choose(s, turn, &skip, touched);
+		const uint64_t len_bytes =
+			scrub_batch(s, turn, &read_bytes) ?: window_choose(s, turn, &skip, touched);
 		const uint64_t count = u64_min(len_bytes / POOL_BLOCK_BYTES, WINDOW_BLOCKS);
 		for (uint64_t b = 0, run; (run = run_next(touched, count, &b));
 		     b += u64_div_up(s->len_bytes, POOL_BLOCK_BYTES)) {

@@ -21,6 +21,8 @@
  * scrub's position is one offset (scrub_order.h). control/scrub starts scrubs, and stores their position and
  * result. A scrub that found lost blocks runs again when the set of in-sync replicas changes.
  *
+ * Without clients and without a limit, many runs are compared at once (batch.c).
+ *
  * Blocks that differ under one CRC are versions that a comparison by CRC took for equal, so no majority decides
  * them. The version that lies above a snapshot wins over one that lies in it, unless a majority is against
  * that, or the volume was ever reverted.

@@ -403,3 +403,77 @@ MIRROR_TEST(3, a_scrub_repeats_a_repair_that_a_lost_connection_interrupted)
 	CHECK(scrubbed.repaired_bytes && !scrubbed.left_bytes);
 	CHECK(copy_reads_as(w, 2, 0, 1));
 }
+
+#define SCATTERED_BLOCKS 256u
+#define ROUND_NS	 (10 * NS_PER_MS)
+
+/* Every fourth block, above a snapshot. Each hash takes a round, however many are under way. */
+static void blocks_scatter(struct world *w, uint64_t round_ns)
+{
+	snapshot(w, LAYER, "s");
+	for (uint64_t i = 0; i < SCATTERED_BLOCKS; i++)
+		writes(w, 4 * i * BLOCK, BLOCK, 1);
+	fiber_sleep(20 * NS_PER_S);
+	w->places[1].sums_ns = round_ns;
+}
+
+static uint64_t scrub_rounds(struct world *w)
+{
+	const uint64_t began_ns = rt_now_ns(rt_current());
+	mirror_scrub_start(w->m, 0);
+	while (!scrub_is_over(w))
+		fiber_sleep(NS_PER_MS);
+	return (rt_now_ns(rt_current()) - began_ns) / ROUND_NS;
+}
+
+MIRROR_TEST(3, a_scrub_compares_many_scattered_blocks_in_a_round)
+{
+	blocks_scatter(w, ROUND_NS);
+	const uint64_t before = w->places[1].calls[SUMS];
+	CHECK(scrub_rounds(w) < SCATTERED_BLOCKS / 8);
+	CHECK_EQ(w->places[1].calls[SUMS] - before, SCATTERED_BLOCKS);
+}
+
+MIRROR_TEST(3, a_scrub_finds_what_differs_in_the_middle_of_a_batch_and_what_one_replica_alone_has)
+{
+	const uint64_t differs = 4 * 100 * BLOCK, alone = (4 * 200 + 2) * BLOCK;
+	blocks_scatter(w, ROUND_NS);
+	copy_changes(w, 0, differs, 9);
+	copy_changes(w, 2, alone, 9);
+	CHECK(scrub_rounds(w) < SCATTERED_BLOCKS / 2);
+	CHECK_EQ(scrubbed.repaired_bytes, 2 * BLOCK);
+	CHECK(copy_reads_as(w, 0, differs, 1) && copy_reads_as(w, 2, alone, 0));
+}
+
+MIRROR_TEST(3, a_scrub_asks_a_slow_replica_for_one_run_at_a_time)
+{
+	blocks_scatter(w, 10 * ROUND_NS);
+	CHECK(scrub_rounds(w) >= 10 * SCATTERED_BLOCKS);
+}
+
+MIRROR_TEST(3, beside_clients_a_scrub_asks_for_one_run_at_a_time)
+{
+	blocks_scatter(w, ROUND_NS);
+	const uint64_t before = w->places[1].calls[SUMS];
+	pacer_rest(1);
+	mirror_scrub_start(w->m, 0);
+	fiber_sleep(8 * ROUND_NS);
+	CHECK(w->places[1].calls[SUMS] - before <= 8);
+	waits_for(w, scrub_is_over);
+}
+
+MIRROR_TEST(3, a_snapshot_waits_only_for_the_runs_of_a_scrub_that_are_under_way)
+{
+	blocks_scatter(w, 4 * ROUND_NS);
+	mirror_scrub_start(w->m, 0);
+	for (unsigned i = 1; i <= 3; i++) {
+		char name[] = {(char)('a' + i), '\0'};
+		const uint64_t before = w->places[1].calls[SUMS];
+		while (w->places[1].calls[SUMS] == before)
+			fiber_sleep(NS_PER_MS);
+		const uint64_t began_ns = rt_now_ns(rt_current());
+		snapshot(w, LAYER + i, name);
+		CHECK(rt_now_ns(rt_current()) - began_ns < 6 * ROUND_NS);
+	}
+	waits_for(w, scrub_is_over);
+}

@@ -19,6 +19,11 @@ void replicas_not_right(struct mirror *m, uint32_t set)
 		r->scrub->is_right = false;
 }
 
+void replicas_unasked_note(struct mirror *m, uint32_t asked)
+{
+	replicas_not_right(m, at_most_one(asked) ? UINT32_MAX : ~asked);
+}
+
 /* ---- comparing ---- */
 
 static uint32_t unreaders(const struct scrub *s, uint64_t block)
@@ -72,7 +77,7 @@ static enum comparison window_compare(struct scrub *s)
 	struct rt_group group;
 	s->asked = m->set->in_sync;
 	s->sessions = sessions_sum(m, s->asked);
-	replicas_not_right(m, at_most_one(s->asked) ? UINT32_MAX : ~s->asked); /* nobody looks at those */
+	replicas_unasked_note(m, s->asked);
 	if (one_was_lost(s))
 		return AGAIN;
 	group_init(&group);
