@@ -5,7 +5,7 @@
  *       and without children                     drop      some blocks are given back
  *       with one child                           merge     some entries move into the child
  *       with several                             -         it stays until one is left
- *     a volume marked VOLUME_FLATTEN             flatten   a cluster is copied into its lowest own layer
+ *     a volume marked VOLUME_FLATTEN             flatten   some clusters are copied into its lowest own layer
  *
  * One fiber does one step after another; each step is whole or absent. Only this fiber removes layers, so a layer it works on
  * stays valid while it waits. Volumes may go at any time and are looked up again for each step.

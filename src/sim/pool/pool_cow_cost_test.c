@@ -1,4 +1,5 @@
-/* pool_cow_cost_test.c: what commits, snapshots, merges and trims cost, counted at the disk. */
+/* pool_cow_cost_test.c: what commits, snapshots, merges, full clones and trims cost, counted at the disk. */
+#include "rt/pacer.h"
 #include "sim/pool/pool_cow_test.h"
 
 /* ---- commits ---- */
@@ -218,4 +219,96 @@ static void all_trim(void)
 TEST(a_trim_over_a_snapshot_or_over_nothing_costs_by_extent)
 {
 	costs_the_same_at_two_sizes(all_trim);
+}
+
+/* ---- full clones ---- */
+
+#define ROUND_NS       NS_PER_MS
+#define CLONE_CLUSTERS 256u
+
+/* Returns what the jobs came to, and for how many rounds they waited: each request takes one, however many are under way. */
+static int clone_fully(uint64_t *rounds)
+{
+	struct sim_disk_faults *faults = sim_disk_faults(w.disk);
+	const uint64_t began_ns = rt_now_ns(rt_current());
+	faults->latency_min_ns = faults->latency_max_ns = ROUND_NS;
+	CHECK_OK(volume_clone(w.pool, &(struct volume_spec){*ID(OTHER), "c"}, ID(SNAPSHOT), true));
+	const int err = pool_jobs_wait(w.pool);
+	*rounds = (rt_now_ns(rt_current()) - began_ns) / ROUND_NS;
+	vol_close(w.vol);
+	CHECK_OK(vol_open(w.pool, ID(OTHER), &w.vol));
+	return err;
+}
+
+static void template_make(void)
+{
+	fill(CLONE_CLUSTERS * COW_BLOCKS, MIB_BLOCKS);
+	snapshot_take(0);
+	checkpoints_write();
+}
+
+static void clone_of_an_idle_pool(void)
+{
+	uint64_t rounds;
+	template_make();
+	CHECK_OK(clone_fully(&rounds));
+	CHECK(rounds < CLONE_CLUSTERS / 4);
+	CHECK(!w.vol->volume->head->parent);
+	all_is_right();
+}
+
+TEST(a_full_clone_copies_many_clusters_in_a_round)
+{
+	tell(clone_of_an_idle_pool, DEVICE, 128 * MiB);
+}
+
+static void clone_beside_clients(void)
+{
+	template_make();
+	pacer_rest(PACER_REST_MAX_NS);
+	const uint64_t before = counts().read_bytes;
+	sim_disk_faults(w.disk)->latency_min_ns = sim_disk_faults(w.disk)->latency_max_ns = ROUND_NS;
+	CHECK_OK(volume_clone(w.pool, &(struct volume_spec){*ID(OTHER), "c"}, ID(SNAPSHOT), true));
+	fiber_sleep(100 * ROUND_NS);
+	CHECK(counts().read_bytes > before && counts().read_bytes - before <= 51 * POOL_CLUSTER_BYTES);
+	CHECK_OK(pool_jobs_wait(w.pool));
+}
+
+TEST(beside_clients_a_full_clone_copies_one_cluster_at_a_time)
+{
+	tell(clone_beside_clients, DEVICE, 128 * MiB);
+}
+
+static void clone_with_an_unreadable_block(void)
+{
+	uint64_t rounds;
+	template_make();
+	sim_disk_make_unreadable(w.disk, place_of(100 * COW_BLOCKS), BLOCK);
+	CHECK_ERR(clone_fully(&rounds), OXE_IO);
+	CHECK(w.vol->volume->head->parent);
+	CHECK_EQ(w.vol->volume->head->block_count, w.blocks - 1);
+	for (uint64_t block = 0; block < w.blocks; block++)
+		CHECK_EQ(block_read(block), block == 100 * COW_BLOCKS ? OXE_IO : 0);
+}
+
+TEST(an_unreadable_block_among_many_copies_stays_shared_and_the_others_are_copied)
+{
+	tell(clone_with_an_unreadable_block, DEVICE, 128 * MiB);
+}
+
+static void clone_that_does_not_fit(void)
+{
+	uint64_t rounds;
+	fill(40 * MIB_BLOCKS, MIB_BLOCKS);
+	snapshot_take(0);
+	CHECK_ERR(clone_fully(&rounds), OXE_NOSPC);
+	const struct pool_stats s = stats();
+	CHECK(!pool_space_is_full(s.total_bytes, s.free_bytes + 2 * POOL_CLUSTER_BYTES, s.reserve_bytes));
+	all_is_right();
+}
+
+TEST(a_full_clone_leaves_the_last_of_a_pools_space_to_clients)
+{
+	for (uint64_t more = 0; more < 4; more++)
+		tell(clone_that_does_not_fit, DEVICE, 64 * MiB + more * 512 * KiB);
 }
