@@ -419,8 +419,9 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 		if (is_away && clock_s() - seen_s >= NODE_AWAY_S)
 			fail(EXIT_FAILED, "see 'oxbow job list'",
 			     "%s may not have ended: its node, \"%s\", is unreachable", label, node);
-		/* Each replica has a merge with this id, so it asks until none is left. */
+		/* Each replica has a merge or a flatten with this id, so it asks until none is left. */
 		running = answer.status == 503 || is_away || js_path_is(answer.body, "kind", "merge") ||
+			  js_path_is(answer.body, "kind", "flatten") ||
 			  strcmp(js_path_text(answer.body, "state"), "running") == 0;
 		if (answer.status == 200 && *js_path_text(answer.body, "message") && !was_blocked) {
 			bar_clear(cli);

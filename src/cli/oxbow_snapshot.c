@@ -160,22 +160,6 @@ static char *snapshot_target(struct answer *found, const char *id, const char *q
 
 #define CLONES_NAMED_MAX 5u
 
-/* An offline replica lists no job. */
-static void offline_merges_warn(struct cli *cli, const char *volume_id)
-{
-	struct answer a = daemon_get_all(cli, target_of("/v1/volumes/", volume_id, ""));
-	const struct js *replicas = js_path(a.body, "status.replicas");
-	for (size_t i = 0; i < js_length(replicas); i++) {
-		const struct js *r = js_at(replicas, i);
-		if (js_path_is(r, "state", "offline") || js_path_is(r, "state", "unknown"))
-			show_warning(cli,
-				     "the replica in %s/%s is offline, and may keep the snapshot's space "
-				     "until it is back",
-				     js_path_text(r, "node"), js_path_text(r, "pool"));
-	}
-	answer_free(&a);
-}
-
 /* What stood on the snapshot, which was deleted. An entry of the trash is a clone too, so it needs no snapshot, and keeps the data. */
 static void dependents_tell(struct cli *cli, const struct js *snapshot)
 {
@@ -247,8 +231,11 @@ int snapshot_delete(struct cli *cli)
 	cli->reaches_other_nodes |= is_replicated;
 	if (cli->values[OPT_WAIT])
 		job_follow(cli, id, cli->args[0]);
-	if (cli->values[OPT_WAIT] && is_replicated)
-		offline_merges_warn(cli, volume_id);
+	if (cli->values[OPT_WAIT] && is_replicated) {
+		struct answer volume = daemon_get_all(cli, target_of("/v1/volumes/", volume_id, ""));
+		offline_replicas_warn(cli, volume.body, "keep the snapshot's space");
+		answer_free(&volume);
+	}
 	show_done(cli, &a, "snapshot %s deleted", cli->args[0]);
 	return answer_done(&a);
 }

@@ -102,6 +102,8 @@ int volume_limit(struct cli *cli);
 int volume_rename(struct cli *cli);
 int volume_clone(struct cli *cli);
 int volume_flatten(struct cli *cli);
+/* After a wait for the jobs of a volume's replicas: an offline one lists none, so it "may WHAT until it is back". */
+void offline_replicas_warn(const struct cli *cli, const struct js *volume, const char *what);
 int volume_trim(struct cli *cli);
 int volume_revert(struct cli *cli);
 int volume_extents(struct cli *cli);

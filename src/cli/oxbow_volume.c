@@ -275,16 +275,31 @@ int volume_rename(struct cli *cli)
 	return answer_done(&a);
 }
 
-/* Stay until a clone depends on nothing. It may be cancelled meanwhile, and then it still is one. Of a mirrored volume each copy has a job of
- * its own, of which one after the other is seen. */
-static void flatten_follow(struct cli *cli, const char *id, const char *name)
+void offline_replicas_warn(const struct cli *cli, const struct js *volume, const char *what)
 {
+	const struct js *replicas = js_path(volume, "status.replicas");
+	for (size_t i = 0; i < js_length(replicas); i++) {
+		const struct js *r = js_at(replicas, i);
+		if (js_path_is(r, "state", "offline") || js_path_is(r, "state", "unknown"))
+			show_warning(cli, "the replica in %s/%s is offline, and may %s until it is back",
+				     js_path_text(r, "node"), js_path_text(r, "pool"), what);
+	}
+}
+
+/* Stay until a clone depends on nothing. It may be cancelled meanwhile, and then it still is one. Each replica has a job of its own, on
+ * its own node, which may not have begun yet. */
+static void flatten_follow(struct cli *cli, const struct js *volume, const char *name)
+{
+	const char *id = js_path_text(volume, "id");
 	bool is_clone = true, is_under_way = true;
+	cli->reaches_other_nodes |= js_is_object(js_get(volume, "mirror"));
 	while (is_under_way) {
 		job_follow(cli, id, name);
 		struct answer a = daemon_get(cli, "/v1/volumes/", id, "");
 		is_clone = js_true(js_get(a.body, "is_clone"));
 		is_under_way = js_true(js_get(a.body, "is_flattening"));
+		if (!is_clone)
+			offline_replicas_warn(cli, a.body, "share data with the origin");
 		answer_free(&a);
 		if (is_under_way)
 			usleep(100 * 1000);
@@ -306,7 +321,7 @@ int volume_clone(struct cli *cli)
 		js_set_bool(body, "full_copy", true);
 	struct answer a = daemon_ask(cli, "POST", target_of("/v1/snapshots/", cli->args[0], "/clone"), body);
 	if (cli->values[OPT_FULL] && cli->values[OPT_WAIT])
-		flatten_follow(cli, js_path_text(a.body, "id"), js_path_text(a.body, "name"));
+		flatten_follow(cli, a.body, js_path_text(a.body, "name"));
 	volume_done(cli, &a, "cloned");
 	repeat_remark(cli, &a, "volume");
 	return answer_done(&a);
@@ -318,7 +333,7 @@ int volume_flatten(struct cli *cli)
 	const char *method = cli->values[OPT_CANCEL] ? "DELETE" : "POST";
 	struct answer a = daemon_ask(cli, method, target_of("/v1/volumes/", cli->args[0], "/flatten"), NULL);
 	if (cli->values[OPT_WAIT] && !cli->values[OPT_CANCEL])
-		flatten_follow(cli, js_path_text(a.body, "id"), cli->args[0]);
+		flatten_follow(cli, a.body, cli->args[0]);
 	show_done(cli, &a, "volume %s: flattening %s", cli->args[0],
 		  cli->values[OPT_CANCEL] ? "cancelled; the data already copied is kept"
 		  : cli->values[OPT_WAIT] ? "done"

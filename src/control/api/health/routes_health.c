@@ -219,6 +219,27 @@ static int volume_look_up(struct call *c, struct survey *s, struct node_volume *
 	return 0;
 }
 
+/* Each replica of a clone copies by itself, and only its own node knows whether it is done. `s` has asked all nodes about the volume. */
+static void flattening_complete(const struct survey *s, const struct volume_info *own, struct js *shown)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	const struct fact_volume *record = facts ? facts_volume(facts, &own->id) : NULL;
+	const struct fact_view *view = record && record->is_flat ? facts_view(facts, &own->id) : NULL;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(facts, &view->pools[i]);
+		if (!pool || view->roles[i] == VIEW_ABSENT)
+			continue;
+		const struct js *told =
+			js_at(js_get(elsewhere_answer(s->nodes, &pool->node_id), "volumes"), 0);
+		const bool is_own = uuid_equal(&pool->node_id, node_id(s->api->node));
+		if (is_own ? !own->is_flattening : !js_true(js_get(told, "is_flattening")))
+			continue;
+		js_set_bool(shown, "is_clone", true);
+		js_set_uuid(shown, "origin_id", &record->origin_layer_id);
+		js_set_bool(shown, "is_flattening", true);
+	}
+}
+
 int volume_diagnose(struct call *c, struct survey *s, struct uuid *id, struct js **out)
 {
 	struct node_volume v;
@@ -233,6 +254,7 @@ int volume_diagnose(struct call *c, struct survey *s, struct uuid *id, struct js
 		survey_add_pools(s, pools_deadline_ns);
 		*id = v.info.id;
 		*out = show_volume_assessed(c, s, &v, true, &verdict);
+		flattening_complete(s, &v.info, *out);
 		return 0;
 	}
 	if (err == OXE_INVAL || !arg_bool(c, "all") || c->request->is_passed_on)
