@@ -470,6 +470,7 @@ def both_work_on_any_node_and_follow_the_primary():
         expect(not nodes[0].api.snapshots("db"), "the snapshot is left")
         small = raw_file(nodes[0], "solo.raw", 2 * MIB, (0, 2 * MIB))
         solo_id = harness.new_id()
+        nodes[1].oxbow("cluster", "set", "--default-replicas", "0")
         for node in (nodes[1], *nodes):
             expect(node.oxbow("volume", "import", small, "--id", solo_id)["pool"] == "p1", "a repeat made another volume")
         both = ("volume", "import", small, "both", "--id", harness.new_id())
