@@ -527,6 +527,9 @@ void image_file_write(struct image_file *f, const void *data, uint64_t offset_by
 		}
 		at = end + HOLE_MIN_BYTES;
 	}
+	/* The disk then works meanwhile, and not only at the end. That fsync reports any error. */
+	if (f->format == IMAGE_RAW)
+		(void)sync_file_range(f->fd, (off_t)offset_bytes, (off_t)len_bytes, SYNC_FILE_RANGE_WRITE);
 }
 
 /* As rename(), but it fails with EEXIST instead of replacing a file. File systems support one way or the other. */

@@ -1,5 +1,6 @@
 /*
- * volume_image.c: `volume import` and `volume export`. The file is on this host, and the data goes through the API, a MiB at a time.
+ * volume_image.c: `volume import` and `volume export`. The file is on this host, and the data goes through the API in pieces of a MiB,
+ * several at once.
  *
  * Each request stands alone and can be repeated, so a copy outlasts a restart of the daemon and a change of primary.
  */
@@ -22,6 +23,7 @@
 #include <unistd.h>
 
 #define PIECE_BYTES	 MiB
+#define PIECES		 4u /* under way */
 #define BLOCK_BYTES	 (4 * KiB)
 #define NAME_MAX_BYTES	 63u
 #define PATIENCE_S	 60 /* with a daemon that is away, or a volume that is unavailable */
@@ -37,6 +39,25 @@ static struct {
 	const char *otherwise;
 } undo;
 
+/* A piece has a thread and a connection of its own for its first attempt. All else, and so each repeat and each failure, is the main thread's. */
+static struct piece {
+	struct client *client;
+	pthread_t thread;
+	bool has_thread;
+	char *target;  /* NULL: the place is free */
+	uint8_t *data; /* of an import */
+	uint64_t offset_bytes, len_bytes;
+	struct answer answer;
+} pieces[PIECES];
+static unsigned pieces_begun;
+
+static void piece_join(struct piece *p)
+{
+	if (p->has_thread)
+		pthread_join(p->thread, NULL);
+	p->has_thread = false;
+}
+
 static void on_signal(int number)
 {
 	(void)number;
@@ -46,6 +67,8 @@ static void on_signal(int number)
 static void undo_run(void)
 {
 	struct answer a;
+	for (struct piece *p = pieces; p < pieces + PIECES; p++) /* they have the volume open */
+		piece_join(p);
 	if (!undo.target)
 		return;
 	client_time_limit_set(undo.cli->client, CLEANUP_LIMIT_MS);
@@ -78,6 +101,14 @@ static void undo_clear(void)
 
 static time_t patience_s = PATIENCE_S;
 
+static void interruption_check(const struct cli *cli)
+{
+	if (!is_interrupted)
+		return;
+	bar_clear(cli);
+	fail(EXIT_FAILED, "", "interrupted");
+}
+
 /* Repeats a request until its answer is a good one. The routes .../data take and give bytes, and the others JSON. Takes target and body. */
 static struct answer ask(struct cli *cli, const char *method, char *target, struct js *body, const void *data,
 			 size_t len_bytes)
@@ -85,10 +116,7 @@ static struct answer ask(struct cli *cli, const char *method, char *target, stru
 	struct answer a;
 	bool is_data = strstr(target, "/data?") != NULL;
 	for (time_t until_s = 0;; usleep(250 * 1000)) {
-		if (is_interrupted) {
-			bar_clear(cli);
-			fail(EXIT_FAILED, "", "interrupted");
-		}
+		interruption_check(cli);
 		if (!is_data)
 			client_call(cli->client, method, target, body, CLIENT_ONCE, &a);
 		else
@@ -110,6 +138,69 @@ static struct answer ask(struct cli *cli, const char *method, char *target, stru
 	js_free(body);
 	free(target);
 	return a;
+}
+
+static const char *piece_method(const struct piece *p)
+{
+	return p->data ? "PUT" : "GET";
+}
+
+static void *piece_main(void *arg)
+{
+	struct piece *p = arg;
+	client_call_bytes(p->client, piece_method(p), p->target, p->data, p->len_bytes, &p->answer);
+	return NULL;
+}
+
+/* The place for the next piece. The oldest has it, so that is finished first: repeated if need be, and written to `export` unless that is NULL. */
+static struct piece *piece_next(struct cli *cli, struct image_file *export)
+{
+	struct piece *p = &pieces[pieces_begun % PIECES];
+	interruption_check(cli);
+	if (!p->target)
+		return p;
+	piece_join(p);
+	if (p->answer.status < 200 || p->answer.status > 299) {
+		answer_free(&p->answer);
+		p->answer = ask(cli, piece_method(p), p->target, NULL, p->data, p->len_bytes);
+	} else {
+		free(p->target);
+	}
+	p->target = NULL;
+	if (export && p->answer.raw.len_bytes != p->len_bytes)
+		fail(EXIT_FAILED, "", "the daemon sent an invalid response");
+	if (export)
+		image_file_write(export, p->answer.raw.data, p->offset_bytes, p->len_bytes);
+	return p;
+}
+
+/* `p` is from piece_next. Takes `target`. */
+static void piece_begin(struct cli *cli, struct piece *p, char *target, uint64_t offset_bytes,
+			uint64_t len_bytes)
+{
+	assert(p == &pieces[pieces_begun % PIECES] && !p->target);
+	if (!p->client)
+		p->client = client_new(client_socket(cli->client));
+	answer_free(&p->answer);
+	p->target = target;
+	p->offset_bytes = offset_bytes;
+	p->len_bytes = len_bytes;
+	if (pthread_create(&p->thread, NULL, piece_main, p) != 0)
+		fail(EXIT_FAILED, "", "cannot start a thread");
+	p->has_thread = true;
+	pieces_begun++;
+}
+
+static void pieces_end(struct cli *cli, struct image_file *export)
+{
+	for (unsigned i = 0; i < PIECES; i++, pieces_begun++) {
+		struct piece *p = piece_next(cli, export);
+		answer_free(&p->answer);
+		if (p->client)
+			client_free(p->client);
+		free(p->data);
+		*p = (struct piece){0};
+	}
 }
 
 /* NULL: --image-format is not given. */
@@ -252,7 +343,6 @@ static struct answer import_restart(struct cli *cli, const struct js *request)
 static uint32_t image_copy(struct cli *cli, struct image_file *file, const struct data_runs *data,
 			   const char *name, const char *id, uint64_t *sent_bytes)
 {
-	uint8_t *piece = mem_alloc(PIECE_BYTES);
 	uint64_t done_bytes = 0, hash = 0;
 	for (const struct data_run *run = data->runs; run < data->runs + data->count; run++) {
 		uint64_t end_bytes = u64_align_up(run->offset_bytes + run->len_bytes, BLOCK_BYTES);
@@ -260,6 +350,8 @@ static uint32_t image_copy(struct cli *cli, struct image_file *file, const struc
 		     at += step) {
 			bool has_data = false;
 			step = u64_min(PIECE_BYTES, end_bytes - at);
+			struct piece *p = piece_next(cli, NULL);
+			uint8_t *piece = p->data = p->data ?: mem_alloc(PIECE_BYTES);
 			image_file_read(file, piece, at, step);
 			for (uint64_t i = 0; i < step; i += BLOCK_BYTES) {
 				if (bytes_are_zero(piece + i, BLOCK_BYTES))
@@ -267,19 +359,17 @@ static uint32_t image_copy(struct cli *cli, struct image_file *file, const struc
 				hash += le64_get(block_hash(at + i, piece + i, BLOCK_BYTES).low);
 				has_data = true;
 			}
-			/* A piece of zeroes needs no request, unless an interruption is to be noticed. */
-			if (id && (has_data || is_interrupted)) {
-				struct answer a = ask(cli, "PUT",
-						      mem_printf("/v1/imports/%s/data?offset_bytes=%llu", id,
-								 (unsigned long long)at),
-						      NULL, piece, step);
-				answer_free(&a);
+			if (id && has_data) {
+				piece_begin(cli, p,
+					    mem_printf("/v1/imports/%s/data?offset_bytes=%llu", id,
+						       (unsigned long long)at),
+					    at, step);
 				*sent_bytes += step;
 			}
 			bar_draw(cli, name, done_bytes += step, data->total_bytes);
 		}
 	}
-	free(piece);
+	pieces_end(cli, NULL);
 	return (uint32_t)u64_or((uint32_t)hash, 1);
 }
 
@@ -534,21 +624,18 @@ int volume_export(struct cli *cli)
 	for (const struct data_run *run = data.runs; run < data.runs + data.count; run++) {
 		for (uint64_t done = 0, step; done < run->len_bytes; done += step) {
 			step = u64_min(PIECE_BYTES, run->len_bytes - done);
-			struct answer a = ask(
-				cli, "GET",
+			const uint64_t at = run->offset_bytes + done;
+			piece_begin(
+				cli, piece_next(cli, &file),
 				mem_printf(
 					"/v1/snapshots/%s/data?node=%s&offset_bytes=%llu&length_bytes=%llu",
-					ref, node_id, (unsigned long long)run->offset_bytes + done,
-					(unsigned long long)step),
-				NULL, NULL, 0);
-			if (a.raw.len_bytes != step)
-				fail(EXIT_FAILED, "", "the daemon sent an invalid response");
-			image_file_write(&file, a.raw.data, run->offset_bytes + done, step);
-			answer_free(&a);
+					ref, node_id, (unsigned long long)at, (unsigned long long)step),
+				at, step);
 			heartbeat.done_bytes += step;
 			bar_draw(cli, cli->args[0], atomic_load(&heartbeat.done_bytes), data.total_bytes);
 		}
 	}
+	pieces_end(cli, &file);
 	if (snapshot_name)
 		snapshot_same_check(cli, ref, snapshot.body);
 	heartbeat_stop();
