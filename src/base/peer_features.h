@@ -27,6 +27,8 @@ enum release_feature {
 	FEATURE_RELAYED_HOSTS = RELEASE_0_6,   /* takes the NVMe connections that another node relays */
 	FEATURE_SAFE_DEFAULTS = RELEASE_0_6,   /* reads an absent setting as the safe value */
 	FEATURE_ONE_POOL_FORMAT = RELEASE_0_6, /* writes to no pool of format 3, and reads STORE_FORMAT */
+	FEATURE_IMAGES_AS_BYTES = RELEASE_0_6, /* passes the pieces of an image on without base64 */
+	FEATURE_SELECTED_FIELDS = RELEASE_0_6, /* takes "fields" in GET /v1/health/report */
 };
 
 static inline bool release_has(enum release release, enum release_feature feature)

@@ -23,6 +23,7 @@
 
 #define API_BODY_MAX_BYTES   (1 * MiB)
 #define API_TARGET_MAX_BYTES ((size_t)4096)
+#define API_BYTES_TYPE	     "application/octet-stream"
 #define API_WAIT_MAX_S	     300
 
 struct api;
@@ -115,6 +116,7 @@ struct api_request {
 	const uint8_t *
 		first_digest; /* of the request as the node that passed it on got it (api_repeat.h); or NULL */
 	bool is_passed_on;    /* by another node: what cannot be done here either is refused */
+	bool has_bytes;	      /* and the piece of an image, in the body or the reply, is not in base64 */
 };
 
 struct api_stream;

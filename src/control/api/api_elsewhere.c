@@ -7,6 +7,9 @@
  * pools. Between machines without a cluster secret, nobody is more to it than an operator.
  *
  * An answer is a line with the revision of the metastore that the other node knows, and the reply's body. Once this node knows as much, whoever asked may go on here.
+ *
+ * The piece of an image goes as it is. Its question has "data_bytes", and is followed by a newline and so many bytes. If the reply is a piece,
+ * the answer's first line also has a blank and its length.
  */
 #include "control/api/route.h"
 #include "control/api/notify/notify.h"
@@ -33,10 +36,12 @@ struct patience {
 static char *question_of(const struct node *n, const struct api_request *request)
 {
 	struct js *q = js_object();
-	const char *body = request->body_len_bytes ? request->body : "";
-	char *text = mem_alloc(request->body_len_bytes + 1);
-	memcpy(text, body, request->body_len_bytes);
-	text[request->body_len_bytes] = '\0';
+	const size_t text_bytes = request->has_bytes ? 0 : request->body_len_bytes;
+	char *text = mem_alloc(text_bytes + 1);
+	memcpy(text, text_bytes ? request->body : "", text_bytes);
+	text[text_bytes] = '\0';
+	if (request->has_bytes)
+		js_set_u64(q, "data_bytes", request->body_len_bytes);
 	js_set_text(q, "method", request->method);
 	js_set_text(q, "target", request->target);
 	js_set_text(q, "body", text);
@@ -60,7 +65,28 @@ static char *question_of(const struct node *n, const struct api_request *request
 	free(text);
 	text = js_print(q, false);
 	js_free(q);
-	return text;
+	if (!request->has_bytes)
+		return text;
+	char *line = mem_printf("%s\n", text);
+	free(text);
+	return line;
+}
+
+/* `rest` follows the revision in `answer`, whose memory the reply takes. */
+static void piece_take(struct text *answer, const char *rest, struct api_reply *reply)
+{
+	char *end;
+	const uint64_t len_bytes = strtoull(rest, &end, 10);
+	*reply = (struct api_reply){0};
+	if (*end != '\n' || len_bytes >= answer->len_bytes - (size_t)(end - answer->data))
+		return api_reply_error(reply, 500, OXE_IO, "cannot parse the data that another node sent",
+				       "");
+	*reply = (struct api_reply){.status = 200,
+				    .content_type = API_BYTES_TYPE,
+				    .body = memmove(answer->data, end + 1, len_bytes),
+				    .body_len_bytes = len_bytes};
+	reply->body[len_bytes] = '\0';
+	*answer = (struct text){0};
 }
 
 /* A node that has not read the metastore since it started lacks the key that questions come with. It then refuses them with 403
@@ -73,8 +99,10 @@ static int ask(struct api *api, const struct uuid *node_id, bool is_primary,
 	struct text answer = {0};
 	uint32_t status;
 	char *question = question_of(n, request), *body;
-	int err = node_ask(n, node_id, is_primary, question, patience->connect_ns, patience->answer_ns,
-			   patience->deadline_ns, &answer, &status, why);
+	const struct peer_piece piece = {request->body, request->body_len_bytes};
+	int err = node_ask(n, node_id, is_primary, question, request->has_bytes ? &piece : NULL,
+			   patience->connect_ns, patience->answer_ns, patience->deadline_ns, &answer, &status,
+			   why);
 	free(question);
 	if (err) {
 		text_free(&answer);
@@ -93,6 +121,8 @@ static int ask(struct api *api, const struct uuid *node_id, bool is_primary,
 				"try again; 'oxbow ready' on that node says why");
 		if (lacks_records)
 			*lacks_records = true;
+	} else if (status == 200 && request->has_bytes && *body == ' ') {
+		piece_take(&answer, body, reply);
 	} else {
 		body += *body == '\n';
 		size_t len_bytes = strlen(body);
@@ -129,8 +159,10 @@ int elsewhere_ask(struct call *c, struct api_reply *reply)
 		repeat_digest(c->request, first_digest);
 		request.first_digest = first_digest;
 	}
-	request.body = c->tidy_body;
-	request.body_len_bytes = c->tidy_body ? strlen(c->tidy_body) : 0;
+	if (!request.has_bytes) {
+		request.body = c->tidy_body;
+		request.body_len_bytes = c->tidy_body ? strlen(c->tidy_body) : 0;
+	}
 	/* The other node has the volume itself. */
 	char *target = mem_strdup(request.target);
 	if (c->route->reaches_other_nodes || strstr(c->route->path, "/{pool}") ||
@@ -442,7 +474,9 @@ void elsewhere_free(struct elsewhere *e)
 
 /* ---- at the other end -------------------------------------------------------------------------------------------------------- */
 
-static void question_run(struct api *api, const struct js *q, enum api_role most, struct api_reply *reply)
+/* `rest` is what follows the question's line. */
+static void question_run(struct api *api, const struct js *q, const char *rest, size_t rest_bytes,
+			 enum api_role most, struct api_reply *reply)
 {
 	if (js_get(q, SUCCESSOR_FIELD)) {
 		successor_connect(api->node, js_get(q, SUCCESSOR_FIELD));
@@ -450,18 +484,21 @@ static void question_run(struct api *api, const struct js *q, enum api_role most
 		return;
 	}
 	struct api_caller caller = {0};
-	const char *body = document_text(q, "body");
+	uint64_t data_bytes = 0;
+	const bool has_bytes = js_u64(js_get(q, "data_bytes"), &data_bytes);
+	const char *body = has_bytes ? rest : document_text(q, "body");
 	uint8_t first_digest[DIGEST_BYTES];
 	const bool has_digest = hex_parse(document_text(q, "digest"), first_digest, DIGEST_BYTES);
 	const struct api_request request = {.caller = &caller,
 					    .method = document_text(q, "method"),
 					    .target = document_text(q, "target"),
 					    .body = body,
-					    .body_len_bytes = strlen(body),
+					    .body_len_bytes = has_bytes ? data_bytes : strlen(body),
 					    .request_id = js_text(js_get(q, "request_id")),
 					    .first_digest = has_digest ? first_digest : NULL,
-					    .is_passed_on = true};
-	if (api_role_parse(document_text(q, "role"), &caller.role) != 0 ||
+					    .is_passed_on = true,
+					    .has_bytes = has_bytes};
+	if (api_role_parse(document_text(q, "role"), &caller.role) != 0 || data_bytes > rest_bytes ||
 	    strlen(request.target) >= API_TARGET_MAX_BYTES) {
 		api_reply_error(reply, 400, OXE_INVAL, "cannot parse a request forwarded by another node",
 				"check that all nodes run compatible versions");
@@ -491,14 +528,19 @@ static uint32_t answer_up_to(struct api *api, enum api_role most, const char *qu
 	char why[200];
 	struct js *q = NULL;
 	struct api_reply reply = {0};
+	const char *line_end = question ? memchr(question, '\n', len_bytes) : NULL;
+	const size_t line_bytes = line_end ? (size_t)(line_end - question) + 1 : len_bytes;
 	if (!question)
 		api_reply_error(&reply, 403, OXE_PERM,
 				"the request does not come from a node of this cluster", "");
-	else if (js_parse(question, len_bytes, &q, why, sizeof(why)) != 0)
+	else if (js_parse(question, line_bytes, &q, why, sizeof(why)) != 0)
 		api_reply_error(&reply, 400, OXE_INVAL, why, "");
 	else
-		question_run(api, q, most, &reply);
-	text_printf(answer, "%llu\n", question ? (unsigned long long)node_store_revision(api->node) : 0ull);
+		question_run(api, q, question + line_bytes, len_bytes - line_bytes, most, &reply);
+	text_printf(answer, "%llu", question ? (unsigned long long)node_store_revision(api->node) : 0ull);
+	if (js_get(q, "data_bytes") && reply.content_type && strcmp(reply.content_type, API_BYTES_TYPE) == 0)
+		text_printf(answer, " %zu", reply.body_len_bytes);
+	text_add(answer, "\n");
 	if (!reply.stream)
 		text_add_bytes(answer, reply.body, reply.body_len_bytes);
 	js_free(q);

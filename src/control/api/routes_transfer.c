@@ -1,7 +1,7 @@
 /*
  * routes_transfer.c: see routes_transfer.h.
  *
- * Clients send and get plain bytes. Nodes exchange only text, so the two routes with data pass a request on themselves, in base64.
+ * Clients send and get plain bytes. The two routes with data pass a request on themselves: as bytes too, or in base64 to a node that takes only text.
  */
 #include "control/api/routes_transfer.h"
 
@@ -15,8 +15,8 @@
 #include "control/restore/transfer.h"
 #include "rt/bulk.h"
 
-#define PASSED_ON_BYTES (128 * KiB)
-static_assert(BASE64_TEXT_SIZE(PASSED_ON_BYTES) + API_TARGET_MAX_BYTES + KiB < PEER_QUESTION_MAX_BYTES,
+#define BASE64_PIECE_BYTES (128 * KiB)
+static_assert(BASE64_TEXT_SIZE(BASE64_PIECE_BYTES) + API_TARGET_MAX_BYTES + KiB < PEER_QUESTION_MAX_BYTES,
 	      "it fits");
 
 static int id_param(struct call *c, struct uuid *id)
@@ -97,19 +97,35 @@ static bool is_elsewhere(const struct call *c, int err)
 	return err && !c->request->is_passed_on && !uuid_is_nil(&c->why.elsewhere_id);
 }
 
-/* Asks the node in c->why, with another target and body (which may be NULL). Its refusal becomes this call's. */
-static int pass_on(struct call *c, struct uuid node_id, const char *target, char *body,
-		   struct api_reply *reply)
+static bool takes_bytes(const struct call *c, const struct uuid *node_id)
+{
+	const struct facts *facts = node_facts(c->api->node);
+	const struct fact_node *f = facts ? facts_node(facts, node_id) : NULL;
+	return f && release_has(f->release, FEATURE_IMAGES_AS_BYTES);
+}
+
+static bool is_in_base64(const struct call *c)
+{
+	return c->request->is_passed_on && !c->request->has_bytes;
+}
+
+/* Asks that node, with another target, and `data` (which may be NULL) for a body. Its refusal becomes this call's. */
+static int pass_on(struct call *c, struct uuid node_id, const char *target, const void *data,
+		   size_t len_bytes, struct api_reply *reply)
 {
 	const struct api_request *own = c->request;
 	struct api_request request = *own;
 	request.target = target;
 	request.request_id = NULL;
+	request.has_bytes = takes_bytes(c, &node_id);
+	request.body = data;
+	request.body_len_bytes = len_bytes;
 	char *own_body = c->tidy_body;
+	c->tidy_body = data && !request.has_bytes ? encode(data, len_bytes) : NULL;
 	c->request = &request;
-	c->tidy_body = body;
 	c->why.elsewhere_id = node_id;
 	int err = elsewhere_ask(c, reply);
+	free(c->tidy_body);
 	c->request = own;
 	c->tidy_body = own_body;
 	c->why.elsewhere_id = (struct uuid){0};
@@ -177,7 +193,7 @@ int import_data_put(struct call *c)
 	if (err)
 		return err;
 	uint8_t *data =
-		c->request->is_passed_on
+		is_in_base64(c)
 			? decode(c->request->body, len_bytes, &len_bytes)
 			: bulk_copy(mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(len_bytes + 1, RT_IO_ALIGN)),
 				    c->request->body, len_bytes);
@@ -187,16 +203,16 @@ int import_data_put(struct call *c)
 	if (is_elsewhere(c, err) && len_bytes > 0) {
 		const struct uuid primary = c->why.elsewhere_id;
 		err = 0;
-		for (size_t done = 0; !err && done < len_bytes; done += PASSED_ON_BYTES) {
+		for (size_t done = 0, step; !err && done < len_bytes; done += step) {
 			struct api_reply reply = {0};
-			char *text = encode(data + done, u64_min(len_bytes - done, PASSED_ON_BYTES));
+			step = u64_min(len_bytes - done,
+				       takes_bytes(c, &primary) ? PEER_DATA_MAX_BYTES : BASE64_PIECE_BYTES);
 			char *target = mem_printf("/v1/imports/%s/data?offset_bytes=%llu", param(c, 0),
 						  (unsigned long long)offset_bytes + done);
-			err = pass_on(c, primary, target, text, &reply);
+			err = pass_on(c, primary, target, data + done, step, &reply);
 			if (!err)
 				api_reply_free(&reply);
 			free(target);
-			free(text);
 		}
 	}
 	free(data);
@@ -261,17 +277,23 @@ int snapshot_data_get(struct call *c)
 	if (is_elsewhere(c, err)) {
 		struct api_reply reply = {0};
 		free(data);
-		err = pass_on(c, c->why.elsewhere_id, c->request->target, NULL, &reply);
+		err = pass_on(c, c->why.elsewhere_id, c->request->target, NULL, 0, &reply);
 		if (err)
 			return err;
-		data = decode(reply.body ? reply.body : "", reply.body_len_bytes, &len_bytes);
+		if (strcmp(reply.content_type, API_BYTES_TYPE) == 0) {
+			data = (uint8_t *)reply.body;
+			len_bytes = reply.body_len_bytes;
+			reply.body = NULL;
+		} else {
+			data = decode(reply.body ? reply.body : "", reply.body_len_bytes, &len_bytes);
+		}
 		api_reply_free(&reply);
 		if (!data)
 			return why_set(&c->why, OXE_IO,
 				       "cannot parse the data that the volume's primary sent");
 	}
-	c->content_type = "application/octet-stream";
-	if (!err && !c->request->is_passed_on) { /* the reply takes the buffer, so nothing is copied */
+	c->content_type = API_BYTES_TYPE;
+	if (!err && !is_in_base64(c)) { /* the reply takes the buffer, so nothing is copied */
 		data[len_bytes] = '\0';
 		c->text = (struct text){(char *)data, len_bytes, len_bytes + 1};
 		return 0;

@@ -83,6 +83,7 @@ void node_stop(struct node *n)
 {
 	struct node_pool *p, *next;
 	node_meta_stop(n);
+	peers_stop(n);
 	master_keys_stop(n);
 	node_attached_stop(n);
 	engines_lease_policy_set(n->options.engines, NULL);

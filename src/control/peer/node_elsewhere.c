@@ -9,13 +9,24 @@
 #include "control/context/node_impl.h"
 #include "control/peer/recent_hints.h"
 #include "control/record/record.h"
+#include "data/nvme/host/nvme_host.h"
 
 /* Each is a connection or two there, where clients have theirs. The others wait; one node that hangs holds up nobody who asks another. */
 #define QUESTIONS_MAX 16u
+#define KEPT_NS	      NS_PER_S /* without a question */
 
 struct question {
 	struct list link;
 	struct uuid node_id;
+};
+
+/* An association between two pieces. One is only made while none is idle, so a node has QUESTIONS_MAX of them at most. */
+struct kept {
+	struct list link; /* until it is taken */
+	struct node_peers *peers;
+	struct uuid node_id;
+	struct nvme_host *host; /* NULL: it was taken */
+	struct waitq changed;
 };
 
 struct hint {
@@ -29,6 +40,9 @@ struct node_peers {
 	struct list hints;
 	struct list questions; /* to other nodes, under way */
 	struct waitq question_ended;
+	struct list kept;
+	struct rt_group keepers;
+	bool is_stopped;
 };
 
 void peers_init(struct node *n)
@@ -37,6 +51,17 @@ void peers_init(struct node *n)
 	list_init(&n->peers->hints);
 	list_init(&n->peers->questions);
 	waitq_init(&n->peers->question_ended);
+	list_init(&n->peers->kept);
+	group_init(&n->peers->keepers);
+}
+
+void peers_stop(struct node *n)
+{
+	struct kept *k;
+	n->peers->is_stopped = true;
+	list_for_each (k, &n->peers->kept, link)
+		waitq_wake_all(&k->changed);
+	group_wait(&n->peers->keepers);
 }
 
 void peers_free(struct node *n)
@@ -94,13 +119,60 @@ const char *node_question(const struct node *n, const char *text, size_t len_byt
 		       : NULL;
 }
 
+static void keeper_main(void *arg)
+{
+	struct kept *k = arg;
+	struct node_peers *peers = k->peers;
+	if (k->host && !peers->is_stopped)
+		(void)waitq_wait_until(&k->changed, rt_now_ns(rt_current()) + KEPT_NS);
+	if (k->host) {
+		list_del(&k->link);
+		nvme_host_close(k->host);
+	}
+	free(k);
+	group_done(&peers->keepers);
+}
+
+static void kept_put(struct node *n, const struct uuid *node_id, struct nvme_host *host)
+{
+	if (n->peers->is_stopped)
+		return nvme_host_close(host);
+	struct kept *k = mem_alloc(sizeof(*k));
+	*k = (struct kept){.peers = n->peers, .node_id = *node_id, .host = host};
+	waitq_init(&k->changed);
+	list_add_tail(&n->peers->kept, &k->link);
+	group_add(&n->peers->keepers, 1);
+	fiber_spawn(n->options.rt, "peer-kept", keeper_main, k);
+}
+
+/* NULL: none is idle. */
+static struct nvme_host *kept_take(struct node *n, const struct uuid *node_id)
+{
+	struct kept *k;
+	list_for_each (k, &n->peers->kept, link) {
+		if (!uuid_equal(&k->node_id, node_id))
+			continue;
+		struct nvme_host *host = k->host;
+		k->host = NULL;
+		list_del(&k->link);
+		waitq_wake_all(&k->changed);
+		return host;
+	}
+	return NULL;
+}
+
 static int question_ask(struct node *n, const struct fact_node *f, const struct peer_options *o,
 			const char *text, struct text *answer, uint32_t *status, char words[static 160])
 {
 	struct text question = {0};
 	char key[UUID_TEXT_LEN + 1];
 	text_printf(&question, "%s\n%s", uuid_format(&f->ask_key, key), text);
+	const bool was_kept = o->kept && *o->kept;
+	const size_t before_bytes = answer->len_bytes;
 	int err = peer_ask(n->options.rt, o, question.data, question.len_bytes, answer, status, words);
+	/* The other node may have restarted since the last piece, or have another secret. */
+	if (err && was_kept && answer->len_bytes == before_bytes)
+		err = peer_ask(n->options.rt, o, question.data, question.len_bytes, answer, status, words);
 	text_free(&question);
 	return err;
 }
@@ -119,8 +191,8 @@ static void failed(struct node *n, const struct uuid *node_id, bool is_primary, 
 }
 
 int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const char *question,
-	     uint64_t connect_ns, uint64_t timeout_ns, uint64_t deadline_ns, struct text *answer,
-	     uint32_t *status, struct node_why *why)
+	     const struct peer_piece *piece, uint64_t connect_ns, uint64_t timeout_ns, uint64_t deadline_ns,
+	     struct text *answer, uint32_t *status, struct node_why *why)
 {
 	char words[160], address[FACT_TEXT_MAX];
 	struct question q = {.node_id = *node_id};
@@ -138,7 +210,15 @@ int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const 
 		options.secret = node_cluster_secret(n);
 		/* Calls and replies hold secrets. Every release takes TLS from a node with the secret, whatever its --cluster-tls. */
 		options.tls = options.secret != NULL;
+		struct nvme_host *host = piece ? kept_take(n, &q.node_id) : NULL;
+		if (piece) {
+			options.kept = &host;
+			options.data = piece->data;
+			options.data_bytes = piece->len_bytes;
+		}
 		err = question_ask(n, f, &options, question, answer, status, words);
+		if (host)
+			kept_put(n, &q.node_id, host);
 		if (err)
 			failed(n, &q.node_id, is_primary, err, words, why);
 	}

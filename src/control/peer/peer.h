@@ -1,7 +1,7 @@
 /*
  * peer.h: what one node asks another: a text, and the answer to it, over the way that copies take (docs/internals/protocol.md).
  *
- *     peer_ask        an association with the node's subsystem, one question, the answer in pieces, and the end of it
+ *     peer_ask        an association with the node's subsystem, one question, the answer in pieces, and the end of it, unless it is kept
  *     peer_session    the other end: an association, of which each question is answered by whoever is there for it
  *
  * What the texts say is the business of those who exchange them.
@@ -17,6 +17,7 @@
 #include "rt/rt.h"
 
 #define PEER_QUESTION_MAX_BYTES (256 * KiB)
+#define PEER_DATA_MAX_BYTES	(512 * KiB) /* after it, for a node with FEATURE_IMAGES_AS_BYTES */
 
 /* Commands, laid out as in replica_wire.h. */
 enum {
@@ -28,6 +29,8 @@ enum {
 	PEER_WIRE_PADDING = 0xc5,
 };
 
+struct nvme_host;
+
 struct peer_options {
 	const char *address;  /* of the node: tcp:HOST:PORT */
 	struct uuid node_id;  /* its */
@@ -36,6 +39,10 @@ struct peer_options {
 	uint64_t timeout_ns;  /* until the answer is there */
 	uint64_t connect_ns;  /* until it has accepted the connection; 0: 3 s */
 	uint64_t deadline_ns; /* monotonic: the call ends then, however far it has got; 0: none */
+	const void *data;     /* follows the question */
+	size_t data_bytes;
+	/* Unless NULL: the association to use, or NULL for a new one. After a success it has that, to be used again or closed; else NULL. */
+	struct nvme_host **kept;
 };
 
 /* Appends the answer. On an error `why` has it in words. */
@@ -76,12 +83,20 @@ struct node;
 struct node_why;
 
 void peers_init(struct node *n);
+/* Closes the associations that were kept, and keeps no more. Suspends. */
+void peers_stop(struct node *n);
 void peers_free(struct node *n);
+
+/* A question that is one of many, and can be repeated: it goes on an association that is kept for the next. `data` follows its text. */
+struct peer_piece {
+	const void *data;
+	size_t len_bytes;
+};
 /* Ask another node's API (control/api). Appends its answer. On an error `why` says what came of it, or is as it was if that node cannot be
- * asked at all. With `is_primary` it calls that node the volume's primary. The times are as in peer_options. Suspends. */
+ * asked at all. With `is_primary` it calls that node the volume's primary. The times are as in peer_options. `piece` may be NULL. Suspends. */
 OX_CHECKED int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const char *question,
-			uint64_t connect_ns, uint64_t timeout_ns, uint64_t deadline_ns, struct text *answer,
-			uint32_t *status, struct node_why *why);
+			const struct peer_piece *piece, uint64_t connect_ns, uint64_t timeout_ns,
+			uint64_t deadline_ns, struct text *answer, uint32_t *status, struct node_why *why);
 /* peer_probe() for a node of the cluster. Without a usable address nothing is known against it: 0. Suspends. */
 OX_CHECKED int node_probe(struct node *n, const struct uuid *node_id, uint64_t timeout_ns, bool large_frames);
 /* What a node that asks us wants, inside `text`; NULL: it is none of ours. Does not suspend. */

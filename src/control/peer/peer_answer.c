@@ -77,7 +77,8 @@ uint16_t peer_session_command(struct peer_session *s, const struct nvme_sqe *sqe
 	uint64_t at = le64_get(wire->value);
 	if (sqe->opcode == PEER_WIRE_ASK && s->is_outdated)
 		return REFUSED(NVME_STATUS_SEQUENCE_ERROR);
-	if (sqe->opcode == PEER_WIRE_ASK && data_bytes && data_bytes <= PEER_QUESTION_MAX_BYTES) {
+	if (sqe->opcode == PEER_WIRE_ASK && data_bytes &&
+	    data_bytes <= PEER_QUESTION_MAX_BYTES + PEER_DATA_MAX_BYTES) {
 		*result = ask(s, data, data_bytes);
 		return 0;
 	}

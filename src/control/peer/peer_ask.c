@@ -1,5 +1,5 @@
 /*
- * peer_ask.c: who asks (peer.h). An association is made for the question and ends with it: people ask, and programs for them, not the data path. Its host
+ * peer_ask.c: who asks (peer.h). An association is made for the question and ends with it, unless the caller keeps it. Its host
  * identifier is its own, or a second question would end the first.
  */
 #include "base/liveness.h"
@@ -13,7 +13,7 @@
 #define CONNECT_NS	 (3 * NS_PER_S)
 #define ANSWER_MAX_BYTES (64 * MiB)
 #define PADDING_BYTES	 (16 * KiB)
-#define PIECE_BYTES	 (256 * KiB)
+#define PIECE_BYTES	 MiB
 
 static int command_run(struct nvme_host *h, uint8_t opcode, uint64_t value, void *data, size_t len_bytes,
 		       uint64_t timeout_ns, struct nvme_host_io *io)
@@ -30,28 +30,36 @@ static int command_run(struct nvme_host *h, uint8_t opcode, uint64_t value, void
 /* In pieces; each says how much there is of it. */
 static int answer_take(struct nvme_host *h, size_t len_bytes, struct text *answer)
 {
-	char *piece = mem_alloc(PIECE_BYTES);
+	if (len_bytes > ANSWER_MAX_BYTES)
+		return OXE_TOOBIG;
+	if (!u64_is_aligned(len_bytes, 4))
+		return OXE_PROTO;
+	answer->capacity_bytes = answer->len_bytes + len_bytes + 1;
+	answer->data = mem_realloc(answer->data, answer->capacity_bytes);
 	struct nvme_host_io io;
-	int err = len_bytes > ANSWER_MAX_BYTES ? OXE_TOOBIG : 0;
+	int err = 0;
 	for (size_t at = 0; !err && at < len_bytes; at += io.got_bytes) {
-		err = command_run(h, PEER_WIRE_ANSWER, at, piece, PIECE_BYTES, 0, &io);
-		if (!err && (!io.got_bytes || io.got_bytes > len_bytes - at))
+		const size_t piece_bytes = u64_min(len_bytes - at, PIECE_BYTES);
+		err = command_run(h, PEER_WIRE_ANSWER, at, answer->data + answer->len_bytes, piece_bytes, 0,
+				  &io);
+		if (!err && (!io.got_bytes || io.got_bytes > piece_bytes))
 			err = OXE_PROTO;
-		if (!err)
-			text_add_bytes(answer, piece, io.got_bytes);
+		answer->len_bytes += err ? 0 : io.got_bytes;
 	}
-	free(piece);
+	answer->data[answer->len_bytes] = '\0';
 	return err;
 }
 
 static int question_put(struct nvme_host *h, const struct peer_options *o, const char *question,
 			size_t len_bytes, struct text *answer, uint32_t *status)
 {
-	size_t padded = u64_align_up(len_bytes, 4);
+	size_t padded = u64_align_up(len_bytes + o->data_bytes, 4);
 	char *data = mem_alloc(padded);
 	struct nvme_host_io io;
-	memset(data, ' ', padded);
 	memcpy(data, question, len_bytes);
+	if (o->data_bytes)
+		memcpy(data + len_bytes, o->data, o->data_bytes);
+	memset(data + len_bytes + o->data_bytes, ' ', padded - len_bytes - o->data_bytes);
 	int err = command_run(h, PEER_WIRE_ASK, 0, data, padded, o->timeout_ns, &io);
 	free(data);
 	if (err)
@@ -118,13 +126,19 @@ int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, 
 	     struct text *answer, uint32_t *status, char why[static 160])
 {
 	struct nvme_host_status said;
-	struct nvme_host *h;
+	struct nvme_host *h = o->kept ? *o->kept : NULL;
 	uint64_t connect_ns = o->connect_ns ? o->connect_ns : CONNECT_NS;
 	uint64_t deadline_ns = o->deadline_ns ? o->deadline_ns : UINT64_MAX;
+	assert(o->data_bytes <= PEER_DATA_MAX_BYTES);
 	int err = len_bytes > PEER_QUESTION_MAX_BYTES ? OXE_TOOBIG
-		  : rt_now_ns(rt) >= deadline_ns
-			  ? OXE_TIMEOUT
-			  : host_new(rt, o, u64_min(connect_ns, deadline_ns - rt_now_ns(rt)), &h);
+		  : rt_now_ns(rt) >= deadline_ns      ? OXE_TIMEOUT
+						      : 0;
+	if (!err && !h)
+		err = host_new(rt, o, u64_min(connect_ns, deadline_ns - rt_now_ns(rt)), &h);
+	else if (err && h)
+		nvme_host_close(h);
+	if (o->kept)
+		*o->kept = NULL;
 	if (err) {
 		snprintf(why, 160, "cannot connect: %s", err_text(err));
 		return OXE_CLOSED;
@@ -139,6 +153,9 @@ int peer_ask(struct rt *rt, const struct peer_options *o, const char *question, 
 	timer_cancel(rt, &deadline.timer);
 	nvme_host_status(h, &said);
 	snprintf(why, 160, "%s", *said.why ? said.why : err_text(err));
-	nvme_host_close(h);
+	if (!err && o->kept)
+		*o->kept = h;
+	else
+		nvme_host_close(h);
 	return err;
 }

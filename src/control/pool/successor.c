@@ -107,7 +107,8 @@ static void successor_ask(struct node *n, const struct uuid *successor_id, const
 	struct node_why why = {0};
 	uint32_t status;
 	char *text = js_print(question, false);
-	(void)!node_ask(n, successor_id, false, text, WAIT_NS, WAIT_NS, deadline_ns, &answer, &status, &why);
+	(void)!node_ask(n, successor_id, false, text, NULL, WAIT_NS, WAIT_NS, deadline_ns, &answer, &status,
+			&why);
 	text_free(&answer);
 	free(text);
 }
