@@ -27,8 +27,8 @@ struct source {
 };
 
 /* Other nodes are asked last, since one that is down makes the answer late. */
-static const struct source far_volumes = {"/v1/volumes?all=true", "volumes", "name", "pool"},
-			   volumes = {"/v1/volumes", "volumes", "name", .next = &far_volumes},
+static const struct source far_volumes = {"/v1/volumes?all=true&fields=name,pool", "volumes", "name", "pool"},
+			   volumes = {"/v1/volumes?fields=name", "volumes", "name", .next = &far_volumes},
 			   snapshots = {"/v1/volumes/", "snapshots", "name", NULL, "created", "/snapshots"},
 			   backups = {"/v1/backups?volume=", "backups", "name", NULL, "created", ""},
 			   backed_up = {"/v1/backups", "backups", "volume"},

@@ -69,7 +69,7 @@ void event_names_load(struct event_names *names)
 	list_learn(names, js_get(a.body, "nodes"), NULL);
 	list_learn(names, js_get(a.body, "pools"), "node");
 	answer_free(&a);
-	daemon_call_all(names->cli, "GET", "/v1/volumes", NULL, &a);
+	a = volumes_get(names->cli->client, "all=true", "id,name", CLIENT_RESEND);
 	list_learn(names, js_get(a.body, "volumes"), NULL);
 	answer_free(&a);
 }

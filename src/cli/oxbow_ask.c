@@ -150,6 +150,20 @@ struct answer daemon_get_any(const struct cli *cli, const char *before, const ch
 	return answer;
 }
 
+struct answer volumes_get(struct client *client, const char *query, const char *fields,
+			  enum client_patience patience)
+{
+	struct answer answer;
+	char *target = mem_printf("/v1/volumes?%s%s%s%s", query, fields && *query ? "&" : "",
+				  fields ? "fields=" : "", fields ?: "");
+	client_call(client, "GET", target, NULL, patience, &answer);
+	free(target);
+	if (answer.status != 400 || !fields)
+		return answer;
+	answer_free(&answer); /* a daemon of 0.5.0, during an upgrade */
+	return volumes_get(client, query, NULL, patience);
+}
+
 void daemon_resolve(struct cli *cli, const char *collection, const char *ref, char id[UUID_TEXT_LEN + 1],
 		    struct answer *found)
 {

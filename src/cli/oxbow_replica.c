@@ -519,7 +519,7 @@ int replica_replace(struct cli *cli)
 static void rows_add(struct js *rows, const struct js *volume, const char *only_pool_id)
 {
 	const struct pool_list list = {js_path(volume, "status.replicas"), "pool", "pool_id", NULL};
-	for (size_t i = 0; replicas_of(volume) && i < js_length(list.entries); i++) {
+	for (size_t i = 0; !*js_path_text(volume, "pool") && i < js_length(list.entries); i++) {
 		const struct js *r = js_at(list.entries, i);
 		const struct pool_choice pool = choice_of(&list, r);
 		uint64_t percent;
@@ -549,9 +549,10 @@ int replica_list(struct cli *cli)
 		{"REASON", "reason", COLUMN_TEXT}, {"CLAIM", "claim", COLUMN_TEXT}};
 	struct pool_choice pool = {0};
 	struct js *rows = js_array();
-	char *target =
-		cli->arg_count ? target_of("/v1/volumes/", cli->args[0], "") : mem_strdup("/v1/volumes");
-	struct answer a = answer_checked(cli, daemon_get_all(cli, target));
+	struct answer a = answer_checked(
+		cli, cli->arg_count ? daemon_get_all(cli, target_of("/v1/volumes/", cli->args[0], ""))
+				    : volumes_get(cli->client, "all=true", "name,pool,claim,status.replicas",
+						  CLIENT_RESEND));
 	if (js_true(js_get(a.body, "lacks_records")))
 		fail_lacking_records();
 	const struct js *volumes = js_get(a.body, "volumes");

@@ -68,7 +68,8 @@ static void left_out_tell(const struct cli *cli, const struct js *volumes)
 /* Adds the snapshots of other nodes' local volumes to the answer. Only a volume's own node knows them. */
 static void other_nodes_snapshots_add(struct cli *cli, struct answer *a)
 {
-	struct answer here, all = daemon_get_all(cli, mem_strdup("/v1/volumes"));
+	struct answer here,
+		all = volumes_get(cli->client, "all=true", "id,name,pool,node,snapshot_count", CLIENT_RESEND);
 	client_call(cli->client, "GET", "/v1/health/report?volumes=none", NULL, CLIENT_RESEND, &here);
 	const struct js *volumes = js_get(all.body, "volumes");
 	for (size_t i = 0; here.status == 200 && i < js_length(volumes); i++) {
@@ -76,7 +77,7 @@ static void other_nodes_snapshots_add(struct cli *cli, struct answer *a)
 		uint64_t count;
 		bool is_counted = js_u64(js_get(v, "snapshot_count"), &count);
 		bool is_here = strcmp(js_path_text(v, "node"), js_path_text(here.body, "node")) == 0;
-		if (js_is_object(js_get(v, "mirror")) || (is_counted && (is_here || !count)))
+		if (!*js_path_text(v, "pool") || (is_counted && (is_here || !count)))
 			continue;
 		struct answer one = {0};
 		if (is_counted)
@@ -174,7 +175,7 @@ static void dependents_tell(struct cli *cli, const struct js *snapshot)
 	if (cli->json || cli->quiet ||
 	    (js_u64(js_get(snapshot, "child_count"), &child_count) && child_count < 2))
 		return;
-	struct answer all = daemon_get_any(cli, "/v1/volumes", "", "");
+	struct answer all = volumes_get(cli->client, "", "name,origin_id", CLIENT_RESEND);
 	struct answer trash =
 		daemon_get_any(cli, "/v1/trash?volume=", js_path_text(snapshot, "volume_id"), "");
 	const struct js *volumes = js_get(all.body, "volumes");

@@ -20,6 +20,9 @@ struct answer daemon_ask(struct cli *cli, const char *method, char *target, stru
 struct answer daemon_get(struct cli *cli, const char *before, const char *ref, const char *after);
 /* The same, but any status is returned, and it never reaches another node. */
 struct answer daemon_get_any(const struct cli *cli, const char *before, const char *ref, const char *after);
+/* The list of volumes, with any status. `query` is encoded, and may be "". Each volume has at least `fields`, as in "name,status.in_sync"; NULL: all. */
+struct answer volumes_get(struct client *client, const char *query, const char *fields,
+			  enum client_patience patience);
 /* As client_call, with all=true added to the query. */
 void daemon_call_all(struct cli *cli, const char *method, const char *target, const struct js *body,
 		     struct answer *out);

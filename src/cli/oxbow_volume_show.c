@@ -39,15 +39,14 @@ static void volume_add_limits(struct js *volume)
 	text_free(&t);
 }
 
-/* One volume, or all of them (""): as the nodes see them that serve them, if those answer and know the question. */
-static struct answer ask_homes(struct cli *cli, const char *ref)
+/* A volume as the node sees it that serves it, if that answers and knows the question. */
+static struct answer ask_home(struct cli *cli, const char *ref)
 {
-	const char *path = *ref ? "/v1/volumes/" : "/v1/volumes";
-	struct answer a = daemon_get_any(cli, path, ref, "?home=true");
+	struct answer a = daemon_get_any(cli, "/v1/volumes/", ref, "?home=true");
 	if (a.status == 200)
 		return a;
 	answer_free(&a);
-	return daemon_get(cli, path, ref, "");
+	return daemon_get(cli, "/v1/volumes/", ref, "");
 }
 
 /* The holders of its lease; else how many clients have it open, since those need not say who they are. */
@@ -74,7 +73,7 @@ static void qualified_name_add(struct text *t, const struct js *volume)
 static void replicas_add(struct text *t, const struct js *volume)
 {
 	replica_count_add(t, volume);
-	text_add(t, js_is_object(js_get(volume, "mirror")) ? "" : " (local)");
+	text_add(t, *js_path_text(volume, "pool") ? " (local)" : "");
 }
 
 static bool have_same_name(const struct js *a, const struct js *b)
@@ -82,16 +81,33 @@ static bool have_same_name(const struct js *a, const struct js *b)
 	return strcmp(js_path_text(a, "name"), js_path_text(b, "name")) == 0;
 }
 
-static struct answer ask_selected(struct cli *cli, const char *pool)
+/* Only with what the list shows, or is sorted by. */
+static struct answer list_ask(struct cli *cli)
 {
-	struct text target = {0};
-	text_printf(&target, "/v1/volumes?%s=true&selector=", lists_whole_cluster(cli) ? "all" : "home");
-	target_add(&target, cli->values[OPT_SELECTOR]);
-	if (pool) {
-		text_add(&target, "&pool=");
-		target_add(&target, pool);
+	const char *pool = cli->values[OPT_LIST_POOL], *selector = cli->values[OPT_SELECTOR];
+	const char *fields =
+		cli->json    ? NULL
+		: cli->quiet ? "name,size_bytes,own_bytes"
+			     : "name,pool,size_bytes,own_bytes,health,restore,status.in_sync,status.wanted,"
+			       "status.rebuild_percent,node,lease.holders,open_count,claim,former_claim,"
+			       "limits,labels";
+	struct text query = {0};
+	text_add(&query, lists_whole_cluster(cli) ? "all=true" : selector || !pool ? "home=true" : "");
+	if (selector) {
+		text_add(&query, "&selector=");
+		target_add(&query, selector);
 	}
-	return daemon_ask(cli, "GET", target.data, NULL);
+	if (pool) {
+		text_add(&query, query.len_bytes ? "&pool=" : "pool=");
+		target_add(&query, pool);
+	}
+	struct answer a = volumes_get(cli->client, text_get(&query), fields, CLIENT_RESEND);
+	if (a.status != 200 && strcmp(text_get(&query), "home=true") == 0) {
+		answer_free(&a);
+		a = volumes_get(cli->client, "", fields, CLIENT_RESEND);
+	}
+	text_free(&query);
+	return answer_checked(cli, a);
 }
 
 /* The field that --sort names; NULL: it was not given. */
@@ -120,15 +136,8 @@ int volume_list(struct cli *cli)
 						{"LIMITS", "limits_text", COLUMN_TEXT},
 						{"LABELS", "labels_text", COLUMN_TEXT},
 						{"FORMER CLAIM", "former_claim", COLUMN_TEXT}};
-	const char *pool = cli->values[OPT_LIST_POOL], *order = sort_field(cli->values[OPT_VOLUME_SORT]);
-	struct answer a;
-	if (cli->values[OPT_SELECTOR])
-		a = ask_selected(cli, pool);
-	else if (lists_whole_cluster(cli))
-		a = answer_checked(cli, daemon_get_all(cli, pool ? target_of("/v1/volumes?pool=", pool, "")
-								 : mem_strdup("/v1/volumes")));
-	else
-		a = pool ? daemon_get(cli, "/v1/volumes?pool=", pool, "") : ask_homes(cli, "");
+	const char *order = sort_field(cli->values[OPT_VOLUME_SORT]);
+	struct answer a = list_ask(cli);
 	if (!cli->quiet)
 		list_sort(a.body, "volumes", "name", "node");
 	struct js *volumes = js_get(a.body, "volumes");
@@ -389,7 +398,7 @@ int volume_show(struct cli *cli)
 	/* `oxbow -q volume show NAME` is how scripts ask whether this node has a volume. */
 	struct answer a =
 		cli->quiet && !cli->values[OPT_WHOLE_CLUSTER]
-			? ask_homes(cli, cli->args[0])
+			? ask_home(cli, cli->args[0])
 			: answer_checked(cli,
 					 daemon_get_all(cli, target_of("/v1/volumes/", cli->args[0], "")));
 	if (!cli->json) {

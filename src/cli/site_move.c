@@ -40,8 +40,7 @@ static bool is_to_demote(const struct js *volume)
 static struct js *volumes_find(struct cli *cli, bool standbys, const struct js *left_out)
 {
 	struct js *volumes = js_array(), *late = js_array();
-	struct answer a;
-	daemon_call_all(cli, "GET", "/v1/volumes", NULL, &a);
+	struct answer a = volumes_get(cli->client, "all=true", "id,name,restore", CLIENT_RESEND);
 	if (a.status != 200)
 		fail_answer(cli, &a);
 	if (js_true(js_get(a.body, "lacks_records")))

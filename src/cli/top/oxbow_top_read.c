@@ -1,6 +1,8 @@
 /* oxbow_top_read.c: see oxbow_top.h. */
 #include "oxbow_top.h"
 
+#include "cli/oxbow_verbs.h"
+
 #include <stdio.h>
 #include <time.h>
 
@@ -331,12 +333,12 @@ static void other_replicas_take(struct client *client, struct top_look *look)
 		is_needed |= look->volumes[i].is_elsewhere && !strchr(look->volumes[i].name, '/');
 	if (!is_needed)
 		return;
-	client_call(client, "GET", "/v1/volumes", NULL, CLIENT_ONCE, &a);
+	a = volumes_get(client, "", "name,pool,status.wanted,status.in_sync", CLIENT_ONCE);
 	const struct js *list = js_get(a.body, "volumes");
 	struct js *status_by_name = js_object();
 	for (size_t i = 0; i < js_length(list); i++) {
 		const struct js *volume = js_at(list, i);
-		if (js_is_object(js_get(volume, "mirror")) && js_get(volume, "status"))
+		if (!*js_path_text(volume, "pool") && js_get(volume, "status"))
 			js_set_also(status_by_name, js_path_text(volume, "name"), js_get(volume, "status"));
 	}
 	for (struct top_volume *v = look->volumes; v < look->volumes + look->volume_count; v++) {

@@ -23,7 +23,7 @@ api_lib = static_library('api', openapi,
   'routes_trash.c',
   'placement_warnings.c',
   'routes_freezes.c', 'routes_mounts.c', 'routes_readers.c', 'routes_groups.c', 'routes_keys.c', 'routes_labels.c', 'routes_schedules.c', 'routes_share.c', 'metrics/metrics_backups.c',
-  'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'salvage_hosts.c', 'show.c', 'tokens.c',
+  'routes_hosts.c', 'routes_lease.c', 'routes_lists.c', 'routes_volumes.c', 'routes_why.c', 'routes_wish.c', 'salvage_hosts.c', 'selection.c', 'show.c', 'tokens.c',
   include_directories: inc, dependencies: [conditions_dep, manager_dep, group_dep, schedule_dep, control_backup_dep, primaries_dep, restore_dep, ticket_dep, openssl_dep])
 api_dep = declare_dependency(link_with: api_lib, dependencies: [conditions_dep, manager_dep, group_dep, schedule_dep, control_backup_dep, primaries_dep, restore_dep, ticket_dep])
 # Only the daemon has the web console.

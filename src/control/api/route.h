@@ -209,9 +209,10 @@ struct js *show_condition(const char *pool_name, const struct node_condition *co
 /* Without their health; health/ has them with it. */
 struct js *show_pool_bare(const struct node_pool_info *pool);
 struct js *show_disk(const struct disk_health *disk);
-struct js *show_volume_bare(struct api *api, const struct node_volume *volume);
+/* It may lack what `selection` does not have (selection.h). */
+struct js *show_volume_bare(struct api *api, const struct node_volume *volume, const char *selection);
 /* The same for who asks: whoever asked another node has no use for this one's unix sockets, and it is not "here". */
-struct js *show_volume_to(const struct call *c, const struct node_volume *volume);
+struct js *show_volume_to(const struct call *c, const struct node_volume *volume, const char *selection);
 struct js *show_node(const struct node_info *node);
 struct js *show_rebuilt(const struct node_rebuilt *volume);
 struct js *show_pool_record(const struct node_pool_record *pool);

@@ -419,7 +419,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/openapi.json", openapi_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/health", health_get, API_READ, .statuses = "200"},
 	{"GET",    "/v1/health/cluster", health_cluster_get, API_READ, .query = {{"cached", FIELD_BOOL, false}}, .statuses = "200"},
-	{"GET",    "/v1/health/report", health_report_get, API_READ, .query = {{"volumes", FIELD_REF, false}, {"ids", FIELD_IDS, false}}, .statuses = "200"},
+	{"GET",    "/v1/health/report", health_report_get, API_READ, .query = {{"volumes", FIELD_REF, false}, {"ids", FIELD_IDS, false}, {"fields", FIELD_REF, false}}, .statuses = "200"},
 	{"GET",    "/v1/ready", ready_get, API_READ, .query = {WAIT}, .statuses = "200 503"},
 	{"GET",    "/v1/stats", stats_get, API_READ, .statuses = "200"},
 	{"GET",    "/metrics", metrics_get, API_READ, .statuses = "200"},
@@ -451,7 +451,8 @@ const struct route api_routes[] = {
 	{"POST",   "/v1/pools/{pool}/measure", pool_measure_post, API_OPERATE, .statuses = "200 404"},
 
 	{"GET",    "/v1/volumes", volumes_list, API_READ, .lists = LISTS_RECORDS, .query = {{"pool", FIELD_REF, false}, {"home", FIELD_BOOL, false}, {"selector", FIELD_REF, false}, ALL,
-		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}},
+		{"search", FIELD_TEXT, false}, {"ids", FIELD_IDS, false}, {"health", FIELD_REF, false}, {"sort", FIELD_REF, false}, {"offset", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false},
+		{"fields", FIELD_REF, false}},
 	 .statuses = "200 404"},
 	{"POST",   "/v1/volumes", volumes_create, API_OPERATE, .creates = true, .query = {ALL, {"cancel_if_stuck", FIELD_BOOL, false}},
 	 .body = {NAME, {"size_bytes", FIELD_BYTES, true}, ID, {"pool", FIELD_REF, false},

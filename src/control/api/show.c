@@ -10,6 +10,7 @@
 #include "control/api/routes_groups.h"
 #include "control/api/routes_labels.h"
 #include "control/api/routes_schedules.h"
+#include "control/api/selection.h"
 #include "control/record/limits.h"
 #include "control/scrub/scrub.h"
 
@@ -354,8 +355,10 @@ static void set_known_u64(struct js *o, const char *name, bool is_known, uint64_
 		js_set(o, name, js_null());
 }
 
-struct js *show_volume_bare(struct api *api, const struct node_volume *v)
+struct js *show_volume_bare(struct api *api, const struct node_volume *v, const char *selection)
 {
+/* The value is only made if it is selected. */
+#define SET(setter, name, ...) (selection_has(selection, name) ? setter(o, name, __VA_ARGS__) : (void)0)
 	struct node *n = api->node;
 	struct js *o = js_object();
 	char export_name[ENGINE_EXPORT_NAME_MAX + 1], nqn[NODE_NQN_SIZE];
@@ -367,48 +370,51 @@ struct js *show_volume_bare(struct api *api, const struct node_volume *v)
 	js_set_uuid(o, "id", &v->info.id);
 	js_set_text(o, "name", v->info.name);
 	const struct fact_volume *record = node_facts(n) ? facts_volume(node_facts(n), &v->info.id) : NULL;
-	js_set_text(o, "claim", record && *record->claim ? record->claim : NULL);
-	js_set_text(o, "former_claim", record && *record->former_claim ? record->former_claim : NULL);
-	js_set(o, "labels", show_labels(n, &v->info.id));
-	js_set_text(o, "pool", v->pool_name);
-	js_set_uuid(o, "pool_id", &v->pool_id);
-	js_set_u64(o, "size_bytes", v->info.size_bytes);
-	js_set_u64(o, "block_size_bytes", v->info.lba_bytes);
-	js_set_time(o, "created", v->info.created_wall_ns);
-	js_set_uuid(o, "head_id", &v->info.head_id);
+	SET(js_set_text, "claim", record && *record->claim ? record->claim : NULL);
+	SET(js_set_text, "former_claim", record && *record->former_claim ? record->former_claim : NULL);
+	SET(js_set, "labels", show_labels(n, &v->info.id));
+	SET(js_set_text, "pool", v->pool_name);
+	SET(js_set_uuid, "pool_id", &v->pool_id);
+	SET(js_set_u64, "size_bytes", v->info.size_bytes);
+	SET(js_set_u64, "block_size_bytes", v->info.lba_bytes);
+	SET(js_set_time, "created", v->info.created_wall_ns);
+	SET(js_set_uuid, "head_id", &v->info.head_id);
 	set_known_u64(o, "own_bytes", node_volume_has_usage(v), v->info.own_bytes);
-	set_known_u64(o, "head_bytes", node_volume_has_usage(v), v->info.head_bytes);
-	set_known_u64(o, "snapshot_delta_bytes", node_volume_has_usage(v), v->space.delta_bytes);
-	set_known_u64(o, "deleted_origin_bytes", node_volume_has_usage(v), v->space.deleted_origin_bytes);
-	js_set(o, "snapshot_cap", show_snapshot_cap(n, &v->info.id));
-	set_known_u64(o, "snapshot_count", node_volume_has_snapshot_count(v), v->info.snapshot_count);
+	SET(set_known_u64, "head_bytes", node_volume_has_usage(v), v->info.head_bytes);
+	SET(set_known_u64, "snapshot_delta_bytes", node_volume_has_usage(v), v->space.delta_bytes);
+	SET(set_known_u64, "deleted_origin_bytes", node_volume_has_usage(v), v->space.deleted_origin_bytes);
+	SET(js_set, "snapshot_cap", show_snapshot_cap(n, &v->info.id));
+	SET(set_known_u64, "snapshot_count", node_volume_has_snapshot_count(v), v->info.snapshot_count);
 	js_set_u64(o, "open_count", v->info.open_count);
-	js_set_u64(o, "waited_ms", v->waited_ns / NS_PER_MS);
-	js_set_bool(o, "is_clone", v->info.is_clone);
-	js_set_uuid(o, "origin_id", &v->info.origin_id);
-	js_set_bool(o, "is_flattening", v->info.is_flattening);
-	js_set_bool(o, "is_damaged", v->info.is_damaged);
-	const struct fact_pool *small = volume_small_pool(node_facts(n), v, v->info.size_bytes);
+	SET(js_set_u64, "waited_ms", v->waited_ns / NS_PER_MS);
+	SET(js_set_bool, "is_clone", v->info.is_clone);
+	SET(js_set_uuid, "origin_id", &v->info.origin_id);
+	SET(js_set_bool, "is_flattening", v->info.is_flattening);
+	SET(js_set_bool, "is_damaged", v->info.is_damaged);
+	const struct fact_pool *small = selection_has(selection, "too_small_pool")
+						? volume_small_pool(node_facts(n), v, v->info.size_bytes)
+						: NULL;
 	if (small)
 		js_set_text(o, "too_small_pool", small->name);
 	encryption_show(n, v, o);
 	js_set(o, "restore", restore_show(api->restores, v));
-	js_set(o, "take_over",
-	       js_is_object(js_get(js_get(o, "restore"), "standby")) ? js_null() : term_show(n, &v->info.id));
-	js_set(o, "scrub", scrub_show(api->scrubs, v));
-	js_set(o, "limits", limits_show(&v->limits));
-	js_set(o, "lease", show_lease(n, &v->info.id));
-	js_set(o, "broken_mount", show_broken_mount(n, &v->info.id));
-	js_set_text(o, "nqn", nqn);
+	SET(js_set, "take_over",
+	    js_is_object(js_get(js_get(o, "restore"), "standby")) ? js_null() : term_show(n, &v->info.id));
+	SET(js_set, "scrub", scrub_show(api->scrubs, v));
+	SET(js_set, "limits", limits_show(&v->limits));
+	SET(js_set, "lease", show_lease(n, &v->info.id));
+	SET(js_set, "broken_mount", show_broken_mount(n, &v->info.id));
+	SET(js_set_text, "nqn", nqn);
 	bool is_elsewhere = v->is_mirrored && !v->mirror.is_here;
-	js_set(o, "uris", show_uris(n, export_name, is_elsewhere ? NULL : nqn));
-	js_set(o, "mirror", v->is_mirrored ? show_mirror(api, &v->info.id, &v->mirror) : js_null());
+	SET(js_set, "uris", show_uris(n, export_name, is_elsewhere ? NULL : nqn));
+	SET(js_set, "mirror", v->is_mirrored ? show_mirror(api, &v->info.id, &v->mirror) : js_null());
 	return o;
+#undef SET
 }
 
-struct js *show_volume_to(const struct call *c, const struct node_volume *v)
+struct js *show_volume_to(const struct call *c, const struct node_volume *v, const char *selection)
 {
-	struct js *volume = show_volume_bare(c->api, v);
+	struct js *volume = show_volume_bare(c->api, v, selection);
 	if (!c->request->is_passed_on)
 		return volume;
 	const struct js *uris = js_get(volume, "uris");
@@ -417,7 +423,7 @@ struct js *show_volume_to(const struct call *c, const struct node_volume *v)
 		if (!strstr(js_text(js_at(uris, i)), "+unix:"))
 			js_push_also(reachable, js_at(uris, i));
 	js_set(volume, "uris", reachable);
-	if (v->is_mirrored)
+	if (js_is_object(js_get(volume, "mirror")))
 		js_set_bool(js_get(volume, "mirror"), "is_here", false);
 	return volume;
 }

@@ -569,7 +569,8 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 	js_set_u64(status, "in_sync", h.in_sync);
 	js_set_u64(status, "wanted", h.wanted);
 	percent_set(status, h.is_rebuilding, h.rebuild_percent);
-	js_set(status, "replicas", show_replicas(v, &h));
+	if (selection_has(s->selection, "status.replicas"))
+		js_set(status, "replicas", show_replicas(v, &h));
 	js_set(status, "next", show_next(s, v, &forecast, target));
 	char *notes = mem_printf("%s%s%s", note, *note && *obstacle ? "; " : "", obstacle);
 	js_set_text(status, "note", notes);

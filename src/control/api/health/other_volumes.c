@@ -51,7 +51,7 @@ struct js *other_volume_show(const struct survey *s, const struct volume_report 
 	if (!pool)
 		return NULL;
 	struct node_volume *v = volume_from_inventory(entry, pool);
-	struct js *o = show_volume_bare(s->api, v);
+	struct js *o = show_volume_bare(s->api, v, s->selection);
 	free(v);
 	for (size_t i = 0; i < ARRAY_COUNT(not_known); i++)
 		js_set(o, not_known[i], js_null());

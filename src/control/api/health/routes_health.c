@@ -22,6 +22,8 @@
 static struct survey survey_of_all(struct call *c, enum report_detail detail)
 {
 	struct survey s = survey_new(c->api);
+	if (detail == REPORT_FULL)
+		s.selection = arg_text_or_null(c, "fields");
 	if (detail != REPORT_FULL) /* which may be large */
 		survey_limit(&s, SURVEY_PROMPT_NS);
 	if (!c->request->is_passed_on) {
@@ -37,6 +39,8 @@ struct report {
 	struct call *c;
 	struct js *volumes;
 	bool is_full, is_brief; /* neither: only the exceptions */
+	const char
+		*selection; /* of a plain volume in a full report, beyond what a brief one has; NULL: all */
 	uint64_t plain_hash;
 };
 
@@ -47,12 +51,20 @@ static void report_push(void *ctx, const struct node_volume *v)
 	if (v->is_mirrored && !v->mirror.is_here)
 		return;
 	volume_report_fill(r->c->api, v, &volume);
-	if (r->is_full || !volume_report_is_plain(&volume))
-		js_push(r->volumes, show_volume_to(r->c, v));
-	else if (r->is_brief)
+	if ((r->is_full && !r->selection) || !volume_report_is_plain(&volume)) {
+		js_push(r->volumes, show_volume_to(r->c, v, NULL));
+	} else if (r->is_full) {
+		struct js *shown = volume_report_show(&volume),
+			  *selected = show_volume_to(r->c, v, r->selection);
+		selection_copy(r->selection, selected, shown);
+		selection_copy("open_count,own_bytes", selected, shown); /* the node that asks goes by them */
+		js_push(r->volumes, shown);
+		js_free(selected);
+	} else if (r->is_brief) {
 		js_push(r->volumes, volume_report_show(&volume));
-	else
+	} else {
 		r->plain_hash ^= volume_report_hash(&volume);
+	}
 	volume_report_clear(&volume);
 }
 
@@ -73,6 +85,9 @@ int health_report_get(struct call *c)
 	if (!r.is_full && !r.is_brief && strcmp(detail, "exceptions") != 0 && strcmp(detail, "none") != 0)
 		return why_set(&c->why, OXE_INVAL,
 			       "\"volumes\" must be one of none, exceptions, brief, full");
+	if (!selection_has(arg_text_or_null(c, "fields"),
+			   "mirror")) /* a brief report has its own form of that */
+		r.selection = arg_text(c, "fields");
 	const struct object_counts counts = api_object_counts(c->api);
 	if (r.is_full && !arg_is_set(c, "ids") &&
 	    call_memory_take(c, counts.local * SHOWN_LOCAL_BYTES + counts.served * SHOWN_REPLICATED_BYTES))
@@ -180,7 +195,7 @@ struct js *show_volume(struct api *api, const struct node_volume *v)
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct volume_report volume;
-	struct js *shown = show_volume_bare(api, v);
+	struct js *shown = show_volume_bare(api, v, NULL);
 	struct survey s = survey_new(api);
 	volume_report_fill(api, v, &volume);
 	if (v->is_mirrored && !v->mirror.is_here) {
@@ -200,7 +215,7 @@ struct js *show_volume_assessed(const struct call *c, const struct survey *s, co
 	volume_report_fill(c->api, v, &own);
 	const struct volume_report *told = prefer_primary ? volume_by_primary(s, &own) : NULL;
 	assert(!told || told->shown);
-	struct js *shown = told ? js_copy(told->shown) : show_volume_to(c, v);
+	struct js *shown = told ? js_copy(told->shown) : show_volume_to(c, v, s->selection);
 	*verdict = volume_assess(s, told ? told : &own, shown);
 	volume_report_clear(&own);
 	return shown;
@@ -358,10 +373,8 @@ static int primaries_ask(struct volume_list *l)
 	return 0;
 }
 
-int volumes_list(struct call *c)
+static int volumes_gather(struct call *c)
 {
-	if (volumes_are_paged(c))
-		return volumes_page(c);
 	bool may_ask = !c->request->is_passed_on, all = arg_bool(c, "all") && may_ask;
 	struct volume_list l = {.c = c, .prefer_primary = all || arg_bool(c, "home")};
 	if (arg_is_set(c, "selector") && !node_facts(c->api->node))
@@ -379,6 +392,7 @@ int volumes_list(struct call *c)
 		return OXE_NOMEM;
 	/* Asking brings this node's records up to date, so a volume that is just becoming a replicated one is in one of the two walks. */
 	l.s = all ? survey_of_all(c, REPORT_FULL) : survey_new(c->api);
+	l.s.selection = arg_text_or_null(c, "fields");
 	l.list = js_array();
 	int err = !all && may_ask ? primaries_ask(&l) : 0;
 	if (!err)
@@ -393,6 +407,24 @@ int volumes_list(struct call *c)
 		js_set(c->result, "left_out", other_volumes_left_out(&l.s));
 	survey_free(&l.s);
 	return err;
+}
+
+int volumes_list(struct call *c)
+{
+	const int err = volumes_are_paged(c) ? volumes_page(c) : volumes_gather(c);
+	if (err || !arg_is_set(c, "fields"))
+		return err;
+	const char *selection = arg_text(c, "fields");
+	const struct js *volumes = js_get(c->result, "volumes");
+	struct js *selected = js_array();
+	for (size_t i = 0; i < js_length(volumes); i++) {
+		struct js *volume = js_object();
+		selection_copy(selection, js_at(volumes, i), volume);
+		js_push(selected, volume);
+		turn_take(&c->shown, 1);
+	}
+	js_set(c->result, "volumes", selected);
+	return 0;
 }
 
 int pools_list(struct call *c)

@@ -166,6 +166,22 @@ static void accounts_index(struct survey *s)
 	accounts_sort(s, 0);
 }
 
+/* Gives the nodes that know selections a target of their own. */
+static void selection_ask(struct survey *s, const char *target)
+{
+	const struct facts *facts = node_facts(s->api->node);
+	for (struct elsewhere_node *node = s->nodes->of; facts && node < s->nodes->of + s->nodes->count;
+	     node++) {
+		const struct fact_node *f = facts_node(facts, &node->id);
+		if (!f || !release_has(f->release, FEATURE_SELECTED_FIELDS))
+			continue;
+		struct text own = {0};
+		text_add(&own, target);
+		query_add(&own, "&fields=", s->selection);
+		node->target = own.data;
+	}
+}
+
 void survey_ask(struct survey *s, enum report_detail detail)
 {
 	static const char *const targets[] = {[REPORT_NO_VOLUMES] = "/v1/health/report?volumes=none",
@@ -180,6 +196,8 @@ void survey_ask(struct survey *s, enum report_detail detail)
 		s->nodes->deadline_ns = deadline_ns;
 		exceptions_decode(s);
 	}
+	if (detail == REPORT_FULL && s->selection)
+		selection_ask(s, targets[detail]);
 	fetch(s, targets[detail]);
 	accounts_index(s);
 }

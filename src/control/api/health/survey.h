@@ -14,6 +14,7 @@
 #define OXBOW_CONTROL_API_HEALTH_SURVEY_H
 
 #include "control/api/health/report.h"
+#include "control/api/selection.h"
 #include "control/record/record.h"
 
 enum report_detail { REPORT_NO_VOLUMES, REPORT_BRIEF, REPORT_FULL };
@@ -22,6 +23,8 @@ struct survey {
 	struct api *api;
 	uint64_t begun_ns;
 	const char *limit_reached; /* by this node */
+	const char *
+		selection; /* of each volume's members (selection.h): others may be missing. Set it before asking */
 	struct elsewhere *nodes;
 	bool metastore_reachable, any_responded;
 	struct volume_report *accounts; /* each by the node that serves the volume; sorted by id */
