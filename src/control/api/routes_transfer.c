@@ -192,11 +192,14 @@ int import_data_put(struct call *c)
 	int err = id_param(c, &id);
 	if (err)
 		return err;
-	uint8_t *data =
-		is_in_base64(c)
-			? decode(c->request->body, len_bytes, &len_bytes)
-			: bulk_copy(mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(len_bytes + 1, RT_IO_ALIGN)),
-				    c->request->body, len_bytes);
+	const uint8_t *data = (const uint8_t *)c->request->body;
+	uint8_t *copy = NULL;
+	if (is_in_base64(c))
+		data = copy = decode(c->request->body, len_bytes, &len_bytes);
+	else if (!data || !u64_is_aligned((uintptr_t)data, RT_IO_ALIGN))
+		data = copy =
+			bulk_copy(mem_alloc_aligned(RT_IO_ALIGN, u64_align_up(len_bytes + 1, RT_IO_ALIGN)),
+				  data, len_bytes);
 	if (!data)
 		return why_set(&c->why, OXE_INVAL, "cannot parse the data that another node forwarded");
 	err = import_write(c->api->restores, &id, data, offset_bytes, len_bytes, &c->why);
@@ -215,7 +218,7 @@ int import_data_put(struct call *c)
 			free(target);
 		}
 	}
-	free(data);
+	free(copy);
 	return result_none(c, err);
 }
 

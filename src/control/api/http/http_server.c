@@ -37,6 +37,7 @@
 #define SOCKET_LOOK_MS	    1000
 #define DISCARD_MAX_BYTES   (16 * MiB)
 #define PUBLIC_BODY_BYTES   (16 * KiB) /* from a caller without credentials */
+#define LARGE_BODY_BYTES    (32 * KiB)
 #define BODIES_MAX_BYTES    (64 * MiB)
 #define CONNECTION_MEMORY   (32 * 1024)
 #define STREAM_BLOCK_BYTES  (16 * 1024)
@@ -104,6 +105,7 @@ struct http_request {
 	const struct console_file *file;	/* that is asked for; NULL: it is a request of the API */
 	const char *request_id, *last_event_id; /* the library's */
 	struct text body;
+	uint64_t declared_bytes; /* of the body; 0: it is chunked */
 	size_t discarded_bytes;
 	struct api_reply reply;
 	/* Of a reply that goes on: */
@@ -641,8 +643,20 @@ static enum MHD_Result request_begin(struct http_request *r, const char *method)
 		return refuse(r, 414, OXE_INVAL, "the request line is longer than 4 KiB", "");
 	if (f.body_bytes > DISCARD_MAX_BYTES)
 		return refuse(r, 413, OXE_TOOBIG, BODY_TOO_LARGE_TEXT, "");
+	r->declared_bytes = f.body_bytes;
 	r->state = f.body_bytes > API_BODY_MAX_BYTES ? REQUEST_TOO_LARGE : REQUEST_READING;
 	return MHD_YES;
+}
+
+/* A large body is the piece of an image. It gets all its memory at once, aligned for the disk, so it is not copied again. */
+static void body_enlarge(struct http_request *r)
+{
+	const size_t capacity_bytes = u64_align_up(r->declared_bytes + 1, RT_IO_ALIGN);
+	struct text large = {.data = mem_alloc_aligned(RT_IO_ALIGN, capacity_bytes),
+			     .capacity_bytes = capacity_bytes};
+	text_add_bytes(&large, r->body.data, r->body.len_bytes);
+	text_free(&r->body);
+	r->body = large;
 }
 
 /* A body that is too large is read and dropped so that the client gets to read why; but not for ever. */
@@ -653,6 +667,9 @@ static enum MHD_Result request_body(struct http_request *r, const char *data, si
 	if (r->body.len_bytes + more > API_BODY_MAX_BYTES)
 		r->state = REQUEST_TOO_LARGE;
 	if (r->state == REQUEST_READING) {
+		if (r->body.len_bytes + more > LARGE_BODY_BYTES &&
+		    r->body.capacity_bytes <= r->declared_bytes)
+			body_enlarge(r);
 		text_add_bytes(&r->body, data, more);
 		if (atomic_fetch_add(&r->server->body_bytes, more) + more > budget_fit(BODIES_MAX_BYTES, 8))
 			return MHD_NO; /* others hold it all: this one has to come again */
