@@ -557,7 +557,12 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 							 strcmp(unmet.reason, "VerifyingReplicas") == 0};
 	verdict.shared_count = health_shared_causes(&v->facts, &h, verdict.shared);
 	memcpy(verdict.pool_ids, v->pool_ids, sizeof(verdict.pool_ids));
-	if (!shown) {
+	if (shown) {
+		js_set_text(shown, "node", v->primary);
+		js_set_uuid(shown, "node_id", &v->primary_id);
+		js_set_text(shown, "health", health_name(h.health));
+	}
+	if (!shown || !selection_has(s->selection, "status")) {
 		free(v);
 		return verdict;
 	}
@@ -592,9 +597,6 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 	js_set_text(status, "advice", e.advice);
 	js_set_text(status, "command", e.command);
 	js_set_bool(status, "needs_attention", e.needs_attention);
-	js_set_text(shown, "node", v->primary);
-	js_set_uuid(shown, "node_id", &v->primary_id);
-	js_set_text(shown, "health", health_name(h.health));
 	js_set(shown, "status", status);
 	free(v);
 	return verdict;
