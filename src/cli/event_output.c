@@ -83,8 +83,11 @@ void event_names_free(struct event_names *names)
 static bool starts_with_uuid(const char *text, char id[UUID_TEXT_LEN + 1])
 {
 	struct uuid parsed;
-	snprintf(id, UUID_TEXT_LEN + 1, "%.*s", (int)UUID_TEXT_LEN, text);
-	return strlen(id) == UUID_TEXT_LEN && uuid_parse(id, &parsed) == 0;
+	if (strnlen(text, UUID_TEXT_LEN) < UUID_TEXT_LEN || text[8] != '-')
+		return false;
+	memcpy(id, text, UUID_TEXT_LEN);
+	id[UUID_TEXT_LEN] = '\0';
+	return uuid_parse(id, &parsed) == 0;
 }
 
 void event_text_add(struct event_names *names, struct text *out, const char *text)

@@ -9,6 +9,8 @@
 
 /* ---- events ------------------------------------------------------------------------------------------------------------ */
 
+#define PAGE_EVENTS 10000u /* the most: for smaller pages, each node sends its events several times */
+
 static uint64_t since_wall_ns; /* older events are not printed */
 static enum log_level least_level;
 static struct event_names names;
@@ -124,8 +126,9 @@ static void left_out_warn(const struct cli *cli, const struct js *nodes)
 static size_t events_page(struct follower *f)
 {
 	struct answer a;
-	char *target = events_target(f, "/v1/events");
+	char *place = events_target(f, "/v1/events"), *target = mem_printf("%s&limit=%u", place, PAGE_EVENTS);
 	client_call(f->cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
+	free(place);
 	free(target);
 	if (a.status != 200)
 		fail_answer(f->cli, &a);

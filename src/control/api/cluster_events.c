@@ -7,6 +7,7 @@
 
 #define ASK_NS		 (3 * NS_PER_S)
 #define FETCH_EVENTS_MAX 20000u /* from all nodes together */
+#define PAGE_EVENTS_MAX	 10000u /* what is fetched beyond a page is fetched again for the next */
 #define NODE_BYTES	 4u
 #define ID_BYTES	 7u
 #define PLACE_BYTES	 (NODE_BYTES + ID_BYTES) /* so that a cursor for all nodes fits into a request line */
@@ -92,7 +93,7 @@ static struct elsewhere *pages_fetch(struct event_feed *f, uint32_t *limit, uint
 	struct elsewhere *nodes =
 		elsewhere_every(f->api->node, uuid_is_nil(&f->only_id) ? NULL : &f->only_id);
 	struct text places = {0};
-	*limit = (uint32_t)u64_min(*limit, FETCH_EVENTS_MAX / nodes->count);
+	*limit = (uint32_t)u64_min(*limit, (last ? FETCH_EVENTS_MAX : PAGE_EVENTS_MAX) / nodes->count);
 	for (uint32_t i = 0; i < nodes->count; i++) {
 		const uint64_t after = place_find(&f->places, &nodes->of[i].id);
 		uint8_t place[PLACE_BYTES];
