@@ -7,6 +7,7 @@ The release is built from git history into build/released-0.5.0, unless OXBOW_0_
 """
 import contextlib
 import os
+import pathlib
 import subprocess
 import sys
 import uuid
@@ -17,6 +18,7 @@ import clusters  # noqa: E402
 import encryption  # noqa: E402
 import harness  # noqa: E402
 from cluster import forward_test  # noqa: E402
+from cluster import long_work_test  # noqa: E402
 from cluster import rolling_machine  # noqa: E402
 from clusters import VOLUME_BYTES, wait_healthy  # noqa: E402
 from etcd import etcd_running  # noqa: E402
@@ -393,6 +395,24 @@ def what_needs_every_node_works_beside_the_release():
         c.finish()
 
 
+def images_lists_and_full_clones_pass_between_the_versions():
+    with mixed((OLD, NEW, NEW)) as w:
+        old, new, _ = w.nodes
+        image, out = long_work_test.image_make(old.directory, 6), pathlib.Path(old.directory, "out.raw")
+        for asked, primary in ((old, new), (new, old)):
+            name = f"on-{primary.name}"
+            long_work_test.import_through(asked, primary, image, name)
+            asked.oxbow("volume", "export", name, str(out), "--force")
+            expect(out.read_bytes() == image.read_bytes(), f"the image has changed on its way through {asked.name}")
+        for node in (old, new):
+            listed = [line.split() for line in node.cli("volume", "list").stdout.splitlines()[1:]]
+            expect([(row[0], row[5]) for row in listed] == [("db", "healthy"), ("on-n0", "healthy"), ("on-n1", "healthy")], f"{listed}")
+        w.write()
+        w.snapshot("s", old)
+        new.oxbow("volume", "clone", "db@s", "copy", "--full", "--wait")
+        expect(not any(node.api.jobs() for node in w.nodes), "a replica is still copying")
+
+
 TESTS = [
     *both_ways(a_killed_replica_is_resynced),
     *both_ways(kills_of_the_primary_and_of_all_nodes_lose_nothing),
@@ -404,6 +424,7 @@ TESTS = [
     *both_ways(a_forwarded_client_follows_the_primary_between_versions),
     *both_ways(a_volume_comes_back_from_the_trash_by_the_other_version),
     what_needs_every_node_works_beside_the_release,
+    images_lists_and_full_clones_pass_between_the_versions,
     an_export_that_moves_to_an_old_primary_leaves_no_snapshot,
     a_rolling_upgrade_keeps_the_data,
     the_defaults_start_once_the_last_node_is_upgraded,
