@@ -185,6 +185,7 @@ static int data_copy(struct jobs *j, struct layer *l, const struct lookup *q, ui
 	struct block_copy c = {.pool = j->pool, .source = *q};
 	const struct cow_entry *e = &c.source.found;
 	c.source.mask = mask;
+	c.source.limit = 0;
 	int err = pool_is_full(j->pool) ? OXE_NOSPC : block_copy_begin(&c, ALLOC_GROWS);
 	mask &= entry_data(e) & (uint16_t)~c.source.changed;
 	FOR_EACH_BLOCK (b, err ? 0 : mask & (uint16_t)~block_copy_read(&c, mask))
