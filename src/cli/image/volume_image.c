@@ -23,7 +23,7 @@
 #include <unistd.h>
 
 #define PIECE_BYTES	 MiB
-#define PIECES		 4u /* under way */
+#define PIECES		 8u /* under way: half of what a node asks another at once */
 #define BLOCK_BYTES	 (4 * KiB)
 #define NAME_MAX_BYTES	 63u
 #define PATIENCE_S	 60 /* with a daemon that is away, or a volume that is unavailable */
