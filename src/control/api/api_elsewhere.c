@@ -72,8 +72,7 @@ static char *question_of(const struct node *n, const struct api_request *request
 	return line;
 }
 
-/* `rest` follows the revision in `answer`, whose memory the reply takes. */
-static void piece_take(struct text *answer, const char *rest, struct api_reply *reply)
+void elsewhere_piece_take(struct text *answer, const char *rest, struct api_reply *reply)
 {
 	char *end;
 	const uint64_t len_bytes = strtoull(rest, &end, 10);
@@ -122,7 +121,7 @@ static int ask(struct api *api, const struct uuid *node_id, bool is_primary,
 		if (lacks_records)
 			*lacks_records = true;
 	} else if (status == 200 && request->has_bytes && *body == ' ') {
-		piece_take(&answer, body, reply);
+		elsewhere_piece_take(&answer, body, reply);
 	} else {
 		body += *body == '\n';
 		size_t len_bytes = strlen(body);

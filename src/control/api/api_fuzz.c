@@ -2,7 +2,8 @@
  * api_fuzz.c: any method, target and body gets an answer of known form, whatever state the calls before have left.
  *
  * The input is "METHOD target\nbody". What would touch the machine's own files or wait is left out: paths from the root, and
- * the query's "wait" in every spelling. The same call comes once more as another node would pass it on, and the input itself as what such a node says.
+ * the query's "wait" in every spelling. The same call comes once more as another node would pass it on, and the input itself as what such a node says,
+ * and answers.
  */
 #include "doubles/api_double.h"
 #include "control/api/route.h"
@@ -83,6 +84,17 @@ static void passed_on(struct world *w, const char *question, size_t len_bytes)
 	text_free(&answer);
 }
 
+static void piece_answered(void)
+{
+	struct text answer = {0};
+	struct api_reply reply;
+	text_add_bytes(&answer, input.body, input.body_len_bytes);
+	elsewhere_piece_take(&answer, answer.data, &reply);
+	assert(reply.status == 500 || (reply.status == 200 && reply.body_len_bytes < input.body_len_bytes));
+	api_reply_free(&reply);
+	text_free(&answer);
+}
+
 static void one_passed_on(struct world *w)
 {
 	struct js *q = js_object();
@@ -104,6 +116,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)
 	if (len_bytes && input_split(data, len_bytes) && is_harmless(&input)) {
 		world_run(world, one_call);
 		world_run(world, one_passed_on);
+		piece_answered();
 	}
 	return 0;
 }

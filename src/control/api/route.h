@@ -228,6 +228,8 @@ struct js *show_process(struct node *n);
 
 /* api_elsewhere.c: ask the node that c->why names. On an error c->why says why it did not answer. Suspends. */
 OX_CHECKED int elsewhere_ask(struct call *c, struct api_reply *reply);
+/* The reply that another node's answer with the piece of an image stands for. `rest` is inside it, after the revision. It may take the answer's memory. */
+void elsewhere_piece_take(struct text *answer, const char *rest, struct api_reply *reply);
 
 /* For a function to return: that node is to answer the call. */
 OX_CHECKED int call_forward(struct call *c, const struct uuid *node_id);
