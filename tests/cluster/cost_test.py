@@ -119,7 +119,8 @@ def small_requests_take_few_instructions_in_the_store():
         node.stop()
         node.started_by = ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--compress-strings=no", "--compress-pos=no",
                            f"--callgrind-out-file={directory}/profile"]
-        node.start()
+        node.process = node.spawn()
+        node.wait_ready(180)  # valgrind on a busy machine
         with node.connected("db") as writer, node.connected("layered") as reader:
             def profile(number, request, offsets):
                 for offset in offsets:  # loads the maps
