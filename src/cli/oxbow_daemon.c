@@ -9,7 +9,8 @@
 
 /* ---- events ------------------------------------------------------------------------------------------------------------ */
 
-#define PAGE_EVENTS 10000u /* the most: for smaller pages, each node sends its events several times */
+#define PAGE_EVENTS   10000u /* the most: for smaller pages, each node sends its events several times */
+#define LATEST_EVENTS 1000u  /* among which a terminal's lines are looked for first */
 
 static uint64_t since_wall_ns; /* older events are not printed */
 static enum log_level least_level;
@@ -17,7 +18,7 @@ static struct event_names names;
 
 /* A terminal gets only the latest events, unless the command says since when. */
 static struct {
-	bool is_kept;
+	bool is_kept, is_partial; /* the second: not all events were fetched, so `count` is no total */
 	size_t count;
 	char *lines[40];
 } latest;
@@ -58,7 +59,9 @@ static void latest_print(const struct cli *cli)
 	const size_t most = ARRAY_COUNT(latest.lines), first = latest.count > most ? latest.count - most : 0;
 	for (size_t i = first; i < latest.count; i++)
 		wrapped_print(stdout, latest.lines[i % most], terminal_width(cli));
-	if (first)
+	if (latest.is_partial)
+		show_remark(cli, "hint: these are the last %zu; --since 1h or -o wide shows more", most);
+	else if (first)
 		show_remark(cli, "hint: these are the last %zu of %zu; --since 1h or -o wide shows more",
 			    most, latest.count);
 }
@@ -122,11 +125,13 @@ static void left_out_warn(const struct cli *cli, const struct js *nodes)
 	}
 }
 
-/* Prints one page. Returns how many events it had. */
-static size_t events_page(struct follower *f)
+/* Prints one page: the next, or that of the latest events. Returns how many events it had. */
+static size_t events_page(struct follower *f, bool is_latest)
 {
 	struct answer a;
-	char *place = events_target(f, "/v1/events"), *target = mem_printf("%s&limit=%u", place, PAGE_EVENTS);
+	char *place = events_target(f, "/v1/events");
+	char *target = is_latest ? mem_printf("%s&last=%u", place, LATEST_EVENTS)
+				 : mem_printf("%s&limit=%u", place, PAGE_EVENTS);
 	client_call(f->cli->client, "GET", target, NULL, CLIENT_RESEND, &a);
 	free(place);
 	free(target);
@@ -183,7 +188,7 @@ static int events_follow(struct follower *f)
 	if (!f->cli->json) /* the client cannot ask while it reads the stream */
 		event_names_load(&names);
 	if (f->is_cluster) /* it tells how many nodes there are */
-		events_page(f);
+		events_page(f, false);
 	while (fflush(stdout) == 0 && !ferror(stdout)) {
 		struct answer a;
 		char *target = events_target(f, "/v1/events/stream");
@@ -217,7 +222,14 @@ int events_run(struct cli *cli)
 	if (cli->values[OPT_FOLLOW])
 		return events_follow(&f);
 	latest.is_kept = terminal_width(cli) && !cli->quiet && !after_text && !cli->values[OPT_ALL_EVENTS];
-	while (events_page(&f) > 0 && !ferror(stdout))
+	/* The latest page has a terminal's lines, unless most of its events are not shown. */
+	latest.is_partial = latest.is_kept && events_page(&f, true) == LATEST_EVENTS &&
+			    latest.count > ARRAY_COUNT(latest.lines);
+	if (latest.is_kept && !latest.is_partial) {
+		f.after = latest.count = 0;
+		cursor_set(&f, "");
+	}
+	while (!latest.is_partial && events_page(&f, false) > 0 && !ferror(stdout))
 		;
 	if (latest.is_kept)
 		latest_print(cli);

@@ -5,6 +5,7 @@ import itertools
 import os
 import pathlib
 import random
+import shlex
 import statistics
 import subprocess
 import sys
@@ -39,6 +40,10 @@ def seconds(*command: str | os.PathLike[str]) -> float:
 def oxbow_seconds(node: clusters.Node, *words: str) -> float:
     """With the command of the daemon's own release."""
     return seconds(os.path.join(os.path.dirname(node.program), "oxbow"), "-s", node.socket, *words)
+
+
+def terminal_seconds(node: clusters.Node, words: str) -> float:
+    return seconds("script", "-qec", f"stty cols 200; {shlex.join([harness.OXBOW, '-s', node.socket])} {words}", os.devnull)
 
 
 def jobs_wait(nodes: Sequence[clusters.Node]) -> None:
@@ -129,9 +134,11 @@ def list_rows(count: int, rounds: int) -> Rows:
     with clusters.cluster(many_rows.roomy_node, (many_rows.POOL_BYTES,) * clusters.NODES) as (_, nodes):
         many_rows.make(nodes, 0, count)
         time.sleep(many_rows.SETTLED_S * count / max(many_rows.COUNTS))
-        runs = headline.interleaved({words: functools.partial(oxbow_seconds, nodes[0], *words.split()) for words in LISTS}, rounds)
-    return [[f"`{words}` at {count:,} volumes", f"{statistics.median(took):.2f} s", "", "", f"{min(took):.2f}–{max(took):.2f} s",
-             f"at most {LIST_GOAL_S} s"] for words, took in runs.items()]
+        subjects: dict[str, Callable[[], float]] = {f"`{words}`": functools.partial(terminal_seconds, nodes[0], words) for words in LISTS}
+        subjects["all `events` into a pipe"] = functools.partial(oxbow_seconds, nodes[0], "events")
+        runs = headline.interleaved(subjects, rounds)
+    return [[f"{title} at {count:,} volumes", f"{statistics.median(took):.2f} s", "", "", f"{min(took):.2f}–{max(took):.2f} s",
+             f"at most {LIST_GOAL_S} s"] for title, took in runs.items()]
 
 
 def rows(short: bool, rounds: int) -> Rows:

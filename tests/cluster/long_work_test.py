@@ -104,7 +104,8 @@ def a_list_fetches_only_what_it_shows():
             expect(done.returncode == 0 and shown in done.stdout, f"{words}: {done.stdout}{done.stderr}")
             each = (sum(map(len, relay.streams)) - before) // VOLUMES
             expect(each <= (900 if words == "replica list" else 600), f"{words} fetched {each} bytes a volume")
-        reports = [json.dumps(nodes[1].api.call("GET", f"/v1/health/report?volumes=full{more}")["volumes"]) for more in ("", "&fields=name")]
+        reports = [json.dumps(nodes[1].api.call("GET", f"/v1/health/report?volumes=full{more}")["volumes"])
+                   for more in ("", "&fields=name")]
         expect(len(reports[1]) < len(reports[0]) / 5, f"a node's report has {len(reports[1])} of {len(reports[0])} bytes")
         expect(any(b"volumes=full&fields=" in stream for stream in nodes[1].relay.streams), "the other nodes were asked for everything")
         client.shutdown()
