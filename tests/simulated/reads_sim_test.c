@@ -118,7 +118,11 @@ static void limit_plot(void)
 	/* A latency is no limit. With four reads under way it looks like one, so the others may be tried. */
 	disks_set((struct sim_disk_faults){.latency_min_ns = 400 * NS_PER_US,
 					   .latency_max_ns = 600 * NS_PER_US});
-	EXPECT(read_at_depth(DEPTH_MAX).percent[0] >= 95);
+	const uint64_t settled_ns =
+		sim_now_ns(w.sim) + 300 * NS_PER_MS; /* a few periods show that the limit is gone */
+	while (sim_now_ns(w.sim) < settled_ns)
+		(void)read_at_depth(DEPTH_MAX);
+	EXPECT(is_local(read_at_depth(DEPTH_MAX)));
 	for (uint32_t depth = 1; depth <= DEPTH_MAX; depth *= 2)
 		EXPECT(read_at_depth(depth).remote <= TRIES_MAX);
 	/* Nor is a hiccup. */

@@ -180,7 +180,7 @@ int session_read(struct mirror_replica *r, const struct replica_call *call)
 	pace->period_ns += work_ns * percent / 100;
 	pace->period_work_ns += work_ns;
 	if (u64_max(pace->period_ns, pace->period_work_ns) >= PACE_PERIOD_NS) {
-		pace->was_slow = pace->period_ns > pace->period_work_ns;
+		pace->period_percent = 100 * pace->period_ns / pace->period_work_ns;
 		pace->period_ns = pace->period_work_ns = 0;
 	}
 	return err;
@@ -188,8 +188,7 @@ int session_read(struct mirror_replica *r, const struct replica_call *call)
 
 bool session_limits_reads(const struct mirror_replica *r)
 {
-	const struct session *s = r->session;
-	return s->pace.was_slow && s->pace.percent > 100 && s->reads >= READS_QUEUED;
+	return r->session->pace.period_percent > 100 && r->session->reads >= READS_QUEUED;
 }
 
 /* A replica that hangs ends no read, so only the age of its calls shows that. */
@@ -198,7 +197,8 @@ uint64_t session_read_wait_ns(const struct mirror_replica *r, const struct repli
 	const struct read_pace *pace = &r->session->pace;
 	if (!r->session->is_local && mirror_now_ns(r->m) >= pace->stale_ns)
 		return r->session->reads ? UINT64_MAX : session_call_age_ns(r);
-	return u64_max(pace->percent * (pace->work_ns + read_work_ns(call)) / 100, session_call_age_ns(r));
+	const uint64_t percent = u64_max(pace->percent, r->session->is_local ? pace->period_percent : 0);
+	return u64_max(percent * (pace->work_ns + read_work_ns(call)) / 100, session_call_age_ns(r));
 }
 
 int session_erase(struct mirror_replica *r)

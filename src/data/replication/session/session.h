@@ -49,9 +49,10 @@ struct read_pace {
 	uint64_t
 		percent; /* what reads take, of the work that was under way as they began; smoothed. 0: not known */
 	uint64_t stale_ns; /* from then on `percent` is too old to keep reads away from it */
-	/* A hiccup is no limit. So reads' shares of the time, and their work, are also added up over a longer period. */
+	/* A hiccup is no limit, and a throttled disk is fast in bursts. So reads' shares of the time, and their work, are also added up
+	 * over a longer period. */
 	uint64_t period_ns, period_work_ns;
-	bool was_slow; /* in the last period */
+	uint64_t period_percent; /* the one to the other, in the last period */
 };
 
 struct session {
