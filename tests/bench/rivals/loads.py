@@ -132,7 +132,7 @@ class NvmeHost(Client):
         found = json.loads(run(*self.command, "--rw", "mixed" if load.pattern == "randrw" else load.pattern, "--reads", str(READ_PERCENT),
                                "--block", str(load.block_bytes), "--depth", str(load.depth * load.jobs), "--queues", str(load.queues),
                                "--size", str(size_bytes), "--time", str(seconds), "--seed", str(random.getrandbits(31) + 1),
-                               *(["--fsync"] if load.flushes else []), *words))
+                               *(["--fsync"] if load.flushes else []), *words, limit_s=seconds + 300))
         return [found[side] for side in SIDES]
 
     def fill(self, size_bytes: int) -> None:
