@@ -145,7 +145,6 @@ FOREIGN_FILES = {
     "src/data/export/keyring.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|HMAC|ERR_clear_error", "key wrapping: bytes in, bytes out"),
     "src/data/export/secret_wrap.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|HMAC|ERR_clear_error", "wrapping secrets: bytes in, bytes out"),
     "src/data/export/volume_cipher.c": Foreign(r"gcrypt\.h", r"gcry_(cipher_\w+|check_version)", "AES-XTS: bytes in, bytes out"),
-    "src/data/tls/tls_record.c": Foreign(r"openssl/(evp|core_names)\.h", r"EVP_\w+", "the cipher of TLS records: bytes in, bytes out"),
     "src/data/tls/aes_gcm.c": Foreign(r"openssl/(evp|core_names|crypto)\.h|intel-ipsec-mb\.h", r"EVP_\w+|CRYPTO_memcmp|imb_get_\w+|\w+_mb_mgr\w*",
                                       "the cipher of TLS records: bytes in, bytes out"),
     "src/data/tls/tls_hmac.c": Foreign(r"openssl/hmac\.h", r"EVP_\w+|HMAC", "hashes: bytes in, bytes out"),

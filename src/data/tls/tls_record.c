@@ -1,13 +1,13 @@
 /* tls_record.c: see tls_record.h. */
 #include "data/tls/tls_record.h"
 
-#include <openssl/core_names.h>
-#include <openssl/evp.h>
+#include "data/tls/aes_gcm.h"
+
 #include <stdatomic.h>
 
 #define HEAD_BYTES	   5u
-#define TAG_BYTES	   16u
-#define IV_BYTES	   12u
+#define TAG_BYTES	   AES_GCM_TAG_BYTES
+#define IV_BYTES	   AES_GCM_NONCE_BYTES
 #define MESSAGE_HEAD_BYTES 4u
 #define GATHER_BYTES_MAX   4096u
 
@@ -16,7 +16,7 @@ enum { ALERT_WARNING = 1, ALERT_CLOSE_NOTIFY = 0, ALERT_USER_CANCELED = 90 };
 enum { MESSAGE_NEW_SESSION_TICKET = 4, MESSAGE_KEY_UPDATE = 24 };
 
 struct direction {
-	EVP_CIPHER_CTX *cipher;
+	struct aes_gcm *cipher;
 	uint8_t secret[TLS_KEY_MAX], iv[IV_BYTES];
 	uint64_t number; /* of the next record under this key */
 	bool has_failed;
@@ -53,15 +53,15 @@ static bool expand(enum tls_hash hash, const uint8_t *secret, const char *label,
 
 static bool keys_derive(struct tls_records *r, struct direction *d)
 {
-	const EVP_CIPHER *aes = r->hash == TLS_SHA256 ? EVP_aes_128_gcm() : EVP_aes_256_gcm();
+	const size_t key_bytes = r->hash == TLS_SHA256 ? 16 : 32;
 	uint8_t key[TLS_KEY_MAX];
-	const bool is_done =
-		expand(r->hash, d->secret, "tls13 key", key, (size_t)EVP_CIPHER_get_key_length(aes)) &&
-		expand(r->hash, d->secret, "tls13 iv", d->iv, IV_BYTES) &&
-		EVP_CipherInit_ex2(d->cipher, aes, key, NULL, d == &r->sealing, NULL) == 1;
+	const bool is_done = expand(r->hash, d->secret, "tls13 key", key, key_bytes) &&
+			     expand(r->hash, d->secret, "tls13 iv", d->iv, IV_BYTES);
+	aes_gcm_free(d->cipher);
+	d->cipher = is_done ? aes_gcm_new(key, key_bytes, d == &r->sealing) : NULL;
 	explicit_bzero(key, sizeof(key));
 	d->number = 0;
-	return is_done;
+	return d->cipher != NULL;
 }
 
 static bool keys_update(struct tls_records *r, struct direction *d)
@@ -74,14 +74,11 @@ struct tls_records *tls_records_new(enum tls_hash hash, const uint8_t *send_secr
 				    const uint8_t *receive_secret, uint64_t records_per_key)
 {
 	struct tls_records *r = mem_alloc(sizeof(*r));
-	*r = (struct tls_records){.hash = hash,
-				  .records_per_key = records_per_key,
-				  .sealing.cipher = EVP_CIPHER_CTX_new(),
-				  .opening.cipher = EVP_CIPHER_CTX_new()};
+	assert(records_per_key > 0);
+	*r = (struct tls_records){.hash = hash, .records_per_key = records_per_key};
 	memcpy(r->sealing.secret, send_secret, tls_hash_bytes(hash));
 	memcpy(r->opening.secret, receive_secret, tls_hash_bytes(hash));
-	if (r->sealing.cipher && r->opening.cipher && keys_derive(r, &r->sealing) &&
-	    keys_derive(r, &r->opening))
+	if (keys_derive(r, &r->sealing) && keys_derive(r, &r->opening))
 		return r;
 	tls_records_free(r);
 	return NULL;
@@ -91,8 +88,8 @@ void tls_records_free(struct tls_records *r)
 {
 	if (!r)
 		return;
-	EVP_CIPHER_CTX_free(r->sealing.cipher);
-	EVP_CIPHER_CTX_free(r->opening.cipher);
+	aes_gcm_free(r->sealing.cipher);
+	aes_gcm_free(r->opening.cipher);
 	explicit_bzero(r, sizeof(*r));
 	free(r);
 }
@@ -101,22 +98,14 @@ void tls_records_free(struct tls_records *r)
 static bool record_begin(struct direction *d, const uint8_t *head)
 {
 	uint8_t nonce[IV_BYTES];
-	int n;
 	memcpy(nonce, d->iv, sizeof(nonce));
 	for (unsigned i = 0; i < sizeof(d->number); i++)
 		nonce[IV_BYTES - 1 - i] ^= (uint8_t)(d->number >> 8 * i);
 	d->number++;
-	return EVP_CipherInit_ex2(d->cipher, NULL, NULL, nonce, -1, NULL) == 1 &&
-	       EVP_CipherUpdate(d->cipher, NULL, &n, head, HEAD_BYTES) == 1;
+	return aes_gcm_begin(d->cipher, nonce, head, HEAD_BYTES);
 }
 
 /* ---- sealing ---- */
-
-static bool bytes_seal(struct direction *d, uint8_t *to, const uint8_t *from, size_t len_bytes)
-{
-	int n;
-	return !len_bytes || EVP_EncryptUpdate(d->cipher, to, &n, from, (int)len_bytes) == 1;
-}
 
 static size_t record_seal(struct direction *d, uint8_t type, struct tls_cursor *from, size_t len_bytes,
 			  uint8_t *out)
@@ -125,9 +114,6 @@ static size_t record_seal(struct direction *d, uint8_t type, struct tls_cursor *
 	uint8_t *to = out + HEAD_BYTES, *end = to + len_bytes;
 	uint8_t *plain =
 		to; /* up to `to`: short parts, gathered because a call of the cipher costs more than their copy */
-	OSSL_PARAM tag[] = {OSSL_PARAM_octet_string(OSSL_CIPHER_PARAM_AEAD_TAG, end + 1, TAG_BYTES),
-			    OSSL_PARAM_END};
-	int n;
 	memcpy(out, (uint8_t[]){TYPE_DATA, 3, 3, (uint8_t)(body_bytes >> 8), (uint8_t)body_bytes},
 	       HEAD_BYTES);
 	bool is_done = !d->has_failed && record_begin(d, out);
@@ -139,17 +125,16 @@ static size_t record_seal(struct direction *d, uint8_t type, struct tls_cursor *
 		if (from->part->len_bytes <= GATHER_BYTES_MAX) {
 			memcpy(to, data, step_bytes);
 		} else {
-			is_done = bytes_seal(d, plain, plain, (size_t)(to - plain)) &&
-				  bytes_seal(d, to, data, step_bytes);
+			is_done = aes_gcm_run(d->cipher, plain, plain, (size_t)(to - plain)) &&
+				  aes_gcm_run(d->cipher, to, data, step_bytes);
 			plain = to + step_bytes;
 		}
 		from->at += step_bytes;
 		to += step_bytes;
 	}
 	*end = type;
-	d->has_failed = !is_done || !bytes_seal(d, plain, plain, (size_t)(end + 1 - plain)) ||
-			EVP_EncryptFinal_ex(d->cipher, end + 1, &n) != 1 ||
-			EVP_CIPHER_CTX_get_params(d->cipher, tag) != 1;
+	d->has_failed = !is_done || !aes_gcm_run(d->cipher, plain, plain, (size_t)(end + 1 - plain)) ||
+			!aes_gcm_end(d->cipher, end + 1);
 	return d->has_failed ? 0 : HEAD_BYTES + body_bytes;
 }
 
@@ -186,12 +171,8 @@ size_t tls_records_seal_goodbye(struct tls_records *r, uint8_t *out)
 static bool record_open(struct direction *d, uint8_t *head, uint8_t *to, size_t *len_bytes, uint8_t *type)
 {
 	uint8_t *body = head + HEAD_BYTES, *end = body + *len_bytes;
-	const OSSL_PARAM tag[] = {OSSL_PARAM_octet_string(OSSL_CIPHER_PARAM_AEAD_TAG, end + 1, TAG_BYTES),
-				  OSSL_PARAM_END};
-	int n;
-	if (!record_begin(d, head) || EVP_DecryptUpdate(d->cipher, to, &n, body, (int)*len_bytes) != 1 ||
-	    EVP_DecryptUpdate(d->cipher, type, &n, end, 1) != 1 ||
-	    EVP_CIPHER_CTX_set_params(d->cipher, tag) != 1 || EVP_DecryptFinal_ex(d->cipher, end, &n) != 1)
+	if (!record_begin(d, head) || !aes_gcm_run(d->cipher, to, body, *len_bytes) ||
+	    !aes_gcm_run(d->cipher, type, end, 1) || !aes_gcm_end(d->cipher, end + 1))
 		return false;
 	while (*type == 0 && *len_bytes > 0)
 		*type = to[--*len_bytes];

@@ -1,7 +1,7 @@
 /*
  * tls_record.h: the record layer of TLS 1.3 with AES-GCM (RFC 8446, 4.6, 5 and 7), for a session whose handshake libssl has ended.
  *
- * libssl copies each byte twice on its way out, and twice on its way in. Here libcrypto's cipher reads and writes the caller's own buffers.
+ * libssl copies each byte twice on its way out, and twice on its way in. Here the cipher (aes_gcm.h) reads and writes the caller's own buffers.
  * It does no I/O, and nothing suspends. One thread may seal while another opens.
  */
 #ifndef OXBOW_DATA_TLS_TLS_RECORD_H
