@@ -574,7 +574,8 @@ static int sum_all(struct local *l, const struct uuid *layer_id, uint64_t offset
 	int err = layer_enter(l, layer_id, &vol);
 	if (err)
 		return err;
-	uint8_t *buffer = aligned_alloc(RT_IO_ALIGN, u64_min(u64_max(len_bytes, RT_IO_ALIGN), PIECE_BYTES));
+	uint8_t *buffer =
+		aligned_alloc(RT_IO_ALIGN, u64_align_up(u64_min(len_bytes ?: 1, PIECE_BYTES), RT_IO_ALIGN));
 	const uint64_t end_bytes = offset_bytes + len_bytes;
 	err = !buffer ? OXE_NOMEM : end_bytes < offset_bytes ? OXE_RANGE : 0;
 	while (!err && offset_bytes < end_bytes)
