@@ -12,6 +12,8 @@
 #define SLOWEST_BYTES_PER_S 17476ull   /* a MiB a minute: slower peers hold memory others wait for */
 #define DIRECT_MIN_BYTES    (16 * KiB) /* a rest of a payload worth a receive of its own */
 #define SEND_PATIENCE	    4
+#define LARGE_BYTES	    (64 * KiB)
+#define HEAD_FILLS	    3 /* that a message's head may take */
 
 static uint64_t earliest_deadline(const struct link *l)
 {
@@ -165,6 +167,10 @@ static void compact(struct link *l, size_t need)
 static int fill_slowly(struct link *l, size_t need, bool exactly)
 {
 	compact(l, need);
+	if (l->exact_fills) {
+		l->exact_fills--;
+		exactly = true;
+	}
 	bool watched = false;
 	int err = 0;
 	while (err == 0 && link_buffered(l) < need) {
@@ -206,6 +212,9 @@ int link_read(struct link *l, void *data, size_t n)
 {
 	size_t done = copy_buffered(l, data, n);
 	size_t rest = n - done;
+	/* A large payload is likely to follow another, and should not pass through the buffer. TLS has its own, so a short fill costs no receive. */
+	if (n >= LARGE_BYTES && l->tls)
+		l->exact_fills = HEAD_FILLS;
 	if (rest == 0)
 		return 0;
 	if (rest >= DIRECT_MIN_BYTES || rest > l->capacity)

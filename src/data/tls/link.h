@@ -21,6 +21,7 @@ struct link {
 	struct rt_timer timer;
 	bool timed_out;
 	uint8_t rx_lane, tx_lane;
+	uint8_t exact_fills;   /* so many of the next take no more than is needed */
 	size_t received_bytes; /* at the last filling of the buffer, which tells what the next may bring */
 };
 
