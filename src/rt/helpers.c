@@ -17,6 +17,40 @@
 #define IDLE_PERCENT 5u /* with more, it has a client, whom a guest's large send would delay */
 #define OTHERS_MIN   2u /* data reactors. On two cores, the second has the client and the kernel */
 
+#define SHOWN_NS   (3 * REVIEW_NS) /* what a reactor shows ends by itself, since it may fall asleep */
+#define INDEX_MASK 63u
+static_assert(RT_REACTORS_MAX <= INDEX_MASK + 1, "an index fits below a time");
+
+/* H2. Those that it has come first, so that connections stay with theirs. One that it no longer takes is soon free for another reactor. */
+static uint64_t helpers_take(struct rt *rt)
+{
+	const unsigned count = rt_reactor_count(rt);
+	uint64_t idle = 0, busy_count = 1, taken = 0;
+	for (unsigned i = 1; i < count; i++) {
+		const struct rt *other = rt_reactor(rt, i);
+		if (other == rt)
+			continue;
+		idle |= other->shown.occupied_until_ns <= rt->now_ns ? claim_bit(other) : 0;
+		busy_count += other->shown.busy_until_ns > rt->now_ns;
+	}
+	uint64_t share = u64_div_up((uint64_t)__builtin_popcountll(idle), busy_count);
+	for (unsigned pass = 0; pass < 2; pass++) {
+		for (uint64_t left = idle & (pass ? ~rt->load.helpers : rt->load.helpers); left && share;
+		     left &= left - 1) {
+			struct rt *helper = rt_reactor(rt, (unsigned)__builtin_ctzll(left));
+			uint64_t owner = helper->shown.owner;
+			if (((owner & INDEX_MASK) == rt->index || owner <= rt->now_ns) &&
+			    atomic_compare_exchange_strong(&helper->shown.owner, &owner,
+							   ((rt->now_ns + SHOWN_NS) & ~(uint64_t)INDEX_MASK) |
+								   rt->index)) {
+				taken |= claim_bit(helper);
+				share--;
+			}
+		}
+	}
+	return taken;
+}
+
 void helpers_review(struct rt *rt)
 {
 	struct rt_load *load = &rt->load;
@@ -48,24 +82,24 @@ void helpers_review(struct rt *rt)
 	const uint64_t eighths = u64_min(u64_max(elapsed_ns / REVIEW_NS, percent > load->percent ? 4 : 1), 8);
 	load->percent = (load->percent * (8 - eighths) + percent * eighths) / 8;
 	if (u64_min(percent, load->percent) > IDLE_PERCENT)
-		rt->shown.occupied_until_ns = now_ns + 3 * REVIEW_NS;
-	load->helpers = 0;
-	for (unsigned i = 1; load->percent >= BUSY_PERCENT && i < count; i++)
-		if (i != rt->index && rt_reactor(rt, i)->shown.occupied_until_ns <= now_ns)
-			load->helpers |= claim_bit(rt_reactor(rt, i));
+		rt->shown.occupied_until_ns = now_ns + SHOWN_NS;
+	const bool is_busy = load->percent >= BUSY_PERCENT;
+	if (is_busy)
+		rt->shown.busy_until_ns = now_ns + SHOWN_NS;
+	load->helpers = is_busy ? helpers_take(rt) : 0;
 }
 
-struct rt *rt_helper(uint64_t cost_bytes, uint8_t *lane)
+struct rt *rt_helper(uint64_t cost_bytes, uint8_t *chosen)
 {
 	struct rt *rt = rt_current();
 	struct rt_load *load = &rt->load;
 	if (likely(!load->helpers) || cost_bytes < load->cost_min_bytes)
 		return nullptr;
-	if (!(load->helpers >> *lane & 1)) { /* in turn, and not from the same one as every other reactor */
+	if (!(load->helpers >> *chosen & 1)) { /* in turn, and not from the same one as every other reactor */
 		const uint64_t later = load->helpers & UINT64_MAX << ((load->last ?: rt->index) + 1);
-		*lane = load->last = (uint8_t)__builtin_ctzll(later ?: load->helpers);
+		*chosen = load->last = (uint8_t)__builtin_ctzll(later ?: load->helpers);
 	}
-	return rt_reactor(rt, *lane);
+	return rt_reactor(rt, *chosen);
 }
 
 struct rt *rt_help_leave(struct rt *helper)
@@ -100,10 +134,10 @@ struct rt_disk *rt_disk_reader_take(struct rt_disk *disk, uint64_t len_bytes)
 		return nullptr;
 	/* Small reads go to one helper, which keeps up with this reactor, and submits many with one system call. */
 	if (len_bytes >= RT_HELP_COST_MIN_BYTES)
-		disk->turn = (disk->turn + 1) % ARRAY_COUNT(disk->lanes);
+		disk->turn = (disk->turn + 1) % ARRAY_COUNT(disk->chosen);
 	/* It pays only if this reactor has other reads to go on with. */
 	struct rt *helper =
-		rt_helper(queue->pending * (len_bytes + RT_HELP_ITEM_BYTES), &disk->lanes[disk->turn]);
+		rt_helper(queue->pending * (len_bytes + RT_HELP_ITEM_BYTES), &disk->chosen[disk->turn]);
 	if (!helper)
 		return nullptr;
 	struct rt_disk **reader = &disk->readers[helper->index];

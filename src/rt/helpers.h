@@ -1,12 +1,12 @@
 /*
  * helpers.h: a busy reactor has idle ones do the work that touches only a request's buffer: TLS, sends, receives and disk reads.
  *
- *     RT_HELP(rt_helper(cost_bytes, &lane));    the rest of the block runs on a helper, if there is one and it pays
+ *     RT_HELP(rt_helper(cost_bytes, &chosen));    the rest of the block runs on a helper, if there is one and it pays
  *
  * H1. On a helper, a fiber touches only what nobody else does until it is back: its buffers, one direction of one connection, or a disk's
- *     reader. It arms no timer, takes no buffer, and wakes nobody.
+ *     reader. It uses none of its own reactor's timers, buffer pools or wait queues.
  * H2. A reactor has helpers only while its work, with theirs for it, would nearly fill one thread. Only reactors with next to no work of their
- *     own help. With fewer than three data reactors, nothing is measured and nobody helps.
+ *     own help, and each helps one at a time: several would fill it, and then wait for it. With fewer than three data reactors, nobody helps.
  * H3. A disk's health counts the reads that helpers make of it.
  */
 #ifndef OXBOW_RT_HELPERS_H
@@ -17,9 +17,9 @@
 /* What a message or a disk request costs by itself, as the bytes that take as long to encrypt and send. */
 #define RT_HELP_ITEM_BYTES (6 * KiB)
 
-/* A helper of the calling reactor, or NULL: it has none, or that much work is not worth waking a thread. *lane begins at 0, and keeps the
+/* A helper of the calling reactor, or NULL: it has none, or that much work is not worth waking a thread. *chosen begins at 0, and keeps the
  * caller with one helper, whose cache then has its state. Does not suspend. */
-struct rt *rt_helper(uint64_t cost_bytes, uint8_t *lane);
+struct rt *rt_helper(uint64_t cost_bytes, uint8_t *chosen);
 
 /* As RT_VISIT, for the result of rt_helper(). Does nothing for NULL. */
 #define RT_HELP(helper_) RT_SCOPE(rt_help_end, __COUNTER__) = rt_help_begin(helper_)

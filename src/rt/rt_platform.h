@@ -175,7 +175,10 @@ struct rt {
 	char pacer_apart[RT_CACHE_LINE_BYTES];
 	struct {				    /* what the reviews of other reactors use (helpers.c) */
 		_Atomic uint64_t occupied_until_ns; /* with work of its own */
-		_Atomic uint64_t helped_ns;	    /* that others have worked for it since its last review */
+		_Atomic uint64_t busy_until_ns;	    /* it wants helpers */
+		_Atomic uint64_t
+			owner; /* until when it is a reactor's helper, with that one's index in the low bits */
+		_Atomic uint64_t helped_ns; /* that others have worked for it since its last review */
 	} shown;
 	char shown_apart[RT_CACHE_LINE_BYTES];
 };
@@ -198,7 +201,7 @@ struct rt_disk {
 		uint8_t room[2 * RT_IO_ALIGN];
 	} trial;
 	struct rt_disk *readers[RT_REACTORS_MAX]; /* by helper; made at their first use */
-	uint8_t lanes[3], turn;			  /* more helpers would each be woken for less */
+	uint8_t chosen[3], turn;		  /* more helpers would each be woken for less */
 };
 struct rt_conn {
 	struct rt *rt;

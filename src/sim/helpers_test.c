@@ -85,10 +85,10 @@ static bool help_follows_the_load(void)
 	work_for_a_while(60);
 	const bool was_alone = !any_helper();
 	work_for_a_while(100);
-	uint8_t lane = 0, other_lane = 0;
-	const struct rt *first = rt_helper(MiB, &lane), *second = rt_helper(MiB, &other_lane);
+	uint8_t chosen = 0, other = 0;
+	const struct rt *first = rt_helper(MiB, &chosen), *second = rt_helper(MiB, &other);
 	const bool is_helped = first && second && first != second && first != rt_current() &&
-			       rt_helper(MiB, &lane) == first && !rt_helper(16 * KiB, &lane);
+			       rt_helper(MiB, &chosen) == first && !rt_helper(16 * KiB, &chosen);
 	work_for_a_while(10);
 	return was_alone && is_helped && !any_helper();
 }
@@ -158,12 +158,46 @@ TEST(a_reactor_with_a_client_of_its_own_does_not_help)
 	CHECK(!told(the_occupied_one_is_spared, HELPER_MUTANT_OCCUPIED_HELPS));
 }
 
+static uint64_t helpers_of[3];
+
+static void busy_main(void *rt)
+{
+	{
+		RT_VISIT(rt);
+		work_for_a_while(100);
+		work_for_a_while(100);
+		helpers_of[rt_index(rt)] = rt_current()->load.helpers;
+	}
+	group_done(&others);
+}
+
+/* The first is busy earlier than the second, and has taken them all by then. */
+static bool helpers_are_divided(void)
+{
+	work_for_a_while(100);
+	group_init(&others);
+	group_add(&others, 2);
+	for (unsigned i = 1; i <= 2; i++)
+		fiber_spawn(rt_current(), "busy", busy_main, rt_reactor(rt_current(), i));
+	group_wait(&others);
+	const int first = __builtin_popcountll(helpers_of[1]), second = __builtin_popcountll(helpers_of[2]);
+	return !(helpers_of[1] & helpers_of[2]) && first + second == (int)rt_data_count(rt_current()) - 2 &&
+	       abs(first - second) <= 1;
+}
+
+TEST(busy_reactors_divide_the_idle_ones_and_share_none)
+{
+	CHECK(told_with(3, helpers_are_divided, 0));
+	CHECK(told_with(8, helpers_are_divided, 0));
+	CHECK(!told_with(3, helpers_are_divided, HELPER_MUTANT_HELPS_SEVERAL));
+}
+
 static bool help_lasts(void)
 {
-	uint8_t lane = 0;
+	uint8_t chosen = 0;
 	work_for_a_while(100);
 	for (uint64_t ns = 0; ns < 5 * ENOUGH_NS; ns += NS_PER_MS) {
-		struct rt *helper = rt_helper(MiB, &lane);
+		struct rt *helper = rt_helper(MiB, &chosen);
 		if (!helper)
 			return false;
 		t.busy_ns[1] += NS_PER_MS / 4;

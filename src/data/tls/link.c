@@ -115,9 +115,9 @@ void link_shutdown(struct link *l)
 	rt_conn_shutdown(l->conn);
 }
 
-static struct rt *helper_for(const struct link *l, uint64_t cost_bytes, uint8_t *lane)
+static struct rt *helper_for(const struct link *l, uint64_t cost_bytes, uint8_t *chosen)
 {
-	struct rt *helper = rt_helper(cost_bytes, lane);
+	struct rt *helper = rt_helper(cost_bytes, chosen);
 	return helper && (!l->tls || tls_is_duplex(l->tls)) ? helper : nullptr;
 }
 
@@ -128,7 +128,7 @@ static int receive(struct link *l, uint8_t *data, size_t least_bytes, size_t len
 	int err = 0;
 	*got_bytes = 0;
 	{
-		RT_HELP(helper_for(l, expected_bytes, &l->rx_lane));
+		RT_HELP(helper_for(l, expected_bytes, &l->rx_helper));
 		for (size_t got = 0; !err && *got_bytes < least_bytes; *got_bytes += got) {
 			uint8_t *to = data + *got_bytes;
 			const size_t left_bytes = len_bytes - *got_bytes;
@@ -258,7 +258,7 @@ int link_send(struct link *l, const struct rt_iovec *parts, size_t part_count)
 	l->tx_deadline_ns = pace_deadline_ns(l, bytes, SEND_PATIENCE);
 	watch(l, l->tx_deadline_ns);
 	{
-		RT_HELP(helper_for(l, bytes + part_count * RT_HELP_ITEM_BYTES, &l->tx_lane));
+		RT_HELP(helper_for(l, bytes + part_count * RT_HELP_ITEM_BYTES, &l->tx_helper));
 		err = l->tls ? tls_send(l->tls, parts, part_count) : rt_send(l->conn, parts, part_count);
 	}
 	l->tx_deadline_ns = 0;

@@ -20,7 +20,7 @@ struct link {
 	uint64_t overall_deadline_ns, rx_deadline_ns, tx_deadline_ns; /* 0: none */
 	struct rt_timer timer;
 	bool timed_out;
-	uint8_t rx_lane, tx_lane;
+	uint8_t rx_helper, tx_helper;
 	uint8_t exact_fills;   /* so many of the next take no more than is needed */
 	size_t received_bytes; /* at the last filling of the buffer, which tells what the next may bring */
 };

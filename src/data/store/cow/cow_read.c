@@ -116,12 +116,15 @@ static bool blocks_match(const void *ctx)
 {
 	const struct blocks_read *r = ctx;
 	const uint8_t *data = r->data;
+	bool is_hash = r->expects_hashes;
 	for (const struct lookup *q = r->lookups; q < r->lookups + r->clusters; q++) {
 		const unsigned first = (unsigned)__builtin_ctz(q->mask);
 		FOR_EACH_BLOCK (b, entry_data(&q->found)) {
 			const uint8_t *block = data + (size_t)(b - first) * POOL_BLOCK_BYTES;
-			const bool is_crc = !r->expects_hashes && q->found.sum[b] == checksum_crc(block);
-			if (!is_crc && !checksum_matches(q->found.sum[b], block))
+			if (q->found.sum[b] == (is_hash ? checksum_hash(block) : checksum_crc(block)))
+				continue;
+			is_hash = !is_hash;
+			if (q->found.sum[b] != (is_hash ? checksum_hash(block) : checksum_crc(block)))
 				return false;
 		}
 		data += (size_t)mask_count(q->mask) * POOL_BLOCK_BYTES;

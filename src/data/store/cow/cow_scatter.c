@@ -2,6 +2,8 @@
 #include "data/store/cow/cow_impl.h"
 #include "rt/helpers.h"
 
+#define HELPED_PIECES_MAX 32u
+
 struct span_limits {
 	uint64_t gap_bytes; /* reading that much costs about what a request does */
 	uint64_t len_bytes;
@@ -113,7 +115,9 @@ int scattered_read(struct pool *pool, struct io_batch *b)
 bool scattered_read_helped(struct pool *pool, struct io_batch *b, uint64_t len_bytes,
 			   bool (*is_intact)(const void *ctx), const void *ctx)
 {
-	struct rt_disk *reader = b->count ? rt_disk_reader_take(pool->disk, len_bytes) : nullptr;
+	/* The disk's health sees only the end of the whole batch. So one that may take long, on a disk that works, stays here. */
+	const bool is_short = b->count > 0 && b->count <= HELPED_PIECES_MAX && !pool->options.seeks_slowly;
+	struct rt_disk *reader = is_short ? rt_disk_reader_take(pool->disk, len_bytes) : nullptr;
 	struct scatter sc;
 	bool is_read;
 	if (likely(!reader))
