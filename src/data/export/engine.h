@@ -271,17 +271,6 @@ void engine_snapshot_walk(const struct engine *e, bool (*fn)(void *ctx, const ch
 OX_CHECKED int engine_read(struct engine *e, void *data, uint64_t offset_bytes, uint64_t len_bytes);
 OX_CHECKED int engine_write(struct engine *e, const void *data, uint64_t offset_bytes, uint64_t len_bytes,
 			    unsigned vol_flags);
-/* The same from a buffer of that pool, which a local replica then need not copy. *buf may be another with the same content afterwards. */
-OX_CHECKED static inline int engine_write_lent(struct engine *e, struct rt_bufpool *pool, void **buf,
-					       size_t buf_bytes, uint64_t offset_bytes, uint64_t len_bytes,
-					       unsigned vol_flags)
-{
-	struct rt_loan *loan = len_bytes >= RT_LOAN_BYTES_MIN ? rt_loan_begin(pool, *buf, buf_bytes) : NULL;
-	const int err = engine_write(e, *buf, offset_bytes, len_bytes, vol_flags);
-	if (loan)
-		*buf = rt_loan_end(loan);
-	return err;
-}
 OX_CHECKED int engine_zero(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes, unsigned vol_flags);
 OX_CHECKED int engine_trim(struct engine *e, uint64_t offset_bytes, uint64_t len_bytes);
 OX_CHECKED int engine_flush(struct engine *e);

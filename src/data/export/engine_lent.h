@@ -19,4 +19,16 @@ OX_CHECKED static inline int engine_read_lent(struct engine *e, struct rt_bufpoo
 	return is_spoiled ? engine_read(e, *buf, offset_bytes, len_bytes) : err;
 }
 
+/* As engine_write, from the start of such a buffer. *buf may be another with the same content afterwards. */
+OX_CHECKED static inline int engine_write_lent(struct engine *e, struct rt_bufpool *pool, void **buf,
+					       size_t buf_bytes, uint64_t offset_bytes, uint64_t len_bytes,
+					       unsigned vol_flags)
+{
+	struct rt_loan *loan = len_bytes >= RT_LOAN_BYTES_MIN ? rt_loan_begin(pool, *buf, buf_bytes) : NULL;
+	const int err = engine_write(e, *buf, offset_bytes, len_bytes, vol_flags);
+	if (loan)
+		*buf = rt_loan_end(loan);
+	return err;
+}
+
 #endif
