@@ -2,6 +2,9 @@
  * oxbowd_seek.c: tells a disk that seeks slowly by timing reads at random places. Virtual disks report `rotational` falsely, in both ways.
  *
  * A hole in a file or in a thin volume is read without the disk, so the drives under the path are timed too.
+ *
+ * An SSD answers late too while it or the processors are busy. So each block is read twice: only a seek makes the first read much slower
+ * than the second, which comes from the drive's cache.
  */
 #include "daemon/oxbowd_disks.h"
 
@@ -13,6 +16,7 @@
 #include <unistd.h>
 
 #define SLOW_NS	     (2500 * NS_PER_US) /* hard disks take 4 ms and more; SSDs, also in clouds, 2 ms and less */
+#define SEEK_FACTOR  4			/* of the first read to the second */
 #define READS	     16
 #define READS_MIN    4 /* for a verdict, if time or data run out */
 #define PLACES_MAX   1024
@@ -24,29 +28,36 @@ struct timing {
 	uint64_t place, seek_ns;
 };
 
-/* The mean time of a read, if three in four are slow; else 0. So one stall of a busy SSD does not count. */
-static uint64_t reads_time(int fd, bool is_file, uint64_t place)
+/* UINT64_MAX: it has failed. */
+static uint64_t read_time(int fd, off_t at)
 {
 	_Alignas(RT_IO_ALIGN) uint8_t block[RT_IO_ALIGN];
+	const uint64_t start_ns = host_clock_ns(CLOCK_MONOTONIC);
+	if (pread(fd, block, sizeof(block), at) != sizeof(block))
+		return UINT64_MAX;
+	return host_clock_ns(CLOCK_MONOTONIC) - start_ns;
+}
+
+/* The mean time of a read, if three in four seek; else 0. So one stall of a busy SSD does not count. */
+static uint64_t reads_time(int fd, bool is_file, uint64_t place)
+{
 	const off_t size_bytes = lseek(fd, 0, SEEK_END);
-	const uint64_t blocks = size_bytes > 0 ? (uint64_t)size_bytes / sizeof(block) : 0;
+	const uint64_t blocks = size_bytes > 0 ? (uint64_t)size_bytes / RT_IO_ALIGN : 0;
 	uint64_t total_ns = 0, count = 0, fast_count = 0;
 	bool is_awake = false;
 	for (unsigned i = 0;
 	     i < PLACES_MAX && count < READS && fast_count <= READS / 4 && total_ns < PATIENCE_NS; i++) {
 		place += GOLDEN_RATIO;
-		const off_t at =
-			(off_t)((place >> 32) * (unsigned __int128)blocks >> 32) * (off_t)sizeof(block);
+		const off_t at = (off_t)((place >> 32) * (unsigned __int128)blocks >> 32) * RT_IO_ALIGN;
 		if (is_file && lseek(fd, at, SEEK_DATA) != at)
 			continue;
-		const uint64_t start_ns = host_clock_ns(CLOCK_MONOTONIC);
-		if (pread(fd, block, sizeof(block), at) != sizeof(block))
+		const uint64_t took_ns = read_time(fd, at);
+		if (took_ns == UINT64_MAX)
 			return 0;
-		const uint64_t took_ns = host_clock_ns(CLOCK_MONOTONIC) - start_ns;
 		if (is_awake) { /* the first read may spin the disk up */
 			total_ns += took_ns;
 			count++;
-			fast_count += took_ns < SLOW_NS;
+			fast_count += took_ns < SLOW_NS || read_time(fd, at) > took_ns / SEEK_FACTOR;
 		}
 		is_awake = true;
 	}

@@ -10,6 +10,8 @@
 #define HDD_US	   8000
 
 static uint64_t now_us, read_count, first_us;
+static uint64_t again_us = SSD_US; /* for the block that was read last, which is not counted */
+static off_t last_at;
 static const uint64_t *cycle_us;
 static size_t cycle_count;
 
@@ -20,6 +22,11 @@ ssize_t __wrap_pread64(int fd, void *data, size_t len_bytes, off_t at)
 {
 	(void)data;
 	CHECK(lseek(fd, at, SEEK_DATA) == at);
+	if (read_count && at == last_at) {
+		now_us += again_us;
+		return (ssize_t)len_bytes;
+	}
+	last_at = at;
 	now_us += read_count ? cycle_us[read_count % cycle_count] : first_us;
 	read_count++;
 	return (ssize_t)len_bytes;
@@ -68,6 +75,13 @@ TEST(a_hard_disk_is_slow_also_if_it_was_asleep_or_has_some_reads_in_its_cache)
 	CHECK_EQ(VERDICT_US(FILE_BYTES, HDD_US, HDD_US), HDD_US);
 	CHECK_EQ(VERDICT_US(FILE_BYTES, 10000000, HDD_US), HDD_US);
 	CHECK_EQ(VERDICT_US(FILE_BYTES, HDD_US, 0, HDD_US, HDD_US, HDD_US), HDD_US * 3 / 4);
+}
+
+TEST(an_ssd_that_answers_everything_late_is_busy_and_does_not_seek)
+{
+	again_us = HDD_US / 2;
+	CHECK_EQ(VERDICT_US(FILE_BYTES, HDD_US, HDD_US), 0);
+	again_us = SSD_US;
 }
 
 TEST(a_very_slow_disk_is_not_read_for_long)

@@ -239,10 +239,17 @@ def a_full_thin_pool_that_holds_writes_is_reported_and_they_go_on_when_it_is_ext
 # ---- disks that seek slowly ----
 
 
-def slow_disk(stack, name):
-    """A read takes 10 ms."""
+def late_disk(stack, name):
+    """Every read takes over 10 ms."""
     below, = stack.disks(1)
-    return stack.mapped(name, f"delay {below} 0 10 {below} 0 0")
+    return stack.mapped(name, f"delay {below} 0 20 {below} 0 0")
+
+
+def slow_disk(stack, name):
+    """As a hard disk, it has a cache: that of a loop device's file."""
+    device = subprocess.check_output(["losetup", "--find", "--show", late_disk(stack, name)], text=True).strip()
+    stack.callback(call, "losetup", "--detach", device)
+    return device
 
 
 def drive_of(stack, device):
@@ -263,12 +270,14 @@ def drive_of(stack, device):
 
 def slow_seek_us(daemon, path, *options):
     daemon.oxbow("pool", "create", path, "--name", "p", *options)
+    for mapped in glob.glob("/dev/mapper/slow"):  # what was just written would fill a cache as large as the disk
+        call("blockdev", "--flushbufs", "--setra", "0", mapped)
     return daemon.api.call("POST", "/v1/pools/p/measure")["slow_seek_us"]
 
 
 def a_slow_disk_is_known_by_its_reads_and_not_by_its_flag(stack):
     slow = slow_disk(stack, "slow")
-    pathlib.Path(f"/sys/block/dm-{os.minor(os.stat(slow).st_rdev)}/queue/rotational").write_text("0", encoding="ascii")
+    pathlib.Path(f"/sys/block/{os.path.basename(slow)}/queue/rotational").write_text("0", encoding="ascii")
     expect((found := slow_seek_us(stack.daemon(), slow)) >= 10_000, f"{found} us")
 
 
@@ -278,6 +287,11 @@ def a_slow_drive_is_known_under_a_new_file(stack):
     call("mount", device, folder)
     stack.callback(call_when_free, "umount", folder)
     expect((found := slow_seek_us(stack.daemon(), f"{folder}/pool", "--size", "16M")) >= 10_000, f"{found} us")
+
+
+def a_disk_that_answers_every_read_late_is_not_taken_for_a_hard_disk(stack):
+    late = late_disk(stack, "late")
+    expect((found := slow_seek_us(stack.daemon(), late)) == 0, f"{found} us")
 
 
 TESTS = (
@@ -295,6 +309,7 @@ TESTS = (
     a_full_thin_pool_that_holds_writes_is_reported_and_they_go_on_when_it_is_extended,
     a_slow_disk_is_known_by_its_reads_and_not_by_its_flag,
     a_slow_drive_is_known_under_a_new_file,
+    a_disk_that_answers_every_read_late_is_not_taken_for_a_hard_disk,
 )
 
 
