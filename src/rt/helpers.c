@@ -25,15 +25,18 @@ static_assert(RT_REACTORS_MAX <= INDEX_MASK + 1, "an index fits below a time");
 static uint64_t helpers_take(struct rt *rt)
 {
 	const unsigned count = rt_reactor_count(rt);
-	uint64_t idle = 0, busy_count = 1, taken = 0;
+	uint64_t idle = 0, busy_count = 1, busy_before = 0, taken = 0;
 	for (unsigned i = 1; i < count; i++) {
 		const struct rt *other = rt_reactor(rt, i);
 		if (other == rt)
 			continue;
 		idle |= other->shown.occupied_until_ns <= rt->now_ns ? claim_bit(other) : 0;
-		busy_count += other->shown.busy_until_ns > rt->now_ns;
+		const bool is_busy = other->shown.busy_until_ns > rt->now_ns;
+		busy_count += is_busy;
+		busy_before += is_busy && i < rt->index;
 	}
-	uint64_t share = u64_div_up((uint64_t)__builtin_popcountll(idle), busy_count);
+	const uint64_t idle_count = (uint64_t)__builtin_popcountll(idle);
+	uint64_t share = idle_count / busy_count + (busy_before < idle_count % busy_count);
 	for (unsigned pass = 0; pass < 2; pass++) {
 		for (uint64_t left = idle & (pass ? ~rt->load.helpers : rt->load.helpers); left && share;
 		     left &= left - 1) {

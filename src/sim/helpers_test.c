@@ -158,7 +158,8 @@ TEST(a_reactor_with_a_client_of_its_own_does_not_help)
 	CHECK(!told(the_occupied_one_is_spared, HELPER_MUTANT_OCCUPIED_HELPS));
 }
 
-static uint64_t helpers_of[3];
+#define BUSY 3u
+static uint64_t helpers_of[1 + BUSY];
 
 static void busy_main(void *rt)
 {
@@ -171,25 +172,30 @@ static void busy_main(void *rt)
 	group_done(&others);
 }
 
-/* The first is busy earlier than the second, and has taken them all by then. */
+/* The first is busy earlier than the others, and has taken them all by then. */
 static bool helpers_are_divided(void)
 {
+	const int idle = (int)(rt_data_count(rt_current()) - BUSY);
+	uint64_t all = 0;
 	work_for_a_while(100);
 	group_init(&others);
-	group_add(&others, 2);
-	for (unsigned i = 1; i <= 2; i++)
+	group_add(&others, BUSY);
+	for (unsigned i = 1; i <= BUSY; i++)
 		fiber_spawn(rt_current(), "busy", busy_main, rt_reactor(rt_current(), i));
 	group_wait(&others);
-	const int first = __builtin_popcountll(helpers_of[1]), second = __builtin_popcountll(helpers_of[2]);
-	return !(helpers_of[1] & helpers_of[2]) && first + second == (int)rt_data_count(rt_current()) - 2 &&
-	       abs(first - second) <= 1;
+	for (unsigned i = 1; i <= BUSY; i++) {
+		if ((all & helpers_of[i]) || __builtin_popcountll(helpers_of[i]) < idle / (int)BUSY)
+			return false;
+		all |= helpers_of[i];
+	}
+	return __builtin_popcountll(all) == idle;
 }
 
 TEST(busy_reactors_divide_the_idle_ones_and_share_none)
 {
-	CHECK(told_with(3, helpers_are_divided, 0));
-	CHECK(told_with(8, helpers_are_divided, 0));
-	CHECK(!told_with(3, helpers_are_divided, HELPER_MUTANT_HELPS_SEVERAL));
+	for (unsigned idle = 1; idle <= 5; idle++)
+		CHECK(told_with(BUSY + idle, helpers_are_divided, 0));
+	CHECK(!told_with(2 * BUSY, helpers_are_divided, HELPER_MUTANT_HELPS_SEVERAL));
 }
 
 static bool help_lasts(void)
