@@ -65,7 +65,7 @@ def a_new_pool_needs_no_import_even_without_the_metastore():
         node.process = node.spawn()
         try:
             node.wait_logged("pool.opened")
-            harness.wait_until(node.api.pools, "the pool")
+            harness.wait_until(lambda: any(pool["state"] == "open" for pool in node.api.pools()), "the open pool")
             expect(is_imported(node) and "Import" not in node.text("pool", "show", "p1"), str(node.api.pools()))
         finally:
             node.kill()
