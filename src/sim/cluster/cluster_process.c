@@ -273,11 +273,14 @@ bool each_was_opened_since(const struct run *r, const struct cluster_volume *v)
 	return all;
 }
 
+/* A reserved replica is no source of a rebuild, so the one that takes its place has only what the others have. */
 void history_follow_view(struct run *r, struct cluster_volume *v)
 {
 	bool any = false;
-	for (uint32_t i = 0; i < CLUSTER_NODES; i++)
-		any |= v->has_all[i] && is_member(v, &r->cluster.nodes[i]);
+	for (uint32_t i = 0; i < CLUSTER_NODES; i++) {
+		const struct cluster_node *n = &r->cluster.nodes[i];
+		any |= v->has_all[i] && is_member(v, n) && !view_find(&v->view, &n->pool_id)->is_reserved;
+	}
 	if (v->one_had_all && !any)
 		history_power_loss(v->history);
 	v->one_had_all = any;
