@@ -996,6 +996,7 @@ static void late_removal_main(void *arg)
 	writer_start(a, 600 * NS_PER_S);
 	rt_call(a->rt, much_write, NULL);
 	fiber_sleep(30 * NS_PER_S);
+	disk_of(a)->bytes_per_s = 20 * MiB; /* so that the scrub cannot end before it is throttled */
 	CHECK_EQ(slow_removal_ask(), 503);
 	written_blocks_damage(a);
 	CHECK_EQ(slow_removal_ask(), 503); /* the first result has expired */
