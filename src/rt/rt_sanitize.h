@@ -130,8 +130,8 @@ static inline void san_thread_free(void *thread)
 #endif
 }
 
-/* Immediately before a switch to the stack of `thread`. */
-static inline void san_thread_enter(void *thread)
+/* Immediately before a switch to the stack of `thread`. A return from here would be booked to that one, which may have made no call yet. */
+[[gnu::always_inline]] static inline void san_thread_enter(void *thread)
 {
 #if OX_TSAN
 	__tsan_switch_to_fiber(thread, 0);
