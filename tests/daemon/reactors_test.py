@@ -199,12 +199,14 @@ def one_busy_volume_spreads_its_work_over_idle_reactors():
 
         def is_verified_with_help():
             helps = sum(counted(primary, "helps"))
-            fine(bench(primary, "--volume", "db", "--rw", "mixed", "--block", "256K", "--depth", "16", "--queues", "2", "--time", "1", "--verify"))
+            fine(bench(primary, "--volume", "db", "--rw", "mixed", "--block", "256K", "--depth", "16", "--queues", "2", "--time", "1",
+                       "--verify"))
             return sum(counted(primary, "helps")) > helps + 100
 
         # While another program has the disk or the client's processor, the volume's reactor is not busy, and rightly gets no help.
         wait_until(lambda: is_spread("write", "--block", "1M", "--depth", "8"), "no reactor has over half of the writes' CPU time", 120)
-        wait_until(lambda: is_spread("randread", "--block", "128K", "--depth", "32"), "no reactor has over half of the reads' CPU time", 120)
+        wait_until(lambda: is_spread("randread", "--block", "128K", "--depth", "32"), "no reactor has over half of the reads' CPU time",
+                   120)
         wait_until(is_verified_with_help, "helpers have a part in a verified load", 120)
         expect(clusters.is_healthy(primary), "a replica has left")
 
