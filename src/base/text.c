@@ -4,7 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
-static void text_reserve(struct text *t, size_t more_bytes)
+void text_reserve(struct text *t, size_t more_bytes)
 {
 	size_t wanted = t->len_bytes + more_bytes + 1;
 	if (wanted <= t->capacity_bytes)

@@ -9,6 +9,8 @@ struct text {
 	size_t len_bytes, capacity_bytes;
 };
 
+/* Makes room for that many more bytes and the NUL, for a caller that writes them itself. */
+void text_reserve(struct text *t, size_t more_bytes);
 void text_add_bytes(struct text *t, const void *bytes, size_t len_bytes);
 void text_add(struct text *t, const char *literal);
 void text_printf(struct text *t, const char *format, ...) OX_PRINTF(2, 3);

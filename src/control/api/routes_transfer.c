@@ -99,9 +99,7 @@ static bool is_elsewhere(const struct call *c, int err)
 
 static bool takes_bytes(const struct call *c, const struct uuid *node_id)
 {
-	const struct facts *facts = node_facts(c->api->node);
-	const struct fact_node *f = facts ? facts_node(facts, node_id) : NULL;
-	return f && release_has(f->release, FEATURE_IMAGES_AS_BYTES);
+	return facts_node_has(node_facts(c->api->node), node_id, FEATURE_IMAGES_AS_BYTES);
 }
 
 static bool is_in_base64(const struct call *c)

@@ -34,8 +34,7 @@ static int answer_take(struct nvme_host *h, size_t len_bytes, struct text *answe
 		return OXE_TOOBIG;
 	if (!u64_is_aligned(len_bytes, 4))
 		return OXE_PROTO;
-	answer->capacity_bytes = answer->len_bytes + len_bytes + 1;
-	answer->data = mem_realloc(answer->data, answer->capacity_bytes);
+	text_reserve(answer, len_bytes);
 	struct nvme_host_io io;
 	int err = 0;
 	for (size_t at = 0; !err && at < len_bytes; at += io.got_bytes) {

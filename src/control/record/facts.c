@@ -126,6 +126,12 @@ const struct fact_node *facts_node(const struct facts *f, const struct uuid *id)
 	return fact_find(f, NODE, id);
 }
 
+bool facts_node_has(const struct facts *f, const struct uuid *id, enum release_feature feature)
+{
+	const struct fact_node *node = f ? facts_node(f, id) : NULL;
+	return node && release_has(node->release, feature);
+}
+
 const struct fact_node *facts_node_without(const struct facts *f, enum release_feature feature)
 {
 	return facts_peer_without(f, feature, NULL);

@@ -409,6 +409,8 @@ OX_CHECKED int facts_apply(struct facts *f, const struct meta_entry *entry, uint
 
 /* NULL: there is none. */
 const struct fact_node *facts_node(const struct facts *f, const struct uuid *id);
+/* False for an unknown node, and if `f` is NULL. */
+bool facts_node_has(const struct facts *f, const struct uuid *id, enum release_feature feature);
 const struct fact_node *facts_node_without(const struct facts *f, enum release_feature feature);
 /* The same, but never the node that asks. */
 const struct fact_node *facts_peer_without(const struct facts *f, enum release_feature feature,

@@ -169,11 +169,8 @@ static void accounts_index(struct survey *s)
 /* Gives the nodes that know selections a target of their own. */
 static void selection_ask(struct survey *s, const char *target)
 {
-	const struct facts *facts = node_facts(s->api->node);
-	for (struct elsewhere_node *node = s->nodes->of; facts && node < s->nodes->of + s->nodes->count;
-	     node++) {
-		const struct fact_node *f = facts_node(facts, &node->id);
-		if (!f || !release_has(f->release, FEATURE_SELECTED_FIELDS))
+	for (struct elsewhere_node *node = s->nodes->of; node < s->nodes->of + s->nodes->count; node++) {
+		if (!facts_node_has(node_facts(s->api->node), &node->id, FEATURE_SELECTED_FIELDS))
 			continue;
 		struct text own = {0};
 		text_add(&own, target);

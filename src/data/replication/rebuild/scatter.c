@@ -27,11 +27,6 @@ struct batch {
 	struct waitq run_done;
 };
 
-static uint64_t end_of(const struct vol_extent *e)
-{
-	return e->offset_bytes + e->len_bytes;
-}
-
 /* ---- which runs ---- */
 
 static void batch_stop(struct batch *b, uint64_t at_bytes, uint64_t windows_end_bytes)
@@ -54,7 +49,7 @@ static size_t batch_ask(struct batch *b, struct mirror_replica *r, const struct 
 		replica_release(r);
 	}
 	if (count)
-		batch_stop(b, end_of(&out[count - 1]), 0);
+		batch_stop(b, extent_end(&out[count - 1]), 0);
 	else
 		batch_stop(b, b->begin_bytes, b->end_bytes);
 	return count;
@@ -69,22 +64,22 @@ static void batch_plan(struct batch *b, size_t extents_max)
 	for (const struct vol_extent *e = b->source; e < b->source + b->count; e++)
 		if (extent_is_touched(e, true) &&
 		    (e->len_bytes > RUN_BYTES_MAX || e->flags & VOL_EXTENT_LOST))
-			batch_stop(b, e->offset_bytes, end_of(e));
+			batch_stop(b, e->offset_bytes, extent_end(e));
 
 	const size_t own_count = c->catches_up ? 0 : batch_ask(b, c->to, NULL, b->other, 2);
 	for (const struct vol_extent *e = b->other; e < b->other + own_count; e++)
 		if (extent_is_touched(e, true))
-			batch_stop(b, e->offset_bytes, end_of(e));
+			batch_stop(b, e->offset_bytes, extent_end(e));
 
 	for_each_replica (r, c->m, may_have_surplus(c) ? s->in_sync & ~c->from->bit : 0) {
 		const size_t count = batch_ask(b, r, &c->next->id, b->other, b->count);
 		for (size_t i = 0, k = 0; i < b->count && k < count;) {
 			const struct vol_extent *ours = &b->source[i], *theirs = &b->other[k];
-			const uint64_t end_bytes = u64_min(end_of(ours), end_of(theirs));
+			const uint64_t end_bytes = u64_min(extent_end(ours), extent_end(theirs));
 			if (theirs->flags & ~ours->flags & VOL_EXTENT_CHANGED)
 				batch_stop(b, u64_max(ours->offset_bytes, theirs->offset_bytes), end_bytes);
-			i += end_of(ours) == end_bytes;
-			k += end_of(theirs) == end_bytes;
+			i += extent_end(ours) == end_bytes;
+			k += extent_end(theirs) == end_bytes;
 		}
 	}
 	b->has_failed = s->view.epoch != epoch || s->departures != departures ||
@@ -148,7 +143,7 @@ static size_t batch_copy(struct batch *b)
 		}
 		struct run *run = mem_alloc(sizeof(*run));
 		*run = (struct run){b, *e};
-		run->extent.len_bytes = u64_min(end_of(e), b->end_bytes) - e->offset_bytes;
+		run->extent.len_bytes = u64_min(extent_end(e), b->end_bytes) - e->offset_bytes;
 		b->flight_bytes += run->extent.len_bytes;
 		fiber_begin("mirror-fill-run", run_main, run);
 	}

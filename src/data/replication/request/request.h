@@ -132,6 +132,11 @@ OX_CHECKED int hashes_ask_each(struct mirror_replica *r, const struct uuid *laye
 
 /* ---- what a layer has changed ---- */
 
+static inline uint64_t extent_end(const struct vol_extent *e)
+{
+	return e->offset_bytes + e->len_bytes;
+}
+
 /* Does it say something that the layer below does not; or, without one, hold anything? */
 static inline bool extent_is_touched(const struct vol_extent *e, bool has_below)
 {

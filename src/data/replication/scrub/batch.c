@@ -36,11 +36,6 @@ struct batch {
 	} sides[VIEW_REPLICAS_MAX];
 };
 
-static uint64_t end_of(const struct vol_extent *e)
-{
-	return e->offset_bytes + e->len_bytes;
-}
-
 static bool may_hurry(const struct scrub *s)
 {
 	return scrub_goes_on(s) && !s->all->options.bytes_per_s && pacer_allows_full_speed(PACER_SCRUB);
@@ -138,7 +133,7 @@ static void sides_list(struct batch *b)
 	}
 	group_wait(&b->listed);
 	for (const struct side *side = b->sides; side < b->sides + b->side_count; side++)
-		b->end_bytes = u64_min(b->end_bytes, side->count ? end_of(&side->extents[side->count - 1])
+		b->end_bytes = u64_min(b->end_bytes, side->count ? extent_end(&side->extents[side->count - 1])
 								 : b->begin_bytes);
 }
 
@@ -152,11 +147,11 @@ static uint64_t runs_begin(struct batch *b)
 		uint64_t end_bytes = b->end_bytes;
 		uint32_t touched = 0, holes = 0;
 		for (struct side *side = b->sides; side < b->sides + b->side_count; side++) {
-			while (end_of(&side->extents[side->next]) <= at)
+			while (extent_end(&side->extents[side->next]) <= at)
 				side->next++;
 			assert(side->next < side->count);
 			const struct vol_extent *e = &side->extents[side->next];
-			end_bytes = u64_min(end_bytes, end_of(e));
+			end_bytes = u64_min(end_bytes, extent_end(e));
 			touched += extent_is_touched(e, b->below_id);
 			holes += (e->flags & VOL_EXTENT_HOLE) != 0;
 		}
