@@ -135,12 +135,9 @@ struct rt_disk *rt_disk_reader_take(struct rt_disk *disk, uint64_t len_bytes)
 	/* The simulator's checkers read the disks of other nodes. */
 	if (likely(!rt->load.helpers) || rt != rt_current() || disk->info.is_memory)
 		return nullptr;
-	/* Small reads go to one helper, which keeps up with this reactor, and submits many with one system call. */
-	if (len_bytes >= RT_HELP_COST_MIN_BYTES)
-		disk->turn = (disk->turn + 1) % ARRAY_COUNT(disk->chosen);
-	/* It pays only if this reactor has other reads to go on with. */
-	struct rt *helper =
-		rt_helper(queue->pending * (len_bytes + RT_HELP_ITEM_BYTES), &disk->chosen[disk->turn]);
+	disk->turn = (disk->turn + 1) % ARRAY_COUNT(disk->chosen);
+	/* It pays only if this reactor has other reads to go on with. Handing a small read over costs as much as making it. */
+	struct rt *helper = rt_helper(queue->pending ? len_bytes : 0, &disk->chosen[disk->turn]);
 	if (!helper)
 		return nullptr;
 	struct rt_disk **reader = &disk->readers[helper->index];

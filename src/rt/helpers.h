@@ -14,9 +14,6 @@
 
 #include "rt/reactors.h"
 
-/* What a message or a disk request costs by itself, as the bytes that take as long to encrypt and send. */
-#define RT_HELP_ITEM_BYTES (6 * KiB)
-
 /* A helper of the calling reactor, or NULL: it has none, or that much work is not worth waking a thread. *chosen begins at 0, and keeps the
  * caller with one helper, whose cache then has its state. Does not suspend. */
 struct rt *rt_helper(uint64_t cost_bytes, uint8_t *chosen);

@@ -243,22 +243,19 @@ int link_skip(struct link *l, uint64_t n)
 	return err;
 }
 
-static uint64_t parts_bytes(const struct rt_iovec *parts, size_t part_count)
-{
-	uint64_t sum = 0;
-	for (size_t i = 0; i < part_count; i++)
-		sum += parts[i].len_bytes;
-	return sum;
-}
-
 int link_send(struct link *l, const struct rt_iovec *parts, size_t part_count)
 {
-	const uint64_t bytes = parts_bytes(parts, part_count);
+	uint64_t bytes = 0, largest_bytes = 0;
+	for (size_t i = 0; i < part_count; i++) {
+		bytes += parts[i].len_bytes;
+		largest_bytes = u64_max(largest_bytes, parts[i].len_bytes);
+	}
 	int err;
 	l->tx_deadline_ns = pace_deadline_ns(l, bytes, SEND_PATIENCE);
 	watch(l, l->tx_deadline_ns);
 	{
-		RT_HELP(helper_for(l, bytes + part_count * RT_HELP_ITEM_BYTES, &l->tx_helper));
+		/* Many small messages are not worth it: their senders wait longer than the helper saves. */
+		RT_HELP(helper_for(l, largest_bytes, &l->tx_helper));
 		err = l->tls ? tls_send(l->tls, parts, part_count) : rt_send(l->conn, parts, part_count);
 	}
 	l->tx_deadline_ns = 0;
