@@ -34,7 +34,7 @@ void duty_due_at(struct duty *d, uint64_t wall_ns)
 
 void duty_due_in(struct duty *d, uint64_t ns)
 {
-	duty_due_at(d, rt_wall_ns(node_rt(d->node)) + ns);
+	d->due_ns = u64_min(d->due_ns, rt_now_ns(node_rt(d->node)) + ns);
 }
 
 void duty_offer(struct duty *d, const struct uuid *id, int64_t rank)
@@ -137,14 +137,15 @@ static uint64_t duty_step(struct duty *d)
 	const uint64_t now_ns = rt_now_ns(rt), wall_ns = rt_wall_ns(rt);
 	d->is_stale |= d->news_seen != news_digest(d->node, d->news);
 	d->is_stale |= d->needs_no_metastore && !node_meta_is_usable(d->node);
-	if (wall_ns >= d->due_wall_ns || wall_ns < d->found_wall_ns ||
+	const int64_t stepped_ns = (int64_t)((wall_ns - d->found_wall_ns) - (now_ns - d->found_ns));
+	if (now_ns >= d->due_ns || wall_ns >= d->due_wall_ns || llabs(stepped_ns) > (int64_t)TICK_NS ||
 	    (d->is_stale && now_ns >= d->found_ns + d->rest_ns) ||
 	    (d->urgent_news && d->urgent_news_seen != news_digest(d->node, d->urgent_news))) {
 		offers_drop(d);
 		d->is_stale = false;
 		d->found_ns = now_ns;
 		d->found_wall_ns = wall_ns;
-		d->due_wall_ns = UINT64_MAX;
+		d->due_ns = d->due_wall_ns = UINT64_MAX;
 		d->find(d);
 		d->news_seen = news_digest(d->node, d->news);
 		d->urgent_news_seen = news_digest(d->node, d->urgent_news);
@@ -153,7 +154,8 @@ static uint64_t duty_step(struct duty *d)
 		fiber_yield();
 	}
 	workers_start(d);
-	const uint64_t due_ns = now_ns + u64_min(u64_max(d->due_wall_ns, wall_ns) - wall_ns, TICK_NS);
+	const uint64_t due_ns =
+		u64_min(d->due_ns, now_ns + u64_min(u64_max(d->due_wall_ns, wall_ns) - wall_ns, TICK_NS));
 	return d->is_stale ? u64_min(due_ns, d->found_ns + d->rest_ns) : due_ns;
 }
 

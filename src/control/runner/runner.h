@@ -4,7 +4,7 @@
  * Each kind of work is a duty. Its `find` reads the records and offers what is due, and workers call its `work` for each offer. Nothing but the
  * records says what is to be done, so work that fails or is interrupted is simply found again. `find` is called only
  *
- *     at the time that it has named, or after urgent news
+ *     at the time that it has named, after urgent news, or after a step of the wall clock
  *     after other news, or when a worker has run out of offers; but no sooner than rest_ns after its last call
  *
  *   who owns memory   a duty is its owner's, and must stay until duty_end or node_stop
@@ -47,7 +47,7 @@ struct duty {
 	struct offer *offers;
 	size_t offer_count, offers_taken;
 	bool is_stale;
-	uint64_t news_seen, urgent_news_seen, found_ns, found_wall_ns, due_wall_ns;
+	uint64_t news_seen, urgent_news_seen, found_ns, found_wall_ns, due_ns, due_wall_ns;
 };
 
 void duty_start(struct node *n, struct duty *d);
@@ -61,6 +61,7 @@ void duty_offer(struct duty *d, const struct uuid *id, int64_t rank);
 bool duty_has_offers(const struct duty *d);
 /* Has `find` called by then at the latest. The wall clock may jump either way. */
 void duty_due_at(struct duty *d, uint64_t wall_ns);
+/* The same by the monotonic clock. */
 void duty_due_in(struct duty *d, uint64_t ns);
 
 #endif
