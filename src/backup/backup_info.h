@@ -49,7 +49,7 @@ bool backup_may_lack_successor(const struct backup_info *info);
 	"the target's newest record of volume %s is damaged, or was before a repair, so its last backup "    \
 	"may be lost"
 
-/* In `options`: the backup took its own snapshot, so its data is newer than that of all backups that began before it, whatever the clocks say. */
+/* In `options`: its data is newer than that of all backups that began before it, whatever the clocks say, as when it took its own snapshot. */
 #define BACKUP_OPTION_NEW_SNAPSHOT "new_snapshot"
 
 /* Orders two backups of one volume, from one listing, by the age of their data: below 0 if a's is older. */

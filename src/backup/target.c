@@ -103,8 +103,9 @@ static int list_ranked(struct target *target, const struct target_query *query, 
 			b->rank = u64_min(b->rank, u64_max(latest->rank, 1) - 1);
 			continue;
 		}
+		const bool is_of_later_term = term.number > u64_max(log.number, 1);
 		term_raise(&log, b);
-		if (latest && b->created_wall_ns < latest->created_wall_ns &&
+		if (latest && !is_of_later_term && b->created_wall_ns < latest->created_wall_ns &&
 		    !backup_option_get(b, BACKUP_OPTION_NEW_SNAPSHOT, value, sizeof(value)))
 			continue;
 		b->rank = u64_max(b->rank, latest ? latest->rank : 0);

@@ -198,7 +198,20 @@ def stored_restore_points_of_format_1_are_listed_and_exported():
             expect_refusal("Give the last good time", "db", folder, "--at", "latest", *flags)  # its last point is marked
 
 
+def stored_restore_points_of_a_clock_that_was_wrong_are_listed_and_exported():
+    """The clock was a day ahead, and then right again. plain.json has its SHA-256 at some times, or null if they are in doubt."""
+    folder = f"{harness.ROOT}/tests/backup/points2/plain"
+    windows = json.loads(backup("list", "db", "--from", folder, "-o", "json").stdout)["windows"]
+    expect([w["is_in_doubt"] for w in windows] == [False, True, False], f"the windows: {windows}")
+    for time, digest in json.loads(pathlib.Path(folder + ".json").read_text()).items():
+        if digest:
+            expect(hashlib.sha256(content("db", folder, "--at", time)).hexdigest() == digest, f"it differs at {time}")
+        else:
+            expect_refusal("is in doubt", "db", folder, "--at", time)
+
+
 TESTS = (
+    stored_restore_points_of_a_clock_that_was_wrong_are_listed_and_exported,
     stored_restore_points_of_format_1_are_listed_and_exported,
     an_encrypted_target_is_listed_exported_and_served_after_its_cluster_is_gone,
     an_export_is_sparse_and_takes_as_long_as_its_data,

@@ -28,7 +28,7 @@ static const char *point_find(const char *volume_id, uint64_t until_ms, struct p
 	for (size_t i = 0; i < objects_memory_count(scenario.store); i++) {
 		const char *key = objects_memory_name(scenario.store, i), *rest = strstr(key, "/points/");
 		if (rest && strstr(key, volume_id) && point_name_parse(rest + strlen("/points/"), &name) &&
-		    name.wall_ms <= until_ms && (!found || name.wall_ms > out->wall_ms)) {
+		    name.place <= until_ms && (!found || name.place > out->place)) {
 			found = key;
 			*out = name;
 		}
@@ -78,8 +78,8 @@ static uint64_t change(void)
 	content_write("v", &model);
 	const uint64_t written_ms = now_ms();
 	fiber_sleep(12 * NS_PER_S);
-	EXPECT(point_find(ID(1), POINT_LATEST, &name) && name.wall_ms + 1000 > written_ms);
-	return name.wall_ms;
+	EXPECT(point_find(ID(1), POINT_LATEST, &name) && name.place + 1000 > written_ms);
+	return name.place;
 }
 
 static void restore(const char *volume, uint64_t at_ms, const char *name)
@@ -139,8 +139,7 @@ WATCHED(a_backup_whose_points_have_expired_is_no_window_and_no_gap, ALONE)
 	points_begin(NEVER ",\"every_s\":5,\"keep_points_s\":600");
 	const uint64_t first_ms = change();
 	must("POST", SCHEDULE "/run", "%s", "");
-	fiber_sleep(30 * NS_PER_S);
-	clocks_advance(HOUR_S);
+	fiber_sleep(HOUR_S * NS_PER_S);
 	AWAIT(!has_point_until(first_ms));
 	EXPECT(count_of("backups") == 2 && count_of("windows") == 1);
 	const uint64_t later_ms = change();
@@ -180,7 +179,7 @@ WATCHED(points_that_were_turned_off_go_although_their_backup_stays, ALONE)
 		snprintf(path, sizeof(path), "/v1/backups/v@b%d-0", day);
 		must("DELETE", path, "%s", "");
 		fiber_sleep(30 * NS_PER_S);
-		EXPECT(has_point_until(at_ms) == (day < 2));
+		EXPECT(has_point_until(at_ms) == (day < 3)); /* one late backup could have a wrong date */
 		clocks_advance(DAY_S);
 	}
 	EXPECT(count_of("backups") == 5);
@@ -228,7 +227,7 @@ static void objects_forge(uint32_t count)
 	char *rest = strstr(key, "/points/") + strlen("/points/");
 	name.from_tag = name.to_tag;
 	for (uint32_t i = 0; i < count; i++) {
-		name.wall_ms += i % 10 == 0;
+		name.place += i % 10 == 0;
 		name.begin_bytes = i % 10 * 4096;
 		name.end_bytes = i % 10 == 9 ? POINT_VOLUME_END : name.begin_bytes + 4096;
 		point_name_format(&name, rest);
@@ -262,7 +261,7 @@ WATCHED(many_objects_start_a_backup_and_more_expire_early, ALONE)
 	objects_forge(260000);
 	EXPECT(count_of("backups") == 2 && !*first_deleted);
 	objects_forge(500000);
-	AWAIT(point_name_parse(first_deleted, &name) && name.wall_ms <= first_ms);
+	AWAIT(point_name_parse(first_deleted, &name) && name.place <= first_ms);
 }
 
 /* ---- gaps ---- */
@@ -291,8 +290,8 @@ WATCHED(one_short_listing_is_no_gap_and_deletes_nothing, ALONE)
 	points_begin(NEVER ",\"every_s\":5");
 	const uint64_t at_ms = change();
 	then = model;
-	for (first.wall_ms = at_ms + 1; has_point_until(first.wall_ms - 1);)
-		snprintf(hidden.key, sizeof(hidden.key), "%s", point_find("", first.wall_ms - 1, &first));
+	for (first.place = at_ms + 1; has_point_until(first.place - 1);)
+		snprintf(hidden.key, sizeof(hidden.key), "%s", point_find("", first.place - 1, &first));
 	const uint8_t *data = objects_memory_peek(scenario.store, hidden.key, &hidden.len_bytes);
 	hidden.data = memcpy(mem_alloc(hidden.len_bytes), data, hidden.len_bytes);
 	FAULTS->hook = first_listing_shorten;
@@ -328,7 +327,8 @@ static void gap_is_told_and_mended(uint64_t before_ms, const struct content *bef
 	EXPECT(count_of("backups") == 2 && count_of("windows") == 2);
 	restore_gives(before_ms, before);
 	restore_gives(after_ms, &model);
-	clocks_advance(3 * DAY_S);
+	fiber_sleep(2 * MINUTE_S * NS_PER_S);
+	must("PATCH", SCHEDULE, "{\"keep_points_s\":60}");
 	condition_ends("PointsGap");
 }
 
@@ -422,6 +422,7 @@ WATCHED(a_target_that_hangs_stops_no_points_to_another, ALONE)
 {
 	static const char *const names[] = {"w1", "w2", "w3", "w4", "w5"};
 	points_begin(NEVER ",\"every_s\":5");
+	must("PATCH", SCHEDULE, "{\"all_volumes\":false,\"volumes\":[\"v\"]}");
 	must("POST", "/v1/targets", "{\"name\":\"u\",\"url\":\"s3://bucket/other\",\"encrypt\":false}");
 	must("POST", "/v1/schedules",
 	     "{\"name\":\"r\",\"action\":\"backup\",\"target\":\"u\",\"selector\":\"to=u\",\"every_s\":"
@@ -479,6 +480,201 @@ WATCHED(a_refusal_counts_the_windows_that_it_does_not_name, ALONE)
 	fiber_sleep(30 * NS_PER_S);
 	EXPECT(call(A, "GET", "/v1/backups/v?at=2001-01-01T00:00:00.000Z", "%s", "") == 400 &&
 	       strstr(scenario.reply, ", or in 1 other window"));
+}
+
+/* ---- clocks ---- */
+
+static struct content held;
+
+/* Returns a time by the present clock that lies between two points, and at which the volume had the content `held`. */
+static uint64_t change_and_wait(void)
+{
+	uint64_t at_ms = 0;
+	for (int i = 0; i < 2; i++) {
+		held = model;
+		at_ms = now_ms() / 10 * 10 + 7; /* no point's own */
+		content_set(&model, 0, 256, 1000 + ++version);
+		fiber_sleep(10 * NS_PER_MS);
+		content_write("v", &model);
+		fiber_sleep(11 * NS_PER_S);
+	}
+	return at_ms;
+}
+
+static bool is_in_doubt(uint64_t at_ms)
+{
+	return call(A, "POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"at\":\"%s\",%s}",
+		    js_time_format(at_ms * NS_PER_MS, (char[32]){}), placement()) == 400 &&
+	       strstr(scenario.reply, "TimeInDoubt");
+}
+
+static void latest_is_current(void)
+{
+	char id[UUID_TEXT_LEN + 1];
+	must("POST", "/v1/backups/v/restore", "{\"name\":\"restored\",\"at\":\"latest\",%s}", placement());
+	snprintf(id, sizeof(id), "%s", replied("id"));
+	job_await_done(id);
+	EXPECT(export_holds("restored", &model));
+	volume_remove("restored");
+}
+
+/* The clock is wrong for a while, and a backup and its retention run meanwhile. */
+static void wrong_clock_plot(void)
+{
+	static const int64_t steps_s[] = {7 * DAY_S, -7 * DAY_S, 600, -600};
+	static struct content before, after;
+	const int64_t step_s = steps_s[scenario.variant];
+	points_begin(NEVER ",\"keep_last\":1,\"every_s\":5,\"keep_points_s\":3600");
+	const uint64_t before_ms = change_and_wait();
+	before = held;
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(10 * NS_PER_S);
+	clocks_advance(step_s);
+	must("POST", SCHEDULE "/run", "%s", "");
+	(void)change_and_wait();
+	latest_is_current();
+	EXPECT(is_in_doubt(before_ms));
+	const uint64_t during_ms = change_and_wait();
+	clocks_advance(-step_s);
+	const uint64_t after_ms = change_and_wait();
+	after = held;
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(10 * NS_PER_S);
+	const uint64_t last_ms = change_and_wait();
+	latest_is_current();
+	restore_gives(before_ms, &before);
+	restore_gives(after_ms, &after);
+	restore_gives(last_ms, &held);
+	EXPECT(is_in_doubt(during_ms) && is_in_doubt(during_ms - (uint64_t)step_s * 1000));
+	EXPECT(count_of("windows") == 3 &&
+	       js_true(js_get(js_at(js_get(scenario.json, "windows"), 1), "is_in_doubt")));
+	EXPECT(shows("/v1/health/cluster", "") && !strstr(scenario.reply, "\"Points"));
+}
+
+TEST(a_wrong_clock_stops_no_points_deletes_none_and_misdates_none_once_it_is_right)
+{
+	watched_prepare(&(struct world_options){ALONE}, wrong_clock_plot);
+	scenario_play(watched_plot, 4);
+}
+
+WATCHED(a_node_that_starts_with_a_wrong_clock_deletes_no_points, ALONE)
+{
+	static struct content before;
+	points_begin(NEVER ",\"keep_last\":1,\"every_s\":5");
+	const uint64_t before_ms = change();
+	before = model;
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(10 * NS_PER_S);
+	fault_inject(KILL, A);
+	clocks_advance(7 * DAY_S);
+	fault_await_end();
+	(void)change_and_wait();
+	must("POST", SCHEDULE "/run", "%s", "");
+	(void)change_and_wait();
+	restore_gives(before_ms, &before);
+}
+
+WATCHED(points_expire_while_their_places_are_in_the_future, ALONE)
+{
+	points_begin(NEVER ",\"keep_last\":1,\"every_s\":5,\"keep_points_s\":60");
+	clocks_advance(7 * DAY_S);
+	(void)change();
+	clocks_advance(-7 * DAY_S);
+	struct point_name old = {};
+	(void)change_and_wait();
+	EXPECT(point_find("", POINT_LATEST, &old));
+	for (int run = 0; run < 4; run++) {
+		must("POST", SCHEDULE "/run", "%s", "");
+		(void)change_and_wait();
+		(void)change_and_wait();
+	}
+	EXPECT(!has_point_until(old.place));
+	restore_gives(change_and_wait(), &held);
+}
+
+WATCHED(a_lag_is_told_although_the_clock_was_set_back, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	FAULTS->is_down = true;
+	(void)change_and_wait();
+	clocks_advance(-DAY_S);
+	fiber_sleep(300 * NS_PER_S);
+	EXPECT(shows("/v1/health/cluster", "") && replied_condition("PointsBehind"));
+	FAULTS->is_down = false;
+}
+
+WATCHED(latest_is_a_backup_after_the_points_although_the_clock_was_set_back, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	(void)change();
+	must("PATCH", SCHEDULE, "{\"every_s\":0}");
+	fiber_sleep(30 * NS_PER_S);
+	clocks_advance(-600);
+	(void)change_and_wait();
+	must("POST", SCHEDULE "/run", "%s", "");
+	fiber_sleep(10 * NS_PER_S);
+	latest_is_current();
+}
+
+WATCHED(latest_is_a_groups_last_run_although_the_clock_was_set_back, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":30,\"is_group\":true");
+	for (int run = 0; run < 3; run++) {
+		if (run == 1)
+			must("PATCH", SCHEDULE, "{\"every_s\":0}");
+		clocks_advance(-600);
+		(void)change_and_wait();
+		must("POST", SCHEDULE "/run", "%s", "");
+		fiber_sleep(10 * NS_PER_S);
+		latest_is_current();
+	}
+}
+
+/* ---- several schedules ---- */
+
+static int schedule_add(const char *name, const char *settings)
+{
+	return call(A, "POST", "/v1/schedules", "{\"name\":\"%s\",\"action\":\"backup\"," NEVER ",%s}", name,
+		    settings);
+}
+
+WATCHED(schedules_share_a_volumes_points_or_are_refused, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":600");
+	must("POST", "/v1/targets", "{\"name\":\"u\",\"url\":\"s3://bucket/other\",\"encrypt\":false}");
+	EXPECT(schedule_add("a", "\"target\":\"u\",\"volumes\":[\"v\"],\"every_s\":5") == 400 &&
+	       strstr(scenario.reply, "only one target"));
+	EXPECT(schedule_add("a", "\"target\":\"u\",\"volumes\":[\"v\"],\"every_s\":5,\"is_paused\":true") ==
+	       201);
+	EXPECT(call(A, "PATCH", "/v1/schedules/a", "{\"is_paused\":false}") == 400);
+	EXPECT(schedule_add("z", "\"target\":\"t\",\"volumes\":[\"v\"],\"every_s\":5") == 201);
+	(void)change();
+	(void)change();
+	EXPECT(schedule_add("g", "\"target\":\"t\",\"volumes\":[\"v\"],\"every_s\":30,\"is_group\":true") ==
+		       400 &&
+	       strstr(scenario.reply, "no more often than its group"));
+	must("DELETE", "/v1/schedules/z", "%s", "");
+	EXPECT(schedule_add("y", "\"target\":\"t\",\"volumes\":[\"v\"],\"every_s\":30,\"is_group\":true") ==
+	       201);
+	fiber_sleep(100 * NS_PER_S);
+	EXPECT(window_ms("last") + 40000 > now_ms()); /* only a group has points while it is idle */
+	all_stays_quiet();
+}
+
+WATCHED(a_clash_that_a_label_brings_is_told_and_leaves_the_points_where_they_were, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	must("PATCH", SCHEDULE, "{\"all_volumes\":false,\"volumes\":[\"v\"]}");
+	must("POST", "/v1/targets", "{\"name\":\"u\",\"url\":\"s3://bucket/other\",\"encrypt\":false}");
+	EXPECT(schedule_add("a", "\"target\":\"u\",\"selector\":\"to=u\",\"every_s\":5") == 201);
+	fiber_sleep(NS_PER_S);
+	must("PATCH", VOLUME "/labels", "{\"labels\":{\"to\":\"u\"}}");
+	condition_begins("PointsClash");
+	(void)change();
+	EXPECT(!strstr(point_find(ID(1), POINT_LATEST, &(struct point_name){}), "/other/"));
+	must("PATCH", "/v1/schedules/a", "{\"keep_last\":3}");
+	must("PATCH", "/v1/schedules/a", "{\"every_s\":0}");
+	condition_ends("PointsClash");
 }
 
 /* ---- groups ---- */
@@ -542,7 +738,7 @@ WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
 	FAULTS->hook = member_refuse;
 	FAULTS->hook_ctx = other;
 	fiber_sleep(100 * NS_PER_S);
-	EXPECT(point_find(ID(1), POINT_LATEST, &own) && own.wall_ms < now_ms() - 65000); /* it waits for w */
+	EXPECT(point_find(ID(1), POINT_LATEST, &own) && own.place < now_ms() - 65000); /* it waits for w */
 	FAULTS->hook = NULL;
 	fiber_sleep(40 * NS_PER_S);
 	fault_inject(KILL, B);
@@ -554,9 +750,9 @@ WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
 	EXPECT(count_of("windows") == 1 && count_of("backups") == 3);
 	EXPECT(shows("/v1/snapshot-groups", "") && js_length(js_get(scenario.json, "groups")) == 1);
 	uint32_t instants = 0, later = UINT32_MAX;
-	for (uint64_t at_ms = last_ms; at_ms > first_ms; at_ms = own.wall_ms - 1, instants++) {
+	for (uint64_t at_ms = last_ms; at_ms > first_ms; at_ms = own.place - 1, instants++) {
 		EXPECT(point_find(ID(1), at_ms, &own) && point_find(other, at_ms, &its) &&
-		       own.wall_ms == its.wall_ms);
+		       own.place == its.place);
 		const uint32_t number = number_at("v", at_ms);
 		EXPECT(number - number_at("w", at_ms) <= 1 && number <= later);
 		later = number;
@@ -576,13 +772,14 @@ static void group_fault_plot(void)
 	fiber_sleep(NS_PER_S);
 	moments_end();
 	fault_await_end();
+	AWAIT(shows("/v1/backups?volume=" ID(1), "")); /* a node is ready before it has read the metastore */
 	const uint64_t ended_ms = now_ms();
 	AWAIT(window_ms("last") > ended_ms + 30000);
 	fiber_sleep(12 * NS_PER_S);
 	EXPECT(count_of("windows") == 1 && count_of("backups") == 1);
-	for (uint64_t at_ms = POINT_LATEST; has_point_until(at_ms); at_ms = own.wall_ms - 1)
+	for (uint64_t at_ms = POINT_LATEST; has_point_until(at_ms); at_ms = own.place - 1)
 		EXPECT(point_find(ID(1), at_ms, &own) && point_find(ID(2), at_ms, &its) &&
-		       own.wall_ms == its.wall_ms);
+		       own.place == its.place);
 }
 
 TEST(all_members_get_a_point_or_none_does_whatever_fails_while_it_is_taken)

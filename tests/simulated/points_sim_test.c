@@ -306,7 +306,7 @@ static void points_check(void)
 		struct point_name parsed;
 		ARRAY_MAKE_SPACE(times_ms, count, capacity);
 		if (name && point_name_parse(name + strlen("/points/"), &parsed))
-			times_ms[count++] = parsed.wall_ms;
+			times_ms[count++] = parsed.place;
 	}
 	for (size_t k = 0; k < js_length(all); k++) {
 		const uint64_t first_ms = time_ms(js_at(all, k), "first");

@@ -1454,10 +1454,11 @@ static void chosen_point_plot(void)
 		source_grow();
 		EXPECT(backup_succeeds(AWAY));
 		point_await(HOME, point_make(AWAY));
+		/* In the other variant, the standby could pass the point meanwhile. */
+		EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(times_ms[0] - 3600000)) == 400 &&
+		       strstr(scenario.reply, "only to a time from"));
+		EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(wall_ms() + 3600000)) == 400);
 	}
-	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(times_ms[0] - 3600000)) == 400 &&
-	       strstr(scenario.reply, "only to a time from"));
-	EXPECT(ask(HOME, "POST", VOLUME "/promote", "%s", at_body(wall_ms() + 3600000)) == 400);
 	moments_begin(AT_RECORDS | AT_TARGET_READS, HOME);
 	command_run(HOME, VOLUME "/promote", at_body(times_ms[3] + 500));
 	EXPECT(time_ms(result("point")) == times_ms[3]);
@@ -1653,6 +1654,47 @@ TEST(after_a_forced_promotion_at_a_point_the_old_sites_later_points_reach_no_win
 	scenario.options.process_begin = NULL;
 }
 
+static void clock_move(struct machine *m, int64_t seconds)
+{
+	sim_node_set_wall(m->sim_node, rt_wall_ns(m->rt) + (uint64_t)seconds * NS_PER_S);
+}
+
+/* The source's clock is ten minutes fast. In variant 1 it is corrected before the site is lost. */
+static void fast_clock_plot(void)
+{
+	points_begin();
+	clock_move(AWAY, 600);
+	point_await(HOME, point_make(AWAY));
+	if (scenario.variant) {
+		clock_move(AWAY, -600);
+		blocks_change(AWAY);
+	}
+	fiber_sleep(40 * NS_PER_S);
+	EXPECT(document_u64(standby_of("v"), "lag_s") >= 25);
+	if (scenario.variant)
+		objects_memory_faults(scenario.store)->is_down = true;
+	command_run(HOME, VOLUME "/promote", FORCED);
+	objects_memory_faults(scenario.store)->is_down = false;
+	EXPECT(document_u64(js_get(scenario.json, "result"), "lag_s") >= 25 &&
+	       holds(HOME, "v", &story.written));
+	point_schedule_make(HOME);
+	AWAIT(shows("/v1/backups?volume=v", "v@promoted-"));
+	blocks_change(HOME);
+	fiber_sleep(60 * NS_PER_S);
+	char id[UUID_TEXT_LEN + 1];
+	must("POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"at\":\"latest\",%s}", placement());
+	snprintf(id, sizeof(id), "%s", replied("id"));
+	job_await_done(id);
+	EXPECT(holds(HOME, "r", &story.written));
+}
+
+TEST(a_fast_clock_hides_no_lag_stops_no_standby_and_outdates_no_later_site)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_play(fast_clock_plot, 2);
+	scenario.options.process_begin = NULL;
+}
+
 static void replaced_sender_plot(void)
 {
 	points_begin();
@@ -1730,6 +1772,33 @@ static void group_points_plot(void)
 TEST(a_group_is_promoted_at_one_point_that_all_members_have)
 {
 	scenario_play(group_points_plot, GROUP_VARIANTS);
+}
+
+static void group_clock_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"all_volumes\":true}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 60);
+	clock_move(AWAY, 600);
+	(void)group_point_make();
+	clock_move(AWAY, -600);
+	fiber_sleep(40 * NS_PER_S);
+	const uint64_t point_ms = group_point_make();
+	fiber_sleep(20 * NS_PER_S);
+	EXPECT(member_point_ms("data") >= point_ms && member_point_ms("data") < point_ms + 60000);
+	AWAIT(member_point_ms("data") == member_point_ms("wal"));
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i], FORCED);
+		EXPECT(holds_run(member_names[i], 2));
+	}
+}
+
+TEST(a_groups_points_have_one_time_and_are_followed_after_the_clock_was_set_back)
+{
+	scenario_play(group_clock_plot, 1);
 }
 
 static void late_member_plot(void)

@@ -91,10 +91,11 @@ function WindowEntry({ volume, window }: { volume: Volume; window: Schemas["Rest
       <Icon name="history" />
       <div>
         <strong>
-          Any time from {clock(first)} until {clock(last)}
+          {window.is_in_doubt ? "Points" : "Any time"} from {clock(first)} until {clock(last)}
         </strong>
         <small>
           {count.toLocaleString()} restore {count === 1 ? "point" : "points"} in {window.target} · {size(window.stored_bytes)}
+          {window.is_in_doubt && " · times in doubt: the clock was changed"}
           {hasJump && ` · none between ${clock(from)} and ${clock(to)}`}
         </small>
       </div>

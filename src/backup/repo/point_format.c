@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #define VERSION	    1u
+#define NOTE_PREFIX ".clock-"
 #define KEY_KIND    "point"
 #define BLOB_BYTES  (256 * KiB)
 #define MS_PER_HOUR 3600000u
@@ -20,7 +21,7 @@ static const uint8_t magic[] = {'O', 'X', 'B', 'P', 'O', 'I', 'N', 'T'};
 struct stored_header {
 	le32 version;
 	struct uuid from_id, to_id;
-	le64 wall_ms, size_bytes, begin_bytes, end_bytes;
+	le64 place, size_bytes, begin_bytes, end_bytes;
 };
 
 struct stored_range {
@@ -54,7 +55,7 @@ uint64_t point_tag(const struct uuid *content_id)
 
 struct point_name point_name_of(const struct point_part *part, uint64_t writer)
 {
-	return (struct point_name){.wall_ms = part->step.wall_ms,
+	return (struct point_name){.place = part->step.place,
 				   .from_tag = point_tag(&part->step.from_id),
 				   .to_tag = point_tag(&part->step.to_id),
 				   .begin_bytes = part->begin_bytes,
@@ -64,12 +65,12 @@ struct point_name point_name_of(const struct point_part *part, uint64_t writer)
 
 char *point_name_format(const struct point_name *name, char out[POINT_NAME_SIZE])
 {
-	const uint64_t wall_ms = u64_min(name->wall_ms, POINT_WALL_MS_MAX);
+	const uint64_t place = u64_min(name->place, POINT_WALL_MS_MAX);
 	snprintf(out, POINT_NAME_SIZE,
 		 "%08" PRIu64 "/%014" PRIu64 "-%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64 "-%016" PRIx64
 		 "-%016" PRIx64,
-		 wall_ms / MS_PER_HOUR, wall_ms, name->from_tag, name->to_tag, name->begin_bytes,
-		 name->end_bytes, name->writer);
+		 place / MS_PER_HOUR, place, name->from_tag, name->to_tag, name->begin_bytes, name->end_bytes,
+		 name->writer);
 	return out;
 }
 
@@ -81,12 +82,32 @@ const char *point_name_parse(const char *text, struct point_name *out)
 	char again[POINT_NAME_SIZE];
 	if (strlen(text) < NAME_LEN)
 		return NULL;
-	out->wall_ms = strtoull(text + TIME_AT, NULL, 10);
+	out->place = strtoull(text + TIME_AT, NULL, 10);
 	for (size_t i = 0; i < ARRAY_COUNT(fields); i++)
 		*fields[i] = strtoull(text + FIELDS_AT + i * FIELD_LEN, NULL, 16);
-	const bool is_name = out->wall_ms <= POINT_WALL_MS_MAX && out->begin_bytes < out->end_bytes &&
+	const bool is_name = out->place <= POINT_WALL_MS_MAX && out->begin_bytes < out->end_bytes &&
 			     memcmp(text, point_name_format(out, again), NAME_LEN) == 0;
 	return is_name ? text + NAME_LEN : NULL;
+}
+
+char *point_note_format(const struct point_note *note, char out[POINT_NOTE_SIZE])
+{
+	snprintf(out, POINT_NOTE_SIZE, NOTE_PREFIX "%014" PRIu64 "%+" PRId64, note->wall_ms,
+		 note->clock_step_ms);
+	return out;
+}
+
+bool point_note_parse(const char *suffix, struct point_note *out)
+{
+	char *step;
+	if (strncmp(suffix, NOTE_PREFIX, strlen(NOTE_PREFIX)) != 0)
+		return false;
+	out->wall_ms = strtoull(suffix + strlen(NOTE_PREFIX), &step, 10);
+	out->clock_step_ms = strtoll(step, nullptr, 10);
+	constexpr int64_t most_ms = POINT_WALL_MS_MAX;
+	return out->wall_ms && out->wall_ms <= POINT_WALL_MS_MAX && out->clock_step_ms >= -most_ms &&
+	       out->clock_step_ms <= most_ms &&
+	       !strcmp(suffix, point_note_format(out, (char[POINT_NOTE_SIZE]){}));
 }
 
 /* ---- the header ---- */
@@ -96,7 +117,7 @@ void point_header_encode(const struct point_part *part, struct text *out)
 	const struct stored_header header = {.version = le32_of(VERSION),
 					     .from_id = part->step.from_id,
 					     .to_id = part->step.to_id,
-					     .wall_ms = le64_of(part->step.wall_ms),
+					     .place = le64_of(part->step.place),
 					     .size_bytes = le64_of(part->step.size_bytes),
 					     .begin_bytes = le64_of(part->begin_bytes),
 					     .end_bytes = le64_of(part->end_bytes)};
@@ -120,8 +141,8 @@ int point_header_decode(const uint8_t *bytes, size_t len_bytes, struct point_par
 	const size_t count = (len_bytes - sizeof(*header)) / sizeof(*stored);
 	if (count > POINT_RANGES_MAX || len_bytes != sizeof(*header) + count * sizeof(*stored))
 		return OXE_CORRUPT;
-	*out = (struct point_part){.step = {header->from_id, header->to_id, le64_get(header->wall_ms),
-					    le64_get(header->size_bytes)},
+	*out = (struct point_part){.step = {header->from_id, header->to_id, le64_get(header->place),
+					    le64_get(header->size_bytes), le64_get(header->place)},
 				   .begin_bytes = le64_get(header->begin_bytes),
 				   .end_bytes = le64_get(header->end_bytes),
 				   .ranges = mem_alloc((count + 1) * sizeof(*out->ranges)),

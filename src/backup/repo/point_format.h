@@ -22,8 +22,10 @@
  * that nothing has changed until then. */
 struct point_step {
 	struct uuid from_id, to_id;
-	uint64_t wall_ms; /* of `to_id`. It is later than that of the point before, whatever the clocks say */
-	uint64_t size_bytes; /* of the volume at `to_id` */
+	uint64_t wall_ms;      /* of `to_id`, as a clock showed it */
+	uint64_t size_bytes;   /* of the volume at `to_id` */
+	uint64_t place;	       /* P7: at least wall_ms, and above that of the point before */
+	int64_t clock_step_ms; /* by how much that clock was set forward since the point before */
 };
 
 struct point_range {
@@ -44,7 +46,7 @@ void point_part_free(struct point_part *part);
 
 /* What a listing tells of a part. Names sort by these fields, in this order. */
 struct point_name {
-	uint64_t wall_ms, from_tag, to_tag, begin_bytes, end_bytes, writer;
+	uint64_t place, from_tag, to_tag, begin_bytes, end_bytes, writer;
 };
 
 /* As `to_tag`, in the name of an empty object: no chain goes on from that content. */
@@ -58,7 +60,18 @@ char *point_name_format(const struct point_name *name, char out[POINT_NAME_SIZE]
 /* Returns what follows the name in `text`, or NULL if that begins with none. */
 const char *point_name_parse(const char *text, struct point_name *out);
 
-/* The header alone, unsealed. Decoding fills all but `data`, and the part is to be freed in any case. OXE_CORRUPT, OXE_VERSION. */
+/* A point whose place is not its time, or that follows a step of the clock, has a note: an empty object whose name ends with both. */
+#define POINT_NOTE_SIZE 48
+struct point_note {
+	uint64_t wall_ms;
+	int64_t clock_step_ms;
+};
+
+/* ".clock-TIME+STEP"; returns `out`. */
+char *point_note_format(const struct point_note *note, char out[POINT_NOTE_SIZE]);
+bool point_note_parse(const char *suffix, struct point_note *out);
+
+/* The header alone, unsealed. It has only the place, which decoding takes for the time too. Decoding fills all but `data`, and the part is to be freed in any case. OXE_CORRUPT, OXE_VERSION. */
 void point_header_encode(const struct point_part *part, struct text *out);
 OX_CHECKED int point_header_decode(const uint8_t *bytes, size_t len_bytes, struct point_part *out);
 

@@ -1,4 +1,4 @@
-/* point_format_fuzz.c: any bytes as a point's name, header and object: refused, or something that encodes to the same. */
+/* point_format_fuzz.c: any bytes as a point's name, note, header and object: refused, or something that encodes to the same. */
 #include "backup/repo/point_format.h"
 
 #include "base/err.h"
@@ -15,6 +15,9 @@ static void name_try(const uint8_t *data, size_t size)
 	const char *rest = point_name_parse(text, &name);
 	if (rest)
 		assert((size_t)(rest - text) == strlen(point_name_format(&name, again)));
+	struct point_note note;
+	if (point_note_parse(rest ? rest : text, &note))
+		assert(!strcmp(rest ? rest : text, point_note_format(&note, again)));
 	free(text);
 }
 

@@ -2,7 +2,13 @@
  * repo_point.h: restore points in a target: send one, find the way from a backup to a moment, replay it, verify and delete points.
  *
  * Points lie beside backups, and change no backup, pack or log (P2). Each names the content that it applies to, so the chain is found from the
- * listing alone, and no writer needs a lock. Threading, repeating and errors are as in repo.h. A call needs up to about 80 MiB.
+ * listing alone, and no writer needs a lock.
+ *
+ * P7: a time only labels a point. Along a chain it falls where a clock was set back, so never compare two times to learn which data is newer.
+ * Compare the points' places or their indexes in a chain, and for backups ask backup_age_compare() and backup_outdates_chain(). Every call that
+ * takes a time selects the very point that has it, if one does. The members of a group give each of their points one time, but not one place.
+ *
+ * Threading, repeating and errors are as in repo.h. A call needs up to about 80 MiB.
  */
 #ifndef OXBOW_BACKUP_REPO_REPO_POINT_H
 #define OXBOW_BACKUP_REPO_REPO_POINT_H
@@ -12,8 +18,11 @@
 
 /* In a backup's `options`: its snapshot is a position in a chain of points, and this is that position's wall_ms. */
 #define BACKUP_OPTION_POINT "point"
+/* In a backup's `options`: its snapshot was taken while the volume sent no points, so it is newer than a chain that has been ended. */
+#define BACKUP_OPTION_AFTER_POINTS "after_points"
 
-#define POINT_OBJECTS_MAX 1000000u /* in one listing, which then takes about 100 MiB */
+#define POINT_CLOCK_SLACK_MS 5000     /* clocks that differ by no more count as one */
+#define POINT_OBJECTS_MAX    1000000u /* in one listing, which then takes about 100 MiB */
 /* To stay below that, the oldest points expire early, and a backup is made to which they can. */
 #define POINT_OBJECTS_KEPT	 750000u
 #define POINT_OBJECTS_PER_BACKUP 250000u
@@ -21,7 +30,14 @@
 struct point_position {
 	struct uuid content_id;
 	uint64_t wall_ms;
+	uint64_t place; /* may be 0 or too low, which only makes listings longer */
 };
+
+/* The points after that position have higher places. */
+static inline uint64_t point_place(const struct point_position *at)
+{
+	return u64_max(at->place, at->wall_ms);
+}
 
 /* False: no point can be restored on this backup, because it has no position, or is unfinished or damaged. */
 bool backup_point_position(const struct backup_info *backup, struct point_position *out);
@@ -52,6 +68,8 @@ struct point {
 	uint64_t wall_ms, from_tag, to_tag;
 	uint64_t stored_bytes;
 	uint32_t first_part, part_count; /* these cover the volume */
+	uint64_t place;			 /* these two are as in point_step */
+	int64_t clock_step_ms;
 };
 
 static inline bool point_is_empty(const struct point *p)
@@ -72,16 +90,25 @@ struct point_list {
 
 void point_list_free(struct point_list *list);
 
-/* Its last point. If it has none, one with only the time and the to_tag of `from`, where it begins. */
+/* Its last point. If it has none, one with only the time, the place and the to_tag of `from`, where it begins. */
 static inline struct point point_chain_end(const struct point_position *from, const struct point_list *chain)
 {
-	return chain->count
-		       ? chain->points[chain->count - 1]
-		       : (struct point){.wall_ms = from->wall_ms, .to_tag = point_tag(&from->content_id)};
+	return chain->count ? chain->points[chain->count - 1]
+			    : (struct point){.wall_ms = from->wall_ms,
+					     .to_tag = point_tag(&from->content_id),
+					     .place = point_place(from)};
 }
 
-/* The chain that begins at `from`, as far as it is whole and not later than until_ms. It costs one request for each 1,000 objects in that time.
- * A listing may lack something, so ask again before you call the end of a chain a gap. Free `out` in any case. */
+/* Its first point that has this content, or NULL. */
+const struct point *point_chain_arrival(const struct point_list *chain, const struct uuid *content_id);
+/* How many of its points lead to the one with exactly that time; 0: none has it. */
+size_t point_chain_count_to(const struct point_list *chain, uint64_t wall_ms);
+/* Has `backup` newer data than the end of `chain`, which stands on `base`? Both backups are from one listing. */
+bool backup_outdates_chain(const struct backup_info *backup, const struct backup_info *base,
+			   const struct point_list *chain);
+
+/* The chain that begins at `from`, as far as it is whole. It ends at the last point that has the time until_ms, or else at the last one that
+ * is not later. It costs one request for each 1,000 objects after `from`. A listing may lack something, so ask again before you call the end of a chain a gap. Free `out` in any case. */
 OX_CHECKED int repo_points_follow(struct target *target, const struct uuid *volume_id,
 				  const struct point_position *from, uint64_t until_ms,
 				  struct point_list *out, struct objects_why *why);
@@ -91,16 +118,49 @@ OX_CHECKED int repo_points_follow(struct target *target, const struct uuid *volu
 OX_CHECKED int repo_points_cut(struct target *target, const struct backup_list *backups, uint64_t *good_ms,
 			       struct objects_why *why);
 
-/* A time in which every moment can be restored, as the last point before it. */
+/* The time by this node's clock from which a standby's lag counts. It has just got data that is dated data_ms, and did not find that at looked_ms.
+ * A time in the future is by a fast clock, and would hide the lag until then. */
+static inline uint64_t point_lag_begin_ms(uint64_t data_ms, uint64_t looked_ms, uint64_t now_ms)
+{
+	return data_ms <= now_ms ? data_ms : u64_min(looked_ms, now_ms);
+}
+
+/* A backup that has a position. The moments from there to the next base are restored from it. */
+struct point_base {
+	const struct backup_info *backup;
+	struct point_position at;
+	size_t first;		/* its own entry in the timeline, which its chain follows */
+	bool is_linked;		/* the chain before it leads here, so that they are one run */
+	bool is_reached;	/* some point leads to it, or on from it */
+	uint64_t spare_place;	/* it needs no point up to this one */
+	uint64_t later_objects; /* all that follow it */
+};
+
+/* All that a volume's points can restore, oldest data first. */
+struct point_timeline {
+	struct point_base *bases;
+	size_t base_count;
+	struct point_list line; /* each base as an empty point without parts, and then its chain */
+	int64_t *
+		ahead_ms; /* for each of those: by how much its clock was ahead of the present one. Not 0: its time is in doubt */
+};
+
+/* `backups` is target_list() of the volume, and must outlive `out`, which is to be freed in any case. It lists all points, unless no backup has a
+ * position. After an error it has the bases alone. */
+OX_CHECKED int repo_point_timeline(struct target *target, const struct backup_list *backups,
+				   struct point_timeline *out, struct objects_why *why);
+void point_timeline_free(struct point_timeline *t);
+/* How many of its entries are at least age_ms older than the last. Steps of the clock do not count. No more than interval_max_ms counts between
+ * two entries, since a node that starts with a wrong clock looks like one that was down. */
+size_t point_timeline_older(const struct point_timeline *t, uint64_t age_ms, uint64_t interval_max_ms);
+
+/* A time by one clock in which every moment can be restored, as the last point before it. */
 struct point_window {
 	uint64_t first_ms, last_ms;
-	uint64_t last_tag; /* point_tag() of its last content */
+	int64_t ahead_ms; /* as in the timeline. Not 0: only the exact times of its points select them */
 	uint64_t jump_begin_ms,
 		jump_end_ms; /* the longest time between two points in which the volume changed */
 	uint64_t point_count, stored_bytes;
-	uint64_t later_objects; /* all that follow its last backup */
-	uint64_t
-		surplus_ms; /* of the first backup so far after which at most POINT_OBJECTS_KEPT follow; 0: the oldest */
 };
 
 /* `backups` is target_list() of the volume. *out, oldest first, is to be free()d. Without a backup that has a position, it asks nothing. */
@@ -115,7 +175,14 @@ void point_windows_trim(struct point_window *windows, size_t *count);
 
 #define POINT_LATEST POINT_WALL_MS_MAX
 
-/* The backup and the points that give the last point not after at_ms. OXE_RANGE: that is in no window. Free `chain` in any case. */
+/* Why a choice was refused with OXE_RANGE. */
+enum point_refusal {
+	POINT_REFUSED_NO_WINDOW,
+	POINT_REFUSED_CUT, /* the newest data is beyond a lost point */
+	POINT_REFUSED_IN_DOUBT, /* a clock was changed, so the time may mean several points. Do not fall back on another */
+};
+
+/* The backup and the points that give the last point not after at_ms. OXE_RANGE: that is in no window, or in doubt. Free `chain` in any case. */
 OX_CHECKED int repo_point_find(struct target *target, const struct backup_list *backups, uint64_t at_ms,
 			       const struct backup_info **base, struct point_list *chain,
 			       struct objects_why *why);
@@ -126,6 +193,7 @@ struct point_choice {
 	uint64_t wall_ms; /* of the point that these give; 0: `base` is a backup without a position */
 	uint64_t
 		last_ms; /* the same, unless POINT_LATEST has chosen such a backup: then of the last point, or 0 */
+	enum point_refusal refusal;
 };
 
 /* The same for a person's request, to whom POINT_LATEST means the newest content, also if only a backup has that.
@@ -156,9 +224,12 @@ OX_CHECKED int repo_point_choose_named(struct target *target, const char *ref, c
 OX_CHECKED int repo_points_end(struct target *target, const struct uuid *volume_id, const struct term *term,
 			       uint64_t until_ms, struct objects_why *why);
 
-/* Deletes what is not later than until_ms, oldest first. `term` and OXE_REVOKED: as in repo_delete(). */
+/* The highest place of the volume's points; 0: it has none. */
+OX_CHECKED int repo_points_last_place(struct target *target, const struct uuid *volume_id, uint64_t *place,
+				      struct objects_why *why);
+/* Deletes the points up to that place, oldest first. `term` and OXE_REVOKED: as in repo_delete(). */
 OX_CHECKED int repo_points_delete(struct target *target, const struct uuid *volume_id,
-				  const struct term *term, uint64_t until_ms, struct objects_why *why);
+				  const struct term *term, uint64_t until_place, struct objects_why *why);
 
 /* ---- reading (repo_point_read.c) ---- */
 
@@ -172,7 +243,7 @@ struct point_sink {
 	bool marks_damage; /* as repo_points_verify() does */
 };
 
-/* Applies the points of `chain` that are later than *at, and advances that. After an error or a crash the sink may hold a mixture. A replay from
+/* Applies the points of `chain` that follow *at, and advances that. After an error or a crash the sink may hold a mixture. A replay from
  * any position that was reached and made durable mends that, if it goes at least as far.
  *   OXE_CORRUPT    a part is damaged or gone
  *   OXE_DIFFERS    the chain does not continue *at (P1) */

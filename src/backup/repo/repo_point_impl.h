@@ -14,11 +14,23 @@ char *point_key(const struct repo_volume *volume, const struct point_name *name,
 struct listed_part {
 	struct point_name name;
 	uint64_t stored_bytes;
-	bool is_marked; /* as damaged */
+	struct point_note note; /* of its point, in one of the parts; else zeroed */
+	bool is_marked;		/* as damaged */
 };
 
-/* The parts in (after_ms, until_ms], in the order of their names. *out is to be free()d in any case. */
-OX_CHECKED int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms,
+/* The parts with places in (after, until], in the order of their names. *out is to be free()d in any case. */
+OX_CHECKED int point_parts_list(const struct repo_volume *volume, uint64_t after, uint64_t until,
 				struct listed_part **out, size_t *count, struct objects_why *why);
+
+/* The entries of a timeline that a time may mean. Each may be NULL. */
+struct point_meanings {
+	const struct point *sure;
+	const struct point *by_present_clock, *by_own_clock; /* if it is in doubt */
+};
+
+struct point_meanings point_timeline_find(const struct point_timeline *t, uint64_t at_ms);
+/* Returns the base of the entry `last`, and gives the chain from there to it. The timeline can then only be freed. */
+const struct backup_info *point_timeline_take(struct point_timeline *t, const struct point *last,
+					      struct point_list *chain);
 
 #endif

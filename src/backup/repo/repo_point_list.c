@@ -1,6 +1,8 @@
 /* repo_point_list.c: what the names of a volume's points tell: which are whole, how they are chained, and which times can be restored. */
 #include "backup/repo/repo_point_impl.h"
 
+#include "base/array.h"
+
 #include <stdio.h>
 
 #define DELETES_AT_ONCE 8u
@@ -28,7 +30,7 @@ void point_list_free(struct point_list *list)
 char *point_key(const struct repo_volume *volume, const struct point_name *name, const char *suffix,
 		char key[OBJECTS_KEY_MAX])
 {
-	char text[POINT_NAME_SIZE], full[POINT_NAME_SIZE + sizeof(DAMAGED_SUFFIX)];
+	char text[POINT_NAME_SIZE], full[POINT_NAME_SIZE + POINT_NOTE_SIZE];
 	snprintf(full, sizeof(full), "%s%s", point_name_format(name, text), suffix);
 	return volume_key(volume, "points", full, key);
 }
@@ -39,16 +41,16 @@ struct page {
 	struct objects *store;
 	struct objects_listing listing;
 	char prefix[OBJECTS_KEY_MAX], after[OBJECTS_KEY_MAX];
-	uint64_t until_ms;
+	uint64_t until;
 	size_t count; /* of the listing's entries that are not later */
 	bool is_last;
 };
 
-static void page_init(struct page *p, const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms)
+static void page_init(struct page *p, const struct repo_volume *volume, uint64_t after, uint64_t until)
 {
-	*p = (struct page){.store = volume->repo->target.store, .until_ms = until_ms};
+	*p = (struct page){.store = volume->repo->target.store, .until = until};
 	p->listing.prefix = volume_key(volume, "points", "", p->prefix);
-	p->listing.after = point_key(volume, &(struct point_name){.wall_ms = after_ms + 1}, "", p->after);
+	p->listing.after = point_key(volume, &(struct point_name){.place = after + 1}, "", p->after);
 }
 
 /* Returns what follows the name; NULL for an object that is no part. */
@@ -63,20 +65,26 @@ static int page_next(struct page *p, struct objects_why *why)
 	const int err = objects_list(p->store, &p->listing, why);
 	p->count = 0;
 	while (!err && p->count < p->listing.count &&
-	       !(entry_parse(p, p->count, &name) && name.wall_ms > p->until_ms))
+	       !(entry_parse(p, p->count, &name) && name.place > p->until))
 		p->count++;
 	p->is_last = err || p->listing.is_complete || p->count < p->listing.count;
 	return err;
 }
 
-int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms,
+static bool is_same_point(const struct point_name *a, const struct point_name *b)
+{
+	return a->place == b->place && a->from_tag == b->from_tag && a->to_tag == b->to_tag;
+}
+
+int point_parts_list(const struct repo_volume *volume, uint64_t after, uint64_t until,
 		     struct listed_part **out, size_t *count, struct objects_why *why)
 {
 	struct page *p = mem_alloc(sizeof(*p));
+	struct listed_part noted = {}; /* a note sorts before or among its point's parts */
 	int err = 0;
 	*out = NULL;
 	*count = 0;
-	for (page_init(p, volume, after_ms, until_ms); !err && !p->is_last;) {
+	for (page_init(p, volume, after, until); !err && !p->is_last;) {
 		err = page_next(p, why);
 		if (!err && *count + p->count > POINT_OBJECTS_MAX)
 			err = objects_fail(why, OXE_TOOBIG, "%s has more than %u objects.", p->prefix,
@@ -85,11 +93,18 @@ int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64
 		for (size_t i = 0; !err && i < p->count; i++) {
 			struct listed_part part = {.stored_bytes = p->listing.entries[i].size_bytes};
 			const char *suffix = entry_parse(p, i, &part.name);
-			if (suffix && !*suffix)
-				(*out)[(*count)++] = part;
-			else if (suffix && !strcmp(suffix, DAMAGED_SUFFIX) && *count &&
-				 !memcmp(&(*out)[*count - 1].name, &part.name, sizeof(part.name)))
-				(*out)[*count - 1].is_marked = true;
+			struct listed_part *last = *count ? &(*out)[*count - 1] : nullptr;
+			if (!suffix)
+				continue;
+			if (!*suffix)
+				*(last = &(*out)[(*count)++]) = part;
+			else if (point_note_parse(suffix, &part.note) && part.note.wall_ms <= part.name.place)
+				noted = part;
+			else if (!strcmp(suffix, DAMAGED_SUFFIX) && last &&
+				 !memcmp(&last->name, &part.name, sizeof(part.name)))
+				last->is_marked = true;
+			if (last && is_same_point(&last->name, &noted.name))
+				last->note = noted.note;
 		}
 	}
 	objects_listing_free(&p->listing);
@@ -98,24 +113,27 @@ int point_parts_list(const struct repo_volume *volume, uint64_t after_ms, uint64
 }
 
 /* Parts of two attempts at one point may overlap. They hold the same bytes there, so any that cover the volume will do. */
-static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms, uint64_t until_ms,
-			     struct point_list *out, struct objects_why *why)
+static int whole_points_list(const struct repo_volume *volume, uint64_t after, struct point_list *out,
+			     struct objects_why *why)
 {
 	struct listed_part *parts;
 	size_t count;
-	const int err = point_parts_list(volume, after_ms, until_ms, &parts, &count, why);
+	const int err = point_parts_list(volume, after, POINT_LATEST, &parts, &count, why);
 	*out = (struct point_list){.points = mem_alloc((count + 1) * sizeof(*out->points)),
 				   .parts = mem_alloc((count + 1) * sizeof(*out->parts))};
 	uint32_t used = 0;
 	for (size_t i = 0; !err && i < count;) {
-		const struct point_name *name = &parts[i].name;
-		struct point point = {name->wall_ms, name->from_tag, name->to_tag, .first_part = used};
+		const struct point_name *first = &parts[i].name;
+		struct point point = {first->place, first->from_tag, first->to_tag, .first_part = used,
+				      .place = first->place};
 		uint64_t covered_bytes = 0;
-		out->newest = point;
 		out->newest_is_marked = false;
-		for (; i < count && name->wall_ms == point.wall_ms && name->from_tag == point.from_tag &&
-		       name->to_tag == point.to_tag;
-		     name = &parts[++i].name) {
+		for (; i < count && is_same_point(&parts[i].name, first); i++) {
+			const struct point_name *name = &parts[i].name;
+			if (parts[i].note.wall_ms) {
+				point.wall_ms = parts[i].note.wall_ms;
+				point.clock_step_ms = parts[i].note.clock_step_ms;
+			}
 			out->newest_is_marked |= parts[i].is_marked;
 			if (parts[i].is_marked || name->begin_bytes > covered_bytes ||
 			    name->end_bytes <= covered_bytes)
@@ -124,6 +142,7 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms
 			point.stored_bytes += parts[i].stored_bytes;
 			out->parts[used + point.part_count++] = *name;
 		}
+		out->newest = point;
 		if (covered_bytes == POINT_VOLUME_END) {
 			out->points[out->count++] = point;
 			used += point.part_count;
@@ -135,19 +154,19 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after_ms
 
 /* ---- chains ---- */
 
-/* Leaves at the start of `points` the chain from `from` to the latest one that it reaches, and returns its length. */
-static size_t chain_keep(struct point *points, size_t count, const struct point_position *from,
-			 bool *is_ended)
+/* Copies the chain from `from` to the last of `points` that it reaches, and returns its length. `out` may be `points`. */
+static size_t chain_copy(const struct point *points, size_t count, const struct point_position *from,
+			 struct point *out, bool *is_ended)
 {
 	struct tip {
-		uint64_t tag, wall_ms;
+		uint64_t tag, place;
 		size_t index;
-	} tips[TIPS_MAX] = {{point_tag(&from->content_id), from->wall_ms, NO_POINT}};
+	} tips[TIPS_MAX] = {{point_tag(&from->content_id), point_place(from), NO_POINT}};
 	size_t *before = mem_alloc((count + 1) * sizeof(*before)), tip_count = 1, length = 0;
 	for (size_t i = 0; i < count; i++) {
 		const struct point *p = &points[i];
 		size_t t = 0;
-		while (t < tip_count && (tips[t].tag != p->from_tag || tips[t].wall_ms >= p->wall_ms))
+		while (t < tip_count && (tips[t].tag != p->from_tag || tips[t].place >= p->place))
 			t++;
 		if (t == tip_count)
 			continue;
@@ -163,7 +182,7 @@ static size_t chain_keep(struct point *points, size_t count, const struct point_
 			t = tip_count - 1;
 		}
 		memmove(tips + 1, tips, t * sizeof(*tips));
-		tips[0] = (struct tip){p->to_tag, p->wall_ms, i};
+		tips[0] = (struct tip){p->to_tag, p->place, i};
 	}
 	size_t first = NO_POINT;
 	for (size_t i = tips[0].index, earlier; i != NO_POINT; first = i, i = earlier) {
@@ -171,7 +190,7 @@ static size_t chain_keep(struct point *points, size_t count, const struct point_
 		before[i] = first; /* reversed: from here on it names the next */
 	}
 	for (size_t i = first; i != NO_POINT; i = before[i])
-		points[length++] = points[i];
+		out[length++] = points[i];
 	free(before);
 	return length;
 }
@@ -183,6 +202,18 @@ static struct repo_volume volume_of(struct target *target, const struct uuid *vo
 	return (struct repo_volume){container_of(target, struct repo, target), *volume_id};
 }
 
+/* How many of the points there are up to the last that has that time, or else to the last that is not later. */
+static size_t count_until(const struct point *points, size_t count, uint64_t until_ms)
+{
+	size_t found = 0;
+	for (size_t i = count; i > 0; i--) {
+		if (points[i - 1].wall_ms == until_ms && points[i - 1].to_tag != POINT_TAG_END)
+			return i;
+		found = !found && points[i - 1].wall_ms <= until_ms ? i : found;
+	}
+	return found;
+}
+
 int repo_points_follow(struct target *target, const struct uuid *volume_id, const struct point_position *from,
 		       uint64_t until_ms, struct point_list *out, struct objects_why *why)
 {
@@ -190,89 +221,324 @@ int repo_points_follow(struct target *target, const struct uuid *volume_id, cons
 	if (target->format != TARGET_OXBOW)
 		return 0;
 	const struct repo_volume volume = volume_of(target, volume_id);
-	const int err = whole_points_list(&volume, from->wall_ms, until_ms, out, why);
-	out->count = chain_keep(out->points, out->count, from, &out->is_ended);
+	const int err = whole_points_list(&volume, point_place(from), out, why);
+	out->count = chain_copy(out->points, count_until(out->points, out->count, until_ms), from,
+				out->points, &out->is_ended);
+	out->count = count_until(out->points, out->count,
+				 until_ms); /* the first may have counted another line's */
 	const struct point end = point_chain_end(from, out);
-	out->may_be_cut = out->newest.wall_ms > end.wall_ms &&
+	out->may_be_cut = out->newest.place > end.place && out->newest.wall_ms <= until_ms &&
 			  (out->newest_is_marked || out->newest.from_tag != end.to_tag);
 	return err;
 }
 
-/* ---- windows ---- */
-
-/* A backup that has a position. The moments from there to that of the next are restored from it. */
-struct base {
-	const struct backup_info *backup;
-	struct point_position at;
-};
-
-/* Oldest first. One whose time is not before that of a newer backup is of a line that was given up. */
-static struct base *bases_of(const struct backup_list *backups, size_t *count)
+const struct point *point_chain_arrival(const struct point_list *chain, const struct uuid *content_id)
 {
-	struct base *bases = mem_alloc((backups->count + 1) * sizeof(*bases)), base;
+	const uint64_t tag = point_tag(content_id);
+	for (size_t i = 0; i < chain->count; i++)
+		if (chain->points[i].to_tag == tag)
+			return &chain->points[i];
+	return nullptr;
+}
+
+size_t point_chain_count_to(const struct point_list *chain, uint64_t wall_ms)
+{
+	const size_t count = count_until(chain->points, chain->count, wall_ms);
+	return count && chain->points[count - 1].wall_ms == wall_ms ? count : 0;
+}
+
+static bool is_of_later_term(const struct backup_info *backup, const struct backup_info *than)
+{
+	return term_of_backup(backup).number > u64_max(term_of_backup(than).number, 1);
+}
+
+bool backup_outdates_chain(const struct backup_info *backup, const struct backup_info *base,
+			   const struct point_list *chain)
+{
+	char value[2];
+	if (backup_age_compare(backup, base) <= 0)
+		return false;
+	if (!chain->count ||
+	    (is_of_later_term(backup, base) &&
+	     !backup_option_get(backup, BACKUP_OPTION_BEFORE_POINTS, value, sizeof(value))) ||
+	    (chain->is_ended && backup_option_get(backup, BACKUP_OPTION_AFTER_POINTS, value, sizeof(value))))
+		return true;
+	/* It was made beside the chain, by the same cluster. So it is newer only if no clock of the chain ever showed its time. */
+	const int64_t created_ms = (int64_t)(backup->created_wall_ns / NS_PER_MS);
+	for (const struct point *p = chain->points; p < chain->points + chain->count; p++)
+		if (created_ms <= (int64_t)p->wall_ms - (p->clock_step_ms < 0 ? p->clock_step_ms : 0))
+			return false;
+	return true;
+}
+
+/* ---- the timeline ---- */
+
+/* In the order of `backups`, which follows the terms and the log. */
+static struct point_base *bases_of(const struct backup_list *backups, size_t *count)
+{
+	struct point_base *bases = mem_zalloc((backups->count + 1) * sizeof(*bases));
 	*count = 0;
 	for (size_t i = 0; i < backups->count; i++) {
-		base.backup = &backups->backups[i];
-		if (!backup_point_position(base.backup, &base.at))
-			continue;
-		while (*count && bases[*count - 1].at.wall_ms >= base.at.wall_ms)
-			--*count;
-		bases[(*count)++] = base;
+		bases[*count].backup = &backups->backups[i];
+		*count += backup_point_position(&backups->backups[i], &bases[*count].at);
 	}
 	return bases;
+}
+
+static uint64_t lowest_place(const struct point_base *bases, size_t count)
+{
+	uint64_t place = POINT_LATEST;
+	for (size_t i = 0; i < count; i++)
+		place = u64_min(place, point_place(&bases[i].at));
+	return place;
+}
+
+/* How many of the points have a place up to that. */
+static size_t count_up_to(const struct point_list *all, uint64_t place)
+{
+	size_t low = 0;
+	for (size_t high = all->count; low < high;) {
+		const size_t middle = low + (high - low) / 2;
+		if (all->points[middle].place <= place)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
+/* The places of the first points that lead to a base's content, and on from it; 0: none does. */
+struct meeting {
+	uint64_t tag, arrival, departure;
+};
+
+static int meeting_compare(const void *a, const void *b)
+{
+	const uint64_t x = ((const struct meeting *)a)->tag, y = ((const struct meeting *)b)->tag;
+	return (x > y) - (x < y);
+}
+
+static struct meeting *meeting_find(struct meeting *meetings, size_t count, uint64_t tag)
+{
+	return bsearch(&(struct meeting){tag}, meetings, count, sizeof(*meetings), meeting_compare);
+}
+
+/* A backup has only a time. Its place is where the points meet its content. */
+static void bases_place(struct point_timeline *t, const struct point_list *all)
+{
+	struct meeting *meetings = mem_alloc((t->base_count + 1) * sizeof(*meetings)), *m;
+	for (size_t b = 0; b < t->base_count; b++)
+		meetings[b] = (struct meeting){point_tag(&t->bases[b].at.content_id)};
+	qsort(meetings, t->base_count, sizeof(*meetings), meeting_compare);
+	for (const struct point *p = all->points; p < all->points + all->count; p++) {
+		if (!point_is_empty(p) && (m = meeting_find(meetings, t->base_count, p->to_tag)))
+			m->arrival = u64_or(m->arrival, p->place);
+		if ((m = meeting_find(meetings, t->base_count, p->from_tag)))
+			m->departure = u64_or(m->departure, p->place);
+	}
+	const struct point *last = all->count ? &all->points[all->count - 1] : nullptr;
+	for (struct point_base *b = t->bases; b < t->bases + t->base_count; b++) {
+		m = meeting_find(meetings, t->base_count, point_tag(&b->at.content_id));
+		b->at.place = m->arrival;
+		b->is_reached = m->arrival || m->departure;
+		b->spare_place = u64_max(b->at.wall_ms, u64_or(m->arrival, m->departure - !!m->departure));
+		const size_t next = count_up_to(all, b->spare_place);
+		b->later_objects = last && next < all->count ? last->first_part + last->part_count -
+								       all->points[next].first_part
+							     : 0;
+	}
+	free(meetings);
+}
+
+/* Appends a base and its chain. `next` may be NULL. */
+static void base_append(struct point_timeline *t, const struct point_list *all, struct point_base *b,
+			const struct point_base *next)
+{
+	struct point_list *line = &t->line;
+	const uint64_t tag = point_tag(&b->at.content_id);
+	const size_t begin = b->is_reached ? count_up_to(all, point_place(&b->at)) : all->count;
+	const size_t end = next ? u64_max(count_up_to(all, point_place(&next->at)), begin) : all->count;
+	/* A chain that does not lead to the next base may have later times than that, by another clock. */
+	const bool may_overlap =
+		next && !next->at.place && (next->is_reached || is_of_later_term(next->backup, b->backup));
+	const size_t most = (may_overlap ? all->count : end) - begin;
+	line->points = mem_realloc(line->points, (line->count + 1 + most) * sizeof(*line->points));
+	b->is_linked = line->count && line->points[line->count - 1].to_tag == tag;
+	b->first = line->count;
+	line->points[line->count++] = (struct point){b->at.wall_ms, tag, tag, .place = point_place(&b->at)};
+	struct point *chain = line->points + line->count;
+	line->is_ended = false;
+	size_t length = chain_copy(all->points + begin, most, &b->at, chain, &line->is_ended);
+	/* But where nobody has ended it, a cluster has gone on until it learned that it was replaced. */
+	if (may_overlap && !line->is_ended && is_of_later_term(next->backup, b->backup))
+		length = chain_copy(all->points + begin, end - begin, &b->at, chain, &line->is_ended);
+	line->count += length;
+}
+
+/* A step that no sender has measured, as between two nodes or sites, shows only where the time falls. It was at least that large. */
+static int64_t clock_step_ms(const struct point *p)
+{
+	const int64_t passed_ms = (int64_t)p->wall_ms - (int64_t)p[-1].wall_ms;
+	return p->clock_step_ms > passed_ms + POINT_CLOCK_SLACK_MS ? passed_ms : p->clock_step_ms;
+}
+
+/* The present clock is that of the last points, unless all of those lie in the future. Then it has been corrected since. */
+static void clocks_judge(struct point_timeline *t, uint64_t now_ms)
+{
+	const struct point *points = t->line.points;
+	int64_t ahead_ms = 0, present_ms = 0;
+	bool has_present = false;
+	t->ahead_ms = mem_alloc((t->line.count + 1) * sizeof(*t->ahead_ms));
+	for (size_t i = t->line.count; i-- > 0;) {
+		const int64_t step_ms = i ? clock_step_ms(&points[i]) : 0;
+		t->ahead_ms[i] = ahead_ms;
+		if (!has_present && points[i].wall_ms <= now_ms + POINT_CLOCK_SLACK_MS) {
+			has_present = true;
+			present_ms = ahead_ms;
+		}
+		if (llabs(ahead_ms - step_ms) <=
+		    (int64_t)POINT_WALL_MS_MAX) /* else no clock has made those names */
+			ahead_ms -= step_ms;
+	}
+	for (size_t i = 0; i < t->line.count; i++) {
+		ahead_ms = t->ahead_ms[i] - present_ms;
+		t->ahead_ms[i] = llabs(ahead_ms) > POINT_CLOCK_SLACK_MS ? ahead_ms : 0;
+	}
+}
+
+int repo_point_timeline(struct target *target, const struct backup_list *backups, struct point_timeline *out,
+			struct objects_why *why)
+{
+	struct point_list all = {};
+	int err = 0;
+	*out = (struct point_timeline){};
+	out->bases = bases_of(backups, &out->base_count);
+	if (out->base_count) {
+		const struct repo_volume volume = volume_of(target, &out->bases->backup->volume_id);
+		err = whole_points_list(&volume, lowest_place(out->bases, out->base_count) - 1, &all, why);
+		bases_place(out, &all);
+	}
+	for (size_t b = 0; b < out->base_count; b++)
+		base_append(out, &all, &out->bases[b],
+			    b + 1 < out->base_count ? &out->bases[b + 1] : nullptr);
+	out->line.newest = all.newest;
+	out->line.parts = all.parts;
+	free(all.points);
+	clocks_judge(out, rt_wall_ns(rt_current()) / NS_PER_MS);
+	return err;
+}
+
+void point_timeline_free(struct point_timeline *t)
+{
+	point_list_free(&t->line);
+	free(t->bases);
+	free(t->ahead_ms);
+	*t = (struct point_timeline){};
+}
+
+/* By the present clock. */
+static int64_t present_ms(const struct point_timeline *t, size_t index)
+{
+	return (int64_t)t->line.points[index].wall_ms - t->ahead_ms[index];
+}
+
+size_t point_timeline_older(const struct point_timeline *t, uint64_t age_ms, uint64_t interval_max_ms)
+{
+	size_t count = t->line.count;
+	for (int64_t passed_ms = 0; count && passed_ms < (int64_t)age_ms;) {
+		const int64_t interval_ms = --count ? present_ms(t, count) - present_ms(t, count - 1) : 0;
+		passed_ms += interval_ms > 0 ? (int64_t)u64_min((uint64_t)interval_ms, interval_max_ms) : 0;
+	}
+	return count;
+}
+
+/* Does the entry have the content of the one before it, or continue that? */
+static bool is_linked(const struct point_timeline *t, size_t index)
+{
+	return index && index < t->line.count &&
+	       t->line.points[index].from_tag == t->line.points[index - 1].to_tag;
 }
 
 int repo_point_windows(struct target *target, const struct backup_list *backups, struct point_window **out,
 		       size_t *count, struct objects_why *why)
 {
-	struct point_list all = {0};
-	size_t base_count, next = 0;
-	struct base *bases = bases_of(backups, &base_count);
-	int err = 0;
-	if (base_count) {
-		const struct repo_volume volume = volume_of(target, &bases->backup->volume_id);
-		err = whole_points_list(&volume, bases->at.wall_ms, POINT_LATEST, &all, why);
-	}
-	*out = mem_alloc((base_count + 1) * sizeof(**out));
+	[[gnu::cleanup(point_timeline_free)]] struct point_timeline t;
+	const int err = repo_point_timeline(target, backups, &t, why);
+	size_t capacity = 1;
+	*out = mem_alloc(sizeof(**out));
 	*count = 0;
-	const struct point *last = all.count ? &all.points[all.count - 1] : NULL;
-	const uint64_t object_count = last ? last->first_part + last->part_count : 0;
-	uint64_t later_objects = 0, surplus_ms = 0;
-	for (size_t b = 0; !err && b < base_count; b++) {
-		const struct point_position *at = &bases[b].at;
-		const uint64_t until_ms = b + 1 < base_count ? bases[b + 1].at.wall_ms : POINT_LATEST;
-		const uint64_t tag = point_tag(&at->content_id);
-		if (!*count || (*out)[*count - 1].last_tag != tag)
-			(*out)[(*count)++] = (struct point_window){.first_ms = at->wall_ms, .last_tag = tag};
-		struct point_window *w = &(*out)[*count - 1];
-		w->last_ms = at->wall_ms;
-		w->surplus_ms = surplus_ms = later_objects > POINT_OBJECTS_KEPT ? at->wall_ms : surplus_ms;
-		w->later_objects = later_objects =
-			next < all.count ? object_count - all.points[next].first_part : 0;
-		struct point *points = all.points + next;
-		while (next < all.count && all.points[next].wall_ms <= until_ms)
-			next++;
-		const size_t length =
-			chain_keep(points, (size_t)(all.points + next - points), at, &all.is_ended);
-		for (const struct point *p = points; p < points + length; p++) {
-			if (p->from_tag != p->to_tag &&
-			    p->wall_ms - w->last_ms > w->jump_end_ms - w->jump_begin_ms) {
-				w->jump_begin_ms = w->last_ms;
-				w->jump_end_ms = p->wall_ms;
-			}
-			w->last_ms = p->wall_ms;
-			w->last_tag = p->to_tag;
-			w->point_count++;
-			w->stored_bytes += p->stored_bytes;
+	for (size_t i = 0; !err && i < t.line.count; i++) {
+		const struct point *p = &t.line.points[i];
+		if (!is_linked(&t, i) || t.ahead_ms[i] != t.ahead_ms[i - 1]) {
+			ARRAY_MAKE_SPACE(*out, *count, capacity);
+			(*out)[(*count)++] = (struct point_window){p->wall_ms, p->wall_ms, t.ahead_ms[i]};
 		}
+		struct point_window *w = &(*out)[*count - 1];
+		if (!point_is_empty(p) && p->wall_ms > w->last_ms + (w->jump_end_ms - w->jump_begin_ms)) {
+			w->jump_begin_ms = w->last_ms;
+			w->jump_end_ms = p->wall_ms;
+		}
+		w->last_ms = u64_max(w->last_ms, p->wall_ms);
+		w->point_count += p->part_count > 0;
+		w->stored_bytes += p->stored_bytes;
 	}
-	point_list_free(&all);
-	free(bases);
 	return err;
 }
 
+/* A point without a note that is a millisecond after another such has only a place: its clock was behind the chain. */
+static bool is_undated(const struct point_timeline *t, size_t index)
+{
+	const struct point *points = t->line.points;
+	bool is_crowded = index && index + 1 < t->line.count;
+	for (size_t i = index; is_crowded && i <= index + 1; i++)
+		is_crowded = points[i].part_count && points[i].wall_ms == points[i].place &&
+			     points[i].place == points[i - 1].place + 1;
+	return is_crowded;
+}
+
+struct point_meanings point_timeline_find(const struct point_timeline *t, uint64_t at_ms)
+{
+	const struct point *points = t->line.points;
+	struct point_meanings m = {};
+	size_t present = 0;
+	for (size_t i = t->line.count; i-- > 0;) {
+		if (points[i].wall_ms == at_ms)
+			return (struct point_meanings){.sure = &points[i]};
+		if (!is_linked(t, i + 1))
+			continue;
+		if (!m.by_present_clock && present_ms(t, i) <= (int64_t)at_ms &&
+		    (int64_t)at_ms < present_ms(t, i + 1))
+			m.by_present_clock = &points[present = i];
+		if (!m.by_own_clock && t->ahead_ms[i] && points[i].wall_ms < at_ms &&
+		    (int64_t)at_ms - t->ahead_ms[i] < present_ms(t, i + 1))
+			m.by_own_clock = &points[i];
+	}
+	const bool both_agree =
+		m.by_present_clock && m.by_own_clock && m.by_own_clock->to_tag == m.by_present_clock->to_tag;
+	if (m.by_present_clock && (!t->ahead_ms[present] || both_agree) && !is_undated(t, present + 1) &&
+	    !is_undated(t, present + 2))
+		m.sure = m.by_present_clock;
+	return m;
+}
+
+const struct backup_info *point_timeline_take(struct point_timeline *t, const struct point *last,
+					      struct point_list *chain)
+{
+	const struct point_base *b = &t->bases[t->base_count - 1];
+	while (t->line.points + b->first > last)
+		b--;
+	const struct point *own = t->line.points + b->first;
+	*chain = (struct point_list){
+		.points = t->line.points, .count = (size_t)(last - own), .parts = t->line.parts};
+	memmove(chain->points, own + 1, chain->count * sizeof(*own));
+	t->line = (struct point_list){};
+	return b->backup;
+}
+
+/* ---- the latest chain ---- */
+
 /* Does the newest point go back to a backup, or to the time before the last one? If it is then in no chain, its line was given up. */
-static bool newest_has_origin(const struct point_list *all, const struct base *bases, size_t count)
+static bool newest_has_origin(const struct point_list *all, const struct point_base *bases, size_t count)
 {
 	uint64_t tag = all->newest.from_tag;
 	bool has_origin = false;
@@ -280,7 +546,7 @@ static bool newest_has_origin(const struct point_list *all, const struct base *b
 		const struct point *p = &all->points[i];
 		if (p->to_tag != tag && (p->to_tag != POINT_TAG_END || p->from_tag != tag))
 			continue;
-		has_origin = p->to_tag != tag || p->wall_ms <= bases[count - 1].at.wall_ms;
+		has_origin = p->to_tag != tag || p->place <= bases[count - 1].at.wall_ms;
 		tag = p->from_tag;
 	}
 	for (size_t i = 0; i < count; i++)
@@ -293,231 +559,28 @@ int repo_points_cut(struct target *target, const struct backup_list *backups, ui
 {
 	struct point_list all = {0}, chain = {0};
 	size_t count;
-	struct base *bases = bases_of(backups, &count);
+	struct point_base *bases = bases_of(backups, &count);
 	int err = 0;
 	*good_ms = 0;
 	if (count) {
 		const struct repo_volume volume = volume_of(target, &bases->backup->volume_id);
 		const struct point_position *from = &bases[count - 1].at;
-		err = whole_points_list(&volume, bases[count > 1 ? count - 2 : 0].at.wall_ms, POINT_LATEST,
+		err = whole_points_list(&volume,
+					u64_min(bases[count > 1 ? count - 2 : 0].at.wall_ms, from->wall_ms),
 					&all, why);
 		const bool has_origin = newest_has_origin(&all, bases, count);
-		if (!err && all.newest.wall_ms > from->wall_ms && (!has_origin || all.newest_is_marked))
+		if (!err && all.newest.place > from->wall_ms && (!has_origin || all.newest_is_marked))
 			err = repo_points_follow(target, &volume.id, from, POINT_LATEST, &chain, why);
 		const struct point end = point_chain_end(from, &chain);
 		bool is_cut = !err && chain.may_be_cut && (!has_origin || all.newest.from_tag == end.to_tag);
 		for (const struct point *p = all.points; p < all.points + all.count; p++)
 			is_cut &= p->to_tag != POINT_TAG_END || p->from_tag != end.to_tag ||
-				  p->wall_ms <= from->wall_ms;
+				  p->place <= from->wall_ms;
 		*good_ms = is_cut ? end.wall_ms : 0;
 	}
 	point_list_free(&chain);
 	point_list_free(&all);
 	free(bases);
-	return err;
-}
-
-void point_windows_trim(struct point_window *windows, size_t *count)
-{
-	size_t expired = 0;
-	while (expired + 1 < *count && !windows[expired].point_count)
-		expired++;
-	*count -= expired;
-	if (expired)
-		memmove(windows, windows + expired, *count * sizeof(*windows));
-}
-
-void point_window_round(uint64_t *first_ms, uint64_t *last_ms)
-{
-	const uint64_t first_s = u64_div_up(*first_ms, 1000), last_s = *last_ms / 1000;
-	if (first_s <= last_s) {
-		*first_ms = first_s * 1000;
-		*last_ms = last_s * 1000;
-	}
-}
-
-int repo_point_find(struct target *target, const struct backup_list *backups, uint64_t at_ms,
-		    const struct backup_info **base, struct point_list *chain, struct objects_why *why)
-{
-	size_t count, later = 0;
-	struct base *bases = bases_of(backups, &count);
-	bool is_in_window = false;
-	int err = 0;
-	*chain = (struct point_list){0};
-	while (later < count && bases[later].at.wall_ms <= at_ms)
-		later++;
-	if (later) {
-		const struct point_position *from = &bases[later - 1].at;
-		const struct point_position *next = later < count ? &bases[later].at : NULL;
-		*base = bases[later - 1].backup;
-		err = repo_points_follow(target, &(*base)->volume_id, from,
-					 next ? next->wall_ms : POINT_LATEST, chain, why);
-		const struct point last = point_chain_end(from, chain);
-		is_in_window = at_ms == POINT_LATEST || at_ms <= last.wall_ms ||
-			       (next && last.to_tag == point_tag(&next->content_id));
-	}
-	while (chain->count && chain->points[chain->count - 1].wall_ms > at_ms)
-		chain->count--;
-	free(bases);
-	return err || is_in_window ? err : objects_fail(why, OXE_RANGE, "No restore point has that time.");
-}
-
-static int windows_name(struct target *target, const struct backup_list *backups, uint64_t at_ms,
-			char *(*format)(uint64_t wall_ns, char *text), struct objects_why *why)
-{
-	char first[32], last[32];
-	struct point_window *windows;
-	struct text text = {0};
-	size_t count, later = 0;
-	int err = repo_point_windows(target, backups, &windows, &count, why);
-	point_windows_trim(windows, &count);
-	while (later < count && windows[later].first_ms <= at_ms)
-		later++;
-	size_t others = count;
-	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++, others--) {
-		point_window_round(&windows[i].first_ms, &windows[i].last_ms);
-		text_printf(&text, "%sfrom %s until %s", text.len_bytes ? ", and " : "",
-			    format(windows[i].first_ms * NS_PER_MS, first),
-			    format(windows[i].last_ms * NS_PER_MS, last));
-	}
-	if (others)
-		text_printf(&text, ", or in %zu other window%s", others, others == 1 ? "" : "s");
-	const char *name = backups->count ? backups->backups[backups->count - 1].volume_name : "the volume";
-	if (!err && !count)
-		err = objects_fail(why, OXE_RANGE, "%s has no restore points.", name);
-	else if (!err)
-		err = objects_fail(why, OXE_RANGE, "%s cannot be restored to %s, only to a time %s%s.", name,
-				   format(at_ms * NS_PER_MS, first), text_get(&text),
-				   later == count ? "; --at latest takes the newest data" : "");
-	text_free(&text);
-	free(windows);
-	return err;
-}
-
-int repo_point_choose(struct target *target, const struct uuid *volume_id, uint64_t at_ms,
-		      char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
-		      struct objects_why *why)
-{
-	const struct backup_info *base = NULL;
-	struct backup_list backups;
-	struct point_position at = {0};
-	out->chain = (struct point_list){0};
-	int err = target_list(target, volume_id, &backups, why);
-	if (!err)
-		err = repo_point_find(target, &backups, at_ms, &base, &out->chain, why);
-	if (!err && base && backup_point_position(base, &at) && out->chain.count)
-		at.wall_ms = out->chain.points[out->chain.count - 1].wall_ms;
-	out->wall_ms = out->last_ms = at.wall_ms;
-	/* Backups go on after points were turned off. */
-	for (size_t i = 0; at_ms == POINT_LATEST && (!err || err == OXE_RANGE) && i < backups.count; i++) {
-		const struct backup_info *b = &backups.backups[i];
-		if (b->is_complete && !b->damaged_bytes && b->created_wall_ns / NS_PER_MS > at.wall_ms &&
-		    !backup_point_position(b, &(struct point_position){0})) {
-			base = b;
-			out->wall_ms = out->chain.count = 0;
-			err = 0;
-		}
-	}
-	if (err == OXE_RANGE)
-		err = windows_name(target, &backups, at_ms, format, why);
-	uint64_t good_ms = 0;
-	if (!err && base && at_ms == POINT_LATEST && out->chain.may_be_cut &&
-	    base->created_wall_ns / NS_PER_MS < out->chain.newest.wall_ms)
-		err = repo_points_cut(target, &backups, &good_ms, why);
-	if (good_ms)
-		err = objects_fail(why, OXE_RANGE,
-				   "The newest data of %s cannot be restored, because a restore point is "
-				   "missing or damaged. Give the last good time instead: %s.",
-				   base->volume_name, format(good_ms * NS_PER_MS, (char[32]){0}));
-	if (!err && base)
-		out->base = *base;
-	backup_list_free(&backups);
-	return err;
-}
-
-uint64_t point_chain_changed_ms(const struct point_list *chain)
-{
-	for (size_t i = chain->count; i-- > 0;)
-		if (!point_is_empty(&chain->points[i]))
-			return chain->points[i].wall_ms;
-	return 0;
-}
-
-int repo_point_newest(struct target *target, const struct backup_info *latest,
-		      char *(*format)(uint64_t wall_ns, char *text), struct point_choice *out,
-		      struct objects_why *why)
-{
-	*out = (struct point_choice){0};
-	if (backup_may_lack_successor(latest))
-		return objects_fail(why, OXE_RANGE,
-				    BACKUP_LOG_DAMAGED_FORMAT ". To get what is left, name %s@%s.",
-				    latest->volume_name, latest->volume_name, latest->name);
-	int err = target->format == TARGET_OXBOW
-			  ? repo_point_choose(target, &latest->volume_id, POINT_LATEST, format, out, why)
-			  : 0;
-	if (err == OXE_RANGE && !out->last_ms) /* it has no points, and only damaged backups */
-		err = 0;
-	const uint64_t changed_ms = point_chain_changed_ms(&out->chain);
-	if (!err && (!changed_ms || (!uuid_equal(&out->base.id, &latest->id) &&
-				     out->wall_ms < latest->created_wall_ns / NS_PER_MS))) {
-		out->base = *latest;
-		out->wall_ms = out->chain.count = 0;
-	}
-	return err;
-}
-
-int repo_backup_newest_check(struct target *target, const struct backup_info *latest,
-			     char *(*format)(uint64_t wall_ns, char *text), struct objects_why *why)
-{
-	struct point_choice *newest = mem_alloc(sizeof(*newest));
-	int err = repo_point_newest(target, latest, format, newest, why);
-	if (!err && newest->chain.count)
-		err = objects_fail(
-			why, OXE_RANGE,
-			"The newest data of %s, of %s, is in restore points, which only a plain restore or "
-			"export applies. For its latest backup, name %s@%s.",
-			latest->volume_name, format(newest->wall_ms * NS_PER_MS, (char[32]){0}),
-			latest->volume_name, latest->name);
-	point_list_free(&newest->chain);
-	free(newest);
-	return err;
-}
-
-int repo_point_choose_named(struct target *target, const char *ref, const struct uuid *volume_id,
-			    uint64_t at_ms, char *(*format)(uint64_t wall_ns, char *text),
-			    struct point_choice *out, struct objects_why *why)
-{
-	const int refusal = repo_point_choose(target, volume_id, at_ms, format, out, why);
-	if (refusal != OXE_RANGE || at_ms == POINT_LATEST)
-		return refusal;
-	struct backup_list all = {0};
-	struct objects_why cause = {""};
-	struct text ids = {0};
-	const struct uuid *found = NULL;
-	size_t count = 0;
-	int err = target_list_named(target, ref, &all, &cause);
-	for (size_t i = 0; !err && i < all.count; i++) {
-		const struct uuid *id = &all.backups[i].volume_id;
-		if (uuid_equal(id, volume_id) || (i && uuid_equal(id, &all.backups[i - 1].volume_id)))
-			continue;
-		point_list_free(&out->chain);
-		err = repo_point_choose(target, id, at_ms, format, out, &cause);
-		if (!err && backup_is_of_volume(&out->base, ref)) {
-			text_printf(&ids, "%s%s", count++ ? " or " : "",
-				    uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}));
-			found = id;
-		}
-		err = err == OXE_RANGE ? 0 : err;
-	}
-	point_list_free(&out->chain);
-	err = err ? objects_fail(why, err, "%s", cause.text)
-	      : count > 1
-		      ? objects_fail(why, OXE_RANGE, "Several volumes were named %s then. Use the id: %s.",
-				     ref, text_get(&ids))
-	      : found ? repo_point_choose(target, found, at_ms, format, out, why)
-		      : refusal;
-	text_free(&ids);
-	backup_list_free(&all);
 	return err;
 }
 
@@ -530,17 +593,17 @@ int repo_points_end(struct target *target, const struct uuid *volume_id, const s
 	struct backup_list list;
 	size_t count;
 	int err = target_list(target, volume_id, &list, why);
-	struct base *bases = bases_of(&list, &count);
+	struct point_base *bases = bases_of(&list, &count);
 	/* A promotion that could not reach the target may find later backups, each with points of its own. */
 	for (bool is_later = true; !err && is_later && count > 0;) {
-		const struct base *b = &bases[--count];
+		const struct point_base *b = &bases[--count];
 		struct point_list chain;
 		if (term && term_of_backup(b->backup).number >= term->number)
 			continue;
 		is_later = b->at.wall_ms > until_ms;
 		err = repo_points_follow(target, volume_id, &b->at, until_ms, &chain, why);
 		const struct point last = point_chain_end(&b->at, &chain);
-		const struct point_name end = {last.wall_ms + 1, last.to_tag, POINT_TAG_END, 0,
+		const struct point_name end = {last.place + 1, last.to_tag, POINT_TAG_END, 0,
 					       POINT_VOLUME_END};
 		const struct repo_volume volume = volume_of(target, volume_id);
 		if (!err && (term || !chain.may_be_cut)) /* the marker would hide the cut */
@@ -549,6 +612,24 @@ int repo_points_end(struct target *target, const struct uuid *volume_id, const s
 	}
 	free(bases);
 	backup_list_free(&list);
+	return err;
+}
+
+int repo_points_last_place(struct target *target, const struct uuid *volume_id, uint64_t *place,
+			   struct objects_why *why)
+{
+	const struct repo_volume volume = volume_of(target, volume_id);
+	struct page *p = mem_alloc(sizeof(*p));
+	struct point_name name;
+	int err = 0;
+	*place = 0;
+	for (page_init(p, &volume, 0, POINT_LATEST); !err && !p->is_last;) {
+		err = page_next(p, why);
+		for (size_t i = 0; i < p->count; i++)
+			*place = entry_parse(p, i, &name) ? name.place : *place;
+	}
+	objects_listing_free(&p->listing);
+	free(p);
 	return err;
 }
 
@@ -561,14 +642,14 @@ static int entry_delete(void *ctx, size_t index, struct objects_why *why)
 }
 
 int repo_points_delete(struct target *target, const struct uuid *volume_id, const struct term *term,
-		       uint64_t until_ms, struct objects_why *why)
+		       uint64_t until_place, struct objects_why *why)
 {
 	struct repo_volume volume = {.id = *volume_id};
 	int err = repo_enter(target, &volume.repo, why);
 	if (err)
 		return err;
 	struct page *p = mem_alloc(sizeof(*p));
-	for (page_init(p, &volume, 0, until_ms); !err && !p->is_last;) {
+	for (page_init(p, &volume, 0, until_place); !err && !p->is_last;) {
 		err = page_next(p, why);
 		if (!err && p->count)
 			err = volume_term_check(&volume, term, why);

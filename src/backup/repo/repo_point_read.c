@@ -103,8 +103,10 @@ int repo_points_outcome(struct target *target, const struct uuid *volume_id, con
 		err = part_fetch(&r, 0, why);
 	if (!err && r.fetches->err)
 		err = fetch_failed(r.fetches, why);
-	if (!err)
+	if (!err) {
 		*out = r.fetches->part.step;
+		out->wall_ms = p->wall_ms;
+	}
 	fetches_free(&r);
 	return err;
 }
@@ -141,7 +143,10 @@ int repo_points_replay(struct target *target, const struct uuid *volume_id, cons
 		       struct objects_why *why)
 {
 	struct ahead ahead = {chain};
-	while (ahead.point < chain->count && chain->points[ahead.point].wall_ms <= at->wall_ms)
+	const struct point *arrival = point_chain_arrival(chain, &at->content_id);
+	ahead.point = arrival ? (size_t)(arrival - chain->points) + 1 : 0;
+	while (ahead.point < chain->count && chain->points[ahead.point].place <= point_place(at) &&
+	       point_is_empty(&chain->points[ahead.point]))
 		ahead.point++;
 	if (ahead.point == chain->count)
 		return 0;
@@ -157,7 +162,7 @@ int repo_points_replay(struct target *target, const struct uuid *volume_id, cons
 	uint64_t size_bytes = 0;
 	for (size_t i = ahead.point; !err && i < chain->count; i++) {
 		const struct point *p = &chain->points[i];
-		struct point_position to = {at->content_id, p->wall_ms};
+		struct point_position to = {at->content_id, p->wall_ms, p->place};
 		if (p->from_tag != point_tag(&at->content_id))
 			err = not_continued(why);
 		for (uint32_t j = 0; !err && !point_is_empty(p) && j < p->part_count; j++) {

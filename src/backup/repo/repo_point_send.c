@@ -113,13 +113,21 @@ int repo_point_send(struct target *target, const struct uuid *volume_id, const s
 		    bool may_be_begun, const struct point_source *source, struct repo_control *control,
 		    struct objects_why *why)
 {
-	assert(step->wall_ms && step->wall_ms <= POINT_WALL_MS_MAX);
+	assert(step->wall_ms && step->wall_ms <= step->place && step->place <= POINT_WALL_MS_MAX);
 	struct sending s = {.volume.id = *volume_id, .step = step, .source = source};
 	task_init(&s.task, control);
 	int err = repo_enter(target, &s.volume.repo, why);
 	if (!err && may_be_begun)
-		err = point_parts_list(&s.volume, step->wall_ms - 1, step->wall_ms, &s.stored,
-				       &s.stored_count, why);
+		err = point_parts_list(&s.volume, step->place - 1, step->place, &s.stored, &s.stored_count,
+				       why);
+	/* The note goes first, so that the point is never whole without its time. */
+	if (!err && (step->place != step->wall_ms || step->clock_step_ms)) {
+		char key[OBJECTS_KEY_MAX], suffix[POINT_NOTE_SIZE];
+		const struct point_name name =
+			point_name_of(&(struct point_part){*step, .end_bytes = POINT_VOLUME_END}, 0);
+		point_note_format(&(struct point_note){step->wall_ms, step->clock_step_ms}, suffix);
+		err = objects_put(target->store, point_key(&s.volume, &name, suffix, key), "", 0, why);
+	}
 	while (!err && s.next_bytes != POINT_VOLUME_END) {
 		size_t count = 0;
 		while (!err && count < PARTS_AT_ONCE) {

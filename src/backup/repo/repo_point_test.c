@@ -18,6 +18,7 @@
 /* Version 0 of a block is zeroes. */
 struct state {
 	struct point_position at;
+	int64_t clock_step_ms;
 	uint32_t blocks, versions[BLOCKS_MAX];
 };
 
@@ -64,6 +65,8 @@ static struct state *change(uint32_t count, uint32_t growth_blocks)
 	struct state *s = &states[state_count++];
 	*s = s[-1];
 	s->at.wall_ms += EVERY_MS;
+	s->at.place = u64_max(s->at.wall_ms, point_place(&s[-1].at) + 1);
+	s->clock_step_ms = 0;
 	s->blocks += growth_blocks;
 	if (count || growth_blocks)
 		s->at.content_id = rt_random_uuid(rt_current());
@@ -124,8 +127,9 @@ static int pair_read(void *ctx, const struct point_part *part)
 
 static int pair_send(struct pair *p, bool may_be_begun)
 {
-	const struct point_step step = {p->from->at.content_id, p->to->at.content_id, p->to->at.wall_ms,
-					(uint64_t)p->to->blocks * BLOCK};
+	const struct point_step step = {p->from->at.content_id,	 p->to->at.content_id,
+					p->to->at.wall_ms,	 (uint64_t)p->to->blocks * BLOCK,
+					point_place(&p->to->at), p->to->clock_step_ms};
 	return repo_point_send(target, &volume_id, &step, may_be_begun,
 			       &(struct point_source){pair_changes, pair_read, p}, NULL, &why);
 }
@@ -233,7 +237,7 @@ static bool is_done;
 
 static void story_main(void *arg)
 {
-	states[0] = (struct state){{uuid_of(1), FIRST_MS}, BLOCKS_MAX / 2};
+	states[0] = (struct state){{uuid_of(1), FIRST_MS, FIRST_MS}, .blocks = BLOCKS_MAX / 2};
 	state_count = 1;
 	backups = (struct backup_list){infos};
 	back_up(states);
@@ -464,6 +468,81 @@ STORY(a_lost_point_cuts_the_chain_and_an_upload_or_a_line_that_was_given_up_does
 	MUST(pair_send(&(struct pair){&states[3], change(10, 0)}, false));
 	send(change(10, 0));
 	CHECK_EQ(cut_ms(), 0);
+}
+
+/* The next point, after the clock was changed by so many intervals. A step that is not measured is between two nodes. */
+static const struct state *step_send(int intervals, bool is_measured)
+{
+	struct state *s = change(10, 0);
+	const int64_t step_ms = intervals * (int64_t)EVERY_MS + (intervals > 0 ? 1 : -1);
+	s->at.wall_ms += (uint64_t)step_ms;
+	s->at.place = u64_max(s->at.wall_ms, s[-1].at.place + 1);
+	s->clock_step_ms = is_measured ? step_ms : 0;
+	send(s);
+	return s;
+}
+
+/* Of what a time gives; -1: it is refused. */
+static long state_at(uint64_t at_ms)
+{
+	const int err = restore(at_ms);
+	CHECK(!err || err == OXE_RANGE);
+	return err ? -1 : restored_state() - states;
+}
+
+STORY(only_the_times_of_a_wrong_clock_are_in_doubt_and_each_point_keeps_its_own, 4)
+{
+	const int intervals = passphrase ? 100 : -100;
+	send(change(10, 0));
+	step_send(intervals, true);
+	send(change(10, 0));
+	back_up(&states[3]);
+	step_send(-intervals, true);
+	send(change(0, 0));
+	send(change(10, 0));
+	back_up(&states[6]);
+	send(change(10, 0));
+	for (long i = 0; i <= 7; i++) {
+		CHECK(state_at(states[i].at.wall_ms) == i);
+		CHECK(state_at(states[i].at.wall_ms + 10000) == (i == 2 || i == 3 || i == 7 ? -1 : i));
+	}
+	CHECK(state_at(FIRST_MS + 2 * EVERY_MS + 10000) == -1 && state_at(POINT_LATEST) == 7 && !cut_ms());
+}
+
+STORY(a_time_that_two_clocks_have_shown_is_the_present_ones, 1)
+{
+	for (unsigned i = 0; i < 4; i++)
+		send(change(10, 0));
+	step_send(-3, false);
+	send(change(10, 0));
+	CHECK(state_at(states[5].at.wall_ms + 10000) == 5);
+	CHECK(state_at(states[1].at.wall_ms + 10000) == -1 && state_at(states[3].at.wall_ms + 10000) == -1);
+	CHECK(state_at(states[2].at.wall_ms) == 2);
+}
+
+STORY(points_that_have_only_their_places_give_no_time_but_the_latest_data, 1)
+{
+	send(change(10, 0));
+	step_send(100, false);
+	for (unsigned i = 0; i < 3; i++) {
+		struct state *s = change(10, 0);
+		s->at.wall_ms = s->at.place = s[-1].at.place + 1;
+		send(s);
+	}
+	CHECK(state_at(FIRST_MS + 10000) == 0 && state_at(FIRST_MS + 5 * EVERY_MS) == -1);
+	CHECK(state_at(POINT_LATEST) == 5);
+}
+
+STORY(a_chain_stays_when_a_later_one_has_earlier_times, 1)
+{
+	for (unsigned i = 0; i < 3; i++)
+		send(change(10, 0));
+	struct state *s = change(10, 0);
+	s->at.wall_ms = s->at.place = FIRST_MS - 5 * EVERY_MS;
+	back_up(s);
+	send(change(10, 0));
+	CHECK(state_at(POINT_LATEST) == 5 && state_at(s->at.wall_ms + 10000) == 4);
+	CHECK(state_at(states[3].at.wall_ms) == 3 && state_at(states[2].at.wall_ms + 10000) == -1);
 }
 
 STORY(a_successor_sends_only_the_parts_that_are_missing, 1)

@@ -49,6 +49,7 @@ static void options_inherit(const struct term *term, const char *own, const char
 					      BACKUP_OPTION_HANDED_OVER "=",
 					      BACKUP_OPTION_RECORD_LOST "=",
 					      BACKUP_OPTION_BEFORE_POINTS "=",
+					      BACKUP_OPTION_AFTER_POINTS "=",
 					      BACKUP_OPTION_POINT "=",
 					      "group_size=",
 					      "overdue_s=",

@@ -149,6 +149,7 @@ static void windows_push(struct call *c, const char *target, const struct backup
 			js_set_time(o, "last", found[i].last_ms * NS_PER_MS);
 			js_set_time(o, "longest_step_from", found[i].jump_begin_ms * NS_PER_MS);
 			js_set_time(o, "longest_step_to", found[i].jump_end_ms * NS_PER_MS);
+			js_set_bool(o, "is_in_doubt", found[i].ahead_ms != 0);
 			js_set_u64(o, "point_count", found[i].point_count);
 			js_set_u64(o, "stored_bytes", found[i].stored_bytes);
 			js_push(windows, o);

@@ -155,6 +155,7 @@ int backup_point_choose(struct backups *b, const char *target, const char *ref, 
 	struct open_target *t;
 	struct backup_info latest;
 	out->chain = (struct point_list){0};
+	out->refusal = POINT_REFUSED_NO_WINDOW;
 	int err = target_visit(b, target, 0, &t, why);
 	if (!err)
 		err = target_failed(t, backup_target_find(&t->public, ref, &latest, &said), &said, why);
@@ -163,6 +164,8 @@ int backup_point_choose(struct backups *b, const char *target, const char *ref, 
 					      out, &said);
 		err = err == OXE_RANGE ? backup_point_refuse(target, &latest, &said, why)
 				       : target_failed(t, err, &said, why);
+		if (err == OXE_INVAL && out->refusal == POINT_REFUSED_IN_DOUBT)
+			why->reason = "TimeInDoubt";
 	}
 	target_leave(t);
 	return err;

@@ -2,7 +2,7 @@
  * backup_create.c: the job that makes a backup. See backup.h.
  *
  *     spec         name, origin, snapshot (its id), takes_snapshot, keeps_snapshot, skip_damaged, verify_percent, keeps_failure,
- *                  verify_day, overdue_s, group_size, has_position, group_ms, request_digest
+ *                  verify_day, overdue_s, group_size, has_position, group_ms, beside_points, request_digest
  *     checkpoint   once the snapshot exists: content, created_wall_ns, size_bytes; at the end also the bytes read, sent, resumed and damaged,
  *                  and what its check has found for the last-backup record
  *
@@ -276,6 +276,8 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	if (group_ms || hands_over ||
 	    (sender && !*sender->group && !request->snapshot && !request->drops_snapshot))
 		js_set_bool(job.spec, "has_position", true);
+	if (sender)
+		js_set_bool(job.spec, "beside_points", true);
 	if (group_ms)
 		js_set_u64(job.spec, "group_ms", group_ms);
 	/* Kubernetes repeats its request for ever. Once a failure is forgotten, that would back up later data under the old time. */
@@ -546,7 +548,7 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 
 /* The snapshot of the last backup, or else the one that was kept, if it still exists and is an ancestor. Otherwise both ids stay nil. */
 static int base_choose(struct backup_source *source, const char *target, struct uuid *base_content_id,
-		       struct node_why *why)
+		       uint64_t *base_wall_ns, struct node_why *why)
 {
 	struct node *n = source->node;
 	const struct document *last = last_document(n, &source->volume_id, target);
@@ -570,6 +572,7 @@ static int base_choose(struct backup_source *source, const char *target, struct 
 		if (!err) {
 			source->base_id = candidates[i];
 			*base_content_id = snapshot_content_id(&s, target);
+			*base_wall_ns = s.info.created_wall_ns;
 			break;
 		}
 	}
@@ -598,11 +601,31 @@ static bool is_wanted(struct node *n, const struct job *job, const struct backup
 	return is_of_volume && strcmp(found->name, wanted->name) == 0;
 }
 
+static bool is_newest(const struct backup_info *info)
+{
+	return backup_option_get(info, BACKUP_OPTION_NEW_SNAPSHOT, (char[2]){}, 2);
+}
+
+/* A snapshot that descends from the latest backup's is newer, even if the clock was set back between them. */
+static int descent_note(struct open_target *t, const struct uuid *base_content_id, struct backup_info *info,
+			struct node_why *why)
+{
+	struct objects_why said = {""};
+	[[gnu::cleanup(backup_list_free)]] struct backup_list list;
+	const int err = target_list(t->public.target, &info->volume_id, &list, &said);
+	size_t count = list.count;
+	while (count && !list.backups[count - 1].is_complete)
+		count--;
+	if (!err && count && uuid_equal(&list.backups[count - 1].snapshot_id, base_content_id))
+		backup_option_add(info, mem_strdup(BACKUP_OPTION_NEW_SNAPSHOT "=1\n"));
+	return target_failed(t, err, &said, why);
+}
+
 static int snapshot_send(struct open_target *t, struct job_run *run, struct backup_info *info,
 			 struct node_why *why)
 {
 	const struct job *job = job_of(run);
-	const struct backup_info wanted = *info;
+	struct backup_info wanted = *info;
 	struct node *n = t->backups->node;
 	struct backup_source source;
 	struct objects_why said = {""};
@@ -620,13 +643,18 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 	t->control.ctx = run;
 	for (bool uses_base = true;; uses_base = false) {
 		struct uuid base_content_id = {0};
+		uint64_t base_wall_ns = 0;
 		source = (struct backup_source){.node = n,
 						.run = run,
 						.volume_id = job->volume_id,
 						.snapshot_id = snapshot.id,
 						.was_replaced = was_replaced,
 						.skips_damage = js_true(js_get(job->spec, "skip_damaged"))};
-		if (uses_base && (err = base_choose(&source, job->target, &base_content_id, why)) != 0)
+		if (uses_base &&
+		    (err = base_choose(&source, job->target, &base_content_id, &base_wall_ns, why)) != 0)
+			return err;
+		if (base_wall_ns > wanted.created_wall_ns && !is_newest(&wanted) &&
+		    (err = descent_note(t, &base_content_id, &wanted, why)) != 0)
 			return err;
 		const struct repo_source reader = source_for_repo(&source, &base_content_id);
 		err = repo_backup(t->public.target, &wanted, &reader, &t->control, info, &said);
@@ -688,10 +716,8 @@ static int findings_report(struct backups *b, const struct job *job, const struc
 		if (!is_own)
 			js_set_text(result, "foreign_backup", info->name);
 		else if (!info->damaged_bytes)
-			usable_ns = uuid_equal(&info->id, &job->id) &&
-						    js_true(js_get(job->spec, "takes_snapshot"))
-					    ? info->created_wall_ns
-					    : u64_max(usable_ns, info->created_wall_ns);
+			usable_ns = is_newest(info) ? info->created_wall_ns
+						    : u64_max(usable_ns, info->created_wall_ns);
 	}
 	js_set_u64(result, "sequence", all->backups[all->count - 1].sequence);
 	js_set_u64(result, "usable_wall_ns", usable_ns);
@@ -709,7 +735,6 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 		.percent = (uint32_t)u64_min(document_u64(job->spec, "verify_percent"), 100),
 		.first_percent = (uint32_t)(document_u64(d ? d->value : NULL, "verified_percent") % 100),
 		.inventory = inventory_of(d ? d->value : NULL)};
-	const struct backup_info wanted = *info;
 	const struct term term = term_of_backup(info);
 	struct repo_verified found = {0};
 	struct objects_why said = {""};
@@ -719,6 +744,16 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 	if (!err)
 		err = last_recount(t, &job->volume_id, &found.backups, had_failed ? &check.inventory : NULL,
 				   why);
+	/* Only a volume that has had points needs this option. */
+	bool has_had_points = false;
+	for (size_t i = 0; !err && i < found.backups.count; i++)
+		has_had_points |=
+			backup_point_position(&found.backups.backups[i], &(struct point_position){});
+	if (has_had_points && !js_true(js_get(job->spec, "beside_points")) &&
+	    !js_true(js_get(job->spec, "has_position")) &&
+	    (js_true(js_get(job->spec, "takes_snapshot")) || document_u64(job->spec, BACKUP_OPTION_GROUP)))
+		backup_option_add(info, mem_strdup(BACKUP_OPTION_AFTER_POINTS "=1\n"));
+	const struct backup_info wanted = *info;
 	check.percent = 0;
 	check.suspect = (struct image_range){0};
 	/* A damaged result is deleted and sent again, but not that of an earlier run: a restored metastore may have brought back a job that was
@@ -769,7 +804,7 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 	int err = job->checkpoint ? job_checkpoint_confirm(run, why) : snapshot_secure(b->node, run, why);
 	struct point_sender *sender = point_sender_to(b, &job->volume_id, job->target);
 	if (sender) /* so that the chain reaches this backup, however long its interval is */
-		sender->due_wall_ns = 0;
+		sender->due_ns = 0;
 	if (!err)
 		err = job_turn(run, why);
 	if (!err)

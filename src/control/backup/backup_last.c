@@ -269,6 +269,7 @@ int last_record(struct backups *b, const struct job *job, struct node_why *why)
 		else if (js_get(record, "usable_wall_ns"))
 			js_set_u64(record, "usable_wall_ns", u64_max(usable_of(record), taken_ns));
 		if (js_true(js_get(job->spec, "takes_snapshot")) ||
+		    taken_ns == document_u64(job->checkpoint, "usable_wall_ns") ||
 		    taken_ns > document_u64(record, "good_wall_ns"))
 			js_set_u64(record, "good_wall_ns", taken_ns);
 		if (document_u64(record, "failed_wall_ns") > rt_wall_ns(node_rt(n)))

@@ -42,7 +42,7 @@ int backup_points_after(struct target *target, const struct backup_info *backup,
 {
 	struct point_position at;
 	*chain = (struct point_list){0};
-	return backup_point_position(backup, &at) && at.wall_ms < until_ms
+	return backup_point_position(backup, &at) && until_ms && at.wall_ms != until_ms
 		       ? repo_points_follow(target, &backup->volume_id, &at, until_ms, chain, said)
 		       : 0;
 }

@@ -17,8 +17,8 @@
 #define LATE_INTERVALS	6u
 #define LATE_MIN_MS	(5 * 60 * 1000u)
 #define RECENT_MS	(30 * 60 * 1000u) /* twice that is one listing at any interval */
-#define RECENT_EVERY_MS (5 * 60 * 1000u)
-#define TERM_EVERY_MS	60000u /* at most, while a volume is written and its interval allows */
+#define RECENT_EVERY_NS (5 * 60 * NS_PER_S)
+#define TERM_EVERY_NS	(60 * NS_PER_S) /* at most, while a volume is written and its interval allows */
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -40,6 +40,65 @@ struct step {
 	int volume_err;
 	const struct point_revert *revert; /* set while `from` is the snapshot that the volume went back to */
 };
+
+/* ---- the clocks ---- */
+
+static int64_t steady_ms(const struct backups *b)
+{
+	return (int64_t)(rt_now_ns(node_rt(b->node)) / NS_PER_MS);
+}
+
+/* A clock is known by what it adds to the monotonic one. */
+static int64_t own_clock_ms(const struct backups *b)
+{
+	return (int64_t)(rt_wall_ns(node_rt(b->node)) / NS_PER_MS) - steady_ms(b);
+}
+
+static int64_t position_clock_ms(const struct point_sender *s)
+{
+	return (int64_t)s->at.wall_ms - s->at_steady_ms;
+}
+
+static bool clocks_differ(int64_t a_ms, int64_t b_ms)
+{
+	return llabs(a_ms - b_ms) > POINT_CLOCK_SLACK_MS;
+}
+
+bool point_sender_clock_has_stepped(struct backups *b, struct point_sender *s)
+{
+	if (!clocks_differ(own_clock_ms(b), s->clock_ms))
+		return false;
+	s->clock_ms = own_clock_ms(b);
+	s->clock_ns = rt_now_ns(node_rt(b->node));
+	return true;
+}
+
+/* By how much the clock that dated the next point differs from the position's. A snapshot may have waited since before a step, and a group's
+ * has the time of another node. So a clock counts only if by it, that time lies between the position and now. */
+static int64_t clock_step_ms(const struct step *t, uint64_t wall_ms)
+{
+	const struct point_sender *s = t->sender;
+	const int64_t now_ms = steady_ms(t->backups), before_ms = position_clock_ms(s);
+	const bool is_latest = t->to == &t->stops[t->count - 1];
+	const int64_t clocks_ms[] = {is_latest ? own_clock_ms(t->backups) : before_ms, before_ms,
+				     own_clock_ms(t->backups)};
+	int64_t clock_ms = (int64_t)wall_ms - now_ms;
+	for (size_t i = ARRAY_COUNT(clocks_ms); i-- > 0;) {
+		const int64_t taken_ms = (int64_t)wall_ms - clocks_ms[i];
+		if (taken_ms >= s->at_steady_ms - POINT_CLOCK_SLACK_MS &&
+		    taken_ms <= now_ms + POINT_CLOCK_SLACK_MS)
+			clock_ms = clocks_ms[i];
+	}
+	return clocks_differ(clock_ms, before_ms) ? clock_ms - before_ms : 0;
+}
+
+static void current_set(const struct backups *b, struct point_sender *s, int64_t at_steady_ms)
+{
+	s->current_steady_ms = at_steady_ms;
+	s->current_wall_ms = at_steady_ms + own_clock_ms(b);
+	s->knows_current = true;
+	s->earlier_lag_ms = 0;
+}
 
 /* ---- the senders ---- */
 
@@ -67,7 +126,10 @@ struct point_sender *point_sender_add(struct backups *b, const struct uuid *volu
 {
 	struct point_sender *s = mem_zalloc(sizeof(*s));
 	s->volume_id = *volume_id;
-	s->added_wall_ms = rt_wall_ns(node_rt(b->node)) / NS_PER_MS;
+	s->clock_ms = own_clock_ms(b);
+	s->clock_ns = rt_now_ns(node_rt(b->node));
+	s->current_steady_ms = steady_ms(b);
+	s->current_wall_ms = s->current_steady_ms + s->clock_ms;
 	snprintf(s->target, sizeof(s->target), "%s", target);
 	list_add_tail(&b->senders, &s->link);
 	return s;
@@ -84,13 +146,16 @@ void point_sender_remove(struct point_sender *s)
 
 uint64_t point_sender_lag_ms(struct backups *b, const struct point_sender *s, bool *is_late)
 {
-	const uint64_t now_ms = rt_wall_ns(node_rt(b->node)) / NS_PER_MS;
-	const uint64_t lag_ms = now_ms - u64_min(now_ms, u64_or(s->current_wall_ms, s->added_wall_ms));
+	/* The wall clock may be set back, and the monotonic one stands still while a machine is suspended. */
+	const int64_t passed_ms = steady_ms(b) - s->current_steady_ms,
+		      shown_ms = steady_ms(b) + own_clock_ms(b) - s->current_wall_ms;
+	const uint64_t lag_ms =
+		u64_max(passed_ms > 0 ? (uint64_t)passed_ms : 0, shown_ms > 0 ? (uint64_t)shown_ms : 0);
 	/* A first backup may wait for others, and has conditions of its own. */
 	*is_late = lag_ms > u64_max(LATE_INTERVALS * s->every_s * 1000, LATE_MIN_MS) &&
 		   !(s->needs_backup && !s->err &&
 		     backup_source_check(b, &s->volume_id, NULL, &(struct node_why){0}) != 0);
-	return lag_ms;
+	return lag_ms + s->earlier_lag_ms;
 }
 
 uint64_t point_sender_news(struct backups *b, const struct point_sender *s)
@@ -262,26 +327,43 @@ static int hidden_delete(const struct step *t, const struct stop *end, struct no
 
 /* ---- finding the position ---- */
 
-/* Sets t->from if a snapshot has the content at the end of the chain that begins at `base`, and that end is before until_ms. */
-static int chain_end_find(struct step *t, const struct point_position *base, uint64_t until_ms,
+struct chain_end {
+	const struct stop *stop; /* that has its content; NULL: none does, or the chain was ended */
+	struct point point, newest;
+	bool is_base;
+};
+
+static int chain_end_find(struct step *t, const struct point_position *base, struct chain_end *out,
 			  struct node_why *why)
 {
 	struct objects_why said = {""};
 	struct point_list chain;
 	const int err =
-		repo_points_follow(t->target->public.target, &t->io.id, base, until_ms, &chain, &said);
-	const struct point end = point_chain_end(base, &chain);
-	for (size_t i = 0; !err && !chain.is_ended && end.wall_ms < until_ms && i < t->count; i++) {
-		if (point_tag(&t->stops[i].at.content_id) != end.to_tag)
-			continue;
-		t->from = &t->stops[i];
-		t->sender->snapshot_id = t->from->id;
-		t->sender->at = (struct point_position){t->from->at.content_id, end.wall_ms};
-		t->sender->current_wall_ms = u64_max(t->sender->current_wall_ms, end.wall_ms);
-		t->sender->may_be_begun = true;
-	}
+		repo_points_follow(t->target->public.target, &t->io.id, base, POINT_LATEST, &chain, &said);
+	*out = (struct chain_end){nullptr, point_chain_end(base, &chain), chain.newest, !chain.count};
+	for (size_t i = 0; !err && !chain.is_ended && i < t->count; i++)
+		if (point_tag(&t->stops[i].at.content_id) == out->point.to_tag)
+			out->stop = &t->stops[i];
 	point_list_free(&chain);
 	return target_failed(t->target, err, &said, why);
+}
+
+static void position_take(struct step *t, const struct chain_end *end)
+{
+	struct point_sender *s = t->sender;
+	t->from = end->stop;
+	s->snapshot_id = t->from->id;
+	s->at = (struct point_position){t->from->at.content_id, end->point.wall_ms, end->point.place};
+	s->may_be_begun = true;
+	/* A new chain goes on above all earlier ones, whatever their clocks said. A point that was begun keeps its place. */
+	const bool is_begun = end->newest.from_tag == end->point.to_tag;
+	s->used_place = end->is_base && end->newest.place ? end->newest.place - is_begun : 0;
+	/* A time in the future is by another clock, and tells no age. */
+	const int64_t now_ms = steady_ms(t->backups),
+		      then_ms = (int64_t)s->at.wall_ms - own_clock_ms(t->backups);
+	s->at_steady_ms = then_ms < now_ms ? then_ms : now_ms;
+	if (then_ms <= now_ms && (!s->knows_current || then_ms > s->current_steady_ms))
+		current_set(t->backups, s, then_ms);
 }
 
 /* A point needs no lock, so nothing else would stop a cluster whose volume another has taken over. */
@@ -289,7 +371,7 @@ static int backups_read(struct step *t, struct backup_list *list, struct node_wh
 {
 	struct objects_why said = {""};
 	struct term_loss loss;
-	t->sender->term_read_ms = rt_wall_ns(node_rt(t->backups->node)) / NS_PER_MS;
+	t->sender->term_due_ns = rt_now_ns(node_rt(t->backups->node)) + TERM_EVERY_NS;
 	int err = target_borrow(t, why);
 	if (!err)
 		err = target_failed(t->target, target_list(t->target->public.target, &t->io.id, list, &said),
@@ -302,7 +384,7 @@ static int backups_read(struct step *t, struct backup_list *list, struct node_wh
 	return err;
 }
 
-/* The chain may not have reached the latest backup yet, so the one before it is tried first. A backup counts from its start. */
+/* Until a point leads on from the latest backup, the chain of the one before may have yet to reach it. A backup counts from its start. */
 static int position_find(struct step *t, struct node_why *why)
 {
 	struct point_position bases[2] = {0}, at;
@@ -316,10 +398,17 @@ static int position_find(struct step *t, struct node_why *why)
 		}
 	}
 	backup_list_free(&list);
-	if (!err && bases[0].wall_ms)
-		err = chain_end_find(t, &bases[0], bases[1].wall_ms, why);
-	if (!err && !t->from && bases[1].wall_ms)
-		err = chain_end_find(t, &bases[1], POINT_LATEST, why);
+	struct chain_end latest = {}, earlier = {};
+	if (!err && bases[1].wall_ms)
+		err = chain_end_find(t, &bases[1], &latest, why);
+	if (!err && bases[0].wall_ms && latest.is_base)
+		err = chain_end_find(t, &bases[0], &earlier, why);
+	const bool is_behind = earlier.stop && (!latest.stop || earlier.stop <= latest.stop);
+	if (!err && (is_behind || latest.stop))
+		position_take(t, is_behind ? &earlier : &latest);
+	if (err && !t->sender->knows_current)
+		t->sender->earlier_lag_ms =
+			(uint64_t)llabs(t->sender->current_wall_ms - (int64_t)t->stops->at.wall_ms);
 	if (err || !t->count)
 		return err;
 	/* The other members may have sent the points after the group's last backup, whose own may not have begun. */
@@ -400,13 +489,13 @@ static int part_read(void *ctx, const struct point_part *part)
 }
 
 /* A standby in another cluster can tell of damage only by its mark. The hourly check finds what is older, or what a failure here misses. */
-static void recent_list(struct step *t, uint64_t now_ms)
+static void recent_list(struct step *t, uint64_t now_ns)
 {
 	struct point_sender *s = t->sender;
 	struct point_list chain = {0};
-	if (s->recent->wall_ms && now_ms - s->listed_ms < RECENT_EVERY_MS)
+	if (s->recent->wall_ms && now_ns - s->listed_ns < RECENT_EVERY_NS)
 		return;
-	s->listed_ms = now_ms;
+	s->listed_ns = now_ns;
 	const bool is_cut =
 		s->recent->wall_ms && !uuid_equal(&s->recent->content_id, &s->at.content_id) &&
 		repo_points_follow(t->target->public.target, &s->volume_id, s->recent, s->at.wall_ms, &chain,
@@ -424,21 +513,28 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 {
 	struct point_sender *s = t->sender;
 	struct objects_why said = {""};
-	const struct point_step step = {s->at.content_id, t->to->at.content_id,
-					u64_max(wall_ms, s->at.wall_ms + 1), t->to->size_bytes};
+	const uint64_t now_ns = rt_now_ns(node_rt(t->backups->node));
+	const struct point_step step = {
+		.from_id = s->at.content_id,
+		.to_id = t->to->at.content_id,
+		.wall_ms = wall_ms,
+		.size_bytes = t->to->size_bytes,
+		.place = u64_max(wall_ms, u64_max(point_place(&s->at), s->used_place) + 1),
+		.clock_step_ms = clock_step_ms(t, wall_ms)};
 	struct repo_control control = {0};
 	struct backup_list list = {0};
-	const bool reads_term =
-		t->to != t->from && wall_ms + s->every_s * 1000 > s->term_read_ms + TERM_EVERY_MS;
+	const bool reads_term = t->to != t->from && now_ns + s->every_s * NS_PER_S > s->term_due_ns;
 	int err = reads_term ? backups_read(t, &list, why) : target_borrow(t, why);
 	backup_list_free(&list);
 	if (err)
 		return err;
-	recent_list(t, wall_ms);
+	recent_list(t, now_ns);
 	err = repo_point_send(t->target->public.target, &s->volume_id, &step,
 			      s->may_be_begun && t->to != t->from,
 			      &(struct point_source){changes_list, part_read, t}, &control, &said);
 	s->may_be_begun = err != 0;
+	if (t->to == t->from) /* even after an error, it may have arrived */
+		s->used_place = step.place;
 	s->sent_bytes += control.progress.sent_bytes;
 	s->sent_count += !err;
 	if (err && t->volume_err)
@@ -447,8 +543,9 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 		return target_failed(t->target, err, &said, why);
 	t->revert = NULL;
 	s->snapshot_id = t->to->id;
-	s->at = (struct point_position){step.to_id, step.wall_ms};
-	s->current_wall_ms = wall_ms;
+	s->at_steady_ms = (int64_t)wall_ms - position_clock_ms(s) - step.clock_step_ms;
+	s->at = (struct point_position){step.to_id, wall_ms, step.place};
+	current_set(t->backups, s, s->at_steady_ms);
 	return 0;
 }
 
@@ -456,7 +553,6 @@ static int step_take(struct step *t, struct node_why *why)
 {
 	struct point_sender *s = t->sender;
 	struct node *n = t->backups->node;
-	const uint64_t now_ms = rt_wall_ns(node_rt(n)) / NS_PER_MS;
 	int err = volume_io_open(n, &s->volume_id, &t->io, why);
 	if (!err && volume_io_is_marked(&t->io))
 		err = why_set(why, OXE_BUSY, "the volume's content is being replaced");
@@ -486,7 +582,11 @@ static int step_take(struct step *t, struct node_why *why)
 	/* A backup's snapshot may be deleted at any time, so it is left even if nothing has changed. */
 	if (t->from == &t->stops[t->count - 1] && !*s->group && !t->awaits_group) {
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
-		if (now_ms >= s->at.wall_ms + POINT_IDLE_MS) /* an empty point needs the replicas' word */
+		const int64_t now_ms = steady_ms(t->backups);
+		const uint64_t wall_ms = rt_wall_ns(node_rt(n)) / NS_PER_MS;
+		const bool is_due = now_ms >= s->at_steady_ms + POINT_IDLE_MS ||
+				    clocks_differ(own_clock_ms(t->backups), position_clock_ms(s));
+		if (is_due) /* an empty point needs the replicas' word */
 			s->idle_memo = 0;
 		if (!has_changed)
 			err = point_snapshot_is_behind(&t->io, &t->from->id, &s->idle_memo, &has_changed);
@@ -501,8 +601,8 @@ static int step_take(struct step *t, struct node_why *why)
 					  "cannot take a restore point's snapshot");
 		if (!has_changed) {
 			t->to = t->from;
-			s->current_wall_ms = now_ms;
-			return now_ms >= s->at.wall_ms + POINT_IDLE_MS ? point_send(t, now_ms, why) : 0;
+			current_set(t->backups, s, now_ms);
+			return is_due ? point_send(t, wall_ms, why) : 0;
 		}
 		err = stops_list(t, why);
 	}
@@ -561,6 +661,7 @@ void point_sender_step(struct backups *b, struct point_sender *s)
 	}
 	s->err = step_take(&t, &why);
 	s->why = why;
+	s->whole_steps += !s->err && !t.awaits_group;
 	s->is_target_at_fault = s->err && t.has_asked_target && !t.volume_err;
 	if (t.volume_err && point_revert_covers(s->next_revert, &s->snapshot_id))
 		t.volume_err = 0; /* a revert has deleted the snapshots meanwhile */

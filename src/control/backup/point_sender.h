@@ -9,6 +9,7 @@
  * A hidden snapshot is taken only when none is left to send, and deleted when it is left behind, so there are at most two (P4).
  * In a group, the sender takes no snapshot. Its chain passes through those of the group's points and backups only, at the times that they share.
  * Nothing is stored in the metastore: a successor finds the position from the target and the snapshots.
+ * Its timers and ages are by the monotonic clock. It measures the wall clock's steps against that, and notes them with the next point (P7).
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */
@@ -32,15 +33,22 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
+	int64_t at_steady_ms;	  /* its time by the monotonic clock */
+	uint64_t used_place;	  /* the next point's is above this too */
 	uint64_t idle_memo;	  /* for point_snapshot_is_behind() */
 	struct uuid hand_over_id; /* of a demotion's snapshot, which even a group's chain passes through */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
 	bool needs_backup;	  /* no snapshot has a content that the target has */
-	uint64_t current_wall_ms; /* the target has all that was written until then; 0: not known */
-	int err;		  /* of the last step */
+	int64_t current_steady_ms, current_wall_ms; /* the target has all that was written until then, */
+	bool knows_current;			    /* or else that is when the sender was added, */
+	uint64_t earlier_lag_ms;		    /* and the target may have lacked this much by then */
+	int err;				    /* of the last step */
 	bool is_target_at_fault;
 	struct node_why why;
-	uint64_t added_wall_ms, term_read_ms, sent_count, sent_bytes;
+	uint64_t term_due_ns, sent_count, sent_bytes;
+	uint64_t whole_steps; /* that have left no snapshot to send */
+	int64_t clock_ms;     /* the wall clock less the monotonic one, */
+	uint64_t clock_ns;    /* since then */
 	struct point_revert *revert,
 		*next_revert;	     /* see point_revert.h; a step keeps the one that it began with */
 	uint64_t reverting_until_ns; /* it takes no snapshot, which that note would lack */
@@ -49,13 +57,19 @@ struct point_sender {
 	bool is_suspect; /* of a gap, so a check is due at once */
 	struct point_position
 		recent[2]; /* earlier positions; the chain is listed from the first now and then */
-	uint64_t listed_ms, failed_restore_revision;
+	uint64_t listed_ns, failed_restore_revision;
 
 	/* Of the last check. */
-	struct point_window window;	   /* the latest; zeroed: there is none */
+	struct point_run {
+		struct uuid first_id, last_id; /* of its bases */
+		uint64_t last_ms, point_count;
+		uint64_t later_objects;	   /* all that follow its last base */
+	} window;			   /* the latest chain; zeroed: there is none */
+	struct uuid oldest_base_id;	   /* the points need no backup before it; nil: they may need any */
 	bool is_cut;			   /* it ends before what was sent, so a backup is needed */
 	uint64_t gap_begin_ms, gap_end_ms; /* between it and the one before, if that has not expired; or 0 */
-	uint64_t awaited_ms; /* it met a backup that the chain had yet to reach, and is to be repeated then */
+	struct uuid awaited_id;	  /* of a backup that the chain had yet to reach. It is to be repeated, */
+	uint64_t awaited_steps;	  /* once whole_steps is this; 0: it awaits nothing */
 	uint32_t unchecked_parts; /* sent since it began */
 	uint32_t failed_checks;	  /* in a row */
 
@@ -67,7 +81,7 @@ struct point_sender {
 	struct node_why group_why; /* why the last point of the group failed, if this member takes them */
 	bool is_running, is_checking;
 	struct node_why backup_why; /* why the last backup that it asked for was refused */
-	uint64_t due_wall_ns, backup_asked_ns, checked_wall_ns, checked_revision;
+	uint64_t due_ns, backup_asked_ns, checked_ns, checked_revision;
 	uint32_t backups_asked, failed_steps;
 };
 
@@ -79,11 +93,13 @@ struct point_sender *point_sender_add(struct backups *b, const struct uuid *volu
 void point_sender_remove(struct point_sender *s);
 /* The time of the point that a snapshot of the sender's group stands for; 0: it is none of those. */
 uint64_t point_group_ms(const struct node *n, const struct point_sender *s, const struct uuid *snapshot_id);
+/* Has the wall clock been changed, or the machine been suspended, since the last call? */
+bool point_sender_clock_has_stepped(struct backups *b, struct point_sender *s);
 /* For how long the target has lacked changes, at most. `is_late`: a person should hear of it. */
 uint64_t point_sender_lag_ms(struct backups *b, const struct point_sender *s, bool *is_late);
 /* It changes when a backup of the volume to its target has ended, or was deleted or verified. */
 uint64_t point_sender_news(struct backups *b, const struct point_sender *s);
-/* Sets is_base in those of a volume's backups that its points need (P6). keep_s counts if it has no sender. */
+/* Sets is_base in those of a volume's backups that its points need (P6). Without a sender, any may be needed unless keep_s is 0. */
 void point_bases_mark(struct backups *b, const char *target, uint64_t keep_s, struct backup_entry *entries,
 		      size_t count);
 /* Sets is_suspect in the senders of volumes whose points a restore has just failed on. */

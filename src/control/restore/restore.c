@@ -160,6 +160,7 @@ struct source {
 	uint64_t size_bytes; /* after the points */
 	struct source_points {
 		uint64_t wall_ms, tag, count, stored_bytes;
+		bool is_in_doubt;
 	} points;
 };
 
@@ -184,6 +185,7 @@ static int source_point_find(struct backup_target *t, const char *ref, uint64_t 
 					  cause);
 		source->size_bytes = outcome.size_bytes;
 	}
+	source->points.is_in_doubt = err == OXE_RANGE && choice->refusal == POINT_REFUSED_IN_DOUBT;
 	point_list_free(&choice->chain);
 	free(choice);
 	return err == OXE_CORRUPT && source->points.count
@@ -251,6 +253,8 @@ static int source_find(struct restores *r, const struct restore_request *request
 	else if (!out->info.is_complete)
 		err = why_set(why, OXE_BUSY, "backup %.200s did not finish, so it cannot be restored",
 			      request->backup);
+	if (out->points.is_in_doubt)
+		why->reason = "TimeInDoubt";
 	if (err == OXE_NOENT || err == OXE_BUSY)
 		why_hint(why, "see 'oxbow backup list --target %s'", out->target);
 	/* An instant restore serves what it can, and a standby waits for a good backup. */

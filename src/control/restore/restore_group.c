@@ -372,22 +372,20 @@ size_t standby_group_points_limit(struct restores *r, const struct job *job, str
 	if (!chain->count || !js_is_object(own) || js_get(own, "left_after"))
 		return chain->count;
 	struct members m = members_find(r, job, own);
-	uint64_t first_ms = own_ms;
+	const uint64_t claimed_ms = point_ms_of(claim_find(&m, "", &(const char *){NULL}));
+	size_t first = 0; /* the chain says who is ahead, and no clock */
 	bool is_awaited = false;
 	for (size_t i = 0; i < js_length(m.others); i++) {
 		const struct js *o = js_at(m.others, i);
 		const uint64_t ms =
 			js_true(js_get(o, "is_following")) ? document_u64(js_get(o, "point"), "ms") : 0;
-		first_ms = u64_max(first_ms, ms);
-		is_awaited |= ms < own_ms && ms + LAGGARD_MS > chain->points[chain->count - 1].wall_ms;
+		const size_t count = point_chain_count_to(chain, ms);
+		first = u64_max(first, count);
+		is_awaited |= !count && ms < own_ms &&
+			      ms + LAGGARD_MS > u64_max(own_ms, chain->points[chain->count - 1].wall_ms);
 	}
-	const uint64_t claimed_ms = point_ms_of(claim_find(&m, "", &(const char *){NULL}));
-	first_ms = claimed_ms > own_ms ? claimed_ms : first_ms;
 	js_free(m.others);
-	for (size_t i = 0; i < chain->count; i++)
-		if (chain->points[i].wall_ms == first_ms)
-			return i + 1;
-	return first_ms == own_ms && is_awaited ? 0 : chain->count;
+	return u64_or(u64_or(point_chain_count_to(chain, claimed_ms), first), is_awaited ? 0 : chain->count);
 }
 
 void standby_group_hold(struct restores *r, const struct job *job, struct js *own,

@@ -137,7 +137,7 @@ static int chain_find(const struct job *job, struct target *target, const struct
 static int position_resume(const struct volume_io *io, struct restore_points *points,
 			   struct point_position *at, struct objects_why *cause)
 {
-	struct point_step reached = {.to_id = at->content_id, .wall_ms = at->wall_ms};
+	struct point_step reached = {.to_id = at->content_id, .wall_ms = at->wall_ms, .place = at->place};
 	size_t count = 0;
 	for (uint64_t steps = 1;
 	     steps < io->marker.done_bytes / INCOMPLETE_STEP_BYTES && count < points->chain->count; count++) {
@@ -146,7 +146,7 @@ static int position_resume(const struct volume_io *io, struct restore_points *po
 	}
 	const int err = repo_points_outcome(points->target, &points->source_id, points->chain, count,
 					    &reached, cause);
-	*at = (struct point_position){reached.to_id, reached.wall_ms};
+	*at = (struct point_position){reached.to_id, reached.wall_ms, reached.place};
 	return err;
 }
 

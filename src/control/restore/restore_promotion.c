@@ -53,7 +53,7 @@ static int point_choose(struct restores *r, const struct job *job, const struct 
 		err = backup_point_choose(r->backups, job->target, source, choice->last_ms, choice, why);
 	}
 	bool is_found = !err;
-	if (err == OXE_INVAL) {
+	if (err == OXE_INVAL && choice->refusal != POINT_REFUSED_IN_DOUBT) {
 		point_list_free(&choice->chain);
 		const int latest_err =
 			backup_point_choose(r->backups, job->target, source, POINT_LATEST, choice, &ignored);

@@ -30,6 +30,12 @@ static const char *state_of(const struct job *job, bool is_standby)
 	return job->state == JOB_QUEUED ? "queued" : "running";
 }
 
+/* By this site's clock, for data with that time. */
+static uint64_t lag_begin_ns(const struct job *job, uint64_t data_wall_ns)
+{
+	return u64_or(document_u64(job->checkpoint, "lag_begin_ms") * NS_PER_MS, data_wall_ns);
+}
+
 /* If its backups do not say when the next is overdue, the source's schedule may leave out a long weekend. NULL, or a text to be free()d. */
 static char *source_silence(const struct job *job, uint64_t now_wall_ns)
 {
@@ -41,6 +47,7 @@ static char *source_silence(const struct job *job, uint64_t now_wall_ns)
 	if ((!is_at_point && !js_time(js_get(job->checkpoint, "backup_created"), &created_wall_ns)) ||
 	    !js_time(js_get(job->checkpoint, "checked"), &checked_wall_ns))
 		return NULL;
+	created_wall_ns = is_at_point ? lag_begin_ns(job, created_wall_ns) : created_wall_ns;
 	const unsigned long long age_s = (u64_max(now_wall_ns, created_wall_ns) - created_wall_ns) / NS_PER_S;
 	const uint64_t silence_s =
 		u64_max(POINT_SILENCE_S,
@@ -91,7 +98,9 @@ static struct js *standby_show(struct rt *rt, const struct job *job, const struc
 	js_set(o, "lag_s", js_null());
 	if (created_wall_ns)
 		js_set_u64(o, "lag_s",
-			   (u64_max(rt_wall_ns(rt), created_wall_ns) - created_wall_ns) / NS_PER_S);
+			   (u64_max(rt_wall_ns(rt), created_wall_ns) -
+			    u64_min(rt_wall_ns(rt), created_wall_ns)) /
+				   NS_PER_S);
 	return o;
 }
 
@@ -219,6 +228,8 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 	const char *time = js_text(js_get(job->checkpoint, "point")) ? "point" : "backup_created";
 	if (!is_standby || !js_time(js_get(job->checkpoint, time), &status->backup_wall_ns))
 		status->backup_wall_ns = 0;
+	else
+		status->backup_wall_ns = lag_begin_ns(job, status->backup_wall_ns);
 	text_free(&hint);
 	return status;
 }

@@ -273,6 +273,26 @@ static uint64_t overdue_s(const struct backup_list *list)
 	return time_s;
 }
 
+/* Notes from when its lag counts, by this site's clock. While its data stays the same, that time moves only if the clock is set back. */
+static void lag_begin_note(const struct standby *s, struct js *status, uint64_t now_ms)
+{
+	const struct js *before = job_of(s->run)->checkpoint;
+	const uint64_t data_ms = s->applied.is_point ? s->at.wall_ms : incarnation_ms(s->applied.backup);
+	uint64_t checked_ns = job_of(s->run)->created_wall_ns;
+	(void)js_time(js_get(before, "checked"), &checked_ns);
+	const uint64_t looked_ms = checked_ns / NS_PER_MS, begin_ms = document_u64(before, "lag_begin_ms");
+	/* A backup is noted when it is found, which may be a whole interval after it came. */
+	const uint64_t unseen_ms =
+		s->applied.is_point
+			? 0
+			: u64_or(document_u64(job_of(s->run)->spec, "interval_s"), STANDBY_INTERVAL_S) * 1000;
+	js_set_u64(status, "data_ms", data_ms);
+	js_set_u64(status, "lag_begin_ms",
+		   begin_ms && data_ms == document_u64(before, "data_ms")
+			   ? begin_ms - u64_min(begin_ms - 1, looked_ms - u64_min(looked_ms, now_ms))
+			   : point_lag_begin_ms(data_ms, looked_ms - u64_min(looked_ms, unseen_ms), now_ms));
+}
+
 /* What users are shown. `due`: a backup that is about to be applied, or NULL. */
 static struct js *status_of(const struct standby *s, const struct backup_info *applied,
 			    const struct backup_info *due)
@@ -306,6 +326,7 @@ static struct js *status_of(const struct standby *s, const struct backup_info *a
 	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
 	js_set_text(status, "applying", due ? due->name : NULL);
 	js_set_time(status, "checked", now_wall_ns);
+	lag_begin_note(s, status, now_wall_ns / NS_PER_MS);
 	js_set(status, "group", js_copy(s->group));
 	if (js_get(before, "namesakes"))
 		js_set_also(status, "namesakes", js_get(before, "namesakes"));
@@ -1017,7 +1038,7 @@ static int promote(struct standby *s, struct node_why *why)
 
 	struct js *result = status_of(s, NULL, NULL);
 	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS,
-		       applied_ms = s->applied.is_point ? s->at.wall_ms : incarnation_ms(s->applied.backup);
+		       applied_ms = document_u64(result, "lag_begin_ms");
 	js_set_u64(result, "lag_s", (u64_max(now_ms, applied_ms) - applied_ms) / 1000);
 	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
 	const char *first_name = document_text(job_of(s->run)->spec, "backup"),

@@ -131,7 +131,7 @@ static int chain_apply(struct standby *s, struct point_list *chain, struct node_
 	const struct point end = point_chain_end(&s->at, chain);
 	struct point_position at = s->at;
 	if (end.to_tag == point_tag(&at.content_id)) {
-		s->at.wall_ms = end.wall_ms;
+		s->at = (struct point_position){at.content_id, end.wall_ms, end.place};
 		return 0;
 	}
 	int err = job_turn(s->run, why);
@@ -139,9 +139,10 @@ static int chain_apply(struct standby *s, struct point_list *chain, struct node_
 		err = standby_head_discard(s, why);
 	if (!err)
 		err = head_replay(s, chain, &at, true, why);
-	if (err && s->is_target_at_fault && !job_error_is_temporary(err) && at.wall_ms > s->at.wall_ms) {
+	if (err && s->is_target_at_fault && !job_error_is_temporary(err) &&
+	    point_place(&at) > point_place(&s->at)) {
 		struct node_why ignored;
-		while (chain->points[chain->count - 1].wall_ms > at.wall_ms)
+		while (chain->points[chain->count - 1].place > at.place)
 			chain->count--;
 		at = s->at;
 		if (standby_head_discard(s, &ignored) == 0 && head_replay(s, chain, &at, true, &ignored) == 0)
@@ -171,7 +172,10 @@ int standby_points_follow(struct standby *s, struct node_why *why)
 							 &chain);
 	if (!err && chain.count) {
 		const struct point *last = &chain.points[chain.count - 1];
-		s->gap_ms = last->wall_ms - (chain.count > 1 ? last[-1].wall_ms : s->at.wall_ms);
+		const int64_t gap_ms =
+			(int64_t)(last->wall_ms - (chain.count > 1 ? last[-1].wall_ms : s->at.wall_ms)) -
+			last->clock_step_ms;
+		s->gap_ms = gap_ms > 0 ? (uint64_t)gap_ms : s->gap_ms;
 		s->unlinked_ns = 0;
 		err = chain_apply(s, &chain, why);
 		if (!err)
@@ -239,7 +243,14 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 		err = standby_points_follow(s, why);
 	const bool is_stuck = err ? s->is_target_at_fault && !job_error_is_temporary(err)
 				  : s->at.wall_ms == before_ms && s->changed_ns != s->looked_ns;
-	const bool is_later = latest->created_wall_ns / NS_PER_MS >= s->at.wall_ms;
+	struct point own = {s->at.wall_ms};
+	bool is_later = latest->created_wall_ns / NS_PER_MS >= own.wall_ms;
+	for (const struct backup_info *b = list->backups; b < latest; b++)
+		is_later |= uuid_equal(&b->id, &s->passed.backup.id) &&
+			    backup_outdates_chain(latest, b,
+						  &(struct point_list){.points = &own,
+								       .count = 1,
+								       .is_ended = s->points_have_ended});
 	if (backup_is_handed_over(latest)) {
 		*due = latest;
 	} else if (is_new && base.wall_ms && chain_has(&base, &beyond, &s->at)) {
@@ -251,10 +262,10 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 		const bool is_over =
 			!base.wall_ms && latest->created_wall_ns > s->at.wall_ms * NS_PER_MS + wait_ns;
 		const bool may_wait = !err && !standby_is_to_be_promoted(s);
-		/* Another chain may have earlier times, by another clock. But a promotion never gives up a later point for it. */
+		/* A promotion never gives up a later point for another chain. */
 		const bool is_left =
 			beyond.count && (!standby_is_to_be_promoted(s) ||
-					 point_chain_end(&base, &beyond).wall_ms > s->at.wall_ms);
+					 point_chain_end(&base, &beyond).place > point_place(&s->at));
 		*due = is_left || (is_later &&
 				   (!may_wait || is_over || now_ns(s) >= s->unlinked_ns + wait_ns))
 			       ? latest
@@ -271,7 +282,7 @@ static int chain_reach(struct standby *s, uint64_t goal_tag, uint64_t goal_ms, b
 		       struct node_why *why)
 {
 	struct point_list chain = {0};
-	int err = s->at.wall_ms && s->at.wall_ms < goal_ms ? chain_list(s, &s->at, goal_ms, &chain, why) : 0;
+	int err = s->at.wall_ms && s->at.wall_ms != goal_ms ? chain_list(s, &s->at, goal_ms, &chain, why) : 0;
 	*is_there = !err && s->at.wall_ms && point_chain_end(&s->at, &chain).to_tag == goal_tag;
 	if (*is_there)
 		err = chain_apply(s, &chain, why);
@@ -323,6 +334,7 @@ int standby_point_seek(struct standby *s, const struct backup_list *list, uint64
 	}
 	if (!err) {
 		s->at.wall_ms = end.wall_ms;
+		s->at.place = end.place;
 		backup_pass(s, base);
 		err = standby_advanced(s, why);
 	}

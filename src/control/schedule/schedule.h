@@ -143,6 +143,13 @@ int64_t schedule_due_s(const struct schedule *s, const struct schedule_clock *cl
 uint64_t schedule_lost_volumes(struct node *n, const struct schedule *s, struct uuid *one);
 int64_t schedule_now_s(const struct node *n);
 
+/* ---- schedule_point_share.c ---- */
+
+/* The schedule that makes the volume's restore points, with the interval and the time to keep them that serve all which share them. False: none
+ * does. `clash` may be NULL, and is set only if another schedule goes without. Does not suspend. */
+bool schedule_points_of(struct node *n, const struct scheduled_volume *v, struct schedule *out,
+			struct node_why *clash);
+
 /* ---- schedule_names.c ---- */
 
 /* Before a volume is renamed or deleted: the schedules that list it store its name. Without the metastore they do not. */

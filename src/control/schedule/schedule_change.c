@@ -483,6 +483,8 @@ static int change_store(struct schedules *ss, const struct schedule *was, enum s
 		err = selection_apply(n, spec, was, s, why);
 	if (!err && s->is_group && (spec->is_group || spec->action))
 		err = schedule_group_check(n, s, why);
+	if (!err)
+		err = schedule_points_check(n, s, was, why);
 	if (err)
 		return err;
 	struct scheduled_volume refused;

@@ -12,6 +12,7 @@ struct schedules {
 	zone_read_fn *zone_read;
 	struct list active; /* scheduler.c: one for each schedule */
 	struct duty following, points, point_checks;
+	uint64_t points_changes; /* of schedules and labels, that the senders know of */
 	struct duty crowding_points, unwanted_points;
 	struct owned_records run_records;
 	uint32_t free_workers[SCHEDULE_ACTIONS];
@@ -39,6 +40,15 @@ char *schedule_origin(const struct schedule *s, char out[BACKUP_ORIGIN_SIZE]);
 void schedule_points_start(struct schedules *ss);
 /* It is served here, and a schedule with an interval covers it. Does not suspend. */
 bool schedule_points_are_wanted(struct node *n, const struct uuid *volume_id);
+
+/* ---- schedule_point_share.c. None suspends ---- */
+
+/* False: that record is of no schedule that makes points now. */
+bool schedule_points_load(const struct document *d, struct schedule *out);
+bool schedule_points_cover(struct node *n, const struct schedule *s, const struct scheduled_volume *v);
+/* OXE_INVAL: changing `was` into `s` would make it clash with another schedule. */
+OX_CHECKED int schedule_points_check(struct node *n, const struct schedule *s, const struct schedule *was,
+				     struct node_why *why);
 
 /* ---- schedule_point_tidy.c ---- */
 

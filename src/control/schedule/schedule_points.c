@@ -2,7 +2,6 @@
 #include "control/schedule/schedule_impl.h"
 
 #include "base/log.h"
-#include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
 #include "control/group/group.h"
 
@@ -19,36 +18,10 @@
 #define CHECK_REST_NS	    (5 * NS_PER_S)
 #define REST_PER_POINT_NS   (20 * NS_PER_MS) /* so that checks cost a part of the requests that sending does */
 
-static bool schedule_load(const struct document *d, struct schedule *out)
-{
-	return document_u64(d->value, "every_s") &&
-	       schedule_decode(d->name, d->value, d->revision, out) == 0 && !out->is_paused;
-}
-
-static bool is_covered(struct node *n, const struct schedule *s, const struct scheduled_volume *v)
-{
-	struct term_loss loss;
-	return schedule_selected_ms(n, s, v) >= 0 &&
-	       !(term_is_lost(n, &v->id, &loss) && strcmp(loss.target, s->target) == 0);
-}
-
-/* Of several, the first by name counts, since a volume has one chain of hidden snapshots. */
-static bool schedule_first(struct node *n, const struct scheduled_volume *v, struct schedule *out)
-{
-	const struct document *first = NULL;
-	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
-	{
-		if ((!first || strcmp(d->name, first->name) < 0) && schedule_load(d, out) &&
-		    is_covered(n, out, v))
-			first = d;
-	}
-	return first && (strcmp(first->name, out->name) == 0 || schedule_load(first, out));
-}
-
 static bool schedule_of_volume(struct node *n, const struct uuid *volume_id, struct schedule *out)
 {
 	struct scheduled_volume v;
-	return scheduled_volume_here(n, volume_id, &v) && schedule_first(n, &v, out);
+	return scheduled_volume_here(n, volume_id, &v) && schedule_points_of(n, &v, out, nullptr);
 }
 
 bool schedule_points_are_wanted(struct node *n, const struct uuid *volume_id)
@@ -88,8 +61,8 @@ static void group_point_take(struct schedules *ss, const struct schedule *s, str
 	struct scheduled_volume *all = scheduled_volumes(ss->node, false, &count);
 	for (const struct scheduled_volume *v = all;
 	     takes && v < all + count && spec.count < GROUP_MEMBERS_MAX; v++) {
-		if (!is_covered(ss->node, s, v) || !schedule_first(ss->node, v, first) ||
-		    !uuid_equal(&first->id, &s->id))
+		if (!schedule_points_cover(ss->node, s, v) ||
+		    !schedule_points_of(ss->node, v, first, nullptr) || !uuid_equal(&first->id, &s->id))
 			continue;
 		takes = scheduled_volume_compare(v, &sender->volume_id) >= 0;
 		refs[spec.count] = uuid_format(&v->id, ids[spec.count]);
@@ -154,7 +127,11 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 		schedule_of_volume(d->node, volume_id, s) && strcmp(s->target, sender->target) == 0;
 	const uint64_t every_ns = (is_wanted && !s->is_group ? s->every_s : POINT_EVERY_MIN_S) * NS_PER_S;
 	struct scheduled_volume v;
-	sender->due_wall_ns = (rt_wall_ns(node_rt(d->node)) / every_ns + 1) * every_ns;
+	/* While a clock repeats its times, points are taken between the whole seconds, so that each time still names one point. */
+	const uint64_t wall_ns = rt_wall_ns(node_rt(d->node));
+	const bool repeats = sender->at.place > wall_ns / NS_PER_MS + POINT_CLOCK_SLACK_MS;
+	sender->due_ns =
+		rt_now_ns(node_rt(d->node)) + every_ns - (wall_ns - repeats * NS_PER_S / 2) % every_ns;
 	sender->is_running = true;
 	if (is_wanted) {
 		const uint64_t slot = ((uint64_t)schedule_now_s(d->node) + GROUP_OFFSET_S) / s->every_s;
@@ -175,7 +152,7 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 	else if (!sender->err && !sender->is_cut && !sender->failed_checks)
 		sender->backups_asked = 0;
 	sender->is_running = false;
-	if (sender->awaited_ms || sender->is_suspect || sender->unchecked_parts >= CHECK_EVERY_PARTS)
+	if (sender->awaited_steps || sender->is_suspect || sender->unchecked_parts >= CHECK_EVERY_PARTS)
 		duty_wake(&ss->point_checks);
 	sender->failed_steps = sender->err ? sender->failed_steps + 1 : 0;
 	/* A move of the primary fails the step that it meets. */
@@ -208,9 +185,9 @@ static void turn_run(struct duty *d, const struct uuid *id)
 			if (memcmp(&its, id, sizeof(uint64_t)) != 0)
 				continue;
 			running += s->is_running;
-			next = !s->is_running && (!next || s->due_wall_ns < next->due_wall_ns) ? s : next;
+			next = !s->is_running && (!next || s->due_ns < next->due_ns) ? s : next;
 		}
-		if (running >= SENDERS_AT_ONCE || !next || next->due_wall_ns > rt_wall_ns(node_rt(d->node)))
+		if (running >= SENDERS_AT_ONCE || !next || next->due_ns > rt_now_ns(node_rt(d->node)))
 			return;
 		sender_run(d, next);
 		duty_wake(d);
@@ -227,30 +204,42 @@ static void senders_find(struct duty *d)
 	size_t count = 0;
 	document_for_each(record, node_facts(d->node), DOCUMENT_SCHEDULE)
 	{
-		if (!schedule_load(record, s) ||
+		if (!schedule_points_load(record, s) ||
 		    target_writable_check(ss->backups, s->target, &(struct node_why){0}) != 0)
 			continue;
 		volumes = volumes ? volumes : scheduled_volumes(d->node, true, &count);
 		for (size_t i = 0; i < count; i++)
-			if (is_covered(d->node, s, &volumes[i]) &&
+			if (schedule_points_cover(d->node, s, &volumes[i]) &&
 			    !point_sender_find(ss->backups, &volumes[i].id) &&
-			    schedule_first(d->node, &volumes[i], first))
+			    schedule_points_of(d->node, &volumes[i], first, nullptr))
 				settings_take(ss,
 					      point_sender_add(ss->backups, &volumes[i].id, first->target),
 					      first);
 	}
+	/* New settings do not wait for the end of an old interval. */
+	const uint64_t changes = u64_max(document_changes(node_facts(d->node), DOCUMENT_SCHEDULE),
+					 document_changes(node_facts(d->node), DOCUMENT_LABELS));
+	if (changes != ss->points_changes)
+		list_for_each (sender, point_senders(ss->backups), link)
+			if (schedule_of_volume(d->node, &sender->volume_id, s) &&
+			    (s->every_s != sender->every_s || s->is_group != (*sender->group != 0)))
+				sender->due_ns = 0;
+	ss->points_changes = changes;
 	free(volumes);
 	free(first);
 	free(s);
-	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
+	const uint64_t now_ns = rt_now_ns(node_rt(d->node));
 	list_for_each (sender, point_senders(ss->backups), link) {
 		const struct uuid id = turn_id(sender, d->found_ns);
-		if (sender->due_wall_ns > now_ns + SCHEDULE_EVERY_MAX_S * NS_PER_S)
-			sender->due_wall_ns = 0; /* the clock was set back */
-		if (sender->due_wall_ns > now_ns)
-			duty_due_at(d, sender->due_wall_ns);
+		/* The target is to learn of a step at once. And if the machine was suspended, its timers are late. */
+		if (point_sender_clock_has_stepped(ss->backups, sender)) {
+			sender->due_ns = sender->checked_ns = 0;
+			duty_wake(&ss->point_checks);
+		}
+		if (sender->due_ns > now_ns)
+			duty_due_in(d, sender->due_ns - now_ns);
 		else if (!sender->is_running)
-			duty_offer(d, &id, (int64_t)sender->due_wall_ns);
+			duty_offer(d, &id, (int64_t)sender->due_ns);
 	}
 }
 
@@ -267,12 +256,12 @@ static void check_run(struct duty *d, const struct uuid *volume_id)
 	sender->is_checking = true;
 	sender->checked_revision = point_sender_news(ss->backups, sender);
 	const int err = point_sender_check(ss->backups, sender, &why);
-	sender->checked_wall_ns = rt_wall_ns(node_rt(d->node));
+	sender->checked_ns = rt_now_ns(node_rt(d->node));
 	if (sender->failed_checks == 1 && !sender->err && !node_is_stopping(d->node))
 		LOG_WARN("points.check_failed", why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(err));
 	/* Points expire only up to a backup, so rare backups would let them outgrow a listing. */
-	const bool is_long = err == OXE_TOOBIG || (!err && !sender->awaited_ms &&
+	const bool is_long = err == OXE_TOOBIG || (!err && !sender->awaited_steps &&
 						   sender->window.later_objects > POINT_OBJECTS_PER_BACKUP);
 	if ((sender->is_cut || is_long) &&
 	    sender->checked_revision == point_sender_news(ss->backups, sender) &&
@@ -289,8 +278,8 @@ static uint64_t check_wait_ns(const struct point_sender *s, uint64_t news)
 		return CHECK_RETRY_NS;
 	if (s->is_suspect || s->unchecked_parts >= CHECK_EVERY_PARTS)
 		return 0;
-	if (s->awaited_ms)
-		return s->at.wall_ms >= s->awaited_ms ? 0 : CHECK_EVERY_NS;
+	if (s->awaited_steps)
+		return s->whole_steps >= s->awaited_steps ? 0 : CHECK_EVERY_NS;
 	if (news != s->checked_revision)
 		return s->is_cut ? 0 : rest_ns;
 	return s->is_cut ? u64_max(rest_ns, CHECK_RETRY_NS) : CHECK_EVERY_NS;
@@ -300,17 +289,17 @@ static void checks_find(struct duty *d)
 {
 	const struct schedules *ss = d->ctx;
 	const struct point_sender *s;
-	const uint64_t now_ns = rt_wall_ns(node_rt(d->node));
+	const uint64_t now_ns = rt_now_ns(node_rt(d->node));
 	point_senders_suspect(ss->backups);
 	list_for_each (s, point_senders(ss->backups), link) {
 		const uint64_t news = point_sender_news(ss->backups, s);
-		const uint64_t due_ns = s->checked_wall_ns + check_wait_ns(s, news);
+		const uint64_t due_ns = s->checked_ns ? s->checked_ns + check_wait_ns(s, news) : 0;
 		if (!news)
 			continue; /* it has no backup yet */
-		if (due_ns <= now_ns || s->checked_wall_ns > now_ns)
+		if (due_ns <= now_ns)
 			duty_offer(d, &s->volume_id, (int64_t)due_ns);
 		else
-			duty_due_at(d, due_ns);
+			duty_due_in(d, due_ns - now_ns);
 	}
 }
 

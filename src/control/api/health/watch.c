@@ -259,6 +259,12 @@ static void points_look(struct watch *w, const struct point_sender *s)
 					   : "the next one is still being sent, or waits for those of other "
 					     "volumes",
 		     .cause = s->is_target_at_fault ? key_of("target/%s", s->target).text : NULL);
+	struct node_why clash = {};
+	struct schedule *schedule = mem_alloc(sizeof(*schedule));
+	if (schedule_points_of(w->api->node, &v, schedule, &clash) && *clash.message)
+		FIND(&w->all, "PointsClash", since(w, key_of("clash/%s", v.name)), .node = w->node,
+		     .volume = v.name, .name = s->target, .detail = clash.message);
+	free(schedule);
 	if (s->is_cut)
 		FIND(&w->all, "PointsCut", since(w, key_of("cut/%s", v.name)), .node = w->node,
 		     .volume = v.name, .name = s->target,
