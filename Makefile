@@ -205,7 +205,7 @@ mutate: deps        ## measure how many mutations of the replication code the te
 	@scripts/mutate.py $(MUTATE)
 
 SIM_FOR ?= 1h
-sim: deps           ## run the simulator on random seeds for SIM_FOR (1h); SIM_MODE=--cluster or --nodes
+sim: deps           ## run the simulator on random seeds for SIM_FOR (1h); SIM_MODE=--cluster, --nodes or --sites
 	@scripts/build release
 	@build/release/cmd/oxbow-sim $(SIM_MODE) --for $(SIM_FOR)
 

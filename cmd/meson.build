@@ -1,9 +1,9 @@
 sim_sources = [files('oxbow-sim.c'), sim_run_sources]
 wire_deps = [replica_service_dep, replica_remote_dep]
-oxbow_sim = executable('oxbow-sim', sim_sources, dependencies: [sim_pool_dep, sim_cluster_dep, wire_deps, sim_nodes_dep],
+oxbow_sim = executable('oxbow-sim', sim_sources, dependencies: [sim_pool_dep, sim_cluster_dep, wire_deps, sim_sites_dep],
   build_by_default: products, install: true)
-oxbow_sim_mutants = executable('oxbow-sim-mutants', sim_sources, plant.process(control_mutant_sources), c_args: '-DOXBOW_MUTANTS', build_by_default: false,
-  dependencies: [sim_pool_dep, sim_cluster_mutants_dep, wire_deps, sim_nodes_dep])
+oxbow_sim_mutants = executable('oxbow-sim-mutants', sim_sources, plant.process(control_mutant_sources, sites_mutant_sources), c_args: '-DOXBOW_MUTANTS', build_by_default: false,
+  dependencies: [sim_pool_dep, sim_cluster_mutants_dep, wire_deps, sim_sites_dep])
 
 if products
   test('sim-seeds', oxbow_sim, args: ['--seeds', '1..40'], suite: 'sim', timeout: 300)

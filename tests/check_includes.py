@@ -61,8 +61,10 @@ ROOMS = {
     "host/attach": BELOW + ("data/nvme", "host"),  # volumes as block devices of a client: for commands, not for reactors
     "sim": BELOW + ("data/store", "data/replica", "data/replication", "data/export"),  # its model of a pool and its workload speak the store's interface
     "sim/nodes": UNDER_NODE + NODE + ("backup", "backup/objects", "control/api", "control/events", "control/manager", "control/primaries", "data/nvme/host", "data/replica/service", "sim"),
+    # Its model may know nothing of how restores and sites work.
+    "sim/sites": BELOW + ("backup/objects", "control", "control/api", "control/meta", "control/record", "data/export", "sim", "sim/nodes"),
     # The programs. They run on a real machine only.
-    "sim/run": BELOW + ("sim", "sim/nodes", "data/export", "data/replica", "data/replica/service"),
+    "sim/run": BELOW + ("sim", "sim/nodes", "sim/sites", "data/export", "data/replica", "data/replica/service"),
     "client": ("base", "control", "host"),
     "cli": ("base", "backup", "client", "control", "control/cluster", "control/conditions", "data/nvme", "host", "host/attach"),
     "cli/offline": BELOW + ("backup", "backup/objects", "cli", "data/export", "data/frontend", "host", "host/objects"),  # backups without a daemon

@@ -164,6 +164,18 @@ enum {
 	POINT_MUTANT_LOW_POOL_UNNOTICED,
 };
 
+/* Restores and moves between sites, for oxbow-sim --sites. */
+enum {
+	SITE_MUTANT_POINT_MISDATED = 5101,
+	SITE_MUTANT_NEXT_POINT_CHOSEN,
+	SITE_MUTANT_POINTS_STOP,
+	SITE_MUTANT_GROUP_TAKES_TURNS,
+	SITE_MUTANT_LATE_WRITE_UNSEEN,
+	SITE_MUTANT_DIVERGED_HIDDEN,
+	SITE_MUTANT_VOLUME_LEFT_OUT,
+	SITE_MUTANT_NAME_NOT_FOLLOWED,
+};
+
 /* Helpers, and reads into a request's buffer, for helpers_test. */
 enum {
 	HELPER_MUTANT_HELPS_ALWAYS = 4601,

@@ -30,6 +30,8 @@ static bool has_found_real_bug;
 
 static const struct pool_mutant *mutant_list(void)
 {
+	if (options.sites)
+		return sites_mutants;
 	return options.nodes ? nodes_mutants : options.cluster ? cluster_mutants : pool_mutants;
 }
 
@@ -102,7 +104,7 @@ static bool hint_holds(uint32_t mutant)
 
 static bool search_finds(void)
 {
-	if (options.cluster || options.nodes) {
+	if (options.cluster || options.nodes || options.sites) {
 		options.last_seed =
 			options.first_seed + (options.nodes ? NODES_MUTANT_SEEDS : CLUSTER_MUTANT_SEEDS) - 1;
 		return !seeds_run(false);
@@ -122,7 +124,7 @@ static bool mutant_try(const struct pool_mutant *m, bool may_search)
 	uint64_t start_s = clock_s();
 	mutant_active = m->number;
 	narrow_active = m->narrow;
-	options.checker = options.nodes ? m->text : NULL;
+	options.checker = options.nodes || options.sites ? m->text : NULL;
 	bool caught = hint_holds(m->number);
 	if (!caught && test_notices(m->number))
 		return true;

@@ -35,7 +35,9 @@ static void usage(FILE *out)
 		"  --nodes         simulate whole nodes: API, manager, frontends, replication and pools\n"
 		"  --node-count N  with --nodes: this many nodes (3 to 5, by the seed)\n"
 		"  --volumes N     with --nodes: this many volumes with clients (2 or 3, by the seed)\n"
-		"  --twice         with --nodes: run each seed twice, and fail if the runs differ\n"
+		"  --sites         simulate two clusters and a backup target: restores and moves\n"
+		"  --strict        with --sites: the product's known faults fail a seed too\n"
+		"  --twice         with --nodes or --sites: run each seed twice, and compare the runs\n"
 		"  --decay         with --cluster: disks return wrong data in half of the seeds\n"
 		"  --import FILE   begin with one of the pools of format 3 in that file\n"
 		"  --points        with --nodes: a schedule makes restore points\n"
@@ -43,7 +45,7 @@ static void usage(FILE *out)
 		"                  seeds from 10,000,000 on do that anyway\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
 		"                  and evictions of a large one (oxbow-sim-mutants only)\n"
-		"  --tell          with --cluster or --nodes: print the log\n"
+		"  --tell          with --cluster, --nodes or --sites: print the log\n"
 		"  --state S       try only this crash state of the seed, and those nested in it\n"
 		"  -j N            number of processes (1)\n"
 		"  --keep-going    continue after a seed fails\n"
@@ -173,6 +175,8 @@ static const struct option_row {
 	{"cluster", .flag = &options.cluster},
 	{"wire", .flag = &options.wire},
 	{"nodes", .flag = &options.nodes},
+	{"sites", .flag = &options.sites},
+	{"strict", .flag = &options.strict},
 	{"node-count", .take = node_count_option},
 	{"volumes", .take = volumes_option},
 	{"twice", .flag = &options.twice},
@@ -234,8 +238,14 @@ void options_parse(int argc, char **argv)
 		mistake("-j takes 1 to %u", WORKERS_MAX);
 	if (options.nodes && (options.cluster || options.wire))
 		mistake("--nodes cannot be combined with --cluster or --wire");
-	if (!options.nodes && (options.node_count || options.volume_count || options.twice))
-		mistake("--node-count, --volumes and --twice need --nodes");
+	if (options.sites && (options.nodes || options.cluster || options.wire || options.import))
+		mistake("--sites cannot be combined with --nodes, --cluster, --wire or --import");
+	if (!options.nodes && (options.node_count || options.volume_count))
+		mistake("--node-count and --volumes need --nodes");
+	if (options.twice && !options.nodes && !options.sites)
+		mistake("--twice needs --nodes or --sites");
+	if (options.strict && !options.sites)
+		mistake("--strict needs --sites");
 	if (options.import && (options.cluster || options.nodes || narrow_active))
 		mistake("--import cannot be combined with --cluster, --nodes or --narrow");
 	if (options.decay && !options.cluster)

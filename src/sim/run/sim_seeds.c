@@ -72,8 +72,11 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		fprintf(out, " --node-count %u", options.node_count);
 	if (options.volume_count)
 		fprintf(out, " --volumes %u", options.volume_count);
-	if (options.nodes)
-		fprintf(out, " --nodes%s --tell", options.twice ? " --twice" : "");
+	if (options.strict)
+		fprintf(out, " --strict");
+	if (options.nodes || options.sites)
+		fprintf(out, " --%s%s --tell", options.sites ? "sites" : "nodes",
+			options.twice ? " --twice" : "");
 	else if (options.cluster)
 		fprintf(out, " --cluster%s --tell", options.wire ? " --wire" : "");
 	else
@@ -214,6 +217,34 @@ static bool nodes_seed_run(uint64_t seed)
 	return ok;
 }
 
+static bool sites_seed_run(uint64_t seed)
+{
+	struct sites_report report, again;
+	const struct sites_spec spec = {seed, options.strict, options.tell ? tell : nullptr};
+	note_progress(seed, 0);
+	bool ok = sites_run(&spec, &report);
+	if (ok && options.twice && (!sites_run(&spec, &again) || again.hash != report.hash)) {
+		snprintf(report.what, sizeof(report.what), "a second run of the seed differs from the first");
+		ok = false;
+	}
+	if (options.checker && strncmp(report.what, options.checker, strcspn(options.checker, ":") + 1) != 0)
+		ok = true;
+	limit_set(0);
+	shared->seeds++;
+	shared->writes += report.writes;
+	shared->api_calls += report.api_calls;
+	shared->faults += report.faults;
+	shared->promotions += report.promotions;
+	shared->restores += report.restores;
+	shared->virtual_ms += report.virtual_ns / NS_PER_MS;
+	for (size_t i = 0; i < KNOWN_FAULTS_MAX; i++)
+		shared->known_faults[i] += report.known_faults >> i & 1;
+	print_hash(seed, report.hash);
+	if (!ok)
+		seed_failed(seed, report.what, nullptr, 0);
+	return ok;
+}
+
 static bool pool_seed_run(uint64_t seed)
 {
 	struct run_report report;
@@ -229,6 +260,8 @@ static bool pool_seed_run(uint64_t seed)
 
 static bool seed_run(uint64_t seed)
 {
+	if (options.sites)
+		return sites_seed_run(seed);
 	if (options.nodes)
 		return nodes_seed_run(seed);
 	return options.cluster ? cluster_seed_run(seed) : pool_seed_run(seed);
@@ -251,7 +284,8 @@ static void worker_main(void)
 	sim_heap_keep();
 	for (unsigned i = 0; !shared->stop; i++) {
 		/* Killed nodes leave their ciphers in OpenSSL's heap. */
-		if ((options.wire && i == WIRED_A_PROCESS) || (options.nodes && i == 1000)) {
+		if ((options.wire && i == WIRED_A_PROCESS) ||
+		    ((options.nodes || options.sites) && i == 1000)) {
 			fflush(stdout);
 			_exit(EXIT_MORE);
 		}
@@ -310,9 +344,28 @@ static void nodes_progress_print(uint64_t elapsed_s, bool final)
 	fflush(stdout);
 }
 
+static void sites_progress_print(uint64_t elapsed_s, bool final)
+{
+	for (size_t i = 0; final && !options.strict && sites_known_faults[i].check; i++)
+		printf("known fault, in %llu seeds: %s: %s\n", (unsigned long long)shared->known_faults[i],
+		       sites_known_faults[i].check, sites_known_faults[i].text);
+	printf("%s%llu seeds, %llu writes, %llu API calls, %llu faults, %llu promotions, %llu restores, "
+	       "%llu simulated s, %llu failures, %llu s%s",
+	       final ? "" : "\r", (unsigned long long)shared->seeds, (unsigned long long)shared->writes,
+	       (unsigned long long)shared->api_calls, (unsigned long long)shared->faults,
+	       (unsigned long long)shared->promotions, (unsigned long long)shared->restores,
+	       (unsigned long long)shared->virtual_ms / 1000, (unsigned long long)shared->failures,
+	       (unsigned long long)elapsed_s, final ? "\n" : "");
+	fflush(stdout);
+}
+
 static void progress_print(uint64_t start_s, bool final)
 {
 	uint64_t elapsed = clock_s() - start_s;
+	if (options.sites) {
+		sites_progress_print(elapsed, final);
+		return;
+	}
 	if (options.cluster || options.nodes) {
 		(options.nodes ? nodes_progress_print : cluster_progress_print)(elapsed, final);
 		return;

@@ -1,0 +1,307 @@
+/*
+ * sites_recovery.c: what must hold once the faults are over.
+ *
+ * The operator brings all volumes to one site, with the manual's commands. The other must then follow, the target must have recent data, a planned
+ * move must work, and no write may be missing.
+ */
+#include "sim/sites/sites_private.h"
+
+#include <stdio.h>
+
+constexpr uint64_t FRESH_NS = 45 * NS_PER_S; /* the longest interval of points, and time to send one */
+
+static struct order all_volumes()
+{
+	struct order o = {};
+	volumes_for_each (v)
+		if (v->exists)
+			o.volumes[o.count++] = v;
+	return o;
+}
+
+/* ---- recent data ---- */
+
+/* The site that alone serves the volume and has not been replaced, or nullptr. */
+static struct copy *active_copy(struct volume *v)
+{
+	struct copy *c = &v->copies[v->copies[0].service != OPEN];
+	ANSWER a = {};
+	return c->service == OPEN && copy_other(c)->service == CLOSED &&
+			       ask(c->site, &a, "GET /v1/volumes/%s?home=true", v->id) &&
+			       (js_is_null(js_get(a.json, "take_over")) ||
+				js_true(js_get(js_get(a.json, "take_over"), "is_this_cluster")))
+		       ? c
+		       : nullptr;
+}
+
+/* Restores until it gets what the volume had shortly before. False, with the last obstacle in `why`, if that takes too long. */
+static bool fresh_await(struct volume *v, char why[static 300])
+{
+	for (const uint64_t since_ns = now_ns(); now_ns() < since_ns + 300 * NS_PER_S;
+	     fiber_sleep(30 * NS_PER_S)) {
+		const uint64_t asked_ns = now_ns();
+		struct claim claim;
+		if (!restore_try(&net.sites[world_chance(2)], v, 0, &claim, why))
+			continue;
+		const uint64_t until_ns = model_held_until_ns(v, claim.state);
+		if (until_ns >= asked_ns - u64_min(asked_ns, FRESH_NS))
+			return true;
+		snprintf(why, 300, "it is write %u, which was replaced %.0f s before", claim.state,
+			 (double)(asked_ns - until_ns) / NS_PER_S);
+	}
+	return false;
+}
+
+void drill()
+{
+	struct volume *v = &net.volumes[world_chance(net.volume_count)];
+	char why[300];
+	faults_await();
+	orders_await();
+	/* A group's run needs all of its members. */
+	volumes_for_each (other)
+		if (other->exists && !active_copy(other))
+			return;
+	if (!v->exists || v->is_damaged)
+		return;
+	story_tell("drill of %s", v->label);
+	v->is_idle = false;
+	fiber_sleep(FRESH_NS + 10 * NS_PER_S);
+	if (!fresh_await(v, why)) {
+		breach("fresh", "the latest data of %s stays old or refused: %s", v->label, why);
+		return;
+	}
+	if (clocks_right_since_ns() == NEVER)
+		return;
+	/* Points flow and the clocks are right, so a time of this stretch means what it says, or is refused. */
+	const uint64_t at_ns = (now_ns() + 10 * NS_PER_S) / NS_PER_MS * NS_PER_MS;
+	struct claim claim;
+	fiber_sleep(10 * NS_PER_S + FRESH_NS);
+	if (!restore_try(&net.sites[world_chance(2)], v, true_wall_ns(at_ns), &claim, why)) {
+		if (!(net.met & WRONG_CLOCK))
+			breach("window", "%s cannot be restored to a quiet time: %s", v->label, why);
+	} else if (model_held_until_ns(v, claim.state) < at_ns - FRESH_NS) {
+		breach("window", "a restore of %s to %.3f s gives write %u, which was replaced at %.3f s",
+		       v->label, (double)at_ns / NS_PER_S, claim.state,
+		       (double)model_held_until_ns(v, claim.state) / NS_PER_S);
+	}
+}
+
+/* ---- one active site ---- */
+
+/* As the API shows it. */
+static enum { ABSENT, STANDBY, SERVED } role_of(const struct copy *c)
+{
+	ANSWER a = {};
+	if (!ask(c->site, &a, "GET /v1/volumes/%s?home=true", c->volume->id))
+		return ABSENT;
+	return js_is_null(js_get(a.json, "restore")) ? SERVED : STANDBY;
+}
+
+/* Finds out what has become of an order without a clear answer. A promotion that still waits for a person gets what it needs. */
+static void doubt_end(struct copy *c)
+{
+	if (c->service != UNSURE)
+		return;
+	fiber_sleep(5 * NS_PER_S);
+	if (copy_follows(c)) {
+		c->service = CLOSED;
+		c->changing_since_ns = 0;
+	} else if (role_of(c) == SERVED && client_visit(c, false)) {
+		c->service = OPEN;
+		c->opened_ns = now_ns();
+	} else {
+		volumes_promote(&(struct order){.volumes = {c->volume}, .count = 1}, c->site,
+				(struct promotion){.accepts_loss = true, .is_alone = true});
+	}
+}
+
+/* A restored metastore may lack a standby's job. This is what the standby's hint says to do then. */
+static void standby_resume(const struct copy *c)
+{
+	ANSWER volume = {};
+	ANSWER a = {};
+	if (ask(c->site, &volume, "GET /v1/volumes/%s?home=true", c->volume->id) &&
+	    document_is(js_get(volume.json, "restore"), "state", "stopped"))
+		ask(c->site, &a, "POST /v1/backups/%s/restore {'name':'%s','standby':true,'keep_id':true}",
+		    c->volume->id, document_text(volume.json, "name"));
+}
+
+static bool has_settled(struct volume *v, const struct site *site)
+{
+	return active_copy(v) == copy_at(v, site) && role_of(copy_at(v, site)) == SERVED;
+}
+
+/* Each round takes more upon itself: first a loss, then a group's members of different instants. */
+static void volumes_gather(struct site *site)
+{
+	const uint64_t since_ns = now_ns();
+	for (uint32_t round = 0;; round++) {
+		struct order leaving = {}, coming = {};
+		const struct volume *unsettled = nullptr;
+		volumes_for_each (v) {
+			for (struct copy *c = v->copies; v->exists && c < v->copies + 2; c++) {
+				if (net.met & RESTORED_METASTORE)
+					standby_resume(c);
+				doubt_end(c);
+			}
+			if (!v->exists || has_settled(v, site))
+				continue;
+			struct copy *here = copy_at(v, site), *there = copy_other(here);
+			unsettled = v;
+			if (v->is_damaged && role_of(there) == SERVED) {
+				ANSWER a = {};
+				job_ask(there->site, v, &a, "POST /v1/backup-verifications {'backup':'%s'}",
+					v->id);
+			}
+			if (role_of(here) == ABSENT)
+				continue;
+			if (there->service != CLOSED)
+				leaving.volumes[leaving.count++] = v;
+			coming.volumes[coming.count++] = v;
+		}
+		if (!unsettled)
+			return;
+		if (!patience_lasts(since_ns)) {
+			breach(role_of(&unsettled->copies[site - net.sites]) == ABSENT ? "follows"
+										       : "settles",
+			       "%s cannot be brought to site %s", unsettled->label, site->name);
+			seed_end();
+		}
+		volumes_demote(&leaving, site->other, false);
+		volumes_promote(&coming, site,
+				(struct promotion){.accepts_loss = round > 0, .is_alone = round > 1});
+		fiber_sleep(round * 5 * NS_PER_S);
+	}
+}
+
+/* ---- the passive site ---- */
+
+/* The check that fails, with the difference in `why`, or nullptr. */
+static const char *difference_find(const struct site *active, const char *excused, char why[static 400])
+{
+	static const char *const of_schedule[] = {"cron",      "selector", "is_group",
+						  "keep_last", "every_s",  "is_paused"};
+	static const char *const names[] = {"also", "group", "solo"};
+	ANSWER here = {};
+	ANSWER there = {};
+	const char *check = nullptr, *member = nullptr, *subject = nullptr;
+	volumes_for_each (v) {
+		if (!v->exists || check)
+			continue;
+		ask(active, &here, "GET /v1/volumes/%s?home=true", v->id);
+		ask(active->other, &there, "GET /v1/volumes/%s?home=true", v->id);
+		subject = v->label;
+		if (!document_is(js_get(there.json, "restore"), "state", "following") &&
+		    !strstr(excused, "follows"))
+			check = "follows", member = "restore";
+		else if (!js_equal(js_get(here.json, "name"), js_get(there.json, "name")) &&
+			 !strstr(excused, "names"))
+			check = "names", member = "name";
+		else if (!js_equal(js_get(here.json, "labels"), js_get(there.json, "labels")) &&
+			 !strstr(excused, "labels"))
+			check = member = "labels";
+	}
+	for (size_t s = 0; s < ARRAY_COUNT(names) && !check && !strstr(excused, "schedules"); s++) {
+		subject = names[s];
+		if (!ask(active, &here, "GET /v1/schedules/%s", subject) &
+		    !ask(active->other, &there, "GET /v1/schedules/%s", subject))
+			continue;
+		for (size_t i = 0; i < ARRAY_COUNT(of_schedule) && !check; i++)
+			if (!js_equal(js_get(here.json, of_schedule[i]), js_get(there.json, of_schedule[i])))
+				check = "schedules", member = of_schedule[i];
+	}
+	if (!check)
+		return nullptr;
+	struct js *both = js_array();
+	js_push_also(both, js_get(here.json, member) ?: js_null());
+	js_push_also(both, js_get(there.json, member) ?: js_null());
+	char *text = js_print(both, false);
+	snprintf(why, 400, "\"%s\" of %s at the active and the passive site: %s", member, subject, text);
+	free(text);
+	js_free(both);
+	return check;
+}
+
+static void passive_check(const struct site *active)
+{
+	char excused[64] = "", why[400];
+	const uint64_t since_ns = now_ns();
+	for (const char *check; (check = difference_find(active, excused, why));) {
+		if (now_ns() < since_ns + 300 * NS_PER_S) {
+			fiber_sleep(15 * NS_PER_S);
+			continue;
+		}
+		breach(check, "%s", why);
+		snprintf(excused + strlen(excused), sizeof(excused) - strlen(excused), "%s ", check);
+	}
+}
+
+/* ---- no write is missing ---- */
+
+static void copy_search(struct copy *c)
+{
+	ANSWER a = {};
+	if (c->service == OPEN)
+		model_release(c->state);
+	if (!ask(c->site, &a, "GET /v1/volumes/%s/snapshots?all=true", c->volume->id))
+		return;
+	const struct js *snapshots = js_get(a.json, "snapshots");
+	for (size_t i = 0; i < js_length(snapshots); i++)
+		if (strncmp(document_text(js_at(snapshots, i), "name"), "diverged-", strlen("diverged-")) ==
+		    0)
+			model_release(
+				export_state(c->site, c->volume, document_text(js_at(snapshots, i), "id")));
+}
+
+void end_check()
+{
+	struct site *site = &net.sites[world_chance(2)];
+	ANSWER a = {};
+	faults_await();
+	orders_await();
+	if (world_chance(4))
+		clocks_correct();
+	story_tell("the faults are over, and site %s is to have all volumes", site->name);
+	volumes_gather(site);
+	/* What the manual says to do about damage. */
+	volumes_for_each (v)
+		if (v->exists && v->is_damaged) {
+			job_ask(site, v, &a, "POST /v1/backup-verifications {'backup':'%s'}", v->id);
+			copy_back_up(copy_at(v, site));
+		}
+	struct order last = all_volumes();
+	last.site = site;
+	if (net.allowed & RENAMED)
+		order_rename(&last);
+	order_label(&last);
+	if (!world_chance(4))
+		order_schedule(&last);
+	drill();
+	passive_check(site);
+	volumes_for_each (v)
+		if (v->exists && !copy_back_up(copy_at(v, site)))
+			breach("backup", "the active site cannot back %s up", v->label);
+	selection_check(site->other, 0);
+
+	story_tell("the last move");
+	const struct order all = all_volumes();
+	if (volumes_demote(&all, site, false) < all.count ||
+	    volumes_promote(&all, site->other, (struct promotion){}) < all.count) {
+		breach("move", "a planned move between healthy sites is refused");
+		seed_end();
+	}
+	volumes_for_each (v) {
+		for (const uint64_t since_ns = now_ns(); v->exists && !copy_follows(copy_at(v, site));)
+			if (!patience_lasts(since_ns)) {
+				breach("follows", "%s does not follow after a planned move", v->label);
+				break;
+			}
+		if (!v->exists)
+			continue;
+		client_detach(copy_at(v, site->other));
+		copy_search(&v->copies[0]);
+		copy_search(&v->copies[1]);
+		kept_check(v);
+	}
+}
