@@ -3,6 +3,7 @@
 #include "base/log.h"
 #include "base/quantity.h"
 #include "base/text.h"
+#include "base/timestamp.h"
 #include "control/csi/csi_claim.h"
 #include "csi_server/csi_process.h"
 #include "csi_server/csi_server.h"
@@ -83,13 +84,9 @@ static uint64_t trim_interval_parse(const char *text)
 
 static uint64_t restore_time_parse(const char *text)
 {
-	struct tm parts = {0}, zone = {0};
-	const char *rest = strptime(text, "%Y-%m-%dT%H:%M:%S", &parts);
-	const int day = parts.tm_mday;
-	rest = rest ? strptime(rest, "%z", &zone) : NULL;
-	const time_t seconds = timegm(&parts) - zone.tm_gmtoff; /* moves a day that the month lacks */
-	if (rest && !*rest && seconds > 0 && parts.tm_mday == day)
-		return (uint64_t)seconds;
+	struct timestamp t;
+	if (timestamp_parse(text, TIMESTAMP_NEEDS_ZONE, &t) && t.seconds)
+		return (uint64_t)t.seconds;
 	fprintf(stderr, "oxbow-csi: --restore-before needs a time with its zone, as "
 			"2026-01-31T08:00:00Z\nhint: oxbow-csi --help\n");
 	exit(2);

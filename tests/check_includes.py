@@ -142,6 +142,7 @@ class Foreign(NamedTuple):
 FOREIGN_FILES = {
     "src/base/block_hash.c": Foreign(r"xxhash\.h", r"XXH\w+", "a hash: bytes in, bytes out"),
     "src/base/crc32c.c": Foreign(r"sys/auxv\.h", r"getauxval", "asks whether an arm64 CPU has CRC instructions; the result is the same without"),
+    "src/base/timestamp.c": Foreign(r"time\.h", r"strptime", "times given to it as text: it reads no clock"),
     "src/data/tls/tls.c": Foreign(
         r"openssl/\w+\.h", r"(SSL|TLS|BIO|ERR|EVP|X509|OPENSSL)_\w+", "TLS; its bytes come and go through callbacks, so it touches no socket"),
     "src/data/export/keyring.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|HMAC|ERR_clear_error", "key wrapping: bytes in, bytes out"),
@@ -153,7 +154,7 @@ FOREIGN_FILES = {
     "src/data/nvme/nvme_auth_crypto.c": Foreign(
         r"openssl/\w+\.h", r"(BN|EVP|OSSL_PARAM)_\w+", "hashes and modular exponentiation: numbers in, numbers out"),
     "src/data/nvme/nvme_wrap.c": Foreign(r"openssl/\w+\.h", r"EVP_\w+|ERR_clear_error", "AES-GCM: bytes in, bytes out"),
-    "src/backup/longhorn/longhorn_cfg.c": Foreign(r"jansson\.h|time\.h", r"json_\w+", "Longhorn's .cfg files, and the times in them: it reads no clock"),
+    "src/backup/longhorn/longhorn_cfg.c": Foreign(r"jansson\.h", r"json_\w+", "Longhorn's .cfg files"),
     "src/backup/longhorn/longhorn_codec.c": Foreign(
         r"openssl/evp\.h|lz4frame\.h|zlib\.h|zstd\.h", r"(EVP|LZ4F|ZSTD)_\w+|inflate\w*", "hashes and decompression: bytes in, bytes out"),
     "src/backup/repo/repo_crypto.c": Foreign(r"openssl/\w+\.h", r"(EVP|OPENSSL)_\w+|HMAC", "keys, hashes and sealing: bytes in, bytes out"),

@@ -3,7 +3,7 @@ loops_lib = static_library('loops', 'crc32c.c', 'prng.c',
   include_directories: inc, c_args: untraced + lto, override_options: fuzzing ? ['optimization=2'] : [])
 base_lib = static_library('base',
   'address.c', 'base64.c', 'block_hash.c', 'budget.c', 'err.c', 'hist.c', 'host_mask.c', 'htab.c', 'log.c', 'master_key_id.c', 'mem.c', 'narrow.c',
-  'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'u32map.c', 'uuid.c', 'wording.c',
+  'quantity.c', 'redact.c', 'secret_text.c', 'size.c', 'spelling.c', 'text.c', 'text_input.c', 'timestamp.c', 'u32map.c', 'uuid.c', 'wording.c',
   dependencies: dependency('libxxhash', version: '>= 0.8'),
   objects: loops_lib.extract_all_objects(recursive: false), include_directories: inc, c_args: lto, override_options: busy)
 base_dep = declare_dependency(link_with: base_lib, include_directories: inc)
@@ -22,6 +22,7 @@ test('redact', executable('redact_test', 'redact_test.c', dependencies: test_dep
 test('secret_text', executable('secret_text_test', 'secret_text_test.c', dependencies: test_dep), suite: 'unit')
 test('size', executable('size_test', 'size_test.c', dependencies: test_dep), suite: 'unit')
 test('text', executable('text_test', 'text_test.c', dependencies: test_dep), suite: 'unit')
+test('timestamp', executable('timestamp_test', 'timestamp_test.c', dependencies: test_dep), suite: 'unit')
 test('wording', executable('wording_test', 'wording_test.c', dependencies: test_dep), suite: 'unit')
 
 if fuzzing

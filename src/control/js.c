@@ -2,6 +2,7 @@
 #include "control/js.h"
 
 #include "base/text.h"
+#include "base/timestamp.h"
 
 #include <jansson.h>
 #include <stdio.h>
@@ -114,21 +115,15 @@ char *js_time_format(uint64_t wall_ns, char text[JS_TIME_MAX])
 	return text;
 }
 
-/* What is written again as it was read is a time. */
 bool js_time(const struct js *value, uint64_t *wall_ns)
 {
-	struct tm t = {0};
-	unsigned ms;
-	char again[JS_TIME_MAX];
+	struct timestamp t;
 	const char *text = js_text(value);
-	if (!text || sscanf(text, "%4d-%2d-%2dT%2d:%2d:%2d.%3uZ", &t.tm_year, &t.tm_mon, &t.tm_mday,
-			    &t.tm_hour, &t.tm_min, &t.tm_sec, &ms) != 7)
+	if (!text || !timestamp_parse(text, TIMESTAMP_NEEDS_ZONE, &t) ||
+	    (uint64_t)t.seconds >= UINT64_MAX / NS_PER_S)
 		return false;
-	t.tm_year -= 1900;
-	t.tm_mon--;
-	time_t seconds = timegm(&t);
-	*wall_ns = (uint64_t)seconds * NS_PER_S + ms * NS_PER_MS;
-	return seconds >= 0 && strcmp(js_time_format(*wall_ns, again), text) == 0;
+	*wall_ns = (uint64_t)t.seconds * NS_PER_S + (uint64_t)t.fraction_ns;
+	return true;
 }
 
 void js_set_time(struct js *object, const char *key, uint64_t wall_ns)

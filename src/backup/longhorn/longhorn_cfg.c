@@ -4,10 +4,11 @@
  */
 #include "backup/longhorn/longhorn_impl.h"
 
+#include "base/timestamp.h"
+
 #include <ctype.h>
 #include <jansson.h>
 #include <stdio.h>
-#include <time.h>
 
 #define REST_MAX_BYTES (1 * MiB)
 #define DEPTH_MAX      16
@@ -175,25 +176,10 @@ static bool number_parse(const json_t *object, const char *key, uint64_t *out)
 /* RFC 3339, or 0. */
 static uint64_t time_parse(const char *text)
 {
-	static const char form[] = "0000-00-00T00:00:00";
-	for (size_t i = 0; form[i]; i++)
-		if (form[i] == '0' ? !isdigit((unsigned char)text[i]) : text[i] != form[i])
-			return 0;
-	int parts[6];
-	for (size_t i = 0; i < ARRAY_COUNT(parts); i++)
-		parts[i] = (int)strtol(text + (i ? 2 + 3 * i : 0), NULL, 10);
-	int64_t seconds = timegm(&(struct tm){.tm_year = parts[0] - 1900,
-					      .tm_mon = parts[1] - 1,
-					      .tm_mday = parts[2],
-					      .tm_hour = parts[3],
-					      .tm_min = parts[4],
-					      .tm_sec = parts[5]});
-	const char *zone = text + strlen(form);
-	zone += strspn(zone, "." DIGITS);
-	if ((zone[0] == '+' || zone[0] == '-') && strlen(zone) == strlen("+00:00") && zone[3] == ':')
-		seconds -= (zone[0] == '+' ? 60 : -60) *
-			   (60 * strtol(zone + 1, NULL, 10) + strtol(zone + 4, NULL, 10));
-	return seconds > 0 && seconds <= UINT32_MAX ? (uint64_t)seconds : 0;
+	struct timestamp t;
+	return timestamp_parse(text, TIMESTAMP_DEFAULTS_TO_UTC, &t) && t.seconds <= UINT32_MAX
+		       ? (uint64_t)t.seconds
+		       : 0;
 }
 
 static void labels_read(const json_t *labels, struct longhorn_cfg *cfg)

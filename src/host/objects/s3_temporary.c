@@ -7,6 +7,7 @@
 #include "host/objects/s3.h"
 
 #include "base/secret_text.h"
+#include "base/timestamp.h"
 #include "host/host_command.h"
 
 #include <arpa/inet.h>
@@ -84,18 +85,10 @@ char *s3_profile_value(const char *file, bool is_config, const char *profile, co
 bool s3_temporary_finish(struct s3_temporary *out, const char *expiration)
 {
 	const struct objects_credentials *keys = &out->keys;
-	struct tm parts = {0}, zone = {0};
-	out->expires_s = NEVER;
-	if (expiration) {
-		const char *rest = strptime(expiration, "%Y-%m-%dT%H:%M:%S", &parts);
-		if (rest && *rest == '.')
-			rest += 1 + strspn(rest + 1, "0123456789");
-		if (rest && *rest)
-			rest = strptime(rest, "%z", &zone);
-		if (!rest || *rest)
-			return false;
-		out->expires_s = timegm(&parts) - zone.tm_gmtoff;
-	}
+	struct timestamp expires = {.seconds = NEVER};
+	if (expiration && !timestamp_parse(expiration, TIMESTAMP_DEFAULTS_TO_UTC, &expires))
+		return false;
+	out->expires_s = expires.seconds;
 	return keys->access_key && keys->secret_key && text_is_printable(keys->access_key) &&
 	       text_is_printable(keys->secret_key) &&
 	       (!keys->session_token || text_is_printable(keys->session_token));

@@ -1,10 +1,11 @@
 /* s3_xml.c: the XML documents that we read: a page of a listing, an error, and credentials from STS. */
 #include "host/objects/s3.h"
 
+#include "base/timestamp.h"
+
 #include <ctype.h>
 #include <expat.h>
 #include <stdio.h>
-#include <time.h>
 
 #define VALUE_MAX_BYTES S3_FETCH_MAX_BYTES /* AWS sets no limit for a session token */
 #define DEPTH_MAX	16
@@ -135,9 +136,11 @@ struct page_reader {
 
 static uint64_t time_parse(const char *text)
 {
-	struct tm parts = {0};
-	time_t seconds = strptime(text, "%Y-%m-%dT%H:%M:%S", &parts) ? timegm(&parts) : 0;
-	return seconds > 0 && (uint64_t)seconds < UINT64_MAX / NS_PER_S ? (uint64_t)seconds * NS_PER_S : 0;
+	struct timestamp t;
+	return timestamp_parse(text, TIMESTAMP_DEFAULTS_TO_UTC, &t) &&
+			       (uint64_t)t.seconds < UINT64_MAX / NS_PER_S
+		       ? (uint64_t)t.seconds * NS_PER_S
+		       : 0;
 }
 
 struct lock_reader {
