@@ -17,7 +17,7 @@ oxbowd = executable('oxbowd', 'oxbowd.c', daemon_sources,
 # The NBD server without the archives under it: src/cli/offline/image_nbd.c takes their place.
 oxbow = executable('oxbow', 'oxbow.c', cli_sources, client_sources,
   objects: [nbd_lib.extract_all_objects(recursive: false), frontend_lib.extract_all_objects(recursive: false)],
-  include_directories: inc, dependencies: [js_dep, ticket_dep, nvme_dep, attach_dep, backup_dep, host_objects_dep, host_dep, tls_dep,
+  include_directories: inc, dependencies: [js_dep, ticket_dep, zone_dep, nvme_dep, attach_dep, backup_dep, host_objects_dep, host_dep, tls_dep,
     dependency('libcurl'), cc.find_library('m')],
   build_by_default: products, install: true)
 

@@ -66,7 +66,7 @@ ROOMS = {
     # The programs. They run on a real machine only.
     "sim/run": BELOW + ("sim", "sim/nodes", "sim/sites", "data/export", "data/replica", "data/replica/service"),
     "client": ("base", "control", "host"),
-    "cli": ("base", "backup", "client", "control", "control/cluster", "control/conditions", "data/nvme", "host", "host/attach"),
+    "cli": ("base", "backup", "client", "control", "control/cluster", "control/conditions", "control/schedule", "data/nvme", "host", "host/attach"),
     "cli/offline": BELOW + ("backup", "backup/objects", "cli", "data/export", "data/frontend", "host", "host/objects"),  # backups without a daemon
     "bench": BELOW + ("client", "control", "data/nvme", "data/nvme/host", "host"),
     "csi_server": ("base", "client", "control/csi", "data/nvme", "host"),

@@ -43,10 +43,26 @@ const DATE = new Intl.DateTimeFormat(undefined, { dateStyle: "medium" });
 /** With the year unless that is this one. */
 export const day = (time: number | Date) => (new Date(time).getFullYear() === new Date().getFullYear() ? DAY : DATE).format(time);
 
+/** As an offset, since an abbreviation may have several meanings: UTC+5:30. */
+function zoneOf(date: Date): string {
+  const east = -date.getTimezoneOffset();
+  const [hours, minutes] = [Math.floor(Math.abs(east) / 60), Math.abs(east) % 60];
+  return east ? `UTC${east < 0 ? "-" : "+"}${hours}${minutes ? `:${minutes}` : ""}` : "UTC";
+}
+
+/** As a field of the kind "time" holds it. */
+export const localTime = (ms: number) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, -1);
+
+/** For a backup or a restore point: `--at` takes this, and finds that very one. */
+export function exactTime(time: string | number): string {
+  const date = new Date(time);
+  return `${localTime(date.getTime()).replace("T", " ").replace(".000", "")} ${zoneOf(date)}`;
+}
+
 /** With the day unless that is today. */
 export function clock(time: string | number): string {
   const date = new Date(time);
-  return `${date.toDateString() === new Date().toDateString() ? "" : `${day(date)}, `}${TIME.format(date)}`;
+  return `${date.toDateString() === new Date().toDateString() ? "" : `${day(date)}, `}${TIME.format(date)} ${zoneOf(date)}`;
 }
 
 /** A first word that may be a name, such as node-a, keeps its case. */
@@ -88,7 +104,7 @@ export function parseDuration(text: string): number | undefined {
   return seconds > 0 && Number.isSafeInteger(seconds) && !text.replace(DURATION_PART, "").trim() ? seconds : undefined;
 }
 
-/** The check of a duration that decides when data is deleted. Other backup programs mean months by m. */
+/** The check of a duration that is usually days or months. Other backup programs mean months by m. */
 export const retentionMistake = (text: string) => (/m(?![a-z])/i.test(text) ? "Write minutes as min, and months in days." : undefined);
 
 /** Exact, for a field or a command line: 36h. Empty for 0. */

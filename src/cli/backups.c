@@ -141,7 +141,7 @@ void backups_table(const struct cli *cli, const struct answer *answer)
 			columns[count++] = (struct column){"CLAIM", "claim", COLUMN_TEXT};
 	if (!cli->values[OPT_FROM_URL])
 		columns[count++] = (struct column){"TARGET", "target", COLUMN_TEXT};
-	columns[count++] = (struct column){"CREATED", "created", COLUMN_TIME};
+	columns[count++] = (struct column){"CREATED", "created", COLUMN_POINT};
 	columns[count++] = (struct column){"SIZE", "size_bytes", COLUMN_SIZE};
 	columns[count++] = (struct column){"DATA", "data_bytes", COLUMN_SIZE};
 	columns[count++] = (struct column){"ADDED", "sent_bytes", COLUMN_SIZE};
@@ -163,7 +163,7 @@ void windows_remark(const struct cli *cli, const struct js *listing)
 	const struct js *windows = js_get(listing, "windows"), *backups = js_get(listing, "backups");
 	for (size_t i = 0; i < js_length(windows); i++) {
 		const struct js *w = js_at(windows, i);
-		uint64_t first_ms = window_ms(w, "first"), last_ms = window_ms(w, "last");
+		const uint64_t first_ms = window_ms(w, "first"), last_ms = window_ms(w, "last");
 		const uint64_t from_ms = window_ms(w, "longest_step_from"),
 			       to_ms = window_ms(w, "longest_step_to");
 		const bool has_jump = to_ms - from_ms > LONG_STEP_MS &&
@@ -177,8 +177,6 @@ void windows_remark(const struct cli *cli, const struct js *listing)
 		for (size_t j = 0; j < js_length(windows); j++)
 			names_id |= !js_path_is(js_at(windows, j), "volume_id", id);
 		const bool is_in_doubt = js_true(js_get(w, "is_in_doubt"));
-		if (!is_in_doubt)
-			point_window_round(&first_ms, &last_ms);
 		show_remark(cli, "%s%s%s%s can be restored%s%s to %s from %s until %s%s",
 			    js_path_text(w, "volume"), names_id ? " (" : "", names_id ? id : "",
 			    names_id ? ")" : "", names_target ? " from target " : "",
@@ -225,12 +223,12 @@ int backup_list_run(struct cli *cli)
 int backup_show_run(struct cli *cli)
 {
 	static const struct column columns[] = {
-		{"name", "name", COLUMN_TEXT},	     {"id", "id", COLUMN_TEXT},
-		{"volume", "volume", COLUMN_TEXT},   {"volume id", "volume_id", COLUMN_TEXT},
-		{"target", "target", COLUMN_TEXT},   {"state", "state", COLUMN_TEXT},
-		{"created", "created", COLUMN_TIME}, {"volume size", "size_bytes", COLUMN_SIZE},
-		{"data", "data_bytes", COLUMN_SIZE}, {"added to target", "sent_bytes", COLUMN_SIZE},
-		{"origin", "origin", COLUMN_TEXT},   {"kept snapshot", "kept_snapshot", COLUMN_TEXT}};
+		{"name", "name", COLUMN_TEXT},	      {"id", "id", COLUMN_TEXT},
+		{"volume", "volume", COLUMN_TEXT},    {"volume id", "volume_id", COLUMN_TEXT},
+		{"target", "target", COLUMN_TEXT},    {"state", "state", COLUMN_TEXT},
+		{"created", "created", COLUMN_POINT}, {"volume size", "size_bytes", COLUMN_SIZE},
+		{"data", "data_bytes", COLUMN_SIZE},  {"added to target", "sent_bytes", COLUMN_SIZE},
+		{"origin", "origin", COLUMN_TEXT},    {"kept snapshot", "kept_snapshot", COLUMN_TEXT}};
 	uint64_t wall_ns;
 	point_options_check(cli);
 	char *ref = backup_ref(cli, cli->arg_count), *plain = backup_path(ref, cli->values[OPT_TARGET]);

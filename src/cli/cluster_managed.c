@@ -63,9 +63,9 @@ int cluster_invite(struct cli *cli)
 	char *text = invitation_text(&invitation);
 	const char *expires = js_path_text(made.body, "expires");
 	show_remark(cli,
-		    "To add a node, run this on it before %.10s %.5s UTC. Keep it secret: it gives control "
+		    "To add a node, run this on it before %s. Keep it secret: it gives control "
 		    "of the cluster.\n",
-		    expires, strlen(expires) > 11 ? expires + 11 : "");
+		    time_show(js_get(made.body, "expires"), COLUMN_TIME));
 	if (cli->json) {
 		char *json = mem_printf("{\"ticket\": \"%s\", \"name\": \"%s\", \"expires\": \"%s\"}", text,
 					js_path_text(made.body, "name"), expires);
@@ -202,12 +202,12 @@ int cluster_recover(struct cli *cli)
 	struct js *body = js_object();
 	js_set_text(body, "address", cli->values[OPT_ADDRESS]);
 	struct answer a = daemon_ask(cli, "POST", mem_strdup("/v1/cluster/recover"), body);
-	const char *time = js_path_text(a.body, "snapshot_time");
-	if (strlen(time) > 11)
+	const char *time = time_show(js_get(a.body, "snapshot_time"), COLUMN_TIME);
+	if (*time)
 		show_done(cli, &a,
-			  "etcd runs again, from this node's snapshot of %.10s %.5s UTC. Later changes to "
+			  "etcd runs again, from this node's snapshot of %s. Later changes to "
 			  "the metastore are lost.",
-			  time, time + 11);
+			  time);
 	else
 		show_done(cli, &a, "etcd runs again, from this node's member.");
 	show_remark(cli,

@@ -119,9 +119,7 @@ int cluster_set(struct cli *cli)
 		js_set_u64(body, "default_replicas", number_value(replicas, "--default-replicas", 1000));
 	if (every)
 		js_set_u64(body, "scrub_interval_s",
-			   is_never(every)
-				   ? 0
-				   : duration_value(every, "--scrub-every", DURATION_MAX_S, NS_PER_S));
+			   is_never(every) ? 0 : retention_value(every, "--scrub-every", DURATION_MAX_S));
 	if (limit)
 		js_set_u64(body, "scrub_bytes_per_s", rate_value(cli, limit, "--scrub-limit"));
 	if (share)

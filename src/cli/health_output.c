@@ -5,8 +5,6 @@
 #include <stdio.h>
 #include <time.h>
 
-#define SAME_DAY_S (INT64_C(12) * 3600)
-
 /* ---- scope ---- */
 
 bool lists_whole_cluster(const struct cli *cli)
@@ -87,15 +85,10 @@ const struct js *obstacle_of(const struct js *volume, unsigned what)
 
 void clock_add(struct text *out, const struct js *time_value)
 {
-	uint64_t wall_ns;
-	struct tm local;
-	time_t now_s = time(NULL);
-	if (!js_time(time_value, &wall_ns))
-		return;
-	const char *text = js_text(time_value); /* 2024-05-01T10:00:00.123Z */
-	if (llabs((int64_t)(wall_ns / NS_PER_S) - now_s) > SAME_DAY_S)
-		text_printf(out, "%.10s ", text);
-	text_printf(out, "%.8s%s", text + 11, localtime_r(&now_s, &local) && local.tm_gmtoff ? " UTC" : "");
+	constexpr size_t DATE_LEN = sizeof("2026-01-31 ") - 1;
+	const char *text = time_show(time_value, COLUMN_TIME),
+		   *now = moment_format((uint64_t)time(NULL) * NS_PER_S, (char[MOMENT_SIZE]){});
+	text_add(out, strncmp(text, now, DATE_LEN) == 0 ? text + DATE_LEN : text);
 }
 
 const char *health_of(const struct js *object)

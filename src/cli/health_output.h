@@ -20,7 +20,7 @@ enum held_up { HOLDS_REBUILD = 1, HOLDS_REMOVAL = 2, HOLDS_REQUESTS = 4 };
 /* The volume's first condition that holds up one of `what`; NULL: there is none. Only its primary knows those of the last two. */
 const struct js *obstacle_of(const struct js *volume, unsigned what);
 
-/* "21:18:06", with the date unless it is within 12 hours, and with "UTC" where local time differs. */
+/* "21:18:06 CET", with the date unless it is today's. */
 void clock_add(struct text *out, const struct js *time);
 /* "unknown" if the object has none. */
 const char *health_of(const struct js *object);

@@ -87,9 +87,10 @@ foreach shell : ['bash', 'zsh', 'fish']
     command: [find_program('../../scripts/embed'), '@INPUT@', 'completion_' + shell, '@OUTPUT@'])
 endforeach
 
-test('moment', executable('moment_test', 'moment_test.c', 'moment.c', dependencies: test_dep), suite: 'unit')
+test('moment', executable('moment_test', 'moment_test.c', 'moment.c', dependencies: [test_dep, zone_dep, host_text_dep]), suite: 'unit')
 
 if fuzzing
+  executable('moment_fuzz', 'moment_fuzz.c', 'moment.c', dependencies: [zone_dep, host_text_dep], link_args: '-fsanitize=fuzzer')
   executable('image_format_fuzz', 'image/image_format_fuzz.c', 'image/image_format.c', dependencies: base_dep, link_args: '-fsanitize=fuzzer')
   executable('btrfs_super_fuzz', 'offline/btrfs_super_fuzz.c', 'offline/btrfs_super.c', dependencies: [base_dep, dependency('libcrypto'), dependency('libxxhash')],
     link_args: '-fsanitize=fuzzer')

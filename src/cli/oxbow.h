@@ -332,7 +332,18 @@ _Noreturn void fail_answer(const struct cli *cli, const struct answer *answer);
 /* For an answer with "lacks_records". show_list calls it after the rows that there are. */
 _Noreturn void fail_lacking_records(void);
 
-enum column_kind { COLUMN_TEXT, COLUMN_SIZE, COLUMN_COUNT, COLUMN_TIME, COLUMN_YES, COLUMN_LIST };
+/* COLUMN_POINT is the time of a backup or a restore point. It keeps its milliseconds, so that --at finds that very one. */
+enum column_kind {
+	COLUMN_TEXT,
+	COLUMN_SIZE,
+	COLUMN_COUNT,
+	COLUMN_TIME,
+	COLUMN_POINT,
+	COLUMN_YES,
+	COLUMN_LIST
+};
+/* A daemon's time in the local zone, as a column of that kind has it, or "". Valid until the next call. */
+const char *time_show(const struct js *time, enum column_kind kind);
 struct column {
 	const char *title, *path; /* "space.free_bytes", "conditions.0.reason" */
 	enum column_kind kind;

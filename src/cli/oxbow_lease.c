@@ -6,9 +6,10 @@
 static void host_line_add(struct js *lines, const struct js *h, const char *mode, const char *relation)
 {
 	const char *node = js_path_text(h, "node");
-	char *line = mem_printf("%s, %s %s %s (generation %llu, since %.19sZ)", mode, relation,
+	char *line = mem_printf("%s, %s %s %s (generation %llu, since %s)", mode, relation,
 				*node ? "node" : "host", *node ? node : js_path_text(h, "host"),
-				(unsigned long long)js_path_u64(h, "generation"), js_path_text(h, "since"));
+				(unsigned long long)js_path_u64(h, "generation"),
+				time_show(js_get(h, "since"), COLUMN_TIME));
 	js_push_text(lines, line);
 	free(line);
 }

@@ -155,11 +155,13 @@ static void list_format(const struct js *list, const char *separator, char cell[
 		memcpy(cell + size - sizeof("..."), "...", sizeof("..."));
 }
 
-/* "2024-05-01T10:00:00.123Z" as "2024-05-01 10:00:00" */
-static void time_format(const char *text, char *cell)
+const char *time_show(const struct js *time, enum column_kind kind)
 {
-	snprintf(cell, CELL_MAX, "%.10s%s%.8s", text, strlen(text) > 11 ? " " : "",
-		 strlen(text) > 11 ? text + 11 : "");
+	static char text[MOMENT_SIZE];
+	uint64_t wall_ns;
+	if (!js_time(time, &wall_ns))
+		return "";
+	return moment_format(kind == COLUMN_POINT ? wall_ns : wall_ns - wall_ns % NS_PER_S, text);
 }
 
 static void cell_format(const struct js *object, const struct column *c, char cell[CELL_MAX * 4])
@@ -178,8 +180,8 @@ static void cell_format(const struct js *object, const struct column *c, char ce
 		snprintf(cell, CELL_MAX, "%llu", (unsigned long long)number);
 	else if (c->kind == COLUMN_YES)
 		snprintf(cell, CELL_MAX, "%s", js_true(value) ? "yes" : "no");
-	else if (c->kind == COLUMN_TIME)
-		time_format(js_text(value) ? js_text(value) : "", cell);
+	else if (c->kind == COLUMN_TIME || c->kind == COLUMN_POINT)
+		snprintf(cell, CELL_MAX, "%s", time_show(value, c->kind));
 	else
 		snprintf(cell, (size_t)CELL_MAX * 4, "%s",
 			 js_text(value) ? terminal_line(js_text(value)) : "?");

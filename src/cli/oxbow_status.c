@@ -72,10 +72,9 @@ static void summary_print(const struct js *health, bool needs_attention)
 	const char *none =
 		js_true(js_get(health, "has_metastore")) ? "none" : "none known without the metastore";
 	printf("volumes: %s\n", counts.len_bytes ? text_get(&counts) : none);
-	const char *checked = js_path_text(health, "backups_checked");
-	if (strlen(checked) > strlen("YYYY-MM-DDThh:mm:ss"))
-		printf("backups: all compared with their targets since %.10s %.8s UTC\n", checked,
-		       strchr(checked, 'T') ? strchr(checked, 'T') + 1 : "");
+	const char *checked = time_show(js_get(health, "backups_checked"), COLUMN_TIME);
+	if (*checked)
+		printf("backups: all compared with their targets since %s\n", checked);
 	text_free(&counts);
 }
 

@@ -25,9 +25,9 @@ int token_create(struct cli *cli)
 		js_set_u64(body, "expires_s", (ns + NS_PER_S - 1) / NS_PER_S); /* 0 would be never */
 	}
 	struct answer a = daemon_ask(cli, "PUT", target_of("/v1/tokens/", cli->args[0], ""), body);
-	const char *until = js_path_text(a.body, "expires");
-	show_remark(cli, "token %s created with role %s%s%.19s%s; it is shown only once:", cli->args[0],
-		    js_path_text(a.body, "role"), *until ? ", valid until " : "", until, *until ? "Z" : "");
+	const char *until = time_show(js_get(a.body, "expires"), COLUMN_TIME);
+	show_remark(cli, "token %s created with role %s%s%s; it is shown only once:", cli->args[0],
+		    js_path_text(a.body, "role"), *until ? ", valid until " : "", until);
 	if (cli->json)
 		show_json(text_get(&a.raw));
 	else

@@ -48,11 +48,11 @@ uint64_t rate_value(const struct cli *cli, const char *text, const char *what); 
 uint64_t number_value(const char *text, const char *what, uint64_t most);
 /* In units of `unit_ns`, rounded up. A bare number is seconds. */
 uint64_t duration_value(const char *text, const char *what, uint64_t most_s, uint64_t unit_ns);
-/* In seconds, for a duration that decides when data is deleted. It refuses a bare number other than 0, and the unit m. */
+/* In seconds, for a duration that is usually days or months. It refuses a bare number other than 0, and the unit m. */
 uint64_t retention_value(const char *text, const char *what, uint64_t most_s);
-/* Nanoseconds since 1970, as moment_parse reads them. It refuses a time that the clocks showed twice or never. */
+/* Nanoseconds since 1970, as moment_parse reads them for MOMENT_POINT. */
 uint64_t past_time_value(const char *text, const char *what);
-/* The same for --since, which takes any time. */
+/* The same for MOMENT_SINCE. */
 uint64_t since_time_value(const char *text);
 /* The --at of a restore, as the API takes it; NULL: there is none. *at_ns is 0 for that, and for "latest". */
 const char *point_time_value(const struct cli *cli, uint64_t *at_ns);

@@ -313,8 +313,10 @@ struct js *restore_lines(const struct js *volume)
 			text_printf(&line, "it has backup %s, made at ",
 				    js_path_text(standby,
 						 *js_path_text(standby, "backup") ? "backup" : "backup_id"));
-		clock_add(&line,
-			  js_get(standby, js_text(js_get(standby, "point")) ? "point" : "backup_created"));
+		text_add(&line,
+			 time_show(js_get(standby,
+					  js_text(js_get(standby, "point")) ? "point" : "backup_created"),
+				   COLUMN_POINT));
 		text_add(&line, " (lag ");
 		lag_add(&line, js_path_u64(standby, "lag_s"));
 		text_add(&line, "). The target was last checked at ");

@@ -38,13 +38,11 @@ static void step_fail(struct js *step, const struct answer *a)
 
 static void plan_show(const struct cli *cli, const struct answer *plan)
 {
-	static const struct column volumes[] = {{"VOLUME", "name", COLUMN_TEXT},
-						{"PLAN", "action", COLUMN_TEXT},
-						{"BACKUP", "backup", COLUMN_TEXT},
-						{"CREATED", "backup_created", COLUMN_TIME},
-						{"DATA", "data_bytes", COLUMN_SIZE},
-						{"NOTE", "note", COLUMN_TEXT},
-						{"RESTORE POINT", "point_text", COLUMN_TEXT}};
+	static const struct column volumes[] = {
+		{"VOLUME", "name", COLUMN_TEXT},	 {"PLAN", "action", COLUMN_TEXT},
+		{"BACKUP", "backup", COLUMN_TEXT},	 {"CREATED", "backup_created", COLUMN_POINT},
+		{"DATA", "data_bytes", COLUMN_SIZE},	 {"NOTE", "note", COLUMN_TEXT},
+		{"RESTORE POINT", "point", COLUMN_POINT}};
 	static const struct column schedules[] = {
 		{"SCHEDULE", "name", COLUMN_TEXT},	   {"PLAN", "action", COLUMN_TEXT},
 		{"ACTION", "request.action", COLUMN_TEXT}, {"TARGET", "request.target", COLUMN_TEXT},
@@ -58,12 +56,8 @@ static void plan_show(const struct cli *cli, const struct answer *plan)
 	bool has_points = false;
 	for (size_t i = 0; i < js_length(js_get(plan->body, "volumes")); i++) {
 		struct js *step = js_at(js_get(plan->body, "volumes"), i);
-		uint64_t point_ns;
-		const bool has_point = js_time(js_get(step, "point"), &point_ns);
-		js_set_text(step, "point_text",
-			    has_point ? moment_format(point_ns, (char[MOMENT_SIZE]){0}) : NULL);
 		js_set_text(step, "note", message_for(cli, js_path_text(step, "note")));
-		has_points |= has_point;
+		has_points |= *js_path_text(step, "point") != '\0';
 	}
 	show_list(cli, plan, "volumes", volumes, ARRAY_COUNT(volumes) - !has_points);
 	if (js_length(js_get(plan->body, "schedules"))) {

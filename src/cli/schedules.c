@@ -311,8 +311,8 @@ int schedule_show(struct cli *cli)
 						{"Next runs", "next_lines", COLUMN_LIST}};
 	static const struct column results[] = {{"VOLUME", "volume", COLUMN_TEXT},
 						{"STATE", "state", COLUMN_TEXT},
-						{"LAST RUN (UTC)", "last_run", COLUMN_TIME},
-						{"LAST SUCCESS (UTC)", "last_success", COLUMN_TIME},
+						{"LAST RUN", "last_run", COLUMN_TIME},
+						{"LAST SUCCESS", "last_success", COLUMN_TIME},
 						{"MESSAGE", "message", COLUMN_TEXT}};
 	struct answer a = daemon_get(cli, "/v1/schedules/", cli->args[0], "");
 	const struct js *runs = js_get(a.body, "next_runs");

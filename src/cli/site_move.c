@@ -267,14 +267,10 @@ static const struct js *data_time(const struct js *o)
 	return js_get(o, *js_path_text(o, "point") ? "point" : "backup_created");
 }
 
-/* A point's time is given in full and with its zone, since --at takes that. */
+/* In full, since --at takes that. */
 static void data_time_add(struct text *out, const struct js *o)
 {
-	uint64_t wall_ns;
-	if (js_time(js_get(o, "point"), &wall_ns))
-		text_add(out, moment_format(wall_ns, (char[MOMENT_SIZE]){0}));
-	else
-		clock_add(out, js_get(o, "backup_created"));
+	text_add(out, time_show(data_time(o), COLUMN_POINT));
 }
 
 /* Gives each volume its "plan", or an "error". A target that does not answer is asked only once. */
@@ -323,11 +319,11 @@ static void plans_fetch(struct cli *cli, const struct js *volumes, const char *a
 /* No name has a colon or a space. "10m", "yesterday" and "latest" are times unless a backup has that name. */
 static bool is_time(struct cli *cli, const struct js *volumes, const char *at)
 {
-	uint64_t meanings_ns[2];
 	if (strpbrk(at, ": "))
 		return true;
 	bool is_unknown = strcasecmp(at, "latest") == 0 ||
-			  moment_parse(at, (uint64_t)time(NULL) * NS_PER_S, meanings_ns) != MOMENT_INVALID;
+			  moment_parse(at, MOMENT_POINT, (uint64_t)time(NULL) * NS_PER_S,
+				       &(struct moment){}) != MOMENT_INVALID;
 	for (size_t i = 0; is_unknown && i < js_length(volumes); i++) {
 		char *after = target_of("/promotion?at=", at, "&alone=true");
 		struct answer a = volume_call(cli, js_at(volumes, i), "GET", after, NULL);

@@ -42,10 +42,11 @@ void revert_entries_warn(struct cli *cli, const char *id, const char *name)
 bool undo_confirm(struct cli *cli, const char *id, const char *name)
 {
 	struct answer a = daemon_get_any(cli, "/v1/trash?volume=", id, "");
-	const char *when = js_path_text(js_find(js_get(a.body, "entries"), "cause", "revert"), "deleted");
+	const char *when = time_show(js_get(js_find(js_get(a.body, "entries"), "cause", "revert"), "deleted"),
+				     COLUMN_TIME);
 	const bool is_agreed =
-		confirm(cli, "Undo the latest revert of %s%s%.19s%s, and discard everything written since?",
-			name, *when ? ", made at " : "", when, *when ? "Z" : "");
+		confirm(cli, "Undo the latest revert of %s%s%s, and discard everything written since?", name,
+			*when ? ", made at " : "", when);
 	answer_free(&a);
 	return is_agreed;
 }
@@ -141,10 +142,9 @@ static const struct js *entry_find(struct cli *cli, bool means_deletion, struct 
 		text_printf(&hint, "give its ID from 'oxbow trash list %s':", cli->args[0]);
 		for (size_t i = 0; i < js_length(entries) && i < NAMED_MAX; i++) {
 			const struct js *e = js_at(entries, i);
-			text_printf(&hint, "%s %s is from a %s at %.19sZ", i ? ";" : "",
-				    js_path_text(e, "id"),
+			text_printf(&hint, "%s %s is from a %s at %s", i ? ";" : "", js_path_text(e, "id"),
 				    js_path_is(e, "cause", "revert") ? "revert" : "deletion",
-				    js_path_text(e, "deleted"));
+				    time_show(js_get(e, "deleted"), COLUMN_TIME));
 		}
 		if (!deletions)
 			text_printf(&hint, ". To undo a revert in place: oxbow volume revert %s --undo",

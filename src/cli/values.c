@@ -1,12 +1,13 @@
 /* values.c: the values of options and arguments, read by the shared parsers of base/; see oxbow_verbs.h. */
 #include "oxbow_verbs.h"
 
+#include "control/schedule/zone.h"
+
 #include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 #include <strings.h>
 #include <time.h>
-#include <unistd.h>
 
 uint64_t quantity_value(const struct cli *cli, const char *text, const char *what, struct quantity_form form)
 {
@@ -50,59 +51,37 @@ uint64_t retention_value(const char *text, const char *what, uint64_t most_s)
 	return duration_value(text, what, most_s, NS_PER_S);
 }
 
-static enum moment_kind time_read(const char *text, const char *what, uint64_t meanings_ns[2])
+static uint64_t time_value(const char *text, const char *what, enum moment_use use)
 {
 	struct timespec now;
+	struct moment m;
 	clock_gettime(CLOCK_REALTIME, &now);
-	const enum moment_kind kind =
-		moment_parse(text, (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec, meanings_ns);
-	if (kind == MOMENT_INVALID)
-		fail(EXIT_USAGE, "",
-		     "%s: \"%s\" is not a duration or a time; use a form like 1h, 14:31, 'yesterday "
-		     "14:31:55' or %s",
-		     what, text, "2026-01-31T02:00:00Z");
-	return kind;
+	if (moment_parse(text, use, (uint64_t)now.tv_sec * NS_PER_S + (uint64_t)now.tv_nsec, &m) !=
+	    MOMENT_EXACT)
+		fail(EXIT_USAGE, "", "%s: \"%s\" %s", what, text, m.reason);
+	return m.wall_ns;
 }
 
 uint64_t since_time_value(const char *text)
 {
-	uint64_t meanings_ns[2];
-	return meanings_ns[time_read(text, "--since", meanings_ns) == MOMENT_SKIPPED];
+	return time_value(text, "--since", MOMENT_SINCE);
 }
 
 uint64_t past_time_value(const char *text, const char *what)
 {
-	char first[MOMENT_SIZE], second[MOMENT_SIZE];
-	uint64_t meanings_ns[2];
-	const enum moment_kind kind = time_read(text, what, meanings_ns);
-	if (kind != MOMENT_EXACT)
-		fail(EXIT_USAGE, "", "%s: \"%s\" %s; write '%s' or '%s'", what, text,
-		     kind == MOMENT_REPEATED ? "happened twice, because the clocks were put back"
-					     : "never happened, because the clocks were put forward",
-		     moment_format(meanings_ns[0], first), moment_format(meanings_ns[1], second));
-	return *meanings_ns;
+	return u64_max(time_value(text, what, MOMENT_POINT), NS_PER_MS); /* 0 stands for no time */
 }
 
 const char *point_time_value(const struct cli *cli, uint64_t *at_ns)
 {
 	static char time[JS_TIME_MAX];
-	const char *text = cli->values[OPT_POINT_AT];
-	const char *zone = cli->values[OPT_POINT_ZONE];
-	char file[256];
+	const char *text = cli->values[OPT_POINT_AT], *zone = cli->values[OPT_POINT_ZONE];
 	*at_ns = 0;
-	snprintf(file, sizeof(file), "/usr/share/zoneinfo/%s", zone ? zone : "");
-	/* The C library takes an unknown name for UTC. A POSIX rule has an offset. */
-	if (zone && (!*zone || access(file, R_OK) != 0) && strcspn(zone, "0123456789") >= strcspn(zone, "/"))
-		fail(EXIT_USAGE, "use a name like Europe/Berlin",
-		     "--time-zone: \"%s\" is not a known time zone", zone);
-	if (zone)
-		setenv("TZ", zone, 1);
+	if (zone && (!*zone || moment_zone_set(zone) != 0))
+		fail(EXIT_USAGE, ZONE_HINT, "--time-zone: \"%s\" is not a known time zone", zone);
 	if (!text || strcasecmp(text, "latest") == 0 || strcasecmp(text, "now") == 0)
 		return text ? "latest" : NULL;
-	const uint64_t unit_ns = strchr(text, '.')
-					 ? NS_PER_MS
-					 : NS_PER_S; /* a duration would give a fraction that nobody typed */
-	*at_ns = u64_max(past_time_value(text, "--at") / unit_ns * unit_ns, NS_PER_MS);
+	*at_ns = past_time_value(text, "--at");
 	return js_time_format(*at_ns, time);
 }
 

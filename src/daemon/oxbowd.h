@@ -220,7 +220,7 @@ int check_run(const struct daemon_options *options);
 
 /* ---- oxbowd_zones.c ------------------------------------------------------------------------------------ */
 
-/* As zone_read_fn in control/schedule/schedule.h. Suspends. */
+/* As zone_read_fn in control/schedule/zone.h. Suspends. */
 int zone_file_read(char *name, void **data, size_t *len_bytes);
 
 /* ---- oxbowd_run.c -------------------------------------------------------------------------------------- */

@@ -1,5 +1,6 @@
 # By itself, for commands that need no ring.
-host_text_lib = static_library('host_text', 'host_command.c', 'host_links.c', 'host_secret.c', 'host_text.c', include_directories: inc, dependencies: base_dep)
+host_text_lib = static_library('host_text', 'host_command.c', 'host_links.c', 'host_secret.c', 'host_text.c', 'host_zone.c',
+  include_directories: inc, dependencies: base_dep)
 host_text_dep = declare_dependency(link_with: host_text_lib, include_directories: inc, dependencies: base_dep)
 
 host_lib = static_library('host',

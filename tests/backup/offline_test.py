@@ -194,7 +194,7 @@ def stored_restore_points_of_format_1_are_listed_and_exported():
             expect([(w["first"], w["last"]) for w in windows] == [(min(digests), max(digests))], f"the windows of {kind}: {windows}")
             for time, digest in digests.items():
                 expect(hashlib.sha256(content("db", folder, "--at", time, *flags)).hexdigest() == digest, f"{kind} differs at {time}")
-            expect_refusal("only to a time from", "db", folder, "--at", "2027-01-01", *flags)
+            expect_refusal("only to a time from", "db", folder, "--at", "2027-01-01 00:00", *flags)
             expect_refusal("Give the last good time", "db", folder, "--at", "latest", *flags)  # its last point is marked
 
 

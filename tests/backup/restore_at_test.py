@@ -7,6 +7,7 @@ import datetime
 import json
 import os
 import pathlib
+import re
 import sys
 import time
 import zoneinfo
@@ -77,6 +78,21 @@ def times_are_local_and_everything_that_is_shown_can_be_typed():
         expect(exported(node, "db", url, "--at", moment) == digest and exported(node, "db", url, "--at", "latest") == disk.digest(),
                "an export differs")
 
+        def selected(text, *more):
+            found = node.oxbow("backup", "show", "db", "--at", text, *more)
+            return found["name"], found["point"], found["point_count"]
+
+        def created(name):
+            row = next(line for line in node.text("backup", "list", "db", **local).splitlines() if line.startswith(f"db@{name}"))
+            return re.search(r"\S+ [\d:.]+ IST", row)[0]
+
+        here = ("--time-zone", "Asia/Kolkata")
+        before, last, after = windows(node, "db")[-1]["last"], window()[1], windows(node, "db")[-1]["last"]
+        expect(selected(last, *here)[1] in (before, after), f"the window's end, {last}, does not select its last point")
+        expect(selected(created("s-"), *here)[2] == 0, "the first backup's time does not select it")
+        expect(selected(typed, "--time-zone", "UTC+5:30")[1] == moment, "an offset does not count eastwards")
+        refused(node, "IST can be", "backup", "show", "db", "--at", last, "--time-zone", "UTC", status=2)
+
         said = node.text("backup", "restore", "db", "early", "--at", "yesterday 0:30", status=1, **local)
         expect(f"00:30:00 IST, only to a time from {window()[0]} until" in said, said)
         said = node.text("backup", "restore", "db", "x", "--at", "2026-10-25 02:30", status=2, env={**os.environ, "TZ": "Europe/Berlin"})
@@ -100,6 +116,7 @@ def times_are_local_and_everything_that_is_shown_can_be_typed():
         node.cli("schedule", "update", "s", "--every", "0")
         disk.scatter(3).back_up("later", "--no-keep-snapshot")
         expect(exported(node, "db", url, "--at", "latest") == disk.digest(), "'latest' is older than the latest backup")
+        expect(selected(created("later"), *here) == ("later", None, 0), "the time of a backup without points does not select it")
 
 
 def a_damaged_or_missing_point_names_the_last_good_time():

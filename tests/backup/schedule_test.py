@@ -100,6 +100,8 @@ def times_are_in_the_zone_and_mistakes_are_named():
         changed = node.oxbow("schedule", "update", "s", "--keep-within", "2 weeks", "--volume", "db", "--time-zone", "America/New_York")
         expect(changed["next_runs"][-1]["local_time"][11:16] == "06:30" and changed["keep_within_s"] == 14 * 86400, f"{changed}")
         refused(node, "no time zone data", "schedule", "update", "s", "--time-zone", "Europe/Berlin")
+        east = node.oxbow("schedule", "update", "s", "--time-zone", "utc+2")
+        expect(east["time_zone"] == "UTC+2" and east["next_runs"][0]["time"].endswith("T04:30:00.000Z"), f"{east}")
 
 
 def backups_expire_and_a_failing_schedule_shows_in_status_and_metrics_until_it_recovers():

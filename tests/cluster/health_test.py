@@ -21,7 +21,7 @@ from etcd import etcd_running  # noqa: E402
 import harness  # noqa: E402
 from harness import MIB, Gone, Refused, expect, wait_until  # noqa: E402
 
-CLOCK = r"\d\d:\d\d:\d\d( UTC)?"
+CLOCK = r"(\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d [-+\w]+"
 # Heartbeats outlast a test, so nothing here is true only because one ended; and Oxbow repairs nothing until it is told to.
 PATIENT = ("--fail-over", "600", "--copy-grace", "0.5", "--copy-timeout", "2")
 

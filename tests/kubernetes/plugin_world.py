@@ -27,10 +27,11 @@ CONTROLLERS = "persistentvolume-binder,pvc-protection,pv-protection,statefulset,
 KUBECTL = """#!/bin/sh
 case " $* " in *" exec "*) ;; *) exec {programs}/kubectl "$@" ;; esac
 while [ "$1" != -- ]; do shift; done
-shift 2
+export TZ=UTC "$3"
+shift 4
 fault=$(dirname "$0")/fault
 [ ! -f "$fault" ] || . "$fault"
-TZ=UTC exec {oxbow} -s {socket} "$@"
+exec {oxbow} -s {socket} "$@"
 """
 
 

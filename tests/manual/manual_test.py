@@ -158,6 +158,7 @@ def comparable(output):
     output = re.sub(r"node-[123]\b", "node-N", output.replace("Waiting for a node to serve the volume...\n", ""))
     output = re.sub(r"[\d.]+ [KM]iB copied", "N copied", output)  # the size of the manual
     output = re.sub(r"(\d{4}-\d\d-\d\d[ T])?\d\d:\d\d(:\d\d(\.\d+)?)?", "TIME", output)
+    output = re.sub(r"TIME ([A-Z]{3,4}|[-+]\d+)\b", "TIME ZONE", output)
     output = re.sub(r"(?<=pid )\d+|(?<=kill -9 )\d+|[\d.]+ [uµm]?s\b", "N", output)
     output = re.sub(r"\d{8}[T-]\d{6}|[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}(\.[0-9a-f]+)?", "ID", output)
     output = re.sub(r"(?<!\S)(file://)?[/.]\S+(?=/var/(node-|backups))", "...", output)

@@ -1,6 +1,6 @@
 // Backups, and the volumes that are restored from them.
 import { SLOW_MS, type Schemas, type Volume, change, read, source } from "../api";
-import { clock, option, oxbow, stamp, withWarnings } from "../format";
+import { exactTime, localTime, option, oxbow, stamp, withWarnings } from "../format";
 import { type Action, action } from "../parts/dialog";
 import { writableTargets } from "./targets";
 import { ANY_NODE, forEach, nameOf, refOf, replicaOptions } from "./volumes";
@@ -65,11 +65,13 @@ export function restoreBackup(backup: Backup, volume?: Volume): Action {
 
 type Window = Schemas["RestoreWindow"];
 
-/** In whole seconds, if it has any, so that a person can choose the times that are shown. */
-export function boundsOf(window: Window): [number, number] {
-  const [first, last] = [Date.parse(window.first), Date.parse(window.last)];
-  const rounded: [number, number] = [Math.ceil(first / 1000) * 1000, Math.floor(last / 1000) * 1000];
-  return rounded[0] <= rounded[1] ? rounded : [first, last];
+export const boundsOf = (window: Window): [number, number] => [Date.parse(window.first), Date.parse(window.last)];
+
+/** When the clocks showed that time: twice if they were put back, and never if they were put forward. */
+function meaningsOf(time: string): number[] {
+  const shown = Date.parse(`${time}Z`);
+  const tried = [-1, 1].map((days) => shown + new Date(shown + days * 86_400_000).getTimezoneOffset() * 60_000);
+  return [...new Set(tried)].filter((ms) => ms - new Date(ms).getTimezoneOffset() * 60_000 === shown);
 }
 
 /** `shown` may be minutes old, so the windows are listed again. */
@@ -77,22 +79,26 @@ export async function restoreToTime(volume: Volume, shown: Window): Promise<Acti
   const { target, volume_id: backup } = shown;
   const listed = await read(source("/v1/backups", { query: { volume: backup, target } }), { timeoutMs: SLOW_MS });
   const windows = (listed.windows ?? []).map(boundsOf);
-  const [first, last] = windows.findLast(([first]) => first <= boundsOf(shown)[1]) ?? boundsOf(shown);
-  const spans = windows.map((bounds) => `from ${bounds.map((time) => clock(time)).join(" until ")}`).join(", or ");
-  const at = (v: Record<string, string>) => (v.to || (v.time ? new Date(v.time).toISOString() : "TIME"));
-  const isOffered = (time: number) => windows.some(([first, last]) => first <= time && time <= last);
+  const [, last] = windows.findLast(([first]) => first <= boundsOf(shown)[1]) ?? boundsOf(shown);
+  const spans = windows.map((bounds) => `from ${bounds.map(exactTime).join(" until ")}`).join(", or ");
+  const offered = (time = "") => meaningsOf(time).filter((ms) => windows.some(([first, last]) => first <= ms && ms <= last));
+  const at = (v: Record<string, string>) => v.to || (offered(v.time).map((ms) => new Date(ms).toISOString())[0] ?? "TIME");
   return action({
     title: `Restore ${volume.name} to a time`,
     verb: "Restore",
     about: `It can be restored to any time ${spans}. You get the last restore point up to then, which is what a power cut would have left.`,
     fields: {
-      to: { label: "Restore to", options: first % 1000 ? [["latest", "The latest point"]] : [["", "A time"], ["latest", "The latest point"]] },
+      to: { label: "Restore to", options: [["", "A time"], ["latest", "The latest point"]] },
       time: {
         label: "Time",
         kind: "time",
-        initial: new Date(last - new Date(last).getTimezoneOffset() * 60_000).toISOString().slice(0, 19),
-        help: `In ${Intl.DateTimeFormat().resolvedOptions().timeZone}. Of an hour that the clocks repeat, this means the first.`,
-        check: (time) => (isOffered(new Date(time).getTime()) ? undefined : `Choose a time ${spans}.`),
+        initial: localTime(last),
+        help: `In ${Intl.DateTimeFormat().resolvedOptions().timeZone}.`,
+        check(time) {
+          const meanings = offered(time).map(exactTime);
+          if (meanings.length > 1) return `The clocks showed this time twice. Run the command with --at '${meanings.join("' or '")}'.`;
+          return meanings.length ? undefined : `Choose a time ${spans}.`;
+        },
         shownIf: (v) => !v.to,
       },
       into: { label: "Restore into", options: [["", "A new volume"], [volume.id, `${volume.name}, replacing its content`]] },
@@ -106,7 +112,7 @@ export async function restoreToTime(volume: Volume, shown: Window): Promise<Acti
         : await change("post", "/v1/backups/{backup}/restore", { path: { backup }, body: { name: v.name, target, at: at(v) } });
       const point = job.spec?.point;
       if (job.volume_id) location.hash = `#/volumes/${job.volume_id}`;
-      return withWarnings(`Restoring ${volume.name} to ${typeof point === "string" ? `the point of ${clock(point)}` : "its latest backup"}.`, job.warnings);
+      return withWarnings(`Restoring ${volume.name} to ${typeof point === "string" ? `the point of ${exactTime(point)}` : "its latest backup"}.`, job.warnings);
     },
   });
 }

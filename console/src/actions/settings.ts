@@ -12,7 +12,7 @@ export const editSettings = (now: Schemas["Settings"]) =>
       replicas: { label: "Default replicas", options: [["auto", "One for each node, up to 3"], ["0", "None: a local volume"], ...replicaOptions()], initial: now.automatic_replicas ? "auto" : String(now.default_replicas) },
       rebalance: { label: "Automatic rebalancing", options: [["on", "On"], ["off", "Off"]], initial: now.rebalance === false ? "off" : "on" },
       trash: { label: "Keep deleted volumes for", kind: "duration", check: retentionMistake, isOptional: true, initial: durationWord(now.trash_s), help: "Like 1d. Empty: no trash." },
-      every: { label: "Scrub each volume every", kind: "duration", isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
+      every: { label: "Scrub each volume every", kind: "duration", check: retentionMistake, isOptional: true, initial: durationWord(now.scrub_interval_s), help: "Like 30d. Empty: never." },
       limit: rateField("Limit of those scrubs", now.scrub_bytes_per_s),
     },
     isEdit: true,

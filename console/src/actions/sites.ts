@@ -1,6 +1,6 @@
 // Moving volumes between sites: promoting standbys, and demoting volumes.
 import { ApiError, SLOW_MS, type Schemas, type Volume, asApiError, change, read, source } from "../api";
-import { clock, oxbow, sentence } from "../format";
+import { exactTime, oxbow, sentence } from "../format";
 import { type Action, action } from "../parts/dialog";
 import { hasEnded } from "./jobs";
 import { ANY_NODE, forEach, nameOf, refOf } from "./volumes";
@@ -35,7 +35,7 @@ type Plan = Awaited<ReturnType<typeof planOf>>;
 const clusterOf = (plan: Plan) => (plan.cluster ? `cluster ${plan.cluster}` : "the other cluster");
 
 const dataOf = ({ point, backup, backup_created: created }: Pick<Plan, "point" | "backup" | "backup_created">) =>
-  point ? `the restore point of ${clock(point)}` : `backup ${backup ?? ""}${created ? `, from ${clock(created)}` : ""}`;
+  point ? `the restore point of ${exactTime(point)}` : `backup ${backup ?? ""}${created ? `, from ${exactTime(created)}` : ""}`;
 
 /** Nothing if the other cluster has handed it over. */
 function lossOf(plan: Plan): string[] {

@@ -135,7 +135,7 @@ function FieldInput({ name, field, value, mistake, set }: { name: string; field:
       ) : field.kind === "checkbox" ? (
         <input {...common} type="checkbox" checked={!!value} onChange={(event) => set(event.currentTarget.checked ? "yes" : "")} />
       ) : field.kind === "time" ? (
-        <input {...common} type="datetime-local" step="1" defaultValue={value} onInput={(event) => set(event.currentTarget.value)} />
+        <input {...common} type="datetime-local" step="0.001" defaultValue={value} onInput={(event) => set(event.currentTarget.value)} />
       ) : (
         <input
           {...common}

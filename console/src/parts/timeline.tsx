@@ -5,7 +5,7 @@ import { deleteGroupSnapshot } from "../actions/groups";
 import { hasEnded } from "../actions/jobs";
 import { ANY_NODE, cloneSnapshot, deleteSnapshot, revertVolume, snapshotPath } from "../actions/volumes";
 import { SLOW_MS, type Schemas, type Volume, read, source } from "../api";
-import { clock, relative, size } from "../format";
+import { clock, exactTime, relative, size } from "../format";
 import { useLive, useLoad } from "../live";
 import { Badge, Empty, Failure, Loaded, Notice } from "./basics";
 import { ActionButton, Menu } from "./dialog";
@@ -63,7 +63,7 @@ export function BackupEntry({ backup, listed, volume }: { backup: Schemas["Backu
       <div>
         <strong>{name}</strong> {backup.state !== "complete" && <Badge tone={backup.state === "damaged" ? "bad" : "warn"}>{backup.state}</Badge>}
         <small>
-          Backup in {backup.target} · {backup.created && clock(backup.created)} · {backup.verified ? `verified ${relative(backup.verified)}` : "not verified"} · added {size(backup.sent_bytes)} to the target
+          Backup in {backup.target} · {backup.created && exactTime(backup.created)} · {backup.verified ? `verified ${relative(backup.verified)}` : "not verified"} · added {size(backup.sent_bytes)} to the target
         </small>
       </div>
       <div class="buttons">
@@ -91,12 +91,12 @@ function WindowEntry({ volume, window }: { volume: Volume; window: Schemas["Rest
       <Icon name="history" />
       <div>
         <strong>
-          {window.is_in_doubt ? "Points" : "Any time"} from {clock(first)} until {clock(last)}
+          {window.is_in_doubt ? "Points" : "Any time"} from {exactTime(first)} until {exactTime(last)}
         </strong>
         <small>
           {count.toLocaleString()} restore {count === 1 ? "point" : "points"} in {window.target} · {size(window.stored_bytes)}
           {window.is_in_doubt && " · times in doubt: the clock was changed"}
-          {hasJump && ` · none between ${clock(from)} and ${clock(to)}`}
+          {hasJump && ` · none between ${exactTime(from)} and ${exactTime(to)}`}
         </small>
       </div>
       <div class="buttons">

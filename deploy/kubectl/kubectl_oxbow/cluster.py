@@ -97,6 +97,20 @@ def background(command: list[str]) -> Iterator[subprocess.Popen[str]]:
         yield process
 
 
+def zone_here() -> str:
+    """As $TZ for a storage pod, whose own zone is UTC. Then `oxbow` there reads and prints times as it would here."""
+    zone = os.environ.get("TZ", "/etc/localtime").lstrip(":") or "UTC"
+    if not zone.startswith("/"):
+        return zone
+    if name := os.path.realpath(zone).partition("zoneinfo/")[2]:
+        return name
+    with contextlib.suppress(OSError), open(zone, "rb") as file:  # a copy of a zone's file ends with its rule
+        if rule := re.search(rb"\n([!-~]+)\n\Z", file.read()):
+            return rule[1].decode()
+    offset = time.strftime("%z")
+    return f"<{offset}>{'+' if offset[0] == '-' else '-'}{offset[1:3]}:{offset[3:]}"
+
+
 class Cluster:
     def __init__(self, kubectl: list[str], proxy_socket: str, node: str) -> None:
         self.kubectl, self.proxy_socket, self.node = kubectl, proxy_socket, node
@@ -212,7 +226,7 @@ class Cluster:
 
     def oxbow_command(self, words: list[str], *exec_options: str) -> list[str]:
         return [*self.kubectl, "exec", *exec_options, "-n", self.namespace, name_of(self.storage_pod()), "-c", "daemon",
-                "--", "oxbow", *words]
+                "--", "env", f"TZ={zone_here()}", "oxbow", *words]
 
     def oxbow(self, *words: str) -> Object:
         done = subprocess.run(self.oxbow_command(["-o", "json", *words]), input="", capture_output=True, text=True, check=False)

@@ -4,10 +4,8 @@ from __future__ import annotations
 import argparse
 import dataclasses
 import datetime
-import os
 import re
 import shlex
-import time
 
 from .cluster import CLAIMS, DRIVER, VOLUMES, Cluster, Failure, Object, ignoring, name_of, oxbow_id, say
 
@@ -25,15 +23,6 @@ def command_of(options: argparse.Namespace, titles: list[str], source: str, is_o
     target, at = getattr(options, "target", None), getattr(options, "at", None)
     words = ("kubectl", "oxbow", options.verb, *titles, f"--at={at}" if at else source, target and f"--target={target}", "--only" * is_only)
     return shlex.join(filter(None, words))
-
-
-def zone_here() -> str:
-    """In a form that a storage pod understands. Its own zone is UTC."""
-    zone = os.environ.get("TZ", "/etc/localtime").lstrip(":") or "UTC"
-    if not zone.startswith("/"):
-        return zone
-    offset = time.strftime("%z")
-    return os.path.realpath(zone).partition("zoneinfo/")[2] or f"<{offset}>{'+' if offset[0] == '-' else '-'}{offset[1:3]}:{offset[3:]}"
 
 
 def localized(text: str) -> str:
@@ -77,7 +66,7 @@ def backup_change(title: str, volume_id: str, backup: Object) -> Change:
         raise Failure(f"backup {backup['reference']} is {backup['state']}")
     whose = "" if is_own(backup, title, volume_id) else f" of ANOTHER {'claim, ' + backup['claim'] if backup['claim'] else 'volume'}"
     return Change(title, volume_id,
-                  f"gets the content of backup {backup['reference']}{whose}, of {backup['created']}. "
+                  f"gets the content of backup {backup['reference']}{whose}, of {localized(backup['created'])}. "
                   "Its present content is kept in a snapshot",
                   ["backup", "restore", f"{backup['volume_id']}@{backup['id']}", f"--target={backup['target']}",
                    f"--into={volume_id}", "--wait"],
@@ -101,7 +90,9 @@ def point_change(change: Change, point: Object) -> Change:
 
 
 def snapshot_change(title: str, volume_id: str, snapshot: Object, name: str) -> Change:
-    return Change(title, volume_id, f"goes back to snapshot {name}, of {snapshot['created']}. Everything written since is discarded",
+    return Change(title, volume_id,
+                  f"goes back to snapshot {name}, of {localized(snapshot['created'] or 'an unknown time')}. "
+                  "Everything written since is discarded",
                   ["volume", "revert", f"{volume_id}@{snapshot['id']}"],
                   f"the group snapshot {snapshot['group']['name']}" if snapshot.get("group") else "")
 
@@ -267,7 +258,7 @@ class Planner:
 
     def point_of(self, change: Change, at: str) -> Object:
         try:
-            point = self.cluster.oxbow("backup", "show", *origin_of(change), f"--at={at}", f"--time-zone={zone_here()}")
+            point = self.cluster.oxbow("backup", "show", *origin_of(change), f"--at={at}")
         except Failure as why:
             raise Failure(f"{change.title}: {localized(str(why))}") from None
         if at == self.at:

@@ -167,9 +167,6 @@ struct point_window {
 OX_CHECKED int repo_point_windows(struct target *target, const struct backup_list *backups,
 				  struct point_window **out, size_t *count, struct objects_why *why);
 
-/* To whole seconds inside the window, if it has any. A person can type those, and is not refused. */
-void point_window_round(uint64_t *first_ms, uint64_t *last_ms);
-
 /* Leaves out the backups at the start whose points have expired, each of which is a window of one instant. */
 void point_windows_trim(struct point_window *windows, size_t *count);
 

@@ -11,15 +11,6 @@ void point_windows_trim(struct point_window *windows, size_t *count)
 		memmove(windows, windows + expired, *count * sizeof(*windows));
 }
 
-void point_window_round(uint64_t *first_ms, uint64_t *last_ms)
-{
-	const uint64_t first_s = u64_div_up(*first_ms, 1000), last_s = *last_ms / 1000;
-	if (first_s <= last_s) {
-		*first_ms = first_s * 1000;
-		*last_ms = last_s * 1000;
-	}
-}
-
 /* The times of the points that a time in doubt may mean; 0: none. */
 struct doubt {
 	uint64_t by_present_clock_ms, by_own_clock_ms;
@@ -93,7 +84,6 @@ static int windows_name(struct target *target, const struct backup_list *backups
 	while (later < count && windows[later].first_ms <= at_ms)
 		later++;
 	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++, others--) {
-		point_window_round(&windows[i].first_ms, &windows[i].last_ms);
 		text_printf(&text, "%sfrom %s until %s", text.len_bytes ? ", and " : "",
 			    format(windows[i].first_ms * NS_PER_MS, first),
 			    format(windows[i].last_ms * NS_PER_MS, last));
@@ -141,6 +131,18 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 		may_be_cut = may_be_cut && !backup_outdates_chain(b, base, &beyond_cut);
 		base = b;
 		out->wall_ms = out->chain.count = 0;
+		err = 0;
+		break;
+	}
+	/* Lists give a backup the time of its snapshot. That chooses it, although its position is rounded up, or it has none. */
+	for (size_t i = 0; out->wall_ms != at_ms && (!err || err == OXE_RANGE) && i < backups.count; i++) {
+		const struct backup_info *b = &backups.backups[i];
+		if (!b->is_complete || b->damaged_bytes || b->created_wall_ns / NS_PER_MS != at_ms)
+			continue;
+		base = b;
+		out->wall_ms = out->last_ms = backup_point_position(b, &at) ? at.wall_ms : 0;
+		out->chain.count = 0;
+		doubt = (struct doubt){};
 		err = 0;
 		break;
 	}

@@ -424,14 +424,6 @@ TEST(a_header_with_a_part_of_a_block_is_damaged)
 	}
 }
 
-TEST(a_window_is_never_rounded_to_a_time_outside_it)
-{
-	uint64_t ms[] = {1400, 3700, 1400, 1900};
-	point_window_round(&ms[0], &ms[1]);
-	point_window_round(&ms[2], &ms[3]);
-	CHECK(ms[0] == 2000 && ms[1] == 3000 && ms[2] == 1400 && ms[3] == 1900);
-}
-
 STORY(of_two_lines_from_one_content_the_later_is_followed, 1)
 {
 	send(change(10, 0));

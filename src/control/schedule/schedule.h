@@ -28,10 +28,6 @@
 #define SCHEDULE_WORKERS_MAX  32u  /* of one action on one node, for all schedules together */
 #define SCHEDULE_LABEL_PREFIX "schedule/"
 
-/* Reads a zone's TZif file, to be free()d also after an error, and corrects the spelling of `name`. OXE_NOENT: there is no such zone. OXE_UNSUPPORTED: this node has
- * no zone data at all. May suspend. */
-typedef int zone_read_fn(char *name, void **data, size_t *len_bytes);
-
 struct schedules;
 
 /* These do not suspend. Runs end when the node stops. Without a zone reader, the only zone that can be chosen here is UTC. */

@@ -79,34 +79,20 @@ int schedule_get(struct schedules *ss, const char *ref, struct schedule *out, st
 
 static int zone_load(struct schedules *ss, const char *typed, struct zone *out, struct node_why *why)
 {
-	char name[ZONE_NAME_SIZE], node[NODE_NAME_SIZE];
-	void *data = NULL;
-	size_t len_bytes = 0;
-	bool fits = text_value_trim(name, sizeof(name), typed);
-	if (!*name || strcasecmp(name, "UTC") == 0 || strcasecmp(name, "Etc/UTC") == 0) {
-		*out = (struct zone){.name = "UTC"};
-		return 0;
-	}
-	int err = !fits		  ? OXE_NOENT
-		  : ss->zone_read ? ss->zone_read(name, &data, &len_bytes)
-				  : OXE_UNSUPPORTED;
+	char node[NODE_NAME_SIZE];
+	const int err = zone_find(typed, ss->zone_read, schedule_now_s(ss->node) - ZONE_HISTORY_S, out);
 	if (err == OXE_UNSUPPORTED) {
-		why_set(why, err, "cannot look up time zone \"%s\": node %s has no time zone data", name,
+		why_set(why, err, "cannot look up time zone \"%.80s\": node %s has no time zone data", typed,
 			node_call(ss->node, node_id(ss->node), node));
 		why_hint(why, "install the tzdata package there, or run this command on another node");
 		return err;
 	}
-	if (!err)
-		err = zone_from_tzif(data, len_bytes, schedule_now_s(ss->node) - ZONE_HISTORY_S, out);
-	free(data);
 	if (err) {
 		why_set(why, OXE_INVAL, "%s time zone \"%.80s\"", err == OXE_NOENT ? "unknown" : "unusable",
 			typed);
-		why_hint(why, "use an IANA name like Europe/Berlin or UTC; 'timedatectl list-timezones' "
-			      "lists them");
+		why_hint(why, ZONE_HINT);
 		return OXE_INVAL;
 	}
-	memcpy(out->name, name, sizeof(name));
 	return 0;
 }
 

@@ -1,8 +1,12 @@
 /* zone.c: see zone.h. */
 #include "control/schedule/zone.h"
 
+#include "base/text.h"
+#include "base/timestamp.h"
+
 #include <ctype.h>
 #include <stdio.h>
+#include <strings.h>
 
 #define OFFSET_MAX_S	  (26 * S_PER_HOUR)
 #define FOREVER_S	  (4 * TIME_MAX_S)
@@ -270,6 +274,30 @@ int zone_from_tzif(const void *data, size_t len_bytes, int64_t from_s, struct zo
 	}
 	changes_trim(out);
 	return 0;
+}
+
+int zone_find(const char *typed, zone_read_fn *read, int64_t from_s, struct zone *out)
+{
+	char name[ZONE_NAME_SIZE];
+	int32_t offset_s;
+	if (!text_value_trim(name, sizeof(name), typed))
+		return OXE_NOENT;
+	if (!*name || strcasecmp(name, "Etc/UTC") == 0)
+		snprintf(name, sizeof(name), "UTC");
+	if (utc_offset_parse(name, &offset_s)) {
+		*out = (struct zone){.first_offset_s = offset_s};
+		for (size_t i = 0; name[i]; i++)
+			out->name[i] = (char)toupper((unsigned char)name[i]);
+		return 0;
+	}
+	void *data = nullptr;
+	size_t len_bytes = 0;
+	int err = read ? read(name, &data, &len_bytes) : OXE_UNSUPPORTED;
+	if (!err && zone_from_tzif(data, len_bytes, from_s, out) != 0)
+		err = OXE_CORRUPT;
+	free(data);
+	memcpy(out->name, name, sizeof(name));
+	return err;
 }
 
 /* ---- in a record. Numbers there are not negative, so offsets are stored with OFFSET_MAX_S added ---- */

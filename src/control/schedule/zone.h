@@ -19,6 +19,7 @@
 #define ZONE_CHANGES_MAX    400u /* the most in the IANA data is about 200: Gaza, until 2086 */
 #define ZONE_FILE_MAX_BYTES (256 * KiB)
 #define ZONE_RULE_SIZE	    64
+#define ZONE_HINT	    "use a name like Europe/Berlin from 'timedatectl list-timezones', or an offset like UTC+2"
 
 struct date {
 	int year, month, day; /* month and day from 1 */
@@ -62,6 +63,12 @@ char *zone_time_format(const struct zone *z, int64_t utc_s, char text[ZONE_TIME_
 
 /* Keeps the changes after from_s, and leaves `name` empty. OXE_CORRUPT. OXE_UNSUPPORTED: the file counts leap seconds, or has too many changes. */
 OX_CHECKED int zone_from_tzif(const void *data, size_t len_bytes, int64_t from_s, struct zone *out);
+/* Reads a zone's TZif file, to be free()d also after an error, and corrects the spelling of `name`. OXE_NOENT: there is no such zone.
+ * OXE_UNSUPPORTED: this machine has no zone data at all. May suspend. */
+typedef int zone_read_fn(char *name, void **data, size_t *len_bytes);
+/* The one check of a zone that a person names: an IANA name in any case, or an offset such as UTC+2, which is east. Only the former needs `read`.
+ * Its errors, or OXE_CORRUPT for a file that is no usable zone. */
+OX_CHECKED int zone_find(const char *typed, zone_read_fn *read, int64_t from_s, struct zone *out);
 /* Do they give the same offsets from from_s on, for the next ten years? */
 bool zone_agrees(const struct zone *a, const struct zone *b, int64_t from_s);
 
