@@ -53,6 +53,13 @@ function zoneOf(date: Date): string {
 /** As a field of the kind "time" holds it. */
 export const localTime = (ms: number) => new Date(ms - new Date(ms).getTimezoneOffset() * 60_000).toISOString().slice(0, -1);
 
+/** When the clocks showed that time: twice if they were put back, and never if they were put forward. */
+export function meaningsOf(time: string): number[] {
+  const shown = Date.parse(`${time}Z`);
+  const tried = [-1, 1].map((days) => shown + new Date(shown + days * 86_400_000).getTimezoneOffset() * 60_000);
+  return [...new Set(tried)].filter((ms) => ms - new Date(ms).getTimezoneOffset() * 60_000 === shown);
+}
+
 /** For a backup or a restore point: `--at` takes this, and finds that very one. */
 export function exactTime(time: string | number): string {
   const date = new Date(time);

@@ -1,6 +1,6 @@
 // Backups, and the volumes that are restored from them.
 import { SLOW_MS, type Schemas, type Volume, change, read, source } from "../api";
-import { exactTime, localTime, option, oxbow, stamp, withWarnings } from "../format";
+import { exactTime, localTime, meaningsOf, option, oxbow, stamp, withWarnings } from "../format";
 import { type Action, action } from "../parts/dialog";
 import { writableTargets } from "./targets";
 import { ANY_NODE, forEach, nameOf, refOf, replicaOptions } from "./volumes";
@@ -66,13 +66,6 @@ export function restoreBackup(backup: Backup, volume?: Volume): Action {
 type Window = Schemas["RestoreWindow"];
 
 export const boundsOf = (window: Window): [number, number] => [Date.parse(window.first), Date.parse(window.last)];
-
-/** When the clocks showed that time: twice if they were put back, and never if they were put forward. */
-function meaningsOf(time: string): number[] {
-  const shown = Date.parse(`${time}Z`);
-  const tried = [-1, 1].map((days) => shown + new Date(shown + days * 86_400_000).getTimezoneOffset() * 60_000);
-  return [...new Set(tried)].filter((ms) => ms - new Date(ms).getTimezoneOffset() * 60_000 === shown);
-}
 
 /** `shown` may be minutes old, so the windows are listed again. */
 export async function restoreToTime(volume: Volume, shown: Window): Promise<Action> {

@@ -8,6 +8,7 @@ import { join } from "node:path";
 import type { Schemas } from "../../src/api";
 import { callText } from "../../src/call_text";
 import { cronText } from "../../src/cron_text";
+import { exactTime, meaningsOf } from "../../src/format";
 import { until } from "../cluster";
 import { MARKUP, PHONE, type Tests, button, go, inspect, populate } from "../world";
 
@@ -102,6 +103,20 @@ export const tests: Tests = {
     await navigation.getByRole("link", { name: "Notifications" }).click();
     await page.getByText("There are no channels").waitFor();
     assert.equal(await navigation.getByRole("link").count(), 4);
+  },
+
+  "a time that the clocks showed twice has two meanings, each with its zone"() {
+    const zone = process.env.TZ;
+    process.env.TZ = "America/St_Johns";
+    try {
+      assert.deepEqual(meaningsOf("2026-11-01T01:30:00.25").map(exactTime), ["2026-11-01 01:30:00.250 UTC-2:30", "2026-11-01 01:30:00.250 UTC-3:30"]);
+      assert.deepEqual(meaningsOf("2026-11-01T02:30"), [Date.parse("2026-11-01T06:00Z")]);
+      assert.deepEqual([...meaningsOf("2026-03-08T02:30"), ...meaningsOf("")], []);
+    } finally {
+      if (zone === undefined) delete process.env.TZ;
+      else process.env.TZ = zone;
+    }
+    return Promise.resolve();
   },
 
   async "API calls, schedules and attachments are put into words"(world) {
