@@ -90,7 +90,7 @@ static struct answer list_ask(struct cli *cli)
 		: cli->quiet ? "name,size_bytes,own_bytes"
 			     : "name,pool,size_bytes,own_bytes,health,restore,status.in_sync,status.wanted,"
 			       "status.rebuild_percent,node,lease.holders,open_count,claim,former_claim,"
-			       "limits,labels";
+			       "limits,labels,status.reason,take_over";
 	struct text query = {0};
 	text_add(&query, lists_whole_cluster(cli) ? "all=true" : selector || !pool ? "home=true" : "");
 	if (selector) {

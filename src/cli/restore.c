@@ -235,6 +235,12 @@ bool restore_refuses_clients(const struct js *volume)
 	return js_is_object(restore) && !js_path_is(restore, "kind", "instant");
 }
 
+bool is_taken_over(const struct js *volume)
+{
+	return js_is_object(js_get(volume, "take_over")) &&
+	       !js_true(js_path(volume, "take_over.is_this_cluster"));
+}
+
 static const char *activity_of(const struct js *restore)
 {
 	return js_path_is(restore, "kind", "standby")	 ? "standby"
@@ -254,6 +260,10 @@ void health_cell_add(struct text *out, const struct js *volume)
 	const struct js *restore = js_get(volume, "restore");
 	const char *health = health_of(volume);
 	uint64_t lag_s;
+	if (is_taken_over(volume))
+		return js_path_is(volume, "status.reason", "TakenOver")
+			       ? text_add(out, "taken over")
+			       : text_printf(out, "%s, taken over", health);
 	if (!js_is_object(restore))
 		return text_add(out, health);
 	if (strcmp(health, "healthy") != 0)

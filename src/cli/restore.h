@@ -22,6 +22,8 @@ void lag_add(struct text *out, uint64_t lag_s);
 /* For a table: "healthy", "restoring (41%)", "degraded, standby (lag 5 min)". */
 void health_cell_add(struct text *out, const struct js *volume);
 bool restore_refuses_clients(const struct js *volume);
+/* By another cluster. */
+bool is_taken_over(const struct js *volume);
 /* Sentences on what the volume is waiting for, and what to do. None if its content is complete. */
 struct js *restore_lines(const struct js *volume);
 /* ".", or "" if the text ends a sentence already, as a target's errors may. */

@@ -37,7 +37,7 @@ static void health_print(const struct js *volume)
 	bool is_served = strcmp(health, "healthy") == 0 ||
 			 strcmp(js_path_text(volume, "status.reason"), "TooFewReplicas") == 0;
 	struct js *lines = outlook_lines(volume), *restore = restore_lines(volume);
-	is_served &= !restore_refuses_clients(volume);
+	is_served &= !restore_refuses_clients(volume) && !is_taken_over(volume);
 	js_push_all(lines, restore);
 	js_free(restore);
 	struct text cause = {0};

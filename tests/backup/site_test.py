@@ -40,6 +40,14 @@ def expect_content(node, export, digest):
     expect(found == digest, f"{export} has other data")
 
 
+@contextlib.contextmanager
+def db_client(node):
+    client = node.nbd_client("db")
+    yield client
+    client.shutdown()
+    node.api.close_wait("volume", "db")
+
+
 def following(node, name):
     path = f"/v1/volumes/{name}"
     return wait_until(lambda: (r := node.api.call("GET", path)["restore"])["state"] == "following" and r, f"standby {name}")
@@ -102,6 +110,11 @@ def a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it():
         refused(a, "taken over by cluster b", "backup", "create", "db", "late", "--wait")
         refused(a, "taken over by cluster b", "backup", "delete", "db@moved", "--yes")
         refused(a, "oxbow volume demote db", "status", "--check")
+        says(a, "taken over", "volume", "list")
+        says(a, "db is degraded: cluster b has taken it over, so it admits no new writer here.\n", "volume", "why", "db")
+        refused(a, "another cluster has taken it over", "lease", "take", "db")
+        with db_client(a) as client:
+            expect(client.is_read_only(), "the old site admits a new writer")
         refused(a, "Cluster b has taken over 1 volume", "volume", "promote", "db", status=2)
         # Without the first pack, only a standby that fetches nothing but what differs can follow.
         first = max(packs(a.folder), key=packs(a.folder).get)

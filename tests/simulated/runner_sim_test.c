@@ -58,7 +58,8 @@ static void idle_plot(void)
 	machines_for_each (m)
 		list_for_each (d, &m->node->duties, link)
 			EXPECT(rt_now_ns(m->rt) - d->found_ns > idle_ns ||
-			       strcmp(d->name, "scrub-pools") == 0);
+			       strcmp(d->name, "scrub-pools") == 0 ||
+			       (strcmp(d->name, "inventory") == 0 && node_leads(m->node)));
 
 	AWAIT(call(w.machines, "DELETE", VOLUME, "%s", "") == 204);
 	AWAIT(owned_count() == 2);

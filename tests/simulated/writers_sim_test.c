@@ -1,6 +1,6 @@
 /*
  * writers_sim_test.c: hosts without a lease on whole simulated nodes: the condition, and the rule against a second writer
- * (control/access/node_writers.c). The volume's primary is node a.
+ * (control/access/node_writers.c), and that against a new one after a take-over (node_superseded.c). The volume's primary is node a.
  */
 #include "control/access/node_lease.h"
 #include "control/record/facts_value.h"
@@ -482,4 +482,127 @@ TEST(a_first_write_and_a_revocation_that_meet_a_fault_at_any_step_leave_the_host
 {
 	scenario_sweep(recording_plot, NO_FAULT | RESTART | KILL | POWER_CUT | PAUSE | CUT | NO_METASTORE |
 					       FLAKY_METASTORE | MOVE);
+}
+
+/* ---- after another cluster has taken the volume over ---- */
+
+static void take_over(void)
+{
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
+	must("POST", VOLUME "/backups", "{\"name\":\"one\",\"id\":\"" ID(b) "\"}");
+	job_await_done(ID(b));
+	world_other_start();
+	AWAIT(call(&w.other, "POST", "/v1/targets",
+		   "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}") == 201);
+	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
+		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
+	fiber_sleep(40 * NS_PER_S); /* the check after a backup reads the term too */
+	AWAIT(call(&w.other, "POST", VOLUME "/promote", "{\"accept_loss\":true}") == 200 &&
+	      *replied("ended"));
+	const uint64_t promoted_ns = sim_now_ns(w.sim);
+	AWAIT(call(A, "GET", VOLUME, "%s", "") == 200 &&
+	      document_is(js_get(scenario.json, "status"), "reason", "TakenOver"));
+	EXPECT(sim_now_ns(w.sim) - promoted_ns < 60 * NS_PER_S && strcmp(replied("health"), "degraded") == 0);
+}
+
+static void take_back(void)
+{
+	AWAIT(call(A, "POST", VOLUME "/promote", "{\"accept_loss\":true}") == 200);
+}
+
+static void superseded_plot(void)
+{
+	hosts_make();
+	shared_set(true);
+	struct host idle = {.way = BY_OWN_ROUTE, .m = A};
+	EXPECT(connects(&first) && writes(&first) && connects(&idle));
+	take_over();
+	struct host process = {.way = BY_OWN_ROUTE, .m = B, .pid = 2};
+	EXPECT(!connects(&second) && !connects(&process));
+	EXPECT(call(A, "POST", VOLUME "/lease", "{\"node\":\"c\",\"shared\":true}") == 409 &&
+	       strcmp(replied("reason"), "VolumeTakenOver") == 0);
+	EXPECT(writes(&first) && writes(&idle));
+	disconnect(&idle, true);
+
+	fault_inject(scenario.variant & 1 ? KILL : RESTART, A);
+	disconnect(&first, false);
+	fiber_sleep(NS_PER_S);
+	AWAIT(returns_and_writes(&first));
+	EXPECT(!returns_and_writes(&second));
+	fault_await_end();
+	fiber_sleep(2 * scenario.options.fail_over_ns);
+	EXPECT(returns_and_writes(&first) ==
+	       (first.way == BY_OWN_ROUTE)); /* only a token shows that it is not new */
+	take_back();
+	EXPECT(returns_and_writes(&second));
+}
+
+TEST(a_running_site_learns_of_a_take_over_within_a_minute_and_then_admits_no_new_writer)
+{
+	scenario.options.fail_over_ns = 20 * NS_PER_S;
+	scenario_play(superseded_plot, WAYS * WAYS);
+	scenario.options.fail_over_ns = 0;
+}
+
+static void holder_plot(void)
+{
+	hosts_make();
+	first.way = BY_OWN_ROUTE;
+	AWAIT(call(A, "POST", VOLUME "/lease", "{\"node\":\"b\",\"claim\":\"" ID(c) "\"}") == 200);
+	first.token = document_uuid(scenario.json, "token");
+	const struct uuid b_id = *node_id(B->node);
+	take_over();
+	EXPECT(returns_and_writes(&first));
+	struct host direct = first; /* as by NVMe, which does not pass its node's daemon */
+	direct.m = A;
+	machine_power_cut(B, 0);
+	if (scenario.variant) {
+		AWAIT(!node_is_alive(A->node, &b_id));
+		EXPECT(!returns_and_writes(&direct));
+	}
+	machine_start(B);
+	AWAIT(B->node && node_facts(B->node));
+	EXPECT(!returns_and_writes(&first));
+	fiber_sleep(FAIL_OVER_NS);
+	EXPECT(!returns_and_writes(&direct));
+	take_back();
+	AWAIT(returns_and_writes(&first));
+}
+
+TEST(after_a_take_over_a_lease_admits_its_holder_only_until_that_reboots)
+{
+	scenario_play(holder_plot, 2);
+}
+
+static bool is_admitted_without_metastore(struct host *h)
+{
+	fiber_sleep(2 * NS_PER_S); /* for the data directory to get the news */
+	machine_kill(A, 0);
+	A->is_cut_from_metastore = true;
+	machine_start(A);
+	machine_faults_set(A);
+	struct content ignored;
+	AWAIT(client_run(A, "v", content_read, &ignored) == 0);
+	EXPECT(!node_facts(A->node));
+	const bool is_admitted = returns_and_writes(h);
+	A->is_cut_from_metastore = false;
+	machine_faults_set(A);
+	return is_admitted;
+}
+
+static void local_superseded_plot(void)
+{
+	hosts_make();
+	first = (struct host){.way = BY_OWN_ROUTE, .m = A};
+	take_over();
+	EXPECT(!is_admitted_without_metastore(&first));
+	take_back();
+	EXPECT(is_admitted_without_metastore(&first));
+}
+
+TEST(a_local_volume_that_was_taken_over_admits_no_writer_after_a_restart_without_the_metastore)
+{
+	scenario.is_local = true;
+	scenario_play(local_superseded_plot, 1);
+	scenario.is_local = false;
 }

@@ -186,7 +186,7 @@ function Found({ volume, place }: { volume: Volume; place: Place }) {
         </Menu>
       </PageHead>
       <TakenOver volume={volume} />
-      {status && (health !== "healthy" || status.needs_attention) && (
+      {status && status.reason !== "TakenOver" && (health !== "healthy" || status.needs_attention) && (
         <Notice tone={health === "healthy" ? "warn" : HEALTH_TONES[health]}>
           <strong>{sentence(status.message)}</strong>
           <Advice status={status} />

@@ -35,7 +35,7 @@ export function TakenOver({ volume }: { volume: Volume }) {
       <strong>
         Cluster {cluster} took this volume over{time && ` (${clock(time)})`}.
       </strong>
-      <p>Its clients here are still served, but what they write is not backed up, and {cluster} does not get it. Stop them, and demote the volume. If that promotion was a mistake, take the volume back.</p>
+      <p>It admits no new writer here. Connected clients go on, but what they write is not backed up, and {cluster} does not get it. Stop them, and demote the volume. If that promotion was a mistake, take the volume back.</p>
       <div class="buttons">
         <ActionButton opens={() => demote(volume)}>Demote</ActionButton>
         <ActionButton look="risky" opens={() => promote([volume])}>

@@ -969,6 +969,14 @@ static void missing_key_explain(struct work *w, const struct attach_record *r, c
 	snprintf(w->attach.hint, sizeof(w->attach.hint), "see 'oxbow volume why %s'", r->volume);
 }
 
+static void take_over_explain(struct work *w, const struct attach_record *r, const struct found *f)
+{
+	snprintf(w->attach.why, sizeof(w->attach.why), "cannot attach %s: cluster %s has taken it over",
+		 r->volume, js_path_text(f->volume.body, "take_over.cluster"));
+	snprintf(w->attach.hint, sizeof(w->attach.hint), "use it there; see 'oxbow volume why %s'",
+		 r->volume);
+}
+
 static int volume_make(struct work *w, struct attach_record *r, const char *owner)
 {
 	struct found f;
@@ -995,7 +1003,9 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		} else
 			err = any_way_make(w, &f, r, owner);
 		const bool is_refused = err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn;
-		if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
+		if (err && !is_snapshot(&f) && is_taken_over(f.volume.body))
+			take_over_explain(w, r, &f);
+		else if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
 			missing_key_explain(w, r, &f);
 		else if (is_refused && !*r->tls_key_file && !nvme_nqn_is_automatic(r->host_nqn))
 			tls_explain(w, r);

@@ -189,6 +189,8 @@ struct node_leases {
 	unsigned repairs_waiting; /* fibers that write leases back once the metastore works */
 	bool is_restarting;
 	bool follows_upgrade, have_clients_returned; /* node_writers_upgrade.c */
+	node_superseded_fn *superseded_find;	     /* node_superseded.c; both may be NULL */
+	struct js *superseded;
 };
 
 struct node_forward {

@@ -13,6 +13,7 @@ access_sources = files(
   'node_lease_users.c',
   'node_nvme.c',
   'node_paths.c',
+  'node_superseded.c',
   'node_ublk.c',
   'node_writers.c',
   'node_writers_upgrade.c',

@@ -2,6 +2,7 @@
 #include "control/access/access.h"
 
 #include "base/log.h"
+#include "control/access/node_lease_impl.h"
 #include "control/context/node_impl.h"
 #include "control/record/labels.h"
 
@@ -108,6 +109,8 @@ int node_attachment_want(struct node *n, const char *volume_ref, const char *nod
 		err = volume_seek(n, volume_ref, &a, why);
 	if (!err)
 		err = volume_attach_check(n, &a.volume_id, a.volume, why);
+	if (!err && !facts_attachment(&n->meta->facts, &a.volume_id, &a.node_id))
+		err = superseded_check(n, &a.volume_id, a.volume, why);
 	if (err)
 		return err;
 	const struct fact_attachment *was = facts_attachment(&n->meta->facts, &a.volume_id, &a.node_id);

@@ -352,6 +352,8 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	uint32_t stale = lease_is_served_here(n, volume_id) ? stale_holders(n, volume_id, &c) : 0;
 	struct lease next = was;
 	err = lease_acquire(&next, request, stale, rt_random_uuid(n->options.rt), &index);
+	if ((err == OXE_BUSY || next.serial != was.serial) && superseded_check(n, volume_id, name, why) != 0)
+		return OXE_BUSY;
 	if (err == OXE_BUSY)
 		return held_by(n, volume_id, name, &c, index, why);
 	if (err == OXE_REVOKED) {

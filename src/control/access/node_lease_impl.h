@@ -46,12 +46,22 @@ void writer_refresh(void *node, const struct uuid *volume_id, const struct engin
 void writer_record(void *node, const struct uuid *volume_id, const struct engine_client *client);
 void writer_closed(void *node, const struct uuid *volume_id, const struct engine_client *client,
 		   bool has_left);
+/* For a client without a lease: has it written before, as far as can be told? */
+bool writer_is_returning(struct node *n, const struct uuid *volume_id, const struct engine_client *client);
 /* Is a host recorded that is not cut off? */
 bool writers_are_recorded(struct node *n, const struct uuid *volume_id);
 /* Cuts off in `next` every host that is recorded or connected. False: there is none, or the rule has not started. The caller revokes the unleased tokens. */
 bool writers_cut_off(struct node *n, const struct uuid *volume_id, struct lease *next);
 /* Waits briefly while hosts without a lease are connected, since they may just have left. Suspends. */
 void writers_leaving_wait(struct node *n, const struct uuid *volume_id);
+
+/* ---- node_superseded.c ---- */
+
+/* Before a host gets a lease or a device. OXE_BUSY. Does not suspend. */
+OX_CHECKED int superseded_check(struct node *n, const struct uuid *volume_id, const char *name,
+				struct node_why *why);
+/* As `bars` in struct engine_lease_policy, whose ctx is the node. */
+bool superseded_bars(void *node, const struct uuid *volume_id, const struct engine_client *client);
 
 /* ---- node_writers_upgrade.c ---- */
 

@@ -145,6 +145,8 @@ void lease_table_save(struct node *n)
 	js_set_u64(file, "format", FILE_FORMAT);
 	js_set(file, "leases", list);
 	js_set(file, "users", lease_users_encode(n));
+	if (js_length(n->access->leases.superseded))
+		js_set_also(file, "superseded", n->access->leases.superseded);
 	char *text = js_print(file, false);
 	js_free(file);
 	int err = platform->leases_save(platform->ctx, text);
@@ -180,6 +182,8 @@ static int table_load(struct node *n)
 	}
 	if (!err)
 		err = lease_users_decode(n, js_get(file, "users"));
+	if (js_is_object(js_get(file, "superseded")))
+		n->access->leases.superseded = js_copy(js_get(file, "superseded"));
 	js_free(file);
 	free(text);
 	return err;
@@ -582,6 +586,7 @@ void leases_start(struct node *n)
 						   .writer_refresh = writer_refresh,
 						   .writer_record = writer_record,
 						   .writer_closed = writer_closed,
+						   .bars = superseded_bars,
 						   .fence_get = reservation_fence_get};
 	int err = table_load(n);
 	if (err)
@@ -597,5 +602,6 @@ void leases_free(struct node *n)
 	while (!list_empty(&n->access->leases.served))
 		served_drop(n, list_first(&n->access->leases.served, struct served_lease, link));
 	htab_free(&n->access->leases.by_id);
+	js_free(n->access->leases.superseded);
 	lease_users_free(n);
 }

@@ -101,6 +101,8 @@ int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, str
 	/* The primary may have granted it a moment ago. An outdated token is harmless, since the primary refuses it. But a client that is
 	 * wrongly told that the volume is read-only stays so. */
 	int err = node_lease_refresh(n, volume_id, &why);
+	if (node_superseded(n, volume_id)) /* the lease is from before, but this process is new */
+		return 0;
 	*token = own_token(n, volume_id);
 	return uuid_is_nil(token) ? err : 0;
 }

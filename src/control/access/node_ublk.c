@@ -1,6 +1,7 @@
 /* node_ublk.c: volumes and snapshots as block devices of this host: references resolved, reasons given; ublk.h does the rest. */
 #include "control/access/access.h"
 
+#include "control/access/node_lease_impl.h"
 #include "control/context/node_impl.h"
 #include "data/export/engine_route.h"
 
@@ -245,6 +246,8 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 		name_update(n, out);
 		return 0;
 	}
+	if (err == OXE_REVOKED && superseded_check(n, &id, ref, why) != 0)
+		return OXE_BUSY;
 	why_failed(why, err, "cannot attach \"%s\"", ref);
 	if (*out->message)
 		why_set(why, err, "cannot attach \"%s\": %s", ref, out->message);

@@ -230,6 +230,18 @@ static enum engine_writer verdict_as_known(struct node *n, const struct uuid *vo
 	return company_of(n, volume_id, &w).has_other_host ? ENGINE_WRITER_SECOND : ENGINE_WRITER_UNRECORDED;
 }
 
+bool writer_is_returning(struct node *n, const struct uuid *volume_id, const struct engine_client *client)
+{
+	const struct lease *l = node_lease(n, volume_id);
+	const struct lease_writer w = {.host = host_of(n, client), .is_anonymous = client->host.is_anonymous};
+	const uint32_t own = writer_find(&l->writers, &w);
+	if (node_refuses_second_writer(n) && own == l->writers.count)
+		return false;
+	if (own < l->writers.count && !w.is_anonymous)
+		return since_generation(l, client) < l->writers.hosts[own].generation;
+	return company_of(n, volume_id, &w).has_own || are_awaited(n, volume_id);
+}
+
 /* Only the metastore says whether a local volume is shared. Until that has been read, a second host's writes wait. */
 enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
 				  const struct engine_client *client)
@@ -277,9 +289,9 @@ void writers_leaving_wait(struct node *n, const struct uuid *volume_id)
 void writer_refresh(void *node, const struct uuid *volume_id, const struct engine_client *client)
 {
 	struct node *n = node;
-	if (writer_verdict(n, volume_id, client) < ENGINE_WRITER_SECOND)
+	if (writer_verdict(n, volume_id, client) < ENGINE_WRITER_SECOND && !node_superseded(n, volume_id))
 		return;
-	/* Through another node, the host may just have been forgotten, or the volume declared shared. */
+	/* Through another node, the host may just have been forgotten, or the volume declared shared or taken back. */
 	if (node_records_wait(n) && node_meta_is_usable(n))
 		node_facts_catch_up(n);
 	if (!lease_is_served_here(n, volume_id) || lease_check(node_lease(n, volume_id), &client->token))

@@ -135,7 +135,7 @@ static bool standby_gather(void *ctx, const struct job *job)
 	js_set_uuid(o, "id", &job->volume_id);
 	js_set_uuid(o, "job", &job->id);
 	js_set_text(o, "given", given);
-	js_set_text(o, "name", plan_volume_name(l->node, &job->volume_id, name));
+	js_set_text(o, "name", history_volume_name(l->node, &job->volume_id, name));
 	js_set_bool(o, "has_backup", wall_ns);
 	js_set(o, "namesakes",
 	       js_get(job->checkpoint, "namesakes") ? js_copy(js_get(job->checkpoint, "namesakes"))
@@ -384,7 +384,7 @@ static bool name_follow(void *look, const char *text, struct js *standby)
 	const struct js *now = js_get(standby, "source");
 	const char *source = document_text(now, "name"), *given = document_text(standby, "given");
 	struct node_why why;
-	plan_volume_name(l->node, &id, name);
+	history_volume_name(l->node, &id, name);
 	/* A promotion's look, which has read more, may have renamed it during the leader's. */
 	if (!*name || !*source || (!l->is_asked && !document_is(standby, "name", name)) ||
 	    !history_is_standby(l->node, &id) ||

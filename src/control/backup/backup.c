@@ -2,6 +2,7 @@
 #include "control/backup/backup_impl.h"
 
 #include "control/backup/backup_history.h"
+#include "control/backup/backup_term.h"
 
 struct backups *backups_new(struct node *n)
 {
@@ -10,6 +11,8 @@ struct backups *backups_new(struct node *n)
 	fmutex_init(&b->survey.lock);
 	list_init(&b->senders);
 	list_init(&b->point_targets);
+	b->inventories = (struct backup_inventories){.known = js_object(), .told = js_object()};
+	node_superseded_source_set(n, term_taken);
 	b->keys = target_key_cache_new();
 	b->jobs = job_service_new(n);
 	jobs_kind_add(b->jobs,
@@ -29,6 +32,7 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 	checks_start(b);
 	history_upkeep_start(b);
 	terms_start(b);
+	inventories_start(b);
 	tidying_start(b);
 }
 
@@ -41,6 +45,8 @@ void backups_free(struct backups *b)
 	js_free(b->survey.runs);
 	js_free(b->roster.copy);
 	js_free(b->unread_terms);
+	js_free(b->inventories.known);
+	js_free(b->inventories.told);
 	js_free(b->untidy);
 	free(b);
 }

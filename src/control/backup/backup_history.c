@@ -36,6 +36,31 @@ const struct js *history_record(struct node *n, const struct uuid *volume_id)
 	return d && !job_volume_was_replaced(n, volume_of(d)) ? d->value : NULL;
 }
 
+bool history_has_target(const struct js *record, const char *target)
+{
+	const struct js *lists[] = {js_get(record, "targets"), js_get(record, "told")};
+	for (size_t k = 0; k < ARRAY_COUNT(lists); k++)
+		for (size_t i = 0; i < js_length(lists[k]); i++)
+			if (js_text(js_at(lists[k], i)) && strcmp(js_text(js_at(lists[k], i)), target) == 0)
+				return true;
+	return false;
+}
+
+const char *history_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE])
+{
+	const struct fact_pool *pool;
+	struct volume_ref v;
+	const char *name = "";
+	list_for_each (pool, &node_facts(n)->pools, link) {
+		const struct fact_local *local = facts_local(node_facts(n), &pool->id, id);
+		name = local ? local->name : name;
+	}
+	if (volume_resolve(n, uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}), &v, &(struct node_why){0}) == 0)
+		name = v.name;
+	snprintf(out, BACKUP_NAME_SIZE, "%s", name);
+	return out;
+}
+
 static const struct document *open_job(const struct node *n, const struct js *record, const char *member)
 {
 	const struct document *job =

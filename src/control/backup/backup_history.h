@@ -64,6 +64,10 @@ OX_CHECKED int history_record_store(struct node *n, const struct uuid *volume_id
 const struct js *history_record(struct node *n, const struct uuid *volume_id);
 /* A copy of it, or a new one. */
 struct js *history_record_edit(struct node *n, const struct uuid *volume_id);
+/* Has the record's volume backups from this cluster there? `record` may be NULL. */
+bool history_has_target(const struct js *record, const char *target);
+/* On any node. "": there is no such volume. */
+const char *history_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE]);
 /* Is its standby's job under way? This holds on every node, also for another's local volume. */
 bool history_is_standby(const struct node *n, const struct uuid *volume_id);
 /* Was it cloned from a standby of another cluster's volume, which still follows? */

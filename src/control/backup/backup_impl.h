@@ -25,6 +25,7 @@
 #include "backup/repo/repo_owner.h"
 #include "backup/repo/repo_point.h"
 #include "control/backup/backup.h"
+#include "control/backup/backup_inventory.h"
 #include "control/backup/backup_roster.h"
 
 /* This node's last attempt to read a target, for backup_protection.c. */
@@ -61,7 +62,7 @@ struct backups {
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	struct owned_records last_records;
-	struct duty checking, collecting, history_upkeep, terms, later_writes, substitutes, tidying;
+	struct duty checking, collecting, history_upkeep, terms, later_writes, superseded, substitutes, tidying;
 	struct js *untidy; /* {TARGET: true} whose empty volumes could not be marked; NULL: not tried */
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
@@ -70,6 +71,7 @@ struct backups {
 	void *cluster_ctx;
 	struct claim_survey survey;
 	struct backup_roster roster;
+	struct backup_inventories inventories;
 	uint64_t started_wall_ns;
 	uint32_t visits; /* API requests that have a target open */
 	struct target_check checks[BACKUP_TARGETS_MAX];
@@ -265,6 +267,8 @@ OX_CHECKED int points_collect(struct open_target *t, const struct uuid *volume_i
 /* ---- backup_term.c ---- */
 
 void terms_start(struct backups *b);
+/* Reads the logs of these volumes, and notes each term that is lost. */
+OX_CHECKED int terms_read(struct backup_target *t, const struct id_list *volumes);
 
 /* ---- backup_run.c ---- */
 

@@ -74,12 +74,10 @@ static const struct document *schedule_after(const struct node *n, const char *n
 	return next;
 }
 
-int backup_schedules_store(struct backups *b, struct target *target, struct backup_info *info,
-			   struct objects_why *why)
+char *backup_schedules_describe(const struct backups *b)
 {
 	const struct node *n = b->node;
 	struct js *all = js_array();
-	struct uuid id;
 	for (const struct document *d = schedule_after(n, ""); d; d = schedule_after(n, d->name)) {
 		struct js *one = *document_text(d->value, "owner") ? NULL : backup_schedule_describe(n, d);
 		if (one)
@@ -89,10 +87,18 @@ int backup_schedules_store(struct backups *b, struct target *target, struct back
 		js_push(all, js_object());
 		js_set(js_at(all, js_length(all) - 1), "cluster", b->cluster_describe(b->cluster_ctx));
 	}
-	char *text = js_length(all) ? js_print(all, false) : NULL;
+	char *text = js_print(all, false);
 	js_free(all);
-	int err = text ? repo_schedules_put(target, text, &id, why) : 0;
-	if (text && !err)
+	return text;
+}
+
+int backup_schedules_store(struct backups *b, struct target *target, struct backup_info *info,
+			   struct objects_why *why)
+{
+	char *text = backup_schedules_describe(b);
+	struct uuid id;
+	const int err = repo_schedules_put(target, text, &id, why);
+	if (!err)
 		backup_option_add(info, mem_printf(BACKUP_OPTION_SCHEDULE_SET "=%s\n",
 						   uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0})));
 	free(text);

@@ -18,6 +18,8 @@
 void backup_cluster_describer_set(struct backups *b, struct js *(*describe)(void *ctx), void *ctx);
 /* One element, for js_free. */
 struct js *backup_schedule_describe(const struct node *n, const struct document *d);
+/* The whole text, to be free()d. */
+char *backup_schedules_describe(const struct backups *b);
 /* Before the backup is sent. Adds the option that names the text to `info`. */
 OX_CHECKED int backup_schedules_store(struct backups *b, struct target *target, struct backup_info *info,
 				      struct objects_why *why);

@@ -60,6 +60,13 @@ bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss
 	       document_find(node_facts(n), DOCUMENT_TARGET, loss.target);
 }
 
+const struct js *term_taken(struct node *n, const struct uuid *volume_id)
+{
+	const struct document *d = document_find_id(node_facts(n), DOCUMENT_RESTORE, volume_id);
+	const struct js *taken = d ? js_get(d->value, "taken") : nullptr;
+	return js_is_object(taken) && term_is_lost(n, volume_id, nullptr) ? taken : nullptr;
+}
+
 struct js *term_show(struct node *n, const struct uuid *volume_id)
 {
 	struct term_loss loss;
@@ -216,11 +223,13 @@ static int loss_note(struct node *n, const struct uuid *volume_id, const struct 
 	js_set_text(taken, "target", found->target);
 	js_set_text(taken, "term", term_format(&found->term, (char[TERM_TEXT_SIZE]){0}));
 	js_set_u64(taken, "wall_ns", found->wall_ns);
+	const struct js *boots = js_get(term_taken(n, volume_id), "boots");
+	js_set(taken, "boots", boots ? js_copy(boots) : node_holder_boots(n, volume_id));
 	js_set(record, "taken", taken);
 	const int err = history_record_store(n, volume_id, record, why);
 	if (!err && !was_lost)
 		LOG_ERROR("volume.taken_over",
-			  "another cluster has taken the volume over, so this one cannot back it up",
+			  "another cluster has taken the volume over, so this one admits no new writer, and cannot back it up",
 			  F_UUID("volume", volume_id), F_STR("target", found->target),
 			  F_STR("cluster", found->term.cluster));
 	return err;
@@ -246,12 +255,9 @@ int term_refresh(struct backups *b, const struct uuid *volume_id, struct node_wh
 	char id[UUID_TEXT_LEN + 1], target[POOL_NAME_MAX + 1] = "";
 	int last_err = 0;
 	for (const char *next; (next = backup_target_next(b, target)) != NULL;) {
-		const struct js *names = js_get(history_record(b->node, volume_id), "targets");
 		snprintf(target, sizeof(target), "%s", next);
-		bool is_used = last_document(b->node, volume_id, target);
-		for (size_t i = 0; i < js_length(names); i++)
-			is_used |= js_text(js_at(names, i)) && strcmp(js_text(js_at(names, i)), target) == 0;
-		if (!is_used)
+		if (!last_document(b->node, volume_id, target) &&
+		    !history_has_target(history_record(b->node, volume_id), target))
 			continue;
 		struct backup_list list = {0};
 		struct open_target *t;
@@ -350,6 +356,38 @@ static void later_find(struct duty *duty)
 	duty->rest_ns = duty->offer_count ? REST_NS : NS_PER_S;
 }
 
+/* ---- each node's: which local volumes admit no new writer, also after a restart without the metastore ---- */
+
+/* {VOLUME: its "taken"}, for js_free. */
+static struct js *superseded_locals(struct node *n)
+{
+	struct js *volumes = js_object();
+	document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+	{
+		struct uuid id;
+		if (!js_is_object(js_get(d->value, "taken")) || uuid_parse(d->name, &id) != 0 ||
+		    facts_volume(node_facts(n), &id) || !term_taken(n, &id))
+			continue;
+		struct js *taken = js_copy(term_taken(n, &id));
+		js_unset(taken, "later_bytes");
+		js_set(volumes, d->name, taken);
+	}
+	return volumes;
+}
+
+static void superseded_keep(struct duty *duty, const struct uuid *)
+{
+	node_superseded_keep(duty->node, superseded_locals(duty->node));
+}
+
+static void superseded_find(struct duty *duty)
+{
+	struct js *volumes = superseded_locals(duty->node);
+	if (!node_superseded_are_kept(duty->node, volumes))
+		duty_offer(duty, nullptr, 0);
+	js_free(volumes);
+}
+
 /* ---- another of the primary's: the backup that takes the place of a promotion's record ---- */
 
 static bool needs_backup(struct node *n, const struct uuid *volume_id, const char **target)
@@ -397,7 +435,7 @@ static void substitutes_find(struct duty *duty)
 struct reading {
 	struct node *node;
 	struct backup_target *target;
-	struct id_list volumes;
+	const struct id_list *volumes;
 	struct term_loss *found;
 };
 
@@ -407,11 +445,24 @@ static int term_read(void *ctx, size_t index, struct objects_why *why)
 	struct backup_list list;
 	if (node_is_stopping(r->node))
 		return OXE_SHUTDOWN;
-	const int err = target_list(r->target->target, &r->volumes.ids[index], &list, why);
+	const int err = target_list(r->target->target, &r->volumes->ids[index], &list, why);
 	if (!err)
 		r->found[index] = loss_of(r->target, &list);
 	backup_list_free(&list);
 	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* its check reports that */
+}
+
+int terms_read(struct backup_target *t, const struct id_list *volumes)
+{
+	struct reading r = {container_of(t, struct open_target, public)->backups->node, t, volumes,
+			    mem_zalloc((volumes->count + 1) * sizeof(*r.found))};
+	int err = parallel_run(volumes->count, READ_WIDTH, term_read, &r, &(struct objects_why){""});
+	for (size_t i = 0; i < volumes->count; i++) {
+		const int note_err = loss_note(r.node, &volumes->ids[i], &r.found[i], &(struct node_why){});
+		err = err ?: note_err;
+	}
+	free(r.found);
+	return err;
 }
 
 /* Of the volumes that have backups there, or with `pending` of those whose promotion it lacks. */
@@ -434,23 +485,17 @@ static struct id_list volumes_of_target(struct node *n, const char *target, bool
 static bool target_attend(struct backups *b, const char *name, bool reads)
 {
 	struct id_list due = volumes_of_target(b->node, name, true);
-	struct reading r = {.node = b->node,
-			    .volumes = reads ? volumes_of_target(b->node, name, false) : (struct id_list){0}};
+	struct id_list unread = reads ? volumes_of_target(b->node, name, false) : (struct id_list){0};
 	struct open_target *t = NULL;
 	struct node_why why;
-	int err = due.count || r.volumes.count ? target_visit(b, name, 0, &t, &why) : 0;
-	r.target = t ? &t->public : NULL;
-	r.found = mem_zalloc((r.volumes.count + 1) * sizeof(*r.found));
+	int err = due.count || unread.count ? target_visit(b, name, 0, &t, &why) : 0;
 	if (t)
-		err = parallel_run(r.volumes.count, READ_WIDTH, term_read, &r, &(struct objects_why){""});
-	for (size_t i = 0; t && i < r.volumes.count; i++)
-		err |= loss_note(b->node, &r.volumes.ids[i], &r.found[i], &why);
+		err = terms_read(&t->public, &unread);
 	for (size_t i = 0; t && i < due.count && !node_is_stopping(b->node); i++)
-		if (job_error_is_temporary(term_announce(r.target, &due.ids[i], &why)))
+		if (job_error_is_temporary(term_announce(&t->public, &due.ids[i], &why)))
 			break;
 	target_leave(t);
-	free(r.found);
-	free(r.volumes.ids);
+	free(unread.ids);
 	free(due.ids);
 	return !err;
 }
@@ -493,6 +538,9 @@ void terms_start(struct backups *b)
 	b->later_writes =
 		(struct duty){"later-writes", b, later_find, later_count, .news = NEWS_OF(DOCUMENT_RESTORE)};
 	duty_start(b->node, &b->later_writes);
+	b->superseded = (struct duty){"superseded-volumes", b, superseded_find, superseded_keep,
+				      .news = NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_TARGET)};
+	duty_start(b->node, &b->superseded);
 	b->substitutes = (struct duty){"take-over-backups", b, substitutes_find, substitute_begin,
 				       .news = NEWS_OF(DOCUMENT_RESTORE)};
 	duty_start(b->node, &b->substitutes);

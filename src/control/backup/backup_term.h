@@ -7,10 +7,11 @@
  *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "point_ms", "error"}
  *                                                       a promotion's record, until the target has it
  *     "promoted_ms"                                     the time of the last one. Schedules cover the volume from then on
- *     "taken": {"target", "term", "wall_ns", "later_bytes"}
+ *     "taken": {"target", "term", "wall_ns", "later_bytes", "boots"}
  *                                                       that target's log has a term that excludes this cluster's
  *
- * The leader stores the records that are due, and reads the term of each volume with backups once after its start.
+ * The leader stores the records that are due, and reads the term of each volume with backups once after its start. Later it learns of a
+ * promotion from the other cluster's inventory (backup_inventory.h). The volume then admits no new writer (access/node_superseded.c).
  *
  *   which reactor     the node's; calls suspend and need a big stack unless they say otherwise
  */
@@ -38,6 +39,8 @@ struct term term_next(struct node *n, const struct uuid *volume_id, const struct
 		      const struct uuid *request_id);
 /* False: as far as this cluster knows, it holds the term. `out` may be NULL. */
 bool term_is_lost(struct node *n, const struct uuid *volume_id, struct term_loss *out);
+/* The member "taken" in that case, as a node_superseded_fn. */
+const struct js *term_taken(struct node *n, const struct uuid *volume_id);
 /* Why the target does not have the volume's promotion yet, valid until the caller suspends; NULL: it has. *target is set then. */
 const char *term_pending(struct node *n, const struct uuid *volume_id, const char **target);
 /* The member "take_over" of a volume in the API, for js_free. */

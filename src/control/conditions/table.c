@@ -314,7 +314,7 @@ const struct condition_row condition_table[] = {
 	 "Stop the other cluster's backups", ""},
 	{"VolumeTakenOver", SEVERITY_ERROR, 0, "Conditions", "backups/taken-over",
 	 "{detail}",
-	 "Its clients here are still served, but the other cluster does not get what they write.",
+	 "It admits no new writer here. Connected clients go on, but the other cluster does not get what they write.",
 	 "Stop its clients, and demote it", ""},
 	{"HandOverPassedOver", SEVERITY_WARNING, 0, "Conditions", "backups/diverged",
 	 "{detail}",

@@ -51,6 +51,7 @@ const char *health_cause_name(enum health_cause cause)
 					    [WHY_KEY_MISSING] = "MasterKeyMissing",
 					    [WHY_FILE_SYSTEM_BROKEN] = "FileSystemBroken",
 					    [WHY_ACCESS_LIST] = "AccessListUndecided",
+					    [WHY_TAKEN_OVER] = "TakenOver",
 					    [WHY_REPLICAS_DIFFER] = "ReplicasDiffer",
 					    [WHY_BLOCKS_DAMAGED] = "BlocksDamaged"};
 	return names[cause];
@@ -313,6 +314,8 @@ struct volume_health health_of_volume(const struct volume_health_facts *f)
 		decide(&h, HEALTH_DEGRADED, WHY_RESTORE_STALLED);
 	else if (f->broken_mount_node)
 		decide(&h, HEALTH_DEGRADED, WHY_FILE_SYSTEM_BROKEN);
+	else if (f->taken_over_by)
+		decide(&h, HEALTH_DEGRADED, WHY_TAKEN_OVER);
 	else if (f->resync.total_bytes)
 		decide(&h, HEALTH_REBUILDING, WHY_RESYNC);
 	/* It looks well for a moment after each start, and its clients get nothing done. */

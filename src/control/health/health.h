@@ -196,6 +196,7 @@ struct volume_health_facts {
 	const char *missing_key;       /* the id of the master key that its primary lacks; may be NULL */
 	const char *stranded_host;     /* the address of one that has no path to the primary; may be NULL */
 	const char *broken_mount_node; /* where its file system has stopped after an I/O error; may be NULL */
+	const char *taken_over_by;     /* the cluster that has the volume now; may be NULL */
 	enum volume_wait wait;
 	struct restore_health_facts restore;
 	struct resync_health_facts resync;
@@ -252,6 +253,7 @@ enum health_cause {
 	WHY_FILE_SYSTEM_BROKEN,
 	WHY_KEY_MISSING,
 	WHY_ACCESS_LIST,
+	WHY_TAKEN_OVER,
 	WHY_REPLICAS_DIFFER,
 	WHY_BLOCKS_DAMAGED,
 	WHY_RESYNC

@@ -708,6 +708,15 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 				 "operator leaves. To see what happened");
 		PUT(out->command, "oxbow events --about %s", f->ref);
 		break;
+	case WHY_TAKEN_OVER:
+		PUT(out->advice,
+		    "Connected clients go on, but what they write is not backed up. If that promotion was a "
+		    "mistake, "
+		    "'oxbow volume promote %.100s' takes the volume back. Otherwise stop them, and follow "
+		    "the other cluster",
+		    f->ref);
+		PUT(out->command, "oxbow volume demote %s", f->ref);
+		break;
 	case WHY_BLOCKS_DAMAGED:
 		PUT(out->message, "it has damaged blocks, which return I/O errors");
 		if (first(f, h, REPLICA_OFFLINE)) {
@@ -759,6 +768,13 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 			 "%sits file system on %s has stopped after an I/O error", used ? ", and " : "",
 			 f->broken_mount_node);
 		out->needs_attention = true;
+	}
+	if (f->taken_over_by) {
+		const size_t used = strlen(out->message);
+		snprintf(out->message + used, sizeof(out->message) - used,
+			 "%scluster %s has taken it over, so it admits no new writer here",
+			 used ? ", and " : "", f->taken_over_by);
+		out->needs_attention |= h->cause == WHY_TAKEN_OVER;
 	}
 	if (f->stranded_host && h->health < HEALTH_UNKNOWN) {
 		const size_t used = strlen(out->message);

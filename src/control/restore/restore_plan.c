@@ -485,21 +485,6 @@ int plan_standby_check(struct node *n, const char *target, struct node_why *why)
 	return 0;
 }
 
-const char *plan_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE])
-{
-	const struct fact_pool *pool;
-	struct volume_ref v;
-	const char *name = "";
-	list_for_each (pool, &node_facts(n)->pools, link) {
-		const struct fact_local *local = facts_local(node_facts(n), &pool->id, id);
-		name = local ? local->name : name;
-	}
-	if (volume_resolve(n, uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}), &v, &(struct node_why){0}) == 0)
-		name = v.name;
-	snprintf(out, BACKUP_NAME_SIZE, "%s", name);
-	return out;
-}
-
 bool plan_name_is_taken(struct node *n, const char *name, const struct uuid *id)
 {
 	const struct fact_local *local;
@@ -546,7 +531,7 @@ static struct js *standby_existing_plan(const struct plan *p, const struct candi
 	const bool is_standby = strcmp(job.kind, "standby") == 0 && job.state != JOB_DONE,
 		   has_stopped = is_standby && job_has_ended(&job);
 	job_clear(&job);
-	plan_volume_name(n, id, name);
+	history_volume_name(n, id, name);
 	if (!uuid_equal(id, &original->last.volume_id)) {
 		if (!is_standby && strcmp(name, original->last.volume_name) != 0)
 			return NULL; /* a mere copy */

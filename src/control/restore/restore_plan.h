@@ -27,8 +27,6 @@ OX_CHECKED int plan_standby_check(struct node *n, const char *target, struct nod
 /* For a volume that shares its name with another. Both forms are short enough for a volume's name. */
 const char *plan_suffixed_name(const char *name, const struct uuid *id, bool is_long,
 			       char out[BACKUP_NAME_SIZE]);
-/* On any node. "": there is no such volume. */
-const char *plan_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE]);
 /* By a volume on any node, other than that one. */
 bool plan_name_is_taken(struct node *n, const char *name, const struct uuid *id);
 

@@ -147,6 +147,8 @@ struct engine_lease_policy {
 	/* Its handle was closed. `has_left`: after engine_sign_off. */
 	void (*writer_closed)(void *ctx, const struct uuid *volume_id, const struct engine_client *client,
 			      bool has_left);
+	/* Optional. Another cluster has taken the volume over, and this client is new: OXE_BUSY. It is asked only at an admission. */
+	bool (*bars)(void *ctx, const struct uuid *volume_id, const struct engine_client *client);
 	/* Optional. The fence of the volume's stored reservation. OXE_NOTREADY. Suspends. */
 	int (*fence_get)(void *ctx, struct engine *e, enum engine_fence *out);
 };
@@ -161,6 +163,7 @@ void engines_writer_refresh(struct engines *set, const struct uuid *volume_id,
 			    const struct engine_client *client);
 enum engine_writer engines_writer_verdict(const struct engines *set, const struct uuid *volume_id,
 					  const struct engine_client *client);
+bool engines_bar(const struct engines *set, const struct uuid *volume_id, const struct engine_client *client);
 /* Revokes the handles of this volume (NULL: of all) that the policy now refuses. */
 void engines_lease_changed(struct engines *set, const struct uuid *volume_id);
 /* Waits until no revoked handle of the volume has a write in flight. OXE_TIMEOUT. Suspends. */

@@ -62,6 +62,11 @@ void engines_writer_refresh(struct engines *set, const struct uuid *volume_id,
 		set->lease.writer_refresh(set->lease.ctx, volume_id, client);
 }
 
+bool engines_bar(const struct engines *set, const struct uuid *volume_id, const struct engine_client *client)
+{
+	return set->lease.bars && client->host.is_set && set->lease.bars(set->lease.ctx, volume_id, client);
+}
+
 static enum engine_writer verdict_of(const struct engine *e)
 {
 	return engines_writer_verdict(e->set, &e->target.volume_id, &e->client);
@@ -146,7 +151,8 @@ int engine_admit(struct engine *e, const struct engine_client *client)
 	const enum engine_writer verdict = verdict_of(e);
 	if (verdict == ENGINE_WRITER_CUT_OFF)
 		err = OXE_REVOKED;
-	else if (!err && verdict == ENGINE_WRITER_SECOND)
+	else if (!err &&
+		 (verdict == ENGINE_WRITER_SECOND || engines_bar(e->set, &e->target.volume_id, client)))
 		err = OXE_BUSY;
 	if (client->is_read_only || (err == OXE_BUSY && client->accepts_read_only)) {
 		RT_CLAIM(e->rt);

@@ -18,6 +18,7 @@
  */
 #include "data/export/engine_internal.h"
 
+#include "base/lease_token.h"
 #include "base/log.h"
 #include "base/prng.h"
 #include "data/replication/mirror_lost.h"
@@ -670,6 +671,10 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 		wanted.client.token =
 			set->lease.earlier_token(set->lease.ctx, &wanted.volume_id, client->pid);
 	}
+	/* This node knows of its reboot before the primary does. Without the token, that takes the client for new too. */
+	if (!lease_token_grants_nothing(&wanted.client.token) && uuid_equal(&wanted.id, &wanted.volume_id) &&
+	    set->lease.bars && set->lease.bars(set->lease.ctx, &wanted.volume_id, &wanted.client))
+		wanted.client.token = (struct uuid){0};
 
 	struct engine_route *r = mem_zalloc(sizeof(*r));
 	struct engine *e = mem_zalloc(sizeof(*e));

@@ -28,7 +28,7 @@ struct volume_state volume_state(const struct survey *s, const struct volume_rep
 
 struct volume_verdict {
 	enum health health;
-	bool needs_attention, is_verifying;
+	bool needs_attention, is_verifying, is_only_taken_over;
 	struct shared_cause shared[SHARED_CAUSES_MAX];
 	size_t shared_count;
 	bool is_from_peer;			   /* the report was another node's reply */

@@ -1,6 +1,7 @@
 /* assess_volume.c: the facts of one volume, and its health as JSON. See assess.h. */
 #include "control/api/health/assess.h"
 
+#include "backup/term.h"
 #include "control/api/health/standby_health.h"
 #include "control/manager/manager_forecast.h"
 #include "control/peer/reach.h"
@@ -18,6 +19,7 @@
 
 /* The facts, and the strings that they point to. Good until the next suspension. */
 struct subject {
+	struct term loss;
 	char broken_mount_node[NODE_NAME_SIZE];
 	struct uuid id, primary_id, pool_ids[HEALTH_REPLICAS_MAX];
 	uint32_t
@@ -356,6 +358,9 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	const struct fact_volume *record = facts ? facts_volume(facts, &v->id) : NULL;
 	if (record && *host_stranded(facts, record))
 		v->facts.stranded_host = host_stranded(facts, record);
+	const struct js *taken = node_superseded(s->api->node, &v->id);
+	v->loss = term_parse(document_text(taken, "term"));
+	v->facts.taken_over_by = taken ? v->loss.cluster : NULL;
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
 	v->facts.is_cut_off = reach_is_cut_off(s->api->node, &v->primary_id);
@@ -550,11 +555,12 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 			advice_set(&e, "give that key to the other nodes. To see which keys each node has",
 				   "oxbow key list");
 	}
-	struct volume_verdict verdict = {.health = h.health,
-					 .needs_attention = e.needs_attention,
-					 .is_from_peer = volume->shown != NULL,
-					 .is_verifying = unmet.reason &&
-							 strcmp(unmet.reason, "VerifyingReplicas") == 0};
+	struct volume_verdict verdict = {
+		.health = h.health,
+		.needs_attention = e.needs_attention,
+		.is_only_taken_over = h.cause == WHY_TAKEN_OVER && !*note && !*obstacle,
+		.is_from_peer = volume->shown != NULL,
+		.is_verifying = unmet.reason && strcmp(unmet.reason, "VerifyingReplicas") == 0};
 	verdict.shared_count = health_shared_causes(&v->facts, &h, verdict.shared);
 	memcpy(verdict.pool_ids, v->pool_ids, sizeof(verdict.pool_ids));
 	if (shown) {

@@ -174,8 +174,8 @@ static void term_add(struct backup_problems *p, struct node *n, const struct uui
 	if (is_lost)
 		problem_add(
 			p, "taken_over", loss.target,
-			mem_printf("volume %s was taken over by cluster %s at %s, and is no longer backed "
-				   "up here%s",
+			mem_printf("volume %s was taken over by cluster %s at %s, so it admits no new writer "
+				   "and is no longer backed up here%s",
 				   name, loss.term.cluster,
 				   js_time_format(loss.wall_ns, (char[JS_TIME_MAX]){0}), later),
 			mem_printf("stop its clients here. 'oxbow volume demote %s' keeps their later "

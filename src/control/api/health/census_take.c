@@ -185,6 +185,8 @@ static void census_add(void *ctx, const struct volume_report *volume)
 	protection_add(census, volume);
 	if (verdict.health == HEALTH_HEALTHY && !verdict.needs_attention && !verdict.is_verifying)
 		return;
+	if (verdict.is_only_taken_over) /* that is among the problems of backups */
+		return;
 	census->problem_count++;
 	const char *cause_id = cause_add(census->causes, volume, &verdict, &verdict.shared[0]);
 	for (size_t i = 1; i < verdict.shared_count; i++)

@@ -72,10 +72,13 @@ uint16_t nvmf_lease_check(struct nvmf_controller *ctrl, const char *peer)
 	ctrl->has_lease_checked = true;
 	if (!err)
 		return 0;
+	const bool is_barred =
+		err == OXE_BUSY && engines_bar(ctrl->server->engines, &ctrl->subsystem->volume_id, &client);
 	ctrl->server->stats.hosts_refused++;
 	LOG_WARN("nvmf.refused", "connection to the volume refused", F_STR("peer", peer),
 		 F_STR("host", ctrl->hostnqn), F_STR("volume", nvmf_name(ctrl)),
-		 F_STR("because", reason_of(ctrl, err)));
+		 F_STR("because",
+		       is_barred ? "another cluster has taken the volume over" : reason_of(ctrl, err)));
 	return err == OXE_NOTREADY ? NVME_STATUS_CONNECT_BUSY : NVME_STATUS_CONNECT_HOST | NVME_STATUS_DNR;
 }
 
