@@ -7,6 +7,7 @@
 import contextlib
 import os
 import pathlib
+import shutil
 import sys
 
 sys.dont_write_bytecode = True
@@ -186,6 +187,16 @@ def a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume
         b.oxbow("volume", "promote", f"orders-{db.id[:8]}", "--yes")
         for name, disk in (("orders", again), (f"orders-{db.id[:8]}", db), ("chosen", mine)):
             expect_content(b, name, disk.digest())
+
+
+def the_stored_inventory_gives_what_has_changed_since_the_last_backup():
+    """That backup is of db, with the labels tier=gold and old=1, while s kept 9 and the schedule gone existed."""
+    with site("--node", "b") as b:
+        shutil.copytree(pathlib.Path(__file__).with_name("sites1"), b.folder, dirs_exist_ok=True)
+        b.oxbow("target", "add", "t", b.folder, "--no-encrypt")
+        b.oxbow(*FOLLOW, "--wait")
+        until(lambda: [(v["name"], v["labels"]) for v in volumes(b).values()] == [("orders", {"tier": "lead"})], "the name and labels")
+        until(lambda: {name: s["keep_last"] for name, s in schedules(b).items()} == {"s": 3}, "the schedules")
 
 
 @contextlib.contextmanager
@@ -457,6 +468,7 @@ def settings_come_back_but_for_those_set_here_and_secrets_are_only_named():
 TESTS = (
     one_command_follows_new_volumes_and_schedules_there_and_back,
     deletions_discard_nothing_and_stay_as_a_person_left_them,
+    the_stored_inventory_gives_what_has_changed_since_the_last_backup,
     a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume_out,
     a_restored_volume_gets_the_name_of_the_one_that_it_replaces,
     a_promotion_goes_by_the_present_names_also_after_a_swap,

@@ -123,9 +123,9 @@ def a_new_claim_at_the_passive_site_is_neither_empty_nor_downloaded():
             b.expect_pending(claim, "has none for this claim yet")
         b.driver_restart("--standby-from=t", "--restore-except=own/*")
         pair(a, b, DB)
-        b.expect_pending("bank/new", "most claims of this cluster are standbys")
-        b.claim("own/metrics")
-        b.expect_pending("shop/new", "most claims of its namespace are standbys")
+        b.claim("own/metrics")  # which does not count
+        b.expect_pending("bank/new", "keeps standbys for the cluster's claims")
+        b.expect_pending("shop/new", "keeps standbys for its namespace")
         data = a.claim("shop/new") and a.back_up("shop/new")
         b.expect_pending("shop/new", "'oxbow volume promote --all'")
         pair(a, b, "shop/new")

@@ -1049,14 +1049,16 @@ TEST(following_outlasts_each_leader_and_leaves_a_deleted_standby_deleted)
 }
 
 static struct {
-	uint64_t requests[2][2]; /* by variant: for ten idle looks; for one new volume */
-	uint64_t count;
+	uint64_t requests[2][2];     /* by variant: for ten idle looks; for one new volume */
+	uint64_t source_requests[2]; /* of the active site in the time of those ten */
+	uint64_t count, source_count;
 	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
 } cost;
 
 static enum objects_fate request_count(void *ctx, enum objects_op op, const char *name)
 {
 	cost.count += rt_current() != AWAY->rt;
+	cost.source_count += rt_current() == AWAY->rt;
 	return cost.hook(ctx, op, name);
 }
 
@@ -1079,8 +1081,9 @@ static void cost_plot(void)
 	fiber_sleep(150 * NS_PER_S);
 	cost.hook = objects_memory_faults(scenario.store)->hook;
 	objects_memory_faults(scenario.store)->hook = request_count;
-	cost.count = 0;
+	cost.count = cost.source_count = 0;
 	fiber_sleep(600 * NS_PER_S);
+	cost.source_requests[scenario.variant] = cost.source_count;
 	cost.requests[scenario.variant][0] = cost.count;
 	cost.count = 0;
 	source_make(count);
@@ -1099,6 +1102,137 @@ TEST(a_look_for_new_volumes_costs_the_same_with_4_and_with_40)
 	CHECK(cost.requests[0][0] && cost.requests[1][0] <= cost.requests[0][0] + 10 &&
 	      cost.requests[1][0] <= 100);
 	CHECK(cost.requests[1][1] <= cost.requests[0][1] + 20);
+	printf("  the active site's: %llu and %llu\n", (unsigned long long)cost.source_requests[0],
+	       (unsigned long long)cost.source_requests[1]);
+	CHECK(cost.source_requests[0] && cost.source_requests[1] <= cost.source_requests[0] + 10);
+}
+
+/* Within that time of a change, and without any backup. */
+#define FOLLOWS(condition)                                                                                   \
+	do {                                                                                                 \
+		fiber_sleep((10 + 2 * LOOK_S) * NS_PER_S);                                                   \
+		EXPECT(condition);                                                                           \
+	} while (0)
+#define SOURCE(n) "/v1/volumes/0400000" #n "-0000-4000-8000-000000000000"
+
+static void change(struct machine *site, const char *method, const char *path, const char *body)
+{
+	EXPECT(ask(site, method, path, "%s", body) < 300);
+}
+
+static bool has(const char *path, const char *field, const char *json)
+{
+	struct js *wanted = js_load(json, strlen(json));
+	const bool is_equal =
+		ask(HOME, "GET", path, "%s", "") == 200 && js_equal(js_get(scenario.json, field), wanted);
+	js_free(wanted);
+	return is_equal;
+}
+
+static bool is_named(const char *path, const char *name)
+{
+	return ask(HOME, "GET", path, "%s", "") == 200 && strcmp(replied("name"), name) == 0;
+}
+
+static void volume_changes_plot(void)
+{
+	follow_begin(LOOK_S);
+	for (uint32_t i = 0; i < 2; i++) {
+		source_make(i);
+		standby_await(i);
+	}
+	change(HOME, "PATCH", SOURCE(0) "/labels", "{\"labels\":{\"here\":\"1\"}}");
+	change(AWAY, "PATCH", SOURCE(0) "/labels", "{\"labels\":{\"tier\":\"gold\",\"old\":\"1\"}}");
+	FOLLOWS(has(SOURCE(0), "labels", "{\"here\":\"1\",\"tier\":\"gold\",\"old\":\"1\"}"));
+	change(AWAY, "PATCH", SOURCE(0) "/labels", "{\"labels\":{\"tier\":\"lead\",\"old\":null}}");
+	change(AWAY, "PATCH", SOURCE(0), "{\"name\":\"aside\"}");
+	change(AWAY, "PATCH", SOURCE(1), "{\"name\":\"n0\"}");
+	change(AWAY, "PATCH", SOURCE(0), "{\"name\":\"n1\"}");
+	FOLLOWS(has(SOURCE(0), "labels", "{\"here\":\"1\",\"tier\":\"lead\"}"));
+	EXPECT(is_named(SOURCE(0), "n1") && is_named(SOURCE(1), "n0"));
+
+	change(AWAY, "DELETE", SOURCE(0), "");
+	change(AWAY, "PATCH", SOURCE(1), "{\"name\":\"n1\"}");
+	FOLLOWS(is_named(SOURCE(0), "n1-04000000") && is_named(SOURCE(1), "n1"));
+	EXPECT(reports(HOME, "StandbySourceDeleted"));
+
+	/* The site is lost before its leader has told of the last change, which a backup has. */
+	change(AWAY, "PATCH", SOURCE(1), "{\"name\":\"told\"}");
+	AWAIT(is_named(SOURCE(1), "told"));
+	change(AWAY, "PATCH", SOURCE(1) "/labels", "{\"labels\":{\"begins\":\"a-rest\"}}");
+	fiber_sleep(NS_PER_S / 2);
+	change(AWAY, "PATCH", SOURCE(1), "{\"name\":\"last\"}");
+	change(AWAY, "POST", SOURCE(1) "/backups", "{\"name\":\"last\"}");
+	EXPECT(job_succeeds(AWAY));
+	machine_kill(AWAY, 0);
+	FOLLOWS(is_named(SOURCE(1), "last"));
+
+	struct content wanted = {0};
+	content_set(&wanted, 0, 1, 1);
+	member_promote("n1-04000000", FORCED);
+	EXPECT(holds(HOME, "n1-04000000", &wanted)); /* F3 */
+}
+
+TEST(a_standby_follows_its_sources_labels_name_and_deletion_without_a_backup)
+{
+	scenario_play(volume_changes_plot, 1);
+}
+
+static void schedule_changes_plot(void)
+{
+	static const char *const names[] = {"changed", "deleted", "edited", "working"};
+	follow_begin(LOOK_S);
+	for (uint32_t i = 0; i < 2; i++)
+		source_make(i);
+	for (size_t i = 0; i < ARRAY_COUNT(names); i++)
+		EXPECT(ask(AWAY, "POST", "/v1/schedules",
+			   "{\"name\":\"%s\",\"action\":\"%s\",\"cron\":\"0 0 29 2 *\",\"keep_last\":9,%s}",
+			   names[i], i == 3 ? "snapshot" : "backup",
+			   i == 3 ? "\"all_volumes\":true" : "\"volumes\":[\"n0\",\"n1\"]") < 300);
+	for (uint32_t i = 0; i < 2; i++)
+		standby_await(i);
+	FOLLOWS(ask(HOME, "GET", "/v1/schedules/changed", "%s", "") == 200 &&
+		js_length(js_get(scenario.json, "volumes")) == 2);
+	volume_make(MiB);
+	change(HOME, "PATCH", "/v1/schedules/edited", "{\"keep_last\":20}");
+
+	change(AWAY, "PATCH", "/v1/schedules/changed",
+	       "{\"cron\":\"5 0 29 2 "
+	       "*\",\"keep_last\":3,\"every_s\":60,\"verify_percent\":7,\"volumes\":[\"n1\"]}");
+	change(AWAY, "PATCH", "/v1/schedules/edited", "{\"cron\":\"5 0 29 2 *\",\"keep_last\":3}");
+	change(AWAY, "PATCH", "/v1/schedules/working", "{\"keep_last\":1}");
+	change(AWAY, "DELETE", "/v1/schedules/deleted", "");
+	FOLLOWS(ask(HOME, "GET", "/v1/schedules/deleted", "%s", "") == 404);
+	static const struct {
+		const char *name, *cron;
+		uint64_t keep_last, every_s, volume_count;
+	} wanted[] = {{"changed", "5 0 29 2 *", 3, 60, 1},
+		      {"edited", "5 0 29 2 *", 20, 0, 2},
+		      {"working", "0 0 29 2 *", 9}};
+	for (size_t i = 0; i < ARRAY_COUNT(wanted); i++) {
+		const struct js *s =
+			document_find(node_facts(HOME->node), DOCUMENT_SCHEDULE, wanted[i].name)->value;
+		EXPECT(document_is(s, "cron", wanted[i].cron) &&
+		       document_u64(s, "keep_last") == wanted[i].keep_last &&
+		       document_u64(s, "every_s") == wanted[i].every_s &&
+		       js_length(js_get(s, "volumes")) == wanted[i].volume_count);
+	}
+	EXPECT(!shows("/v1/targets/t", "schedule changed") &&
+	       shows("/v1/targets/t", "schedule edited: it has other"));
+
+	change(AWAY, "PATCH", "/v1/schedules/changed",
+	       "{\"every_s\":0,\"verify_percent\":3,\"verifies_daily\":true}");
+	change(AWAY, "DELETE", "/v1/schedules/edited", "");
+	change(AWAY, "DELETE", "/v1/schedules/working", "");
+	FOLLOWS(shows("/v1/schedules/changed", "\"verifies_daily\":true") &&
+		!document_u64(scenario.json, "every_s"));
+	EXPECT(ask(HOME, "GET", "/v1/schedules/edited", "%s", "") == 200 &&
+	       ask(HOME, "GET", "/v1/schedules/working", "%s", "") == 200);
+}
+
+TEST(the_second_site_follows_changed_schedules_but_for_those_that_it_has_changed_or_uses)
+{
+	scenario_play(schedule_changes_plot, 1);
 }
 
 /* A slot that passed before the promotion is not made up for: that would take a group of the first member alone. */

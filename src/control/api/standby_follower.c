@@ -5,8 +5,11 @@
 #include "base/log.h"
 #include "control/api/restored_cluster.h"
 #include "control/backup/backup_history.h"
+#include "control/backup/backup_inventory.h"
+#include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"
 #include "control/restore/restore_plan.h"
+#include "control/schedule/schedule.h"
 
 #include <stdio.h>
 
@@ -14,7 +17,7 @@
 	(6 * 3600 * NS_PER_S) /* for what changes no entry, such as a new volume with a deleted one's id */
 #define RETRY_LOOKS_MAX	  10u /* between two attempts at a volume that was refused */
 #define NOTES_OF_KIND_MAX 20u
-#define SCHEDULES_MAX	  512u
+#define HAD_MAX		  (2 * SCHEDULES_MAX)
 
 struct follower {
 	struct api *api;
@@ -35,9 +38,10 @@ struct look {
 	struct js *heirs, *volumes; /* as history_heirs; the next "volumes" of the memory */
 	struct id_list unread;
 	struct js *notes;
-	/* The latest backup that a standby has applied names the other cluster's present schedules. */
+	struct js *others; /* from inventory_read; NULL: the target could not be read */
+	/* The cluster of the latest backup that a standby has applied supplies the schedules. */
 	struct uuid set_volume_id;
-	char set[UUID_TEXT_LEN + 1];
+	char set[UUID_TEXT_LEN + 1]; /* that this backup names */
 	uint64_t set_wall_ns, standby_count;
 	bool is_asked; /* by a client, on any node */
 };
@@ -137,6 +141,9 @@ static bool standby_gather(void *ctx, const struct job *job)
 	js_set_text(o, "given", given);
 	js_set_text(o, "name", history_volume_name(l->node, &job->volume_id, name));
 	js_set_bool(o, "has_backup", wall_ns);
+	js_set_bool(o, "takes_labels",
+		    !js_get(job->spec, "requested_backup") || js_get(job->spec, "settings"));
+	js_set_text(o, "term", document_text(job->checkpoint, "term"));
 	js_set(o, "namesakes",
 	       js_get(job->checkpoint, "namesakes") ? js_copy(js_get(job->checkpoint, "namesakes"))
 						    : js_null());
@@ -145,7 +152,8 @@ static bool standby_gather(void *ctx, const struct job *job)
 	if (!*document_text(source, "name"))
 		js_set_text(source, "name", given);
 	/* A name that the source has had before changes no entry of the target. */
-	if (*applied_name && !document_is(source, "name", applied_name) &&
+	if (*applied_name && !js_get(source, "is_from_inventory") &&
+	    !document_is(source, "name", applied_name) &&
 	    (!js_time(js_get(source, "as_of"), &read_ns) || wall_ns > read_ns)) {
 		js_free(source);
 		source = js_object();
@@ -158,10 +166,12 @@ static bool standby_gather(void *ctx, const struct job *job)
 	return true;
 }
 
-/* A schedule may list a volume whose standby came later. */
-static char *set_describe(const struct look *l)
+/* The entry that counts for the source of a standby. NULL: its backups describe it. */
+static const struct js *source_entry(const struct look *l, const struct js *standby)
 {
-	return mem_printf("%s/%llu", l->set, (unsigned long long)l->standby_count);
+	const struct uuid id = document_uuid(standby, "id");
+	const struct term log = term_parse(document_text(standby, "term"));
+	return inventory_entry(l->others, &id, &log);
 }
 
 /* All that the volume's step follows from, but for its log. */
@@ -169,9 +179,9 @@ static char *state_describe(const struct look *l, const struct uuid *id, uint64_
 {
 	char text[UUID_TEXT_LEN + 1];
 	const struct js *standby = js_get(l->standbys, uuid_format(id, text));
-	return mem_printf("%llx %s %s %d%d%d%d", (unsigned long long)digest, document_text(standby, "job"),
-			  document_text(standby, "name"), job_volume_exists(l->node, id),
-			  history_is_standby(l->node, id),
+	return mem_printf("%llx %s %s %d%d%d%d%d", (unsigned long long)digest, document_text(standby, "job"),
+			  document_text(standby, "name"), source_entry(l, standby) != NULL,
+			  job_volume_exists(l->node, id), history_is_standby(l->node, id),
 			  document_find_id(node_facts(l->node), DOCUMENT_RESTORE, id) != NULL,
 			  js_get(l->heirs, text) != NULL);
 }
@@ -179,13 +189,12 @@ static char *state_describe(const struct look *l, const struct uuid *id, uint64_
 static void volume_sort(void *ctx, const struct uuid *id, uint64_t digest)
 {
 	struct look *l = ctx;
-	char text[UUID_TEXT_LEN + 1], *state = state_describe(l, id, digest), *set = set_describe(l);
+	char text[UUID_TEXT_LEN + 1], *state = state_describe(l, id, digest);
 	const struct js *known = js_get(js_get(l->memory, "volumes"), uuid_format(id, text));
 	const uint64_t due_look = document_u64(known, "due_look");
 	const bool is_due = !document_is(known, "state", state) ||
 			    js_get(js_get(l->standbys, text), "has_news") ||
-			    (due_look && due_look <= document_u64(l->memory, "looks")) ||
-			    (uuid_equal(id, &l->set_volume_id) && !document_is(l->record, "done_set", set));
+			    (due_look && due_look <= document_u64(l->memory, "looks"));
 	struct js *entry = is_due ? js_object() : js_copy(known);
 	if (is_due) {
 		js_set_text(entry, "state", state);
@@ -195,7 +204,6 @@ static void volume_sort(void *ctx, const struct uuid *id, uint64_t digest)
 		id_push(&l->unread, id);
 	}
 	js_set(l->volumes, text, entry);
-	free(set);
 	free(state);
 }
 
@@ -241,7 +249,8 @@ static int plan_make(struct look *l, struct js **plan, struct node_why *why)
 	int err = plan_standby_check(l->node, l->target, why);
 	if (err || (err = backup_target_open(api->backups, l->target, NULL, &t, why)) != 0)
 		return err;
-	if ((err = repo_volumes_survey(t->target, volume_sort, l, &said)) != 0)
+	err = inventory_read(t, &l->others, why);
+	if (!err && (err = repo_volumes_survey(t->target, volume_sort, l, &said)) != 0)
 		why_set(why, err, "%.400s", said.text);
 	backup_target_close(t);
 	if (err || !l->unread.count)
@@ -338,34 +347,89 @@ static void volume_follow(struct look *l, const struct js *step)
 
 /* ---- names ---- */
 
-/* Keeps what the plan says of a standby's source in its job, where it outlasts the target and the leader. */
-static void source_note(struct look *l, struct js *standby, const struct js *step)
+/* Keeps what is known of a standby's source in its job, where it outlasts the target and the leader. Takes `source`. */
+static void source_store(struct look *l, struct js *standby, struct js *source)
 {
 	const struct js *before = js_get(standby, "source");
 	const struct uuid job_id = document_uuid(standby, "job");
-	const char *heir = document_text(step, "name_passed_to"),
-		   *fate = js_true(js_get(step, "is_source_replaced"))	? "replaced"
-			   : js_true(js_get(step, "is_source_deleted")) ? "deleted"
-									: "";
-	const char *name = document_text(js_get(step, "source_name") ? step : before,
-					 js_get(step, "source_name") ? "source_name" : "name");
-	/* Retention deletes the backups which show that two volumes had one name side by side. */
-	const char *right = *heir && (*fate || !js_get(js_get(standby, "namesakes"), heir)) ? "lost"
-			    : *heir || js_get(step, "is_name_shared")			    ? "shared"
-											    : "";
-	if (!js_get(standby, "has_news") && document_is(before, "name", name) &&
-	    strcmp(document_text(before, "fate"), fate) == 0 &&
-	    strcmp(document_text(before, "right"), right) == 0)
+	static const char *const members[] = {"name", "fate", "right"};
+	bool is_same = !js_get(standby, "has_news") &&
+		       !js_get(before, "is_from_inventory") == !js_get(source, "is_from_inventory");
+	for (size_t i = 0; i < ARRAY_COUNT(members); i++)
+		is_same &= strcmp(document_text(before, members[i]), document_text(source, members[i])) == 0;
+	if (is_same) {
+		js_free(source);
 		return;
-	struct js *source = js_object();
-	js_set_text(source, "name", name);
-	js_set_text(source, "as_of", document_text(step, "backup_created"));
-	js_set_text(source, "fate", fate);
-	js_set_text(source, "right", right);
+	}
+	js_unset(standby, "has_news");
 	js_set_also(standby, "source", source);
 	if (jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id, "source_now", source,
 			  &(struct node_why){0}) != 0)
 		js_unset(js_get(l->volumes, document_text(standby, "id")), "state");
+}
+
+/* What the plan says from the backups. An entry in the inventory knows the name better. */
+static void source_note(struct look *l, struct js *standby, const struct js *step)
+{
+	const char *heir = document_text(step, "name_passed_to"),
+		   *fate = js_true(js_get(step, "is_source_replaced"))	? "replaced"
+			   : js_true(js_get(step, "is_source_deleted")) ? "deleted"
+									: "";
+	struct js *source = js_copy(js_get(standby, "source"));
+	js_set_text(source, "fate", fate);
+	const struct js *entry = source_entry(l, standby);
+	const bool was_renamed = js_get(source, "is_from_inventory") &&
+				 !document_is(source, "name", document_text(step, "source_name"));
+	if (!entry || ((*fate || !js_get(entry, "name")) && !was_renamed)) {
+		if (js_get(step, "source_name"))
+			js_set_text(source, "name", document_text(step, "source_name"));
+		js_set_text(source, "as_of", document_text(step, "backup_created"));
+		/* Retention deletes the backups which show that two volumes had one name side by side. */
+		js_set_text(source, "right",
+			    *heir && (*fate || !js_get(js_get(standby, "namesakes"), heir)) ? "lost"
+			    : *heir || js_get(step, "is_name_shared")			    ? "shared"
+											    : "");
+		js_unset(source, "is_from_inventory");
+	}
+	source_store(l, standby, source);
+}
+
+static bool name_count(void *counts, const char *, struct js *entry)
+{
+	const char *name = document_text(entry, "name");
+	if (*name)
+		js_set_u64(counts, name, document_u64(counts, name) + 1);
+	return true;
+}
+
+struct entry_following {
+	struct look *look;
+	struct js *name_counts;
+};
+
+static bool entry_follow(void *ctx, const char *, struct js *standby)
+{
+	const struct entry_following *f = ctx;
+	struct look *l = f->look;
+	const struct js *entry = source_entry(l, standby);
+	const struct uuid id = document_uuid(standby, "id");
+	if (!entry || !history_is_standby(l->node, &id))
+		return true;
+	struct js *source = js_copy(js_get(standby, "source"));
+	const bool is_live = js_get(entry, "name") && !*document_text(source, "fate");
+	if (is_live && !*document_text(entry, "claim")) /* each cluster names a claim's volume itself */
+		js_set_text(source, "name", document_text(entry, "name"));
+	const char *name = document_text(source, "name");
+	const bool has_rival = document_u64(f->name_counts, name) > document_is(entry, "name", name);
+	if (is_live || has_rival)
+		js_set_text(source, "right", !has_rival ? "" : is_live ? "shared" : "lost");
+	js_set_bool(source, "is_from_inventory", true);
+	source_store(l, standby, source);
+	/* A change that fails, as for too many labels, is tried at each look. */
+	if (is_live && js_true(js_get(standby, "takes_labels")) && goes_on(l) &&
+	    history_is_standby(l->node, &id))
+		(void)!standby_labels_follow(l->node, &id, js_get(entry, "labels"), &(struct node_why){});
+	return goes_on(l);
 }
 
 static bool stems_from(const char *name, const char *source, const struct uuid *id)
@@ -459,6 +523,10 @@ static void names_follow(struct look *l, const struct js *steps)
 		if (standby)
 			source_note(l, standby, js_at(steps, i));
 	}
+	struct entry_following following = {l, js_object()};
+	js_walk(js_get(l->others, "volumes"), name_count, following.name_counts);
+	js_walk(l->standbys, entry_follow, &following);
+	js_free(following.name_counts);
 	for (int round = 0; round < 2 && goes_on(l); round++)
 		js_walk(l->standbys, name_follow, l);
 }
@@ -503,28 +571,121 @@ static bool schedule_follow(struct look *l, const struct js *step, struct js *ha
 	return is_done;
 }
 
-static void set_follow(struct look *l, struct js *plan)
+/* Would it act on a volume that is in use here? Then what another cluster does must neither stop it, nor make it delete more (F3). */
+static bool schedule_is_at_work(const struct look *l, const char *name)
 {
-	const struct js *schedules = js_get(plan, "schedules"), *before = js_get(l->record, "schedules");
-	struct js *had =
-		js_is_object(before) && js_length(before) < SCHEDULES_MAX ? js_copy(before) : js_object();
-	struct js *notes = js_array();
+	struct api *api = l->follower->api;
+	struct schedule *s = mem_alloc(sizeof(*s));
 	struct node_why why;
-	bool is_done = true;
-	for (size_t i = 0; i < js_length(schedules) && goes_on(l); i++)
-		is_done &= schedule_follow(l, js_at(schedules, i), had, notes);
-	cluster_plan(l->follower->api, plan);
-	for (size_t i = 0; i < js_length(js_get(plan, "settings")) && goes_on(l); i++) {
-		const struct js *step = js_at(js_get(plan, "settings"), i);
-		if (document_is(step, "action", "restore") && js_true(js_get(l->record, "takes_settings")))
-			is_done &= request_send(l, "PATCH", mem_strdup("/v1/cluster/settings"),
-						js_copy(js_get(step, "request")), &why) != 503;
+	size_t count = 0;
+	bool is_at_work = schedule_get(api->schedules, name, s, &why) != 0;
+	struct scheduled_volume *volumes =
+		!is_at_work && (!*s->target || target_writable_check(api->backups, s->target, &why) == 0)
+			? scheduled_volumes(l->node, false, &count)
+			: nullptr;
+	for (size_t i = 0; i < count; i++)
+		is_at_work |= schedule_selected_ms(l->node, s, &volumes[i]) >= 0;
+	free(volumes);
+	free(s);
+	return is_at_work;
+}
+
+/* `site` is the inventory that names the set. Without it, a schedule that the set lacks may only have been lost. False: it is to be tried again. */
+static bool change_follow(struct look *l, const struct js *step, const struct js *site, struct js *had,
+			  struct js *notes)
+{
+	const char *name = document_text(step, "name");
+	const bool deletes = document_is(step, "action", "delete");
+	struct node_why why = {};
+	bool is_lost = !site;
+	for (size_t i = 0; i < js_length(js_get(site, "lost")); i++)
+		is_lost |= strcmp(js_text(js_at(js_get(site, "lost"), i)), name) == 0;
+	if (deletes && is_lost)
+		return true;
+	if (schedule_is_at_work(l, name)) {
+		if (deletes)
+			note_add(
+				notes,
+				note_new("info",
+					 mem_printf("schedule %s was deleted in the other cluster, and stays "
+						    "because it covers volumes that are in use here",
+						    name),
+					 ""));
+		return true;
 	}
-	char *set = set_describe(l);
-	js_set(l->record, "schedules", had);
-	js_set(l->record, "set_notes", notes);
-	js_set_text(l->record, "done_set", is_done && goes_on(l) ? set : NULL);
-	free(set);
+	const int status = request_send(l, deletes ? "DELETE" : "PATCH",
+					mem_printf("/v1/schedules/%s", document_text(step, "id")),
+					js_copy(js_get(step, "change")), &why);
+	if (status >= 300)
+		note_add(notes, note_new("info", mem_printf("schedule %s: %s", name, why.message), why.hint));
+	else if (deletes)
+		js_unset(had,
+			 document_text(step,
+				       "id")); /* so that it comes again if the other cluster gets it back */
+	return status < 300;
+}
+
+/* What has changed since the set that it followed last, and then what this cluster lacks. */
+static void set_follow(struct look *l)
+{
+	struct api *api = l->follower->api;
+	char site_id[UUID_TEXT_LEN + 1], set[UUID_TEXT_LEN + 1];
+	/* A cluster that has handed its volumes over lists none, and its backups may be older than what was followed. */
+	const struct js *entry = source_entry(
+		l, js_get(l->standbys, uuid_format(&l->set_volume_id, (char[UUID_TEXT_LEN + 1]){})));
+	snprintf(site_id, sizeof(site_id), "%s", document_text(entry ?: l->record, "site"));
+	const struct js *site = js_get(js_get(l->others, "sites"), site_id);
+	snprintf(set, sizeof(set), "%s", site ? document_text(site, "schedule_set") : l->set);
+	/* A schedule may list a volume whose standby came later. */
+	char *done = mem_printf("%s/%llu", set, (unsigned long long)l->standby_count);
+	const char *last_set = js_text(js_get(l->record, "last_set")) ?: l->set;
+	const bool is_same_site = !js_get(l->record, "last_set") || document_is(l->record, "site", site_id);
+	const bool is_due = *set && !document_is(l->record, "done_set", done) &&
+			    (js_length(l->standbys) || !js_text(js_get(l->record, "done_set")));
+	struct js *saved = nullptr, *before = nullptr, *notes = js_array();
+	struct backup_target *t = nullptr;
+	struct objects_why said = {""};
+	struct node_why why;
+	if (is_due && backup_target_open(api->backups, l->target, nullptr, &t, &why) == 0) {
+		/* Without the last set, no change can be told, but what is new still comes. */
+		if (!job_error_is_temporary(backup_schedules_read(t->target, last_set, &before, &said)))
+			(void)!backup_schedules_read(t->target, set, &saved, &said);
+		backup_target_close(t);
+	}
+	if (saved) {
+		const struct js *known = js_get(l->record, "schedules");
+		struct js *had =
+			js_is_object(known) && js_length(known) < HAD_MAX ? js_copy(known) : js_object();
+		struct js *changes = backup_schedule_changes(l->node, before, saved), *plan = js_object();
+		bool is_done = true;
+		for (size_t i = 0; i < js_length(changes) && goes_on(l); i++)
+			is_done &= change_follow(l, js_at(changes, i), is_same_site ? site : nullptr, had,
+						 notes);
+		if (is_done && goes_on(l)) {
+			js_set_text(l->record, "last_set", set);
+			js_set_text(l->record, "site", site_id);
+		}
+		backup_schedules_plan(api->backups, saved, true, plan);
+		for (size_t i = 0; i < js_length(js_get(plan, "schedules")) && goes_on(l); i++)
+			is_done &= schedule_follow(l, js_at(js_get(plan, "schedules"), i), had, notes);
+		cluster_plan(api, plan);
+		for (size_t i = 0; i < js_length(js_get(plan, "settings")) && goes_on(l); i++) {
+			const struct js *step = js_at(js_get(plan, "settings"), i);
+			if (document_is(step, "action", "restore") &&
+			    js_true(js_get(l->record, "takes_settings")))
+				is_done &= request_send(l, "PATCH", mem_strdup("/v1/cluster/settings"),
+							js_copy(js_get(step, "request")), &why) != 503;
+		}
+		js_set(l->record, "schedules", had);
+		js_set_also(l->record, "set_notes", notes);
+		js_set_text(l->record, "done_set", is_done && goes_on(l) ? done : nullptr);
+		js_free(plan);
+		js_free(changes);
+	}
+	js_free(notes);
+	js_free(before);
+	js_free(saved);
+	free(done);
 }
 
 /* ---- a look ---- */
@@ -541,7 +702,8 @@ static bool note_gather(void *notes, const char *id, struct js *entry)
 static void record_store(struct look *l)
 {
 	const struct document *d = follower_record(l->node, l->target);
-	if (goes_on(l) && !js_equal(d->value, l->record))
+	if (d && goes_on(l) && document_is(d->value, "request", document_text(l->record, "request")) &&
+	    !js_equal(d->value, l->record))
 		(void)!document_put(l->node, DOCUMENT_STANDBY, l->target, js_copy(l->record), d->revision,
 				    &(struct node_why){0});
 }
@@ -556,8 +718,8 @@ static void look_take(struct look *l)
 	js_set_u64(l->memory, "failures", failures);
 	volumes_follow(l, js_get(plan, "volumes"));
 	js_walk(l->standbys, standby_note, l->notes);
-	if (*l->set && document_is(plan, "schedule_set", l->set))
-		set_follow(l, plan);
+	if (!err)
+		set_follow(l);
 	js_free(plan);
 	if (!goes_on(l) || failures == 1) /* a target may fail once */
 		return;
@@ -582,6 +744,7 @@ static void look_free(struct look *l)
 	js_free(l->heirs);
 	js_free(l->volumes);
 	js_free(l->notes);
+	js_free(l->others);
 	free(l->unread.ids);
 }
 
@@ -628,6 +791,10 @@ struct js *follower_look(struct follower *f, const char *target)
 	standbys_gather(&l); /* with the new ones, also the leader's */
 	js_walk(earlier, standby_keep, l.standbys);
 	names_follow(&l, js_get(plan, "volumes"));
+	if (!err && js_get(l.record, "options")) {
+		set_follow(&l);
+		record_store(&l);
+	}
 	js_walk(l.standbys, standby_list, list);
 	js_set(result, "standbys", list);
 	js_set_text(result, "target_error", err ? why.message : NULL);

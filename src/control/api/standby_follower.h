@@ -1,5 +1,5 @@
 /*
- * standby_follower.h: the leader gives each volume of a target a standby, and brings the other cluster's schedules and settings.
+ * standby_follower.h: the leader gives each volume of a target a standby, and follows the other cluster's names, labels, schedules and settings.
  *
  *     standby/TARGET    {"target_created_wall_ns"       a target that is added again is not followed
  *                        "request"                      an id for each PUT, after which all is read again
@@ -7,15 +7,17 @@
  *                        "takes_settings"               it was an admin's
  *                        "notes": [{"kind", "message", "hint"}]      "no_standby", "source_deleted" or "info"
  *                        "schedules": {ID: true}        that this cluster has had, so that a deleted one stays deleted
- *                        "done_set", "set_notes"        the schedules and settings that it has brought last}
+ *                        "done_set", "set_notes"        the schedules and settings that it has brought last
+ *                        "last_set", "site"             the set whose changes it has followed last, and whose inventory named it}
  *
  * It carries out the plan of restore_plan.h with ordinary requests, so a crash or a second leader does no harm. It never deletes, promotes or
- * demotes (F3), and never undoes a person's deletion or cancellation. A look lists the target's volumes and names, and reads only the volumes
+ * demotes a volume (F3), and never undoes a person's change. A look lists the target's inventories, volumes and names, and reads only the volumes
  * whose entries have changed, or that still lack a standby. What it has seen is in memory, so a new leader reads each volume once.
  *
  * What it has read of a standby's source is "source_now" in the spec of the standby's job, unless that is only the name in "backup":
  *
  *     {"name", "as_of"      in its latest backup, and that one's time
+ *      "is_from_inventory"  the name is from there instead (backup_inventory.h)
  *      "fate"               "deleted", "replaced" or ""
  *      "right"}             to that name: "lost" to a later volume, "shared" with another, or ""
  *

@@ -8,6 +8,7 @@
 
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
+#include "control/backup/backup_term.h"
 #include "control/cluster/cluster.h"
 
 #define SURVEY_KEEP_NS	       (60 * NS_PER_S)
@@ -339,34 +340,56 @@ static void survivor_note(void *ctx, const struct node_rebuilt *v)
 	why_hint(s->why, "start all nodes, or see 'oxbow cluster rebuild-meta'");
 }
 
+/* One site's claims in a namespace, or in the whole cluster. */
+struct holding {
+	uint32_t term; /* the highest */
+	size_t count;
+};
+
+static void holding_add(struct holding *h, uint32_t term)
+{
+	h->term = (uint32_t)u64_max(h->term, u64_max(term, 1));
+	h->count++;
+}
+
 /*
  * The same manifests are applied at both sites, so a new claim reaches the passive one before its first backup and its standby do. A volume
  * made for it there would keep the standby from it, and its backups would compete with the real ones.
+ *
+ * Both sites weigh the same claims, those in the target, so they agree: the site with the highest term is active, and then the one with more.
  */
-static int passive_refuse(struct node *n, const char *claim, struct node_why *why)
+static int passive_refuse(struct node *n, const char *target, const char *claim, struct node_why *why)
 {
 	const size_t space_len = strcspn(claim, "/") + 1;
-	size_t claims[2] = {0}, standbys[2] = {0}; /* of the cluster, and of the namespace */
 	const struct fact_volume *f;
+	bool has_namespace = false;
+	list_for_each (f, &node_facts(n)->volumes, link)
+		has_namespace |= strncmp(f->claim, claim, space_len) == 0;
+	struct holding own = {}, other = {};
 	list_for_each (f, &node_facts(n)->volumes, link) {
-		claims[0] += *f->claim != '\0';
-		claims[1] += strncmp(f->claim, claim, space_len) == 0;
-	}
-	document_for_each(d, node_facts(n), DOCUMENT_JOB)
-	{
-		const struct uuid id = document_uuid(d->value, "volume");
-		if (!document_is(d->value, "kind", "standby") || document_u64(d->value, "ended_wall_ns") ||
-		    !(f = facts_volume(node_facts(n), &id)))
+		if (!*f->claim || (has_namespace && strncmp(f->claim, claim, space_len) != 0))
 			continue;
-		standbys[0] += *f->claim != '\0';
-		standbys[1] += strncmp(f->claim, claim, space_len) == 0;
+		const struct js *record = history_record(n, &f->id);
+		struct term_loss loss;
+		if (record && history_is_standby(n, &f->id)) {
+			const struct js *job = document_find(node_facts(n), DOCUMENT_JOB,
+							     document_text(record, "standby_job"))
+						       ->value;
+			if (!*document_text(js_get(js_get(job, "spec"), "source_now"), "fate"))
+				holding_add(
+					&other,
+					term_parse(document_text(js_get(job, "checkpoint"), "term")).number);
+		} else if (term_is_lost(n, &f->id, &loss)) {
+			holding_add(&other, loss.term.number);
+		} else if (history_has_target(record, target) && !document_u64(record, "deleted_wall_ns")) {
+			holding_add(&own, term_held(n, &f->id).number);
+		}
 	}
-	const bool has_namespace = claims[1] > 0;
-	if (2 * standbys[has_namespace] <= claims[has_namespace])
+	if (own.term != other.term ? own.term > other.term : own.count >= other.count)
 		return 0;
 	why_set(why, OXE_BUSY,
-		"most claims of %s are standbys here, so its data is expected from the active site",
-		has_namespace ? "its namespace" : "this cluster");
+		"this site keeps standbys for %s, so its data is expected from the active site",
+		has_namespace ? "its namespace" : "the cluster's claims");
 	why_hint(why, "to make this site the active one, run 'oxbow volume promote --all'");
 	return OXE_BUSY;
 }
@@ -414,8 +437,10 @@ int backup_claim_find(struct backups *b, const struct claim_query *query, struct
 	*out = (struct claim_source){0};
 	/* Before the look for a recorded volume, so that one that is recovered in between is not missed. */
 	int err = backup_claim_survivor_check(b->node, query->claim, why);
-	if (!err && node_facts(b->node))
-		err = passive_refuse(b->node, query->claim, why);
+	char target[POOL_NAME_MAX + 1] = "";
+	if (!err && node_facts(b->node) &&
+	    backup_target_resolve(b, query->target, target, &(struct node_why){}) == 0)
+		err = passive_refuse(b->node, target, query->claim, why);
 	if (err)
 		return err;
 	const uint64_t asked_ns = first_asked_ns(&b->survey, &query->request_id, rt_now_ns(node_rt(b->node)));

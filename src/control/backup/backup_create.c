@@ -816,6 +816,8 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 		err = term_announce(&t->public, &job->volume_id, why);
 	if (!err)
 		err = target_failed(t, backup_schedules_store(b, t->public.target, &info, &said), &said, why);
+	if (!err)
+		inventory_precede(&t->public, &info);
 	struct js *result = err ? NULL : js_copy(job->checkpoint);
 	if (!err)
 		err = term_refused(&t->public, &job->volume_id, backup_make(t, run, &info, result, why), why);

@@ -12,6 +12,8 @@
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "standby_job"                the last that made it a standby
  *                        "keeps_id"                   that was one of its own backups, so its deletion is remembered
+ *                        "source_labels"              those of its source that it has followed last, as a standby
+ *                        "backup_labels"              the same of a backup, as that has them
  *                        "handed_over", "diverged"    the backup of its last demotion, and the snapshot that keeps it if it was passed over
  *                        "rehearses"                  the job of the standby with a kept id that it was cloned from
  *                        "targets": [NAME]            those with its backups that do not know of a deletion

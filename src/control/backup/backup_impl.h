@@ -62,7 +62,8 @@ struct backups {
 	struct objects_factory *factory; /* NULL until started */
 	struct target_key_cache *keys;
 	struct owned_records last_records;
-	struct duty checking, collecting, history_upkeep, terms, later_writes, superseded, substitutes, tidying;
+	struct duty checking, collecting, history_upkeep, terms, later_writes, superseded, substitutes,
+		tidying;
 	struct js *untidy; /* {TARGET: true} whose empty volumes could not be marked; NULL: not tried */
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */

@@ -23,20 +23,22 @@
 struct backup_inventories {
 	struct duty duty;
 	struct js *known; /* {TARGET: {"repository", "sites": {SITE: inventory with "serial" and "hash"}}} */
-	struct js *told;  /* {TARGET: what this leader last stored there, or tried to} */
+	struct js *
+		told; /* {TARGET: {"draft" that this leader is to store, "hash" under which it has seen that}} */
 	uint64_t revision, look_ns; /* of the records that it has described; when its next look is due */
 };
 
 /* What the other clusters say, for js_free: {"sites": {SITE: inventory}, "volumes": {ID: the entry that counts, with its "site"}}.
  * It fetches only the inventories that have changed. */
 OX_CHECKED int inventory_read(struct backup_target *t, struct js **out, struct node_why *why);
+/* Before a backup is sent: stores this cluster's inventory if that contradicts the backup, so that it is never the older of the two. */
+void inventory_precede(struct backup_target *t, const struct backup_info *backup);
 
 /* ---- these do not suspend ---- */
 
 /* The volume's entry in the result of inventory_read. NULL: there is none, or `log` has a later term, whose cluster has stored none. */
-const struct js *inventory_entry(const struct js *others, const struct uuid *volume_id, const struct term *log);
-/* The "volumes" of this cluster's own inventory, for js_free. */
-struct js *inventory_volumes(struct node *n, const char *target);
+const struct js *inventory_entry(const struct js *others, const struct uuid *volume_id,
+				 const struct term *log);
 /* For js_free, without what is not valid. NULL: it is no inventory of this version. Pure. */
 struct js *inventory_decode(const char *text, size_t len_bytes);
 

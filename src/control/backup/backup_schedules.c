@@ -2,6 +2,7 @@
 #include "control/backup/backup_schedules.h"
 
 #include "backup/repo/repo_schedules.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_settings.h"
 
@@ -108,11 +109,17 @@ int backup_schedules_store(struct backups *b, struct target *target, struct back
 int backup_schedules_load(struct target *target, const struct backup_info *info, struct js **out,
 			  struct objects_why *why)
 {
-	char value[UUID_TEXT_LEN + 1], *text;
+	char value[UUID_TEXT_LEN + 1] = "";
+	(void)backup_option_get(info, BACKUP_OPTION_SCHEDULE_SET, value, sizeof(value));
+	return backup_schedules_read(target, value, out, why);
+}
+
+int backup_schedules_read(struct target *target, const char *set, struct js **out, struct objects_why *why)
+{
+	char *text;
 	struct uuid id;
 	*out = NULL;
-	if (!backup_option_get(info, BACKUP_OPTION_SCHEDULE_SET, value, sizeof(value)) ||
-	    uuid_parse(value, &id) != 0)
+	if (uuid_parse(set, &id) != 0)
 		return 0;
 	int err = repo_schedules_get(target, &id, &text, why);
 	if (!err && js_parse(text, strlen(text), out, why->text, sizeof(why->text)) != 0)
@@ -125,4 +132,237 @@ int backup_schedules_load(struct target *target, const struct backup_info *info,
 	}
 	free(text);
 	return err;
+}
+
+/* ---- bringing them to this cluster ---- */
+
+static struct js *step_end(struct js *step, const char *action, char *note)
+{
+	js_set_text(step, "action", action);
+	js_set_text(step, "note", note ? note : "");
+	free(note);
+	return step;
+}
+
+/* What this cluster calls the schedule's target. It prefers one that takes backups, and then the same repository to the same name. */
+static const struct document *target_match(const struct node *n, const char *name, const char *repository)
+{
+	const struct document *best = NULL;
+	int best_rank = 0;
+	document_for_each(d, node_facts(n), DOCUMENT_TARGET)
+	{
+		int rank = 2 * (*repository && document_is(d->value, "repository", repository)) +
+			   (strcmp(d->name, name) == 0);
+		rank += rank && !js_true(js_get(d->value, "is_read_only")) ? 4 : 0;
+		if (rank > best_rank) {
+			best = d;
+			best_rank = rank;
+		}
+	}
+	return best;
+}
+
+/* With kept ids, the schedule of both clusters lists the same volumes. Its other settings are left to backup_schedule_changes. */
+static struct js *schedule_existing_plan(struct node *n, const struct document *d, const struct js *saved,
+					 struct js *step)
+{
+	const struct js *listed = js_get(saved, "volumes");
+	struct js *request = js_get(step, "request");
+	if (!document_is(d->value, "id", document_text(request, "id")))
+		return step_end(step, "exists", NULL);
+	struct js *own = backup_schedule_describe(n, d), *volumes = js_array();
+	for (size_t i = 0; i < js_length(js_get(d->value, "volumes")); i++) {
+		const struct uuid id = document_uuid(js_at(js_get(d->value, "volumes"), i), "id");
+		if (job_volume_exists(n, &id))
+			js_push_text(volumes, uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0}));
+	}
+	const size_t count = js_length(volumes);
+	for (size_t i = 0; i < js_length(listed); i++) {
+		const char *text = js_text(js_at(listed, i));
+		struct uuid id;
+		if (text && uuid_parse(text, &id) == 0 && history_is_standby(n, &id) &&
+		    !document_element(js_get(d->value, "volumes"), "id", text))
+			js_push_text(volumes, text);
+	}
+	const bool lacks_volumes = js_length(volumes) > count;
+	if (lacks_volumes) {
+		js_set(step, "change", js_object());
+		js_set_also(js_get(step, "change"), "volumes", volumes);
+	}
+	if (js_get(request, "target")) /* each cluster has its own name for it */
+		js_set_also(js_get(own, "request"), "target", js_get(request, "target"));
+	const bool differs = !js_equal(js_get(own, "request"), request);
+	js_free(volumes);
+	js_free(own);
+	return step_end(
+		step, lacks_volumes ? "update" : "exists",
+		differs ? mem_strdup("it has other settings in the other cluster; to get those, delete "
+				     "it and repeat 'oxbow backup restore --all --standby'")
+			: NULL);
+}
+
+static struct js *schedule_plan(struct backups *b, const struct js *saved, const struct js *heirs,
+				bool is_standby)
+{
+	struct node *n = b->node;
+	const struct js *listed = js_get(saved, "volumes");
+	struct js *step = js_object(), *request = js_copy(js_get(saved, "request"));
+	js_set_text(step, "name", document_text(request, "name"));
+	js_set(step, "request", request);
+	const struct document *own =
+		document_find(node_facts(n), DOCUMENT_SCHEDULE, document_text(request, "name"));
+	if (own)
+		return is_standby ? schedule_existing_plan(n, own, saved, step)
+				  : step_end(step, "exists", NULL);
+	const char *blocked = is_standby ? "wait" : "blocked"; /* a standby needs none yet */
+
+	/* The volumes that are yet to be restored join it then. */
+	struct js *volumes = js_array();
+	for (size_t i = 0; i < js_length(listed); i++) {
+		struct uuid id;
+		if (!js_text(js_at(listed, i)) || uuid_parse(js_text(js_at(listed, i)), &id) != 0)
+			continue;
+		id = job_volume_exists(n, &id) ? id : document_uuid(heirs, js_text(js_at(listed, i)));
+		if (!uuid_is_nil(&id))
+			js_push_text(volumes, uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0}));
+	}
+	if (js_length(volumes))
+		js_set_also(request, "volumes", volumes);
+	js_free(volumes);
+
+	const char *name = document_text(request, "target");
+	if (!*name)
+		return step_end(step, "restore", NULL);
+	const struct document *target = target_match(n, name, document_text(saved, "repository"));
+	struct node_why why;
+	if (!target)
+		return step_end(step, blocked,
+				mem_printf("add its target first: oxbow target add %s URL", name));
+	js_set_text(request, "target", target->name);
+	if (target_writable_check(b, target->name, &why) == 0)
+		return step_end(step, "restore", NULL);
+	if (document_is(target->value, "kind", "longhorn") || js_true(js_get(target->value, "is_recovery")))
+		return step_end(step, blocked, mem_printf("%s; %s", why.message, why.hint));
+	js_set_bool(request, "wait_for_target", true);
+	return step_end(step, "restore",
+			is_standby ? NULL : mem_printf("it waits: %s; %s", why.message, why.hint));
+}
+
+void backup_schedules_plan(struct backups *b, const struct js *saved, bool is_standby, struct js *plan)
+{
+	struct js *steps = js_array(), *heirs = history_heirs(b->node);
+	for (size_t i = 0; i < js_length(saved); i++) {
+		if (js_is_object(js_get(js_at(saved, i), "request")))
+			js_push(steps, schedule_plan(b, js_at(saved, i), heirs, is_standby));
+		if (js_is_object(js_get(js_at(saved, i), "cluster")))
+			js_set_also(plan, "cluster", js_get(js_at(saved, i), "cluster"));
+	}
+	js_free(heirs);
+	js_set(plan, "schedules", steps);
+}
+
+/* ---- following their changes ---- */
+
+/* The element's request with this cluster's name for its target, and with the defaults that the stored form leaves out. */
+static struct js *request_complete(const struct node *n, const struct js *element)
+{
+	struct js *request = js_copy(js_get(element, "request"));
+	const char *name = document_text(request, "target");
+	const struct document *target =
+		*name ? target_match(n, name, document_text(element, "repository")) : nullptr;
+	if (target)
+		js_set_text(request, "target", target->name);
+	js_set_bool(request, "is_group", js_true(js_get(request, "is_group")));
+	js_set_bool(request, "verifies_daily",
+		    js_true(js_get(request, "verifies_daily")) || !js_get(request, "verify_percent"));
+	if (!js_get(request, "verify_percent"))
+		js_set_u64(request, "verify_percent", BACKUP_VERIFY_PERCENT);
+	for (size_t i = 0; i < ARRAY_COUNT(later_fields); i++)
+		js_set_u64(request, later_fields[i], document_u64(request, later_fields[i]));
+	return request;
+}
+
+struct comparison {
+	struct js *before, *own, *change;
+};
+
+static bool field_compare(void *ctx, const char *field, struct js *now)
+{
+	const struct comparison *c = ctx;
+	const struct js *before = js_get(c->before, field);
+	if (!js_equal(now, before) && js_equal(js_get(c->own, field), before))
+		js_set_also(c->change, field, now);
+	return true;
+}
+
+static bool lists(const struct js *element, const struct js *id)
+{
+	for (size_t i = 0; i < js_length(js_get(element, "volumes")); i++)
+		if (js_equal(js_at(js_get(element, "volumes"), i), id))
+			return true;
+	return false;
+}
+
+/* The body of a PATCH; without `now`, the schedule is to be deleted. NULL: it stays as it is. */
+static struct js *change_of(struct node *n, const struct document *d, const struct js *before,
+			    const struct js *now)
+{
+	struct js *own = backup_schedule_describe(n, d), *volumes = js_array();
+	const struct js *listed = js_get(own, "volumes");
+	struct comparison c = {request_complete(n, before), request_complete(n, own), js_object()};
+	bool is_due = !now && js_equal(c.before, c.own);
+	if (now) {
+		struct js *request = request_complete(n, now);
+		js_walk(request, field_compare, &c);
+		if (js_get(c.change, "verify_percent")) /* which by itself means each run */
+			js_set_also(c.change, "verifies_daily", js_get(request, "verifies_daily"));
+		js_free(request);
+		bool has_dropped = false;
+		for (size_t i = 0; i < js_length(listed); i++) {
+			struct js *text = js_at(listed, i);
+			struct uuid id;
+			if (lists(before, text) && !lists(now, text))
+				has_dropped = true;
+			else if (uuid_parse(js_text(text), &id) == 0 && job_volume_exists(n, &id))
+				js_push_also(volumes, text);
+		}
+		if (has_dropped && js_length(volumes))
+			js_set_also(c.change, "volumes", volumes);
+		else if (has_dropped)
+			js_set_bool(c.change, "clear_volumes", true);
+		is_due = js_length(c.change) > 0;
+	}
+	js_free(c.before);
+	js_free(c.own);
+	js_free(volumes);
+	js_free(own);
+	if (is_due)
+		return c.change;
+	js_free(c.change);
+	return nullptr;
+}
+
+struct js *backup_schedule_changes(struct node *n, const struct js *before, const struct js *now)
+{
+	struct js *steps = js_array();
+	for (size_t i = 0; i < js_length(before); i++) {
+		const struct js *request = js_get(js_at(before, i), "request"), *later = nullptr;
+		const char *id = document_text(request, "id");
+		const struct document *d =
+			document_find(node_facts(n), DOCUMENT_SCHEDULE, document_text(request, "name"));
+		if (!d || !document_is(d->value, "id", id) || *document_text(d->value, "owner"))
+			continue;
+		for (size_t k = 0; k < js_length(now); k++)
+			if (document_is(js_get(js_at(now, k), "request"), "id", id))
+				later = js_at(now, k);
+		struct js *change = change_of(n, d, js_at(before, i), later);
+		if (!change)
+			continue;
+		struct js *step = js_object();
+		js_set_text(step, "name", d->name);
+		js_set_text(step, "id", id);
+		js_set(step, "change", change);
+		js_push(steps, step_end(step, later ? "update" : "delete", nullptr));
+	}
+	return steps;
 }

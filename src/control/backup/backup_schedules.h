@@ -1,5 +1,6 @@
 /*
- * backup_schedules.h: the cluster's schedules and settings as they were at a backup, kept in the target for a later cluster.
+ * backup_schedules.h: the cluster's schedules and settings as a target keeps them for another cluster. Each backup names such a
+ * set, and the inventory names the present one (backup_inventory.h).
  *
  *     [{"request": a body of POST /v1/schedules without volumes, "volumes": [ID], "repository": that of its target,
  *       "every_s", "keep_points_s": further members of the request,
@@ -26,5 +27,16 @@ OX_CHECKED int backup_schedules_store(struct backups *b, struct target *target, 
 /* *out is for js_free, and NULL if the backup names none. Its members are not checked. */
 OX_CHECKED int backup_schedules_load(struct target *target, const struct backup_info *info, struct js **out,
 				     struct objects_why *why);
+/* The same by the set's id, which may be "". */
+OX_CHECKED int backup_schedules_read(struct target *target, const char *set, struct js **out,
+				     struct objects_why *why);
+
+/* ---- these do not suspend. A set may be NULL ---- */
+
+/* Gives a reply to GET /v1/restore-plan its "schedules", and the set's "cluster" if it has one. */
+void backup_schedules_plan(struct backups *b, const struct js *saved, bool is_standby, struct js *plan);
+/* What the other cluster has done between two sets to the schedules that this one has too, for js_free:
+ * [{"name", "id", "action": "update" or "delete", "change": the body of a PATCH}]. What a person has changed here stays. */
+struct js *backup_schedule_changes(struct node *n, const struct js *before, const struct js *now);
 
 #endif

@@ -2,6 +2,7 @@
 #include "control/backup/backup_settings.h"
 
 #include "control/backup/backup_history.h"
+#include "control/csi_names.h"
 #include "control/record/document.h"
 #include "control/record/labels.h"
 #include "control/record/limits.h"
@@ -232,6 +233,73 @@ int backup_settings_apply(struct node *n, const struct backup_info *info, const 
 	if (!err && js_length(labels))
 		err = labels_change(n, volume_id, labels, why);
 	free(v);
+	js_free(labels);
+	return err;
+}
+
+/* ---- a standby's labels ---- */
+
+struct label_comparison {
+	const struct js *other;
+	struct js *changes;
+};
+
+static bool label_changed(void *ctx, const char *key, struct js *value)
+{
+	const struct label_comparison *c = ctx;
+	if (!js_equal(value, js_get(c->other, key)))
+		js_set_also(c->changes, key, value);
+	return true;
+}
+
+static bool label_removed(void *ctx, const char *key, struct js *)
+{
+	const struct label_comparison *c = ctx;
+	if (!js_get(c->other, key))
+		js_set(c->changes, key, js_null());
+	return true;
+}
+
+/* `backup` is NULL if the labels are from the inventory. They are changed first, so that a crash only repeats that. */
+static int labels_follow(struct node *n, const struct uuid *volume_id, const struct js *labels,
+			 const struct backup_info *backup, struct node_why *why)
+{
+	const struct js *before = js_get(history_record(n, volume_id), "source_labels");
+	struct js *changes = js_object();
+	js_walk(labels, label_changed, &(struct label_comparison){before, changes});
+	if (!backup || !number_read(backup, "more_labels", 1, 1))
+		js_walk(before, label_removed, &(struct label_comparison){labels, changes});
+	js_unset(changes, CSI_RESERVED_LABEL); /* each cluster gives the volume to its own claim */
+	js_unset(changes, CSI_WANTED_LABEL);
+	const int err = js_length(changes) ? labels_change(n, volume_id, changes, why) : 0;
+	js_free(changes);
+	if (err)
+		return err;
+	struct js *record = history_record_edit(n, volume_id);
+	js_set(record, "source_labels", js_copy(labels));
+	if (backup)
+		js_set_text(record, "backup_labels", backup->labels);
+	return history_record_store(n, volume_id, record, why);
+}
+
+int standby_labels_follow(struct node *n, const struct uuid *volume_id, const struct js *labels,
+			  struct node_why *why)
+{
+	const struct js *before = js_get(history_record(n, volume_id), "source_labels");
+	return (before ? js_equal(before, labels) : !js_length(labels))
+		       ? 0
+		       : labels_follow(n, volume_id, labels, nullptr, why);
+}
+
+int standby_labels_follow_backup(struct node *n, const struct uuid *volume_id,
+				 const struct backup_info *backup, struct node_why *why)
+{
+	const struct js *record = history_record(n, volume_id);
+	if (js_get(record, "backup_labels") ? document_is(record, "backup_labels", backup->labels)
+					    : !*backup->labels && !js_length(js_get(record, "source_labels")))
+		return 0;
+	struct js *labels = backup_labels_read(backup);
+	const int err = labels_follow(n, volume_id, labels, backup, why);
 	js_free(labels);
 	return err;
 }

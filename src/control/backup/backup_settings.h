@@ -55,5 +55,11 @@ bool backup_group_is_current(const struct backup_info *grouped, const struct bac
 /* Gives a volume the backup's labels and limits. Repeating it is harmless. */
 OX_CHECKED int backup_settings_apply(struct node *n, const struct backup_info *info,
 				     const struct uuid *volume_id, struct node_why *why);
+/* Labels choose the schedules that take over at a promotion. So a standby gets each change of its source's, from the inventory or from a backup
+ * whose labels differ from the last one's. A person's changes here stay while the source's label stays the same. */
+OX_CHECKED int standby_labels_follow(struct node *n, const struct uuid *volume_id, const struct js *labels,
+				     struct node_why *why);
+OX_CHECKED int standby_labels_follow_backup(struct node *n, const struct uuid *volume_id,
+					    const struct backup_info *backup, struct node_why *why);
 
 #endif

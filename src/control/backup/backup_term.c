@@ -8,6 +8,7 @@
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
 #include "control/cluster/cluster.h"
+#include "control/record/labels.h"
 #include "control/volume/volume_io.h"
 
 #include <stdio.h>
@@ -229,7 +230,8 @@ static int loss_note(struct node *n, const struct uuid *volume_id, const struct 
 	const int err = history_record_store(n, volume_id, record, why);
 	if (!err && !was_lost)
 		LOG_ERROR("volume.taken_over",
-			  "another cluster has taken the volume over, so this one admits no new writer, and cannot back it up",
+			  "another cluster has taken the volume over, so this one admits no new writer, and "
+			  "cannot back it up",
 			  F_UUID("volume", volume_id), F_STR("target", found->target),
 			  F_STR("cluster", found->term.cluster));
 	return err;
@@ -306,6 +308,9 @@ int term_resign(struct backups *b, const struct uuid *volume_id, struct node_why
 	static const char *const ended[] = {"take_over", "taken", "targets"};
 	for (size_t i = 0; i < ARRAY_COUNT(ended); i++)
 		js_set(record, ended[i], js_null());
+	const struct js *labels = labels_of(b->node, volume_id); /* the other cluster goes on from these */
+	js_set(record, "source_labels", labels ? js_copy(labels) : js_object());
+	js_unset(record, "backup_labels");
 	int err = history_record_store(b->node, volume_id, record, why);
 	for (const char *next; !err && (next = backup_target_next(b, target)) != NULL;) {
 		snprintf(target, sizeof(target), "%s", next);

@@ -667,110 +667,6 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 
 /* ---- schedules ---- */
 
-/* What this cluster calls the schedule's target. It prefers one that takes backups, and then the same repository to the same name. */
-static const struct document *target_match(const struct node *n, const char *name, const char *repository)
-{
-	const struct document *best = NULL;
-	int best_rank = 0;
-	document_for_each(d, node_facts(n), DOCUMENT_TARGET)
-	{
-		int rank = 2 * (*repository && document_is(d->value, "repository", repository)) +
-			   (strcmp(d->name, name) == 0);
-		rank += rank && !js_true(js_get(d->value, "is_read_only")) ? 4 : 0;
-		if (rank > best_rank) {
-			best = d;
-			best_rank = rank;
-		}
-	}
-	return best;
-}
-
-/* With kept ids, the schedule of both clusters lists the same volumes. Its other settings may have been changed here, so they stay. */
-static struct js *schedule_existing_plan(const struct plan *p, const struct document *d,
-					 const struct js *saved, struct js *step)
-{
-	struct node *n = p->restores->node;
-	const struct js *listed = js_get(saved, "volumes");
-	struct js *request = js_get(step, "request");
-	if (!p->request->is_standby || !document_is(d->value, "id", document_text(request, "id")))
-		return step_end(step, "exists", NULL);
-	struct js *own = backup_schedule_describe(n, d), *volumes = js_array();
-	for (size_t i = 0; i < js_length(js_get(d->value, "volumes")); i++) {
-		const struct uuid id = document_uuid(js_at(js_get(d->value, "volumes"), i), "id");
-		if (job_volume_exists(n, &id))
-			js_push_text(volumes, uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0}));
-	}
-	const size_t count = js_length(volumes);
-	for (size_t i = 0; i < js_length(listed); i++) {
-		const char *text = js_text(js_at(listed, i));
-		struct uuid id;
-		if (text && uuid_parse(text, &id) == 0 && history_is_standby(n, &id) &&
-		    !document_element(js_get(d->value, "volumes"), "id", text))
-			js_push_text(volumes, text);
-	}
-	const bool lacks_volumes = js_length(volumes) > count;
-	if (lacks_volumes) {
-		js_set(step, "change", js_object());
-		js_set_also(js_get(step, "change"), "volumes", volumes);
-	}
-	if (js_get(request, "target")) /* each cluster has its own name for it */
-		js_set_also(js_get(own, "request"), "target", js_get(request, "target"));
-	const bool differs = !js_equal(js_get(own, "request"), request);
-	js_free(volumes);
-	js_free(own);
-	return step_end(
-		step, lacks_volumes ? "update" : "exists",
-		differs ? mem_strdup("it has other settings in the other cluster; to get those, delete "
-				     "it and repeat 'oxbow backup restore --all --standby'")
-			: NULL);
-}
-
-static struct js *schedule_plan(const struct plan *p, const struct js *saved)
-{
-	const struct node *n = p->restores->node;
-	const struct js *listed = js_get(saved, "volumes");
-	struct js *step = js_object(), *request = js_copy(js_get(saved, "request"));
-	js_set_text(step, "name", document_text(request, "name"));
-	js_set(step, "request", request);
-	const struct document *own =
-		document_find(node_facts(n), DOCUMENT_SCHEDULE, document_text(request, "name"));
-	if (own)
-		return schedule_existing_plan(p, own, saved, step);
-	const char *blocked = p->request->is_standby ? "wait" : "blocked"; /* a standby needs none yet */
-
-	/* The volumes that are yet to be restored join it then. */
-	struct js *volumes = js_array();
-	for (size_t i = 0; i < js_length(listed); i++) {
-		struct uuid id;
-		if (!js_text(js_at(listed, i)) || uuid_parse(js_text(js_at(listed, i)), &id) != 0)
-			continue;
-		id = volume_here(p, &id);
-		if (!uuid_is_nil(&id))
-			js_push_text(volumes, uuid_format(&id, (char[UUID_TEXT_LEN + 1]){0}));
-	}
-	if (js_length(volumes))
-		js_set_also(request, "volumes", volumes);
-	js_free(volumes);
-
-	const char *name = document_text(request, "target");
-	if (!*name)
-		return step_end(step, "restore", NULL);
-	const struct document *target = target_match(n, name, document_text(saved, "repository"));
-	struct node_why why;
-	if (!target)
-		return step_end(step, blocked,
-				mem_printf("add its target first: oxbow target add %s URL", name));
-	js_set_text(request, "target", target->name);
-	if (target_writable_check(p->restores->backups, target->name, &why) == 0)
-		return step_end(step, "restore", NULL);
-	if (document_is(target->value, "kind", "longhorn") || js_true(js_get(target->value, "is_recovery")))
-		return step_end(step, blocked, mem_printf("%s; %s", why.message, why.hint));
-	js_set_bool(request, "wait_for_target", true);
-	return step_end(step, "restore",
-			p->request->is_standby ? NULL
-					       : mem_printf("it waits: %s; %s", why.message, why.hint));
-}
-
 /* Those of the newest backup, apart from what this cluster has backed up since it got the target. */
 static void schedules_plan(const struct plan *p, struct js *plan)
 {
@@ -790,7 +686,7 @@ static void schedules_plan(const struct plan *p, struct js *plan)
 		if (!is_own && (!newest || b->created_wall_ns > newest->created_wall_ns))
 			newest = b;
 	}
-	struct js *steps = js_array(), *saved = NULL;
+	struct js *saved = NULL;
 	struct objects_why cause = {""};
 	char set[UUID_TEXT_LEN + 1];
 	if (newest && backup_schedules_load(p->target->target, newest, &saved, &cause) != 0)
@@ -799,14 +695,8 @@ static void schedules_plan(const struct plan *p, struct js *plan)
 		js_set(plan, "cluster", js_null());
 	if (saved && backup_option_get(newest, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set)))
 		js_set_text(plan, "schedule_set", set);
-	for (size_t i = 0; i < js_length(saved); i++) {
-		if (js_is_object(js_get(js_at(saved, i), "request")))
-			js_push(steps, schedule_plan(p, js_at(saved, i)));
-		if (js_is_object(js_get(js_at(saved, i), "cluster")))
-			js_set_also(plan, "cluster", js_get(js_at(saved, i), "cluster"));
-	}
+	backup_schedules_plan(p->restores->backups, saved, p->request->is_standby, plan);
 	js_free(saved);
-	js_set(plan, "schedules", steps);
 }
 
 int restore_plan(struct restores *r, const struct plan_request *request, struct js **out,

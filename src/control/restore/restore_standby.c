@@ -18,7 +18,6 @@
 #include "base/log.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_settings.h"
-#include "control/record/labels.h"
 #include "control/scrub/scrub.h"
 
 #include <stdio.h>
@@ -357,18 +356,13 @@ int standby_advanced(struct standby *s, struct node_why *why)
 	return err;
 }
 
-/* Labels choose the schedules that take over at a promotion. While the source's stay the same, a person's changes here stay too. */
-static int labels_follow(const struct standby *s, const struct backup_info *base,
-			 const struct backup_info *due, struct node_why *why)
+static int labels_follow(const struct standby *s, const struct backup_info *due, struct node_why *why)
 {
 	const struct js *spec = job_of(s->run)->spec;
 	const bool is_content_only = js_get(spec, "requested_backup") && !js_get(spec, "settings");
-	if (!js_true(js_get(spec, "keep_id")) || is_content_only ||
-	    (base && strcmp(base->labels, due->labels) == 0))
+	if (!js_true(js_get(spec, "keep_id")) || is_content_only)
 		return 0;
-	struct js *labels = backup_labels_read(due);
-	const int err = js_length(labels) ? labels_change(s->io.node, &s->io.id, labels, why) : 0;
-	js_free(labels);
+	const int err = standby_labels_follow_backup(s->io.node, &s->io.id, due, why);
 	return job_error_is_temporary(err) ? err : 0; /* too many labels must not cost it its data */
 }
 
@@ -396,7 +390,7 @@ int standby_head_fill(struct standby *s, const struct backup_info *due, struct n
 		err = restore_target_failed(s->run, s->is_target_at_fault ? base_err : 0, &cause, why);
 	}
 	if (!err)
-		err = labels_follow(s, source.base ? &source.base->info : NULL, due, why);
+		err = labels_follow(s, due, why);
 	const struct uuid due_id = incarnation_fold(backup);
 	if (!err && has_applied && !uuid_equal(&s->io.marker.source_id, &due_id))
 		err = standby_head_discard(s, why);
@@ -424,7 +418,7 @@ static int backup_apply(struct standby *s, const struct backup_info *due, struct
 	bool is_there;
 	int err = standby_points_reach(s, due, &is_there, why);
 	if (!err && is_there) {
-		err = labels_follow(s, NULL, due, why);
+		err = labels_follow(s, due, why);
 		if (!err)
 			err = standby_head_discard(s, why);
 		if (!err)
@@ -668,7 +662,7 @@ static int points_look(struct standby *s, const struct backup_list *list, const 
 	int err = s->is_pinned ? 0 : standby_points_look(s, list, due, why);
 	const struct backup_info *passed = backup_in(list, &backup_of(s)->backup.id);
 	if (!err && passed && !uuid_equal(&passed->id, &before_id))
-		err = labels_follow(s, backup_in(list, &before_id), passed, why);
+		err = labels_follow(s, passed, why);
 	s->pending_id = (struct uuid){0};
 	if (!s->applied.is_point)
 		*due = backup_next(s, list);
