@@ -1235,6 +1235,22 @@ TEST(the_second_site_follows_changed_schedules_but_for_those_that_it_has_changed
 	scenario_play(schedule_changes_plot, 1);
 }
 
+static void unknown_schedule_plot(void)
+{
+	sites_begin();
+	change(HOME, "POST", "/v1/schedules",
+	       "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"all_volumes\":true}");
+	planned_move(HOME, AWAY);
+	fiber_sleep(10 * NS_PER_S);
+	change(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":5}");
+	FOLLOWS(ask(HOME, "GET", "/v1/schedules/s", "%s", "") == 200);
+}
+
+TEST(a_schedule_that_the_new_site_never_had_stays_at_the_old_one)
+{
+	scenario_play(unknown_schedule_plot, 1);
+}
+
 /* A slot that passed before the promotion is not made up for: that would take a group of the first member alone. */
 static void first_run_plot(void)
 {

@@ -635,13 +635,18 @@ static void set_follow(struct look *l)
 		l, js_get(l->standbys, uuid_format(&l->set_volume_id, (char[UUID_TEXT_LEN + 1]){})));
 	snprintf(site_id, sizeof(site_id), "%s", document_text(entry ?: l->record, "site"));
 	const struct js *site = js_get(js_get(l->others, "sites"), site_id);
-	snprintf(set, sizeof(set), "%s", site ? document_text(site, "schedule_set") : l->set);
+	const char *followed = js_text(js_get(l->record, "last_set")), *last_set = followed ?: l->set;
+	/* Once all is promoted here, the other cluster has no say. */
+	snprintf(set, sizeof(set), "%s",
+		 !js_length(l->standbys) && followed ? followed
+		 : site				     ? document_text(site, "schedule_set")
+						     : l->set);
+	/* Only a cluster that had a schedule can have deleted it. After a move, a backup may name the other's set. */
+	const bool is_same_site = followed ? document_is(l->record, "site", site_id)
+					   : term_parse(document_text(entry, "term")).number == 1;
 	/* A schedule may list a volume whose standby came later. */
 	char *done = mem_printf("%s/%llu", set, (unsigned long long)l->standby_count);
-	const char *last_set = js_text(js_get(l->record, "last_set")) ?: l->set;
-	const bool is_same_site = !js_get(l->record, "last_set") || document_is(l->record, "site", site_id);
-	const bool is_due = *set && !document_is(l->record, "done_set", done) &&
-			    (js_length(l->standbys) || !js_text(js_get(l->record, "done_set")));
+	const bool is_due = *set && !document_is(l->record, "done_set", done);
 	struct js *saved = nullptr, *before = nullptr, *notes = js_array();
 	struct backup_target *t = nullptr;
 	struct objects_why said = {""};
@@ -663,7 +668,7 @@ static void set_follow(struct look *l)
 						 notes);
 		if (is_done && goes_on(l)) {
 			js_set_text(l->record, "last_set", set);
-			js_set_text(l->record, "site", site_id);
+			js_set_text(l->record, "site", site ? site_id : "");
 		}
 		backup_schedules_plan(api->backups, saved, true, plan);
 		for (size_t i = 0; i < js_length(js_get(plan, "schedules")) && goes_on(l); i++)

@@ -4,8 +4,6 @@
 /* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
 const struct known_fault sites_known_faults[] = {
 	{"ends", "of its group", 0, "an accepted promotion waits for ever for its group's run"},
-	{"labels", "", 0, "a standby keeps a label that its source has lost"},
-	{"schedules", "", 0, "the passive site misses changed and deleted schedules"},
 	{},
 };
 static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);
