@@ -177,14 +177,16 @@ void windows_remark(const struct cli *cli, const struct js *listing)
 		for (size_t j = 0; j < js_length(windows); j++)
 			names_id |= !js_path_is(js_at(windows, j), "volume_id", id);
 		const bool is_in_doubt = js_true(js_get(w, "is_in_doubt"));
-		show_remark(cli, "%s%s%s%s can be restored%s%s to %s from %s until %s%s",
-			    js_path_text(w, "volume"), names_id ? " (" : "", names_id ? id : "",
-			    names_id ? ")" : "", names_target ? " from target " : "",
-			    names_target ? js_path_text(w, "target") : "",
-			    is_in_doubt ? "its points" : "any time",
-			    moment_format(first_ms * NS_PER_MS, first),
-			    moment_format(last_ms * NS_PER_MS, last),
-			    is_in_doubt ? ", but these times are in doubt: the clock was changed" : "");
+		show_remark(
+			cli, "%s%s%s%s can be restored%s%s to %s from %s until %s%s",
+			js_path_text(w, "volume"), names_id ? " (" : "", names_id ? id : "",
+			names_id ? ")" : "", names_target ? " from target " : "",
+			names_target ? js_path_text(w, "target") : "",
+			is_in_doubt ? "its points" : "any time", moment_format(first_ms * NS_PER_MS, first),
+			moment_format(last_ms * NS_PER_MS, last),
+			is_in_doubt
+				? ", but these times are in doubt: their clock differs from the present one"
+				: "");
 		if (has_jump)
 			show_remark(cli, "  It has no point between %s and %s.",
 				    moment_format(from_ms * NS_PER_MS, first),

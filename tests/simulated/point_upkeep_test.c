@@ -560,7 +560,7 @@ TEST(a_wrong_clock_stops_no_points_deletes_none_and_misdates_none_once_it_is_rig
 WATCHED(a_node_that_starts_with_a_wrong_clock_deletes_no_points, ALONE)
 {
 	static struct content before;
-	points_begin(NEVER ",\"keep_last\":1,\"every_s\":5");
+	points_begin(NEVER ",\"every_s\":5");
 	const uint64_t before_ms = change();
 	before = model;
 	must("POST", SCHEDULE "/run", "%s", "");
@@ -572,6 +572,25 @@ WATCHED(a_node_that_starts_with_a_wrong_clock_deletes_no_points, ALONE)
 	must("POST", SCHEDULE "/run", "%s", "");
 	(void)change_and_wait();
 	restore_gives(before_ms, &before);
+}
+
+/* No sender sees either step, as when a node with a slow clock serves the volume for a while. */
+WATCHED(a_clock_that_is_slow_between_two_restarts_gives_no_later_data_for_an_earlier_time, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	fiber_sleep(600 * NS_PER_S);
+	uint64_t slow_ms = 0;
+	for (int i = 0; i < 2; i++) {
+		fault_inject(RESTART, A);
+		clocks_advance(i ? 300 : -300);
+		fault_await_end();
+		const uint64_t at_ms = change_and_wait();
+		slow_ms = u64_or(slow_ms, at_ms);
+	}
+	restore_gives(change_and_wait(), &held);
+	EXPECT(is_in_doubt(slow_ms + 300000));
+	if (!is_in_doubt(slow_ms)) /* by the right clock, nothing was written by then */
+		AWAIT(export_holds("r", &(struct content){.block_count = MiB / POOL_BLOCK_BYTES}));
 }
 
 WATCHED(points_expire_while_their_places_are_in_the_future, ALONE)

@@ -71,17 +71,19 @@ export const boundsOf = (window: Window): [number, number] => [Date.parse(window
 export async function restoreToTime(volume: Volume, shown: Window): Promise<Action> {
   const { target, volume_id: backup } = shown;
   const listed = await read(source("/v1/backups", { query: { volume: backup, target } }), { timeoutMs: SLOW_MS });
-  const windows = (listed.windows ?? []).map(boundsOf);
-  const [, last] = windows.findLast(([first]) => first <= boundsOf(shown)[1]) ?? boundsOf(shown);
+  const windows = (listed.windows ?? []).filter((window) => !window.is_in_doubt).map(boundsOf);
+  const [, last] = windows.findLast(([first]) => first <= boundsOf(shown)[1]) ?? windows[0] ?? boundsOf(shown);
   const spans = windows.map((bounds) => `from ${bounds.map(exactTime).join(" until ")}`).join(", or ");
   const offered = (time = "") => meaningsOf(time).filter((ms) => windows.some(([first, last]) => first <= ms && ms <= last));
   const at = (v: Record<string, string>) => v.to || (offered(v.time).map((ms) => new Date(ms).toISOString())[0] ?? "TIME");
   return action({
     title: `Restore ${volume.name} to a time`,
     verb: "Restore",
-    about: `It can be restored to any time ${spans}. You get the last restore point up to then, which is what a power cut would have left.`,
+    about: spans
+      ? `It can be restored to any time ${spans}. You get the last restore point up to then, which is what a power cut would have left.`
+      : "The times of its restore points are in doubt, so only the latest point is offered here.",
     fields: {
-      to: { label: "Restore to", options: [["", "A time"], ["latest", "The latest point"]] },
+      to: { label: "Restore to", options: spans ? [["", "A time"], ["latest", "The latest point"]] : [["latest", "The latest point"]] },
       time: {
         label: "Time",
         kind: "time",

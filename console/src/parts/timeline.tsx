@@ -95,7 +95,7 @@ function WindowEntry({ volume, window }: { volume: Volume; window: Schemas["Rest
         </strong>
         <small>
           {count.toLocaleString()} restore {count === 1 ? "point" : "points"} in {window.target} · {size(window.stored_bytes)}
-          {window.is_in_doubt && " · times in doubt: the clock was changed"}
+          {window.is_in_doubt && " · times in doubt: their clock differs from the present one"}
           {hasJump && ` · none between ${exactTime(from)} and ${exactTime(to)}`}
         </small>
       </div>

@@ -60,11 +60,11 @@ static int doubt_name(const char *volume, uint64_t at_ms, const struct doubt *d,
 		text_printf(&meanings, "%s if %s by the clock as it is now, or ",
 			    format(d->by_present_clock_ms * NS_PER_MS, time),
 			    d->by_own_clock_ms ? "it is" : "your time is");
-	return objects_fail(
-		why, OXE_RANGE,
-		"The clock that dates the restore points of %s was changed, so the time %s is in doubt. "
-		"Give a point's exact time: %slatest for the newest data.",
-		volume, format(at_ms * NS_PER_MS, time), text_get(&meanings));
+	return objects_fail(why, OXE_RANGE,
+			    "The restore points of %s were dated by a clock that was wrong or has been "
+			    "changed, so the time %s is in doubt. "
+			    "Give a point's exact time: %slatest for the newest data.",
+			    volume, format(at_ms * NS_PER_MS, time), text_get(&meanings));
 }
 
 static int windows_name(struct target *target, const struct backup_list *backups, uint64_t at_ms,
@@ -80,7 +80,7 @@ static int windows_name(struct target *target, const struct backup_list *backups
 	for (size_t i = 0; i < count; i++)
 		if (!windows[i].ahead_ms)
 			windows[sure_count++] = windows[i];
-	count = sure_count;
+	count = u64_or(sure_count, count);
 	while (later < count && windows[later].first_ms <= at_ms)
 		later++;
 	for (size_t i = later ? later - 1 : 0; i < count && i <= later; i++, others--) {

@@ -382,28 +382,30 @@ static int64_t clock_step_ms(const struct point *p)
 	return p->clock_step_ms > passed_ms + POINT_CLOCK_SLACK_MS ? passed_ms : p->clock_step_ms;
 }
 
-/* The present clock is that of the last points, unless all of those lie in the future. Then it has been corrected since. */
-static void clocks_judge(struct point_timeline *t, uint64_t now_ms)
+/* The present clock is the reader's. It is taken for that of the last entry that is not in its future, unless that clock has run on beyond now. */
+static void clocks_judge(struct point_timeline *t, int64_t now_ms)
 {
 	const struct point *points = t->line.points;
-	int64_t ahead_ms = 0, present_ms = 0;
-	bool has_present = false;
-	t->ahead_ms = mem_alloc((t->line.count + 1) * sizeof(*t->ahead_ms));
-	for (size_t i = t->line.count; i-- > 0;) {
-		const int64_t step_ms = i ? clock_step_ms(&points[i]) : 0;
-		t->ahead_ms[i] = ahead_ms;
-		if (!has_present && points[i].wall_ms <= now_ms + POINT_CLOCK_SLACK_MS) {
-			has_present = true;
-			present_ms = ahead_ms;
-		}
-		if (llabs(ahead_ms - step_ms) <=
-		    (int64_t)POINT_WALL_MS_MAX) /* else no clock has made those names */
-			ahead_ms -= step_ms;
+	const size_t count = t->line.count;
+	t->ahead_ms = mem_zalloc((count + 1) * sizeof(*t->ahead_ms));
+	if (!count)
+		return;
+	for (size_t i = count - 1; i > 0; i--) {
+		const int64_t ahead_ms = t->ahead_ms[i] - clock_step_ms(&points[i]);
+		t->ahead_ms[i - 1] = llabs(ahead_ms) <= (int64_t)POINT_WALL_MS_MAX
+					     ? ahead_ms
+					     : t->ahead_ms[i]; /* no clock has made such names */
 	}
-	for (size_t i = 0; i < t->line.count; i++) {
-		ahead_ms = t->ahead_ms[i] - present_ms;
-		t->ahead_ms[i] = llabs(ahead_ms) > POINT_CLOCK_SLACK_MS ? ahead_ms : 0;
-	}
+	size_t last = count - 1;
+	while (last && (int64_t)points[last].wall_ms > now_ms + POINT_CLOCK_SLACK_MS)
+		last--;
+	while (last + 1 < count && t->ahead_ms[last + 1] == t->ahead_ms[last])
+		last++;
+	const int64_t early_ms = (int64_t)points[last].wall_ms - now_ms;
+	const int64_t own_ms = t->ahead_ms[last] - (early_ms > POINT_CLOCK_SLACK_MS ? early_ms : 0);
+	for (size_t i = 0; i < count; i++)
+		t->ahead_ms[i] =
+			llabs(t->ahead_ms[i] - own_ms) > POINT_CLOCK_SLACK_MS ? t->ahead_ms[i] - own_ms : 0;
 }
 
 int repo_point_timeline(struct target *target, const struct backup_list *backups, struct point_timeline *out,
@@ -424,7 +426,7 @@ int repo_point_timeline(struct target *target, const struct backup_list *backups
 	out->line.newest = all.newest;
 	out->line.parts = all.parts;
 	free(all.points);
-	clocks_judge(out, rt_wall_ns(rt_current()) / NS_PER_MS);
+	clocks_judge(out, (int64_t)(rt_wall_ns(rt_current()) / NS_PER_MS));
 	return err;
 }
 

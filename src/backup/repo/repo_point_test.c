@@ -5,6 +5,7 @@
 #include "base/prng.h"
 #include "base/test.h"
 #include "sim/sim.h"
+#include "sim/sim_wall.h"
 
 #include <stdio.h>
 
@@ -234,6 +235,7 @@ static const char *part_name(const struct state *s, size_t skipped)
 }
 
 static bool is_done;
+static struct sim_node *node;
 
 static void story_main(void *arg)
 {
@@ -259,7 +261,9 @@ static void story_run(void (*story)(void), uint64_t seed)
 	passphrase = seed % 2 ? "a passphrase" : NULL;
 	noise_bytes = 64;
 	is_done = false;
-	fiber_spawn_big(sim_node_start(sim_node_new(sim, "a")), "story", story_main, story);
+	node = sim_node_new(sim, "a");
+	sim_node_set_wall(node, (FIRST_MS + 1000 * EVERY_MS) * NS_PER_MS);
+	fiber_spawn_big(sim_node_start(node), "story", story_main, story);
 	CHECK_EQ(sim_run(sim, &is_done, 100000 * NS_PER_S), SIM_DONE);
 	sim_free(sim);
 	objects_memory_free(memory);
@@ -510,6 +514,18 @@ STORY(a_time_that_two_clocks_have_shown_is_the_present_ones, 1)
 	CHECK(state_at(states[5].at.wall_ms + 10000) == 5);
 	CHECK(state_at(states[1].at.wall_ms + 10000) == -1 && state_at(states[3].at.wall_ms + 10000) == -1);
 	CHECK(state_at(states[2].at.wall_ms) == 2);
+}
+
+STORY(a_clock_that_is_ahead_of_the_readers_is_in_doubt, 1)
+{
+	send(change(10, 0));
+	send(change(10, 0));
+	sim_node_set_wall(node, (states[2].at.wall_ms - 60000) * NS_PER_MS);
+	CHECK(state_at(FIRST_MS + 10000) == 0); /* by either clock */
+	CHECK(state_at(states[1].at.wall_ms - 10000) == -1 && state_at(states[1].at.wall_ms) == 1);
+	sim_node_set_wall(node, (states[2].at.wall_ms + 60000) * NS_PER_MS);
+	step_send(100, true);
+	CHECK(state_at(states[1].at.wall_ms - 10000) == 0 && state_at(POINT_LATEST) == 3);
 }
 
 STORY(points_that_have_only_their_places_give_no_time_but_the_latest_data, 1)

@@ -361,7 +361,10 @@ static void position_take(struct step *t, const struct chain_end *end)
 	/* A time in the future is by another clock, and tells no age. */
 	const int64_t now_ms = steady_ms(t->backups),
 		      then_ms = (int64_t)s->at.wall_ms - own_clock_ms(t->backups);
-	s->at_steady_ms = then_ms < now_ms ? then_ms : now_ms;
+	/* Nor does one by a clock that was behind the chain, if this one is not. That may have been a slow node's, so the rest counts as a step. */
+	const int64_t behind_ms = (int64_t)(s->at.place - s->at.wall_ms);
+	const bool may_be_slow = behind_ms > POINT_CLOCK_SLACK_MS && then_ms + behind_ms <= now_ms;
+	s->at_steady_ms = then_ms < now_ms && !may_be_slow ? then_ms : now_ms;
 	if (then_ms <= now_ms && (!s->knows_current || then_ms > s->current_steady_ms))
 		current_set(t->backups, s, then_ms);
 }
