@@ -87,6 +87,7 @@ POST backups/*/restore           restore $1 as volume $3
 POST volumes/*/restore           restore $1 from a backup
 POST volumes/*/promote           promote $1
 POST volumes/*/demote            demote $1
+POST recoveries                  promote or demote volumes
 POST backup-verifications        verify backups
 POST imports                     begin to import volume $3
 PUT imports/*/data               write to the import of $1

@@ -6,10 +6,6 @@
 
 int backup_restore_run(struct cli *cli);
 int backup_restore_all(struct cli *cli); /* restore_all.c */
-/* restore_all.c: before a promotion of all, makes the standbys that followed targets lack. Adds {"name", "error"} for those that it cannot. */
-void standbys_complete(struct cli *cli, struct js *failed);
-/* restore_all.c: before any promotion, gives the standbys their sources' present names. Returns {ID: true} of those that --all leaves out. */
-struct js *standbys_refresh(struct cli *cli);
 /* Until it has applied a backup, or (unless it `is_patient`) meets an obstacle. */
 void standby_await(struct cli *cli, const char *job_id, const char *name, bool is_patient);
 int volume_promote_run(struct cli *cli);

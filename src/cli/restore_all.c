@@ -150,23 +150,17 @@ static void volume_await(struct cli *cli, struct js *step)
 	free(label);
 }
 
-/* `own_node` gets the local ones; NULL: the node that is asked. */
-static void volumes_restore(struct cli *cli, const struct js *volumes, const struct js *options,
-			    const char *own_node)
+static void volumes_restore(struct cli *cli, const struct js *volumes, const struct js *options)
 {
 	struct answer nodes = daemon_get(cli, "/v1/nodes", "", "");
 	size_t turn = 0;
-	if (own_node && !js_find(js_get(nodes.body, "nodes"), "id", own_node))
-		own_node = NULL;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *step = js_at(volumes, i);
 		const bool is_spread = js_path_is(step, "action", "restore") && !js_get(options, "pool") &&
 				       (js_path_u64(step, "replicas") || js_get(options, "replicas"));
 		if (is_due(step))
 			volume_restore(cli, options,
-				       is_spread ? node_next(js_get(nodes.body, "nodes"), &turn)
-				       : js_path_is(step, "action", "restore") ? own_node
-									       : NULL,
+				       is_spread ? node_next(js_get(nodes.body, "nodes"), &turn) : NULL,
 				       step);
 	}
 	answer_free(&nodes);
@@ -205,7 +199,7 @@ static void plan_run(struct cli *cli, const struct js *plan, const struct js *op
 	for (size_t i = 0; i < js_length(schedules); i++)
 		if (is_due(js_at(schedules, i)))
 			schedule_restore(cli, js_at(schedules, i));
-	volumes_restore(cli, volumes, options, NULL);
+	volumes_restore(cli, volumes, options);
 	for (size_t i = 0; i < js_length(settings); i++)
 		if (is_due(js_at(settings, i)))
 			setting_restore(cli, js_at(settings, i));
@@ -218,109 +212,6 @@ static void plan_run(struct cli *cli, const struct js *plan, const struct js *op
 		else if (is_due(step))
 			volume_await(cli, step);
 	}
-}
-
-static void target_complete(struct cli *cli, const struct js *target, struct js *failed)
-{
-	struct answer plan = standby_plan_get(cli, js_path_text(target, "name"));
-	const struct js *steps = js_get(plan.body, "volumes");
-	struct js *options = js_copy(js_path(target, "standby.options"));
-	/* After a disaster the target may be away. The standbys' plans say so, as a loss. */
-	if (plan.status != 200)
-		show_warning(cli, "target %s may have volumes that lack a standby: %s",
-			     js_path_text(target, "name"), js_path_text(plan.body, "message"));
-	for (size_t i = 0; i < js_length(steps); i++) {
-		struct js *step = js_at(steps, i);
-		if (js_true(js_get(step, "was_deleted_here")))
-			show_warning(cli, "%s has no standby: it was deleted here",
-				     js_path_text(step, "name"));
-		if (js_true(js_get(step, "was_deleted_here")) || js_true(js_get(step, "is_stopped")))
-			js_set_text(step, "action", "skip");
-	}
-	js_set_also(options, "target", js_get(target, "name"));
-	js_set_bool(options, "standby", true);
-	js_set_bool(options, "keep_id", true);
-	volumes_restore(cli, steps, options, js_text(js_path(target, "standby.node_id")));
-	for (size_t i = 0; i < js_length(steps); i++) {
-		const struct js *step = js_at(steps, i);
-		if (!js_path_is(step, "action", "blocked") && !js_path_is(step, "action", "failed") &&
-		    !js_path_is(step, "action", "wait"))
-			continue;
-		struct js *v = js_object();
-		char *error = mem_printf("it has no standby: %s", js_path_text(step, "note"));
-		js_set_also(v, "name", js_get(step, "name"));
-		js_set_text(v, "error", error);
-		js_push(failed, v);
-		free(error);
-	}
-	js_free(options);
-	answer_free(&plan);
-}
-
-void standbys_complete(struct cli *cli, struct js *failed)
-{
-	struct answer a = daemon_get_any(cli, "/v1/targets", "", "");
-	for (size_t i = 0; i < js_length(js_get(a.body, "targets")); i++)
-		if (js_is_object(js_path(js_at(js_get(a.body, "targets"), i), "standby.options")))
-			target_complete(cli, js_at(js_get(a.body, "targets"), i), failed);
-	answer_free(&a);
-}
-
-static bool is_argument(const struct cli *cli, const char *name)
-{
-	for (int i = 0; i < cli->arg_count; i++)
-		if (strcmp(cli->args[i], name) == 0)
-			return true;
-	return false;
-}
-
-static void standby_refreshed(struct cli *cli, const struct js *s, struct js *left_out)
-{
-	const char *name = js_path_text(s, "name"), *former = js_path_text(s, "former_name"),
-		   *source = js_path_text(s, "source_name"), *fate = js_path_text(s, "source_fate"),
-		   *error = js_path_text(s, "rename_error");
-	if (*former)
-		show_remark(cli, "Standby %s is now named %s, because %s.", former, name,
-			    strcmp(name, source) == 0 ? "its source is"
-						      : "another volume has its source's name");
-	if (*error && (is_argument(cli, name) || is_argument(cli, source)))
-		fail(EXIT_FAILED, "repeat the command, or give the volumes' ids",
-		     "nothing was promoted. Standby %s has an outdated name, and cannot be renamed: %s", name,
-		     error);
-	if (*error)
-		show_warning(cli, "standby %s has an outdated name, and cannot be renamed: %s", name, error);
-	if (*fate && !cli->arg_count) {
-		js_set_bool(left_out, js_path_text(s, "id"), true);
-		show_warning(cli,
-			     "%s is left out, because its source was %s; to use it anyway: oxbow volume "
-			     "promote %s",
-			     name, fate, name);
-	} else if (*fate && is_argument(cli, name)) {
-		show_warning(cli, "the source of %s was %s in the other cluster", name, fate);
-	}
-	if (*js_path_text(s, "first_job_id") && is_argument(cli, name))
-		standby_await(cli, js_path_text(s, "first_job_id"), name, false);
-}
-
-/* The promotion itself reports a target that cannot be read. */
-struct js *standbys_refresh(struct cli *cli)
-{
-	struct js *left_out = js_object();
-	struct answer targets = daemon_get_any(cli, "/v1/targets", "", ""), a;
-	for (size_t i = 0; i < js_length(js_get(targets.body, "targets")); i++) {
-		const char *name = js_path_text(js_at(js_get(targets.body, "targets"), i), "name");
-		char *path = target_of("/v1/targets/", name, "/standby/refresh");
-		client_call(cli->client, "POST", path, NULL, CLIENT_RESEND, &a);
-		if (a.status >= 500)
-			show_warning(cli, "the standbys of target %s may have outdated names: %s", name,
-				     js_path_text(a.body, "message"));
-		for (size_t k = 0; k < js_length(js_get(a.body, "standbys")); k++)
-			standby_refreshed(cli, js_at(js_get(a.body, "standbys"), k), left_out);
-		answer_free(&a);
-		free(path);
-	}
-	answer_free(&targets);
-	return left_out;
 }
 
 static void failures_collect(const struct js *steps, const char *kind, struct js *problems)

@@ -1,8 +1,7 @@
-/* site_move.c: oxbow volume demote, and oxbow volume promote. All volumes' jobs run at once, and one that fails holds up no other. */
+/* site_move.c: oxbow volume demote, and oxbow volume promote. Each shows the daemon's plan, has it carried out, and waits for its jobs. */
 #include "restore.h"
 
 #include "backups.h"
-#include "control/csi_names.h"
 #include "health_output.h"
 
 #include <stdio.h>
@@ -12,135 +11,102 @@
 
 #define NAMES_SHOWN 5u
 
-/* The volumes of one command: [{"ref", "name", "plan", "job", "error"}]. */
-static struct js *volumes_of_arguments(const struct cli *cli)
+/* The request for POST /v1/recoveries. */
+static struct js *request_new(const struct cli *cli, const char *verb, enum verb_option all)
 {
-	struct js *volumes = js_array();
-	for (int i = 0; i < cli->arg_count; i++) {
-		struct js *v = js_object();
-		js_set_text(v, "ref", cli->args[i]);
-		js_set_text(v, "name", cli->args[i]);
-		js_push(volumes, v);
-	}
-	return volumes;
+	struct js *body = js_object();
+	if (!cli->arg_count == !cli->values[all])
+		fail(EXIT_USAGE, "", "give either volumes or --all");
+	js_set_text(body, "verb", verb);
+	js_set(body, cli->arg_count ? "volumes" : "all_volumes", js_array());
+	if (!cli->arg_count)
+		js_set_bool(body, "all_volumes", true);
+	for (int i = 0; i < cli->arg_count; i++)
+		js_push_text(js_get(body, "volumes"), cli->args[i]);
+	js_set_bool(body, "allow_partial", cli->values[OPT_ALLOW_PARTIAL]);
+	return body;
 }
 
-/* A demotion that was cut short has left a standby's marker, and must go on. The CSI driver's leftovers belong to no claim. */
-static bool is_to_demote(const struct js *volume)
+/* Its rows, for js_free. `shown` has the warnings that need not be shown again, and gets the others; NULL: none is shown. */
+static struct js *rows_ask(struct cli *cli, struct js *body, bool is_dry_run, struct js *shown)
 {
-	const char *name = js_path_text(volume, "name");
-	if (strncmp(name, CSI_DELETED, strlen(CSI_DELETED)) == 0 ||
-	    strncmp(name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) == 0)
-		return false;
-	return !js_path_is(volume, "restore.kind", "standby") ||
-	       js_true(js_path(volume, "restore.standby.is_demoting"));
-}
-
-/* Standbys without a first backup come last, so that waiting for them holds up no other. */
-static struct js *volumes_find(struct cli *cli, bool standbys, const struct js *left_out)
-{
-	struct js *volumes = js_array(), *late = js_array();
-	struct answer a = volumes_get(cli->client, "all=true", "id,name,restore", CLIENT_RESEND);
+	struct answer a;
+	js_set_bool(body, "dry_run", is_dry_run);
+	client_call(cli->client, "POST", "/v1/recoveries", body, CLIENT_RESEND, &a);
 	if (a.status != 200)
 		fail_answer(cli, &a);
-	if (js_true(js_get(a.body, "lacks_records")))
-		fail_lacking_records();
-	if (js_length(js_get(a.body, "left_out")) && !cli->values[OPT_ALLOW_PARTIAL])
-		fail(EXIT_FAILED, "start it, or go on without its local volumes with --allow-partial",
-		     "nothing was %s, because node %s did not answer", standbys ? "promoted" : "demoted",
-		     js_text(js_at(js_get(a.body, "left_out"), 0)));
-	nodes_left_out_warn(cli, a.body,
-			    standbys ? "its standbys are not promoted" : "its local volumes are not demoted");
-	list_sort(a.body, "volumes", "name", "id");
-	for (size_t i = 0; i < js_length(js_get(a.body, "volumes")); i++) {
-		const struct js *listed = js_at(js_get(a.body, "volumes"), i);
-		if (standbys ? !js_path_is(listed, "restore.kind", "standby") : !is_to_demote(listed))
-			continue;
-		if (js_get(left_out, js_path_text(listed, "id")))
-			continue;
-		struct js *v = js_object();
-		js_set_also(v, "ref", js_get(listed, "id"));
-		js_set_also(v, "name", js_get(listed, "name"));
-		const bool is_late = standbys && js_is_object(js_path(listed, "restore.standby")) &&
-				     js_text(js_path(listed, "restore.job_id")) &&
-				     !*js_path_text(listed, "restore.standby.backup_id") &&
-				     !js_path_is(listed, "restore.state", "stopped");
-		if (is_late)
-			js_set_text(v, "first_job", js_path_text(listed, "restore.job_id"));
-		js_push(is_late ? late : volumes, v);
+	for (size_t i = 0; shown && i < js_length(js_get(a.body, "warnings")); i++) {
+		const char *warning = js_text(js_at(js_get(a.body, "warnings"), i));
+		if (!js_get(shown, warning))
+			show_warning(cli, "%s", message_for(cli, warning));
+		js_set_bool(shown, warning, true);
 	}
-	js_push_all(volumes, late);
-	js_free(late);
+	for (size_t i = 0; i < js_length(js_get(a.body, "renamed")); i++) {
+		const struct js *s = js_at(js_get(a.body, "renamed"), i);
+		show_remark(cli, "Standby %s is now named %s, because %s.", js_path_text(s, "former_name"),
+			    js_path_text(s, "name"),
+			    js_path_is(s, "source_name", js_path_text(s, "name"))
+				    ? "its source is"
+				    : "another volume has its source's name");
+	}
+	struct js *rows = js_copy(js_get(a.body, "volumes"));
 	answer_free(&a);
-	return volumes;
+	return rows;
 }
 
-/* As with reach_other_nodes, a bare name never means another node's local volume. */
-static struct answer volume_call(struct cli *cli, const struct js *v, const char *method, const char *after,
-				 const struct js *body)
+/* Names the refused rows, and fails unless the daemon would go on with the others. */
+static void refusals_show(const struct cli *cli, const struct js *rows, const char *verb, bool allows_partial)
 {
-	const char *ref = js_text(js_get(v, "ref"));
-	char *target = target_of("/v1/volumes/", ref, after);
-	struct answer a;
-	if (strchr(ref, '/') || uuid_parse(ref, &(struct uuid){0}) == 0)
-		daemon_call_all(cli, method, target, body, &a);
-	else
-		client_call(cli->client, method, target, body, CLIENT_RESEND, &a);
-	free(target);
-	if (!a.status)
-		fail_answer(cli, &a);
-	return a;
-}
-
-static void error_note(struct js *v, const struct answer *a)
-{
-	char *text = failure_describe(a);
-	js_set_text(v, "error", text);
-	free(text);
-}
-
-/* Returns how many are done. `noun` is for the progress bar. */
-static size_t jobs_run(struct cli *cli, struct js *volumes, const char *after, const struct js *body,
-		       const char *noun)
-{
-	size_t done = 0;
-	for (size_t i = 0; i < js_length(volumes); i++) {
-		struct js *v = js_at(volumes, i);
-		if (js_get(v, "error"))
-			continue;
-		if (js_get(v, "first_job"))
-			standby_await(cli, js_path_text(v, "first_job"), js_path_text(v, "name"), false);
-		struct js *own = js_copy(body);
-		if (js_true(js_get(v, "accepts_loss")))
-			js_set_bool(own, "accept_loss", true);
-		struct answer a = volume_call(cli, v, "POST", after, own);
-		js_free(own);
-		if (a.status / 100 != 2 && js_length(volumes) == 1)
+	const size_t count = js_length(rows);
+	size_t refused = 0;
+	for (size_t i = 0; i < count; i++) {
+		struct answer a = {.body = js_get(js_at(rows, i), "refusal")};
+		a.status = (int)js_path_u64(a.body, "status");
+		if (a.body && cli->arg_count == 1)
 			fail_answer(cli, &a);
-		if (a.status / 100 == 2) {
-			js_set_also(v, "job", a.body);
-			show_warnings_of(cli, a.body);
-		} else {
-			error_note(v, &a);
-		}
-		answer_free(&a);
-	}
-	for (size_t i = 0; i < js_length(volumes); i++) {
-		struct js *v = js_at(volumes, i);
-		if (js_get(v, "error"))
+		if (!a.body)
 			continue;
+		char *text = failure_describe(&a);
+		show_warning(cli, "cannot %s %s: %s", verb, js_path_text(js_at(rows, i), "name"),
+			     message_for(cli, text));
+		free(text);
+		refused++;
+	}
+	if (refused && (!allows_partial || refused == count))
+		fail(EXIT_FAILED,
+		     refused == count ? ""
+		     : strcmp(verb, "promote") == 0
+			     ? "put that right and repeat the command, or promote the others with "
+			       "--allow-partial"
+			     : "put that right and repeat the command, or name only the others",
+		     "nothing was %sd, because %zu of %zu volumes cannot be", verb, refused, count);
+}
+
+/* Takes `rows`, and returns those with jobs, once all of those have ended. One that is not done has an "error". `noun` is for the progress bar. */
+static struct js *jobs_await(struct cli *cli, struct js *rows, const char *noun, size_t *done)
+{
+	struct js *volumes = js_array();
+	*done = 0;
+	for (size_t i = 0; i < js_length(rows); i++) {
+		struct js *v = js_at(rows, i);
+		if (!js_get(v, "job"))
+			continue;
+		js_push_also(volumes, v);
 		char *label = mem_printf("%s of %s", noun, js_path_text(v, "name"));
 		struct answer a = job_end_await(cli, js_path_text(v, "job.id"), label);
 		if (a.status == 200)
 			js_set_also(v, "job", a.body);
-		if (a.status == 200 && js_path_is(a.body, "state", "done"))
-			done++;
-		else
-			error_note(v, &a);
+		char *error =
+			a.status == 200 && js_path_is(a.body, "state", "done") ? NULL : failure_describe(&a);
+		if (error)
+			js_set_text(v, "error", error);
+		*done += !error;
+		free(error);
 		answer_free(&a);
 		free(label);
 	}
-	return done;
+	js_free(rows);
+	return volumes;
 }
 
 /* Takes `volumes`. `sentence` is about those that are done. */
@@ -170,30 +136,6 @@ static const char *plural(size_t count)
 
 /* ---- demote ---- */
 
-/* Half of a group cannot be promoted, so one volume that would be refused stops all. */
-static void demotions_check(struct cli *cli, const struct js *volumes, const struct js *body)
-{
-	struct js *dry = js_copy(body);
-	size_t refused = 0;
-	js_set_bool(dry, "dry_run", true);
-	for (size_t i = 0; js_length(volumes) > 1 && i < js_length(volumes); i++) {
-		struct answer a = volume_call(cli, js_at(volumes, i), "POST", "/demote", dry);
-		if (a.status / 100 != 2) {
-			char *text = failure_describe(&a);
-			fprintf(stderr, "oxbow: cannot demote %s: %s\n",
-				js_path_text(js_at(volumes, i), "name"), text);
-			free(text);
-			refused++;
-		}
-		answer_free(&a);
-	}
-	js_free(dry);
-	if (refused)
-		fail(EXIT_FAILED, "put that right and repeat the command, or name only the others",
-		     "nothing was demoted, because %zu of %zu volumes cannot be", refused,
-		     js_length(volumes));
-}
-
 /* Volumes that the other cluster creates come here only from a target that is followed. */
 static void following_remark(struct cli *cli)
 {
@@ -210,21 +152,21 @@ static void following_remark(struct cli *cli)
 
 int volume_demote_run(struct cli *cli)
 {
-	if (!cli->arg_count == !cli->values[OPT_DEMOTE_ALL])
-		fail(EXIT_USAGE, "", "give either volumes or --all");
-	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, false, NULL),
-		  *body = js_object();
+	struct js *body = request_new(cli, "demote", OPT_DEMOTE_ALL), *shown = js_object();
 	if (cli->values[OPT_TARGET])
 		js_set_text(body, "target", cli->values[OPT_TARGET]);
-	demotions_check(cli, volumes, body);
+	struct js *volumes = rows_ask(cli, body, true, shown);
+	refusals_show(cli, volumes, "demote", false);
 	/* A script needs no --yes: attached volumes are refused, and a promotion undoes the rest. */
 	if (!cli->arg_count && js_length(volumes) && isatty(STDIN_FILENO) &&
 	    !confirm(cli, "Close %zu volume%s to clients, and hand over?", js_length(volumes),
 		     plural(js_length(volumes))))
 		exit(EXIT_FAILED);
 	struct text sentence = {0};
-	size_t handed = 0;
-	const size_t done = jobs_run(cli, volumes, "/demote", body, "demotion");
+	size_t handed = 0, done;
+	js_free(volumes);
+	volumes = jobs_await(cli, rows_ask(cli, body, false, shown), "demotion", &done);
+	js_free(shown);
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *v = js_at(volumes, i), *result = js_path(v, "job.result");
 		if (js_true(js_get(result, "is_handed_over")) && !js_get(v, "error"))
@@ -273,65 +215,24 @@ static void data_time_add(struct text *out, const struct js *o)
 	text_add(out, time_show(data_time(o), COLUMN_POINT));
 }
 
-/* Gives each volume its "plan", or an "error". A target that does not answer is asked only once. */
-static void plans_fetch(struct cli *cli, const struct js *volumes, const char *at)
-{
-	bool is_offline = false;
-	for (size_t i = 0; i < js_length(volumes); i++) {
-		struct js *v = js_at(volumes, i);
-		const char *alone = cli->values[OPT_PROMOTE_ALONE] ? "&alone=true" : "";
-		char *after =
-			at ? target_of("/promotion?at=", at, alone)
-			   : mem_printf("/promotion?offline=%s%s", is_offline ? "true" : "false", alone);
-		struct answer a = volume_call(cli, v, "GET", after, NULL);
-		if (a.status == 200)
-			js_set_also(v, "plan", a.body);
-		else if (cli->arg_count == 1 && at)
-			fail_answer(cli, &a);
-		else if (cli->arg_count != 1)
-			error_note(v, &a);
-		const bool is_by_hand = js_true(js_path(v, "plan.is_by_hand"));
-		if (is_by_hand && cli->arg_count == 1)
-			show_warning(cli,
-				     "%s gets backup %s, which was made by hand after its group's last run",
-				     js_path_text(v, "name"), js_path_text(v, "plan.backup"));
-		const char *refusal =
-				   is_by_hand && cli->arg_count != 1
-					   ? "its latest backup was made by hand, after its group's last run"
-					   : js_path_text(v, "plan.refusal"),
-			   *hint = "choose a run with --at, or give --alone to promote it at another instant "
-				   "than its group";
-		if (*refusal && cli->arg_count == 1)
-			fail(EXIT_FAILED, hint, "%s", refusal);
-		if (*refusal) {
-			char *error = mem_printf("%s; %s", refusal, hint);
-			js_set_text(v, "error", error);
-			free(error);
-		}
-		if (js_true(js_path(v, "plan.is_target_unreachable")))
-			show_warning(cli, "%s", js_path_text(v, "plan.target_error"));
-		is_offline |= js_true(js_path(v, "plan.is_target_unreachable"));
-		answer_free(&a);
-		free(after);
-	}
-}
-
 /* No name has a colon or a space. "10m", "yesterday" and "latest" are times unless a backup has that name. */
-static bool is_time(struct cli *cli, const struct js *volumes, const char *at)
+static bool is_time(struct cli *cli, const struct js *request, const char *at)
 {
 	if (strpbrk(at, ": "))
 		return true;
-	bool is_unknown = strcasecmp(at, "latest") == 0 ||
-			  moment_parse(at, MOMENT_POINT, (uint64_t)time(NULL) * NS_PER_S,
-				       &(struct moment){}) != MOMENT_INVALID;
-	for (size_t i = 0; is_unknown && i < js_length(volumes); i++) {
-		char *after = target_of("/promotion?at=", at, "&alone=true");
-		struct answer a = volume_call(cli, js_at(volumes, i), "GET", after, NULL);
-		is_unknown = a.status == 404 || (a.status == 200 && !js_true(js_get(a.body, "is_standby")));
-		answer_free(&a);
-		free(after);
-	}
-	return is_unknown;
+	if (strcasecmp(at, "latest") != 0 && moment_parse(at, MOMENT_POINT, (uint64_t)time(NULL) * NS_PER_S,
+							  &(struct moment){}) == MOMENT_INVALID)
+		return false;
+	struct js *body = js_copy(request);
+	js_set_text(body, "at", at);
+	js_set_bool(body, "alone", true);
+	struct js *rows = rows_ask(cli, body, true, NULL);
+	bool is_name = false;
+	for (size_t i = 0; i < js_length(rows); i++)
+		is_name |= js_path_is(js_at(rows, i), "plan.backup", at);
+	js_free(rows);
+	js_free(body);
+	return !is_name;
 }
 
 static void name_add(struct text *names, size_t *count, const struct js *v)
@@ -349,8 +250,8 @@ static bool is_repeat(const struct js *v)
 	       (!js_true(js_path(v, "plan.takes_over")) || *js_path_text(v, "plan.at"));
 }
 
-/* What would be lost; nothing if that is so. */
-static void losses_describe(const struct js *volumes, struct text *out)
+/* What would be lost; nothing if that is so. Returns the time of the oldest data that a standby would get, or NULL. */
+static const struct js *losses_describe(const struct js *volumes, struct text *out)
 {
 	struct text names = {0}, back_names = {0};
 	const struct js *oldest = NULL, *back = NULL;
@@ -359,7 +260,7 @@ static void losses_describe(const struct js *volumes, struct text *out)
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		const struct js *v = js_at(volumes, i), *plan = js_get(v, "plan");
 		is_unknown |= *js_path_text(plan, "target_error") != '\0';
-		if (js_get(v, "error") || is_repeat(v))
+		if (js_get(v, "refusal") || is_repeat(v))
 			continue;
 		if (!js_true(js_get(plan, "is_standby")) && js_true(js_get(plan, "takes_over"))) {
 			back = plan;
@@ -396,13 +297,14 @@ static void losses_describe(const struct js *volumes, struct text *out)
 			js_path_text(back, "cluster"), back_count, plural(back_count), text_get(&back_names));
 	text_free(&names);
 	text_free(&back_names);
+	return oldest ? data_time(oldest) : NULL;
 }
 
-/* Only the losses that a plan has shown are accepted, so one that arises later is still refused. */
-static void losses_confirm(const struct cli *cli, const struct js *volumes)
+/* A person accepts the loss that the plan has shown, and no more. --yes also accepts what a standby has to fall back on. */
+static void losses_confirm(const struct cli *cli, const struct js *volumes, struct js *body)
 {
 	struct text losses = {0};
-	losses_describe(volumes, &losses);
+	const struct js *oldest = losses_describe(volumes, &losses);
 	if (losses.len_bytes) {
 		const int len = (int)losses.len_bytes - 1;
 		if (cli->values[OPT_YES])
@@ -413,34 +315,14 @@ static void losses_confirm(const struct cli *cli, const struct js *volumes)
 		if (!confirm(cli, "%sGo on?", text_get(&losses)))
 			exit(EXIT_FAILED);
 	}
-	for (size_t i = 0; (losses.len_bytes || cli->values[OPT_YES]) && i < js_length(volumes); i++)
-		if (!js_true(js_path(js_at(volumes, i), "plan.nothing_lost")))
-			js_set_bool(js_at(volumes, i), "accepts_loss", true);
+	bool is_whole = true;
+	for (size_t i = 0; i < js_length(volumes); i++)
+		is_whole &= js_get(js_at(volumes, i), "refusal") ||
+			    js_true(js_path(js_at(volumes, i), "plan.nothing_lost"));
+	js_set_bool(body, "accept_loss", !is_whole && (losses.len_bytes || cli->values[OPT_YES]));
+	if (oldest && !cli->values[OPT_YES])
+		js_set_text(body, "accept_loss_after", js_text(oldest));
 	text_free(&losses);
-}
-
-/* Takes `volumes`, and returns those that can be promoted. An application needs all its volumes, so one that cannot stops all. */
-static struct js *refusals_settle(const struct cli *cli, struct js *volumes)
-{
-	struct js *rest = js_array();
-	const size_t count = js_length(volumes);
-	for (size_t i = 0; i < count; i++) {
-		const struct js *v = js_at(volumes, i);
-		if (!js_get(v, "error"))
-			js_push(rest, js_copy(v));
-		else
-			show_warning(cli, "cannot promote %s: %s", js_path_text(v, "name"),
-				     message_for(cli, js_path_text(v, "error")));
-	}
-	js_free(volumes);
-	if (js_length(rest) < count && (!cli->values[OPT_ALLOW_PARTIAL] || !js_length(rest)))
-		fail(EXIT_FAILED,
-		     js_length(rest) ? "put that right and repeat the command, or promote the others with "
-				       "--allow-partial"
-				     : "",
-		     "nothing was promoted, because %zu of %zu volumes cannot be", count - js_length(rest),
-		     count);
-	return rest;
 }
 
 static void promotion_warn(const struct cli *cli, const char *name, const struct js *result)
@@ -491,36 +373,6 @@ static char *race_describe(const struct js *v, const struct js *result)
 	return NULL;
 }
 
-/* Adds, as failures, the volumes that no cluster serves now. A followed target's have been dealt with, and one that is away cannot tell. */
-static void strays_add(struct cli *cli, struct js *volumes)
-{
-	struct answer a = daemon_get_any(cli, "/v1/targets", "", "");
-	for (size_t i = 0; i < js_length(js_get(a.body, "targets")); i++) {
-		const struct js *target = js_at(js_get(a.body, "targets"), i);
-		const char *name = js_path_text(target, "name");
-		if (js_is_object(js_get(target, "standby")))
-			continue;
-		struct answer plan = daemon_get_any(cli, "/v1/restore-plan?standby=true&target=", name, "");
-		for (size_t k = 0; k < js_length(js_get(plan.body, "volumes")); k++) {
-			const struct js *step = js_at(js_get(plan.body, "volumes"), k);
-			if (!js_true(js_get(step, "is_handed_over")) || js_get(step, "id") ||
-			    js_path_is(step, "action", "skip"))
-				continue;
-			struct js *v = js_object();
-			char *error =
-				mem_printf("it was handed over, but has no standby here; run 'oxbow backup "
-					   "restore --all --standby --target %s', and repeat the command",
-					   name);
-			js_set_also(v, "name", js_get(step, "name"));
-			js_set_text(v, "error", error);
-			js_push(volumes, v);
-			free(error);
-		}
-		answer_free(&plan);
-	}
-	answer_free(&a);
-}
-
 static void promotion_describe(const struct js *v, const struct js *job, struct text *out)
 {
 	const char *name = js_path_text(v, "name");
@@ -552,33 +404,30 @@ int volume_promote_run(struct cli *cli)
 {
 	char time[JS_TIME_MAX];
 	const char *at = cli->values[OPT_PROMOTE_AT], *cluster = NULL;
-	struct js *body = js_object();
-	if (!cli->arg_count == !cli->values[OPT_PROMOTE_ALL])
-		fail(EXIT_USAGE, "", "give either volumes or --all");
+	struct js *body = request_new(cli, "promote", OPT_PROMOTE_ALL), *shown = js_object();
 	if (at && !*at)
 		fail(EXIT_USAGE, "see 'oxbow backup list'", "--at needs a backup or a time");
-
-	if (cli->values[OPT_PROMOTE_ALONE])
-		js_set_bool(body, "alone", true);
-	struct js *lacking = js_array(), *left_out = standbys_refresh(cli);
-	if (!cli->arg_count)
-		standbys_complete(cli, lacking);
-	struct js *volumes = cli->arg_count ? volumes_of_arguments(cli) : volumes_find(cli, true, left_out);
-	js_free(left_out);
-	if (at && is_time(cli, volumes, at))
+	js_set_bool(body, "alone", cli->values[OPT_PROMOTE_ALONE]);
+	js_set_bool(body, "accept_loss", true); /* the preview shows it */
+	if (at && is_time(cli, body, at))
 		at = strcasecmp(at, "latest") == 0 ? NULL : js_time_format(past_time_value(at, "--at"), time);
 	if (at)
 		js_set_text(body, "at", at);
-	plans_fetch(cli, volumes, at);
-	js_push_all(volumes, lacking);
-	js_free(lacking);
-	if (!cli->arg_count)
-		strays_add(cli, volumes);
-	volumes = refusals_settle(cli, volumes);
-	losses_confirm(cli, volumes);
+	struct js *volumes = rows_ask(cli, body, true, shown);
+	/* A target that does not answer is asked only once. */
+	for (size_t i = 0; i < js_length(volumes) && !js_get(body, "offline"); i++)
+		if (js_true(js_path(js_at(volumes, i), "plan.is_target_unreachable"))) {
+			show_warning(cli, "%s", js_path_text(js_at(volumes, i), "plan.target_error"));
+			js_set_bool(body, "offline", true);
+		}
+	refusals_show(cli, volumes, "promote", cli->values[OPT_ALLOW_PARTIAL]);
+	losses_confirm(cli, volumes, body);
+	js_free(volumes);
 
 	struct text sentence = {0};
-	size_t done = jobs_run(cli, volumes, "/promote", body, "promotion"), whole = 0;
+	size_t done, whole = 0;
+	volumes = jobs_await(cli, rows_ask(cli, body, false, shown), "promotion", &done);
+	js_free(shown);
 	bool has_repeat = false;
 	for (size_t i = 0; i < js_length(volumes); i++) {
 		struct js *v = js_at(volumes, i);

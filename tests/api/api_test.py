@@ -68,7 +68,7 @@ TYPE_SCHEMAS = {
     "wait": lambda s: s["type"] == "integer" and (s["minimum"], s["maximum"]) == (0, 300),
     "bool": lambda s: s["type"] == "boolean",
     "text": lambda s: s["type"] == "string" and "minLength" not in s,
-    "references": lambda s: s["type"] == "array" and (s["minItems"], s["maxItems"]) == (1, 100),
+    "references": lambda s: s["type"] == "array" and (s["minItems"], s["maxItems"]) in ((1, 100), (1, 1000)),
     "labels": lambda s: s["type"] == "object" and s["additionalProperties"]["type"] == "string",
     "long_text": lambda s: s["type"] == "string" and s["maxLength"] == 32768,
     "uuids": lambda s: s["type"] == "string" and (s["minLength"], s["maxLength"]) == (36, 100 * 37 - 1),
@@ -813,6 +813,12 @@ def walk_restores(check):
     check.call("GET", "/v1/volumes/spare/promotion")
     check.call("GET", "/v1/volumes/none/promotion", status=404)
     check.call("POST", "/v1/volumes/spare/promote", status=409)
+    promotion = {"verb": "promote", "volumes": ["spare", "none"]}
+    rows = check.call("POST", "/v1/recoveries", {**promotion, "dry_run": True})["volumes"]
+    expect([row["refusal"]["status"] for row in rows] == [409, 404], f"{rows}")
+    check.call("POST", "/v1/recoveries", {**promotion, "accept_loss": True}, status=409)
+    expect(check.call("GET", "/v1/volumes/spare")["restore"]["state"] == "following", "a part of the request was carried out")
+    check.call("POST", "/v1/recoveries", {**promotion, "accept_loss": True, "allow_partial": True})
     check.call("POST", "/v1/volumes/spare/promote", {"accept_loss": True})
     job_wait(standby["id"])
     check.call("POST", "/v1/volumes/none/demote", {}, status=404)

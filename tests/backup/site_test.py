@@ -248,20 +248,6 @@ def group_schedule(node):
     node.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--all-volumes", "--group", "--keep-last", "2")
 
 
-def backups_by_hand_still_move_a_group_as_in_0_4_0():
-    with sites() as (a, b):
-        disks = Disk(a, "db", MIB).fill(), Disk(a, "wal", MIB).fill()
-        group_schedule(a)
-        a.oxbow("schedule", "run", "s", "--wait")
-        for disk in disks:
-            b.oxbow("backup", "restore", disk.name, disk.name, "--standby", "--wait")
-            disk.scatter(1).back_up(f"last-{disk.name}")
-        refused(b, "made by hand", "volume", "promote", "--all", "--yes")
-        for disk in disks:
-            says(b, "made by hand after its group's last run", "volume", "promote", disk.name, "--yes")
-            expect_content(b, disk.name, disk.digest())
-
-
 def points_begin(node):
     node.oxbow("schedule", "create", "s", "--cron", "0 0 29 2 *", "--backup", "t", "--volume", "db", "--every", "5s")
     wait_until(lambda: node.api.call("GET", "/v1/backups?volume=db")["windows"], "the first backup")
@@ -506,7 +492,6 @@ TESTS = (
     a_standby_that_was_stopped_and_resumed_still_takes_the_volume_over,
     a_cancelled_demotion_leaves_the_volume_in_use,
     a_rebuilt_cluster_that_keeps_the_ids_continues_the_backups,
-    backups_by_hand_still_move_a_group_as_in_0_4_0,
     a_standby_follows_points_through_a_kill_and_moves_and_is_promoted_at_a_time,
     a_target_with_a_single_writer_moves_as_a_whole_and_the_new_site_says_so,
     a_planned_move_loses_nothing_if_the_target_fails_after_the_plan,

@@ -820,36 +820,71 @@ static bool is_refused(const char *name, const char *reason)
 	       strstr(scenario.reply, reason);
 }
 
-static int open_back_up(struct engine *e, void *unused)
-{
-	(void)e;
-	(void)unused;
-	EXPECT(ask(AWAY, "POST", "/v1/volumes/wal/backups", "{\"name\":\"open\"}") < 300);
-	EXPECT(job_succeeds(AWAY));
-	return 0;
-}
-
-/* The log gets a backup by hand too, or none, or one while it is in use. */
+/* Backups by hand are made one after another, so they are of no one instant. */
 static void by_hand_plot(void)
 {
-	group_begin(false);
+	group_begin(scenario.variant);
 	members_write();
 	by_hand_back_up("data");
-	if (scenario.variant == 0)
-		by_hand_back_up("wal");
-	if (scenario.variant == 2)
-		AWAIT(is_served(AWAY, "wal", open_back_up, NULL));
-	member_promote("data", FORCED);
-	EXPECT(holds_run("data", 2));
-	if (scenario.variant)
-		EXPECT(is_refused("wal", "by hand"));
-	member_promote("wal", scenario.variant ? "{" LOSSY ",\"alone\":true}" : FORCED);
-	EXPECT(holds_run("wal", scenario.variant == 1 ? 1 : 2));
+	EXPECT(is_refused("data", "is newer"));
+	member_promote("wal", FORCED);
+	EXPECT(is_refused("data", "is newer"));
+	member_promote("data", "{" LOSSY ",\"alone\":true}");
+	EXPECT(holds_run("data", 2) && holds_run("wal", 1));
 }
 
-TEST(a_member_gets_its_backup_by_hand_and_another_only_if_that_is_of_the_same_instant)
+TEST(a_member_gets_its_backup_by_hand_only_if_it_goes_alone)
 {
-	scenario_play(by_hand_plot, 3);
+	scenario_play(by_hand_plot, 2);
+}
+
+static const struct js *row_of(size_t index, const char *member)
+{
+	return js_get(js_at(js_get(scenario.json, "volumes"), index), member);
+}
+
+static int group_ask(const char *more)
+{
+	return ask(HOME, "POST", "/v1/recoveries", "{\"verb\":\"promote\",\"all_volumes\":true%s}", more);
+}
+
+static void group_jobs_await(void)
+{
+	char paths[2][64];
+	const size_t count = js_length(js_get(scenario.json, "volumes"));
+	for (size_t i = 0; i < count; i++)
+		snprintf(paths[i], sizeof(paths[i]), "/v1/jobs/%s", document_text(row_of(i, "job"), "id"));
+	for (size_t i = 0; i < count; i++)
+		AWAIT(ask(HOME, "GET", paths[i], "%s", "") == 200 && strcmp(replied("state"), "done") == 0);
+}
+
+/* The plan has run 2 for both. But only the data's standby can fetch that, and has done so. */
+static void fall_back_plot(void)
+{
+	char after[96];
+	group_begin(true);
+	wal_refuse(OBJECTS_GET);
+	run_make(2);
+	AWAIT(!have_same_backup());
+	EXPECT(group_ask("") == 409 && strstr(scenario.reply, "LossNotAccepted"));
+	EXPECT(group_ask(",\"dry_run\":true") == 200 &&
+	       document_is(row_of(1, "refusal"), "reason", "LossNotAccepted"));
+	snprintf(after, sizeof(after), ",\"accept_loss_after\":\"%s\"",
+		 document_text(row_of(0, "plan"), "backup_created"));
+	EXPECT(group_ask(scenario.variant ? after : "," LOSSY) == 200);
+	if (scenario.variant) { /* the loss that the preview showed, and no more */
+		fiber_sleep(60 * NS_PER_S);
+		EXPECT(!is_served(HOME, "wal", content_read, &(struct content){0}));
+		group.refused = NULL;
+		EXPECT(group_ask(after) == 200);
+	}
+	group_jobs_await();
+	EXPECT(holds_run("data", 1 + scenario.variant) && holds_run("wal", 1 + scenario.variant));
+}
+
+TEST(a_group_falls_back_together_and_only_within_the_loss_that_was_accepted)
+{
+	scenario_play(fall_back_plot, 2);
 }
 
 static void ungrouped_begin(uint32_t interval_s)

@@ -112,7 +112,7 @@ export async function promote(volumes: Volume[]): Promise<Action> {
     fields: { alone: { label: `Promote ${volumes.length > 1 ? "each" : "it"} alone, at another instant than its group`, kind: "checkbox", shownIf: () => together.some(isMember) && !isWhole } },
     warning(v) {
       const unread = new Set(plansOf(v).flatMap((plan) => (plan.target_error && !plan.refusal ? `A newer backup could not be looked for: ${plan.target_error}` : [])));
-      const apart = v.alone || together.some((plan) => "is_by_hand" in plan && plan.is_by_hand) ? ["Its data may not fit that of the group's other volumes, such as a database and its log."] : [];
+      const apart = v.alone ? ["Its data may not fit that of the group's other volumes, such as a database and its log."] : [];
       return [...refusalsOf(v).map((refusal) => `It cannot be promoted with its group: ${refusal}`), ...unread, ...apart].map(sentence).join("\n");
     },
     loss(v) {

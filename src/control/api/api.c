@@ -187,11 +187,19 @@ void api_reply_free(struct api_reply *reply)
 	*reply = (struct api_reply){0};
 }
 
+struct js *api_error_show(int err, const struct node_why *why)
+{
+	struct js *value = error_show(err, why->message, why->hint);
+	if (why->reason)
+		js_set_text(value, "reason", why->reason);
+	js_set_u64(value, "status", (uint64_t)status_of(err));
+	return value;
+}
+
 static void reply_why(struct api_reply *reply, int err, const struct call *c)
 {
-	struct js *value = error_show(err, c->why.message, c->why.hint);
-	if (c->why.reason)
-		js_set_text(value, "reason", c->why.reason);
+	struct js *value = api_error_show(err, &c->why);
+	js_unset(value, "status"); /* the reply has its own */
 	if (c->left_out)
 		js_set(value, "left_out", js_copy(c->left_out));
 	reply_js(reply, status_of(err), value);
@@ -264,8 +272,9 @@ static bool is_text_type(enum field_type type)
 static int refs_value(struct call *c, const struct field *f, const struct js *value, struct field_value *out)
 {
 	size_t count = js_is_array(value) ? js_length(value) : 0;
-	if (count < 1 || count > FIELD_REFS_MAX)
-		return refuse(c, "\"%s\" must be a list of 1 to %u strings", f->name, FIELD_REFS_MAX);
+	const unsigned max = f->is_long ? FIELD_LONG_REFS_MAX : FIELD_REFS_MAX;
+	if (count < 1 || count > max)
+		return refuse(c, "\"%s\" must be a list of 1 to %u strings", f->name, max);
 	for (size_t i = 0; i < count; i++) {
 		const char *text = js_text(js_at(value, i));
 		if (!text || !*text || strlen(text) >= REF_TEXT_MAX)

@@ -211,6 +211,20 @@ void query_add(struct text *target, const char *before, const char *value)
 	}
 }
 
+int api_ask(struct api *api, const struct api_caller *caller, const char *method, const char *target,
+	    struct js *body, struct js **answer)
+{
+	char *text = body ? js_print(body, false) : NULL;
+	struct api_reply reply = {0};
+	api_handle(api, &(struct api_request){caller, method, target, text, text ? strlen(text) : 0}, &reply);
+	const int status = reply.status;
+	*answer = reply.body ? js_load(reply.body, reply.body_len_bytes) : NULL;
+	api_reply_free(&reply);
+	js_free(body);
+	free(text);
+	return status;
+}
+
 int elsewhere_send(struct api *api, const struct uuid *node_id, const char *method, const char *target,
 		   struct js *body, uint64_t timeout_ns, struct js **answer, struct node_why *why)
 {

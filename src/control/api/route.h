@@ -37,6 +37,7 @@ struct field {
 	const char *name; /* NULL ends an array */
 	enum field_type type;
 	bool required;
+	bool is_long; /* FIELD_REFS: up to FIELD_LONG_REFS_MAX */
 };
 
 #define ROUTE_FIELDS_MAX    32
@@ -45,6 +46,7 @@ struct field {
 #define LONG_TEXT_MAX_BYTES (32 * KiB)
 #define FIELD_IDS_MAX	    100u /* they fit into a request line */
 #define FIELD_REFS_MAX	    100u
+#define FIELD_LONG_REFS_MAX 1000u
 
 struct field_value {
 	bool set;
@@ -233,6 +235,11 @@ void elsewhere_piece_take(struct text *answer, const char *rest, struct api_repl
 
 /* For a function to return: that node is to answer the call. */
 OX_CHECKED int call_forward(struct call *c, const struct uuid *node_id);
+/* A request to this node's own API, which passes it on if it must. Takes `body`, which may be NULL, as may *answer. Returns the status. Suspends. */
+int api_ask(struct api *api, const struct api_caller *caller, const char *method, const char *target,
+	    struct js *body, struct js **answer);
+/* The body of the reply with that error, with its "status". */
+struct js *api_error_show(int err, const struct node_why *why);
 /* Appends `before` as it is, and `value` percent-encoded. */
 void query_add(struct text *target, const char *before, const char *value);
 

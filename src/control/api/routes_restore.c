@@ -9,6 +9,7 @@
 #include "control/api/volume_requests.h"
 #include "control/csi_names.h"
 #include "control/record/group_record.h"
+#include "control/restore/restore_promotion.h"
 
 #define REVERT_WAIT_NS (3 * NS_PER_S) /* for which a call waits for a revert that copies */
 
@@ -151,8 +152,9 @@ int volume_restore_post(struct call *c)
 int volume_promote_post(struct call *c)
 {
 	struct job job;
-	int err = restore_promote(c->api->restores, param(c, 0), arg_text(c, "at"), arg_bool(c, "alone"),
-				  arg_bool(c, "accept_loss"), &job, &c->why);
+	const struct promotion_request request = {arg_text(c, "at"), arg_bool(c, "alone"),
+						  arg_bool(c, "accept_loss")};
+	int err = restore_promote(c->api->restores, param(c, 0), &request, &job, &c->why);
 	/* A primary of 0.5.0 accepts every loss, and would refuse the field. */
 	const struct fact_node *primary = err && node_facts(c->api->node)
 						  ? facts_node(node_facts(c->api->node), &c->why.elsewhere_id)
@@ -175,8 +177,9 @@ int volume_promote_post(struct call *c)
 
 int volume_promotion_get(struct call *c)
 {
-	return restore_promotion_plan(c->api->restores, param(c, 0), arg_text(c, "at"),
-				      arg_bool(c, "offline"), arg_bool(c, "alone"), &c->result, &c->why);
+	const struct promotion_request request = {arg_text(c, "at"), arg_bool(c, "alone"), true,
+						  .is_offline = arg_bool(c, "offline")};
+	return restore_promotion_plan(c->api->restores, param(c, 0), &request, &c->result, &c->why);
 }
 
 int volume_demote_post(struct call *c)

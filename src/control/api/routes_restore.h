@@ -14,6 +14,7 @@ void restored_volume_warn(struct call *c, const struct uuid *id);
 int backup_restore_post(struct call *c);
 int volume_restore_post(struct call *c);
 int volume_promote_post(struct call *c);
+int recoveries_post(struct call *c); /* routes_recovery.c */
 int volume_undo_revert_post(struct call *c);
 int volume_promotion_get(struct call *c);
 int volume_demote_post(struct call *c);

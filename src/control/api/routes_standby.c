@@ -76,7 +76,7 @@ int target_standby_refresh(struct call *c)
 	char name[POOL_NAME_MAX + 1];
 	const int err = path_resolve(c, name);
 	if (!err)
-		c->result = follower_look(c->api->follower, name);
+		c->result = follower_look(c->api->follower, name, false, NULL);
 	return err;
 }
 

@@ -72,18 +72,11 @@ static int request_send(const struct look *l, const char *method, char *path, st
 {
 	const struct api_caller caller = {
 		js_true(js_get(l->record, "takes_settings")) ? API_ADMIN : API_OPERATE, "oxbowd"};
-	char *text = js_print(body, false);
-	struct api_reply reply = {0};
-	api_handle(l->follower->api, &(struct api_request){&caller, method, path, text, strlen(text)},
-		   &reply);
-	const int status = reply.status;
-	struct js *answer = status >= 300 && reply.body ? js_load(reply.body, reply.body_len_bytes) : NULL;
+	struct js *answer;
+	const int status = api_ask(l->follower->api, &caller, method, path, body, &answer);
 	why_set(why, OXE_FAILED, "%s", document_text(answer, "message"));
 	why_hint(why, "%s", document_text(answer, "hint"));
 	js_free(answer);
-	api_reply_free(&reply);
-	js_free(body);
-	free(text);
 	free(path);
 	return status;
 }
@@ -775,7 +768,7 @@ static bool standby_keep(void *standbys, const char *id, struct js *standby)
 	return true;
 }
 
-struct js *follower_look(struct follower *f, const char *target)
+struct js *follower_look(struct follower *f, const char *target, bool is_offline, struct js **volumes)
 {
 	struct node *n = f->api->node;
 	const struct document *d = follower_record(n, target);
@@ -789,7 +782,9 @@ struct js *follower_look(struct follower *f, const char *target)
 	struct node_why why = {0};
 	snprintf(l.target, sizeof(l.target), "%s", target);
 	standbys_gather(&l);
-	const int err = d || js_length(l.standbys) ? plan_make(&l, &plan, &why) : 0;
+	const int err = is_offline		     ? OXE_NOTREADY
+			: d || js_length(l.standbys) ? plan_make(&l, &plan, &why)
+						     : 0;
 	volumes_follow(&l, js_get(plan, "volumes"));
 	struct js *earlier = js_copy(l.standbys);
 	(void)!node_facts_catch_up(n);
@@ -803,6 +798,8 @@ struct js *follower_look(struct follower *f, const char *target)
 	js_walk(l.standbys, standby_list, list);
 	js_set(result, "standbys", list);
 	js_set_text(result, "target_error", err ? why.message : NULL);
+	if (volumes)
+		*volumes = js_copy(l.volumes);
 	js_free(earlier);
 	js_free(plan);
 	look_free(&l);

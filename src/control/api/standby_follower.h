@@ -34,7 +34,8 @@ void follower_free(struct follower *f); /* after the node has stopped. NULL is h
 /* NULL: that target is not followed. */
 const struct document *follower_record(const struct node *n, const char *target);
 /* Before a promotion, on any node: reads all volumes now, and gives the standbys their sources' names. A followed target's missing standbys are
- * made. Returns the reply to POST /v1/targets/{target}/standby/refresh. */
-struct js *follower_look(struct follower *f, const char *target);
+ * made. Returns the reply to POST /v1/targets/{target}/standby/refresh. `is_offline`: it does not ask the target.
+ * *volumes, unless that is NULL, is {ID: {"note" on why it has no standby}}, for js_free. */
+struct js *follower_look(struct follower *f, const char *target, bool is_offline, struct js **volumes);
 
 #endif

@@ -1,5 +1,6 @@
 /* backup.c: the node's backup service: its state and its kinds of job. See backup.h. */
 #include "control/backup/backup_impl.h"
+#include "control/backup/recovery_read.h"
 
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_term.h"
@@ -42,7 +43,7 @@ void backups_free(struct backups *b)
 	point_senders_free(b);
 	target_key_cache_free(b->keys);
 	js_free(b->survey.claims);
-	js_free(b->survey.runs);
+	recovery_volumes_free(b->survey.facts, b->survey.fact_count);
 	js_free(b->roster.copy);
 	js_free(b->unread_terms);
 	js_free(b->inventories.known);

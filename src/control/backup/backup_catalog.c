@@ -1,6 +1,7 @@
 /* backup_catalog.c: the backups that a target holds: listed, found and deleted, on any node. See backup.h. */
 #include "backup/repo/repo_point.h"
 #include "control/backup/backup_impl.h"
+#include "control/backup/backup_run.h"
 
 #include "base/log.h"
 #include "control/backup/backup_term.h"
@@ -160,8 +161,7 @@ int backup_point_choose(struct backups *b, const char *target, const char *ref, 
 	if (!err)
 		err = target_failed(t, backup_target_find(&t->public, ref, &latest, &said), &said, why);
 	if (!err) {
-		err = repo_point_choose_named(t->public.target, ref, &latest.volume_id, at_ms, js_time_format,
-					      out, &said);
+		err = backup_time_choose(&t->public, ref, &latest.volume_id, at_ms, out, &said);
 		err = err == OXE_RANGE ? backup_point_refuse(target, &latest, &said, why)
 				       : target_failed(t, err, &said, why);
 		if (err == OXE_INVAL && out->refusal == POINT_REFUSED_IN_DOUBT)

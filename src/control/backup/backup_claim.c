@@ -226,37 +226,6 @@ static int previous_refuse(const struct fact_volume *volume, const char *claim, 
 	return OXE_BUSY;
 }
 
-/* Goes on from the backup to the last restore point up to that time. If that is POINT_LATEST, a chain that is cut needs a person. */
-static int point_choose(struct open_target *t, const struct backup_info *latest, uint64_t until_ms,
-			bool wants_newest, struct claim_source *source, struct node_why *why)
-{
-	struct point_choice *choice = mem_zalloc(sizeof(*choice));
-	struct objects_why said = {""};
-	struct target *target = t->public.target;
-	int err = wants_newest ? repo_point_newest(target, latest, js_time_format, choice, &said) : 0;
-	if (!err && wants_newest)
-		err = backup_vanished_check(&t->public, latest, choice->wall_ms, &said);
-	if (!err && until_ms != POINT_LATEST) {
-		point_list_free(&choice->chain);
-		choice->base = source->backup;
-		err = backup_points_after(target, &choice->base, until_ms, &choice->chain, &said);
-	}
-	if (!err && choice->chain.count) {
-		struct point_step outcome = {.size_bytes = choice->base.size_bytes};
-		err = repo_points_outcome(target, &choice->base.volume_id, &choice->chain,
-					  choice->chain.count, &outcome, &said);
-		source->backup = choice->base;
-		source->backup.size_bytes = outcome.size_bytes;
-		source->point_ms = choice->chain.points[choice->chain.count - 1].wall_ms;
-	}
-	point_list_free(&choice->chain);
-	free(choice);
-	err = target_failed(t, err == OXE_RANGE ? OXE_BUSY : err, &said, why);
-	if (err == OXE_BUSY || err == OXE_CORRUPT)
-		why_hint(why, "to take older data, set restore.before");
-	return err;
-}
-
 static int backup_choose(struct open_target *t, const struct claim_query *q, const struct backup_list *all,
 			 struct claim_source *out, struct node_why *why)
 {
@@ -289,14 +258,8 @@ static int backup_choose(struct open_target *t, const struct claim_query *q, con
 		assert(strcmp(chosen->claim, q->claim) == 0);
 		*out = (struct claim_source){.is_found = true, .backup = *chosen};
 		err = usable_check(t, chosen, why);
-		const bool wants_newest = q->before_wall_ns == UINT64_MAX;
-		uint64_t until_ms = wants_newest
-					    ? POINT_LATEST
-					    : u64_min((q->before_wall_ns - 1) / NS_PER_MS, POINT_LATEST - 1);
 		if (!err)
-			err = backup_run_choose(t, q->before_wall_ns, all, &out->backup, &until_ms, why);
-		if (!err)
-			err = point_choose(t, chosen, until_ms, wants_newest, out, why);
+			err = backup_claim_plan(t, q->before_wall_ns, all, out, why);
 	}
 	backup_list_free(&later_holders);
 	backup_list_free(&holders);

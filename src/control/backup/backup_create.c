@@ -447,14 +447,6 @@ static int snapshot_gone(struct node_why *why)
 	return OXE_NOENT;
 }
 
-/* Such backups of a group's volumes hold one instant, although they are made one by one. */
-static bool is_unused(struct node *n, const struct job *job)
-{
-	return js_true(js_get(job->spec, "takes_snapshot")) && !*document_text(job->spec, "origin") &&
-	       !engines_is_open(node_engines(n), &job->volume_id) &&
-	       !node_lease_is_attached(n, &job->volume_id);
-}
-
 static int snapshot_secure(struct node *n, struct job_run *run, struct node_why *why)
 {
 	const struct job *job = job_of(run);
@@ -464,7 +456,6 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 	uint64_t pause_ns;
 	bool created;
 	int err;
-	const bool was_unused = is_unused(n, job);
 	own_snapshot_name(job->target, &id, name);
 	job_volume_enter(run);
 	if (js_true(js_get(job->spec, "takes_snapshot")))
@@ -478,8 +469,6 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 		return stopped ? stopped : err;
 	const struct uuid content = snapshot_content_id(&s, job->target);
 	struct js *checkpoint = js_object();
-	if (was_unused && is_unused(n, job))
-		js_set_bool(checkpoint, BACKUP_OPTION_UNUSED, true);
 	js_set_uuid(checkpoint, "content", &content);
 	js_set_u64(checkpoint, "created_wall_ns", s.info.created_wall_ns);
 	js_set_u64(checkpoint, "size_bytes", s.info.size_bytes);
@@ -540,8 +529,6 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 		backup_option_add(info,
 				  mem_printf(BACKUP_OPTION_REQUEST "=%s\n",
 					     request_digest_format(&request, (char[REQUEST_TEXT_SIZE]){0})));
-	if (!err && js_true(js_get(job->checkpoint, BACKUP_OPTION_UNUSED)))
-		backup_option_add(info, mem_strdup(BACKUP_OPTION_UNUSED "=1\n"));
 	free(v);
 	return err;
 }

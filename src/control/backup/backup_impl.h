@@ -45,9 +45,11 @@ struct claim_survey {
 	size_t volume_count; /* 0: there is nothing to reuse */
 	bool has_unreadable;
 	struct objects_why unreadable_why;
-	struct js *
-		runs; /* for backup_run.c: {"SCHEDULE NAME": {"count" of its usable backups, "point_ms" that they all reach}}; NULL: nothing to reuse */
-	uint64_t runs_target_revision, runs_ended_ns;
+	/* For backup_run.c: what all volumes have up to facts_at_ms. */
+	struct recovery_volume *facts;
+	size_t fact_count;
+	uint64_t facts_at_ms, facts_target_revision, facts_ended_ns;
+	bool facts_is_limit;
 	/* When recent requests first came: a ring, which needs no lock. */
 	struct claim_request {
 		struct uuid id;
@@ -273,14 +275,10 @@ OX_CHECKED int terms_read(struct backup_target *t, const struct id_list *volumes
 
 /* ---- backup_run.c ---- */
 
-/* `backup` is a volume's latest from before that time, and `all` has the volume's backups by age. If the volume is in a group, this replaces
- * it by the one of the group's latest whole run, and sets *until_ms to the last restore point that the whole group gets, or 0.
- * OXE_BUSY: no recent run is whole. */
-OX_CHECKED int backup_run_choose(struct open_target *t, uint64_t before_wall_ns,
-				 const struct backup_list *all, struct backup_info *backup,
-				 uint64_t *until_ms, struct node_why *why);
-/* The points that follow the backup up to that time. Free `chain` in any case. Does nothing for a backup without a position. */
-OX_CHECKED int backup_points_after(struct target *target, const struct backup_info *backup, uint64_t until_ms,
-				   struct point_list *chain, struct objects_why *said);
+/* Asks the plan what a claim gets. source->backup is the latest backup of its volume in `all`, and is replaced. OXE_BUSY: it is refused. */
+struct claim_source;
+OX_CHECKED int backup_claim_plan(struct open_target *t, uint64_t before_wall_ns,
+				 const struct backup_list *all, struct claim_source *source,
+				 struct node_why *why);
 
 #endif

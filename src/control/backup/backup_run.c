@@ -1,170 +1,210 @@
 /*
- * backup_run.c: the run that the claims of a group are filled from, by the rule of 'oxbow backup restore --all' (restore_plan.c).
+ * backup_run.c: asks the plan (recovery_plan.h) what one volume gets: a claim's, or one that is restored to a time.
  *
- * Claims come one at a time, and the target may gain runs meanwhile. So the run of the first member that was restored here binds the others.
+ * Claims come one at a time, and the target may gain runs meanwhile. So the instant of the first member that was restored here binds the others.
  * A backup does not name the other members, so telling whether a run is whole takes a reading of the whole target, which claims share.
  */
 #include "control/backup/backup_run.h"
 
-#include "backup/parallel.h"
+#include "control/backup/backup_claim.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
-#include "control/backup/backup_settings.h"
+#include "control/backup/recovery_read.h"
 
 #include <stdio.h>
 
-#define READ_WIDTH   16u
-#define RUNS_KEEP_NS (60 * NS_PER_S)
-#define RUN_KEY_SIZE (2 * BACKUP_NAME_SIZE)
+constexpr uint64_t FACTS_KEEP_NS = 60 * NS_PER_S;
 
-struct census {
-	struct target *target;
-	struct backup_list volumes;
-	struct js *runs;
-};
-
-/* 0: it is in no group, or cannot be restored. */
-static uint64_t group_size_of(const struct backup_info *b)
+static uint64_t run_count(const struct claim_survey *s, const char *run)
 {
-	struct backup_settings settings;
-	backup_settings_read(b, &settings);
-	return b->is_complete && !b->damaged_bytes ? settings.group_size : 0;
+	uint64_t count = 0;
+	for (size_t i = 0; i < s->fact_count; i++)
+		count += recovery_content_find(&s->facts[i], run) != nullptr;
+	return count;
 }
 
-static const char *run_key(const struct backup_info *b, char out[RUN_KEY_SIZE])
-{
-	snprintf(out, RUN_KEY_SIZE, "%s %s", b->schedule, b->name);
-	return out;
-}
-
-int backup_points_after(struct target *target, const struct backup_info *backup, uint64_t until_ms,
-			struct point_list *chain, struct objects_why *said)
-{
-	struct point_position at;
-	*chain = (struct point_list){0};
-	return backup_point_position(backup, &at) && until_ms && at.wall_ms != until_ms
-		       ? repo_points_follow(target, &backup->volume_id, &at, until_ms, chain, said)
-		       : 0;
-}
-
-static int volume_count(void *ctx, size_t index, struct objects_why *why)
-{
-	struct census *c = ctx;
-	struct backup_list list;
-	char key[RUN_KEY_SIZE];
-	int err = target_list(c->target, &c->volumes.backups[index].volume_id, &list, why);
-	size_t later_runs = 0;
-	for (size_t i = list.count; !err && i-- > 0;) {
-		const struct backup_info *b = &list.backups[i];
-		struct point_list chain = {0};
-		if (!group_size_of(b))
-			continue;
-		if (later_runs++ < BACKUP_RUNS_MAX)
-			err = backup_points_after(c->target, b, POINT_LATEST, &chain, why);
-		/* An older run is chosen only with a time, which then bounds its points. */
-		const uint64_t last_ms = later_runs > BACKUP_RUNS_MAX ? POINT_LATEST
-					 : chain.count		      ? chain.points[chain.count - 1].wall_ms
-								      : 0;
-		point_list_free(&chain);
-		const struct js *known = js_get(c->runs, run_key(b, key));
-		struct js *run = js_object();
-		js_set_u64(run, "count", document_u64(known, "count") + 1);
-		js_set_u64(run, "point_ms",
-			   known ? u64_min(last_ms, document_u64(known, "point_ms")) : last_ms);
-		js_set(c->runs, key, run);
-	}
-	backup_list_free(&list);
-	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* its runs are then not whole */
-}
-
-/* With the survey's lock. A reading is reused only if it has seen the run with that key. */
-static int runs_refresh(struct open_target *t, const char *key, struct objects_why *said)
+/* With the survey's lock. A reading is reused only if it has seen that run. */
+static int facts_refresh(struct open_target *t, const struct recovery_request *request, const char *run,
+			 struct objects_why *said)
 {
 	struct claim_survey *s = &t->backups->survey;
 	struct rt *rt = node_rt(t->backups->node);
 	const struct document *d = target_document(t->backups, t->public.name);
 	const uint64_t revision = d ? d->revision : 0;
-	if (js_get(s->runs, key) && s->runs_target_revision == revision &&
-	    rt_now_ns(rt) - s->runs_ended_ns < RUNS_KEEP_NS)
+	if (s->facts_target_revision == revision && s->facts_at_ms == request->at_ms &&
+	    s->facts_is_limit == request->is_limit && rt_now_ns(rt) - s->facts_ended_ns < FACTS_KEEP_NS &&
+	    run_count(s, run))
 		return 0;
-
-	struct census c = {.target = t->public.target, .runs = js_object()};
-	int err = target_list_volumes(c.target, &c.volumes, said);
-	if (!err)
-		err = parallel_run(c.volumes.count, READ_WIDTH, volume_count, &c, said);
-	backup_list_free(&c.volumes);
-	js_free(err ? c.runs : s->runs);
-	if (err)
-		return err;
-	s->runs = c.runs;
-	s->runs_target_revision = revision;
-	s->runs_ended_ns = rt_now_ns(rt);
-	return 0;
+	recovery_volumes_free(s->facts, s->fact_count);
+	const int err = recovery_target_read(t->public.target, request, &s->facts, &s->fact_count, said);
+	s->facts_at_ms = request->at_ms;
+	s->facts_is_limit = request->is_limit;
+	s->facts_target_revision = err ? UINT64_MAX : revision;
+	s->facts_ended_ns = rt_now_ns(rt);
+	return err;
 }
 
-uint64_t backup_run_count(struct backups *b, const char *target, const char *schedule, const char *name)
+uint64_t backup_run_count(struct backups *b, const char *target, const char *name)
 {
-	char key[RUN_KEY_SIZE];
 	struct open_target *t;
-	struct node_why ignored;
 	uint64_t count = 0;
-	snprintf(key, sizeof(key), "%s %s", schedule, name);
-	if (target_visit(b, target, 0, &t, &ignored) == 0) {
+	if (target_visit(b, target, 0, &t, &(struct node_why){}) == 0) {
 		fmutex_lock(&b->survey.lock);
-		if (runs_refresh(t, key, &(struct objects_why){""}) == 0)
-			count = document_u64(js_get(b->survey.runs, key), "count");
+		if (facts_refresh(t, &(struct recovery_request){RECOVERY_RESTORE}, name,
+				  &(struct objects_why){""}) == 0)
+			count = run_count(&b->survey, name);
 		fmutex_unlock(&b->survey.lock);
 	}
 	target_leave(t);
 	return count;
 }
 
-int backup_run_choose(struct open_target *t, uint64_t before_wall_ns, const struct backup_list *all,
-		      struct backup_info *backup, uint64_t *until_ms, struct node_why *why)
+/* The row of `own`, beside all other volumes of the target if it has a group that nothing binds. It points to *content. */
+static int row_plan(struct open_target *t, const struct recovery_request *request,
+		    const struct recovery_volume *own, struct recovery_row *row,
+		    struct recovery_content *content, struct objects_why *said)
 {
-	const struct backup_info *recent[BACKUP_RUNS_MAX], *chosen = NULL;
-	size_t count = 0;
-	for (size_t i = all->count; i-- > 0 && count < BACKUP_RUNS_MAX;) {
-		const struct backup_info *b = &all->backups[i];
-		if (uuid_equal(&b->volume_id, &backup->volume_id) && strcmp(b->claim, backup->claim) == 0 &&
-		    b->created_wall_ns < before_wall_ns && group_size_of(b) &&
-		    (!count || strcmp(b->schedule, recent[0]->schedule) == 0))
-			recent[count++] = b;
-		if (uuid_equal(&b->volume_id, &backup->volume_id) && b->is_complete &&
-		    b->created_wall_ns < before_wall_ns && backup_is_of_move(b))
-			break; /* the runs before it have other data */
-	}
-	if (!count || group_size_of(recent[0]) == 1 || !backup_group_is_current(recent[0], backup))
-		return 0;
-
 	struct claim_survey *s = &t->backups->survey;
-	struct objects_why said = {""};
-	fmutex_lock(&s->lock);
-	const int err = runs_refresh(t, run_key(recent[0], (char[RUN_KEY_SIZE]){0}), &said);
-	for (size_t i = 0; !err && !chosen && i < count; i++) {
-		const struct js *run = js_get(s->runs, run_key(recent[i], (char[RUN_KEY_SIZE]){0}));
-		if (document_u64(run, "count") >= group_size_of(recent[i])) {
-			chosen = recent[i];
-			*until_ms = u64_min(*until_ms, document_u64(run, "point_ms"));
-		}
-	}
-	fmutex_unlock(&s->lock);
-	if (err)
-		return target_failed(t, err, &said, why);
-	if (!node_facts(t->backups->node))
-		return node_meta_away(t->backups->node, why);
-
-	/* A run that a person chose for one member binds too, unless this claim has nothing of it. */
-	for (size_t i = count; i-- > 0;)
-		if (history_has_run(t->backups->node, recent[i], until_ms))
-			chosen = recent[i];
-	if (chosen) {
-		*backup = *chosen;
+	const struct recovery_content *run = recovery_run_newest(own);
+	recovery_plan(request, own, 1, row);
+	*content = row->content ? *row->content : (struct recovery_content){};
+	if (!run || run->group_size == 1 || *own->bound || own->refusal)
 		return 0;
+	fmutex_lock(&s->lock);
+	const int err = facts_refresh(t, request, run->instant, said);
+	struct recovery_row *rows = mem_alloc((s->fact_count + 1) * sizeof(*rows));
+	if (!err)
+		recovery_plan(request, s->facts, s->fact_count, rows);
+	for (size_t i = 0; !err && i < s->fact_count; i++)
+		if (uuid_equal(&s->facts[i].id, &own->id) && rows[i].content) {
+			*row = (struct recovery_row){rows[i].refusal, content,
+						     .is_of_group = rows[i].is_of_group};
+			*content = *rows[i].content;
+		}
+	if (row->refusal && request->at_ms) /* a member's points may reach that time soon */
+		s->facts_target_revision = UINT64_MAX;
+	free(rows);
+	fmutex_unlock(&s->lock);
+	return err;
+}
+
+int backup_time_choose(struct backup_target *target, const char *ref, const struct uuid *volume_id,
+		       uint64_t at_ms, struct point_choice *out, struct objects_why *said)
+{
+	struct open_target *t = container_of(target, struct open_target, public);
+	int err = repo_point_choose_named(target->target, ref, volume_id, at_ms, js_time_format, out, said);
+	if (err || at_ms == POINT_LATEST || at_ms == out->wall_ms)
+		return err;
+	const struct recovery_request request = {RECOVERY_RESTORE, at_ms};
+	struct recovery_volume own = {out->base.volume_id};
+	struct recovery_content content = {};
+	struct recovery_row row = {};
+	struct backup_list list;
+	char own_time[JS_TIME_MAX], time[JS_TIME_MAX];
+	js_time_format(out->wall_ms * NS_PER_MS, own_time);
+	err = target_list(target->target, &own.id, &list, said)
+		      ?: recovery_volume_read(target->target, &request, &list, 0, &own, said);
+	/* A group without points of its own has no instant near that time. */
+	struct point_position at = {};
+	const struct recovery_content *run = recovery_run_newest(&own);
+	bool has_points = false;
+	for (size_t i = 0; !err && run && i < list.count; i++)
+		has_points |= uuid_equal(&list.backups[i].id, &run->backup_id) &&
+			      backup_point_position(&list.backups[i], &at);
+	if (has_points && run->group_size > 1)
+		err = row_plan(t, &request, &own, &row, &content, said);
+	for (size_t i = 0; !err && !content.point_ms && i < list.count; i++)
+		if (uuid_equal(&list.backups[i].id, &content.backup_id) &&
+		    backup_point_position(&list.backups[i], &at))
+			content.point_ms = at.wall_ms;
+	if (!err && row.refusal == RECOVERY_NEWER_DATA)
+		err = objects_fail(said, OXE_RANGE,
+				   "Another volume of the group of %s has no restore point of that time. The "
+				   "last that all have is of %s, and its own of %s. Give one of those times.",
+				   out->base.volume_name, js_time_format(content.point_ms * NS_PER_MS, time),
+				   own_time);
+	else if (!err && row.refusal)
+		err = objects_fail(said, OXE_RANGE,
+				   "Not all volumes of the group of %s can be restored to that time. To "
+				   "restore this one all the same, give the time of its point: %s.",
+				   out->base.volume_name, own_time);
+	if (!err && row.is_of_group && content.point_ms && content.point_ms != out->wall_ms) {
+		point_list_free(&out->chain);
+		err = repo_point_choose(target->target, &own.id, content.point_ms, js_time_format, out, said);
 	}
-	why_set(why, OXE_BUSY, "no recent run has backed up all volumes of its group; the last is %s",
-		recent[0]->name);
-	why_hint(why,
-		 "find a whole run with 'oxbow backup list', and set restore.before to a time just after it");
-	return OXE_BUSY;
+	backup_list_free(&list);
+	free(own.contents);
+	return err;
+}
+
+int backup_claim_plan(struct open_target *t, uint64_t before_wall_ns, const struct backup_list *all,
+		      struct claim_source *source, struct node_why *why)
+{
+	struct target *target = t->public.target;
+	const struct backup_info *latest = &source->backup, *chosen = nullptr;
+	const struct recovery_request request = {
+		RECOVERY_RESTORE,
+		before_wall_ns == UINT64_MAX ? 0
+					     : u64_min((before_wall_ns - 1) / NS_PER_MS, POINT_LATEST - 1),
+		.is_limit = true};
+	struct recovery_volume own = {latest->volume_id};
+	struct recovery_content content = {};
+	struct recovery_row row = {};
+	struct backup_list list = {};
+	struct point_list chain = {};
+	struct objects_why said = {""};
+	int err = 0;
+	/* What a volume held under another claim is never given to this one. */
+	for (const struct backup_info *b = all->backups; !err && b < all->backups + all->count; b++) {
+		uint64_t point_ms;
+		if (!uuid_equal(&b->volume_id, &own.id) || strcmp(b->claim, latest->claim) != 0)
+			continue;
+		err = backup_list_add(&list, b, &said);
+		if (b->created_wall_ns >= before_wall_ns || !history_has_run(t->backups->node, b, &point_ms))
+			continue;
+		if (point_ms)
+			recovery_point_name(point_ms, own.bound);
+		else
+			memcpy(own.bound, b->name, sizeof(own.bound));
+	}
+	if (!err)
+		err = recovery_volume_read(target, &request, &list, 0, &own, &said);
+	if (!err && !request.at_ms && own.count)
+		err = backup_vanished_check(&t->public, latest, own.contents->point_ms, &said);
+	if (!err)
+		err = row_plan(t, &request, &own, &row, &content, &said);
+	for (size_t i = 0; i < list.count; i++)
+		chosen = uuid_equal(&list.backups[i].id, &content.backup_id) ? &list.backups[i] : chosen;
+
+	if (!err && own.refusal) {
+		said = own.cause;
+		err = OXE_RANGE;
+	}
+	struct point_position at;
+	struct point_step outcome = {.size_bytes = chosen ? chosen->size_bytes : 0};
+	if (!err && !row.refusal && chosen && content.point_ms && backup_point_position(chosen, &at)) {
+		err = repo_points_follow(target, &own.id, &at, content.point_ms, &chain, &said);
+		err = err ?: repo_points_outcome(target, &own.id, &chain, chain.count, &outcome, &said);
+	}
+	err = target_failed(t, err == OXE_RANGE ? OXE_BUSY : err, &said, why);
+	if (err == OXE_BUSY || err == OXE_CORRUPT)
+		why_hint(why, "to take older data, set restore.before");
+	if (!err && (row.refusal || !chosen)) {
+		err = why_set(
+			why, OXE_BUSY,
+			"no recent run or restore point has all volumes of its group; the last backup is %s",
+			latest->name);
+		why_hint(why, "find a whole run with 'oxbow backup list', and set restore.before to a time "
+			      "just after it");
+	}
+	if (!err) {
+		source->backup = *chosen;
+		source->backup.size_bytes = outcome.size_bytes;
+		source->point_ms =
+			content.changed_ms || row.is_of_group || request.at_ms ? content.point_ms : 0;
+	}
+	point_list_free(&chain);
+	backup_list_free(&list);
+	free(own.contents);
+	return err;
 }

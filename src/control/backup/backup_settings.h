@@ -25,7 +25,6 @@
 #include "control/node/node.h"
 
 #define BACKUP_SCHEDULES_SIZE	   200
-#define BACKUP_OPTION_UNUSED	   "unused" /* made by hand, while the volume had no client */
 #define BACKUP_OPTION_GROUP	   "group_size"
 #define BACKUP_OPTION_OVERDUE	   "overdue_s"
 #define BACKUP_OPTION_REQUEST	   "request"

@@ -17,6 +17,7 @@ record_sources = files(
   'record_client.c',
   'record_lookup.c',
   'request.c',
+  'shape.c',
   'share.c',
   'settings.c', 'trash_record.c', 'views.c',
   'planned_stop.c',

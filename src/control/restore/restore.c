@@ -5,6 +5,7 @@
 #include "base/size.h"
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
+#include "control/backup/backup_run.h"
 #include "control/backup/point_revert.h"
 #include "control/backup/backup_settings.h"
 #include "control/backup/backup_term.h"
@@ -37,7 +38,9 @@ struct restores *restores_new(struct backups *b, struct scrubs *scrubs)
 	jobs_kind_add(
 		r->jobs,
 		&(struct job_kind){.name = "demote", .ctx = r, .run = demote_run, .finish = demote_finish});
-	jobs_kind_add(r->jobs, &(struct job_kind){.name = "standby", .ctx = r, .run = standby_run});
+	jobs_kind_add(r->jobs,
+		      &(struct job_kind){
+			      .name = "standby", .ctx = r, .run = standby_run, .finish = standby_finish});
 	jobs_kind_add(
 		r->jobs,
 		&(struct job_kind){.name = "revert", .ctx = r, .run = revert_run, .finish = restore_finish});
@@ -170,8 +173,7 @@ static int source_point_find(struct backup_target *t, const char *ref, uint64_t 
 {
 	struct point_choice *choice = mem_alloc(sizeof(*choice));
 	const struct point_list *chain = &choice->chain;
-	int err = at_ms ? repo_point_choose_named(t->target, ref, &source->info.volume_id, at_ms,
-						  js_time_format, choice, cause)
+	int err = at_ms ? backup_time_choose(t, ref, &source->info.volume_id, at_ms, choice, cause)
 			: repo_point_newest(t->target, &source->info, js_time_format, choice, cause);
 	if (!err) {
 		struct point_step outcome = {.size_bytes = choice->base.size_bytes};
@@ -844,124 +846,6 @@ int restore_into(struct restores *r, const struct restore_request *request, cons
 	if (*created)
 		err = into_locked(r, &wanted, request, &io.id, &source, out, why);
 	fmutex_unlock(&r->lock);
-	return err;
-}
-
-/* ---- promotion ---- */
-
-static bool promotion_is_same(const struct js *a, const struct js *b)
-{
-	return js_is_object(a) && strcmp(document_text(a, "backup_id"), document_text(b, "backup_id")) == 0 &&
-	       strcmp(document_text(a, "point"), document_text(b, "point")) == 0 &&
-	       js_true(js_get(a, "alone")) == js_true(js_get(b, "alone"));
-}
-
-/* `wanted` has the backup that was chosen, if any. `loss` is the refusal of a promotion that has not begun yet, or NULL. */
-static int promote_locked(struct restores *r, const struct uuid *volume_id, const struct js *wanted,
-			  const struct node_why *loss, struct job *out, struct node_why *why)
-{
-	struct standby_snapshot applied;
-	struct volume_io io;
-	int err = volume_io_open(r->node, volume_id, &io, why);
-	if (err)
-		return err;
-	if (jobs_of_volume(r->jobs, &io.id, "demote", out) && !job_has_ended(out)) {
-		why_set(why, OXE_BUSY, "volume \"%s\" is being demoted", io.name);
-		why_hint(why, "wait for that, or cancel it: oxbow job cancel %s",
-			 uuid_format(&out->id, (char[UUID_TEXT_LEN + 1]){0}));
-		job_clear(out);
-		return OXE_BUSY;
-	}
-	job_clear(out);
-	if (!volume_io_is_marked(&io) && !js_get(wanted, "at") && loss &&
-	    term_is_lost(r->node, &io.id, NULL)) {
-		*why = *loss;
-		return OXE_BUSY;
-	}
-	if (!volume_io_is_marked(&io) && !js_get(wanted, "at") &&
-	    (err = promotion_take_back(r, &io, out, why)) != OXE_NOENT)
-		return err;
-	if (io.marker.kind != INCOMPLETE_STANDBY) {
-		if (!volume_io_is_marked(&io) && restore_job_find(r, &io.id, out) &&
-		    js_get(out->spec, "promotion") &&
-		    (!js_get(wanted, "at") || promotion_is_same(js_get(out->spec, "promotion"), wanted)))
-			return 0; /* a repeat */
-		job_clear(out);
-		return why_set(why, OXE_INVAL, "volume \"%s\" is not a standby", io.name);
-	}
-	err = standby_snapshot_find(r->node, &io.id, &applied, why);
-	if (!err && uuid_is_nil(&applied.id)) {
-		err = why_set(why, OXE_BUSY, "standby \"%s\" has not applied its first backup yet", io.name);
-		why_hint(why, "see 'oxbow volume why %s'", io.name);
-	}
-	if (!err && loss) {
-		if (active_job_find(r, &io.id, out) && js_is_object(js_get(out->spec, "promotion")) &&
-		    (!js_get(wanted, "at") || promotion_is_same(js_get(out->spec, "promotion"), wanted)))
-			return 0; /* a repeat */
-		job_clear(out);
-		*why = *loss;
-		return OXE_BUSY;
-	}
-	if (!err)
-		err = history_note_promotion(r->node, &io.id, why);
-	if (err)
-		return err;
-	const bool has_job = active_job_find(r, &io.id, out);
-	if (has_job && promotion_is_same(js_get(out->spec, "promotion"), wanted))
-		return 0; /* a repeat; the job may end at any moment */
-	struct js *promotion = js_copy(wanted);
-	js_set_time(promotion, "requested", rt_wall_ns(node_rt(r->node)));
-	if (has_job) {
-		err = jobs_spec_set(r->jobs, &out->id, "promotion", promotion, why);
-		if (err)
-			job_clear(out);
-		return err;
-	}
-	struct job job = {.id = rt_random_uuid(node_rt(r->node)), .kind = "standby", .volume_id = io.id};
-	/* A standby that was stopped catches up too. */
-	struct job stopped;
-	struct node_why ignored;
-	const bool has_source = restore_job_find(r, &io.id, &stopped) &&
-				strcmp(stopped.kind, "standby") == 0 && *stopped.target &&
-				backup_target_resolve(r->backups, stopped.target, job.target, &ignored) == 0;
-	job.spec = has_source ? js_copy(stopped.spec) : js_object();
-	if (strcmp(stopped.kind, "demote") == 0 &&
-	    backup_target_resolve(r->backups, stopped.target, job.target, &ignored) == 0) {
-		js_set_uuid(job.spec, "source_volume_id", &io.id);
-		js_set_bool(job.spec, "keep_id", true);
-	}
-	job_clear(&stopped);
-	js_set(job.spec, "promotion", promotion);
-	snprintf(job.subject, sizeof(job.subject), "%s", io.name);
-	return job_submit(r, NULL, &job, out, why);
-}
-
-int restore_promote(struct restores *r, const char *volume_ref, const char *at, bool is_alone,
-		    bool accepts_loss, struct job *out, struct node_why *why)
-{
-	struct volume_ref v;
-	struct node_why loss = {0};
-	*out = (struct job){0};
-	int err = volume_resolve(r->node, volume_ref, &v, why);
-	if (err)
-		return err;
-	struct js *wanted = js_object();
-	if (is_alone)
-		js_set_bool(wanted, "alone", true);
-	err = promotion_choose(r, &v.id, at, wanted, why);
-	if (!err && !accepts_loss)
-		err = promotion_pin(r, &v.id, wanted, &loss, why);
-	if (err) {
-		js_free(wanted);
-		return err;
-	}
-	fmutex_lock(&r->lock);
-	node_facts_catch_up(r->node);
-	/* Only its job tells a standby that was just promoted from a volume that never was one. */
-	err = node_facts(r->node) ? promote_locked(r, &v.id, wanted, loss.reason ? &loss : NULL, out, why)
-				  : why_set(why, OXE_NOTREADY, "this node has not read the metastore yet");
-	fmutex_unlock(&r->lock);
-	js_free(wanted);
 	return err;
 }
 

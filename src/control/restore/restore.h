@@ -84,15 +84,6 @@ OX_CHECKED int restore_new(struct restores *r, const struct restore_request *req
 OX_CHECKED int restore_into(struct restores *r, const struct restore_request *request, const char *volume_ref,
 			    int (*may_grow)(void *ctx, uint64_t size_bytes, struct node_why *why), void *ctx,
 			    bool *created, struct job *out, struct node_why *why);
-/* Ends a standby; the job is done when the volume is served. OXE_INVAL: it is no standby. OXE_BUSY: it has no complete backup yet.
- * `at` is "" for the latest backup, or a name, an id or a time. For a volume that another cluster has taken over, the job is a backup.
- * Unless it `is_alone`, a member of a group gets the same run as the others, or OXE_BUSY (F4).
- * Unless it `accepts_loss`, only a backup that was handed over will do, or OXE_BUSY with the reason LossNotAccepted. */
-OX_CHECKED int restore_promote(struct restores *r, const char *volume_ref, const char *at, bool is_alone,
-			       bool accepts_loss, struct job *out, struct node_why *why);
-/* What that would do, as in the API, for js_free. `is_offline`: without asking the target. */
-OX_CHECKED int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at,
-				      bool is_offline, bool is_alone, struct js **out, struct node_why *why);
 /* Makes a volume a standby of its own backups in `target` ("": the one that has them). OXE_BUSY: it is attached.
  * A dry run only refuses what the request would, and may give no job. */
 OX_CHECKED int restore_demote(struct restores *r, const char *volume_ref, const char *target, bool is_dry_run,

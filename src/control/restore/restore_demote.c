@@ -6,9 +6,7 @@
  *     3. the backup is marked as handed over (F2)
  *     4. the cluster forgets its backups of the volume, and starts the standby's job
  *
- * From step 2 on, the volume itself says how far the work has come, and only a promotion opens it again (F5).
- *
- *     checkpoint   "round"; "backup", "backup_id" and "backup_created_ms", or "diverged_snapshot"; "sent_bytes"; "is_closed"
+ * restore_stage.h has their stages. From step 2 on, the volume itself says how far the work has come, and only a promotion opens it again (F5).
  */
 #include "control/restore/restore_impl.h"
 
@@ -28,17 +26,17 @@ struct demotion {
 	struct job_run *run;
 	struct volume_io io;
 	char target[POOL_NAME_MAX + 1], volume[UUID_TEXT_LEN + 1];
-	struct js *state; /* the checkpoint */
+	struct demotion_status status;
 };
 
-static int state_store(struct demotion *d, struct node_why *why)
+static int demotion_move(struct demotion *d, enum stage to, struct node_why *why)
 {
-	return job_checkpoint(d->run, js_copy(d->state), why);
+	return stage_move(d->run, &d->status.stage, to, demotion_status_encode(&d->status), why);
 }
 
-static struct incarnation state_backup(const struct js *state)
+static struct incarnation state_backup(const struct demotion_status *status)
 {
-	return incarnation_of_ms(document_uuid(state, "backup_id"), document_u64(state, "backup_created_ms"));
+	return incarnation_of_ms(status->backup_id, status->backup_created_ms);
 }
 
 /* Round 0 has the id of the standby's job. */
@@ -68,11 +66,11 @@ static int diverged_keep(struct demotion *d, uint64_t round, struct uuid *snapsh
 	bool created;
 	*snapshot_id = round_id(&job_of(d->run)->id, round);
 	diverged_name(job_of(d->run)->created_wall_ns, round, name);
-	js_set_text(d->state, "diverged_snapshot", name);
-	js_set_text(d->state, "backup", NULL);
-	js_set_text(d->state, "backup_id", NULL);
-	return node_snapshot_create(d->io.node, d->volume, snapshot_id, name, &created, &pause_ns, &snapshot,
-				    why);
+	d->status = (struct demotion_status){d->status.stage, round};
+	memcpy(d->status.diverged_snapshot, name, sizeof(name));
+	return demotion_move(d, STAGE_KEEPING, why)
+		       ?: node_snapshot_create(d->io.node, d->volume, snapshot_id, name, &created, &pause_ns,
+					       &snapshot, why);
 }
 
 static int backup_keep(struct demotion *d, uint64_t round, struct uuid *snapshot_id, struct node_why *why)
@@ -105,11 +103,11 @@ static int backup_keep(struct demotion *d, uint64_t round, struct uuid *snapshot
 	}
 	if (!err) {
 		*snapshot_id = document_uuid(job.spec, "snapshot");
-		js_set_text(d->state, "backup", name);
-		js_set_uuid(d->state, "backup_id", &request.id);
-		js_set_u64(d->state, "backup_created_ms",
-			   document_u64(job.checkpoint, "created_wall_ns") / NS_PER_MS);
-		js_set_u64(d->state, "sent_bytes", document_u64(job.checkpoint, "sent_bytes"));
+		d->status = (struct demotion_status){
+			STAGE_SENDING, round, .backup_id = request.id,
+			.backup_created_ms = document_u64(job.checkpoint, "created_wall_ns") / NS_PER_MS,
+			.sent_bytes = document_u64(job.checkpoint, "sent_bytes")};
+		memcpy(d->status.backup, name, sizeof(name));
 	}
 	job_clear(&job);
 	return err;
@@ -164,7 +162,7 @@ static int close_unchanged(struct demotion *d, const struct uuid *snapshot_id, s
 	struct node *n = d->io.node;
 	struct engine_reservation reservation;
 	struct backup_last last;
-	const struct incarnation backup = state_backup(d->state);
+	const struct incarnation backup = state_backup(&d->status);
 	int err = volume_io_open(n, &job_of(d->run)->volume_id, &d->io, why);
 	if (!err)
 		err = unused_check(&d->io, why);
@@ -190,18 +188,14 @@ static int close_unchanged(struct demotion *d, const struct uuid *snapshot_id, s
 
 static int volume_close(struct demotion *d, struct node_why *why)
 {
-	for (uint64_t round = u64_or(document_u64(d->state, "round"), 1); round <= ROUNDS_MAX; round++) {
+	for (uint64_t round = u64_or(d->status.round, 1); round <= ROUNDS_MAX; round++) {
 		struct uuid snapshot_id;
-		js_set_u64(d->state, "round", round);
-		int err = state_store(d, why);
-		if (!err && !term_is_lost(d->io.node, &d->io.id, NULL))
-			err = backup_keep(d, round, &snapshot_id, why);
+		d->status.round = round;
+		int err = term_is_lost(d->io.node, &d->io.id, NULL) ? OXE_BUSY : demotion_move(d, STAGE_SENDING, why) ?: backup_keep(d, round, &snapshot_id, why);
 		if ((!err || err == OXE_BUSY) && term_is_lost(d->io.node, &d->io.id, NULL))
 			err = diverged_keep(d, round, &snapshot_id, why);
 		else if (!err)
-			err = points_send(d, why);
-		if (!err)
-			err = state_store(d, why);
+			err = points_send(d, why) ?: demotion_move(d, STAGE_SENDING, why);
 		if (err || (err = close_unchanged(d, &snapshot_id, why)) != OXE_DIFFERS)
 			return err;
 	}
@@ -211,8 +205,8 @@ static int volume_close(struct demotion *d, struct node_why *why)
 }
 
 /* A standby's snapshot must be later than its marker. With it, the volume can be promoted again. */
-static int applied_ensure(struct volume_io *io, const struct js *state, struct standby_snapshot *applied,
-			  struct node_why *why)
+static int applied_ensure(struct volume_io *io, const struct demotion_status *state,
+			  struct standby_snapshot *applied, struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1];
 	const struct uuid source_id = incarnation_fold(state_backup(state));
@@ -234,10 +228,10 @@ static int applied_diverge(struct demotion *d, const struct standby_snapshot *ap
 	char name[POOL_NAME_MAX + 1], ref[2 * UUID_TEXT_LEN + 2];
 	struct node_snapshot snapshot;
 	diverged_name(job_of(d->run)->created_wall_ns, ROUNDS_MAX + 1, name);
-	js_set_text(d->state, "diverged_snapshot", name);
+	memcpy(d->status.diverged_snapshot, name, sizeof(name));
 	snprintf(ref, sizeof(ref), "%s@%s", d->volume,
 		 uuid_format(&applied->id, (char[UUID_TEXT_LEN + 1]){0}));
-	int err = state_store(d, why);
+	int err = demotion_move(d, d->status.stage, why);
 	if (!err)
 		err = volume_io_mark(&d->io, INCOMPLETE_STANDBY, &(struct uuid){0}, why);
 	return err ? err : node_snapshot_rename(d->io.node, ref, name, &snapshot, why);
@@ -248,7 +242,7 @@ static int hand_over(struct demotion *d, struct node_why *why)
 	struct standby_snapshot applied;
 	struct backup_target *t = NULL;
 	struct objects_why said = {""};
-	int err = applied_ensure(&d->io, d->state, &applied, why);
+	int err = applied_ensure(&d->io, &d->status, &applied, why);
 	if (err || uuid_is_nil(&applied.id))
 		return err;
 	if (uuid_is_nil(&d->io.marker.source_id))
@@ -263,7 +257,7 @@ static int hand_over(struct demotion *d, struct node_why *why)
 	if (!err && (err = repo_hand_over(t->target, &d->io.id, &term, applied.backup, &said)) != 0)
 		why_set(why, err, "target %s: %.400s", d->target, said.text);
 	backup_target_close(t);
-	js_set_bool(d->state, "is_handed_over", !err);
+	d->status.is_handed_over = !err;
 	if (err && !job_error_is_temporary(err))
 		why_hint(why, "repeat the command, or use the volume here again: oxbow volume promote %s",
 			 d->io.name);
@@ -301,28 +295,28 @@ int demote_run(void *restores, struct job_run *run, struct node_why *why)
 	struct demotion d = {.restores = restores, .run = run};
 	if (document_find_id(node_facts(d.restores->node), DOCUMENT_JOB, &standby_id))
 		return 0;
-	d.state = js_is_object(earlier) ? js_copy(earlier) : js_object();
+	demotion_status_decode(earlier, &d.status);
+	const bool was_closed = d.status.stage == STAGE_CLOSED || d.status.stage == STAGE_FOLLOWING;
 	memcpy(d.target, job->target, sizeof(d.target));
 	uuid_format(&job->volume_id, d.volume);
 	int err = volume_io_open(d.restores->node, &job->volume_id, &d.io, why);
-	if (!err && (volume_io_is_marked(&d.io) ? d.io.marker.kind != INCOMPLETE_STANDBY
-						: js_true(js_get(d.state, "is_closed"))))
+	if (!err && (volume_io_is_marked(&d.io) ? d.io.marker.kind != INCOMPLETE_STANDBY : was_closed))
 		err = why_set(why, OXE_DIFFERS,
 			      "volume \"%s\" is no longer waiting for this job: it was salvaged, or the "
 			      "metastore was restored",
 			      d.io.name);
 	if (!err && !volume_io_is_marked(&d.io))
 		err = volume_close(&d, why);
+	if (!err && d.status.stage == STAGE_SERVING) /* a restored metastore has less than the marker says */
+		d.status.stage = STAGE_SENDING;
+	if (!err && !was_closed)
+		err = demotion_move(&d, STAGE_CLOSED, why);
 	if (!err)
-		err = hand_over(&d, why);
-	js_set_bool(d.state, "is_closed", true);
-	if (!err)
-		err = state_store(&d, why);
+		err = hand_over(&d, why) ?: demotion_move(&d, STAGE_FOLLOWING, why);
 	if (!err)
 		err = term_resign(d.restores->backups, &d.io.id, why);
 	if (!err)
 		err = standby_start(&d, why);
-	js_free(d.state);
 	return err;
 }
 
@@ -333,21 +327,20 @@ int demote_finish(void *restores, struct job_run *run, struct node_why *why)
 	struct volume_io io;
 	if (!job_of(run)->error || job_volume_is_gone(r->node, job_volume(job_of(run))))
 		return 0;
-	struct js *state = job_of(run)->checkpoint ? js_copy(job_of(run)->checkpoint) : NULL;
+	struct demotion_status status;
+	demotion_status_decode(job_of(run)->checkpoint, &status);
 	int err = volume_io_open(r->node, &job_of(run)->volume_id, &io, why);
 	if (!err && io.marker.kind == INCOMPLETE_STANDBY)
-		err = applied_ensure(&io, state, &applied, why);
-	js_free(state);
+		err = applied_ensure(&io, &status, &applied, why);
 	return err;
 }
 
 /* ---- a hand-over that the next term does not go on from (F3) ---- */
 
-bool hand_over_is_passed_over(struct job_run *run, const struct volume_io *io, const struct uuid *backup_id)
+bool hand_over_is_passed_over(const struct volume_io *io, const char *term, const struct uuid *backup_id)
 {
 	const struct uuid own_id = document_uuid(history_record(io->node, &io->id), "handed_over");
-	return uuid_equal(&own_id, backup_id) &&
-	       term_parse(document_text(job_of(run)->checkpoint, "term")).source != term_source_of(backup_id);
+	return uuid_equal(&own_id, backup_id) && term_parse(term).source != term_source_of(backup_id);
 }
 
 static int diverged_note(const struct volume_io *io, const char *name, struct node_why *why)

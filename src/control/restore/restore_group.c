@@ -8,41 +8,33 @@
  *     held         the same, for those that it has as snapshots. A snapshot is deleted only after it has gone from here
  *     point        the restore point that it is at, as a run named "point-MS" with "is_point", whose "backup_id" is the content's
  *     left_after   its source's last run, if the group has gone on without it
- *     claim        the run that it is being promoted at, or was
+ *     claim        the run that it is being promoted at, or was; "claim_ms" is its time
  *     bound        {"run", "volume", "name", "job"}: a promoted member's claim, which must outlast that member's job
  *
- * A promotion stores its claim, then reads the others', and goes on only if none differs. So of two that race, at least one sees the other.
+ * The plan chooses the instant (backup/recovery_plan.h). A prepared member claims it, and takes over only while no other claim differs.
  * The backups of a move count as runs named after their origin: volumes that were all handed over hold the last state of each.
  */
 #include "control/restore/restore_impl.h"
 
-#include "backup/parallel.h"
 #include "backup/term.h"
 #include "control/backup/backup_run.h"
 #include "control/backup/backup_settings.h"
+#include "control/restore/restore_promotion.h"
 
 #include <stdio.h>
 
-#define RUNS_MAX     4u
-#define READ_WIDTH   16u
-#define PROBES_MAX   3u
-#define SILENCE_S    60u /* beyond two intervals; then a member holds nobody back */
-#define ROUNDS_MAX   4u
-#define LAGGARD_MS   120000u /* a member that is further behind the latest point holds nobody back */
-#define STEP_BACK_MS (3600u * 1000ull) /* a promotion gives up more than this only if it is told to */
+#define RUNS_MAX   RECOVERY_RUNS_MAX
+#define SILENCE_S  60u	   /* beyond two intervals; then a member holds nobody back */
+#define LAGGARD_MS 120000u /* a member that is further behind the latest point holds nobody back */
 
 struct members {
 	struct restores *restores;
 	const char *target;
-	struct backup_target *open; /* while a promotion lists the others */
-	size_t runs_max;	    /* that a promotion reads of each */
-	bool has_ungrouped;	    /* `others` also has those that were in no group when they last looked */
-	bool is_source_gone;	    /* its own was deleted or replaced */
-	bool reads_all;		    /* also those that last saw the same run as this one */
-	struct js *point;	    /* the run of the last point that the target has of all */
+	bool is_source_gone; /* its own was deleted or replaced */
 	struct js *own;
-	struct js *
-		others; /* [their "group", with "volume", "name", "job", "source", "is_following", "is_promoted"] */
+	/* Their "group", with "volume", "name", "job", "is_following", "is_source_gone", "is_promoted", and while one is being promoted
+	 * "request_id" and "is_working". */
+	struct js *others;
 };
 
 static const struct js *run_find(const struct js *state, const char *list, const char *run)
@@ -80,14 +72,19 @@ static bool has_origin(const struct js *state, const char *origin)
 	return false;
 }
 
-static bool is_member(const struct members *m, const struct js *other)
+bool standby_groups_meet(const struct js *own, const struct js *other)
 {
 	for (size_t i = 0; i < js_length(js_get(other, "origins")); i++) {
 		const char *origin = js_text(js_at(js_get(other, "origins"), i));
-		if (origin && has_origin(m->own, origin))
-			return !js_get(other, "left_after");
+		if (origin && has_origin(own, origin))
+			return true;
 	}
 	return false;
+}
+
+static bool is_member(const struct members *m, const struct js *other)
+{
+	return standby_groups_meet(m->own, other) && !js_get(other, "left_after");
 }
 
 /* ---- one standby ---- */
@@ -117,18 +114,11 @@ static struct js *run_of(const struct backup_info *b)
 	return run;
 }
 
-#define POINT_RUN "point-"
-
-void standby_group_point_name(uint64_t wall_ms, char name[POINT_RUN_SIZE])
-{
-	snprintf(name, POINT_RUN_SIZE, POINT_RUN "%llu", (unsigned long long)wall_ms);
-}
-
 static struct js *run_of_point(uint64_t wall_ms)
 {
-	char name[POINT_RUN_SIZE];
+	char name[BACKUP_NAME_SIZE];
 	struct js *run = js_object();
-	standby_group_point_name(wall_ms, name);
+	recovery_point_name(wall_ms, name);
 	js_set_text(run, "run", name);
 	js_set_text(run, "backup", name);
 	js_set_u64(run, "ms", wall_ms);
@@ -136,14 +126,7 @@ static struct js *run_of_point(uint64_t wall_ms)
 	return run;
 }
 
-/* 0: that is no point's name. */
-static uint64_t point_ms_of(const char *run)
-{
-	return strncmp(run, POINT_RUN, strlen(POINT_RUN)) == 0 ? strtoull(run + strlen(POINT_RUN), NULL, 10)
-							       : 0;
-}
-
-static struct js *state_read(const struct backup_list *list, const struct js *before, size_t runs_max)
+struct js *standby_group_read(const struct backup_list *list, const struct js *before)
 {
 	const struct backup_info *last = NULL, *grouped = NULL, *begun = NULL;
 	for (size_t i = list->count; i-- > 0 && !grouped;) {
@@ -161,11 +144,10 @@ static struct js *state_read(const struct backup_list *list, const struct js *be
 	js_set(state, "runs", js_array());
 	struct js *origins = js_get(state, "origins"), *runs = js_get(state, "runs");
 	js_push_text(origins, grouped->schedule);
-	for (size_t i = list->count; i-- > 0 && js_length(runs) < runs_max;) {
+	for (size_t i = list->count; i-- > 0 && js_length(runs) < RUNS_MAX;) {
 		const struct backup_info *b = &list->backups[i];
 		const bool is_take_over = b->is_complete && strcmp(b->schedule, BACKUP_ORIGIN_TAKE_OVER) == 0;
-		if (size_of(b) && js_length(runs) < RUNS_MAX && js_length(origins) < RUNS_MAX &&
-		    !has_origin(state, b->schedule))
+		if (size_of(b) && js_length(origins) < RUNS_MAX && !has_origin(state, b->schedule))
 			js_push_text(origins, b->schedule);
 		if (!b->damaged_bytes &&
 		    !backup_option_get(b, BACKUP_OPTION_BEFORE_POINTS, (char[2]){0}, 2) &&
@@ -177,15 +159,11 @@ static struct js *state_read(const struct backup_list *list, const struct js *be
 	member_copy(state, before, "held");
 	member_copy(state, before, "point");
 	member_copy(state, before, "claim");
+	member_copy(state, before, "claim_ms");
 	member_copy(state, before, "bound");
 	if (newest_of(state) && document_is(before, "left_after", document_text(newest_of(state), "run")))
 		member_copy(state, before, "left_after");
 	return state;
-}
-
-struct js *standby_group_read(const struct backup_list *list, const struct js *before)
-{
-	return state_read(list, before, RUNS_MAX);
 }
 
 /* ---- the others ---- */
@@ -205,7 +183,6 @@ static bool is_source_gone(const struct job *job)
 	return *document_text(js_get(job->spec, "source_now"), "fate");
 }
 
-/* One that has not stored its group yet may be in this one. It has no "origins" until its source is listed. */
 static void other_add(struct members *m, const struct job *own, const struct document *d)
 {
 	const struct js *state = js_get(js_get(d->value, "checkpoint"), "group");
@@ -213,21 +190,24 @@ static void other_add(struct members *m, const struct job *own, const struct doc
 	const struct uuid volume_id = document_uuid(d->value, "volume");
 	struct job job;
 	if (!document_is(d->value, "kind", "standby") || !document_is(d->value, "target", m->target) ||
-	    (js_is_object(state) ? !is_member(m, state) : state && !m->has_ungrouped) || !*source ||
-	    document_is(own->spec, "source_volume_id", source) ||
+	    !is_member(m, state) || !*source || document_is(own->spec, "source_volume_id", source) ||
 	    !job_volume_exists(m->restores->node, &volume_id) ||
 	    !jobs_of_volume(m->restores->jobs, &volume_id, "standby", &job))
 		return;
-	const bool is_promoted = js_true(js_get(job.checkpoint, "is_copied"));
+	const bool is_promoted = standby_stage(job.checkpoint) >= STAGE_TAKING_OVER;
 	if (job.created_wall_ns == document_u64(d->value, "created_wall_ns") &&
 	    !js_true(js_get(js_get(job.spec, "promotion"), "alone")) &&
 	    (!is_promoted || js_get(state, "claim"))) {
-		struct js *other = js_is_object(state) ? js_copy(state) : js_object();
+		struct js *other = js_copy(state);
 		js_set_uuid(other, "volume", &volume_id);
 		js_set_text(other, "name", job.subject);
 		js_set_uuid(other, "job", &job.id);
-		js_set_text(other, "source", source);
-		js_set_bool(other, "is_following", state && is_following(m->restores, &job));
+		js_set_text(other, "request_id", document_text(js_get(job.spec, "promotion"), "request_id"));
+		if (js_get(job.spec, "promotion") && !is_promoted) {
+			const struct uuid place = job_place(m->restores->node, &job, &(bool){false});
+			js_set_bool(other, "is_working", job.state <= JOB_RUNNING && !uuid_is_nil(&place));
+		}
+		js_set_bool(other, "is_following", is_following(m->restores, &job));
 		js_set_bool(other, "is_promoted", is_promoted);
 		js_set_bool(other, "is_source_gone", is_source_gone(&job));
 		if (job_has_ended(&job) && !is_promoted)
@@ -237,21 +217,13 @@ static void other_add(struct members *m, const struct job *own, const struct doc
 	job_clear(&job);
 }
 
-static void others_find(struct members *m, const struct job *job)
-{
-	js_free(m->others);
-	m->others = js_array();
-	document_for_each(d, js_is_object(m->own) ? node_facts(m->restores->node) : NULL, DOCUMENT_JOB)
-	{
-		other_add(m, job, d);
-	}
-}
-
 static struct members members_find(struct restores *r, const struct job *job, struct js *own)
 {
-	struct members m = {
-		.restores = r, .target = job->target, .is_source_gone = is_source_gone(job), .own = own};
-	others_find(&m, job);
+	struct members m = {r, job->target, is_source_gone(job), own, js_array()};
+	document_for_each(d, js_is_object(own) ? node_facts(r->node) : NULL, DOCUMENT_JOB)
+	{
+		other_add(&m, job, d);
+	}
 	return m;
 }
 
@@ -268,18 +240,13 @@ static const struct js *bound_of(const struct members *m)
 	return holds ? bound : NULL;
 }
 
-/* A member's claim on another run than `except`, or "". */
-static const char *claim_find(const struct members *m, const char *except, const char **name)
+/* A member's claim, or "". */
+static const char *claim_find(const struct members *m)
 {
-	for (size_t i = 0; i <= js_length(m->others); i++) {
-		const bool is_other = i < js_length(m->others);
-		const struct js *o = is_other ? js_at(m->others, i) : bound_of(m);
-		const char *run = document_text(o, is_other ? "claim" : "run");
-		*name = document_text(o, "name");
-		if (*run && strcmp(run, except) != 0)
-			return run;
-	}
-	return "";
+	for (size_t i = 0; i < js_length(m->others); i++)
+		if (*document_text(js_at(m->others, i), "claim"))
+			return document_text(js_at(m->others, i), "claim");
+	return document_text(bound_of(m), "run");
 }
 
 /* The first member that lacks the run, or NULL. `only_following`: of those that can be expected to find it soon. */
@@ -321,8 +288,7 @@ static void leaving_note(const struct members *m, struct js *state)
 			for (size_t o = 0; o < count; o++)
 				found += run_get(js_at(m->others, o), name, false) != NULL;
 			if (found < size && k == 1)
-				found = backup_run_count(m->restores->backups, m->target,
-							 document_text(run, "origin"), name);
+				found = backup_run_count(m->restores->backups, m->target, name);
 			if (size && found >= size)
 				js_set_text(state, "left_after", document_text(last, "run"));
 		}
@@ -372,7 +338,7 @@ size_t standby_group_points_limit(struct restores *r, const struct job *job, str
 	if (!chain->count || !js_is_object(own) || js_get(own, "left_after"))
 		return chain->count;
 	struct members m = members_find(r, job, own);
-	const uint64_t claimed_ms = point_ms_of(claim_find(&m, "", &(const char *){NULL}));
+	const uint64_t claimed_ms = recovery_point_ms(claim_find(&m));
 	size_t first = 0; /* the chain says who is ahead, and no clock */
 	bool is_awaited = false;
 	for (size_t i = 0; i < js_length(m.others); i++) {
@@ -396,7 +362,7 @@ void standby_group_hold(struct restores *r, const struct job *job, struct js *ow
 	struct members m = members_find(r, job, own);
 	const struct js *before = js_get(own, "held"), *runs = js_get(own, "runs");
 	struct js *all = js_array(), *held = js_array();
-	const char *name, *claim = claim_find(&m, "", &name), *applied = "";
+	const char *claim = claim_find(&m), *applied = "";
 	char id[UUID_TEXT_LEN + 1];
 	uuid_format(applied_id, id);
 	js_set(own, "point", point_ms ? run_of_point(point_ms) : js_null());
@@ -438,328 +404,77 @@ bool standby_group_holds(const struct js *own, const struct uuid *backup_id)
 	return false;
 }
 
+struct uuid standby_group_held_id(const struct js *own, const struct uuid *backup_id, uint64_t point_ms)
+{
+	char name[BACKUP_NAME_SIZE];
+	recovery_point_name(point_ms, name);
+	return point_ms				     ? document_uuid(run_find(own, "held", name), "backup_id")
+	       : standby_group_holds(own, backup_id) ? *backup_id
+						     : (struct uuid){0};
+}
+
 /* ---- promotion ---- */
 
-/* What a member last saw may be an interval old. If its source cannot be listed, that must do. */
-static int other_refresh(void *ctx, size_t index, struct objects_why *said)
+static void bound_find(const struct members *m, char instant[BACKUP_NAME_SIZE], char by[BACKUP_NAME_SIZE])
 {
-	const struct members *m = ctx;
-	struct js *other = js_at(m->others, index);
-	struct backup_list list;
-	const struct uuid source_id = document_uuid(other, "source");
-	(void)said;
-	/* A few are read anyway: this one's source may have been deleted since that run, and the group gone on. */
-	const bool is_probe = index < PROBES_MAX && document_u64(newest_of(m->own), "size");
-	if (!m->reads_all && !is_probe &&
-	    document_is(newest_of(other), "run", document_text(newest_of(m->own), "run")))
-		return 0;
-	if (target_list(m->open->target, &source_id, &list, NULL) == 0) {
-		struct js *now = state_read(&list, NULL, m->runs_max);
-		js_set(other, "origins", js_array());
-		member_copy(other, now, "origins");
-		member_copy(other, now, "runs");
-		js_free(now);
-	}
-	backup_list_free(&list);
-	return 0;
-}
-
-static void others_refresh(struct members *m)
-{
-	const size_t count = js_length(m->others);
-	const uint64_t own_ms = document_u64(newest_of(m->own), "ms");
-	const char *own = document_text(newest_of(m->own), "run");
-	m->reads_all = m->runs_max > RUNS_MAX;
-	(void)!parallel_run(count, READ_WIDTH, other_refresh, m, &(struct objects_why){""});
-	for (size_t i = 0; !m->reads_all && count > PROBES_MAX && i < PROBES_MAX; i++) {
-		const struct js *theirs = newest_of(js_at(m->others, i));
-		m->reads_all = document_u64(theirs, "size") && !document_is(theirs, "run", own) &&
-			       document_u64(theirs, "ms") > own_ms;
-		if (m->reads_all)
-			(void)!parallel_run(count, READ_WIDTH, other_refresh, m, &(struct objects_why){""});
-	}
-}
-
-/* Points may follow a hand-over, but change nothing. A backup is cheaper than the point of its own position, which is rounded up. */
-static bool run_is_better(const struct js *run, const struct js *best)
-{
-	if (best && js_true(js_get(run, "is_point")) && !js_true(js_get(best, "is_point")))
-		return !document_is(best, "run", BACKUP_ORIGIN_HAND_OVER) &&
-		       document_u64(run, "ms") > document_u64(best, "ms") + 1;
-	return !best || document_u64(run, "ms") > document_u64(best, "ms");
-}
-
-static bool run_is_at(const struct js *run, const char *at, uint64_t at_ns)
-{
-	return !*at || (at_ns && document_u64(run, "ms") <= at_ns / NS_PER_MS) ||
-	       document_is(run, "backup", at) || document_is(run, "backup_id", at);
-}
-
-/* A backup that a person has made since the run, as for a planned move, or one that is much newer than a run that binds. */
-static const char *sacrifice_of(const struct members *m, const struct backup_list *list, const struct js *run,
-				bool is_bound)
-{
-	const struct uuid id = document_uuid(run, "backup_id");
-	const struct js *newest = newest_of(m->own);
-	for (size_t i = list ? list->count : 0; i-- > 0 && !uuid_equal(&list->backups[i].id, &id);) {
-		const struct backup_info *b = &list->backups[i];
-		if (b->is_complete && incarnation_ms(INCARNATION_OF(b)) > document_u64(run, "ms") &&
-		    (!*b->schedule || backup_is_handed_over(b)))
-			return b->name;
-	}
-	const bool is_far = is_bound && document_u64(newest, "ms") > document_u64(run, "ms") + STEP_BACK_MS;
-	return newest && !document_is(newest, "run", document_text(run, "run")) &&
-			       (is_far || document_is(newest, "run", BACKUP_ORIGIN_HAND_OVER))
-		       ? document_text(newest, "backup")
-		       : NULL;
-}
-
-/*
- * Before groups were promoted together, a person moved volumes by backing them up by hand, and a promotion took those backups. It still does,
- * as a run of their own, which other members share only if none of them was in use. NULL: the latest backup is no such one.
- */
-static struct js *run_by_hand(const struct members *m, const struct backup_list *list, const char *claim)
-{
-	const struct backup_info *b = NULL;
-	for (size_t i = list->count; i-- > 0 && !b;)
-		b = list->backups[i].is_complete ? &list->backups[i] : NULL;
-	if (!b || *b->schedule || b->damaged_bytes)
-		return NULL;
-	struct js *run = run_of(b);
-	char *name =
-		backup_option_get(b, BACKUP_OPTION_UNUSED, (char[2]){0}, 2)
-			? mem_printf("%s and a later backup by hand", document_text(newest_of(m->own), "run"))
-			: mem_printf("%s of %s, made by hand", b->name, b->volume_name);
-	js_set_text(run, "run", name);
-	js_set_bool(run, "is_by_hand", true);
-	free(name);
-	if (!*claim || document_is(run, "run", claim))
-		return run;
-	js_free(run);
-	return NULL;
-}
-
-/* Do all volumes that the run was made of have it? Then a member that lacks it came later. `may_read`: also those without a standby here. */
-static bool run_is_whole(const struct members *m, const struct js *run, bool may_read)
-{
-	const char *name = document_text(run, "run");
-	const uint64_t size = document_u64(run, "size");
-	struct js *sources = js_object();
+	const struct js *promoted = bound_of(m);
+	const char *run = document_text(promoted, "run");
 	for (size_t i = 0; i < js_length(m->others); i++)
-		if (run_get(js_at(m->others, i), name, false))
-			js_set_bool(sources, document_text(js_at(m->others, i), "source"), true);
-	const uint64_t found = js_length(sources) + 1;
-	js_free(sources);
-	return size &&
-	       (found >= size || (may_read && backup_run_count(m->restores->backups, m->target,
-							       document_text(run, "origin"), name) >= size));
-}
-
-/* The first member that belongs to the run, and cannot get it; or NULL. */
-static const struct js *run_lacker_find(const struct members *m, const struct js *run, bool is_offline,
-					bool may_read)
-{
-	const char *name = document_text(run, "run");
-	const struct js *lacker = lacker_find(m, run, is_offline, false);
-	if (!lacker || !run_is_whole(m, run, may_read))
-		return lacker;
-	for (size_t i = 0; i < js_length(m->others); i++) {
-		const struct js *o = js_at(m->others, i);
-		if (is_member(m, o) && run_get(o, name, false) && !run_get(o, name, is_offline))
-			return o;
-	}
-	return NULL;
-}
-
-struct instant {
-	const struct members *members;
-	uint64_t asked_ms,
-		found_ms; /* the earliest of the members' last points up to asked_ms; 0: one has none */
-};
-
-static bool has_joined_by(const struct backup_list *list, uint64_t wall_ms)
-{
-	struct point_position at;
-	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
-		if (b->created_wall_ns / NS_PER_MS <= wall_ms &&
-		    (size_wanted(b) || backup_point_position(b, &at)))
-			return true;
-	return !list->count; /* nothing says that it came later */
-}
-
-/* Its standby's position usually saves reading a member's backups, and most of its points. */
-static int instant_lower(void *ctx, size_t index, struct objects_why *said)
-{
-	struct instant *in = ctx;
-	const struct members *m = in->members;
-	const struct js *other = js_at(m->others, index), *point = js_get(other, "point");
-	const struct uuid source_id = document_uuid(other, "source");
-	const struct point_position at = {document_uuid(point, "backup_id"), document_u64(point, "ms")};
-	struct point_list chain = {0};
-	struct backup_list list = {0};
-	uint64_t ms = at.wall_ms;
-	int err = 0;
-	if (!is_member(m, other) || js_true(js_get(other, "is_source_gone")))
-		return 0;
-	if (ms && ms < in->asked_ms)
-		err = repo_points_follow(m->open->target, &source_id, &at, in->asked_ms, &chain, said);
-	ms = chain.count ? chain.points[chain.count - 1].wall_ms : ms;
-	if (!err && ms != in->asked_ms && (err = target_list(m->open->target, &source_id, &list, said)) == 0)
-		err = restore_point_last(m->open->target, &list, in->asked_ms, &ms, said);
-	if (err || has_joined_by(&list, in->asked_ms))
-		in->found_ms = u64_min(in->found_ms, ms);
-	point_list_free(&chain);
-	backup_list_free(&list);
-	return err;
-}
-
-/* The last point up to until_ms that all members have, or 0, and this one's own last. A promoted member has chosen for all. */
-static int instant_find(const struct members *m, const struct backup_list *list, uint64_t until_ms,
-			bool is_claimed, uint64_t *common_ms, uint64_t *own_ms, struct node_why *why)
-{
-	struct objects_why said = {""};
-	struct instant in = {m};
-	int err = restore_point_last(m->open->target, list, until_ms, &in.asked_ms, &said);
-	*own_ms = in.asked_ms;
-	*common_ms = 0;
-	for (unsigned round = 0; !err && in.asked_ms && !*common_ms && round < ROUNDS_MAX; round++) {
-		in.found_ms = in.asked_ms;
-		err = parallel_run(is_claimed ? 0 : js_length(m->others), READ_WIDTH, instant_lower, &in,
-				   &said);
-		if (!err && in.found_ms == in.asked_ms)
-			*common_ms = in.found_ms;
-		else if (!err)
-			err = restore_point_last(m->open->target, list, in.found_ms, &in.asked_ms, &said);
-	}
-	/* Otherwise a promotion would quietly go back to the last backups. */
-	return job_error_is_temporary(err) ? why_set(why, err, "target %s: %.400s", m->target, said.text) : 0;
-}
-
-static int run_choose(struct members *m, const struct job *job, const struct backup_list *list,
-		      const char *at, uint64_t at_ns, struct js **out, struct node_why *why)
-{
-	static const char *const lists[] = {"runs", "held"};
-	const char *name, *claim = claim_find(m, "", &name);
-	const struct js *best = NULL, *lacker = NULL;
-	bool has_members = *claim;
-	if (m->open && !*claim && js_length(m->others))
-		others_refresh(m);
-	for (size_t i = 0; list && i <= js_length(m->others); i++)
-		leaving_note(m, i < js_length(m->others) ? js_at(m->others, i) : m->own);
-	for (size_t i = 0; i < js_length(m->others); i++)
-		has_members |= is_member(m, js_at(m->others, i));
-	if (!has_members || js_get(m->own, "left_after"))
-		return 0;
-	const uint64_t until_ms = *claim ? point_ms_of(claim)
-				  : !*at ? POINT_LATEST
-					 : u64_or(at_ns / NS_PER_MS, point_ms_of(at));
-	uint64_t common_ms = 0, own_ms = 0;
-	const int err =
-		m->open && until_ms ? instant_find(m, list, until_ms, *claim, &common_ms, &own_ms, why) : 0;
-	if (err)
-		return err;
-	if (list && !*at && !js_true(js_get(job->spec, "keep_id")) && (*out = run_by_hand(m, list, claim)) &&
-	    document_u64(*out, "ms") >= common_ms)
-		return 0;
-	js_free(*out);
-	*out = NULL;
-
-	for (size_t l = list ? 0 : 1; l < ARRAY_COUNT(lists); l++)
-		for (size_t i = 0; i < js_length(js_get(m->own, lists[l])); i++) {
-			const struct js *run = js_at(js_get(m->own, lists[l]), i);
-			if (!run_is_at(run, at, at_ns) || (*claim && !document_is(run, "run", claim)))
-				continue;
-			const struct js *lacks =
-				*claim ? NULL
-				       : run_lacker_find(m, run, !list, list && *at && !best && !lacker);
-			lacker = lacker ? lacker : lacks;
-			if (!lacks && run_is_better(run, best))
-				best = run;
+		if (js_true(js_get(js_at(m->others, i), "is_promoted"))) {
+			promoted = js_at(m->others, i);
+			run = document_text(promoted, "claim");
 		}
-	m->point = run_of_point(common_ms);
-	if (common_ms && run_is_at(m->point, at, at_ns) && (!*claim || document_is(m->point, "run", claim)) &&
-	    run_is_better(m->point, best))
-		best = m->point;
-	own_ms = u64_max(own_ms, document_u64(js_get(m->own, "point"), "ms"));
-	if (!*at && js_true(js_get(best, "is_point")) && own_ms > document_u64(best, "ms") + STEP_BACK_MS) {
-		char time[JS_TIME_MAX];
-		js_time_format(document_u64(best, "ms") * NS_PER_MS, time);
-		why_set(why, OXE_BUSY,
-			"the group of standby \"%s\" has the restore point of %s in common, but its own go "
-			"on for more than an hour",
-			job->subject, time);
-		why_hint(why,
-			 "promote it with --at %s to match the others, or with --alone for the newer data",
-			 time);
-		return OXE_BUSY;
-	}
-	const char *lost = best && !*at ? sacrifice_of(m, list, best, *claim) : NULL;
-	if (best && !lost) {
-		*out = js_copy(best);
-		return 0;
-	}
-	if (best) {
-		why_set(why, OXE_BUSY,
-			"the group of standby \"%s\" has run %s in common, but its backup %s is newer",
-			job->subject, document_text(best, "backup"), lost);
-		why_hint(why,
-			 "promote it with --at %s to match the others, or with --alone for the newer data",
-			 document_text(best, "backup"));
-		return OXE_BUSY;
-	}
-	if (*claim)
-		why_set(why, OXE_BUSY, "volume \"%s\" of its group was promoted at run %s, which \"%s\" %s",
-			name, claim, job->subject, *at ? "would not get" : "does not have and cannot fetch");
-	else if (lacker)
-		why_set(why, OXE_BUSY, "standbys \"%s\" and \"%s\" of one group have no %srun in common",
-			job->subject, document_text(lacker, "name"), *at ? "such " : "recent ");
-	else
-		why_set(why, OXE_BUSY, "standby \"%s\" has no %srun of its group", job->subject,
-			*at ? "such " : "");
-	why_hint(why,
-		 "to promote it at another instant than its group: oxbow volume promote %s --alone%s%.80s",
-		 job->subject, *at ? " --at " : "", at);
-	return OXE_BUSY;
+	snprintf(instant, BACKUP_NAME_SIZE, "%s", js_get(m->own, "left_after") ? "" : run);
+	snprintf(by, BACKUP_NAME_SIZE, "%s", document_text(promoted, "name"));
 }
 
-int standby_group_choose(struct restores *r, const struct job *job, const struct backup_list *list,
-			 const char *at, uint64_t at_ns, struct js **run, struct node_why *why)
+void standby_group_bound(struct restores *r, const struct job *job, struct js *own,
+			 char instant[BACKUP_NAME_SIZE], char by[BACKUP_NAME_SIZE])
 {
-	const struct js *stored = js_get(job->checkpoint, "group");
-	/* A person may choose any run, and not only the latest few. */
-	struct js *own = list	  ? state_read(list, stored, *at ? SIZE_MAX : RUNS_MAX)
-			 : stored ? js_copy(stored)
-				  : js_null();
-	*run = NULL;
-	node_facts_catch_up(r->node);
 	struct members m = members_find(r, job, own);
-	m.runs_max = *at ? SIZE_MAX : RUNS_MAX;
-	/* A member that is missing may not have seen the group's first run yet. */
-	m.has_ungrouped =
-		list && (!newest_of(own) || js_length(m.others) + 1 < document_u64(newest_of(own), "size"));
-	if (m.has_ungrouped)
-		others_find(&m, job);
-	if (list && js_is_object(own))
-		(void)!backup_target_open(r->backups, m.target, NULL, &m.open,
-					  &(struct node_why){0}); /* else what they last saw must do */
-	const int err = js_is_object(own) ? run_choose(&m, job, list, at, at_ns, run, why) : 0;
-	backup_target_close(m.open);
-	js_free(m.point);
+	bound_find(&m, instant, by);
 	js_free(m.others);
-	js_free(own);
-	return err;
 }
 
-int standby_group_claim_check(struct restores *r, const struct job *job, struct js *own, struct node_why *why)
+enum group_verdict standby_group_verdict(struct restores *r, const struct job *job, struct js *own,
+					 const struct promotion *asked, bool is_late,
+					 char instant[BACKUP_NAME_SIZE], struct node_why *why)
 {
-	node_facts_catch_up(r->node);
-	if (!node_facts(r->node))
-		return node_meta_away(r->node, why);
+	char by[BACKUP_NAME_SIZE], request_id[UUID_TEXT_LEN + 1];
 	struct members m = members_find(r, job, own);
-	const char *name, *run = claim_find(&m, document_text(own, "claim"), &name);
-	const int err = *run ? why_set(why, OXE_NOTREADY,
-				       "volume \"%s\" of its group is being promoted at run %s", name, run)
-			     : 0;
+	const char *claim = document_text(own, "claim");
+	const bool may_fall_back = !*asked->at;
+	uint64_t named_count = 1, oldest_ms = document_u64(own, "claim_ms");
+	bound_find(&m, instant, by);
+	const bool is_bound = *instant;
+	enum group_verdict verdict = is_bound && strcmp(instant, claim) != 0 ? GROUP_HAS_OTHER : GROUP_AGREES;
+	uuid_format(&asked->request_id, request_id);
+	for (size_t i = 0; !is_bound && i < js_length(m.others); i++) {
+		const struct js *o = js_at(m.others, i);
+		const char *theirs = document_text(o, "claim");
+		const bool is_named = document_is(o, "request_id", request_id);
+		named_count += is_named;
+		if (*theirs && strcmp(theirs, claim) != 0) {
+			/* A member falls back because it cannot have the newer instant, so the older one wins. */
+			const uint64_t ms = u64_or(document_u64(o, "claim_ms"), UINT64_MAX);
+			verdict = (may_fall_back && ms < oldest_ms) || verdict == GROUP_HAS_OTHER
+					  ? GROUP_HAS_OTHER
+					  : GROUP_CONFLICTS;
+			if (may_fall_back && ms < oldest_ms)
+				snprintf(instant, BACKUP_NAME_SIZE, "%s", theirs);
+			oldest_ms = u64_min(oldest_ms, ms);
+			why_set(why, OXE_NOTREADY, "volume \"%s\" of its group is being promoted at run %s",
+				document_text(o, "name"), theirs);
+		} else if (verdict == GROUP_AGREES && may_fall_back && is_named && !*theirs &&
+			   (!is_late || js_true(js_get(o, "is_working")))) {
+			verdict = GROUP_PREPARES;
+			why_set(why, OXE_NOTREADY, "volume \"%s\" of its group is still fetching its data",
+				document_text(o, "name"));
+		}
+	}
+	if (verdict == GROUP_AGREES && !is_bound && may_fall_back && !is_late &&
+	    named_count < asked->member_count)
+		verdict = GROUP_PREPARES;
 	js_free(m.others);
-	return err;
+	return verdict;
 }

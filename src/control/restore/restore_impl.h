@@ -8,9 +8,12 @@
  *     restore_undo.c      takes back those that cannot finish
  *     restore_standby.c   the job of a standby, and its snapshots
  *     restore_standby_points.c   how it follows restore points
+ *     restore_standby_promote.c  how it is promoted
+ *     restore_stage.c     the stages of that, and of a demotion
  *     restore_group.c     the run that the standbys of a group share
  *     restore_take_over.c the promotion of one that has its source's id
- *     restore_promotion.c what a promotion would do; taking a volume back
+ *     restore_promotion.c the requests for a promotion; taking a volume back
+ *     restore_promotion_facts.c  what their plan needs to know
  *     restore_claim.c     the Kubernetes claim of a volume that has its source's id
  *     restore_demote.c    the job that makes a volume a standby
  *     restore_instant.c   the job of an instant restore
@@ -27,6 +30,7 @@
 #include "backup/repo/repo_point.h"
 #include "control/restore/restore.h"
 #include "control/restore/restore_memory.h"
+#include "control/restore/restore_stage.h"
 #include "control/volume/volume_io.h"
 
 #define STANDBY_REPLACED_FORMAT "its source was replaced: newer backups under that name are of volume %s"
@@ -139,20 +143,12 @@ void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 
 /* Might its group be promoted at this one? Does not suspend. */
 bool standby_snapshot_is_held(struct restores *r, const struct node_snapshot *s);
 int standby_run(void *restores, struct job_run *run, struct node_why *why);
-
-/* ---- restore_standby_points.c ---- */
-
-/* The time of a volume's last point up to until_ms, which may be after its last window. 0: there is none. */
-OX_CHECKED int restore_point_last(struct target *target, const struct backup_list *list, uint64_t until_ms,
-				  uint64_t *wall_ms, struct objects_why *why);
+int standby_finish(void *restores, struct job_run *run, struct node_why *why);
 
 /* ---- restore_group.c ---- */
 
-/* `own` is a standby's "group", which that file describes, and `job` is its job. Only the last two and standby_group_look suspend. */
+/* `own` is a standby's "group", which that file describes, and `job` is its job. Only standby_group_look suspends. */
 
-/* What `at` calls the run of a restore point. */
-#define POINT_RUN_SIZE 32
-void standby_group_point_name(uint64_t wall_ms, char name[POINT_RUN_SIZE]);
 /* From a listing of its source, and what it was before (may be NULL). For js_free. */
 struct js *standby_group_read(const struct backup_list *list, const struct js *before);
 /* Notes in `own` that a member was promoted, or that this one has left. */
@@ -167,44 +163,33 @@ void standby_group_hold(struct restores *r, const struct job *job, struct js *ow
 size_t standby_group_points_limit(struct restores *r, const struct job *job, struct js *own, uint64_t own_ms,
 				  const struct point_list *chain);
 bool standby_group_holds(const struct js *own, const struct uuid *backup_id);
-/* The run for a promotion, for js_free; NULL: no other volume has to match it. `list` NULL: the target cannot be read. `at` is "", a backup's
- * name or id, or the time `at_ns`. OXE_BUSY: a person must decide. */
-OX_CHECKED int standby_group_choose(struct restores *r, const struct job *job, const struct backup_list *list,
-				    const char *at, uint64_t at_ns, struct js **run, struct node_why *why);
-/* Once its claim is stored. OXE_NOTREADY: another member claims another run. */
-OX_CHECKED int standby_group_claim_check(struct restores *r, const struct job *job, struct js *own,
-					 struct node_why *why);
+/* The id in the name of the snapshot in which it holds that point, or that backup if point_ms is 0. Nil: it has none. */
+struct uuid standby_group_held_id(const struct js *own, const struct uuid *backup_id, uint64_t point_ms);
+bool standby_groups_meet(const struct js *own, const struct js *other);
+/* The instant at which another member has taken over, and its name; or "". */
+void standby_group_bound(struct restores *r, const struct job *job, struct js *own,
+			 char instant[BACKUP_NAME_SIZE], char by[BACKUP_NAME_SIZE]);
 
-/* ---- restore_demote.c, restore_promotion.c ---- */
+enum group_verdict {
+	GROUP_AGREES,
+	GROUP_PREPARES,	 /* a member that was named with it may yet have to fall back */
+	GROUP_HAS_OTHER, /* it has to seek `instant` instead */
+	GROUP_CONFLICTS, /* another member claims another instant, and it is not for this one to give way */
+};
+/* Once its claim is stored. `is_late`: it has waited long enough for members that have not begun. Sets `why` unless the group agrees. */
+enum group_verdict standby_group_verdict(struct restores *r, const struct job *job, struct js *own,
+					 const struct promotion *asked, bool is_late,
+					 char instant[BACKUP_NAME_SIZE], struct node_why *why);
+
+/* ---- restore_demote.c ---- */
 
 int demote_run(void *restores, struct job_run *run, struct node_why *why);
 int demote_finish(void *restores, struct job_run *run, struct node_why *why);
-/* Did this cluster hand the standby over with that backup, and does its last look show no promotion at it? Does not suspend. */
-bool hand_over_is_passed_over(struct job_run *run, const struct volume_io *io, const struct uuid *backup_id);
+/* Did this cluster hand the standby over with that backup, and does the target's term show no promotion at it? Does not suspend. */
+bool hand_over_is_passed_over(const struct volume_io *io, const char *term, const struct uuid *backup_id);
 /* Makes that snapshot a "diverged-TIME", which is reported. Without one, it ends the report once a person has dealt with the snapshot. */
 OX_CHECKED int hand_over_keep(const struct volume_io *io, const struct standby_snapshot *passed,
 			      struct node_why *why);
-/* Adds "at", "backup_id", "backup_created" and "point" to a standby's "promotion", if `at` is not "". OXE_BUSY: it would not match its group. */
-OX_CHECKED int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at,
-				struct js *promotion, struct node_why *why);
-/* After that, for a promotion that accepts no loss: binds it to the backup that was handed over. If there is none, `loss` gets the refusal. */
-OX_CHECKED int promotion_pin(struct restores *r, const struct uuid *volume_id, struct js *promotion,
-			     struct node_why *loss, struct node_why *why);
-/* Takes the next term, and gives the backup that brings it to the target. OXE_NOENT: the volume was not taken over. */
-OX_CHECKED int promotion_take_back(struct restores *r, const struct volume_io *io, struct job *out,
-				   struct node_why *why);
-
-/* ---- restore_take_over.c ---- */
-
-/* Adds to a standby's status what this listing of its source's backups says about their term. Does not suspend. */
-void take_over_look(struct job_run *run, const struct backup_list *list);
-/* Before the marker goes. `result` is the standby's status, to which this adds. `is_reachable`: that is from a listing of just now.
- * `backup` is the applied one, or the last before the applied point. */
-OX_CHECKED int take_over_begin(struct restores *r, struct job_run *run, const char *target,
-			       const struct standby_snapshot *applied, struct incarnation backup,
-			       bool is_reachable, struct js *result, struct node_why *why);
-/* After it has gone, for any standby. */
-OX_CHECKED int take_over_end(struct restores *r, struct job_run *run, struct node_why *why);
 
 /* ---- restore_copy.c ---- */
 

@@ -7,38 +7,20 @@
 #include "control/backup/backup_schedules.h"
 #include "control/backup/backup_settings.h"
 #include "control/backup/backup_term.h"
+#include "control/backup/recovery_read.h"
 #include "control/restore/restore_impl.h"
 
 #include <stdio.h>
-
-#define READ_WIDTH 16u
-
-/* What a plan needs of a backup. */
-struct choice {
-	struct uuid id;
-	char name[BACKUP_NAME_SIZE];
-	uint64_t created_wall_ns, finished_wall_ns, data_bytes, group_size;
-	uint64_t point_ms;   /* of the restore point that stands on it; 0: the backup alone */
-	uint64_t changed_ms; /* of the last point up to that one which changed anything, or 0 */
-};
 
 /* A volume of the target. Only a few of its backups are kept in memory. */
 struct candidate {
 	struct backup_info first, last; /* complete ones, if it has any */
 	struct history history;
-	uint64_t named_wall_ns;	      /* its backups have had the last one's name since then */
-	char group[BACKUP_NAME_SIZE]; /* the origin of its newest backup in a group; "": it has none */
-	struct choice recent[BACKUP_RUNS_MAX]; /* undamaged, from that origin; newest first */
-	const struct choice *run;	       /* the newest of those that the whole group has, or NULL */
+	uint64_t named_wall_ns;		   /* its backups have had the last one's name since then */
 	const struct candidate *successor; /* it took this one's place; a deleted one only if no other did */
-	bool can_join_group;		   /* a backup in `recent` may be chosen */
 	bool is_unreadable, is_deleted;
-	/* For a plan with a time. */
-	bool has_points, is_too_new; /* the latter: it has neither points nor a backup up to then */
-	struct choice at;	     /* if it has points */
-	uint64_t last_point_ms;
-	bool run_takes_points; /* recent[0] does */
-	char *at_refusal;      /* or why they do not have the time */
+	const struct recovery_volume *facts;
+	const struct recovery_row *row;
 };
 
 struct plan {
@@ -46,54 +28,26 @@ struct plan {
 	const struct plan_request *request;
 	struct backup_target *target;
 	struct candidate *volumes;
+	struct recovery_request recovery;
+	struct recovery_volume *facts; /* these two have the order of `volumes` */
+	struct recovery_row *rows;
 	size_t count;
 	struct js *heirs, *problems, *warnings;
 };
 
 /* ---- reading the target ---- */
 
-static struct choice choice_of(const struct backup_info *b, uint64_t group_size)
-{
-	struct choice choice = {.id = b->id,
-				.created_wall_ns = b->created_wall_ns,
-				.finished_wall_ns = b->finished_wall_ns,
-				.data_bytes = b->data_bytes,
-				.group_size = group_size};
-	memcpy(choice.name, b->name, sizeof(b->name));
-	return choice;
-}
-
-static int point_choose(const struct plan *p, struct candidate *v, uint64_t at_ms, struct objects_why *why)
-{
-	struct point_choice *found = mem_zalloc(sizeof(*found));
-	struct objects_why cause = {""};
-	const int err = repo_point_choose(p->target->target, &v->last.volume_id, at_ms, js_time_format, found,
-					  &cause);
-	if (!err) {
-		v->at = choice_of(&found->base, 0);
-		v->at.point_ms = found->wall_ms;
-		v->at.changed_ms = point_chain_changed_ms(&found->chain);
-	}
-	v->last_point_ms = found->last_ms; /* a chain that is cut binds its group too */
-	if (err == OXE_RANGE)
-		v->at_refusal = mem_strdup(cause.text);
-	point_list_free(&found->chain);
-	free(found);
-	return err && err != OXE_RANGE ? objects_fail(why, err, "%s", cause.text) : 0;
-}
-
-/* A volume without restore points is planned as if it had only the backups up to that time. */
-static void time_apply(uint64_t at_ms, struct candidate *v, struct backup_list *list)
+/* A volume without restore points is known by what its backups up to that time say of it. */
+static size_t count_up_to(const struct backup_list *list, uint64_t at_ms)
 {
 	size_t count = 0;
-	for (size_t i = 0; i < list->count; i++) {
+	for (size_t i = 0; at_ms && i < list->count; i++) {
 		const struct backup_info *b = &list->backups[i];
-		v->has_points |= backup_point_position(b, &(struct point_position){0});
+		if (backup_point_position(b, &(struct point_position){0}))
+			return list->count;
 		count = b->is_complete && b->created_wall_ns / NS_PER_MS <= at_ms ? i + 1 : count;
 	}
-	v->is_too_new = !v->has_points && !count;
-	if (!v->has_points && count && at_ms != POINT_LATEST)
-		list->count = count;
+	return u64_or(count, list->count);
 }
 
 static int candidate_read(void *ctx, size_t index, struct objects_why *why)
@@ -102,17 +56,13 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 	struct candidate *v = &p->volumes[index];
 	struct target *target = p->target->target;
 	struct backup_list list;
-	struct backup_settings settings;
 	uint64_t deleted_ns = 0;
-	size_t recent_count = 0;
 	bool was_renamed = false;
-	bool has_moved = false; /* the runs before a move have other data */
+	p->facts[index].id = v->last.volume_id;
 	int err = target_list(target, &v->last.volume_id, &list, why);
-	if (!err && p->request->at_ms)
-		time_apply(p->request->at_ms, v, &list);
-	if (!err && v->has_points)
-		err = point_choose(p, v, p->request->at_ms, why);
-	for (size_t i = list.count; !err && i-- > 0;) {
+	if (!err && !p->request->is_standby)
+		err = recovery_volume_read(target, &p->recovery, &list, 0, &p->facts[index], why);
+	for (size_t i = count_up_to(&list, p->recovery.at_ms); !err && i-- > 0;) {
 		const struct backup_info *b = &list.backups[i];
 		if (!b->is_complete)
 			continue;
@@ -122,19 +72,6 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 		was_renamed |= strcmp(b->volume_name, v->last.volume_name) != 0;
 		if (!was_renamed)
 			v->named_wall_ns = b->created_wall_ns;
-		has_moved |= backup_is_of_move(b);
-		if (has_moved || recent_count == BACKUP_RUNS_MAX || b->damaged_bytes ||
-		    (recent_count && strcmp(b->schedule, v->group) != 0))
-			continue;
-		backup_settings_read(b, &settings);
-		if (!settings.group_size)
-			continue;
-		if (!recent_count) {
-			v->can_join_group = backup_group_is_current(b, &v->last);
-			memcpy(v->group, b->schedule, sizeof(v->group));
-			v->run_takes_points = backup_point_position(b, &(struct point_position){0});
-		}
-		v->recent[recent_count++] = choice_of(b, settings.group_size);
 	}
 	if (!err && list.count && !v->first.is_complete)
 		v->last = list.backups[list.count - 1];
@@ -198,46 +135,6 @@ static int successor_seek(const struct plan *p, struct candidate *v, struct obje
 	return err;
 }
 
-static bool is_in_group(const struct candidate *v, const struct candidate *member)
-{
-	return member->can_join_group && strcmp(member->group, v->group) == 0;
-}
-
-/* The newest backup that all volumes of its group have. NULL: no recent one is. */
-static const struct choice *common_run_find(const struct plan *p, const struct candidate *v)
-{
-	for (const struct choice *r = v->recent; r < v->recent + BACKUP_RUNS_MAX && r->group_size; r++) {
-		uint64_t count = 0;
-		for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
-			for (size_t i = 0; i < BACKUP_RUNS_MAX && is_in_group(v, other); i++)
-				count += strcmp(other->recent[i].name, r->name) == 0;
-		if (count >= r->group_size)
-			return r;
-	}
-	return NULL;
-}
-
-/* Do all volumes of that run get it? If the group's members have changed, some may have a later run in common. */
-static bool run_is_whole(const struct plan *p, const struct candidate *v)
-{
-	uint64_t count = 0;
-	for (const struct candidate *other = p->volumes; v->run && other < p->volumes + p->count; other++)
-		count += other->run && is_in_group(v, other) && strcmp(other->run->name, v->run->name) == 0;
-	return v->run && count >= v->run->group_size;
-}
-
-/* The latest point of a group is the last one that all its volumes have, although one may have a later backup of its own. */
-static int group_point_choose(const struct plan *p, struct candidate *v, struct objects_why *why)
-{
-	uint64_t common_ms = v->last_point_ms;
-	if (p->request->at_ms != POINT_LATEST || v->at_refusal || !v->can_join_group || !v->run_takes_points)
-		return 0;
-	for (const struct candidate *other = p->volumes; other < p->volumes + p->count; other++)
-		if (other->last_point_ms && is_in_group(v, other))
-			common_ms = u64_min(common_ms, other->last_point_ms);
-	return common_ms != v->at.point_ms ? point_choose(p, v, common_ms, why) : 0;
-}
-
 /* Takes `text`. */
 static void problem_add(const struct plan *p, char *text)
 {
@@ -257,13 +154,15 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 					  list.unreadable_count, list.unreadable_why.text));
 	p->count = err ? 0 : list.count;
 	p->volumes = mem_zalloc((p->count + 1) * sizeof(*p->volumes));
+	p->facts = mem_zalloc((p->count + 1) * sizeof(*p->facts));
+	p->rows = mem_zalloc((p->count + 1) * sizeof(*p->rows));
 	if (p->count)
 		qsort(list.backups, list.count, sizeof(*list.backups), name_compare);
 	for (size_t i = 0; i < p->count; i++)
 		p->volumes[i].last = list.backups[i];
 	backup_list_free(&list);
 	if (!err)
-		err = parallel_run(p->count, READ_WIDTH, candidate_read, p, why);
+		err = parallel_run(p->count, RECOVERY_READ_WIDTH, candidate_read, p, why);
 	struct node *n = p->restores->node;
 	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
 		const struct term own = term_held(n, &v->last.volume_id), log = term_of_backup(&v->last);
@@ -273,15 +172,17 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
 		err = successor_seek(p, v, why);
 		/* A volume that was replaced, or is still here, has left the instant of its group's backups. */
-		v->can_join_group &=
-			!p->request->is_standby && !v->successor && !job_volume_exists(n, &v->last.volume_id);
+		struct recovery_volume *facts = &p->facts[v - p->volumes];
+		facts->is_alone = v->successor || job_volume_exists(n, &v->last.volume_id);
+		facts->is_bystander = v->is_deleted;
+		v->facts = facts;
+		v->row = &p->rows[v - p->volumes];
 		fiber_yield();
 	}
-	for (struct candidate *v = p->volumes; !err && v < p->volumes + p->count; v++) {
-		err = group_point_choose(p, v, why);
-		v->run = v->can_join_group ? common_run_find(p, v) : NULL;
-		fiber_yield();
-	}
+	if (!err)
+		err = recovery_points_align(p->target->target, p->facts, p->count, why);
+	if (!err)
+		recovery_plan(&p->recovery, p->facts, p->count, p->rows);
 	return err;
 }
 
@@ -344,7 +245,7 @@ static bool is_incomplete(const struct volume_ref *v, struct node *n)
 
 /* An unfinished restore goes on with the backup that it began with. `wanted` is what a new one would take. */
 static struct js *existing_plan(const struct plan *p, const struct candidate *original, const struct uuid *id,
-				const struct choice *wanted, struct js *step)
+				const struct recovery_content *wanted, struct js *step)
 {
 	char text[UUID_TEXT_LEN + 1];
 	struct node *n = p->restores->node;
@@ -363,15 +264,15 @@ static struct js *existing_plan(const struct plan *p, const struct candidate *or
 	if (is_known || is_restore)
 		js_set_text(step, "name", is_known ? v.name : job.subject);
 	/* Ended jobs are not kept for ever. Without one, only the times tell. */
-	bool lacks_wanted = is_heir && history_of_volume(n, id, &history) &&
-			    wanted->finished_wall_ns / NS_PER_MS > history.since_ms;
+	bool lacks_wanted =
+		is_heir && history_of_volume(n, id, &history) && wanted->finished_ms > history.since_ms;
 	if (is_heir && ((is_restore && (is_unfinished || job.state == JOB_DONE)) ||
 			strcmp(job.kind, "instant-restore") == 0)) {
 		const struct incarnation backup = restore_job_backup(&job);
 		const char *at = strchr(document_text(job.spec, "backup"), '@');
 		backup_set(step, &backup.id, at ? at + 1 : "", backup.created_wall_ns);
 		point_set(step, restore_job_point_ms(&job));
-		lacks_wanted = !uuid_equal(&backup.id, &wanted->id) ||
+		lacks_wanted = !uuid_equal(&backup.id, &wanted->backup_id) ||
 			       restore_job_point_ms(&job) < wanted->changed_ms ||
 			       restore_job_point_ms(&job) > u64_or(wanted->point_ms, UINT64_MAX);
 	}
@@ -389,9 +290,8 @@ static struct js *existing_plan(const struct plan *p, const struct candidate *or
 		mem_printf("it was not restored from %s%s of %s; to get that one instead, delete "
 			   "the volume and repeat the command",
 			   wanted->changed_ms ? "the restore point" : "backup ",
-			   wanted->changed_ms ? "" : wanted->name,
-			   js_time_format(u64_or(wanted->point_ms * NS_PER_MS, wanted->created_wall_ns),
-					  (char[JS_TIME_MAX]){0})));
+			   wanted->changed_ms ? "" : wanted->backup,
+			   js_time_format(recovery_content_ms(wanted) * NS_PER_MS, (char[JS_TIME_MAX]){0})));
 }
 
 static bool is_current(const struct candidate *v)
@@ -432,7 +332,7 @@ static const char *separator(const struct text *note)
 
 /* For a volume that is to be restored: each reason why its data, or its name, may not be the expected one. */
 static struct js *restore_explain(const struct plan *p, const struct candidate *v,
-				  const struct choice *chosen, bool is_ambiguous, struct js *step)
+				  const struct recovery_content *chosen, bool is_ambiguous, struct js *step)
 {
 	const struct candidate *relative = NULL, *replaced = NULL;
 	struct text note = {0};
@@ -444,19 +344,29 @@ static struct js *restore_explain(const struct plan *p, const struct candidate *
 		else if (other->successor == v)
 			replaced = other;
 	}
-	if (!chosen->point_ms && p->request->at_ms && p->request->at_ms != POINT_LATEST)
-		text_printf(&note, "it has no restore points, so it gets its backup of %s",
-			    js_time_format(chosen->created_wall_ns, (char[JS_TIME_MAX]){0}));
-	else if (!chosen->point_ms && !chosen->group_size && v->recent[0].group_size > 1 &&
-		 !p->request->is_standby)
+	char time[JS_TIME_MAX];
+	const struct recovery_content *passed = v->row->passed;
+	const bool is_standby = p->request->is_standby;
+	js_time_format(recovery_content_ms(chosen) * NS_PER_MS, time);
+	if (!is_standby && (v->row->refusal == RECOVERY_NO_COMMON_INSTANT || v->row->has_left ||
+			    (v->facts->is_alone && recovery_run_newest(v->facts) &&
+			     recovery_run_newest(v->facts)->group_size > 1 && !chosen->point_ms)))
 		text_add(&note, "its group cannot be restored as of one recent instant, so their data may be "
 				"of different times");
+	else if (v->row->refusal == RECOVERY_NEWER_DATA)
+		text_printf(&note,
+			    "another volume of its group has no restore point of that time, so they get the "
+			    "last that all have, of %s",
+			    time);
+	else if (!chosen->point_ms && p->recovery.at_ms &&
+		 !backup_point_position(&v->last, &(struct point_position){0}))
+		text_printf(&note, "it has no restore points, so it gets its backup of %s", time);
 	else if (p->request->at_ms == POINT_LATEST && backup_may_lack_successor(&v->last))
 		text_printf(&note, BACKUP_LOG_DAMAGED_FORMAT, v->last.volume_name);
 	const bool is_loss = note.len_bytes;
-	if (!is_loss && !chosen->point_ms && !uuid_equal(&chosen->id, &v->last.id))
+	if (!is_loss && passed && !passed->point_ms && !chosen->point_ms)
 		text_printf(&note, "its later backup %s is passed over, so that its group is of one instant",
-			    v->last.name);
+			    passed->backup);
 	if (is_ambiguous)
 		text_printf(&note, "%sseveral volumes were named %s", separator(&note), v->last.volume_name);
 	else if (relative)
@@ -565,7 +475,7 @@ static struct js *standby_existing_plan(const struct plan *p, const struct candi
 
 /* A name that is taken must not leave a volume without a standby. */
 static struct js *standby_new_plan(const struct plan *p, const struct candidate *v,
-				   const struct choice *chosen, struct js *step)
+				   const struct recovery_content *chosen, struct js *step)
 {
 	char name[BACKUP_NAME_SIZE], id[UUID_TEXT_LEN + 1];
 	struct node *n = p->restores->node;
@@ -599,9 +509,8 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 {
 	char id[UUID_TEXT_LEN + 1], name[BACKUP_NAME_SIZE];
 	const struct backup_info *b = &v->last;
-	const struct choice chosen = v->at.point_ms					 ? v->at
-				     : v->recent[0].group_size > 1 && run_is_whole(p, v) ? *v->run
-											 : choice_of(b, 0);
+	const struct recovery_content chosen =
+		v->row->content ? *v->row->content : recovery_content_of(RECOVERY_RESTORE, b);
 	struct node *n = p->restores->node;
 	struct backup_settings settings;
 	struct js *step = js_object();
@@ -611,7 +520,7 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 	js_set_u64(step, "data_bytes", chosen.data_bytes);
 	js_set_u64(step, "replicas", settings.wish.replicas);
 	js_set_bool(step, "is_handed_over", backup_is_handed_over(b));
-	backup_set(step, &chosen.id, chosen.name, chosen.created_wall_ns);
+	backup_set(step, &chosen.backup_id, chosen.backup, chosen.created_ms * NS_PER_MS);
 	point_set(step, chosen.point_ms);
 	js_set_bool(step, "takes_points", backup_point_position(b, &(struct point_position){0}));
 
@@ -637,15 +546,15 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 				   id, b->volume_name));
 	if (is_standby && !b->is_complete && !v->is_unreadable && !b->is_log_damaged)
 		return step_end(step, "wait", mem_strdup("it has no complete backup yet"));
-	const char *fault = v->is_unreadable || b->is_log_damaged  ? "its records in the target are damaged"
-			    : !b->is_complete			   ? "it has no complete backup"
-			    : b->damaged_bytes && !chosen.point_ms ? "its latest backup is damaged"
-								   : NULL;
+	const char *fault = v->is_unreadable || b->is_log_damaged   ? "its records in the target are damaged"
+			    : !b->is_complete			    ? "it has no complete backup"
+			    : chosen.is_damaged && !chosen.point_ms ? "its latest backup is damaged"
+								    : NULL;
 	if (fault)
 		return step_end(step, "blocked", mem_printf("%s; see 'oxbow backup list %s'", fault, id));
-	if (v->at_refusal)
-		return step_end(step, "blocked", mem_strdup(v->at_refusal));
-	if (v->is_too_new)
+	if (v->facts->refusal)
+		return step_end(step, "blocked", mem_strdup(v->facts->cause.text));
+	if (!is_standby && v->row->refusal == RECOVERY_NO_CONTENT)
 		return step_end(step, "blocked",
 				mem_printf("its first backup is later; see 'oxbow backup list %s'", id));
 	if (is_standby)
@@ -702,7 +611,9 @@ static void schedules_plan(const struct plan *p, struct js *plan)
 int restore_plan(struct restores *r, const struct plan_request *request, struct js **out,
 		 struct node_why *why)
 {
-	struct plan p = {.restores = r, .request = request};
+	struct plan p = {.restores = r,
+			 .request = request,
+			 .recovery = {RECOVERY_RESTORE, request->at_ms == POINT_LATEST ? 0 : request->at_ms}};
 	struct objects_why cause = {""};
 	if (node_facts_catch_up(r->node) != 0)
 		return node_meta_away(r->node, why);
@@ -740,8 +651,8 @@ int restore_plan(struct restores *r, const struct plan_request *request, struct 
 	js_free(p.warnings);
 	js_free(p.problems);
 	js_free(p.heirs);
-	for (size_t i = 0; i < p.count; i++)
-		free(p.volumes[i].at_refusal);
+	recovery_volumes_free(p.facts, p.count);
+	free(p.rows);
 	free(p.volumes);
 	backup_target_close(p.target);
 	return err;

@@ -1,264 +1,382 @@
-/* restore_promotion.c: what a promotion would do, the backup that a user has chosen for it, and taking back a volume that was taken over. */
-#include "control/restore/restore_impl.h"
+/* restore_promotion.c: see restore_promotion.h. */
+#include "control/restore/restore_promotion_facts.h"
 
+#include "base/timestamp.h"
 #include "base/uuid_derive.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_term.h"
-#include "control/backup/point_sender.h"
+#include "control/restore/restore_impl.h"
 
 #include <stdio.h>
 
-#define CLOCK_SLACK_MS 5000u /* by which the clock of a user may be ahead */
-
-/* `at` is "" for the latest, a name, an id, or a time, which alone has a colon. */
-static const struct backup_info *backup_at(const struct backup_list *list, const char *at, uint64_t at_ns)
+struct promotion promotion_of(const struct job *job)
 {
-	char id[UUID_TEXT_LEN + 1];
-	for (size_t i = list->count; i-- > 0;) {
-		const struct backup_info *b = &list->backups[i];
-		if (b->is_complete &&
-		    (!*at || (at_ns && b->created_wall_ns / NS_PER_MS <= at_ns / NS_PER_MS) ||
-		     strcmp(b->name, at) == 0 || strcmp(uuid_format(&b->id, id), at) == 0))
-			return b;
-	}
-	return NULL;
+	struct promotion promotion = {};
+	shape_decode(promotion_shape, js_get(job->spec, "promotion"), &promotion);
+	return promotion;
 }
 
-static void run_add(const struct js *run, struct js *o)
+bool promotion_has_job(struct restores *r, const struct uuid *volume_id)
 {
-	const bool is_point = js_true(js_get(run, "is_point"));
-	js_set_time(o, "point", is_point ? document_u64(run, "ms") * NS_PER_MS : 0);
-	js_set_bool(o, "is_by_hand", js_true(js_get(run, "is_by_hand")));
-	if (!js_true(js_get(run, "is_by_hand")))
-		js_set_bool(o, "is_of_group", true);
-	if (is_point)
+	struct job job;
+	const bool has_job = restore_job_find(r, volume_id, &job) && strcmp(job.kind, "standby") == 0 &&
+			     !job_has_ended(&job);
+	job_clear(&job);
+	return has_job;
+}
+
+/* Its standby's job. For one that has stopped, the job that is to promote it, without an id: it catches up too. */
+static void standby_job_get(struct restores *r, const struct uuid *volume_id, struct job *out)
+{
+	struct job last;
+	const bool has_job = restore_job_find(r, volume_id, &last),
+		   is_standby = strcmp(last.kind, "standby") == 0;
+	if (has_job && is_standby && !job_has_ended(&last)) {
+		*out = last;
 		return;
-	js_set_text(o, "backup", document_text(run, "backup"));
-	js_set_text(o, "backup_id", document_text(run, "backup_id"));
-	js_set_time(o, "backup_created", document_u64(run, "ms") * NS_PER_MS);
+	}
+	*out = (struct job){.kind = "standby", .volume_id = *volume_id};
+	char name[BACKUP_NAME_SIZE];
+	snprintf(out->subject, sizeof(out->subject), "%.*s", POOL_NAME_MAX,
+		 history_volume_name(r->node, volume_id, name));
+	const bool has_target =
+		(is_standby || strcmp(last.kind, "demote") == 0) && *last.target &&
+		backup_target_resolve(r->backups, last.target, out->target, &(struct node_why){}) == 0;
+	out->spec = has_target && is_standby ? js_copy(last.spec) : js_object();
+	js_unset(out->spec, "promotion");
+	js_unset(out->spec, "resumes");
+	if (has_target && !is_standby) {
+		js_set_uuid(out->spec, "source_volume_id", volume_id);
+		js_set_bool(out->spec, "keep_id", true);
+	}
+	if (is_standby && last.checkpoint && standby_stage(last.checkpoint) == STAGE_FOLLOWING)
+		out->checkpoint = js_copy(last.checkpoint);
+	if (!has_target)
+		*out->target = '\0';
+	job_clear(&last);
 }
 
-/* Replaces *b by the base of the last restore point up to at_ms, and gives that point's time unless it is the base itself. While the volume's
- * newest data is in no point, a time that is in no window still means a backup. */
-static int point_choose(struct restores *r, const struct job *job, const struct backup_list *list,
-			uint64_t at_ms, const struct backup_info **b, uint64_t *point_ms,
-			struct node_why *why)
+/* ---- rows ---- */
+
+/* What --at takes for that content. */
+static const char *word_of(const struct recovery_content *c, char time[JS_TIME_MAX])
 {
-	struct point_choice *choice = mem_zalloc(sizeof(*choice));
-	const char *source = document_text(job->spec, "source_volume_id");
-	struct node_why ignored;
-	int err = backup_point_choose(r->backups, job->target, source, at_ms, choice, why);
-	if (err == OXE_INVAL && at_ms == POINT_LATEST && choice->last_ms) { /* the job warns of the cut */
-		point_list_free(&choice->chain);
-		err = backup_point_choose(r->backups, job->target, source, choice->last_ms, choice, why);
-	}
-	bool is_found = !err;
-	if (err == OXE_INVAL && choice->refusal != POINT_REFUSED_IN_DOUBT) {
-		point_list_free(&choice->chain);
-		const int latest_err =
-			backup_point_choose(r->backups, job->target, source, POINT_LATEST, choice, &ignored);
-		/* An idle volume's window ends up to this long before its source failed. */
-		is_found = !latest_err && choice->wall_ms <= at_ms &&
-			   at_ms <= u64_min(choice->wall_ms + POINT_IDLE_MS,
-					    rt_wall_ns(node_rt(r->node)) / NS_PER_MS + CLOCK_SLACK_MS);
-		const bool has_points =
-			latest_err ? latest_err != OXE_INVAL || choice->last_ms : choice->wall_ms;
-		err = is_found || !has_points ? 0 : err;
-		why->reason = "NoRestorePoint";
+	return c->point_ms ? js_time_format(c->point_ms * NS_PER_MS, time) : c->backup;
+}
+
+static int refusal_describe(const struct promotion_facts *f, size_t index, const struct recovery_row *row,
+			    const char *at, struct node_why *why)
+{
+	const struct recovery_volume *v = &f->volumes[index];
+	const struct promotion_member *m = &f->members[index];
+	const char *source = document_text(m->job.spec, "source_volume_id"), *such = *at ? "such " : "";
+	char time[JS_TIME_MAX], other[JS_TIME_MAX];
+	int err = OXE_BUSY;
+	switch (row->refusal) {
+	case RECOVERY_OK:
+		return 0;
+	case RECOVERY_NO_CONTENT:
+		if (!m->is_listed && *at) {
+			*why = m->doubt;
+			return f->target_error ?: OXE_NOENT;
+		}
+		if (m->is_listed)
+			err = why_set(why, OXE_NOENT, "target %s has no complete backup of %s%s%.80s",
+				      f->target, v->name,
+				      !*at		 ? ""
+				      : f->request.at_ms ? " up to "
+							 : " named ",
+				      at);
+		else
+			why_set(why, err, "standby \"%s\" has not applied its first backup yet", v->name);
+		why_hint(why, m->is_listed ? "see 'oxbow backup list %s'" : "see 'oxbow volume why %s'",
+			 m->is_listed ? source : v->name);
+		break;
+	case RECOVERY_NO_WINDOW:
+	case RECOVERY_IN_DOUBT:
+	case RECOVERY_CUT:
+		err = why_set(why, OXE_INVAL, "%.450s", v->cause.text);
 		why_hint(why,
 			 "--at takes a backup's name too, and without it the newest data is used; see 'oxbow "
 			 "backup list %s'",
-			 list->backups[list->count - 1].volume_name);
+			 source);
+		break;
+	case RECOVERY_DAMAGED:
+		err = why_set(why, OXE_INVAL, "backup %s@%s is damaged", v->name, row->content->backup);
+		break;
+	case RECOVERY_NO_COMMON_INSTANT:
+	case RECOVERY_BOUND:
+		if (row->refusal == RECOVERY_BOUND)
+			why_set(why, err,
+				"volume \"%s\" of its group was promoted at run %s, which \"%s\" %s",
+				v->bound_by, v->bound, v->name,
+				*at ? "would not get" : "does not have and cannot fetch");
+		else if (row->lacker)
+			why_set(why, err, "standbys \"%s\" and \"%s\" of one group have no %srun in common",
+				v->name, row->lacker->name, *at ? such : "recent ");
+		else
+			why_set(why, err, "standby \"%s\" has no %srun of its group", v->name, such);
+		why_hint(why,
+			 "to promote it at another instant than its group: oxbow volume promote %s "
+			 "--alone%s%.80s",
+			 v->name, *at ? " --at " : "", at);
+		break;
+	case RECOVERY_NEWER_DATA:
+		why_set(why, err, "the group of standby \"%s\" has %s %s in common, but its %s %s is newer",
+			v->name, row->content->point_ms ? "the restore point of" : "run",
+			word_of(row->content, time), row->passed->point_ms ? "restore point of" : "backup",
+			word_of(row->passed, other));
+		why_hint(why,
+			 "promote it with --at %s to match the others, or with --alone for the newer data",
+			 word_of(row->content, time));
+		break;
+	case RECOVERY_LOSS_NOT_ACCEPTED:
+		if (m->is_listed || f->request.accepts_loss)
+			why_set(why, err, "promoting %s loses the writes after %s, %s", v->name,
+				js_time_format(recovery_content_ms(row->content) * NS_PER_MS, time),
+				f->request.accepts_loss ? "which is more than was accepted"
+							: "because that is not the data of a hand-over");
+		else
+			why_set(why, err, "promoting %s may lose writes: %.380s", v->name, m->doubt.message);
+		why_hint(why, "to accept that: oxbow volume promote %s --yes, or accept_loss in the API",
+			 v->name);
+		break;
 	}
-	if (is_found && choice->wall_ms) {
-		*b = backup_at(list, uuid_format(&choice->base.id, (char[UUID_TEXT_LEN + 1]){0}), 0);
-		*point_ms = choice->chain.count ? choice->wall_ms : 0;
-	}
-	point_list_free(&choice->chain);
-	free(choice);
+	why->reason = recovery_reason(row->refusal);
 	return err;
 }
 
-/* Adds the backup that a standby with that job would get, as the target has it now. "alone" in `o` ignores its group; "refusal" says that it cannot. */
-static int choice_add(struct restores *r, const struct job *job, const char *at, struct js *o,
-		      struct node_why *why)
+/* Why that content may not be the newest that its source had. */
+static void missed_describe(const struct promotion_facts *f, size_t index, const struct recovery_row *row,
+			    char out[REASON_TEXT_SIZE])
 {
-	struct backup_list list;
-	uint64_t at_ns = 0;
-	js_set_text(o, "at", *at ? at : NULL);
-	if (strchr(at, ':') && !js_time(js_get(o, "at"), &at_ns))
-		return why_set(why, OXE_INVAL,
-			       "\"%.80s\" is neither a backup nor a time like 2026-01-31T02:00:00Z", at);
-	if (!*job->target || !*document_text(job->spec, "source_volume_id"))
-		return why_set(why, OXE_NOENT, "the standby has no job, so its target is not known");
-	int err = backup_list_infos(r->backups, job->target, document_text(job->spec, "source_volume_id"),
-				    &list, why);
-	const struct backup_info *b = err ? NULL : backup_at(&list, at, at_ns);
-	uint64_t point_ms = 0;
-	struct point_position position;
-	bool has_base = false;
-	for (size_t i = 0; !err && i < list.count; i++)
-		has_base |= backup_point_position(&list.backups[i], &position);
-	if (has_base && (at_ns || !*at) && !(b && backup_is_handed_over(b)) &&
-	    (err = point_choose(r, job, &list, at_ns ? at_ns / NS_PER_MS : POINT_LATEST, &b, &point_ms,
-				why)) != 0)
-		b = NULL;
-	if (b)
-		js_set_time(o, "point", point_ms * NS_PER_MS);
-	struct js *run = NULL;
-	if (b && !js_true(js_get(o, "alone")) && !js_true(js_get(job->checkpoint, "is_copied")) &&
-	    (err = standby_group_choose(r, job, &list, at, at_ns, &run, why)) != 0) {
-		if (err == OXE_BUSY)
-			js_set_text(o, "refusal", why->message);
-		b = NULL;
-	}
-	if (run) {
-		b = js_true(js_get(run, "is_point"))
-			    ? backup_at(&list, ":", document_u64(run, "ms") * NS_PER_MS)
-			    : backup_at(&list, document_text(run, "backup_id"), 0);
-		run_add(run, o);
-	}
-	const bool is_of_run = run;
-	js_free(run);
-	if (b) {
-		const struct term log = term_of_list(&list);
-		js_set_text(o, "backup", b->name);
-		js_set_uuid(o, "backup_id", &b->id);
-		js_set_time(o, "backup_created", b->created_wall_ns);
-		js_set_text(o, "cluster", log.number ? log.cluster : NULL);
-		js_set_bool(o, "nothing_lost",
-			    b == backup_at(&list, "", 0) && backup_is_handed_over(b) && !b->damaged_bytes &&
-				    !backup_may_lack_successor(b));
-	} else if (!err && !is_of_run) {
-		err = why_set(why, OXE_NOENT, "target %s has no complete backup of %s%s%.80s", job->target,
-			      job->subject,
-			      !*at    ? ""
-			      : at_ns ? " up to "
-				      : " named ",
-			      at);
-		why_hint(why, "see 'oxbow backup list %s'", document_text(job->spec, "source_volume_id"));
-	}
-	if (b && *at && b->damaged_bytes && !js_text(js_get(o, "point")))
-		err = why_set(why, OXE_INVAL, "backup %s@%s is damaged", b->volume_name, b->name);
-	backup_list_free(&list);
-	return err;
+	const struct node_why *doubt = &f->members[index].doubt;
+	*out = '\0';
+	if (f->request.at_ms || f->request.backup)
+		return;
+	if (*doubt->message || !row->passed)
+		snprintf(out, REASON_TEXT_SIZE, "%s", doubt->message);
+	else
+		snprintf(out, REASON_TEXT_SIZE, "not all volumes of its group have %s %s",
+			 row->passed->point_ms ? "the restore point of" : "backup",
+			 word_of(row->passed, (char[JS_TIME_MAX]){}));
 }
 
-int promotion_choose(struct restores *r, const struct uuid *volume_id, const char *at, struct js *promotion,
+static struct js *row_show(const struct promotion_facts *f, size_t index, const struct recovery_row *row,
+			   const struct promotion_request *request, const struct node_why *refusal)
+{
+	const struct promotion_member *m = &f->members[index];
+	const struct recovery_content *c = row->content ?: &(struct recovery_content){};
+	const bool is_groups =
+		row->refusal >= RECOVERY_NO_COMMON_INSTANT && row->refusal <= RECOVERY_NEWER_DATA;
+	struct js *o = js_object();
+	js_set_uuid(o, "id", &m->job.volume_id);
+	js_set_text(o, "name", f->volumes[index].name);
+	js_set_bool(o, "is_standby", true);
+	js_set_bool(o, "takes_over", js_true(js_get(m->job.spec, "keep_id")));
+	js_set_bool(o, "nothing_lost", c->is_handed_over && !is_groups);
+	js_set_text(o, "target", *f->target ? f->target : nullptr);
+	js_set_text(o, "cluster", *m->cluster ? m->cluster : nullptr);
+	js_set_text(o, "backup", *c->backup ? c->backup : nullptr);
+	js_set_uuid(o, "backup_id", &c->backup_id);
+	js_set_time(o, "backup_created", u64_or(c->created_ms, c->point_ms) * NS_PER_MS);
+	js_set_time(o, "point", c->point_ms * NS_PER_MS);
+	js_set_bool(o, "alone", request->is_alone);
+	js_set_text(o, "at", *request->at ? request->at : nullptr);
+	if (row->is_of_group)
+		js_set_bool(o, "is_of_group", true);
+	if (is_groups)
+		js_set_text(o, "refusal", refusal->message);
+	js_set_text(o, "target_error", m->is_listed || request->is_offline ? nullptr : m->doubt.message);
+	js_set_bool(o, "is_target_unreachable",
+		    !request->is_offline && job_error_is_temporary(f->target_error));
+	return o;
+}
+
+/* The standbys of one target. The first takes `job`. */
+static void target_plan(struct restores *r, const struct promotion_request *request, uint64_t at_ms,
+			struct job *jobs, struct promotion_row *rows, size_t count)
+{
+	struct promotion_facts f = {r, .request = {RECOVERY_PROMOTE, at_ms,
+						   .backup = *request->at && !at_ms ? request->at : nullptr,
+						   .accepts_loss = request->accepts_loss,
+						   .oldest_ms = request->oldest_ms}};
+	size_t *places = mem_alloc(count * sizeof(*places)), selected_count = 0;
+	memcpy(f.target, jobs->target, sizeof(f.target));
+	for (size_t i = 0; i < count; i++)
+		if (!rows[i].shown && strcmp(jobs[i].target, f.target) == 0) {
+			promotion_facts_select(&f, &jobs[i], request->is_alone);
+			places[selected_count++] = i;
+		}
+	promotion_facts_gather(&f, request->is_offline);
+	struct recovery_row *planned = mem_alloc(f.count * sizeof(*planned));
+	recovery_plan(&f.request, f.volumes, f.count, planned);
+	const struct uuid request_id = rt_random_uuid(node_rt(r->node));
+	for (size_t i = 0; i < selected_count; i++) {
+		struct promotion_row *row = &rows[places[i]];
+		const struct recovery_content *c = planned[i].content;
+		row->refusal = planned[i].refusal;
+		row->error = refusal_describe(&f, i, &planned[i], request->at, &row->why);
+		row->shown = row_show(&f, i, &planned[i], request, &row->why);
+		struct promotion *p = &row->promotion;
+		*p = (struct promotion){.oldest_ms = request->oldest_ms,
+					.is_alone = request->is_alone,
+					.request_id = request_id};
+		snprintf(p->at, sizeof(p->at), "%s", request->at);
+		if (!c)
+			continue;
+		/* After a hand-over the job takes no other backup, whatever happens to the target. */
+		if (!*p->at && c->is_handed_over)
+			uuid_format(&c->backup_id, p->at);
+		if (*p->at) {
+			p->backup_id = c->backup_id;
+			p->point_ms = c->point_ms;
+		}
+		if (c->is_listed) {
+			p->row = *c;
+			*p->row.instant = planned[i].is_of_group ? *c->instant : '\0';
+			missed_describe(&f, i, &planned[i], p->missed);
+		}
+		for (size_t k = 0; planned[i].is_of_group && k < selected_count; k++)
+			p->member_count += !planned[k].refusal && planned[k].is_of_group &&
+					   strcmp(planned[k].content->instant, c->instant) == 0;
+	}
+	free(planned);
+	free(places);
+	promotion_facts_free(&f);
+}
+
+void promotions_plan(struct restores *r, const struct promotion_request *request, struct promotion_row *rows,
+		     size_t count)
+{
+	struct job *jobs = mem_alloc((count + 1) * sizeof(*jobs));
+	struct timestamp at = {};
+	struct node_why why = {};
+	int err = node_facts(r->node)
+			  ? 0
+			  : why_set(&why, OXE_NOTREADY, "this node has not read the metastore yet");
+	if (strchr(request->at, ':') &&
+	    !timestamp_parse(request->at, TIMESTAMP_NEEDS_ZONE, &at)) /* no name has a colon */
+		err = why_set(&why, OXE_INVAL,
+			      "\"%.80s\" is neither a backup nor a time like 2026-01-31T02:00:00Z",
+			      request->at);
+	for (size_t i = 0; i < count; i++) {
+		rows[i] = (struct promotion_row){rows[i].volume_id, .error = err, .why = why};
+		if (!err)
+			standby_job_get(r, &rows[i].volume_id, &jobs[i]);
+	}
+	for (size_t i = 0; !err && i < count; i++)
+		if (!rows[i].shown)
+			target_plan(r, request,
+				    strchr(request->at, ':')
+					    ? u64_max((uint64_t)at.seconds * 1000 +
+							      (uint64_t)at.fraction_ns / NS_PER_MS,
+						      1)
+					    : 0,
+				    jobs + i, rows + i, count - i);
+	free(jobs);
+}
+
+int promotion_choose(struct restores *r, struct job_run *run, const char *target,
+		     const struct uuid *source_id, const struct promotion *asked,
+		     struct promotion_limits *limits, struct recovery_content *out, struct node_why *missed,
 		     struct node_why *why)
 {
-	struct job job;
-	/* It may have been taken over since this cluster last looked. Without the target, a repeat must still be answered. */
-	if (!history_is_standby(r->node, volume_id))
-		(void)!term_refresh(r->backups, volume_id, &(struct node_why){0});
-	(void)restore_job_find(r, volume_id, &job);
-	/* Without `at` the job chooses, and this only tells a refusal early. It does not wait for a target that the job cannot read. */
-	const bool may_refuse = js_is_object(js_get(job.checkpoint, "group")) && job.state != JOB_WAITING &&
-				!js_true(js_get(promotion, "alone"));
-	struct js *o = *at ? promotion : js_object();
-	int err = *at || may_refuse ? choice_add(r, &job, at, o, why) : 0;
-	if (!*at) {
-		err = js_get(o, "refusal") ? err : 0;
-		js_free(o);
+	char id[UUID_TEXT_LEN + 1];
+	struct promotion_facts f = {r, .run = run, .limits = limits,
+				    .request = {RECOVERY_PROMOTE, asked->point_ms, .accepts_loss = true,
+						.oldest_ms = asked->oldest_ms,
+						.backup = *asked->at && !asked->point_ms
+								  ? uuid_format(&asked->backup_id, id)
+								  : nullptr}};
+	struct job own = *job_of(run); /* with a copy of what is read after suspending */
+	own.spec = js_copy(own.spec);
+	own.checkpoint = js_copy(own.checkpoint);
+	js_set_uuid(own.spec, "source_volume_id", source_id);
+	snprintf(f.target, sizeof(f.target), "%s", target);
+	memcpy(own.target, f.target, sizeof(own.target));
+	promotion_facts_select(&f, &own, asked->is_alone);
+	node_facts_catch_up(r->node);
+	promotion_facts_gather(&f, limits->is_offline);
+	limits->is_offline = f.target_error;
+	struct recovery_row *rows = mem_alloc(f.count * sizeof(*rows));
+	recovery_plan(&f.request, f.volumes, f.count, rows);
+	if (rows->refusal == RECOVERY_NEWER_DATA && recovery_content_ms(rows->content) >= asked->oldest_ms)
+		rows->refusal = RECOVERY_OK; /* the loss has been accepted by now */
+	if (!rows->refusal && asked->point_ms && rows->content->point_ms != asked->point_ms)
+		rows->refusal = *f.volumes->bound ? RECOVERY_BOUND : RECOVERY_NO_CONTENT;
+	const int err = job_check(run, why) ?: refusal_describe(&f, 0, rows, asked->at, why);
+	if (!err) {
+		*out = *rows->content;
+		*out->instant = rows->is_of_group ? *out->instant : '\0';
+		if (!*missed->message)
+			missed_describe(&f, 0, rows, missed->message);
 	}
-	job_clear(&job);
+	free(rows);
+	promotion_facts_free(&f);
 	return err;
 }
 
-int promotion_pin(struct restores *r, const struct uuid *volume_id, struct js *promotion,
-		  struct node_why *loss, struct node_why *why)
+/* ---- beginning ---- */
+
+static bool is_same(const struct promotion *a, const struct promotion *b)
 {
-	struct volume_io io;
-	struct node_why cause = {0};
-	struct job job;
-	int err = volume_io_open(r->node, volume_id, &io, why);
-	if (err)
-		return err;
-	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY;
-	struct js *plan = js_copy(promotion);
-	(void)restore_job_find(r, volume_id, &job);
-	if (is_standby && !js_get(promotion, "at"))
-		err = choice_add(r, &job, "", plan, &cause);
-	bool is_whole = !err && js_true(js_get(plan, "nothing_lost"));
-	/* The job then takes no other backup, whatever happens to the target. */
-	if (is_whole && !js_get(promotion, "at")) {
-		js_set_also(promotion, "at", js_get(plan, "backup_id"));
-		js_set_also(promotion, "backup_id", js_get(plan, "backup_id"));
-	}
-	if (!is_standby)
-		why_set(loss, OXE_BUSY,
-			"another cluster has taken %s over, and what was written there would be lost",
-			io.name);
-	else if (err)
-		why_set(loss, OXE_BUSY, "promoting %s may lose writes: %.380s", io.name, cause.message);
-	else if (!is_whole)
-		why_set(loss, OXE_BUSY,
-			"promoting %s loses the writes after %s, because that is not the data of a hand-over",
-			io.name, js_text(js_get(plan, "point")) ?: document_text(plan, "backup_created"));
-	if (!is_whole) {
-		why_hint(loss, "to accept that: oxbow volume promote %s --yes, or accept_loss in the API",
-			 io.name);
-		loss->reason = "LossNotAccepted";
-	}
-	js_free(plan);
-	job_clear(&job);
-	return 0;
+	return uuid_equal(&a->backup_id, &b->backup_id) && a->point_ms == b->point_ms &&
+	       a->is_alone == b->is_alone && a->oldest_ms == b->oldest_ms;
 }
 
-int restore_promotion_plan(struct restores *r, const char *volume_ref, const char *at, bool is_offline,
-			   bool is_alone, struct js **out, struct node_why *why)
+int promotion_begin(struct restores *r, const struct promotion_row *row, struct job *out,
+		    struct node_why *why)
 {
-	static const char *const known[] = {"backup", "backup_id", "backup_created", "point"};
-	struct volume_ref v;
-	struct volume_io io;
-	struct term_loss loss;
-	struct job job;
-	int err = volume_resolve(r->node, volume_ref, &v, why);
+	*out = (struct job){};
+	*why = row->why;
+	if (!row->shown || !node_facts(r->node))
+		return row->shown ? node_meta_away(r->node, why) : row->error;
+	standby_job_get(r, &row->volume_id, out);
+	const struct promotion earlier = promotion_of(out);
+	const bool is_new = uuid_is_nil(&out->id),
+		   is_committed = standby_stage(out->checkpoint) >= STAGE_TAKING_OVER;
+	const bool is_chosen = js_text(js_get(row->shown, "at"));
+	if (js_is_object(js_get(out->spec, "promotion")) &&
+	    ((!is_chosen && (is_committed || row->refusal == RECOVERY_LOSS_NOT_ACCEPTED)) ||
+	     ((!row->error || row->refusal == RECOVERY_LOSS_NOT_ACCEPTED) &&
+	      is_same(&earlier, &row->promotion))))
+		return 0; /* a repeat; the job may end at any moment */
+	int err = row->error;
+	if (!err && is_committed)
+		err = why_set(why, OXE_INVAL, "volume \"%s\" is not a standby", out->subject);
+	/* One that takes its source over is part of a move, and goes on with its first backup. */
+	if (!err && !is_new && !js_true(js_get(out->spec, "keep_id")) &&
+	    !js_text(js_get(out->checkpoint, "backup_id"))) {
+		err = why_set(why, OXE_BUSY, "standby \"%s\" has not applied its first backup yet",
+			      out->subject);
+		why_hint(why, "see 'oxbow volume why %s'", out->subject);
+	}
 	if (!err)
-		err = volume_io_open(r->node, &v.id, &io, why);
-	if (err)
-		return err;
-	if (!volume_io_is_marked(&io) && !*at && !is_offline)
-		err = term_refresh(r->backups, &io.id, why);
-	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY,
-		   is_lost = !is_standby && term_is_lost(r->node, &io.id, &loss);
-	struct js *o = js_object();
-	(void)restore_job_find(r, &io.id, &job);
-	js_set_uuid(o, "id", &io.id);
-	js_set_text(o, "name", io.name);
-	js_set_bool(o, "is_standby", is_standby);
-	js_set_bool(o, "takes_over", is_lost || (is_standby && js_true(js_get(job.spec, "keep_id"))));
-	js_set_bool(o, "nothing_lost", false);
-	js_set_text(o, "target", is_lost ? loss.target : is_standby && *job.target ? job.target : NULL);
-	js_set_text(o, "cluster",
-		    is_lost ? loss.term.cluster : js_text(js_get(job.checkpoint, "active_cluster")));
-	for (size_t i = 0; i < ARRAY_COUNT(known); i++)
-		js_set_text(o, known[i], is_standby ? js_text(js_get(job.checkpoint, known[i])) : NULL);
-	js_set_bool(o, "alone", is_alone);
-	js_set_text(o, "at", *at ? at : NULL);
-	if (is_standby && (*at || !is_offline))
-		err = choice_add(r, &job, at, o, why);
-	struct js *run = NULL;
-	struct node_why refusal;
-	if (is_standby && !is_alone && !*at && !js_get(o, "refusal") && (err || is_offline) &&
-	    standby_group_choose(r, &job, NULL, "", 0, &run, &refusal) != 0)
-		js_set_text(o, "refusal", refusal.message);
-	if (run)
-		run_add(run, o);
-	js_free(run);
-	js_set_text(o, "target_error", err && err != OXE_BUSY ? why->message : NULL);
-	js_set_bool(o, "is_target_unreachable", job_error_is_temporary(err));
-	job_clear(&job);
-	if (err && *at) {
-		js_free(o);
-		return err;
+		err = history_note_promotion(r->node, &row->volume_id, why);
+	if (!err) {
+		struct promotion promotion = row->promotion;
+		/* It also tells one request from the next. */
+		promotion.requested_ms =
+			u64_max(rt_wall_ns(node_rt(r->node)) / NS_PER_MS, earlier.requested_ms + 1);
+		js_set(out->spec, "promotion", shape_encode(promotion_shape, &promotion, nullptr));
+		if (is_new) {
+			out->id = rt_random_uuid(node_rt(r->node));
+			if (out->checkpoint)
+				js_set(out->spec, "resumes", out->checkpoint);
+			out->checkpoint = nullptr;
+		}
+		err = is_new ? jobs_submit(r->jobs, out, &(bool){false}, why)
+			     : jobs_spec_set(r->jobs, &out->id, "promotion",
+					     js_copy(js_get(out->spec, "promotion")), why);
 	}
-	*why = (struct node_why){0};
-	*out = o;
-	return 0;
+	const struct uuid id = out->id;
+	job_clear(out);
+	return err ?: jobs_get(r->jobs, &id, out, why);
 }
 
-int promotion_take_back(struct restores *r, const struct volume_io *io, struct job *out, struct node_why *why)
+/* Takes the next term, and gives the backup that brings it to the target. OXE_NOENT: the volume was not taken over. */
+static int take_back(struct restores *r, const struct volume_io *io, struct job *out, struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1], volume[UUID_TEXT_LEN + 1];
 	struct term_loss loss;
@@ -283,4 +401,141 @@ int promotion_take_back(struct restores *r, const struct volume_io *io, struct j
 		 uuid_format(&request.id, (char[UUID_TEXT_LEN + 1]){0}));
 	err = backup_create(r->backups, &request, &created, why);
 	return err ? err : jobs_get(r->jobs, &request.id, out, why);
+}
+
+int promotion_check(struct restores *r, const struct uuid *volume_id, const char *name,
+		    const struct promotion_request *request, bool is_standby, bool is_taken_over,
+		    struct node_why *why)
+{
+	struct job job;
+	(void)restore_job_find(r, volume_id, &job);
+	const struct promotion earlier = promotion_of(&job);
+	const bool is_repeat =
+		js_get(job.spec, "promotion") && (!*request->at || strcmp(request->at, earlier.at) == 0 ||
+						  recovery_content_is(&earlier.row, request->at));
+	struct term_loss loss;
+	(void)term_is_lost(r->node, volume_id,
+			   &loss); /* it has a term also while the volume is being taken back */
+	const bool takes_back = !is_standby && !*request->at && (is_taken_over || loss.term.number);
+	int err = 0;
+	if (strcmp(job.kind, "demote") == 0 && !job_has_ended(&job)) {
+		err = why_set(why, OXE_BUSY, "volume \"%s\" is being demoted", name);
+		why_hint(why, "wait for that, or cancel it: oxbow job cancel %s",
+			 uuid_format(&job.id, (char[UUID_TEXT_LEN + 1]){}));
+	} else if (takes_back && is_taken_over && !request->accepts_loss) {
+		err = why_set(why, OXE_BUSY,
+			      "another cluster has taken %s over, and what was written there would be lost",
+			      name);
+		why_hint(why, "to accept that: oxbow volume promote %s --yes, or accept_loss in the API",
+			 name);
+		why->reason = recovery_reason(RECOVERY_LOSS_NOT_ACCEPTED);
+	} else if (!is_standby && !takes_back && !is_repeat) {
+		err = why_set(why, OXE_INVAL, "volume \"%s\" is not a standby", name);
+	}
+	job_clear(&job);
+	return err;
+}
+
+/* With r->lock. `row` is nullptr if the volume was no standby before the lock. */
+static int promote_locked(struct restores *r, const struct uuid *volume_id,
+			  const struct promotion_request *request, const struct promotion_row *row,
+			  struct job *out, struct node_why *why)
+{
+	struct standby_snapshot applied;
+	struct volume_io io;
+	int err = volume_io_open(r->node, volume_id, &io, why);
+	if (err)
+		return err;
+	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY;
+	if (!is_standby && volume_io_is_marked(&io))
+		return why_set(why, OXE_INVAL, "volume \"%s\" is not a standby", io.name);
+	err = promotion_check(r, &io.id, io.name, request, is_standby,
+			      !is_standby && term_is_lost(r->node, &io.id, nullptr), why);
+	if (err)
+		return err;
+	if (!is_standby) {
+		if (!*request->at && (err = take_back(r, &io, out, why)) != OXE_NOENT)
+			return err;
+		return restore_job_find(r, &io.id, out)
+			       ? 0
+			       : why_set(why, OXE_INVAL, "volume \"%s\" is not a standby",
+					 io.name); /* a repeat */
+	}
+	if (!row)
+		return why_set(why, OXE_NOTREADY, "volume \"%s\" has just become a standby", io.name);
+	if (!promotion_has_job(r, &io.id) &&
+	    (err = standby_snapshot_find(r->node, &io.id, &applied, why)) == 0 && uuid_is_nil(&applied.id)) {
+		err = why_set(why, OXE_BUSY, "standby \"%s\" has not applied its first backup yet", io.name);
+		why_hint(why, "see 'oxbow volume why %s'", io.name);
+	}
+	return err ?: promotion_begin(r, row, out, why);
+}
+
+static int volume_open(struct restores *r, const char *volume_ref, struct volume_io *io, struct node_why *why)
+{
+	struct volume_ref v;
+	return volume_resolve(r->node, volume_ref, &v, why) ?: volume_io_open(r->node, &v.id, io, why);
+}
+
+int restore_promote(struct restores *r, const char *volume_ref, const struct promotion_request *request,
+		    struct job *out, struct node_why *why)
+{
+	struct volume_io io;
+	*out = (struct job){};
+	int err = volume_open(r, volume_ref, &io, why);
+	if (err)
+		return err;
+	struct promotion_row row = {io.id};
+	const bool is_standby = io.marker.kind == INCOMPLETE_STANDBY;
+	node_facts_catch_up(r->node);
+	if (is_standby)
+		promotions_plan(r, request, &row, 1);
+	else /* it may have been taken over since this cluster last looked. Without the target, a repeat must still be answered */
+		(void)!term_refresh(r->backups, &io.id, &(struct node_why){});
+	fmutex_lock(&r->lock);
+	node_facts_catch_up(r->node);
+	/* Only its job tells a standby that was just promoted from a volume that never was one. */
+	err = node_facts(r->node) ? promote_locked(r, &io.id, request, is_standby ? &row : nullptr, out, why)
+				  : why_set(why, OXE_NOTREADY, "this node has not read the metastore yet");
+	fmutex_unlock(&r->lock);
+	js_free(row.shown);
+	return err;
+}
+
+int restore_promotion_plan(struct restores *r, const char *volume_ref,
+			   const struct promotion_request *request, struct js **out, struct node_why *why)
+{
+	struct volume_io io;
+	struct term_loss loss;
+	int err = volume_open(r, volume_ref, &io, why);
+	if (err)
+		return err;
+	if (io.marker.kind == INCOMPLETE_STANDBY) {
+		struct promotion_row row = {io.id};
+		promotions_plan(r, request, &row, 1);
+		if (!row.shown || (row.error && *request->at)) {
+			js_free(row.shown);
+			*why = row.why;
+			return row.error;
+		}
+		*out = row.shown;
+		return 0;
+	}
+	struct node_why cause;
+	if (!volume_io_is_marked(&io) && !*request->at && !request->is_offline)
+		err = term_refresh(r->backups, &io.id, &cause);
+	const bool is_lost = term_is_lost(r->node, &io.id, &loss);
+	*out = js_object();
+	js_set_uuid(*out, "id", &io.id);
+	js_set_text(*out, "name", io.name);
+	js_set_bool(*out, "is_standby", false);
+	js_set_bool(*out, "takes_over", is_lost);
+	js_set_bool(*out, "nothing_lost", false);
+	js_set_text(*out, "target", is_lost ? loss.target : nullptr);
+	js_set_text(*out, "cluster", is_lost ? loss.term.cluster : nullptr);
+	js_set_bool(*out, "alone", request->is_alone);
+	js_set_text(*out, "at", *request->at ? request->at : nullptr);
+	js_set_text(*out, "target_error", err && err != OXE_BUSY ? cause.message : nullptr);
+	js_set_bool(*out, "is_target_unreachable", job_error_is_temporary(err));
+	return 0;
 }

@@ -25,6 +25,7 @@
 #define SNAPSHOT_PREFIX                                                                                      \
 	STANDBY_SNAPSHOT_PREFIX /* then the backup's id, a dot, its time in ms, in hex, and a suffix */
 #define REPAIR_RETRY_NS (600 * NS_PER_S)
+#define SPACE_RETRY_NS	(300 * NS_PER_S)
 #define MOVE_LOOK_S	10u /* between the looks for the first point of a new site */
 #define NAMESAKES_MAX	64u
 #define NAMESAKE_LOOKS	5u /* one look in so many searches for them, which lists all volumes of the target */
@@ -115,18 +116,18 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 		volume_io_is_marked(&s->io) && (uuid_equal(&one.backup.id, &s->applied.backup.id)
 							? uuid_equal(&one.id, &s->applied.id)
 							: standby_group_holds(s->group, &one.backup.id));
-	if (uuid_is_nil(&one.id) || (is_needed && !s->has_final_backup) || !node_facts(s->io.node))
+	if (uuid_is_nil(&one.id) || (is_needed && s->status.stage < STAGE_TAKING_OVER) ||
+	    !node_facts(s->io.node))
 		return true;
 	if (!uuid_equal(&one.backup.id, &s->applied.backup.id) &&
-	    hand_over_is_passed_over(s->run, &s->io, &one.backup.id))
+	    hand_over_is_passed_over(&s->io, s->status.term, &one.backup.id))
 		sweep->passed_over = one;
 	else if (!is_needed && !snapshot->info.open_count)
 		id_push(&sweep->unneeded, &one.id);
 	return true;
 }
 
-/* Those that neither it nor its group needs. One that a client is reading stays until the next time. */
-static void snapshots_delete(const struct standby *s)
+void standby_snapshots_delete(const struct standby *s)
 {
 	char volume[UUID_TEXT_LEN + 1], id[UUID_TEXT_LEN + 1], ref[2 * UUID_TEXT_LEN + 2];
 	struct snapshot_sweep sweep = {.standby = s};
@@ -186,7 +187,7 @@ int standby_head_discard(struct standby *s, struct node_why *why)
 
 /* ---- following ---- */
 
-static const struct backup_info *backup_in(const struct backup_list *list, const struct uuid *id)
+const struct backup_info *standby_backup_in(const struct backup_list *list, const struct uuid *id)
 {
 	for (size_t i = 0; i < list->count; i++)
 		if (uuid_equal(&list->backups[i].id, id))
@@ -210,7 +211,7 @@ const struct backup_info *standby_backup_due(const struct backup_list *list,
 					     const struct standby_snapshot *applied,
 					     const struct backup_info *before)
 {
-	const struct backup_info *latest = NULL, *have = backup_in(list, &applied->backup.id);
+	const struct backup_info *latest = NULL, *have = standby_backup_in(list, &applied->backup.id);
 	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
 		if (b->is_complete && (!before || backup_age_compare(b, before) < 0) &&
 		    (!latest || backup_age_compare(b, latest) > 0))
@@ -230,13 +231,11 @@ const struct backup_info *standby_backup_due(const struct backup_list *list,
 /* `listed` is the backup with the applied one's id, or NULL. The checkpoint keeps the number for after its deletion. */
 static uint64_t applied_sequence(const struct standby *s, const struct backup_info *listed)
 {
-	const struct js *before = job_of(s->run)->checkpoint;
-	const struct uuid before_id = document_uuid(before, "backup_id");
 	if (s->applied.is_point)
 		return s->passed.sequence;
 	if (listed && is_applied(listed, &s->applied))
 		return listed->sequence;
-	return uuid_equal(&before_id, &s->applied.backup.id) ? document_u64(before, "backup_sequence") : 0;
+	return uuid_equal(&s->status.backup_id, &s->applied.backup.id) ? s->status.backup_sequence : 0;
 }
 
 /* The longest time between two of the scheduled backups in the list; 0 if it has fewer. */
@@ -273,72 +272,64 @@ static uint64_t overdue_s(const struct backup_list *list)
 }
 
 /* Notes from when its lag counts, by this site's clock. While its data stays the same, that time moves only if the clock is set back. */
-static void lag_begin_note(const struct standby *s, struct js *status, uint64_t now_ms)
+static void lag_begin_note(struct standby *s, uint64_t now_ms)
 {
-	const struct js *before = job_of(s->run)->checkpoint;
+	struct standby_status *status = &s->status;
 	const uint64_t data_ms = s->applied.is_point ? s->at.wall_ms : incarnation_ms(s->applied.backup);
-	uint64_t checked_ns = job_of(s->run)->created_wall_ns;
-	(void)js_time(js_get(before, "checked"), &checked_ns);
-	const uint64_t looked_ms = checked_ns / NS_PER_MS, begin_ms = document_u64(before, "lag_begin_ms");
+	const uint64_t looked_ms = u64_or(status->checked_ms, job_of(s->run)->created_wall_ns / NS_PER_MS),
+		       begin_ms = status->lag_begin_ms;
 	/* A backup is noted when it is found, which may be a whole interval after it came. */
 	const uint64_t unseen_ms =
 		s->applied.is_point
 			? 0
 			: u64_or(document_u64(job_of(s->run)->spec, "interval_s"), STANDBY_INTERVAL_S) * 1000;
-	js_set_u64(status, "data_ms", data_ms);
-	js_set_u64(status, "lag_begin_ms",
-		   begin_ms && data_ms == document_u64(before, "data_ms")
-			   ? begin_ms - u64_min(begin_ms - 1, looked_ms - u64_min(looked_ms, now_ms))
-			   : point_lag_begin_ms(data_ms, looked_ms - u64_min(looked_ms, unseen_ms), now_ms));
+	status->lag_begin_ms =
+		begin_ms && data_ms == status->data_ms
+			? begin_ms - u64_min(begin_ms - 1, looked_ms - u64_min(looked_ms, now_ms))
+			: point_lag_begin_ms(data_ms, looked_ms - u64_min(looked_ms, unseen_ms), now_ms);
+	status->data_ms = data_ms;
 }
 
-/* What users are shown. `due`: a backup that is about to be applied, or NULL. */
-static struct js *status_of(const struct standby *s, const struct backup_info *applied,
-			    const struct backup_info *due)
+void standby_status_note(struct standby *s, const struct backup_info *applied, const struct backup_info *due)
 {
-	const struct js *before = job_of(s->run)->checkpoint;
-	const struct uuid before_id = document_uuid(before, "backup_id");
-	const uint64_t now_wall_ns = rt_wall_ns(node_rt(s->io.node));
-	uint64_t since_wall_ns;
-	struct js *status = js_object();
-	bool has_applied = !uuid_is_nil(&s->applied.id);
-	js_set_uuid(status, "backup_id", &backup_of(s)->backup.id);
-	js_set_time(status, "point", s->applied.is_point ? s->at.wall_ms * NS_PER_MS : 0);
-	js_set_u64(status, "point_gap_ms", s->gap_ms);
-	js_set_bool(status, "points_have_ended", s->points_have_ended);
-	js_set_text(status, "backup",
-		    applied ? applied->name
-		    : has_applied && uuid_equal(&before_id, &backup_of(s)->backup.id)
-			    ? js_text(js_get(before, "backup"))
-			    : NULL);
-	/* Each cluster names a claim's volume after its own PersistentVolume, which is no rename to warn of. */
-	js_set_text(status, "source_name",
-		    !applied ? js_text(js_get(before, "source_name"))
-		    : *applied->claim && uuid_equal(&s->source_id, &s->io.id) ? NULL
-									      : applied->volume_name);
-	char set[UUID_TEXT_LEN + 1];
-	js_set_text(status, BACKUP_OPTION_SCHEDULE_SET,
-		    applied && backup_option_get(applied, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set))
-			    ? set
-			    : js_text(js_get(before, BACKUP_OPTION_SCHEDULE_SET)));
-	js_set_time(status, "backup_created", backup_of(s)->backup.created_wall_ns);
-	js_set_u64(status, "backup_sequence", applied_sequence(s, applied));
-	js_set_text(status, "applying", due ? due->name : NULL);
-	js_set_time(status, "checked", now_wall_ns);
-	lag_begin_note(s, status, now_wall_ns / NS_PER_MS);
-	js_set(status, "group", js_copy(s->group));
-	if (js_get(before, "namesakes"))
-		js_set_also(status, "namesakes", js_get(before, "namesakes"));
-	static const char *const kept[] = {"successor_id",   "term",	   "active_cluster",
-					   "handed_over_id", "taken_from", "nothing_lost"};
-	for (size_t i = 0; i < ARRAY_COUNT(kept); i++)
-		js_set(status, kept[i],
-		       js_get(before, kept[i]) ? js_copy(js_get(before, kept[i])) : js_null());
-	if (due) /* neither a retry nor a still newer backup makes it less behind */
-		js_set_time(status, "applying_since",
-			    js_time(js_get(before, "applying_since"), &since_wall_ns) ? since_wall_ns
-										      : now_wall_ns);
-	return status;
+	struct standby_status *status = &s->status;
+	const struct incarnation backup = backup_of(s)->backup;
+	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS;
+	status->backup_sequence = applied_sequence(s, applied);
+	if (applied || uuid_is_nil(&s->applied.id) || !uuid_equal(&status->backup_id, &backup.id))
+		snprintf(status->backup, sizeof(status->backup), "%s", applied ? applied->name : "");
+	if (applied) {
+		char set[sizeof(status->schedule_set)];
+		/* Each cluster names a claim's volume after its own PersistentVolume, which is no rename to warn of. */
+		snprintf(status->source_name, sizeof(status->source_name), "%s",
+			 *applied->claim && uuid_equal(&s->source_id, &s->io.id) ? "" : applied->volume_name);
+		if (backup_option_get(applied, BACKUP_OPTION_SCHEDULE_SET, set, sizeof(set)))
+			memcpy(status->schedule_set, set, sizeof(set));
+	}
+	status->backup_id = backup.id;
+	status->backup_created_ms = incarnation_ms(backup);
+	status->point_ms = s->applied.is_point ? s->at.wall_ms : 0;
+	status->point_gap_ms = s->gap_ms;
+	status->points_have_ended = s->points_have_ended;
+	snprintf(status->applying, sizeof(status->applying), "%s", due ? due->name : "");
+	/* Neither a retry nor a still newer backup makes it less behind. */
+	status->applying_since_ms = due ? u64_or(status->applying_since_ms, now_ms) : 0;
+	lag_begin_note(s, now_ms);
+	status->checked_ms = now_ms;
+}
+
+struct js *standby_checkpoint(const struct standby *s)
+{
+	struct js *checkpoint = standby_status_encode(&s->status, job_of(s->run)->checkpoint);
+	js_set(checkpoint, "group", js_copy(s->group));
+	if (s->namesakes)
+		js_set_also(checkpoint, "namesakes", s->namesakes);
+	return checkpoint;
+}
+
+int standby_store(struct standby *s, struct node_why *why)
+{
+	return job_checkpoint(s->run, standby_checkpoint(s), why);
 }
 
 static void group_hold(const struct standby *s)
@@ -350,9 +341,10 @@ static void group_hold(const struct standby *s)
 int standby_advanced(struct standby *s, struct node_why *why)
 {
 	group_hold(s);
-	const int err = job_checkpoint(s->run, status_of(s, NULL, NULL), why);
+	standby_status_note(s, NULL, NULL);
+	const int err = standby_store(s, why);
 	if (!err)
-		snapshots_delete(s);
+		standby_snapshots_delete(s);
 	return err;
 }
 
@@ -410,7 +402,7 @@ int standby_head_fill(struct standby *s, const struct backup_info *due, struct n
 	return err;
 }
 
-static int backup_apply(struct standby *s, const struct backup_info *due, struct node_why *why)
+int standby_backup_apply(struct standby *s, const struct backup_info *due, struct node_why *why)
 {
 	const struct standby_snapshot content = {
 		.backup = incarnation_of_ms(due->id, incarnation_ms(INCARNATION_OF(due)))};
@@ -478,7 +470,7 @@ static int backup_reapply(struct standby *s, const struct backup_info *applied, 
 /* A failure stops neither the following nor a promotion. The volume's health goes on showing the damage. */
 static void damage_repair(struct standby *s, const struct backup_list *list)
 {
-	const struct backup_info *applied = backup_in(list, &s->applied.backup.id);
+	const struct backup_info *applied = standby_backup_in(list, &s->applied.backup.id);
 	struct node *n = s->io.node;
 	struct scrub_record scrub;
 	struct node_why why;
@@ -497,7 +489,7 @@ static void damage_repair(struct standby *s, const struct backup_list *list)
 		return;
 	}
 	s->repaired_scrub_ms = scrub.finished_ms;
-	snapshots_delete(s);
+	standby_snapshots_delete(s);
 	LOG_INFO("standby.repaired", "the standby fetched its damaged blocks again",
 		 F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name));
 	/* If this fails, the daily scrub of a damaged volume notices. */
@@ -511,11 +503,11 @@ static const char *known_name(const struct backup_info *b)
 }
 
 /*
- * Notes in `status` the volume that has taken the source's place under `name`: one that is backed up under it only since the source last was.
+ * Notes the volume that has taken the source's place under `name`: one that is backed up under it only since the source last was.
  * One that had the name before is a mere namesake. Those go into `namesakes`, because retention deletes the backups that show it.
  */
 static int name_successor_seek(struct standby *s, const struct backup_list *own, const char *name,
-			       struct js *namesakes, struct js *status, struct node_why *why)
+			       struct js *namesakes, struct node_why *why)
 {
 	const struct backup_info *successor = NULL;
 	struct backup_list all = {0};
@@ -531,7 +523,7 @@ static int name_successor_seek(struct standby *s, const struct backup_list *own,
 		char id[UUID_TEXT_LEN + 1];
 		const struct uuid *volume_id = &all.backups[first].volume_id;
 		const struct backup_info *newest = NULL;
-		bool is_namesake = document_is(js_get(status, "namesakes"), uuid_format(volume_id, id), name);
+		bool is_namesake = document_is(s->namesakes, uuid_format(volume_id, id), name);
 		for (; end < all.count && uuid_equal(&all.backups[end].volume_id, volume_id); end++) {
 			const struct backup_info *b = &all.backups[end];
 			const bool has_name = strcmp(known_name(b), name) == 0;
@@ -553,14 +545,13 @@ static int name_successor_seek(struct standby *s, const struct backup_list *own,
 		history_is_standby(s->io.node, &successor->volume_id) &&
 		strcmp(known_name(standby_backup_due(own, &(struct standby_snapshot){0}, NULL)), name) != 0;
 	if (successor && !is_covered)
-		js_set_uuid(status, "successor_id", &successor->volume_id);
+		s->status.successor_id = successor->volume_id;
 	backup_list_free(&all);
 	return err;
 }
 
 /* Also under the source's first name: a volume that was set aside for a restored one may still be backed up, under its new name. */
-static int successor_seek(struct standby *s, const struct backup_list *own, struct js *status,
-			  struct node_why *why)
+static int successor_seek(struct standby *s, const struct backup_list *own, struct node_why *why)
 {
 	const struct backup_info *latest = standby_backup_due(own, &(struct standby_snapshot){0}, NULL);
 	char first_name[BACKUP_NAME_SIZE];
@@ -568,40 +559,65 @@ static int successor_seek(struct standby *s, const struct backup_list *own, stru
 		return 0;
 	snprintf(first_name, sizeof(first_name), "%s", document_text(job_of(s->run)->spec, "backup"));
 	struct js *namesakes = js_object();
-	js_set_text(status, "successor_id", NULL);
-	int err = name_successor_seek(s, own, known_name(latest), namesakes, status, why);
+	const struct uuid known_id = s->status.successor_id;
+	s->status.successor_id = (struct uuid){0};
+	int err = name_successor_seek(s, own, known_name(latest), namesakes, why);
 	/* The target's follower gives that volume a standby and the name, and reports this one if its source is gone. */
 	const bool is_followed = uuid_equal(&s->source_id, &s->io.id) &&
 				 document_find(node_facts(s->io.node), DOCUMENT_STANDBY, s->target_name);
 	if (is_followed)
-		js_set_text(status, "successor_id", NULL);
+		s->status.successor_id = (struct uuid){0};
 	if (!err && !is_followed && *first_name && !*latest->claim &&
 	    strcmp(first_name, latest->volume_name) != 0)
-		err = name_successor_seek(s, own, first_name, namesakes, status, why);
-	js_set(status, "namesakes", namesakes);
+		err = name_successor_seek(s, own, first_name, namesakes, why);
+	js_free(err ? namesakes : s->namesakes);
+	if (err)
+		s->status.successor_id = known_id;
+	else
+		s->namesakes = namesakes;
 	return err;
 }
 
-static void group_update(struct standby *s, const struct backup_list *list)
+int standby_source_list(struct standby *s, struct backup_list *list, struct node_why *why)
 {
-	struct js *now = standby_group_read(list, s->group);
+	struct objects_why cause;
+	/* Anew each time, because an open target goes on working with settings that no longer open it. */
+	struct backup_target *target = NULL;
+	int err = *s->target_name
+			  ? backup_target_open(s->restores->backups, s->target_name, s->run, &target, why)
+			  : why_set(why, OXE_NOENT,
+				    "the standby had stopped following, and no target lists its backup");
+	s->target = target;
+	if (!err)
+		err = restore_target_failed(s->run, target_list(target->target, &s->source_id, list, &cause),
+					    &cause, why);
+	if (!err && !list->count)
+		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of the standby's source",
+			      s->target_name);
+	s->is_target_at_fault = err != 0;
+	s->was_listed = !err;
+	if (!s->applied.is_point)
+		s->applied.sequence = applied_sequence(s, standby_backup_in(list, &s->applied.backup.id));
+	if (err)
+		return err;
+	take_over_look(&s->status, list);
+	struct js *group = standby_group_read(list, s->group);
 	js_free(s->group);
-	s->group = now;
+	s->group = group;
 	standby_group_look(s->restores, job_of(s->run), s->group);
 	group_hold(s);
+	return 0;
 }
 
 /* As standby_backup_due, but it neither skips the group's latest whole run nor goes beyond one that is not whole. */
 static const struct backup_info *backup_next(struct standby *s, const struct backup_list *list)
 {
 	struct uuid agreed_id;
-	if (standby_is_to_be_promoted(s))
-		return s->is_pinned ? NULL : standby_backup_due(list, &s->applied, NULL);
 	standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &s->pending_id);
-	const struct backup_info *agreed = backup_in(list, &agreed_id),
-				 *have = backup_in(list, &s->applied.backup.id),
+	const struct backup_info *agreed = standby_backup_in(list, &agreed_id),
+				 *have = standby_backup_in(list, &s->applied.backup.id),
 				 *due = standby_backup_due(list, &s->applied,
-							   backup_in(list, &s->pending_id));
+							   standby_backup_in(list, &s->pending_id));
 	if (due && agreed && (!have || backup_age_compare(agreed, have) > 0) &&
 	    agreed->created_wall_ns > s->applied.backup.created_wall_ns + NS_PER_MS)
 		return agreed;
@@ -627,7 +643,7 @@ static int look_await(struct standby *s, uint64_t ns, struct node_why *why)
 	return err;
 }
 
-static void target_release(struct standby *s)
+void standby_target_release(struct standby *s)
 {
 	backup_target_close(s->target);
 	s->target = NULL;
@@ -646,7 +662,7 @@ static int points_await(struct standby *s, uint64_t ns, struct node_why *why)
 			break;
 		err = standby_points_follow(s, why);
 	}
-	target_release(s);
+	standby_target_release(s);
 	if (err && s->is_target_at_fault) /* the next look finds a backup to go on with, or reports it */
 		return job_check(s->run, why);
 	return err || standby_is_to_be_promoted(s)
@@ -659,8 +675,8 @@ static int points_look(struct standby *s, const struct backup_list *list, const 
 		       struct node_why *why)
 {
 	const struct uuid before_id = backup_of(s)->backup.id;
-	int err = s->is_pinned ? 0 : standby_points_look(s, list, due, why);
-	const struct backup_info *passed = backup_in(list, &backup_of(s)->backup.id);
+	int err = standby_points_look(s, list, due, why);
+	const struct backup_info *passed = standby_backup_in(list, &backup_of(s)->backup.id);
 	if (!err && passed && !uuid_equal(&passed->id, &before_id))
 		err = labels_follow(s, passed, why);
 	s->pending_id = (struct uuid){0};
@@ -671,88 +687,50 @@ static int points_look(struct standby *s, const struct backup_list *list, const 
 	return *due ? 0 : err;
 }
 
-/* Looks at the target once, and applies the latest backup if that is new. If it cannot be read, a promotion applies the latest that can,
- * and the error is still returned. */
+int standby_look_finish(struct standby *s, const struct backup_list *list, bool seeks_successor,
+			struct node_why *why)
+{
+	group_hold(s);
+	if (!js_is_object(s->group)) /* a group must first hear of the new snapshot */
+		standby_snapshots_delete(s);
+	damage_repair(s, list);
+	const struct backup_info *applied = standby_backup_in(list, &backup_of(s)->backup.id);
+	if (uuid_equal(&s->source_id, &s->io.id))
+		restore_claim_follow(s->restores, &s->io.id, applied);
+	standby_status_note(s, applied, NULL);
+	s->status.overdue_s = overdue_s(list);
+	s->status.schedule_gap_s = schedule_gap_s(list);
+	int err = seeks_successor ? successor_seek(s, list, why) : 0;
+	if (!err)
+		err = standby_store(s, why);
+	if (!err && js_is_object(s->group))
+		standby_snapshots_delete(s);
+	return err;
+}
+
+/* Looks at the target once, and applies what is new. It leaves the target open unless it fails. */
 static int catch_up(struct standby *s, struct node_why *why)
 {
 	struct backup_list list = {0};
 	struct objects_why cause;
-	struct node_why latest_why;
-	int latest_err = 0;
-	/* Anew each time, because an open target goes on working with settings that no longer open it. */
-	struct backup_target *target;
-	int err = backup_target_open(s->restores->backups, s->target_name, s->run, &target, why);
-	s->target = target;
-	if (!err)
-		err = restore_target_failed(
-			s->run, target_list(s->target->target, &s->source_id, &list, &cause), &cause, why);
-	if (!err && !list.count)
-		err = why_set(why, OXE_NOENT, "target \"%s\" lists no backup of the standby's source",
-			      s->target_name);
-	s->is_target_at_fault = err != 0;
-	s->was_listed = !err;
-	if (!err) {
-		take_over_look(s->run, &list);
-		if (!s->is_pinned) /* its claim must stay */
-			group_update(s, &list);
-	}
-	if (!s->applied.is_point)
-		s->applied.sequence = applied_sequence(s, backup_in(&list, &s->applied.backup.id));
-	const bool has_news = !err && standby_backup_due(&list, &s->applied, NULL);
 	const struct backup_info *due = NULL;
+	int err = standby_source_list(s, &list, why);
+	const bool has_news = !err && standby_backup_due(&list, &s->applied, NULL);
 	if (!err)
 		err = points_look(s, &list, &due, why);
-	for (; due; due = standby_backup_due(&list, &s->applied, due)) {
+	if (due) {
 		s->is_target_at_fault = false;
-		err = job_checkpoint(s->run, status_of(s, backup_in(&list, &backup_of(s)->backup.id), due),
-				     why);
-		if (!err)
-			err = backup_apply(s, due, why);
-		if (!err || !s->is_target_at_fault || job_error_is_temporary(err) ||
-		    !standby_is_to_be_promoted(s))
-			break;
-		if (!latest_err) {
-			latest_err = err;
-			latest_why = *why;
-		}
+		standby_status_note(s, standby_backup_in(&list, &backup_of(s)->backup.id), due);
+		err = standby_store(s, why) ?: standby_backup_apply(s, due, why);
 	}
 	if (!err && due) { /* the points after it */
 		group_hold(s);
-		job_result(s->run, status_of(s, due, NULL));
+		standby_status_note(s, due, NULL);
+		job_result(s->run, standby_checkpoint(s));
 		err = standby_points_look(s, &list, &due, why);
 	}
-	if (!err) {
-		group_hold(s);
-		if (!js_is_object(s->group)) /* a group must first hear of the new snapshot */
-			snapshots_delete(s);
-		damage_repair(s, &list);
-		if (uuid_equal(&s->source_id, &s->io.id))
-			restore_claim_follow(s->restores, &s->io.id,
-					     backup_in(&list, &backup_of(s)->backup.id));
-		struct js *status = status_of(s, backup_in(&list, &backup_of(s)->backup.id), NULL);
-		js_set_u64(status, "overdue_s", overdue_s(&list));
-		js_set_u64(status, "schedule_gap_s", schedule_gap_s(&list));
-		if (s->looks++ % NAMESAKE_LOOKS == 0 || has_news || standby_is_to_be_promoted(s))
-			err = successor_seek(s, &list, status, why);
-		if (err)
-			js_free(status);
-		else
-			err = job_checkpoint(s->run, status, why);
-		if (!err && js_is_object(s->group))
-			snapshots_delete(s);
-	}
-	if (latest_err && (!err || s->is_target_at_fault)) {
-		s->is_target_at_fault = true;
-		err = latest_err;
-		*why = latest_why;
-	}
-	const uint64_t applied_ns = s->applied.backup.created_wall_ns + NS_PER_MS - 1; /* at the latest */
-	if (!err && standby_is_to_be_promoted(s) &&
-	    backup_newer_has_vanished(s->target, &s->source_id, applied_ns)) {
-		s->is_target_at_fault = true;
-		err = why_set(why, OXE_NOENT, "the source's last backup has vanished from target %s",
-			      s->target_name);
-	}
+	if (!err)
+		err = standby_look_finish(s, &list, s->looks++ % NAMESAKE_LOOKS == 0 || has_news, why);
 	if (!err && s->may_be_cut && s->at.wall_ms) {
 		uint64_t good_ms;
 		err = restore_target_failed(
@@ -760,55 +738,44 @@ static int catch_up(struct standby *s, struct node_why *why)
 		if (good_ms)
 			err = why_set(why, OXE_CORRUPT, "the restore point after %s is missing or damaged",
 				      js_time_format(good_ms * NS_PER_MS, (char[JS_TIME_MAX]){0}));
-		s->is_target_at_fault = err != 0;
 	}
-	if (!err && list.count && list.backups[0].is_log_damaged) {
-		s->is_target_at_fault = true;
+	if (!err && list.backups[0].is_log_damaged)
 		err = why_set(why, OXE_CORRUPT, BACKUP_LOG_DAMAGED_FORMAT,
 			      list.backups[list.count - 1].volume_name);
-	}
 	backup_list_free(&list);
-	if (err || standby_is_to_be_promoted(s))
-		target_release(s);
+	if (err)
+		standby_target_release(s);
 	return err;
 }
 
-/* ---- promotion ---- */
-
-static bool target_has_backup(struct target *target, const struct uuid *backup_id, struct uuid *volume_id)
+static uint64_t space_bytes(const struct node *n)
 {
-	struct backup_list volumes = {0};
-	bool is_found = false;
-	const size_t count = target_list_volumes(target, &volumes, NULL) == 0 ? volumes.count : 0;
-	for (size_t i = 0; i < count && !is_found; i++) {
-		struct backup_list list = {0};
-		*volume_id = volumes.backups[i].volume_id;
-		is_found = target_list(target, volume_id, &list, NULL) == 0 && backup_in(&list, backup_id);
-		backup_list_free(&list);
-	}
-	backup_list_free(&volumes);
-	return is_found;
+	const struct fact_pool *pool;
+	uint64_t bytes = 0;
+	if (node_facts(n))
+		list_for_each (pool, &node_facts(n)->pools, link)
+			bytes += pool->size_bytes + pool->free_bytes;
+	return bytes;
 }
 
-/* For a standby whose job is gone: the target that has its backup also says which volume it followed. */
-static void source_seek(struct standby *s)
+/* Half of a change is of no use and keeps the pool full. Fetching it again is of none either, until there is more space. */
+static void space_await(struct standby *s, struct node_why *why)
 {
-	struct backups *b = s->restores->backups;
-	char name[POOL_NAME_MAX + 1] = "";
+	struct node *n = s->io.node;
+	const uint64_t until_ns = rt_now_ns(node_rt(n)) + SPACE_RETRY_NS;
 	struct node_why ignored;
-	const char *next;
-	while (!*s->target_name && !job_check(s->run, &ignored) && (next = backup_target_next(b, name))) {
-		struct backup_target *t = NULL;
-		snprintf(name, sizeof(name), "%s", next);
-		if (backup_target_open(b, name, NULL, &t, &ignored) == 0 &&
-		    target_has_backup(t->target, &s->applied.backup.id, &s->source_id))
-			memcpy(s->target_name, name, sizeof(name));
-		backup_target_close(t);
-	}
+	if (uuid_is_nil(&s->applied.id) || standby_head_discard(s, &ignored))
+		return;
+	why_hint(why, "free some space or grow the pool ('oxbow pool list'); until then it keeps its last "
+		      "whole state");
+	job_waiting(s->run, why);
+	while (rt_now_ns(node_rt(n)) < until_ns && space_bytes(n) <= s->space_bytes &&
+	       !standby_is_to_be_promoted(s))
+		if (job_sleep(s->run, NS_PER_S, &ignored))
+			return;
 }
 
-/* Goes back to a backup that it has kept for its group. OXE_NOENT: it has no such snapshot. */
-static int held_apply(struct standby *s, const struct uuid *backup_id, struct node_why *why)
+int standby_held_apply(struct standby *s, const struct uuid *backup_id, struct node_why *why)
 {
 	struct snapshot_search held = {.backup_id = *backup_id};
 	if (uuid_equal(&s->applied.backup.id, backup_id))
@@ -830,300 +797,83 @@ static int held_apply(struct standby *s, const struct uuid *backup_id, struct no
 	return err ? err : snapshot_renew(s, &held.found, why);
 }
 
-static int source_list(struct standby *s, struct backup_list *list, struct node_why *why)
-{
-	struct objects_why cause;
-	int err = backup_target_open(s->restores->backups, s->target_name, s->run, &s->target, why);
-	if (!err)
-		err = restore_target_failed(
-			s->run, target_list(s->target->target, &s->source_id, list, &cause), &cause, why);
-	s->was_listed = !err;
-	if (!err)
-		take_over_look(s->run, list);
-	return err;
-}
-
-/* In place of catch_up, for a promotion to a backup that the user chose. No other will do. */
-static int chosen_apply(struct standby *s, const struct uuid *chosen_id, struct node_why *why)
-{
-	struct backup_list list = {0};
-	int err = source_list(s, &list, why);
-	const struct backup_info *chosen = backup_in(&list, chosen_id);
-	if (!err && !chosen) {
-		err = why_set(why, OXE_NOENT, "the backup that was chosen for the promotion is gone");
-		why_hint(why, "choose another: oxbow volume promote %s --at BACKUP", s->io.name);
-	}
-	if (!err && standby_group_holds(s->group, chosen_id) &&
-	    (err = held_apply(s, chosen_id, why)) == OXE_NOENT)
-		err = 0;
-	if (!err && !is_applied(chosen, &s->applied))
-		err = backup_apply(s, chosen, why);
-	if (!err) {
-		group_hold(s);
-		err = job_checkpoint(s->run, status_of(s, chosen, NULL), why);
-	}
-	if (!err)
-		snapshots_delete(s);
-	s->is_target_at_fault = !chosen && uuid_equal(&s->applied.backup.id, chosen_id);
-	backup_list_free(&list);
-	target_release(s);
-	return err;
-}
-
-/* The same for a restore point. */
-static int chosen_point_apply(struct standby *s, uint64_t point_ms, struct node_why *why)
-{
-	struct backup_list list = {0};
-	int err = source_list(s, &list, why);
-	if (!err)
-		err = standby_point_seek(s, &list, point_ms, false, why);
-	if (!err && s->at.wall_ms != point_ms)
-		err = why_set(why, OXE_NOENT, "the restore point that was chosen for the promotion is gone");
-	if (!err)
-		job_result(s->run, status_of(s, backup_in(&list, &backup_of(s)->backup.id), NULL));
-	s->is_target_at_fault = err && s->at.wall_ms == point_ms;
-	backup_list_free(&list);
-	target_release(s);
-	return err;
-}
-
-/* A run of its group that it has as a snapshot. */
-static int held_run_apply(struct standby *s, const struct js *run, struct node_why *why)
-{
-	const struct uuid id = document_uuid(run, "backup_id");
-	const int err = held_apply(s, &id, why);
-	if (!err && js_true(js_get(run, "is_point")))
-		s->at.wall_ms = document_u64(run, "ms"); /* an empty point has no snapshot of its own */
-	return err;
-}
-
-/* Applies the group's run: from the target, or else one that all members have. Leaves *run NULL if no other volume has to match this one.
- * `missed` gets the reason why a newer backup was or may have been left out, or stays. */
-static int run_apply(struct standby *s, const char *at, struct js **run, struct node_why *missed,
-		     struct node_why *why)
-{
-	struct backup_list list = {0};
-	struct backup_target *target;
-	struct objects_why cause;
-	struct job job = *job_of(s->run); /* with a copy of what is read after suspending */
-	job.spec = js_copy(job.spec);
-	job.checkpoint = status_of(s, NULL, NULL);
-	/* Not as an API request does: a node admits few of those, and a refusal would pass for an unreachable target. */
-	int target_err = backup_target_open(s->restores->backups, s->target_name, s->run, &target, missed);
-	if (!target_err)
-		target_err = restore_target_failed(
-			s->run, target_list(target->target, &s->source_id, &list, &cause), &cause, missed);
-	backup_target_close(target);
-	int err = target_err ? 0 : standby_group_choose(s->restores, &job, &list, at, 0, run, why);
-	if (*run) {
-		const struct uuid id = document_uuid(*run, "backup_id");
-		const struct backup_info *latest =
-			standby_backup_due(&list, &(struct standby_snapshot){0}, NULL);
-		const uint64_t point_ms = js_true(js_get(*run, "is_point")) ? document_u64(*run, "ms") : 0;
-		if (!*at && latest && !uuid_equal(&latest->id, &id) &&
-		    latest->created_wall_ns / NS_PER_MS >= point_ms)
-			why_set(missed, OXE_DIFFERS, "not all volumes of its group have backup %s",
-				latest->name);
-		group_update(s, &list);
-		take_over_look(s->run, &list);
-		s->was_listed = true;
-		target_err = uuid_is_nil(&id)	     ? chosen_point_apply(s, point_ms, missed)
-			     : backup_in(&list, &id) ? chosen_apply(s, &id, missed)
-						     : held_run_apply(s, *run, missed);
-	}
-	if (target_err && !(err = job_check(s->run, why))) {
-		const bool had_run = *run;
-		js_free(*run);
-		s->was_listed = had_run;
-		err = standby_group_choose(s->restores, &job, NULL, at, 0, run, why);
-		if (had_run && !*run) {
-			*why = *missed;
-			err = target_err;
-		}
-		if (*run && (err = held_run_apply(s, *run, why)) == 0 && !s->applied.is_point) {
-			struct js *status = status_of(s, NULL, NULL);
-			js_set_text(status, "backup", document_text(*run, "backup"));
-			job_result(s->run, status);
-		}
-	}
-	backup_list_free(&list);
-	job_clear(&job);
-	return err;
-}
-
-/* Stores the claim on `run`, or withdraws it if that is NULL. */
-static int claim_store(struct standby *s, const struct js *run, struct node_why *why)
-{
-	if (!js_is_object(s->group) || (!run && !js_text(js_get(s->group, "claim"))))
-		return 0;
-	js_set_text(s->group, "claim", run ? document_text(run, "run") : NULL);
-	return job_checkpoint(s->run, status_of(s, NULL, NULL), why);
-}
-
-/* F4. If this pins it, it holds the run at which all members are promoted. */
-static int group_match(struct standby *s, const struct uuid *chosen_id, uint64_t point_ms,
-		       struct node_why *missed, struct node_why *why)
-{
-	char at[UUID_TEXT_LEN + 1] = "";
-	struct js *run = NULL;
-	if (point_ms)
-		standby_group_point_name(point_ms, at);
-	else if (!uuid_is_nil(chosen_id))
-		uuid_format(chosen_id, at);
-	/* One that has looked at its target, and found no group, need not wait for an unreachable target twice. */
-	const bool may_be_grouped =
-		js_is_object(s->group) || !js_get(job_of(s->run)->checkpoint, "group") || *at;
-	int err = may_be_grouped && *s->target_name &&
-				  !js_true(js_get(js_get(job_of(s->run)->spec, "promotion"), "alone"))
-			  ? run_apply(s, at, &run, missed, why)
-			  : 0;
-	if (!err)
-		err = claim_store(s, run, why);
-	if (!err && run && (err = standby_group_claim_check(s->restores, job_of(s->run), s->group, why)) != 0)
-		(void)!claim_store(s, NULL, &(struct node_why){0}); /* or both might wait for ever */
-	s->is_pinned = run;
-	js_free(run);
-	return err;
-}
-
-static int promote(struct standby *s, struct node_why *why)
-{
-	struct node_why missed = {
-		.message = "the standby had stopped following, and no target lists its backup"};
-	source_seek(s);
-	bool has_target = *s->target_name;
-	const struct uuid chosen_id = document_uuid(js_get(job_of(s->run)->spec, "promotion"), "backup_id");
-	struct node_why left_out = {0};
-	uint64_t point_ns;
-	const uint64_t point_ms =
-		js_time(js_get(js_get(job_of(s->run)->spec, "promotion"), "point"), &point_ns)
-			? point_ns / NS_PER_MS
-			: 0;
-	int err = group_match(s, &chosen_id, point_ms, &left_out, why);
-	if (err)
-		return err;
-	const bool was_grouped = js_is_object(s->group);
-	if (s->is_pinned && *left_out.message)
-		missed = left_out;
-	else if (point_ms)
-		err = s->is_pinned ? 0 : chosen_point_apply(s, point_ms, &missed);
-	else if (!uuid_is_nil(&chosen_id))
-		err = s->is_pinned ? 0 : chosen_apply(s, &chosen_id, &missed);
-	else if (has_target)
-		err = catch_up(s, &missed);
-	if (!was_grouped &&
-	    js_is_object(s->group)) /* it has just found the first run of a group, and begins again */
-		return job_check(s->run, why);
-	const char *successor_id = document_text(job_of(s->run)->checkpoint, "successor_id");
-	bool is_current = has_target && !err && !*successor_id && !(s->is_pinned && *left_out.message);
-	if (!err && *successor_id)
-		why_set(&missed, OXE_DIFFERS, STANDBY_REPLACED_FORMAT, successor_id);
-	if (err && (!s->is_target_at_fault || uuid_is_nil(&s->applied.id))) {
-		*why = missed;
-		return err;
-	}
-	err = job_check(s->run, why);
-	if (!err && uuid_is_nil(&s->applied.id))
-		err = why_set(why, OXE_NOENT, "standby \"%s\" has no complete backup", s->io.name);
-	if (!err)
-		err = standby_head_discard(s, why);
-	if (err)
-		return err;
-
-	struct js *result = status_of(s, NULL, NULL);
-	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS,
-		       applied_ms = document_u64(result, "lag_begin_ms");
-	js_set_u64(result, "lag_s", (u64_max(now_ms, applied_ms) - applied_ms) / 1000);
-	js_set_text(result, "not_caught_up", is_current ? NULL : missed.message);
-	const char *first_name = document_text(job_of(s->run)->spec, "backup"),
-		   *name = document_text(result, "source_name");
-	const bool has_present_name =
-		document_is(js_get(job_of(s->run)->spec, "source_now"), "name", first_name);
-	js_set_text(result, "source_renamed_from",
-		    !has_present_name && *first_name && *name && strcmp(first_name, name) != 0 ? first_name
-											       : NULL);
-	struct scrub_record scrub;
-	scrub_record_load(s->io.node, &s->io.id, &scrub);
-	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;
-	js_set_bool(result, "has_damaged_blocks",
-		    !was_repaired && (scrub.last.unreadable_bytes || scrub.has_lost_blocks));
-	if (has_target)
-		err = backup_target_take_over(s->restores->backups, s->target_name, why);
-	if (!err && has_target && uuid_equal(&s->source_id, &s->io.id)) {
-		s->has_final_backup = true;
-		snapshots_delete(s); /* so that the result can name a hand-over that was passed over */
-		err = take_over_begin(s->restores, s->run, s->target_name, &s->applied, backup_of(s)->backup,
-				      s->was_listed, result, why);
-	}
-	if (err) {
-		js_free(result);
-		return err;
-	}
-	err = restore_volume_complete(s->run, &s->io, result, why);
-	if (!err)
-		LOG_AT(is_current ? LOG_LEVEL_INFO : LOG_LEVEL_WARN, "standby.promoted",
-		       is_current ? "standby promoted" : "standby promoted without a final catch-up",
-		       F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name),
-		       F_UUID("backup", &backup_of(s)->backup.id));
-	return err;
-}
-
 /* The checkpoint may be older than the snapshot. The next look mends that. */
 static void position_load(struct standby *s)
 {
-	const struct js *status = job_of(s->run)->checkpoint;
-	uint64_t created_wall_ns = 0;
-	(void)js_time(js_get(status, "backup_created"), &created_wall_ns);
+	const struct js *checkpoint = job_of(s->run)->checkpoint ?: js_get(job_of(s->run)->spec, "resumes"),
+			*group = js_get(checkpoint, "group"), *namesakes = js_get(checkpoint, "namesakes");
+	standby_status_decode(checkpoint, &s->status);
+	s->group = group ? js_copy(group) : js_null();
+	s->namesakes = namesakes ? js_copy(namesakes) : NULL;
 	s->passed = (struct standby_snapshot){
-		.backup = incarnation_of_ms(document_uuid(status, "backup_id"), created_wall_ns / NS_PER_MS),
-		.sequence = document_u64(status, "backup_sequence")};
-	s->gap_ms = document_u64(status, "point_gap_ms");
+		.backup = incarnation_of_ms(s->status.backup_id, s->status.backup_created_ms),
+		.sequence = s->status.backup_sequence};
+	s->gap_ms = s->status.point_gap_ms;
 	standby_position_find(s, NULL);
+}
+
+static int standby_work(struct standby *s, struct node_why *why)
+{
+	int err = restore_volume_open(s->restores, s->run, INCOMPLETE_STANDBY, NULL, &s->io, why);
+	if (err)
+		return err;
+	if (volume_io_is_marked(&s->io))
+		err = standby_snapshot_find(s->io.node, &s->io.id, &s->applied, why);
+	position_load(s);
+	const bool is_of_other_marker = !uuid_is_nil(&s->status.marker_id) &&
+					!uuid_equal(&s->status.marker_id, &s->io.marker.snapshot_id);
+	if (!is_of_other_marker || !standby_is_to_be_promoted(s))
+		s->status.marker_id = s->io.marker.snapshot_id;
+	const bool is_resumed = !job_of(s->run)->checkpoint && js_get(job_of(s->run)->spec, "resumes");
+	if (!err && volume_io_is_marked(&s->io) && (is_resumed || is_of_other_marker))
+		err = standby_store(s, why);
+	while (!err && volume_io_is_marked(&s->io)) {
+		if (standby_is_to_be_promoted(s)) {
+			standby_target_release(s);
+			err = standby_promotion_step(s, why);
+			continue;
+		}
+		const uint64_t interval_s =
+			u64_or(document_u64(job_of(s->run)->spec, "interval_s"), STANDBY_INTERVAL_S);
+		s->space_bytes = space_bytes(s->io.node);
+		err = catch_up(s, why);
+		if (!err && !standby_is_to_be_promoted(s))
+			err = points_await(
+				s,
+				u64_min(interval_s, s->awaits_chain ? MOVE_LOOK_S : STANDBY_INTERVAL_MAX_S) *
+					NS_PER_S,
+				why);
+		if (err == OXE_NOSPC)
+			space_await(s, why);
+		/* A promotion must not wait for the back-off. */
+		if (err && standby_is_to_be_promoted(s) && (s->is_target_at_fault || err == OXE_NOSPC))
+			err = job_check(s->run, why);
+	}
+	standby_target_release(s);
+	if (!err)
+		err = take_over_end(s, why);
+	if (!err)
+		standby_snapshots_delete(s);
+	struct node_why stop;
+	int stopped = err ? job_check(s->run, &stop) : 0;
+	if (stopped)
+		*why = stop;
+	/* Whatever is wrong, a later backup or a repair may put it right, so a standby waits and does not fail. */
+	if (err == OXE_CORRUPT && !s->has_given_up)
+		why_hint(why, "make a new backup of the source volume, after 'oxbow backup verify' there");
+	return stopped ? stopped : err && !s->has_given_up ? OXE_NOTREADY : err;
 }
 
 int standby_run(void *restores, struct job_run *run, struct node_why *why)
 {
-	struct standby s = {.restores = restores,
-			    .run = run,
-			    .source_id = document_uuid(job_of(run)->spec, "source_volume_id")};
-	memcpy(s.target_name, job_of(run)->target, sizeof(s.target_name));
-	int err = restore_volume_open(restores, run, INCOMPLETE_STANDBY, NULL, &s.io, why);
-	if (err)
-		return err;
-	const struct js *group = js_get(job_of(run)->checkpoint, "group");
-	s.group = group ? js_copy(group) : js_null();
-	if (volume_io_is_marked(&s.io))
-		err = standby_snapshot_find(s.io.node, &s.io.id, &s.applied, why);
-	position_load(&s);
-	while (!err && volume_io_is_marked(&s.io)) {
-		uint64_t interval_s =
-			u64_or(document_u64(job_of(run)->spec, "interval_s"), STANDBY_INTERVAL_S);
-		if (standby_is_to_be_promoted(&s)) {
-			err = promote(&s, why);
-			continue;
-		}
-		err = catch_up(&s, why);
-		if (standby_is_to_be_promoted(&s) &&
-		    s.is_target_at_fault) /* it must not wait for the back-off */
-			err = job_check(run, why);
-		else if (!err && !standby_is_to_be_promoted(&s))
-			err = points_await(
-				&s,
-				u64_min(interval_s, s.awaits_chain ? MOVE_LOOK_S : STANDBY_INTERVAL_MAX_S) *
-					NS_PER_S,
-				why);
-	}
-	if (!err)
-		err = take_over_end(restores, run, why);
-	if (!err)
-		snapshots_delete(&s);
-	js_free(s.group);
-	struct node_why stop;
-	int stopped = err ? job_check(run, &stop) : 0;
-	if (stopped)
-		*why = stop;
-	/* Whatever is wrong, a later backup or a repair may put it right, so a standby waits and does not fail. */
-	if (err == OXE_CORRUPT)
-		why_hint(why, "make a new backup of the source volume, after 'oxbow backup verify' there");
-	return stopped ? stopped : err ? OXE_NOTREADY : 0;
+	struct standby *s = mem_alloc(sizeof(*s));
+	*s = (struct standby){.restores = restores,
+			      .run = run,
+			      .source_id = document_uuid(job_of(run)->spec, "source_volume_id")};
+	memcpy(s->target_name, job_of(run)->target, sizeof(s->target_name));
+	const int err = standby_work(s, why);
+	js_free(s->group);
+	js_free(s->namesakes);
+	free(s);
+	return err;
 }

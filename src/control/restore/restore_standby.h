@@ -1,4 +1,4 @@
-/* restore_standby.h: what the two files of a standby's job share. All calls suspend unless they say otherwise. */
+/* restore_standby.h: what the files of a standby's job share. All calls suspend unless they say otherwise. */
 #ifndef OXBOW_CONTROL_RESTORE_RESTORE_STANDBY_H
 #define OXBOW_CONTROL_RESTORE_RESTORE_STANDBY_H
 
@@ -12,13 +12,17 @@ struct standby {
 	struct uuid source_id;
 	struct backup_target *target; /* open during a look, and between those for restore points */
 	struct standby_snapshot applied;
+	struct standby_status status;
 	struct js *group;	 /* see restore_group.c */
+	struct js *namesakes;	 /* {ID: NAME}: volumes that had its source's name beside that; may be NULL */
 	struct uuid pending_id;	 /* a backup that waits for the rest of its group */
 	bool is_target_at_fault; /* of the last error */
-	bool is_pinned;		 /* at its group's run, for a promotion */
-	bool has_final_backup;	 /* so its group can no longer go back to a hand-over that it holds */
 	bool may_be_cut;	 /* its chain, by the last listing */
 	bool was_listed;	 /* by the last look */
+	bool is_offline;	 /* a promotion has found that the target does not answer */
+	bool has_given_up;	 /* a promotion that cannot be carried out */
+	char given_way_to[BACKUP_NAME_SIZE]; /* the instant that another member of its group claims, or "" */
+	uint64_t space_bytes;		     /* of all pools, before its last look */
 	uint32_t looks;
 	uint64_t repair_due_ns;
 	uint64_t repaired_scrub_ms; /* the end of the scrub whose findings were repaired */
@@ -34,12 +38,28 @@ struct standby {
 
 /* ---- restore_standby.c ---- */
 
-/* Neither suspends. */
+/* None of these six suspends. */
 bool standby_is_to_be_promoted(const struct standby *s);
+const struct backup_info *standby_backup_in(const struct backup_list *list, const struct uuid *id);
+/* Brings s->status up to date. `applied` is its backup in a listing, and `due` one that it is about to apply; both may be NULL. */
+void standby_status_note(struct standby *s, const struct backup_info *applied, const struct backup_info *due);
+struct js *standby_checkpoint(const struct standby *s);
+void standby_target_release(struct standby *s);
 /* The latest complete backup that is older than `before` (NULL: any), if it is newer than `applied`. */
 const struct backup_info *standby_backup_due(const struct backup_list *list,
 					     const struct standby_snapshot *applied,
 					     const struct backup_info *before);
+OX_CHECKED int standby_store(struct standby *s, struct node_why *why);
+/* Opens s->target, and notes what the listing says of the term and the group. Free `list` in any case. */
+OX_CHECKED int standby_source_list(struct standby *s, struct backup_list *list, struct node_why *why);
+/* After applying what it could of that listing: repairs damage, follows the claim and perhaps the name, and stores its status. */
+OX_CHECKED int standby_look_finish(struct standby *s, const struct backup_list *list, bool seeks_successor,
+				   struct node_why *why);
+OX_CHECKED int standby_backup_apply(struct standby *s, const struct backup_info *due, struct node_why *why);
+/* Goes back to a snapshot that it has kept for its group. OXE_NOENT: it has none with that id in its name. */
+OX_CHECKED int standby_held_apply(struct standby *s, const struct uuid *backup_id, struct node_why *why);
+/* Those that neither it nor its group needs. One that a client is reading stays until the next time. */
+void standby_snapshots_delete(const struct standby *s);
 /* Makes the head equal to `applied`. */
 OX_CHECKED int standby_head_discard(struct standby *s, struct node_why *why);
 /* Makes the head equal to a backup. It needs a turn. */
@@ -67,5 +87,19 @@ OX_CHECKED int standby_point_seek(struct standby *s, const struct backup_list *l
 /* Do the points show that `applied` has the content of that backup? If they lead there, it applies them. It needs no turn. */
 OX_CHECKED int standby_points_reach(struct standby *s, const struct backup_info *backup, bool *is_there,
 				    struct node_why *why);
+
+/* ---- restore_standby_promote.c ---- */
+
+/* Does the work of its stage, and moves to the next. The marker is gone after the last. */
+OX_CHECKED int standby_promotion_step(struct standby *s, struct node_why *why);
+
+/* ---- restore_take_over.c ---- */
+
+/* Notes what this listing of its source's backups says about their term. Does not suspend. */
+void take_over_look(struct standby_status *status, const struct backup_list *list);
+/* Before the marker goes. */
+OX_CHECKED int take_over_begin(struct standby *s, struct node_why *why);
+/* After it has gone, for any standby. */
+OX_CHECKED int take_over_end(const struct standby *s, struct node_why *why);
 
 #endif

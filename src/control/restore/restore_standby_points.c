@@ -167,9 +167,8 @@ int standby_points_follow(struct standby *s, struct node_why *why)
 	s->may_be_cut = chain.may_be_cut;
 	if (!err && end.to_tag != point_tag(&s->at.content_id))
 		s->changed_ns = s->looked_ns;
-	if (!standby_is_to_be_promoted(s))
-		chain.count = standby_group_points_limit(s->restores, job_of(s->run), s->group, s->at.wall_ms,
-							 &chain);
+	chain.count =
+		standby_group_points_limit(s->restores, job_of(s->run), s->group, s->at.wall_ms, &chain);
 	if (!err && chain.count) {
 		const struct point *last = &chain.points[chain.count - 1];
 		const int64_t gap_ms =
@@ -255,19 +254,13 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 		*due = latest;
 	} else if (is_new && base.wall_ms && chain_has(&base, &beyond, &s->at)) {
 		backup_pass(s, latest);
-	} else if (is_new && (is_stuck || standby_is_to_be_promoted(s))) {
+	} else if (is_new && is_stuck) {
 		s->unlinked_ns = u64_or(s->unlinked_ns, now_ns(s));
 		const uint64_t wait_ns =
 			u64_max(LINK_WAIT_NS, u64_min(s->gap_ms, GAP_MAX_MS) * NS_PER_MS * 11 / 10);
 		const bool is_over =
 			!base.wall_ms && latest->created_wall_ns > s->at.wall_ms * NS_PER_MS + wait_ns;
-		const bool may_wait = !err && !standby_is_to_be_promoted(s);
-		/* A promotion never gives up a later point for another chain. */
-		const bool is_left =
-			beyond.count && (!standby_is_to_be_promoted(s) ||
-					 point_chain_end(&base, &beyond).place > point_place(&s->at));
-		*due = is_left || (is_later &&
-				   (!may_wait || is_over || now_ns(s) >= s->unlinked_ns + wait_ns))
+		*due = beyond.count || (is_later && (err || is_over || now_ns(s) >= s->unlinked_ns + wait_ns))
 			       ? latest
 			       : NULL;
 	}
@@ -340,21 +333,4 @@ int standby_point_seek(struct standby *s, const struct backup_list *list, uint64
 	}
 	point_list_free(&chain);
 	return err;
-}
-
-int restore_point_last(struct target *target, const struct backup_list *list, uint64_t until_ms,
-		       uint64_t *wall_ms, struct objects_why *why)
-{
-	const struct backup_info *base = NULL;
-	struct point_position at;
-	struct point_list chain;
-	int err = repo_point_find(target, list, until_ms, &base, &chain, why);
-	if (err == OXE_RANGE) {
-		point_list_free(&chain);
-		err = repo_point_find(target, list, POINT_LATEST, &base, &chain, why);
-	}
-	*wall_ms = !err && backup_point_position(base, &at) ? point_chain_end(&at, &chain).wall_ms : 0;
-	*wall_ms = *wall_ms > until_ms ? 0 : *wall_ms;
-	point_list_free(&chain);
-	return err == OXE_RANGE ? 0 : err;
 }

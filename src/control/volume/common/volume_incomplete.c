@@ -21,6 +21,8 @@ int volume_complete_check(struct node *n, const struct uuid *volume_id, const ch
 	struct incomplete marker;
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	bool is_incomplete = engines_incomplete_get(n->options.engines, volume_id, &marker);
+	/* A restore was cut short before its marker. The volume is empty, and may have the id of one with backups. */
+	is_incomplete |= incomplete_name_is(name);
 	/* Only the primary sees the marker. */
 	is_incomplete |= f && f->is_incomplete && !uuid_equal(&f->home_id, &n->id);
 	if (!is_incomplete && !engines_is_reserved(n->options.engines, volume_id))

@@ -1,0 +1,316 @@
+/* recovery_read.c: see recovery_read.h. */
+#include "control/backup/recovery_read.h"
+
+#include "backup/parallel.h"
+#include "backup/repo/repo_point.h"
+#include "backup/term.h"
+#include "base/prng.h"
+#include "control/backup/backup_settings.h"
+#include "control/backup/point_sender.h"
+
+#include <stdio.h>
+
+constexpr unsigned ALIGN_ROUNDS_MAX = 4;
+constexpr size_t OTHER_BACKUPS_MAX = 4; /* to which a promotion may fall back */
+
+struct recovery_content recovery_content_of(enum recovery_verb verb, const struct backup_info *b)
+{
+	char value[2];
+	struct backup_settings settings;
+	backup_settings_read(b, &settings);
+	/* All group snapshots of Kubernetes have this origin, whatever their volumes. Nothing repeats them, so standbys do not wait for them. */
+	const bool is_single_run = strcmp(b->schedule, "csi") == 0;
+	const char *origin = is_single_run ? b->name : b->schedule;
+	struct recovery_content c = {
+		.backup_id = b->id,
+		.created_ms = b->created_wall_ns / NS_PER_MS,
+		.finished_ms = b->finished_wall_ns / NS_PER_MS,
+		.data_bytes = b->data_bytes,
+		.group_size = is_single_run && verb == RECOVERY_PROMOTE ? 0 : settings.group_size,
+		.sequence = backup_option_get(b, BACKUP_OPTION_NEW_SNAPSHOT, value, sizeof(value))
+				    ? b->sequence
+				    : 0,
+		.place = b->created_wall_ns / NS_PER_MS,
+		.is_listed = true,
+		.is_damaged = b->damaged_bytes,
+		.is_by_hand = !*b->schedule};
+	c.origin = c.group_size ? hash_bytes(origin, strlen(origin)) | 1 : 0;
+	memcpy(c.backup, b->name, sizeof(c.backup));
+	/* Volumes that were all handed over, or all taken over at a backup, hold one state. */
+	if (c.group_size || (backup_is_of_move(b) &&
+			     !backup_option_get(b, BACKUP_OPTION_BEFORE_POINTS, value, sizeof(value))))
+		memcpy(c.instant, c.group_size ? b->name : b->schedule, sizeof(c.instant));
+	return c;
+}
+
+static void backups_add(const struct recovery_request *request, const struct backup_list *list,
+			struct recovery_volume *v)
+{
+	const struct backup_info *latest = nullptr, *last = nullptr, *top = nullptr;
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
+		latest = b->is_complete ? b : latest;
+		if (!b->is_complete || !request->backup)
+			continue;
+		const struct recovery_content c = recovery_content_of(request->verb, b);
+		top = recovery_content_is(&c, request->backup) ? b : top;
+	}
+	size_t run_count = 0, other_count = 0;
+	bool has_moved = false, takes_runs = true, has_by_hand = false;
+	for (size_t i = top ? (size_t)(top - list->backups) + 1 : list->count; i-- > 0;) {
+		const struct backup_info *b = &list->backups[i];
+		struct recovery_content c = recovery_content_of(request->verb, b);
+		if (request->at_ms && c.created_ms > request->at_ms)
+			continue;
+		if (!b->is_complete) {
+			v->origin = last ? v->origin : u64_or(v->origin, c.origin);
+			continue;
+		}
+		last = last ?: b;
+		/* The backups of a schedule stay after it has stopped, and must not displace those of the years since. */
+		takes_runs &= !c.group_size || run_count || backup_group_is_current(b, last);
+		if (c.group_size && !takes_runs)
+			c = (struct recovery_content){.instant = ""};
+		/* Only the last hand-over has all writes. What is before a take-over may have other data, and shows only who is in the group. */
+		c.is_handed_over = b == latest && backup_is_handed_over(b) && !c.is_damaged &&
+				   !backup_may_lack_successor(b);
+		if (!c.group_size && strcmp(b->schedule, BACKUP_ORIGIN_HAND_OVER) == 0 &&
+		    !(b == last && backup_is_handed_over(b)))
+			*c.instant = '\0';
+		c.is_listed &= !has_moved;
+		const bool is_bound = *v->bound && strcmp(c.instant, v->bound) == 0;
+		if (c.group_size ? run_count++ < RECOVERY_RUNS_MAX || is_bound
+				 : c.is_listed && (other_count++ < (request->verb == RECOVERY_PROMOTE
+									    ? OTHER_BACKUPS_MAX
+									    : 1) ||
+						   *c.instant || (c.is_by_hand && !has_by_hand)))
+			recovery_content_insert(v, v->count, &c);
+		has_by_hand |= c.is_by_hand;
+		has_moved |= strcmp(b->schedule, BACKUP_ORIGIN_TAKE_OVER) == 0;
+	}
+}
+
+/* A point is newer than its base and all before that, but the base itself is cheaper than its own position. */
+static void point_add(const struct point_choice *choice, bool is_newest, struct recovery_volume *v)
+{
+	struct recovery_content c = recovery_content_of(RECOVERY_RESTORE, &choice->base);
+	struct point_position base = {};
+	(void)backup_point_position(&choice->base, &base);
+	c.point_ms = choice->wall_ms;
+	c.changed_ms = point_chain_changed_ms(&choice->chain);
+	c.place = point_chain_end(&base, &choice->chain).place;
+	c.origin = c.group_size = 0;
+	c.is_by_hand = false;
+	recovery_point_name(c.point_ms, c.instant);
+	if (recovery_content_find(v, c.instant))
+		return;
+	size_t index = 0;
+	for (; index < v->count && !(is_newest && choice->chain.count); index++) {
+		const struct recovery_content *other = &v->contents[index];
+		const bool is_base = !other->point_ms && uuid_equal(&other->backup_id, &c.backup_id);
+		if (is_base ||
+		    (other->point_ms ? other->place < c.place
+				     : !other->is_handed_over && other->created_ms < c.created_ms)) {
+			index += is_base && !choice->chain.count;
+			break;
+		}
+	}
+	recovery_content_insert(v, index, &c);
+}
+
+/* Adds the last point up to that time, if the volume has one. */
+static int point_probe(struct target *target, uint64_t at_ms, struct recovery_volume *v,
+		       struct objects_why *why)
+{
+	struct point_choice *choice = mem_zalloc(sizeof(*choice));
+	struct objects_why cause = {""};
+	const int err = repo_point_choose(target, &v->id, at_ms, js_time_format, choice, &cause);
+	if (!err && choice->wall_ms)
+		point_add(choice, false, v);
+	point_list_free(&choice->chain);
+	free(choice);
+	return err && err != OXE_RANGE ? objects_fail(why, err, "%s", cause.text) : 0;
+}
+
+/* The points that follow the last backup up to that time, as far as they go. */
+static int chain_up_to(struct target *target, const struct backup_list *list, uint64_t at_ms,
+		       struct point_choice *out, struct objects_why *why)
+{
+	struct point_position at;
+	size_t count = list->count;
+	while (count && (!list->backups[count - 1].is_complete ||
+			 list->backups[count - 1].created_wall_ns / NS_PER_MS > at_ms))
+		count--;
+	out->wall_ms = 0;
+	if (!count || !backup_point_position(&list->backups[count - 1], &at))
+		return 0;
+	out->base = list->backups[count - 1];
+	const int err = repo_points_follow(target, &out->base.volume_id, &at, at_ms, &out->chain, why);
+	out->wall_ms = point_chain_end(&at, &out->chain).wall_ms;
+	return err;
+}
+
+int recovery_volume_read(struct target *target, const struct recovery_request *request,
+			 const struct backup_list *list, uint64_t now_ms, struct recovery_volume *v,
+			 struct objects_why *why)
+{
+	backups_add(request, list, v);
+	bool has_points = false;
+	for (size_t i = 0; i < list->count; i++)
+		has_points |= backup_point_position(&list->backups[i], &(struct point_position){});
+	if (!has_points || request->backup)
+		return 0;
+
+	struct point_choice *choice = mem_zalloc(sizeof(*choice));
+	struct objects_why cause = {""};
+	/* Points may follow a hand-over, but change nothing. */
+	const bool is_handed_over = v->count && strcmp(v->contents->instant, BACKUP_ORIGIN_HAND_OVER) == 0;
+	int err = is_handed_over ? 0
+				 : repo_point_choose(target, &v->id, u64_or(request->at_ms, POINT_LATEST),
+						     js_time_format, choice, &cause);
+	if (err == OXE_RANGE) {
+		v->cause = cause;
+		v->refusal = choice->refusal == POINT_REFUSED_IN_DOUBT ? RECOVERY_IN_DOUBT
+			     : !request->at_ms && choice->last_ms      ? RECOVERY_CUT
+								       : RECOVERY_NO_WINDOW;
+		const bool may_be_idle =
+			v->refusal == RECOVERY_NO_WINDOW && request->verb == RECOVERY_PROMOTE;
+		point_list_free(&choice->chain);
+		/* The end of a chain that is cut binds its group too. */
+		if (v->refusal == RECOVERY_CUT || may_be_idle)
+			err = repo_point_choose(target, &v->id, may_be_idle ? POINT_LATEST : choice->last_ms,
+						js_time_format, choice, &cause);
+		/* An idle volume's window ends some time before its source failed. If its points were turned off, a time means a backup. */
+		if (!err && may_be_idle &&
+		    (!choice->wall_ms || (choice->wall_ms <= request->at_ms &&
+					  request->at_ms <= u64_min(choice->wall_ms + POINT_IDLE_MS,
+								    now_ms + POINT_CLOCK_SLACK_MS))))
+			v->refusal = RECOVERY_OK;
+		if (v->refusal == RECOVERY_NO_WINDOW && request->is_limit) {
+			v->refusal = RECOVERY_OK;
+			err = chain_up_to(target, list, request->at_ms, choice, &cause);
+		}
+	}
+	if (!err && choice->wall_ms && (!v->refusal || v->refusal == RECOVERY_CUT))
+		point_add(choice, true, v);
+	point_list_free(&choice->chain);
+	free(choice);
+	if (err && err != OXE_RANGE)
+		return objects_fail(why, err, "%s", cause.text);
+	const uint64_t bound_ms = recovery_point_ms(v->bound);
+	return bound_ms && (!request->at_ms || bound_ms <= request->at_ms) &&
+			       !recovery_content_find(v, v->bound)
+		       ? point_probe(target, bound_ms, v, why)
+		       : 0;
+}
+
+/* ---- the points of a group ---- */
+
+struct alignment {
+	struct target *target;
+	struct recovery_volume *volumes;
+	uint64_t *asked_ms; /* 0: that volume needs no other point */
+};
+
+/* The oldest that it knows of, which is the last one that it was asked for. nullptr: it has none, or no group. */
+static const struct recovery_content *point_oldest(const struct recovery_volume *v)
+{
+	for (size_t i = v->is_alone || v->is_bystander || !recovery_run_newest(v) ? 0 : v->count; i-- > 0;)
+		if (v->contents[i].point_ms && (v->contents[i].is_listed || v->contents[i].is_held))
+			return &v->contents[i];
+	return nullptr;
+}
+
+static int volume_align(void *ctx, size_t index, struct objects_why *why)
+{
+	const struct alignment *a = ctx;
+	return a->asked_ms[index] ? point_probe(a->target, a->asked_ms[index], &a->volumes[index], why) : 0;
+}
+
+int recovery_points_align(struct target *target, struct recovery_volume *volumes, size_t count,
+			  struct objects_why *why)
+{
+	struct alignment a = {target, volumes, mem_zalloc((count + 1) * sizeof(*a.asked_ms))};
+	const struct recovery_content **oldest = mem_alloc((count + 1) * sizeof(*oldest));
+	uint64_t *origins = mem_alloc((count + 1) * sizeof(*origins));
+	bool asks = true;
+	int err = 0;
+	for (unsigned round = 0; !err && asks && round < ALIGN_ROUNDS_MAX; round++) {
+		for (size_t i = 0; i < count; i++) {
+			const struct recovery_content *run = recovery_run_newest(&volumes[i]);
+			oldest[i] = point_oldest(&volumes[i]);
+			origins[i] = run ? run->origin : 0;
+		}
+		asks = false;
+		for (size_t i = 0; i < count; i++) {
+			const struct recovery_content *wanted = nullptr;
+			/* One that has left the group may be far behind, so the nearest point of another member comes first. */
+			for (size_t k = 0; origins[i] && !volumes[i].is_alone && !volumes[i].is_bystander &&
+					   !*volumes[i].bound && k < count;
+			     k++)
+				if (oldest[k] && origins[k] == origins[i] &&
+				    (!oldest[i] || oldest[k]->place < oldest[i]->place ||
+				     oldest[k]->place != oldest[k]->point_ms) &&
+				    (!wanted || oldest[k]->place > wanted->place) &&
+				    !recovery_content_find(&volumes[i], oldest[k]->instant))
+					wanted = oldest[k];
+			a.asked_ms[i] = wanted && wanted->point_ms != a.asked_ms[i] ? wanted->point_ms : 0;
+			asks |= a.asked_ms[i];
+		}
+		err = asks ? parallel_run(count, RECOVERY_READ_WIDTH, volume_align, &a, why) : 0;
+	}
+	free(origins);
+	free(oldest);
+	free(a.asked_ms);
+	return err;
+}
+
+/* ---- a whole target ---- */
+
+struct reading {
+	struct target *target;
+	const struct recovery_request *request;
+	struct recovery_volume *volumes;
+};
+
+static int volume_read(void *ctx, size_t index, struct objects_why *why)
+{
+	const struct reading *r = ctx;
+	struct recovery_volume *v = &r->volumes[index];
+	struct backup_list list;
+	int err = target_list(r->target, &v->id, &list, why);
+	if (!err)
+		err = recovery_volume_read(r->target, r->request, &list, 0, v, why);
+	backup_list_free(&list);
+	if (!err && r->target->format == TARGET_OXBOW && recovery_run_newest(v)) {
+		uint64_t deleted_ns = 0;
+		err = repo_deletion_get(r->target, &v->id, &deleted_ns, why);
+		v->is_bystander = deleted_ns / NS_PER_MS > recovery_content_ms(v->contents) &&
+				  (!r->request->at_ms || deleted_ns / NS_PER_MS < r->request->at_ms);
+	}
+	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* its runs are then not whole */
+}
+
+int recovery_target_read(struct target *target, const struct recovery_request *request,
+			 struct recovery_volume **out, size_t *count, struct objects_why *why)
+{
+	struct backup_list all = {};
+	int err = target_list_volumes(target, &all, why);
+	*count = err ? 0 : all.count;
+	*out = mem_zalloc((*count + 1) * sizeof(**out));
+	for (size_t i = 0; i < *count; i++) {
+		(*out)[i].id = all.backups[i].volume_id;
+		memcpy((*out)[i].name, all.backups[i].volume_name, BACKUP_NAME_SIZE);
+	}
+	backup_list_free(&all);
+	if (!err)
+		err = parallel_run(*count, RECOVERY_READ_WIDTH, volume_read,
+				   &(struct reading){target, request, *out}, why);
+	return err ?: recovery_points_align(target, *out, *count, why);
+}
+
+void recovery_volumes_free(struct recovery_volume *volumes, size_t count)
+{
+	for (size_t i = 0; i < count; i++)
+		free(volumes[i].contents);
+	free(volumes);
+}
