@@ -1986,6 +1986,28 @@ TEST(a_groups_points_have_one_time_and_are_followed_after_the_clock_was_set_back
 	scenario_play(group_clock_plot, 1);
 }
 
+static void left_member_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"volumes\":[\"data\",\"wal\"]}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 60);
+	(void)group_point_make();
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"clear_volumes\":true,\"volumes\":[\"data\"]}") ==
+	       200);
+	fiber_sleep(180 * NS_PER_S);
+	(void)group_point_make();
+	member_promote("data", FORCED);
+	EXPECT(holds_run("data", 2));
+}
+
+TEST(a_member_that_has_left_between_two_runs_costs_the_others_no_point)
+{
+	scenario_play(left_member_plot, 1);
+}
+
 static void late_member_plot(void)
 {
 	members_make();

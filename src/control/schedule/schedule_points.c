@@ -9,6 +9,7 @@
 
 #define SENDERS_AT_ONCE                                                                                      \
 	4u /* for each target, so that one that hangs holds up no other. Each needs up to 64 MiB */
+#define SHRUNK_REST_NS	    (120 * NS_PER_S) /* between two runs for a group that has lost a member */
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
 #define GROUP_OFFSET_S	    15u /* so that its points do not meet the group snapshots of whole minutes */
@@ -49,6 +50,23 @@ static void group_run_ask(struct schedules *ss, const struct schedule *s, struct
 	free(stored);
 }
 
+/* Only a run tells a target who is in the group. Until the next, a volume that has left would hold the others back at its last point. */
+static bool group_has_shrunk(struct node *n, const struct schedule *s, const struct uuid *volume_id,
+			     const struct scheduled_volume *all, size_t count)
+{
+	char name[POOL_NAME_MAX + 1];
+	struct schedule_run run;
+	schedule_run_load(n, s, volume_id, &run);
+	const struct fact_group *g =
+		facts_group_named(node_facts(n), schedule_item_name(s, run.good_slot_s, name));
+	uint32_t staying = 0;
+	for (const struct scheduled_volume *v = all; g && v < all + count; v++)
+		for (uint32_t i = 0; i < g->count; i++)
+			staying += uuid_equal(&g->members[i].volume_id, &v->id) &&
+				   schedule_selected_ms(n, s, v) >= 0;
+	return g && staying < g->count;
+}
+
 /* The member with the lowest id takes them for all. */
 static void group_point_take(struct schedules *ss, const struct schedule *s, struct point_sender *sender)
 {
@@ -68,6 +86,8 @@ static void group_point_take(struct schedules *ss, const struct schedule *s, str
 		refs[spec.count] = uuid_format(&v->id, ids[spec.count]);
 		spec.count++;
 	}
+	const bool has_shrunk =
+		takes && spec.count && group_has_shrunk(ss->node, s, &sender->volume_id, all, count);
 	free(all);
 	free(first);
 	struct group_outcome *outcome = mem_alloc(sizeof(*outcome));
@@ -77,6 +97,8 @@ static void group_point_take(struct schedules *ss, const struct schedule *s, str
 					  group_create(ss->groups, &spec, outcome, &why) != 0);
 	sender->group_why = has_failed ? why : (struct node_why){0};
 	free(outcome);
+	if (has_shrunk)
+		group_run_ask(ss, s, sender, SHRUNK_REST_NS);
 }
 
 /* A chain begins at a backup, which need not wait for the schedule's next time. It counts as one of the schedule's. */
