@@ -111,6 +111,6 @@ export async function read<T>(url: Source<T>, { bearer = token.get(), timeoutMs 
   }
 }
 
-export function change<M extends Exclude<Method, "get">, P extends PathWith<M>>(method: M, path: P, input: Input<paths[P][M]>, bearer = token.get()) {
-  return request(method, urlOf(path, input), input.body, bearer, AbortSignal.timeout(SLOW_MS)) as Promise<Answer<paths[P][M]>>;
+export function change<M extends Exclude<Method, "get">, P extends PathWith<M>>(method: M, path: P, input: Input<paths[P][M]>, bearer = token.get(), timeoutMs = SLOW_MS) {
+  return request(method, urlOf(path, input), input.body, bearer, AbortSignal.timeout(timeoutMs)) as Promise<Answer<paths[P][M]>>;
 }

@@ -238,6 +238,7 @@ int backup_show_run(struct cli *cli)
 	text_add(&path, plain);
 	free(plain);
 	query_add(&path, "at", point_time_value(cli, &wall_ns));
+	query_add(&path, "with_group", cli->values[OPT_WITH_GROUP] ? "true" : NULL);
 	struct answer a = daemon_ask(cli, "GET", path.data, NULL);
 	show_details(cli, &a, columns, ARRAY_COUNT(columns));
 	if (js_time(js_get(a.body, "point"), &wall_ns)) {

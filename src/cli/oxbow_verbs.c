@@ -108,6 +108,8 @@ const struct option_text option_texts[OPT_COUNT] = {
 			    "stop creating standbys for the target's new volumes; existing ones continue"},
 	[OPT_PROMOTE_AT] = {"at", "BACKUP|TIME",
 			    "use this backup, or the last restore point or backup up to this time"},
+	[OPT_WITH_GROUP] = {"with-group", NULL,
+			    "with --at: show the instant that all volumes of its group have"},
 	[OPT_PROMOTE_ALONE] = {"alone", NULL, "do not match the other standbys of its group schedule"},
 	[OPT_ALLOW_PARTIAL] = {"allow-partial", NULL, "go on although some volumes must be left out"},
 	[OPT_STANDBY_INTERVAL] = {"interval", "DURATION", "how often a standby looks for a new backup [1m]"},
@@ -591,7 +593,7 @@ const struct verb verbs[] = {
 	 OPTIONS(OPT_TARGET, OPT_WAIT, OPT_LIMIT, OPT_FROM_SNAPSHOT, OPT_NO_KEEP_SNAPSHOT, OPT_SKIP_DAMAGED, OPT_ID), 0, 1, 2, backup_create_run},
 	{"backup", "list", "[VOLUME]", "list the backups in one target or in all", "With --from it needs no daemon, and takes the options of 'oxbow target add'.",
 	 OPTIONS(OPT_TARGET, LOCATION_OPTIONS), 0, 0, 1, backup_list_run},
-	{"backup", "show", "VOLUME@NAME", "show a backup", "With --at, give VOLUME alone: it shows the restore point that a restore would take, and its backup.", OPTIONS(OPT_TARGET, OPT_POINT_AT, OPT_POINT_ZONE), 0, 1, 2, backup_show_run},
+	{"backup", "show", "VOLUME@NAME", "show a backup", "With --at, give VOLUME alone: it shows the restore point that a restore would take, and its backup.", OPTIONS(OPT_TARGET, OPT_POINT_AT, OPT_POINT_ZONE, OPT_WITH_GROUP), 0, 1, 2, backup_show_run},
 	{"backup", "restore", "[VOLUME@NAME [NEW]]", "restore a backup into a new volume, or into an existing one",
 	 "VOLUME alone means its newest data: the latest backup, and the restore points after it. A time without a zone is local. A new volume gets its original's settings, unless options say otherwise. "
 	 "Unless it is --instant, clients are refused until the restore is complete. The job continues after a crash or a change of primary; "

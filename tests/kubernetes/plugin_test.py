@@ -487,7 +487,8 @@ def claims_are_restored_to_a_time(world):
         group.refuses(" IST, only to a time from", "restore", *group.titles, "--at", "yesterday 0:30")
         expect_in(world.plugin("restore", *group.titles, "--dry-run"), " IST: backup ")
         expect_in(group.gives([2, 2], "restore", *group.titles, "--at", second.strftime("%Y-%m-%d %H:%M:%S.%f")), " IST: backup ")
-        expect_in(world.plugin("backup", "show", group.volumes[0], "--at", second.strftime("%Y-%m-%d %H:%M:%S.%f")), " IST: backup ")
+        expect_in(world.plugin("backup", "show", group.volumes[0], f"--target={group.name}",
+                               "--at", second.strftime("%Y-%m-%d %H:%M:%S.%f")), " IST: backup ")
         world.zone = "UTC"
 
 

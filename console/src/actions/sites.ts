@@ -3,7 +3,7 @@ import { ApiError, SLOW_MS, type Schemas, type Volume, asApiError, change, read,
 import { exactTime, oxbow, sentence } from "../format";
 import { type Action, action } from "../parts/dialog";
 import { hasEnded } from "./jobs";
-import { ANY_NODE, forEach, nameOf, refOf } from "./volumes";
+import { forEach, nameOf, refOf } from "./volumes";
 
 const JOB_WAIT_S = 20;
 const TARGET_WAIT_MS = 10_000;
@@ -24,13 +24,26 @@ interface Outcome {
   diverged_snapshot?: string;
 }
 
-async function planOf({ id }: Volume, alone: boolean) {
-  const ask = (offline: boolean) => read(source("/v1/volumes/{volume}/promotion", { path: { volume: id }, query: { ...ANY_NODE, alone, offline } }), { timeoutMs: TARGET_WAIT_MS });
+type Recovery = { volumes: string[]; alone?: boolean; accept_loss?: boolean; accept_loss_after?: string; offline?: boolean; dry_run?: boolean };
+
+const recover = (verb: string, body: Recovery, timeoutMs = SLOW_MS) => change("post", "/v1/recoveries", { body: { verb, ...body } }, undefined, timeoutMs);
+
+/** The daemon's rows. The names on the page may be older than the last backups, and then the person has to choose again. */
+async function plansOfAll(volumes: Volume[], alone: boolean) {
+  const ask = (offline: boolean) => recover("promote", { volumes: volumes.map(({ id }) => id), alone, accept_loss: true, offline, dry_run: true }, TARGET_WAIT_MS);
   // After a disaster the target may be silent, and that must not keep the dialog from opening.
-  return ask(false).catch(async (thrown) => ({ ...(await ask(true)), target_error: asApiError(thrown).message }));
+  let silence: string | undefined;
+  const { volumes: rows } = await ask(false).catch((thrown) => {
+    silence = asApiError(thrown).message;
+    return ask(true);
+  });
+  return rows.map(({ name, plan, refusal }) => {
+    if (!plan || (refusal && !plan.refusal)) throw new ApiError(refusal?.message ?? `${name} cannot be promoted`, refusal?.hint ?? "", 409);
+    return silence ? { ...plan, target_error: silence, is_target_unreachable: true } : plan;
+  });
 }
 
-type Plan = Awaited<ReturnType<typeof planOf>>;
+type Plan = Schemas["PromotionPlan"];
 
 const clusterOf = (plan: Plan) => (plan.cluster ? `cluster ${plan.cluster}` : "the other cluster");
 
@@ -47,15 +60,14 @@ function lossOf(plan: Plan): string[] {
   return [`${gets} Whatever was written in ${clusterOf(plan)} after that will be lost. That cluster can then make no more backups of it, but its clients are not stopped.`];
 }
 
-/** Starts all jobs before it waits for one, and waits for those that began even if another did not. */
-async function jobsRun(volumes: Volume[], done: string, start: (volume: Volume) => Promise<Job>): Promise<Job[]> {
-  const started = new Map(volumes.map((volume) => [volume.id, start(volume)]));
-  await Promise.allSettled(started.values());
+/** The daemon begins all jobs or none. */
+async function jobsRun(volumes: Volume[], verb: string, body: Omit<Recovery, "volumes">): Promise<Job[]> {
+  const { volumes: rows } = await recover(verb, { ...body, volumes: volumes.map(({ id }) => id) });
   const jobs: Job[] = [];
   await forEach(volumes)(async (volume) => {
-    let job = await (started.get(volume.id) as Promise<Job>);
+    let job = rows.find(({ id }) => id === volume.id)?.job as Job;
     while (!hasEnded(job)) job = await read(source("/v1/jobs/{job}", { path: { job: job.id }, query: { wait: JOB_WAIT_S } }), { timeoutMs: SLOW_MS });
-    if (job.state !== "done") throw new ApiError(`${volume.name} was not ${done}: ${job.message || `its job was ${job.state}`}`, job.hint ?? "", 409);
+    if (job.state !== "done") throw new ApiError(`${volume.name} was not ${verb}d: ${job.message || `its job was ${job.state}`}`, job.hint ?? "", 409);
     jobs[volumes.indexOf(volume)] = job;
   });
   return jobs;
@@ -81,22 +93,11 @@ function promotionWarnings(job: Job, plan?: Plan): string[] {
   ].flatMap((warning) => warning || []);
 }
 
-/** The names on the page may be older than the last backups. */
-async function namesRefresh(plans: Plan[]): Promise<void> {
-  for (const target of new Set(plans.flatMap((plan) => (plan.is_standby && plan.takes_over && !plan.target_error && plan.target) || []))) {
-    const { standbys } = await change("post", "/v1/targets/{target}/standby/refresh", { path: { target } });
-    for (const { id, name } of standbys) {
-      const plan = plans.find((one) => one.id === id && one.name !== name);
-      if (plan) throw new ApiError(`Nothing was promoted. Standby ${plan.name} is now named ${name}, because names have changed in ${clusterOf(plan)}.`, "choose the standbys again", 409);
-    }
-  }
-}
-
 /** Standbys, or volumes that another cluster has taken over. */
 export async function promote(volumes: Volume[]): Promise<Action> {
-  const together = await Promise.all(volumes.map((volume) => planOf(volume, false)));
+  const together = await plansOfAll(volumes, false);
   const isMember = (plan?: Plan) => !!(plan?.is_of_group || plan?.refusal);
-  const alone = await Promise.all(volumes.map(async (volume, i) => (isMember(together[i]) ? planOf(volume, true) : (together[i] as Plan))));
+  const alone = together.some(isMember) ? await plansOfAll(volumes, true) : together;
   const plansOf = (v: { alone: string }) => (v.alone ? alone : together);
   const refusalsOf = (v: { alone: string }) => plansOf(v).flatMap((plan) => plan.refusal ?? []);
   const isWhole = together.every((plan) => plan.nothing_lost);
@@ -122,10 +123,17 @@ export async function promote(volumes: Volume[]): Promise<Action> {
     commands: (v) => [oxbow("volume", "promote", ...volumes.map(refOf), !!v.alone && "--alone")],
     async run(v) {
       if (refusalsOf(v).length) throw new ApiError("Nothing was promoted.", "promote it alone, or choose a run with 'oxbow volume promote --at'", 409);
-      await namesRefresh(together);
+      const plans = plansOf(v);
+      const renamed = volumes.find(({ name }, i) => plans[i]?.name !== name);
+      if (renamed) {
+        const plan = plans[volumes.indexOf(renamed)] as Plan;
+        throw new ApiError(`Nothing was promoted. Standby ${renamed.name} is now named ${plan.name}, because names have changed in ${clusterOf(plan)}.`, "choose the standbys again", 409);
+      }
       // Only the losses that the dialog has shown are accepted.
-      const isLoss = (id: string) => plansOf(v).some((plan) => plan.id === id && lossOf(plan).length);
-      const jobs = await jobsRun(volumes, "promoted", ({ id }) => change("post", "/v1/volumes/{volume}/promote", { path: { volume: id }, query: ANY_NODE, body: { alone: !!v.alone, accept_loss: isLoss(id) } }));
+      const lossy = plans.filter((plan) => lossOf(plan).length);
+      const oldest = lossy.flatMap((plan) => plan.point ?? plan.backup_created ?? []).sort()[0];
+      const offline = plans.some((plan) => plan.is_target_unreachable);
+      const jobs = await jobsRun(volumes, "promote", { alone: !!v.alone, accept_loss: lossy.length > 0, offline, ...(oldest && { accept_loss_after: oldest }) });
       const done = volumes.map(({ name }, i) => promotionText(name, jobs[i] as Job)).join(" ");
       const warnings = jobs.flatMap((job, i) => promotionWarnings(job, plansOf(v)[i]).map((warning) => `${volumes.length > 1 ? `${volumes[i]?.name}: ` : ""}${sentence(warning)}`));
       // A message that fades is not enough for data that may be old.
@@ -145,8 +153,7 @@ export const demote = (volume: Volume) =>
     warning: () => `${volume.name} refuses clients here until it is promoted again.`,
     commands: () => [oxbow("volume", "demote", refOf(volume))],
     async run() {
-      // Only a dry run returns no job.
-      const [job] = await jobsRun([volume], "demoted", ({ id }) => change("post", "/v1/volumes/{volume}/demote", { path: { volume: id }, query: ANY_NODE, body: {} }) as Promise<Job>);
+      const [job] = await jobsRun([volume], "demote", {});
       const snapshot = ((job?.result ?? {}) as Outcome).diverged_snapshot;
       return `${volume.name} is a standby now. ${snapshot ? `What it held here is in snapshot ${snapshot}` : "Promote it in the other cluster"}.`;
     },

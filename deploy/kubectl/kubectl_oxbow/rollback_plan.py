@@ -223,42 +223,38 @@ class Planner:
     def run_of(self, backup: Object) -> list[Object]:
         return [{**b, "group_size": backup["group_size"]} for b in self.siblings_of(backup) if b["state"] == "complete"]
 
-    def latest_of(self, title: str, backups: list[Object]) -> Object:
-        """A group's latest whole run comes first, unless its schedule is gone and the claim was backed up since."""
-        runs = [backup for backup in backups if is_grouped(backup)]
-        if not runs or self.options.only or self.options.source:
-            return backups[0]
-        if runs[0] is not backups[0] and not any(s["is_group"] and runs[0]["origin"].endswith(s["id"])
-                                                 for s in self.cluster.oxbow("schedule", "list")["schedules"]):
-            return backups[0]
-        whole = next((b for b in runs if b["state"] == "complete" and len(self.run_of(b)) >= b["group_size"]), runs[0])
-        if whole is not backups[0]:
-            say(f"The latest backup of {title}, {backups[0]['name']}, is not part of a whole run of its group, and is skipped.")
-        return whole
-
     def from_backup(self, title: str, volume_id: str) -> list[Change]:
+        """Unless a backup is named, the daemon chooses what each claim gets."""
         backups = self.backups_of(title, volume_id)
-        backup = self.latest_of(title, backups)
-        if self.options.source or not (self.at or any(b.get("takes_points") for b in backups)):
-            changes = self.with_run(title, volume_id, backup)
-            for change in [] if self.options.source else changes:
-                self.point_of(change, "latest")  # fails if a later backup is lost
-            return changes
-        at = self.at or "latest"
-        if at != "latest" or not is_grouped(backup):  # it may be in a target without points
-            backup = self.latest_of(title, [b for b in backups if b.get("takes_points")] or [backup])
-        changes = self.with_run(title, volume_id, backup)
-        if at != "latest" or len(changes) == 1:
-            return [point_change(change, self.point_of(change, self.at or at)) for change in changes]
-        lasts = [max((w["last"] for w in self.cluster.oxbow("backup", "list", *origin_of(change)).get("windows", [])), default="")
-                 for change in changes]
-        if not backup.get("takes_points") or not all(lasts):
-            return changes
-        return [point_change(change, self.point_of(change, min(lasts))) for change in changes]  # the last one that all of them have
+        if self.options.source:
+            return self.with_run(title, volume_id, backups[0])
+        # Its latest backup may be in another target than its restore points.
+        backup = next((b for b in backups if b.get("takes_points") and (self.at or not is_grouped(backups[0]))), backups[0])
+        if not is_own(backup, title, volume_id) and is_grouped(backup):
+            return self.with_run(title, volume_id, backup)
+        own = Change(title, volume_id, "", ["backup", "restore", backup["volume_id"], f"--target={backup['target']}", f"--into={volume_id}", "--wait"], "")
+        chosen = self.point_of(own, self.at or "latest", *(() if self.options.only else ("--with-group",)))
+        members = [member for member in chosen.get("group_volume_ids", []) if member != chosen["volume_id"]]
+        own.group = "the group" if members else ""
+        changes, lacks = [point_change(own, chosen)], []
+        if members and not chosen["point"] and chosen["id"] != backup["id"]:
+            say(f"The latest backup of {title}, {backup['name']}, is not part of a whole run of its group, and is skipped.")
+        volumes = {claim: volume for volume, claim in self.bound.items()}
+        for member in members:
+            theirs = (self.cluster.oxbow("backup", "show", member, own.words[3], f"--at={chosen['point']}") if chosen["point"]
+                      else {**self.cluster.oxbow("backup", "show", f"{member}@{chosen['name']}", own.words[3]), "point": None})
+            other = self.bound.get(member, theirs["claim"])
+            if other in volumes and all(change.title != other for change in changes):
+                changes.append(point_change(dataclasses.replace(own, title=other, volume_id=volumes[other],
+                                                                words=[*own.words[:4], f"--into={volumes[other]}", "--wait"]), theirs))
+            else:
+                lacks.append(f"backup {theirs['reference']} has no claim to go to")
+        self.check_whole(changes[0].group, chosen["name"], [change.title for change in changes], lacks)
+        return changes
 
-    def point_of(self, change: Change, at: str) -> Object:
+    def point_of(self, change: Change, at: str, *options: str) -> Object:
         try:
-            point = self.cluster.oxbow("backup", "show", *origin_of(change), f"--at={at}")
+            point = self.cluster.oxbow("backup", "show", *origin_of(change), f"--at={at}", *options)
         except Failure as why:
             raise Failure(f"{change.title}: {localized(str(why))}") from None
         if at == self.at:

@@ -722,7 +722,7 @@ const struct route api_routes[] = {
 	{"GET",    "/v1/claim-recovery", claim_recovery_get, API_READ, .query = {{"claim", FIELD_TEXT, true}}, .statuses = "204 409"},
 	{"GET",    "/v1/restore-plan", restore_plan_get, API_READ, .query = {TARGET, {"standby", FIELD_BOOL, false}, {"at", FIELD_TEXT, false}, {"accept_loss", FIELD_BOOL, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/backups", backups_list, API_READ, .query = {TARGET, {"volume", FIELD_REF, false}}, .statuses = "200 404"},
-	{"GET",    "/v1/backups/{backup}", backup_show, API_READ, .query = {TARGET, {"at", FIELD_TEXT, false}}, .statuses = "200 404"},
+	{"GET",    "/v1/backups/{backup}", backup_show, API_READ, .query = {TARGET, {"at", FIELD_TEXT, false}, {"with_group", FIELD_BOOL, false}}, .statuses = "200 404"},
 	{"GET",    "/v1/backups/{backup}/extents", backup_extents_get, API_OPERATE,
 	 .query = {TARGET, {"created", FIELD_TEXT, false}, {"offset_bytes", FIELD_BYTES, false}, {"limit", FIELD_COUNT, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/backups/{backup}/data", backup_data_get, API_OPERATE, .returns_data = true,

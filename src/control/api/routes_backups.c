@@ -259,19 +259,23 @@ int backup_show(struct call *c)
 {
 	char target[POOL_NAME_MAX + 1], ref[REF_TEXT_MAX], kept[POOL_NAME_MAX + 1];
 	struct point_choice choice = {0};
+	struct id_list members = {0};
 	uint64_t at_ms;
 	node_facts_catch_up(c->api->node);
 	int err = arg_point_time(c, &at_ms);
 	if (!err && at_ms && strchr(param(c, 0), '@'))
 		err = why_set(&c->why, OXE_INVAL, "a time goes with a volume, not with one of its backups");
+	if (!err && !at_ms && arg_bool(c, "with_group"))
+		err = why_set(&c->why, OXE_INVAL, "a group's instant needs a time, such as latest");
 	if (!err)
 		err = backup_target_resolve(c->api->backups, arg_text(c, "target"), target, &c->why);
 	if (!err)
 		err = at_ms ? backup_point_choose(c->api->backups, target, ref_tidy(param(c, 0), ref), at_ms,
-						  &choice, &c->why)
+						  arg_bool(c, "with_group") ? &members : NULL, &choice,
+						  &c->why)
 			    : backup_find_info(c->api->backups, target, ref_tidy(param(c, 0), ref),
 					       &choice.base, &c->why);
-	if (!err && at_ms == POINT_LATEST)
+	if (!err && at_ms == POINT_LATEST && !members.count)
 		err = backup_newest_check(c->api->backups, target, &choice, &c->why);
 	if (!err) {
 		c->result = show_backup(target, &choice.base);
@@ -283,6 +287,12 @@ int backup_show(struct call *c)
 		js_set_time(c->result, "point", choice.wall_ms * NS_PER_MS);
 		js_set_u64(c->result, "point_count", choice.chain.count);
 	}
+	if (!err && arg_bool(c, "with_group"))
+		js_set(c->result, "group_volume_ids", js_array());
+	for (size_t i = 0; !err && i < members.count; i++)
+		js_push_text(js_get(c->result, "group_volume_ids"),
+			     uuid_format(&members.ids[i], (char[UUID_TEXT_LEN + 1]){0}));
+	free(members.ids);
 	point_list_free(&choice.chain);
 	return err;
 }

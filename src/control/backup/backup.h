@@ -171,10 +171,10 @@ OX_CHECKED int backup_list_infos(struct backups *b, const char *target, const ch
 struct point_window;
 OX_CHECKED int backup_point_windows(struct backups *b, const char *target, const struct backup_list *backups,
 				    struct point_window **out, size_t *count, struct node_why *why);
-/* As repo_point_choose, for the volume that `ref` names. Free out->chain in any case. OXE_INVAL: the time is in no window. */
+/* As backup_time_choose, for the volume that `ref` names. Free out->chain in any case. OXE_INVAL: the time is in no window. */
 struct point_choice;
 OX_CHECKED int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
-				   struct point_choice *out, struct node_why *why);
+				   struct id_list *members, struct point_choice *out, struct node_why *why);
 /* backup_vanished_check for what that has chosen for POINT_LATEST. OXE_INVAL. */
 OX_CHECKED int backup_newest_check(struct backups *b, const char *target, const struct point_choice *choice,
 				   struct node_why *why);

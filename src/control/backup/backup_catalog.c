@@ -150,7 +150,7 @@ int backup_newest_check(struct backups *b, const char *target, const struct poin
 }
 
 int backup_point_choose(struct backups *b, const char *target, const char *ref, uint64_t at_ms,
-			struct point_choice *out, struct node_why *why)
+			struct id_list *members, struct point_choice *out, struct node_why *why)
 {
 	struct objects_why said = {""};
 	struct open_target *t;
@@ -161,7 +161,7 @@ int backup_point_choose(struct backups *b, const char *target, const char *ref, 
 	if (!err)
 		err = target_failed(t, backup_target_find(&t->public, ref, &latest, &said), &said, why);
 	if (!err) {
-		err = backup_time_choose(&t->public, ref, &latest.volume_id, at_ms, out, &said);
+		err = backup_time_choose(&t->public, ref, &latest.volume_id, at_ms, members, out, &said);
 		err = err == OXE_RANGE ? backup_point_refuse(target, &latest, &said, why)
 				       : target_failed(t, err, &said, why);
 		if (err == OXE_INVAL && out->refusal == POINT_REFUSED_IN_DOUBT)

@@ -62,7 +62,7 @@ uint64_t backup_run_count(struct backups *b, const char *target, const char *nam
 /* The row of `own`, beside all other volumes of the target if it has a group that nothing binds. It points to *content. */
 static int row_plan(struct open_target *t, const struct recovery_request *request,
 		    const struct recovery_volume *own, struct recovery_row *row,
-		    struct recovery_content *content, struct objects_why *said)
+		    struct recovery_content *content, struct id_list *members, struct objects_why *said)
 {
 	struct claim_survey *s = &t->backups->survey;
 	const struct recovery_content *run = recovery_run_newest(own);
@@ -71,8 +71,11 @@ static int row_plan(struct open_target *t, const struct recovery_request *reques
 	if (!run || run->group_size == 1 || *own->bound || own->refusal)
 		return 0;
 	fmutex_lock(&s->lock);
+	if (members) /* a person asks what there is now */
+		s->facts_target_revision = UINT64_MAX;
 	const int err = facts_refresh(t, request, run->instant, said);
 	struct recovery_row *rows = mem_alloc((s->fact_count + 1) * sizeof(*rows));
+	size_t first = 0;
 	if (!err)
 		recovery_plan(request, s->facts, s->fact_count, rows);
 	for (size_t i = 0; !err && i < s->fact_count; i++)
@@ -80,7 +83,11 @@ static int row_plan(struct open_target *t, const struct recovery_request *reques
 			*row = (struct recovery_row){rows[i].refusal, content,
 						     .is_of_group = rows[i].is_of_group};
 			*content = *rows[i].content;
+			first = rows[i].first;
 		}
+	for (size_t i = 0; !err && members && row->is_of_group && i < s->fact_count; i++)
+		if (rows[i].is_of_group && rows[i].first == first)
+			id_push(members, &s->facts[i].id);
 	if (row->refusal && request->at_ms) /* a member's points may reach that time soon */
 		s->facts_target_revision = UINT64_MAX;
 	free(rows);
@@ -89,13 +96,14 @@ static int row_plan(struct open_target *t, const struct recovery_request *reques
 }
 
 int backup_time_choose(struct backup_target *target, const char *ref, const struct uuid *volume_id,
-		       uint64_t at_ms, struct point_choice *out, struct objects_why *said)
+		       uint64_t at_ms, struct id_list *members, struct point_choice *out,
+		       struct objects_why *said)
 {
 	struct open_target *t = container_of(target, struct open_target, public);
 	int err = repo_point_choose_named(target->target, ref, volume_id, at_ms, js_time_format, out, said);
-	if (err || at_ms == POINT_LATEST || at_ms == out->wall_ms)
+	if (err || (!members && (at_ms == POINT_LATEST || at_ms == out->wall_ms)))
 		return err;
-	const struct recovery_request request = {RECOVERY_RESTORE, at_ms};
+	const struct recovery_request request = {RECOVERY_RESTORE, at_ms == POINT_LATEST ? 0 : at_ms};
 	struct recovery_volume own = {out->base.volume_id};
 	struct recovery_content content = {};
 	struct recovery_row row = {};
@@ -111,18 +119,23 @@ int backup_time_choose(struct backup_target *target, const char *ref, const stru
 	for (size_t i = 0; !err && run && i < list.count; i++)
 		has_points |= uuid_equal(&list.backups[i].id, &run->backup_id) &&
 			      backup_point_position(&list.backups[i], &at);
-	if (has_points && run->group_size > 1)
-		err = row_plan(t, &request, &own, &row, &content, said);
+	if (!err && run && (has_points || members) && run->group_size > 1)
+		err = row_plan(t, &request, &own, &row, &content, members, said);
+	const struct backup_info *backup = nullptr;
 	for (size_t i = 0; !err && !content.point_ms && i < list.count; i++)
-		if (uuid_equal(&list.backups[i].id, &content.backup_id) &&
-		    backup_point_position(&list.backups[i], &at))
-			content.point_ms = at.wall_ms;
+		backup = uuid_equal(&list.backups[i].id, &content.backup_id) ? &list.backups[i] : backup;
+	if (backup && backup_point_position(backup, &at))
+		content.point_ms = at.wall_ms;
 	if (!err && row.refusal == RECOVERY_NEWER_DATA)
 		err = objects_fail(said, OXE_RANGE,
 				   "Another volume of the group of %s has no restore point of that time. The "
 				   "last that all have is of %s, and its own of %s. Give one of those times.",
 				   out->base.volume_name, js_time_format(content.point_ms * NS_PER_MS, time),
 				   own_time);
+	else if (!err && row.refusal && !request.at_ms)
+		err = objects_fail(said, OXE_RANGE,
+				   "No recent run or restore point has all volumes of the group of %s.",
+				   out->base.volume_name);
 	else if (!err && row.refusal)
 		err = objects_fail(said, OXE_RANGE,
 				   "Not all volumes of the group of %s can be restored to that time. To "
@@ -131,6 +144,9 @@ int backup_time_choose(struct backup_target *target, const char *ref, const stru
 	if (!err && row.is_of_group && content.point_ms && content.point_ms != out->wall_ms) {
 		point_list_free(&out->chain);
 		err = repo_point_choose(target->target, &own.id, content.point_ms, js_time_format, out, said);
+	} else if (!err && row.is_of_group && !content.point_ms && backup) {
+		point_list_free(&out->chain);
+		*out = (struct point_choice){*backup};
 	}
 	backup_list_free(&list);
 	free(own.contents);
@@ -172,7 +188,7 @@ int backup_claim_plan(struct open_target *t, uint64_t before_wall_ns, const stru
 	if (!err && !request.at_ms && own.count)
 		err = backup_vanished_check(&t->public, latest, own.contents->point_ms, &said);
 	if (!err)
-		err = row_plan(t, &request, &own, &row, &content, &said);
+		err = row_plan(t, &request, &own, &row, &content, nullptr, &said);
 	for (size_t i = 0; i < list.count; i++)
 		chosen = uuid_equal(&list.backups[i].id, &content.backup_id) ? &list.backups[i] : chosen;
 

@@ -337,6 +337,7 @@ void recovery_plan(const struct recovery_request *request, const struct recovery
 		const struct recovery_volume *v = &volumes[i];
 		if (*v->bound && !v->is_alone && !p.members[i].has_left)
 			bound_plan(request, v, row);
+		row->first = p.members[i].first;
 		row->has_left = p.members[i].has_left && recovery_run_newest(v)->group_size > 1;
 		assert(row->refusal || row->content);
 		if (!row->refusal && request->verb == RECOVERY_PROMOTE && !row->content->is_handed_over &&

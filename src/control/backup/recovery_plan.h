@@ -86,6 +86,7 @@ struct recovery_row {
 	const struct recovery_content *content;
 	const struct recovery_content *passed; /* newer data that it gives up for its group, or nullptr */
 	const struct recovery_volume *lacker;  /* the member that lacks its newest instant, or nullptr */
+	size_t first;			       /* the lowest index in its group, or its own */
 	bool is_of_group;
 	bool has_left; /* its last run was one of several volumes, which have gone on without it */
 };

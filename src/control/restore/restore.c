@@ -173,7 +173,7 @@ static int source_point_find(struct backup_target *t, const char *ref, uint64_t 
 {
 	struct point_choice *choice = mem_alloc(sizeof(*choice));
 	const struct point_list *chain = &choice->chain;
-	int err = at_ms ? backup_time_choose(t, ref, &source->info.volume_id, at_ms, choice, cause)
+	int err = at_ms ? backup_time_choose(t, ref, &source->info.volume_id, at_ms, NULL, choice, cause)
 			: repo_point_newest(t->target, &source->info, js_time_format, choice, cause);
 	if (!err) {
 		struct point_step outcome = {.size_bytes = choice->base.size_bytes};
