@@ -292,6 +292,44 @@ TEST(a_write_during_a_demotion_is_handed_over_too)
 	scenario_play(late_write_plot, 1);
 }
 
+/* Another backup queues behind the demotion's, which looks again while that one is ending. */
+static void later_backup_plot(void)
+{
+	sites_begin();
+	blocks_change(HOME);
+	objects_memory_faults(scenario.store)->latency_max_ns = (4 + scenario.variant) * NS_PER_MS;
+	EXPECT(ask(HOME, "POST", VOLUME "/demote", "%s", "") == 200);
+	while (!shows("/v1/jobs", "v@hand-over"))
+		fiber_sleep(NS_PER_MS);
+	EXPECT(ask(HOME, "POST", VOLUME "/backups", "{\"name\":\"later\"}") < 300);
+	command_run(HOME, VOLUME "/demote", "");
+	command_run(AWAY, VOLUME "/promote", "");
+	EXPECT(js_true(result("nothing_lost")) && holds(AWAY, "v", &story.written));
+}
+
+TEST(a_hand_over_is_later_than_a_backup_that_ends_during_the_demotion)
+{
+	scenario_play(later_backup_plot, 12);
+}
+
+/* The other site has gone on from the hand-over, which this one cannot see. */
+static void blind_undo_plot(void)
+{
+	sites_begin();
+	command_run(HOME, VOLUME "/demote", "");
+	following_await(HOME);
+	command_run(AWAY, VOLUME "/promote", "");
+	objects_memory_faults(scenario.store)->refuse_one_in = 1;
+	blocks_change(AWAY);
+	command_run(HOME, VOLUME "/promote", FORCED);
+	EXPECT(!js_true(result("nothing_lost")));
+}
+
+TEST(a_promotion_that_cannot_read_the_target_does_not_say_that_nothing_was_lost)
+{
+	scenario_play(blind_undo_plot, 1);
+}
+
 static void mistake_plot(void)
 {
 	sites_begin();

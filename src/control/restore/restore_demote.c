@@ -156,6 +156,19 @@ static int unchanged_check(const struct demotion *d, const struct uuid *snapshot
 	return err == OXE_NOENT || changed_bytes ? OXE_DIFFERS : err;
 }
 
+/* A backup that is ending no longer reads the volume, but is not yet recorded as its last. */
+static int backups_ended_check(const struct demotion *d, struct node_why *why)
+{
+	struct job job;
+	int err = backup_source_check(d->restores->backups, &d->io.id, nullptr, why);
+	if (err || !jobs_of_volume(d->restores->jobs, &d->io.id, "backup", &job))
+		return err;
+	if (!job_has_ended(&job))
+		err = why_set(why, OXE_BUSY, "backup %s is still ending", job.subject);
+	job_clear(&job);
+	return err;
+}
+
 /* The reservation keeps clients out until the marker does, so a volume with the marker equals the snapshot (F2). OXE_DIFFERS: it does not. */
 static int close_unchanged(struct demotion *d, const struct uuid *snapshot_id, struct node_why *why)
 {
@@ -167,8 +180,7 @@ static int close_unchanged(struct demotion *d, const struct uuid *snapshot_id, s
 	if (!err)
 		err = unused_check(&d->io, why);
 	/* These pass: a client that may come back after a crash, and another backup. */
-	if (!err && (attached_check(n, &d->io.id, d->io.name, why) ||
-		     backup_source_check(d->restores->backups, &d->io.id, NULL, why)))
+	if (!err && (attached_check(n, &d->io.id, d->io.name, why) || backups_ended_check(d, why)))
 		err = OXE_NOTREADY;
 	if (err)
 		return err;
@@ -177,7 +189,7 @@ static int close_unchanged(struct demotion *d, const struct uuid *snapshot_id, s
 	engines_unreserve(&reservation);
 	/* A schedule's backup may have come after it, and a standby takes the latest. */
 	if (!err && !uuid_is_nil(&backup.id) &&
-	    (backup_source_check(d->restores->backups, &d->io.id, NULL, why) != 0 ||
+	    (backups_ended_check(d, why) != 0 ||
 	     (backup_last_get(n, &d->io.id, d->target, &last) && !uuid_equal(&last.backup_id, &backup.id))))
 		err = OXE_DIFFERS;
 	if (err)

@@ -91,8 +91,8 @@ int take_over_begin(struct standby *s, struct node_why *why)
 		record.term.source = term_source_of(&applied->backup.id);
 		snprintf(outcome->taken_from, sizeof(outcome->taken_from), "%s",
 			 uuid_equal(&own_id, &applied->backup.id) ? "" : log.cluster);
-		outcome->nothing_lost =
-			s->was_listed && uuid_equal(&s->status.handed_over_id, &applied->backup.id);
+		outcome->nothing_lost = s->was_listed && !s->is_offline &&
+					uuid_equal(&s->status.handed_over_id, &applied->backup.id);
 	}
 	memcpy(outcome->base_target, s->target_name, sizeof(outcome->base_target));
 	outcome->base_snapshot_id = applied->id;
