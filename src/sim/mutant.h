@@ -174,6 +174,8 @@ enum {
 	SITE_MUTANT_DIVERGED_HIDDEN,
 	SITE_MUTANT_VOLUME_LEFT_OUT,
 	SITE_MUTANT_NAME_NOT_FOLLOWED,
+	SITE_MUTANT_POINT_LACKS_BLOCK,
+	SITE_MUTANT_NOBODY_BARRED,
 };
 
 /* Helpers, and reads into a request's buffer, for helpers_test. */

@@ -24,6 +24,7 @@ static const struct {
 } mutant_passes[] = {{300, 100}, {1500, 3}, {150, 800}};
 
 #define CLUSTER_MUTANT_SEEDS 300u
+#define SITES_MUTANT_SEEDS   100u
 #define NODES_MUTANT_SEEDS   2000u
 
 static bool has_found_real_bug;
@@ -105,8 +106,11 @@ static bool hint_holds(uint32_t mutant)
 static bool search_finds(void)
 {
 	if (options.cluster || options.nodes || options.sites) {
-		options.last_seed =
-			options.first_seed + (options.nodes ? NODES_MUTANT_SEEDS : CLUSTER_MUTANT_SEEDS) - 1;
+		options.last_seed = options.first_seed +
+				    (options.nodes   ? NODES_MUTANT_SEEDS
+				     : options.sites ? SITES_MUTANT_SEEDS
+						     : CLUSTER_MUTANT_SEEDS) -
+				    1;
 		return !seeds_run(false);
 	}
 	for (size_t i = 0; i < ARRAY_COUNT(mutant_passes); i++) {

@@ -6,7 +6,7 @@ sim_sites_dep = declare_dependency(dependencies: sim_nodes_dep,
     include_directories: inc, c_args: untraced, dependencies: sim_nodes_deps))
 
 # The files that have this mode's planted bugs. oxbow-sim-mutants compiles them again.
-sites_mutant_sources = files('../../backup/target.c', '../../control/api/standby_follower.c', '../../control/backup/backup_catalog.c',
-  '../../control/backup/point_revert.c', '../../control/backup/point_sender.c',
-  '../../control/runner/job_run.c', '../../control/schedule/schedule_record.c', '../../control/volume/node_snapshot.c', '../../control/volume/volume_io.c',
-  '../../data/export/engine_incomplete.c')
+sites_mutant_sources = files('../../backup/repo/repo_point_choose.c', '../../backup/target.c', '../../control/api/standby_follower.c',
+  '../../control/backup/point_sender.c', '../../control/runner/job_run.c', '../../control/schedule/schedule_record.c',
+  '../../control/volume/node_snapshot.c', '../../control/volume/volume_io.c', '../../data/export/engine_incomplete.c',
+  '../../data/export/engine_lease.c')

@@ -45,7 +45,7 @@ static bool request_send(const struct site *site, struct answer *a, const char *
 	if (changes)
 		story_tell("site %s: %s", site->name, request);
 	for (const uint64_t since_ns = now_ns();;) {
-		struct machine *m = &site->machines[world_chance(SITE_MACHINES)];
+		struct machine *m = &site->machines[world_chance(site->machine_count)];
 		char *text;
 		if (m->rt) {
 			net.report->api_calls++;

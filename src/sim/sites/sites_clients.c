@@ -13,7 +13,7 @@ struct visit {
 	const struct volume *volume;
 	const char *id;
 	struct copy *copy; /* nullptr: it is no business of the model's */
-	bool writes;
+	bool writes, is_of_stranger;
 
 	const struct machine *machine;
 	uint32_t state; /* NO_STATE: it was not served */
@@ -27,6 +27,10 @@ static int engine_use(struct visit *visit, struct engine *e)
 	uint64_t cells[CELLS];
 	struct copy *c = visit->copy;
 	int err = engine_wait(e, rt_now_ns(rt_current()) + NS_PER_S);
+	if (!err && visit->is_of_stranger)
+		err = engine_admit(
+			e, &(struct engine_client){
+				   .host = {.is_set = true, .is_anonymous = true, .id = ++net.serial}});
 	/* Or a power cut could take back what it has read. */
 	if (!err && c && c->in_doubt != NO_STATE)
 		err = engine_flush(e);
@@ -69,7 +73,7 @@ static uint32_t site_visit(const struct site *site, struct visit visit)
 	visit.state = NO_STATE;
 	waitq_init(&visit.over);
 	for (const struct machine *m = site->machines;
-	     m < site->machines + SITE_MACHINES && visit.state == NO_STATE; m++) {
+	     m < site->machines + site->machine_count && visit.state == NO_STATE; m++) {
 		const uint64_t starts = m->starts;
 		if (!m->rt || !m->is_ready)
 			continue;
@@ -124,11 +128,21 @@ void client_start(struct copy *c)
 	fiber_spawn_big(rt_current(), "client", client_main, c);
 }
 
+bool stranger_is_admitted(const struct copy *c)
+{
+	return site_visit(c->site, (struct visit){c->volume, c->volume->id, .is_of_stranger = true}) !=
+	       NO_STATE;
+}
+
+uint32_t export_state_now(const struct site *site, const struct volume *v, const char *id)
+{
+	return site_visit(site, (struct visit){v, id});
+}
+
 uint32_t export_state(const struct site *site, const struct volume *v, const char *id)
 {
 	uint32_t state;
-	for (const uint64_t since_ns = now_ns();
-	     (state = site_visit(site, (struct visit){v, id})) == NO_STATE;)
+	for (const uint64_t since_ns = now_ns(); (state = export_state_now(site, v, id)) == NO_STATE;)
 		if (!patience_lasts(since_ns)) {
 			breach("done", "site %s does not serve %s, which it made from %s", site->name, id,
 			       v->label);

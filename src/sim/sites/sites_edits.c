@@ -18,7 +18,7 @@ static void set_up_check(bool is_done, const struct answer *a)
 static bool volume_make(struct site *site, bool is_grouped, struct answer *a)
 {
 	struct volume *v = &net.volumes[net.volume_count];
-	*v = (struct volume){.grouped_ns = NEVER, .is_idle = !world_chance(6)};
+	*v = (struct volume){.grouped_ns = NEVER, .created_ns = now_ns(), .is_idle = !world_chance(6)};
 	snprintf(v->label, sizeof(v->label), "v%u", net.volume_count++ % VOLUMES_MAX);
 	id_draw(v->id);
 	for (size_t i = 0; i < 2; i++)
@@ -76,6 +76,9 @@ void sites_set_up()
 				       v->label);
 				seed_end();
 			}
+	volumes_for_each (v)
+		v->has_backup = true;
+	set_up_check(ask(&net.empty, &a, "%s", target), &a);
 	/* So that it gets the volumes that are made at the second site. */
 	set_up_check(ask(first, &a, "PUT /v1/targets/t/standby {'interval_s':30}"), &a);
 }
@@ -90,8 +93,11 @@ bool copy_back_up(struct copy *c)
 	if (!job_ask(c->site, c->volume, &a, "POST /v1/volumes/%s/backups {'name':'b%u','id':'%s'}",
 		     c->volume->id, ++net.serial, id))
 		return false;
-	if (is_alone && copy_other(c)->service == CLOSED)
+	c->volume->has_backup = true;
+	if (is_alone && copy_other(c)->service == CLOSED) {
 		c->backed_up_ns = begun_ns;
+		c->may_be_replaced = false;
+	}
 	return true;
 }
 
@@ -174,10 +180,11 @@ static bool has_all(const struct site *site)
 void order_schedule(struct order *o)
 {
 	ANSWER a = {};
-	if (has_all(o->site))
-		ask(o->site, &a, "PATCH /v1/schedules/%s {'keep_last':%u,'cron':'*/%u * * * *'}",
-		    world_chance(2) ? "group" : "solo", 2 + (unsigned)world_chance(4),
-		    1 + (unsigned)world_chance(3));
+	if (!has_all(o->site))
+		return;
+	o->site->edited_ns = now_ns();
+	ask(o->site, &a, "PATCH /v1/schedules/%s {'keep_last':%u,'cron':'*/%u * * * *'}",
+	    world_chance(2) ? "group" : "solo", 2 + (unsigned)world_chance(4), 1 + (unsigned)world_chance(3));
 }
 
 /* It comes first by name, and covers the volumes of both others. */
@@ -187,6 +194,7 @@ void order_second_schedule(struct order *o)
 	if (!has_all(o->site))
 		return;
 	net.met |= SECOND_SCHEDULE;
+	o->site->edited_ns = now_ns();
 	if (!ask(o->site, &a,
 		 "POST /v1/schedules {'name':'also','action':'backup','cron':'*/2 * * * "
 		 "*','selector':'tier','keep_last':2,'every_s':%u}",

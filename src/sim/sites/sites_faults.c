@@ -23,10 +23,9 @@ struct fault {
 };
 
 static struct {
-	bool has_fault[2], has_flaky_target[2]; /* by site */
-	bool lacks_target[2 * SITE_MACHINES];
-	int64_t offsets_s[2 * SITE_MACHINES];
-	uint64_t clocks_right_ns;
+	bool has_fault[2], has_flaky_target[3]; /* by site */
+	bool lacks_target[MACHINES];
+	int64_t offsets_s[MACHINES];
 } faults;
 
 static enum objects_fate request_see(void *, enum objects_op, const char *)
@@ -141,16 +140,12 @@ static void clock_set(struct machine *m, int64_t offset_s)
 	faults.offsets_s[m - w.machines] = offset_s;
 	sim_node_set_wall(m->sim_node, true_wall_ns(now_ns()) + (uint64_t)offset_s * NS_PER_S);
 	model_clock_note(m, offset_s * (int64_t)NS_PER_S);
-	faults.clocks_right_ns = now_ns();
-	machines_for_each (each)
-		if (faults.offsets_s[each - w.machines])
-			faults.clocks_right_ns = NEVER;
 }
 
 void clocks_step()
 {
 	static const int64_t steps_s[] = {20, 90, 600, 600, 9 * 3600, 40 * 86400};
-	if (faults.clocks_right_ns == NEVER && world_chance(2))
+	if (!clocks_are_right() && world_chance(2))
 		return clocks_correct();
 	const int64_t offset_s = steps_s[world_chance(ARRAY_COUNT(steps_s))] * (world_chance(2) ? 1 : -1);
 	const struct site *site = &net.sites[world_chance(2)];
@@ -168,9 +163,9 @@ void clocks_correct()
 		clock_set(m, 0);
 }
 
-uint64_t clocks_right_since_ns()
+bool clocks_are_right()
 {
-	return faults.clocks_right_ns;
+	return bytes_are_zero(faults.offsets_s, sizeof(faults.offsets_s));
 }
 
 /* ---- what is stored ---- */
@@ -206,9 +201,11 @@ void metastore_roll_back(struct site *site, uint64_t revision)
 		   (unsigned long long)meta_memory_revision(site->store), (unsigned long long)revision);
 	meta_memory_outage(site->store, outage_ns);
 	meta_memory_restore(site->store, revision);
-	volumes_for_each (v)
+	volumes_for_each (v) {
+		copy_at(v, site)->may_be_replaced |= copy_at(v, site)->service != CLOSED;
 		if (v->was_regrouped)
 			v->grouped_ns = NEVER;
+	}
 	net.met |= RESTORED_METASTORE;
 	net.faults_end_ns = u64_max(net.faults_end_ns, now_ns() + outage_ns);
 	net.report->faults++;

@@ -3,18 +3,21 @@
 
 /* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
 const struct known_fault sites_known_faults[] = {
+	{"schedules", "passive site", MOVED_AFTER_EDIT,
+	 "a change of a schedule just before a move never arrives"},
 	{},
 };
 static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);
 
 /* A text begins with the check that must catch it. */
 const struct pool_mutant sites_mutants[] = {
-	{POINT_MUTANT_REVERT_UNDOES_NOTHING, "content: a point lacks what a revert has undone"},
+	{SITE_MUTANT_POINT_LACKS_BLOCK, "content: a point lacks a block"},
 	{SITE_MUTANT_POINT_MISDATED, "instant: a point is dated before its snapshot"},
 	{SITE_MUTANT_NEXT_POINT_CHOSEN, "later: a restore takes a point after its time"},
 	{SITE_MUTANT_POINTS_STOP, "window: points stop in silence"},
 	{SITE_MUTANT_GROUP_TAKES_TURNS, "group: a group's members take turns"},
 	{INCOMPLETE_MUTANT_IS_SERVED, "closed: a standby is served"},
+	{SITE_MUTANT_NOBODY_BARRED, "admits: a replaced site takes a new writer"},
 	{SITE_MUTANT_LATE_WRITE_UNSEEN, "loss: a demotion misses a write after its backup"},
 	{SITE_MUTANT_DIVERGED_HIDDEN, "kept: a replaced site's writes get no snapshot diverged-*"},
 	{SITE_MUTANT_VOLUME_LEFT_OUT, "selected: a plan omits a volume"},

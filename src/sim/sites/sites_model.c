@@ -86,12 +86,17 @@ static void tenure_begin(struct copy *c, uint32_t state, uint64_t from_ns)
 	c->tenures[c->tenure_count++] = (struct tenure){state, from_ns, NEVER};
 }
 
+static void tenures_end(struct copy *c, uint32_t but_of_state)
+{
+	for (size_t i = c->tenure_count - u64_min(c->tenure_count, 3); i < c->tenure_count; i++)
+		if (c->tenures[i].state != but_of_state)
+			c->tenures[i].until_ns = u64_min(c->tenures[i].until_ns, now_ns());
+}
+
 /* The copy has that state, and no other that it may have had. */
 static void state_settle(struct copy *c, uint32_t state)
 {
-	for (size_t i = c->tenure_count - u64_min(c->tenure_count, 3); i < c->tenure_count; i++)
-		if (c->tenures[i].state != state)
-			c->tenures[i].until_ns = u64_min(c->tenures[i].until_ns, now_ns());
+	tenures_end(c, state);
 	c->state = state;
 	c->in_doubt = NO_STATE;
 }
@@ -122,6 +127,9 @@ void model_write_acknowledged(struct copy *c)
 	story_tell("write %u to %s at site %s", c->in_doubt, c->volume->label, c->site->name);
 	model.states[c->in_doubt].acknowledged_ns = now_ns();
 	state_settle(c, c->in_doubt);
+	/* What the other site let go of is no longer the volume's present content. */
+	if (copy_other(c)->service == CLOSED)
+		tenures_end(copy_other(c), NO_STATE);
 	net.report->writes++;
 }
 
@@ -149,15 +157,14 @@ void model_served(struct copy *c, uint32_t state)
 		       c->volume->label);
 		seed_end();
 	}
-	if (state != c->state && state != c->in_doubt) {
-		if (!c->changing_since_ns) {
-			breach("served", "%s at site %s went from write %u to write %u without an order",
-			       c->volume->label, c->site->name, c->state, state);
-			seed_end();
-		}
-		tenure_begin(c, state, c->changing_since_ns);
+	if (state != c->state && state != c->in_doubt && !c->changing_since_ns) {
+		breach("served", "%s at site %s went from write %u to write %u without an order",
+		       c->volume->label, c->site->name, c->state, state);
+		seed_end();
 	}
 	if (c->changing_since_ns) {
+		tenures_end(c, NO_STATE);
+		tenure_begin(c, state, c->changing_since_ns);
 		story_tell("%s at site %s is served with write %u", c->volume->label, c->site->name, state);
 		c->entered = state;
 	}
@@ -181,6 +188,15 @@ uint64_t model_held_until_ns(const struct volume *v, uint32_t state)
 			if (t->state == state)
 				until_ns = u64_max(until_ns, t->until_ns);
 	return until_ns;
+}
+
+void lag_check(const struct claim *claim, uint64_t lag_s, uint64_t asked_ns)
+{
+	const uint64_t until_ns = model_held_until_ns(claim->volume, claim->state);
+	if (until_ns < asked_ns && (lag_s + 1) * NS_PER_S + SLACK_NS < asked_ns - until_ns)
+		breach("lag", "the %s of %s calls data %llu s old that was replaced %.3f s before",
+		       claim->order, claim->volume->label, (unsigned long long)lag_s,
+		       (double)(asked_ns - until_ns) / NS_PER_S);
 }
 
 void instant_check(const struct claim *claim)

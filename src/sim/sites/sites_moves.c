@@ -32,6 +32,12 @@ static size_t parts_run(const struct order *o, struct site *site, void (*fn)(voi
 	return done_count;
 }
 
+static void refusal_note(const struct part *p, const struct answer *a)
+{
+	if (!p->is_done)
+		snprintf(net.refusal, sizeof(net.refusal), "%s", document_text(a->json, "message"));
+}
+
 /* ---- demotion ---- */
 
 /* One write, at about the time of the demotion's backup. */
@@ -60,8 +66,10 @@ static void demote_main(void *part)
 		fiber_spawn_big(rt_current(), "client", client_return, p);
 	}
 	p->is_done = job_ask(c->site, c->volume, &a, "POST /v1/volumes/%s/demote", c->volume->id);
+	refusal_note(p, &a);
 	if (p->is_done) {
 		c->service = CLOSED;
+		c->may_be_replaced = false;
 		if (!js_true(js_get(js_get(a.json, "result"), "is_handed_over")))
 			c->let_go_until_ns = 0;
 	} else if (!a.is_in_doubt) {
@@ -111,10 +119,7 @@ static void report_check(struct part *p, const struct js *job, uint64_t begun_ns
 	if (p->how.at_wall_ns && p->claim.wall_ns > p->how.at_wall_ns)
 		breach("later", "the promotion of %s gives data from after the time that was asked for",
 		       v->label);
-	const uint64_t until_ns = model_held_until_ns(v, c->entered), lag_s = document_u64(result, "lag_s");
-	if (until_ns < begun_ns && (lag_s + 2) * NS_PER_S < begun_ns - until_ns)
-		breach("lag", "the promotion of %s calls data %llu s old that was replaced %.3f s before",
-		       v->label, (unsigned long long)lag_s, (double)(begun_ns - until_ns) / NS_PER_S);
+	lag_check(&p->claim, document_u64(result, "lag_s"), begun_ns);
 }
 
 static void promote_main(void *part)
@@ -140,7 +145,9 @@ static void promote_main(void *part)
 	p->is_done =
 		job_ask(c->site, v, &a, "POST /v1/volumes/%s/promote {'accept_loss':%s,'alone':%s%s}", v->id,
 			p->how.accepts_loss ? "true" : "false", p->how.is_alone ? "true" : "false", at);
+	refusal_note(p, &a);
 	other->backed_up_ns = 0;
+	other->may_be_replaced |= other->service != CLOSED && (p->is_done || a.is_in_doubt);
 	if (!p->is_done && !a.is_in_doubt && c->entered == NO_STATE) {
 		c->service = before;
 		c->changing_since_ns = changing_since_ns;
@@ -158,6 +165,10 @@ static void promote_main(void *part)
 				seed_end();
 			}
 		net.report->promotions++;
+		if (other->site->edited_ns &&
+		    begun_ns < u64_max(other->site->edited_ns, net.faults_end_ns) + 130 * NS_PER_S)
+			net.met |= MOVED_AFTER_EDIT;
+		v->has_backup = true;
 		/* Otherwise the answer may be that to an earlier request. */
 		if (before == CLOSED && (has_lost_nothing || !p->how.accepts_loss) &&
 		    !is_lossless(c, own_state, own_in_doubt, begun_ns))

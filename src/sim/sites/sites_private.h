@@ -22,6 +22,7 @@
 #include "sim/sites/sites_run.h"
 
 constexpr uint32_t SITE_MACHINES = 3;
+constexpr uint32_t MACHINES = 2 * SITE_MACHINES + 1;
 constexpr uint32_t VOLUMES_MAX = 5;
 constexpr uint32_t CELLS = 4; /* the blocks of a volume that clients write */
 constexpr uint64_t CELL_STRIDE_BYTES = 64 * KiB;
@@ -33,6 +34,8 @@ struct site {
 	struct machine *machines;
 	struct meta_memory *store;
 	struct site *other;
+	uint32_t machine_count;
+	uint64_t edited_ns; /* when a schedule was last changed there, or 0 */
 };
 
 /* A time during which a copy may have had a state. A state has the number of the write that made it, and 0 is that of a new volume. */
@@ -64,6 +67,7 @@ struct copy {
 	uint64_t changing_since_ns; /* 0: none does */
 	uint32_t entered;
 
+	bool may_be_replaced; /* it may have lost its term without knowing. A backup settles that */
 	bool is_ordered, is_detached, is_visited;
 };
 
@@ -71,13 +75,15 @@ struct volume {
 	char id[UUID_TEXT_LEN + 1], label[8];
 	struct copy copies[2];
 	uint64_t grouped_ns; /* since when the group's schedule has covered it, or NEVER */
-	bool exists, is_damaged, was_regrouped, is_idle;
+	uint64_t created_ns;
+	bool exists, has_backup, is_damaged, was_regrouped, is_idle;
 };
 
 extern struct sites_state {
 	const struct sites_spec *spec;
 	struct sites_report *report;
 	struct site sites[2];
+	struct site empty; /* a third cluster, of one machine that never fails. It only restores */
 	struct volume volumes[VOLUMES_MAX];
 	uint32_t volume_count; /* with the deleted ones */
 	struct objects_memory *objects;
@@ -85,6 +91,7 @@ extern struct sites_state {
 	uint64_t faults_end_ns; /* of those that have begun */
 	uint32_t order_count;	/* that run */
 	uint32_t serial;	/* for names */
+	char refusal[300];	/* the last of a promotion or demotion */
 	bool has_failed;
 } net;
 
@@ -146,6 +153,8 @@ void model_release(uint32_t state);
 /* The last time at which a site may have had that state. */
 uint64_t model_held_until_ns(const struct volume *v, uint32_t state);
 
+/* `lag_s` was reported for it after asked_ns. */
+void lag_check(const struct claim *claim, uint64_t lag_s, uint64_t asked_ns);
 void instant_check(const struct claim *claim);
 /* For claims that were made for one instant. */
 void one_instant_check(const struct claim *claims, size_t count);
@@ -160,6 +169,11 @@ void client_detach(struct copy *c);
 bool client_visit(struct copy *c, bool writes);
 /* The state in a restored volume or a snapshot, once a node serves it. */
 uint32_t export_state(const struct site *site, const struct volume *v, const char *id);
+
+/* The same without waiting: NO_STATE if none does. */
+uint32_t export_state_now(const struct site *site, const struct volume *v, const char *id);
+/* Whether a host that the site has never seen is admitted as a writer. */
+bool stranger_is_admitted(const struct copy *c);
 
 /* ---- sites_calls.c ---- */
 
@@ -221,11 +235,13 @@ bool restore_try(struct site *site, struct volume *v, uint64_t at_wall_ns, struc
 		 char why[static 300]);
 /* A time that a person may ask for. */
 uint64_t time_draw(const struct site *site, const struct volume *v);
-void selection_check(const struct site *site, uint64_t at_wall_ns);
+/* Carries out the plan for the whole target in the empty cluster. */
+void restore_all(uint64_t at_wall_ns);
 void order_restore(struct order *o);
 void order_restore_into(struct order *o);
 void order_revert(struct order *o);
-void order_plan(struct order *o);
+void order_restore_all(struct order *o);
+void order_rehearse(struct order *o);
 
 /* ---- sites_edits.c ---- */
 
@@ -249,8 +265,7 @@ void fault_draw();
 void faults_await();
 void clocks_step();
 void clocks_correct();
-/* Since when all clocks have been right, or NEVER. */
-uint64_t clocks_right_since_ns();
+bool clocks_are_right();
 void object_damage();
 void metastore_roll_back(struct site *site, uint64_t revision);
 

@@ -21,15 +21,20 @@ static struct order all_volumes()
 
 /* ---- recent data ---- */
 
+static bool is_replaced(const struct copy *c)
+{
+	ANSWER a = {};
+	ask(c->site, &a, "GET /v1/volumes/%s?home=true", c->volume->id);
+	const struct js *take_over = js_get(a.json, "take_over");
+	return !js_is_null(take_over) && !js_true(js_get(take_over, "is_this_cluster"));
+}
+
 /* The site that alone serves the volume and has not been replaced, or nullptr. */
 static struct copy *active_copy(struct volume *v)
 {
 	struct copy *c = &v->copies[v->copies[0].service != OPEN];
-	ANSWER a = {};
-	return c->service == OPEN && copy_other(c)->service == CLOSED &&
-			       ask(c->site, &a, "GET /v1/volumes/%s?home=true", v->id) &&
-			       (js_is_null(js_get(a.json, "take_over")) ||
-				js_true(js_get(js_get(a.json, "take_over"), "is_this_cluster")))
+	return c->service == OPEN && copy_other(c)->service == CLOSED && !c->may_be_replaced &&
+			       !is_replaced(c)
 		       ? c
 		       : nullptr;
 }
@@ -52,18 +57,52 @@ static bool fresh_await(struct volume *v, char why[static 300])
 	return false;
 }
 
+/* Of two sites that serve a volume, one learns within a minute that it was replaced, and then admits no new writer. */
+static void replaced_check(struct volume *v)
+{
+	const uint64_t since_ns = now_ns();
+	if (!v->exists || v->copies[0].service != OPEN || v->copies[1].service != OPEN)
+		return;
+	/* The promotion may only reach the target once a fault is over. */
+	const uint64_t promoted_ns = u64_max(v->copies[0].opened_ns, v->copies[1].opened_ns);
+	const uint64_t due_ns = u64_max(promoted_ns + 65 * NS_PER_S, net.faults_end_ns + 130 * NS_PER_S);
+	do {
+		for (const struct copy *c = v->copies; c < v->copies + 2; c++) {
+			if (!is_replaced(c))
+				continue;
+			if (stranger_is_admitted(c))
+				breach("admits",
+				       "site %s knows that %s was taken over, and admits a new writer",
+				       c->site->name, v->label);
+			return;
+		}
+		fiber_sleep(5 * NS_PER_S);
+	} while (now_ns() < u64_max(due_ns, since_ns) + 5 * NS_PER_S);
+	breach("replaced", "both sites serve %s, and neither says that it was taken over", v->label);
+}
+
 void drill()
 {
 	struct volume *v = &net.volumes[world_chance(net.volume_count)];
 	char why[300];
+	ANSWER a = {};
 	faults_await();
 	orders_await();
+	replaced_check(v);
 	/* A group's run needs all of its members. */
 	volumes_for_each (other)
 		if (other->exists && !active_copy(other))
 			return;
 	if (!v->exists || v->is_damaged)
 		return;
+	const struct copy *active = active_copy(v);
+	for (const uint64_t since_ns = now_ns();
+	     active && (!ask(active->site, &a, "GET /v1/schedules/solo") ||
+			!ask(active->site, &a, "GET /v1/schedules/group"));)
+		if (!patience_lasts(since_ns)) {
+			breach("schedules", "the site that has taken %s over lacks its schedules", v->label);
+			return;
+		}
 	story_tell("drill of %s", v->label);
 	v->is_idle = false;
 	fiber_sleep(FRESH_NS + 10 * NS_PER_S);
@@ -71,19 +110,29 @@ void drill()
 		breach("fresh", "the latest data of %s stays old or refused: %s", v->label, why);
 		return;
 	}
-	if (clocks_right_since_ns() == NEVER)
-		return;
-	/* Points flow and the clocks are right, so a time of this stretch means what it says, or is refused. */
-	const uint64_t at_ns = (now_ns() + 10 * NS_PER_S) / NS_PER_MS * NS_PER_MS;
-	struct claim claim;
-	fiber_sleep(10 * NS_PER_S + FRESH_NS);
-	if (!restore_try(&net.sites[world_chance(2)], v, true_wall_ns(at_ns), &claim, why)) {
-		if (!(net.met & WRONG_CLOCK))
-			breach("window", "%s cannot be restored to a quiet time: %s", v->label, why);
-	} else if (model_held_until_ns(v, claim.state) < at_ns - FRESH_NS) {
-		breach("window", "a restore of %s to %.3f s gives write %u, which was replaced at %.3f s",
-		       v->label, (double)at_ns / NS_PER_S, claim.state,
-		       (double)model_held_until_ns(v, claim.state) / NS_PER_S);
+	restore_all(0);
+	const char *role = v->grouped_ns != NEVER || v->was_regrouped ? ", a member of a group," : "";
+	/* With right clocks, a time means what it says. The first may fall between the two backups with which a chain begins. */
+	for (int attempt = 0; clocks_are_right(); attempt++) {
+		const uint64_t at_ns = now_ns() / NS_PER_MS * NS_PER_MS;
+		struct claim claim;
+		fiber_sleep(FRESH_NS);
+		if (restore_try(&net.sites[world_chance(2)], v, true_wall_ns(at_ns), &claim, why)) {
+			const uint64_t until_ns = model_held_until_ns(v, claim.state);
+			if (until_ns < at_ns - FRESH_NS)
+				breach("window",
+				       "a restore of %s%s to %.3f s gives write %u, replaced at %.3f s",
+				       v->label, role, (double)at_ns / NS_PER_S, claim.state,
+				       (double)until_ns / NS_PER_S);
+			return;
+		}
+		/* A wrong clock may have had that time too. */
+		if (net.met & WRONG_CLOCK)
+			return;
+		if (attempt) {
+			breach("window", "%s%s cannot be restored to a quiet time: %s", v->label, role, why);
+			return;
+		}
 	}
 }
 
@@ -144,11 +193,18 @@ static void volumes_gather(struct site *site)
 				if (net.met & RESTORED_METASTORE)
 					standby_resume(c);
 				doubt_end(c);
+				if (c->may_be_replaced && c->service == OPEN &&
+				    copy_other(c)->service == CLOSED)
+					copy_back_up(c);
 			}
 			if (!v->exists || has_settled(v, site))
 				continue;
 			struct copy *here = copy_at(v, site), *there = copy_other(here);
 			unsettled = v;
+			/* What it lacks may only be at the other site. */
+			if (v->is_damaged && round > 2 && there->service == CLOSED)
+				volumes_promote(&(struct order){.volumes = {v}, .count = 1}, there->site,
+						(struct promotion){.accepts_loss = true, .is_alone = true});
 			if (v->is_damaged && role_of(there) == SERVED) {
 				ANSWER a = {};
 				job_ask(there->site, v, &a, "POST /v1/backup-verifications {'backup':'%s'}",
@@ -165,7 +221,8 @@ static void volumes_gather(struct site *site)
 		if (!patience_lasts(since_ns)) {
 			breach(role_of(&unsettled->copies[site - net.sites]) == ABSENT ? "follows"
 										       : "settles",
-			       "%s cannot be brought to site %s", unsettled->label, site->name);
+			       "%s cannot be brought to site %s: %s", unsettled->label, site->name,
+			       net.refusal);
 			seed_end();
 		}
 		volumes_demote(&leaving, site->other, false);
@@ -262,6 +319,7 @@ void end_check()
 	orders_await();
 	if (world_chance(4))
 		clocks_correct();
+	replaced_check(&net.volumes[world_chance(net.volume_count)]);
 	story_tell("the faults are over, and site %s is to have all volumes", site->name);
 	volumes_gather(site);
 	/* What the manual says to do about damage. */
@@ -272,7 +330,7 @@ void end_check()
 		}
 	struct order last = all_volumes();
 	last.site = site;
-	if (net.allowed & RENAMED)
+	if (world_chance(2))
 		order_rename(&last);
 	order_label(&last);
 	if (!world_chance(4))
@@ -282,13 +340,13 @@ void end_check()
 	volumes_for_each (v)
 		if (v->exists && !copy_back_up(copy_at(v, site)))
 			breach("backup", "the active site cannot back %s up", v->label);
-	selection_check(site->other, 0);
+	restore_all(0);
 
 	story_tell("the last move");
 	const struct order all = all_volumes();
 	if (volumes_demote(&all, site, false) < all.count ||
 	    volumes_promote(&all, site->other, (struct promotion){}) < all.count) {
-		breach("move", "a planned move between healthy sites is refused");
+		breach("move", "a planned move between healthy sites is refused: %s", net.refusal);
 		seed_end();
 	}
 	volumes_for_each (v) {

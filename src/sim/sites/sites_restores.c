@@ -41,19 +41,24 @@ static void restore_check(struct claim *claim, const struct js *job, uint64_t at
 		       v->label, claim->state, (double)backed_up_ns / NS_PER_S);
 }
 
-bool restore_try(struct site *site, struct volume *v, uint64_t at_wall_ns, struct claim *out,
-		 char why[static 300])
+/* `backup` is "" for the volume's data at that time. */
+static bool scratch_restore(const struct site *site, struct volume *v, const char *backup,
+			    uint64_t at_wall_ns, struct claim *out, char why[static 300])
 {
-	const uint64_t backed_up_ns = u64_max(v->copies[0].backed_up_ns, v->copies[1].backed_up_ns);
-	char id[UUID_TEXT_LEN + 1], job_id[UUID_TEXT_LEN + 1];
+	const uint64_t backed_up_ns =
+		*backup ? 0 : u64_max(v->copies[0].backed_up_ns, v->copies[1].backed_up_ns);
+	char id[UUID_TEXT_LEN + 1], job_id[UUID_TEXT_LEN + 1], at[JS_TIME_MAX + 10] = "";
 	ANSWER a = {};
 	id_draw(id);
 	id_draw(job_id);
-	const bool is_done = job_ask(
-		site, v, &a,
-		"POST /v1/backups/%s/restore "
-		"{'name':'scratch%u','id':'%s','job_id':'%s','at':'%s','replicas':2,'content_only':true}",
-		v->id, ++net.serial, id, job_id, time_text(at_wall_ns, (char[JS_TIME_MAX]){}));
+	if (!*backup)
+		snprintf(at, sizeof(at), ",'at':'%s'", time_text(at_wall_ns, (char[JS_TIME_MAX]){}));
+	const bool is_done =
+		job_ask(site, v, &a,
+			"POST /v1/backups/%s%s%s/restore "
+			"{'name':'scratch%u','id':'%s','job_id':'%s','replicas':%u,'content_only':true%s}",
+			v->id, *backup ? "@" : "", backup, ++net.serial, id, job_id,
+			site->machine_count > 1 ? 2 : 1, at);
 	snprintf(why, 300, "%s", document_text(a.json, "message"));
 	if (is_done) {
 		*out = (struct claim){"restore", v, export_state(site, v, id)};
@@ -68,6 +73,12 @@ bool restore_try(struct site *site, struct volume *v, uint64_t at_wall_ns, struc
 				seed_end();
 			}
 	return is_done;
+}
+
+bool restore_try(struct site *site, struct volume *v, uint64_t at_wall_ns, struct claim *out,
+		 char why[static 300])
+{
+	return scratch_restore(site, v, "", at_wall_ns, out, why);
 }
 
 void order_restore(struct order *o)
@@ -159,14 +170,31 @@ void order_revert(struct order *o)
 	restore_try(o->site, v, 0, &(struct claim){}, (char[300]){});
 }
 
-/* Each volume that has a backup is in the plan, and is left out only with a reason that is true. */
-void selection_check(const struct site *site, uint64_t at_wall_ns)
+/* ---- a whole target ---- */
+
+/* Restores the row's content, which must be of the row's time. */
+static bool row_restore(const struct js *row, struct volume *v, struct claim *out)
 {
-	bool has_backup[VOLUMES_MAX] = {};
+	uint64_t point_ns = 0, planned_ns = 0;
+	const bool has_point = js_time(js_get(row, "point"), &point_ns);
+	if (!scratch_restore(&net.empty, v, has_point ? "" : document_text(row, "backup_id"), point_ns, out,
+			     (char[300]){}))
+		return false;
+	(void)js_time(js_get(row, has_point ? "point" : "backup_created"), &planned_ns);
+	*out = (struct claim){"plan", v, out->state, planned_ns};
+	instant_check(out);
+	return true;
+}
+
+void restore_all(uint64_t at_wall_ns)
+{
+	bool is_selected[VOLUMES_MAX] = {};
+	struct claim claims[VOLUMES_MAX];
+	size_t count = 0;
 	ANSWER a = {};
 	volumes_for_each (v)
-		has_backup[v - net.volumes] = v->copies[0].backed_up_ns || v->copies[1].backed_up_ns;
-	if (!ask(site, &a, "GET /v1/restore-plan?at=%s", time_text(at_wall_ns, (char[JS_TIME_MAX]){})))
+		is_selected[v - net.volumes] = v->has_backup;
+	if (!ask(&net.empty, &a, "GET /v1/restore-plan?at=%s", time_text(at_wall_ns, (char[JS_TIME_MAX]){})))
 		return;
 	const struct js *rows = js_get(a.json, "volumes");
 	volumes_for_each (v) {
@@ -174,20 +202,50 @@ void selection_check(const struct site *site, uint64_t at_wall_ns)
 		for (size_t i = 0; i < js_length(rows); i++)
 			if (document_is(js_at(rows, i), "original_id", v->id))
 				row = js_at(rows, i);
-		if (!v->exists || !has_backup[v - net.volumes] || js_length(js_get(a.json, "problems")))
+		if (!v->exists || !is_selected[v - net.volumes])
 			continue;
-		if (!row)
-			breach("selected", "the plan of site %s has no row for %s", site->name, v->label);
-		else if (document_is(row, "action", "skip") && !at_wall_ns)
-			breach("selected", "the plan of site %s skips %s: %s", site->name, v->label,
+		const bool may_be_later = at_wall_ns && ((net.met & WRONG_CLOCK) ||
+							 at_wall_ns < true_wall_ns(v->created_ns + NS_PER_S));
+		if (document_is(row, "action", "restore"))
+			count += row_restore(row, v, &claims[count]);
+		else if (!row && !js_length(js_get(a.json, "problems")))
+			breach("selected", "the plan has no row for %s", v->label);
+		else if (row && !*document_text(row, "note"))
+			breach("named", "the plan leaves %s out without a reason", v->label);
+		else if (row && !document_is(row, "action", "blocked") && !may_be_later)
+			breach("selected", "the plan neither restores nor refuses %s: %s", v->label,
 			       document_text(row, "note"));
-		else if (document_is(row, "action", "blocked") && !*document_text(row, "note"))
-			breach("named", "the plan of site %s refuses %s without a reason", site->name,
-			       v->label);
 	}
+	for (const struct claim *claim = claims; claim < claims + count; claim++)
+		if (at_wall_ns && claim->wall_ns > at_wall_ns)
+			breach("later", "the plan gives %s data from after the time that was asked for",
+			       claim->volume->label);
+	one_instant_check(claims, count);
 }
 
-void order_plan(struct order *o)
+void order_restore_all(struct order *o)
 {
-	selection_check(o->site, world_chance(2) ? time_draw(o->site, o->volumes[0]) : 0);
+	restore_all(world_chance(2) ? time_draw(&net.empty, o->volumes[0]) : 0);
+}
+
+/* Reads a standby's latest snapshot, as a rehearsal does. It is at least as new as the data whose lag was shown before. */
+void order_rehearse(struct order *o)
+{
+	struct volume *v = o->volumes[0];
+	const struct site *site = copy_at(v, o->site)->service == CLOSED ? o->site : o->site->other;
+	const uint64_t asked_ns = now_ns();
+	const char *latest_id = nullptr;
+	uint64_t lag_s;
+	ANSWER a = {};
+	if (!ask(site, &a, "GET /v1/volumes/%s?home=true", v->id) ||
+	    !js_u64(js_get(js_get(js_get(a.json, "restore"), "standby"), "lag_s"), &lag_s) ||
+	    !ask(site, &a, "GET /v1/volumes/%s/snapshots?all=true", v->id))
+		return;
+	const struct js *snapshots = js_get(a.json, "snapshots");
+	for (size_t i = 0; i < js_length(snapshots); i++)
+		if (strstr(document_text(js_at(snapshots, i), "name"), "oxbow.standby"))
+			latest_id = document_text(js_at(snapshots, i), "id");
+	const uint32_t state = latest_id ? export_state_now(site, v, latest_id) : NO_STATE;
+	if (state != NO_STATE && copy_at(v, site)->service == CLOSED)
+		lag_check(&(struct claim){"standby", v, state}, lag_s, asked_ns);
 }

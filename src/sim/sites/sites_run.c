@@ -11,7 +11,7 @@ constexpr uint64_t SEED_LIMIT_NS = 4 * 3600 * NS_PER_S;
 struct sites_state net;
 
 /* The files in each machine's data directory that the world does not keep: {NAME: TEXT}. */
-static struct js *files[2 * SITE_MACHINES];
+static struct js *files[MACHINES];
 
 void story_tell(const char *format, ...)
 {
@@ -35,9 +35,10 @@ void seed_end()
 
 void breach(const char *check, const char *format, ...)
 {
-	static const char *const circumstances[] = {"WRONG_CLOCK", "DAMAGED_OBJECT", "RESTORED_METASTORE",
-						    "REVERTED",	   "REGROUPED",	     "SECOND_SCHEDULE",
-						    "DELETED",	   "RENAMED",	     "FORCED"};
+	static const char *const circumstances[] = {"WRONG_CLOCK",     "DAMAGED_OBJECT", "RESTORED_METASTORE",
+						    "REVERTED",	       "REGROUPED",	 "SECOND_SCHEDULE",
+						    "DELETED",	       "RENAMED",	 "FORCED",
+						    "MOVED_AFTER_EDIT"};
 	char what[sizeof(net.report->what)];
 	va_list args;
 	const int len = snprintf(what, sizeof(what), "%s: ", check);
@@ -126,7 +127,8 @@ static void order_give(bool is_restorable)
 		{order_restore, 5, SOME, .changes_volumes = true},
 		{order_restore_into, 4, ONE_SERVED, REVERTED},
 		{order_revert, 6, ONE_SERVED, REVERTED, .changes_volumes = true},
-		{order_plan, 1, SOME},
+		{order_restore_all, 4, SOME},
+		{order_rehearse, 3, SOME},
 		{order_backup, 2, ONE_SERVED},
 		{order_create, 1, ONE_SERVED, .changes_volumes = true},
 		{order_delete, 2, ONE_SERVED, DELETED, true, true},
@@ -202,15 +204,19 @@ bool sites_run(const struct sites_spec *spec, struct sites_report *report)
 		.allowed = (enum circumstance)((bits & bits >> 16 & 0xffff) | (bits >> 32 & 3 ? FORCED : 0))};
 	budget_measured(0);
 	world_new(&(struct world_options){.seed = spec->seed,
-					  .machine_count = 2 * SITE_MACHINES,
+					  .machine_count = MACHINES,
 					  .is_plain = spec->seed % 4 != 0,
 					  .process_begin = process_begin});
-	net.sites[0] = (struct site){"A", w.machines, w.store, &net.sites[1]};
-	net.sites[1] = (struct site){"B", w.machines + SITE_MACHINES,
-				     meta_memory_new(sim_node_rt(w.server), ~spec->seed, 0), &net.sites[0]};
+	struct rt *server = sim_node_rt(w.server);
+	net.sites[0] = (struct site){"A", w.machines, w.store, &net.sites[1], SITE_MACHINES};
+	net.sites[1] = (struct site){"B", w.machines + SITE_MACHINES, meta_memory_new(server, ~spec->seed, 0),
+				     &net.sites[0], SITE_MACHINES};
+	net.empty =
+		(struct site){"C", w.machines + MACHINES - 1, meta_memory_new(server, bits, 0), nullptr, 1};
 	/* No process has run yet. */
 	machines_for_each (m) {
-		m->own_store = net.sites[(m - w.machines) / SITE_MACHINES].store;
+		m->own_store = m == net.empty.machines ? net.empty.store
+						       : net.sites[m >= net.sites[1].machines].store;
 		files[m - w.machines] = js_object();
 	}
 	model_reset();
@@ -225,9 +231,13 @@ bool sites_run(const struct sites_spec *spec, struct sites_report *report)
 	report->virtual_ns = now_ns();
 	report->hash = sim_trace_hash(w.sim);
 	log_sink_set(nullptr, nullptr, LOG_LEVEL_ERROR);
-	machines_for_each (m)
+	machines_for_each (m) {
+		machine_kill(m, 0);
 		js_free(files[m - w.machines]);
-	w.other.own_store = net.sites[1].store; /* for world_free */
+	}
+	sim_node_kill(w.server);
+	meta_memory_free(net.sites[1].store);
+	meta_memory_free(net.empty.store);
 	world_free();
 	objects_memory_free(net.objects);
 	model_end();
