@@ -3,7 +3,8 @@
 
     site_upgrade_test.py [WORD ...]        the tests with one of the words in their names
 
-A preloaded library kills the daemon after its Nth fsync, for each N. So every write to the metastore or the target is a step. OXBOW_SWEEP_STEP takes only every so many.
+A preloaded library kills the daemon after its Nth fsync, for each N. So every write to the metastore or the target is a step.
+OXBOW_SWEEP_STEP takes only every so many.
 """
 import contextlib
 import itertools
@@ -46,7 +47,10 @@ def copy(source, destination):
 
 
 def at_each_step(node, begin, check):
-    """Kills `node` at each step of what `begin` asks of it, starts this release in its place, and calls `check`. Each time starts from the present state."""
+    """Kills `node` at each step of what `begin` asks of it, starts this release in its place, and calls `check`.
+
+    Each time starts from the present state.
+    """
     old, folders = node.program, {os.path.dirname(node.directory), os.path.dirname(node.target_folder)}
     with harness.scratch_dir() as scratch:
         library, kill_at = os.path.join(scratch, "killer.so"), pathlib.Path(scratch, "kill-at")
@@ -145,7 +149,8 @@ def a_restore_to_a_time_gets_its_point():
         at, digest = point_followed(db, b), db.digest()
         point_followed(db, b)
         a.kill()
-        request = {"name": "copy", "at": at, "pool": "p", "id": "11111111-0000-4000-8000-000000000000", "job_id": "22222222-0000-4000-8000-000000000000"}
+        request = {"name": "copy", "at": at, "pool": "p",
+                   "id": "11111111-0000-4000-8000-000000000000", "job_id": "22222222-0000-4000-8000-000000000000"}
 
         def check():
             finished(b, "/v1/backups/db/restore", request)

@@ -232,7 +232,8 @@ class Planner:
         backup = next((b for b in backups if b.get("takes_points") and (self.at or not is_grouped(backups[0]))), backups[0])
         if not is_own(backup, title, volume_id) and is_grouped(backup):
             return self.with_run(title, volume_id, backup)
-        own = Change(title, volume_id, "", ["backup", "restore", backup["volume_id"], f"--target={backup['target']}", f"--into={volume_id}", "--wait"], "")
+        words = ["backup", "restore", backup["volume_id"], f"--target={backup['target']}", f"--into={volume_id}", "--wait"]
+        own = Change(title, volume_id, "", words, "")
         chosen = self.point_of(own, self.at or "latest", *(() if self.options.only else ("--with-group",)))
         members = [member for member in chosen.get("group_volume_ids", []) if member != chosen["volume_id"]]
         own.group = "the group" if members else ""

@@ -264,7 +264,7 @@ static void instant_give(const struct recovery_request *request, const struct re
 static void group_plan(const struct plan *p, size_t first, struct recovery_row *rows)
 {
 	const struct recovery_request *request = p->request;
-	const struct recovery_volume *guide = nullptr, *lacker = nullptr, *refused = nullptr;
+	const struct recovery_volume *guide = &p->volumes[first], *lacker = nullptr, *refused = nullptr;
 	size_t count = 0;
 	bool has_whole = false;
 	for (size_t i = first; i < p->count; i++) {
@@ -272,7 +272,7 @@ static void group_plan(const struct plan *p, size_t first, struct recovery_row *
 			continue;
 		count++;
 		/* The instant is in the list of each member that must have it. */
-		if (!guide || (!has_whole && p->members[i].whole))
+		if (!has_whole && p->members[i].whole)
 			guide = &p->volumes[i];
 		has_whole |= p->members[i].whole != nullptr;
 		/* It does not have that time, and the others are not to go back to some earlier one with it. */
