@@ -171,8 +171,10 @@ def a_site_that_was_taken_over_sends_no_points():
         new.cli("volume", "promote", "db", "--yes")
         wait_until(lambda: len(new.oxbow("backup", "list", "db")["backups"]) > 1, "the promotion in the target", 60, 0.1)
         before = stored_points(node.folder)
+        os.rename(node.folder, f"{node.folder}-away")  # once it knows, it admits no writer
         node.start()
         disk.scatter(4)
+        os.rename(f"{node.folder}-away", node.folder)
         wait_until(lambda: node.api.events("volume.taken_over"), "the loss", 60, 0.1)
         wait_until(lambda: "oxbow_points_lag_seconds{" not in node.text("metrics"), "the end of its sender", 60, 0.1)
         expect(stored_points(node.folder) == before, "the old site has sent points")

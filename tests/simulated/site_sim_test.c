@@ -1317,9 +1317,17 @@ static void unknown_schedule_plot(void)
 	fiber_sleep(10 * NS_PER_S);
 	change(HOME, "PUT", "/v1/targets/t/standby", "{\"interval_s\":5}");
 	FOLLOWS(ask(HOME, "GET", "/v1/schedules/s", "%s", "") == 200);
+	change(AWAY, "PUT", "/v1/targets/t/standby", "{\"interval_s\":5}");
+	FOLLOWS(ask(AWAY, "GET", "/v1/schedules/s", "%s", "") == 200);
+
+	/* The change comes after the old site's last look, and before its first as the passive one. */
+	planned_move(AWAY, HOME);
+	change(HOME, "PATCH", "/v1/schedules/s", "{\"keep_last\":7}");
+	FOLLOWS(ask(AWAY, "GET", "/v1/schedules/s", "%s", "") == 200 &&
+		document_u64(scenario.json, "keep_last") == 7);
 }
 
-TEST(a_schedule_that_the_new_site_never_had_stays_at_the_old_one)
+TEST(a_schedule_that_the_new_site_never_had_stays_at_the_old_one_and_reaches_the_new)
 {
 	scenario_play(unknown_schedule_plot, 1);
 }

@@ -1,5 +1,6 @@
 /* routes_schedules.c: see routes_schedules.h. */
 #include "control/api/routes_schedules.h"
+#include "control/api/standby_follower.h"
 #include "control/api/volume_requests.h"
 
 #include "control/backup/backup.h"
@@ -398,12 +399,14 @@ int schedules_create(struct call *c)
 int schedule_replace(struct call *c)
 {
 	const struct uuid id = rt_random_uuid(node_rt(c->api->node));
-	return schedule_change(c, param(c, 0), &id, SCHEDULE_REPLACE);
+	const int err = arg_is_set(c, "owner") ? 0 : follower_schedule_note(c, param(c, 0));
+	return err ?: schedule_change(c, param(c, 0), &id, SCHEDULE_REPLACE);
 }
 
 int schedule_patch(struct call *c)
 {
-	return schedule_change(c, param(c, 0), NULL, SCHEDULE_UPDATE);
+	return follower_schedule_note(c, param(c, 0))
+		       ?: schedule_change(c, param(c, 0), NULL, SCHEDULE_UPDATE);
 }
 
 int schedule_delete_call(struct call *c)

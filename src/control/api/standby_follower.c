@@ -3,6 +3,7 @@
 
 #include "backup/repo/repo.h"
 #include "base/log.h"
+#include "base/prng.h"
 #include "control/api/restored_cluster.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_inventory.h"
@@ -15,6 +16,7 @@
 
 #define REREAD_NS                                                                                            \
 	(6 * 3600 * NS_PER_S) /* for what changes no entry, such as a new volume with a deleted one's id */
+#define CALLER		  "oxbowd"
 #define RETRY_LOOKS_MAX	  10u /* between two attempts at a volume that was refused */
 #define NOTES_OF_KIND_MAX 20u
 #define HAD_MAX		  (2 * SCHEDULES_MAX)
@@ -38,10 +40,8 @@ struct look {
 	struct js *heirs, *volumes; /* as history_heirs; the next "volumes" of the memory */
 	struct id_list unread;
 	struct js *notes;
-	struct js *others; /* from inventory_read; NULL: the target could not be read */
-	/* The cluster of the latest backup that a standby has applied supplies the schedules. */
-	struct uuid set_volume_id;
-	char set[UUID_TEXT_LEN + 1]; /* that this backup names */
+	struct js *others;	     /* from inventory_read; NULL: the target could not be read */
+	char set[UUID_TEXT_LEN + 1]; /* that the latest backup names which any standby has applied */
 	uint64_t set_wall_ns, standby_count;
 	bool is_asked; /* by a client, on any node */
 };
@@ -71,7 +71,7 @@ static int request_send(const struct look *l, const char *method, char *path, st
 			struct node_why *why)
 {
 	const struct api_caller caller = {
-		js_true(js_get(l->record, "takes_settings")) ? API_ADMIN : API_OPERATE, "oxbowd"};
+		js_true(js_get(l->record, "takes_settings")) ? API_ADMIN : API_OPERATE, CALLER};
 	struct js *answer;
 	const int status = api_ask(l->follower->api, &caller, method, path, body, &answer);
 	why_set(why, OXE_FAILED, "%s", document_text(answer, "message"));
@@ -123,7 +123,6 @@ static bool standby_gather(void *ctx, const struct job *job)
 	if (js_time(js_get(job->checkpoint, "backup_created"), &wall_ns) && *set &&
 	    wall_ns > l->set_wall_ns) {
 		l->set_wall_ns = wall_ns;
-		l->set_volume_id = job->volume_id;
 		snprintf(l->set, sizeof(l->set), "%s", set);
 	}
 	if (job_has_ended(job) || js_get(job->spec, "promotion"))
@@ -134,6 +133,11 @@ static bool standby_gather(void *ctx, const struct job *job)
 	js_set_text(o, "given", given);
 	js_set_text(o, "name", history_volume_name(l->node, &job->volume_id, name));
 	js_set_bool(o, "has_backup", wall_ns);
+	js_set_u64(o, "backup_ms", wall_ns / NS_PER_MS);
+	js_set_text(o, "set", set);
+	js_set_bool(o, "was_handed_over",
+		    document_is(history_record(l->node, &job->volume_id), "handed_over",
+				document_text(job->checkpoint, "backup_id")));
 	js_set_bool(o, "takes_labels",
 		    !js_get(job->spec, "requested_backup") || js_get(job->spec, "settings"));
 	js_set_text(o, "term", document_text(job->checkpoint, "term"));
@@ -565,22 +569,43 @@ static bool schedule_follow(struct look *l, const struct js *step, struct js *ha
 }
 
 /* Would it act on a volume that is in use here? Then what another cluster does must neither stop it, nor make it delete more (F3). */
-static bool schedule_is_at_work(const struct look *l, const char *name)
+static bool schedule_is_at_work(const struct api *api, const char *name)
 {
-	struct api *api = l->follower->api;
 	struct schedule *s = mem_alloc(sizeof(*s));
 	struct node_why why;
 	size_t count = 0;
 	bool is_at_work = schedule_get(api->schedules, name, s, &why) != 0;
 	struct scheduled_volume *volumes =
 		!is_at_work && (!*s->target || target_writable_check(api->backups, s->target, &why) == 0)
-			? scheduled_volumes(l->node, false, &count)
+			? scheduled_volumes(api->node, false, &count)
 			: nullptr;
 	for (size_t i = 0; i < count; i++)
-		is_at_work |= schedule_selected_ms(l->node, s, &volumes[i]) >= 0;
+		is_at_work |= schedule_selected_ms(api->node, s, &volumes[i]) >= 0;
 	free(volumes);
 	free(s);
 	return is_at_work;
+}
+
+int follower_schedule_note(struct call *c, const char *ref)
+{
+	struct node *n = c->api->node;
+	struct schedule *s = mem_alloc(sizeof(*s));
+	int err = 0;
+	if (strcmp(c->request->caller->name, CALLER) != 0 && c->tidy_body &&
+	    schedule_get(c->api->schedules, ref, s, &(struct node_why){}) == 0) {
+		bool has_standby = false;
+		document_for_each(d, node_facts(n), DOCUMENT_RESTORE)
+		{
+			struct uuid id;
+			has_standby |= uuid_parse(d->name, &id) == 0 && history_is_standby(n, &id);
+		}
+		const bool stays = has_standby && !schedule_is_at_work(c->api, s->name);
+		struct js *change = js_load(c->tidy_body, strlen(c->tidy_body));
+		err = backup_schedule_choice_note(n, s->name, change, stays, &c->why);
+		js_free(change);
+	}
+	free(s);
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }
 
 /* `site` is the inventory that names the set. Without it, a schedule that the set lacks may only have been lost. False: it is to be tried again. */
@@ -595,7 +620,7 @@ static bool change_follow(struct look *l, const struct js *step, const struct js
 		is_lost |= strcmp(js_text(js_at(js_get(site, "lost"), i)), name) == 0;
 	if (deletes && is_lost)
 		return true;
-	if (schedule_is_at_work(l, name)) {
+	if (schedule_is_at_work(l->follower->api, name)) {
 		if (deletes)
 			note_add(
 				notes,
@@ -618,27 +643,60 @@ static bool change_follow(struct look *l, const struct js *step, const struct js
 	return status < 300;
 }
 
-/* What has changed since the set that it followed last, and then what this cluster lacks. */
+struct supplier {
+	const struct look *look;
+	const struct js *standby, *entry;
+};
+
+/* The cluster of the latest backup that a standby has applied supplies the schedules, and one that lists its volume comes first. */
+static bool supplier_find(void *ctx, const char *, struct js *standby)
+{
+	struct supplier *best = ctx;
+	const struct js *entry = source_entry(best->look, standby);
+	if (!entry && (!*document_text(standby, "set") || js_true(js_get(standby, "was_handed_over"))))
+		return true;
+	if (!best->standby || (entry && !best->entry) ||
+	    (!entry == !best->entry &&
+	     document_u64(standby, "backup_ms") > document_u64(best->standby, "backup_ms")))
+		*best = (struct supplier){best->look, standby, entry};
+	return true;
+}
+
+static bool latest_site_find(void *latest, const char *, struct js *site)
+{
+	if (document_u64(site, "serial") > document_u64(*(struct js **)latest, "serial"))
+		*(struct js **)latest = site;
+	return true;
+}
+
+/* Makes the schedules equal the other cluster's, and adds what this one lacks. Once all is promoted here, it only adds, one last time. */
 static void set_follow(struct look *l)
 {
 	struct api *api = l->follower->api;
 	char site_id[UUID_TEXT_LEN + 1], set[UUID_TEXT_LEN + 1];
-	/* A cluster that has handed its volumes over lists none, and its backups may be older than what was followed. */
-	const struct js *entry = source_entry(
-		l, js_get(l->standbys, uuid_format(&l->set_volume_id, (char[UUID_TEXT_LEN + 1]){})));
-	snprintf(site_id, sizeof(site_id), "%s", document_text(entry ?: l->record, "site"));
-	const struct js *site = js_get(js_get(l->others, "sites"), site_id);
-	const char *followed = js_text(js_get(l->record, "last_set")), *last_set = followed ?: l->set;
-	/* Once all is promoted here, the other cluster has no say. */
-	snprintf(set, sizeof(set), "%s",
-		 !js_length(l->standbys) && followed ? followed
-		 : site				     ? document_text(site, "schedule_set")
-						     : l->set);
+	struct supplier from = {l};
+	js_walk(l->standbys, supplier_find, &from);
+	const bool is_last = l->standby_count && !js_length(l->standbys);
+	if (!from.standby && !is_last)
+		return;
+	/* A cluster that has handed its volumes over lists none, and the backups that were applied may be older than what was followed. */
+	snprintf(site_id, sizeof(site_id), "%s", document_text(from.entry ?: l->record, "site"));
+	struct js *site = js_get(js_get(l->others, "sites"), site_id);
+	if (!site && is_last)
+		js_walk(js_get(l->others, "sites"), latest_site_find, &site);
+	const char *backups_set = is_last ? l->set : document_text(from.standby, "set");
+	const char *followed = js_text(js_get(l->record, "last_set")), *last_set = followed ?: backups_set;
+	snprintf(set, sizeof(set), "%s", site ? document_text(site, "schedule_set") : backups_set);
 	/* Only a cluster that had a schedule can have deleted it. After a move, a backup may name the other's set. */
 	const bool is_same_site = followed ? document_is(l->record, "site", site_id)
-					   : term_parse(document_text(entry, "term")).number == 1;
-	/* A schedule may list a volume whose standby came later. */
-	char *done = mem_printf("%s/%llu", set, (unsigned long long)l->standby_count);
+					   : term_parse(document_text(from.entry, "term")).number == 1;
+	/* A schedule may list a volume whose standby came later, or have stopped covering one that was demoted. */
+	char *own = backup_schedules_describe(api->backups);
+	char *done = is_last ? mem_printf("%llu", (unsigned long long)l->standby_count)
+			     : mem_printf("%s/%llu/%zu/%llx", set, (unsigned long long)l->standby_count,
+					  js_length(l->standbys),
+					  (unsigned long long)hash_bytes(own, strlen(own)));
+	free(own);
 	const bool is_due = *set && !document_is(l->record, "done_set", done);
 	struct js *saved = nullptr, *before = nullptr, *notes = js_array();
 	struct backup_target *t = nullptr;
@@ -654,12 +712,13 @@ static void set_follow(struct look *l)
 		const struct js *known = js_get(l->record, "schedules");
 		struct js *had =
 			js_is_object(known) && js_length(known) < HAD_MAX ? js_copy(known) : js_object();
-		struct js *changes = backup_schedule_changes(l->node, before, saved), *plan = js_object();
+		struct js *changes = is_last ? js_array() : backup_schedule_changes(l->node, before, saved),
+			  *plan = js_object();
 		bool is_done = true;
 		for (size_t i = 0; i < js_length(changes) && goes_on(l); i++)
 			is_done &= change_follow(l, js_at(changes, i), is_same_site ? site : nullptr, had,
 						 notes);
-		if (is_done && goes_on(l)) {
+		if (is_done && goes_on(l) && !is_last) {
 			js_set_text(l->record, "last_set", set);
 			js_set_text(l->record, "site", site ? site_id : "");
 		}

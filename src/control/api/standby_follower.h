@@ -21,7 +21,7 @@
  *      "fate"               "deleted", "replaced" or ""
  *      "right"}             to that name: "lost" to a later volume, "shared" with another, or ""
  *
- *   which reactor     the node's; only follower_look suspends, and needs a big stack
+ *   which reactor     the node's; what suspends needs a big stack, as follower_look does
  */
 #ifndef OXBOW_CONTROL_API_STANDBY_FOLLOWER_H
 #define OXBOW_CONTROL_API_STANDBY_FOLLOWER_H
@@ -33,6 +33,8 @@ struct follower *follower_start(struct api *api);
 void follower_free(struct follower *f); /* after the node has stopped. NULL is harmless */
 /* NULL: that target is not followed. */
 const struct document *follower_record(const struct node *n, const char *target);
+/* Before a person's change of a schedule: what it sets at a passive site then stays against the other site's. Suspends. */
+OX_CHECKED int follower_schedule_note(struct call *c, const char *ref);
 /* Before a promotion, on any node: reads all volumes now, and gives the standbys their sources' names. A followed target's missing standbys are
  * made. Returns the reply to POST /v1/targets/{target}/standby/refresh. `is_offline`: it does not ask the target.
  * *volumes, unless that is NULL, is {ID: {"note" on why it has no standby}}, for js_free. */

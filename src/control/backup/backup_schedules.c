@@ -6,6 +6,8 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_settings.h"
 
+#define ORIGIN_NAME "schedule-origin"
+
 /* A target has them beside the request. */
 static const char *const later_fields[] = {"every_s", "keep_points_s"};
 
@@ -283,15 +285,15 @@ static struct js *request_complete(const struct node *n, const struct js *elemen
 }
 
 struct comparison {
-	struct js *before, *own, *change;
+	const struct js *chosen;
+	struct js *own, *change;
 };
 
-static bool field_compare(void *ctx, const char *field, struct js *now)
+static bool field_compare(void *ctx, const char *field, struct js *value)
 {
 	const struct comparison *c = ctx;
-	const struct js *before = js_get(c->before, field);
-	if (!js_equal(now, before) && js_equal(js_get(c->own, field), before))
-		js_set_also(c->change, field, now);
+	if (!js_equal(value, js_get(c->own, field)) && !js_get(c->chosen, field))
+		js_set_also(c->change, field, value);
 	return true;
 }
 
@@ -303,66 +305,100 @@ static bool lists(const struct js *element, const struct js *id)
 	return false;
 }
 
-/* The body of a PATCH; without `now`, the schedule is to be deleted. NULL: it stays as it is. */
+/* The body of a PATCH, for js_free. `before` may be NULL. */
 static struct js *change_of(struct node *n, const struct document *d, const struct js *before,
-			    const struct js *now)
+			    const struct js *now, const struct js *chosen)
 {
-	struct js *own = backup_schedule_describe(n, d), *volumes = js_array();
+	struct js *own = backup_schedule_describe(n, d), *request = request_complete(n, now),
+		  *volumes = js_array();
 	const struct js *listed = js_get(own, "volumes");
-	struct comparison c = {request_complete(n, before), request_complete(n, own), js_object()};
-	bool is_due = !now && js_equal(c.before, c.own);
-	if (now) {
-		struct js *request = request_complete(n, now);
-		js_walk(request, field_compare, &c);
-		if (js_get(c.change, "verify_percent")) /* which by itself means each run */
-			js_set_also(c.change, "verifies_daily", js_get(request, "verifies_daily"));
-		js_free(request);
-		bool has_dropped = false;
-		for (size_t i = 0; i < js_length(listed); i++) {
-			struct js *text = js_at(listed, i);
-			struct uuid id;
-			if (lists(before, text) && !lists(now, text))
-				has_dropped = true;
-			else if (uuid_parse(js_text(text), &id) == 0 && job_volume_exists(n, &id))
-				js_push_also(volumes, text);
-		}
-		if (has_dropped && js_length(volumes))
-			js_set_also(c.change, "volumes", volumes);
-		else if (has_dropped)
-			js_set_bool(c.change, "clear_volumes", true);
-		is_due = js_length(c.change) > 0;
+	struct comparison c = {chosen, request_complete(n, own), js_object()};
+	js_walk(request, field_compare, &c);
+	if (js_get(c.change, "verify_percent")) /* which by itself means each run */
+		js_set_also(c.change, "verifies_daily", js_get(request, "verifies_daily"));
+	bool has_dropped = false;
+	for (size_t i = 0; i < js_length(listed); i++) {
+		struct js *text = js_at(listed, i);
+		struct uuid id;
+		if (lists(before, text) && !lists(now, text))
+			has_dropped = true;
+		else if (uuid_parse(js_text(text), &id) == 0 && job_volume_exists(n, &id))
+			js_push_also(volumes, text);
 	}
-	js_free(c.before);
+	if (has_dropped && js_length(volumes))
+		js_set_also(c.change, "volumes", volumes);
+	else if (has_dropped)
+		js_set_bool(c.change, "clear_volumes", true);
 	js_free(c.own);
 	js_free(volumes);
+	js_free(request);
 	js_free(own);
-	if (is_due)
-		return c.change;
-	js_free(c.change);
+	return c.change;
+}
+
+static const struct js *element_find(const struct js *set, const char *id)
+{
+	for (size_t i = 0; i < js_length(set); i++)
+		if (document_is(js_get(js_at(set, i), "request"), "id", id))
+			return js_at(set, i);
 	return nullptr;
 }
 
 struct js *backup_schedule_changes(struct node *n, const struct js *before, const struct js *now)
 {
+	const struct document *origins = document_find(node_facts(n), DOCUMENT_BACKGROUND, ORIGIN_NAME);
 	struct js *steps = js_array();
-	for (size_t i = 0; i < js_length(before); i++) {
-		const struct js *request = js_get(js_at(before, i), "request"), *later = nullptr;
-		const char *id = document_text(request, "id");
-		const struct document *d =
-			document_find(node_facts(n), DOCUMENT_SCHEDULE, document_text(request, "name"));
-		if (!d || !document_is(d->value, "id", id) || *document_text(d->value, "owner"))
-			continue;
-		for (size_t k = 0; k < js_length(now); k++)
-			if (document_is(js_get(js_at(now, k), "request"), "id", id))
-				later = js_at(now, k);
-		struct js *change = change_of(n, d, js_at(before, i), later);
-		if (!change)
+	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
+	{
+		const char *id = document_text(d->value, "id");
+		const struct js *was = element_find(before, id), *is = element_find(now, id),
+				*chosen = origins ? js_get(origins->value, id) : nullptr;
+		if (*document_text(d->value, "owner") || (!is && (!was || chosen)))
 			continue;
 		struct js *step = js_object();
 		js_set_text(step, "name", d->name);
 		js_set_text(step, "id", id);
-		js_set(step, "change", change);
-		js_push(steps, step_end(step, later ? "update" : "delete", nullptr));
+		js_set(step, "change", is ? change_of(n, d, was, is, chosen) : js_object());
+		if (!is || js_length(js_get(step, "change")))
+			js_push_also(steps, step_end(step, is ? "update" : "delete", nullptr));
+		js_free(step);
 	}
 	return steps;
+}
+
+static bool field_add(void *chosen, const char *field, struct js *)
+{
+	js_set_bool(chosen, field, true);
+	return true;
+}
+
+static bool field_remove(void *chosen, const char *field, struct js *)
+{
+	js_unset(chosen, field);
+	return true;
+}
+
+int backup_schedule_choice_note(struct node *n, const char *name, const struct js *change, bool stays,
+				struct node_why *why)
+{
+	const struct document *origins = document_find(node_facts(n), DOCUMENT_BACKGROUND, ORIGIN_NAME);
+	struct js *all = js_object();
+	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
+	{
+		const char *id = document_text(d->value, "id");
+		const struct js *known = origins ? js_get(origins->value, id) : nullptr;
+		struct js *chosen = js_is_object(known) ? js_copy(known) : js_object();
+		if (strcmp(d->name, name) == 0)
+			js_walk(change, stays ? field_add : field_remove, chosen);
+		js_unset(chosen, "volumes"); /* of which only changes are followed */
+		js_unset(chosen, "clear_volumes");
+		if (js_length(chosen))
+			js_set_also(all, id, chosen);
+		js_free(chosen);
+	}
+	if (origins || js_length(all))
+		return document_put(n, DOCUMENT_BACKGROUND, ORIGIN_NAME, all, origins ? origins->revision : 0,
+				    why);
+	js_free(all);
+	return 0;
 }

@@ -7,6 +7,8 @@
  *       "verifies_each_run": its 3 % were chosen. Without it, they are the default, a share for each day},
  *      {"cluster": as in api/restored_cluster.h}]
  *
+ *     background/schedule-origin    {ID: {FIELD: true}} that a person has set while this cluster was the passive one
+ *
  * The element "cluster" may be absent. Nothing in the text is secret. Schedules that a program maintains, such as the
  * chart, are left to that program. Storing and loading suspend.
  */
@@ -30,13 +32,16 @@ OX_CHECKED int backup_schedules_load(struct target *target, const struct backup_
 /* The same by the set's id, which may be "". */
 OX_CHECKED int backup_schedules_read(struct target *target, const char *set, struct js **out,
 				     struct objects_why *why);
+/* Before a person changes a schedule: whether the fields of `change` stay against the other cluster's. */
+OX_CHECKED int backup_schedule_choice_note(struct node *n, const char *name, const struct js *change,
+					   bool stays, struct node_why *why);
 
 /* ---- these do not suspend. A set may be NULL ---- */
 
 /* Gives a reply to GET /v1/restore-plan its "schedules", and the set's "cluster" if it has one. */
 void backup_schedules_plan(struct backups *b, const struct js *saved, bool is_standby, struct js *plan);
-/* What the other cluster has done between two sets to the schedules that this one has too, for js_free:
- * [{"name", "id", "action": "update" or "delete", "change": the body of a PATCH}]. What a person has changed here stays. */
+/* What makes this cluster's schedules equal those of the set `now`, for js_free: [{"name", "id", "action": "update" or "delete", "change": the
+ * body of a PATCH}]. A schedule or a listed volume goes only if the set `before` had it. What a person has chosen here stays. */
 struct js *backup_schedule_changes(struct node *n, const struct js *before, const struct js *now);
 
 #endif

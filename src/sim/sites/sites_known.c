@@ -3,8 +3,6 @@
 
 /* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
 const struct known_fault sites_known_faults[] = {
-	{"schedules", "passive site", MOVED_AFTER_EDIT,
-	 "a change of a schedule just before a move never arrives"},
 	{},
 };
 static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);
