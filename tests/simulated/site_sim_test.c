@@ -1436,7 +1436,8 @@ static void point_schedule_make(struct machine *site)
 		   "*\",\"keep_last\":9,\"every_s\":10,\"volumes\":[\"v\"]}") < 300);
 }
 
-static void points_begin(void)
+/* The volume is full, but only its first BLOCKS ever change. */
+static void points_begin_with(uint32_t blocks)
 {
 	memset(&story, 0, sizeof(story));
 	memset(&points, 0, sizeof(points));
@@ -1445,9 +1446,10 @@ static void points_begin(void)
 	world_other_start();
 	fiber_spawn_big(AWAY->rt, "schedules", schedules_begin, AWAY);
 	AWAIT(ask(AWAY, "POST", "/v1/volumes",
-		  "{\"name\":\"v\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}", ID(1)) < 300);
-	content_set(&story.written, 0, BLOCKS, ++story.version);
-	for (uint32_t block = 0; block < BLOCKS; block++)
+		  "{\"name\":\"v\",\"id\":\"%s\",\"size_bytes\":%u,\"pool\":\"other\"}", ID(1),
+		  blocks * POOL_BLOCK_BYTES) < 300);
+	content_set(&story.written, 0, blocks, ++story.version);
+	for (uint32_t block = 0; block < blocks; block++)
 		AWAIT(is_served(AWAY, "v", block_write, &block));
 	for (int i = 0; i < 2; i++)
 		EXPECT(ask(i ? HOME : AWAY, "POST", "/v1/targets",
@@ -1458,6 +1460,11 @@ static void points_begin(void)
 		  "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,%s}", placement()) < 300);
 	point_await(HOME, point_make(AWAY));
 	points.pack_reads = 0;
+}
+
+static void points_begin(void)
+{
+	points_begin_with(BLOCKS);
 }
 
 static void source_grow(void)
@@ -1599,16 +1606,26 @@ TEST(a_standby_whose_target_vanishes_in_a_replay_is_promoted_at_a_whole_point)
 	scenario_play(vanishing_plot, 2);
 }
 
-static void point_damage(uint64_t point_ms, enum objects_damage damage)
+static const char *point_object(uint64_t point_ms)
 {
 	char time[32];
 	size_t i = 0;
 	snprintf(time, sizeof(time), "/%014llu-", (unsigned long long)point_ms);
 	while (!strstr(objects_memory_name(scenario.store, i), time))
 		i++;
-	char *name = mem_strdup(objects_memory_name(scenario.store, i));
+	return objects_memory_name(scenario.store, i);
+}
+
+static void point_damage(uint64_t point_ms, enum objects_damage damage)
+{
+	char *name = mem_strdup(point_object(point_ms));
 	EXPECT(objects_memory_damage(scenario.store, name, damage));
 	free(name);
+}
+
+static void point_header_damage(uint64_t point_ms)
+{
+	objects_memory_peek(scenario.store, point_object(point_ms), &(size_t){})[strlen("OXBPOINT")] ^= 1;
 }
 
 static void gap_plot(void)
@@ -1702,6 +1719,192 @@ TEST(a_standby_is_promoted_at_a_chosen_point_even_if_it_is_past_that)
 {
 	scenario_play(chosen_point_plot, 2);
 	scenario_sweep(chosen_point_plot, POWER_CUT | KILL);
+}
+
+/* ---- what it costs to leave a chain ---- */
+
+static struct {
+	uint64_t back, gap, backup;
+} read_bytes[2]; /* for a volume of 1 MiB, and one of 4 MiB */
+
+static uint64_t home_read_bytes(void)
+{
+	uint64_t bytes = 0;
+	machines_for_each (m)
+		bytes += sim_disk_counts(sim_disk_find(m->sim_node, w.options.pool_path))->read_bytes;
+	return bytes;
+}
+
+static const struct js *promoted_job(void)
+{
+	EXPECT(ask(HOME, "GET", "/v1/jobs?ended=true", "%s", "") == 200);
+	const struct js *jobs = js_get(scenario.json, "jobs");
+	for (size_t i = 0; i < js_length(jobs); i++)
+		if (strstr(document_text(js_at(jobs, i), "subject"), "@promoted-"))
+			return js_at(jobs, i);
+	return nullptr;
+}
+
+/* Into the volume "r". */
+static void backup_restore(const char *subject)
+{
+	char path[128], id[UUID_TEXT_LEN + 1];
+	snprintf(path, sizeof(path), "/v1/backups/%s/restore", subject);
+	must("POST", path, "{\"name\":\"r\",\"id\":\"" ID(9) "\",%s}", placement());
+	snprintf(id, sizeof(id), "%s", replied("id"));
+	job_await_done(id);
+}
+
+/* Returns what that backup has read. */
+static uint64_t promoted_backup_check(const struct content *wanted)
+{
+	const struct js *job;
+	AWAIT((job = promoted_job()) && document_is(job, "state", "done"));
+	const uint64_t bytes = document_u64(js_get(job, "result"), "read_bytes");
+	moments_end();
+	fault_await_end();
+	backup_restore(document_text(promoted_job(), "subject"));
+	EXPECT(holds(HOME, "r", wanted));
+	return bytes;
+}
+
+/* It meets a gap, and later goes back past a backup. */
+static void reads_plot(void)
+{
+	static struct content contents[BACKLOG];
+	uint64_t times_ms[BACKLOG];
+	points_begin_with(scenario.variant ? 4 * BLOCKS : BLOCKS);
+	backlog_make(times_ms, contents);
+	point_damage(times_ms[3], OBJECTS_REMOVE);
+	point_await(HOME, times_ms[2]);
+	uint64_t before_bytes = home_read_bytes();
+	EXPECT(backup_succeeds(AWAY));
+	const uint64_t chosen_ms = point_make(AWAY);
+	point_await(HOME, chosen_ms);
+	read_bytes[scenario.variant].gap = home_read_bytes() - before_bytes;
+
+	const struct content chosen = story.written;
+	(void)point_make(AWAY);
+	EXPECT(backup_succeeds(AWAY));
+	point_await(HOME, point_make(AWAY));
+	before_bytes = home_read_bytes();
+	command_run(HOME, VOLUME "/promote", at_body(chosen_ms));
+	AWAIT(document_is(promoted_job(), "state", "done"));
+	read_bytes[scenario.variant].back = home_read_bytes() - before_bytes;
+	read_bytes[scenario.variant].backup = promoted_backup_check(&chosen);
+	EXPECT(holds(HOME, "v", &chosen));
+}
+
+TEST(a_gap_going_back_and_the_backup_after_a_promotion_read_only_what_changed)
+{
+	scenario_play(reads_plot, 2);
+	for (size_t i = 0; i < ARRAY_COUNT(read_bytes); i++)
+		printf("  %s MiB: the disks read %llu KiB at the gap, and %llu to go back and back up; the "
+		       "backup has %llu\n",
+		       i ? "4" : "1", (unsigned long long)(read_bytes[i].gap / KiB),
+		       (unsigned long long)(read_bytes[i].back / KiB),
+		       (unsigned long long)(read_bytes[i].backup / KiB));
+	CHECK(read_bytes[1].gap < read_bytes[0].gap + MiB);
+	CHECK(read_bytes[1].back < read_bytes[0].back + MiB);
+	CHECK(read_bytes[0].backup <= 4 * 64 * KiB && read_bytes[1].backup <= 4 * 64 * KiB);
+}
+
+/* Only the points say that these blocks have changed: they are as before in the next backup. Variants 1 and 2 lose such a point. */
+static void undone_plot(void)
+{
+	points_begin();
+	EXPECT(backup_succeeds(AWAY));
+	const struct content first = story.written;
+	const uint64_t first_ms = point_make(AWAY);
+	source_grow();
+	point_await(HOME, point_make(AWAY));
+	objects_memory_faults(scenario.store)->hook = home_refuse;
+	for (uint32_t block = 0; block < BLOCKS; block++)
+		if (story.written.blocks[block] != first.blocks[block]) {
+			story.written.blocks[block] = first.blocks[block];
+			AWAIT(is_served(AWAY, "v", block_write, &block));
+		}
+	point_damage(point_make(AWAY), OBJECTS_REMOVE);
+	if (scenario.variant == 1)
+		point_damage(first_ms, OBJECTS_REMOVE);
+	if (scenario.variant == 2)
+		point_header_damage(first_ms);
+	EXPECT(backup_succeeds(AWAY));
+	const uint64_t last_ms = point_make(AWAY);
+	objects_memory_faults(scenario.store)->hook = point_request_see;
+	moments_begin(AT_RECORDS | AT_TARGET_READS, HOME);
+	point_await(HOME, last_ms);
+	command_run(HOME, VOLUME "/promote", FORCED);
+	(void)promoted_backup_check(&story.written);
+	EXPECT(holds(HOME, "v", &story.written));
+}
+
+TEST(what_only_points_have_changed_is_put_right_after_a_gap_whatever_fails)
+{
+	scenario_play(undone_plot, 3);
+	scenario_sweep(undone_plot, POWER_CUT | KILL | REFUSED);
+}
+
+#define SPOTS 600u /* more ranges than a backup asks for at once */
+
+struct spots {
+	uint32_t first, step; /* in chunks of a backup */
+	bool are_there;
+};
+
+static int spots_visit(struct engine *e, struct spots *spots, bool writes)
+{
+	static _Alignas(RT_IO_ALIGN) uint64_t words[POOL_BLOCK_BYTES / sizeof(uint64_t)];
+	int err = 0;
+	spots->are_there = true;
+	for (uint64_t i = 0; !err && i < SPOTS; i++) {
+		const uint64_t offset_bytes = (spots->first + i * spots->step) * 64 * KiB;
+		words[0] = writes ? offset_bytes : 0;
+		err = writes ? engine_write(e, words, offset_bytes, POOL_BLOCK_BYTES, 0)
+			     : engine_read(e, words, offset_bytes, POOL_BLOCK_BYTES);
+		spots->are_there &= words[0] == offset_bytes;
+	}
+	return err ?: engine_flush(e);
+}
+
+static int spots_write(struct engine *e, void *spots)
+{
+	return spots_visit(e, spots, true);
+}
+
+static int spots_read(struct engine *e, void *spots)
+{
+	return spots_visit(e, spots, false);
+}
+
+/* The first backup has both what the points have changed, and what the new site has. In variant 1 one of the points is lost. */
+static void scattered_plot(void)
+{
+	struct spots before = {20, 2}, after = {21, 3};
+	char path[80];
+	points_begin();
+	EXPECT(ask(AWAY, "PATCH", VOLUME, "{\"size_bytes\":%llu}", (unsigned long long)(128 * MiB)) == 200);
+	AWAIT(is_served(AWAY, "v", spots_write, &before));
+	const uint64_t point_ms = point_make(AWAY);
+	point_await(HOME, point_ms);
+	machine_kill(AWAY, 0);
+	blind_promote();
+	snprintf(path, sizeof(path), "/v1/jobs/%s", document_text(promoted_job(), "id"));
+	EXPECT(ask(HOME, "DELETE", path, "%s", "") < 300);
+	AWAIT(document_is(promoted_job(), "state", "cancelled"));
+	if (scenario.variant)
+		point_header_damage(point_ms);
+	objects_memory_faults(scenario.store)->is_down = false;
+	AWAIT(is_served(HOME, "v", spots_write, &after));
+	EXPECT(backup_succeeds(HOME));
+	backup_restore(replied("subject"));
+	AWAIT(is_served(HOME, "r", spots_read, &before) && is_served(HOME, "r", spots_read, &after));
+	EXPECT(before.are_there && after.are_there);
+}
+
+TEST(the_first_backup_after_a_promotion_at_a_point_has_the_writes_of_both_sites)
+{
+	scenario_play(scattered_plot, 2);
 }
 
 /* A time shortly after the last point is accepted, since the volume may have been idle. */

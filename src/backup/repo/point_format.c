@@ -233,8 +233,8 @@ void point_encode(const struct repo_keys *keys, const struct uuid *volume_id, co
 	blobs_end(&b);
 }
 
-int point_decode(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes, size_t len_bytes,
-		 struct point_part *out)
+static int object_decode(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes,
+			 size_t len_bytes, bool skips_data, struct point_part *out)
 {
 	if (len_bytes < PREFIX_BYTES || memcmp(bytes, magic, sizeof(magic)) != 0) {
 		*out = (struct point_part){0};
@@ -244,6 +244,10 @@ int point_decode(const struct repo_keys *keys, const struct uuid *volume_id, uin
 	size_t at = PREFIX_BYTES;
 	int err = point_header_decode(b.buffer, blob_take(&b, bytes, len_bytes, &at, b.buffer, BLOB_BYTES),
 				      out);
+	if (skips_data) {
+		blobs_end(&b);
+		return err;
+	}
 	if (!err && out->data_bytes)
 		out->data = mem_alloc_aligned(RT_IO_ALIGN, out->data_bytes);
 	for (size_t done = 0; !err && done < out->data_bytes; done += BLOB_BYTES) {
@@ -253,4 +257,16 @@ int point_decode(const struct repo_keys *keys, const struct uuid *volume_id, uin
 	}
 	blobs_end(&b);
 	return err ? err : at == len_bytes ? 0 : OXE_CORRUPT;
+}
+
+int point_decode(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes, size_t len_bytes,
+		 struct point_part *out)
+{
+	return object_decode(keys, volume_id, bytes, len_bytes, false, out);
+}
+
+int point_decode_ranges(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes,
+			size_t len_bytes, struct point_part *out)
+{
+	return object_decode(keys, volume_id, bytes, len_bytes, true, out);
 }

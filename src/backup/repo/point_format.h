@@ -81,5 +81,8 @@ void point_encode(const struct repo_keys *keys, const struct uuid *volume_id, co
 /* Overwrites `bytes`. Free `out` in any case. OXE_CORRUPT, OXE_VERSION. */
 OX_CHECKED int point_decode(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes,
 			    size_t len_bytes, struct point_part *out);
+/* The same without `data`. It needs only the object's first POINT_OVERHEAD_BYTES. */
+OX_CHECKED int point_decode_ranges(const struct repo_keys *keys, const struct uuid *volume_id, uint8_t *bytes,
+				   size_t len_bytes, struct point_part *out);
 
 #endif

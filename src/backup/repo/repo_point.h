@@ -238,6 +238,7 @@ struct point_sink {
 	int (*reached)(void *ctx, const struct point_position *at, struct objects_why *why);
 	void *ctx;
 	bool marks_damage; /* as repo_points_verify() does */
+	bool skips_data;   /* only the ranges are fetched, and the parts have no `data` */
 };
 
 /* Applies the points of `chain` that follow *at, and advances that. After an error or a crash the sink may hold a mixture. A replay from
@@ -260,5 +261,21 @@ OX_CHECKED int repo_points_outcome(struct target *target, const struct uuid *vol
 OX_CHECKED int repo_points_verify(struct target *target, const struct uuid *volume_id, uint64_t after_ms,
 				  struct repo_control *control, uint64_t *damaged_count,
 				  struct objects_why *first_damage, struct objects_why *why);
+
+/* ---- what points have changed (repo_point_changes.c) ---- */
+
+/* Outside the marked units, a content equals a backup. Both count as zeroes beyond their ends. */
+struct point_changes {
+	struct uuid backup_id, backup_content_id;
+	uint64_t unit_bytes, unit_count; /* a unit is a whole number of chunks */
+	uint64_t marks[];
+};
+
+/* For a content of up to size_bytes that a chain leads to, from the headers of the points since its base. To be free()d; it has up to 8 MiB.
+ * NULL: something is missing or cannot be read, or the requests would take longer than reading the volume. Compare all of it then. */
+struct point_changes *repo_point_changes(struct target *target, const struct uuid *volume_id,
+					 const struct uuid *content_id, uint64_t size_bytes);
+/* Is that offset marked? It lowers *end_bytes to where the answer changes. `changes` may be NULL, which marks nothing. Does not suspend. */
+bool point_changes_at(const struct point_changes *changes, uint64_t offset_bytes, uint64_t *end_bytes);
 
 #endif

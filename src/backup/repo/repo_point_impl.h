@@ -33,4 +33,8 @@ struct point_meanings point_timeline_find(const struct point_timeline *t, uint64
 const struct backup_info *point_timeline_take(struct point_timeline *t, const struct point *last,
 					      struct point_list *chain);
 
+/* repo_point_changes(), with the volume's target_list(). */
+struct point_changes *point_changes_find(struct target *target, const struct backup_list *backups,
+					 const struct uuid *content_id, uint64_t size_bytes);
+
 #endif

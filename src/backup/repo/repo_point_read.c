@@ -9,8 +9,9 @@ struct fetch {
 	void *object;
 	size_t object_bytes;
 	struct point_part part;
-	bool is_marked;
-	int err; /* OXE_NOENT, OXE_CORRUPT or OXE_VERSION */
+	bool is_marked, skips_data;
+	bool may_be_long; /* more than POINT_OVERHEAD_BYTES */
+	int err;	  /* OXE_NOENT, OXE_CORRUPT or OXE_VERSION */
 };
 
 struct reading {
@@ -18,17 +19,34 @@ struct reading {
 	struct task task;
 	struct fetch fetches[PARTS_AT_ONCE];
 	size_t count;
+	bool skips_data;
 };
 
 static void part_open(void *arg)
 {
 	struct fetch *f = arg;
 	point_part_free(&f->part);
-	f->err = point_decode(&f->volume->repo->keys, &f->volume->id, f->object, f->object_bytes, &f->part);
+	f->err = (f->skips_data ? point_decode_ranges : point_decode)(&f->volume->repo->keys, &f->volume->id,
+								      f->object, f->object_bytes, &f->part);
 	const struct point_name said = point_name_of(&f->part, f->name.writer);
 	if (!f->err && memcmp(&said, &f->name, sizeof(said)) != 0)
 		f->err = OXE_CORRUPT;
 	free(f->object);
+}
+
+static int object_get(struct fetch *f, const char *key, struct objects_why *why)
+{
+	struct objects *store = f->volume->repo->target.store;
+	if (f->skips_data && f->may_be_long) {
+		f->object_bytes = POINT_OVERHEAD_BYTES;
+		f->object = mem_alloc(f->object_bytes);
+		const int err = objects_get_range(store, key, f->object, f->object_bytes, 0, why);
+		if (err)
+			free(f->object);
+		if (err != OXE_RANGE)
+			return err;
+	}
+	return objects_get(store, key, POINT_OBJECT_BYTES_MAX, &f->object, &f->object_bytes, why);
 }
 
 /* What is wrong with the part itself is no error here, so that the parts before it are still used. */
@@ -40,8 +58,7 @@ static int part_fetch(void *ctx, size_t index, struct objects_why *why)
 	point_key(&r->volume, &f->name, "", key);
 	f->err = OXE_CORRUPT;
 	for (unsigned i = 0; f->err == OXE_CORRUPT && i < FETCH_ATTEMPTS; i++) {
-		int err = objects_get(r->volume.repo->target.store, key, POINT_OBJECT_BYTES_MAX, &f->object,
-				      &f->object_bytes, why);
+		int err = object_get(f, key, why);
 		if (err == OXE_NOENT || err == OXE_TOOBIG) {
 			f->err = err == OXE_NOENT ? err : OXE_CORRUPT;
 			return repo_identity_check(r->volume.repo, why);
@@ -58,7 +75,8 @@ static int part_fetch(void *ctx, size_t index, struct objects_why *why)
 
 static void fetch_add(struct reading *r, const struct point_name *name)
 {
-	r->fetches[r->count++] = (struct fetch){.volume = &r->volume, .name = *name};
+	r->fetches[r->count++] =
+		(struct fetch){.volume = &r->volume, .name = *name, .skips_data = r->skips_data};
 }
 
 static void fetches_free(struct reading *r)
@@ -125,10 +143,12 @@ static int ahead_fetch(struct reading *r, struct ahead *a, struct objects_why *w
 	fetches_free(r);
 	while (r->count < PARTS_AT_ONCE && a->point < a->chain->count) {
 		const struct point *p = &a->chain->points[a->point];
-		if (point_is_empty(p) || a->part == p->part_count)
+		if (point_is_empty(p) || a->part == p->part_count) {
 			*a = (struct ahead){a->chain, a->point + 1};
-		else
-			fetch_add(r, &a->chain->parts[p->first_part + a->part++]);
+			continue;
+		}
+		fetch_add(r, &a->chain->parts[p->first_part + a->part++]);
+		r->fetches[r->count - 1].may_be_long = p->stored_bytes > POINT_OVERHEAD_BYTES;
 	}
 	return parallel_run(r->count, PARTS_AT_ONCE, part_fetch, r, why);
 }
@@ -150,7 +170,7 @@ int repo_points_replay(struct target *target, const struct uuid *volume_id, cons
 		ahead.point++;
 	if (ahead.point == chain->count)
 		return 0;
-	struct reading r = {.volume.id = *volume_id};
+	struct reading r = {.volume.id = *volume_id, .skips_data = sink->skips_data};
 	task_init(&r.task, control);
 	for (size_t i = ahead.point; i < chain->count; i++)
 		r.task.control->progress.total_bytes += chain->points[i].stored_bytes;

@@ -1,7 +1,7 @@
 /* repo_point_test.c: restore points on a store in memory. Every moment that a window offers is restored, and compared with a model. */
 #include "backup/objects/objects_memory.h"
 #include "backup/repo/repo_double.h"
-#include "backup/repo/repo_point.h"
+#include "backup/repo/repo_point_impl.h"
 #include "base/prng.h"
 #include "base/test.h"
 #include "sim/sim.h"
@@ -311,6 +311,57 @@ STORY(a_point_costs_what_changed_and_two_requests, 2)
 	requests = objects_memory_requests(memory);
 	MUST(restore(POINT_LATEST));
 	CHECK_EQ(objects_memory_requests(memory) - requests, 2);
+}
+
+/* False if they are not known. Otherwise they must be exactly the chunks that have changed on the way from `base`. */
+static bool changes_check(const struct state *base, const struct state *s)
+{
+	const uint64_t size_bytes = (uint64_t)s->blocks * BLOCK;
+	struct point_changes *changes = point_changes_find(target, &backups, &s->at.content_id, size_bytes);
+	if (!changes)
+		return false;
+	CHECK(uuid_equal(&changes->backup_content_id, &base->at.content_id));
+	for (uint64_t at = 0, end; at < size_bytes;) {
+		end = size_bytes;
+		const bool is_marked = point_changes_at(changes, at, &end);
+		for (; at < end; at = u64_min(at + REPO_CHUNK_BYTES, size_bytes)) {
+			bool has_changed = false;
+			for (const struct state *step = base; step < s; step++)
+				has_changed |=
+					memcmp(&step[0].versions[at / BLOCK], &step[1].versions[at / BLOCK],
+					       REPO_CHUNK_BYTES / BLOCK * sizeof(*step->versions)) != 0;
+			CHECK_EQ(is_marked, has_changed);
+		}
+	}
+	free(changes);
+	return true;
+}
+
+STORY(the_headers_tell_where_a_point_differs_from_its_backup_or_nothing, 2)
+{
+	noise_bytes = BLOCK;
+	send(change(3, 0));
+	send(change(0, 0));
+	send(change(200, 1001));
+	send(change(4000, 0));
+	CHECK(part_name(&states[4], 1));
+	send(change(5, 0));
+	back_up(&states[5]);
+	send(change(5, 0));
+	send(change(5, 0));
+	const uint64_t before_bytes = objects_stats(store)->received_bytes;
+	CHECK(changes_check(states, &states[4]));
+	CHECK(objects_stats(store)->received_bytes - before_bytes < 5 * POINT_OVERHEAD_BYTES);
+	for (size_t i = 0; i < state_count; i++)
+		CHECK(changes_check(&states[i < 5 ? 0 : 5], &states[i]));
+	CHECK(!changes_check(&states[5], change(5, 0))); /* never sent */
+
+	CHECK(objects_memory_damage(memory, part_name(&states[4], 1), OBJECTS_REMOVE));
+	CHECK(!changes_check(states, &states[4]) && changes_check(states, &states[3]));
+	char name[OBJECTS_KEY_MAX];
+	snprintf(name, sizeof(name), "%s", part_name(&states[6], 0));
+	MUST(objects_put(store, strstr(name, "volumes/"), "OXBPOINT", 8, &why));
+	CHECK(!changes_check(&states[5], &states[7]));
 }
 
 STORY(an_encrypted_point_shows_no_content, 1)

@@ -533,14 +533,18 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 	return err;
 }
 
-/* The snapshot of the last backup, or else the one that was kept, if it still exists and is an ancestor. Otherwise both ids stay nil. */
+/* The snapshot of the last backup, or else the one that was kept, if it still exists and is an ancestor. Otherwise the ids stay nil.
+ * *point_id is set if that snapshot holds the restore point at which the volume was promoted. */
 static int base_choose(struct backup_source *source, const char *target, struct uuid *base_content_id,
-		       uint64_t *base_wall_ns, struct node_why *why)
+		       struct uuid *point_id, uint64_t *base_wall_ns, struct node_why *why)
 {
 	struct node *n = source->node;
 	const struct document *last = last_document(n, &source->volume_id, target);
 	const struct uuid candidates[] = {document_uuid(last ? last->value : NULL, "snapshot"),
 					  document_uuid(last ? last->value : NULL, "kept_snapshot")};
+	const struct js *promoted = js_get(last ? last->value : nullptr, "promoted_point");
+	const struct uuid promoted_snapshot = document_uuid(promoted, "snapshot"),
+			  promoted_id = document_uuid(promoted, "content");
 	for (size_t i = 0; i < ARRAY_COUNT(candidates); i++) {
 		char ref[SNAPSHOT_REF_SIZE];
 		struct node_snapshot s;
@@ -560,6 +564,9 @@ static int base_choose(struct backup_source *source, const char *target, struct 
 			source->base_id = candidates[i];
 			*base_content_id = snapshot_content_id(&s, target);
 			*base_wall_ns = s.info.created_wall_ns;
+			const struct uuid snapshot = incarnation_fold(INCARNATION_OF(&s.info));
+			if (uuid_equal(&snapshot, &promoted_snapshot))
+				*point_id = promoted_id;
 			break;
 		}
 	}
@@ -629,7 +636,7 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 	t->control.on_progress = progress_copy;
 	t->control.ctx = run;
 	for (bool uses_base = true;; uses_base = false) {
-		struct uuid base_content_id = {0};
+		struct uuid base_content_id = {}, point_id = {};
 		uint64_t base_wall_ns = 0;
 		source = (struct backup_source){.node = n,
 						.run = run,
@@ -637,14 +644,22 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 						.snapshot_id = snapshot.id,
 						.was_replaced = was_replaced,
 						.skips_damage = js_true(js_get(job->spec, "skip_damaged"))};
-		if (uses_base &&
-		    (err = base_choose(&source, job->target, &base_content_id, &base_wall_ns, why)) != 0)
+		if (uses_base && (err = base_choose(&source, job->target, &base_content_id, &point_id,
+						    &base_wall_ns, why)) != 0)
 			return err;
 		if (base_wall_ns > wanted.created_wall_ns && !is_newest(&wanted) &&
 		    (err = descent_note(t, &base_content_id, &wanted, why)) != 0)
 			return err;
-		const struct repo_source reader = source_for_repo(&source, &base_content_id);
+		/* No backup has a point's content, so this one builds on the backup before the point. */
+		struct point_changes *changes =
+			uuid_is_nil(&point_id) ? nullptr
+					       : repo_point_changes(t->public.target, &job->volume_id,
+								    &point_id, wanted.size_bytes);
+		source.beyond_base = changes;
+		const struct repo_source reader =
+			source_for_repo(&source, changes ? &changes->backup_content_id : &base_content_id);
 		err = repo_backup(t->public.target, &wanted, &reader, &t->control, info, &said);
+		free(changes);
 		if (!err || !source.has_lost_base)
 			break;
 		*info = wanted;

@@ -143,6 +143,7 @@ struct backup_source {
 	struct node *node;
 	struct job_run *run;
 	struct uuid volume_id, snapshot_id, base_id; /* base nil: none */
+	const struct point_changes *beyond_base;     /* these count as changed too; may be NULL */
 	int err;				     /* of the first call that failed, */
 	struct node_why why;			     /* which the repository cannot explain */
 	bool has_lost_base, skips_damage;

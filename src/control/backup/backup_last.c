@@ -516,11 +516,16 @@ struct uuid backup_base_content(const char *target, struct incarnation snapshot)
 }
 
 int backup_base_adopt(struct backups *b, const struct uuid *volume_id, const char *target,
-		      const struct uuid *snapshot_id, struct node_why *why)
+		      const struct uuid *snapshot_id, const struct uuid *point_id, struct node_why *why)
 {
 	char ref[SNAPSHOT_REF_SIZE], name[POOL_NAME_MAX + 1];
 	struct node *n = b->node;
 	struct node_snapshot s;
+	int err = uuid_is_nil(point_id)
+			  ? 0
+			  : node_snapshot_get(n, snapshot_ref_of(n, volume_id, snapshot_id, ref), &s, why);
+	if (err)
+		return err;
 	if (!last_document(n, volume_id, target)) { /* else a backup has come first, or this is a repeat */
 		struct js *record = js_object();
 		js_set_uuid(record, "volume", volume_id);
@@ -528,7 +533,15 @@ int backup_base_adopt(struct backups *b, const struct uuid *volume_id, const cha
 		js_set_text(record, "target", target);
 		js_set_uuid(record, "node", node_id(n));
 		js_set_uuid(record, "kept_snapshot", snapshot_id);
-		const int err = last_put(n, volume_id, target, record, 0, why);
+		if (!uuid_is_nil(
+			    point_id)) { /* with the snapshot's time, since a user may give its id to another */
+			const struct uuid snapshot = incarnation_fold(INCARNATION_OF(&s.info));
+			struct js *point = js_object();
+			js_set_uuid(point, "snapshot", &snapshot);
+			js_set_uuid(point, "content", point_id);
+			js_set(record, "promoted_point", point);
+		}
+		err = last_put(n, volume_id, target, record, 0, why);
 		if (err)
 			return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 	}

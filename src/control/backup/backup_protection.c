@@ -84,7 +84,8 @@ struct backup_protection backup_protection_of(const struct backups *b, const str
 		/* A promoted standby has the backup that it was promoted at, until this cluster makes, counts or deletes one. */
 		const struct js *record = last_document(b->node, volume_id, d->name)->value;
 		if (!last.good_count && !uuid_is_nil(&last.kept_snapshot_id) &&
-		    !js_get(record, "usable_wall_ns") && !js_get(record, "deleted"))
+		    !js_get(record, "promoted_point") && !js_get(record, "usable_wall_ns") &&
+		    !js_get(record, "deleted"))
 			last.usable_wall_ns = history_promoted_ms(b->node, volume_id) * NS_PER_MS;
 		p.is_damaged |= damage_is_noted(d, volume_id);
 		if (last.usable_wall_ns && backup_target_failure(b, d->name))

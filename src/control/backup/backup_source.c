@@ -85,6 +85,19 @@ static int unchanged_skip(struct backup_source *s, uint64_t *offset_bytes, struc
 	return why_failed(why, err, "cannot find the volume's changes since its last backup");
 }
 
+/* Adds what restore points have changed in that span. False if there is no space for all of it. */
+static bool point_changes_add(const struct point_changes *changes, uint64_t at, uint64_t end_bytes,
+			      struct image_range *ranges, size_t max, size_t *count)
+{
+	for (uint64_t next; at < end_bytes; at = next) {
+		next = end_bytes;
+		if (point_changes_at(changes, at, &next) &&
+		    !image_ranges_add(ranges, max, count, at, next - at))
+			return false;
+	}
+	return true;
+}
+
 static int source_extents(void *ctx, bool changed_only, uint64_t offset_bytes, uint64_t len_bytes,
 			  struct image_range *ranges, size_t max, size_t *count)
 {
@@ -95,6 +108,8 @@ static int source_extents(void *ctx, bool changed_only, uint64_t offset_bytes, u
 	struct vol_extent *extents = mem_alloc(EXTENTS_BATCH * sizeof(*extents));
 	struct node_why why = {0};
 	uint64_t window_bytes = changed_only ? WINDOW_BYTES / 2 : len_bytes;
+	const struct point_changes *beyond_base = changed_only ? s->beyond_base : nullptr;
+	uint64_t told_bytes = offset_bytes;
 	bool has_room = true;
 	int err = 0;
 	assert(!changed_only || !uuid_is_nil(&s->base_id));
@@ -129,12 +144,19 @@ static int source_extents(void *ctx, bool changed_only, uint64_t offset_bytes, u
 			unsigned flags = extents[i].flags;
 			bool has_data =
 				(flags & VOL_EXTENT_LOST) || !(flags & (VOL_EXTENT_HOLE | VOL_EXTENT_ZERO));
-			if (changed_only ? flags & VOL_EXTENT_CHANGED : has_data)
-				has_room = image_ranges_add(ranges, max, count, extents[i].offset_bytes,
-							    extents[i].len_bytes);
+			if (!(changed_only ? flags & VOL_EXTENT_CHANGED : has_data))
+				continue;
+			has_room = point_changes_add(beyond_base, told_bytes, extents[i].offset_bytes, ranges,
+						     max, count) &&
+				   image_ranges_add(ranges, max, count, extents[i].offset_bytes,
+						    extents[i].len_bytes);
+			told_bytes = extents[i].offset_bytes + extents[i].len_bytes;
 		}
 		at = next;
 	}
+	if (!err && has_room)
+		(void)point_changes_add(beyond_base, told_bytes, offset_bytes + len_bytes, ranges, max,
+					count);
 	free(extents);
 	s->has_lost_base |= err == OXE_NOENT && changed_only;
 	return source_failed(s, err, &why);

@@ -68,8 +68,10 @@ OX_CHECKED int term_resign(struct backups *b, const struct uuid *volume_id, stru
 
 /* What the target is to call a standby's snapshot, once backup_base_adopt has made it the base. Does not suspend. */
 struct uuid backup_base_content(const char *target, struct incarnation snapshot);
-/* After a promotion: the next backup to the target reads only what has changed since this snapshot. */
+/* After a promotion: the next backup to the target reads only what has changed since this snapshot. If that holds a restore point, `point_id`
+ * is its content id, and the backup also reads what the points before it have changed. Otherwise it is nil. */
 OX_CHECKED int backup_base_adopt(struct backups *b, const struct uuid *volume_id, const char *target,
-				 const struct uuid *snapshot_id, struct node_why *why);
+				 const struct uuid *snapshot_id, const struct uuid *point_id,
+				 struct node_why *why);
 
 #endif

@@ -226,6 +226,8 @@ static int piece_plan(struct copy *c, struct piece *p, bool *is_work)
 	int err = scan_at(c, SCAN_DIFFERS, at, is_work, &differs_end);
 	if (err)
 		return err;
+	if (!*is_work)
+		*is_work = point_changes_at(c->source.beyond_base, at, &differs_end);
 	p->len_bytes = differs_end - at;
 	if (!*is_work)
 		return 0;

@@ -196,6 +196,7 @@ OX_CHECKED int hand_over_keep(const struct volume_io *io, const struct standby_s
 struct restore_source {
 	struct image *image; /* NULL: the snapshot */
 	struct image *base;  /* a backup that the volume equalled when the copy began; NULL: none is known */
+	const struct point_changes *beyond_base; /* where it did not equal `base`; may be NULL */
 	bool skips_damage;
 	uint64_t later_bytes; /* that the job's progress has after the image */
 	struct uuid snapshot_id;

@@ -9,7 +9,8 @@
  *     another backup          part of that one
  *     nil                     anything: it is being discarded
  *
- * The differences come from the two backups' indexes. If the previous backup was deleted, they come from comparing the volume with the hashes.
+ * The differences come from the two backups' indexes, and for a restore point also from the headers of the points since its backup. If any of
+ * that is gone, they come from comparing the volume with the hashes.
  *
  * A restore point (restore_standby_points.c) is kept in the same way, with its content's id and its time in place of a backup's.
  */
@@ -358,7 +359,7 @@ static int labels_follow(const struct standby *s, const struct backup_info *due,
 	return job_error_is_temporary(err) ? err : 0; /* too many labels must not cost it its data */
 }
 
-int standby_head_fill(struct standby *s, const struct backup_info *due, struct node_why *why)
+int standby_head_fill(struct standby *s, const struct backup_info *due, bool rewrites, struct node_why *why)
 {
 	struct target *target = s->target->target;
 	struct restore_source source = {0};
@@ -370,11 +371,19 @@ int standby_head_fill(struct standby *s, const struct backup_info *due, struct n
 		err = objects_fail(&cause, OXE_NOTREADY, "backup %s was replaced just now", due->name);
 	s->is_target_at_fault = err != 0;
 	err = restore_target_failed(s->run, err, &cause, why);
-	if (!err && has_applied && !s->applied.is_point) {
-		int base_err = target_image_open(target, &due->volume_id, &s->applied.backup.id, &source.base,
-						 &cause);
+	struct point_changes *changes =
+		!err && s->applied.is_point && !rewrites
+			? repo_point_changes(target, &due->volume_id, &s->applied.backup.id, s->io.size_bytes)
+			: nullptr;
+	source.beyond_base = changes;
+	if (!err && has_applied && (changes || !s->applied.is_point)) {
+		int base_err = target_image_open(target, &due->volume_id,
+						 changes ? &changes->backup_id : &s->applied.backup.id,
+						 &source.base, &cause);
 		source.base = base_err ? NULL : source.base;
-		if (source.base && !is_applied(&source.base->info, &s->applied)) {
+		if (source.base &&
+		    !(changes ? uuid_equal(&source.base->info.snapshot_id, &changes->backup_content_id)
+			      : is_applied(&source.base->info, &s->applied))) {
 			image_close(source.base);
 			source.base = NULL;
 		}
@@ -399,6 +408,7 @@ int standby_head_fill(struct standby *s, const struct backup_info *due, struct n
 	if (source.image && !due->damaged_bytes && !source.image->damage_seen.may_return)
 		backup_damage_check(s->target, source.image);
 	image_close(source.image);
+	free(changes);
 	return err;
 }
 
@@ -416,7 +426,7 @@ int standby_backup_apply(struct standby *s, const struct backup_info *due, struc
 		if (!err)
 			err = volume_io_mark(&s->io, INCOMPLETE_STANDBY, &due_id, why);
 	} else if (!err && (err = job_turn(s->run, why)) == 0) {
-		err = standby_head_fill(s, due, why);
+		err = standby_head_fill(s, due, false, why);
 		job_turn_end(s->run);
 	}
 	if (!err)

@@ -62,8 +62,9 @@ OX_CHECKED int standby_held_apply(struct standby *s, const struct uuid *backup_i
 void standby_snapshots_delete(const struct standby *s);
 /* Makes the head equal to `applied`. */
 OX_CHECKED int standby_head_discard(struct standby *s, struct node_why *why);
-/* Makes the head equal to a backup. It needs a turn. */
-OX_CHECKED int standby_head_fill(struct standby *s, const struct backup_info *backup, struct node_why *why);
+/* Makes the head equal to a backup. It needs a turn. With `rewrites`, a standby that is at a point compares all that it has. */
+OX_CHECKED int standby_head_fill(struct standby *s, const struct backup_info *backup, bool rewrites,
+				 struct node_why *why);
 /* Makes the head, which is whole and has that content, the applied snapshot. */
 OX_CHECKED int standby_head_keep(struct standby *s, const struct standby_snapshot *content,
 				 struct node_why *why);
@@ -81,7 +82,7 @@ uint64_t standby_points_due_ns(const struct standby *s);
 /* The same in a look for backups. If it is at a point afterwards, *due is the backup that it needs instead, or NULL; also after an error. */
 OX_CHECKED int standby_points_look(struct standby *s, const struct backup_list *list,
 				   const struct backup_info **due, struct node_why *why);
-/* Goes to the point of that time, forward or back. With `rewrites`, it compares the volume with a backup first, as it must to go back. */
+/* Goes to the point of that time, forward or back. With `rewrites`, it begins at a backup even if its own chain leads there. */
 OX_CHECKED int standby_point_seek(struct standby *s, const struct backup_list *list, uint64_t wall_ms,
 				  bool rewrites, struct node_why *why);
 /* Do the points show that `applied` has the content of that backup? If they lead there, it applies them. It needs no turn. */

@@ -320,7 +320,7 @@ int standby_point_seek(struct standby *s, const struct backup_list *list, uint64
 	if (!err && !rewrites)
 		err = chain_reach(s, end.to_tag, wall_ms, &is_there, why);
 	if (!err && !is_there && (err = job_turn(s->run, why)) == 0) {
-		err = standby_head_fill(s, base, why);
+		err = standby_head_fill(s, base, rewrites, why);
 		if (!err)
 			err = head_replay(s, &chain, &at, false, why);
 		job_turn_end(s->run);

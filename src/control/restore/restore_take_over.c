@@ -7,7 +7,7 @@
  *     4. the standby's snapshot becomes the base of the next backup
  *
  * No backup has the content of a restore point. The record of such a promotion has that of the backup before the point, so it brings only the
- * term, and step 4 starts a backup, at which a new chain begins.
+ * term, and step 4 also starts a backup, at which a new chain begins.
  *
  * Each step can be repeated (F5). The term follows from the job's id, and the record's id from the snapshot.
  */
@@ -110,8 +110,15 @@ int take_over_end(const struct standby *s, struct node_why *why)
 	struct restores *r = s->restores;
 	const char *target = s->status.outcome.base_target;
 	const struct uuid volume_id = s->io.id, snapshot_id = s->status.outcome.base_snapshot_id;
-	int err = 0;
-	if (*target && s->status.point_ms) {
+	struct standby_snapshot kept; /* none, if an interrupted attempt has renamed it */
+	if (!*target)
+		return 0;
+	int err = standby_snapshot_find(r->node, &volume_id, &kept, why);
+	const bool is_point = !err && kept.is_point && uuid_equal(&kept.id, &snapshot_id);
+	if (!job_error_is_temporary(err))
+		err = backup_base_adopt(r->backups, &volume_id, target, &snapshot_id,
+					is_point ? &kept.backup.id : &(struct uuid){}, why);
+	if (!job_error_is_temporary(err) && s->status.point_ms) {
 		char volume[UUID_TEXT_LEN + 1], name[POOL_NAME_MAX + 1];
 		const struct uuid record_id = uuid_derive(&snapshot_id); /* as in term_take_over */
 		const struct backup_request request = {.id = uuid_derive(&record_id),
@@ -123,8 +130,6 @@ int take_over_end(const struct standby *s, struct node_why *why)
 			 uuid_format(&request.id, (char[UUID_TEXT_LEN + 1]){0}));
 		if (!document_find_id(node_facts(r->node), DOCUMENT_JOB, &request.id))
 			err = backup_create(r->backups, &request, &(bool){false}, why);
-	} else if (*target) {
-		err = backup_base_adopt(r->backups, &volume_id, target, &snapshot_id, why);
 	}
 	return job_error_is_temporary(err) ? err : 0; /* without a base, the next backup reads more */
 }
