@@ -2208,6 +2208,55 @@ TEST(a_group_is_promoted_at_one_point_that_all_members_have)
 	scenario_play(group_points_plot, GROUP_VARIANTS);
 }
 
+static struct {
+	bool catches, holds, is_answered;
+	uint32_t caught;
+} slow;
+
+static enum objects_fate listing_hold(void *ctx, enum objects_op op, const char *name)
+{
+	if (slow.catches && op == OBJECTS_LIST && rt_current() != AWAY->rt && strstr(name, ID(3) "/points/"))
+		for (slow.caught++; slow.holds;)
+			fiber_sleep(10 * NS_PER_MS);
+	return group_request_see(ctx, op, name);
+}
+
+static void wal_promote_main(void *)
+{
+	EXPECT(ask(HOME, "POST", "/v1/volumes/wal/promote", "%s", FORCED) == 200);
+	slow.is_answered = true;
+}
+
+/* The log's plan is still reading the target when the data takes over at an earlier point. */
+static void overtaken_plot(void)
+{
+	members_make();
+	objects_memory_faults(scenario.store)->hook = listing_hold;
+	slow = (typeof(slow)){};
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"keep_last\":9,"
+		   "\"every_s\":30,\"is_group\":true,\"volumes\":[\"data\",\"wal\"]}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(false, 60);
+	const uint64_t first_ms = group_point_make(), second_ms = group_point_make();
+	AWAIT(member_point_ms("data") == second_ms && member_point_ms("wal") == second_ms);
+	slow.catches = slow.holds = true;
+	fiber_spawn_big(rt_current(), "promote", wal_promote_main, nullptr);
+	fiber_sleep(NS_PER_S);
+	slow.catches = false;
+	member_promote("data", at_body(first_ms));
+	EXPECT(slow.caught && !slow.is_answered);
+	slow.holds = false;
+	AWAIT(slow.is_answered);
+	member_promote("wal", FORCED);
+	EXPECT(holds_run("data", 1) && holds_run("wal", 1));
+}
+
+TEST(a_member_that_takes_over_while_another_is_planned_binds_that_one)
+{
+	scenario_play(overtaken_plot, 1);
+}
+
 static void group_clock_plot(void)
 {
 	members_make();

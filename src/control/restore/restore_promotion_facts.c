@@ -95,7 +95,7 @@ static int member_read(void *ctx, size_t index, struct objects_why *said)
 	/* The backups of one that was promoted have gone on, and what it last saw says more. */
 	if (!m->is_selected && standby_stage(m->job.checkpoint) >= STAGE_TAKING_OVER)
 		return 0;
-	v->count = 0;
+	v->count = v->refusal = 0;
 	int err = target_list(target, &v->id, &list, &cause);
 	if (!err && !list.count)
 		err = objects_fail(&cause, OXE_NOENT, "it lists no backup of the standby's source");
@@ -156,10 +156,28 @@ static int absent_add(struct promotion_facts *f, struct backup_target *t, struct
 	return err;
 }
 
+/* A member that has taken over while they were read is a bystander by now, so only its claim would keep them in the group. */
+static bool bounds_are_outdated(const struct promotion_facts *f)
+{
+	char bound[BACKUP_NAME_SIZE], by[BACKUP_NAME_SIZE];
+	for (size_t i = 0; i < f->member_count; i++) {
+		const struct promotion_member *m = &f->members[i];
+		if (!m->is_listed || f->volumes[i].is_alone)
+			continue;
+		standby_group_bound(f->restores, &m->job, m->group, bound, by);
+		if (*bound && strcmp(bound, f->volumes[i].bound) != 0)
+			return true;
+	}
+	return false;
+}
+
 static int target_read(struct promotion_facts *f, struct backup_target *t, struct objects_why *said)
 {
 	const size_t selected_count = f->member_count;
-	int err = members_read(f, t, 0, said);
+	int err;
+	do
+		err = members_read(f, t, 0, said);
+	while (!err && bounds_are_outdated(f));
 	/* The members know one instant by different ids, and a move by different names. */
 	for (size_t i = 0; !err && f->request.backup && f->request.backup != f->instant && i < selected_count;
 	     i++) {
