@@ -113,7 +113,11 @@ int repo_point_send(struct target *target, const struct uuid *volume_id, const s
 		    bool may_be_begun, const struct point_source *source, struct repo_control *control,
 		    struct objects_why *why)
 {
-	assert(step->wall_ms && step->wall_ms <= step->place && step->place <= POINT_WALL_MS_MAX);
+	assert(step->wall_ms && step->wall_ms <= step->place);
+	if (step->place > POINT_WALL_MS_MAX) /* it follows from the names in the target */
+		return objects_fail(
+			why, OXE_CORRUPT,
+			"A restore point in the target has the highest name, so none can follow it.");
 	struct sending s = {.volume.id = *volume_id, .step = step, .source = source};
 	task_init(&s.task, control);
 	int err = repo_enter(target, &s.volume.repo, why);
