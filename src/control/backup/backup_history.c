@@ -8,6 +8,7 @@
 #include "control/backup/backup_settings.h"
 #include "control/backup/backup_term.h"
 #include "control/csi_names.h"
+#include "control/record/labels.h"
 #include "control/volume/volume.h"
 
 #include <stdio.h>
@@ -260,6 +261,9 @@ int history_note_standby(struct node *n, const struct job *job, struct node_why 
 		return err;
 	struct js *record = history_record_edit(n, &job->volume_id);
 	js_set_uuid(record, "standby_job", &job->id);
+	/* A restored metastore has forgotten the demotion, and with it which labels the other cluster went on from. */
+	if (js_length(js_get(record, "targets")) && labels_of(n, &job->volume_id))
+		js_set(record, "source_labels", js_copy(labels_of(n, &job->volume_id)));
 	if (js_true(js_get(job->spec, "keep_id"))) {
 		js_set_bool(record, "keeps_id", true);
 		js_set_uuid(record, "pool", v.ops->is_cluster_wide ? &(struct uuid){0} : &v.local.p->id);
