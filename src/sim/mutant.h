@@ -176,6 +176,8 @@ enum {
 	SITE_MUTANT_NAME_NOT_FOLLOWED,
 	SITE_MUTANT_POINT_LACKS_BLOCK,
 	SITE_MUTANT_NOBODY_BARRED,
+	SITE_MUTANT_LOSS_UNASKED,
+	SITE_MUTANT_NO_LAG,
 };
 
 /* Helpers, and reads into a request's buffer, for helpers_test. */

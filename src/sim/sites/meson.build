@@ -7,6 +7,7 @@ sim_sites_dep = declare_dependency(dependencies: sim_nodes_dep,
 
 # The files that have this mode's planted bugs. oxbow-sim-mutants compiles them again.
 sites_mutant_sources = files('../../backup/repo/repo_point_choose.c', '../../backup/target.c', '../../control/api/standby_follower.c',
+  '../../control/backup/recovery_plan.c', '../../control/restore/restore_standby_promote.c',
   '../../control/backup/point_sender.c', '../../control/runner/job_run.c', '../../control/schedule/schedule_record.c',
   '../../control/volume/node_snapshot.c', '../../control/volume/volume_io.c', '../../data/export/engine_incomplete.c',
   '../../data/export/engine_lease.c')

@@ -182,7 +182,6 @@ void order_schedule(struct order *o)
 	ANSWER a = {};
 	if (!has_all(o->site))
 		return;
-	o->site->edited_ns = now_ns();
 	ask(o->site, &a, "PATCH /v1/schedules/%s {'keep_last':%u,'cron':'*/%u * * * *'}",
 	    world_chance(2) ? "group" : "solo", 2 + (unsigned)world_chance(4), 1 + (unsigned)world_chance(3));
 }
@@ -194,7 +193,6 @@ void order_second_schedule(struct order *o)
 	if (!has_all(o->site))
 		return;
 	net.met |= SECOND_SCHEDULE;
-	o->site->edited_ns = now_ns();
 	if (!ask(o->site, &a,
 		 "POST /v1/schedules {'name':'also','action':'backup','cron':'*/2 * * * "
 		 "*','selector':'tier','keep_last':2,'every_s':%u}",

@@ -3,6 +3,10 @@
 
 /* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
 const struct known_fault sites_known_faults[] = {
+	{"group", "the plan", WRONG_CLOCK, "a member gets an older run of its group than the others"},
+	{"later", "just after", 0,
+	 "a member reports its own snapshot's time, a millisecond after its group's"},
+	{"move", "from-here", RESTORED_METASTORE, "a site takes the other's hand-over for its own"},
 	{},
 };
 static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);
@@ -12,11 +16,13 @@ const struct pool_mutant sites_mutants[] = {
 	{SITE_MUTANT_POINT_LACKS_BLOCK, "content: a point lacks a block"},
 	{SITE_MUTANT_POINT_MISDATED, "instant: a point is dated before its snapshot"},
 	{SITE_MUTANT_NEXT_POINT_CHOSEN, "later: a restore takes a point after its time"},
+	{SITE_MUTANT_NO_LAG, "lag: a promotion calls any data 0 s old"},
 	{SITE_MUTANT_POINTS_STOP, "window: points stop in silence"},
 	{SITE_MUTANT_GROUP_TAKES_TURNS, "group: a group's members take turns"},
 	{INCOMPLETE_MUTANT_IS_SERVED, "closed: a standby is served"},
 	{SITE_MUTANT_NOBODY_BARRED, "admits: a replaced site takes a new writer"},
 	{SITE_MUTANT_LATE_WRITE_UNSEEN, "loss: a demotion misses a write after its backup"},
+	{SITE_MUTANT_LOSS_UNASKED, "loss: a promotion falls back to older data unasked"},
 	{SITE_MUTANT_DIVERGED_HIDDEN, "kept: a replaced site's writes get no snapshot diverged-*"},
 	{SITE_MUTANT_VOLUME_LEFT_OUT, "selected: a plan omits a volume"},
 	{JOB_MUTANT_STAYS, "ends: a job does not follow its volume's primary"},

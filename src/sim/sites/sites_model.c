@@ -180,23 +180,37 @@ void model_release(uint32_t state)
 
 /* ---- the rules ---- */
 
-uint64_t model_held_until_ns(const struct volume *v, uint32_t state)
+static uint64_t held_until_ns(const struct volume *v, uint32_t state, uint64_t got_before_ns)
 {
 	uint64_t until_ns = 0;
 	for (const struct copy *c = v->copies; c < v->copies + 2; c++)
 		for (const struct tenure *t = c->tenures; t < c->tenures + c->tenure_count; t++)
-			if (t->state == state)
+			if (t->state == state && t->from_ns < got_before_ns)
 				until_ns = u64_max(until_ns, t->until_ns);
 	return until_ns;
 }
 
+uint64_t model_held_until_ns(const struct volume *v, uint32_t state)
+{
+	return held_until_ns(v, state, NEVER);
+}
+
 void lag_check(const struct claim *claim, uint64_t lag_s, uint64_t asked_ns)
 {
-	const uint64_t until_ns = model_held_until_ns(claim->volume, claim->state);
+	/* Not counting the promotion itself, which has given a site that state again. */
+	const uint64_t until_ns = held_until_ns(claim->volume, claim->state, asked_ns);
 	if (until_ns < asked_ns && (lag_s + 1) * NS_PER_S + SLACK_NS < asked_ns - until_ns)
 		breach("lag", "the %s of %s calls data %llu s old that was replaced %.3f s before",
 		       claim->order, claim->volume->label, (unsigned long long)lag_s,
 		       (double)(asked_ns - until_ns) / NS_PER_S);
+}
+
+void later_check(const struct claim *claim, uint64_t at_wall_ns)
+{
+	if (at_wall_ns && claim->wall_ns > at_wall_ns)
+		breach("later", "the %s of %s gives data from %s the time that was asked for", claim->order,
+		       claim->volume->label,
+		       claim->wall_ns - at_wall_ns < 10 * NS_PER_MS ? "just after" : "after");
 }
 
 void instant_check(const struct claim *claim)

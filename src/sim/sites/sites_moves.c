@@ -116,9 +116,7 @@ static void report_check(struct part *p, const struct js *job, uint64_t begun_ns
 		return;
 	}
 	instant_check(&p->claim);
-	if (p->how.at_wall_ns && p->claim.wall_ns > p->how.at_wall_ns)
-		breach("later", "the promotion of %s gives data from after the time that was asked for",
-		       v->label);
+	later_check(&p->claim, p->how.at_wall_ns);
 	lag_check(&p->claim, document_u64(result, "lag_s"), begun_ns);
 }
 
@@ -165,9 +163,6 @@ static void promote_main(void *part)
 				seed_end();
 			}
 		net.report->promotions++;
-		if (other->site->edited_ns &&
-		    begun_ns < u64_max(other->site->edited_ns, net.faults_end_ns) + 130 * NS_PER_S)
-			net.met |= MOVED_AFTER_EDIT;
 		v->has_backup = true;
 		/* Otherwise the answer may be that to an earlier request. */
 		if (before == CLOSED && (has_lost_nothing || !p->how.accepts_loss) &&

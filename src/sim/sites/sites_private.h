@@ -35,7 +35,6 @@ struct site {
 	struct meta_memory *store;
 	struct site *other;
 	uint32_t machine_count;
-	uint64_t edited_ns; /* when a schedule was last changed there, or 0 */
 };
 
 /* A time during which a copy may have had a state. A state has the number of the write that made it, and 0 is that of a new volume. */
@@ -155,6 +154,8 @@ uint64_t model_held_until_ns(const struct volume *v, uint32_t state);
 
 /* `lag_s` was reported for it after asked_ns. */
 void lag_check(const struct claim *claim, uint64_t lag_s, uint64_t asked_ns);
+/* at_wall_ns is the time that was asked for, or 0. */
+void later_check(const struct claim *claim, uint64_t at_wall_ns);
 void instant_check(const struct claim *claim);
 /* For claims that were made for one instant. */
 void one_instant_check(const struct claim *claims, size_t count);

@@ -31,9 +31,7 @@ static void restore_check(struct claim *claim, const struct js *job, uint64_t at
 		claim->wall_ns = document_u64(spec, "backup_created_ms") * NS_PER_MS;
 	net.report->restores++;
 	instant_check(claim);
-	if (at_wall_ns && claim->wall_ns > at_wall_ns)
-		breach("later", "the restore of %s gives data from after the time that was asked for",
-		       v->label);
+	later_check(claim, at_wall_ns);
 	if (!at_wall_ns && !v->is_damaged && (v->copies[0].backed_up_ns || v->copies[1].backed_up_ns) &&
 	    model_held_until_ns(v, claim->state) < backed_up_ns)
 		breach("latest",
@@ -217,9 +215,7 @@ void restore_all(uint64_t at_wall_ns)
 			       document_text(row, "note"));
 	}
 	for (const struct claim *claim = claims; claim < claims + count; claim++)
-		if (at_wall_ns && claim->wall_ns > at_wall_ns)
-			breach("later", "the plan gives %s data from after the time that was asked for",
-			       claim->volume->label);
+		later_check(claim, at_wall_ns);
 	one_instant_check(claims, count);
 }
 

@@ -35,10 +35,9 @@ void seed_end()
 
 void breach(const char *check, const char *format, ...)
 {
-	static const char *const circumstances[] = {"WRONG_CLOCK",     "DAMAGED_OBJECT", "RESTORED_METASTORE",
-						    "REVERTED",	       "REGROUPED",	 "SECOND_SCHEDULE",
-						    "DELETED",	       "RENAMED",	 "FORCED",
-						    "MOVED_AFTER_EDIT"};
+	static const char *const circumstances[] = {"WRONG_CLOCK", "DAMAGED_OBJECT", "RESTORED_METASTORE",
+						    "REVERTED",	   "REGROUPED",	     "SECOND_SCHEDULE",
+						    "DELETED",	   "RENAMED",	     "FORCED"};
 	char what[sizeof(net.report->what)];
 	va_list args;
 	const int len = snprintf(what, sizeof(what), "%s: ", check);

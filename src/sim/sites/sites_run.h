@@ -34,8 +34,7 @@ enum circumstance {
 	SECOND_SCHEDULE = 1 << 5,
 	DELETED = 1 << 6,
 	RENAMED = 1 << 7,
-	FORCED = 1 << 8,	   /* a promotion without a hand-over */
-	MOVED_AFTER_EDIT = 1 << 9, /* a promotion before a changed schedule had the time to arrive */
+	FORCED = 1 << 8, /* a promotion without a hand-over */
 };
 
 /* A fault that the product still has. It excuses one check, if its message has that text and the seed has all of those circumstances. */
