@@ -322,6 +322,9 @@ static void losses_confirm(const struct cli *cli, const struct js *volumes, stru
 	js_set_bool(body, "accept_loss", !is_whole && (losses.len_bytes || cli->values[OPT_YES]));
 	if (oldest && !cli->values[OPT_YES])
 		js_set_text(body, "accept_loss_after", js_text(oldest));
+	else if (losses.len_bytes &&
+		 !cli->values[OPT_YES]) /* a volume is taken back, and no standby is to lose anything */
+		js_set_time(body, "accept_loss_after", (uint64_t)time(NULL) * NS_PER_S);
 	text_free(&losses);
 }
 

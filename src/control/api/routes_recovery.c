@@ -5,7 +5,6 @@
  */
 #include "control/api/routes_restore.h"
 
-#include "base/timestamp.h"
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
 #include "control/api/standby_follower.h"
@@ -301,8 +300,10 @@ static struct js *body_of(const struct call *c, bool is_promotion, bool is_dry_r
 		js_set_bool(body, "dry_run", true);
 	if (is_promotion && arg_bool(c, "alone"))
 		js_set_bool(body, "alone", true);
-	if (is_promotion && (arg_bool(c, "accept_loss") || arg_is_set(c, "accept_loss_after")))
+	if (is_promotion && arg_bool(c, "accept_loss"))
 		js_set_bool(body, "accept_loss", true);
+	if (is_promotion && arg_is_set(c, "accept_loss_after"))
+		js_set_text(body, "accept_loss_after", arg_text(c, "accept_loss_after"));
 	return body;
 }
 
@@ -391,7 +392,6 @@ int recoveries_post(struct call *c)
 {
 	const char *verb = arg_text(c, "verb");
 	const bool is_promotion = strcmp(verb, "promote") == 0;
-	struct timestamp after = {};
 	if (!is_promotion && strcmp(verb, "demote") != 0)
 		return why_set(&c->why, OXE_INVAL, "\"verb\" must be promote or demote");
 	if (!c->refs == !arg_bool(c, "all_volumes"))
@@ -402,17 +402,12 @@ int recoveries_post(struct call *c)
 		return why_set(
 			&c->why, OXE_INVAL,
 			"only a demotion takes a target, and only a promotion has an instant or a loss");
-	if (arg_is_set(c, "accept_loss_after") &&
-	    !timestamp_parse(arg_text(c, "accept_loss_after"), TIMESTAMP_NEEDS_ZONE, &after))
-		return why_set(&c->why, OXE_INVAL,
-			       "\"accept_loss_after\" must be a time like 2026-01-31T02:00:00Z");
+	struct promotion_request request;
+	if (promotion_request_read(c, &request) != 0)
+		return OXE_INVAL;
 	if (node_facts_catch_up(c->api->node) != 0 || !node_facts(c->api->node))
 		return node_meta_away(c->api->node, &c->why);
-	const struct promotion_request request = {
-		arg_text(c, "at"), arg_bool(c, "alone"),
-		arg_bool(c, "accept_loss") || arg_is_set(c, "accept_loss_after"),
-		(uint64_t)after.seconds * 1000 + (uint64_t)after.fraction_ns / NS_PER_MS,
-		arg_bool(c, "offline")};
+	request.is_offline = arg_bool(c, "offline");
 	struct recovery r = {c,		  is_promotion, request.is_offline, js_array(),
 			     js_object(), js_array(),	js_array()};
 	c->result = js_object();

@@ -2,6 +2,7 @@
 #include "control/api/routes_restore.h"
 
 #include "base/size.h"
+#include "base/timestamp.h"
 #include "control/api/placement_warnings.h"
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
@@ -149,20 +150,34 @@ int volume_restore_post(struct call *c)
 	return 0;
 }
 
+int promotion_request_read(struct call *c, struct promotion_request *out)
+{
+	struct timestamp after = {};
+	const bool is_limited = arg_is_set(c, "accept_loss_after");
+	if (is_limited && !timestamp_parse(arg_text(c, "accept_loss_after"), TIMESTAMP_NEEDS_ZONE, &after))
+		return why_set(&c->why, OXE_INVAL,
+			       "\"accept_loss_after\" must be a time like 2026-01-31T02:00:00Z");
+	*out = (struct promotion_request){
+		arg_text(c, "at"), arg_bool(c, "alone"), is_limited || arg_bool(c, "accept_loss"),
+		(uint64_t)after.seconds * 1000 + (uint64_t)after.fraction_ns / NS_PER_MS};
+	return 0;
+}
+
 int volume_promote_post(struct call *c)
 {
 	struct job job;
-	const struct promotion_request request = {arg_text(c, "at"), arg_bool(c, "alone"),
-						  arg_bool(c, "accept_loss")};
-	int err = restore_promote(c->api->restores, param(c, 0), &request, &job, &c->why);
+	struct promotion_request request;
+	int err = promotion_request_read(c, &request)
+			  ?: restore_promote(c->api->restores, param(c, 0), &request, &job, &c->why);
 	/* A primary of 0.5.0 accepts every loss, and would refuse the field. */
 	const struct fact_node *primary = err && node_facts(c->api->node)
 						  ? facts_node(node_facts(c->api->node), &c->why.elsewhere_id)
 						  : NULL;
 	if (primary && !release_has(primary->release, FEATURE_SAFE_DEFAULTS) &&
-	    arg_is_set(c, "accept_loss")) {
+	    (arg_is_set(c, "accept_loss") || arg_is_set(c, "accept_loss_after"))) {
 		struct js *body = js_load(c->tidy_body, strlen(c->tidy_body));
 		js_unset(body, "accept_loss");
+		js_unset(body, "accept_loss_after");
 		free(c->tidy_body);
 		c->tidy_body = js_print(body, false);
 		js_free(body);

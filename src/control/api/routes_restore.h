@@ -13,6 +13,8 @@ void restored_volume_warn(struct call *c, const struct uuid *id);
 
 int backup_restore_post(struct call *c);
 int volume_restore_post(struct call *c);
+struct promotion_request;
+OX_CHECKED int promotion_request_read(struct call *c, struct promotion_request *out);
 int volume_promote_post(struct call *c);
 int recoveries_post(struct call *c); /* routes_recovery.c */
 int volume_undo_revert_post(struct call *c);

@@ -335,7 +335,7 @@ void recovery_plan(const struct recovery_request *request, const struct recovery
 	for (size_t i = 0; i < count; i++) {
 		struct recovery_row *row = &rows[i];
 		const struct recovery_volume *v = &volumes[i];
-		if (*v->bound && !v->is_alone && !p.members[i].has_left)
+		if (*v->bound && !v->is_alone && !v->is_bystander && !p.members[i].has_left)
 			bound_plan(request, v, row);
 		row->first = p.members[i].first;
 		row->has_left = p.members[i].has_left && recovery_run_newest(v)->group_size > 1;

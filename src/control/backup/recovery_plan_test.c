@@ -155,6 +155,10 @@ TEST(an_instant_that_a_member_was_given_binds_the_others)
 	CHECK(gives(promote, "a20"));
 	strcpy(volume("a30/2")->bound, "a20");
 	CHECK(gives(promote, "Bound"));
+	struct recovery_volume *replaced = volume("a10/2");
+	strcpy(replaced->bound, "a20");
+	replaced->is_bystander = true;
+	CHECK(gives(promote, "a10"));
 }
 
 TEST(a_loss_must_be_accepted_and_may_have_a_limit)
