@@ -199,7 +199,8 @@ void lag_check(const struct claim *claim, uint64_t lag_s, uint64_t asked_ns)
 {
 	/* Not counting the promotion itself, which has given a site that state again. */
 	const uint64_t until_ns = held_until_ns(claim->volume, claim->state, asked_ns);
-	if (until_ns < asked_ns && (lag_s + 1) * NS_PER_S + SLACK_NS < asked_ns - until_ns)
+	/* 0: it was written after the request. */
+	if (until_ns && until_ns < asked_ns && (lag_s + 1) * NS_PER_S + SLACK_NS < asked_ns - until_ns)
 		breach("lag", "the %s of %s calls data %llu s old that was replaced %.3f s before",
 		       claim->order, claim->volume->label, (unsigned long long)lag_s,
 		       (double)(asked_ns - until_ns) / NS_PER_S);

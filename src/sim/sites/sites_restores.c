@@ -200,7 +200,9 @@ void restore_all(uint64_t at_wall_ns)
 		for (size_t i = 0; i < js_length(rows); i++)
 			if (document_is(js_at(rows, i), "original_id", v->id))
 				row = js_at(rows, i);
-		if (!v->exists || !is_selected[v - net.volumes])
+		/* Another order may have its own restore of the volume there. */
+		if (!v->exists || !is_selected[v - net.volumes] ||
+		    (net.order_count && *document_text(row, "id")))
 			continue;
 		const bool may_be_later = at_wall_ns && ((net.met & WRONG_CLOCK) ||
 							 at_wall_ns < true_wall_ns(v->created_ns + NS_PER_S));
