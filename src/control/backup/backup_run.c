@@ -85,9 +85,18 @@ static int row_plan(struct open_target *t, const struct recovery_request *reques
 			*content = *rows[i].content;
 			first = rows[i].first;
 		}
-	for (size_t i = 0; !err && members && row->is_of_group && i < s->fact_count; i++)
-		if (rows[i].is_of_group && rows[i].first == first)
+	for (size_t i = 0; !err && row->is_of_group && i < s->fact_count; i++) {
+		if (!rows[i].is_of_group || rows[i].first != first)
+			continue;
+		if (members)
 			id_push(members, &s->facts[i].id);
+		/* Restored by itself, that member would get its own backup of exactly that time, or of its position, which is rounded up. */
+		for (const struct recovery_content *c = s->facts[i].contents;
+		     !members && !request->is_limit && c < rows[i].content; c++)
+			if (request->at_ms && request->at_ms - recovery_content_ms(c) <= !c->point_ms &&
+			    !row->refusal)
+				row->refusal = RECOVERY_NO_COMMON_INSTANT;
+	}
 	if (row->refusal && request->at_ms) /* a member's points may reach that time soon */
 		s->facts_target_revision = UINT64_MAX;
 	free(rows);

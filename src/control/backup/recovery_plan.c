@@ -155,9 +155,11 @@ static bool has_origin(const struct recovery_volume *v, uint64_t origin)
 static bool are_one_group(const struct plan *p, size_t a, size_t b)
 {
 	const struct member *x = &p->members[a], *y = &p->members[b];
-	if (x->whole && y->whole)
-		return strcmp(x->whole->instant, y->whole->instant) == 0;
 	const struct recovery_volume *v = &p->volumes[a], *other = &p->volumes[b];
+	/* That is one run, unless a wrong clock has put two in another order. */
+	if (x->whole && y->whole)
+		return recovery_content_find(other, x->whole->instant) &&
+		       recovery_content_find(v, y->whole->instant);
 	bool shares = has_origin(other, v->origin);
 	for (size_t i = 0; !shares && i < v->count; i++)
 		shares = has_origin(other, v->contents[i].origin);
@@ -261,6 +263,17 @@ static void instant_give(const struct recovery_request *request, const struct re
 			*row = (struct recovery_row){RECOVERY_NEWER_DATA, c, later, .is_of_group = true};
 }
 
+/* A volume of that whole run which goes with another group, as where two groups overlap. */
+static const struct recovery_volume *stray_find(const struct plan *p, size_t index)
+{
+	const struct member *m = &p->members[index];
+	for (size_t i = 0; m->whole && !m->has_left && i < p->count; i++)
+		if (p->members[i].is_grouped && p->members[i].first != m->first &&
+		    recovery_content_find(&p->volumes[i], m->whole->instant))
+			return &p->volumes[i];
+	return nullptr;
+}
+
 static void group_plan(const struct plan *p, size_t first, struct recovery_row *rows)
 {
 	const struct recovery_request *request = p->request;
@@ -272,8 +285,11 @@ static void group_plan(const struct plan *p, size_t first, struct recovery_row *
 			continue;
 		count++;
 		/* The instant is in the list of each member that must have it. */
-		if (!has_whole && p->members[i].whole)
+		if (!has_whole && p->members[i].whole) {
 			guide = &p->volumes[i];
+			const bool is_final = rows[i].content && rows[i].content->is_handed_over;
+			refused = refused || is_final ? refused : stray_find(p, i);
+		}
 		has_whole |= p->members[i].whole != nullptr;
 		/* It does not have that time, and the others are not to go back to some earlier one with it. */
 		if (rows[i].refusal == RECOVERY_NO_WINDOW || rows[i].refusal == RECOVERY_IN_DOUBT)
@@ -282,7 +298,8 @@ static void group_plan(const struct plan *p, size_t first, struct recovery_row *
 	const struct recovery_content *last = recovery_run_newest(guide), *instant = nullptr;
 	/* A restore knows all volumes. A promotion has to match only those with standbys here. */
 	const bool needs_whole = request->verb == RECOVERY_RESTORE;
-	if (count == 1 && (!needs_whole || !last || last->group_size == 1 || p->members[first].has_left))
+	if (count == 1 && (!refused || refused == guide) &&
+	    (!needs_whole || !last || last->group_size == 1 || p->members[first].has_left))
 		return;
 	for (const struct recovery_content *c = guide->contents;
 	     !refused && !instant && c < guide->contents + guide->count; c++) {

@@ -119,6 +119,20 @@ TEST(a_volume_that_has_changed_its_group_joins_neither_to_the_other)
 	CHECK(gives(promote, "p60 p55 p55"));
 }
 
+TEST(of_two_groups_that_overlap_one_is_refused)
+{
+	volume("a20/2"), volume("b30/2 a20/2"), volume("b30/2");
+	CHECK(gives(restore, "NoCommonInstant b30 b30"));
+	volume("a20/2"), volume("b30/2 a20/2"), volume("b30/2");
+	CHECK(gives(promote, "NoCommonInstant b30 b30"));
+}
+
+TEST(members_whose_runs_a_clock_has_put_in_different_orders_get_one)
+{
+	volume("a30/2 a20/2"), volume("a20/2 a30/2");
+	CHECK(gives(restore, "a30 a30"));
+}
+
 TEST(a_new_member_whose_first_run_is_half_is_refused_and_the_others_are_not)
 {
 	volume("a30/3"), volume("a30/3 a20/2"), volume("a20/2");

@@ -10,6 +10,8 @@
 
 #include <stdio.h>
 
+#define OWN_HAND_OVER BACKUP_ORIGIN_HAND_OVER "-from-here"
+
 static void member_add(struct promotion_facts *f, struct job *job)
 {
 	f->members = mem_realloc(f->members, (f->member_count + 1) * sizeof(*f->members));
@@ -72,7 +74,7 @@ static void hand_over_tell(const struct promotion_facts *f, const struct promoti
 	const struct uuid own_id =
 		document_uuid(history_record(f->restores->node, &m->job.volume_id), "handed_over");
 	if (strcmp(c->instant, BACKUP_ORIGIN_HAND_OVER) == 0 && uuid_equal(&c->backup_id, &own_id))
-		snprintf(c->instant, sizeof(c->instant), BACKUP_ORIGIN_HAND_OVER "-from-here");
+		snprintf(c->instant, sizeof(c->instant), OWN_HAND_OVER);
 }
 
 /* ---- the target ---- */
@@ -112,7 +114,8 @@ static int member_read(void *ctx, size_t index, struct objects_why *said)
 		err = recovery_volume_read(target, &f->request, &list,
 					   rt_wall_ns(node_rt(f->restores->node)) / NS_PER_MS, v, &cause);
 	}
-	for (size_t i = 0; i < v->count; i++)
+	/* A listed hand-over is the latest. It needs the other name only to match a member that was promoted without the target. */
+	for (size_t i = 0; strcmp(v->bound, OWN_HAND_OVER) == 0 && i < v->count; i++)
 		hand_over_tell(f, m, &v->contents[i]);
 	m->is_listed = !err;
 	if (err)

@@ -3,10 +3,8 @@
 
 /* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
 const struct known_fault sites_known_faults[] = {
-	{"group", "the plan", WRONG_CLOCK, "a member gets an older run of its group than the others"},
 	{"later", "just after", 0,
 	 "a member reports its own snapshot's time, a millisecond after its group's"},
-	{"move", "from-here", RESTORED_METASTORE, "a site takes the other's hand-over for its own"},
 	{},
 };
 static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);

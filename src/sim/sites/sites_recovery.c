@@ -261,8 +261,8 @@ static const char *difference_find(const struct site *active, const char *excuse
 	}
 	for (size_t s = 0; s < ARRAY_COUNT(names) && !check && !strstr(excused, "schedules"); s++) {
 		subject = names[s];
-		if (!ask(active, &here, "GET /v1/schedules/%s", subject) &
-		    !ask(active->other, &there, "GET /v1/schedules/%s", subject))
+		const bool is_here = ask(active, &here, "GET /v1/schedules/%s", subject);
+		if (!ask(active->other, &there, "GET /v1/schedules/%s", subject) && !is_here)
 			continue;
 		for (size_t i = 0; i < ARRAY_COUNT(of_schedule) && !check; i++)
 			if (!js_equal(js_get(here.json, of_schedule[i]), js_get(there.json, of_schedule[i])))
