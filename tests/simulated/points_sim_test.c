@@ -313,7 +313,7 @@ static void points_check(void)
 		offered += document_u64(js_at(all, k), "point_count");
 		point_check(first_ms);
 		for (size_t i = 0; i < count; i++) {
-			if (times_ms[i] <= first_ms || times_ms[i] > time_ms(js_at(all, k), "last"))
+			if (times_ms[i] < first_ms || times_ms[i] > time_ms(js_at(all, k), "last"))
 				continue;
 			point_check(times_ms[i]);
 			checked++;
@@ -435,6 +435,9 @@ static void target_is_gone_for_a_day(void)
 	if (world_chance(2))
 		node_fails();
 	faults->is_down = faults->is_silent = false;
+	/* The chain goes on without a backup. But a window is by one clock, so a step that the sender has seen begins another. */
+	point_await();
+	story.window_count += js_length(windows()) > story.window_count;
 }
 
 static void user_backs_up(void)
