@@ -414,9 +414,11 @@ void moments_localize(struct text *out, const char *message)
 	constexpr size_t LEN = sizeof("2026-01-31T02:00:00.000Z") - 1;
 	char time[MOMENT_SIZE];
 	struct timestamp t;
-	while (*message) {
+	for (const char *begin = message; *message;) {
 		snprintf(time, LEN + 1, "%s", message);
-		const bool is_time = strlen(time) == LEN && time[LEN - 1] == 'Z' &&
+		/* In a command that is to be pasted, it has to stay one word. */
+		const bool is_argument = message - begin >= 5 && strncmp(message - 5, "--at ", 5) == 0;
+		const bool is_time = !is_argument && strlen(time) == LEN && time[LEN - 1] == 'Z' &&
 				     timestamp_parse(time, TIMESTAMP_NEEDS_ZONE, &t) &&
 				     t.seconds <= TIME_MAX_S;
 		if (is_time)

@@ -262,6 +262,8 @@ def a_group_is_restored_to_the_last_point_that_all_its_volumes_have():
         last, _ = point_of(disks[0].scatter(5))
         wait_until(lambda: windows(node, "wal")[-1]["last"] >= last, "the point of the other volume", 60, 0.1)
         disks[0].scatter(5).back_up("alone")
+        for backup in node.oxbow("backup", "list", "db")["backups"]:
+            expect(node.oxbow("backup", "show", "db", "--at", backup["created"])["id"] == backup["id"], f"the time of {backup['name']}")
         node.stop()
         lost = [part for part in parts_of(node.folder, common, "2100-01-01T00:00:00Z") if disks[1].id in str(part)]
         for part in lost:

@@ -67,7 +67,9 @@ def at_each_step(node, begin, check):
             with contextlib.suppress(harness.Gone):
                 for job in begin():
                     job_end(node, job["id"])
-            was_killed = node.process.poll() is not None or not node.is_ready()
+            was_killed = True
+            with contextlib.suppress(harness.Broken):  # that is how it says that the daemon is gone
+                was_killed = not node.is_ready()
             kill_at.unlink()
             node.kill()
             node.program, node.started_by = harness.OXBOWD, ()

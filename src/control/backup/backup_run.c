@@ -110,7 +110,8 @@ int backup_time_choose(struct backup_target *target, const char *ref, const stru
 {
 	struct open_target *t = container_of(target, struct open_target, public);
 	int err = repo_point_choose_named(target->target, ref, volume_id, at_ms, js_time_format, out, said);
-	if (err || (!members && (at_ms == POINT_LATEST || at_ms == out->wall_ms)))
+	/* A backup's own time is just before its position, if it has one. */
+	if (err || (!members && (at_ms == POINT_LATEST || at_ms <= out->wall_ms || !out->wall_ms)))
 		return err;
 	const struct recovery_request request = {RECOVERY_RESTORE, at_ms == POINT_LATEST ? 0 : at_ms};
 	struct recovery_volume own = {out->base.volume_id};

@@ -95,7 +95,9 @@ static int refusal_describe(const struct promotion_facts *f, size_t index, const
 	case RECOVERY_NO_WINDOW:
 	case RECOVERY_IN_DOUBT:
 	case RECOVERY_CUT:
-		err = why_set(why, OXE_INVAL, "%.450s", v->cause.text);
+		err = why_set(why, OXE_INVAL, "%.*s",
+			      (int)u64_min(u64_max(strlen(v->cause.text), 1) - 1, 450),
+			      v->cause.text); /* without its full stop */
 		why_hint(why,
 			 "--at takes a backup's name too, and without it the newest data is used; see 'oxbow "
 			 "backup list %s'",
