@@ -284,6 +284,10 @@ int mirrored_adopt_step(struct mirrored *v, const struct fact_volume *known, str
 {
 	const struct fact_volume f = *known; /* the table may change while we wait */
 	struct node_pool *p;
+	/* Only a restore of the metastore brings this record back once the volume has later notes or more replicas. The keeper corrects those of a live one. */
+	const struct fact_view *view = facts_view(&v->node->meta->facts, &v->id);
+	if (mirrored_notes_are_behind(v->node, &v->id) || (view && view->count > 1))
+		return mirrored_record_edit(v->node, &v->id, edit_live, NULL, why);
 	int err = mirrored_adopted_pool_enter(v->node, &v->id, &p, why);
 	return err ? err : pool_leave(p, go_on(v, &f, p->pool, why));
 }
