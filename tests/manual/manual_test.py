@@ -179,10 +179,11 @@ def follow_transcripts(text, only=None, **prompts):
         for prompt, command, shown in re.findall(r"^(\w?)\$ (.*)\n((?:(?!\w?\$ ).*\n)*)", block, re.M):
             machine = prompts[prompt] if prompt else only
             only_looks = re.search(r"oxbow (\w+ (list|why|show)|status)\b", command)
+            script = f"if {command}; then false; fi" if shown.startswith("oxbow: ") else command  # a refusal has to fail
             outputs = []
 
             def is_shown():
-                outputs.append(machine.run(command))  # noqa: B023
+                outputs.append(machine.run(script))  # noqa: B023
                 return matches(shown, outputs[-1])  # noqa: B023
             with contextlib.suppress(Broken):
                 wait_until(is_shown, command, 60 if only_looks else 0, 0.2)
