@@ -335,3 +335,30 @@ TEST(a_volume_that_was_made_unfit_while_the_metastore_was_away_stays_one_of_its_
 {
 	direct(1, meanwhile_main);
 }
+
+/* ---- a restored metastore ---------------------------------------------------------------------------------------------------------- */
+
+/* Without clients: the primary starts again, and those here do not follow. */
+static void restored_main(void *arg)
+{
+	rt_call(home->rt, prepare, arg);
+	const struct facts *facts = &w.machines[1].node->meta->facts;
+	fiber_spawn_big(home->rt, "operator", operator_main, NULL);
+	UNTIL(facts_is_adopting(facts, &spec.id));
+	const uint64_t revision = facts_volume(facts, &spec.id)->revision;
+	UNTIL(facts_notes_version(facts, &spec.id) && facts_notes_version(facts, &spec.id)->is_kept);
+	meta_memory_outage(w.store, NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	if (w.seed % 2) {
+		machine_kill(home, 0);
+		machine_start(home);
+	}
+	fiber_sleep(2 * NS_PER_S); /* of simulated time: the outage is over */
+	fiber_spawn_big(home->rt, "finish", finish, NULL);
+}
+
+TEST(an_adoption_that_a_restore_of_the_metastore_has_undone_ends_again)
+{
+	direct(1, restored_main);
+	direct(2, restored_main);
+}
