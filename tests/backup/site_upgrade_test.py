@@ -75,7 +75,8 @@ def at_each_step(node, begin, check):
             node.program, node.started_by = harness.OXBOWD, ()
             node.start()
             for job in node.oxbow("job", "list", "--all")["jobs"]:  # what was stored needs no second request
-                if job["kind"] in ("restore", "demote") or "promotion" in node.api.call("GET", f"/v1/jobs/{job['id']}").get("spec", {}):
+                spec = node.api.call("GET", f"/v1/jobs/{job['id']}").get("spec", {}) if job["kind"] == "standby" else {}
+                if job["kind"] in ("restore", "demote") or "promotion" in spec:
                     expect(job_end(node, job["id"])["state"] == "done", f"step {step}: {job}")
             check()
             if not was_killed:
