@@ -18,8 +18,9 @@ static struct js *request_new(const struct cli *cli, const char *verb, enum verb
 	if (!cli->arg_count == !cli->values[all])
 		fail(EXIT_USAGE, "", "give either volumes or --all");
 	js_set_text(body, "verb", verb);
-	js_set(body, cli->arg_count ? "volumes" : "all_volumes", js_array());
-	if (!cli->arg_count)
+	if (cli->arg_count)
+		js_set(body, "volumes", js_array());
+	else
 		js_set_bool(body, "all_volumes", true);
 	for (int i = 0; i < cli->arg_count; i++)
 		js_push_text(js_get(body, "volumes"), cli->args[i]);

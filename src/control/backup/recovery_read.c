@@ -13,6 +13,11 @@
 constexpr unsigned ALIGN_ROUNDS_MAX = 4;
 constexpr size_t OTHER_BACKUPS_MAX = 4; /* to which a promotion may fall back */
 
+uint64_t recovery_origin(const char *name)
+{
+	return hash_bytes(name, strlen(name)) | 1;
+}
+
 struct recovery_content recovery_content_of(enum recovery_verb verb, const struct backup_info *b)
 {
 	char value[2];
@@ -34,7 +39,7 @@ struct recovery_content recovery_content_of(enum recovery_verb verb, const struc
 		.is_listed = true,
 		.is_damaged = b->damaged_bytes,
 		.is_by_hand = !*b->schedule};
-	c.origin = c.group_size ? hash_bytes(origin, strlen(origin)) | 1 : 0;
+	c.origin = c.group_size ? recovery_origin(origin) : 0;
 	memcpy(c.backup, b->name, sizeof(c.backup));
 	/* Volumes that were all handed over, or all taken over at a backup, hold one state. */
 	if (c.group_size || (backup_is_of_move(b) &&

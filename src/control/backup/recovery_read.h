@@ -24,6 +24,8 @@ OX_CHECKED int recovery_target_read(struct target *target, const struct recovery
 
 /* ---- these do not suspend ---- */
 
+/* A content's `origin`, which is never 0, from the name of what made its run. */
+uint64_t recovery_origin(const char *name);
 /* One backup. Its group_size is 0 unless that verb takes it for a run. */
 struct recovery_content recovery_content_of(enum recovery_verb verb, const struct backup_info *b);
 void recovery_volumes_free(struct recovery_volume *volumes, size_t count);

@@ -77,6 +77,15 @@ static void hand_over_tell(const struct promotion_facts *f, const struct promoti
 		snprintf(c->instant, sizeof(c->instant), OWN_HAND_OVER);
 }
 
+static void bound_note(const struct promotion_facts *f, const struct promotion_member *m,
+		       struct recovery_volume *v)
+{
+	if (m->is_selected && !v->is_alone)
+		standby_group_bound(f->restores, &m->job, m->group, v->bound, v->bound_by);
+	if (f->limits && m == f->members && !*v->bound)
+		memcpy(v->bound, f->limits->bound, sizeof(v->bound));
+}
+
 /* ---- the target ---- */
 
 struct reading {
@@ -105,10 +114,7 @@ static int member_read(void *ctx, size_t index, struct objects_why *said)
 		struct js *group = standby_group_read(&list, m->group);
 		js_free(m->group);
 		m->group = group;
-		if (m->is_selected && !v->is_alone)
-			standby_group_bound(f->restores, &m->job, group, v->bound, v->bound_by);
-		if (f->limits && !index && !reading->first && !*v->bound)
-			memcpy(v->bound, f->limits->bound, sizeof(v->bound));
+		bound_note(f, m, v);
 		const struct term log = term_of_list(&list);
 		snprintf(m->cluster, sizeof(m->cluster), "%s", log.number ? log.cluster : "");
 		err = recovery_volume_read(target, &f->request, &list,
@@ -257,7 +263,7 @@ static struct recovery_content content_of_run(const struct js *run, bool is_held
 {
 	const char *origin = document_text(run, "origin");
 	const uint64_t ms = document_u64(run, "ms"), size = document_u64(run, "size");
-	struct recovery_content c = {.origin = size ? hash_bytes(origin, strlen(origin)) | 1 : 0,
+	struct recovery_content c = {.origin = size ? recovery_origin(origin) : 0,
 				     .group_size = size,
 				     .place = ms,
 				     .is_held = is_held};
@@ -283,11 +289,8 @@ static void stored_contents_add(const struct promotion_facts *f, struct promotio
 	standby_status_decode(m->job.checkpoint, &status);
 	if (!m->is_listed) {
 		memcpy(m->cluster, status.active_cluster, sizeof(m->cluster));
-		v->origin = origin ? hash_bytes(origin, strlen(origin)) | 1 : 0;
-		if (m->is_selected && !v->is_alone)
-			standby_group_bound(f->restores, &m->job, m->group, v->bound, v->bound_by);
-		if (f->limits && m == f->members && !*v->bound)
-			memcpy(v->bound, f->limits->bound, sizeof(v->bound));
+		v->origin = origin ? recovery_origin(origin) : 0;
+		bound_note(f, m, v);
 	}
 	v->is_bystander |= js_get(m->group, "left_after") && !m->is_listed;
 	for (size_t i = 0; !m->is_listed && i < js_length(runs); i++) {
