@@ -1,6 +1,7 @@
 /* site_sim_test.c: a volume moves between two clusters that share one target, planned and by force, while their nodes are killed (F1 to F5). */
 #include "backup/backup_info.h"
 #include "doubles/scenario.h"
+#include "sim/mutant.h"
 #include "sim/sim_wall.h"
 
 #include <stdarg.h>
@@ -359,6 +360,30 @@ static void mistake_plot(void)
 TEST(an_earlier_backup_can_be_promoted_and_a_mistaken_promotion_taken_back)
 {
 	scenario_play(mistake_plot, 1);
+}
+
+/* An operator keeps choosing the other backup, until one request comes too late. */
+static void second_thought_plot(void)
+{
+	char path[64];
+	struct content contents[2];
+	uint32_t count = 0;
+	sites_begin();
+	contents[0] = story.written;
+	blocks_change(HOME);
+	contents[1] = story.written;
+	EXPECT(backup_succeeds(HOME));
+	while (ask(AWAY, "POST", VOLUME "/promote", "{" LOSSY ",\"at\":\"b%u\"}", count % 2 ? 4 : 2) == 200) {
+		snprintf(path, sizeof(path), "/v1/jobs/%s", replied("id"));
+		fiber_sleep(++count * 10 * NS_PER_MS);
+	}
+	EXPECT(count && ask(AWAY, "GET", path, "%s", "") == 200 && job_succeeds(AWAY));
+	EXPECT(holds(AWAY, "v", &contents[(count - 1) % 2]));
+}
+
+TEST(a_second_choice_of_data_is_either_carried_out_or_refused)
+{
+	scenario_play(second_thought_plot, 30);
 }
 
 /* HOME has not looked at the target since the promotion. After variant 0 it has an earlier promotion of its own, which a request might repeat. */
@@ -909,7 +934,10 @@ static void fall_back_plot(void)
 	       document_is(row_of(1, "refusal"), "reason", "LossNotAccepted"));
 	snprintf(after, sizeof(after), ",\"accept_loss_after\":\"%s\"",
 		 document_text(row_of(0, "plan"), "backup_created"));
+	group.delays = !scenario.variant; /* so the data's standby is prepared long before */
 	EXPECT(group_ask(scenario.variant ? after : "," LOSSY) == 200);
+	fiber_sleep(3 * NS_PER_S);
+	group.delays = false;
 	if (scenario.variant) { /* the loss that the preview showed, and no more */
 		fiber_sleep(60 * NS_PER_S);
 		EXPECT(!is_served(HOME, "wal", content_read, &(struct content){0}));
@@ -923,6 +951,12 @@ static void fall_back_plot(void)
 TEST(a_group_falls_back_together_and_only_within_the_loss_that_was_accepted)
 {
 	scenario_play(fall_back_plot, 2);
+}
+
+TEST(a_member_that_commits_without_the_others_is_caught)
+{
+	scenario_catch(SITE_MUTANT_OTHER_CLAIM_IGNORED, race_plot, 0, 0, "done == 1");
+	scenario_catch(SITE_MUTANT_MEMBER_NOT_AWAITED, fall_back_plot, 0, 0, "\"done\"");
 }
 
 static void ungrouped_begin(uint32_t interval_s)

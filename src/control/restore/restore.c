@@ -290,6 +290,12 @@ int restore_source_id(struct restores *r, const struct restore_request *request,
 	return err;
 }
 
+/* A backup's position is rounded up, and its own time chooses it too. */
+static uint64_t point_ms_of(const struct restore_request *request, const struct source *source)
+{
+	return u64_min(source->points.wall_ms, u64_or(request->at_ms, POINT_LATEST));
+}
+
 static struct job job_for(const struct restore_request *request, const struct source *source,
 			  const struct volume_io *io)
 {
@@ -317,7 +323,7 @@ static struct job job_for(const struct restore_request *request, const struct so
 	if (request->at_ms)
 		js_set_u64(job.spec, "at_ms", request->at_ms);
 	if (request->at_ms || source->points.count) {
-		js_set_time(job.spec, "point", source->points.wall_ms * NS_PER_MS);
+		js_set_time(job.spec, "point", point_ms_of(request, source) * NS_PER_MS);
 		js_set_u64(job.spec, "point_count", source->points.count);
 		js_set_u64(job.spec, "point_tag", source->points.tag >> POINT_TAG_SHIFT);
 		js_set_u64(job.spec, "point_bytes", source->points.stored_bytes);
@@ -579,7 +585,7 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	if (is_ours && active_job_find(r, &io.id, out)) {
 		const struct uuid followed_id = document_uuid(out->spec, "source_volume_id");
 		if (uuid_equal(&followed_id, &source->info.volume_id) &&
-		    (restore_job_point_ms(out) == source->points.wall_ms ||
+		    (restore_job_point_ms(out) == point_ms_of(request, source) ||
 		     (!request->at_ms && !document_u64(out->spec, "at_ms") &&
 		      document_is(out->spec, "requested_backup", request->backup))))
 			return kind == INCOMPLETE_INSTANT && request->skips_damage

@@ -327,6 +327,11 @@ static bool is_same(const struct promotion *a, const struct promotion *b)
 	       a->is_alone == b->is_alone && a->oldest_ms == b->oldest_ms;
 }
 
+static bool is_undecided(const struct job *job)
+{
+	return standby_stage(job->checkpoint) < STAGE_TAKING_OVER;
+}
+
 int promotion_begin(struct restores *r, const struct promotion_row *row, struct job *out,
 		    struct node_why *why)
 {
@@ -336,8 +341,7 @@ int promotion_begin(struct restores *r, const struct promotion_row *row, struct 
 		return row->shown ? node_meta_away(r->node, why) : row->error;
 	standby_job_get(r, &row->volume_id, out);
 	const struct promotion earlier = promotion_of(out);
-	const bool is_new = uuid_is_nil(&out->id),
-		   is_committed = standby_stage(out->checkpoint) >= STAGE_TAKING_OVER;
+	const bool is_new = uuid_is_nil(&out->id), is_committed = !is_undecided(out);
 	const bool is_chosen = js_text(js_get(row->shown, "at"));
 	if (js_is_object(js_get(out->spec, "promotion")) &&
 	    ((!is_chosen && (is_committed || row->refusal == RECOVERY_LOSS_NOT_ACCEPTED)) ||
@@ -369,8 +373,10 @@ int promotion_begin(struct restores *r, const struct promotion_row *row, struct 
 			out->checkpoint = nullptr;
 		}
 		err = is_new ? jobs_submit(r->jobs, out, &(bool){false}, why)
-			     : jobs_spec_set(r->jobs, &out->id, "promotion",
-					     js_copy(js_get(out->spec, "promotion")), why);
+			     : jobs_spec_set_if(r->jobs, &out->id, is_undecided, "promotion",
+						js_copy(js_get(out->spec, "promotion")), why);
+		if (err == OXE_BUSY && !is_chosen && earlier.requested_ms) /* a repeat after all */
+			err = 0;
 	}
 	const struct uuid id = out->id;
 	job_clear(out);
@@ -388,7 +394,8 @@ static int take_back(struct restores *r, const struct volume_io *io, struct job 
 					 .origin = BACKUP_ORIGIN_TAKE_OVER};
 	bool created;
 	int err = 0;
-	if (term_is_lost(r->node, &io->id, &loss)) {
+	const bool is_lost = term_is_lost(r->node, &io->id, &loss);
+	if (is_lost) {
 		const struct uuid random_id = rt_random_uuid(node_rt(r->node));
 		const struct term term = term_next(r->node, &io->id, &loss.term, &random_id);
 		err = term_take(r->node, &io->id, &term, why);
@@ -402,6 +409,8 @@ static int take_back(struct restores *r, const struct volume_io *io, struct job 
 	snprintf(name, sizeof(name), BACKUP_ORIGIN_TAKE_OVER "-%.8s",
 		 uuid_format(&request.id, (char[UUID_TEXT_LEN + 1]){0}));
 	err = backup_create(r->backups, &request, &created, why);
+	if (err == OXE_EXISTS && !is_lost) /* it was taken back so long ago that this backup has expired */
+		return why_set(why, OXE_INVAL, "volume \"%s\" is not a standby", io->name);
 	return err ? err : jobs_get(r->jobs, &request.id, out, why);
 }
 

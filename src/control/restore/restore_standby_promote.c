@@ -239,6 +239,9 @@ static int seek(struct standby *s, const struct promotion *asked, struct node_wh
 	if (uuid_is_nil(&s->applied.id))
 		return why_set(why, OXE_NOENT, "standby \"%s\" has no complete backup", s->io.name);
 	s->is_offline = limits.is_offline || !s->was_listed;
+	/* A member's snapshot may be a little later than its group's instant, which is what its data is of. */
+	if (!s->applied.is_point && content.point_ms && content.created_ms >= content.point_ms)
+		s->status.point_ms = content.point_ms - 1;
 	outcome_note(s, asked, missed.message);
 	standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id,
 			   s->applied.is_point ? s->at.wall_ms : 0);
@@ -256,7 +259,7 @@ static int commit(struct standby *s, const struct promotion *asked, struct node_
 {
 	struct rt *rt = node_rt(s->io.node);
 	const uint64_t late_ns = rt_now_ns(rt) + MEMBER_WAIT_NS;
-	int err = job_checkpoint_confirm(s->run, why);
+	int err = 0;
 	while (!err && js_text(js_get(s->group, "claim"))) {
 		if (node_facts_catch_up(s->io.node) != 0 || !node_facts(s->io.node))
 			return node_meta_away(s->io.node, why);
@@ -295,9 +298,7 @@ static int take_over(struct standby *s, struct node_why *why)
 	}
 	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS;
 	outcome->lag_s = (u64_max(now_ms, s->status.lag_begin_ms) - s->status.lag_begin_ms) / 1000;
-	int err = job_checkpoint_confirm(s->run, why);
-	if (!err && *s->target_name)
-		err = backup_target_take_over(s->restores->backups, s->target_name, why);
+	int err = *s->target_name ? backup_target_take_over(s->restores->backups, s->target_name, why) : 0;
 	if (!err && continues_backups) {
 		standby_snapshots_delete(
 			s); /* so that the result can name a hand-over that was passed over */
@@ -309,7 +310,7 @@ static int take_over(struct standby *s, struct node_why *why)
 static int serve(struct standby *s, struct node_why *why)
 {
 	const bool is_current = !*s->status.outcome.not_caught_up;
-	int err = job_checkpoint_confirm(s->run, why) ?: standby_head_discard(s, why);
+	int err = standby_head_discard(s, why);
 	if (!err && (err = volume_io_complete(&s->io)) != 0)
 		return restore_volume_failed(&s->io, err, why);
 	if (!err)
@@ -322,6 +323,10 @@ static int serve(struct standby *s, struct node_why *why)
 
 int standby_promotion_step(struct standby *s, struct node_why *why)
 {
+	/* A request is replaced only before `taking_over` is stored, so what this reads after that is final. */
+	const int err = job_checkpoint_confirm(s->run, why);
+	if (err)
+		return err;
 	const struct promotion asked = promotion_of(job_of(s->run));
 	const struct promotion_outcome *outcome = &s->status.outcome;
 	const enum stage stage = s->status.stage;
@@ -337,7 +342,8 @@ int standby_promotion_step(struct standby *s, struct node_why *why)
 	/* The content decides, and not the stage: the metastore may be older or newer than the disks. */
 	if (stage == STAGE_FOLLOWING ||
 	    (stage > STAGE_SEEKING && !uuid_equal(&outcome->snapshot_id, &s->applied.id)) ||
-	    (stage == STAGE_PREPARED && outcome->requested_ms != asked.requested_ms))
+	    ((stage == STAGE_PREPARED || (stage == STAGE_TAKING_OVER && outcome->requested_ms)) &&
+	     outcome->requested_ms != asked.requested_ms))
 		return standby_move(s, STAGE_SEEKING, why);
 	return stage == STAGE_SEEKING	    ? seek(s, &asked, why)
 	       : stage == STAGE_PREPARED    ? commit(s, &asked, why)

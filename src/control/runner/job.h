@@ -113,6 +113,10 @@ OX_CHECKED int jobs_throttle(struct jobs *js, const struct uuid *id, uint64_t by
 /* Sets one member of its spec, and takes `value`. The running job sees it in job_of, and job_sleep returns early. OXE_BUSY: it has ended. */
 OX_CHECKED int jobs_spec_set(struct jobs *js, const struct uuid *id, const char *member, struct js *value,
 			     struct node_why *why);
+/* The same, with OXE_BUSY unless that holds for the very record which it changes. */
+OX_CHECKED int jobs_spec_set_if(struct jobs *js, const struct uuid *id,
+				bool (*is_possible)(const struct job *job), const char *member,
+				struct js *value, struct node_why *why);
 /* The volume's oldest job of that kind (NULL: any) that has not ended, or else its latest. False: it has none. Does not suspend. */
 bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *kind, struct job *out);
 /* Does it run on this node, and has its volume answered none of its calls (job_volume_enter) for about a second? Does not suspend. */

@@ -410,6 +410,7 @@ struct edit {
 	const uint64_t *limit_bytes_per_s;
 	const char *member;
 	struct js *value;
+	bool (*is_possible)(const struct job *job);
 };
 
 static int edit_try(struct jobs *js, struct job *job, const struct edit *edit, struct node_why *why)
@@ -425,6 +426,9 @@ static int edit_try(struct jobs *js, struct job *job, const struct edit *edit, s
 		why_hint(why, "'oxbow job list' shows the running jobs");
 		return OXE_BUSY;
 	}
+	if (edit->is_possible && !edit->is_possible(job))
+		return why_set(why, OXE_BUSY, "the %s %s is too far along for that change",
+			       job_kind_words(job->kind, (char[JOB_WORDS_SIZE]){}), job->subject);
 	job->is_cancel_requested |= edit->cancels;
 	if (edit->limit_bytes_per_s)
 		job->limit_bytes_per_s = *edit->limit_bytes_per_s;
@@ -461,7 +465,13 @@ int jobs_throttle(struct jobs *js, const struct uuid *id, uint64_t bytes_per_s, 
 int jobs_spec_set(struct jobs *js, const struct uuid *id, const char *member, struct js *value,
 		  struct node_why *why)
 {
-	int err = job_edit(js, id, &(struct edit){.member = member, .value = value}, why);
+	return jobs_spec_set_if(js, id, nullptr, member, value, why);
+}
+
+int jobs_spec_set_if(struct jobs *js, const struct uuid *id, bool (*is_possible)(const struct job *job),
+		     const char *member, struct js *value, struct node_why *why)
+{
+	int err = job_edit(js, id, &(struct edit){.member = member, .value = value, is_possible}, why);
 	js_free(value);
 	return err;
 }

@@ -3,8 +3,6 @@
 
 /* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
 const struct known_fault sites_known_faults[] = {
-	{"later", "just after", 0,
-	 "a member reports its own snapshot's time, a millisecond after its group's"},
 	{},
 };
 static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);
