@@ -87,6 +87,7 @@ POST backups/*/restore           restore $1 as volume $3
 POST volumes/*/restore           restore $1 from a backup
 POST volumes/*/promote           promote $1
 POST volumes/*/demote            demote $1
+POST restore-plan                restore all volumes of a target
 POST recoveries                  promote or demote volumes
 POST backup-verifications        verify backups
 POST imports                     begin to import volume $3

@@ -1,4 +1,4 @@
-/* restore_all.c: oxbow backup restore --all: shows the daemon's plan, and carries it out. A step that fails holds up no other. */
+/* restore_all.c: oxbow backup restore --all: shows the daemon's plan, has it carried out, and waits for its jobs. */
 #include "backups.h"
 #include "restore.h"
 
@@ -26,14 +26,6 @@ char *failure_describe(const struct answer *a)
 	const char *message = js_path_text(a->body, "message"), *hint = js_path_text(a->body, "hint");
 	return mem_printf("%s%s%s", *message ? message : js_path_text(a->body, "state"), *hint ? "; " : "",
 			  hint);
-}
-
-static void step_fail(struct js *step, const struct answer *a)
-{
-	char *note = failure_describe(a);
-	js_set_text(step, "action", "failed");
-	js_set_text(step, "note", note);
-	free(note);
 }
 
 static void plan_show(const struct cli *cli, const struct answer *plan)
@@ -71,162 +63,43 @@ static void plan_show(const struct cli *cli, const struct answer *plan)
 	fflush(stdout);
 }
 
-static void schedule_restore(struct cli *cli, struct js *step)
+/* Takes `body`. A plan of which some steps could not begin comes inside an error. */
+static struct answer plan_begin(struct cli *cli, struct js *body)
 {
 	struct answer a;
-	const struct js *change = js_get(step, "change");
-	char *target = target_of(change ? "/v1/schedules/" : "/v1/schedules",
-				 change ? js_path_text(step, "name") : "", "");
-	client_call(cli->client, change ? "PATCH" : "POST", target, change ? change : js_get(step, "request"),
-		    CLIENT_RESEND, &a);
-	if (a.status / 100 != 2)
-		step_fail(step, &a);
-	answer_free(&a);
-	free(target);
-}
-
-static void setting_restore(struct cli *cli, struct js *step)
-{
-	struct answer a;
-	client_call(cli->client, "PATCH", "/v1/cluster/settings", js_get(step, "request"), CLIENT_RESEND, &a);
-	if (a.status / 100 != 2)
-		step_fail(step, &a);
-	answer_free(&a);
-}
-
-/* A restore runs on the volume's primary, so the nodes take turns. NULL: none is eligible. */
-static const char *node_next(const struct js *nodes, size_t *turn)
-{
-	for (size_t i = 0; i < js_length(nodes); i++) {
-		const struct js *node = js_at(nodes, (*turn)++ % js_length(nodes));
-		if (js_path_is(node, "health", "healthy") && js_path_is(node, "duty", "serves") &&
-		    js_path_u64(node, "pool_count"))
-			return js_text(js_get(node, "id"));
-	}
-	return NULL;
-}
-
-/* `node` NULL: the one that is asked. */
-static void volume_restore(struct cli *cli, const struct js *options, const char *node, struct js *step)
-{
-	char id[UUID_TEXT_LEN + 1];
-	struct answer a;
-	struct js *body = js_copy(options);
-	js_set_also(body, "name", js_get(step, "name"));
-	if (!js_get(options, "keep_id"))
-		js_set_text(body, "id", js_get(step, "id") ? js_path_text(step, "id") : new_id(id));
-	js_set_text(body, "job_id", new_id(id));
-	if (node)
-		js_set_text(body, "node", node);
-	const bool has_point = !js_get(options, "standby") && *js_path_text(step, "point");
-	if (has_point)
-		js_set_also(body, "at", js_get(step, "point"));
-	char *backup = js_get(options, "standby") || has_point
-			       ? mem_strdup(js_path_text(step, "original_id"))
-			       : mem_printf("%s@%s", js_path_text(step, "original_id"),
-					    js_path_text(step, "backup_id"));
-	char *target = target_of("/v1/backups/", backup, "/restore");
-	client_call(cli->client, "POST", target, body, CLIENT_RESEND, &a);
-	if (a.status / 100 == 2) {
-		js_set_text(step, "job_id", js_path_text(a.body, "id"));
-		show_warnings_of(cli, a.body);
-	} else {
-		step_fail(step, &a);
-	}
-	answer_free(&a);
-	free(target);
-	free(backup);
+	client_call(cli->client, "POST", "/v1/restore-plan", body, CLIENT_RESEND, &a);
 	js_free(body);
+	if (a.status == 200)
+		return a;
+	if (!js_get(a.body, "plan"))
+		fail_answer(cli, &a);
+	struct answer plan = {.status = 200, .body = js_copy(js_get(a.body, "plan"))};
+	answer_free(&a);
+	return plan;
 }
 
-static void volume_await(struct cli *cli, struct js *step)
+static void volume_await(struct cli *cli, struct js *step, struct js *problems)
 {
-	char *label = mem_printf("restore of %s", js_path_text(step, "name"));
-	struct answer a = job_end_await(cli, js_path_text(step, "job_id"), label);
+	const char *name = js_path_text(step, "name"), *job_id = js_path_text(step, "job_id");
+	if (cli->values[OPT_STANDBY])
+		return standby_await(cli, job_id, name, true);
+	char *label = mem_printf("restore of %s", name);
+	struct answer a = job_end_await(cli, job_id, label);
 	/* Only the newest jobs that have ended are kept, and those that can be resumed. */
-	if (a.status != 404 && !js_path_is(a.body, "state", "done"))
-		step_fail(step, &a);
+	if (a.status != 404 && !js_path_is(a.body, "state", "done")) {
+		char *note = failure_describe(&a),
+		     *text = mem_printf("cannot restore volume %s: %s", name, note);
+		js_set_text(step, "action", "failed");
+		js_set_text(step, "note", note);
+		js_push_text(problems, text);
+		free(text);
+		free(note);
+	}
 	answer_free(&a);
 	free(label);
 }
 
-static void volumes_restore(struct cli *cli, const struct js *volumes, const struct js *options)
-{
-	struct answer nodes = daemon_get(cli, "/v1/nodes", "", "");
-	size_t turn = 0;
-	for (size_t i = 0; i < js_length(volumes); i++) {
-		struct js *step = js_at(volumes, i);
-		const bool is_spread = js_path_is(step, "action", "restore") && !js_get(options, "pool") &&
-				       (js_path_u64(step, "replicas") || js_get(options, "replicas"));
-		if (is_due(step))
-			volume_restore(cli, options,
-				       is_spread ? node_next(js_get(nodes.body, "nodes"), &turn) : NULL,
-				       step);
-	}
-	answer_free(&nodes);
-}
-
-static struct answer standby_plan_get(struct cli *cli, const char *target)
-{
-	return daemon_get_any(cli, "/v1/restore-plan?standby=true&target=", target, "");
-}
-
-/* Lists the new standbys in their schedules, and leaves later volumes to the daemon. */
-static void following_begin(struct cli *cli, const struct js *plan, const struct js *options)
-{
-	const char *target = js_path_text(plan, "target");
-	if (due_count(js_get(plan, "volumes")) && js_length(js_get(plan, "schedules"))) {
-		struct answer next = standby_plan_get(cli, target);
-		for (size_t i = 0; i < js_length(js_get(next.body, "schedules")); i++)
-			if (js_get(js_at(js_get(next.body, "schedules"), i), "change"))
-				schedule_restore(cli, js_at(js_get(next.body, "schedules"), i));
-		answer_free(&next);
-	}
-	struct js *body = js_copy(options);
-	js_unset(body, "target");
-	js_unset(body, "standby");
-	js_unset(body, "keep_id");
-	struct answer a = daemon_ask(cli, "PUT", target_of("/v1/targets/", target, "/standby"), body);
-	answer_free(&a);
-}
-
-/* The schedules come first, so that each volume rejoins those that named its original. The settings come last, so that the default replica
- * count does not change what the volumes become. */
-static void plan_run(struct cli *cli, const struct js *plan, const struct js *options)
-{
-	const struct js *volumes = js_get(plan, "volumes"), *schedules = js_get(plan, "schedules"),
-			*settings = js_get(plan, "settings");
-	for (size_t i = 0; i < js_length(schedules); i++)
-		if (is_due(js_at(schedules, i)))
-			schedule_restore(cli, js_at(schedules, i));
-	volumes_restore(cli, volumes, options);
-	for (size_t i = 0; i < js_length(settings); i++)
-		if (is_due(js_at(settings, i)))
-			setting_restore(cli, js_at(settings, i));
-	if (cli->values[OPT_STANDBY])
-		following_begin(cli, plan, options);
-	for (size_t i = 0; cli->values[OPT_WAIT] && i < js_length(volumes); i++) {
-		struct js *step = js_at(volumes, i);
-		if (is_due(step) && cli->values[OPT_STANDBY])
-			standby_await(cli, js_path_text(step, "job_id"), js_path_text(step, "name"), true);
-		else if (is_due(step))
-			volume_await(cli, step);
-	}
-}
-
-static void failures_collect(const struct js *steps, const char *kind, struct js *problems)
-{
-	for (size_t i = 0; i < js_length(steps); i++) {
-		const struct js *step = js_at(steps, i);
-		char *text = mem_printf("cannot restore %s %s: %s", kind, js_path_text(step, "name"),
-					js_path_text(step, "note"));
-		if (js_path_is(step, "action", "blocked") || js_path_is(step, "action", "failed"))
-			js_push_text(problems, text);
-		free(text);
-	}
-}
-
-/* What the requests for all volumes share. */
+/* The body of POST /v1/restore-plan. */
 static struct js *options_read(struct cli *cli)
 {
 	const enum verb_option *allowed =
@@ -251,10 +124,17 @@ static struct js *options_read(struct cli *cli)
 	if (cli->values[OPT_STANDBY_INTERVAL])
 		js_set_u64(options, "interval_s",
 			   duration_value(cli->values[OPT_STANDBY_INTERVAL], "--interval", 86400, NS_PER_S));
-	if (cli->values[OPT_KEEP_ID] || cli->values[OPT_STANDBY])
+	if (cli->values[OPT_KEEP_ID])
 		js_set_bool(options, "keep_id", true);
 	if (cli->values[OPT_POOL])
 		js_set_text(options, "pool", cli->values[OPT_POOL]);
+	if (cli->values[OPT_TARGET])
+		js_set_text(options, "target", cli->values[OPT_TARGET]);
+	if (cli->values[OPT_ACCEPT_LOSS])
+		js_set_bool(options, "accept_loss", true);
+	const char *at = point_time_value(cli, &(uint64_t){});
+	if (at)
+		js_set_text(options, "at", at);
 	return options;
 }
 
@@ -321,42 +201,51 @@ static void omissions_remark(struct cli *cli, const struct js *plan)
 int backup_restore_all(struct cli *cli)
 {
 	char work[160];
-	const char *target = cli->values[OPT_TARGET];
 	struct js *options = options_read(cli);
-	const bool is_standby = cli->values[OPT_STANDBY];
+	const bool is_standby = cli->values[OPT_STANDBY],
+		   has_preview = cli->values[OPT_DRY_RUN] || !cli->values[OPT_YES];
 	struct text path = {0};
 	text_add(&path, "/v1/restore-plan");
-	query_add(&path, "target", target);
+	query_add(&path, "target", cli->values[OPT_TARGET]);
 	query_add(&path, "standby", is_standby ? "true" : NULL);
 	query_add(&path, "accept_loss", cli->values[OPT_ACCEPT_LOSS] ? "true" : NULL);
-	query_add(&path, "at", point_time_value(cli, &(uint64_t){0}));
-	struct answer plan = daemon_ask(cli, "GET", path.data, NULL);
-	struct js *volumes = js_get(plan.body, "volumes"), *schedules = js_get(plan.body, "schedules"),
-		  *problems = js_get(plan.body, "problems");
-	if (!js_length(volumes) && !js_length(problems) && is_standby)
+	query_add(&path, "at", js_text(js_get(options, "at")));
+	struct answer plan = has_preview ? daemon_ask(cli, "GET", mem_strdup(path.data), NULL)
+					 : plan_begin(cli, js_copy(options));
+	text_free(&path);
+	const bool is_empty =
+		!js_length(js_get(plan.body, "volumes")) && !js_length(js_get(plan.body, "problems"));
+	if (is_empty && is_standby)
 		show_warning(cli, "target %s has no backups yet; check its URL with 'oxbow target list'",
 			     js_path_text(plan.body, "target"));
-	else if (!js_length(volumes) && !js_length(problems))
+	else if (is_empty)
 		fail(EXIT_FAILED, "check its URL with 'oxbow target list'", "target %s has no backups",
 		     js_path_text(plan.body, "target"));
-	js_set_text(options, "target", js_path_text(plan.body, "target"));
 	plan_show(cli, &plan);
 	plan_advise(cli, plan.body);
 	show_warnings_of(cli, plan.body);
-	const bool has_work =
-		due_count(volumes) + due_count(schedules) + due_count(js_get(plan.body, "settings"));
-	if (!cli->values[OPT_DRY_RUN] && has_work) {
-		if (!cli->values[OPT_YES] && !isatty(STDIN_FILENO)) /* confirm() would call it irreversible */
+	const bool has_work = due_count(js_get(plan.body, "volumes")) +
+			      due_count(js_get(plan.body, "schedules")) +
+			      due_count(js_get(plan.body, "settings"));
+	if (has_preview && !cli->values[OPT_DRY_RUN] && (has_work || is_standby)) {
+		if (has_work && !isatty(STDIN_FILENO)) /* confirm() would call it irreversible */
 			fail(EXIT_USAGE, "confirm with --yes",
 			     "there is no terminal to ask for confirmation");
-		if (!confirm(cli, "Restore %s?", work_describe(cli, plan.body, work, sizeof(work))))
+		if (has_work &&
+		    !confirm(cli, "Restore %s?", work_describe(cli, plan.body, work, sizeof(work))))
 			exit(EXIT_FAILED);
+		struct answer shown = plan;
+		plan = plan_begin(cli, js_copy(options));
+		if (!js_equal(js_get(shown.body, "warnings"), js_get(plan.body, "warnings")))
+			show_warnings_of(cli, plan.body);
+		answer_free(&shown);
 	}
-	if (!cli->values[OPT_DRY_RUN] && (has_work || is_standby))
-		plan_run(cli, plan.body, options);
-	failures_collect(volumes, "volume", problems);
-	failures_collect(schedules, "schedule", problems);
-	failures_collect(js_get(plan.body, "settings"), "setting", problems);
+	struct js *volumes = js_get(plan.body, "volumes"), *problems = js_get(plan.body, "problems");
+	for (size_t i = 0; i < js_length(volumes); i++)
+		show_warnings_of(cli, js_at(volumes, i));
+	for (size_t i = 0; cli->values[OPT_WAIT] && i < js_length(volumes); i++)
+		if (js_get(js_at(volumes, i), "job_id"))
+			volume_await(cli, js_at(volumes, i), problems);
 	answer_reprint(&plan);
 	const bool is_running = !cli->values[OPT_DRY_RUN] && !cli->values[OPT_WAIT] && due_count(volumes);
 	show_done(cli, &plan, "%s %s",

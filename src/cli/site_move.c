@@ -68,8 +68,12 @@ static void refusals_show(const struct cli *cli, const struct js *rows, const ch
 		if (!a.body)
 			continue;
 		char *text = failure_describe(&a);
-		show_warning(cli, "cannot %s %s: %s", verb, js_path_text(js_at(rows, i), "name"),
-			     message_for(cli, text));
+		if (allows_partial)
+			show_warning(cli, "cannot %s %s: %s", verb, js_path_text(js_at(rows, i), "name"),
+				     message_for(cli, text));
+		else /* also with -o json, since there will be no result to carry it */
+			fprintf(stderr, "oxbow: cannot %s %s: %s\n", verb,
+				js_path_text(js_at(rows, i), "name"), terminal_line(message_for(cli, text)));
 		free(text);
 		refused++;
 	}

@@ -152,7 +152,7 @@ def the_daemon_takes_numbers_up_to_the_files_limits_and_no_further():
     requests = {
         "putToken": {"role": "read"}, "createVolume": volume, "beginImport": volume, "checkPlacement": {"size_bytes": MIB, "replicas": 1},
         "createSchedule": {"name": "x", **schedule}, "replaceSchedule": schedule, "readSnapshot": read, "readBackup": read,
-        "restoreBackup": {"name": "n", "standby": True, "replicas": 1},
+        "restoreBackup": {"name": "n", "standby": True, "replicas": 1}, "runRestorePlan": {"standby": True},
     }
     names, wrong = {"volume": "v", "snapshot": "v@s", "backup": "v@b"}, []
     with harness.scratch_dir() as directory, harness.running_daemon(directory, *pool_option(directory)) as daemon:
@@ -909,6 +909,9 @@ def walk_backups(check, daemon, directory):
     check.call("GET", f"/v1/backups/saved@b/data?offset_bytes={4 * MIB}&length_bytes=1", status=400)
     check.call("GET", "/v1/restore-plan")
     check.call("GET", "/v1/restore-plan?standby=true")
+    expect([v["action"] for v in check.call("POST", "/v1/restore-plan", {})["volumes"]] == ["exists"], "a volume came twice")
+    check.call("POST", "/v1/restore-plan", {"interval_s": 60}, status=400)
+    check.call("POST", "/v1/restore-plan", {"target": "none"}, status=404)
     check.call("PUT", "/v1/targets/t/standby", {"interval_s": 0}, status=400)
     check.call("PUT", "/v1/targets/t/standby", {"interval_s": 3600})
     expect(check.call("GET", "/v1/targets/t")["standby"]["interval_s"] == 3600, "the target is not followed")
@@ -917,6 +920,7 @@ def walk_backups(check, daemon, directory):
     longhorn_fixture.Volume(f"{directory}/longhorn", "pvc-1", 4 * MIB).backup("backup-1")
     check.call("POST", "/v1/targets", {"name": "longhorn", "url": f"{directory}/longhorn"}, status=201)
     check.call("GET", "/v1/restore-plan?standby=true&target=longhorn", status=409)
+    check.call("POST", "/v1/restore-plan", {"standby": True, "target": "longhorn"}, status=409)
     check.call("PUT", "/v1/targets/longhorn/standby", {}, status=409)
     check.call("DELETE", "/v1/targets/longhorn", status=204)
     expect(check.call("GET", source)["starts_empty"], "a backup of another volume")

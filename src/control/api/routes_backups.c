@@ -14,7 +14,6 @@
 #include "control/record/group_record.h"
 #include "control/record/record.h"
 #include "control/restore/restore.h"
-#include "control/restore/restore_plan.h"
 
 #include <stdio.h>
 
@@ -424,23 +423,6 @@ int target_claim_backup_get(struct call *c)
 	if (backup.is_complete)
 		js_set(c->result, "backup", show_backup(target, &backup));
 	return 0;
-}
-
-int restore_plan_get(struct call *c)
-{
-	struct plan_request request = {arg_text(c, "target"), arg_bool(c, "standby")};
-	request.accepts_loss = arg_bool(c, "accept_loss");
-	int err = arg_point_time(c, &request.at_ms);
-	if (!request.at_ms && !request.is_standby)
-		request.at_ms = POINT_LATEST;
-	if (!err && request.at_ms && request.is_standby)
-		err = why_set(&c->why, OXE_INVAL,
-			      "a standby follows its source, so it cannot be restored to a time");
-	if (!err)
-		err = restore_plan(c->api->restores, &request, &c->result, &c->why);
-	if (!err)
-		cluster_plan(c->api, c->result);
-	return err;
 }
 
 int backup_delete_call(struct call *c)

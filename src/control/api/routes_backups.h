@@ -26,7 +26,6 @@ int claim_recovery_get(struct call *c);
 int target_claim_backup_get(struct call *c);
 /* The argument "at": a time, POINT_LATEST, or 0 if there is none. */
 OX_CHECKED int arg_point_time(struct call *c, uint64_t *at_ms);
-int restore_plan_get(struct call *c);
 int backup_delete_call(struct call *c);
 int backup_verifications_create(struct call *c);
 /* OXE_BUSY if an unfinished backup needs this volume or snapshot. 0 also if the reference names none. */

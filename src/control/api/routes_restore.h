@@ -32,4 +32,12 @@ OX_CHECKED int volume_create_somewhere(struct call *c, const struct volume_spec 
 				       const char *master_key, const struct volume_wish *policy,
 				       bool *created, struct node_volume *v);
 
+/* routes_restore_plan.c */
+int restore_plan_get(struct call *c);
+int restore_plan_post(struct call *c);
+/* The body and the path, for free(), of the POST that begins a volume's step of a plan. `options` are those of a restore. A local volume goes to
+ * that node, and `turn` spreads the others. Does not suspend. */
+struct js *restore_step_request(struct node *n, const struct js *step, const struct js *options,
+				const struct uuid *home_id, struct uuid *turn, char **path);
+
 #endif

@@ -27,10 +27,8 @@ static int path_resolve(struct call *c, char name[POOL_NAME_MAX + 1])
 	return backup_target_resolve(c->api->backups, param(c, 0), name, &c->why);
 }
 
-int target_standby_put(struct call *c)
+int restore_options_check(struct call *c)
 {
-	struct node *n = c->api->node;
-	char name[POOL_NAME_MAX + 1];
 	const uint64_t interval_s = arg_number(c, "interval_s", STANDBY_INTERVAL_S);
 	if (!interval_s || interval_s > STANDBY_INTERVAL_MAX_S)
 		return why_set(&c->why, OXE_INVAL, "the interval must be between 1 and %u seconds",
@@ -42,11 +40,17 @@ int target_standby_put(struct call *c)
 		return why_set(&c->why, OXE_INVAL,
 			       "a volume has at most %u replicas, and no higher minimum than replicas",
 			       VOLUME_REPLICAS_MAX);
-	int err = wish_take(c, &(struct volume_wish){0});
-	if (!err && arg_is_set(c, "pool"))
-		err = node_pool_resolve(n, arg_text(c, "pool"), &(struct uuid){0}, &c->why);
-	if (!err)
-		err = path_resolve(c, name);
+	const int err = wish_take(c, &(struct volume_wish){0});
+	return err || !arg_is_set(c, "pool")
+		       ? err
+		       : node_pool_resolve(c->api->node, arg_text(c, "pool"), &(struct uuid){0}, &c->why);
+}
+
+int target_standby_put(struct call *c)
+{
+	struct node *n = c->api->node;
+	char name[POOL_NAME_MAX + 1];
+	int err = restore_options_check(c) ?: path_resolve(c, name);
 	if (err || (err = plan_standby_check(n, name, &c->why)) != 0)
 		return err;
 

@@ -5,6 +5,7 @@
 #include "base/log.h"
 #include "base/prng.h"
 #include "control/api/restored_cluster.h"
+#include "control/api/routes_restore.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_inventory.h"
 #include "control/backup/backup_schedules.h"
@@ -27,7 +28,7 @@ struct follower {
 	/* {TARGET: {"request", "due_ns", "reread_ns", "failures",
 	 *           "volumes": {ID: {"state", "failures", "due_look", "name", "note"}}, "looks"}} */
 	struct js *memories;
-	size_t turn; /* of the nodes */
+	struct uuid turn; /* of the nodes */
 };
 
 /* One look at one target. */
@@ -263,40 +264,16 @@ static int plan_make(struct look *l, struct js **plan, struct node_why *why)
 
 /* ---- volumes ---- */
 
-/* A standby runs on its primary, so the nodes take turns. Nil: none is eligible. */
-static struct uuid node_next(const struct look *l)
-{
-	const struct facts *facts = node_facts(l->node);
-	const struct fact_pool *pool;
-	struct id_list nodes = {0};
-	list_for_each (pool, &facts->pools, link) {
-		const struct fact_node *node = facts_node(facts, &pool->node_id);
-		if (node && node->duty == DUTY_SERVES && pool_is_served(l->node, pool))
-			id_push(&nodes, &node->id);
-	}
-	const struct uuid chosen =
-		nodes.count ? nodes.ids[l->follower->turn++ % nodes.count] : (struct uuid){0};
-	free(nodes.ids);
-	return chosen;
-}
-
 static int standby_make(const struct look *l, const struct js *step, struct node_why *why)
 {
-	struct js *body = js_copy(js_get(l->record, "options"));
-	const struct uuid own_id = document_uuid(l->record, "node");
-	const bool is_spread =
-		!js_get(body, "pool") && (document_u64(step, "replicas") || js_get(body, "replicas") ||
-					  !facts_node(node_facts(l->node), &own_id));
-	const struct uuid node = is_spread ? node_next(l) : own_id;
-	js_set_text(body, "name", document_text(step, "name"));
-	js_set_text(body, "target", l->target);
-	js_set_bool(body, "standby", true);
-	js_set_bool(body, "keep_id", true);
-	if (!uuid_is_nil(&node) && document_is(step, "action", "restore"))
-		js_set_uuid(body, "node", &node);
-	return request_send(l, "POST",
-			    mem_printf("/v1/backups/%s/restore", document_text(step, "original_id")), body,
-			    why);
+	struct js *options = js_copy(js_get(l->record, "options"));
+	const struct uuid home_id = document_uuid(l->record, "node");
+	char *path;
+	js_set_text(options, "target", l->target);
+	js_set_bool(options, "standby", true);
+	struct js *body = restore_step_request(l->node, step, options, &home_id, &l->follower->turn, &path);
+	js_free(options);
+	return request_send(l, "POST", path, body, why);
 }
 
 static void volume_follow(struct look *l, const struct js *step)

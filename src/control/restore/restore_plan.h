@@ -1,6 +1,5 @@
 /*
- * restore_plan.h: what it takes to bring back all that a target holds. It changes nothing: a client carries the plan out with ordinary
- * requests, and the next plan leaves out what is done.
+ * restore_plan.h: what it takes to bring back all that a target holds. It changes nothing, and the next plan leaves out what is done.
  */
 #ifndef OXBOW_CONTROL_RESTORE_RESTORE_PLAN_H
 #define OXBOW_CONTROL_RESTORE_RESTORE_PLAN_H
