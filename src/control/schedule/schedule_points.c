@@ -10,6 +10,7 @@
 #define SENDERS_AT_ONCE                                                                                      \
 	4u /* for each target, so that one that hangs holds up no other. Each needs up to 64 MiB */
 #define SHRUNK_REST_NS	    (120 * NS_PER_S) /* between two runs for a group that has lost a member */
+#define JOINED_REST_NS	    (2 * NS_PER_S)
 #define BACKUP_RETRY_NS	    (30 * NS_PER_S)
 #define BACKUP_RETRY_MAX_NS (3600 * NS_PER_S)
 #define GROUP_OFFSET_S	    15u /* so that its points do not meet the group snapshots of whole minutes */
@@ -65,6 +66,18 @@ static bool group_has_shrunk(struct node *n, const struct schedule *s, const str
 			staying += uuid_equal(&g->members[i].volume_id, &v->id) &&
 				   schedule_selected_ms(n, s, v) >= 0;
 	return g && staying < g->count;
+}
+
+/* Likewise, one that has joined would be restored apart from the others. A slot's run or an earlier request serves it too. */
+static bool has_joined(struct node *n, const struct schedule *s, const struct uuid *volume_id)
+{
+	struct scheduled_volume v;
+	struct schedule_run run;
+	if (!s->is_group || !scheduled_volume_here(n, volume_id, &v))
+		return false;
+	const int64_t selected_ms = schedule_selected_ms(n, s, &v);
+	schedule_run_load(n, s, volume_id, &run);
+	return selected_ms > s->request_ms && selected_ms >= run.slot_s * MS_PER_S;
 }
 
 /* The member with the lowest id takes them for all. */
@@ -169,7 +182,9 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 	else if ((sender->err = point_snapshots_drop(d->node, volume_id, &sender->why)) == 0 &&
 		 !schedule_points_are_wanted(d->node, volume_id))
 		sender->err = point_sender_end(ss->backups, sender);
-	if (is_wanted && sender->needs_backup)
+	if (is_wanted && has_joined(d->node, s, volume_id))
+		group_run_ask(ss, s, sender, JOINED_REST_NS);
+	else if (is_wanted && sender->needs_backup)
 		first_backup_ask(ss, s, sender);
 	else if (!sender->err && !sender->is_cut && !sender->failed_checks)
 		sender->backups_asked = 0;
