@@ -331,6 +331,32 @@ TEST(a_promotion_that_cannot_read_the_target_does_not_say_that_nothing_was_lost)
 	scenario_play(blind_undo_plot, 1);
 }
 
+/* Back to before the demotion. */
+static void metastore_forget(uint64_t revision)
+{
+	meta_memory_outage(w.store, 3 * NS_PER_S);
+	meta_memory_restore(w.store, revision);
+	AWAIT(ask(HOME, "GET", VOLUME "?home=true", "%s", "") == 200 &&
+	      document_is(js_get(scenario.json, "restore"), "state", "stopped"));
+}
+
+static void forgotten_demotion_plot(void)
+{
+	sites_begin();
+	const uint64_t revision = meta_memory_revision(w.store);
+	planned_move(HOME, AWAY);
+	blocks_change(AWAY);
+	command_run(AWAY, VOLUME "/demote", "");
+	metastore_forget(revision);
+	command_run(HOME, VOLUME "/promote", "");
+	EXPECT(js_true(result("nothing_lost")) && holds(HOME, "v", &story.written) && backup_succeeds(HOME));
+}
+
+TEST(a_site_whose_metastore_has_forgotten_its_demotion_gets_the_hand_over_back)
+{
+	scenario_play(forgotten_demotion_plot, 1);
+}
+
 static void mistake_plot(void)
 {
 	sites_begin();
@@ -454,6 +480,24 @@ static void passed_over_plot(void)
 TEST(writes_that_were_handed_over_stay_in_a_snapshot_if_an_earlier_backup_is_promoted)
 {
 	scenario_sweep(passed_over_plot, POWER_CUT | KILL);
+}
+
+static void forgotten_hand_over_plot(void)
+{
+	sites_begin();
+	blocks_change(HOME);
+	const uint64_t revision = meta_memory_revision(w.store);
+	command_run(HOME, VOLUME "/demote", "");
+	metastore_forget(revision);
+	command_run(AWAY, VOLUME "/promote", "{" LOSSY ",\"at\":\"b2\"}");
+	AWAIT(ask(HOME, "POST", "/v1/backups/v/restore",
+		  "{\"name\":\"v\",\"standby\":true,\"keep_id\":true}") < 300);
+	EXPECT(diverged_holds(&story.written));
+}
+
+TEST(a_hand_over_that_is_passed_over_stays_even_if_the_metastore_has_forgotten_it)
+{
+	scenario_play(forgotten_hand_over_plot, 1);
 }
 
 /* The old site is off until the backups of the move are gone. */
@@ -2367,4 +2411,24 @@ static void late_member_plot(void)
 TEST(a_member_that_joined_after_the_chosen_time_costs_the_others_no_point)
 {
 	scenario_play(late_member_plot, 1);
+}
+
+static void joined_member_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"all_volumes\":true}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	AWAIT(ask(AWAY, "POST", "/v1/volumes",
+		  "{\"name\":\"late\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}",
+		  ID(4)) < 300);
+	const uint64_t joined_ns = sim_now_ns(w.sim);
+	AWAIT(window_last(AWAY, "late"));
+	EXPECT(sim_now_ns(w.sim) < joined_ns + 10 * NS_PER_S);
+}
+
+TEST(a_volume_that_joins_a_group_just_after_a_run_gets_another_at_once)
+{
+	scenario_play(joined_member_plot, 1);
 }

@@ -226,7 +226,7 @@ static int applied_ensure(struct volume_io *io, const struct demotion_status *st
 	if (err || !uuid_is_nil(&applied->id) || uuid_is_nil(&io->marker.source_id) ||
 	    !uuid_equal(&io->marker.source_id, &source_id))
 		return err;
-	standby_snapshot_name(state_backup(state), name);
+	standby_snapshot_name(state_backup(state), "h", name);
 	err = volume_io_snapshot(io, name);
 	return err ? restore_volume_failed(io, err, why)
 		   : standby_snapshot_find(io->node, &io->id, applied, why);
@@ -349,10 +349,12 @@ int demote_finish(void *restores, struct job_run *run, struct node_why *why)
 
 /* ---- a hand-over that the next term does not go on from (F3) ---- */
 
-bool hand_over_is_passed_over(const struct volume_io *io, const char *term, const struct uuid *backup_id)
+bool hand_over_is_passed_over(const struct volume_io *io, const char *term,
+			      const struct standby_snapshot *snapshot)
 {
 	const struct uuid own_id = document_uuid(history_record(io->node, &io->id), "handed_over");
-	return uuid_equal(&own_id, backup_id) && term_parse(term).source != term_source_of(backup_id);
+	return (snapshot->is_of_demotion || uuid_equal(&own_id, &snapshot->backup.id)) &&
+	       term_parse(term).source != term_source_of(&snapshot->backup.id);
 }
 
 static int diverged_note(const struct volume_io *io, const char *name, struct node_why *why)
@@ -386,21 +388,20 @@ int hand_over_keep(const struct volume_io *io, const struct standby_snapshot *pa
 
 /* ---- the request ---- */
 
-/* The one that has taken the volume from this cluster, or else the only one with its backups. */
-static int target_choose(struct restores *r, const struct uuid *volume_id, const char *wanted,
-			 char out[POOL_NAME_MAX + 1], struct node_why *why)
+void demotion_target_get(struct restores *r, const struct uuid *volume_id, char out[POOL_NAME_MAX + 1])
 {
-	char only[POOL_NAME_MAX + 1] = "";
 	struct backup_last last;
 	struct term_loss loss;
 	size_t count = 0;
 	document_for_each(d, node_facts(r->node), DOCUMENT_TARGET)
 	{
 		if (backup_last_get(r->node, volume_id, d->name, &last) && !count++)
-			memcpy(only, last.target, sizeof(only));
+			memcpy(out, last.target, sizeof(last.target));
 	}
-	const char *known = term_is_lost(r->node, volume_id, &loss) ? loss.target : count == 1 ? only : "";
-	return backup_target_resolve(r->backups, *wanted ? wanted : known, out, why);
+	if (term_is_lost(r->node, volume_id, &loss))
+		memcpy(out, loss.target, sizeof(loss.target));
+	else if (count != 1)
+		*out = '\0';
 }
 
 /* With r->lock. `out` is the volume's last job, if it has one. */
@@ -466,8 +467,11 @@ int restore_demote(struct restores *r, const char *volume_ref, const char *targe
 	job.spec = js_object();
 	fmutex_lock(&r->lock);
 	err = node_facts_catch_up(r->node) ? node_meta_away(r->node, why) : 0;
-	if (!err)
-		err = target_choose(r, &job.volume_id, target, job.target, why);
+	if (!err) {
+		char known[POOL_NAME_MAX + 1];
+		demotion_target_get(r, &job.volume_id, known);
+		err = backup_target_resolve(r->backups, *target ? target : known, job.target, why);
+	}
 	/* A repeat finds no backups of its own any more, and its job has the target. */
 	if (err == OXE_INVAL && volume_complete_check(r->node, &job.volume_id, "", "", &(struct node_why){0}))
 		err = 0;

@@ -132,14 +132,15 @@ int restore_finish(void *restores, struct job_run *run, struct node_why *why);
 struct standby_snapshot {
 	struct uuid id; /* nil: there is none yet */
 	struct incarnation backup;
-	uint64_t sequence; /* that backup's, which only the standby's job knows; 0: unknown */
-	bool has_suffix;   /* in its name, from a repair */
-	bool is_point;	   /* so `backup` has a restore point's content id and time */
+	uint64_t sequence;   /* that backup's, which only the standby's job knows; 0: unknown */
+	bool has_suffix;     /* in its name, from a repair */
+	bool is_of_demotion; /* which a restored metastore may have forgotten */
+	bool is_point;	     /* so `backup` has a restore point's content id and time */
 };
 OX_CHECKED int standby_snapshot_find(struct node *n, const struct uuid *volume_id,
 				     struct standby_snapshot *out, struct node_why *why);
 /* Does not suspend. */
-void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 1]);
+void standby_snapshot_name(struct incarnation backup, const char *suffix, char name[POOL_NAME_MAX + 1]);
 /* Might its group be promoted at this one? Does not suspend. */
 bool standby_snapshot_is_held(struct restores *r, const struct node_snapshot *s);
 int standby_run(void *restores, struct job_run *run, struct node_why *why);
@@ -185,8 +186,11 @@ enum group_verdict standby_group_verdict(struct restores *r, const struct job *j
 
 int demote_run(void *restores, struct job_run *run, struct node_why *why);
 int demote_finish(void *restores, struct job_run *run, struct node_why *why);
-/* Did this cluster hand the standby over with that backup, and does the target's term show no promotion at it? Does not suspend. */
-bool hand_over_is_passed_over(const struct volume_io *io, const char *term, const struct uuid *backup_id);
+/* The target that has taken the volume from this cluster, or else the only one with its backups, or "". Does not suspend. */
+void demotion_target_get(struct restores *r, const struct uuid *volume_id, char out[POOL_NAME_MAX + 1]);
+/* Did this cluster hand the standby over with that snapshot, and does the target's term show no promotion at it? Does not suspend. */
+bool hand_over_is_passed_over(const struct volume_io *io, const char *term,
+			      const struct standby_snapshot *snapshot);
 /* Makes that snapshot a "diverged-TIME", which is reported. Without one, it ends the report once a person has dealt with the snapshot. */
 OX_CHECKED int hand_over_keep(const struct volume_io *io, const struct standby_snapshot *passed,
 			      struct node_why *why);

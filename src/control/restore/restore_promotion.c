@@ -39,9 +39,11 @@ static void standby_job_get(struct restores *r, const struct uuid *volume_id, st
 	char name[BACKUP_NAME_SIZE];
 	snprintf(out->subject, sizeof(out->subject), "%.*s", POOL_NAME_MAX,
 		 history_volume_name(r->node, volume_id, name));
-	const bool has_target =
-		(is_standby || strcmp(last.kind, "demote") == 0) && *last.target &&
-		backup_target_resolve(r->backups, last.target, out->target, &(struct node_why){}) == 0;
+	/* A restored metastore may have forgotten the demotion, and still has the backups before it. */
+	if (!is_standby && strcmp(last.kind, "demote") != 0)
+		demotion_target_get(r, volume_id, last.target);
+	const bool has_target = *last.target && backup_target_resolve(r->backups, last.target, out->target,
+								      &(struct node_why){}) == 0;
 	out->spec = has_target && is_standby ? js_copy(last.spec) : js_object();
 	js_unset(out->spec, "promotion");
 	js_unset(out->spec, "resumes");

@@ -44,6 +44,7 @@ static bool snapshot_note(void *ctx, const struct node_snapshot *s)
 	snprintf(id, sizeof(id), "%.36s", text);
 	next.backup = incarnation_of_ms((struct uuid){0}, strtoull(text + UUID_TEXT_LEN + 1, NULL, 16));
 	next.has_suffix = strpbrk(text, "rq") != NULL;
+	next.is_of_demotion = strchr(text, 'h') != NULL;
 	next.is_point = standby_point_name_is(s->info.name);
 	if (uuid_parse(id, &next.backup.id) == 0)
 		*found = next;
@@ -58,11 +59,11 @@ int standby_snapshot_find(struct node *n, const struct uuid *volume_id, struct s
 	return node_snapshot_walk(n, uuid_format(volume_id, id), snapshot_note, out, why);
 }
 
-void standby_snapshot_name(struct incarnation backup, char name[POOL_NAME_MAX + 1])
+void standby_snapshot_name(struct incarnation backup, const char *suffix, char name[POOL_NAME_MAX + 1])
 {
-	snprintf(name, POOL_NAME_MAX + 1, SNAPSHOT_PREFIX "%s.%llx",
+	snprintf(name, POOL_NAME_MAX + 1, SNAPSHOT_PREFIX "%s.%llx%s",
 		 uuid_format(&backup.id, (char[UUID_TEXT_LEN + 1]){0}),
-		 (unsigned long long)incarnation_ms(backup));
+		 (unsigned long long)incarnation_ms(backup), suffix);
 }
 
 bool standby_snapshot_is_held(struct restores *r, const struct node_snapshot *s)
@@ -121,7 +122,7 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 	    !node_facts(s->io.node))
 		return true;
 	if (!uuid_equal(&one.backup.id, &s->applied.backup.id) &&
-	    hand_over_is_passed_over(&s->io, s->status.term, &one.backup.id))
+	    hand_over_is_passed_over(&s->io, s->status.term, &one))
 		sweep->passed_over = one;
 	else if (!is_needed && !snapshot->info.open_count)
 		id_push(&sweep->unneeded, &one.id);
@@ -146,11 +147,11 @@ void standby_snapshots_delete(const struct standby *s)
 static int snapshot_renew(struct standby *s, const struct standby_snapshot *earlier, struct node_why *why)
 {
 	char name[POOL_NAME_MAX + 1];
-	standby_snapshot_name(earlier->backup, name);
-	snprintf(name + strlen(name), sizeof(name) - strlen(name), "%s",
-		 earlier->is_point     ? (earlier->has_suffix ? "p" : "q")
-		 : earlier->has_suffix ? ""
-				       : "r");
+	standby_snapshot_name(earlier->backup,
+			      earlier->is_point	    ? (earlier->has_suffix ? "p" : "q")
+			      : earlier->has_suffix ? ""
+						    : "r",
+			      name);
 	char *ref = mem_printf("%s@%s", uuid_format(&s->io.id, (char[UUID_TEXT_LEN + 1]){0}), name);
 	(void)!node_snapshot_delete(s->io.node, ref, &(struct node_why){0}); /* a crash may have left it */
 	free(ref);

@@ -67,7 +67,7 @@ int standby_finish(void *restores, struct job_run *run, struct node_why *why)
 
 /* ---- seeking ---- */
 
-/* For a standby whose job is gone: the target that has its backup also says which volume it followed. */
+/* For a standby whose job is gone: the target that has its id or its backup also says which volume it followed. */
 static void source_seek(struct standby *s)
 {
 	struct backups *b = s->restores->backups;
@@ -83,8 +83,9 @@ static void source_seek(struct standby *s)
 		for (size_t i = 0; is_listed && !*s->target_name && i < volumes.count; i++) {
 			struct backup_list list = {};
 			s->source_id = volumes.backups[i].volume_id;
-			if (target_list(t->target, &s->source_id, &list, nullptr) == 0 &&
-			    standby_backup_in(&list, &s->applied.backup.id))
+			if (uuid_equal(&s->source_id, &s->io.id) ||
+			    (target_list(t->target, &s->source_id, &list, nullptr) == 0 &&
+			     standby_backup_in(&list, &s->applied.backup.id)))
 				memcpy(s->target_name, name, sizeof(name));
 			backup_list_free(&list);
 		}
