@@ -82,15 +82,9 @@ bool ask(const struct site *site, struct answer *a, const char *format, ...)
 	return request_send(site, a, request);
 }
 
-bool job_ask(const struct site *site, const struct volume *v, struct answer *a, const char *format, ...)
+bool job_follow(const struct site *site, const struct volume *v, struct answer *a)
 {
-	char request[REQUEST_SIZE], id[UUID_TEXT_LEN + 1];
-	va_list args;
-	va_start(args, format);
-	vsnprintf(request, sizeof(request), format, args);
-	va_end(args);
-	if (!request_send(site, a, request))
-		return false;
+	char id[UUID_TEXT_LEN + 1];
 	const uint64_t since_ns = now_ns();
 	snprintf(id, sizeof(id), "%s", document_text(a->json, "id"));
 	while (js_is_null(js_get(a->json, "ended"))) {
@@ -113,9 +107,40 @@ bool job_ask(const struct site *site, const struct volume *v, struct answer *a, 
 	}
 	if (!is_done && !*document_text(a->json, "message") && !document_is(a->json, "state", "cancelled") &&
 	    !js_is_null(js_get(a->json, "ended")))
-		breach("named", "at site %s, %s fails without a reason", site->name, request);
+		breach("named", "the %s of %s at site %s fails without a reason",
+		       document_text(a->json, "kind"), v->label, site->name);
 	a->is_in_doubt = !is_done;
 	return is_done;
+}
+
+bool job_ask(const struct site *site, const struct volume *v, struct answer *a, const char *format, ...)
+{
+	char request[REQUEST_SIZE];
+	va_list args;
+	va_start(args, format);
+	vsnprintf(request, sizeof(request), format, args);
+	va_end(args);
+	return request_send(site, a, request) && job_follow(site, v, a);
+}
+
+bool recovery_ask(const struct order *o, const struct site *site, struct answer *a, const char *members)
+{
+	char ids[VOLUMES_MAX * (UUID_TEXT_LEN + 3) + 1] = "";
+	if (o->route == AS_ALL)
+		return ask(site, a, "POST /v1/recoveries {'all_volumes':true,%s}", members);
+	for (size_t i = 0; i < o->count; i++)
+		snprintf(ids + strlen(ids), sizeof(ids) - strlen(ids), ",'%s'", o->volumes[i]->id);
+	return ask(site, a, "POST /v1/recoveries {'volumes':[%s],%s}", ids + 1, members);
+}
+
+const struct js *recovery_row(const struct answer *a, const struct volume *v)
+{
+	const struct js *rows = js_get(a->json, "volumes");
+	/* One that the site cannot find has only the word that it was asked for by. */
+	const struct js *row = document_element(rows, "id", v->id) ?: document_element(rows, "name", v->id);
+	if (!row)
+		breach("selected", "a recovery has no row for %s", v->label);
+	return row;
 }
 
 /* ---- orders ---- */
@@ -166,7 +191,9 @@ void order_start(void (*run)(struct order *o), enum scope scope, bool needs_both
 	if (!s.order.count)
 		return;
 	order_reserve(&s, true);
+	s.order.route = world_chance(2) ? BY_IDS : ONE_BY_ONE;
 	net.order_count++;
+	net.disturbances++;
 	fiber_spawn_big(rt_current(), "order", order_main, memcpy(mem_alloc(sizeof(s)), &s, sizeof(s)));
 }
 

@@ -1,4 +1,4 @@
-/* sites_faults.c: what fails: machines, links, the way to the target and its objects, wall clocks and metastores. */
+/* sites_faults.c: what fails: machines, links, pools, the way to the target and its objects, wall clocks and metastores. */
 #include "sim/sites/sites_private.h"
 
 #include "sim/sim_wall.h"
@@ -12,6 +12,7 @@ enum fault_kind {
 	NO_TARGET,
 	NODE_WITHOUT_TARGET,
 	FLAKY_TARGET,
+	FULL_POOLS,
 	FAULT_KINDS
 };
 
@@ -26,6 +27,8 @@ static struct {
 	bool has_fault[2], has_flaky_target[3]; /* by site */
 	bool lacks_target[MACHINES];
 	int64_t offsets_s[MACHINES];
+	char filler_ids[MACHINES][UUID_TEXT_LEN + 1]; /* "": its pool is not kept full */
+	bool is_filling[MACHINES], is_full[MACHINES];
 } faults;
 
 static enum objects_fate request_see(void *, enum objects_op, const char *)
@@ -45,6 +48,80 @@ void faults_reset()
 	*objects_memory_faults(net.objects) = (struct objects_faults){
 		.latency_max_ns = (w.seed % 3 ? 10 : 100) * NS_PER_MS, .hook = request_see};
 }
+
+/* ---- full pools ---- */
+
+/* In the machine's process. One block claims a whole cluster. Half of the fillers also take what is freed later. */
+static void filler_main(void *machine)
+{
+	const struct machine *m = machine;
+	const size_t index = (size_t)(m - w.machines);
+	const bool is_greedy = world_chance(2);
+	alignas(RT_IO_ALIGN) uint8_t block[4096];
+	struct engine *e;
+	struct uuid id;
+	memset(block, 1, sizeof(block));
+	if (uuid_parse(faults.filler_ids[index], &id) == 0 && engine_open_id(m->engines, &id, &e) == 0) {
+		for (uint64_t at = 0; *faults.filler_ids[index] && (is_greedy || !faults.is_full[index]);) {
+			if (engine_write(e, block, at, sizeof(block), 0) == 0) {
+				at += CELL_STRIDE_BYTES;
+				continue;
+			}
+			faults.is_full[index] = true;
+			fiber_sleep(NS_PER_S / 2);
+		}
+		engine_close(e);
+	}
+	faults.is_filling[index] = false;
+}
+
+static void pool_fill(const struct site *site, struct machine *m, bool is_on)
+{
+	const size_t index = (size_t)(m - w.machines);
+	const struct site node = {site->name, m, .machine_count = 1};
+	char *id = faults.filler_ids[index];
+	ANSWER a = {};
+	if (is_on) {
+		id_draw(id);
+		faults.is_full[index] = false;
+		if (!ask(&node, &a,
+			 "POST /v1/volumes {'name':'filler%u','id':'%s','size_bytes':%llu,'pool':'%s'}",
+			 ++net.serial, id, (unsigned long long)GiB, m->name))
+			breach("setup", "node %s refuses a local volume: %s", m->name,
+			       document_text(a.json, "message"));
+		faults.is_filling[index] = true;
+		fiber_spawn_big(m->rt, "filler", filler_main, m);
+		while (faults.is_filling[index] && !faults.is_full[index])
+			fiber_sleep(NS_PER_S / 10);
+		net.met |= FULL_POOL;
+	} else if (*id) {
+		char text[UUID_TEXT_LEN + 1];
+		memcpy(text, id, sizeof(text));
+		*id = '\0';
+		while (faults.is_filling[index])
+			fiber_sleep(NS_PER_S / 10);
+		if (!ask(&node, &a, "DELETE /v1/volumes/%s?purge=true", text) && a.status != 404)
+			breach("full", "a volume cannot be deleted from a full pool: %s",
+			       document_text(a.json, "message"));
+		net.faults_end_ns = u64_max(net.faults_end_ns, now_ns());
+	}
+}
+
+void pools_keep_full(struct site *site, void (*fn)(struct site *site))
+{
+	assert(!faults.has_fault[site - net.sites]);
+	story_tell("fault: the pools of site %s stay full", site->name);
+	faults.has_fault[site - net.sites] = true;
+	net.report->faults++;
+	for (uint32_t i = 0; i < SITE_MACHINES; i++)
+		pool_fill(site, &site->machines[i], true);
+	fn(site);
+	for (uint32_t i = 0; i < SITE_MACHINES; i++)
+		pool_fill(site, &site->machines[i], false);
+	faults.has_fault[site - net.sites] = false;
+}
+
+/* ---- faults that end by themselves ---- */
 
 static void fault_set(const struct fault *f, bool is_on)
 {
@@ -80,6 +157,12 @@ static void fault_set(const struct fault *f, bool is_on)
 	case NODE_WITHOUT_TARGET:
 		faults.lacks_target[m - w.machines] = is_on;
 		break;
+	case FULL_POOLS:
+		for (struct machine *each = f->site->machines; each < f->site->machines + SITE_MACHINES;
+		     each++)
+			if (!is_on || each == m || world_chance(2))
+				pool_fill(f->site, each, is_on);
+		break;
 	default:
 		faults.has_flaky_target[site] = is_on;
 	}
@@ -88,13 +171,15 @@ static void fault_set(const struct fault *f, bool is_on)
 static void fault_main(void *fault)
 {
 	static const char *const names[] = {
-		"kill",	    "power cut", "broken links",	   "no metastore",
-		"blackout", "no target", "no target for one node", "flaky target"};
+		"kill",	     "power cut", "broken links",	    "no metastore",
+		"blackout",  "no target", "no target for one node", "flaky target",
+		"full pools"};
 	static_assert(ARRAY_COUNT(names) == FAULT_KINDS);
 	struct fault *f = fault;
 	story_tell("fault: %s, site %s, node %s, for %.3f s", names[f->kind], f->site->name, f->machine->name,
 		   (double)f->for_ns / NS_PER_S);
 	fault_set(f, true);
+	net.faults_end_ns = u64_max(net.faults_end_ns, now_ns() + f->for_ns);
 	fiber_sleep(f->for_ns);
 	fault_set(f, false);
 	story_tell("the fault of site %s is over", f->site->name);
@@ -114,13 +199,21 @@ void fault_draw()
 	     meta_memory_revision(site->store) < revision && now_ns() < until_ns;)
 		fiber_sleep(4 * NS_PER_MS);
 	struct fault *f = mem_alloc(sizeof(*f));
-	*f = (struct fault){(enum fault_kind)world_chance(FAULT_KINDS), site};
+	*f = (struct fault){(enum fault_kind)world_chance(FULL_POOLS), site};
+	if ((net.allowed & FULL_POOL) && !world_chance(4))
+		f->kind = FULL_POOLS;
 	f->machine = &site->machines[world_chance(SITE_MACHINES)];
 	f->for_ns = NS_PER_S / 2 + world_chance((world_chance(2) ? 3 : 50) * NS_PER_S);
 	faults.has_fault[site - net.sites] = true;
 	net.faults_end_ns = u64_max(net.faults_end_ns, now_ns() + f->for_ns);
 	net.report->faults++;
+	net.disturbances++;
 	fiber_spawn_big(rt_current(), "fault", fault_main, f);
+}
+
+bool site_has_fault(const struct site *site)
+{
+	return faults.has_fault[site - net.sites];
 }
 
 void faults_await()
@@ -140,6 +233,7 @@ static void clock_set(struct machine *m, int64_t offset_s)
 	faults.offsets_s[m - w.machines] = offset_s;
 	sim_node_set_wall(m->sim_node, true_wall_ns(now_ns()) + (uint64_t)offset_s * NS_PER_S);
 	model_clock_note(m, offset_s * (int64_t)NS_PER_S);
+	net.disturbances++;
 }
 
 void clocks_step()

@@ -3,6 +3,7 @@
 
 /* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
 const struct known_fault sites_known_faults[] = {
+	{"names", "", RESTORED_METASTORE, "a standby that was restarted keeps its old name"},
 	{},
 };
 static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);
@@ -12,6 +13,10 @@ const struct pool_mutant sites_mutants[] = {
 	{SITE_MUTANT_POINT_LACKS_BLOCK, "content: a point lacks a block"},
 	{SITE_MUTANT_POINT_MISDATED, "instant: a point is dated before its snapshot"},
 	{SITE_MUTANT_NEXT_POINT_CHOSEN, "later: a restore takes a point after its time"},
+	{SITE_MUTANT_SECOND_TIME_IGNORED, "later: a second operator's time counts as a repeat"},
+	{SITE_MUTANT_FULL_IS_FINAL, "full: a promotion in a full pool does not fall back"},
+	{SITE_MUTANT_DRY_RUN_DEMOTES, "preview: a dry run demotes"},
+	{SITE_MUTANT_DRY_RUN_ACCEPTS_LOSS, "preview: a dry run accepts any loss"},
 	{SITE_MUTANT_NO_LAG, "lag: a promotion calls any data 0 s old"},
 	{SITE_MUTANT_POINTS_STOP, "window: points stop in silence"},
 	{SITE_MUTANT_GROUP_TAKES_TURNS, "group: a group's members take turns"},

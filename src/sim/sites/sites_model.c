@@ -167,6 +167,7 @@ void model_served(struct copy *c, uint32_t state)
 		tenure_begin(c, state, c->changing_since_ns);
 		story_tell("%s at site %s is served with write %u", c->volume->label, c->site->name, state);
 		c->entered = state;
+		c->left = (typeof(c->left)){c->state, c->in_doubt, now_ns()};
 	}
 	c->changing_since_ns = 0;
 	state_settle(c, state);

@@ -6,9 +6,10 @@
  *     sites_clients.c    clients, who read and write wherever a volume is served
  *     sites_calls.c      the operator's requests, and the orders that they belong to
  *     sites_moves.c      promotions and demotions
+ *     sites_previews.c   their dry runs
  *     sites_restores.c   restores and reverts
  *     sites_edits.c      volumes, names, labels, schedules and backups
- *     sites_faults.c     machines, links, clocks, the target and the metastores
+ *     sites_faults.c     machines, links, pools, clocks, the target and the metastores
  *     sites_recovery.c   what must hold once the faults are over
  *     sites_known.c      the faults that the product still has, and the planted ones
  */
@@ -65,6 +66,10 @@ struct copy {
 	/* An order may give it other content. The first client to see that notes it in `entered`. */
 	uint64_t changing_since_ns; /* 0: none does */
 	uint32_t entered;
+	struct {
+		uint32_t state, in_doubt;
+		uint64_t ns;
+	} left; /* what it had until then */
 
 	bool may_be_replaced; /* it may have lost its term without knowing. A backup settles that */
 	bool is_ordered, is_detached, is_visited;
@@ -89,6 +94,7 @@ extern struct sites_state {
 	enum circumstance allowed, met;
 	uint64_t faults_end_ns; /* of those that have begun */
 	uint32_t order_count;	/* that run */
+	uint32_t disturbances;	/* orders, faults and steps of clocks so far */
 	uint32_t serial;	/* for names */
 	char refusal[300];	/* the last of a promotion or demotion */
 	bool has_failed;
@@ -189,8 +195,10 @@ void answer_clear(struct answer *a);
 
 /* Repeats the request until a node answers it for good. The format gives "METHOD PATH" or "METHOD PATH BODY", with ' for ". True for a 2xx. */
 OX_PRINTF(3, 4) bool ask(const struct site *site, struct answer *a, const char *format, ...);
-/* The same, and then follows the job that it gives, which is the answer in the end. True if that is done. With a damaged volume, whose job may wait
- * for a person, it gives up after a while, and sets is_in_doubt. */
+/* Follows the job in `a`, which is the answer in the end. True if that is done. With a damaged volume, whose job may wait for a person, it gives up
+ * after a while, and sets is_in_doubt. */
+bool job_follow(const struct site *site, const struct volume *v, struct answer *a);
+/* Both of these. */
 OX_PRINTF(4, 5)
 bool job_ask(const struct site *site, const struct volume *v, struct answer *a, const char *format, ...);
 /* Waits a moment for something that began at since_ns. False if the faults have long been over. */
@@ -203,6 +211,11 @@ struct order {
 	struct site *site;
 	struct volume *volumes[VOLUMES_MAX];
 	size_t count;
+	enum route {
+		ONE_BY_ONE, /* a request for each volume */
+		BY_IDS,	    /* one for all of them */
+		AS_ALL,	    /* the same, which leaves the selection to the site */
+	} route;
 };
 
 enum scope {
@@ -214,12 +227,18 @@ enum scope {
 /* Starts it in a fiber of its own, unless no volume is free. */
 void order_start(void (*run)(struct order *o), enum scope scope, bool needs_both_sites);
 void orders_await();
+/* POST /v1/recoveries. `members` are those of its body beside the selection. */
+bool recovery_ask(const struct order *o, const struct site *site, struct answer *a, const char *members);
+/* The volume's row in an answer to that. */
+const struct js *recovery_row(const struct answer *a, const struct volume *v);
 
 /* ---- sites_moves.c ---- */
 
 struct promotion {
 	bool accepts_loss, is_alone;
-	uint64_t at_wall_ns; /* 0: the latest */
+	uint64_t at_wall_ns;	 /* 0: the latest */
+	uint64_t oldest_wall_ns; /* of the data that a loss may leave; 0: any */
+	bool has_rival;		 /* a second operator asks for another time meanwhile */
 };
 
 /* These return how many of the volumes are done. */
@@ -228,6 +247,28 @@ size_t volumes_promote(const struct order *o, struct site *site, struct promotio
 void order_move(struct order *o);
 void order_promote(struct order *o);
 void order_demote(struct order *o);
+
+/* ---- sites_previews.c ---- */
+
+/* What a dry run says of a volume, or what then became of it. */
+struct outcome {
+	bool is_refused, has_lost_nothing;
+	uint64_t wall_ns; /* of a standby's data, or 0 */
+};
+
+struct preview {
+	struct outcome rows[VOLUMES_MAX]; /* in the order of the volumes */
+	uint64_t oldest_wall_ns;
+	uint32_t disturbances;
+	bool is_refused; /* for one volume, and so for all */
+	bool is_quiet;	 /* nothing else was going on */
+	bool is_still;	 /* and no newer data can come for it */
+};
+
+/* `how` is nullptr for a demotion. */
+struct preview preview_take(const struct order *o, struct site *site, const char *members,
+			    const struct promotion *how);
+void preview_check(const struct preview *preview, const struct order *o, const struct outcome outcomes[]);
 
 /* ---- sites_restores.c ---- */
 
@@ -264,6 +305,9 @@ void faults_reset();
 /* It ends by itself. */
 void fault_draw();
 void faults_await();
+bool site_has_fault(const struct site *site);
+/* Keeps all pools of a site that has no other fault full, for as long as `fn` runs. */
+void pools_keep_full(struct site *site, void (*fn)(struct site *site));
 void clocks_step();
 void clocks_correct();
 bool clocks_are_right();
@@ -274,6 +318,8 @@ void metastore_roll_back(struct site *site, uint64_t revision);
 
 /* After a quiet while, the latest data in the target must be recent. */
 void drill();
+/* At a site whose pools stay full, standbys can be promoted, and demotions end. */
+void full_site_check();
 void end_check();
 
 #endif

@@ -129,11 +129,65 @@ void drill()
 		/* A wrong clock may have had that time too. */
 		if (net.met & WRONG_CLOCK)
 			return;
+		/* A group has no time at which a member's points are damaged. */
+		volumes_for_each (other)
+			if (*role && other->is_damaged && strstr(why, "of the group"))
+				return;
 		if (attempt) {
 			breach("window", "%s%s cannot be restored to a quiet time: %s", v->label, role, why);
 			return;
 		}
 	}
+}
+
+/* ---- full pools ---- */
+
+/* The time of the last whole state that the standby has, or 0. */
+static uint64_t held_wall_ns(const struct copy *c)
+{
+	ANSWER a = {};
+	uint64_t wall_ns = 0;
+	ask(c->site, &a, "GET /v1/volumes/%s?home=true", c->volume->id);
+	const struct js *standby = js_get(js_get(a.json, "restore"), "standby");
+	(void)(js_time(js_get(standby, "point"), &wall_ns) ||
+	       js_time(js_get(standby, "backup_created"), &wall_ns));
+	return wall_ns;
+}
+
+static void full_site_use(struct site *site)
+{
+	struct order standbys = {.route = world_chance(2) ? BY_IDS : ONE_BY_ONE}, served = {};
+	fiber_sleep(world_chance(70 * NS_PER_S));
+	volumes_for_each (v) {
+		const struct copy *c = copy_at(v, site);
+		if (v->exists && c->service == OPEN)
+			served.volumes[served.count++] = v;
+		else if (v->exists && c->service == CLOSED && !v->is_damaged && held_wall_ns(c))
+			standbys.volumes[standbys.count++] = v;
+	}
+	if (world_chance(2))
+		volumes_demote(&served, site, false);
+	if (standbys.count)
+		volumes_promote(&standbys, site, (struct promotion){.accepts_loss = true});
+	/* A group may have no state in common, and only a person's choice gives up a hand-over. */
+	for (size_t i = 0; i < standbys.count; i++) {
+		const struct order one = {.volumes = {standbys.volumes[i]}, .count = 1};
+		const struct copy *c = copy_at(*one.volumes, site);
+		struct promotion how = {.accepts_loss = true, .is_alone = true};
+		if (c->service == OPEN || volumes_promote(&one, site, how))
+			continue;
+		how.at_wall_ns = held_wall_ns(c);
+		if (copy_other(c)->let_go_until_ns < now_ns() || !volumes_promote(&one, site, how))
+			breach("full", "%s cannot be promoted while its pools are full: %s", c->volume->label,
+			       net.refusal);
+	}
+}
+
+void full_site_check()
+{
+	faults_await();
+	orders_await();
+	pools_keep_full(&net.sites[world_chance(2)], full_site_use);
 }
 
 /* ---- one active site ---- */
@@ -343,7 +397,8 @@ void end_check()
 	restore_all(0);
 
 	story_tell("the last move");
-	const struct order all = all_volumes();
+	struct order all = all_volumes();
+	all.route = (enum route)world_chance(AS_ALL + 1);
 	if (volumes_demote(&all, site, false) < all.count ||
 	    volumes_promote(&all, site->other, (struct promotion){}) < all.count) {
 		breach("move", "a planned move between healthy sites is refused: %s", net.refusal);

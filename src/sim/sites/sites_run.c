@@ -37,7 +37,8 @@ void breach(const char *check, const char *format, ...)
 {
 	static const char *const circumstances[] = {"WRONG_CLOCK", "DAMAGED_OBJECT", "RESTORED_METASTORE",
 						    "REVERTED",	   "REGROUPED",	     "SECOND_SCHEDULE",
-						    "DELETED",	   "RENAMED",	     "FORCED"};
+						    "DELETED",	   "RENAMED",	     "FORCED",
+						    "FULL_POOL",   "SECOND_OPERATOR"};
 	char what[sizeof(net.report->what)];
 	va_list args;
 	const int len = snprintf(what, sizeof(what), "%s: ", check);
@@ -52,7 +53,7 @@ void breach(const char *check, const char *format, ...)
 			return;
 		}
 	if (!w.is_done) {
-		char met[120] = "";
+		char met[160] = "";
 		for (size_t i = 0; i < ARRAY_COUNT(circumstances); i++)
 			if (net.met >> i & 1)
 				snprintf(met + strlen(met), sizeof(met) - strlen(met), " %s",
@@ -179,6 +180,8 @@ static void director_main(void *)
 			object_damage();
 		if ((net.allowed & RESTORED_METASTORE) && !world_chance(8))
 			metastore_story();
+		if ((net.allowed & FULL_POOL) && !world_chance(10))
+			full_site_check();
 		if (!world_chance(30))
 			drill();
 		if (!world_chance(6))

@@ -35,6 +35,8 @@ enum circumstance {
 	DELETED = 1 << 6,
 	RENAMED = 1 << 7,
 	FORCED = 1 << 8, /* a promotion without a hand-over */
+	FULL_POOL = 1 << 9,
+	SECOND_OPERATOR = 1 << 10,
 };
 
 /* A fault that the product still has. It excuses one check, if its message has that text and the seed has all of those circumstances. */
