@@ -779,6 +779,30 @@ WATCHED(the_members_of_a_group_are_restored_to_one_instant_at_any_time, THREE)
 	EXPECT(instants >= 9);
 }
 
+WATCHED(a_run_of_a_group_is_of_one_instant_although_a_members_clock_is_minutes_ahead, THREE)
+{
+	constexpr uint64_t ahead_ns = 150 * NS_PER_S;
+	uint32_t whole_count = 0;
+	volume_add("w", MiB, "\"replicas\":3,\"node\":\"b\"");
+	sim_node_set_wall(B->sim_node, rt_wall_ns(rt_current()) + ahead_ns);
+	points_begin("\"cron\":\"* * * * *\",\"keep_last\":20,\"every_s\":30,\"is_group\":true");
+	fiber_sleep(300 * NS_PER_S);
+	EXPECT(shows("/v1/backups", ""));
+	const struct js *all = js_get(scenario.json, "backups");
+	for (size_t i = 0; i < js_length(all); i++)
+		for (size_t k = 0; k < i; k++) {
+			uint64_t own_ns, its_ns;
+			if (!js_equal(js_get(js_at(all, i), "name"), js_get(js_at(all, k), "name")))
+				continue;
+			EXPECT(js_time(js_get(js_at(all, i), "created"), &own_ns) &&
+			       js_time(js_get(js_at(all, k), "created"), &its_ns));
+			EXPECT(llabs(llabs((int64_t)(own_ns - its_ns)) - (int64_t)ahead_ns) <
+			       (int64_t)NS_PER_S);
+			whole_count++;
+		}
+	EXPECT(whole_count >= 3);
+}
+
 static struct machine *victim;
 
 static void group_fault_plot(void)

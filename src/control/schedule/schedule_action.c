@@ -82,6 +82,7 @@ static int group_take(struct attempt *a)
 	struct uuid id;
 	int err =
 		schedule_group_take(a->ss, a->s, a->run.slot_s, &a->volume.id, &id, &a->group_size, &a->why);
+	a->is_final = err == OXE_RANGE;
 	if (err)
 		return err;
 	uuid_format(&id, a->group_snapshot);

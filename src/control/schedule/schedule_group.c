@@ -3,6 +3,7 @@
  *
  * Each volume still has a run of its own. The group's name and id follow from the slot, so the first run takes it, and the others find it.
  * A group is not deleted while a run may still come for it, because that run would take it again, at another instant.
+ * A run that comes even later, as on a node whose clock is behind, asks for a new one for all.
  */
 #include "control/schedule/schedule_impl.h"
 
@@ -34,6 +35,15 @@ int schedule_group_check(struct node *n, const struct schedule *s, struct node_w
 	return OXE_INVAL;
 }
 
+/* Has the volume had its snapshot of that slot? Requests, which are not on a whole minute, reach all members at once. */
+static bool has_passed(struct node *n, const struct schedule *s, const struct uuid *volume_id, int64_t slot_s)
+{
+	struct schedule_run run;
+	schedule_run_load(n, s, volume_id, &run);
+	return slot_s % S_PER_MINUTE == 0 && schedule_slot_was_begun(&run, slot_s) &&
+	       (run.slot_s != slot_s || run.state == RUN_SUCCEEDED);
+}
+
 /* Of the volumes that have a run at this slot. */
 static int group_make(struct schedules *ss, const struct schedule *s, int64_t slot_s,
 		      struct group_outcome *out, struct node_why *why)
@@ -44,6 +54,7 @@ static int group_make(struct schedules *ss, const struct schedule *s, int64_t sl
 	const int64_t until_ms = slot_s == s->request_s ? s->request_ms : slot_s * MS_PER_S - 1;
 	const int64_t wrong_ms = (schedule_now_s(ss->node) + SCHEDULE_SKEW_S) * MS_PER_S;
 	size_t count;
+	bool is_gone = false;
 	int err = schedule_group_check(ss->node, s, why);
 	if (err)
 		return err;
@@ -53,11 +64,21 @@ static int group_make(struct schedules *ss, const struct schedule *s, int64_t sl
 		if (selected_ms < 0 || (selected_ms > until_ms && selected_ms <= wrong_ms))
 			continue;
 		assert(spec.count < GROUP_MEMBERS_MAX);
+		is_gone |= has_passed(ss->node, s, &all[i].id, slot_s);
 		refs[spec.count] = uuid_format(&all[i].id, ids[spec.count]);
 		spec.count++;
 	}
 	free(all);
-	return group_create(ss->groups, &spec, out, why);
+	if (!is_gone)
+		return group_create(ss->groups, &spec, out, why);
+	struct schedule *stored = mem_alloc(sizeof(*stored));
+	err = schedule_request(ss, s->name, S_PER_MINUTE / 2, stored, why);
+	free(stored);
+	return err
+		       ?: why_set(why, OXE_RANGE,
+				  "group snapshot %s is gone, so another run follows; do the nodes' clocks "
+				  "differ?",
+				  name);
 }
 
 int schedule_group_take(struct schedules *ss, const struct schedule *s, int64_t slot_s,

@@ -58,7 +58,8 @@ void schedule_point_tidy_start(struct schedules *ss);
 
 /* Can the schedule take its volumes as a group? Does not suspend. */
 OX_CHECKED int schedule_group_check(struct node *n, const struct schedule *s, struct node_why *why);
-/* Takes the slot's group snapshot, unless another volume's run has. *snapshot_id is nil if the group lacks this volume. Suspends. */
+/* Takes the slot's group snapshot, unless another volume's run has. *snapshot_id is nil if the group lacks this volume.
+ * OXE_RANGE: it is too late for that slot. Suspends. */
 OX_CHECKED int schedule_group_take(struct schedules *ss, const struct schedule *s, int64_t slot_s,
 				   const struct uuid *volume_id, struct uuid *snapshot_id,
 				   uint32_t *member_count, struct node_why *why);

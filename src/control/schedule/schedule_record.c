@@ -217,7 +217,7 @@ bool schedule_clock_set(struct schedule_clock *clock, const struct schedule *s, 
 	return true;
 }
 
-static bool was_begun(const struct schedule_run *run, int64_t slot_s)
+bool schedule_slot_was_begun(const struct schedule_run *run, int64_t slot_s)
 {
 	for (uint32_t i = 0; i < run->span_count; i++)
 		if (slot_s >= run->spans[i].first_s && slot_s <= run->spans[i].last_s)
@@ -254,7 +254,7 @@ enum run_due schedule_run_due(const struct schedule *s, const struct schedule_cl
 	if (s->is_paused)
 		return DUE_NOTHING;
 	if (has_started && clock->latest_s > 0 &&
-	    (!was_begun(run, clock->latest_s) || comes_again(clock, run)))
+	    (!schedule_slot_was_begun(run, clock->latest_s) || comes_again(clock, run)))
 		return DUE_SLOT;
 	bool has_waited = clock->now_s >= run->retry_s || clock->now_s < run->ended_s;
 	return run->state == RUN_RETRYING && has_waited ? DUE_RETRY : DUE_NOTHING;
@@ -300,7 +300,7 @@ void schedule_run_begin(const struct schedule *s, const struct schedule_clock *c
 	run->attempt = due == DUE_RETRY ? run->attempt + 1 : 0;
 	if (due == DUE_REQUEST)
 		run->slot_s = run->request_s = s->request_s;
-	if (due == DUE_SLOT && was_begun(run, clock->latest_s)) {
+	if (due == DUE_SLOT && schedule_slot_was_begun(run, clock->latest_s)) {
 		/* What the earlier run made may still exist, so this one needs another name and id. */
 		run->laps += run->slot_s > clock->latest_s;
 		run->slot_s = clock->latest_s + 1 + run->laps % (S_PER_MINUTE - 1);

@@ -113,6 +113,7 @@ struct schedule_clock {
 bool schedule_clock_set(struct schedule_clock *clock, const struct schedule *s, int64_t now_s);
 
 enum run_due { DUE_NOTHING, DUE_RESUME, DUE_RETRY, DUE_SLOT, DUE_REQUEST };
+bool schedule_slot_was_begun(const struct schedule_run *run, int64_t slot_s);
 /* Has the volume yet to begin the run that was last asked for? */
 bool schedule_request_is_open(const struct schedule *s, int64_t selected_ms, const struct schedule_run *run);
 /* selected_ms: since when the schedule covers the volume. Of several missed slots only the latest is due. */
