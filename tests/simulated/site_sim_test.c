@@ -293,6 +293,25 @@ TEST(a_write_during_a_demotion_is_handed_over_too)
 	scenario_play(late_write_plot, 1);
 }
 
+/* A schedule's run asks so for its group's snapshot, which may be just after the demotion has looked for other backups. */
+static void closed_backup_plot(void)
+{
+	sites_begin();
+	planned_move(HOME, AWAY);
+	EXPECT(ask(AWAY, "POST", VOLUME "/snapshots", "{\"name\":\"older\"}") < 300);
+	blocks_change(AWAY);
+	command_run(AWAY, VOLUME "/demote", "");
+	EXPECT(ask(AWAY, "POST", VOLUME "/backups", "{\"name\":\"late\",\"snapshot\":\"older\"}") >= 300 ||
+	       !job_succeeds(AWAY));
+	command_run(HOME, VOLUME "/promote", "");
+	EXPECT(js_true(result("nothing_lost")) && holds(HOME, "v", &story.written));
+}
+
+TEST(no_backup_of_an_older_snapshot_outdates_a_hand_over)
+{
+	scenario_play(closed_backup_plot, 1);
+}
+
 /* Another backup queues behind the demotion's, which looks again while that one is ending. */
 static void later_backup_plot(void)
 {

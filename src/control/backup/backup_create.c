@@ -796,6 +796,28 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 	return err;
 }
 
+/* A demotion stores its backup's id, and then waits for the other backups that it sees. One that it has not seen would outdate the hand-over. */
+static int hand_over_check(struct backups *b, const struct job *job, struct node_why *why)
+{
+	struct job demotion;
+	struct volume_io io;
+	if (document_is(job->spec, "origin", BACKUP_ORIGIN_HAND_OVER) ||
+	    !jobs_of_volume(b->jobs, &job->volume_id, "demote", &demotion))
+		return 0;
+	const bool is_closing =
+		job_has_ended(&demotion)
+			? volume_io_open(b->node, &job->volume_id, &io, &(struct node_why){}) == 0 &&
+				  io.marker.kind == INCOMPLETE_STANDBY
+			: *document_text(demotion.checkpoint, "backup_id") != 0;
+	const int err = is_closing && strcmp(demotion.target, job->target) == 0
+				? why_set(why, OXE_BUSY,
+					  "volume \"%s\" is being handed over, with a backup of all its data",
+					  demotion.subject)
+				: 0;
+	job_clear(&demotion);
+	return err;
+}
+
 int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 {
 	struct backups *b = backups;
@@ -803,7 +825,7 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 	struct open_target *t = NULL;
 	struct backup_info info;
 	/* Nothing is sent until the checkpoint is stored, so that a job whose snapshot was lost fails, and does not take a later one. */
-	int err = job->checkpoint ? job_checkpoint_confirm(run, why) : snapshot_secure(b->node, run, why);
+	int err = job->checkpoint ? job_checkpoint_confirm(run, why) : hand_over_check(b, job, why) ?: snapshot_secure(b->node, run, why);
 	struct point_sender *sender = point_sender_to(b, &job->volume_id, job->target);
 	if (sender) /* so that the chain reaches this backup, however long its interval is */
 		sender->due_ns = 0;

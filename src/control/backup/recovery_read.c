@@ -115,7 +115,7 @@ static void point_add(const struct point_choice *choice, bool is_newest, struct 
 		if (is_base ||
 		    (other->point_ms ? other->place < c.place
 				     : !other->is_handed_over && other->created_ms < c.created_ms)) {
-			index += is_base && !choice->chain.count;
+			index += is_base && (!choice->chain.count || other->is_handed_over);
 			break;
 		}
 	}

@@ -204,6 +204,8 @@ static int volume_close(struct demotion *d, struct node_why *why)
 		struct uuid snapshot_id;
 		d->status.round = round;
 		int err = term_is_lost(d->io.node, &d->io.id, NULL) ? OXE_BUSY : demotion_move(d, STAGE_SENDING, why) ?: backup_keep(d, round, &snapshot_id, why);
+		if (err == OXE_EXISTS) /* while it waited for a later backup, retention has deleted its own */
+			continue;
 		if ((!err || err == OXE_BUSY) && term_is_lost(d->io.node, &d->io.id, NULL))
 			err = diverged_keep(d, round, &snapshot_id, why);
 		else if (!err)
