@@ -79,7 +79,7 @@ static size_t parts_run(const struct order *o, struct site *site, void (*fn)(voi
 	group_done(&recovery.answered);
 	group_wait(&running);
 	answer_clear(&recovery.answer);
-	struct outcome outcomes[VOLUMES_MAX];
+	struct outcome outcomes[VOLUMES_MAX] = {};
 	size_t done_count = 0;
 	for (size_t i = 0; i < o->count; i++) {
 		outcomes[i] = parts[i].outcome;
@@ -157,7 +157,7 @@ static void demote_main(void *part)
 
 size_t volumes_demote(const struct order *o, struct site *site, bool clients_return)
 {
-	struct part parts[VOLUMES_MAX];
+	struct part parts[VOLUMES_MAX] = {};
 	for (size_t i = 0; i < o->count; i++)
 		client_detach(copy_at(o->volumes[i], site));
 	return parts_run(o, site, demote_main, (struct part){.clients_return = clients_return}, false, parts);
@@ -321,7 +321,7 @@ static void promote_main(void *part)
 
 size_t volumes_promote(const struct order *o, struct site *site, struct promotion how)
 {
-	struct part parts[VOLUMES_MAX];
+	struct part parts[VOLUMES_MAX] = {};
 	struct claim claims[VOLUMES_MAX];
 	size_t count = 0;
 	const size_t done_count = parts_run(o, site, promote_main, (struct part){.how = how}, true, parts);

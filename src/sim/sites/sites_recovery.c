@@ -66,6 +66,8 @@ static void replaced_check(struct volume *v)
 	/* The promotion may only reach the target once a fault is over. */
 	const uint64_t promoted_ns = u64_max(v->copies[0].opened_ns, v->copies[1].opened_ns);
 	const uint64_t due_ns = u64_max(promoted_ns + 65 * NS_PER_S, net.faults_end_ns + 130 * NS_PER_S);
+	/* A node that was cut off from the metastore shows what it knew before, until it has connected again. */
+	fiber_sleep(u64_max(net.faults_end_ns + 10 * NS_PER_S, since_ns) - since_ns);
 	do {
 		for (const struct copy *c = v->copies; c < v->copies + 2; c++) {
 			if (!is_replaced(c))
