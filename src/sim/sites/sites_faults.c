@@ -51,27 +51,32 @@ void faults_reset()
 
 /* ---- full pools ---- */
 
-/* In the machine's process. One block claims a whole cluster. Half of the fillers also take what is freed later. */
+/* In the machine's process. Half of the fillers also take what is freed later. */
 static void filler_main(void *machine)
 {
+	static alignas(RT_IO_ALIGN) uint8_t data[256 * KiB];
 	const struct machine *m = machine;
 	const size_t index = (size_t)(m - w.machines);
 	const bool is_greedy = world_chance(2);
-	alignas(RT_IO_ALIGN) uint8_t block[4096];
 	struct engine *e;
 	struct uuid id;
-	memset(block, 1, sizeof(block));
-	if (uuid_parse(faults.filler_ids[index], &id) == 0 && engine_open_id(m->engines, &id, &e) == 0) {
-		for (uint64_t at = 0; *faults.filler_ids[index] && (is_greedy || !faults.is_full[index]);) {
-			if (engine_write(e, block, at, sizeof(block), 0) == 0) {
-				at += CELL_STRIDE_BYTES;
-				continue;
-			}
+	memset(data, 1, sizeof(data));
+	int err = uuid_parse(faults.filler_ids[index], &id) ?: engine_open_id(m->engines, &id, &e);
+	assert(!err);
+	for (uint64_t at = 0, bytes = sizeof(data);
+	     *faults.filler_ids[index] && (is_greedy || !faults.is_full[index]);) {
+		err = engine_write(e, data, at, (uint32_t)bytes, 0);
+		assert(!err || err == OXE_NOSPC);
+		if (!err) {
+			at += bytes;
+		} else if (bytes > 4 * KiB) {
+			bytes /= 4;
+		} else {
 			faults.is_full[index] = true;
 			fiber_sleep(NS_PER_S / 2);
 		}
-		engine_close(e);
 	}
+	engine_close(e);
 	faults.is_filling[index] = false;
 }
 
@@ -86,7 +91,7 @@ static void pool_fill(const struct site *site, struct machine *m, bool is_on)
 		faults.is_full[index] = false;
 		if (!ask(&node, &a,
 			 "POST /v1/volumes {'name':'filler%u','id':'%s','size_bytes':%llu,'pool':'%s'}",
-			 ++net.serial, id, (unsigned long long)GiB, m->name))
+			 ++net.serial, id, (unsigned long long)w.options.disk_bytes, m->name))
 			breach("setup", "node %s refuses a local volume: %s", m->name,
 			       document_text(a.json, "message"));
 		faults.is_filling[index] = true;

@@ -207,6 +207,7 @@ bool sites_run(const struct sites_spec *spec, struct sites_report *report)
 	budget_measured(0);
 	world_new(&(struct world_options){.seed = spec->seed,
 					  .machine_count = MACHINES,
+					  .disk_bytes = (net.allowed & FULL_POOL ? 32 : 96) * MiB,
 					  .is_plain = spec->seed % 4 != 0,
 					  .process_begin = process_begin});
 	struct rt *server = sim_node_rt(w.server);
