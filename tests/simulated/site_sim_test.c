@@ -312,6 +312,37 @@ TEST(no_backup_of_an_older_snapshot_outdates_a_hand_over)
 	scenario_play(closed_backup_plot, 1);
 }
 
+static enum objects_fate second_target_refuse(void *, enum objects_op, const char *name)
+{
+	return strstr(name, "bucket/second/volumes") ? OBJECTS_REFUSED : OBJECTS_SERVED;
+}
+
+static void expired_hand_over_plot(void)
+{
+	char job[64], backup[64];
+	struct objects_faults *faults = objects_memory_faults(scenario.store);
+	sites_begin();
+	EXPECT(ask(HOME, "POST", "/v1/targets",
+		   "{\"name\":\"u\",\"url\":\"s3://bucket/second\",\"encrypt\":false}") < 300);
+	*faults = (struct objects_faults){.latency_max_ns = 20 * NS_PER_MS, .hook = second_target_refuse};
+	EXPECT(ask(HOME, "POST", VOLUME "/demote", "%s", "") == 200);
+	snprintf(job, sizeof(job), "/v1/jobs/%s", replied("id"));
+	while (!shows("/v1/jobs", "v@hand-over"))
+		fiber_sleep(NS_PER_MS);
+	snprintf(backup, sizeof(backup), "/v1/backups/%.20s?target=t", strstr(scenario.reply, "v@hand-over"));
+	EXPECT(ask(HOME, "POST", VOLUME "/backups", "{\"name\":\"later\",\"target\":\"u\"}") < 300);
+	AWAIT(shows(job, "needs this volume"));
+	EXPECT(ask(HOME, "DELETE", backup, "%s", "") < 300);
+	faults->hook = nullptr;
+	EXPECT(ask(HOME, "GET", job, "%s", "") == 200 && job_succeeds(HOME) &&
+	       js_true(result("is_handed_over")));
+}
+
+TEST(a_demotion_whose_backup_is_deleted_while_it_waits_makes_another)
+{
+	scenario_play(expired_hand_over_plot, 1);
+}
+
 /* Another backup queues behind the demotion's, which looks again while that one is ending. */
 static void later_backup_plot(void)
 {
@@ -2450,4 +2481,35 @@ static void joined_member_plot(void)
 TEST(a_volume_that_joins_a_group_just_after_a_run_gets_another_at_once)
 {
 	scenario_play(joined_member_plot, 1);
+}
+
+/* The group takes a point while the demotions' backups are being sent, and only one standby fetches it. */
+static void point_after_hand_over_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"all_volumes\":true}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 5);
+	members_write();
+	group.refused = "/packs/";
+	group.refused_op = OBJECTS_PUT;
+	group.delays = true;
+	EXPECT(ask(AWAY, "POST", "/v1/recoveries", "{\"verb\":\"demote\",\"all_volumes\":true}") == 200);
+	const uint64_t demoted_ms = wall_ms();
+	AWAIT(time_ms(js_get(window_last(AWAY, "data"), "last")) > demoted_ms + 1000 &&
+	      time_ms(js_get(window_last(AWAY, "wal"), "last")) > demoted_ms + 1000);
+	group.refused = NULL;
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		command_run(AWAY, member_path(member_names[i], "/demote"), "");
+	for (int i = 0; i < 100; i++, fiber_sleep(NS_PER_S / 10))
+		EXPECT(ask(HOME, "POST", "/v1/recoveries",
+			   "{\"verb\":\"promote\",\"all_volumes\":true,\"dry_run\":true}") == 200 &&
+		       !strstr(scenario.reply, "refusal"));
+}
+
+TEST(a_point_that_follows_the_hand_over_of_a_group_does_not_displace_it)
+{
+	scenario_play(point_after_hand_over_plot, 1);
 }

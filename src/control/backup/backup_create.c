@@ -227,7 +227,7 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 	struct incarnation snapshot = {.id = rt_random_uuid(node_rt(n))};
 	snapshot.id.b[ID_VERSION_BYTE] = (uint8_t)(ID_VERSION | (snapshot.id.b[ID_VERSION_BYTE] & 0x0fu));
 	*created = false;
-	node_facts_catch_up(n);
+	const bool may_be_outdated = node_facts_catch_up(n) != 0;
 	int err = volume_name_check(request->name, why);
 	if (!err && request->origin && strlen(request->origin) >= BACKUP_ORIGIN_SIZE)
 		err = why_set(why, OXE_INVAL, "a backup's origin may have %u bytes at most",
@@ -241,6 +241,8 @@ int backup_create(struct backups *b, const struct backup_request *request, bool 
 		err = target_writable_check(b, job.target, why);
 	if (!err)
 		err = request_resolve(n, request, &job, why);
+	if (err == OXE_BUSY && may_be_outdated) /* its restore or promotion may have ended */
+		err = node_meta_away(n, why);
 	if (!err)
 		err = encryption_check(n, &job, why);
 	bool is_repeated = document_find_id(node_facts(n), DOCUMENT_JOB, &job.id) != NULL;
