@@ -2513,3 +2513,35 @@ TEST(a_point_that_follows_the_hand_over_of_a_group_does_not_displace_it)
 {
 	scenario_play(point_after_hand_over_plot, 1);
 }
+
+/* The backups since the hand-over are dated after the time that is asked for. */
+static void fast_after_hand_over_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"all_volumes\":true}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 60);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		command_run(AWAY, member_path(member_names[i], "/demote"), "");
+	clock_move(AWAY, 600);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		command_run(AWAY, member_path(member_names[i], "/promote"), "");
+	fiber_sleep(40 * NS_PER_S);
+	clock_move(AWAY, -600);
+	members_write();
+	fiber_sleep(70 * NS_PER_S);
+	const uint64_t at_ms = wall_ms();
+	members_write();
+	fiber_sleep(70 * NS_PER_S);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i], at_body(at_ms));
+		EXPECT(holds_run(member_names[i], 1));
+	}
+}
+
+TEST(a_time_does_not_give_a_hand_over_because_a_fast_clock_has_dated_the_later_backups)
+{
+	scenario_play(fast_after_hand_over_plot, 1);
+}

@@ -168,10 +168,17 @@ int recovery_volume_read(struct target *target, const struct recovery_request *r
 	struct point_choice *choice = mem_zalloc(sizeof(*choice));
 	struct objects_why cause = {""};
 	/* Points may follow a hand-over, but change nothing. */
-	const bool is_handed_over = v->count && strcmp(v->contents->instant, BACKUP_ORIGIN_HAND_OVER) == 0;
-	int err = is_handed_over ? 0
-				 : repo_point_choose(target, &v->id, u64_or(request->at_ms, POINT_LATEST),
-						     js_time_format, choice, &cause);
+	const bool is_at_hand_over = v->count && strcmp(v->contents->instant, BACKUP_ORIGIN_HAND_OVER) == 0;
+	int err = is_at_hand_over && (v->contents->is_handed_over || !request->at_ms)
+			  ? 0
+			  : repo_point_choose(target, &v->id, u64_or(request->at_ms, POINT_LATEST),
+					      js_time_format, choice, &cause);
+	/* Only the points can tell whether that time is before the next site's, whose backups a fast clock may have dated after it. */
+	if (is_at_hand_over && (err ? err == OXE_RANGE && choice->refusal != POINT_REFUSED_IN_DOUBT
+				    : uuid_equal(&choice->base.id, &v->contents->backup_id))) {
+		choice->wall_ms = 0;
+		err = 0;
+	}
 	if (err == OXE_RANGE) {
 		v->cause = cause;
 		v->refusal = choice->refusal == POINT_REFUSED_IN_DOUBT ? RECOVERY_IN_DOUBT

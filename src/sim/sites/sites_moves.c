@@ -338,7 +338,8 @@ void order_move(struct order *o)
 {
 	volumes_demote(o, o->site, world_chance(2));
 	fiber_sleep(world_chance(world_chance(4) ? NS_PER_S : 30 * NS_PER_S));
-	volumes_promote(o, world_chance(6) ? o->site->other : o->site, (struct promotion){});
+	volumes_promote(o, world_chance(6) ? o->site->other : o->site,
+			(struct promotion){.has_rival = (net.allowed & SECOND_OPERATOR) && world_chance(2)});
 }
 
 void order_promote(struct order *o)
