@@ -285,6 +285,14 @@ struct js *js_at(const struct js *array, size_t index)
 	return wrap(json_array_get(unwrap(array), index));
 }
 
+bool js_has_text(const struct js *array, const char *text)
+{
+	for (size_t i = 0; i < js_length(array); i++)
+		if (js_text(js_at(array, i)) && strcmp(js_text(js_at(array, i)), text) == 0)
+			return true;
+	return false;
+}
+
 void js_walk(const struct js *object, bool (*fn)(void *ctx, const char *key, struct js *value), void *ctx)
 {
 	const char *key;

@@ -67,6 +67,7 @@ bool js_true(const struct js *value);
 /* Elements of an array or members of an object; 0 for anything else. */
 size_t js_length(const struct js *value);
 struct js *js_at(const struct js *array, size_t index);
+bool js_has_text(const struct js *array, const char *text);
 /* Calls `fn` for each member; it returns false to stop. */
 void js_walk(const struct js *object, bool (*fn)(void *ctx, const char *key, struct js *value), void *ctx);
 

@@ -146,9 +146,7 @@ static void nfs_server_find(struct pass *p, const struct js *volume, const struc
 	v->nfs_server = index_of(nodes, holder);
 	if (v->nfs_server == PLAN_NONE || field_is(spec, "volumeMode", "Block"))
 		return;
-	for (size_t i = 0; i < js_length(modes); i++)
-		v->has_nfs_server |=
-			js_text(js_at(modes, i)) && strcmp(js_text(js_at(modes, i)), "ReadWriteMany") == 0;
+	v->has_nfs_server |= js_has_text(modes, "ReadWriteMany");
 	if (!v->has_nfs_server || !p->facts.nodes[v->nfs_server].is_cordoned)
 		return;
 	const struct js *clients = js_get(

@@ -325,11 +325,8 @@ static void id_add(struct js *ids, const char *text)
 	if (!text || uuid_parse(text, &id) != 0 || js_length(ids) == AUDIT_VOLUMES_MAX)
 		return;
 	char plain[UUID_TEXT_LEN + 1];
-	uuid_format(&id, plain);
-	for (size_t i = 0; i < js_length(ids); i++)
-		if (strcmp(js_text(js_at(ids, i)), plain) == 0)
-			return;
-	js_push_text(ids, plain);
+	if (!js_has_text(ids, uuid_format(&id, plain)))
+		js_push_text(ids, plain);
 }
 
 /* What this node's store has. */

@@ -70,14 +70,6 @@ static struct js *volume_ask(const struct recovery *r, struct js *row, const cha
 	return nullptr;
 }
 
-static bool is_named(const struct call *c, const char *name)
-{
-	for (size_t i = 0; i < js_length(c->refs); i++)
-		if (strcmp(js_text(js_at(c->refs, i)), name) == 0)
-			return true;
-	return false;
-}
-
 /* ---- the selection ---- */
 
 static int names_note(struct recovery *r, struct js *standby)
@@ -89,7 +81,7 @@ static int names_note(struct recovery *r, struct js *standby)
 		   *error = document_text(standby, "rename_error");
 	if (*former)
 		js_push_also(r->renamed, standby);
-	if (*error && (is_named(c, name) || is_named(c, source))) {
+	if (*error && (js_has_text(c->refs, name) || js_has_text(c->refs, source))) {
 		why_set(&c->why, OXE_BUSY,
 			"nothing was promoted. Standby %s has an outdated name, and cannot be renamed: "
 			"%.300s",
@@ -104,7 +96,7 @@ static int names_note(struct recovery *r, struct js *standby)
 		warn(r,
 		     "%s is left out, because its source was %s; to use it anyway: oxbow volume promote %s",
 		     name, fate, name);
-	} else if (*fate && is_named(c, name)) {
+	} else if (*fate && js_has_text(c->refs, name)) {
 		warn(r, "the source of %s was %s in the other cluster", name, fate);
 	}
 	return 0;

@@ -592,10 +592,7 @@ static bool change_follow(struct look *l, const struct js *step, const struct js
 	const char *name = document_text(step, "name");
 	const bool deletes = document_is(step, "action", "delete");
 	struct node_why why = {};
-	bool is_lost = !site;
-	for (size_t i = 0; i < js_length(js_get(site, "lost")); i++)
-		is_lost |= strcmp(js_text(js_at(js_get(site, "lost"), i)), name) == 0;
-	if (deletes && is_lost)
+	if (deletes && (!site || js_has_text(js_get(site, "lost"), name)))
 		return true;
 	if (schedule_is_at_work(l->follower->api, name)) {
 		if (deletes)

@@ -39,12 +39,7 @@ const struct js *history_record(struct node *n, const struct uuid *volume_id)
 
 bool history_has_target(const struct js *record, const char *target)
 {
-	const struct js *lists[] = {js_get(record, "targets"), js_get(record, "told")};
-	for (size_t k = 0; k < ARRAY_COUNT(lists); k++)
-		for (size_t i = 0; i < js_length(lists[k]); i++)
-			if (js_text(js_at(lists[k], i)) && strcmp(js_text(js_at(lists[k], i)), target) == 0)
-				return true;
-	return false;
+	return js_has_text(js_get(record, "targets"), target) || js_has_text(js_get(record, "told"), target);
 }
 
 const char *history_volume_name(struct node *n, const struct uuid *id, char out[BACKUP_NAME_SIZE])
@@ -360,11 +355,8 @@ int history_note_restore_into(struct node *n, const struct uuid *volume_id, cons
 static void name_add(struct js *record, const char *list, const char *name)
 {
 	struct js *names = js_array();
-	bool is_listed = !name;
 	js_push_all(names, js_get(record, list));
-	for (size_t i = 0; !is_listed && i < js_length(names); i++)
-		is_listed = js_text(js_at(names, i)) && strcmp(js_text(js_at(names, i)), name) == 0;
-	if (!is_listed)
+	if (name && !js_has_text(names, name))
 		js_push_text(names, name);
 	js_set(record, list, names);
 }

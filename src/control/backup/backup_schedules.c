@@ -297,14 +297,6 @@ static bool field_compare(void *ctx, const char *field, struct js *value)
 	return true;
 }
 
-static bool lists(const struct js *element, const struct js *id)
-{
-	for (size_t i = 0; i < js_length(js_get(element, "volumes")); i++)
-		if (js_equal(js_at(js_get(element, "volumes"), i), id))
-			return true;
-	return false;
-}
-
 /* The body of a PATCH, for js_free. `before` may be NULL. */
 static struct js *change_of(struct node *n, const struct document *d, const struct js *before,
 			    const struct js *now, const struct js *chosen)
@@ -318,12 +310,13 @@ static struct js *change_of(struct node *n, const struct document *d, const stru
 		js_set_also(c.change, "verifies_daily", js_get(request, "verifies_daily"));
 	bool has_dropped = false;
 	for (size_t i = 0; i < js_length(listed); i++) {
-		struct js *text = js_at(listed, i);
+		const char *text = js_text(js_at(listed, i));
 		struct uuid id;
-		if (lists(before, text) && !lists(now, text))
+		if (js_has_text(js_get(before, "volumes"), text) &&
+		    !js_has_text(js_get(now, "volumes"), text))
 			has_dropped = true;
-		else if (uuid_parse(js_text(text), &id) == 0 && job_volume_exists(n, &id))
-			js_push_also(volumes, text);
+		else if (uuid_parse(text, &id) == 0 && job_volume_exists(n, &id))
+			js_push_text(volumes, text);
 	}
 	if (has_dropped && js_length(volumes))
 		js_set_also(c.change, "volumes", volumes);

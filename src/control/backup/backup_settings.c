@@ -46,17 +46,6 @@ static void host_note(void *has_hosts, const struct node_host *host)
 	*(bool *)has_hosts = true;
 }
 
-static bool schedule_names_volume(const struct js *schedule, const struct uuid *volume_id)
-{
-	const struct js *volumes = js_get(schedule, "volumes");
-	for (size_t i = 0; i < js_length(volumes); i++) {
-		const struct uuid id = document_uuid(js_at(volumes, i), "id");
-		if (uuid_equal(&id, volume_id))
-			return true;
-	}
-	return false;
-}
-
 void backup_settings_record(struct node *n, const struct node_volume *v, struct backup_info *info)
 {
 	char id[UUID_TEXT_LEN + 1];
@@ -112,7 +101,7 @@ void backup_settings_record(struct node *n, const struct node_volume *v, struct 
 		.max_bytes = u64_min(sizeof(info->options) - used_bytes, BACKUP_SCHEDULES_SIZE - 1)};
 	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
 	{
-		if (schedule_names_volume(d->value, &v->info.id))
+		if (document_element(js_get(d->value, "volumes"), "id", id))
 			list_append(&schedules, d->name, NULL);
 	}
 	if (schedules.text.len_bytes)

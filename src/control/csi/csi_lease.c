@@ -67,11 +67,8 @@ static const struct js *assignment_of(const struct js *volume, const char *node)
 
 static bool is_published(const struct js *volume, const char *node)
 {
-	const struct js *clients = js_get(js_get(volume, "lease"), "shared_with");
-	for (size_t i = 0; i < js_length(clients); i++)
-		if (js_text(js_at(clients, i)) && strcmp(js_text(js_at(clients, i)), node) == 0)
-			return true;
-	return assignment_of(volume, node) != NULL;
+	return js_has_text(js_get(js_get(volume, "lease"), "shared_with"), node) ||
+	       assignment_of(volume, node);
 }
 
 /* The scheduler keeps to the limit by itself, so calls that pass this check at the same time are no concern. */

@@ -35,14 +35,6 @@ static bool primary_pin(struct js *volume)
 	return false;
 }
 
-static bool has_text(const struct js *list, const char *text)
-{
-	for (size_t i = 0; i < js_length(list); i++)
-		if (js_text(js_at(list, i)) && strcmp(js_text(js_at(list, i)), text) == 0)
-			return true;
-	return false;
-}
-
 /* The same for the pools that a person had chosen. Only the latest entry about a pool counts. */
 static bool replicas_pin(struct js *volume)
 {
@@ -54,7 +46,7 @@ static bool replicas_pin(struct js *volume)
 		for (size_t k = 0; pool && k < js_length(deeds); k++)
 			if (member_is(js_at(deeds, k), "id", pool))
 				latest = js_at(deeds, k);
-		if (!pool || has_text(js_get(volume, "pinned"), pool) ||
+		if (!pool || js_has_text(js_get(volume, "pinned"), pool) ||
 		    (!member_is(latest, "did", "copy-asked") && !member_is(latest, "did", "copy-added")))
 			continue;
 		if (!js_is_array(js_get(volume, "pinned")))

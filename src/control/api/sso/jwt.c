@@ -84,12 +84,7 @@ bool jwt_key_fits(const struct jwt *jwt, const struct js *key)
 
 bool jwt_list_has(const struct js *value, const char *text)
 {
-	if (js_text(value))
-		return strcmp(js_text(value), text) == 0;
-	for (size_t i = 0; js_is_array(value) && i < js_length(value); i++)
-		if (js_text(js_at(value, i)) && strcmp(js_text(js_at(value, i)), text) == 0)
-			return true;
-	return false;
+	return js_text(value) ? strcmp(js_text(value), text) == 0 : js_has_text(value, text);
 }
 
 const char *jwt_claims_check(const struct js *claims, const struct jwt_rules *rules,
