@@ -165,6 +165,14 @@ static int job_id(struct call *c, struct uuid *id)
 	return OXE_INVAL;
 }
 
+/* A caller takes OXE_NOENT for the job's end, so it needs current records. Suspends. */
+static int absence_confirm(struct call *c, int err)
+{
+	return err == OXE_NOENT && node_facts_may_lack_records(c->api->node)
+		       ? node_meta_away(c->api->node, &c->why)
+		       : err;
+}
+
 /* After OXE_NOENT, forwards the call to a node that has the job. Else it returns `err`. Suspends. */
 static int job_elsewhere(struct call *c, const struct uuid *id, int err)
 {
@@ -192,7 +200,7 @@ static int job_elsewhere(struct call *c, const struct uuid *id, int err)
 	js_free(left_out);
 	text_free(&unreachable);
 	elsewhere_free(nodes);
-	return err;
+	return absence_confirm(c, err);
 }
 
 /* With `wait`: until it has ended, or time is up. A job is derived from what is on disk, so one that has ended is nowhere any
@@ -210,7 +218,7 @@ int job_show(struct call *c)
 	if (!err)
 		err = own_job_get(c->api, &id, &job, &c->why);
 	if (err)
-		return arg_bool(c, "all") ? job_elsewhere(c, &id, err) : err;
+		return arg_bool(c, "all") ? job_elsewhere(c, &id, err) : absence_confirm(c, err);
 	bool running = true;
 	while (rt_now_ns(node_rt(n)) < deadline_ns && running) {
 		fiber_sleep(JOB_POLL_NS);
