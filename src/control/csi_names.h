@@ -26,4 +26,17 @@ static inline bool claim_is_populators(const char *claim)
 	return name && strncmp(name, "/prime-", 7) == 0 && strspn(name + 7, "0123456789abcdef-") >= 36;
 }
 
+/* `patterns` is a list with commas, in which an entry that ends in "*" is a prefix. */
+static inline bool claim_is_listed(const char *patterns, const char *claim)
+{
+	for (const char *at = patterns; *(at += strspn(at, ","));) {
+		const size_t len = strcspn(at, ",");
+		if (at[len - 1] == '*' ? strncmp(at, claim, len - 1) == 0
+				       : strncmp(at, claim, len) == 0 && !claim[len])
+			return true;
+		at += len;
+	}
+	return false;
+}
+
 #endif

@@ -40,14 +40,6 @@ def expect_content(node, export, digest):
     expect(found == digest, f"{export} has other data")
 
 
-@contextlib.contextmanager
-def db_client(node):
-    client = node.nbd_client("db")
-    yield client
-    client.shutdown()
-    node.api.close_wait("volume", "db")
-
-
 def following(node, name):
     path = f"/v1/volumes/{name}"
     return wait_until(lambda: (r := node.api.call("GET", path)["restore"])["state"] == "following" and r, f"standby {name}")
@@ -95,7 +87,7 @@ def a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it():
         good = bytearray(db.content)
         db.scatter(2).back_up("bad")
         pair(db, b)
-        later = db.scatter(2).digest()
+        later, stale = db.scatter(2).digest(), bytes(db.content)
         refused(b, "Cluster a has not handed over 1 volume (db). Writes after", "volume", "promote", "--all", status=2)
         refused(b, "no complete backup of db named none", "volume", "promote", "db", "--at", "none", "--yes")
         refused(b, "no complete backup of db up to", "volume", "promote", "db", "--at", "2020-01-01 00:00", "--yes")
@@ -112,14 +104,14 @@ def a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it():
         refused(a, "oxbow volume demote db", "status", "--check")
         says(a, "taken over", "volume", "list")
         says(a, "db is degraded: cluster b has taken it over, so it admits no new writer here.\n", "volume", "why", "db")
-        refused(a, "another cluster has taken it over", "lease", "take", "db")
-        with db_client(a) as client:
-            expect(client.is_read_only(), "the old site admits a new writer")
+        refused(a, "cannot attach db: cluster b has taken it over", "lease", "take", "db")
+        said = a.qemu_io("db", "write 0 4k", check=False)
+        expect(said.returncode and "another cluster has taken the volume over" in said.stderr, f"a new NBD client: {said}")
         refused(a, "Cluster b has taken over 1 volume", "volume", "promote", "db", status=2)
         # Without the first pack, only a standby that fetches nothing but what differs can follow.
         first = max(packs(a.folder), key=packs(a.folder).get)
         whole = first.read_bytes()
-        differing = {at for at in range(0, len(good), 64 * KIB) if good[at:at + 64 * KIB] != a_content(a, at)}
+        differing = {at for at in range(0, len(good), 64 * KIB) if good[at:at + 64 * KIB] != stale[at:at + 64 * KIB]}
         first.write_bytes(keep_chunks(whole, differing))
         snapshot = a.oxbow("volume", "demote", "db")["volumes"][0]["job"]["result"]["diverged_snapshot"]
         expect(following(a, "db")["standby"]["active_cluster"] == "b", "the active cluster is not shown")
@@ -129,13 +121,6 @@ def a_forced_promotion_says_what_is_lost_and_the_old_site_keeps_it():
         b.oxbow("volume", "demote", "db")
         says(a, "nothing was lost", "volume", "promote", "db")
         expect_content(a, "db", db.digest())
-
-
-def a_content(node, offset):
-    client = node.nbd_client("db")
-    data = client.pread(64 * KIB, offset)
-    client.shutdown()
-    return data
 
 
 def keep_chunks(pack, offsets):
@@ -401,7 +386,7 @@ def no_volume_is_demoted_if_one_cannot_be_and_none_is_left_behind_unnoticed():
         expect_content(a, "wal", wal.digest())
         says(a, "2 volumes handed over", "volume", "demote", "--all")
         for _ in range(2):
-            refused(b, "cannot promote wal: it was handed over, but has no standby here", "volume", "promote", "--all")
+            refused(b, "cannot promote wal: it has no standby: it was handed over", "volume", "promote", "--all")
         following(b, "db")
         b.oxbow("backup", "restore", "--all", "--standby", "--target", "t", "--yes")
         says(b, "nothing was lost", "volume", "promote", "--all")

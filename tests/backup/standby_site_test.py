@@ -199,6 +199,15 @@ def the_stored_inventory_gives_what_has_changed_since_the_last_backup():
         until(lambda: {name: s["keep_last"] for name, s in schedules(b).items()} == {"s": 3}, "the schedules")
 
 
+def the_stored_inventory_names_a_member_without_a_backup():
+    """The group's run has db, and wal was created after it."""
+    with site("--node", "b") as b:
+        shutil.copytree(pathlib.Path(__file__).with_name("sites2"), b.folder, dirs_exist_ok=True)
+        b.oxbow("target", "add", "t", b.folder, "--no-encrypt")
+        b.oxbow(*FOLLOW, "--wait")
+        refused(b, "cannot promote wal: it has no standby", "volume", "promote", "--all", "--yes")
+
+
 @contextlib.contextmanager
 def grouped(interval, *names):
     """With an interval of an hour, only a promotion looks at the target."""
@@ -469,6 +478,7 @@ TESTS = (
     one_command_follows_new_volumes_and_schedules_there_and_back,
     deletions_discard_nothing_and_stay_as_a_person_left_them,
     the_stored_inventory_gives_what_has_changed_since_the_last_backup,
+    the_stored_inventory_names_a_member_without_a_backup,
     a_standby_takes_its_sources_name_size_and_labels_and_no_name_leaves_a_volume_out,
     a_restored_volume_gets_the_name_of_the_one_that_it_replaces,
     a_promotion_goes_by_the_present_names_also_after_a_swap,

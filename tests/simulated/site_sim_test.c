@@ -503,6 +503,51 @@ TEST(a_promotion_without_the_target_serves_at_once_and_is_stored_later)
 	scenario_play(unreachable_plot, 1);
 }
 
+static void metastore_restore(struct machine *site, uint64_t revision)
+{
+	struct meta_memory *store = site == AWAY ? AWAY->own_store : w.store;
+	meta_memory_outage(store, 3 * NS_PER_S);
+	meta_memory_restore(store, revision);
+	fiber_sleep(5 * NS_PER_S);
+}
+
+/* The metastore goes back to when HOME first had the volume, or in variant 1 to when it had a standby. */
+static void forgotten_promotion_plot(void)
+{
+	sites_begin();
+	uint64_t revision = meta_memory_revision(w.store);
+	planned_move(HOME, AWAY);
+	revision = scenario.variant ? meta_memory_revision(w.store) : revision;
+	planned_move(AWAY, HOME);
+	fiber_sleep(10 * NS_PER_S);
+	metastore_restore(HOME, revision);
+	blocks_change(HOME);
+	EXPECT(backup_succeeds(HOME));
+	EXPECT(!reports(HOME, "VolumeTakenOver") && !reports(HOME, "BackupForeign"));
+	command_run(AWAY, VOLUME "/promote", FORCED);
+	AWAIT(reports(HOME, "VolumeTakenOver"));
+}
+
+TEST(a_site_whose_metastore_has_forgotten_its_promotion_keeps_the_volume)
+{
+	scenario_play(forgotten_promotion_plot, 2);
+}
+
+static void cut_off_job_plot(void)
+{
+	sites_begin();
+	fault_inject(NO_METASTORE, &w.machines[2]);
+	fiber_sleep(NS_PER_S);
+	EXPECT(call(HOME, "POST", VOLUME "/backups", "{\"name\":\"late\",\"id\":\"" ID(b) "\"}") < 300);
+	EXPECT(call(&w.machines[2], "GET", "/v1/jobs/" ID(b), "%s", "") == 503);
+	EXPECT(call(HOME, "GET", "/v1/jobs/" ID(c), "%s", "") == 404);
+}
+
+TEST(a_node_without_the_metastore_does_not_say_that_a_job_is_gone)
+{
+	scenario_play(cut_off_job_plot, 1);
+}
+
 static bool diverged_holds(const struct content *wanted)
 {
 	char diverged[POOL_NAME_MAX];
@@ -1379,6 +1424,106 @@ TEST(a_standby_follows_its_sources_labels_name_and_deletion_without_a_backup)
 	scenario_play(volume_changes_plot, 1);
 }
 
+/* A local volume's name is not in the metastore. In variant 1 that has forgotten the standby too. */
+static void forgotten_rename_plot(void)
+{
+	follow_begin(LOOK_S);
+	uint64_t revision = meta_memory_revision(w.store);
+	for (uint32_t i = 0; i < 2; i++) {
+		source_make(i);
+		standby_await(i);
+	}
+	change(HOME, "PATCH", SOURCE(1), "{\"name\":\"chosen\"}");
+	revision = scenario.variant ? revision : meta_memory_revision(w.store);
+	change(AWAY, "PATCH", SOURCE(0), "{\"name\":\"second\"}");
+	FOLLOWS(is_named(SOURCE(0), "second"));
+	change(HOME, "DELETE", "/v1/targets/t/standby", "");
+	change(AWAY, "PATCH", SOURCE(0), "{\"name\":\"third\"}");
+	fiber_sleep(10 * NS_PER_S);
+	metastore_restore(HOME, revision);
+	AWAIT(is_named(SOURCE(0), "third"));
+	FOLLOWS(scenario.variant || is_named(SOURCE(1), "chosen"));
+}
+
+TEST(a_standby_follows_its_sources_name_after_the_metastore_has_forgotten_a_rename)
+{
+	scenario.is_local = true;
+	scenario_play(forgotten_rename_plot, 2);
+	scenario.is_local = false;
+}
+
+/* The group gets a member, which has no backup when the site is lost. In variant 1 the target is lost too, and in 2 the member was deleted. */
+static void unseen_member_plot(void)
+{
+	static const char all[] = "{\"verb\":\"promote\",\"all_volumes\":true," LOSSY "%s}";
+	follow_begin(LOOK_S);
+	change(AWAY, "POST", "/v1/schedules",
+	       "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 "
+	       "*\",\"is_group\":true,\"all_volumes\":true}");
+	source_make(0);
+	standby_await(0);
+	change(AWAY, "POST", "/v1/volumes", "{\"name\":\"late\",\"size_bytes\":1048576,\"replicas\":1}");
+	FOLLOWS(!reports(HOME, "Standby"));
+	if (scenario.variant == 2) {
+		change(AWAY, "DELETE", "/v1/volumes/late", "");
+		fiber_sleep(10 * NS_PER_S);
+	}
+	machine_kill(AWAY, 0);
+	objects_memory_faults(scenario.store)->refuse_one_in = scenario.variant == 1;
+	if (scenario.variant < 2)
+		EXPECT(ask(HOME, "POST", "/v1/recoveries", all, "") == 409 &&
+		       strstr(replied("message"), "such as late: it has no standby"));
+	EXPECT(ask(HOME, "POST", "/v1/recoveries", all,
+		   scenario.variant < 2 ? ",\"allow_partial\":true" : "") == 200);
+}
+
+TEST(a_member_without_a_backup_is_named_as_missing_even_without_the_target)
+{
+	scenario_play(unseen_member_plot, 3);
+}
+
+static int claim_ask(struct machine *site, const char *query)
+{
+	char path[120];
+	snprintf(path, sizeof(path), "/v1/targets/t/claim-source?standby=true&claim=%s", query);
+	return call(site, "GET", path, "%s", "");
+}
+
+static bool starts_empty(struct machine *site, const char *query)
+{
+	return claim_ask(site, query) == 200 && js_true(js_get(scenario.json, "starts_empty"));
+}
+
+static void claims_plot(void)
+{
+	follow_begin(LOOK_S);
+	change(AWAY, "PUT", "/v1/targets/t/standby", "{\"interval_s\":5}");
+	source_make(0);
+	change(AWAY, "PUT", SOURCE(0) "/claim", "{\"claim\":\"shop/db\"}");
+	change(AWAY, "POST", SOURCE(0) "/backups", "{\"name\":\"claimed\"}");
+	EXPECT(job_succeeds(AWAY));
+	AWAIT(shows(SOURCE(0), "shop/db"));
+	objects_memory_faults(scenario.store)->refuse_one_in = 1;
+	EXPECT(starts_empty(AWAY, "shop/new") && starts_empty(AWAY, "bank/new"));
+	EXPECT(claim_ask(AWAY, "shop/db") >= 400 && claim_ask(HOME, "shop/new") == 409);
+	objects_memory_faults(scenario.store)->refuse_one_in = 0;
+
+	/* However many claims of its own the passive site backs up, they do not make it the active one. */
+	change(HOME, "PATCH", "/v1/targets/t", "{\"is_read_only\":false}");
+	volume_make(MiB);
+	change(HOME, "PUT", VOLUME "/claim", "{\"claim\":\"own/metrics\"}");
+	EXPECT(backup_succeeds(HOME));
+	AWAIT(ask(AWAY, "GET", VOLUME, "%s", "") == 200 && *replied("claim"));
+	EXPECT(claim_ask(HOME, "bank/new") == 409 && strstr(replied("hint"), "restore.except"));
+	EXPECT(claim_ask(HOME, "bank/new&except=a/b,own/*") == 409 && strstr(replied("hint"), "promote"));
+	EXPECT(starts_empty(AWAY, "bank/new&except=a/b,own/*") && starts_empty(AWAY, "shop/new"));
+}
+
+TEST(only_the_active_site_starts_a_new_claim_empty_and_needs_no_target_for_that)
+{
+	scenario_play(claims_plot, 1);
+}
+
 static void schedule_changes_plot(void)
 {
 	static const char *const names[] = {"changed", "deleted", "edited", "working"};
@@ -1396,6 +1541,7 @@ static void schedule_changes_plot(void)
 		js_length(js_get(scenario.json, "volumes")) == 2);
 	volume_make(MiB);
 	change(HOME, "PATCH", "/v1/schedules/edited", "{\"keep_last\":20}");
+	EXPECT(ask(HOME, "PATCH", "/v1/schedules/edited", "{\"keep_last\":1,\"cron\":\"wrong\"}") == 400);
 
 	change(AWAY, "PATCH", "/v1/schedules/changed",
 	       "{\"cron\":\"5 0 29 2 "

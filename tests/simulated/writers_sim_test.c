@@ -486,7 +486,7 @@ TEST(a_first_write_and_a_revocation_that_meet_a_fault_at_any_step_leave_the_host
 
 /* ---- after another cluster has taken the volume over ---- */
 
-static void take_over(void)
+static void standby_make(void)
 {
 	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	must("POST", VOLUME "/backups", "{\"name\":\"one\",\"id\":\"" ID(b) "\"}");
@@ -497,8 +497,18 @@ static void take_over(void)
 	AWAIT(call(&w.other, "POST", "/v1/backups/v/restore",
 		   "{\"name\":\"v\",\"standby\":true,\"keep_id\":true,\"pool\":\"other\"}") == 201);
 	fiber_sleep(40 * NS_PER_S); /* the check after a backup reads the term too */
+}
+
+static void standby_promote(void)
+{
 	AWAIT(call(&w.other, "POST", VOLUME "/promote", "{\"accept_loss\":true}") == 200 &&
 	      *replied("ended"));
+}
+
+static void take_over(void)
+{
+	standby_make();
+	standby_promote();
 	const uint64_t promoted_ns = sim_now_ns(w.sim);
 	AWAIT(call(A, "GET", VOLUME, "%s", "") == 200 &&
 	      document_is(js_get(scenario.json, "status"), "reason", "TakenOver"));
@@ -521,7 +531,7 @@ static void superseded_plot(void)
 	EXPECT(!connects(&second) && !connects(&process));
 	EXPECT(call(A, "POST", VOLUME "/lease", "{\"node\":\"c\",\"shared\":true}") == 409 &&
 	       strcmp(replied("reason"), "VolumeTakenOver") == 0);
-	EXPECT(writes(&first) && writes(&idle));
+	EXPECT(writes(&first) && !writes(&idle));
 	disconnect(&idle, true);
 
 	fault_inject(scenario.variant & 1 ? KILL : RESTART, A);
@@ -572,6 +582,42 @@ static void holder_plot(void)
 TEST(after_a_take_over_a_lease_admits_its_holder_only_until_that_reboots)
 {
 	scenario_play(holder_plot, 2);
+}
+
+/* The site is without power when it is replaced, and its client starts with its daemons. In variant 1 it has a lease, and in 2 the target hangs. */
+static void power_returns_plot(void)
+{
+	hosts_make();
+	first = (struct host){.way = BY_OWN_ROUTE, .m = A};
+	const bool is_leased = scenario.variant == 1, hangs = scenario.variant == 2;
+	static const char lease[] = "{\"node\":\"a\",\"claim\":\"" ID(c) "\"%s%s%s}";
+	char token[UUID_TEXT_LEN + 1];
+	if (is_leased) {
+		AWAIT(call(A, "POST", VOLUME "/lease", lease, "", "", "") == 200);
+		first.token = document_uuid(scenario.json, "token");
+	}
+	standby_make();
+	machines_for_each (m)
+		machine_power_cut(m, 0);
+	standby_promote();
+	fiber_sleep(10 * NS_PER_S);
+	objects_memory_faults(scenario.store)->latency_max_ns = hangs ? 3600 * NS_PER_S : 100 * NS_PER_MS;
+	machines_for_each (m)
+		machine_start(m);
+	const uint64_t started_ns = sim_now_ns(w.sim);
+	AWAIT(A->node && node_facts(A->node));
+	if (is_leased)
+		AWAIT(call(A, "POST", VOLUME "/lease", lease, ",\"token\":\"",
+			   uuid_format(&first.token, token), "\"") == 200);
+	bool is_admitted = false;
+	for (; !is_admitted && sim_now_ns(w.sim) < started_ns + 15 * NS_PER_S; fiber_sleep(20 * NS_PER_MS))
+		is_admitted = returns_and_writes(&first);
+	EXPECT(is_admitted == hangs);
+}
+
+TEST(a_site_that_was_down_when_it_was_replaced_admits_no_writer_at_its_start_unless_the_target_hangs)
+{
+	scenario_play(power_returns_plot, 3);
 }
 
 static bool is_admitted_without_metastore(struct host *h)

@@ -962,19 +962,11 @@ static int incomplete_explain(struct work *w, const struct attach_record *r, con
 }
 
 /* NVMe cannot tell a host why it is refused. */
-static void missing_key_explain(struct work *w, const struct attach_record *r, const struct found *f)
+static void refusal_explain(struct work *w, const struct attach_record *r, const char *cause,
+			    const char *detail)
 {
-	snprintf(w->attach.why, sizeof(w->attach.why), "cannot attach %s: its node lacks master key %s",
-		 r->volume, js_path_text(f->volume.body, "encryption.master_key_id"));
+	snprintf(w->attach.why, sizeof(w->attach.why), "cannot attach %s: %s%s", r->volume, cause, detail);
 	snprintf(w->attach.hint, sizeof(w->attach.hint), "see 'oxbow volume why %s'", r->volume);
-}
-
-static void take_over_explain(struct work *w, const struct attach_record *r, const struct found *f)
-{
-	snprintf(w->attach.why, sizeof(w->attach.why), "cannot attach %s: cluster %s has taken it over",
-		 r->volume, js_path_text(f->volume.body, "take_over.cluster"));
-	snprintf(w->attach.hint, sizeof(w->attach.hint), "use it there; see 'oxbow volume why %s'",
-		 r->volume);
 }
 
 static int volume_make(struct work *w, struct attach_record *r, const char *owner)
@@ -1003,10 +995,11 @@ static int volume_make(struct work *w, struct attach_record *r, const char *owne
 		} else
 			err = any_way_make(w, &f, r, owner);
 		const bool is_refused = err && err != OXE_BUSY && r->by == ATTACH_BY_NVME && *r->host_nqn;
-		if (err && !is_snapshot(&f) && is_taken_over(f.volume.body))
-			take_over_explain(w, r, &f);
+		if (is_refused && !is_snapshot(&f) && is_taken_over(f.volume.body))
+			refusal_explain(w, r, js_path_text(f.volume.body, "status.message"), "");
 		else if (is_refused && js_true(js_path(f.volume.body, "encryption.is_key_missing")))
-			missing_key_explain(w, r, &f);
+			refusal_explain(w, r, "its node lacks master key ",
+					js_path_text(f.volume.body, "encryption.master_key_id"));
 		else if (is_refused && !*r->tls_key_file && !nvme_nqn_is_automatic(r->host_nqn))
 			tls_explain(w, r);
 	} else if (w->cli->values[OPT_AT] && (!f.volume.status || f.volume.status == 404) &&

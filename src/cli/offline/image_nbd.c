@@ -190,6 +190,11 @@ int engine_refusal(const struct engine *e)
 	return 0;
 }
 
+bool engines_bar(const struct engines *, const struct uuid *, const struct engine_client *)
+{
+	return false;
+}
+
 const char *engine_trouble(const struct engine *e)
 {
 	return NULL;

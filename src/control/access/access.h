@@ -191,6 +191,7 @@ struct node_leases {
 	bool follows_upgrade, have_clients_returned; /* node_writers_upgrade.c */
 	node_superseded_fn *superseded_find;	     /* node_superseded.c; both may be NULL */
 	struct js *superseded;
+	bool has_read_terms, follows_reboot; /* of this daemon */
 };
 
 struct node_forward {

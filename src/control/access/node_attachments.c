@@ -110,7 +110,7 @@ int node_attachment_want(struct node *n, const char *volume_ref, const char *nod
 	if (!err)
 		err = volume_attach_check(n, &a.volume_id, a.volume, why);
 	if (!err && !facts_attachment(&n->meta->facts, &a.volume_id, &a.node_id))
-		err = superseded_check(n, &a.volume_id, a.volume, why);
+		err = superseded_check(n, &a.volume_id, why);
 	if (err)
 		return err;
 	const struct fact_attachment *was = facts_attachment(&n->meta->facts, &a.volume_id, &a.node_id);

@@ -352,7 +352,7 @@ static int acquire_once(struct node *n, const struct uuid *volume_id, const stru
 	uint32_t stale = lease_is_served_here(n, volume_id) ? stale_holders(n, volume_id, &c) : 0;
 	struct lease next = was;
 	err = lease_acquire(&next, request, stale, rt_random_uuid(n->options.rt), &index);
-	if ((err == OXE_BUSY || next.serial != was.serial) && superseded_check(n, volume_id, name, why) != 0)
+	if ((err == OXE_BUSY || next.serial != was.serial) && superseded_check(n, volume_id, why) != 0)
 		return OXE_BUSY;
 	if (err == OXE_BUSY)
 		return held_by(n, volume_id, name, &c, index, why);
@@ -523,6 +523,7 @@ int node_lease_acquire(struct node *n, const struct uuid *volume_id, const char 
 		       const struct lease_request *request, struct lease_holder *out, struct node_why *why)
 {
 	struct lease_request filled = *request;
+	superseded_await(n, volume_id);
 	int err = node_ref ? holder_resolve(n, node_ref, NULL, &filled.holder.node_id, why) : 0;
 	if (!err)
 		err = former_user_check(n, volume_id, request, why);

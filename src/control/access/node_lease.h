@@ -60,15 +60,20 @@ void node_volumes_with_several_writers(struct node *n, struct id_list *out);
 /* False only while a cluster is being upgraded from a release without that rule (node_writers_upgrade.c). */
 bool node_refuses_second_writer(const struct node *n);
 
-/* ---- volumes that another cluster has taken over (node_superseded.c). Only the last call suspends ---- */
+/* ---- volumes that another cluster has taken over (node_superseded.c). Only node_superseded_keep suspends ---- */
 
-/* What is known of that, valid until the caller suspends; NULL: the volume is this cluster's. Its "boots" are node_holder_boots at that time. */
+/* What is known of that, valid until the caller suspends; NULL: the volume is this cluster's. Its "boots" are node_holder_boots at that time,
+ * with false for a node that had just rebooted. */
 typedef const struct js *node_superseded_fn(struct node *n, const struct uuid *volume_id);
 node_superseded_fn node_superseded;
 /* `find` answers from the records. */
 void node_superseded_source_set(struct node *n, node_superseded_fn *find);
 /* {NODE: BOOT} of the nodes that hold the volume's lease, for js_free. */
 struct js *node_holder_boots(struct node *n, const struct uuid *volume_id);
+/* Is this daemon the first since its machine has started? Known once the node has registered. */
+bool node_follows_reboot(const struct node *n);
+/* This daemon has asked the targets for take-overs, with whatever result. New writers wait briefly for that. */
+void node_superseded_were_read(struct node *n);
 /* The data directory has {VOLUME: answer} for the local volumes, which holds after a restart until the records have been read. */
 bool node_superseded_are_kept(const struct node *n, const struct js *volumes);
 /* Takes `volumes`. */

@@ -58,8 +58,9 @@ void writers_leaving_wait(struct node *n, const struct uuid *volume_id);
 /* ---- node_superseded.c ---- */
 
 /* Before a host gets a lease or a device. OXE_BUSY. Does not suspend. */
-OX_CHECKED int superseded_check(struct node *n, const struct uuid *volume_id, const char *name,
-				struct node_why *why);
+OX_CHECKED int superseded_check(struct node *n, const struct uuid *volume_id, struct node_why *why);
+/* Before a new writer is admitted. Suspends, but only in the daemon's first seconds. */
+void superseded_await(struct node *n, const struct uuid *volume_id);
 /* As `bars` in struct engine_lease_policy, whose ctx is the node. */
 bool superseded_bars(void *node, const struct uuid *volume_id, const struct engine_client *client);
 

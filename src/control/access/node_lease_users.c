@@ -98,6 +98,7 @@ int lease_user_token(void *node, const struct uuid *volume_id, uint32_t pid, str
 	fmutex_unlock(&n->access->leases.users_lock);
 	if (!uuid_is_nil(token))
 		return 0;
+	superseded_await(n, volume_id);
 	/* The primary may have granted it a moment ago. An outdated token is harmless, since the primary refuses it. But a client that is
 	 * wrongly told that the volume is read-only stays so. */
 	int err = node_lease_refresh(n, volume_id, &why);

@@ -246,7 +246,7 @@ int node_ublk_attach(struct node *n, const char *ref, const struct uuid *token, 
 		name_update(n, out);
 		return 0;
 	}
-	if (err == OXE_REVOKED && superseded_check(n, &id, ref, why) != 0)
+	if (err == OXE_REVOKED && superseded_check(n, &id, why) != 0)
 		return OXE_BUSY;
 	why_failed(why, err, "cannot attach \"%s\"", ref);
 	if (*out->message)

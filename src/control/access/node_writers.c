@@ -248,6 +248,9 @@ enum engine_writer writer_verdict(void *node, const struct uuid *volume_id,
 {
 	struct node *n = node;
 	const enum engine_writer verdict = verdict_as_known(n, volume_id, client);
+	/* It was connected before the take-over was known, but its first write would make it a new writer. */
+	if (verdict == ENGINE_WRITER_UNRECORDED && engines_bar(n->options.engines, volume_id, client))
+		return ENGINE_WRITER_SECOND;
 	return verdict == ENGINE_WRITER_SECOND && n->options.platform.meta_open && !node_facts(n)
 		       ? ENGINE_WRITER_UNRECORDED
 		       : verdict;
@@ -289,12 +292,15 @@ void writers_leaving_wait(struct node *n, const struct uuid *volume_id)
 void writer_refresh(void *node, const struct uuid *volume_id, const struct engine_client *client)
 {
 	struct node *n = node;
+	if (!writer_is_returning(n, volume_id, client))
+		superseded_await(n, volume_id);
 	if (writer_verdict(n, volume_id, client) < ENGINE_WRITER_SECOND && !node_superseded(n, volume_id))
 		return;
 	/* Through another node, the host may just have been forgotten, or the volume declared shared or taken back. */
 	if (node_records_wait(n) && node_meta_is_usable(n))
 		node_facts_catch_up(n);
-	if (!lease_is_served_here(n, volume_id) || lease_check(node_lease(n, volume_id), &client->token))
+	if (!lease_is_served_here(n, volume_id) || lease_check(node_lease(n, volume_id), &client->token) ||
+	    node_superseded(n, volume_id))
 		return;
 	const uint64_t since_ns = rt_now_ns(n->options.rt);
 	while (writer_verdict(n, volume_id, client) == ENGINE_WRITER_SECOND) {

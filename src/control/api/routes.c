@@ -712,7 +712,7 @@ const struct route api_routes[] = {
 	{"DELETE", "/v1/targets/{target}/standby", target_standby_delete, API_OPERATE, .statuses = "204 404"},
 	{"GET",    "/v1/targets/{target}/claim-source", target_claim_source_get, API_READ,
 	 .query = {{"claim", FIELD_TEXT, true}, {"before_s", FIELD_BYTES, false}, {"request_id", FIELD_UUID, false},
-		   {"standby", FIELD_BOOL, false}}, .statuses = "200 404 409"},
+		   {"standby", FIELD_BOOL, false}, {"except", FIELD_TEXT, false}}, .statuses = "200 404 409"},
 	{"GET",    "/v1/targets/{target}/claim-backup", target_claim_backup_get, API_READ,
 	 .query = {{"claim", FIELD_TEXT, true}, {"except_volume", FIELD_UUID, false}}, .statuses = "200 404"},
 	{"POST",   "/v1/volumes/{volume}/backups", volume_backups_create, API_OPERATE, ANY_NODE,

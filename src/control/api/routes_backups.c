@@ -4,8 +4,10 @@
 #include "control/api/routes_readers.h"
 #include "backup/repo/repo_point.h"
 #include "control/api/restored_cluster.h"
+#include "control/api/routes_schedules.h"
 #include "control/api/standby_follower.h"
 #include "control/backup/backup_claim.h"
+#include "control/backup/backup_inventory.h"
 #include "control/backup/backup_read.h"
 #include "control/backup/backup_roster.h"
 #include "control/backup/backup_schedules.h"
@@ -25,6 +27,7 @@ void api_backups_start(struct api *api, struct objects_factory *factory)
 	backups_start(api->backups, factory);
 	restores_start(api->restores);
 	backup_cluster_describer_set(api->backups, cluster_describe, api);
+	inventories_start(api->backups, schedules_coverage);
 	api->follower = follower_start(api);
 }
 
@@ -384,6 +387,7 @@ int target_claim_source_get(struct call *c)
 	const uint64_t before_s = u64_min(arg_number(c, "before_s", 0), UINT64_MAX / NS_PER_S);
 	const struct claim_query query = {.target = target,
 					  .claim = arg_text(c, "claim"),
+					  .except = arg_text(c, "except"),
 					  .is_standby = arg_bool(c, "standby"),
 					  .before_wall_ns = u64_or(before_s * NS_PER_S, UINT64_MAX),
 					  .request_id = arg_uuid_or_new(c, "request_id")};

@@ -9,7 +9,6 @@
 #include "control/api/routes_backups.h"
 #include "control/api/standby_follower.h"
 #include "control/csi_names.h"
-#include "control/restore/restore_plan.h"
 #include "control/restore/restore_promotion.h"
 
 #include <stdarg.h>
@@ -102,44 +101,21 @@ static int names_note(struct recovery *r, struct js *standby)
 	return 0;
 }
 
-/* Adds a refused row for each volume of the target that should have a standby, and has none. `notes` is from follower_look. */
-static void missing_add(struct recovery *r, const char *target, const struct js *notes)
+/* Adds a refused row for each volume that should have a standby, and has none. */
+static void missing_add(struct recovery *r, const struct js *missing)
 {
-	struct api *api = r->call->api;
-	const bool is_followed = follower_record(api->node, target);
-	struct node_why why = {};
-	struct js *plan = nullptr;
-	if (restore_plan(api->restores, &(struct plan_request){target, true}, &plan, &why) != 0 &&
-	    is_followed)
-		warn(r, "target %s may have volumes that lack a standby: %s", target, why.message);
-	for (size_t i = 0; i < js_length(js_get(plan, "volumes")); i++) {
-		const struct js *step = js_at(js_get(plan, "volumes"), i),
-				*note = js_get(js_get(notes, document_text(step, "original_id")), "note");
-		const char *name = document_text(step, "name");
-		if (js_get(step, "id") || document_is(step, "action", "skip"))
-			continue;
-		if (is_followed && js_true(js_get(step, "was_deleted_here"))) {
-			warn(r, "%s has no standby: it was deleted here", name);
-			continue;
-		}
-		if (is_followed) {
-			why_set(&why, OXE_BUSY, "it has no standby: %.400s",
-				*document_text(step, "note") ? document_text(step, "note")
-							     : document_text(note, "message"));
-			why_hint(&why, "%s", document_text(note, "hint"));
-		} else if (js_true(js_get(step, "is_handed_over"))) {
-			why_set(&why, OXE_BUSY, "it was handed over, but has no standby here");
-			why_hint(&why,
-				 "run 'oxbow backup restore --all --standby --target %s', and repeat the "
-				 "command",
-				 target);
-		} else {
-			continue;
-		}
+	for (size_t i = 0; i < js_length(missing); i++) {
+		const struct js *volume = js_at(missing, i);
+		const char *name = document_text(volume, "name"), *cause = document_text(volume, "message");
+		struct node_why why;
+		why_set(&why, OXE_BUSY, "it has no standby: %.400s", cause);
+		why_hint(&why, "%s", document_text(volume, "hint"));
 		why.reason = "NoStandby";
-		row_refuse(row_add(r, nullptr, name), OXE_BUSY, &why);
+		if (document_is(volume, "kind", "info"))
+			warn(r, "%s has no standby: %s", name, cause);
+		else
+			row_refuse(row_add(r, nullptr, name), OXE_BUSY, &why);
 	}
-	js_free(plan);
 }
 
 /* The standbys get their sources' present names, and a followed target's new volumes get standbys. */
@@ -149,17 +125,18 @@ static int standbys_refresh(struct recovery *r)
 	char target[POOL_NAME_MAX + 1] = "";
 	int err = 0;
 	for (const char *next; !err && (next = backup_target_next(c->api->backups, target));) {
-		struct js *notes = nullptr;
+		struct js *missing = nullptr;
 		snprintf(target, sizeof(target), "%s", next);
-		struct js *look = follower_look(c->api->follower, target, r->is_offline, &notes);
+		struct js *look =
+			follower_look(c->api->follower, target, r->is_offline, c->refs ? nullptr : &missing);
 		for (size_t i = 0; !err && i < js_length(js_get(look, "standbys")); i++)
 			err = names_note(r, js_at(js_get(look, "standbys"), i));
-		if (!err && !c->refs && !r->is_offline && !js_text(js_get(look, "target_error")))
-			missing_add(r, target, notes);
-		else if (!c->refs && !r->is_offline && follower_record(c->api->node, target))
+		missing_add(r, missing);
+		if (!c->refs && !r->is_offline && js_text(js_get(look, "target_error")) &&
+		    follower_record(c->api->node, target))
 			warn(r, "target %s may have volumes that lack a standby: %s", target,
 			     document_text(look, "target_error"));
-		js_free(notes);
+		js_free(missing);
 		js_free(look);
 	}
 	return err;

@@ -199,6 +199,36 @@ void schedules_walk(struct api *api, void (*fn)(void *ctx, const struct schedule
 	js_free(names);
 }
 
+struct js *schedules_coverage(struct node *n, const char *target)
+{
+	char id[UUID_TEXT_LEN + 1];
+	struct js *all = js_object();
+	struct schedule *s = mem_alloc(sizeof(*s));
+	struct scheduled_volume *volumes = nullptr;
+	size_t count = 0;
+	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
+	{
+		if (!document_is(d->value, "target", target) ||
+		    schedule_decode(d->name, d->value, d->revision, s) != 0 || s->is_paused)
+			continue;
+		volumes = volumes ?: scheduled_volumes(n, false, &count);
+		for (size_t i = 0; i < count; i++) {
+			const int64_t since_ms = schedule_selected_ms(n, s, &volumes[i]);
+			if (since_ms < 0)
+				continue;
+			if (!js_get(all, uuid_format(&volumes[i].id, id)))
+				js_set(all, id, js_object());
+			struct js *cover = js_object();
+			js_set_bool(cover, "is_group", s->is_group);
+			js_set_u64(cover, "since_ms", (uint64_t)since_ms);
+			js_set(js_get(all, id), document_text(d->value, "id"), cover);
+		}
+	}
+	free(volumes);
+	free(s);
+	return all;
+}
+
 static void name_taker_warn(void *ctx, const struct schedule *s, const struct scheduled_volume *v)
 {
 	struct call *c = ctx;
@@ -396,17 +426,26 @@ int schedules_create(struct call *c)
 	return schedule_change(c, arg_text(c, "name"), &id, SCHEDULE_CREATE);
 }
 
-int schedule_replace(struct call *c)
+static int replacement_store(struct call *c)
 {
 	const struct uuid id = rt_random_uuid(node_rt(c->api->node));
-	const int err = arg_is_set(c, "owner") ? 0 : follower_schedule_note(c, param(c, 0));
-	return err ?: schedule_change(c, param(c, 0), &id, SCHEDULE_REPLACE);
+	return schedule_change(c, param(c, 0), &id, SCHEDULE_REPLACE);
+}
+
+int schedule_replace(struct call *c)
+{
+	return arg_is_set(c, "owner") ? replacement_store(c)
+				      : follower_schedule_change(c, param(c, 0), replacement_store);
+}
+
+static int update_store(struct call *c)
+{
+	return schedule_change(c, param(c, 0), NULL, SCHEDULE_UPDATE);
 }
 
 int schedule_patch(struct call *c)
 {
-	return follower_schedule_note(c, param(c, 0))
-		       ?: schedule_change(c, param(c, 0), NULL, SCHEDULE_UPDATE);
+	return follower_schedule_change(c, param(c, 0), update_store);
 }
 
 int schedule_delete_call(struct call *c)

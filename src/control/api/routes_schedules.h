@@ -23,6 +23,9 @@ void scheduled_name_warn(struct call *c, const struct uuid *id, const char *pool
 /* The same for the volume that is the call's result. */
 void scheduled_result_warn(struct call *c);
 
+/* As an inventory_coverage_fn. */
+struct js *schedules_coverage(struct node *n, const char *target);
+
 /* Each schedule, sorted by name. `fn` may suspend. */
 void schedules_walk(struct api *api, void (*fn)(void *ctx, const struct schedule *s), void *ctx);
 

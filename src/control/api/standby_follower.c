@@ -20,6 +20,7 @@
 #define CALLER		  "oxbowd"
 #define RETRY_LOOKS_MAX	  10u /* between two attempts at a volume that was refused */
 #define NOTES_OF_KIND_MAX 20u
+#define NO_BACKUP	  "it has no complete backup yet"
 #define HAD_MAX		  (2 * SCHEDULES_MAX)
 
 struct follower {
@@ -176,9 +177,10 @@ static const struct js *source_entry(const struct look *l, const struct js *stan
 static char *state_describe(const struct look *l, const struct uuid *id, uint64_t digest)
 {
 	char text[UUID_TEXT_LEN + 1];
-	const struct js *standby = js_get(l->standbys, uuid_format(id, text));
+	const struct js *standby = js_get(l->standbys, uuid_format(id, text)),
+			*entry = source_entry(l, standby);
 	return mem_printf("%llx %s %s %d%d%d%d%d", (unsigned long long)digest, document_text(standby, "job"),
-			  document_text(standby, "name"), source_entry(l, standby) != NULL,
+			  document_text(standby, "name"), entry ? 1 + !js_get(entry, "name") : 0,
 			  job_volume_exists(l->node, id), history_is_standby(l->node, id),
 			  document_find_id(node_facts(l->node), DOCUMENT_RESTORE, id) != NULL,
 			  js_get(l->heirs, text) != NULL);
@@ -276,6 +278,15 @@ static int standby_make(const struct look *l, const struct js *step, struct node
 	return request_send(l, "POST", path, body, why);
 }
 
+/* `cause` NULL: a person has deleted it here. */
+static struct js *missing_new(const char *name, const char *cause, const char *hint)
+{
+	struct js *o = note_new(cause ? "no_standby" : "info",
+				mem_printf("%s", cause ?: "it was deleted here"), hint);
+	js_set_text(o, "name", name);
+	return o;
+}
+
 static void volume_follow(struct look *l, const struct js *step)
 {
 	const char *name = document_text(step, "name"), *id = document_text(step, "original_id");
@@ -285,6 +296,7 @@ static void volume_follow(struct look *l, const struct js *step)
 	uint64_t retry_looks = 0;
 	int status = 200;
 	js_unset(entry, "note");
+	js_unset(entry, "missing");
 	if (js_true(js_get(step, "was_deleted_here"))) {
 		note = note_new("info",
 				mem_printf("volume %s has no standby, because it was deleted here", name),
@@ -315,58 +327,61 @@ static void volume_follow(struct look *l, const struct js *step)
 	}
 	js_set_u64(entry, "failures", status >= 300 ? failures + 1 : 0);
 	js_set_u64(entry, "due_look", retry_looks ? document_u64(l->memory, "looks") + retry_looks : 0);
+	if (!js_get(step, "id") && !document_is(step, "action", "skip") && status != 201)
+		js_set(entry, "missing",
+		       missing_new(name,
+				   js_get(step, "was_deleted_here") ? nullptr
+				   : status >= 300		    ? why.message
+								    : NO_BACKUP,
+				   why.hint));
 	if (note)
 		js_set(entry, "note", note);
 }
 
+struct missing_search {
+	const struct look *look;
+	struct js *missing, *sources; /* {SITE: true} of the standbys here */
+};
+
+static bool source_site_add(void *ctx, const char *, struct js *standby)
+{
+	const struct missing_search *s = ctx;
+	js_set_bool(s->sources, document_text(source_entry(s->look, standby), "site"), true);
+	return true;
+}
+
+/* `entry` is the look's own, or else an inventory's. A cluster that is the source of no standby may be lost, and never back its volume up. */
+static bool missing_add(void *ctx, const char *text, struct js *entry)
+{
+	const struct missing_search *s = ctx;
+	struct uuid id;
+	if (uuid_parse(text, &id) != 0 || job_volume_exists(s->look->node, &id))
+		return true;
+	if (entry == js_get(s->look->volumes, text) && js_get(entry, "missing"))
+		js_push_also(s->missing, js_get(entry, "missing"));
+	else if (!js_get(s->look->volumes, text) && js_get(entry, "name") && js_get(entry, "schedules") &&
+		 js_get(s->sources, document_text(entry, "site")))
+		js_push(s->missing,
+			missing_new(js_text(js_get(entry, *document_text(entry, "claim") ? "claim" : "name")),
+				    NO_BACKUP, ""));
+	return true;
+}
+
+/* After a look that has read the target. Returns all that are missing, for js_free. */
+static struct js *missing_note(const struct look *l)
+{
+	struct missing_search s = {l, js_array(), js_object()};
+	js_walk(l->standbys, source_site_add, &s);
+	js_walk(l->volumes, missing_add, &s);
+	js_walk(js_get(l->others, "volumes"), missing_add, &s);
+	js_set(l->record, "missing", js_array());
+	for (size_t i = 0; i < js_length(s.missing); i++)
+		note_add(js_get(l->record, "missing"), js_copy(js_at(s.missing, i)));
+	js_free(s.sources);
+	return s.missing;
+}
+
 /* ---- names ---- */
-
-/* Keeps what is known of a standby's source in its job, where it outlasts the target and the leader. Takes `source`. */
-static void source_store(struct look *l, struct js *standby, struct js *source)
-{
-	const struct js *before = js_get(standby, "source");
-	const struct uuid job_id = document_uuid(standby, "job");
-	static const char *const members[] = {"name", "fate", "right"};
-	bool is_same = !js_get(standby, "has_news") &&
-		       !js_get(before, "is_from_inventory") == !js_get(source, "is_from_inventory");
-	for (size_t i = 0; i < ARRAY_COUNT(members); i++)
-		is_same &= strcmp(document_text(before, members[i]), document_text(source, members[i])) == 0;
-	if (is_same) {
-		js_free(source);
-		return;
-	}
-	js_unset(standby, "has_news");
-	js_set_also(standby, "source", source);
-	if (jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id, "source_now", source,
-			  &(struct node_why){0}) != 0)
-		js_unset(js_get(l->volumes, document_text(standby, "id")), "state");
-}
-
-/* What the plan says from the backups. An entry in the inventory knows the name better. */
-static void source_note(struct look *l, struct js *standby, const struct js *step)
-{
-	const char *heir = document_text(step, "name_passed_to"),
-		   *fate = js_true(js_get(step, "is_source_replaced"))	? "replaced"
-			   : js_true(js_get(step, "is_source_deleted")) ? "deleted"
-									: "";
-	struct js *source = js_copy(js_get(standby, "source"));
-	js_set_text(source, "fate", fate);
-	const struct js *entry = source_entry(l, standby);
-	const bool was_renamed = js_get(source, "is_from_inventory") &&
-				 !document_is(source, "name", document_text(step, "source_name"));
-	if (!entry || ((*fate || !js_get(entry, "name")) && !was_renamed)) {
-		if (js_get(step, "source_name"))
-			js_set_text(source, "name", document_text(step, "source_name"));
-		js_set_text(source, "as_of", document_text(step, "backup_created"));
-		/* Retention deletes the backups which show that two volumes had one name side by side. */
-		js_set_text(source, "right",
-			    *heir && (*fate || !js_get(js_get(standby, "namesakes"), heir)) ? "lost"
-			    : *heir || js_get(step, "is_name_shared")			    ? "shared"
-											    : "");
-		js_unset(source, "is_from_inventory");
-	}
-	source_store(l, standby, source);
-}
 
 static bool name_count(void *counts, const char *, struct js *entry)
 {
@@ -376,32 +391,74 @@ static bool name_count(void *counts, const char *, struct js *entry)
 	return true;
 }
 
-struct entry_following {
+struct following {
 	struct look *look;
-	struct js *name_counts;
+	struct js *steps, *name_counts; /* by id, of the volumes whose logs were read; in the inventories */
 };
 
-static bool entry_follow(void *ctx, const char *, struct js *standby)
+/* The "source_now" of a standby, for js_free. Its backups tell who has replaced it, but an entry in the inventory knows the name better. */
+static struct js *source_describe(const struct following *f, const struct js *standby, const struct js *entry)
 {
-	const struct entry_following *f = ctx;
-	struct look *l = f->look;
-	const struct js *entry = source_entry(l, standby);
-	const struct uuid id = document_uuid(standby, "id");
-	if (!entry || !history_is_standby(l->node, &id))
-		return true;
+	const struct js *step = js_get(f->steps, document_text(standby, "id"));
 	struct js *source = js_copy(js_get(standby, "source"));
-	const bool is_live = js_get(entry, "name") && !*document_text(source, "fate");
-	if (is_live && !*document_text(entry, "claim")) /* each cluster names a claim's volume itself */
+	const bool is_deleted =
+		js_true(js_get(step, "is_source_deleted")) || (entry && !js_get(entry, "name"));
+	if (step)
+		js_set_text(source, "fate",
+			    js_true(js_get(step, "is_source_replaced")) ? "replaced"
+			    : is_deleted				? "deleted"
+									: "");
+	const bool is_gone = is_deleted || *document_text(source, "fate"),
+		   was_renamed = js_get(source, "is_from_inventory") &&
+				 !document_is(source, "name", document_text(step, "source_name"));
+	if (step && (!entry || (is_gone && !was_renamed))) {
+		const char *heir = document_text(step, "name_passed_to");
+		if (js_get(step, "source_name"))
+			js_set_text(source, "name", document_text(step, "source_name"));
+		js_set_text(source, "as_of", document_text(step, "backup_created"));
+		/* Retention deletes the backups which show that two volumes had one name side by side. */
+		js_set_text(source, "right",
+			    *heir && (is_gone || !js_get(js_get(standby, "namesakes"), heir)) ? "lost"
+			    : *heir || js_get(step, "is_name_shared")			      ? "shared"
+											      : "");
+		js_unset(source, "is_from_inventory");
+	}
+	if (!entry)
+		return source;
+	if (!is_gone && !*document_text(entry, "claim")) /* each cluster names a claim's volume itself */
 		js_set_text(source, "name", document_text(entry, "name"));
 	const char *name = document_text(source, "name");
 	const bool has_rival = document_u64(f->name_counts, name) > document_is(entry, "name", name);
-	if (is_live || has_rival)
-		js_set_text(source, "right", !has_rival ? "" : is_live ? "shared" : "lost");
+	if (!is_gone || has_rival)
+		js_set_text(source, "right", !has_rival ? "" : is_gone ? "lost" : "shared");
 	js_set_bool(source, "is_from_inventory", true);
-	source_store(l, standby, source);
+	return source;
+}
+
+/* Keeps what is known of a standby's source in its job, where it outlasts the target and the leader, and follows its labels. */
+static bool source_follow(void *ctx, const char *text, struct js *standby)
+{
+	static const char *const members[] = {"name", "fate", "right"};
+	const struct following *f = ctx;
+	struct look *l = f->look;
+	const struct uuid id = document_uuid(standby, "id"), job_id = document_uuid(standby, "job");
+	const struct js *before = js_get(standby, "source"),
+			*entry = history_is_standby(l->node, &id) ? source_entry(l, standby) : nullptr;
+	if (!entry && !js_get(f->steps, text))
+		return true;
+	struct js *source = source_describe(f, standby, entry);
+	bool is_same = !js_get(standby, "has_news") &&
+		       !js_get(before, "is_from_inventory") == !js_get(source, "is_from_inventory");
+	for (size_t i = 0; i < ARRAY_COUNT(members); i++)
+		is_same &= document_is(before, members[i], document_text(source, members[i]));
+	js_unset(standby, "has_news");
+	js_set(standby, "source", source);
+	if (!is_same && jobs_spec_set(backups_jobs(l->follower->api->backups), &job_id, "source_now",
+				      js_copy(source), &(struct node_why){}) != 0)
+		js_unset(js_get(l->volumes, text), "state");
 	/* A change that fails, as for too many labels, is tried at each look. */
-	if (is_live && js_true(js_get(standby, "takes_labels")) && goes_on(l) &&
-	    history_is_standby(l->node, &id))
+	if (js_get(entry, "name") && !*document_text(source, "fate") &&
+	    js_true(js_get(standby, "takes_labels")) && goes_on(l) && history_is_standby(l->node, &id))
 		(void)!standby_labels_follow(l->node, &id, js_get(entry, "labels"), &(struct node_why){});
 	return goes_on(l);
 }
@@ -426,7 +483,8 @@ static bool name_follow(void *look, const char *text, struct js *standby)
 	/* A promotion's look, which has read more, may have renamed it during the leader's. */
 	if (!*name || !*source || (!l->is_asked && !document_is(standby, "name", name)) ||
 	    !history_is_standby(l->node, &id) ||
-	    (!stems_from(name, given, &id) && !stems_from(name, source, &id)))
+	    (!js_true(js_get(history_record(l->node, &id), "follows_name")) &&
+	     !stems_from(name, given, &id) && !stems_from(name, source, &id)))
 		return true;
 	const bool has_it = strcmp(name, source) == 0;
 	const bool gets_it =
@@ -440,8 +498,11 @@ static bool name_follow(void *look, const char *text, struct js *standby)
 	if (strcmp(name, wanted) != 0) {
 		struct js *body = js_object();
 		js_set_text(body, "name", wanted);
-		if (request_send(l, "PATCH", mem_printf("/v1/volumes/%s?all=true", text), body, &why) >=
-		    300) {
+		const int status =
+			request_send(l, "PATCH", mem_printf("/v1/volumes/%s?all=true", text), body, &why);
+		(void)!node_facts_catch_up(l->node); /* its primary has taken that for a person's choice */
+		(void)!history_note_name_follows(l->node, &id, &(struct node_why){});
+		if (status >= 300) {
 			js_set_text(standby, "error", why.message);
 			return goes_on(l);
 		}
@@ -492,15 +553,14 @@ static void standbys_gather(struct look *l)
 /* In the first round each leaves a name that is not its own, so that in the second each can take its own, also in a swap. */
 static void names_follow(struct look *l, const struct js *steps)
 {
-	for (size_t i = 0; i < js_length(steps) && goes_on(l); i++) {
-		struct js *standby = js_get(l->standbys, document_text(js_at(steps, i), "original_id"));
-		if (standby)
-			source_note(l, standby, js_at(steps, i));
-	}
-	struct entry_following following = {l, js_object()};
-	js_walk(js_get(l->others, "volumes"), name_count, following.name_counts);
-	js_walk(l->standbys, entry_follow, &following);
-	js_free(following.name_counts);
+	struct following f = {l, js_object(), js_object()};
+	for (size_t i = 0; i < js_length(steps); i++)
+		js_set_also(f.steps, document_text(js_at(steps, i), "original_id"), js_at(steps, i));
+	js_walk(js_get(l->others, "volumes"), name_count, f.name_counts);
+	if (goes_on(l))
+		js_walk(l->standbys, source_follow, &f);
+	js_free(f.steps);
+	js_free(f.name_counts);
 	for (int round = 0; round < 2 && goes_on(l); round++)
 		js_walk(l->standbys, name_follow, l);
 }
@@ -563,11 +623,13 @@ static bool schedule_is_at_work(const struct api *api, const char *name)
 	return is_at_work;
 }
 
-int follower_schedule_note(struct call *c, const char *ref)
+int follower_schedule_change(struct call *c, const char *ref, int (*change)(struct call *c))
 {
 	struct node *n = c->api->node;
 	struct schedule *s = mem_alloc(sizeof(*s));
+	struct js *before = nullptr;
 	int err = 0;
+	/* The choice comes first, or a look in between would undo the change. */
 	if (strcmp(c->request->caller->name, CALLER) != 0 && c->tidy_body &&
 	    schedule_get(c->api->schedules, ref, s, &(struct node_why){}) == 0) {
 		bool has_standby = false;
@@ -577,12 +639,17 @@ int follower_schedule_note(struct call *c, const char *ref)
 			has_standby |= uuid_parse(d->name, &id) == 0 && history_is_standby(n, &id);
 		}
 		const bool stays = has_standby && !schedule_is_at_work(c->api, s->name);
-		struct js *change = js_load(c->tidy_body, strlen(c->tidy_body));
-		err = backup_schedule_choice_note(n, s->name, change, stays, &c->why);
-		js_free(change);
+		struct js *fields = js_load(c->tidy_body, strlen(c->tidy_body));
+		before = backup_schedule_choices(n, &s->id, nullptr, false);
+		err = backup_schedule_choices_store(
+			n, &s->id, backup_schedule_choices(n, &s->id, fields, stays), &c->why);
+		js_free(fields);
 	}
+	if (!err && (err = change(c)) != 0 && err != OXE_INDOUBT && before)
+		(void)!backup_schedule_choices_store(n, &s->id, js_copy(before), &(struct node_why){});
+	js_free(before);
 	free(s);
-	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+	return err;
 }
 
 /* `site` is the inventory that names the set. Without it, a schedule that the set lacks may only have been lost. False: it is to be tried again. */
@@ -762,6 +829,7 @@ static void look_take(struct look *l)
 	} else {
 		js_set_also(l->memory, "volumes", l->volumes);
 		js_walk(l->volumes, note_gather, l->notes);
+		js_free(missing_note(l));
 		js_push_all(l->notes, js_get(l->record, "set_notes"));
 	}
 	js_set_also(l->record, "notes", l->notes);
@@ -801,7 +869,25 @@ static bool standby_keep(void *standbys, const char *id, struct js *standby)
 	return true;
 }
 
-struct js *follower_look(struct follower *f, const char *target, bool is_offline, struct js **volumes)
+/* Of a target that is not followed, a volume lacks a standby only if no cluster serves it. */
+static struct js *handed_over_list(const char *target, const struct js *steps)
+{
+	struct js *missing = js_array();
+	char *hint = mem_printf(
+		"run 'oxbow backup restore --all --standby --target %s', and repeat the command", target);
+	for (size_t i = 0; i < js_length(steps); i++) {
+		const struct js *step = js_at(steps, i);
+		if (js_true(js_get(step, "is_handed_over")) && !js_get(step, "id") &&
+		    !document_is(step, "action", "skip"))
+			js_push(missing,
+				missing_new(document_text(step, "name"),
+					    "it was handed over, but this cluster does not follow it", hint));
+	}
+	free(hint);
+	return missing;
+}
+
+struct js *follower_look(struct follower *f, const char *target, bool is_offline, struct js **missing)
 {
 	struct node *n = f->api->node;
 	const struct document *d = follower_record(n, target);
@@ -815,24 +901,30 @@ struct js *follower_look(struct follower *f, const char *target, bool is_offline
 	struct node_why why = {0};
 	snprintf(l.target, sizeof(l.target), "%s", target);
 	standbys_gather(&l);
-	const int err = is_offline		     ? OXE_NOTREADY
-			: d || js_length(l.standbys) ? plan_make(&l, &plan, &why)
-						     : 0;
+	const int err = is_offline				? OXE_NOTREADY
+			: d || missing || js_length(l.standbys) ? plan_make(&l, &plan, &why)
+								: 0;
 	volumes_follow(&l, js_get(plan, "volumes"));
 	struct js *earlier = js_copy(l.standbys);
 	(void)!node_facts_catch_up(n);
 	standbys_gather(&l); /* with the new ones, also the leader's */
 	js_walk(earlier, standby_keep, l.standbys);
 	names_follow(&l, js_get(plan, "volumes"));
+	struct js *lacking = !d	   ? handed_over_list(target, js_get(plan, "volumes"))
+			     : err ? js_array()
+				   : missing_note(&l);
+	if (err)
+		js_push_all(lacking, js_get(l.record, "missing"));
 	if (!err && js_get(l.record, "options")) {
 		set_follow(&l);
 		record_store(&l);
 	}
+	if (missing)
+		*missing = js_copy(lacking);
+	js_free(lacking);
 	js_walk(l.standbys, standby_list, list);
 	js_set(result, "standbys", list);
 	js_set_text(result, "target_error", err ? why.message : NULL);
-	if (volumes)
-		*volumes = js_copy(l.volumes);
 	js_free(earlier);
 	js_free(plan);
 	look_free(&l);

@@ -6,6 +6,7 @@
  *                        "options", "owner", "node"     of that PUT. Local volumes go to its node
  *                        "takes_settings"               it was an admin's
  *                        "notes": [{"kind", "message", "hint"}]      "no_standby", "source_deleted" or "info"
+ *                        "missing": [the same, and "name"]           volumes that lacked a standby at the last look
  *                        "schedules": {ID: true}        that this cluster has had, so that a deleted one stays deleted
  *                        "done_set", "set_notes"        the schedules and settings that it has brought last
  *                        "last_set", "site"             the set whose changes it has followed last, and whose inventory named it}
@@ -33,11 +34,11 @@ struct follower *follower_start(struct api *api);
 void follower_free(struct follower *f); /* after the node has stopped. NULL is harmless */
 /* NULL: that target is not followed. */
 const struct document *follower_record(const struct node *n, const char *target);
-/* Before a person's change of a schedule: what it sets at a passive site then stays against the other site's. Suspends. */
-OX_CHECKED int follower_schedule_note(struct call *c, const char *ref);
+/* Calls `change`, which changes that schedule. What a person sets at a passive site then stays against the other site's. Suspends. */
+OX_CHECKED int follower_schedule_change(struct call *c, const char *ref, int (*change)(struct call *c));
 /* Before a promotion, on any node: reads all volumes now, and gives the standbys their sources' names. A followed target's missing standbys are
  * made. Returns the reply to POST /v1/targets/{target}/standby/refresh. `is_offline`: it does not ask the target.
- * *volumes, unless that is NULL, is {ID: {"note" on why it has no standby}}, for js_free. */
-struct js *follower_look(struct follower *f, const char *target, bool is_offline, struct js **volumes);
+ * *missing, unless that is NULL, is as in the record, for js_free. Without the target it is what the last look has found. */
+struct js *follower_look(struct follower *f, const char *target, bool is_offline, struct js **missing);
 
 #endif

@@ -33,7 +33,6 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 	checks_start(b);
 	history_upkeep_start(b);
 	terms_start(b);
-	inventories_start(b);
 	tidying_start(b);
 }
 

@@ -10,9 +10,11 @@
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 #include "control/cluster/cluster.h"
+#include "control/csi_names.h"
 
 #define SURVEY_KEEP_NS	       (60 * NS_PER_S)
 #define SURVEY_INDEXED_KEEP_NS (3600 * NS_PER_S) /* the index has all that came since */
+#define ACTIVE_PATIENCE_NS     (3 * NS_PER_S)
 #define HEAD_BYTES	       2048u
 #define EXT4_MAGIC_OFFSET      1080
 
@@ -303,58 +305,85 @@ static void survivor_note(void *ctx, const struct node_rebuilt *v)
 	why_hint(s->why, "start all nodes, or see 'oxbow cluster rebuild-meta'");
 }
 
-/* One site's claims in a namespace, or in the whole cluster. */
-struct holding {
-	uint32_t term; /* the highest */
-	size_t count;
+/* The highest term among the claims that each site serves in a namespace, or in the whole cluster; 0: it serves none. */
+struct holdings {
+	uint32_t own, other;
+	bool is_of_namespace;
 };
 
-static void holding_add(struct holding *h, uint32_t term)
+static struct holdings holdings_of(struct node *n, const struct claim_query *q, bool is_of_namespace)
 {
-	h->term = (uint32_t)u64_max(h->term, u64_max(term, 1));
-	h->count++;
+	struct holdings h = {.is_of_namespace = is_of_namespace};
+	const struct fact_volume *f;
+	list_for_each (f, &node_facts(n)->volumes, link) {
+		if (!*f->claim || claim_is_listed(q->except, f->claim) ||
+		    (is_of_namespace && strncmp(f->claim, q->claim, strcspn(q->claim, "/") + 1) != 0))
+			continue;
+		const struct js *record = history_record(n, &f->id);
+		uint32_t *highest = &h.other, term;
+		struct term_loss loss;
+		if (record && history_is_standby(n, &f->id)) {
+			const struct js *job = document_find(node_facts(n), DOCUMENT_JOB,
+							     document_text(record, "standby_job"))
+						       ->value;
+			if (*document_text(js_get(js_get(job, "spec"), "source_now"), "fate"))
+				continue;
+			term = term_parse(document_text(js_get(job, "checkpoint"), "term")).number;
+		} else if (term_is_lost(n, &f->id, &loss)) {
+			term = loss.term.number;
+		} else if (history_has_target(record, q->target) &&
+			   !document_u64(record, "deleted_wall_ns")) {
+			highest = &h.own;
+			term = term_held(n, &f->id).number;
+		} else {
+			continue;
+		}
+		*highest = (uint32_t)u64_max(*highest, u64_max(term, 1));
+	}
+	return is_of_namespace && !h.own && !h.other ? holdings_of(n, q, false) : h;
 }
 
 /*
  * The same manifests are applied at both sites, so a new claim reaches the passive one before its first backup and its standby do. A volume
  * made for it there would keep the standby from it, and its backups would compete with the real ones.
  *
- * Both sites weigh the same claims, those in the target, so they agree: the site with the highest term is active, and then the one with more.
+ * A site is the active one if it serves all claims, or has the highest term, which only a person's promotion gives it.
  */
-static int passive_refuse(struct node *n, const char *target, const char *claim, struct node_why *why)
+static int passive_refuse(const struct holdings *h, struct node_why *why)
 {
-	const size_t space_len = strcspn(claim, "/") + 1;
-	const struct fact_volume *f;
-	bool has_namespace = false;
-	list_for_each (f, &node_facts(n)->volumes, link)
-		has_namespace |= strncmp(f->claim, claim, space_len) == 0;
-	struct holding own = {}, other = {};
-	list_for_each (f, &node_facts(n)->volumes, link) {
-		if (!*f->claim || (has_namespace && strncmp(f->claim, claim, space_len) != 0))
-			continue;
-		const struct js *record = history_record(n, &f->id);
-		struct term_loss loss;
-		if (record && history_is_standby(n, &f->id)) {
-			const struct js *job = document_find(node_facts(n), DOCUMENT_JOB,
-							     document_text(record, "standby_job"))
-						       ->value;
-			if (!*document_text(js_get(js_get(job, "spec"), "source_now"), "fate"))
-				holding_add(
-					&other,
-					term_parse(document_text(js_get(job, "checkpoint"), "term")).number);
-		} else if (term_is_lost(n, &f->id, &loss)) {
-			holding_add(&other, loss.term.number);
-		} else if (history_has_target(record, target) && !document_u64(record, "deleted_wall_ns")) {
-			holding_add(&own, term_held(n, &f->id).number);
-		}
-	}
-	if (own.term != other.term ? own.term > other.term : own.count >= other.count)
+	if (!h->other || h->own > h->other)
 		return 0;
+	const char *whose = h->is_of_namespace ? "its namespace" : "the cluster's claims";
+	if (h->own == h->other) {
+		why_set(why, OXE_BUSY,
+			"this site keeps standbys for some of %s and serves others, so neither site is the "
+			"active one",
+			h->is_of_namespace ? "its namespace's claims" : whose);
+		why_hint(why, "list the passive site's own claims in restore.except at both sites");
+		return OXE_BUSY;
+	}
 	why_set(why, OXE_BUSY,
-		"this site keeps standbys for %s, so its data is expected from the active site",
-		has_namespace ? "its namespace" : "the cluster's claims");
+		"this site keeps standbys for %s, so its data is expected from the active site", whose);
 	why_hint(why, "to make this site the active one, run 'oxbow volume promote --all'");
 	return OXE_BUSY;
+}
+
+/* The follower gives the active site a standby of each volume in the target that it lacks. So its own records show whether a claim is new. */
+static bool is_known_as_new(struct node *n, const struct claim_query *q)
+{
+	const struct document *following = document_find(node_facts(n), DOCUMENT_STANDBY, q->target);
+	const struct js *missing = js_get(following ? following->value : nullptr, "missing");
+	bool is_new = js_is_array(missing) && !document_element(missing, "kind", "no_standby") &&
+		      q->before_wall_ns == UINT64_MAX && !history_claim_holder(n, q->claim);
+	document_for_each(d, is_new ? node_facts(n) : nullptr, DOCUMENT_RESTORE)
+	{
+		struct uuid id;
+		if (document_is(d->value, "claim", q->claim) ||
+		    document_is(js_get(d->value, "source"), "claim", q->claim))
+			is_new &= uuid_parse(d->name, &id) == 0 && history_volume_was_deleted(n, &id) &&
+				  !term_is_lost(n, &id, nullptr);
+	}
+	return is_new;
 }
 
 /* Before the standbys of a followed target exist, passive_refuse has none to count. */
@@ -400,17 +429,25 @@ int backup_claim_find(struct backups *b, const struct claim_query *query, struct
 	*out = (struct claim_source){0};
 	/* Before the look for a recorded volume, so that one that is recovered in between is not missed. */
 	int err = backup_claim_survivor_check(b->node, query->claim, why);
-	char target[POOL_NAME_MAX + 1] = "";
-	if (!err && node_facts(b->node) &&
-	    backup_target_resolve(b, query->target, target, &(struct node_why){}) == 0)
-		err = passive_refuse(b->node, target, query->claim, why);
-	if (err)
+	const struct holdings h =
+		!err && node_facts(b->node) ? holdings_of(b->node, query, true) : (struct holdings){};
+	if (err || (err = passive_refuse(&h, why)) != 0)
 		return err;
 	const uint64_t asked_ns = first_asked_ns(&b->survey, &query->request_id, rt_now_ns(node_rt(b->node)));
-	err = target_visit(b, query->target, 0, &t, why);
-	if (err)
+	/* The target is asked first, because the follower's last look may be a minute old. */
+	const bool can_do_without = h.own && is_known_as_new(b->node, query);
+	err = target_visit(b, query->target, can_do_without ? ACTIVE_PATIENCE_NS : 0, &t, why);
+	if (!err)
+		err = backups_gather(t, query->claim, asked_ns, false, &all, why);
+	if (err && (!t || job_error_is_temporary(err)) && can_do_without) {
+		backup_list_free(&all);
+		target_leave(t);
+		return node_facts_catch_up(b->node) != 0 ? node_meta_away(b->node, why)
+		       : is_known_as_new(b->node, query) ? 0
+							 : err;
+	}
+	if (!t)
 		return err;
-	err = backups_gather(t, query->claim, asked_ns, false, &all, why);
 	/* Another node may have deleted the claim a moment ago. */
 	if (!err && (node_facts_catch_up(b->node) != 0 || !node_facts(b->node)))
 		err = node_meta_away(b->node, why);

@@ -2,7 +2,7 @@
  * backup_claim.h: the backup that a new Kubernetes claim is to be filled from.
  *
  * The answer "none" gives an application an empty volume, so it needs proof: the target was read, and has no backup of the claim, or only
- * those of a claim that was deleted. Every doubt is an error.
+ * those of a claim that was deleted. The active one of two sites knows that from its own records too. Every doubt is an error.
  *
  *   which reactor     the node's; it suspends and needs a big stack
  */
@@ -12,7 +12,8 @@
 #include "control/backup/backup.h"
 
 struct claim_query {
-	const char *target, *claim;
+	const char *target, *claim; /* the target by its name */
+	const char *except;	    /* the claims that each site has for itself, as for claim_is_listed */
 	uint64_t
 		before_wall_ns; /* what the target has from this time on is ignored; UINT64_MAX: nothing is */
 	struct uuid request_id; /* the same in repeats, which may then share one reading of the target */

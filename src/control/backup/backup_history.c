@@ -259,11 +259,22 @@ int history_note_standby(struct node *n, const struct job *job, struct node_why 
 	/* A restored metastore has forgotten the demotion, and with it which labels the other cluster went on from. */
 	if (js_length(js_get(record, "targets")) && labels_of(n, &job->volume_id))
 		js_set(record, "source_labels", js_copy(labels_of(n, &job->volume_id)));
+	if (document_is(job->spec, "backup", v.name) || js_length(js_get(record, "targets")))
+		js_set_bool(record, "follows_name", true);
 	if (js_true(js_get(job->spec, "keep_id"))) {
 		js_set_bool(record, "keeps_id", true);
 		js_set_uuid(record, "pool", v.ops->is_cluster_wide ? &(struct uuid){0} : &v.local.p->id);
 	}
 	return history_record_store(n, &job->volume_id, record, why);
+}
+
+int history_note_name_follows(struct node *n, const struct uuid *volume_id, struct node_why *why)
+{
+	if (!history_record(n, volume_id))
+		return 0;
+	struct js *record = history_record_edit(n, volume_id);
+	js_set_bool(record, "follows_name", true);
+	return history_record_store(n, volume_id, record, why);
 }
 
 int history_note_clone(struct node *n, const struct uuid *volume_id, const char *snapshot_ref,
@@ -375,10 +386,13 @@ int history_note_use(struct node *n, const char *volume_ref, struct node_why *wh
 	struct volume_ref v;
 	struct node_why ignored;
 	if (!node_facts(n) || volume_resolve(n, volume_ref, &v, &ignored) != 0 ||
-	    !is_unseen_claim(history_record(n, &v.id)))
+	    !(is_unseen_claim(history_record(n, &v.id)) ||
+	      (history_is_standby(n, &v.id) && history_record(n, &v.id))))
 		return 0;
 	struct js *record = history_record_edit(n, &v.id);
-	use_set(n, &v.id, record);
+	js_unset(record, "follows_name");
+	if (is_unseen_claim(record))
+		use_set(n, &v.id, record);
 	return history_record_store(n, &v.id, record, why);
 }
 

@@ -12,6 +12,7 @@
  *                        "source": {"target", "volume", "claim"}    of a restore, until the backup's claim is known to be in use again
  *                        "standby_job"                the last that made it a standby
  *                        "keeps_id"                   that was one of its own backups, so its deletion is remembered
+ *                        "follows_name"               no person has chosen its name as a standby. Absent: only the name tells
  *                        "source_labels"              those of its source that it has followed last, as a standby
  *                        "backup_labels"              the same of a backup, as that has them
  *                        "handed_over", "diverged"    the backup of its last demotion, and the snapshot that keeps it if it was passed over
@@ -40,6 +41,8 @@ OX_CHECKED int history_note_restore_into(struct node *n, const struct uuid *volu
 					 const struct backup_info *backup, struct node_why *why);
 /* Before that job is submitted. */
 OX_CHECKED int history_note_standby(struct node *n, const struct job *job, struct node_why *why);
+/* Until the standby is renamed, it takes its source's name whatever its own is. A restored metastore may not know where that came from. */
+OX_CHECKED int history_note_name_follows(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* After a clone was made. */
 OX_CHECKED int history_note_clone(struct node *n, const struct uuid *volume_id, const char *snapshot_ref,
 				  struct node_why *why);

@@ -371,27 +371,38 @@ static bool field_remove(void *chosen, const char *field, struct js *)
 	return true;
 }
 
-int backup_schedule_choice_note(struct node *n, const char *name, const struct js *change, bool stays,
-				struct node_why *why)
+struct js *backup_schedule_choices(const struct node *n, const struct uuid *id, const struct js *change,
+				   bool stays)
+{
+	const struct document *origins = document_find(node_facts(n), DOCUMENT_BACKGROUND, ORIGIN_NAME);
+	const struct js *known =
+		js_get(origins ? origins->value : nullptr, uuid_format(id, (char[UUID_TEXT_LEN + 1]){}));
+	struct js *chosen = js_is_object(known) ? js_copy(known) : js_object();
+	js_walk(change, stays ? field_add : field_remove, chosen);
+	js_unset(chosen, "volumes"); /* of which only changes are followed */
+	js_unset(chosen, "clear_volumes");
+	return chosen;
+}
+
+int backup_schedule_choices_store(struct node *n, const struct uuid *id, struct js *chosen,
+				  struct node_why *why)
 {
 	const struct document *origins = document_find(node_facts(n), DOCUMENT_BACKGROUND, ORIGIN_NAME);
 	struct js *all = js_object();
 	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
 	{
-		const char *id = document_text(d->value, "id");
-		const struct js *known = origins ? js_get(origins->value, id) : nullptr;
-		struct js *chosen = js_is_object(known) ? js_copy(known) : js_object();
-		if (strcmp(d->name, name) == 0)
-			js_walk(change, stays ? field_add : field_remove, chosen);
-		js_unset(chosen, "volumes"); /* of which only changes are followed */
-		js_unset(chosen, "clear_volumes");
-		if (js_length(chosen))
-			js_set_also(all, id, chosen);
-		js_free(chosen);
+		const struct uuid each_id = document_uuid(d->value, "id");
+		const char *text = document_text(d->value, "id");
+		struct js *each =
+			uuid_equal(&each_id, id) ? chosen : js_get(origins ? origins->value : nullptr, text);
+		if (js_length(each))
+			js_set_also(all, text, each);
 	}
-	if (origins || js_length(all))
-		return document_put(n, DOCUMENT_BACKGROUND, ORIGIN_NAME, all, origins ? origins->revision : 0,
-				    why);
+	js_free(chosen);
+	const int err = origins || js_length(all)
+				? document_put(n, DOCUMENT_BACKGROUND, ORIGIN_NAME, js_copy(all),
+					       origins ? origins->revision : 0, why)
+				: 0;
 	js_free(all);
-	return 0;
+	return err == OXE_DIFFERS ? OXE_NOTREADY : err;
 }

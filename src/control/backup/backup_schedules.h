@@ -32,12 +32,15 @@ OX_CHECKED int backup_schedules_load(struct target *target, const struct backup_
 /* The same by the set's id, which may be "". */
 OX_CHECKED int backup_schedules_read(struct target *target, const char *set, struct js **out,
 				     struct objects_why *why);
-/* Before a person changes a schedule: whether the fields of `change` stay against the other cluster's. */
-OX_CHECKED int backup_schedule_choice_note(struct node *n, const char *name, const struct js *change,
-					   bool stays, struct node_why *why);
+/* Takes `chosen`, which is from backup_schedule_choices. */
+OX_CHECKED int backup_schedule_choices_store(struct node *n, const struct uuid *id, struct js *chosen,
+					     struct node_why *why);
 
 /* ---- these do not suspend. A set may be NULL ---- */
 
+/* For js_free: the fields of that schedule which stay against the other cluster's, with or without those of `change`, which may be NULL. */
+struct js *backup_schedule_choices(const struct node *n, const struct uuid *id, const struct js *change,
+				   bool stays);
 /* Gives a reply to GET /v1/restore-plan its "schedules", and the set's "cluster" if it has one. */
 void backup_schedules_plan(struct backups *b, const struct js *saved, bool is_standby, struct js *plan);
 /* What makes this cluster's schedules equal those of the set `now`, for js_free: [{"name", "id", "action": "update" or "delete", "change": the

@@ -17,6 +17,7 @@
 #define REST_NS	    (15 * NS_PER_S)
 #define SOURCE_GONE "the backup that it was promoted at is gone, so another is being made"
 #define ERROR_SIZE  300
+#define SWAP_TRIES  8u
 
 /* ---- reading ---- */
 
@@ -106,6 +107,22 @@ static struct js *record_with_term(struct node *n, const struct uuid *volume_id,
 int term_take(struct node *n, const struct uuid *volume_id, const struct term *term, struct node_why *why)
 {
 	return history_record_store(n, volume_id, record_with_term(n, volume_id, term), why);
+}
+
+int term_recall(struct node *n, const struct uuid *volume_id, const char *target, const struct term *term,
+		struct node_why *why)
+{
+	struct js *record = record_with_term(n, volume_id, term), *targets = js_array();
+	js_push_all(targets, js_get(record, "targets"));
+	if (!js_has_text(targets, target))
+		js_push_text(targets, target);
+	js_set(record, "targets", targets);
+	if (term_parse(document_text(js_get(record, "taken"), "term")).number < term->number)
+		js_unset(record, "taken");
+	LOG_WARN("volume.term_recalled",
+		 "the metastore had forgotten that this cluster has promoted the volume",
+		 F_UUID("volume", volume_id), F_STR("target", target));
+	return history_record_store(n, volume_id, record, why);
 }
 
 static void take_over_name(struct repo_take_over *t)
@@ -207,22 +224,30 @@ static uint64_t term_began_ns(const struct backup_list *list, const struct term 
 	return 0;
 }
 
-static int loss_note(struct node *n, const struct uuid *volume_id, const struct term_loss *found,
-		     struct node_why *why)
+static bool is_new_loss(struct node *n, const struct uuid *volume_id, const struct term_loss *found)
 {
 	struct term_loss known;
 	const struct term own = term_held(n, volume_id);
-	const bool was_lost = term_is_lost(n, volume_id, &known);
 	/* A listing may be older than what is known, so only a promotion or a demotion ends a loss. */
-	if (term_may_write(&own, &found->term) || (was_lost && found->term.number <= known.term.number))
-		return 0;
+	if (term_may_write(&own, &found->term) ||
+	    (term_is_lost(n, volume_id, &known) && found->term.number <= known.term.number))
+		return false;
 	/* A standby has lost nothing, nor has a cluster that only reads these backups. */
-	if (!job_volume_exists(n, volume_id) || (!last_document(n, volume_id, found->target) &&
-						 !js_length(js_get(history_record(n, volume_id), "targets"))))
+	return job_volume_exists(n, volume_id) &&
+	       (last_document(n, volume_id, found->target) ||
+		js_length(js_get(history_record(n, volume_id), "targets")));
+}
+
+static int loss_note(struct node *n, const struct uuid *volume_id, const struct term_loss *found,
+		     struct node_why *why)
+{
+	if (!is_new_loss(n, volume_id, found))
 		return 0;
+	const bool was_lost = term_is_lost(n, volume_id, nullptr);
 	struct js *record = history_record_edit(n, volume_id), *taken = js_object();
 	js_set_text(taken, "target", found->target);
 	js_set_text(taken, "term", term_format(&found->term, (char[TERM_TEXT_SIZE]){0}));
+	js_set_text(taken, "cluster", found->term.cluster);
 	js_set_u64(taken, "wall_ns", found->wall_ns);
 	const struct js *boots = js_get(term_taken(n, volume_id), "boots");
 	js_set(taken, "boots", boots ? js_copy(boots) : node_holder_boots(n, volume_id));
@@ -248,8 +273,11 @@ static struct term_loss loss_of(const struct backup_target *t, const struct back
 int term_observe(struct backup_target *t, const struct uuid *volume_id, const struct backup_list *list,
 		 struct node_why *why)
 {
+	struct node *n = container_of(t, struct open_target, public)->backups->node;
 	const struct term_loss found = loss_of(t, list);
-	return loss_note(container_of(t, struct open_target, public)->backups->node, volume_id, &found, why);
+	if (is_new_loss(n, volume_id, &found))
+		(void)!inventory_terms_recall(t); /* or a later look ends the loss */
+	return loss_note(n, volume_id, &found, why);
 }
 
 int term_refresh(struct backups *b, const struct uuid *volume_id, struct node_why *why)
@@ -278,26 +306,27 @@ int term_refresh(struct backups *b, const struct uuid *volume_id, struct node_wh
 int term_refused(struct backup_target *target, const struct uuid *volume_id, int err, struct node_why *why)
 {
 	struct open_target *t = container_of(target, struct open_target, public);
-	char id[UUID_TEXT_LEN + 1];
+	char id[UUID_TEXT_LEN + 1], name[BACKUP_NAME_SIZE];
 	struct backup_list list;
-	struct volume_ref v;
 	struct node_why cause;
 	if (err != OXE_REVOKED)
 		return err;
 	err = catalog_list(t, uuid_format(volume_id, id), &list, &cause);
 	if (!err)
 		err = term_observe(target, volume_id, &list, &cause);
+	const struct term own = term_held(t->backups->node, volume_id), log = term_of_list(&list);
 	backup_list_free(&list);
+	if (!err && own.number > 1 && term_equal(&own, &log))
+		err = why_set(&cause, OXE_NOTREADY, "the metastore had forgotten the volume's promotion");
 	if (err) {
 		*why = cause;
 		return OXE_NOTREADY;
 	}
-	const char *name = volume_resolve(t->backups->node, id, &v, &cause) == 0 ? v.name : id;
 	cause = *why;
 	why_set(why, OXE_BUSY, "%s", cause.message);
 	why_hint(why,
 		 "only the cluster that has the volume now changes its backups; see 'oxbow status' for %s",
-		 name);
+		 *history_volume_name(t->backups->node, volume_id, name) ? name : id);
 	return OXE_BUSY;
 }
 
@@ -393,6 +422,37 @@ static void superseded_find(struct duty *duty)
 	js_free(volumes);
 }
 
+/* The clients of a machine that has just started are new, even if the loss was noted with its new boot. */
+void terms_first_read_end(struct node *n)
+{
+	char own[UUID_TEXT_LEN + 1];
+	struct id_list held = {};
+	uuid_format(node_id(n), own);
+	if (node_follows_reboot(n) && document_count(node_facts(n), DOCUMENT_RESTORE))
+		(void)!node_facts_catch_up(n);
+	document_for_each(d, node_follows_reboot(n) ? node_facts(n) : nullptr, DOCUMENT_RESTORE)
+	{
+		struct uuid id;
+		if (js_text(js_get(js_get(js_get(d->value, "taken"), "boots"), own)) &&
+		    uuid_parse(d->name, &id) == 0)
+			id_push(&held, &id);
+	}
+	for (const struct uuid *id = held.ids; id < held.ids + held.count; id++) {
+		int err = OXE_NOTREADY;
+		for (unsigned i = 0;
+		     err == OXE_NOTREADY && i < SWAP_TRIES && js_get(term_taken(n, id), "boots"); i++) {
+			struct js *record = history_record_edit(n, id), *taken = js_copy(term_taken(n, id)),
+				  *boots = js_copy(js_get(taken, "boots"));
+			js_set_bool(boots, own, false);
+			js_set(taken, "boots", boots);
+			js_set(record, "taken", taken);
+			err = history_record_store(n, id, record, &(struct node_why){});
+		}
+	}
+	free(held.ids);
+	node_superseded_were_read(n);
+}
+
 /* ---- another of the primary's: the backup that takes the place of a promotion's record ---- */
 
 static bool needs_backup(struct node *n, const struct uuid *volume_id, const char **target)
@@ -462,6 +522,11 @@ int terms_read(struct backup_target *t, const struct id_list *volumes)
 	struct reading r = {container_of(t, struct open_target, public)->backups->node, t, volumes,
 			    mem_zalloc((volumes->count + 1) * sizeof(*r.found))};
 	int err = parallel_run(volumes->count, READ_WIDTH, term_read, &r, &(struct objects_why){""});
+	bool has_loss = false;
+	for (size_t i = 0; i < volumes->count; i++)
+		has_loss |= is_new_loss(r.node, &volumes->ids[i], &r.found[i]);
+	if (has_loss)
+		(void)!inventory_terms_recall(t); /* or a later look ends the loss */
 	for (size_t i = 0; i < volumes->count; i++) {
 		const int note_err = loss_note(r.node, &volumes->ids[i], &r.found[i], &(struct node_why){});
 		err = err ?: note_err;

@@ -7,7 +7,7 @@
  *     "take_over": {"target", "id", "source", "source_created_ms", "content", "wall_ns", "point_ms", "error"}
  *                                                       a promotion's record, until the target has it
  *     "promoted_ms"                                     the time of the last one. Schedules cover the volume from then on
- *     "taken": {"target", "term", "wall_ns", "later_bytes", "boots"}
+ *     "taken": {"target", "term", "cluster", "wall_ns", "later_bytes", "boots"}
  *                                                       that target's log has a term that excludes this cluster's
  *
  * The leader stores the records that are due, and reads the term of each volume with backups once after its start. Later it learns of a
@@ -51,7 +51,12 @@ struct js *term_show(struct node *n, const struct uuid *volume_id);
 /* The volume's next backup takes it over. */
 OX_CHECKED int term_take(struct node *n, const struct uuid *volume_id, const struct term *term,
 			 struct node_why *why);
-/* The same by a promotion's record, which term_announce stores. This chooses its id and name. */
+/* This cluster has held that term before its metastore was restored. */
+OX_CHECKED int term_recall(struct node *n, const struct uuid *volume_id, const char *target,
+			   const struct term *term, struct node_why *why);
+/* After this daemon's first look at the inventories: lets new writers be judged. */
+void terms_first_read_end(struct node *n);
+/* As term_take, by a promotion's record, which term_announce stores. This chooses its id and name. */
 OX_CHECKED int term_take_over(struct node *n, const struct uuid *volume_id, const char *target,
 			      struct repo_take_over *record, struct node_why *why);
 /* 0 also if no record is due, or none ever can be stored. The primary then makes a backup instead. */

@@ -316,6 +316,7 @@ static int node_register(struct node *n)
 		is.stopping_lease = n->cluster->lease;
 	is.is_upgrading = was && !n->access->leases.have_clients_returned &&
 			  (was->is_upgrading || !release_has(was->release, FEATURE_SAFE_DEFAULTS));
+	n->access->leases.follows_reboot |= was && !uuid_equal(&was->boot_id, &is.boot_id);
 	if (!node_differs(was, &is))
 		return 0;
 	if (!was)

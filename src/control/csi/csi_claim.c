@@ -1,6 +1,8 @@
 /* csi_claim.c: see csi_claim.h. The daemon chooses the backup (control/backup/backup_claim.h), and this checks that it fits the claim. */
 #include "control/csi/csi_claim.h"
 
+static constexpr size_t EXCEPT_MAX_BYTES = 300; /* of a text in a query */
+
 struct csi_restore_settings csi_restore_settings;
 
 /* Velero's data mover restores into a claim in its own namespace, with a name whose end Kubernetes has generated. */
@@ -25,16 +27,10 @@ const char *csi_claim_of(struct csi_call *c, const Csi__CreateVolumeRequest *q)
 		return NULL;
 	}
 	const char *claim = csi_text(c, "%s/%s", space, name);
-	if (claim_is_populators(claim) || is_data_movers(space, name))
-		return NULL;
-	char *rest,
-		*patterns = csi_text(c, "%s", csi_restore_settings.except ? csi_restore_settings.except : "");
-	for (char *pattern = strtok_r(patterns, ",", &rest); pattern; pattern = strtok_r(NULL, ",", &rest)) {
-		const size_t last = strlen(pattern) - 1;
-		if (pattern[last] == '*' ? strncmp(pattern, claim, last) == 0 : strcmp(pattern, claim) == 0)
-			return NULL;
-	}
-	return claim;
+	return claim_is_populators(claim) || is_data_movers(space, name) ||
+			       claim_is_listed(csi_restore_settings.except ?: "", claim)
+		       ? NULL
+		       : claim;
 }
 
 /* A node would refuse most of this too. But by then the claim is bound, and deleting it to correct it would count as giving up its data. */
@@ -97,12 +93,16 @@ const struct js *csi_claim_backup(struct csi_call *c, const char *claim, const C
 			c, CSI_PRECONDITION,
 			"the backups of a local volume (replicas: 0) do not name its claim; use replicas: 1");
 	const struct uuid request_id = csi_id_of("volume", q->name);
+	char *except = csi_text(c, "%s", csi_restore_settings.except ?: "");
+	while (strlen(except) > EXCEPT_MAX_BYTES) /* a claim that is left out can only make this one wait */
+		*(strrchr(except, ',') ?: except) = '\0';
 	const struct js *answer = csi_ask(
 		c, "GET",
-		csi_text(c, "/v1/targets/%s/claim-source?claim=%s&before_s=%llu&request_id=%s%s",
+		csi_text(c, "/v1/targets/%s/claim-source?claim=%s&before_s=%llu&request_id=%s%s%s%s",
 			 csi_escape(c, csi_restore_settings.target), csi_escape(c, claim),
 			 (unsigned long long)csi_restore_settings.before_s, csi_uuid_text(c, &request_id),
-			 csi_restore_settings.is_standby ? "&standby=true" : ""),
+			 csi_restore_settings.is_standby ? "&standby=true" : "", *except ? "&except=" : "",
+			 csi_escape(c, except)),
 		NULL);
 	const struct js *backup = js_get(answer, "backup");
 	if (js_true(js_get(answer, "starts_empty")))

@@ -621,6 +621,11 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	}
 	if (err)
 		return err;
+	struct standby_snapshot applied;
+	if (request->mode == RESTORE_STANDBY && !js_get(history_record(r->node, &io.id), "standby_job") &&
+	    standby_snapshot_find(r->node, &io.id, &applied, why) == 0 && !uuid_is_nil(&applied.id) &&
+	    (err = history_note_name_follows(r->node, &io.id, why)) != 0) /* the metastore has forgotten it */
+		return err;
 	if (request->keeps_id)
 		restore_claim_follow(r, &io.id, &source->info);
 	struct job job = job_for(request, source, &io);

@@ -244,7 +244,14 @@ int nbd_export_open(struct nbd_conn *c, const char *name_and_token, struct engin
 		c->reconnects_by_itself && !client.uses_node_lease && client.pid && !client.host.is_anonymous;
 	if (!err && engine_refusal(*out) && !is_to_fail)
 		err = OXE_REVOKED;
-	if (err == OXE_REVOKED && client.uses_node_lease)
+	/* A client can tell its user nothing about an export that is read-only. */
+	client.host.is_set = true;
+	if (!err && engine_is_read_only(*out) && !engine_info(*out)->read_only &&
+	    engines_bar(c->server->engines, &engine_info(*out)->id, &client)) {
+		err = OXE_PERM;
+		snprintf(c->refusal, sizeof(c->refusal),
+			 "another cluster has taken the volume over; see 'oxbow volume why'");
+	} else if (err == OXE_REVOKED && client.uses_node_lease)
 		snprintf(c->refusal, sizeof(c->refusal),
 			 "this process has used a lease on the volume that has ended; restart it");
 	else if (err == OXE_REVOKED && client.pid && !client.host.is_anonymous)
