@@ -30,8 +30,7 @@ enum {
 struct options {
 	uint64_t first_seed, last_seed, only_state, for_s;
 	uint32_t states, workers, mutant, node_count, volume_count;
-	bool mutants, rare, keep_going, print_hash, cluster, wire, decay, nodes, sites, strict, twice, tell,
-		learn;
+	bool mutants, rare, keep_going, print_hash, cluster, wire, decay, nodes, sites, twice, tell, learn;
 	const char *
 		checker; /* of nodes and sites: only failures that begin like this, up to its colon, count; NULL: all */
 	const char *hints;  /* file; NULL: none */
@@ -52,7 +51,7 @@ struct shared {
 	_Atomic uint64_t next_seed, seeds, states, points, writes, steps, failures, failed_seed;
 	_Atomic uint64_t requests, kills, engines, rollbacks, grants, helps, virtual_ms; /* of clusters */
 	_Atomic uint64_t api_calls, faults, causes_named, undetectable;			 /* of whole nodes */
-	_Atomic uint64_t promotions, restores, known_faults[KNOWN_FAULTS_MAX];		 /* of sites */
+	_Atomic uint64_t promotions, restores;						 /* of sites */
 	_Atomic bool stop;
 	char failure[400];
 	struct worker workers[WORKERS_MAX];

@@ -36,7 +36,6 @@ static void usage(FILE *out)
 		"  --node-count N  with --nodes: this many nodes (3 to 5, by the seed)\n"
 		"  --volumes N     with --nodes: this many volumes with clients (2 or 3, by the seed)\n"
 		"  --sites         simulate two clusters and a backup target: restores and moves\n"
-		"  --strict        with --sites: the product's known faults fail a seed too\n"
 		"  --twice         with --nodes or --sites: run each seed twice, and compare the runs\n"
 		"  --decay         with --cluster: disks return wrong data in half of the seeds\n"
 		"  --import FILE   begin with one of the pools of format 3 in that file\n"
@@ -176,7 +175,6 @@ static const struct option_row {
 	{"wire", .flag = &options.wire},
 	{"nodes", .flag = &options.nodes},
 	{"sites", .flag = &options.sites},
-	{"strict", .flag = &options.strict},
 	{"node-count", .take = node_count_option},
 	{"volumes", .take = volumes_option},
 	{"twice", .flag = &options.twice},
@@ -244,8 +242,6 @@ void options_parse(int argc, char **argv)
 		mistake("--node-count and --volumes need --nodes");
 	if (options.twice && !options.nodes && !options.sites)
 		mistake("--twice needs --nodes or --sites");
-	if (options.strict && !options.sites)
-		mistake("--strict needs --sites");
 	if (options.import && (options.cluster || options.nodes || narrow_active))
 		mistake("--import cannot be combined with --cluster, --nodes or --narrow");
 	if (options.decay && !options.cluster)

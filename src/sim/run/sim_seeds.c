@@ -72,8 +72,6 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		fprintf(out, " --node-count %u", options.node_count);
 	if (options.volume_count)
 		fprintf(out, " --volumes %u", options.volume_count);
-	if (options.strict)
-		fprintf(out, " --strict");
 	if (options.nodes || options.sites)
 		fprintf(out, " --%s%s --tell", options.sites ? "sites" : "nodes",
 			options.twice ? " --twice" : "");
@@ -220,7 +218,7 @@ static bool nodes_seed_run(uint64_t seed)
 static bool sites_seed_run(uint64_t seed)
 {
 	struct sites_report report, again;
-	const struct sites_spec spec = {seed, options.strict, options.tell ? tell : nullptr};
+	const struct sites_spec spec = {seed, options.tell ? tell : nullptr};
 	note_progress(seed, 0);
 	bool ok = sites_run(&spec, &report);
 	if (ok && options.twice && (!sites_run(&spec, &again) || again.hash != report.hash)) {
@@ -237,8 +235,6 @@ static bool sites_seed_run(uint64_t seed)
 	shared->promotions += report.promotions;
 	shared->restores += report.restores;
 	shared->virtual_ms += report.virtual_ns / NS_PER_MS;
-	for (size_t i = 0; i < KNOWN_FAULTS_MAX; i++)
-		shared->known_faults[i] += report.known_faults >> i & 1;
 	print_hash(seed, report.hash);
 	if (!ok)
 		seed_failed(seed, report.what, nullptr, 0);
@@ -346,9 +342,6 @@ static void nodes_progress_print(uint64_t elapsed_s, bool final)
 
 static void sites_progress_print(uint64_t elapsed_s, bool final)
 {
-	for (size_t i = 0; final && !options.strict && sites_known_faults[i].check; i++)
-		printf("known fault, in %llu seeds: %s: %s\n", (unsigned long long)shared->known_faults[i],
-		       sites_known_faults[i].check, sites_known_faults[i].text);
 	printf("%s%llu seeds, %llu writes, %llu API calls, %llu faults, %llu promotions, %llu restores, "
 	       "%llu simulated s, %llu failures, %llu s%s",
 	       final ? "" : "\r", (unsigned long long)shared->seeds, (unsigned long long)shared->writes,

@@ -1,7 +1,7 @@
 # Two clusters and their backup target in the simulator: oxbow-sim --sites.
 sim_sites_dep = declare_dependency(dependencies: sim_nodes_dep,
   link_with: static_library('sim_sites',
-    'sites_calls.c', 'sites_clients.c', 'sites_edits.c', 'sites_faults.c', 'sites_known.c', 'sites_model.c', 'sites_moves.c',
+    'sites_calls.c', 'sites_clients.c', 'sites_edits.c', 'sites_faults.c', 'sites_model.c', 'sites_moves.c', 'sites_mutants.c',
     'sites_previews.c', 'sites_recovery.c', 'sites_restores.c', 'sites_run.c',
     include_directories: inc, c_args: untraced, dependencies: sim_nodes_deps))
 

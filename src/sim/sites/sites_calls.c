@@ -61,11 +61,9 @@ static bool request_send(const struct site *site, struct answer *a, const char *
 				break;
 			a->is_in_doubt = true;
 		}
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach("ends", "site %s keeps answering %s with %d: %s", site->name, request,
 			       a->status, document_text(a->json, "message"));
-			seed_end();
-		}
 	}
 	if (a->status >= 300 && !*document_text(a->json, "message"))
 		breach("named", "site %s refuses %s without a reason", site->name, request);
@@ -90,12 +88,10 @@ bool job_follow(const struct site *site, const struct volume *v, struct answer *
 	while (js_is_null(js_get(a->json, "ended"))) {
 		if (v->is_damaged && now_ns() > u64_max(since_ns, net.faults_end_ns) + DAMAGE_PATIENCE_NS)
 			break;
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach("ends", "the %s of %s at site %s is still %s: %s",
 			       document_text(a->json, "kind"), v->label, site->name,
 			       document_text(a->json, "state"), document_text(a->json, "message"));
-			seed_end();
-		}
 		/* A node that is cut off from the metastore may not know the job. */
 		ask(site, a, "GET /v1/jobs/%s", id);
 	}

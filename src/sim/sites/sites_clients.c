@@ -89,10 +89,8 @@ static uint32_t site_visit(const struct site *site, struct visit visit)
 static void visit_await(const struct copy *c)
 {
 	for (const uint64_t since_ns = now_ns(); c->is_visited;)
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach("ends", "a request to %s at site %s hangs", c->volume->label, c->site->name);
-			seed_end();
-		}
 }
 
 bool client_visit(struct copy *c, bool writes)
@@ -143,10 +141,8 @@ uint32_t export_state(const struct site *site, const struct volume *v, const cha
 {
 	uint32_t state;
 	for (const uint64_t since_ns = now_ns(); (state = export_state_now(site, v, id)) == NO_STATE;)
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach("done", "site %s does not serve %s, which it made from %s", site->name, id,
 			       v->label);
-			seed_end();
-		}
 	return state;
 }

@@ -12,7 +12,6 @@ static void set_up_check(bool is_done, const struct answer *a)
 	if (is_done)
 		return;
 	breach("setup", "a healthy site answers %d: %s", a->status, document_text(a->json, "message"));
-	seed_end();
 }
 
 static bool volume_make(struct site *site, bool is_grouped, struct answer *a)
@@ -71,11 +70,9 @@ void sites_set_up()
 		     &a);
 	volumes_for_each (v)
 		for (const uint64_t since_ns = now_ns(); !copy_follows(copy_at(v, first->other));)
-			if (!patience_lasts(since_ns)) {
+			if (!patience_lasts(since_ns))
 				breach("follows", "%s gets no standby, although nothing has failed",
 				       v->label);
-				seed_end();
-			}
 	volumes_for_each (v)
 		v->has_backup = true;
 	set_up_check(ask(&net.empty, &a, "%s", target), &a);
@@ -129,11 +126,9 @@ void order_delete(struct order *o)
 	client_detach(copy_at(v, o->site));
 	for (const uint64_t since_ns = now_ns();
 	     !ask(o->site, &a, "DELETE /v1/volumes/%s", v->id) && a.status != 404;)
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach("ends", "%s cannot be deleted: %s", v->label,
 			       document_text(a.json, "message"));
-			seed_end();
-		}
 }
 
 /* Sometimes to the first name of another volume, which is free if that was renamed or deleted. */

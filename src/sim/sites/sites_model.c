@@ -147,21 +147,16 @@ uint32_t model_state_of(const struct volume *v, const uint64_t cells[CELLS], con
 	breach("content", "%s of %s has the writes %lld, %lld, %lld and %lld, which it never had together",
 	       where, v->label, (long long)cells[0], (long long)cells[1], (long long)cells[2],
 	       (long long)cells[3]);
-	seed_end();
 }
 
 void model_served(struct copy *c, uint32_t state)
 {
-	if (c->service == CLOSED) {
+	if (c->service == CLOSED)
 		breach("closed", "site %s serves %s, which nobody has promoted there", c->site->name,
 		       c->volume->label);
-		seed_end();
-	}
-	if (state != c->state && state != c->in_doubt && !c->changing_since_ns) {
+	if (state != c->state && state != c->in_doubt && !c->changing_since_ns)
 		breach("served", "%s at site %s went from write %u to write %u without an order",
 		       c->volume->label, c->site->name, c->state, state);
-		seed_end();
-	}
 	if (c->changing_since_ns) {
 		tenures_end(c, NO_STATE);
 		tenure_begin(c, state, c->changing_since_ns);
@@ -273,6 +268,5 @@ void kept_check(const struct volume *v)
 		       "write %u to %s, which site %s acknowledged at %.3f s, is neither served nor in a "
 		       "snapshot diverged-*",
 		       number, v->label, s->writer->site->name, (double)s->acknowledged_ns / NS_PER_S);
-		return;
 	}
 }

@@ -186,10 +186,8 @@ static void report_check(struct part *p, const struct js *job, uint64_t begun_ns
 	struct volume *v = c->volume;
 	p->claim = (struct claim){"promotion", v, c->entered};
 	if (!js_time(js_get(result, "point"), &p->claim.wall_ns) &&
-	    !js_time(js_get(result, "backup_created"), &p->claim.wall_ns)) {
+	    !js_time(js_get(result, "backup_created"), &p->claim.wall_ns))
 		breach("undated", "the promotion of %s does not say of when its data is", v->label);
-		return;
-	}
 	p->outcome.wall_ns = p->claim.wall_ns;
 	if (p->claim.wall_ns < p->how.oldest_wall_ns && !p->outcome.has_lost_nothing)
 		breach("loss", "the promotion of %s gives data that is %.3f s older than was accepted",
@@ -288,11 +286,9 @@ static void promote_main(void *part)
 		const struct js *result = js_get(a.json, "result");
 		const bool has_lost_nothing = p->outcome.has_lost_nothing;
 		for (const uint64_t since_ns = now_ns(); c->entered == NO_STATE && !client_visit(c, false);)
-			if (!patience_lasts(since_ns)) {
+			if (!patience_lasts(since_ns))
 				breach("done", "%s is promoted at site %s, but not served", v->label,
 				       c->site->name);
-				seed_end();
-			}
 		net.report->promotions++;
 		v->has_backup = true;
 		/* Otherwise the answer may be that to an earlier request. */

@@ -11,7 +11,7 @@
  *     sites_edits.c      volumes, names, labels, schedules and backups
  *     sites_faults.c     machines, links, pools, clocks, the target and the metastores
  *     sites_recovery.c   what must hold once the faults are over
- *     sites_known.c      the faults that the product still has, and the planted ones
+ *     sites_mutants.c    the planted bugs
  */
 #ifndef OXBOW_SIM_SITES_PRIVATE_H
 #define OXBOW_SIM_SITES_PRIVATE_H
@@ -29,6 +29,21 @@ constexpr uint32_t CELLS = 4; /* the blocks of a volume that clients write */
 constexpr uint64_t CELL_STRIDE_BYTES = 64 * KiB;
 constexpr uint64_t NEVER = UINT64_MAX;
 constexpr uint32_t NO_STATE = UINT32_MAX;
+
+/* What only some seeds do. A failure names those that have happened. */
+enum circumstance {
+	WRONG_CLOCK = 1 << 0,
+	DAMAGED_OBJECT = 1 << 1,
+	RESTORED_METASTORE = 1 << 2,
+	REVERTED = 1 << 3, /* or restored into */
+	REGROUPED = 1 << 4,
+	SECOND_SCHEDULE = 1 << 5,
+	DELETED = 1 << 6,
+	RENAMED = 1 << 7,
+	FORCED = 1 << 8, /* a promotion without a hand-over */
+	FULL_POOL = 1 << 9,
+	SECOND_OPERATOR = 1 << 10,
+};
 
 struct site {
 	const char *name;
@@ -121,10 +136,8 @@ static inline struct copy *copy_other(const struct copy *c)
 
 /* ---- sites_run.c ---- */
 
-/* The check of that name has failed. Returns only if a known fault excuses it. */
-OX_PRINTF(2, 3) void breach(const char *check, const char *format, ...);
-/* After a breach that leaves nothing to go on with. */
-[[noreturn]] void seed_end();
+/* The check of that name has failed, which ends the seed. */
+[[noreturn]] OX_PRINTF(2, 3) void breach(const char *check, const char *format, ...);
 OX_PRINTF(1, 2) void story_tell(const char *format, ...);
 /* Whose process the caller is in, or nullptr. */
 struct machine *machine_running();

@@ -101,17 +101,13 @@ void drill()
 	for (const uint64_t since_ns = now_ns();
 	     active && (!ask(active->site, &a, "GET /v1/schedules/solo") ||
 			!ask(active->site, &a, "GET /v1/schedules/group"));)
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach("schedules", "the site that has taken %s over lacks its schedules", v->label);
-			return;
-		}
 	story_tell("drill of %s", v->label);
 	v->is_idle = false;
 	fiber_sleep(FRESH_NS + 10 * NS_PER_S);
-	if (!fresh_await(v, why)) {
+	if (!fresh_await(v, why))
 		breach("fresh", "the latest data of %s stays old or refused: %s", v->label, why);
-		return;
-	}
 	restore_all(0);
 	const char *role = v->grouped_ns != NEVER || v->was_regrouped ? ", a member of a group," : "";
 	/* With right clocks, a time means what it says. The first may fall between the two backups with which a chain begins. */
@@ -135,10 +131,8 @@ void drill()
 		volumes_for_each (other)
 			if (*role && other->is_damaged && strstr(why, "of the group"))
 				return;
-		if (attempt) {
+		if (attempt)
 			breach("window", "%s%s cannot be restored to a quiet time: %s", v->label, role, why);
-			return;
-		}
 	}
 }
 
@@ -274,13 +268,11 @@ static void volumes_gather(struct site *site)
 		}
 		if (!unsettled)
 			return;
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach(role_of(&unsettled->copies[site - net.sites]) == ABSENT ? "follows"
 										       : "settles",
 			       "%s cannot be brought to site %s: %s", unsettled->label, site->name,
 			       net.refusal);
-			seed_end();
-		}
 		volumes_demote(&leaving, site->other, false);
 		volumes_promote(&coming, site,
 				(struct promotion){.accepts_loss = round > 0, .is_alone = round > 1});
@@ -291,7 +283,7 @@ static void volumes_gather(struct site *site)
 /* ---- the passive site ---- */
 
 /* The check that fails, with the difference in `why`, or nullptr. */
-static const char *difference_find(const struct site *active, const char *excused, char why[static 400])
+static const char *difference_find(const struct site *active, char why[static 400])
 {
 	static const char *const of_schedule[] = {"cron",      "selector", "is_group",
 						  "keep_last", "every_s",  "is_paused"};
@@ -305,17 +297,14 @@ static const char *difference_find(const struct site *active, const char *excuse
 		ask(active, &here, "GET /v1/volumes/%s?home=true", v->id);
 		ask(active->other, &there, "GET /v1/volumes/%s?home=true", v->id);
 		subject = v->label;
-		if (!document_is(js_get(there.json, "restore"), "state", "following") &&
-		    !strstr(excused, "follows"))
+		if (!document_is(js_get(there.json, "restore"), "state", "following"))
 			check = "follows", member = "restore";
-		else if (!js_equal(js_get(here.json, "name"), js_get(there.json, "name")) &&
-			 !strstr(excused, "names"))
+		else if (!js_equal(js_get(here.json, "name"), js_get(there.json, "name")))
 			check = "names", member = "name";
-		else if (!js_equal(js_get(here.json, "labels"), js_get(there.json, "labels")) &&
-			 !strstr(excused, "labels"))
+		else if (!js_equal(js_get(here.json, "labels"), js_get(there.json, "labels")))
 			check = member = "labels";
 	}
-	for (size_t s = 0; s < ARRAY_COUNT(names) && !check && !strstr(excused, "schedules"); s++) {
+	for (size_t s = 0; s < ARRAY_COUNT(names) && !check; s++) {
 		subject = names[s];
 		const bool is_here = ask(active, &here, "GET /v1/schedules/%s", subject);
 		if (!ask(active->other, &there, "GET /v1/schedules/%s", subject) && !is_here)
@@ -338,16 +327,11 @@ static const char *difference_find(const struct site *active, const char *excuse
 
 static void passive_check(const struct site *active)
 {
-	char excused[64] = "", why[400];
+	char why[400];
 	const uint64_t since_ns = now_ns();
-	for (const char *check; (check = difference_find(active, excused, why));) {
-		if (now_ns() < since_ns + 300 * NS_PER_S) {
-			fiber_sleep(15 * NS_PER_S);
-			continue;
-		}
-		breach(check, "%s", why);
-		snprintf(excused + strlen(excused), sizeof(excused) - strlen(excused), "%s ", check);
-	}
+	for (const char *check; (check = difference_find(active, why)); fiber_sleep(15 * NS_PER_S))
+		if (now_ns() >= since_ns + 300 * NS_PER_S)
+			breach(check, "%s", why);
 }
 
 /* ---- no write is missing ---- */
@@ -402,16 +386,12 @@ void end_check()
 	struct order all = all_volumes();
 	all.route = (enum route)world_chance(AS_ALL + 1);
 	if (volumes_demote(&all, site, false) < all.count ||
-	    volumes_promote(&all, site->other, (struct promotion){}) < all.count) {
+	    volumes_promote(&all, site->other, (struct promotion){}) < all.count)
 		breach("move", "a planned move between healthy sites is refused: %s", net.refusal);
-		seed_end();
-	}
 	volumes_for_each (v) {
 		for (const uint64_t since_ns = now_ns(); v->exists && !copy_follows(copy_at(v, site));)
-			if (!patience_lasts(since_ns)) {
+			if (!patience_lasts(since_ns))
 				breach("follows", "%s does not follow after a planned move", v->label);
-				break;
-			}
 		if (!v->exists)
 			continue;
 		client_detach(copy_at(v, site->other));

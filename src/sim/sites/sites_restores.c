@@ -65,11 +65,9 @@ static bool scratch_restore(const struct site *site, struct volume *v, const cha
 	if (is_done || a.is_in_doubt)
 		for (const uint64_t since_ns = now_ns();
 		     !ask(site, &a, "DELETE /v1/volumes/%s?purge=true", id) && a.status != 404;)
-			if (!patience_lasts(since_ns)) {
+			if (!patience_lasts(since_ns))
 				breach("ends", "a restored volume cannot be deleted: %s",
 				       document_text(a.json, "message"));
-				seed_end();
-			}
 	return is_done;
 }
 
@@ -97,11 +95,9 @@ void order_restore(struct order *o)
 static void change_end(struct copy *c, uint32_t state_before)
 {
 	for (const uint64_t since_ns = now_ns(); !client_visit(c, false);)
-		if (!patience_lasts(since_ns)) {
+		if (!patience_lasts(since_ns))
 			breach("done", "%s at site %s is not served after it went back", c->volume->label,
 			       c->site->name);
-			seed_end();
-		}
 	if (c->state != state_before)
 		model_release(state_before);
 	c->is_detached = false;

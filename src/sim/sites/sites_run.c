@@ -26,13 +26,6 @@ void story_tell(const char *format, ...)
 	net.spec->tell(line);
 }
 
-void seed_end()
-{
-	w.is_done = true;
-	for (;;)
-		fiber_park();
-}
-
 void breach(const char *check, const char *format, ...)
 {
 	static const char *const circumstances[] = {"WRONG_CLOCK", "DAMAGED_OBJECT", "RESTORED_METASTORE",
@@ -46,12 +39,6 @@ void breach(const char *check, const char *format, ...)
 	vsnprintf(what + len, sizeof(what) - (size_t)len, format, args);
 	va_end(args);
 	story_tell("BREACH of %s", what);
-	for (const struct known_fault *k = sites_known_faults; k->check && !net.spec->is_strict; k++)
-		if (strcmp(k->check, check) == 0 && strstr(what, k->says) &&
-		    (net.met & k->needs) == k->needs) {
-			net.report->known_faults |= 1u << (k - sites_known_faults);
-			return;
-		}
 	if (!w.is_done) {
 		char met[160] = "";
 		for (size_t i = 0; i < ARRAY_COUNT(circumstances); i++)
@@ -62,7 +49,9 @@ void breach(const char *check, const char *format, ...)
 			 *met ? met : " nothing special");
 		net.has_failed = true;
 	}
-	seed_end();
+	w.is_done = true;
+	for (;;)
+		fiber_park();
 }
 
 /* ---- the nodes ---- */
@@ -196,7 +185,7 @@ static void director_main(void *)
 
 bool sites_run(const struct sites_spec *spec, struct sites_report *report)
 {
-	/* A seed has each circumstance with a chance of one quarter, so that a known fault leaves most seeds to the other checks. */
+	/* A seed has each circumstance with a chance of one quarter, so that most seeds reach the checks that it would suspend. */
 	const uint64_t bits = hash_u64(spec->seed);
 	*report = (struct sites_report){};
 	net = (struct sites_state){

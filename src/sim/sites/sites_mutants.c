@@ -1,12 +1,5 @@
-/* sites_known.c: the faults that the product still has, and the bugs that are planted in it. */
+/* sites_mutants.c: the bugs that are planted for this mode. */
 #include "sim/sites/sites_run.h"
-
-/* Remove a row with its fault. `oxbow-sim --sites` counts the seeds that met each, and --strict fails them. */
-const struct known_fault sites_known_faults[] = {
-	{"names", "", RESTORED_METASTORE, "a standby that was restarted keeps its old name"},
-	{},
-};
-static_assert(ARRAY_COUNT(sites_known_faults) <= KNOWN_FAULTS_MAX);
 
 /* A text begins with the check that must catch it. */
 const struct pool_mutant sites_mutants[] = {
