@@ -162,12 +162,12 @@ void order_regroup(struct order *o)
 		v->grouped_ns = now_ns();
 }
 
-/* Schedules are changed only at a site that has all volumes: otherwise neither site is the one that has to follow. */
+/* Schedules are changed only at a site that has all volumes, and was not replaced: otherwise neither site is the one that has to follow. */
 static bool has_all(const struct site *site)
 {
 	volumes_for_each (v)
-		if (v->exists &&
-		    (copy_at(v, site)->service != OPEN || copy_at(v, site->other)->service != CLOSED))
+		if (v->exists && (copy_at(v, site)->service != OPEN || copy_at(v, site)->may_be_replaced ||
+				  copy_at(v, site->other)->service != CLOSED))
 			return false;
 	return true;
 }
