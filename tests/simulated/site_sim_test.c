@@ -2367,6 +2367,24 @@ static void clock_move(struct machine *m, int64_t seconds)
 	sim_node_set_wall(m->sim_node, rt_wall_ns(m->rt) + (uint64_t)seconds * NS_PER_S);
 }
 
+static void repeat_after_step_plot(void)
+{
+	char job[UUID_TEXT_LEN + 1];
+	sites_begin();
+	planned_move(HOME, AWAY);
+	clock_move(AWAY, -600);
+	command_run(AWAY, VOLUME "/demote", "");
+	command_run(AWAY, VOLUME "/promote", "");
+	snprintf(job, sizeof(job), "%s", replied("id"));
+	command_run(AWAY, VOLUME "/promote", "");
+	EXPECT(strcmp(replied("id"), job) == 0);
+}
+
+TEST(a_repeat_gets_the_last_promotion_although_the_clock_was_set_back)
+{
+	scenario_play(repeat_after_step_plot, 1);
+}
+
 /* The source's clock is ten minutes fast. In variant 1 it is corrected before the site is lost. */
 static void fast_clock_plot(void)
 {

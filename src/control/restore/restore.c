@@ -78,7 +78,7 @@ bool restore_job_find(struct restores *r, const struct uuid *volume_id, struct j
 		if (!jobs_of_volume(r->jobs, volume_id, kinds[i], &job))
 			continue;
 		bool is_better = uuid_is_nil(&out->id) || !job_has_ended(&job) ||
-				 (job_has_ended(out) && job.created_wall_ns > out->created_wall_ns);
+				 (job_has_ended(out) && job.revision > out->revision);
 		job_clear(is_better ? out : &job);
 		if (is_better)
 			*out = job;
