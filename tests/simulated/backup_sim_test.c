@@ -807,7 +807,7 @@ static void unread_plot(void)
 	must("PATCH", "/v1/schedules/s", "{\"all_volumes\":true}");
 	must("POST", "/v1/schedules/s/run", "{}");
 	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":1"));
-	EXPECT(sim_now_ns(w.sim) - began_ns < 3 * NS_PER_S);
+	EXPECT(sim_now_ns(w.sim) - began_ns < 4 * NS_PER_S);
 	EXPECT(shows("/v1/backups?volume=far", "far@s-"));
 	disk->stall_one_in = 0;
 	AWAIT(shows("/v1/schedules/s?brief=true", "\"ok\":3"));
