@@ -152,7 +152,7 @@ export async function takeSecret(page: Page): Promise<string> {
 }
 
 /** Every view, with a text that shows when it has loaded. */
-export const viewsOf = (id: string): [string, string][] => [["", "Capacity"], ["volumes", "db"], [`volumes/${id}`, "deleting frees"], ["nodes?what-if=node-a", "If node-a is drained"], ["protection", "unprotected"], ["jobs", "No job is running"], ["history", "The forecast needs"], ["notifications", "There are no channels"], ["settings", "New volumes"], ["events", "snapshot created"]];
+export const viewsOf = (id: string, forecast = "The forecast needs"): [string, string][] => [["", "Capacity"], ["volumes", "db"], [`volumes/${id}`, "deleting frees"], ["nodes?what-if=node-a", "If node-a is drained"], ["protection", "unprotected"], ["jobs", "No job is running"], ["history", forecast], ["notifications", "There are no channels"], ["settings", "New volumes"], ["events", "snapshot created"]];
 
 export async function populate({ nodes: [a] }: World): Promise<string> {
   await a.shell("oxbow volume create db --size 1G --replicas 3 --label tier=db; oxbow snapshot create db first; oxbow volume create scratch --size 1G --pool ssd1");

@@ -87,7 +87,7 @@ export const tests: Tests = {
       assert.deepEqual(await violations(page), []);
       await page.goto(await b.link());
       await page.getByRole("navigation", { name: "Main" }).waitFor();
-      for (const [view, text] of viewsOf(id)) {
+      for (const [view, text] of viewsOf(id, "There is no forecast")) {
         await go(page, view, text);
         assert.deepEqual(await violations(page), [], view);
         assert.equal(await page.evaluate("document.documentElement.scrollWidth"), page.viewportSize()?.width, view);
