@@ -1108,6 +1108,27 @@ static void ungrouped_begin(uint32_t interval_s)
 	schedule_make();
 }
 
+/* No run shows the group yet. Its members' backups by hand are of two instants. */
+static void listed_group_plot(void)
+{
+	ungrouped_begin(60);
+	fiber_sleep(10 * NS_PER_S);
+	EXPECT(group_ask("," LOSSY ",\"dry_run\":true") == 200 && !strstr(scenario.reply, "refusal"));
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		members_write();
+		by_hand_back_up(member_names[i]);
+	}
+	EXPECT(group_ask("," LOSSY) == 409 && strstr(scenario.reply, "--alone"));
+	EXPECT(ask(HOME, "POST", member_path("wal", "/promote"), FORCED) == 409);
+	EXPECT(group_ask("," LOSSY ",\"alone\":true") == 200);
+	group_jobs_await();
+}
+
+TEST(a_group_that_only_the_inventory_shows_is_not_promoted_at_two_instants)
+{
+	scenario_play(listed_group_plot, 1);
+}
+
 /* Neither standby looks at the target between the making of the group and its promotion. */
 static void unseen_group_plot(void)
 {
@@ -1626,7 +1647,7 @@ static void first_run_plot(void)
 	if (rt_wall_ns(HOME->rt) / NS_PER_S % 600 < 300)
 		fiber_sleep(300 * NS_PER_S);
 	for (uint32_t i = 0; i < 2; i++) {
-		source_promote(i);
+		member_promote(source_name(i), "{" LOSSY ",\"alone\":true}"); /* each has a backup by hand */
 		fiber_sleep(20 * NS_PER_S);
 		EXPECT(!reports(HOME, "Schedule") && !reports(HOME, "BackupOverdue"));
 	}

@@ -209,7 +209,7 @@ struct js *schedules_coverage(struct node *n, const char *target)
 	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
 	{
 		if (!document_is(d->value, "target", target) ||
-		    schedule_decode(d->name, d->value, d->revision, s) != 0 || s->is_paused)
+		    schedule_decode(d->name, d->value, d->revision, s) != 0 || (s->is_paused && !s->is_group))
 			continue;
 		volumes = volumes ?: scheduled_volumes(n, false, &count);
 		for (size_t i = 0; i < count; i++) {
@@ -220,6 +220,8 @@ struct js *schedules_coverage(struct node *n, const char *target)
 				js_set(all, id, js_object());
 			struct js *cover = js_object();
 			js_set_bool(cover, "is_group", s->is_group);
+			if (s->is_paused)
+				js_set_bool(cover, "is_paused", true);
 			js_set_u64(cover, "since_ms", (uint64_t)since_ms);
 			js_set(js_get(all, id), document_text(d->value, "id"), cover);
 		}

@@ -5,7 +5,7 @@
  *      "schedule_set"        its present schedules and settings (backup_schedules.h)
  *      "lost": [NAME]        schedules that it has not deleted, but lost with its metastore (backup_roster.h)
  *      "volumes": {ID: {"term", "created_ms", "name", "claim", "labels",      of a deleted one only "term", "created_ms" and "deleted_ms"
- *                       "schedules": {ID: {"is_group", "since_ms"}}}}}        those that back it up there, and are not paused. Absent: none
+ *                       "schedules": {ID: {"is_group", "since_ms", "is_paused"}}}}}    those that back it up there, but no paused one without a group
  *
  * It lists the volumes that the cluster backs up there or has a schedule for, so no standby. Of several entries for a volume, the one with the
  * highest term counts, and then the one that was stored last. The times only label. A volume that has no entry is not deleted: its backups describe it.

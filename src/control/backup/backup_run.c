@@ -36,7 +36,7 @@ static int facts_refresh(struct open_target *t, const struct recovery_request *r
 	    run_count(s, run))
 		return 0;
 	recovery_volumes_free(s->facts, s->fact_count);
-	const int err = recovery_target_read(t->public.target, request, &s->facts, &s->fact_count, said);
+	const int err = recovery_target_read(&t->public, request, &s->facts, &s->fact_count, said);
 	s->facts_at_ms = request->at_ms;
 	s->facts_is_limit = request->is_limit;
 	s->facts_target_revision = err ? UINT64_MAX : revision;

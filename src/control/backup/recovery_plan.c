@@ -77,6 +77,7 @@ struct member {
 		*whole; /* its newest run that all volumes of that run have, or nullptr */
 	size_t first;	/* the lowest index in its group */
 	bool is_grouped, has_left;
+	bool has_joined; /* no run shows yet that it is in the group of its listed_origin */
 };
 
 struct plan {
@@ -151,11 +152,22 @@ static bool has_origin(const struct recovery_volume *v, uint64_t origin)
 	return has_it;
 }
 
+static bool is_in(const struct plan *p, size_t index, uint64_t origin)
+{
+	const struct recovery_volume *v = &p->volumes[index];
+	return !p->members[index].has_left &&
+	       (v->listed_origin ? v->listed_origin == origin : has_origin(v, origin));
+}
+
 /* Without a whole run to go by, all that share a schedule are taken for one group. So a second schedule or a new one splits none. */
 static bool are_one_group(const struct plan *p, size_t a, size_t b)
 {
 	const struct member *x = &p->members[a], *y = &p->members[b];
 	const struct recovery_volume *v = &p->volumes[a], *other = &p->volumes[b];
+	if (x->has_joined && y->has_joined)
+		return v->listed_origin == other->listed_origin;
+	if (x->has_joined || y->has_joined)
+		return x->has_joined ? is_in(p, b, v->listed_origin) : is_in(p, a, other->listed_origin);
 	/* That is one run, unless a wrong clock has put two in another order. */
 	if (x->whole && y->whole)
 		return recovery_content_find(other, x->whole->instant) &&
@@ -171,11 +183,15 @@ static void groups_find(struct plan *p)
 	for (size_t i = 0; i < p->count; i++) {
 		const struct recovery_volume *v = &p->volumes[i];
 		struct member *m = &p->members[i];
+		const struct recovery_content *last = recovery_run_newest(v);
 		*m = (struct member){.first = i,
 				     .is_grouped = !v->is_alone && !v->is_bystander &&
-						   (v->origin || recovery_run_newest(v))};
+						   (v->origin || v->listed_origin || last)};
 		m->has_left = m->is_grouped && has_left(p, v);
-		for (size_t k = 0; m->is_grouped && !m->whole && k < v->count; k++)
+		m->has_joined =
+			v->listed_origin && (m->has_left || !last || last->origin != v->listed_origin);
+		m->has_left &= !m->has_joined;
+		for (size_t k = 0; m->is_grouped && !m->has_joined && !m->whole && k < v->count; k++)
 			m->whole = run_is_whole(p, &v->contents[k]) ? &v->contents[k] : nullptr;
 		for (size_t k = 0; m->is_grouped && k < i; k++) {
 			if (!p->members[k].is_grouped || p->members[k].first == m->first ||
@@ -268,7 +284,8 @@ static const struct recovery_volume *stray_find(const struct plan *p, size_t ind
 {
 	const struct member *m = &p->members[index];
 	for (size_t i = 0; m->whole && !m->has_left && i < p->count; i++)
-		if (p->members[i].is_grouped && p->members[i].first != m->first &&
+		if (p->members[i].is_grouped && !p->members[i].has_joined &&
+		    p->members[i].first != m->first &&
 		    recovery_content_find(&p->volumes[i], m->whole->instant))
 			return &p->volumes[i];
 	return nullptr;

@@ -97,6 +97,23 @@ TEST(a_group_without_a_common_instant_is_refused_unless_a_member_goes_alone)
 	CHECK(gives(promote, "NoCommonInstant NoCommonInstant"));
 }
 
+TEST(a_volume_that_has_joined_since_the_last_run_is_refused_and_holds_nobody_back)
+{
+	volume("a30/2"), volume("a30/2"), volume("h40")->listed_origin = 'a';
+	CHECK(gives(restore, "a30 a30 NoCommonInstant"));
+	volume("a30/1 a20/2"), volume("h40 a20/2")->listed_origin = 'a';
+	CHECK(gives(promote, "a30 NoCommonInstant"));
+	volume("a30/1"), volume("b20/2"), volume("h40 b20/2")->listed_origin = 'a';
+	CHECK(gives(restore, "a30 b20 NoCommonInstant"));
+	volume("h40")->listed_origin = 'a', volume("h50")->listed_origin = 'a';
+	CHECK(gives(restore, "NoCommonInstant NoCommonInstant"));
+	/* A new schedule for the same volumes, and a planned move. */
+	volume("p40 b20/2")->listed_origin = 'a', volume("p40 b20/2")->listed_origin = 'a';
+	CHECK(gives(restore, "p40 p40"));
+	volume("o50 a30/1"), volume("o51 h40")->listed_origin = 'a';
+	CHECK(gives((struct recovery_request){RECOVERY_PROMOTE}, "o50 o51"));
+}
+
 TEST(only_a_restore_needs_the_members_that_are_not_here)
 {
 	volume("a30/3"), volume("a30/3");

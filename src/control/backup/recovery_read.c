@@ -5,8 +5,10 @@
 #include "backup/repo/repo_point.h"
 #include "backup/term.h"
 #include "base/prng.h"
+#include "control/backup/backup_inventory.h"
 #include "control/backup/backup_settings.h"
 #include "control/backup/point_sender.h"
+#include "control/record/document.h"
 
 #include <stdio.h>
 
@@ -215,6 +217,62 @@ int recovery_volume_read(struct target *target, const struct recovery_request *r
 		       : 0;
 }
 
+/* ---- who is in a group now ---- */
+
+struct js *recovery_inventories_read(struct backup_target *t)
+{
+	struct js *inventories;
+	(void)!inventory_read(t, &inventories, &(struct node_why){});
+	return inventories;
+}
+
+struct group_search {
+	const struct recovery_volume *volume;
+	char *origin;
+	bool has_any;
+};
+
+/* That of its last run comes first. Data from before it joined another is no part of that one. */
+static bool group_find(void *ctx, const char *schedule, struct js *cover)
+{
+	struct group_search *search = ctx;
+	const struct recovery_content *run = recovery_run_newest(search->volume);
+	if (!js_true(js_get(cover, "is_group")))
+		return true;
+	char origin[BACKUP_ORIGIN_SIZE];
+	snprintf(origin, sizeof(origin), BACKUP_ORIGIN_SCHEDULE "%s", schedule);
+	const bool is_of_run = run && run->origin == recovery_origin(origin);
+	search->has_any = true;
+	if (is_of_run)
+		*search->origin = '\0';
+	if (!js_get(cover, "is_paused") &&
+	    recovery_content_ms(search->volume->contents) > document_u64(cover, "since_ms"))
+		memcpy(search->origin, origin, sizeof(origin));
+	return !is_of_run;
+}
+
+void recovery_group_note(const struct js *inventories, const struct backup_list *list,
+			 struct recovery_volume *v, char origin[BACKUP_ORIGIN_SIZE])
+{
+	const struct term log = term_of_list(list);
+	const struct js *entry = inventory_entry(js_get(inventories, "own"), &v->id, &log)
+					 ?: inventory_entry(inventories, &v->id, &log);
+	struct group_search search = {v, origin};
+	*origin = '\0';
+	if (!v->count || !js_get(entry, "name"))
+		return;
+	js_walk(js_get(entry, "schedules"), group_find, &search);
+	v->listed_origin = *origin ? recovery_origin(origin) : 0;
+	/* It has left if no group covers it, and something else has backed it up since its last run. */
+	for (size_t i = list->count; !search.has_any && i-- > 0;) {
+		const struct backup_info *b = &list->backups[i];
+		if (recovery_content_of(RECOVERY_RESTORE, b).group_size)
+			break;
+		v->is_bystander |= b->is_complete && *b->schedule && !backup_is_of_move(b) &&
+				   b->created_wall_ns / NS_PER_MS <= recovery_content_ms(v->contents);
+	}
+}
+
 /* ---- the points of a group ---- */
 
 struct alignment {
@@ -282,6 +340,7 @@ struct reading {
 	struct target *target;
 	const struct recovery_request *request;
 	struct recovery_volume *volumes;
+	const struct js *inventories;
 };
 
 static int volume_read(void *ctx, size_t index, struct objects_why *why)
@@ -292,19 +351,22 @@ static int volume_read(void *ctx, size_t index, struct objects_why *why)
 	int err = target_list(r->target, &v->id, &list, why);
 	if (!err)
 		err = recovery_volume_read(r->target, r->request, &list, 0, v, why);
+	if (!err)
+		recovery_group_note(r->inventories, &list, v, (char[BACKUP_ORIGIN_SIZE]){});
 	backup_list_free(&list);
 	if (!err && r->target->format == TARGET_OXBOW && recovery_run_newest(v)) {
 		uint64_t deleted_ns = 0;
 		err = repo_deletion_get(r->target, &v->id, &deleted_ns, why);
-		v->is_bystander = deleted_ns / NS_PER_MS > recovery_content_ms(v->contents) &&
-				  (!r->request->at_ms || deleted_ns / NS_PER_MS < r->request->at_ms);
+		v->is_bystander |= deleted_ns / NS_PER_MS > recovery_content_ms(v->contents) &&
+				   (!r->request->at_ms || deleted_ns / NS_PER_MS < r->request->at_ms);
 	}
 	return err == OXE_CORRUPT || err == OXE_VERSION ? 0 : err; /* its runs are then not whole */
 }
 
-int recovery_target_read(struct target *target, const struct recovery_request *request,
+int recovery_target_read(struct backup_target *t, const struct recovery_request *request,
 			 struct recovery_volume **out, size_t *count, struct objects_why *why)
 {
+	struct target *target = t->target;
 	struct backup_list all = {};
 	int err = target_list_volumes(target, &all, why);
 	*count = err ? 0 : all.count;
@@ -314,9 +376,11 @@ int recovery_target_read(struct target *target, const struct recovery_request *r
 		memcpy((*out)[i].name, all.backups[i].volume_name, BACKUP_NAME_SIZE);
 	}
 	backup_list_free(&all);
+	struct js *inventories = err ? nullptr : recovery_inventories_read(t);
 	if (!err)
 		err = parallel_run(*count, RECOVERY_READ_WIDTH, volume_read,
-				   &(struct reading){target, request, *out}, why);
+				   &(struct reading){target, request, *out, inventories}, why);
+	js_free(inventories);
 	return err ?: recovery_points_align(target, *out, *count, why);
 }
 

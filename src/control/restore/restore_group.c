@@ -64,12 +64,7 @@ static void member_copy(struct js *to, const struct js *from, const char *member
 
 static bool has_origin(const struct js *state, const char *origin)
 {
-	for (size_t i = 0; i < js_length(js_get(state, "origins")); i++) {
-		const char *own = js_text(js_at(js_get(state, "origins"), i));
-		if (own && strcmp(own, origin) == 0)
-			return true;
-	}
-	return false;
+	return js_has_text(js_get(state, "origins"), origin);
 }
 
 bool standby_groups_meet(const struct js *own, const struct js *other)
@@ -164,6 +159,20 @@ struct js *standby_group_read(const struct backup_list *list, const struct js *b
 	if (newest_of(state) && document_is(before, "left_after", document_text(newest_of(state), "run")))
 		member_copy(state, before, "left_after");
 	return state;
+}
+
+bool standby_group_join(struct js **state, const char *origin)
+{
+	if (has_origin(*state, origin) && !js_get(*state, "left_after"))
+		return false;
+	if (!js_is_object(*state)) {
+		js_free(*state);
+		*state = js_object();
+	}
+	js_unset(*state, "left_after");
+	js_set(*state, "origins", js_array());
+	js_push_text(js_get(*state, "origins"), origin);
+	return true;
 }
 
 /* ---- the others ---- */

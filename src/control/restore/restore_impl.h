@@ -166,6 +166,8 @@ size_t standby_group_points_limit(struct restores *r, const struct job *job, str
 bool standby_group_holds(const struct js *own, const struct uuid *backup_id);
 /* The id in the name of the snapshot in which it holds that point, or that backup if point_ms is 0. Nil: it has none. */
 struct uuid standby_group_held_id(const struct js *own, const struct uuid *backup_id, uint64_t point_ms);
+/* Makes it a state of a member of that group. False: it was one. */
+bool standby_group_join(struct js **state, const char *origin);
 bool standby_groups_meet(const struct js *own, const struct js *other);
 /* The instant at which another member has taken over, and its name; or "". */
 void standby_group_bound(struct restores *r, const struct job *job, struct js *own,

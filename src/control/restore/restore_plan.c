@@ -32,7 +32,7 @@ struct plan {
 	struct recovery_volume *facts; /* these two have the order of `volumes` */
 	struct recovery_row *rows;
 	size_t count;
-	struct js *heirs, *problems, *warnings;
+	struct js *inventories, *heirs, *problems, *warnings;
 };
 
 /* ---- reading the target ---- */
@@ -62,6 +62,8 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 	int err = target_list(target, &v->last.volume_id, &list, why);
 	if (!err && !p->request->is_standby)
 		err = recovery_volume_read(target, &p->recovery, &list, 0, &p->facts[index], why);
+	if (!err)
+		recovery_group_note(p->inventories, &list, &p->facts[index], (char[BACKUP_ORIGIN_SIZE]){});
 	for (size_t i = count_up_to(&list, p->recovery.at_ms); !err && i-- > 0;) {
 		const struct backup_info *b = &list.backups[i];
 		if (!b->is_complete)
@@ -161,6 +163,8 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 	for (size_t i = 0; i < p->count; i++)
 		p->volumes[i].last = list.backups[i];
 	backup_list_free(&list);
+	if (!err && !p->request->is_standby)
+		p->inventories = recovery_inventories_read(p->target);
 	if (!err)
 		err = parallel_run(p->count, RECOVERY_READ_WIDTH, candidate_read, p, why);
 	struct node *n = p->restores->node;
@@ -174,7 +178,7 @@ static int candidates_read(struct plan *p, struct objects_why *why)
 		/* A volume that was replaced, or is still here, has left the instant of its group's backups. */
 		struct recovery_volume *facts = &p->facts[v - p->volumes];
 		facts->is_alone = v->successor || job_volume_exists(n, &v->last.volume_id);
-		facts->is_bystander = v->is_deleted;
+		facts->is_bystander |= v->is_deleted;
 		v->facts = facts;
 		v->row = &p->rows[v - p->volumes];
 		fiber_yield();
@@ -651,6 +655,7 @@ int restore_plan(struct restores *r, const struct plan_request *request, struct 
 	js_free(p.warnings);
 	js_free(p.problems);
 	js_free(p.heirs);
+	js_free(p.inventories);
 	recovery_volumes_free(p.facts, p.count);
 	free(p.rows);
 	free(p.volumes);

@@ -120,6 +120,11 @@ static int member_read(void *ctx, size_t index, struct objects_why *said)
 		err = recovery_volume_read(target, &f->request, &list,
 					   rt_wall_ns(node_rt(f->restores->node)) / NS_PER_MS, v, &cause);
 	}
+	char origin[BACKUP_ORIGIN_SIZE] = "";
+	if (!err)
+		recovery_group_note(f->inventories, &list, v, origin);
+	if (*origin && standby_group_join(&m->group, origin))
+		bound_note(f, m, v);
 	/* A listed hand-over is the latest. It needs the other name only to match a member that was promoted without the target. */
 	for (size_t i = 0; strcmp(v->bound, OWN_HAND_OVER) == 0 && i < v->count; i++)
 		hand_over_tell(f, m, &v->contents[i]);
@@ -154,7 +159,7 @@ static int absent_add(struct promotion_facts *f, struct backup_target *t, struct
 {
 	struct recovery_volume *all;
 	size_t count;
-	const int err = recovery_target_read(t->target, &f->request, &all, &count, said);
+	const int err = recovery_target_read(t, &f->request, &all, &count, said);
 	f->volumes = mem_realloc(f->volumes, (f->count + count + 1) * sizeof(*all));
 	for (size_t i = 0; !err && i < count; i++) {
 		all[i].is_bystander = true;
@@ -184,6 +189,7 @@ static int target_read(struct promotion_facts *f, struct backup_target *t, struc
 {
 	const size_t selected_count = f->member_count;
 	int err;
+	f->inventories = recovery_inventories_read(t);
 	do
 		err = members_read(f, t, 0, said);
 	while (!err && bounds_are_outdated(f));
@@ -200,7 +206,7 @@ static int target_read(struct promotion_facts *f, struct backup_target *t, struc
 	bool has_unbound = false;
 	for (size_t i = 0; i < selected_count; i++) {
 		const struct recovery_volume *v = &f->volumes[i];
-		if (v->is_alone || (!v->origin && !recovery_run_newest(v)))
+		if (v->is_alone || (!v->origin && !v->listed_origin && !recovery_run_newest(v)))
 			continue;
 		size = u64_max(size,
 			       recovery_run_newest(v) ? recovery_run_newest(v)->group_size : UINT64_MAX);
@@ -378,5 +384,6 @@ void promotion_facts_free(struct promotion_facts *f)
 		js_free(f->members[i].group);
 	}
 	free(f->members);
+	js_free(f->inventories);
 	recovery_volumes_free(f->volumes, f->count);
 }

@@ -23,6 +23,7 @@ struct promotion_facts {
 	struct promotion_member *members;
 	struct recovery_volume *volumes;
 	size_t member_count, count;
+	struct js *inventories;
 	int target_error; /* then they have only what they hold */
 	struct node_why target_why;
 };
