@@ -208,6 +208,26 @@ def a_claim_that_was_made_again_belongs_to_its_newer_standby():
             expect(not volume["claim"] and not volume["former_claim"], f"{volume}")
 
 
+def the_old_sites_claim_gets_the_present_volume_once_it_is_made_again_there_too():
+    with sites(DB) as (a, b, _):
+        pair(a, b, DB)
+        a.attach(DB)
+        a.node.oxbow("volume", "demote", DB)
+        b.node.oxbow("volume", "promote", DB)
+        adopt(b, DB)
+        b.attach(DB)
+        b.delete(DB)
+        data = b.claim(DB) and b.back_up(DB, "again")
+        a.node.oxbow("backup", "restore", "--all", "--standby", "--interval", "1s", "--yes", "--wait")
+        wait_until(lambda: a.node.oxbow("volume", "show", DB)["restore"]["standby"]["is_source_gone"], "news of the deletion", 120, 0.2)
+        a.node.oxbow("volume", "promote", "--all", "--yes")
+        a.expect_pending(DB, "delete the claim and create it again")
+        a.delete(DB)
+        a.driver_restart(ON)
+        adopt(a, DB)
+        expect(first_block(a, DB) == data and len(a.node.api.volumes()) == 2, "it has the deleted claim's data, or that is gone")
+
+
 def a_standby_takes_no_claim_from_a_volume_in_use_and_is_found_once_that_is_gone():
     with sites(DB, options=()) as (a, b, data):
         b.claim(DB)
@@ -243,6 +263,7 @@ TESTS = (
     deleting_a_claim_at_the_passive_site_keeps_the_standby_and_the_backups,
     deleting_the_old_sites_copy_does_not_give_the_claim_up,
     a_claim_that_was_made_again_belongs_to_its_newer_standby,
+    the_old_sites_claim_gets_the_present_volume_once_it_is_made_again_there_too,
     a_standby_takes_no_claim_from_a_volume_in_use_and_is_found_once_that_is_gone,
     a_claim_waits_for_a_restore_that_keeps_the_id,
 )

@@ -18,6 +18,12 @@ bool csi_is_reserved(const struct js *volume)
 
 void csi_reserve(struct csi_call *c, const struct js *volume)
 {
+	/* The other site may have made the claim again, with another volume. */
+	if (js_true(js_get(js_get(js_get(volume, "restore"), "standby"), "is_source_gone"))) {
+		struct js *body = js_object();
+		js_set_text(body, "claim", "");
+		csi_ask(c, "PUT", csi_text(c, "/v1/volumes/%s/claim", csi_field(volume, "id")), body);
+	}
 	label_set(c, volume, CSI_RESERVED_LABEL, csi_field(volume, "id"));
 }
 
@@ -37,6 +43,12 @@ void csi_standby_refuse(struct csi_call *c, const struct js *volume)
 				   ? csi_text(c, ", which cluster %s has handed over", active)
 			   : *active ? csi_text(c, ", and cluster %s is active", active)
 				     : "";
+	if (*claim && !csi_is_reserved(volume) && js_true(js_get(standby, "is_source_gone")))
+		csi_fail(c, CSI_PRECONDITION,
+			 "claim %s is bound to a standby whose source the other site has deleted: to get the "
+			 "claim's "
+			 "present volume, delete the claim and create it again",
+			 claim);
 	csi_fail(c, CSI_PRECONDITION,
 		 "%s %s is a standby here%s: to use it at this site, run 'oxbow volume promote %s', or "
 		 "'oxbow volume promote --all'",

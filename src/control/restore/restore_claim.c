@@ -17,18 +17,19 @@ static bool is_reserved(struct node *n, const struct uuid *id)
 			   uuid_format(id, (char[UUID_TEXT_LEN + 1]){0}));
 }
 
-/* A claim that was deleted and created again in the other cluster has two standbys here. */
-static bool has_older_data(struct restores *r, const struct fact_volume *holder,
-			   const struct backup_info *backup)
+/* Of the backup that a standby holds. 0: its source is gone. UINT64_MAX: it holds none, or is no standby. */
+static uint64_t held_ms(struct restores *r, const struct uuid *volume_id)
 {
 	struct job job;
 	uint64_t wall_ns;
-	if (!is_reserved(r->node, &holder->id) || !holder->is_incomplete ||
-	    !jobs_of_volume(r->jobs, &holder->id, "standby", &job))
-		return false;
-	const bool has_time = js_time(js_get(job.checkpoint, "backup_created"), &wall_ns);
+	if (!jobs_of_volume(r->jobs, volume_id, "standby", &job))
+		return UINT64_MAX;
+	const uint64_t ms = !job_has_ended(&job) && *document_text(js_get(job.spec, "source_now"), "fate") ? 0
+			    : js_time(js_get(job.checkpoint, "backup_created"), &wall_ns)
+				    ? wall_ns / NS_PER_MS
+				    : UINT64_MAX;
 	job_clear(&job);
-	return has_time && wall_ns / NS_PER_MS < backup->created_wall_ns / NS_PER_MS;
+	return ms;
 }
 
 void restore_claim_follow(struct restores *r, const struct uuid *volume_id, const struct backup_info *backup)
@@ -38,10 +39,12 @@ void restore_claim_follow(struct restores *r, const struct uuid *volume_id, cons
 	struct node_why why;
 	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), volume_id) : NULL;
 	const char *claim = backup && claim_is_valid(backup->claim) ? backup->claim : "";
-	if (!f || !backup || (*f->claim && !is_reserved(n, volume_id)))
+	if (!f || !backup || (*f->claim && !is_reserved(n, volume_id)) || !held_ms(r, volume_id))
 		return;
 	const struct fact_volume *holder = *claim ? history_claim_holder(n, claim) : NULL;
-	if (holder && holder != f && has_older_data(r, holder, backup))
+	/* A claim that was deleted and created again in the other cluster has two standbys here. */
+	if (holder && holder != f && is_reserved(n, &holder->id) && holder->is_incomplete &&
+	    held_ms(r, &holder->id) < backup->created_wall_ns / NS_PER_MS)
 		uuid_format(&holder->id, holder_id);
 	else if (holder && holder != f)
 		claim = "";

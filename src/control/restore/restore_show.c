@@ -94,6 +94,7 @@ static struct js *standby_show(struct rt *rt, const struct job *job, const struc
 	js_set_bool(o, "keeps_id", js_true(js_get(job->spec, "keep_id")));
 	js_set_bool(o, "is_demoting", strcmp(job->kind, "demote") == 0);
 	js_set_bool(o, "is_handed_over", *document_text(job->checkpoint, "handed_over_id"));
+	js_set_bool(o, "is_source_gone", *document_text(js_get(job->spec, "source_now"), "fate"));
 	js_set_text(o, "behind", *status->behind ? status->behind : NULL);
 	js_set(o, "lag_s", js_null());
 	if (created_wall_ns)
