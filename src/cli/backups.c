@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#define LONG_STEP_MS 600000u /* an idle volume has a point every 5 minutes */
+#define LONG_STEP_MS 600000u /* an idle time counts as 5 minutes at most */
 
 void query_add(struct text *path, const char *field, const char *value)
 {

@@ -211,7 +211,8 @@ int volume_demote_run(struct cli *cli)
 /* The time of the data in a plan or a result. */
 static const struct js *data_time(const struct js *o)
 {
-	return js_get(o, *js_path_text(o, "point") ? "point" : "backup_created");
+	return js_get(o, "unchanged_until")
+		       ?: js_get(o, *js_path_text(o, "point") ? "point" : "backup_created");
 }
 
 /* In full, since --at takes that. */

@@ -11,6 +11,7 @@ import pathlib
 import pty
 import random
 import resource
+import shutil
 import subprocess
 import sys
 
@@ -210,7 +211,31 @@ def stored_restore_points_of_a_clock_that_was_wrong_are_listed_and_exported():
             expect_refusal("is in doubt", "db", folder, "--at", time)
 
 
+def a_stored_heartbeat_extends_the_window_and_tells_of_a_lost_last_point():
+    """encrypted.json has the volume's SHA-256 at its last point, and at the time until which the heartbeat says that it was idle."""
+    with scratch_dir() as directory:
+        folder = shutil.copytree(f"{harness.ROOT}/tests/backup/points3/encrypted", directory + "/target")
+        digests = json.loads(pathlib.Path(harness.ROOT, "tests/backup/points3/encrypted.json").read_text())
+        pathlib.Path(directory, "passphrase").write_text(PASSPHRASE)
+        flags = ("--passphrase-file", directory + "/passphrase")
+
+        def last():
+            return json.loads(backup("list", "db", "--from", folder, "-o", "json", *flags).stdout)["windows"][-1]["last"]
+
+        expect(last() == max(digests), f"the window ends at {last()}")
+        for time, digest in digests.items():
+            expect(hashlib.sha256(content("db", folder, "--at", time, *flags)).hexdigest() == digest, f"it differs at {time}")
+        point = max(pathlib.Path(folder).glob("volumes/*/points/*/*"))
+        point.rename(directory + "/point")
+        expect_refusal("Give the last good time", "db", folder, "--at", "latest", *flags)
+        os.rename(directory + "/point", point)
+        (heartbeat,) = pathlib.Path(folder, "beats").iterdir()
+        heartbeat.write_bytes(heartbeat.read_bytes()[::-1])
+        expect(last() == min(digests), f"with a damaged heartbeat, the window ends at {last()}")
+
+
 TESTS = (
+    a_stored_heartbeat_extends_the_window_and_tells_of_a_lost_last_point,
     stored_restore_points_of_a_clock_that_was_wrong_are_listed_and_exported,
     stored_restore_points_of_format_1_are_listed_and_exported,
     an_encrypted_target_is_listed_exported_and_served_after_its_cluster_is_gone,

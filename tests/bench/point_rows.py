@@ -116,10 +116,12 @@ def commit_rows(node: Any, rounds: int) -> list[Row]:
 
 
 def idle_rows(s3: Any, count: int) -> list[Row]:
-    """One node is the primary of all. Each volume sends one empty point in the measured time."""
+    """One node is the primary of all, and all three daemons count. Each volume sends an empty point in the measured time, as it otherwise does hourly."""
     def percent(seconds: int) -> float:
         time.sleep(4 * EVERY_S)
-        return float(measure.idle_cpu_percent(nodes[0].process.pid, seconds))
+        before = sum(measure.cpu_seconds(node.process.pid) for node in nodes)
+        time.sleep(seconds)
+        return float(100 * (sum(measure.cpu_seconds(node.process.pid) for node in nodes) - before) / seconds)
 
     url = s3.bucket()
     with clusters.cluster(many_rows.roomy_node, (many_rows.POOL_BYTES,) * 3) as (_, nodes), target_added(nodes[0], s3, url):
@@ -132,7 +134,7 @@ def idle_rows(s3: Any, count: int) -> list[Row]:
         busy = percent(EMPTY_POINT_S)
         nodes[0].oxbow("schedule", "update", "s", "--every", "0")
         wait_until(lambda: "oxbow_points_lag_seconds{" not in nodes[0].api.call("GET", "/metrics")["text"], "no more senders", LIMIT_S, 2)
-        return [[f"{count} idle volumes: share of a core, with and without", f"{busy:.2f} %, {percent(60):.2f} %", "1 %"]]
+        return [[f"{count} idle volumes: share of a core, with and without", f"{busy:.2f} %, {percent(120):.2f} %", "1 % more"]]
 
 
 def text(is_short: bool, rounds: int, table: Callable[[Row, list[Row]], str]) -> str:

@@ -407,6 +407,123 @@ WATCHED(unsent_changes_are_told_after_five_minutes_and_an_idle_volume_is_not, TH
 	restore_gives(window_ms("last"), &model);
 }
 
+/* ---- heartbeats ---- */
+
+static uint64_t requests;
+
+static enum objects_fate request_count(void *, enum objects_op, const char *)
+{
+	requests++;
+	return OBJECTS_SERVED;
+}
+
+static uint64_t idle_requests()
+{
+	fiber_sleep(400 * NS_PER_S); /* for the empty point after the last change */
+	requests = 0;
+	fiber_sleep(300 * NS_PER_S);
+	return requests;
+}
+
+WATCHED(an_idle_volumes_window_is_fresh_for_no_request_of_its_own_and_stays_when_the_points_end, THREE)
+{
+	points_begin(NEVER ",\"every_s\":10");
+	change();
+	FAULTS->hook = request_count;
+	const uint64_t for_one = idle_requests();
+	for (char name[] = "w0"; name[1] < '6'; name[1]++)
+		volume_add(name, MiB, "\"pool\":\"a\"");
+	EXPECT(idle_requests() <= for_one + 4);
+	const uint64_t last_ms = window_ms("last");
+	EXPECT(last_ms + 12000 > now_ms() && last_ms <= now_ms());
+	restore_gives(last_ms, &model);
+	must("PATCH", SCHEDULE, "{\"every_s\":0}");
+	fiber_sleep(60 * NS_PER_S);
+	for (size_t i = 0; i < objects_memory_count(scenario.store); i++)
+		EXPECT(!strstr(objects_memory_name(scenario.store, i), "/beats/"));
+	EXPECT(window_ms("last") >= last_ms && window_ms("last") + 45000 < now_ms());
+	restore_gives(last_ms, &model);
+}
+
+WATCHED(a_long_idle_time_is_no_jump_and_keeps_its_content_after_a_fail_over, THREE)
+{
+	static struct content then;
+	points_begin(NEVER ",\"every_s\":10");
+	change();
+	then = model;
+	fiber_sleep(20 * MINUTE_S * NS_PER_S);
+	const uint64_t idle_ms = window_ms("last");
+	fault_inject(PAUSE, A);
+	fiber_sleep(NS_PER_S);
+	change();
+	fault_await_end();
+	fiber_sleep(60 * NS_PER_S);
+	restore_gives(idle_ms, &then);
+	restore_gives(now_ms() - 20000, &model);
+	uint64_t begin_ns, end_ns;
+	EXPECT(count_of("windows") == 1);
+	const struct js *window = js_at(js_get(scenario.json, "windows"), 0);
+	EXPECT(js_time(js_get(window, "longest_step_from"), &begin_ns) &&
+	       js_time(js_get(window, "longest_step_to"), &end_ns) && end_ns < begin_ns + 120 * NS_PER_S);
+}
+
+WATCHED(two_backups_at_one_instant_cost_the_window_no_idle_time, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":10");
+	change();
+	fiber_sleep(120 * NS_PER_S + (11000 - now_ms() % 10000) * NS_PER_MS);
+	const uint64_t idle_ms = now_ms() - 30000;
+	for (int i = 0; i < 2; i++) {
+		must("POST", VOLUME "/backups", "{\"name\":\"b%d\"}", i);
+		fiber_sleep(3 * NS_PER_S);
+	}
+	fiber_sleep(30 * NS_PER_S);
+	restore_gives(idle_ms, &model);
+}
+
+WATCHED(a_lost_last_point_is_told_at_once_and_not_passed_over, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":5");
+	change();
+	objects_memory_damage(scenario.store, point_find("", change(), &(struct point_name){}),
+			      OBJECTS_REMOVE);
+	EXPECT(call(A, "POST", "/v1/backups/v/restore", "{\"name\":\"r\",%s}", placement()) == 400 &&
+	       strstr(scenario.reply, "missing or damaged"));
+}
+
+WATCHED(a_node_that_starts_with_a_slow_clock_gives_no_later_data_for_an_idle_time, ALONE)
+{
+	char time[32];
+	points_begin(NEVER ",\"every_s\":10");
+	change();
+	fiber_sleep(30 * MINUTE_S * NS_PER_S);
+	const uint64_t idle_ms = now_ms() - 5 * MINUTE_S * 1000;
+	fault_inject(RESTART, A);
+	fiber_yield();
+	sim_node_set_wall(A->sim_node, rt_wall_ns(rt_current()) - 10 * MINUTE_S * NS_PER_S);
+	fault_await_end();
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(count_of("windows") == 2 &&
+	       js_true(js_get(js_at(js_get(scenario.json, "windows"), 0), "is_in_doubt")));
+	EXPECT(call(A, "POST", "/v1/backups/v/restore", "{\"name\":\"r\",\"at\":\"%s\",%s}",
+		    js_time_format(idle_ms * NS_PER_MS, time), placement()) == 400);
+}
+
+WATCHED(a_group_with_an_idle_member_is_restored_to_a_recent_time, THREE)
+{
+	volume_add("w", MiB, "\"replicas\":3,\"node\":\"b\"");
+	points_begin(NEVER ",\"every_s\":30,\"is_group\":true");
+	for (uint32_t i = 0; i < 8; i++) {
+		content_set(&model, 0, 256, ++version);
+		content_write("v", &model);
+		fiber_sleep(12 * NS_PER_S);
+	}
+	fiber_sleep(60 * NS_PER_S);
+	const uint64_t at_ms = now_ms() - 35000;
+	restore_gives(at_ms, &model);
+	restore("w", at_ms, "idle");
+}
+
 static bool other_target_hangs;
 
 static enum objects_fate other_target_hang(void *ctx, enum objects_op op, const char *name)

@@ -1673,7 +1673,7 @@ static enum objects_fate point_request_see(void *ctx, enum objects_op op, const 
 {
 	const bool is_home = rt_control(rt_current()) != AWAY->rt,
 		   is_part = is_home && op == OBJECTS_GET && strstr(name, "/points/");
-	points.requests += is_home;
+	points.requests += is_home && !strstr(name, "/beats/"); /* those are for all volumes */
 	points.pack_reads += is_home && op == OBJECTS_GET && strstr(name, "/packs/");
 	points.part_reads += is_part;
 	if (!is_home && op == OBJECTS_PUT && strstr(name, "/points/") && points.sending_ns)
@@ -1710,7 +1710,9 @@ static uint64_t point_make(struct machine *site)
 	const uint64_t written_ms = wall_ms();
 	AWAIT(is_served(site, "v", block_write, &(uint32_t){0}));
 	AWAIT(time_ms(js_get(window_last(site, "v"), "last")) >= written_ms);
-	return time_ms(js_get(window_last(site, "v"), "last"));
+	AWAIT(ask(site, "GET", "/v1/backups/v?at=latest", "%s", "") ==
+	      200); /* the window may go on after it */
+	return time_ms(js_get(scenario.json, "point"));
 }
 
 static uint64_t standby_point_ms(struct machine *site)
@@ -1798,16 +1800,28 @@ static void lag_plot(void)
 	       js_length(js_get(scenario.json, "snapshots")) <= 3);
 	fiber_sleep(400 * NS_PER_S);
 	points.requests = 0;
-	fiber_sleep(1200 * NS_PER_S);
+	for (uint32_t second = 0; second < 1200; second += 7) {
+		EXPECT(document_u64(standby_of("v"), "lag_s") < 18);
+		fiber_sleep(7 * NS_PER_S);
+	}
 	printf("  longest lag %llu ms; %llu requests for %llu points; %llu in 20 idle minutes\n",
 	       (unsigned long long)lag_ms, (unsigned long long)requests, (unsigned long long)parts,
 	       (unsigned long long)points.requests);
 	const uint64_t look = 7; /* for backups, once a minute */
-	EXPECT(lag_ms < 18000 && requests <= 3 * parts + 5 * look && points.requests <= 21 * look &&
+	EXPECT(lag_ms < 18000 && requests <= 3 * parts + 5 * look && points.requests <= 21 * (look - 1) &&
 	       !points.pack_reads);
 	EXPECT(!reports(HOME, "Standby"));
-	machine_kill(AWAY, 0);
+	blocks_change(AWAY);
+	const uint64_t written_ms = wall_ms();
+	point_await(HOME, written_ms);
+	EXPECT(wall_ms() < written_ms + 20000);
 	fiber_sleep(600 * NS_PER_S);
+	const uint64_t killed_ms = wall_ms();
+	machine_kill(AWAY, 0);
+	fiber_sleep(10 * NS_PER_S);
+	EXPECT(group_ask(",\"dry_run\":true") == 200);
+	const uint64_t until_ms = time_ms(js_get(row_of(0, "plan"), "unchanged_until"));
+	EXPECT(until_ms <= killed_ms && until_ms + 12000 > killed_ms);
 	AWAIT(reports(HOME, "its last restore point is"));
 	blind_promote();
 	EXPECT(holds(HOME, "v", &story.written));
@@ -2350,6 +2364,7 @@ static void forced_points_plot(void)
 	moments_end();
 	fault_await_end();
 	AWAIT(!reports(HOME, "does not know yet"));
+	const uint64_t idle_ms = wall_ms();
 	for (int i = 0; i < 30; i++) {
 		blocks_change(AWAY);
 		fiber_sleep(NS_PER_S);
@@ -2361,7 +2376,8 @@ static void forced_points_plot(void)
 	EXPECT(!backup_succeeds(AWAY) && holds(HOME, "v", &promoted));
 	AWAIT(shows("/v1/backups?volume=v", "v@promoted-"));
 	(void)window_last(HOME, "v");
-	EXPECT(time_ms(js_get(js_at(js_get(scenario.json, "windows"), 0), "last")) == promoted_ms);
+	const uint64_t last_ms = time_ms(js_get(js_at(js_get(scenario.json, "windows"), 0), "last"));
+	EXPECT(last_ms >= promoted_ms && last_ms <= idle_ms);
 
 	story.written = promoted;
 	const uint64_t point_ms = point_make(HOME);
@@ -2416,13 +2432,16 @@ static void fast_clock_plot(void)
 		clock_move(AWAY, -600);
 		blocks_change(AWAY);
 	}
+	fiber_sleep(100 * NS_PER_S);
+	EXPECT(document_u64(standby_of("v"), "lag_s") < 40);
+	machine_kill(AWAY, 0);
 	fiber_sleep(40 * NS_PER_S);
-	EXPECT(document_u64(standby_of("v"), "lag_s") >= 25);
+	EXPECT(document_u64(standby_of("v"), "lag_s") >= 39);
 	if (scenario.variant)
 		objects_memory_faults(scenario.store)->is_down = true;
 	command_run(HOME, VOLUME "/promote", FORCED);
 	objects_memory_faults(scenario.store)->is_down = false;
-	EXPECT(document_u64(js_get(scenario.json, "result"), "lag_s") >= 25 &&
+	EXPECT(document_u64(js_get(scenario.json, "result"), "lag_s") >= 39 &&
 	       holds(HOME, "v", &story.written));
 	point_schedule_make(HOME);
 	AWAIT(shows("/v1/backups?volume=v", "v@promoted-"));

@@ -56,8 +56,9 @@ function lossOf(plan: Plan): string[] {
   if (plan.nothing_lost) return [];
   if (!plan.is_standby) return [`The data of ${name} here becomes its latest backup, without what was written in ${clusterOf(plan)}. That cluster can then make no more backups of it.`];
   const gets = created ? `${name} ${plan.target_error ? "keeps" : "gets"} ${dataOf(plan)}.` : `${name} has no complete backup yet.`;
-  if (!plan.takes_over) return [`${gets} It lacks whatever its source wrote after that, and stops following backups for good.`];
-  return [`${gets} Whatever was written in ${clusterOf(plan)} after that will be lost. That cluster can then make no more backups of it, but its clients are not stopped.`];
+  const then = plan.unchanged_until ? exactTime(plan.unchanged_until) : "that";
+  if (!plan.takes_over) return [`${gets} It lacks whatever its source wrote after ${then}, and stops following backups for good.`];
+  return [`${gets} Whatever was written in ${clusterOf(plan)} after ${then} will be lost. That cluster can then make no more backups of it, but its clients are not stopped.`];
 }
 
 /** The daemon begins all jobs or none. */
@@ -131,7 +132,7 @@ export async function promote(volumes: Volume[]): Promise<Action> {
       }
       // Only the losses that the dialog has shown are accepted.
       const lossy = plans.filter((plan) => lossOf(plan).length);
-      const oldest = lossy.flatMap((plan) => plan.point ?? plan.backup_created ?? []).sort()[0];
+      const oldest = lossy.flatMap((plan) => plan.unchanged_until ?? plan.point ?? plan.backup_created ?? []).sort()[0];
       const offline = plans.some((plan) => plan.is_target_unreachable);
       const jobs = await jobsRun(volumes, "promote", { alone: !!v.alone, accept_loss: lossy.length > 0, offline, ...(oldest && { accept_loss_after: oldest }) });
       const done = volumes.map(({ name }, i) => promotionText(name, jobs[i] as Job)).join(" ");

@@ -13,7 +13,7 @@ import { Icon } from "./icon";
 import { Jobs } from "./jobs";
 
 const STEP = 8;
-/** An idle volume has a point every 5 minutes. */
+/** An idle time counts as 5 minutes at most. */
 const LONG_STEP_MS = 600_000;
 
 function SnapshotEntry({ volume, snapshot, neighbours }: { volume: Volume; snapshot: Schemas["Snapshot"]; neighbours: number }) {

@@ -5,6 +5,16 @@
 
 #define EMPTY_PAGES_MAX 10000
 
+int objects_unlocked_delete(struct objects *store, const char *key, struct objects_why *why)
+{
+	char *version = nullptr;
+	const bool is_gone = store->lock_rule &&
+			     objects_version_find(store, key, 0, &version, nullptr) == 0 &&
+			     objects_version_delete(store, key, version, nullptr) == 0;
+	free(version);
+	return is_gone ? 0 : objects_delete(store, key, why);
+}
+
 void objects_locks_set(struct objects *store,
 		       uint64_t (*rule)(uint64_t period_ns, const char *key, size_t len_bytes),
 		       uint64_t period_ns)

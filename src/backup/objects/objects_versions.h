@@ -43,6 +43,9 @@ OX_CHECKED int objects_lock_extend(struct objects *store, const char *key, const
 OX_CHECKED int objects_version_delete(struct objects *store, const char *key, const char *version,
 				      struct objects_why *why);
 
+/* As objects_delete, for an object that was put once, without a lock. A handle that locks leaves no version and no marker if it can. */
+OX_CHECKED int objects_unlocked_delete(struct objects *store, const char *key, struct objects_why *why);
+
 /* From now on, each put and create locks its object for as long as `rule` says; 0: not at all. Does not suspend. */
 void objects_locks_set(struct objects *store,
 		       uint64_t (*rule)(uint64_t period_ns, const char *key, size_t len_bytes),

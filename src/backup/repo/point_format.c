@@ -29,7 +29,15 @@ struct stored_range {
 	uint8_t is_zero;
 };
 
-static_assert(sizeof(struct stored_header) == 68 && sizeof(struct stored_range) == 17, "the format");
+struct stored_beat {
+	struct uuid volume_id;
+	le64 place, tag, until_ms;
+	le32 every_s;
+};
+
+static_assert(sizeof(struct stored_header) == 68 && sizeof(struct stored_range) == 17 &&
+		      sizeof(struct stored_beat) == 44,
+	      "the format");
 static_assert(PREFIX_BYTES + sizeof(struct stored_header) + POINT_RANGES_MAX * sizeof(struct stored_range) +
 			      (1 + POINT_DATA_BYTES_MAX / BLOB_BYTES) * (sizeof(le32) + 1 + SEAL_TAG_BYTES) <
 		      POINT_OVERHEAD_BYTES,
@@ -269,4 +277,44 @@ int point_decode_ranges(const struct repo_keys *keys, const struct uuid *volume_
 			size_t len_bytes, struct point_part *out)
 {
 	return object_decode(keys, volume_id, bytes, len_bytes, true, out);
+}
+
+/* ---- heartbeats ---- */
+
+int point_beat_compare(const void *a, const void *b)
+{
+	return memcmp(a, b, sizeof(struct uuid));
+}
+
+void point_beats_encode(struct point_beat *beats, size_t count, struct text *out)
+{
+	const le32 version = le32_of(VERSION);
+	qsort(beats, count, sizeof(*beats), point_beat_compare);
+	text_add_bytes(out, &version, sizeof(version));
+	for (const struct point_beat *b = beats; b < beats + count; b++) {
+		const struct stored_beat stored = {b->volume_id, le64_of(b->place), le64_of(b->tag),
+						   le64_of(b->until_ms), le32_of((uint32_t)b->every_s)};
+		text_add_bytes(out, &stored, sizeof(stored));
+	}
+}
+
+int point_beats_decode(const uint8_t *bytes, size_t len_bytes, struct point_beat **out, size_t *count)
+{
+	*out = mem_alloc((len_bytes / sizeof(struct stored_beat) + 1) * sizeof(**out));
+	*count = 0;
+	const uint32_t version = len_bytes >= sizeof(le32) ? le32_get(*(const le32 *)bytes) : 0;
+	if (version > VERSION)
+		return OXE_VERSION;
+	if (!version || len_bytes % sizeof(struct stored_beat) != sizeof(le32))
+		return OXE_CORRUPT;
+	const struct stored_beat *s = (const struct stored_beat *)(bytes + sizeof(le32));
+	for (struct point_beat *b = *out; (const uint8_t *)s < bytes + len_bytes; s++, b++) {
+		*b = (struct point_beat){s->volume_id, le64_get(s->place), le64_get(s->tag),
+					 le64_get(s->until_ms), le32_get(s->every_s)};
+		if (b->place > POINT_WALL_MS_MAX || b->until_ms >= POINT_WALL_MS_MAX ||
+		    (b > *out && point_beat_compare(b - 1, b) >= 0))
+			return OXE_CORRUPT;
+	}
+	*count = len_bytes / sizeof(*s);
+	return 0;
 }

@@ -71,6 +71,20 @@ struct point_note {
 char *point_note_format(const struct point_note *note, char out[POINT_NOTE_SIZE]);
 bool point_note_parse(const char *suffix, struct point_note *out);
 
+/* What a node's heartbeat says of one volume. It stays true, however late it is read. */
+struct point_beat {
+	struct uuid volume_id;
+	uint64_t place, tag; /* of its last point, which was whole before the heartbeat was stored */
+	uint64_t until_ms;   /* it still had that content then, by that point's clock; or 0 */
+	uint64_t every_s;
+};
+
+int point_beat_compare(const void *a, const void *b); /* by volume; an id will do for either */
+/* A heartbeat, unsealed. Encoding sorts `beats`. *out is to be free()d in any case. OXE_CORRUPT, OXE_VERSION. */
+void point_beats_encode(struct point_beat *beats, size_t count, struct text *out);
+OX_CHECKED int point_beats_decode(const uint8_t *bytes, size_t len_bytes, struct point_beat **out,
+				  size_t *count);
+
 /* The header alone, unsealed. It has only the place, which decoding takes for the time too. Decoding fills all but `data`, and the part is to be freed in any case. OXE_CORRUPT, OXE_VERSION. */
 void point_header_encode(const struct point_part *part, struct text *out);
 OX_CHECKED int point_header_decode(const uint8_t *bytes, size_t len_bytes, struct point_part *out);

@@ -1,4 +1,4 @@
-/* point_format_fuzz.c: any bytes as a point's name, note, header and object: refused, or something that encodes to the same. */
+/* point_format_fuzz.c: any bytes as a point's name, note, header and object, and as a heartbeat: refused, or something that encodes to the same. */
 #include "backup/repo/point_format.h"
 
 #include "base/err.h"
@@ -49,6 +49,15 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 		object_try(&part, data, size);
 	}
 	point_part_free(&part);
+	text_free(&again);
+
+	struct point_beat *beats;
+	size_t count;
+	if (point_beats_decode(data, size, &beats, &count) == 0) {
+		point_beats_encode(beats, count, &again);
+		assert(again.len_bytes == size && !memcmp(again.data, data, size));
+	}
+	free(beats);
 	text_free(&again);
 
 	text_add_bytes(&again, data, size);

@@ -63,7 +63,8 @@ static enum key_kind kind_of(const char *key)
 		return KEY_PACK;
 	return starts_with(folder, "/staged/") || starts_with(folder, "/points/") ||
 			       after_id(key, "names/") || after_id(key, "probe-") ||
-			       after_id(key, REPO_SITES_PREFIX) || starts_with(key, PROBE_PREFIX)
+			       after_id(key, REPO_SITES_PREFIX) || after_id(key, REPO_BEATS_PREFIX) ||
+			       starts_with(key, PROBE_PREFIX)
 		       ? KEY_OTHER
 		       : KEY_FOREIGN;
 }

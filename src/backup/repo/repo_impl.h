@@ -39,6 +39,14 @@ struct repo {
 	uint64_t fetching_bytes; /* in the buffers of all blobs_read() calls */
 	uint32_t fetching_count; /* their requests */
 	struct waitq fetching_changed;
+	struct repo_heartbeat { /* as repo_beats_read() last found them */
+		struct uuid hash;
+		struct point_beat *beats;
+		size_t count;
+	} * heartbeats;
+	size_t heartbeat_count;
+	uint64_t heartbeats_read_ns; /* when that began; 0: never */
+	struct fmutex heartbeats_lock;
 };
 
 struct repo_volume {

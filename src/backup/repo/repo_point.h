@@ -62,6 +62,19 @@ OX_CHECKED int repo_point_send(struct target *target, const struct uuid *volume_
 			       const struct point_source *source, struct repo_control *control,
 			       struct objects_why *why);
 
+/* ---- heartbeats (repo_schedules.c) ---- */
+
+/* Replaces the node's heartbeat, or with no beats deletes it. Each volume has one beat at most. */
+OX_CHECKED int repo_beats_put(struct target *target, const struct uuid *node_id, struct point_beat *beats,
+			      size_t count, struct objects_why *why);
+/* Reads those of all nodes into the handle, unless it has done so within age_max_ns. Its later listings of points take them into account.
+ * It costs a listing, and a request for each that is new. */
+OX_CHECKED int repo_beats_read(struct target *target, uint64_t age_max_ns, struct objects_why *why);
+#define POINT_BEATS_AGE_NS NS_PER_S /* for a request, which may ask about many volumes */
+/* What those say of the volume, one after the other; *cursor begins at 0. It is valid until the fiber suspends, which this does not. */
+const struct point_beat *repo_beat_next(const struct target *target, const struct uuid *volume_id,
+					size_t *cursor);
+
 /* ---- finding (repo_point_list.c) ---- */
 
 struct point {
@@ -70,7 +83,14 @@ struct point {
 	uint32_t first_part, part_count; /* these cover the volume */
 	uint64_t place;			 /* these two are as in point_step */
 	int64_t clock_step_ms;
+	uint64_t
+		until_ms; /* the volume still had that content then, says a heartbeat or the chain's end; or 0 */
 };
+
+static inline uint64_t point_until_ms(const struct point *p)
+{
+	return u64_max(p->wall_ms, p->until_ms);
+}
 
 static inline bool point_is_empty(const struct point *p)
 {
@@ -79,7 +99,7 @@ static inline bool point_is_empty(const struct point *p)
 
 /* Whole points, oldest first. */
 struct point_list {
-	struct point newest; /* of all that were listed, be it whole or not */
+	struct point newest; /* of all that were listed, be it whole or not, or that a heartbeat names */
 	bool newest_is_marked;
 	bool may_be_cut; /* of a chain: something follows that is no upload of its next point; see repo_points_cut() */
 	struct point *points;

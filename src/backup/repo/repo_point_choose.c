@@ -25,11 +25,13 @@ static int chain_find(struct target *target, const struct backup_list *backups, 
 	for (size_t i = backups->count; at_ms == POINT_LATEST && i-- > 0;) {
 		if (backup_point_position(&backups->backups[i], &at)) {
 			*base = &backups->backups[i];
-			return repo_points_follow(target, &(*base)->volume_id, &at, POINT_LATEST, chain, why);
+			return repo_beats_read(target, POINT_BEATS_AGE_NS, why)
+				       ?: repo_points_follow(target, &(*base)->volume_id, &at, POINT_LATEST,
+							     chain, why);
 		}
 	}
 	[[gnu::cleanup(point_timeline_free)]] struct point_timeline t;
-	const int err = repo_point_timeline(target, backups, &t, why);
+	const int err = point_timeline_read(target, backups, &t, why);
 	if (err)
 		return err;
 	const struct point_meanings m = point_timeline_find(&t, at_ms);

@@ -22,6 +22,10 @@ struct listed_part {
 OX_CHECKED int point_parts_list(const struct repo_volume *volume, uint64_t after, uint64_t until,
 				struct listed_part **out, size_t *count, struct objects_why *why);
 
+/* repo_point_timeline(), with what the heartbeats say. */
+OX_CHECKED int point_timeline_read(struct target *target, const struct backup_list *backups,
+				   struct point_timeline *out, struct objects_why *why);
+
 /* The entries of a timeline that a time may mean. Each may be NULL. */
 struct point_meanings {
 	const struct point *sure;

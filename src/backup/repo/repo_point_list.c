@@ -112,6 +112,20 @@ int point_parts_list(const struct repo_volume *volume, uint64_t after, uint64_t 
 	return err;
 }
 
+/* How many of the points have a place up to that. */
+static size_t count_up_to(const struct point_list *all, uint64_t place)
+{
+	size_t low = 0;
+	for (size_t high = all->count; low < high;) {
+		const size_t middle = low + (high - low) / 2;
+		if (all->points[middle].place <= place)
+			low = middle + 1;
+		else
+			high = middle;
+	}
+	return low;
+}
+
 /* Parts of two attempts at one point may overlap. They hold the same bytes there, so any that cover the volume will do. */
 static int whole_points_list(const struct repo_volume *volume, uint64_t after, struct point_list *out,
 			     struct objects_why *why)
@@ -149,6 +163,19 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after, s
 		}
 	}
 	free(parts);
+	/* The heartbeats were read before the listing, so a point that only they know is lost. It counts like an empty point after it. */
+	const struct point_beat *beat;
+	for (size_t cursor = 0;
+	     !err && (beat = repo_beat_next(&volume->repo->target, &volume->id, &cursor));) {
+		for (size_t i = count_up_to(out, beat->place);
+		     i-- > 0 && out->points[i].place == beat->place;)
+			if (out->points[i].to_tag == beat->tag)
+				out->points[i].until_ms = u64_max(out->points[i].until_ms, beat->until_ms);
+		if (beat->place > u64_max(out->newest.place, after)) {
+			out->newest = (struct point){beat->place, beat->tag, beat->tag, .place = beat->place};
+			out->newest_is_marked = false;
+		}
+	}
 	return err;
 }
 
@@ -163,6 +190,7 @@ static size_t chain_copy(const struct point *points, size_t count, const struct 
 		size_t index;
 	} tips[TIPS_MAX] = {{point_tag(&from->content_id), point_place(from), NO_POINT}};
 	size_t *before = mem_alloc((count + 1) * sizeof(*before)), tip_count = 1, length = 0;
+	uint64_t end_place = 0;
 	for (size_t i = 0; i < count; i++) {
 		const struct point *p = &points[i];
 		size_t t = 0;
@@ -173,6 +201,7 @@ static size_t chain_copy(const struct point *points, size_t count, const struct 
 		if (p->to_tag == POINT_TAG_END) {
 			tips[0] = tips[t];
 			*is_ended = true;
+			end_place = p->place;
 			break;
 		}
 		before[i] = tips[t].index;
@@ -192,6 +221,9 @@ static size_t chain_copy(const struct point *points, size_t count, const struct 
 	for (size_t i = first; i != NO_POINT; i = before[i])
 		out[length++] = points[i];
 	free(before);
+	/* What a replaced site goes on saying does not count. */
+	if (length && end_place)
+		out[length - 1].until_ms = end_place - 1 > out[length - 1].place ? end_place - 1 : 0;
 	return length;
 }
 
@@ -293,20 +325,6 @@ static uint64_t lowest_place(const struct point_base *bases, size_t count)
 	return place;
 }
 
-/* How many of the points have a place up to that. */
-static size_t count_up_to(const struct point_list *all, uint64_t place)
-{
-	size_t low = 0;
-	for (size_t high = all->count; low < high;) {
-		const size_t middle = low + (high - low) / 2;
-		if (all->points[middle].place <= place)
-			low = middle + 1;
-		else
-			high = middle;
-	}
-	return low;
-}
-
 /* The places of the first points that lead to a base's content, and on from it; 0: none does. */
 struct meeting {
 	uint64_t tag, arrival, departure;
@@ -357,7 +375,13 @@ static void base_append(struct point_timeline *t, const struct point_list *all, 
 	struct point_list *line = &t->line;
 	const uint64_t tag = point_tag(&b->at.content_id);
 	const size_t begin = b->is_reached ? count_up_to(all, point_place(&b->at)) : all->count;
-	const size_t end = next ? u64_max(count_up_to(all, point_place(&next->at)), begin) : all->count;
+	/* The chain passes over a backup whose snapshot another one has replaced at once. */
+	const struct point_base *goal = next;
+	while (goal && !goal->is_reached && goal + 1 < t->bases + t->base_count &&
+	       !is_of_later_term(goal[1].backup, b->backup))
+		goal++;
+	goal = goal && goal->at.place ? goal : next;
+	const size_t end = next ? u64_max(count_up_to(all, point_place(&goal->at)), begin) : all->count;
 	/* A chain that does not lead to the next base may have later times than that, by another clock. */
 	const bool may_overlap =
 		next && !next->at.place && (next->is_reached || is_of_later_term(next->backup, b->backup));
@@ -401,7 +425,7 @@ static void clocks_judge(struct point_timeline *t, int64_t now_ms)
 		last--;
 	while (last + 1 < count && t->ahead_ms[last + 1] == t->ahead_ms[last])
 		last++;
-	const int64_t early_ms = (int64_t)points[last].wall_ms - now_ms;
+	const int64_t early_ms = (int64_t)point_until_ms(&points[last]) - now_ms;
 	const int64_t own_ms = t->ahead_ms[last] - (early_ms > POINT_CLOCK_SLACK_MS ? early_ms : 0);
 	for (size_t i = 0; i < count; i++)
 		t->ahead_ms[i] =
@@ -428,6 +452,17 @@ int repo_point_timeline(struct target *target, const struct backup_list *backups
 	free(all.points);
 	clocks_judge(out, (int64_t)(rt_wall_ns(rt_current()) / NS_PER_MS));
 	return err;
+}
+
+int point_timeline_read(struct target *target, const struct backup_list *backups, struct point_timeline *out,
+			struct objects_why *why)
+{
+	bool has_base = false;
+	for (size_t i = 0; i < backups->count; i++)
+		has_base |= backup_point_position(&backups->backups[i], &(struct point_position){});
+	*out = (struct point_timeline){};
+	return (has_base ? repo_beats_read(target, POINT_BEATS_AGE_NS, why) : 0)
+		       ?: repo_point_timeline(target, backups, out, why);
 }
 
 void point_timeline_free(struct point_timeline *t)
@@ -465,7 +500,7 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 		       size_t *count, struct objects_why *why)
 {
 	[[gnu::cleanup(point_timeline_free)]] struct point_timeline t;
-	const int err = repo_point_timeline(target, backups, &t, why);
+	const int err = point_timeline_read(target, backups, &t, why);
 	size_t capacity = 1;
 	*out = mem_alloc(sizeof(**out));
 	*count = 0;
@@ -480,7 +515,9 @@ int repo_point_windows(struct target *target, const struct backup_list *backups,
 			w->jump_begin_ms = w->last_ms;
 			w->jump_end_ms = p->wall_ms;
 		}
-		w->last_ms = u64_max(w->last_ms, p->wall_ms);
+		w->last_ms = u64_max(w->last_ms, is_linked(&t, i + 1) && t.ahead_ms[i] == t.ahead_ms[i + 1]
+							 ? p->wall_ms
+							 : point_until_ms(p));
 		w->point_count += p->part_count > 0;
 		w->stored_bytes += p->stored_bytes;
 	}
@@ -506,13 +543,12 @@ struct point_meanings point_timeline_find(const struct point_timeline *t, uint64
 	for (size_t i = t->line.count; i-- > 0;) {
 		if (points[i].wall_ms == at_ms)
 			return (struct point_meanings){.sure = &points[i]};
-		if (!is_linked(t, i + 1))
-			continue;
-		if (!m.by_present_clock && present_ms(t, i) <= (int64_t)at_ms &&
-		    (int64_t)at_ms < present_ms(t, i + 1))
+		const int64_t end_ms = is_linked(t, i + 1) ? present_ms(t, i + 1)
+							   : (int64_t)points[i].until_ms + 1 - t->ahead_ms[i];
+		if (!m.by_present_clock && present_ms(t, i) <= (int64_t)at_ms && (int64_t)at_ms < end_ms)
 			m.by_present_clock = &points[present = i];
 		if (!m.by_own_clock && t->ahead_ms[i] && points[i].wall_ms < at_ms &&
-		    (int64_t)at_ms - t->ahead_ms[i] < present_ms(t, i + 1))
+		    (int64_t)at_ms - t->ahead_ms[i] < end_ms)
 			m.by_own_clock = &points[i];
 	}
 	const bool both_agree =
@@ -567,9 +603,11 @@ int repo_points_cut(struct target *target, const struct backup_list *backups, ui
 	if (count) {
 		const struct repo_volume volume = volume_of(target, &bases->backup->volume_id);
 		const struct point_position *from = &bases[count - 1].at;
-		err = whole_points_list(&volume,
-					u64_min(bases[count > 1 ? count - 2 : 0].at.wall_ms, from->wall_ms),
-					&all, why);
+		err = repo_beats_read(target, POINT_BEATS_AGE_NS, why)
+			      ?: whole_points_list(
+					 &volume,
+					 u64_min(bases[count > 1 ? count - 2 : 0].at.wall_ms, from->wall_ms),
+					 &all, why);
 		const bool has_origin = newest_has_origin(&all, bases, count);
 		if (!err && all.newest.place > from->wall_ms && (!has_origin || all.newest_is_marked))
 			err = repo_points_follow(target, &volume.id, from, POINT_LATEST, &chain, why);
@@ -596,6 +634,8 @@ int repo_points_end(struct target *target, const struct uuid *volume_id, const s
 	size_t count;
 	int err = target_list(target, volume_id, &list, why);
 	struct point_base *bases = bases_of(&list, &count);
+	if (!err && count)
+		err = repo_beats_read(target, POINT_BEATS_AGE_NS, why);
 	/* A promotion that could not reach the target may find later backups, each with points of its own. */
 	for (bool is_later = true; !err && is_later && count > 0;) {
 		const struct point_base *b = &bases[--count];
@@ -605,8 +645,9 @@ int repo_points_end(struct target *target, const struct uuid *volume_id, const s
 		is_later = b->at.wall_ms > until_ms;
 		err = repo_points_follow(target, volume_id, &b->at, until_ms, &chain, why);
 		const struct point last = point_chain_end(&b->at, &chain);
-		const struct point_name end = {last.place + 1, last.to_tag, POINT_TAG_END, 0,
-					       POINT_VOLUME_END};
+		/* Its place keeps what a heartbeat has said, since that will be replaced. */
+		const struct point_name end = {u64_max(last.place, u64_min(last.until_ms, until_ms)) + 1,
+					       last.to_tag, POINT_TAG_END, 0, POINT_VOLUME_END};
 		const struct repo_volume volume = volume_of(target, volume_id);
 		if (!err && (term || !chain.may_be_cut)) /* the marker would hide the cut */
 			err = objects_put(target->store, point_key(&volume, &end, "", key), "", 0, why);

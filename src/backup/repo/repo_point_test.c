@@ -310,7 +310,7 @@ STORY(a_point_costs_what_changed_and_two_requests, 2)
 	CHECK(objects_stats(store)->sent_bytes - before.sent_bytes < p.read_bytes + p.read_bytes / 100);
 	requests = objects_memory_requests(memory);
 	MUST(restore(POINT_LATEST));
-	CHECK_EQ(objects_memory_requests(memory) - requests, 2);
+	CHECK_EQ(objects_memory_requests(memory) - requests, 2 + 1); /* and a look for heartbeats */
 }
 
 /* False if they are not known. Otherwise they must be exactly the chunks that have changed on the way from `base`. */

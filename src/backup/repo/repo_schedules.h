@@ -3,6 +3,7 @@
  *
  *     names/HASH.schedules       a cluster's schedules and settings. It never changes, so writers need not agree, and backups share it
  *     sites/SITE.SERIAL.HASH     a cluster's inventory. One with a higher serial replaces it
+ *     beats/NODE.SERIAL.HASH     a node's heartbeat, likewise. Its calls are in repo_point.h
  *
  * Every call suspends. A text that is returned is to be free()d, and NULL after an error: OXE_NOENT, OXE_CORRUPT.
  */
@@ -13,6 +14,7 @@
 
 #define REPO_SCHEDULES_SUFFIX ".schedules"
 #define REPO_SITES_PREFIX     "sites/"
+#define REPO_BEATS_PREFIX     "beats/"
 
 /* Writes only if the object is missing or damaged. */
 OX_CHECKED int repo_schedules_put(struct target *target, const char *text, struct uuid *id,
@@ -22,7 +24,8 @@ OX_CHECKED int repo_schedules_get(struct target *target, const struct uuid *id, 
 
 struct repo_site {
 	struct uuid id, hash;
-	uint64_t serial; /* above those of all sites at its time, so it orders them without a clock */
+	uint64_t serial;    /* above those of all sites at its time, so it orders them without a clock */
+	uint64_t stored_ns; /* by the store's clock */
 };
 
 /* The latest inventory of each site, with one listing. free(*sites) whatever this returns. A recovery has none, because they are not locked. */

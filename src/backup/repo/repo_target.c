@@ -294,6 +294,9 @@ static void repo_close(struct target *target)
 	struct repo *repo = container_of(target, struct repo, target);
 	assert(!repo->fetching_bytes);
 	explicit_bzero(&repo->keys, sizeof(repo->keys));
+	for (size_t i = 0; i < repo->heartbeat_count; i++)
+		free(repo->heartbeats[i].beats);
+	free(repo->heartbeats);
 	free(repo->config_text);
 	free(repo);
 }
@@ -361,6 +364,7 @@ int repo_open(struct objects *store, const struct target_options *options, struc
 				       .is_encrypted = work.keys.is_encrypted,
 				       .id = work.config.id};
 	repo->keys = work.keys;
+	fmutex_init(&repo->heartbeats_lock);
 	repo->owner_id = work.config.owner_id;
 	repo->tuning = (struct repo_tuning){.pack_bytes = budget_fit(48 * MiB, 32),
 					    .index_pack_bytes = budget_fit(4 * MiB, 256),

@@ -34,12 +34,14 @@ void backups_start(struct backups *b, struct objects_factory *factory)
 	history_upkeep_start(b);
 	terms_start(b);
 	tidying_start(b);
+	point_beats_start(b);
 }
 
 void backups_free(struct backups *b)
 {
 	job_service_free(b->jobs);
 	point_senders_free(b);
+	point_beats_free(b);
 	target_key_cache_free(b->keys);
 	js_free(b->survey.claims);
 	recovery_volumes_free(b->survey.facts, b->survey.fact_count);

@@ -69,7 +69,8 @@ struct backups {
 	struct js *untidy; /* {TARGET: true} whose empty volumes could not be marked; NULL: not tried */
 	struct js *
 		unread_terms; /* {TARGET: true} whose terms this process could not read; NULL: it has not tried */
-	struct list senders, point_targets;	   /* point_sender.c */
+	struct list senders, point_targets; /* point_sender.c */
+	struct point_beats *beats;
 	struct js *(*cluster_describe)(void *ctx); /* backup_schedules.h; may be NULL */
 	void *cluster_ctx;
 	struct claim_survey survey;
@@ -259,7 +260,23 @@ void tidying_start(struct backups *b);
 
 /* ---- point_sender.c ---- */
 
+/* Steps and heartbeats share one handle for each target, which saves a request and a connection each time. */
+OX_CHECKED int point_target_borrow(struct backups *b, const char *name, struct open_target **out,
+				   struct node_why *why);
+/* It keeps the newest handle of each target, unless that has failed: its keys may have been replaced. `t` may be NULL. Does not suspend. */
+void point_target_return(struct backups *b, struct open_target *t, bool has_failed);
+/* That handle until the fiber suspends, or NULL. */
+struct open_target *point_target_kept(struct backups *b, const char *name);
+/* Ends the requests of all those handles, for good. */
+void point_senders_cancel(struct backups *b);
 void point_senders_free(struct backups *b);
+
+/* ---- point_beats.c ---- */
+
+void point_beats_start(struct backups *b);
+void point_beats_free(struct backups *b);
+/* Has this node's heartbeat stored anew. Unless that `is_urgent`, it may take a minute. Does not suspend. */
+void point_beat_ask(struct backups *b, const char *target, bool is_urgent);
 
 /* ---- point_upkeep.c ---- */
 

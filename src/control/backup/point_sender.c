@@ -18,6 +18,7 @@
 #define LATE_MIN_MS	(5 * 60 * 1000u)
 #define RECENT_MS	(30 * 60 * 1000u) /* twice that is one listing at any interval */
 #define RECENT_EVERY_NS (5 * 60 * NS_PER_S)
+#define BEATS_AGE_NS	(60 * NS_PER_S) /* so that all volumes of a node that starts find its last heartbeat */
 #define TERM_EVERY_NS	(60 * NS_PER_S) /* at most, while a volume is written and its interval allows */
 
 /* A snapshot that the chain passes through. */
@@ -135,9 +136,10 @@ struct point_sender *point_sender_add(struct backups *b, const struct uuid *volu
 	return s;
 }
 
-void point_sender_remove(struct point_sender *s)
+void point_sender_remove(struct backups *b, struct point_sender *s)
 {
 	assert(!s->is_running && !s->is_checking);
+	point_beat_ask(b, s->target, true);
 	list_del(&s->link);
 	point_revert_free(s->revert);
 	point_revert_free(s->next_revert);
@@ -182,7 +184,6 @@ void point_senders_suspect(struct backups *b)
 
 /* ---- the target ---- */
 
-/* Steps share one handle for each target, which saves a request and a connection for each point. */
 struct shared_target {
 	struct list link;
 	struct open_target *open;
@@ -190,47 +191,51 @@ struct shared_target {
 	uint32_t users;
 };
 
-static int target_borrow(struct step *t, struct node_why *why)
+static struct shared_target *shared_find(struct backups *b, const char *name)
 {
-	struct backups *b = t->backups;
-	struct backup_target *opened;
 	struct shared_target *shared;
-	const struct document *d = target_document(b, t->sender->target);
-	const uint64_t revision = d ? d->revision : 0;
-	t->has_asked_target = true;
-	if (t->target)
-		return 0;
-	list_for_each (shared, &b->point_targets, link) {
-		if (revision && shared->revision == revision &&
-		    strcmp(shared->open->public.name, t->sender->target) == 0) {
-			shared->users++;
-			t->target = shared->open;
-			return 0;
-		}
-	}
-	int err = target_writable_check(b, t->sender->target, why);
-	if (!err)
-		err = backup_target_open(b, t->sender->target, NULL, &opened, why);
-	if (err)
-		return err;
-	t->target = container_of(opened, struct open_target, public);
+	const struct document *d = target_document(b, name);
 	list_for_each (shared, &b->point_targets, link)
-		if (strcmp(shared->open->public.name, t->sender->target) == 0)
+		if (d && shared->revision == d->revision && strcmp(shared->open->public.name, name) == 0)
+			return shared;
+	return nullptr;
+}
+
+struct open_target *point_target_kept(struct backups *b, const char *name)
+{
+	const struct shared_target *shared = shared_find(b, name);
+	return shared ? shared->open : nullptr;
+}
+
+int point_target_borrow(struct backups *b, const char *name, struct open_target **out, struct node_why *why)
+{
+	struct shared_target *shared = shared_find(b, name);
+	if (!shared) {
+		const struct document *d = target_document(b, name);
+		const uint64_t revision = d ? d->revision : 0;
+		struct backup_target *opened;
+		const int err = backup_target_open(b, name, NULL, &opened, why);
+		if (err)
+			return err;
+		if ((shared = shared_find(b, name)))
 			shared->revision = 0;
-	shared = mem_alloc(sizeof(*shared));
-	*shared = (struct shared_target){.open = t->target, .revision = revision, .users = 1};
-	list_add_tail(&b->point_targets, &shared->link);
+		shared = mem_alloc(sizeof(*shared));
+		*shared = (struct shared_target){.open = container_of(opened, struct open_target, public),
+						 .revision = revision};
+		list_add_tail(&b->point_targets, &shared->link);
+	}
+	shared->users++;
+	*out = shared->open;
 	return 0;
 }
 
-/* Keeps the newest handle of each target, unless it has failed: its keys may have been replaced. */
-static void target_return(struct step *t, bool has_failed)
+void point_target_return(struct backups *b, struct open_target *t, bool has_failed)
 {
 	struct shared_target *shared, *next;
-	list_for_each_safe (shared, next, &t->backups->point_targets, link) {
-		const struct document *d = target_document(t->backups, shared->open->public.name);
+	list_for_each_safe (shared, next, &b->point_targets, link) {
+		const struct document *d = target_document(b, shared->open->public.name);
 		bool is_wanted = d && d->revision == shared->revision;
-		if (shared->open == t->target) {
+		if (shared->open == t) {
 			shared->users--;
 			is_wanted &= !has_failed;
 		}
@@ -241,6 +246,12 @@ static void target_return(struct step *t, bool has_failed)
 			free(shared);
 		}
 	}
+}
+
+static int target_borrow(struct step *t, struct node_why *why)
+{
+	t->has_asked_target = true;
+	return t->target ? 0 : target_writable_check(t->backups, t->sender->target, why) ?: point_target_borrow(t->backups, t->sender->target, &t->target, why);
 }
 
 void point_senders_cancel(struct backups *b)
@@ -255,7 +266,7 @@ void point_senders_free(struct backups *b)
 	struct shared_target *shared, *next_shared;
 	struct point_sender *s, *next;
 	list_for_each_safe (s, next, &b->senders, link)
-		point_sender_remove(s);
+		point_sender_remove(b, s);
 	list_for_each_safe (shared, next_shared, &b->point_targets, link) {
 		target_leave(shared->open);
 		free(shared);
@@ -338,8 +349,9 @@ static int chain_end_find(struct step *t, const struct point_position *base, str
 {
 	struct objects_why said = {""};
 	struct point_list chain;
-	const int err =
-		repo_points_follow(t->target->public.target, &t->io.id, base, POINT_LATEST, &chain, &said);
+	const int err = repo_beats_read(t->target->public.target, BEATS_AGE_NS, &said)
+				?: repo_points_follow(t->target->public.target, &t->io.id, base, POINT_LATEST,
+						      &chain, &said);
 	*out = (struct chain_end){nullptr, point_chain_end(base, &chain), chain.newest, !chain.count};
 	for (size_t i = 0; !err && !chain.is_ended && i < t->count; i++)
 		if (point_tag(&t->stops[i].at.content_id) == out->point.to_tag)
@@ -355,16 +367,19 @@ static void position_take(struct step *t, const struct chain_end *end)
 	s->snapshot_id = t->from->id;
 	s->at = (struct point_position){t->from->at.content_id, end->point.wall_ms, end->point.place};
 	s->may_be_begun = true;
+	s->idle_ms = s->seen_ms = 0;
+	s->quiet_ms = end->point.until_ms;
 	/* A new chain goes on above all earlier ones, whatever their clocks said. A point that was begun keeps its place. */
 	const bool is_begun = end->newest.from_tag == end->point.to_tag;
 	s->used_place = end->is_base && end->newest.place ? end->newest.place - is_begun : 0;
 	/* A time in the future is by another clock, and tells no age. */
-	const int64_t now_ms = steady_ms(t->backups),
-		      then_ms = (int64_t)s->at.wall_ms - own_clock_ms(t->backups);
+	const int64_t now_ms = steady_ms(t->backups), known_ms = (int64_t)point_until_ms(&end->point),
+		      then_ms = known_ms - own_clock_ms(t->backups);
 	/* Nor does one by a clock that was behind the chain, if this one is not. That may have been a slow node's, so the rest counts as a step. */
 	const int64_t behind_ms = (int64_t)(s->at.place - s->at.wall_ms);
 	const bool may_be_slow = behind_ms > POINT_CLOCK_SLACK_MS && then_ms + behind_ms <= now_ms;
-	s->at_steady_ms = then_ms < now_ms && !may_be_slow ? then_ms : now_ms;
+	s->at_steady_ms =
+		(then_ms < now_ms && !may_be_slow ? then_ms : now_ms) - (known_ms - (int64_t)s->at.wall_ms);
 	if (then_ms <= now_ms && (!s->knows_current || then_ms > s->current_steady_ms))
 		current_set(t->backups, s, then_ms);
 }
@@ -535,7 +550,7 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	err = repo_point_send(t->target->public.target, &s->volume_id, &step,
 			      s->may_be_begun && t->to != t->from,
 			      &(struct point_source){changes_list, part_read, t}, &control, &said);
-	s->may_be_begun = err != 0;
+	s->may_be_begun = err || (s->may_be_begun && t->to == t->from && t->to + 1 < t->stops + t->count);
 	if (t->to == t->from) /* even after an error, it may have arrived */
 		s->used_place = step.place;
 	s->sent_bytes += control.progress.sent_bytes;
@@ -549,6 +564,10 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	s->at_steady_ms = (int64_t)wall_ms - position_clock_ms(s) - step.clock_step_ms;
 	s->at = (struct point_position){step.to_id, wall_ms, step.place};
 	current_set(t->backups, s, s->at_steady_ms);
+	/* The standby of an idle volume waits for the heartbeat. That of a busy one looks for points by itself. */
+	point_beat_ask(t->backups, s->target, s->quiet_ms || t->to == t->from);
+	s->idle_ms = t->to == t->from ? point_sender_idle_ms(s) : POINT_IDLE_MS;
+	s->seen_ms = s->quiet_ms = 0;
 	return 0;
 }
 
@@ -587,7 +606,7 @@ static int step_take(struct step *t, struct node_why *why)
 		bool has_changed = !t->from->is_hidden || t->io.size_bytes != t->from->size_bytes;
 		const int64_t now_ms = steady_ms(t->backups);
 		const uint64_t wall_ms = rt_wall_ns(node_rt(n)) / NS_PER_MS;
-		const bool is_due = now_ms >= s->at_steady_ms + POINT_IDLE_MS ||
+		const bool is_due = !s->idle_ms || now_ms >= s->at_steady_ms + (int64_t)s->idle_ms ||
 				    clocks_differ(own_clock_ms(t->backups), position_clock_ms(s));
 		if (is_due) /* an empty point needs the replicas' word */
 			s->idle_memo = 0;
@@ -605,13 +624,23 @@ static int step_take(struct step *t, struct node_why *why)
 		if (!has_changed) {
 			t->to = t->from;
 			current_set(t->backups, s, now_ms);
-			return is_due ? point_send(t, wall_ms, why) : 0;
+			if (is_due)
+				return point_send(t, wall_ms, why);
+			s->seen_ms = wall_ms;
+			s->seen_ns = rt_now_ns(node_rt(n));
+			s->seen_history = t->io.history;
+			point_beat_ask(t->backups, s->target, true);
+			return 0;
 		}
 		err = stops_list(t, why);
 	}
 	while (!err && t->from && t->from + 1 < t->stops + t->count) {
+		/* Otherwise the idle time would look like one in which changes could not be sent. */
+		t->to = t->from;
+		if (!t->revert && s->quiet_ms > s->at.wall_ms + POINT_IDLE_MS)
+			err = point_send(t, s->quiet_ms, why);
 		t->to = t->from + 1;
-		err = point_send(t, t->to->at.wall_ms, why);
+		err = err ?: point_send(t, t->to->at.wall_ms, why);
 		if (!err && t->from->is_hidden)
 			err = why_failed(why, point_snapshot_delete(&t->io, &t->from->id),
 					 "cannot delete a restore point's snapshot");
@@ -630,7 +659,7 @@ int point_sender_check(struct backups *b, struct point_sender *s, struct node_wh
 	if (!err)
 		err = points_check(t.target, s, why);
 	s->is_suspect |= err && was_suspect;
-	target_return(&t, err != 0);
+	point_target_return(b, t.target, err != 0);
 	s->failed_checks = err ? s->failed_checks + 1 : 0;
 	return err;
 }
@@ -648,7 +677,7 @@ int point_sender_end(struct backups *b, struct point_sender *s)
 			t.target,
 			repo_points_end(t.target->public.target, &s->volume_id, NULL, POINT_LATEST, &said),
 			&said, &s->why);
-	target_return(&t, err != 0);
+	point_target_return(b, t.target, err != 0);
 	point_sender_lag_ms(b, s, &is_late);
 	return job_error_is_temporary(err) && !is_late ? err : 0;
 }
@@ -674,6 +703,6 @@ void point_sender_step(struct backups *b, struct point_sender *s)
 				  point_volume_check(&t.io, false, &why) == 0;
 	if (s->err)
 		s->snapshot_id = t.volume_err ? (struct uuid){0} : s->snapshot_id;
-	target_return(&t, s->err && !t.volume_err);
+	point_target_return(b, t.target, s->err && !t.volume_err);
 	free(t.stops);
 }

@@ -8,6 +8,7 @@
  * The chain passes through the snapshots of the volume's backups, so a restore can begin at any of them, and no backup waits for a point.
  * A hidden snapshot is taken only when none is left to send, and deleted when it is left behind, so there are at most two (P4).
  * In a group, the sender takes no snapshot. Its chain passes through those of the group's points and backups only, at the times that they share.
+ * An idle volume sends an empty point now and then. In between, its node's heartbeat says that nothing has changed (point_beats.h).
  * Nothing is stored in the metastore: a successor finds the position from the target and the snapshots.
  * Its timers and ages are by the monotonic clock. It measures the wall clock's steps against that, and notes them with the next point (P7).
  *
@@ -24,7 +25,7 @@
 #define POINT_GROUP_EVERY_MIN_S 30u		 /* each holds the writes of all members */
 #define POINT_KEEP_S		(2 * 86400u)	 /* by default */
 #define POINTS_KEPT_MAX		270000u		 /* 31 days at 10 s */
-#define POINT_IDLE_MS		(5 * 60 * 1000u) /* between the empty points of an idle volume */
+#define POINT_IDLE_MS		(5 * 60 * 1000u) /* from a volume's last change to an empty point */
 
 struct point_sender {
 	struct list link;
@@ -33,8 +34,12 @@ struct point_sender {
 
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
-	int64_t at_steady_ms;	  /* its time by the monotonic clock */
-	uint64_t used_place;	  /* the next point's is above this too */
+	int64_t at_steady_ms; /* its time by the monotonic clock */
+	uint64_t used_place;  /* the next point's is above this too */
+	uint64_t idle_ms;     /* from there to an empty point; 0: this sender has not sent the position */
+	uint64_t seen_ms, seen_ns,
+		seen_history;	  /* the engine with that history had no change then; 0: nothing to prove */
+	uint64_t quiet_ms;	  /* the volume is proved to have had the position's content then; or 0 */
 	uint64_t idle_memo;	  /* for point_snapshot_is_behind() */
 	struct uuid hand_over_id; /* of a demotion's snapshot, which even a group's chain passes through */
 	bool may_be_begun;	  /* the next point, by an attempt that failed or by a predecessor */
@@ -90,7 +95,12 @@ struct list *point_senders(struct backups *b);
 struct point_sender *point_sender_find(struct backups *b, const struct uuid *volume_id);
 struct point_sender *point_sender_to(struct backups *b, const struct uuid *volume_id, const char *target);
 struct point_sender *point_sender_add(struct backups *b, const struct uuid *volume_id, const char *target);
-void point_sender_remove(struct point_sender *s);
+void point_sender_remove(struct backups *b, struct point_sender *s);
+/* The longest time between the empty points of an idle volume. Its points expire by them, so it is a small part of keep_s. */
+static inline uint64_t point_sender_idle_ms(const struct point_sender *s)
+{
+	return u64_max(POINT_IDLE_MS, u64_min(s->keep_s, POINT_KEEP_S) * 1000 / 48);
+}
 /* The time of the point that a snapshot of the sender's group stands for; 0: it is none of those. */
 uint64_t point_group_ms(const struct node *n, const struct point_sender *s, const struct uuid *snapshot_id);
 /* Has the wall clock been changed, or the machine been suspended, since the last call? */
@@ -104,8 +114,6 @@ void point_bases_mark(struct backups *b, const char *target, uint64_t keep_s, st
 		      size_t count);
 /* Sets is_suspect in the senders of volumes whose points a restore has just failed on. */
 void point_senders_suspect(struct backups *b);
-/* Ends the requests of all steps, for good. */
-void point_senders_cancel(struct backups *b);
 
 /* Lists the volume's points, notes gaps in `s`, and deletes what has expired. Steps may run meanwhile. */
 OX_CHECKED int point_sender_check(struct backups *b, struct point_sender *s, struct node_why *why);

@@ -82,8 +82,8 @@ static size_t expired_count(struct backups *b, const struct point_sender *s, con
 	struct rt *rt = node_rt(b->node);
 	const uint64_t keep_ms = s->keep_s * 1000, now_ms = rt_wall_ns(rt) / NS_PER_MS;
 	if (!t->line.count || rt_now_ns(rt) - s->clock_ns < s->keep_s * NS_PER_S)
-		return point_timeline_older(t, keep_ms,
-					    u64_max(POINT_IDLE_MS, s->every_s * 1000) + s->every_s * 1000);
+		return point_timeline_older(
+			t, keep_ms, u64_max(point_sender_idle_ms(s), s->every_s * 1000) + s->every_s * 1000);
 	const uint64_t since_ms = u64_min(now_ms - u64_min(now_ms, t->line.points[t->line.count - 1].wall_ms),
 					  point_sender_lag_ms(b, s, &(bool){false}));
 	return point_timeline_older(t, keep_ms - u64_min(keep_ms, since_ms), UINT64_MAX);

@@ -23,6 +23,7 @@ struct recovery_content {
 	struct uuid backup_id;
 	uint64_t created_ms, finished_ms, data_bytes; /* of that backup */
 	uint64_t point_ms;			      /* 0: the backup alone */
+	uint64_t until_ms;	     /* the volume is known to have been unchanged until then; or 0 */
 	uint64_t changed_ms;	     /* of the last point up to that one which changed anything, or 0 */
 	uint64_t origin, group_size; /* of a run: a hash of what made it, and of how many volumes; else 0 */
 	/* To compare it with what a standby holds. The sequence is 0 unless its data is newer than that of all lower ones. */

@@ -105,6 +105,7 @@ static void point_add(const struct point_choice *choice, bool is_newest, struct 
 	c.point_ms = choice->wall_ms;
 	c.changed_ms = point_chain_changed_ms(&choice->chain);
 	c.place = point_chain_end(&base, &choice->chain).place;
+	c.until_ms = point_chain_end(&base, &choice->chain).until_ms;
 	c.origin = c.group_size = 0;
 	c.is_by_hand = false;
 	recovery_point_name(c.point_ms, c.instant);
@@ -193,11 +194,16 @@ int recovery_volume_read(struct target *target, const struct recovery_request *r
 		if (v->refusal == RECOVERY_CUT || may_be_idle)
 			err = repo_point_choose(target, &v->id, may_be_idle ? POINT_LATEST : choice->last_ms,
 						js_time_format, choice, &cause);
-		/* An idle volume's window ends some time before its source failed. If its points were turned off, a time means a backup. */
+		/* A window ends some time before its source failed. If its points were turned off, a time means a backup. */
 		if (!err && may_be_idle &&
-		    (!choice->wall_ms || (choice->wall_ms <= request->at_ms &&
-					  request->at_ms <= u64_min(choice->wall_ms + POINT_IDLE_MS,
-								    now_ms + POINT_CLOCK_SLACK_MS))))
+		    (!choice->wall_ms ||
+		     (choice->wall_ms <= request->at_ms &&
+		      request->at_ms <=
+			      u64_min(u64_max(choice->wall_ms,
+					      point_chain_end(&(struct point_position){}, &choice->chain)
+						      .until_ms) +
+					      POINT_IDLE_MS,
+				      now_ms + POINT_CLOCK_SLACK_MS))))
 			v->refusal = RECOVERY_OK;
 		if (v->refusal == RECOVERY_NO_WINDOW && request->is_limit) {
 			v->refusal = RECOVERY_OK;

@@ -185,6 +185,8 @@ static struct js *row_show(const struct promotion_facts *f, size_t index, const 
 	js_set_uuid(o, "backup_id", &c->backup_id);
 	js_set_time(o, "backup_created", u64_or(c->created_ms, c->point_ms) * NS_PER_MS);
 	js_set_time(o, "point", c->point_ms * NS_PER_MS);
+	if (c->point_ms && c->until_ms > c->point_ms)
+		js_set_time(o, "unchanged_until", c->until_ms * NS_PER_MS);
 	js_set_bool(o, "alone", request->is_alone);
 	js_set_text(o, "at", *request->at ? request->at : nullptr);
 	if (row->is_of_group)

@@ -249,6 +249,7 @@ static void stored_add(const struct recovery_request *request, struct recovery_v
 		if (is_same(c, held)) {
 			c->held_id = c->is_held ? c->held_id : held->held_id;
 			c->is_held |= held->is_held;
+			c->until_ms = u64_max(c->until_ms, held->until_ms);
 			return;
 		}
 	/* Only the target knows what else there was up to a time. */
@@ -316,6 +317,7 @@ static void stored_contents_add(const struct promotion_facts *f, struct promotio
 	struct recovery_content applied = {.backup_id = status.backup_id,
 					   .created_ms = status.backup_created_ms,
 					   .point_ms = status.point_ms,
+					   .until_ms = status.data_ms,
 					   .sequence = status.backup_sequence,
 					   .is_held = true};
 	applied.place = recovery_content_ms(&applied);

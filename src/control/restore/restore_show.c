@@ -11,11 +11,13 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/text.h"
+#include "control/backup/point_beats.h"
 #include "control/restore/restore_status.h"
 #include "data/export/engine_instant.h"
 
 #define CHECK_GRACE_S	60u  /* for a listing of the target */
-#define POINT_SILENCE_S 660u /* two of an idle volume's points, and a minute */
+#define BEAT_SILENCE_S	180u /* longer than a restart of the source */
+#define POINT_SILENCE_S 660u /* without heartbeats: two of an idle volume's points, and a minute */
 #define POINT_GAP_MAX_S 3600u
 
 static const char *state_of(const struct job *job, bool is_standby)
@@ -36,6 +38,16 @@ static uint64_t lag_begin_ns(const struct job *job, uint64_t data_wall_ns)
 	return u64_or(document_u64(job->checkpoint, "lag_begin_ms") * NS_PER_MS, data_wall_ns);
 }
 
+/* For how much longer its source was idle than the checkpoint says, which is not stored for each heartbeat. */
+static uint64_t idle_ns(struct restores *r, const struct job *job)
+{
+	const struct uuid source_id = document_uuid(job->spec, "source_volume_id");
+	const struct point_position at = {document_uuid(job->checkpoint, "point_id"),
+					  .place = document_u64(job->checkpoint, "point_place")};
+	const uint64_t until_ms = point_beat_heard(r->backups, job->target, &source_id, &at).until_ms;
+	return (until_ms - u64_min(until_ms, document_u64(job->checkpoint, "data_ms"))) * NS_PER_MS;
+}
+
 /* If its backups do not say when the next is overdue, the source's schedule may leave out a long weekend. NULL, or a text to be free()d. */
 static char *source_silence(const struct job *job, uint64_t now_wall_ns)
 {
@@ -50,7 +62,7 @@ static char *source_silence(const struct job *job, uint64_t now_wall_ns)
 	created_wall_ns = is_at_point ? lag_begin_ns(job, created_wall_ns) : created_wall_ns;
 	const unsigned long long age_s = (u64_max(now_wall_ns, created_wall_ns) - created_wall_ns) / NS_PER_S;
 	const uint64_t silence_s =
-		u64_max(POINT_SILENCE_S,
+		u64_max(js_true(js_get(job->checkpoint, "has_heartbeat")) ? BEAT_SILENCE_S : POINT_SILENCE_S,
 			3 * u64_min(document_u64(job->checkpoint, "point_gap_ms") / 1000, POINT_GAP_MAX_S));
 	const bool has_stopped = is_at_point ? checked_wall_ns > created_wall_ns + silence_s * NS_PER_S
 				 : overdue_s ? checked_wall_ns / NS_PER_S > overdue_s
@@ -230,7 +242,7 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 	if (!is_standby || !js_time(js_get(job->checkpoint, time), &status->backup_wall_ns))
 		status->backup_wall_ns = 0;
 	else
-		status->backup_wall_ns = lag_begin_ns(job, status->backup_wall_ns);
+		status->backup_wall_ns = lag_begin_ns(job, status->backup_wall_ns) + idle_ns(r, job);
 	text_free(&hint);
 	return status;
 }

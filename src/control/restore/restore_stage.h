@@ -67,9 +67,11 @@ struct standby_status {
 	char backup[BACKUP_NAME_SIZE];
 	uint64_t backup_created_ms, backup_sequence;
 	uint64_t point_ms, point_gap_ms;
-	bool points_have_ended;
+	struct uuid point_id; /* its content */
+	uint64_t point_place;
+	bool points_have_ended, has_heartbeat;
 	uint64_t data_ms,
-		lag_begin_ms; /* the time of its data, and since when its lag counts by this site's clock */
+		lag_begin_ms; /* until when its source had its data, and since when its lag counts by this site's clock */
 	char applying[BACKUP_NAME_SIZE];
 	uint64_t applying_since_ms, checked_ms;
 

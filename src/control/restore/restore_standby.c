@@ -273,23 +273,33 @@ static uint64_t overdue_s(const struct backup_list *list)
 	return time_s;
 }
 
-/* Notes from when its lag counts, by this site's clock. While its data stays the same, that time moves only if the clock is set back. */
+/* Notes from when its lag counts, by this site's clock. While it stays at one point or backup, that time moves only by as much as a heartbeat
+ * adds, or as the clock is set back. */
 static void lag_begin_note(struct standby *s, uint64_t now_ms)
 {
 	struct standby_status *status = &s->status;
-	const uint64_t data_ms = s->applied.is_point ? s->at.wall_ms : incarnation_ms(s->applied.backup);
+	const struct point_beat beat = s->applied.is_point ? standby_beat(s) : (struct point_beat){};
+	const struct point_position at =
+		s->applied.is_point ? s->at
+				    : (struct point_position){.wall_ms = incarnation_ms(s->applied.backup)};
+	const bool stays = status->lag_begin_ms && uuid_equal(&status->point_id, &at.content_id) &&
+			   status->point_place == point_place(&at);
+	const uint64_t data_ms = u64_max(stays ? status->data_ms : at.wall_ms, beat.until_ms);
 	const uint64_t looked_ms = u64_or(status->checked_ms, job_of(s->run)->created_wall_ns / NS_PER_MS),
-		       begin_ms = status->lag_begin_ms;
+		       begin_ms = status->lag_begin_ms + (data_ms - status->data_ms);
 	/* A backup is noted when it is found, which may be a whole interval after it came. */
 	const uint64_t unseen_ms =
 		s->applied.is_point
 			? 0
 			: u64_or(document_u64(job_of(s->run)->spec, "interval_s"), STANDBY_INTERVAL_S) * 1000;
 	status->lag_begin_ms =
-		begin_ms && data_ms == status->data_ms
-			? begin_ms - u64_min(begin_ms - 1, looked_ms - u64_min(looked_ms, now_ms))
-			: point_lag_begin_ms(data_ms, looked_ms - u64_min(looked_ms, unseen_ms), now_ms);
+		stays ? begin_ms - u64_min(begin_ms - 1, looked_ms - u64_min(looked_ms, now_ms))
+		      : point_lag_begin_ms(data_ms, looked_ms - u64_min(looked_ms, unseen_ms), now_ms);
 	status->data_ms = data_ms;
+	status->point_id = at.content_id;
+	status->point_place = point_place(&at);
+	status->has_heartbeat = beat.place;
+	s->gap_ms = u64_or(beat.every_s * 1000, s->gap_ms);
 }
 
 void standby_status_note(struct standby *s, const struct backup_info *applied, const struct backup_info *due)
@@ -311,12 +321,12 @@ void standby_status_note(struct standby *s, const struct backup_info *applied, c
 	status->backup_id = backup.id;
 	status->backup_created_ms = incarnation_ms(backup);
 	status->point_ms = s->applied.is_point ? s->at.wall_ms : 0;
-	status->point_gap_ms = s->gap_ms;
 	status->points_have_ended = s->points_have_ended;
 	snprintf(status->applying, sizeof(status->applying), "%s", due ? due->name : "");
 	/* Neither a retry nor a still newer backup makes it less behind. */
 	status->applying_since_ms = due ? u64_or(status->applying_since_ms, now_ms) : 0;
 	lag_begin_note(s, now_ms);
+	status->point_gap_ms = s->gap_ms;
 	status->checked_ms = now_ms;
 }
 
@@ -638,20 +648,24 @@ static const struct backup_info *backup_next(struct standby *s, const struct bac
 	return due;
 }
 
-/* Until the next look, or until the rest of its group has found the run that it waits with. */
+/* Until the next look, until a heartbeat names a new point, or until the rest of its group has found the run that it waits with. */
 static int look_await(struct standby *s, uint64_t ns, struct node_why *why)
 {
 	struct uuid agreed_id, pending_id = s->pending_id;
-	if (uuid_is_nil(&pending_id))
-		return job_sleep(s->run, ns, why);
-	int err = 0;
-	for (; !err && ns >= NS_PER_S && !standby_is_to_be_promoted(s) &&
-	       uuid_equal(&pending_id, &s->pending_id);
-	     ns -= NS_PER_S) {
-		err = job_sleep(s->run, NS_PER_S, why);
-		standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &pending_id);
+	struct rt *rt = node_rt(s->io.node);
+	const uint64_t end_ns = rt_now_ns(rt) + ns,
+		       step_ns = s->at.wall_ms || !uuid_is_nil(&pending_id) ? NS_PER_S : ns;
+	for (;;) {
+		const uint64_t wake_ns = u64_min(rt_now_ns(rt) + step_ns, u64_max(end_ns, rt_now_ns(rt)));
+		const int err = job_sleep(s->run, wake_ns - rt_now_ns(rt), why);
+		if (!uuid_is_nil(&pending_id))
+			standby_group_runs(s->restores, job_of(s->run), s->group, &agreed_id, &pending_id);
+		const bool was_edited = rt_now_ns(rt) < wake_ns || standby_is_to_be_promoted(s);
+		const uint64_t place = s->at.wall_ms ? standby_beat(s).place : 0;
+		if (err || was_edited || wake_ns >= end_ns || !uuid_equal(&pending_id, &s->pending_id) ||
+		    (place > point_place(&s->at) && place != s->heard_place))
+			return err;
 	}
-	return err;
 }
 
 void standby_target_release(struct standby *s)

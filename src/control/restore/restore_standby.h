@@ -2,6 +2,7 @@
 #ifndef OXBOW_CONTROL_RESTORE_RESTORE_STANDBY_H
 #define OXBOW_CONTROL_RESTORE_RESTORE_STANDBY_H
 
+#include "control/backup/point_beats.h"
 #include "control/restore/restore_impl.h"
 
 struct standby {
@@ -32,6 +33,7 @@ struct standby {
 	bool points_have_ended;		/* by the last listing: none is to be expected */
 	bool awaits_chain;		/* its source had points, and has just moved */
 	uint64_t gap_ms;		/* between its last two points */
+	uint64_t heard_place; /* of the last point that a heartbeat had named before the last listing */
 	uint64_t looked_ns, changed_ns; /* the last listing of points; the last that had a change, or 0 */
 	uint64_t unlinked_ns; /* since when a backup waits for the chain to reach it; 0: none does */
 };
@@ -77,6 +79,8 @@ OX_CHECKED int standby_advanced(struct standby *s, struct node_why *why);
 void standby_position_find(struct standby *s, const struct backup_list *list);
 /* Applies the points after s->at, for one listing and their parts. */
 OX_CHECKED int standby_points_follow(struct standby *s, struct node_why *why);
+/* point_beat_heard() for its position. Does not suspend. */
+struct point_beat standby_beat(const struct standby *s);
 /* When to call that again; UINT64_MAX: with the next look for backups. Does not suspend. */
 uint64_t standby_points_due_ns(const struct standby *s);
 /* The same in a look for backups. If it is at a point afterwards, *due is the backup that it needs instead, or NULL; also after an error. */

@@ -13,7 +13,7 @@
 #define GAP_MAX_MS   3600000u	     /* the longest interval of a schedule */
 #define IDLE_NS	     (POINT_IDLE_MS * NS_PER_MS)
 #define KEEP_NS	     (10 * NS_PER_S)	       /* of a long replay, no more is lost to an interruption */
-#define LINK_WAIT_NS (IDLE_NS + 60 * NS_PER_S) /* even an idle volume sends a point in this time */
+#define LINK_WAIT_NS (IDLE_NS + 60 * NS_PER_S) /* for the chain to reach a backup */
 
 static uint64_t now_ns(const struct standby *s)
 {
@@ -155,16 +155,24 @@ static int chain_apply(struct standby *s, struct point_list *chain, struct node_
 
 /* ---- following ---- */
 
+struct point_beat standby_beat(const struct standby *s)
+{
+	return point_beat_heard(s->restores->backups, s->target_name, &s->source_id, &s->at);
+}
+
 int standby_points_follow(struct standby *s, struct node_why *why)
 {
 	struct point_list chain;
 	if (!s->at.wall_ms)
 		return 0;
 	s->looked_ns = now_ns(s);
+	const struct point_beat beat = standby_beat(s);
+	s->heard_place = beat.place;
 	int err = chain_list(s, &s->at, POINT_LATEST, &chain, why);
 	const struct point end = point_chain_end(&s->at, &chain);
 	s->points_have_ended = err ? s->points_have_ended : chain.is_ended;
-	s->may_be_cut = chain.may_be_cut;
+	s->may_be_cut =
+		chain.may_be_cut || (!chain.is_ended && beat.place > u64_max(end.place, chain.newest.place));
 	if (!err && end.to_tag != point_tag(&s->at.content_id))
 		s->changed_ns = s->looked_ns;
 	chain.count =
@@ -174,7 +182,7 @@ int standby_points_follow(struct standby *s, struct node_why *why)
 		const int64_t gap_ms =
 			(int64_t)(last->wall_ms - (chain.count > 1 ? last[-1].wall_ms : s->at.wall_ms)) -
 			last->clock_step_ms;
-		s->gap_ms = gap_ms > 0 ? (uint64_t)gap_ms : s->gap_ms;
+		s->gap_ms = u64_or(beat.every_s * 1000, gap_ms > 0 ? (uint64_t)gap_ms : s->gap_ms);
 		s->unlinked_ns = 0;
 		err = chain_apply(s, &chain, why);
 		if (!err)
@@ -238,7 +246,9 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 	if (is_new && backup_point_position(latest, &base))
 		err = chain_list(s, &base, POINT_LATEST, &beyond, why);
 	const uint64_t before_ms = s->at.wall_ms;
-	if (!err)
+	const struct point_beat beat = standby_beat(s);
+	const bool is_idle = beat.until_ms > s->status.data_ms && beat.place == point_place(&s->at);
+	if (!err && (is_new || !is_idle))
 		err = standby_points_follow(s, why);
 	const bool is_stuck = err ? s->is_target_at_fault && !job_error_is_temporary(err)
 				  : s->at.wall_ms == before_ms && s->changed_ns != s->looked_ns;

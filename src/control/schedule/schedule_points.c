@@ -197,7 +197,7 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 		LOG_WARN("points.interrupted", sender->why.message, F_UUID("volume", volume_id),
 			 F_STR("target", sender->target), F_ERR(sender->err));
 	if (!is_wanted && !sender->err && !sender->is_checking)
-		point_sender_remove(sender);
+		point_sender_remove(ss->backups, sender);
 	free(s);
 }
 
@@ -340,19 +340,12 @@ static void checks_find(struct duty *d)
 	}
 }
 
-static void senders_stop(struct duty *d)
-{
-	const struct schedules *ss = d->ctx;
-	point_senders_cancel(ss->backups);
-}
-
 void schedule_points_start(struct schedules *ss)
 {
 	ss->points = (struct duty){"points",
 				   ss,
 				   senders_find,
 				   turn_run,
-				   senders_stop,
 				   .news = NEWS_PLACEMENT | NEWS_VOLUMES | NEWS_OF(DOCUMENT_LABELS) |
 					   NEWS_OF(DOCUMENT_RESTORE) | NEWS_OF(DOCUMENT_JOB) |
 					   NEWS_OF(DOCUMENT_TARGET),

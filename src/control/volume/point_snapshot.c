@@ -2,6 +2,7 @@
 #include "control/volume/point_snapshot.h"
 
 #include "control/context/node_impl.h"
+#include "data/replication/incomplete.h"
 #include "data/replication/mirror_points.h"
 
 #define RESUME_PARTS                                                                                         \
@@ -53,6 +54,16 @@ int point_volume_check(const struct volume_io *io, bool was_low, struct node_why
 		pool_name_of(n, low_id), 100u / RESUME_PARTS);
 	why_hint(why, "free some space, or grow the pool; see 'oxbow pool show %s'", pool_name_of(n, low_id));
 	return OXE_NOSPC;
+}
+
+bool point_volume_is_own(const struct node *n, const struct uuid *volume_id, uint64_t history)
+{
+	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
+	const struct mirrored *v = mirrored_find(n, volume_id);
+	if (!view)
+		return !v;
+	return v && v->mirror && mirror_history(v->mirror) == history &&
+	       uuid_equal(mirror_engine_id(v->mirror), &view->engine_id);
 }
 
 /* ---- finding them ---- */

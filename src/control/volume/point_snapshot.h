@@ -13,6 +13,9 @@
 
 /* May it have any? OXE_NOSPC: one of its pools is low (P5); with `was_low` it needs more free space. Does not suspend. */
 OX_CHECKED int point_volume_check(const struct volume_io *io, bool was_low, struct node_why *why);
+/* Is the engine with that volume_io.history still the volume's, by the table of facts? Another begins by storing its own view (V3). So after
+ * node_facts_are_current(), this shows without any replica that no other node has written before that. Does not suspend. */
+bool point_volume_is_own(const struct node *n, const struct uuid *volume_id, uint64_t history);
 /* The volumes served here that have some; with `only_low`, in a pool that is low. Does not suspend. */
 void point_volumes_list(struct node *n, bool only_low, struct id_list *volume_ids);
 /* Deletes all of the volume's. */

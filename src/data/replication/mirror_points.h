@@ -10,5 +10,7 @@ void mirror_snapshot_walk_any(const struct mirror *m,
 			      bool (*fn)(void *ctx, const struct replica_layer *layer), void *ctx);
 /* Has an in-sync replica's pool just refused a write? That is known without its record. Does not suspend. */
 bool mirror_was_refused_space(const struct mirror *m);
+/* As views name it. Does not suspend. */
+const struct uuid *mirror_engine_id(const struct mirror *m);
 
 #endif

@@ -113,7 +113,7 @@ static void client_main(void *copy)
 	struct copy *c = copy;
 	while (c->volume->exists) {
 		if (!c->is_detached && !c->is_visited)
-			client_visit(c, !c->volume->is_idle || !world_chance(30));
+			client_visit(c, !c->volume->is_still && (!c->volume->is_idle || !world_chance(30)));
 		/* It hurries during an order, whose steps are short. */
 		fiber_sleep(world_chance(c->service == UNSURE && net.order_count && world_chance(8)
 						 ? NS_PER_S / 10

@@ -95,7 +95,7 @@ struct volume {
 	struct copy copies[2];
 	uint64_t grouped_ns; /* since when the group's schedule has covered it, or NEVER */
 	uint64_t created_ns;
-	bool exists, has_backup, is_damaged, was_regrouped, is_idle;
+	bool exists, has_backup, is_damaged, was_regrouped, is_idle, is_still;
 };
 
 extern struct sites_state {

@@ -83,6 +83,36 @@ static void replaced_check(struct volume *v)
 	breach("replaced", "both sites serve %s, and neither says that it was taken over", v->label);
 }
 
+/* A volume that nobody writes has the window and the lag of a busy one, and its next write arrives as soon. */
+static void stillness_check(struct volume *v, const struct copy *active)
+{
+	const struct site *passive = active->site->other;
+	char why[300];
+	struct claim claim;
+	uint64_t lag_s, point_ns;
+	ANSWER a = {};
+	v->is_still = true;
+	fiber_sleep(2 * FRESH_NS + world_chance(2 * FRESH_NS));
+	const uint64_t at_ns = (now_ns() - FRESH_NS) / NS_PER_MS * NS_PER_MS;
+	const bool follows = ask(passive, &a, "GET /v1/volumes/%s", v->id) &&
+			     document_is(js_get(a.json, "restore"), "state", "following");
+	if (follows && js_u64(js_get(js_get(js_get(a.json, "restore"), "standby"), "lag_s"), &lag_s) &&
+	    lag_s * NS_PER_S > FRESH_NS)
+		breach("lag", "the standby of %s, which is idle, shows a lag of %llu s", v->label,
+		       (unsigned long long)lag_s);
+	if (!restore_try(&net.sites[world_chance(2)], v, true_wall_ns(at_ns), &claim, why))
+		breach("window", "%s, which is idle, cannot be restored to a recent time: %s", v->label, why);
+	v->is_still = false;
+	fiber_sleep(FRESH_NS + 10 * NS_PER_S);
+	const uint64_t asked_ns = now_ns();
+	if (follows && ask(passive, &a, "GET /v1/volumes/%s?home=true", v->id) &&
+	    js_time(js_get(js_get(js_get(a.json, "restore"), "standby"), "point"), &point_ns) &&
+	    point_ns < true_wall_ns(asked_ns - FRESH_NS))
+		breach("fresh",
+		       "the standby of %s, which is written again, stays at a point of %.0f s before",
+		       v->label, (double)(true_wall_ns(asked_ns) - point_ns) / NS_PER_S);
+}
+
 void drill()
 {
 	struct volume *v = &net.volumes[world_chance(net.volume_count)];
@@ -122,6 +152,8 @@ void drill()
 				       "a restore of %s%s to %.3f s gives write %u, replaced at %.3f s",
 				       v->label, role, (double)at_ns / NS_PER_S, claim.state,
 				       (double)until_ns / NS_PER_S);
+			else if (active && !(net.met & WRONG_CLOCK) && world_chance(2))
+				stillness_check(v, active);
 			return;
 		}
 		/* A wrong clock may have had that time too. */

@@ -278,6 +278,11 @@ bool mirror_is_incomplete(const struct mirror *m)
 	return m->set->marker_count > 0;
 }
 
+const struct uuid *mirror_engine_id(const struct mirror *m)
+{
+	return &m->options.engine_id;
+}
+
 uint64_t mirror_history(const struct mirror *m)
 {
 	RT_CLAIM(m->rt);
