@@ -393,13 +393,16 @@ void bar_clear(const struct cli *cli)
 
 #define NODE_AWAY_S 30 /* time for a job's node to restart, or for its volume to fail over */
 
+/* A job such as a merge has no record, so its end shows without the metastore. */
+static bool is_no_nodes_job(const struct answer *answer)
+{
+	return answer->status == 404 || js_path_is(answer->body, "reason", "MetastoreAway");
+}
+
 bool job_node_is_left_out(const struct answer *answer, const char *node)
 {
-	const struct js *names = answer->status == 404 ? js_get(answer->body, "left_out") : NULL;
-	for (size_t i = 0; i < js_length(names); i++)
-		if (!node || (js_text(js_at(names, i)) && strcmp(js_text(js_at(names, i)), node) == 0))
-			return true;
-	return false;
+	const struct js *names = is_no_nodes_job(answer) ? js_get(answer->body, "left_out") : NULL;
+	return node ? js_has_text(names, node) : js_length(names) > 0;
 }
 
 void job_follow(const struct cli *cli, const char *job_id, const char *label)
@@ -422,7 +425,8 @@ void job_follow(const struct cli *cli, const char *job_id, const char *label)
 			fail(EXIT_FAILED, "see 'oxbow job list'",
 			     "%s may not have ended: its node, \"%s\", is unreachable", label, node);
 		/* Each replica has a merge or a flatten with this id, so it asks until none is left. */
-		running = answer.status == 503 || is_away || js_path_is(answer.body, "kind", "merge") ||
+		running = (answer.status == 503 && !is_no_nodes_job(&answer)) || is_away ||
+			  js_path_is(answer.body, "kind", "merge") ||
 			  js_path_is(answer.body, "kind", "flatten") ||
 			  strcmp(js_path_text(answer.body, "state"), "running") == 0;
 		if (answer.status == 200 && *js_path_text(answer.body, "message") && !was_blocked) {

@@ -152,13 +152,16 @@ def the_minimum_waits_for_a_second_replica_and_pauses_no_write():
 
 def without_the_metastore_only_a_volume_that_names_its_pool_is_made():
     with etcd_running(1) as etcd, clusters.joined(etcd, count=1) as (node,):
+        node.cli("volume", "create", "local", "--size", "1M", "--pool", "p0")
+        node.cli("snapshot", "create", "local", "s")
         etcd.members[0].kill()
+        node.cli("snapshot", "delete", "local@s", "--yes", "--wait")  # a merge has no record to wait for
         for _ in ("running", "restarted"):
             node.refuses("only --pool makes a volume", "volume", "create", "db", "--size", "1M")
             node.kill()
             node.process = node.spawn()
             wait_until(lambda: node.cli("pool", "show", "p0", status=None).returncode == 0, "the pool", 30, 0.1)
-        expect(not node.api.volumes(), "a refusal has left a volume")
+        expect([v["name"] for v in node.api.volumes()] == ["local"], "a refusal has left a volume")
         wait_until(lambda: node.cli("volume", "create", "db", "--size", "1M", "--pool", "p0", status=None).returncode == 0,
                    "a local volume", 30, 0.1)
 

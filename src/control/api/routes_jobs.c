@@ -165,12 +165,14 @@ static int job_id(struct call *c, struct uuid *id)
 	return OXE_INVAL;
 }
 
-/* A caller takes OXE_NOENT for the job's end, so it needs current records. Suspends. */
+/* A caller takes OXE_NOENT for the job's end, so it needs current records. A node that asks another has its own. Suspends. */
 static int absence_confirm(struct call *c, int err)
 {
-	return err == OXE_NOENT && node_facts_may_lack_records(c->api->node)
-		       ? node_meta_away(c->api->node, &c->why)
-		       : err;
+	if (err != OXE_NOENT || c->request->is_passed_on || !node_facts_may_lack_records(c->api->node))
+		return err;
+	err = node_meta_away(c->api->node, &c->why);
+	c->why.reason = "MetastoreAway";
+	return err;
 }
 
 /* After OXE_NOENT, forwards the call to a node that has the job. Else it returns `err`. Suspends. */
