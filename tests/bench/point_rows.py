@@ -116,9 +116,9 @@ def commit_rows(node: Any, rounds: int) -> list[Row]:
 
 
 def idle_rows(s3: Any, count: int) -> list[Row]:
-    """One node is the primary of all, and all three daemons count. Each volume sends an empty point in the measured time, as it otherwise does hourly."""
-    def percent(seconds: int) -> float:
-        time.sleep(4 * EVERY_S)
+    """One node is the primary of all, and all three daemons count. It measures between two of a volume's hourly empty points."""
+    def percent(settle_s: int, seconds: int = 100) -> float:
+        time.sleep(settle_s)
         before = sum(measure.cpu_seconds(node.process.pid) for node in nodes)
         time.sleep(seconds)
         return float(100 * (sum(measure.cpu_seconds(node.process.pid) for node in nodes) - before) / seconds)
@@ -131,10 +131,10 @@ def idle_rows(s3: Any, count: int) -> list[Row]:
         wait_until(lambda: len({key.split("/points/")[0] for key in s3.keys(url) if "/points/" in key}) == count,
                    "a point of each volume", 3 * LIMIT_S, 5)
         wait_until(lambda: all(job.get("ended") for job in nodes[0].api.call("GET", "/v1/jobs")["jobs"]), "the first backups", LIMIT_S, 5)
-        busy = percent(EMPTY_POINT_S)
+        busy = percent(EMPTY_POINT_S + 4 * EVERY_S)
         nodes[0].oxbow("schedule", "update", "s", "--every", "0")
         wait_until(lambda: "oxbow_points_lag_seconds{" not in nodes[0].api.call("GET", "/metrics")["text"], "no more senders", LIMIT_S, 2)
-        return [[f"{count} idle volumes: share of a core, with and without", f"{busy:.2f} %, {percent(120):.2f} %", "1 % more"]]
+        return [[f"{count} idle volumes: share of a core, with and without", f"{busy:.2f} %, {percent(90):.2f} %", "1 % more"]]
 
 
 def text(is_short: bool, rounds: int, table: Callable[[Row, list[Row]], str]) -> str:

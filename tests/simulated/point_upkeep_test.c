@@ -509,6 +509,34 @@ WATCHED(a_node_that_starts_with_a_slow_clock_gives_no_later_data_for_an_idle_tim
 		    js_time_format(idle_ms * NS_PER_MS, time), placement()) == 400);
 }
 
+WATCHED(the_targets_clock_shows_a_step_forward_during_a_restart, ALONE)
+{
+	FAULTS->clock = rt_current();
+	points_begin(NEVER ",\"every_s\":10");
+	change();
+	fault_inject(RESTART, A);
+	fiber_yield();
+	sim_node_set_wall(A->sim_node, rt_wall_ns(rt_current()) + 10 * MINUTE_S * NS_PER_S);
+	fault_await_end();
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(count_of("windows") == 2 &&
+	       js_true(js_get(js_at(js_get(scenario.json, "windows"), 0), "is_in_doubt")));
+}
+
+WATCHED(a_point_that_has_lost_its_note_is_not_misdated, ALONE)
+{
+	points_begin(NEVER ",\"every_s\":10");
+	clocks_advance(-10 * MINUTE_S);
+	fiber_sleep(20 * NS_PER_S);
+	change();
+	for (size_t i = objects_memory_count(scenario.store); i-- > 0;)
+		if (strstr(objects_memory_name(scenario.store, i), ".clock-"))
+			objects_memory_damage(scenario.store, objects_memory_name(scenario.store, i),
+					      OBJECTS_REMOVE);
+	EXPECT(call(A, "GET", "/v1/backups/v?at=latest", "%s", "") == 400 &&
+	       strstr(scenario.reply, "missing or damaged"));
+}
+
 WATCHED(a_group_with_an_idle_member_is_restored_to_a_recent_time, THREE)
 {
 	volume_add("w", MiB, "\"replicas\":3,\"node\":\"b\"");

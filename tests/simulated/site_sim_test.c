@@ -2326,6 +2326,10 @@ static void moved_lag_plot(void)
 	const uint64_t moved_ms = wall_ms();
 	point_await(AWAY, point_make(HOME));
 	EXPECT(wall_ms() < moved_ms + 35000);
+	planned_move(HOME, AWAY);
+	const uint64_t back_ms = wall_ms();
+	point_await(HOME, point_make(AWAY));
+	EXPECT(wall_ms() < back_ms + 35000);
 }
 
 TEST(after_a_planned_move_the_old_site_finds_the_new_points_at_once)
@@ -2420,6 +2424,34 @@ static void repeat_after_step_plot(void)
 TEST(a_repeat_gets_the_last_promotion_although_the_clock_was_set_back)
 {
 	scenario_play(repeat_after_step_plot, 1);
+}
+
+/* In variant 0 the source's clock is 20 s fast from before its last point, and in variant 1 the standby's is as slow after the site is lost. */
+static void skew_plot()
+{
+	objects_memory_faults(scenario.store)->clock = rt_current();
+	points_begin();
+	if (!scenario.variant)
+		clock_move(AWAY, 20);
+	fiber_sleep(30 * NS_PER_S);
+	blocks_change(AWAY);
+	objects_memory_faults(scenario.store)->hook = home_refuse;
+	fiber_sleep(12 * NS_PER_S);
+	machine_kill(AWAY, 0);
+	fiber_sleep(30 * NS_PER_S);
+	if (scenario.variant)
+		machines_for_each (m)
+			if (m != AWAY)
+				clock_move(m, -20);
+	objects_memory_faults(scenario.store)->hook = point_request_see;
+	command_run(HOME, VOLUME "/promote", FORCED);
+	const uint64_t lag_s = document_u64(js_get(scenario.json, "result"), "lag_s");
+	EXPECT(lag_s >= 30 && lag_s < 50 && holds(HOME, "v", &story.written));
+}
+
+TEST(the_targets_clock_keeps_a_lag_true_whichever_site_has_a_wrong_one)
+{
+	scenario_play(skew_plot, 2);
 }
 
 /* The source's clock is ten minutes fast. In variant 1 it is corrected before the site is lost. */

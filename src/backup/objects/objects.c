@@ -96,6 +96,23 @@ uint64_t objects_silence_ns(const struct objects *store, enum objects_op op, uin
 							 : usual_ns;
 }
 
+void objects_clock_note(struct objects *store, uint64_t wall_ns)
+{
+	store->clock_ms = (int64_t)(wall_ns - rt_now_ns(store->rt)) / (int64_t)NS_PER_MS;
+}
+
+int64_t objects_clock_ms(const struct objects *store)
+{
+	return store->clock_ms;
+}
+
+int64_t objects_skew_ms(struct rt *rt, int64_t clock_ms)
+{
+	constexpr int64_t slack_ms = 2500; /* HTTP tells whole seconds */
+	const int64_t skew_ms = clock_ms - (int64_t)(rt_wall_ns(rt) - rt_now_ns(rt)) / (int64_t)NS_PER_MS;
+	return clock_ms && llabs(skew_ms) > slack_ms ? skew_ms : 0;
+}
+
 void objects_count(struct objects *store, enum objects_op op)
 {
 	store->stats.gets += op == OBJECTS_GET || op == OBJECTS_STAT;

@@ -134,6 +134,10 @@ void objects_cancel(struct objects *store);
 void objects_close(struct objects *store);
 const char *objects_url(const struct objects *store); /* canonical */
 const struct objects_stats *objects_stats(const struct objects *store);
+/* The store's clock less the monotonic one, by its last reply; 0: it tells no time, as a folder does not. Neither call suspends. */
+int64_t objects_clock_ms(const struct objects *store);
+/* By how much that clock is ahead of the wall clock now. 0 if that is too little to tell, or not known. */
+int64_t objects_skew_ms(struct rt *rt, int64_t clock_ms);
 
 /* ---- requests ---- */
 

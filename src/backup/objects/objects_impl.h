@@ -39,6 +39,7 @@ struct objects {
 	struct objects_url url;
 	struct objects_stats stats;
 	uint64_t patience_ns, upload_patience_ns;
+	int64_t clock_ms; /* see objects_clock_ms() */
 	uint32_t calls, renewals;
 	objects_refused_fn *on_refusal;
 	void *refusal_ctx;
@@ -55,6 +56,8 @@ OX_CHECKED int objects_init(struct objects *store, const struct objects_ops *ops
 			    const struct objects_location *location, struct objects_why *why);
 /* How long this request may be silent: the limit for uploads if that applies, else `usual_ns`. */
 uint64_t objects_silence_ns(const struct objects *store, enum objects_op op, uint64_t usual_ns);
+/* A reply has just told the store's time. */
+void objects_clock_note(struct objects *store, uint64_t wall_ns);
 /* For each request that is sent. */
 void objects_count(struct objects *store, enum objects_op op);
 /* Suspends. False if the handle was cancelled. */

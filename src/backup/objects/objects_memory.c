@@ -240,7 +240,9 @@ static int memory_request(struct objects *store, struct objects_request *r)
 		if (!objects_sleep(store, SILENT_POLL_NS))
 			break;
 	enum objects_fate fate = fate_choose(h, r->op, name, number);
-	m->wall_ns = rt_wall_ns(store->rt);
+	m->wall_ns = rt_wall_ns(m->faults.clock ?: store->rt);
+	if (m->faults.clock && fate == OBJECTS_SERVED)
+		objects_clock_note(store, m->wall_ns);
 	late_deliver(m, number);
 
 	bool is_change = r->op == OBJECTS_PUT || r->op == OBJECTS_CREATE || r->op == OBJECTS_DELETE;

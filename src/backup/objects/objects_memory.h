@@ -42,6 +42,7 @@ struct objects_faults {
 	/* Called in the requesting fiber just before each request takes effect; it may suspend. Any fate but OBJECTS_SERVED overrides chance. */
 	enum objects_fate (*hook)(void *ctx, enum objects_op op, const char *name);
 	void *hook_ctx;
+	struct rt *clock; /* whose time it tells in its replies; NULL: none */
 };
 
 struct objects_memory *objects_memory_new(uint64_t seed);

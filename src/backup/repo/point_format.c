@@ -8,11 +8,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#define VERSION	    1u
-#define NOTE_PREFIX ".clock-"
-#define KEY_KIND    "point"
-#define BLOB_BYTES  (256 * KiB)
-#define MS_PER_HOUR 3600000u
+#define VERSION	     1u
+#define NOTE_PREFIX  ".clock-"
+#define NOTED_WRITER 0x6e6f7465u /* in its lower half */
+#define KEY_KIND     "point"
+#define BLOB_BYTES   (256 * KiB)
+#define MS_PER_HOUR  3600000u
 
 static const uint8_t magic[] = {'O', 'X', 'B', 'P', 'O', 'I', 'N', 'T'};
 
@@ -98,23 +99,37 @@ const char *point_name_parse(const char *text, struct point_name *out)
 	return is_name ? text + NAME_LEN : NULL;
 }
 
+void point_salt_mark(struct uuid *salt)
+{
+	le64 *half = (le64 *)(salt->b + sizeof(le64));
+	*half = le64_of(le64_get(*half) + NOTED_WRITER - (uint32_t)point_tag(salt));
+}
+
+bool point_name_needs_note(const struct point_name *name)
+{
+	return (uint32_t)name->writer == NOTED_WRITER;
+}
+
 char *point_note_format(const struct point_note *note, char out[POINT_NOTE_SIZE])
 {
-	snprintf(out, POINT_NOTE_SIZE, NOTE_PREFIX "%014" PRIu64 "%+" PRId64, note->wall_ms,
-		 note->clock_step_ms);
+	const int len = snprintf(out, POINT_NOTE_SIZE, NOTE_PREFIX "%014" PRIu64 "%+" PRId64, note->wall_ms,
+				 note->clock_step_ms);
+	if (note->skew_ms)
+		snprintf(out + len, POINT_NOTE_SIZE - (size_t)len, "%+" PRId64, note->skew_ms);
 	return out;
 }
 
 bool point_note_parse(const char *suffix, struct point_note *out)
 {
-	char *step;
+	char *rest;
 	if (strncmp(suffix, NOTE_PREFIX, strlen(NOTE_PREFIX)) != 0)
 		return false;
-	out->wall_ms = strtoull(suffix + strlen(NOTE_PREFIX), &step, 10);
-	out->clock_step_ms = strtoll(step, nullptr, 10);
+	out->wall_ms = strtoull(suffix + strlen(NOTE_PREFIX), &rest, 10);
+	out->clock_step_ms = strtoll(rest, &rest, 10);
+	out->skew_ms = strtoll(rest, nullptr, 10);
 	constexpr int64_t most_ms = POINT_WALL_MS_MAX;
 	return out->wall_ms && out->wall_ms <= POINT_WALL_MS_MAX && out->clock_step_ms >= -most_ms &&
-	       out->clock_step_ms <= most_ms &&
+	       out->clock_step_ms <= most_ms && out->skew_ms >= -most_ms && out->skew_ms <= most_ms &&
 	       !strcmp(suffix, point_note_format(out, (char[POINT_NOTE_SIZE]){}));
 }
 

@@ -26,6 +26,7 @@ struct point_step {
 	uint64_t size_bytes;   /* of the volume at `to_id` */
 	uint64_t place;	       /* P7: at least wall_ms, and above that of the point before */
 	int64_t clock_step_ms; /* by how much that clock was set forward since the point before */
+	int64_t skew_ms;       /* by how much the target's clock was ahead of it */
 };
 
 struct point_range {
@@ -60,14 +61,18 @@ char *point_name_format(const struct point_name *name, char out[POINT_NAME_SIZE]
 /* Returns what follows the name in `text`, or NULL if that begins with none. */
 const char *point_name_parse(const char *text, struct point_name *out);
 
-/* A point whose place is not its time, or that follows a step of the clock, has a note: an empty object whose name ends with both. */
-#define POINT_NOTE_SIZE 48
+/* A point whose place is not its time, that follows a step of the clock, or that has a skew, has a note: an empty object whose name tells these. */
+#define POINT_NOTE_SIZE 64
 struct point_note {
 	uint64_t wall_ms;
-	int64_t clock_step_ms;
+	int64_t clock_step_ms, skew_ms;
 };
 
-/* ".clock-TIME+STEP"; returns `out`. */
+/* Without its note, a point would be misdated. So the `writer` of its parts tells that it needs one, after this change of their salt. */
+void point_salt_mark(struct uuid *salt);
+bool point_name_needs_note(const struct point_name *name);
+
+/* ".clock-TIME+STEP", and "+SKEW" unless that is 0; returns `out`. */
 char *point_note_format(const struct point_note *note, char out[POINT_NOTE_SIZE]);
 bool point_note_parse(const char *suffix, struct point_note *out);
 

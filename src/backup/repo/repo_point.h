@@ -20,6 +20,8 @@
 #define BACKUP_OPTION_POINT "point"
 /* In a backup's `options`: its snapshot was taken while the volume sent no points, so it is newer than a chain that has been ended. */
 #define BACKUP_OPTION_AFTER_POINTS "after_points"
+/* In a backup's `options`: as point_step.skew_ms, for its time. */
+#define BACKUP_OPTION_SKEW "clock_skew"
 
 #define POINT_CLOCK_SLACK_MS 5000     /* clocks that differ by no more count as one */
 #define POINT_OBJECTS_MAX    1000000u /* in one listing, which then takes about 100 MiB */
@@ -81,8 +83,8 @@ struct point {
 	uint64_t wall_ms, from_tag, to_tag;
 	uint64_t stored_bytes;
 	uint32_t first_part, part_count; /* these cover the volume */
-	uint64_t place;			 /* these two are as in point_step */
-	int64_t clock_step_ms;
+	uint64_t place;			 /* these three are as in point_step */
+	int64_t clock_step_ms, skew_ms;
 	uint64_t
 		until_ms; /* the volume still had that content then, says a heartbeat or the chain's end; or 0 */
 };
@@ -137,13 +139,6 @@ OX_CHECKED int repo_points_follow(struct target *target, const struct uuid *volu
  * `backups` is target_list() of the volume. It lists the points since the backup before the last. */
 OX_CHECKED int repo_points_cut(struct target *target, const struct backup_list *backups, uint64_t *good_ms,
 			       struct objects_why *why);
-
-/* The time by this node's clock from which a standby's lag counts. It has just got data that is dated data_ms, and did not find that at looked_ms.
- * A time in the future is by a fast clock, and would hide the lag until then. */
-static inline uint64_t point_lag_begin_ms(uint64_t data_ms, uint64_t looked_ms, uint64_t now_ms)
-{
-	return data_ms <= now_ms ? data_ms : u64_min(looked_ms, now_ms);
-}
 
 /* A backup that has a position. The moments from there to the next base are restored from it. */
 struct point_base {

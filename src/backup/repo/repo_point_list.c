@@ -141,13 +141,17 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after, s
 		struct point point = {first->place, first->from_tag, first->to_tag, .first_part = used,
 				      .place = first->place};
 		uint64_t covered_bytes = 0;
+		bool needs_note = false, has_note = false;
 		out->newest_is_marked = false;
 		for (; i < count && is_same_point(&parts[i].name, first); i++) {
 			const struct point_name *name = &parts[i].name;
 			if (parts[i].note.wall_ms) {
 				point.wall_ms = parts[i].note.wall_ms;
 				point.clock_step_ms = parts[i].note.clock_step_ms;
+				point.skew_ms = parts[i].note.skew_ms;
+				has_note = true;
 			}
+			needs_note |= point_name_needs_note(name);
 			out->newest_is_marked |= parts[i].is_marked;
 			if (parts[i].is_marked || name->begin_bytes > covered_bytes ||
 			    name->end_bytes <= covered_bytes)
@@ -157,7 +161,9 @@ static int whole_points_list(const struct repo_volume *volume, uint64_t after, s
 			out->parts[used + point.part_count++] = *name;
 		}
 		out->newest = point;
-		if (covered_bytes == POINT_VOLUME_END) {
+		if (needs_note && !has_note) {
+			out->newest_is_marked |= !point_is_empty(&point);
+		} else if (covered_bytes == POINT_VOLUME_END) {
 			out->points[out->count++] = point;
 			used += point.part_count;
 		}

@@ -100,6 +100,8 @@ static int part_send(void *ctx, size_t index, struct objects_why *why)
 		return objects_fail(why, err, "Cannot read the volume's changes: %s.", err_text(err));
 	/* P3: the salt is in the name, so no name is used for other bytes. */
 	struct sealing work = {&s->volume, &filled, rt_random_uuid(rt_current()), object};
+	if (part->step.place != part->step.wall_ms || part->step.clock_step_ms)
+		point_salt_mark(&work.salt);
 	const struct point_name name = point_name_of(part, point_tag(&work.salt));
 	rt_offload_bulk(part_seal, &work);
 	err = objects_put(s->volume.repo->target.store, point_key(&s->volume, &name, "", key), object->data,
@@ -125,11 +127,12 @@ int repo_point_send(struct target *target, const struct uuid *volume_id, const s
 		err = point_parts_list(&s.volume, step->place - 1, step->place, &s.stored, &s.stored_count,
 				       why);
 	/* The note goes first, so that the point is never whole without its time. */
-	if (!err && (step->place != step->wall_ms || step->clock_step_ms)) {
+	if (!err && (step->place != step->wall_ms || step->clock_step_ms || step->skew_ms)) {
 		char key[OBJECTS_KEY_MAX], suffix[POINT_NOTE_SIZE];
 		const struct point_name name =
 			point_name_of(&(struct point_part){*step, .end_bytes = POINT_VOLUME_END}, 0);
-		point_note_format(&(struct point_note){step->wall_ms, step->clock_step_ms}, suffix);
+		point_note_format(&(struct point_note){step->wall_ms, step->clock_step_ms, step->skew_ms},
+				  suffix);
 		err = objects_put(target->store, point_key(&s.volume, &name, suffix, key), "", 0, why);
 	}
 	while (!err && s.next_bytes != POINT_VOLUME_END) {

@@ -757,6 +757,9 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 	    !js_true(js_get(job->spec, "has_position")) &&
 	    (js_true(js_get(job->spec, "takes_snapshot")) || document_u64(job->spec, BACKUP_OPTION_GROUP)))
 		backup_option_add(info, mem_strdup(BACKUP_OPTION_AFTER_POINTS "=1\n"));
+	const int64_t skew_ms = objects_skew_ms(node_rt(t->backups->node), objects_clock_ms(t->store));
+	if (skew_ms)
+		backup_option_add(info, mem_printf(BACKUP_OPTION_SKEW "=%lld\n", (long long)skew_ms));
 	const struct backup_info wanted = *info;
 	check.percent = 0;
 	check.suspect = (struct image_range){0};

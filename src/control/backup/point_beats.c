@@ -17,6 +17,7 @@ struct beat_target {
 	struct uuid id; /* for the runner */
 	char name[POOL_NAME_MAX + 1];
 	uint64_t store_due_ns, stored_ns, read_due_ns;
+	int64_t clock_ms; /* as objects_clock_ms() */
 	bool has_failed, is_followed;
 };
 
@@ -153,6 +154,8 @@ static void reading_run(struct duty *d, const struct uuid *id)
 	duty_due_in(d, READ_EVERY_NS);
 	const int err = point_target_borrow(b, t->name, &open, &(struct node_why){})
 				?: repo_beats_read(open->public.target, 0, nullptr);
+	if (!err)
+		point_clock_note(b, &open->public);
 	point_target_return(b, open, err != 0);
 }
 
@@ -170,6 +173,17 @@ struct point_beat point_beat_heard(struct backups *b, const char *target, const 
 	}
 	last.until_ms = until_ms;
 	return last;
+}
+
+void point_clock_note(struct backups *b, const struct backup_target *t)
+{
+	target_named(b->beats, t->name)->clock_ms = objects_clock_ms(t->target->store);
+}
+
+int64_t point_clock_skew_ms(struct backups *b, const char *target, int64_t otherwise_ms)
+{
+	const int64_t clock_ms = b->beats ? target_named(b->beats, target)->clock_ms : 0;
+	return clock_ms ? objects_skew_ms(node_rt(b->node), clock_ms) : otherwise_ms;
 }
 
 static void requests_cancel(struct duty *d)

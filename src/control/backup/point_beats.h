@@ -17,4 +17,9 @@
 struct point_beat point_beat_heard(struct backups *b, const char *target, const struct uuid *volume_id,
 				   const struct point_position *at);
 
+/* The target's clock is the only one that two sites share. This remembers it, for times when the target cannot be reached. */
+void point_clock_note(struct backups *b, const struct backup_target *t);
+/* By how much it is ahead of this node's; `otherwise_ms` if this process has not learned that. */
+int64_t point_clock_skew_ms(struct backups *b, const char *target, int64_t otherwise_ms);
+
 #endif

@@ -93,6 +93,11 @@ static int64_t clock_step_ms(const struct step *t, uint64_t wall_ms)
 	return clocks_differ(clock_ms, before_ms) ? clock_ms - before_ms : 0;
 }
 
+static int64_t own_skew_ms(const struct step *t)
+{
+	return objects_skew_ms(node_rt(t->backups->node), objects_clock_ms(t->target->store));
+}
+
 static void current_set(const struct backups *b, struct point_sender *s, int64_t at_steady_ms)
 {
 	s->current_steady_ms = at_steady_ms;
@@ -373,8 +378,13 @@ static void position_take(struct step *t, const struct chain_end *end)
 	const bool is_begun = end->newest.from_tag == end->point.to_tag;
 	s->used_place = end->is_base && end->newest.place ? end->newest.place - is_begun : 0;
 	/* A time in the future is by another clock, and tells no age. */
-	const int64_t now_ms = steady_ms(t->backups), known_ms = (int64_t)point_until_ms(&end->point),
-		      then_ms = known_ms - own_clock_ms(t->backups);
+	const int64_t now_ms = steady_ms(t->backups), known_ms = (int64_t)point_until_ms(&end->point);
+	int64_t then_ms = known_ms - own_clock_ms(t->backups);
+	/* The target's clock shows a step since another process dated the point. One without heartbeats noted no skew. */
+	if (!end->is_base && objects_clock_ms(t->target->store) &&
+	    clocks_differ(end->point.skew_ms, own_skew_ms(t)) &&
+	    repo_beat_next(t->target->public.target, &s->volume_id, &(size_t){}))
+		then_ms += end->point.skew_ms - own_skew_ms(t);
 	/* Nor does one by a clock that was behind the chain, if this one is not. That may have been a slow node's, so the rest counts as a step. */
 	const int64_t behind_ms = (int64_t)(s->at.place - s->at.wall_ms);
 	const bool may_be_slow = behind_ms > POINT_CLOCK_SLACK_MS && then_ms + behind_ms <= now_ms;
@@ -532,13 +542,12 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	struct point_sender *s = t->sender;
 	struct objects_why said = {""};
 	const uint64_t now_ns = rt_now_ns(node_rt(t->backups->node));
-	const struct point_step step = {
-		.from_id = s->at.content_id,
-		.to_id = t->to->at.content_id,
-		.wall_ms = wall_ms,
-		.size_bytes = t->to->size_bytes,
-		.place = u64_max(wall_ms, u64_max(point_place(&s->at), s->used_place) + 1),
-		.clock_step_ms = clock_step_ms(t, wall_ms)};
+	struct point_step step = {.from_id = s->at.content_id,
+				  .to_id = t->to->at.content_id,
+				  .wall_ms = wall_ms,
+				  .size_bytes = t->to->size_bytes,
+				  .place = u64_max(wall_ms, u64_max(point_place(&s->at), s->used_place) + 1),
+				  .clock_step_ms = clock_step_ms(t, wall_ms)};
 	struct repo_control control = {0};
 	struct backup_list list = {0};
 	const bool reads_term = t->to != t->from && now_ns + s->every_s * NS_PER_S > s->term_due_ns;
@@ -547,6 +556,11 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	if (err)
 		return err;
 	recent_list(t, now_ns);
+	const int64_t clock_ms = position_clock_ms(s) + step.clock_step_ms; /* that dated it */
+	const int64_t target_ms = objects_clock_ms(t->target->store);
+	step.skew_ms = !target_ms || !clocks_differ(clock_ms, own_clock_ms(t->backups)) ? own_skew_ms(t)
+		       : clocks_differ(clock_ms, target_ms)				? target_ms - clock_ms
+											: 0;
 	err = repo_point_send(t->target->public.target, &s->volume_id, &step,
 			      s->may_be_begun && t->to != t->from,
 			      &(struct point_source){changes_list, part_read, t}, &control, &said);

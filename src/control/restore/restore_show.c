@@ -11,7 +11,7 @@
 #include "control/restore/restore_impl.h"
 
 #include "base/text.h"
-#include "control/backup/point_beats.h"
+#include "control/restore/restore_standby.h"
 #include "control/restore/restore_status.h"
 #include "data/export/engine_instant.h"
 
@@ -38,14 +38,16 @@ static uint64_t lag_begin_ns(const struct job *job, uint64_t data_wall_ns)
 	return u64_or(document_u64(job->checkpoint, "lag_begin_ms") * NS_PER_MS, data_wall_ns);
 }
 
-/* For how much longer its source was idle than the checkpoint says, which is not stored for each heartbeat. */
-static uint64_t idle_ns(struct restores *r, const struct job *job)
+/* What to add to that now. Its checkpoint is not stored for each heartbeat, and may be by another clock. */
+static int64_t lag_begin_shift_ms(struct restores *r, const struct job *job)
 {
+	struct standby_status status;
+	standby_status_decode(job->checkpoint, &status);
 	const struct uuid source_id = document_uuid(job->spec, "source_volume_id");
-	const struct point_position at = {document_uuid(job->checkpoint, "point_id"),
-					  .place = document_u64(job->checkpoint, "point_place")};
+	const struct point_position at = {status.point_id, .place = status.point_place};
 	const uint64_t until_ms = point_beat_heard(r->backups, job->target, &source_id, &at).until_ms;
-	return (until_ms - u64_min(until_ms, document_u64(job->checkpoint, "data_ms"))) * NS_PER_MS;
+	const int64_t loss_ms = standby_clock_loss_ms(r, job->target, &status);
+	return (int64_t)(until_ms - u64_min(until_ms, status.data_ms)) - (loss_ms > 0 ? loss_ms : 0);
 }
 
 /* If its backups do not say when the next is overdue, the source's schedule may leave out a long weekend. NULL, or a text to be free()d. */
@@ -242,7 +244,8 @@ static struct restore_status *status_get(struct restores *r, const struct node_v
 	if (!is_standby || !js_time(js_get(job->checkpoint, time), &status->backup_wall_ns))
 		status->backup_wall_ns = 0;
 	else
-		status->backup_wall_ns = lag_begin_ns(job, status->backup_wall_ns) + idle_ns(r, job);
+		status->backup_wall_ns = lag_begin_ns(job, status->backup_wall_ns) +
+					 (uint64_t)lag_begin_shift_ms(r, job) * NS_PER_MS;
 	text_free(&hint);
 	return status;
 }

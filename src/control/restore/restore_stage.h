@@ -74,6 +74,7 @@ struct standby_status {
 		lag_begin_ms; /* until when its source had its data, and since when its lag counts by this site's clock */
 	char applying[BACKUP_NAME_SIZE];
 	uint64_t applying_since_ms, checked_ms;
+	uint64_t target_checked_ms; /* the same by the target's clock; 0: that does not differ */
 
 	/* Of its source, by the last listing. */
 	char source_name[BACKUP_NAME_SIZE], schedule_set[UUID_TEXT_LEN + 1];

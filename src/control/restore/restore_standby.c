@@ -273,9 +273,44 @@ static uint64_t overdue_s(const struct backup_list *list)
 	return time_s;
 }
 
-/* Notes from when its lag counts, by this site's clock. While it stays at one point or backup, that time moves only by as much as a heartbeat
- * adds, or as the clock is set back. */
-static void lag_begin_note(struct standby *s, uint64_t now_ms)
+static int64_t skew_of(const struct standby *s, uint64_t wall_ms)
+{
+	for (const struct standby_skew *each = s->skews; each < s->skews + ARRAY_COUNT(s->skews); each++)
+		if (each->wall_ms == wall_ms)
+			return each->skew_ms;
+	return 0;
+}
+
+void standby_skew_note(struct standby *s, uint64_t wall_ms, int64_t skew_ms)
+{
+	if (skew_ms && !skew_of(s, wall_ms))
+		s->skews[s->skew_count++ % ARRAY_COUNT(s->skews)] = (struct standby_skew){wall_ms, skew_ms};
+}
+
+static void backup_skew_note(struct standby *s, const struct backup_info *b)
+{
+	char text[15];
+	struct point_position at;
+	const int64_t skew_ms =
+		backup_option_get(b, BACKUP_OPTION_SKEW, text, sizeof(text)) ? strtoll(text, nullptr, 10) : 0;
+	standby_skew_note(s, incarnation_ms(INCARNATION_OF(b)), skew_ms);
+	if (backup_point_position(b, &at))
+		standby_skew_note(s, at.wall_ms, skew_ms);
+}
+
+static int64_t noted_skew_ms(const struct standby_status *status)
+{
+	return status->target_checked_ms ? (int64_t)(status->target_checked_ms - status->checked_ms) : 0;
+}
+
+int64_t standby_clock_loss_ms(struct restores *r, const char *target, const struct standby_status *status)
+{
+	return point_clock_skew_ms(r->backups, target, noted_skew_ms(status)) - noted_skew_ms(status);
+}
+
+/* Notes from when its lag counts, by this node's clock. The target's clock translates its source's times, and those of its last note. While it
+ * stays at one point or backup, its lag is shortened only by what a heartbeat adds. */
+static void lag_begin_note(struct standby *s, int64_t now_ms)
 {
 	struct standby_status *status = &s->status;
 	const struct point_beat beat = s->applied.is_point ? standby_beat(s) : (struct point_beat){};
@@ -285,20 +320,32 @@ static void lag_begin_note(struct standby *s, uint64_t now_ms)
 	const bool stays = status->lag_begin_ms && uuid_equal(&status->point_id, &at.content_id) &&
 			   status->point_place == point_place(&at);
 	const uint64_t data_ms = u64_max(stays ? status->data_ms : at.wall_ms, beat.until_ms);
-	const uint64_t looked_ms = u64_or(status->checked_ms, job_of(s->run)->created_wall_ns / NS_PER_MS),
-		       begin_ms = status->lag_begin_ms + (data_ms - status->data_ms);
-	/* A backup is noted when it is found, which may be a whole interval after it came. */
-	const uint64_t unseen_ms =
-		s->applied.is_point
-			? 0
-			: u64_or(document_u64(job_of(s->run)->spec, "interval_s"), STANDBY_INTERVAL_S) * 1000;
-	status->lag_begin_ms =
-		stays ? begin_ms - u64_min(begin_ms - 1, looked_ms - u64_min(looked_ms, now_ms))
-		      : point_lag_begin_ms(data_ms, looked_ms - u64_min(looked_ms, unseen_ms), now_ms);
+	const int64_t loss_ms = standby_clock_loss_ms(s->restores, s->target_name, status),
+		      own_skew_ms = noted_skew_ms(status) + loss_ms;
+	const int64_t looked_ms = status->checked_ms ? (int64_t)status->checked_ms - loss_ms
+						     : (int64_t)(job_of(s->run)->created_wall_ns / NS_PER_MS);
+	/* A source without heartbeats may note no skew, so its clock is either the target's or this one. */
+	const int64_t skew_ms = skew_of(s, at.wall_ms) ?: beat.place || own_skew_ms > 0 ? 0 : own_skew_ms;
+	int64_t begin_ms = (int64_t)data_ms + skew_ms - own_skew_ms;
+	if (stays) {
+		const int64_t kept_ms = (int64_t)(status->lag_begin_ms + data_ms - status->data_ms) -
+					loss_ms - (looked_ms > now_ms ? looked_ms - now_ms : 0);
+		begin_ms = skew_of(s, at.wall_ms) && begin_ms < kept_ms ? begin_ms : kept_ms;
+	} else if (begin_ms > now_ms) {
+		/* A fast clock would hide the lag until then. A backup may be found a whole interval after it came. */
+		const uint64_t unseen_s = s->applied.is_point
+						  ? 0
+						  : u64_or(document_u64(job_of(s->run)->spec, "interval_s"),
+							   STANDBY_INTERVAL_S);
+		begin_ms = (looked_ms < now_ms ? looked_ms : now_ms) - (int64_t)unseen_s * 1000;
+	}
+	status->lag_begin_ms = data_ms && begin_ms > 0 ? (uint64_t)begin_ms : 0;
 	status->data_ms = data_ms;
 	status->point_id = at.content_id;
 	status->point_place = point_place(&at);
 	status->has_heartbeat = beat.place;
+	status->checked_ms = (uint64_t)now_ms;
+	status->target_checked_ms = own_skew_ms ? (uint64_t)(now_ms + own_skew_ms) : 0;
 	s->gap_ms = u64_or(beat.every_s * 1000, s->gap_ms);
 }
 
@@ -325,9 +372,8 @@ void standby_status_note(struct standby *s, const struct backup_info *applied, c
 	snprintf(status->applying, sizeof(status->applying), "%s", due ? due->name : "");
 	/* Neither a retry nor a still newer backup makes it less behind. */
 	status->applying_since_ms = due ? u64_or(status->applying_since_ms, now_ms) : 0;
-	lag_begin_note(s, now_ms);
+	lag_begin_note(s, (int64_t)now_ms);
 	status->point_gap_ms = s->gap_ms;
-	status->checked_ms = now_ms;
 }
 
 struct js *standby_checkpoint(const struct standby *s)
@@ -372,6 +418,7 @@ static int labels_follow(const struct standby *s, const struct backup_info *due,
 
 int standby_head_fill(struct standby *s, const struct backup_info *due, bool rewrites, struct node_why *why)
 {
+	backup_skew_note(s, due);
 	struct target *target = s->target->target;
 	struct restore_source source = {0};
 	struct objects_why cause;
@@ -621,6 +668,9 @@ int standby_source_list(struct standby *s, struct backup_list *list, struct node
 		s->applied.sequence = applied_sequence(s, standby_backup_in(list, &s->applied.backup.id));
 	if (err)
 		return err;
+	point_clock_note(s->restores->backups, target);
+	for (size_t i = list->count - u64_min(list->count, RECOVERY_RUNS_MAX * 2); i < list->count; i++)
+		backup_skew_note(s, &list->backups[i]);
 	take_over_look(&s->status, list);
 	struct js *group = standby_group_read(list, s->group);
 	js_free(s->group);

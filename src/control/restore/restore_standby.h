@@ -35,12 +35,20 @@ struct standby {
 	uint64_t gap_ms;		/* between its last two points */
 	uint64_t heard_place; /* of the last point that a heartbeat had named before the last listing */
 	uint64_t looked_ns, changed_ns; /* the last listing of points; the last that had a change, or 0 */
+	struct standby_skew {		/* of the last backups and points that had one: see point_step */
+		uint64_t wall_ms;
+		int64_t skew_ms;
+	} skews[32];
+	size_t skew_count;
 	uint64_t unlinked_ns; /* since when a backup waits for the chain to reach it; 0: none does */
 };
 
 /* ---- restore_standby.c ---- */
 
-/* None of these six suspends. */
+/* None of these eight suspends. */
+void standby_skew_note(struct standby *s, uint64_t wall_ms, int64_t skew_ms);
+/* By how much this node's clock is behind the one that noted that status, as the target's clock shows. */
+int64_t standby_clock_loss_ms(struct restores *r, const char *target, const struct standby_status *status);
 bool standby_is_to_be_promoted(const struct standby *s);
 const struct backup_info *standby_backup_in(const struct backup_list *list, const struct uuid *id);
 /* Brings s->status up to date. `applied` is its backup in a listing, and `due` one that it is about to apply; both may be NULL. */

@@ -130,6 +130,7 @@ static int chain_apply(struct standby *s, struct point_list *chain, struct node_
 {
 	const struct point end = point_chain_end(&s->at, chain);
 	struct point_position at = s->at;
+	standby_skew_note(s, end.wall_ms, end.skew_ms);
 	if (end.to_tag == point_tag(&at.content_id)) {
 		s->at = (struct point_position){at.content_id, end.wall_ms, end.place};
 		return 0;
@@ -327,6 +328,7 @@ int standby_point_seek(struct standby *s, const struct backup_list *list, uint64
 				&cause, why);
 	const struct point end =
 		!err && backup_point_position(base, &at) ? point_chain_end(&at, &chain) : (struct point){0};
+	standby_skew_note(s, end.wall_ms, end.skew_ms);
 	if (!err && !rewrites)
 		err = chain_reach(s, end.to_tag, wall_ms, &is_there, why);
 	if (!err && !is_there && (err = job_turn(s->run, why)) == 0) {

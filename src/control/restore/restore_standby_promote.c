@@ -297,7 +297,9 @@ static int take_over(struct standby *s, struct node_why *why)
 		backup_list_free(&list);
 		standby_target_release(s);
 	}
-	const uint64_t now_ms = rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS;
+	const int64_t loss_ms = standby_clock_loss_ms(s->restores, s->target_name, &s->status);
+	const uint64_t now_ms =
+		rt_wall_ns(node_rt(s->io.node)) / NS_PER_MS + (loss_ms > 0 ? (uint64_t)loss_ms : 0);
 	outcome->lag_s = (u64_max(now_ms, s->status.lag_begin_ms) - s->status.lag_begin_ms) / 1000;
 	int err = *s->target_name ? backup_target_take_over(s->restores->backups, s->target_name, why) : 0;
 	if (!err && continues_backups) {

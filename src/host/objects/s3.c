@@ -412,6 +412,9 @@ static int attempt(struct call *c)
 							   c->host, (double)c->stall_ns / NS_PER_S);
 	}
 	s3->is_slow |= c->has_stalled && rt_now_ns(s3->store.rt) - began_ns > first_ns;
+	if (t->has_date && t->status / 100 == 2)
+		objects_clock_note(&s3->store,
+				   rt_wall_ns(s3->store.rt) + (uint64_t)t->server_ahead_s * NS_PER_S);
 	err = reply_take(c, t);
 	if (source && c->are_keys_stale && !c->has_renewed_keys) {
 		s3_source_expire(source, t->temporary.access_key);

@@ -147,7 +147,8 @@ struct s3_transfer {
 	uint64_t sent_bytes, received_bytes, filled_bytes;
 	uint64_t range_first, range_last, object_bytes; /* from Content-Range */
 	bool has_range;
-	int64_t server_ahead_s; /* by its Date header */
+	int64_t server_ahead_s; /* by its Date header, */
+	bool has_date;
 	uint64_t retry_after_s;
 	char bucket_region[S3_REGION_SIZE];
 };

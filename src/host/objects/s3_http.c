@@ -90,6 +90,7 @@ static size_t on_header(char *bytes, size_t size, size_t count, void *arg)
 		t->object_bytes = t->has_range ? strtoull(value + 1, NULL, 10) : 0;
 	} else if (strcasecmp(line, "Date") == 0 && curl_getdate(value, NULL) > 0) {
 		t->server_ahead_s = curl_getdate(value, NULL) - time(NULL);
+		t->has_date = true;
 	} else if (strcasecmp(line, "Retry-After") == 0) {
 		t->retry_after_s = strtoull(value, NULL, 10);
 	} else if (strcasecmp(line, "x-amz-bucket-region") == 0 && s3_region_is_valid(value)) {

@@ -159,6 +159,7 @@ static void metastore_story()
 static void director_main(void *)
 {
 	static const uint64_t pauses_ns[] = {NS_PER_S / 5, 3 * NS_PER_S, 15 * NS_PER_S, 50 * NS_PER_S};
+	objects_memory_faults(net.objects)->clock = rt_current();
 	fiber_sleep(NS_PER_S);
 	sites_set_up();
 	for (uint64_t steps = 6 + world_chance(14); steps > 0; steps--) {
