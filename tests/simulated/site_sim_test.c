@@ -1937,6 +1937,28 @@ static void point_header_damage(uint64_t point_ms)
 	objects_memory_peek(scenario.store, point_object(point_ms), &(size_t){})[strlen("OXBPOINT")] ^= 1;
 }
 
+/* No point follows the backup after the gap, as if the standby always looked just after one. */
+static void idle_gap_plot(void)
+{
+	static struct content contents[BACKLOG];
+	uint64_t times_ms[BACKLOG];
+	points_begin();
+	backlog_make(times_ms, contents);
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"every_s\":3600}") == 200);
+	point_damage(times_ms[3], OBJECTS_REMOVE);
+	fiber_sleep(5 * NS_PER_S);
+	blocks_change(AWAY);
+	EXPECT(backup_succeeds(AWAY));
+	fiber_sleep(150 * NS_PER_S);
+	blind_promote();
+	EXPECT(holds(HOME, "v", &story.written));
+}
+
+TEST(a_standby_soon_goes_on_from_the_backup_after_a_gap_although_no_point_follows)
+{
+	scenario_play(idle_gap_plot, 1);
+}
+
 static void gap_plot(void)
 {
 	static struct content contents[BACKLOG];
