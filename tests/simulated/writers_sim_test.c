@@ -323,7 +323,16 @@ static void salvage(void)
 	AWAIT(shows(VOLUME, "\"health\":\"healthy\""));
 }
 
-static void (*const causes[])(void) = {lease_pass, revert, revocation, displacement, salvage};
+/* As at a site that has crashed, where the writer never says goodbye. */
+static void demotion_and_back(void)
+{
+	must("POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
+	AWAIT(call(A, "POST", VOLUME "/demote", "{}") == 200 && strcmp(replied("state"), "done") == 0);
+	AWAIT(call(A, "POST", VOLUME "/promote", "{}") == 200 && strcmp(replied("state"), "done") == 0);
+}
+
+static void (*const causes[])(void) = {lease_pass,   revert,  revocation,
+				       displacement, salvage, demotion_and_back};
 
 static void stays_out(void)
 {

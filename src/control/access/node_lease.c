@@ -152,7 +152,7 @@ int lease_held_check(struct node *n, const struct uuid *volume_id, const char *n
 	return 0;
 }
 
-bool node_lease_is_attached(struct node *n, const struct uuid *volume_id)
+bool node_lease_has_host(struct node *n, const struct uuid *volume_id)
 {
 	if (!lease_is_served_here(n, volume_id))
 		return false;
@@ -160,7 +160,13 @@ bool node_lease_is_attached(struct node *n, const struct uuid *volume_id)
 	lease_for_each (i, l)
 		if (!uuid_is_nil(&lease_host(l, i)->claim) && !lease_is_nodes_own(lease_host(l, i)))
 			return true;
-	return writers_are_recorded(n, volume_id);
+	return false;
+}
+
+bool node_lease_is_attached(struct node *n, const struct uuid *volume_id)
+{
+	return node_lease_has_host(n, volume_id) ||
+	       (lease_is_served_here(n, volume_id) && writers_are_recorded(n, volume_id));
 }
 
 /* ---- granting ----------------------------------------------------------------------------------------------------------- */

@@ -34,6 +34,8 @@ OX_CHECKED int node_lease_revoke_all(struct node *n, const struct uuid *volume_i
 /* Does this node serve the volume, and has a host attached it under a lease or as a recorded writer, however long it has been unreachable? A node's own lease does not
  * count, because it outlasts its clients. Does not suspend. */
 bool node_lease_is_attached(struct node *n, const struct uuid *volume_id);
+/* The same, without the recorded writers. */
+bool node_lease_has_host(struct node *n, const struct uuid *volume_id);
 /* Would a revocation keep this NVMe host out? Does not suspend. */
 bool node_lease_can_fence(struct node *n, const struct uuid *volume_id, const char *hostnqn);
 

@@ -133,7 +133,7 @@ static int points_send(struct demotion *d, struct node_why *why)
 
 static int unused_check(const struct volume_io *io, struct node_why *why)
 {
-	if (!engines_is_open(node_engines(io->node), &io->id) && !node_lease_is_attached(io->node, &io->id))
+	if (!engines_is_open(node_engines(io->node), &io->id) && !node_lease_has_host(io->node, &io->id))
 		return 0;
 	why_set(why, OXE_BUSY, "cannot demote volume \"%s\" while it is attached", io->name);
 	why_hint(why, "stop and detach its clients first; see 'oxbow volume clients %s'", io->name);
@@ -182,6 +182,10 @@ static int close_unchanged(struct demotion *d, const struct uuid *snapshot_id, s
 	/* These pass: a client that may come back after a crash, and another backup. */
 	if (!err && (attached_check(n, &d->io.id, d->io.name, why) || backups_ended_check(d, why)))
 		err = OXE_NOTREADY;
+	/* A writer that is away, as after the crash of its site, would come back with caches that do not fit. */
+	if (!err && node_lease_is_attached(n, &d->io.id))
+		err = node_lease_release(n, &d->io.id, LEASE_REVOKED, nullptr, why)
+			      ?: unused_check(&d->io, why);
 	if (err)
 		return err;
 	engines_reserve(node_engines(n), &d->io.id, &reservation);
