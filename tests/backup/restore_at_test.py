@@ -233,12 +233,14 @@ def all_volumes_are_restored_to_one_time():
         for disk in (first, second):
             point_of(disk.scatter(5))
         plain.scatter(5).back_up("after")
+        Disk(node, "late", 2 * MIB).back_up("first")
         other.cli("target", "add", "t", url, "--read-only")
 
         def plan(*more):
             return {step["name"]: step for step in json.loads(other.cli("-o", "json", "backup", "restore", "--all", "--dry-run", *more,
                                                                         status=None).stdout)["volumes"]}
 
+        wait_until(lambda: plan("--at", moment)["late"]["action"] == "skip", "inventory with the later volume", 60, 0.5)
         early, latest = plan("--at", "2d"), plan()
         expect(plan("--at", moment)["plain"]["action"] == "blocked", "an older backup passes for that time")
         expect(all(step["action"] == "blocked" for step in early.values()) and "only to a time from" in early["db"]["note"], early)

@@ -265,6 +265,7 @@ void recovery_group_note(const struct js *inventories, const struct backup_list 
 					 ?: inventory_entry(inventories, &v->id, &log);
 	struct group_search search = {v, origin};
 	*origin = '\0';
+	v->created_ms = log.number == 1 ? document_u64(entry, "created_ms") : 0;
 	if (!v->count || !js_get(entry, "name"))
 		return;
 	js_walk(js_get(entry, "schedules"), group_find, &search);

@@ -509,6 +509,18 @@ static struct js *standby_new_plan(const struct plan *p, const struct candidate 
 	return restore_explain(p, v, chosen, is_ambiguous, step);
 }
 
+/* Otherwise its earlier backups may have expired, or be those of a volume that it has replaced. A time before all volumes is a mistake. */
+static bool is_later(const struct plan *p, const struct candidate *v)
+{
+	if (!p->recovery.at_ms || v->facts->created_ms <= p->recovery.at_ms || v->facts->count ||
+	    v->history.since_ms)
+		return false;
+	for (size_t i = 0; i < p->count; i++)
+		if (!p->rows[i].refusal)
+			return true;
+	return false;
+}
+
 static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 {
 	char id[UUID_TEXT_LEN + 1], name[BACKUP_NAME_SIZE];
@@ -556,6 +568,8 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 								    : NULL;
 	if (fault)
 		return step_end(step, "blocked", mem_printf("%s; see 'oxbow backup list %s'", fault, id));
+	if (is_later(p, v))
+		return step_warn(p, step, "skip", mem_strdup("it was created after that time"));
 	if (v->facts->refusal)
 		return step_end(step, "blocked", mem_strdup(v->facts->cause.text));
 	if (!is_standby && v->row->refusal == RECOVERY_NO_CONTENT)
