@@ -434,6 +434,7 @@ static int position_find(struct step *t, struct node_why *why)
 	const bool is_behind = earlier.stop && (!latest.stop || earlier.stop <= latest.stop);
 	if (!err && (is_behind || latest.stop))
 		position_take(t, is_behind ? &earlier : &latest);
+	t->sender->is_suspect |= is_behind && !latest.stop; /* the chain can no longer reach the last base */
 	if (err && !t->sender->knows_current)
 		t->sender->earlier_lag_ms =
 			(uint64_t)llabs(t->sender->current_wall_ms - (int64_t)t->stops->at.wall_ms);
