@@ -2665,6 +2665,32 @@ static void group_clock_plot(void)
 	}
 }
 
+/* It keeps the group's last point, which has a later time than its own newest. */
+static void held_clock_plot(void)
+{
+	members_make();
+	EXPECT(ask(AWAY, "POST", "/v1/schedules",
+		   "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"every_s\":30,"
+		   "\"is_group\":true,\"all_volumes\":true}") < 300);
+	AWAIT(window_last(AWAY, "data") && window_last(AWAY, "wal"));
+	standbys_make(true, 60);
+	const uint64_t first_ms = group_point_make();
+	AWAIT(member_point_ms("data") == first_ms && member_point_ms("wal") == first_ms);
+	group.refused = ID(3) "/points/";
+	group.refused_op = OBJECTS_GET;
+	members_write();
+	clock_move(AWAY, -600);
+	AWAIT(member_point_ms("data") < first_ms);
+	objects_memory_faults(scenario.store)->is_down = true;
+	member_promote("data", "{" LOSSY ",\"alone\":true}");
+	EXPECT(holds_run("data", 2));
+}
+
+TEST(a_member_that_goes_alone_without_its_target_gets_its_newest_point_whatever_its_time)
+{
+	scenario_play(held_clock_plot, 1);
+}
+
 TEST(a_groups_points_have_one_time_and_are_followed_after_the_clock_was_set_back)
 {
 	scenario_play(group_clock_plot, 1);

@@ -256,7 +256,7 @@ static void stored_add(const struct recovery_request *request, struct recovery_v
 	if (request->at_ms ? recovery_content_ms(held) != request->at_ms
 			   : request->backup && !recovery_content_is(held, request->backup))
 		return;
-	while (index < v->count &&
+	while (index < v->count && (v->contents[index].is_handed_over || !v->contents[index].is_held) &&
 	       (v->contents[index].is_handed_over || v->contents[index].place >= recovery_content_ms(held) ||
 		(held->sequence && v->contents[index].is_listed &&
 		 v->contents[index].sequence > held->sequence)))
@@ -305,7 +305,8 @@ static void stored_contents_add(const struct promotion_facts *f, struct promotio
 		hand_over_tell(f, m, &c);
 		stored_add(&f->request, v, &c);
 	}
-	for (size_t i = 0; i < js_length(held); i++) {
+	/* Oldest first, and each goes before the last: a clock may have been set back between them (P7). */
+	for (size_t i = js_length(held); i-- > 0;) {
 		struct recovery_content c = content_of_run(js_at(held, i), true);
 		hand_over_tell(f, m, &c);
 		if (m->is_listed && !c.group_size &&
