@@ -16,6 +16,14 @@ struct promotion promotion_of(const struct job *job)
 	return promotion;
 }
 
+uint64_t promotion_at_ms(const char *at)
+{
+	struct timestamp t;
+	return strchr(at, ':') && timestamp_parse(at, TIMESTAMP_NEEDS_ZONE, &t)
+		       ? u64_max((uint64_t)t.seconds * 1000 + (uint64_t)t.fraction_ns / NS_PER_MS, 1)
+		       : 0;
+}
+
 bool promotion_has_job(struct restores *r, const struct uuid *volume_id)
 {
 	struct job job;
@@ -184,7 +192,7 @@ static struct js *row_show(const struct promotion_facts *f, size_t index, const 
 	js_set_text(o, "backup", *c->backup ? c->backup : nullptr);
 	js_set_uuid(o, "backup_id", &c->backup_id);
 	js_set_time(o, "backup_created", u64_or(c->created_ms, c->point_ms) * NS_PER_MS);
-	js_set_time(o, "point", c->point_ms * NS_PER_MS);
+	js_set_time(o, "point", u64_min(c->point_ms, u64_or(f->request.at_ms, UINT64_MAX)) * NS_PER_MS);
 	if (c->point_ms && c->until_ms > c->point_ms)
 		js_set_time(o, "unchanged_until", c->until_ms * NS_PER_MS);
 	js_set_bool(o, "alone", request->is_alone);
@@ -256,13 +264,11 @@ void promotions_plan(struct restores *r, const struct promotion_request *request
 		     size_t count)
 {
 	struct job *jobs = mem_alloc((count + 1) * sizeof(*jobs));
-	struct timestamp at = {};
 	struct node_why why = {};
 	int err = node_facts(r->node)
 			  ? 0
 			  : why_set(&why, OXE_NOTREADY, "this node has not read the metastore yet");
-	if (strchr(request->at, ':') &&
-	    !timestamp_parse(request->at, TIMESTAMP_NEEDS_ZONE, &at)) /* no name has a colon */
+	if (strchr(request->at, ':') && !promotion_at_ms(request->at)) /* no name has a colon */
 		err = why_set(&why, OXE_INVAL,
 			      "\"%.80s\" is neither a backup nor a time like 2026-01-31T02:00:00Z",
 			      request->at);
@@ -273,13 +279,7 @@ void promotions_plan(struct restores *r, const struct promotion_request *request
 	}
 	for (size_t i = 0; !err && i < count; i++)
 		if (!rows[i].shown)
-			target_plan(r, request,
-				    strchr(request->at, ':')
-					    ? u64_max((uint64_t)at.seconds * 1000 +
-							      (uint64_t)at.fraction_ns / NS_PER_MS,
-						      1)
-					    : 0,
-				    jobs + i, rows + i, count - i);
+			target_plan(r, request, promotion_at_ms(request->at), jobs + i, rows + i, count - i);
 	free(jobs);
 }
 

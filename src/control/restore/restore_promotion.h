@@ -67,7 +67,9 @@ OX_CHECKED int promotion_choose(struct restores *r, struct job_run *run, const c
 				const struct uuid *source_id, const struct promotion *asked,
 				struct promotion_limits *limits, struct recovery_content *out,
 				struct node_why *missed, struct node_why *why);
-/* Does not suspend. */
+/* These two do not suspend. */
 struct promotion promotion_of(const struct job *job);
+/* 0: that is no time. */
+uint64_t promotion_at_ms(const char *at);
 
 #endif

@@ -240,9 +240,10 @@ static int seek(struct standby *s, const struct promotion *asked, struct node_wh
 	if (uuid_is_nil(&s->applied.id))
 		return why_set(why, OXE_NOENT, "standby \"%s\" has no complete backup", s->io.name);
 	s->is_offline = limits.is_offline || !s->was_listed;
-	/* A member's snapshot may be a little later than its group's instant, which is what its data is of. */
-	if (!s->applied.is_point && content.point_ms && content.created_ms >= content.point_ms)
-		s->status.point_ms = content.point_ms - 1;
+	/* A member's snapshot may be a little later than its group's instant, which is what its data is of. That is rounded up. */
+	if (!s->applied.is_point && content.point_ms)
+		s->status.point_ms =
+			u64_min(content.point_ms, u64_or(promotion_at_ms(asked->at), UINT64_MAX));
 	outcome_note(s, asked, missed.message);
 	standby_group_hold(s->restores, job_of(s->run), s->group, &s->applied.backup.id,
 			   s->applied.is_point ? s->at.wall_ms : 0);
