@@ -168,6 +168,8 @@ def restore_points_are_not_locked_and_a_renewal_frees_those_that_were_deleted():
         wait_until(lambda: not old & set(points()), "a renewal that frees them", 180, 0.2)
         jobs_wait(node)
         expect(points() and not any(days_locked(s3, bucket, *point) for point in points()), "points are locked")
+        wait_until(lambda: 0 < sum("beats/" in key for kind in ("Version", "DeleteMarker") for key, _ in versions(s3, bucket, kind)) < 3,
+                   "heartbeats that leave no versions", 30, 0.2)
         node.oxbow("backup", "restore", "db", "new", "--at", moment, "--wait")
 
 

@@ -226,6 +226,7 @@ def a_claim_gets_its_last_restore_point_and_a_group_the_last_that_all_have():
             write(2)
         for point in set(points("shop/tables")) - set(kept):
             point.unlink()
+        shutil.rmtree(pathlib.Path(folder, "beats"))  # as if they had never been sent
         with cluster(folder, ON) as it:
             expect([it.claim(claim, instant_restore="true")[0] for claim in claims] == [1, 1, 2], "not the newest data of one instant")
             expect(it.node.api.volume(it.id_of("shop/solo"))["size_bytes"] == 4 * MIB, "not the size at the point")

@@ -510,6 +510,8 @@ def a_group_is_restored_to_the_last_point_that_all_claims_have(world):
         world.daemon.cli("schedule", "update", group.name, "--every=0")
         group.gives([3, 3], "restore", group.titles[0], "--at=latest")
         parts(group.volumes[1])[-1].unlink()
+        for heartbeat in pathlib.Path(f"{world.daemon.folder}-{group.name}").glob("beats/*"):
+            heartbeat.unlink(missing_ok=True)  # as if it had never been sent
         group.gives([2, 2], "restore", group.titles[0], "--at=latest")
         world.daemon.cli("schedule", "delete", group.name, "--yes")
 

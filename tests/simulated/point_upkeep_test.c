@@ -478,6 +478,7 @@ WATCHED(two_backups_at_one_instant_cost_the_window_no_idle_time, ALONE)
 		fiber_sleep(3 * NS_PER_S);
 	}
 	fiber_sleep(30 * NS_PER_S);
+	EXPECT(count_of("windows") == 1);
 	restore_gives(idle_ms, &model);
 }
 

@@ -3,6 +3,7 @@
 
 #include "base/log.h"
 #include "control/backup/backup_term.h"
+#include "control/backup/point_sender.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -24,6 +25,7 @@ void own_snapshot_name(const char *target, const struct uuid *snapshot_id, char 
 
 struct sweep {
 	const char *target;
+	uint64_t until_ms; /* the time of the first that stays */
 	struct id_list ids;
 };
 
@@ -32,7 +34,7 @@ static bool own_snapshot_add(void *ctx, const struct node_snapshot *s)
 	struct sweep *sweep = ctx;
 	char name[POOL_NAME_MAX + 1];
 	own_snapshot_name(sweep->target, &s->info.id, name);
-	if (strcmp(name, s->info.name) == 0)
+	if (strcmp(name, s->info.name) == 0 && point_wall_ms(s->info.created_wall_ns) < sweep->until_ms)
 		id_push(&sweep->ids, &s->info.id);
 	return true;
 }
@@ -41,7 +43,11 @@ int own_snapshots_sweep(struct backups *b, const struct uuid *volume_id, const c
 			const struct uuid *kept_id, struct node_why *why)
 {
 	char ref[SNAPSHOT_REF_SIZE];
-	struct sweep sweep = {.target = target};
+	/* A chain of points breaks without a snapshot that it has yet to leave, as after two backups in one interval. The next sweep takes it. */
+	const struct point_sender *s = uuid_is_nil(kept_id) ? nullptr : point_sender_to(b, volume_id, target);
+	const bool has_chain =
+		s && !*s->group && !uuid_is_nil(&s->snapshot_id) && !s->needs_backup && !s->err;
+	struct sweep sweep = {target, has_chain ? s->at.wall_ms : UINT64_MAX};
 	int err = node_snapshot_walk(b->node, uuid_format(volume_id, ref), own_snapshot_add, &sweep, why);
 	for (size_t i = 0; !job_error_is_temporary(err) && i < sweep.ids.count; i++) {
 		const struct uuid *id = &sweep.ids.ids[i];
