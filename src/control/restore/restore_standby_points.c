@@ -271,9 +271,10 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 			u64_max(LINK_WAIT_NS, u64_min(s->gap_ms, GAP_MAX_MS) * NS_PER_MS * 11 / 10);
 		const bool is_over =
 			!base.wall_ms && latest->created_wall_ns > s->at.wall_ms * NS_PER_MS + wait_ns;
-		/* Until a point follows it, only the heartbeat shows that the sender has gone on from that backup. */
-		const bool has_gone_on = beyond.count || (base.wall_ms && beat.place >= base.wall_ms &&
-							  beat.place > point_place(&s->at));
+		/* Each look may come just after a backup, before the first point on it. */
+		const bool has_gone_on =
+			beyond.count ||
+			(base.wall_ms && (s->points_have_ended || beat.place > point_place(&s->at)));
 		*due = has_gone_on || (is_later && (err || is_over || now_ns(s) >= s->unlinked_ns + wait_ns))
 			       ? latest
 			       : NULL;
