@@ -381,11 +381,12 @@ def a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing():
             refused(b, "leave out --keep-id", "backup", "restore", disk.name, "x", "--standby", "--keep-id")
         b.oxbow("snapshot", "create", "db-test", "before")
         b.oxbow("volume", "clone", "db-test@before", "second-test")
+        says(b, "has a standby here", "backup", "restore", "db", "third-test", "--wait")
         says(b, "ran on 0 volumes", "schedule", "run", "s", "--wait")
 
         b.oxbow("volume", "label", "wal-test", "schedule/s=")
         says(b, "ran on 1 volume", "schedule", "run", "s", "--wait")
-        b.oxbow("volume", "delete", "wal-test", "second-test", "--yes")
+        b.oxbow("volume", "delete", "wal-test", "second-test", "third-test", "--yes")
         expect(schedules(b)["s"]["state"] == "new", f"{schedules(b)}")
         b.text("status", "--check")
 

@@ -1,5 +1,6 @@
 /* site_sim_test.c: a volume moves between two clusters that share one target, planned and by force, while their nodes are killed (F1 to F5). */
 #include "backup/backup_info.h"
+#include "control/runner/job.h"
 #include "doubles/scenario.h"
 #include "sim/mutant.h"
 #include "sim/sim_wall.h"
@@ -604,9 +605,13 @@ static void long_absence_plot(void)
 	command_run(AWAY, VOLUME "/demote", "");
 	machine_kill(AWAY, 0);
 	command_run(HOME, VOLUME "/promote", "");
+	if (scenario.variant) { /* a further term, which goes on from another backup */
+		command_run(HOME, VOLUME "/demote", "");
+		command_run(HOME, VOLUME "/promote", "");
+	}
 	blocks_change(HOME);
 	EXPECT(backup_succeeds(HOME));
-	while (shows("/v1/backups?volume=v", "-over-")) {
+	while (!scenario.variant && shows("/v1/backups?volume=v", "-over-")) {
 		snprintf(path, sizeof(path), "/v1/backups/v@%.18s",
 			 strstr(scenario.reply, "-over-") - strlen("hand"));
 		EXPECT(ask(HOME, "DELETE", path, "%s", "") < 300);
@@ -620,7 +625,7 @@ static void long_absence_plot(void)
 
 TEST(a_planned_move_leaves_no_diverged_snapshot_even_if_its_backups_have_expired)
 {
-	scenario_play(long_absence_plot, 1);
+	scenario_play(long_absence_plot, 2);
 }
 
 static enum objects_fate away_refuse(void *ctx, enum objects_op op, const char *name)
@@ -1830,6 +1835,27 @@ static void lag_plot(void)
 TEST(a_standby_stays_seconds_behind_the_points_for_few_requests_and_reads_no_backup)
 {
 	scenario_play(lag_plot, 1);
+}
+
+/* Every node that could run the standby has all its turns taken. */
+static void busy_node_plot(void)
+{
+	points_begin();
+	for (uint32_t i = 0; i < JOBS_RUNNING_MAX * w.machine_count; i++)
+		AWAIT(call(&w.machines[i % w.machine_count], "POST", "/v1/backups/v/restore",
+			   "{\"name\":\"slow%u\",\"pool\":\"%c\",\"limit_bytes_per_s\":1}", i,
+			   'a' + i % w.machine_count) < 300);
+	fiber_sleep(5 * NS_PER_S);
+	const uint64_t made_ms = point_make(AWAY);
+	point_await(HOME, made_ms);
+	EXPECT(wall_ms() < made_ms + 30000);
+	EXPECT(ask(HOME, "GET", "/v1/volumes/slow0", "%s", "") == 200 &&
+	       document_is(js_get(scenario.json, "restore"), "state", "running"));
+}
+
+TEST(long_restores_do_not_hold_up_a_standbys_points)
+{
+	scenario_play(busy_node_plot, 1);
 }
 
 static void points_off_plot(void)

@@ -8,6 +8,7 @@
 #include "control/api/routes_backups.h"
 #include "control/api/routes_trash.h"
 #include "control/api/volume_requests.h"
+#include "control/backup/backup_history.h"
 #include "control/csi_names.h"
 #include "control/record/group_record.h"
 #include "control/restore/restore_promotion.h"
@@ -110,6 +111,11 @@ int backup_restore_post(struct call *c)
 	volume_repeat_warn(c, &repeat);
 	restored_settings_warn(c, &job);
 	restored_volume_warn(c, &job.volume_id);
+	if (history_is_rehearsal(c->api->node, &job.volume_id))
+		result_warn(c,
+			    "%s is a copy of a volume that has a standby here, so until the promotion only "
+			    "schedules that name it cover it",
+			    volume.spec.name);
 	if (!is_standby)
 		restored_schedules_join(c, &job);
 	job_clear(&job);

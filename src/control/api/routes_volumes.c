@@ -245,7 +245,8 @@ int snapshot_clone(struct call *c)
 	if (err)
 		return err;
 	struct node_why cause;
-	err = created ? history_note_clone(c->api->node, &spec.id, param(c, 0), &cause) : 0;
+	err = history_note_clone(c->api->node, &spec.id, param(c, 0), &cause);
+	err = created ? err : 0; /* a repeat completes it after a crash, unless the snapshot is gone */
 	if (created)
 		labels_forget(c->api->node, &spec.id);
 	if (!v.is_mirrored)

@@ -284,9 +284,13 @@ int history_note_clone(struct node *n, const struct uuid *volume_id, const char 
 	if (!document_count(node_facts(n), DOCUMENT_RESTORE))
 		return 0;
 	const int err = node_snapshot_get(n, snapshot_ref, &s, why);
-	if (err)
-		return err;
-	const struct js *origin = history_record(n, &s.info.volume_id);
+	return err ?: history_note_copy(n, volume_id, &s.info.volume_id, why);
+}
+
+int history_note_copy(struct node *n, const struct uuid *volume_id, const struct uuid *origin_id,
+		      struct node_why *why)
+{
+	const struct js *origin = history_record(n, origin_id);
 	const struct document *job =
 		js_true(js_get(origin, "keeps_id")) ? open_job(n, origin, "standby_job") : NULL;
 	if (!job && !(job = open_job(n, origin, "rehearses")))

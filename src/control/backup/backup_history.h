@@ -16,7 +16,7 @@
  *                        "source_labels"              those of its source that it has followed last, as a standby
  *                        "backup_labels"              the same of a backup, as that has them
  *                        "handed_over", "diverged"    the backup of its last demotion, and the snapshot that keeps it if it was passed over
- *                        "rehearses"                  the job of the standby with a kept id that it was cloned from
+ *                        "rehearses"                  the job of the standby with a kept id of which it is a copy
  *                        "targets": [NAME]            those with its backups that do not know of a deletion
  *                        "told": [NAME]               those that do, in case it is undone
  *                        "deleted_wall_ns", and the members of backup_term.h}
@@ -46,6 +46,9 @@ OX_CHECKED int history_note_name_follows(struct node *n, const struct uuid *volu
 /* After a clone was made. */
 OX_CHECKED int history_note_clone(struct node *n, const struct uuid *volume_id, const char *snapshot_ref,
 				  struct node_why *why);
+/* The same for a new volume that is restored from that one's backup. */
+OX_CHECKED int history_note_copy(struct node *n, const struct uuid *volume_id, const struct uuid *origin_id,
+				 struct node_why *why);
 /* A standby takes over only now. */
 OX_CHECKED int history_note_promotion(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* Before a volume gets a claim. A reference or claim that is not valid is left for the caller to refuse. */

@@ -610,6 +610,8 @@ static int new_locked(struct restores *r, const struct restore_wanted *wanted,
 	if (!err)
 		err = history_note_restore(r->node, &io.id, source->target, &source->info,
 					   source->points.wall_ms, why);
+	if (!err && !request->keeps_id && kind != INCOMPLETE_STANDBY)
+		err = history_note_copy(r->node, &io.id, &source->info.volume_id, why);
 	if (!err && request->keeps_id && !uuid_equal(&io.id, &source->info.volume_id)) {
 		err = why_set(why, OXE_EXISTS, "volume \"%s\" already exists, with an id of its own",
 			      io.name);

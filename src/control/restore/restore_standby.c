@@ -108,6 +108,15 @@ struct snapshot_sweep {
 	struct standby_snapshot passed_over;
 };
 
+/* The other site may have had several terms since this one last looked. */
+static bool was_promoted(const struct standby *s, const struct standby_snapshot *snapshot)
+{
+	for (size_t i = 0; i < ARRAY_COUNT(s->term_sources); i++)
+		if (s->term_sources[i] == term_source_of(&snapshot->backup.id))
+			return true;
+	return false;
+}
+
 static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 {
 	struct snapshot_sweep *sweep = ctx;
@@ -122,7 +131,7 @@ static bool snapshot_collect(void *ctx, const struct node_snapshot *snapshot)
 	    !node_facts(s->io.node))
 		return true;
 	if (!uuid_equal(&one.backup.id, &s->applied.backup.id) &&
-	    hand_over_is_passed_over(&s->io, s->status.term, &one))
+	    hand_over_is_passed_over(&s->io, s->status.term, &one) && !was_promoted(s, &one))
 		sweep->passed_over = one;
 	else if (!is_needed && !snapshot->info.open_count)
 		id_push(&sweep->unneeded, &one.id);
@@ -672,6 +681,10 @@ int standby_source_list(struct standby *s, struct backup_list *list, struct node
 	for (size_t i = list->count - u64_min(list->count, RECOVERY_RUNS_MAX * 2); i < list->count; i++)
 		backup_skew_note(s, &list->backups[i]);
 	take_over_look(&s->status, list);
+	for (size_t i = 0; i < list->count; i++) {
+		const struct term term = term_of_backup(&list->backups[i]);
+		s->term_sources[term.number % ARRAY_COUNT(s->term_sources)] = term.source;
+	}
 	struct js *group = standby_group_read(list, s->group);
 	js_free(s->group);
 	s->group = group;

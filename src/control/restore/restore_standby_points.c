@@ -135,7 +135,7 @@ static int chain_apply(struct standby *s, struct point_list *chain, struct node_
 		s->at = (struct point_position){at.content_id, end.wall_ms, end.place};
 		return 0;
 	}
-	int err = job_turn(s->run, why);
+	int err = job_turn_brief(s->run, why);
 	if (!err)
 		err = standby_head_discard(s, why);
 	if (!err)

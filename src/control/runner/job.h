@@ -19,9 +19,10 @@
 
 #include "control/runner/owned.h"
 
-#define JOBS_ACTIVE_MAX		 10000u /* in a cluster */
-#define JOBS_ENDED_MAX		 500u
-#define JOBS_RUNNING_MAX	 2u /* turns on one node for routine jobs, and as many for others */
+#define JOBS_ACTIVE_MAX 10000u /* in a cluster */
+#define JOBS_ENDED_MAX	500u
+#define JOBS_RUNNING_MAX                                                                                     \
+	2u /* turns on one node for routine jobs, and as many for brief work and for the rest */
 #define JOB_CHECKPOINT_MAX_BYTES (32 * KiB)
 #define JOB_KIND_SIZE		 24
 #define JOB_WORDS_SIZE		 (JOB_KIND_SIZE + 4)
@@ -136,6 +137,8 @@ const struct job *job_of(const struct job_run *run);
 /* Waits for one of the node's JOBS_RUNNING_MAX turns, which is held until `run` returns. Jobs of one kind, volume and target get theirs one at
  * a time, oldest first. Call it before the bulk of the work and of its memory; work that clients wait for omits it. Errors as job_check. */
 OX_CHECKED int job_turn(struct job_run *run, struct node_why *why);
+/* The same for work of seconds, which has turns of its own, so that it does not wait for work of hours. */
+OX_CHECKED int job_turn_brief(struct job_run *run, struct node_why *why);
 /* Non-zero once the work must stop, and is then to be returned: OXE_CANCELLED; OXE_FENCED, it is another node's now; OXE_SHUTDOWN;
  * OXE_NOENT, its volume was deleted. Does not suspend. */
 OX_CHECKED int job_check(struct job_run *run, struct node_why *why);

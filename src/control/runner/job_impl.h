@@ -13,6 +13,8 @@
 
 #define JOB_KINDS_MAX 12u
 
+enum turn_class { TURN_ORDINARY, TURN_ROUTINE, TURN_BRIEF, TURN_CLASSES };
+
 struct jobs {
 	struct node *node;
 	struct job_kind kinds[JOB_KINDS_MAX];
@@ -26,7 +28,7 @@ struct jobs {
 	struct list runs; /* oldest job first */
 	struct htab runs_by_id;
 
-	uint32_t turns_max, turns_held[2];	 /* by is_routine */
+	uint32_t turns_max, turns_held[TURN_CLASSES];
 	char troubled_target[POOL_NAME_MAX + 1]; /* the last that made a job wait */
 	struct rate_limit limit;		 /* the node's */
 };
@@ -47,6 +49,7 @@ struct job_run {
 	uint64_t edits;	      /* of spec and limit */
 
 	bool wants_turn, has_turn;
+	enum turn_class turn_class;
 	uint32_t volume_calls;	   /* in flight */
 	uint64_t volume_silent_ns; /* since when none of them has ended */
 	bool is_stalled;	   /* it has lost its turn to that silence */

@@ -30,7 +30,7 @@ static bool may_have_turn(const struct jobs *js, const struct job_run *run)
 		is_older &= other != run;
 		if (other != run && (is_older || other->has_turn) && is_same_line(&other->job, &run->job))
 			return false;
-		if (other->has_turn && is_troubled && other->kind->is_routine == run->kind->is_routine &&
+		if (other->has_turn && is_troubled && other->turn_class == run->turn_class &&
 		    strcmp(other->job.target, run->job.target) == 0)
 			return false;
 	}
@@ -48,7 +48,7 @@ static void turn_give(struct job_run *run)
 	budget_take(BUDGET_JOBS, turn_bytes());
 	run->wants_turn = false;
 	run->has_turn = true;
-	run->jobs->turns_held[run->kind->is_routine]++;
+	run->jobs->turns_held[run->turn_class]++;
 	waitq_wake_all(&run->changed);
 }
 
@@ -56,12 +56,14 @@ static void turns_grant_among(struct jobs *js, bool has_stalled)
 {
 	struct job_run *run;
 	list_for_each (run, &js->runs, link) {
-		const uint32_t held = js->turns_held[run->kind->is_routine];
+		const uint32_t held = js->turns_held[run->turn_class];
 		if (!run->wants_turn || run->has_stalled != has_stalled || held >= js->turns_max ||
 		    !may_have_turn(js, run))
 			continue;
 		/* One job always runs, so that clients cannot keep a node from its backups. The end of a turn is what wakes the others. */
-		if ((js->turns_held[0] || js->turns_held[1]) && !budget_has_room(turn_bytes()))
+		if ((js->turns_held[TURN_ORDINARY] || js->turns_held[TURN_ROUTINE] ||
+		     js->turns_held[TURN_BRIEF]) &&
+		    !budget_has_room(turn_bytes()))
 			return;
 		turn_give(run);
 	}
@@ -74,8 +76,10 @@ static void turns_grant(struct jobs *js)
 	turns_grant_among(js, true);
 }
 
-int job_turn(struct job_run *run, struct node_why *why)
+static int turn_take(struct job_run *run, enum turn_class class, struct node_why *why)
 {
+	if (!run->has_turn && !run->is_stalled)
+		run->turn_class = class;
 	if (!run->is_stalled)
 		run->turn_done_bytes = run->job.done_bytes;
 	run->wants_turn = !run->has_turn;
@@ -90,9 +94,19 @@ int job_turn(struct job_run *run, struct node_why *why)
 	return job_check(run, why);
 }
 
+int job_turn(struct job_run *run, struct node_why *why)
+{
+	return turn_take(run, run->kind->is_routine ? TURN_ROUTINE : TURN_ORDINARY, why);
+}
+
+int job_turn_brief(struct job_run *run, struct node_why *why)
+{
+	return turn_take(run, TURN_BRIEF, why);
+}
+
 void job_turn_end(struct job_run *run)
 {
-	run->jobs->turns_held[run->kind->is_routine] -= run->has_turn;
+	run->jobs->turns_held[run->turn_class] -= run->has_turn;
 	budget_return(BUDGET_JOBS, run->has_turn ? turn_bytes() : 0);
 	run->has_turn = false;
 	turns_grant(run->jobs);
@@ -120,7 +134,7 @@ int job_volume_leave(struct job_run *run, struct node_why *why)
 	assert(run->volume_calls > 0);
 	/* After a short silence it goes on beside the job that got its turn, which may take hours. */
 	if (run->is_stalled && !run->has_turn && !is_silent_for(run, STALL_NS) &&
-	    run->jobs->turns_held[run->kind->is_routine] < 2 * run->jobs->turns_max &&
+	    run->jobs->turns_held[run->turn_class] < 2 * run->jobs->turns_max &&
 	    (run->stalled_bytes || budget_has_room(turn_bytes())) && may_have_turn(run->jobs, run))
 		turn_give(run);
 	run->volume_calls--;
