@@ -275,6 +275,8 @@ static void promote_main(void *part)
 	outcome_note(p, is_done, &a);
 	other->backed_up_ns = 0;
 	other->may_be_replaced |= other->service != CLOSED && (is_done || a.is_in_doubt);
+	net.also.may_be_lost |=
+		other->may_be_replaced && other->site == net.also.site && begun_ns < net.also.told_ns;
 	if (!is_done && !a.is_in_doubt && c->entered == NO_STATE) {
 		c->service = before;
 		c->changing_since_ns = changing_since_ns;

@@ -111,7 +111,13 @@ extern struct sites_state {
 	uint32_t order_count;	/* that run */
 	uint32_t disturbances;	/* orders, faults and steps of clocks so far */
 	uint32_t serial;	/* for names */
-	char refusal[300];	/* the last of a promotion or demotion */
+	/* The second schedule is lost with its site, like a write, if that is replaced before it has told the target. It then stays there. */
+	struct {
+		const struct site *site; /* that made it last */
+		uint64_t told_ns;	 /* at the latest */
+		bool may_be_lost;
+	} also;
+	char refusal[300]; /* the last of a promotion or demotion */
 	bool has_failed;
 } net;
 

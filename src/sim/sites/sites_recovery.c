@@ -339,7 +339,8 @@ static const char *difference_find(const struct site *active, char why[static 40
 	for (size_t s = 0; s < ARRAY_COUNT(names) && !check; s++) {
 		subject = names[s];
 		const bool is_here = ask(active, &here, "GET /v1/schedules/%s", subject);
-		if (!ask(active->other, &there, "GET /v1/schedules/%s", subject) && !is_here)
+		const bool is_there = ask(active->other, &there, "GET /v1/schedules/%s", subject);
+		if (!is_here && (!is_there || (!s && net.also.may_be_lost && net.also.site != active)))
 			continue;
 		for (size_t i = 0; i < ARRAY_COUNT(of_schedule) && !check; i++)
 			if (!js_equal(js_get(here.json, of_schedule[i]), js_get(there.json, of_schedule[i])))
