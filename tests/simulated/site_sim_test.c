@@ -2855,3 +2855,25 @@ TEST(a_time_does_not_give_a_hand_over_because_a_fast_clock_has_dated_the_later_b
 {
 	scenario_play(fast_after_hand_over_plot, 1);
 }
+
+/* The clock is fast only while the members take over. */
+static void fast_take_over_plot(void)
+{
+	group_begin(true);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		command_run(AWAY, member_path(member_names[i], "/demote"), "");
+	clock_move(AWAY, 600);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++)
+		command_run(AWAY, member_path(member_names[i], "/promote"), "");
+	clock_move(AWAY, -600);
+	run_make(2);
+	for (size_t i = 0; i < ARRAY_COUNT(member_names); i++) {
+		member_promote(member_names[i], FORCED);
+		EXPECT(holds_run(member_names[i], 2));
+	}
+}
+
+TEST(a_groups_run_is_later_than_a_take_over_that_a_fast_clock_has_dated)
+{
+	scenario_play(fast_take_over_plot, 1);
+}

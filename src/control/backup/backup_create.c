@@ -649,6 +649,8 @@ static int snapshot_send(struct open_target *t, struct job_run *run, struct back
 		if (uses_base && (err = base_choose(&source, job->target, &base_content_id, &point_id,
 						    &base_wall_ns, why)) != 0)
 			return err;
+		/* A promotion's record has its own time, and not that of its snapshot. */
+		base_wall_ns = u64_max(base_wall_ns, history_promoted_ms(n, &job->volume_id) * NS_PER_MS);
 		if (base_wall_ns > wanted.created_wall_ns && !is_newest(&wanted) &&
 		    (err = descent_note(t, &base_content_id, &wanted, why)) != 0)
 			return err;
