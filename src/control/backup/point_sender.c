@@ -353,7 +353,7 @@ static int chain_end_find(struct step *t, const struct point_position *base, str
 			  struct node_why *why)
 {
 	struct objects_why said = {""};
-	struct point_list chain;
+	struct point_list chain = {};
 	const int err = repo_beats_read(t->target->public.target, BEATS_AGE_NS, &said)
 				?: repo_points_follow(t->target->public.target, &t->io.id, base, POINT_LATEST,
 						      &chain, &said);
