@@ -509,9 +509,11 @@ def a_group_is_restored_to_the_last_point_that_all_claims_have(world):
         world.daemon.cli("backup", "create", group.volumes[0], "alone", f"--target={group.name}", "--wait")
         world.daemon.cli("schedule", "update", group.name, "--every=0")
         group.gives([3, 3], "restore", group.titles[0], "--at=latest")
-        parts(group.volumes[1])[-1].unlink()
-        for heartbeat in pathlib.Path(f"{world.daemon.folder}-{group.name}").glob("beats/*"):
-            heartbeat.unlink(missing_ok=True)  # as if it had never been sent
+        wait_until(lambda: any("-0000000000000000-0000000000000000-" in part.name for part in parts(group.volumes[1])), "the chain's end")
+        wait_until(lambda: not any(pathlib.Path(f"{world.daemon.folder}-{group.name}").glob("beats/*")), "no heartbeat")
+        for part in parts(group.volumes[1]):
+            if int(part.name[:14]) > written_ms:  # as if it had never been sent
+                part.unlink()
         group.gives([2, 2], "restore", group.titles[0], "--at=latest")
         world.daemon.cli("schedule", "delete", group.name, "--yes")
 

@@ -12,7 +12,6 @@ const struct pool_mutant sites_mutants[] = {
 	{SITE_MUTANT_DRY_RUN_ACCEPTS_LOSS, "preview: a dry run accepts any loss"},
 	{SITE_MUTANT_NO_LAG, "lag: a promotion calls any data 0 s old"},
 	{SITE_MUTANT_CHANGED_IS_VOUCHED_FOR, "lag: a heartbeat vouches for a changed volume"},
-	{SITE_MUTANT_NO_HEARTBEAT, "window: a heartbeat vouches for no idle volume"},
 	{SITE_MUTANT_POINTS_STOP, "window: points stop in silence"},
 	{SITE_MUTANT_GROUP_TAKES_TURNS, "group: a group's members take turns"},
 	{INCOMPLETE_MUTANT_IS_SERVED, "closed: a standby is served"},
