@@ -2469,6 +2469,27 @@ static void repeat_after_step_plot(void)
 	EXPECT(strcmp(replied("id"), job) == 0);
 }
 
+/* While the data is out of its group, it loses the snapshot that would show which of its backups is older. */
+static void rejoining_plot(void)
+{
+	group_begin(false);
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"volumes\":[\"wal\"]}") < 300);
+	run_make(1);
+	AWAIT(ask(AWAY, "GET", member_path("data", "/snapshots"), "%s", "") == 200 &&
+	      !js_length(js_get(scenario.json, "snapshots")));
+	clock_move(AWAY, -600);
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"volumes\":[\"data\",\"wal\"]}") < 300);
+	run_make(2);
+	EXPECT(group_ask("," LOSSY ",\"alone\":true") == 200);
+	group_jobs_await();
+	EXPECT(holds_run("data", group.runs) && holds_run("wal", group.runs));
+}
+
+TEST(a_member_that_rejoins_after_the_clock_was_set_back_gets_its_newest_run)
+{
+	scenario_play(rejoining_plot, 1);
+}
+
 TEST(a_repeat_gets_the_last_promotion_although_the_clock_was_set_back)
 {
 	scenario_play(repeat_after_step_plot, 1);

@@ -617,6 +617,19 @@ static int descent_note(struct open_target *t, const struct uuid *base_content_i
 	return target_failed(t, err, &said, why);
 }
 
+/* A group's snapshot is taken just before its job is made. So a backup that is dated after that job is by an earlier clock, and older, even if
+ * its snapshot is no longer there to show it. */
+static bool follows_set_back(const struct job *job, const struct backup_info *info,
+			     const struct backup_list *earlier)
+{
+	const struct backup_info *last = nullptr;
+	for (const struct backup_info *b = earlier->backups; b < earlier->backups + earlier->count; b++)
+		last = !last || b->sequence > last->sequence ? b : last;
+	const uint64_t made_ns = job->created_wall_ns + NS_PER_S;
+	return last && document_u64(job->spec, BACKUP_OPTION_GROUP) && info->created_wall_ns <= made_ns &&
+	       last->created_wall_ns > made_ns;
+}
+
 static int snapshot_send(struct open_target *t, struct job_run *run, struct backup_info *info,
 			 struct node_why *why)
 {
@@ -759,6 +772,8 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 	    !js_true(js_get(job->spec, "has_position")) &&
 	    (js_true(js_get(job->spec, "takes_snapshot")) || document_u64(job->spec, BACKUP_OPTION_GROUP)))
 		backup_option_add(info, mem_strdup(BACKUP_OPTION_AFTER_POINTS "=1\n"));
+	if (!err && !is_newest(info) && follows_set_back(job, info, &found.backups))
+		backup_option_add(info, mem_strdup(BACKUP_OPTION_NEW_SNAPSHOT "=1\n"));
 	const int64_t skew_ms = objects_skew_ms(node_rt(t->backups->node), objects_clock_ms(t->store));
 	if (skew_ms)
 		backup_option_add(info, mem_printf(BACKUP_OPTION_SKEW "=%lld\n", (long long)skew_ms));
