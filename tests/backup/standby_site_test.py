@@ -344,6 +344,22 @@ def a_pool_without_room_is_a_condition_until_there_is_room():
         expect(not volumes(b)[small.id]["restore"], f"one standby has held up another: {said}")
 
 
+def the_question_names_the_data_that_a_full_pool_leaves():
+    with site("--node", "a") as a, site("--node", "b", pool_bytes=64 * MIB) as b:
+        for node in (a, b):
+            node.oxbow("target", "add", "t", a.folder, "--no-encrypt")
+        disk = Disk(a, "db", 32 * MIB).fill()
+        disk.back_up("first")
+        held = disk.digest()
+        b.oxbow(*FOLLOW, "--wait")
+        disk.fill().back_up("second")
+        until(lambda: "until then it keeps its last whole state" in b.text("status", status=None), "the full pool")
+        plan = b.api.call("GET", "/v1/volumes/db/promotion")
+        expect(plan["backup"] == "first", plan)
+        says(b, "it has backup first", "volume", "promote", "db", "--yes")
+        expect_content(b, "db", held)
+
+
 def schedules_pass_over_the_local_standbys_of_another_node():
     with site("--node", "a") as a, clusters.quick_cluster() as (_, nodes):
         for node in (a, nodes[0]):
@@ -487,6 +503,7 @@ TESTS = (
     a_promotion_of_all_leaves_out_what_was_deleted,
     a_member_whose_deletion_never_reached_the_target_holds_nobody_back,
     a_pool_without_room_is_a_condition_until_there_is_room,
+    the_question_names_the_data_that_a_full_pool_leaves,
     schedules_pass_over_the_local_standbys_of_another_node,
     a_rehearsal_is_not_backed_up_and_a_schedule_of_standbys_is_not_failing,
     a_run_from_before_a_demotion_is_over_when_the_volume_returns,

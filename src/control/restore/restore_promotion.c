@@ -145,7 +145,10 @@ static int refusal_describe(const struct promotion_facts *f, size_t index, const
 	case RECOVERY_LOSS_NOT_ACCEPTED:
 		if (m->is_listed || f->request.accepts_loss)
 			why_set(why, err, "promoting %s loses the writes after %s, %s", v->name,
-				js_time_format(recovery_content_ms(row->content) * NS_PER_MS, time),
+				js_time_format(
+					u64_max(recovery_content_ms(row->content), row->content->until_ms) *
+						NS_PER_MS,
+					time),
 				f->request.accepts_loss ? "which is more than was accepted"
 							: "because that is not the data of a hand-over");
 		else

@@ -25,7 +25,8 @@ static void member_add(struct promotion_facts *f, struct job *job)
 					      *document_text(js_get(job->spec, "source_now"), "fate") ||
 					      promotion_of(job).is_alone ||
 					      standby_stage(job->checkpoint) >= STAGE_TAKING_OVER};
-	snprintf(v->name, sizeof(v->name), "%.*s", POOL_NAME_MAX, job->subject);
+	if (!*history_volume_name(f->restores->node, &job->volume_id, v->name))
+		snprintf(v->name, sizeof(v->name), "%.*s", POOL_NAME_MAX, job->subject);
 }
 
 void promotion_facts_select(struct promotion_facts *f, struct job *job, bool is_alone)
@@ -339,6 +340,16 @@ static void limits_apply(const struct promotion_limits *limits, struct recovery_
 	}
 }
 
+/* A preview must not name data that is known not to fit. The job still tries, and a hand-over or a person's choice is never given up for that. */
+static void space_heed(const struct promotion_facts *f, struct promotion_member *m, struct recovery_volume *v)
+{
+	if (!js_true(js_get(m->job.checkpoint, "lacks_space")) || f->limits || f->request.at_ms ||
+	    f->request.backup || !v->count || v->contents->is_handed_over || v->contents->is_held)
+		return;
+	limits_apply(&(struct promotion_limits){.only_holds = true}, v);
+	why_set(&m->doubt, OXE_NOSPC, "its pool is full, and cannot take the newer data");
+}
+
 void promotion_facts_gather(struct promotion_facts *f, bool is_offline)
 {
 	const size_t selected_count = f->member_count;
@@ -376,6 +387,8 @@ void promotion_facts_gather(struct promotion_facts *f, bool is_offline)
 	}
 	if (f->limits)
 		limits_apply(f->limits, f->volumes);
+	for (size_t i = 0; i < f->member_count; i++)
+		space_heed(f, &f->members[i], &f->volumes[i]);
 	f->target_error = err;
 	backup_target_close(t);
 }

@@ -70,6 +70,7 @@ static const struct member standby_shape[] = {
 	MEMBER("point_id", point_id),
 	MEMBER("point_place", point_place),
 	MEMBER("has_heartbeat", has_heartbeat),
+	MEMBER("lacks_space", lacks_space),
 	MEMBER("points_have_ended", points_have_ended),
 	MEMBER("data_ms", data_ms),
 	MEMBER("lag_begin_ms", lag_begin_ms),

@@ -70,6 +70,7 @@ struct standby_status {
 	struct uuid point_id; /* its content */
 	uint64_t point_place;
 	bool points_have_ended, has_heartbeat;
+	bool lacks_space; /* for what it was to apply last */
 	uint64_t data_ms,
 		lag_begin_ms; /* until when its source had its data, and since when its lag counts by this site's clock */
 	char applying[BACKUP_NAME_SIZE];

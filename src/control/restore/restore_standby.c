@@ -854,6 +854,9 @@ static void space_await(struct standby *s, struct node_why *why)
 	struct node_why ignored;
 	if (uuid_is_nil(&s->applied.id) || standby_head_discard(s, &ignored))
 		return;
+	s->status.lacks_space = true;
+	(void)!standby_store(s, &ignored); /* or a preview names data that the promotion then cannot store */
+	s->status.lacks_space = false;
 	why_hint(why, "free some space or grow the pool ('oxbow pool list'); until then it keeps its last "
 		      "whole state");
 	job_waiting(s->run, why);
@@ -891,6 +894,7 @@ static void position_load(struct standby *s)
 	const struct js *checkpoint = job_of(s->run)->checkpoint ?: js_get(job_of(s->run)->spec, "resumes"),
 			*group = js_get(checkpoint, "group"), *namesakes = js_get(checkpoint, "namesakes");
 	standby_status_decode(checkpoint, &s->status);
+	s->status.lacks_space = false;
 	s->group = group ? js_copy(group) : js_null();
 	s->namesakes = namesakes ? js_copy(namesakes) : NULL;
 	s->passed = (struct standby_snapshot){
