@@ -460,6 +460,20 @@ STORY(a_point_that_shrinks_the_volume_is_refused, 1)
 	CHECK_ERR(restore(POINT_LATEST), OXE_DIFFERS);
 }
 
+/* Stored names, as commit dc34b792 writes them. Never edit these. */
+TEST(a_stored_note_keeps_its_skew_and_its_point_still_needs_it)
+{
+	struct point_name name;
+	struct point_note note;
+	const char *rest = point_name_parse("01799550000000-00000000000000a1-00000000000000b2-"
+					    "0000000000000000-ffffffffffffffff-1234abcd6e6f7465",
+					    &name);
+	CHECK(rest && !*rest && point_name_needs_note(&name));
+	CHECK(point_note_parse(".clock-01799549400000-600000+600250", &note));
+	CHECK(note.wall_ms == 1799549400000 && note.clock_step_ms == -600000 && note.skew_ms == 600250);
+	CHECK(point_note_parse(".clock-01799549400000+0", &note) && !note.skew_ms);
+}
+
 TEST(a_header_with_a_part_of_a_block_is_damaged)
 {
 	const uint64_t cases[][3] = {
