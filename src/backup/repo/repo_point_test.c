@@ -465,7 +465,7 @@ TEST(a_stored_note_keeps_its_skew_and_its_point_still_needs_it)
 {
 	struct point_name name;
 	struct point_note note;
-	const char *rest = point_name_parse("01799550000000-00000000000000a1-00000000000000b2-"
+	const char *rest = point_name_parse("00499875/01799550000000-00000000000000a1-00000000000000b2-"
 					    "0000000000000000-ffffffffffffffff-1234abcd6e6f7465",
 					    &name);
 	CHECK(rest && !*rest && point_name_needs_note(&name));

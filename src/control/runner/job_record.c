@@ -243,7 +243,8 @@ bool jobs_of_volume(struct jobs *js, const struct uuid *volume_id, const char *k
 		if (job_document_state(d) < JOB_DONE) {
 			if (!active || created_ns < document_u64(active->value, "created_wall_ns"))
 				active = d;
-		} else if (!ended || d->revision > ended->revision) { /* the last to end, whatever the clocks say */
+		} else if (!ended ||
+			   d->revision > ended->revision) { /* the last to end, whatever the clocks say */
 			ended = d;
 		}
 	}
