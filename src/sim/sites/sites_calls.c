@@ -57,7 +57,7 @@ static bool request_send(const struct site *site, struct answer *a, const char *
 			if (changes || a->status >= 300)
 				story_tell("node %s: %s %s: %d %s", m->name, method, path, a->status,
 					   a->status >= 300 ? document_text(a->json, "message") : "");
-			if (a->status && a->status < 502)
+			if (a->status && (a->status < 502 || a->status > 504))
 				break;
 			a->is_in_doubt = true;
 		}
