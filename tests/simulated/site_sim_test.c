@@ -2898,3 +2898,33 @@ TEST(a_groups_run_is_later_than_a_take_over_that_a_fast_clock_has_dated)
 {
 	scenario_play(fast_take_over_plot, 1);
 }
+
+/* Its last backup is then a take-over, which does not show that it has left. */
+static void left_and_moved_plot(void)
+{
+	members_make();
+	AWAIT(ask(AWAY, "POST", "/v1/volumes",
+		  "{\"name\":\"old\",\"id\":\"%s\",\"size_bytes\":1048576,\"pool\":\"other\"}", ID(4)) < 300);
+	schedule_make();
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"volumes\":[\"data\",\"wal\",\"old\"]}") == 200);
+	run_make(3);
+	standbys_make(true, 5);
+	AWAIT(ask(HOME, "POST", "/v1/backups/old/restore",
+		  "{\"name\":\"old\",\"standby\":true,\"keep_id\":true,\"interval_s\":5,%s}",
+		  placement()) < 300);
+	EXPECT(ask(AWAY, "PATCH", "/v1/schedules/s", "{\"volumes\":[\"data\",\"wal\"]}") == 200);
+	command_run(AWAY, member_path("old", "/demote"), "");
+	command_run(AWAY, member_path("old", "/promote"), "");
+	looks_await("old");
+	run_make(2);
+	looks_await("wal");
+	looks_await("data");
+	objects_memory_faults(scenario.store)->is_down = true;
+	member_promote("data", "{" LOSSY ",\"alone\":true}");
+	EXPECT(holds_run("data", 2));
+}
+
+TEST(a_volume_that_has_left_its_group_and_moved_holds_no_standby_back)
+{
+	scenario_play(left_and_moved_plot, 1);
+}

@@ -334,7 +334,12 @@ void standby_group_runs(struct restores *r, const struct job *job, struct js *ow
 	*agreed_id = *pending_id = (struct uuid){0};
 	for (size_t i = 0; js_length(m.others) && i < js_length(runs) && uuid_is_nil(agreed_id); i++) {
 		const struct js *run = js_at(runs, i);
-		const bool waits = document_u64(run, "size") > 1 && lacker_find(&m, run, false, true);
+		/* Once as many have found it as it has volumes, whoever lacks it has left, perhaps before a move. */
+		uint64_t finder_count = 1;
+		for (size_t k = 0; k < js_length(m.others); k++)
+			finder_count += !!run_get(js_at(m.others, k), document_text(run, "run"), false);
+		const bool waits =
+			document_u64(run, "size") > finder_count && lacker_find(&m, run, false, true);
 		*(waits ? pending_id : agreed_id) = document_uuid(run, "backup_id");
 	}
 	js_free(m.others);
