@@ -403,6 +403,28 @@ static void forgotten_demotion_plot(void)
 	EXPECT(js_true(result("nothing_lost")) && holds(HOME, "v", &story.written) && backup_succeeds(HOME));
 }
 
+/* It had been taken over, so its demotion has left it no snapshot of a backup. */
+static void forgotten_divergence_plot(void)
+{
+	sites_begin();
+	command_run(AWAY, VOLUME "/promote", FORCED);
+	EXPECT(!backup_succeeds(HOME));
+	blocks_change(AWAY);
+	command_run(AWAY, VOLUME "/demote", "");
+	const uint64_t revision = meta_memory_revision(w.store);
+	objects_memory_faults(scenario.store)->is_down = true;
+	command_run(HOME, VOLUME "/demote", "");
+	metastore_forget(revision);
+	objects_memory_faults(scenario.store)->is_down = false;
+	command_run(HOME, VOLUME "/promote", "");
+	EXPECT(js_true(result("nothing_lost")) && holds(HOME, "v", &story.written));
+}
+
+TEST(a_standby_without_a_job_or_a_backup_is_promoted_as_its_preview_says)
+{
+	scenario_play(forgotten_divergence_plot, 1);
+}
+
 TEST(a_site_whose_metastore_has_forgotten_its_demotion_gets_the_hand_over_back)
 {
 	scenario_play(forgotten_demotion_plot, 1);

@@ -481,7 +481,10 @@ static int promote_locked(struct restores *r, const struct uuid *volume_id,
 	}
 	if (!row)
 		return why_set(why, OXE_NOTREADY, "volume \"%s\" has just become a standby", io.name);
-	if (!promotion_has_job(r, &io.id) &&
+	/* As with a job, one that takes its source over goes on with its first backup. */
+	const bool fetches =
+		js_true(js_get(row->shown, "takes_over")) && !uuid_is_nil(&row->promotion.row.backup_id);
+	if (!fetches && !promotion_has_job(r, &io.id) &&
 	    (err = standby_snapshot_find(r->node, &io.id, &applied, why)) == 0 && uuid_is_nil(&applied.id)) {
 		err = why_set(why, OXE_BUSY, "standby \"%s\" has not applied its first backup yet", io.name);
 		why_hint(why, "see 'oxbow volume why %s'", io.name);
