@@ -537,7 +537,7 @@ static struct js *volume_plan(const struct plan *p, const struct candidate *v)
 	js_set_u64(step, "replicas", settings.wish.replicas);
 	js_set_bool(step, "is_handed_over", backup_is_handed_over(b));
 	backup_set(step, &chosen.backup_id, chosen.backup, chosen.created_ms * NS_PER_MS);
-	point_set(step, chosen.point_ms);
+	point_set(step, u64_min(chosen.point_ms, u64_or(p->recovery.at_ms, UINT64_MAX)));
 	js_set_bool(step, "takes_points", backup_point_position(b, &(struct point_position){0}));
 
 	const struct uuid here = volume_here(p, &b->volume_id);

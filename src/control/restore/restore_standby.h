@@ -25,6 +25,7 @@ struct standby {
 	char given_way_to[BACKUP_NAME_SIZE]; /* the instant that another member of its group claims, or "" */
 	uint64_t space_bytes;		     /* of all pools, before its last look */
 	uint32_t looks;
+	uint32_t held_back_count;  /* listings in a row of which its group let it apply only part */
 	uint32_t term_sources[16]; /* term.source of the latest terms in its listings */
 	uint64_t repair_due_ns;
 	uint64_t repaired_scrub_ms; /* the end of the scrub whose findings were repaired */

@@ -10,7 +10,8 @@
 #include "control/backup/point_sender.h"
 
 #define LOOK_MAX_NS  (15 * NS_PER_S) /* between two listings, until the volume counts as idle */
-#define GAP_MAX_MS   3600000u	     /* the longest interval of a schedule */
+#define LOOK_SOON_NS (2 * NS_PER_S)
+#define GAP_MAX_MS   3600000u /* the longest interval of a schedule */
 #define IDLE_NS	     (POINT_IDLE_MS * NS_PER_MS)
 #define KEEP_NS	     (10 * NS_PER_S)	       /* of a long replay, no more is lost to an interruption */
 #define LINK_WAIT_NS (IDLE_NS + 60 * NS_PER_S) /* for the chain to reach a backup */
@@ -176,8 +177,10 @@ int standby_points_follow(struct standby *s, struct node_why *why)
 		chain.may_be_cut || (!chain.is_ended && beat.place > u64_max(end.place, chain.newest.place));
 	if (!err && end.to_tag != point_tag(&s->at.content_id))
 		s->changed_ns = s->looked_ns;
+	const size_t listed_count = chain.count;
 	chain.count =
 		standby_group_points_limit(s->restores, job_of(s->run), s->group, s->at.wall_ms, &chain);
+	s->held_back_count = chain.count < listed_count ? s->held_back_count + 1 : 0;
 	if (!err && chain.count) {
 		const struct point *last = &chain.points[chain.count - 1];
 		const int64_t gap_ms =
@@ -200,7 +203,12 @@ uint64_t standby_points_due_ns(const struct standby *s)
 	const uint64_t early_ns = u64_max(s->gap_ms * NS_PER_MS, POINT_EVERY_MIN_S * NS_PER_S) / 32 * 31;
 	if (!s->at.wall_ms || !s->changed_ns || quiet_ns > IDLE_NS)
 		return UINT64_MAX;
-	return s->looked_ns + u64_min(quiet_ns < early_ns ? early_ns - quiet_ns : quiet_ns / 4, LOOK_MAX_NS);
+	/* The rest of its group is usually only seconds behind. */
+	const uint64_t wait_ns = s->held_back_count	       ? s->held_back_count * LOOK_SOON_NS
+				 : quiet_ns < early_ns	       ? early_ns - quiet_ns
+				 : quiet_ns < early_ns / 4 * 5 ? u64_max(early_ns / 10, LOOK_SOON_NS)
+							       : quiet_ns / 4;
+	return s->looked_ns + u64_min(wait_ns, LOOK_MAX_NS);
 }
 
 /* A standby whose backup is in no chain moves to one that has gone beyond that. */
