@@ -85,6 +85,14 @@ bool backup_is_of_move(const struct backup_info *backup)
 	       strcmp(backup->schedule, BACKUP_ORIGIN_TAKE_OVER) == 0;
 }
 
+bool backup_is_instant_of_move(const struct backup_info *backup)
+{
+	if (strcmp(backup->schedule, BACKUP_ORIGIN_TAKE_OVER) != 0)
+		return backup_is_of_move(backup);
+	return !backup_option_get(backup, BACKUP_OPTION_BEFORE_POINTS, (char[2]){}, 2) &&
+	       !strstr(backup->options, "\nrequest="); /* which no promotion's record has */
+}
+
 bool backup_is_handed_over(const struct backup_info *backup)
 {
 	char value[2];

@@ -48,6 +48,8 @@ struct term term_of_list(const struct backup_list *list);
 
 /* Was it made by a demotion or a promotion? */
 bool backup_is_of_move(const struct backup_info *backup);
+/* Has it the state in which the volume moved? Not if that was a restore point's, or if the volume was taken back while in use. */
+bool backup_is_instant_of_move(const struct backup_info *backup);
 bool backup_is_handed_over(const struct backup_info *backup);
 
 #endif

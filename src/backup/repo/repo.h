@@ -81,6 +81,7 @@ struct repo_take_over {
 	uint64_t wall_ns;
 	uint64_t
 		point_ms; /* not 0: the volume has this later restore point, so the record keeps its source's content id and time */
+	int64_t skew_ms; /* of wall_ns; repo_take_over() sets it */
 };
 
 /* Stores it as the latest, unless it is there or an ordinary backup has that term already. OXE_REVOKED. OXE_NOENT: its source is gone. */

@@ -43,6 +43,7 @@ struct repo {
 		struct uuid hash;
 		struct point_beat *beats;
 		size_t count;
+		unsigned missed_count; /* listings since it was replaced */
 	} * heartbeats;
 	size_t heartbeat_count;
 	uint64_t heartbeats_read_ns; /* when that began; 0: never */

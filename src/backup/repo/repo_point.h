@@ -76,6 +76,10 @@ OX_CHECKED int repo_beats_read(struct target *target, uint64_t age_max_ns, struc
 /* What those say of the volume, one after the other; *cursor begins at 0. It is valid until the fiber suspends, which this does not. */
 const struct point_beat *repo_beat_next(const struct target *target, const struct uuid *volume_id,
 					size_t *cursor);
+/* Until when they say that the volume had that point's content, or 0. Those that were just replaced count too, since a standby has yet to
+ * fetch the point that follows. Does not suspend. */
+uint64_t repo_beat_until_ms(const struct target *target, const struct uuid *volume_id,
+			    const struct point_position *at);
 
 /* ---- finding (repo_point_list.c) ---- */
 

@@ -11,6 +11,7 @@ static constexpr size_t INVENTORIES_MAX = 10'000;
 static constexpr size_t HEARTBEAT_MAX_BYTES = 4 * MiB;
 static constexpr uint64_t ABANDONED_NS = 7 * 86400 * NS_PER_S; /* for the heartbeat of a node that is gone */
 static constexpr int READ_ROUNDS = 3;
+static constexpr unsigned MISSES_MAX = 3;
 static constexpr int SERIAL_DIGITS = 16;
 #define KEY_KIND "sets"
 
@@ -223,7 +224,8 @@ static int heartbeats_fetch(struct repo *repo, struct objects_why *why)
 		bool is_listed = false;
 		for (size_t k = 0; k < count; k++)
 			is_listed |= uuid_equal(&repo->heartbeats[i].hash, &listed[k].hash);
-		if (is_listed)
+		repo->heartbeats[i].missed_count = is_listed ? 0 : repo->heartbeats[i].missed_count + 1;
+		if (repo->heartbeats[i].missed_count <= MISSES_MAX)
 			continue;
 		free(repo->heartbeats[i].beats);
 		repo->heartbeats[i] = repo->heartbeats[--repo->heartbeat_count];
@@ -253,16 +255,33 @@ int repo_beats_read(struct target *target, uint64_t age_max_ns, struct objects_w
 	return err;
 }
 
+static const struct point_beat *beat_find(const struct repo_heartbeat *h, const struct uuid *volume_id)
+{
+	return h->count ? bsearch(volume_id, h->beats, h->count, sizeof(*h->beats), point_beat_compare)
+			: nullptr;
+}
+
 const struct point_beat *repo_beat_next(const struct target *target, const struct uuid *volume_id,
 					size_t *cursor)
 {
 	const struct repo *repo = container_of(target, struct repo, target);
 	const struct point_beat *found = nullptr;
-	for (; target->format == TARGET_OXBOW && !found && *cursor < repo->heartbeat_count; ++*cursor) {
-		const struct repo_heartbeat *h = &repo->heartbeats[*cursor];
-		found = h->count ? bsearch(volume_id, h->beats, h->count, sizeof(*h->beats),
-					   point_beat_compare)
-				 : nullptr;
-	}
+	for (; target->format == TARGET_OXBOW && !found && *cursor < repo->heartbeat_count; ++*cursor)
+		found = repo->heartbeats[*cursor].missed_count
+				? nullptr
+				: beat_find(&repo->heartbeats[*cursor], volume_id);
 	return found;
+}
+
+uint64_t repo_beat_until_ms(const struct target *target, const struct uuid *volume_id,
+			    const struct point_position *at)
+{
+	const struct repo *repo = container_of(target, struct repo, target);
+	uint64_t until_ms = 0;
+	for (size_t i = 0; target->format == TARGET_OXBOW && i < repo->heartbeat_count; i++) {
+		const struct point_beat *beat = beat_find(&repo->heartbeats[i], volume_id);
+		if (beat && beat->place == point_place(at) && beat->tag == point_tag(&at->content_id))
+			until_ms = u64_max(until_ms, beat->until_ms);
+	}
+	return until_ms;
 }

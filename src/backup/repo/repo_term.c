@@ -51,6 +51,7 @@ static void options_inherit(const struct term *term, const char *own, const char
 					      BACKUP_OPTION_BEFORE_POINTS "=",
 					      BACKUP_OPTION_AFTER_POINTS "=",
 					      BACKUP_OPTION_POINT "=",
+					      BACKUP_OPTION_SKEW "=",
 					      "group_size=",
 					      "overdue_s=",
 					      "unused=",
@@ -103,7 +104,7 @@ static int take_over_change(void *ctx, struct volume_state *state, struct object
 	own->info.stored_bytes = 0;
 	snprintf(own->info.name, sizeof(own->info.name), "%s", t->name);
 	snprintf(own->info.schedule, sizeof(own->info.schedule), BACKUP_ORIGIN_TAKE_OVER);
-	char option[32] = "";
+	char option[80] = "", skew[24];
 	struct point_position at;
 	if (t->point_ms)
 		snprintf(option, sizeof(option), BACKUP_OPTION_BEFORE_POINTS "=1\n");
@@ -111,6 +112,12 @@ static int take_over_change(void *ctx, struct volume_state *state, struct object
 				       &at)) /* the new cluster's chain begins here, without another backup */
 		snprintf(option, sizeof(option), BACKUP_OPTION_POINT "=%llu\n",
 			 (unsigned long long)u64_max(t->wall_ns / NS_PER_MS, at.wall_ms) + 1);
+	/* The skew goes with the time. */
+	snprintf(skew, sizeof(skew), "%lld", (long long)t->skew_ms);
+	if (t->point_ms ? backup_option_get(&source->info, BACKUP_OPTION_SKEW, skew, sizeof(skew))
+			: t->skew_ms)
+		snprintf(option + strlen(option), sizeof(option) - strlen(option), BACKUP_OPTION_SKEW "=%s\n",
+			 skew);
 	options_inherit(&t->term, option, source->info.options, own->info.options);
 	return 0;
 }
@@ -119,6 +126,7 @@ int repo_take_over(struct target *target, const struct uuid *volume_id, const st
 		   struct objects_why *why)
 {
 	struct repo_take_over own = *t;
+	own.skew_ms = objects_skew_ms(rt_current(), objects_clock_ms(target->store));
 	const int err = log_update(target, volume_id, take_over_change, &own, why);
 	return err ? err : repo_deletion_set(target, volume_id, NULL, 0, why);
 }

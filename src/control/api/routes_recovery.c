@@ -71,6 +71,14 @@ static struct js *volume_ask(const struct recovery *r, struct js *row, const cha
 
 /* ---- the selection ---- */
 
+static void leave_out(struct recovery *r, const struct js *volume, const char *fate)
+{
+	const char *name = document_text(volume, "name");
+	js_set_bool(r->left_out, document_text(volume, "id"), true);
+	warn(r, "%s is left out, because its source was %s; to use it anyway: oxbow volume promote %s", name,
+	     fate, name);
+}
+
 static int names_note(struct recovery *r, struct js *standby)
 {
 	struct call *c = r->call;
@@ -91,10 +99,7 @@ static int names_note(struct recovery *r, struct js *standby)
 	if (*error)
 		warn(r, "standby %s has an outdated name, and cannot be renamed: %s", name, error);
 	if (*fate && !c->refs) {
-		js_set_bool(r->left_out, document_text(standby, "id"), true);
-		warn(r,
-		     "%s is left out, because its source was %s; to use it anyway: oxbow volume promote %s",
-		     name, fate, name);
+		leave_out(r, standby, fate);
 	} else if (*fate && js_has_text(c->refs, name)) {
 		warn(r, "the source of %s was %s in the other cluster", name, fate);
 	}
@@ -233,7 +238,7 @@ static bool jobless_plan(const struct recovery *r, struct js *row, const struct 
 	return is_standby && !err;
 }
 
-static size_t promotions_add(const struct recovery *r, const struct promotion_request *request,
+static size_t promotions_add(struct recovery *r, const struct promotion_request *request,
 			     struct promotion_row *planned)
 {
 	struct restores *restores = r->call->api->restores;
@@ -255,7 +260,16 @@ static size_t promotions_add(const struct recovery *r, const struct promotion_re
 		}
 		if (p->error)
 			row_refuse(row, p->error, &p->why);
+		if (p->is_source_deleted &&
+		    !r->call->refs) /* the follower knows only the standbys that have a job */
+			leave_out(r, row, "deleted");
 	}
+	struct js *rows = js_array();
+	for (size_t i = 0; i < js_length(r->rows); i++)
+		if (!js_get(r->left_out, document_text(js_at(r->rows, i), "id")))
+			js_push_also(rows, js_at(r->rows, i));
+	js_free(r->rows);
+	r->rows = rows;
 	return count;
 }
 
@@ -354,7 +368,7 @@ static int recovery_run(struct recovery *r, const struct promotion_request *requ
 	why_hint(&c->why, "%s",
 		 goes_on ? "repeat the command; the others go on" : document_text(refusal, "hint"));
 	c->why.reason = document_is(refusal, "reason", "LossNotAccepted") ? "LossNotAccepted" : nullptr;
-	return OXE_BUSY;
+	return goes_on && document_u64(refusal, "status") == 503 ? OXE_NOTREADY : OXE_BUSY;
 }
 
 int recoveries_post(struct call *c)

@@ -7,6 +7,7 @@
 #include "control/api/restored_settings.h"
 #include "control/api/routes_backups.h"
 #include "control/api/routes_trash.h"
+#include "control/api/standby_follower.h"
 #include "control/api/volume_requests.h"
 #include "control/backup/backup_history.h"
 #include "control/csi_names.h"
@@ -169,10 +170,23 @@ int promotion_request_read(struct call *c, struct promotion_request *out)
 	return 0;
 }
 
+/* A planned move brings the schedules as they were at the hand-over. A forced one must not wait twice for a target that is gone. */
+static void schedules_refresh(struct call *c)
+{
+	struct volume_ref v;
+	struct job job = {};
+	if (c->api->follower && volume_resolve(c->api->node, param(c, 0), &v, &(struct node_why){}) == 0 &&
+	    jobs_of_volume(backups_jobs(c->api->backups), &v.id, "standby", &job) && !job_has_ended(&job) &&
+	    (!arg_bool(c, "accept_loss") || *document_text(job.checkpoint, "handed_over_id")))
+		follower_schedules_look(c->api->follower, job.target);
+	job_clear(&job);
+}
+
 int volume_promote_post(struct call *c)
 {
 	struct job job;
 	struct promotion_request request;
+	schedules_refresh(c);
 	int err = promotion_request_read(c, &request)
 			  ?: restore_promote(c->api->restores, param(c, 0), &request, &job, &c->why);
 	/* A primary of 0.5.0 accepts every loss, and would refuse the field. */

@@ -753,12 +753,17 @@ static void set_follow(struct look *l)
 		const struct js *known = js_get(l->record, "schedules");
 		struct js *had =
 			js_is_object(known) && js_length(known) < HAD_MAX ? js_copy(known) : js_object();
-		struct js *changes = is_last ? js_array() : backup_schedule_changes(l->node, before, saved),
+		struct js *changes = is_last ? js_array()
+					     : backup_schedule_changes(l->node, before, saved,
+								       js_get(site, "dropped")),
 			  *plan = js_object();
 		bool is_done = true;
-		for (size_t i = 0; i < js_length(changes) && goes_on(l); i++)
-			is_done &= change_follow(l, js_at(changes, i), is_same_site ? site : nullptr, had,
-						 notes);
+		for (size_t i = 0; i < js_length(changes) && goes_on(l); i++) {
+			const struct js *step = js_at(changes, i);
+			const bool had_it = is_same_site ||
+					    js_has_text(js_get(site, "dropped"), document_text(step, "id"));
+			is_done &= change_follow(l, step, had_it ? site : nullptr, had, notes);
+		}
 		if (is_done && goes_on(l) && !is_last) {
 			js_set_text(l->record, "last_set", set);
 			js_set_text(l->record, "site", site ? site_id : "");
@@ -929,6 +934,25 @@ struct js *follower_look(struct follower *f, const char *target, bool is_offline
 	js_free(plan);
 	look_free(&l);
 	return result;
+}
+
+void follower_schedules_look(struct follower *f, const char *target)
+{
+	struct node *n = f->api->node;
+	const struct document *d = follower_record(n, target);
+	if (!d || !js_get(d->value, "options"))
+		return;
+	struct look l = {f, n, .record = js_copy(d->value), .is_asked = true};
+	struct backup_target *t = nullptr;
+	snprintf(l.target, sizeof(l.target), "%s", target);
+	if (backup_target_open(f->api->backups, target, nullptr, &t, &(struct node_why){}) == 0 &&
+	    inventory_read(t, &l.others, &(struct node_why){}) == 0) {
+		standbys_gather(&l);
+		set_follow(&l);
+		record_store(&l);
+	}
+	backup_target_close(t);
+	look_free(&l);
 }
 
 static bool is_current(const struct js *memory, const struct document *d)

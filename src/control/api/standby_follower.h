@@ -40,5 +40,7 @@ OX_CHECKED int follower_schedule_change(struct call *c, const char *ref, int (*c
  * made. Returns the reply to POST /v1/targets/{target}/standby/refresh. `is_offline`: it does not ask the target.
  * *missing, unless that is NULL, is as in the record, for js_free. Without the target it is what the last look has found. */
 struct js *follower_look(struct follower *f, const char *target, bool is_offline, struct js **missing);
+/* Only the schedules and settings, which follow no more once a volume is in use here. */
+void follower_schedules_look(struct follower *f, const char *target);
 
 #endif

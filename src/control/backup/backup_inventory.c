@@ -112,6 +112,32 @@ static bool lost_schedule_add(void *names, const char *key, struct js *)
 	return true;
 }
 
+struct dropping {
+	struct js *present, *ids;
+};
+
+static bool dropped_add(void *ctx, const char *id, struct js *)
+{
+	const struct dropping *d = ctx;
+	if (!js_get(d->present, id))
+		js_push_text(d->ids, id);
+	return true;
+}
+
+/* The schedules that it has got from another cluster (standby_follower.h), and has no longer. For js_free. */
+static struct js *dropped_list(struct node *n, const char *target)
+{
+	const struct document *follower = document_find(node_facts(n), DOCUMENT_STANDBY, target);
+	struct dropping dropping = {js_object(), js_array()};
+	document_for_each(d, node_facts(n), DOCUMENT_SCHEDULE)
+	{
+		js_set_bool(dropping.present, document_text(d->value, "id"), true);
+	}
+	js_walk(js_get(follower ? follower->value : nullptr, "schedules"), dropped_add, &dropping);
+	js_free(dropping.present);
+	return dropping.ids;
+}
+
 /* This cluster's inventory for js_free, but with the text of its schedules in place of their id. */
 static struct js *draft_make(const struct backups *b, const char *target)
 {
@@ -131,6 +157,7 @@ static struct js *draft_make(const struct backups *b, const char *target)
 	js_set_u64(draft, "version", VERSION);
 	js_set_text(draft, "schedule_set", schedules);
 	js_set(draft, "lost", names);
+	js_set(draft, "dropped", dropped_list(b->node, target));
 	js_set(draft, "volumes", l.volumes);
 	js_free(covered);
 	js_free(lost);
@@ -279,7 +306,7 @@ int inventory_terms_recall(struct backup_target *t)
 /* True: the target has what there is to say. What fails is repeated at the leader's next look. */
 static bool own_store(struct open_target *t, const struct js *known)
 {
-	static const char *const members[] = {"schedule_set", "lost", "volumes"};
+	static const char *const members[] = {"schedule_set", "lost", "dropped", "volumes"};
 	const struct uuid own_id = document_uuid(known, "own_id");
 	const struct js *stored = js_get(known, "own");
 	struct js *draft = draft_make(t->backups, t->public.name);

@@ -4,6 +4,7 @@
  *     {"version": 1,
  *      "schedule_set"        its present schedules and settings (backup_schedules.h)
  *      "lost": [NAME]        schedules that it has not deleted, but lost with its metastore (backup_roster.h)
+ *      "dropped": [ID]       schedules that it had from another cluster, and has no longer. May be absent
  *      "volumes": {ID: {"term", "created_ms", "name", "claim", "labels",      of a deleted one only "term", "created_ms" and "deleted_ms"
  *                       "schedules": {ID: {"is_group", "since_ms", "is_paused"}}}}}    those that back it up there, but no paused one without a group
  *

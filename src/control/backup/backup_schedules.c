@@ -337,7 +337,8 @@ static const struct js *element_find(const struct js *set, const char *id)
 	return nullptr;
 }
 
-struct js *backup_schedule_changes(struct node *n, const struct js *before, const struct js *now)
+struct js *backup_schedule_changes(struct node *n, const struct js *before, const struct js *now,
+				   const struct js *dropped)
 {
 	const struct document *origins = document_find(node_facts(n), DOCUMENT_BACKGROUND, ORIGIN_NAME);
 	struct js *steps = js_array();
@@ -346,7 +347,8 @@ struct js *backup_schedule_changes(struct node *n, const struct js *before, cons
 		const char *id = document_text(d->value, "id");
 		const struct js *was = element_find(before, id), *is = element_find(now, id),
 				*chosen = origins ? js_get(origins->value, id) : nullptr;
-		if (*document_text(d->value, "owner") || (!is && (!was || chosen)))
+		if (*document_text(d->value, "owner") ||
+		    (!is && ((!was && !js_has_text(dropped, id)) || chosen)))
 			continue;
 		struct js *step = js_object();
 		js_set_text(step, "name", d->name);

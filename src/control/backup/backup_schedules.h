@@ -45,6 +45,8 @@ struct js *backup_schedule_choices(const struct node *n, const struct uuid *id, 
 void backup_schedules_plan(struct backups *b, const struct js *saved, bool is_standby, struct js *plan);
 /* What makes this cluster's schedules equal those of the set `now`, for js_free: [{"name", "id", "action": "update" or "delete", "change": the
  * body of a PATCH}]. A schedule or a listed volume goes only if the set `before` had it. What a person has chosen here stays. */
-struct js *backup_schedule_changes(struct node *n, const struct js *before, const struct js *now);
+struct js *backup_schedule_changes(
+	struct node *n, const struct js *before, const struct js *now,
+	const struct js *dropped /* the ids of schedules that it has deleted, whatever `before` has */);
 
 #endif

@@ -165,13 +165,9 @@ struct point_beat point_beat_heard(struct backups *b, const char *target, const 
 	const struct open_target *t = point_target_kept(b, target);
 	const struct point_beat *beat;
 	struct point_beat last = {};
-	uint64_t until_ms = 0;
-	for (size_t cursor = 0; t && (beat = repo_beat_next(t->public.target, volume_id, &cursor));) {
+	for (size_t cursor = 0; t && (beat = repo_beat_next(t->public.target, volume_id, &cursor));)
 		last = beat->place > last.place ? *beat : last;
-		if (beat->place == point_place(at) && beat->tag == point_tag(&at->content_id))
-			until_ms = u64_max(until_ms, beat->until_ms);
-	}
-	last.until_ms = until_ms;
+	last.until_ms = t ? repo_beat_until_ms(t->public.target, volume_id, at) : 0;
 	return last;
 }
 

@@ -25,6 +25,7 @@
 struct stop {
 	struct uuid id;
 	struct point_position at;
+	uint64_t taken_ms; /* by this volume's primary; `at` may have the time of another member's */
 	uint64_t size_bytes;
 	bool is_hidden;
 };
@@ -83,7 +84,10 @@ static int64_t clock_step_ms(const struct step *t, uint64_t wall_ms)
 	const bool is_latest = t->to == &t->stops[t->count - 1];
 	const int64_t clocks_ms[] = {is_latest ? own_clock_ms(t->backups) : before_ms, before_ms,
 				     own_clock_ms(t->backups)};
-	int64_t clock_ms = (int64_t)wall_ms - now_ms;
+	const int64_t seen_ms = (int64_t)t->to->taken_ms - own_clock_ms(t->backups);
+	int64_t clock_ms =
+		(int64_t)wall_ms -
+		(t->to != t->from && seen_ms >= s->at_steady_ms && seen_ms <= now_ms ? seen_ms : now_ms);
 	for (size_t i = ARRAY_COUNT(clocks_ms); i-- > 0;) {
 		const int64_t taken_ms = (int64_t)wall_ms - clocks_ms[i];
 		if (taken_ms >= s->at_steady_ms - POINT_CLOCK_SLACK_MS &&
@@ -314,6 +318,7 @@ static bool stop_add(void *ctx, const struct node_snapshot *snapshot)
 	t->stops[t->count++] = (struct stop){.id = info->id,
 					     .at = {snapshot_content_id(snapshot, t->sender->target),
 						    u64_or(group_ms, point_wall_ms(info->created_wall_ns))},
+					     .taken_ms = info->created_wall_ns / NS_PER_MS,
 					     .size_bytes = info->size_bytes,
 					     .is_hidden = is_hidden};
 	return true;

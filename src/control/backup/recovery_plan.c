@@ -133,12 +133,13 @@ static bool run_is_whole(const struct plan *p, const struct recovery_content *c)
 	return run && c->group_size && run->count >= c->group_size;
 }
 
-/* Its schedule has since completed a run without it. */
+/* Its schedule has since completed a run without it. Two sites have two clocks, so after a move any run counts that can still be had. */
 static bool has_left(const struct plan *p, const struct recovery_volume *v)
 {
 	const struct recovery_content *last = recovery_run_newest(v);
 	for (const struct run *r = p->runs; last && r < p->runs + p->run_count; r++)
-		if (r->content->origin == last->origin && r->content->created_ms > last->created_ms &&
+		if (r->content->origin == last->origin &&
+		    (r->content->created_ms > last->created_ms || (v->has_moved && r->content->is_listed)) &&
 		    r->count >= r->content->group_size && !recovery_content_find(v, r->content->instant))
 			return true;
 	return false;

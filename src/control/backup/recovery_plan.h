@@ -65,6 +65,8 @@ struct recovery_volume {
 	uint64_t origin;	       /* of its group's first run, while that is unfinished; else 0 */
 	uint64_t created_ms;	/* by its cluster's inventory, if it has always been that cluster's; or 0 */
 	uint64_t listed_origin; /* of the group in which that inventory lists it; or 0 */
+	bool is_deleted;	/* says that inventory */
+	bool has_moved;		/* it was taken over after its last run */
 	bool is_alone;		/* it is in no group, whatever its backups say */
 	bool is_bystander;	/* it counts towards a whole run, but gets nothing and holds nobody back */
 	/* The instant that another member of its group has been given, and that member; or "". */

@@ -114,6 +114,12 @@ TEST(a_volume_that_has_joined_since_the_last_run_is_refused_and_holds_nobody_bac
 	CHECK(gives((struct recovery_request){RECOVERY_PROMOTE}, "o50 o51"));
 }
 
+TEST(a_member_that_moved_after_the_last_run_has_left_whatever_the_old_sites_clock_said)
+{
+	volume("a30/1 a90/2^"), volume("h40 a90/2^")->has_moved = true;
+	CHECK(gives(restore, "a30 h40") && rows[1].has_left);
+}
+
 TEST(only_a_restore_needs_the_members_that_are_not_here)
 {
 	volume("a30/3"), volume("a30/3");

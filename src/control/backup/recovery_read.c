@@ -44,16 +44,16 @@ struct recovery_content recovery_content_of(enum recovery_verb verb, const struc
 	c.origin = c.group_size ? recovery_origin(origin) : 0;
 	memcpy(c.backup, b->name, sizeof(c.backup));
 	/* Volumes that were all handed over, or all taken over at a backup, hold one state. */
-	if (c.group_size || (backup_is_of_move(b) &&
-			     !backup_option_get(b, BACKUP_OPTION_BEFORE_POINTS, value, sizeof(value))))
+	if (c.group_size || backup_is_instant_of_move(b))
 		memcpy(c.instant, c.group_size ? b->name : b->schedule, sizeof(c.instant));
 	return c;
 }
 
+/* `top` is the last that may count, or nullptr. */
 static void backups_add(const struct recovery_request *request, const struct backup_list *list,
-			struct recovery_volume *v)
+			const struct backup_info *top, struct recovery_volume *v)
 {
-	const struct backup_info *latest = nullptr, *last = nullptr, *top = nullptr;
+	const struct backup_info *latest = nullptr, *last = nullptr;
 	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
 		latest = b->is_complete ? b : latest;
 		if (!b->is_complete || !request->backup)
@@ -84,6 +84,7 @@ static void backups_add(const struct recovery_request *request, const struct bac
 		    !(b == last && backup_is_handed_over(b)))
 			*c.instant = '\0';
 		c.is_listed &= !has_moved;
+		v->has_moved = c.group_size && !run_count ? has_moved : v->has_moved;
 		const bool is_bound = *v->bound && strcmp(c.instant, v->bound) == 0;
 		if (c.group_size ? run_count++ < RECOVERY_RUNS_MAX || is_bound
 				 : c.is_listed && (other_count++ < (request->verb == RECOVERY_PROMOTE
@@ -157,11 +158,27 @@ static int chain_up_to(struct target *target, const struct backup_list *list, ui
 	return err;
 }
 
+/* The first base after the one that has that time, if a slow clock has dated it or any later backup before the time. */
+static const struct backup_info *misdated_find(const struct backup_list *list, const struct backup_info *base,
+					       uint64_t at_ms)
+{
+	const struct backup_info *next = nullptr;
+	bool is_past = false;
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
+		if (!next && is_past && backup_point_position(b, &(struct point_position){}))
+			next = b;
+		if (next && b->created_wall_ns / NS_PER_MS <= at_ms)
+			return next;
+		is_past |= uuid_equal(&b->id, &base->id);
+	}
+	return nullptr;
+}
+
 int recovery_volume_read(struct target *target, const struct recovery_request *request,
 			 const struct backup_list *list, uint64_t now_ms, struct recovery_volume *v,
 			 struct objects_why *why)
 {
-	backups_add(request, list, v);
+	backups_add(request, list, nullptr, v);
 	bool has_points = false;
 	for (size_t i = 0; i < list->count; i++)
 		has_points |= backup_point_position(&list->backups[i], &(struct point_position){});
@@ -171,11 +188,19 @@ int recovery_volume_read(struct target *target, const struct recovery_request *r
 	struct point_choice *choice = mem_zalloc(sizeof(*choice));
 	struct objects_why cause = {""};
 	/* Points may follow a hand-over, but change nothing. */
-	const bool is_at_hand_over = v->count && strcmp(v->contents->instant, BACKUP_ORIGIN_HAND_OVER) == 0;
+	bool is_at_hand_over = v->count && strcmp(v->contents->instant, BACKUP_ORIGIN_HAND_OVER) == 0;
 	int err = is_at_hand_over && (v->contents->is_handed_over || !request->at_ms)
 			  ? 0
 			  : repo_point_choose(target, &v->id, u64_or(request->at_ms, POINT_LATEST),
 					      js_time_format, choice, &cause);
+	const struct backup_info *later = err || !request->at_ms || !choice->wall_ms
+						  ? nullptr
+						  : misdated_find(list, &choice->base, request->at_ms);
+	if (later) {
+		v->count = v->origin = 0;
+		backups_add(request, list, later - 1, v);
+		is_at_hand_over = v->count && strcmp(v->contents->instant, BACKUP_ORIGIN_HAND_OVER) == 0;
+	}
 	/* Only the points can tell whether that time is before the next site's, whose backups a fast clock may have dated after it. */
 	if (is_at_hand_over && (err ? err == OXE_RANGE && choice->refusal != POINT_REFUSED_IN_DOUBT
 				    : uuid_equal(&choice->base.id, &v->contents->backup_id))) {
@@ -257,7 +282,7 @@ static bool group_find(void *ctx, const char *schedule, struct js *cover)
 	return !is_of_run;
 }
 
-void recovery_group_note(const struct js *inventories, const struct backup_list *list,
+void recovery_group_note(const struct js *inventories, uint64_t at_ms, const struct backup_list *list,
 			 struct recovery_volume *v, char origin[BACKUP_ORIGIN_SIZE])
 {
 	const struct term log = term_of_list(list);
@@ -266,6 +291,9 @@ void recovery_group_note(const struct js *inventories, const struct backup_list 
 	struct group_search search = {v, origin};
 	*origin = '\0';
 	v->created_ms = log.number == 1 ? document_u64(entry, "created_ms") : 0;
+	const uint64_t deleted_ms = document_u64(entry, "deleted_ms");
+	v->is_deleted = deleted_ms && (!at_ms || deleted_ms < at_ms);
+	v->is_bystander |= v->is_deleted;
 	if (!v->count || !js_get(entry, "name"))
 		return;
 	js_walk(js_get(entry, "schedules"), group_find, &search);
@@ -359,7 +387,8 @@ static int volume_read(void *ctx, size_t index, struct objects_why *why)
 	if (!err)
 		err = recovery_volume_read(r->target, r->request, &list, 0, v, why);
 	if (!err)
-		recovery_group_note(r->inventories, &list, v, (char[BACKUP_ORIGIN_SIZE]){});
+		recovery_group_note(r->inventories, r->request->at_ms, &list, v,
+				    (char[BACKUP_ORIGIN_SIZE]){});
 	backup_list_free(&list);
 	if (!err && r->target->format == TARGET_OXBOW && recovery_run_newest(v)) {
 		uint64_t deleted_ns = 0;

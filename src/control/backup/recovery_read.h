@@ -28,7 +28,7 @@ OX_CHECKED int recovery_target_read(struct backup_target *t, const struct recove
 
 /* After recovery_volume_read(), and before the alignment: the backups show that a volume has joined or left a group only from the next run on.
  * `origin` gets the name of v->listed_origin, or "". */
-void recovery_group_note(const struct js *inventories, const struct backup_list *list,
+void recovery_group_note(const struct js *inventories, uint64_t at_ms, const struct backup_list *list,
 			 struct recovery_volume *v, char origin[BACKUP_ORIGIN_SIZE]);
 /* A content's `origin`, which is never 0, from the name of what made its run. */
 uint64_t recovery_origin(const char *name);

@@ -144,8 +144,7 @@ struct js *standby_group_read(const struct backup_list *list, const struct js *b
 		const bool is_take_over = b->is_complete && strcmp(b->schedule, BACKUP_ORIGIN_TAKE_OVER) == 0;
 		if (size_of(b) && js_length(origins) < RUNS_MAX && !has_origin(state, b->schedule))
 			js_push_text(origins, b->schedule);
-		if (!b->damaged_bytes &&
-		    !backup_option_get(b, BACKUP_OPTION_BEFORE_POINTS, (char[2]){0}, 2) &&
+		if (!b->damaged_bytes && (!is_take_over || backup_is_instant_of_move(b)) &&
 		    (is_take_over || size_of(b) || (b == last && backup_is_handed_over(b))))
 			js_push(runs, run_of(b));
 		if (is_take_over)
@@ -280,16 +279,21 @@ static void leaving_note(const struct members *m, struct js *state)
 	const struct js *last = newest_of(state);
 	const size_t count = js_length(m->others);
 	const bool is_gone = state == m->own ? m->is_source_gone : js_true(js_get(state, "is_source_gone"));
-	for (size_t i = 0; document_u64(last, "size") && !js_get(state, "left_after") && i <= count; i++) {
+	/* A take-over ends the runs before it, and has no size. */
+	const bool has_moved = document_is(last, "origin", BACKUP_ORIGIN_TAKE_OVER);
+	for (size_t i = 0;
+	     (document_u64(last, "size") || has_moved) && !js_get(state, "left_after") && i <= count; i++) {
 		const struct js *runs = js_get(i < count ? js_at(m->others, i) : m->own, "runs");
 		for (size_t k = 0; k < u64_min(js_length(runs), RUNS_MAX); k++) {
 			const struct js *run = js_at(runs, k);
 			const char *name = document_text(run, "run");
 			const uint64_t size = document_u64(run, "size");
 			/* The backups of a move have no size, and a deleted volume is in none. */
-			if (is_gone && !size && document_u64(run, "ms") > document_u64(last, "ms"))
+			if (is_gone && !has_moved && !size &&
+			    document_u64(run, "ms") > document_u64(last, "ms"))
 				js_set_text(state, "left_after", document_text(last, "run"));
-			if (!document_is(run, "origin", document_text(last, "origin")) ||
+			if (!(has_moved ? has_origin(state, document_text(run, "origin"))
+					: document_is(run, "origin", document_text(last, "origin"))) ||
 			    document_u64(run, "ms") <= document_u64(last, "ms") ||
 			    run_get(state, name, false))
 				continue;

@@ -63,7 +63,8 @@ static int candidate_read(void *ctx, size_t index, struct objects_why *why)
 	if (!err && !p->request->is_standby)
 		err = recovery_volume_read(target, &p->recovery, &list, 0, &p->facts[index], why);
 	if (!err)
-		recovery_group_note(p->inventories, &list, &p->facts[index], (char[BACKUP_ORIGIN_SIZE]){});
+		recovery_group_note(p->inventories, p->recovery.at_ms, &list, &p->facts[index],
+				    (char[BACKUP_ORIGIN_SIZE]){});
 	for (size_t i = count_up_to(&list, p->recovery.at_ms); !err && i-- > 0;) {
 		const struct backup_info *b = &list.backups[i];
 		if (!b->is_complete)

@@ -233,6 +233,7 @@ static void target_plan(struct restores *r, const struct promotion_request *requ
 		struct promotion_row *row = &rows[places[i]];
 		const struct recovery_content *c = planned[i].content;
 		row->refusal = planned[i].refusal;
+		row->is_source_deleted = f.volumes[i].is_deleted;
 		row->error = refusal_describe(&f, i, &planned[i], request->at, &row->why);
 		row->shown = row_show(&f, i, &planned[i], request, &row->why);
 		struct promotion *p = &row->promotion;

@@ -22,6 +22,7 @@ struct promotion_row {
 	enum recovery_refusal refusal;
 	int error; /* of that, or of a request that cannot be planned */
 	struct node_why why;
+	bool is_source_deleted;
 	struct promotion promotion;
 	struct js *shown; /* as GET /v1/volumes/{volume}/promotion has it, for js_free */
 };

@@ -123,7 +123,7 @@ static int member_read(void *ctx, size_t index, struct objects_why *said)
 	}
 	char origin[BACKUP_ORIGIN_SIZE] = "";
 	if (!err)
-		recovery_group_note(f->inventories, &list, v, origin);
+		recovery_group_note(f->inventories, f->request.at_ms, &list, v, origin);
 	if (*origin && standby_group_join(&m->group, origin))
 		bound_note(f, m, v);
 	/* A listed hand-over is the latest. It needs the other name only to match a member that was promoted without the target. */
@@ -251,6 +251,14 @@ static void stored_add(const struct recovery_request *request, struct recovery_v
 			c->held_id = c->is_held ? c->held_id : held->held_id;
 			c->is_held |= held->is_held;
 			c->until_ms = u64_max(c->until_ms, held->until_ms);
+			/* What only the standby has, and had earlier, is older. A promotion's record may have the time of a still older backup. */
+			for (struct recovery_content *other = c; held->is_held && other-- > v->contents;) {
+				const struct recovery_content earlier = *other;
+				if (!earlier.is_held || earlier.is_listed)
+					continue;
+				memmove(other, other + 1, (size_t)(c - other) * sizeof(*c));
+				*c-- = earlier;
+			}
 			return;
 		}
 	/* Only the target knows what else there was up to a time. */

@@ -113,7 +113,13 @@ int take_over_end(const struct standby *s, struct node_why *why)
 	struct standby_snapshot kept; /* none, if an interrupted attempt has renamed it */
 	if (!*target)
 		return 0;
-	int err = standby_snapshot_find(r->node, &volume_id, &kept, why);
+	/* Schedules cover it only now. A group's run that was asked for a moment ago lacks it, so it has to ask for its own. */
+	struct js *record = history_record_edit(r->node, &volume_id);
+	js_set_u64(record, "promoted_ms", rt_wall_ns(node_rt(r->node)) / NS_PER_MS);
+	int err = history_record_store(r->node, &volume_id, record, why);
+	if (job_error_is_temporary(err))
+		return err;
+	err = standby_snapshot_find(r->node, &volume_id, &kept, why);
 	const bool is_point = !err && kept.is_point && uuid_equal(&kept.id, &snapshot_id);
 	if (!job_error_is_temporary(err))
 		err = backup_base_adopt(r->backups, &volume_id, target, &snapshot_id,

@@ -80,6 +80,17 @@ static bool has_joined(struct node *n, const struct schedule *s, const struct uu
 	return selected_ms > s->request_ms && selected_ms >= run.slot_s * MS_PER_S;
 }
 
+/* It has joined while a run was being taken, or by a clock that is behind. */
+static bool has_missed_its_first_run(struct node *n, const struct schedule *s, const struct uuid *volume_id)
+{
+	struct scheduled_volume v;
+	struct schedule_run run;
+	if (!s->is_group || !scheduled_volume_here(n, volume_id, &v))
+		return false;
+	schedule_run_load(n, s, volume_id, &run);
+	return run.state == RUN_FAILED && run.good_slot_s < schedule_selected_ms(n, s, &v) / MS_PER_S;
+}
+
 /* The member with the lowest id takes them for all. */
 static void group_point_take(struct schedules *ss, const struct schedule *s, struct point_sender *sender)
 {
@@ -184,7 +195,7 @@ static void sender_run(struct duty *d, struct point_sender *sender)
 		sender->err = point_sender_end(ss->backups, sender);
 	if (is_wanted && has_joined(d->node, s, volume_id))
 		group_run_ask(ss, s, sender, JOINED_REST_NS);
-	else if (is_wanted && sender->needs_backup)
+	else if (is_wanted && (sender->needs_backup || has_missed_its_first_run(d->node, s, volume_id)))
 		first_backup_ask(ss, s, sender);
 	else if (!sender->err && !sender->is_cut && !sender->failed_checks)
 		sender->backups_asked = 0;

@@ -133,13 +133,14 @@ static void schedules_follow(struct duty *following)
 				found = a;
 		if (!found) {
 			found = mem_zalloc(sizeof(*found));
-			found->duty = (struct duty){"schedule-run",
-						    ss,
-						    runs_find,
-						    volume_run,
-						    .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) |
-							    NEWS_OF(DOCUMENT_TARGET),
-						    .rest_ns = REST_NS};
+			found->duty =
+				(struct duty){"schedule-run",
+					      ss,
+					      runs_find,
+					      volume_run,
+					      .news = NEWS_PLACEMENT | NEWS_OF(DOCUMENT_LABELS) |
+						      NEWS_OF(DOCUMENT_TARGET) | NEWS_OF(DOCUMENT_RESTORE),
+					      .rest_ns = REST_NS};
 			list_add_tail(&ss->active, &found->link);
 			duty_start(ss->node, &found->duty);
 		}
