@@ -56,6 +56,9 @@ static void backups_add(const struct recovery_request *request, const struct bac
 	const struct backup_info *latest = nullptr, *last = nullptr;
 	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++) {
 		latest = b->is_complete ? b : latest;
+		/* The time that is shown for a backup means that one, even if a slow clock has dated later ones before it. */
+		if (b->is_complete && request->at_ms && b->created_wall_ns / NS_PER_MS == request->at_ms)
+			top = b;
 		if (!b->is_complete || !request->backup)
 			continue;
 		const struct recovery_content c = recovery_content_of(request->verb, b);
