@@ -53,6 +53,7 @@ static void options_inherit(const struct term *term, const char *own, const char
 					      BACKUP_OPTION_POINT "=",
 					      BACKUP_OPTION_SKEW "=",
 					      "group_size=",
+					      "group_site=",
 					      "overdue_s=",
 					      "unused=",
 					      "request="};

@@ -710,14 +710,18 @@ static bool latest_site_find(void *latest, const char *, struct js *site)
 	return true;
 }
 
-/* Makes the schedules equal the other cluster's, and adds what this one lacks. Once all is promoted here, it only adds, one last time. */
+/* Makes the schedules equal the other cluster's, and adds what this one lacks. Once all is promoted here, it only adds, one last time.
+ * So it does if the other cluster serves nothing any more, and its schedules have never come. */
 static void set_follow(struct look *l)
 {
 	struct api *api = l->follower->api;
 	char site_id[UUID_TEXT_LEN + 1], set[UUID_TEXT_LEN + 1];
 	struct supplier from = {l};
 	js_walk(l->standbys, supplier_find, &from);
-	const bool is_last = l->standby_count && !js_length(l->standbys);
+	const bool has_followed =
+		js_text(js_get(l->record, "done_set")) || js_text(js_get(l->record, "last_set"));
+	const bool is_last =
+		l->standby_count && (!js_length(l->standbys) || (!from.standby && !has_followed));
 	if (!from.standby && !is_last)
 		return;
 	/* A cluster that has handed its volumes over lists none, and the backups that were applied may be older than what was followed. */

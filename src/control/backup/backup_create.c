@@ -10,6 +10,7 @@
  */
 #include "control/backup/backup_impl.h"
 
+#include "base/prng.h"
 #include "control/access/access.h"
 #include "control/backup/backup_history.h"
 #include "control/backup/backup_schedules.h"
@@ -477,8 +478,9 @@ static int snapshot_secure(struct node *n, struct job_run *run, struct node_why 
 	return job_checkpoint(run, checkpoint, why);
 }
 
-static int info_fill(struct node *n, const struct job *job, struct backup_info *info, struct node_why *why)
+static int info_fill(struct backups *b, const struct job *job, struct backup_info *info, struct node_why *why)
 {
+	struct node *n = b->node;
 	char id[UUID_TEXT_LEN + 1];
 	struct node_volume *v = mem_alloc(sizeof(*v));
 	int err = encryption_check(n, job, why);
@@ -526,6 +528,11 @@ static int info_fill(struct node *n, const struct job *job, struct backup_info *
 			backup_option_add(
 				info, mem_printf("%s=%llu\n", numbers[i],
 						 (unsigned long long)document_u64(job->spec, numbers[i])));
+	struct uuid site;
+	if (!err && document_u64(job->spec, BACKUP_OPTION_GROUP) &&
+	    (err = target_owner_id(b, &site, why)) == 0)
+		backup_option_add(info, mem_printf(BACKUP_OPTION_GROUP_SITE "=%u\n",
+						   (uint32_t)hash_bytes(site.b, sizeof(site.b)) | 1));
 	const struct request_digest request = request_digest_get(job->spec);
 	if (!err && !is_scheduled(job) && request_digest_is_known(&request))
 		backup_option_add(info,
@@ -854,7 +861,7 @@ int backup_job_run(void *backups, struct job_run *run, struct node_why *why)
 	if (!err)
 		err = job_turn(run, why);
 	if (!err)
-		err = info_fill(b->node, job, &info, why);
+		err = info_fill(b, job, &info, why);
 	if (!err)
 		err = target_open_for_job(b, run, &t, why);
 	struct objects_why said = {""};

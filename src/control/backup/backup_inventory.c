@@ -217,7 +217,7 @@ int inventory_read(struct backup_target *target, struct js **out, struct node_wh
 	*out = nullptr;
 	int err = target_owner_id(t->backups, &own_id, why);
 	if (err)
-		return err == OXE_DIFFERS ? OXE_NOTREADY : err;
+		return err;
 	const struct document *d = target_document(t->backups, target->name);
 	struct js *now = last_reading(t) ? js_copy(last_reading(t)) : js_object(),
 		  *sites = js_get(now, "sites") ? js_copy(js_get(now, "sites")) : js_object();

@@ -52,7 +52,8 @@ int target_owner_id(struct backups *b, struct uuid *id, struct node_why *why)
 	*id = rt_random_uuid(node_rt(b->node));
 	value = js_object();
 	js_set_uuid(value, "id", id);
-	return node_meta_put(b->node, OWNER_KEY, document_encode(value), revision, OWNER_KEY, why);
+	err = node_meta_put(b->node, OWNER_KEY, document_encode(value), revision, OWNER_KEY, why);
+	return err == OXE_DIFFERS ? target_owner_id(b, id, why) : err; /* another caller was first */
 }
 
 struct lock_call {

@@ -144,6 +144,7 @@ void backup_settings_read(const struct backup_info *info, struct backup_settings
 		.wish.replicas = (uint32_t)number_read(info, "replicas", 1, VOLUME_REPLICAS_MAX),
 		.wish.min_in_sync = (uint32_t)number_read(info, "min_in_sync", 1, VOLUME_REPLICAS_MAX),
 		.group_size = number_read(info, BACKUP_OPTION_GROUP, 1, UINT32_MAX),
+		.group_site = number_read(info, BACKUP_OPTION_GROUP_SITE, 1, UINT32_MAX),
 		.overdue_s = number_read(info, BACKUP_OPTION_OVERDUE, 1, INT64_MAX / NS_PER_S),
 		.had_hosts = number_read(info, "hosts", 1, 1),
 		.lacks_labels = number_read(info, "more_labels", 1, 1),

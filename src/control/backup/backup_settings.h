@@ -11,6 +11,7 @@
  *               schedules=NAME,NAME                those that named it
  *               more_labels=1, more_schedules=1    some did not fit
  *               group_size=N                       so many volumes' backups of this name and origin are of one instant
+ *               group_site=N                       a hash of the cluster that made them, because another may use that name too
  *               overdue_s=SECONDS                  since 1970: if its schedule has made no other by then, it has stopped
  *               request=DIGEST                     of the request that made it, unless a schedule did (record/request.h)
  *               schedule_set=ID                    backup_schedules.h
@@ -26,6 +27,7 @@
 
 #define BACKUP_SCHEDULES_SIZE	   200
 #define BACKUP_OPTION_GROUP	   "group_size"
+#define BACKUP_OPTION_GROUP_SITE   "group_site"
 #define BACKUP_OPTION_OVERDUE	   "overdue_s"
 #define BACKUP_OPTION_REQUEST	   "request"
 #define BACKUP_OPTION_SCHEDULE_SET "schedule_set"
@@ -34,7 +36,7 @@
 struct backup_settings {
 	struct volume_wish wish; /* no replicas: it was a local volume, or Longhorn's */
 	struct engine_limits limits;
-	uint64_t group_size, overdue_s;
+	uint64_t group_size, group_site, overdue_s;
 	bool has_limits, had_hosts, lacks_labels, lacks_schedules, is_longhorns;
 	char schedules[BACKUP_SCHEDULES_SIZE];
 };

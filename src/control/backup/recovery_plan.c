@@ -23,6 +23,17 @@ struct recovery_content *recovery_content_find(const struct recovery_volume *v, 
 	return nullptr;
 }
 
+/* Two sites that run one schedule give their runs the same names. A run's site is unknown if 0.5.0 has made it, or only a standby has it. */
+static const struct recovery_content *content_match(const struct recovery_volume *v,
+						    const struct recovery_content *c)
+{
+	const struct recovery_content *own = recovery_content_find(v, c->instant);
+	const bool is_other_run =
+		own && !c->point_ms && own->group_size && c->group_size &&
+		(own->group_size != c->group_size || (own->site && c->site && own->site != c->site));
+	return is_other_run ? nullptr : own;
+}
+
 const struct recovery_content *recovery_run_newest(const struct recovery_volume *v)
 {
 	for (size_t i = 0; i < v->count; i++)
@@ -85,14 +96,22 @@ struct plan {
 	const struct recovery_volume *volumes;
 	size_t count;
 	struct member *members;
-	struct run *runs; /* sorted by name */
+	struct run *runs; /* sorted by run_compare */
 	size_t run_count;
 };
 
+static int name_compare(const struct run *left, const struct run *right)
+{
+	const struct recovery_content *a = left->content, *b = right->content;
+	return strcmp(a->instant, b->instant)
+		       ?: (a->group_size > b->group_size) - (a->group_size < b->group_size);
+}
+
 static int run_compare(const void *left, const void *right)
 {
-	return strcmp(((const struct run *)left)->content->instant,
-		      ((const struct run *)right)->content->instant);
+	const struct run *a = left, *b = right;
+	return name_compare(a, b)
+		       ?: (a->content->site > b->content->site) - (a->content->site < b->content->site);
 }
 
 /* One volume may have several standbys, and counts once. */
@@ -124,6 +143,15 @@ static void runs_count(struct plan *p)
 			p->runs[p->run_count++] = p->runs[i];
 		}
 	}
+	/* The backups of an unknown site count for each site. */
+	for (struct run *unknown = p->runs, *end = p->runs + p->run_count; unknown < end; unknown++) {
+		const uint64_t count = unknown->count;
+		for (struct run *r = unknown + 1;
+		     !unknown->content->site && r < end && name_compare(unknown, r) == 0; r++) {
+			r->count += count;
+			unknown->count = u64_max(unknown->count, r->count);
+		}
+	}
 }
 
 static bool run_is_whole(const struct plan *p, const struct recovery_content *c)
@@ -140,7 +168,7 @@ static bool has_left(const struct plan *p, const struct recovery_volume *v)
 	for (const struct run *r = p->runs; last && r < p->runs + p->run_count; r++)
 		if (r->content->origin == last->origin &&
 		    (r->content->created_ms > last->created_ms || (v->has_moved && r->content->is_listed)) &&
-		    r->count >= r->content->group_size && !recovery_content_find(v, r->content->instant))
+		    r->count >= r->content->group_size && !content_match(v, r->content))
 			return true;
 	return false;
 }
@@ -171,8 +199,7 @@ static bool are_one_group(const struct plan *p, size_t a, size_t b)
 		return x->has_joined ? is_in(p, b, v->listed_origin) : is_in(p, a, other->listed_origin);
 	/* That is one run, unless a wrong clock has put two in another order. */
 	if (x->whole && y->whole)
-		return recovery_content_find(other, x->whole->instant) &&
-		       recovery_content_find(v, y->whole->instant);
+		return content_match(other, x->whole) && content_match(v, y->whole);
 	bool shares = has_origin(other, v->origin);
 	for (size_t i = 0; !shares && i < v->count; i++)
 		shares = has_origin(other, v->contents[i].origin);
@@ -242,8 +269,7 @@ static const struct recovery_volume *lacker_find(const struct plan *p, size_t fi
 		const struct recovery_volume *v = &p->volumes[i];
 		const bool is_new = has_whole && !p->members[i].whole &&
 				    (!c->point_ms || !v->count || !v->contents->point_ms);
-		if (p->members[i].first == first && !is_new &&
-		    !is_available(recovery_content_find(v, c->instant)))
+		if (p->members[i].first == first && !is_new && !is_available(content_match(v, c)))
 			return v;
 	}
 	return nullptr;
@@ -286,8 +312,7 @@ static const struct recovery_volume *stray_find(const struct plan *p, size_t ind
 	const struct member *m = &p->members[index];
 	for (size_t i = 0; m->whole && !m->has_left && i < p->count; i++)
 		if (p->members[i].is_grouped && !p->members[i].has_joined &&
-		    p->members[i].first != m->first &&
-		    recovery_content_find(&p->volumes[i], m->whole->instant))
+		    p->members[i].first != m->first && content_match(&p->volumes[i], m->whole))
 			return &p->volumes[i];
 	return nullptr;
 }
@@ -332,8 +357,7 @@ static void group_plan(const struct plan *p, size_t first, struct recovery_row *
 		const struct recovery_volume *v = &p->volumes[i];
 		if (p->members[i].first != first || (*v->bound && !p->members[i].has_left))
 			continue;
-		const struct recovery_content *c =
-			instant ? recovery_content_find(v, instant->instant) : nullptr;
+		const struct recovery_content *c = instant ? content_match(v, instant) : nullptr;
 		if (is_available(c)) {
 			instant_give(request, v, c, &rows[i]);
 		} else if (!rows[i].refusal) {

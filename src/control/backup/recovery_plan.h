@@ -26,6 +26,7 @@ struct recovery_content {
 	uint64_t until_ms;	     /* the volume is known to have been unchanged until then; or 0 */
 	uint64_t changed_ms;	     /* of the last point up to that one which changed anything, or 0 */
 	uint64_t origin, group_size; /* of a run: a hash of what made it, and of how many volumes; else 0 */
+	uint64_t site;		     /* a number for the cluster that made that run; 0: unknown */
 	/* To compare it with what a standby holds. The sequence is 0 unless its data is newer than that of all lower ones. */
 	uint64_t sequence, place;
 	bool is_listed; /* the target can give it. With neither this nor is_held, it only shows who is in a group */

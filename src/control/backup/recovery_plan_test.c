@@ -97,6 +97,17 @@ TEST(a_group_without_a_common_instant_is_refused_unless_a_member_goes_alone)
 	CHECK(gives(promote, "NoCommonInstant NoCommonInstant"));
 }
 
+TEST(runs_of_one_name_at_two_sites_are_not_one_instant)
+{
+	volume("a30/1 a20/2"), volume("a30/2 a20/2");
+	CHECK(gives(restore, "a30 NoCommonInstant"));
+	volume("a30/2 a20/2")->contents->site = 1, volume("a30/2 a20/2")->contents->site = 3;
+	CHECK(gives(restore, "a20 a20"));
+	/* One of its nodes has not been upgraded yet. */
+	volume("a30/2 a20/2")->contents->site = 1, volume("a30/2 a20/2");
+	CHECK(gives(restore, "a30 a30"));
+}
+
 TEST(a_volume_that_has_joined_since_the_last_run_is_refused_and_holds_nobody_back)
 {
 	volume("a30/2"), volume("a30/2"), volume("h40")->listed_origin = 'a';

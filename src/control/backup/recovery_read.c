@@ -42,6 +42,7 @@ struct recovery_content recovery_content_of(enum recovery_verb verb, const struc
 		.is_damaged = b->damaged_bytes,
 		.is_by_hand = !*b->schedule};
 	c.origin = c.group_size ? recovery_origin(origin) : 0;
+	c.site = settings.group_site;
 	memcpy(c.backup, b->name, sizeof(c.backup));
 	/* Volumes that were all handed over, or all taken over at a backup, hold one state. */
 	if (c.group_size || backup_is_instant_of_move(b))

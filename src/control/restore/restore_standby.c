@@ -737,7 +737,17 @@ void standby_target_release(struct standby *s)
 	s->target = NULL;
 }
 
-/* The same, and meanwhile it follows restore points, in the target that the last look has left open. */
+static uint64_t space_bytes(const struct node *n)
+{
+	const struct fact_pool *pool;
+	uint64_t bytes = 0;
+	if (node_facts(n))
+		list_for_each (pool, &node_facts(n)->pools, link)
+			bytes += pool->size_bytes + pool->free_bytes;
+	return bytes;
+}
+
+/* As look_await, and meanwhile it follows restore points, in the target that the last look has left open. */
 static int points_await(struct standby *s, uint64_t ns, struct node_why *why)
 {
 	struct rt *rt = node_rt(s->io.node);
@@ -748,6 +758,7 @@ static int points_await(struct standby *s, uint64_t ns, struct node_why *why)
 		err = job_sleep(s->run, u64_max(due_ns, rt_now_ns(rt)) - rt_now_ns(rt), why);
 		if (err || standby_is_to_be_promoted(s))
 			break;
+		s->space_bytes = space_bytes(s->io.node);
 		err = standby_points_follow(s, why);
 	}
 	standby_target_release(s);
@@ -834,16 +845,6 @@ static int catch_up(struct standby *s, struct node_why *why)
 	if (err)
 		standby_target_release(s);
 	return err;
-}
-
-static uint64_t space_bytes(const struct node *n)
-{
-	const struct fact_pool *pool;
-	uint64_t bytes = 0;
-	if (node_facts(n))
-		list_for_each (pool, &node_facts(n)->pools, link)
-			bytes += pool->size_bytes + pool->free_bytes;
-	return bytes;
 }
 
 /* Half of a change is of no use and keeps the pool full. Fetching it again is of none either, until there is more space. */

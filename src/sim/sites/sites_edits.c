@@ -190,10 +190,11 @@ void order_second_schedule(struct order *o)
 	net.met |= SECOND_SCHEDULE;
 	net.also.site = o->site;
 	net.also.told_ns = NEVER;
-	if (!ask(o->site, &a,
-		 "POST /v1/schedules {'name':'also','action':'backup','cron':'*/2 * * * "
-		 "*','selector':'tier','keep_last':2,'every_s':%u}",
-		 world_chance(2) ? 20 : 0))
+	net.also.was_deleted = !ask(o->site, &a,
+				    "POST /v1/schedules {'name':'also','action':'backup','cron':'*/2 * * * "
+				    "*','selector':'tier','keep_last':2,'every_s':%u}",
+				    world_chance(2) ? 20 : 0);
+	if (net.also.was_deleted)
 		ask(o->site, &a, "DELETE /v1/schedules/also");
 	net.also.told_ns = u64_max(now_ns(), net.faults_end_ns) + 10 * NS_PER_S;
 }

@@ -115,7 +115,7 @@ extern struct sites_state {
 	struct {
 		const struct site *site; /* that made it last */
 		uint64_t told_ns;	 /* at the latest */
-		bool may_be_lost;
+		bool may_be_lost, was_deleted;
 	} also;
 	char refusal[300]; /* the last of a promotion or demotion */
 	bool has_failed;

@@ -342,6 +342,10 @@ static const char *difference_find(const struct site *active, char why[static 40
 		const bool is_there = ask(active->other, &there, "GET /v1/schedules/%s", subject);
 		if (!is_here && (!is_there || (!s && net.also.may_be_lost && net.also.site != active)))
 			continue;
+		/* A deletion does not reach a site that has taken over without knowing of it: there the schedule is at work. */
+		if (!s && !is_there && net.also.was_deleted && net.also.site != active &&
+		    net.met & (FORCED | RESTORED_METASTORE))
+			continue;
 		for (size_t i = 0; i < ARRAY_COUNT(of_schedule) && !check; i++)
 			if (!js_equal(js_get(here.json, of_schedule[i]), js_get(there.json, of_schedule[i])))
 				check = "schedules", member = of_schedule[i];
