@@ -240,6 +240,8 @@ void order_rehearse(struct order *o)
 		if (strstr(document_text(js_at(snapshots, i), "name"), "oxbow.standby"))
 			latest_id = document_text(js_at(snapshots, i), "id");
 	const uint32_t state = latest_id ? export_state_now(site, v, latest_id) : NO_STATE;
-	if (state != NO_STATE && copy_at(v, site)->service == CLOSED)
+	/* An answer may take so long that the other site has been given that state again. */
+	if (state != NO_STATE && copy_at(v, site)->service == CLOSED &&
+	    model_held_until_ns(v, state) < asked_ns)
 		lag_check(&(struct claim){"standby", v, state}, lag_s, asked_ns);
 }
