@@ -1649,6 +1649,22 @@ static void unknown_schedule_plot(void)
 		document_u64(scenario.json, "keep_last") == 7);
 }
 
+static void early_move_plot(void)
+{
+	sites_begin();
+	change(HOME, "POST", "/v1/schedules",
+	       "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 *\",\"all_volumes\":true}");
+	planned_move(HOME, AWAY);
+	command_run(AWAY, VOLUME "/demote", "");
+	change(AWAY, "PUT", "/v1/targets/t/standby", "{\"interval_s\":5}");
+	FOLLOWS(ask(AWAY, "GET", "/v1/schedules/s", "%s", "") == 200);
+}
+
+TEST(the_schedules_come_although_the_other_site_serves_nothing_any_more)
+{
+	scenario_play(early_move_plot, 1);
+}
+
 TEST(a_schedule_that_the_new_site_never_had_stays_at_the_old_one_and_reaches_the_new)
 {
 	scenario_play(unknown_schedule_plot, 1);
@@ -1878,6 +1894,43 @@ static void busy_node_plot(void)
 TEST(long_restores_do_not_hold_up_a_standbys_points)
 {
 	scenario_play(busy_node_plot, 1);
+}
+
+static int pool_fill(struct engine *e, void *)
+{
+	static _Alignas(RT_IO_ALIGN) uint8_t data[64 * KiB];
+	int err = 0;
+	memset(data, 1, sizeof(data));
+	for (uint64_t offset_bytes = 0; !err; offset_bytes += sizeof(data))
+		err = engine_write(e, data, offset_bytes, sizeof(data), VOL_FUA);
+	return err;
+}
+
+/* The pool fills between two looks, and ends with less space than it had at the first. */
+static void freed_space_plot(void)
+{
+	points_begin();
+	looks_await("v");
+	for (int i = 0; i < 2; i++)
+		change(HOME, "POST", "/v1/volumes",
+		       i ? "{\"name\":\"filler\",\"pool\":\"a\",\"size_bytes\":1073741824}"
+			 : "{\"name\":\"stays\",\"pool\":\"a\",\"size_bytes\":1048576}");
+	for (uint32_t block = 0; block < BLOCKS; block++)
+		EXPECT(client_run(HOME, "stays", block_write, &block) == 0);
+	EXPECT(client_run(HOME, "filler", pool_fill, nullptr) == OXE_NOSPC);
+	const uint64_t made_ms = point_make(AWAY);
+	AWAIT(shows("/v1/jobs", "the pool is full"));
+	change(HOME, "DELETE", "/v1/volumes/filler?purge=true", "");
+	const uint64_t freed_ms = wall_ms();
+	point_await(HOME, made_ms);
+	EXPECT(wall_ms() < freed_ms + 60'000);
+}
+
+TEST(a_standby_goes_on_soon_after_space_is_freed)
+{
+	scenario.is_local = true;
+	scenario_play(freed_space_plot, 1);
+	scenario.is_local = false;
 }
 
 static void points_off_plot(void)
@@ -2949,4 +3002,44 @@ static void left_and_moved_plot(void)
 TEST(a_volume_that_has_left_its_group_and_moved_holds_no_standby_back)
 {
 	scenario_play(left_and_moved_plot, 1);
+}
+
+/* Each site's schedule has two volumes, and both run in the same second. */
+static void two_runs_plot(void)
+{
+	char run[BACKUP_NAME_SIZE];
+	members_make();
+	schedule_make();
+	run_make(2);
+	for (struct machine *m = w.machines; m < w.machines + w.machine_count; m++)
+		fiber_spawn_big(m->rt, "schedules", schedules_begin, m);
+	volume_make(MiB);
+	change(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
+	AWAIT(ask(HOME, "POST", "/v1/backups/wal/restore",
+		  "{\"name\":\"wal\",\"standby\":true,\"keep_id\":true,%s}", placement()) < 300);
+	AWAIT(*document_text(standby_of("wal"), "backup"));
+	member_promote("wal", FORCED);
+	change(HOME, "POST", "/v1/schedules",
+	       "{\"name\":\"s\",\"action\":\"backup\",\"cron\":\"0 0 29 2 "
+	       "*\",\"is_group\":true,\"volumes\":[\"v\",\"wal\"]}");
+	fiber_sleep(10 * NS_PER_S);
+	const size_t before = complete_count();
+	fiber_sleep(2 * NS_PER_S - rt_wall_ns(AWAY->rt) % NS_PER_S);
+	EXPECT(ask(AWAY, "POST", "/v1/schedules/s/run", "%s", "") == 200);
+	EXPECT(ask(HOME, "POST", "/v1/schedules/s/run", "%s", "") == 200);
+	AWAIT(complete_count() == before + 3);
+	EXPECT(ask(HOME, "GET", "/v1/backups/data", "%s", "") == 200);
+	snprintf(run, sizeof(run), "%s", replied("name"));
+	EXPECT(ask(HOME, "GET", "/v1/backups/wal", "%s", "") == 200 && strcmp(replied("name"), run) == 0);
+
+	EXPECT(ask(HOME, "GET", "/v1/restore-plan?at=latest", "%s", "") == 200);
+	const struct js *rows = js_get(scenario.json, "volumes"), *row = nullptr;
+	for (size_t i = 0; i < js_length(rows); i++)
+		row = document_is(js_at(rows, i), "name", "data") ? js_at(rows, i) : row;
+	EXPECT(document_is(row, "action", "blocked"));
+}
+
+TEST(a_run_is_not_made_whole_by_the_other_sites_run_of_that_name)
+{
+	scenario_play(two_runs_plot, 1);
 }
