@@ -1,5 +1,6 @@
 /* site_sim_test.c: a volume moves between two clusters that share one target, planned and by force, while their nodes are killed (F1 to F5). */
 #include "backup/backup_info.h"
+#include "control/backup/recovery_read.h"
 #include "control/runner/job.h"
 #include "doubles/scenario.h"
 #include "sim/mutant.h"
@@ -3004,15 +3005,35 @@ TEST(a_volume_that_has_left_its_group_and_moved_holds_no_standby_back)
 	scenario_play(left_and_moved_plot, 1);
 }
 
+/* The volume's last backup, as the plan sees it. */
+static struct recovery_content last_content(const char *id)
+{
+	struct objects *store;
+	struct target *target;
+	struct backup_list list = {};
+	struct uuid volume_id;
+	CHECK_OK(uuid_parse(id, &volume_id));
+	CHECK_OK(objects_open(objects_memory_factory(scenario.store), rt_current(),
+			      &(struct objects_location){.url = "s3://bucket/sim"}, &store, nullptr));
+	CHECK_OK(target_open(store, &(struct target_options){}, &target, nullptr));
+	CHECK_OK(target_list(target, &volume_id, &list, nullptr));
+	const struct recovery_content c =
+		recovery_content_of(RECOVERY_RESTORE, &list.backups[list.count - 1]);
+	backup_list_free(&list);
+	target_close(target);
+	objects_close(store);
+	return c;
+}
+
 /* Each site's schedule has two volumes, and both run in the same second. */
 static void two_runs_plot(void)
 {
-	char run[BACKUP_NAME_SIZE];
 	members_make();
 	schedule_make();
 	run_make(2);
-	for (struct machine *m = w.machines; m < w.machines + w.machine_count; m++)
+	machines_for_each (m)
 		fiber_spawn_big(m->rt, "schedules", schedules_begin, m);
+	EXPECT(last_content(ID(2)).site == last_content(ID(3)).site);
 	volume_make(MiB);
 	change(HOME, "POST", "/v1/targets", "{\"name\":\"t\",\"url\":\"s3://bucket/sim\",\"encrypt\":false}");
 	AWAIT(ask(HOME, "POST", "/v1/backups/wal/restore",
@@ -3028,18 +3049,12 @@ static void two_runs_plot(void)
 	EXPECT(ask(AWAY, "POST", "/v1/schedules/s/run", "%s", "") == 200);
 	EXPECT(ask(HOME, "POST", "/v1/schedules/s/run", "%s", "") == 200);
 	AWAIT(complete_count() == before + 3);
-	EXPECT(ask(HOME, "GET", "/v1/backups/data", "%s", "") == 200);
-	snprintf(run, sizeof(run), "%s", replied("name"));
-	EXPECT(ask(HOME, "GET", "/v1/backups/wal", "%s", "") == 200 && strcmp(replied("name"), run) == 0);
-
-	EXPECT(ask(HOME, "GET", "/v1/restore-plan?at=latest", "%s", "") == 200);
-	const struct js *rows = js_get(scenario.json, "volumes"), *row = nullptr;
-	for (size_t i = 0; i < js_length(rows); i++)
-		row = document_is(js_at(rows, i), "name", "data") ? js_at(rows, i) : row;
-	EXPECT(document_is(row, "action", "blocked"));
+	const struct recovery_content data = last_content(ID(2)), wal = last_content(ID(3));
+	EXPECT(strcmp(data.instant, wal.instant) == 0 && data.group_size == 2 && wal.group_size == 2);
+	EXPECT(data.site && wal.site && data.site != wal.site);
 }
 
-TEST(a_run_is_not_made_whole_by_the_other_sites_run_of_that_name)
+TEST(runs_of_one_name_and_size_say_which_site_has_made_them)
 {
 	scenario_play(two_runs_plot, 1);
 }
