@@ -782,7 +782,8 @@ static int backup_make(struct open_target *t, struct job_run *run, struct backup
 	if (!err && !is_newest(info) && follows_set_back(job, info, &found.backups))
 		backup_option_add(info, mem_strdup(BACKUP_OPTION_NEW_SNAPSHOT "=1\n"));
 	const int64_t skew_ms = objects_skew_ms(node_rt(t->backups->node), objects_clock_ms(t->store));
-	if (skew_ms)
+	/* A snapshot from the future was dated by an earlier clock, of which this says nothing. */
+	if (skew_ms && info->created_wall_ns <= rt_wall_ns(node_rt(t->backups->node)) + NS_PER_S)
 		backup_option_add(info, mem_printf(BACKUP_OPTION_SKEW "=%lld\n", (long long)skew_ms));
 	const struct backup_info wanted = *info;
 	check.percent = 0;
