@@ -2545,6 +2545,26 @@ static void repeat_after_step_plot(void)
 	EXPECT(strcmp(replied("id"), job) == 0);
 }
 
+static void step_after_promotion_plot(void)
+{
+	points_begin();
+	command_run(AWAY, VOLUME "/demote", "");
+	fiber_sleep(2 * NS_PER_S);
+	command_run(AWAY, VOLUME "/promote", "");
+	clock_move(AWAY, -600);
+	blocks_change(AWAY);
+	fiber_sleep(30 * NS_PER_S);
+	EXPECT(ask(AWAY, "GET", "/v1/backups/v?at=latest", "%s", "") == 200);
+	EXPECT(time_ms(js_get(scenario.json, "point")) <= wall_ms());
+	member_promote("v", FORCED);
+	EXPECT(holds(HOME, "v", &story.written));
+}
+
+TEST(points_follow_a_promotion_although_the_clock_is_set_back_just_after_it)
+{
+	scenario_play(step_after_promotion_plot, 3);
+}
+
 /* While the data is out of its group, it loses the snapshot that would show which of its backups is older. */
 static void rejoining_plot(void)
 {

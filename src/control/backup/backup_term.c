@@ -145,6 +145,7 @@ int term_take_over(struct node *n, const struct uuid *volume_id, const char *tar
 	js_set_u64(due, "wall_ns", t->wall_ns);
 	js_set_u64(due, "point_ms", t->point_ms);
 	js_set(record, "take_over", due);
+	js_unset(record, "taken"); /* if a restored metastore has forgotten the demotion */
 	js_set_u64(record, "promoted_ms", t->wall_ns / NS_PER_MS);
 	return history_record_store(n, volume_id, record, why);
 }

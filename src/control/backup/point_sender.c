@@ -2,6 +2,7 @@
 #include "control/backup/point_sender.h"
 
 #include "backup/parallel.h"
+#include "control/backup/backup_history.h"
 #include "control/backup/backup_impl.h"
 #include "control/backup/backup_term.h"
 #include "control/backup/point_revert.h"
@@ -548,11 +549,14 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	struct point_sender *s = t->sender;
 	struct objects_why said = {""};
 	const uint64_t now_ns = rt_now_ns(node_rt(t->backups->node));
+	/* The record of a promotion is a base of its own time, and this clock may have been set back since. */
+	const uint64_t promoted_ms = history_promoted_ms(t->backups->node, &s->volume_id);
+	const uint64_t used_place = u64_max(s->used_place, promoted_ms ? promoted_ms + 1 : 0);
 	struct point_step step = {.from_id = s->at.content_id,
 				  .to_id = t->to->at.content_id,
 				  .wall_ms = wall_ms,
 				  .size_bytes = t->to->size_bytes,
-				  .place = u64_max(wall_ms, u64_max(point_place(&s->at), s->used_place) + 1),
+				  .place = u64_max(wall_ms, u64_max(point_place(&s->at), used_place) + 1),
 				  .clock_step_ms = clock_step_ms(t, wall_ms)};
 	struct repo_control control = {0};
 	struct backup_list list = {0};
