@@ -129,6 +129,8 @@ static inline struct point point_chain_end(const struct point_position *from, co
 const struct point *point_chain_arrival(const struct point_list *chain, const struct uuid *content_id);
 /* How many of its points lead to the one with exactly that time; 0: none has it. */
 size_t point_chain_count_to(const struct point_list *chain, uint64_t wall_ms);
+/* By how much the target's clock was ahead of the one that dated it; 0: hardly, or that is unknown. */
+int64_t backup_skew_ms(const struct backup_info *backup);
 /* Has `backup` newer data than the end of `chain`, which stands on `base`? Both backups are from one listing. */
 bool backup_outdates_chain(const struct backup_info *backup, const struct backup_info *base,
 			   const struct point_list *chain);

@@ -290,6 +290,26 @@ static bool is_of_later_term(const struct backup_info *backup, const struct back
 	return term_of_backup(backup).number > u64_max(term_of_backup(than).number, 1);
 }
 
+/* Does the target's clock show that one clock has dated the backup and the end of the chain? A chain without any skew may have noted none. */
+static bool has_last_clock(const struct backup_info *backup, const struct point_list *chain)
+{
+	char value[2];
+	bool notes_skews = false;
+	for (size_t i = 0; i < chain->count; i++)
+		notes_skews |= chain->points[i].skew_ms != 0;
+	return notes_skews && backup_option_get(backup, BACKUP_OPTION_NEW_SNAPSHOT, value, sizeof(value)) &&
+	       backup->created_wall_ns <= backup->finished_wall_ns &&
+	       llabs(backup_skew_ms(backup) - chain->points[chain->count - 1].skew_ms) <=
+		       POINT_CLOCK_SLACK_MS;
+}
+
+int64_t backup_skew_ms(const struct backup_info *backup)
+{
+	char text[15];
+	return backup_option_get(backup, BACKUP_OPTION_SKEW, text, sizeof(text)) ? strtoll(text, nullptr, 10)
+										 : 0;
+}
+
 bool backup_outdates_chain(const struct backup_info *backup, const struct backup_info *base,
 			   const struct point_list *chain)
 {
@@ -303,6 +323,8 @@ bool backup_outdates_chain(const struct backup_info *backup, const struct backup
 		return true;
 	/* It was made beside the chain, by the same cluster. So it is newer only if no clock of the chain ever showed its time. */
 	const int64_t created_ms = (int64_t)(backup->created_wall_ns / NS_PER_MS);
+	if (has_last_clock(backup, chain))
+		return created_ms > (int64_t)chain->points[chain->count - 1].wall_ms;
 	for (const struct point *p = chain->points; p < chain->points + chain->count; p++)
 		if (created_ms <= (int64_t)p->wall_ms - (p->clock_step_ms < 0 ? p->clock_step_ms : 0))
 			return false;

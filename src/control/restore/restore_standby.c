@@ -298,10 +298,8 @@ void standby_skew_note(struct standby *s, uint64_t wall_ms, int64_t skew_ms)
 
 static void backup_skew_note(struct standby *s, const struct backup_info *b)
 {
-	char text[15];
 	struct point_position at;
-	const int64_t skew_ms =
-		backup_option_get(b, BACKUP_OPTION_SKEW, text, sizeof(text)) ? strtoll(text, nullptr, 10) : 0;
+	const int64_t skew_ms = backup_skew_ms(b);
 	standby_skew_note(s, incarnation_ms(INCARNATION_OF(b)), skew_ms);
 	if (backup_point_position(b, &at))
 		standby_skew_note(s, at.wall_ms, skew_ms);
