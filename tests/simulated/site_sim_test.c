@@ -2565,6 +2565,28 @@ TEST(points_follow_a_promotion_although_the_clock_is_set_back_just_after_it)
 	scenario_play(step_after_promotion_plot, 3);
 }
 
+static void future_point_plot(void)
+{
+	char body[100];
+	points_begin();
+	clock_move(AWAY, 86'400);
+	const uint64_t point_ms = point_make(AWAY);
+	const struct content then = story.written;
+	clock_move(AWAY, -86'400);
+	fiber_sleep(30 * NS_PER_S);
+	blocks_change(AWAY);
+	command_run(AWAY, VOLUME "/demote", "");
+	snprintf(body, sizeof(body), "{" LOSSY ",\"at\":\"%s\"}",
+		 js_time_format(point_ms * NS_PER_MS, (char[JS_TIME_MAX]){}));
+	member_promote("v", body);
+	EXPECT(holds(HOME, "v", &then));
+}
+
+TEST(the_time_of_a_point_selects_it_although_a_later_hand_over_has_an_earlier_one)
+{
+	scenario_play(future_point_plot, 1);
+}
+
 /* While the data is out of its group, it loses the snapshot that would show which of its backups is older. */
 static void rejoining_plot(void)
 {

@@ -193,10 +193,15 @@ int recovery_volume_read(struct target *target, const struct recovery_request *r
 	struct objects_why cause = {""};
 	/* Points may follow a hand-over, but change nothing. */
 	bool is_at_hand_over = v->count && strcmp(v->contents->instant, BACKUP_ORIGIN_HAND_OVER) == 0;
-	int err = is_at_hand_over && (v->contents->is_handed_over || !request->at_ms)
+	int err = is_at_hand_over && !request->at_ms
 			  ? 0
 			  : repo_point_choose(target, &v->id, u64_or(request->at_ms, POINT_LATEST),
 					      js_time_format, choice, &cause);
+	/* Only the very time of an earlier point, which a fast clock has dated after it, means something else than the last hand-over. */
+	if (is_at_hand_over && v->contents->is_handed_over && (err || choice->wall_ms != request->at_ms)) {
+		choice->wall_ms = 0;
+		err = 0;
+	}
 	const struct backup_info *later = err || !request->at_ms || !choice->wall_ms
 						  ? nullptr
 						  : misdated_find(list, &choice->base, request->at_ms);
