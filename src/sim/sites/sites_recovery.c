@@ -9,6 +9,8 @@
 #include <stdio.h>
 
 constexpr uint64_t FRESH_NS = 45 * NS_PER_S; /* the longest interval of points, and time to send one */
+constexpr uint64_t FOLLOWED_NS =
+	FRESH_NS + 10 * NS_PER_S; /* a standby, busy or idle, may look 15 s after the point was sent */
 
 static struct order all_volumes()
 {
@@ -97,17 +99,17 @@ static void stillness_check(struct volume *v, const struct copy *active)
 	const bool follows = ask(passive, &a, "GET /v1/volumes/%s", v->id) &&
 			     document_is(js_get(a.json, "restore"), "state", "following");
 	if (follows && js_u64(js_get(js_get(js_get(a.json, "restore"), "standby"), "lag_s"), &lag_s) &&
-	    lag_s * NS_PER_S > FRESH_NS)
+	    lag_s * NS_PER_S > FOLLOWED_NS)
 		breach("lag", "the standby of %s, which is idle, shows a lag of %llu s", v->label,
 		       (unsigned long long)lag_s);
 	if (!restore_try(&net.sites[world_chance(2)], v, true_wall_ns(at_ns), &claim, why))
 		breach("window", "%s, which is idle, cannot be restored to a recent time: %s", v->label, why);
 	v->is_still = false;
-	fiber_sleep(FRESH_NS + 10 * NS_PER_S);
+	fiber_sleep(FOLLOWED_NS + 10 * NS_PER_S);
 	const uint64_t asked_ns = now_ns();
 	if (follows && ask(passive, &a, "GET /v1/volumes/%s?home=true", v->id) &&
 	    js_time(js_get(js_get(js_get(a.json, "restore"), "standby"), "point"), &point_ns) &&
-	    point_ns < true_wall_ns(asked_ns - FRESH_NS))
+	    point_ns < true_wall_ns(asked_ns - FOLLOWED_NS))
 		breach("fresh",
 		       "the standby of %s, which is written again, stays at a point of %.0f s before",
 		       v->label, (double)(true_wall_ns(asked_ns) - point_ns) / NS_PER_S);
