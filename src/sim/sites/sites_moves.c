@@ -171,6 +171,8 @@ static bool is_lossless(const struct copy *c, uint32_t own_state, uint32_t own_i
 	const struct copy *other = copy_other(c);
 	if (c->let_go_until_ns > begun_ns && (c->entered == own_state || c->entered == own_in_doubt))
 		return true;
+	if (other->untold.until_ns > begun_ns && c->entered == other->untold.state)
+		return true;
 	/* If both promote at once, the other may have gone on from there. */
 	return other->let_go_until_ns > begun_ns &&
 	       (c->entered == other->state || c->entered == other->in_doubt ||
@@ -305,6 +307,10 @@ static void promote_main(void *part)
 			report_check(p, a.json, begun_ns);
 		if (p->how.accepts_loss && !has_lost_nothing && c->let_go_until_ns > begun_ns)
 			model_release(own_state);
+		if (js_text(js_get(result, "not_announced")) && c->let_go_until_ns > begun_ns) {
+			c->untold.state = own_state;
+			c->untold.until_ns = u64_max(now_ns(), net.faults_end_ns) + 30 * NS_PER_S;
+		}
 		c->service = OPEN;
 		c->opened_ns = now_ns();
 		c->let_go_until_ns = u64_min(c->let_go_until_ns, now_ns());

@@ -77,6 +77,10 @@ struct copy {
 	uint64_t opened_ns;    /* since when it has been OPEN */
 	uint64_t backed_up_ns; /* a backup has all that it had then. 0 once either site begins to move it */
 	uint64_t let_go_until_ns; /* up to then, a promotion that begins may rely on its demotion */
+	struct {
+		uint32_t state;
+		uint64_t until_ns;
+	} untold; /* it has taken that hand-over back without the target, which the other site cannot know until then */
 
 	/* An order may give it other content. The first client to see that notes it in `entered`. */
 	uint64_t changing_since_ns; /* 0: none does */
