@@ -2587,6 +2587,32 @@ TEST(the_time_of_a_point_selects_it_although_a_later_hand_over_has_an_earlier_on
 	scenario_play(future_point_plot, 1);
 }
 
+/* The replaced site sends a few more points before it knows. */
+static void stray_points_plot(void)
+{
+	points_begin();
+	point_schedule_make(HOME);
+	member_promote("v", FORCED);
+	clock_move(AWAY, 86'400);
+	const struct content promoted = story.written;
+	blocks_change(AWAY);
+	fiber_sleep(12 * NS_PER_S);
+	story.written = promoted;
+	for (int i = 0; i < 3; i++) {
+		blocks_change(HOME);
+		EXPECT(backup_succeeds(HOME));
+		fiber_sleep(20 * NS_PER_S);
+	}
+	EXPECT(ask(HOME, "GET", "/v1/backups/v?at=latest", "%s", "") == 200);
+}
+
+TEST(the_last_points_of_a_replaced_site_with_a_fast_clock_are_not_taken_for_a_cut)
+{
+	scenario.options.process_begin = home_schedules_begin;
+	scenario_play(stray_points_plot, 1);
+	scenario.options.process_begin = nullptr;
+}
+
 /* While the data is out of its group, it loses the snapshot that would show which of its backups is older. */
 static void rejoining_plot(void)
 {

@@ -21,6 +21,7 @@
 #define RECENT_EVERY_NS (5 * 60 * NS_PER_S)
 #define BEATS_AGE_NS	(60 * NS_PER_S) /* so that all volumes of a node that starts find its last heartbeat */
 #define TERM_EVERY_NS	(60 * NS_PER_S) /* at most, while a volume is written and its interval allows */
+#define RIVAL_NS	(5 * TERM_EVERY_NS)
 
 /* A snapshot that the chain passes through. */
 struct stop {
@@ -544,19 +545,36 @@ static void recent_list(struct step *t, uint64_t now_ns)
 	}
 }
 
+/* After a promotion, the points must be above its record, which is a base of its own time, and above what the replaced cluster sends until it
+ * knows. Either may be by a clock that is ahead, and a reader would take the chain for cut. */
+static uint64_t taken_place(struct step *t, uint64_t now_ns)
+{
+	struct point_sender *s = t->sender;
+	struct point_list later = {};
+	const uint64_t promoted_ms = history_promoted_ms(t->backups->node, &s->volume_id);
+	if (promoted_ms != s->promoted_ms)
+		s->rival_until_ns = now_ns + RIVAL_NS;
+	s->promoted_ms = promoted_ms;
+	/* A point that was begun keeps its place. */
+	if (now_ns < s->rival_until_ns &&
+	    repo_points_follow(t->target->public.target, &s->volume_id, &s->at, POINT_LATEST, &later,
+			       nullptr) == 0 &&
+	    later.newest.from_tag != point_tag(&s->at.content_id))
+		s->used_place = u64_max(s->used_place, later.newest.place);
+	point_list_free(&later);
+	return promoted_ms ? promoted_ms + 1 : 0;
+}
+
 static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 {
 	struct point_sender *s = t->sender;
 	struct objects_why said = {""};
 	const uint64_t now_ns = rt_now_ns(node_rt(t->backups->node));
-	/* The record of a promotion is a base of its own time, and this clock may have been set back since. */
-	const uint64_t promoted_ms = history_promoted_ms(t->backups->node, &s->volume_id);
-	const uint64_t used_place = u64_max(s->used_place, promoted_ms ? promoted_ms + 1 : 0);
 	struct point_step step = {.from_id = s->at.content_id,
 				  .to_id = t->to->at.content_id,
 				  .wall_ms = wall_ms,
 				  .size_bytes = t->to->size_bytes,
-				  .place = u64_max(wall_ms, u64_max(point_place(&s->at), used_place) + 1),
+
 				  .clock_step_ms = clock_step_ms(t, wall_ms)};
 	struct repo_control control = {0};
 	struct backup_list list = {0};
@@ -566,6 +584,8 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	if (err)
 		return err;
 	recent_list(t, now_ns);
+	step.place = u64_max(
+		wall_ms, u64_max(point_place(&s->at), u64_max(s->used_place, taken_place(t, now_ns))) + 1);
 	const int64_t clock_ms = position_clock_ms(s) + step.clock_step_ms; /* that dated it */
 	const int64_t target_ms = objects_clock_ms(t->target->store);
 	step.skew_ms = !target_ms || !clocks_differ(clock_ms, own_clock_ms(t->backups)) ? own_skew_ms(t)

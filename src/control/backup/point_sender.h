@@ -35,8 +35,10 @@ struct point_sender {
 	struct uuid snapshot_id; /* of the position; nil: it has to be found */
 	struct point_position at;
 	int64_t at_steady_ms; /* its time by the monotonic clock */
-	uint64_t used_place;  /* the next point's is above this too */
-	uint64_t idle_ms;     /* from there to an empty point; 0: this sender has not sent the position */
+	uint64_t promoted_ms,
+		rival_until_ns; /* the last promotion that it has seen; until when the replaced cluster may send */
+	uint64_t used_place; /* the next point's is above this too */
+	uint64_t idle_ms;    /* from there to an empty point; 0: this sender has not sent the position */
 	uint64_t seen_ms, seen_ns,
 		seen_history;	  /* the engine with that history had no change then; 0: nothing to prove */
 	uint64_t quiet_ms;	  /* the volume is proved to have had the position's content then; or 0 */
