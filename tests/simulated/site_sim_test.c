@@ -2592,9 +2592,13 @@ static void stray_points_plot(void)
 {
 	points_begin();
 	point_schedule_make(HOME);
+	fiber_sleep(scenario.variant * 10 * NS_PER_S);
 	member_promote("v", FORCED);
-	clock_move(AWAY, 86'400);
 	const struct content promoted = story.written;
+	blocks_change(HOME);
+	EXPECT(backup_succeeds(HOME));
+	fiber_sleep(3 * NS_PER_S);
+	clock_move(AWAY, 86'400);
 	blocks_change(AWAY);
 	fiber_sleep(12 * NS_PER_S);
 	story.written = promoted;
@@ -2609,7 +2613,7 @@ static void stray_points_plot(void)
 TEST(the_last_points_of_a_replaced_site_with_a_fast_clock_are_not_taken_for_a_cut)
 {
 	scenario.options.process_begin = home_schedules_begin;
-	scenario_play(stray_points_plot, 1);
+	scenario_play(stray_points_plot, 3);
 	scenario.options.process_begin = nullptr;
 }
 
