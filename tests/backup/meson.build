@@ -29,7 +29,7 @@ test('runner_sim', executable('runner_sim_test', '../simulated/runner_sim_test.c
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy'], timeout: 600, env: killed_processes)
 test('site_sim', executable('site_sim_test', '../simulated/site_sim_test.c', '../../src/sim/mutant_choice.c',
-  plant.process(files('../../src/control/restore/restore_standby_promote.c')),
+  plant.process(files('../../src/control/restore/restore_standby_promote.c', '../../src/control/restore/restore_promotion.c')),
   c_args: '-DOXBOW_MUTANTS', include_directories: include_directories('..'), dependencies: nodes_double_dep),
   suite: ['unit', 'heavy', 'sweep'], timeout: 600, env: killed_processes)
 test('points_sim', executable('points_sim_test', '../simulated/points_sim_test.c', '../../src/sim/mutant_choice.c',

@@ -481,9 +481,31 @@ static void second_thought_plot(void)
 	EXPECT(holds(AWAY, "v", &contents[(count - 1) % 2]));
 }
 
+static enum objects_fate pack_read_delay(void *, enum objects_op op, const char *name)
+{
+	if (op == OBJECTS_GET && strstr(name, "/packs/"))
+		fiber_sleep(2 * NS_PER_S);
+	return OBJECTS_SERVED;
+}
+
+/* The first choice is still being fetched. */
+static void slow_choice_plot(void)
+{
+	sites_begin();
+	const struct content chosen = story.written;
+	blocks_change(HOME);
+	EXPECT(backup_succeeds(HOME));
+	objects_memory_faults(scenario.store)->hook = pack_read_delay;
+	EXPECT(ask(AWAY, "POST", VOLUME "/promote", "{" LOSSY ",\"at\":\"b4\"}") == 200);
+	command_run(AWAY, VOLUME "/promote", "{" LOSSY ",\"at\":\"b2\"}");
+	EXPECT(holds(AWAY, "v", &chosen));
+}
+
 TEST(a_second_choice_of_data_is_either_carried_out_or_refused)
 {
 	scenario_play(second_thought_plot, 30);
+	scenario_play(slow_choice_plot, 1);
+	scenario_catch(SITE_MUTANT_SECOND_TIME_IGNORED, slow_choice_plot, 0, 0, "&chosen");
 }
 
 /* HOME has not looked at the target since the promotion. After variant 0 it has an earlier promotion of its own, which a request might repeat. */

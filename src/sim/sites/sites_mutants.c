@@ -6,7 +6,6 @@ const struct pool_mutant sites_mutants[] = {
 	{SITE_MUTANT_POINT_LACKS_BLOCK, "content: a point lacks a block"},
 	{SITE_MUTANT_POINT_MISDATED, "instant: a point is dated before its snapshot"},
 	{SITE_MUTANT_NEXT_POINT_CHOSEN, "later: a restore takes a point after its time"},
-	{SITE_MUTANT_SECOND_TIME_IGNORED, "later: a second operator's time counts as a repeat"},
 	{SITE_MUTANT_FULL_IS_FINAL, "full: a promotion in a full pool does not fall back"},
 	{SITE_MUTANT_DRY_RUN_DEMOTES, "preview: a dry run demotes"},
 	{SITE_MUTANT_DRY_RUN_ACCEPTS_LOSS, "preview: a dry run accepts any loss"},
