@@ -206,7 +206,11 @@ static void full_site_use(struct site *site)
 		struct promotion how = {.accepts_loss = true, .is_alone = true};
 		if (c->service == OPEN || volumes_promote(&one, site, how))
 			continue;
-		how.at_wall_ns = held_wall_ns(c);
+		/* The job that takes the failed one's place shows it once it has started. */
+		for (const uint64_t since_ns = now_ns(); !(how.at_wall_ns = held_wall_ns(c));)
+			if (!patience_lasts(since_ns))
+				breach("full", "the standby of %s does not say what it has",
+				       c->volume->label);
 		if (copy_other(c)->let_go_until_ns < now_ns() || !volumes_promote(&one, site, how))
 			breach("full", "%s cannot be promoted while its pools are full: %s", c->volume->label,
 			       net.refusal);
