@@ -139,11 +139,13 @@ int repo_point_choose(struct target *target, const struct uuid *volume_id, uint6
 	/* Lists give a backup the time of its snapshot. That chooses it, although its position is rounded up, or it has none. */
 	for (size_t i = 0; out->wall_ms != at_ms && (!err || err == OXE_RANGE) && i < backups.count; i++) {
 		const struct backup_info *b = &backups.backups[i];
-		/* The snapshots of a group differ by milliseconds. So its own time counts, which is the same for all members. */
+		/* The snapshots of a group differ by milliseconds. So its own time counts, which is the same for all members.
+		 * A member's counts only where no window has it. */
 		const bool is_of_group =
 			backup_option_get(b, "group_size", (char[16]){}, 16) && backup_point_position(b, &at);
-		if (!b->is_complete || b->damaged_bytes ||
-		    (is_of_group ? at.wall_ms - 1 : b->created_wall_ns / NS_PER_MS) != at_ms)
+		const bool has_time = is_of_group && at.wall_ms - 1 == at_ms;
+		const bool shows_time = (!is_of_group || err) && b->created_wall_ns / NS_PER_MS == at_ms;
+		if (!b->is_complete || b->damaged_bytes || (!has_time && !shows_time))
 			continue;
 		base = b;
 		out->wall_ms = out->last_ms = backup_point_position(b, &at) ? at.wall_ms : 0;

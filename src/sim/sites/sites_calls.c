@@ -122,11 +122,20 @@ bool job_ask(const struct site *site, const struct volume *v, struct answer *a, 
 bool recovery_ask(const struct order *o, const struct site *site, struct answer *a, const char *members)
 {
 	char ids[VOLUMES_MAX * (UUID_TEXT_LEN + 3) + 1] = "";
-	if (o->route == AS_ALL)
-		return ask(site, a, "POST /v1/recoveries {'all_volumes':true,%s}", members);
+	if (o->route == AS_ALL) {
+		const bool is_done = ask(site, a, "POST /v1/recoveries {'all_volumes':true,%s}", members);
+		/* A repeat leaves out those that the first attempt has finished. */
+		bool lacks_row = false;
+		for (size_t i = 0; is_done && a->is_in_doubt && i < o->count; i++)
+			lacks_row |= !document_element(js_get(a->json, "volumes"), "id", o->volumes[i]->id);
+		if (!lacks_row)
+			return is_done;
+	}
 	for (size_t i = 0; i < o->count; i++)
 		snprintf(ids + strlen(ids), sizeof(ids) - strlen(ids), ",'%s'", o->volumes[i]->id);
-	return ask(site, a, "POST /v1/recoveries {'volumes':[%s],%s}", ids + 1, members);
+	const bool is_done = ask(site, a, "POST /v1/recoveries {'volumes':[%s],%s}", ids + 1, members);
+	a->is_in_doubt |= o->route == AS_ALL;
+	return is_done;
 }
 
 const struct js *recovery_row(const struct answer *a, const struct volume *v)
