@@ -282,6 +282,7 @@ int host_send(struct rt_conn *conn, const struct rt_iovec *parts, size_t part_co
 		int n = c->shut ? -EPIPE : send_once(c, &at);
 		if (n > 0) {
 			cursor_advance(&at, (size_t)n);
+			rt_conn_step(conn);
 			tries = 0;
 		} else if ((n && n != -EINTR && n != -EAGAIN) || !host_retry(&tries, fiber_sleep)) {
 			result = net_error(n ? -n : EAGAIN);

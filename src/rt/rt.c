@@ -383,12 +383,19 @@ int rt_connect(struct rt *rt, const char *address, uint64_t deadline_ns, struct 
 
 int rt_recv(struct rt_conn *c, void *data, size_t len_bytes, size_t *got_bytes)
 {
+	rt_conn_step(c);
 	return c->rt->ops->recv(c, data, len_bytes, got_bytes);
 }
 
 int rt_send(struct rt_conn *c, const struct rt_iovec *parts, size_t part_count)
 {
+	rt_conn_step(c);
 	return c->rt->ops->send(c, parts, part_count);
+}
+
+uint64_t rt_conn_steps(const struct rt_conn *c)
+{
+	return atomic_load_explicit(&c->steps, memory_order_relaxed);
 }
 
 bool rt_conn_is_behind(const struct rt_conn *c)

@@ -276,6 +276,8 @@ OX_CHECKED int rt_recv(struct rt_conn *c, void *data, size_t len_bytes, size_t *
 /* All of it, in order, or an error after which nothing more can be sent. One sender at a time; one receiver may be
  * active besides. Suspends. */
 OX_CHECKED int rt_send(struct rt_conn *c, const struct rt_iovec *parts, size_t part_count);
+/* Grows whenever a receive or a send begins or moves bytes. So it stands still while the peer keeps both waiting. From any thread. */
+uint64_t rt_conn_steps(const struct rt_conn *c);
 /* Is there something that was sent and that the peer has not read? Known of a unix socket only; else false. Costs a system call. */
 bool rt_conn_is_behind(const struct rt_conn *c);
 /* Both directions end: a fiber inside rt_recv or rt_send returns OXE_CLOSED soon. Callable from a timer. Idempotent. */

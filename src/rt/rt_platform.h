@@ -16,6 +16,8 @@
 #include "rt/pacer.h"
 #include "rt/reactors.h"
 
+#include <stdatomic.h>
+
 /* Block devices that we serve; see rt.h. */
 struct rt_blk_ops {
 	int (*probe)(struct rt *rt, bool *can_grow);
@@ -205,7 +207,15 @@ struct rt_disk {
 };
 struct rt_conn {
 	struct rt *rt;
+	_Atomic uint64_t steps; /* as in rt_conn_steps */
 };
+
+/* A platform's send calls this each time that the peer has taken some of it. */
+static inline void rt_conn_step(struct rt_conn *c)
+{
+	atomic_fetch_add_explicit(&c->steps, 1, memory_order_relaxed);
+}
+
 struct rt_listener {
 	struct rt *rt;
 };

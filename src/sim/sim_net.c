@@ -438,6 +438,8 @@ static int send_part(struct end *e, const uint8_t *data, size_t len_bytes)
 		size_t step = send_some(e, data, len_bytes);
 		if (step == 0)
 			waitq_wait(&e->sender);
+		else
+			rt_conn_step(&e->base);
 		data += step;
 		len_bytes -= step;
 	}

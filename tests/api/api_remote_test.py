@@ -269,7 +269,8 @@ def a_flood_of_connections_is_refused_at_the_limit_and_the_other_door_stays_open
     with served() as place:
         client = Remote(place, place.token("t", "read"), host=7)
         first = [knock(place, "unix") for _ in range(CONNECTIONS_MAX)]
-        expect(has_ended(knock(place, "unix")), "one more than there is room for")
+        more = knock(place, "unix")
+        harness.wait_until(lambda: select.select([*first, more], [], [], 0)[0], "the end of one, since there is no room for all")
         expect(client.status("GET", "/v1/version") == 200, "over TCP, meanwhile")
         for connection in first:
             connection.close()
@@ -279,6 +280,38 @@ def a_flood_of_connections_is_refused_at_the_limit_and_the_other_door_stays_open
         expect(client.status("GET", "/v1/version") == 200, "from another address, meanwhile")
         for connection in many:
             connection.close()
+
+
+def unfinished_requests_give_way_to_a_whole_one():
+    with served() as place:
+        token = place.token("t", "admin")
+        begun = f"POST /v1/volumes HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nContent-Length: 9\r\n\r\n{{".encode()
+        ask = f"GET /v1/version HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer {token}\r\nConnection: close\r\n\r\n".encode()
+        for door, count in (("unix", CONNECTIONS_MAX), ("tls", PER_ADDRESS)):
+            unfinished = [knock(place, door, host=6) for _ in range(count)]
+            for connection in unfinished:
+                connection.sendall(begun)
+
+            def is_answered(door=door):
+                with contextlib.suppress(OSError):
+                    return b" 200 " in answer_to(knock(place, door, host=6), ask)
+                return False
+
+            harness.wait_until(is_answered, f"an answer at the door {door}")
+            # Their time limit would have ended them all.
+            expect(sum(map(is_open, unfinished)) > count // 2, f"{door}: it has waited for the others to end")
+            for connection in unfinished:
+                connection.close()
+
+
+def is_open(connection):
+    connection.setblocking(False)
+    try:
+        return bool(connection.recv(1))
+    except (BlockingIOError, ssl.SSLWantReadError):
+        return True
+    except OSError:
+        return False
 
 
 def connections_without_credentials_give_way_to_a_valid_caller_and_its_own_stay():
@@ -432,6 +465,7 @@ TESTS = [
     the_api_in_the_clear_is_for_this_host_unless_that_is_waived_out_loud,
     who_sends_a_byte_now_and_then_is_gone_in_half_a_minute_and_others_are_served,
     a_flood_of_connections_is_refused_at_the_limit_and_the_other_door_stays_open,
+    unfinished_requests_give_way_to_a_whole_one,
     connections_without_credentials_give_way_to_a_valid_caller_and_its_own_stay,
     a_request_whose_length_is_in_doubt_is_refused_and_nothing_hides_in_it,
     headers_beyond_measure_and_half_requests_end_with_a_word_or_the_connection,

@@ -133,6 +133,7 @@ static int pipe_put(struct rt_conn_mem *c, struct pipe *p, const uint8_t *data, 
 		p->len += n;
 		data += n;
 		len_bytes -= n;
+		rt_conn_step(&c->conn);
 		waitq_wake_all(&p->changed);
 	}
 	return 0;

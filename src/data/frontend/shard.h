@@ -22,7 +22,7 @@ struct shard {
 	uint64_t extra_bytes; /* allocated beyond `payloads` */
 	uint32_t requests_max;
 	struct waitq memory;	 /* until some is returned */
-	struct list connections; /* that may hold extra_bytes */
+	struct list connections; /* that may hold its memory */
 	struct shard_counts counts;
 };
 

@@ -51,6 +51,12 @@ static inline const uint8_t *link_bytes(const struct link *l)
 	return l->buffer + l->start;
 }
 
+/* Does it wait for the rest of a message, or for the peer to take one? */
+static inline bool link_awaits_peer(const struct link *l)
+{
+	return l->rx_deadline_ns || l->tx_deadline_ns;
+}
+
 /* Take n of them (n <= buffered). */
 static inline void link_take(struct link *l, size_t n)
 {

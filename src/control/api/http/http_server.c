@@ -34,6 +34,7 @@
 #define IDLE_TIMEOUT_S	    30
 #define READ_MAX_NS	    (20 * NS_PER_S)  /* for a whole request */
 #define SEND_MAX_NS	    (300 * NS_PER_S) /* for a whole reply, unless it is one that goes on */
+#define GRACE_NS	    (NS_PER_S / 2)   /* for a caller with credentials, before it gives way */
 #define SOCKET_LOOK_MS	    1000
 #define DISCARD_MAX_BYTES   (16 * MiB)
 #define PUBLIC_BODY_BYTES   (16 * KiB) /* from a caller without credentials */
@@ -83,7 +84,8 @@ struct http_connection {
 	uint64_t peer;
 	struct http_tls_credentials *credentials;
 	uint64_t deadline_ns; /* for what the client is doing; 0: it is us */
-	bool is_trusted;      /* it has shown valid credentials */
+	uint64_t since_ns;    /* from when it is the client */
+	bool is_trusted;      /* it has shown valid credentials, or is on the unix socket */
 	bool is_dropped;
 };
 
@@ -223,24 +225,37 @@ static void deadline_set(struct http_server *s, struct MHD_Connection *connectio
 {
 	struct http_connection *c = connection_of(connection);
 	pthread_mutex_lock(&s->lock);
-	c->deadline_ns = from_now_ns ? clock_ns(CLOCK_MONOTONIC) + from_now_ns : 0;
+	c->since_ns = clock_ns(CLOCK_MONOTONIC);
+	c->deadline_ns = from_now_ns ? c->since_ns + from_now_ns : 0;
 	pthread_mutex_unlock(&s->lock);
 }
 
+/* Which of the two gives way first, or nullptr. `first` is the earlier connection, and may be nullptr. */
+static struct http_connection *weaker_of(struct http_connection *first, struct http_connection *c,
+					 uint64_t now_ns)
+{
+	if (!c->is_trusted)
+		return first && !first->is_trusted ? first : c;
+	if (!c->deadline_ns || c->since_ns + GRACE_NS > now_ns)
+		return first;
+	return first && (!first->is_trusted || first->since_ns <= c->since_ns) ? first : c;
+}
+
 /* NULL: there is no room. At a limit, the oldest TCP connection that has shown no credentials gives way, so that strangers cannot keep
- * a valid caller out, even behind the same proxy. With the lock. */
+ * a valid caller out, even behind the same proxy. Otherwise the one does whose client has kept it waiting longest. With the lock. */
 static struct http_connection *connection_new(struct http_daemon *d, int fd, uint64_t peer)
 {
+	const uint64_t now_ns = clock_ns(CLOCK_MONOTONIC);
 	struct http_connection *c, *oldest = NULL, *oldest_of_peer = NULL;
 	unsigned of_peer = 0;
 	list_for_each (c, &d->server->connections, link) {
-		if (c->daemon != d || c->is_dropped || !d->is_remote)
+		if (c->daemon != d || c->is_dropped)
 			continue;
-		of_peer += c->peer == peer;
-		if (!c->is_trusted && !oldest)
-			oldest = c;
-		if (!c->is_trusted && !oldest_of_peer && c->peer == peer)
-			oldest_of_peer = c;
+		oldest = weaker_of(oldest, c, now_ns);
+		if (d->is_remote && c->peer == peer) {
+			of_peer++;
+			oldest_of_peer = weaker_of(oldest_of_peer, c, now_ns);
+		}
 	}
 	if (of_peer == CONNECTIONS_PER_PEER || d->connection_count - d->dropped_count == CONNECTIONS_MAX) {
 		c = of_peer == CONNECTIONS_PER_PEER ? oldest_of_peer : oldest;
@@ -251,8 +266,12 @@ static struct http_connection *connection_new(struct http_daemon *d, int fd, uin
 		shutdown(c->fd, SHUT_RDWR);
 	}
 	c = mem_zalloc(sizeof(*c));
-	*c = (struct http_connection){
-		.daemon = d, .fd = fd, .peer = peer, .deadline_ns = clock_ns(CLOCK_MONOTONIC) + READ_MAX_NS};
+	*c = (struct http_connection){.daemon = d,
+				      .fd = fd,
+				      .peer = peer,
+				      .deadline_ns = now_ns + READ_MAX_NS,
+				      .since_ns = now_ns,
+				      .is_trusted = !d->is_remote};
 	list_add_tail(&d->server->connections, &c->link);
 	d->connection_count++;
 	return c;

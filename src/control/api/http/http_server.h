@@ -11,7 +11,7 @@
  *   who asks          on the unix socket whoever may open it, as an administrator. Over TCP who shows a token (tokens.h) or a certificate (http_tls.h);
  *                     all others are refused by the server thread, whatever they ask for, and the reactor never hears of them
  *   the console       its files are served over TCP alone, to anybody. On the unix socket a browser would be an administrator without a login
- *   limits            256 connections a server thread (the next is closed at once), 64 of one address; 30 s of silence on one; 20 s for a whole
+ *   limits            256 connections a server thread (one that keeps us waiting gives way, or else the next is closed), 64 of one address; 30 s of silence on one; 20 s for a whole
  *                     request; bodies as in api.h, and 64 MiB of them at once
  *   who yields        these threads run with a lower priority than the reactor
  *   errors            OXE_BUSY: another process listens there

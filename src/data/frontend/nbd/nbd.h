@@ -25,7 +25,7 @@
  *     payload bytes           connection_bytes_max a connection, buffer_budget_bytes in all, and no connection more than it
  *                             leaves for all others, nor an export more than three times that; the same
  *     a message in halves     stall_timeout_ns and a minute a MiB for the rest of it, then dropped; the same for replies
- *                             nobody reads, four times as patient
+ *                             nobody reads, four times as patient; but only 3 s without a byte while another client waits for memory
  *     connections             connections_max; then closed as soon as accepted
  */
 #ifndef OXBOW_DATA_FRONTEND_NBD_NBD_H

@@ -67,7 +67,7 @@ struct nbd_linger {
 struct nbd_conn {
 	struct nbd_server *server;
 	struct shard *shard; /* of its volume's reactor; NULL before transmission */
-	struct list link_in_server;
+	struct list link_in_server, link_in_shard;
 	struct listener_guest guest; /* until it has an export */
 	struct link link;
 	bool tls_required, is_unix;
@@ -98,6 +98,9 @@ struct nbd_conn {
 	struct list replies, free_requests;
 	bool is_sending, is_broken; /* broken: nothing can be sent any more */
 	struct nbd_linger linger;
+	uint64_t stuck_look_ns; /* from when it looks for stuck connections again, if it waits for memory */
+	uint64_t seen_steps,
+		seen_ns; /* rt_conn_steps at such a look by any connection, and when that was first seen */
 	struct rt_group requests; /* request and sender fibers */
 };
 

@@ -724,6 +724,55 @@ WITH_OPTIONS(payload_memory_is_bounded_and_shared, .buffer_budget_bytes = 64 * M
 	}
 }
 
+/* Half of them take no replies, and half stop in the middle of a write. */
+WITH_OPTIONS(stuck_clients_give_way_to_one_that_waits_for_memory, .buffer_budget_bytes = 64 * MiB)
+{
+	struct client stuck[8], healthy = attached(FORM_SIMPLE), idle = attached(FORM_SIMPLE);
+	for (size_t i = 0; i < ARRAY_COUNT(stuck); i++) {
+		stuck[i] = attached(FORM_SIMPLE);
+		for (int k = 0; k < (i % 2 ? 1 : 32); k++)
+			client_request(&stuck[i], 0, i % 2 ? NBD_CMD_WRITE : NBD_CMD_READ, 1, 0, 4 * MiB,
+				       nullptr, 0);
+		fiber_sleep(NS_PER_S / 10);
+	}
+	const uint64_t began_ns = rt_now_ns(frame.rt);
+	struct reply r;
+	client_request(&healthy, 0, NBD_CMD_READ, 1, 0, 4 * MiB, nullptr, 0);
+	client_reply(&healthy, &r, 4 * MiB);
+	free(r.data);
+	CHECK(r.error == 0 && rt_now_ns(frame.rt) - began_ns < 10 * NS_PER_S);
+	CHECK_EQ(client_call(&idle, 0, NBD_CMD_FLUSH, 0, 0), 0);
+	for (size_t i = 0; i < ARRAY_COUNT(stuck); i++)
+		client_close(&stuck[i]);
+	client_disconnect(&healthy);
+	client_disconnect(&idle);
+}
+
+static void slowly_read(void *client)
+{
+	uint8_t *piece = mem_alloc(64 * KiB);
+	for (int k = 0; k < 4; k++)
+		client_request(client, 0, NBD_CMD_READ, 1, 0, 4 * MiB, nullptr, 0);
+	for (size_t left = 4 * (4 * MiB + sizeof(struct nbd_simple_reply_wire)), got; left; left -= got) {
+		CHECK_OK(rt_recv(((struct client *)client)->conn, piece, u64_min(left, 64 * KiB), &got));
+		CHECK(got > 0);
+		fiber_sleep(NS_PER_S / 2);
+	}
+	free(piece);
+	client_disconnect(client);
+}
+
+WITH_OPTIONS(slow_clients_do_not_give_way, .buffer_budget_bytes = 64 * MiB)
+{
+	struct client slow[8];
+	for (size_t i = 0; i < ARRAY_COUNT(slow); i++) {
+		slow[i] = attached(FORM_SIMPLE);
+		fiber_spawn(frame.rt, "slow", slowly_read, &slow[i]);
+	}
+	fiber_sleep(3600 * NS_PER_S);
+	CHECK_EQ(dropped(), 0);
+}
+
 WITH_SERVER(disconnect_waits_for_what_was_asked_before)
 {
 	struct reply r;

@@ -17,6 +17,8 @@
 #define HOLE_MIN	 ((uint64_t)(32 * KiB)) /* holes worth a chunk */
 #define HOLE_EXTENTS	 16
 #define PIECE_BYTES	 (4 * MiB) /* of a payload beyond nbd_buffer_max() */
+#define STUCK_NS	 (3 * NS_PER_S)
+#define STUCK_LOOK_NS	 (NS_PER_S / 2)
 
 /* ---- reads with holes in them ------------------------------------------------------------------------------------------ */
 
@@ -242,10 +244,33 @@ static bool has_capacity(const struct nbd_conn *c)
 	return c->in_flight == 0 || c->shard->counts.requests_running + c->in_flight < c->shard->requests_max;
 }
 
+/* A client that holds memory and moves no byte gives way to one that waits for it. A slow one stays, and so does any while there is enough. */
+static void stuck_drop(struct shard *shard, uint64_t now_ns)
+{
+	struct nbd_conn *c;
+	list_for_each (c, &shard->connections, link_in_shard) {
+		const uint64_t steps = rt_conn_steps(c->link.conn);
+		if (steps != c->seen_steps) {
+			c->seen_steps = steps;
+			c->seen_ns = now_ns;
+		} else if (c->in_flight_bytes && !c->is_broken && link_awaits_peer(&c->link) &&
+			   now_ns >= c->seen_ns + STUCK_NS) {
+			nbd_drop(c, "the client is stuck, and others wait for its memory");
+			nbd_conn_break(c);
+		}
+	}
+}
+
 static void wait_delayed(struct nbd_conn *c, struct waitq *q, enum delay_limit limit)
 {
+	const uint64_t now_ns = rt_now_ns(c->shard->rt);
+	/* One whose own replies wait may be of the same stopped program as the others. */
+	if (!c->is_sending && now_ns >= c->stuck_look_ns) {
+		c->stuck_look_ns = now_ns + STUCK_LOOK_NS;
+		stuck_drop(c->shard, now_ns);
+	}
 	delay_begin(&c->delays[limit], rt_now_ns(c->server->rt));
-	waitq_wait(q);
+	waitq_wait_until(q, now_ns + STUCK_LOOK_NS);
 	delay_end(&c->delays[limit], rt_now_ns(c->server->rt));
 }
 
@@ -432,6 +457,7 @@ void nbd_transmission(struct nbd_conn *c)
 {
 	bool after_large = false, is_disconnect = false;
 	link_resize(&c->link, RECEIVE_BYTES);
+	list_add_tail(&c->shard->connections, &c->link_in_shard);
 	int err = 0;
 	while (err == 0 && !is_disconnect && !c->is_broken)
 		err = receive_request(c, &after_large, &is_disconnect);
@@ -443,4 +469,5 @@ void nbd_transmission(struct nbd_conn *c)
 	c->has_said_goodbye = is_disconnect;
 	engine_abandon(c->engine);
 	group_wait(&c->requests);
+	list_del(&c->link_in_shard);
 }
