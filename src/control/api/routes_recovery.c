@@ -254,11 +254,13 @@ static size_t promotions_add(struct recovery *r, const struct promotion_request 
 	for (const struct promotion_row *p = planned; p < planned + count; p++) {
 		struct js *row = document_element(r->rows, "id",
 						  uuid_format(&p->volume_id, (char[UUID_TEXT_LEN + 1]){}));
+		const bool had_job = p->shown && !js_get(row, "plan");
 		if (p->shown) {
 			js_set_also(p->shown, "name", js_get(row, "name"));
 			js_set_also(row, "plan", p->shown);
 		}
-		if (p->error)
+		/* The request that this one repeats may have changed the target under the plan. */
+		if (p->error && (*request->at || !had_job || !promotion_is_decided(restores, &p->volume_id)))
 			row_refuse(row, p->error, &p->why);
 		if (p->is_source_deleted &&
 		    !r->call->refs) /* the follower knows only the standbys that have a job */

@@ -340,6 +340,16 @@ static bool is_undecided(const struct job *job)
 	return standby_stage(job->checkpoint) < STAGE_TAKING_OVER;
 }
 
+bool promotion_is_decided(struct restores *r, const struct uuid *volume_id)
+{
+	struct job job;
+	node_facts_catch_up(r->node);
+	const bool is_decided = restore_job_find(r, volume_id, &job) &&
+				js_is_object(js_get(job.spec, "promotion")) && !is_undecided(&job);
+	job_clear(&job);
+	return is_decided;
+}
+
 int promotion_begin(struct restores *r, const struct promotion_row *row, struct job *out,
 		    struct node_why *why)
 {

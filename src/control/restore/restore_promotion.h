@@ -33,6 +33,8 @@ void promotions_plan(struct restores *r, const struct promotion_request *request
 /* Stores a row in that job, or gives the job of a promotion that it repeats. Else the row's error. */
 OX_CHECKED int promotion_begin(struct restores *r, const struct promotion_row *row, struct job *out,
 			       struct node_why *why);
+/* Its last job has taken it over, or can no longer do anything else. */
+bool promotion_is_decided(struct restores *r, const struct uuid *volume_id);
 /* These two do not suspend. */
 bool promotion_has_job(struct restores *r, const struct uuid *volume_id);
 /* Refuses a volume that is neither a standby nor to be taken back, unless the request repeats its last promotion. Its primary knows the last two. */
