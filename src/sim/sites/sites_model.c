@@ -216,7 +216,10 @@ void instant_check(const struct claim *claim)
 	struct tenure last = {};
 	for (const struct copy *c = v->copies; c < v->copies + 2; c++)
 		for (const struct tenure *t = c->tenures; t < c->tenures + c->tenure_count; t++) {
-			if (t->state == claim->state && tenure_has(t, c->site, claim->wall_ns))
+			/* A promotion dates that state by its own clock, before any client has seen it there. */
+			if (t->state == claim->state && (tenure_has(t, c->site, claim->wall_ns) ||
+							 (copy_other(c)->changing_since_ns &&
+							  tenure_has(t, c->site->other, claim->wall_ns))))
 				return;
 			last = t->state == claim->state ? *t : last;
 		}
