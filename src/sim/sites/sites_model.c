@@ -250,6 +250,21 @@ static bool are_apart(const struct claim *a, const struct claim *b)
 	return are_of_group;
 }
 
+bool model_took_over_from(const struct claim *a, const struct claim *b, uint64_t at_wall_ns)
+{
+	for (const struct copy *x = a->volume->copies; x < a->volume->copies + 2; x++) {
+		const struct copy *y = copy_at(b->volume, x->site);
+		bool has_a = false, has_b = false;
+		for (const struct tenure *t = x->tenures; t < x->tenures + x->tenure_count; t++)
+			has_a |= t->state == a->state && tenure_has(t, x->site, at_wall_ns);
+		for (const struct tenure *t = y->tenures; t < y->tenures + y->tenure_count; t++)
+			has_b |= tenure_has(t, y->site, at_wall_ns);
+		if (has_a && !has_b && net.met & FORCED)
+			return true;
+	}
+	return false;
+}
+
 void one_instant_check(const struct claim *claims, size_t count)
 {
 	for (const struct claim *a = claims; a < claims + count; a++)

@@ -181,7 +181,7 @@ static bool is_lossless(const struct copy *c, uint32_t own_state, uint32_t own_i
 		  c->entered == other->entered)));
 }
 
-static void report_check(struct part *p, const struct js *job, uint64_t begun_ns)
+static void report_check(struct part *p, const struct js *job, uint64_t begun_ns, bool has_all)
 {
 	const struct js *result = js_get(job, "result");
 	struct copy *c = p->copy;
@@ -191,7 +191,7 @@ static void report_check(struct part *p, const struct js *job, uint64_t begun_ns
 	    !js_time(js_get(result, "backup_created"), &p->claim.wall_ns))
 		breach("undated", "the promotion of %s does not say of when its data is", v->label);
 	p->outcome.wall_ns = p->claim.wall_ns;
-	if (p->claim.wall_ns < p->how.oldest_wall_ns && !p->outcome.has_lost_nothing)
+	if (p->claim.wall_ns < p->how.oldest_wall_ns && !p->outcome.has_lost_nothing && !has_all)
 		breach("loss", "the promotion of %s gives data that is %.3f s older than was accepted",
 		       v->label, (double)(p->how.oldest_wall_ns - p->claim.wall_ns) / NS_PER_S);
 	instant_check(&p->claim);
@@ -304,7 +304,7 @@ static void promote_main(void *part)
 			       has_lost_nothing ? "and says that nothing was lost"
 						: "although no loss was accepted");
 		if (before == CLOSED)
-			report_check(p, a.json, begun_ns);
+			report_check(p, a.json, begun_ns, is_lossless(c, own_state, own_in_doubt, begun_ns));
 		if (p->how.accepts_loss && !has_lost_nothing && c->let_go_until_ns > begun_ns)
 			model_release(own_state);
 		if (js_text(js_get(result, "not_announced")) && c->let_go_until_ns > begun_ns) {

@@ -87,7 +87,12 @@ void order_restore(struct order *o)
 			     at_wall_ns + 10 * NS_PER_S < true_wall_ns(now_ns());
 	for (size_t i = 0; i < o->count; i++)
 		count += restore_try(o->site, o->volumes[i], at_wall_ns, &claims[count], (char[300]){});
-	if (is_past)
+	/* Once a forced promotion has split the group, each site's volumes are as they were at that time. */
+	bool is_split = false;
+	for (const struct claim *a = claims; a < claims + count; a++)
+		for (const struct claim *b = claims; b < claims + count; b++)
+			is_split |= model_took_over_from(a, b, at_wall_ns);
+	if (is_past && !is_split)
 		one_instant_check(claims, count);
 }
 
