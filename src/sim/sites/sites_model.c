@@ -250,19 +250,19 @@ static bool are_apart(const struct claim *a, const struct claim *b)
 	return are_of_group;
 }
 
-bool model_took_over_from(const struct claim *a, const struct claim *b, uint64_t at_wall_ns)
+static bool site_had(const struct site *site, const struct claim *claim)
 {
-	for (const struct copy *x = a->volume->copies; x < a->volume->copies + 2; x++) {
-		const struct copy *y = copy_at(b->volume, x->site);
-		bool has_a = false, has_b = false;
-		for (const struct tenure *t = x->tenures; t < x->tenures + x->tenure_count; t++)
-			has_a |= t->state == a->state && tenure_has(t, x->site, at_wall_ns);
-		for (const struct tenure *t = y->tenures; t < y->tenures + y->tenure_count; t++)
-			has_b |= tenure_has(t, y->site, at_wall_ns);
-		if (has_a && !has_b && net.met & FORCED)
+	const struct copy *c = copy_at(claim->volume, site);
+	for (const struct tenure *t = c->tenures; t < c->tenures + c->tenure_count; t++)
+		if (t->state == claim->state && tenure_has(t, site, claim->wall_ns))
 			return true;
-	}
 	return false;
+}
+
+bool model_were_at_two_sites(const struct claim *a, const struct claim *b)
+{
+	const struct site *first = net.sites, *second = first->other;
+	return site_had(first, a) && !site_had(second, a) && site_had(second, b) && !site_had(first, b);
 }
 
 void one_instant_check(const struct claim *claims, size_t count)

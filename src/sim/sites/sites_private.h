@@ -188,8 +188,8 @@ void later_check(const struct claim *claim, uint64_t at_wall_ns);
 void instant_check(const struct claim *claim);
 /* For claims that were made for one instant. */
 void one_instant_check(const struct claim *claims, size_t count);
-/* At that time, a's state was at a site that had never served b's volume. */
-bool model_took_over_from(const struct claim *a, const struct claim *b, uint64_t at_wall_ns);
+/* At the times that they report, only the first site had a's state, and only the second b's. */
+bool model_were_at_two_sites(const struct claim *a, const struct claim *b);
 void kept_check(const struct volume *v);
 
 /* ---- sites_clients.c ---- */

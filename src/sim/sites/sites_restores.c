@@ -91,7 +91,7 @@ void order_restore(struct order *o)
 	bool is_split = false;
 	for (const struct claim *a = claims; a < claims + count; a++)
 		for (const struct claim *b = claims; b < claims + count; b++)
-			is_split |= model_took_over_from(a, b, at_wall_ns);
+			is_split |= model_were_at_two_sites(a, b);
 	if (is_past && !is_split)
 		one_instant_check(claims, count);
 }
