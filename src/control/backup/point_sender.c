@@ -578,7 +578,6 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 				  .to_id = t->to->at.content_id,
 				  .wall_ms = wall_ms,
 				  .size_bytes = t->to->size_bytes,
-
 				  .clock_step_ms = clock_step_ms(t, wall_ms, &is_guess)};
 	struct repo_control control = {0};
 	struct backup_list list = {0};

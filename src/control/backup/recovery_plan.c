@@ -399,9 +399,11 @@ void recovery_plan(const struct recovery_request *request, const struct recovery
 		row->first = p.members[i].first;
 		row->has_left = p.members[i].has_left && recovery_run_newest(v)->group_size > 1;
 		assert(row->refusal || row->content);
+		/* A preview may have shown a backup's data as a point, whose time is rounded up. */
 		if (!row->refusal && request->verb == RECOVERY_PROMOTE && !row->content->is_handed_over &&
 		    (!request->accepts_loss ||
-		     u64_max(recovery_content_ms(row->content), row->content->until_ms) < request->oldest_ms))
+		     u64_max(recovery_content_ms(row->content) + !row->content->point_ms,
+			     row->content->until_ms) < request->oldest_ms))
 			row->refusal = RECOVERY_LOSS_NOT_ACCEPTED;
 	}
 	free(p.runs);

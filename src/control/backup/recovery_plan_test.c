@@ -216,6 +216,9 @@ TEST(a_loss_must_be_accepted_and_may_have_a_limit)
 	volume("h30^"), volume("h20^");
 	CHECK(gives((struct recovery_request){RECOVERY_PROMOTE, .accepts_loss = true, .oldest_ms = 30000},
 		    "h30 LossNotAccepted"));
+	volume("h30"), volume("p30");
+	CHECK(gives((struct recovery_request){RECOVERY_PROMOTE, .accepts_loss = true, .oldest_ms = 30001},
+		    "h30 LossNotAccepted"));
 	volume("");
 	CHECK(gives(promote, "NoBackup"));
 }

@@ -191,7 +191,7 @@ static void report_check(struct part *p, const struct js *job, uint64_t begun_ns
 	    !js_time(js_get(result, "backup_created"), &p->claim.wall_ns))
 		breach("undated", "the promotion of %s does not say of when its data is", v->label);
 	p->outcome.wall_ns = p->claim.wall_ns;
-	if (p->claim.wall_ns < p->how.oldest_wall_ns && !p->outcome.has_lost_nothing && !has_all)
+	if (p->claim.wall_ns + NS_PER_MS < p->how.oldest_wall_ns && !p->outcome.has_lost_nothing && !has_all)
 		breach("loss", "the promotion of %s gives data that is %.3f s older than was accepted",
 		       v->label, (double)(p->how.oldest_wall_ns - p->claim.wall_ns) / NS_PER_S);
 	instant_check(&p->claim);

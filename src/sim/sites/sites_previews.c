@@ -71,7 +71,7 @@ void preview_check(const struct preview *p, const struct order *o, const struct 
 		if (!got->wall_ns)
 			continue;
 		if (p->is_still ? got->wall_ns != shown->wall_ns
-				: got->wall_ns < shown->wall_ns && !(net.met & WRONG_CLOCK))
+				: got->wall_ns + NS_PER_MS < shown->wall_ns && !(net.met & WRONG_CLOCK))
 			breach("preview", "%s gets data that is %+.3f s from that of the dry run", label,
 			       (double)(int64_t)(got->wall_ns - shown->wall_ns) / NS_PER_S);
 		if (shown->has_lost_nothing != got->has_lost_nothing)

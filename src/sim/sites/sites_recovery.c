@@ -348,6 +348,10 @@ static const char *difference_find(const struct site *active, char why[static 40
 		const bool is_there = ask(active->other, &there, "GET /v1/schedules/%s", subject);
 		if (!is_here && (!is_there || (!s && net.also.may_be_lost && net.also.site != active)))
 			continue;
+		/* A schedule that was lost with the metastore is not deleted at the other site. */
+		if (!s && !is_here && net.also.site == active && !net.also.was_deleted &&
+		    net.met & RESTORED_METASTORE)
+			continue;
 		/* A deletion does not reach a site that has taken over without knowing of it: there the schedule is at work. */
 		if (!s && !is_there && net.also.was_deleted && net.also.site != active &&
 		    net.met & (FORCED | RESTORED_METASTORE))
