@@ -113,10 +113,11 @@ int backup_restore_post(struct call *c)
 	restored_settings_warn(c, &job);
 	restored_volume_warn(c, &job.volume_id);
 	if (history_is_rehearsal(c->api->node, &job.volume_id))
-		result_warn(c,
-			    "%s is a copy of a volume that has a standby here, so until the promotion only "
-			    "schedules that name it cover it",
-			    volume.spec.name);
+		result_warn(
+			c,
+			"%s is restored from a volume that has a standby here, so until the promotion only "
+			"schedules that name it cover it",
+			volume.spec.name);
 	if (!is_standby)
 		restored_schedules_join(c, &job);
 	job_clear(&job);

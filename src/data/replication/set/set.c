@@ -280,6 +280,7 @@ bool mirror_is_incomplete(const struct mirror *m)
 
 const struct uuid *mirror_engine_id(const struct mirror *m)
 {
+	RT_CLAIM(m->rt);
 	return &m->options.engine_id;
 }
 
