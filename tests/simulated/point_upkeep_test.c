@@ -937,7 +937,7 @@ WATCHED(a_run_of_a_group_is_of_one_instant_although_a_members_clock_is_minutes_a
 	const struct js *all = js_get(scenario.json, "backups");
 	for (size_t i = 0; i < js_length(all); i++)
 		for (size_t k = 0; k < i; k++) {
-			uint64_t own_ns, its_ns;
+			uint64_t own_ns = 0, its_ns = 0;
 			if (!js_equal(js_get(js_at(all, i), "name"), js_get(js_at(all, k), "name")))
 				continue;
 			EXPECT(js_time(js_get(js_at(all, i), "created"), &own_ns) &&
