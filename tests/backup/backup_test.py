@@ -383,7 +383,11 @@ def one_cluster_writes_to_a_server_without_conditional_put_and_another_reads_unt
         refused(second, "--take-over", "backup", "create", "logs", "one")
         refused(second, "--take-over", "target", "update", "t", "--read-write")
         second.oxbow("backup", "verify")
-        expect(s3().keys(url) == before and not any("/staged/" in key for key in before), "the reader wrote, or a staged record was left")
+        # The owner stores its inventory a while after a change. Those are named after their clusters.
+        changed, after = set(s3().keys(url)) ^ set(before), s3().keys(url)
+        expect(all("/sites/" in f"/{key}" for key in changed) and len({key.split(".")[0] for key in after if "/sites/" in f"/{key}"}) <= 1,
+               f"the reader wrote: {changed}")
+        expect(not any("/staged/" in key for key in before), "a staged record was left")
 
         second.oxbow("target", "update", "t", "--take-over")
         theirs.back_up("one")

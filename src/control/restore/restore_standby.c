@@ -522,6 +522,15 @@ static bool has_damage(const struct standby *s, const struct scrub_result *scrub
 	return err == OXE_IO || err == OXE_CORRUPT;
 }
 
+bool standby_is_damaged(const struct standby *s)
+{
+	struct scrub_record scrub;
+	scrub_record_load(s->io.node, &s->io.id, &scrub);
+	/* The last scrub may have run before the repair, or beside it. */
+	return (scrub.last.unreadable_bytes || scrub.has_lost_blocks) &&
+	       (!s->was_repaired || has_damage(s, &scrub.last));
+}
+
 /* Compares the whole volume with the applied backup, because a scrub lists only its first findings. The head equals that backup throughout. */
 static int backup_reapply(struct standby *s, const struct backup_info *applied, struct node_why *why)
 {
@@ -563,7 +572,7 @@ static void damage_repair(struct standby *s, const struct backup_list *list)
 			 F_STR("volume_name", s->io.name), F_ERR(err));
 		return;
 	}
-	s->repaired_scrub_ms = scrub.finished_ms;
+	s->was_repaired = true;
 	standby_snapshots_delete(s);
 	LOG_INFO("standby.repaired", "the standby fetched its damaged blocks again",
 		 F_UUID("volume", &s->io.id), F_STR("volume_name", s->io.name));

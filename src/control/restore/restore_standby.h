@@ -28,7 +28,7 @@ struct standby {
 	uint32_t held_back_count;  /* listings in a row of which its group let it apply only part */
 	uint32_t term_sources[16]; /* term.source of the latest terms in its listings */
 	uint64_t repair_due_ns;
-	uint64_t repaired_scrub_ms; /* the end of the scrub whose findings were repaired */
+	bool was_repaired; /* it has fetched damaged blocks again */
 
 	struct point_position at;	/* of `applied` in a chain; wall_ms 0: it follows none */
 	struct standby_snapshot passed; /* while `applied` is a point: the last backup before it */
@@ -52,6 +52,8 @@ void standby_skew_note(struct standby *s, uint64_t wall_ms, int64_t skew_ms);
 /* By how much this node's clock is behind the one that noted that status, as the target's clock shows. */
 int64_t standby_clock_loss_ms(struct restores *r, const char *target, const struct standby_status *status);
 bool standby_is_to_be_promoted(const struct standby *s);
+/* Some of its blocks cannot be read, says its last scrub. */
+bool standby_is_damaged(const struct standby *s);
 const struct backup_info *standby_backup_in(const struct backup_list *list, const struct uuid *id);
 /* Brings s->status up to date. `applied` is its backup in a listing, and `due` one that it is about to apply; both may be NULL. */
 void standby_status_note(struct standby *s, const struct backup_info *applied, const struct backup_info *due);

@@ -165,10 +165,7 @@ static void outcome_note(struct standby *s, const struct promotion *asked, const
 				 !document_is(js_get(spec, "source_now"), "name", first_name);
 	snprintf(outcome->source_renamed_from, sizeof(outcome->source_renamed_from), "%s",
 		 was_renamed ? first_name : "");
-	struct scrub_record scrub;
-	scrub_record_load(s->io.node, &s->io.id, &scrub);
-	const bool was_repaired = scrub.finished_ms && scrub.finished_ms == s->repaired_scrub_ms;
-	outcome->has_damaged_blocks = !was_repaired && (scrub.last.unreadable_bytes || scrub.has_lost_blocks);
+	outcome->has_damaged_blocks = standby_is_damaged(s);
 }
 
 /* Trying again would not help, unlike after a refusal by the target's server. */
