@@ -79,8 +79,8 @@ bool point_sender_clock_has_stepped(struct backups *b, struct point_sender *s)
 
 /* By how much the clock that dated the next point differs from the position's. A snapshot may have waited since before a step, and a group's
  * has the time of another node. So a clock counts only if by it, that time lies between the position and now.
- * *is_guess: none does, so the point counts as taken now. */
-static int64_t clock_step_ms(const struct step *t, uint64_t wall_ms, bool *is_guess)
+ * Where that leaves a doubt, *oldest_ms is the clock by which the point is oldest. */
+static int64_t clock_step_ms(const struct step *t, uint64_t wall_ms, int64_t *oldest_ms)
 {
 	const struct point_sender *s = t->sender;
 	const int64_t now_ms = steady_ms(t->backups), before_ms = position_clock_ms(s);
@@ -90,15 +90,17 @@ static int64_t clock_step_ms(const struct step *t, uint64_t wall_ms, bool *is_gu
 	const int64_t seen_ms = (int64_t)t->to->taken_ms - own_clock_ms(t->backups);
 	const bool was_seen = t->to != t->from && seen_ms >= s->at_steady_ms && seen_ms <= now_ms;
 	int64_t clock_ms = (int64_t)wall_ms - (was_seen ? seen_ms : now_ms);
-	*is_guess = t->to != t->from && !was_seen;
+	*oldest_ms = INT64_MIN;
 	for (size_t i = ARRAY_COUNT(clocks_ms); i-- > 0;) {
 		const int64_t taken_ms = (int64_t)wall_ms - clocks_ms[i];
 		if (taken_ms >= s->at_steady_ms - POINT_CLOCK_SLACK_MS &&
 		    taken_ms <= now_ms + POINT_CLOCK_SLACK_MS) {
 			clock_ms = clocks_ms[i];
-			*is_guess = false;
+			*oldest_ms = clock_ms > *oldest_ms || t->to == t->from ? clock_ms : *oldest_ms;
 		}
 	}
+	if (*oldest_ms == INT64_MIN)
+		*oldest_ms = was_seen || t->to == t->from ? clock_ms : (int64_t)wall_ms - s->at_steady_ms;
 	return clocks_differ(clock_ms, before_ms) ? clock_ms - before_ms : 0;
 }
 
@@ -573,12 +575,12 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	struct point_sender *s = t->sender;
 	struct objects_why said = {""};
 	const uint64_t now_ns = rt_now_ns(node_rt(t->backups->node));
-	bool is_guess;
+	int64_t clock_ms; /* that dated it. In doubt it is as old as it can be, or a standby's lag would be too small */
 	struct point_step step = {.from_id = s->at.content_id,
 				  .to_id = t->to->at.content_id,
 				  .wall_ms = wall_ms,
 				  .size_bytes = t->to->size_bytes,
-				  .clock_step_ms = clock_step_ms(t, wall_ms, &is_guess)};
+				  .clock_step_ms = clock_step_ms(t, wall_ms, &clock_ms)};
 	struct repo_control control = {0};
 	struct backup_list list = {0};
 	const bool reads_term = t->to != t->from && now_ns + s->every_s * NS_PER_S > s->term_due_ns;
@@ -589,9 +591,6 @@ static int point_send(struct step *t, uint64_t wall_ms, struct node_why *why)
 	recent_list(t, now_ns);
 	step.place = u64_max(
 		wall_ms, u64_max(point_place(&s->at), u64_max(s->used_place, taken_place(t, now_ns))) + 1);
-	/* The clock that dated it. In doubt it is as old as it can be, or a standby's lag would be too small. */
-	const int64_t clock_ms =
-		is_guess ? (int64_t)wall_ms - s->at_steady_ms : position_clock_ms(s) + step.clock_step_ms;
 	const int64_t target_ms = objects_clock_ms(t->target->store);
 	step.skew_ms = !target_ms || !clocks_differ(clock_ms, own_clock_ms(t->backups)) ? own_skew_ms(t)
 		       : clocks_differ(clock_ms, target_ms)				? target_ms - clock_ms
