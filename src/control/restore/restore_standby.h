@@ -28,7 +28,8 @@ struct standby {
 	uint32_t held_back_count;  /* listings in a row of which its group let it apply only part */
 	uint32_t term_sources[16]; /* term.source of the latest terms in its listings */
 	uint64_t repair_due_ns;
-	bool was_repaired; /* it has fetched damaged blocks again */
+	bool has_own_points; /* and not its former group's, whose other members may never get to them */
+	bool was_repaired;   /* it has fetched damaged blocks again */
 
 	struct point_position at;	/* of `applied` in a chain; wall_ms 0: it follows none */
 	struct standby_snapshot passed; /* while `applied` is a point: the last backup before it */

@@ -6,6 +6,7 @@
  */
 #include "control/restore/restore_standby.h"
 
+#include "control/backup/backup_settings.h"
 #include "control/backup/backup_term.h"
 #include "control/backup/point_sender.h"
 
@@ -180,6 +181,7 @@ int standby_points_follow(struct standby *s, struct node_why *why)
 	const size_t listed_count = chain.count;
 	chain.count =
 		standby_group_points_limit(s->restores, job_of(s->run), s->group, s->at.wall_ms, &chain);
+	chain.count = !chain.count && s->has_own_points ? listed_count : chain.count;
 	s->held_back_count = chain.count < listed_count ? s->held_back_count + 1 : 0;
 	if (!err && chain.count) {
 		const struct point *last = &chain.points[chain.count - 1];
@@ -237,6 +239,10 @@ int standby_points_look(struct standby *s, const struct backup_list *list, const
 	*due = NULL;
 	standby_position_find(s, list);
 	s->awaits_chain = false;
+	for (const struct backup_info *b = list->backups; b < list->backups + list->count; b++)
+		if (*b->schedule && !backup_is_of_move(b) &&
+		    backup_point_position(b, &(struct point_position){}))
+			s->has_own_points = !backup_option_get(b, BACKUP_OPTION_GROUP, (char[16]){}, 16);
 	if (latest && backup_is_of_move(latest) &&
 	    latest->created_wall_ns + IDLE_NS > rt_wall_ns(node_rt(s->io.node)))
 		for (size_t i = 0; i < list->count; i++)
