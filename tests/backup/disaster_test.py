@@ -274,6 +274,7 @@ def a_rehearsal_writes_nothing_to_the_target_until_it_is_taken_over():
         db = Disk(real, "db", MIB).scatter(2)
         real.oxbow("schedule", "create", "nightly", *NEVER, "--backup", "t", "--all-volumes")
         real.oxbow("schedule", "run", "nightly", "--wait")
+        real.kill()  # or it would store its inventory at some moment
         before = stored()
         expect(late.oxbow(*add)["awaits_take_over"], "another cluster's target is writable")
         late.oxbow("target", "update", "t", "--timeout", "30s")

@@ -33,7 +33,7 @@ static _Atomic long count;
 static int synced(long call, int fd) {
     const int result = syscall(call, fd);
     struct stat at;
-    if (stat(getenv("KILL_AT"), &at) == 0 && ++count == at.st_size) kill(getpid(), SIGKILL);
+    if (stat(getenv("KILL_AT"), &at) == 0 && at.st_size > 0 && ++count == at.st_size) kill(getpid(), SIGKILL);
     return result;
 }
 int fsync(int fd) { return synced(SYS_fsync, fd); }
