@@ -15,7 +15,7 @@ BELOW = ("base", "rt")
 
 # The folders of a node, bottom up: each may use those before it.
 NODE = ("control/context", "control/record", "control/peer", "control/pool", "control/volume/common", "control/volume/local",
-        "control/volume/mirrored", "control/volume", "control/access", "control/cluster", "control/node")
+        "control/volume/replicated", "control/volume", "control/access", "control/cluster", "control/node")
 UNDER_NODE = BELOW + ("control", "control/health", "control/meta", "control/migrate", "data/store", "data/replica", "data/replication", "data/export", "data/forward", "data/frontend",
                       "data/nvme")
 UNDER_BACKUP = UNDER_NODE + NODE + ("backup", "backup/objects", "control/runner")
@@ -90,7 +90,7 @@ OFFERED_HEADERS = {
     "control/pool": ("pools.h", "successor.h"),
     "control/volume/common": ("volume_ops.h", "volume_status.h"),
     "control/volume/local": ("local.h",),
-    "control/volume/mirrored": ("mirrored.h",),
+    "control/volume/replicated": ("replicated.h",),
     "control/volume": ("volume.h", "volume_io.h", "master_keys.h", "target_secrets.h", "snapshot_cap.h", "volume_space.h", "trash.h",
                        "point_snapshot.h"),
     "control/access": ("access.h",),
@@ -116,6 +116,9 @@ MIGRATIONS = {
 ENGINE = "src/data/replication/"
 ENGINE_PARTS = ("record", "plan", "", "set", "gate", "session", "trust", "request", "marks", "changes", "repair", "rebuild", "resync",
                 "io", "scrub", "stall", "layers", "rollback", "membership", "loop")
+# The same for the layers of a replicated volume's control, where "" is the top one.
+REPLICATED = "src/control/volume/replicated/"
+REPLICATED_LAYERS = ("record", "parts", "keeper", "")
 ENGINE_OFFERS = re.compile(r"record/|plan/|mirror\w*\.h|incomplete\.h|scrub_order\.h")
 FUNCTION = re.compile(r"^(?!static)\w[^\n(;]*\b(\w+)\([^;{]*\)\n\{", re.M)
 COMMENT = re.compile(r"/\*.*?\*/", re.S)
@@ -284,6 +287,14 @@ def part_complaint(path, target):
         return f"{part}/ may not include the later part {other}/"
     return f"{header} is private to its part" if other and os.path.basename(header) in ("private.h", "copier.h") else None
 
+def layer_complaint(path, target):
+    if not (path.startswith(REPLICATED) and target.startswith(REPLICATED)):
+        return None
+    layer, other = (os.path.dirname(name.removeprefix(REPLICATED)) for name in (path, target))
+    if layer not in REPLICATED_LAYERS or other not in REPLICATED_LAYERS[:REPLICATED_LAYERS.index(layer) + 1]:
+        return f"{layer}/ may not include the later layer {other}/"
+    return f"{other}/private.h is private to its layer" if other != layer and target.endswith("/private.h") else None
+
 def upward_calls(root, paths):
     """The public headers declare functions of every part, so includes alone do not show these."""
     code = {}
@@ -323,7 +334,8 @@ def complaint_about(root, path, is_system, header):
     target = resolve(root, path, header)
     if not target:
         return f'"{header}" is no file of the project'
-    return room_complaint(path, target) or migration_complaint(path, target) or fence_complaint(path, target) or part_complaint(path, target)
+    return (room_complaint(path, target) or migration_complaint(path, target) or fence_complaint(path, target) or part_complaint(path, target) or
+            layer_complaint(path, target))
 
 def circles(graph):
     """Each circle once, as a list of nodes."""
@@ -385,8 +397,8 @@ SAMPLES = (
     ({"src/control/node/n.c": '#include "control/js.h"\n', "src/control/js.h": ""}, None),
     ({"src/control/js.h": '#include "control/node/n.h"\n', "src/control/node/n.h": ""}, "may not include control/node/"),
     ({"src/control/pool/p.c": '#include "control/cluster/cluster.h"\n', "src/control/cluster/cluster.h": ""}, "may not include control/cluster/"),
-    ({"src/control/volume/mirrored/m.c": '#include "control/volume/volume.h"\n', "src/control/volume/volume.h": ""},
-     "control/volume/mirrored/ may not include control/volume/"),
+    ({"src/control/volume/replicated/m.c": '#include "control/volume/volume.h"\n', "src/control/volume/volume.h": ""},
+     "control/volume/replicated/ may not include control/volume/"),
     ({"src/control/access/a.c": '#include "control/pool/keeper.h"\n', "src/control/pool/keeper.h": ""}, "offers only pools.h"),
     ({"src/control/api/a.c": '#include "control/context/node_impl.h"\n', "src/control/context/node_impl.h": ""}, "node_impl.h is for"),
     ({"src/daemon/d.c": '#include <unistd.h>\n#include "data/replication/m.h"\n', "src/data/replication/m.h": ""}, "daemon/ may not include data/replication/"),
@@ -414,6 +426,8 @@ SAMPLES = (
     ({ENGINE + "io/i.c": '#include "data/replication/marks/private.h"\n', ENGINE + "marks/private.h": ""}, "private to its part"),
     ({"src/data/export/e.c": '#include "data/replication/core.h"\n', ENGINE + "core.h": ""}, "private to the replication engine"),
     ({ENGINE + "set/s.c": "void f(void)\n{\n\tmirror_flush();\n}\n", ENGINE + "io/i.c": "int mirror_flush(void)\n{\n}\n"}, "calls mirror_flush of the later part io/"),
+    ({REPLICATED + "parts/p.c": '#include "../keeper/keeper.h"\n', REPLICATED + "keeper/keeper.h": ""}, "parts/ may not include the later layer keeper/"),
+    ({REPLICATED + "show.c": '#include "keeper/private.h"\n', REPLICATED + "keeper/private.h": ""}, "private to its layer"),
     ({"src/stray/a.c": '#include "base/b.h"\n', "src/base/b.h": ""}, "in no room"),
     ({"src/base/a.c": '#include "base/gone.h"\n'}, "no file of the project"),
     ({"src/base/a.c": '#include "base/test.h"\n', "src/base/test.h": ""}, "for tests only"),

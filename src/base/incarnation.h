@@ -3,7 +3,7 @@
  *
  * Callers choose the ids of volumes, snapshots, backups and jobs, so that they can repeat a request, and may use an id again after a deletion.
  * Whatever outlasts a request therefore names an object by its id and its stored time of creation. Times are compared only for equality,
- * so no two clocks need to agree, except where a replica meets a restored metastore and nothing else says which is later (mirrored_key.c).
+ * so no two clocks need to agree, except where a replica meets a restored metastore and nothing else says which is later (replicated/parts/data_key.h).
  */
 #ifndef OXBOW_BASE_INCARNATION_H
 #define OXBOW_BASE_INCARNATION_H

@@ -16,7 +16,7 @@ import harness  # noqa: E402
 from frontends import nvme_wire  # noqa: E402
 from harness import expect  # noqa: E402
 
-STARTS_MAX = 64  # of mirrored_start.c
+STARTS_MAX = 64  # of replicated/parts/start_line.h
 
 
 def volumes_make(node, count, copies):

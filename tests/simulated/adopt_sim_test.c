@@ -1,5 +1,5 @@
 /*
- * adopt_sim_test.c: a volume of one pool becomes a mirrored one (control/node/mirrored_adopt.c), on simulated machines. It is a clone, with a snapshot,
+ * adopt_sim_test.c: a volume of one pool becomes a mirrored one (replicated/keeper/adoption.c), on simulated machines. It is a clone, with a snapshot,
  * limits, a list of hosts and a reservation, and clients write and read it all the while. In the end it is in other pools alone, and has all of that.
  *
  * OXBOW_SEED=N runs one seed of the kills.
@@ -222,7 +222,7 @@ static uint32_t kills[4];
 static void kill_count(void)
 {
 	const struct fact_volume *f = facts_volume(&w.machines[1].node->meta->facts, &spec.id);
-	const struct mirrored *v = mirrored_find(home->node, &spec.id);
+	const struct replicated *v = replicated_find(home->node, &spec.id);
 	kills[!f ? 0 : f->state == FACT_LIVE ? 3 : v && v->mirror ? 2 : 1]++;
 }
 

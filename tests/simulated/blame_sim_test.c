@@ -6,7 +6,7 @@
 #include "control/peer/reach.h"
 #include "control/record/document.h"
 #include "control/record/host_paths.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "data/frontend/nvmf/nvmf.h"
 #include "data/replica/replica_copy.h"
 #include "doubles/nodes_double.h"

@@ -2,7 +2,7 @@
 #include "base/test.h"
 #include "control/context/node_impl.h"
 #include "control/peer/reach.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "data/export/engine_waits.h"
 #include "data/nvme/host/nvme_host.h"
 #include "data/store/page_format.h"
@@ -416,7 +416,7 @@ static void held_up_adoption_main(void *)
 	writer_start(a, 100 * NS_PER_MS);
 	struct world_call *add =
 		world_call_begin(a, "PATCH", "/v1/volumes/v/wish", "{\"replicas\":3,\"min_in_sync\":2}");
-	while (!mirrored_find(a->node, &id) || !mirrored_find(a->node, &id)->mirror)
+	while (!replicated_find(a->node, &id) || !replicated_find(a->node, &id)->mirror)
 		fiber_sleep(10 * NS_PER_US);
 	a->is_cut_from_metastore = true;
 	machine_faults_set(a);

@@ -8,7 +8,7 @@
 #include "control/context/node_impl.h"
 #include "control/peer/reach.h"
 #include "control/record/document.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "data/export/engine_internal.h"
 #include "doubles/nodes_double.h"
 
@@ -101,7 +101,7 @@ static void order(int kind, const char *pools)
 static struct mirror_status status_on(const struct machine *m)
 {
 	struct mirror_status s = {0};
-	const struct mirrored *v = m->rt ? mirrored_find(m->node, &spec.id) : NULL;
+	const struct replicated *v = m->rt ? replicated_find(m->node, &spec.id) : NULL;
 	if (v && v->mirror)
 		mirror_status(v->mirror, &s);
 	return s;
@@ -932,7 +932,7 @@ static void replacement_fails_story(void)
 		 200);
 	log_sink_set(replacement_cut_at_removal, &was_cut, LOG_LEVEL_INFO);
 	AWAIT(SETTLE_NS, was_cut);
-	AWAIT(SETTLE_NS, !mirrored_find(a->node, &spec.id)->is_on_errand);
+	AWAIT(SETTLE_NS, !errands_status(replicated_find(a->node, &spec.id)).is_under_way);
 	CHECK_EQ(io_within(PROGRESS_NS, 2), 2);
 	CHECK_EQ(in_sync_on(a), 2);
 	CHECK(has_replica(b));
@@ -1154,7 +1154,7 @@ static void unanswered_call_story(void)
 	CHECK_EQ(io_on(a, 2, now_ns() + POLL_NS), NO_ANSWER);
 	uint64_t began_ns = now_ns();
 	move("{\"node\":\"c\"}");
-	AWAIT(SETTLE_NS, !mirrored_find(a->node, &spec.id) || !mirrored_find(a->node, &spec.id)->mirror);
+	AWAIT(SETTLE_NS, !replicated_find(a->node, &spec.id) || !replicated_find(a->node, &spec.id)->mirror);
 	CHECK(now_ns() - began_ns < 2 * NS_PER_S);
 }
 
@@ -1176,7 +1176,7 @@ static void hung_close_story(void)
 	AWAIT(SETTLE_NS, in_sync_on(c));
 	a->is_cut_from_metastore = false;
 	machine_faults_set(a);
-	AWAIT(SETTLE_NS, !mirrored_find(a->node, &spec.id));
+	AWAIT(SETTLE_NS, !replicated_find(a->node, &spec.id));
 }
 
 TEST(a_former_primary_does_not_wait_for_its_hung_disk_before_it_can_serve_again)
@@ -1188,7 +1188,7 @@ TEST(a_former_primary_does_not_wait_for_its_hung_disk_before_it_can_serve_again)
 static void engine_stop_main(void *arg)
 {
 	(void)arg;
-	mirror_stop(mirrored_find(a->node, &spec.id)->mirror);
+	mirror_stop(replicated_find(a->node, &spec.id)->mirror);
 }
 
 static void stale_list_story(void)

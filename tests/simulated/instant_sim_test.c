@@ -480,7 +480,7 @@ static struct incomplete marker_now(void)
 	struct machine *m = primary();
 	struct incomplete marker = {.kind = INCOMPLETE_KINDS};
 	struct volume_ref ref;
-	const struct mirrored *v = mirrored_find(m->node, &volume_id);
+	const struct replicated *v = replicated_find(m->node, &volume_id);
 	if (story.is_replicated ? v && v->mirror && mirror_snapshots_are_known(v->mirror)
 				: volume_resolve(m->node, "v", &ref, &why) == 0)
 		(void)engines_incomplete_get(m->engines, &volume_id, &marker);

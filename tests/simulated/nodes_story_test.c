@@ -172,7 +172,7 @@ static void orphan_main(void *arg)
 	*view = (struct view){.volume_id = clone.id, .epoch = 1, .replica_count = origin->count};
 	for (uint32_t i = 0; i < origin->count; i++)
 		view->replicas[i] = (struct view_replica){.pool_id = origin->pools[i], .role = VIEW_MEMBER};
-	CHECK_OK(mirrored_record_create(n, &clone, view, NULL, &why));
+	CHECK_OK(replicated_record_create(n, &clone, view, NULL, &why));
 	free(view);
 	CHECK(!clone_is_gone());
 	waits_for(clone_is_gone);
@@ -234,7 +234,7 @@ static void grown_main(void *arg)
 	(void)arg;
 	waits_for(is_created);
 	/* And there it ended: by a kill, or a metastore that was away. */
-	CHECK_OK(mirror_grow(mirrored_find(n, &spec.id)->mirror, 2 * VOLUME_BYTES));
+	CHECK_OK(mirror_grow(replicated_find(n, &spec.id)->mirror, 2 * VOLUME_BYTES));
 	waits_for(others_know_it_has_grown);
 	w.is_done = true;
 }
@@ -253,7 +253,7 @@ static const struct fact_view *view_at_the_second(void)
 
 static bool the_second_serves(void)
 {
-	const struct mirrored *v = mirrored_find(w.machines[1].node, &spec.id);
+	const struct replicated *v = replicated_find(w.machines[1].node, &spec.id);
 	return v && v->was_served;
 }
 
@@ -528,15 +528,15 @@ TEST(a_copy_that_is_given_up_just_after_its_removal_was_cancelled_is_removed)
 
 TEST(a_damaged_copy_that_may_have_what_no_member_can_read_is_not_given_up_when_it_is_replaced)
 {
-	struct mirrored_errand errand;
+	struct errand errand;
 	const struct fact_volume f = {.wish.replicas = 1, .placed = {facts_double_id(1)}, .placed_count = 1};
 	struct mirror_status s = {
 		.copy_count = 2,
 		.copies = {{.pool_id = f.placed[0], .role = VIEW_MEMBER, .session = MIRROR_OPEN},
 			   {.pool_id = facts_double_id(2), .role = VIEW_ABSENT}}};
-	CHECK(mirrored_errand_find(&f, &s, &errand) && !errand.is_add);
+	CHECK(errand_find(&f, &s, &errand) && !errand.is_add);
 	s.copies[1].is_needed = true;
-	CHECK(!mirrored_errand_find(&f, &s, &errand));
+	CHECK(!errand_find(&f, &s, &errand));
 }
 
 #define NODE  2u
@@ -570,7 +570,7 @@ static void place_main(void *arg)
 	fiber_sleep(NS_PER_S);
 	place_in(POOLS);
 	fiber_sleep(15 * NS_PER_S);
-	uint32_t failures = mirrored_find(n, &spec.id)->errand_failures;
+	uint32_t failures = errands_status(replicated_find(n, &spec.id)).failures;
 	CHECK(failures >= 3 && failures <= 6);
 	place_in(POOLS + 1);
 	fiber_sleep(100 * NS_PER_MS);

@@ -1,6 +1,6 @@
 /* resume_sim_test.c: long work is listed, and goes on from where it was after each kind of interruption. It is judged by what the disks read. */
 #include "base/prng.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "doubles/scenario.h"
 
 #include <stdio.h>

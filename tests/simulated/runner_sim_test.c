@@ -31,7 +31,7 @@ static uint64_t keeper_steps(void)
 {
 	uint64_t steps = 0;
 	machines_for_each (m)
-		steps += m->node->mirrors->steps;
+		steps += keepers_steps(m->node);
 	return steps;
 }
 

@@ -3,7 +3,7 @@
  * volume is then as it was asked, if there is any way to be so.
  *
  * A whole node, simulated, leads a cluster that is only on record. The test plays the engines: it does what each home would order
- * (mirrored_errand_find), one change of the view at a time. What could have been is found by trying every set of pools.
+ * (errand_find), one change of the view at a time. What could have been is found by trying every set of pools.
  *
  * OXBOW_SEED=N runs one seed.
  */
@@ -123,15 +123,15 @@ static uint32_t set_count(uint32_t set)
 /* A copy that is added is absent first, as one that was away. False: nothing changes. */
 static bool errand_do(const struct fact_volume *v, struct mirror_status *s)
 {
-	struct mirrored_errand e;
-	if (!mirrored_errand_find(v, s, &e) || (e.is_add && s->copy_count == VIEW_REPLICAS_MAX))
+	struct errand e;
+	if (!errand_find(v, s, &e) || (e.is_add && s->copy_count == VIEW_REPLICAS_MAX))
 		return false;
 	if (e.is_add) {
 		s->copies[s->copy_count++] =
 			(struct mirror_copy_status){.pool_id = e.pool_id, .role = VIEW_ABSENT};
 		return true;
 	}
-	const struct mirror_copy_status *c = mirrored_copy_in(s, &e.pool_id);
+	const struct mirror_copy_status *c = replica_status_in(s, &e.pool_id);
 	CHECK(c->role != VIEW_MEMBER || set_count(members_of(s)) > v->wish.replicas);
 	s->copies[c - s->copies] = s->copies[--s->copy_count];
 	return true;

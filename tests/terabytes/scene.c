@@ -13,7 +13,7 @@
 #include "control/context/node_impl.h"
 #include "control/pool/pools.h"
 #include "control/record/document.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "sim/nodes/nodes_world.h"
 
 #include <err.h>
@@ -67,7 +67,7 @@ static uint64_t now_ns(void)
 static struct machine *primary_find(struct mirror_status *status)
 {
 	machines_for_each (m) {
-		const struct mirrored *volume = m->rt ? mirrored_find(m->node, &scene.volume_id) : NULL;
+		const struct replicated *volume = m->rt ? replicated_find(m->node, &scene.volume_id) : NULL;
 		if (!volume || !volume->mirror)
 			continue;
 		mirror_status(volume->mirror, status);

@@ -256,8 +256,8 @@ static int disallow(struct node *n, const char *ref, const char *nqn, bool to_an
 /* V25: a removal that only the metastore knows would be undone by a restore of that. */
 static int removal_confirm(struct node *n, const char *ref, struct node_why *why)
 {
-	const struct fact_volume *f = mirrored_by_ref(n, ref);
-	if (!f || mirrored_hosts_kept_wait(n, f->id))
+	const struct fact_volume *f = replicated_by_ref(n, ref);
+	if (!f || replicated_hosts_kept_wait(n, f->id))
 		return 0;
 	why_set(why, OXE_BUSY,
 		"the access list of \"%.128s\" was changed, but its replicas have not stored that, so a "

@@ -27,7 +27,7 @@ static int volume_delete_unused(struct node *n, const char *ref, const struct di
 	if (!err)
 		share_forget(n, &v.id);
 	if (!err && how->keep_s) /* so that the trash lists it, and its id is free */
-		mirrored_reaps_wait(n, &v.id);
+		replicated_reaps_wait(n, &v.id);
 	return err;
 }
 

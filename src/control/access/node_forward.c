@@ -69,15 +69,15 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 	node_call(n, &f->home_id, out->node);
 
 	/* A restored metastore may have the record of an earlier volume with this id, until the primary corrects it. */
-	const struct mirrored *here = mirrored_find(n, volume_id);
-	out->incarnation =
-		here && here->mirror ? incarnation_of(f->id, here->key.created_wall_ns) : INCARNATION_OF(f);
-	if (here && here->decided.latest.created_wall_ns == f->created_wall_ns) /* V25 */
-		out->replaced_ns = u64_max(out->replaced_ns, here->decided.latest.replaced_wall_ns);
+	const struct replicated *here = replicated_find(n, volume_id);
+	out->incarnation = here && here->mirror ? incarnation_of(f->id, data_key_get(here)->created_wall_ns)
+						: INCARNATION_OF(f);
+	if (here && decided_latest(here)->created_wall_ns == f->created_wall_ns) /* V25 */
+		out->replaced_ns = u64_max(out->replaced_ns, decided_latest(here)->replaced_wall_ns);
 	const char *cause;
 	int err = OXE_NOTREADY;
 	if (uuid_equal(&f->home_id, &n->id)) {
-		if ((here && here->mirror) || !mirrored_key_is_missing(n, f))
+		if ((here && here->mirror) || !data_key_is_missing(n, f))
 			return 0;
 		cause = "lacks its master key; see 'oxbow key list'";
 		err = OXE_NOKEY;
@@ -184,7 +184,7 @@ static void troubled(void *ctx)
 
 static void awaited(void *ctx, const struct uuid *volume_id)
 {
-	mirrored_start_hurry(ctx, volume_id);
+	replicated_start_hurry(ctx, volume_id);
 }
 
 static bool is_key(void *ctx, const struct uuid *key)

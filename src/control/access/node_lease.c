@@ -243,7 +243,7 @@ static int grantor_check(struct node *n, const struct uuid *volume_id, struct no
 	bool is_here = lease_is_served_here(n, volume_id);
 	/* Before the state is looked at: the primary's knowledge of it is newer than ours. */
 	if (!is_here && node_is_alive(n, &f->home_id))
-		return mirrored_elsewhere(n, f, why);
+		return replicated_elsewhere(n, f, why);
 	if (f && (f->state == FACT_CREATING || f->state == FACT_DELETING))
 		return why_set(why, OXE_NOTREADY, "%s is still %s", f->name, fact_state_name(f->state));
 	if (is_here)
@@ -703,7 +703,7 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
 	/* Without the metastore, only the primary knows the lease, and can change it. */
 	if (how == LEASE_DETACHED && !lease_is_served_here(n, volume_id) && !node_meta_is_usable(n))
-		return mirrored_elsewhere(n, f, why);
+		return replicated_elsewhere(n, f, why);
 	if (!err && how == LEASE_DETACHED && lease_is_unkept(n, volume_id))
 		return lease_replicas_wait(n, volume_id, why);
 	if (err || how != LEASE_REVOKED)
@@ -711,7 +711,7 @@ int node_lease_release(struct node *n, const struct uuid *volume_id, enum lease_
 
 	/* A primary that is down or cut off is fenced before its successor admits anybody (V3). */
 	if (!lease_is_served_here(n, volume_id))
-		return node_is_alive(n, &f->home_id) ? mirrored_elsewhere(n, f, why) : 0;
+		return node_is_alive(n, &f->home_id) ? replicated_elsewhere(n, f, why) : 0;
 	if (engines_lease_drain(n->options.engines, volume_id, rt_now_ns(n->options.rt) + DRAIN_NS) == 0) {
 		/* The lease of an unavailable volume can be revoked too. Its replicas hear of that before the next grant. */
 		(void)!lease_replicas_wait(n, volume_id, &(struct node_why){0});

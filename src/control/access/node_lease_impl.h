@@ -24,7 +24,7 @@ OX_CHECKED int lease_store(struct node *n, const struct uuid *volume_id, const s
 			   enum lease_change kind, struct node_why *why);
 /* Was the last change stored without the metastore? Then it counts only after lease_replicas_wait. */
 bool lease_is_unkept(const struct node *n, const struct uuid *volume_id);
-/* Until every in-sync replica has the lease, and this node what they know. As mirrored_lease_wait. Suspends. */
+/* Until every in-sync replica has the lease, and this node what they know. As replicated_lease_wait. Suspends. */
 OX_CHECKED int lease_replicas_wait(struct node *n, const struct uuid *volume_id, struct node_why *why);
 /* Writes the data directory's copy. A failure is logged. Suspends. */
 void lease_table_save(struct node *n);

@@ -2,7 +2,7 @@
  * node_lease_table.c: the leases that this node enforces.
  *
  * The metastore has the lease of every volume. The node that serves a volume also keeps a copy, in memory and in its
- * data directory, and replicas keep one for the next primary (mirrored_lease.c). It enforces what follows from all of
+ * data directory, and replicas keep one for the next primary (replicated/parts/decided.h). It enforces what follows from all of
  * them (lease_merge). So a local volume is protected before the metastore has been reached, and a metastore that is
  * restored from a backup does not readmit a revoked host.
  *
@@ -391,7 +391,7 @@ bool lease_is_unkept(const struct node *n, const struct uuid *volume_id)
 
 int lease_replicas_wait(struct node *n, const struct uuid *volume_id, struct node_why *why)
 {
-	const int err = mirrored_lease_wait(n, volume_id, why);
+	const int err = replicated_lease_wait(n, volume_id, why);
 	if (!err && lease_is_unkept(n, volume_id)) {
 		served_find(n, volume_id)->is_unkept = false;
 		engines_lease_changed(n->options.engines, volume_id);
@@ -402,7 +402,7 @@ int lease_replicas_wait(struct node *n, const struct uuid *volume_id, struct nod
 /* A restored metastore may name another primary, and then this one again. An engine that ran throughout asks no replica, so its lease stays. */
 static bool outlives_its_record(const struct node *n, const struct uuid *volume_id)
 {
-	const struct mirrored *v = mirrored_find(n, volume_id);
+	const struct replicated *v = replicated_find(n, volume_id);
 	return !lease_is_served_here(n, volume_id) && v && v->mirror && !lease_is_unkept(n, volume_id);
 }
 
@@ -433,9 +433,9 @@ void leases_hear(struct node *n, const struct meta_entry *e)
 		if (node_lease(n, &id)->serial != serial && is_behind(n, s)) /* the two have diverged */
 			repair_start(n);
 	}
-	struct mirrored *v = mirrored_find(n, &id);
+	const struct replicated *v = replicated_find(n, &id);
 	if (v)
-		mirrored_poke(v);
+		replicated_poke(v);
 	engines_lease_changed(n->options.engines, &id);
 	n->access->paths_changed =
 		true; /* hosts that are connected to a node other than the primary are checked, too */

@@ -135,7 +135,7 @@ int reservation_fence_get(void *node, struct engine *e, enum engine_fence *out)
 		return 0;
 	/* So that only the clients of a volume with a reservation need the metastore to connect. */
 	const bool is_replicated = facts_volume(facts, id) && !facts_is_adopting(facts, id);
-	if (is_replicated && !facts_has_reservation(facts, id) && !mirrored_notes_are_behind(n, id))
+	if (is_replicated && !facts_has_reservation(facts, id) && !replicated_notes_are_behind(n, id))
 		return 0;
 
 	const struct uuid boot_id = is_replicated ? (struct uuid){0} : n->options.boot_id;
@@ -174,7 +174,7 @@ static int reservation_enter(struct node *n, const char *ref, struct volume_ref 
 	int err = notes_enter(n, ref, v, why);
 	const struct fact_volume *f = err ? NULL : facts_volume(&n->meta->facts, &v->id);
 	if (f && !uuid_equal(&f->home_id, &n->id))
-		return v->ops->notes_leave(v, mirrored_elsewhere(n, f, why));
+		return v->ops->notes_leave(v, replicated_elsewhere(n, f, why));
 	return err;
 }
 

@@ -120,7 +120,7 @@ static uint32_t path_number(void *ctx, const struct uuid *volume_id)
 {
 	struct node *n = ctx;
 	if (!n->access->number && !n->access->has_no_number)
-		mirrored_host_refused(n, volume_id);
+		replicated_host_refused(n, volume_id);
 	return n->access->number;
 }
 
@@ -289,7 +289,7 @@ static void path_nodes_walk(void *ctx, const struct uuid *snapshots_of, nvmf_nod
 static int path_note_get(void *ctx, const struct uuid *volume_id, enum pool_note_kind kind, void *data,
 			 uint32_t *len_bytes)
 {
-	return mirrored_host_note_get(ctx, volume_id, kind, data, len_bytes);
+	return replicated_host_note_get(ctx, volume_id, kind, data, len_bytes);
 }
 
 static uint32_t path_replication_connections(void *ctx)
@@ -301,11 +301,9 @@ static uint32_t path_replication_connections(void *ctx)
 static void path_host_waits(void *ctx, const struct uuid *volume_id, const char *hostnqn, const char *peer)
 {
 	struct node *n = ctx;
-	struct mirrored *v = mirrored_find(n, volume_id);
-	if (!v || node_lease_can_fence(n, volume_id, hostnqn))
-		return;
-	v->unleased_host.waited_ns = rt_now_ns(n->options.rt);
-	snprintf(v->unleased_host.peer, sizeof(v->unleased_host.peer), "%s", peer);
+	const struct replicated *v = replicated_find(n, volume_id);
+	if (v && !node_lease_can_fence(n, volume_id, hostnqn))
+		admission_unleased_note(v, peer);
 }
 
 static uint8_t path_writer_flags(void *ctx, const struct uuid *volume_id, uint32_t host_id)
@@ -449,9 +447,9 @@ void paths_hear(struct node *n, const struct meta_entry *e)
 	snprintf(text, sizeof(text), "%s", e->key + 5);
 	if (uuid_parse(text, &id))
 		return;
-	struct mirrored *v = mirrored_find(n, &id);
+	const struct replicated *v = replicated_find(n, &id);
 	if (v)
-		mirrored_notes_changed(v);
+		replicated_notes_changed(v);
 	fact_note_key(key, &id, POOL_NOTE_ACCESS);
 	if (strcmp(key, e->key) != 0 || !n->options.platform.access_changed)
 		return;
@@ -463,11 +461,11 @@ void paths_hear(struct node *n, const struct meta_entry *e)
 void paths_hear_anew(struct node *n)
 {
 	const struct fact_volume *f;
-	struct mirrored *v;
+	const struct replicated *v;
 	size_t count = 0;
 	n->access->paths_changed = true;
-	list_for_each (v, &n->mirrors->list, link)
-		mirrored_notes_changed(v);
+	replicated_for_each (v, n)
+		replicated_notes_changed(v);
 	if (n->meta->opens < 2 || !n->options.platform.access_changed)
 		return;
 	list_for_each (f, &n->meta->facts.volumes, link)

@@ -87,7 +87,7 @@ static int export_find(struct node *n, const char *ref, struct uuid *volume_id, 
 	const size_t volume_len = strcspn(ref, "@");
 	struct engine *e;
 	snprintf(volume, sizeof(volume), "%.*s", (int)volume_len, ref);
-	const struct fact_volume *f = mirrored_by_ref(n, volume);
+	const struct fact_volume *f = replicated_by_ref(n, volume);
 	*volume_id = (struct uuid){0};
 	if (!f || f->state != FACT_LIVE || uuid_equal(&f->home_id, &n->id))
 		return export_id_find(n, ref, id, why);
@@ -148,7 +148,7 @@ static void name_update(struct node *n, struct ublk_info *a)
 static int attached_find(struct node *n, const char *ref, struct ublk_info *out, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
-	const struct fact_volume *claimed = mirrored_by_claim(n, ref);
+	const struct fact_volume *claimed = replicated_by_claim(n, ref);
 	struct ublk_search s = {.ref = claimed ? uuid_format(&claimed->id, id) : ref, .out = out};
 	struct uuid named;
 	ublk_server_walk(n->access->ublk, search_one, &s);

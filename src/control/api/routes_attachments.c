@@ -100,7 +100,7 @@ int attachments_list(struct call *c)
 		js_push_all(list, js_get(others->of[i].answer, "attachments"));
 	elsewhere_free(others);
 	char id[UUID_TEXT_LEN + 1];
-	const struct fact_volume *claimed = mirrored_by_claim(c->api->node, arg_text(c, "volume"));
+	const struct fact_volume *claimed = replicated_by_claim(c->api->node, arg_text(c, "volume"));
 	if (arg_is_set(c, "volume"))
 		list = attachments_called(list,
 					  claimed ? uuid_format(&claimed->id, id) : arg_text(c, "volume"));

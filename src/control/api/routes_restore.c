@@ -260,7 +260,7 @@ static int revert_post(struct call *c, bool is_undo)
 	    (!v.is_mirrored || v.mirror.is_here)) {
 		node_volume_requests(c->api->node, &v.info.id, &requests);
 		const bool is_repeat = uuid_equal(&requests.revert_id, &head_id) ||
-				       mirrored_revert_is_repeat(c->api->node, &v.info.id, &head_id) ||
+				       replicated_revert_is_repeat(c->api->node, &v.info.id, &head_id) ||
 				       document_find_id(node_facts(c->api->node), DOCUMENT_JOB, &head_id);
 		err = is_repeat ? 0 : trash_space_check(c, &v, true);
 	}

@@ -17,7 +17,7 @@
 #include "control/record/record.h"
 #include "control/record/settings.h"
 #include "control/scrub/scrub.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "control/volume/snapshot_cap.h"
 #include "control/volume/trash.h"
 #include "control/volume/volume_io.h"
@@ -166,7 +166,7 @@ int volume_repeat_route(struct call *c, const struct volume_spec *spec)
 	struct node *n = c->api->node;
 	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), &spec->id) : NULL;
 	if (f && !uuid_equal(&f->home_id, node_id(n)))
-		return mirrored_elsewhere(n, f, &c->why);
+		return replicated_elsewhere(n, f, &c->why);
 	return arg_is_set(c, "replicas") || arg_is_set(c, "copies") ? 0 : local_repeat_route(c, spec);
 }
 
@@ -178,7 +178,7 @@ static int repeat_finish(struct call *c, const struct uuid *id, bool waits, stru
 	const struct fact_volume *f = node_facts(n) ? facts_volume(node_facts(n), id) : NULL;
 	const bool is_here = f && uuid_equal(&f->home_id, node_id(n));
 	const int err = f && (waits || is_here || f->state == FACT_CREATING)
-				? mirrored_serve_wait(n, id, &c->why)
+				? replicated_serve_wait(n, id, &c->why)
 				: 0;
 	return err ? err : node_volume_get(n, uuid_format(id, text), out, &c->why);
 }
@@ -208,7 +208,7 @@ int volumes_create(struct call *c)
 						   &spec, &repeat);
 	/* A repeat does not know whether the pools were empty, so it takes the caller's word that nothing was stored. */
 	if (err == OXE_NOTREADY && arg_bool(c, "cancel_if_stuck"))
-		mirrored_create_cancel(c->api->node, &spec.id, &c->why);
+		replicated_create_cancel(c->api->node, &spec.id, &c->why);
 	if (!err)
 		err = volume_set_up(c, &spec, &repeat, &v);
 	if (err)

@@ -5,7 +5,7 @@
 #include "control/api/routes_restore.h"
 #include "control/scrub/scrub.h"
 #include "control/record/record.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 
 #include <stdio.h>
 
@@ -80,7 +80,7 @@ int volume_wish_patch(struct call *c)
 		wish.replicas = v.mirror.copy_count; /* those that were placed by hand all stay */
 	if (!err)
 		err = wish_take(c, &wish);
-	const struct fact_volume *f = err ? NULL : mirrored_by_ref(c->api->node, param(c, 0));
+	const struct fact_volume *f = err ? NULL : replicated_by_ref(c->api->node, param(c, 0));
 	if (f)
 		node_minimum_follow(c->api->node, &f->id, &wish);
 	if (!err && arg_bool(c, "suspend_minimum")) {

@@ -16,7 +16,7 @@ int volume_writers_get(struct call *c)
 	if (err)
 		return err;
 	if (!node_writers_get(n, &v.id, &writers))
-		return node_facts(n) ? mirrored_elsewhere(n, facts_volume(node_facts(n), &v.id), &c->why)
+		return node_facts(n) ? replicated_elsewhere(n, facts_volume(node_facts(n), &v.id), &c->why)
 				     : node_meta_away(n, &c->why);
 	struct js *list = js_array();
 	for (const struct node_writer *w = writers.hosts; w < writers.hosts + writers.count; w++) {

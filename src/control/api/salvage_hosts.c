@@ -55,10 +55,10 @@ static void unleased_host_find(struct call *c, struct search *s)
 	elsewhere_free(others);
 
 	node_nvme_walk(s->node, s->volume_id, association_note, s);
-	const struct mirrored *v = mirrored_find(s->node, s->volume_id);
-	if (v && v->unleased_host.waited_ns &&
-	    rt_now_ns(node_rt(s->node)) < v->unleased_host.waited_ns + RECONNECT_S * NS_PER_S)
-		host_note(s, "", v->unleased_host.peer);
+	const struct replicated *v = replicated_find(s->node, s->volume_id);
+	const char *peer = v ? admission_unleased_peer(v, RECONNECT_S * NS_PER_S) : nullptr;
+	if (peer)
+		host_note(s, "", peer);
 }
 
 int salvage_hosts_fence(void *call, const struct uuid *volume_id, const char *name)

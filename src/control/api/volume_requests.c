@@ -483,7 +483,7 @@ static int path_follow(struct call *c, const struct uuid *holder_id, const char 
 	if (!former_name_is(&requests, NULL, path_name(c))) {
 		const struct fact_volume *f =
 			err == OXE_NOENT && !c->request->is_passed_on ? renamed_elsewhere(c) : NULL;
-		return f && node_is_alive(n, &f->home_id) ? mirrored_elsewhere(n, f, &c->why) : 0;
+		return f && node_is_alive(n, &f->home_id) ? replicated_elsewhere(n, f, &c->why) : 0;
 	}
 	if (!err && !uuid_equal(&v.id, holder_id))
 		return renamed_refuse(c, what);

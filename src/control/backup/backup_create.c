@@ -101,7 +101,7 @@ static int request_resolve(struct node *n, const struct backup_request *request,
 	}
 	if (!f || uuid_equal(&f->home_id, node_id(n)))
 		return 0;
-	return mirrored_elsewhere(n, f, why);
+	return replicated_elsewhere(n, f, why);
 }
 
 static int snapshot_find_named(struct node *n, const struct uuid *volume_id, const char *name,

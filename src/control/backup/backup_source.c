@@ -67,11 +67,11 @@ static int unchanged_skip(struct backup_source *s, uint64_t *offset_bytes, struc
 		return err;
 	if (v.ops->is_cluster_wide) {
 		struct replica_layer layer;
-		struct mirrored *replicated;
-		if ((err = mirrored_snapshot_enter(s->node, ref, &replicated, &layer, why)) != 0)
+		const struct replicated *replicated;
+		if ((err = replicated_snapshot_enter(s->node, ref, &replicated, &layer, why)) != 0)
 			return err;
 		err = mirror_unchanged_skip(replicated->mirror, &layer.id, &s->base_id, offset_bytes);
-		mirrored_engine_leave(replicated, 0);
+		replicated_release(replicated, 0);
 	} else {
 		struct vol *vol;
 		if ((err = pool_enter(v.local.p, why)) != 0)

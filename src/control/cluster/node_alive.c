@@ -18,7 +18,7 @@
 #include "control/meta/meta_pace.h"
 #include "control/peer/peer.h"
 #include "control/peer/reach.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 
 #define RETRY_NS (200 * NS_PER_MS)
 
@@ -85,8 +85,8 @@ static void starts_count(struct node *n, const struct fact_sign *sign)
 		c->starts = 0;
 		return;
 	}
-	const struct mirrored *v;
-	list_for_each (v, &n->mirrors->list, link)
+	const struct replicated *v;
+	replicated_for_each (v, n)
 		if (!v->was_served)
 			return;
 	c->steady_ns = u64_min(c->steady_ns, now_ns + NODE_SERVED_NS);
@@ -299,7 +299,7 @@ void node_alive_start(struct node *n)
 {
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "alive", alive_main, n);
-	reach_start(n, mirrored_blame_review);
+	reach_start(n, keepers_blame_review);
 }
 
 bool node_late_renewal_wait(struct node *n)

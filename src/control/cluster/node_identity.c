@@ -513,7 +513,7 @@ int identity_register(struct node *n)
 	if (!err && identity->must_yield) {
 		err = id_renew(n, &n->meta->facts, "another daemon runs as that node");
 		pools_review(n);
-		mirrored_look(n);
+		keepers_look(n);
 		attachments_hear(n, n->meta->revision);
 		paths_hear_anew(n);
 		paths_tell(n);

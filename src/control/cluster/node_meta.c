@@ -42,7 +42,7 @@ static void facts_tell(struct node *n, uint64_t revision, bool is_all)
 	n->meta->is_known = true;
 	waitq_wake_all(&n->meta->facts_changed);
 	if (is_all)
-		mirrored_look(n);
+		keepers_look(n);
 	paths_tell(n);
 }
 
@@ -69,7 +69,7 @@ static int watch_all(struct node *n, struct meta *m, uint64_t revision)
 			leases_hear(n, &list.entries[i]);
 			if (fact_is_attachment(list.entries[i].key))
 				attachments_hear(n, list.revision);
-			mirrored_hear(n, list.entries[i].key);
+			keepers_hear(n, list.entries[i].key);
 		}
 		facts_tell(n, list.revision, false);
 		if (pools_need_review(n))
@@ -451,7 +451,7 @@ static int register_all(struct node *n)
 	if (!n->meta->is_known || !n->meta->is_admitted)
 		return OXE_NOTREADY;
 	pools_review(n);
-	mirrored_review(n);
+	keepers_review(n);
 	new_pools_report(n);
 	int err = identity_register(n) ?: records_migrate(n);
 	/* A node of 0.5.0 would take the previous heartbeat beside this daemon's record for a downgrade, and rewrite the record. */
@@ -522,7 +522,7 @@ void node_meta_stop(struct node *n)
 	waitq_wake_all(&n->signals->register_kick);
 	waitq_wake_all(&n->meta->facts_changed);
 	reaper_kick(n);
-	mirrored_look(n);
+	keepers_look(n);
 }
 
 bool node_meta_look(const struct node *n, struct node_meta_info *out)

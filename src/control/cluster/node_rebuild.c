@@ -13,7 +13,7 @@
 #include "control/cluster/rebuild.h"
 #include "control/context/node_impl.h"
 #include "control/record/labels.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 
 #include <stdio.h>
 
@@ -172,7 +172,7 @@ static void describe(struct node *n, const struct rebuild_claim *claim, const st
 			 "its replicas do not show which of them is in sync");
 	else if (facts_volume_named(&n->meta->facts, record->name))
 		snprintf(out->message, sizeof(out->message), "another volume has this name");
-	else if (mirrored_reaps_are_over(n, &claim->volume_id, &why) != 0)
+	else if (replicated_reaps_are_over(n, &claim->volume_id, &why) != 0)
 		snprintf(out->message, sizeof(out->message),
 			 "it was deleted, and its replicas are being removed");
 	out->can &= !*out->message;
@@ -232,7 +232,7 @@ static int volume_restore(struct node *n, const struct findings *f, const struct
 		err = labels_recover(n, &record->id, kept_record, &why);
 	js_free(kept_record);
 	if (!err)
-		err = mirrored_record_create(n, record, &plan->view, NULL, &why);
+		err = replicated_record_create(n, record, &plan->view, NULL, &why);
 	out->is_done = !err;
 	if (err) {
 		snprintf(out->message, sizeof(out->message), "cannot store it in the metastore: %s",

@@ -20,7 +20,7 @@ struct node {
 	struct node_pools *pools;	 /* pool/pools.h */
 	struct node_peers *peers;	 /* peer/node_elsewhere.c */
 	struct node_reach *reach;	 /* peer/reach.c */
-	struct node_mirrors *mirrors;	 /* volume/mirrored/mirrored.h */
+	struct keepers *replicated;	 /* volume/replicated/replicated.h */
 	struct node_keys *keys;		 /* volume/master_keys.c */
 	struct node_access *access;	 /* access/access.h */
 	struct node_membership *cluster; /* cluster/cluster.h */

@@ -155,8 +155,8 @@ static int volume_prepare(struct node *n, struct part_volume *v, struct node_why
 	}
 	if (err != OXE_NOENT)
 		return err;
-	err = mirrored_resync_check(n, &v->volume_id, 1, "take a snapshot of",
-				    why); /* its writes would be held meanwhile */
+	err = replicated_resync_check(n, &v->volume_id, 1, "take a snapshot of",
+				      why); /* its writes would be held meanwhile */
 	if (!err)
 		err = point_snapshot_name_is(v->part->name)
 			      ? point_check(n, v, why)
@@ -274,7 +274,7 @@ static int snapshot_discard(struct node *n, const struct uuid *volume_id, const 
 	char volume[UUID_TEXT_LEN + 1], snapshot[UUID_TEXT_LEN + 1], ref[2 * UUID_TEXT_LEN + 2];
 	struct volume_ref v;
 	struct snapshot_info info;
-	struct mirrored *m;
+	const struct replicated *m;
 	int err = volume_resolve(n, uuid_format(volume_id, volume), &v, why);
 	if (err)
 		return err == OXE_NOENT ? 0 : err;
@@ -295,11 +295,11 @@ static int snapshot_discard(struct node *n, const struct uuid *volume_id, const 
 	if (err != OXE_NOENT)
 		return err;
 	/* That answer came from memory. A primary that was replaced without noticing learns it only from the replicas. */
-	err = mirrored_engine_enter(n, volume_id, &m, why);
+	err = replicated_engine_enter(n, volume_id, &m, why);
 	if (err)
 		return err == OXE_NOENT ? 0 : err;
 	err = mirror_layer_delete(m->mirror, snapshot_id);
-	return mirrored_engine_leave(m, mirrored_engine_said(why, err, m->name, "delete a snapshot of"));
+	return replicated_release(m, replicated_engine_said(why, err, m->name, "delete a snapshot of"));
 }
 
 static int discard(struct groups *gs, const struct group_order *o, struct node_why *why)

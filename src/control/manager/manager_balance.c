@@ -37,7 +37,7 @@ int rebalance_settings_store(struct node *n, const struct rebalance_settings *s,
 
 /* ---- acting ---- */
 
-/* The old replica stays in sync until its replacement is (mirrored_place.c). */
+/* The old replica stays in sync until its replacement is (replicated/parts/errands.h). */
 static void move_order(struct manager *m, struct picture *p, const struct fact_volume *v,
 		       const struct uuid *from_id, const struct uuid *to_id, enum fact_deed_kind kind)
 {

@@ -148,7 +148,7 @@ static int pools_choose_responding(struct manager *m, const struct volume_wish *
 		const struct uuid *pool_id = &choice->pools[i++];
 		if (was_probed(choice, pool_id))
 			continue;
-		enum pool_probe found = mirrored_pool_probe(m->node, pool_id, &spec->id);
+		enum pool_probe found = replicated_pool_probe(m->node, pool_id, &spec->id);
 		if (found == PROBE_LOCAL_VOLUME) {
 			why_set(why, OXE_EXISTS, "this id belongs to a volume in pool %s",
 				node_pool_name(m->node, pool_id));
@@ -230,9 +230,9 @@ static int create(struct manager *m, const struct volume_wish *asked, const stru
 	/* The probe reads nothing, so a disk that hung while it was idle shows only now. Strict locality cannot spare the primary's. */
 	if (err == OXE_NOTREADY && is_fresh && (allows_degraded || wish.automatic_from) && choice.count > 1 &&
 	    wish.locality != LOCALITY_STRICT)
-		err = mirrored_create_degraded(m->node, &spec->id, out, why);
+		err = replicated_create_degraded(m->node, &spec->id, out, why);
 	if (err == OXE_NOTREADY && is_fresh)
-		mirrored_create_cancel(m->node, &spec->id, why);
+		replicated_create_cancel(m->node, &spec->id, why);
 	return err;
 }
 
@@ -443,7 +443,7 @@ static int growth_reserve(struct manager *m, const struct uuid *id, uint64_t siz
 		if (v && !err) {
 			r.pool_count = v->placed_count;
 			memcpy(r.pools, v->placed, sizeof(r.pools));
-			err = mirrored_growth_reserve(m->node, v, size_bytes, &r.fence, why);
+			err = replicated_growth_reserve(m->node, v, size_bytes, &r.fence, why);
 		}
 		reservation_end(&m->lock, &r, err);
 	}
@@ -454,7 +454,7 @@ static int growth_reserve(struct manager *m, const struct uuid *id, uint64_t siz
 int manager_volume_change(struct manager *m, const char *ref, const char *name, uint64_t size_bytes,
 			  struct node_volume *out, struct node_why *why)
 {
-	struct mirrored *keeper;
+	const struct replicated *keeper;
 	int err = size_bytes ? node_volume_get(m->node, ref, out, why) : 0;
 	if (err)
 		return err;
@@ -466,13 +466,13 @@ int manager_volume_change(struct manager *m, const char *ref, const char *name, 
 	if (!err)
 		err = volume_size_check(size_bytes, why);
 	if (!err)
-		err = mirrored_engine_enter(m->node, &id, &keeper, why);
+		err = replicated_engine_enter(m->node, &id, &keeper, why);
 	if (err)
 		return err;
 	err = growth_reserve(m, &id, size_bytes, why);
 	if (!err)
 		err = node_volume_change(m->node, ref, name, size_bytes, out, why);
-	return mirrored_engine_leave(keeper, err);
+	return replicated_release(keeper, err);
 }
 
 bool manager_overcommit_warning(const struct manager *m, const struct uuid *volume_id, char *text,

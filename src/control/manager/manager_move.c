@@ -1,6 +1,6 @@
 /*
  * manager_move.c: a user names the pool for a replica that the manager would otherwise place. That is one change of the volume's record: its
- * primary builds the new replica, and removes the one it replaces once every placed replica is in sync (volume/mirrored/mirrored_place.c).
+ * primary builds the new replica, and removes the one it replaces once every placed replica is in sync (replicated/parts/errands.h).
  */
 #include "control/manager/manager_impl.h"
 #include "control/record/node_bounds.h"

@@ -15,7 +15,7 @@ struct node *node_new(const struct node_options *options)
 	pools_init(n);
 	peers_init(n);
 	reach_init(n);
-	mirrored_init(n);
+	keepers_init(n);
 	master_keys_init(n);
 	access_init(n);
 	membership_init(n);
@@ -27,7 +27,7 @@ void node_free(struct node *n)
 	membership_free(n);
 	access_free(n);
 	master_keys_free(n);
-	mirrored_fini(n);
+	keepers_free(n);
 	reach_free(n);
 	peers_free(n);
 	pools_free(n);
@@ -87,7 +87,7 @@ void node_stop(struct node *n)
 	master_keys_stop(n);
 	node_attached_stop(n);
 	engines_lease_policy_set(n->options.engines, NULL);
-	while (!list_empty(&n->mirrors->list)) /* they let go of the pools first */
+	while (replicated_next(n, NULL)) /* they let go of the pools first */
 		fiber_sleep(NS_PER_MS);
 	list_for_each_safe (p, next, &n->pools->list, link) {
 		while (pool_retire(p) == OXE_BUSY)
@@ -111,10 +111,10 @@ static bool pool_is_serving(const struct node_pool *p)
 }
 
 /* One that nobody could use since the start; a pause later on is not the daemon's affair. */
-static const struct mirrored *first_unserved(const struct node *n)
+static const struct replicated *first_unserved(const struct node *n)
 {
-	const struct mirrored *v;
-	list_for_each (v, &n->mirrors->list, link) {
+	const struct replicated *v;
+	replicated_for_each (v, n) {
 		const struct fact_volume *f = v->was_served ? NULL : facts_volume(&n->meta->facts, &v->id);
 		if (f && (f->state == FACT_LIVE || f->state == FACT_ADOPTING))
 			return v;
@@ -164,9 +164,9 @@ void node_reasons_walk(const struct node *n,
 		recovering_condition(p, &recovering);
 		fn(ctx, p->name, p->has_condition ? &p->condition : &recovering);
 	}
-	const struct mirrored *v = first_unserved(n);
+	const struct replicated *v = first_unserved(n);
 	if (v) {
-		mirrored_condition(v, &recovering);
+		replicated_condition(v, &recovering);
 		fn(ctx, "", &recovering);
 	}
 }

@@ -3,7 +3,7 @@
  * This folder starts and stops the others and says whether the node is ready. Each of them owns its state and calls only those
  * listed before it (tests/check_includes.py); this header includes theirs:
  *
- *     context/  record/  pool/ and peer/  volume/common/  volume/local/  volume/mirrored/  volume/  access/  cluster/  node/
+ *     context/  record/  pool/ and peer/  volume/common/  volume/local/  volume/replicated/  volume/  access/  cluster/  node/
  *
  *     known pool        {uuid, name, path hint} in a small file, rewritten whole and atomically. What is in the pools is
  *                       never repeated there: the disk is the only truth. A pool is known by the UUID on its disk; if the

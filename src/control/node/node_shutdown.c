@@ -12,12 +12,12 @@
 /* No later primary may come to give the replicas a record that has just changed. Does not suspend. */
 static bool records_hurry(struct node *n)
 {
-	struct mirrored *v;
+	const struct replicated *v;
 	bool are_stored = true;
-	list_for_each (v, &n->mirrors->list, link) {
+	replicated_for_each (v, n) {
 		const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 		if (v->mirror && !v->waits_since_wall_ns && f && f->state == FACT_LIVE &&
-		    uuid_equal(&f->home_id, &n->id) && mirrored_record_keep(v, f))
+		    uuid_equal(&f->home_id, &n->id) && replicated_record_keep(v, f))
 			are_stored &= mirror_notes_hurry(v->mirror);
 	}
 	return are_stored;
@@ -26,15 +26,15 @@ static bool records_hurry(struct node *n)
 /* A volume whose keeper is busy is skipped: that may be waiting for the metastore. The next primary compares whatever was not drained. */
 static void volumes_drain(struct node *n, uint64_t deadline_ns)
 {
-	struct mirrored *v;
-	list_for_each (v, &n->mirrors->list, link) {
-		if (!v->mirror || v->lock.holder)
+	const struct replicated *v;
+	replicated_for_each (v, n) {
+		if (!v->mirror || replicated_is_locked(v))
 			continue;
-		mirrored_hold(v);
-		fmutex_lock(&v->lock);
+		replicated_hold(v);
+		replicated_lock(v);
 		int err = v->mirror ? mirror_drain(v->mirror, deadline_ns) : 0;
-		fmutex_unlock(&v->lock);
-		(void)mirrored_engine_leave(v, err);
+		replicated_unlock(v);
+		(void)replicated_release(v, err);
 	}
 }
 

@@ -29,7 +29,7 @@ enum {
 enum primary_move {
 	MOVE_FAIL_OVER, /* the primary is gone, so any node that runs is better */
 	MOVE_ESCAPE,	/* from a primary that is dead or in a crash loop, and may be back in a moment */
-	MOVE_HAND_OVER, /* from a primary that is cut off; who is to blame is for mirrored_cut_off.c */
+	MOVE_HAND_OVER, /* from a primary that is cut off; who is to blame is for replicated/parts/suspects.h */
 	MOVE_FOR_KEY,	/* from a primary that lacks the master key */
 	MOVE_ASKED,	/* by a person, */
 	MOVE_RESCUE,	/* who may have no better choice if the primary is offline or cut off */

@@ -21,7 +21,7 @@
  * lease is still waited out. No daemon counts as dead with --fail-over, after an
  * announced stop, or from a volume's fourth recent fail-over.
  *
- * What a primary does about a silent or late replica (control/volume/mirrored/mirrored_cut_off.c):
+ * What a primary does about a silent or late replica (replicated/parts/suspects.h):
  *
  *   - If no node can connect to the primary, or it can connect to none and they reach each other, it is *cut
  *     off*. It hands its volumes over after 3 s, or after --fail-over, even to a node whose probes are late.

@@ -5,7 +5,7 @@
  *     on record    a view has the pool      to do
  *     waiting      yes                      nothing: it is a copy still, or again
  *                  no                       record that it has begun
- *     begun        yes                      record that it has not: a copy is only added again while it has not begun (mirrored_copies.c)
+ *     begun        yes                      record that it has not: a copy is only added again while it has not begun (replicated/parts/replica_orders.h)
  *                  no                       delete what is there, and then the record
  *
  * An order that is older than the replica comes from a restored metastore, and is dropped (reap_order.h).

@@ -12,7 +12,7 @@
 #include "control/record/node_bounds.h"
 #include "control/runner/job.h"
 #include "control/runner/runner.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "data/export/engine_route.h"
 
 #include <stdio.h>
@@ -130,7 +130,7 @@ static bool is_stable(const struct primaries *p, const struct uuid *node_id)
 static void handle_count(void *ctx, const struct uuid *volume_id)
 {
 	struct primaries *p = ctx;
-	if (mirrored_find(p->node, volume_id))
+	if (replicated_find(p->node, volume_id))
 		sighting_get(&p->volumes, volume_id)->count.handles++;
 }
 
@@ -296,14 +296,14 @@ static bool move_find(const struct primaries *p, const struct uuid *volume_id, u
 static bool is_busy(const struct primaries *p, const struct uuid *volume_id)
 {
 	const struct facts *facts = node_facts(p->node);
-	const struct mirrored *v = mirrored_find(p->node, volume_id);
+	const struct replicated *v = replicated_find(p->node, volume_id);
 	const struct fact_group *group;
 	struct mirror_status s;
 	struct mirror_scrub_status scrub;
 	struct job job = {0};
-	if (!v || !v->mirror || v->users || v->is_on_errand || v->verify.state != VERIFY_NONE ||
-	    v->later_lease || mirrored_hosts_wait(v) ||
-	    mirrored_key_step_is_due(v, facts_volume(facts, volume_id)) || mirror_is_incomplete(v->mirror))
+	if (!v || !v->mirror || v->users || errands_status(v).is_under_way ||
+	    verify_state(v) != VERIFY_NONE || decided_has_refused(v) || admissions_wait(v) ||
+	    data_key_is_due(v, facts_volume(facts, volume_id)) || mirror_is_incomplete(v->mirror))
 		return true;
 	mirror_status(v->mirror, &s);
 	mirror_scrub_status(v->mirror, &scrub);
@@ -328,7 +328,7 @@ static bool is_busy(const struct primaries *p, const struct uuid *volume_id)
 static void primaries_find(struct duty *d)
 {
 	struct primaries *p = d->ctx;
-	struct mirrored *v;
+	const struct replicated *v;
 	const struct fact_node *node;
 	struct fact_deed move;
 	if (!p->node->options.meta_is_shared)
@@ -340,12 +340,12 @@ static void primaries_find(struct duty *d)
 	bool may_change = engines_are_in_use(p->node->options.engines) || !list_empty(&p->volumes.all);
 	list_for_each (node, &node_facts(p->node)->nodes, link)
 		may_change |= !is_stable(p, &node->id);
-	list_for_each (v, &p->node->mirrors->list, link) {
+	replicated_for_each (v, p->node) {
 		/* The keeper records a local client, but sleeps while its volume is healthy. Clients come and go between its looks and these,
 		 * so only the record itself tells whether it has to look again. */
 		const struct sighting *seen = sighting_find(&p->volumes, &v->id);
-		if (mirrored_client_record_is_behind(v, seen && seen->has_near_client))
-			mirrored_poke(v);
+		if (usage_client_is_behind(v, seen && seen->has_near_client))
+			replicated_poke(v);
 		if (!move_find(p, &v->id, PRIMARY_MEMORY_NS, &move))
 			continue;
 		may_change = true;

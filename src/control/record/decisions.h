@@ -2,7 +2,7 @@
  * decisions.h: what a volume's records say against hosts and replicas, in a form that only grows (V25). Pure.
  *
  * Replicas keep it with the volume's record. Of two versions the merge is the later one, so a metastore that went back in time is recognised and
- * corrected (mirrored_decisions.c). A lease has its own order (lease.h).
+ * corrected (replicated/parts/decided.h). A lease has its own order (lease.h).
  *
  * The access list and the reservation are too large for that record, and any node may change them. So the primary numbers each state
  * of the two that it sees. That *version* is in the metastore under note/VOLUME/3, which is deleted with the volume.

@@ -41,7 +41,7 @@
  *
  * NODE, POOL and VOLUME are uuids. A record of another format is refused: what it is of is not served, and not changed, by this program.
  *
- * `placed` is where a volume with a wish is to have its copies; its home makes the view follow (mirrored_place.c). Without one it is empty,
+ * `placed` is where a volume with a wish is to have its copies; its home makes the view follow (replicated/parts/errands.h). Without one it is empty,
  * and the view alone says where they are.
  *
  * Values come from outside and are checked. The table is a picture that may be a moment old: whoever changes something compares with
@@ -436,7 +436,7 @@ const struct fact_attachment *facts_attachment(const struct facts *f, const stru
 					       const struct uuid *node_id);
 /* The first of facts.volumes after whose change there are only others that changed after `change`; NULL: none did. */
 const struct fact_volume *facts_volume_changed(const struct facts *f, uint64_t change);
-/* It was a volume of one pool, and is not quite a mirrored one yet (mirrored_adopt.c). */
+/* It was a volume of one pool, and is not quite a mirrored one yet (replicated/keeper/adoption.c). */
 bool facts_is_adopting(const struct facts *f, const struct uuid *volume_id);
 /* False: it lives. True, and since when there has been no sign of it. */
 bool facts_is_silent(const struct facts *f, const struct uuid *node_id, uint64_t *since_ns);

@@ -945,7 +945,7 @@ static int revert_hosts_fence(struct node *n, const struct uuid *volume_id, cons
 static bool revert_discards(struct node *n, const struct volume_ref *v, const struct uuid *head_id)
 {
 	struct node_why ignored;
-	if (v->ops->is_cluster_wide ? mirrored_revert_is_repeat(n, &v->id, head_id)
+	if (v->ops->is_cluster_wide ? replicated_revert_is_repeat(n, &v->id, head_id)
 				    : uuid_equal(&v->local.volume.head_id, head_id))
 		return false;
 	return volume_complete_check(n, &v->id, v->name, "revert", &ignored) == 0;

@@ -21,7 +21,7 @@ static bool is_hidden(const char *name)
 	       strncmp(name, CSI_UNFINISHED, strlen(CSI_UNFINISHED)) == 0 || incomplete_name_is(name);
 }
 
-static bool replicated_describe(const struct fact_volume *f, struct scheduled_volume *out)
+static bool replicated_volume_describe(const struct fact_volume *f, struct scheduled_volume *out)
 {
 	*out = (struct scheduled_volume){.id = f->id,
 					 .node_id = f->home_id,
@@ -43,7 +43,7 @@ bool scheduled_volume_here(struct node *n, const struct uuid *id, struct schedul
 		return false;
 	const struct fact_volume *f = facts_volume(node_facts(n), id);
 	if (f)
-		return uuid_equal(&f->home_id, node_id(n)) && replicated_describe(f, out);
+		return uuid_equal(&f->home_id, node_id(n)) && replicated_volume_describe(f, out);
 	if (volume_resolve(n, uuid_format(id, text), &v, &why) != 0)
 		return false;
 	*out = (struct scheduled_volume){.id = *id,
@@ -83,7 +83,7 @@ bool scheduled_volume_find(struct node *n, const struct uuid *id, struct schedul
 	const struct fact_volume *f = facts_volume(node_facts(n), id);
 	const struct fact_pool *pool;
 	if (f)
-		return replicated_describe(f, out);
+		return replicated_volume_describe(f, out);
 	list_for_each (pool, &node_facts(n)->pools, link) {
 		const struct fact_local *local = facts_local(node_facts(n), &pool->id, id);
 		if (local && listed_describe(n, local, out))
@@ -109,7 +109,7 @@ struct scheduled_volume *scheduled_volumes(struct node *n, bool only_here, size_
 	struct scheduled_volume *all = mem_alloc(most * sizeof(*all));
 	for (size_t i = 0; i < id_count; i++) {
 		const struct fact_volume *f = only_here ? NULL : facts_volume(facts, &ids[i]);
-		*count += f ? replicated_describe(f, &all[*count])
+		*count += f ? replicated_volume_describe(f, &all[*count])
 			    : scheduled_volume_here(n, &ids[i], &all[*count]);
 	}
 	if (!only_here)

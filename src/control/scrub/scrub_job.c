@@ -32,22 +32,22 @@ static bool job_tell(struct node *n, const struct uuid *volume_id, uint64_t done
 	return fn(ctx, &job);
 }
 
-static bool is_verifying(const struct mirrored *v)
+static bool is_verifying(const struct replicated *v)
 {
-	return v && v->mirror && v->verify.state == VERIFY_SCRUBBING;
+	return v && v->mirror && verify_state(v) == VERIFY_SCRUBBING;
 }
 
 void scrub_job_walk(const struct scrubs *ss, bool (*fn)(void *ctx, const struct node_job *j), void *ctx)
 {
 	struct node *n = ss->node;
 	const struct scrub_run *run;
-	const struct mirrored *v;
+	const struct replicated *v;
 	list_for_each (run, &ss->runs, link)
 		if (!job_tell(n, &run->volume_id, run->progress.done_bytes, run->progress.total_bytes, true,
 			      run->progress.is_by_hand, fn, ctx))
 			return;
 	/* A replica's removal waits for these, and would start them again. */
-	list_for_each (v, &n->mirrors->list, link) {
+	replicated_for_each (v, n) {
 		struct mirror_scrub_status s;
 		if (!is_verifying(v) || scrub_run_find(ss, &v->id))
 			continue;
@@ -61,7 +61,7 @@ void scrub_job_walk(const struct scrubs *ss, bool (*fn)(void *ctx, const struct 
 		struct scrub_subject subject;
 		struct uuid id;
 		if (js_is_object(stored) && uuid_parse(d->name, &id) == 0 && !scrub_run_find(ss, &id) &&
-		    !is_verifying(mirrored_find(n, &id)) && scrub_subject_here(n, &id, &subject) &&
+		    !is_verifying(replicated_find(n, &id)) && scrub_subject_here(n, &id, &subject) &&
 		    !job_tell(n, &id, document_u64(stored, "done_bytes"), document_u64(stored, "total_bytes"),
 			      true, js_true(js_get(stored, "is_by_hand")), fn, ctx))
 			return;

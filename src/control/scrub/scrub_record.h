@@ -54,7 +54,7 @@ struct scrub_progress {
 
 struct scrub_record {
 	uint64_t finished_ms, cancelled_ms;
-	bool has_lost_blocks; /* the primary's to set and clear (mirrored_verify.c) */
+	bool has_lost_blocks; /* the primary's to set and clear (replicated/parts/verify.h) */
 	bool wants_scrub; /* to bring `last` up to date: set when that changes, and cleared by the end of a scrub that began later */
 	struct scrub_result last;
 	struct scrub_progress progress;

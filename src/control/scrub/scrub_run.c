@@ -94,9 +94,9 @@ static int run_store(struct scrub_run *run, enum outcome outcome)
 		record.last.repaired_bytes = run->progress.repaired_bytes;
 	}
 	const int err = scrub_record_store(n, &run->volume_id, &record, &why);
-	struct mirrored *v = outcome == FINISHED ? mirrored_find(n, &run->volume_id) : NULL;
+	const struct replicated *v = outcome == FINISHED ? replicated_find(n, &run->volume_id) : NULL;
 	if (v) /* a removal may wait for the result */
-		mirrored_poke(v);
+		replicated_poke(v);
 	return err;
 }
 
@@ -110,7 +110,7 @@ void scrub_run_checkpoint(struct scrub_run *run)
 
 static struct mirror *engine_of(const struct scrub_run *run)
 {
-	const struct mirrored *v = mirrored_find(run->ss->node, &run->volume_id);
+	const struct replicated *v = replicated_find(run->ss->node, &run->volume_id);
 	return v && v->mirror && mirror_history(v->mirror) == run->history ? v->mirror : NULL;
 }
 
@@ -262,12 +262,12 @@ bool scrub_run_automatic(struct scrubs *ss, const struct uuid *volume_id, uint64
 	struct node_why why;
 	if (volume_resolve(n, uuid_format(volume_id, text), &ref, &why) != 0)
 		return false;
-	const struct mirrored *v = ref.ops->is_cluster_wide ? mirrored_find(n, volume_id) : NULL;
+	const struct replicated *v = ref.ops->is_cluster_wide ? replicated_find(n, volume_id) : NULL;
 	if (v && v->mirror)
 		mirror_status(v->mirror, &status);
 	if (ref.ops->is_cluster_wide && !status.serves)
 		return false;
-	if (v && (v->verify.state == VERIFY_QUEUED || v->verify.state == VERIFY_SCRUBBING))
+	if (v && (verify_state(v) == VERIFY_QUEUED || verify_state(v) == VERIFY_SCRUBBING))
 		return false; /* it would slow the scrub that a removal waits for */
 	for (uint32_t i = 0; i < status.copy_count; i++)
 		if (status.copies[i].role ==
@@ -338,10 +338,10 @@ static int scrub_order(struct scrubs *ss, const char *text, const struct scrub_o
 	char id[UUID_TEXT_LEN + 1];
 	struct node *n = ss->node;
 	struct volume_ref ref;
-	struct mirrored *v = NULL;
+	const struct replicated *v = NULL;
 	int err = volume_resolve(n, text, &ref, why);
 	if (!err && ref.ops->is_cluster_wide)
-		err = mirrored_engine_enter(n, &ref.id, &v, why);
+		err = replicated_engine_enter(n, &ref.id, &v, why);
 	if (err)
 		return err;
 	struct scrub_run *run = scrub_run_find(ss, &ref.id);
@@ -358,7 +358,7 @@ static int scrub_order(struct scrubs *ss, const char *text, const struct scrub_o
 	if (!options && v)
 		mirror_scrub_stop(v->mirror);
 	if (v)
-		mirrored_engine_leave(v, 0);
+		replicated_release(v, 0);
 	if (err)
 		return err;
 	LOG_INFO("volume.scrub", options ? "scrub started" : "scrub stopped", F_UUID("volume", &ref.id),

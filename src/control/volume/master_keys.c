@@ -4,7 +4,7 @@
 #include "base/prng.h"
 #include "base/log.h"
 #include "control/context/node_impl.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "control/record/document.h"
 #include "control/volume/target_secrets.h"
 #include "data/export/engine_encryption.h"
@@ -116,7 +116,7 @@ static void volumes_rotate(struct node *n)
 	const struct keyring *ring = master_keys(n);
 	struct id_list pools = {0};
 	struct node_pool *p;
-	struct mirrored *v;
+	const struct replicated *v;
 	struct node_why why;
 	bool has_old_key = false;
 	for (uint32_t i = 0; i < ring->count; i++)
@@ -125,9 +125,9 @@ static void volumes_rotate(struct node *n)
 	if (!has_old_key || stamp == n->keys->rotated_stamp)
 		return;
 	bool is_done = true;
-	list_for_each (v, &n->mirrors->list, link) {
-		if (v->mirror && successor(n, v->key.key.master_id)) {
-			mirrored_poke(v);
+	replicated_for_each (v, n) {
+		if (v->mirror && successor(n, data_key_get(v)->key.master_id)) {
+			replicated_poke(v);
 			is_done = false;
 		}
 	}
@@ -201,7 +201,7 @@ static const struct master_key *original_key(const struct node *n, const struct 
 static void keys_take(struct node *n, const struct keyring *ring)
 {
 	char id[MASTER_KEY_ID_TEXT_SIZE];
-	struct mirrored *v;
+	const struct replicated *v;
 	for (const struct master_key *k = ring->keys; k < ring->keys + ring->count; k++)
 		if (!keyring_find(master_keys(n), k->id))
 			LOG_INFO("master_key.loaded", "a master key was loaded", F_STR("name", k->name),
@@ -217,9 +217,9 @@ static void keys_take(struct node *n, const struct keyring *ring)
 			original_ids[count++] = k->id;
 	memcpy(n->keys->original_ids, original_ids, sizeof(original_ids));
 	engines_keyring_set(n->options.engines, ring);
-	list_for_each (v, &n->mirrors->list, link) {
+	replicated_for_each (v, n) {
 		if (!v->mirror)
-			mirrored_retry_now(v);
+			replicated_retry_now(v);
 	}
 	node_register_kick(n);
 	node_volumes_changed(n);
@@ -420,9 +420,9 @@ bool node_volume_lacks_key(const struct node *n, const struct node_volume *v)
 	if (!volume_key_is_set(&v->info.key))
 		return false;
 	/* V18: a running engine's key is the right one. A node that is cut off from the metastore may not have seen it stored. */
-	const struct mirrored *served =
-		v->is_mirrored && v->mirror.is_here ? mirrored_find(n, &v->info.id) : NULL;
-	if (served && served->mirror && keyring_can_unwrap(master_keys(n), &served->key.key))
+	const struct replicated *served =
+		v->is_mirrored && v->mirror.is_here ? replicated_find(n, &v->info.id) : NULL;
+	if (served && served->mirror && keyring_can_unwrap(master_keys(n), &data_key_get(served)->key))
 		return false;
 	const struct node_pool *own = v->is_mirrored ? NULL : pool_by_id(n, &v->pool_id);
 	if (v->is_mirrored ? v->mirror.is_here : own && pool_is_open(own))
@@ -453,7 +453,7 @@ bool master_keys_move_obstacle(const struct node *n, const struct uuid *volume_i
 	}
 	if (!has_other_replica)
 		return false;
-	/* After a failure, though not for maintenance, a node without a replica takes over too (mirrored_key.c). */
+	/* After a failure, though not for maintenance, a node without a replica takes over too (replicated/parts/data_key.h). */
 	list_for_each (node, &facts->nodes, link)
 		has_other_holder |=
 			!uuid_equal(&node->id, &f->home_id) && fact_node_has_key(node, f->key.master_id);
@@ -530,8 +530,8 @@ static bool unlisted_pass(void *ctx, const struct volume_info *v)
 
 bool master_keys_has_primary(const struct node *n, uint64_t master_id)
 {
-	const struct mirrored *v;
-	list_for_each (v, &n->mirrors->list, link) {
+	const struct replicated *v;
+	replicated_for_each (v, n) {
 		const struct fact_volume *f = facts_volume(&n->meta->facts, &v->id);
 		if (v->mirror && f && f->key.master_id == master_id)
 			return true;
@@ -543,9 +543,9 @@ void master_keys_unlisted_walk(const struct node *n, bool includes_pools, master
 {
 	const struct key_creation *creation;
 	const struct node_pool *p;
-	struct mirrored *v;
-	list_for_each (v, &n->mirrors->list, link) {
-		const uint64_t master_id = mirrored_key_left_behind(v);
+	const struct replicated *v;
+	replicated_for_each (v, n) {
+		const uint64_t master_id = replicated_key_left_behind(v);
 		if (master_id)
 			fn(ctx, master_id, v->name);
 	}

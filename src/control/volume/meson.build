@@ -1,8 +1,8 @@
 subdir('common')
 subdir('local')
-subdir('mirrored')
+subdir('replicated')
 
-volume_deps = [volume_mirrored_dep]
+volume_deps = [volume_replicated_dep]
 volume_sources = files(
   'master_keys.c',
   'node_job.c',

@@ -90,7 +90,7 @@ static void fills_of(struct node *n, const struct uuid *volume_id, struct job_wa
 	struct node_volume *v = mem_alloc(sizeof(*v));
 	struct node_why gone;
 	struct node_job job;
-	bool is_here = mirrored_get(n, volume_id, v, &gone) == 0 && v->mirror.is_here;
+	bool is_here = replicated_get(n, volume_id, v, &gone) == 0 && v->mirror.is_here;
 	for (uint32_t i = 0; is_here && i < v->mirror.copy_count && !w->stopped; i++) {
 		const struct node_copy_info *c = &v->mirror.copies[i];
 		const bool is_paused = strcmp(c->role, view_role_name(VIEW_ABSENT)) == 0 &&
@@ -124,7 +124,7 @@ static bool is_resync(const struct node_job *job)
 	return strcmp(job->kind, "resync") == 0;
 }
 
-static void resync_of(const struct mirrored *v, struct job_walk *w)
+static void resync_of(const struct replicated *v, struct job_walk *w)
 {
 	const struct mirror_resync_status s = mirror_resync_status(v->mirror);
 	if (!s.total_bytes)
@@ -143,13 +143,13 @@ void node_job_walk(struct node *n, bool (*fn)(void *ctx, const struct node_job *
 {
 	struct job_walk w = {.fn = fn, .ctx = ctx};
 	struct node_pool *p;
-	const struct mirrored *v;
+	const struct replicated *v;
 	list_for_each (p, &n->pools->list, link) {
 		w.p = p;
 		if (!w.stopped && pool_is_open(p))
 			pool_job_walk(p->pool, job_walked, &w);
 	}
-	list_for_each (v, &n->mirrors->list, link) {
+	replicated_for_each (v, n) {
 		if (!w.stopped && has_joining(n, &v->id))
 			fills_of(n, &v->id, &w);
 		if (!w.stopped && v->mirror)
@@ -279,12 +279,12 @@ uint64_t node_job_rate(const struct node *n)
 static void rate_tell(const struct node *n)
 {
 	struct node_pool *p;
-	struct mirrored *v;
+	const struct replicated *v;
 	list_for_each (p, &n->pools->list, link) {
 		if (pool_is_open(p))
 			pool_set_background_rate(p->pool, n->pools->background_bytes_per_s);
 	}
-	list_for_each (v, &n->mirrors->list, link) {
+	replicated_for_each (v, n) {
 		if (v->mirror)
 			mirror_fill_limit(v->mirror, n->pools->background_bytes_per_s);
 	}

@@ -1,6 +1,6 @@
 /*
  * node_limits.c: how much a volume may be asked for a second (limits.h). What is kept is the truth, and the engines' room does as it says: of a
- * pool's volume a note, read when its pool was opened; of a mirrored one its record, which its keeper follows (node_mirror.c).
+ * pool's volume a note, read when its pool was opened; of a mirrored one its record, which its keeper follows (replicated/keeper).
  */
 #include "control/volume/volume.h"
 

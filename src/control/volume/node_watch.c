@@ -65,12 +65,12 @@ static void statuses_fetch(struct node *n, struct rt *rt, struct node_pool *p, s
 	const struct pool *pool = p ? p->pool : NULL;
 	bool wants_any = false;
 	for (size_t i = 0; i < count; i++) {
-		const struct mirrored *v = p ? NULL : mirrored_find(n, &all[i].id);
+		const struct replicated *v = p ? NULL : replicated_find(n, &all[i].id);
 		wanted[i].mirror = v && v->rt == rt ? v->mirror : NULL;
 		wanted[i].is_replica = facts_volume(&n->meta->facts, &all[i].id) != NULL;
 		wanted[i].may_be_stored =
 			p && uuid_is_nil(&all[i].pool_id) &&
-			(!wanted[i].is_replica || mirrored_member_here(n, &all[i].id) == pool);
+			(!wanted[i].is_replica || replicated_member_here(n, &all[i].id) == pool);
 		wants_any |= wanted[i].mirror || wanted[i].may_be_stored;
 	}
 	if (!wants_any)
@@ -106,7 +106,7 @@ void node_volumes_walk(struct node *n, const struct uuid *ids, size_t count,
 		for (const struct volume_status *s = all; s < all + batch; s++) {
 			const struct fact_volume *f = facts_volume(&n->meta->facts, &s->id);
 			if (f)
-				mirrored_describe(n, f, s, shown);
+				replicated_describe(n, f, s, shown);
 			else if (!pool_name_is_system(s->stored.name) && (p = pool_by_id(n, &s->pool_id)))
 				local_describe(p, s, shown);
 			else

@@ -59,7 +59,7 @@ int point_volume_check(const struct volume_io *io, bool was_low, struct node_why
 bool point_volume_is_own(const struct node *n, const struct uuid *volume_id, uint64_t history)
 {
 	const struct fact_view *view = facts_view(&n->meta->facts, volume_id);
-	const struct mirrored *v = mirrored_find(n, volume_id);
+	const struct replicated *v = replicated_find(n, volume_id);
 	if (!view)
 		return !v;
 	return v && v->mirror && mirror_history(v->mirror) == history &&
@@ -95,9 +95,9 @@ static bool local_look(void *ctx, const struct volume_info *v)
 
 void point_volumes_list(struct node *n, bool only_low, struct id_list *volume_ids)
 {
-	const struct mirrored *v;
+	const struct replicated *v;
 	const struct node_pool *p;
-	list_for_each (v, &n->mirrors->list, link) {
+	replicated_for_each (v, n) {
 		bool has_one = false;
 		if (v->mirror && (!only_low || mirror_was_refused_space(v->mirror) ||
 				  low_pool_find(n, &v->id, &(struct uuid){0}, FACT_LOW_PARTS)))

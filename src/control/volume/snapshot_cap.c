@@ -72,7 +72,7 @@ static uint64_t delta_bytes_of(struct node *n, const struct volume_ref *v)
 {
 	char id[UUID_TEXT_LEN + 1];
 	const struct pool *pool =
-		v->ops->is_cluster_wide ? mirrored_member_here(n, &v->id) : v->local.p->pool;
+		v->ops->is_cluster_wide ? replicated_member_here(n, &v->id) : v->local.p->pool;
 	if (pool)
 		return volume_space(pool, &v->id).delta_bytes;
 	const struct uuid source = volume_space_node(n, &v->id);

@@ -99,9 +99,9 @@ static bool local_note(void *ctx, const struct volume_info *v)
 
 void revert_leftovers_list(struct node *n, struct id_list *volume_ids)
 {
-	const struct mirrored *v;
+	const struct replicated *v;
 	const struct node_pool *p;
-	list_for_each (v, &n->mirrors->list, link) {
+	replicated_for_each (v, n) {
 		struct leftovers l = {volume_ids, .walked_id = &v->id};
 		clone_note(&l, v->name);
 		if (v->mirror)
@@ -280,7 +280,7 @@ static bool id_is_free(struct undeletion *u)
 	const struct fact_pool *other;
 	const struct node_pool *p;
 	struct volume_info info;
-	mirrored_reaps_wait(n, &u->id);
+	replicated_reaps_wait(n, &u->id);
 	if (facts_volume(facts, &u->id) || !volume_untrash_fits(u->pool->pool, &u->entry.info.id, &u->id))
 		return false;
 	list_for_each (p, &n->pools->list, link)
@@ -293,7 +293,7 @@ static bool id_is_free(struct undeletion *u)
 		const struct uuid *pool_id = &u->kept.view.replicas[i].pool_id;
 		if (!is_online(n, pool_id) || facts_reap(facts, pool_id, &u->id))
 			continue;
-		const enum pool_probe found = mirrored_pool_probe(n, pool_id, &u->id);
+		const enum pool_probe found = replicated_pool_probe(n, pool_id, &u->id);
 		if (found == PROBE_SILENT && !uuid_equal(pool_id, &u->pool->id))
 			view_replica_unknown(&u->kept.view.replicas[i]);
 		else if (found != PROBE_SILENT && found != PROBE_NOTHING)
@@ -308,9 +308,10 @@ static int identity_choose(struct undeletion *u, const char *name, struct node_w
 	char entry[UUID_TEXT_LEN + 1];
 	u->name = name ? name : document_text(u->entry.note, "name");
 	u->id = document_uuid(u->entry.note, "volume");
-	const bool name_is_taken = u->is_replicated ? mirrored_name_is_free(u->node, u->name, NULL, why) != 0
-						    : not_a_mirrored_name(u->node, u->name, why) ||
-							      volume_find(u->pool->pool, u->name, &info) == 0;
+	const bool name_is_taken = u->is_replicated
+					   ? replicated_name_is_free(u->node, u->name, NULL, why) != 0
+					   : not_a_mirrored_name(u->node, u->name, why) ||
+						     volume_find(u->pool->pool, u->name, &info) == 0;
 	if (!name_is_taken && id_is_free(u))
 		return 0;
 	if (name_is_taken || !name) {
@@ -497,7 +498,7 @@ int trash_undelete(struct node *n, const struct uuid *entry_id, const char *name
 		LOG_INFO("volume.undeleted", "volume brought back from the trash", F_UUID("volume", &u->id),
 			 F_STR("volume_name", u->name), F_UUID("entry", entry_id));
 	if (!err && u->is_replicated)
-		err = mirrored_serve_wait(n, &u->id, why);
+		err = replicated_serve_wait(n, &u->id, why);
 	if (!err)
 		err = node_volume_get(n, uuid_format(&u->id, id), out, why);
 	struct node_why ignored;

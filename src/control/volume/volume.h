@@ -2,7 +2,7 @@
 #ifndef OXBOW_CONTROL_VOLUME_VOLUME_H
 #define OXBOW_CONTROL_VOLUME_VOLUME_H
 
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "data/export/engine_traffic.h"
 
 /* ---- references ---------------------------------------------------------------------------------------- */

@@ -24,7 +24,7 @@ struct date_tag {
 
 /* The volume for the length of one call: its engine, or its pool and a handle. */
 struct entered {
-	struct mirrored *keeper;
+	const struct replicated *keeper;
 	struct mirror *mirror;
 	uint64_t history; /* of that */
 	struct node_pool *pool;
@@ -40,7 +40,7 @@ static int leave(struct entered *e, int err)
 		vol_close(e->vol);
 	if (e->is_point_call && !--e->pool->point_calls)
 		waitq_wake_all(&e->pool->points_changed);
-	return e->keeper ? mirrored_engine_leave(e->keeper, err) : pool_leave(e->pool, err);
+	return e->keeper ? replicated_release(e->keeper, err) : pool_leave(e->pool, err);
 }
 
 /* Does not suspend once it checks, so the call that follows is made in the state that was checked. */
@@ -58,11 +58,11 @@ static int enter(const struct volume_io *io, const struct uuid *snapshot_id, str
 		return OXE_FENCED;
 	const bool is_entry = snapshot_id && uuid_equal(snapshot_id, &io->entry_id);
 	if (!is_entry && uuid_is_nil(&io->pool_id)) {
-		struct mirrored *v = mirrored_find(io->node, &io->id);
+		const struct replicated *v = replicated_find(io->node, &io->id);
 		if (!v || !v->mirror || mirror_history(v->mirror) != io->history)
 			return OXE_FENCED;
 		*e = (struct entered){.keeper = v, .mirror = v->mirror, .history = io->history};
-		mirrored_hold(v);
+		replicated_hold(v);
 		return 0;
 	}
 	e->pool = is_entry ? trash_pool_with(io->node, snapshot_id) : pool_by_id(io->node, &io->pool_id);
@@ -89,14 +89,14 @@ static int size_update(struct volume_io *io, struct entered *e)
 	if (!e->keeper->mirror)
 		return OXE_FENCED;
 	io->size_bytes = mirror_size_bytes(e->keeper->mirror);
-	return mirrored_size_record(e->keeper, &why) ? OXE_NOTREADY : 0;
+	return replicated_size_record(e->keeper, &why) ? OXE_NOTREADY : 0;
 }
 
 int volume_io_open(struct node *n, const struct uuid *volume_id, struct volume_io *out, struct node_why *why)
 {
 	char id[UUID_TEXT_LEN + 1];
 	struct volume_ref ref;
-	struct mirrored *v;
+	const struct replicated *v;
 	int err = volume_resolve(n, uuid_format(volume_id, id), &ref, why);
 	if (err)
 		return err;
@@ -111,16 +111,16 @@ int volume_io_open(struct node *n, const struct uuid *volume_id, struct volume_i
 		(void)engines_incomplete_get(n->options.engines, &out->id, &out->marker);
 		return 0;
 	}
-	err = mirrored_engine_enter(n, &out->id, &v, why);
+	err = replicated_engine_enter(n, &out->id, &v, why);
 	if (err)
 		return err;
 	out->history = mirror_history(v->mirror);
-	out->created_wall_ns = v->key.created_wall_ns;
+	out->created_wall_ns = data_key_get(v)->created_wall_ns;
 	out->size_bytes = mirror_size_bytes(v->mirror);
 	out->lba_bytes = mirror_lba_bytes(v->mirror);
 	if (engines_incomplete_get(n->options.engines, &out->id, &out->marker))
-		err = mirrored_incomplete_record(v, why);
-	return mirrored_engine_leave(v, err);
+		err = replicated_incomplete_record(v, why);
+	return replicated_release(v, err);
 }
 
 /* ---- the marker ---- */
@@ -170,17 +170,17 @@ static int marker_create(struct volume_io *io, const struct incomplete *next, st
 	}
 	int err = enter(io, NULL, &e);
 	if (err)
-		return mirrored_engine_said(why, err, io->name, "change the content of");
+		return replicated_engine_said(why, err, io->name, "change the content of");
 	incomplete_encode(next, name);
 	engines_reserve(engines, &io->id, &reservation);
 	err = e.mirror ? mirror_snapshot(e.mirror, &next->snapshot_id, name, NULL)
 		       : snapshot_create(e.pool->pool, &io->id, &next->snapshot_id, name, NULL);
 	engines_unreserve(&reservation);
-	err = mirrored_engine_said(why, err, io->name, "take a snapshot of");
+	err = replicated_engine_said(why, err, io->name, "take a snapshot of");
 	if (!err)
 		io->marker = *next;
 	if (!err && e.keeper)
-		err = mirrored_incomplete_record(e.keeper, why);
+		err = replicated_incomplete_record(e.keeper, why);
 	node_volumes_changed(io->node);
 	return leave(&e, err);
 }
@@ -194,7 +194,8 @@ static int mark(struct volume_io *io, enum incomplete_kind kind, const struct uu
 	    uuid_equal(&io->marker.source_id, source_id))
 		return 0;
 	if (volume_io_is_marked(io))
-		return mirrored_engine_said(why, marker_rename(io, &next), io->name, "rename a snapshot of");
+		return replicated_engine_said(why, marker_rename(io, &next), io->name,
+					      "rename a snapshot of");
 	next.snapshot_id = rt_random_uuid(io->node->options.rt);
 	if (tag)
 		memcpy(next.snapshot_id.b + sizeof(struct uuid) - tag_bytes, tag, tag_bytes);
@@ -267,9 +268,9 @@ static bool local_undoable_add(void *search, const struct volume_info *v)
 void volume_io_undoable_list(struct node *n, struct id_list *volume_ids)
 {
 	struct undoable_search search = {n->options.engines, volume_ids};
-	const struct mirrored *v;
+	const struct replicated *v;
 	const struct node_pool *p;
-	list_for_each (v, &n->mirrors->list, link)
+	replicated_for_each (v, n)
 		if (v->mirror && mirror_is_incomplete(v->mirror))
 			undoable_add(&search, &v->id);
 	list_for_each (p, &n->pools->list, link)
@@ -319,8 +320,8 @@ int volume_io_complete(struct volume_io *io)
 	engines_unreserve(&reservation);
 	if (!err)
 		io->marker = (struct incomplete){0};
-	if (!err && e.keeper && mirrored_incomplete_record(e.keeper, &why))
-		mirrored_poke(e.keeper); /* it tries again */
+	if (!err && e.keeper && replicated_incomplete_record(e.keeper, &why))
+		replicated_poke(e.keeper); /* it tries again */
 	node_volumes_changed(io->node);
 	return leave(&e, err);
 }
@@ -329,7 +330,7 @@ int volume_io_complete(struct volume_io *io)
 
 bool volume_io_is_in_sync(const struct volume_io *io)
 {
-	const struct mirrored *v = uuid_is_nil(&io->pool_id) ? mirrored_find(io->node, &io->id) : NULL;
+	const struct replicated *v = uuid_is_nil(&io->pool_id) ? replicated_find(io->node, &io->id) : NULL;
 	struct mirror_status s = {0};
 	if (v && v->mirror)
 		mirror_status(v->mirror, &s);
@@ -341,7 +342,7 @@ bool volume_io_is_in_sync(const struct volume_io *io)
 
 bool volume_io_is_unavailable(struct node *n, const struct uuid *volume_id)
 {
-	const struct mirrored *v = mirrored_find(n, volume_id);
+	const struct replicated *v = replicated_find(n, volume_id);
 	struct mirror_status s = {0};
 	if (v && v->mirror)
 		mirror_status(v->mirror, &s);
@@ -426,7 +427,7 @@ int volume_io_extents(const struct volume_io *io, const struct uuid *snapshot_id
 
 static bool is_in_sync_in(const struct volume_io *io, const struct uuid *pool_id)
 {
-	const struct mirrored *v = uuid_is_nil(&io->pool_id) ? mirrored_find(io->node, &io->id) : NULL;
+	const struct replicated *v = uuid_is_nil(&io->pool_id) ? replicated_find(io->node, &io->id) : NULL;
 	struct mirror_status s = {0};
 	if (v && v->mirror)
 		mirror_status(v->mirror, &s);
@@ -712,7 +713,7 @@ int point_snapshot_is_behind(const struct volume_io *io, const struct uuid *snap
 	struct vol_extent extents[4];
 	size_t count = 0;
 	int err = 0;
-	const struct mirrored *v = uuid_is_nil(&io->pool_id) ? mirrored_find(io->node, &io->id) : NULL;
+	const struct replicated *v = uuid_is_nil(&io->pool_id) ? replicated_find(io->node, &io->id) : NULL;
 	const uint64_t state = v && v->mirror ? uuid_hash(snapshot_id) + mirror_history(v->mirror) +
 							mirror_changed_bytes(v->mirror)
 					      : 0;

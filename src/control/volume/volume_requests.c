@@ -36,7 +36,7 @@ int node_volume_requests_edit(struct node *n, const struct uuid *id,
 	char text[UUID_TEXT_LEN + 1];
 	struct found local;
 	if (facts_volume(&n->meta->facts, id))
-		return mirrored_record_edit(n, id, record_edit, &(struct requests_edit){edit, arg}, why);
+		return replicated_record_edit(n, id, record_edit, &(struct requests_edit){edit, arg}, why);
 	const int err = volume_enter(n, uuid_format(id, text), &local, why);
 	if (err)
 		return err;
@@ -84,7 +84,7 @@ struct uuid node_revert_volume(struct node *n, const struct uuid *head_id)
 	const struct fact_volume *f;
 	const struct node_pool *p;
 	list_for_each (f, &n->meta->facts.volumes, link)
-		if (f->requests.former_count && mirrored_revert_is_repeat(n, &f->id, head_id))
+		if (f->requests.former_count && replicated_revert_is_repeat(n, &f->id, head_id))
 			return f->id;
 	list_for_each (p, &n->pools->list, link)
 		if (pool_is_open(p))

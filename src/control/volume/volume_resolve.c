@@ -7,8 +7,8 @@
 
 int volume_resolve(struct node *n, const char *text, struct volume_ref *out, struct node_why *why)
 {
-	*out = (struct volume_ref){.ops = &mirrored_volume_ops, .node = n, .text = text};
-	int err = mirrored_find_ref(n, text, &out->id, why);
+	*out = (struct volume_ref){.ops = &replicated_volume_ops, .node = n, .text = text};
+	int err = replicated_find_ref(n, text, &out->id, why);
 	if (!err) {
 		memcpy(out->name, facts_volume(&n->meta->facts, &out->id)->name, sizeof(out->name));
 		snprintf(out->full_name, sizeof(out->full_name), "%s", out->name);
@@ -18,7 +18,7 @@ int volume_resolve(struct node *n, const char *text, struct volume_ref *out, str
 
 	out->ops = &local_volume_ops;
 	err = find_volume(n, text, &out->local, why);
-	if (err == OXE_NOENT && strchr(text, '@') && mirrored_has_snapshot(n, text)) {
+	if (err == OXE_NOENT && strchr(text, '@') && replicated_has_snapshot(n, text)) {
 		why_set(why, err, "\"%.160s\" names a snapshot, not a volume", text);
 		why_hint(why, "see 'oxbow snapshot --help'");
 	}
@@ -32,12 +32,12 @@ int volume_resolve(struct node *n, const char *text, struct volume_ref *out, str
 
 int snapshot_resolve(struct node *n, const char *text, struct volume_ref *out, struct node_why *why)
 {
-	*out = (struct volume_ref){.ops = &mirrored_volume_ops, .node = n, .text = text};
-	if (mirrored_has_snapshot(n, text))
+	*out = (struct volume_ref){.ops = &replicated_volume_ops, .node = n, .text = text};
+	if (replicated_has_snapshot(n, text))
 		return 0;
 	out->ops = &local_volume_ops;
 	int err = find_snapshot(n, text, &out->local, why);
-	const struct fact_volume *volume = err == OXE_NOENT ? mirrored_by_ref(n, text) : NULL;
+	const struct fact_volume *volume = err == OXE_NOENT ? replicated_by_ref(n, text) : NULL;
 	if (volume) {
 		why_set(why, err, "\"%s\" is a volume, not a snapshot", text);
 		why_hint(why, "use VOLUME@SNAPSHOT; see 'oxbow snapshot list %s'", volume->name);
@@ -47,8 +47,8 @@ int snapshot_resolve(struct node *n, const char *text, struct volume_ref *out, s
 
 int export_resolve(struct node *n, const char *text, struct volume_ref *out, struct node_why *why)
 {
-	*out = (struct volume_ref){.ops = &mirrored_volume_ops, .node = n, .text = text};
-	if (mirrored_by_ref(n, text) || mirrored_has_snapshot(n, text))
+	*out = (struct volume_ref){.ops = &replicated_volume_ops, .node = n, .text = text};
+	if (replicated_by_ref(n, text) || replicated_has_snapshot(n, text))
 		return 0;
 	out->ops = &local_volume_ops;
 	return find_any(n, text, &out->local, why);

@@ -12,7 +12,7 @@ struct node_pool *volume_pool_here(struct node *n, const struct uuid *volume_id)
 	struct node_why why;
 	if (volume_resolve(n, uuid_format(volume_id, id), &v, &why) != 0)
 		return NULL;
-	const struct pool *replica = v.ops->is_cluster_wide ? mirrored_member_here(n, volume_id) : NULL;
+	const struct pool *replica = v.ops->is_cluster_wide ? replicated_member_here(n, volume_id) : NULL;
 	return replica ? pool_by_id(n, &pool_ident(replica)->id) : v.local.p;
 }
 

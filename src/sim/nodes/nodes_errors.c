@@ -7,7 +7,7 @@
  * The set may have changed by the time an error arrives, so the last moment at which each held is kept, also for clones and restored volumes.
  */
 #include "control/context/node_impl.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "sim/nodes/nodes_private.h"
 
 struct exposure {
@@ -66,7 +66,7 @@ static void engine_note(const struct uuid *volume_id, const struct machine *prim
 
 void errors_note(void)
 {
-	const struct mirrored *keeper;
+	const struct replicated *keeper;
 	const struct fact_local *local;
 	bool has_any = false;
 	machines_for_each (m) {
@@ -78,7 +78,7 @@ void errors_note(void)
 		return;
 	machines_for_each (m)
 		if (m->rt)
-			list_for_each (keeper, &m->node->mirrors->list, link)
+			replicated_for_each (keeper, m->node)
 				engine_note(&keeper->id, m);
 	const struct facts *f = records();
 	if (f)

@@ -7,7 +7,7 @@
  * The majority rule and a minimum change how many replicas that takes, and whether it takes the metastore (nodes_quorum.c).
  */
 #include "control/context/node_impl.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "sim/nodes/nodes_private.h"
 
 #include "data/nvme/host/nvme_host.h"
@@ -71,7 +71,7 @@ static void served_note(struct volume *v)
 static bool was_removed_since(const struct fact_view *view, const struct mirror_status *s,
 			      const struct uuid *pool_id)
 {
-	const struct mirror_copy_status *own = mirrored_copy_in(s, pool_id);
+	const struct mirror_copy_status *own = replica_status_in(s, pool_id);
 	if (own && own->was_dropped) /* V22: so may one that has not heard of it yet */
 		return true;
 	if (!run.was_restored || !s->copy_count || s->epoch <= view->epoch)

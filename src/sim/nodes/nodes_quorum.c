@@ -4,7 +4,7 @@
  * Nothing says where this world's metastore runs, so volumes with three replicas have the rule in every seed. The feature changes both settings, and
  * takes the metastore away together with a machine.
  */
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "sim/nodes/nodes_private.h"
 
 static void order(struct volume *v)
@@ -45,7 +45,7 @@ bool quorum_is_met(const struct volume *v, const struct machine *server, const s
 	uint32_t recorded = 0, working = 0, gone = 0, empty = 0;
 	for (uint32_t i = 0; i < view->count; i++) {
 		const struct machine *m = machine_of_pool(&view->pools[i]);
-		const struct mirror_copy_status *c = mirrored_copy_in(s, &view->pools[i]);
+		const struct mirror_copy_status *c = replica_status_in(s, &view->pools[i]);
 		if (c && c->is_reserved) /* requests wait for a whole rebuild */
 			return false;
 		if (view->roles[i] != VIEW_MEMBER)

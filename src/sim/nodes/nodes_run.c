@@ -2,7 +2,7 @@
 #include "backup/objects/objects_memory.h"
 #include "base/budget.h"
 #include "control/context/node_impl.h"
-#include "control/volume/mirrored/mirrored.h"
+#include "control/volume/replicated/replicated.h"
 #include "sim/nodes/nodes_private.h"
 #include "sim/pool/pool_run.h"
 
@@ -118,7 +118,7 @@ bool pool_works(const struct machine *m)
 
 bool engine_status(const struct machine *m, const struct uuid *volume_id, struct mirror_status *out)
 {
-	const struct mirrored *keeper = m->rt ? mirrored_find(m->node, volume_id) : NULL;
+	const struct replicated *keeper = m->rt ? replicated_find(m->node, volume_id) : NULL;
 	if (!keeper || !keeper->mirror)
 		return false;
 	mirror_status(keeper->mirror, out);
