@@ -133,7 +133,7 @@ soak: deps          ## kill the daemon SOAK_KILLS (1000) times under verified lo
 	@OXBOW_KILLS=$(SOAK_KILLS) tests/cluster/field_test.py all_killed
 
 FAULTS ?= 50
-applications: deps  ## run PostgreSQL and SQLite through FAULTS (50) kills, restarts and power cuts; SEED: repeat a run; DAEMON: another oxbowd; needs root
+applications: deps  ## run PostgreSQL and SQLite through FAULTS (50) kills, restarts, power cuts and broken links; SEED: repeat a run; DAEMON: another oxbowd; needs root
 	@scripts/build release cmd/oxbowd cmd/oxbow tests/copy_print
 	@$(if $(DAEMON),OXBOW_DAEMON=$(abspath $(DAEMON))) tests/applications/run --faults $(FAULTS) $(if $(SEED),--seed $(SEED))
 

@@ -9,11 +9,11 @@
 
 #include "base/base.h"
 
-#define PROGRESS_NS    (10 * NS_PER_S)	 /* within which a request ends while a replica works */
-#define UNAVAILABLE_NS (8 * NS_PER_S)	 /* a client that has waited so long makes its volume unavailable */
-#define SPACE_WAIT_NS  (8 * NS_PER_S)	 /* of one write, for space to come back */
-#define TCP_RESEND_NS  (200 * NS_PER_MS) /* TCP sends a lost packet again no sooner, */
-#define SYN_RESEND_NS  NS_PER_S		 /* and a lost SYN after this */
+#define PROGRESS_NS    (10 * NS_PER_S)	  /* within which a request ends while a replica works */
+#define UNAVAILABLE_NS (8 * NS_PER_S)	  /* a client that has waited so long makes its volume unavailable */
+#define SPACE_WAIT_NS  (6500 * NS_PER_MS) /* of one write, for space to come back */
+#define TCP_RESEND_NS  (200 * NS_PER_MS)  /* TCP sends a lost packet again no sooner, */
+#define SYN_RESEND_NS  NS_PER_S		  /* and a lost SYN after this */
 
 /* ---- a replica, as its primary judges it ---- */
 
@@ -109,6 +109,15 @@ static inline struct replica_times replica_times_of(uint64_t grace_ns, uint64_t 
 #define PRIMARY_SHUNNED_NS  (15 * NS_PER_S) /* before a drain sends it back there */
 #define PRIMARY_STOP_NS	    (3 * NS_PER_S)  /* in which a daemon that stops hands its volumes over */
 
+/* ---- a client that waits, as its own node sees it (control/access/detours/detours.h) ---- */
+
+#define DETOUR_PROGRESS_NS (15 * NS_PER_S)    /* within which its request ends, whichever links are broken */
+#define DETOUR_HOP_NS	   (1300 * NS_PER_MS) /* for an answer, and so much more if the question is passed on */
+#define DETOUR_WIDE_NS	   (2 * NS_PER_S)     /* after which other nodes than the primary are asked, */
+#define DETOUR_PLEA_NS	   (5 * NS_PER_S)     /* and asked to take over */
+#define DETOUR_TRIAL_NS	   (3 * NS_PER_S)     /* that a new primary is left alone */
+#define DETOUR_YIELD_NS	   (1700 * NS_PER_MS) /* after which a node without a replica takes over */
+
 /* ---- a node's heartbeat in the metastore (control/cluster/node_alive.c) ---- */
 
 #define HEARTBEAT_RENEWALS 4u		     /* in the life of a lease */
@@ -148,7 +157,11 @@ static_assert(DEFAULT_STALL_NS + REPLICA_TIMEOUT_NS < PRIMARY_ISOLATED_NS &&
 	      "a replica that hung before the cut is removed first, once the other calls have timed out");
 static_assert(PRIMARY_RETURN_NS > DEFAULT_STALL_NS && PRIMARY_SHUNNED_NS > PROGRESS_NS,
 	      "the successor has time to remove a replica that it cannot use");
-static_assert(SPACE_WAIT_NS < PROGRESS_NS, "a write that finds no space fails within the bound");
+static_assert(REACH_TIMEOUT_NS < DETOUR_HOP_NS && DETOUR_HOP_NS < DETOUR_YIELD_NS,
+	      "a node with a replica has tried its links before another takes over");
+static_assert(
+	SPACE_WAIT_NS + REPLICA_TIMEOUT_NS < PROGRESS_NS,
+	"a write that finds no space fails within the bound, even if a replica is lost at the last moment");
 static_assert(PRIMARY_STOP_NS < DEFAULT_STALL_NS, "a stop has ended before its replicas count as stalled");
 static_assert(HEARTBEAT_LATE_NS < HEARTBEAT_LAPSE_NS && HEARTBEAT_LAPSE_NS <= HEARTBEAT_PACED_LAPSE_NS,
 	      "a renewal is late before it lapses");

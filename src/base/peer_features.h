@@ -28,6 +28,7 @@ enum release_feature {
 	FEATURE_SAFE_DEFAULTS = RELEASE_0_6,   /* reads an absent setting as the safe value */
 	FEATURE_ONE_POOL_FORMAT = RELEASE_0_6, /* writes to no pool of format 3, and reads STORE_FORMAT */
 	FEATURE_IMAGES_AS_BYTES = RELEASE_0_6, /* passes the pieces of an image on without base64 */
+	FEATURE_DETOURS = RELEASE_0_6, /* answers questions about ways, and passes a forwarded client on */
 	FEATURE_SELECTED_FIELDS = RELEASE_0_6, /* takes "fields" in GET /v1/health/report */
 };
 

@@ -71,6 +71,16 @@ enum {
 	MUTANT_DRAIN_IGNORED,
 };
 
+/* Replicated volumes and detours. sim/nodes/nodes_mutants.c describes each. */
+enum {
+	MUTANT_WRONG_NODE_TAKES_OVER = 440,
+	MUTANT_RETURN_WITHOUT_PAUSE,
+	MUTANT_NO_DETOUR,
+	MUTANT_PRIMARY_NOT_LEARNED,
+	MUTANT_NO_TAKE_OVER,
+	MUTANT_STEP_NEVER_DUE = 460, /* plus an enum keeper_step */
+};
+
 /* The backup repository, for repo_sim_test. */
 enum {
 	MUTANT_LOG_RECORD_OVERWRITTEN = 900,

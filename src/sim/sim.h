@@ -220,6 +220,8 @@ struct sim_net_faults *sim_net_faults(struct sim *sim);
 
 /* Nothing passes from one node to the other (both ways: call twice) until healed. Bytes wait, as TCP's would. */
 void sim_net_cut(struct sim *sim, struct sim_node *from, struct sim_node *to);
+/* The same for the connections that `from` opens. Those that `to` opens work. */
+void sim_net_filter(struct sim *sim, struct sim_node *from, struct sim_node *to);
 void sim_net_heal(struct sim *sim, struct sim_node *from, struct sim_node *to);
 void sim_net_heal_all(struct sim *sim);
 /* Of what is sent to this node, no segment passes that is longer (0: all do), and so many in a hundred are lost and sent again. */

@@ -94,6 +94,12 @@ void sim_net_cut(struct sim *sim, struct sim_node *from, struct sim_node *to)
 	sim_trace(sim, "net.cut", from->index, to->index, 0);
 }
 
+void sim_net_filter(struct sim *sim, struct sim_node *from, struct sim_node *to)
+{
+	sim_net_cut(sim, from, to);
+	sim->cuts[sim->cut_count - 1].is_filter = true;
+}
+
 void sim_net_heal(struct sim *sim, struct sim_node *from, struct sim_node *to)
 {
 	sim_trace(sim, "net.heal", from->index, to->index, 0);
@@ -149,13 +155,23 @@ static bool is_dropped(const struct sim_node *to, size_t len_bytes)
 	       (to->loss_percent && sim_between(to->sim, 0, 99) < to->loss_percent);
 }
 
+static bool has_cut(const struct sim *sim, const struct sim_node *from, const struct sim_node *to,
+		    bool is_filter)
+{
+	for (size_t i = 0; i < sim->cut_count; i++)
+		if (sim->cuts[i].from == from && sim->cuts[i].to == to && sim->cuts[i].is_filter == is_filter)
+			return true;
+	return false;
+}
+
+static bool is_shut_out(const struct sim *sim, const struct sim_node *from, const struct sim_node *to)
+{
+	return from != to && (to->is_firewalled || has_cut(sim, from, to, true));
+}
+
 static bool way_is_open(const struct sim *sim, const struct sim_node *from, const struct sim_node *to)
 {
-	for (size_t i = 0; i < sim->cut_count; i++) {
-		if (sim->cuts[i].from == from && sim->cuts[i].to == to)
-			return false;
-	}
-	return to->has_power;
+	return to->has_power && !has_cut(sim, from, to, false);
 }
 
 /* ---- wires ---------------------------------------------------------------------------------------------------------------- */
@@ -356,7 +372,7 @@ static void pump(void *arg)
 			pump_arm(e, s->when_ns);
 			break;
 		}
-		bool is_filtered = to->is_firewalled && from != to && e == &wire->ends[0];
+		bool is_filtered = is_shut_out(sim, from, to) && e == &wire->ends[0];
 		/* TCP gives up. The server, which hears nothing of that, finds out by a keep-alive once it can. */
 		if (is_filtered && peer_of(e)->open && s->tries + 1 == GIVE_UP_TRIES) {
 			end_reset(e);
@@ -683,7 +699,7 @@ int net_op_connect(struct rt *rt, const char *address, uint64_t deadline_ns, str
 		fiber_sleep(2 *
 			    sim_between(sim, sim->net_faults.latency_min_ns, sim->net_faults.latency_max_ns));
 		bool open = way_is_open(sim, from, to) && way_is_open(sim, to, from) &&
-			    (!to->is_firewalled || from == to);
+			    !is_shut_out(sim, from, to);
 		struct port *port = open ? port_find(to, &t, from) : NULL;
 		if (node_clock_ns(from) >= deadline_ns)
 			return OXE_TIMEOUT;

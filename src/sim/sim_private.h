@@ -21,6 +21,7 @@ struct trace_entry {
 
 struct sim_cut {
 	struct sim_node *from, *to;
+	bool is_filter; /* see sim_net_filter */
 };
 
 struct sim {

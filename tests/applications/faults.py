@@ -1,6 +1,9 @@
 """The faults under the databases. Each begins while they commit, and ends with all daemons running. It returns what it did."""
+import time
+
 import clusters
 import harness
+import mesh
 from applications import rig
 from harness import wait_until
 from namespaces import SHM_LOSSES
@@ -102,4 +105,22 @@ def kill_amid_power_cuts(rng, nodes, client):
     return f"kill of {client.node.name}, /dev/shm {shm}, and power cut of the others under {name}, torn blocks {torn}"
 
 
-FAULTS = (kill, kill_all, restart, restart_over_a_new_label, power_cut, blackout, blackout, kill_amid_power_cuts)
+def partial_partition(rng, nodes, client):
+    """One link that the databases use, and among three nodes maybe also one node's way to etcd. That always leaves them a way."""
+    primary = clusters.wait_primary(nodes, rig.VOLUME)
+    far = primary if primary is not client.node else rng.choice(others(nodes, primary))
+    link = rng.sample(mesh.both_ways(client.node.index, far.index), rng.choice((1, 2)))
+    etcd = mesh.both_ways(rng.choice((client.node, primary, rng.choice(nodes))).index, mesh.ETCD)
+    ways = rng.choice((link, etcd, *[(*link, *etcd)] * (len(nodes) > 2)))
+    longest_s = 0
+    with mesh.broken(*ways):
+        until = time.monotonic() + rng.uniform(5, 15)
+        while (began := time.monotonic()) < until:
+            client.wait_commits(2)
+            longest_s = max(longest_s, time.monotonic() - began)
+    names = {mesh.ETCD: "etcd", **{node.index: node.name for node in nodes}}
+    lost = ", ".join(f"{names[sender]} to {names[receiver]}" for sender, receiver in ways)
+    return f"no packets from {lost}, primary {primary.name}, pause {longest_s:.0f} s"
+
+
+FAULTS = (kill, kill_all, restart, restart_over_a_new_label, power_cut, blackout, blackout, kill_amid_power_cuts, partial_partition, partial_partition)

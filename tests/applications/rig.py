@@ -7,6 +7,7 @@ import shutil
 import clusters
 import encryption
 import harness
+import mesh
 import namespaces
 from harness import MIB, expect, wait_until
 from tearing_disk import Disk
@@ -32,14 +33,15 @@ def isolate(*tools):
 class Node(clusters.Node):
     """Only its pool loses data in a power cut: the data directory and the metastore do not."""
 
-    def __init__(self, directory, index, disk_bytes, options):
-        super().__init__(directory, index, options=("--reactors", "1", "--copy-grace", "0.5", *options))
+    def __init__(self, directory, index, disk_bytes, options, etcd=None):
+        place = mesh.placed(index, etcd) if etcd else {"options": ()}
+        super().__init__(directory, index, **{**place, "options": ("--reactors", "1", "--copy-grace", "0.5", *options, *place["options"])})
         encryption.keys_put(encryption.key_file(self), encryption.OLD)
         self.arguments += ["--master-key-file", encryption.key_file(self)]
         self.disk, self.boot = Disk(self.pool_path, disk_bytes), namespaces.Boot()
 
     def wrapper(self):
-        return self.boot.wrapper()
+        return [*super().wrapper(), *self.boot.wrapper()]
 
 
 def power_cut(nodes, seed=0, shares=(None, None, None)):
@@ -97,16 +99,19 @@ def stored_check(nodes, volume_id):
 
 
 @contextlib.contextmanager
-def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, has_secret=False):
-    """Yields a directory and the nodes. The first is the primary."""
+def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, has_secret=False, has_mesh=False):
+    """Yields a directory and the nodes. The first is the primary. With `has_mesh`, their links can break, also those to etcd."""
     with harness.scratch_dir("oxbow-applications.") as directory, contextlib.ExitStack() as stack:
         nodes, options = [], ["--fail-over", str(fail_over_s)]
-        if has_secret:
+        etcd = stack.enter_context(mesh.wired(replicas)) if has_mesh else None
+        if etcd:
+            etcd.pem = shutil.copy(etcd.pem, directory)  # a node has a /dev/shm of its own
+        if has_secret or has_mesh:
             (secret := pathlib.Path(directory, "secret")).touch(0o600)
             secret.write_text(harness.SECRET, encoding="ascii")
             options += ["--cluster-secret-file", str(secret)]
         for index in range(replicas):
-            nodes.append(node := Node(directory, index, disk_bytes or 3 * volume_bytes + 128 * MIB, options))
+            nodes.append(node := Node(directory, index, disk_bytes or 3 * volume_bytes + 128 * MIB, options, etcd))
             node.program = program
             stack.callback(lambda node=node: node.process and node.kill())
             stack.callback(node.disk.remove)  # first, because a daemon cannot end while its disk is stalled

@@ -150,20 +150,20 @@ def the_minimum_waits_for_a_second_replica_and_pauses_no_write():
         wait_policy(first, "db", 3, 2, 2)
 
 
-def without_the_metastore_only_a_volume_that_names_its_pool_is_made():
+def without_the_metastore_no_volume_gets_a_name_that_cannot_be_checked():
     with etcd_running(1) as etcd, clusters.joined(etcd, count=1) as (node,):
         node.cli("volume", "create", "local", "--size", "1M", "--pool", "p0")
         node.cli("snapshot", "create", "local", "s")
         etcd.members[0].kill()
         node.cli("snapshot", "delete", "local@s", "--yes", "--wait")  # a merge has no record to wait for
         for _ in ("running", "restarted"):
-            node.refuses("only --pool makes a volume", "volume", "create", "db", "--size", "1M")
+            node.refuses("metastore", "volume", "create", "db", "--size", "1M")
+            node.refuses('whether the name "db" is free', "volume", "create", "db", "--size", "1M", "--pool", "p0")
+            node.refuses('whether the name "db" is free', "volume", "rename", "local", "db")
             node.kill()
             node.process = node.spawn()
             wait_until(lambda: node.cli("pool", "show", "p0", status=None).returncode == 0, "the pool", 30, 0.1)
         expect([v["name"] for v in node.api.volumes()] == ["local"], "a refusal has left a volume")
-        wait_until(lambda: node.cli("volume", "create", "db", "--size", "1M", "--pool", "p0", status=None).returncode == 0,
-                   "a local volume", 30, 0.1)
 
 
 def a_single_machine_has_the_trash_and_its_volumes_are_local():
@@ -281,7 +281,7 @@ TESTS = (
     a_cluster_from_init_makes_volumes_also_while_a_node_is_down,
     three_replicas_need_two_in_sync_however_the_count_came_about,
     the_minimum_waits_for_a_second_replica_and_pauses_no_write,
-    without_the_metastore_only_a_volume_that_names_its_pool_is_made,
+    without_the_metastore_no_volume_gets_a_name_that_cannot_be_checked,
     a_single_machine_has_the_trash_and_its_volumes_are_local,
     only_a_minimum_that_was_asked_for_refuses_a_lower_count,
     a_script_may_still_name_a_default_volume_by_its_pool,

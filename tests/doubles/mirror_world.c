@@ -122,6 +122,8 @@ static int told_unheard(struct replica *r, enum verb verb, const struct replica_
 static int told_call(struct replica *r, const struct replica_call *call)
 {
 	struct place *p = place_of(&r->pool_id);
+	while (p->hangs)
+		fiber_sleep(NS_PER_MS);
 	switch (call->verb) {
 	case VERB_OPEN:
 		return told_open(r, call);

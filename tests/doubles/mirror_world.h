@@ -73,6 +73,7 @@ struct place {
 	unsigned losses;
 	bool is_blank;		/* it answers as a disk without the volume does */
 	bool is_stuck;		/* it answers, but no write, until it is away */
+	bool hangs;		/* it answers nothing meanwhile */
 	bool is_unheard;	/* when it is told to grow or to seal next it does, and the answer is lost */
 	bool is_damaged;	/* nothing can be filled into what it has, until that is erased */
 	bool holds_extents;	/* a question about its extents waits meanwhile */

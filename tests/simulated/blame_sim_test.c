@@ -23,7 +23,7 @@ static const struct uuid volume_id = {{1, 0, 0, 0, 0, 0, 0x40, 0, 0x80}};
 static uint64_t variant;	    /* of the story that runs */
 static char removed[16];	    /* the pools that were marked failed, in order */
 static uint32_t steps_to_admission; /* after the last of them, a loses the metastore */
-static bool admission_was_in_doubt;
+static bool admission_was_in_doubt, has_moved;
 
 static uint64_t now_ns(void)
 {
@@ -45,6 +45,7 @@ static void log_take(void *ctx, const struct log_event *event)
 	for (size_t i = 0; strcmp(event->event, "replica_set.admitted") == 0 && i < event->field_count; i++)
 		if (event->fields[i].type == LOG_FIELD_ERR && event->fields[i].err == OXE_INDOUBT)
 			admission_was_in_doubt = true;
+	has_moved |= !strcmp(event->event, "volume.primary_changed");
 	const bool is_step =
 		!strcmp(event->event, "replica.layers_copied") || !strcmp(event->event, "replica_set.sealed");
 	if (is_step && steps_to_admission && --steps_to_admission == 0) {
@@ -67,6 +68,7 @@ static void story_run(void (*story)(void), uint64_t variants, struct world_optio
 {
 	for (variant = 0; variant < variants; variant++) {
 		memset(removed, 0, sizeof(removed));
+		has_moved = false;
 		options.seed = 1 + variant;
 		world_new(&options);
 		log_sink_set(log_take, NULL, LOG_LEVEL_INFO);
@@ -98,7 +100,7 @@ static bool says(struct machine *m, const char *target, const char *text)
 
 static struct machine *primary(void)
 {
-	const struct facts *facts = node_facts(b->node);
+	const struct facts *facts = node_facts((b->rt ? b : c)->node);
 	return &w.machines[facts_node(facts, &facts_volume(facts, &volume_id)->home_id)->name[0] - 'a'];
 }
 
@@ -380,7 +382,8 @@ STORY(a_cut_of_the_primary_while_it_admits_a_replica_does_not_cost_that_replica,
 	primary_cut_during_admission(&io, (4 + variant) * NS_PER_S / 2);
 	heal();
 	fiber_sleep(PROGRESS_NS);
-	CHECK(admission_was_in_doubt && io.is_done && !io.err && is_whole());
+	CHECK(admission_was_in_doubt && io.is_done && is_whole());
+	CHECK(!io.err || has_moved); /* a client's route would have sent the write again */
 	CHECK_STR(removed, "");
 }
 
@@ -431,8 +434,11 @@ STORY(a_replica_that_dies_while_it_is_admitted_leaves_within_the_progress_bound,
 	fiber_sleep((2 + 2 * variant) * NS_PER_S);
 	a->is_cut_from_metastore = false;
 	machine_faults_set(a);
+	const uint64_t deadline_ns = now_ns() + PROGRESS_NS;
 	AWAIT(PROGRESS_NS, io.is_done);
-	CHECK(admission_was_in_doubt && !io.err);
+	CHECK(admission_was_in_doubt && (!io.err || has_moved));
+	if (io.err) /* as a client's route does */
+		write_within(deadline_ns - now_ns(), false);
 	CHECK_STR(removed, "b");
 }
 

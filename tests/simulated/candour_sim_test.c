@@ -153,13 +153,22 @@ TEST(a_slow_disk_is_named_while_a_local_volume_becomes_replicated)
 	scenario_run(slow_adoption_main);
 }
 
+/* As if the link had broken just after the name was checked. */
+static void unrecorded_create_main(void *)
+{
+	struct volume_spec spec = {.name = "v", .size_bytes = 64 * MiB, .lba_bytes = 512};
+	CHECK_OK(uuid_parse(VOLUME_ID, &spec.id));
+	CHECK_OK(volume_create(list_first(&a->node->pools->list, struct node_pool, link)->pool, &spec));
+}
+
 static void unrecorded_main(void *arg)
 {
 	(void)arg;
 	fiber_sleep(5 * NS_PER_S);
 	a->is_cut_from_metastore = true;
 	machine_faults_set(a);
-	volume_create_on_a("\"pool\":\"a\"");
+	fiber_spawn_big(a->rt, "create", unrecorded_create_main, NULL);
+	fiber_sleep(NS_PER_S);
 	CHECK(says(c, "/metrics", "oxbow_volume_health{volume=\"a/v\""));
 	w.is_done = true;
 }

@@ -74,7 +74,7 @@ static void must(const char *method, const char *path, const char *body)
 
 /* ---- clients. Each word of a block says which version and block it is ---- */
 
-struct errand {
+struct chore {
 	struct machine *m;
 	const char *export;
 	enum version version;
@@ -89,9 +89,9 @@ static void block_fill(uint64_t block[WORDS], enum version version, uint64_t ind
 		block[i] = (uint64_t)version << 56 | index;
 }
 
-static void errand_main(void *arg)
+static void chore_main(void *arg)
 {
-	struct errand *e = arg;
+	struct chore *e = arg;
 	struct engine *engine;
 	e->err = engine_open(e->m->engines, e->export, &engine);
 	if (e->err)
@@ -116,11 +116,11 @@ static void errand_main(void *arg)
 	engine_close(engine);
 }
 
-static bool errand_run(struct errand *e)
+static bool chore_run(struct chore *e)
 {
 	machines_for_each (m) {
-		*e = (struct errand){.m = m, .export = e->export, .version = e->version, .writes = e->writes};
-		if (m->rt && m->is_ready && (rt_call(m->rt, errand_main, e), !e->err))
+		*e = (struct chore){.m = m, .export = e->export, .version = e->version, .writes = e->writes};
+		if (m->rt && m->is_ready && (rt_call(m->rt, chore_main, e), !e->err))
 			return true;
 	}
 	return false;
@@ -128,15 +128,15 @@ static bool errand_run(struct errand *e)
 
 static void fill(const char *export, enum version version)
 {
-	struct errand e = {.export = export, .version = version, .writes = true};
-	AWAIT(errand_run(&e));
+	struct chore e = {.export = export, .version = version, .writes = true};
+	AWAIT(chore_run(&e));
 }
 
 /* Waits until the export is served. Returns its size. */
 static uint64_t content_check(const char *export, enum version version, bool is_damaged)
 {
-	struct errand e = {.export = export, .version = version};
-	AWAIT(errand_run(&e));
+	struct chore e = {.export = export, .version = version};
+	AWAIT(chore_run(&e));
 	CHECK_EQ(e.wrong_count, 0);
 	CHECK_EQ(e.unreadable_count, is_damaged);
 	return e.size_bytes;
@@ -581,8 +581,9 @@ static void prompt_local_repeat_plot(void)
 	printf("8 volumes and 16 repeats took %llu ms\n",
 	       (unsigned long long)((sim_now_ns(w.sim) - began_ns) / NS_PER_MS));
 	meta_memory_outage(w.store, 60 * NS_PER_S);
-	CHECK(succeeds(w.machines, "POST", "/v1/volumes",
-		       "{\"name\":\"unlisted\",\"size_bytes\":1048576,\"id\":\"" ID(1) "\"}"));
+	CHECK_EQ(call(w.machines, "POST", "/v1/volumes",
+		      "{\"name\":\"unchecked\",\"size_bytes\":1048576,\"id\":\"" ID(1) "\"}"),
+		 503);
 }
 
 TEST(a_local_volume_or_clone_that_is_repeated_at_once_on_another_node_is_made_once)

@@ -136,12 +136,16 @@ TEST(a_repeat_leaves_limits_and_labels_as_they_were_changed_and_other_ones_are_r
 	both_play(changed_limits_plot, 2);
 }
 
-/* A local volume needs no metastore, and its labels do. */
+/* The metastore goes while the pool makes the volume. Its labels need the metastore. */
 static void cut_short_plot(void)
 {
+	const struct sim_disk *disk = sim_disk_find(w.machines->sim_node, WORLD_DISK_PATH);
+	const uint64_t flushes = sim_disk_counts(disk)->flushes;
+	struct world_call *first = world_call_begin(w.machines, "POST", "/v1/volumes", placed(DRESSED("b")));
+	while (sim_disk_counts(disk)->flushes == flushes)
+		fiber_sleep(NS_PER_US);
 	fault_inject(NO_METASTORE, w.machines);
-	AWAIT(!node_meta_is_usable(w.machines->node));
-	EXPECT(call(w.machines, "POST", "/v1/volumes", "%s", placed(DRESSED("b"))) == 503);
+	EXPECT(world_call_end(first, UINT64_MAX, NULL) == 503);
 	fault_await_end();
 	must("PUT", VOLUME "/limits", "{\"iops\":5000}");
 	must("PATCH", VOLUME "/labels", "{\"labels\":{\"a\":\"prod\"}}");

@@ -9,6 +9,7 @@ void access_init(struct node *n)
 	waitq_init(&n->access->attached.changed);
 	attachments_init(n);
 	leases_init(n);
+	detours_init(n);
 	forward_init(n);
 }
 
@@ -18,5 +19,6 @@ void access_free(struct node *n)
 	attachments_free(n);
 	leases_free(n);
 	forward_free(n);
+	detours_free(n);
 	free(n->access);
 }

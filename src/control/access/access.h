@@ -207,6 +207,7 @@ struct node_access {
 	struct ublk_server *ublk; /* NULL: none */
 	struct nvmf_server *nvmf; /* NULL: none */
 	struct node_forward forward;
+	struct node_detours *detours;
 	const struct nbd_server *nbd; /* NULL: none */
 	uint64_t number_opens;	      /* how often the metastore had been opened when it was claimed */
 	uint32_t number;     /* of this node among those that share the metastore; 0: not known yet */
@@ -225,9 +226,28 @@ void leases_free(struct node *n);
 /* ---- node_forward.c -------------------------------------------------------------------------------------------------- */
 
 void forward_init(struct node *n);
+/* Keeps the node's readiness up to date with the clients that wait, for as long as there are any. */
+void forward_troubles_look(struct node *n);
 void forward_free(struct node *n);
 /* For the NVMe/TCP target: serves the NBD and ublk clients of other nodes. */
 struct nvmf_foreign node_forward_service(struct node *n);
+
+/* ---- detours/detours.h: only the last suspends ---- */
+
+struct text;
+
+void detours_init(struct node *n);
+void detours_free(struct node *n);
+/* Looks for clients that wait. Called at least every 2 s, and when one may have begun to. */
+void detours_review(struct node *n);
+/* The volume's primary as far as this node knows, which may be more than its records say. *via_id is the node through which it is reached, or nil. */
+struct uuid detours_primary(const struct node *n, const struct fact_volume *f, struct uuid *via_id);
+/* Do this node's clients reach that node through another? */
+bool detours_reach(const struct node *n, const struct uuid *node_id);
+/* A volume whose client has waited so long, because this node reaches no other; or NULL. */
+const struct fact_volume *detours_alone_with(const struct node *n, uint64_t waited_ns);
+/* False: another node's question is not about ways. */
+bool detours_answer(struct node *n, const char *text, size_t len_bytes, struct text *out);
 
 /* ---- node_attached.c ------------------------------------------------------------------------------------------------- */
 

@@ -17,6 +17,15 @@ access_sources = files(
   'node_ublk.c',
   'node_writers.c',
   'node_writers_upgrade.c',
+  'detours/search.c',
+  'detours/question.c',
+  'detours/take_over.c',
+  'detours/detour_plan.c',
 )
 access_dep = declare_dependency(dependencies: access_deps,
   link_with: static_library('access', access_sources, include_directories: inc, dependencies: access_deps))
+
+test('detour_plan', executable('detour_plan_test', 'detours/detour_plan_test.c', dependencies: [test_dep, access_dep]), suite: 'unit')
+if fuzzing
+  executable('detour_plan_fuzz', 'detours/detour_plan_fuzz.c', dependencies: access_dep, link_args: '-fsanitize=fuzzer')
+endif

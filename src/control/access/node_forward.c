@@ -55,18 +55,25 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 	const struct fact_volume *f = facts ? facts_volume(facts, volume_id) : NULL;
 	if (!is_served(f) || n->meta->leaving)
 		return OXE_NOENT;
-	const struct fact_node *node = facts_node(facts, &f->home_id);
-	const struct fact_sign *sign = facts_sign(facts, &f->home_id);
+	struct uuid via_id;
+	const struct uuid primary_id = detours_primary(n, f, &via_id);
+	const struct fact_node *node = facts_node(facts, uuid_is_nil(&via_id) ? &primary_id : &via_id);
+	const struct fact_sign *sign = facts_sign(facts, &primary_id);
 	const struct fact_lease *lease = facts_lease(facts, volume_id);
-	const uint64_t revisions[] = {f->revision, node ? node->revision : 0, sign ? sign->revision : 0,
-				      lease ? lease->revision : 0};
-	*out = (struct engine_primary){.node_id = f->home_id,
+	const uint64_t revisions[] = {f->revision,
+				      node ? node->revision : 0,
+				      sign ? sign->revision : 0,
+				      lease ? lease->revision : 0,
+				      uuid_hash(&primary_id),
+				      uuid_hash(&via_id)};
+	*out = (struct engine_primary){.node_id = primary_id,
+				       .via_id = via_id,
 				       .this_node_id = n->id,
 				       .news = hash_bytes(revisions, sizeof(revisions)),
 				       .replaced_ns = f->replaced_wall_ns};
 	memcpy(out->volume, f->name, sizeof(out->volume));
 	static_assert(sizeof(out->node) == NODE_NAME_SIZE, "a node's name");
-	node_call(n, &f->home_id, out->node);
+	node_call(n, &primary_id, out->node);
 
 	/* A restored metastore may have the record of an earlier volume with this id, until the primary corrects it. */
 	const struct replicated *here = replicated_find(n, volume_id);
@@ -76,7 +83,7 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 		out->replaced_ns = u64_max(out->replaced_ns, decided_latest(here)->replaced_wall_ns);
 	const char *cause;
 	int err = OXE_NOTREADY;
-	if (uuid_equal(&f->home_id, &n->id)) {
+	if (uuid_equal(&primary_id, &n->id)) {
 		if ((here && here->mirror) || !data_key_is_missing(n, f))
 			return 0;
 		cause = "lacks its master key; see 'oxbow key list'";
@@ -96,21 +103,45 @@ static int locate(void *ctx, const struct uuid *volume_id, struct engine_primary
 	return err;
 }
 
+/* `beyond_id` as in struct forward_options. */
+static struct engine_remote *client_new(const struct node *n, struct rt *rt, const struct fact_volume *f,
+					const struct fact_node *to, const struct uuid *beyond_id,
+					const struct uuid *route_id)
+{
+	const char *secret = node_cluster_secret(n);
+	assert(!would_expose_plaintext(n, f, to->addresses[0])); /* V18 */
+	return forward_client_new(rt, &(struct forward_options){.address = to->addresses[0],
+								.secret = secret,
+								.tls = node_cluster_tls(n, to) ||
+								       (secret && volume_key_is_set(&f->key)),
+								.key = to->ask_key,
+								.volume_id = f->id,
+								.route_id = *route_id,
+								.beyond_id = *beyond_id});
+}
+
 static struct engine_remote *remote_new(void *ctx, struct rt *rt, const struct uuid *volume_id,
 					const struct uuid *route_id)
 {
 	const struct node *n = ctx;
 	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
-	const struct fact_node *primary = facts_node(&n->meta->facts, &f->home_id);
-	const char *secret = node_cluster_secret(n);
-	assert(!would_expose_plaintext(n, f, primary->addresses[0])); /* V18 */
-	return forward_client_new(rt, &(struct forward_options){.address = primary->addresses[0],
-								.secret = secret,
-								.tls = node_cluster_tls(n, primary) ||
-								       (secret && volume_key_is_set(&f->key)),
-								.key = primary->ask_key,
-								.volume_id = *volume_id,
-								.route_id = *route_id});
+	struct uuid via_id;
+	const struct uuid primary_id = detours_primary(n, f, &via_id);
+	const bool is_direct = uuid_is_nil(&via_id);
+	return client_new(n, rt, f, facts_node(&n->meta->facts, is_direct ? &primary_id : &via_id),
+			  is_direct ? &via_id : &primary_id, route_id);
+}
+
+static struct engine_remote *onward_new(void *ctx, struct rt *rt, const struct uuid *volume_id,
+					const struct uuid *node_id, const struct uuid *route_id)
+{
+	const struct node *n = ctx;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, volume_id);
+	const struct fact_node *to = facts_node(&n->meta->facts, node_id);
+	if (!f || !to || uuid_equal(node_id, &n->id) || !to->address_count || node_lacks_address(n, to) ||
+	    would_expose_plaintext(n, f, to->addresses[0]))
+		return NULL;
+	return client_new(n, rt, f, to, &(struct uuid){0}, route_id);
 }
 
 static struct rt *replica_reactor(void *ctx, const struct uuid *volume_id)
@@ -168,6 +199,17 @@ static void troubles_look(struct rt_timer *timer)
 {
 	struct node *n = container_of(timer, struct node_forward, timer)->node;
 	struct trouble_search s = {.node = n};
+	const struct fact_volume *f = detours_alone_with(n, CUT_OFF_NS);
+	if (f && n->meta->facts.nodes.next != n->meta->facts.nodes.prev) {
+		char message[ENGINE_WHY_SIZE + 120], primary[NODE_NAME_SIZE];
+		snprintf(message, sizeof(message),
+			 "a client of volume %s waits on this node, which reaches no other node; the primary "
+			 "was %.60s",
+			 f->name, node_call(n, &f->home_id, primary));
+		node_hold(n, HOLD, "ClientNotForwarded", message,
+			  "check this node's link, firewall and MTU, or start the other nodes");
+		s.has_any = s.is_held = true;
+	}
 	engines_troubles_walk(n->options.engines, trouble_note, &s);
 	if (!s.is_held)
 		node_release(n, HOLD);
@@ -175,11 +217,16 @@ static void troubles_look(struct rt_timer *timer)
 		timer_arm(n->options.rt, timer, rt_now_ns(n->options.rt) + LOOK_NS);
 }
 
-static void troubled(void *ctx)
+void forward_troubles_look(struct node *n)
 {
-	const struct node *n = ctx;
 	if (!n->access->forward.timer.heap_index)
 		timer_arm(n->options.rt, &n->access->forward.timer, rt_now_ns(n->options.rt) + LOOK_NS);
+}
+
+static void troubled(void *ctx)
+{
+	detours_review(ctx);
+	forward_troubles_look(ctx);
 }
 
 static void awaited(void *ctx, const struct uuid *volume_id)
@@ -198,7 +245,8 @@ void forward_init(struct node *n)
 {
 	n->access->forward.node = n;
 	timer_init(&n->access->forward.timer, troubles_look);
-	n->access->forward.server = forward_server_new(n->options.engines, n->options.rt, is_key, n);
+	n->access->forward.server = forward_server_new(
+		n->options.engines, n->options.rt, &(struct forward_server_options){n, is_key, onward_new});
 	engines_router_set(n->options.engines,
 			   &(struct engine_router){.ctx = n,
 						   .records_wait = records_wait,

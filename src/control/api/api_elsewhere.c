@@ -16,6 +16,7 @@
 #include "control/pool/successor.h"
 #include "control/record/document.h"
 #include "control/record/record.h"
+#include "control/peer/reach.h"
 
 #include <stdio.h>
 
@@ -296,6 +297,8 @@ uint64_t elsewhere_unreachable_since(const struct api *api, const struct uuid *n
 static void outcome_note(struct api *api, const struct elsewhere_node *node, uint64_t asked_ns)
 {
 	uint32_t i = unreachable_slot(api, &node->id);
+	if (node->is_unreachable) /* the next answer can say whether other nodes reach it */
+		reach_ask(api->node, &node->id);
 	if (i == ELSEWHERE_MAX && !node->is_unreachable)
 		return;
 	if (i == ELSEWHERE_MAX) {
@@ -341,6 +344,8 @@ static void asking_main(void *arg)
 	a->node->replied_ns = rt_now_exact_ns(node_rt(n));
 	a->node->status = err ? 0 : a->reply.status;
 	a->node->is_unreachable = err && *why.message; /* no message: it has no address to ask */
+	a->node->has_timed_out =
+		a->node->is_unreachable && a->node->replied_ns >= asked_ns + RETRY_CONNECT_NS;
 	outcome_note(a->api, a->node, asked_ns);
 	if (!err && a->reply.status == 200 && a->reply.body)
 		rt_offload(parse_run, a);
@@ -579,6 +584,8 @@ uint32_t api_answer(void *ctx, const char *text, size_t len_bytes, struct text *
 	if (outage_answer(api, text, len_bytes, answer))
 		return 200;
 	const char *question = node_question(api->node, text, len_bytes);
+	if (question && detours_answer(api->node, question, len_bytes - (size_t)(question - text), answer))
+		return 200;
 	return question_answer(api, question, question ? len_bytes - (size_t)(question - text) : 0, answer);
 }
 
@@ -589,6 +596,8 @@ uint32_t api_answer_unproven(void *ctx, const char *text, size_t len_bytes, stru
 	if (outage_answer(api, text, len_bytes, answer))
 		return 200;
 	const char *question = node_question(api->node, text, len_bytes);
+	if (question && detours_answer(api->node, question, len_bytes - (size_t)(question - text), answer))
+		return 200;
 	return answer_up_to(api, API_OPERATE, question, question ? len_bytes - (size_t)(question - text) : 0,
 			    answer);
 }

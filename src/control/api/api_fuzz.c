@@ -6,6 +6,7 @@
  * and answers.
  */
 #include "doubles/api_double.h"
+#include "control/access/access.h"
 #include "control/api/route.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes);
@@ -106,6 +107,13 @@ static void one_passed_on(struct world *w)
 	passed_on(w, input.body, input.body_len_bytes);
 	free(question);
 	js_free(q);
+	struct text detours = {}, answer = {};
+	text_add(&detours, "detours\n");
+	text_add_bytes(&detours, input.body, input.body_len_bytes);
+	assert(detours_answer(w->node, text_get(&detours), detours.len_bytes, &answer) &&
+	       *text_get(&answer) == '{');
+	text_free(&detours);
+	text_free(&answer);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t len_bytes)

@@ -255,6 +255,7 @@ struct elsewhere {
 		char *target;	     /* its own, which is freed with it; NULL: that of all */
 		struct js *answer;   /* NULL: none */
 		int status;	     /* of its last reply; 0: there was none */
+		bool has_timed_out;  /* so it was not refused, as by the machine of a dead daemon */
 		bool is_unreachable; /* it was asked, and did not reply */
 		bool lacks_records;  /* it replied that it has not read the metastore since it started */
 		uint64_t asked_ns, replied_ns; /* monotonic: its last reply was made between these */

@@ -58,11 +58,7 @@ static int wish_default(struct call *c, const struct volume_spec *spec, struct v
 		*out = WISH_AUTOMATIC;
 	if (node_facts(n) && (!out->replicas || node_meta_is_usable(n) || node_meta_return_wait(n)))
 		return 0;
-	const int err = node_meta_away(n, &c->why);
-	const size_t used_bytes = strlen(c->why.message);
-	snprintf(c->why.message + used_bytes, sizeof(c->why.message) - used_bytes,
-		 ". Without it, only --pool makes a volume, which is not replicated");
-	return err;
+	return node_meta_away(n, &c->why);
 }
 
 /* `replicas` may come from the call, the cluster's default or a backup. */

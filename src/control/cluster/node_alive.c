@@ -295,11 +295,17 @@ static void alive_main(void *arg)
 	group_done(&n->keepers);
 }
 
+static void links_review(struct node *n)
+{
+	keepers_blame_review(n);
+	detours_review(n);
+}
+
 void node_alive_start(struct node *n)
 {
 	group_add(&n->keepers, 1);
 	fiber_spawn(n->options.rt, "alive", alive_main, n);
-	reach_start(n, keepers_blame_review);
+	reach_start(n, links_review);
 }
 
 bool node_late_renewal_wait(struct node *n)

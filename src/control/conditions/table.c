@@ -29,7 +29,7 @@
 const struct condition_row condition_table[] = {
 	/* ---- the metastore ---- */
 	{"MetastoreUnreachable", SEVERITY_CRITICAL, 0, "OxbowMetastoreAway", "metastore",
-	 "the metastore is unreachable: no failover, rebuild or other change can start{detail}",
+	 "the metastore is unreachable: this node can start no failover, rebuild or other change{detail}",
 	 "A volume keeps serving for as long as its primary and enough of its replicas run.",
 	 "To see which members of etcd respond", "oxbow cluster status"},
 	{"MetastoreUnusable", SEVERITY_CRITICAL, 0, "OxbowMetastoreUnusable", "metastore",

@@ -50,7 +50,7 @@ struct contact_facts {
 	bool failed;		  /* it was asked, and did not respond */
 	bool has_heartbeat;	  /* in the metastore, as last read */
 	bool metastore_reachable; /* from the node that asks */
-	bool asker_is_cut_off; /* from the storage network, so a failure says nothing about the other node */
+	bool asker_is_cut_off; /* from the storage network or only from that node, so a failure says nothing about it */
 	bool any_other_responded; /* so the node that asks is not cut off */
 };
 
@@ -190,11 +190,13 @@ struct volume_health_facts {
 	bool is_cut_off;       /* the primary, from the storage network */
 	bool is_silent;	       /* the primary was asked, and did not respond */
 	bool serves, is_damaged, replicas_differ;
-	bool has_unreadable_blocks;    /* as a scrub, a read or a rebuild found */
-	bool has_nothing_to_accept;    /* no disk holds data for those that the last scrub found */
-	bool is_open;		       /* a local volume, by a client */
-	const char *missing_key;       /* the id of the master key that its primary lacks; may be NULL */
-	const char *stranded_host;     /* the address of one that has no path to the primary; may be NULL */
+	bool has_unreadable_blocks; /* as a scrub, a read or a rebuild found */
+	bool has_nothing_to_accept; /* no disk holds data for those that the last scrub found */
+	bool is_open;		    /* a local volume, by a client */
+	const char *missing_key;    /* the id of the master key that its primary lacks; may be NULL */
+	const char *stranded_host;  /* the address of one that has no path to the primary; may be NULL */
+	const char *via; /* through which the asked node's clients reach the primary; may be NULL */
+	bool is_alone; /* the primary is the asked node, which reaches neither the metastore nor another node */
 	const char *broken_mount_node; /* where its file system has stopped after an I/O error; may be NULL */
 	const char *taken_over_by;     /* the cluster that has the volume now; may be NULL */
 	enum volume_wait wait;

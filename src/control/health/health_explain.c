@@ -800,6 +800,12 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 	}
 	if (f->is_cut_off || next == NEXT_NEEDS_METASTORE)
 		out->salvage_from = NULL;
+	if (f->is_alone && h->cause == WHY_METASTORE && f->wait != WAIT_ADMISSION && !f->metastore_fault) {
+		PUT(out->advice, "This node reaches no other. If they run, one of them may have taken the "
+				 "volume over; else fail-over waits for the metastore. To check it");
+		PUT(out->command, "oxbow cluster status");
+		return;
+	}
 	/* Every repair is a change in the metastore, so no other command would work. */
 	if (next == NEXT_NEEDS_METASTORE && out->needs_attention) {
 		PUT(out->advice,

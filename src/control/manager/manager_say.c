@@ -260,6 +260,8 @@ static const struct deed_words {
 	[DEED_HOME_CUT_OFF] = {"Failed over to ", ": the primary, ", ", could use no in-sync replica."},
 	[DEED_HOME_NO_NETWORK] = {"Failed over to ", ": the primary, ",
 				  ", had a fault on the storage network."},
+	[DEED_HOME_STRANDED] = {"Failed over to ", ": a broken link kept the primary, ",
+				", from serving a client."},
 	[DEED_HOME_DRAINED] = {"Made ", " the primary in place of ", ", which is being drained."},
 	[DEED_HOME_DOWNGRADED] = {"Made ", " the primary in place of ",
 				  ", whose release is too old for this volume."},

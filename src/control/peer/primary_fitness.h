@@ -19,11 +19,12 @@ enum {
 	UNFIT_STOPPING = 1u << 4,
 	UNFIT_IMPAIRED = 1u << 5, /* its link to the storage network is */
 	UNFIT_CUT_OFF = 1u << 6,
-	UNFIT_RESTARTS = 1u << 7,   /* its daemon has, several times in a row, */
-	UNFIT_CRASH_LOOP = 1u << 8, /* and so often that the manager replaces it */
-	UNFIT_NO_KEY = 1u << 9,
-	UNFIT_DEAD = 1u << 10,	  /* although its heartbeat lasts */
-	UNFIT_OFFLINE = 1u << 11, /* or not on record */
+	UNFIT_NO_REPLICAS = 1u << 7, /* it is known not to reach enough of the in-sync ones */
+	UNFIT_RESTARTS = 1u << 8,    /* its daemon has, several times in a row, */
+	UNFIT_CRASH_LOOP = 1u << 9,  /* and so often that the manager replaces it */
+	UNFIT_NO_KEY = 1u << 10,
+	UNFIT_DEAD = 1u << 11,	  /* although its heartbeat lasts */
+	UNFIT_OFFLINE = 1u << 12, /* or not on record */
 };
 
 enum primary_move {
@@ -52,6 +53,11 @@ uint32_t primary_obstacles(const struct fitness_evidence *e, const struct fact_v
 			   const struct uuid *node_id);
 /* Those of them that rule this move out. 0: the node may be the primary. */
 uint32_t primary_refusals(enum primary_move move, uint32_t obstacles);
+
+/* Could a new primary serve with so many of the in-sync replicas (V22, V23)? */
+bool replicas_are_enough(uint32_t reached, uint32_t in_sync, uint32_t minimum, bool has_majority_rule);
+/* When a volume may go back to a node that has lost it for a broken link: after a pause that doubles with each such move in a row. 0: at once. Pure. */
+uint64_t primary_return_ns(const struct fact_volume *volume, const struct uuid *node_id);
 
 struct node;
 /* primary_obstacles by what this node knows now. The records must be known. */

@@ -37,7 +37,7 @@ struct node_reach {
 	uint32_t probe_count;
 	bool has_news; /* of a probe */
 	bool is_storing, is_referee;
-	bool denies_death;
+	bool denies_death, is_stuck;
 	uint64_t read_changes; /* of the reports in the records, when they were last decoded */
 	uint64_t stored_ns;
 	struct reach_reports reports;
@@ -97,24 +97,35 @@ static const struct fact_node *reporter_after(const struct node *n, const struct
 enum depth { TRY_CONNECTION, TRY_HANDSHAKE, TRY_LARGE_FRAMES };
 enum fault { FAULT_OTHER, FAULT_REFUSED, FAULT_LARGE_FRAMES };
 
-/* The kernel accepts a connection however busy the daemon is, so only a fault of the network, or a dead daemon, gives REACH_DOWN. */
+enum reach_link node_connect_try(struct node *n, const struct fact_node *f, bool *is_refused)
+{
+	struct rt *rt = n->options.rt;
+	struct rt_conn *conn;
+	char address[FACT_TEXT_MAX];
+	memcpy(address, f->addresses[0], sizeof(address));
+	const uint64_t began_ns = rt_now_exact_ns(rt);
+	const int err = rt_connect(rt, address, began_ns + REACH_TIMEOUT_NS, &conn);
+	if (is_refused)
+		*is_refused = err == OXE_CLOSED;
+	if (!err) {
+		rt_conn_close(conn);
+		return REACH_GOOD;
+	}
+	const bool has_stood_still = rt_now_exact_ns(rt) > began_ns + REACH_TIMEOUT_NS + REACH_TIMEOUT_NS / 2;
+	return has_stood_still ? REACH_UNKNOWN : REACH_DOWN;
+}
+
 static enum reach_link link_try(struct node *n, const struct fact_node *f, enum depth depth,
 				enum fault *fault)
 {
 	struct rt *rt = n->options.rt;
-	struct rt_conn *conn;
 	const struct uuid id = f->id;
-	char address[FACT_TEXT_MAX];
-	memcpy(address, f->addresses[0], sizeof(address));
-	uint64_t began_ns = rt_now_exact_ns(rt);
-	const int err = rt_connect(rt, address, began_ns + REACH_TIMEOUT_NS, &conn);
-	*fault = err == OXE_CLOSED ? FAULT_REFUSED : FAULT_OTHER;
-	if (err) {
-		bool has_stood_still =
-			rt_now_exact_ns(rt) > began_ns + REACH_TIMEOUT_NS + REACH_TIMEOUT_NS / 2;
-		return has_stood_still ? REACH_UNKNOWN : REACH_DOWN;
-	}
-	rt_conn_close(conn);
+	const uint64_t began_ns = rt_now_exact_ns(rt);
+	bool is_refused;
+	const enum reach_link link = node_connect_try(n, f, &is_refused);
+	*fault = is_refused ? FAULT_REFUSED : FAULT_OTHER;
+	if (link != REACH_GOOD)
+		return link;
 	const int probe_err = depth ? node_probe(n, &id, REACH_TIMEOUT_NS, depth == TRY_LARGE_FRAMES) : 0;
 	if (probe_err == OXE_TOOBIG) {
 		if (rt_now_exact_ns(rt) - began_ns >= REACH_TIMEOUT_NS + TCP_RESEND_NS)
@@ -237,6 +248,13 @@ void reach_ask(struct node *n, const struct uuid *node_id)
 	p->asked_until_ns = now_of(n) + REACH_RECONNECT_NS;
 }
 
+void reach_stuck_set(struct node *n, bool is_stuck)
+{
+	if (is_stuck != n->reach->is_stuck)
+		news_tell(n);
+	n->reach->is_stuck = is_stuck;
+}
+
 struct loss {
 	struct node *node;
 	struct uuid id;
@@ -296,7 +314,8 @@ static void patrol_main(void *arg)
 static void own_report(const struct node *n, struct reach_report *out)
 {
 	const struct probe *p;
-	*out = (struct reach_report){.author_id = n->id, .denies_death = n->reach->denies_death};
+	*out = (struct reach_report){
+		.author_id = n->id, .denies_death = n->reach->denies_death, .is_stuck = n->reach->is_stuck};
 	if (out->denies_death)
 		out->denial_round = 1 + now_of(n) / REACH_PATROL_NS;
 	assert(n->reach->probe_count <= REACH_ENTRIES_MAX);

@@ -13,6 +13,8 @@
  * safety does not need. A daemon that systemd restarts is back sooner. A node whose link drops large frames must deny its death likewise: the metastore
  * may take its heartbeat and tell it nothing, and then it cannot hand its volumes over. For the same reason, a denial lapses unless it is repeated.
  *
+ * A primary that cannot serve for its links says in its report that it is *stuck*, since it may be unable to connect to anybody (access/detours/detours.h).
+ *
  * There are four referees. Large frames have 16 KiB, and a link counts as down once they are lost twice just
  * after prompt small ones. A node also probes a primary as soon as a channel from it ends. A denial is
  * repeated every 2 s, and lapses after 8 s.
@@ -53,13 +55,14 @@
  * unless it needs several replicas and its primary is now cut off. A node that is draining or in maintenance
  * takes over if no other can, and the manager does not send the volume back for 15 s.
  *
- * All of it runs on the control reactor, and no function suspends.
+ * All of it runs on the control reactor, and only node_connect_try suspends.
  */
 #ifndef OXBOW_CONTROL_PEER_REACH_H
 #define OXBOW_CONTROL_PEER_REACH_H
 
 #include "control/peer/reach_report.h"
 
+struct fact_node;
 struct node;
 
 void reach_init(struct node *n);
@@ -67,8 +70,14 @@ void reach_free(struct node *n);
 /* `review` is called when the results below may have changed, and at least every 2 s. It must not suspend. */
 void reach_start(struct node *n, void (*review)(struct node *n));
 
+/* Opens a TCP connection to a node that has an address. The kernel accepts it however busy the daemon is, so only a fault of the network, or a dead
+ * daemon, gives REACH_DOWN. REACH_UNKNOWN: this node stood still meanwhile. `is_refused` may be NULL. */
+enum reach_link node_connect_try(struct node *n, const struct fact_node *f, bool *is_refused);
+
 /* This node has trouble with that one. The question stands for some seconds, and for as long as its own probes fail. */
 void reach_ask(struct node *n, const struct uuid *node_id);
+/* For its report, which other nodes read even if it can connect to none. */
+void reach_stuck_set(struct node *n, bool is_stuck);
 /* A connection from this volume's primary has ended, so its node is probed at once. For replica_server_watch_primaries. */
 void reach_primary_lost(void *node, const struct uuid *volume_id);
 /* Has that node a heartbeat, although its daemon is dead? Never if either of the two was given --fail-over. */

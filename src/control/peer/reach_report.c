@@ -31,6 +31,8 @@ struct js *reach_report_encode(const struct reach_report *report)
 	}
 	if (report->denies_death)
 		js_set_bool(value, "denies_death", true);
+	if (report->is_stuck)
+		js_set_bool(value, "is_stuck", true);
 	if (report->denial_round)
 		js_set_u64(value, "denial_round", report->denial_round);
 	js_set_u64(value, "format", FACT_FORMAT);
@@ -43,6 +45,7 @@ void reach_report_decode(const struct js *value, const struct uuid *author_id, s
 	const struct js *nodes = js_get(value, "nodes");
 	*out = (struct reach_report){.author_id = *author_id,
 				     .denies_death = js_true(js_get(value, "denies_death")),
+				     .is_stuck = js_true(js_get(value, "is_stuck")),
 				     .denial_round = document_u64(value, "denial_round")};
 	for (size_t i = 0; js_is_array(nodes) && i < u64_min(js_length(nodes), REACH_ENTRIES_MAX); i++) {
 		const struct js *node = js_at(nodes, i);

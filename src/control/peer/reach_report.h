@@ -1,7 +1,7 @@
 /*
  * reach_report.h: what nodes report about reaching each other on the storage network, and who is cut off by that evidence. Pure.
  *
- *     reach/NODE    {"format": 1, "denies_death", "nodes": [{"id", "link", "is_asked", "refused_lease", "is_dead", "drops_large_frames"}, ...]}
+ *     reach/NODE    {"format": 1, "denies_death", "is_stuck", "nodes": [{"id", "link", "is_asked", "refused_lease", "is_dead", "drops_large_frames"}, ...]}
  *
  * It is stored under that node's heartbeat lease.
  */
@@ -36,7 +36,8 @@ struct reach_entry {
 
 struct reach_report {
 	struct uuid author_id;
-	bool denies_death;     /* the author has read that it refuses connections */
+	bool denies_death; /* the author has read that it refuses connections */
+	bool is_stuck; /* a client of one of its volumes waits, because it cannot connect to enough replicas */
 	uint64_t denial_round; /* changes while the author repeats that; 0: it does not */
 	uint32_t count;
 	struct reach_entry entries[REACH_ENTRIES_MAX]; /* no node twice, and not the author */

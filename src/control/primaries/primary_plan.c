@@ -20,6 +20,7 @@ static uint32_t strikes_of(enum fact_deed_kind kind)
 	case DEED_HOME_RESTARTING:
 	case DEED_HOME_CUT_OFF:
 	case DEED_HOME_NO_NETWORK:
+	case DEED_HOME_STRANDED:
 	case DEED_HOME_LACKS_KEY:
 		return 3;
 	case DEED_HOME_SILENT:

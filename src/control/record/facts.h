@@ -190,6 +190,7 @@ enum fact_deed_kind {
 	DEED_HOME_RESTARTING,  /* the one before kept restarting */
 	DEED_HOME_CUT_OFF,     /* the one before could use no in-sync replica */
 	DEED_HOME_NO_NETWORK,  /* the one before had lost the storage network */
+	DEED_HOME_STRANDED,    /* the one before could not serve a client, for a broken link */
 	DEED_HOME_DRAINED,     /* and this one was to be left alone */
 	DEED_HOME_DOWNGRADED,  /* the one before runs a release that refuses the volume */
 	DEED_HOME_STOPPING,    /* the one before was asked to stop */

@@ -139,11 +139,11 @@ const char *fact_state_name(enum fact_state state)
 }
 
 static const char *const deed_names[DEED_KINDS] = {
-	"home-asked",	"home-silent",	   "home-restarting", "home-cut-off",	  "home-no-network",
-	"home-drained", "home-downgraded", "home-stopping",   "home-maintenance", "home-lacks-key",
-	"home-client",	"home-spread",	   "home-pinned",     "copy-missing",	  "copy-moved",
-	"copy-local",	"copy-surplus",	   "copy-asked",      "copy-added",	  "copy-removed",
-	"copy-full",	"copy-balanced"};
+	"home-asked",	  "home-silent",  "home-restarting", "home-cut-off",  "home-no-network",
+	"home-stranded",  "home-drained", "home-downgraded", "home-stopping", "home-maintenance",
+	"home-lacks-key", "home-client",  "home-spread",     "home-pinned",   "copy-missing",
+	"copy-moved",	  "copy-local",	  "copy-surplus",    "copy-asked",    "copy-added",
+	"copy-removed",	  "copy-full",	  "copy-balanced"};
 
 static struct js *deed_value(const struct fact_deed *d)
 {

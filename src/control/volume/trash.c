@@ -308,10 +308,12 @@ static int identity_choose(struct undeletion *u, const char *name, struct node_w
 	char entry[UUID_TEXT_LEN + 1];
 	u->name = name ? name : document_text(u->entry.note, "name");
 	u->id = document_uuid(u->entry.note, "volume");
-	const bool name_is_taken = u->is_replicated
-					   ? replicated_name_is_free(u->node, u->name, NULL, why) != 0
-					   : not_a_mirrored_name(u->node, u->name, why) ||
-						     volume_find(u->pool->pool, u->name, &info) == 0;
+	const int err = u->is_replicated ? replicated_name_is_free(u->node, u->name, NULL, why)
+					 : not_a_mirrored_name(u->node, u->name, why);
+	if (err == OXE_NOTREADY)
+		return err;
+	const bool name_is_taken =
+		err || (!u->is_replicated && volume_find(u->pool->pool, u->name, &info) == 0);
 	if (!name_is_taken && id_is_free(u))
 		return 0;
 	if (name_is_taken || !name) {

@@ -36,7 +36,7 @@
 /* Requests change `users` and `is_lost`. The control reactor changes everything, under a claim if requests read it. */
 struct path {
 	struct engine_route *route;
-	struct uuid node_id;
+	struct uuid node_id, via_id;
 	bool is_replicated;
 	struct engine *local;	      /* NULL: it is remote, or not open */
 	struct engine_remote *remote; /* NULL: it is local, or closed */
@@ -56,20 +56,23 @@ struct engine_route {
 	struct engine_primary primary; /* as last located */
 	struct path *newest;	       /* to that primary; NULL: none */
 	struct rt_group paths;
-	uint32_t failures;     /* of paths, in a row */
-	uint64_t paused_ns;    /* since when there is no current path */
-	struct rt_timer timer; /* for a pause that becomes trouble */
+	uint32_t failures;	 /* of paths, in a row */
+	uint64_t paused_ns;	 /* since when there is no current path */
+	struct rt_timer timer;	 /* for a pause that becomes trouble */
+	uint64_t waits_ns;	 /* as in engines_routes_walk */
+	struct rt_timer silence; /* for a primary that does not answer */
 	char why[ENGINE_WHY_SIZE];
 	bool is_unreachable; /* that is about the way to the primary */
 	bool is_troubled, is_closing;
 
-	/* Requests read these, and change `owes_flush_error` and `writes`. */
+	/* Requests read these, and change `owes_flush_error` and the counts. */
 	struct path *current;
 	bool was_served, was_remote;
 	int end;	       /* not 0: no path will come, and requests fail with this */
 	bool owes_flush_error; /* V11: an engine here lost cached writes, and the next one knows nothing of it */
 	uint32_t writes;       /* in flight, or waiting for a path */
-	struct waitq has_moved; /* `current` or `end` changed */
+	uint32_t requests, old_requests, looks; /* the old ones began before path_watch last looked */
+	struct waitq has_moved;			/* `current` or `end` changed */
 };
 
 static void route_review(struct engine_route *r);
@@ -105,6 +108,8 @@ int engine_route_request(struct engine *e, const struct engine_request *q)
 		return OXE_ROFS;
 	RT_VISIT(e->rt);
 	assert(r->was_served);
+	const uint32_t looks = r->looks;
+	r->requests++;
 	r->writes += is_write;
 	if (unlikely(is_write && !e->has_written))
 		e->has_written = true;
@@ -127,6 +132,8 @@ int engine_route_request(struct engine *e, const struct engine_request *q)
 			break;
 	}
 	r->writes -= is_write;
+	r->requests--;
+	r->old_requests -= looks != r->looks;
 	if (unlikely(r->owes_flush_error) && q->kind == ENGINE_REQUEST_FLUSH && !err) {
 		r->owes_flush_error = false;
 		err = OXE_IO;
@@ -240,6 +247,14 @@ static void grant_take(struct engine_route *r, const struct path *p, const struc
 		client_tell(r);
 }
 
+static void wait_note(struct engine_route *r, uint64_t since_ns)
+{
+	const struct engine_router *router = &r->handle->set->router;
+	r->waits_ns = u64_min(r->waits_ns, since_ns);
+	if (router->troubled)
+		router->troubled(router->ctx);
+}
+
 static void pause_has_lasted(struct rt_timer *timer)
 {
 	struct engine_route *r = container_of(timer, struct engine_route, timer);
@@ -250,9 +265,12 @@ static void pause_has_lasted(struct rt_timer *timer)
 		 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume),
 		 F_STR("why", engine_trouble(r->handle)));
 	client_tell(r);
-	const struct engine_router *router = &r->handle->set->router;
-	if (router->troubled)
-		router->troubled(router->ctx);
+	wait_note(r, r->paused_ns);
+}
+
+static void silence_has_lasted(struct rt_timer *timer)
+{
+	wait_note(container_of(timer, struct engine_route, silence), timer->deadline_ns - TROUBLE_NS);
 }
 
 /* ---- a path's life ---- */
@@ -348,6 +366,8 @@ static void path_take_over(struct path *p, const struct engine_grant *grant)
 		LOG_INFO("volume.client_resumed", "a client on this node has followed the volume's primary",
 			 F_UUID("volume", &r->wanted.volume_id), F_STR("volume_name", r->primary.volume),
 			 F_STR("primary", r->primary.node));
+	if (p->local) /* or path_watch finds out whether requests end */
+		r->waits_ns = UINT64_MAX;
 	*r->why = '\0';
 	r->is_unreachable = false;
 	if (r->is_troubled) {
@@ -360,9 +380,13 @@ static void path_take_over(struct path *p, const struct engine_grant *grant)
 static void path_watch(struct path *p)
 {
 	struct engine_route *r = p->route;
-	for (;;) {
+	struct rt *control = r->handle->set->rt;
+	for (uint64_t looked_ns = rt_now_ns(control);;) {
 		struct engine_grant grant = {0};
+		bool is_look = false, has_old_request = false;
 		int err = 0;
+		if (p->remote)
+			timer_arm(control, &r->silence, rt_now_ns(control) + STATUS_NS + TROUBLE_NS);
 		{
 			RT_VISIT(r->pin.rt);
 			if (!p->is_poked && !p->is_lost && p->remote)
@@ -374,9 +398,20 @@ static void path_watch(struct path *p)
 				return;
 			if (p->remote)
 				err = p->remote->status(p->remote, r->handle->is_abandoned, &grant);
+			is_look = p->remote && rt_now_ns(r->pin.rt) >= looked_ns + STATUS_NS;
+			if (is_look) {
+				has_old_request = r->old_requests > 0;
+				r->old_requests = r->requests;
+				r->looks++;
+			}
 		}
 		if (err)
 			return;
+		if (has_old_request)
+			wait_note(r, looked_ns);
+		else if (is_look)
+			r->waits_ns = UINT64_MAX;
+		looked_ns = is_look ? rt_now_ns(control) : looked_ns;
 		if (p->local)
 			engine_grant_get(p->local, &grant);
 		grant_take(r, p, &grant);
@@ -504,6 +539,7 @@ static void path_main(void *arg)
 	if (r->current == p) {
 		const uint64_t began_ns = rt_now_ns(control);
 		path_watch(p);
+		timer_cancel(control, &r->silence);
 		path_drain(p);
 		timer_arm(control, &r->timer, r->paused_ns + TROUBLE_NS);
 		was_steady = rt_now_ns(control) >= began_ns + STEADY_NS;
@@ -537,6 +573,11 @@ static void newest_give_up(struct engine_route *r)
 	path_poke(p);
 }
 
+static bool leads_to(const struct path *p, const struct engine_primary *primary)
+{
+	return uuid_equal(&p->node_id, &primary->node_id) && uuid_equal(&p->via_id, &primary->via_id);
+}
+
 static void route_review(struct engine_route *r)
 {
 	struct engines *set = r->handle->set;
@@ -558,8 +599,7 @@ static void route_review(struct engine_route *r)
 	const bool is_local = uuid_equal(&primary.node_id, &primary.this_node_id);
 	if (current && is_news)
 		path_poke(current);
-	if (current &&
-	    (err || (current->local ? is_local : uuid_equal(&current->node_id, &primary.node_id)))) {
+	if (current && (err || (current->local ? is_local : leads_to(current, &primary)))) {
 		if (r->newest != current)
 			newest_give_up(r);
 		r->newest = current;
@@ -579,15 +619,17 @@ static void route_review(struct engine_route *r)
 			route_fail(r, err);
 		return;
 	}
-	if (r->newest && r->newest->is_replicated == is_replicated &&
-	    uuid_equal(&r->newest->node_id, &primary.node_id)) {
+	if (r->newest && r->newest->is_replicated == is_replicated && leads_to(r->newest, &primary)) {
 		path_poke(r->newest);
 		return;
 	}
 
 	newest_give_up(r);
 	struct path *p = mem_zalloc(sizeof(*p));
-	*p = (struct path){.route = r, .node_id = primary.node_id, .is_replicated = is_replicated};
+	*p = (struct path){.route = r,
+			   .node_id = primary.node_id,
+			   .via_id = primary.via_id,
+			   .is_replicated = is_replicated};
 	waitq_init(&p->changed);
 	if (!is_local)
 		p->remote = router->remote_new(router->ctx, r->pin.rt, &r->wanted.volume_id, &r->id);
@@ -686,6 +728,8 @@ int engine_connect(struct engines *set, const struct engine_ref *ref, const stru
 	group_init(&r->paths);
 	waitq_init(&r->has_moved);
 	timer_init(&r->timer, pause_has_lasted);
+	timer_init(&r->silence, silence_has_lasted);
+	r->waits_ns = rt_now_ns(set->rt);
 	list_add_tail(&set->routes, &r->link);
 	e->set = set;
 	e->rt = r->pin.rt;
@@ -801,6 +845,15 @@ void engines_troubles_walk(const struct engines *set,
 							       .why = engine_trouble(r->handle),
 							       .since_ns = r->paused_ns,
 							       .is_reported = !r->is_unreachable});
+}
+
+void engines_routes_walk(const struct engines *set,
+			 void (*fn)(void *ctx, const struct uuid *volume_id, uint64_t waits_ns), void *ctx)
+{
+	const struct engine_route *r;
+	list_for_each (r, &set->routes, link)
+		if (!r->end)
+			fn(ctx, &r->wanted.volume_id, r->waits_ns);
 }
 
 /* ---- listing ---- */

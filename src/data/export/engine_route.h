@@ -151,6 +151,7 @@ struct engine_remote {
 
 struct engine_primary {
 	struct uuid node_id, this_node_id;
+	struct uuid via_id; /* the node that passes the route's requests on to it; nil: none */
 	char volume[POOL_NAME_MAX + 1], node[2 * (POOL_NAME_MAX + 1)]; /* their names */
 	struct incarnation incarnation;				       /* of the volume */
 	uint64_t news; /* changes with the records of the volume, its lease and that node */
@@ -199,7 +200,10 @@ struct engine_route_trouble {
 };
 void engines_troubles_walk(const struct engines *set,
 			   void (*fn)(void *ctx, const struct engine_route_trouble *t), void *ctx);
-/* The records have changed. */
+/* Each route, and since when it has had no primary, or a request that another node has not answered; UINT64_MAX: neither. */
+void engines_routes_walk(const struct engines *set,
+			 void (*fn)(void *ctx, const struct uuid *volume_id, uint64_t waits_ns), void *ctx);
+/* The records have changed, or a way has. */
 void engines_routes_review(struct engines *set);
 
 #endif

@@ -89,13 +89,22 @@ static int client_open(struct engine_remote *remote, const struct engine_wanted 
 	struct nvme_secret secret;
 	if (c->is_aborted)
 		return OXE_CANCELLED;
-	int err = c->host ? 0 : client_connect(c);
+	const bool is_new = !c->host;
+	int err = is_new ? client_connect(c) : 0;
 	if (err) {
 		struct nvme_host_status status = {0};
 		if (c->host)
 			nvme_host_status(c->host, &status);
 		snprintf(why, ENGINE_WHY_SIZE, "%s", *status.why ? status.why : err_text(err));
 		return OXE_CLOSED;
+	}
+	if (is_new && !uuid_is_nil(&c->options.beyond_id)) {
+		struct forward_detour_wire detour;
+		memcpy(detour.primary_id, c->options.beyond_id.b, sizeof(detour.primary_id));
+		memcpy(detour.route_id, c->options.route_id.b, sizeof(detour.route_id));
+		if (command_run(c, &(struct forward_command){.opcode = FORWARD_DETOUR}, &detour,
+				sizeof(detour), NULL))
+			return OXE_SHUTDOWN;
 	}
 	forward_open_encode(wanted, &c->options.key, &wire.open);
 	if (c->options.secret) {
@@ -108,6 +117,8 @@ static int client_open(struct engine_remote *remote, const struct engine_wanted 
 			  c->options.secret ? sizeof(wire) : sizeof(wire.open), NULL);
 	if (err == OXE_PERM)
 		snprintf(why, ENGINE_WHY_SIZE, "it does not accept this node as a member of its cluster");
+	if (err == OXE_CLOSED)
+		snprintf(why, ENGINE_WHY_SIZE, "the node in between cannot reach it either");
 	c->is_open = !err;
 	return err ? err : client_status(remote, false, out);
 }
@@ -236,6 +247,15 @@ static int client_request(struct engine_remote *remote, const struct engine_requ
 		break;
 	}
 	return command_run(c, &command, NULL, 0, NULL);
+}
+
+int forward_client_pass(struct engine_remote *remote, const struct forward_command *command, void *data,
+			uint32_t data_bytes, uint32_t *answer_bytes)
+{
+	size_t got_bytes = 0;
+	const int err = command_run(client_of(remote), command, data, data_bytes, &got_bytes);
+	*answer_bytes = command->opcode & NVME_OPCODE_DATA_TO_HOST ? (uint32_t)got_bytes : 0;
+	return err;
 }
 
 struct engine_remote *forward_client_new(struct rt *rt, const struct forward_options *options)

@@ -6,7 +6,7 @@
  */
 #include "data/forward/forward_server.h"
 
-#include "data/forward/forward_wire.h"
+#include "data/forward/forward_client.h"
 #include "data/nvme/nvme_nqn.h"
 
 #include <stdio.h>
@@ -17,10 +17,9 @@
 struct forward_server {
 	struct engines *engines;
 	struct rt *rt;
-	bool (*is_key)(void *ctx, const struct uuid *key);
-	void *ctx;
+	struct forward_server_options options;
 	struct nvme_secret secret;
-	struct list open;    /* sessions that have a handle */
+	struct list open;    /* sessions that have a handle, or are a detour */
 	struct waitq closed; /* one has left that list */
 };
 
@@ -30,9 +29,11 @@ struct session {
 	struct forward_server *server;
 	struct engine_pin pin;
 	struct uuid node_id, generation;
-	struct nvme_secret secret; /* that its connections proved */
-	struct engine *handle;	   /* NULL: not open yet, or closed */
-	bool is_opening, is_ended;
+	struct nvme_secret secret;	  /* that its connections proved */
+	struct engine *handle;		  /* NULL: not open yet, or closed */
+	struct uuid primary_id, route_id; /* of a detour; else nil */
+	struct engine_remote *onward;	  /* to that primary */
+	bool is_opening, is_ended, is_passing;
 	struct rt_group running;
 };
 
@@ -45,8 +46,11 @@ static void close_main(void *arg)
 	{
 		RT_VISIT(s->pin.rt);
 		group_wait(&s->running);
+		if (s->onward)
+			s->onward->close(s->onward);
 	}
-	engine_close(handle);
+	if (handle)
+		engine_close(handle);
 	list_del(&s->link);
 	waitq_wake_all(&s->server->closed);
 }
@@ -60,10 +64,13 @@ static void session_end(void *session)
 	{
 		RT_CLAIM(s->pin.rt);
 		s->is_ended = true;
+		if (s->onward && (s->running.pending || !s->is_passing)) /* or the primary is told in order */
+			s->onward->abort(s->onward);
 	}
-	if (!s->handle)
+	if (!s->handle && !s->onward)
 		return;
-	engine_abandon(s->handle);
+	if (s->handle)
+		engine_abandon(s->handle);
 	fiber_spawn(s->server->rt, "forward-close", close_main, s);
 }
 
@@ -72,6 +79,8 @@ static void session_close(struct session *s, bool has_left)
 	RT_VISIT(s->server->rt);
 	if (has_left && s->handle && !s->is_ended)
 		engine_sign_off(s->handle);
+	if (s->onward && !s->is_ended)
+		s->onward->has_left = has_left;
 	session_end(s);
 	while (list_linked(&s->link))
 		waitq_wait(&s->server->closed);
@@ -98,6 +107,47 @@ static int other_generations_end(const struct session *s, uint64_t deadline_ns)
 	}
 }
 
+static int detour_set(struct session *s, const struct forward_detour_wire *wire)
+{
+	RT_VISIT(s->server->rt);
+	if (s->handle || s->onward || s->is_opening || s->is_ended)
+		return OXE_PROTO;
+	memcpy(s->primary_id.b, wire->primary_id, sizeof(wire->primary_id));
+	memcpy(s->route_id.b, wire->route_id, sizeof(wire->route_id));
+	return 0;
+}
+
+/* The primary sees the client's own node, generation and route. So it ends the route's older connections, whichever way they came. */
+static int detour_open(struct session *s, const struct engine_wanted *wanted)
+{
+	struct forward_server *server = s->server;
+	struct engine_remote *onward = s->onward;
+	if (!onward) {
+		onward = server->options.onward_new(server->options.ctx, s->pin.rt, &s->pin.volume_id,
+						    &s->primary_id, &s->route_id);
+		if (!onward)
+			return OXE_CLOSED;
+		list_add_tail(&server->open, &s->link);
+	}
+	s->is_opening = true;
+	int err;
+	{
+		RT_CLAIM(s->pin.rt);
+		s->onward = onward;
+		group_add(&s->running, 1);
+	}
+	{
+		RT_VISIT(s->pin.rt);
+		err = onward->open(onward, wanted, &(struct engine_grant){}, (char[ENGINE_WHY_SIZE]){});
+		s->is_passing = !err;
+		group_done(&s->running);
+	}
+	s->is_opening = false;
+	if (err && err != OXE_TIMEOUT)
+		session_end(s);
+	return err == OXE_CANCELLED ? OXE_SHUTDOWN : err;
+}
+
 static int session_open(struct session *s, struct forward_open_wrapped *wire, uint32_t data_bytes)
 {
 	struct forward_server *server = s->server;
@@ -109,10 +159,13 @@ static int session_open(struct session *s, struct forward_open_wrapped *wire, ui
 	    (data_bytes < sizeof(*wire) ||
 	     nvme_unwrap(&s->secret, &wire->open, sizeof(wire->open), &wire->wrap)))
 		return OXE_PROTO;
-	if (forward_open_decode(&wire->open, &wanted, &key) || s->handle || s->is_opening || s->is_ended)
+	if (forward_open_decode(&wire->open, &wanted, &key) || s->handle || s->is_opening || s->is_ended ||
+	    s->is_passing)
 		return OXE_PROTO;
-	if (!server->is_key(server->ctx, &key))
+	if (!server->options.is_key(server->options.ctx, &key))
 		return OXE_PERM;
+	if (!uuid_is_nil(&s->primary_id))
+		return detour_open(s, &wanted);
 	s->node_id = wanted.client.node_id;
 	s->generation = wanted.generation;
 	wanted.volume_id = s->pin.volume_id;
@@ -229,6 +282,7 @@ static int handle_call(struct engine *e, const struct forward_command *c, void *
 		forward_status_encode(&grant, data);
 		*answer_bytes = sizeof(struct forward_status_wire);
 		return 0;
+	case FORWARD_DETOUR:
 	case FORWARD_OPEN:
 	case FORWARD_CLOSE:
 		break;
@@ -240,10 +294,11 @@ static int request_run(struct session *s, const struct forward_command *c, void 
 		       uint32_t *answer_bytes)
 {
 	RT_VISIT(s->pin.rt);
-	if (s->is_ended || !s->handle)
+	if (s->is_ended || !(s->handle || s->is_passing))
 		return OXE_SHUTDOWN;
 	group_add(&s->running, 1);
-	int err = handle_call(s->handle, c, data, data_bytes, answer_bytes);
+	int err = s->handle ? handle_call(s->handle, c, data, data_bytes, answer_bytes)
+			    : forward_client_pass(s->onward, c, data, data_bytes, answer_bytes);
 	group_done(&s->running);
 	return err;
 }
@@ -292,6 +347,8 @@ static uint16_t run(void *session, const struct nvme_sqe *sqe, void *data, uint3
 	int err = forward_command_decode(sqe, data_bytes, &c);
 	if (!err && c.opcode == FORWARD_OPEN)
 		err = session_open(session, data, data_bytes);
+	else if (!err && c.opcode == FORWARD_DETOUR)
+		err = detour_set(session, data);
 	else if (!err && c.opcode == FORWARD_CLOSE)
 		session_close(session, c.flags & FORWARD_LEFT);
 	else if (!err)
@@ -327,10 +384,10 @@ struct nvmf_foreign forward_service(struct forward_server *server)
 }
 
 struct forward_server *forward_server_new(struct engines *engines, struct rt *rt,
-					  bool (*is_key)(void *ctx, const struct uuid *key), void *ctx)
+					  const struct forward_server_options *options)
 {
 	struct forward_server *server = mem_alloc(sizeof(*server));
-	*server = (struct forward_server){.engines = engines, .rt = rt, .is_key = is_key, .ctx = ctx};
+	*server = (struct forward_server){.engines = engines, .rt = rt, .options = *options};
 	list_init(&server->open);
 	waitq_init(&server->closed);
 	return server;

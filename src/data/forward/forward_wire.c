@@ -44,6 +44,8 @@ int forward_command_decode(const struct nvme_sqe *sqe, uint32_t data_bytes, stru
 	switch (out->opcode) {
 	case FORWARD_OPEN: /* a later release may send more */
 		return data_bytes >= sizeof(struct forward_open_wire) ? 0 : OXE_PROTO;
+	case FORWARD_DETOUR:
+		return data_bytes >= sizeof(struct forward_detour_wire) ? 0 : OXE_PROTO;
 	case FORWARD_STATUS:
 		return data_bytes >= sizeof(struct forward_status_wire) ? 0 : OXE_PROTO;
 	case FORWARD_READ:

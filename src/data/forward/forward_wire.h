@@ -21,6 +21,7 @@ enum forward_opcode {
 	FORWARD_FLUSH = 0x8c,
 	FORWARD_EXTENTS = 0x8a,
 	FORWARD_SNAPSHOTS = 0x8e,
+	FORWARD_DETOUR = 0x91,
 };
 
 enum { FORWARD_NO_HOLE = 1, FORWARD_ABANDONED = 2, FORWARD_LEFT = 4 };
@@ -52,6 +53,11 @@ struct forward_open_wire {
 struct forward_open_wrapped {
 	struct forward_open_wire open;
 	struct nvme_wrap wrap;
+};
+
+/* Before FORWARD_OPEN: this node is to pass that and all later commands on to another, as that route. */
+struct forward_detour_wire {
+	uint8_t primary_id[16], route_id[16];
 };
 
 struct forward_status_wire {

@@ -1,6 +1,6 @@
 /*
  * nodes_blame.c: no healthy replica leaves the in-sync set while the fault is elsewhere (V12). A slow link leaves a replica healthy,
- * unless it carries both the busy writer and the writers that fill the pools.
+ * unless it carries both the busy writer and the writers that fill the pools. And no volume is handed to a node that is known to be dead.
  *
  * The checker runs in every seed. The feature adds a volume whose writer asks for more than a slow link carries in 5 s.
  */
@@ -80,6 +80,17 @@ void blame_removed(const struct machine *primary, const struct log_event *event)
 		 "volume %s",
 		 (double)now_ns() / NS_PER_S, primary->name, fault_name(fault_of(primary)->kind), m->name,
 		 fault_name(fault_of(m)->kind), uuid_format(event_field(event, "volume")->uuid, id));
+}
+
+void blame_moved(const struct machine *mover, const struct log_event *event)
+{
+	const struct fact_node *node = facts_node(node_facts(mover->node), event_field(event, "node")->uuid);
+	const struct machine *m = node ? machine_named(node->name) : NULL;
+	const uint64_t told_ns = u64_max(run.metastore_since_ns, fault_of(mover)->metastore_since_ns);
+	if (m && !m->rt && !has_had_fault(mover) && now_ns() > u64_max(m->ended_ns, told_ns) + NOTICE_NS)
+		snprintf(run.wrong_blame, sizeof(run.wrong_blame),
+			 "at %.3f s, node %s handed a volume to node %s, which died at %.3f s",
+			 (double)now_ns() / NS_PER_S, mover->name, m->name, (double)m->ended_ns / NS_PER_S);
 }
 
 void blame_check(void)

@@ -133,6 +133,13 @@ static bool is_true_cause(const struct probe *p, const struct js *volume)
 		return lacks_metastore(primary);
 	if (strcmp(reason, "MetastoreRestored") == 0 || strcmp(reason, "ReplicasMissing") == 0)
 		return run.was_restored;
+	if (strcmp(reason, "AccessListUndecided") == 0) /* V25: it keeps NVMe hosts out */
+		return run.was_restored && !p->client->path.nbd;
+	if (strcmp(reason, "ReplicasDiverged") == 0 && run.was_restored) {
+		/* V14: a person has to choose, and the salvage cuts off every client. So the seed ends without a verdict. */
+		w.is_done = run.report->is_undetectable = true;
+		return true;
+	}
 	if (strcmp(reason, "BelowMinInSync") == 0) {
 		uint64_t in_sync = 0;
 		js_u64(js_get(status, "in_sync"), &in_sync);
@@ -235,6 +242,10 @@ static bool volume_is_explained(struct probe *p)
 	    metrics_have(p->metrics, sample, "health=\"faulted\"} 1") ||
 	    metrics_have(p->metrics, sample, "health=\"unknown\"} 1"))
 		return true;
+	if (strcmp(json_text(js_get(js_get(p->why, "volume"), "status"), "reason"), "AccessListUndecided") ==
+		    0 &&
+	    metrics_have(p->metrics, sample, "health=\"degraded\"} 1"))
+		return true;
 	if (lacks_space(p->client) && !metrics_have(p->metrics, sample, "health=\"healthy\"} 1") &&
 	    pool_alert_fires(p))
 		return true;
@@ -336,7 +347,9 @@ static const char *faults_describe(struct text *out)
 static void volume_probe_main(void *arg)
 {
 	const struct client *c = arg;
-	struct probe p = {.client = c, .observer = observer_choose()};
+	/* Only its own node knows of a client that a partial partition has cut off. */
+	const bool is_cut_off = c->path.m && c->path.stays && links_are_only_fault();
+	struct probe p = {.client = c, .observer = is_cut_off ? c->path.m : observer_choose()};
 	uint64_t began_ns = c->began_ns, changes = run.fault_changes, again_ns = now_ns() + CANDOUR_NS;
 	bool is_right = p.observer && is_explained(&p);
 	if (p.observer && !is_right) {

@@ -29,7 +29,8 @@ static bool client_connect(struct client *c)
 	struct machine *other = machine_random();
 	uint64_t size_bytes = v->size_bytes;
 	struct machine *primary = path_target(v);
-	c->path.stays = !c->has_tried_other && v->was_replicated && !v->is_encrypted && world_chance(2) &&
+	c->path.stays = !c->has_tried_other && v->was_replicated && !v->is_encrypted &&
+			(world_chance(2) || run.has_episode) &&
 			(v->use != USED_BY_NVME || !uuid_is_nil(&v->token));
 	c->has_tried_other = c->path.stays || (!c->has_tried_other && other != primary &&
 					       engine_status(other, &v->id, &status));
@@ -146,6 +147,9 @@ static void client_loop(void *arg)
 			path_close(&c->path);
 		if (c->path.nvme &&
 		    primary_has_to_move(v)) /* a drain waits while this is the host's only path */
+			path_close(&c->path);
+		if (run.has_episode && !links_are_broken() && !c->path.stays &&
+		    !v->is_encrypted) /* it settles on a node */
 			path_close(&c->path);
 		uint64_t pause_ns =
 			now_ns() < v->hurry_until_ns || world_chance(3) == 0 ? 20 * NS_PER_MS : 6 * NS_PER_S;

@@ -29,7 +29,8 @@ const char *fault_name(enum fault_kind kind)
 						       [FAULT_HUNG_DISK] = "hung disk",
 						       [FAULT_SLOW_DISK] = "slow disk",
 						       [FAULT_FAILING_DISK] = "failing disk",
-						       [FAULT_FULL_POOL] = "full pool"};
+						       [FAULT_FULL_POOL] = "full pool",
+						       [FAULT_LINKS] = "broken links"};
 	return names[kind];
 }
 
@@ -48,7 +49,9 @@ static bool impairs_link_to(const struct fault *f, const struct machine *other)
 {
 	return f->kind == FAULT_STORAGE_CUT || f->kind == FAULT_FIREWALL || f->kind == FAULT_ISOLATION ||
 	       f->kind == FAULT_SMALL_MESSAGES || f->kind == FAULT_PACKET_LOSS ||
-	       (f->kind == FAULT_CUT && f->other == other);
+	       (f->kind == FAULT_CUT && f->other == other) ||
+	       (f->kind == FAULT_LINKS &&
+		((f->links.dropped | f->links.filtered) >> (other - w.machines) & 1));
 }
 
 bool link_is_impaired(const struct machine *a, const struct machine *b)
@@ -139,6 +142,14 @@ static void links_set(struct machine *m, void (*set)(struct sim *, struct sim_no
 	machines_for_each (other) {
 		if (other == m || (f->kind == FAULT_CUT && other != f->other))
 			continue;
+		if (f->kind == FAULT_LINKS) {
+			if (f->links.dropped >> (other - w.machines) & 1)
+				set(w.sim, m->sim_node, other->sim_node);
+			if (f->links.filtered >> (other - w.machines) & 1)
+				(set == sim_net_cut ? sim_net_filter : set)(w.sim, m->sim_node,
+									    other->sim_node);
+			continue;
+		}
 		enum { OUT, IN, BOTH } way = f->kind == FAULT_ISOLATION ? BOTH : f->until_ns % 3;
 		if (way != IN)
 			set(w.sim, m->sim_node, other->sim_node);
@@ -149,7 +160,8 @@ static void links_set(struct machine *m, void (*set)(struct sim *, struct sim_no
 
 static bool cuts_links(enum fault_kind kind)
 {
-	return kind == FAULT_CUT || kind == FAULT_ISOLATION || kind == FAULT_STORAGE_CUT;
+	return kind == FAULT_CUT || kind == FAULT_ISOLATION || kind == FAULT_STORAGE_CUT ||
+	       kind == FAULT_LINKS;
 }
 
 void fault_links_cut(void)
@@ -163,16 +175,21 @@ static void health_note(struct fault *f)
 {
 	if (f->kind == FAULT_CUT)
 		f->cut_ns[f->other - w.machines] = now_ns();
+	machines_for_each (other)
+		if (f->kind == FAULT_LINKS && impairs_link_to(f, other))
+			f->cut_ns[other - w.machines] = now_ns();
 	/* A slow link carries one busy writer at the rate that V12 asks for, but not two. */
 	const bool is_only_slow =
 		f->kind == FAULT_SLOW_LINK && !(run.bulk_until_ns && pools_are_being_filled());
-	if ((f->kind && f->kind != FAULT_CUT && !is_only_slow) || f->awaits_pool)
+	const bool is_only_cut =
+		f->kind == FAULT_CUT || (f->kind == FAULT_LINKS && !f->links.lacks_metastore);
+	if ((f->kind && !is_only_cut && !is_only_slow) || f->awaits_pool)
 		f->unhealthy_ns = now_ns();
 }
 
-static bool cuts_metastore(enum fault_kind kind)
+static bool cuts_metastore(const struct fault *f)
 {
-	return kind == FAULT_ISOLATION || kind == FAULT_METASTORE_CUT;
+	return f->kind == FAULT_ISOLATION || f->kind == FAULT_METASTORE_CUT || f->links.lacks_metastore;
 }
 
 void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
@@ -190,9 +207,11 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 	run.disturbances++;
 	run.report->faults++;
 	LOG_INFO("world.fault", fault_name(kind), F_STR("node", m->name), F_U64("ms", for_ns / NS_PER_MS),
-		 F_STR("other", kind == FAULT_CUT ? f->other->name : ""));
+		 F_STR("other", kind == FAULT_CUT	   ? f->other->name
+				: f->links.lacks_metastore ? "metastore"
+							   : ""));
 	health_note(f);
-	m->is_cut_from_metastore = cuts_metastore(kind);
+	m->is_cut_from_metastore = cuts_metastore(f);
 	machine_faults_set(m);
 	switch (kind) {
 	case FAULT_KILL:
@@ -219,6 +238,7 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 	case FAULT_STORAGE_CUT:
 	case FAULT_CUT:
 	case FAULT_ISOLATION:
+	case FAULT_LINKS:
 		links_set(m, sim_net_cut);
 		break;
 	case FAULT_SMALL_MESSAGES:
@@ -246,6 +266,15 @@ void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns)
 	default:
 		break;
 	}
+}
+
+void fault_links_begin(struct machine *m, const struct broken_links *links, uint64_t for_ns)
+{
+	if (fault_of(m)->kind || run.is_calm ||
+	    !(links->dropped || links->filtered || links->lacks_metastore))
+		return;
+	fault_of(m)->links = *links;
+	fault_begin(m, FAULT_LINKS, for_ns);
 }
 
 static void resume(void *machine)
@@ -277,15 +306,16 @@ static void fault_end(struct machine *m)
 	if (f->kind != FAULT_METASTORE_CUT && f->kind != FAULT_FULL_POOL)
 		f->reachable_since_ns = f->sound_since_ns;
 	if (f->kind == FAULT_CUT || f->kind == FAULT_STORAGE_CUT || f->kind == FAULT_SMALL_MESSAGES ||
-	    f->kind == FAULT_PACKET_LOSS)
+	    f->kind == FAULT_PACKET_LOSS || f->kind == FAULT_LINKS)
 		f->links_since_ns = now_ns();
-	if (cuts_metastore(f->kind))
+	if (cuts_metastore(f))
 		f->metastore_since_ns = now_ns() + LOST_CALL_NS;
 	if (cuts_links(f->kind))
 		links_set(m, sim_net_heal);
 	if (f->kind == FAULT_SHUTDOWN && !m->was_shut_down)
 		f->cache_lost_ns = now_ns();
 	f->kind = FAULT_NONE;
+	f->links = (struct broken_links){0};
 	fault_links_cut(); /* two faults may have cut the same link */
 	run.fault_changes++;
 	disk->stall_one_in = disk->read_error_one_in = disk->write_error_one_in = disk->flush_error_one_in =
@@ -443,7 +473,7 @@ void fault_inject(void)
 		struct machine *m =
 			world_chance(2) ? primary_of(&run.volumes[world_chance(run.volume_count)]) : NULL;
 		m = m ? m : machine_random();
-		fault_begin(m, (enum fault_kind)(1 + world_chance(FAULT_KINDS - 1)), for_ns);
+		fault_begin(m, (enum fault_kind)(1 + world_chance(FAULT_LINKS - 1)), for_ns);
 	}
 	}
 }

@@ -1,4 +1,5 @@
 /* nodes_mutants.c: planted bugs, at least one for each checker of whole nodes. A text begins with the checker that must catch it. */
+#include "control/volume/replicated/keeper/keeper_plan.h"
 #include "sim/mutant.h"
 #include "sim/nodes/nodes_run.h"
 
@@ -14,5 +15,14 @@ const struct pool_mutant nodes_mutants[] = {
 	{MUTANT_METRIC_ALWAYS_HEALTHY, "Candour: oxbow_volume_health is always healthy"},
 	{MUTANT_PRIMARY_KEEPS_MOVING, "crash loop: the manager keeps moving the primary"},
 	{MUTANT_DRAIN_IGNORED, "recovery: a drained node stays the primary"},
+	{MUTANT_WRONG_NODE_TAKES_OVER, "blame: a volume is handed to a dead node"},
+	{MUTANT_RETURN_WITHOUT_PAUSE, "crash loop: two nodes pass a volume to and fro over a broken link"},
+	{MUTANT_NO_DETOUR, "Progress: no request is passed on by a third node"},
+	{MUTANT_PRIMARY_NOT_LEARNED, "Progress: a node without the metastore keeps to the primary it knows"},
+	{MUTANT_NO_TAKE_OVER, "Progress: nobody takes over from a primary that a client cannot use"},
+	{MUTANT_STEP_NEVER_DUE + KEEPER_ERASE, "recovery: a deleted volume is never erased"},
+	{MUTANT_STEP_NEVER_DUE + KEEPER_ADOPT, "recovery: a local volume never gets its replicas"},
+	{MUTANT_STEP_NEVER_DUE + KEEPER_STORE_KEY, "recovery: a data key keeps its old master key"},
+	{MUTANT_STEP_NEVER_DUE + KEEPER_KEEP_NOTES, "recovery: the replicas never get an access list"},
 	{0},
 };

@@ -50,7 +50,8 @@ static bool can_forward(const struct path *p)
 static void disconnection_check(const struct path *p)
 {
 	const struct volume *v = p->follows;
-	bool has_cause = !p->m->rt || p->m->starts != p->starts || has_had_fault(p->m) || v->awaits_lease ||
+	bool has_cause = !p->m->rt || p->m->starts != p->starts ||
+			 (has_had_fault(p->m) && !links_are_only_fault()) || v->awaits_lease ||
 			 !uuid_equal(&p->token, &v->token) || run.was_restored;
 	if (!has_cause)
 		nodes_fail("forwarding: node %s has disconnected a client of %s", p->m->name, v->name);
@@ -60,7 +61,7 @@ static void path_look(struct rt_timer *timer)
 {
 	struct path *p = container_of(timer, struct path, timer);
 	bool is_over = p->follows ? is_served_elsewhere(p) : now_ns() >= p->deadline_ns;
-	if (p->stays && can_forward(p))
+	if (p->stays && (can_forward(p) || links_are_only_fault()))
 		is_over = false;
 	if (!is_over && p->m->rt && p->m->starts == p->starts) {
 		timer_arm(sim_node_rt(w.host), timer, now_ns() + LOOK_NS);

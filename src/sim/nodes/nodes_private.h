@@ -61,14 +61,22 @@ enum fault_kind {
 	FAULT_SLOW_DISK,
 	FAULT_FAILING_DISK,
 	FAULT_FULL_POOL,
+	FAULT_LINKS, /* only nodes_links.c begins it */
 	FAULT_KINDS
+};
+
+/* From one machine to others, by bit. */
+struct broken_links {
+	uint64_t dropped, filtered; /* as by sim_net_cut and sim_net_filter */
+	bool lacks_metastore;
 };
 
 /* The truth about one machine. It has at most one fault at a time. */
 struct fault {
 	enum fault_kind kind;
-	struct machine *other; /* of FAULT_CUT */
-	struct uuid pool_id;   /* as last seen open */
+	struct machine *other;	   /* of FAULT_CUT */
+	struct broken_links links; /* of FAULT_LINKS; else all zero */
+	struct uuid pool_id;	   /* as last seen open */
 	uint64_t since_ns, until_ns;
 	uint64_t next_ns;	     /* of FAULT_CRASH_LOOP: the next kill or start */
 	uint64_t sound_since_ns;     /* the last fault's effects had ended */
@@ -188,6 +196,10 @@ struct volume {
 	uint64_t served_ns; /* when a primary last served with no replica that may lack writes */
 	bool is_failing_over;
 
+	/* nodes_links.c */
+	uint64_t way_since_ns;
+	uint32_t link_moves;
+
 	bool is_probed; /* nodes_candour.c */
 
 	struct latest_set latest; /* nodes_witness.c */
@@ -216,6 +228,7 @@ struct nodes_state {
 	bool was_restored, is_rate_limited;
 	uint64_t bulk_until_ns; /* the busy writer has begun, and is done by then; else 0 */
 	char wrong_blame[200];	/* nodes_blame.c: what it has seen in a fiber of a node */
+	bool has_episode;	/* nodes_links.c: links are broken, or about to be */
 	bool is_calm;		/* no more faults or orders */
 	bool clients_stop, is_metastore_probed, has_failed;
 	struct rt_group orders, clients;
@@ -232,6 +245,8 @@ struct feature {
 	void (*reset)(bool is_drawn);
 	/* The volumes exist, and no client or fault has begun. */
 	void (*begin)(void);
+	/* Clients have begun, and no fault has. */
+	void (*first_order)(void);
 	/* In a fiber of its own, among faults and other orders. */
 	void (*order)(struct volume *v);
 	/* After the last step, for what needs a quiet cluster. It may still begin faults. */
@@ -247,8 +262,9 @@ struct feature {
 };
 extern const struct feature *const features[]; /* ends with NULL */
 extern const struct feature feature_backups, feature_balance, feature_bulk, feature_clocks, feature_damage,
-	feature_groups, feature_hosts, feature_ids, feature_keys, feature_leases, feature_points,
-	feature_primaries, feature_quorum, feature_restores, feature_space, feature_tokens, feature_trash;
+	feature_groups, feature_hosts, feature_ids, feature_keys, feature_leases, feature_links,
+	feature_points, feature_primaries, feature_quorum, feature_restores, feature_space, feature_tokens,
+	feature_trash;
 
 /* Those that the seed has drawn. */
 /* NOLINTBEGIN(bugprone-macro-parentheses): the argument is a name to declare */
@@ -305,6 +321,7 @@ void fault_inject(void);
 void metastore_outage(const char *what, uint64_t for_ns);
 /* Does nothing if it has a fault already. */
 void fault_begin(struct machine *m, enum fault_kind kind, uint64_t for_ns);
+void fault_links_begin(struct machine *m, const struct broken_links *links, uint64_t for_ns);
 uint64_t fault_duration_ns(void);
 /* Cuts every link that a present fault covers, also to a machine that has joined since. */
 void fault_links_cut(void);
@@ -319,6 +336,12 @@ bool disk_has_failed_since(const struct machine *m, uint64_t since_ns);
 bool pool_was_full_since(const struct machine *m, uint64_t since_ns);
 /* Is the network between these two impaired? */
 bool link_is_impaired(const struct machine *a, const struct machine *b);
+
+/* ---- nodes_links.c ---- */
+
+bool links_are_broken(void);
+bool links_are_only_fault(void);
+void links_check(struct volume *v);
 
 /* ---- nodes_balance.c: in every seed ---- */
 
@@ -484,6 +507,11 @@ void errors_note(void);
 /* May a request to this volume, or a job on it, that began then fail so? */
 bool fault_explains_error(const struct uuid *volume_id, int err, uint64_t since_ns);
 void progress_check(struct volume *v);
+/* Does an invariant, or back-pressure, make the requests of this engine wait? */
+bool progress_is_excused(const struct mirror_status *s);
+/* Is that in-sync replica of the recorded set known to have every write? `s` is the primary's, or all zero. */
+bool replica_is_usable(const struct volume *v, const struct fact_view *view, const struct mirror_status *s,
+		       uint32_t index);
 /* Its replicas work. */
 bool machine_is_sound(const struct machine *m);
 /* V22, V23 (nodes_quorum.c): do enough in-sync replicas work for `server` to serve the volume? `s` is its present primary's, or all zero. */
@@ -495,6 +523,8 @@ void candour_check(struct volume *v);
 void candour_check_metastore(void);
 /* That primary has logged "replica.offline". Does not suspend. */
 void blame_removed(const struct machine *primary, const struct log_event *event);
+/* That node has given a volume another primary. Does not suspend. */
+void blame_moved(const struct machine *mover, const struct log_event *event);
 void blame_check(void);
 /* Ends the faults, and returns when everything is verified and deleted. */
 void recovery_check(void);

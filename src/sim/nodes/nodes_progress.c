@@ -5,6 +5,7 @@
  * request may go unanswered for PROGRESS_NS of that time. If the volume has to fail over, the bound holds for that, and then again for the new primary.
  * However often the primary changes or restarts, no request waits for more than TOTAL_NS of that time in all.
  * The majority rule and a minimum change how many replicas that takes, and whether it takes the metastore (nodes_quorum.c).
+ * In a partial partition, the rule of nodes_links.c applies instead.
  */
 #include "control/context/node_impl.h"
 #include "control/volume/replicated/replicated.h"
@@ -95,6 +96,20 @@ static bool is_behind_backlog(const struct mirror_status *s)
 	return false;
 }
 
+bool progress_is_excused(const struct mirror_status *s)
+{
+	return is_behind_backlog(s) || s->view_was_restored ||
+	       (s->unsettled_count && run.is_rate_limited); /* V14, V6 */
+}
+
+bool replica_is_usable(const struct volume *v, const struct fact_view *view, const struct mirror_status *s,
+		       uint32_t index)
+{
+	const struct uuid *pool_id = &view->pools[index];
+	return !was_removed_since(view, s, pool_id) &&
+	       !may_lack_writes(v, s, pool_id, machine_of_pool(pool_id));
+}
+
 static bool is_servable(const struct volume *v, const struct machine *primary)
 {
 	struct mirror_status s = {0};
@@ -113,9 +128,7 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 		if (!primary->rt || fault_of(primary)->kind == FAULT_SHUTDOWN)
 			return false;
 		engine_status(primary, &v->id, &s);
-		if (is_behind_backlog(&s))
-			return false;
-		if (s.view_was_restored || (s.unsettled_count && run.is_rate_limited)) /* V14, V6 */
+		if (progress_is_excused(&s))
 			return false;
 	}
 	if (!metastore_works && !s.waited_ns) /* a host that connects needs it to be admitted */
@@ -167,7 +180,7 @@ void progress_check(struct volume *v)
 	v->primary = primary;
 	v->primary_starts = primary ? primary->starts : 0;
 	v->is_failing_over = primary && is_dead(primary);
-	const bool can_serve = primary && is_servable(v, primary);
+	const bool can_serve = primary && !links_are_broken() && is_servable(v, primary);
 	if (can_serve)
 		total_check(v);
 	if (!is_same || !can_serve) {

@@ -13,17 +13,33 @@
 #define BULK_POOL_BYTES (8 * MiB) /* for the volume of nodes_blame.c */
 #define IDS_SALT	562381u	  /* no seed that the tests keep for another story draws feature_ids */
 #define TRASH_SALT	1152744u  /* the same for feature_trash */
+#define LINKS_SALT	100262u	  /* and for feature_links, */
+#define LINKS_FROM_SEED 20000000u /* which no lower seed draws */
 #define SEED_LIMIT_NS	(3600 * NS_PER_S)
 
 struct nodes_state run;
+bool run_breaks_links;
 
 /* Restores need backups, and finish before them. */
-const struct feature *const features[] = {&feature_restores, &feature_backups, &feature_groups,
-					  &feature_keys,     &feature_leases,  &feature_damage,
-					  &feature_quorum,   &feature_bulk,    &feature_primaries,
-					  &feature_balance,  &feature_tokens,  &feature_ids,
-					  &feature_clocks,   &feature_trash,   &feature_space,
-					  &feature_hosts,    &feature_points,  NULL};
+const struct feature *const features[] = {&feature_restores,
+					  &feature_backups,
+					  &feature_groups,
+					  &feature_keys,
+					  &feature_leases,
+					  &feature_damage,
+					  &feature_quorum,
+					  &feature_bulk,
+					  &feature_primaries,
+					  &feature_balance,
+					  &feature_tokens,
+					  &feature_ids,
+					  &feature_clocks,
+					  &feature_trash,
+					  &feature_space,
+					  &feature_hosts,
+					  &feature_points,
+					  &feature_links,
+					  NULL};
 
 void nodes_fail(const char *format, ...)
 {
@@ -174,6 +190,9 @@ static void log_take(void *ctx, const struct log_event *event)
 	run.moves_at_will += strcmp(event->event, "volume.relocated") == 0;
 	if (speaker)
 		set_change_take(speaker, event);
+	if (speaker && (strcmp(event->event, "volume.primary_changed") == 0 ||
+			strcmp(event->event, "volume.relocated") == 0))
+		blame_moved(speaker, event);
 	balance_logged(event);
 	features_for_each(f) if ((*f)->logged)(*f)->logged(event);
 	/* A restore can remove a record that was too short-lived for primary_of() to see. */
@@ -234,6 +253,7 @@ static void watcher_main(void *arg)
 			primary_of(v); /* notes it */
 			witnesses_note(v);
 			progress_check(v);
+			links_check(v);
 			candour_check(v);
 		}
 	}
@@ -268,6 +288,7 @@ static void director_main(void *arg)
 	fiber_spawn_big(rt_current(), "watcher", watcher_main, NULL);
 	if (run.spec->seed % 8 == 7) /* it makes a seed four times as costly */
 		fiber_spawn_big(rt_current(), "viewer", viewer_main, NULL);
+	features_for_each(f) if ((*f)->first_order)(*f)->first_order();
 	for (uint64_t steps = 4 + world_chance(12); steps > 0; steps--) {
 		/* The budget is the process's, so all nodes run out of memory together. */
 		budget_measured(run.spec->seed % 8 == 5 && steps % 3 ? 2 * BUDGET_UNLIMITED : 0);
@@ -300,6 +321,9 @@ static void features_draw(uint64_t seed)
 			is_drawn = hash_u64(seed + IDS_SALT) % 4 == 0;
 		if (features[i] == &feature_trash)
 			is_drawn = hash_u64(seed + TRASH_SALT) % 4 == 0;
+		if (features[i] == &feature_links)
+			is_drawn = run_breaks_links ||
+				   (seed >= LINKS_FROM_SEED && hash_u64(seed + LINKS_SALT) % 2 == 0);
 		if (features[i] == &feature_space)
 			is_drawn = run_fills_pools(seed);
 		if (features[i] == &feature_points || (features[i] == &feature_backups && !is_drawn))

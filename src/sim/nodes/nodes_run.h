@@ -26,7 +26,8 @@ struct nodes_report {
 	char what[1000];       /* why it failed */
 };
 
-extern bool run_has_points; /* every seed makes backups and restore points */
+extern bool run_breaks_links; /* every seed has partial partitions */
+extern bool run_has_points;   /* every seed makes backups and restore points */
 
 /* False if a check failed. */
 bool nodes_run(const struct nodes_spec *spec, struct nodes_report *report);

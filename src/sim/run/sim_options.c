@@ -40,6 +40,8 @@ static void usage(FILE *out)
 		"  --decay         with --cluster: disks return wrong data in half of the seeds\n"
 		"  --import FILE   begin with one of the pools of format 3 in that file\n"
 		"  --points        with --nodes: a schedule makes restore points\n"
+		"  --links         with --nodes: break random sets of links. Half of the seeds from\n"
+		"                  20,000,000 on do that anyway\n"
 		"  --fill          with --cluster or --nodes: fill all pools together. A quarter of the\n"
 		"                  seeds from 10,000,000 on do that anyway\n"
 		"  --narrow        use tiny pages and a tiny cache, so that a small pool has the deep trees\n"
@@ -180,6 +182,7 @@ static const struct option_row {
 	{"twice", .flag = &options.twice},
 	{"decay", .flag = &options.decay},
 	{"import", .take = import_option},
+	{"links", .flag = &run_breaks_links},
 	{"points", .flag = &run_has_points},
 	{"fill", .flag = &run_fills},
 	{"narrow", .flag = &narrow_active},

@@ -64,6 +64,8 @@ static void print_replay(FILE *out, uint64_t seed, uint64_t state_id)
 		fprintf(out, " --decay");
 	if (options.import)
 		fprintf(out, " --import %s", options.import);
+	if (run_breaks_links)
+		fprintf(out, " --links");
 	if (run_has_points)
 		fprintf(out, " --points");
 	if (run_fills)

@@ -20,7 +20,7 @@
 /* The facts, and the strings that they point to. Good until the next suspension. */
 struct subject {
 	struct term loss;
-	char broken_mount_node[NODE_NAME_SIZE];
+	char broken_mount_node[NODE_NAME_SIZE], via[NODE_NAME_SIZE];
 	struct uuid id, primary_id, pool_ids[HEALTH_REPLICAS_MAX];
 	uint32_t
 		seen_full; /* a bit for each in-sync replica whose pool its node or the primary finds full now */
@@ -361,6 +361,12 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	const struct js *taken = node_superseded(s->api->node, &v->id);
 	v->loss = term_parse(document_text(taken, "term"));
 	v->facts.taken_over_by = taken ? v->loss.cluster : NULL;
+	struct uuid via_id = {};
+	if (record)
+		(void)detours_primary(s->api->node, record, &via_id);
+	v->facts.via = uuid_is_nil(&via_id) ? NULL : node_call(s->api->node, &via_id, v->via);
+	v->facts.is_alone = !s->metastore_reachable && !s->any_responded && v->facts.replica_count > 1 &&
+			    uuid_equal(&v->primary_id, node_id(s->api->node));
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
 	v->facts.has_heartbeat = s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id);
 	v->facts.is_cut_off = reach_is_cut_off(s->api->node, &v->primary_id);
@@ -397,6 +403,13 @@ static struct forecast forecast_of(const struct survey *s, const struct subject 
 	if (!s->metastore_reachable)
 		return (struct forecast){.next = NEXT_NEEDS_METASTORE};
 	uint64_t age_ns = u64_max(rt_wall_ns(rt), v->facts.since_ns) - v->facts.since_ns;
+	/* The manager replaces no primary that has a heartbeat. That is about to end only if its port has just begun to refuse connections. */
+	const struct elsewhere_node *asked = elsewhere_find(s->nodes, &v->primary_id);
+	const uint64_t heartbeat_ns =
+		node_heartbeat_ttl_s(s->api->node) * NS_PER_S + node_heartbeat_overtime_ns(s->api->node);
+	if (faults.primary_is_unreachable && v->facts.has_heartbeat &&
+	    (age_ns > heartbeat_ns || (asked && asked->has_timed_out)))
+		return (struct forecast){.next = NEXT_NOTHING};
 	faults.primary_since_ns = rt_now_ns(rt) - u64_min(age_ns, rt_now_ns(rt));
 	for (uint32_t i = 0; i < v->facts.replica_count; i++)
 		if (h->states[i] == REPLICA_OFFLINE || h->states[i] == REPLICA_FAILED)
@@ -475,6 +488,14 @@ static const char *placement_note(const struct survey *s, const struct subject *
 		*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
 		return c->message;
 	}
+	if (v->facts.via) {
+		*c = (struct node_condition){0};
+		snprintf(
+			c->message, sizeof(c->message),
+			"the link from this node to %.63s is broken, so its clients are served through %.63s",
+			v->primary, v->facts.via);
+		return c->message;
+	}
 	if (v->facts.is_cut_off && v->facts.is_replicated)
 		return "the primary's heartbeat has not ended. It hands the volume over, unless a client on "
 		       "its own node is using it, or no other node has an in-sync replica";
@@ -546,7 +567,7 @@ struct volume_verdict volume_assess(const struct survey *s, const struct volume_
 			   "oxbow backup restore SOURCE NAME --standby --wait");
 
 	const char *note = placement_note(s, v, volume, forecast.next, &unmet, &e.needs_attention);
-	if (note == unmet.message && h.health == HEALTH_HEALTHY)
+	if (note == unmet.message && unmet.reason && h.health == HEALTH_HEALTHY)
 		advice_from_condition(&unmet, &e);
 	char obstacle[MOVE_OBSTACLE_SIZE];
 	if (master_keys_move_obstacle(s->api->node, &v->id, obstacle)) {

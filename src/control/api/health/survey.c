@@ -261,6 +261,13 @@ struct node_report survey_node(const struct survey *s, const struct uuid *id)
 				    .master_key_error = master_keys_error(s->api->node)};
 }
 
+static bool is_reached_by_others(const struct node *n, const struct uuid *id)
+{
+	const struct reach_reports *reports = reach_reports(n);
+	return detours_reach(n, id) || (reach_link(reports, node_id(n), id) == REACH_DOWN &&
+					reach_best(reports, id, node_id(n)) == REACH_GOOD);
+}
+
 enum contact survey_contact(const struct survey *s, const struct uuid *id)
 {
 	const struct elsewhere_node *node = elsewhere_find(s->nodes, id);
@@ -269,7 +276,8 @@ enum contact survey_contact(const struct survey *s, const struct uuid *id)
 		.failed = node && node->is_unreachable,
 		.has_heartbeat = node_is_alive(s->api->node, id),
 		.metastore_reachable = s->metastore_reachable,
-		.asker_is_cut_off = reach_self(s->api->node).verdict == REACH_CUT_OFF,
+		.asker_is_cut_off = reach_self(s->api->node).verdict == REACH_CUT_OFF ||
+				    (node && node->is_unreachable && is_reached_by_others(s->api->node, id)),
 		.any_other_responded = s->any_responded});
 }
 

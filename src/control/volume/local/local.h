@@ -26,7 +26,7 @@ OX_CHECKED int find_snapshot_of(struct node *n, const struct found *volume, cons
 OX_CHECKED int volume_enter(struct node *n, const char *text, struct found *out, struct node_why *why);
 /* It is a uuid that names nothing in any pool, and every pool is open: deleting it has been done already. */
 bool ref_is_deleted(struct node *n, const char *text);
-/* OXE_EXISTS: a replicated volume has that name. */
+/* OXE_EXISTS: a replicated volume has that name. OXE_NOTREADY: this node is in a cluster, and cannot ask the metastore. Suspends. */
 OX_CHECKED int not_a_mirrored_name(struct node *n, const char *name, struct node_why *why);
 
 /* What a change left behind, read again, and the pool left. It may be gone again already: then that is the answer. With `err` that is. */

@@ -4,15 +4,27 @@
 #include "base/log.h"
 #include "base/size.h"
 #include "control/context/node_impl.h"
+#include "control/record/settings.h"
 #include "control/record/trash_record.h"
 #include "data/export/engine_incomplete.h"
 #include "data/replication/incomplete.h"
 #include "data/store/pool_trash.h"
 
+#include <stdio.h>
+
 /* ---- volumes ------------------------------------------------------------------------------------------- */
 
 int not_a_mirrored_name(struct node *n, const char *name, struct node_why *why)
 {
+	/* Another node may have given the name away. */
+	if (node_is_in_cluster(n) && !pool_name_is_system(name) &&
+	    !(node_records_wait(n) && node_facts_are_current(n))) {
+		const int err = node_meta_away(n, why);
+		const size_t used_bytes = strlen(why->message);
+		snprintf(why->message + used_bytes, sizeof(why->message) - used_bytes,
+			 ". Without it, this node cannot tell whether the name \"%s\" is free", name);
+		return err;
+	}
 	if (!facts_volume_named(&n->meta->facts, name))
 		return 0;
 	why_set(why, OXE_EXISTS, "a replicated volume named \"%s\" already exists", name);
@@ -65,14 +77,14 @@ static int local_change(const struct volume_ref *v, const char *name, uint64_t s
 			struct node_volume *out, struct node_why *why)
 {
 	const struct found *f = &v->local;
-	int err = name ? not_a_mirrored_name(v->node, name, why) : 0;
-	if (!err && size_bytes)
-		err = volume_complete_check(v->node, &v->id, v->name, "grow", why);
+	int err = size_bytes ? volume_complete_check(v->node, &v->id, v->name, "grow", why) : 0;
 	if (!err)
 		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
-	err = volume_change(f, name, size_bytes, why);
+	err = name ? not_a_mirrored_name(v->node, name, why) : 0;
+	if (!err)
+		err = volume_change(f, name, size_bytes, why);
 	if (!err && size_bytes)
 		node_volume_grown(v->node, &f->volume.id);
 	return volume_reread(f->p, err, &f->volume.id, out, why);
@@ -329,13 +341,14 @@ static int local_clone(const struct volume_ref *v, const struct volume_spec *spe
 {
 	const struct found *f = &v->local;
 	struct volume_info before;
-	int err = not_a_mirrored_name(v->node, spec->name, why);
-	if (!err)
-		err = snapshot_marker_check(f->volume.name, f->snapshot.name, why);
+	int err = snapshot_marker_check(f->volume.name, f->snapshot.name, why);
 	if (!err)
 		err = pool_enter_to_change(f->p, why);
 	if (err)
 		return err;
+	err = not_a_mirrored_name(v->node, spec->name, why);
+	if (err)
+		return pool_leave(f->p, err);
 	*created = volume_get(f->p->pool, &spec->id, &before) != 0;
 	err = volume_clone(f->p->pool, spec, &f->snapshot.id, full_copy);
 	if (!err && *created)

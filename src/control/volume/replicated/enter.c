@@ -59,6 +59,12 @@ int replicated_engine_enter(struct node *n, const struct uuid *id, const struct 
 			replicated_hold(*out);
 			return 0;
 		}
+		const struct replicated *v = replicated_find(n, &volume_id);
+		if (v && v->is_replaced && !uuid_is_nil(&v->successor_id)) {
+			struct fact_volume learned = *f;
+			learned.home_id = v->successor_id;
+			return replicated_elsewhere(n, &learned, why);
+		}
 		if (rt_now_ns(n->options.rt) >= node_meta_deadline_ns(n, deadline_ns))
 			return replicated_waits(n, f, why);
 		fiber_sleep(LOOK_NS);

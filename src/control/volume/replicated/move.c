@@ -87,6 +87,10 @@ static int primary_check(struct node *n, const struct uuid *volume_id, const str
 	} else if (refusals & UNFIT_CUT_OFF) {
 		why_set(why, OXE_BUSY, "node %s is cut off from the storage network", name);
 		why_hint(why, "check its link, firewall and MTU; 'oxbow node list' shows its address");
+	} else if (refusals & UNFIT_NO_REPLICAS) {
+		why_set(why, OXE_BUSY, "node %s cannot reach enough in-sync replicas of volume \"%s\"", name,
+			f->name);
+		why_hint(why, "check its links to their nodes; 'oxbow replica list %s' shows them", f->name);
 	} else if (refusals & UNFIT_LEAVING) {
 		why_set(why, OXE_BUSY, "node %s is %s", name,
 			facts_node(&n->meta->facts, id)->duty == DUTY_DRAINING ? "being drained"

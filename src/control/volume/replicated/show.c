@@ -142,7 +142,7 @@ static void overdue_blame(struct mirror_status *s)
 	struct mirror_copy_status *worst = nullptr;
 	uint64_t worst_ns = REPLICA_BEHIND_NS;
 	for (struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
-		if (c->blocked_ns)
+		if (c->blocked_ns || c->is_ahead) /* then it waits for a person */
 			return;
 		/* While it can only wait, a replica without a session is reported as offline or awaited. */
 		uint64_t lost_ns = s->waits && s->doing == MIRROR_WAIT ? 0 : UINT64_MAX;
@@ -350,6 +350,16 @@ static void waiting_describe(const struct node *n, const struct replicated *v, c
 	*c = (struct node_condition){.reason = "VolumeWaits", .since_wall_ns = v->waits_since_wall_ns};
 	out->has_condition = true;
 	struct meta_fault fault;
+	if (v->is_replaced) {
+		out->wait = WAIT_METASTORE;
+		snprintf(c->message, sizeof(c->message),
+			 "is no longer served by this node, which cannot ask the metastore who has taken it "
+			 "over");
+		snprintf(c->hint, sizeof(c->hint),
+			 "run the command on another node; 'oxbow cluster status' shows what this one "
+			 "reaches");
+		return;
+	}
 	/* The heartbeat may get through while the engine's own calls are lost. */
 	if (node_meta_fault(n, &fault) || metastore_is_slow(v, s)) {
 		out->wait = WAIT_METASTORE;
@@ -358,7 +368,8 @@ static void waiting_describe(const struct node *n, const struct replicated *v, c
 			 : *n->meta->why		? n->meta->why
 							: "unreachable");
 		snprintf(c->hint, sizeof(c->hint),
-			 "bring the metastore back, and the volume resumes; see 'oxbow cluster status'");
+			 "bring the metastore back. If only this node is cut off from it, another may serve "
+			 "the volume; see 'oxbow cluster status'");
 	} else if (replicated_start_wait(v, s) && !s->serves) {
 		out->wait = replicated_start_wait(v, s);
 		snprintf(c->message, sizeof(c->message), "is starting (%s)", out->doing);

@@ -172,6 +172,10 @@ struct nvmf_association {
 void nvmf_server_walk(const struct nvmf_server *server,
 		      bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx);
 
+/* The volume of each association of a host on this machine that has I/O queues. It claims no reactor. Does not suspend, nor may `fn`. */
+void nvmf_server_near_walk(const struct nvmf_server *server,
+			   void (*fn)(void *ctx, const struct uuid *volume_id), void *ctx);
+
 /* The last hosts that an access list has refused, so that a person can allow one by the masked name in the event. One whose masked name another
  * may have had is told twice: once as it is, and once masked. Does not suspend, nor may `fn`. */
 #define NVMF_REFUSED_HOSTS_MAX 64u

@@ -133,6 +133,15 @@ static void carried_tell(void *ctx, const struct nvmf_carried *carried)
 	w->goes_on = w->goes_on && w->fn(w->ctx, &w->a);
 }
 
+void nvmf_server_near_walk(const struct nvmf_server *server,
+			   void (*fn)(void *ctx, const struct uuid *volume_id), void *ctx)
+{
+	const struct nvmf_controller *ctrl;
+	list_for_each (ctrl, &server->controllers, link_in_server)
+		if (ctrl->is_near && !ctrl->is_ending && nvmf_is_volume(ctrl) && ctrl->queues[1])
+			fn(ctx, &ctrl->subsystem->volume_id);
+}
+
 void nvmf_server_walk(const struct nvmf_server *server,
 		      bool (*fn)(void *ctx, const struct nvmf_association *a), void *ctx)
 {

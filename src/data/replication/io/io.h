@@ -15,7 +15,7 @@
  * does not help, it is undone (V24), and the client gets OXE_NOSPC. Later writes get that at once. Without trims they
  * stop no rebuild, which may be what moves the replica away.
  *
- * That wait lasts up to 8 s, and ends sooner if the pool says that no merge is under way. The undone blocks
+ * That wait lasts up to 6.5 s, and ends sooner if the pool says that no merge is under way. The undone blocks
  * are flushed, and their region needs no resync. Each further stop of a rebuild takes twice as many trims.
  *
  * Reads go to a replica on this node, or else to the least busy one. While the local disk is their limit,

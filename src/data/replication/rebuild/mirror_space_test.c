@@ -1,4 +1,5 @@
 /* mirror_space_test.c: a full pool costs no replica, and holds no request for good (V24). */
+#include "data/replication/io/io.h"
 #include "doubles/mirror_world.h"
 
 #define OLD	  1
@@ -336,6 +337,50 @@ MIRROR_TEST(3, a_write_that_comes_just_after_a_removal_waits_for_space_only_for_
 	const uint64_t took_ns = rt_now_ns(rt_current()) - began_ns;
 	CHECK(took_ns >= NS_PER_S && w->m->times.stall_ns + took_ns < PROGRESS_NS);
 	waits_for(w, none_is_left);
+}
+
+static uint64_t hang_after_ns; /* UINT64_MAX: when the write is given up, and is being undone */
+
+static void hang_main(void *world)
+{
+	struct world *w = world;
+	if (hang_after_ns < UINT64_MAX)
+		fiber_sleep(hang_after_ns);
+	while (hang_after_ns == UINT64_MAX && !io_has_met_full_pool(w->m, w->m->set->all))
+		fiber_sleep(10 * NS_PER_US);
+	w->places[1].hangs = true;
+}
+
+static bool space_is_promised(void *, const struct uuid *, const struct uuid *)
+{
+	return true;
+}
+
+static void hang_during_a_wait_for_space(struct world *w)
+{
+	has_a_snapshot(w);
+	pool_fills(w, 0);
+	w->m->options.others_recover_in = space_is_promised;
+	w->swap_ns = NS_PER_S;
+	const uint64_t began_ns = rt_now_ns(rt_current());
+	fiber_spawn(rt_current(), "hang", hang_main, w);
+	CHECK_ERR(write_try(w, 0, CHUNK, NEW), OXE_NOSPC);
+	/* Where no stall is found, it takes a ping's timeout to notice a replica that is lost at the last moment. */
+	CHECK(rt_now_ns(rt_current()) - began_ns + !w->places[1].hangs * w->m->times.timeout_ns <
+	      PROGRESS_NS);
+	fiber_sleep(PROGRESS_NS);
+	w->places[1].hangs = false;
+	pool_empties(w, 0);
+	waits_for(w, all_are_members);
+	CHECK(members_read_as(w, 0, OLD));
+}
+
+TEST(a_replica_that_hangs_at_any_moment_of_a_wait_for_space_keeps_the_write_within_the_bound)
+{
+	for (hang_after_ns = 0; hang_after_ns <= SPACE_WAIT_NS + NS_PER_S; hang_after_ns += NS_PER_S / 2)
+		world_run(3, hang_during_a_wait_for_space);
+	hang_after_ns = UINT64_MAX;
+	world_run(3, hang_during_a_wait_for_space);
 }
 
 /* No layer is merged until the metastore has the set (V22), and writes to the same blocks would wait one after another. */

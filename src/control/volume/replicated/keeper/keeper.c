@@ -331,6 +331,7 @@ static step_fn *const steps[] = {
 	[KEEPER_ERASE] = erase,
 	[KEEPER_CREATE] = create,
 	[KEEPER_ADOPT] = adopt,
+	[KEEPER_AWAIT_RECORD] = nothing,
 	[KEEPER_STORE_DECISIONS] = decisions_store,
 	[KEEPER_SEEK_KEY] = key_seek,
 	[KEEPER_AWAIT_PREVIOUS] = previous_await,
@@ -376,7 +377,7 @@ static void engine_facts_add(const struct volume_keeper *k, const struct fact_vo
 	/* A restore has undone the fail-over that made this node the primary. The next primary must not start from the set of before. */
 	out->has_later_set =
 		view && !v->node->meta->leaving && !s->was_fenced && s->copy_count && view->epoch < s->epoch;
-	out->was_fenced = s->was_fenced;
+	out->was_fenced = s->was_fenced || k->running->is_deposed;
 	out->has_served = s->has_served;
 	out->has_other_limits = memcmp(&k->running->limits, &f->limits, sizeof(f->limits)) != 0;
 	out->has_other_key = data_key_is_due(v, f);
@@ -420,6 +421,7 @@ static struct keeper_facts facts_gather(const struct volume_keeper *k, const str
 	out.has_later_decisions = decided_is_ahead(v, f);
 	if (v->mirror)
 		return out;
+	out.is_replaced = v->is_replaced;
 	out.lacks_key = data_key_is_missing(n, f);
 	out.is_at_limit = n->options.volumes_max && n->replicated->engine_count >= n->options.volumes_max;
 	out.may_previous_let_go = out.has_previous && !was_primary && node_is_alive(n, &f->leaving_id) &&
@@ -472,6 +474,9 @@ static void news_pass_on(struct volume_keeper *k, const struct fact_volume *f, c
 {
 	const struct replicated *v = &k->v;
 	const bool stays = is_primary(v->node, f) && f->state != FACT_DELETING;
+	k->v.is_replaced = stays && k->was_fenced && !node_meta_answers(v->node);
+	if (node_meta_answers(v->node))
+		k->v.successor_id = (struct uuid){};
 	if (stays && decided_has_refused(v))
 		return;
 	/* After a metastore restore, the former primary may put its set back when this one has claimed the restored set. */

@@ -33,6 +33,10 @@ void replicated_start_hurry(struct node *n, const struct uuid *id);
 void replicated_degraded_allow(const struct replicated *v);
 /* Adds to clones_begun and deletions_begun. */
 void replicated_snapshot_work_count(const struct replicated *v, int clones, int deletions);
+/* Its engine waits, or may soon, for a replica or the metastore. */
+bool replicated_may_be_stuck(const struct replicated *v);
+/* Another node serves the volume with this epoch. An engine with an earlier one stops, as if a replica had told it. */
+void replicated_depose(const struct replicated *v, const struct uuid *node_id, uint64_t epoch);
 /* What its start waits for, other than replicas. WAIT_OTHER: nothing. `s` is all zero without an engine. */
 enum volume_wait replicated_start_wait(const struct replicated *v, const struct mirror_status *s);
 

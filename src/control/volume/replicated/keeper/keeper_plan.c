@@ -31,6 +31,8 @@ static bool is_due(const struct keeper_facts *f, enum keeper_step step)
 		return f->state == FACT_CREATING;
 	case KEEPER_ADOPT:
 		return f->state == FACT_ADOPTING;
+	case KEEPER_AWAIT_RECORD:
+		return f->is_replaced;
 	case KEEPER_STORE_DECISIONS:
 		return f->has_later_decisions;
 	case KEEPER_SEEK_KEY:

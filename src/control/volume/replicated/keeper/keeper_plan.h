@@ -25,6 +25,7 @@ enum keeper_step {
 	KEEPER_ERASE,
 	KEEPER_CREATE,
 	KEEPER_ADOPT,
+	KEEPER_AWAIT_RECORD, /* which still names this node, although another has fenced it */
 	KEEPER_STORE_DECISIONS,
 	KEEPER_SEEK_KEY,
 	KEEPER_AWAIT_PREVIOUS, /* primary, for a moment */
@@ -56,7 +57,7 @@ struct keeper_facts {
 	bool has_previous; /* the record names a primary that has not let go */
 
 	/* Without an engine. */
-	bool lacks_key, is_at_limit;
+	bool is_replaced, lacks_key, is_at_limit;
 	bool may_previous_let_go;   /* it is another node, which runs */
 	uint64_t previous_until_ns; /* 0: it has not been waited for yet */
 

@@ -14,7 +14,7 @@ struct running {
 	struct replicated_engine shown;
 	struct engine_limits limits; /* that it has */
 	bool was_incomplete;	     /* at the last step */
-	bool has_tried_regrowth, are_notes_kept;
+	bool has_tried_regrowth, are_notes_kept, is_deposed;
 	uint64_t kept_revision, kept_lease_serial, kept_labels_revision,
 		kept_notes_serial; /* of the record that its replicas keep */
 };

@@ -83,6 +83,27 @@ void replicated_snapshot_work_count(const struct replicated *v, int clones, int 
 	keeper_of(v)->v.deletions_begun += (uint32_t)deletions;
 }
 
+bool replicated_may_be_stuck(const struct replicated *v)
+{
+	return v->mirror && (v->waits_since_wall_ns || list_linked(&keeper_of(v)->suspecting) ||
+			     !node_meta_answers(v->node));
+}
+
+void replicated_depose(const struct replicated *v, const struct uuid *node_id, uint64_t epoch)
+{
+	struct mirror_status s = {};
+	if (v->mirror)
+		mirror_status(v->mirror, &s);
+	if (s.epoch >= epoch)
+		return;
+	keeper_of(v)->v.successor_id = *node_id;
+	if (!v->mirror)
+		return;
+	keeper_of(v)->running->is_deposed = true;
+	mirror_stop(v->mirror); /* the keeper may be waiting for the metastore */
+	replicated_poke(v);
+}
+
 enum volume_wait replicated_start_wait(const struct replicated *v, const struct mirror_status *s)
 {
 	const struct volume_keeper *k = keeper_of(v);

@@ -27,7 +27,10 @@ struct replicated {
 	struct mirror_policy policy;  /* as that was told last */
 	bool was_served;	      /* by any engine since the daemon started */
 	uint64_t waits_since_wall_ns; /* 0: it serves */
-	uint32_t failures;	      /* of the keeper's steps, in a row */
+	/* Its last engine was fenced, and the metastore cannot say by whom. Other nodes may have: else the id is nil. */
+	bool is_replaced;
+	struct uuid successor_id;
+	uint32_t failures; /* of the keeper's steps, in a row */
 	bool has_condition;
 	struct node_condition condition;
 	uint32_t users;				/* commands and errands that hold it */

@@ -23,14 +23,7 @@ struct suspects *suspects_new()
 static bool may_return_to(const struct replicated *v, const struct fact_volume *f, const struct uuid *node_id,
 			  bool is_new_fault)
 {
-	uint32_t in_a_row = 0;
-	bool gave_up = false;
-	for (uint32_t i = f->deed_count;
-	     i-- > 0 && (f->deeds[i].kind == DEED_HOME_CUT_OFF || f->deeds[i].kind == DEED_HOME_NO_NETWORK);
-	     in_a_row++)
-		gave_up |= f->deeds[i].kind == DEED_HOME_CUT_OFF && uuid_equal(&f->deeds[i].from_id, node_id);
-	return is_new_fault || !gave_up ||
-	       rt_now_ns(v->node->options.rt) >= f->home_ns + (PRIMARY_RETURN_NS << (in_a_row - 1));
+	return is_new_fault || rt_now_ns(v->node->options.rt) >= primary_return_ns(f, node_id);
 }
 
 /* It was known to be cut off when it got the volume from a node that could do no better. */

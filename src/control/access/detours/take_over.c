@@ -1,0 +1,191 @@
+/*
+ * take_over.c: this node becomes the primary of a volume whose client has no use for the present one. See detours.h.
+ *
+ * It needs the metastore, and must reach enough in-sync replicas. Several nodes may try at once: the first change of the record wins, and a node
+ * without a replica, or with an obstacle, lets the others go first. Clients that no node can serve together would pull a volume to and fro. So a node that has lost it
+ * for a broken link takes it again only after a pause, which doubles each time.
+ */
+#include "control/access/detours/detours.h"
+
+#include "base/liveness.h"
+#include "base/log.h"
+#include "control/context/node_impl.h"
+#include "control/peer/primary_fitness.h"
+#include "control/peer/reach.h"
+#include "control/record/document.h"
+
+static bool path_find(void *is_found, const struct nvmf_association *a)
+{
+	*(bool *)is_found |= a->io_queues > 0;
+	return true;
+}
+
+/* The record that a plea is about, if this node may answer it; else nullptr. */
+static const struct fact_volume *plea_check(struct node *n, const char *volume, const struct js *plea)
+{
+	const uint64_t now_ns = rt_now_ns(n->options.rt), metastore_ns = n->access->detours->metastore_ns;
+	const struct uuid primary_id = document_uuid(plea, "primary");
+	struct uuid id;
+	/* After an outage, the primary may only be slower to find the metastore again. */
+	if (!node_meta_is_usable(n) || !metastore_ns || now_ns < metastore_ns + DETOUR_TRIAL_NS ||
+	    node_is_stopping(n) || uuid_parse(volume, &id) != 0)
+		return nullptr;
+	const struct fact_volume *f = facts_volume(&n->meta->facts, &id);
+	if (!f || f->state != FACT_LIVE || !uuid_equal(&f->home_id, &primary_id) ||
+	    uuid_equal(&f->home_id, &n->id) || now_ns < f->home_ns + DETOUR_TRIAL_NS)
+		return nullptr;
+	const uint32_t obstacles = node_obstacles(n, f, &n->id);
+	if (primary_refusals(MOVE_HAND_OVER, obstacles) ||
+	    (obstacles & (UNFIT_STOPPING | (document_is(plea, "plea", "stuck") ? 0 : UNFIT_NO_PATH))) ||
+	    now_ns < primary_return_ns(f, &n->id))
+		return nullptr;
+	bool has_path = !js_true(js_get(plea, "is_direct"));
+	if (!has_path)
+		node_nvme_walk(n, &id, path_find, &has_path);
+	return has_path ? f : nullptr;
+}
+
+struct round {
+	struct node *node;
+	const struct js *reached, *primaries; /* "others" of two answers */
+	bool is_first, has_heard_stuck;
+};
+
+static bool plea_answer(void *round, const char *volume, struct js *plea)
+{
+	struct round *r = round;
+	struct node *n = r->node;
+	const struct fact_volume *f = plea_check(n, volume, plea);
+	const struct fact_view *view = f ? facts_view(&n->meta->facts, &f->id) : nullptr;
+	const struct js *primary =
+		js_get(js_get(js_get(r->primaries, document_text(plea, "primary")), "volumes"), volume);
+	if (view && primary && document_is(plea, "plea", "stuck")) {
+		if (document_u64(primary, "state") != SERVER_STUCK) /* the link is back */
+			return true;
+		r->has_heard_stuck = true;
+	}
+	if (!view || (r->is_first && (!replicated_member_here(n, &f->id) || node_obstacles(n, f, &n->id))))
+		return true;
+	uint32_t in_sync = 0, reached = 0;
+	for (uint32_t i = 0; i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(&n->meta->facts, &view->pools[i]);
+		in_sync += view->roles[i] == VIEW_MEMBER;
+		reached += view->roles[i] == VIEW_MEMBER && pool && pool->is_open && !pool->is_stalled &&
+			   (uuid_equal(&pool->node_id, &n->id) ||
+			    js_get(r->reached, uuid_format(&pool->node_id, (char[UUID_TEXT_LEN + 1]){})));
+	}
+	if (!replicas_are_enough(reached, in_sync, f->wish.min_in_sync, view->has_majority_rule))
+		return true;
+	struct fact_volume next = *f;
+	const struct fact_deed deed = {.wall_ns = rt_wall_ns(n->options.rt),
+				       .kind = DEED_HOME_STRANDED,
+				       .id = n->id,
+				       .from_id = f->home_id};
+	fact_deed_add(&next, &deed);
+	fact_home_set(&next, &n->id);
+	if (node_volume_record_swap(n, &next, &(struct node_why){}) == 0)
+		LOG_WARN("volume.primary_changed",
+			 "failover: a broken link kept the primary from serving a client, so a node that the "
+			 "client reaches took over",
+			 F_UUID("volume", &next.id), F_STR("volume_name", next.name),
+			 F_UUID("node", &deed.id), F_UUID("from", &deed.from_id));
+	return true;
+}
+
+static bool id_add(void *volumes, const char *volume, struct js *)
+{
+	js_set(volumes, volume, js_object());
+	return true;
+}
+
+static void take_over_main(void *node)
+{
+	struct node *n = node;
+	struct node_detours *all = n->access->detours;
+	const uint64_t began_ns = rt_now_ns(n->options.rt);
+	struct js *pleas = all->pleas, *volumes = js_object();
+	all->pleas = js_object();
+	js_walk(pleas, id_add, volumes);
+	struct js *answer = detours_ask(n, volumes, &n->id, 1, true);
+	struct round r = {n, js_get(answer, "others"), js_get(answer, "others"), true};
+	js_walk(pleas, plea_answer, &r);
+	fiber_sleep(began_ns + DETOUR_YIELD_NS -
+		    u64_min(began_ns + DETOUR_YIELD_NS, rt_now_ns(n->options.rt)));
+	struct js *again = r.has_heard_stuck ? detours_ask(n, volumes, &n->id, 1, false) : nullptr;
+	r.primaries = js_get(again ?: answer, "others");
+	r.is_first = false;
+
+	js_walk(pleas, plea_answer, &r);
+	js_free(again);
+	js_free(answer);
+	js_free(volumes);
+	js_free(pleas);
+	all->is_taking_over = false;
+	group_done(&n->keepers);
+}
+
+struct hearing {
+	struct node *node;
+	bool is_direct;
+};
+
+static bool plea_hear(void *hearing, const char *volume, struct js *plea)
+{
+	const struct hearing *h = hearing;
+	struct js *pleas = h->node->access->detours->pleas;
+	if (js_get(plea, "plea") && (h->is_direct || !js_true(js_get(plea, "is_direct"))) &&
+	    plea_check(h->node, volume, plea))
+		js_set(pleas, volume, js_copy(plea));
+	return js_length(pleas) < QUESTION_VOLUMES_MAX;
+}
+
+/* A plea that comes during a take-over is not kept: it would be out of date, and its sender repeats it. */
+void take_over_consider(struct node *n, const struct js *volumes, bool is_direct)
+{
+	struct node_detours *all = n->access->detours;
+	if (all->is_taking_over)
+		return;
+	js_walk(volumes, plea_hear, &(struct hearing){n, is_direct});
+	if (!js_length(all->pleas))
+		return;
+	all->is_taking_over = true;
+	group_add(&n->keepers, 1);
+	fiber_spawn_big(n->options.rt, "detours.take_over", take_over_main, n);
+}
+
+/* A report does not say which volumes. Nodes without a heartbeat are not probed, so their replicas count as not reached. */
+static bool seems_stuck(const struct node *n, const struct fact_volume *f)
+{
+	const struct fact_view *view = facts_view(&n->meta->facts, &f->id);
+	uint32_t in_sync = 0, reached = 0;
+	for (uint32_t i = 0; view && i < view->count; i++) {
+		const struct fact_pool *pool = facts_pool(&n->meta->facts, &view->pools[i]);
+		in_sync += view->roles[i] == VIEW_MEMBER;
+		reached += view->roles[i] == VIEW_MEMBER && pool && pool_is_served(n, pool) &&
+			   reach_link(reach_reports(n), &f->home_id, &pool->node_id) != REACH_DOWN;
+	}
+	return view && !replicas_are_enough(reached, in_sync, f->wish.min_in_sync, view->has_majority_rule);
+}
+
+void take_over_review(struct node *n)
+{
+	const struct reach_reports *reports = reach_reports(n);
+	const struct fact_volume *f;
+	for (size_t i = 1; i < reports->count && !n->access->detours->is_taking_over; i++) {
+		if (!reports->of[i].is_stuck)
+			continue;
+		const struct uuid primary_id =
+			reports->of[i].author_id; /* the reports may be read again below */
+		struct js *volumes = js_object();
+		list_for_each (f, &n->meta->facts.volumes, link) {
+			if (!uuid_equal(&f->home_id, &primary_id) || !seems_stuck(n, f))
+				continue;
+			struct js *plea = js_object();
+			js_set_uuid(plea, "primary", &primary_id);
+			js_set_text(plea, "plea", "stuck");
+			js_set(volumes, uuid_format(&f->id, (char[UUID_TEXT_LEN + 1]){}), plea);
+		}
+		take_over_consider(n, volumes, false);
+		js_free(volumes);
+	}
+}
