@@ -1,6 +1,7 @@
 """Machines with a cable between each two of them and one to etcd, so that any link can break alone.
 
-The first machine has the caller's own network, as a client of its kernel needs. So the caller must be in a guest, or have called namespaces.isolate().
+The first machine has the caller's own network, as a client of its kernel needs. So the caller must be in a guest,
+or have called namespaces.isolate().
 """
 import contextlib
 import itertools

@@ -78,7 +78,10 @@ enum {
 	MUTANT_NO_DETOUR,
 	MUTANT_PRIMARY_NOT_LEARNED,
 	MUTANT_NO_TAKE_OVER,
-	MUTANT_STEP_NEVER_DUE = 460, /* plus an enum keeper_step */
+	MUTANT_NEVER_ERASED,
+	MUTANT_NEVER_ADOPTED,
+	MUTANT_KEY_NOT_STORED,
+	MUTANT_NOTES_NOT_KEPT,
 };
 
 /* The backup repository, for repo_sim_test. */

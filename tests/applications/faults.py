@@ -123,4 +123,5 @@ def partial_partition(rng, nodes, client):
     return f"no packets from {lost}, primary {primary.name}, pause {longest_s:.0f} s"
 
 
-FAULTS = (kill, kill_all, restart, restart_over_a_new_label, power_cut, blackout, blackout, kill_amid_power_cuts, partial_partition, partial_partition)
+FAULTS = (kill, kill_all, restart, restart_over_a_new_label, power_cut, blackout, blackout, kill_amid_power_cuts,
+          partial_partition, partial_partition)

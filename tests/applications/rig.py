@@ -99,7 +99,8 @@ def stored_check(nodes, volume_id):
 
 
 @contextlib.contextmanager
-def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, has_secret=False, has_mesh=False):
+def cluster(replicas, volume_bytes, *volume_options, fail_over_s=600, disk_bytes=0, program=harness.OXBOWD, has_secret=False,
+            has_mesh=False):
     """Yields a directory and the nodes. The first is the primary. With `has_mesh`, their links can break, also those to etcd."""
     with harness.scratch_dir("oxbow-applications.") as directory, contextlib.ExitStack() as stack:
         nodes, options = [], ["--fail-over", str(fail_over_s)]

@@ -40,7 +40,7 @@ def test_of(by, story):
     return test
 
 
-TESTS = [test_of(by, story) for by in ("nvme", "ublk") for story in links_test.TESTS]
+TESTS = [test_of(by, story) for by in ("nvme", "ublk") for story in links_test.STORIES]
 
 
 def in_guest(name, *_):

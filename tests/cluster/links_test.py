@@ -91,18 +91,40 @@ def its_node_loses_etcd_and_the_primary(client=NbdClient):
     goes_on(client, "p1,p2", (*both_ways(0, 1), *both_ways(0, ETCD)))
 
 
+def only_the_primary_has_etcd_and_is_out_of_reach(client=NbdClient):
+    """No node can take over."""
+    goes_on(client, "p1,p2", (*both_ways(0, 1), *both_ways(0, ETCD), *both_ways(2, ETCD)))
+
+
 def its_primary_loses_etcd_and_a_replica(client=NbdClient):
     goes_on(client, "p1,p2", (*both_ways(1, 2), *both_ways(1, ETCD)), is_replaced=True)
 
 
-TESTS = [
+def a_node_that_was_alone_takes_no_volume_away_when_its_links_are_back():
+    with mesh.wired(3) as etcd, clusters.cluster(node_make, (128 * MIB,) * 3, alive=True, etcd=etcd) as (_, nodes):
+        clusters.volume_make(nodes[1], "p1,p2", size_bytes=8 * MIB)
+        clusters.wait_healthy(nodes[1])
+        clusters.wait_known(nodes[0])
+        with clusters.Pulse(nodes[0], "db") as pulse:
+            wait_until(lambda: pulse.count, "a write")
+            with mesh.broken(*both_ways(0, 1), *both_ways(0, 2)):
+                wait_until(lambda: "no other node leads there" in nodes[0].text("volume", "why", "db", status=None),
+                           "the cause", PATIENCE_S, 0.5)
+                wait_until(lambda: "ClientNotForwarded" in str(nodes[0].cli("-o", "json", "ready", status=None)),
+                           "the end of readiness", PATIENCE_S, 0.5)
+            wait_until(lambda last=pulse.count + 300: pulse.count > last, "writes", PATIENCE_S)
+        expect(not any(node.api.events("volume.primary_changed") for node in nodes), "the primary has changed")
+
+
+STORIES = [
     its_link_to_the_primary_breaks,
     it_no_longer_hears_the_primary,
     its_primary_loses_etcd,
     its_node_loses_etcd_and_the_primary,
+    only_the_primary_has_etcd_and_is_out_of_reach,
     its_primary_loses_etcd_and_a_replica,
 ]
 
 if __name__ == "__main__":
     namespaces.isolate()
-    sys.exit(harness.run_tests(TESTS, sys.argv[1:]))
+    sys.exit(harness.run_tests([*STORIES, a_node_that_was_alone_takes_no_volume_away_when_its_links_are_back], sys.argv[1:]))

@@ -232,7 +232,7 @@ void forward_free(struct node *n);
 /* For the NVMe/TCP target: serves the NBD and ublk clients of other nodes. */
 struct nvmf_foreign node_forward_service(struct node *n);
 
-/* ---- detours/detours.h: only the last suspends ---- */
+/* ---- detours/detours.h: only the last two suspend ---- */
 
 struct text;
 
@@ -244,8 +244,15 @@ void detours_review(struct node *n);
 struct uuid detours_primary(const struct node *n, const struct fact_volume *f, struct uuid *via_id);
 /* Do this node's clients reach that node through another? */
 bool detours_reach(const struct node *n, const struct uuid *node_id);
+/* Does a client of this node wait, because no way leads to the volume's primary on another? */
+bool detours_have_none(const struct node *n, const struct fact_volume *f);
+bool detours_are_sought(const struct node *n);
+/* The node through which this machine's NVMe hosts reach that one, or NULL. */
+const struct uuid *detours_host_via(const struct node *n, const struct uuid *node_id);
 /* A volume whose client has waited so long, because this node reaches no other; or NULL. */
 const struct fact_volume *detours_alone_with(const struct node *n, uint64_t waited_ns);
+/* Does no other node accept a connection from this one? */
+bool detours_reach_nobody(struct node *n);
 /* False: another node's question is not about ways. */
 bool detours_answer(struct node *n, const char *text, size_t len_bytes, struct text *out);
 

@@ -251,6 +251,23 @@ static void path_relays_walk(void *ctx, void (*fn)(void *fn_ctx, const char *rel
 			fn(fn_ctx, relay, address_of(n, f));
 }
 
+static const char *path_detour(void *ctx, const char *address)
+{
+	const struct node *n = ctx;
+	const struct fact_node *f;
+	if (!detours_are_sought(n))
+		return nullptr;
+	list_for_each (f, &n->meta->facts.nodes, link) {
+		const char *own = address_of(n, f);
+		const struct uuid *via_id =
+			own && !strcmp(own, address) ? detours_host_via(n, &f->id) : nullptr;
+		const struct fact_node *via = via_id ? facts_node(&n->meta->facts, via_id) : nullptr;
+		if (via)
+			return address_of(n, via);
+	}
+	return nullptr;
+}
+
 void node_routes_walk(const struct node *n, void (*fn)(void *ctx, const char *address, const char *relay),
 		      void *ctx)
 {
@@ -349,6 +366,7 @@ struct nvmf_paths node_nvme_paths(struct node *n)
 				   .addresses_walk = path_addresses_walk,
 				   .nodes_walk = path_nodes_walk,
 				   .relays_walk = path_relays_walk,
+				   .detour = path_detour,
 				   .replication_connections = path_replication_connections,
 				   .host_waits = path_host_waits,
 				   .unleased_token = path_unleased_token,

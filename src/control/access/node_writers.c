@@ -17,6 +17,7 @@
 #include "control/access/node_lease_impl.h"
 #include "control/context/node_impl.h"
 #include "control/record/labels.h"
+#include "control/volume/replicated/replicated.h"
 
 #include <stdio.h>
 
@@ -425,11 +426,16 @@ static void recording_main(void *arg)
 	/* V13: the replicas may know a later lease. */
 	int err = r->has_left ? 0 : lease_replicas_wait(n, &r->volume_id, &why);
 	if (!err) {
+		const struct replicated *v = r->has_left ? nullptr : replicated_find(n, &r->volume_id);
+		if (v) /* so that its health names the metastore, if this takes long */
+			admission_begin(v);
 		fmutex_lock(&n->access->leases.changing);
 		err = OXE_DIFFERS;
 		for (unsigned i = 0; err == OXE_DIFFERS && i < SWAP_TRIES; i++)
 			err = recording_try(r, &why);
 		fmutex_unlock(&n->access->leases.changing);
+		if (v && (v = replicated_find(n, &r->volume_id)))
+			admission_end(v, err != OXE_NOTREADY && err != OXE_INDOUBT);
 	}
 	if (!err && lease_is_unkept(n, &r->volume_id))
 		err = lease_replicas_wait(n, &r->volume_id, &why);

@@ -87,7 +87,8 @@ enum contact health_contact(const struct contact_facts *f)
 		return CONTACT_RESPONDS;
 	/* Without the metastore, heartbeats are old news, and a node that reaches nobody may be the one that is cut off. */
 	if (!f->metastore_reachable)
-		return f->failed && f->any_other_responded ? CONTACT_UNREACHABLE : CONTACT_UNKNOWN;
+		return f->failed && f->any_other_responded && !f->asker_is_cut_off ? CONTACT_UNREACHABLE
+										   : CONTACT_UNKNOWN;
 	return (f->failed && !f->asker_is_cut_off) || !f->has_heartbeat ? CONTACT_UNREACHABLE
 									: CONTACT_HEARTBEAT;
 }

@@ -196,6 +196,7 @@ struct volume_health_facts {
 	const char *missing_key;    /* the id of the master key that its primary lacks; may be NULL */
 	const char *stranded_host;  /* the address of one that has no path to the primary; may be NULL */
 	const char *via; /* through which the asked node's clients reach the primary; may be NULL */
+	bool has_no_way; /* a client of the asked node waits, and no other node leads it to the primary */
 	bool is_alone; /* the primary is the asked node, which reaches neither the metastore nor another node */
 	const char *broken_mount_node; /* where its file system has stopped after an I/O error; may be NULL */
 	const char *taken_over_by;     /* the cluster that has the volume now; may be NULL */

@@ -616,9 +616,9 @@ void health_explain(const struct volume_health_facts *f, const struct volume_hea
 		}
 		PUT(out->message, "its primary, %s, needs the metastore and cannot %s it%s", f->primary,
 		    f->metastore_fault ? "use" : "reach",
-		    f->wait == WAIT_ADMISSION
-			    ? ", so NVMe hosts cannot connect. Connected clients are being served"
-			    : "");
+		    f->wait == WAIT_ADMISSION ? ", so NVMe hosts cannot connect, and new writers wait. Other "
+						"clients are being served"
+					      : "");
 		if (f->wait != WAIT_ADMISSION && offline_last(f, h)) {
 			const size_t used = strlen(out->message);
 			snprintf(out->message + used, sizeof(out->message) - used,

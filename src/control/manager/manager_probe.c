@@ -3,9 +3,9 @@
 
 #include "base/liveness.h"
 #include "base/log.h"
+#include "control/access/access.h"
 #include "control/cluster/cluster.h"
 #include "control/peer/peer.h"
-#include "control/peer/reach.h"
 #include "control/record/record.h"
 
 #define INTERVAL_NS (500 * NS_PER_MS)
@@ -63,7 +63,7 @@ static void probe_main(void *arg)
 			result = took_ns > NODE_PROBE_NS + INTERVAL_NS ? PROBE_PENDING : PROBE_UNANSWERED;
 		if (node_is_alive(p->node, &probe->node_id) && !node_has_lease(p->node))
 			result = PROBE_PENDING; /* this node may be the one that is cut off */
-		if (result == PROBE_UNANSWERED && reach_self(p->node).reaches_nobody)
+		if (result == PROBE_UNANSWERED && detours_reach_nobody(p->node))
 			result = PROBE_PENDING; /* the same */
 		probe->result = result;
 		result_log(probe);

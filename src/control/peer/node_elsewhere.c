@@ -187,7 +187,8 @@ static void failed(struct node *n, const struct uuid *node_id, bool is_primary, 
 		in_doubt ? "received the request but did not report the outcome" : "is unreachable", words);
 	why_hint(why, "%s",
 		 in_doubt ? "check whether the change was applied, or try again"
-			  : "'oxbow node list' shows which nodes are online");
+			  : "'oxbow node list' shows which nodes are online; if that one is, run this on "
+			    "another node");
 }
 
 int node_ask(struct node *n, const struct uuid *node_id, bool is_primary, const char *question,

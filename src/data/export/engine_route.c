@@ -336,8 +336,9 @@ static int path_open(struct path *p, struct engine_grant *grant)
 			break;
 		r->is_unreachable = *why;
 		if (*why)
-			snprintf(r->why, sizeof(r->why), "its primary, %.60s, is unreachable: %.100s",
-				 r->primary.node, why);
+			snprintf(r->why, sizeof(r->why), "its primary, %.60s, is unreachable%s: %.80s",
+				 r->primary.node,
+				 uuid_is_nil(&r->primary.via_id) ? "" : " through another node", why);
 		else if (err == OXE_TIMEOUT && p->is_replicated)
 			snprintf(r->why, sizeof(r->why), "its primary, %.60s, is not serving it",
 				 r->primary.node);
@@ -830,7 +831,7 @@ const char *engine_trouble(const struct engine *e)
 {
 	const struct engine_route *r = e->route;
 	if (r->is_troubled)
-		return *r->why ? r->why : "its primary is not serving it";
+		return *r->why ? r->why : "its primary is unreachable, or is not serving it";
 	return !r->was_served && *r->why ? r->why : NULL;
 }
 

@@ -135,7 +135,8 @@ void mirror_wake(struct mirror *m);
 struct mirror_testimony {
 	uint64_t spare_wait_ns;	     /* for which a request waits for a replica that is vouched for */
 	uint64_t admission_spare_ns; /* or so long after its admission, however old the request is */
-	size_t count;
+	uint32_t count;
+	uint32_t is_doubted; /* this node's own network is; as wide as `count`, so that there is no padding */
 	struct uuid pool_ids[VIEW_REPLICAS_MAX];
 	struct node_testimony of[VIEW_REPLICAS_MAX];
 };

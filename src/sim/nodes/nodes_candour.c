@@ -285,6 +285,16 @@ static struct js *json_take(struct world_call *call, uint64_t deadline_ns)
 	return value;
 }
 
+/* A simulated host follows the metastore's own record, of which no node can know during an outage. A real one would stay where it is served. */
+static bool follows_unread_record(const struct probe *p)
+{
+	const struct facts *known = node_facts(p->observer->node);
+	const struct fact_volume *own = known ? facts_volume(known, &p->client->v->id) : NULL,
+				 *stored = records() ? facts_volume(records(), &p->client->v->id) : NULL;
+	return now_ns() < run.metastore_since_ns && !p->client->path.stays && own && stored &&
+	       !uuid_equal(&own->home_id, &stored->home_id);
+}
+
 static bool is_explained(struct probe *p)
 {
 	char target[80];
@@ -311,7 +321,8 @@ static bool is_explained(struct probe *p)
 	else if (*json_text(p->why, "error"))
 		is_right = loss_of_record_is_explained(p);
 	else
-		is_right = p->client ? volume_is_explained(p) : outage_is_explained(p);
+		is_right = p->client && !follows_unread_record(p) ? volume_is_explained(p)
+								  : outage_is_explained(p);
 	LOG_INFO("world.candour", is_right ? "the cause is named" : p->complaint,
 		 F_STR("asked", p->observer->name), F_STR("volume", p->client ? p->client->v->name : ""));
 	js_free(p->status);

@@ -82,16 +82,27 @@ static bool can_serve(const struct volume *v, const struct machine *server)
 	       (reached == recorded || (view->has_majority_rule && 2 * reached > recorded));
 }
 
-/* A client that does not stay on a node is outside the cluster, where no link is broken. */
+static bool has_replica(const struct volume *v, const struct machine *m)
+{
+	const struct fact_view *view = facts_view(records(), &v->id);
+	for (uint32_t i = 0; view && i < view->count; i++)
+		if (view->roles[i] == VIEW_MEMBER && machine_of_pool(&view->pools[i]) == m)
+			return true;
+	return false;
+}
+
+/* A client that does not stay on a node is outside the cluster, where no link is broken. But a node without a replica takes over only if it is asked. */
 static bool client_reaches(const struct client *c, const struct machine *server)
 {
 	if (c->path.nvme &&
 	    can_serve(c->v, primary_of(c->v))) /* it has no other path, so it must keep this one */
 		return server == primary_of(c->v);
-	if (!c->path.m || !c->path.stays)
+	const struct machine *from = c->path.m && c->path.stays ? c->path.m : primary_of(c->v);
+	if (!from ||
+	    (!(c->path.m && c->path.stays) && (!from->is_cut_from_metastore || has_replica(c->v, server))))
 		return true;
 	machines_for_each (via)
-		if (can_connect(c->path.m, via) && can_connect(via, server))
+		if (can_connect(from, via) && can_connect(via, server))
 			return true;
 	return false;
 }
@@ -133,7 +144,7 @@ void links_check(struct volume *v)
 
 static void logged(const struct log_event *event)
 {
-	if (strcmp(event->event, "volume.primary_changed") != 0)
+	if (strcmp(event->event, "volume.primary_changed") != 0 || !strstr(event->message, "failover:"))
 		return;
 	volumes_for_each (v)
 		if (uuid_equal(&v->id, event_field(event, "volume")->uuid))

@@ -1,5 +1,4 @@
 /* nodes_mutants.c: planted bugs, at least one for each checker of whole nodes. A text begins with the checker that must catch it. */
-#include "control/volume/replicated/keeper/keeper_plan.h"
 #include "sim/mutant.h"
 #include "sim/nodes/nodes_run.h"
 
@@ -20,9 +19,9 @@ const struct pool_mutant nodes_mutants[] = {
 	{MUTANT_NO_DETOUR, "Progress: no request is passed on by a third node"},
 	{MUTANT_PRIMARY_NOT_LEARNED, "Progress: a node without the metastore keeps to the primary it knows"},
 	{MUTANT_NO_TAKE_OVER, "Progress: nobody takes over from a primary that a client cannot use"},
-	{MUTANT_STEP_NEVER_DUE + KEEPER_ERASE, "recovery: a deleted volume is never erased"},
-	{MUTANT_STEP_NEVER_DUE + KEEPER_ADOPT, "recovery: a local volume never gets its replicas"},
-	{MUTANT_STEP_NEVER_DUE + KEEPER_STORE_KEY, "recovery: a data key keeps its old master key"},
-	{MUTANT_STEP_NEVER_DUE + KEEPER_KEEP_NOTES, "recovery: the replicas never get an access list"},
+	{MUTANT_NEVER_ERASED, "recovery: a deleted volume is never erased"},
+	{MUTANT_NEVER_ADOPTED, "recovery: a local volume never gets its replicas"},
+	{MUTANT_KEY_NOT_STORED, "recovery: a data key keeps its old master key"},
+	{MUTANT_NOTES_NOT_KEPT, "recovery: the replicas never get an access list"},
 	{0},
 };

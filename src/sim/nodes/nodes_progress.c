@@ -128,7 +128,9 @@ static bool is_servable(const struct volume *v, const struct machine *primary)
 		if (!primary->rt || fault_of(primary)->kind == FAULT_SHUTDOWN)
 			return false;
 		engine_status(primary, &v->id, &s);
-		if (progress_is_excused(&s))
+		const struct replicated *own = replicated_find(primary->node, &v->id);
+		const bool keeps_hosts_out = run.was_restored && own && decided_hosts_conflict(own); /* V25 */
+		if (progress_is_excused(&s) || (keeps_hosts_out && !s.waited_ns))
 			return false;
 	}
 	if (!metastore_works && !s.waited_ns) /* a host that connects needs it to be admitted */

@@ -8,10 +8,11 @@
  *
  * None of it decides who may serve. That stays with the epochs (V3, V4), so a wrong answer costs only time.
  *
- *     question   {"from": NODE, "hops", "is_passed_on", "volumes": {ID: {"primary": NODE, "plea", "is_direct"}}}
+ *     question   {"from": NODE, "hops", "is_passed_on", "missed": {NODE: true}, "volumes": {ID: {"primary": NODE, "plea", "is_direct"}}}
  *     answer     {"revision", "volumes": {ID: {"state", "epoch", "primary", "recorded_epoch"}}, "others": {NODE: answer}}
  *
  * "hops" says how much further the question goes. "others" has each node that accepted a connection, with {} if it did not answer.
+ * "missed" has the nodes that did not, when the sender last asked many. If one of them is reached now, there may be a way again, and the pleas are out of date.
  * A "plea" says that the primary is "stuck", or "unreachable" for the client. With "is_direct", only a node to which its host has a path can help.
  *
  * All of it runs on the control reactor.
@@ -27,12 +28,14 @@ static constexpr size_t QUESTION_VOLUMES_MAX = 512; /* in one question */
 struct node_detours {
 	struct list searches;
 	struct htab by_id;
-	bool is_searching, is_patrolling, is_taking_over; /* each has a fiber */
+	bool is_searching, is_patrolling; /* each has a fiber */
+	uint32_t take_overs;		  /* fibers */
 	bool is_alone;	       /* no other node has accepted a connection, when many were last tried */
 	uint64_t patrol_ns;    /* when the next is due */
 	uint64_t metastore_ns; /* since when this node has it; 0: it has not */
 	uint32_t turn;	       /* of the nodes that are asked */
-	struct js *pleas;      /* that wait for the next take-over, as "volumes" of a question */
+	struct js *missed;     /* as in a question */
+	struct js *heard;      /* the volumes that they consider, as keys */
 };
 
 /* ---- question.c ---- */
@@ -48,8 +51,9 @@ struct js *detours_connect(struct node *n, const struct uuid *ids, size_t count)
 
 /* ---- take_over.c ---- */
 
-/* Takes up the pleas among the volumes of a question. `is_direct`: the client's node has reached this one itself. Does not suspend. */
-void take_over_consider(struct node *n, const struct js *volumes, bool is_direct);
+/* Takes up the pleas among the volumes of a question. `is_direct`: the client's node has reached this one itself. `missed` is
+ * nullptr unless the pleas are this node's own. Does not suspend. */
+void take_over_consider(struct node *n, const struct js *volumes, bool is_direct, const struct js *missed);
 /* The same for the primaries whose reports say that they are stuck: those may be unable to connect to anybody. Does not suspend. */
 void take_over_review(struct node *n);
 

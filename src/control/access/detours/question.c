@@ -182,6 +182,23 @@ struct js *detours_connect(struct node *n, const struct uuid *ids, size_t count)
 	return inquire(n, ids, count, nullptr, 0);
 }
 
+/* Its reports say nothing of the nodes without a heartbeat. */
+bool detours_reach_nobody(struct node *n)
+{
+	struct id_list silent = {};
+	const struct fact_node *f;
+	if (!reach_self(n).reaches_nobody)
+		return false;
+	list_for_each (f, &n->meta->facts.nodes, link)
+		if (!uuid_equal(&f->id, &n->id) && !node_is_alive(n, &f->id))
+			id_push(&silent, &f->id);
+	struct js *reached = silent.count > 1 ? detours_connect(n, silent.ids, silent.count) : nullptr;
+	const bool reaches_any = js_length(reached) > 0;
+	js_free(reached);
+	free(silent.ids);
+	return !reaches_any;
+}
+
 struct js *detours_ask(struct node *n, const struct js *volumes, const struct uuid *from_id, uint64_t hops,
 		       bool is_wide)
 {
@@ -201,14 +218,34 @@ struct js *detours_ask(struct node *n, const struct js *volumes, const struct uu
 	js_set_u64(question, "hops", hops - 1);
 	js_set_bool(question, "is_passed_on", !uuid_equal(from_id, &n->id));
 	js_set(question, "volumes", js_copy(volumes));
+	struct node_detours *all = n->access->detours;
+	if (hops > 1)
+		js_set(question, "missed", js_copy(all->missed));
+
 	char *json = js_print(question, false);
 	struct text text = {};
 	text_printf(&text, "%s%-*s", PREFIX, (int)LARGE_BYTES, json);
 	js_set(answer, "others", inquire(n, s.asked, s.count, text_get(&text), hops * DETOUR_HOP_NS));
+	if (hops > 1) {
+		js_free(all->missed);
+		all->missed = js_object();
+		for (size_t i = 0; i < s.count; i++) {
+			const char *id = uuid_format(&s.asked[i], (char[UUID_TEXT_LEN + 1]){});
+			if (!js_get(js_get(answer, "others"), id))
+				js_set_bool(all->missed, id, true);
+		}
+	}
 	text_free(&text);
 	free(json);
 	js_free(question);
 	return answer;
+}
+
+static bool plea_drop(void *, const char *, struct js *asked)
+{
+	if (document_is(asked, "plea", "unreachable"))
+		js_unset(asked, "plea");
+	return true;
 }
 
 bool detours_answer(struct node *n, const char *text, size_t len_bytes, struct text *out)
@@ -219,7 +256,9 @@ bool detours_answer(struct node *n, const char *text, size_t len_bytes, struct t
 	struct js *question = js_load(text + prefix_bytes, len_bytes - prefix_bytes);
 	const struct js *volumes = js_get(question, "volumes");
 	const struct uuid from_id = document_uuid(question, "from");
-	take_over_consider(n, volumes, !js_true(js_get(question, "is_passed_on")));
+	if (js_get(js_get(question, "missed"), uuid_format(&n->id, (char[UUID_TEXT_LEN + 1]){})))
+		js_walk(volumes, plea_drop, nullptr);
+	take_over_consider(n, volumes, !js_true(js_get(question, "is_passed_on")), nullptr);
 	struct js *answer = detours_ask(n, volumes, &from_id, document_u64(question, "hops") > 0, true);
 	char *json = js_print(answer, false);
 	text_add(out, json);

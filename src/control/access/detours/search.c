@@ -39,7 +39,7 @@ struct search {
 	struct uuid recorded_id;    /* while the record names this primary, or that of the way */
 	uint32_t direct_count;	    /* rounds in a row that found the direct way good */
 	bool is_on_behalf;	    /* it has no client here, and the primary no heartbeat */
-	bool is_served, is_stranded, is_stuck; /* by the last round */
+	bool is_served, is_stranded, is_stuck, is_unreached; /* by the last round */
 };
 
 static struct search *search_find(const struct node *n, const struct uuid *id)
@@ -77,10 +77,16 @@ static bool is_detour(const struct search *s, const struct fact_volume *f)
 	return !uuid_is_nil(&way.via_id) || !uuid_equal(&way.primary_id, &f->home_id);
 }
 
+/* The manager replaces a primary without a heartbeat, unless that still answers, or this node reaches no other. */
+static bool is_left_to_manager(const struct node *n, const struct search *s)
+{
+	return s->is_on_behalf && !s->is_stuck && !reach_self(n).reaches_nobody;
+}
+
 static bool must_plead(const struct node *n, const struct search *s, uint64_t waited_ns)
 {
 	const uint64_t given_ns = node_fails_over_early(n) ? 0 : n->options.fail_over_ns;
-	return s->is_stranded && (s->is_stuck || !s->is_on_behalf) &&
+	return s->is_stranded && !is_left_to_manager(n, s) &&
 	       waited_ns >= u64_max(given_ns, s->is_stuck ? DETOUR_WIDE_NS : DETOUR_PLEA_NS);
 }
 
@@ -240,9 +246,12 @@ static bool answer_take(void *round, const char *volume, struct js *)
 	s->is_stuck = d.seen && d.seen->state == SERVER_STUCK;
 	s->is_served = is_direct && d.seen->state == SERVER_SERVES && uuid_is_nil(&facts.present.via_id);
 	s->is_stranded = d.is_stranded && (r->is_wide || s->is_stuck);
+	s->is_unreached = !d.seen && r->is_wide;
 	s->direct_count = is_direct && d.seen->state != SERVER_SILENT ? s->direct_count + 1 : 0;
-	if (is_direct && !d.is_stranded)
+	if (is_direct && !d.is_stranded) {
+		r->has_news |= s->host_waits_ns != UINT64_MAX && !uuid_is_nil(&s->way.via_id);
 		s->host_waits_ns = UINT64_MAX;
+	}
 	/* A primary without the metastore or its replicas has no other way to hear of its successor. */
 	const struct replicated *v = replicated_find(n, &id);
 	if (v && d.seen && d.seen != sightings && d.seen->state == SERVER_SERVES && !node_meta_answers(n))
@@ -283,8 +292,7 @@ static bool round_run(struct node *n)
 			js_set_text(entry, "plea", s->is_stuck ? "stuck" : "unreachable");
 		js_set_bool(entry, "is_direct", s->host_waits_ns != UINT64_MAX);
 		js_set(volumes, uuid_format(&s->id, (char[UUID_TEXT_LEN + 1]){}), entry);
-		r.is_wide |=
-			waited_ns >= DETOUR_WIDE_NS && !s->is_served && (s->is_stuck || !s->is_on_behalf);
+		r.is_wide |= waited_ns >= DETOUR_WIDE_NS && !s->is_served && !is_left_to_manager(n, s);
 		s->asked_ns = now_ns;
 		list_del(&s->link);
 		list_add_tail(&asked, &s->link);
@@ -293,7 +301,7 @@ static bool round_run(struct node *n)
 		list_add_tail(searches, &s->link);
 	bool has_asked = false;
 	if (js_length(volumes)) {
-		take_over_consider(n, volumes, true);
+		take_over_consider(n, volumes, true, n->access->detours->missed);
 		struct js *answer = detours_ask(n, volumes, &n->id, r.is_wide ? 2 : 1, r.is_wide);
 		r.answer = answer;
 		has_asked = js_length(js_get(answer, "others")) > 0;
@@ -303,8 +311,10 @@ static bool round_run(struct node *n)
 		js_free(answer);
 	}
 	js_free(volumes);
-	if (r.has_news)
+	if (r.has_news) {
 		engines_routes_review(n->options.engines);
+		node_volumes_changed(n); /* the relays of NVMe hosts follow too */
+	}
 	return has_asked;
 }
 
@@ -398,6 +408,27 @@ bool detours_reach(const struct node *n, const struct uuid *node_id)
 	return false;
 }
 
+bool detours_have_none(const struct node *n, const struct fact_volume *f)
+{
+	const struct search *s = search_find(n, &f->id);
+	return s && s->is_unreached && !s->is_on_behalf && s->waits_ns != UINT64_MAX;
+}
+
+bool detours_are_sought(const struct node *n)
+{
+	return !list_empty(&n->access->detours->searches);
+}
+
+const struct uuid *detours_host_via(const struct node *n, const struct uuid *node_id)
+{
+	const struct search *s;
+	list_for_each (s, &n->access->detours->searches, link)
+		if (s->host_waits_ns != UINT64_MAX && uuid_equal(&s->way.primary_id, node_id) &&
+		    !uuid_is_nil(&s->way.via_id))
+			return &s->way.via_id;
+	return nullptr;
+}
+
 const struct fact_volume *detours_alone_with(const struct node *n, uint64_t waited_ns)
 {
 	const struct search *s;
@@ -432,7 +463,8 @@ void detours_init(struct node *n)
 {
 	n->access->detours = mem_zalloc(sizeof(*n->access->detours));
 	list_init(&n->access->detours->searches);
-	n->access->detours->pleas = js_object();
+	n->access->detours->heard = js_object();
+	n->access->detours->missed = js_object();
 }
 
 void detours_free(struct node *n)
@@ -440,6 +472,7 @@ void detours_free(struct node *n)
 	while (!list_empty(&n->access->detours->searches))
 		search_free(n, list_first(&n->access->detours->searches, struct search, link));
 	htab_free(&n->access->detours->by_id);
-	js_free(n->access->detours->pleas);
+	js_free(n->access->detours->heard);
+	js_free(n->access->detours->missed);
 	free(n->access->detours);
 }

@@ -14,14 +14,17 @@
 #include "control/peer/reach.h"
 #include "control/record/document.h"
 
+static constexpr uint32_t TAKE_OVERS_MAX = 8; /* at once, so that a hopeless one holds up no other */
+
 static bool path_find(void *is_found, const struct nvmf_association *a)
 {
 	*(bool *)is_found |= a->io_queues > 0;
 	return true;
 }
 
-/* The record that a plea is about, if this node may answer it; else nullptr. */
-static const struct fact_volume *plea_check(struct node *n, const char *volume, const struct js *plea)
+/* The record that a plea is about, if this node may answer it; else nullptr. A primary that `is_stuck` serves no host, so none can lose its path. */
+static const struct fact_volume *plea_check(struct node *n, const char *volume, const struct js *plea,
+					    bool is_stuck)
 {
 	const uint64_t now_ns = rt_now_ns(n->options.rt), metastore_ns = n->access->detours->metastore_ns;
 	const struct uuid primary_id = document_uuid(plea, "primary");
@@ -36,7 +39,7 @@ static const struct fact_volume *plea_check(struct node *n, const char *volume, 
 		return nullptr;
 	const uint32_t obstacles = node_obstacles(n, f, &n->id);
 	if (primary_refusals(MOVE_HAND_OVER, obstacles) ||
-	    (obstacles & (UNFIT_STOPPING | (document_is(plea, "plea", "stuck") ? 0 : UNFIT_NO_PATH))) ||
+	    (obstacles & (UNFIT_STOPPING | (is_stuck ? 0 : UNFIT_NO_PATH))) ||
 	    now_ns < primary_return_ns(f, &n->id))
 		return nullptr;
 	bool has_path = !js_true(js_get(plea, "is_direct"));
@@ -55,10 +58,12 @@ static bool plea_answer(void *round, const char *volume, struct js *plea)
 {
 	struct round *r = round;
 	struct node *n = r->node;
-	const struct fact_volume *f = plea_check(n, volume, plea);
-	const struct fact_view *view = f ? facts_view(&n->meta->facts, &f->id) : nullptr;
 	const struct js *primary =
 		js_get(js_get(js_get(r->primaries, document_text(plea, "primary")), "volumes"), volume);
+	const struct fact_volume *f = plea_check(n, volume, plea,
+						 document_is(plea, "plea", "stuck") ||
+							 document_u64(primary, "state") == SERVER_STUCK);
+	const struct fact_view *view = f ? facts_view(&n->meta->facts, &f->id) : nullptr;
 	if (view && primary && document_is(plea, "plea", "stuck")) {
 		if (document_u64(primary, "state") != SERVER_STUCK) /* the link is back */
 			return true;
@@ -69,10 +74,12 @@ static bool plea_answer(void *round, const char *volume, struct js *plea)
 	uint32_t in_sync = 0, reached = 0;
 	for (uint32_t i = 0; i < view->count; i++) {
 		const struct fact_pool *pool = facts_pool(&n->meta->facts, &view->pools[i]);
+		const char *node = pool ? uuid_format(&pool->node_id, (char[UUID_TEXT_LEN + 1]){}) : "";
+		if (js_get(r->reached, node) && js_get(js_get(plea, "missed"), node))
+			return true; /* the next round may find a way through it */
 		in_sync += view->roles[i] == VIEW_MEMBER;
 		reached += view->roles[i] == VIEW_MEMBER && pool && pool->is_open && !pool->is_stalled &&
-			   (uuid_equal(&pool->node_id, &n->id) ||
-			    js_get(r->reached, uuid_format(&pool->node_id, (char[UUID_TEXT_LEN + 1]){})));
+			   (uuid_equal(&pool->node_id, &n->id) || js_get(r->reached, node));
 	}
 	if (!replicas_are_enough(reached, in_sync, f->wish.min_in_sync, view->has_majority_rule))
 		return true;
@@ -92,65 +99,80 @@ static bool plea_answer(void *round, const char *volume, struct js *plea)
 	return true;
 }
 
+/* The pleas that one fiber answers. */
+struct hearing {
+	struct node *node;
+	struct js *pleas;
+	bool is_direct;
+	const struct js *missed;
+};
+
 static bool id_add(void *volumes, const char *volume, struct js *)
 {
 	js_set(volumes, volume, js_object());
 	return true;
 }
 
-static void take_over_main(void *node)
+static bool id_remove(void *volumes, const char *volume, struct js *)
 {
-	struct node *n = node;
-	struct node_detours *all = n->access->detours;
-	const uint64_t began_ns = rt_now_ns(n->options.rt);
-	struct js *pleas = all->pleas, *volumes = js_object();
-	all->pleas = js_object();
+	js_unset(volumes, volume);
+	return true;
+}
+
+static void take_over_main(void *hearing)
+{
+	struct node *n = ((struct hearing *)hearing)->node;
+	struct js *pleas = ((struct hearing *)hearing)->pleas, *volumes = js_object();
+	const uint64_t yield_ns = rt_now_ns(n->options.rt) + DETOUR_YIELD_NS;
+	free(hearing);
 	js_walk(pleas, id_add, volumes);
 	struct js *answer = detours_ask(n, volumes, &n->id, 1, true);
 	struct round r = {n, js_get(answer, "others"), js_get(answer, "others"), true};
 	js_walk(pleas, plea_answer, &r);
-	fiber_sleep(began_ns + DETOUR_YIELD_NS -
-		    u64_min(began_ns + DETOUR_YIELD_NS, rt_now_ns(n->options.rt)));
+	fiber_sleep(yield_ns - u64_min(yield_ns, rt_now_ns(n->options.rt)));
 	struct js *again = r.has_heard_stuck ? detours_ask(n, volumes, &n->id, 1, false) : nullptr;
 	r.primaries = js_get(again ?: answer, "others");
 	r.is_first = false;
-
 	js_walk(pleas, plea_answer, &r);
+	js_walk(pleas, id_remove, n->access->detours->heard);
 	js_free(again);
 	js_free(answer);
 	js_free(volumes);
 	js_free(pleas);
-	all->is_taking_over = false;
+	n->access->detours->take_overs--;
 	group_done(&n->keepers);
 }
-
-struct hearing {
-	struct node *node;
-	bool is_direct;
-};
 
 static bool plea_hear(void *hearing, const char *volume, struct js *plea)
 {
 	const struct hearing *h = hearing;
-	struct js *pleas = h->node->access->detours->pleas;
 	if (js_get(plea, "plea") && (h->is_direct || !js_true(js_get(plea, "is_direct"))) &&
-	    plea_check(h->node, volume, plea))
-		js_set(pleas, volume, js_copy(plea));
-	return js_length(pleas) < QUESTION_VOLUMES_MAX;
+	    !js_get(h->node->access->detours->heard, volume) && plea_check(h->node, volume, plea, true)) {
+		struct js *kept = js_copy(plea);
+		if (h->missed && !document_is(plea, "plea", "stuck"))
+			js_set(kept, "missed", js_copy(h->missed));
+		js_set(h->pleas, volume, kept);
+	}
+	return js_length(h->pleas) < QUESTION_VOLUMES_MAX;
 }
 
-/* A plea that comes during a take-over is not kept: it would be out of date, and its sender repeats it. */
-void take_over_consider(struct node *n, const struct js *volumes, bool is_direct)
+/* A plea for a volume that is being considered is not kept: it would be out of date, and its sender repeats it. */
+void take_over_consider(struct node *n, const struct js *volumes, bool is_direct, const struct js *missed)
 {
 	struct node_detours *all = n->access->detours;
-	if (all->is_taking_over)
+	if (all->take_overs == TAKE_OVERS_MAX)
 		return;
-	js_walk(volumes, plea_hear, &(struct hearing){n, is_direct});
-	if (!js_length(all->pleas))
+	struct hearing h = {n, js_object(), is_direct, missed};
+	js_walk(volumes, plea_hear, &h);
+	if (!js_length(h.pleas)) {
+		js_free(h.pleas);
 		return;
-	all->is_taking_over = true;
+	}
+	js_walk(h.pleas, id_add, all->heard);
+	all->take_overs++;
 	group_add(&n->keepers, 1);
-	fiber_spawn_big(n->options.rt, "detours.take_over", take_over_main, n);
+	fiber_spawn_big(n->options.rt, "detours.take_over", take_over_main,
+			memcpy(mem_alloc(sizeof(h)), &h, sizeof(h)));
 }
 
 /* A report does not say which volumes. Nodes without a heartbeat are not probed, so their replicas count as not reached. */
@@ -171,11 +193,11 @@ void take_over_review(struct node *n)
 {
 	const struct reach_reports *reports = reach_reports(n);
 	const struct fact_volume *f;
-	for (size_t i = 1; i < reports->count && !n->access->detours->is_taking_over; i++) {
+	for (size_t i = 1; i < reports->count; i++) {
 		if (!reports->of[i].is_stuck)
 			continue;
-		const struct uuid primary_id =
-			reports->of[i].author_id; /* the reports may be read again below */
+		/* A copy, since the reports may be read again below. */
+		const struct uuid primary_id = reports->of[i].author_id;
 		struct js *volumes = js_object();
 		list_for_each (f, &n->meta->facts.volumes, link) {
 			if (!uuid_equal(&f->home_id, &primary_id) || !seems_stuck(n, f))
@@ -185,7 +207,7 @@ void take_over_review(struct node *n)
 			js_set_text(plea, "plea", "stuck");
 			js_set(volumes, uuid_format(&f->id, (char[UUID_TEXT_LEN + 1]){}), plea);
 		}
-		take_over_consider(n, volumes, false);
+		take_over_consider(n, volumes, false, nullptr);
 		js_free(volumes);
 	}
 }

@@ -243,6 +243,8 @@ static void replicated_facts(const struct survey *s, const struct volume_report 
 	const struct fact_view *view = facts ? facts_view(facts, &v->id) : NULL;
 	const struct volume_report *told = volume_by_primary(s, volume);
 	v->primary_id = (told ? told : volume)->node_id;
+	if (!told && record && !s->metastore_reachable) /* other nodes may have named a later one */
+		v->primary_id = detours_primary(s->api->node, record, &(struct uuid){});
 	if (!told && uuid_equal(&v->primary_id, node_id(s->api->node)))
 		told = volume;
 	v->facts.is_replicated = true;
@@ -323,7 +325,8 @@ static void local_facts(const struct survey *s, const struct volume_report *volu
 		return;
 	/* But one that has no records refuses the question, and may serve the volume all the same. */
 	const struct elsewhere_node *primary = elsewhere_find(s->nodes, &v->primary_id);
-	if (primary && primary->lacks_records && !node_is_alive(s->api->node, &v->primary_id))
+	if (primary && primary->lacks_records &&
+	    !(s->metastore_reachable && node_is_alive(s->api->node, &v->primary_id)))
 		v->facts.wait = WAIT_METASTORE;
 	else
 		r->pool_is_open = false;
@@ -364,7 +367,10 @@ static struct subject *subject_new(const struct survey *s, const struct volume_r
 	struct uuid via_id = {};
 	if (record)
 		(void)detours_primary(s->api->node, record, &via_id);
-	v->facts.via = uuid_is_nil(&via_id) ? NULL : node_call(s->api->node, &via_id, v->via);
+	v->facts.has_no_way = record && detours_have_none(s->api->node, record);
+	v->facts.via =
+		uuid_is_nil(&via_id) || v->facts.has_no_way ? NULL : node_call(s->api->node, &via_id, v->via);
+
 	v->facts.is_alone = !s->metastore_reachable && !s->any_responded && v->facts.replica_count > 1 &&
 			    uuid_equal(&v->primary_id, node_id(s->api->node));
 	v->facts.keeps_restarting = facts && facts_keeps_restarting(facts, &v->primary_id);
@@ -474,6 +480,15 @@ static const char *placement_note(const struct survey *s, const struct subject *
 				  const struct volume_report *volume, enum health_next next,
 				  struct node_condition *c, bool *needs_attention)
 {
+	if (v->facts.via || (v->facts.has_no_way && v->facts.has_heartbeat && next == NEXT_NOTHING)) {
+		*c = (struct node_condition){0};
+		snprintf(c->message, sizeof(c->message),
+			 "the link from this node to %.63s is broken, %s%.63s", v->primary,
+			 v->facts.via ? "so its clients are served through "
+				      : "and no other node leads there, so its clients wait",
+			 v->facts.via ?: "");
+		return c->message;
+	}
 	const struct volume_report *told = volume_as_served(s, volume);
 	const bool is_needed = strcmp(told->condition.reason, "ReplicaNeeded") == 0;
 	if (is_needed || strcmp(told->condition.reason, "VerifyingReplicas") == 0) {
@@ -486,14 +501,6 @@ static const char *placement_note(const struct survey *s, const struct subject *
 	}
 	if (manager_condition(s->api->manager, &v->id, c) && strncmp(c->reason, "Home", 4) != 0) {
 		*needs_attention |= strcmp(c->reason, "FillQueued") != 0;
-		return c->message;
-	}
-	if (v->facts.via) {
-		*c = (struct node_condition){0};
-		snprintf(
-			c->message, sizeof(c->message),
-			"the link from this node to %.63s is broken, so its clients are served through %.63s",
-			v->primary, v->facts.via);
 		return c->message;
 	}
 	if (v->facts.is_cut_off && v->facts.is_replicated)

@@ -56,7 +56,9 @@ int replicated_adopt(struct node *n, const char *ref, const struct volume_wish *
 {
 	struct volume_requests requests;
 	struct found from;
-	int err = n->meta->is_known ? volume_enter(n, ref, &from, why) : node_meta_away(n, why);
+	if (!n->meta->is_known)
+		return node_meta_away(n, why);
+	int err = volume_enter(n, ref, &from, why);
 	if (err)
 		return err;
 	*id = from.volume.id;

@@ -93,15 +93,18 @@ int replicated_snapshot_enter(struct node *n, const char *ref, const struct repl
 {
 	const char *name;
 	const struct fact_volume *f = volume_by_snapshot(n, ref, &name);
-	if (!f)
-		return why_set(why, OXE_NOENT, "snapshot \"%.120s\" not found", ref);
+	if (!f) {
+		why_set(why, OXE_NOENT, "snapshot \"%.120s\" not found", ref);
+		return OXE_NOENT;
+	}
 	struct uuid id = f->id;
 	int err = replicated_engine_enter(n, &id, v, why);
 	if (err || layer_find(*v, name, layer))
 		return err;
 	why_set(why, OXE_NOENT, "volume \"%s\" has no snapshot \"%.80s\"", (*v)->name, name);
 	why_hint(why, "see 'oxbow snapshot list %s'", (*v)->name);
-	return replicated_release(*v, OXE_NOENT);
+	(void)replicated_release(*v, 0);
+	return OXE_NOENT;
 }
 
 /* ---- taken, shown, renamed, deleted, gone back to ---- */

@@ -312,7 +312,7 @@ void nvmf_conn_hand_over(struct nvmf_conn *c);
 /* Is it another node's? */
 static inline bool nvmf_is_of_node(const struct nvmf_conn *c)
 {
-	return c->is_admitted && c->controller->foreign && !c->controller->is_forwarded;
+	return c->is_admitted && c->controller && c->controller->foreign && !c->controller->is_forwarded;
 }
 
 /* For Connect: is there capacity for this queue? A refusal is logged. */
@@ -484,6 +484,9 @@ void nvmf_relays_update(struct nvmf_server *server);
 /* May a host be half-way through connecting? */
 bool nvmf_relays_are_connecting(const struct nvmf_server *server);
 /* Their fibers end soon. */
+static constexpr uint8_t NVMF_RELAY_ONWARD = 0xff; /* the type of no PDU */
+/* Passes the connection of another node's relay on, which begins with that byte, until it ends. Suspends. */
+int nvmf_relay_onward(struct nvmf_conn *c);
 void nvmf_relays_close(struct nvmf_server *server);
 
 /* ---- nvmf_lease.c ----------------------------------------------------------------------------------------------------------- */

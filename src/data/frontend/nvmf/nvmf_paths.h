@@ -40,6 +40,8 @@ struct nvmf_paths {
 	/* The nodes that this machine's kernel reaches through a relay: each one's loopback address here, and its own; both tcp:HOST:PORT. May be NULL. */
 	void (*relays_walk)(void *ctx, void (*fn)(void *fn_ctx, const char *relay, const char *address),
 			    void *fn_ctx);
+	/* The address of the node through which alone this one reaches that address; NULL: it needs none. May be NULL. */
+	const char *(*detour)(void *ctx, const char *address);
 	/* How many connections this node's replicas need once all are connected. May be NULL. */
 	uint32_t (*replication_connections)(void *ctx);
 	/* This host's Connect waits for an unavailable volume, so it has no controller. Called again while that lasts. May be NULL. */

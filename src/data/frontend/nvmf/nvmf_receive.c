@@ -322,6 +322,9 @@ void nvmf_receive(struct nvmf_conn *c)
 	err = nvmf_tls_begin(c, &is_refused);
 	if (is_refused)
 		err = terminate(c, &in_the_clear, NULL, 0);
+	if (err == 0 && c->origin == NVMF_FROM_RELAY && (err = link_fill(&c->link, 1, false)) == 0 &&
+	    *(const uint8_t *)link_bytes(&c->link) == NVMF_RELAY_ONWARD)
+		err = nvmf_relay_onward(c);
 	while (err == 0 && !c->is_broken)
 		err = receive_pdu(c);
 	if (err == OXE_TIMEOUT)

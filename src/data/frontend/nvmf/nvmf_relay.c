@@ -6,6 +6,8 @@
  * Each node has a loopback address here (nvmf_paths.h). The relay passes bytes on without reading them, and either end's close ends the other. So the
  * kernel keeps one path for each node, and fail-overs, leases and reservations work as on a direct connection.
  *
+ * While this node reaches that one only through a third, the relay connects to the third and first names the node that it wants. That relays once more.
+ *
  * The target takes the key as this node's word that the host is its root (nvmf_gate.c), so no other user is relayed.
  */
 #include "data/frontend/nvmf/nvmf_conn.h"
@@ -20,14 +22,22 @@
 #define BUFFER_MAX_BYTES (256 * KiB)
 #define SOCKETS		 2 /* of one relayed connection */
 
+/* Sent before the kernel's first byte. */
+struct onward_wire {
+	uint8_t type; /* NVMF_RELAY_ONWARD */
+	char address[127];
+};
+
 struct nvmf_relay {
 	struct list link_in_server;
 	struct nvmf_server *server;
 	struct link host, node; /* both on one reactor; node.conn is NULL until it is connected */
+	struct link *from;	/* `host`, or the connection of another node's relay */
 	struct rt_group answers;
 	uint64_t since_ns;
 	const char *listener;
 	char address[NVMF_PEER_SIZE]; /* of the node */
+	char via[NVMF_PEER_SIZE];     /* of the one in between; "": none */
 };
 
 /* ---- a connection --------------------------------------------------------------------------------------------------------- */
@@ -49,15 +59,31 @@ static void pass_on(struct link *from, struct link *to)
 static void answers_main(void *arg)
 {
 	struct nvmf_relay *r = arg;
-	pass_on(&r->node, &r->host);
+	pass_on(&r->node, r->from);
 	group_done(&r->answers);
+}
+
+static void both_pass_on(struct nvmf_relay *r)
+{
+	group_init(&r->answers);
+	group_add(&r->answers, 1);
+	fiber_spawn(rt_current(), "nvmf-relay-answers", answers_main, r);
+	pass_on(r->from, &r->node);
+	group_wait(&r->answers);
+}
+
+static const char *via_of(const struct nvmf_relay *r)
+{
+	const struct nvmf_paths *paths = &r->server->paths;
+	return (paths->detour ? paths->detour(paths->ctx, r->address) : nullptr) ?: "";
 }
 
 static int node_connect(struct nvmf_relay *r)
 {
 	struct nvmf_server *server = r->server;
 	struct rt_conn *conn;
-	int err = rt_connect(server->rt, r->address, rt_now_ns(server->rt) + CONNECT_NS, &conn);
+	int err = rt_connect(server->rt, *r->via ? r->via : r->address, rt_now_ns(server->rt) + CONNECT_NS,
+			     &conn);
 	if (err)
 		return err; /* the kernel tries each second, and the node's health says why */
 	link_init(&r->node, server->rt, conn, BUFFER_MIN_BYTES, server->options.stall_timeout_ns);
@@ -71,6 +97,10 @@ static int node_connect(struct nvmf_relay *r)
 	if (!err)
 		err = tls_connect_key(&psk, conn, &r->node.tls, &because);
 	explicit_bzero(&psk, sizeof(psk));
+	struct onward_wire onward = {NVMF_RELAY_ONWARD};
+	memcpy(onward.address, r->address, sizeof(onward.address));
+	if (!err && *r->via)
+		err = link_send(&r->node, &(struct rt_iovec){&onward, sizeof(onward)}, 1);
 	link_deadline(&r->node, 0);
 	if (err)
 		LOG_WARN("nvmf.relay_failed", "cannot relay this machine's NVMe connection to a node",
@@ -89,10 +119,7 @@ static void relay_main(void *arg)
 		link_move(&r->host, rt);
 		link_move(&r->node, rt);
 		fiber_move(rt);
-		group_add(&r->answers, 1);
-		fiber_spawn(rt, "nvmf-relay-answers", answers_main, r);
-		pass_on(&r->host, &r->node);
-		group_wait(&r->answers);
+		both_pass_on(r);
 		fiber_move(server->rt);
 		link_move(&r->host, server->rt);
 		link_move(&r->node, server->rt);
@@ -132,11 +159,48 @@ static void relay_start(struct listener *l, struct rt_conn *conn)
 	r->server = server;
 	r->since_ns = rt_now_ns(server->rt);
 	link_init(&r->host, server->rt, conn, BUFFER_MIN_BYTES, server->options.stall_timeout_ns);
-	group_init(&r->answers);
+	r->from = &r->host;
+	snprintf(r->via, sizeof(r->via), "%s", via_of(r));
 	list_add_tail(&server->relays, &r->link_in_server);
 	server->stats.client_connections += SOCKETS;
 	group_add(&server->fibers, 1);
 	fiber_spawn_big(server->rt, "nvmf-relay", relay_main, r);
+}
+
+static void node_find(void *relay, const char *, const char *address)
+{
+	struct nvmf_relay *r = relay;
+	const struct onward_wire *wire = (const void *)link_bytes(r->from);
+	if (strlen(address) < sizeof(wire->address) &&
+	    !strncmp(address, wire->address, sizeof(wire->address)))
+		snprintf(r->address, sizeof(r->address), "%s", address);
+}
+
+/* It stays on the control reactor, where the target can break `c`. */
+int nvmf_relay_onward(struct nvmf_conn *c)
+{
+	struct nvmf_server *server = c->server;
+	struct nvmf_relay r = {.server = server, .from = &c->link};
+	if (link_fill(&c->link, sizeof(struct onward_wire), false) == 0 && server->paths.relays_walk)
+		server->paths.relays_walk(server->paths.ctx, node_find, &r);
+	if (!*r.address || nvmf_is_full(server))
+		return nvmf_drop(c, "another node's relay wants a node that this one cannot relay to");
+	link_take(&c->link, sizeof(struct onward_wire));
+	link_deadline(&c->link, 0);
+	nvmf_connection_admit(c);
+	if (node_connect(&r) == 0)
+		both_pass_on(&r);
+	if (r.node.conn)
+		link_fini(&r.node);
+	return OXE_CLOSED;
+}
+
+static void relay_end(struct nvmf_relay *r)
+{
+	RT_CLAIM(r->host.rt);
+	link_shutdown(&r->host);
+	if (r->node.conn)
+		link_shutdown(&r->node);
 }
 
 /* ---- listening ------------------------------------------------------------------------------------------------------------- */
@@ -203,6 +267,10 @@ void nvmf_relays_init(struct nvmf_server *server)
 
 void nvmf_relays_update(struct nvmf_server *server)
 {
+	struct nvmf_relay *r;
+	list_for_each (r, &server->relays, link_in_server)
+		if (strcmp(r->via, via_of(r)) != 0) /* the kernel connects again, and gets the new way */
+			relay_end(r);
 	if (server->is_adding_relays || !missing_find(server, 0, &(struct missing){0}))
 		return;
 	server->is_adding_relays = true;
@@ -223,10 +291,6 @@ void nvmf_relays_close(struct nvmf_server *server)
 {
 	struct nvmf_relay *r;
 	listeners_close(&server->relay_listeners);
-	list_for_each (r, &server->relays, link_in_server) {
-		RT_CLAIM(r->host.rt);
-		link_shutdown(&r->host);
-		if (r->node.conn)
-			link_shutdown(&r->node);
-	}
+	list_for_each (r, &server->relays, link_in_server)
+		relay_end(r);
 }

@@ -79,9 +79,15 @@ bool space_may_return(struct mirror *m, uint32_t refusers, struct space_wait *wa
 		gives_back || rebuilds_will_merge(m) ||
 		(!was_full && (others_will_merge(m, refusers, wait) || m->set->point_count));
 	/* Progress: what the client has waited for already, such as a stalled replica, counts. */
-	if (!wait->until_ns && may_wait && (merge_is_due || now_ns < m->rebuilds->merging_until_ns))
+	if (!wait->until_ns && may_wait && (merge_is_due || now_ns < m->rebuilds->merging_until_ns)) {
 		wait->until_ns =
 			now_ns + SPACE_WAIT_NS - u64_min(client_waited_ns(m), SPACE_WAIT_NS - WAIT_MIN_NS);
+		/* Only then does the metastore count as away, and the next write would wait all over again. */
+		if (set_is_recording(m))
+			wait->until_ns =
+				u64_max(wait->until_ns, m->set->recording_since_ns + m->times.grace_ns);
+	}
+
 	if (now_ns < wait->until_ns) {
 		if (!merge_is_due && replicas_stay_full(m, refusers))
 			wait->until_ns = now_ns; /* one more try, since a merge may just have ended */

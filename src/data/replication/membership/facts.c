@@ -74,8 +74,9 @@ void membership_facts(const struct mirror *m, struct mirror_facts *f)
 		f->salvage |= salvage && uuid_equal(&r->pool_id, salvage->id) ? r->bit : 0;
 	}
 	f->has_salvage = salvage != NULL;
+	f->is_doubted = sessions_are_doubted(m);
 	list_for_each (o, &m->gate->orders, link)
-		f->has_placement_order |= o->kind == ORDER_ADD || o->kind == ORDER_REMOVE;
+		f->has_placement_order |= (o->kind == ORDER_ADD && !f->is_doubted) || o->kind == ORDER_REMOVE;
 	f->power_wait_until_ns = trust_power_wait_until_ns(m);
 	f->is_recording = set_is_recording(m);
 	f->unheard = majority_unheard(m);

@@ -303,6 +303,8 @@ uint32_t mirror_plan_needed(const struct mirror_facts *f, uint32_t leaving)
 /* V23: is there a replica to rebuild, or about to be one? */
 static bool has_replacement(const struct mirror_facts *f, uint32_t leaving)
 {
+	if (f->is_doubted) /* V12: it would reach a new replica no better than the healthy one that it gives up */
+		return f->has_placement_order;
 	bool any = f->has_placement_order || (copies_of(f, VIEW_JOINING) & ~leaving);
 	for (uint32_t i = 0; i < copies_count(f); i++)
 		any |= f->copies[i].is_replacement;

@@ -83,6 +83,7 @@ struct mirror_facts {
 	bool was_used;		/* by a client, since a replica was last announced */
 	bool has_order;
 	bool has_placement_order; /* a replica is to be added or forgotten */
+	bool is_doubted;	  /* this node's own network may be at fault */
 	bool has_new_policy;	  /* which the view does not reflect yet */
 	uint32_t min_in_sync;
 	/* V22; sets are by bit. */

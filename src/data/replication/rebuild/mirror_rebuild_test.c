@@ -296,7 +296,7 @@ MIRROR_TEST(3, a_write_that_a_group_snapshot_has_held_waits_that_much_less_for_s
 	mirror_client_waited(w->m, began_ns);
 	CHECK_ERR(mirror_write(w->m, data, 0, BLOCK, 0), OXE_NOSPC);
 	const uint64_t waited_ns = rt_now_ns(rt_current()) - began_ns;
-	CHECK(waited_ns > 7 * NS_PER_S && waited_ns < 10 * NS_PER_S);
+	CHECK(waited_ns > SPACE_WAIT_NS - NS_PER_S && waited_ns < SPACE_WAIT_NS + 2 * NS_PER_S);
 }
 
 MIRROR_TEST(2, an_internal_layer_that_one_member_lacks_does_not_make_a_rebuild_compare_the_whole_volume)

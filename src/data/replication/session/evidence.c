@@ -27,6 +27,11 @@ bool replica_is_stopping(const struct mirror_replica *r)
 	return testimony_of(r).is_stopping;
 }
 
+bool sessions_are_doubted(const struct mirror *m)
+{
+	return sessions_of(m)->testimony.is_doubted;
+}
+
 bool sessions_testify(struct mirror *m, const struct mirror_testimony *testimony)
 {
 	uint32_t before = 0, now = 0;

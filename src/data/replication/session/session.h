@@ -189,6 +189,7 @@ void session_witness_note(struct mirror_replica *r, uint64_t asked_ns);
 
 /* Replaces the last testimony. True: the set of replicas whose nodes announce a stop has changed. */
 bool sessions_testify(struct mirror *m, const struct mirror_testimony *testimony);
+bool sessions_are_doubted(const struct mirror *m);
 bool replica_is_stopping(const struct mirror_replica *r);
 /* It took so long for a request that another replica did in fastest_ns. */
 void session_time_compare(struct mirror_replica *r, uint64_t took_ns, uint64_t fastest_ns);

@@ -36,6 +36,18 @@ static bool is_last_resort(const struct replicated *v, const struct fact_volume 
 	       !may_return_to(v, f, &last->from_id, false);
 }
 
+/* It took over for a client that is here or on its way, and the links for which it is blamed were broken then already. */
+static bool serves_stranded_client(const struct replicated *v, const struct fact_volume *f)
+{
+	const struct node *n = v->node;
+	const struct fact_deed *last = f->deed_count ? &f->deeds[f->deed_count - 1] : nullptr;
+	const uint64_t age_ns = rt_now_ns(n->options.rt) - f->home_ns;
+	return last && last->kind == DEED_HOME_STRANDED &&
+	       (age_ns < DETOUR_PLEA_NS || engines_is_open(n->options.engines, &v->id)) &&
+	       reach_self(n).verdict_ns + DETOUR_WIDE_NS > age_ns &&
+	       reach_link(reach_reports(n), &n->id, &last->from_id) != REACH_DOWN;
+}
+
 static const struct fact_node *successor_find(const struct replicated *v, const struct fact_volume *f,
 					      const struct mirror_status *s, uint32_t candidates,
 					      enum fact_deed_kind kind)
@@ -149,6 +161,8 @@ static const struct fact_node *successor_on_network(const struct replicated *v, 
 	if (s->view_was_restored || has_block_device(v) ||
 	    engines_has_near_client(v->node->options.engines, &v->id))
 		return nullptr;
+	if (serves_stranded_client(v, f))
+		return nullptr;
 	const uint32_t able = is_last_resort(v, f) ? self_sufficient(v, s, r) : r->whole;
 	return successor_find(v, f, s, r->reached & able, DEED_HOME_NO_NETWORK);
 }
@@ -205,6 +219,7 @@ void suspects_review(const struct replicated *v, const struct fact_volume *f, co
 		if (may_hand_over || (self.reaches_nobody && (r.unjudged & s->suspects)))
 			testimony.admission_spare_ns = testimony.spare_wait_ns;
 	}
+	testimony.is_doubted = self.verdict == REACH_CUT_OFF || (self.is_in_doubt && vouched);
 	if (!vouched)
 		testimony.spare_wait_ns = testimony.admission_spare_ns = 0;
 	for (uint32_t i = 0; i < s->copy_count; i++) {
@@ -233,7 +248,8 @@ void suspects_review(const struct replicated *v, const struct fact_volume *f, co
 
 /* The in-sync replicas that this primary cannot do without and cannot connect to, if their nodes may connect to it. Nothing is served meanwhile, so
  * there is no reason to wait until a request is overdue. If neither reaches the other, a primary that has never served lets the other try. */
-static uint32_t better_connected(const struct replicated *v, const struct mirror_status *s)
+static uint32_t better_connected(const struct replicated *v, const struct fact_volume *f,
+				 const struct mirror_status *s)
 {
 	const struct node *n = v->node;
 	const bool is_starting =
@@ -241,9 +257,14 @@ static uint32_t better_connected(const struct replicated *v, const struct mirror
 	uint32_t set = 0;
 	if (!(s->lacks_majority || s->lacks_minimum) || s->view_was_restored || given_fail_over_ns(n))
 		return 0;
+	/* It took over because it reaches enough replicas, perhaps on nodes that have lost only the metastore. */
+	if (is_starting && f->deed_count && f->deeds[f->deed_count - 1].kind == DEED_HOME_STRANDED)
+		return 0;
+
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		const struct mirror_copy_status *c = &s->copies[i];
 		const struct fact_pool *pool = pool_of_another(n, &n->meta->facts, &c->pool_id);
+
 		if (c->role != VIEW_MEMBER || c->session == MIRROR_OPEN || c->session == MIRROR_STALE ||
 		    (pool && !pool_is_served(n, pool)))
 			continue;
@@ -285,9 +306,9 @@ bool suspects_hand_over(const struct replicated *v, const struct fact_volume *f,
 		kind = DEED_HOME_CUT_OFF;
 		successor = successor_find(v, f, s, s->cut_off_from, kind);
 	}
-	if (!successor && better_connected(v, s)) {
+	if (!successor && better_connected(v, f, s)) {
 		kind = DEED_HOME_CUT_OFF;
-		successor = successor_find(v, f, s, better_connected(v, s), kind);
+		successor = successor_find(v, f, s, better_connected(v, f, s), kind);
 	}
 	if (!successor)
 		return false;
