@@ -246,6 +246,7 @@ struct uuid detours_primary(const struct node *n, const struct fact_volume *f, s
 bool detours_reach(const struct node *n, const struct uuid *node_id);
 /* Does a client of this node wait, because no way leads to the volume's primary on another? */
 bool detours_have_none(const struct node *n, const struct fact_volume *f);
+/* False in a healthy cluster. */
 bool detours_are_sought(const struct node *n);
 /* The node through which this machine's NVMe hosts reach that one, or NULL. */
 const struct uuid *detours_host_via(const struct node *n, const struct uuid *node_id);

@@ -455,9 +455,12 @@ void picture_ask(const struct picture *p, const struct fact_volume *v, struct ma
 		out->homes_lost = v->homes_lost;
 	for (uint32_t i = 0; out->homes_lost && i < v->deed_count; i++)
 		out->crash_loops += v->deeds[i].kind == DEED_HOME_RESTARTING;
-	if (v->deed_count && v->deeds[v->deed_count - 1].kind == DEED_HOME_CUT_OFF) {
-		out->cut_off_id = v->deeds[v->deed_count - 1].from_id;
-		out->cut_off_until_ns = v->home_ns + PRIMARY_SHUNNED_NS;
+	const struct fact_deed *last = v->deed_count ? &v->deeds[v->deed_count - 1] : NULL;
+	if (last && (last->kind == DEED_HOME_CUT_OFF || last->kind == DEED_HOME_STRANDED)) {
+		out->cut_off_id = last->from_id;
+		/* Each try would cost a stranded client its whole wait again. */
+		out->cut_off_until_ns =
+			v->home_ns + PRIMARY_SHUNNED_NS * (last->kind == DEED_HOME_STRANDED ? 8 : 1);
 	}
 	copies_ask(p, v, out);
 	out->home_has_hosts = document_count(p->facts, DOCUMENT_HOST_PATHS) &&

@@ -96,9 +96,22 @@ static bool is_behind_backlog(const struct mirror_status *s)
 	return false;
 }
 
+/* V6: so is a resync that keeps up its least speed, which the engine does not count as a wait. That is believed only of a slow disk that is being filled. */
+static bool is_behind_slow_resync(const struct mirror_status *s)
+{
+	if (!s->unsettled_count || s->waited_ns >= DEFAULT_STALL_NS || !pools_are_being_filled())
+		return false;
+	for (const struct mirror_copy_status *c = s->copies; c < s->copies + s->copy_count; c++) {
+		const struct machine *m = machine_of_pool(&c->pool_id);
+		if (c->role == VIEW_MEMBER && m && fault_of(m)->kind == FAULT_SLOW_DISK)
+			return true;
+	}
+	return false;
+}
+
 bool progress_is_excused(const struct mirror_status *s)
 {
-	return is_behind_backlog(s) || s->view_was_restored ||
+	return is_behind_backlog(s) || is_behind_slow_resync(s) || s->view_was_restored ||
 	       (s->unsettled_count && run.is_rate_limited); /* V14, V6 */
 }
 

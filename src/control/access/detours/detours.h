@@ -35,7 +35,7 @@ struct node_detours {
 	uint64_t metastore_ns; /* since when this node has it; 0: it has not */
 	uint32_t turn;	       /* of the nodes that are asked */
 	struct js *missed;     /* as in a question */
-	struct js *heard;      /* the volumes that they consider, as keys */
+	struct js *heard;      /* as keys, the volumes that a take-over is being considered for */
 };
 
 /* ---- question.c ---- */

@@ -221,7 +221,6 @@ struct js *detours_ask(struct node *n, const struct js *volumes, const struct uu
 	struct node_detours *all = n->access->detours;
 	if (hops > 1)
 		js_set(question, "missed", js_copy(all->missed));
-
 	char *json = js_print(question, false);
 	struct text text = {};
 	text_printf(&text, "%s%-*s", PREFIX, (int)LARGE_BYTES, json);

@@ -245,7 +245,10 @@ static bool answer_take(void *round, const char *volume, struct js *)
 		   is_same_primary = uuid_equal(&d.way.primary_id, &facts.present.primary_id);
 	s->is_stuck = d.seen && d.seen->state == SERVER_STUCK;
 	s->is_served = is_direct && d.seen->state == SERVER_SERVES && uuid_is_nil(&facts.present.via_id);
-	s->is_stranded = d.is_stranded && (r->is_wide || s->is_stuck);
+	/* One that has started without the metastore does not know its key, and refuses the question. */
+	const bool is_blind = d.seen && d.seen->state == SERVER_SILENT && node_meta_answers(n) &&
+			      !node_is_alive(n, &d.way.primary_id);
+	s->is_stranded = (d.is_stranded || is_blind) && (r->is_wide || s->is_stuck);
 	s->is_unreached = !d.seen && r->is_wide;
 	s->direct_count = is_direct && d.seen->state != SERVER_SILENT ? s->direct_count + 1 : 0;
 	if (is_direct && !d.is_stranded) {

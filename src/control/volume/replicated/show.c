@@ -539,8 +539,7 @@ static void info_here(struct node *n, const struct replicated *v, const struct v
 		out->condition = (struct node_condition){
 			.reason = "HostsRefused",
 			.message = "is unavailable to new writers and to NVMe hosts that connect now: "
-				   "admitting them needs the "
-				   "metastore",
+				   "admitting them needs the metastore",
 			.hint = "bring the metastore back; see 'oxbow cluster status'"};
 	} else if (decided_hosts_conflict(v)) {
 		out->wait = WAIT_ACCESS_LIST;

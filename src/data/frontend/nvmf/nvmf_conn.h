@@ -483,10 +483,10 @@ void nvmf_relays_init(struct nvmf_server *server);
 void nvmf_relays_update(struct nvmf_server *server);
 /* May a host be half-way through connecting? */
 bool nvmf_relays_are_connecting(const struct nvmf_server *server);
-/* Their fibers end soon. */
 static constexpr uint8_t NVMF_RELAY_ONWARD = 0xff; /* the type of no PDU */
 /* Passes the connection of another node's relay on, which begins with that byte, until it ends. Suspends. */
 int nvmf_relay_onward(struct nvmf_conn *c);
+/* Their fibers end soon. */
 void nvmf_relays_close(struct nvmf_server *server);
 
 /* ---- nvmf_lease.c ----------------------------------------------------------------------------------------------------------- */

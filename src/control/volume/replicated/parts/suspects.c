@@ -260,11 +260,9 @@ static uint32_t better_connected(const struct replicated *v, const struct fact_v
 	/* It took over because it reaches enough replicas, perhaps on nodes that have lost only the metastore. */
 	if (is_starting && f->deed_count && f->deeds[f->deed_count - 1].kind == DEED_HOME_STRANDED)
 		return 0;
-
 	for (uint32_t i = 0; i < s->copy_count; i++) {
 		const struct mirror_copy_status *c = &s->copies[i];
 		const struct fact_pool *pool = pool_of_another(n, &n->meta->facts, &c->pool_id);
-
 		if (c->role != VIEW_MEMBER || c->session == MIRROR_OPEN || c->session == MIRROR_STALE ||
 		    (pool && !pool_is_served(n, pool)))
 			continue;
