@@ -29,7 +29,7 @@ static int failed(struct node_why *why, int err, const char *what, const char *w
 /* Is the store that is open now known here, and this node on record in it? */
 static bool is_settled(const struct node *n)
 {
-	return n->meta->client && !n->meta->must_close && n->meta->watch && identity_is_held(n) &&
+	return node_meta_answers(n) && n->meta->watch && identity_is_held(n) &&
 	       facts_node(&n->meta->facts, &n->id);
 }
 
