@@ -428,6 +428,8 @@ void pool_door_shut(struct node_pool *p)
 		n->options.platform.copies_evict(n->options.platform.ctx, &p->id);
 	for (unsigned i = 0; i < rt_reactor_count(n->options.rt); i++)
 		ways_let_go(&n->pools->ways[i], door);
+	while (p->door_users)
+		waitq_wait(&p->changed);
 	replica_door_free(door);
 }
 

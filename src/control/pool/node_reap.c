@@ -52,6 +52,16 @@ static int copy_trash(struct pool *pool, const struct uuid *volume_id, const str
 	return err ? err : volume_trash(pool, volume_id, &spec);
 }
 
+/* A shutdown or a hold closes the door without waiting for the pool's users. */
+static int door_delete(struct node_pool *p, const struct uuid *volume_id)
+{
+	p->door_users++;
+	const int err = replica_local_delete(p->door, volume_id);
+	p->door_users--;
+	waitq_wake_all(&p->changed);
+	return err;
+}
+
 static int copy_delete(struct node *n, const struct fact_reap *r, const struct js *trash)
 {
 	struct node_why why;
@@ -68,7 +78,7 @@ static int copy_delete(struct node *n, const struct fact_reap *r, const struct j
 			 F_UUID("volume", &r->volume_id), F_STR("volume_name", info.name),
 			 F_UUID("pool", &r->pool_id));
 	else if (!p->door || (err = copy_trash(p->pool, &r->volume_id, trash)) == 0)
-		err = p->door ? replica_local_delete(p->door, &r->volume_id) : OXE_NOTREADY;
+		err = p->door ? door_delete(p, &r->volume_id) : OXE_NOTREADY;
 	return pool_leave(p, err);
 }
 

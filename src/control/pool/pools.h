@@ -154,6 +154,7 @@ struct node_pool {
 
 	struct pool *pool;	   /* NULL unless open */
 	struct replica_door *door; /* for copies in it; NULL unless open, and while it is being closed */
+	uint32_t door_users;	   /* that delete a replica through it, which is no handle */
 	bool is_shut_down;	   /* the daemon is about to exit: the pool gets no door again */
 	bool is_write_through;	   /* its disk had no volatile cache when it was opened */
 	struct rt_disk *disk;

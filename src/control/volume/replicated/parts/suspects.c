@@ -40,12 +40,13 @@ static bool is_last_resort(const struct replicated *v, const struct fact_volume 
 static bool serves_stranded_client(const struct replicated *v, const struct fact_volume *f)
 {
 	const struct node *n = v->node;
-	const struct fact_deed *last = f->deed_count ? &f->deeds[f->deed_count - 1] : nullptr;
+	const struct fact_deed *last = nullptr; /* change of the primary */
+	for (const struct fact_deed *d = f->deeds; d < f->deeds + f->deed_count; d++)
+		last = d->kind < DEED_COPY_MISSING ? d : last;
 	const uint64_t age_ns = rt_now_ns(n->options.rt) - f->home_ns;
 	return last && last->kind == DEED_HOME_STRANDED &&
 	       (age_ns < DETOUR_PLEA_NS || engines_is_open(n->options.engines, &v->id)) &&
-	       reach_self(n).verdict_ns + DETOUR_WIDE_NS > age_ns &&
-	       reach_link(reach_reports(n), &n->id, &last->from_id) != REACH_DOWN;
+	       reach_self(n).verdict_ns + DETOUR_WIDE_NS > age_ns;
 }
 
 static const struct fact_node *successor_find(const struct replicated *v, const struct fact_volume *f,
