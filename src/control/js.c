@@ -47,7 +47,7 @@ struct js *js_null(void)
 
 struct js *js_copy(const struct js *value)
 {
-	return wrap(made(json_copy(unwrap(value))));
+	return value ? wrap(made(json_copy(unwrap(value)))) : js_null();
 }
 
 void js_free(struct js *value)
@@ -140,7 +140,7 @@ void js_push(struct js *array, struct js *value)
 
 void js_set_also(struct js *object, const char *key, struct js *value)
 {
-	set(object, key, json_incref(unwrap(value)));
+	set(object, key, json_incref(unwrap(value ?: js_null())));
 }
 
 void js_push_also(struct js *array, struct js *value)

@@ -21,7 +21,7 @@ struct js *js_object(void);
 struct js *js_array(void);
 struct js *js_null(void);
 struct js *js_number(uint64_t number);
-/* A new object or array with the same members, which it shares with `value`. */
+/* A new object or array with the same members, which it shares with `value`. Of no value it is null. */
 struct js *js_copy(const struct js *value);
 void js_free(struct js *value); /* NULL is harmless */
 
@@ -34,7 +34,7 @@ void js_set_uuid(struct js *object, const char *key, const struct uuid *id); /* 
 void js_set_time(struct js *object, const char *key, uint64_t wall_ns);
 void js_unset(struct js *object, const char *key);
 void js_push(struct js *array, struct js *value);
-/* The same with a value that somebody else has and keeps. */
+/* The same with a value that somebody else has and keeps. A member that is no value becomes null. */
 void js_set_also(struct js *object, const char *key, struct js *value);
 void js_push_also(struct js *array, struct js *value);
 void js_push_text(struct js *array, const char *text);
