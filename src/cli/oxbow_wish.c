@@ -247,9 +247,7 @@ static unsigned rest_add_volumes(struct rest *r, const struct js *volumes, const
 /* Which volumes a pool has for itself is known to its own node; that it has some, to all. */
 static void rest_add_pool(struct rest *r, const struct js *volumes, const struct js *pool)
 {
-	/* A node that dies may have recorded a new volume, and not yet that its pool has any. */
-	const bool has_listed = rest_add_volumes(r, volumes, pool) > 0;
-	if (!has_listed && !js_true(js_get(pool, "has_volumes")))
+	if (!js_true(js_get(pool, "has_volumes")))
 		return;
 	const bool is_open = js_true(js_get(pool, "is_open"));
 	if (is_open && hint_begin(r, LOCAL_VOLUME))
@@ -261,7 +259,7 @@ static void rest_add_pool(struct rest *r, const struct js *volumes, const struct
 			"or 'oxbow node forget %s' if the whole node is gone",
 			js_path_text(pool, "name"), js_path_text(pool, "name"), js_path_text(pool, "node"),
 			js_path_text(pool, "node"));
-	if (!has_listed)
+	if (!rest_add_volumes(r, volumes, pool))
 		stays_add(r, "pool", js_path_text(pool, "name"),
 			  "has local volumes: run 'oxbow volume list' on node", js_path_text(pool, "node"),
 			  "to see them");

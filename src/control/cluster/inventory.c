@@ -142,7 +142,7 @@ int inventory_publish(struct node *n)
 	return err;
 }
 
-/* The entry of a deleted volume with that id does not count. */
+/* The entry of a deleted volume with that id does not count. Whoever empties a pool that is down goes by the pool's record, so that must show it too. */
 static bool is_listed(const struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
 {
 	struct volume_info info;
@@ -150,7 +150,9 @@ static bool is_listed(const struct node *n, const struct uuid *pool_id, const st
 	const struct node_pool *p = entry ? pool_by_id(n, pool_id) : NULL;
 	if (!p || !pool_is_open(p) || volume_get(p->pool, volume_id, &info) != 0)
 		return entry != NULL;
-	return incarnation_equal(incarnation_of(*volume_id, entry->created_wall_ns), INCARNATION_OF(&info));
+	const struct fact_pool *record = facts_pool(&n->meta->facts, pool_id);
+	return record && record->has_volumes &&
+	       incarnation_equal(incarnation_of(*volume_id, entry->created_wall_ns), INCARNATION_OF(&info));
 }
 
 void inventory_await(struct node *n, const struct uuid *pool_id, const struct uuid *volume_id)
